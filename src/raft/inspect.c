@@ -12,6 +12,13 @@ raft_entry_at(const struct raft *raft, uint64_t index)
 }
 
 void
+raft_log_base(const struct raft *raft, uint64_t *out_index, uint64_t *out_term)
+{
+    *out_index = raft->log.base_index;
+    *out_term = raft->log.base_term;
+}
+
+void
 raft_drop_entries(struct raft *raft, uint64_t keep_from)
 {
     uint64_t covered =

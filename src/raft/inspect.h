@@ -9,6 +9,9 @@
 /* raft_entry_at - borrowed until the core's next call; NULL if the log does not have @index. */
 const struct raft_entry *raft_entry_at(const struct raft *raft, uint64_t index);
 
+/* raft_log_base - the entry before the first one that the log has. */
+void raft_log_base(const struct raft *raft, uint64_t *out_index, uint64_t *out_term);
+
 /* raft_drop_entries - drop the entries below @keep_from, as far as they are applied and the
  * snapshot of the last raft_compact covers them. */
 void raft_drop_entries(struct raft *raft, uint64_t keep_from);

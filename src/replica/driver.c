@@ -1,310 +1,182 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The one fiber that owns the raft cores and the machines. */
+#include "replica/driver.h"
+
+#include "base/mem.h"
+#include "replica/state.h"
+#include "skein/group.h"
 #include "skein/shard.h"
-#include "obs/log.h"
-#include "replica/peer/card.h"
-#include "replica/peer/former.h"
-#include "replica/peer/hint.h"
-#include "replica/membership/member_change_groups.h"
-#include "replica/prefetch.h"
-#include "replica/recovery/log_repair.h"
-#include "replica/membership/wish.h"
-#include "skein/error.h"
 
-#include <inttypes.h>
+/* One for the next round, and one for the case that it suspends. */
+#define IDLE_COUNT_MAX 2u
 
-#define MS_NS UINT64_C(1000000)
-#define CLOCK_LOOK_NS (10000 * MS_NS)
-#define CLOCK_AHEAD_MS 10000u
+struct driver *
+replica_driver_open(void)
+{
+    struct driver *driver = mem_zalloc(sizeof *driver);
+    skein_scope_init(&driver->fibers);
+    skein_waitq_init(&driver->wake);
+    list_init(&driver->due);
+    list_init(&driver->held);
+    driver->epoch_ns = skein_now_ns();
+    wave_init(&driver->wave);
+    return driver;
+}
+
+void
+replica_driver_close(struct driver *driver)
+{
+    skein_assert(driver->host_count == 0 && list_is_empty(&driver->held));
+    driver->is_closing = true;
+    skein_wake_all(&driver->wake);
+    skein_scope_join(&driver->fibers);
+    wave_deinit(&driver->wave);
+    mem_free(driver);
+}
+
+static void
+wake(struct driver *driver)
+{
+    if (driver->is_woken || driver->idle_count == 0)
+        return;
+    driver->is_woken = true;
+    skein_wake_one(&driver->wake);
+}
 
 void
 driver_signal(struct host *host)
 {
-    if (host->driver.signalled)
+    struct host_schedule *schedule = &host->schedule;
+    if (schedule->is_signalled)
         return;
-    host->driver.signalled = true;
-    skein_wake_all(&host->driver.wake);
-}
-
-void
-driver_note_awaiting(struct replica *replica)
-{
-    skein_assert(replica->host->driver.awaiting_count >= replica->awaits);
-    replica->host->driver.awaiting_count -= replica->awaits;
-    replica->awaits = !list_is_empty(&replica->proposals) ||
-                      !list_is_empty(&replica->reads.batches) ||
-                      !list_is_empty(&replica->forwarded);
-    replica->host->driver.awaiting_count += replica->awaits;
-}
-
-/* A peer that cannot be served from the log waits for a snapshot, and there is none yet. */
-static void
-note_wanted_checkpoint(struct replica *replica)
-{
-    if (!raft_wants_checkpoint(replica->raft) || replica->checkpoint.wanted ||
-        replica->checkpoint.busy)
+    schedule->is_signalled = true;
+    if (!schedule->is_attached || schedule->is_in_round)
         return;
-    replica->checkpoint.wanted = true;
-    checkpoint_signal(replica);
-}
-
-/* Nobody waits here, and its core needs no ticks. */
-static bool
-may_sleep(struct replica *replica)
-{
-    return (!replica->raft || raft_asleep(replica->raft)) && !replica->ready &&
-           list_is_empty(&replica->queue) && list_is_empty(&replica->reads.batches) &&
-           list_is_empty(&replica->forwarded) && list_is_empty(&replica->remotes) &&
-           list_is_empty(&replica->parking.parked) &&
-           replica->change.status.state != REPLICA_CHANGE_RUNNING && !replica->load &&
-           replica->backlog.count == 0 && !members_must_follow(replica);
-}
-
-static void
-tick_replica(struct replica *replica, uint64_t now_ns)
-{
-    if (replica->raft) {
-        if (replica->host->options.lease_drift_ppm)
-            raft_clock(replica->raft, skein_boot_ns());
-        /* A follower whose machine is being loaded could not serve: it leaves the next election to
-         * others until then. */
-        if (!busy_tick(replica, now_ns) &&
-            (!replica->load || raft_role(replica->raft) != RAFT_FOLLOWER))
-            raft_tick(replica->raft);
-        reads_tick(replica, now_ns);
-        read_round_on_tick(replica);
-        note_wanted_checkpoint(replica);
-        forward_give_up(replica, now_ns);
-        members_follow(replica, now_ns);
-        members_turn(replica, now_ns);
-        card_yield(replica, now_ns);
-        stall_tick(replica, now_ns);
-        edition_tick(replica, now_ns);
-        txn_unpark(replica);
-        if (load_wanted(replica))
-            snapshot_receive_signal(replica);
-    }
-    request_expire(replica, now_ns);
-    if (replica->awaits)
-        driver_note_awaiting(replica);
-    bool more = replica->raft && !replica->ready && !ready_send(replica);
-    if (more || !list_is_empty(&replica->queue)) {
-        replica_signal(replica);
-    } else if (may_sleep(replica)) {
-        list_remove(&replica->awake_link);
-        replica->awake = false;
-    }
-}
-
-/* A tick takes no group off the list but its own, which the walk ahead has left behind. */
-static void
-tick_awake(struct host *host, uint64_t now_ns)
-{
-    struct prefetch prefetch = {0};
-    struct skein_list *ahead = host->driver.awake.next;
-    for (uint32_t i = 1; i < PREFETCH_LEAD && ahead != &host->driver.awake; i++)
-        ahead = ahead->next;
-    list_for_each_safe (link, &host->driver.awake) {
-        if (ahead != &host->driver.awake)
-            ahead = ahead->next;
-        if (ahead != &host->driver.awake)
-            prefetch_step(&prefetch, LIST_ENTRY(ahead, struct replica, awake_link));
-        tick_replica(LIST_ENTRY(link, struct replica, awake_link), now_ns);
-    }
-}
-
-/* Log time is ahead after a leader's clock was, and for long: 64 times as long. Meanwhile keys that
- * end at a given time end too early, and nobody would know why. */
-static void
-watch_clock(struct host *host, uint64_t now_ns)
-{
-    if (now_ns < host->next_clock_look_ns)
-        return;
-    host->next_clock_look_ns = now_ns + CLOCK_LOOK_NS;
-    uint64_t wall_ms = skein_wall_ns() / MS_NS, log_ms = 0;
-    for (uint32_t i = 0; i < host->group_count; i++)
-        if (host->groups[i]->clock.time_ms > log_ms)
-            log_ms = host->groups[i]->clock.time_ms;
-    bool was_ahead = host->clock_is_ahead;
-    host->clock_is_ahead = log_ms >= wall_ms + CLOCK_AHEAD_MS;
-    if (host->clock_is_ahead && !was_ahead)
-        obs_log(
-            OBS_WARN, "replica", "log time is ahead of this node's clock",
-            "node=%u ahead_s=%" PRIu64 " why=\"the clock of a leader was wrong, or this node's is: "
-            "keys that are to expire at a given time do so too early\" remedy=\"set the clocks of "
-            "all nodes right; log time then falls back by a second in 64, or at once with skein "
-            "snapshot restore --reset-clock\"",
-            host->options.node, (log_ms - wall_ms) / 1000);
-}
-
-static void
-tick(struct host *host, uint64_t now_ns)
-{
-    if (now_ns < host->driver.next_tick_ns)
-        return;
-    /* After a stall one tick, not all that were missed: a paused process does not depose anybody.
-     */
-    host->driver.next_tick_ns += host->options.tick_ns;
-    if (host->driver.next_tick_ns <= now_ns)
-        host->driver.next_tick_ns = now_ns + host->options.tick_ns;
-    tick_awake(host, now_ns);
-    members_tick(host, now_ns);
-    beat_tick(host, now_ns);
-    former_tick(host, now_ns);
-    card_tick(host, now_ns);
-    wish_tick(host, now_ns);
-    hint_tick(host, now_ns);
-    keys_tick(host, now_ns);
-    watch_clock(host, now_ns);
-}
-
-static void
-report_lost_to(struct replica *replica, uint32_t node)
-{
-    forward_lost(replica, node);
-    for (uint32_t v = 0; replica->raft && v < replica->config.count; v++)
-        if (replica_raft_node(replica->config.ids[v]) == node)
-            raft_report_unreachable(replica->raft, replica->config.ids[v]);
-    /* It may have been woken by that. */
-    if (replica->raft && (raft_has_ready(replica->raft) || !raft_asleep(replica->raft)))
-        replica_signal(replica);
-}
-
-static void
-report_lost(struct host *host)
-{
-    for (uint32_t i = 0; i < host->peer_count; i++) {
-        struct peer *peer = &host->peers[i];
-        if (!peer->lost)
-            continue;
-        forward_forget_token(host, peer);
-        peer->lost = false;
-        for (uint32_t g = 0; g < host->group_count; g++)
-            report_lost_to(host->groups[g], peer->node);
-    }
-}
-
-static void
-turn(struct replica *replica)
-{
-    replica->ready = false;
-    replica->gathers = false;
-    if (!replica->raft)
-        return;
-    ready_complete(replica);
-    load_complete(replica);
-    backlog_turn(replica);
-    propose_queue(replica);
-    if (replica->reads.more) {
-        replica->reads.more = false;
-        apply_reads(replica);
-    }
-    ready_take(replica);
-    replica->reads.beat_for_all = false;
-    repair_turn(replica);
-    driver_note_awaiting(replica);
-}
-
-/* One turn for each group that has work now; what they leave or get meanwhile is for the next
- * round.
- */
-static void
-take_turns(struct host *host)
-{
-    struct skein_list end = {0};
-    list_push_back(&host->driver.ready, &end);
-    while (host->failure == 0 && host->driver.ready.next != &end)
-        turn(LIST_ENTRY(list_pop_front(&host->driver.ready), struct replica, ready_link));
-    list_remove(&end);
-}
-
-static void
-end_gathering(struct host *host, uint64_t now_ns)
-{
-    if (host->driver.gather_end_ns == 0 || now_ns < host->driver.gather_end_ns)
-        return;
-    host->driver.gather_end_ns = 0;
-    list_for_each (link, &host->driver.awake) {
-        struct replica *replica = LIST_ENTRY(link, struct replica, awake_link);
-        if (replica->gathers)
-            replica_signal(replica);
-    }
-}
-
-static void
-round_of_driver(struct host *host)
-{
-    uint64_t now_ns = skein_now_ns();
-    tick(host, now_ns);
-    end_gathering(host, now_ns);
-    membership_turn(host, now_ns);
-    inbox_process(host);
-    report_lost(host);
-    wave_turn(host, now_ns);
-    take_turns(host);
-    inbox_flush(host);
-    forward_flush(host);
-    forward_flush_replies(host);
-    busy_end_round(host);
-}
-
-/* While all groups sleep the ticks are only for the beats; whoever wakes a group wakes the driver,
- * and the tick that is overdue then comes at once. */
-static uint64_t
-next_deadline_ns(const struct host *host)
-{
-    uint64_t tick_ns = host->driver.next_tick_ns, gossip_ns = host->next_gossip_ns;
-    if (list_is_empty(&host->driver.awake) && host->options.quiesce_ticks)
-        tick_ns += beat_period_ns(host) - host->options.tick_ns;
-    if (host->driver.gather_end_ns && host->driver.gather_end_ns < tick_ns)
-        tick_ns = host->driver.gather_end_ns;
-    if (wave_due_ns(host) < tick_ns)
-        tick_ns = wave_due_ns(host);
-    uint64_t appends_ns = inbox_due_ns(host);
-    if (appends_ns < tick_ns)
-        tick_ns = appends_ns;
-    return gossip_ns < tick_ns ? gossip_ns : tick_ns;
+    list_push_back(&host->driver->due, &schedule->due_link);
+    wake(host->driver);
 }
 
 /* An acknowledgement is one completion, and many clients may be waiting behind it. */
-static void
-park(struct host *host)
+void
+driver_note_awaiting(struct replica *replica)
 {
-    bool hurries = host->driver.awaiting_count > 0;
-    if (hurries)
-        skein_hurry(true);
-    (void)!skein_wait(&host->driver.wake, next_deadline_ns(host));
-    if (hurries)
-        skein_hurry(false);
+    bool awaits = !list_is_empty(&replica->proposals) || !list_is_empty(&replica->reads.batches) ||
+                  !list_is_empty(&replica->forwarded);
+    if (awaits != replica->awaits)
+        skein_hurry(awaits);
+    replica->awaits = awaits;
 }
 
 static void
-park_failed(struct host *host)
+serve(struct driver *driver, struct host *host)
 {
-    for (uint32_t i = 0; i < host->group_count; i++)
-        request_finish_all(host->groups[i], host_refusal(host));
-    /* Ending a request signals, too: whoever signals from here on has to find it unset. */
-    host->driver.signalled = false;
-    (void)!skein_wait(&host->driver.wake, SKEIN_NEVER);
+    struct host_schedule *schedule = &host->schedule;
+    skein_assert(schedule->is_attached && schedule->is_signalled && !schedule->is_in_round);
+    schedule->is_in_round = true;
+    /* A host that always has more to do lets the log and the links run between its rounds. */
+    if (schedule->yield_count > driver->yield_count) {
+        driver->yield_count++;
+        skein_yield();
+    }
+    schedule->is_signalled = false;
+    uint64_t due_ns = host->ending ? SKEIN_NEVER : round_run(host);
+    schedule->is_in_round = false;
+    if (!schedule->is_attached) {
+        skein_wake_all(&schedule->left);
+        return;
+    }
+    if (due_ns == SKEIN_NEVER)
+        skein_timer_cancel(&schedule->timer);
+    else if (due_ns != skein_timer_deadline_ns(&schedule->timer))
+        skein_timer_arm(&schedule->timer, due_ns);
+    if (host->failure == 0 && !list_is_empty(&schedule->ready)) {
+        schedule->yield_count = driver->yield_count + 1;
+        schedule->is_signalled = true;
+    }
+    if (schedule->is_signalled)
+        list_push_back(&driver->due, &schedule->due_link);
+}
+
+static int add_fiber(struct driver *driver);
+
+static void
+run(void *arg)
+{
+    struct driver *driver = arg;
+    skein_shield(true);
+    while (!driver->is_closing && driver->idle_count <= IDLE_COUNT_MAX) {
+        driver->is_woken = false;
+        if (list_is_empty(&driver->due)) {
+            (void)!skein_wait(&driver->wake, SKEIN_NEVER);
+            continue;
+        }
+        driver->idle_count--;
+        /* Without room for a spare, the other hosts wait for a round that suspends. */
+        if (driver->host_count > 1 && driver->idle_count == 0)
+            (void)!add_fiber(driver);
+        for (struct skein_list *link; (link = list_pop_front(&driver->due));) {
+            if (!list_is_empty(&driver->due))
+                wake(driver);
+            serve(driver, LIST_ENTRY(link, struct host, schedule.due_link));
+        }
+        driver->idle_count++;
+    }
+    driver->idle_count--;
+    skein_shield(false);
+}
+
+static int
+add_fiber(struct driver *driver)
+{
+    int rc = skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &driver->fibers, "driver", run, driver,
+                            SKEIN_STACK_LARGE);
+    driver->idle_count += rc == 0;
+    return rc;
+}
+
+static void
+on_timer(void *host)
+{
+    driver_signal(host);
 }
 
 void
-driver_run(void *arg)
+driver_init_host(struct host *host)
 {
-    struct host *host = arg;
-    skein_shield(true);
-    while (!host->ending) {
-        if (host->failure < 0) {
-            park_failed(host);
-            continue;
-        }
-        if (!list_is_empty(&host->driver.ready))
-            skein_yield();
-        else if (!host->driver.signalled)
-            park(host);
-        host->driver.signalled = false;
-        if (!host->ending)
-            round_of_driver(host);
-    }
-    skein_shield(false);
+    struct host_schedule *schedule = &host->schedule;
+    skein_timer_init(&schedule->timer, on_timer, host);
+    skein_waitq_init(&schedule->awakened);
+    skein_waitq_init(&schedule->left);
+    list_init(&schedule->ready);
+    list_init(&schedule->awake);
+}
+
+int
+driver_attach(struct host *host)
+{
+    struct driver *driver = host->driver;
+    int rc = driver->idle_count == 0 ? add_fiber(driver) : 0;
+    if (rc < 0)
+        return rc;
+    driver->host_count++;
+    driver->group_count += host->group_count;
+    host->schedule.is_attached = true;
+    host->schedule.is_signalled = false;
+    host->schedule.next_tick_ns = skein_deadline_in(host->options.tick_ns);
+    driver_signal(host);
+    return 0;
+}
+
+void
+driver_detach(struct host *host)
+{
+    struct host_schedule *schedule = &host->schedule;
+    if (!schedule->is_attached)
+        return;
+    schedule->is_attached = false;
+    list_remove(&schedule->due_link);
+    skein_timer_cancel(&schedule->timer);
+    while (schedule->is_in_round)
+        (void)!skein_wait(&schedule->left, SKEIN_NEVER);
+    host->driver->host_count--;
+    host->driver->group_count -= host->group_count;
 }

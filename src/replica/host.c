@@ -14,6 +14,7 @@
 #include "skein/shard.h"
 #include "disk/explain.h"
 #include "disk/wal/wal_group.h"
+#include "disk/wal/wal_shared.h"
 #include "obs/log.h"
 #include "replica/keys/admission.h"
 #include "replica/recovery/aside.h"
@@ -118,15 +119,12 @@ host_create(const struct replica_options *options)
                                                   .on_ticket_refused = admission_on_ticket_refused};
     skein_scope_init(&host->scope);
     skein_scope_init(&host->wal_scope);
-    skein_waitq_init(&host->driver.wake);
+    host->driver = options->driver ? options->driver : replica_driver_open();
+    driver_init_host(host);
     skein_waitq_init(&host->requests.idle_wake);
     throttle_init(&host->snapshot_throttle, options->snapshot_bytes_per_second, skein_now_ns());
     list_init(&host->checkpoints.due);
     skein_waitq_init(&host->checkpoints.wake);
-    list_init(&host->wave.held);
-    list_init(&host->driver.ready);
-    list_init(&host->driver.awake);
-    list_init(&host->driver.held);
     for (uint32_t i = 0; i < REPLICA_FORWARD_BUCKETS; i++)
         list_init(&host->forwarding.buckets[i]);
     for (uint32_t i = 0; i < options->peer_count && i < REPLICA_NODES_MAX; i++) {
@@ -340,9 +338,7 @@ static int
 start_fibers(struct host *host, char out_why[512])
 {
     host->started_ns = skein_now_ns();
-    host->driver.next_tick_ns = skein_deadline_in(host->options.tick_ns);
-    int rc = skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &host->scope, "driver", driver_run, host,
-                            SKEIN_STACK_LARGE);
+    int rc = driver_attach(host);
     for (uint32_t i = 0; i < REPLICA_CHECKPOINTERS && i < host->group_count && rc == 0; i++)
         rc = skein_spawn_at(SKEIN_PRIORITY_LOW, &host->scope, "checkpoint", checkpoint_run, host,
                             SKEIN_STACK_LARGE);
@@ -353,19 +349,7 @@ start_fibers(struct host *host, char out_why[512])
                             SKEIN_STACK_LARGE);
     if (rc < 0)
         snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
-    driver_signal(host);
     return rc;
-}
-
-static void
-close_log(struct host *host)
-{
-    if (!host->wal)
-        return;
-    wal_close(host->wal);
-    skein_scope_join(&host->wal_scope);
-    wal_free(host->wal);
-    host->wal = NULL;
 }
 
 void
@@ -398,10 +382,10 @@ host_free(struct host *host)
     host->ending = true;
     for (uint32_t i = 0; i < host->group_count; i++)
         skein_wake_all(&host->groups[i]->checkpoint.ended);
-    driver_signal(host);
     skein_scope_cancel(&host->scope);
     for (uint32_t i = 0; i < host->group_count; i++)
         snapshot_send_end_all(host->groups[i]);
+    driver_detach(host);
     skein_scope_join(&host->scope);
     for (uint32_t i = 0; i < host->group_count; i++)
         request_finish_all(host->groups[i], -SKEIN_ECLOSED);
@@ -409,11 +393,13 @@ host_free(struct host *host)
         forward_flush_replies(host);
     if (host->link)
         host->link->ops->stop(host->link);
-    close_log(host);
+    recover_close_log(host);
     while (host->requests.local_count > 0)
         (void)!skein_wait(&host->requests.idle_wake, SKEIN_NEVER);
     for (uint32_t i = 0; i < host->group_count; i++)
         replica_destroy(host->groups[i]);
+    if (!host->options.driver)
+        replica_driver_close(host->driver);
     if (host->lock >= 0)
         skein_close(host->lock);
     drop_inbox(host);
@@ -427,6 +413,17 @@ host_free(struct host *host)
     mem_free(host->data_dir);
     host->magic = 0;
     mem_free(host);
+}
+
+/* What is quarantined should be complete. */
+static bool
+own_log(struct host *host)
+{
+    char why[512];
+    if (!host->options.log)
+        return true;
+    recover_close_log(host);
+    return wal_shared_export(host->options.log, host->wal_dir, why) == 0;
 }
 
 static void
@@ -447,6 +444,7 @@ replica_open(struct replica **out_replica, const struct replica_options *options
 {
     uint32_t nodes[REPLICA_NODES_MAX] = {0};
     out_why[0] = '\0';
+    skein_assert(!options->log || (options->driver && options->group_count <= 1));
     int rc = check_options(options, nodes, out_why);
     if (rc < 0) {
         options->link->ops->stop(options->link);
@@ -454,7 +452,7 @@ replica_open(struct replica **out_replica, const struct replica_options *options
     }
     struct host *host = host_create(options);
     rc = open_directory(host, options->cluster_name, nodes, out_why);
-    if (rc == -SKEIN_ECORRUPT && aside_take(host, out_why) == 0) {
+    if (rc == -SKEIN_ECORRUPT && own_log(host) && aside_take(host, out_why) == 0) {
         host->link = NULL; /* the next one's */
         skein_shield(true);
         host_free(host);

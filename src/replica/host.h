@@ -140,13 +140,13 @@ struct host {
     struct replica **groups; /* by number */
     uint32_t group_count;
 
-    struct host_driver driver;
+    struct driver *driver; /* options.driver, or its own */
+    struct host_schedule schedule;
     struct host_inbox inbox;
     struct wire_writer reply;   /* scratch */
     struct replica_ahead ahead; /* scratch */
 
     struct host_requests requests;
-    struct host_wave wave;
     struct host_forwarding forwarding;
 
     struct host_checkpoints checkpoints;
@@ -185,10 +185,14 @@ void host_metrics_open(struct host *host);
 void host_metrics_close(struct host *host);
 
 /* ---- beat.c ---- */
+/* How often a dormant host is ticked, and so sends its status message. */
+#define BEAT_DORMANT_NS UINT64_C(10000000000)
 /* beat_tick - tell peers to whom nothing was said for a period that this node is there; wake the
  * groups that sleep under a leader on a node which fell silent. Nothing, unless groups may sleep.
  */
 void beat_tick(struct host *host, uint64_t now_ns);
+/* beat_tick_group - without beats, a group that a request waits for wakes to watch its leader. */
+void beat_tick_group(struct replica *replica);
 /* beat_period_ns - a third of an election timeout, in whole ticks: how often that has to be. */
 uint64_t beat_period_ns(const struct host *host);
 /* beat_heard - @node said something: it is there. */
@@ -212,6 +216,8 @@ void members_tick(struct host *host, uint64_t now_ns);
 void members_on_refused(void *owner, uint32_t node);
 
 /* ---- recover.c ---- */
+/* recover_close_log - every write has completed when it returns. Suspends. */
+void recover_close_log(struct host *host);
 /* recover_make_directories - of the groups behind the first. Suspends. */
 int recover_make_directories(struct host *host, char out_why[512]) SKEIN_MUST_CHECK;
 /* recover_start - open machine state, log and raft for a disk that is born. Suspends. */

@@ -123,7 +123,8 @@ struct replica_link_ops {
     /* connected - whether a message sent now has a way. */
     bool (*connected)(struct replica_link *link, uint32_t node);
     /* set_peer - @peer is one from now on, or has another address now. Before start and after.
-     * 0, or what starting a fiber gives. */
+     * 0, or what starting a fiber gives. This and the next two are NULL in a link that several
+     * hosts share, which reaches every node. */
     int (*set_peer)(struct replica_link *link, const struct replica_peer *peer);
     /* drop_peer - @node is none any more: its connections end, what is queued for it is dropped,
      * and it is refused. Unknown: nothing happens. */

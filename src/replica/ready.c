@@ -19,6 +19,7 @@ on_durable(struct wal_write *write, int status)
 {
     struct durable_write *done = write->owner;
     done->status = status;
+    done->replica->writes.pending_count--;
     list_push_back(&done->replica->writes.durable, &done->link);
     replica_signal(done->replica);
 }
@@ -28,7 +29,7 @@ static void
 signal_held(struct host *host)
 {
     struct skein_list *first;
-    while ((first = list_pop_front(&host->driver.held)))
+    while ((first = list_pop_front(&host->driver->held)))
         replica_signal(LIST_ENTRY(first, struct replica, writes.held_link));
 }
 
@@ -48,7 +49,7 @@ submit(struct replica *replica, struct durable_write *write)
     if (rc == -SKEIN_EAGAIN) {
         replica->writes.held = write;
         list_remove(&replica->writes.held_link);
-        list_push_back(&replica->host->driver.held, &replica->writes.held_link);
+        list_push_back(&replica->host->driver->held, &replica->writes.held_link);
         return;
     }
     replica->writes.held = NULL;
@@ -58,6 +59,7 @@ submit(struct replica *replica, struct durable_write *write)
                   replica->host->wal_dir, skein_error_name(rc));
         return;
     }
+    replica->writes.pending_count++;
     if (write->ready.entry_count > 0 && replica->writes.ahead++ == 0)
         replica->writes.moved_ns = skein_now_ns();
 }
@@ -112,6 +114,9 @@ ready_drop_writes(struct replica *replica)
     if (replica->writes.held)
         free_write(replica->writes.held);
     replica->writes.held = NULL;
+    list_remove(&replica->writes.held_link);
+    /* They may have been all that other hosts of the log were waiting for. */
+    signal_held(replica->host);
 }
 
 /* The log time of what others stamped: this node stamps nothing below it when it leads. */
@@ -134,7 +139,7 @@ begin_write(struct replica *replica, const struct raft_ready *ready)
     /* Responses promise durability. */
     skein_assert(own->must_sync || (own->entry_count == 0 && own->response_count == 0));
     write->write =
-        (struct wal_write){.group = replica->group,
+        (struct wal_write){.group = replica->log_group,
                            .hard_state = own->hard_state_changed ? &own->hard_state : NULL,
                            .snapshot = own->snapshot.index ? &own->snapshot : NULL,
                            .entries = own->entries,
@@ -187,7 +192,7 @@ take_one(struct replica *replica)
             inbox_send(replica, &ready.messages[i]);
     /* The way over a follower's disk is the longer one: it begins first (thesis, 10.2.1), unless
      * other groups could share the message. */
-    if (ready.entry_count > 0 && replica->host->group_count == 1)
+    if (ready.entry_count > 0 && !wave_is_on(replica->host))
         inbox_flush(replica->host);
     if (ready.snapshot.index != 0)
         load_begin(replica, &ready.snapshot);

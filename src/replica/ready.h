@@ -25,7 +25,8 @@ struct durable_write {
 struct replica_writes {
     struct skein_list durable;   /* completed writes, in order */
     struct durable_write *held;  /* the log's queue was full */
-    struct skein_list held_link; /* host_driver.held */
+    struct skein_list held_link; /* driver.held */
+    uint64_t pending_count;      /* submitted, and not completed yet */
     uint64_t ahead;              /* writes with entries that are in flight */
     uint64_t moved_ns;           /* the first of them was begun, or the one before became durable */
 };

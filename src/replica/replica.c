@@ -40,9 +40,9 @@ replica_signal(struct replica *replica)
 {
     struct host *host = replica->host;
     if (!replica->ready)
-        list_push_back(&host->driver.ready, &replica->ready_link);
+        list_push_back(&host->schedule.ready, &replica->ready_link);
     if (!replica->awake)
-        list_push_back(&host->driver.awake, &replica->awake_link);
+        list_push_back(&host->schedule.awake, &replica->awake_link);
     replica->ready = replica->awake = true;
     driver_signal(host);
 }
@@ -70,7 +70,7 @@ replica_create(struct host *host, uint32_t group)
 {
     struct replica *replica = mem_zalloc(sizeof *replica);
     replica->host = host;
-    replica->group = group;
+    replica->group = replica->log_group = group;
     replica->reads.next_context = skein_random() >> 8;
     replica->edition = REPLICA_EDITION_FIRST;
     replica->dir = replica_group_dir(host->data_dir, group);
@@ -100,6 +100,7 @@ replica_open_machine(struct replica *replica)
 void
 replica_destroy(struct replica *replica)
 {
+    driver_note_awaiting(replica);
     ready_drop_writes(replica);
     load_drop(replica);
     backlog_drop(replica);

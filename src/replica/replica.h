@@ -45,7 +45,10 @@ replica_raft_node(uint64_t raft_id)
 #define REPLICA_GROUPS_MAX 4096u
 #define REPLICA_RANK_MAX 4u
 
+struct driver;
 struct replica;
+struct skein_waitq;
+struct wal_shared;
 
 struct replica_options {
     const char *cluster_name; /* 1 to 64 bytes; a directory or peer of another name is refused */
@@ -109,7 +112,20 @@ struct replica_options {
     struct bytes ticket;
     bool no_metrics;   /* the process has several hosts, and their metrics would collide */
     bool is_partition; /* its owner decides which incarnation counts (replica/peer/rival.h) */
+    /* Shared with other replicas of this shard; NULL: it has its own. A shared log needs a shared
+     * driver and a single group. Both outlive the replica. */
+    struct driver *driver;
+    struct wal_shared *log;
 };
+
+/* replica_driver_open, replica_driver_close - a driver to share. The second suspends. */
+struct driver *replica_driver_open(void);
+void replica_driver_close(struct driver *driver);
+/* replica_dormancy - NULL, unless the replica shares a driver and its group is quiescent. Its role
+ * and state then stay as they are until the returned queue is woken, which anybody may do early. */
+struct skein_waitq *replica_dormancy(struct replica *replica);
+/* replica_wake - end its group's quiescence. */
+void replica_wake(struct replica *replica);
 
 /*
  * replica_open - lock and read the data directory, start the link and the fibers.

@@ -23,7 +23,7 @@
 /*
  * The inside of a replica, shared by the files of this folder.
  *
- * One fiber, the driver, owns the raft core and the machine. Everybody else (link callbacks,
+ * The driver owns the raft core and the machine. Everybody else (link callbacks,
  * submitters, the log's completions, the snapshot fibers) puts something into a queue here and
  * signals it. A round of the driver:
  *
@@ -72,13 +72,13 @@ struct backlog {
 /* One group's replica in this process. What a tick and a beat look at comes first. */
 struct replica {
     struct host *host;
-    uint32_t group;
+    uint32_t group, log_group; /* its numbers in the host, and in the log */
     enum replica_phase phase;
     struct raft *raft;
     struct load *load; /* a snapshot on its way into the machine, or NULL */
 
     /* the driver */
-    struct skein_list ready_link, awake_link; /* host_driver.ready and .awake */
+    struct skein_list ready_link, awake_link; /* host_schedule.ready and .awake */
     bool ready, awake;
     bool repairing;     /* repair.h */
     bool gathers;       /* what is queued waits for more (gather.c) */

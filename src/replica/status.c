@@ -70,7 +70,8 @@ replica_status(struct replica *replica, struct replica_status *out_status)
         out_status->log_writes = stats.writes;
         out_status->log_write_bytes = stats.write_bytes;
     }
-    replica->host->link->ops->stats(replica->host->link, &out_status->link);
+    if (replica->host->link->ops->stats)
+        replica->host->link->ops->stats(replica->host->link, &out_status->link);
     if (replica->phase == REPLICA_FORMING)
         genesis_waiting_for(&replica->host->genesis, out_status->waiting_for,
                             sizeof out_status->waiting_for);

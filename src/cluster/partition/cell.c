@@ -12,6 +12,7 @@
 
 #include "base/crc32c.h"
 #include "cluster/partition/internal.h"
+#include "disk/wal/wal_shared.h"
 #include "obs/log.h"
 #include "replica/inspect.h"
 #include "replica/membership/identity.h"
@@ -24,7 +25,8 @@
 #define CLOSE_NS PARTITION_SECOND
 #define REOPEN_AFTER_NS (2 * PARTITION_SECOND)
 #define RECOVER_RETRY_NS (2 * PARTITION_SECOND)
-/* A node has many cells, so each gets a smaller log than the root. */
+#define QUIESCE_TIMEOUTS 2u
+/* A node has many shards and cells, so each gets a smaller log than the root. */
 #define SEGMENT_BYTES_MAX (UINT64_C(8) << 20)
 #define CHECKPOINT_LOG_BYTES_MAX (UINT64_C(32) << 20)
 #define REPLAY_BYTES_PER_SECOND_MAX (UINT64_C(10) << 20)
@@ -40,10 +42,9 @@ cell_peer(uint32_t node)
 struct cell *
 cell_find(struct partition_shard *shard, uint32_t id)
 {
-    /* From the back, because an earlier replica of the partition may still be closing. */
-    for (struct skein_list *link = shard->cells.prev; link != &shard->cells; link = link->prev)
-        if (LIST_ENTRY(link, struct cell, link)->id == id)
-            return LIST_ENTRY(link, struct cell, link);
+    list_for_each (link, &shard->cells_by_id[id % PARTITION_CALL_BUCKETS])
+        if (LIST_ENTRY(link, struct cell, bucket_link)->id == id)
+            return LIST_ENTRY(link, struct cell, bucket_link);
     return NULL;
 }
 
@@ -134,8 +135,10 @@ open_replica(struct cell *cell, const struct partition *partition, bool is_found
     options.group_count = 1;
     options.election_rank = 0;
     options.balance_load = 0;
+    if (options.quiesce_ticks == 0)
+        options.quiesce_ticks = QUIESCE_TIMEOUTS * options.election_ticks;
     options.ticket = (struct bytes){0};
-    options.link = cell_link_open(cell, &options);
+    options.link = &cell->peers;
     struct replica *replica = NULL;
     bool is_copy = partition == &cell->shard->map->split.child;
     uint32_t least_generation = is_copy ? partition->generation + 1 : 0;
@@ -182,8 +185,16 @@ try_to_open(struct cell *cell, char out_why[512])
     return rc == -SKEIN_ECORRUPT ? cell_dir_quarantine(cell, out_why) : rc;
 }
 
+/* The cell stays listed until the node stops, so that it is not started again. */
 static void
-close_replica(struct cell *cell)
+give_up(struct cell *cell, int code, const char *why)
+{
+    partition_fail(cell->shard->host, code, why);
+    (void)!skein_sleep(SKEIN_NEVER);
+}
+
+static void
+stop_replica(struct cell *cell)
 {
     const struct partition_options *options = &cell->shard->host->options;
     struct replica *replica = cell->replica;
@@ -205,6 +216,23 @@ close_replica(struct cell *cell)
         replica_stop(replica, cell->shard->stopping ? cell->shard->stop_deadline_ns
                                                     : skein_deadline_in(CLOSE_NS));
     skein_shield(false);
+}
+
+/* A closed directory is complete by itself, so that it can be recovered, quarantined or deleted.
+ * Only a node that stops leaves its replicas in the shard's log. **Returns** whether it is. */
+static bool
+close_replica(struct cell *cell)
+{
+    struct partition_shard *shard = cell->shard;
+    char log[4096], why[512];
+    stop_replica(cell);
+    if (cell->is_home || (shard->stopping && cell_partition(cell, shard->map)))
+        return cell->is_home;
+    snprintf(log, sizeof log, "%.4000s/wal", cell->dir);
+    int rc = wal_shared_export(shard->cell_options.log, log, why);
+    if (rc < 0)
+        give_up(cell, rc, why);
+    return rc == 0;
 }
 
 /* A replica that has not joined yet knows only the peers that it was opened with. */
@@ -257,7 +285,8 @@ recover(struct cell *cell)
 {
     struct partition_shard *shard = cell->shard;
     struct partition_map *map = NULL;
-    close_replica(cell);
+    if (!close_replica(cell))
+        return;
     /* A stale map may show a recovery that has long ended, and a second would fork the partition.
      */
     int rc = is_wanted(cell) ? partition_read_map(shard, skein_deadline_in(RECOVER_RETRY_NS), &map)
@@ -270,6 +299,18 @@ recover(struct cell *cell)
         cell->recovered_generation = generation;
     else
         (void)!skein_wait(&shard->map_changed, skein_deadline_in(RECOVER_RETRY_NS));
+}
+
+/* Whether nothing is left to do until the map or the replica changes. */
+static bool
+is_settled(const struct cell *cell, bool busy)
+{
+    const struct partition *partition = cell_partition(cell, cell->shard->map);
+    if (busy || !partition || !cell->replica || cell->is_home)
+        return false;
+    return !replica_leads(cell->replica) ||
+           (partition->holders[0].node == cell->shard->node &&
+            fence_generation(cell->replica) >= partition->generation);
 }
 
 /* **Returns** 0 when the cell is no longer listed or is cancelled, or else its failure. */
@@ -291,7 +332,7 @@ run(struct cell *cell, char out_why[512])
         /* A removed replica is reopened while it is listed. A member that has crashed may have
          * forgotten the removal, and needs its vote. */
         if (cell->replica && (rc == -SKEIN_EREMOVED || has_outdated_peers(cell))) {
-            close_replica(cell);
+            (void)close_replica(cell);
             continue;
         }
         if (cell->replica && !awaits_recovery(cell)) {
@@ -304,7 +345,11 @@ run(struct cell *cell, char out_why[512])
         const struct partition *partition = cell_partition(cell, shard->map);
         bool busy = partition && (partition->moving || partition->pruning ||
                                   partition == &shard->map->split.child);
-        if (shard->map->epoch == epoch)
+        struct skein_waitq *dormancy =
+            is_settled(cell, busy) ? replica_dormancy(cell->replica) : NULL;
+        if (shard->map->epoch == epoch && dormancy)
+            (void)!skein_wait(dormancy, SKEIN_NEVER);
+        else if (shard->map->epoch == epoch)
             (void)!skein_wait(&shard->map_changed,
                               skein_deadline_in(busy ? TURN_NS : IDLE_TURN_NS));
     }
@@ -324,14 +369,14 @@ cell_main(void *arg)
     else
         rc = run(cell, why);
     bool is_unfenced = cell->replica && fence_is_missing(cell->replica, cell->fence_generation);
-    close_replica(cell);
-    if (!partition_map_find(shard->map, cell->id)) {
-        cell_dir_drop_copy(cell, is_unfenced);
-    } else if (rc < 0 && cell_partition(cell, shard->map) && !skein_cancelled()) {
-        partition_fail(shard->host, rc, why);
-        (void)!skein_sleep(SKEIN_NEVER); /* it stays listed, so that it is not started again */
+    if (rc < 0 && cell_partition(cell, shard->map) && !skein_cancelled()) {
+        stop_replica(cell);
+        give_up(cell, rc, why);
     }
+    if (close_replica(cell) && !partition_map_find(shard->map, cell->id))
+        cell_dir_drop_copy(cell, is_unfenced);
     list_remove(&cell->link);
+    list_remove(&cell->bucket_link);
     wire_writer_deinit(&cell->prune_cursor);
     mem_free(cell->dir);
     mem_free(cell);
@@ -355,6 +400,8 @@ start_if_missing(struct partition_shard *shard, struct partition *partition)
     *cell = (struct cell){.shard = shard,
                           .id = partition->id,
                           .since = home ? 0 : holder->since,
+                          .lane = partition->lane,
+                          .peers.ops = &mesh_link_ops,
                           .is_home = is_home,
                           .replica = home};
     if (partition == &shard->map->split.child)
@@ -368,6 +415,8 @@ start_if_missing(struct partition_shard *shard, struct partition *partition)
     }
     cell->dir = partition_cell_dir(host->options.replica.data_dir, cell->id, cell->since);
     list_push_back(&shard->cells, &cell->link);
+    /* In front, because an earlier replica of the partition may still be closing. */
+    list_push_front(&shard->cells_by_id[cell->id % PARTITION_CALL_BUCKETS], &cell->bucket_link);
 }
 
 void
@@ -376,6 +425,11 @@ cells_follow_map(struct partition_shard *shard)
     struct partition_map *map = shard->map;
     if (shard->stopping)
         return;
+    list_for_each (link, &shard->cells) {
+        struct replica *replica = LIST_ENTRY(link, struct cell, link)->replica;
+        if (replica && replica_dormancy(replica))
+            skein_wake_all(replica_dormancy(replica));
+    }
     for (uint32_t i = 0; i < map->count; i++)
         start_if_missing(shard, &map->partitions[i]);
     if (map->split.pending)

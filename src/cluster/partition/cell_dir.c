@@ -57,22 +57,28 @@ parse_name(const char *name, struct cell_dir *out_dir)
 }
 
 void
-cell_dirs_list(const struct partition_host *host, struct cell_dirs *out_dirs)
+cell_dirs_of(const struct partition_host *host, const struct skein_names *names,
+             struct cell_dirs *out_dirs)
 {
-    struct skein_names names = {0};
     *out_dirs = (struct cell_dirs){0};
-    if (skein_file_list(host->data_dir, &names) < 0)
-        return;
-    for (size_t i = 0; i < names.count; i++) {
+    for (size_t i = 0; i < names->count; i++) {
         char path[PATH_BYTES];
         struct cell_dir dir;
-        if (!parse_name(names.names[i], &dir))
+        if (!parse_name(names->names[i], &dir))
             continue;
-        snprintf(path, sizeof path, "%.3700s/%.300s", host->data_dir, names.names[i]);
+        snprintf(path, sizeof path, "%.3700s/%.300s", host->data_dir, names->names[i]);
         dir.path = mem_strdup(path);
         mem_grow(&out_dirs->list, &out_dirs->capacity, out_dirs->count, sizeof dir);
         out_dirs->list[out_dirs->count++] = dir;
     }
+}
+
+void
+cell_dirs_list(const struct partition_host *host, struct cell_dirs *out_dirs)
+{
+    struct skein_names names = {0};
+    (void)!skein_file_list(host->data_dir, &names);
+    cell_dirs_of(host, &names, out_dirs);
     skein_names_deinit(&names);
 }
 
@@ -258,17 +264,6 @@ cell_dir_drop_copy(struct cell *cell, bool is_unfenced)
     rescue_report_deinit(&report);
 }
 
-static bool
-has_other_voters(const struct cell *cell)
-{
-    const struct partition *partition = cell_partition(cell, cell->shard->map);
-    for (uint32_t i = 0; partition && i < partition->holder_count; i++)
-        if (partition->holders[i].node != cell->shard->node &&
-            partition->holders[i].role != PARTITION_LEARNER)
-            return !partition->recovering;
-    return !partition;
-}
-
 int
 cell_dir_quarantine(struct cell *cell, char why[512])
 {
@@ -277,8 +272,10 @@ cell_dir_quarantine(struct cell *cell, char why[512])
     struct skein_stat stat;
     snprintf(aside, sizeof aside, "%.4000s.damaged", cell->dir);
     obs_quote(quoted, sizeof quoted, why, strlen(why));
+    const struct partition *partition = cell_partition(cell, cell->shard->map);
     const char *fix =
-        !has_other_voters(cell) ? "no other node has it; move the directory away and recover it"
+        partition && !partition_has_other_voters(partition, cell->shard->node)
+            ? "no other node has it; move the directory away and recover it"
         : host->options.replica.refuse_damaged ? "move the directory away to get a new copy"
         : skein_file_stat(aside, &stat) == 0
             ? "it was corrupt before; check the disk, and remove the copy named *.damaged"

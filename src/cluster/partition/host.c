@@ -7,6 +7,7 @@
 #include "cluster/partition/internal.h"
 #include "cluster/partition/owner.h"
 #include "disk/explain.h"
+#include "disk/wal/wal_shared.h"
 #include "obs/log.h"
 #include "skein/file.h"
 
@@ -181,9 +182,12 @@ open_shard(void *arg)
     list_init(&shard->cells);
     skein_scope_init(&shard->cell_fibers);
     skein_scope_init(&shard->serving);
-    for (uint32_t i = 0; i < PARTITION_CALL_BUCKETS; i++)
+    for (uint32_t i = 0; i < PARTITION_CALL_BUCKETS; i++) {
         list_init(&shard->calls[i]);
+        list_init(&shard->cells_by_id[i]);
+    }
     shard->cell_options = host->options.replica;
+    shard->cell_options.driver = replica_driver_open();
     cells_update(shard, &host->options.replica);
     host->shards[shard->index] = shard;
     int rc = mesh_init(shard);
@@ -200,13 +204,14 @@ refuse(void *owner, uint32_t node, const struct skein_public_key *key, struct by
 }
 
 static int
-check_saved_map(struct partition_host *host, char out_why[512])
+open_folder(struct partition_host *host, char out_why[512])
 {
     struct partition_map *map = NULL;
     char why[512];
-    if (host->options.root || partition_saved_map(host->root_dir, &map, why) < 0)
-        return 0;
-    int rc = standing_check(host, map, out_why);
+    bool has_map = partition_saved_map(host->root_dir, &map, why) == 0;
+    int rc = has_map && !host->options.root ? standing_check(host, map, out_why) : 0;
+    if (rc == 0)
+        rc = shard_logs_open(host, map, out_why);
     partition_map_unref(map);
     return rc;
 }
@@ -219,7 +224,7 @@ start(struct partition_host *host, char out_why[512])
         partition_on_shard(i, open_shard, host);
     int rc = partition_host_failure(host, out_why);
     if (rc == 0)
-        rc = check_saved_map(host, out_why);
+        rc = open_folder(host, out_why);
     if (rc < 0)
         return rc;
     host->guest.on_connection = mesh_on_connection;
@@ -330,6 +335,9 @@ await_cells(void *arg)
     struct partition_shard *shard = partition_host_shard(arg);
     skein_scope_join(&shard->cell_fibers);
     skein_scope_join(&shard->serving);
+    replica_driver_close(shard->cell_options.driver);
+    if (shard->cell_options.log)
+        wal_shared_close(shard->cell_options.log);
     return 0;
 }
 

@@ -13,6 +13,7 @@
 #include "core/trace/trace.h"
 #include "replica/link/link_tcp.h"
 #include "skein/call.h"
+#include "skein/file.h"
 #include "skein/shard.h"
 
 #define PARTITION_MS UINT64_C(1000000)
@@ -44,13 +45,14 @@ struct standing {
 
 /* This node's replica of one partition, with the fiber that looks after it. */
 struct cell {
-    struct skein_list link;
+    struct skein_list link, bucket_link;
     struct partition_shard *shard;
-    uint32_t id, since;
+    uint32_t id, since, lane;
     bool is_home;
     char *dir;
-    struct replica *replica;  /* NULL unless it takes calls */
-    struct cell_link *peers;  /* NULL unless the replica's link runs */
+    struct replica *replica;                    /* NULL unless it takes calls */
+    struct replica_link peers;                  /* the shard's mesh, as the replica uses it */
+    const struct replica_link_handler *handler; /* NULL unless the replica listens */
     struct skein_scope users; /* fibers that use the replica: calls from elsewhere, and a split */
     uint32_t user_count;
     uint32_t split_id;    /* the child of the last split that this process began from here */
@@ -67,12 +69,12 @@ struct partition_shard {
     struct partition_host *host;
     unsigned index;
     uint32_t node;
-    struct replica_options cell_options; /* the host's template, as last reloaded */
+    struct replica_options cell_options; /* as last reloaded, with the shard's driver and log */
     struct partition_map *map;
     struct skein_waitq map_changed;
     bool stopping;
     uint64_t stop_deadline_ns;
-    struct skein_list cells;
+    struct skein_list cells, cells_by_id[PARTITION_CALL_BUCKETS];
     struct skein_scope cell_fibers;
     struct skein_scope serving; /* calls for the directory */
     struct mesh mesh;
@@ -216,6 +218,8 @@ struct cell_dirs {
 };
 /* cell_dirs_list - empty if the folder cannot be read. **Ownership**: cell_dirs_deinit. */
 void cell_dirs_list(const struct partition_host *host, struct cell_dirs *out_dirs);
+void cell_dirs_of(const struct partition_host *host, const struct skein_names *names,
+                  struct cell_dirs *out_dirs);
 void cell_dirs_deinit(struct cell_dirs *dirs);
 /* cell_dirs_describe - add the directories of @partition, or of all, that @found lacks. */
 void cell_dirs_describe(struct partition_host *host, uint32_t partition, struct holdings *found);
@@ -248,10 +252,10 @@ int cell_dir_quarantine(struct cell *cell, char why[512]) SKEIN_MUST_CHECK;
  * best unlisted directory of the partition takes its place, if there is one. */
 int cell_dir_recover(struct cell *cell) SKEIN_MUST_CHECK;
 
-/* ---- cell_link.c ---- */
-struct replica_link *cell_link_open(struct cell *cell, const struct replica_options *options);
-void cell_link_on_message(struct cell_link *link, uint32_t from, struct bytes message);
-void cell_link_on_lost(struct cell_link *link, uint32_t node);
+/* ---- shard_log.c ---- */
+/* shard_logs_open - on shard 0, before any cell. @map is the saved one, or NULL. Suspends. */
+int shard_logs_open(struct partition_host *host, struct partition_map *map,
+                    char out_why[512]) SKEIN_MUST_CHECK;
 
 /* ---- cell_lead.c ---- */
 /* cell_lead - one step of a leader's duties. Suspends. **Returns** whether more can be done now. */

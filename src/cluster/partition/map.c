@@ -62,10 +62,22 @@ partition_map_owner(const struct partition_map *map, const struct partition_boun
 struct partition *
 partition_map_find(struct partition_map *map, uint32_t id)
 {
+    uint32_t place = map->places[id % BASE_COUNT_OF(map->places)];
+    if (place < map->count && map->partitions[place].id == id)
+        return &map->partitions[place];
     for (uint32_t i = 0; i < map->count; i++)
         if (map->partitions[i].id == id)
             return &map->partitions[i];
     return map->split.pending && map->split.child.id == id ? &map->split.child : NULL;
+}
+
+bool
+partition_has_other_voters(const struct partition *partition, uint32_t node)
+{
+    for (uint32_t i = 0; i < partition->holder_count; i++)
+        if (partition->holders[i].node != node && partition->holders[i].role != PARTITION_LEARNER)
+            return !partition->recovering;
+    return false;
 }
 
 struct partition_node *

@@ -90,6 +90,8 @@ struct partition_map {
     uint32_t node_count, count;
     struct partition_node *nodes; /* by number */
     struct partition *partitions; /* by start; one that equals its successor's owns nothing */
+    /* By id: where the partition was when the map was decoded. */
+    uint16_t places[SKEIN_PARTITION_COUNT_MAX];
 };
 
 /* ---- scheme.c ---- */
@@ -112,6 +114,8 @@ struct partition_map *partition_map_ref(struct partition_map *map);
 /* partition_map_unref - @map may be NULL. */
 void partition_map_unref(struct partition_map *map);
 
+/* partition_has_other_voters - whether others than @node can replace its replica. */
+bool partition_has_other_voters(const struct partition *partition, uint32_t node);
 /* partition_map_owner - the partition that owns @position. */
 struct partition *partition_map_owner(const struct partition_map *map,
                                       const struct partition_bound *position);

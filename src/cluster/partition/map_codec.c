@@ -243,8 +243,11 @@ partition_map_decode(struct bytes data)
     struct wire_reader in = wire_reader_of(data.data, data.count);
     struct partition_map *map = mem_zalloc(sizeof *map);
     map->refs = 1;
-    if (get_map(&in, map))
-        return map;
-    partition_map_unref(map);
-    return NULL;
+    if (!get_map(&in, map)) {
+        partition_map_unref(map);
+        return NULL;
+    }
+    for (uint32_t i = 0; i < map->count; i++)
+        map->places[map->partitions[i].id % BASE_COUNT_OF(map->places)] = (uint16_t)i;
+    return map;
 }

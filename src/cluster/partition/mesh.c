@@ -3,12 +3,14 @@
 #include <string.h>
 
 #include "cluster/partition/internal.h"
+#include "replica/wire/envelope.h"
 #include "skein/dns.h"
 #include "skein/group.h"
 #include "skein/tls.h"
 
 #define QUEUE_BYTES_MAX ((size_t)64 << 20)
 #define CONGESTED_BYTES ((size_t)128 << 10)
+#define SINCE_BYTES 4u
 #define KEPT_BYTES_MAX ((size_t)1 << 20)
 
 static void
@@ -198,6 +200,78 @@ partition_note(struct partition_shard *shard, uint32_t node, bool is_marked, str
     (void)mesh_send(shard, node, &head, first, rest, false);
 }
 
+static struct cell *
+cell_of(struct replica_link *link)
+{
+    return BASE_CONTAINER_OF(link, struct cell, peers);
+}
+
+static int
+link_start(struct replica_link *link, const struct replica_link_handler *handler)
+{
+    cell_of(link)->handler = handler;
+    return 0;
+}
+
+static void
+link_stop(struct replica_link *link)
+{
+    cell_of(link)->handler = NULL;
+}
+
+static bool
+link_connected(struct replica_link *link, uint32_t node)
+{
+    return mesh_connected(cell_of(link)->shard, node);
+}
+
+static int
+link_put(struct cell *cell, uint32_t node, struct bytes message, bool ahead)
+{
+    struct mesh_head head = {MESH_RAFT, cell->shard->node, cell->lane, cell->id};
+    uint8_t since[SINCE_BYTES];
+    wire_store(since, cell->since, sizeof since);
+    if (!mesh_connected(cell->shard, node))
+        return -SKEIN_EAGAIN;
+    return mesh_send(cell->shard, node, &head, bytes_borrow(since, sizeof since), message, ahead);
+}
+
+static int
+link_send(struct replica_link *link, uint32_t node, struct bytes message)
+{
+    return link_put(cell_of(link), node, message, false);
+}
+
+static int
+link_send_ahead(struct replica_link *link, uint32_t node, struct bytes message)
+{
+    return link_put(cell_of(link), node, message, true);
+}
+
+const struct replica_link_ops mesh_link_ops = {.name = "mesh",
+                                               .start = link_start,
+                                               .send = link_send,
+                                               .send_ahead = link_send_ahead,
+                                               .connected = link_connected,
+                                               .stop = link_stop};
+
+static void
+give_to_cell(struct cell *cell, uint32_t from, struct bytes message)
+{
+    if (!cell || !cell->handler || message.count <= SINCE_BYTES)
+        return;
+    uint32_t since = (uint32_t)wire_load(message.data, SINCE_BYTES);
+    message.data += SINCE_BYTES;
+    message.count -= SINCE_BYTES;
+    /* A node with a stale map may run a directory that it is going to delete. That must not be
+     * admitted in place of the one that the map lists now. */
+    struct partition *partition =
+        message.data[0] == ENVELOPE_GENESIS ? partition_map_find(cell->shard->map, cell->id) : NULL;
+    const struct partition_holder *holder = partition ? partition_holder(partition, from) : NULL;
+    if (!holder || holder->since <= since)
+        cell->handler->on_message(cell->handler->owner, from, message);
+}
+
 static int
 deliver(struct partition_shard *shard, uint32_t node, struct bytes message)
 {
@@ -228,9 +302,7 @@ deliver(struct partition_shard *shard, uint32_t node, struct bytes message)
     } else if (head.type == MESH_YIELD) {
         standing_on_yield(shard, head.from);
     } else if (head.type == MESH_RAFT) {
-        struct cell *cell = cell_find(shard, head.partition);
-        if (cell && cell->peers)
-            cell_link_on_message(cell->peers, head.from, message);
+        give_to_cell(cell_find(shard, head.partition), head.from, message);
     }
     return 0;
 }
@@ -256,7 +328,7 @@ mesh_on_lost(struct partition_shard *shard, uint32_t node)
     call_on_lost(shard, node);
     list_for_each (link, &shard->cells) {
         struct cell *cell = LIST_ENTRY(link, struct cell, link);
-        if (cell->peers)
-            cell_link_on_lost(cell->peers, node);
+        if (cell->handler)
+            cell->handler->on_lost(cell->handler->owner, node);
     }
 }

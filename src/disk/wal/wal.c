@@ -13,6 +13,9 @@
 #include "obs/log.h"
 #include "skein/error.h"
 #include "skein/group.h"
+#include "skein/shard.h"
+
+#define ROOM_RETRY_NS UINT64_C(1000000)
 
 static struct wal *wal_new(const struct wal_options *options);
 static int directory_make(struct wal *wal, char out_why[512]);
@@ -347,6 +350,37 @@ wal_submit(struct wal *wal, struct wal_write *write)
         wal->lazy_count++;
     skein_wake_one(&wal->writer_q);
     return 0;
+}
+
+struct outcome {
+    struct skein_waitq known;
+    int status; /* positive until then */
+};
+
+static void
+on_outcome(struct wal_write *write, int status)
+{
+    struct outcome *outcome = write->owner;
+    outcome->status = status;
+    skein_wake_all(&outcome->known);
+}
+
+int
+wal_write_now(struct wal *wal, struct wal_write write)
+{
+    struct outcome outcome = {.status = 1};
+    int rc;
+    skein_waitq_init(&outcome.known);
+    write.sync = true;
+    write.on_durable = on_outcome;
+    write.owner = &outcome;
+    skein_shield(true);
+    while ((rc = wal_submit(wal, &write)) == -SKEIN_EAGAIN)
+        (void)!skein_sleep(skein_deadline_in(ROOM_RETRY_NS));
+    while (rc == 0 && outcome.status > 0)
+        (void)!skein_wait(&outcome.known, SKEIN_NEVER);
+    skein_shield(false);
+    return rc < 0 ? rc : outcome.status;
 }
 
 void

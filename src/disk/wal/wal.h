@@ -71,6 +71,7 @@ struct wal_options {
      * goes. On the scrubber's fiber; must not suspend. */
     void (*on_rot)(void *owner, uint32_t group);
     uint64_t queue_bytes_max; /* 256 MiB queued and not durable: wal_submit refuses beyond */
+    enum { WAL_METRICS_PLAIN, WAL_METRICS_SHARED /* with a label */, WAL_METRICS_NONE } metrics;
 };
 
 /* Groups have the ids 0 to WAL_GROUPS_MAX - 1. A log with small segments has room for fewer: what
@@ -134,6 +135,10 @@ struct wal_write {
  * **Returns** 0; on_durable is not called after -SKEIN_EAGAIN: queue_bytes_max; -SKEIN_ETOOBIG: a
  * new group and the log has as many as it can carry; -SKEIN_ELATCHED; -SKEIN_ECLOSED. */
 int wal_submit(struct wal *wal, struct wal_write *write) SKEIN_MUST_CHECK;
+
+/* wal_write_now - submit @write with a sync, waiting for room if need be, and wait until it is
+ * durable. It cannot be cancelled. **Returns** 0, or as wal_submit and on_durable. */
+int wal_write_now(struct wal *wal, struct wal_write write) SKEIN_MUST_CHECK;
 
 /* wal_compact - @group's entries up to @index are covered by a durable checkpoint (@index, @term):
  * segments that hold nothing newer are removed, after a segment that carries hard state and start

@@ -7,6 +7,7 @@
 
 #include "base/mem.h"
 #include "disk/explain.h"
+#include "disk/wal/wal_reference.h"
 #include "skein/error.h"
 #include "skein/file.h"
 
@@ -115,8 +116,8 @@ inspect_all(struct wal *wal, struct wal_inspect *inspect, char out_why[512])
     return readable ? 0 : rc;
 }
 
-int
-wal_inspect(const char *dir, struct wal_inspect *out_inspect, char out_why[512])
+static int
+inspect_own(const char *dir, struct wal_inspect *out_inspect, char out_why[512])
 {
     *out_inspect = (struct wal_inspect){0};
     if (strlen(dir) > WAL_PATH_BYTES - 32)
@@ -127,6 +128,67 @@ wal_inspect(const char *dir, struct wal_inspect *out_inspect, char out_why[512])
     if (rc < 0)
         wal_inspect_deinit(out_inspect);
     return rc;
+}
+
+/* Leaves only the part of @reference in @inspect, as group 0. False if it has none. */
+static bool
+narrow(struct wal_inspect *inspect, const struct wal_reference *reference)
+{
+    struct wal_group_recovery token = wal_recovery_take(&inspect->log, reference->group + 1);
+    struct wal_group_recovery own = wal_recovery_take(&inspect->log, reference->group);
+    bool is_own = token.hard_state.vote == reference->token;
+    uint64_t torn_bytes = inspect->log.torn_bytes;
+    wal_group_recovery_deinit(&token);
+    wal_recovery_deinit(&inspect->log);
+    if (!is_own) {
+        wal_group_recovery_deinit(&own);
+        return false;
+    }
+    inspect->log = (struct wal_recovery){mem_alloc(sizeof own), 1, torn_bytes};
+    inspect->log.groups[0] = own;
+    inspect->log.groups[0].group = 0;
+    return true;
+}
+
+static int
+inspect_shared(const char *dir, const struct wal_reference *reference,
+               struct wal_inspect *out_inspect, char out_why[512])
+{
+    static const char *const suffixes[] = {"", ".damaged"};
+    char folder[WAL_LONG_PATH_BYTES], path[WAL_LONG_PATH_BYTES];
+    snprintf(folder, sizeof folder, "%.4000s/../..", dir);
+    wal_orphan_path(folder, reference->token, path);
+    int rc = inspect_own(path, out_inspect, out_why);
+    for (size_t i = 0; i < BASE_COUNT_OF(suffixes) && rc == -ENOENT; i++) {
+        wal_shared_path(folder, reference->number, suffixes[i], path);
+        rc = inspect_own(path, out_inspect, out_why);
+        if (rc == 0 && !narrow(out_inspect, reference) &&
+            out_inspect->verdict != WAL_INSPECT_DAMAGED) {
+            wal_inspect_deinit(out_inspect);
+            rc = -ENOENT;
+        }
+    }
+    if (rc == 0)
+        out_inspect->identity = reference->identity;
+    if (rc != -ENOENT)
+        return rc;
+    snprintf(out_why, 512, "%.300s: the shared log that it refers to is gone", dir);
+    return -SKEIN_ENOTFOUND;
+}
+
+int
+wal_inspect(const char *dir, struct wal_inspect *out_inspect, char out_why[512])
+{
+    struct wal_reference reference;
+    *out_inspect = (struct wal_inspect){0};
+    int rc = wal_reference_read(dir, &reference, out_why);
+    if (rc == 0)
+        return inspect_shared(dir, &reference, out_inspect, out_why);
+    if (rc != -SKEIN_ECORRUPT)
+        return rc == -SKEIN_EFORMAT ? rc : inspect_own(dir, out_inspect, out_why);
+    out_inspect->verdict = WAL_INSPECT_DAMAGED;
+    memcpy(out_inspect->why, out_why, sizeof out_inspect->why);
+    return 0;
 }
 
 void

@@ -37,7 +37,8 @@ struct wal_inspect {
 };
 
 /*
- * wal_inspect - read the log in @dir. **Ownership**: wal_inspect_deinit.
+ * wal_inspect - read the log in @dir, or its part of a shared log (wal_shared.h), as group 0.
+ * **Ownership**: wal_inspect_deinit.
  * **Returns** 0, whatever the verdict; -SKEIN_ENOTFOUND: no segment there; -SKEIN_EFORMAT: of
  * another version; -errno; @out_why says which file. **Runs on** a fiber, suspends.
  */

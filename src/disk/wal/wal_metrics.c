@@ -49,10 +49,13 @@ wal_metrics_open(struct wal *wal)
 {
     static const struct skein_histogram_options latency = {
         .lowest = 1000, .highest = 60000000000, .digits = 2};
+    static const struct skein_label shared = {"log", "partitions"};
     struct skein_metrics *metrics = skein_shard_metrics();
     (void)!skein_histogram_open(&wal->sync_latency, &latency);
     /* A registry that is full has counted it: a log without figures is a log all the same. */
-    (void)!skein_metrics_add(metrics, wal, rows, BASE_COUNT_OF(rows), NULL, 0);
+    if (wal->options.metrics != WAL_METRICS_NONE)
+        (void)!skein_metrics_add(metrics, wal, rows, BASE_COUNT_OF(rows), &shared,
+                                 wal->options.metrics == WAL_METRICS_SHARED);
 }
 
 void

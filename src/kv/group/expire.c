@@ -15,6 +15,7 @@
 
 /* Empty batches in one round, of all Raft groups together. Each removes up to 64 keys. */
 #define ROUND_BATCHES_MAX 256u
+#define DORMANT_CHECK_MS 5000u
 
 _Static_assert(EXPIRE_CHECK_NS <= KEYSPACE_SOON_MS * MS_NS, "no expiry is slept through");
 
@@ -103,6 +104,19 @@ set_alarm(const struct kv_expirer *expirer, struct skein_waitq *alarm)
         kv_machine_keys(replica_machine(group_of(expirer, i)))->expires_soon = alarm;
 }
 
+/* Nothing is written while a replica is dormant, so only time can make a key due. Log time follows
+ * a clock that may be set, so a distant expiry is looked at again now and then. */
+static uint64_t
+dormant_deadline_ns(struct replica *replica)
+{
+    uint64_t next_ms = kv_machine_next_expiry_ms(replica_machine(replica));
+    if (!replica_leads(replica) || next_ms == UINT64_MAX)
+        return SKEIN_NEVER;
+    uint64_t log_ms = replica_now_ms(replica), left_ms = next_ms > log_ms ? next_ms - log_ms : 0;
+    left_ms = left_ms < DORMANT_CHECK_MS ? left_ms : DORMANT_CHECK_MS;
+    return skein_deadline_in(left_ms * MS_NS > EXPIRE_GAP_NS ? left_ms * MS_NS : EXPIRE_GAP_NS);
+}
+
 static void
 expirer_main(void *arg)
 {
@@ -112,6 +126,11 @@ expirer_main(void *arg)
     set_alarm(expirer, &alarm);
     for (int rc = 0; rc == 0 || rc == -SKEIN_ETIMEDOUT;) {
         uint64_t wait_ns = expire_due(expirer), deadline_ns = skein_deadline_in(wait_ns);
+        struct skein_waitq *dormancy = replica_dormancy(expirer->replica);
+        if (dormancy && wait_ns == EXPIRE_CHECK_NS) {
+            rc = skein_wait(dormancy, dormant_deadline_ns(expirer->replica));
+            continue;
+        }
         /* The gap between rounds is kept whatever is written meanwhile. */
         rc = wait_ns <= EXPIRE_GAP_NS ? skein_sleep(deadline_ns) : skein_wait(&alarm, deadline_ns);
     }

@@ -55,6 +55,10 @@ members_answers(const struct replica *replica, uint32_t node)
     if (node == replica->host->options.node)
         return true;
     const struct peer *peer = host_peer(replica->host, node);
+    if (replica->host->schedule.is_dormant) {
+        timeout_ns += BEAT_DORMANT_NS;
+        peer = peer && replica->host->link->ops->connected(replica->host->link, node) ? peer : NULL;
+    }
     return peer && peer->heard_ns && skein_now_ns() - peer->heard_ns <= timeout_ns;
 }
 

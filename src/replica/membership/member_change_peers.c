@@ -25,7 +25,8 @@ timeouts_ns(const struct host *host, uint32_t count)
 static void
 forget_peer(struct host *host, struct peer *peer)
 {
-    host->link->ops->drop_peer(host->link, peer->node);
+    if (host->link->ops->drop_peer)
+        host->link->ops->drop_peer(host->link, peer->node);
     for (uint32_t i = 0; i < host->group_count; i++)
         forward_lost(host->groups[i], peer->node);
     peer->gone = true;
@@ -75,7 +76,7 @@ take_peer(struct host *host, const struct replica_peer *wanted)
     }
     peer->gone = false;
     peer->leaving_ns = 0;
-    int rc = host->link->ops->set_peer(host->link, wanted);
+    int rc = host->link->ops->set_peer ? host->link->ops->set_peer(host->link, wanted) : 0;
     if (rc < 0)
         obs_log(OBS_ERROR, "replica", "no way to a peer", "node=%u peer=%u error=%s",
                 host->options.node, wanted->node, skein_error_name(rc));
@@ -209,7 +210,8 @@ bool
 members_lonely(const struct replica *replica, uint64_t now_ns)
 {
     bool follows = replica->phase == REPLICA_RUNNING || replica->phase == REPLICA_JOINING;
-    return replica->raft && follows && !replica_is_leader(replica) &&
+    bool is_dormant = replica->host->schedule.is_dormant;
+    return replica->raft && follows && !replica_is_leader(replica) && !is_dormant &&
            now_ns - leader_heard_ns(replica) >= timeouts_ns(replica->host, LONELY_TIMEOUTS) / 2;
 }
 

@@ -69,7 +69,7 @@ balance_measure(struct host *host, uint64_t now_ns)
     uint64_t total = 0;
     bool known = true;
     /* A group that sleeps has nothing to do. */
-    list_for_each (link, &host->driver.awake) {
+    list_for_each (link, &host->schedule.awake) {
         struct replica *replica = LIST_ENTRY(link, struct replica, awake_link);
         struct group_load *load = &replica->load_now;
         if (!replica_is_leader(replica))
@@ -138,7 +138,7 @@ static void
 look_for(struct host *host, const struct peer *peer, uint64_t now_ns, struct move *best)
 {
     uint64_t difference = host->balance.load - peer->load;
-    list_for_each (link, &host->driver.awake) {
+    list_for_each (link, &host->schedule.awake) {
         struct replica *replica = LIST_ENTRY(link, struct replica, awake_link);
         uint64_t load = balance_of(replica), gain = gain_of(load, difference);
         if (gain < host->options.balance_load || gain <= best->gain || is_at_its_writers(replica) ||

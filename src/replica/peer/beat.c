@@ -2,6 +2,9 @@
 /*
  * Nodes watched for all groups together. A group that sleeps has no timer, so nobody in it notices
  * that its leader's node died; the host does, and wakes the group, whose members then elect.
+ *
+ * The hosts of a shared driver are too many to send beats. Their groups wake when the connection
+ * breaks, when a request is not answered at once, or when status messages stay away.
  */
 #include "replica/state.h"
 #include "skein/shard.h"
@@ -33,30 +36,39 @@ wake_led_by(struct host *host, uint32_t node)
 {
     for (uint32_t i = 0; i < host->group_count; i++) {
         struct replica *replica = host->groups[i];
-        if (!replica->raft || replica->awake ||
-            replica_raft_node(raft_leader(replica->raft)) != node)
-            continue;
-        raft_wake(replica->raft);
-        replica_signal(replica);
+        if (replica->raft && !replica->awake &&
+            replica_raft_node(raft_leader(replica->raft)) == node)
+            replica_wake(replica);
     }
 }
 
 void
 beat_tick(struct host *host, uint64_t now_ns)
 {
-    uint64_t timeout_ns = host->options.election_ticks * host->options.tick_ns;
+    bool beats = !host->options.driver;
+    uint64_t timeout_ns =
+        beats ? host->options.election_ticks * host->options.tick_ns : BEAT_DORMANT_NS * 3 / 2;
     if (host->options.quiesce_ticks == 0 || host->genesis.state == GENESIS_UNBORN)
         return;
     for (uint32_t i = 0; i < host->peer_count; i++) {
         struct peer *peer = &host->peers[i];
         if (peer->gone)
             continue;
-        say_here(host, peer, now_ns);
+        if (beats)
+            say_here(host, peer, now_ns);
         /* While it is silent a group may still be told to sleep by what it said before. */
         peer->silent = now_ns - peer->heard_ns > timeout_ns;
         if (peer->silent)
             wake_led_by(host, peer->node);
     }
+}
+
+void
+beat_tick_group(struct replica *replica)
+{
+    bool is_awaited = replica->awaits || !list_is_empty(&replica->queue);
+    if (replica->host->options.driver && is_awaited)
+        raft_wake(replica->raft);
 }
 
 void

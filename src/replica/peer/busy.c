@@ -54,7 +54,7 @@ note_work(struct host *first, uint64_t now_ns)
     for (struct host *host = first; host; host = next_host(host, first)) {
         host->busy.worked_ns = now_ns;
         /* The disk's answers waited for this node, which is no reason to give up leadership. */
-        bool was_held = now_ns > host->driver.next_tick_ns + host->options.tick_ns;
+        bool was_held = now_ns > host->schedule.next_tick_ns + host->options.tick_ns;
         for (uint32_t i = 0; was_held && i < host->group_count; i++)
             host->groups[i]->writes.moved_ns = now_ns;
     }

@@ -72,6 +72,10 @@ card_on_message(struct host *host, uint32_t from, struct bytes message)
     bool is_asked = twin_heard(host, peer, &card) || !peer->has_card;
     if (is_asked && host->genesis.state != GENESIS_UNBORN)
         tell(host, peer);
+    /* A node that has restarted would otherwise learn of its leader only by standing for election.
+     */
+    if (is_asked && host->schedule.is_dormant && replica_is_leader(host->groups[0]))
+        replica_wake(host->groups[0]);
     peer->has_card = true;
     peer->clock_offset_ms = trusted_offset_ms(card.wall_ms);
     peer->rank = card.rank;

@@ -21,7 +21,8 @@ void
 inbox_on_message(void *owner, uint32_t from, struct bytes message)
 {
     struct host *host = owner;
-    if (message.count == 0 || host->failure < 0 || host->ending)
+    if (message.count == 0 || host->failure < 0 || host->ending ||
+        (!host->link->ops->set_peer && !host_peer(host, from)))
         return;
     if (message.data[0] == ENVELOPE_BEAT) {
         busy_on_beat(host, from, message);

@@ -30,7 +30,6 @@ begin(struct host *host, struct peer *peer, uint32_t node, uint64_t process)
 {
     *host = (struct host){
         .forwarding.session = process, .options.node = node, .raft_id = DISK, .groups = groups};
-    skein_waitq_init(&host->driver.wake);
     skein_waitq_init(&host->requests.idle_wake);
     *peer = (struct peer){.node = 3 - node};
 }

@@ -6,10 +6,11 @@
 #include "skein/file.h"
 #include "skein/shard.h"
 #include "disk/explain.h"
+#include "disk/wal/wal_shared.h"
 #include "obs/log.h"
+#include "raft/inspect.h"
 #include "replica/recovery/log_repair.h"
 #include "skein/error.h"
-#include "skein/metrics.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -60,7 +61,7 @@ check_log_exists(struct host *host, char out_why[512])
     bool found = false; /* segments that wait to be used again are no log */
     for (size_t i = 0; rc == 0 && i < names.count; i++) {
         const char *end = strrchr(names.names[i], '.');
-        found = found || (end && strcmp(end, ".wal") == 0);
+        found |= (end && strcmp(end, ".wal") == 0) || strcmp(names.names[i], WAL_SHARED_NAME) == 0;
     }
     if (rc == 0)
         skein_names_deinit(&names);
@@ -87,12 +88,15 @@ open_log(struct host *host, struct wal_recovery *out_recovery, char out_why[512]
                                   .scrub_period_ns = host->options.scrub_period_ns,
                                   .on_rot = scrub_on_rot,
                                   .owner = host};
+    options.metrics = host->options.no_metrics ? WAL_METRICS_NONE : WAL_METRICS_PLAIN;
     options.identity.node = host->raft_id;
     for (uint32_t i = 0; i < 16; i++)
         options.identity.cluster[i] = host->identity.map.cluster[i];
-    rc = wal_open(&host->wal, &options, &host->wal_scope, out_recovery, out_why);
-    if (rc == 0 && host->options.no_metrics)
-        skein_metrics_remove(skein_shard_metrics(), host->wal);
+    if (host->options.log)
+        rc = wal_shared_join(host->options.log, &options, &host->wal, &host->groups[0]->log_group,
+                             out_recovery, out_why);
+    else
+        rc = wal_open(&host->wal, &options, &host->wal_scope, out_recovery, out_why);
     if (rc < 0 || host->identity.log_begun)
         return rc;
     struct identity next = host->identity;
@@ -123,44 +127,6 @@ recover_continues(const struct wal_group_recovery *log, const struct raft_snapsh
             return log->entries[i].term == snapshot->term;
     return log->entry_count > 0 && log->entries[0].index == snapshot->index + 1 &&
            log->start_index == snapshot->index && log->start_term == snapshot->term;
-}
-
-struct cut {
-    struct wal_write write;
-    struct skein_waitq wake;
-    int status;
-    bool done;
-};
-
-static void
-on_cut(struct wal_write *write, int status)
-{
-    struct cut *cut = write->owner;
-    cut->status = status;
-    cut->done = true;
-    skein_wake_all(&cut->wake);
-}
-
-/* Durable when this returns. @snapshot: NULL, or the log is cut at it. */
-static int
-write_state(struct replica *replica, const struct raft_snapshot *snapshot,
-            const struct raft_hard_state *hard_state)
-{
-    struct cut cut = {.write = {.group = replica->group,
-                                .hard_state = hard_state,
-                                .snapshot = snapshot,
-                                .sync = true,
-                                .on_durable = on_cut,
-                                .owner = &cut}};
-    skein_waitq_init(&cut.wake);
-    int rc = wal_submit(replica->host->wal, &cut.write);
-    if (rc < 0)
-        return rc;
-    skein_shield(true);
-    while (!cut.done)
-        (void)!skein_wait(&cut.wake, SKEIN_NEVER);
-    skein_shield(false);
-    return cut.status;
 }
 
 static void
@@ -229,7 +195,10 @@ open_raft(struct replica *replica, struct wal_group_recovery *log,
         log->hard_state.commit = snapshot->index;
     }
     if (promised || !continues) {
-        rc = write_state(replica, continues ? NULL : snapshot, &log->hard_state);
+        rc = wal_write_now(replica->host->wal,
+                           (struct wal_write){.group = replica->log_group,
+                                              .hard_state = &log->hard_state,
+                                              .snapshot = continues ? NULL : snapshot});
         if (rc < 0) {
             snprintf(out_why, 512, "%.400s: cannot be written to (%s)", replica->host->wal_dir,
                      skein_error_name(rc));
@@ -319,8 +288,10 @@ start_all(struct host *host, struct wal_recovery *recovery, const struct raft_sn
     int rc = 0;
     for (uint32_t i = 0; i < host->group_count && rc == 0; i++) {
         struct replica *replica = host->groups[i];
-        struct wal_group_recovery own = wal_recovery_take(recovery, i);
+        struct wal_group_recovery own = wal_recovery_take(recovery, replica->log_group);
         rc = start_replica(replica, &own, &snapshots[i], out_why);
+        if (rc == 0 && host->options.log)
+            wal_shared_begin(host->options.log, replica->log_group);
         wal_group_recovery_deinit(&own);
         if (rc == 0)
             replica_signal(replica);
@@ -344,4 +315,52 @@ recover_start(struct host *host, char out_why[512])
     wal_recovery_deinit(&recovery);
     mem_free(snapshots);
     return rc;
+}
+
+/* What the log would have once it had taken all that the core wants written. */
+static struct wal_group_recovery
+state_of(const struct raft *raft)
+{
+    struct raft_status status;
+    raft_status(raft, &status);
+    struct wal_group_recovery state = {.hard_state = status.hard_state};
+    raft_log_base(raft, &state.start_index, &state.start_term);
+    state.entry_count = status.last_index - state.start_index;
+    state.entries = mem_alloc((state.entry_count + 1) * sizeof *state.entries);
+    for (size_t i = 0; i < state.entry_count; i++) {
+        state.entries[i] = *raft_entry_at(raft, state.start_index + 1 + i);
+        state.entries[i].data = bytes_ref(state.entries[i].data);
+    }
+    return state;
+}
+
+static void
+leave_log(struct host *host)
+{
+    struct replica *replica = host->groups[0];
+    /* Writes complete in order, and those without a sync wait for one. A log that has failed
+     * refuses this write, and completes the others by itself. */
+    if (replica->writes.pending_count > 0)
+        (void)!wal_write_now(host->wal, (struct wal_write){.group = replica->log_group});
+    skein_shield(true);
+    while (replica->writes.pending_count > 0)
+        (void)!skein_sleep(skein_deadline_in(UINT64_C(1000000)));
+    skein_shield(false);
+    struct wal_group_recovery state = {0};
+    if (replica->raft)
+        state = state_of(replica->raft);
+    wal_shared_leave(host->options.log, replica->log_group, replica->raft ? &state : NULL);
+}
+
+void
+recover_close_log(struct host *host)
+{
+    if (host->wal && host->options.log) {
+        leave_log(host);
+    } else if (host->wal) {
+        wal_close(host->wal);
+        skein_scope_join(&host->wal_scope);
+        wal_free(host->wal);
+    }
+    host->wal = NULL;
 }

@@ -20,8 +20,8 @@ gather_until(struct replica *replica, uint64_t end_ns, uint64_t now_ns)
     struct host *host = replica->host;
     if (now_ns >= end_ns)
         return false;
-    if (host->driver.gather_end_ns == 0 || end_ns < host->driver.gather_end_ns)
-        host->driver.gather_end_ns = end_ns;
+    if (host->schedule.gather_end_ns == 0 || end_ns < host->schedule.gather_end_ns)
+        host->schedule.gather_end_ns = end_ns;
     replica->gathers = true;
     return true;
 }

@@ -106,7 +106,7 @@ has_only_held_writes(const struct replica *replica)
 static bool
 is_early(struct replica *replica, uint32_t count, size_t bytes, uint64_t now_ns)
 {
-    if (replica->host->group_count > 1)
+    if (wave_is_on(replica->host))
         return has_only_held_writes(replica);
     if (bytes >= GATHER_BYTES)
         return false;
@@ -124,7 +124,7 @@ void
 propose_answered(struct replica *replica, const struct proposal *proposal)
 {
     size_t bytes;
-    if (replica->host->group_count > 1)
+    if (wave_is_on(replica->host))
         return;
     uint32_t waiting = measure(replica, &bytes);
     if (proposal->link.next != &replica->proposals)

@@ -29,7 +29,7 @@ leave(struct replica *replica, struct request *request)
 {
     unlink_request(replica, request);
     timing_leave(request);
-    wave_leave(replica->host, request);
+    wave_leave(&replica->host->driver->wave, request);
     request->state = REQUEST_DONE;
     skein_assert(replica->host->requests.pending_bytes >= cost(request));
     replica->host->requests.pending_bytes -= cost(request);
@@ -73,7 +73,7 @@ request_enqueue(struct replica *replica, struct request *request)
 {
     list_push_back(&replica->queue, &request->link);
     replica->host->requests.pending_bytes += cost(request);
-    if (request->kind == REPLICA_WRITE && replica->host->group_count == 1)
+    if (request->kind == REPLICA_WRITE && !wave_is_on(replica->host))
         gather_on_request(&replica->writers, skein_now_ns());
 }
 

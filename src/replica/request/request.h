@@ -57,7 +57,7 @@ struct request {
     const struct proposal *proposal; /* while it is proposed */
     struct request_timing timing;
     struct txn_wait wait;
-    struct skein_list wave_link; /* host_wave.held */
+    struct skein_list wave_link; /* wave.held */
     uint64_t wave;               /* in which it left; 0: none */
 
     /* where it came from; 0: here */

@@ -7,9 +7,10 @@
 #include <stdint.h>
 
 #include "base/list.h"
+#include "skein/timer.h"
 
 /*
- * Group commit across the Raft groups of a host. The groups share one log and one link to each
+ * Group commit across the Raft groups of a driver. The groups share one log and one link to each
  * peer, so their entries share a sync and a message if they are proposed in the same round of the
  * driver. Each group alone sees too few writes to wait for the others.
  *
@@ -18,13 +19,13 @@
  * last one's clients are back. Each of the two waits ends after 2 ms, or up to 10 ms after a large
  * wave. A leader proposes a forwarded write at once, because the write has waited at its origin.
  *
- * A host with one group has no waves: its leader collects the writes (gather.c).
+ * A driver with one group has no waves: its leader collects the writes (gather.c).
  */
 
 struct host;
 struct request;
 
-struct host_wave {
+struct wave {
     struct skein_list held; /* the next wave; its requests are also in their groups' queues */
     uint32_t held_count;
     size_t held_bytes;
@@ -35,17 +36,20 @@ struct host_wave {
 
     uint32_t expected_count; /* the next wave leaves with so many, once the last is answered, */
     uint64_t end_ns;         /* or at this time */
+    struct skein_timer timer;
 };
 
+void wave_init(struct wave *wave);
+void wave_deinit(struct wave *wave);
+/* wave_is_on - whether the driver of @host has several groups. */
+bool wave_is_on(const struct host *host);
 /* wave_join - hold the queued @request for the next wave. false: it is to go at once. */
 bool wave_join(struct host *host, struct request *request);
 /* wave_holds - whether @request waits for its wave. */
 bool wave_holds(const struct request *request);
 /* wave_leave - @request has ended. */
-void wave_leave(struct host *host, struct request *request);
+void wave_leave(struct wave *wave, struct request *request);
 /* wave_turn - release the next wave if it is due, and signal its groups. */
-void wave_turn(struct host *host, uint64_t now_ns);
-/* wave_due_ns - the latest time for wave_turn, or SKEIN_NEVER. */
-uint64_t wave_due_ns(const struct host *host);
+void wave_turn(struct wave *wave, uint64_t now_ns);
 
 #endif

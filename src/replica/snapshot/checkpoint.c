@@ -104,7 +104,7 @@ cut(struct replica *replica, const struct raft_snapshot *snapshot, uint64_t log_
     raft_compact(replica->raft, snapshot, from);
     replica_signal(replica);
     snapshot_send_hold(replica);
-    wal_compact(replica->host->wal, replica->group, snapshot->index, snapshot->term);
+    wal_compact(replica->host->wal, replica->log_group, snapshot->index, snapshot->term);
     checkpoint_forget_marks(replica, from);
     if (!is_file) {
         drop_file(replica);
@@ -158,7 +158,8 @@ take_file(struct replica *replica, struct raft_snapshot *out_snapshot)
         (void)!skein_sleep(skein_deadline_in(20 * UINT64_C(1000000)));
     *out_snapshot = sink.info.snapshot;
     if (mutation_on(MUTATION_LOG_CUT_EARLY))
-        wal_compact(replica->host->wal, replica->group, out_snapshot->index, out_snapshot->term);
+        wal_compact(replica->host->wal, replica->log_group, out_snapshot->index,
+                    out_snapshot->term);
     int rc = save(replica, &sink);
     if (rc == 0)
         replica->checkpoint.file_bytes = sink.written_bytes;

@@ -116,7 +116,7 @@ snapshot_send_hold(struct replica *replica)
         if (send && is_held(send, all_bytes) && (held == 0 || send->snapshot.index < held))
             held = send->snapshot.index;
     }
-    wal_hold(replica->host->wal, replica->group, held);
+    wal_hold(replica->host->wal, replica->log_group, held);
 }
 
 static uint64_t

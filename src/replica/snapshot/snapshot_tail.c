@@ -49,7 +49,7 @@ next_run(struct tail *tail, uint64_t first_index)
     }
     tail->accepted = tail->sent = 0;
     tail->way_bytes = 0;
-    int rc = wal_read(replica->host->wal, replica->group, tail->index + 1, run);
+    int rc = wal_read(replica->host->wal, replica->log_group, tail->index + 1, run);
     while (rc == 0 && run->entry_count > 0 &&
            run->entries[run->entry_count - 1].index >= first_index)
         bytes_unref(&run->entries[--run->entry_count].data);

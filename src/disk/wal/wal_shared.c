@@ -1,0 +1,444 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "disk/wal/wal_shared.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "disk/explain.h"
+#include "disk/wal/wal_reference.h"
+#include "obs/log.h"
+#include "skein/error.h"
+#include "skein/file.h"
+#include "skein/shard.h"
+#include "skein/sync.h"
+
+#define QUEUE_BYTES_MAX (UINT64_C(256) << 20)
+
+/* Member n has its entries in group 2n, and its token in group 2n + 1. */
+struct member {
+    enum {
+        MEMBER_FREE,
+        MEMBER_FOUND, /* by recovery, and no directory has claimed it yet */
+        MEMBER_KEPT,  /* `state` is what the log has */
+        MEMBER_BUSY,  /* it has joined, or is being imported */
+        MEMBER_LEFT   /* `state` may be ahead of the log, so it must not be continued here */
+    } status;
+    uint64_t token;
+    struct wal_group_recovery state;
+    void (*on_rot)(void *owner, uint32_t group);
+    void *owner;
+};
+
+struct wal_shared {
+    struct wal_shared_options options;
+    char *folder;
+    char dir[WAL_LONG_PATH_BYTES];
+    struct wal *wal; /* NULL until there is a log */
+    struct skein_scope scope;
+    struct skein_mutex existence; /* held while the log is created or deleted */
+    struct member *members;       /* may move while a fiber is suspended */
+    size_t count, capacity;
+};
+
+static struct member *
+member_of(struct wal_shared *shared, uint32_t group)
+{
+    while (shared->count <= group / 2) {
+        mem_grow(&shared->members, &shared->capacity, shared->count, sizeof *shared->members);
+        shared->members[shared->count++] = (struct member){0};
+    }
+    return &shared->members[group / 2];
+}
+
+static bool
+has(const struct wal_shared *shared, const struct wal_reference *reference)
+{
+    return reference->number == shared->options.number && reference->group % 2 == 0 &&
+           reference->group / 2 < shared->count &&
+           shared->members[reference->group / 2].token == reference->token;
+}
+
+static void
+on_rot(void *owner, uint32_t group)
+{
+    const struct member *member = member_of(owner, group);
+    if (member->on_rot && group % 2 == 0)
+        member->on_rot(member->owner, 0);
+}
+
+static int
+open_log(struct wal_shared *shared, char out_why[512])
+{
+    struct wal_options options = {.dir = shared->dir,
+                                  .identity = WAL_SHARED_IDENTITY,
+                                  .segment_bytes = shared->options.segment_bytes,
+                                  .scrub_period_ns = shared->options.scrub_period_ns,
+                                  .queue_bytes_max = QUEUE_BYTES_MAX,
+                                  .metrics = WAL_METRICS_SHARED,
+                                  .on_rot = on_rot,
+                                  .owner = shared};
+    struct wal_recovery recovery;
+    while (wal_groups_max(options.segment_bytes) < 2 * (uint64_t)shared->options.member_count_max)
+        options.segment_bytes *= 2;
+    int rc = wal_open(&shared->wal, &options, &shared->scope, &recovery, out_why);
+    if (rc < 0)
+        return rc;
+    for (size_t i = 0; i < recovery.group_count; i++) {
+        uint32_t group = recovery.groups[i].group;
+        struct member *member = member_of(shared, group);
+        member->status = MEMBER_FOUND;
+        if (group % 2)
+            member->token = recovery.groups[i].hard_state.vote;
+        else
+            member->state = wal_recovery_take(&recovery, group);
+    }
+    wal_recovery_deinit(&recovery);
+    return 0;
+}
+
+static int
+quarantine(struct wal_shared *shared, char why[512])
+{
+    char aside[WAL_LONG_PATH_BYTES], quoted[600];
+    struct skein_stat stat;
+    wal_shared_path(shared->folder, shared->options.number, ".damaged", aside);
+    obs_quote(quoted, sizeof quoted, why, strlen(why));
+    if (skein_file_stat(aside, &stat) == 0) {
+        snprintf(why, 512, "%.300s; it was corrupt before: check the disk, and remove %.130s",
+                 quoted, aside);
+        return -SKEIN_ECORRUPT;
+    }
+    obs_log(OBS_ERROR, "wal", "corrupt log quarantined; other nodes will replace its replicas",
+            "why=%s", quoted);
+    int rc = skein_file_rename(shared->dir, aside);
+    if (rc == 0)
+        rc = skein_file_sync_directory(shared->folder);
+    return rc < 0 ? disk_explain(rc, "cannot quarantine", shared->dir, why) : 0;
+}
+
+int
+wal_shared_open(struct wal_shared **out_shared, const struct wal_shared_options *options,
+                char out_why[512])
+{
+    struct wal_shared *shared = mem_zalloc(sizeof *shared);
+    struct skein_stat stat;
+    skein_assert(2 * (uint64_t)options->member_count_max <= WAL_GROUPS_MAX);
+    shared->options = *options;
+    shared->options.folder = shared->folder = mem_strdup(options->folder);
+    wal_shared_path(shared->folder, options->number, "", shared->dir);
+    skein_scope_init(&shared->scope);
+    skein_mutex_init(&shared->existence);
+    int rc = skein_file_stat(shared->dir, &stat) == -ENOENT ? 0 : open_log(shared, out_why);
+    if (rc == -SKEIN_ECORRUPT && options->may_quarantine)
+        rc = quarantine(shared, out_why);
+    if (rc < 0)
+        wal_shared_close(shared);
+    else
+        *out_shared = shared;
+    return rc;
+}
+
+static void
+lock(struct wal_shared *shared)
+{
+    int rc = skein_mutex_lock(&shared->existence, SKEIN_NEVER);
+    skein_assert(rc == 0); /* the caller is shielded */
+}
+
+static void
+close_log(struct wal_shared *shared)
+{
+    wal_close(shared->wal);
+    skein_scope_join(&shared->scope);
+    skein_scope_init(&shared->scope);
+    wal_free(shared->wal);
+    shared->wal = NULL;
+}
+
+static void
+delete_if_unused(struct wal_shared *shared)
+{
+    char gone[WAL_LONG_PATH_BYTES];
+    lock(shared);
+    bool is_unused = shared->wal != NULL;
+    for (size_t i = 0; i < shared->count; i++)
+        is_unused &= shared->members[i].status == MEMBER_FREE;
+    if (is_unused) {
+        close_log(shared);
+        /* Renamed first, because half a log would look corrupt. */
+        wal_shared_path(shared->folder, shared->options.number, ".gone", gone);
+        (void)!skein_file_remove_tree(gone);
+        if (skein_file_rename(shared->dir, gone) == 0 &&
+            skein_file_sync_directory(shared->folder) == 0)
+            (void)!skein_file_remove_tree(gone);
+    }
+    skein_mutex_unlock(&shared->existence);
+}
+
+void
+wal_shared_close(struct wal_shared *shared)
+{
+    for (size_t i = 0; i < shared->count; i++) {
+        skein_assert(shared->members[i].status != MEMBER_BUSY);
+        wal_group_recovery_deinit(&shared->members[i].state);
+    }
+    if (shared->wal)
+        close_log(shared);
+    mem_free(shared->members);
+    mem_free(shared->folder);
+    mem_free(shared);
+}
+
+/* The token goes first, so that it never vouches for a group without its entries. */
+static int
+forget(struct wal_shared *shared, uint32_t group, char out_why[512])
+{
+    int rc = wal_write_now(shared->wal, (struct wal_write){.group = group + 1, .forget = true});
+    if (rc == 0)
+        rc = wal_write_now(shared->wal, (struct wal_write){.group = group, .forget = true});
+    if (rc < 0)
+        return disk_explain(rc, "cannot write the log in", shared->dir, out_why);
+    wal_group_recovery_deinit(&member_of(shared, group)->state);
+    *member_of(shared, group) = (struct member){0};
+    return 0;
+}
+
+/* An earlier process may have made or removed the reference and died before it could sync. */
+static int
+read_reference(const char *dir, struct wal_reference *out_reference, char out_why[512])
+{
+    int rc = skein_file_sync_directory(dir);
+    if (rc < 0)
+        return rc == -ENOENT ? rc : disk_explain(rc, "cannot sync", dir, out_why);
+    return wal_reference_read(dir, out_reference, out_why);
+}
+
+/*
+ * Until the reference is removed, it counts, and a crash leaves only segments that the next attempt
+ * clears. After that, a crash leaves a member that no directory claims.
+ */
+static int export(struct wal_shared *shared, const char *dir, const struct wal_reference *reference,
+                  char out_why[512])
+{
+    struct wal_group_recovery state = {0};
+    struct skein_stat stat;
+    char orphan[WAL_LONG_PATH_BYTES];
+    bool is_here = has(shared, reference);
+    int rc = 0;
+    wal_orphan_path(shared->folder, reference->token, orphan);
+    if (is_here) {
+        skein_assert(member_of(shared, reference->group)->status != MEMBER_BUSY);
+        state = member_of(shared, reference->group)->state;
+    } else if (skein_file_stat(orphan, &stat) == -ENOENT) {
+        return -SKEIN_ENOTFOUND;
+    } else {
+        struct wal_options options = {.dir = orphan, .identity = WAL_SHARED_IDENTITY};
+        rc = wal_state_read(&options, &state, out_why);
+    }
+    if (rc == 0)
+        rc = wal_reference_clear(dir, out_why);
+    if (rc == 0)
+        rc = wal_state_write(dir, reference->identity, &state, out_why);
+    if (!is_here)
+        wal_group_recovery_deinit(&state);
+    if (rc == 0)
+        rc = wal_reference_remove(dir, out_why);
+    if (rc == 0)
+        (void)!skein_file_remove_tree(orphan);
+    return rc == 0 && is_here ? forget(shared, reference->group, out_why) : rc;
+}
+
+int
+wal_shared_export(struct wal_shared *shared, const char *dir, char out_why[512])
+{
+    struct wal_reference reference;
+    skein_shield(true);
+    int rc = read_reference(dir, &reference, out_why);
+    if (rc == 0)
+        rc = export(shared, dir, &reference, out_why);
+    if (rc == 0)
+        delete_if_unused(shared);
+    skein_shield(false);
+    return rc == -ENOENT || rc == -SKEIN_ENOTFOUND || rc == -SKEIN_ECORRUPT ? 0 : rc;
+}
+
+int
+wal_shared_keep(struct wal_shared *shared, const char *dir, bool stays, char out_why[512])
+{
+    struct wal_reference reference;
+    int rc = shared->count ? read_reference(dir, &reference, out_why) : -ENOENT;
+    if (rc < 0 || !has(shared, &reference))
+        return rc == -ENOENT || rc == -SKEIN_ECORRUPT ? 0 : rc;
+    if (!stays)
+        return export(shared, dir, &reference, out_why);
+    member_of(shared, reference.group)->status = MEMBER_KEPT;
+    /* After a crash during a sweep there is an orphan too, which is outdated from now on. */
+    char orphan[WAL_LONG_PATH_BYTES];
+    struct skein_stat stat;
+    wal_orphan_path(shared->folder, reference.token, orphan);
+    if (skein_file_stat(orphan, &stat) == -ENOENT)
+        return 0;
+    if ((rc = skein_file_remove_tree(orphan)) == 0)
+        rc = skein_file_sync_directory(shared->folder);
+    return rc < 0 ? disk_explain(rc, "cannot remove", orphan, out_why) : 0;
+}
+
+/* The orphan gets its name only when it is complete. */
+static int
+write_orphan(struct wal_shared *shared, const struct member *member, char out_why[512])
+{
+    char partial[WAL_LONG_PATH_BYTES], orphan[WAL_LONG_PATH_BYTES];
+    wal_shared_path(shared->folder, shared->options.number, ".gone", partial);
+    wal_orphan_path(shared->folder, member->token, orphan);
+    (void)!skein_file_remove_tree(partial);
+    (void)!skein_file_remove_tree(orphan);
+    int rc = wal_state_write(partial, WAL_SHARED_IDENTITY, &member->state, out_why);
+    if (rc < 0)
+        return rc;
+    if ((rc = skein_file_rename(partial, orphan)) == 0)
+        rc = skein_file_sync_directory(shared->folder);
+    if (rc < 0)
+        return disk_explain(rc, "cannot create", orphan, out_why);
+    char quoted[600];
+    obs_log(OBS_WARN, "wal", "keeping the log of a replica that is not here",
+            "dir=%s fix=\"delete it unless the replica's directory is to return\"",
+            obs_quote(quoted, sizeof quoted, orphan, strlen(orphan)));
+    return 0;
+}
+
+int
+wal_shared_sweep(struct wal_shared *shared, char out_why[512])
+{
+    int rc = 0;
+    skein_shield(true);
+    for (uint32_t i = 0; i < shared->count && rc == 0; i++) {
+        const struct member *member = &shared->members[i];
+        if (member->status != MEMBER_FOUND)
+            continue;
+        /* Without a token it was never referred to, or is no longer. */
+        if (member->token)
+            rc = write_orphan(shared, member, out_why);
+        if (rc == 0)
+            rc = forget(shared, 2 * i, out_why);
+    }
+    if (rc == 0)
+        delete_if_unused(shared);
+    skein_shield(false);
+    return rc;
+}
+
+/*
+ * Until the reference is written, the replica's own log counts, and a crash leaves a member that no
+ * directory claims. After that, a crash leaves segments that the next start clears.
+ */
+static int
+import(struct wal_shared *shared, const struct wal_options *own,
+       struct wal_reference *out_reference, char out_why[512])
+{
+    struct wal_group_recovery state;
+    int rc = wal_state_read(own, &state, out_why);
+    lock(shared);
+    if (rc == 0 && !shared->wal)
+        rc = open_log(shared, out_why);
+    skein_mutex_unlock(&shared->existence);
+    if (rc < 0) {
+        wal_group_recovery_deinit(&state);
+        return rc;
+    }
+    uint32_t group = 0;
+    while (member_of(shared, group)->status != MEMBER_FREE)
+        group += 2;
+    *out_reference =
+        (struct wal_reference){shared->options.number, group, skein_random() | 1, own->identity};
+    struct raft_hard_state token = {.term = 1, .vote = out_reference->token};
+    *member_of(shared, group) = (struct member){MEMBER_BUSY, token.vote, state};
+    rc = wal_state_put(shared->wal, group, &state);
+    if (rc == 0)
+        rc = wal_write_now(shared->wal,
+                           (struct wal_write){.group = group + 1, .hard_state = &token});
+    rc = rc < 0 ? disk_explain(rc, "cannot write the log in", shared->dir, out_why)
+                : wal_reference_write(own->dir, out_reference, out_why);
+    /* Also after a failure, which may have left the reference in place. */
+    member_of(shared, group)->status = MEMBER_KEPT;
+    return rc;
+}
+
+static int
+find_or_import(struct wal_shared *shared, const struct wal_options *own,
+               struct wal_reference *out_reference, char out_why[512])
+{
+    int rc = read_reference(own->dir, out_reference, out_why);
+    if (rc == -ENOENT)
+        return import(shared, own, out_reference, out_why);
+    if (rc < 0)
+        return rc;
+    if (out_reference->identity.node != own->identity.node ||
+        memcmp(out_reference->identity.cluster, own->identity.cluster, 16) != 0) {
+        snprintf(out_why, 512, "the log in %.300s belongs to another replica: put its own back",
+                 own->dir);
+        return -SKEIN_EIDENTITY;
+    }
+    if (has(shared, out_reference) &&
+        member_of(shared, out_reference->group)->status == MEMBER_KEPT)
+        return 0;
+    rc = export(shared, own->dir, out_reference, out_why);
+    if (rc != -SKEIN_ENOTFOUND)
+        return rc < 0 ? rc : import(shared, own, out_reference, out_why);
+    snprintf(out_why, 512, "%.200s: the log is gone from " WAL_SHARED_PREFIX "%u", own->dir,
+             out_reference->number);
+    return -SKEIN_ECORRUPT;
+}
+
+int
+wal_shared_join(struct wal_shared *shared, const struct wal_options *own, struct wal **out_wal,
+                uint32_t *out_group, struct wal_recovery *out_recovery, char out_why[512])
+{
+    struct wal_reference reference;
+    skein_shield(true);
+    int rc = find_or_import(shared, own, &reference, out_why);
+    if (rc == 0)
+        rc = wal_reference_clear(own->dir, out_why);
+    skein_shield(false);
+    if (rc < 0)
+        return rc;
+    struct member *member = member_of(shared, reference.group);
+    skein_assert(member->status == MEMBER_KEPT);
+    member->status = MEMBER_BUSY;
+    member->on_rot = own->on_rot;
+    member->owner = own->owner;
+    /* A copy, because the member may fail to start. */
+    struct wal_group_recovery *copy = mem_alloc(sizeof *copy);
+    *copy = member->state;
+    copy->group = reference.group;
+    copy->entries = mem_alloc((copy->entry_count + 1) * sizeof *copy->entries);
+    for (size_t i = 0; i < copy->entry_count; i++) {
+        copy->entries[i] = member->state.entries[i];
+        copy->entries[i].data = bytes_ref(copy->entries[i].data);
+    }
+    *out_recovery = (struct wal_recovery){.groups = copy, .group_count = 1};
+    *out_wal = shared->wal;
+    *out_group = reference.group;
+    out_why[0] = '\0';
+    return 0;
+}
+
+void
+wal_shared_begin(struct wal_shared *shared, uint32_t group)
+{
+    skein_assert(member_of(shared, group)->status == MEMBER_BUSY);
+    wal_group_recovery_deinit(&member_of(shared, group)->state);
+}
+
+void
+wal_shared_leave(struct wal_shared *shared, uint32_t group, struct wal_group_recovery *state)
+{
+    struct member *member = member_of(shared, group);
+    skein_assert(member->status == MEMBER_BUSY && (!state || member->state.entries == NULL));
+    wal_hold(shared->wal, group, 0);
+    member->status = MEMBER_LEFT;
+    member->on_rot = NULL;
+    if (state)
+        member->state = *state;
+}

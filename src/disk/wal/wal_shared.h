@@ -1,0 +1,71 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef DISK_WAL_SHARED_H
+#define DISK_WAL_SHARED_H
+
+#include "disk/wal/wal.h"
+
+/*
+ * One log for replicas that come and go, each with a directory of its own
+ * (docs/design/0050-one-log-for-a-shard.md).
+ *
+ *   <folder>/log.<number>/          the shared log
+ *   <folder>/<replica>/wal/shared   the reference: which log, which group, and a random token
+ *
+ * A replica's log is in exactly one place. While its `wal` has a reference, that counts, and
+ * segments beside it are leftovers. Otherwise `wal` is an ordinary log of one group. Joining
+ * imports such a log, and exporting writes one, so a directory can be made complete by itself.
+ *
+ * Calls for one directory must not overlap. All suspend, except wal_shared_begin and
+ * wal_shared_leave. Each @dir is a replica's `wal`.
+ */
+
+#define WAL_SHARED_NAME "shared"
+#define WAL_SHARED_PREFIX "log."
+
+struct wal_shared;
+
+struct wal_shared_options {
+    const char *folder; /* copied */
+    uint32_t number;
+    uint32_t member_count_max; /* the segments are made large enough for so many */
+    uint64_t segment_bytes, scrub_period_ns;
+    /* A corrupt log is renamed to log.<number>.damaged, unless that exists, and its members find
+     * their logs gone. Otherwise it is refused. */
+    bool may_quarantine;
+};
+
+/* wal_shared_open - recover the log if it exists; else the first member creates it.
+ * **Returns** as wal_open. */
+int wal_shared_open(struct wal_shared **out_shared, const struct wal_shared_options *options,
+                    char out_why[512]) SKEIN_MUST_CHECK;
+/* wal_shared_keep - after opening: the log of @dir, if it is here, stays for its replica to join
+ * if @stays, and is otherwise exported. */
+int wal_shared_keep(struct wal_shared *shared, const char *dir, bool stays,
+                    char out_why[512]) SKEIN_MUST_CHECK;
+/* wal_shared_sweep - move the logs that nobody has kept to <folder>/log.<token>.orphan, where a
+ * directory that returns finds its own. */
+int wal_shared_sweep(struct wal_shared *shared, char out_why[512]) SKEIN_MUST_CHECK;
+/* wal_shared_close - after all members have left. */
+void wal_shared_close(struct wal_shared *shared);
+
+/*
+ * wal_shared_join - in place of wal_open with @own, for a replica with one Raft group.
+ * @out_wal: borrowed until wal_shared_leave. @out_group: the number to use in it, also in
+ * @out_recovery. `on_rot` is called with 0.
+ * **Returns** as wal_open; -SKEIN_ECORRUPT also if the log that the reference names is gone.
+ */
+int wal_shared_join(struct wal_shared *shared, const struct wal_options *own, struct wal **out_wal,
+                    uint32_t *out_group, struct wal_recovery *out_recovery,
+                    char out_why[512]) SKEIN_MUST_CHECK;
+/* wal_shared_begin - the member has its state in memory, and will return it on leaving. */
+void wal_shared_begin(struct wal_shared *shared, uint32_t group);
+/* wal_shared_leave - after the member's writes have completed. @state is taken, and may be ahead of
+ * the log; it is NULL before wal_shared_begin. */
+void wal_shared_leave(struct wal_shared *shared, uint32_t group, struct wal_group_recovery *state);
+/* wal_shared_export - give @dir, which has not joined or has left, a log of its own. A shared
+ * log without members is deleted.
+ * **Returns** 0, also if it has one already, or its log is gone; -errno. */
+int wal_shared_export(struct wal_shared *shared, const char *dir,
+                      char out_why[512]) SKEIN_MUST_CHECK;
+
+#endif
