@@ -12,6 +12,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "cluster/partition/operator.h"
 #include "replica/snapshot/backup.h"
 #include "skein/call.h"
 #include "skein/fiber.h"
@@ -390,6 +391,11 @@ options_body(struct site *site, uint32_t number)
     CHECK(&check, !admin || skein_admin_publish(admin, "done", "all added", NULL, patient()) == 0);
     CHECK(&check, skein_partitions_rebalance(skein_node_partitions(site->node), patient(),
                                              site->why) == -SKEIN_EREFUSED &&
+                      strstr(site->why, "drop"));
+    /* As `skein cluster rebalance` asks for it. */
+    const struct partition_order order = {PARTITION_ORDER_REBALANCE, .partitions = 2};
+    CHECK(&check, partition_order(partition_api_shard(skein_node_partitions(site->node)), &order,
+                                  patient(), site->why) == -SKEIN_EREFUSED &&
                       strstr(site->why, "drop"));
     skein_node_close(site->node);
     CHECK(&check, site->stop_count == 1);
