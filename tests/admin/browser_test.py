@@ -131,6 +131,21 @@ def standbys_moves_and_slow_commands(browser):
         page.close()
 
 
+def a_data_node_has_the_dashboard(browser):
+    with Cluster(sys.argv[1], 1, "--partitions", "2", "--replicas", "1") as cluster:
+        page = browser.new_page()
+        page.goto(cluster.url(1))
+        expect(page.locator("#map-state")).to_contain_text("settled")
+        cluster.api(1, "POST", "partitions/attach", {"node": 2, "key": cluster.key(2),
+                                                     "address": cluster.peer(2).split("@")[1]})
+        cluster.start(2, "--data-node")
+        cluster.await_ready(2)
+        page.goto(cluster.url(2))
+        expect(page.locator("#hosts [data-label=Version]")).to_have_text([cluster.run("version").stdout.split()[1]])
+        shoot(page, "data-node")
+        page.close()
+
+
 class Service(Cluster):
     def server(self):
         return [os.environ["SERVICE"]]
@@ -149,6 +164,7 @@ def a_service_has_only_the_overview(browser):
 with sync_playwright() as playwright:
     if "SERVICE" in os.environ:
         a_service_has_only_the_overview(playwright.chromium.launch(executable_path=shutil.which("chromium")))
+    a_data_node_has_the_dashboard(playwright.chromium.launch(executable_path=shutil.which("chromium")))
     standbys_moves_and_slow_commands(playwright.chromium.launch(executable_path=shutil.which("chromium")))
 
 with Cluster(sys.argv[1], 3, "--cluster", "<i>shop</i>") as cluster, sync_playwright() as playwright:

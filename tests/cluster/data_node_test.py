@@ -80,14 +80,20 @@ def check_own_operations(store):
     assert store.api(1, "GET", "backups") == {"backups": []}
 
 
+def follow(store, headers):
+    """The application's events from now on."""
+    connection = http.client.HTTPConnection("127.0.0.1", store.base + 200 + DATA, PATIENCE)
+    connection.request("GET", "/api/v1/events?types=app", headers={"Accept": "text/event-stream", **headers})
+    stream = connection.getresponse()
+    assert stream.status == 200 and stream.readline()
+    return stream
+
+
 def check_events(store):
-    stream = http.client.HTTPConnection("127.0.0.1", store.base + 200 + DATA, PATIENCE)
-    stream.request("GET", "/api/v1/events?types=app", headers={"Accept": "text/event-stream"})
-    lines = stream.getresponse()
-    lines.readline()
+    stream = follow(store, {})
     for node in (2, DATA):
         store.api(node, "POST", "events", {"type": "deploy"})
-    events = (json.loads(line[5:]) for line in lines if line.startswith(b"data:"))
+    events = (json.loads(line[5:]) for line in stream if line.startswith(b"data:"))
     assert [next(events)["node"], next(events)["node"]] == [2, DATA]
     stream.close()
 
@@ -124,8 +130,10 @@ def check_rights(store):
     assert record["node"] == DATA and record["data"]["actor"].startswith("token:member-manager:")
     store.api(1, "DELETE", f"access/tokens/{tokens['member-manager']['id']}", headers=boss)
     assert undrain(manager) == 401, "a revocation holds at once for changes"
+    stream = follow(store, bearer(observer))
     store.api(1, "DELETE", f"access/tokens/{tokens['observer']['id']}", headers=boss)
-    until(lambda: status(store, DATA, "cluster", observer) == 401, "the observer is refused")
+    stream.read()  # it ends with the token
+    assert status(store, DATA, "cluster", observer) == 401
 
     # A member's key is an admin on every node, and a data node's on none.
     def over_quic(key):
