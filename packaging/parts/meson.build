@@ -31,7 +31,7 @@ part_table = {
   'sqlite': {'layers': ['db_sqlite'], 'needs': ['db', 'core'], 'table': 'db_sqlite_driver',
     'outside': db_clients.get('sqlite', []), 'text': 'the driver for SQLite'},
   'redis': {'layers': ['db_redis'], 'needs': ['db', 'tls', 'core'], 'text': 'the Redis client'},
-  'replica': {'layers': ['raft', 'disk', 'store', 'replica', 'partition'],
+  'replica': {'layers': ['raft', 'disk', 'store', 'replica', 'failure', 'partition'],
     'needs': ['quic', 'tls', 'core'], 'text': 'Raft, replicated state machines and partitions'},
   'cluster': {'layers': ['gossip', 'node'],
     'needs': ['replica', 'msg', 'web', 'config', 'quic', 'compress', 'tls', 'core'], 'outside': [jansson],
