@@ -419,6 +419,49 @@ many_at_once(void)
     WAIT_UNTIL(rig.done_count == BASE_COUNT_OF(bodies));
 }
 
+#define BURST_COUNT 24
+
+static void
+count_destroyed(void *value)
+{
+    rig.result++;
+}
+
+/* Each leaves something else behind in its fiber, or waits for all the others. */
+static int
+untidy(struct skein_http_exchange *x, void *arg)
+{
+    static const struct skein_local key = {count_destroyed};
+    EXPECT(!skein_local_get(&key) && !skein_cancelled());
+    EXPECT(strcmp(skein_fiber_name(skein_fiber_self()), "renamed") != 0);
+    unsigned turn = rig.count++;
+    if (turn % 4 == 1)
+        skein_local_set(&key, x);
+    if (turn % 4 == 2)
+        skein_fiber_set_name("renamed");
+    if (turn % 4 == 3)
+        WAIT_UNTIL(rig.count % BURST_COUNT == 0);
+    return skein_http_reply_text(x, 200, "done");
+}
+
+static void
+handlers_of_a_burst_are_independent(void)
+{
+    struct skein_http_exchange *calls[BURST_COUNT];
+    rig_route("GET", "/untidy", untidy);
+    rig_start();
+    FINISH(rig_fetch("GET", "/", NULL, NULL), 200, "hello");
+    for (size_t i = 0; i < BURST_COUNT; i++) {
+        calls[i] = rig_begin("GET", "/untidy");
+        EXPECT(skein_http_end(calls[i], NULL, 0, soon()) == 0);
+    }
+    for (size_t i = 0; i < BURST_COUNT; i++) {
+        EXPECT(skein_http_await(calls[i], soon()) == 200);
+        FINISH(calls[i], 200, "done");
+    }
+    WAIT_UNTIL(rig.result == BURST_COUNT / 4);
+}
+
 int
 main(int argc, char **argv)
 {
@@ -438,6 +481,7 @@ main(int argc, char **argv)
         {"drain_lets_requests_finish", drain_lets_requests_finish, IN_SIMULATOR},
         {"drain_has_a_deadline", drain_has_a_deadline, IN_SIMULATOR},
         {"many_at_once", many_at_once, 0},
+        {"handlers_of_a_burst_are_independent", handlers_of_a_burst_are_independent, ONLY_H2},
     };
     return rig_main(cases, BASE_COUNT_OF(cases), argc, argv);
 }

@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "core/fiber/expire.h"
+#include "core/fiber/reuse.h"
 #include "core/internal.h"
 #include "core/sched/run_queue.h"
 #include "skein/error.h"
@@ -154,6 +155,29 @@ fiber_expire(struct skein_fiber *fiber)
         return; /* it is not waiting, or its deadline has just passed */
     timer_disarm(&fiber->shard->timers, &fiber->timer);
     timer_arm(&fiber->shard->timers, &fiber->timer, 0, timer_fired);
+}
+
+bool
+fiber_is_reusable(const struct skein_scope *scope, const struct skein_group *group,
+                  const char *name)
+{
+    const struct skein_fiber *fiber = fiber_self();
+    return fiber->scope == scope && fiber->group == group && fiber->name == name &&
+           !fiber->cancelled && fiber->shield_depth == 0 && !fiber->deadlines && !fiber->span &&
+           !fiber->stages && !fiber->locals && !fiber->why && fiber->hosted_count == 0 &&
+           fiber->mutex_count == 0 && (sched_is_plain(fiber->shard) || !skein_should_yield());
+}
+
+void
+fiber_run_newest_next(void)
+{
+    struct skein_shard *shard = shard_self();
+    if (!sched_is_plain(shard))
+        return;
+    struct skein_list *ready = &shard->sched.single->ready, *newest = ready->prev;
+    skein_assert(newest != ready);
+    list_remove(newest);
+    list_push_front(ready, newest);
 }
 
 void

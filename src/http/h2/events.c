@@ -17,10 +17,13 @@
 #define RESET_CREDIT_MAX 1000
 #define RESET_CREDIT_NS UINT64_C(10000000)
 
+/* Each frame and each header field asks, so it is usually the same stream as last time. */
 static struct h2_stream *
-stream_of(nghttp2_session *ng, int32_t id)
+stream_of(struct h2_session *session, int32_t id)
 {
-    return nghttp2_session_get_stream_user_data(ng, id);
+    if (!session->found || session->found->id != id)
+        session->found = nghttp2_session_get_stream_user_data(session->ng, id);
+    return session->found;
 }
 
 static int
@@ -29,7 +32,7 @@ on_begin_headers(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
     struct h2_session *session = arg;
     int32_t id = frame->hd.stream_id;
     if (frame->headers.cat != NGHTTP2_HCAT_REQUEST) {
-        struct h2_stream *stream = stream_of(ng, id);
+        struct h2_stream *stream = stream_of(arg, id);
         if (stream) {
             stream->head_bytes = 0;
             stream->in_block = true;
@@ -43,6 +46,7 @@ on_begin_headers(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
         return nghttp2_submit_rst_stream(ng, NGHTTP2_FLAG_NONE, id, NGHTTP2_REFUSED_STREAM);
     stream->id = id;
     stream->open = true;
+    session->found = stream;
     return nghttp2_session_set_stream_user_data(ng, id, stream);
 }
 
@@ -95,7 +99,7 @@ on_header(nghttp2_session *ng, const nghttp2_frame *frame, const uint8_t *name, 
           const uint8_t *value, size_t value_bytes, uint8_t flags, void *arg)
 {
     struct h2_session *session = arg;
-    struct h2_stream *stream = stream_of(ng, frame->hd.stream_id);
+    struct h2_stream *stream = stream_of(arg, frame->hd.stream_id);
     if (!stream)
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
     stream->head_bytes += name_bytes + value_bytes + FIELD_OVERHEAD_BYTES;
@@ -193,7 +197,7 @@ on_frame(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
         h2_go_away(session);
     if (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA)
         return 0;
-    struct h2_stream *stream = stream_of(ng, frame->hd.stream_id);
+    struct h2_stream *stream = stream_of(arg, frame->hd.stream_id);
     if (!stream)
         return 0;
     if (frame->hd.type == NGHTTP2_HEADERS)
@@ -209,7 +213,7 @@ on_data(nghttp2_session *ng, uint8_t flags, int32_t id, const uint8_t *data, siz
         void *arg)
 {
     struct h2_session *session = arg;
-    struct h2_stream *stream = stream_of(ng, id);
+    struct h2_stream *stream = stream_of(arg, id);
     nghttp2_session_consume_connection(ng, count);
     if (!stream || stream->failure != 0)
         return 0;
@@ -256,7 +260,7 @@ static int
 on_stream_close(nghttp2_session *ng, int32_t id, uint32_t code, void *arg)
 {
     struct h2_session *session = arg;
-    struct h2_stream *stream = stream_of(ng, id);
+    struct h2_stream *stream = stream_of(arg, id);
     if (session->front)
         account_for_close(session, !stream || !stream->out_sent);
     if (!stream)
@@ -295,7 +299,7 @@ static int
 before_frame_sent(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
 {
     struct h2_stream *stream =
-        frame->hd.type == NGHTTP2_HEADERS ? stream_of(ng, frame->hd.stream_id) : NULL;
+        frame->hd.type == NGHTTP2_HEADERS ? stream_of(arg, frame->hd.stream_id) : NULL;
     if (stream)
         stream->head_left = true;
     return 0;
@@ -320,7 +324,7 @@ on_frame_sent(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
         blame_oversized_field(arg);
     if (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA)
         return 0;
-    struct h2_stream *stream = stream_of(ng, frame->hd.stream_id);
+    struct h2_stream *stream = stream_of(arg, frame->hd.stream_id);
     if (stream && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM))
         stream->out_sent = true;
     return 0;
@@ -332,7 +336,7 @@ on_frame_not_sent(nghttp2_session *ng, const nghttp2_frame *frame, int error, vo
 {
     if (frame->hd.type != NGHTTP2_HEADERS || error != NGHTTP2_ERR_FRAME_SIZE_ERROR)
         return 0;
-    struct h2_stream *stream = stream_of(ng, frame->hd.stream_id);
+    struct h2_stream *stream = stream_of(arg, frame->hd.stream_id);
     /* nghttp2 reports such a request as refused, and sending it again would not help. */
     if (stream && frame->headers.cat == NGHTTP2_HCAT_REQUEST)
         stream->failure = -SKEIN_ETOOBIG;
@@ -342,7 +346,7 @@ on_frame_not_sent(nghttp2_session *ng, const nghttp2_frame *frame, int error, vo
 }
 
 void
-h2_set_callbacks(nghttp2_session_callbacks *callbacks)
+h2_set_callbacks(nghttp2_session_callbacks *callbacks, bool is_client)
 {
     nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks, on_begin_headers);
     nghttp2_session_callbacks_set_on_header_callback(callbacks, on_header);
@@ -350,7 +354,8 @@ h2_set_callbacks(nghttp2_session_callbacks *callbacks)
     nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_data);
     nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_stream_close);
     nghttp2_session_callbacks_set_send_data_callback(callbacks, on_send_data);
-    nghttp2_session_callbacks_set_before_frame_send_callback(callbacks, before_frame_sent);
+    if (is_client)
+        nghttp2_session_callbacks_set_before_frame_send_callback(callbacks, before_frame_sent);
     nghttp2_session_callbacks_set_on_frame_send_callback(callbacks, on_frame_sent);
     nghttp2_session_callbacks_set_on_frame_not_send_callback(callbacks, on_frame_not_sent);
 }

@@ -20,40 +20,17 @@
 
 const bool h2_available = true;
 
-/* nghttp2 allocates as node code does, so that the simulator can crash a node that uses it. */
-static void *
-ng_malloc(size_t bytes, void *arg)
-{
-    return mem_alloc(bytes);
-}
-
-static void
-ng_free(void *data, void *arg)
-{
-    mem_free(data);
-}
-
-static void *
-ng_calloc(size_t count, size_t bytes, void *arg)
-{
-    return mem_zalloc(count * bytes);
-}
-
-static void *
-ng_realloc(void *data, size_t bytes, void *arg)
-{
-    return mem_realloc(data, bytes);
-}
-
 static void
 open_nghttp2(struct h2_session *session)
 {
-    nghttp2_mem mem = {NULL, ng_malloc, ng_free, ng_calloc, ng_realloc};
+    /* nghttp2 allocates as node code does, so that the simulator can crash a node that uses it. */
+    nghttp2_mem mem = {session->front ? &session->front->h2_blocks : NULL, h2_block_alloc,
+                       h2_block_free, h2_block_calloc, h2_block_realloc};
     nghttp2_session_callbacks *callbacks;
     nghttp2_option *option;
     if (nghttp2_session_callbacks_new(&callbacks) != 0 || nghttp2_option_new(&option) != 0)
         mem_exhausted("no memory for an HTTP/2 connection");
-    h2_set_callbacks(callbacks);
+    h2_set_callbacks(callbacks, !session->front);
     nghttp2_option_set_no_auto_window_update(option, 1);
     nghttp2_option_set_peer_max_concurrent_streams(option, ASSUMED_STREAM_COUNT);
     if (!session->front)
@@ -91,6 +68,7 @@ session_open(struct skein_stream *stream, struct http_front *front, struct skein
                                    .dirty = true,
                                    .active_ns = skein_coarse_now_ns()};
     list_init(&session->streams);
+    list_init(&session->runners.waiting);
     skein_scope_init(&session->fibers);
     skein_waitq_init(&session->work);
     h2_note_alive(session);
@@ -128,9 +106,8 @@ fail(struct h2_session *session, int failure)
 
 /* ---- writing ---- */
 
-/* Returns the number of bytes that were written. */
-static ssize_t
-write_batch(struct h2_session *session)
+static int
+fill_output(struct h2_session *session)
 {
     struct http_buffer *output = &session->output;
     while (output->end < BATCH_BYTES) {
@@ -141,12 +118,33 @@ write_batch(struct h2_session *session)
         if (n < 0 || http_buffer_append(output, session->budget, data, (size_t)n) < 0)
             return -SKEIN_ENOMEM;
     }
+    return 0;
+}
+
+void
+h2_frame_early(struct h2_session *session)
+{
+    /* A woken writer will send the frames, and deal with a failure. A drain's notice has to leave
+     * in the writer's own order. */
+    if (session->dirty && !session->keepalive.writing && session->failure == 0 &&
+        session->drain == H2_DRAIN_NONE)
+        fail(session, fill_output(session));
+}
+
+/* Returns the number of bytes that were written. */
+static ssize_t
+write_batch(struct h2_session *session)
+{
+    struct http_buffer *output = &session->output;
+    int rc = fill_output(session);
+    if (rc < 0)
+        return rc;
     size_t count = output->end;
     if (count == 0)
         return 0;
     session->keepalive.writing = true;
-    int rc = skein_stream_write(session->stream, output->data, count,
-                                http_after(skein_coarse_now_ns(), session->limits.write_ns));
+    rc = skein_stream_write(session->stream, output->data, count,
+                            http_after(skein_coarse_now_ns(), session->limits.write_ns));
     session->keepalive.writing = false;
     /* Bulk data would soon fill the buffers of a dead peer, so its progress is a sign of life. */
     if (rc == 0 && count >= BULK_BYTES_MIN && session->front)

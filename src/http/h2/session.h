@@ -44,6 +44,13 @@ struct h2_client {
     bool served_some; /* the server has answered a stream, or its GOAWAY has accepted one */
 };
 
+/* The requests of a server's session whose handlers have not begun (stream.c). */
+struct h2_runners {
+    struct skein_list waiting;
+    uint32_t waiting_count;
+    uint32_t spawned_count; /* fibers that have not begun either; at least 1 while any waits */
+};
+
 struct h2_session {
     nghttp2_session *ng;
     struct skein_stream *stream; /* NULL once a client's connection is closed */
@@ -54,6 +61,8 @@ struct h2_session {
     uint32_t held_count; /* streams that a handler or a caller has */
     bool released;
     struct skein_scope fibers;
+    struct h2_runners runners;
+    struct h2_stream *found; /* by the last lookup of events.c, while it is open */
     struct skein_waitq work;
     bool dirty;
     struct http_io reading;
@@ -72,13 +81,14 @@ struct h2_session {
 struct h2_stream {
     struct skein_http_exchange x;
     struct h2_session *session;
-    struct skein_list link;
+    struct skein_list link, waiting_link;
     int32_t id; /* 0 until a client sends the head */
     bool open;  /* nghttp2 knows the stream */
     bool held, head_received, in_ended, out_ended, out_sent, deferred;
-    bool head_left; /* a client's head has gone into a write, so the server may have it */
-    bool in_block;  /* a header block has begun to arrive, and is not complete */
-    int refusal;    /* why a header block was not stored */
+    bool head_left;     /* a client's head has gone into a write, so the server may have it */
+    bool in_block;      /* a header block has begun to arrive, and is not complete */
+    bool out_in_memory; /* `out` lies in `memory` and is not to be freed */
+    int refusal;        /* why a header block was not stored */
     int failure;
     int status; /* of the header block that a client is receiving */
     size_t head_bytes, discarded_bytes;
@@ -100,6 +110,9 @@ h2_wake(struct h2_session *session)
     skein_wake_one(&session->work);
 }
 
+/* h2_frame_early - turn what is queued into frames now, unless the writer is busy with earlier
+ * ones. */
+void h2_frame_early(struct h2_session *session);
 /* h2_go_away - accept no further streams, and end when the current ones have. */
 void h2_go_away(struct h2_session *session);
 /* h2_let_go - a held stream was released; this may free the session. */
@@ -116,7 +129,7 @@ bool h2_check_alive(struct h2_session *session, uint64_t now_ns);
 
 /* ---- events.c ---- */
 
-void h2_set_callbacks(nghttp2_session_callbacks *callbacks);
+void h2_set_callbacks(nghttp2_session_callbacks *callbacks, bool is_client);
 
 /* ---- stream.c ---- */
 

@@ -3,6 +3,7 @@
 #include <errno.h>
 
 #include "base/list.h"
+#include "core/fiber/reuse.h"
 #include "http/h2/session.h"
 #include "http/server/server.h"
 #include "skein/memory.h"
@@ -26,7 +27,8 @@ free_if_unused(struct h2_stream *stream)
     struct skein_budget *budget = stream->x.budget;
     list_remove(&stream->link);
     http_buffer_deinit(&stream->in, budget);
-    http_buffer_deinit(&stream->out, budget);
+    if (!stream->out_in_memory)
+        http_buffer_deinit(&stream->out, budget);
     http_exchange_deinit(&stream->x);
     skein_budget_give(budget, sizeof(*stream));
     skein_free(stream);
@@ -65,6 +67,7 @@ void
 h2_stream_closed(struct h2_stream *stream, int failure)
 {
     stream->open = false;
+    stream->session->found = NULL;
     if (stream->held) {
         if (!stream->x.front && (!stream->head_left || failure == -SKEIN_EAGAIN)) {
             failure = -SKEIN_EAGAIN;
@@ -261,6 +264,19 @@ submit_head(struct h2_stream *stream)
     return 0;
 }
 
+/* A short body that comes in one piece needs no allocation. */
+static int
+queue_body(struct h2_stream *stream, const void *data, size_t count, bool last)
+{
+    struct skein_http_exchange *x = &stream->x;
+    if (last && count > 0 && !stream->out.data &&
+        count <= (size_t)(x->free_end - x->free_begin) / 2) {
+        stream->out = (struct http_buffer){.data = skein_http_alloc(x, count), .capacity = count};
+        stream->out_in_memory = true;
+    }
+    return http_buffer_append(&stream->out, x->budget, data, count);
+}
+
 static int
 stream_send(struct skein_http_exchange *x, const void *data, size_t count, bool last,
             uint64_t deadline_ns)
@@ -274,7 +290,7 @@ stream_send(struct skein_http_exchange *x, const void *data, size_t count, bool 
             rc = stream->failure;
     }
     if (rc == 0)
-        rc = http_buffer_append(&stream->out, x->budget, data, count);
+        rc = queue_body(stream, data, count, last);
     if (rc < 0)
         return rc;
     stream->out_ended = last;
@@ -375,9 +391,8 @@ refusal_of(const struct h2_stream *stream)
 }
 
 static void
-handler_main(void *arg)
+run_handler(struct h2_stream *stream)
 {
-    struct h2_stream *stream = arg;
     if (stream->failure == 0) {
         struct skein_abort_subscription subscription = {0};
         skein_abort_attach(&stream->reset, &subscription);
@@ -387,15 +402,95 @@ handler_main(void *arg)
     release(stream);
 }
 
+/*
+ * A fiber for each request would touch a cold stack for each. So one runner calls the handlers of a
+ * burst in turn, with a second one ready behind it. If that one still finds requests, a handler has
+ * suspended. The others probably will too, so each of them then gets a fiber at once.
+ */
+
+static const char runner_name[] = "http2-request";
+static void standby_main(void *arg);
+
+static bool
+spawn_runner(struct h2_session *session, void (*fn)(void *arg))
+{
+    enum skein_stack_class stack = session->front->options->stack;
+    if (skein_spawn(&session->fibers, runner_name, fn, session, stack) < 0)
+        return false;
+    session->runners.spawned_count++;
+    return true;
+}
+
+static struct h2_stream *
+take_waiting(struct h2_runners *runners)
+{
+    struct h2_stream *stream = LIST_ENTRY(runners->waiting.next, struct h2_stream, waiting_link);
+    list_remove(&stream->waiting_link);
+    runners->waiting_count--;
+    return stream;
+}
+
+static void
+refuse_waiting(struct h2_runners *runners)
+{
+    while (runners->waiting_count > 0) {
+        struct h2_stream *stream = take_waiting(runners);
+        h2_stream_reset(stream, NGHTTP2_REFUSED_STREAM, -ECONNRESET);
+        release(stream);
+    }
+}
+
+static void
+runner_main(void *arg)
+{
+    struct h2_session *session = arg;
+    struct h2_runners *runners = &session->runners;
+    const struct skein_group *group = skein_group_self();
+    runners->spawned_count--;
+    while (runners->waiting_count > 0) {
+        struct h2_stream *stream = take_waiting(runners);
+        if (runners->waiting_count > 0 && runners->spawned_count == 0 &&
+            !spawn_runner(session, standby_main))
+            refuse_waiting(runners);
+        run_handler(stream);
+        if (!fiber_is_reusable(&session->fibers, group, runner_name))
+            break;
+    }
+    skein_assert(runners->waiting_count == 0 || runners->spawned_count > 0);
+}
+
+/* The burst's streams end here, so the next connection's streams reuse their warm memory. */
+static void
+first_runner_main(void *arg)
+{
+    runner_main(arg);
+    h2_frame_early(arg);
+}
+
+static void
+standby_main(void *arg)
+{
+    struct h2_session *session = arg;
+    struct h2_runners *runners = &session->runners;
+    while (runners->spawned_count < runners->waiting_count && spawn_runner(session, runner_main))
+        continue;
+    runner_main(session);
+}
+
 void
 h2_stream_start(struct h2_stream *stream)
 {
     struct h2_session *session = stream->session;
-    enum skein_stack_class stack = session->front->options->stack;
-    if (skein_spawn(&session->fibers, "http2-request", handler_main, stream, stack) < 0) {
-        h2_stream_reset(stream, NGHTTP2_REFUSED_STREAM, -ECONNRESET);
-        return;
+    struct h2_runners *runners = &session->runners;
+    if (runners->spawned_count == 0) {
+        if (!spawn_runner(session, first_runner_main)) {
+            h2_stream_reset(stream, NGHTTP2_REFUSED_STREAM, -ECONNRESET);
+            return;
+        }
+        fiber_run_newest_next();
     }
+    list_push_back(&runners->waiting, &stream->waiting_link);
+    runners->waiting_count++;
     stream->held = true;
     session->held_count++;
 }

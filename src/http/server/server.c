@@ -147,6 +147,7 @@ front_close(void *arg)
         return 0;
     http_metrics_close(front);
     h1_drop_spares(front);
+    h2_blocks_deinit(&front->h2_blocks);
     skein_budget_deinit(&front->budget);
     mem_free(front);
     return 0;

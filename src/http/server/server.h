@@ -4,6 +4,7 @@
 
 #include "core/owner.h"
 #include "http/exchange.h"
+#include "http/h2/blocks.h"
 #include "skein/listener.h"
 #include "skein/sync.h"
 
@@ -31,6 +32,7 @@ struct http_front {
     uint64_t date_until_ns;
     struct h1_exchange *spares[HTTP_SPARE_COUNT_MAX];
     uint32_t spare_count;
+    struct h2_blocks h2_blocks;
     struct http_front_stats stats;
     struct http_route_stats *route_stats; /* of the metrics middleware */
 };
