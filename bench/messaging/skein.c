@@ -152,7 +152,9 @@ static void
 send_one(const struct peer *peer, void *socket)
 {
     struct skein_msg message = skein_msg_of(peer->body, peer->size);
-    peer_require(skein_msgt_send(socket, &message, -1) == 0);
+    /* Like libzmq's program, it sends a large body without copying it. */
+    peer_require((peer->size < 4096 ? skein_msgt_send(socket, &message, -1)
+                                    : skein_msgt_send_lent(socket, &message, NULL, NULL, -1)) == 0);
 }
 
 static void

@@ -36,7 +36,7 @@ extern "C" {
  *
  * One background thread serves all these sockets while any of them is open, and inproc:// connects
  * them with each other. Hooks and callbacks run on that thread, where a call that would wait
- * returns -EDEADLK. Messages are copied to it and from it through queues of up to 256 KiB in each
+ * returns -EDEADLK. Messages pass to it and from it through queues of up to 256 KiB in each
  * direction, so a burst costs one wake-up and not one for each message. Close a socket before the
  * process exits, or what it has queued is lost. After fork, the child can open new sockets;
  * inherited ones return -SKEIN_ECLOSED, and their listeners are closed in the child. Connections
@@ -96,6 +96,16 @@ int skein_msgt_tls_open(struct skein_msgt *socket, struct skein_tls **out_tls,
 int skein_msgt_send(struct skein_msgt *socket, const struct skein_msg *message,
                     int timeout_ms) SKEIN_MUST_CHECK;
 
+/*
+ * skein_msgt_send_lent - skein_msgt_send without copying the body, which pays from about 32 KiB.
+ * After success the body must stay unchanged until @release(@arg) is called. That happens once, on
+ * any thread, and @release must be quick and must not use a socket. It may be NULL for a body that
+ * never changes. After an error it is not called.
+ * **Returns** as skein_msgt_send.
+ */
+int skein_msgt_send_lent(struct skein_msgt *socket, const struct skein_msg *message,
+                         void (*release)(void *arg), void *arg, int timeout_ms) SKEIN_MUST_CHECK;
+
 /* skein_msgt_publish - skein_msgt_send for a topic and a body. **Returns** 0. */
 int skein_msgt_publish(struct skein_msgt *socket, const char *topic, const void *data, size_t count,
                        int timeout_ms) SKEIN_MUST_CHECK;
@@ -139,7 +149,8 @@ int skein_msgt_request_wait(struct skein_msgt_pending *pending, struct skein_msg
 void skein_msgt_request_end(struct skein_msgt_pending *pending);
 
 /* skein_msgt_free - free a received message, on any thread, also after its socket was closed. Until
- * then it keeps up to 64 KiB of its neighbors' memory alive. @message may be NULL. */
+ * then it keeps up to 64 KiB of its neighbors' memory alive, or 256 KiB if it has 32 KiB or more
+ * itself. @message may be NULL. */
 void skein_msgt_free(struct skein_msg *message);
 
 /* skein_msgt_subscribe - receive the topics that match @filter. **Returns** 0. */

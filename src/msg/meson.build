@@ -35,6 +35,7 @@ msg_sources = files(
   'proxy.c',
   'queue/buffer.c',
   'queue/send_queue.c',
+  'queue/spare.c',
   'queue/store.c',
   'recv.c',
   'send.c',

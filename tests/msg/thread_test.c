@@ -240,6 +240,62 @@ hooks_name_the_peer(void **state)
             i == 0);
 }
 
+enum { LARGE_COUNT = 48, LARGE_BYTES = 70000 };
+
+static uint8_t large_bodies[LARGE_COUNT][LARGE_BYTES];
+static unsigned released_count;
+
+static void
+spoil(void *body)
+{
+    memset(body, 0xff, LARGE_BYTES);
+    __atomic_fetch_add(&released_count, 1, __ATOMIC_SEQ_CST);
+}
+
+/* Large bodies are not copied: the sender lends them, the receive buffer lends them to the server's
+ * threads and to the client, and an echo borrows its request. */
+static void
+lent_bodies_stay_unchanged(void **state)
+{
+    struct skein_msgt *rep = open_socket(SKEIN_MSG_REP), *req = open_socket(SKEIN_MSG_REQ);
+    struct worker workers[THREAD_COUNT];
+    struct skein_msg *replies[LARGE_COUNT];
+    start(workers, rep, echo);
+    link_sockets(rep, (struct skein_msg_hook){0}, req, (struct skein_msg_endpoint_options){0});
+    for (size_t i = 0; i < LARGE_COUNT; i++) {
+        struct skein_msg message =
+            skein_msg_of(memset(large_bodies[i], (int)i, LARGE_BYTES), LARGE_BYTES - i * 1000);
+        message.tag = i;
+        assert_int_equal(skein_msgt_send_lent(rep, &message, spoil, large_bodies[i], 0),
+                         -EOPNOTSUPP);
+        assert_int_equal(skein_msgt_send_lent(req, &message, spoil, large_bodies[i], WAIT_MS), 0);
+        assert_int_equal(skein_msgt_recv(req, &replies[i], WAIT_MS), 0);
+    }
+    assert_int_equal(skein_msgt_shutdown(rep, WAIT_MS, NULL), 0);
+    join(workers, -SKEIN_ECLOSED);
+    assert_int_equal(skein_msgt_close(rep), 0);
+    assert_int_equal(skein_msgt_close(req), 0);
+    assert_int_equal(released_count, LARGE_COUNT);
+    for (size_t i = 0; i < LARGE_COUNT; i++) {
+        assert_int_equal(replies[i]->body.count, LARGE_BYTES - i * 1000);
+        assert_memory_equal(replies[i]->body.data, memset(large_bodies[0], (int)i, LARGE_BYTES),
+                            replies[i]->body.count);
+        skein_msgt_free(replies[i]);
+    }
+}
+
+static void
+an_unsent_body_is_released(void **state)
+{
+    struct skein_msgt *push = open_socket(SKEIN_MSG_PUSH);
+    struct skein_msg message = skein_msg_of(large_bodies[0], LARGE_BYTES);
+    released_count = 0;
+    assert_int_equal(skein_msgt_send_lent(push, &message, spoil, large_bodies[0], WAIT_MS), 0);
+    assert_int_equal(skein_msgt_shutdown(push, 0, NULL), -SKEIN_ETIMEDOUT);
+    assert_int_equal(skein_msgt_close(push), 0);
+    assert_int_equal(released_count, 1);
+}
+
 int
 main(void)
 {
@@ -247,6 +303,8 @@ main(void)
                                        cmocka_unit_test(replies_find_their_thread),
                                        cmocka_unit_test(the_first_request_keeps_its_parts),
                                        cmocka_unit_test(a_full_socket_pushes_back_and_reports),
+                                       cmocka_unit_test(lent_bodies_stay_unchanged),
+                                       cmocka_unit_test(an_unsent_body_is_released),
                                        cmocka_unit_test(hooks_name_the_peer)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -71,7 +71,7 @@ make_room(struct msg_peer *peer)
     bool large = expected >= LARGE_BYTES;
     if (large && wanted < 4 * expected)
         wanted = msg_min(4 * expected, LARGE_BUFFER_BYTES);
-    if (input->buffer.buf && input->at == input->end && input->buffer.buf->refs == 1)
+    if (input->buffer.buf && input->at == input->end && !msg_buffer_is_shared(input->buffer.buf))
         input->at = input->end = msg_writable(input->buffer);
     bool fits = input->buffer.buf && (size_t)(input->limit - input->at) >= expected &&
                 (large || (size_t)(input->limit - input->end) >= wanted / 4);

@@ -1,11 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "msg/queue/buffer.h"
 
+#include <stdatomic.h>
+
 #include "base/mem.h"
 #include "core/fiber/context.h"
+#include "core/fiber/sanitizer.h"
+#include "msg/queue/spare.h"
 
 #define SHIFT_MIN 8u
 #define SHIFT_MAX 22u
+#define LOAN_WASTE_BYTES_MAX ((size_t)256 << 10)
 
 #ifdef CONTEXT_ASAN
 #define CACHE_BYTES_MAX ((size_t)1) /* recycling would hide a use after release */
@@ -13,10 +18,15 @@
 #define CACHE_BYTES_MAX ((size_t)16 << 20)
 #endif
 
+struct msg_loan {
+    atomic_size_t holder_count; /* the loans, and 1 for all references on the shard */
+};
+
 struct buffer {
     struct bytes_owned owned; /* its context is the cache */
     struct buffer *next;
     size_t bytes;
+    struct msg_loan loan;
 };
 
 struct msg_buffers {
@@ -33,20 +43,35 @@ shift_for(size_t bytes)
 }
 
 static void
+buffer_free(struct buffer *buffer)
+{
+    msg_spare_free(buffer, sizeof(*buffer) + buffer->bytes);
+}
+
+static bool
+is_lent(struct buffer *buffer)
+{
+    if (atomic_load_explicit(&buffer->loan.holder_count, memory_order_acquire) > 1)
+        return true;
+    sanitizer_acquire(&buffer->loan);
+    return false;
+}
+
+static void
 on_drop(struct bytes_owned *owned)
 {
     struct buffer *buffer = BASE_CONTAINER_OF(owned, struct buffer, owned);
     struct msg_buffers *buffers = owned->context;
     unsigned shift = shift_for(buffer->bytes);
     buffers->live_count--;
-    if (!buffers->closed && shift <= SHIFT_MAX &&
+    if (!buffers->closed && shift <= SHIFT_MAX && !is_lent(buffer) &&
         buffers->cached_bytes + buffer->bytes <= CACHE_BYTES_MAX) {
         buffer->next = buffers->free[shift];
         buffers->free[shift] = buffer;
         buffers->cached_bytes += buffer->bytes;
         return;
     }
-    mem_free(buffer);
+    msg_loan_release(&buffer->loan);
     if (buffers->closed && buffers->live_count == 0)
         mem_free(buffers);
 }
@@ -64,7 +89,7 @@ msg_buffers_close(struct msg_buffers *buffers)
         while (buffers->free[shift]) {
             struct buffer *buffer = buffers->free[shift];
             buffers->free[shift] = buffer->next;
-            mem_free(buffer);
+            buffer_free(buffer);
         }
     }
     buffers->closed = true;
@@ -84,12 +109,51 @@ msg_buffer_alloc(struct msg_buffers *buffers, size_t bytes)
     if (buffer) {
         buffers->free[shift] = buffer->next;
         buffers->cached_bytes -= bytes;
-    } else if (!(buffer = mem_try_alloc(sizeof(*buffer) + bytes))) {
+    } else if (!(buffer = msg_spare_alloc(sizeof(*buffer) + bytes))) {
         return (struct skein_bytes){0};
     }
     *buffer = (struct buffer){
         .owned = {.buf = {.refs = 1, .capacity_bytes = BYTES_OWNED}, on_drop, buffers},
-        .bytes = bytes};
+        .bytes = bytes,
+        .loan = {1}};
     buffers->live_count++;
     return (struct skein_bytes){&buffer->owned.buf, (const uint8_t *)(buffer + 1), bytes};
+}
+
+/* **Returns** NULL if @buf belongs to someone else. */
+static struct buffer *
+buffer_of(struct bytes_buf *buf)
+{
+    if (!buf || buf->capacity_bytes != BYTES_OWNED)
+        return NULL;
+    struct bytes_owned *owned = BASE_CONTAINER_OF(buf, struct bytes_owned, buf);
+    return owned->drop == on_drop ? BASE_CONTAINER_OF(owned, struct buffer, owned) : NULL;
+}
+
+bool
+msg_buffer_is_shared(struct bytes_buf *buf)
+{
+    struct buffer *buffer = buffer_of(buf);
+    return buf->refs > 1 || (buffer && is_lent(buffer));
+}
+
+struct msg_loan *
+msg_loan_open(struct skein_bytes bytes)
+{
+    struct buffer *buffer = buffer_of(bytes.buf);
+    if (!buffer || (buffer->bytes > LOAN_WASTE_BYTES_MAX && buffer->bytes / 2 > bytes.count))
+        return NULL;
+    atomic_fetch_add_explicit(&buffer->loan.holder_count, 1, memory_order_relaxed);
+    return &buffer->loan;
+}
+
+void
+msg_loan_release(void *arg)
+{
+    struct msg_loan *loan = arg;
+    sanitizer_release(loan);
+    if (atomic_fetch_sub_explicit(&loan->holder_count, 1, memory_order_acq_rel) != 1)
+        return;
+    sanitizer_acquire(loan);
+    buffer_free(BASE_CONTAINER_OF(loan, struct buffer, loan));
 }

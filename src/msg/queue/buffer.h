@@ -22,6 +22,21 @@ void msg_buffers_close(struct msg_buffers *buffers);
  * memory. */
 struct skein_bytes msg_buffer_alloc(struct msg_buffers *buffers, size_t bytes);
 
+/*
+ * A loan keeps a buffer's bytes alive and unchanged for another thread, which can then read a large
+ * message without a copy. Loans outlive the shard.
+ */
+struct msg_loan;
+
+/* msg_loan_open - lend the buffer behind @bytes, on its shard. **Returns** NULL if that is not one
+ * of these buffers, or if it is much larger than @bytes. */
+struct msg_loan *msg_loan_open(struct skein_bytes bytes);
+/* msg_loan_release - on any thread. */
+void msg_loan_release(void *loan);
+
+/* msg_buffer_is_shared - whether anyone but the caller may still read @buf. */
+bool msg_buffer_is_shared(struct bytes_buf *buf);
+
 /* msg_view - a new reference to @count bytes at @data, which lie in @buf. */
 static inline struct skein_bytes
 msg_view(struct bytes_buf *buf, const uint8_t *data, size_t count)

@@ -9,6 +9,7 @@
 
 #include "base/mem.h"
 #include "core/smp/thread.h"
+#include "msg/queue/spare.h"
 #include "msg/transport/fork.h"
 #include "skein/fiber.h"
 
@@ -129,6 +130,7 @@ discard(void)
     pthread_mutex_destroy(&current->start_lock);
     mem_free(current);
     current = NULL;
+    msg_spare_keep(false);
 }
 
 int
@@ -142,6 +144,7 @@ background_acquire(struct background **out_background, char out_why[SKEIN_WHY_BY
         current = mem_zalloc(sizeof(*current));
         pthread_mutex_init(&current->start_lock, NULL);
         pthread_cond_init(&current->start_changed, NULL);
+        msg_spare_keep(true);
         rc = start(current, out_why);
     }
     if (rc < 0)

@@ -6,6 +6,8 @@
 
 #include "base/mem.h"
 #include "core/fiber/sanitizer.h"
+#include "msg/queue/buffer.h"
+#include "msg/queue/spare.h"
 #include "msg/trace.h"
 
 #define CHUNK_BYTES_MIN 1024
@@ -20,6 +22,7 @@ struct handoff_chunk {
     /* The latest identity, which messages of the same peer share. */
     const struct skein_identity *identity;
     uint64_t identity_peer;
+    struct handoff_lender lender; /* of the body of its only record; else zero */
     _Alignas(8) uint8_t data[];
 };
 
@@ -30,7 +33,9 @@ chunk_unref(struct handoff_chunk *chunk, size_t count)
     if (atomic_fetch_sub_explicit(&chunk->ref_count, count, memory_order_acq_rel) != count)
         return;
     sanitizer_acquire(&chunk->ref_count);
-    mem_free(chunk);
+    if (chunk->lender.release)
+        chunk->lender.release(chunk->lender.arg);
+    msg_spare_free(chunk, sizeof(*chunk) + chunk->capacity_bytes);
 }
 
 static void
@@ -39,6 +44,15 @@ seal(struct handoff *queue)
     if (queue->open)
         chunk_unref(queue->open, OPEN_REF_COUNT - queue->open->record_count);
     queue->open = NULL;
+}
+
+static struct handoff_chunk *
+chunk_open(size_t capacity, size_t ref_count)
+{
+    struct handoff_chunk *chunk = msg_spare_alloc(sizeof(*chunk) + capacity);
+    if (chunk)
+        *chunk = (struct handoff_chunk){.ref_count = ref_count, .capacity_bytes = capacity};
+    return chunk;
 }
 
 /* Chunks grow with the traffic, so that a quiet socket stays small. */
@@ -53,10 +67,8 @@ chunk_with_room(struct handoff *queue, size_t bytes)
         capacity = CHUNK_BYTES_MAX;
     if (capacity < bytes)
         capacity = bytes;
-    chunk = mem_try_alloc(sizeof(*chunk) + capacity);
-    if (!chunk)
+    if (!(chunk = chunk_open(capacity, OPEN_REF_COUNT)))
         return NULL;
-    *chunk = (struct handoff_chunk){.ref_count = OPEN_REF_COUNT, .capacity_bytes = capacity};
     seal(queue);
     return queue->open = chunk;
 }
@@ -98,7 +110,10 @@ static void
 copy_contents(struct handoff_chunk *chunk, struct skein_msg *copy)
 {
     copy->flags &= ~MSG_TRACE_RECEIVED; /* a plain thread has no spans */
-    copy->body = chunk_copy_view(chunk, copy->body);
+    if (chunk->lender.release)
+        copy->body.buf = NULL;
+    else
+        copy->body = chunk_copy_view(chunk, copy->body);
     copy->topic = chunk_copy_view(chunk, copy->topic);
     if (copy->part_count > 0) {
         struct skein_bytes *parts =
@@ -119,12 +134,9 @@ copy_contents(struct handoff_chunk *chunk, struct skein_msg *copy)
     }
 }
 
-struct handoff_record *
-handoff_push(struct handoff *queue, const struct skein_msg *message)
+static struct handoff_record *
+push_into(struct handoff *queue, struct handoff_chunk *chunk, const struct skein_msg *message)
 {
-    struct handoff_chunk *chunk = chunk_with_room(queue, copy_bytes_max(message));
-    if (!chunk)
-        return NULL;
     size_t start = chunk->used_bytes;
     struct handoff_record *record = (struct handoff_record *)(chunk->data + start);
     chunk->used_bytes += sizeof(*record);
@@ -135,13 +147,50 @@ handoff_push(struct handoff *queue, const struct skein_msg *message)
     record->is_reply = false;
     record->receiver = NULL;
     copy_contents(chunk, &record->message);
-    record->bytes = chunk->used_bytes - start;
+    record->bytes = chunk->used_bytes - start + (chunk->lender.release ? message->body.count : 0);
     *(queue->first ? &queue->last->next : &queue->first) = record;
     queue->last = record;
     queue->count++;
     queue->bytes += record->bytes;
+    return record;
+}
+
+struct handoff_record *
+handoff_push(struct handoff *queue, const struct skein_msg *message)
+{
+    struct handoff_chunk *chunk = chunk_with_room(queue, copy_bytes_max(message));
+    if (!chunk)
+        return NULL;
+    struct handoff_record *record = push_into(queue, chunk, message);
     if (chunk->capacity_bytes > CHUNK_BYTES_MAX)
         seal(queue); /* or an idle queue would keep a huge message alive */
+    return record;
+}
+
+/* The record gets a chunk of its own, so that the loan ends when the message is freed. */
+struct handoff_record *
+handoff_push_lent(struct handoff *queue, const struct skein_msg *message,
+                  struct handoff_lender lender)
+{
+    struct handoff_chunk *chunk =
+        chunk_open(copy_bytes_max(message) - padded(message->body.count), 1);
+    if (!chunk)
+        return NULL;
+    chunk->lender = lender;
+    return push_into(queue, chunk, message);
+}
+
+struct handoff_record *
+handoff_push_received(struct handoff *queue, const struct skein_msg *message)
+{
+    struct msg_loan *loan =
+        message->body.count >= HANDOFF_LEND_BYTES_MIN ? msg_loan_open(message->body) : NULL;
+    if (!loan)
+        return handoff_push(queue, message);
+    struct handoff_record *record =
+        handoff_push_lent(queue, message, (struct handoff_lender){msg_loan_release, loan});
+    if (!record)
+        msg_loan_release(loan);
     return record;
 }
 

@@ -13,9 +13,19 @@
  * needs a lock; a record that was taken from it does not. Zeroed memory is an empty queue.
  */
 
+/* A smaller body is copied, because it would keep too much other memory alive. */
+#define HANDOFF_LEND_BYTES_MIN (32 << 10)
+
 struct handoff_chunk;
 
-/* The message's body, topic, parts, route and identity all lie in the same chunk. */
+/* The owner of a body that is not copied. */
+struct handoff_lender {
+    void (*release)(void *arg);
+    void *arg;
+};
+
+/* The message's body, topic, parts, route and identity all lie in the same chunk, except for a
+ * body that is lent. */
 struct handoff_record {
     struct skein_msg message;
     struct handoff_chunk *chunk;
@@ -33,6 +43,15 @@ struct handoff {
 
 /* handoff_push - append a copy of @message. **Returns** it, or NULL without memory. */
 struct handoff_record *handoff_push(struct handoff *queue, const struct skein_msg *message);
+
+/* handoff_push_received - the same on the shard, without copying a large body if possible. */
+struct handoff_record *handoff_push_received(struct handoff *queue,
+                                             const struct skein_msg *message);
+
+/* handoff_push_lent - the same without copying the body. The record takes over @lender, unless the
+ * result is NULL. */
+struct handoff_record *handoff_push_lent(struct handoff *queue, const struct skein_msg *message,
+                                         struct handoff_lender lender);
 
 /* handoff_pop - take the first record, or NULL. Release it afterwards. */
 struct handoff_record *handoff_pop(struct handoff *queue);

@@ -15,7 +15,8 @@ struct skein_msg *
 msgt_copy_out(const struct skein_msg *message)
 {
     struct handoff queue = {0};
-    struct handoff_record *record = handoff_push(&queue, message) ? handoff_pop(&queue) : NULL;
+    struct handoff_record *record =
+        handoff_push_received(&queue, message) ? handoff_pop(&queue) : NULL;
     handoff_deinit(&queue);
     return record ? &record->message : NULL;
 }
@@ -79,7 +80,7 @@ take(struct skein_msgt *socket, size_t count)
     struct skein_msg batch[BATCH_COUNT];
     int n = skein_msg_recv_batch(socket->core, batch, msg_min(count, BATCH_COUNT), SKEIN_MSG_NOW);
     for (int i = 0; i < n; i++) {
-        if (!handoff_push(&socket->in.in_hand, &batch[i]))
+        if (!handoff_push_received(&socket->in.in_hand, &batch[i]))
             mem_exhausted("a received message cannot be copied");
         skein_msg_release(&batch[i], 1);
     }

@@ -246,8 +246,10 @@ has_room(struct skein_msgt *socket, const struct skein_msg *message)
     return socket->out.queue.bytes < MSGT_QUEUE_BYTES && !spill_find(socket, message);
 }
 
+/* Without a @lender the body is copied. */
 static int
-enqueue(struct skein_msgt *socket, const struct skein_msg *message, bool is_reply, int timeout_ms)
+enqueue(struct skein_msgt *socket, const struct skein_msg *message, bool is_reply,
+        const struct handoff_lender *lender, int timeout_ms)
 {
     struct msgt_pump *pump = &socket->out;
     if (too_big(socket, message))
@@ -263,7 +265,10 @@ enqueue(struct skein_msgt *socket, const struct skein_msg *message, bool is_repl
     }
     if (socket->closing)
         rc = -SKEIN_ECLOSED;
-    struct handoff_record *record = rc == 0 ? handoff_push(&pump->queue, message) : NULL;
+    struct handoff_record *record = NULL;
+    if (rc == 0)
+        record = lender ? handoff_push_lent(&pump->queue, message, *lender)
+                        : handoff_push(&pump->queue, message);
     if (record) {
         record->is_reply = is_reply;
         msgt_lamps_update(socket);
@@ -274,15 +279,36 @@ enqueue(struct skein_msgt *socket, const struct skein_msg *message, bool is_repl
     return rc == 0 && !record ? -SKEIN_ENOMEM : rc;
 }
 
-int
-skein_msgt_send(struct skein_msgt *socket, const struct skein_msg *message, int timeout_ms)
+static int
+send_own(struct skein_msgt *socket, const struct skein_msg *message,
+         const struct handoff_lender *lender, int timeout_ms)
 {
-    OBJECT_CHECK(socket);
     if (msgt_is_one_of(socket, MSGT_SILENT | ANSWERING))
         return -EOPNOTSUPP;
     struct skein_msg copy = *message;
     copy.identity = NULL;
-    return enqueue(socket, &copy, false, timeout_ms);
+    return enqueue(socket, &copy, false, lender, timeout_ms);
+}
+
+int
+skein_msgt_send(struct skein_msgt *socket, const struct skein_msg *message, int timeout_ms)
+{
+    OBJECT_CHECK(socket);
+    return send_own(socket, message, NULL, timeout_ms);
+}
+
+static void
+release_nothing(void *arg)
+{
+}
+
+int
+skein_msgt_send_lent(struct skein_msgt *socket, const struct skein_msg *message,
+                     void (*release)(void *arg), void *arg, int timeout_ms)
+{
+    OBJECT_CHECK(socket);
+    struct handoff_lender lender = {release ? release : release_nothing, arg};
+    return send_own(socket, message, &lender, timeout_ms);
 }
 
 int
@@ -294,7 +320,7 @@ skein_msgt_publish(struct skein_msgt *socket, const char *topic, const void *dat
         return -EOPNOTSUPP;
     struct skein_msg message = skein_msg_of(data, count);
     message.topic = skein_bytes_static(topic, strlen(topic));
-    return enqueue(socket, &message, false, timeout_ms);
+    return enqueue(socket, &message, false, NULL, timeout_ms);
 }
 
 int
@@ -304,7 +330,8 @@ skein_msgt_reply(struct skein_msgt *socket, const struct skein_msg *request,
     OBJECT_CHECK(socket);
     if (!msgt_is_one_of(socket, ADDRESSING) || socket->raw)
         return -EOPNOTSUPP;
-    if (BASE_CONTAINER_OF(request, struct handoff_record, message)->receiver != socket)
+    struct handoff_record *record = BASE_CONTAINER_OF(request, struct handoff_record, message);
+    if (record->receiver != socket)
         return -SKEIN_EINVALID;
     /* One record serves as both: it has the request's address and the reply's contents. */
     struct skein_msg both = *request;
@@ -314,5 +341,14 @@ skein_msgt_reply(struct skein_msgt *socket, const struct skein_msg *request,
     both.status = reply->status;
     if (both.topic.count == 0)
         both.identity = NULL;
-    return enqueue(socket, &both, true, timeout_ms);
+    if (reply->body.count < HANDOFF_LEND_BYTES_MIN || reply->body.data != request->body.data ||
+        reply->body.count != request->body.count)
+        return enqueue(socket, &both, true, NULL, timeout_ms);
+    /* The request lends its body to an echo. */
+    handoff_ref(record);
+    int rc =
+        enqueue(socket, &both, true, &(struct handoff_lender){handoff_release, record}, timeout_ms);
+    if (rc < 0)
+        handoff_release(record);
+    return rc;
 }

@@ -51,7 +51,9 @@ skein_msgt_request_start(struct skein_msgt *socket, const struct skein_msg *requ
 {
     OBJECT_CHECK(socket);
     *out_pending = NULL;
-    struct skein_msg *copy = msgt_copy_out(request);
+    struct skein_msg borrowed = *request;
+    borrowed.body.buf = NULL; /* only its shard could lend it */
+    struct skein_msg *copy = msgt_copy_out(&borrowed);
     if (!copy)
         return -SKEIN_ENOMEM;
     if (!msgt_enter(socket)) {
