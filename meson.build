@@ -148,5 +148,14 @@ skein_exe = executable('skein', app_sources, app_version, c_args: app_args,
 
 subdir('packaging')
 subdir('examples')
+# The Python package's optional extension module, which it looks for beside SKEIN_LIBRARY.
+python_speedups = []
+python_headers = dependency('python3', version: '>=3.10', required: false, method: 'pkg-config',
+  include_type: 'system')
+if python_headers.found() and have_msg and not meson.is_cross_build()
+  python_speedups = shared_module('_speedups.abi3', 'bindings/python/speedups.c', name_prefix: '',
+    include_directories: inc, dependencies: python_headers.partial_dependency(compile_args: true),
+    build_by_default: build_tests)
+endif
 subdir('tests')
 subdir('bench')

@@ -10,6 +10,7 @@ import hashlib
 import io
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sysconfig
@@ -22,6 +23,7 @@ from typing import Any
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 LIBRARY = "libskein-msg.so"
+SPEEDUPS = "_speedups.abi3.so"
 USED_IF_FOUND = ["io_uring", "compression", "tls", "quic"]
 UNUSED = ["http2", "json", "gzip", "yaml", "postgres", "mysql", "sqlite", "redis"]
 SOURCES = [
@@ -63,6 +65,21 @@ def _compile() -> bytes:
             )
         subprocess.run(["ninja", "-C", build, target], check=True)
         return (Path(build) / target).read_bytes()
+
+
+def _binaries() -> dict[str, bytes]:
+    """The library, and the extension module if Python's headers are installed."""
+    binaries = {LIBRARY: _compile()}
+    include = Path(sysconfig.get_path("include"))
+    if not (include / "Python.h").exists() or sysconfig.get_config_var("Py_GIL_DISABLED"):
+        print("Skein is built without its extension module; python3-dev makes small messages faster")
+        return binaries
+    with tempfile.TemporaryDirectory() as build:
+        compiler = shlex.split(os.environ.get("CC", "cc"))
+        flags = ["-O2", "-shared", "-fPIC", f"-I{include}", f"-I{ROOT / 'include'}"]
+        module = Path(build) / SPEEDUPS
+        subprocess.run([*compiler, *flags, str(HERE / "speedups.c"), "-o", str(module)], check=True)
+        return binaries | {SPEEDUPS: module.read_bytes()}
 
 
 def _write_wheel(folder: str, files: dict[str, bytes]) -> str:
@@ -114,7 +131,7 @@ def build_wheel(
     sources = [*sorted(HERE.glob("skein/*.py")), HERE / "skein/py.typed"]
     files = {f"skein/{path.name}": path.read_bytes() for path in sources}
     if _bundles():
-        files[f"skein/{LIBRARY}"] = _compile()
+        files |= {f"skein/{name}": data for name, data in _binaries().items()}
     return _write_wheel(wheel_directory, files)
 
 
@@ -122,15 +139,16 @@ def build_editable(
     wheel_directory: str, config_settings: Any = None, metadata_directory: str | None = None
 ) -> str:
     if _bundles():
-        data = _compile()
-        (HERE / "skein" / LIBRARY).unlink(missing_ok=True)  # a running program keeps the old one
-        (HERE / "skein" / LIBRARY).write_bytes(data)
+        for name, data in _binaries().items():
+            (HERE / "skein" / name).unlink(missing_ok=True)  # a running program keeps the old one
+            (HERE / "skein" / name).write_bytes(data)
     return _write_wheel(wheel_directory, {"skein_msg.pth": f"{HERE}\n".encode()})
 
 
 def build_sdist(sdist_directory: str, config_settings: Any = None) -> str:
     def unless_built(entry: tarfile.TarInfo) -> tarfile.TarInfo | None:
-        return None if Path(entry.name).name in ("__pycache__", "dist", LIBRARY) else entry
+        built = ("__pycache__", "dist", LIBRARY, SPEEDUPS)
+        return None if Path(entry.name).name in built else entry
 
     stem = f"skein_msg-{_version()}"
     with tarfile.open(Path(sdist_directory) / f"{stem}.tar.gz", "w:gz") as archive:

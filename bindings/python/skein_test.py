@@ -45,6 +45,31 @@ class Fixture(unittest.TestCase):
 
 
 class SkeinTest(Fixture):
+    def test_the_extension_module_makes_the_same_messages(self):
+        built = Path(os.environ["SKEIN_LIBRARY"]).with_name("_speedups.abi3.so").exists()
+        wanted = built and os.environ.get("SKEIN_PYTHON_SPEEDUPS") != "no"
+        self.assertEqual(bool(skein._fast.speedups), wanted)
+        names = "body topic routing_id parts peer identity tag gap reconnected last error frames"
+        for pair in ("sub", "pub"), ("rep", "req"):
+            receiver, sender = self.linked(*pair, security=skein.Challenge(b"secret", "ada"))
+            if sender.pattern == "pub":
+                receiver.subscribe()
+                sender.wait_subscribers(b"t\xff", timeout=WAIT)
+            seen = []
+            for receiver._address in receiver._address, None:
+                if sender.pattern == "pub":
+                    sender.publish(b"t\xff", b"a\0b")
+                else:
+                    sender.send(b"a\0b")
+                message = receiver.recv()
+                seen.append([getattr(message, name) for name in names.split()])
+                if sender.pattern == "req":
+                    receiver.send(b"")
+                    self.assertEqual(sender.recv().body, b"")
+                    self.assertRaises(skein.Error, receiver.send, b"again")
+            self.assertEqual(seen[0], seen[1])
+            self.assertEqual(seen[0][0], b"a\0b")
+
     def test_the_structs_match_the_headers(self):
         lines = [f"#include <skein/msg_{name}.h>" for name in ("auth", "quic", "thread", "tls")]
         facts = [

@@ -16,9 +16,12 @@ foreach t : ['tool', 'nng', 'zmq', 'msgrs']
   test('msg/' + t, msg_python, args: ['-B', files(t + '_test.py'), skein_exe], depends: example_msg,
     suite: ['program'] + (t == 'msgrs' ? ['soak'] : []), timeout: 300)
 endforeach
-test('msg/python', msg_python, args: ['-B', files('../../bindings/python/skein_test.py')],
-  env: {'SKEIN_LIBRARY': libskein.full_path()}, depends: libskein_files,
-  suite: ['program', 'unsanitized'], timeout: 120)
+foreach name, speedups : {'python': 'yes', 'python_ctypes': 'no'}
+  test('msg/' + name, msg_python, args: ['-B', files('../../bindings/python/skein_test.py')],
+    env: {'SKEIN_LIBRARY': libskein.full_path(), 'SKEIN_PYTHON_SPEEDUPS': speedups},
+    depends: [libskein_files, python_speedups],
+    suite: ['program', 'unsanitized'] + (speedups == 'no' ? ['long'] : []), timeout: 120)
+endforeach
 msg_python_env = {'SKEIN_LIBRARY': libskein.full_path(), 'PYTHONDONTWRITEBYTECODE': '1'}
 foreach form, suite : {'short': 'long', 'long': 'soak'}
   test('msg/differential_' + form, find_program('differential_test.py'), args: form,

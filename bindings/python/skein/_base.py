@@ -38,6 +38,7 @@ from ._convert import (
     verdict,
 )
 from ._errors import Error, UnsentWarning, error_of
+from ._fast import speedups
 from ._message import ANSWERING, Message, Outgoing
 from ._security import Challenge, Curve, Plain, Security, Tls, Token
 
@@ -299,6 +300,9 @@ class BaseSocket:
         self._resources, self._handle, self._raw = resources, resources.handle, raw
         self._endpoints: list[tuple[int, str, str]] = []  # the number, the URL as given and in use
         self._asked = threading.local()  # .request is the one that send() answers
+        self._answers = pattern in ANSWERING
+        # For speedups.c, which does not know a router's messages.
+        self._address = resources.handle.value if speedups and pattern != "router" else None
         self._prepare()
         _open_sockets.add(self)
         _watch_exit()
@@ -438,6 +442,23 @@ class BaseSocket:
         if self.pattern in ANSWERING:
             self._asked.request = message
         return message
+
+    def _adopted(self, result: Message | int) -> Message:
+        """Finish a message of the extension module, which gives an unusual one as an address."""
+        if isinstance(result, int):
+            return self._received(ctypes.c_void_p(result))
+        if self._answers:
+            self._asked.request = result
+        return result
+
+    def _answered_fast(self, request: Message | None, body: Data, timeout: float | None) -> bool:
+        if not (self._address and request and request._pointer):
+            return False
+        if not speedups.send(self._address, body, request._pointer, timeout):
+            return False
+        if getattr(self._asked, "request", None) is request:
+            self._asked.request = None
+        return True
 
     def _plain(
         self, body: Data, parts: Sequence[Data], peer: int, routing_id: Data, tag: int = 0

@@ -7,6 +7,7 @@ import ctypes
 import json
 import weakref
 from collections.abc import Sequence
+from functools import cached_property
 from typing import Any
 
 from . import _abi
@@ -53,37 +54,56 @@ class Message:
     itself at a router, or empty; unlike `identity`, it proves nothing.
     """
 
+    # speedups.c makes plain messages without __init__, and sets only what differs from these.
+    body: bytes
+    peer: int
+    topic: str = ""
+    routing_id: bytes = b""
+    identity: str = ""
+    tag: int = 0
+    gap: int = 0
+    reconnected: bool = False
+    last: bool = False
+    error: Error | None = None
+    _flags = 0
+    _pointer: int | None = None
+
     def __init__(self, pointer: ctypes.c_void_p, pattern: str = "rep") -> None:
         c = ctypes.cast(pointer, ctypes.POINTER(_abi.skein_msg)).contents
         topic = read(c.topic)
         routed = pattern == "router"
-        self.body: bytes = read(c.body)
-        self.topic: str = "" if routed else as_text(topic)
-        self.routing_id: bytes = topic if routed else b""
-        self.parts: list[bytes] = [read(c.parts[i]) for i in range(c.part_count)]
-        self.peer: int = c.peer
-        self.identity: str = name_of(c.identity)
-        self.tag: int = c.tag
-        self.gap: int = c.gap_count
-        self.reconnected: bool = bool(c.flags & _abi.MSG_RECONNECTED)
-        self.last: bool = c.status == -_abi.EEOF
-        self.error: Error | None = None
+        self.body = read(c.body)
+        self.topic = "" if routed else as_text(topic)
+        self.routing_id = topic if routed else b""
+        self.parts = [read(c.parts[i]) for i in range(c.part_count)]
+        self.peer = c.peer
+        self.identity = name_of(c.identity)
+        self.tag = c.tag
+        self.gap = c.gap_count
+        self.reconnected = bool(c.flags & _abi.MSG_RECONNECTED)
+        self.last = c.status == -_abi.EEOF
         if c.status < 0 and not self.last:
             self.error = error_of(c.status, self.body)
-        self._topic_is_frame = bool(
-            c.flags & _abi.MSG_TOPIC_EMPTY or (self.topic and not c.flags & _abi.MSG_TOPIC_IN_BODY)
-        )
+        self._flags = c.flags
         # Only a reply needs the C message, which keeps its neighbors in memory too.
-        self._pointer = pointer if routed or pattern in ANSWERING else None
-        if self._pointer:
+        if routed or pattern in ANSWERING:
+            self._pointer = pointer.value
             weakref.finalize(self, lib.skein_msgt_free, pointer).atexit = False
         else:
             lib.skein_msgt_free(pointer)
 
+    @cached_property
+    def parts(self) -> list[bytes]:
+        """The parts after the body."""
+        return []
+
     @property
     def frames(self) -> list[bytes]:
         """The parts as ZeroMQ has them: the topic if it is a part, the body, and the rest."""
-        topic = [as_bytes(self.topic)] if self._topic_is_frame else []
+        is_frame = self._flags & _abi.MSG_TOPIC_EMPTY or (
+            self.topic and not self._flags & _abi.MSG_TOPIC_IN_BODY
+        )
+        topic = [as_bytes(self.topic)] if is_frame else []
         return [*topic, self.body, *self.parts]
 
     def json(self) -> Any:

@@ -15,6 +15,7 @@ from ._abi import lib
 from ._base import BaseSocket, CloseReport, checked
 from ._convert import Data, as_bytes, milliseconds, retried, sliced
 from ._errors import Closed, Error, error_of
+from ._fast import speedups
 from ._message import Message, Outgoing, to_json
 
 
@@ -57,6 +58,12 @@ class Socket(BaseSocket):
     ) -> None:
         """Queue a message. A router names the `peer` or its `routing_id`, and `tag` returns with a
         request's outcome. A rep answers the request that this thread received last."""
+        if self._address and not (parts or peer or routing_id or tag):
+            if self._answers:
+                if self._answered_fast(getattr(self._asked, "request", None), body, timeout):
+                    return
+            elif speedups.send(self._address, body, None, timeout):
+                return
         self._send(self._plain(body, parts, peer, routing_id, tag), timeout)
 
     def send_multipart(
@@ -92,10 +99,17 @@ class Socket(BaseSocket):
         timeout: float | None = None,
     ) -> None:
         """Answer a request or a survey. With `error`, the body is the text of an error reply."""
-        self._send(self._answer(request, body, parts, error), timeout)
+        if parts or error or not self._answered_fast(request, body, timeout):
+            self._send(self._answer(request, body, parts, error), timeout)
 
     def recv(self, *, timeout: float | None = None) -> Message:
         """Wait for the next message."""
+        if self._address:
+            result = speedups.recv(self._address, self._answers, timeout)
+            if type(result) is Message and not self._answers:
+                return result
+            if type(result) is Message or result > 0:
+                return self._adopted(result)
         pointer = ctypes.c_void_p()
         self._wait(lib.skein_msgt_recv, timeout, byref(pointer))
         return self._received(pointer)
@@ -112,6 +126,11 @@ class Socket(BaseSocket):
         self, body: Data, *, parts: Sequence[Data] = (), timeout: float | None = None
     ) -> Message:
         """Send a request and wait for its reply, by default for the socket's timeout."""
+        if self._address and not parts:
+            result = speedups.request(self._address, as_bytes(body), milliseconds(timeout))
+            if isinstance(result, int):
+                self._check(result)
+            return checked(self._adopted(result))
         message = Outgoing(body, parts=parts)
         pending, pointer = ctypes.c_void_p(), ctypes.c_void_p()
         try:
