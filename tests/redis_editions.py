@@ -5,12 +5,14 @@ versions keep the same data. After the last upgrade the new commands work.
 
     RELEASED_SKEIN=PROGRAM-OF-0.2.0 tests/redis_editions.py SKEIN [--partitions COUNT]
 """
+import itertools
 import os
 import sys
 
 from redis_peer import OK, Error, Servers, until
 
 NODES = (1, 2, 3)
+SERIALS = itertools.count()
 HEXPIRE = ("HEXPIRE", "{k}h", 1000, "FIELDS", 1, "f")
 EDITS = "redis.call('setbit', KEYS[1], ARGV[1], 1) redis.call('append', KEYS[1], 'x') return 1"
 
@@ -48,6 +50,28 @@ def mixed(servers, upgraded):
     assert all(process.poll() is None for process in servers.processes.values())
 
 
+def subscribe(servers, node):
+    listener = servers.client(node)
+    assert listener.call("SUBSCRIBE", "news")[2] == 1
+    return listener
+
+
+def check_messages(servers, listeners):
+    """A message may be lost while a leader changes, but each node hears on, and nothing twice."""
+    def heard():
+        text = str(next(SERIALS)).encode()
+        if isinstance(servers.client().call("PUBLISH", "news", text), Error):
+            return False
+        for listener in listeners:
+            listener.send(("PING",))
+            while (reply := listener.reply())[0] != b"pong":
+                got[listener].append(int(reply[2]))
+        return all(len(numbers) >= 3 for numbers in got.values())
+    got = {listener: [] for listener in listeners}
+    until(heard, "every subscriber gets messages")
+    assert all(numbers == sorted(set(numbers)) for numbers in got.values()), got
+
+
 def main():
     with Servers(os.environ["RELEASED_SKEIN"], 3, sys.argv[2:]) as servers:
         if sys.argv[2:]:
@@ -57,6 +81,7 @@ def main():
             servers.kill(node)
             servers.start(node)
             servers.await_node(node)
+            check_messages(servers, [subscribe(servers, one) for one in NODES])
             if node < 3:
                 servers.client(servers.leader()).call("SKEIN", "TRANSFER", node)
                 mixed(servers, node)

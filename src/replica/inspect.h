@@ -20,4 +20,8 @@ bool replica_is_intact(const struct replica *replica);
 /* replica_load - the requests a second that it answers as the leader; 0 while it is quiescent. */
 uint64_t replica_load(const struct replica *replica);
 
+/* replica_add_partition_metrics - add its series to the shard's registry, labelled with @id. Remove
+ * them with skein_metrics_remove of @replica before it stops. */
+void replica_add_partition_metrics(const struct replica *replica, uint32_t id);
+
 #endif

@@ -1,4 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include <stdio.h>
+
+#include "replica/inspect.h"
 #include "replica/peer/balance.h"
 #include "replica/state.h"
 #include "skein/metrics.h"
@@ -272,4 +275,50 @@ void
 host_metrics_close(struct host *host)
 {
     skein_metrics_remove(skein_shard_metrics(), host);
+}
+
+/* ---- partitions ---- */
+
+static int64_t
+term_of(const struct replica *replica)
+{
+    return replica->raft ? (int64_t)raft_term(replica->raft) : 0;
+}
+
+#define ONE_READER(NAME)                               \
+    static int64_t read_one_##NAME(const void *object) \
+    {                                                  \
+        return NAME##_of(object);                      \
+    }
+
+ONE_READER(leads)
+ONE_READER(term)
+ONE_READER(commit)
+ONE_READER(applied)
+ONE_READER(leader_changes)
+ONE_READER(checkpoint_failing)
+
+/* Few, because a registry has room for 10,000 series and a node may have 1,024 partitions. */
+static const struct skein_metric partition_rows[] = {
+    {"skein_partition_leads", "1: this node leads the partition and serves it.", SKEIN_GAUGE,
+     .read = read_one_leads},
+    {"skein_partition_term", "The partition's Raft term.", SKEIN_GAUGE, .read = read_one_term},
+    {"skein_partition_commit_index", "The partition's last committed entry.", SKEIN_GAUGE,
+     .read = read_one_commit},
+    {"skein_partition_applied_index", "The last entry that this replica has applied.", SKEIN_GAUGE,
+     .read = read_one_applied},
+    {"skein_partition_leader_changes_total", "Changes of leader or role that this replica saw.",
+     SKEIN_COUNTER, .read = read_one_leader_changes},
+    {"skein_partition_checkpoint_failing", "1: its last checkpoint failed, so its log is not cut.",
+     SKEIN_GAUGE, .read = read_one_checkpoint_failing},
+};
+
+void
+replica_add_partition_metrics(const struct replica *replica, uint32_t id)
+{
+    char number[16];
+    snprintf(number, sizeof number, "%u", id);
+    (void)!skein_metrics_add(skein_shard_metrics(), replica, partition_rows,
+                             BASE_COUNT_OF(partition_rows),
+                             &(struct skein_label){"partition", number}, 1);
 }

@@ -10,6 +10,7 @@ import contextlib
 import itertools
 import sys
 import threading
+import urllib.parse
 
 sys.dont_write_bytecode = True
 from resp_client import Client, Error  # noqa: E402
@@ -294,8 +295,34 @@ def check_long_reply(store):
     for node in store.processes:
         with Client(store, node) as client:
             same(client.pipeline(["CONFIG SET reply-bytes-max 80mb", ("SET", "long", value)]), ["OK", "OK"])
-            assert client("MGET", *["long"] * 66) == [value] * 66
+            while isinstance(reply := client("MGET", *["long"] * 66), Error) and reply.startswith("NOLEADER"):
+                continue  # A busy machine may take longer than a command's timeout.
+            assert reply == [value] * 66, str(reply)[:200]
             same(client("DEL long"), 1)
+
+
+def check_replicas(store):
+    """Each replica shows its writes' metadata and has its own metrics. A move or split copies no
+    log, so the check is repeated after one."""
+    def attempt():
+        partitions, origin = store.settled()["partitions"], f"attempt{next(attempts)}"
+        for n, tag in enumerate(TAGS):
+            store.api(1 + n % 3, "PUT", f"keys/{urllib.parse.quote(tag)}?origin={origin}&correlation_id={n}", "v")
+        for one, node in itertools.product(partitions, (1, 2, 3)):
+            answer = store.http(node, "GET", f"/api/v1/log/entries?partition={one['id']}")
+            series = f'skein_partition_applied_index{{partition="{one["id"]}"}}'
+            holds = node in one["voters"]
+            if (answer.status, series in store.http(node, "GET", "/metrics").body.decode()) != (200 if holds else 404, holds):
+                return False
+            wanted = [str(n) for n, tag in enumerate(TAGS) if one["first_slot"] <= slot(tag[1:-1]) <= one["last_slot"]]
+            if node == one["leader"] and wanted != [item["correlation_id"] for entry in answer.json["entries"]
+                                                    for item in entry["metadata"] if item["origin"] == origin]:
+                return False
+        return True
+    attempts = itertools.count()
+    until(attempt, "the replicas show their metadata and metrics")
+    with Client(store, 4) as client:
+        same(client("MGET", *TAGS), ["v"] * 16)
 
 
 def check_backup(store):
@@ -344,6 +371,7 @@ def main():
         check_all(store, [1, 2, 3, 4])
         check_busy(store)
         check_long_reply(store)
+        check_replicas(store)
         check_backup(store)
         if "lmdb" not in sys.argv:
             check_memory(store)

@@ -6,8 +6,10 @@
 #include <time.h>
 
 #include "cluster/admin/internal.h"
+#include "cluster/partition/node.h"
 #include "replica/snapshot/backup.h"
 #include "replica/wire/entry.h"
+#include "skein/call.h"
 #include "skein/file.h"
 
 #define CHECKPOINT_NS (600 * ADMIN_SECOND_NS)
@@ -67,13 +69,17 @@ describe_entry(const struct raft_entry *entry, uint64_t commit_index)
                      "commands", (int)commands, "metadata", metadata);
 }
 
-void
-admin_list_entries(struct admin_call *call)
+struct listing {
+    const struct admin_call *call;
+    uint32_t partition;
+    struct partition_host *host;
+    json_t *entries; /* NULL if there is no replica */
+};
+
+static json_t *
+describe_entries(const struct admin_call *call, struct replica *group)
 {
-    struct replica *group = admin_group(call);
     struct replica_status status;
-    if (!group)
-        return;
     replica_status(group, &status);
     int64_t limit = admin_integer_or(call->args, "limit", 100);
     int64_t from =
@@ -90,7 +96,40 @@ admin_list_entries(struct admin_call *call)
         metadata_count += json_array_size(json_object_get(described, "metadata"));
         json_array_append_new(entries, described);
     }
-    admin_reply(call, json_pack("{s:o}", "entries", entries));
+    return entries;
+}
+
+static int64_t
+list_on_shard(void *arg)
+{
+    struct listing *listing = arg;
+    struct replica *replica =
+        partition_local(partition_host_shard(listing->host), listing->partition);
+    if (replica)
+        listing->entries = describe_entries(listing->call, replica);
+    return 0;
+}
+
+void
+admin_list_entries(struct admin_call *call)
+{
+    int64_t partition = admin_integer_or(call->args, "partition", -1);
+    struct partition_shard *first = call->admin->partitions;
+    struct listing listing = {call, (uint32_t)partition,
+                              first ? partition_shard_host(first) : NULL};
+    struct replica *group = partition < 0 ? admin_group(call) : NULL;
+    if (group)
+        listing.entries = describe_entries(call, group);
+    for (unsigned i = 0; partition >= 0 && first && !listing.entries && i < skein_shard_count();
+         i++)
+        partition_on_shard(i, list_on_shard, &listing);
+    if (listing.entries)
+        admin_reply(call, json_pack("{s:o}", "entries", listing.entries));
+    else if (partition >= 0)
+        admin_fail(call, 404, "not_found",
+                   "this node has no replica of partition %u; `skein cluster partitions` shows "
+                   "the nodes that have one",
+                   listing.partition);
 }
 
 /* ---- checkpoints ---- */

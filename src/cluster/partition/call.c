@@ -319,7 +319,9 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
     bool is_awaited = attempt->state == ATTEMPT_SENT && attempt->node == head->from;
     bool is_late = status == 0 && takes_late_replies(attempt->call) &&
                    (attempt->state == ATTEMPT_SENT || attempt->state == ATTEMPT_NONE);
-    if (!is_awaited && !is_late)
+    /* This ends the pieces of an attempt whose reply a later one has replaced. */
+    bool is_replaced = status == -SKEIN_ETOOBIG && attempt->pieces.buf;
+    if ((!is_awaited && !is_late) || is_replaced)
         return;
     set_hint(shard, attempt->call->partition, (uint32_t)wire_load(body.data + 10, 2));
     if (status == 0)
@@ -345,7 +347,7 @@ void
 call_on_piece(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
 {
     struct attempt *attempt = body.count < 32 ? NULL : find_attempt(shard, body);
-    if (!attempt || (attempt->state != ATTEMPT_SENT && attempt->state != ATTEMPT_NONE))
+    if (!attempt || attempt->state == ATTEMPT_LOCAL || attempt->state == ATTEMPT_FINAL)
         return;
     uint64_t tag = wire_load(body.data + 8, 8), at = wire_load(body.data + 16, 8),
              total = wire_load(body.data + 24, 8), count = body.count - 32;

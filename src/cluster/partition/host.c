@@ -34,6 +34,12 @@ partition_host_shard(struct partition_host *host)
     return host->shards[skein_shard_index()];
 }
 
+struct partition_host *
+partition_shard_host(const struct partition_shard *shard)
+{
+    return shard->host;
+}
+
 struct partition_map *
 partition_shard_map(struct partition_shard *shard)
 {

@@ -112,6 +112,7 @@ void partition_on_shard(unsigned shard, int64_t (*fn)(void *arg), void *arg);
 
 /* Everything below runs on the shard that this returns. */
 struct partition_shard *partition_host_shard(struct partition_host *host);
+struct partition_host *partition_shard_host(const struct partition_shard *shard);
 
 /* partition_shard_map - NULL before there is one. Take a reference to keep it across a suspension.
  */

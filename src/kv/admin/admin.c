@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/command/edition.h"
 #include "kv/admin/admin.h"
 
 #include <errno.h>
@@ -13,6 +14,8 @@
 #include "kv/server/shortage.h"
 #include "resp/resp_reply.h"
 #include "skein/memory.h"
+
+#define EDITION_LOOK_NS UINT64_C(5000000)
 
 /* ---- the RESP port ---- */
 
@@ -140,7 +143,33 @@ take_reply(struct skein_admin_key_call *call, struct bytes bytes)
     return rc;
 }
 
-/* The face waits for this call before it closes. Only the root's log keeps a write's metadata. */
+/* A replica of version 0.2.0 would take the metadata for a part of the command. */
+static bool
+partitions_keep_metadata(const struct kv_face *face, uint64_t deadline_ns)
+{
+    while (kv_face_edition(face) < KV_EDITION_METADATA && skein_now_ns() < deadline_ns &&
+           kv_face_edition_comes(face, KV_EDITION_METADATA) &&
+           skein_sleep(skein_deadline_in(EDITION_LOOK_NS)) == 0)
+        continue;
+    return kv_face_edition(face) >= KV_EDITION_METADATA;
+}
+
+static int
+submit_tagged(struct kv_face *face, const struct skein_admin_key_call *call, struct kv_slots slots,
+              struct replica_call *inner)
+{
+    struct wire_writer tagged = {0};
+    if (!control_tag(&tagged, call->metadata, inner->command))
+        return -SKEIN_EINVALID;
+    inner->sequence = CONTROL_TAGGED;
+    inner->command = bytes_copy(tagged.data, tagged.count);
+    wire_writer_deinit(&tagged);
+    int rc = kv_submit(face, slots, inner, call->deadline_ns);
+    bytes_unref(&inner->command);
+    return rc;
+}
+
+/* The face waits for this call before it closes. */
 static int
 submit(struct kv_face *face, const struct skein_admin_key_call *call, struct kv_slots slots,
        struct bytes command, struct bytes *out_reply)
@@ -149,11 +178,16 @@ submit(struct kv_face *face, const struct skein_admin_key_call *call, struct kv_
         .kind = call->action == SKEIN_ADMIN_GET ? REPLICA_READ : REPLICA_WRITE, .command = command};
     int rc = -SKEIN_EMOVED;
     face->caller_count++;
-    if (inner.kind == REPLICA_WRITE && call->metadata && !face->layout->epoch)
-        rc = control_write(kv_face_group(face, kv_layout_find(face->layout, slots)->id),
-                           call->metadata, command, call->deadline_ns, &inner.reply);
+    bool is_tagged = inner.kind == REPLICA_WRITE && call->metadata;
+    const struct kv_part *part = kv_layout_find(face->layout, slots);
+    /* A group of the root that was never split may still need the edition, which this raises. */
+    if (is_tagged && part->id < face->group_count && part->generation == 0)
+        rc = control_write(kv_face_group(face, part->id), call->metadata, command,
+                           call->deadline_ns, &inner.reply);
     if (rc == -SKEIN_EMOVED)
-        rc = kv_submit(face, slots, &inner, call->deadline_ns);
+        rc = is_tagged && partitions_keep_metadata(face, call->deadline_ns)
+                 ? submit_tagged(face, call, slots, &inner)
+                 : kv_submit(face, slots, &inner, call->deadline_ns);
     face->caller_count--;
     skein_wake_all(&face->empty_q);
     *out_reply = inner.reply;

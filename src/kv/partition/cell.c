@@ -7,6 +7,7 @@
 #include "kv/group/node_metrics.h"
 #include "kv/partition/shards.h"
 #include "replica/control/fence.h"
+#include "replica/inspect.h"
 #include "skein/metrics.h"
 #include "skein/shard.h"
 
@@ -126,6 +127,7 @@ kv_cell_open(void *owner, uint32_t id, struct replica_options *options,
                                         .command_timeout_ns = shards->options.command_timeout_ns};
     kv_feed_attach(cell);
     kv_node_metrics_open(replica);
+    replica_add_partition_metrics(replica, id);
     skein_scope_init(&cell->scope);
     if ((rc = kv_expirer_start(&cell->expirer, &cell->scope)) < 0) {
         snprintf(out_why, 512, "cannot start the expirer: %s", skein_error_text(rc));

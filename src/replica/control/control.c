@@ -107,6 +107,20 @@ put_text(struct wire_writer *out, const char *text)
     return true;
 }
 
+bool
+control_tag(struct wire_writer *out, const struct skein_proposal_metadata *metadata,
+            struct bytes command)
+{
+    wire_put_u8(out, (uint8_t)metadata->priority);
+    if (!skein_proposal_priority_name(metadata->priority) || !put_text(out, metadata->origin) ||
+        !put_text(out, metadata->correlation_id)) {
+        wire_writer_deinit(out);
+        return false;
+    }
+    wire_put_raw(out, command.data, command.count);
+    return true;
+}
+
 int
 control_write(struct replica *replica, const struct skein_proposal_metadata *metadata,
               struct bytes command, uint64_t deadline_ns, struct bytes *out_reply)
@@ -114,14 +128,9 @@ control_write(struct replica *replica, const struct skein_proposal_metadata *met
     struct wire_writer body = {0};
     if (!metadata)
         return replica_submit(replica, REPLICA_WRITE, command, deadline_ns, out_reply);
-    wire_put_u8(&body, (uint8_t)metadata->priority);
-    if (!skein_proposal_priority_name(metadata->priority) || !put_text(&body, metadata->origin) ||
-        !put_text(&body, metadata->correlation_id)) {
-        wire_writer_deinit(&body);
-        return -SKEIN_EINVALID;
-    }
-    wire_put_raw(&body, command.data, command.count);
-    return submit(replica, CONTROL_TAGGED, &body, deadline_ns, out_reply);
+    return control_tag(&body, metadata, command)
+               ? submit(replica, CONTROL_TAGGED, &body, deadline_ns, out_reply)
+               : -SKEIN_EINVALID;
 }
 
 struct store_table *

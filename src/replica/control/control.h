@@ -65,6 +65,11 @@ int control_write(struct replica *replica, const struct skein_proposal_metadata 
                   struct bytes command, uint64_t deadline_ns,
                   struct bytes *out_reply) SKEIN_MUST_CHECK;
 
+/* control_tag - append @command with its metadata. A replica_call of session 0 and the sequence
+ * CONTROL_TAGGED submits the result, with a generation. False, and @out is freed: as EINVALID. */
+bool control_tag(struct wire_writer *out, const struct skein_proposal_metadata *metadata,
+                 struct bytes command) SKEIN_MUST_CHECK;
+
 /* control_registry - this node's copy; NULL on a witness, and while a snapshot is replacing it. Do
  * not keep it across a suspension. */
 struct store_table *control_registry(const struct replica *replica);

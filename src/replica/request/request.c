@@ -327,16 +327,20 @@ control_catch_up(struct replica *replica, uint64_t deadline_ns)
 static struct request
 request_of(const struct replica_call *call, uint64_t deadline_ns)
 {
-    return (struct request){
-        .kind = call->kind,
-        .level = call->level,
-        .stale_ns = call->stale_ns,
-        .generation = call->generation,
-        .in_session = call->session != 0,
-        .command = call->session == 0 ? bytes_ref(call->command)
-                                      : sessions_encode(call->session, call->sequence,
-                                                        call->command.data, call->command.count),
-        .deadline_ns = deadline_ns};
+    bool is_tagged =
+        call->kind == REPLICA_WRITE && call->session == 0 && call->sequence == CONTROL_TAGGED;
+    bool in_session = call->session != 0 || is_tagged;
+    return (struct request){.kind = call->kind,
+                            .level = call->level,
+                            .stale_ns = call->stale_ns,
+                            .generation = call->generation,
+                            .in_session = in_session,
+                            .is_control = is_tagged,
+                            .command = !in_session ? bytes_ref(call->command)
+                                                   : sessions_encode(call->session, call->sequence,
+                                                                     call->command.data,
+                                                                     call->command.count),
+                            .deadline_ns = deadline_ns};
 }
 
 void
