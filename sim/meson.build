@@ -69,7 +69,7 @@ if build_tests
   dialogue_test = executable('sim_dialogue_test', 'dialogue/dialogue_test.c', 'dialogue/stage.c',
     c_args: '-DDIALOGUE_DIR="@0@"'.format(meson.current_source_dir() / 'dialogue'), dependencies: sim)
   # A simulated crash cannot free what GnuTLS has allocated, which a sanitizer would report.
-  foreach name : have_cluster ? ['access', 'discovery', 'keys', 'load', 'manage', 'members', 'messages',
+  foreach name : have_cluster ? ['access', 'data_node', 'discovery', 'keys', 'load', 'manage', 'members', 'messages',
       'partitions', 'server'] : []
     test('sim/dialogue_' + name, dialogue_test, args: [name, '1', '2'], suite: ['unit', 'unsanitized'],
       timeout: 120)

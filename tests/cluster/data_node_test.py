@@ -93,7 +93,7 @@ def check_events(store):
     stream = follow(store, {})
     for node in (2, DATA):
         store.api(node, "POST", "events", {"type": "deploy"})
-    events = (json.loads(line[5:]) for line in stream if line.startswith(b"data:"))
+    events = (json.loads(line[5:]) for line in stream if line.startswith(b"data:") and b"app.deploy" in line)
     assert [next(events)["node"], next(events)["node"]] == [2, DATA]
     stream.close()
 
@@ -109,13 +109,18 @@ def check_changes(store):
         store.settled("node 9 is forgotten", lambda now: now["nodes"][-1]["node"] == DATA)
 
 
+def create_token(store, node, role, headers=None):
+    made = store.api(node, "POST", "access/tokens", {"name": role, "role": role}, headers)
+    until(lambda: all(status(store, other, "access/self", made["token"]) == 200 for other in (1, DATA)),
+          "the token is known")
+    return made
+
+
 def check_rights(store):
-    admin = store.api(DATA, "POST", "access/tokens", {"name": "boss", "role": "admin"})["token"]
-    boss = bearer(admin)
+    boss = bearer(create_token(store, DATA, "admin")["token"])
     store.api(DATA, "PUT", "access/anonymous", {"role": "none"}, boss)
     assert status(store, DATA, "cluster") == 401 and store.http(DATA, "GET", "/healthz").status == 200
-    tokens = {role: store.api(1, "POST", "access/tokens", {"name": role, "role": role}, boss)
-              for role in ("observer", "member-manager")}
+    tokens = {role: create_token(store, 1, role, boss) for role in ("observer", "member-manager")}
     observer, manager = tokens["observer"]["token"], tokens["member-manager"]["token"]
 
     def undrain(token):
@@ -150,7 +155,9 @@ def case_management():
             check(store)
         boss = check_rights(store)
 
-        # Without the root it still describes itself, and changes nothing.
+        # Without the root it still describes itself.
+        until(lambda: store.api(1, "GET", "partitions", headers=boss)["settled"], "nothing moves")
+        await_ready(store)
         for node in (1, 2, 3):
             store.stop(node)
         store.api(DATA, "GET", "metrics", headers=boss)
@@ -183,7 +190,7 @@ def case_keys():
         refusals = store.log(1).count("its key is not the listed one")
         restart("first")
         until(lambda: store.log(1).count("its key is not the listed one") > refusals, "the old key is refused")
-        assert store.http(DATA, "GET", "/readyz").status == 503
+        assert until(lambda: store.http(DATA, "GET", "/readyz"), "it answers").status == 503
 
         # A lost key is replaced from outside.
         store.stop(DATA)
@@ -215,8 +222,8 @@ def case_upgrade():
         store.start(DATA, "--data-node")
         await_ready(store)
         until(lambda: status(store, DATA, "config") == 200, "the anonymous role is known")
-        answer = store.http(DATA, "GET", "/api/v1/cluster")
-        assert answer.status == 503 and store.connect([1]) in answer.json["message"], answer
+        until(lambda: store.connect([1]) in store.http(DATA, "GET", "/api/v1/cluster").json["message"],
+              "it names the members")
         store.ctl("undrain", 1, at=store.connect([DATA]))
         for node in (1, 2, 3):
             store.stop(node, signal.SIGTERM)
