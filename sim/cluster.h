@@ -4,7 +4,7 @@
 
 #include "skein/fiber.h"
 #include "kv/node.h"
-#include "replica/link/link_frame.h"
+#include "replica/link_frame.h"
 #include "sim/world/disk.h"
 #include "sim/faults.h"
 #include "sim/link.h"

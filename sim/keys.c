@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "net/addr.h"
-#include "replica/keys/invite.h"
+#include "replica/reconfig/invite.h"
 #include "replica/link/link_tcp.h"
 #include "replica/white_box.h"
 #include "sim/cluster.h"

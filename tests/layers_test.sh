@@ -16,14 +16,19 @@ put() {
     printf '#include "%s"\n' "${@:2}" >"$1"
 }
 
-# refuses FILE HEADER MESSAGE
-refuses() {
-    put "$1" "$2"
-    if output=$("$check" "$tree") || [[ $output != "$1"*"$3"* ]]; then
-        echo "$1 includes $2: expected the fault '$3', got '$output'"
+# faulty FILE MESSAGE: expects the fault, and removes the file.
+faulty() {
+    if output=$("$check" "$tree") || [[ $output != "$1"*"$2"* ]]; then
+        echo "$1: expected the fault '$2', got '$output'"
         exit 1
     fi
     rm "$1"
+}
+
+# refuses FILE HEADER MESSAGE
+refuses() {
+    put "$1" "$2"
+    faulty "$1" "$3"
 }
 
 put src/low/a.c low/a.h skein/error.h
@@ -55,3 +60,15 @@ done
 refuses src/high/b.c low/door.h 'low/door.h is not in src/low/INTERFACE'
 refuses tests/b.c low/door.h 'low/door.h is not in src/low/INTERFACE'
 refuses app/b.c src/low/inner.h 'by its path from src/'
+
+# A declaration in a lower header does not make a call point down.
+echo 'calls: ordered' >>src/high/FOLDERS
+printf '%s\n' void 'last_run(void)' '{' '}' >src/high/last/run.c
+printf '%s\n' 'void last_run(void);' >src/high/first/run.h
+printf '%s\n' '    f(x->last_run, "last_run()"); /* not' '    last_run() */ struct last_run y;' \
+    >src/high/first/run.c
+"$check" "$tree"
+for use in 'last_run();' '/* a callback */ spawn("a", last_run);'; do
+    echo "    $use" >src/high/second/b.c
+    faulty src/high/second/b.c 'high/second lies below high/last, and calls last_run'
+done

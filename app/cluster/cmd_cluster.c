@@ -10,7 +10,7 @@
 #include "cluster/admin/command.h"
 #include "cluster/partition/operator.h"
 #include "kv/command/route.h"
-#include "replica/keys/invite.h"
+#include "replica/reconfig/invite.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 

@@ -12,7 +12,7 @@
 #include "cluster/partition/owner.h"
 #include "disk/explain.h"
 #include "obs/log.h"
-#include "replica/control/control.h"
+#include "replica/control.h"
 #include "skein/error.h"
 #include "skein/file.h"
 

@@ -5,8 +5,8 @@
 
 #include "base/mem.h"
 #include "node/machine.h"
-#include "replica/control/control.h"
-#include "replica/control/fence.h"
+#include "replica/control.h"
+#include "replica/fence.h"
 #include "replica/edition.h"
 #include "replica/snapshot/backup.h"
 #include "skein/shard.h"

@@ -8,7 +8,7 @@
 #include "cluster/admin/admin.h"
 #include "config/rows.h"
 #include "net/addr.h"
-#include "replica/control/control.h"
+#include "replica/control.h"
 #include "replica/options.h"
 #include "replica/recovery/machine_name.h"
 #include "replica/snapshot/backup.h"

@@ -16,7 +16,7 @@
 #include "obs/log.h"
 #include "raft/internal.h"
 #include "tests/support/replica_cluster.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 

@@ -9,7 +9,7 @@
 #include "base/assert.h"
 #include "base/bytes.h"
 #include "core/backend.h"
-#include "replica/link/link_frame.h"
+#include "replica/link_frame.h"
 #include "skein/key.h"
 
 /*
@@ -88,7 +88,7 @@ struct replica_link_handler {
     /* Whether this node has been without a leader for long, so the peers may have moved. */
     bool (*is_leaderless)(void *owner);
 
-    /* Only a link with keys calls the rest (replica/keys/admission.h). None may suspend. */
+    /* Only a link with keys calls the rest (replica/reconfig/admission.h). None may suspend. */
     /* Append what this node shows to a peer that does not know its key. */
     void (*credential)(void *owner, struct wire_writer *out);
     /* The holder of @key claims to be @node, but set_peer has not named that key for that node.

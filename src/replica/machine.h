@@ -44,10 +44,10 @@ struct replica_command {
     uint16_t edition; /* of the machine's commands, in force */
     bool is_long;     /* a query that was given up runs again, and the peers wait for long_ms */
     /* NULL, or to be called every few milliseconds of long work: other fibers run, but nothing is
-     * applied. True if the work is to be given up (replica/peer/pause.h). */
+     * applied. True if the work is to be given up (replica/send/pause.h). */
     bool (*pause)(void *owner);
     void *pause_owner;
-    const struct txn_locks *locks; /* of transactions (replica/txn/locks.h); NULL: none is held */
+    const struct txn_locks *locks; /* of transactions (replica/locks/locks.h); NULL: none is held */
 };
 
 /* Where snapshot_save puts its bytes and snapshot_load gets them. Both may suspend the fiber. */
@@ -61,14 +61,14 @@ struct replica_source {
 };
 
 /*
- * Commands that only the leader executes, such as scripts (replica/request/resolve.h). Before such
+ * Commands that only the leader executes, such as scripts (replica/propose/resolve.h). Before such
  * a command enters the log, the leader runs it on a scratch copy of the state, and proposes a
  * deterministic command with the same effect in its place. None of these suspends.
  */
 enum {
     REPLICA_RESOLVE_NEEDED = 1, /* otherwise the command only precedes one that needs it */
     REPLICA_RESOLVE_IN_SESSION = 2,
-    REPLICA_RESOLVE_LONG = 4 /* the peers wait for up to long_ms (replica/peer/busy.h) */
+    REPLICA_RESOLVE_LONG = 4 /* the peers wait for up to long_ms (replica/send/busy.h) */
 };
 enum replica_resolved {
     REPLICA_RESOLVED,
@@ -148,7 +148,7 @@ struct replica_machine_ops {
      * does nothing else meanwhile. true: it wants to be persisted soon. */
     bool (*prepare)(void *machine, const struct bytes *commands, size_t count);
     /* expected_ms - a generous estimate of how long these commands take, after prepare; 0 if
-     * they are quick. Peers are asked to wait that long (replica/peer/busy.h). */
+     * they are quick. Peers are asked to wait that long (replica/send/busy.h). */
     uint64_t (*expected_ms)(void *machine, const struct bytes *commands, size_t count);
     /* is_full - nothing more can be applied before a persist that is under way has ended. Does not
      * suspend. */

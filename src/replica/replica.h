@@ -253,7 +253,7 @@ struct replica_call {
     enum replica_level level; /* of a read; REPLICA_LEASE only when replica_has_leases */
     uint64_t stale_ns;
     uint64_t session, sequence; /* of a write, as replica_submit_once; session 0: in none */
-    uint32_t generation;        /* of the group, by the sender's partition map (control/fence.h) */
+    uint32_t generation;        /* of the group, by the sender's partition map (replica/fence.h) */
     struct bytes command;       /* borrowed for the call */
     int status;                 /* set: as replica_submit, _read and _submit_once return */
     struct bytes reply;         /* set when status is 0. **Ownership**: bytes_unref */
@@ -320,10 +320,10 @@ const char *replica_client_format(struct replica *replica, uint32_t node,
 /* replica_machine_is_whole - the machine is neither being loaded from a snapshot nor failed. */
 bool replica_machine_is_whole(const struct replica *replica);
 /* replica_expect_work - the caller will hold the shard for about @ms, and peers should wait for it
- * (replica/peer/busy.h). May suspend briefly. */
+ * (replica/send/busy.h). May suspend briefly. */
 void replica_expect_work(struct replica *replica, uint64_t ms);
 /* replica_interrupt - end the long work that this node or a peer has paused in
- * (replica/peer/pause.h). False if there is none. */
+ * (replica/send/pause.h). False if there is none. */
 bool replica_interrupt(struct replica *replica);
 /* replica_share_shard - @replica, which has just been opened, runs on the shard of @other. Until it
  * is stopped, the long work of either is announced to the peers of both. */

@@ -18,7 +18,7 @@
 #include "skein/shard.h"
 #include "obs/log.h"
 #include "tests/support/replica_cluster.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 
 static void

@@ -8,7 +8,7 @@
 
 #include "base/wire.h"
 #include "replica/wire/envelope.h"
-#include "replica/link/link_frame.h"
+#include "replica/link_frame.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count);
 

@@ -16,7 +16,7 @@
 #include "kv/machine/machine.h"
 #include "resp/resp.h"
 #include "replica/snapshot/backup.h"
-#include "replica/keys/invite.h"
+#include "replica/reconfig/invite.h"
 #include "net/addr.h"
 #include "skein/error.h"
 

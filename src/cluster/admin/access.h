@@ -2,7 +2,7 @@
 #ifndef ADMIN_ACCESS_H
 #define ADMIN_ACCESS_H
 
-#include "replica/control/control.h"
+#include "replica/control.h"
 #include "skein/admin.h"
 
 /*

@@ -6,7 +6,7 @@
 #include "cluster/admin/internal.h"
 #include "cluster/partition/operator.h"
 #include "net/addr.h"
-#include "replica/keys/invite.h"
+#include "replica/reconfig/invite.h"
 #include "replica/membership/member_change.h"
 
 #define VIEW_NS (500 * ADMIN_MS_NS)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cluster/admin/internal.h"
 #include "cluster/partition/operator.h"
-#include "replica/keys/invite.h"
+#include "replica/reconfig/invite.h"
 
 #define V1 "/api/v1"
 #define ANYBODY SKEIN_ROLE_NONE

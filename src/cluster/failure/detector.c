@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cluster/failure/detector.h"
 
-#include "replica/control/control.h"
+#include "replica/control.h"
 #include "skein/shard.h"
 
 struct sighting *

@@ -16,7 +16,7 @@
 #include "obs/log.h"
 #include "replica/inspect.h"
 #include "replica/membership/identity.h"
-#include "replica/membership/steer.h"
+#include "replica/reconfig/steer.h"
 #include "replica/options.h"
 #include "skein/file.h"
 

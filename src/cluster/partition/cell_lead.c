@@ -2,10 +2,10 @@
 /* The leader of a partition makes it match the map: generation, members, data and leadership. */
 #include "cluster/partition/internal.h"
 #include "cluster/partition/plan.h"
-#include "replica/control/control.h"
+#include "replica/control.h"
 #include "replica/inspect.h"
 #include "replica/membership/member_change.h"
-#include "replica/membership/steer.h"
+#include "replica/reconfig/steer.h"
 
 #define STEP_NS (2 * PARTITION_SECOND)
 #define TRANSFER_PAUSE_NS (3 * PARTITION_SECOND)

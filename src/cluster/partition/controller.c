@@ -9,8 +9,8 @@
 #include "cluster/failure/detector.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/plan.h"
-#include "replica/control/control.h"
-#include "replica/membership/steer.h"
+#include "replica/control.h"
+#include "replica/reconfig/steer.h"
 
 /* The rates of requests need this long to show the effect of a change of the map. */
 #define CALM_NS (10 * PARTITION_SECOND)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The map in the root: read by any node, and replaced by compare-and-swap on its epoch. */
 #include "cluster/partition/internal.h"
-#include "replica/control/control.h"
+#include "replica/control.h"
 
 #define RETRY_NS (10 * PARTITION_MS)
 

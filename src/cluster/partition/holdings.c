@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "cluster/partition/internal.h"
-#include "replica/membership/steer.h"
+#include "replica/reconfig/steer.h"
 
 #define ASK_NS (900 * PARTITION_MS)
 /* A node may have to read logs, and a recovery must not overlook a node that is merely slow. */

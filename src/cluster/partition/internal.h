@@ -9,7 +9,7 @@
 #include "cluster/partition/holdings.h"
 #include "cluster/partition/mesh.h"
 #include "cluster/partition/node.h"
-#include "replica/control/fence.h"
+#include "replica/fence.h"
 #include "core/trace/trace.h"
 #include "replica/link/link_tcp.h"
 #include "skein/call.h"

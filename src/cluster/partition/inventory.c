@@ -11,9 +11,9 @@
 #include <stdio.h>
 
 #include "cluster/partition/internal.h"
-#include "replica/control/control.h"
+#include "replica/control.h"
 #include "replica/inspect.h"
-#include "replica/membership/steer.h"
+#include "replica/reconfig/steer.h"
 
 #define INVENTORY_VERSION 1
 #define BARRIER_NS (500 * PARTITION_MS)

@@ -42,7 +42,7 @@ struct partition_holder {
 
 struct partition {
     uint32_t id;
-    uint32_t generation; /* rises whenever its range may have changed (replica/control/fence.h) */
+    uint32_t generation; /* rises whenever its range may have changed (replica/fence.h) */
     uint16_t lane;       /* modulo a node's shard count: the shard that runs it */
     bool moving;         /* its Raft members are not yet the holders that are wanted */
     bool pruning;        /* it still has data outside its range */

@@ -13,7 +13,7 @@
  * The connection ends on the shard with the same number, modulo the shard count, so a message
  * between two replicas of a partition usually needs no hop between shards.
  *
- * A message is a frame of replica/link/link_frame.h that begins with
+ * A message is a frame of replica/link_frame.h that begins with
  *
  *   u8 type | u16 sender | u16 lane, which selects the shard | u32 partition
  */

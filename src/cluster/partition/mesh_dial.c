@@ -14,7 +14,7 @@
 #include "cluster/partition/internal.h"
 #include "core/backoff.h"
 #include "obs/log.h"
-#include "replica/membership/steer.h"
+#include "replica/reconfig/steer.h"
 #include "skein/dial.h"
 #include "skein/group.h"
 #include "skein/stream.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The answering side of a call: one fiber for each. */
 #include "cluster/partition/internal.h"
-#include "replica/control/control.h"
+#include "replica/control.h"
 #include "replica/inspect.h"
 
 #define WORKING_NS (200 * PARTITION_MS)

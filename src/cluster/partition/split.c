@@ -16,7 +16,7 @@
 #include "base/mutation.h"
 #include "cluster/partition/internal.h"
 #include "obs/log.h"
-#include "replica/control/control.h"
+#include "replica/control.h"
 #include "replica/inspect.h"
 #include "replica/snapshot/backup.h"
 #include "replica/wire/entry.h"

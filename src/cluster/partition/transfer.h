@@ -4,7 +4,7 @@
 
 #include "base/list.h"
 #include "cluster/partition/node.h"
-#include "replica/snapshot/throttle.h"
+#include "replica/state/throttle.h"
 #include "skein/fiber.h"
 
 /*

@@ -2,8 +2,8 @@
 /* The sending side of a transfer. A fiber writes the content, one piece ahead of the reader. */
 #include "base/mem.h"
 #include "cluster/partition/transfer.h"
-#include "replica/control/control.h"
-#include "replica/control/fence.h"
+#include "replica/control.h"
+#include "replica/fence.h"
 #include "replica/snapshot/backup.h"
 #include "skein/shard.h"
 

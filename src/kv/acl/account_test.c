@@ -11,7 +11,7 @@
 #include <cmocka.h>
 
 #include "kv/acl/account.h"
-#include "replica/control/registry.h"
+#include "replica/registry.h"
 #include "skein/error.h"
 #include "store/table.h"
 

@@ -5,7 +5,7 @@
 #include "kv/machine/libraries.h"
 #include "kv/machine/machine.h"
 #include "kv/rdb/rdb.h"
-#include "replica/control/control.h"
+#include "replica/control.h"
 #include "skein/error.h"
 #include "store/view.h"
 

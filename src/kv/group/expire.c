@@ -7,7 +7,7 @@
 #include "kv/machine/machine.h"
 #include "kv/command/route.h"
 #include "obs/log.h"
-#include "replica/control/fence.h"
+#include "replica/fence.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 

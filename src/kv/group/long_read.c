@@ -2,7 +2,7 @@
 #include "kv/group/long_read.h"
 
 #include "kv/machine/long_work.h"
-#include "replica/control/fence.h"
+#include "replica/fence.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 

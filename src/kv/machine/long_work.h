@@ -7,7 +7,7 @@
 /*
  * Commands whose time grows with the data. An estimate from the sizes of their keys decides whether
  * a read runs on a snapshot (kv/group/long_read.h), and how long peers are asked to wait for the
- * rest (replica/peer/busy.h). No reply depends on it.
+ * rest (replica/send/busy.h). No reply depends on it.
  */
 
 /* kv_command_expected_us - several times what a command would take now; 0 if it is quick. */

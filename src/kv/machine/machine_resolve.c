@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The leader runs scripts on a fork of the machine, and replaces each by its effects (scripting.h,
- * replica/request/resolve.h). */
+ * replica/propose/resolve.h). */
 #include "base/crc32c.h"
 #include "base/mem.h"
 #include "kv/command/edition.h"

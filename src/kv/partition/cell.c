@@ -6,7 +6,7 @@
 #include "kv/machine/exec.h"
 #include "kv/group/node_metrics.h"
 #include "kv/partition/shards.h"
-#include "replica/control/fence.h"
+#include "replica/fence.h"
 #include "replica/inspect.h"
 #include "skein/metrics.h"
 #include "skein/shard.h"

@@ -7,8 +7,8 @@
 
 #include "kv/command/edition.h"
 #include "kv/partition/shards.h"
-#include "replica/control/control.h"
-#include "replica/control/fence.h"
+#include "replica/control.h"
+#include "replica/fence.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
 

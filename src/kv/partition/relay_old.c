@@ -13,7 +13,7 @@
 #include <string.h>
 
 #include "kv/partition/shards.h"
-#include "replica/control/fence.h"
+#include "replica/fence.h"
 
 /* Until its fence, the child of a split only repeats what its parent has reported. */
 static bool

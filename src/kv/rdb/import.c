@@ -9,7 +9,7 @@
 #include "kv/machine/fields.h"
 #include "kv/machine/scripting.h"
 #include "kv/rdb/rdb.h"
-#include "replica/control/registry.h"
+#include "replica/registry.h"
 #include "skein/error.h"
 
 #define CHECKSUM_BYTES 8

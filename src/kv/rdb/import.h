@@ -15,7 +15,7 @@ struct kv_import {
     bool is_checkpoint; /* the counts are those of kv/backup/checkpoint_scan.h */
     /* These two come from the backup of a partitioned store, and are zero otherwise. */
     uint32_t partition_count;
-    struct store_table *registry; /* replica/control/registry.h */
+    struct store_table *registry; /* replica/registry.h */
 };
 
 /* kv_import_is_backup - whether @data begins like the backup of a partitioned store. */

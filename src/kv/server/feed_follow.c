@@ -13,8 +13,8 @@
 #include "cluster/partition/node.h"
 #include "kv/command/service.h"
 #include "kv/server/face.h"
-#include "replica/control/control.h"
-#include "replica/control/fence.h"
+#include "replica/control.h"
+#include "replica/fence.h"
 #include "skein/shard.h"
 
 #define MS_NS UINT64_C(1000000)

@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "kv/command/edition.h"
 #include "obs/log.h"
-#include "replica/control/fence.h"
+#include "replica/fence.h"
 #include "skein/shard.h"
 
 #define SECOND_NS UINT64_C(1000000000)

@@ -2,7 +2,7 @@
 /* The replica's side of kv/server/wait.h. */
 #include "kv/machine/exec.h"
 #include "kv/server/wait.h"
-#include "replica/control/fence.h"
+#include "replica/fence.h"
 #include "skein/shard.h"
 
 #define MS_NS UINT64_C(1000000)

@@ -8,7 +8,7 @@
 #include "base/usage.h"
 #include "net/addr.h"
 #include "replica/api/api.h"
-#include "replica/keys/admission.h"
+#include "replica/reconfig/admission.h"
 #include "replica/membership/member_change.h"
 #include "replica/membership/peers.h"
 

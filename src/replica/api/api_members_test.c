@@ -11,6 +11,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "replica/api/api.h"
 #include "tests/support/replica_cluster.h"
 #include "skein/members.h"
 #include "skein/shard.h"

@@ -11,6 +11,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
+#include "replica/api/api.h"
 #include "replica/snapshot/backup.h"
 #include "tests/support/replica_cluster.h"
 #include "skein/replica.h"

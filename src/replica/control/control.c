@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/control/control.h"
+#include "replica/control.h"
 
 #include <string.h>
 
+#include "replica/control/edition_raise.h"
+#include "replica/control/internal.h"
 #include "replica/session/sessions_internal.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
@@ -131,15 +133,6 @@ control_write(struct replica *replica, const struct skein_proposal_metadata *met
     return control_tag(&body, metadata, command)
                ? submit(replica, CONTROL_TAGGED, &body, deadline_ns, out_reply)
                : -SKEIN_EINVALID;
-}
-
-struct store_table *
-control_registry(const struct replica *replica)
-{
-    /* Before the core exists, the checkpoint may still be loading. */
-    return replica->raft && !replica->load && !control_is_witness(replica)
-               ? replica->sessions->table
-               : NULL;
 }
 
 int

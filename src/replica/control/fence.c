@@ -1,63 +1,28 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/control/fence.h"
+#include "replica/control/internal.h"
+#include "replica/fence.h"
 
 #include <string.h>
 
 #include "base/mem.h"
 #include "base/mutation.h"
-#include "replica/control/control.h"
+#include "replica/control.h"
+#include "replica/request/request.h"
+#include "replica/session/fence_record.h"
 #include "replica/session/sessions_internal.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 #include "store/table.h"
-
-#define GENERATION_KEY "pg"
-#define MAP_KEY "pm"
-#define KEY_BYTES 2u
-#define NUMBER_BYTES 4u
-
-/* The number at the start of a record, and in @out_rest, if given, what follows it. */
-static uint32_t
-get(struct store_table *table, const char *key, struct bytes *out_rest)
-{
-    struct bytes value;
-    if (!table || table->ops->get(table, key, KEY_BYTES, &value) < 0)
-        return 0;
-    uint32_t number = (uint32_t)wire_load(value.data, NUMBER_BYTES);
-    if (out_rest)
-        *out_rest = bytes_copy(value.data + NUMBER_BYTES, value.count - NUMBER_BYTES);
-    bytes_unref(&value);
-    return number;
-}
-
-uint32_t
-fence_generation(const struct replica *replica)
-{
-    bool possible = replica->edition.log >= REPLICA_EDITION_CONTROL;
-    return possible ? get(control_registry(replica), GENERATION_KEY, NULL) : 0;
-}
 
 uint32_t
 fence_map(const struct replica *replica, struct bytes *out_map)
 {
-    return get(control_registry(replica), MAP_KEY, out_map);
-}
-
-bool
-fence_is_in(struct store_table *table)
-{
-    return get(table, GENERATION_KEY, NULL) > 0 || get(table, MAP_KEY, NULL) > 0;
+    return fence_record_get(control_registry(replica), FENCE_MAP_KEY, out_map);
 }
 
 uint32_t
 fence_offline_epoch(const struct replica *replica)
 {
-    return get(replica->sessions->table, MAP_KEY, NULL);
-}
-
-uint32_t
-fence_offline_generation(const struct replica *replica)
-{
-    return get(replica->sessions->table, GENERATION_KEY, NULL);
+    return fence_record_get(replica->sessions->table, FENCE_MAP_KEY, NULL);
 }
 
 int
@@ -79,30 +44,21 @@ fence_store_map(struct replica *replica, uint32_t epoch, struct bytes map, uint6
     return control_change(replica, CONTROL_MAP, &body, deadline_ns);
 }
 
-bool
-fence_owns(struct bytes key, struct bytes value)
-{
-    if (key.count != KEY_BYTES || value.count < NUMBER_BYTES)
-        return false;
-    if (memcmp(key.data, MAP_KEY, KEY_BYTES) == 0)
-        return value.count <= NUMBER_BYTES + FENCE_MAP_BYTES_MAX;
-    return memcmp(key.data, GENERATION_KEY, KEY_BYTES) == 0 && value.count == NUMBER_BYTES;
-}
-
 int
 fence_take(struct replica *replica, uint64_t kind, struct bytes body)
 {
     struct store_table *table = replica->sessions->table;
-    const char *key = kind == CONTROL_MAP ? MAP_KEY : GENERATION_KEY;
-    if (!fence_owns(bytes_borrow(key, KEY_BYTES), body))
+    const char *key = kind == CONTROL_MAP ? FENCE_MAP_KEY : FENCE_GENERATION_KEY;
+    if (!fence_owns(bytes_borrow(key, FENCE_KEY_BYTES), body))
         return -SKEIN_EINVALID;
-    uint32_t stored = get(table, key, NULL), number = (uint32_t)wire_load(body.data, NUMBER_BYTES);
+    uint32_t stored = fence_record_get(table, key, NULL),
+             number = (uint32_t)wire_load(body.data, FENCE_NUMBER_BYTES);
     if (kind == CONTROL_MAP && number != stored + 1)
         return -SKEIN_EAGAIN;
     if (number <= stored)
         return 0;
     struct bytes value = bytes_copy(body.data, body.count);
-    if (table->ops->put(table, key, KEY_BYTES, value) != 0)
+    if (table->ops->put(table, key, FENCE_KEY_BYTES, value) != 0)
         mem_exhausted("out of memory while a committed command was applied");
     bytes_unref(&value);
     if (kind == CONTROL_MAP && replica->fence.map_changed)

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "raft/inspect.h"
 
-#include "replica/control/control.h"
+#include "replica/control.h"
 #include "replica/link/link_secure.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 #include "skein/shard.h"
 
 struct control_figures
@@ -27,23 +27,6 @@ const struct raft_entry *
 control_entry(const struct replica *replica, uint64_t index)
 {
     return replica->raft ? raft_entry_at(replica->raft, index) : NULL;
-}
-
-void
-control_compact(struct replica *replica)
-{
-    if (!replica->raft || replica->load || replica->checkpoint.index == 0)
-        return;
-    uint64_t from = replica->checkpoint.index + 1, sending = snapshot_send_keeps(replica);
-    from = sending < from ? sending : from;
-    raft_drop_entries(replica->raft, from);
-    checkpoint_forget_marks(replica, from);
-}
-
-bool
-control_is_witness(const struct replica *replica)
-{
-    return replica->host->options.witness;
 }
 
 const char *

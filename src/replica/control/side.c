@@ -2,8 +2,10 @@
 /* ENVELOPE_SIDE: u8 kind | 16 bytes cluster id | bytes that only the management layer reads. */
 #include <string.h>
 
-#include "replica/control/control.h"
-#include "replica/state.h"
+#include "replica/control.h"
+#include "replica/control/internal.h"
+#include "replica/send/outbox.h"
+#include "replica/state/replica.h"
 
 #define HEAD_BYTES ENVELOPE_SIDE_HEADER_BYTES
 
@@ -29,7 +31,7 @@ control_side_send(struct replica *replica, uint32_t node, const void *data, size
     wire_put_u8(&out, ENVELOPE_SIDE);
     wire_put_raw(&out, host->identity.map.cluster, 16);
     wire_put_raw(&out, data, count);
-    int rc = inbox_send_writer(host, node, &out);
+    int rc = outbox_send_writer(host, node, &out);
     wire_writer_deinit(&out);
     return rc == 0;
 }

@@ -3,7 +3,7 @@
 #define REPLICA_LINK_TCP_H
 
 #include "replica/link.h"
-#include "replica/link/link_frame.h"
+#include "replica/link_frame.h"
 
 /*
  * The link over byte streams: plain TCP, and with a key QUIC or TLS over TCP.

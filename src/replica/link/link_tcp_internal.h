@@ -6,7 +6,7 @@
 #include "skein/dns.h"
 #include "skein/fiber.h"
 #include "skein/stream.h"
-#include "replica/link/link_frame.h"
+#include "replica/link_frame.h"
 #include "replica/link/link_secure.h"
 #include "replica/link/link_tcp.h"
 #include "replica/membership/roster.h"

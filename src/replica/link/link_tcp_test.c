@@ -18,7 +18,7 @@
 #include "skein/socket.h"
 #include "skein/shard.h"
 #include "core/backend/uring.h"
-#include "replica/link/link_frame.h"
+#include "replica/link_frame.h"
 #include "replica/link/link_tcp_internal.h"
 #include "skein/error.h"
 

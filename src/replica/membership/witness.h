@@ -13,8 +13,6 @@
 
 #define WITNESS_MARK UINT64_C(0x574954)
 
-struct replica;
-
 /* witness_is - @id is a Raft id or an incarnation. */
 static inline bool
 witness_is(uint64_t id)
@@ -22,12 +20,7 @@ witness_is(uint64_t id)
     return (id >> 24 & 0xffffff) == WITNESS_MARK;
 }
 
-/* witness_is_self - this node is one. */
-bool witness_is_self(const struct replica *replica);
 /* witness_config_of - the first configuration, in which all of @ids vote. */
 struct raft_config witness_config_of(const uint64_t *ids, uint32_t count);
-/* witness_open_snapshot - open a checkpoint with the header of the file @path and no content.
- * Suspends. **Returns** a handle; an error of reading or writing a checkpoint. */
-int witness_open_snapshot(struct replica *replica, uint32_t node, const char *path);
 
 #endif

@@ -5,11 +5,10 @@
 
 #include "obs/log.h"
 #include "replica/peer/card.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 
 #define MS_NS UINT64_C(1000000)
-#define REQUEST_BYTES 1024u
 /* Of what was seen before, an eighth is forgotten each second. */
 #define FADE 8u
 /* Three measures, faded: a group that is led for less has no load yet, and its node neither gives
@@ -31,18 +30,6 @@ is_on(const struct host *host)
 }
 
 void
-balance_note(struct replica *replica, const struct request *request, size_t reply_bytes)
-{
-    bool led = request->state == REQUEST_PROPOSED || request->state == REQUEST_READING;
-    uint64_t bytes = REQUEST_BYTES + request->command.count + reply_bytes;
-    if (!led || reads_is_local(request) || !replica_is_leader(replica))
-        return;
-    replica->load_now.bytes += bytes;
-    if (request->origin == 0 && request->kind == REPLICA_WRITE)
-        replica->load_now.own_bytes += bytes;
-}
-
-void
 balance_led(struct replica *replica, uint64_t now_ns)
 {
     struct host *host = replica->host;
@@ -60,7 +47,7 @@ balance_of(const struct replica *replica)
     const struct group_load *load = &replica->load_now;
     if (!replica_is_leader(replica) || load->span_ms == 0)
         return 0;
-    return load->faded_bytes / REQUEST_BYTES * 1000 / load->span_ms;
+    return load->faded_bytes / BALANCE_REQUEST_BYTES * 1000 / load->span_ms;
 }
 
 void

@@ -22,21 +22,6 @@ struct request;
 
 #define BALANCE_UNKNOWN UINT64_MAX
 
-/* What a leader has to do. */
-struct group_load {
-    uint64_t bytes; /* since from_ns */
-    uint64_t from_ns;
-    uint64_t faded_bytes, span_ms;       /* before */
-    uint64_t own_bytes, faded_own_bytes; /* of those, in writes submitted on this node */
-};
-
-struct host_balance {
-    uint64_t load; /* of all groups led here, or BALANCE_UNKNOWN */
-    uint64_t next_ns, leaders_moved;
-};
-
-/* balance_note - @request was carried out here, with a reply of so many bytes. */
-void balance_note(struct replica *replica, const struct request *request, size_t reply_bytes);
 /* balance_led - who leads @replica's group has changed. */
 void balance_led(struct replica *replica, uint64_t now_ns);
 /* balance_measure - once a second: what this node's groups do now. */

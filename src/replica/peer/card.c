@@ -5,9 +5,12 @@
 #include <string.h>
 
 #include "obs/log.h"
+#include "replica/control/edition_raise.h"
 #include "replica/membership/peers.h"
 #include "replica/peer/balance.h"
-#include "replica/state.h"
+#include "replica/peer/rival.h"
+#include "replica/send/outbox.h"
+#include "replica/state/replica.h"
 #include "replica/peer/twin.h"
 #include "skein/error.h"
 #include "skein/shard.h"
@@ -35,7 +38,7 @@ tell(struct host *host, const struct peer *peer)
     twin_tell(host, peer, &card);
     rival_claim(host, &card.claim);
     envelope_put_card(&out, &card);
-    (void)!inbox_send_writer(host, peer->node, &out);
+    (void)!outbox_send_writer(host, peer->node, &out);
     wire_writer_deinit(&out);
 }
 

@@ -26,14 +26,6 @@
 struct host;
 struct replica;
 
-/* What this node reports of itself. */
-struct host_card {
-    struct skein_addr client_addr;        /* where this node's clients connect; port 0: not told */
-    char client_host[REPLICA_HOST_BYTES]; /* clients use this instead of the address; or empty */
-    uint8_t shortage;
-    uint64_t next_ns;
-};
-
 /* card_tick - tell the others when it is time. */
 void card_tick(struct host *host, uint64_t now_ns);
 

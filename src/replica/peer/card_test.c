@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <cmocka.h>
 
+#include "replica/replica.h"
 #include "tests/support/replica_cluster.h"
 #include "skein/error.h"
 #include "skein/shard.h"

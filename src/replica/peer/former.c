@@ -4,7 +4,9 @@
 #include <string.h>
 
 #include "obs/log.h"
-#include "replica/state.h"
+#include "replica/peer/rival.h"
+#include "replica/send/outbox.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 
 /* Several times within the shortest time in which two of them could elect one. */
@@ -33,7 +35,7 @@ former_tick(struct host *host, uint64_t now_ns)
         if (roster_find(&host->known, node) || !host->link->ops->connected(host->link, node))
             continue;
         envelope_put_recovered(&out, host->identity.former, host->identity.map.cluster);
-        (void)!inbox_send_writer(host, node, &out);
+        (void)!outbox_send_writer(host, node, &out);
         wire_writer_deinit(&out);
     }
 }

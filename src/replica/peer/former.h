@@ -25,13 +25,6 @@
 
 struct host;
 
-struct host_former {
-    struct roster left_behind;
-    uint64_t next_warning_ns;
-    bool had_leader;        /* a group of this process knew one */
-    bool two_clusters_said; /* logged once */
-};
-
 /* former_leave_behind - of a recovered disk: the nodes that it was started with are no members for
  * that, until they are added; they are told. Before anybody asks for the roster. */
 void former_leave_behind(struct host *host);

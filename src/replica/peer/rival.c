@@ -7,9 +7,9 @@
 
 #include "disk/smallfile.h"
 #include "obs/log.h"
-#include "replica/keys/admission.h"
+#include "replica/reconfig/admission.h"
 #include "replica/membership/cluster_id.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 #include "skein/shard.h"
 
 #define ASK_NS UINT64_C(2000000000)

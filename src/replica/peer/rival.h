@@ -26,18 +26,6 @@ struct genesis_message;
 struct host;
 struct replica;
 
-struct rival_watch {
-    uint32_t harmless_mask;  /* by place in host->peers: it is new, or in our cluster */
-    uint64_t heard_since_ns; /* when a rival was first heard without interruption */
-    uint64_t heard_ns;
-    bool is_first_start; /* the directory had no log */
-
-    uint32_t met_node;          /* of another cluster */
-    uint64_t met_ns, logged_ns; /* when that was last heard and logged; 0: never */
-    uint64_t yield_ns;          /* when this node fails; 0: it does not yield */
-    bool yield_is_stored;
-};
-
 /* rival_open - once the identity is read, and before the log is. Suspends.
  * **Returns** 0; -SKEIN_EIDENTITY if this directory's cluster has yielded; an error of the file. */
 int rival_open(struct host *host, char out_why[512]) SKEIN_MUST_CHECK;

@@ -2,7 +2,7 @@
 #include "replica/peer/twin.h"
 
 #include "obs/log.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 
 /* Which disk it has is in the upper half. */

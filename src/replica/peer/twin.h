@@ -2,7 +2,7 @@
 #ifndef REPLICA_TWIN_H
 #define REPLICA_TWIN_H
 
-#include "replica/host.h"
+#include "replica/state/host.h"
 
 /*
  * Two processes that run as one node: a data directory that was copied and started elsewhere, a

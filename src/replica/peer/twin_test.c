@@ -11,7 +11,7 @@
 #include <cmocka.h>
 
 #include "base/prng.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 #include "replica/peer/twin.h"
 #include "skein/error.h"
 #include "skein/fiber.h"

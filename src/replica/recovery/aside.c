@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "obs/log.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/file.h"
 

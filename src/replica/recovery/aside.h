@@ -2,7 +2,7 @@
 #ifndef REPLICA_ASIDE_H
 #define REPLICA_ASIDE_H
 
-#include "replica/host.h"
+#include "replica/state/host.h"
 #include "replica/recovery/quorum_rescue.h"
 
 /*

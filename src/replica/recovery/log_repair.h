@@ -3,7 +3,7 @@
 #define REPLICA_REPAIR_H
 
 #include "disk/wal/wal.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 
 /*
  * A log that is being repaired by its peers (docs/design/0007-repair.md).

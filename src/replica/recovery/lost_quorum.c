@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "obs/log.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 #include "skein/shard.h"
 
 /* Whoever still asks has asked within this. */

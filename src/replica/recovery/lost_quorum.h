@@ -2,7 +2,7 @@
 #ifndef REPLICA_LOST_QUORUM_H
 #define REPLICA_LOST_QUORUM_H
 
-#include "replica/host.h"
+#include "replica/state/host.h"
 
 /*
  * A majority of the voters' disks is gone and their nodes are back with new ones: each asks to be

@@ -40,7 +40,7 @@ struct rescue_report {
     uint32_t group_count;
     struct raft_config config; /* of group 0, behind its last entry */
     uint32_t map_epoch;        /* of the partition map in group 0; 0 if there is none */
-    uint32_t generation;       /* of group 0 (control/fence.h) */
+    uint32_t generation;       /* of group 0 (replica/fence.h) */
     char damage[512];          /* of the log; "": it is whole */
     bool finished;             /* an earlier run was cut off, and this one finished it */
     uint8_t new_cluster[16];   /* confirmed or finished: the recovered one's */

@@ -2,7 +2,7 @@
 #ifndef REPLICA_RESCUE_INTERNAL_H
 #define REPLICA_RESCUE_INTERNAL_H
 
-#include "replica/host.h"
+#include "replica/state/host.h"
 #include "replica/recovery/quorum_rescue.h"
 
 /* What the two halves of a rescue share: rescue.c makes the new state, rescue_switch.c puts it in

@@ -16,6 +16,7 @@
 #include "disk/wal/wal.h"
 #include "replica/membership/identity.h"
 #include "replica/membership/member_change.h"
+#include "replica/replica.h"
 #include "tests/support/replica_cluster.h"
 #include "replica/recovery/quorum_rescue.h"
 #include "skein/error.h"

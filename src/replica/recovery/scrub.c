@@ -9,7 +9,8 @@
 
 #include "base/mem.h"
 #include "obs/log.h"
-#include "replica/state.h"
+#include "replica/recovery/scrub.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/file.h"

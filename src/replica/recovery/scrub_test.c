@@ -14,7 +14,7 @@
 
 #include "disk/checkpoint/checkpoint.h"
 #include "tests/support/replica_cluster.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 

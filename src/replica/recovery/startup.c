@@ -2,6 +2,11 @@
 /* From what the disk holds to a running core. */
 #include "base/mem.h"
 #include "base/mutation.h"
+#include "replica/apply/load.h"
+#include "replica/reconfig/members.h"
+#include "replica/recovery/scrub.h"
+#include "replica/recovery/startup.h"
+#include "replica/snapshot/persist.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/shard.h"
@@ -23,7 +28,10 @@ recover_checkpoint(struct replica *replica, struct raft_snapshot *out_snapshot, 
     char path[4096];
     uint64_t index;
     struct checkpoint_info info;
-    int own = persist_load(replica, &info, out_why);
+    struct roster roster = {0};
+    int own = persist_load(replica, &info, &roster, out_why);
+    if (own == 0)
+        load_stand_at(replica, &info, &roster);
     if (own < 0 && own != -SKEIN_ENOTFOUND)
         return own;
     int rc = checkpoint_find(replica->dir, path, sizeof path, &index);

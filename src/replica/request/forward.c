@@ -9,9 +9,13 @@
  */
 #include "base/mem.h"
 #include "base/mutation.h"
+#include "replica/request/forward.h"
+#include "replica/request/request.h"
+#include "replica/request/timing.h"
+#include "replica/send/outbox.h"
 #include "skein/shard.h"
 #include "replica/request/relay.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 
 static struct skein_list *
@@ -27,7 +31,7 @@ flush_peer(struct host *host, struct peer *peer)
         return;
     /* When the link refuses the message nothing has left: but it is kept simple, the attempts wait
      * as if it were lost, and reads are begun again by forward_lost. */
-    if (inbox_send_writer(host, peer->node, &peer->forwards) < 0)
+    if (outbox_send_writer(host, peer->node, &peer->forwards) < 0)
         peer->lost = true;
 }
 

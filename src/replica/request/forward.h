@@ -8,19 +8,10 @@
 #include "base/bytes.h"
 #include "base/list.h"
 
-#define REPLICA_FORWARD_BUCKETS 1024u
-
 struct host;
 struct peer;
 struct replica;
 struct request;
-
-/* The requests of all Raft groups that were forwarded to a leader and wait for its reply. */
-struct host_forwarding {
-    struct skein_list buckets[REPLICA_FORWARD_BUCKETS]; /* by attempt */
-    uint64_t next_attempt;
-    uint64_t session; /* of this process */
-};
 
 void forward_flush(struct host *host);
 void forward_on_reply(struct host *host, uint32_t from, struct bytes message);

@@ -8,16 +8,21 @@
  */
 #include "base/mem.h"
 #include "base/mutation.h"
+#include "replica/request/forward.h"
+#include "replica/request/request.h"
+#include "replica/request/timing.h"
+#include "replica/request/window.h"
+#include "replica/send/outbox.h"
 #include "skein/shard.h"
-#include "replica/control/control.h"
-#include "replica/state.h"
+#include "replica/control.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 
 static void
 flush_peer(struct host *host, struct peer *peer)
 {
     if (peer->replies.count > 0)
-        inbox_send_writer(host, peer->node, &peer->replies);
+        outbox_send_writer(host, peer->node, &peer->replies);
 }
 
 static void

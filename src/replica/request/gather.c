@@ -9,7 +9,8 @@
  * all together takes R + C, and the disks and the clients wait for each other in turn. Two halves
  * that alternate take 2 C, R, or R / 2 + C, whichever is longest: less as soon as R exceeds C.
  */
-#include "replica/state.h"
+#include "replica/request/gather.h"
+#include "replica/state/replica.h"
 
 /* Of fewer, two entries cost the processors more than the clients gain. */
 #define HALVES_COUNT_MIN 32u

@@ -6,18 +6,7 @@
 #include <stdint.h>
 
 struct replica;
-
-/* Who is likely to ask again soon (gather.c). */
-struct returning {
-    uint32_t count;  /* so many requests are then queued ... */
-    uint64_t end_ns; /* ... before that, or they are not waited for */
-    bool in_halves;  /* that is one half of them, which need not wait for the other's answers */
-    /* Of those who were answered last: when, how many are timed, how many are back, the last. */
-    uint64_t answered_ns;
-    uint32_t awaited_count, back_count;
-    uint64_t last_ns;
-    uint64_t round_ns, pace_ns; /* smoothed: a round takes so long; one comes back every so often */
-};
+struct returning;
 
 #define GATHER_NS_MAX UINT64_C(2000000)
 /* gather_until - let what is queued wait for more until @end_ns. false: it is that late already. */

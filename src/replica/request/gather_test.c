@@ -9,7 +9,8 @@
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "replica/state.h"
+#include "replica/request/gather.h"
+#include "replica/state/replica.h"
 
 #define US_NS UINT64_C(1000)
 

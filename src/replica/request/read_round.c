@@ -7,7 +7,8 @@
  *
  * Heartbeats may be lost, so leaving some out cannot make a read stale (thesis section 6.4).
  */
-#include "replica/state.h"
+#include "replica/request/reads.h"
+#include "replica/state/replica.h"
 
 void
 read_round_on_tick(struct replica *replica)

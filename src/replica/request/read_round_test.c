@@ -9,7 +9,8 @@
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "replica/state.h"
+#include "replica/request/reads.h"
+#include "replica/state/replica.h"
 
 #define VOTERS 5u
 

@@ -12,8 +12,12 @@
  */
 #include "base/mem.h"
 #include "base/mutation.h"
+#include "replica/request/answer.h"
+#include "replica/request/gather.h"
+#include "replica/request/reads.h"
+#include "replica/request/request.h"
 #include "skein/shard.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/timer.h"
 

@@ -21,20 +21,6 @@ struct read_batch {
     struct skein_list requests; /* none: for what the round shows */
 };
 
-/* The reads of one Raft group, and the rounds of heartbeats that confirm them. */
-struct replica_reads {
-    struct skein_list batches;
-    /* It starts at a random number, so that a reply to an earlier process' read matches none. */
-    uint64_t next_context;
-    /* The state holds what was committed before this time, by the boot clock; 0: unknown. */
-    uint64_t fresh_ns;
-    bool proof_wanted;
-    bool more;         /* apply_reads had enough for this turn */
-    bool beat_for_all; /* this round's heartbeats are a tick's */
-    uint32_t beat_answer_count;
-    struct returning returning;
-};
-
 /* ---- reads.c ---- */
 /* reads_take - what becomes of every queued read that this node sees to. */
 void reads_take(struct replica *replica, uint64_t now_ns);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/request/relay.h"
 
-#include "replica/state.h"
+#include "replica/state/replica.h"
 #include "skein/shard.h"
 
 static uint64_t

@@ -20,12 +20,6 @@
 
 struct replica;
 
-struct replica_relay {
-    uint32_t node; /* the last one asked */
-    bool active;   /* it has not refused */
-    uint64_t after_ns;
-};
-
 /* relay_target - to whom this node's requests go: @leader, or, when there is no way to it or none
  * is known (0) for an election timeout, a node that is there. 0: nobody. */
 uint32_t relay_target(struct replica *replica, uint32_t leader, uint64_t now_ns);

@@ -12,9 +12,10 @@
 
 #include "base/wire.h"
 #include "core/backend.h"
+#include "replica/request/reads.h"
 #include "skein/shard.h"
 #include "tests/support/replica_cluster.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 
 #define SECOND_NS UINT64_C(1000000000)

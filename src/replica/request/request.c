@@ -3,10 +3,16 @@
 #include <errno.h>
 
 #include "base/mem.h"
+#include "replica/request/answer.h"
+#include "replica/request/forward.h"
+#include "replica/request/gather.h"
+#include "replica/request/reads.h"
+#include "replica/request/request.h"
+#include "replica/request/timing.h"
+#include "replica/request/wave.h"
 #include "skein/shard.h"
-#include "replica/control/control.h"
-#include "replica/peer/balance.h"
-#include "replica/state.h"
+#include "replica/control.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/timer.h"
 

@@ -34,7 +34,7 @@ enum request_state {
     REQUEST_DONE
 };
 
-/* Whether the leader must resolve a write (replica/request/resolve.h). A read can be
+/* Whether the leader must resolve a write (replica/propose/resolve.h). A read can be
  * RESOLVE_LONG too. */
 enum resolve_need { RESOLVE_UNKNOWN, RESOLVE_NO, RESOLVE_YES, RESOLVE_LONG };
 
@@ -47,9 +47,9 @@ struct request {
     uint64_t stale_ns;
     bool in_session;     /* a write, its command as sessions_encode makes it */
     bool doubtful;       /* it was forwarded before, and may have been executed then */
-    bool is_control;     /* marked as in_session, but never resent (control/control.h) */
+    bool is_control;     /* marked as in_session, but never resent (replica/control.h) */
     bool is_barrier;     /* a read that asks the machine nothing */
-    uint32_t generation; /* control/fence.h */
+    uint32_t generation; /* replica/fence.h */
     enum resolve_need resolve_need;
     struct bytes command;
     uint64_t deadline_ns;
@@ -89,14 +89,6 @@ struct proposal {
     uint64_t begun_ns, synced_ns, committed_ns; /* the last two: request/timing.h */
     uint32_t write_count;
     struct skein_list requests; /* ascending ordinal */
-};
-
-/* What the requests of all Raft groups of a host count against. */
-struct host_requests {
-    bool refuses_long_replies;
-    uint64_t pending_bytes;
-    uint64_t local_count;
-    struct skein_waitq idle_wake; /* replica_stop */
 };
 
 /* request_finish - answer @request (@reply may be NULL), wherever it came from; a remote one is

@@ -2,7 +2,8 @@
 #include "replica/request/timing.h"
 
 #include "base/mem.h"
-#include "replica/state.h"
+#include "replica/request/request.h"
+#include "replica/state/replica.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
 

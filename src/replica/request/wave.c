@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/request/wave.h"
 
-#include "replica/state.h"
+#include "replica/request/gather.h"
+#include "replica/request/request.h"
+#include "replica/state/replica.h"
 #include "skein/shard.h"
 
 /* So much is worth its own syncs, and the clients then prepare more while it is in flight. */

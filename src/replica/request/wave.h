@@ -24,20 +24,7 @@
 
 struct host;
 struct request;
-
-struct wave {
-    struct skein_list held; /* the next wave; its requests are also in their groups' queues */
-    uint32_t held_count;
-    size_t held_bytes;
-
-    uint64_t number; /* of the last wave that left */
-    uint64_t begun_ns;
-    uint32_t count, unanswered_count;
-
-    uint32_t expected_count; /* the next wave leaves with so many, once the last is answered, */
-    uint64_t end_ns;         /* or at this time */
-    struct skein_timer timer;
-};
+struct wave;
 
 void wave_init(struct wave *wave);
 void wave_deinit(struct wave *wave);

@@ -12,6 +12,8 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "replica/replica.h"
+#include "replica/state/replica.h"
 #include "skein/shard.h"
 #include "replica/membership/member_change.h"
 #include "tests/support/replica_cluster.h"

@@ -32,7 +32,7 @@
  *   'x' expiry id (big-endian, log time in ms)  -> empty
  *   kept: u64 sequence, ascending, above the floor | u32 bytes (UINT32_MAX: not kept) | reply
  *
- * The registry (replica/control/registry.h) shares the table, with keys that sort before these. In
+ * The registry (replica/registry.h) shares the table, with keys that sort before these. In
  * a checkpoint, rows 't' u32 (big-endian) hold the pieces of txn_locks_save.
  *
  * With the highest bit of count each kept has, behind its sequence, u32 the print of its command: a

@@ -3,7 +3,7 @@
 #define REPLICA_SESSIONS_INTERNAL_H
 
 #include "replica/session/sessions.h"
-#include "replica/txn/locks.h"
+#include "replica/locks/locks.h"
 #include "store/table.h"
 
 /* What the files of the sessions share: sessions.c takes commands, sessions_record.c reads and

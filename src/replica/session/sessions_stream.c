@@ -5,8 +5,9 @@
 
 #include "base/mem.h"
 #include "base/mutation.h"
-#include "replica/control/internal.h"
-#include "replica/control/registry.h"
+#include "replica/fence.h"
+#include "replica/registry.h"
+#include "replica/session/fence_record.h"
 #include "replica/session/sessions_internal.h"
 #include "skein/error.h"
 #include "store/table_stream.h"

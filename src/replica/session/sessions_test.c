@@ -14,6 +14,7 @@
 
 #include "base/mem.h"
 #include "replica/session/sessions.h"
+#include "replica/session/sessions_internal.h"
 #include "skein/error.h"
 
 #define TTL_MS 10000u

@@ -8,10 +8,11 @@
 
 #include "base/mem.h"
 #include "disk/explain.h"
-#include "replica/control/registry.h"
+#include "replica/registry.h"
 #include "replica/membership/cluster_id.h"
 #include "replica/session/sessions_internal.h"
-#include "replica/state.h"
+#include "replica/snapshot/transfer.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/file.h"

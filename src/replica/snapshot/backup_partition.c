@@ -4,10 +4,11 @@
 #include <stdio.h>
 
 #include "base/mem.h"
-#include "replica/control/fence.h"
+#include "replica/fence.h"
+#include "replica/session/fence_record.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/snapshot/backup.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 
 int

@@ -7,7 +7,7 @@
 #include "base/mem.h"
 #include "disk/explain.h"
 #include "replica/snapshot/backup.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/file.h"

@@ -1,11 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Checkpoints in the background, and the log cut behind them. */
 #include "base/mutation.h"
+#include "replica/snapshot/checkpoint.h"
+#include "replica/snapshot/persist.h"
+#include "replica/snapshot/transfer.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 #include "obs/log.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 
 #include <inttypes.h>
@@ -215,26 +218,6 @@ static bool
 due(const struct replica *replica)
 {
     return may_take(replica) && (replica->checkpoint.wanted || checkpoint_is_time(replica));
-}
-
-void
-checkpoint_signal(struct replica *replica)
-{
-    struct host *host = replica->host;
-    if (replica->checkpoint.busy || list_is_linked(&replica->checkpoint.link))
-        return;
-    list_push_back(&host->checkpoints.due, &replica->checkpoint.link);
-    skein_wake_one(&host->checkpoints.wake);
-}
-
-void
-replica_want_checkpoint(struct replica *replica)
-{
-    if (persist_is_machines(replica))
-        replica->checkpoint.persist_wanted = true;
-    else
-        replica->checkpoint.wanted = true;
-    checkpoint_signal(replica);
 }
 
 /* One line when it begins, changes or ends: it is tried each second. */

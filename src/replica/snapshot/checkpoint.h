@@ -11,47 +11,12 @@
 
 /* Checkpoints that are written at once, each of another group. */
 #define REPLICA_CHECKPOINTERS 2u
-#define REPLICA_MARKS 128u
 
 struct replica;
-
-/* The log's size at an index, to find how far behind a checkpoint entries are kept. */
-struct log_mark {
-    uint64_t index;
-    uint64_t bytes;
-};
-
-/* The checkpoints of all Raft groups of a host. */
-struct host_checkpoints {
-    struct skein_list due; /* groups whose checkpoint may be due, in turn */
-    struct skein_waitq wake;
-    uint32_t backups_open;
-};
-
-/* One Raft group's last checkpoint, and what decides on the next. */
-struct replica_checkpoint {
-    uint64_t index;           /* the log is cut there */
-    uint64_t persisted_index; /* by the machine itself, last: it may not be cut there yet */
-    uint64_t begun_ns;        /* when the last one was begun, or the replica started */
-    uint64_t file_index;      /* of the newest checkpoint file; 0: there is none */
-    uint64_t file_bytes;      /* of the last one's content; 0: none yet */
-    uint64_t log_bytes, covered_log_bytes; /* logged in all, and up to the last checkpoint */
-    struct log_mark marks[REPLICA_MARKS];
-    uint32_t mark_count;
-    int failure; /* of the last one tried; 0: it succeeded */
-    uint64_t failures;
-    bool busy;
-    bool wanted;            /* a file, by somebody */
-    bool persist_wanted;    /* by a machine that persists itself */
-    struct skein_list link; /* host_checkpoints.due */
-    struct skein_waitq ended;
-};
 
 /* ---- checkpoint.c ---- */
 /* checkpoint_run - one of the fibers that take the checkpoints of all groups, in turn. */
 void checkpoint_run(void *arg);
-/* checkpoint_signal - one may be due. */
-void checkpoint_signal(struct replica *replica);
 /* checkpoint_describe - the header of a checkpoint of now. */
 void checkpoint_describe(const struct replica *replica, struct checkpoint_info *out_info);
 /* checkpoint_note_applied - the log grew: @bytes at @index. */

@@ -2,7 +2,11 @@
 /* When a checkpoint is due, how fast it is written, and how much of the log stays behind it. */
 #include <string.h>
 
-#include "replica/state.h"
+#include "raft/inspect.h"
+#include "replica/control.h"
+#include "replica/snapshot/checkpoint.h"
+#include "replica/snapshot/transfer.h"
+#include "replica/state/replica.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
 
@@ -111,4 +115,15 @@ checkpoint_note_log(struct replica *replica, uint64_t index, uint64_t bytes)
             (struct log_mark){.index = index, .bytes = replica->checkpoint.log_bytes};
     }
     replica->checkpoint.log_bytes += bytes;
+}
+
+void
+control_compact(struct replica *replica)
+{
+    if (!replica->raft || replica->load || replica->checkpoint.index == 0)
+        return;
+    uint64_t from = replica->checkpoint.index + 1, sending = snapshot_send_keeps(replica);
+    from = sending < from ? sending : from;
+    raft_drop_entries(replica->raft, from);
+    checkpoint_forget_marks(replica, from);
 }

@@ -15,9 +15,11 @@
 #include <cmocka.h>
 
 #include "disk/checkpoint/checkpoint.h"
+#include "replica/recovery/scrub.h"
 #include "replica/snapshot/backup.h"
+#include "replica/snapshot/checkpoint.h"
 #include "tests/support/replica_cluster.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/file.h"
 #include "skein/shard.h"

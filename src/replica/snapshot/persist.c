@@ -9,13 +9,13 @@
 #include "base/mem.h"
 #include "disk/checkpoint/checkpoint_block.h"
 #include "disk/explain.h"
-#include "replica/control/control.h"
+#include "replica/control.h"
+#include "replica/control/edition_raise.h"
+#include "replica/snapshot/persist.h"
 #include "replica/wire/entry.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/shard.h"
-
-#define PREFETCH_BYTES_MAX ((size_t)16 << 10)
 
 /* In place of the machine: it writes its own state. */
 static int
@@ -61,12 +61,6 @@ read_note(struct replica_source *source, void *data, size_t count)
     return 0;
 }
 
-bool
-persist_is_machines(const struct replica *replica)
-{
-    return replica->host->options.machine_ops->persist != NULL;
-}
-
 int
 persist_take(struct replica *replica, const struct checkpoint_info *info)
 {
@@ -96,11 +90,10 @@ persist_take(struct replica *replica, const struct checkpoint_info *info)
 
 static int
 read_state(struct replica *replica, struct bytes note, struct checkpoint_info *out_info,
-           char out_why[512])
+           struct roster *out_roster, char out_why[512])
 {
     struct note_source source = {.base.read = read_note,
                                  .in = wire_reader_of(note.data, note.count)};
-    struct roster roster = {0};
     uint32_t seed, version;
     const uint8_t *unit = wire_get_raw(&source.in, CHECKPOINT_UNIT_BYTES);
     if (!unit)
@@ -112,18 +105,17 @@ read_state(struct replica *replica, struct bytes note, struct checkpoint_info *o
     if (rc == 0 && !edition_covers(edition_known(replica->host), edition))
         return edition_explain(replica->host, edition, out_why);
     if (rc == 0 && out_info->note_bytes)
-        rc = roster_decode(bytes_borrow(out_info->note, out_info->note_bytes), &roster);
+        rc = roster_decode(bytes_borrow(out_info->note, out_info->note_bytes), out_roster);
     if (rc == 0)
         rc = sessions_load(replica->sessions, &no_machine, NULL, &source.base);
     if (rc == 0 && !wire_done(&source.in))
         rc = -SKEIN_ECORRUPT;
-    if (rc == 0)
-        load_stand_at(replica, out_info, &roster);
     return rc;
 }
 
 int
-persist_load(struct replica *replica, struct checkpoint_info *out_info, char out_why[512])
+persist_load(struct replica *replica, struct checkpoint_info *out_info, struct roster *out_roster,
+             char out_why[512])
 {
     struct bytes note = {0};
     if (!persist_is_machines(replica))
@@ -131,7 +123,7 @@ persist_load(struct replica *replica, struct checkpoint_info *out_info, char out
     out_why[0] = '\0';
     int rc = replica->host->options.machine_ops->note(replica->machine, &note);
     if (rc == 0)
-        rc = read_state(replica, note, out_info, out_why);
+        rc = read_state(replica, note, out_info, out_roster, out_why);
     bytes_unref(&note);
     if (rc == -SKEIN_EIDENTITY)
         snprintf(out_why, 512,
@@ -143,107 +135,4 @@ persist_load(struct replica *replica, struct checkpoint_info *out_info, char out
     return rc;
 }
 
-bool
-persist_machine_failed(struct replica *replica)
-{
-    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
-    char why[512];
-    why[0] = '\0'; /* not all of it: this runs after each command */
-    int rc = ops->failure ? ops->failure(replica->machine, why) : 0;
-    if (rc < 0)
-        host_fail(replica->host, rc, "%s", why);
-    return rc < 0;
-}
-
 /* ---- prepare ---- */
-
-static void
-ahead_add(struct replica_ahead *ahead, struct bytes command)
-{
-    mem_grow(&ahead->list, &ahead->capacity, ahead->count, sizeof(ahead->list[0]));
-    ahead->list[ahead->count++] = bytes_ref(command);
-}
-
-/* The references are needed: whoever asked may give up while the machine reads. */
-static void
-prepare(struct replica *replica)
-{
-    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
-    struct replica_ahead *ahead = &replica->host->ahead;
-    if (ahead->count > 0 && ops->prepare(replica->machine, ahead->list, ahead->count)) {
-        replica->checkpoint.persist_wanted = true;
-        checkpoint_signal(replica);
-    }
-    if (ahead->count > 0 && ops->expected_ms)
-        busy_expect(replica->host, ops->expected_ms(replica->machine, ahead->list, ahead->count));
-    for (size_t i = 0; i < ahead->count; i++)
-        bytes_unref(&ahead->list[i]);
-    ahead->count = 0;
-}
-
-static void
-add_entry(struct replica *replica, const struct raft_entry *entry)
-{
-    struct replica_ahead *ahead = &replica->host->ahead;
-    struct entry_reader reader;
-    if (entry->type != RAFT_ENTRY_NORMAL || entry->data.count == 0 ||
-        entry_open(&reader, entry->data) < 0)
-        return;
-    while (reader.left > 0) {
-        bool in_session;
-        struct bytes command = entry_next(&reader, &in_session);
-        if (in_session && command.count < SESSIONS_HEAD_BYTES)
-            continue;
-        if (in_session && control_is(command)) {
-            if (control_untag(command, NULL, &command))
-                ahead_add(ahead, command);
-            continue;
-        }
-        if (in_session && txn_is_request(command)) {
-            struct bytes stored = txn_stored_commands(replica, command);
-            struct wire_reader in = wire_reader_of(stored.data, stored.count);
-            while (wire_left(&in) > 0 && !in.failed)
-                ahead_add(ahead, txn_get_list(&in));
-            continue;
-        }
-        size_t head = in_session ? SESSIONS_HEAD_BYTES : 0;
-        command.data += head;
-        command.count -= head;
-        ahead_add(ahead, command);
-    }
-}
-
-void
-persist_prepare_entry(struct replica *replica, const struct raft_entry *entry)
-{
-    if (!replica->host->options.machine_ops->prepare)
-        return;
-    /* The entry has left the caches since it was logged, and each length in it is needed to find
-     * the next one. */
-    size_t bytes = entry->data.count;
-    mem_prefetch(entry->data.data, bytes < PREFETCH_BYTES_MAX ? bytes : PREFETCH_BYTES_MAX);
-    add_entry(replica, entry);
-    prepare(replica);
-}
-
-void
-persist_prepare_reads(struct replica *replica)
-{
-    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
-    bool has_long = false;
-    if (!ops->prepare)
-        return;
-    list_for_each (link, &replica->reads.batches) {
-        struct read_batch *batch = LIST_ENTRY(link, struct read_batch, link);
-        if (batch->index == 0 || batch->index > replica->applied_index)
-            continue;
-        list_for_each (one, &batch->requests) {
-            const struct request *request = LIST_ENTRY(one, struct request, link);
-            ahead_add(&replica->host->ahead, request->command);
-            has_long |= request->resolve_need == RESOLVE_LONG;
-        }
-    }
-    if (has_long)
-        busy_expect(replica->host, ops->resolver->long_ms);
-    prepare(replica);
-}

@@ -9,7 +9,9 @@
 #include "core/backoff.h"
 #include "obs/log.h"
 #include "raft/codec.h"
-#include "replica/state.h"
+#include "replica/send/outbox.h"
+#include "replica/snapshot/transfer.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
@@ -141,7 +143,7 @@ put_chunk(struct snapshot_send *send, const uint8_t *data, size_t count)
     memcpy(chunk.cluster, replica->host->identity.map.cluster, 16);
     struct wire_writer out = {0};
     envelope_put_chunk(&out, &chunk);
-    int rc = inbox_send_writer(replica->host, send->node, &out);
+    int rc = outbox_send_writer(replica->host, send->node, &out);
     wire_writer_deinit(&out);
     return rc == 0;
 }
@@ -277,7 +279,7 @@ hand_over(struct snapshot_send *send)
 {
     struct replica *replica = send->replica;
     skein_assert(send->state == ENVELOPE_ACK_WHOLE);
-    inbox_send_raft(replica, &send->message);
+    outbox_send_raft(replica, &send->message);
     replica->counters.snapshots_sent++;
 }
 

@@ -10,7 +10,9 @@
  */
 #include "base/mem.h"
 #include "obs/log.h"
-#include "replica/state.h"
+#include "replica/send/outbox.h"
+#include "replica/snapshot/transfer.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
@@ -73,7 +75,7 @@ send_one(struct tail *tail, uint64_t commit)
                                    .commit = commit,
                                    .entries = (struct raft_entry *)(uintptr_t)entries,
                                    .entry_count = count};
-    inbox_send_raft(tail->replica, &message);
+    outbox_send_raft(tail->replica, &message);
     driver_signal(tail->replica->host);
     tail->sent += count;
     tail->way_bytes += bytes;
@@ -101,7 +103,7 @@ send_some(struct tail *tail, const struct raft_status *status, uint64_t now_ns)
         tail->again_ns = now_ns;
     if (tail->match < snapshot->index) {
         if (again)
-            inbox_send_raft(tail->replica, tail->message);
+            outbox_send_raft(tail->replica, tail->message);
         driver_signal(tail->replica->host);
         return 0;
     }

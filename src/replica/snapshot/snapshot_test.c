@@ -18,11 +18,12 @@
 
 #include "disk/checkpoint/checkpoint.h"
 #include "disk/checkpoint/checkpoint_block.h"
+#include "replica/apply/snapshot_receive.h"
 #include "replica/wire/envelope.h"
 #include "replica/membership/member_change.h"
 #include "replica/edition.h"
 #include "tests/support/replica_cluster.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/file.h"
 #include "skein/shard.h"

@@ -7,36 +7,11 @@
 
 #include "disk/checkpoint/checkpoint.h"
 #include "raft/raft.h"
-#include "replica/peer/inbox.h"
 #include "skein/fiber.h"
 #include "skein/error.h"
 
-/* The snapshots that a host is sending, of all its Raft groups (snapshot_send.c). */
-struct host_sends {
-    uint32_t active;
-    uint32_t silent; /* of them: their receiver does not answer */
-};
-
-/* Chunks of a snapshot that wait for the disk: twice what a sender has on the way. */
-#define REPLICA_CHUNKS_PENDING 8u
-
-/* A snapshot coming in (snapshot_receive.c). */
-struct snapshot_receive {
-    uint32_t from;
-    uint64_t transfer; /* 0: none */
-    uint64_t term;     /* of its sender */
-    struct checkpoint_identity file;
-    struct raft_snapshot snapshot;
-    struct checkpoint_receiver *receiver;
-    bool running; /* it has a fiber: while there is something to do */
-    bool busy;    /* it reads or syncs what came */
-    struct inbox_message pending[REPLICA_CHUNKS_PENDING];
-    uint32_t pending_count;
-    uint64_t ended[8]; /* transfers that are over */
-    uint32_t ended_next;
-    struct raft_snapshot installed; /* verified and durable, may be stepped */
-    struct skein_waitq wake;
-};
+struct host;
+struct replica;
 
 /* snapshot_send_keeps - the first index that followers go on with whom a snapshot is being sent to,
  * or just was; UINT64_MAX: none. */
@@ -59,11 +34,9 @@ int snapshot_tail_send(struct replica *replica,
                        const struct raft_message *message) SKEIN_MUST_CHECK;
 void snapshot_send_on_ack(struct host *host, uint32_t from, struct bytes message);
 void snapshot_send_end_all(struct replica *replica);
-/* snapshot_receive_signal - chunks or a file to load wait: its fiber runs, or is started. */
-void snapshot_receive_signal(struct replica *replica);
-void snapshot_receive_on_chunk(struct host *host, uint32_t from, struct bytes message);
-/* snapshot_receive_may_step - the file that a RAFT_SNAPSHOT needs is here, or the message is stale
- * anyway. */
-bool snapshot_receive_may_step(const struct replica *replica, const struct raft_snapshot *snapshot);
+
+/* witness_open_snapshot - open a checkpoint with the header of the file @path and no content.
+ * Suspends. **Returns** a handle; an error of reading or writing a checkpoint. */
+int witness_open_snapshot(struct replica *replica, uint32_t node, const char *path);
 
 #endif

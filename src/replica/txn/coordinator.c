@@ -6,7 +6,7 @@
 
 #include "base/mem.h"
 #include "replica/session/sessions.h"
-#include "replica/txn/locks.h"
+#include "replica/locks/locks.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 

@@ -3,7 +3,7 @@
 #define TXN_COORDINATOR_H
 
 #include "replica/replica.h"
-#include "replica/txn/protocol.h"
+#include "replica/locks/protocol.h"
 
 /*
  * The coordinator's side of a transaction (docs/design/0049-transactions.md). txn_run calls the
@@ -130,7 +130,7 @@ int txn_prepare(struct txn *txn) SKEIN_MUST_CHECK;
 /* txn_commit - apply the commands, whose replies can then be taken. */
 int txn_commit(struct txn *txn) SKEIN_MUST_CHECK;
 
-/* ---- recovery.c ---- */
+/* ---- control/txn_recovery.c ---- */
 
 /* txn_recovery_start - start the fiber that ends the transactions of dead coordinators while
  * @replica leads. Cancel and join @scope before either argument goes. **Returns** as skein_spawn.

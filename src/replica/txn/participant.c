@@ -2,9 +2,10 @@
 #include "replica/txn/participant.h"
 
 #include "base/mutation.h"
-#include "replica/control/control.h"
+#include "replica/control.h"
+#include "replica/fence.h"
 #include "replica/session/sessions_internal.h"
-#include "replica/state.h"
+#include "replica/state/replica.h"
 #include "skein/error.h"
 
 /* A commit keeps replies up to this size, for a coordinator that has lost them with a leader. */

@@ -3,11 +3,11 @@
 #define TXN_PARTICIPANT_H
 
 #include "replica/replica.h"
-#include "replica/txn/locks.h"
+#include "replica/locks/locks.h"
 
 /*
  * A replica's part in transactions (docs/design/0049-transactions.md). participant.c applies their
- * requests, and parking.c keeps the requests that wait for a lock. Nothing here suspends.
+ * requests, and request/parking.c keeps the requests that wait for a lock. Nothing here suspends.
  */
 
 struct txn_status {
@@ -32,16 +32,6 @@ struct txn_wait {
     uint32_t overtaken_count;
 };
 
-/* Nothing of this is replicated. */
-struct txn_parking {
-    struct skein_list parked; /* in their order */
-    uint64_t order_count;
-    /* Until then, transactions behind the request of that order are held back. */
-    uint64_t starved_until_ns, starved_order;
-    bool has_released;        /* since txn_unpark */
-    struct skein_waitq begun; /* woken by a new record */
-};
-
 /* txn_is_request - of a command in a session. */
 static inline bool
 txn_is_request(struct bytes command)
@@ -64,15 +54,5 @@ void txn_apply(struct replica *replica, const struct txn_request *request,
                const struct replica_command *command, struct wire_writer *out);
 /* txn_stored_commands - the list that @command applies if it is a COMMIT; otherwise empty. */
 struct bytes txn_stored_commands(const struct replica *replica, struct bytes command);
-
-/* txn_park - take @request from wherever it is. It was not executed. */
-void txn_park(struct replica *replica, struct request *request, uint64_t blocker);
-/* txn_answer_parked - answer the parked reads that no lock holds up any more. */
-void txn_answer_parked(struct replica *replica);
-/* txn_unpark - the same, and queue such writes again. */
-void txn_unpark(struct replica *replica);
-/* txn_arrange_queue - on the leader, while requests are parked: put them behind the requests that
- * will release their locks, and hold new transactions back for one that starves. */
-void txn_arrange_queue(struct replica *replica);
 
 #endif

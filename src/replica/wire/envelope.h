@@ -27,12 +27,12 @@ enum envelope_kind {
     ENVELOPE_SNAP_CHUNK,
     ENVELOPE_SNAP_ACK,
     ENVELOPE_GENESIS,
-    ENVELOPE_BEAT,      /* when all groups sleep, and before long work (replica/peer/busy.h) */
+    ENVELOPE_BEAT,      /* when all groups sleep, and before long work (replica/send/busy.h) */
     ENVELOPE_RECOVERED, /* to those who were left behind (replica/peer/former.h) */
     ENVELOPE_CARD,      /* replica/peer/card.h */
-    ENVELOPE_WISH,      /* replica/membership/wish.h */
-    ENVELOPE_ROSTER,    /* replica/peer/hint.h */
-    ENVELOPE_ROSTER_AT, /* replica/keys/keys.h */
+    ENVELOPE_WISH,      /* replica/reconfig/wish.h */
+    ENVELOPE_ROSTER,    /* replica/reconfig/hint.h */
+    ENVELOPE_ROSTER_AT, /* replica/reconfig/keys.h */
     ENVELOPE_SIDE       /* replica/control/side.c */
 };
 

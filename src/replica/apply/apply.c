@@ -1,0 +1,304 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Committed entries reach the machine, and their replies whoever waits for them. */
+#include "base/mem.h"
+#include "base/mutation.h"
+#include "replica/apply/apply.h"
+#include "replica/apply/backlog.h"
+#include "replica/control/edition_raise.h"
+#include "replica/control/internal.h"
+#include "replica/propose/propose.h"
+#include "replica/reconfig/members.h"
+#include "replica/request/answer.h"
+#include "replica/request/parking.h"
+#include "replica/request/request.h"
+#include "replica/snapshot/checkpoint.h"
+#include "replica/txn/participant.h"
+#include "skein/shard.h"
+#include "obs/log.h"
+#include "raft/codec.h"
+#include "raft/confchange.h"
+#include "replica/control.h"
+#include "replica/session/sessions_internal.h"
+#include "replica/wire/entry.h"
+#include "replica/state/replica.h"
+#include "skein/error.h"
+
+#include <inttypes.h>
+
+static void
+finish_proposal(struct replica *replica, struct proposal *proposal, int status)
+{
+    while (!list_is_empty(&proposal->requests)) {
+        struct request *request = LIST_ENTRY(proposal->requests.next, struct request, link);
+        skein_assert(request->state == REQUEST_PROPOSED);
+        if (request_repeatable(request) && request->origin == 0)
+            request_repeat(replica, request);
+        else
+            request_finish(replica, request, status, NULL, 0);
+    }
+    list_remove(&proposal->link);
+    mem_free(proposal);
+}
+
+/*
+ * The proposal that became @entry, or NULL. Another one that hoped for this index has lost it, and
+ * will never be applied: a term's entry is in one place only.
+ */
+static struct proposal *
+claim(struct replica *replica, const struct raft_entry *entry)
+{
+    struct proposal *found = NULL;
+    list_for_each_safe (link, &replica->proposals) {
+        struct proposal *proposal = LIST_ENTRY(link, struct proposal, link);
+        if (proposal->term >= entry->term && proposal->index > entry->index)
+            break;
+        if (proposal->index != entry->index)
+            continue;
+        skein_assert(!found || proposal->term != entry->term);
+        if (proposal->term == entry->term)
+            found = proposal;
+        else
+            finish_proposal(replica, proposal, -SKEIN_ENOLEADER);
+    }
+    return found;
+}
+
+static struct request *
+waiter_of(struct proposal *proposal, uint32_t ordinal)
+{
+    if (!proposal || list_is_empty(&proposal->requests))
+        return NULL;
+    struct request *first = LIST_ENTRY(proposal->requests.next, struct request, link);
+    return first->ordinal == ordinal || mutation_on(MUTATION_REPLY_TO_NEXT) ? first : NULL;
+}
+
+/* True if the command is a transaction's request or waits for a lock, and has been dealt with. */
+static bool
+apply_locking(struct replica *replica, struct replica_command *command, bool in_session,
+              struct request *waiter)
+{
+    struct wire_writer *out = &replica->host->reply;
+    struct txn_request request;
+    uint64_t blocker = txn_write_blocker(replica, command->data, in_session);
+    command->locks = txn_held_locks(replica);
+    if (blocker && waiter)
+        txn_park(replica, waiter, blocker);
+    if (blocker || !in_session || !txn_decode(replica, command->data, &request))
+        return blocker != 0;
+    txn_apply(replica, &request, command, waiter ? out : NULL);
+    bool has_failed = persist_machine_failed(replica);
+    if (waiter && !has_failed)
+        request_finish(replica, waiter, 0, out->data, out->count);
+    out->count = 0;
+    /* The next command of the entry may lock the same keys again. */
+    if (!has_failed && request.op != TXN_LOCK)
+        txn_answer_parked(replica);
+    return true;
+}
+
+/* One command of an entry, and the answer to whoever waits for it. */
+static void
+apply_one(struct replica *replica, struct replica_command *command, bool in_session,
+          struct request *waiter)
+{
+    struct wire_writer *out = &replica->host->reply;
+    struct bytes kept = {0};
+    int rc = 1;
+    if ((in_session || replica->sessions->locks.held_count) &&
+        apply_locking(replica, command, in_session, waiter))
+        return;
+    if (in_session && control_is(command->data)) {
+        rc = control_take(replica, command, &kept);
+        in_session = false;
+    }
+    if (in_session && replica->edition.log >= REPLICA_EDITION_COMPARES) {
+        sessions_compare(replica->sessions, replica->host->options.machine_ops->head_bytes);
+        sessions_set_resolver(replica->sessions, replica->host->options.machine_ops->resolver);
+    }
+    if (in_session)
+        rc = sessions_take(replica->sessions, command->data, command->time_ms, &command->data,
+                           &kept);
+    if (rc == 1)
+        replica->host->options.machine_ops->apply(replica->machine, command,
+                                                  waiter || in_session ? out : NULL);
+    if (rc == 1 && persist_machine_failed(replica)) {
+        out->count = 0;
+        return; /* whoever waits is told with all others */
+    }
+    if (rc == 1 && in_session)
+        sessions_keep(replica->sessions, out->data, out->count);
+    if (waiter && rc == 1)
+        request_finish(replica, waiter, 0, out->data, out->count);
+    else if (waiter)
+        request_finish(replica, waiter, rc, kept.data, kept.count);
+    bytes_unref(&kept);
+    out->count = 0;
+}
+
+void
+apply_fail_unreadable(struct replica *replica, const struct raft_entry *entry)
+{
+    host_fail(replica->host, -SKEIN_EFORMAT,
+              "%.300s: entry %" PRIu64
+              " of the log is of a kind that this version does not know; start "
+              "this node with the version that the others run",
+              replica->host->data_dir, entry->index);
+}
+
+static void
+apply_commands(struct replica *replica, const struct raft_entry *entry, struct proposal *proposal)
+{
+    struct entry_reader reader;
+    if (entry->data.count == 0)
+        return;
+    if (entry_is_word(entry->data)) {
+        edition_apply(replica, entry);
+        return;
+    }
+    if (entry_open(&reader, entry->data) < 0) {
+        apply_fail_unreadable(replica, entry);
+        return;
+    }
+    if (reader.time_ms > replica->log_time_ms)
+        replica->log_time_ms = reader.time_ms;
+    if (reader.time_ms > replica->clock.time_ms) /* the log of an earlier start */
+        log_clock_see(&replica->clock, reader.time_ms, skein_now_ns());
+    for (uint32_t ordinal = 0; reader.left > 0 && replica->phase != REPLICA_FAILED; ordinal++) {
+        bool in_session;
+        struct bytes data = entry_next(&reader, &in_session);
+        struct replica_command command = {
+            .index = entry->index, .time_ms = replica->log_time_ms, .data = data};
+        if (mutation_on(MUTATION_LOCAL_CLOCK))
+            command.time_ms = skein_wall_ns() / 1000000;
+        apply_one(replica, &command, in_session, waiter_of(proposal, ordinal));
+    }
+}
+
+static void
+apply_config(struct replica *replica, const struct raft_entry *entry)
+{
+    struct raft_status status;
+    struct raft_conf_change change;
+    const struct raft_config before = replica->config;
+    if (raft_decode_conf_change(entry->type, entry->data, &change) < 0) {
+        apply_fail_unreadable(replica, entry);
+        return;
+    }
+    int rc = raft_apply_config(replica->raft, entry);
+    raft_status(replica->raft, &status);
+    replica->config = status.config;
+    if (rc == 0) {
+        members_apply_roster(replica, entry, &before);
+        members_sync_peers(replica->host);
+    }
+    obs_log(OBS_INFO, "replica", "configuration changed",
+            "node=%u index=%" PRIu64 " voters=%u members=%u result=%s", replica->host->options.node,
+            entry->index, raft_config_count(&replica->config, RAFT_VOTER), replica->config.count,
+            rc < 0 ? skein_error_name(rc) : "applied");
+    membership_refresh(replica);
+}
+
+void
+apply_entries(struct replica *replica, const struct raft_entry *entries, size_t count)
+{
+    uint64_t turn_end_ns = backlog_turn_end_ns(replica);
+    for (size_t i = 0; i < count && replica->phase != REPLICA_FAILED; i++) {
+        const struct raft_entry *entry = &entries[i];
+        if (backlog_takes(replica, entry, count - i, turn_end_ns))
+            break;
+        persist_prepare_entry(replica, entry);
+        if (replica->phase == REPLICA_FAILED)
+            return;
+        skein_assert(entry->index == replica->applied_index + 1);
+        skein_assert(entry->term >= replica->applied_term);
+        struct proposal *proposal = claim(replica, entry);
+        if (raft_entry_is_config(entry->type))
+            apply_config(replica, entry);
+        else if (entry->type == RAFT_ENTRY_NORMAL && !replica->host->options.witness)
+            apply_commands(replica, entry, proposal);
+        if (replica->phase == REPLICA_FAILED)
+            return;
+        replica->applied_index = entry->index;
+        replica->applied_term = entry->term;
+        replica->entries_applied++;
+        raft_applied(replica->raft, entry->index);
+        if (replica->fence.tap)
+            replica->fence.tap->on_entry(replica->fence.tap, entry);
+        if (proposal) {
+            propose_answered(replica, proposal);
+            finish_proposal(replica, proposal, -SKEIN_EUNKNOWN);
+        }
+        checkpoint_note_applied(replica, entry->index, entry->data.count + 64);
+    }
+    if (replica->parking.has_released && replica->phase != REPLICA_FAILED)
+        txn_unpark(replica);
+    if (replica->host->reply.capacity > ENVELOPE_FORWARD_BYTES_MAX)
+        wire_writer_deinit(&replica->host->reply);
+    if (count > 0 && (replica->fence.holds_writes || replica->resolve_waits) &&
+        !list_is_empty(&replica->queue))
+        replica_signal(replica);
+    if (count > 0)
+        apply_reads(replica);
+}
+
+/* As apply_config and the core do it: what cannot be read ends it, what cannot be done is skipped.
+ */
+static void
+apply_config_alone(struct replica *replica, const struct raft_entry *entry)
+{
+    struct raft_conf_change change;
+    struct raft_next next;
+    if (raft_decode_conf_change(entry->type, entry->data, &change) < 0)
+        apply_fail_unreadable(replica, entry);
+    else if (raft_next(&replica->config, &change, &next) == RAFT_REFUSAL_NONE)
+        replica->config = next.config;
+}
+
+void
+apply_alone(struct replica *replica, const struct raft_entry *entry)
+{
+    skein_assert(entry->index == replica->applied_index + 1);
+    persist_prepare_entry(replica, entry);
+    if (replica->phase == REPLICA_FAILED)
+        return;
+    if (entry->type == RAFT_ENTRY_NORMAL)
+        apply_commands(replica, entry, NULL);
+    else if (raft_entry_is_config(entry->type))
+        apply_config_alone(replica, entry);
+    if (replica->phase == REPLICA_FAILED)
+        return;
+    replica->applied_index = entry->index;
+    replica->applied_term = entry->term;
+}
+
+/* What was proposed up to there may or may not be in the state that is installed. */
+void
+apply_forget_proposals(struct replica *replica, uint64_t index)
+{
+    list_for_each_safe (link, &replica->proposals) {
+        struct proposal *proposal = LIST_ENTRY(link, struct proposal, link);
+        if (proposal->index <= index)
+            finish_proposal(replica, proposal, -SKEIN_EUNKNOWN);
+    }
+}
+
+void
+edition_apply(struct replica *replica, const struct raft_entry *entry)
+{
+    struct replica_edition next;
+    char why[512];
+    if (entry_edition(entry->data, &next) < 0) {
+        apply_fail_unreadable(replica, entry);
+        return;
+    }
+    if (!edition_covers(edition_known(replica->host), next)) {
+        int rc = edition_explain(replica->host, next, why);
+        host_fail(replica->host, rc, "%s", why);
+        return;
+    }
+    if (edition_covers(next, replica->edition))
+        replica->edition = next;
+    obs_log(OBS_INFO, "replica", "entries may be of a newer edition",
+            "node=%u group=%u index=%" PRIu64 " edition=%u.%u", replica->host->options.node,
+            replica->group, entry->index, replica->edition.log, replica->edition.machine);
+}

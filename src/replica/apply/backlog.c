@@ -1,0 +1,108 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A machine on a disk that is slower than the log takes no more for a while, or waits for what it
+ * reads. The driver must not: while it waits its node leads nobody and answers no leader. So it
+ * comes back after a tick at the latest, and what is committed waits here, in order. The core hands
+ * out little before that is applied; what may gather in the log meanwhile is bounded, too.
+ */
+#include "base/mem.h"
+#include "raft/raft.h"
+#include "replica/apply/apply.h"
+#include "replica/apply/backlog.h"
+#include "replica/request/gather.h"
+#include "replica/state/replica.h"
+#include "skein/shard.h"
+
+/* Until a machine that was full is asked again. */
+#define PAUSE_NS (5 * UINT64_C(1000000))
+/* A machine in memory applies for this long before the replies leave. The clients and the other
+ * shards then work on the next commands while it applies the rest. */
+#define TURN_NS UINT64_C(500000)
+
+static bool
+is_full(const struct replica *replica)
+{
+    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
+    return ops->is_full && ops->is_full(replica->machine);
+}
+
+static void
+ask_again_soon(struct replica *replica)
+{
+    uint64_t now_ns = skein_now_ns();
+    (void)gather_until(replica, now_ns + PAUSE_NS, now_ns);
+}
+
+uint64_t
+backlog_turn_end_ns(const struct replica *replica)
+{
+    return skein_now_ns() +
+           (persist_is_machines(replica) ? replica->host->options.tick_ns : TURN_NS);
+}
+
+bool
+backlog_takes(struct replica *replica, const struct raft_entry *entries, size_t count,
+              uint64_t turn_end_ns)
+{
+    struct backlog *backlog = &replica->backlog;
+    uint64_t now_ns = skein_now_ns();
+    bool full = is_full(replica);
+    if (backlog->count == 0 && !full && now_ns < turn_end_ns)
+        return false;
+    for (size_t i = 0; i < count; i++) {
+        skein_assert(backlog->count == 0 ||
+                     entries[i].index == backlog->entries[backlog->count - 1].index + 1);
+        mem_grow(&backlog->entries, &backlog->capacity, backlog->count, sizeof(entries[0]));
+        backlog->entries[backlog->count] = entries[i];
+        backlog->entries[backlog->count++].data = bytes_ref(entries[i].data);
+    }
+    if (full)
+        ask_again_soon(replica);
+    else
+        replica_signal(replica);
+    return true;
+}
+
+static void
+drop(struct backlog *backlog)
+{
+    for (size_t i = 0; i < backlog->count; i++)
+        bytes_unref(&backlog->entries[i].data);
+    mem_free(backlog->entries);
+    *backlog = (struct backlog){.gathered_bytes = backlog->gathered_bytes};
+}
+
+void
+backlog_drop(struct replica *replica)
+{
+    drop(&replica->backlog);
+    replica->backlog.gathered_bytes = 0;
+}
+
+void
+backlog_turn(struct replica *replica)
+{
+    struct backlog taken = replica->backlog;
+    if (taken.count == 0) {
+        if (taken.gathered_bytes && !raft_has_ready(replica->raft))
+            replica->backlog.gathered_bytes = 0;
+        return;
+    }
+    /* The core has taken a snapshot over, members and all: load_begin is next, and drops these. */
+    if (raft_entry_term(replica->raft, taken.entries[0].index) == 0)
+        return;
+    if (is_full(replica)) {
+        ask_again_soon(replica);
+        return;
+    }
+    replica->backlog = (struct backlog){.gathered_bytes = taken.gathered_bytes};
+    apply_entries(replica, taken.entries, taken.count);
+    drop(&taken);
+}
+
+void
+backlog_note_logged(struct replica *replica, const struct raft_entry *entries, size_t count)
+{
+    for (size_t i = 0; i < count && replica->backlog.count > 0; i++)
+        replica->backlog.gathered_bytes += entries[i].data.count;
+}

@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_APPLY_BACKLOG_H
+#define REPLICA_APPLY_BACKLOG_H
+
+#include "replica/state/replica.h"
+
+/* Committed entries that wait for the state machine. */
+
+/* backlog_turn_end_ns - when a driver that begins to apply now is to go on with other things. */
+uint64_t backlog_turn_end_ns(const struct replica *replica);
+/* backlog_takes - whether @entries have to wait: the machine is full, others wait before them, or
+ * @turn_end_ns has come. They are kept, and the group gets another turn. */
+bool backlog_takes(struct replica *replica, const struct raft_entry *entries, size_t count,
+                   uint64_t turn_end_ns);
+/* backlog_turn - apply what waits, as far as it goes. Suspends as apply_entries. */
+void backlog_turn(struct replica *replica);
+/* backlog_drop - a snapshot has overtaken it, or the replica ends. */
+void backlog_drop(struct replica *replica);
+/* backlog_note_logged - @entries are on their way into the log. */
+void backlog_note_logged(struct replica *replica, const struct raft_entry *entries, size_t count);
+
+#endif

@@ -1,0 +1,126 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_CONTROL_H
+#define REPLICA_CONTROL_H
+
+#include "replica/registry.h"
+#include "replica/replica.h"
+#include "skein/proposal.h"
+
+/*
+ * What the management layer needs of a replica (docs/design/0038-management.md). Everything runs on
+ * the replica's shard, and the functions that take a deadline suspend.
+ *
+ * A control command is a command in session 0, which no client can open. Its sequence number is its
+ * kind. Below log edition 4 every build rejects it alike, and from that edition on every member
+ * executes it. Unlike a write in a real session, it is never resent.
+ */
+
+enum control_kind {
+    CONTROL_PROBE,  /* asks the leader to raise the log edition */
+    CONTROL_UPDATE, /* a struct registry_update */
+    CONTROL_TAGGED, /* proposal metadata, then a command of the state machine */
+    CONTROL_FENCE,  /* these two: replica/fence.h */
+    CONTROL_MAP
+};
+
+/* ---- commands (session/control_command.c) ---- */
+
+/* control_is - whether @command, which is marked as being in a session, is a control command. */
+bool control_is(struct bytes command);
+
+struct control_metadata {
+    char origin[SKEIN_PROPOSAL_TEXT_BYTES_MAX + 1];
+    char correlation_id[SKEIN_PROPOSAL_TEXT_BYTES_MAX + 1];
+    enum skein_proposal_priority priority;
+};
+
+/* control_untag - split a CONTROL_TAGGED command. @out_metadata may be NULL, and @out_command is a
+ * view. **Returns** false for any other bytes. */
+bool control_untag(struct bytes command, struct control_metadata *out_metadata,
+                   struct bytes *out_command);
+
+/* control_each_metadata - call @visit for each command of the log entry that has metadata.
+ * **Returns** the number of commands in the entry. */
+uint32_t control_each_metadata(const struct raft_entry *entry,
+                               void (*visit)(void *arg, uint32_t ordinal,
+                                             const struct control_metadata *metadata),
+                               void *arg);
+
+/* ---- submitting and applying (control/control.c) ---- */
+
+/* control_want_edition - whenever this node leads, raise the log edition once all members can. */
+void control_want_edition(struct replica *replica);
+
+/* control_update - change the registry. **Returns** as registry_apply and replica_submit;
+ * -SKEIN_EFORMAT, with nothing changed, if some member has not shown that it knows the command. */
+int control_update(struct replica *replica, const struct registry_update *update,
+                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* control_change - submit a command that answers as control_update does. Frees @body. */
+int control_change(struct replica *replica, enum control_kind kind, struct wire_writer *body,
+                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* control_write - like replica_submit of a write. **Returns** also as skein_replica_propose. */
+int control_write(struct replica *replica, const struct skein_proposal_metadata *metadata,
+                  struct bytes command, uint64_t deadline_ns,
+                  struct bytes *out_reply) SKEIN_MUST_CHECK;
+
+/* control_tag - append @command with its metadata. A replica_call of session 0 and the sequence
+ * CONTROL_TAGGED submits the result, with a generation. False, and @out is freed: as EINVALID. */
+bool control_tag(struct wire_writer *out, const struct skein_proposal_metadata *metadata,
+                 struct bytes command) SKEIN_MUST_CHECK;
+
+/* control_registry - this node's copy; NULL on a witness, and while a snapshot is replacing it. Do
+ * not keep it across a suspension. */
+struct store_table *control_registry(const struct replica *replica);
+
+/* These two are in request/request.c. */
+/* control_submit - **Returns** as replica_submit. */
+int control_submit(struct replica *replica, enum control_kind kind, struct bytes body,
+                   uint64_t deadline_ns, struct bytes *out_reply) SKEIN_MUST_CHECK;
+/* control_catch_up - wait until this node has applied every write that was acknowledged before the
+ * call. The state machine sees no query. **Returns** as replica_read. */
+int control_catch_up(struct replica *replica, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* ---- the node's log and files (control/inspect.c) ---- */
+
+struct control_figures {
+    uint64_t checkpoint_index, checkpoint_count, checkpoint_failure_count;
+    int checkpoint_failure;       /* of the last attempt, or 0 */
+    uint64_t file_index;          /* of the newest checkpoint file; 0: there is none */
+    uint64_t term, request_count; /* requests submitted on this node */
+    uint64_t commit_index, applied_index;
+    uint32_t leader;
+};
+/* control_figures - a cheap part of replica_status. */
+struct control_figures control_figures(const struct replica *replica);
+
+/* control_entry - the log entry, borrowed until the caller suspends; NULL if it is not kept. */
+const struct raft_entry *control_entry(const struct replica *replica, uint64_t index);
+/* control_compact - drop the entries that the last checkpoint covers, including those that were
+ * kept for lagging followers. */
+void control_compact(struct replica *replica);
+bool control_is_witness(const struct replica *replica);
+const char *control_data_dir(const struct replica *replica);
+const char *control_cluster_name(const struct replica *replica);
+/* control_quic - the endpoint of the node's peer port; NULL if it has none. */
+struct skein_quic *control_quic(const struct replica *replica);
+/* control_own_key - NULL if the node has none. */
+const struct skein_public_key *control_own_key(const struct replica *replica);
+/* control_silence_ns - the time since the last message from @node, or since this node started. */
+uint64_t control_silence_ns(const struct replica *replica, uint32_t node);
+
+/* ---- messages between the management layers of two nodes (control/side.c) ---- */
+
+#define CONTROL_SIDE_BYTES_MAX (64u << 10)
+
+/* It runs on the driver's fiber, must not suspend, and borrows @message. */
+typedef void control_side_handler(void *owner, uint32_t from, struct bytes message);
+
+/* control_side_listen - **Returns** false if there is a handler already. NULL removes it. */
+bool control_side_listen(struct replica *replica, control_side_handler *handler, void *owner);
+/* control_side_send - send at most once. **Returns** false if @node cannot be reached now, runs a
+ * version without these messages, or the message is too long. */
+bool control_side_send(struct replica *replica, uint32_t node, const void *data, size_t count);
+
+#endif

@@ -1,0 +1,178 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/control/edition_raise.h"
+#include "replica/edition.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/mutation.h"
+#include "obs/log.h"
+#include "replica/request/request.h"
+#include "replica/wire/entry.h"
+#include "replica/state/replica.h"
+#include "skein/error.h"
+#include "skein/shard.h"
+
+#define LOOK_NS UINT64_C(1000000000)
+/* Long enough for two status messages of every member that is up. */
+#define AWAIT_NS UINT64_C(2500000000)
+
+int
+edition_explain(const struct host *host, struct replica_edition edition, char out_why[512])
+{
+    struct replica_edition known = edition_known(host);
+    snprintf(
+        out_why, 512,
+        "%.300s: the cluster writes entries of edition %u.%u, which a newer version brought, and "
+        "this one reads them up to %u.%u; start this node with the newer version",
+        host->data_dir, edition.log, edition.machine, known.log, known.machine);
+    return -SKEIN_EFORMAT;
+}
+
+static uint16_t
+smaller(uint16_t a, uint16_t b)
+{
+    return a < b ? a : b;
+}
+
+/* A cluster that uses no keys, host names or control commands stays readable by older builds. */
+static struct replica_edition
+wanted(const struct replica *replica)
+{
+    struct replica_edition edition = edition_known(replica->host);
+    bool changing = replica->change.status.state == REPLICA_CHANGE_RUNNING;
+    if (replica->wants_control || replica->edition.log >= REPLICA_EDITION_CONTROL)
+        return edition;
+    edition.log = smaller(edition.log, REPLICA_EDITION_CONTROL - 1);
+    if (!replica->host->keys.own && replica->edition.log < REPLICA_EDITION_KEYS &&
+        roster_is_plain(members_roster(replica)) &&
+        !(changing && !roster_is_plain(&replica->change.target)))
+        edition.log = smaller(edition.log, REPLICA_EDITION_KEYS - 1);
+    return edition;
+}
+
+/* What every node reads, also one whose new disk is yet to be let in; 0.0 while one has not said it
+ * since it was last connected. */
+static struct replica_edition
+common(const struct replica *replica)
+{
+    struct replica_edition all = wanted(replica);
+    const struct roster *roster = members_roster(replica);
+    for (uint32_t i = 0; i < roster->count; i++) {
+        uint32_t node = roster->peers[i].node;
+        const struct peer *peer = host_peer(replica->host, node);
+        if (node == replica->host->options.node || mutation_on(MUTATION_EDITION_UNASKED))
+            continue;
+        if (!peer)
+            return (struct replica_edition){0};
+        all.log = smaller(all.log, peer->edition.log);
+        all.machine = smaller(all.machine, peer->edition.machine);
+    }
+    return all;
+}
+
+bool
+edition_bars_names(const struct replica *replica)
+{
+    return replica->edition.log < REPLICA_EDITION_KEYS &&
+           common(replica).log < REPLICA_EDITION_KEYS;
+}
+
+bool
+edition_admits(const struct replica *replica, uint32_t node)
+{
+    const struct peer *peer = host_peer(replica->host, node);
+    if (edition_covers(REPLICA_EDITION_FIRST, replica->edition))
+        return true;
+    if (!peer || peer->edition.log == 0)
+        return false;
+    if (edition_covers(peer->edition, replica->edition))
+        return true;
+    obs_log(OBS_ERROR, "replica", "a node of an older version is not let in",
+            "node=%u from=%u reads=%u.%u edition=%u.%u remedy=\"start it with the newer version\"",
+            replica->host->options.node, node, peer->edition.log, peer->edition.machine,
+            replica->edition.log, replica->edition.machine);
+    return false;
+}
+
+void
+edition_heard(struct host *host)
+{
+    for (uint32_t i = 0; i < host->group_count; i++) {
+        struct replica *replica = host->groups[i];
+        if (!replica_is_leader(replica) || edition_covers(replica->edition, wanted(replica)))
+            continue;
+        replica->next_edition_ns = 0;
+        if (replica->awake)
+            continue;
+        raft_wake(replica->raft);
+        replica_signal(replica);
+    }
+}
+
+void
+edition_tick(struct replica *replica, uint64_t now_ns)
+{
+    struct replica_edition next;
+    uint64_t index, term;
+    if (now_ns < replica->next_edition_ns || !replica_is_leader(replica) ||
+        replica->applied_term != raft_term(replica->raft))
+        return;
+    replica->next_edition_ns = now_ns + LOOK_NS;
+    next = common(replica);
+    if (!edition_covers(next, replica->edition) || edition_covers(replica->edition, next))
+        return;
+    struct bytes data = entry_of_edition(next, replica_stamp(replica));
+    /* Refused (too much is under way, a successor is awaited): the next time. */
+    if (raft_propose(replica->raft, data, &index, &term) == 0)
+        replica_signal(replica);
+    bytes_unref(&data);
+}
+
+static bool
+has_older_member(const struct replica *replica)
+{
+    const struct roster *roster = members_roster(replica);
+    for (uint32_t i = 0; i < roster->count; i++) {
+        const struct peer *peer = host_peer(replica->host, roster->peers[i].node);
+        if (peer && peer->edition.log && peer->edition.log < REPLICA_EDITION_COMPARES)
+            return true;
+    }
+    return edition_known(replica->host).log < REPLICA_EDITION_COMPARES;
+}
+
+bool
+edition_holds_sessions(struct replica *replica, uint64_t now_ns)
+{
+    uint64_t *until_ns = &replica->edition_awaited_until_ns;
+    if (replica->edition.log >= REPLICA_EDITION_COMPARES || (*until_ns && now_ns >= *until_ns) ||
+        has_older_member(replica))
+        return false;
+    list_for_each (link, &replica->queue) {
+        if (!LIST_ENTRY(link, struct request, link)->in_session)
+            continue;
+        if (*until_ns == 0)
+            *until_ns = now_ns + AWAIT_NS;
+        return true;
+    }
+    return false;
+}
+
+bool
+replica_edition_comes(const struct replica *replica, uint32_t machine)
+{
+    const struct roster *roster = members_roster(replica);
+    for (uint32_t i = 0; i < roster->count; i++) {
+        const struct peer *peer = host_peer(replica->host, roster->peers[i].node);
+        if (peer && peer->edition.machine && peer->edition.machine < machine)
+            return false;
+    }
+    return edition_known(replica->host).machine >= machine;
+}
+
+struct replica_edition
+replica_edition(const struct replica *replica)
+{
+    /* A witness sees no entry that raises it. Its requests are refused for being a witness's. */
+    return witness_is_self(replica) ? edition_known(replica->host) : replica->edition;
+}

@@ -1,0 +1,149 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/driver/driver.h"
+
+#include "base/mem.h"
+#include "replica/state/replica.h"
+#include "skein/group.h"
+#include "skein/shard.h"
+
+/* One for the next round, and one for the case that it suspends. */
+#define IDLE_COUNT_MAX 2u
+
+struct driver *
+replica_driver_open(void)
+{
+    struct driver *driver = mem_zalloc(sizeof *driver);
+    skein_scope_init(&driver->fibers);
+    skein_waitq_init(&driver->wake);
+    list_init(&driver->due);
+    list_init(&driver->held);
+    driver->epoch_ns = skein_now_ns();
+    wave_init(&driver->wave);
+    return driver;
+}
+
+void
+replica_driver_close(struct driver *driver)
+{
+    skein_assert(driver->host_count == 0 && list_is_empty(&driver->held));
+    driver->is_closing = true;
+    skein_wake_all(&driver->wake);
+    skein_scope_join(&driver->fibers);
+    wave_deinit(&driver->wave);
+    mem_free(driver);
+}
+
+static void
+serve(struct driver *driver, struct host *host)
+{
+    struct host_schedule *schedule = &host->schedule;
+    skein_assert(schedule->is_attached && schedule->is_signalled && !schedule->is_in_round);
+    schedule->is_in_round = true;
+    /* A host that always has more to do lets the log and the links run between its rounds. */
+    if (schedule->yield_count > driver->yield_count) {
+        driver->yield_count++;
+        skein_yield();
+    }
+    schedule->is_signalled = false;
+    uint64_t due_ns = host->ending ? SKEIN_NEVER : round_run(host);
+    schedule->is_in_round = false;
+    if (!schedule->is_attached) {
+        skein_wake_all(&schedule->left);
+        return;
+    }
+    if (due_ns == SKEIN_NEVER)
+        skein_timer_cancel(&schedule->timer);
+    else if (due_ns != skein_timer_deadline_ns(&schedule->timer))
+        skein_timer_arm(&schedule->timer, due_ns);
+    if (host->failure == 0 && !list_is_empty(&schedule->ready)) {
+        schedule->yield_count = driver->yield_count + 1;
+        schedule->is_signalled = true;
+    }
+    if (schedule->is_signalled)
+        list_push_back(&driver->due, &schedule->due_link);
+}
+
+static int add_fiber(struct driver *driver);
+
+static void
+run(void *arg)
+{
+    struct driver *driver = arg;
+    skein_shield(true);
+    while (!driver->is_closing && driver->idle_count <= IDLE_COUNT_MAX) {
+        driver->is_woken = false;
+        if (list_is_empty(&driver->due)) {
+            (void)!skein_wait(&driver->wake, SKEIN_NEVER);
+            continue;
+        }
+        driver->idle_count--;
+        /* Without room for a spare, the other hosts wait for a round that suspends. */
+        if (driver->host_count > 1 && driver->idle_count == 0)
+            (void)!add_fiber(driver);
+        for (struct skein_list *link; (link = list_pop_front(&driver->due));) {
+            if (!list_is_empty(&driver->due))
+                driver_wake(driver);
+            serve(driver, LIST_ENTRY(link, struct host, schedule.due_link));
+        }
+        driver->idle_count++;
+    }
+    driver->idle_count--;
+    skein_shield(false);
+}
+
+static int
+add_fiber(struct driver *driver)
+{
+    int rc = skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &driver->fibers, "driver", run, driver,
+                            SKEIN_STACK_LARGE);
+    driver->idle_count += rc == 0;
+    return rc;
+}
+
+static void
+on_timer(void *host)
+{
+    driver_signal(host);
+}
+
+void
+driver_init_host(struct host *host)
+{
+    struct host_schedule *schedule = &host->schedule;
+    skein_timer_init(&schedule->timer, on_timer, host);
+    skein_waitq_init(&schedule->awakened);
+    skein_waitq_init(&schedule->left);
+    list_init(&schedule->ready);
+    list_init(&schedule->awake);
+}
+
+int
+driver_attach(struct host *host)
+{
+    struct driver *driver = host->driver;
+    int rc = driver->idle_count == 0 ? add_fiber(driver) : 0;
+    if (rc < 0)
+        return rc;
+    driver->host_count++;
+    driver->group_count += host->group_count;
+    host->schedule.is_attached = true;
+    host->schedule.is_signalled = false;
+    host->schedule.next_tick_ns = skein_deadline_in(host->options.tick_ns);
+    driver_signal(host);
+    return 0;
+}
+
+void
+driver_detach(struct host *host)
+{
+    struct host_schedule *schedule = &host->schedule;
+    if (!schedule->is_attached)
+        return;
+    schedule->is_attached = false;
+    list_remove(&schedule->due_link);
+    skein_timer_cancel(&schedule->timer);
+    while (schedule->is_in_round)
+        (void)!skein_wait(&schedule->left, SKEIN_NEVER);
+    host->driver->host_count--;
+    host->driver->group_count -= host->group_count;
+}

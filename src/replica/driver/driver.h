@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_DRIVER_H
+#define REPLICA_DRIVER_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/list.h"
+#include "replica/request/wave.h"
+#include "skein/fiber.h"
+#include "skein/timer.h"
+
+/*
+ * The driver steps the Raft groups of one host, or of all hosts that share a shard
+ * (docs/design/0015-groups.md). Whoever has work for a host signals it, and the driver gives one
+ * round (round.c) to each signalled host in turn. The log's writer and the links run after that, so
+ * the hosts share a sync and a packet.
+ *
+ * One fiber does all that until a round suspends, as for a long script or a read from disk. A spare
+ * fiber then serves the other hosts. A host is never in two rounds at once.
+ */
+
+struct host;
+struct replica;
+
+/* driver_init_host - @host can be signalled, but gets no round before driver_attach. */
+void driver_init_host(struct host *host);
+/* driver_attach - **Returns** 0, or as skein_spawn. */
+int driver_attach(struct host *host) SKEIN_MUST_CHECK;
+/* driver_detach - wait for the end of @host's round, and give it no more. Suspends. */
+void driver_detach(struct host *host);
+
+/* ---- round.c ---- */
+/* round_run - everything that is due for @host. It may suspend. **Returns** when it is next due. */
+uint64_t round_run(struct host *host);
+
+#endif

@@ -1,0 +1,278 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Messages from the link. */
+#include "base/mem.h"
+#include "base/mutation.h"
+#include "obs/log.h"
+#include "raft/codec.h"
+#include "replica/apply/snapshot_receive.h"
+#include "replica/control.h"
+#include "replica/control/internal.h"
+#include "replica/driver/inbox.h"
+#include "replica/driver/ready.h"
+#include "replica/driver/round.h"
+#include "replica/peer/card.h"
+#include "replica/peer/former.h"
+#include "replica/reconfig/hint.h"
+#include "replica/reconfig/keys.h"
+#include "replica/reconfig/removal.h"
+#include "replica/request/forward.h"
+#include "replica/request/reads.h"
+#include "replica/send/beat.h"
+#include "replica/send/busy.h"
+#include "replica/send/outbox.h"
+#include "replica/send/pause.h"
+#include "replica/snapshot/transfer.h"
+#include "replica/state/prefetch.h"
+#include "replica/recovery/log_repair.h"
+#include "replica/state/replica.h"
+#include "replica/send/thrift.h"
+#include "replica/reconfig/wish.h"
+#include "skein/error.h"
+
+#include <string.h>
+
+void
+inbox_on_message(void *owner, uint32_t from, struct bytes message)
+{
+    struct host *host = owner;
+    if (message.count == 0 || host->failure < 0 || host->ending ||
+        (!host->link->ops->set_peer && !host_peer(host, from)))
+        return;
+    if (message.data[0] == ENVELOPE_BEAT) {
+        busy_on_beat(host, from, message);
+        pause_on_beat(host, from, message);
+        beat_heard(host, from); /* which is all: the driver sleeps on */
+        return;
+    }
+    if (host->inbox.bytes + message.count > REPLICA_INBOX_BYTES_MAX) {
+        host->counters.inbox_dropped++;
+        return;
+    }
+    mem_grow(&host->inbox.messages, &host->inbox.capacity, host->inbox.count,
+             sizeof *host->inbox.messages);
+    host->inbox.messages[host->inbox.count++] =
+        (struct inbox_message){.from = from, .data = bytes_ref(message)};
+    host->inbox.bytes += message.count + sizeof *host->inbox.messages;
+    driver_signal(host);
+}
+
+void
+inbox_on_lost(void *owner, uint32_t node)
+{
+    struct host *host = owner;
+    struct peer *peer = host_peer(host, node);
+    if (!peer)
+        return;
+    peer->lost = true;
+    peer->busy_until_ns = 0;
+    peer->pauses = false;
+    peer->takes_timing = false;
+    peer->edition = (struct replica_edition){0}; /* who comes back may be of another build */
+    for (uint32_t g = 0; g < host->group_count; g++)
+        read_round_on_lost(host->groups[g], (uint32_t)(peer - host->peers));
+    driver_signal(host);
+}
+
+/* The sender is who the link says, whatever the message claims. */
+static bool
+is_genuine(struct replica *replica, uint32_t from, const struct raft_message *message)
+{
+    struct host *host = replica->host;
+    if (message->to != host->raft_id) {
+        if (replica_raft_node(message->to) == host->options.node && !host->other_disk_logged)
+            obs_log(OBS_WARN, "replica", "messages for another disk of this node",
+                    "node=%u from=%u why=\"a new disk has taken its place, or is being replaced\"",
+                    host->options.node, from);
+        if (replica_raft_node(message->to) == host->options.node)
+            members_note_other_disk(replica, message->commit);
+        host->other_disk_logged = true;
+        return false;
+    }
+    if (replica_raft_node(message->from) != from && !mutation_on(MUTATION_BELIEVE_SENDER)) {
+        host->counters.forged_dropped++;
+        return false;
+    }
+    return message->type != RAFT_STORAGE_APPENDED;
+}
+
+/* A snapshot's file has to be here; who loads one does not take over, and who is far behind with
+ * applying takes no more. */
+static bool
+may_step(const struct replica *replica, const struct raft_message *message)
+{
+    if (message->type == RAFT_SNAPSHOT)
+        return snapshot_receive_may_step(replica, message->snapshot);
+    if (message->type == RAFT_APPEND && message->entry_count > 0 && backlog_is_long(replica))
+        return false;
+    return message->type != RAFT_TIMEOUT_NOW || !replica->load;
+}
+
+/* A group that has nothing to do answers a beat, or hears the answer, and that is all. */
+static bool
+was_only_beat(struct replica *replica, enum raft_message_type type)
+{
+    return (type == RAFT_HEARTBEAT || type == RAFT_HEARTBEAT_RESPONSE) && replica->awake &&
+           !replica->ready && list_is_empty(&replica->queue) && ready_send(replica);
+}
+
+/*
+ * Entries are in memory until their group's next checkpoint, and keep alive all that they came in:
+ * those of a group that writes little must not keep what a busy one was sent along with them.
+ */
+static void
+own_entries(struct raft_message *message)
+{
+    for (size_t i = 0; i < message->entry_count; i++) {
+        struct bytes shared = message->entries[i].data;
+        message->entries[i].data = bytes_copy(shared.data, shared.count);
+        bytes_unref(&shared);
+    }
+}
+
+static void
+note_leader(struct replica *replica, uint32_t from, const struct raft_message *message)
+{
+    const struct peer *peer = host_peer(replica->host, from);
+    bool as_leader = message->type == RAFT_APPEND || message->type == RAFT_HEARTBEAT;
+    if (!peer || !as_leader || message->from != raft_leader(replica->raft))
+        return;
+    replica->leader_heard_ns = peer->heard_ns;
+    replica->removal.replaced_ns = 0;
+}
+
+static void
+step_raft(struct replica *replica, uint32_t from, struct bytes frame, struct bytes body)
+{
+    struct host *host = replica->host;
+    struct raft_message message = {0};
+    int rc = raft_decode_message(body, &message);
+    if (rc < 0) {
+        host->counters.undecodable_dropped++;
+        return;
+    }
+    if (body.count < frame.count / 2)
+        own_entries(&message);
+    enum raft_message_type type = message.type;
+    bool genuine = is_genuine(replica, from, &message);
+    if (genuine && host->groups[0]->removal.stop_ns)
+        host->groups[0]->removal.addressed_ns = skein_now_ns();
+    if (genuine && message.type == RAFT_HEARTBEAT_RESPONSE)
+        read_round_on_answer(replica, from);
+    if (genuine && message.type == RAFT_APPEND_RESPONSE && !message.reject)
+        thrift_on_accepted(replica, from, message.index);
+    if (genuine && may_step(replica, &message))
+        rc = raft_step(replica->raft, &message);
+    if (rc == -SKEIN_ECORRUPT)
+        repair_on_denied(replica, from);
+    if (genuine)
+        note_leader(replica, from, &message);
+    if (genuine && type == RAFT_HEARTBEAT && message.from == raft_leader(replica->raft))
+        repair_on_commit(replica, message.commit);
+    if (!was_only_beat(replica, type))
+        replica_signal(replica);
+    if (rc < 0)
+        obs_log(OBS_DEBUG, "replica", "message dropped", "node=%u from=%u type=%d",
+                host->options.node, from, (int)type);
+    raft_message_deinit(&message);
+}
+
+static void
+look_ahead(struct host *host, struct envelope_rafts *ahead, struct prefetch *prefetch)
+{
+    struct bytes body;
+    uint32_t group;
+    if (host->group_count > PREFETCH_LEAD && envelope_next_raft(ahead, &group, &body) == 0)
+        prefetch_step(prefetch, host_group(host, group));
+}
+
+static void
+take_raft(struct host *host, uint32_t from, struct bytes data)
+{
+    struct envelope_rafts items = {0};
+    struct bytes body;
+    uint32_t group;
+    int rc = envelope_open_raft(&items, data);
+    if (rc == 0 && memcmp(items.cluster, host->identity.map.cluster, 16) != 0)
+        return;
+    struct envelope_rafts ahead = items;
+    struct prefetch prefetch = {0};
+    for (uint32_t i = 0; rc == 0 && i < PREFETCH_LEAD; i++)
+        look_ahead(host, &ahead, &prefetch);
+    while (rc == 0 && (rc = envelope_next_raft(&items, &group, &body)) == 0) {
+        look_ahead(host, &ahead, &prefetch);
+        struct replica *replica = host_group(host, group);
+        if (replica && replica->raft)
+            step_raft(replica, from, data, body);
+        else if (!replica)
+            host->counters.undecodable_dropped++;
+    }
+    if (rc != -SKEIN_ENOTFOUND)
+        host->counters.undecodable_dropped++;
+}
+
+static void
+dispatch(struct host *host, uint32_t from, struct bytes data)
+{
+    switch (data.data[0]) {
+    case ENVELOPE_RAFT:
+        take_raft(host, from, data);
+        return;
+    case ENVELOPE_FORWARD:
+        forward_on_request(host, from, data);
+        return;
+    case ENVELOPE_FORWARD_REPLY:
+        forward_on_reply(host, from, data);
+        return;
+    case ENVELOPE_SNAP_CHUNK:
+        snapshot_receive_on_chunk(host, from, data);
+        return;
+    case ENVELOPE_SNAP_ACK:
+        snapshot_send_on_ack(host, from, data);
+        return;
+    case ENVELOPE_GENESIS:
+        membership_on_message(host, from, data);
+        return;
+    case ENVELOPE_RECOVERED:
+        former_on_message(host, from, data);
+        return;
+    case ENVELOPE_CARD:
+        card_on_message(host, from, data);
+        return;
+    case ENVELOPE_WISH:
+        wish_on_message(host, from, data);
+        return;
+    case ENVELOPE_ROSTER:
+        hint_on_message(host, from, data);
+        return;
+    case ENVELOPE_ROSTER_AT:
+        keys_on_roster(host, data);
+        return;
+    case ENVELOPE_SIDE:
+        control_side_on_message(host, from, data);
+        return;
+    }
+    host->counters.undecodable_dropped++;
+}
+
+void
+inbox_process(struct host *host)
+{
+    /* membership_on_message may suspend: what comes meanwhile goes into the other array. */
+    struct inbox_message *messages = host->inbox.messages;
+    size_t count = host->inbox.count, capacity = host->inbox.capacity;
+    host->inbox.messages = host->inbox.spare;
+    host->inbox.capacity = host->inbox.spare_capacity;
+    host->inbox.count = 0;
+    host->inbox.bytes = 0;
+    uint64_t now_ns = count ? skein_now_ns() : 0;
+    for (size_t i = 0; i < count; i++) {
+        struct peer *peer = host_peer(host, messages[i].from);
+        if (peer)
+            peer->heard_ns = now_ns;
+        if (host->failure == 0)
+            dispatch(host, messages[i].from, messages[i].data);
+        bytes_unref(&messages[i].data);
+    }
+    host->inbox.spare = messages;
+    host->inbox.spare_capacity = capacity;
+}

@@ -1,0 +1,276 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What the raft core wants done: messages, one log write, entries to apply, reads that are settled.
+ */
+#include "base/mem.h"
+#include "disk/explain.h"
+#include "obs/log.h"
+#include "replica/apply/apply.h"
+#include "replica/apply/backlog.h"
+#include "replica/apply/load.h"
+#include "replica/driver/ready.h"
+#include "replica/peer/balance.h"
+#include "replica/request/answer.h"
+#include "replica/request/forward.h"
+#include "replica/request/reads.h"
+#include "replica/request/timing.h"
+#include "replica/request/wave.h"
+#include "replica/send/outbox.h"
+#include "replica/wire/entry.h"
+#include "replica/snapshot/transfer.h"
+#include "replica/state/replica.h"
+#include "skein/error.h"
+
+#include <inttypes.h>
+
+/* Taken in one turn; then other groups have theirs. */
+#define TURN_READIES 8u
+
+/* A snapshot leaves behind its file. */
+static void
+send_message(struct replica *replica, const struct raft_message *message)
+{
+    if (message->type == RAFT_SNAPSHOT)
+        snapshot_send_begin(replica, message);
+    else
+        outbox_send_raft(replica, message);
+}
+
+static void
+on_durable(struct wal_write *write, int status)
+{
+    struct durable_write *done = write->owner;
+    done->status = status;
+    done->replica->writes.pending_count--;
+    list_push_back(&done->replica->writes.durable, &done->link);
+    replica_signal(done->replica);
+}
+
+/* The log has room again, maybe: whoever waits for it has another try. */
+static void
+signal_held(struct host *host)
+{
+    struct skein_list *first;
+    while ((first = list_pop_front(&host->driver->held)))
+        replica_signal(LIST_ENTRY(first, struct replica, writes.held_link));
+}
+
+static void
+free_write(struct durable_write *write)
+{
+    raft_ready_deinit(&write->ready);
+    mem_free(write);
+}
+
+static void
+submit(struct replica *replica, struct durable_write *write)
+{
+    /* Writes reach the log in order, so none may overtake one that waits for room. */
+    skein_assert(!replica->writes.held || replica->writes.held == write);
+    int rc = wal_submit(replica->host->wal, &write->write);
+    if (rc == -SKEIN_EAGAIN) {
+        replica->writes.held = write;
+        list_remove(&replica->writes.held_link);
+        list_push_back(&replica->host->driver->held, &replica->writes.held_link);
+        return;
+    }
+    replica->writes.held = NULL;
+    if (rc < 0) {
+        free_write(write);
+        host_fail(replica->host, rc, "%s: the log does not take writes any more (%s)",
+                  replica->host->wal_dir, skein_error_name(rc));
+        return;
+    }
+    replica->writes.pending_count++;
+    if (write->ready.entry_count > 0 && replica->writes.ahead++ == 0)
+        replica->writes.moved_ns = skein_now_ns();
+}
+
+static void
+finish_write(struct replica *replica, struct durable_write *write)
+{
+    struct raft_ready *ready = &write->ready;
+    if (ready->entry_count > 0) {
+        /* Only this completion can make these entries, or those that replaced them, durable. */
+        skein_assert(!raft_entry_is_durable(replica->raft, ready->entries[0].index));
+        skein_assert(replica->writes.ahead > 0);
+        replica->writes.ahead--;
+        replica->writes.moved_ns = skein_now_ns();
+        timing_synced(replica, ready->entries[ready->entry_count - 1].index,
+                      replica->writes.moved_ns);
+    }
+    for (size_t i = 0; write->status == 0 && i < ready->response_count; i++) {
+        struct raft_message *response = &ready->responses[i];
+        if (response->to == replica->host->raft_id)
+            raft_step(replica->raft, response);
+        else
+            send_message(replica, response);
+    }
+    if (write->status < 0) {
+        char why[512];
+        disk_explain(write->status, "nothing more is acknowledged, a write failed in",
+                     replica->host->wal_dir, why);
+        host_fail(replica->host, write->status, "%s", why);
+    }
+    free_write(write);
+}
+
+void
+ready_complete(struct replica *replica)
+{
+    if (!list_is_empty(&replica->writes.durable))
+        signal_held(replica->host);
+    while (!list_is_empty(&replica->writes.durable) && replica->phase != REPLICA_FAILED)
+        finish_write(replica, LIST_ENTRY(list_pop_front(&replica->writes.durable),
+                                         struct durable_write, link));
+    if (replica->writes.held && replica->phase != REPLICA_FAILED)
+        submit(replica, replica->writes.held);
+}
+
+void
+ready_drop_writes(struct replica *replica)
+{
+    while (!list_is_empty(&replica->writes.durable))
+        free_write(
+            LIST_ENTRY(list_pop_front(&replica->writes.durable), struct durable_write, link));
+    if (replica->writes.held)
+        free_write(replica->writes.held);
+    replica->writes.held = NULL;
+    list_remove(&replica->writes.held_link);
+    /* They may have been all that other hosts of the log were waiting for. */
+    signal_held(replica->host);
+}
+
+/* The log time of what others stamped: this node stamps nothing below it when it leads. */
+static void
+note_stamps(struct replica *replica, const struct raft_ready *ready)
+{
+    uint64_t now_ns = ready->entry_count ? skein_now_ns() : 0;
+    for (size_t i = 0; i < ready->entry_count; i++)
+        if (ready->entries[i].type == RAFT_ENTRY_NORMAL)
+            log_clock_see(&replica->clock, entry_time_ms(ready->entries[i].data), now_ns);
+}
+
+static void
+begin_write(struct replica *replica, const struct raft_ready *ready)
+{
+    struct durable_write *write = mem_zalloc(sizeof *write);
+    write->replica = replica;
+    write->ready = *ready;
+    struct raft_ready *own = &write->ready;
+    /* Responses promise durability. */
+    skein_assert(own->must_sync || (own->entry_count == 0 && own->response_count == 0));
+    write->write =
+        (struct wal_write){.group = replica->log_group,
+                           .hard_state = own->hard_state_changed ? &own->hard_state : NULL,
+                           .snapshot = own->snapshot.index ? &own->snapshot : NULL,
+                           .entries = own->entries,
+                           .entry_count = own->entry_count,
+                           .sync = own->must_sync,
+                           .on_durable = on_durable,
+                           .owner = write};
+    submit(replica, write);
+}
+
+static void
+settle_reads(struct replica *replica, const struct raft_ready *ready)
+{
+    for (size_t i = 0; i < ready->read_state_count; i++)
+        list_for_each (link, &replica->reads.batches) {
+            struct read_batch *batch = LIST_ENTRY(link, struct read_batch, link);
+            if (batch->context == ready->read_states[i].context)
+                batch->index = ready->read_states[i].index;
+        }
+    if (ready->reads_dropped)
+        reads_drop(replica);
+    if (ready->read_state_count > 0)
+        apply_reads(replica);
+}
+
+static void
+announce(struct replica *replica)
+{
+    uint64_t leader = raft_leader(replica->raft);
+    replica->leader_since_ns = skein_now_ns();
+    balance_led(replica, replica->leader_since_ns);
+    replica->host->former.had_leader |= leader != RAFT_NONE;
+    replica->leader_changes++;
+    obs_log(OBS_INFO, "raft", raft_role_name(raft_role(replica->raft)),
+            "node=%u group=%u term=%" PRIu64 " leader=%u", replica->host->options.node,
+            replica->group, raft_term(replica->raft), replica_raft_node(leader));
+    forward_retry_reads(replica, replica_raft_node(leader));
+    if (!list_is_empty(&replica->queue))
+        replica_signal(replica);
+}
+
+/* Returns whether the links and the log should run before the next one is taken. */
+static bool
+take_one(struct replica *replica)
+{
+    struct raft_ready ready;
+    raft_take_ready(replica->raft, &ready);
+    for (size_t i = 0; i < ready.message_count; i++)
+        if (!read_round_spares(replica, &ready.messages[i]))
+            send_message(replica, &ready.messages[i]);
+    /* The way over a follower's disk is the longer one: it begins first (thesis, 10.2.1), unless
+     * other groups could share the message. */
+    if (ready.entry_count > 0 && !wave_is_on(replica->host))
+        outbox_flush(replica->host);
+    if (ready.snapshot.index != 0)
+        load_begin(replica, &ready.snapshot);
+    note_stamps(replica, &ready);
+    backlog_note_logged(replica, ready.entries, ready.entry_count);
+    /* The write keeps only what it needs until it is durable. The rest is freed while it is still
+     * in the processor's cache, and the next group's turn reuses the memory. */
+    struct raft_ready rest = ready;
+    ready.messages = NULL;
+    ready.apply = NULL;
+    ready.read_states = NULL;
+    ready.message_count = ready.apply_count = ready.read_state_count = 0;
+    if (ready.has_append) {
+        rest.entries = NULL;
+        rest.responses = NULL;
+        rest.entry_count = rest.response_count = 0;
+        begin_write(replica, &ready);
+    }
+    if (replica->phase == REPLICA_FAILED) {
+        raft_ready_deinit(&rest);
+        return false;
+    }
+    if (rest.apply_count > 0)
+        timing_committed(replica, rest.apply[rest.apply_count - 1].index);
+    if (!load_holds(replica, rest.apply, rest.apply_count))
+        apply_entries(replica, rest.apply, rest.apply_count);
+    settle_reads(replica, &rest);
+    raft_ready_deinit(&rest);
+    if (ready.leader_changed)
+        announce(replica);
+    return ready.apply_deferred;
+}
+
+bool
+ready_send(struct replica *replica)
+{
+    const struct raft_message *messages;
+    if (replica->phase == REPLICA_FAILED || replica->writes.held)
+        return false;
+    size_t count = raft_take_messages(replica->raft, &messages);
+    for (size_t i = 0; i < count; i++)
+        if (!read_round_spares(replica, &messages[i]))
+            send_message(replica, &messages[i]);
+    if (count)
+        replica->reads.beat_for_all = false;
+    return !raft_has_ready(replica->raft);
+}
+
+void
+ready_take(struct replica *replica)
+{
+    for (uint32_t i = 0; i < TURN_READIES; i++) {
+        if (replica->phase == REPLICA_FAILED || replica->writes.held ||
+            !raft_has_ready(replica->raft))
+            return;
+        if (take_one(replica))
+            break;
+    }
+    replica_signal(replica);
+}

@@ -1,0 +1,72 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* One group's replica: made, started, ended. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "replica/apply/backlog.h"
+#include "replica/apply/load.h"
+#include "replica/driver/host.h"
+#include "replica/driver/ready.h"
+#include "skein/shard.h"
+#include "replica/state/replica.h"
+#include "skein/group.h"
+
+char *
+replica_group_dir(const char *data_dir, uint32_t group)
+{
+    char *dir = mem_alloc(strlen(data_dir) + 32);
+    if (group == 0)
+        sprintf(dir, "%s", data_dir);
+    else
+        sprintf(dir, "%s/groups/%" PRIu32, data_dir, group);
+    return dir;
+}
+
+struct replica *
+replica_create(struct host *host, uint32_t group)
+{
+    struct replica *replica = mem_zalloc(sizeof *replica);
+    replica->host = host;
+    replica->group = replica->log_group = group;
+    replica->reads.next_context = skein_random() >> 8;
+    replica->edition = REPLICA_EDITION_FIRST;
+    replica->dir = replica_group_dir(host->data_dir, group);
+    skein_waitq_init(&replica->checkpoint.ended);
+    skein_waitq_init(&replica->receive.wake);
+    list_init(&replica->writes.durable);
+    list_init(&replica->queue);
+    list_init(&replica->parking.parked);
+    skein_waitq_init(&replica->parking.begun);
+    list_init(&replica->proposals);
+    list_init(&replica->reads.batches);
+    list_init(&replica->forwarded);
+    list_init(&replica->remotes);
+    return replica;
+}
+
+int
+replica_open_machine(struct replica *replica)
+{
+    const struct replica_options *options = &replica->host->options;
+    int rc = sessions_open(&replica->sessions);
+    return rc == 0 ? options->machine_ops->open(&replica->machine, replica->dir,
+                                                options->machine_config)
+                   : rc;
+}
+
+void
+replica_destroy(struct replica *replica)
+{
+    driver_note_awaiting(replica);
+    ready_drop_writes(replica);
+    load_drop(replica);
+    backlog_drop(replica);
+    raft_close(replica->raft);
+    if (replica->machine)
+        replica->host->options.machine_ops->close(replica->machine);
+    sessions_close(replica->sessions);
+    mem_free(replica->dir);
+    mem_free(replica);
+}

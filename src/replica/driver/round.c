@@ -1,0 +1,303 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* One round of the driver for one host: ticks, messages, and a turn for each group with work. */
+#include "replica/apply/backlog.h"
+#include "replica/apply/load.h"
+#include "replica/apply/snapshot_receive.h"
+#include "replica/control/edition_raise.h"
+#include "replica/driver/driver.h"
+#include "replica/driver/inbox.h"
+#include "replica/driver/ready.h"
+#include "replica/driver/round.h"
+#include "replica/propose/propose.h"
+#include "replica/reconfig/keys.h"
+#include "replica/reconfig/members.h"
+#include "replica/request/answer.h"
+#include "replica/request/forward.h"
+#include "replica/request/parking.h"
+#include "replica/request/reads.h"
+#include "replica/request/request.h"
+#include "replica/request/wave.h"
+#include "replica/send/beat.h"
+#include "replica/send/busy.h"
+#include "replica/send/outbox.h"
+#include "skein/shard.h"
+#include "obs/log.h"
+#include "replica/peer/card.h"
+#include "replica/peer/former.h"
+#include "replica/reconfig/hint.h"
+#include "replica/reconfig/member_change_groups.h"
+#include "replica/state/prefetch.h"
+#include "replica/recovery/log_repair.h"
+#include "replica/reconfig/wish.h"
+#include "skein/error.h"
+
+#include <inttypes.h>
+
+#define MS_NS UINT64_C(1000000)
+#define CLOCK_LOOK_NS (10000 * MS_NS)
+#define CLOCK_AHEAD_MS 10000u
+
+/* A peer that cannot be served from the log waits for a snapshot, and there is none yet. */
+static void
+note_wanted_checkpoint(struct replica *replica)
+{
+    if (!raft_wants_checkpoint(replica->raft) || replica->checkpoint.wanted ||
+        replica->checkpoint.busy)
+        return;
+    replica->checkpoint.wanted = true;
+    checkpoint_signal(replica);
+}
+
+/* Nobody waits here, and its core needs no ticks. */
+static bool
+may_sleep(struct replica *replica)
+{
+    return (!replica->raft || raft_asleep(replica->raft)) && !replica->ready &&
+           list_is_empty(&replica->queue) && list_is_empty(&replica->reads.batches) &&
+           list_is_empty(&replica->forwarded) && list_is_empty(&replica->remotes) &&
+           list_is_empty(&replica->parking.parked) &&
+           replica->change.status.state != REPLICA_CHANGE_RUNNING && !replica->load &&
+           replica->backlog.count == 0 && !members_must_follow(replica);
+}
+
+static void
+tick_replica(struct replica *replica, uint64_t now_ns)
+{
+    if (replica->raft) {
+        if (replica->host->options.lease_drift_ppm)
+            raft_clock(replica->raft, skein_boot_ns());
+        beat_tick_group(replica);
+        /* A follower whose machine is being loaded could not serve: it leaves the next election to
+         * others until then. */
+        if (!busy_tick(replica, now_ns) &&
+            (!replica->load || raft_role(replica->raft) != RAFT_FOLLOWER))
+            raft_tick(replica->raft);
+        reads_tick(replica, now_ns);
+        read_round_on_tick(replica);
+        note_wanted_checkpoint(replica);
+        forward_give_up(replica, now_ns);
+        members_follow(replica, now_ns);
+        members_turn(replica, now_ns);
+        card_yield(replica, now_ns);
+        stall_tick(replica, now_ns);
+        edition_tick(replica, now_ns);
+        txn_unpark(replica);
+        if (load_wanted(replica))
+            snapshot_receive_signal(replica);
+    }
+    request_expire(replica, now_ns);
+    if (replica->awaits)
+        driver_note_awaiting(replica);
+    bool more = replica->raft && !replica->ready && !ready_send(replica);
+    if (more || !list_is_empty(&replica->queue)) {
+        replica_signal(replica);
+    } else if (may_sleep(replica)) {
+        list_remove(&replica->awake_link);
+        replica->awake = false;
+    }
+}
+
+/* A tick takes no group off the list but its own, which the walk ahead has left behind. */
+static void
+tick_awake(struct host *host, uint64_t now_ns)
+{
+    struct prefetch prefetch = {0};
+    struct skein_list *ahead = host->schedule.awake.next;
+    for (uint32_t i = 1; i < PREFETCH_LEAD && ahead != &host->schedule.awake; i++)
+        ahead = ahead->next;
+    list_for_each_safe (link, &host->schedule.awake) {
+        if (ahead != &host->schedule.awake)
+            ahead = ahead->next;
+        if (ahead != &host->schedule.awake)
+            prefetch_step(&prefetch, LIST_ENTRY(ahead, struct replica, awake_link));
+        tick_replica(LIST_ENTRY(link, struct replica, awake_link), now_ns);
+    }
+}
+
+/* Log time is ahead after a leader's clock was, and for long: 64 times as long. Meanwhile keys that
+ * end at a given time end too early, and nobody would know why. */
+static void
+watch_clock(struct host *host, uint64_t now_ns)
+{
+    if (now_ns < host->next_clock_look_ns)
+        return;
+    host->next_clock_look_ns = now_ns + CLOCK_LOOK_NS;
+    uint64_t wall_ms = skein_wall_ns() / MS_NS, log_ms = 0;
+    for (uint32_t i = 0; i < host->group_count; i++)
+        if (host->groups[i]->clock.time_ms > log_ms)
+            log_ms = host->groups[i]->clock.time_ms;
+    bool was_ahead = host->clock_is_ahead;
+    host->clock_is_ahead = log_ms >= wall_ms + CLOCK_AHEAD_MS;
+    if (host->clock_is_ahead && !was_ahead)
+        obs_log(
+            OBS_WARN, "replica", "log time is ahead of this node's clock",
+            "node=%u ahead_s=%" PRIu64 " why=\"the clock of a leader was wrong, or this node's is: "
+            "keys that are to expire at a given time do so too early\" remedy=\"set the clocks of "
+            "all nodes right; log time then falls back by a second in 64, or at once with skein "
+            "snapshot restore --reset-clock\"",
+            host->options.node, (log_ms - wall_ms) / 1000);
+}
+
+static uint64_t
+next_multiple_ns(const struct host *host, uint64_t period_ns, uint64_t now_ns)
+{
+    return now_ns + period_ns - (now_ns - host->driver->epoch_ns) % period_ns;
+}
+
+static void
+tick(struct host *host, uint64_t now_ns)
+{
+    if (now_ns < host->schedule.next_tick_ns)
+        return;
+    /* After a stall one tick, not all that were missed: a paused process does not depose anybody.
+     */
+    host->schedule.next_tick_ns = next_multiple_ns(host, host->options.tick_ns, now_ns);
+    tick_awake(host, now_ns);
+    members_tick(host, now_ns);
+    beat_tick(host, now_ns);
+    former_tick(host, now_ns);
+    card_tick(host, now_ns);
+    wish_tick(host, now_ns);
+    hint_tick(host, now_ns);
+    keys_tick(host, now_ns);
+    watch_clock(host, now_ns);
+}
+
+static void
+report_lost_to(struct replica *replica, uint32_t node)
+{
+    forward_lost(replica, node);
+    for (uint32_t v = 0; replica->raft && v < replica->config.count; v++)
+        if (replica_raft_node(replica->config.ids[v]) == node)
+            raft_report_unreachable(replica->raft, replica->config.ids[v]);
+    /* It may have been woken by that. */
+    if (replica->raft && (raft_has_ready(replica->raft) || !raft_asleep(replica->raft)))
+        replica_signal(replica);
+}
+
+static void
+report_lost(struct host *host)
+{
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        struct peer *peer = &host->peers[i];
+        if (!peer->lost)
+            continue;
+        forward_forget_token(host, peer);
+        peer->lost = false;
+        for (uint32_t g = 0; g < host->group_count; g++)
+            report_lost_to(host->groups[g], peer->node);
+    }
+}
+
+static void
+turn(struct replica *replica)
+{
+    replica->ready = false;
+    replica->gathers = false;
+    if (!replica->raft)
+        return;
+    ready_complete(replica);
+    load_complete(replica);
+    backlog_turn(replica);
+    propose_queue(replica);
+    if (replica->reads.more) {
+        replica->reads.more = false;
+        apply_reads(replica);
+    }
+    ready_take(replica);
+    replica->reads.beat_for_all = false;
+    repair_turn(replica);
+    driver_note_awaiting(replica);
+}
+
+/* One turn for each group that has work now; what they leave or get meanwhile is for the next
+ * round.
+ */
+static void
+take_turns(struct host *host)
+{
+    struct skein_list end = {0};
+    list_push_back(&host->schedule.ready, &end);
+    while (host->failure == 0 && host->schedule.ready.next != &end)
+        turn(LIST_ENTRY(list_pop_front(&host->schedule.ready), struct replica, ready_link));
+    list_remove(&end);
+}
+
+static void
+end_gathering(struct host *host, uint64_t now_ns)
+{
+    if (host->schedule.gather_end_ns == 0 || now_ns < host->schedule.gather_end_ns)
+        return;
+    host->schedule.gather_end_ns = 0;
+    list_for_each (link, &host->schedule.awake) {
+        struct replica *replica = LIST_ENTRY(link, struct replica, awake_link);
+        if (replica->gathers)
+            replica_signal(replica);
+    }
+}
+
+/* While all groups sleep the ticks are only for the beats; whoever wakes a group wakes the driver,
+ * and the tick that is overdue then comes at once. */
+static uint64_t
+next_deadline_ns(const struct host *host, uint64_t now_ns)
+{
+    const struct host_schedule *schedule = &host->schedule;
+    uint64_t due_ns = schedule->next_tick_ns, appends_ns = outbox_due_ns(host);
+    if (schedule->is_dormant)
+        due_ns = next_multiple_ns(host, BEAT_DORMANT_NS, now_ns);
+    else if (list_is_empty(&schedule->awake) && host->options.quiesce_ticks)
+        due_ns += beat_period_ns(host) - host->options.tick_ns;
+    if (schedule->gather_end_ns && schedule->gather_end_ns < due_ns)
+        due_ns = schedule->gather_end_ns;
+    if (appends_ns < due_ns)
+        due_ns = appends_ns;
+    return host->next_gossip_ns < due_ns ? host->next_gossip_ns : due_ns;
+}
+
+static void
+note_dormancy(struct host *host)
+{
+    struct host_schedule *schedule = &host->schedule;
+    bool was_dormant = schedule->is_dormant;
+    schedule->is_dormant = host->options.driver && host->failure == 0 && host->groups[0]->raft &&
+                           list_is_empty(&schedule->awake);
+    if (was_dormant && !schedule->is_dormant)
+        skein_wake_all(&schedule->awakened);
+}
+
+static void
+step(struct host *host, uint64_t now_ns)
+{
+    tick(host, now_ns);
+    end_gathering(host, now_ns);
+    membership_turn(host, now_ns);
+    inbox_process(host);
+    report_lost(host);
+    wave_turn(&host->driver->wave, now_ns);
+    take_turns(host);
+    outbox_flush(host);
+    forward_flush(host);
+    forward_flush_replies(host);
+    busy_end_round(host);
+}
+
+uint64_t
+round_run(struct host *host)
+{
+    uint64_t now_ns = skein_now_ns();
+    if (host->failure == 0)
+        step(host, now_ns);
+    for (uint32_t i = 0; host->failure < 0 && i < host->group_count; i++) {
+        request_finish_all(host->groups[i], host_refusal(host));
+        driver_note_awaiting(host->groups[i]);
+    }
+    note_dormancy(host);
+    return host->failure < 0 ? SKEIN_NEVER : next_deadline_ns(host, now_ns);
+}
+
+struct skein_waitq *
+replica_dormancy(struct replica *replica)
+{
+    struct host_schedule *schedule = &replica->host->schedule;
+    return schedule->is_dormant ? &schedule->awakened : NULL;
+}

@@ -1,0 +1,257 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/locks/locks.h"
+
+#include "base/assert.h"
+#include "base/mem.h"
+
+#define SLOTS_MIN 64u
+/* A table that a large transaction has grown beyond this is freed when it is empty. */
+#define SLOTS_KEPT_MAX 4096u
+
+void
+txn_locks_init(struct txn_locks *locks)
+{
+    *locks = (struct txn_locks){0};
+    list_init(&locks->holding);
+    list_init(&locks->committed);
+}
+
+void
+txn_locks_clear(struct txn_locks *locks)
+{
+    for (size_t i = 0; i < TXN_BUCKET_COUNT; i++)
+        while (locks->buckets[i])
+            txn_record_remove(locks, locks->buckets[i]);
+    skein_assert(locks->held_count == 0 && locks->stored_bytes == 0);
+    mem_free(locks->slots);
+    txn_locks_init(locks);
+}
+
+static uint64_t
+mix(uint64_t value)
+{
+    value = (value ^ value >> 32) * UINT64_C(0xd6e8feb86659fd93);
+    value = (value ^ value >> 32) * UINT64_C(0xd6e8feb86659fd93);
+    return value ^ value >> 32;
+}
+
+uint64_t
+txn_key_hash(const void *key, size_t count)
+{
+    uint64_t hash = mix(count + 1);
+    for (size_t at = 0; at < count; at += 8)
+        hash = mix(hash ^ wire_load((const uint8_t *)key + at, count - at < 8 ? count - at : 8));
+    return hash == TXN_ALL ? 1 : hash;
+}
+
+uint64_t
+txn_once_hash(uint64_t session, uint64_t sequence)
+{
+    return mix(mix(session) ^ sequence) | 1;
+}
+
+/* ---- the table ---- */
+
+/* The slot of @hash, or the free one where it belongs. */
+static struct txn_slot *
+slot_of(const struct txn_locks *locks, uint64_t hash)
+{
+    size_t mask = locks->slot_capacity - 1, at = hash & mask;
+    while (locks->slots[at].hash != TXN_ALL && locks->slots[at].hash != hash)
+        at = (at + 1) & mask;
+    return &locks->slots[at];
+}
+
+static void
+grow(struct txn_locks *locks)
+{
+    struct txn_slot *old = locks->slots;
+    size_t old_capacity = locks->slot_capacity;
+    locks->slot_capacity = old_capacity ? 2 * old_capacity : SLOTS_MIN;
+    locks->slots = mem_zalloc(locks->slot_capacity * sizeof(*old));
+    for (size_t i = 0; i < old_capacity; i++)
+        if (old[i].hash != TXN_ALL)
+            *slot_of(locks, old[i].hash) = old[i];
+    mem_free(old);
+}
+
+/* The slots behind it are inserted again, because a search ends at a free one. */
+static void
+free_slot(struct txn_locks *locks, struct txn_slot *slot)
+{
+    size_t mask = locks->slot_capacity - 1, at = (size_t)(slot - locks->slots);
+    *slot = (struct txn_slot){0};
+    locks->slot_count--;
+    while (locks->slots[at = (at + 1) & mask].hash != TXN_ALL) {
+        struct txn_slot moved = locks->slots[at];
+        locks->slots[at] = (struct txn_slot){0};
+        *slot_of(locks, moved.hash) = moved;
+    }
+}
+
+static void
+take(struct txn_locks *locks, const struct txn_record *record)
+{
+    for (size_t at = 0; at < record->locks.count; at += TXN_LOCK_BYTES) {
+        uint64_t hash = wire_load(record->locks.data + at, 8);
+        bool is_exclusive = record->locks.data[at + 8];
+        if (2 * (locks->slot_count + 1) > locks->slot_capacity)
+            grow(locks);
+        struct txn_slot *slot = hash == TXN_ALL ? &locks->all : slot_of(locks, hash);
+        skein_assert(!slot->is_exclusive && !(is_exclusive && slot->shared_count));
+        locks->slot_count += slot->hash != hash;
+        *slot = (struct txn_slot){hash, record->id.random, slot->shared_count + !is_exclusive,
+                                  is_exclusive};
+        locks->held_count++;
+        locks->exclusive_count += is_exclusive;
+    }
+}
+
+static void
+release(struct txn_locks *locks, const struct txn_record *record)
+{
+    for (size_t at = 0; at < record->locks.count; at += TXN_LOCK_BYTES) {
+        uint64_t hash = wire_load(record->locks.data + at, 8);
+        bool is_exclusive = record->locks.data[at + 8];
+        struct txn_slot *slot = hash == TXN_ALL ? &locks->all : slot_of(locks, hash);
+        skein_assert(is_exclusive ? slot->is_exclusive : slot->shared_count > 0);
+        slot->is_exclusive = false;
+        slot->shared_count -= !is_exclusive;
+        if (slot->shared_count == 0 && hash != TXN_ALL)
+            free_slot(locks, slot);
+        locks->held_count--;
+        locks->exclusive_count -= is_exclusive;
+    }
+}
+
+static bool
+is_in_the_way(const struct txn_slot *slot, bool writes)
+{
+    return slot->is_exclusive || (writes && slot->shared_count > 0);
+}
+
+uint64_t
+txn_locks_blocker(const struct txn_locks *locks, uint64_t hash, bool writes)
+{
+    if (is_in_the_way(&locks->all, writes))
+        return locks->all.holder;
+    if (hash == TXN_ALL) {
+        bool is_blocked = (writes ? locks->held_count : locks->exclusive_count) > 0;
+        return is_blocked ? LIST_ENTRY(locks->holding.next, struct txn_record, link)->id.random : 0;
+    }
+    const struct txn_slot *slot = locks->slot_count ? slot_of(locks, hash) : NULL;
+    return slot && is_in_the_way(slot, writes) ? slot->holder : 0;
+}
+
+uint64_t
+txn_locks_list_blocker(const struct txn_locks *locks, struct bytes list)
+{
+    uint64_t blocker = 0;
+    for (size_t at = 0; at < list.count && !blocker; at += TXN_LOCK_BYTES)
+        blocker = txn_locks_blocker(locks, wire_load(list.data + at, 8), list.data[at + 8]);
+    return blocker;
+}
+
+/* ---- records ---- */
+
+struct txn_record *
+txn_record_find(const struct txn_locks *locks, struct txn_id id)
+{
+    struct txn_record *record = locks->buckets[id.random % TXN_BUCKET_COUNT];
+    while (record && (record->id.random != id.random || record->id.timestamp != id.timestamp))
+        record = record->next;
+    return record;
+}
+
+struct txn_record *
+txn_record_add(struct txn_locks *locks, struct txn_id id, uint64_t ticket)
+{
+    struct txn_record *record = mem_alloc(sizeof(*record));
+    struct txn_record **bucket = &locks->buckets[id.random % TXN_BUCKET_COUNT];
+    *record = (struct txn_record){.next = *bucket, .id = id, .ticket = ticket};
+    *bucket = record;
+    list_push_back(&locks->holding, &record->link);
+    locks->record_count++;
+    return record;
+}
+
+static void
+merge(struct wire_writer *out, struct bytes a, struct bytes b)
+{
+    for (size_t i = 0, k = 0; i < a.count || k < b.count;) {
+        bool has_a = i < a.count, has_b = k < b.count;
+        uint64_t of_a = has_a ? wire_load(a.data + i, 8) : 0;
+        uint64_t of_b = has_b ? wire_load(b.data + k, 8) : 0;
+        bool takes_a = has_a && (!has_b || of_a <= of_b),
+             takes_b = has_b && (!has_a || of_b <= of_a);
+        wire_put_u64(out, takes_a ? of_a : of_b);
+        wire_put_u8(out, (takes_a && a.data[i + 8]) || (takes_b && b.data[k + 8]));
+        i += takes_a ? TXN_LOCK_BYTES : 0;
+        k += takes_b ? TXN_LOCK_BYTES : 0;
+    }
+}
+
+uint64_t
+txn_record_lock(struct txn_locks *locks, struct txn_record *record, struct bytes list)
+{
+    skein_assert(record->state != TXN_STATE_COMMITTED);
+    if (list.count == 0)
+        return 0;
+    /* Its own locks must not be in its way. */
+    release(locks, record);
+    uint64_t blocker = txn_locks_list_blocker(locks, list);
+    if (!blocker) {
+        struct wire_writer merged = {0};
+        merge(&merged, txn_view(&record->locks), list);
+        wire_writer_deinit(&record->locks);
+        record->locks = merged;
+    }
+    take(locks, record);
+    return blocker;
+}
+
+void
+txn_record_unlock(struct txn_locks *locks, struct txn_record *record)
+{
+    release(locks, record);
+    wire_writer_deinit(&record->locks);
+    if (locks->slot_count == 0 && locks->slot_capacity > SLOTS_KEPT_MAX) {
+        mem_free(locks->slots);
+        locks->slots = NULL;
+        locks->slot_capacity = 0;
+    }
+}
+
+void
+txn_record_store(struct txn_locks *locks, struct txn_record *record, struct bytes commands)
+{
+    wire_put_raw(&record->commands, commands.data, commands.count);
+    locks->stored_bytes += commands.count;
+}
+
+void
+txn_record_commit(struct txn_locks *locks, struct txn_record *record)
+{
+    txn_record_unlock(locks, record);
+    locks->stored_bytes -= record->commands.count;
+    wire_writer_deinit(&record->commands);
+    wire_writer_deinit(&record->once);
+    record->state = TXN_STATE_COMMITTED;
+    list_remove(&record->link);
+    list_push_back(&locks->committed, &record->link);
+}
+
+void
+txn_record_remove(struct txn_locks *locks, struct txn_record *record)
+{
+    struct txn_record **place = &locks->buckets[record->id.random % TXN_BUCKET_COUNT];
+    while (*place != record)
+        place = &(*place)->next;
+    *place = record->next;
+    txn_record_commit(locks, record); /* only to release what it holds */
+    list_remove(&record->link);
+    locks->record_count--;
+    wire_writer_deinit(&record->members);
+    wire_writer_deinit(&record->replies);
+    mem_free(record);
+}

@@ -1,0 +1,90 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef TXN_LOCKS_H
+#define TXN_LOCKS_H
+
+#include "base/list.h"
+#include "replica/locks/protocol.h"
+
+/*
+ * What a participant knows of transactions: their records, and the locks that these hold. It is
+ * replicated state, and is saved with the sessions (docs/design/0049-transactions.md).
+ */
+
+#define TXN_BUCKET_COUNT 64u
+/* Beyond these, a new transaction is answered as in a conflict. */
+#define TXN_RECORDS_MAX 65536u
+#define TXN_STORED_BYTES_MAX ((uint64_t)256 << 20)
+
+/* These numbers are stored. */
+enum txn_state { TXN_STATE_OPEN, TXN_STATE_FROZEN, TXN_STATE_COMMITTED };
+
+struct txn_record {
+    struct skein_list link;  /* oldest first, among those that hold locks or the committed ones */
+    struct txn_record *next; /* in its bucket */
+    struct txn_id id;
+    enum txn_state state;
+    uint64_t ticket;
+    uint32_t step, patience_ms;
+    struct wire_writer locks;
+    struct wire_writer commands;
+    struct wire_writer members; /* empty until the final LOCK */
+    struct wire_writer once;    /* empty without a session */
+
+    /* The rest is not replicated. */
+    uint64_t due_ns; /* when recovery begins; 0 after each change */
+    bool has_replies;
+    struct wire_writer replies; /* to the commands, after the commit */
+};
+
+struct txn_slot {
+    uint64_t hash;   /* TXN_ALL: the slot is free */
+    uint64_t holder; /* the random part of the id that took it last */
+    uint32_t shared_count;
+    bool is_exclusive;
+};
+
+struct txn_locks {
+    uint64_t held_count, exclusive_count; /* of all locks */
+    struct txn_slot all;
+    struct txn_slot *slots; /* open addressing */
+    size_t slot_count, slot_capacity;
+    uint64_t floor, ticket_count;
+    uint64_t stored_bytes; /* of the commands that await a commit */
+    uint32_t record_count;
+    struct skein_list holding, committed;
+    struct txn_record *buckets[TXN_BUCKET_COUNT];
+};
+
+void txn_locks_init(struct txn_locks *locks);
+/* txn_locks_clear - free everything, and leave it as after txn_locks_init. */
+void txn_locks_clear(struct txn_locks *locks);
+
+/* txn_locks_blocker - 0 if a command may read the key with @hash, or with @writes change it.
+ * Otherwise a number that stands for a transaction in its way. @hash may be TXN_ALL. */
+uint64_t txn_locks_blocker(const struct txn_locks *locks, uint64_t hash, bool writes);
+/* txn_locks_list_blocker - the same for a list of locks. */
+uint64_t txn_locks_list_blocker(const struct txn_locks *locks, struct bytes list);
+
+/* txn_key_hash - the lock of a key, which is never TXN_ALL. It is part of the log's meaning. */
+uint64_t txn_key_hash(const void *key, size_t count);
+/* txn_once_hash - the lock of a write in a session. */
+uint64_t txn_once_hash(uint64_t session, uint64_t sequence);
+
+struct txn_record *txn_record_find(const struct txn_locks *locks, struct txn_id id);
+/* txn_record_add - an open record without locks. */
+struct txn_record *txn_record_add(struct txn_locks *locks, struct txn_id id, uint64_t ticket);
+void txn_record_remove(struct txn_locks *locks, struct txn_record *record);
+/* txn_record_lock - add a list of locks, or none if another record is in the way. **Returns** as
+ * txn_locks_blocker. */
+uint64_t txn_record_lock(struct txn_locks *locks, struct txn_record *record, struct bytes list);
+void txn_record_unlock(struct txn_locks *locks, struct txn_record *record);
+void txn_record_store(struct txn_locks *locks, struct txn_record *record, struct bytes commands);
+/* txn_record_commit - release its locks and commands, and keep only the decision. */
+void txn_record_commit(struct txn_locks *locks, struct txn_record *record);
+
+/* txn_locks_save - append the state; nothing if no transaction has ever come (locks_stream.c). */
+void txn_locks_save(const struct txn_locks *locks, struct wire_writer *out);
+/* txn_locks_load - into an empty state. False if @data is malformed. */
+bool txn_locks_load(struct txn_locks *locks, struct bytes data);
+
+#endif

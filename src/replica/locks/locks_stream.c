@@ -1,0 +1,77 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A participant's state in a checkpoint, in the terms of protocol.h:
+ *
+ *   u8 version | u64 floor | u64 tickets given out | records
+ *   record: id | u8 state | u64 ticket | u32 step | u32 patience ms |
+ *           list of locks | list of commands | list of members | list with its once
+ */
+#include "replica/locks/locks.h"
+
+#define VERSION 1
+
+static void
+save_records(const struct skein_list *head, struct wire_writer *out)
+{
+    list_for_each (link, head) {
+        const struct txn_record *record = LIST_ENTRY(link, struct txn_record, link);
+        txn_put_id(out, record->id);
+        wire_put_u8(out, (uint8_t)record->state);
+        wire_put_u64(out, record->ticket);
+        wire_put_u32(out, record->step);
+        wire_put_u32(out, record->patience_ms);
+        txn_put_list(out, record->locks.data, record->locks.count);
+        txn_put_list(out, record->commands.data, record->commands.count);
+        txn_put_list(out, record->members.data, record->members.count);
+        txn_put_list(out, record->once.data, record->once.count);
+    }
+}
+
+void
+txn_locks_save(const struct txn_locks *locks, struct wire_writer *out)
+{
+    if (locks->floor == 0 && locks->ticket_count == 0)
+        return;
+    wire_put_u8(out, VERSION);
+    wire_put_u64(out, locks->floor);
+    wire_put_u64(out, locks->ticket_count);
+    save_records(&locks->holding, out);
+    save_records(&locks->committed, out);
+}
+
+static bool
+load_record(struct txn_locks *locks, struct wire_reader *in)
+{
+    struct txn_id id = txn_get_id(in);
+    uint8_t state = wire_get_u8(in);
+    if (id.random == 0 || state > TXN_STATE_COMMITTED || txn_record_find(locks, id))
+        return false;
+    struct txn_record *record = txn_record_add(locks, id, wire_get_u64(in));
+    record->step = wire_get_u32(in);
+    record->patience_ms = wire_get_u32(in);
+    struct bytes held = txn_get_list(in);
+    if (!txn_locks_are_sorted(held) || txn_record_lock(locks, record, held))
+        return false;
+    if (state == TXN_STATE_COMMITTED)
+        txn_record_commit(locks, record);
+    record->state = state;
+    txn_record_store(locks, record, txn_get_list(in));
+    struct bytes members = txn_get_list(in), once = txn_get_list(in);
+    wire_put_raw(&record->members, members.data, members.count);
+    wire_put_raw(&record->once, once.data, once.count);
+    return !in->failed && members.count % TXN_MEMBER_BYTES == 0;
+}
+
+bool
+txn_locks_load(struct txn_locks *locks, struct bytes data)
+{
+    struct wire_reader in = wire_reader_of(data.data, data.count);
+    if (data.count == 0)
+        return true;
+    bool is_valid = wire_get_u8(&in) == VERSION;
+    locks->floor = wire_get_u64(&in);
+    locks->ticket_count = wire_get_u64(&in);
+    while (is_valid && !in.failed && wire_left(&in) > 0)
+        is_valid = locks->record_count < TXN_RECORDS_MAX && load_record(locks, &in);
+    return is_valid && !in.failed;
+}

@@ -1,0 +1,213 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* From the queue into the log, the read index or the leader's hands. */
+#include "base/mem.h"
+#include "replica/control/edition_raise.h"
+#include "replica/control/internal.h"
+#include "replica/peer/rival.h"
+#include "replica/propose/propose.h"
+#include "replica/request/forward.h"
+#include "replica/request/gather.h"
+#include "replica/request/parking.h"
+#include "replica/request/reads.h"
+#include "replica/request/request.h"
+#include "replica/request/wave.h"
+#include "skein/shard.h"
+#include "replica/wire/entry.h"
+#include "replica/request/relay.h"
+#include "replica/propose/resolve.h"
+#include "replica/state/replica.h"
+#include "skein/error.h"
+
+/* Entries that one turn proposes (each of at most ENTRY_BYTES_MAX, or of one command). */
+#define TURN_ENTRIES 16u
+/* So much does not wait for more (gather.c). */
+#define GATHER_BYTES ((size_t)64 << 10)
+/* An entry is applied in one piece, and none of its clients is answered before its end. */
+#define FULL_ENTRY_BYTES ((size_t)96 << 10)
+
+/* The writes at the front that share an entry. They stay in the queue. */
+static uint32_t
+measure(const struct replica *replica, size_t *out_bytes)
+{
+    uint32_t count = 0;
+    size_t bytes = ENTRY_HEADER_BYTES;
+    list_for_each (link, &replica->queue) {
+        const struct request *request = LIST_ENTRY(link, struct request, link);
+        if (request->kind != REPLICA_WRITE)
+            continue;
+        size_t more = request->command.count + ENTRY_COMMAND_HEADER_BYTES;
+        if (count > 0 && (bytes >= FULL_ENTRY_BYTES || bytes + more > ENTRY_BYTES_MAX))
+            break;
+        bytes += more;
+        count++;
+        if (fence_is_request(request))
+            break;
+    }
+    *out_bytes = bytes;
+    return count;
+}
+
+static struct bytes
+build(struct replica *replica, uint32_t count, size_t bytes)
+{
+    struct entry_writer writer;
+    entry_begin(&writer, bytes, replica_stamp(replica), count);
+    list_for_each (link, &replica->queue) {
+        const struct request *request = LIST_ENTRY(link, struct request, link);
+        if (request->kind != REPLICA_WRITE)
+            continue;
+        if (count-- == 0)
+            break;
+        entry_add(&writer, request->command, request->in_session);
+    }
+    return entry_end(&writer);
+}
+
+static void
+move_to_proposal(struct replica *replica, struct proposal *proposal, uint32_t count)
+{
+    uint32_t ordinal = 0;
+    list_for_each_safe (link, &replica->queue) {
+        struct request *request = LIST_ENTRY(link, struct request, link);
+        if (request->kind != REPLICA_WRITE)
+            continue;
+        if (ordinal == count)
+            break;
+        skein_assert(request->state == REQUEST_QUEUED);
+        list_remove(&request->link);
+        request->state = REQUEST_PROPOSED;
+        request->ordinal = ordinal++;
+        request->proposal = proposal;
+        if (fence_is_request(request)) {
+            replica->fence.proposed_index = proposal->index;
+            replica->fence.proposed_term = proposal->term;
+        }
+        list_push_back(&proposal->requests, &request->link);
+    }
+    skein_assert(ordinal == count);
+}
+
+static bool
+has_only_held_writes(const struct replica *replica)
+{
+    list_for_each (link, &replica->queue) {
+        const struct request *request = LIST_ENTRY(link, struct request, link);
+        if (request->kind == REPLICA_WRITE && !wave_holds(request))
+            return false;
+    }
+    return true;
+}
+
+/* Behind an entry that is under way, the next one gathers; and after it, until most of those who
+ * wrote it are back. A half that is complete goes as soon as the other is committed. */
+static bool
+is_early(struct replica *replica, uint32_t count, size_t bytes, uint64_t now_ns)
+{
+    if (wave_is_on(replica->host))
+        return has_only_held_writes(replica);
+    if (bytes >= GATHER_BYTES)
+        return false;
+    if (list_is_empty(&replica->proposals))
+        return count < replica->writers.count &&
+               gather_until(replica, replica->writers.end_ns, now_ns);
+    const struct proposal *last = LIST_ENTRY(replica->proposals.prev, struct proposal, link);
+    if (replica->writers.in_halves && count >= replica->writers.count &&
+        raft_figures(replica->raft).commit >= last->index)
+        return false;
+    return gather_until(replica, last->begun_ns + GATHER_NS_MAX, now_ns);
+}
+
+void
+propose_answered(struct replica *replica, const struct proposal *proposal)
+{
+    size_t bytes;
+    if (wave_is_on(replica->host))
+        return;
+    uint32_t waiting = measure(replica, &bytes);
+    if (proposal->link.next != &replica->proposals)
+        waiting += LIST_ENTRY(proposal->link.next, struct proposal, link)->write_count;
+    gather_expect(&replica->writers, waiting, proposal->write_count, proposal->begun_ns,
+                  skein_now_ns());
+    if (replica->gathers)
+        replica_signal(replica);
+}
+
+/* One entry. 0: all is proposed, or waits for more; 1: more may follow. */
+static int
+propose_entry(struct replica *replica, uint64_t now_ns)
+{
+    size_t bytes;
+    uint32_t count = fence_admits_writes(replica) ? measure(replica, &bytes) : 0;
+    if (count == 0 || is_early(replica, count, bytes, now_ns))
+        return 0;
+    uint32_t resolved_count = resolve_count(replica, count);
+    struct bytes data = resolved_count ? resolve_build(replica, resolved_count, &count)
+                                       : build(replica, count, bytes);
+    if (!data.count)
+        return 0;
+    struct proposal *proposal = mem_zalloc(sizeof *proposal);
+    int rc = raft_propose(replica->raft, data, &proposal->index, &proposal->term);
+    bytes_unref(&data);
+    if (rc < 0) {
+        mem_free(proposal);
+        return rc;
+    }
+    skein_assert(proposal->index > replica->applied_index &&
+                 proposal->term >= replica->applied_term);
+    proposal->begun_ns = now_ns;
+    proposal->write_count = count;
+    list_init(&proposal->requests);
+    move_to_proposal(replica, proposal, count);
+    list_push_back(&replica->proposals, &proposal->link);
+    return 1;
+}
+
+/* False: not to this one, now. */
+static bool
+hand_to(struct replica *replica, struct request *request, uint32_t node, uint64_t now_ns)
+{
+    bool refused = request->refused_by == node && now_ns < request->refused_until_ns;
+    return node != 0 && !refused && forward_request(replica, request, node);
+}
+
+/* What other nodes handed to this one goes on to the leader at once, or back (relay.h). */
+static void
+hand_on(struct replica *replica, uint32_t leader, uint64_t now_ns)
+{
+    uint32_t target = relay_target(replica, leader, now_ns);
+    list_for_each_safe (link, &replica->queue) {
+        struct request *request = LIST_ENTRY(link, struct request, link);
+        if (request->origin == 0 && !reads_is_local(request) && !wave_holds(request))
+            (void)!hand_to(replica, request, target, now_ns);
+        else if (request->origin != 0 &&
+                 (leader == request->origin || !hand_to(replica, request, leader, now_ns)))
+            request_finish(replica, request, -SKEIN_ENOTLEADER, NULL, 0);
+    }
+}
+
+void
+propose_queue(struct replica *replica)
+{
+    if (!replica->raft || list_is_empty(&replica->queue))
+        return;
+    uint64_t now_ns = skein_now_ns();
+    if (rival_holds_requests(replica->host, now_ns))
+        return;
+    reads_take(replica, now_ns);
+    if (!replica_is_leader(replica)) {
+        uint64_t leader = raft_leader(replica->raft);
+        hand_on(replica, leader == replica->host->raft_id ? 0 : replica_raft_node(leader), now_ns);
+        return;
+    }
+    if (backlog_is_long(replica) || edition_holds_sessions(replica, now_ns))
+        return;
+    if (!list_is_empty(&replica->parking.parked))
+        txn_arrange_queue(replica);
+    /* Group commit: while the log is busy with two writes, the next one gathers. */
+    int rc = 1;
+    for (uint32_t i = 0;
+         i < TURN_ENTRIES && rc == 1 && replica->writes.ahead < REPLICA_WRITES_AHEAD; i++)
+        rc = propose_entry(replica, now_ns);
+    if (rc == 1 && replica->writes.ahead < REPLICA_WRITES_AHEAD)
+        replica_signal(replica);
+}

@@ -1,0 +1,197 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/propose/resolve.h"
+
+#include "base/mem.h"
+#include "replica/request/parking.h"
+#include "replica/request/request.h"
+#include "replica/send/busy.h"
+#include "replica/send/pause.h"
+#include "replica/state/replica.h"
+#include "replica/txn/participant.h"
+#include "replica/wire/entry.h"
+#include "skein/shard.h"
+
+/* A command of the entry: the request's own, or a range of the replacements. */
+struct part {
+    struct request *request;
+    size_t begin, bytes;
+};
+
+struct building {
+    struct part *parts;
+    uint32_t count;
+    size_t entry_bytes;
+    struct wire_writer replacements;
+    bool has_taken_out; /* a request has left the queue without a log entry */
+};
+
+/* The machine's part of a write. It is empty if the write is the replica's own. */
+static struct bytes
+body_of(const struct request *request)
+{
+    struct bytes command = request->command;
+    if (!request->in_session)
+        return command;
+    if (command.count < SESSIONS_HEAD_BYTES || wire_load(command.data, 8) == 0)
+        return (struct bytes){0};
+    uint64_t sequence = wire_load(command.data + 8, 8);
+    if (sequence == SESSIONS_OPEN || sequence == SESSIONS_CLOSE)
+        return (struct bytes){0};
+    command.data += SESSIONS_HEAD_BYTES;
+    command.count -= SESSIONS_HEAD_BYTES;
+    return command;
+}
+
+uint32_t
+resolve_count(struct replica *replica, uint32_t count)
+{
+    const struct replica_resolver_ops *resolver = replica->host->options.machine_ops->resolver;
+    uint32_t seen = 0, last = 0;
+    replica->resolve_waits = false;
+    if (!resolver)
+        return 0;
+    list_for_each (link, &replica->queue) {
+        struct request *request = LIST_ENTRY(link, struct request, link);
+        if (request->kind != REPLICA_WRITE)
+            continue;
+        if (seen++ == count)
+            break;
+        if (request->resolve_need == RESOLVE_UNKNOWN)
+            request->resolve_need = resolver->is_needed(body_of(request), replica->edition.machine)
+                                        ? RESOLVE_YES
+                                        : RESOLVE_NO;
+        if (request->resolve_need != RESOLVE_NO)
+            last = seen;
+    }
+    return last;
+}
+
+static enum replica_resolved
+execute(struct replica *replica, struct part *part, struct replica_command *command,
+        struct wire_writer *out)
+{
+    const struct request *request = part->request;
+    bool needed = request->resolve_need != RESOLVE_NO,
+         is_long = request->resolve_need == RESOLVE_LONG;
+    unsigned flags = (needed ? REPLICA_RESOLVE_NEEDED : 0) | (is_long ? REPLICA_RESOLVE_LONG : 0) |
+                     (request->in_session ? REPLICA_RESOLVE_IN_SESSION : 0);
+    command->data = body_of(request);
+    if (!command->data.count)
+        return REPLICA_RESOLVED;
+    if (needed && request->in_session)
+        wire_put_raw(out, request->command.data, SESSIONS_HEAD_BYTES);
+    /* The long work was announced in the round before, and this round must count as busy. */
+    replica->host->busy.round_ms += is_long;
+    command->pause = is_long ? pause_work : NULL;
+    command->pause_owner = replica->host;
+    enum replica_resolved resolved = replica->host->options.machine_ops->resolver->resolve(
+        replica->machine, command, flags, out);
+    pause_end(replica->host);
+    part->bytes = out->count - part->begin;
+    /* A retry in a session is skipped when it is applied, so the state behind it is unknown. */
+    return resolved == REPLICA_RESOLVED && request->in_session ? REPLICA_RESOLVED_LAST : resolved;
+}
+
+/* As execute, but a request that waits for a lock or is refused leaves the queue. */
+static enum replica_resolved
+execute_or_take_out(struct replica *replica, struct building *b, struct part *part,
+                    struct replica_command *command)
+{
+    struct request *request = part->request;
+    uint64_t blocker = txn_write_blocker(replica, request->command, request->in_session);
+    enum replica_resolved resolved =
+        blocker ? REPLICA_RESOLVED_REFUSED : execute(replica, part, command, &b->replacements);
+    size_t head_bytes = request->in_session ? SESSIONS_HEAD_BYTES : 0;
+    if (resolved != REPLICA_RESOLVED_REFUSED)
+        return resolved;
+    if (blocker)
+        txn_park(replica, request, blocker);
+    else
+        request_finish(replica, request, 0, b->replacements.data + part->begin + head_bytes,
+                       part->bytes - head_bytes);
+    b->has_taken_out = true;
+    replica_signal(replica);
+    return resolved;
+}
+
+static void
+gather_parts(struct replica *replica, struct building *b, uint32_t resolved_count, uint32_t count,
+             uint64_t time_ms)
+{
+    struct replica_command command = {.index = replica->applied_index + 1,
+                                      .time_ms = time_ms,
+                                      .edition = replica->edition.machine,
+                                      .locks = txn_held_locks(replica)};
+    enum replica_resolved resolved = REPLICA_RESOLVED;
+    bool is_outdated = false; /* the scratch copy does not follow transactions */
+    list_for_each (link, &replica->queue) {
+        struct request *request = LIST_ENTRY(link, struct request, link);
+        if (request->kind != REPLICA_WRITE)
+            continue;
+        is_outdated |= request->in_session && txn_is_request(request->command);
+        bool executes = b->count < resolved_count && !is_outdated;
+        if (b->count == count || (executes && resolved != REPLICA_RESOLVED) ||
+            (is_outdated && request->resolve_need != RESOLVE_NO) ||
+            b->entry_bytes > ENTRY_BYTES_MAX)
+            break;
+        struct part *part = &b->parts[b->count++];
+        *part = (struct part){.request = request, .begin = b->replacements.count};
+        if (executes)
+            resolved = execute_or_take_out(replica, b, part, &command);
+        if (resolved == REPLICA_RESOLVED_REFUSED) {
+            b->count--;
+            break;
+        }
+        if (resolved == REPLICA_RESOLVED_TOO_LONG) {
+            /* It is tried again once it is the first of an entry. */
+            if (--b->count == 0)
+                request->resolve_need = RESOLVE_LONG;
+            break;
+        }
+        b->entry_bytes +=
+            ENTRY_COMMAND_HEADER_BYTES + (part->bytes ? part->bytes : request->command.count);
+    }
+}
+
+struct bytes
+resolve_build(struct replica *replica, uint32_t resolved_count, uint32_t *count)
+{
+    const struct replica_resolver_ops *resolver = replica->host->options.machine_ops->resolver;
+    replica->resolve_waits =
+        replica->load || replica->applied_index != raft_figures(replica->raft).last_index;
+    if (replica->resolve_waits)
+        return (struct bytes){0};
+    /* The time that apply will give to the commands. */
+    uint64_t time_ms = replica_stamp(replica);
+    time_ms = time_ms > replica->log_time_ms ? time_ms : replica->log_time_ms;
+    struct building b = {.parts = mem_alloc(*count * sizeof(*b.parts)),
+                         .entry_bytes = ENTRY_HEADER_BYTES};
+    struct bytes entry = {0};
+    uint64_t begun_ns = skein_now_ns();
+    resolver->begin(replica->machine);
+    gather_parts(replica, &b, resolved_count, *count, time_ms);
+    resolver->end(replica->machine);
+    uint64_t took_us = (skein_now_ns() - begun_ns) / 1000;
+    for (uint32_t i = 0; i < b.count; i++)
+        b.parts[i].request->timing.leader_us[TRACE_APPLY] =
+            (uint32_t)(took_us < UINT32_MAX ? took_us : UINT32_MAX);
+    bool failed = persist_machine_failed(replica);
+    if (!failed && b.count > 0) {
+        struct entry_writer writer;
+        entry_begin(&writer, b.entry_bytes, time_ms, b.count);
+        for (const struct part *part = b.parts; part < b.parts + b.count; part++)
+            entry_add(&writer,
+                      part->bytes ? bytes_borrow(b.replacements.data + part->begin, part->bytes)
+                                  : part->request->command,
+                      part->request->in_session);
+        entry = entry_end(&writer);
+        *count = b.count;
+    }
+    wire_writer_deinit(&b.replacements);
+    mem_free(b.parts);
+    if (!failed && b.count == 0 && !b.has_taken_out) {
+        busy_expect(replica->host, resolver->long_ms);
+        replica_signal(replica);
+    }
+    return entry;
+}

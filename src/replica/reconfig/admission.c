@@ -1,0 +1,276 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/reconfig/admission.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "obs/log.h"
+#include "replica/fence.h"
+#include "replica/reconfig/keys.h"
+#include "replica/state/replica.h"
+#include "skein/error.h"
+#include "skein/shard.h"
+
+#define CREDENTIAL_ENDORSEMENT 1
+#define CREDENTIAL_TICKET 2
+#define CREDENTIAL_USED_TICKET 3
+#define SECOND_NS UINT64_C(1000000000)
+
+_Static_assert(2 + LINK_HELLO_BYTES_MAX + 2 + REPLICA_PLACE_BYTES + TICKET_BYTES_MAX <=
+                   LINK_KEYED_HELLO_BYTES_MAX,
+               "the longest ticket fits into a hello");
+
+/* What the previous key signs. */
+static void
+put_succession(struct wire_writer *out, const struct host *host, uint32_t node,
+               const struct skein_public_key *successor)
+{
+    static const char context[] = "skein successor";
+    wire_put_raw(out, context, sizeof context - 1);
+    wire_put_u32(out, node);
+    wire_put_raw(out, successor->bytes, sizeof successor->bytes);
+    wire_put_raw(out, host->identity.name, strlen(host->identity.name));
+}
+
+void
+admission_credential(void *owner, struct wire_writer *out)
+{
+    struct host *host = owner;
+    const struct replica_keys *own = host->keys.own;
+    bool was_let_in = host->identity.let_in_index || host->groups[0]->removal.was_member;
+    if (host->keys.ticket.count && !was_let_in) {
+        char place[REPLICA_PLACE_BYTES];
+        replica_place_format(roster_find(&host->keys.given, host->options.node), place);
+        wire_put_u8(out, CREDENTIAL_TICKET);
+        wire_put_u8(out, (uint8_t)strlen(place));
+        wire_put_raw(out, place, strlen(place));
+        wire_put_raw(out, host->keys.ticket.data, host->keys.ticket.count);
+    } else if (replica_key_is_set(&own->previous)) {
+        struct wire_writer body = {0};
+        put_succession(&body, host, host->options.node, &own->key);
+        wire_put_u8(out, CREDENTIAL_ENDORSEMENT);
+        own->sign(own, true, body.data, body.count, wire_put_space(out, SKEIN_SIGNATURE_BYTES));
+        wire_writer_deinit(&body);
+    } else if (host->keys.ticket.count) {
+        wire_put_u8(out, CREDENTIAL_USED_TICKET);
+        wire_put_raw(out, host->keys.ticket.data, host->keys.ticket.count);
+    }
+}
+
+bool
+admission_vouches(const struct host *host, const uint8_t cluster[16], struct bytes credential)
+{
+    const struct replica_keys *own = host->keys.own;
+    struct ticket ticket;
+    if (!own || credential.count == 0 || credential.data[0] != CREDENTIAL_USED_TICKET)
+        return false;
+    struct bytes data = bytes_borrow(credential.data + 1, credential.count - 1);
+    return ticket_decode(data, &ticket) == 0 &&
+           memcmp(ticket.cluster, cluster, sizeof ticket.cluster) == 0 &&
+           ticket_is_signed_by(data, &own->key, own->verify);
+}
+
+static bool
+is_endorsed(const struct host *host, const struct replica_peer *member,
+            const struct skein_public_key *key, const uint8_t *signature)
+{
+    struct wire_writer body = {0};
+    put_succession(&body, host, member->node, key);
+    bool good = replica_key_is_set(&member->key) &&
+                host->keys.own->verify(&member->key, body.data, body.count, signature);
+    wire_writer_deinit(&body);
+    return good;
+}
+
+static enum link_verdict
+check_ticket(const struct host *host, uint32_t node, struct bytes data, struct ticket *out_ticket)
+{
+    const struct roster *roster = members_roster(host->groups[0]);
+    if (ticket_decode(data, out_ticket) < 0 || out_ticket->invited.node != node ||
+        memcmp(out_ticket->cluster, host->identity.map.cluster, sizeof out_ticket->cluster) != 0)
+        return LINK_TICKET_INVALID;
+    const struct replica_peer *issuer = roster_find(roster, out_ticket->issuer);
+    if (!issuer || !ticket_is_signed_by(data, &issuer->key, host->keys.own->verify))
+        return LINK_TICKET_INVALID;
+    if (roster_ticket_is_used(roster, out_ticket->id))
+        return LINK_TICKET_USED;
+    if (skein_wall_ns() / SECOND_NS >= out_ticket->expiry_s)
+        return LINK_TICKET_EXPIRED;
+    return roster_find(roster, node) ? LINK_TICKET_CONFLICT : LINK_WELCOME;
+}
+
+/*
+ * Only the leader judges a ticket. It has applied every earlier change and runs one change at a
+ * time, so it cannot redeem a ticket twice.
+ */
+static enum link_verdict
+redeem(struct host *host, uint32_t node, const struct skein_public_key *key, struct wire_reader in)
+{
+    struct replica *first = host->groups[0];
+    struct ticket ticket;
+    struct replica_change change = {.kind = REPLICA_ADD_LEARNER, .peer_count = 1};
+    struct replica_peer *peer = &change.peers[0];
+    char place[256], why[512];
+    uint64_t id;
+    if (!replica_leads(first))
+        return LINK_NOT_YET;
+    uint8_t place_bytes = wire_get_u8(&in);
+    const uint8_t *text = wire_get_raw(&in, place_bytes);
+    if (in.failed)
+        return LINK_TICKET_INVALID;
+    enum link_verdict verdict =
+        check_ticket(host, node, bytes_borrow(in.at, wire_left(&in)), &ticket);
+    if (verdict != LINK_WELCOME)
+        return verdict;
+    *peer = ticket.invited;
+    snprintf(place, sizeof place, "%.*s", place_bytes, (const char *)text);
+    if (peer->addr.port == 0 && replica_place_parse(place, peer, why) < 0)
+        return LINK_TICKET_INVALID;
+    if (!keys_may_change(host))
+        return LINK_NOT_YET;
+    peer->key = *key;
+    peer->ticket = ticket.id;
+    peer->to_promote = !ticket.learner;
+    int rc = replica_change_begin(first, &change, &id, why);
+    if (rc < 0)
+        return rc == -SKEIN_EINVALID ? LINK_TICKET_CONFLICT : LINK_NOT_YET;
+    obs_log(OBS_INFO, "replica", "redeeming a ticket", "node=%u for=%u key=%s addr=%s",
+            host->options.node, node, skein_public_key_format(key, why),
+            replica_place_format(peer, place));
+    return LINK_WELCOME;
+}
+
+enum link_verdict
+admission_judge(void *owner, uint32_t node, const struct skein_public_key *key,
+                struct bytes credential)
+{
+    struct host *host = owner;
+    struct wire_reader in = wire_reader_of(credential.data, credential.count);
+    uint8_t kind = wire_get_u8(&in);
+    if (host->failure < 0 || host->ending)
+        return LINK_NOT_YET;
+    if (kind == CREDENTIAL_TICKET)
+        return redeem(host, node, key, in);
+    bool born = host->genesis.state != GENESIS_UNBORN;
+    const struct replica_peer *member = roster_find(born ? &host->known : &host->keys.given, node);
+    if (!member)
+        return LINK_WRONG_NODE;
+    bool endorsed = kind == CREDENTIAL_ENDORSEMENT && wire_left(&in) == SKEIN_SIGNATURE_BYTES &&
+                    is_endorsed(host, member, key, in.at);
+    return endorsed ? LINK_WELCOME : LINK_WRONG_KEY;
+}
+
+void
+admission_on_ticket_refused(void *owner, uint32_t node, enum link_verdict verdict)
+{
+    struct host *host = owner;
+    if (host->keys.ticket.count && host->groups[0]->applied_index == 0)
+        host_fail(host, -SKEIN_EREFUSED,
+                  "node %u, the leader, does not admit this node: %s; get a new ticket with skein "
+                  "cluster invite, and start with an empty data directory",
+                  node, link_verdict_text(verdict));
+}
+
+bool
+replica_has_key(const struct replica *replica)
+{
+    return replica->host->keys.own != NULL;
+}
+
+/* ---- issuing ---- */
+
+static bool
+is_data_node(const struct host *host, uint32_t node)
+{
+    struct fence_guard *guard = host->groups[0]->fence.guard;
+    return guard && guard->is_taken(guard, node);
+}
+
+/* Above the members and the last invitation, so that several tickets can be out at once. */
+static uint32_t
+next_number(const struct host *host, const struct roster *roster)
+{
+    uint32_t node = roster->peers[roster->count - 1].node;
+    if (host->keys.last_invited > node)
+        node = host->keys.last_invited;
+    do
+        node = node % UINT16_MAX + 1;
+    while (roster_find(roster, node) || is_data_node(host, node));
+    return node;
+}
+
+/* The wall clock keeps the ids of different leaders apart; the maximum allows for a slow clock. */
+static uint64_t
+next_id(const struct host *host, const struct roster *roster)
+{
+    uint64_t id = host->keys.last_ticket > roster->ticket_floor ? host->keys.last_ticket
+                                                                : roster->ticket_floor;
+    for (uint32_t i = 0; i < roster->count; i++)
+        if (roster->peers[i].ticket > id)
+            id = roster->peers[i].ticket;
+    return skein_wall_ns() > id ? skein_wall_ns() : id + 1;
+}
+
+static const char *
+object(const struct host *host, const struct replica_invitation *invitation)
+{
+    const struct roster *roster = members_roster(host->groups[0]);
+    const struct replica_peer *self = roster_find(roster, host->options.node);
+    if (is_data_node(host, invitation->invited.node))
+        return "a data node has that number; choose another";
+    if (!host->keys.own || !self || !replica_key_is_set(&self->key))
+        return "tickets need a cluster whose members have keys (see skein-keys(7))";
+    if (!skein_public_key_equal(&self->key, &host->keys.own->key))
+        return "the leader's new key is not recorded yet: try again";
+    if (invitation->valid_s == 0 || invitation->valid_s > REPLICA_TICKET_VALID_S_MAX)
+        return "a ticket is valid for 1 second to 30 days";
+    if (replica_key_is_set(&invitation->invited.key))
+        return "a ticket names no key: a node whose key is known needs only skein cluster add";
+    if (roster->count == REPLICA_NODES_MAX)
+        return "the cluster is full: remove a member first";
+    for (uint32_t i = 0; i < roster->count; i++)
+        if (roster->peers[i].node == invitation->invited.node ||
+            roster_same_place(&roster->peers[i], &invitation->invited))
+            return "a member has that number or address already";
+    return NULL;
+}
+
+int
+replica_invite(struct replica *replica, const struct replica_invitation *invitation,
+               struct wire_writer *out_ticket, char out_why[512])
+{
+    struct host *host = replica->host;
+    const struct roster *roster = members_roster(host->groups[0]);
+    if (!replica_leads(host->groups[0])) {
+        snprintf(out_why, 512, "this node does not lead");
+        return -SKEIN_ENOTLEADER;
+    }
+    const char *objection = object(host, invitation);
+    if (objection) {
+        snprintf(out_why, 512, "%s", objection);
+        return -SKEIN_EINVALID;
+    }
+    struct ticket ticket = {.group_count = host->group_count,
+                            .id = next_id(host, roster),
+                            .expiry_s = skein_wall_ns() / SECOND_NS + invitation->valid_s,
+                            .learner = invitation->learner,
+                            .over_tcp = host->keys.own->over_tcp,
+                            .issuer = host->options.node,
+                            .invited = invitation->invited,
+                            .members.count = roster->count};
+    if (ticket.invited.node == 0)
+        ticket.invited.node = host->keys.last_invited = next_number(host, roster);
+    memcpy(ticket.cluster, host->identity.map.cluster, sizeof ticket.cluster);
+    memcpy(ticket.name, host->identity.name, sizeof ticket.name);
+    for (uint32_t i = 0; i < roster->count; i++) {
+        ticket.members.peers[i] = roster->peers[i];
+        ticket.members.peers[i].ticket = 0;
+        ticket.members.peers[i].to_promote = false;
+    }
+    host->keys.last_ticket = ticket.id;
+    ticket_encode(out_ticket, &ticket, host->keys.own);
+    obs_log(OBS_INFO, "replica", "ticket issued", "node=%u for=%u valid_s=%" PRIu64,
+            host->options.node, ticket.invited.node, invitation->valid_s);
+    return 0;
+}

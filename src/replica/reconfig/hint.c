@@ -1,0 +1,74 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/reconfig/hint.h"
+
+#include <string.h>
+
+#include "replica/membership/member_change.h"
+#include "replica/reconfig/members.h"
+#include "replica/send/outbox.h"
+#include "replica/state/replica.h"
+#include "skein/shard.h"
+
+/* It comes again for as long as it is needed. Whoever is in it counts as known here, and a node
+ * that was removed meanwhile, and does not know, is not refused before that is over. */
+#define HINT_NS (10000 * UINT64_C(1000000))
+
+static uint32_t
+leader_of(const struct replica *replica)
+{
+    return replica->raft ? replica_raft_node(raft_leader(replica->raft)) : 0;
+}
+
+void
+hint_answer(struct host *host, uint32_t to)
+{
+    struct wire_writer out = {0};
+    const struct replica *first = host->groups[0];
+    if (roster_is_plain(members_roster(first)))
+        envelope_put_roster(&out, host->identity.map.cluster, members_roster(first));
+    else if (first->roster.count)
+        envelope_put_roster_at(&out, host->identity.map.cluster, first->applied_index,
+                               &first->roster);
+    else
+        return; /* the members have never changed */
+    (void)!outbox_send_writer(host, to, &out);
+    wire_writer_deinit(&out);
+}
+
+void
+hint_offer(struct host *host, struct roster roster)
+{
+    uint64_t now_ns = skein_now_ns();
+    if (!members_lonely(host->groups[0], now_ns))
+        return;
+    roster_put_missing(&roster, &host->hint.nodes);
+    host->hint.nodes = roster;
+    host->hint.until_ns = now_ns + HINT_NS;
+    members_sync_peers(host);
+}
+
+void
+hint_on_message(struct host *host, uint32_t from, struct bytes message)
+{
+    uint8_t cluster[16];
+    struct roster roster;
+    if (envelope_get_roster(message, cluster, &roster) < 0) {
+        host->counters.undecodable_dropped++;
+        return;
+    }
+    if (memcmp(cluster, host->identity.map.cluster, sizeof cluster) == 0)
+        hint_offer(host, roster);
+}
+
+void
+hint_tick(struct host *host, uint64_t now_ns)
+{
+    if (host->hint.nodes.count == 0 || now_ns < host->hint.until_ns)
+        return;
+    uint32_t leader = leader_of(host->groups[0]);
+    if (roster_find(&host->hint.nodes, leader) &&
+        !roster_find(members_roster(host->groups[0]), leader))
+        return;
+    host->hint.nodes.count = 0;
+    members_sync_peers(host);
+}

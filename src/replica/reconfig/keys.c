@@ -1,0 +1,306 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/reconfig/keys.h"
+
+#include <string.h>
+
+#include "net/addr.h"
+#include "obs/log.h"
+#include "replica/reconfig/members.h"
+#include "replica/state/replica.h"
+#include "skein/error.h"
+#include "skein/shard.h"
+
+/* Whoever began a membership change polls for its result, which the next change overwrites. */
+#define AFTER_CHANGE_NS UINT64_C(500000000)
+/* Peers that replay their logs list outdated keys for a moment. */
+#define REFUSED_NS UINT64_C(3000000000)
+
+void
+keys_init(struct host *host)
+{
+    struct host_keys *keys = &host->keys;
+    keys->own = host->link ? host->link->keys : NULL;
+    if (host->options.ticket.count)
+        keys->ticket = bytes_copy(host->options.ticket.data, host->options.ticket.count);
+    host->options.ticket = (struct bytes){0};
+    if (!keys->own)
+        return;
+    keys->given = host->configured;
+    for (uint32_t i = 0; i < keys->given.count; i++) {
+        struct replica_peer *given = &keys->given.peers[i], *listed = &host->configured.peers[i];
+        if (given->node == host->options.node) {
+            given->key = keys->own->key;
+            /* During a rotation the others know the previous key, until the log says otherwise. */
+            bool rotating = replica_key_is_set(&keys->own->previous);
+            listed->key = rotating ? keys->own->previous : keys->own->key;
+        }
+        /* Some members may still run without their key. A membership change, which copies this
+         * list into the log, must not lock them out. */
+        if (keys->own->migrating)
+            listed->key = (struct skein_public_key){{0}};
+    }
+}
+
+void
+keys_deinit(struct host *host)
+{
+    bytes_unref(&host->keys.ticket);
+}
+
+/* The name is taken only if it stands for the address that the roster has. */
+static void
+fill_in(struct replica_peer *peer, const struct replica_peer *given)
+{
+    peer->key = given->key;
+    if (!peer->host[0] && peer->addr.port == given->addr.port &&
+        memcmp(peer->addr.ip, given->addr.ip, sizeof peer->addr.ip) == 0)
+        memcpy(peer->host, given->host, sizeof peer->host);
+}
+
+static bool
+is_catching_up(const struct host *host)
+{
+    return host->keys.own && host->groups[0]->phase == REPLICA_JOINING;
+}
+
+void
+keys_complete(struct host *host, struct roster *peers)
+{
+    struct host_keys *keys = &host->keys;
+    bool behind = keys->newer_index > host->groups[0]->applied_index;
+    /* A new disk replays rosters that are older than the list that it was started with. */
+    keys->catching_up = is_catching_up(host);
+    if (behind)
+        roster_put_missing(peers, &keys->newer);
+    if (keys->catching_up)
+        roster_put_missing(peers, &host->configured);
+    for (uint32_t i = 0; i < peers->count; i++) {
+        struct replica_peer *peer = &peers->peers[i];
+        const struct replica_peer *given = roster_find(&keys->given, peer->node);
+        const struct replica_peer *newer = behind ? roster_find(&keys->newer, peer->node) : NULL;
+        if (newer)
+            *peer = *newer;
+        peer->key_unrecorded = !replica_key_is_set(&peer->key);
+        if (given && replica_key_is_set(&given->key) &&
+            (peer->key_unrecorded || (keys->catching_up && !newer)))
+            fill_in(peer, given);
+    }
+}
+
+void
+keys_on_roster(struct host *host, struct bytes message)
+{
+    uint8_t cluster[16];
+    uint64_t index;
+    struct roster roster;
+    if (envelope_get_roster_at(message, cluster, &index, &roster) < 0) {
+        host->counters.undecodable_dropped++;
+        return;
+    }
+    if (memcmp(cluster, host->identity.map.cluster, sizeof cluster) != 0 ||
+        index <= host->keys.newer_index || index <= host->groups[0]->applied_index)
+        return;
+    host->keys.newer = roster;
+    host->keys.newer_index = index;
+    members_sync_peers(host);
+}
+
+bool
+keys_revokes(const struct roster *before, const struct roster *after)
+{
+    for (uint32_t i = 0; i < before->count; i++) {
+        const struct replica_peer *old = &before->peers[i], *now = roster_find(after, old->node);
+        if (!now || !skein_public_key_equal(&old->key, &now->key))
+            return true;
+    }
+    return false;
+}
+
+void
+keys_on_revoked(struct replica *replica)
+{
+    if (replica->host->keys.own)
+        replica_want_checkpoint(replica);
+}
+
+const char *
+keys_object(const struct host *host, const struct replica_peer *peer, bool is_member)
+{
+    const struct replica_keys *own = host->keys.own;
+    if (replica_key_is_set(&peer->key))
+        return own ? NULL
+                   : "node %u has a key, but this cluster talks plaintext: move it to keys first";
+    if (!own || own->migrating || is_member)
+        return NULL;
+    const struct replica_peer *self = roster_find(&host->keys.given, host->options.node);
+    if (net_addr_is_loopback(&peer->addr) && net_addr_is_loopback(&self->addr))
+        return NULL;
+    return "node %u needs a key, as the other members have: give it as NODE=KEY@ADDR:PORT, or let "
+           "it join with a ticket (skein cluster invite)";
+}
+
+/* ---- the leader's own changes ---- */
+
+bool
+keys_may_change(const struct host *host)
+{
+    const struct replica *first = host->groups[0];
+    return replica_leads(first) && !host->stopping && !raft_config_joint(&first->config) &&
+           first->change.status.state != REPLICA_CHANGE_RUNNING &&
+           skein_now_ns() >= host->keys.next_look_ns;
+}
+
+/* The link reports a key other than the listed one only if the listed one has endorsed it. */
+static bool
+proved_key(struct host *host, const struct replica_peer *peer, struct skein_public_key *out_key)
+{
+    const struct replica_keys *own = host->keys.own;
+    if (peer->node != host->options.node)
+        return members_answers(host->groups[0], peer->node) &&
+               host->link->ops->peer_key(host->link, peer->node, out_key);
+    *out_key = own->key;
+    return !replica_key_is_set(&peer->key) || skein_public_key_equal(&peer->key, &own->previous);
+}
+
+/* Recording a key ends plaintext with that member, so nothing is recorded before each of them has
+ * shown that its encrypted connection works. */
+static bool
+record_keys(struct host *host, struct roster *target)
+{
+    struct skein_public_key proved;
+    uint32_t count = 0;
+    for (int pass = 0; pass < 2; pass++)
+        for (uint32_t i = 0; i < target->count; i++) {
+            struct replica_peer *peer = &target->peers[i];
+            const struct replica_peer *given = roster_find(&host->keys.given, peer->node);
+            if (replica_key_is_set(&peer->key) || !given || !replica_key_is_set(&given->key))
+                continue;
+            if (pass == 0 && !proved_key(host, peer, &proved))
+                return false;
+            if (pass == 1)
+                fill_in(peer, given);
+            count++;
+        }
+    return count > 0;
+}
+
+static bool
+rotate_keys(struct host *host, struct roster *target)
+{
+    bool changed = false;
+    for (uint32_t i = 0; i < target->count; i++) {
+        struct replica_peer *peer = &target->peers[i];
+        struct skein_public_key proved;
+        if (!replica_key_is_set(&peer->key) || !proved_key(host, peer, &proved) ||
+            skein_public_key_equal(&peer->key, &proved))
+            continue;
+        peer->key = proved;
+        changed = true;
+    }
+    return changed;
+}
+
+static bool
+promote_invited(const struct replica *first, struct roster *target,
+                uint8_t roles[REPLICA_NODES_MAX])
+{
+    for (uint32_t i = 0; i < target->count; i++) {
+        struct replica_peer *peer = &target->peers[i];
+        if (!peer->to_promote || !members_answers(first, peer->node))
+            continue;
+        peer->to_promote = false;
+        roles[i] = RAFT_VOTER;
+        return true;
+    }
+    return false;
+}
+
+/* A change waits for a disk of every member, and would block the operator's changes meanwhile. */
+static bool
+all_have_disks(const struct replica *first, const struct roster *roster)
+{
+    for (uint32_t i = 0; i < roster->count; i++)
+        if (members_find(first, roster->peers[i].node) < 0)
+            return false;
+    return true;
+}
+
+static void
+begin_due_change(struct host *host)
+{
+    struct replica *first = host->groups[0];
+    struct roster target;
+    uint8_t roles[REPLICA_NODES_MAX] = {0};
+    members_present(first, &target, roles);
+    if (!all_have_disks(first, &target))
+        return;
+    const char *what = rotate_keys(host, &target)               ? "recording a rotated key"
+                       : record_keys(host, &target)             ? "recording the members' keys"
+                       : promote_invited(first, &target, roles) ? "promoting an invited node"
+                                                                : NULL;
+    if (!what)
+        return;
+    obs_log(OBS_INFO, "replica", what, "node=%u", host->options.node);
+    (void)members_begin(first, &target, roles, false);
+}
+
+static void
+check_keyless(struct host *host)
+{
+    const struct replica *first = host->groups[0];
+    const struct replica_peer *self = roster_find(&first->roster, host->options.node);
+    if (first->phase == REPLICA_RUNNING && self && replica_key_is_set(&self->key))
+        host_fail(host, -SKEIN_EIDENTITY,
+                  "%.300s: the member list has a key for node %u, so its peers refuse plaintext; "
+                  "start it with that key (--key)",
+                  host->data_dir, host->options.node);
+}
+
+void
+keys_on_refused(void *owner, uint32_t node)
+{
+    struct peer *peer = host_peer(owner, node);
+    if (peer)
+        peer->key_refused_ns = skein_now_ns();
+}
+
+/* The directory cannot judge the key, which may have been replaced while this node was down. */
+static void
+check_refusals(struct host *host, uint64_t now_ns)
+{
+    const struct replica *first = host->groups[0];
+    uint32_t other_count = 0, refused_count = 0;
+    if (!first->raft || host->rival.is_first_start || now_ns - host->started_ns < REFUSED_NS)
+        return;
+    for (const struct peer *peer = host->peers; peer < host->peers + host->peer_count; peer++) {
+        if (peer->heard_ns)
+            return;
+        other_count += !peer->gone;
+        refused_count +=
+            !peer->gone && peer->key_refused_ns + REFUSED_NS > now_ns && peer->key_refused_ns;
+    }
+    if (refused_count > other_count / 2)
+        host_fail(host, -SKEIN_EIDENTITY,
+                  "%.200s: the members list %s key for node %u. Start it with the key that skein "
+                  "cluster members shows (--key), or give that one as --previous-key. If it is "
+                  "lost, first run skein cluster add %u=NEWKEY@ADDR:PORT --wait",
+                  host->data_dir, host->keys.own ? "another" : "a", host->options.node,
+                  host->options.node);
+}
+
+void
+keys_tick(struct host *host, uint64_t now_ns)
+{
+    const struct replica *first = host->groups[0];
+    check_refusals(host, now_ns);
+    if (!host->keys.own) {
+        check_keyless(host);
+        return;
+    }
+    if (host->keys.catching_up != is_catching_up(host))
+        members_sync_peers(host);
+    if (first->change.status.state == REPLICA_CHANGE_RUNNING)
+        host->keys.next_look_ns = now_ns + AFTER_CHANGE_NS;
+    else if (first->edition.log >= REPLICA_EDITION_KEYS && keys_may_change(host))
+        begin_due_change(host);
+}

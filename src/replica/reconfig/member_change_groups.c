@@ -1,0 +1,179 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/reconfig/member_change_groups.h"
+
+#include <string.h>
+
+#include "base/mutation.h"
+#include "obs/log.h"
+#include "replica/reconfig/members.h"
+#include "replica/request/reads.h"
+#include "replica/state/replica.h"
+#include "skein/shard.h"
+
+/* Between two tries of what was refused at once. */
+#define RETRY_NS (1000 * UINT64_C(1000000))
+
+static struct replica *
+first_of(const struct replica *replica)
+{
+    return replica->host->groups[0];
+}
+
+/* Whether @other has the same nodes with the same roles, also in its log. */
+static bool
+is_as(const struct replica *first, const struct replica *other)
+{
+    struct roster roster, others;
+    uint8_t roles[REPLICA_NODES_MAX], others_roles[REPLICA_NODES_MAX];
+    if (!roster_equal(&first->roster, &other->roster) || raft_config_joint(&first->config) ||
+        raft_config_joint(&other->config))
+        return false;
+    members_present(first, &roster, roles);
+    members_present(other, &others, others_roles);
+    for (uint32_t i = 0; i < other->config.count; i++)
+        if (!roster_find(&roster, replica_raft_node(other->config.ids[i])))
+            return false;
+    return memcmp(roles, others_roles, roster.count * sizeof roles[0]) == 0;
+}
+
+static bool
+may_follow(const struct replica *replica)
+{
+    return replica->group != 0 && first_of(replica)->roster.count && replica_is_leader(replica) &&
+           replica->applied_term == raft_term(replica->raft) && replica->phase != REPLICA_FAILED;
+}
+
+/* A tick asks that of each group that is led here: it is compared when one of the two has changed.
+ */
+static bool
+is_as_first(struct replica *replica)
+{
+    const struct replica *first = first_of(replica);
+    uint32_t count = first->follow.configured_count + replica->follow.configured_count;
+    if (replica->follow.same_count != count && is_as(first, replica))
+        replica->follow.same_count = count;
+    return replica->follow.same_count == count;
+}
+
+bool
+members_must_follow(struct replica *replica)
+{
+    return may_follow(replica) && !is_as_first(replica);
+}
+
+static bool
+is_under_way(const struct replica *replica, const struct member_change *wanted, uint64_t now_ns)
+{
+    const struct member_change *change = &replica->change;
+    if (change->status.state == REPLICA_CHANGE_RUNNING)
+        return roster_equal(&change->target, &wanted->target) &&
+               memcmp(change->target_roles, wanted->target_roles, sizeof wanted->target_roles) == 0;
+    return change->status.state == REPLICA_CHANGE_FAILED && change->term == wanted->term &&
+           now_ns < change->moved_ns + RETRY_NS;
+}
+
+/*
+ * What the first group's members are is proven once in each term, behind all that earlier leaders
+ * have done: this replica of the first group then knows as much as they did, and never knows less
+ * later. So no group goes back to members that it has left.
+ */
+void
+members_follow(struct replica *replica, uint64_t now_ns)
+{
+    struct replica *first = first_of(replica);
+    if (!members_must_follow(replica))
+        return;
+    if (replica->follow.led_term != raft_term(replica->raft)) {
+        replica->follow.led_term = raft_term(replica->raft);
+        replica->follow.led_boot_ns = skein_boot_ns();
+    }
+    if (raft_config_joint(&first->config) ||
+        !reads_prove(first, replica->follow.led_boot_ns, now_ns))
+        return;
+    struct member_change wanted = {.term = raft_term(replica->raft), .moved_ns = now_ns};
+    members_present(first, &wanted.target, wanted.target_roles);
+    if (is_under_way(replica, &wanted, now_ns))
+        return;
+    wanted.status.id = skein_random() | 1;
+    wanted.status.state = REPLICA_CHANGE_RUNNING;
+    replica->change = wanted;
+    obs_log(OBS_INFO, "replica", "follows the first group's members", "node=%u group=%u nodes=%u",
+            replica->host->options.node, replica->group, wanted.target.count);
+    members_sync_peers(replica->host);
+}
+
+void
+members_wake_followers(struct host *host)
+{
+    for (uint32_t i = 1; i < host->group_count; i++) {
+        struct replica *replica = host->groups[i];
+        if (replica->awake || !members_must_follow(replica))
+            continue;
+        raft_wake(replica->raft);
+        replica_signal(replica);
+    }
+}
+
+/* Whether none of those that are to be removed by @changes has a vote in @other. */
+static bool
+lets_go(const struct replica *other, const struct raft_change *changes, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        int at = members_find(other, replica_raft_node(changes[i].node));
+        /* A witness cannot become a learner first. It leads no group, and keeps running while one
+         * counts on its vote. */
+        if (at >= 0 && (other->config.roles[at] & (RAFT_VOTER | RAFT_OUTGOING)) &&
+            !witness_is(changes[i].node))
+            return false;
+    }
+    return !raft_config_joint(&other->config);
+}
+
+/*
+ * The first one of which it is not proven that it has gone as far as the first group may go now: to
+ * remove those of @changes; without any, to have the same members. 0: none.
+ */
+static uint32_t
+find_behind(struct replica *first, const struct raft_change *changes, uint32_t count,
+            uint64_t now_ns)
+{
+    struct member_change *change = &first->change;
+    uint32_t behind = 0;
+    if (!change->settled_boot_ns)
+        change->settled_boot_ns = skein_boot_ns();
+    for (uint32_t i = first->host->group_count - 1; i > 0; i--) {
+        struct replica *other = first->host->groups[i];
+        bool is_ready = count ? lets_go(other, changes, count) : is_as(first, other);
+        if (!is_ready || !reads_prove(other, change->settled_boot_ns, now_ns))
+            behind = i;
+    }
+    return behind;
+}
+
+uint32_t
+members_take_stage(struct replica *first, struct raft_change *changes, uint32_t *count,
+                   struct roster *roster, uint64_t now_ns)
+{
+    uint32_t kept = 0;
+    if (mutation_on(MUTATION_REMOVED_TOO_SOON))
+        return 0;
+    for (uint32_t i = 0; i < *count; i++) {
+        if (changes[i].type == RAFT_CHANGE_REMOVE && !witness_is(changes[i].node) &&
+            raft_config_is(&first->config, changes[i].node, RAFT_VOTER))
+            changes[i].type = RAFT_CHANGE_ADD_LEARNER;
+        if (changes[i].type != RAFT_CHANGE_REMOVE)
+            changes[kept++] = changes[i];
+    }
+    if (kept == 0 && *count == 0 && !roster_equal(members_roster(first), roster))
+        return 0; /* somebody has another address */
+    if (kept == 0)
+        return find_behind(first, changes, *count, now_ns);
+    *count = kept;
+    for (uint32_t i = 0; i < first->config.count; i++) {
+        uint32_t node = replica_raft_node(first->config.ids[i]);
+        const struct replica_peer *known = roster_find(members_roster(first), node);
+        if (known && !roster_find(roster, node))
+            (void)roster_put(roster, known); /* old and new ones together are within the limit */
+    }
+    return 0;
+}

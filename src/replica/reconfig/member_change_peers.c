@@ -1,0 +1,354 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The nodes that this one talks to, kept to the roster; and a node that is none any more. */
+#include "base/mutation.h"
+#include "obs/log.h"
+#include "raft/codec.h"
+#include "replica/membership/member_change.h"
+#include "replica/reconfig/keys.h"
+#include "replica/reconfig/member_change_groups.h"
+#include "replica/reconfig/members.h"
+#include "replica/reconfig/removal.h"
+#include "replica/request/forward.h"
+#include "replica/request/reads.h"
+#include "replica/request/request.h"
+#include "replica/state/replica.h"
+#include "skein/error.h"
+#include "skein/shard.h"
+
+#include <inttypes.h>
+
+/* Who was removed is still to hear of it: so many election timeouts. */
+#define LINGER_TIMEOUTS 4u
+/* Without a leader for so many election timeouts, refusals by others are believed. */
+#define LONELY_TIMEOUTS 20u
+
+static uint64_t
+timeouts_ns(const struct host *host, uint32_t count)
+{
+    return count * host->options.election_ticks * host->options.tick_ns;
+}
+
+static void
+forget_peer(struct host *host, struct peer *peer)
+{
+    if (host->link->ops->drop_peer)
+        host->link->ops->drop_peer(host->link, peer->node);
+    for (uint32_t i = 0; i < host->group_count; i++)
+        forward_lost(host->groups[i], peer->node);
+    peer->gone = true;
+    obs_log(OBS_INFO, "replica", "no peer any more", "node=%u peer=%u", host->options.node,
+            peer->node);
+}
+
+/* Nothing is under way for the peer that was in @slot. */
+static bool
+is_idle(const struct host *host, uint32_t slot)
+{
+    for (uint32_t i = 0; i < host->group_count; i++)
+        if (host->groups[i]->views[slot].send)
+            return false;
+    return true;
+}
+
+/* A slot for @node: its own, an empty one, or one of a node that is gone. */
+static struct peer *
+slot_for(struct host *host, uint32_t node)
+{
+    struct peer *free_slot = NULL;
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        if (host->peers[i].node == node)
+            return &host->peers[i];
+        if (host->peers[i].gone && is_idle(host, i))
+            free_slot = &host->peers[i];
+    }
+    if (host->peer_count < REPLICA_NODES_MAX) {
+        free_slot = &host->peers[host->peer_count++];
+        *free_slot = (struct peer){.gone = true};
+    }
+    return free_slot;
+}
+
+static void
+take_peer(struct host *host, const struct replica_peer *wanted)
+{
+    struct peer *peer = slot_for(host, wanted->node);
+    if (!peer)
+        return; /* a change of members keeps old and new ones within the limit */
+    if (peer->gone && peer->node != wanted->node) {
+        host_peer_deinit(peer);
+        *peer = (struct peer){.node = wanted->node};
+        for (uint32_t i = 0; i < host->group_count; i++)
+            read_round_on_lost(host->groups[i], (uint32_t)(peer - host->peers));
+    }
+    peer->gone = false;
+    peer->leaving_ns = 0;
+    int rc = host->link->ops->set_peer ? host->link->ops->set_peer(host->link, wanted) : 0;
+    if (rc < 0)
+        obs_log(OBS_ERROR, "replica", "no way to a peer", "node=%u peer=%u error=%s",
+                host->options.node, wanted->node, skein_error_name(rc));
+}
+
+/* They are spoken to as long as there is room. */
+static void
+drop_left_behind(struct host *host)
+{
+    uint32_t node = host->former.left_behind.peers[host->former.left_behind.count - 1].node;
+    struct peer *peer = host_peer(host, node);
+    roster_drop(&host->former.left_behind, node);
+    if (peer && !roster_find(&host->known, node))
+        forget_peer(host, peer);
+}
+
+void
+members_sync_peers(struct host *host)
+{
+    struct roster all = {0};
+    uint32_t nodes[REPLICA_NODES_MAX];
+    if (!host->link_started || host->genesis.state == GENESIS_UNBORN)
+        return;
+    for (uint32_t i = 0; i < host->group_count; i++) {
+        const struct replica *replica = host->groups[i];
+        roster_put_missing(&all, members_roster(replica));
+        if (replica->change.status.state == REPLICA_CHANGE_RUNNING)
+            roster_put_missing(&all, &replica->change.target);
+    }
+    roster_put_missing(&all, &host->hint.nodes);
+    keys_complete(host, &all);
+    host->known = all;
+    while (all.count + host->former.left_behind.count > REPLICA_NODES_MAX)
+        drop_left_behind(host);
+    for (uint32_t i = 0; i < all.count; i++) {
+        nodes[i] = all.peers[i].node;
+        if (nodes[i] != host->options.node)
+            take_peer(host, &all.peers[i]);
+    }
+    genesis_set_nodes(&host->genesis, nodes, all.count);
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        struct peer *peer = &host->peers[i];
+        if (peer->gone || roster_find(&all, peer->node) || peer->leaving_ns ||
+            roster_find(&host->former.left_behind, peer->node))
+            continue;
+        /* A removed member that the options still name must not get in at every restart. */
+        if (host->keys.own && !host->started_ns)
+            forget_peer(host, peer);
+        else
+            peer->leaving_ns = skein_deadline_in(timeouts_ns(host, LINGER_TIMEOUTS));
+    }
+}
+
+/* The joint one's roster holds those who go, too: until it is left they decide with the others. */
+static void
+drop_gone(struct replica *replica, const struct raft_config *before)
+{
+    if (!raft_config_joint(before) || raft_config_joint(&replica->config))
+        return;
+    for (uint32_t i = 0; i < before->count; i++) {
+        uint32_t node = replica_raft_node(before->ids[i]);
+        if (members_find(replica, node) < 0) {
+            roster_drop(&replica->roster, node);
+            keys_on_revoked(replica);
+        }
+    }
+}
+
+void
+members_apply_roster(struct replica *replica, const struct raft_entry *entry,
+                     const struct raft_config *before)
+{
+    struct raft_conf_change change;
+    struct roster roster;
+    replica->change.settled_boot_ns = 0;
+    drop_gone(replica, before);
+    if (raft_decode_conf_change(entry->type, entry->data, &change) < 0 || !change.context.count)
+        return;
+    if (roster_decode(change.context, &roster) < 0) {
+        obs_log(OBS_ERROR, "replica", "a roster that is none is skipped", "index=%" PRIu64,
+                entry->index);
+        return;
+    }
+    if (keys_revokes(members_roster(replica), &roster))
+        keys_on_revoked(replica);
+    roster_succeed(&replica->roster, &roster);
+}
+
+/* Of several groups any may say so: none drops a node before the first one has (members_groups.h),
+ * and the first one's last word may not have come. */
+void
+members_note_removed(struct replica *replica)
+{
+    struct host *host = replica->host;
+    struct replica *first = host->groups[0];
+    bool member = raft_config_find(&replica->config, host->raft_id) >= 0;
+    uint64_t let_in_index = replica == first ? host->identity.let_in_index : 0;
+    replica->removal.was_member |= member || host->identity.state == GENESIS_MEMBER ||
+                                   (let_in_index && replica->applied_index >= let_in_index);
+    replica->removal.removed = !member && replica->removal.was_member && replica->roster.count &&
+                               !roster_find(&replica->roster, host->options.node);
+    bool removed = false;
+    for (uint32_t i = 0; i < host->group_count; i++)
+        removed |= host->groups[i]->removal.removed;
+    if (!removed)
+        first->removal.stop_ns = 0;
+    else if (!first->removal.stop_ns) {
+        first->removal.stop_ns = skein_deadline_in(timeouts_ns(host, LINGER_TIMEOUTS));
+        for (uint32_t i = 0; i < host->group_count; i++)
+            request_send_away(host->groups[i]);
+    }
+}
+
+/*
+ * When there was a leader last. A learner stands for nothing, and keeps the one it had for ever:
+ * that this one's node is there says something only while the group sleeps.
+ */
+static uint64_t
+leader_heard_ns(const struct replica *replica)
+{
+    uint64_t leader = raft_leader(replica->raft), heard_ns = replica->leader_heard_ns;
+    const struct peer *peer = leader != RAFT_NONE && raft_asleep(replica->raft)
+                                  ? host_peer(replica->host, replica_raft_node(leader))
+                                  : NULL;
+    if (peer && peer->heard_ns > heard_ns)
+        heard_ns = peer->heard_ns;
+    return heard_ns > replica->leader_since_ns ? heard_ns : replica->leader_since_ns;
+}
+
+bool
+members_lonely(const struct replica *replica, uint64_t now_ns)
+{
+    bool follows = replica->phase == REPLICA_RUNNING || replica->phase == REPLICA_JOINING;
+    bool is_dormant = replica->host->schedule.is_dormant;
+    return replica->raft && follows && !replica_is_leader(replica) && !is_dormant &&
+           now_ns - leader_heard_ns(replica) >= timeouts_ns(replica->host, LONELY_TIMEOUTS) / 2;
+}
+
+/*
+ * @peer knew this node, and has not for a while. Who was let in is refused, too, by those who have
+ * not applied that yet, and may not be able to without a leader: they have said nothing so far, or
+ * only as long as others had told them the way here (hint.h).
+ */
+static bool
+has_dropped(const struct host *host, const struct peer *peer, uint64_t since_ns)
+{
+    return peer->refused_ns > since_ns && peer->heard_ns <= since_ns &&
+           (peer->heard_ns || !host->let_in_here);
+}
+
+/*
+ * It missed its removal, and nobody is there who could tell it through the log. Not at once after a
+ * start: it may have been let in just before.
+ */
+static bool
+is_forgotten(const struct replica *replica, uint64_t now_ns)
+{
+    uint64_t lonely_ns = timeouts_ns(replica->host, LONELY_TIMEOUTS);
+    uint32_t others = 0, refused = 0;
+    if (replica->phase != REPLICA_RUNNING || replica_is_leader(replica) ||
+        now_ns - leader_heard_ns(replica) < lonely_ns ||
+        now_ns - replica->host->started_ns < lonely_ns)
+        return false;
+    for (uint32_t i = 0; i < replica->host->peer_count; i++) {
+        const struct peer *peer = &replica->host->peers[i];
+        if (peer->gone || members_find(replica, peer->node) < 0)
+            continue;
+        others++;
+        refused += has_dropped(replica->host, peer, now_ns - lonely_ns);
+    }
+    return refused > others / 2;
+}
+
+void
+members_note_other_disk(struct replica *replica, uint64_t commit)
+{
+    if (!replica->removal.was_member || commit <= replica->applied_index)
+        return;
+    replica->removal.replaced_until_ns = skein_now_ns();
+    if (!replica->removal.replaced_ns)
+        replica->removal.replaced_ns = replica->removal.replaced_until_ns;
+}
+
+static bool
+is_replaced(const struct replica *replica, uint64_t now_ns)
+{
+    return replica->removal.replaced_ns &&
+           now_ns - replica->removal.replaced_until_ns <= timeouts_ns(replica->host, 1) &&
+           now_ns - replica->removal.replaced_ns >= timeouts_ns(replica->host, LINGER_TIMEOUTS);
+}
+
+/* Another group would miss it: one that does not follow the first one yet. */
+static bool
+is_needed(const struct host *host, uint64_t now_ns)
+{
+    for (uint32_t i = 1; i < host->group_count && !mutation_on(MUTATION_REMOVED_TOO_SOON); i++) {
+        const struct replica *replica = host->groups[i];
+        if (raft_config_is(&replica->config, host->raft_id, RAFT_VOTER | RAFT_OUTGOING) &&
+            !is_forgotten(replica, now_ns) && !is_replaced(replica, now_ns))
+            return true;
+    }
+    return false;
+}
+
+void
+members_tick(struct host *host, uint64_t now_ns)
+{
+    const struct replica *replica = host->groups[0];
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        struct peer *peer = &host->peers[i];
+        if (!peer->gone && peer->leaving_ns && now_ns >= peer->leaving_ns)
+            forget_peer(host, peer);
+    }
+    if (!replica->raft)
+        return;
+    bool forgotten = is_forgotten(replica, now_ns);
+    /* A disk that others still count was taken in once more, and only has to catch up so far. Its
+     * node may be wanted again, with another disk: that is no reason to stay. */
+    bool removed = replica->removal.stop_ns && now_ns >= replica->removal.stop_ns &&
+                   now_ns - replica->removal.addressed_ns >= timeouts_ns(host, 1);
+    bool replaced = is_replaced(replica, now_ns);
+    if ((!forgotten && !removed && !replaced) || is_needed(host, now_ns))
+        return;
+    if (replaced)
+        host_fail(host, -SKEIN_EREMOVED,
+                  "node %u goes on with another disk, which took the place of this one: do not "
+                  "start it with %.200s again; to have one more node, give it a number and an "
+                  "empty directory of its own",
+                  host->options.node, host->data_dir);
+    else
+        host_fail(host, -SKEIN_EREMOVED,
+                  "node %u was removed from the cluster%s; to let it in again, empty its data "
+                  "directory and add it as a new node",
+                  host->options.node,
+                  forgotten ? " while it was away: most others do not know it any more" : "");
+}
+
+void
+members_on_refused(void *owner, uint32_t node)
+{
+    struct host *host = owner;
+    struct peer *peer = host_peer(host, node);
+    if (peer)
+        peer->refused_ns = skein_now_ns();
+}
+
+void
+membership_refresh(struct replica *replica)
+{
+    const struct host *host = replica->host;
+    replica->follow.configured_count++;
+    if (replica->phase == REPLICA_FAILED)
+        return;
+    members_note_removed(replica);
+    enum replica_phase phase =
+        raft_config_find(&replica->config, host->raft_id) >= 0 ? REPLICA_RUNNING : REPLICA_JOINING;
+    if (phase == REPLICA_RUNNING && replica->phase == REPLICA_JOINING) {
+        replica->host->let_in_here = true;
+        obs_log(OBS_INFO, "replica", "let in", "node=%u", host->options.node);
+    }
+    if (phase == REPLICA_JOINING && replica->phase == REPLICA_RUNNING &&
+        !host->groups[0]->removal.stop_ns)
+        obs_log(OBS_WARN, "replica", "this disk was taken out of the cluster",
+                "node=%u remedy=\"empty the data directory to join with a new one\"",
+                host->options.node);
+    replica->phase = phase;
+    if (replica->group == 0)
+        members_wake_followers(replica->host);
+}

@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_RECOVERY_STARTUP_H
+#define REPLICA_RECOVERY_STARTUP_H
+
+#include "replica/state/replica.h"
+
+/* The state of a host is read from its data directory. */
+
+/* recover_close_log - every write has completed when it returns. Suspends. */
+void recover_close_log(struct host *host);
+/* recover_make_directories - of the groups behind the first. Suspends. */
+int recover_make_directories(struct host *host, char out_why[512]) SKEIN_MUST_CHECK;
+/* recover_start - open machine state, log and raft for a disk that is born. Suspends. */
+int recover_start(struct host *host, char out_why[512]) SKEIN_MUST_CHECK;
+/* recover_checkpoint - the machine and the replica stand where its newest checkpoint does.
+ * @out_snapshot: that; index 0 with the first configuration: there is none. Suspends. */
+int recover_checkpoint(struct replica *replica, struct raft_snapshot *out_snapshot,
+                       char out_why[512]) SKEIN_MUST_CHECK;
+/* recover_continues - @log's entries continue @snapshot, and are not cut off at it. */
+bool recover_continues(const struct wal_group_recovery *log, const struct raft_snapshot *snapshot);
+
+#endif

@@ -1,0 +1,151 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Answers to the reads whose index is applied, and what is noted of any answer. */
+#include "replica/request/answer.h"
+
+#include "base/mem.h"
+#include "base/mutation.h"
+#include "replica/fence.h"
+#include "replica/request/parking.h"
+#include "replica/request/reads.h"
+#include "replica/request/request.h"
+#include "replica/send/busy.h"
+#include "replica/send/pause.h"
+#include "replica/session/sessions_internal.h"
+#include "replica/state/replica.h"
+#include "replica/txn/participant.h"
+#include "skein/shard.h"
+
+/* Replies to reads that one turn makes: the heartbeats of a leader that copies for seconds come too
+ * late. */
+#define TURN_REPLY_BYTES ((uint64_t)16 << 20)
+#define TURN_READ_NS UINT64_C(20000000)
+
+/* Reads are answered in turns, so that heartbeats go out in between. */
+struct read_turn {
+    uint64_t reply_bytes, begun_ns;
+    bool is_over;
+};
+
+/* False if the machine gave up, and wants the long work announced first. */
+static bool
+query(struct replica *replica, struct request *request, uint64_t now_ms)
+{
+    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
+    struct replica_command command = {.index = replica->applied_index,
+                                      .time_ms = replica->log_time_ms,
+                                      .data = request->command,
+                                      .now_ms = now_ms,
+                                      .edition = replica->edition.machine,
+                                      .is_long = request->resolve_need == RESOLVE_LONG};
+    command.pause = command.is_long ? pause_work : NULL;
+    command.pause_owner = replica->host;
+    command.locks = txn_held_locks(replica);
+    ops->query(replica->machine, &command, &replica->host->reply);
+    pause_end(replica->host);
+    if (command.is_long || !ops->resolver || !ops->resolver->gave_up(replica->machine))
+        return true;
+    request->resolve_need = RESOLVE_LONG;
+    return false;
+}
+
+bool
+apply_parked_read(struct replica *replica, struct request *request)
+{
+    struct wire_writer *out = &replica->host->reply;
+    /* Long work must be announced first, which a new round of reads does. */
+    bool answered = request->resolve_need != RESOLVE_LONG &&
+                    request->generation == fence_generation(replica) &&
+                    query(replica, request, replica_now_ms(replica));
+    bool has_failed = persist_machine_failed(replica);
+    if (answered && !has_failed)
+        request_finish(replica, request, 0, out->data, out->count);
+    else if (!has_failed)
+        request_requeue(replica, request);
+    out->count = 0;
+    return !has_failed;
+}
+
+static void
+answer_batch(struct replica *replica, struct read_batch *batch, struct read_turn *turn)
+{
+    skein_assert(batch->index != 0 && batch->index <= replica->applied_index);
+    if (batch->begun_boot_ns > replica->reads.fresh_ns)
+        replica->reads.fresh_ns = batch->begun_boot_ns;
+    struct wire_writer *out = &replica->host->reply;
+    uint64_t now_ns = skein_now_ns(), now_ms = replica_now_ms(replica);
+    uint32_t count = 0, generation = fence_generation(replica);
+    while (!list_is_empty(&batch->requests)) {
+        if (turn->is_over)
+            return;
+        struct request *request = LIST_ENTRY(batch->requests.next, struct request, link);
+        skein_assert(request->kind == REPLICA_READ && request->state == REQUEST_READING);
+        request->timing.committed_ns = now_ns;
+        /* An empty query only waits for this node to catch up. */
+        if (request->generation != generation && request->command.count > 0 &&
+            !mutation_on(MUTATION_STALE_MAP)) {
+            request_finish(replica, request, -SKEIN_EMOVED, NULL, 0);
+            continue;
+        }
+        uint64_t blocker = replica->sessions->locks.held_count && !request->is_barrier
+                               ? txn_read_blocker(replica, request->command)
+                               : 0;
+        if (blocker) {
+            txn_park(replica, request, blocker);
+            continue;
+        }
+        bool answered = request->is_barrier || query(replica, request, now_ms);
+        if (persist_machine_failed(replica) || !answered) {
+            out->count = 0;
+            turn->is_over = true;
+            return;
+        }
+        turn->reply_bytes += out->count;
+        turn->is_over = turn->reply_bytes >= TURN_REPLY_BYTES ||
+                        skein_now_ns() - turn->begun_ns >= TURN_READ_NS;
+        request_finish(replica, request, 0, out->data, out->count);
+        out->count = 0;
+        count++;
+    }
+    reads_answered(replica, batch, count);
+    list_remove(&batch->link);
+    mem_free(batch);
+}
+
+void
+apply_reads(struct replica *replica)
+{
+    bool answered = false;
+    if (replica->load || replica->reads.more || list_is_empty(&replica->reads.batches))
+        return;
+    persist_prepare_reads(replica);
+    struct read_turn turn = {.begun_ns = skein_now_ns()};
+    list_for_each_safe (link, &replica->reads.batches) {
+        struct read_batch *batch = LIST_ENTRY(link, struct read_batch, link);
+        if (batch->index == 0 || batch->index > replica->applied_index)
+            continue;
+        answer_batch(replica, batch, &turn);
+        if (replica->phase == REPLICA_FAILED)
+            return;
+        replica->reads.more = turn.is_over;
+        if (replica->reads.more)
+            break;
+        answered = true;
+    }
+    if (replica->reads.more || (answered && !list_is_empty(&replica->queue)))
+        replica_signal(replica);
+    /* The turns of many Raft groups add up in one round of the driver. */
+    if (replica->reads.more)
+        busy_expect(replica->host, (skein_now_ns() - turn.begun_ns) / 1000000);
+}
+
+void
+balance_note(struct replica *replica, const struct request *request, size_t reply_bytes)
+{
+    bool led = request->state == REQUEST_PROPOSED || request->state == REQUEST_READING;
+    uint64_t bytes = BALANCE_REQUEST_BYTES + request->command.count + reply_bytes;
+    if (!led || reads_is_local(request) || !replica_is_leader(replica))
+        return;
+    replica->load_now.bytes += bytes;
+    if (request->origin == 0 && request->kind == REPLICA_WRITE)
+        replica->load_now.own_bytes += bytes;
+}

@@ -1,0 +1,23 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_REQUEST_ANSWER_H
+#define REPLICA_REQUEST_ANSWER_H
+
+#include "replica/state/replica.h"
+
+/* What a turn does for the requests that the state machine answers. */
+
+struct request;
+
+/* balance_note - @request was carried out here, with a reply of so many bytes. */
+void balance_note(struct replica *replica, const struct request *request, size_t reply_bytes);
+/* apply_reads - answer the reads whose index is applied, as many as one turn may; the next one
+ * goes on. */
+void apply_reads(struct replica *replica);
+/* apply_parked_read - answer a read that has waited for a lock, or queue it again. False if the
+ * machine has failed. */
+bool apply_parked_read(struct replica *replica, struct request *request);
+/* persist_prepare_entry, _reads - let the machine read ahead. Suspend. */
+void persist_prepare_entry(struct replica *replica, const struct raft_entry *entry);
+void persist_prepare_reads(struct replica *replica);
+
+#endif

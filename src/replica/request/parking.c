@@ -1,0 +1,170 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Requests that wait for a lock (replica/txn/participant.h). They keep the state REQUEST_QUEUED, so
+ * they end at their deadline as not applied. */
+#include "replica/request/answer.h"
+#include "replica/request/parking.h"
+#include "replica/request/reads.h"
+#include "replica/request/request.h"
+#include "replica/request/wave.h"
+#include "replica/state/replica.h"
+#include "replica/txn/participant.h"
+#include "skein/shard.h"
+
+#define OVERTAKEN_MAX 4u
+/* If the locks in a starving request's way do not change for this long, their holder is stuck, and
+ * holding others back would not help. */
+#define STARVED_NS UINT64_C(250000000)
+
+static struct request *
+request_at(struct skein_list *link)
+{
+    return LIST_ENTRY(link, struct request, link);
+}
+
+void
+txn_park(struct replica *replica, struct request *request, uint64_t blocker)
+{
+    struct txn_parking *parking = &replica->parking;
+    if (request->wait.order == 0)
+        request->wait.order = ++parking->order_count;
+    request->wait.blocker = blocker;
+    request->state = REQUEST_QUEUED;
+    list_remove(&request->link);
+    wave_leave(&replica->host->driver->wave, request); /* the next wave must not wait for it */
+    request->wave = 0;
+    struct skein_list *before = parking->parked.prev;
+    while (before != &parking->parked && request_at(before)->wait.order > request->wait.order)
+        before = before->prev;
+    list_insert_between(&request->link, before, before->next);
+    replica_signal(replica);
+}
+
+static bool
+decode(const struct replica *replica, const struct request *request, struct txn_request *out)
+{
+    return request->in_session && txn_decode(replica, request->command, out);
+}
+
+static bool
+begins_transaction(const struct replica *replica, const struct request *request)
+{
+    struct txn_request decoded;
+    return decode(replica, request, &decoded) && decoded.op == TXN_LOCK && decoded.step == 1;
+}
+
+static bool
+is_held_back(const struct replica *replica, const struct request *request)
+{
+    const struct txn_parking *parking = &replica->parking;
+    return parking->starved_order &&
+           (request->wait.order == 0 || request->wait.order > parking->starved_order) &&
+           skein_now_ns() < parking->starved_until_ns && begins_transaction(replica, request);
+}
+
+/* A parked read has its read index, so any later state may answer it. */
+void
+txn_answer_parked(struct replica *replica)
+{
+    list_for_each_safe (link, &replica->parking.parked) {
+        struct request *request = request_at(link);
+        if (request->kind != REPLICA_READ || txn_read_blocker(replica, request->command))
+            continue;
+        if (!apply_parked_read(replica, request))
+            return;
+    }
+}
+
+/* Only the oldest request that is still blocked can starve: the others wait behind it. */
+static void
+note_oldest(struct txn_parking *parking, struct request *request, uint64_t blocker)
+{
+    bool is_overtaken = blocker != request->wait.blocker;
+    request->wait.overtaken_count += is_overtaken;
+    if (request->wait.overtaken_count < OVERTAKEN_MAX)
+        return;
+    parking->starved_order = request->wait.order;
+    if (is_overtaken)
+        parking->starved_until_ns = skein_deadline_in(STARVED_NS);
+}
+
+void
+txn_unpark(struct replica *replica)
+{
+    struct txn_parking *parking = &replica->parking;
+    bool is_oldest = true, leads = replica_is_leader(replica);
+    parking->has_released = false;
+    parking->starved_order = 0;
+    if (replica->load || list_is_empty(&parking->parked))
+        return;
+    txn_answer_parked(replica);
+    list_for_each_safe (link, &parking->parked) {
+        struct request *request = request_at(link);
+        bool reads = request->kind == REPLICA_READ;
+        uint64_t blocker = reads
+                               ? txn_read_blocker(replica, request->command)
+                               : txn_write_blocker(replica, request->command, request->in_session);
+        /* A former leader may never see the release. */
+        if ((!leads && !(reads && reads_is_local(request))) ||
+            (!blocker && !is_held_back(replica, request))) {
+            request_requeue(replica, request);
+            continue;
+        }
+        if (blocker && is_oldest)
+            note_oldest(parking, request, blocker);
+        is_oldest &= !blocker;
+        request->wait.blocker = blocker;
+    }
+}
+
+/* Those behind a LOCK would most likely meet its locks. Returns the last link that it has moved. */
+static struct skein_list *
+move_behind(struct replica *replica, struct skein_list *release, uint64_t holder)
+{
+    list_for_each_safe (link, &replica->parking.parked) {
+        struct request *request = request_at(link);
+        if (request->kind != REPLICA_WRITE || request->wait.blocker != holder ||
+            is_held_back(replica, request))
+            continue;
+        list_remove(link);
+        list_insert_between(link, release, release->next);
+        release = link;
+        if (begins_transaction(replica, request))
+            break;
+    }
+    return release;
+}
+
+/* A LOCK that does not wait may be part of what the starving request waits for. */
+static void
+hold_back(struct replica *replica, struct request *request, const struct txn_request *lock)
+{
+    struct wire_writer out = {0};
+    if (lock->flags & TXN_WAIT) {
+        txn_park(replica, request, 0);
+        return;
+    }
+    txn_reply_encode(&out, &(struct txn_reply){.verdict = TXN_CONFLICT});
+    request_finish(replica, request, 0, out.data, out.count);
+    wire_writer_deinit(&out);
+}
+
+void
+txn_arrange_queue(struct replica *replica)
+{
+    struct txn_request decoded;
+    for (struct skein_list *link = replica->queue.next, *next; link != &replica->queue;
+         link = next) {
+        struct request *request = request_at(link);
+        next = link->next;
+        if (!decode(replica, request, &decoded))
+            continue;
+        if (decoded.op == TXN_COMMIT || decoded.op == TXN_ABORT) {
+            /* The mark keeps a release that stays queued from taking further requests along. */
+            if (request->wait.blocker == 0)
+                next = move_behind(replica, link, decoded.id.random)->next;
+            request->wait.blocker = decoded.id.random;
+        } else if (!request->doubtful && is_held_back(replica, request)) {
+            hold_back(replica, request, &decoded);
+        }
+    }
+}

@@ -1,0 +1,105 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A state machine on disk reads ahead for the commands that it is about to get. */
+#include "base/mem.h"
+#include "replica/control.h"
+#include "replica/locks/protocol.h"
+#include "replica/request/answer.h"
+#include "replica/request/reads.h"
+#include "replica/request/request.h"
+#include "replica/send/busy.h"
+#include "replica/state/replica.h"
+#include "replica/txn/participant.h"
+#include "replica/wire/entry.h"
+
+#define PREFETCH_BYTES_MAX ((size_t)16 << 10)
+
+static void
+ahead_add(struct replica_ahead *ahead, struct bytes command)
+{
+    mem_grow(&ahead->list, &ahead->capacity, ahead->count, sizeof(ahead->list[0]));
+    ahead->list[ahead->count++] = bytes_ref(command);
+}
+
+/* The references are needed: whoever asked may give up while the machine reads. */
+static void
+prepare(struct replica *replica)
+{
+    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
+    struct replica_ahead *ahead = &replica->host->ahead;
+    if (ahead->count > 0 && ops->prepare(replica->machine, ahead->list, ahead->count)) {
+        replica->checkpoint.persist_wanted = true;
+        checkpoint_signal(replica);
+    }
+    if (ahead->count > 0 && ops->expected_ms)
+        busy_expect(replica->host, ops->expected_ms(replica->machine, ahead->list, ahead->count));
+    for (size_t i = 0; i < ahead->count; i++)
+        bytes_unref(&ahead->list[i]);
+    ahead->count = 0;
+}
+
+static void
+add_entry(struct replica *replica, const struct raft_entry *entry)
+{
+    struct replica_ahead *ahead = &replica->host->ahead;
+    struct entry_reader reader;
+    if (entry->type != RAFT_ENTRY_NORMAL || entry->data.count == 0 ||
+        entry_open(&reader, entry->data) < 0)
+        return;
+    while (reader.left > 0) {
+        bool in_session;
+        struct bytes command = entry_next(&reader, &in_session);
+        if (in_session && command.count < SESSIONS_HEAD_BYTES)
+            continue;
+        if (in_session && control_is(command)) {
+            if (control_untag(command, NULL, &command))
+                ahead_add(ahead, command);
+            continue;
+        }
+        if (in_session && txn_is_request(command)) {
+            struct bytes stored = txn_stored_commands(replica, command);
+            struct wire_reader in = wire_reader_of(stored.data, stored.count);
+            while (wire_left(&in) > 0 && !in.failed)
+                ahead_add(ahead, txn_get_list(&in));
+            continue;
+        }
+        size_t head = in_session ? SESSIONS_HEAD_BYTES : 0;
+        command.data += head;
+        command.count -= head;
+        ahead_add(ahead, command);
+    }
+}
+
+void
+persist_prepare_entry(struct replica *replica, const struct raft_entry *entry)
+{
+    if (!replica->host->options.machine_ops->prepare)
+        return;
+    /* The entry has left the caches since it was logged, and each length in it is needed to find
+     * the next one. */
+    size_t bytes = entry->data.count;
+    mem_prefetch(entry->data.data, bytes < PREFETCH_BYTES_MAX ? bytes : PREFETCH_BYTES_MAX);
+    add_entry(replica, entry);
+    prepare(replica);
+}
+
+void
+persist_prepare_reads(struct replica *replica)
+{
+    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
+    bool has_long = false;
+    if (!ops->prepare)
+        return;
+    list_for_each (link, &replica->reads.batches) {
+        struct read_batch *batch = LIST_ENTRY(link, struct read_batch, link);
+        if (batch->index == 0 || batch->index > replica->applied_index)
+            continue;
+        list_for_each (one, &batch->requests) {
+            const struct request *request = LIST_ENTRY(one, struct request, link);
+            ahead_add(&replica->host->ahead, request->command);
+            has_long |= request->resolve_need == RESOLVE_LONG;
+        }
+    }
+    if (has_long)
+        busy_expect(replica->host, ops->resolver->long_ms);
+    prepare(replica);
+}

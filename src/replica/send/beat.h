@@ -1,0 +1,20 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_SEND_BEAT_H
+#define REPLICA_SEND_BEAT_H
+
+#include "replica/state/replica.h"
+
+/* Heartbeats between hosts whose Raft groups sleep. */
+
+/* beat_tick - tell peers to whom nothing was said for a period that this node is there; wake the
+ * groups that sleep under a leader on a node which fell silent. Nothing, unless groups may sleep.
+ */
+void beat_tick(struct host *host, uint64_t now_ns);
+/* beat_tick_group - without beats, a group that a request waits for wakes to watch its leader. */
+void beat_tick_group(struct replica *replica);
+/* beat_period_ns - a third of an election timeout, in whole ticks: how often that has to be. */
+uint64_t beat_period_ns(const struct host *host);
+/* beat_heard - @node said something: it is there. */
+void beat_heard(struct host *host, uint32_t node);
+
+#endif

@@ -1,0 +1,85 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/send/outbox.h"
+
+#include "replica/send/thrift.h"
+#include "replica/state/replica.h"
+#include "skein/shard.h"
+
+static struct bytes
+take_message(struct host *host, uint32_t node, struct wire_writer *out)
+{
+    struct bytes message = bytes_copy(out->data, out->count);
+    struct peer *peer = host_peer(host, node);
+    if (peer)
+        peer->sent_ns = skein_now_ns();
+    out->count = 0;
+    if (out->capacity > ENVELOPE_FORWARD_BYTES_MAX * 2)
+        wire_writer_deinit(out);
+    return message;
+}
+
+int
+outbox_send_writer(struct host *host, uint32_t node, struct wire_writer *out)
+{
+    struct bytes message = take_message(host, node, out);
+    int rc = host->link->ops->send(host->link, node, message);
+    bytes_unref(&message);
+    return rc;
+}
+
+int
+outbox_send_ahead(struct host *host, uint32_t node, struct wire_writer *out)
+{
+    struct bytes message = take_message(host, node, out);
+    int rc = host->link->ops->send_ahead(host->link, node, message);
+    bytes_unref(&message);
+    return rc;
+}
+
+static void
+flush_peer(struct host *host, struct peer *peer)
+{
+    if (peer->signs.count > 0)
+        (void)!outbox_send_ahead(host, peer->node, &peer->signs);
+    if (peer->appends.count > 0 && outbox_send_writer(host, peer->node, &peer->appends) < 0)
+        peer->lost = true;
+}
+
+void
+outbox_flush(struct host *host)
+{
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        struct peer *peer = &host->peers[i];
+        if (peer->appends.count == 0 || !thrift_holds(peer, skein_now_ns()))
+            flush_peer(host, peer);
+    }
+}
+
+uint64_t
+outbox_due_ns(const struct host *host)
+{
+    uint64_t due_ns = SKEIN_NEVER;
+    for (uint32_t i = 0; i < host->peer_count; i++)
+        if (host->peers[i].appends.count > 0 && host->peers[i].appends_due_ns < due_ns)
+            due_ns = host->peers[i].appends_due_ns;
+    return due_ns;
+}
+
+/* A heartbeat behind a value that takes longer than an election timeout would depose its leader: so
+ * entries have messages of their own, and others go past them. */
+void
+outbox_send_raft(struct replica *replica, const struct raft_message *message)
+{
+    struct host *host = replica->host;
+    struct peer *peer = host_peer(host, replica_raft_node(message->to));
+    if (!peer)
+        return;
+    struct wire_writer *out = message->type == RAFT_APPEND ? &peer->appends : &peer->signs;
+    if (out->count > ENVELOPE_RAFT_BYTES_MAX)
+        flush_peer(host, peer);
+    if (message->type == RAFT_APPEND)
+        thrift_on_append(replica, peer, message, skein_now_ns());
+    if (out->count == 0)
+        envelope_begin_raft(out, host->identity.map.cluster);
+    envelope_add_raft(out, replica->group, message);
+}

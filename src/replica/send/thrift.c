@@ -1,0 +1,47 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/send/thrift.h"
+
+void
+thrift_on_accepted(struct replica *replica, uint32_t node, uint64_t index)
+{
+    struct peer_view *view = replica_view(replica, node);
+    if (!view || view->accepted_index == index)
+        return;
+    view->accepted_index = index;
+    view->accepted_order = ++replica->accepted_count;
+}
+
+/* A quorum has everything before @message, and had it sooner than its addressee. */
+static bool
+is_spare(struct replica *replica, const struct raft_message *message)
+{
+    if (message->entry_count == 0 || message->index != message->commit)
+        return false;
+    uint64_t ranks[REPLICA_NODES_MAX];
+    for (uint32_t i = 0; i < replica->host->peer_count; i++) {
+        const struct peer_view *view = &replica->views[i];
+        ranks[i] = view->accepted_index == message->index ? view->accepted_order : REPLICA_NO_RANK;
+    }
+    return replica_has_quorum_before(replica, replica_raft_node(message->to), ranks);
+}
+
+void
+thrift_on_append(struct replica *replica, struct peer *peer, const struct raft_message *message,
+                 uint64_t now_ns)
+{
+    skein_assert(message->type == RAFT_APPEND);
+    uint64_t next_expected_ns = now_ns + (now_ns - peer->appended_ns);
+    peer->appended_ns = now_ns;
+    if (peer->appends.count == 0)
+        peer->appends_due_ns = now_ns + THRIFT_NS_MAX;
+    if (next_expected_ns >= peer->appends_due_ns || !is_spare(replica, message))
+        peer->appends_due_ns = 0;
+}
+
+bool
+thrift_holds(const struct peer *peer, uint64_t now_ns)
+{
+    /* Whatever else is said to it wakes it anyway, and may be of no use without the entries. */
+    return now_ns < peer->appends_due_ns && peer->signs.count == 0 &&
+           peer->appends.count < THRIFT_BYTES_MAX;
+}

@@ -1,0 +1,39 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/session/fence_record.h"
+
+#include <string.h>
+
+#include "base/wire.h"
+#include "replica/fence.h"
+#include "store/table.h"
+
+uint32_t
+fence_record_get(struct store_table *table, const char *key, struct bytes *out_rest)
+{
+    struct bytes value;
+    if (!table || table->ops->get(table, key, FENCE_KEY_BYTES, &value) < 0)
+        return 0;
+    uint32_t number = (uint32_t)wire_load(value.data, FENCE_NUMBER_BYTES);
+    if (out_rest)
+        *out_rest = bytes_copy(value.data + FENCE_NUMBER_BYTES, value.count - FENCE_NUMBER_BYTES);
+    bytes_unref(&value);
+    return number;
+}
+
+bool
+fence_is_in(struct store_table *table)
+{
+    return fence_record_get(table, FENCE_GENERATION_KEY, NULL) > 0 ||
+           fence_record_get(table, FENCE_MAP_KEY, NULL) > 0;
+}
+
+bool
+fence_owns(struct bytes key, struct bytes value)
+{
+    if (key.count != FENCE_KEY_BYTES || value.count < FENCE_NUMBER_BYTES)
+        return false;
+    if (memcmp(key.data, FENCE_MAP_KEY, FENCE_KEY_BYTES) == 0)
+        return value.count <= FENCE_NUMBER_BYTES + FENCE_MAP_BYTES_MAX;
+    return memcmp(key.data, FENCE_GENERATION_KEY, FENCE_KEY_BYTES) == 0 &&
+           value.count == FENCE_NUMBER_BYTES;
+}

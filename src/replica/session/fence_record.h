@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_SESSION_FENCE_RECORD_H
+#define REPLICA_SESSION_FENCE_RECORD_H
+
+#include "base/bytes.h"
+
+/* The generation and the partition map in the table of the sessions (replica/fence.h). */
+
+#define FENCE_GENERATION_KEY "pg"
+#define FENCE_MAP_KEY "pm"
+#define FENCE_KEY_BYTES 2u
+#define FENCE_NUMBER_BYTES 4u
+
+struct store_table;
+
+/* fence_record_get - the number at the start of a record, and in @out_rest, if given, what follows
+ * it. */
+uint32_t fence_record_get(struct store_table *table, const char *key, struct bytes *out_rest);
+
+/* fence_is_in - whether a table of sessions has a map or a generation. */
+bool fence_is_in(struct store_table *table);
+/* fence_owns - whether a pair from a checkpoint is one of the two above. */
+bool fence_owns(struct bytes key, struct bytes value);
+
+#endif

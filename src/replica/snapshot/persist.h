@@ -1,0 +1,17 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_SNAPSHOT_PERSIST_H
+#define REPLICA_SNAPSHOT_PERSIST_H
+
+#include "replica/state/replica.h"
+
+/* State machines that keep their state on disk themselves. */
+
+/* persist_take - the machine's state of the call, which @info describes, durable; its failure is
+ * the replica's. Suspends. */
+int persist_take(struct replica *replica, const struct checkpoint_info *info) SKEIN_MUST_CHECK;
+/* persist_load - at the start, read where the machine's own state stands, and its sessions.
+ * @out_roster is zeroed by the caller. **Returns** -SKEIN_ENOTFOUND if it has no state. */
+int persist_load(struct replica *replica, struct checkpoint_info *out_info,
+                 struct roster *out_roster, char out_why[512]) SKEIN_MUST_CHECK;
+
+#endif

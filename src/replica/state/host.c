@@ -1,0 +1,80 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What every part of a replica asks of its host. */
+#include "replica/state/host.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "obs/log.h"
+#include "replica/state/replica.h"
+
+struct peer *
+host_peer(struct host *host, uint32_t node)
+{
+    for (uint32_t i = 0; i < host->peer_count; i++)
+        if (host->peers[i].node == node && !host->peers[i].gone)
+            return &host->peers[i];
+    return NULL;
+}
+
+struct replica *
+host_group(struct host *host, uint32_t group)
+{
+    return group < host->group_count ? host->groups[group] : NULL;
+}
+
+void
+host_peer_deinit(struct peer *peer)
+{
+    wire_writer_deinit(&peer->appends);
+    wire_writer_deinit(&peer->signs);
+    wire_writer_deinit(&peer->forwards);
+    wire_writer_deinit(&peer->replies);
+    for (uint32_t s = 0; s < REPLICA_SESSIONS; s++)
+        mem_free(peer->sessions[s].window);
+}
+
+void
+host_fail(struct host *host, int code, const char *format, ...)
+{
+    if (host->failure < 0)
+        return;
+    va_list args;
+    va_start(args, format);
+    vsnprintf(host->why, sizeof host->why, format, args);
+    va_end(args);
+    char quoted[600];
+    obs_log(OBS_ERROR, "replica", "failed", "node=%u error=%s why=%s", host->options.node,
+            skein_error_name(code), obs_quote(quoted, sizeof quoted, host->why, strlen(host->why)));
+    host->failure = code;
+    for (uint32_t i = 0; i < host->group_count; i++) {
+        host->groups[i]->phase = REPLICA_FAILED;
+        skein_wake_all(&host->groups[i]->checkpoint.ended);
+    }
+    skein_wake_all(&host->requests.idle_wake);
+    driver_signal(host);
+}
+
+int
+host_refusal(const struct host *host)
+{
+    int code = host->failure;
+    skein_assert(code < 0);
+    bool ends = code == -SKEIN_EREMOVED || code == -SKEIN_EIDENTITY || code == -SKEIN_EFORMAT;
+    return ends ? -SKEIN_ECLOSED : -SKEIN_ELATCHED;
+}
+
+struct replica_edition
+edition_known(const struct host *host)
+{
+    const struct replica_edition *max = &host->options.edition_max;
+    uint16_t machine = host->options.machine_ops->edition;
+    struct replica_edition known = {REPLICA_EDITION_LOG, machine ? machine : 1};
+    if (max->log && max->log < known.log)
+        known.log = max->log;
+    if (max->machine && max->machine < known.machine)
+        known.machine = max->machine;
+    return known;
+}

@@ -1,0 +1,88 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_STATE_PEERS_H
+#define REPLICA_STATE_PEERS_H
+
+#include "base/bytes.h"
+#include "base/list.h"
+#include "replica/membership/roster.h"
+#include "skein/fiber.h"
+
+/* The parts of a host that concern its messages to and from other nodes. */
+
+/* How often a dormant host is ticked, and so sends its status message. */
+#define BEAT_DORMANT_NS UINT64_C(10000000000)
+
+/* ---- driver/inbox.h ---- */
+
+struct inbox_message {
+    uint32_t from;
+    struct bytes data;
+};
+
+/* Messages from other nodes that wait for the driver. It swaps the two arrays before it reads one,
+ * so that more can arrive meanwhile. */
+struct host_inbox {
+    struct inbox_message *messages, *spare;
+    size_t count, capacity, spare_capacity;
+    uint64_t bytes;
+};
+
+/* ---- send/busy.h ---- */
+
+struct busy {
+    uint64_t round_ms;  /* the work expected in this round of the driver so far */
+    uint64_t until_ns;  /* as announced; 0: nothing is */
+    uint64_t worked_ns; /* when the last round with such work ended */
+    struct skein_list
+        ring; /* of the hosts on this shard; the two times above are the same in all */
+};
+
+/* ---- send/pause.h ---- */
+
+struct pause {
+    bool is_active; /* the current work has paused at least once */
+    bool is_interrupted;
+    struct skein_waitq ended;
+};
+
+/* ---- peer/card.h ---- */
+
+/* What this node reports of itself. */
+struct host_card {
+    struct skein_addr client_addr;        /* where this node's clients connect; port 0: not told */
+    char client_host[REPLICA_HOST_BYTES]; /* clients use this instead of the address; or empty */
+    uint8_t shortage;
+    uint64_t next_ns;
+};
+
+/* ---- peer/balance.h ---- */
+
+struct host_balance {
+    uint64_t load; /* of all groups led here, or BALANCE_UNKNOWN */
+    uint64_t next_ns, leaders_moved;
+};
+
+/* ---- peer/former.h ---- */
+
+struct host_former {
+    struct roster left_behind;
+    uint64_t next_warning_ns;
+    bool had_leader;        /* a group of this process knew one */
+    bool two_clusters_said; /* logged once */
+};
+
+/* ---- peer/rival.h ---- */
+
+struct rival_watch {
+    uint32_t harmless_mask;  /* by place in host->peers: it is new, or in our cluster */
+    uint64_t heard_since_ns; /* when a rival was first heard without interruption */
+    uint64_t heard_ns;
+    bool is_first_start; /* the directory had no log */
+
+    uint32_t met_node;          /* of another cluster */
+    uint64_t met_ns, logged_ns; /* when that was last heard and logged; 0: never */
+    uint64_t yield_ns;          /* when this node fails; 0: it does not yield */
+    bool yield_is_stored;
+};
+
+#endif

@@ -1,0 +1,158 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What every part of a replica asks of one Raft group. */
+#include "replica/state/replica.h"
+
+#include "replica/control.h"
+#include "replica/fence.h"
+#include "replica/session/fence_record.h"
+#include "replica/session/sessions_internal.h"
+#include "skein/shard.h"
+
+/* Of entries that go into the log while others wait to be applied. */
+#define GATHERED_BYTES_MAX (UINT64_C(64) << 20)
+
+bool
+replica_is_leader(const struct replica *replica)
+{
+    return replica->raft && raft_role(replica->raft) == RAFT_LEADER;
+}
+
+bool
+replica_leads(const struct replica *replica)
+{
+    return replica->phase == REPLICA_RUNNING && replica_is_leader(replica) &&
+           replica->applied_term == raft_term(replica->raft);
+}
+
+struct peer_view *
+replica_view(struct replica *replica, uint32_t node)
+{
+    const struct peer *peer = host_peer(replica->host, node);
+    return peer ? &replica->views[peer - replica->host->peers] : NULL;
+}
+
+bool
+replica_has_quorum_before(struct replica *replica, uint32_t node, const uint64_t *ranks)
+{
+    struct host *host = replica->host;
+    const struct raft_config *config = &replica->config;
+    const struct peer *peer = host_peer(host, node);
+    uint32_t voters = 0, before = 0;
+    for (uint32_t i = 0; peer && i < config->count; i++) {
+        if (config->roles[i] & (RAFT_OUTGOING | RAFT_WITNESS))
+            return false;
+        if (!(config->roles[i] & RAFT_VOTER))
+            continue;
+        const struct peer *other = host_peer(host, replica_raft_node(config->ids[i]));
+        voters++;
+        before += other ? ranks[other - host->peers] < ranks[peer - host->peers]
+                        : config->ids[i] == host->raft_id;
+    }
+    return before > voters / 2;
+}
+
+bool
+replica_has_leases(const struct replica *replica)
+{
+    return replica->host->options.lease_drift_ppm != 0;
+}
+
+const struct roster *
+members_roster(const struct replica *replica)
+{
+    return replica->roster.count ? &replica->roster : &replica->host->configured;
+}
+
+int
+members_find(const struct replica *replica, uint32_t node)
+{
+    for (uint32_t i = 0; i < replica->config.count; i++)
+        if (replica_raft_node(replica->config.ids[i]) == node)
+            return (int)i;
+    return -1;
+}
+
+bool
+members_answers(const struct replica *replica, uint32_t node)
+{
+    uint64_t timeout_ns = replica->host->options.election_ticks * replica->host->options.tick_ns;
+    if (node == replica->host->options.node)
+        return true;
+    const struct peer *peer = host_peer(replica->host, node);
+    if (replica->host->schedule.is_dormant) {
+        timeout_ns += BEAT_DORMANT_NS;
+        peer = peer && replica->host->link->ops->connected(replica->host->link, node) ? peer : NULL;
+    }
+    return peer && peer->heard_ns && skein_now_ns() - peer->heard_ns <= timeout_ns;
+}
+
+bool
+witness_is_self(const struct replica *replica)
+{
+    return witness_is(replica->host->identity.incarnation);
+}
+
+bool
+control_is_witness(const struct replica *replica)
+{
+    return replica->host->options.witness;
+}
+
+struct store_table *
+control_registry(const struct replica *replica)
+{
+    /* Before the core exists, the checkpoint may still be loading. */
+    return replica->raft && !replica->load && !control_is_witness(replica)
+               ? replica->sessions->table
+               : NULL;
+}
+
+uint32_t
+fence_generation(const struct replica *replica)
+{
+    bool possible = replica->edition.log >= REPLICA_EDITION_CONTROL;
+    return possible ? fence_record_get(control_registry(replica), FENCE_GENERATION_KEY, NULL) : 0;
+}
+
+uint32_t
+fence_offline_generation(const struct replica *replica)
+{
+    return fence_record_get(replica->sessions->table, FENCE_GENERATION_KEY, NULL);
+}
+
+bool
+persist_is_machines(const struct replica *replica)
+{
+    return replica->host->options.machine_ops->persist != NULL;
+}
+
+bool
+persist_machine_failed(struct replica *replica)
+{
+    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
+    char why[512];
+    why[0] = '\0'; /* not all of it: this runs after each command */
+    int rc = ops->failure ? ops->failure(replica->machine, why) : 0;
+    if (rc < 0)
+        host_fail(replica->host, rc, "%s", why);
+    return rc < 0;
+}
+
+uint64_t
+replica_stamp(struct replica *replica)
+{
+    return log_clock_stamp(&replica->clock, trusted_time_ms(replica), skein_now_ns());
+}
+
+uint64_t
+replica_now_ms(struct replica *replica)
+{
+    struct log_clock clock = replica->clock;
+    return log_clock_stamp(&clock, trusted_time_ms(replica), skein_now_ns());
+}
+
+bool
+backlog_is_long(const struct replica *replica)
+{
+    return replica->backlog.gathered_bytes > GATHERED_BYTES_MAX;
+}

@@ -1,0 +1,123 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_STATE_REQUESTS_H
+#define REPLICA_STATE_REQUESTS_H
+
+#include "base/list.h"
+#include "skein/fiber.h"
+#include "skein/timer.h"
+
+/* The parts of a host and of a Raft group that track requests. */
+
+/* ---- request/request.h ---- */
+
+/* What the requests of all Raft groups of a host count against. */
+struct host_requests {
+    bool refuses_long_replies;
+    uint64_t pending_bytes;
+    uint64_t local_count;
+    struct skein_waitq idle_wake; /* replica_stop */
+};
+
+/* ---- request/forward.h ---- */
+
+#define REPLICA_FORWARD_BUCKETS 1024u
+
+/* The requests of all Raft groups that were forwarded to a leader and wait for its reply. */
+struct host_forwarding {
+    struct skein_list buckets[REPLICA_FORWARD_BUCKETS]; /* by attempt */
+    uint64_t next_attempt;
+    uint64_t session; /* of this process */
+};
+
+/* ---- request/gather.h ---- */
+
+/* Who is likely to ask again soon (gather.c). */
+struct returning {
+    uint32_t count;  /* so many requests are then queued ... */
+    uint64_t end_ns; /* ... before that, or they are not waited for */
+    bool in_halves;  /* that is one half of them, which need not wait for the other's answers */
+    /* Of those who were answered last: when, how many are timed, how many are back, the last. */
+    uint64_t answered_ns;
+    uint32_t awaited_count, back_count;
+    uint64_t last_ns;
+    uint64_t round_ns, pace_ns; /* smoothed: a round takes so long; one comes back every so often */
+};
+
+/* ---- request/reads.h ---- */
+
+/* The reads of one Raft group, and the rounds of heartbeats that confirm them. */
+struct replica_reads {
+    struct skein_list batches;
+    /* It starts at a random number, so that a reply to an earlier process' read matches none. */
+    uint64_t next_context;
+    /* The state holds what was committed before this time, by the boot clock; 0: unknown. */
+    uint64_t fresh_ns;
+    bool proof_wanted;
+    bool more;         /* apply_reads had enough for this turn */
+    bool beat_for_all; /* this round's heartbeats are a tick's */
+    uint32_t beat_answer_count;
+    struct returning returning;
+};
+
+/* ---- request/relay.h ---- */
+
+struct replica_relay {
+    uint32_t node; /* the last one asked */
+    bool active;   /* it has not refused */
+    uint64_t after_ns;
+};
+
+/* ---- request/wave.h ---- */
+
+struct wave {
+    struct skein_list held; /* the next wave; its requests are also in their groups' queues */
+    uint32_t held_count;
+    size_t held_bytes;
+
+    uint64_t number; /* of the last wave that left */
+    uint64_t begun_ns;
+    uint32_t count, unanswered_count;
+
+    uint32_t expected_count; /* the next wave leaves with so many, once the last is answered, */
+    uint64_t end_ns;         /* or at this time */
+    struct skein_timer timer;
+};
+
+/* ---- peer/balance.h ---- */
+
+/* So many bytes of a command and its reply count as one more request. */
+#define BALANCE_REQUEST_BYTES 1024u
+
+/* What a leader has to do. */
+struct group_load {
+    uint64_t bytes; /* since from_ns */
+    uint64_t from_ns;
+    uint64_t faded_bytes, span_ms;       /* before */
+    uint64_t own_bytes, faded_own_bytes; /* of those, in writes submitted on this node */
+};
+
+/* ---- control/internal.h ---- */
+
+struct fence {
+    uint64_t proposed_index, proposed_term; /* of the last fence that this node proposed */
+    bool holds_writes;                      /* until more is applied */
+    /* Below this generation the group is the copy in a split, and takes no writes of its own. */
+    uint32_t least_generation;
+    struct fence_tap *tap;
+    struct fence_guard *guard;
+    struct skein_waitq *map_changed; /* woken when a new map is applied; may be NULL */
+};
+
+/* ---- txn/participant.h ---- */
+
+/* Nothing of this is replicated. */
+struct txn_parking {
+    struct skein_list parked; /* in their order */
+    uint64_t order_count;
+    /* Until then, transactions behind the request of that order are held back. */
+    uint64_t starved_until_ns, starved_order;
+    bool has_released;        /* since txn_unpark */
+    struct skein_waitq begun; /* woken by a new record */
+};
+
+#endif

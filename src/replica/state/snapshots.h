@@ -1,0 +1,78 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_STATE_SNAPSHOTS_H
+#define REPLICA_STATE_SNAPSHOTS_H
+
+#include "base/list.h"
+#include "disk/checkpoint/checkpoint.h"
+#include "raft/raft.h"
+#include "replica/state/peers.h"
+#include "skein/fiber.h"
+
+/* The parts of a host and of a Raft group that concern checkpoints and snapshots. */
+
+/* ---- snapshot/checkpoint.h ---- */
+
+#define REPLICA_MARKS 128u
+
+/* The log's size at an index, to find how far behind a checkpoint entries are kept. */
+struct log_mark {
+    uint64_t index;
+    uint64_t bytes;
+};
+
+/* The checkpoints of all Raft groups of a host. */
+struct host_checkpoints {
+    struct skein_list due; /* groups whose checkpoint may be due, in turn */
+    struct skein_waitq wake;
+    uint32_t backups_open;
+};
+
+/* One Raft group's last checkpoint, and what decides on the next. */
+struct replica_checkpoint {
+    uint64_t index;           /* the log is cut there */
+    uint64_t persisted_index; /* by the machine itself, last: it may not be cut there yet */
+    uint64_t begun_ns;        /* when the last one was begun, or the replica started */
+    uint64_t file_index;      /* of the newest checkpoint file; 0: there is none */
+    uint64_t file_bytes;      /* of the last one's content; 0: none yet */
+    uint64_t log_bytes, covered_log_bytes; /* logged in all, and up to the last checkpoint */
+    struct log_mark marks[REPLICA_MARKS];
+    uint32_t mark_count;
+    int failure; /* of the last one tried; 0: it succeeded */
+    uint64_t failures;
+    bool busy;
+    bool wanted;            /* a file, by somebody */
+    bool persist_wanted;    /* by a machine that persists itself */
+    struct skein_list link; /* host_checkpoints.due */
+    struct skein_waitq ended;
+};
+
+/* ---- snapshot/transfer.h ---- */
+
+/* The snapshots that a host is sending, of all its Raft groups (snapshot_send.c). */
+struct host_sends {
+    uint32_t active;
+    uint32_t silent; /* of them: their receiver does not answer */
+};
+
+/* Chunks of a snapshot that wait for the disk: twice what a sender has on the way. */
+#define REPLICA_CHUNKS_PENDING 8u
+
+/* A snapshot coming in (snapshot_receive.c). */
+struct snapshot_receive {
+    uint32_t from;
+    uint64_t transfer; /* 0: none */
+    uint64_t term;     /* of its sender */
+    struct checkpoint_identity file;
+    struct raft_snapshot snapshot;
+    struct checkpoint_receiver *receiver;
+    bool running; /* it has a fiber: while there is something to do */
+    bool busy;    /* it reads or syncs what came */
+    struct inbox_message pending[REPLICA_CHUNKS_PENDING];
+    uint32_t pending_count;
+    uint64_t ended[8]; /* transfers that are over */
+    uint32_t ended_next;
+    struct raft_snapshot installed; /* verified and durable, may be stepped */
+    struct skein_waitq wake;
+};
+
+#endif

@@ -1,0 +1,64 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/state/trusted_time.h"
+
+#include "replica/state/replica.h"
+#include "skein/shard.h"
+
+#define MS_NS UINT64_C(1000000)
+
+uint64_t
+steady_clock_read(struct steady_clock *clock, uint64_t wall_ms, uint64_t boot_ms)
+{
+    int64_t now_ms = (int64_t)boot_ms + 1, offset_ms = (int64_t)wall_ms - now_ms;
+    bool jumped = clock->offset_ms != 0 && offset_ms - clock->offset_ms > TRUSTED_JUMP_MS;
+    if (jumped && clock->jumped_at_ms == 0)
+        clock->jumped_at_ms = now_ms;
+    if (!jumped || now_ms - clock->jumped_at_ms >= TRUSTED_JUMP_LASTS_MS)
+        *clock = (struct steady_clock){.offset_ms = offset_ms};
+    return (uint64_t)(now_ms + clock->offset_ms);
+}
+
+uint64_t
+trusted_own_ms(struct steady_clock *clock)
+{
+    return steady_clock_read(clock, skein_wall_ns() / MS_NS, skein_boot_ns() / MS_NS);
+}
+
+int64_t
+trusted_offset_ms(uint64_t wall_ms)
+{
+    /* A peer of the first release reports no time, and so limits nothing. */
+    if (wall_ms == 0 || wall_ms > INT64_MAX / 4)
+        return INT64_MAX / 4;
+    return (int64_t)wall_ms - (int64_t)(skein_boot_ns() / MS_NS);
+}
+
+uint64_t
+trusted_time_ms(struct replica *replica)
+{
+    struct host *host = replica->host;
+    const struct raft_config *config = &replica->config;
+    uint64_t own_ms = trusted_own_ms(&host->steady_clock);
+    int64_t offsets_ms[RAFT_MEMBERS_MAX], own_offset_ms = host->steady_clock.offset_ms;
+    uint32_t voter_count = 0, known_count = 0;
+    for (uint32_t i = 0; i < config->count; i++) {
+        if (!(config->roles[i] & RAFT_VOTER))
+            continue;
+        voter_count++;
+        const struct peer *peer = host_peer(host, replica_raft_node(config->ids[i]));
+        int64_t offset_ms = config->ids[i] == host->raft_id ? own_offset_ms
+                            : peer                          ? peer->clock_offset_ms
+                                                            : 0;
+        if (offset_ms == 0)
+            continue;
+        uint32_t at = known_count++; /* sorted, the latest clock first */
+        for (; at > 0 && offsets_ms[at - 1] < offset_ms; at--)
+            offsets_ms[at] = offsets_ms[at - 1];
+        offsets_ms[at] = offset_ms;
+    }
+    /* Until a majority has reported, log time goes on from its last stamp. A new log has none. */
+    if (known_count <= voter_count / 2)
+        return replica->clock.time_ms == 0 ? own_ms : 0;
+    int64_t ahead_ms = own_offset_ms - offsets_ms[voter_count / 2] - TRUSTED_SLACK_MS;
+    return ahead_ms <= 0 ? own_ms : (uint64_t)ahead_ms < own_ms ? own_ms - (uint64_t)ahead_ms : 0;
+}
