@@ -30,6 +30,9 @@ if not have_redis
 endif
 dialogue_sources = files('dialogue/dialogue.c', 'dialogue/manage.c', 'dialogue/pattern.c', 'dialogue/schema.c',
   'dialogue/talk.c')
+dialogue_sources += [files('inspection.c'), custom_target('inspection_text', input: 'inspection.txt',
+  output: 'inspection_text.c', command: [find_program('../tools/text-to-c'), 'sim_inspection_text', '@INPUT@'],
+  capture: true)]
 sim_lib = static_library('skein_sim', draw_page, commands_sources, dialogue_sources,
   'faults_midway.c', 'lmdb.c', 'node_discovery.c', 'replicas.c',
   'operator/backup.c', 'operator/layout.c', 'operator/ledger.c', 'operator/operator.c', 'operator/recover.c', 'operator/upkeep.c',
@@ -70,13 +73,17 @@ if build_tests
     c_args: '-DDIALOGUE_DIR="@0@"'.format(meson.current_source_dir() / 'dialogue'), dependencies: sim)
   # A simulated crash cannot free what GnuTLS has allocated, which a sanitizer would report.
   foreach name : have_cluster ? ['access', 'data_node', 'discovery', 'keys', 'load', 'manage', 'members', 'messages',
-      'partitions', 'server'] : []
+      'partitions', 'server', 'storage'] : []
     test('sim/dialogue_' + name, dialogue_test, args: [name, '1', '2'], suite: ['unit', 'unsanitized'],
       timeout: 120)
     test('sim/dialogue_soak_' + name, dialogue_test, args: [name, '3', '100'], suite: 'soak', timeout: 1800)
   endforeach
   test('sim/replies', executable('sim_replies_test', 'commands/replies_test.c',
     c_args: '-DSOURCE_DIR="@0@"'.format(meson.project_source_root()), dependencies: sim), suite: 'unit', timeout: 180)
+  foreach name : have_cluster ? ['gossip', 'members'] : []
+    test('sim/' + name, executable('sim_' + name + '_test', name + '_test.c', dependencies: [sim_user, replica, cluster]),
+      suite: ['unit', 'unsanitized'], timeout: 180)
+  endforeach
   test('sim/raft', executable('sim_raft_test', 'raft_test.c', dependencies: [raft, base]), suite: 'unit')
   test('sim/replica', executable('sim_replica_test', 'replica_test.c', dependencies: [sim_user, replica]),
     suite: ['unit', 'unsanitized'])

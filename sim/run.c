@@ -8,6 +8,7 @@
 #include "replica/white_box.h"
 #include "sim/commands/commands.h"
 #include "sim/faults.h"
+#include "sim/inspection.h"
 #include "sim/transactions/transactions.h"
 
 #define PHASE_SECONDS 30
@@ -522,8 +523,12 @@ sim_run(const struct sim_run_options *options, struct sim_run_result *out_result
     if (cluster.verdict != SIM_PASSED && options->log)
         sim_describe_replicas(&cluster);
     collect(&cluster, out_result);
-    if (cluster.plan.leaks)
+    if (cluster.verdict == SIM_PASSED && cluster.plan.api)
+        sim_inspect(&cluster, options->log ? stderr : NULL);
+    if (cluster.plan.leaks) {
         run_shutdown(&cluster);
+        sim_inspect_disks(&cluster);
+    }
     if (cluster.verdict != SIM_SAFETY)
         check_history_too(&cluster, options->report);
     sim_oracle_memory(&cluster, out_result->memory_bytes_max);

@@ -555,6 +555,14 @@ foreign_libraries_keep_a_run_deterministic(void **state)
     }
 }
 
+static void
+a_healed_cluster_passes_its_inspection(void **state)
+{
+    struct sim_run_result result;
+    run_with("api=on,leaks=on,upkeep=on", 1, &result);
+    assert_true(result.compared_count > 0);
+}
+
 /* In these seeds a write in a session has an unknown outcome, and its next attempt reaches the
  * witness. Its "not applied" was taken for the outcome of the write. */
 static void
@@ -625,6 +633,7 @@ main(void)
         cmocka_unit_test(a_sleeping_root_admits_an_emptied_member),
         cmocka_unit_test(known_bugs_are_seen),
         cmocka_unit_test(a_crowd_of_clients),
+        cmocka_unit_test(a_healed_cluster_passes_its_inspection),
         cmocka_unit_test(a_run_is_drawn),
         cmocka_unit_test(every_line_is_drawn),
         cmocka_unit_test(faults_are_named),

@@ -7,7 +7,6 @@
  * - No node ends unless the dialogue stops it or waits for its end.
  * - A node that stops has freed its memory, closed its files, and left no temporary file.
  */
-#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -139,26 +138,6 @@ on_log(void *owner, const char *line, uint64_t bytes)
         dialogue_fail(stage->dialogue, "node %u logs %s", host->number, text);
 }
 
-/* Appends the path of each file below @path, and a space. The C library's heap is current. */
-static void
-list_files(struct sim_disk *disk, const char *path, /* NOLINT(misc-no-recursion) */
-           struct wire_writer *out)
-{
-    struct skein_names names;
-    int rc = sim_disk_list(disk, path[0] ? path : "/", &names, NULL);
-    if (rc == -ENOTDIR) {
-        wire_put_raw(out, path, strlen(path));
-        wire_put_u8(out, ' ');
-    }
-    for (size_t i = 0; rc == 0 && i < names.count; i++) {
-        char below[PATH_BYTES];
-        snprintf(below, sizeof below, "%s/%s", path, names.names[i]);
-        list_files(disk, below, out);
-    }
-    if (rc == 0)
-        skein_names_deinit(&names);
-}
-
 static void
 on_machine_exit(struct sim_host *host, int result)
 {
@@ -170,7 +149,7 @@ on_machine_exit(struct sim_host *host, int result)
     if (host->leaked_bytes > 0 || host->leaked_file_count > 0)
         dialogue_fail(stage->dialogue, "node %u has ended, but kept %zu bytes and %zu files",
                       host->number, host->leaked_bytes, host->leaked_file_count);
-    list_files(host->disk, "", &files);
+    sim_disk_list_below(host->disk, "", &files);
     wire_put_u8(&files, 0);
     if (result == 0 && strstr((const char *)files.data, ".tmp "))
         dialogue_fail(stage->dialogue, "node %u leaves a temporary file among %s", host->number,
@@ -422,7 +401,7 @@ show_files(struct dialogue *dialogue, const struct dialogue_words *words)
     struct sim_disk *disk = machine_of(dialogue, words, 1)->host->disk;
     struct wire_writer files = {0};
     struct mem_arena *arena = mem_arena_set_current(NULL);
-    list_files(disk, words->at[2], &files);
+    sim_disk_list_below(disk, words->at[2], &files);
     mem_arena_set_current(arena);
     dialogue_put(dialogue, files.data, files.count - (files.count > 0));
     wire_writer_deinit(&files);

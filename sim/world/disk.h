@@ -104,6 +104,9 @@ int sim_disk_mkdir(struct sim_disk *disk, const char *path);
 /* sim_disk_list - names in byte order, allocated in @arena. */
 int sim_disk_list(struct sim_disk *disk, const char *path, struct skein_names *out_names,
                   struct mem_arena *arena);
+/* sim_disk_list_below - append the path of each file below @path, and a space. "" is the root. */
+struct wire_writer;
+void sim_disk_list_below(struct sim_disk *disk, const char *path, struct wire_writer *out);
 /* sim_disk_lock - 0 or -EWOULDBLOCK. */
 int sim_disk_lock(struct sim_inode *inode);
 

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/inotify.h>
 
+#include "base/wire.h"
 #include "sim/world/disk_internal.h"
 
 #define NAME_BYTES_MAX 255
@@ -314,4 +316,23 @@ sim_disk_list(struct sim_disk *disk, const char *path, struct skein_names *out_n
     mem_arena_set_current(previous);
     *out_names = names;
     return 0;
+}
+
+void
+sim_disk_list_below(struct sim_disk *disk, const char *path, /* NOLINT(misc-no-recursion) */
+                    struct wire_writer *out)
+{
+    struct skein_names names;
+    int rc = sim_disk_list(disk, path[0] ? path : "/", &names, NULL);
+    if (rc == -ENOTDIR) {
+        wire_put_raw(out, path, strlen(path));
+        wire_put_u8(out, ' ');
+    }
+    for (size_t i = 0; rc == 0 && i < names.count; i++) {
+        char below[512];
+        snprintf(below, sizeof below, "%s/%s", path, names.names[i]);
+        sim_disk_list_below(disk, below, out);
+    }
+    if (rc == 0)
+        skein_names_deinit(&names);
 }
