@@ -15,6 +15,8 @@
 #include "kv/machine/exec.h"
 #include "kv/machine/machine.h"
 #include "resp/resp.h"
+#include "replica/control.h"
+#include "replica/fence.h"
 #include "replica/snapshot/backup.h"
 #include "replica/reconfig/invite.h"
 #include "net/addr.h"
@@ -666,4 +668,16 @@ bool
 replica_interrupt(struct replica *replica)
 {
     return false;
+}
+
+uint32_t
+fence_generation(const struct replica *replica)
+{
+    return 0;
+}
+
+struct control_figures
+control_figures(const struct replica *replica)
+{
+    return (struct control_figures){0};
 }
