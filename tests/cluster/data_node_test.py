@@ -27,8 +27,7 @@ def attach(store, *flags):
     store.ctl("attach", f"{DATA}={store.peer(DATA)}", "--no-wait")
     store.start(DATA, "--data-node", *flags)
     store.settled("the data node has replicas", lambda now: now["nodes"][-1]["replicas"] > 0)
-    if store.skein == SKEIN:
-        await_ready(store)
+    await_ready(store)
 
 
 def await_ready(store):
@@ -215,12 +214,14 @@ def case_gone():
 def case_upgrade():
     old = os.environ.get("RELEASED_SKEIN") or sys.exit(77)
     with Store(old, 3, *SMALL, "--replicas", "2") as store:
+        store.skein = SKEIN
         attach(store)
         store.fill(50)
-        store.stop(DATA, signal.SIGTERM)
-        store.skein = SKEIN
-        store.start(DATA, "--data-node")
-        await_ready(store)
+        # The data node leads this partition, and so founds the other half for an older node too.
+        before = store.settled("the data node leads", lambda now: any(
+            one["voters"][0] == DATA for one in now["partitions"]))["partitions"]
+        store.ctl("split", next(one["id"] for one in before if one["voters"][0] == DATA))
+        store.settled("it has split", lambda now: len(now["partitions"]) > len(before))
         until(lambda: status(store, DATA, "config") == 200, "the anonymous role is known")
         until(lambda: store.connect([1]) in store.http(DATA, "GET", "/api/v1/cluster").json["message"],
               "it names the members")

@@ -7,6 +7,7 @@
 
 #include "base/mutation.h"
 #include "obs/log.h"
+#include "replica/fence.h"
 #include "replica/request/request.h"
 #include "replica/wire/entry.h"
 #include "replica/state/replica.h"
@@ -117,6 +118,9 @@ edition_tick(struct replica *replica, uint64_t now_ns)
     uint64_t index, term;
     if (now_ns < replica->next_edition_ns || !replica_is_leader(replica) ||
         replica->applied_term != raft_term(replica->raft))
+        return;
+    /* The copy in a split begins with one member, and must still admit the older ones. */
+    if (fence_generation(replica) < replica->fence.least_generation)
         return;
     replica->next_edition_ns = now_ns + LOOK_NS;
     next = common(replica);
