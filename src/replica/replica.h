@@ -48,6 +48,7 @@ replica_raft_node(uint64_t raft_id)
 struct driver;
 struct replica;
 struct skein_waitq;
+struct trace_stages;
 struct wal_shared;
 
 struct replica_options {
@@ -266,6 +267,17 @@ struct replica_call {
 void replica_submit_all(struct replica_call *calls, uint32_t count, uint64_t deadline_ns);
 /* replica_submit_any - the same, and a call may also open or close its session. */
 void replica_submit_any(struct replica_call *calls, uint32_t count, uint64_t deadline_ns);
+
+/* The outcome of replica_start. It runs in the driver, so it must not suspend; @reply is borrowed.
+ */
+typedef void replica_done_fn(void *arg, int status, struct bytes reply,
+                             const struct trace_stages *stages);
+/* replica_start - one call of replica_submit_any, without a fiber that waits for it. The deadline
+ * is checked at each tick. **Returns** 0, and @done is called later; or why it was refused. */
+int replica_start(const struct replica_call *call, uint64_t deadline_ns, replica_done_fn *done,
+                  void *arg) SKEIN_MUST_CHECK;
+/* replica_end_started - give up all calls of replica_start in this Raft group. Suspends. */
+void replica_end_started(struct replica *replica);
 
 enum replica_phase {
     REPLICA_FORMING, /* unborn; waiting for the other nodes' first start */

@@ -434,6 +434,19 @@ asks_for_edition(struct bytes command)
     return wire_get_u32(&reader.in) == 1 && wire_get_u8(&reader.in) == KV_INTERNAL_EDITION;
 }
 
+static void
+submit_home(struct replica_call *call, uint64_t deadline_ns)
+{
+    if (call->kind == REPLICA_READ) {
+        the_fake->level = call->level;
+        the_fake->stale_ns = call->stale_ns;
+    } else if (call->session) {
+        the_fake->session = call->session;
+        the_fake->sequence = call->sequence;
+    }
+    replica_submit_all(call, 1, deadline_ns);
+}
+
 void
 partition_call_all(struct partition_shard *shard, struct partition_call *calls, uint32_t count,
                    uint64_t deadline_ns)
@@ -441,7 +454,9 @@ partition_call_all(struct partition_shard *shard, struct partition_call *calls, 
     for (struct partition_call *one = calls; one < calls + count; one++) {
         one->call.replica = replica_group(NULL, one->partition);
         one->call.status = -SKEIN_EMOVED;
-        if (asks_for_edition(one->call.command))
+        if (one->home || !the_fake->map)
+            submit_home(&one->call, deadline_ns);
+        else if (asks_for_edition(one->call.command))
             one->call.status = -SKEIN_ENOLEADER;
         else if (one->call.generation ==
                  partition_map_find(the_fake->map, one->partition)->generation)

@@ -53,7 +53,8 @@ unlink_attempt(struct attempt *attempt)
     if (attempt->is_linked)
         list_remove(&attempt->link);
     attempt->is_linked = false;
-    mem_free(attempt->pieces.buf);
+    if (attempt->pieces.buf)
+        mem_free(attempt->pieces.buf);
     attempt->pieces.buf = NULL;
 }
 
@@ -130,8 +131,8 @@ list_choices(struct partition_shard *shard, const struct partition_call *call,
         shard->map ? partition_map_find(shard->map, call->partition) : NULL;
     bool anywhere = call->call.kind == REPLICA_READ && call->call.level >= REPLICA_FOLLOWER;
     *choices = (struct choices){.lane = partition ? partition->lane : 0};
-    if (call->node) {
-        add_choice(choices, call->node);
+    if (call->node || (!shard->map && call->op == PARTITION_SUBMIT)) {
+        add_choice(choices, call->node ? call->node : shard->node);
         return;
     }
     if (!partition || !partition->holder_count)
@@ -242,17 +243,21 @@ may_call(const struct partition_shard *shard, const struct partition_call *call)
 }
 
 static void
-begin(struct partition_shard *shard, struct attempt *attempt, uint64_t deadline_ns)
+begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, uint64_t deadline_ns)
 {
     struct partition_call *call = attempt->call;
-    uint64_t now_ns = skein_now_ns();
+    call->call.reply = (struct bytes){0};
+    if ((call->call.replica = call->home)) {
+        attempt->until_ns = deadline_ns;
+        attempt->state = ATTEMPT_LOCAL;
+        return;
+    }
     uint64_t patience_ns = call->op == PARTITION_POLL
                                ? POLL_ATTEMPT_NS
                                : ATTEMPT_NS << (attempt->count < 16 ? attempt->count / 2 : 8);
     bool is_brief = is_repeatable(call) && call->op != PARTITION_SERVE;
     attempt->until_ns =
         is_brief && patience_ns < deadline_ns - now_ns ? now_ns + patience_ns : deadline_ns;
-    call->call.reply = (struct bytes){0};
     call->call.replica = local_replica(shard, attempt);
     if (now_ns >= deadline_ns || !may_call(shard, call)) {
         call->call.status = -SKEIN_ENOLEADER;
@@ -404,13 +409,18 @@ await(struct partition_shard *shard, struct attempt *attempt)
 
 /* Decides whether the attempt's status is the call's. */
 static void
-judge(struct attempt *attempt, uint64_t deadline_ns)
+judge(const struct partition_shard *shard, struct attempt *attempt, uint64_t deadline_ns)
 {
     struct replica_call *call = &attempt->call->call;
     int status = call->status;
+    if (status == 0 || attempt->call->home) {
+        attempt->state = ATTEMPT_FINAL;
+        return;
+    }
+    bool has_others = shard->map || attempt->call->op != PARTITION_SUBMIT;
     bool elsewhere = status == -SKEIN_ENOLEADER || status == -SKEIN_ENOTLEADER ||
-                     status == -SKEIN_ECLOSED || status == -SKEIN_ELATCHED ||
-                     status == -SKEIN_ESTALE;
+                     status == -SKEIN_ESTALE ||
+                     (has_others && (status == -SKEIN_ECLOSED || status == -SKEIN_ELATCHED));
     bool again = elsewhere || (status == -SKEIN_EUNKNOWN && is_repeatable(attempt->call));
     attempt->doubtful |= status == -SKEIN_EUNKNOWN;
     attempt->count++;
@@ -441,7 +451,8 @@ submit_local(struct attempt *attempts, uint32_t count)
         replica_submit_any(calls, local_count, until_ns);
     for (uint32_t i = 0, at = 0; i < count && at < local_count; i++) {
         if (attempts[i].state == ATTEMPT_LOCAL) {
-            attempts[i].call->call = calls[at++];
+            attempts[i].call->call.status = calls[at].status;
+            attempts[i].call->call.reply = calls[at++].reply;
             attempts[i].state = ATTEMPT_ANSWERED;
         }
     }
@@ -455,9 +466,10 @@ run_round(struct partition_shard *shard, struct attempt *attempts, uint32_t coun
           uint64_t *deadline_ns)
 {
     bool again = false;
+    uint64_t now_ns = attempts->call->home ? 0 : skein_now_ns();
     for (uint32_t i = 0; i < count; i++)
         if (attempts[i].state == ATTEMPT_NONE)
-            begin(shard, &attempts[i], *deadline_ns);
+            begin(shard, &attempts[i], now_ns, *deadline_ns);
     submit_local(attempts, count);
     for (uint32_t i = 0; i < count; i++) {
         if (attempts[i].state != ATTEMPT_SENT)
@@ -471,7 +483,7 @@ run_round(struct partition_shard *shard, struct attempt *attempts, uint32_t coun
     }
     for (uint32_t i = 0; i < count; i++) {
         if (attempts[i].state == ATTEMPT_ANSWERED)
-            judge(&attempts[i], *deadline_ns);
+            judge(shard, &attempts[i], *deadline_ns);
         again |= attempts[i].state == ATTEMPT_NONE;
     }
     return again;
@@ -489,7 +501,7 @@ partition_call_all(struct partition_shard *shard, struct partition_call *calls, 
         skein_waitq_init(&attempts[i].answered);
     }
     struct backoff backoff = backoff_of(PAUSE_NS_MIN, PAUSE_NS_MAX);
-    while (run_round(shard, attempts, count, &deadline_ns))
+    while (count > 0 && run_round(shard, attempts, count, &deadline_ns))
         if (backoff_sleep(&backoff, deadline_ns) < 0)
             break;
     for (uint32_t i = 0; i < count; i++)

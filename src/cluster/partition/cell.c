@@ -207,6 +207,7 @@ stop_replica(struct cell *cell)
         deadline_ns = at_most(deadline_ns, cell->shard->stop_deadline_ns);
     while (cell->user_count > 0 && skein_now_ns() < deadline_ns)
         (void)!skein_sleep(skein_deadline_in(5 * PARTITION_MS));
+    replica_end_started(replica);
     skein_scope_cancel(&cell->users);
     skein_scope_join(&cell->users);
     skein_scope_init(&cell->users);

@@ -339,7 +339,10 @@ static int64_t
 await_cells(void *arg)
 {
     struct partition_shard *shard = partition_host_shard(arg);
+    struct replica *root = shard->index == 0 ? shard->host->options.root : NULL;
     skein_scope_join(&shard->cell_fibers);
+    for (uint32_t i = 0; root && i < replica_group_count(root); i++)
+        replica_end_started(replica_group(root, i));
     skein_scope_join(&shard->serving);
     replica_driver_close(shard->cell_options.driver);
     if (shard->cell_options.log)

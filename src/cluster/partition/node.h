@@ -162,6 +162,9 @@ struct partition_call {
     uint32_t node; /* that must answer; 0 lets the library choose */
     /* As for replica_submit_all, without the replica. Set the generation from the map. */
     struct replica_call call;
+    /* Before a cluster has a map, the root's Raft groups are its partitions. On their shard, name
+     * the group here: nobody else is asked, and the call needs no `shard`. */
+    struct replica *home;
 };
 
 /*

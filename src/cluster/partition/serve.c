@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The answering side of a call: one fiber for each. */
+/* The answering side of a call. Each has a fiber, except the plain commands for a replica. */
 #include "cluster/partition/internal.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
@@ -10,8 +10,9 @@
 
 struct served {
     struct partition_shard *shard;
-    struct cell *cell; /* NULL for the directory and the inventory */
+    struct cell *cell; /* NULL for the directory and the inventory, and without a map */
     struct replica *replica;
+    struct skein_scope *scope; /* for its fiber */
     uint32_t from, from_shard;
     uint64_t id, deadline_ns;
     struct partition_call call;
@@ -101,9 +102,6 @@ static int
 submit(struct served *served)
 {
     struct replica_call *call = &served->call.call;
-    if (call->level == REPLICA_LEASE && !replica_has_leases(served->replica))
-        return -SKEIN_EREFUSED;
-    call->replica = served->replica;
     if (call_is_long(served->shard, call))
         read_long(served);
     else
@@ -119,7 +117,7 @@ carry_out(struct served *served, struct wire_writer *out)
     struct bytes request = served->call.call.command;
     if (served->call.partition == PARTITION_INVENTORY)
         return inventory_serve(served->shard->host, request, out);
-    if (!served->cell)
+    if (served->call.partition == PARTITION_DIRECTORY)
         return directory_serve(served->shard->host, served->from, served->call.op, request, out,
                                served->deadline_ns);
     if (served->call.op == PARTITION_SUBMIT)
@@ -137,6 +135,40 @@ carry_out(struct served *served, struct wire_writer *out)
 }
 
 static void
+finish(struct served *served)
+{
+    if (served->cell)
+        served->cell->user_count--;
+    bytes_unref(&served->call.call.reply);
+    bytes_unref(&served->call.call.command);
+    mem_free(served);
+}
+
+static void
+reply_main(void *arg)
+{
+    struct served *served = arg;
+    reply(served, 0, served->call.call.reply);
+    finish(served);
+}
+
+static void
+on_done(void *arg, int status, struct bytes body, const struct trace_stages *stages)
+{
+    struct served *served = arg;
+    served->stages = *stages;
+    if (status == 0 && body.count > PIECE_BYTES) {
+        served->call.call.reply = bytes_copy(body.data, body.count);
+        if (skein_spawn(served->scope, "partition-reply", reply_main, served, SKEIN_STACK_SMALL) ==
+            0)
+            return;
+        status = served->call.call.kind == REPLICA_WRITE ? -SKEIN_EUNKNOWN : -SKEIN_EBUSY;
+    }
+    reply(served, status, status == 0 ? body : (struct bytes){0});
+    finish(served);
+}
+
+static void
 serve_main(void *arg)
 {
     struct served *served = arg;
@@ -150,12 +182,8 @@ serve_main(void *arg)
     trace_watch_stages(NULL);
     skein_span_end(&span, status);
     reply(served, status, call->reply.count ? call->reply : bytes_borrow(out.data, out.count));
-    if (served->cell)
-        served->cell->user_count--;
     wire_writer_deinit(&out);
-    bytes_unref(&call->reply);
-    bytes_unref(&call->command);
-    mem_free(served);
+    finish(served);
 }
 
 static bool
@@ -196,6 +224,11 @@ find_replica(struct served *served)
         served->replica = shard->index == 0 && !shard->stopping ? shard->host->options.root : NULL;
         return served->replica && !control_is_witness(served->replica) ? &shard->serving : NULL;
     }
+    if (!shard->map && served->from == shard->node && served->call.op == PARTITION_SUBMIT) {
+        struct replica *root = shard->stopping ? NULL : shard->host->options.root;
+        served->replica = root ? replica_group(root, served->call.partition) : NULL;
+        return served->replica ? &shard->serving : NULL;
+    }
     served->cell = cell_find(shard, served->call.partition);
     served->replica = served->cell ? served->cell->replica : NULL;
     /* Without a leader it could only keep the call waiting, while another node may know one. */
@@ -214,14 +247,22 @@ serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struc
         mem_free(served);
         return;
     }
-    struct skein_scope *scope = find_replica(served);
-    if (!scope || skein_spawn(scope, "partition-call", serve_main, served, SKEIN_STACK_LARGE) < 0) {
-        reply(served, scope ? -SKEIN_EBUSY : -SKEIN_ENOTLEADER, (struct bytes){0});
-        mem_free(served);
-        return;
-    }
+    struct replica_call *call = &served->call.call;
     size_t head_bytes = CALL_HEAD_BYTES + (served->is_traced ? sizeof served->trace : 0);
-    served->call.call.command = bytes_slice(body, head_bytes, body.count - head_bytes);
+    served->scope = find_replica(served);
+    call->replica = served->replica;
+    call->command = bytes_slice(body, head_bytes, body.count - head_bytes);
     if (served->cell)
         served->cell->user_count++;
+    int rc = served->scope ? 0 : -SKEIN_ENOTLEADER;
+    if (rc == 0 && served->call.op == PARTITION_SUBMIT && head->partition < PARTITION_INVENTORY &&
+        !served->is_traced && !call_is_long(shard, call))
+        rc = replica_start(call, served->deadline_ns, on_done, served);
+    else if (rc == 0 && skein_spawn(served->scope, "partition-call", serve_main, served,
+                                    SKEIN_STACK_LARGE) < 0)
+        rc = -SKEIN_EBUSY;
+    if (rc < 0) {
+        reply(served, rc, (struct bytes){0});
+        finish(served);
+    }
 }

@@ -7,142 +7,42 @@
 #include "cluster/partition/node.h"
 #include "kv/group/long_read.h"
 #include "replica/session/sessions.h"
-#include "skein/call.h"
 #include "skein/shard.h"
 
 #define STACK_CALL_COUNT 4u
 
-/* ---- without a map ---- */
-
 static void
-call_group(struct kv_face *face, struct kv_call *outer, uint64_t deadline_ns)
-{
-    struct replica_call *call = &outer->call;
-    struct replica *replica = call->replica = kv_face_group(face, outer->part.id);
-    struct kv_long_reads *reads = face->options.long_reads;
-    if (call->session && call->sequence == SESSIONS_OPEN)
-        replica_submit_any(call, 1, deadline_ns);
-    else if (call->session)
-        call->status = replica_submit_once(replica, call->session, call->sequence, call->command,
-                                           deadline_ns, &call->reply);
-    else if (call->kind == REPLICA_WRITE)
-        call->status =
-            replica_submit(replica, REPLICA_WRITE, call->command, deadline_ns, &call->reply);
-    else if (reads && reads->is_long(call))
-        reads->read(reads, call, deadline_ns);
-    else
-        call->status = replica_read(replica, call->level, call->stale_ns, call->command,
-                                    deadline_ns, &call->reply);
-}
-
-static void
-call_groups(struct kv_face *face, struct kv_call *calls, uint32_t count, uint64_t deadline_ns)
-{
-    if (count == 1) {
-        call_group(face, calls, deadline_ns);
-        return;
-    }
-    struct replica_call on_stack[STACK_CALL_COUNT];
-    struct replica_call *inner =
-        count <= STACK_CALL_COUNT ? on_stack : mem_alloc(count * sizeof(*inner));
-    uint32_t inner_count = 0;
-    for (uint32_t i = 0; i < count; i++) {
-        if (!calls[i].is_pending)
-            continue;
-        calls[i].call.replica = kv_face_group(face, calls[i].part.id);
-        inner[inner_count++] = calls[i].call;
-    }
-    replica_submit_any(inner, inner_count, deadline_ns);
-    for (uint32_t i = 0, at = 0; i < count && at < inner_count; i++)
-        if (calls[i].is_pending)
-            calls[i].call = inner[at++];
-    if (inner != on_stack)
-        mem_free(inner);
-}
-
-/* The calling shard is suspended meanwhile and holds no other reference to the commands or the
- * replies, so their counts need not be atomic. */
-struct hop {
-    struct kv_face *home;
-    struct kv_call *calls;
-    uint32_t count;
-    uint64_t deadline_ns;
-    struct trace_stages *stages;
-    const struct skein_trace_context *trace;
-};
-
-static int64_t
-arrive(void *arg)
-{
-    const struct hop *hop = arg;
-    struct skein_span span = {0};
-    if (hop->trace)
-        skein_span_begin(&span, "shard 0", SKEIN_SPAN_INTERNAL, hop->trace);
-    trace_watch_stages(hop->stages);
-    call_groups(hop->home, hop->calls, hop->count, hop->deadline_ns);
-    trace_watch_stages(NULL);
-    skein_span_end(&span, 0);
-    return 0;
-}
-
-static void
-fail_pending(struct kv_call *calls, uint32_t count, int status)
-{
-    for (uint32_t i = 0; i < count; i++)
-        if (calls[i].is_pending)
-            calls[i].call.status = status;
-}
-
-static void
-call_home(struct kv_face *face, struct kv_call *calls, uint32_t count, uint64_t deadline_ns)
-{
-    struct hop hop = {face->home,
-                      calls,
-                      count,
-                      deadline_ns,
-                      trace_watched_stages(),
-                      trace_may_be_on() ? skein_trace_current() : NULL};
-    skein_hurry(true);
-    int64_t rc = skein_call(0, arrive, &hop, SKEIN_NEVER);
-    skein_hurry(false);
-    if (rc < 0)
-        fail_pending(calls, count, rc == -SKEIN_ECANCELED ? -SKEIN_ECANCELED : -SKEIN_EBUSY);
-}
-
-/* ---- with a map ---- */
-
-static void
-call_partitions(struct kv_face *face, struct kv_call *calls, uint32_t count, uint64_t deadline_ns)
+dispatch(struct kv_face *face, struct kv_call *calls, uint32_t count, uint64_t deadline_ns)
 {
     struct partition_call on_stack[STACK_CALL_COUNT];
     struct partition_call *inner =
         count <= STACK_CALL_COUNT ? on_stack : mem_alloc(count * sizeof(*inner));
+    struct kv_long_reads *reads = face->options.long_reads;
+    bool is_home = !face->layout->epoch && face->group_count;
     uint32_t inner_count = 0;
-    for (uint32_t i = 0; i < count; i++)
-        if (calls[i].is_pending)
-            inner[inner_count++] =
-                (struct partition_call){PARTITION_SUBMIT, calls[i].part.id, 0, calls[i].call};
-    partition_call_all(face->partitions, inner, inner_count, deadline_ns);
-    for (uint32_t i = 0, at = 0; i < count && at < inner_count; i++)
-        if (calls[i].is_pending)
-            calls[i].call = inner[at++].call;
+    for (struct kv_call *one = calls; one < calls + count; one++) {
+        one->call.replica = is_home ? kv_face_group(face, one->part.id) : NULL;
+        if (one->is_pending)
+            inner[inner_count++] = (struct partition_call){PARTITION_SUBMIT, one->part.id, 0,
+                                                           one->call, one->call.replica};
+    }
+    if (!face->layout->epoch && !face->group_count && !face->options.is_member) {
+        for (uint32_t i = 0; i < inner_count; i++) /* a data node before its first map */
+            inner[i].call.status = -SKEIN_EMOVED;
+    } else if (is_home && count == 1 && inner_count && inner->call.kind == REPLICA_READ && reads &&
+               reads->is_long(&inner->call)) {
+        reads->read(reads, &inner->call, deadline_ns);
+    } else {
+        partition_call_all(face->partitions, inner, inner_count, deadline_ns);
+    }
+    for (uint32_t i = 0, at = 0; i < count && at < inner_count; i++) {
+        if (calls[i].is_pending) {
+            calls[i].call.status = inner[at].call.status;
+            calls[i].call.reply = inner[at++].call.reply;
+        }
+    }
     if (inner != on_stack)
         mem_free(inner);
-}
-
-/* ---- rounds ---- */
-
-static void
-dispatch(struct kv_face *face, struct kv_call *calls, uint32_t count, uint64_t deadline_ns)
-{
-    if (face->layout->epoch)
-        call_partitions(face, calls, count, deadline_ns);
-    else if (face->group_count)
-        call_groups(face, calls, count, deadline_ns);
-    else if (face->options.is_member)
-        call_home(face, calls, count, deadline_ns);
-    else /* a data node before its first map */
-        fail_pending(calls, count, -SKEIN_EMOVED);
 }
 
 /* A leader cannot send a follower a reply of more than one message. The follower can answer the

@@ -6,9 +6,7 @@
 
 /*
  * How a batch reaches the partition that has its keys, on whichever shard or node that is.
- *
- *   no map:      the root's Raft groups on shard 0
- *   with a map:  cluster/partition/node.h
+ * Without a partition map, the layout is a fixed one of the root's Raft groups.
  *
  * A partition refuses a batch that was routed by an outdated map, without applying any of it. The
  * batch is then routed again. Only if its slots are no longer in one partition does the caller see

@@ -62,8 +62,13 @@ request_finish(struct replica *replica, struct request *request, int status, con
         status = -SKEIN_EUNKNOWN;
     balance_note(replica, request, reply_bytes);
     leave(replica, request);
-    if (request->origin != 0) {
+    if (request->on_done) {
+        struct trace_stages stages = timing_end(request, status, skein_coarse_now_ns());
+        request->on_done(request->done_arg, status, bytes_borrow(reply, reply_bytes), &stages);
+    } else if (request->origin != 0) {
         forward_answer(replica->host, request, status, reply, reply_bytes);
+    }
+    if (request->on_done || request->origin != 0) {
         list_remove(&request->remote_link);
         mem_free(request);
         return;
@@ -172,8 +177,11 @@ abandon(struct replica *replica, struct request *request, int why)
 }
 
 static int
-admit(struct replica *replica, struct bytes command)
+admit(struct replica *replica, const struct request *request)
 {
+    struct bytes command = request->command;
+    if (request->level == REPLICA_LEASE && !replica->host->options.lease_drift_ppm)
+        return -SKEIN_EREFUSED;
     if (replica->host->failure < 0)
         return host_refusal(replica->host);
     if (replica->host->stopping || replica->host->groups[0]->removal.stop_ns)
@@ -194,7 +202,7 @@ begin(struct replica *replica, struct request *request)
 {
     struct host *host = replica->host;
     skein_assert(host->magic == REPLICA_MAGIC);
-    int rc = admit(replica, request->command);
+    int rc = admit(replica, request);
     if (rc < 0) {
         bytes_unref(&request->command);
         return rc;
@@ -202,9 +210,9 @@ begin(struct replica *replica, struct request *request)
     request->replica = replica;
     request->state = REQUEST_QUEUED;
     skein_waitq_init(&request->done);
-    timing_begin(request, trace_may_be_on() ? skein_trace_current() : NULL);
+    timing_begin(request, trace_may_be_on() && !request->on_done ? skein_trace_current() : NULL);
     request_enqueue(replica, request);
-    host->requests.local_count++;
+    host->requests.local_count += !request->on_done;
     if (request->kind == REPLICA_WRITE)
         replica->counters.proposals++;
     else
@@ -274,8 +282,6 @@ int
 replica_read(struct replica *replica, enum replica_level level, uint64_t stale_ns,
              struct bytes command, uint64_t deadline_ns, struct bytes *out_reply)
 {
-    if (level == REPLICA_LEASE && !replica->host->options.lease_drift_ppm)
-        return -SKEIN_EREFUSED;
     struct request request = {.kind = REPLICA_READ,
                               .level = level,
                               .stale_ns = stale_ns,
@@ -352,7 +358,7 @@ request_of(const struct replica_call *call, uint64_t deadline_ns)
 void
 replica_submit_any(struct replica_call *calls, uint32_t count, uint64_t deadline_ns)
 {
-    struct request *requests = mem_alloc(count * sizeof(*requests));
+    struct request one, *requests = count == 1 ? &one : mem_alloc(count * sizeof(*requests));
     int rc = 0;
     for (uint32_t i = 0; i < count; i++) {
         requests[i] = request_of(&calls[i], deadline_ns);
@@ -366,7 +372,40 @@ replica_submit_any(struct replica_call *calls, uint32_t count, uint64_t deadline
         if (calls[i].status == -SKEIN_ECANCELED)
             rc = -SKEIN_ECANCELED;
     }
-    mem_free(requests);
+    if (requests != &one)
+        mem_free(requests);
+}
+
+int
+replica_start(const struct replica_call *call, uint64_t deadline_ns, replica_done_fn *done,
+              void *arg)
+{
+    struct request *request = mem_alloc(sizeof *request);
+    *request = request_of(call, deadline_ns);
+    request->on_done = done;
+    request->done_arg = arg;
+    int rc = begin(call->replica, request);
+    if (rc < 0) {
+        mem_free(request);
+        return rc;
+    }
+    list_push_back(&call->replica->remotes, &request->remote_link);
+    return 0;
+}
+
+void
+replica_end_started(struct replica *replica)
+{
+    struct pause *pause = &replica->host->pause;
+    skein_shield(true);
+    while (pause->is_active)
+        (void)!skein_wait(&pause->ended, SKEIN_NEVER);
+    skein_shield(false);
+    list_for_each_safe (link, &replica->remotes) {
+        struct request *request = LIST_ENTRY(link, struct request, remote_link);
+        if (request->on_done)
+            request_finish(replica, request, latest_status(request, -SKEIN_ECLOSED), NULL, 0);
+    }
 }
 
 void

@@ -75,7 +75,9 @@ struct request {
     uint32_t refused_by; /* said NOT_LEADER ... */
     uint64_t refused_until_ns;
 
-    /* the submitter's */
+    /* the submitter's; with on_done nobody waits, and it is one of replica.remotes */
+    replica_done_fn *on_done;
+    void *done_arg;
     struct skein_waitq done;
     int status;
     struct bytes reply;
