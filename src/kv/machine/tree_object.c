@@ -7,6 +7,7 @@
  *
  * The two numbers in brackets are present if the height is above 0.
  */
+#include "kv/machine/changes.h"
 #include "kv/machine/page.h"
 
 #define META_BYTES_MAX 255
@@ -14,27 +15,38 @@
 /* What the table spends on a row beside its value. */
 #define ROW_OVERHEAD_BYTES 80
 #define SAMPLE_COUNT 8
+/* Rows with longer keys are not changed in place. */
+#define IN_PLACE_KEY_BYTES_MAX 256
 
 static bool
 decode(struct kv_object *object, const struct keyspace_entry *entry)
 {
-    struct wire_reader in = wire_reader_of(entry->value, entry->value_bytes);
-    uint8_t encoding = wire_get_u8(&in);
+    const uint8_t *value = entry->value;
+    size_t at = 2 + ROW_ID_BYTES;
+    if (entry->value_bytes <= at || (value[1] && entry->value_bytes <= at + PAGE_LINK_BYTES))
+        return false;
+    uint8_t encoding = value[0];
     object->encoding = (enum kv_encoding)encoding;
-    object->height = wire_get_u8(&in);
-    object->count = wire_get_uint(&in, ROW_ID_BYTES);
-    object->id = object->height ? wire_get_uint(&in, ROW_ID_BYTES) : 0;
-    object->page_count = object->height ? wire_get_uint(&in, ROW_ID_BYTES) : 0;
-    object->meta.count = wire_get_u8(&in);
-    object->meta.data = wire_get_raw(&in, object->meta.count);
-    object->root = (struct kv_arg){in.at, wire_left(&in)};
+    object->height = value[1];
+    object->count = wire_load(value, 8) >> 16;
+    object->id = object->page_count = 0;
+    if (object->height) {
+        object->id = wire_load(value + at - 2, 8) >> 16;
+        object->page_count = wire_load(value + at + ROW_ID_BYTES - 2, 8) >> 16;
+        at += PAGE_LINK_BYTES;
+    }
+    object->meta = (struct kv_arg){value + at + 1, value[at]};
+    at += 1 + object->meta.count;
+    if (at > entry->value_bytes)
+        return false;
+    object->root = (struct kv_arg){value + at, entry->value_bytes - at};
     object->first_expiry_ms = entry->field_expiry_ms;
     object->expiring_count =
-        entry->field_expiry_ms && !in.failed ? wire_load(object->meta.data, ROW_ID_BYTES) : 0;
+        entry->field_expiry_ms ? wire_load(object->meta.data, ROW_ID_BYTES) : 0;
     if (entry->field_expiry_ms && (encoding != KV_PAGED || object->expiring_count == 0 ||
                                    object->expiring_count > object->count / 3))
         return false;
-    return !in.failed && encoding <= KV_INTEGERS &&
+    return encoding <= KV_INTEGERS &&
            object->height <= (encoding == KV_PAGED ? TREE_HEIGHT_MAX : 0);
 }
 
@@ -81,6 +93,69 @@ kv_object_open(struct kv_object *object, struct keyspace *keys, struct kv_arg ke
     return false;
 }
 
+/* Whether the root is still the stored one, in a row whose other fields keep their places. */
+static bool
+may_stay_in_row(const struct kv_object *object)
+{
+    return object->height > 0 && object->root.data != object->buffer.data &&
+           object->stored.type != KV_NONE && object->type != KV_STREAM && object->meta.count == 0 &&
+           object->key.count <= IN_PLACE_KEY_BYTES_MAX && object->keys->table->ops->peek;
+}
+
+/* Makes the key's row writable. false: the keyspace has failed, and the object is empty. */
+static bool
+open_row(struct kv_object *object)
+{
+    struct keyspace *keys = object->keys;
+    uint8_t key[KEYSPACE_KEY_HEAD_BYTES_MAX + IN_PLACE_KEY_BYTES_MAX], selected = keys->db;
+    size_t row_bytes = object->stored.held.count;
+    if (object->row)
+        return true;
+    skein_assert(row_bytes == ROW_TYPED_HEAD_BYTES + object->stored.value_bytes);
+    keys->db = object->db;
+    size_t key_bytes = kv_keyspace_table_key(keys, object->key, key, sizeof(key));
+    keys->db = selected;
+    /* With our reference the table would have to copy the row. */
+    bytes_unref(&object->stored.held);
+    int rc = keys->table->ops->edit(keys->table, key, key_bytes, row_bytes, &object->row);
+    if (rc == 0) {
+        object->root.data = object->row + row_bytes - object->root.count;
+        return true;
+    }
+    kv_row_note(keys, rc == -SKEIN_ENOTFOUND ? -SKEIN_ECORRUPT : rc);
+    object->row = NULL;
+    object->height = 0;
+    object->root = (struct kv_arg){object->buffer.data, 0};
+    return false;
+}
+
+uint8_t *
+kv_object_writable_root(struct kv_object *object)
+{
+    if (may_stay_in_row(object))
+        return open_row(object) ? object->row + (object->root.data - object->row) : NULL;
+    if (object->root.data != object->buffer.data) {
+        object->buffer.count = 0;
+        tree_buffer_put(&object->buffer, object->root.data, object->root.count);
+        object->root = tree_buffer_view(&object->buffer);
+    }
+    return object->buffer.data;
+}
+
+/* As kv_keyspace_update, for a row whose root is in place and whose expiries stay. */
+static void
+update_in_row(struct kv_object *object, struct kv_arg head)
+{
+    struct keyspace *keys = object->keys;
+    if (!open_row(object))
+        return;
+    skein_assert(object->row + ROW_TYPED_HEAD_BYTES + head.count == object->root.data);
+    kv_row_put_head(keys, object->row, object->type, object->expiry_ms);
+    mem_copy(object->row + ROW_TYPED_HEAD_BYTES, head.data, head.count);
+    keys->worked_bytes += head.count + object->root.count;
+    kv_changes_report(keys, &object->key);
+}
+
 static void
 save(struct kv_object *object)
 {
@@ -104,6 +179,11 @@ save(struct kv_object *object)
     head[at++] = (uint8_t)meta.count;
     if (meta.count)
         memcpy(head + at, meta.data, meta.count);
+    if (meta.count == 0 && object->expiry_ms == object->stored.expiry_ms &&
+        may_stay_in_row(object)) {
+        update_in_row(object, (struct kv_arg){head, at});
+        return;
+    }
     /* Without our reference the table can reuse the row's memory. */
     if (object->root.data == object->buffer.data)
         bytes_unref(&object->stored.held);

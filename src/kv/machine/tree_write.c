@@ -298,9 +298,9 @@ add_to_links(struct tree_cursor *cursor, int64_t delta)
 {
     struct kv_object *object = cursor->object;
     struct tree_entry link;
-    if (object->root.data != object->buffer.data)
-        set_root(object, object->root);
-    cursor->levels[0].in_place = object->buffer.data;
+    cursor->levels[0].page.data = cursor->levels[0].in_place = kv_object_writable_root(object);
+    if (!cursor->levels[0].in_place)
+        return;
     for (size_t i = 0; i + 1 < cursor->depth; i++) {
         const struct tree_level *level = &cursor->levels[i];
         size_t end = page_read_link(page_view(level->page), level->at, &link);
