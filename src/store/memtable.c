@@ -6,8 +6,6 @@
 
 /* What the nodes take for each key, on average. */
 #define INDEX_BYTES_PER_KEY 15u
-/* What is peeked at is usually a page of a collection. */
-#define PEEKED_BYTES 1024u
 
 static struct memtable *
 memtable_of(struct store_table *base)
@@ -107,7 +105,7 @@ memtable_get(struct store_table *base, const void *key, size_t key_bytes, struct
     struct memtable *table = memtable_of(base);
     struct memtable_place place;
     memtable_reclaim_step(table);
-    const struct record *record = memtable_find(table, key, key_bytes, 0, &place);
+    const struct record *record = memtable_find(table, key, key_bytes, false, &place);
     if (!record)
         return -SKEIN_ENOTFOUND;
     *out_value =
@@ -119,7 +117,7 @@ static uint8_t *
 memtable_peek(struct store_table *base, const void *key, size_t key_bytes, size_t *out_value_bytes)
 {
     struct memtable_place place;
-    struct record *record = memtable_find(memtable_of(base), key, key_bytes, PEEKED_BYTES, &place);
+    struct record *record = memtable_find(memtable_of(base), key, key_bytes, true, &place);
     if (!record || !place.is_owned)
         return NULL;
     *out_value_bytes = record_value_bytes(record);

@@ -83,9 +83,9 @@ int memtable_edit(struct store_table *base, const void *key, size_t key_bytes, s
 int memtable_remove(struct store_table *base, const void *key, size_t key_bytes);
 
 /* store/memtable_find.c */
-/* memtable_find - NULL if @key is absent. About @wanted_bytes of the record will be read. */
+/* memtable_find - NULL if @key is absent. @is_page: about 1 KiB of the value will be read. */
 struct record *memtable_find(struct memtable *table, const void *key, size_t key_bytes,
-                             size_t wanted_bytes, struct memtable_place *out_place);
+                             bool is_page, struct memtable_place *out_place);
 /* memtable_suggest - @key is probably at the positions in @path. */
 void memtable_suggest(struct memtable *table, const void *key, size_t key_bytes,
                       struct memtable_hint path);

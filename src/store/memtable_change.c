@@ -234,12 +234,12 @@ static inline struct record *
 find_owned(struct memtable *table, const void *key, size_t key_bytes,
            struct memtable_place *out_place)
 {
-    struct record *record = memtable_find(table, key, key_bytes, 0, out_place);
+    struct record *record = memtable_find(table, key, key_bytes, false, out_place);
     if (out_place->is_owned)
         return record;
     struct way way;
     descend(table, &way, key, key_bytes, false);
-    record = memtable_find(table, key, key_bytes, 0, out_place);
+    record = memtable_find(table, key, key_bytes, false, out_place);
     skein_assert(out_place->is_owned);
     return record;
 }
@@ -385,7 +385,7 @@ memtable_remove(struct store_table *base, const void *key, size_t key_bytes)
     struct memtable_place place;
     memtable_reclaim_step(table);
     /* A key that is not there must not cost clones. */
-    if (!memtable_find(table, key, key_bytes, 0, &place))
+    if (!memtable_find(table, key, key_bytes, false, &place))
         return -SKEIN_ENOTFOUND;
     bool is_plain = place.is_owned && (*place.leaf)->count > NODE_MIN;
     if (!is_plain)

@@ -8,6 +8,7 @@
 #include "base/wire.h"
 #include "store/memtable.h"
 
+#define PAGE_BYTES 896u /* most are shorter */
 #define HINT_BITS 12
 #define HINTED_KEY_COUNT_MIN 1024
 #define HINTED_BYTES_MIN (256u << 10)
@@ -40,9 +41,18 @@ has_key(const struct record *record, const uint8_t *key, size_t key_bytes)
     return wire_load(own + key_bytes - 8, 8) == wire_load(key + key_bytes - 8, 8);
 }
 
+/* The key is a cache miss, which the value need not wait for. */
+static inline __attribute__((always_inline)) void
+prefetch_page(const struct record *record)
+{
+#pragma GCC unroll 16
+    for (size_t at = MEM_LINE_BYTES; at <= PAGE_BYTES; at += MEM_LINE_BYTES)
+        __builtin_prefetch((const uint8_t *)record + at);
+}
+
 static inline bool
 follow(struct memtable *table, struct memtable_hint *hint, const uint8_t *key, size_t key_bytes,
-       struct memtable_place *out_place)
+       bool is_page, struct memtable_place *out_place)
 {
     struct node **slot = &table->root, *node = *slot;
     uint8_t *at = hint->at;
@@ -56,6 +66,8 @@ follow(struct memtable *table, struct memtable_hint *hint, const uint8_t *key, s
     }
     out_place->leaf = slot;
     out_place->is_owned = refs == 1;
+    if (is_page && *at < node->count)
+        prefetch_page(node_records(node)[*at]);
     if (*at < node->count && has_key(node_records(node)[*at], key, key_bytes)) {
         out_place->at = *at;
         out_place->found = true;
@@ -87,7 +99,7 @@ memtable_suggest(struct memtable *table, const void *key, size_t key_bytes,
 }
 
 static __attribute__((noinline)) struct record *
-search(struct memtable *table, const void *key, size_t key_bytes, size_t wanted_bytes,
+search(struct memtable *table, const void *key, size_t key_bytes, bool is_page,
        struct memtable_place *out_place)
 {
     struct memtable_hint taken = {0};
@@ -100,16 +112,19 @@ search(struct memtable *table, const void *key, size_t key_bytes, size_t wanted_
             taken.at[depth] = (uint8_t)at;
         slot = &node_children(node)[at];
         node = *slot;
+        /* A leaf's header, heads and records would be three misses in a row. */
+#pragma GCC unroll 16
+        for (size_t offset = MEM_LINE_BYTES; offset < NODE_LEAF_BYTES_MAX; offset += MEM_LINE_BYTES)
+            __builtin_prefetch((const uint8_t *)node + offset);
         refs |= node->refs;
     }
     out_place->leaf = slot;
     out_place->is_owned = refs == 1;
     out_place->at = node_search_heads(node, key, key_bytes, &out_place->found);
     if (out_place->found) {
-        /* The key is a cache miss, which the value need not wait for. */
         const struct record *record = node_records(node)[out_place->at];
-        for (size_t at = MEM_LINE_BYTES; at < wanted_bytes; at += MEM_LINE_BYTES)
-            __builtin_prefetch((const uint8_t *)record + at);
+        if (is_page)
+            prefetch_page(record);
         if (!has_key(record, key, key_bytes))
             out_place->at = node_search(node, 0, key, key_bytes, &out_place->found);
     }
@@ -121,14 +136,14 @@ search(struct memtable *table, const void *key, size_t key_bytes, size_t wanted_
 }
 
 struct record *
-memtable_find(struct memtable *table, const void *key, size_t key_bytes, size_t wanted_bytes,
+memtable_find(struct memtable *table, const void *key, size_t key_bytes, bool is_page,
               struct memtable_place *out_place)
 {
     if (table->hints) {
         uint16_t tag;
         struct memtable_hint *hint = hint_of(table, key, key_bytes, &tag);
-        if (hint->tag == tag && follow(table, hint, key, key_bytes, out_place))
+        if (hint->tag == tag && follow(table, hint, key, key_bytes, is_page, out_place))
             return out_place->found ? node_records(*out_place->leaf)[out_place->at] : NULL;
     }
-    return search(table, key, key_bytes, wanted_bytes, out_place);
+    return search(table, key, key_bytes, is_page, out_place);
 }

@@ -8,6 +8,8 @@
 
 /* So many keys keep the memory busy and stay in the first cache. */
 #define TOGETHER_MAX 16u
+/* Of each value: a page of a collection. */
+#define VALUE_BYTES_MAX 1024u
 
 static void
 prefetch_some(struct memtable *table, const struct bytes *keys, size_t count)
@@ -44,6 +46,13 @@ prefetch_some(struct memtable *table, const struct bytes *keys, size_t count)
         if (depth < HINT_DEPTH_MAX) {
             paths[i].at[depth] = equal[i] ? (uint8_t)at[i] : HINT_ABSENT;
             memtable_suggest(table, keys[i].data, keys[i].count, paths[i]);
+        }
+    }
+    for (size_t i = 0; i < count; i++) {
+        const struct record *record = equal[i] ? node_records(nodes[i])[at[i]] : NULL;
+        if (record && !record_is_packed(record)) {
+            struct bytes value = record_large_value(record);
+            mem_prefetch(value.data, value.count < VALUE_BYTES_MAX ? value.count : VALUE_BYTES_MAX);
         }
     }
 }

@@ -44,6 +44,8 @@ struct node {
     uint32_t heads[]; /* then the records, then a branch's children: `capacity` of each */
 };
 
+#define NODE_LEAF_BYTES_MAX (sizeof(struct node) + NODE_MAX * (sizeof(uint32_t) + sizeof(void *)))
+
 static inline struct record **
 node_records(const struct node *node)
 {

@@ -113,8 +113,8 @@ struct store_ops {
      * peek - the value where it lies, which the caller may change until the next put, remove, clear
      * or snapshot, or edit of this key. Returns NULL if the key is absent, if a reader or a
      * snapshot shares the value, or for reasons of the table's own; get and put work then. NULL:
-     * the table has to know of every change. If a table has peek, what edit returns stays valid until
-     * that key is written, the table is cleared, or a snapshot is taken.
+     * the table has to know of every change. If a table has peek, what edit returns stays valid
+     * until that key is written, the table is cleared, or a snapshot is taken.
      */
     uint8_t *(*peek)(struct store_table *table, const void *key, size_t key_bytes,
                      size_t *out_value_bytes);

@@ -111,8 +111,8 @@ bool kv_page_load(struct kv_object *object, uint64_t number, struct bytes *out_p
 /* kv_tree_hold - turn a cursor that was opened to write into an ordinary one, with its rank. false:
  * the keyspace has failed, and the cursor is closed. */
 bool kv_tree_hold(struct tree_cursor *cursor);
-/* kv_object_writable_root - the root of a collection with pages, for a change that keeps its length.
- * NULL: the keyspace has failed. */
+/* kv_object_writable_root - the root of a collection with pages, for a change that keeps its
+ * length. NULL: the keyspace has failed. */
 uint8_t *kv_object_writable_root(struct kv_object *object);
 /* kv_page_discard_all - turn all pages of the collection @id into garbage. */
 void kv_page_discard_all(struct keyspace *keys, uint64_t id);

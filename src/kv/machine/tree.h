@@ -55,7 +55,8 @@ struct kv_object {
     uint64_t expiring_count, first_expiry_ms; /* of a hash's fields (fields.h) */
     struct kv_arg root;                       /* in `stored`, `row` or `buffer` */
     struct kv_arg meta; /* a stream's own fields, borrowed until the object is closed */
-    uint8_t *row; /* the key's row in the table, once it is changed in place; replaces `stored.held` */
+    uint8_t
+        *row; /* the key's row in the table, once it is changed in place; replaces `stored.held` */
     struct tree_buffer buffer;
 };
 

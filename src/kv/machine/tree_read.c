@@ -178,13 +178,12 @@ skip_links(struct kv_arg page, size_t second, uint64_t head, uint64_t *rank)
 {
     const uint8_t *last = page.data, *at = page.data + second, *end = page.data + page.count;
     for (const uint8_t *limit = end - HEAD_END; at <= limit;) {
-        size_t key_bytes = (uint32_t)wire_load(at, 2) - (PAGE_LINK_BYTES << 8);
-        if (key_bytes >= 0x80 || head_at(at) >= head)
+        if ((wire_load(at, 2) & 0xff80) != PAGE_LINK_BYTES << 8 || head_at(at) >= head)
             break;
         if (rank)
             *rank += wire_load(at - 8, 8) >> 16;
         last = at;
-        at += 2 + PAGE_LINK_BYTES + key_bytes;
+        at += 2 + PAGE_LINK_BYTES + (size_t)at[0];
     }
     return (size_t)(last - page.data);
 }

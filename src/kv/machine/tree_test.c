@@ -170,6 +170,7 @@ test_changes_in_place_store_the_same_bytes(void **state)
         uint32_t before = checksum(table, NULL);
         for (uint32_t i = 0; i < 2000; i++) {
             uint64_t seed = drawn;
+            copying->command_count = ++in_place->command_count;
             change_at_random(in_place, KV_LIST + i % 4, round % 20 < 10);
             drawn = seed;
             change_at_random(copying, KV_LIST + i % 4, round % 20 < 10);
@@ -180,6 +181,7 @@ test_changes_in_place_store_the_same_bytes(void **state)
             table->ops->snapshot_release(snapshot);
         }
     }
+    assert_int_equal(in_place->worked_bytes, copying->worked_bytes);
     assert_int_equal(in_place->failure | copying->failure, 0);
     kv_keyspace_close_scratch(in_place, in_place);
     kv_keyspace_close_scratch(copying, copying);
