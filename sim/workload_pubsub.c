@@ -13,6 +13,7 @@
 #include "sim/workload.h"
 
 #define TEXT_BYTES 48
+#define CROWD_COUNT 15u
 #define PING_NS SIM_SECOND
 #define ANSWER_NS (8 * SIM_SECOND)
 #define DRAIN_NS (20 * SIM_SECOND)
@@ -169,6 +170,20 @@ listen_until_closed(struct subscriber *subscriber)
     }
 }
 
+static bool
+join_crowd(struct kv_client **out_client, const struct skein_addr *addr)
+{
+    struct kv_reply reply = {0};
+    if (kv_client_connect(out_client, addr, skein_deadline_in(400 * SIM_MS)) < 0)
+        return false;
+    int rc = kv_client_call(*out_client, &reply, skein_deadline_in(400 * SIM_MS), 2,
+                            (const char *const[]){"SUBSCRIBE", "crowd"});
+    kv_reply_deinit(&reply);
+    if (rc < 0)
+        kv_client_close(*out_client);
+    return rc == 0;
+}
+
 void
 workload_pubsub_listen(void *arg)
 {
@@ -181,7 +196,14 @@ workload_pubsub_listen(void *arg)
         if (sim_node_is_witness(&cluster->nodes[node - 1]) ||
             kv_client_connect(&subscriber.connection, &addr, skein_deadline_in(400 * SIM_MS)) < 0)
             continue;
+        /* A node with this many lends the next subscriber to another shard. */
+        struct kv_client *crowd[CROWD_COUNT];
+        uint32_t count = 0, wanted_count = skein_random() % 3 == 0 ? CROWD_COUNT : 0;
+        while (count < wanted_count && join_crowd(&crowd[count], &addr))
+            count++;
         listen_until_closed(&subscriber);
+        while (count > 0)
+            kv_client_close(crowd[--count]);
         kv_client_close(subscriber.connection);
     }
 }

@@ -26,7 +26,7 @@ kv_face_sources += files('server/access.c', 'server/conn/conn_access.c', 'server
 kv_face_sources += files('server/conn/conn_shortage.c', 'shortage.c', 'group/long_read.c')
 kv_machine_sources += files('machine/changes.c', 'machine/fields.c', 'machine/exec/exec_hash_expire.c', 'machine/long_work.c', 'machine/exec/exec_prune.c')
 kv_face_sources += files('partition/cell.c', 'server/functions.c', 'partition/feed.c', 'partition/relay.c', 'partition/relay_old.c', 'partition/serve.c', 'partition/shards.c',
-  'server/wait.c', 'server/wait_serve.c', 'server/conn/conn_lend.c', 'server/conn/conn_multi_mset.c',
+  'server/wait.c', 'server/wait_serve.c', 'server/conn/conn_lend.c', 'server/conn/conn_lend_push.c', 'server/conn/conn_multi_mset.c',
   'server/conn/conn_redirect.c', 'server/conn/conn_spread_reply.c', 'server/face_workers.c', 'server/submit.c')
 kv_face_sources += files('server/slowlog.c', 'group/layout.c', 'server/command_stats.c', 'server/face_edition.c',
   'server/local/local_monitor.c', 'server/local/local_sentinel.c',

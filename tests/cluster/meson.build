@@ -63,6 +63,8 @@ if jansson.found() and have_quic
   endforeach
   test('partition/load', find_program('load_test.py'), args: [skein_exe],
     suite: ['program', 'long'], timeout: 600)
+  test('partition/shards', find_program('shards_test.py'), args: skein_exe,
+    suite: ['program', 'long'], timeout: 600)
   test('partition/messages', find_program('messages_test.py'), args: skein_exe,
     suite: ['program', 'long'], timeout: 600)
   foreach name, run : {'features': ['long', []], 'features_lmdb': ['soak', ['--store', 'lmdb']]}

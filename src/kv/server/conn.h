@@ -71,12 +71,10 @@ struct kv_conn_multi {
     struct wire_writer locals, places;
 };
 
-/* The terms on which a connection runs on another shard (conn_lend.c). */
-struct kv_loan {
-    uint64_t until_ns;
-    uint64_t allowance_bytes; /* its share of kv_shortage's */
-    uint32_t recall_count;    /* of the home face, when the loan began */
-    bool is_over;
+/* A blocking command that has waited on another shard, and goes on waiting on shard 0. */
+struct kv_block_rest {
+    uint64_t waiter_id, deadline_ns;
+    struct bytes batch; /* empty: there is none */
 };
 
 /* CLIENT REPLY */
@@ -117,7 +115,9 @@ struct kv_conn {
     bool wants_redirects, asking; /* conn_redirect.c */
     bool replaying; /* replies are being collected, and must not be sent (conn_turn.c) */
     /* Lending (conn_lend.c). */
-    struct kv_loan *loan; /* set in the copy on the other shard */
+    struct kv_loan *loan;          /* set in the copy on the other shard */
+    struct kv_loan *listener_loan; /* set while another shard sends its pushes */
+    struct kv_block_rest block_rest;
     uint32_t plain_count; /* reads in a row that brought only commands which may run there */
     bool is_lent, was_busy;
     bool is_parsed; /* the parser holds a command that the other shard has left for shard 0 */
@@ -140,6 +140,37 @@ struct kv_conn {
     bool resp3;          /* HELLO 3: how replies are sent (resp/resp3.h) */
     size_t resp3_begin;  /* ... from this byte of `out` on */
 };
+
+/* A connection's stay on another shard (conn_lend.c). */
+struct kv_loan {
+    /* Fixed. */
+    struct kv_conn *conn;
+    unsigned shard;
+    bool listens; /* it is a subscriber, and the loan lasts until it sends something */
+    uint64_t until_ns;
+    uint32_t recall_count; /* of the home face, when the loan began */
+
+    /* The other shard's. */
+    struct kv_conn copy;
+    uint64_t allowance_bytes; /* its share of kv_shortage's */
+    bool has_begun, is_over;
+    int status;
+
+    /* Shard 0's. */
+    bool is_back;
+    struct skein_waitq wake;
+
+    struct {
+        struct skein_list link;        /* at the courier */
+        bool is_queued, is_carried;    /* shard 0's */
+        struct wire_writer in_transit; /* the courier's */
+        bool is_taking;                /* the rest is the other shard's */
+        struct wire_writer arrived, unsent;
+    } push; /* conn_lend_push.c */
+};
+
+/* An idle or blocked connection returns to shard 0 after this long, which also bounds a recall. */
+#define KV_LOAN_IDLE_NS UINT64_C(100000000)
 
 static inline struct kv_context
 kv_conn_context(const struct kv_conn *conn)
@@ -245,11 +276,25 @@ bool kv_conn_is_misplaced(const struct kv_conn *conn, const struct kv_command *c
 bool kv_conn_redirect(struct kv_conn *conn, const struct kv_command *command);
 
 /* Lending (conn_lend.c). kv_conn_lend - let another shard serve the connection for a while.
- * Suspends. Negative: the connection is broken. */
+ * Suspends. Negative: the connection is broken; 1: it never left. */
 bool kv_conn_may_lend(const struct kv_conn *conn);
 int kv_conn_lend(struct kv_conn *conn) SKEIN_MUST_CHECK;
 /* kv_conn_serve_loan - the other shard's part (conn.c). */
 int kv_conn_serve_loan(struct kv_conn *conn) SKEIN_MUST_CHECK;
+/* kv_conn_serve_listener - the same for a subscriber (conn_lend_push.c). */
+int kv_conn_serve_listener(struct kv_conn *conn) SKEIN_MUST_CHECK;
+/* kv_loan_forward - the subscriber's outbox has something for the other shard. */
+void kv_loan_forward(struct kv_loan *loan);
+/* kv_loan_take_back_pushes - put what was not sent at the front of the outbox. Suspends. */
+void kv_loan_take_back_pushes(struct kv_loan *loan);
+/* kv_conn_has_script - on another shard: whether its cache has the script of the EVAL or EVALSHA
+ * just parsed. kv_conn_fetch_script - make it so, by way of shard 0's (local_script.c). Suspends.
+ */
+bool kv_conn_has_script(struct kv_conn *conn, const struct kv_command *command);
+bool kv_conn_fetch_script(struct kv_conn *conn, const struct kv_command *command);
+/* kv_conn_multi_bytes, kv_conn_watch_bytes - their part of the face's query_bytes. */
+size_t kv_conn_multi_bytes(const struct kv_conn *conn);
+size_t kv_conn_watch_bytes(const struct kv_conn *conn);
 
 /* Blocking commands (conn_block.c). kv_conn_may_block - can this command make its client wait? */
 bool kv_conn_may_block(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc);
@@ -328,6 +373,8 @@ int conn_buffer_room(struct kv_conn *conn) SKEIN_MUST_CHECK;
  */
 bool conn_buffer_is_big(const struct kv_conn *conn);
 void conn_buffer_shrink(struct kv_conn *conn);
+/* conn_buffer_received - @count bytes have been put at in_end. */
+void conn_buffer_received(struct kv_conn *conn, size_t count);
 void conn_buffer_deinit(struct kv_conn *conn);
 /* conn_buffer_out - where replies are appended; what came before is joined first. */
 struct wire_writer *conn_buffer_out(struct kv_conn *conn);

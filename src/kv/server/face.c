@@ -262,6 +262,8 @@ kv_face_free(struct kv_face *face)
         wire_writer_deinit(&face->batches[i].data);
     while (face->spare_count > 0)
         mem_free(face->spares[--face->spare_count]);
+    mem_free(face->far.sessions);
+    kv_scripts_clear(&face->scripts);
     kv_slowlog_trim(&face->slowlog, 0);
     kv_layout_unref(face->layout);
     kv_face_metrics_close(face);
@@ -348,8 +350,6 @@ kv_face_stop(struct kv_face *face, uint64_t deadline_ns)
     kv_face_close_workers(face);
     for (uint32_t i = 0; i < face->group_count; i++)
         kv_blocking_close(face->blocking[i]);
-    mem_free(face->far.sessions);
-    kv_scripts_clear(&face->scripts);
     kv_lua_close(face->compiler);
     kv_notify_detach(face);
     kv_pubsub_deinit(&face->pubsub);

@@ -134,6 +134,14 @@ struct kv_face_edition {
     bool is_followed, has_older_leader;
 };
 
+/* Takes the pushes of lent subscribers to one other shard (conn_lend_push.c). */
+struct kv_courier {
+    unsigned shard;
+    bool is_running;
+    struct skein_list loans;
+    struct skein_waitq wake;
+};
+
 struct kv_face {
     struct kv_face_options options;
     struct kv_face_stats stats;
@@ -179,11 +187,14 @@ struct kv_face {
 
     /* Shard 0's face lends connections to a worker face on each other shard (conn_lend.c). */
     struct kv_face **workers;
+    struct kv_courier *couriers; /* one for each */
     uint32_t worker_count;
     atomic_uint recall_count; /* a change ends every loan */
     struct kv_face_others others;
-    struct kv_face *home;       /* of a worker; only shard 0 may use it */
-    const atomic_uint *recalls; /* of a worker: its home's recall_count */
+    struct kv_face *home;          /* of a worker; only shard 0 may use it */
+    const atomic_uint *recalls;    /* of a worker: its home's recall_count */
+    uint32_t scripts_recall_count; /* of a worker: since when its scripts are its home's */
+    bool root_is_extended; /* of a worker: as keyspace.extended, for all of the root's groups */
     struct kv_face_edition edition;
 
     struct kv_scripts scripts;
@@ -251,5 +262,6 @@ uint64_t kv_face_commands_per_second(const struct kv_face *face, uint64_t now_ns
 struct kv_face *kv_face_create(const struct kv_face_options *options);
 void kv_face_free(struct kv_face *face);
 void kv_face_close_workers(struct kv_face *face);
+void kv_courier_start(struct kv_face *face, unsigned shard);
 
 #endif

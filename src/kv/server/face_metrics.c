@@ -7,7 +7,16 @@
 #include "skein/metrics.h"
 #include "skein/shard.h"
 
+static int64_t
+read_lent_commands(const void *object)
+{
+    const struct kv_face *face = object;
+    return face->home ? (int64_t)face->stats.commands : 0;
+}
+
 static const struct skein_metric rows[] = {
+    {"skein_kv_commands_lent_total", "Commands served by another shard than the first.",
+     SKEIN_COUNTER, .read = read_lent_commands},
     {"skein_kv_connections", "Clients connected.", SKEIN_GAUGE,
      SKEIN_FIELD(struct kv_face, conn_count)},
     {"skein_kv_connections_accepted_total", "Clients accepted.", SKEIN_COUNTER,

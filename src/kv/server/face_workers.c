@@ -23,6 +23,7 @@ open_worker(void *arg)
                                                  .send_timeout_ns = given->send_timeout_ns,
                                                  .query_bytes_max = given->query_bytes_max});
     face->home = home;
+    face->far.node = (uint32_t)skein_random();
     face->recalls = &home->recall_count;
     home->workers[skein_shard_index() - 1] = face;
     return 0;
@@ -33,8 +34,11 @@ kv_face_open_workers(struct kv_face *face)
 {
     uint32_t count = skein_shard_count() - 1;
     face->workers = mem_zalloc(count * sizeof(struct kv_face *));
-    for (uint32_t i = 0; i < count; i++)
+    face->couriers = mem_zalloc(count * sizeof(*face->couriers));
+    for (uint32_t i = 0; i < count; i++) {
         partition_on_shard(i + 1, open_worker, face);
+        kv_courier_start(face, i + 1);
+    }
     face->worker_count = count;
 }
 
@@ -51,6 +55,7 @@ kv_face_close_workers(struct kv_face *face)
     for (uint32_t i = 0; i < face->worker_count; i++)
         partition_on_shard(i + 1, close_worker, face->workers[i]);
     mem_free(face->workers);
+    mem_free(face->couriers);
     skein_histogram_close(face->others.latency);
     mem_free(face->others.data);
     mem_free(face->others.command_stats);

@@ -91,6 +91,10 @@ void kv_conn_push_drop(struct kv_conn *conn);
 void kv_conn_push(struct kv_conn *conn, const struct kv_arg *parts, size_t count);
 /* kv_conn_push_raw - queue a message that is already in the connection's protocol. */
 void kv_conn_push_raw(struct kv_conn *conn, const struct wire_writer *message);
+/* kv_conn_push_yield - empty the outbox into the result. kv_conn_push_take - queue what another
+ * outbox has yielded, and empty @pushes. */
+struct wire_writer kv_conn_push_yield(struct kv_conn *conn);
+void kv_conn_push_take(struct kv_conn *conn, struct wire_writer *pushes);
 /* kv_conn_push_head - begin a push, which in RESP2 is an array. */
 void kv_conn_push_head(const struct kv_conn *conn, struct wire_writer *out, size_t count);
 /* kv_conn_push_flush - move the outbox behind the pending replies, so that it precedes the next. */

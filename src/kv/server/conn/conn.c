@@ -19,8 +19,6 @@
 
 #define SECOND_NS UINT64_C(1000000000)
 #define EDITION_LOOK_NS UINT64_C(5000000)
-/* An idle connection returns to shard 0 after this long, which also bounds a recall. */
-#define LOAN_IDLE_NS UINT64_C(100000000)
 #define LINGER_BYTES_MAX ((size_t)1 << 20)
 
 static int
@@ -37,10 +35,12 @@ kv_conn_submit(struct kv_conn *conn, struct kv_slots slots, bool write, struct b
     struct replica_call call = kv_conn_call(conn, write, command);
     uint64_t begun_ns = skein_coarse_now_ns();
     struct kv_measure measure;
+    face->waiting_count++;
     kv_measure_begin(&measure, begun_ns);
     int rc = kv_submit(face, slots, &call, begun_ns + face->options.command_timeout_ns);
     uint64_t ended_ns = skein_coarse_now_ns();
     *out_reply = call.reply;
+    face->waiting_count--;
     kv_face_metrics_batch(face, write, ended_ns - begun_ns);
     kv_measure_end_batch(&measure, conn, command, 0, rc, ended_ns);
     return rc;
@@ -176,7 +176,7 @@ handle_data(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
     const struct kv_arg *argv = conn->parser.argv;
     uint32_t argc = conn->parser.argc;
     int rc;
-    if (!conn->loan && needs_own_turn(conn, command)) {
+    if (needs_own_turn(conn, command)) {
         if ((rc = kv_turn_end(conn, turn)) < 0 || kv_conn_too_new(conn, argv, argc))
             return rc;
         if (command->blocks && kv_conn_may_block(command, argv, argc))
@@ -224,10 +224,14 @@ drop_http_client(struct kv_conn *conn)
 static bool
 is_plain(const struct kv_command *command)
 {
-    return command && (command->kind == KV_LOCAL
-                           ? command->local == kv_local_ping
-                           : !command->blocks && !command->publishes && !command->script &&
-                                 !(command->categories & KV_ACL_AUDITED));
+    if (!command || command->categories & KV_ACL_AUDITED)
+        return false;
+    if (command->kind != KV_LOCAL)
+        return !command->publishes && (!command->script || command->counts_keys);
+    return command->local == kv_local_ping || command->local == kv_local_evalsha ||
+           command->local == kv_local_multi || command->local == kv_local_exec ||
+           command->local == kv_local_discard || command->local == kv_local_watch ||
+           command->local == kv_local_unwatch;
 }
 
 static void
@@ -285,7 +289,8 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
         if (status < 0 || (status = kv_conn_await_unpause(conn, command)) < 0)
             return status;
     }
-    count_command(conn, command);
+    if (!conn->block_rest.batch.count) /* or the other shard has counted it */
+        count_command(conn, command);
     if (!is_plain(command))
         conn->plain_count = 0;
     bool is_data = arity_ok && command->kind != KV_LOCAL;
@@ -311,26 +316,52 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
     return rc < 0 ? rc : conn_buffer_send_if_long(conn);
 }
 
+/* Whether another shard can run or queue @command, which has a valid arity. */
+static bool
+may_run_lent(struct kv_conn *conn, const struct kv_command *command)
+{
+    const struct kv_resp *parser = &conn->parser;
+    if (command->kind == KV_LOCAL)
+        return command->local != kv_local_evalsha &&
+               (command->local != kv_local_exec ||
+                (!conn->multi.locals.count && !conn->multi.audited));
+    return !is_too_new(conn->face, parser->argv, parser->argc) &&
+           !(kv_conn_wants_redirects(conn) && kv_conn_is_misplaced(conn, command)) &&
+           kv_conn_has_room(conn, command, parser->argv, parser->argc);
+}
+
 /* On another shard, anything but the common case ends the loan and is left for shard 0. */
 static int
 handle_lent_command(struct kv_conn *conn, struct kv_turn *turn)
 {
-    const struct kv_resp *parser = &conn->parser;
+    struct kv_resp *parser = &conn->parser;
     const struct kv_command *command = kv_command_find(parser->argv[0]);
-    if (!is_plain(command) || !kv_command_arity_ok(command, parser->argc) ||
-        (conn->user.preset != KV_PRESET_ADMIN && !kv_conn_permit(conn, &command)) ||
-        needs_own_turn(conn, command) ||
-        (kv_conn_wants_redirects(conn) && kv_conn_is_misplaced(conn, command)) ||
-        !kv_conn_has_room(conn, command, parser->argv, parser->argc)) {
+    int rc = 0;
+    bool runs = is_plain(command) && kv_command_arity_ok(command, parser->argc) &&
+                (conn->user.preset == KV_PRESET_ADMIN || kv_conn_permit(conn, &command));
+    bool evaluates = runs && command->counts_keys && strncmp(command->name, "eval", 4) == 0;
+    if (evaluates && !kv_conn_has_script(conn, command)) {
+        if ((rc = kv_turn_end(conn, turn)) < 0)
+            return rc;
+        runs = kv_conn_fetch_script(conn, command);
+    }
+    const struct kv_arg sent[] = {parser->argv[0], parser->argv[evaluates]};
+    if (runs && command->local == kv_local_evalsha)
+        command = kv_conn_script(conn, command);
+    if (!runs || !may_run_lent(conn, command)) {
+        parser->argv[0] = sent[0];
+        parser->argv[evaluates] = sent[1];
         conn->is_parsed = conn->loan->is_over = true;
         return 0;
     }
     count_command(conn, command);
-    if (command->kind != KV_LOCAL)
+    if (command->kind != KV_LOCAL && !conn->multi.open)
         return handle_data(conn, turn, command);
-    int rc = kv_turn_end(conn, turn);
-    struct kv_local local = {.face = conn->face, .conn = conn, .out = conn_buffer_out(conn)};
-    command->local(&local, parser->argv, parser->argc);
+    if ((rc = kv_turn_end(conn, turn)) < 0)
+        return rc;
+    size_t mark = conn_buffer_pending(conn);
+    rc = carry_out(conn, command, true);
+    conn_buffer_count_reply(conn, command, mark, command->kind != KV_LOCAL);
     return rc < 0 ? rc : conn_buffer_send_if_long(conn);
 }
 
@@ -370,6 +401,8 @@ handle_received(struct kv_conn *conn)
         if (parsed <= 0)
             break;
         rc = conn->loan ? handle_lent_command(conn, &turn) : handle_command(conn, &turn);
+        if (!conn->loan)
+            bytes_unref(&conn->block_rest.batch);
         if (conn->tracker && !conn->multi.open && conn->last->local != kv_local_client)
             conn->tracker->has_chosen = false;
         if (rc == 0 && conn->replies >= KV_REPLIES_SKIP_NEXT)
@@ -397,14 +430,6 @@ handle_received(struct kv_conn *conn)
     conn->executing = false;
     kv_conn_push_flush(conn);
     return rc < 0 ? rc : send_pending(conn);
-}
-
-static void
-note_received(struct kv_conn *conn, size_t count)
-{
-    conn->in_end += count;
-    conn->face->stats.input_bytes += count;
-    conn->active_ns = skein_coarse_now_ns();
 }
 
 /* Bytes received, 0 at the end of the stream. A big buffer is given back after an idle second. */
@@ -439,7 +464,7 @@ receive(struct kv_conn *conn)
     conn->receiving = false;
     conn->face->access.guest_drop_count += n == -SKEIN_ETIMEDOUT && conn->guest_until_ns;
     if (n > 0)
-        note_received(conn, (size_t)n);
+        conn_buffer_received(conn, (size_t)n);
     return n;
 }
 
@@ -453,9 +478,9 @@ receive_lent(struct kv_conn *conn)
     ssize_t n = conn->ahead.count
                     ? (ssize_t)kv_conn_take_ahead(conn, conn->in + conn->in_end, room_bytes)
                     : skein_stream_read(conn->stream, conn->in + conn->in_end, room_bytes,
-                                        skein_coarse_now_ns() + LOAN_IDLE_NS);
+                                        skein_coarse_now_ns() + KV_LOAN_IDLE_NS);
     if (n > 0)
-        note_received(conn, (size_t)n);
+        conn_buffer_received(conn, (size_t)n);
     return n == -SKEIN_ETIMEDOUT ? 0 : n;
 }
 
@@ -513,6 +538,7 @@ conn_main(void *arg)
         rc = handle_received(conn);
         while (rc == 0 && kv_conn_may_lend(conn) && (rc = kv_conn_lend(conn)) == 0)
             rc = handle_received(conn);
+        rc = rc > 0 ? 0 : rc;
     }
     conn->closing = true;
     kv_conn_push_close(conn);
@@ -525,6 +551,7 @@ conn_main(void *arg)
     kv_conn_unwatch(conn);
     conn_buffer_deinit(conn);
     bytes_unref(&conn->user.rules);
+    bytes_unref(&conn->block_rest.batch);
     kv_resp_deinit(&conn->parser);
     face->conn_count--;
     if (!conn->is_internal)

@@ -46,6 +46,7 @@ struct kv_block {
     struct keyspace_waiter wanted;
     struct bytes batch;
     uint64_t deadline_ns;
+    uint64_t full_deadline_ns; /* on another shard, where the other is cut short; else 0 */
     bool has_waited, is_gone;
     enum { NOT_UNBLOCKED, UNBLOCKED_TIMEOUT, UNBLOCKED_ERROR, UNBLOCKED_BY_RULES } unblocked;
     struct skein_waitq waiting; /* the reading fiber waits here for has_waited */
@@ -190,7 +191,9 @@ submit_once(struct kv_block *block, struct bytes *out_reply)
                                 .session = session.id,
                                 .sequence = ++session.sequence,
                                 .command = block->batch};
+    face->waiting_count++;
     rc = kv_submit(face, block->slots, &call, deadline_ns);
+    face->waiting_count--;
     *out_reply = call.reply;
     kv_face_metrics_batch(face, true, skein_coarse_now_ns() - now_ns);
     session.used_ns = now_ns;
@@ -366,13 +369,53 @@ go_far(struct kv_block *block)
     block->waiter.go = true;
 }
 
+/* A client waits only briefly on another shard, because CLIENT UNBLOCK, changes of rules and
+ * shutdown find it on shard 0. Without a map, its queue is there too. False: it is not to wait. */
+static bool
+shorten_wait(struct kv_block *block)
+{
+    uint64_t until_ns = block->conn->face->layout->epoch ? skein_deadline_in(KV_LOAN_IDLE_NS) : 0;
+    if (block->has_waited && !block->full_deadline_ns) {
+        block->full_deadline_ns = block->deadline_ns;
+        block->deadline_ns = until_ns < block->deadline_ns ? until_ns : block->deadline_ns;
+    }
+    return block->deadline_ns > 0;
+}
+
+/* It keeps its waiter's id, and so its place in the queue. */
+static void
+hand_over(struct kv_block *block)
+{
+    struct kv_conn *conn = block->conn;
+    conn->block_rest = (struct kv_block_rest){block->waiter.id, block->full_deadline_ns,
+                                              bytes_copy(block->batch.data, block->batch.count)};
+    conn->is_parsed = conn->loan->is_over = true;
+    conn->plain_count = 0;
+}
+
+static void
+take_over(struct kv_block *block)
+{
+    const struct kv_block_rest *rest = &block->conn->block_rest;
+    block->is_far = block->has_waited = true;
+    block->waiter = (struct kv_waiter){.id = rest->waiter_id};
+    skein_waitq_init(&block->waiter.wake);
+    block->deadline_ns = rest->deadline_ns;
+    block->batch = bytes_ref(rest->batch);
+    block->conn->face->blocked_count++;
+}
+
 static void
 serve(struct kv_block *block)
 {
     bool answered;
-    enter(block);
-    build_batch(block, block->conn->parser.argv, block->conn->parser.argc);
-    while (!(answered = attempt(block))) {
+    if (block->conn->block_rest.batch.count) {
+        take_over(block);
+    } else {
+        enter(block);
+        build_batch(block, block->conn->parser.argv, block->conn->parser.argc);
+    }
+    while (!(answered = attempt(block)) && (!block->conn->loan || shorten_wait(block))) {
         if (!block->is_far && block->conn->face->layout->epoch)
             go_far(block);
         if (!(block->is_far ? await_far_turn(block) : await_turn(block)))
@@ -382,7 +425,9 @@ serve(struct kv_block *block)
         kv_blocking_leave(&block->waiter);
     block->conn->face->blocked_count -= block->has_waited;
     block->has_waited = false;
-    if (!answered)
+    if (!answered && skein_now_ns() < block->full_deadline_ns && !skein_cancelled())
+        hand_over(block);
+    else if (!answered)
         give_up(block);
     bytes_unref(&block->batch);
 }

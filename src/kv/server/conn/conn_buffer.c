@@ -250,3 +250,11 @@ conn_buffer_send_if_long(struct kv_conn *conn)
         return 0;
     return conn_buffer_send(conn, skein_coarse_now_ns() + conn->face->options.send_timeout_ns);
 }
+
+void
+conn_buffer_received(struct kv_conn *conn, size_t count)
+{
+    conn->in_end += count;
+    conn->face->stats.input_bytes += count;
+    conn->active_ns = skein_coarse_now_ns();
+}

@@ -3,11 +3,14 @@
  * Lending a busy connection to another shard (docs/design/0046-the-store-on-partitions.md).
  *
  * A connection always belongs to shard 0, which has the users, subscriptions, scripts and the list
- * of clients. While it sends only plain data commands, a copy of it on another shard takes over its
- * socket, buffers and parser, and its own fiber waits for them to come back.
+ * of clients. While it sends only data commands, transactions and scripts, a copy of it on another
+ * shard takes over its socket, buffers and parser, and its own fiber waits for them to come back.
+ * The copy of a subscriber only sends its messages (conn_lend_push.c).
  */
+#include "cluster/partition/node.h"
 #include "kv/server/rulebook.h"
 #include "kv/server/conn.h"
+#include "kv/server/local.h"
 #include "kv/server/shortage.h"
 #include "net/tls/transport.h"
 #include "skein/call.h"
@@ -18,7 +21,9 @@
 #define PLAIN_COUNT_MIN 16u
 /* With fewer clients waiting, shard 0 has time, and a hop would only add latency. */
 #define WAITING_COUNT_MIN 2u
-/* A loan is short, so that CLIENT LIST and the room for writes stay current. */
+/* With fewer subscribers, sending a message to all costs little. */
+#define SUBSCRIBER_COUNT_MIN 16u
+/* A loan for commands is short, so that CLIENT LIST and the room for writes stay current. */
 #define LOAN_NS UINT64_C(1000000000)
 #define ALLOWANCE_BYTES_MIN (UINT64_C(1) << 20)
 #define AHEAD_BYTES ((size_t)64 << 10)
@@ -40,19 +45,38 @@ allowance_for(const struct kv_face *face)
     return shortage ? shortage->allowance_bytes / 2 / face->conn_count : UINT64_MAX;
 }
 
-bool
-kv_conn_may_lend(const struct kv_conn *conn)
+/* In RESP3 a subscriber may send any command, and one that does stays here. */
+static bool
+only_waits_for_messages(const struct kv_conn *conn)
+{
+    const struct kv_face *face = conn->face;
+    return face->pubsub.client_count >= SUBSCRIBER_COUNT_MIN && kv_conn_subscriptions(conn) &&
+           (conn->last->local == kv_local_subscribe || conn->last->local == kv_local_ping ||
+            conn->last->local == kv_local_unsubscribe) &&
+           !conn->multi.open && !conn->watch && conn->in_begin == conn->in_end &&
+           !conn_buffer_is_big(conn) && face->couriers[shard_for(conn) - 1].is_running;
+}
+
+static bool
+is_busy_with_data(const struct kv_conn *conn)
 {
     const struct kv_face *face = conn->face;
     const struct kv_rulebook *book = face->options.rulebook;
     return conn->plain_count >= PLAIN_COUNT_MIN &&
            (!book || book->is_settled || conn->user.proof != KV_BY_DEFAULT) &&
-           face->worker_count > 0 && (conn->was_busy || face->waiting_count >= WAITING_COUNT_MIN) &&
-           shard_for(conn) != 0 && !conn->guest_until_ns && !conn->user.token_id &&
-           !conn->subscriber && !conn->multi.open && !conn->watch &&
-           conn->replies == KV_REPLIES_ON && !conn->closing && !conn->is_internal &&
-           !face->stopping && !face->pubsub.monitors && !face->pause.until_ns &&
+           (conn->was_busy || face->waiting_count >= WAITING_COUNT_MIN) && !conn->user.token_id &&
+           !conn->asking && !face->pubsub.monitors && !face->pause.until_ns &&
            allowance_for(face) >= ALLOWANCE_BYTES_MIN;
+}
+
+bool
+kv_conn_may_lend(const struct kv_conn *conn)
+{
+    const struct kv_face *face = conn->face;
+    return face->worker_count > 0 && shard_for(conn) != 0 && !conn->guest_until_ns &&
+           conn->replies == KV_REPLIES_ON && !conn->closing && !conn->is_internal &&
+           !face->stopping &&
+           (conn->subscriber ? only_waits_for_messages(conn) : is_busy_with_data(conn));
 }
 
 /* Detaches the socket from this shard, and keeps what the shard has received ahead. */
@@ -98,86 +122,199 @@ move_input(struct kv_conn *to, struct kv_conn *from)
     to->commands = from->commands;
     to->last = from->last;
     to->active_ns = from->active_ns;
+    to->multi = from->multi;
+    to->watch = from->watch;
+    to->block_rest = from->block_rest;
+    from->multi = (struct kv_conn_multi){0};
+    from->watch = NULL;
+    from->block_rest = (struct kv_block_rest){0};
     from->in = NULL;
     from->in_begin = from->in_end = from->in_capacity = 0;
     from->ahead = from->out = (struct wire_writer){0};
 }
 
+static size_t
+query_bytes_of(const struct kv_conn *conn)
+{
+    return conn->in_capacity + kv_conn_multi_bytes(conn) + kv_conn_watch_bytes(conn);
+}
+
+/* ---- the other shard ---- */
+
+/* The loan, and what a worker is told of its home. */
 struct lending {
-    struct kv_conn copy;
     struct kv_loan loan;
     struct kv_face_options options;
-    uint32_t edition;
-    int status;
+    struct kv_face_edition edition;
+    bool root_is_extended;
 };
 
 static int64_t
-borrow(void *arg)
+report_back(void *arg)
 {
-    struct lending *lending = arg;
-    struct kv_conn *conn = &lending->copy;
+    struct kv_loan *loan = arg;
+    loan->is_back = true;
+    skein_wake_one(&loan->wake);
+    return 0;
+}
+
+static void
+borrower_main(void *arg)
+{
+    struct kv_loan *loan = arg;
+    struct kv_conn *conn = &loan->copy;
     struct kv_face *face = conn->face;
-    face->options.limits = lending->options.limits;
-    face->options.command_timeout_ns = lending->options.command_timeout_ns;
-    face->options.slowlog = lending->options.slowlog;
-    face->edition.known = lending->edition;
-    face->query_bytes += conn->in_capacity;
+    face->query_bytes += query_bytes_of(conn);
+    list_push_back(&face->conns, &conn->link);
     adopt_stream(conn);
-    lending->status = kv_conn_serve_loan(conn);
-    face->query_bytes -= conn->in_capacity;
+    loan->status = loan->listens ? kv_conn_serve_listener(conn) : kv_conn_serve_loan(conn);
+    list_remove(&conn->link);
+    face->query_bytes -= query_bytes_of(conn);
     bytes_unref(&conn->reply);
+    bytes_unref(&conn->script);
     int rc = release_stream(conn);
     if (rc < 0) {
-        lending->status = rc;
+        loan->status = rc;
         skein_stream_close(conn->stream);
         conn->stream = NULL;
     }
+    partition_on_shard(0, report_back, loan);
+}
+
+/* The loan gets a fiber of its own, because only so many calls between two shards can be open. */
+static int64_t
+begin(void *arg)
+{
+    struct lending *lending = arg;
+    struct kv_loan *loan = &lending->loan;
+    struct kv_face *face = loan->copy.face;
+    face->options.limits = lending->options.limits;
+    face->options.command_timeout_ns = lending->options.command_timeout_ns;
+    face->options.slowlog = lending->options.slowlog;
+    face->edition = lending->edition;
+    face->root_is_extended = lending->root_is_extended;
+    if (face->scripts_recall_count != loan->recall_count)
+        kv_scripts_clear(&face->scripts);
+    face->scripts_recall_count = loan->recall_count;
+    skein_scope_init(&loan->copy.scope);
+    loan->has_begun =
+        skein_spawn(&loan->copy.scope, "client", borrower_main, loan, SKEIN_STACK_SMALL) == 0;
     return 0;
+}
+
+static int64_t
+cancel(void *loan)
+{
+    skein_scope_cancel(&((struct kv_loan *)loan)->copy.scope);
+    return 0;
+}
+
+static int64_t
+join(void *loan)
+{
+    skein_scope_join(&((struct kv_loan *)loan)->copy.scope);
+    return 0;
+}
+
+/* ---- shard 0 ---- */
+
+static bool
+is_root_extended(const struct kv_face *face)
+{
+    for (uint32_t i = 0; i < face->group_count; i++)
+        if (!kv_machine_keys(replica_machine(kv_face_group(face, i)))->extended)
+            return false;
+    return face->group_count > 0;
+}
+
+static struct lending *
+prepare(struct kv_conn *conn, bool listens)
+{
+    struct kv_face *face = conn->face;
+    unsigned shard = shard_for(conn);
+    struct lending *lending = mem_alloc(sizeof(*lending));
+    *lending = (struct lending){
+        .loan = {conn, shard, listens, skein_deadline_in(LOAN_NS), atomic_load(&face->recall_count),
+                 .copy = {.face = face->workers[shard - 1], .id = conn->id, .peer = conn->peer}},
+        .options = face->options,
+        .edition = face->edition,
+        .root_is_extended = is_root_extended(face)};
+    struct kv_loan *loan = &lending->loan;
+    struct kv_conn *copy = &loan->copy;
+    lending->edition.known = kv_face_edition(face);
+    skein_waitq_init(&loan->wake);
+    copy->loan = loan;
+    copy->tls = conn->tls;
+    if (listens)
+        return lending;
+    copy->user = conn->user;
+    copy->level = conn->level;
+    copy->stale_ns = conn->stale_ns;
+    copy->db = conn->db;
+    copy->resp3 = conn->resp3;
+    copy->wants_redirects = conn->wants_redirects;
+    memcpy(copy->name, conn->name, sizeof(copy->name));
+    loan->allowance_bytes = allowance_for(face);
+    if (face->options.shortage)
+        face->options.shortage->allowance_bytes -= loan->allowance_bytes;
+    return lending;
+}
+
+static void
+await_return(struct lending *lending)
+{
+    struct kv_loan *loan = &lending->loan;
+    partition_on_shard(loan->shard, begin, lending);
+    kv_conn_push_wake(loan->conn);
+    while (loan->has_begun && !loan->is_back && skein_wait(&loan->wake, SKEIN_NEVER) == 0)
+        continue;
+    skein_shield(true);
+    if (loan->has_begun && !loan->is_back)
+        partition_on_shard(loan->shard, cancel, loan);
+    partition_on_shard(loan->shard, join, loan);
+    loan->conn->listener_loan = NULL;
+    if (loan->listens)
+        kv_loan_take_back_pushes(loan);
+    skein_shield(false);
 }
 
 int
 kv_conn_lend(struct kv_conn *conn)
 {
     struct kv_face *face = conn->face;
-    unsigned shard = shard_for(conn);
-    uint64_t allowance_bytes = allowance_for(face);
+    /* A push that is being sent ends first, and no other begins. */
+    int rc = kv_conn_push_pause(conn, skein_deadline_in(face->options.send_timeout_ns));
+    if (rc == 0)
+        rc = release_stream(conn);
+    /* That has suspended, and a recall meanwhile did not count for this loan. */
+    conn->was_busy = true;
+    bool leaves = rc == 0 && kv_conn_may_lend(conn), listens = conn->subscriber != NULL;
     conn->was_busy = false;
-    conn->plain_count = PLAIN_COUNT_MIN;
-    int rc = release_stream(conn);
-    if (rc < 0)
-        return rc;
-    struct lending *lending = mem_alloc(sizeof(*lending));
-    *lending = (struct lending){
-        .copy = {.face = face->workers[shard - 1], .id = conn->id, .peer = conn->peer},
-        .loan = {skein_deadline_in(LOAN_NS), allowance_bytes, atomic_load(&face->recall_count)},
-        .options = face->options,
-        .edition = kv_face_edition(face)};
-    struct kv_conn *copy = &lending->copy;
-    copy->loan = &lending->loan;
-    copy->user = conn->user;
-    copy->level = conn->level;
-    copy->stale_ns = conn->stale_ns;
-    copy->db = conn->db;
-    copy->tls = conn->tls;
-    copy->resp3 = conn->resp3;
-    copy->wants_redirects = conn->wants_redirects;
-    memcpy(copy->name, conn->name, sizeof(copy->name));
-    if (face->options.shortage)
-        face->options.shortage->allowance_bytes -= allowance_bytes;
-    face->query_bytes -= conn->in_capacity;
-    move_input(copy, conn);
+    conn->plain_count = leaves && !listens ? PLAIN_COUNT_MIN : 0;
+    if (!leaves) {
+        kv_conn_push_resume(conn);
+        return rc < 0 ? rc : 1;
+    }
+    struct lending *lending = prepare(conn, listens);
+    struct kv_loan *loan = &lending->loan;
+    face->query_bytes -= query_bytes_of(conn);
+    move_input(&loan->copy, conn);
     conn->is_lent = true;
+    conn->receiving = listens;
+    conn->listener_loan = listens ? loan : NULL;
     face->stats.loans++;
-    if (skein_call(shard, borrow, lending, SKEIN_NEVER) < 0)
-        copy->plain_count = 0; /* it never left */
-    conn->is_lent = false;
-    move_input(conn, copy);
-    face->query_bytes += conn->in_capacity;
-    conn->closing |= copy->closing;
+    await_return(lending);
+    conn->is_lent = conn->receiving = false;
+    move_input(conn, &loan->copy);
+    face->query_bytes += query_bytes_of(conn);
+    conn->closing |= loan->copy.closing;
     if (conn->stream)
         adopt_stream(conn);
-    int status = lending->status;
-    explicit_bzero(&copy->user, sizeof(copy->user));
+    kv_conn_push_resume(conn);
+    /* Without a fiber there it stays here until its next command. */
+    rc = loan->has_begun ? loan->status : 1;
+    conn->plain_count = loan->has_begun ? conn->plain_count : 0;
+    explicit_bzero(&loan->copy.user, sizeof(loan->copy.user));
     mem_free(lending);
-    return status;
+    return rc;
 }

@@ -341,7 +341,7 @@ review(struct kv_conn *conn)
     struct kv_login login = conn->user;
     if (conn->closing)
         return true;
-    if (conn->is_lent) { /* the other shard is reading its rules */
+    if (conn->is_lent && !conn->listener_loan) { /* the other shard is reading its rules */
         kv_face_recall(conn->face);
         return login.proof != KV_BY_FILE || has_file_password(conn);
     }

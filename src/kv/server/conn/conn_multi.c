@@ -345,3 +345,9 @@ kv_conn_exec(struct kv_conn *conn)
     wire_writer_deinit(&locals.batch);
     wire_writer_deinit(&locals.places);
 }
+
+size_t
+kv_conn_multi_bytes(const struct kv_conn *conn)
+{
+    return held_bytes(&conn->multi);
+}

@@ -138,7 +138,7 @@ note_queued(struct kv_conn *conn, size_t before)
     conn->face->pubsub.outbox_bytes += conn->subscriber->outbox.count - before;
     conn->face->pubsub.delivered_count++;
     if (before == 0)
-        skein_wake_one(&conn->subscriber->wake);
+        kv_conn_push_wake(conn);
 }
 
 void
@@ -162,6 +162,26 @@ kv_conn_push_raw(struct kv_conn *conn, const struct wire_writer *message)
         return;
     wire_put_raw(&conn->subscriber->outbox, message->data, message->count);
     note_queued(conn, before);
+}
+
+struct wire_writer
+kv_conn_push_yield(struct kv_conn *conn)
+{
+    struct wire_writer taken = conn->subscriber->outbox;
+    conn->subscriber->outbox = (struct wire_writer){0};
+    conn->face->pubsub.outbox_bytes -= taken.count;
+    return taken;
+}
+
+void
+kv_conn_push_take(struct kv_conn *conn, struct wire_writer *pushes)
+{
+    if (pushes->count > 0 && admit(conn, pushes->count)) {
+        wire_put_raw(&conn->subscriber->outbox, pushes->data, pushes->count);
+        conn->face->pubsub.outbox_bytes += pushes->count;
+        kv_conn_push_wake(conn);
+    }
+    wire_writer_deinit(pushes);
 }
 
 void
@@ -196,6 +216,10 @@ kv_conn_push_resume(struct kv_conn *conn)
 void
 kv_conn_push_wake(struct kv_conn *conn)
 {
-    if (conn->subscriber && conn->subscriber->outbox.count)
+    if (!conn->subscriber || !conn->subscriber->outbox.count)
+        return;
+    if (conn->listener_loan)
+        kv_loan_forward(conn->listener_loan);
+    else
         skein_wake_one(&conn->subscriber->wake);
 }

@@ -49,6 +49,12 @@ kv_conn_unwatch(struct kv_conn *conn)
     conn->watch = NULL;
 }
 
+size_t
+kv_conn_watch_bytes(const struct kv_conn *conn)
+{
+    return conn->watch ? conn->watch->bytes : 0;
+}
+
 struct kv_slots
 kv_conn_watched_slots(const struct kv_conn *conn)
 {
@@ -167,7 +173,7 @@ is_extended(const struct kv_face *face, struct kv_slots slots)
 {
     uint32_t id = kv_layout_owner(face->layout, slots.first)->id;
     if (id >= face->group_count)
-        return id >= face->layout->group_count;
+        return id >= face->layout->group_count || face->root_is_extended;
     return kv_machine_keys(replica_machine(kv_face_group(face, id)))->extended;
 }
 

@@ -7,6 +7,7 @@
 #include "kv/command/edition.h"
 #include "kv/lua/vm.h"
 #include "kv/server/local.h"
+#include "skein/call.h"
 #include "skein/shard.h"
 
 #define COMPILE_STEPS_MAX 40000000
@@ -56,6 +57,64 @@ kv_conn_script(struct kv_conn *conn, const struct kv_command *command)
     argv[0] = names[read];
     argv[1] = (struct kv_arg){text.data, text.count};
     return kv_command_find(argv[0]);
+}
+
+/* ---- on the other shards, whose caches hold some of shard 0's scripts ---- */
+
+bool
+kv_conn_has_script(struct kv_conn *conn, const struct kv_command *command)
+{
+    struct kv_arg name = conn->parser.argv[1];
+    char digest[KV_SHA1_DIGITS + 1];
+    if (command->local != kv_local_evalsha) {
+        kv_sha1(name.data, name.count, digest);
+        name = (struct kv_arg){(const uint8_t *)digest, KV_SHA1_DIGITS};
+    }
+    struct bytes text = kv_scripts_find(&conn->face->scripts, name);
+    bool is_there = text.buf != NULL;
+    bytes_unref(&text);
+    return is_there;
+}
+
+struct fetch {
+    struct kv_face *home;
+    struct kv_arg given;
+    bool is_digest;
+    struct bytes text;
+};
+
+/* The result is a copy, because a buffer's references are counted on one shard. */
+static int64_t
+fetch_at_home(void *arg)
+{
+    struct fetch *fetch = arg;
+    char digest[KV_SHA1_DIGITS + 1];
+    if (!fetch->is_digest) {
+        kv_scripts_add(&fetch->home->scripts, fetch->given, digest);
+        fetch->text = bytes_copy(fetch->given.data, fetch->given.count);
+        return 0;
+    }
+    struct bytes text = kv_scripts_find(&fetch->home->scripts, fetch->given);
+    if (text.buf)
+        fetch->text = bytes_copy(text.data, text.count);
+    bytes_unref(&text);
+    return 0;
+}
+
+bool
+kv_conn_fetch_script(struct kv_conn *conn, const struct kv_command *command)
+{
+    struct kv_face *face = conn->face;
+    struct fetch fetch = {face->home, conn->parser.argv[1], command->local == kv_local_evalsha};
+    char digest[KV_SHA1_DIGITS + 1];
+    /* After a recall, the script may have been flushed. */
+    bool is_found = fetch.given.count <= KV_LUA_TEXT_BYTES_MAX &&
+                    skein_call(0, fetch_at_home, &fetch, SKEIN_NEVER) == 0 && fetch.text.buf &&
+                    atomic_load(face->recalls) == conn->loan->recall_count;
+    if (is_found)
+        kv_scripts_add(&face->scripts, (struct kv_arg){fetch.text.data, fetch.text.count}, digest);
+    bytes_unref(&fetch.text);
+    return is_found;
 }
 
 void
@@ -135,6 +194,7 @@ script_flush(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         return;
     }
     kv_scripts_clear(&local->face->scripts);
+    kv_face_recall(local->face); /* which also empties the caches of the other shards */
     kv_reply_simple(local->out, "OK");
 }
 
