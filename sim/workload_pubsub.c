@@ -35,10 +35,11 @@ struct subscriber {
     struct heard channels[SIM_CHANNELS];
 };
 
+/* The clients that send every command also change which events a node sends. */
 bool
 sim_node_sends_events(const struct sim_plan *plan, uint32_t node)
 {
-    return sim_plan_has_operator(plan) && node % 2 == 1;
+    return sim_plan_has_operator(plan) && !plan->commands && node % 2 == 1;
 }
 
 void
@@ -69,11 +70,11 @@ text_of(const struct kv_reply *reply, char out[TEXT_BYTES])
              reply->text.count ? (const char *)reply->text.data : "");
 }
 
-/* While some replica runs an earlier edition, a partition's messages may be lost. */
+/* In an earlier edition a script fails at PUBLISH, and a partition's messages may be lost. */
 static bool
 is_reliable(const struct sim_cluster *cluster)
 {
-    return !cluster->plan.partitions || !cluster->plan.upgrade;
+    return !cluster->plan.upgrade;
 }
 
 static void
@@ -107,7 +108,8 @@ take_message(struct subscriber *subscriber, const struct kv_reply *message)
         channel->event_count++;
     } else {
         bool expires = strcmp(text, "expired") == 0;
-        if (expires && channel->has_expired && is_reliable(subscriber->cluster))
+        if (expires && channel->has_expired && subscriber->has_events &&
+            is_reliable(subscriber->cluster))
             sim_violation(subscriber->cluster, SIM_SAFETY, "node %u reported twice that %s expired",
                           subscriber->node, key);
         channel->has_expired = expires;
