@@ -1,13 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The management API: through its client over HTTP or QUIC, and as bare HTTP. The client's
- * credentials are the variables token, user and password, and for QUIC client_key and node_key.
+ * The management API: through its client over HTTP or QUIC, as commands, and as bare HTTP. The
+ * client's credentials are the variables token, user and password, and for QUIC client_key and
+ * node_key.
  */
 #include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "cluster/admin/client.h"
+#include "cluster/admin/command.h"
+#include "db/redis/client.h"
 #include "sim/dialogue/dialogue.h"
 #include "sim/dialogue/schema.h"
 #include "sim/world/net.h"
@@ -59,12 +62,19 @@ put_response(struct dialogue *dialogue, const struct admin_request *request, int
 }
 
 /* The words are NODE OPERATION NAME=VALUE..., and then a value or "follow". */
-static void
+static bool
 read_request(struct dialogue *dialogue, const struct dialogue_words *words,
              struct admin_request *request)
 {
     uint32_t count = words->count;
     char why[512];
+    *request = (struct admin_request){.operation = admin_operation_find(words->at[2])};
+    if (!request->operation) {
+        dialogue_fail(dialogue, "there is no such operation");
+        return false;
+    }
+    json_set_alloc_funcs(mem_alloc, mem_free);
+    request->args = json_object();
     if (request->operation->flags & ADMIN_TAKES_BYTES) {
         count--;
         request->value = bytes_borrow(words->at[count], words->bytes[count]);
@@ -75,6 +85,22 @@ read_request(struct dialogue *dialogue, const struct dialogue_words *words,
     for (uint32_t i = 3; i < count; i++)
         if (!admin_argument_add(request->operation, request->args, words->at[i], why))
             dialogue_fail(dialogue, "%s", why);
+    return true;
+}
+
+/* It frees the request and the response, which is NULL unless @status is positive. */
+static void
+finish_call(struct dialogue *dialogue, struct admin_request *request, int status,
+            struct admin_response *response, const char *why, uint64_t deadline_ns)
+{
+    if (status > 0) {
+        put_response(dialogue, request, status, response, deadline_ns);
+        admin_response_close(response);
+    } else {
+        dialogue_print(dialogue, "(%s)", why);
+    }
+    dialogue->is_error = status != request->operation->status;
+    json_decref(request->args);
 }
 
 static void
@@ -86,28 +112,16 @@ call_with(struct dialogue *dialogue, const struct dialogue_words *words,
                                                  .user = credential(dialogue, "user"),
                                                  .password = credential(dialogue, "password"),
                                                  .tls = quic_tls};
-    struct admin_request request = {.operation = admin_operation_find(words->at[2])};
     uint64_t deadline_ns = skein_deadline_in(dialogue->within_ns);
-    struct admin_response *response;
+    struct admin_request request;
+    struct admin_response *response = NULL;
     char why[512];
-    if (!request.operation) {
-        dialogue_fail(dialogue, "there is no such operation");
+    if (!read_request(dialogue, words, &request))
         return;
-    }
-    json_set_alloc_funcs(mem_alloc, mem_free);
-    request.args = json_object();
-    read_request(dialogue, words, &request);
     struct admin_client *client = admin_client_open(&options);
     int status = admin_client_send(client, target, &request, &response, why, deadline_ns);
-    if (status > 0) {
-        put_response(dialogue, &request, status, response, deadline_ns);
-        admin_response_close(response);
-    } else {
-        dialogue_print(dialogue, "(%s)", why);
-    }
-    dialogue->is_error = status != request.operation->status;
+    finish_call(dialogue, &request, status, response, why, deadline_ns);
     admin_client_close(client);
-    json_decref(request.args);
 }
 
 static struct admin_target
@@ -141,6 +155,46 @@ call_by_quic(struct dialogue *dialogue, const struct dialogue_words *words)
     }
     call_with(dialogue, words, &target, tls);
     skein_tls_close(tls);
+}
+
+/* **Returns** as admin_client_send. */
+static int
+send_as_command(uint32_t node, const struct admin_request *request,
+                struct admin_response **out_response, uint64_t deadline_ns)
+{
+    const struct skein_addr addr = sim_host_addr(node, DIALOGUE_CLIENT_PORT);
+    bool as_api = !request->operation->syntax.words;
+    const char *argv[1 + ADMIN_WORD_COUNT_MAX] = {"SKEIN"};
+    struct kv_reply reply = {0};
+    struct kv_client *client;
+    int rc = kv_client_connect(&client, &addr, deadline_ns);
+    if (rc < 0)
+        return rc;
+    json_t *words = admin_command_write(request->operation, request->args, as_api);
+    for (size_t i = 0; i < json_array_size(words); i++)
+        argv[1 + i] = json_string_value(json_array_get(words, i));
+    rc = kv_client_call(client, &reply, deadline_ns, 1 + (int)json_array_size(words), argv);
+    if (rc == 0)
+        rc = admin_command_response(request->operation, as_api, reply.type == KV_REPLY_ERROR,
+                                    reply.text, out_response);
+    kv_reply_deinit(&reply);
+    json_decref(words);
+    kv_client_close(client);
+    return rc;
+}
+
+/* As `skein cluster` does it: by the operation's own command, whose text becomes the result. */
+static void
+call_by_resp(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    uint32_t node = (uint32_t)dialogue_number(dialogue, words, 1, SIM_MACHINE_MAX);
+    uint64_t deadline_ns = skein_deadline_in(dialogue->within_ns);
+    struct admin_request request;
+    struct admin_response *response = NULL;
+    if (!read_request(dialogue, words, &request))
+        return;
+    int status = send_as_command(node, &request, &response, deadline_ns);
+    finish_call(dialogue, &request, status, response, skein_error_text(status), deadline_ns);
 }
 
 /* The words are NODE METHOD TARGET [BODY [HEADER...]]. HTTP/1.0 keeps the body in one piece. */
@@ -196,5 +250,8 @@ request_bare(struct dialogue *dialogue, const struct dialogue_words *words)
     dialogue_disconnect(&connection);
 }
 
-const struct dialogue_verb dialogue_manage_verbs[] = {
-    {"api", 3, call_by_http}, {"quic", 3, call_by_quic}, {"http", 4, request_bare}, {0}};
+const struct dialogue_verb dialogue_manage_verbs[] = {{"api", 3, call_by_http},
+                                                      {"quic", 3, call_by_quic},
+                                                      {"resp", 3, call_by_resp},
+                                                      {"http", 4, request_bare},
+                                                      {0}};
