@@ -65,6 +65,10 @@ if jansson.found() and have_quic
     suite: ['program', 'long'], timeout: 600)
   test('partition/shards', find_program('shards_test.py'), args: skein_exe,
     suite: ['program', 'long'], timeout: 600)
+  if have_tls
+    test('partition/shards_tls', find_program('shards_test.py'), args: [skein_exe, 'tls'],
+      suite: ['program', 'long'], timeout: 600)
+  endif
   test('partition/messages', find_program('messages_test.py'), args: skein_exe,
     suite: ['program', 'long'], timeout: 600)
   foreach name, run : {'features': ['long', []], 'features_lmdb': ['soak', ['--store', 'lmdb']]}

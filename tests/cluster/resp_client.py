@@ -13,9 +13,11 @@ def encode(command):
 
 
 class Client:
-    def __init__(self, store, node):
+    def __init__(self, store, node, tls=None):
         self.socket = socket.create_connection(("127.0.0.1", store.base + node), 90)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls:
+            self.socket = tls.wrap_socket(self.socket)
         self.file = self.socket.makefile("rb")
 
     def __enter__(self):

@@ -3,13 +3,16 @@
 """Goal: every shard serves transactions, scripts, blocking commands and subscribers, and the commands
 that manage clients still reach them there. One node runs without partitions, and then with them.
 
-    shards_test.py SKEIN
+    shards_test.py SKEIN [tls]      `tls` checks only the subscribers, over TLS
 """
 import contextlib
 import hashlib
 import itertools
 import re
+import shutil
 import socket
+import ssl
+import subprocess
 import sys
 
 sys.dont_write_bytecode = True
@@ -29,7 +32,7 @@ def metric(store, name):
 
 
 def is_closed(client):
-    with contextlib.suppress(ConnectionError):
+    with contextlib.suppress(ConnectionError, ssl.SSLError):
         while True:
             client.read()
     return True
@@ -149,15 +152,16 @@ def check_monitor(stack, store):
         same(sum("seen" in monitor.read() for _ in range(3 * CLIENT_COUNT)), CLIENT_COUNT)
 
 
-def subscribe(stack, store, count, channel, *log_in):
-    listeners = [stack.enter_context(Client(store, 1)) for _ in range(count)]
+def subscribe(stack, connect, count, channel, *log_in):
+    listeners = [stack.enter_context(connect()) for _ in range(count)]
     ids = [one.pipeline([*log_in, "CLIENT ID", f"SUBSCRIBE {channel}"])[-2] for one in listeners]
     return listeners, ids
 
 
-def check_subscribers(stack, store):
+def check_subscribers(stack, store, connect=None):
+    connect = connect or (lambda: Client(store, 1))
     admin, before = stack.enter_context(Client(store, 1)), metric(store, "connections_lent_total")
-    listeners, ids = subscribe(stack, store, 40, "news")
+    listeners, ids = subscribe(stack, connect, 40, "news")
     until(lambda: metric(store, "connections_lent_total") >= before + 12, "subscribers are lent")
     same([admin("PUBSUB NUMSUB news"), admin("CLIENT LIST").count("flags=P")], [["news", 40], 40])
     # Each PING brings its client back and lends it again, while messages are on their way.
@@ -176,11 +180,11 @@ def check_subscribers(stack, store):
     until(lambda: admin("PUBSUB NUMSUB news")[1] == 28, "the subscribers that left are gone")
 
     same(admin("ACL SETUSER reader on nopass +@all &secret"), "OK")
-    readers, _ = subscribe(stack, store, 6, "secret", "AUTH reader any")
+    readers, _ = subscribe(stack, connect, 6, "secret", "AUTH reader any")
     same(admin("ACL SETUSER reader resetchannels"), "OK")
     assert all(map(is_closed, readers))
 
-    slow, _ = subscribe(stack, store, 3, "flood")
+    slow, _ = subscribe(stack, connect, 3, "flood")
     for one in slow:
         one.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
     same(admin("CONFIG", "SET", "client-output-buffer-limit", "pubsub 1mb 0 0"), "OK")
@@ -199,7 +203,7 @@ def main():
                 with contextlib.ExitStack() as stack:
                     check(stack, store)
         with contextlib.ExitStack() as stack:
-            listeners, _ = subscribe(stack, store, 24, "news")
+            listeners, _ = subscribe(stack, lambda: Client(store, 1), 24, "news")
             crowd = Crowd(stack, store)
             crowd.warm()
             for client in crowd.clients:
@@ -209,5 +213,23 @@ def main():
         assert "clients cut off" not in store.log(1)
 
 
+class TlsStore(Store):
+    def start(self, node, *flags):
+        key, certificate = self.dir / "tls.key", self.dir / "tls.crt"
+        subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes",
+                        "-subj", "/CN=localhost", "-keyout", key, "-out", certificate], check=True, capture_output=True)
+        self.tls = ssl.create_default_context(cafile=certificate)
+        self.tls.check_hostname = False
+        super().start(node, *flags, "--tls-listen", f"127.0.0.1:{self.base + 2}", "--tls-cert", certificate, "--tls-key", key)
+
+
+def main_with_tls():
+    if not shutil.which("openssl"):
+        sys.exit(77)
+    with TlsStore(SKEIN, 1, "--shards", "3", keyed=False) as store, contextlib.ExitStack() as stack:
+        check_subscribers(stack, store, lambda: Client(store, 2, store.tls))
+        store.stop_all()
+
+
 if __name__ == "__main__":
-    main()
+    main_with_tls() if "tls" in sys.argv[2:] else main()

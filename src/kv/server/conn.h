@@ -147,6 +147,7 @@ struct kv_loan {
     struct kv_conn *conn;
     unsigned shard;
     bool listens; /* it is a subscriber, and the loan lasts until it sends something */
+    struct skein_identity identity; /* of a subscriber, whose login shard 0 still reviews */
     uint64_t until_ns;
     uint32_t recall_count; /* of the home face, when the loan began */
 

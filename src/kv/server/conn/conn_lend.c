@@ -234,7 +234,8 @@ prepare(struct kv_conn *conn, bool listens)
     unsigned shard = shard_for(conn);
     struct lending *lending = mem_alloc(sizeof(*lending));
     *lending = (struct lending){
-        .loan = {conn, shard, listens, skein_deadline_in(LOAN_NS), atomic_load(&face->recall_count),
+        .loan = {conn, shard, listens, .until_ns = skein_deadline_in(LOAN_NS),
+                 .recall_count = atomic_load(&face->recall_count),
                  .copy = {.face = face->workers[shard - 1], .id = conn->id, .peer = conn->peer}},
         .options = face->options,
         .edition = face->edition,
@@ -245,6 +246,8 @@ prepare(struct kv_conn *conn, bool listens)
     skein_waitq_init(&loan->wake);
     copy->loan = loan;
     copy->tls = conn->tls;
+    if (listens && conn->tls)
+        skein_stream_identity(conn->stream, &loan->identity);
     if (listens)
         return lending;
     copy->user = conn->user;

@@ -197,7 +197,9 @@ implicit_login(const struct kv_conn *conn)
 {
     struct skein_identity peer = {0};
     struct kv_account account = {0};
-    if (conn->tls)
+    if (conn->listener_loan)
+        peer = conn->listener_loan->identity;
+    else if (conn->tls)
         skein_stream_identity(conn->stream, &peer);
     if (find_record(conn->face, ACCESS_OF_CERTIFICATE, common_name(peer.name), &account)) {
         if (account.is_on)
