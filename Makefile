@@ -7,6 +7,7 @@ BUILD  ?= build$(if $(PROFILE),-$(PROFILE))
 PREFIX ?= /usr/local
 SEEDS  ?= 100
 SEED   ?=
+BENCH  ?=
 MUTANTS ?= 100
 SOAK_SEEDS ?= 10000
 
@@ -59,28 +60,8 @@ soak: configure-tests deps-fuzz deps-soak  ## the long forms: 10,000 seeds of 3 
 	@ninja -C $(BUILD) $(NINJA_QUIET)
 	@BUILD=$(BUILD) tools/soak $(SOAK_SEEDS)
 
-bench: deps-build deps-bench  ## measure beside etcd, Redis, libuv and the bare machine
-	@bench/run
-	@bench/run --name sustained --seconds 60 --repeats 3 --systems "skein etcd" --shapes "50x1 500x1 50x16"
-	@bench/runtime
-	@bench/profiles
-	@bench/store
-	@bench/types
-	@bench/scaling
-	@bench/wal
-	@bench/tls
-	@bench/tracing
-	@bench/http
-	@bench/hosts
-	@bench/msg
-	@bench/quic
-	@bench/peer-transport
-	@bench/management
-	@bench/rpc
-	@bench/db
-	@bench/kit
-	@bench/gossip
-	@bench/hundred-nodes
+bench: deps-bench build  ## measure beside the peers and write docs/performance.md (BENCH="--form full", or sections)
+	@bench/run --build $(BUILD) $(BENCH)
 
 fuzz: deps-build deps-fuzz  ## fuzz every decoder for 60 s (FUZZ_SECONDS=60)
 	@tools/fuzz

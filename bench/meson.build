@@ -6,7 +6,7 @@ executable('bench_groups', 'groups.c', dependencies: core, build_by_default: fal
 bench_hosts = executable('bench_hosts', 'hosts.c', 'hosts_node.c', include_directories: inc,
   dependencies: [replica, linear, core], build_by_default: build_tests)
 if build_tests
-  # Few groups and seconds: that all of it works. What it costs is for bench/hosts to show.
+  # Few groups and seconds: that all of it works. What it costs is for `bench/run log` to show.
   test('bench/hosts', bench_hosts, args: ['--groups', '100', '--writes', '1000', '--seconds', '1'],
     suite: ['program', 'long'], timeout: 180)
 endif

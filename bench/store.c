@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The tables by themselves, in one process: put N keys in random order, read random ones, open
- * again. One line for bench/store:
+ * again. One line for bench/run:
  *
  *   store  keys  puts_per_second  cpu_us_per_put  gets_per_second  p99_get_us  rss_anon_mib
  *   file_mib  open_ms

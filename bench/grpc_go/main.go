@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// The peer of bench/rpc: example.Echo/Say on grpc-go with its default settings. A StringValue has
+// The peer of `bench/run grpc`: example.Echo/Say on grpc-go with its default settings. A StringValue has
 // the same encoding as a Note that holds only its text.
 package main
 
@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log"
 	"net"
+	"os"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -20,7 +21,7 @@ func say(_ any, _ context.Context, decode func(any) error, _ grpc.UnaryServerInt
 }
 
 func main() {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := net.Listen("tcp", "127.0.0.1:"+os.Args[1])
 	if err != nil {
 		log.Fatal(err)
 	}

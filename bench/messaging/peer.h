@@ -7,7 +7,7 @@
 #include <stdint.h>
 
 /*
- * The programs that bench/msg compares. Each is peer.c and one file of modes:
+ * The programs that bench/run compares. Each is peer.c and one file of modes:
  *
  *     bench_msg_zmq MODE URL SIZE COUNT OUTSTANDING POLL
  *

@@ -1,0 +1,234 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The messaging sockets beside libzmq, nng, msg-rs, pyzmq and bare sockets."""
+
+import functools
+import json
+import os
+import resource
+import signal
+import socket
+import struct
+import subprocess
+import sys
+import threading
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+from .session import (
+    CACHE, CPUS, ROOT, Failed, Run, Runs, Session, Skipped, free_port, median, number, ratios,
+    spread, status_bytes,
+)  # fmt: skip
+
+PROGRAMS = {"threads": "skein", "skein": "skein", "libzmq": "zmq", "nng": "nng", "bare": "bare"}
+MSGPEER = Path(os.environ.get("SKEIN_MSGPEER") or CACHE / "msgpeer/release/msgpeer")
+WARMUP_COUNT = 1000
+RUN_SECONDS_MAX = 300
+IDLE_PEERS = 1000
+RR, PP, PS = ("rep", "req"), ("push", "pull"), ("pub", "sub")
+
+
+@dataclass(frozen=True)
+class Case:
+    title: str
+    modes: tuple[str, ...]  # the listening side first
+    size: int
+    count: int
+    figure: str = "per_sec"
+    outstanding: int = 1
+    poll: bool = False
+    scheme: str = "tcp"
+
+
+REQUESTS_64 = Case("requests of 64 B, per second", RR, 64, 1_500_000, outstanding=2048)
+REQUESTS_64K = Case("requests of 64 KiB, per second", RR, 65536, 20_000, outstanding=2048)
+PUSH_64 = Case("push/pull of 64 B, per second", PP, 64, 4_000_000)
+PUSH_64K = Case("push/pull of 64 KiB, per second", PP, 65536, 30_000)
+TRIP = Case("median round trip, us", RR, 64, 10_000, "p50_us")
+
+
+@functools.cache
+def python_with_pyzmq() -> str:
+    for python in sys.executable, "/usr/bin/python3":
+        if subprocess.run([python, "-c", "import zmq"], capture_output=True, check=False).returncode == 0:
+            return python
+    raise Skipped("pyzmq is not installed")
+
+
+def command(session: Session, system: str, case: Case, mode: str, url: str, count: int) -> list[object]:
+    shape = ["--size", case.size, "--count", 0 if mode == "rep" else count]
+    if mode == "req":
+        shape += ["--outstanding", case.outstanding, "--warmup", WARMUP_COUNT]
+    if system == "msg-rs":
+        profile = "throughput" if case.outstanding > 1 else "latency"
+        return [MSGPEER, f"bench-{mode}", url, *shape, "--profile", profile]
+    if system in ("python", "pyzmq"):
+        return ["env", f"SKEIN_LIBRARY={session.build}/libskein.so", f"PYTHONPATH={ROOT}/bindings/python",
+                python_with_pyzmq(), "-B", ROOT / "bench/messaging/python_peer.py",
+                "skein" if system == "python" else system, mode, url, case.size, count]
+    if system in ("skein", "ethernet") and case.modes in (RR, PP, PS):
+        listens = mode == case.modes[0]
+        shape += ["--poll"] * case.poll + ["--tls-insecure"] * (case.scheme == "quic" and not listens)
+        shape += ["--quic-packet-bytes", 1452] if system == "ethernet" else []
+        return [session.program("skein"), "msg", "bench", mode, "--listen" if listens else "--connect",
+                url, *shape, "--json"]
+    return [session.program(f"bench/bench_msg_{PROGRAMS[system]}"), mode, url, case.size, count,
+            case.outstanding, int(case.poll)]
+
+
+class Process:
+    """A pinned child whose CPU time is known once it has ended."""
+
+    def __init__(self, words: list[object], cpus: list[int]) -> None:
+        self.words = ["taskset", "-c", ",".join(map(str, cpus)), *map(str, words)]
+        self.child = subprocess.Popen(self.words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+                                      stderr=subprocess.PIPE)
+        self.watchdog = threading.Timer(RUN_SECONDS_MAX, self.child.kill)
+        self.watchdog.daemon = True
+        self.watchdog.start()
+        self.cpu_seconds = 0.0
+
+    def wait_ready(self) -> None:
+        assert self.child.stderr
+        line = self.child.stderr.readline().decode()
+        if "ready" not in line and "listening" not in line:
+            raise Failed(f"{' '.join(self.words)}: {line.strip()}")
+
+    def finish(self, kill: bool = False) -> Run:
+        assert self.child.stdout and self.child.stderr
+        if self.child.returncode is not None:
+            return {}
+        if kill:
+            os.kill(self.child.pid, signal.SIGKILL)
+        text, errors = self.child.stdout.read(), self.child.stderr.read()
+        _, self.child.returncode, usage = os.wait4(self.child.pid, 0)
+        self.watchdog.cancel()
+        self.cpu_seconds = usage.ru_utime + usage.ru_stime
+        if self.child.returncode != 0 and not kill:
+            raise Failed(f"{' '.join(self.words)}: {errors.decode().strip()}")
+        return dict(json.loads(text)) if text and not kill else {}
+
+
+def measure(session: Session, system: str, case: Case) -> Run:
+    slowdown = 1
+    if case.size < 4096 and case.figure == "per_sec":
+        slowdown = {"nng": 100, "msg-rs": 8, "libzmq": 2}.get(system, 1)
+    count = max(int(case.count * session.form.scale / slowdown) // 100 * 100, 100)
+    if len(case.modes) == 1:
+        return Process(command(session, system, case, case.modes[0], "inproc://bench", count), CPUS[:2]).finish()
+    port = free_port(socket.SOCK_DGRAM if case.scheme == "quic" else socket.SOCK_STREAM)
+    listener, dialer = (command(session, system, case, mode, f"{case.scheme}://127.0.0.1:{port}", count)
+                        for mode in case.modes)
+    server = Process(listener, CPUS[:1])
+    try:
+        server.wait_ready()
+        client = Process(dialer, CPUS[1:2])
+        run = client.finish()
+        if case.figure == "cpu_ns":
+            return server.finish()
+    finally:
+        server.finish(kill=True)
+    if run.get("lost"):
+        raise Failed(f"{system} lost {run['lost']} messages: {case.title}")
+    count += WARMUP_COUNT if case.modes == RR else 0
+    return run | {"cpu_us": (server.cpu_seconds + client.cpu_seconds) * 1e6 / count}
+
+
+def compare(session: Session, case: Case, *systems: str) -> dict[str, Runs]:
+    present = [system for system in systems if system != "msg-rs" or MSGPEER.exists()]
+    return session.turns(present, lambda system: measure(session, system, case))
+
+
+def idle_peer_bytes(session: Session) -> float:
+    """The growth of a replier's resident memory for each peer that asked once and then is silent."""
+    port = free_port()
+    server = Process([session.program("skein"), "msg", "bench", "rep", "--listen", f"tcp://127.0.0.1:{port}"], CPUS[:1])
+    peers, sizes = [], []
+    try:
+        server.wait_ready()
+        # The first peers also touch the buffers that all of them share.
+        for _ in range(2):
+            for _ in range(IDLE_PEERS):
+                peers.append(socket.create_connection(("127.0.0.1", port), RUN_SECONDS_MAX))
+                peers[-1].sendall(struct.pack(">BBII", 2, 0, 1, 64) + bytes(64))
+                peers[-1].recv(74)
+            time.sleep(1.5)
+            sizes.append(status_bytes(server.child.pid, "VmRSS"))
+    finally:
+        server.finish(kill=True)
+        for peer in peers:
+            peer.close()
+    return (sizes[1] - sizes[0]) / IDLE_PEERS
+
+
+def fibers(session: Session) -> None:
+    """Two processes talk over TCP, each pinned to one core. Skein runs in fibers with its default
+    options. The bare sockets only move the bytes. Up to 2,048 requests are outstanding, and
+    publishers block instead of dropping. libzmq cannot poll, so it sleeps in both round trips. An
+    idle peer adds {idle} KiB to the resident memory of a server."""
+    hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    others = ["nng", *["msg-rs"] * MSGPEER.exists(), "bare"]
+    rows = session.table("case", "Skein", "libzmq", "ratio", *others)
+    for case, more in [
+        (REQUESTS_64, ("nng", "msg-rs", "bare")),
+        (REQUESTS_64K, ("nng", "msg-rs", "bare")),
+        (PUSH_64, ("nng", "bare")),
+        (PUSH_64K, ("nng", "bare")),
+        (Case("publications of 64 B, per second", PS, 64, 4_000_000), ("bare",)),
+        (Case("inproc between two cores, per second", ("inproc",), 64, 4_000_000), ("nng",)),
+        (TRIP, ("nng", "msg-rs", "bare")),
+        (Case("the same with polling, us", RR, 64, 10_000, "p50_us", poll=True), ("bare",)),
+        (Case("CPU per publication to 10 of 1,000 subscribers, ns", ("fanout-pub", "fanout-sub"),
+              64, 100_000, "cpu_ns"), ()),
+    ]:
+        runs = compare(session, case, "skein", "libzmq", *more)
+        factors = ratios(runs["skein"], runs["libzmq"], case.figure)
+        rows.append([case.title, median(runs["skein"], case.figure), median(runs["libzmq"], case.figure),
+                     spread(factors), *(median(runs.get(name), case.figure) for name in others)])
+        if case in (REQUESTS_64, REQUESTS_64K):
+            session.headline(case.title.split(",")[0] + ", fibers", "libzmq", factors)
+    session.result.values["idle"] = number(idle_peer_bytes(session) / 1024)
+
+
+def threads(session: Session) -> None:
+    """The same cases through `skein/msg_thread.h`, with one call for each message. Each process has
+    its one core for both its threads. Both libraries send bodies of 64 KiB without copying them."""
+    rows = session.table("case", "Skein", "to libzmq", "to bare sockets", "CPU of both ends, to libzmq")
+    for case in REQUESTS_64, REQUESTS_64K, PUSH_64, PUSH_64K, TRIP:
+        runs = compare(session, case, "threads", "libzmq", "bare")
+        factors = ratios(runs["threads"], runs["libzmq"], case.figure)
+        rows.append([case.title, median(runs["threads"], case.figure), spread(factors),
+                     spread(ratios(runs["threads"], runs["bare"], case.figure)),
+                     spread(ratios(runs["threads"], runs["libzmq"], "cpu_us"))])
+        if case.size == 65536:
+            session.target(f"threads to libzmq, {case.title.split(',')[0]}", factors, 0.9, 1.5)
+        if case in (REQUESTS_64, REQUESTS_64K):
+            session.headline(case.title.split(",")[0] + ", threads", "libzmq", factors)
+
+
+def python(session: Session) -> None:
+    """The Python package with its extension module, beside pyzmq. Messages have 64 bytes, and each
+    takes one call of `send` and one of `recv`. The last column is the same loop in C, on
+    `skein/msg_thread.h`, which is the most that a binding could reach."""
+    session.program("_speedups.abi3.so")
+    session.program("libskein.so.1")
+    rows = session.table("per second", "Skein", "pyzmq", "ratio", "to the loop in C")
+    for case in Case("round trips", RR, 64, 20_000), Case("push/pull", PP, 64, 2_000_000):
+        runs = compare(session, case, "python", "pyzmq", "threads")
+        factors = ratios(runs["python"], runs["pyzmq"])
+        rows.append([case.title, median(runs["python"]), median(runs["pyzmq"]), spread(factors),
+                     spread(ratios(runs["python"], runs["threads"]))])
+        session.target(f"Python to pyzmq, {case.title}", factors, 0.8, 1.5)
+
+
+def quic(session: Session) -> None:
+    """Requests per second between two pinned processes. Packets of 1,452 bytes are those of Ethernet,
+    which msg-rs always uses. Skein's default on loopback is 32,000 bytes."""
+    others = ["msg-rs"] * MSGPEER.exists()
+    rows = session.table("message, outstanding", "Skein, 1,452 B", "Skein, 32,000 B", *others)
+    for title, size, count, outstanding in [("64 B, 2,048", 64, 1_000_000, 2048),
+                                            ("64 KiB, 64", 65536, 6000, 64), ("64 B, 1", 64, 10_000, 1)]:
+        case = Case(title, RR, size, count, outstanding=outstanding, scheme="quic")
+        runs = compare(session, case, "ethernet", "skein", *others)
+        rows.append([title, *map(median, runs.values())])

@@ -1,0 +1,147 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What the sections share: the programs, taking turns, and the results."""
+
+import functools
+import os
+import socket
+import statistics
+import subprocess
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, TypeVar
+
+ROOT = Path(__file__).resolve().parents[2]
+CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "skein"
+CPUS = sorted(os.sched_getaffinity(0))
+COMMAND_SECONDS_MAX = 1800
+
+Run = dict[str, float]
+Runs = list[Run]
+Name = TypeVar("Name")
+
+
+class Failed(Exception):
+    """A section could not measure, or what it measured was wrong."""
+
+
+class Skipped(Exception):
+    """A section's peer is not available on this machine."""
+
+
+@dataclass(frozen=True)
+class Form:
+    seconds: float  # of one turn
+    repeats: int
+    scale: float  # of the counts of messages and keys
+    is_real: bool = True
+
+
+FORMS = {"full": Form(5, 7, 2), "short": Form(1.5, 3, 0.5), "smoke": Form(0.2, 1, 0.02, False)}
+
+
+@dataclass
+class Result:
+    """One section's part of the page. It is saved as JSON."""
+
+    method: str = ""
+    machine: str = ""
+    values: dict[str, Any] = field(default_factory=dict)  # for the {names} in the method
+    tables: list[list[list[str]]] = field(default_factory=list)  # each begins with its header
+    headlines: list[dict[str, Any]] = field(default_factory=list)
+    targets: list[dict[str, Any]] = field(default_factory=list)
+    runs: list[dict[str, Runs]] = field(default_factory=list)
+
+
+@dataclass
+class Session:
+    build: Path
+    form: Form
+    folder: Path  # for data; on the disk that is measured
+    valkey: str | None
+    result: Result = field(default_factory=Result)
+
+    def program(self, target: str) -> str:
+        """Builds it, and returns its path."""
+        return built(self.build, target)
+
+    def turns(self, names: Sequence[Name], measure: Callable[[Name], Run]) -> dict[Name, Runs]:
+        """The order rotates, so that a change in the machine's speed meets all alike."""
+        runs: dict[Name, Runs] = {name: [] for name in names}
+        for turn in range(self.form.repeats):
+            for i in range(len(names)):
+                name = names[(i + turn) % len(names)]
+                runs[name].append(measure(name))
+        self.result.runs.append({str(name): own for name, own in runs.items()})
+        return runs
+
+    def table(self, *header: str) -> list[list[str]]:
+        self.result.tables.append([list(header)])
+        return self.result.tables[-1]
+
+    def headline(self, what: str, peer: str, ratios: list[float]) -> None:
+        """A bar of the plot: Skein's rate divided by the peer's."""
+        self.result.headlines.append({"what": what, "peer": peer, "ratios": ratios})
+
+    def target(self, what: str, ratios: list[float], floor: float, goal: float) -> None:
+        """Printed by the command, and not part of the page."""
+        self.result.targets.append({"what": what, "ratios": ratios, "floor": floor, "goal": goal})
+
+
+def output(*words: object, statuses: Sequence[int] = (0,), env: dict[str, str] | None = None) -> str:
+    command = [str(word) for word in words]
+    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True,
+                          check=False, timeout=COMMAND_SECONDS_MAX, env=os.environ | (env or {}))
+    if done.returncode not in statuses:
+        raise Failed(f"{' '.join(command)}:\n{(done.stdout + done.stderr)[-2000:]}")
+    return done.stdout
+
+
+@functools.cache
+def built(build: Path, target: str) -> str:
+    command = ["ninja", "-C", str(build), target]
+    if subprocess.run(command, capture_output=True, check=False).returncode:
+        # The library of a peer may have been installed after the build was configured.
+        output("meson", "setup", "--reconfigure", build, ROOT)
+        output(*command)
+    return str(build / target)
+
+
+def pinned(index: int, *words: object) -> list[str]:
+    return ["taskset", "-c", str(CPUS[index]), *map(str, words)]
+
+
+def free_port(kind: int = socket.SOCK_STREAM) -> int:
+    with socket.socket(type=kind) as probe:
+        probe.bind(("127.0.0.1", 0))
+        return int(probe.getsockname()[1])
+
+
+def cpu_seconds(pid: int) -> float:
+    """With the children that have ended, because Valkey forks to rewrite its log."""
+    fields = Path(f"/proc/{pid}/stat").read_text().rsplit(") ", 1)[1].split()
+    return sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK")
+
+
+def status_bytes(pid: int, name: str) -> int:
+    lines = Path(f"/proc/{pid}/status").read_text().splitlines()
+    return next(int(line.split()[1]) * 1024 for line in lines if line.startswith(name + ":"))
+
+
+def number(value: float) -> str:
+    """Three significant digits, which is more than the runs agree on."""
+    value = float(f"{value:.3g}")
+    return f"{value:,.{0 if value >= 100 else 1 if value >= 10 else 2}f}"
+
+
+def median(runs: Runs | None, figure: str = "per_sec") -> str:
+    return number(statistics.median(run[figure] for run in runs)) if runs else ""
+
+
+def ratios(runs: Runs, others: Runs, figure: str = "per_sec") -> list[float]:
+    return [run[figure] / other[figure] for run, other in zip(runs, others, strict=True)]
+
+
+def spread(values: list[float]) -> str:
+    text = number(statistics.median(values))
+    return f"{text} ({number(min(values))}-{number(max(values))})" if len(values) > 1 else text

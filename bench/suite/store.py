@@ -1,0 +1,248 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The store beside Valkey, and beside itself."""
+
+import json
+import os
+import socket
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from unittest.mock import patch
+
+from . import servers
+from .servers import GET, SET, Server, shape
+from .session import (
+    ROOT, Failed, Run, Session, median, number, output, ratios, spread, status_bytes,
+)  # fmt: skip
+
+ELEMENT = "element:{key}"
+SCRIPT = "local n = redis.call('incr', KEYS[1]) if n == 1 then redis.call('expire', KEYS[1], 600) end return n"
+TYPES = {
+    "LPUSH": ("LPUSH", "k", ELEMENT),
+    "HSET": ("HSET", "k", ELEMENT, "xxx"),
+    "SADD": ("SADD", "k", ELEMENT),
+    "ZADD": ("ZADD", "k", "{key}", ELEMENT),
+    "XADD": ("XADD", "k", "*", "field", ELEMENT),
+    "a small script": ("EVAL", SCRIPT, "1", ELEMENT),
+}
+
+
+def bare_chain(session: Session) -> Run:
+    count = max(int(2000 * session.form.scale), 100)
+    text = output(session.program("bench/floor"), "--dir", session.folder, "--count", count)
+    return {"per_sec": 1e6 / json.loads(text)["median_us"]}
+
+
+def valkey(session: Session) -> None:
+    """Three nodes with one shard each, beside one {peer} with `appendfsync always` and no replica.
+    `skein bench` sends values of 256 bytes to 100,000 random keys of the leader, as clients x
+    outstanding commands. Skein's reads are linearizable. The bare loop answers without parsing or
+    storing anything, which shows the limit of the generator and the kernel. For one client it is a
+    chain of four processes that only sync and forward, and its rate is that of its median."""
+    with (servers.skein(session, 3) as ours, servers.valkey(session) as peer,
+          servers.bare(session) as loop):
+        setups = {"ours": ours.warm(), "peer": peer.warm(), "bare": loop}
+        rows = session.table("command", "Skein, per second", peer.name, "ratio", "bare loop",
+                             "Skein, CPU us", peer.name)
+        for words, clients, outstanding, target in [
+                (SET, 1, 1, (0.55, 0.85)), (SET, 50, 1, (0.9, 1.3)), (SET, 50, 16, (0.9, 1.3)),
+                (GET, 50, 1, None), (GET, 50, 16, None)]:
+            def measure(name: str) -> Run:
+                if name == "bare" and clients == 1:
+                    return bare_chain(session)
+                seconds = session.form.seconds / (3 if name == "bare" else 1)
+                return setups[name].load(*words, *shape(clients, outstanding), seconds=seconds)
+
+            what, runs = f"{words[0]} {clients}x{outstanding}", session.turns(list(setups), measure)
+            rates = ratios(runs["ours"], runs["peer"])
+            rows.append([what, median(runs["ours"]), median(runs["peer"]), spread(rates),
+                         median(runs["bare"]), median(runs["ours"], "cpu_us"),
+                         median(runs["peer"], "cpu_us")])
+            session.headline(what, f"one {peer.name}", rates)
+            if target:
+                session.target(f"three nodes to {peer.name}, {what}", rates, *target)
+
+
+def flags(session: Session) -> None:
+    """By default a node has one shard for each core. Here three such nodes share the machine, beside
+    three nodes with `--shards 1`. The load is that of the comparison with Valkey."""
+    with servers.skein(session, 3, ()) as default, servers.skein(session, 3) as single:
+        setups = {"default": default.warm(), "single": single.warm()}
+        rows = session.table("command", "rate, to `--shards 1`", "CPU per command, to `--shards 1`")
+        for words, outstanding in (SET, 16), (GET, 1):
+            runs = session.turns(list(setups), lambda name: setups[name].load(*words, *shape(50, outstanding)))
+            what, rates = f"{words[0]} 50x{outstanding}", ratios(runs["default"], runs["single"])
+            rows.append([what, spread(rates), spread(ratios(runs["default"], runs["single"], "cpu_us"))])
+            session.target(f"default flags to --shards 1, {what}", rates, 0.9, 1.0)
+
+
+def types(session: Session) -> None:
+    """50 clients with 16 outstanding commands each add elements of 20 bytes, drawn from a million, to
+    one key that is empty at the start of a turn. The rate is that of three nodes. The CPU time is
+    that of a single node, which like {peer} syncs every write and has no replica."""
+    with (servers.skein(session, 3) as three, servers.skein(session, 1) as one,
+          servers.valkey(session) as peer):
+        setups = {"three": three, "one": one, "peer": peer}
+        rows = session.table("command", "three nodes, per second", peer.name, "ratio",
+                             "one node, CPU us", peer.name, "ratio")
+        for what, words in TYPES.items():
+            def measure(name: str) -> Run:
+                run = setups[name].load(*words, "--keys", "1000000", *shape(50, 16))
+                setups[name].call("FLUSHALL")
+                setups[name].settle()
+                return run
+
+            runs = session.turns(list(setups), measure)
+            rates, costs = ratios(runs["three"], runs["peer"]), ratios(runs["one"], runs["peer"], "cpu_us")
+            rows.append([what, median(runs["three"]), median(runs["peer"]), spread(rates),
+                         median(runs["one"], "cpu_us"), median(runs["peer"], "cpu_us"), spread(costs)])
+            if what in ("LPUSH", "HSET", "SADD", "ZADD"):
+                session.target(f"three nodes to {peer.name}, {what} 50x16", rates, 0.6, 1.0)
+            if what in ("SADD", "ZADD"):
+                session.target(f"one node to {peer.name}, CPU per {what}", costs, 1.2, 0.8)
+                session.headline(f"{what} 50x16", f"one {peer.name}", rates)
+
+
+def memory(session: Session) -> None:
+    """A new node and a new {peer} get {keys:,} keys of 16 bytes with values of 20 bytes, out of order.
+    The peak is the most that the process had resident, without the child that Valkey forks. The
+    other figures are the growth of `used_memory`, and each collection has {elements:,} elements of
+    20 bytes. The last column is the size of the data alone."""
+    keys, elements = (2_000_000, 200_000) if session.form.is_real else (20_000, 5000)
+    session.result.values.update(keys=keys, elements=elements)
+    element = b"element:%012d"
+    loads = [("a key", keys, 36, (b"SET", b"key:%012d", b"v" * 20)),
+             ("an element of a list", elements, 20, (b"LPUSH", b"list", element)),
+             ("a field of a hash", elements, 23, (b"HSET", b"hash", element, b"xxx")),
+             ("a member of a set", elements, 20, (b"SADD", b"set", element)),
+             ("a member of a sorted set", elements, 28, (b"ZADD", b"sorted", b"1.5", element)),
+             ("an entry of a stream", elements, 41, (b"XADD", b"stream", b"*", b"field", element))]
+
+    def measure(server: Server) -> tuple[list[float], float]:
+        sizes, peak = [], 0
+        for _, count, _, words in loads:
+            before = server.used_memory()
+            server.fill(count, *words)
+            server.settle()
+            sizes.append((server.used_memory() - before) / count)
+            peak = peak or status_bytes(server.pids()[0], "VmHWM")
+        if server.call("DBSIZE") != keys + len(loads) - 1:
+            raise Failed(f"{server.name} has lost keys")
+        return sizes, peak / 1e6
+
+    with servers.skein(session, 1) as server:
+        sizes, peak = measure(server)
+    with servers.valkey(session) as peer:
+        peer_sizes, peer_peak = measure(peer)
+    rows = session.table("memory", "Skein", peer.name, "ratio", "data")
+    rows.append(["peak while the keys are loaded, MB", number(peak), number(peer_peak),
+                 number(peak / peer_peak), number(keys * 36 / 1e6)])
+    for (what, _, payload, _), size, other in zip(loads, sizes, peer_sizes, strict=True):
+        rows.append([f"{what}, bytes", number(size), number(other), number(size / other), str(payload)])
+    session.target(f"memory per key, to {peer.name}", [sizes[0] / peer_sizes[0]], 1.2, 0.9)
+    session.target(f"peak resident memory, to {peer.name}", [peak / peer_peak], 1.6, 1.1)
+
+
+def checkpoints(session: Session) -> None:
+    """Three nodes hold {keys:,} values of 1,000 bytes. 200 clients overwrite them in an open loop at
+    {rate} a second, half of what they reach in a closed loop, and latency counts from when a SET was
+    due. In one turn all three nodes write a checkpoint to the one disk at once, which takes
+    {seconds} s. The turn without a checkpoint is as long."""
+    keys = 1_000_000 if session.form.is_real else 10_000
+    words = ("SET", "key:{key}", "{body}", "--size", "1000", "--keys", str(keys), *shape(200, 1))
+    with servers.skein(session, 3, ("--shards", "1", "--checkpoint-log-bytes", "64G")) as server:
+        server.fill(keys, b"SET", b"key:%012d", b"v" * 1000)
+        rate = int(server.load(*words, seconds=2 * session.form.seconds)["per_sec"] / 2)
+        lengths: list[float] = []
+
+        def save_everywhere() -> None:
+            time.sleep(0.3)  # the generator connects
+            with ThreadPoolExecutor(3) as pool:
+                list(pool.map(lambda node: server.call("SAVE", node=node), (1, 2, 3)))
+
+        def measure(name: str) -> Run:
+            if name == "without":
+                return server.load(*words, f"--rate={rate}", seconds=lengths[-1])
+            run = server.load(*words, f"--rate={rate}", seconds=600, during=save_everywhere)
+            lengths.append(run["end_s"])
+            return run
+
+        runs = session.turns(["during", "without"], measure)
+    session.result.values.update(keys=keys, rate=number(rate), seconds=median(runs["during"], "end_s"))
+    rows = session.table("latency of SET", "during checkpoints, ms", "without, ms", "ratio")
+    for what, figure in ("median", "p50_ms"), ("p99", "p99_ms"), ("p99.9", "p999_ms"):
+        slowdown = ratios(runs["during"], runs["without"], figure)
+        rows.append([what, median(runs["during"], figure), median(runs["without"], figure), spread(slowdown)])
+    session.target("p99.9 of SET during checkpoints of 1 GB, to without", slowdown, 3, 1.5)
+
+
+def scaling(session: Session) -> None:
+    """`bench/scaling` sends SET with 256 bytes to 100,000 random keys, unless a row says otherwise. A
+    row with a ratio is compared with the nearest row above it that has none. CPU is that of all
+    server processes. Nodes that share the machine have one shard each."""
+    text = output(ROOT / "bench/scaling", "--skein", session.program("skein"), "--seconds",
+                  session.form.seconds, "--repeats", session.form.repeats,
+                  "shards", "groups", "cells", "move", statuses=(0, 1))
+    header, *lines = [[cell.strip() for cell in line.split("|")[1:-1]]
+                      for line in text.splitlines() if line.startswith("| ")]
+    if not any("keys move" in cells[0] for cells in lines):
+        raise Failed(f"bench/scaling stopped early:\n{text}")
+    kept = [i for i, name in enumerate(header) if name not in ("generator's", "floor", "goal", "reached")]
+    rows = session.table(*(header[i] for i in kept))
+    for cells in lines:
+        row = dict(zip(header, cells, strict=True))
+        rows.append([cells[i] if header[i] in ("setup", "ratio") else cells[i].split()[0] for i in kept])
+        if row["floor"]:
+            session.target(f"{row['setup']}, {row['ratio'].split()[0]}", [float(row["ratio"].split()[1])],
+                           float(row["floor"]), float(row["goal"]))
+
+
+def lmdb(session: Session) -> None:
+    """{keys:,} random keys have values of 256 bytes. The "table" columns measure the table alone, in
+    one run. The "node" columns measure one node that has every key and syncs its log, with 50
+    clients and 16 outstanding commands each. LMDB's file fits in the page cache."""
+    keys = int(2_000_000 * session.form.scale)
+    session.result.values["keys"] = keys
+    rows = session.table("store", "table: put/s", "get/s", "resident MiB", "node: SET/s", "GET/s")
+    for store in "memory", "lmdb":
+        cells = output(session.program("bench/bench_store"), "--store", store, "--keys", keys,
+                       "--seconds", 600, "--dir", session.folder / store).split()
+        with servers.skein(session, 1, ("--shards", "1", "--store", store)) as server:
+            server.fill(keys, b"SET", b"key:%012d", b"v" * 256)
+            loads = {"SET": SET[:-1], "GET": GET[:-1]}
+            runs = session.turns(list(loads), lambda name: server.load(*loads[name], str(keys), *shape(50, 16)))
+        rows.append([store, *(number(float(cells[i])) for i in (2, 4, 6)), median(runs["SET"]), median(runs["GET"])])
+
+
+class Collector(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def do_POST(self) -> None:
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+
+
+def tracing(session: Session) -> None:
+    """One node gets SET from 50 clients. The collector is a Python thread on the same cores."""
+    with (ThreadingHTTPServer(("127.0.0.1", 0), Collector) as collector,
+          socket.create_server(("127.0.0.1", 0)) as silent, ExitStack() as stack):
+        threading.Thread(target=collector.serve_forever, daemon=True).start()
+        stack.callback(collector.shutdown)
+        sampled = {"OTEL_EXPORTER_OTLP_ENDPOINT": f"http://127.0.0.1:{collector.server_port}"}
+        setups = {}
+        for name, variables in {
+            "off": {},
+            "1 % sampled": sampled | {"OTEL_TRACES_SAMPLER": "traceidratio", "OTEL_TRACES_SAMPLER_ARG": "0.01"},
+            "all sampled": sampled,
+            "all sampled, and the collector never answers": {
+                "OTEL_EXPORTER_OTLP_ENDPOINT": f"http://127.0.0.1:{silent.getsockname()[1]}"},
+        }.items():
+            with patch.dict(os.environ, variables):
+                setups[name] = stack.enter_context(servers.skein(session, 1)).warm()
+        runs = session.turns(list(setups), lambda name: setups[name].load(*SET, *shape(50, 1)))
+    rows = session.table("tracing", "rate, to off", "p99, to off", "CPU per SET, to off")
+    for name in list(setups)[1:]:
+        rows.append([name, *(spread(ratios(runs[name], runs["off"], figure))
+                             for figure in ("per_sec", "p99_ms", "cpu_us"))])

@@ -1,0 +1,143 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The example servers beside nginx, h2o, grpc-go and a bare loop."""
+
+import contextlib
+import hashlib
+import math
+import re
+import resource
+import shutil
+import socket
+import subprocess
+import tempfile
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from .session import (
+    CACHE, ROOT, Failed, Run, Session, Skipped, free_port, median, output, pinned, ratios, spread,
+)  # fmt: skip
+
+NGINX = """daemon off; master_process off; pid {0}/nginx.pid; error_log stderr;
+events {{ worker_connections 1024; }}
+http {{ access_log off; keepalive_requests 1000000000; default_type text/plain;
+  client_body_temp_path {0}; proxy_temp_path {0}; fastcgi_temp_path {0};
+  uwsgi_temp_path {0}; scgi_temp_path {0};
+  server {{ listen 127.0.0.1:{1} {2}; location / {{ return 200 hello; }} }} }}
+"""
+H2O = """num-threads: 1
+listen: {{host: 127.0.0.1, port: {1}}}
+hosts: {{default: {{paths: {{/: {{file.dir: {0}}}}}}}}}
+"""
+PIPELINE = """init = function() batch = wrk.format():rep(16) end
+request = function() return batch end
+"""
+PLAIN, PIPELINED, H2 = "HTTP/1.1, 64 connections", "HTTP/1.1, 64x16 pipelined", "HTTP/2, 16x32 streams"
+
+
+@contextlib.contextmanager
+def serving(command: list[object], port: int) -> Iterator[int]:
+    with subprocess.Popen(pinned(0, *command), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as server:
+        try:
+            while True:
+                with socket.socket() as probe:
+                    if probe.connect_ex(("127.0.0.1", port)) == 0:
+                        break
+                if server.poll() is not None:
+                    raise Failed(f"{command[0]} did not start")
+                time.sleep(0.01)
+            yield server.pid
+        finally:
+            server.kill()
+
+
+def cpu_us(pid: int) -> float:
+    tasks = Path(f"/proc/{pid}/task").iterdir()
+    return sum(int((task / "schedstat").read_text().split()[0]) for task in tasks) / 1000
+
+
+def load(server: list[object], port: int, generator: list[object], seconds: int, body_bytes: int = 0) -> Run:
+    with serving(server, port) as pid:
+        before, own = cpu_us(pid), resource.getrusage(resource.RUSAGE_CHILDREN)
+        text = output(*pinned(1, *generator))
+        spent, after = cpu_us(pid) - before, resource.getrusage(resource.RUSAGE_CHILDREN)
+    count = int((re.findall(r"(\d+) (?:requests in|succeeded)", text) or [0])[0])
+    data_bytes = int((re.findall(r"\((\d+)\) data", text) or [0])[0])
+    if count == 0 or "Non-2xx" in text or data_bytes < count * body_bytes:
+        raise Failed(f"{server[0]}: requests failed:\n{text}")
+    return {"per_sec": count / seconds, "cpu_us": spent / count,
+            "generator_busy": 100 * (sum(after[:2]) - sum(own[:2])) / seconds}
+
+
+def measure(session: Session, system: str, shape: str, folder: Path) -> Run:
+    port, config, seconds = free_port(), folder / "config", math.ceil(session.form.seconds)
+    server: list[object]
+    if system == "nginx":
+        config.write_text(NGINX.format(folder, port, "http2" if shape == H2 else ""))
+        server = ["nginx", "-e", "stderr", "-c", config]
+    elif system == "h2o":
+        config.write_text(H2O.format(folder, port))
+        server = ["h2o", "-c", config]
+    else:
+        server = [session.program("examples/http_server" if system == "Skein" else "bench/bench_http_bare"), port]
+    url = f"http://127.0.0.1:{port}/"
+    if shape == H2:
+        return load(server, port, ["h2load", "-c16", "-m32", f"-D{seconds}", url], seconds, len("hello"))
+    script = ["-s", folder / "pipeline.lua"] if shape == PIPELINED else []
+    return load(server, port, ["wrk", "-t1", "-c64", f"-d{seconds}s", *script, url], seconds)
+
+
+def http(session: Session) -> None:
+    """Each server answers "hello" on one core, and `wrk` or `h2load` has the other. The bare loop
+    answers every empty line with fixed bytes. CPU is the server's, with the kernel. Where the
+    generator is nearly always busy, it limits the rate, and the CPU time says more."""
+    rows = session.table("case", "server", "requests per second", "Skein's, to it", "CPU us",
+                         "Skein's, to it", "generator busy, %")
+    with tempfile.TemporaryDirectory(dir="/tmp") as name:
+        folder = Path(name)
+        folder.chmod(0o755)  # h2o gives up root
+        (folder / "index.html").write_text("hello")
+        (folder / "pipeline.lua").write_text(PIPELINE)
+        for shape, others in (PLAIN, ["nginx", "bare loop"]), (PIPELINED, ["nginx", "bare loop"]), (H2, ["nginx", "h2o"]):
+            runs = session.turns(["Skein", *others], lambda system: measure(session, system, shape, folder))
+            ours = runs["Skein"]
+            for system, own in runs.items():
+                rate, cost = ("" if own is ours else spread(ratios(ours, own, figure)) for figure in ("per_sec", "cpu_us"))
+                rows.append([shape if own is ours else "", system, median(own), rate, median(own, "cpu_us"),
+                             cost, median(own, "generator_busy")])
+            if shape == PLAIN:
+                session.headline(shape, "nginx", ratios(ours, runs["nginx"]))
+                session.target("HTTP/1.1, CPU per request to the bare loop",
+                               ratios(ours, runs["bare loop"], "cpu_us"), 1.25, 1.08)
+            if shape == H2:
+                session.headline(shape, "h2o", ratios(ours, runs["h2o"]))
+                session.target("HTTP/2, rate to h2o", ratios(ours, runs["h2o"]), 0.85, 1.2)
+
+
+def grpc(session: Session) -> None:
+    """`h2load` sends unary calls of 64 bytes over 16 connections of 32 streams. The server has one
+    core, and `h2load` the other."""
+    source = ROOT / "bench/grpc_go/main.go"
+    peer = CACHE / f"grpc-go-{hashlib.sha256(source.read_bytes()).hexdigest()[:12]}"
+    if not (peer / "server").exists():
+        if not shutil.which("go"):
+            raise Skipped("Go is not installed")
+        peer.mkdir(parents=True, exist_ok=True)
+        shutil.copy(source, peer)
+        (peer / "go.mod").write_text("module peer\n")
+        output("env", "-C", peer, "sh", "-c", "go mod tidy && go build -o server .")
+    programs = {"Skein": session.program("examples/grpc/grpc_server"), "grpc-go": peer / "server"}
+    request, seconds = session.folder / "request", math.ceil(session.form.seconds)
+    request.write_bytes(b"\0\0\0\0\x42\n\x40" + b"0" * 64)
+
+    def measure_calls(name: str) -> Run:
+        port = free_port()
+        generator: list[object] = [
+            "h2load", "-c16", "-m32", f"-D{seconds}", "-d", request, "-H", "content-type: application/grpc",
+            "-H", "te: trailers", f"http://127.0.0.1:{port}/example.Echo/Say"]
+        # An error also has the HTTP status 200, but it has no message.
+        return load([programs[name], port], port, generator, seconds, request.stat().st_size)
+
+    rows = session.table("server", "calls per second", "CPU us")
+    for name, runs in session.turns(list(programs), measure_calls).items():
+        rows.append([name, median(runs), median(runs, "cpu_us")])
