@@ -3,7 +3,7 @@
 /*
  * shards - what it costs that two shards talk.
  *
- *     shards [--json]
+ *     shards [--json [DIVISOR]]     DIVISOR shortens the runs, to check that they work
  *
  * Three pairs, each measured interleaved on processors 0 and 1:
  *   call      skein_call to another shard and back, both awake; beside two threads that pass a
@@ -25,6 +25,7 @@
 
 #include "base/assert.h"
 #include "bench/series.h"
+#include "core/smp/mailbox_port.h"
 #include "skein/core.h"
 
 #define REPEATS SERIES_REPEATS
@@ -34,6 +35,7 @@
 #define MESSAGE_POOL 256
 #define WAKES 2000
 #define SETTLE_NS 100000
+#define SLEEP_WAIT_NS 1e10
 #define IDLE_NS UINT64_C(2000000000)
 
 /* ---- bare: two threads ---- */
@@ -153,6 +155,13 @@ struct ours {
     double ns; /* each */
 };
 
+static int
+failed(const char *what)
+{
+    fprintf(stderr, "shards: %s\n", what);
+    return -1;
+}
+
 static int64_t
 nothing(void *arg)
 {
@@ -170,35 +179,43 @@ call_main(void *arg)
     for (uint64_t i = 0; i < ours->count; i++)
         sum += skein_call(1, nothing, NULL, SKEIN_NEVER);
     ours->ns = (clock_ns() - start) / (double)ours->count;
-    return sum == 1000 + (int64_t)ours->count ? 0 : -1;
+    return sum == 1000 + (int64_t)ours->count ? 0 : failed("a call failed");
+}
+
+/*
+ * A fixed pause does not prove that the other shard sleeps. On its way there it calls membarrier,
+ * which waits for this processor, and on a virtual machine that can take longer than the pause. A
+ * call could not ask it without waking it, so this reads its counter.
+ */
+static uint64_t
+other_sleep_count(void)
+{
+    return __atomic_load_n(&port_current()->group->ports[1]->stats.sleep_count, __ATOMIC_RELAXED);
 }
 
 static int64_t
-read_sleeps(void *arg)
+own_sleep_count(void *arg)
 {
-    struct skein_mailbox_stats stats;
-    skein_mailbox_stats_read(&stats);
-    return (int64_t)stats.sleep_count;
+    return (int64_t)other_sleep_count();
 }
 
 static int
 wake_main(void *arg)
 {
     struct ours *ours = arg;
-    int64_t sleeps = -skein_call(1, read_sleeps, NULL, SKEIN_NEVER);
+    int64_t sleeps = skein_call(1, own_sleep_count, NULL, SKEIN_NEVER);
     double ns = 0;
-    for (uint64_t i = 0; i < ours->count; i++) {
+    for (uint64_t i = 0; i < ours->count && sleeps >= 0; i++) {
+        for (double end_ns = clock_ns() + SLEEP_WAIT_NS; other_sleep_count() == (uint64_t)sleeps;)
+            if (clock_ns() > end_ns)
+                return failed("the idle shard does not go to sleep");
         settle();
         double start = clock_ns();
-        int64_t rc = skein_call(1, nothing, NULL, SKEIN_NEVER);
+        sleeps = skein_call(1, own_sleep_count, NULL, SKEIN_NEVER);
         ns += clock_ns() - start;
-        if (rc != 1)
-            return -1;
     }
     ours->ns = ns / (double)ours->count;
-    sleeps += skein_call(1, read_sleeps, NULL, SKEIN_NEVER);
-    /* It slept before each of them, or we have measured something else. */
-    return sleeps > (int64_t)(ours->count - ours->count / 20) ? 0 : -1;
+    return sleeps >= 0 ? 0 : failed("a call to a sleeping shard failed");
 }
 
 struct letter {
@@ -239,20 +256,20 @@ messages_main(void *arg)
     for (uint64_t i = 0; i < ours->count;) {
         struct letter *letter = free_letters;
         if (letter) {
-            *letter = (struct letter){
-                .message = {letter_arrived, letter_is_home}, .next = letter->next, .value = i};
+            free_letters = letter->next; /* first, because sending brings other letters home */
+            *letter = (struct letter){.message = {letter_arrived, letter_is_home}, .value = i};
             if (skein_send(1, &letter->message) == 0) {
-                free_letters = letter->next;
                 sum += i++;
                 continue;
             }
+            letter_is_home(&letter->message);
         }
         if (skein_wait_room(1, SKEIN_NEVER) < 0)
-            return -1;
+            return failed("waiting for room failed");
     }
     int64_t rc = skein_call(1, nothing, NULL, SKEIN_NEVER);
     ours->ns = (clock_ns() - start) / (double)ours->count;
-    return rc == 1 && read_sum == sum ? 0 : -1;
+    return rc == 1 && read_sum == sum ? 0 : failed("a message was lost");
 }
 
 static double
@@ -269,10 +286,10 @@ idle_main(void *arg)
 {
     struct ours *ours = arg;
     if (skein_sleep(skein_deadline_in(IDLE_NS / 20)) < 0)
-        return -1;
+        return failed("a sleep failed");
     double before_ns = cpu_ns();
     if (skein_sleep(skein_deadline_in(IDLE_NS)) < 0)
-        return -1;
+        return failed("a sleep failed");
     ours->ns = cpu_ns() - before_ns;
     return 0;
 }
@@ -291,10 +308,8 @@ measure_ours(int (*main_fn)(void *arg), uint64_t count, uint64_t idle_poll_ns)
         fprintf(stderr, "shards: %s\n", why);
         exit(1);
     }
-    if (result != 0) {
-        fprintf(stderr, "shards: a message was lost, a call failed or nobody slept\n");
+    if (result != 0)
         exit(1);
-    }
     return ours.ns;
 }
 
@@ -311,17 +326,23 @@ int
 main(int argc, char **argv)
 {
     bool json = argc > 1 && strcmp(argv[1], "--json") == 0;
+    uint64_t divisor = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
+    if (divisor < 1 || divisor > WAKES) {
+        fprintf(stderr, "usage: bench_shards [--json [DIVISOR, 1 to %d]]\n", WAKES);
+        return 64;
+    }
     struct series call = {0};
     struct series line = {0};
     struct series message = {0};
     struct series wake = {0};
     struct series event = {0};
     for (int i = 0; i < REPEATS; i++) {
-        series_add(&line, measure_bare(line_other, line_first, LINES));
-        series_add(&call, measure_ours(call_main, CALLS, SKEIN_IDLE_POLL_ALWAYS));
-        series_add(&message, measure_ours(messages_main, MESSAGES, SKEIN_IDLE_POLL_ALWAYS));
-        series_add(&event, measure_bare(event_other, event_first, WAKES));
-        series_add(&wake, measure_ours(wake_main, WAKES, 0));
+        series_add(&line, measure_bare(line_other, line_first, LINES / divisor));
+        series_add(&call, measure_ours(call_main, CALLS / divisor, SKEIN_IDLE_POLL_ALWAYS));
+        series_add(&message,
+                   measure_ours(messages_main, MESSAGES / divisor, SKEIN_IDLE_POLL_ALWAYS));
+        series_add(&event, measure_bare(event_other, event_first, WAKES / divisor));
+        series_add(&wake, measure_ours(wake_main, WAKES / divisor, 0));
     }
     double idle = 100 * measure_ours(idle_main, 0, SKEIN_IDLE_POLL_AUTO) / (double)IDLE_NS;
     struct series *all[] = {&call, &line, &message, &wake, &event};
