@@ -2,6 +2,7 @@
 """Writes results into the marked blocks of docs/performance.md and README.md, and draws the plot."""
 
 import html
+import json
 import math
 import re
 import statistics
@@ -12,6 +13,9 @@ from typing import Any
 
 from .session import Failed, Result, number
 
+BLOCK = re.compile(r"<!-- bench: (\S+) -->\n\n(.*?)\n\n<!-- end -->", re.DOTALL)
+THIS_RUN = "Unless a section says otherwise, its figures are from "
+ANOTHER_RUN = "Unlike the rest, these figures are from "
 AHEAD, BEHIND, INK = "#1b7f79", "#c2603f", "#2c3340"
 ROW_HEIGHT, LABEL_WIDTH, PLOT_WIDTH = 22, 370, 420
 
@@ -21,26 +25,25 @@ def wrapped(text: str) -> str:
 
 
 def markdown(rows: list[list[str]]) -> str:
-    lines = ["| " + " | ".join(row) + " |" for row in rows]
-    return "\n".join([lines[0], "|---" * len(rows[0]) + "|", *lines[1:]]).replace("|  |", "| |")
+    lines = ["|" + "".join(f" {cell} |" if cell else " |" for cell in row) for row in rows]
+    return "\n".join([lines[0], "|---" * len(rows[0]) + "|", *lines[1:]])
 
 
 def block(name: str, result: Result, machine: str) -> str:
-    method = result.method.format(**result.values)
+    parts = [f"    bench/run {name}", wrapped(result.method.format(**result.values)),
+             *map(markdown, result.tables)]
     if result.machine != machine:
-        method += f" This section is from another run: {result.machine}"
-    return "\n\n".join([f"    bench/run {name}", wrapped(method), *map(markdown, result.tables)])
+        parts.append(wrapped(ANOTHER_RUN + result.machine))
+    # The bars stay with their table, so that the plot agrees with a page of which a part was rerun.
+    for bar in result.headlines:
+        parts.append(f"<!-- plot: {json.dumps(bar | {'ratios': [round(r, 3) for r in bar['ratios']]})} -->")
+    return "\n\n".join(parts)
 
 
-def replaced(page: Path, blocks: dict[str, str]) -> str:
-    text = page.read_text()
-    for name, body in blocks.items():
-        start = f"<!-- bench: {name} -->\n"
-        text, count = re.subn(f"{start}.*?<!-- end -->", lambda _: f"{start}\n{body}\n\n<!-- end -->",
-                              text, flags=re.DOTALL)
-        if count != 1:
-            raise Failed(f"{page} must have the line {start.strip()} once")
-    return text
+def with_blocks(text: str, blocks: dict[str, str]) -> str:
+    if missing := set(blocks) - {name for name, _ in BLOCK.findall(text)}:
+        raise Failed(f"the page has no block for {', '.join(missing)}")
+    return BLOCK.sub(lambda old: f"<!-- bench: {old[1]} -->\n\n{blocks.get(old[1], old[2])}\n\n<!-- end -->", text)
 
 
 def plot(headlines: list[dict[str, Any]]) -> str:
@@ -84,19 +87,22 @@ def summary(headlines: list[dict[str, Any]]) -> str:
     return markdown(rows)
 
 
-def write(results: dict[str, Result], source: Path, target: Path, with_plot: bool) -> None:
-    """Blocks without a result stay as they are in `source`, which is the top of a tree."""
+def write(results: dict[str, Result], source: Path, target: Path) -> None:
+    """`source` is the top of a tree. A section without a result keeps its figures, and their origin."""
     machine = Counter(result.machine for result in results.values()).most_common(1)[0][0]
-    blocks = {name: block(name, result, machine) for name, result in results.items()}
-    blocks["machine"] = wrapped(f"Unless a section says otherwise, its figures are from one run: {machine}")
-    files = {"docs/performance.md": replaced(source / "docs/performance.md", blocks)}
-    if with_plot:
-        headlines = [headline for result in results.values() for headline in result.headlines]
-        peers = [headline["peer"] for headline in headlines]
-        headlines.sort(key=lambda headline: peers.index(headline["peer"]))
-        files["docs/performance.svg"] = plot(headlines)
-        files["README.md"] = replaced(source / "README.md", {"summary": summary(headlines)})
+    page = (source / "docs/performance.md").read_text()
+    blocks = dict(BLOCK.findall(page))
+    earlier = " ".join(blocks["machine"].split()).removeprefix(THIS_RUN)
+    for name, body in blocks.items():
+        if "|---" in body and ANOTHER_RUN.strip() not in body and earlier != machine:
+            blocks[name] += "\n\n" + wrapped(ANOTHER_RUN + earlier)
+    blocks |= {name: block(name, result, machine) for name, result in results.items()}
+    page = with_blocks(page, blocks | {"machine": wrapped(THIS_RUN + machine)})
+    bars = [json.loads(bar) for bar in re.findall(r"^<!-- plot: (.*) -->$", page, re.MULTILINE)]
+    peers = [bar["peer"] for bar in bars]
+    bars.sort(key=lambda bar: peers.index(bar["peer"]))
+    readme = with_blocks((source / "README.md").read_text(), {"summary": summary(bars)})
     (target / "docs").mkdir(parents=True, exist_ok=True)
-    for name, text in files.items():
+    for name, text in ("docs/performance.md", page), ("docs/performance.svg", plot(bars)), ("README.md", readme):
         (target / name).write_text(text)
         print(f"wrote {target / name}")

@@ -50,7 +50,7 @@ def runtime(session: Session) -> None:
     fiber = report(session, "bench_fiber", "--parked", int(200_000 * form.scale))[0]
     rows.append(["a switch between fibers, through the scheduler, ns", number(fiber["switch_ns"])])
     rows.append(["memory of a suspended fiber, with page tables, bytes", number(fiber["parked_bytes"])])
-    shards = report(session, "bench_shards")[0]
+    shards = report(session, "bench_shards", 1 if form.is_real else 500)[0]
     rows.append(["a call to another shard and back, to passing a cache line", number(shards["call_ratio"])])
     rows.append(["waking a shard, to waking a thread through an eventfd", number(shards["wake_ratio"])])
     rows.append(["messages to another shard, per second", number(shards["messages_per_second"])])

@@ -88,13 +88,14 @@ class Session:
         self.result.targets.append({"what": what, "ratios": ratios, "floor": floor, "goal": goal})
 
 
-def output(*words: object, statuses: Sequence[int] = (0,), env: dict[str, str] | None = None) -> str:
+def output(*words: object, statuses: Sequence[int] = (0,), env: dict[str, str] | None = None,
+           with_errors: bool = False) -> str:
     command = [str(word) for word in words]
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True,
                           check=False, timeout=COMMAND_SECONDS_MAX, env=os.environ | (env or {}))
     if done.returncode not in statuses:
         raise Failed(f"{' '.join(command)}:\n{(done.stdout + done.stderr)[-2000:]}")
-    return done.stdout
+    return done.stdout + done.stderr * with_errors
 
 
 @functools.cache

@@ -184,9 +184,10 @@ def scaling(session: Session) -> None:
     server processes. Nodes that share the machine have one shard each."""
     text = output(ROOT / "bench/scaling", "--skein", session.program("skein"), "--seconds",
                   session.form.seconds, "--repeats", session.form.repeats,
-                  "shards", "groups", "cells", "move", statuses=(0, 1))
+                  "shards", "groups", "cells", "move", statuses=(0, 1), with_errors=True)
     header, *lines = [[cell.strip() for cell in line.split("|")[1:-1]]
                       for line in text.splitlines() if line.startswith("| ")]
+    # Its exit status does not tell a missed floor from a failure.
     if not any("keys move" in cells[0] for cells in lines):
         raise Failed(f"bench/scaling stopped early:\n{text}")
     kept = [i for i, name in enumerate(header) if name not in ("generator's", "floor", "goal", "reached")]

@@ -105,8 +105,9 @@ def http(session: Session) -> None:
                 rate, cost = ("" if own is ours else spread(ratios(ours, own, figure)) for figure in ("per_sec", "cpu_us"))
                 rows.append([shape if own is ours else "", system, median(own), rate, median(own, "cpu_us"),
                              cost, median(own, "generator_busy")])
-            if shape == PLAIN:
+            if shape != H2:
                 session.headline(shape, "nginx", ratios(ours, runs["nginx"]))
+            if shape == PLAIN:
                 session.target("HTTP/1.1, CPU per request to the bare loop",
                                ratios(ours, runs["bare loop"], "cpu_us"), 1.25, 1.08)
             if shape == H2:
