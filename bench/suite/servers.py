@@ -2,6 +2,7 @@
 """Starts and loads the servers that speak Redis' protocol."""
 
 import json
+import random
 import shutil
 import signal
 import subprocess
@@ -22,7 +23,6 @@ KEYS = 100_000
 SET = ("SET", "key:{key}", "{body}", "--size", "256", "--keys", str(KEYS))
 GET = ("GET", "key:{key}", "--keys", str(KEYS))
 FILL_BATCH_COUNT = 1000
-PRIME = 1_000_003
 
 
 def shape(clients: int, outstanding: int) -> tuple[str, ...]:
@@ -70,14 +70,15 @@ class Server:
                 return
 
     def fill(self, count: int, *words: bytes) -> None:
-        """Sends a command for each number below `count`, out of order. It replaces %012d."""
+        """Sends a command for each number below `count`, in random order. It replaces %012d."""
         command = b"*%d\r\n" % len(words)
         for word in words:
             command += b"$%d\r\n%s\r\n" % (len(word % 0 if b"%" in word else word), word)
+        order = random.Random(0).sample(range(count), count)
         client = self.group.client(self.node())
         for first in range(0, count, FILL_BATCH_COUNT):
-            numbers = range(first, min(first + FILL_BATCH_COUNT, count))
-            client.socket.sendall(b"".join(command % (n * PRIME % count) for n in numbers))
+            numbers = order[first:first + FILL_BATCH_COUNT]
+            client.socket.sendall(b"".join(command % n for n in numbers))
             for _ in numbers:
                 if isinstance(reply := client.reply(), peers.Error):
                     raise Failed(f"{self.name}: {reply}")

@@ -3,6 +3,7 @@
 
 import json
 import os
+import re
 import socket
 import threading
 import time
@@ -106,7 +107,7 @@ def types(session: Session) -> None:
 
 
 def memory(session: Session) -> None:
-    """A new node and a new {peer} get {keys:,} keys of 16 bytes with values of 20 bytes, out of order.
+    """A new node and a new {peer} get {keys:,} keys of 16 bytes with values of 20 bytes, in random order.
     The peak is the most that the process had resident, without the child that Valkey forks. The
     other figures are the growth of `used_memory`, and each collection has {elements:,} elements of
     20 bytes. The last column is the size of the data alone."""
@@ -152,7 +153,8 @@ def checkpoints(session: Session) -> None:
     {seconds} s. The turn without a checkpoint is as long."""
     keys = 1_000_000 if session.form.is_real else 10_000
     words = ("SET", "key:{key}", "{body}", "--size", "1000", "--keys", str(keys), *shape(200, 1))
-    with servers.skein(session, 3, ("--shards", "1", "--checkpoint-log-bytes", "64G")) as server:
+    only_on_request = ("--checkpoint-log-bytes", "64G", "--command-timeout-ms", "60s")
+    with servers.skein(session, 3, ("--shards", "1", *only_on_request)) as server:
         server.fill(keys, b"SET", b"key:%012d", b"v" * 1000)
         rate = int(server.load(*words, seconds=2 * session.form.seconds)["per_sec"] / 2)
         lengths: list[float] = []
@@ -182,9 +184,14 @@ def scaling(session: Session) -> None:
     """`bench/scaling` sends SET with 256 bytes to 100,000 random keys, unless a row says otherwise. A
     row with a ratio is compared with the nearest row above it that has none. CPU is that of all
     server processes. Nodes that share the machine have one shard each."""
+    usage = output(ROOT / "bench/scaling", "--help")
+    offered = re.findall(r"\w+", usage.split("\n  LINE")[1].split("\n\n")[0])
+    # The page has Valkey elsewhere, and no comparison with an older commit.
+    words = [line for line in offered if line not in ("peer", "before", "disk", "move")] + ["move"]
+    words += [f"{flag}=" for flag in set(re.findall(r"--before[\w-]*", usage))]
     text = output(ROOT / "bench/scaling", "--skein", session.program("skein"), "--seconds",
-                  session.form.seconds, "--repeats", session.form.repeats,
-                  "shards", "groups", "cells", "move", statuses=(0, 1), with_errors=True)
+                  session.form.seconds, "--repeats", session.form.repeats, *words,
+                  statuses=(0, 1), with_errors=True)
     header, *lines = [[cell.strip() for cell in line.split("|")[1:-1]]
                       for line in text.splitlines() if line.startswith("| ")]
     # Its exit status does not tell a missed floor from a failure.
