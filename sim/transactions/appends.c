@@ -35,7 +35,7 @@ struct step {
     char name[NAME_BYTES], element[NAME_BYTES];
 };
 
-struct txn {
+struct trans {
     struct workload_call *call;
     struct sim_transactions *space;
     uint32_t number, count;
@@ -49,7 +49,7 @@ is_text(const struct step *step)
 }
 
 static struct step *
-add_step(struct txn *txn, uint32_t key, bool appends)
+add_step(struct trans *txn, uint32_t key, bool appends)
 {
     struct step *step = &txn->steps[txn->count++];
     *step = (struct step){.key = key, .appends = appends};
@@ -59,7 +59,7 @@ add_step(struct txn *txn, uint32_t key, bool appends)
 
 /* The open lists at even places are strings. */
 static struct step *
-draw_step(struct txn *txn, uint32_t place, bool appends)
+draw_step(struct trans *txn, uint32_t place, bool appends)
 {
     struct appends *state = &txn->space->appends;
     if (state->lengths[place] >= LENGTH_MAX) {
@@ -79,7 +79,7 @@ draw_place(bool of_text)
 
 /* One transaction in four only reads. */
 static void
-draw_steps(struct txn *txn)
+draw_steps(struct trans *txn)
 {
     bool may_append = transactions_below(4) > 0;
     for (uint32_t left = 2 + transactions_below(STEP_COUNT_MAX - 1); left > 0; left--) {
@@ -91,7 +91,7 @@ draw_steps(struct txn *txn)
 /* ---- the history, which lives in the C library's heap ---- */
 
 static void
-begin(struct txn *txn)
+begin(struct trans *txn)
 {
     struct sim_client *client = txn->call->client;
     struct serial_history *history = txn->space->appends.history;
@@ -123,7 +123,7 @@ parse_elements(struct bytes text, uint32_t *elements, size_t count)
 }
 
 static void
-record_read(struct txn *txn, uint32_t index, const struct kv_reply *reply)
+record_read(struct trans *txn, uint32_t index, const struct kv_reply *reply)
 {
     struct sim_client *client = txn->call->client;
     const struct step *step = &txn->steps[index];
@@ -140,7 +140,7 @@ record_read(struct txn *txn, uint32_t index, const struct kv_reply *reply)
 
 /* @replies: one for each step; NULL if they are recorded already, or if none is a read. */
 static bool
-end(struct txn *txn, enum workload_outcome outcome, const struct kv_reply *replies)
+end(struct trans *txn, enum workload_outcome outcome, const struct kv_reply *replies)
 {
     static const enum serial_outcome outcomes[] = {[WORKLOAD_DONE] = SERIAL_COMMITTED,
                                                    [WORKLOAD_REFUSED] = SERIAL_ABORTED,
@@ -155,7 +155,7 @@ end(struct txn *txn, enum workload_outcome outcome, const struct kv_reply *repli
 
 /* The reply is an array whose first elements belong to the steps. */
 static bool
-end_with_array(struct txn *txn, enum workload_outcome outcome)
+end_with_array(struct trans *txn, enum workload_outcome outcome)
 {
     if (outcome == WORKLOAD_DONE && !workload_expect_array(txn->call, txn->count))
         outcome = WORKLOAD_UNKNOWN;
@@ -165,7 +165,7 @@ end_with_array(struct txn *txn, enum workload_outcome outcome)
 /* ---- the kinds of transactions ---- */
 
 static void
-send_step(struct txn *txn, const struct step *step)
+send_step(struct trans *txn, const struct step *step)
 {
     if (step->appends)
         WORKLOAD_SEND(txn->call, is_text(step) ? "APPEND" : "RPUSH", step->name, step->element);
@@ -176,7 +176,7 @@ send_step(struct txn *txn, const struct step *step)
 }
 
 static void
-run_alone(struct txn *txn)
+run_alone(struct trans *txn)
 {
     begin(txn);
     send_step(txn, &txn->steps[0]);
@@ -184,7 +184,7 @@ run_alone(struct txn *txn)
 }
 
 static bool
-run_in_multi(struct txn *txn)
+run_in_multi(struct trans *txn)
 {
     const struct step *last = &txn->steps[txn->count - 1];
     char spare[NAME_BYTES];
@@ -205,7 +205,7 @@ run_in_multi(struct txn *txn)
 
 /* The script declares all of its keys, some, or none. */
 static void
-run_in_script(struct txn *txn)
+run_in_script(struct trans *txn)
 {
     const char *words[4 + 3 * STEP_COUNT_MAX] = {"EVAL", script};
     uint32_t declared = transactions_below(2) ? txn->count : transactions_below(txn->count);
@@ -233,7 +233,7 @@ run_in_script(struct txn *txn)
 
 /* Two different strings. */
 static void
-draw_texts(struct txn *txn)
+draw_texts(struct trans *txn)
 {
     uint32_t place = draw_place(true);
     draw_step(txn, place, false);
@@ -241,7 +241,7 @@ draw_texts(struct txn *txn)
 }
 
 static bool
-run_mget(struct txn *txn)
+run_mget(struct trans *txn)
 {
     begin(txn);
     WORKLOAD_SEND(txn->call, "MGET", txn->steps[0].name, txn->steps[1].name);
@@ -261,7 +261,7 @@ joined(struct bytes text, const char *element)
 /* The client reads two strings. Then it writes both back longer, or appends to some list. Only
  * WATCH prevents a lost update in the first case, and write skew in the second. */
 static void
-run_with_watch(struct txn *txn)
+run_with_watch(struct trans *txn)
 {
     struct workload_call *call = txn->call;
     struct step *steps = txn->steps;
@@ -298,7 +298,7 @@ run_with_watch(struct txn *txn)
 
 /* The element waits in a list of its own, so a second execution would show as a null. */
 static void
-run_lmove(struct txn *txn)
+run_lmove(struct trans *txn)
 {
     struct workload_call *call = txn->call;
     const struct step *step = draw_step(txn, draw_place(false), true);
@@ -322,7 +322,7 @@ run_lmove(struct txn *txn)
 void
 appends_turn(struct workload_call *call)
 {
-    struct txn txn = {call, transactions_of(call->client)};
+    struct trans txn = {call, transactions_of(call->client)};
     uint32_t dice = transactions_below(16);
     if (dice < 8)
         draw_steps(&txn);
@@ -344,7 +344,7 @@ appends_turn(struct workload_call *call)
     }
     /* The reply may have overtaken the commit in some partition. */
     if (!call->broken && txn.count > 0 && transactions_below(2)) {
-        struct txn reader = {call, txn.space};
+        struct trans reader = {call, txn.space};
         add_step(&reader, txn.steps[transactions_below(txn.count)].key, false);
         run_alone(&reader);
     }
@@ -355,7 +355,7 @@ appends_audit(struct workload_call *call)
 {
     struct sim_transactions *space = transactions_of(call->client);
     for (uint32_t *key = &space->appends.audited_count; *key < space->appends.key_count;) {
-        struct txn txn = {call, space};
+        struct trans txn = {call, space};
         while (txn.count < STEP_COUNT_MAX)
             add_step(&txn, *key + txn.count, false);
         if (!run_in_multi(&txn))

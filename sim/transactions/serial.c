@@ -8,7 +8,7 @@
 #include "base/mem.h"
 #include "sim/transactions/graph.h"
 
-struct txn {
+struct trans {
     uint32_t begun, ended; /* events, from 1; 0: it has no such bound */
     enum serial_outcome outcome;
 };
@@ -24,7 +24,7 @@ struct read {
 };
 
 struct serial_history {
-    struct txn *txns;
+    struct trans *txns;
     uint32_t *last_appends; /* by transaction */
     struct append *appends; /* by element; the first is unused */
     struct read *reads;
@@ -61,9 +61,9 @@ uint32_t
 serial_begin(struct serial_history *history, bool is_stale)
 {
     uint32_t txn = history->txn_count++;
-    mem_grow(&history->txns, &history->txn_capacity, txn, sizeof(struct txn));
+    mem_grow(&history->txns, &history->txn_capacity, txn, sizeof(struct trans));
     mem_grow(&history->last_appends, &history->last_capacity, txn, sizeof(uint32_t));
-    history->txns[txn] = (struct txn){.begun = is_stale ? 0 : ++history->event_count};
+    history->txns[txn] = (struct trans){.begun = is_stale ? 0 : ++history->event_count};
     history->last_appends[txn] = 0;
     return txn;
 }

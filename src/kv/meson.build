@@ -51,6 +51,9 @@ kv_face_sources += files('backup/checkpoint_scan.c', 'backup/commands.c', 'backu
 
 kv_machine_sources += files('acl/rules.c')
 kv_face_sources += files('acl/account.c', 'server/rulebook.c', 'server/acl_log.c', 'server/conn/conn_login.c', 'server/conn/conn_permit.c')
+kv_machine_sources += files('machine/exec/exec_share.c', 'machine/locking.c')
+kv_face_sources += files('server/txn/attempt.c', 'server/txn/divide.c', 'server/txn/gather.c', 'server/txn/remote.c',
+  'server/txn/remote_emit.c')
 
 # As LMDB, these are for the program alone.
 lua = dependency('lua5.1', include_type: 'system')

@@ -38,6 +38,7 @@ struct kv_node {
     struct kv_rulebook *rulebook;
     struct kv_face *face;
     struct kv_expirer expirer;
+    struct partition_router router; /* for the recovery of transactions, without shards */
     struct kv_shortage shortage;
     struct kv_long_reads long_reads;
 };
@@ -100,8 +101,13 @@ open_face(struct kv_node *node, char out_why[512])
                                         .limits = options->server.limits,
                                         .command_timeout_ns = options->command_timeout_ns};
     rc = kv_expirer_start(&node->expirer, &node->expirer_scope);
+    struct partition_router *router = node->shards ? &node->shards->of[0]->router : &node->router;
+    partition_router_init(router, NULL, node->replicas.root);
+    for (uint32_t i = 0; i < group_count && rc == 0; i++)
+        rc = txn_recovery_start(&router->coordinator, replica_group(node->replicas.root, i),
+                                &node->expirer_scope);
     if (rc < 0)
-        snprintf(out_why, 512, "cannot start the expirer: %s", skein_error_text(rc));
+        snprintf(out_why, 512, "cannot start a Raft group's fibers: %s", skein_error_text(rc));
     return rc;
 }
 

@@ -268,7 +268,7 @@ groups_body(struct fixture *f)
         snprintf(command, sizeof(command), "SET k%d %d", i, i);
         expect(f, command, "+OK");
     }
-    expect(f, "MSETNX k1 x k2 y", "-CROSSSLOT Keys in request don't hash to the same slot");
+    expect(f, "MSETNX k1 x k2 y", ":0");
     expect(f, "MSET {k1}a x {k1}b y", "+OK");
     expect(f, "EXISTS k1 k2 k3 k1 none", ":4");
     expect(f, "SET brief v PX 100", "+OK");

@@ -8,6 +8,7 @@
 
 #include "cluster/partition/operator.h"
 #include "core/backend/uring.h"
+#include "kv/server/wait.h"
 #include "kv/server/functions.h"
 #include "kv/server/local.h"
 #include "kv/backup/export.h"
@@ -435,6 +436,13 @@ asks_for_edition(struct bytes command)
 }
 
 static void
+tell_edition(struct replica_call *call)
+{
+    call->status = 0;
+    call->reply = bytes_copy(":3\r\n", 4);
+}
+
+static void
 submit_home(struct replica_call *call, uint64_t deadline_ns)
 {
     if (call->kind == REPLICA_READ) {
@@ -457,7 +465,7 @@ partition_call_all(struct partition_shard *shard, struct partition_call *calls, 
         if (one->home || !the_fake->map)
             submit_home(&one->call, deadline_ns);
         else if (asks_for_edition(one->call.command))
-            one->call.status = -SKEIN_ENOLEADER;
+            tell_edition(&one->call);
         else if (one->call.generation ==
                  partition_map_find(the_fake->map, one->partition)->generation)
             replica_submit_all(&one->call, 1, deadline_ns);
@@ -524,6 +532,7 @@ fake_main(void *arg)
     int rc = kv_face_open(&fake->face, &fake->options, why);
     if (!CHECK(&fake->check, rc == 0))
         return rc;
+    fake->face->edition.lacks_txn = true;
     fake->body(fake);
     kv_face_stop(fake->face, fake_soon());
     return 0;
@@ -534,7 +543,7 @@ run(void (*body)(struct fake *fake), void (*configure)(struct kv_face_options *o
     uint32_t group_count)
 {
     static const uint8_t loopback[16] = {[10] = 255, [11] = 255, [12] = 127, [15] = 1};
-    struct fake fake = {.body = body, .edition = {1, UINT16_MAX}};
+    struct fake fake = {.body = body, .edition = {1, group_count > 1 ? 3 : UINT16_MAX}};
     fake.options = (struct kv_face_options){
         .replica = (struct replica *)fake.tags,
         .group_count = group_count,
@@ -695,4 +704,28 @@ struct control_figures
 control_figures(const struct replica *replica)
 {
     return (struct control_figures){0};
+}
+
+/* The fake stands for a cluster that has no transactions yet. */
+void
+kv_txn_init(struct kv_face *face)
+{
+}
+
+void
+kv_txn_deinit(struct kv_face *face)
+{
+}
+
+int
+kv_txn_submit(struct kv_conn *conn, struct replica_call *call, uint64_t deadline_ns)
+{
+    return call->status = -SKEIN_EMOVED;
+}
+
+int
+kv_wait_serve(struct replica *replica, struct wire_reader *in, struct wire_writer *reply,
+              uint64_t deadline_ns)
+{
+    return -SKEIN_ENOTLEADER;
 }

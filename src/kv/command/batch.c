@@ -96,6 +96,16 @@ kv_batch_add_in(struct wire_writer *out, struct kv_context context, const struct
     wire_store(out->data + COUNT_OFFSET, wire_load(out->data + COUNT_OFFSET, 4) + 1, 4);
 }
 
+void
+kv_batch_append(struct wire_writer *out, struct bytes batch)
+{
+    skein_assert(out->count >= HEADER_BYTES && batch.count >= HEADER_BYTES);
+    kv_batch_require(out, batch.data[0]);
+    wire_put_raw(out, batch.data + HEADER_BYTES, batch.count - HEADER_BYTES);
+    wire_store(out->data + COUNT_OFFSET,
+               kv_batch_count(out) + wire_load(batch.data + COUNT_OFFSET, 4), 4);
+}
+
 uint32_t
 kv_batch_count(const struct wire_writer *out)
 {

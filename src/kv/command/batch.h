@@ -61,6 +61,8 @@ struct kv_context {
 /* kv_batch_add_in - add a client's command. A database other than 0 needs KV_EDITION_TYPES. */
 void kv_batch_add_in(struct wire_writer *out, struct kv_context context, const struct kv_arg *argv,
                      uint32_t argc);
+/* kv_batch_append - add the commands of @batch, which this node has made. */
+void kv_batch_append(struct wire_writer *out, struct bytes batch);
 /* kv_batch_require - raise the edition of a batch under construction. */
 void kv_batch_require(struct wire_writer *out, uint8_t edition);
 /* kv_batch_set_edition - of a complete batch whose commands have been executed by the rules of

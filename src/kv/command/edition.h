@@ -16,7 +16,7 @@
  *   2   SET ... IFEQ; WATCH; EVAL, whose commands are carried out by this edition's rules
  *   3   the commands whose row says so: data types, databases, blocking, scripts in real Lua
  *   5   what Redis 7.4 adds, and the corrected behaviour of the rows that are marked `revised`;
- *       the users of ACL SETUSER
+ *       the users of ACL SETUSER; transactions across partitions
  *
  * Whoever adds a command, an option of one, or another meaning adds an edition here, and a case to
  * kv_edition_of; the face then refuses it (NOTYET) until every node of the cluster reads it.
@@ -31,6 +31,7 @@
 #define KV_EDITION_USERS 5u
 #define KV_EDITION_METADATA 5u /* on the writes of partitions */
 #define KV_EDITION_FEEDS 5u    /* kv/server/feed.h */
+#define KV_EDITION_TXN 5u
 
 /* kv_edition_of - the edition that a command needs, 1 to KV_EDITION. */
 uint8_t kv_edition_of(const struct kv_arg *argv, uint32_t argc);

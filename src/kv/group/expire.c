@@ -8,6 +8,7 @@
 #include "kv/command/route.h"
 #include "obs/log.h"
 #include "replica/fence.h"
+#include "replica/txn/participant.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
@@ -46,11 +47,12 @@ submit_empty(const struct kv_expirer *expirer, struct replica **groups, uint32_t
     return rc;
 }
 
-/* Keys that had expired before the last applied entry are still stored. */
+/* Keys that had expired before the last applied entry are still stored. Those that a transaction
+ * has locked stay, however many batches come. */
 static bool
 is_behind(struct replica *replica)
 {
-    return replica_leads(replica) &&
+    return replica_leads(replica) && !txn_held_locks(replica) &&
            kv_machine_next_expiry_ms(replica_machine(replica)) <= replica_log_time_ms(replica);
 }
 

@@ -3,11 +3,13 @@
 
 #include "kv/machine/long_work.h"
 #include "replica/fence.h"
+#include "replica/txn/participant.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
 /* Each holds a reply and the old version of whatever is written meanwhile. The rest wait. */
 #define RUNNING_MAX 4u
+#define LOCKED_NS UINT64_C(1000000)
 
 struct job {
     const struct replica_call *call;
@@ -25,6 +27,8 @@ run_job(void *arg)
         job->status = -SKEIN_EBUSY;
     else if (fence_generation(replica) != job->call->generation)
         job->status = -SKEIN_EMOVED;
+    else if (txn_blocks_query(replica, job->call->command))
+        job->status = -SKEIN_EAGAIN;
     else
         job->status = kv_machine_query_snapshot(replica_machine(replica), job->call->command,
                                                 replica_now_ms(replica), &job->reply);
@@ -74,7 +78,12 @@ read_batch(struct kv_long_reads *reads, struct replica_call *call, uint64_t dead
     if (call->status < 0)
         return;
     reads->running_count++;
-    call->status = query_snapshot(call);
+    while ((call->status = query_snapshot(call)) == -SKEIN_EAGAIN) {
+        call->status = skein_now_ns() < deadline_ns ? skein_sleep(skein_deadline_in(LOCKED_NS))
+                                                    : -SKEIN_ENOLEADER;
+        if (call->status < 0)
+            break;
+    }
     reads->running_count--;
     skein_wake_all(&reads->finished);
 }

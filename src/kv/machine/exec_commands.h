@@ -17,9 +17,12 @@ KV_EXEC_COMMAND(edition);
 KV_EXEC_COMMAND(effects);
 KV_EXEC_COMMAND(evict);
 KV_EXEC_COMMAND(guard);
+KV_EXEC_COMMAND(install);
 KV_EXEC_COMMAND(meta);
 KV_EXEC_COMMAND(origin);
 KV_EXEC_COMMAND(prune);
+KV_EXEC_COMMAND(share);
+KV_EXEC_COMMAND(try);
 KV_EXEC_COMMAND(victims);
 KV_EXEC_COMMAND(waiter);
 

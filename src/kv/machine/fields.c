@@ -215,7 +215,8 @@ kv_fields_expire(struct keyspace *keys, uint64_t count_max)
         return;
     for (keys->db = 0; keys->db < KV_DB_COUNT; keys->db++)
         for (key.count = 0;
-             count_max > 0 && !keys->failure && kv_row_first_fields(keys, &key) <= keys->time_ms;
+             count_max > 0 && !keys->failure && kv_row_first_fields(keys, &key) <= keys->time_ms &&
+             !kv_keyspace_is_locked(keys, (struct kv_arg){key.data, key.count});
              key.count = 0)
             count_max -= expire_in(keys, (struct kv_arg){key.data, key.count}, count_max);
     keys->db = selected;

@@ -420,6 +420,12 @@ kv_keyspace_deleted_since(const struct keyspace *keys, struct kv_arg key, uint64
     return last->hash == hash && last->version > command_count;
 }
 
+uint64_t
+kv_keyspace_last_deletion(const struct keyspace *keys, struct kv_arg key)
+{
+    return keys->deletions[deletion_hash(keys, key) % KEYSPACE_DELETIONS].version;
+}
+
 bool
 kv_keyspace_remove(struct keyspace *keys, struct kv_arg key)
 {

@@ -107,6 +107,8 @@ struct keyspace_deletion {
     uint64_t version;
 };
 
+struct txn_locks;
+
 struct keyspace {
     struct store_table *table;
     uint64_t time_ms;
@@ -144,6 +146,7 @@ struct keyspace {
     struct keyspace_listener listener;
     struct keyspace_observer *observer; /* may be NULL */
     uint64_t origin;                    /* of the current batch (KV_INTERNAL_ORIGIN), or 0 */
+    const struct txn_locks *locks;      /* of transactions, during the current batch; may be NULL */
     struct keyspace_usage *usage;       /* for eviction (evict.h); may be NULL */
 };
 
@@ -227,6 +230,10 @@ void kv_keyspace_unlink(struct keyspace *keys, struct kv_arg key,
  * deletions are known. */
 bool kv_keyspace_deleted_since(const struct keyspace *keys, struct kv_arg key,
                                uint64_t command_count);
+/* kv_keyspace_last_deletion - a number that changes when @key is deleted, and with some others. */
+uint64_t kv_keyspace_last_deletion(const struct keyspace *keys, struct kv_arg key);
+/* kv_keyspace_is_locked - a transaction counts on the rows of @key, so expiry must leave them. */
+bool kv_keyspace_is_locked(const struct keyspace *keys, struct kv_arg key);
 
 /* A string that is being changed. */
 struct keyspace_edit {

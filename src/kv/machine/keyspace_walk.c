@@ -109,12 +109,16 @@ kv_keyspace_expire(struct keyspace *keys, size_t count_max)
     struct wire_writer key = {0};
     uint8_t selected = keys->db;
     for (keys->db = 0; keys->db < KV_DB_COUNT; keys->db++) {
-        for (; count_max > 0 && keys->dbs[keys->db].expiring_count > 0; count_max--) {
+        for (uint64_t from_ms = 0; count_max > 0 && keys->dbs[keys->db].expiring_count > 0;
+             count_max--) {
             key.count = 0;
-            uint64_t expiry_ms = kv_keyspace_first_expiring(keys, 0, &key);
+            uint64_t expiry_ms = kv_keyspace_first_expiring(keys, from_ms, &key);
             if (expiry_ms == UINT64_MAX || !kv_row_is_expired(keys, expiry_ms))
                 break;
-            kv_row_remove_expired(keys, (struct kv_arg){key.data, key.count}, expiry_ms);
+            if (kv_keyspace_is_locked(keys, (struct kv_arg){key.data, key.count}))
+                from_ms = expiry_ms + 1;
+            else
+                kv_row_remove_expired(keys, (struct kv_arg){key.data, key.count}, expiry_ms);
         }
     }
     keys->db = selected;

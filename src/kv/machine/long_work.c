@@ -25,6 +25,7 @@
 /* Elements that trimming removes for the price of one, since it drops whole pages. */
 #define PAGE_ELEMENTS 16u
 #define LCS_CELLS_PER_US 64u
+#define INSTALLED_BYTES_PER_US 64u
 #define SKETCH_ELEMENTS 64u
 /* No reply has room for more random elements. */
 #define DRAWS_MAX (KV_REPLY_BYTES_MAX / 6)
@@ -303,6 +304,9 @@ kv_command_expected_us(struct keyspace *keys, const struct kv_arg *argv, uint32_
         return argv[1].count == KV_EFFECTS_HEAD_BYTES
                    ? wire_load(argv[1].data + 4, 4) / COMMAND_US_MIN * COMMAND_US_MIN
                    : 0;
+    if (command->exec == kv_exec_cmd_install)
+        return argc > 5 ? argv[5].count / INSTALLED_BYTES_PER_US / COMMAND_US_MIN * COMMAND_US_MIN
+                        : 0;
     if (command->exec == kv_exec_cmd_restore)
         return argv[3].count / COMMAND_US_MIN * COMMAND_US_MIN; /* a microsecond for each byte */
     uint64_t count = argc < MANY_ARGUMENTS ? 0 : argc;
@@ -318,7 +322,8 @@ needs_the_driver(struct kv_arg name)
 {
     struct kv_arg head = {name.data, name.count < 4 ? name.count : 4};
     return kv_exec_is(head, "eval") || kv_exec_is(head, "fcal") ||
-           (name.count == 1 && name.data[0] != 0);
+           (name.count == 1 && name.data[0] != KV_INTERNAL_GUARD &&
+            name.data[0] != KV_INTERNAL_SHARE);
 }
 
 static uint64_t

@@ -9,6 +9,7 @@
 #include "kv/machine/fields.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/scripting.h"
+#include "kv/machine/share.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "store/table_stream.h"
@@ -173,6 +174,7 @@ kv_machine_apply(void *opaque, const struct replica_command *command, struct wir
 {
     struct machine *machine = kv_machine_of(opaque);
     size_t start = reply ? reply->count : 0;
+    machine->keys.locks = command->locks;
     kv_keyspace_advance(&machine->keys, command->time_ms);
     kv_keyspace_expire(&machine->keys, EXPIRE_COUNT_MAX);
     kv_fields_expire(&machine->keys, EXPIRE_FIELDS_MAX);
@@ -183,6 +185,7 @@ kv_machine_apply(void *opaque, const struct replica_command *command, struct wir
     else if (rc < 0 || run_batch(machine, command, reply, true) < 0)
         reply_unreadable(reply);
     kv_keyspace_collect(&machine->keys, COLLECT_COUNT + 2 * machine->keys.new_page_count);
+    machine->keys.locks = NULL;
     if (machine->tap && !machine->unread) {
         struct bytes made = reply_since(reply, start);
         machine->tap->on_applied(machine->tap, &machine->keys, &machine->tap_mark, command,
@@ -204,6 +207,11 @@ query(struct machine *machine, const struct replica_command *command, struct wir
     machine->keys.query_ms = 0;
     if (machine->scripting)
         machine->scripting->mode = KV_SCRIPT_REPLAY;
+    if (rc == 0 && reply && machine->scripting && machine->scripting->is_elsewhere) {
+        reply->count = start;
+        kv_reply_elsewhere(reply, command->data);
+        return;
+    }
     if (rc == 0 && tap && reply)
         tap->on_answer(tap, &machine->keys, expected, command, reply_since(reply, start));
     if (rc == 0)

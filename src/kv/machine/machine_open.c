@@ -10,6 +10,7 @@
 #include "kv/machine/long_work.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/scripting.h"
+#include "kv/machine/share.h"
 #include "skein/error.h"
 #include "skein/file.h"
 #include "store/lmdb/lmdb_table.h"
@@ -148,6 +149,8 @@ const struct replica_machine_ops kv_machine_ops = {
     .close = kv_machine_close,
     .failure = machine_failure,
     .resolver = &kv_machine_resolver,
+    .txn_edition = KV_EDITION_TXN,
+    .blocker = kv_machine_blocker,
     .expected_ms = kv_machine_expected_ms,
     .prepare = kv_machine_prepare,
 };
@@ -164,6 +167,8 @@ const struct replica_machine_ops kv_machine_disk_ops = {
     .close = kv_machine_close,
     .failure = machine_failure,
     .resolver = &kv_machine_resolver,
+    .txn_edition = KV_EDITION_TXN,
+    .blocker = kv_machine_blocker,
     .expected_ms = kv_machine_expected_ms,
     .prepare = kv_machine_disk_prepare,
     .is_full = kv_machine_disk_is_full,

@@ -2,6 +2,7 @@
 /* Before commands are carried out: the keys they are about are looked at all together. */
 #include "kv/machine/exec.h"
 #include "kv/machine/machine_internal.h"
+#include "kv/machine/share.h"
 #include "skein/error.h"
 
 /* Handed to the table at once, and what of a key counts. */
@@ -46,6 +47,24 @@ kv_machine_each_key(struct machine *machine, const struct bytes *commands, size_
     for (size_t i = 0; i < count; i++)
         if (kv_batch_open(&reader, commands[i]) == 0)
             (void)visit_batch(machine, reader, visit, owner);
+}
+
+uint64_t
+kv_machine_blocker(void *opaque, const struct txn_locks *locks, struct bytes batch, bool writes)
+{
+    struct machine *machine = kv_machine_of(opaque);
+    struct kv_batch_reader reader;
+    uint64_t blocker = 0;
+    uint32_t argc;
+    if (kv_batch_open(&reader, batch) < 0)
+        return 0;
+    while (!blocker &&
+           kv_batch_next(&reader, &machine->argv, &machine->argv_capacity, &argc) == 0) {
+        const struct kv_command *command = kv_data_command_find(machine->argv[0]);
+        if (command && kv_command_arity_ok(command, argc) && (writes || command->kind != KV_WRITE))
+            blocker = kv_command_blocker(locks, command, machine->argv, argc);
+    }
+    return blocker;
 }
 
 struct prefetching {

@@ -8,6 +8,7 @@
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/overlay.h"
 #include "kv/machine/scripting.h"
+#include "kv/machine/share.h"
 #include "skein/error.h"
 
 /* The largest command that a replica accepts. */
@@ -173,6 +174,10 @@ resolve(void *opaque, const struct replica_command *command, unsigned flags,
         return REPLICA_RESOLVED_TOO_LONG;
     kv_scripting_begin(scripting, KV_SCRIPT_REPLAY, command, is_long);
     kv_machine_apply(&fork->machine, command, NULL);
+    if (scripting->is_elsewhere) {
+        kv_reply_elsewhere(out, batch);
+        return REPLICA_RESOLVED_REFUSED;
+    }
     if (scripting->ran_out && !is_long)
         return REPLICA_RESOLVED_TOO_LONG;
     if (fork->machine.replaces) {

@@ -18,7 +18,8 @@
 enum kv_script_mode {
     KV_SCRIPT_REPLAY, /* applying the log: an EVAL there is for the frozen interpreter */
     KV_SCRIPT_QUERY,
-    KV_SCRIPT_RESOLVE /* on the fork */
+    KV_SCRIPT_RESOLVE, /* on the fork */
+    KV_SCRIPT_GATHERED /* at a transaction's coordinator (kv/server/txn/gather.c) */
 };
 
 /* What the scripts of a batch may take before the leader announces long work and starts again. */
@@ -38,6 +39,9 @@ struct kv_scripting {
     /* The slots that the machine owns; find_slots, if it is set, knows better. */
     struct kv_slots slots;
     struct kv_slots (*find_slots)(void *owner);
+    /* In KV_SCRIPT_GATHERED, the commands that a script calls go here instead of kv_exec_run. */
+    void (*run)(void *owner, struct kv_exec *exec, const struct kv_command *command,
+                const struct kv_arg *argv, uint32_t argc);
     void *owner;
     uint64_t (*now_ns)(void);
     const struct keyspace_listener *listener; /* the real keyspace's, not the fork's */
@@ -49,6 +53,7 @@ struct kv_scripting {
     const struct replica_command *command; /* for its pause; NULL if only libraries are loaded */
     bool is_long;                          /* it has the full limits, and the peers wait */
     bool ran_out;                          /* of steps or time */
+    bool is_elsewhere; /* it must be run as a transaction (KV_REPLY_ELSEWHERE) */
 
     /* The current script, while resolving. */
     size_t room_bytes;         /* for its writes and its reply together */

@@ -102,6 +102,9 @@ uint64_t kv_object_bytes(struct kv_object *object);
 
 /* kv_tree_discard - turn the pages of a value, if it has any, into garbage. */
 void kv_tree_discard(struct keyspace *keys, const struct keyspace_entry *entry);
+/* kv_tree_id - the number that the pages of a well-formed value have; 0 if it has none. */
+uint64_t kv_tree_id(enum kv_type type, struct kv_arg value);
+void kv_tree_set_id(uint8_t *value, uint64_t id);
 /* Are a collection's value and a page well formed? */
 bool kv_tree_root_ok(const struct keyspace_entry *entry);
 bool kv_tree_page_ok(struct kv_arg page);

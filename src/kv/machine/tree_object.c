@@ -242,6 +242,19 @@ kv_tree_discard(struct keyspace *keys, const struct keyspace_entry *entry)
         kv_page_discard_all(keys, object.id);
 }
 
+uint64_t
+kv_tree_id(enum kv_type type, struct kv_arg value)
+{
+    bool has_pages = type != KV_STRING && value.count >= 2 + 2 * ROW_ID_BYTES && value.data[1] > 0;
+    return has_pages ? wire_load(value.data + 2 + ROW_ID_BYTES, ROW_ID_BYTES) : 0;
+}
+
+void
+kv_tree_set_id(uint8_t *value, uint64_t id)
+{
+    wire_store(value + 2 + ROW_ID_BYTES, id, ROW_ID_BYTES);
+}
+
 bool
 kv_tree_page_ok(struct kv_arg page)
 {

@@ -104,7 +104,8 @@ struct kv_conn {
     uint64_t stale_ns;
     uint8_t db; /* SELECT */
     struct kv_conn_multi multi;
-    struct kv_block *block;           /* during a blocking command */
+    uint32_t txn_part_count, txn_conflict_count; /* of its last transaction across partitions */
+    struct kv_block *block;                      /* during a blocking command */
     struct wire_writer ahead;         /* received during one, and not yet moved to `in` */
     struct kv_conn_watch *watch;      /* NULL: no key is watched */
     struct kv_subscriber *subscriber; /* NULL: it has never subscribed */
@@ -202,10 +203,17 @@ bool kv_conn_has_room(struct kv_conn *conn, const struct kv_command *command,
                       const struct kv_arg *argv, uint32_t argc);
 /* kv_conn_refuse_growth - if memory or disk space is short, reply so and return true. Suspends. */
 bool kv_conn_refuse_growth(struct kv_conn *conn);
-/* kv_conn_submit - an atomic batch to the partition of @slots, within the command's time (conn.c).
- * Suspends. Returns as kv_submit. */
+/* kv_conn_submit - an atomic batch to the partition of @slots, or as a transaction if it needs
+ * several, within the command's time (conn.c). Suspends. Returns as kv_txn_submit. */
 int kv_conn_submit(struct kv_conn *conn, struct kv_slots slots, bool write, struct bytes command,
                    struct bytes *out_reply) SKEIN_MUST_CHECK;
+
+/* kv_conn_may_span - whether any keys may be in several partitions; else CROSSSLOT. Suspends. */
+static inline bool
+kv_conn_may_span(struct kv_conn *conn)
+{
+    return !conn->wants_redirects && kv_face_transacts(conn->face);
+}
 
 /* kv_conn_open - a connection on @stream, with its fiber. **Ownership**: takes @stream on success.
  * **Returns** as skein_spawn. */
@@ -216,6 +224,7 @@ int kv_conn_open(struct kv_face *face, struct skein_stream *stream, bool tls,
  * those, so a turn that has commands is ended before its fiber suspends. */
 struct kv_turn {
     uint32_t count, batch_count;
+    bool has_script;
     uint64_t reads[KV_CONN_BATCH_COMMANDS / 64]; /* bit: this command is a READ */
     uint8_t batch_of[KV_CONN_BATCH_COMMANDS];
     uint8_t row_of[KV_CONN_BATCH_COMMANDS]; /* in kv_data_commands; not while replaying */
@@ -232,8 +241,8 @@ int kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_comm
 int kv_turn_end(struct kv_conn *conn, struct kv_turn *turn) SKEIN_MUST_CHECK;
 
 /*
- * kv_conn_spread - carry out a command whose keys are in several partitions, or which is for all, a
- * part in each, and append one reply. @session: 0, or a write's, with @sequence. Suspends.
+ * kv_conn_spread - carry out a command whose keys are in several partitions, or which is for all,
+ * and append one reply. @session: 0, or a write's, with @sequence. Suspends.
  */
 void kv_conn_spread(struct kv_conn *conn, uint64_t session, uint64_t sequence,
                     const struct kv_command *command, const struct kv_arg *argv, uint32_t argc);
@@ -241,8 +250,8 @@ void kv_conn_spread(struct kv_conn *conn, uint64_t session, uint64_t sequence,
 /*
  * WATCH (conn_watch.c). The digest of each key is kept, and EXEC's entry begins with a guard: the
  * commands behind it are carried out when every key is as it was. So that a client has not seen a
- * value come and go in between, each of its batches is guarded, too, at both ends. All keys, and
- * what is done while they are watched, are in one partition.
+ * value come and go in between, each of its batches is guarded, too, at both ends, for the
+ * keys of its partition.
  *
  * kv_conn_watch - one reply into the buffer. Suspends.
  */
@@ -253,10 +262,14 @@ struct kv_slots kv_conn_watched_slots(const struct kv_conn *conn);
 bool kv_conn_watches(const struct kv_conn *conn, const struct kv_part *part);
 /* kv_conn_assume_changed - a batch ran without its guards, so the next EXEC must fail. */
 void kv_conn_assume_changed(struct kv_conn *conn);
-/* kv_conn_guard - add a guard to @batch; @mode: kv/machine/exec.h. kv_conn_unguard - take the
- * answers of the two guards round a batch out of its reply. Both: kv_conn_watches. */
-void kv_conn_guard(const struct kv_conn *conn, struct wire_writer *batch, uint8_t mode);
+/* kv_conn_guard - add a guard for the keys in @slots to @batch; @mode: kv/machine/exec.h.
+ * kv_conn_unguard - take the answers of the two guards round a batch out of its reply. Both:
+ * kv_conn_watches. */
+void kv_conn_guard(const struct kv_conn *conn, struct wire_writer *batch, struct kv_slots slots,
+                   uint8_t mode);
 void kv_conn_unguard(struct kv_conn *conn, struct bytes *reply);
+/* kv_conn_take_guard - the same for a batch with one guard, at its start. */
+void kv_conn_take_guard(struct kv_conn *conn, struct bytes *reply);
 /* kv_conn_exec_stopped - has a watched key changed? Then EXEC has been answered. @reply: of its
  * batch, whose first answer is taken out; NULL: before it is submitted. */
 bool kv_conn_exec_stopped(struct kv_conn *conn, struct bytes *reply);

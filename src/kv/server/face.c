@@ -249,6 +249,7 @@ kv_face_create(const struct kv_face_options *options)
     list_init(&face->slowlog.entries);
     draw_run_id(face);
     kv_tracking_init(face);
+    kv_txn_init(face);
     kv_face_metrics_open(face);
     return face;
 }
@@ -265,6 +266,7 @@ kv_face_free(struct kv_face *face)
     mem_free(face->far.sessions);
     kv_scripts_clear(&face->scripts);
     kv_slowlog_trim(&face->slowlog, 0);
+    kv_txn_deinit(face);
     kv_layout_unref(face->layout);
     kv_face_metrics_close(face);
     mem_free(face);

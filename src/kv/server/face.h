@@ -21,6 +21,7 @@
 #include "kv/server/slowlog.h"
 #include "kv/server/pubsub.h"
 #include "kv/server/tracking.h"
+#include "kv/server/txn.h"
 #include "kv/lua/script_cache.h"
 #include "kv/group/layout.h"
 #include "kv/machine/machine.h"
@@ -132,6 +133,8 @@ struct kv_face_others {
 struct kv_face_edition {
     uint32_t known; /* all have at least this one */
     bool is_followed, has_older_leader;
+    bool lacks_txn;            /* a partition has been seen without transactions */
+    uint64_t awaited_until_ns; /* kv_face_transacts; 0: it has not waited yet */
 };
 
 /* Takes the pushes of lent subscribers to one other shard (conn_lend_push.c). */
@@ -196,6 +199,7 @@ struct kv_face {
     uint32_t scripts_recall_count; /* of a worker: since when its scripts are its home's */
     bool root_is_extended; /* of a worker: as keyspace.extended, for all of the root's groups */
     struct kv_face_edition edition;
+    struct kv_face_txn txn;
 
     struct kv_scripts scripts;
     struct kv_lua *compiler; /* for SCRIPT LOAD; NULL until then */
@@ -239,6 +243,9 @@ struct replica *kv_face_group(const struct kv_face *face, uint32_t group);
 uint32_t kv_face_edition(const struct kv_face *face);
 /* kv_face_edition_comes - no node is known to lack @edition, so it is worth waiting for. */
 bool kv_face_edition_comes(const struct kv_face *face, uint32_t edition);
+/* kv_face_transacts - false while some partition has no transactions (kv/server/txn.h). It suspends
+ * where that is about to change. */
+bool kv_face_transacts(struct kv_face *face);
 /* kv_face_follow_editions - there is a map: begin to ask its partitions. */
 void kv_face_follow_editions(struct kv_face *face);
 /* kv_face_catch_up - wait until this node has applied every write that was acknowledged before the

@@ -15,6 +15,8 @@
 #include "skein/timer.h"
 
 #define ASK_NS UINT64_C(1000000000)
+/* A cluster that has just formed or been upgraded raises its edition within this time. */
+#define RAISED_NS UINT64_C(2500000000)
 #define PAUSE_NS_MIN UINT64_C(10000000)
 #define PAUSE_NS_MAX UINT64_C(1000000000)
 
@@ -34,6 +36,31 @@ kv_face_edition_comes(const struct kv_face *face, uint32_t edition)
 {
     const struct replica *root = face->options.replica;
     return !face->edition.has_older_leader && (!root || replica_edition_comes(root, edition));
+}
+
+/* Without a map, a node that has just started must first apply its log. */
+static bool
+lacks_txn(struct kv_face *face)
+{
+    if (!face->layout->epoch && face->group_count && !face->edition.lacks_txn)
+        face->edition.lacks_txn = kv_face_catch_up(face, ASK_NS) == 0;
+    return face->edition.lacks_txn && kv_face_edition(face) < KV_EDITION_TXN;
+}
+
+/* In doubt it says yes: a partition refuses a transaction that it cannot read, but nothing would
+ * stop a command from running in pieces while other nodes promise that none does. */
+bool
+kv_face_transacts(struct kv_face *face)
+{
+    while (kv_face_edition(face) < KV_EDITION_TXN && lacks_txn(face)) {
+        if (face->edition.awaited_until_ns == 0)
+            face->edition.awaited_until_ns = skein_deadline_in(RAISED_NS);
+        if (face->home || !kv_face_edition_comes(face, KV_EDITION_TXN) ||
+            skein_now_ns() >= face->edition.awaited_until_ns ||
+            skein_sleep(skein_deadline_in(PAUSE_NS_MIN)) < 0)
+            return false;
+    }
+    return true;
 }
 
 /* 0 if the partition has not answered. An older release replies with an error. */
@@ -66,10 +93,13 @@ ask_partitions(struct kv_face *face)
             .call = {.kind = REPLICA_READ, .command = bytes_copy(out.data, out.count)}};
     wire_writer_deinit(&out);
     kv_submit_all(face, calls, count, skein_deadline_in(ASK_NS));
-    face->edition.has_older_leader = false;
+    face->edition.has_older_leader = face->edition.lacks_txn = false;
     for (uint32_t i = 0; i < count; i++) {
         uint32_t one = edition_in(&calls[i].call, &face->edition.has_older_leader);
         lowest = one < lowest ? one : lowest;
+        /* The first edition is that of a partition which was recovered empty a moment ago. */
+        face->edition.lacks_txn |=
+            face->edition.has_older_leader || (one > 1 && one < KV_EDITION_TXN);
         bytes_unref(&calls[i].call.command);
         bytes_unref(&calls[i].call.reply);
     }

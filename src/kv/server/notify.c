@@ -119,15 +119,21 @@ set_listener(struct kv_face *face, struct keyspace_listener listener)
         kv_machine_keys(replica_machine(kv_face_group(face, i)))->listener = listener;
 }
 
+struct keyspace_listener
+kv_notify_listener(struct kv_face *face)
+{
+    return (struct keyspace_listener){.owner = face,
+                                      .event = on_event,
+                                      .publish = on_publish,
+                                      .changed = on_change,
+                                      .answer = on_question,
+                                      .loaded = on_load};
+}
+
 void
 kv_notify_attach(struct kv_face *face)
 {
-    set_listener(face, (struct keyspace_listener){.owner = face,
-                                                  .event = on_event,
-                                                  .publish = on_publish,
-                                                  .changed = on_change,
-                                                  .answer = on_question,
-                                                  .loaded = on_load});
+    set_listener(face, kv_notify_listener(face));
 }
 
 void

@@ -126,5 +126,7 @@ void kv_notify_event(void *pubsub, char kind, const char *name, uint8_t db, stru
 /* kv_notify_attach, kv_notify_detach - begin and end listening to the machines of all groups. */
 void kv_notify_attach(struct kv_face *face);
 void kv_notify_detach(struct kv_face *face);
+/* kv_notify_listener - the one that kv_notify_attach sets. */
+struct keyspace_listener kv_notify_listener(struct kv_face *face);
 
 #endif

@@ -133,7 +133,7 @@ recover(struct job *job)
     } else {
         return;
     }
-    job->recovery->coordinator->stats.recovered++;
+    job->recovery->replica->parking.recovered_count++;
 }
 
 static void
@@ -195,9 +195,8 @@ recovery_main(void *arg)
     struct txn_locks *locks = &replica->sessions->locks;
     skein_scope_init(&recovery->scope);
     for (int rc = 0; rc != -SKEIN_ECANCELED;) {
-        /* A snapshot brings records without waking this fiber. */
         rc = locks->record_count ? skein_sleep(skein_deadline_in(LOOK_NS))
-                                 : skein_wait(&replica->parking.begun, skein_deadline_in(STEP_NS));
+                                 : skein_wait(&replica->parking.begun, SKEIN_NEVER);
         /* The copy in a split gets all its entries from the parent. */
         bool may_act = rc != -SKEIN_ECANCELED && !replica->load && replica_leads(replica) &&
                        fence_generation(replica) >= replica->fence.least_generation;

@@ -113,7 +113,7 @@ struct fence {
 /* Nothing of this is replicated. */
 struct txn_parking {
     struct skein_list parked; /* in their order */
-    uint64_t order_count;
+    uint64_t order_count, recovered_count;
     /* Until then, transactions behind the request of that order are held back. */
     uint64_t starved_until_ns, starved_order;
     bool has_released;        /* since txn_unpark */

@@ -32,7 +32,6 @@ struct txn_stats {
     uint64_t aborted;   /* ended without effect: by an error, or by the body's choice */
     uint64_t unknown;   /* the coordinator has not learned the outcome */
     uint64_t conflicts; /* attempts that were repeated */
-    uint64_t recovered; /* committed or aborted here for another coordinator */
 };
 
 /* One for each shard. It is zeroed, and then given its functions. */

@@ -22,6 +22,7 @@ txn_status(const struct replica *replica, struct txn_status *out_status)
 {
     *out_status = (struct txn_status){.lock_count = locks_of(replica)->held_count,
                                       .record_count = locks_of(replica)->record_count,
+                                      .recovered = replica->parking.recovered_count,
                                       .waits = replica->parking.order_count};
     list_for_each (link, &replica->parking.parked)
         out_status->parked_count++;

@@ -14,7 +14,8 @@ struct txn_status {
     uint64_t lock_count;
     uint32_t record_count; /* including commits that are not yet forgotten */
     uint32_t parked_count;
-    uint64_t waits; /* requests that were parked here so far */
+    uint64_t recovered; /* transactions that this replica has ended for their coordinators */
+    uint64_t waits;     /* requests that were parked here so far */
 };
 void txn_status(const struct replica *replica, struct txn_status *out_status);
 

@@ -19,10 +19,12 @@
      .syntax = syntax_,                                                                   \
      .summary = summary_,                                                                 \
      __VA_ARGS__},
-#define INTERNAL(name_, arity_, kind_, exec_)                                                    \
+#define INTERNAL(name_, arity_, kind_, exec_) \
+    INTERNAL_OF(KV_EDITION_TYPES, name_, arity_, kind_, exec_)
+#define INTERNAL_OF(edition_, name_, arity_, kind_, exec_)                                       \
     {                                                                                            \
         .name = name_, .arity = arity_, .kind = kind_, .flags = "", .exec = kv_exec_cmd_##exec_, \
-        .edition = KV_EDITION_TYPES, .internal = true                                            \
+        .edition = edition_, .internal = true                                                    \
     }
 
 const struct kv_command kv_data_commands[] = {
@@ -59,6 +61,9 @@ static const struct kv_command internal_commands[] = {
                             .exec = kv_exec_cmd_origin,
                             .edition = KV_EDITION_FIELDS,
                             .internal = true},
+    [KV_INTERNAL_SHARE] = INTERNAL_OF(KV_EDITION_TXN, "share", -2, KV_READ, share),
+    [KV_INTERNAL_INSTALL] = INTERNAL_OF(KV_EDITION_TXN, "install", -2, KV_WRITE, install),
+    [KV_INTERNAL_TRY] = INTERNAL_OF(KV_EDITION_TXN, "try", 2, KV_READ, try),
     [KV_INTERNAL_VICTIMS] = INTERNAL("victims", 3, KV_READ, victims),
 };
 

@@ -11,6 +11,7 @@
 #include "kv/machine/long_work.h"
 #include "kv/machine/overlay.h"
 #include "kv/machine/scripting.h"
+#include "kv/machine/share.h"
 #include "kv/command/route.h"
 #include "replica/machine.h"
 
@@ -48,7 +49,7 @@ kv_scripting_begin(struct kv_scripting *scripting, enum kv_script_mode mode,
     scripting->steps = scripting->deadline_ns = 0;
     scripting->steps_max = is_long ? KV_LUA_STEPS_MAX : KV_SCRIPT_QUICK_STEPS;
     scripting->is_long = is_long;
-    scripting->ran_out = false;
+    scripting->ran_out = scripting->is_elsewhere = false;
 }
 
 static uint64_t
@@ -87,7 +88,10 @@ run_inner(const struct kv_exec *exec, struct wire_writer *out, bool resp3,
                             .out_bytes_max = exec->limits->reply_bytes_max,
                             .resp3 = resp3,
                             .rules = exec->rules};
-    kv_exec_run(&inner, command, argv, argc);
+    if (exec->scripting->mode == KV_SCRIPT_GATHERED)
+        exec->scripting->run(exec->scripting->owner, &inner, command, argv, argc);
+    else
+        kv_exec_run(&inner, command, argv, argc);
 }
 
 static void
@@ -99,7 +103,8 @@ execute(struct kv_script_host *host, const struct kv_command *command, const str
     uint64_t worked_bytes = keys->worked_bytes - keys->spared_bytes;
     bool records = command->kind == KV_WRITE && scripting->mode == KV_SCRIPT_RESOLVE;
     /* Nothing can stop a command, so a long one must not begin before the peers wait. */
-    uint64_t expected_us = kv_command_expected_us(keys, argv, argc);
+    uint64_t expected_us =
+        scripting->mode == KV_SCRIPT_GATHERED ? 0 : kv_command_expected_us(keys, argv, argc);
     if (!scripting->is_long && expected_us > KV_SCRIPT_QUICK_NS / 1000) {
         host->run.late = true;
         return;
@@ -118,6 +123,7 @@ execute(struct kv_script_host *host, const struct kv_command *command, const str
     uint64_t steps =
         (keys->worked_bytes - keys->spared_bytes - worked_bytes) / WORKED_BYTES_PER_STEP;
     host->run.steps += steps;
+    host->run.aborted |= scripting->mode == KV_SCRIPT_GATHERED && keys->failure;
     if (records)
         scripting->write_steps +=
             steps + WRITE_STEPS * (uint64_t)argc + expected_us * KV_SCRIPT_STEPS_PER_US;
@@ -144,6 +150,18 @@ is_in_group(const struct kv_script_host *host, const struct kv_command *command,
         if (kv_slots_is_empty(host->scripting->slots))
             owned = kv_slots_join(owned, kv_slots_of(host->run.keys[i]));
     return kv_slots_cover(owned, used);
+}
+
+/* A leader cannot wait in the middle of a script, so a locked key counts as one that is elsewhere.
+ */
+static bool
+needs_transaction(const struct kv_script_host *host, const struct kv_command *command,
+                  const struct kv_arg *argv, uint32_t argc)
+{
+    const struct replica_command *batch = host->scripting->command;
+    return command->kind != KV_LOCAL && batch->edition >= KV_EDITION_TXN &&
+           (!is_in_group(host, command, argv, argc) ||
+            (batch->locks && kv_command_blocker(batch->locks, command, argv, argc)));
 }
 
 static bool
@@ -216,7 +234,8 @@ refusal(const struct kv_script_host *host, const struct kv_command *command,
         return "ERR This Redis command is not allowed from script";
     if (command->kind == KV_WRITE && host->run.read_only)
         return "ERR Write commands are not allowed from read-only scripts.";
-    if (command->kind != KV_LOCAL && !is_in_group(host, command, argv, argc))
+    if (command->kind != KV_LOCAL && host->scripting->command->edition < KV_EDITION_TXN &&
+        !is_in_group(host, command, argv, argc))
         return "ERR Script attempted to access a key of another Raft group than its KEYS";
     return NULL;
 }
@@ -273,6 +292,8 @@ on_call(struct kv_lua_run *run, const struct kv_arg *argv, uint32_t argc, bool r
         kv_reply_error(reply, why);
     else if (!is_permitted(host, command, argv, argc))
         skein_assert(reply->count > 0);
+    else if (needs_transaction(host, command, argv, argc))
+        host->run.aborted = host->scripting->is_elsewhere = true;
     else if (command->kind == KV_LOCAL)
         answer_local(host, command, argv, argc);
     else if (command->publishes)

@@ -10,7 +10,7 @@
 #include "skein/socket.h"
 #include "kv/command/command.h"
 #include "kv/command/edition.h"
-#include "kv/machine/exec.h"
+#include "kv/machine/share.h"
 #include "kv/server/local.h"
 #include "kv/server/submit.h"
 #include "net/addr.h"
@@ -38,6 +38,10 @@ kv_conn_submit(struct kv_conn *conn, struct kv_slots slots, bool write, struct b
     face->waiting_count++;
     kv_measure_begin(&measure, begun_ns);
     int rc = kv_submit(face, slots, &call, begun_ns + face->options.command_timeout_ns);
+    if (rc == -SKEIN_EMOVED || (rc == 0 && kv_reply_is_elsewhere(call.reply))) {
+        bytes_unref(&call.reply);
+        rc = kv_txn_submit(conn, &call, begun_ns + face->options.command_timeout_ns);
+    }
     uint64_t ended_ns = skein_coarse_now_ns();
     *out_reply = call.reply;
     face->waiting_count--;
@@ -191,10 +195,7 @@ handle_data(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
     if (rc != KV_TURN_SEVERAL || (rc = kv_turn_end(conn, turn)) < 0)
         return rc;
     size_t mark = conn_buffer_pending(conn);
-    if (conn->watch && command->first_key)
-        kv_reply_error(conn_buffer_out(conn), KV_REPLY_CROSSSLOT);
-    else
-        kv_conn_spread(conn, 0, 0, command, argv, argc);
+    kv_conn_spread(conn, 0, 0, command, argv, argc);
     conn_buffer_count_reply(conn, command, mark, false);
     if (saves_spare)
         (void)kv_functions_save_spare(conn->face->partitions, &conn->face->options.limits);

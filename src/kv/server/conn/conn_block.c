@@ -40,7 +40,7 @@ struct kv_block {
     struct kv_conn *conn;
     const struct kv_command *command;
     struct kv_slots slots;
-    /* With a map the waiter is in no queue of this shard, and a third fiber asks for its turn. */
+    /* With a map, or keys in several groups, further fibers ask each partition for its turn. */
     bool is_far;
     struct kv_waiter waiter;
     struct keyspace_waiter wanted;
@@ -202,6 +202,23 @@ submit_once(struct kv_block *block, struct bytes *out_reply)
     return rc == -SKEIN_EREPEATED ? -SKEIN_EUNKNOWN : rc;
 }
 
+static bool
+is_wide(const struct kv_block *block)
+{
+    return !kv_layout_find(block->conn->face->layout, block->slots);
+}
+
+/* A transaction has its reply before the commit, and needs no session for it. */
+static int
+submit(struct kv_block *block, struct bytes *out_reply)
+{
+    bool writes = block->command->kind == KV_WRITE;
+    int rc = writes && !is_wide(block) ? submit_once(block, out_reply) : -SKEIN_EMOVED;
+    if (rc != -SKEIN_EMOVED || (is_wide(block) && block->conn->wants_redirects))
+        return rc;
+    return kv_conn_submit(block->conn, block->slots, writes, block->batch, out_reply);
+}
+
 /* Returns whether the client has its reply. */
 static bool
 attempt(struct kv_block *block)
@@ -211,9 +228,7 @@ attempt(struct kv_block *block)
     struct bytes reply = {0};
     bool reads = block->command->kind == KV_READ;
     uint64_t begun_ns = skein_now_ns();
-    int rc = face->reply_bytes > KV_FACE_REPLY_BYTES_MAX ? -SKEIN_EBUSY
-             : reads ? kv_conn_submit(conn, block->slots, false, block->batch, &reply)
-                     : submit_once(block, &reply);
+    int rc = face->reply_bytes > KV_FACE_REPLY_BYTES_MAX ? -SKEIN_EBUSY : submit(block, &reply);
     face->stats.batches++;
     face->stats.failed_batches += rc < 0;
     /* A session that was opened just as its partition split is in only one of the halves. */
@@ -285,17 +300,54 @@ attempt_again(struct kv_block *block)
     skein_wake_one(&block->waiter.wake);
 }
 
+/* The keys that a client waits for in one partition. */
+struct asking {
+    struct kv_block *block;
+    struct kv_slots slots;
+    struct keyspace_waiter wanted;
+};
+
+/* **Ownership**: mem_free the result, which holds the keys too. */
+static struct asking *
+divide_keys(struct kv_block *block, uint32_t *out_count)
+{
+    const struct kv_layout *layout = block->conn->face->layout;
+    const struct keyspace_waiter *all = &block->wanted;
+    uint32_t count_max = layout->count < all->key_count ? layout->count : all->key_count;
+    struct asking *askings =
+        mem_alloc((count_max + (size_t)1) * sizeof(*askings) + all->key_count * sizeof(*all->keys));
+    struct kv_arg *keys = (struct kv_arg *)(askings + count_max + 1);
+    *out_count = 0;
+    for (const struct kv_part *part = layout->parts; part < layout->parts + layout->count; part++) {
+        struct asking *asking = &askings[*out_count];
+        *asking = (struct asking){block, KV_SLOTS_NONE, *all};
+        asking->wanted.keys = keys;
+        bool may_own =
+            part->slots.last >= block->slots.first && part->slots.first <= block->slots.last;
+        for (uint32_t i = 0; may_own && i < all->key_count; i++) {
+            struct kv_slots slots = kv_slots_of(all->keys[i]);
+            if (!kv_slots_cover(part->slots, slots))
+                continue;
+            asking->slots = kv_slots_join(asking->slots, slots);
+            *keys++ = all->keys[i];
+        }
+        asking->wanted.key_count = (uint32_t)(keys - asking->wanted.keys);
+        *out_count += asking->wanted.key_count > 0;
+    }
+    return askings;
+}
+
 static void
 ask_for_turn(void *arg)
 {
-    struct kv_block *block = arg;
-    struct keyspace_waiter wanted = block->wanted;
+    struct asking *asking = arg;
+    struct kv_block *block = asking->block;
     uint64_t now_ns = skein_now_ns();
-    wanted.id = block->waiter.id;
+    asking->wanted.id = block->waiter.id;
     if (block->deadline_ns != SKEIN_NEVER)
-        wanted.timeout_ms =
+        asking->wanted.timeout_ms =
             block->deadline_ns > now_ns ? (block->deadline_ns - now_ns) / MS_NS + 1 : 1;
-    if (kv_wait_for_turn(block->conn->face, block->slots, &wanted, block->batch))
+    if (kv_wait_for_turn(block->conn->face, asking->slots, &asking->wanted, block->batch))
         attempt_again(block);
 }
 
@@ -303,14 +355,36 @@ static bool
 await_far_turn(struct kv_block *block)
 {
     struct skein_scope scope;
+    uint32_t count;
+    struct asking *askings = divide_keys(block, &count);
     skein_scope_init(&scope);
-    if (!block->waiter.go &&
-        skein_spawn(&scope, "blocked client", ask_for_turn, block, SKEIN_STACK_SMALL) < 0)
-        block->waiter.go = skein_sleep(skein_deadline_in(PENDING_NS)) == 0;
+    for (uint32_t i = 0; i < count && !block->waiter.go; i++)
+        if (skein_spawn(&scope, "blocked client", ask_for_turn, &askings[i], SKEIN_STACK_SMALL) < 0)
+            block->waiter.go = skein_sleep(skein_deadline_in(PENDING_NS)) == 0;
     bool goes = await_turn(block);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
+    mem_free(askings);
     return goes;
+}
+
+static void
+leave_queues(struct kv_block *block)
+{
+    uint32_t count;
+    struct asking *askings = divide_keys(block, &count);
+    struct kv_call *calls = mem_alloc((count + (size_t)1) * sizeof(*calls));
+    build_batch(block, NULL, 0);
+    for (uint32_t i = 0; i < count; i++)
+        calls[i] =
+            (struct kv_call){askings[i].slots, {.kind = REPLICA_WRITE, .command = block->batch}};
+    skein_shield(true);
+    kv_submit_all(block->conn->face, calls, count, skein_deadline_in(CANCEL_NS));
+    skein_shield(false);
+    for (uint32_t i = 0; i < count; i++)
+        bytes_unref(&calls[i].call.reply);
+    mem_free(calls);
+    mem_free(askings);
 }
 
 /* Other nodes know when a waiter times out. They are told if it leaves earlier, so that their
@@ -330,21 +404,15 @@ give_up(struct kv_block *block)
                        "NOPERM the rules of this user changed while it waited");
     else
         wire_put_raw(conn_buffer_out(conn), "*-1\r\n", 5);
-    if (block->command->kind == KV_READ || skein_now_ns() >= block->deadline_ns)
-        return;
-    build_batch(block, NULL, 0);
-    skein_shield(true);
-    struct replica_call call = {.kind = REPLICA_WRITE, .command = block->batch};
-    (void)kv_submit(conn->face, block->slots, &call, skein_deadline_in(CANCEL_NS));
-    bytes_unref(&call.reply);
-    skein_shield(false);
+    if (block->command->kind == KV_WRITE && skein_now_ns() < block->deadline_ns)
+        leave_queues(block);
 }
 
 static void
 enter(struct kv_block *block)
 {
     struct kv_face *face = block->conn->face;
-    block->is_far = face->layout->epoch || !face->group_count;
+    block->is_far = face->layout->epoch || !face->group_count || is_wide(block);
     if (block->is_far) {
         block->waiter =
             (struct kv_waiter){.id = (uint64_t)face->far.node << 32 | ++face->far.entered_count};

@@ -49,6 +49,11 @@ kv_conn_error(struct wire_writer *out, int rc, bool read, uint64_t timeout_ns)
         kv_reply_error(out,
                        "ERR the command is larger than a log entry may be; it was not applied");
         return;
+    case -EFBIG:
+        kv_reply_error(out,
+                       "ERR the transaction reads or writes too much across partitions; it was "
+                       "not applied; give its keys one {tag}, or divide it");
+        return;
     case -EOPNOTSUPP:
         kv_reply_error(out, "WITNESS this node is a witness and holds no data; the command was not "
                             "applied, use another node");

@@ -75,7 +75,7 @@ begin(struct kv_conn *conn)
 {
     kv_batch_begin(&conn->multi.batch, &conn->face->options.limits);
     if (conn->watch)
-        kv_conn_guard(conn, &conn->multi.batch, KV_GUARD_STOP);
+        kv_conn_guard(conn, &conn->multi.batch, KV_SLOTS_ALL, KV_GUARD_STOP);
 }
 
 static void
@@ -107,9 +107,10 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
     struct kv_slots slots =
         kv_slots_join(slots_so_far(conn), is_local ? KV_SLOTS_NONE : kv_route(command, argv, argc));
     bool is_divisible = !is_local && kv_multi_stays_divisible(conn, command, argv, argc);
-    const char *why = is_divisible || kv_layout_find(conn->face->layout, slots)
-                          ? refusal(conn, batch_bytes(argv, argc))
-                          : KV_REPLY_CROSSSLOT;
+    const char *why =
+        is_divisible || kv_layout_find(conn->face->layout, slots) || kv_conn_may_span(conn)
+            ? refusal(conn, batch_bytes(argv, argc))
+            : KV_REPLY_CROSSSLOT;
     if (why) {
         kv_reply_error(conn_buffer_out(conn), why);
         kv_conn_multi_spoil(conn);

@@ -5,6 +5,7 @@
 
 #include "cluster/partition/node.h"
 #include "kv/command/command.h"
+#include "kv/machine/share.h"
 #include "kv/server/conn.h"
 #include "kv/server/local.h"
 #include "kv/server/submit.h"
@@ -124,13 +125,15 @@ find_write(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     return NULL;
 }
 
-/* The write, as a batch of its own. False, without a reply, if it is for several partitions. */
+/* The write, as a batch of its own. False, without a reply, if it is for several partitions and
+ * cannot be a transaction. */
 static bool
 submit_once(struct kv_conn *conn, struct kv_slots slots, uint64_t id, uint64_t sequence,
             const struct kv_arg *argv, uint32_t argc)
 {
     struct kv_face *face = conn->face;
     struct wire_writer out = {0};
+    bool is_spread = kv_data_command_find(argv[0])->spread != KV_SPREAD_REFUSED;
     int rc = -SKEIN_EBUSY;
     uint64_t begun_ns = skein_now_ns();
     kv_batch_begin(&out, &face->options.limits);
@@ -142,6 +145,11 @@ submit_once(struct kv_conn *conn, struct kv_slots slots, uint64_t id, uint64_t s
     wire_writer_deinit(&out);
     if (face->reply_bytes <= KV_FACE_REPLY_BYTES_MAX)
         rc = kv_submit(face, slots, &call, deadline(conn));
+    if ((rc == -SKEIN_EMOVED && (!conn->wants_redirects || is_spread)) ||
+        (rc == 0 && kv_reply_is_elsewhere(call.reply))) {
+        bytes_unref(&call.reply);
+        rc = kv_txn_submit(conn, &call, deadline(conn));
+    }
     bytes_unref(&call.command);
     if (rc == -SKEIN_EMOVED)
         return false;

@@ -5,9 +5,16 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "kv/machine/keyspace.h"
+#include "kv/command/edition.h"
+#include "kv/machine/exec.h"
 #include "kv/server/conn/spread.h"
 #include "skein/shard.h"
+
+static const struct kv_layout *
+layout_of(const struct kv_spreading *spread)
+{
+    return spread->layout ? spread->layout : spread->conn->face->layout;
+}
 
 static void
 add_piece(struct kv_spreading *spread, struct kv_slots slots, const struct kv_arg *argv,
@@ -17,9 +24,11 @@ add_piece(struct kv_spreading *spread, struct kv_slots slots, const struct kv_ar
     struct kv_conn *conn = spread->conn;
     struct wire_writer out = {0};
     kv_batch_begin(&out, &conn->face->options.limits);
-    if (command->kind == KV_WRITE && !spread->session)
+    if (spread->layout)
+        kv_batch_require(&out, KV_EDITION_TXN);
+    else if (command->kind == KV_WRITE && !spread->session)
         kv_tracking_mark(conn, &out);
-    kv_conn_batch_add(conn, &out, kv_conn_context(conn), spread->command, argv, argc);
+    kv_conn_batch_add(conn, &out, spread->context, spread->command, argv, argc);
     mem_grow(&spread->calls, &spread->capacity, spread->count, sizeof(*spread->calls));
     struct kv_call *call = &spread->calls[spread->count++];
     *call = (struct kv_call){
@@ -37,7 +46,7 @@ add_piece(struct kv_spreading *spread, struct kv_slots slots, const struct kv_ar
 static int
 divide_keys(struct kv_spreading *spread)
 {
-    const struct kv_layout *layout = spread->conn->face->layout;
+    const struct kv_layout *layout = layout_of(spread);
     const struct kv_arg *argv = spread->argv;
     uint32_t step = (uint32_t)spread->command->key_step;
     /* A list of keys for each partition: its first key, and after each key the next. */
@@ -79,9 +88,9 @@ static void
 divide_slots(struct kv_spreading *spread, struct kv_slots slots, const struct kv_arg *argv)
 {
     struct kv_conn *conn = spread->conn;
-    const struct kv_layout *layout = conn->face->layout;
-    bool own_only =
-        spread->command->kind == KV_READ && kv_conn_wants_redirects(conn) && !conn->asking;
+    const struct kv_layout *layout = layout_of(spread);
+    bool own_only = !spread->layout && spread->command->kind == KV_READ &&
+                    kv_conn_wants_redirects(conn) && !conn->asking;
     for (const struct kv_part *part = layout->parts; part < layout->parts + layout->count; part++)
         if (kv_slots_cover(slots, part->slots) && (!own_only || kv_face_holds(conn->face, part)))
             add_piece(spread, part->slots, argv, spread->argc);
@@ -106,7 +115,7 @@ parse_cursor(struct kv_arg arg)
 static int
 divide_scan(struct kv_spreading *spread)
 {
-    const struct kv_layout *layout = spread->conn->face->layout;
+    const struct kv_layout *layout = layout_of(spread);
     uint64_t cursor = parse_cursor(spread->argv[1]);
     uint64_t group = cursor / (KEYSPACE_HASH_MAX + 1), hash = cursor & KEYSPACE_HASH_MAX;
     uint32_t last = layout->group_count - 1;
@@ -135,7 +144,7 @@ static int
 divide(struct kv_spreading *spread, size_t begun)
 {
     size_t count = spread->count;
-    spread->is_partitioned = spread->conn->face->layout->epoch != 0;
+    spread->is_partitioned = layout_of(spread)->epoch != 0;
     if (spread->command->spread == KV_SPREAD_WALK)
         return divide_scan(spread);
     if (spread->call_of)
@@ -146,6 +155,29 @@ divide(struct kv_spreading *spread, size_t begun)
         if (!kv_spread_counts(&spread->calls[i]))
             divide_slots(spread, spread->calls[i].slots, spread->argv);
     return 0;
+}
+
+int
+kv_spread_divide(struct kv_spreading *spread)
+{
+    if (spread->command->first_key) {
+        spread->call_of = mem_try_alloc(spread->argc * sizeof(*spread->call_of));
+        if (!spread->call_of)
+            return -SKEIN_ENOMEM;
+        memset(spread->call_of, 0, spread->argc * sizeof(*spread->call_of));
+    }
+    return divide(spread, 0);
+}
+
+void
+kv_spread_deinit(struct kv_spreading *spread)
+{
+    for (size_t i = 0; i < spread->count; i++) {
+        bytes_unref(&spread->calls[i].call.command);
+        bytes_unref(&spread->calls[i].call.reply);
+    }
+    mem_free(spread->calls);
+    mem_free(spread->call_of);
 }
 
 /*
@@ -179,7 +211,7 @@ submit(struct kv_spreading *spread, uint64_t deadline_ns)
     int rc = 0;
     for (size_t begun = 0; moved && rc == 0;) {
         size_t count = spread->count;
-        rc = divide(spread, begun);
+        rc = count == 0 ? kv_spread_divide(spread) : divide(spread, begun);
         begun = count;
         moved = false;
         if (spread->count > begun)
@@ -191,23 +223,37 @@ submit(struct kv_spreading *spread, uint64_t deadline_ns)
     return outcome(spread, rc);
 }
 
-/* The machine refuses an MSET as a whole for a key or a value that is too long. Such a pair is
- * therefore sent alone, and nothing is written. */
+/* The position of the first pair with a key or a value that is too long, or 0. */
+static uint32_t
+find_refused_pair(const struct kv_limits *limits, const struct kv_arg *argv, uint32_t argc)
+{
+    for (uint32_t i = 1; i + 1 < argc; i += 2)
+        if (argv[i].count > limits->key_bytes_max || argv[i + 1].count > limits->value_bytes_max)
+            return i;
+    return 0;
+}
+
+bool
+kv_spread_is_refused(const struct kv_limits *limits, const struct kv_command *command,
+                     const struct kv_arg *argv, uint32_t argc)
+{
+    return command->key_step == 2 && (argc % 2 == 0 || find_refused_pair(limits, argv, argc));
+}
+
+/* The machine refuses an MSET as a whole for such a pair. It is therefore sent alone, and nothing
+ * is written. */
 static void
 keep_refused_pair(struct kv_spreading *spread, struct kv_arg pair[3])
 {
-    const struct kv_limits *limits = &spread->conn->face->options.limits;
-    for (uint32_t i = 1; i < spread->argc; i += 2) {
-        const struct kv_arg *argv = spread->argv;
-        if (argv[i].count <= limits->key_bytes_max && argv[i + 1].count <= limits->value_bytes_max)
-            continue;
-        pair[0] = argv[0];
-        pair[1] = argv[i];
-        pair[2] = argv[i + 1];
-        spread->argv = pair;
-        spread->argc = 3;
+    uint32_t at =
+        find_refused_pair(&spread->conn->face->options.limits, spread->argv, spread->argc);
+    if (at == 0)
         return;
-    }
+    pair[0] = spread->argv[0];
+    pair[1] = spread->argv[at];
+    pair[2] = spread->argv[at + 1];
+    spread->argv = pair;
+    spread->argc = 3;
 }
 
 static void
@@ -218,13 +264,6 @@ carry_out(struct kv_spreading *spread)
     uint64_t begun_ns = skein_now_ns(), timeout_ns = face->options.command_timeout_ns;
     bool read = spread->command->kind == KV_READ;
     int rc = face->reply_bytes > KV_FACE_REPLY_BYTES_MAX ? -SKEIN_EBUSY : 0;
-    if (spread->command->first_key) {
-        spread->call_of = mem_try_alloc(spread->argc * sizeof(*spread->call_of));
-        if (spread->call_of)
-            memset(spread->call_of, 0, spread->argc * sizeof(*spread->call_of));
-        else
-            rc = -SKEIN_ENOMEM;
-    }
     if (rc == 0) {
         struct kv_measure measure;
         kv_measure_begin(&measure, begun_ns);
@@ -237,18 +276,74 @@ carry_out(struct kv_spreading *spread)
     face->stats.batches += spread->count;
     face->stats.failed_batches += rc < 0 ? spread->count : 0;
     if (rc == 0)
-        kv_spread_reply(spread);
+        kv_spread_reply(spread, conn_buffer_out(conn));
     else
         kv_conn_error(conn_buffer_out(conn), rc, read, timeout_ns);
+}
+
+/* Redirected clients keep CROSSSLOT, and add up what each node says about all keys. */
+static bool
+wants_transaction(const struct kv_conn *conn, const struct kv_command *command,
+                  const struct kv_arg *argv, uint32_t argc)
+{
+    if (command->spread == KV_SPREAD_WALK)
+        return false;
+    if (command->spread == KV_SPREAD_REFUSED)
+        return !conn->wants_redirects ||
+               kv_layout_find(conn->face->layout, kv_route(command, argv, argc));
+    return command->kind == KV_WRITE || command->first_key || !kv_conn_wants_redirects(conn) ||
+           conn->asking;
+}
+
+/* False, without a reply, while the cluster has no transactions. */
+static bool
+transact(struct kv_conn *conn, const struct kv_command *command, const struct kv_arg *argv,
+         uint32_t argc)
+{
+    struct kv_face *face = conn->face;
+    struct wire_writer out = {0};
+    struct bytes reply = {0};
+    bool writes = command->kind == KV_WRITE, is_guarded = conn->watch != NULL;
+    struct kv_slots slots = kv_route(command, argv, argc);
+    kv_batch_begin(&out, &face->options.limits);
+    if (is_guarded)
+        kv_conn_guard(conn, &out, KV_SLOTS_ALL, KV_GUARD_LOOK);
+    if (writes)
+        kv_tracking_mark(conn, &out);
+    kv_conn_batch_add(conn, &out, kv_conn_context(conn), command, argv, argc);
+    struct bytes batch = bytes_copy(out.data, out.count);
+    wire_writer_deinit(&out);
+    face->waiting_count++;
+    int rc = face->reply_bytes > KV_FACE_REPLY_BYTES_MAX
+                 ? -SKEIN_EBUSY
+                 : kv_conn_submit(conn, kv_slots_join(slots, kv_conn_watched_slots(conn)), writes,
+                                  batch, &reply);
+    face->waiting_count--;
+    bytes_unref(&batch);
+    if (rc == -SKEIN_EMOVED)
+        return false;
+    face->stats.batches++;
+    face->stats.failed_batches += rc < 0;
+    if (rc == 0 && is_guarded)
+        kv_conn_take_guard(conn, &reply);
+    if (rc == 0)
+        conn_buffer_reply(conn, reply);
+    else
+        kv_conn_error(conn_buffer_out(conn), rc, !writes, face->options.command_timeout_ns);
+    return true;
 }
 
 void
 kv_conn_spread(struct kv_conn *conn, uint64_t session, uint64_t sequence,
                const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
-    struct kv_spreading spread = {conn, command, argv, argc, session, sequence};
+    struct kv_spreading spread = {
+        conn, command, argv, argc, session, sequence, kv_conn_context(conn)};
     struct kv_arg pair[3];
-    if (command->spread == KV_SPREAD_REFUSED) {
+    if (!session && wants_transaction(conn, command, argv, argc) &&
+        (command->script || kv_face_transacts(conn->face)) && transact(conn, command, argv, argc))
+        return;
+    if (command->spread == KV_SPREAD_REFUSED || (conn->watch && command->first_key)) {
         kv_reply_error(conn_buffer_out(conn), KV_REPLY_CROSSSLOT);
         return;
     }
@@ -259,10 +354,5 @@ kv_conn_spread(struct kv_conn *conn, uint64_t session, uint64_t sequence,
     if (command->key_step == 2)
         keep_refused_pair(&spread, pair);
     carry_out(&spread);
-    for (size_t i = 0; i < spread.count; i++) {
-        bytes_unref(&spread.calls[i].call.command);
-        bytes_unref(&spread.calls[i].call.reply);
-    }
-    mem_free(spread.calls);
-    mem_free(spread.call_of);
+    kv_spread_deinit(&spread);
 }

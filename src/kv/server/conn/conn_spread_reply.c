@@ -186,10 +186,9 @@ leave_out_followers(struct kv_spreading *spread)
 
 /* An error of one piece is the command's. */
 void
-kv_spread_reply(struct kv_spreading *spread)
+kv_spread_reply(struct kv_spreading *spread, struct wire_writer *out)
 {
     const struct kv_face_options *options = &spread->conn->face->options;
-    struct wire_writer *out = conn_buffer_out(spread->conn);
     bool read = spread->command->kind == KV_READ;
     uint64_t bytes = 0;
     size_t begun = out->count;
@@ -201,7 +200,8 @@ kv_spread_reply(struct kv_spreading *spread)
             return;
         }
     }
-    if (read && !spread->call_of && kv_conn_wants_redirects(spread->conn) && !spread->conn->asking)
+    if (read && !spread->layout && !spread->call_of && kv_conn_wants_redirects(spread->conn) &&
+        !spread->conn->asking)
         leave_out_followers(spread);
     if (bytes > options->limits.reply_bytes_max) {
         kv_reply_too_large(out, &options->limits);

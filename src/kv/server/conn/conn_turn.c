@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "kv/machine/exec.h"
+#include "kv/machine/share.h"
 #include "kv/server/conn.h"
 #include "kv/server/submit.h"
 #include "resp/resp_reply.h"
@@ -13,6 +13,7 @@ void
 kv_turn_begin(struct kv_turn *turn)
 {
     turn->count = turn->batch_count = 0;
+    turn->has_script = false;
     memset(turn->reads, 0, sizeof(turn->reads));
 }
 
@@ -22,10 +23,10 @@ is_read(const struct kv_turn *turn, uint32_t command)
     return turn->reads[command / 64] >> (command % 64) & 1;
 }
 
-/* ---- after a split ---- */
+/* ---- after a split, or a script that needs other partitions ---- */
 
 static void
-replay_commands(struct kv_conn *conn, struct kv_turn *turn, struct bytes batch)
+replay_commands(struct kv_conn *conn, struct kv_turn *turn, struct bytes batch, bool was_split)
 {
     struct kv_batch_reader reader;
     struct kv_arg *argv = NULL;
@@ -37,10 +38,11 @@ replay_commands(struct kv_conn *conn, struct kv_turn *turn, struct bytes batch)
         if (argv[0].count == 1 && argv[0].data[0] == KV_INTERNAL_ORIGIN)
             continue;
         if (argv[0].count == 1 && argv[0].data[0] == KV_INTERNAL_GUARD) {
-            kv_conn_assume_changed(conn);
+            if (was_split)
+                kv_conn_assume_changed(conn);
             continue;
         }
-        if (kv_turn_add(conn, turn, command, argv, argc) != KV_TURN_SEVERAL)
+        if (!command->script && kv_turn_add(conn, turn, command, argv, argc) != KV_TURN_SEVERAL)
             continue;
         (void)!kv_turn_end(conn, turn); /* only sending fails, and nothing is sent */
         kv_conn_spread(conn, 0, 0, command, argv, argc);
@@ -49,7 +51,7 @@ replay_commands(struct kv_conn *conn, struct kv_turn *turn, struct bytes batch)
     mem_free(argv);
 }
 
-/* The partition of @call has been split, and has applied nothing of it. Its commands are routed
+/* The partition of @call has refused it, and has applied nothing of it. Its commands are routed
  * again one by one, and their replies become those of the call. */
 static __attribute__((noinline)) void
 replay(struct kv_conn *conn, struct replica_call *call)
@@ -62,7 +64,8 @@ replay(struct kv_conn *conn, struct replica_call *call)
     conn->reply = (struct bytes){0};
     conn->replaying = true;
     kv_turn_begin(turn);
-    replay_commands(conn, turn, call->command);
+    replay_commands(conn, turn, call->command, call->status < 0);
+    bytes_unref(&call->reply);
     const struct wire_writer *replies = conn_buffer_out(conn);
     call->reply = bytes_copy(replies->data, replies->count);
     call->status = 0;
@@ -82,7 +85,7 @@ take(struct kv_conn *conn, struct kv_open_batch *batch, struct kv_call *out_call
 {
     struct wire_writer *data = &batch->data;
     if (batch->is_guarded)
-        kv_conn_guard(conn, data, KV_GUARD_LOOK);
+        kv_conn_guard(conn, data, batch->slots, KV_GUARD_LOOK);
     struct bytes_buf *buf = conn_buffer_command(conn, data->count);
     *out_call = (struct kv_call){.slots = batch->slots,
                                  .call = kv_conn_call(conn, batch->writes, (struct bytes){0})};
@@ -110,10 +113,11 @@ submit(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls, 
     face->waiting_count++;
     kv_submit_all(face, calls, turn->batch_count, begun_ns + face->options.command_timeout_ns);
     face->waiting_count--;
-    if (is_guarded && calls[0].call.status == 0)
+    bool is_elsewhere = turn->has_script && kv_reply_is_elsewhere(calls[0].call.reply);
+    if (is_guarded && calls[0].call.status == 0 && !is_elsewhere)
         kv_conn_unguard(conn, &calls[0].call.reply);
     for (uint32_t i = 0; i < turn->batch_count; i++)
-        if (calls[i].call.status == -SKEIN_EMOVED)
+        if (calls[i].call.status == -SKEIN_EMOVED || is_elsewhere)
             replay(conn, &calls[i].call);
     uint64_t ended_ns = skein_coarse_now_ns(), share_ns = (ended_ns - begun_ns) / turn->count;
     for (uint32_t i = 0; i < turn->count && !conn->replaying; i++)
@@ -208,8 +212,10 @@ static bool
 has_room(const struct kv_conn *conn, const struct kv_turn *turn, const struct kv_command *command,
          uint32_t at, size_t bytes)
 {
-    /* A message often announces the writes before it, which other partitions must then have. */
-    bool alone = conn->watch || command->publishes || command->internal;
+    /* A message often announces the writes before it, which other partitions must then have. A
+     * script may use their keys. */
+    bool alone = conn->watch || command->script || turn->has_script || command->publishes ||
+                 command->internal;
     if (turn->count == KV_CONN_BATCH_COMMANDS || (alone && turn->batch_count > (at != 0)))
         return false;
     return at ? conn->face->batches[at - 1].data.count + bytes <= KV_CONN_BATCH_BYTES
@@ -228,7 +234,7 @@ open_batch(struct kv_conn *conn, struct kv_turn *turn, const struct kv_part *par
     batch->is_guarded = kv_conn_watches(conn, part);
     kv_batch_begin(&batch->data, &face->options.limits);
     if (batch->is_guarded)
-        kv_conn_guard(conn, &batch->data, KV_GUARD_LOOK);
+        kv_conn_guard(conn, &batch->data, part->slots, KV_GUARD_LOOK);
     return face->batch_of_part[batch->part] = (uint8_t)turn->batch_count;
 }
 
@@ -271,6 +277,7 @@ kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
         kv_tracking_mark(conn, &batch->data);
     kv_conn_batch_add(conn, &batch->data, kv_conn_context(conn), command, argv, argc);
     batch->writes |= command->kind == KV_WRITE;
+    turn->has_script |= command->script;
     if (command->kind == KV_READ)
         turn->reads[turn->count / 64] |= UINT64_C(1) << (turn->count % 64);
     if (!conn->replaying)

@@ -7,7 +7,9 @@
 #include "kv/server/conn.h"
 #include "kv/machine/exec.h"
 #include "kv/server/local.h"
+#include "kv/server/submit.h"
 #include "skein/error.h"
+#include "skein/timer.h"
 
 /* A guard has two arguments for each. */
 #define KEYS_MAX (KV_ARGC_MAX / 4)
@@ -20,6 +22,7 @@
 
 struct watched {
     struct bytes key;
+    struct kv_slots slots;
     uint8_t digest[KV_DIGEST_BYTES + 1]; /* and the database */
 };
 
@@ -61,11 +64,13 @@ kv_conn_watched_slots(const struct kv_conn *conn)
     return conn->watch ? conn->watch->slots : KV_SLOTS_NONE;
 }
 
-/* If a split has separated the watched keys, no partition guards them, and EXEC is refused. */
 bool
 kv_conn_watches(const struct kv_conn *conn, const struct kv_part *part)
 {
-    return conn->watch && kv_slots_cover(part->slots, conn->watch->slots);
+    for (uint32_t i = 0; conn->watch && i < conn->watch->count; i++)
+        if (kv_slots_cover(part->slots, conn->watch->keys[i].slots))
+            return true;
+    return false;
 }
 
 void
@@ -75,18 +80,22 @@ kv_conn_assume_changed(struct kv_conn *conn)
 }
 
 void
-kv_conn_guard(const struct kv_conn *conn, struct wire_writer *batch, uint8_t mode)
+kv_conn_guard(const struct kv_conn *conn, struct wire_writer *batch, struct kv_slots slots,
+              uint8_t mode)
 {
     const struct kv_conn_watch *watch = conn->watch;
     struct kv_arg *argv = mem_alloc((2 + 2 * (size_t)watch->count) * sizeof(*argv));
+    uint32_t argc = 2;
     argv[0] = guard_name;
     argv[1] = (struct kv_arg){&mode, 1};
     for (uint32_t i = 0; i < watch->count; i++) {
-        argv[2 + 2 * i] = (struct kv_arg){watch->keys[i].key.data, watch->keys[i].key.count};
         const uint8_t *digest = watch->keys[i].digest;
-        argv[3 + 2 * i] = (struct kv_arg){digest, KV_DIGEST_BYTES + (digest[KV_DIGEST_BYTES] != 0)};
+        if (!kv_slots_cover(slots, watch->keys[i].slots))
+            continue;
+        argv[argc++] = (struct kv_arg){watch->keys[i].key.data, watch->keys[i].key.count};
+        argv[argc++] = (struct kv_arg){digest, KV_DIGEST_BYTES + (digest[KV_DIGEST_BYTES] != 0)};
     }
-    kv_batch_add(batch, argv, 2 + 2 * watch->count);
+    kv_batch_add(batch, argv, argc);
     mem_free(argv);
 }
 
@@ -107,14 +116,21 @@ kv_conn_unguard(struct kv_conn *conn, struct bytes *reply)
     reply->count -= 2 * ANSWER_BYTES;
 }
 
+void
+kv_conn_take_guard(struct kv_conn *conn, struct bytes *reply)
+{
+    if (reply->count < ANSWER_BYTES)
+        return;
+    conn->watch->changed |= !is_same(reply->data);
+    reply->data += ANSWER_BYTES;
+    reply->count -= ANSWER_BYTES;
+}
+
 bool
 kv_conn_exec_stopped(struct kv_conn *conn, struct bytes *reply)
 {
-    if (reply && reply->count >= ANSWER_BYTES) {
-        conn->watch->changed |= !is_same(reply->data);
-        reply->data += ANSWER_BYTES;
-        reply->count -= ANSWER_BYTES;
-    }
+    if (reply)
+        kv_conn_take_guard(conn, reply);
     if (!conn->watch->changed)
         return false;
     wire_put_raw(conn_buffer_out(conn), "*-1\r\n", 5);
@@ -161,6 +177,8 @@ remember(struct kv_conn *conn, struct kv_arg key, const uint8_t *digest)
     struct watched *one = &watch->keys[watch->count];
     *slot = ++watch->count;
     one->key = bytes_copy(key.data, key.count);
+    one->slots = kv_slots_of(key);
+    watch->slots = kv_slots_join(watch->slots, one->slots);
     memcpy(one->digest, digest, KV_DIGEST_BYTES);
     one->digest[KV_DIGEST_BYTES] = conn->db;
     watch->bytes += key.count + KEY_FRAME_BYTES;
@@ -177,34 +195,80 @@ is_extended(const struct kv_face *face, struct kv_slots slots)
     return kv_machine_keys(replica_machine(kv_face_group(face, id)))->extended;
 }
 
-/* Their digests as they are now, in one query. */
-static int
-ask(struct kv_conn *conn, struct kv_slots slots, const struct kv_arg *keys, uint32_t count,
-    struct bytes *out_reply)
+/* The query for the digests of those of @keys that are in @slots. Its command is empty if none is.
+ */
+static struct kv_call
+call_for(struct kv_conn *conn, struct kv_slots slots, const struct kv_arg *keys,
+         const uint16_t *key_slots, uint32_t count, struct kv_arg *argv)
 {
     static const uint8_t mode = KV_GUARD_DIGEST;
-    struct kv_arg *argv = mem_alloc((2 + (size_t)count) * sizeof(*argv));
     struct wire_writer out = {0};
+    uint32_t argc = 2;
     argv[0] = guard_name;
     argv[1] = (struct kv_arg){&mode, 1};
-    memcpy(argv + 2, keys, count * sizeof(*keys));
+    for (uint32_t i = 0; i < count; i++)
+        if (slots.first <= key_slots[i] && key_slots[i] <= slots.last)
+            argv[argc++] = keys[i];
+    if (argc == 2)
+        return (struct kv_call){slots};
     kv_batch_begin(&out, &conn->face->options.limits);
-    kv_batch_add_in(&out, kv_conn_context(conn), argv, 2 + count);
-    mem_free(argv);
+    kv_batch_add_in(&out, kv_conn_context(conn), argv, argc);
     /* Keys get versions once a batch of this edition has been applied, so the first WATCH is one.
      */
     bool extends =
         kv_face_edition(conn->face) >= KV_EDITION_TYPES && !is_extended(conn->face, slots);
     if (extends)
         kv_batch_require(&out, KV_EDITION_TYPES);
-    struct bytes batch = bytes_copy(out.data, out.count);
+    struct kv_call call = {slots, kv_conn_call(conn, extends, bytes_copy(out.data, out.count))};
     wire_writer_deinit(&out);
-    int rc = kv_conn_submit(conn, slots, extends, batch, out_reply);
-    bytes_unref(&batch);
-    if (rc == 0 && out_reply->count < count * DIGEST_REPLY_BYTES) {
-        bytes_unref(out_reply);
-        rc = -SKEIN_ENOLEADER; /* another node's mistake */
+    return call;
+}
+
+/* The reply ends with the digests of the call's keys, in their order. */
+static int
+take_digests(const struct kv_call *call, const uint16_t *key_slots, uint32_t count,
+             uint8_t (*out_digests)[KV_DIGEST_BYTES])
+{
+    size_t end = call->call.reply.count;
+    if (call->call.status < 0)
+        return call->call.status;
+    for (uint32_t i = count; i-- > 0;) {
+        if (key_slots[i] < call->slots.first || key_slots[i] > call->slots.last)
+            continue;
+        if (end < DIGEST_REPLY_BYTES)
+            return -SKEIN_ENOLEADER; /* another node's mistake */
+        end -= DIGEST_REPLY_BYTES;
+        memcpy(out_digests[i], call->call.reply.data + end + 5, KV_DIGEST_BYTES);
     }
+    return 0;
+}
+
+/* Their digests as they are now, in one query for each partition. They need no common instant. */
+static int
+ask(struct kv_conn *conn, const struct kv_arg *keys, uint32_t count, uint64_t deadline_ns,
+    uint8_t (*out_digests)[KV_DIGEST_BYTES])
+{
+    const struct kv_layout *layout = conn->face->layout;
+    struct kv_arg *argv = mem_alloc((2 + (size_t)count) * sizeof(*argv));
+    uint16_t *key_slots = mem_alloc(count * sizeof(*key_slots));
+    struct kv_call *calls = mem_alloc(layout->count * sizeof(*calls));
+    uint32_t call_count = 0;
+    int rc = 0;
+    for (uint32_t i = 0; i < count; i++)
+        key_slots[i] = kv_slots_of(keys[i]).first;
+    for (uint32_t i = 0; i < layout->count; i++) {
+        calls[call_count] = call_for(conn, layout->parts[i].slots, keys, key_slots, count, argv);
+        call_count += calls[call_count].call.command.count > 0;
+    }
+    kv_submit_all(conn->face, calls, call_count, deadline_ns);
+    for (uint32_t i = 0; i < call_count; i++) {
+        rc = rc < 0 ? rc : take_digests(&calls[i], key_slots, count, out_digests);
+        bytes_unref(&calls[i].call.command);
+        bytes_unref(&calls[i].call.reply);
+    }
+    mem_free(calls);
+    mem_free(key_slots);
+    mem_free(argv);
     return rc;
 }
 
@@ -238,12 +302,11 @@ has_room(struct kv_conn *conn, const struct kv_arg *keys, uint32_t count)
 void
 kv_conn_watch(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
 {
-    struct bytes reply = {0};
     uint32_t count = argc - 1;
     struct kv_slots slots = kv_conn_watched_slots(conn);
     for (uint32_t i = 1; i < argc; i++)
         slots = kv_slots_join(slots, kv_slots_of(argv[i]));
-    bool apart = !kv_layout_find(conn->face->layout, slots);
+    bool apart = !kv_layout_find(conn->face->layout, slots) && !kv_conn_may_span(conn);
     if (conn->multi.open || apart) {
         kv_reply_error(conn_buffer_out(conn), conn->multi.open
                                                   ? "ERR WATCH inside MULTI is not allowed"
@@ -253,19 +316,25 @@ kv_conn_watch(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     const struct kv_arg guard = {(const uint8_t *)"", 1};
     if (!has_room(conn, argv + 1, count) || kv_conn_too_new(conn, &guard, 1))
         return;
-    int rc = ask(conn, slots, argv + 1, count, &reply);
-    if (rc < 0) {
-        kv_conn_error(conn_buffer_out(conn), rc, true, conn->face->options.command_timeout_ns);
-        return;
-    }
-    if (!conn->watch)
+    uint8_t(*digests)[KV_DIGEST_BYTES] = mem_alloc((size_t)count * KV_DIGEST_BYTES);
+    uint64_t begun_ns = skein_coarse_now_ns(), timeout_ns = conn->face->options.command_timeout_ns;
+    int rc;
+    /* After a split the layout is newer, so this ends. */
+    while ((rc = ask(conn, argv + 1, count, begun_ns + timeout_ns, digests)) == -SKEIN_EMOVED &&
+           conn->face->partitions)
+        continue;
+    kv_face_metrics_batch(conn->face, false, skein_coarse_now_ns() - begun_ns);
+    if (rc == 0 && !conn->watch) {
         conn->watch = mem_zalloc(sizeof(*conn->watch));
-    conn->watch->slots = slots;
-    const uint8_t *digests = reply.data + reply.count - count * DIGEST_REPLY_BYTES;
-    for (uint32_t i = 0; i < count; i++)
-        remember(conn, argv[1 + i], digests + i * DIGEST_REPLY_BYTES + 5);
-    bytes_unref(&reply);
-    kv_reply_simple(conn_buffer_out(conn), "OK");
+        conn->watch->slots = KV_SLOTS_NONE;
+    }
+    for (uint32_t i = 0; i < count && rc == 0; i++)
+        remember(conn, argv[1 + i], digests[i]);
+    mem_free(digests);
+    if (rc < 0)
+        kv_conn_error(conn_buffer_out(conn), rc, true, timeout_ns);
+    else
+        kv_reply_simple(conn_buffer_out(conn), "OK");
 }
 
 void

@@ -7,10 +7,11 @@
 
 /*
  * A command for several partitions (enum kv_spread, kv/command/command.h). conn_spread.c divides
- * and submits it, and conn_spread_reply.c makes one reply of those of its pieces.
+ * it, and conn_spread_reply.c makes one reply of those of its pieces.
  *
- * A piece whose partition was split meanwhile keeps the status -SKEIN_EMOVED, and is replaced by
- * further pieces.
+ * The pieces are a transaction's (kv/server/txn.h). Only SCAN's, and all while the cluster has no
+ * transactions, are submitted each for itself. Such a piece whose partition was split meanwhile
+ * keeps the status -SKEIN_EMOVED, and is replaced by further pieces.
  *
  * SCAN's cursor is a number of a root group, times 2^48, plus a hash. Without a map it visits one
  * group after another. With a map it visits all partitions in step, in the order of the hash, so
@@ -22,6 +23,8 @@ struct kv_spreading {
     const struct kv_arg *argv;
     uint32_t argc;
     uint64_t session, sequence;
+    struct kv_context context;
+    const struct kv_layout *layout; /* of a transaction; NULL: the face's, as it changes */
     struct kv_call *calls;
     size_t count, capacity;
     uint32_t *call_of; /* for each argument that is a key: 1 + the number of its call */
@@ -35,7 +38,13 @@ kv_spread_counts(const struct kv_call *call)
     return call->call.status != -SKEIN_EMOVED;
 }
 
+/* kv_spread_is_refused - whether it is an MSET that the machine refuses as a whole. */
+bool kv_spread_is_refused(const struct kv_limits *limits, const struct kv_command *command,
+                          const struct kv_arg *argv, uint32_t argc);
+/* kv_spread_divide - make the calls, each a batch of one command. 0 or -SKEIN_ENOMEM. */
+int kv_spread_divide(struct kv_spreading *spread) SKEIN_MUST_CHECK;
 /* kv_spread_reply - append the reply. Every call that counts has succeeded. */
-void kv_spread_reply(struct kv_spreading *spread);
+void kv_spread_reply(struct kv_spreading *spread, struct wire_writer *out);
+void kv_spread_deinit(struct kv_spreading *spread);
 
 #endif

@@ -1,0 +1,70 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cluster/partition/router.h"
+
+#include "base/mem.h"
+#include "cluster/partition/node.h"
+#include "skein/error.h"
+
+void
+partition_call_each(struct partition_shard *shard, struct txn_call *calls, uint32_t count,
+                    uint64_t deadline_ns)
+{
+    struct partition_call *own = mem_alloc(count * sizeof(*own));
+    for (uint32_t i = 0; i < count; i++)
+        own[i] = (struct partition_call){PARTITION_SUBMIT, calls[i].partition, 0, calls[i].call};
+    partition_call_all(shard, own, count, deadline_ns);
+    for (uint32_t i = 0; i < count; i++)
+        calls[i].call = own[i].call;
+    mem_free(own);
+}
+
+/* A partition that the root lacks belongs to a map that has not come yet. */
+static void
+call_groups(struct replica *root, struct txn_call *calls, uint32_t count, uint64_t deadline_ns)
+{
+    struct replica_call *own = mem_alloc(count * sizeof(*own));
+    bool has_all = root != NULL;
+    for (uint32_t i = 0; i < count && has_all; i++) {
+        own[i] = calls[i].call;
+        has_all = (own[i].replica = replica_group(root, calls[i].partition)) != NULL;
+    }
+    if (has_all)
+        replica_submit_any(own, count, deadline_ns);
+    for (uint32_t i = 0; i < count; i++) {
+        calls[i].call.status = has_all ? own[i].status : -SKEIN_EMOVED;
+        calls[i].call.reply = has_all ? own[i].reply : (struct bytes){0};
+    }
+    mem_free(own);
+}
+
+static struct partition_router *
+router_of(struct txn_coordinator *coordinator)
+{
+    return BASE_CONTAINER_OF(coordinator, struct partition_router, coordinator);
+}
+
+static void
+call_all(struct txn_coordinator *coordinator, struct txn_call *calls, uint32_t count,
+         uint64_t deadline_ns)
+{
+    const struct partition_router *router = router_of(coordinator);
+    if (router->shard && partition_shard_map(router->shard))
+        partition_call_each(router->shard, calls, count, deadline_ns);
+    else
+        call_groups(router->root, calls, count, deadline_ns);
+}
+
+static int
+await_map(struct txn_coordinator *coordinator, uint64_t deadline_ns)
+{
+    struct partition_shard *shard = router_of(coordinator)->shard;
+    const struct partition_map *map = shard ? partition_shard_map(shard) : NULL;
+    return shard ? partition_await_map(shard, map ? map->epoch : 0, deadline_ns) : -SKEIN_ENOLEADER;
+}
+
+void
+partition_router_init(struct partition_router *router, struct partition_shard *shard,
+                      struct replica *root)
+{
+    *router = (struct partition_router){{call_all, await_map}, shard, root};
+}

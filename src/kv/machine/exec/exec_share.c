@@ -1,0 +1,279 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What a transaction's coordinator reads from a partition, and writes to it (kv/machine/share.h).
+ */
+#include "base/mem.h"
+#include "kv/machine/overlay.h"
+#include "kv/machine/page.h"
+#include "kv/machine/share.h"
+#include "replica/locks/protocol.h"
+
+/* No function library has a row of this name (kv/machine/libraries.h). */
+static const struct kv_arg mark_name = {(const uint8_t *)"t", 1};
+
+static uint64_t
+fold(uint64_t sum, uint64_t value)
+{
+    return kv_keyspace_mix(sum ^ value) + 1;
+}
+
+/* A key that was absent twice has been so throughout if nothing like it was removed in between.
+ * A keyspace that is not extended has no versions, so there any write counts. */
+static uint64_t
+stamp_of(struct keyspace *keys, struct kv_arg key, struct keyspace_entry *out_entry)
+{
+    uint64_t stamp = fold(keys->dbs[keys->db].space, keys->extended ? 0 : keys->command_count);
+    *out_entry = (struct keyspace_entry){0};
+    bool is_stored = kv_row_read_key(keys, key, out_entry);
+    stamp = fold(stamp, out_entry->version);
+    if (is_stored && !kv_row_is_expired(keys, out_entry->expiry_ms))
+        return stamp & ~UINT64_C(1);
+    kv_keyspace_entry_deinit(out_entry);
+    return fold(fold(stamp, keys->expired_total), kv_keyspace_last_deletion(keys, key)) | 1;
+}
+
+static uint64_t
+stamp_of_all(struct keyspace *keys)
+{
+    uint64_t stamp = fold(kv_keyspace_count(keys), keys->extended ? 0 : keys->command_count);
+    stamp = fold(fold(stamp, keys->dbs[keys->db].key_count), keys->expired_total);
+    for (size_t i = 0; i < KEYSPACE_DELETIONS; i++)
+        stamp = fold(stamp, keys->deletions[i].version);
+    return stamp & ~UINT64_C(1);
+}
+
+/* With @out_rows also their rows, as far as a reply can hold them. */
+static void
+put_stamps(struct keyspace *keys, const struct kv_arg *names, uint32_t count,
+           struct wire_writer *out, struct wire_writer *out_rows)
+{
+    struct keyspace_entry entry;
+    wire_put_u32(out, count);
+    for (uint32_t i = 0; i < count; i++) {
+        wire_put_u64(out, stamp_of(keys, names[i], &entry));
+        if (out_rows && out_rows->count <= KV_SHARE_BYTES_MAX)
+            txn_put_list(out_rows, entry.held.data, entry.held.count);
+        kv_keyspace_entry_deinit(&entry);
+    }
+}
+
+static void
+put_page(struct wire_writer *out, uint64_t number, struct bytes page)
+{
+    wire_put_u64(out, number);
+    txn_put_list(out, page.data, page.count);
+}
+
+static void
+put_pages(struct keyspace *keys, struct kv_arg key, struct kv_arg request, struct wire_writer *out)
+{
+    struct wire_reader in = wire_reader_of(request.data, request.count);
+    struct keyspace_entry entry = {0};
+    struct bytes row, page = {0};
+    uint8_t name[ROW_PAGE_KEY_BYTES];
+    uint64_t version = wire_get_u64(&in), wanted = wire_get_u64(&in), from = wire_get_u64(&in);
+    uint64_t bytes_max = wire_get_u64(&in), next = 0;
+    uint64_t id = kv_row_read_key(keys, key, &entry) && entry.version == version
+                      ? kv_tree_id(entry.type, (struct kv_arg){entry.value, entry.value_bytes})
+                      : 0;
+    kv_keyspace_entry_deinit(&entry);
+    if (id == 0 || !wire_done(&in))
+        return;
+    size_t start = out->count;
+    wire_put_u64(out, 0);
+    page_row_key(name, id, wanted);
+    if (kv_row_get(keys, name, sizeof(name), &page))
+        put_page(out, wanted, page);
+    bytes_unref(&page);
+    page_row_key(name, id, from);
+    struct store_cursor *cursor =
+        keys->table->ops->cursor_open(keys->table, NULL, name, sizeof(name));
+    for (size_t begun = out->count;
+         kv_row_next(keys, cursor, (struct kv_arg){name, 1 + ROW_ID_BYTES}, &row, &page);) {
+        uint64_t number = kv_load_big_endian(row.data + 1 + ROW_ID_BYTES, ROW_ID_BYTES);
+        if (number > 0 && (out->count - begun >= bytes_max || out->count > KV_SHARE_BYTES_MAX)) {
+            next = number;
+            break;
+        }
+        put_page(out, number, page);
+    }
+    keys->table->ops->cursor_close(cursor);
+    wire_store(out->data + start, next, 8);
+}
+
+static void
+put_meta_row(void *out, struct kv_arg name, struct kv_arg value)
+{
+    txn_put_list(out, name.data, name.count);
+    txn_put_list(out, value.data, value.count);
+}
+
+static void
+put_meta(struct keyspace *keys, const struct kv_arg *name, struct wire_writer *out)
+{
+    struct bytes value = {0};
+    if (!name)
+        kv_keyspace_meta_each(keys, (struct kv_arg){0}, put_meta_row, out);
+    else if (name->count <= KV_KEY_BYTES_MAX && kv_keyspace_meta_get(keys, *name, &value))
+        put_meta_row(out, *name, (struct kv_arg){value.data, value.count});
+    bytes_unref(&value);
+}
+
+KV_EXEC_COMMAND(share)
+{
+    struct keyspace *keys = exec->keys;
+    struct wire_writer out = {0}, rest = {0};
+    struct bytes mark = {0};
+    uint8_t op = argv[1].count == 1 ? argv[1].data[0] : UINT8_MAX;
+    if (!exec->out)
+        return;
+    (void)kv_keyspace_meta_get(keys, mark_name, &mark);
+    wire_put_u8(&out, keys->extended);
+    wire_put_u64(&out, mark.count == 8 ? wire_load(mark.data, 8) : 0);
+    bytes_unref(&mark);
+    if (op == KV_SHARE_KEYS) {
+        wire_put_u64(&rest, keys->time_ms);
+        wire_put_u64(&rest, kv_keyspace_now_ms(keys));
+    }
+    if (op == KV_SHARE_KEYS || op == KV_SHARE_STAMPS)
+        put_stamps(keys, argv + 2, argc - 2, &out, op == KV_SHARE_KEYS ? &rest : NULL);
+    else
+        wire_put_u32(&out, op == KV_SHARE_STAMP_ALL);
+    if (op == KV_SHARE_STAMP_ALL)
+        wire_put_u64(&out, stamp_of_all(keys));
+    else if (op == KV_SHARE_PAGES && argc == 4)
+        put_pages(keys, argv[2], argv[3], &rest);
+    else if (op == KV_SHARE_META)
+        put_meta(keys, argc > 2 ? &argv[2] : NULL, &rest);
+    if (rest.count > 0 && exec->out->count + rest.count > KV_SHARE_BYTES_MAX) {
+        kv_exec_error(exec, "TOOBIG");
+    } else {
+        wire_put_raw(&out, rest.data, rest.count);
+        kv_reply_bulk(exec->out, out.data, out.count);
+    }
+    wire_writer_deinit(&out);
+    wire_writer_deinit(&rest);
+}
+
+/* ---- installing ---- */
+
+static void
+install_pages(struct keyspace *keys, uint64_t id, struct kv_arg pages)
+{
+    struct wire_reader in = wire_reader_of(pages.data, pages.count);
+    uint8_t name[ROW_PAGE_KEY_BYTES];
+    while (wire_left(&in) > 0 && !in.failed) {
+        page_row_key(name, id, wire_get_u64(&in));
+        bool exists = wire_get_u8(&in);
+        struct bytes page = txn_get_list(&in);
+        keys->new_page_count++;
+        /* A page may have come and gone within the transaction. */
+        if (!exists && !in.failed)
+            kv_row_note(keys, keys->table->ops->remove(keys->table, name, sizeof(name)));
+        else if (!in.failed && kv_tree_page_ok(page_view(page)))
+            kv_row_put(keys, name, sizeof(name), page);
+    }
+}
+
+/* key head value pages */
+static void
+install_value(struct keyspace *keys, const struct kv_arg *argv)
+{
+    struct keyspace_entry old = {0};
+    struct wire_reader in = wire_reader_of(argv[1].data, argv[1].count);
+    uint8_t type = wire_get_u8(&in);
+    const struct keyspace_entry entry = {.value = argv[2].data,
+                                         .value_bytes = argv[2].count,
+                                         .expiry_ms = wire_get_u64(&in) & ~ROW_TYPED,
+                                         .type = type};
+    bool keeps_pages = wire_get_u8(&in);
+    if (!wire_done(&in) || type == KV_NONE || type > KV_STREAM ||
+        (type != KV_STRING && !kv_tree_root_ok(&entry)))
+        return;
+    if (kv_tree_id(entry.type, argv[2]) == 0) {
+        kv_keyspace_update(keys, argv[0], &old, entry.type, argv[2], (struct kv_arg){0},
+                           entry.expiry_ms);
+        return;
+    }
+    /* The key's lock has kept the old value, even if it has expired since. */
+    uint64_t id = !keeps_pages ? ++keys->object_count
+                  : kv_row_read_key(keys, argv[0], &old)
+                      ? kv_tree_id(old.type, (struct kv_arg){old.value, old.value_bytes})
+                      : 0;
+    uint8_t *value = mem_alloc(argv[2].count);
+    memcpy(value, argv[2].data, argv[2].count);
+    if (id) {
+        kv_tree_set_id(value, id);
+        install_pages(keys, id, argv[3]);
+        kv_keyspace_update(keys, argv[0], &old, entry.type, (struct kv_arg){value, argv[2].count},
+                           (struct kv_arg){0}, entry.expiry_ms);
+    }
+    mem_free(value);
+    kv_keyspace_entry_deinit(&old);
+}
+
+KV_EXEC_COMMAND(install)
+{
+    struct keyspace *keys = exec->keys;
+    uint8_t op = argv[1].count == 1 ? argv[1].data[0] : UINT8_MAX, mark[8];
+    if (argc > 2 && argv[2].count > KV_KEY_BYTES_MAX)
+        return;
+    if (op == KV_INSTALL_PUT && argc == 6) {
+        install_value(keys, argv + 2);
+    } else if (op == KV_INSTALL_DELETE && argc == 3) {
+        (void)kv_keyspace_remove(keys, argv[2]);
+    } else if (op == KV_INSTALL_EVENT && argc == 4) {
+        if (argv[3].count > 1 && argv[3].data[argv[3].count - 1] == 0)
+            kv_keyspace_event(keys, (char)argv[3].data[0], (const char *)argv[3].data + 1, argv[2]);
+    } else if (op == KV_INSTALL_MARK) {
+        wire_store(mark, keys->command_count + 1, sizeof(mark));
+        kv_keyspace_meta_put(keys, mark_name, (struct kv_arg){mark, sizeof(mark)});
+    }
+}
+
+/* ---- trying ---- */
+
+static void
+run_on(struct keyspace *copy, struct kv_exec *outer, struct kv_batch_reader *reader)
+{
+    struct kv_arg *argv = NULL;
+    size_t capacity = 0;
+    uint32_t argc;
+    while (kv_batch_next(reader, &argv, &capacity, &argc) == 0) {
+        const struct kv_command *command = kv_data_command_find(argv[0]);
+        struct kv_exec exec = {.keys = copy,
+                               .limits = outer->limits,
+                               .edition = outer->edition,
+                               .out = reader->left == 0 ? outer->out : NULL,
+                               .out_bytes_max = outer->out_bytes_max,
+                               .resp3 = reader->context.resp3,
+                               .rules = reader->context.rules};
+        copy->db = reader->context.db;
+        if (command && !command->script && command->exec != kv_exec_cmd_try &&
+            kv_command_arity_ok(command, argc))
+            kv_exec_run(&exec, command, argv, argc);
+    }
+    mem_free(argv);
+}
+
+KV_EXEC_COMMAND(try)
+{
+    struct keyspace *keys = exec->keys;
+    struct kv_batch_reader reader;
+    if (!exec->out || !keys->table->ops->edit ||
+        kv_batch_open(&reader, bytes_borrow(argv[1].data, argv[1].count)) < 0)
+        return;
+    struct keyspace *copy = mem_alloc(sizeof(*copy));
+    *copy = *keys;
+    copy->extended = true;
+    copy->listener = (struct keyspace_listener){0};
+    copy->observer = NULL;
+    copy->usage = NULL;
+    copy->expires_soon = NULL;
+    if (kv_overlay_open(&copy->table, keys->table) < 0)
+        mem_exhausted("no memory to try a transaction");
+    run_on(copy, exec, &reader);
+    kv_row_note(keys, copy->failure);
+    keys->drawn = copy->drawn;
+    copy->table->ops->close(copy->table);
+    mem_free(copy);
+}

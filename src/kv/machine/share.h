@@ -1,0 +1,84 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_SHARE_H
+#define KV_SHARE_H
+
+#include "kv/machine/exec.h"
+
+/*
+ * The machine's share in transactions across partitions (docs/design/0049-transactions.md). The
+ * first argument of two of these internal commands is one byte that selects the operation. Lists
+ * are those of replica/locks/protocol.h.
+ *
+ * KV_INTERNAL_SHARE replies with one bulk string, or an error if that would be too long:
+ *
+ *   u8 extended | u64 mark | u32 count x u64 stamp | what the operation adds
+ *
+ * A stamp changes whenever its key does, and is odd if the key is absent. The mark changes with
+ * each transaction that locks the whole partition.
+ *
+ *   STAMPS key ...      adds nothing
+ *   STAMP_ALL           one stamp, which changes when a key of the database comes or goes
+ *   KEYS key ...        u64 log time | u64 the present | for each a list: its row, or nothing
+ *   PAGES key request   u64 the number at which the sweep goes on, or 0 | (u64 number | list)*;
+ *                       nothing if the key has changed
+ *                       request: u64 its version | u64 wanted number | u64 sweep from | u64 bytes
+ *   META [name]         (list: name | list: value)*, for one row that is no key or for all
+ *
+ * KV_INTERNAL_INSTALL writes what the coordinator has computed, and has no reply.
+ *
+ *   PUT key head value pages   head: u8 type | u64 expiry | u8 keeps the old value's other pages
+ *                              pages: (u64 number | u8 exists | list)*
+ *   DELETE key
+ *   EVENT key text             its letter, its name and a zero byte
+ *   MARK
+ *
+ * KV_INTERNAL_TRY batch runs the batch on a copy of the keyspace, and replies as its last command.
+ */
+
+enum kv_share_op {
+    KV_SHARE_STAMPS,
+    KV_SHARE_STAMP_ALL,
+    KV_SHARE_KEYS,
+    KV_SHARE_PAGES,
+    KV_SHARE_META
+};
+enum kv_install_op { KV_INSTALL_PUT, KV_INSTALL_DELETE, KV_INSTALL_EVENT, KV_INSTALL_MARK };
+
+#define KV_SHARE_REQUEST_BYTES 32u
+#define KV_INSTALL_HEAD_BYTES 10u
+#define KV_SHARE_BYTES_MAX ((size_t)48 << 20)
+
+/* A lock that no key has, so it conflicts only with a lock on the whole partition. */
+#define KV_LOCK_NO_KEY UINT64_C(2)
+
+/*
+ * The reply to each command of a batch in which a script needs a key of another partition, or one
+ * that is locked. Nothing of the batch was applied. A node that knows transactions runs it as one.
+ */
+#define KV_REPLY_ELSEWHERE                                                                    \
+    "-ERR Script attempted to access a key of another Raft group than its KEYS; nothing was " \
+    "applied\r\n"
+
+static inline bool
+kv_reply_is_elsewhere(struct bytes reply)
+{
+    return reply.count >= sizeof(KV_REPLY_ELSEWHERE) - 1 && reply.data[0] == '-' &&
+           memcmp(reply.data, KV_REPLY_ELSEWHERE, sizeof(KV_REPLY_ELSEWHERE) - 1) == 0;
+}
+
+/* kv_reply_elsewhere - append that reply for all commands of @batch. */
+void kv_reply_elsewhere(struct wire_writer *out, struct bytes batch);
+
+/* kv_command_each_lock - the locks that a command of a valid arity needs, until @visit returns
+ * something other than 0. Returns that. */
+typedef uint64_t kv_lock_fn(void *owner, uint64_t hash, bool is_exclusive);
+uint64_t kv_command_each_lock(const struct kv_command *command, const struct kv_arg *argv,
+                              uint32_t argc, kv_lock_fn *visit, void *owner);
+/* kv_command_blocker - as txn_locks_blocker, for all of those. */
+uint64_t kv_command_blocker(const struct txn_locks *locks, const struct kv_command *command,
+                            const struct kv_arg *argv, uint32_t argc);
+/* kv_machine_blocker - replica_machine_ops.blocker. */
+uint64_t kv_machine_blocker(void *opaque, const struct txn_locks *locks, struct bytes batch,
+                            bool writes);
+
+#endif

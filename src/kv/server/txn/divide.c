@@ -1,0 +1,202 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A batch of which each partition executes its share (kv/server/txn/attempt.h). */
+#include "base/mem.h"
+#include "kv/server/conn/spread.h"
+#include "kv/server/txn/attempt.h"
+
+/* Where a command's reply comes from. */
+struct source {
+    struct kv_share *share;      /* of a command for one partition */
+    struct kv_spreading *spread; /* of any other */
+};
+
+struct division {
+    struct kv_attempt *attempt;
+    struct source *sources;
+    size_t count, capacity;
+    struct kv_arg *argv; /* of a piece */
+    size_t argv_capacity;
+};
+
+/* The batch is this node's own, so its commands are known and have valid arities. */
+bool
+kv_attempt_is_divisible(const struct kv_attempt *attempt)
+{
+    struct kv_batch_reader reader;
+    struct kv_arg *argv = NULL;
+    size_t capacity = 0;
+    uint32_t argc;
+    /* A session must have the reply before the commit. */
+    bool is_divisible =
+        !attempt->call->session && kv_batch_open(&reader, attempt->call->command) == 0;
+    while (is_divisible && kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
+        const struct kv_command *command = kv_data_command_find(argv[0]);
+        is_divisible = !command->script && command->exec != kv_exec_cmd_waiter &&
+                       (command->spread != KV_SPREAD_REFUSED ||
+                        kv_layout_find(attempt->layout, kv_route(command, argv, argc)));
+    }
+    mem_free(argv);
+    return is_divisible;
+}
+
+/* SORT may read keys that it does not name, and has no stamps for them. */
+static void
+add_check(struct kv_attempt *attempt, struct kv_share *share, uint8_t db,
+          const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+{
+    struct kv_key_range keys = kv_command_keys(command, argv, argc);
+    uint32_t count = kv_key_count(keys);
+    struct kv_arg *names = mem_alloc((count + (size_t)1) * sizeof(*names));
+    for (uint32_t n = 0; n < count; n++)
+        names[n] = argv[kv_key_at(keys, n)];
+    kv_attempt_add(attempt, &share->checks, db, KV_INTERNAL_SHARE,
+                   kv_command_has_keys(command) ? KV_SHARE_STAMPS : KV_SHARE_STAMP_ALL, names,
+                   count);
+    attempt->txn->locks_first |= argc > 3 && strncmp(command->name, "sort", 4) == 0;
+    mem_free(names);
+}
+
+static void
+add_command(struct kv_attempt *attempt, struct kv_share *share, struct kv_context context,
+            const struct kv_arg *argv, uint32_t argc)
+{
+    const struct kv_command *command = kv_data_command_find(argv[0]);
+    kv_attempt_want(attempt, share, command, argv, argc);
+    kv_batch_add_in(attempt->writes ? kv_attempt_writes(attempt, share)
+                                    : kv_attempt_begin(attempt, &share->query),
+                    context, argv, argc);
+    if (!attempt->writes)
+        add_check(attempt, share, context.db, command, argv, argc);
+}
+
+static int
+add_pieces(struct division *division, struct kv_spreading *spread)
+{
+    struct kv_attempt *attempt = division->attempt;
+    struct kv_batch_reader reader;
+    uint32_t argc;
+    int rc = kv_spread_divide(spread);
+    for (size_t i = 0; i < spread->count && rc == 0; i++) {
+        const struct kv_call *piece = &spread->calls[i];
+        const struct kv_part *part = kv_layout_find(attempt->layout, piece->slots);
+        if ((rc = kv_batch_open(&reader, piece->call.command)) == 0 &&
+            (rc = kv_batch_next(&reader, &division->argv, &division->argv_capacity, &argc)) == 0)
+            add_command(attempt, kv_attempt_share(attempt, part), spread->context, division->argv,
+                        argc);
+        attempt->awaits_pruning |= piece->awaits_pruning && part->pruning;
+    }
+    return rc == 0 && attempt->awaits_pruning ? -SKEIN_EMOVED : rc;
+}
+
+/* The machine refuses a malformed or oversized MSET as a whole, so any one partition gets all. */
+static const struct kv_part *
+part_for(const struct kv_attempt *attempt, const struct kv_command *command,
+         const struct kv_arg *argv, uint32_t argc)
+{
+    bool is_sharded = command->exec == kv_exec_cmd_publish && argc > 3 && argv[3].data[0];
+    struct kv_slots slots = is_sharded ? kv_slots_of(argv[1]) : kv_route(command, argv, argc);
+    const struct kv_part *part = kv_layout_find(attempt->layout, slots);
+    bool is_anywhere = kv_slots_is_empty(slots) ||
+                       (!part && kv_spread_is_refused(&attempt->limits, command, argv, argc));
+    if (!is_anywhere)
+        return part;
+    return attempt->used_count > 0 ? attempt->used[0]->part : attempt->layout->parts;
+}
+
+static int
+divide(struct division *division)
+{
+    struct kv_attempt *attempt = division->attempt;
+    struct kv_batch_reader reader;
+    struct kv_arg *argv = NULL;
+    size_t capacity = 0;
+    uint32_t argc;
+    int rc = kv_batch_open(&reader, attempt->call->command);
+    while (rc == 0 && kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
+        if (kv_attempt_takes(attempt, argv, argc))
+            continue;
+        const struct kv_command *command = kv_data_command_find(argv[0]);
+        const struct kv_part *part = part_for(attempt, command, argv, argc);
+        mem_grow(&division->sources, &division->capacity, division->count, sizeof(struct source));
+        struct source *source = &division->sources[division->count++];
+        *source = (struct source){part ? kv_attempt_share(attempt, part) : NULL};
+        if (part) {
+            add_command(attempt, source->share, reader.context, argv, argc);
+            continue;
+        }
+        source->spread = mem_alloc(sizeof(*source->spread));
+        *source->spread = (struct kv_spreading){attempt->conn,
+                                                command,
+                                                argv,
+                                                argc,
+                                                .context = reader.context,
+                                                .layout = attempt->layout};
+        rc = add_pieces(division, source->spread);
+        source->spread->argv = NULL; /* the next command takes its place */
+    }
+    mem_free(argv);
+    return rc;
+}
+
+/* False if replies were lost with a leader. */
+static bool
+merge(struct division *division)
+{
+    struct kv_attempt *attempt = division->attempt;
+    for (const struct source *source = division->sources;
+         division->count > 0 && source < division->sources + division->count; source++) {
+        struct kv_spreading *spread = source->spread;
+        struct bytes reply = spread ? (struct bytes){0} : kv_attempt_next_reply(source->share);
+        if (!spread && reply.count == 0)
+            return false;
+        wire_put_raw(&attempt->reply, reply.data, reply.count);
+        for (size_t i = 0; spread && i < spread->count; i++) {
+            struct kv_call *piece = &spread->calls[i];
+            piece->call.reply = kv_attempt_next_reply(
+                kv_attempt_share(attempt, kv_layout_find(attempt->layout, piece->slots)));
+            if (piece->call.reply.count == 0)
+                return false;
+        }
+        if (spread)
+            kv_spread_reply(spread, &attempt->reply);
+    }
+    return true;
+}
+
+/* The stamps are taken in the same query as the values. */
+static int
+run_reads(struct division *division)
+{
+    struct kv_attempt *attempt = division->attempt;
+    bool has_stamps = !attempt->txn->locks_first;
+    struct wire_reader rest;
+    for (uint32_t i = 0; i < attempt->used_count && has_stamps; i++)
+        if (attempt->used[i]->checks.count > 0)
+            kv_batch_append(&attempt->used[i]->query, txn_view(&attempt->used[i]->checks));
+    int rc = kv_attempt_read(attempt);
+    if (rc == 0 && !merge(division))
+        rc = -SKEIN_EFORMAT;
+    for (uint32_t i = 0; i < attempt->used_count && has_stamps; i++)
+        for (uint32_t left = kv_batch_count(&attempt->used[i]->checks); left > 0 && rc == 0; left--)
+            rc = kv_attempt_take_shared(attempt, attempt->used[i], &rest);
+    return rc < 0 ? rc : kv_attempt_finish(attempt);
+}
+
+int
+kv_attempt_divide(struct kv_attempt *attempt)
+{
+    struct division division = {attempt};
+    int rc = divide(&division);
+    if (rc == 0)
+        rc = attempt->writes ? kv_attempt_finish(attempt) : run_reads(&division);
+    if (rc == 0 && attempt->writes && !kv_attempt_is_stopped(attempt) && !merge(&division))
+        rc = -SKEIN_EUNKNOWN;
+    for (size_t i = 0; i < division.count; i++) {
+        if (division.sources[i].spread)
+            kv_spread_deinit(division.sources[i].spread);
+        mem_free(division.sources[i].spread);
+    }
+    mem_free(division.sources);
+    mem_free(division.argv);
+    return rc;
+}

@@ -1,0 +1,71 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_TXN_REMOTE_H
+#define KV_TXN_REMOTE_H
+
+#include "kv/server/txn/attempt.h"
+
+/*
+ * A keyspace whose table fetches keys, pages and function libraries from their partitions when a
+ * command first touches them, so that its calls suspend (remote.c). What the commands change
+ * becomes the shares' writes (remote_emit.c).
+ *
+ * Space n below KV_DB_COUNT shows what was database n when the transaction began; a later space is
+ * empty. Collections get numbers of their own here, because those of two partitions collide. The
+ * indexes of expiries and the garbage are the partitions' business, and are not kept.
+ */
+
+/* Of all that one attempt may fetch and write. */
+#define KV_REMOTE_BYTES_MAX ((uint64_t)256 << 20)
+
+/* A collection with pages, as it was fetched. */
+struct kv_remote_object {
+    struct kv_share *share; /* NULL: it was made here */
+    struct bytes key;
+    uint64_t space, version;
+    uint64_t sweep_from; /* 0: all pages are here */
+    uint32_t miss_count;
+    bool has_left; /* its key has been given another value, so the partition drops its pages */
+};
+
+struct kv_remote {
+    struct store_table table;
+    struct store_ops ops;
+    struct keyspace keys;
+    struct kv_attempt *attempt;
+    struct kv_share *home; /* for what any partition can do */
+    struct store_table *rows;
+    struct store_table *known;        /* keys of rows that are in `rows` or absent */
+    struct store_table *dirty;        /* since the last kv_remote_emit */
+    struct kv_remote_object *objects; /* by their numbers here */
+    size_t object_count, object_capacity;
+    uint8_t *name; /* room for a row's key */
+    uint64_t bytes, change_count, use_count;
+    uint32_t wanted_count; /* keys in the next round */
+    bool has_time, has_all_meta;
+    int status; /* why the attempt cannot go on; the keyspace has then failed too */
+};
+
+/* kv_remote_open - **Ownership**: kv_remote_close. */
+struct kv_remote *kv_remote_open(struct kv_attempt *attempt, struct kv_share *home);
+void kv_remote_close(struct kv_remote *remote);
+void kv_remote_fail(struct kv_remote *remote, int status);
+
+/* kv_remote_want - fetch the keys of a command in the current database with the next round. */
+void kv_remote_want(struct kv_remote *remote, const struct kv_command *command,
+                    const struct kv_arg *argv, uint32_t argc);
+/* kv_remote_fetch - that round, if anything is wanted or the time is not known yet. Suspends. */
+void kv_remote_fetch(struct kv_remote *remote);
+/* kv_remote_sweep - fetch all pages of collection @id that are not here. Suspends. */
+void kv_remote_sweep(struct kv_remote *remote, uint64_t id);
+
+/* kv_remote_emit - add the changes and events since the last call to the writes. Suspends. */
+void kv_remote_emit(struct kv_remote *remote);
+/* The keyspace's listener.event. */
+void kv_remote_on_event(void *remote, char kind, const char *name, uint8_t db, struct kv_arg key);
+
+/* kv_remote_name_key - write the key of a key's row to remote->name, and return its length. */
+size_t kv_remote_name_key(struct kv_remote *remote, uint64_t space, struct kv_arg key);
+/* kv_remote_split - the space and the user's key of a key's row. False for other rows. */
+bool kv_remote_split(struct bytes row, uint64_t *out_space, struct kv_arg *out_key);
+
+#endif

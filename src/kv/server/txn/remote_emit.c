@@ -1,0 +1,161 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What commands have changed in a remote keyspace, as writes for the partitions
+ * (kv/server/txn/remote.h). */
+#include <errno.h>
+
+#include "kv/machine/page.h"
+#include "kv/server/txn/remote.h"
+#include "replica/locks/locks.h"
+
+/* A partition reports a new key itself, when it gets the key. */
+void
+kv_remote_on_event(void *owner, char kind, const char *name, uint8_t db, struct kv_arg key)
+{
+    struct kv_remote *remote = owner;
+    struct wire_writer text = {0};
+    if (kind == 'n' || !remote->attempt->writes || remote->status < 0)
+        return;
+    struct kv_share *share = kv_attempt_share_of(remote->attempt, key);
+    wire_put_u8(&text, (uint8_t)kind);
+    wire_put_raw(&text, name, strlen(name) + 1);
+    kv_attempt_add(remote->attempt, &share->events, db, KV_INTERNAL_INSTALL, KV_INSTALL_EVENT,
+                   (const struct kv_arg[]){key, {text.data, text.count}}, 2);
+    wire_writer_deinit(&text);
+    kv_remote_fail(remote, share->events.count > KV_REMOTE_BYTES_MAX ? -EFBIG : 0);
+}
+
+/* The pages of collection @id whose names are in @names. */
+static void
+put_pages(struct kv_remote *remote, struct store_table *names, uint64_t id, struct wire_writer *out)
+{
+    uint8_t first[ROW_PAGE_KEY_BYTES];
+    struct bytes name, unused;
+    page_row_key(first, id, 0);
+    struct store_cursor *cursor = names->ops->cursor_open(names, NULL, first, sizeof(first));
+    while (names->ops->cursor_next(cursor, &name, &unused) == 0 && name.count == sizeof(first) &&
+           memcmp(name.data, first, 1 + ROW_ID_BYTES) == 0) {
+        struct bytes page = {0};
+        wire_put_u64(out, kv_load_big_endian(name.data + 1 + ROW_ID_BYTES, ROW_ID_BYTES));
+        wire_put_u8(out, remote->rows->ops->get(remote->rows, name.data, name.count, &page) == 0);
+        txn_put_list(out, page.data, page.count);
+        bytes_unref(&page);
+    }
+    names->ops->cursor_close(cursor);
+}
+
+static bool
+is_at_home(const struct kv_remote_object *object, uint64_t space, struct kv_arg key)
+{
+    return object->share && !object->has_left && object->space == space &&
+           kv_exec_same((struct kv_arg){object->key.data, object->key.count}, key);
+}
+
+/* A collection that is still at its key needs only its changed pages. */
+static void
+emit_value(struct kv_remote *remote, struct wire_writer *writes, uint8_t db, struct kv_arg key,
+           const struct keyspace_entry *entry)
+{
+    struct kv_arg value = {entry->value, entry->value_bytes};
+    struct wire_writer pages = {0};
+    uint8_t head[KV_INSTALL_HEAD_BYTES] = {(uint8_t)entry->type};
+    uint64_t id = kv_tree_id(entry->type, value);
+    bool keeps_pages = id && id < remote->object_count &&
+                       is_at_home(&remote->objects[id], remote->keys.dbs[db].space, key);
+    if (id && !keeps_pages)
+        kv_remote_sweep(remote, id);
+    if (id)
+        put_pages(remote, keeps_pages ? remote->dirty : remote->rows, id, &pages);
+    wire_store(head + 1, entry->expiry_ms, 8);
+    head[9] = keeps_pages;
+    kv_attempt_add(
+        remote->attempt, writes, db, KV_INTERNAL_INSTALL, KV_INSTALL_PUT,
+        (const struct kv_arg[]){key, {head, sizeof(head)}, value, {pages.data, pages.count}}, 4);
+    wire_writer_deinit(&pages);
+}
+
+/* Each change is emitted before a database is flushed, so every space has its database. */
+static void
+emit_key(struct kv_remote *remote, struct bytes name, uint64_t space, struct kv_arg key)
+{
+    struct keyspace_entry entry;
+    struct bytes row = {0};
+    uint8_t db = 0;
+    while (db < KV_DB_COUNT && remote->keys.dbs[db].space != space)
+        db++;
+    skein_assert(db < KV_DB_COUNT);
+    struct kv_share *share = kv_attempt_share_of(remote->attempt, key);
+    struct wire_writer *writes = kv_attempt_writes(remote->attempt, share);
+    txn_want(share->txn, txn_key_hash(key.data, key.count), true);
+    if (remote->rows->ops->get(remote->rows, name.data, name.count, &row) == 0 &&
+        kv_row_decode(row, &entry))
+        emit_value(remote, writes, db, key, &entry);
+    else
+        kv_attempt_add(remote->attempt, writes, db, KV_INTERNAL_INSTALL, KV_INSTALL_DELETE, &key,
+                       1);
+    bytes_unref(&row);
+    kv_remote_fail(remote, writes->count > KV_REMOTE_BYTES_MAX ? -EFBIG : 0);
+}
+
+/* Every partition has all libraries. */
+static void
+emit_meta(struct kv_remote *remote, struct bytes name)
+{
+    static const uint8_t command = KV_INTERNAL_META;
+    struct kv_attempt *attempt = remote->attempt;
+    struct bytes value = {0};
+    bool exists = remote->rows->ops->get(remote->rows, name.data, name.count, &value) == 0;
+    const struct kv_arg argv[] = {
+        {&command, 1}, {name.data + 1, name.count - 1}, {value.data, value.count}};
+    for (uint32_t i = 0; i < attempt->layout->count; i++) {
+        struct kv_share *share = kv_attempt_share(attempt, &attempt->layout->parts[i]);
+        kv_attempt_lock_whole(attempt, share);
+        kv_batch_add(kv_attempt_writes(attempt, share), argv, exists ? 3 : 2);
+    }
+    bytes_unref(&value);
+}
+
+/* If such a collection comes back to its key, all its pages must be sent. */
+static void
+note_who_left(struct kv_remote *remote)
+{
+    for (size_t id = 0; id < remote->object_count; id++) {
+        struct kv_remote_object *object = &remote->objects[id];
+        struct keyspace_entry entry;
+        struct bytes row = {0};
+        if (!object->share || object->has_left)
+            continue;
+        size_t name_bytes = kv_remote_name_key(
+            remote, object->space, (struct kv_arg){object->key.data, object->key.count});
+        object->has_left =
+            remote->rows->ops->get(remote->rows, remote->name, name_bytes, &row) < 0 ||
+            !kv_row_decode(row, &entry) ||
+            kv_tree_id(entry.type, (struct kv_arg){entry.value, entry.value_bytes}) != id;
+        bytes_unref(&row);
+    }
+}
+
+void
+kv_remote_emit(struct kv_remote *remote)
+{
+    struct kv_attempt *attempt = remote->attempt;
+    struct store_table *dirty = remote->dirty;
+    struct store_cursor *cursor = dirty->ops->cursor_open(dirty, NULL, "", 0);
+    struct bytes name, unused;
+    struct kv_arg key;
+    uint64_t space;
+    while (remote->status == 0 && dirty->ops->cursor_next(cursor, &name, &unused) == 0) {
+        if (kv_remote_split(name, &space, &key))
+            emit_key(remote, name, space, key);
+        else if (name.data[0] == ROW_META)
+            emit_meta(remote, name);
+    }
+    dirty->ops->cursor_close(cursor);
+    dirty->ops->clear(dirty);
+    note_who_left(remote);
+    for (uint32_t i = 0; i < attempt->used_count; i++) {
+        struct kv_share *share = attempt->used[i];
+        if (share->events.count > 0)
+            kv_batch_append(kv_attempt_writes(attempt, share), txn_view(&share->events));
+        share->events.count = 0;
+    }
+}
