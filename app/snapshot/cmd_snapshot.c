@@ -240,7 +240,8 @@ receive_string(struct download *download, bool is_all, char why[512])
 {
     if (download->line[0] != '$') {
         snprintf(why, 512, "the node answers: %s", download->line);
-        return -SKEIN_EPROTO;
+        return strstr(download->line, "-" KV_BACKUP_AGAIN) == download->line ? -SKEIN_EAGAIN
+                                                                             : -SKEIN_EPROTO;
     }
     uint64_t left = strtoull(download->line + 1, NULL, 10), all_bytes = is_all ? left : 0;
     while (left > 0) {
@@ -376,6 +377,10 @@ save_whole(const struct snapshot_options *options)
         return failed(rc, why, "");
     rc = by_api ? manage_fetch_backup(part, options->timeout_ns, why)
                 : fetch(options, &addr, part, why);
+    for (int i = 1; !by_api && rc == -SKEIN_EAGAIN && i < KV_BACKUP_ATTEMPT_COUNT; i++) {
+        why[0] = '\0';
+        rc = fetch(options, &addr, part, why);
+    }
     if (rc == -SKEIN_ECANCELED) {
         snprintf(why, sizeof why, "interrupted: nothing was saved");
     } else if (rc < 0 && !why[0]) {

@@ -14,6 +14,7 @@
 
 #define PARTS_STATE 1
 #define HEAD_BYTES 10u
+#define ATTEMPT_COUNT 4
 
 /* ---- the nodes that hold the partitions ---- */
 
@@ -32,27 +33,63 @@ offer_state(void *source, const struct checkpoint_info *info, struct checkpoint_
 }
 
 /* A user's machine expects one snapshot_save at a time, so the state comes from a checkpoint. */
+struct source {
+    struct transfer_source base;
+    bool has_claim;
+};
+
+static int
+claim(struct transfer_source *base)
+{
+    int rc = replica_backup_claim(base->replica, SKEIN_NEVER);
+    BASE_CONTAINER_OF(base, struct source, base)->has_claim = rc == 0;
+    return rc;
+}
+
+static void
+unclaim(struct transfer_source *base)
+{
+    struct source *source = BASE_CONTAINER_OF(base, struct source, base);
+    if (source->has_claim)
+        replica_backup_unclaim(base->replica);
+    source->has_claim = false;
+}
+
+static int
+capture(struct transfer_source *source)
+{
+    int rc = replica_backup_begin(source->replica);
+    /* A checkpoint after the fence of a split may lack keys that the asking node expects here. */
+    return rc == 0 && fence_generation(source->replica) != source->request.generation
+               ? -SKEIN_EMOVED
+               : rc;
+}
+
+/* The reader has the file open, so newer checkpoints may now replace it. */
+static int
+unclaim_and_offer(void *source, const struct checkpoint_info *info,
+                  struct checkpoint_reader *reader)
+{
+    unclaim(source);
+    return offer_state(source, info, reader);
+}
+
 static int
 write_state(struct transfer_source *source)
 {
     struct replica *replica = source->replica;
     struct replica_backup_file file;
     char why[512];
-    int rc = replica_backup(replica, SKEIN_NEVER, &file);
+    int rc = replica_backup_finish(replica, SKEIN_NEVER, &file);
     if (rc < 0)
         return rc;
-    /* A checkpoint after the fence of a split may lack keys that the asking node expects here. */
-    if (!replica_machine_is_whole(replica) ||
-        fence_generation(replica) != source->request.generation)
-        rc = -SKEIN_EMOVED;
-    if (rc == 0)
-        rc = replica_backup_read_state(replica, &file, offer_state, source, why);
+    rc = replica_backup_read_state(replica, &file, unclaim_and_offer, source, why);
     replica_backup_close(replica, &file);
     return rc;
 }
 
-const struct transfer_source_ops node_source_ops = {sizeof(struct transfer_source),
-                                                    .write = write_state};
+const struct transfer_source_ops node_source_ops = {sizeof(struct source), claim, capture,
+                                                    write_state, unclaim};
 
 /* ---- the node that was asked ---- */
 
@@ -71,9 +108,13 @@ static int
 fetch_all(struct backup *backup)
 {
     struct transfer_fetch *fetch = &backup->fetch;
+    int rc = transfer_fetch_instant(fetch, PARTS_STATE, 0);
+    if (rc < 0)
+        return rc;
+    fetch->begin = backup->count = 0;
     for (uint32_t slot = 0; slot < SKEIN_PARTITION_SLOT_COUNT; fetch->begin += fetch->bytes) {
         uint8_t head[HEAD_BYTES];
-        int rc = transfer_fetch_one(fetch, PARTS_STATE, slot, &slot);
+        rc = transfer_fetch_one(fetch, PARTS_STATE, slot, &slot);
         if (rc == 0 && (fetch->bytes < HEAD_BYTES || backup->count == SKEIN_PARTITION_COUNT_MAX))
             rc = -SKEIN_EPROTO;
         if (rc < 0 || (rc = transfer_fetch_read(fetch, head, sizeof head, fetch->begin)) < 0)
@@ -145,8 +186,8 @@ node_backup_save(struct root_access *root, const char *name, uint64_t timeout_ns
                                             .awaits_pruning = true,
                                             .why = out_why};
     int rc = transfer_fetch_open(&backup->fetch);
-    if (rc == 0)
-        rc = fetch_all(backup);
+    for (int i = 0; rc == 0 && (rc = fetch_all(backup)) == -SKEIN_EAGAIN && ++i < ATTEMPT_COUNT;)
+        rc = 0;
     if (rc == 0)
         rc = write_file(backup, root, path);
     transfer_fetch_close(&backup->fetch, rc);

@@ -5,7 +5,7 @@ partition_lib = static_library('skein_partition',
   'mesh_dial.c', 'operator.c', 'owner.c', 'survey.c',
   'holdings.c', 'inventory.c', 'retire.c', 'standing.c',
   'delta.c', 'load.c', 'plan.c', 'route.c', 'router.c', 'scheme.c', 'serve.c', 'split.c',
-  'transfer_fetch.c', 'transfer_source.c',
+  'transfer_fetch.c', 'transfer_instant.c', 'transfer_source.c',
   include_directories: inc)
 partition = declare_dependency(link_with: partition_lib, dependencies: [replica, failure])
 libskein_parts += partition_lib

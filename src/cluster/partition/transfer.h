@@ -8,19 +8,30 @@
 #include "skein/fiber.h"
 
 /*
- * The content of one partition at one instant, for the node that assembles a backup
+ * The contents of all partitions at one instant, for the node that assembles a backup
  * (docs/design/0010-backups.md). The partitions must be ranges of hash slots.
  *
  *   a fiber beside a replica --PARTITION_SERVE--> a temporary file on the asking node
- *   (transfer_source.c)                           (transfer_fetch.c)
+ *   (transfer_source.c)                           (transfer_instant.c, transfer_fetch.c)
  *
  * The requests begin with a byte of the owner's choice, and are safe to repeat:
  *
- *   OPEN  u8 1 | u8 parts | u32 generation | u16 first slot | u16 last slot  ->  u32 node | u64 id
- *   READ  u8 2 | u64 id | u64 offset                         ->  u8 1 at the end | bytes, if any
+ *   OPEN     u8 1 | u8 parts | u32 generation | u16 first slot | u16 last slot -> u32 node | u64 id
+ *   READ     u8 2 | u64 id | u64 offset                       -> u8 1 at the end | bytes, if any
+ *   PREPARE  u8 3 | as OPEN, but the content is captured only by CAPTURE
+ *   CAPTURE  u8 4 | u64 id                                    -> u8 1 if it is captured
+ *   KEEP     u8 5 | u64 id                                    -> u8 1 if CAPTURE would not wait
+ *   CLOSE    u8 6 | u64 id
  */
 
-enum transfer_op { TRANSFER_OPEN = 1, TRANSFER_READ = 2 };
+enum transfer_op {
+    TRANSFER_OPEN = 1,
+    TRANSFER_READ,
+    TRANSFER_PREPARE,
+    TRANSFER_CAPTURE,
+    TRANSFER_KEEP,
+    TRANSFER_CLOSE
+};
 
 #define TRANSFER_PIECE_BYTES ((size_t)256 << 10)
 /* These `parts` come from the root's first group, whatever it owns. All others are the owner's. */
@@ -38,13 +49,13 @@ struct transfer_request {
 struct transfer_sources {
     const struct transfer_source_ops *ops;
     struct skein_list list;
-    uint32_t count;
     struct skein_waitq changed;
 };
 
 struct transfer_source {
     struct replica *replica;
     struct transfer_request request;
+    bool is_captured;
 
     /* The rest is private. */
     struct skein_list link;
@@ -52,17 +63,21 @@ struct transfer_source {
     uint64_t id, asked_ns;
     struct bytes piece; /* on offer; it begins at `offset` */
     uint64_t offset;
-    bool finished, closed;
+    bool is_prepared, is_wanted, is_read, finished, closed;
     int failure;
 };
 
 struct transfer_source_ops {
     size_t bytes; /* of the owner's struct, which begins with a struct transfer_source */
-    /* The replica has the request's generation and every acknowledged write. It must not suspend,
-     * and may be NULL, as may `release`. */
-    void (*capture)(struct transfer_source *source);
-    /* Give all content to transfer_offer. It is cancelled if the replica closes. */
+    /* These three run in turn in one fiber, which is cancelled if the replica closes. */
+    /* Do whatever may take long before `capture`. It may be NULL. */
+    int (*prepare)(struct transfer_source *source);
+    /* The replica has the request's generation and every acknowledged write. Writers are waiting.
+     */
+    int (*capture)(struct transfer_source *source);
+    /* Give all content to transfer_offer. */
     int (*write)(struct transfer_source *source);
+    /* At any step. It must not suspend. */
     void (*release)(struct transfer_source *source);
 };
 
@@ -84,6 +99,7 @@ struct transfer_fetch {
     uint8_t service;     /* the first byte of each request */
     uint64_t timeout_ns; /* of one call; a partition is given up after a few of them */
     bool awaits_pruning; /* wait until a partition has nothing but its own keys */
+    bool has_spares;     /* a second replica captures each partition, in case the first is lost */
     /* Called between requests; an error, which must set `why`, ends the fetch. It may be NULL. */
     int (*tick)(struct transfer_fetch *fetch);
     char *why; /* 512 bytes; set by the failures that no retry helps against */
@@ -91,15 +107,20 @@ struct transfer_fetch {
     /* The temporary file. A partition is put at `begin`, and has `bytes`. */
     uint64_t begin, bytes;
     int file;
-    struct throttle throttle; /* on a data node, which has no replica to share one with */
+    struct throttle throttle;         /* on a data node, which has no replica to share one with */
+    struct transfer_instant *instant; /* NULL: each partition is captured when it is fetched */
 };
 
 /* These suspend, and return 0 or an error. */
 
 /* transfer_fetch_open - create the temporary file. Close @fetch in either case. */
 int transfer_fetch_open(struct transfer_fetch *fetch) SKEIN_MUST_CHECK;
+/* transfer_fetch_instant - capture all partitions at one instant, for transfer_fetch_one. The first
+ * also gets @first_parts. It succeeds without doing so if the partitions have no transactions. */
+int transfer_fetch_instant(struct transfer_fetch *fetch, uint8_t parts,
+                           uint8_t first_parts) SKEIN_MUST_CHECK;
 /* transfer_fetch_one - fetch the partition that begins at @slot, through splits, moves and
- * failures.
+ * failures. -SKEIN_EAGAIN, with `why`, means that the instant is lost and all must begin again.
  * @out_next_slot: where the next one begins, or SKEIN_PARTITION_SLOT_COUNT. */
 int transfer_fetch_one(struct transfer_fetch *fetch, uint8_t parts, uint32_t slot,
                        uint32_t *out_next_slot) SKEIN_MUST_CHECK;

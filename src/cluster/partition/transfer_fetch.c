@@ -5,25 +5,14 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "cluster/partition/transfer.h"
+#include "cluster/partition/transfer_part.h"
 #include "disk/explain.h"
 #include "replica/snapshot/backup.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 
-/* A partition is given up if it does not answer for this many timeouts, or if this many transfers
- * of it break off. */
-#define TIMEOUT_COUNT 3u
+/* A partition is given up if this many transfers of it break off. */
 #define BREAK_COUNT_MAX 8u
-
-/* One transfer. */
-struct part {
-    struct transfer_request request;
-    uint32_t id;
-    bool pruning;
-    uint32_t node; /* that sends it; 0 until it is open */
-    uint64_t source;
-};
 
 /* ---- the temporary file ---- */
 
@@ -69,6 +58,7 @@ transfer_fetch_read(struct transfer_fetch *fetch, void *data, size_t count, uint
 void
 transfer_fetch_close(struct transfer_fetch *fetch, int rc)
 {
+    transfer_instant_close(fetch);
     if (rc < 0 && (skein_cancelled() || !fetch->why[0]))
         snprintf(fetch->why, 512, "the backup was interrupted (%s)", skein_error_name(rc));
     if (fetch->file >= 0)
@@ -77,61 +67,75 @@ transfer_fetch_close(struct transfer_fetch *fetch, int rc)
 
 /* ---- fetching one partition ---- */
 
-static int
-tick(struct transfer_fetch *fetch)
+int
+transfer_tick(struct transfer_fetch *fetch)
 {
     return fetch->tick ? fetch->tick(fetch) : 0;
 }
 
-/* Frees @request. */
+struct partition_call
+transfer_call(const struct transfer_fetch *fetch, const struct transfer_part *part,
+              enum transfer_op op)
+{
+    struct wire_writer request = {0};
+    wire_put_u8(&request, fetch->service);
+    wire_put_u8(&request, op);
+    if (op == TRANSFER_OPEN || op == TRANSFER_PREPARE) {
+        wire_put_u8(&request, part->request.parts);
+        wire_put_u32(&request, part->request.generation);
+        wire_put_u16(&request, part->request.first_slot);
+        wire_put_u16(&request, part->request.last_slot);
+    } else {
+        wire_put_u64(&request, part->source);
+    }
+    if (op == TRANSFER_READ)
+        wire_put_u64(&request, fetch->bytes);
+    struct bytes command = bytes_copy(request.data, request.count);
+    wire_writer_deinit(&request);
+    return (struct partition_call){.op = PARTITION_SERVE,
+                                   .partition = part->id,
+                                   .node = part->node,
+                                   .call = {.kind = REPLICA_READ, .command = command}};
+}
+
 static int
-call(struct transfer_fetch *fetch, const struct part *part, struct wire_writer *request,
+call(struct transfer_fetch *fetch, const struct transfer_part *part, enum transfer_op op,
      struct bytes *out_reply)
 {
-    struct partition_call one = {
-        .op = PARTITION_SERVE,
-        .partition = part->id,
-        .node = part->node,
-        .call = {.kind = REPLICA_READ, .command = bytes_borrow(request->data, request->count)}};
+    struct partition_call one = transfer_call(fetch, part, op);
     partition_call_all(fetch->shard, &one, 1, skein_deadline_in(fetch->timeout_ns));
-    wire_writer_deinit(request);
+    bytes_unref(&one.call.command);
     *out_reply = one.call.reply;
     return one.call.status;
 }
 
-static int
-open_source(struct transfer_fetch *fetch, struct part *part)
+int
+transfer_take_source(struct transfer_part *part, struct bytes reply)
 {
-    struct wire_writer request = {0};
-    struct bytes reply;
-    wire_put_u8(&request, fetch->service);
-    wire_put_u8(&request, TRANSFER_OPEN);
-    wire_put_u8(&request, part->request.parts);
-    wire_put_u32(&request, part->request.generation);
-    wire_put_u16(&request, part->request.first_slot);
-    wire_put_u16(&request, part->request.last_slot);
-    int rc = call(fetch, part, &request, &reply);
-    if (rc < 0)
-        return rc;
     struct wire_reader in = wire_reader_of(reply.data, reply.count);
     part->node = wire_get_u32(&in);
     part->source = wire_get_u64(&in);
-    rc = wire_done(&in) ? 0 : -SKEIN_EPROTO;
+    return wire_done(&in) ? 0 : -SKEIN_EPROTO;
+}
+
+static int
+open_source(struct transfer_fetch *fetch, struct transfer_part *part)
+{
+    struct bytes reply;
+    int rc = call(fetch, part, TRANSFER_OPEN, &reply);
+    if (rc < 0)
+        return rc;
+    rc = transfer_take_source(part, reply);
     bytes_unref(&reply);
     return rc;
 }
 
 /* **Returns** 1 at the end, else 0 or an error. */
 static int
-read_source(struct transfer_fetch *fetch, const struct part *part)
+read_source(struct transfer_fetch *fetch, const struct transfer_part *part)
 {
-    struct wire_writer request = {0};
     struct bytes reply;
-    wire_put_u8(&request, fetch->service);
-    wire_put_u8(&request, TRANSFER_READ);
-    wire_put_u64(&request, part->source);
-    wire_put_u64(&request, fetch->bytes);
-    int rc = call(fetch, part, &request, &reply);
+    int rc = call(fetch, part, TRANSFER_READ, &reply);
     if (rc < 0)
         return rc;
     rc = reply.count == 0 ? -SKEIN_EPROTO : reply.data[0] != 0;
@@ -143,25 +147,35 @@ read_source(struct transfer_fetch *fetch, const struct part *part)
             spool_failed(fetch, rc);
     }
     bytes_unref(&reply);
-    return rc == 0 ? tick(fetch) : rc;
+    return rc == 0 ? transfer_tick(fetch) : rc;
+}
+
+int
+transfer_read_all(struct transfer_fetch *fetch, const struct transfer_part *part)
+{
+    int rc = 0;
+    for (fetch->bytes = 0; rc == 0;)
+        rc = read_source(fetch, part);
+    return rc == 1 ? 0 : rc;
 }
 
 /* Partitions never merge, so the slot after one partition begins another in every later map. */
-static struct part
-part_at(const struct partition_map *map, uint8_t parts, uint32_t slot)
+struct transfer_part
+transfer_part_at(const struct partition_map *map, uint8_t parts, uint32_t slot)
 {
     if (parts == TRANSFER_ROOT)
-        return (struct part){.request.parts = parts};
+        return (struct transfer_part){.request.parts = parts};
     struct partition_bound at = partition_bound_of_slot(slot);
     const struct partition *owner = partition_map_owner(map, &at);
     uint16_t end = partition_range_slots(partition_range(map, owner)).end;
-    return (struct part){.request = {parts, owner->generation, (uint16_t)slot, (uint16_t)(end - 1)},
-                         .id = owner->id,
-                         .pruning = owner->pruning};
+    return (struct transfer_part){
+        .request = {parts, owner->generation, (uint16_t)slot, (uint16_t)(end - 1)},
+        .id = owner->id,
+        .pruning = owner->pruning};
 }
 
-static int
-give_up(struct transfer_fetch *fetch, const struct part *part, int rc)
+int
+transfer_give_up(struct transfer_fetch *fetch, const struct transfer_part *part, int rc)
 {
     if (!partition_shard_map(fetch->shard))
         snprintf(fetch->why, 512,
@@ -187,29 +201,30 @@ int
 transfer_fetch_one(struct transfer_fetch *fetch, uint8_t parts, uint32_t slot,
                    uint32_t *out_next_slot)
 {
+    if (fetch->instant && parts != TRANSFER_ROOT)
+        return transfer_instant_fetch_next(fetch, slot, out_next_slot);
     struct partition_shard *shard = fetch->shard;
-    uint64_t patience_ns = TIMEOUT_COUNT * fetch->timeout_ns;
+    uint64_t patience_ns = TRANSFER_TIMEOUT_COUNT * fetch->timeout_ns;
     uint64_t until_ns = skein_deadline_in(patience_ns);
     for (uint32_t break_count = 0;;) {
         const struct partition_map *map = partition_shard_map(shard);
         uint32_t epoch = map ? map->epoch : 0;
-        struct part part = map ? part_at(map, parts, slot) : (struct part){0};
-        fetch->bytes = 0;
+        struct transfer_part part =
+            map ? transfer_part_at(map, parts, slot) : (struct transfer_part){0};
         *out_next_slot = part.request.last_slot + 1u;
         int rc = -SKEIN_ENOLEADER;
         if (map)
             rc = part.pruning && fetch->awaits_pruning ? -SKEIN_EMOVED : open_source(fetch, &part);
-        while (rc == 0)
-            rc = read_source(fetch, &part);
-        if (rc == 1)
+        if (rc == 0 && (rc = transfer_read_all(fetch, &part)) == 0)
             return 0;
         if (fetch->why[0] || skein_cancelled())
             return rc;
         if (part.node && ++break_count < BREAK_COUNT_MAX)
             until_ns = skein_deadline_in(patience_ns);
         if (break_count == BREAK_COUNT_MAX || skein_now_ns() >= until_ns)
-            return give_up(fetch, &part, rc);
-        if ((rc = tick(fetch)) < 0 || (rc = partition_await_map(shard, epoch, SKEIN_NEVER)) < 0)
+            return transfer_give_up(fetch, &part, rc);
+        if ((rc = transfer_tick(fetch)) < 0 ||
+            (rc = partition_await_map(shard, epoch, SKEIN_NEVER)) < 0)
             return rc;
     }
 }

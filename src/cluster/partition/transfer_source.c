@@ -7,6 +7,7 @@
 #include "replica/snapshot/backup.h"
 #include "skein/shard.h"
 
+/* Of one replica. */
 #define SOURCE_COUNT_MAX 32u
 /* A READ that finds nothing new is answered after this long, which shows that the node is up. */
 #define READ_WAIT_NS UINT64_C(500000000)
@@ -27,7 +28,7 @@ static int
 await_reader(struct transfer_source *source)
 {
     uint64_t until_ns = source->asked_ns + ABANDONED_NS;
-    if (skein_now_ns() >= until_ns)
+    if (source->closed || skein_now_ns() >= until_ns)
         return -SKEIN_ETIMEDOUT;
     int rc = skein_wait(&source->sources->changed, until_ns);
     return rc == -SKEIN_ETIMEDOUT ? 0 : rc;
@@ -52,9 +53,40 @@ transfer_offer(struct transfer_source *source, const void *data, size_t count)
 static void
 source_free(struct transfer_source *source)
 {
-    if (source->sources->ops->release)
-        source->sources->ops->release(source);
+    source->sources->ops->release(source);
     mem_free(source);
+}
+
+/* With the caller's generation, this replica owns the slots. If it has caught up since the request
+ * came, it also has every acknowledged write to them. */
+static int
+check_replica(struct replica *replica, const struct transfer_request *request)
+{
+    if (!replica_machine_is_whole(replica) || !control_registry(replica))
+        return -SKEIN_ENOTLEADER;
+    return request->parts & TRANSFER_ROOT || fence_generation(replica) == request->generation
+               ? 0
+               : -SKEIN_EMOVED;
+}
+
+static int
+produce(struct transfer_source *source)
+{
+    const struct transfer_source_ops *ops = source->sources->ops;
+    int rc = ops->prepare ? ops->prepare(source) : 0;
+    source->is_prepared = rc == 0;
+    skein_wake_all(&source->sources->changed);
+    while (rc == 0 && !source->is_wanted)
+        rc = await_reader(source);
+    if (rc < 0 || (rc = check_replica(source->replica, &source->request)) < 0 ||
+        (rc = ops->capture(source)) < 0)
+        return rc;
+    source->is_captured = true;
+    skein_wake_all(&source->sources->changed);
+    /* A view costs nothing until its turn comes, and a spare's never does. */
+    while (rc == 0 && !ops->prepare && !source->is_read)
+        rc = await_reader(source);
+    return rc < 0 ? rc : ops->write(source);
 }
 
 static void
@@ -62,13 +94,12 @@ source_main(void *arg)
 {
     struct transfer_source *source = arg;
     struct transfer_sources *sources = source->sources;
-    source->failure = sources->ops->write(source);
+    source->failure = produce(source);
     source->finished = true;
     skein_wake_all(&sources->changed);
-    while (!source->closed && await_reader(source) == 0)
+    while (await_reader(source) == 0)
         continue;
     list_remove(&source->link);
-    sources->count--;
     skein_wake_all(&sources->changed);
     source_free(source);
 }
@@ -76,41 +107,49 @@ source_main(void *arg)
 /* ---- requests ---- */
 
 static int
-serve_open(struct transfer_sources *sources, struct partition_shard *shard, uint32_t id,
-           struct replica *replica, struct wire_reader *in, struct wire_writer *reply,
-           uint64_t deadline_ns)
+catch_up(struct partition_shard *shard, uint32_t id, struct replica *replica, uint64_t deadline_ns)
 {
-    uint8_t parts = wire_get_u8(in);
-    uint32_t generation = wire_get_u32(in);
-    uint16_t first = wire_get_u16(in), last = wire_get_u16(in);
-    if (!wire_done(in))
-        return -SKEIN_EPROTO;
     int rc = control_is_witness(replica) ? -SKEIN_ENOTLEADER : 0;
     if (rc < 0 || (rc = control_catch_up(replica, deadline_ns)) < 0)
         return rc;
-    if (partition_local(shard, id) != replica || !replica_machine_is_whole(replica) ||
-        !control_registry(replica))
-        return -SKEIN_ENOTLEADER;
-    /* With the caller's generation, this replica owns the slots and has every acknowledged write to
-     * them. Nothing suspends between this check and the snapshot. */
-    if (!(parts & TRANSFER_ROOT) && fence_generation(replica) != generation)
-        return -SKEIN_EMOVED;
-    if (sources->count >= SOURCE_COUNT_MAX)
+    return partition_local(shard, id) == replica ? 0 : -SKEIN_ENOTLEADER;
+}
+
+static bool
+has_room(const struct transfer_sources *sources, const struct replica *replica)
+{
+    uint32_t count = 0;
+    list_for_each (link, &sources->list)
+        count += LIST_ENTRY(link, struct transfer_source, link)->replica == replica;
+    return count < SOURCE_COUNT_MAX;
+}
+
+static int
+serve_open(struct transfer_sources *sources, struct partition_shard *shard, uint32_t id,
+           struct replica *replica, bool captures, struct wire_reader *in,
+           struct wire_writer *reply, uint64_t deadline_ns)
+{
+    struct transfer_request request = {.parts = wire_get_u8(in)};
+    request.generation = wire_get_u32(in);
+    request.first_slot = wire_get_u16(in);
+    request.last_slot = wire_get_u16(in);
+    int rc = wire_done(in) ? catch_up(shard, id, replica, deadline_ns) : -SKEIN_EPROTO;
+    if (rc < 0 || (rc = check_replica(replica, &request)) < 0)
+        return rc;
+    if (!has_room(sources, replica))
         return -SKEIN_EBUSY;
     struct transfer_source *source = mem_zalloc(sources->ops->bytes);
     *source = (struct transfer_source){.replica = replica,
-                                       .request = {parts, generation, first, last},
+                                       .request = request,
                                        .sources = sources,
-                                       .asked_ns = skein_now_ns()};
+                                       .asked_ns = skein_now_ns(),
+                                       .is_wanted = captures};
     skein_entropy(&source->id, sizeof source->id);
-    if (sources->ops->capture)
-        sources->ops->capture(source);
     if (partition_spawn(shard, id, "export", source_main, source) < 0) {
         source_free(source);
         return -SKEIN_EBUSY;
     }
     list_push_back(&sources->list, &source->link);
-    sources->count++;
     wire_put_u32(reply, partition_shard_options(shard)->replica.node);
     wire_put_u64(reply, source->id);
     return 0;
@@ -130,7 +169,9 @@ find_source(struct transfer_sources *sources, uint64_t id)
 static int
 read_piece(struct transfer_source *source, uint64_t offset, struct wire_writer *reply)
 {
-    source->asked_ns = skein_now_ns();
+    if (!source->is_read)
+        skein_wake_all(&source->sources->changed);
+    source->is_read = true;
     if (source->piece.count > 0 && offset == source->offset + source->piece.count) {
         source->offset = offset;
         source->piece = (struct bytes){0};
@@ -149,23 +190,26 @@ read_piece(struct transfer_source *source, uint64_t offset, struct wire_writer *
     return source->failure == -SKEIN_ECANCELED ? -SKEIN_ENOTFOUND : source->failure;
 }
 
+/* One look at the source of a request. **Returns** -SKEIN_EAGAIN to wait for a change. */
 static int
-serve_read(struct transfer_sources *sources, struct wire_reader *in, struct wire_writer *reply,
-           uint64_t deadline_ns)
+step(struct transfer_source *source, uint8_t op, uint64_t offset, struct wire_writer *reply)
 {
-    uint64_t id = wire_get_u64(in), offset = wire_get_u64(in);
-    uint64_t until_ns = skein_deadline_in(READ_WAIT_NS);
-    int rc = wire_done(in) ? 0 : -SKEIN_EPROTO;
-    while (rc == 0) {
-        /* It may have ended during the wait. */
-        struct transfer_source *source = find_source(sources, id);
-        rc = source ? read_piece(source, offset, reply) : -SKEIN_ENOTFOUND;
-        if (rc != -SKEIN_EAGAIN)
-            return rc;
-        rc = skein_wait(&sources->changed, until_ns < deadline_ns ? until_ns : deadline_ns);
+    source->asked_ns = skein_now_ns();
+    if (op == TRANSFER_READ)
+        return read_piece(source, offset, reply);
+    if (op == TRANSFER_CLOSE || (op == TRANSFER_CAPTURE && !source->is_wanted)) {
+        source->closed |= op == TRANSFER_CLOSE;
+        source->is_wanted |= op == TRANSFER_CAPTURE;
+        skein_wake_all(&source->sources->changed);
     }
-    wire_put_u8(reply, 0);
-    return rc == -SKEIN_ETIMEDOUT ? 0 : rc;
+    if (op == TRANSFER_CLOSE)
+        return 0;
+    if (source->failure)
+        return source->failure == -SKEIN_EMOVED ? -SKEIN_EMOVED : -SKEIN_ENOTFOUND;
+    if (op == TRANSFER_CAPTURE ? !source->is_captured : !source->is_prepared)
+        return -SKEIN_EAGAIN;
+    wire_put_u8(reply, 1);
+    return 0;
 }
 
 int
@@ -175,7 +219,25 @@ transfer_serve(struct transfer_sources *sources, struct partition_shard *shard, 
 {
     struct wire_reader in = wire_reader_of(request.data, request.count);
     uint8_t op = wire_get_u8(&in);
-    if (op == TRANSFER_OPEN)
-        return serve_open(sources, shard, id, replica, &in, reply, deadline_ns);
-    return op == TRANSFER_READ ? serve_read(sources, &in, reply, deadline_ns) : -SKEIN_EPROTO;
+    if (op == TRANSFER_OPEN || op == TRANSFER_PREPARE)
+        return serve_open(sources, shard, id, replica, op == TRANSFER_OPEN, &in, reply,
+                          deadline_ns);
+    uint64_t source_id = wire_get_u64(&in), offset = op == TRANSFER_READ ? wire_get_u64(&in) : 0;
+    int rc = wire_done(&in) && op >= TRANSFER_READ && op <= TRANSFER_CLOSE ? 0 : -SKEIN_EPROTO;
+    /* This also applies the backup's lock here, so the state is the one under that lock. */
+    if (rc == 0 && op == TRANSFER_CAPTURE)
+        rc = catch_up(shard, id, replica, deadline_ns);
+    if (rc < 0)
+        return rc;
+    uint64_t until_ns = skein_deadline_in(READ_WAIT_NS);
+    while (rc == 0) {
+        /* It may have ended during the wait. */
+        struct transfer_source *source = find_source(sources, source_id);
+        rc = source ? step(source, op, offset, reply) : -SKEIN_ENOTFOUND;
+        if (rc != -SKEIN_EAGAIN)
+            return rc;
+        rc = skein_wait(&sources->changed, until_ns < deadline_ns ? until_ns : deadline_ns);
+    }
+    wire_put_u8(reply, 0);
+    return rc == -SKEIN_ETIMEDOUT ? 0 : rc;
 }

@@ -92,8 +92,10 @@ static int
 write_file(struct run *run)
 {
     int rc = 0;
+    if (run->export->content != KV_EXPORT_FUNCTIONS)
+        rc = transfer_fetch_instant(&run->fetch, KV_SOURCE_KEYS, KV_SOURCE_FUNCTIONS);
     rdb_write_head(&run->writer);
-    if (run->export->content == KV_EXPORT_BACKUP) {
+    if (rc == 0 && run->export->content == KV_EXPORT_BACKUP) {
         rdb_write_aux(&run->writer, KV_BACKUP_AUX_VERSION, KV_BACKUP_VERSION,
                       strlen(KV_BACKUP_VERSION));
         rc = send_part(run, KV_SOURCE_REGISTRY, &(uint32_t){0});
@@ -111,6 +113,7 @@ kv_export_run(struct kv_export *export, char out_why[512])
                       .fetch = {.shard = export->shard,
                                 .service = KV_SERVE_EXPORT,
                                 .timeout_ns = export->timeout_ns,
+                                .has_spares = true,
                                 .tick = tick,
                                 .why = out_why},
                       .tick_ns = skein_deadline_in(TICK_NS)};
@@ -148,8 +151,13 @@ kv_export_save(struct partition_shard *shard, uint64_t timeout_ns, const char *p
         skein_file_open(saving.part, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
     if (saving.handle < 0)
         return disk_explain(saving.handle, "cannot create the backup", saving.part, out_why);
-    int rc = kv_export_run(&saving.export, out_why);
-    if (rc == 0 && ((rc = skein_file_sync(saving.handle, 0)) < 0 ||
+    int rc = -SKEIN_EAGAIN;
+    for (int i = 0; rc == -SKEIN_EAGAIN && i < KV_BACKUP_ATTEMPT_COUNT; i++) {
+        saving.bytes = 0;
+        rc = kv_export_run(&saving.export, out_why);
+    }
+    if (rc == 0 && ((rc = skein_file_truncate(saving.handle, saving.bytes)) < 0 ||
+                    (rc = skein_file_sync(saving.handle, 0)) < 0 ||
                     (rc = skein_file_rename_durable(saving.part, path)) < 0))
         disk_explain(rc, "cannot write the backup", path, out_why);
     skein_shield(true);

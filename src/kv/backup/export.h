@@ -5,7 +5,7 @@
 #include "cluster/partition/transfer.h"
 
 /*
- * All partitions of the store as one RDB file (docs/design/0010-backups.md).
+ * All partitions of the store, at one instant, as one RDB file (docs/design/0010-backups.md).
  * Each partition comes by a transfer (cluster/partition/transfer.h).
  */
 
@@ -27,7 +27,7 @@ struct kv_export {
 };
 
 /* kv_export_run - write the whole file. Suspends. **Returns** 0, or an error with @out_why. What
- * was written is then no valid file. */
+ * was written is then no valid file. After -SKEIN_EAGAIN a new run may succeed. */
 int kv_export_run(struct kv_export *export, char out_why[512]) SKEIN_MUST_CHECK;
 
 /* kv_export_save - a backup at @path, complete or not at all. **Returns** as kv_export_run. */

@@ -69,7 +69,7 @@ write_registry(struct source *source)
     return rc == -SKEIN_ENOTFOUND ? 0 : rc;
 }
 
-static void
+static int
 capture(struct transfer_source *base)
 {
     struct source *source = BASE_CONTAINER_OF(base, struct source, base);
@@ -78,6 +78,7 @@ capture(struct transfer_source *base)
         source->registry = store_view_open(control_registry(base->replica));
     else
         kv_keyspace_open_view(&source->keys, kv_machine_keys(replica_machine(base->replica)));
+    return 0;
 }
 
 static int
@@ -96,10 +97,10 @@ release(struct transfer_source *base)
     struct source *source = BASE_CONTAINER_OF(base, struct source, base);
     if (source->registry)
         source->registry->ops->close(source->registry);
-    else
+    else if (base->is_captured)
         kv_keyspace_deinit(&source->keys);
     wire_writer_deinit(&source->writer.out);
 }
 
-const struct transfer_source_ops kv_source_ops = {sizeof(struct source), capture, write_records,
-                                                  release};
+const struct transfer_source_ops kv_source_ops = {sizeof(struct source), .capture = capture,
+                                                  .write = write_records, .release = release};

@@ -12,10 +12,12 @@
 #include "replica/membership/cluster_id.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/snapshot/transfer.h"
+#include "replica/snapshot/checkpoint.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
+#include "skein/group.h"
 
 #define PIECE_BYTES ((size_t)256 << 10)
 
@@ -63,6 +65,62 @@ replica_backup(struct replica *replica, uint64_t deadline_ns, struct replica_bac
             return rc;
     }
     return -SKEIN_ECLOSED;
+}
+
+int
+replica_backup_claim(struct replica *replica, uint64_t deadline_ns)
+{
+    struct replica_checkpoint *checkpoint = &replica->checkpoint;
+    int rc = witness_is_self(replica) ? -EOPNOTSUPP : 0;
+    while (rc == 0 && checkpoint->is_claimed)
+        rc = skein_wait(&checkpoint->ended, deadline_ns);
+    if (rc < 0)
+        return rc;
+    checkpoint->is_claimed = true;
+    while (rc == 0 && checkpoint->busy)
+        rc = skein_wait(&checkpoint->ended, deadline_ns);
+    if (rc < 0)
+        replica_backup_unclaim(replica);
+    return rc;
+}
+
+void
+replica_backup_unclaim(struct replica *replica)
+{
+    skein_assert(replica->checkpoint.is_claimed);
+    replica->checkpoint.is_claimed = false;
+    skein_wake_all(&replica->checkpoint.ended);
+    checkpoint_signal(replica);
+}
+
+int
+replica_backup_begin(struct replica *replica)
+{
+    struct replica_checkpoint *checkpoint = &replica->checkpoint;
+    skein_assert(checkpoint->is_claimed && !checkpoint->busy);
+    if (replica->host->ending)
+        return -SKEIN_ECLOSED;
+    int rc = skein_spawn_at(SKEIN_PRIORITY_LOW, &replica->host->scope, "checkpoint",
+                            checkpoint_run_claimed, replica, SKEIN_STACK_LARGE);
+    checkpoint->busy = rc == 0;
+    checkpoint->claimed_index = 0;
+    while (rc == 0 && checkpoint->busy && checkpoint->claimed_index == 0)
+        rc = skein_wait(&checkpoint->ended, SKEIN_NEVER);
+    return rc == 0 && checkpoint->claimed_index == 0 ? -SKEIN_EBUSY : rc;
+}
+
+int
+replica_backup_finish(struct replica *replica, uint64_t deadline_ns,
+                      struct replica_backup_file *out_file)
+{
+    struct replica_checkpoint *checkpoint = &replica->checkpoint;
+    int rc = 0;
+    skein_assert(checkpoint->is_claimed && checkpoint->claimed_index > 0);
+    while (rc == 0 && checkpoint->busy)
+        rc = skein_wait(&checkpoint->ended, deadline_ns);
+    if (rc == 0 && checkpoint->file_index != checkpoint->claimed_index)
+        rc = checkpoint->failure ? checkpoint->failure : -SKEIN_EBUSY; /* or a snapshot has come */
+    return rc < 0 ? rc : open_newest(replica, out_file);
 }
 
 void
@@ -189,6 +247,7 @@ struct rewind {
     struct checkpoint_writer *writer;
     const struct backup_restore *restore;
     uint64_t time_ms;
+    struct replica_sink sink;
 };
 
 static int
@@ -224,7 +283,48 @@ rewind_time(struct rewind *rewind)
 }
 
 static int
-write_group(const struct backup_restore *restore, struct walk *walk,
+read_only(struct replica_source *source, void *data, size_t count)
+{
+    return checkpoint_read(BASE_CONTAINER_OF(source, struct rewind, base)->reader, data, count);
+}
+
+static int
+write_only(struct replica_sink *sink, const void *data, size_t count)
+{
+    return checkpoint_write(BASE_CONTAINER_OF(sink, struct rewind, sink)->writer, data, count);
+}
+
+static int
+load_nothing(void *machine, struct replica_source *source)
+{
+    return 0;
+}
+
+static int
+save_nothing(void *machine, struct replica_sink *sink)
+{
+    return 0;
+}
+
+/* Copies the sessions without the records of transactions. The backup itself held a lock on each
+ * group, so no other transaction had anything left to write. */
+static int
+drop_transactions(struct rewind *copy)
+{
+    static const struct replica_machine_ops ops = {.snapshot_save = save_nothing,
+                                                   .snapshot_load = load_nothing};
+    struct sessions *sessions = NULL;
+    int rc = sessions_open(&sessions);
+    if (rc == 0 && (rc = sessions_load(sessions, &ops, NULL, &copy->base)) == 0) {
+        txn_locks_clear(&sessions->locks);
+        rc = sessions_save(sessions, &ops, NULL, &copy->sink);
+    }
+    sessions_close(sessions);
+    return rc;
+}
+
+static int
+write_group(const struct backup_restore *restore, struct walk *walk, bool is_one_of_several,
             struct checkpoint_reader *reader, struct checkpoint_info info, const char *dir,
             const struct identity *identity)
 {
@@ -240,8 +340,16 @@ write_group(const struct backup_restore *restore, struct walk *walk,
     int rc = checkpoint_create(&writer, dir, &info);
     if (rc < 0)
         return rc;
-    if (rewinds && restore->set_time)
-        rc = rewind_time(&(struct rewind){{copy_through}, reader, writer, restore, now_ms});
+    struct rewind copy = {{is_one_of_several ? read_only : copy_through},
+                          reader,
+                          writer,
+                          restore,
+                          now_ms,
+                          {write_only}};
+    if (is_one_of_several)
+        rc = drop_transactions(&copy);
+    if (rc == 0 && rewinds && restore->set_time)
+        rc = is_one_of_several ? rewind_machine(&copy, NULL) : rewind_time(&copy);
     if (rc == 0)
         rc = walk_content(walk, reader, writer);
     if (rc < 0) {
@@ -280,7 +388,7 @@ write_all(const struct backup_restore *restore, const struct identity *identity,
         rc = checkpoint_open_part(&reader, restore->path, set->parts[i], NULL, &info, out_why);
         if (rc < 0)
             break;
-        rc = write_group(restore, walk, reader, info, dir, identity);
+        rc = write_group(restore, walk, set->count > 1, reader, info, dir, identity);
         if (rc == -SKEIN_ECORRUPT)
             snprintf(out_why, 512, "%s", checkpoint_reader_why(reader));
         checkpoint_close(reader);

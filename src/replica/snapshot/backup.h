@@ -34,6 +34,33 @@ struct replica_backup_file {
 int replica_backup(struct replica *replica, uint64_t deadline_ns,
                    struct replica_backup_file *out_file) SKEIN_MUST_CHECK;
 
+/*
+ * The same in steps, for checkpoints of one instant in several Raft groups. The first three
+ * suspend, and return as replica_backup, or -SKEIN_EBUSY if a snapshot from the leader has come
+ * between.
+ */
+
+/* replica_backup_claim - wait until no checkpoint is being written, and let no other begin. */
+int replica_backup_claim(struct replica *replica, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* replica_backup_begin - capture the state, which is then written in the background. It is quick.
+ */
+int replica_backup_begin(struct replica *replica) SKEIN_MUST_CHECK;
+/* replica_backup_finish - wait for that file. */
+int replica_backup_finish(struct replica *replica, uint64_t deadline_ns,
+                          struct replica_backup_file *out_file) SKEIN_MUST_CHECK;
+/* replica_backup_unclaim - at any step after a successful claim. */
+void replica_backup_unclaim(struct replica *replica);
+
+/*
+ * replica_backup_groups - a file for one Raft group, or for all of a node in their order, with
+ * every write that was acknowledged before the call. They are of one instant if the machine has
+ * transactions.
+ * **Returns** as replica_check_unpartitioned, replica_read and replica_backup. No file is open
+ * after a failure. **Runs on** the replica's shard, suspends.
+ */
+int replica_backup_groups(struct replica *const *replicas, uint32_t count, uint64_t deadline_ns,
+                          struct replica_backup_file *out_files) SKEIN_MUST_CHECK;
+
 void replica_backup_close(struct replica *replica, struct replica_backup_file *file);
 /* replica_backup_pause - before @count bytes of it are sent: a node sends so much of snapshots a
  * second, and no more. 0, -SKEIN_ECANCELED. **Runs on** as replica_backup. */
@@ -45,9 +72,8 @@ int replica_backup_pause(struct replica *replica, uint64_t count) SKEIN_MUST_CHE
 int replica_check_unpartitioned(const struct replica *replica) SKEIN_MUST_CHECK;
 
 /*
- * replica_backup_save - a backup at @path, whole or not at all. It holds every write that was
- * answered, by whichever node, before the call; of several groups each as it was at a moment of its
- * own. The machine is asked an empty query.
+ * replica_backup_save - the files of replica_backup_groups as one at @path, whole or not at all.
+ * The machine is asked an empty query.
  * **Returns** 0; -SKEIN_ETOOBIG: more than CHECKPOINT_SET_MAX groups; as
  * replica_check_unpartitioned, replica_read and replica_backup, with @out_why. **Runs on** the
  * replica's shard, suspends.

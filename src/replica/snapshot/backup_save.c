@@ -21,21 +21,10 @@ struct save {
     uint64_t deadline_ns;
     int handle;
     uint64_t at;
+    struct replica_backup_file files[CHECKPOINT_SET_MAX];
     uint64_t sizes[CHECKPOINT_SET_MAX];
     uint8_t piece[PIECE_BYTES];
 };
-
-/* This node leads some of the groups at most: of the others it has what was answered before when it
- * can answer a read of its own. */
-static int
-catch_up(struct replica *replica, uint64_t deadline_ns)
-{
-    struct bytes reply = {0};
-    int rc = replica_read(replica, REPLICA_FOLLOWER, 0, (struct bytes){0}, deadline_ns, &reply);
-    if (rc == 0)
-        bytes_unref(&reply);
-    return rc;
-}
 
 static int
 copy_file(struct save *save, const struct replica_backup_file *file)
@@ -59,32 +48,19 @@ copy_file(struct save *save, const struct replica_backup_file *file)
 }
 
 static int
-save_group(struct save *save, uint32_t group)
-{
-    struct replica *replica = save->host->groups[group];
-    struct replica_backup_file file = {0};
-    int rc = catch_up(replica, save->deadline_ns);
-    if (rc == 0)
-        rc = replica_backup(replica, save->deadline_ns, &file);
-    if (rc < 0)
-        return rc;
-    save->sizes[group] = file.bytes;
-    /* A group that has been split already fails the read above, with the same code. */
-    rc = replica_check_unpartitioned(replica);
-    if (rc == 0)
-        rc = copy_file(save, &file);
-    replica_backup_close(replica, &file);
-    return rc;
-}
-
-static int
 save_all(struct save *save)
 {
     uint32_t count = save->host->group_count;
-    int rc = 0;
+    int rc = replica_backup_groups(save->host->groups, count, save->deadline_ns, save->files);
+    if (rc < 0)
+        return rc;
     save->at = count > 1 ? CHECKPOINT_SET_HEAD_BYTES : 0;
-    for (uint32_t group = 0; group < count && rc == 0; group++)
-        rc = save_group(save, group);
+    for (uint32_t group = 0; group < count; group++) {
+        save->sizes[group] = save->files[group].bytes;
+        if (rc == 0)
+            rc = copy_file(save, &save->files[group]);
+        replica_backup_close(save->host->groups[group], &save->files[group]);
+    }
     if (rc == 0 && count > 1) {
         checkpoint_set_head(save->piece, save->sizes, count);
         rc = skein_file_pwrite(save->handle, save->piece, CHECKPOINT_SET_HEAD_BYTES, 0, 0);

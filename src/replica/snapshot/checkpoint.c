@@ -217,7 +217,8 @@ may_take(const struct replica *replica)
 static bool
 due(const struct replica *replica)
 {
-    return may_take(replica) && (replica->checkpoint.wanted || checkpoint_is_time(replica));
+    return may_take(replica) && !replica->checkpoint.is_claimed &&
+           (replica->checkpoint.wanted || checkpoint_is_time(replica));
 }
 
 /* One line when it begins, changes or ends: it is tried each second. */
@@ -254,6 +255,22 @@ take_turn(struct replica *replica)
         checkpoint_signal(replica);
 }
 
+void
+checkpoint_run_claimed(void *arg)
+{
+    struct replica *replica = arg;
+    skein_assert(replica->checkpoint.busy);
+    /* The backup goes on only after the state is captured, because nothing suspends before. */
+    skein_wake_all(&replica->checkpoint.ended);
+    if (!may_take(replica)) {
+        replica->checkpoint.busy = false;
+        return;
+    }
+    replica->checkpoint.claimed_index = replica->applied_index;
+    replica->checkpoint.wanted = true;
+    take_turn(replica);
+}
+
 /* Until a group is signalled, or the time of one is up. */
 static void
 wait_for_work(struct host *host)
@@ -261,9 +278,10 @@ wait_for_work(struct host *host)
     uint64_t until_ns = SKEIN_NEVER;
     for (uint32_t i = 0; i < host->group_count && host->options.checkpoint_interval_ns; i++) {
         const struct replica *replica = host->groups[i];
-        uint64_t end_ns = may_take(replica) && !replica->checkpoint.busy
-                              ? checkpoint_interval_end_ns(replica)
-                              : SKEIN_NEVER;
+        uint64_t end_ns =
+            may_take(replica) && !replica->checkpoint.busy && !replica->checkpoint.is_claimed
+                ? checkpoint_interval_end_ns(replica)
+                : SKEIN_NEVER;
         until_ns = end_ns < until_ns ? end_ns : until_ns;
     }
     (void)!skein_wait(&host->checkpoints.wake, until_ns);

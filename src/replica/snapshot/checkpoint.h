@@ -17,6 +17,8 @@ struct replica;
 /* ---- checkpoint.c ---- */
 /* checkpoint_run - one of the fibers that take the checkpoints of all groups, in turn. */
 void checkpoint_run(void *arg);
+/* checkpoint_run_claimed - a fiber that writes a claimed group's file at once. It is `busy`. */
+void checkpoint_run_claimed(void *arg);
 /* checkpoint_describe - the header of a checkpoint of now. */
 void checkpoint_describe(const struct replica *replica, struct checkpoint_info *out_info);
 /* checkpoint_note_applied - the log grew: @bytes at @index. */

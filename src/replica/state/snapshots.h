@@ -40,6 +40,8 @@ struct replica_checkpoint {
     int failure; /* of the last one tried; 0: it succeeded */
     uint64_t failures;
     bool busy;
+    bool is_claimed;        /* by a backup, which alone may begin the next one */
+    uint64_t claimed_index; /* of the one that the backup has begun; 0 before that */
     bool wanted;            /* a file, by somebody */
     bool persist_wanted;    /* by a machine that persists itself */
     struct skein_list link; /* host_checkpoints.due */

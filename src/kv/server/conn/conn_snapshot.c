@@ -150,26 +150,12 @@ send_partitions(struct kv_conn *conn)
     int rc = conn_buffer_send(conn, skein_deadline_in(face->options.send_timeout_ns));
     if (rc < 0)
         return rc;
-    if (kv_export_run(&relay.export, why) == 0)
+    if ((rc = kv_export_run(&relay.export, why)) == 0)
         kv_reply_simple(conn_buffer_out(conn), "OK");
     else
-        kv_reply_errorf(conn_buffer_out(conn), "ERR %s", why);
+        kv_reply_errorf(conn_buffer_out(conn), "%s %s",
+                        rc == -SKEIN_EAGAIN ? KV_BACKUP_AGAIN : "ERR", why);
     return 0;
-}
-
-static int
-take_all(const struct kv_face *face, struct backup *backup)
-{
-    int rc = 0;
-    while (rc == 0 && backup->count < face->group_count) {
-        rc = replica_backup(kv_face_group(face, backup->count), skein_deadline_in(CHECKPOINT_NS),
-                            &backup->files[backup->count]);
-        backup->count += rc == 0;
-    }
-    /* The cluster may have been partitioned meanwhile. */
-    for (uint32_t i = 0; i < backup->count && rc == 0; i++)
-        rc = replica_check_unpartitioned(kv_face_group(face, i));
-    return rc;
 }
 
 static int
@@ -185,7 +171,12 @@ send_snapshot(struct kv_conn *conn)
         kv_conn_refuse_snapshot(conn, rc);
         return 0;
     }
-    rc = take_all(conn->face, &backup);
+    struct replica *replicas[KV_GROUPS_MAX];
+    for (uint32_t i = 0; i < conn->face->group_count; i++)
+        replicas[i] = kv_face_group(conn->face, i);
+    rc = replica_backup_groups(replicas, conn->face->group_count, skein_deadline_in(CHECKPOINT_NS),
+                               backup.files);
+    backup.count = rc == 0 ? conn->face->group_count : 0;
     if (rc == -SKEIN_ENOTFOUND)
         kv_reply_error(conn_buffer_out(conn), "ERR this node has applied nothing yet");
     else if (rc < 0 && rc != -SKEIN_EMOVED)

@@ -1,0 +1,46 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef PARTITION_TRANSFER_PART_H
+#define PARTITION_TRANSFER_PART_H
+
+#include "cluster/partition/transfer.h"
+
+/* Between the two files of the asking node (transfer.h). */
+
+/* A partition is given up if it does not answer for this many timeouts. */
+#define TRANSFER_TIMEOUT_COUNT 3u
+
+/* One partition, and a source of it. */
+struct transfer_part {
+    struct transfer_request request;
+    uint32_t id;
+    bool pruning;
+    uint32_t node; /* that has the source; 0 lets the library choose */
+    uint64_t source;
+};
+
+/* ---- transfer_fetch.c ---- */
+
+/* transfer_part_at - the partition that begins at @slot, without a source. */
+struct transfer_part transfer_part_at(const struct partition_map *map, uint8_t parts,
+                                      uint32_t slot);
+/* transfer_call - **Ownership**: bytes_unref of its command. */
+struct partition_call transfer_call(const struct transfer_fetch *fetch,
+                                    const struct transfer_part *part, enum transfer_op op);
+/* transfer_take_source - from the reply to OPEN or PREPARE. */
+int transfer_take_source(struct transfer_part *part, struct bytes reply) SKEIN_MUST_CHECK;
+/* transfer_read_all - copy the source's content into the temporary file. Suspends. */
+int transfer_read_all(struct transfer_fetch *fetch,
+                      const struct transfer_part *part) SKEIN_MUST_CHECK;
+int transfer_tick(struct transfer_fetch *fetch) SKEIN_MUST_CHECK;
+/* transfer_give_up - explain that @part has failed with @rc, and return that. */
+int transfer_give_up(struct transfer_fetch *fetch, const struct transfer_part *part, int rc);
+
+/* ---- transfer_instant.c; both suspend ---- */
+
+/* transfer_instant_fetch_next - as transfer_fetch_one. */
+int transfer_instant_fetch_next(struct transfer_fetch *fetch, uint32_t slot,
+                                uint32_t *out_next_slot) SKEIN_MUST_CHECK;
+/* transfer_instant_close - release the sources of fetch->instant, if there is one. */
+void transfer_instant_close(struct transfer_fetch *fetch);
+
+#endif

@@ -1,0 +1,141 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The checkpoints of all Raft groups of a node, for one backup (docs/design/0010-backups.md). */
+#include "base/mem.h"
+#include "replica/snapshot/backup.h"
+#include "replica/state/replica.h"
+#include "replica/txn/instant.h"
+#include "skein/error.h"
+#include "skein/shard.h"
+
+#define ATTEMPT_COUNT 4u
+#define LOCK_NS UINT64_C(10000000000)
+
+struct groups {
+    struct txn_coordinator coordinator;
+    struct replica *const *replicas; /* in the order of their numbers */
+    uint32_t count;
+    uint64_t deadline_ns;
+    struct replica_backup_file *files;
+    uint32_t file_count; /* that are open */
+};
+
+/* This node leads some of the groups at most: of the others it has what was answered before when it
+ * can answer a read of its own. A group that has been split fails with -SKEIN_EMOVED. */
+static int
+catch_up(const struct groups *groups, uint64_t deadline_ns)
+{
+    struct replica_call *calls = mem_alloc(groups->count * sizeof *calls);
+    int rc = 0;
+    for (uint32_t i = 0; i < groups->count; i++)
+        calls[i] = (struct replica_call){
+            .replica = groups->replicas[i], .kind = REPLICA_READ, .level = REPLICA_FOLLOWER};
+    replica_submit_all(calls, groups->count, deadline_ns);
+    for (uint32_t i = 0; i < groups->count; i++) {
+        rc = rc < 0 ? rc : calls[i].status;
+        bytes_unref(&calls[i].reply);
+    }
+    mem_free(calls);
+    return rc;
+}
+
+static void
+close_files(struct groups *groups)
+{
+    for (uint32_t i = 0; i < groups->file_count; i++)
+        replica_backup_close(groups->replicas[i], &groups->files[i]);
+    groups->file_count = 0;
+}
+
+static int
+take_one_by_one(struct groups *groups)
+{
+    int rc = catch_up(groups, groups->deadline_ns);
+    for (uint32_t i = 0; rc == 0 && i < groups->count; i++) {
+        rc = replica_backup(groups->replicas[i], groups->deadline_ns, &groups->files[i]);
+        groups->file_count += rc == 0;
+    }
+    return rc;
+}
+
+/* ---- at one instant ---- */
+
+static void
+call_all(struct txn_coordinator *coordinator, struct txn_call *calls, uint32_t count,
+         uint64_t deadline_ns)
+{
+    const struct groups *groups = BASE_CONTAINER_OF(coordinator, struct groups, coordinator);
+    struct replica_call *own = mem_alloc(count * sizeof *own);
+    for (uint32_t i = 0; i < count; i++) {
+        own[i] = calls[i].call;
+        own[i].replica = groups->replicas[calls[i].partition];
+    }
+    replica_submit_any(own, count, deadline_ns);
+    for (uint32_t i = 0; i < count; i++)
+        calls[i].call = own[i];
+    mem_free(own);
+}
+
+static int
+capture(void *arg, uint64_t patience_ns)
+{
+    const struct groups *groups = arg;
+    int rc = catch_up(groups, skein_deadline_in(patience_ns));
+    if (rc == -SKEIN_ENOLEADER || rc == -SKEIN_ETIMEDOUT)
+        return -SKEIN_ESTALE;
+    for (uint32_t i = 0; rc == 0 && i < groups->count; i++)
+        rc = replica_backup_begin(groups->replicas[i]);
+    return rc;
+}
+
+static int
+take_at_once(struct groups *groups, uint32_t attempt)
+{
+    struct txn_target *targets = mem_alloc(groups->count * sizeof *targets);
+    const struct txn_instant instant = {targets, groups->count, attempt, capture, groups};
+    uint32_t claimed_count = 0;
+    int rc = 0;
+    while (rc == 0 && claimed_count < groups->count) {
+        targets[claimed_count] = (struct txn_target){claimed_count};
+        rc = replica_backup_claim(groups->replicas[claimed_count], groups->deadline_ns);
+        claimed_count += rc == 0;
+    }
+    /* A node that lags far must not make the writers wait for it. */
+    if (rc == 0)
+        rc = catch_up(groups, groups->deadline_ns);
+    uint64_t until_ns = skein_deadline_in(LOCK_NS);
+    if (rc == 0)
+        rc = txn_hold_instant(&groups->coordinator, &instant,
+                              until_ns < groups->deadline_ns ? until_ns : groups->deadline_ns);
+    for (uint32_t i = 0; i < claimed_count; i++) {
+        if (rc == 0)
+            rc = replica_backup_finish(groups->replicas[i], groups->deadline_ns, &groups->files[i]);
+        groups->file_count += rc == 0;
+        replica_backup_unclaim(groups->replicas[i]);
+    }
+    mem_free(targets);
+    return rc;
+}
+
+int
+replica_backup_groups(struct replica *const *replicas, uint32_t count, uint64_t deadline_ns,
+                      struct replica_backup_file *out_files)
+{
+    struct groups *groups = mem_alloc(sizeof *groups);
+    *groups = (struct groups){{.call_all = call_all}, replicas, count, deadline_ns, out_files};
+    bool needs_locks = count > 1 && replicas[0]->host->options.machine_ops->txn_edition;
+    int rc = needs_locks ? -SKEIN_ESTALE : -SKEIN_EFORMAT;
+    for (uint32_t i = 0; (rc == -SKEIN_ESTALE || rc == -SKEIN_EBUSY) && i < ATTEMPT_COUNT; i++) {
+        close_files(groups);
+        rc = take_at_once(groups, i);
+    }
+    if (rc == -SKEIN_EFORMAT)
+        rc = take_one_by_one(groups);
+    /* The cluster may have been partitioned meanwhile. */
+    for (uint32_t i = 0; rc == 0 && i < groups->count; i++)
+        rc = replica_check_unpartitioned(groups->replicas[i]);
+    if (rc < 0)
+        close_files(groups);
+    txn_coordinator_deinit(&groups->coordinator);
+    mem_free(groups);
+    return rc;
+}
