@@ -73,7 +73,7 @@ if build_tests
     c_args: '-DDIALOGUE_DIR="@0@"'.format(meson.current_source_dir() / 'dialogue'), dependencies: sim)
   # A simulated crash cannot free what GnuTLS has allocated, which a sanitizer would report.
   foreach name : have_cluster ? ['access', 'data_node', 'discovery', 'keys', 'load', 'manage', 'members', 'messages',
-      'partitions', 'server', 'storage'] : []
+      'partitions', 'server', 'storage', 'transactions'] : []
     test('sim/dialogue_' + name, dialogue_test, args: [name, '1', '2'], suite: ['unit', 'unsanitized'],
       timeout: 120)
     test('sim/dialogue_soak_' + name, dialogue_test, args: [name, '3', '100'], suite: 'soak', timeout: 1800)

@@ -72,6 +72,9 @@ admin_list_slow_commands(struct admin_call *call)
                                                     admin_integer(entry, "time_ms"))
                 at++;
             json_object_set_new(entry, "node", json_integer(nodes[m]));
+            /* Version 0.2.0 does not report these. */
+            json_object_update_missing_new(entry,
+                                           json_pack("{s:i,s:i}", "partitions", 0, "conflicts", 0));
             json_array_insert_new(all, at, entry);
         }
     }

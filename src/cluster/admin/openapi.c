@@ -15,6 +15,8 @@
 #define REPORTED                                                                            \
     "reachable:boolean url:string? requests_per_second:integer? " LATENCY " keys:integer? " \
     "memory_bytes:integer? memory_total_bytes:integer? disk_free_bytes:integer? "           \
+    "transactions:integer? transactions_per_second:integer? conflicts:integer? "            \
+    "conflicts_per_second:integer? "                                                        \
     "disk_total_bytes:integer? uptime_seconds:integer? version:string? certificates:Certificate[]"
 #define MEMBER "node:integer role:string address:string key:string? groups_led:integer "
 #define TOKEN "id:string name:string role:string created:integer expires:integer"
@@ -35,7 +37,10 @@ static const struct {
      "standbys:Standby[] is_store:boolean data_nodes:DataNode[]"},
     {"Problem", "`severity` is warning or critical.",
      "severity:string node:integer? message:string"},
-    {"Node", "A member. Its figures are null unless it has reported them in the last seconds.",
+    {"Node",
+     "A member. Its figures are null unless it has reported them in the last seconds. "
+     "`transactions` are those across partitions that it has begun, and `conflicts` their repeated "
+     "attempts.",
      MEMBER "state:string lag_entries:integer? applied_index:integer? " REPORTED},
     {"DataNode", "A node that holds partitions and is no member. Its figures are as a member's.",
      "node:integer " REPORTED},
@@ -47,10 +52,11 @@ static const struct {
      "name:string key:string address:string zone:string? witness:boolean up:boolean"},
     {"SlowCommands", "Newest first.", "commands:SlowCommand[]"},
     {"SlowCommand",
-     "A command and the `more` that were pipelined with it. `cause` is its longest stage.",
+     "A command and the `more` that were pipelined with it. `cause` is its longest stage. "
+     "`partitions` and `conflicts` are 0 unless it was a transaction across partitions.",
      "node:integer time_ms:integer command:string more:integer total_us:integer cause:string "
      "queue_us:integer sync_us:integer replicate_us:integer apply_us:integer forward_us:integer "
-     "other_us:integer"},
+     "other_us:integer partitions:integer conflicts:integer"},
     {"KeyPage", "The last page has no `cursor`. Another one may be empty.",
      "cursor:string? keys:KeySummary[]"},
     {"KeySummary",

@@ -120,7 +120,11 @@ add_reported(struct view *view, json_t *described, uint32_t node, const json_t *
                                           "memory_total_bytes",
                                           "disk_free_bytes",
                                           "disk_total_bytes",
-                                          "uptime_seconds"};
+                                          "uptime_seconds",
+                                          "transactions",
+                                          "transactions_per_second",
+                                          "conflicts",
+                                          "conflicts_per_second"};
     const json_t *last = admin_report_of(view->admin, node, false);
     const char *url = admin_text(last, "url"), *version = admin_text(last, "version");
     json_t *certificates = json_object_get(last, "certificates");

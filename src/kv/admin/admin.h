@@ -12,6 +12,9 @@ struct kv_admin {
     struct skein_admin *admin;
     char warning[768];
     uint64_t key_call_count;
+    struct {
+        uint64_t at_ns, transaction_count, conflict_count;
+    } reported; /* for the rates in the next report */
 };
 
 /* kv_admin_init - make the node of @options audit from its first client on. */

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What the store adds to its node's report: certificates and slow commands. */
+/* What the store adds to its node's report: certificates, slow commands and transactions. */
 #include <stdio.h>
 
 #include "cluster/admin/operation.h"
 #include "kv/admin/admin.h"
 #include "kv/admin/dashboard.h"
 #include "kv/server/face.h"
+#include "skein/shard.h"
 
 /* Every member gets the report each second. */
 #define SLOW_COUNT_MAX 16
@@ -22,7 +23,32 @@ describe_slow(const struct kv_slow_command *slow)
         snprintf(name, sizeof(name), "%s_us", trace_stage_names[i]);
         json_object_set_new(entry, name, json_integer((json_int_t)(slow->stages.ns[i] / 1000)));
     }
+    json_object_set_new(entry, "partitions", json_integer(slow->transaction.partition_count));
+    json_object_set_new(entry, "conflicts", json_integer(slow->transaction.conflict_count));
     return entry;
+}
+
+static json_int_t
+per_second(uint64_t count, uint64_t elapsed_ns)
+{
+    return elapsed_ns ? (json_int_t)((double)count * 1e9 / (double)elapsed_ns + 0.5) : 0;
+}
+
+static void
+describe_transactions(struct kv_admin *admin, const struct kv_face *face, json_t *report)
+{
+    const struct txn_stats now = kv_face_transactions(face);
+    uint64_t now_ns = skein_now_ns();
+    uint64_t elapsed_ns = admin->reported.at_ns ? now_ns - admin->reported.at_ns : 0;
+    json_object_update_new(
+        report, json_pack("{s:I,s:I,s:I,s:I}", "transactions", (json_int_t)now.started, "conflicts",
+                          (json_int_t)now.conflicts, "transactions_per_second",
+                          per_second(now.started - admin->reported.transaction_count, elapsed_ns),
+                          "conflicts_per_second",
+                          per_second(now.conflicts - admin->reported.conflict_count, elapsed_ns)));
+    admin->reported.at_ns = now_ns;
+    admin->reported.transaction_count = now.started;
+    admin->reported.conflict_count = now.conflicts;
 }
 
 /* The report's usage has just gathered the entries of the other shards. */
@@ -34,6 +60,7 @@ describe(void *arg, json_t *report)
     if (!face)
         return;
     admin_report_certificates(report, "client", &face->access.tls_watch);
+    describe_transactions(arg, face, report);
     uint32_t count = kv_slowlog_newest(&face->slowlog, slow, SLOW_COUNT_MAX);
     for (uint32_t i = 0; i < count; i++)
         json_array_append_new(json_object_get(report, "slow_commands"), describe_slow(&slow[i]));

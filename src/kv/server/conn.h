@@ -104,8 +104,7 @@ struct kv_conn {
     uint64_t stale_ns;
     uint8_t db; /* SELECT */
     struct kv_conn_multi multi;
-    uint32_t txn_part_count, txn_conflict_count; /* of its last transaction across partitions */
-    struct kv_block *block;                      /* during a blocking command */
+    struct kv_block *block;           /* during a blocking command */
     struct wire_writer ahead;         /* received during one, and not yet moved to `in` */
     struct kv_conn_watch *watch;      /* NULL: no key is watched */
     struct kv_subscriber *subscriber; /* NULL: it has never subscribed */

@@ -123,6 +123,7 @@ struct kv_open_batch {
 /* What the faces of the other shards have counted, as of kv_face_gather. */
 struct kv_face_others {
     struct kv_face_stats stats;
+    struct txn_stats transactions;
     uint64_t commands_per_second;
     struct skein_histogram *latency;        /* of their batches and shard 0's; may be NULL */
     uint64_t *data, *local;                 /* as in kv_face_metrics */
@@ -256,6 +257,8 @@ int kv_face_catch_up(const struct kv_face *face, uint64_t timeout_ns) SKEIN_MUST
 bool kv_face_is_partitioned(const struct kv_face *face);
 /* kv_face_gather - on shard 0: refresh what the face knows of the other shards. Suspends. */
 void kv_face_gather(struct kv_face *face);
+/* kv_face_transactions - those of all shards, as of kv_face_gather. */
+struct txn_stats kv_face_transactions(const struct kv_face *face);
 /* kv_face_answer_script - INFO, PUBSUB or WAIT, from what this shard knows. A flush is only
  * audited. Does not suspend. */
 void kv_face_answer_script(struct kv_face *face, const struct kv_arg *argv, uint32_t argc,

@@ -52,6 +52,16 @@ static const struct skein_metric rows[] = {
     {"skein_kv_subscriber_gaps_total",
      "Subscribers closed because this node may have missed messages.", SKEIN_COUNTER,
      SKEIN_FIELD(struct kv_face, pubsub.gap_count)},
+    {"skein_kv_transactions_total", "Transactions across partitions that this node has begun.",
+     SKEIN_COUNTER, SKEIN_FIELD(struct kv_face, txn.coordinator.stats.started)},
+    {"skein_kv_transactions_committed_total", "Those that committed, or only read.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct kv_face, txn.coordinator.stats.committed)},
+    {"skein_kv_transactions_aborted_total", "Those that ended without effect.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct kv_face, txn.coordinator.stats.aborted)},
+    {"skein_kv_transactions_unknown_total", "Those whose outcome this node has not learned.",
+     SKEIN_COUNTER, SKEIN_FIELD(struct kv_face, txn.coordinator.stats.unknown)},
+    {"skein_kv_transaction_conflicts_total", "Attempts at such transactions that were repeated.",
+     SKEIN_COUNTER, SKEIN_FIELD(struct kv_face, txn.coordinator.stats.conflicts)},
 };
 
 static int64_t

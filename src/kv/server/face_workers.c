@@ -73,6 +73,25 @@ struct gathering {
     struct kv_slowlog slowlog;
 };
 
+static void
+add_transactions(struct txn_stats *sum, const struct kv_face *face)
+{
+    const struct txn_stats *own = &face->txn.coordinator.stats;
+    sum->started += own->started;
+    sum->committed += own->committed;
+    sum->aborted += own->aborted;
+    sum->unknown += own->unknown;
+    sum->conflicts += own->conflicts;
+}
+
+struct txn_stats
+kv_face_transactions(const struct kv_face *face)
+{
+    struct txn_stats sum = face->others.transactions;
+    add_transactions(&sum, face);
+    return sum;
+}
+
 static int64_t
 add_worker(void *arg)
 {
@@ -85,6 +104,7 @@ add_worker(void *arg)
     sum->stats.protocol_errors += face->stats.protocol_errors;
     sum->stats.input_bytes += face->stats.input_bytes;
     sum->stats.output_bytes += face->stats.output_bytes;
+    add_transactions(&sum->transactions, face);
     sum->commands_per_second += kv_face_commands_per_second(face, skein_now_ns());
     for (size_t i = 0; i < kv_data_command_count; i++)
         sum->data[i] += face->metrics.data[i];

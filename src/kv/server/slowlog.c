@@ -122,6 +122,9 @@ put_breakdown(struct wire_writer *out, const struct kv_measure *measure, uint64_
     for (size_t i = 0; i < TRACE_STAGE_COUNT; i++)
         kv_local_printf(&text, " %s_us=%" PRIu64, trace_stage_names[i], ns[i] / 1000);
     kv_local_printf(&text, " other_us=%" PRIu64, other_ns / 1000);
+    if (measure->transaction.partition_count)
+        kv_local_printf(&text, " partitions=%u conflicts=%u", measure->transaction.partition_count,
+                        measure->transaction.conflict_count);
     if (skein_span_is_recording(&measure->span))
         kv_local_printf(&text, " trace=%.32s",
                         skein_trace_format(&measure->span.context, context) + 3);
@@ -138,7 +141,7 @@ put_arguments(struct wire_writer *out, const struct kv_measure *measure,
 {
     uint32_t shown = subject->argc > ARGUMENTS_MAX ? ARGUMENTS_MAX - 1 : subject->argc;
     uint32_t open_count = kv_public_argc(subject->argv, subject->argc);
-    bool was_replicated = measure->stages.total_ns > 0;
+    bool was_replicated = measure->stages.total_ns > 0 || measure->transaction.partition_count > 0;
     char text[200];
     kv_reply_array(out,
                    shown + (shown < subject->argc) + (subject->more_count > 0) + was_replicated);
@@ -183,7 +186,8 @@ record(struct kv_conn *conn, const struct kv_measure *measure, const struct subj
     entry->id = slowlog->next_id++;
     *summary = (struct kv_slow_command){.time_ms = skein_wall_ns() / 1000000,
                                         .took_ns = took_ns,
-                                        .more_count = subject->more_count};
+                                        .more_count = subject->more_count,
+                                        .transaction = measure->transaction};
     if (measure->stages.total_ns > 0)
         summary->stages = measure->stages;
     summary->cause = cause_of(&summary->stages, took_ns);
@@ -228,9 +232,24 @@ kv_measure_begin(struct kv_measure *measure, uint64_t now_ns)
     measure->begun_ns = now_ns | 1;
     measure->stages.total_ns = 0;
     measure->span = (struct skein_span){0};
+    measure->transaction = (struct kv_slow_transaction){0};
     trace_watch_stages(&measure->stages);
     if (trace_may_be_on())
         skein_span_begin(&measure->span, "", SKEIN_SPAN_SERVER, NULL);
+}
+
+void
+kv_measure_note_transaction(struct kv_slow_transaction transaction)
+{
+    struct trace_stages *stages = trace_watched_stages();
+    if (!stages)
+        return;
+    struct kv_measure *measure = BASE_CONTAINER_OF(stages, struct kv_measure, stages);
+    /* A transaction's reads may run in another fiber, whose stages are not watched. */
+    if (stages->total_ns == 0)
+        *stages = (struct trace_stages){0};
+    measure->transaction.partition_count = transaction.partition_count;
+    measure->transaction.conflict_count += transaction.conflict_count;
 }
 
 /* Returns how long it took. */
@@ -256,6 +275,12 @@ report(struct kv_measure *measure, struct kv_conn *conn, const struct subject *s
         record(conn, measure, subject, took_ns);
     if (measure->span.record)
         describe_span(&measure->span, conn, subject);
+    if (measure->span.record && measure->transaction.partition_count) {
+        skein_span_set_number(&measure->span, "skein.partitions",
+                              measure->transaction.partition_count);
+        skein_span_set_number(&measure->span, "skein.conflicts",
+                              measure->transaction.conflict_count);
+    }
 }
 
 static void

@@ -25,17 +25,25 @@ struct kv_slowlog {
     struct kv_latency latency;
 };
 
+/* Of a transaction across partitions; zeros for any other command. */
+struct kv_slow_transaction {
+    uint32_t partition_count, conflict_count;
+};
+
 /* A measurement in progress. One that begins within another does nothing. */
 struct kv_measure {
     uint64_t begun_ns; /* 0 within another */
     struct trace_stages stages;
     struct skein_span span;
+    struct kv_slow_transaction transaction;
 };
 
 struct kv_conn;
 
 /* kv_measure_begin - @now_ns may be coarse. */
 void kv_measure_begin(struct kv_measure *measure, uint64_t now_ns);
+/* kv_measure_note_transaction - for the running fiber's measurement, if it has one. */
+void kv_measure_note_transaction(struct kv_slow_transaction transaction);
 /* kv_measure_end_batch - the subject was @batch, and @other_count commands for other groups. */
 void kv_measure_end_batch(struct kv_measure *measure, struct kv_conn *conn, struct bytes batch,
                           uint32_t other_count, int status, uint64_t now_ns);
@@ -48,6 +56,7 @@ struct kv_slow_command {
     struct trace_stages stages;
     const char *cause; /* the name of the longest stage, or "other" */
     uint32_t more_count;
+    struct kv_slow_transaction transaction;
     char name[32];
 };
 

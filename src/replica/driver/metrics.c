@@ -6,6 +6,7 @@
 #include "replica/peer/balance.h"
 #include "replica/peer/claim.h"
 #include "replica/state/replica.h"
+#include "replica/txn/participant.h"
 #include "skein/metrics.h"
 #include "skein/shard.h"
 
@@ -31,6 +32,14 @@ session_stats_of(const struct replica *replica)
     struct sessions_stats stats;
     sessions_stats(replica->sessions, &stats);
     return stats;
+}
+
+static struct txn_status
+txn_status_of(const struct replica *replica)
+{
+    struct txn_status status;
+    txn_status(replica, &status);
+    return status;
 }
 
 #define SUM_READER(NAME, EXPRESSION)                  \
@@ -59,6 +68,11 @@ SUM_READER(stale_reads, r->counters.stale_reads)
 SUM_READER(sessions, session_stats_of(r).count)
 SUM_READER(session_reply_bytes, session_stats_of(r).reply_bytes)
 SUM_READER(sessions_expired, session_stats_of(r).expired)
+SUM_READER(locks, txn_status_of(r).lock_count)
+SUM_READER(transaction_records, txn_status_of(r).record_count)
+SUM_READER(lock_waiters, txn_status_of(r).parked_count)
+SUM_READER(lock_waits, txn_status_of(r).waits)
+SUM_READER(transactions_recovered, txn_status_of(r).recovered)
 SUM_READER(forwarded, r->counters.forwarded)
 SUM_READER(checkpoints, r->counters.checkpoints_taken)
 SUM_READER(checkpoint_failures, r->checkpoint.failures)
@@ -163,6 +177,16 @@ static const struct skein_metric rows[] = {
      SKEIN_GAUGE, .read = read_session_reply_bytes},
     {"skein_replica_sessions_expired_total", "Client sessions ended because nobody used them.",
      SKEIN_COUNTER, .read = read_sessions_expired},
+    {"skein_replica_locks", "Locks that transactions across partitions hold.", SKEIN_GAUGE,
+     .read = read_locks},
+    {"skein_replica_transaction_records", "Transactions that hold locks or have just committed.",
+     SKEIN_GAUGE, .read = read_transaction_records},
+    {"skein_replica_lock_waiters", "Requests that are waiting for a lock.", SKEIN_GAUGE,
+     .read = read_lock_waiters},
+    {"skein_replica_lock_waits_total", "Requests that had to wait for a lock.", SKEIN_COUNTER,
+     .read = read_lock_waits},
+    {"skein_replica_transactions_recovered_total", "Transactions ended for a silent coordinator.",
+     SKEIN_COUNTER, .read = read_transactions_recovered},
     {"skein_replica_forwarded_total", "Requests handed to the leader.", SKEIN_COUNTER,
      .read = read_forwarded},
     {"skein_replica_checkpoints_total", "Checkpoints written.", SKEIN_COUNTER,

@@ -130,6 +130,21 @@ const HOST_COLUMNS = {
     .map((name) => [name, reported(name)])),
 };
 
+const TRANSACTION_COLUMNS = {
+  "Node": (node) => [`node ${node.node}`],
+  "Transactions/s": (node) => [count(node.transactions_per_second)],
+  "Conflicts/s": (node) => [count(node.conflicts_per_second)],
+  "Transactions": (node) => [count(node.transactions)],
+  "Conflicts": (node) => [count(node.conflicts)],
+};
+
+function describeCommand(command) {
+  const more = command.more ? ` and ${count(command.more)} more` : "";
+  const conflicts = `${count(command.conflicts)} conflict${command.conflicts === 1 ? "" : "s"}`;
+  const spread = command.partitions > 1 ? ` on ${count(command.partitions)} partitions` : "";
+  return [command.command + more + spread + (command.conflicts ? `, after ${conflicts}` : "")];
+}
+
 function stageBar(command) {
   return element("span", "stages", ...Object.keys(STAGES).map((stage) => {
     const part = element("span", stage);
@@ -140,7 +155,7 @@ function stageBar(command) {
 }
 
 const SLOW_COLUMNS = {
-  "Command": (command) => [command.command + (command.more ? ` and ${count(command.more)} more` : "")],
+  "Command": describeCommand,
   "Cause": (command) => [badge(command.cause, command.cause)],
   "Look at": (command) => [STAGES[command.cause] ?? DASH],
   "Node": (command) => [`node ${command.node}`],
@@ -308,6 +323,8 @@ function showCluster(cluster) {
   setText("commit", count(cluster.commit_index));
   showTable("nodes", COLUMNS, cluster.members, (node) => node.reachable);
   showList("standbys", STANDBY_COLUMNS, cluster.standbys ?? []);
+  showList("transactions", TRANSACTION_COLUMNS,
+    [...cluster.members, ...cluster.data_nodes ?? []].filter((node) => node.transactions));
   showMoves();
   showMap(state.map);
   showSlow(state.slow);

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "cluster/partition/operator.h"
+#include "replica/txn/participant.h"
 #include "skein/call.h"
 #include "skein/shard.h"
 #include "kv/group/group_stats.h"
@@ -500,6 +501,42 @@ info_skein(struct wire_writer *text, const struct view *view)
         view->machine.key_count, view->machine.expiring_key_count, view->machine.commands_total);
 }
 
+static void
+add_locks(void *arg, uint32_t id, struct replica *replica)
+{
+    struct txn_status *sum = arg, status;
+    txn_status(replica, &status);
+    sum->lock_count += status.lock_count;
+    sum->parked_count += status.parked_count;
+    sum->waits += status.waits;
+    sum->recovered += status.recovered;
+}
+
+/* The first five count what this node coordinates, and the others what its replicas do. */
+static void
+info_transactions(struct wire_writer *text, const struct view *view)
+{
+    const struct txn_stats stats = kv_face_transactions(view->face);
+    struct txn_status locks = {0};
+    for (uint32_t i = 0; i < view->face->group_count; i++)
+        add_locks(&locks, i, kv_face_group(view->face, i));
+    visit_cells(view, add_locks, &locks);
+    const struct {
+        const char *name;
+        uint64_t value;
+    } counts[] = {{"transactions_total", stats.started},
+                  {"transactions_committed", stats.committed},
+                  {"transactions_aborted", stats.aborted},
+                  {"transactions_unknown", stats.unknown},
+                  {"transaction_conflicts", stats.conflicts},
+                  {"transactions_recovered", locks.recovered},
+                  {"locks", locks.lock_count},
+                  {"lock_waiters", locks.parked_count},
+                  {"lock_waits", locks.waits}};
+    for (size_t i = 0; i < BASE_COUNT_OF(counts); i++)
+        kv_local_printf(text, "%s:%" PRIu64 "\r\n", counts[i].name, counts[i].value);
+}
+
 static const struct section {
     const char *name;
     const char *title;
@@ -517,6 +554,7 @@ static const struct section {
     {"cluster", "Cluster", info_cluster},
     {"keyspace", "Keyspace", info_keyspace},
     {"commandstats", "Commandstats", info_commandstats},
+    {"transactions", "Transactions", info_transactions},
     {"skein", "Skein", info_skein},
     {"partitions", "Partitions", info_partitions},
 };
@@ -524,7 +562,8 @@ static const struct section {
 static bool
 section_wanted(const struct section *section, const struct kv_arg *names, uint32_t count)
 {
-    bool by_default = section->put != info_commandstats && section->put != info_partitions;
+    bool by_default = section->put != info_commandstats && section->put != info_partitions &&
+                      section->put != info_transactions;
     for (uint32_t i = 0; i < count; i++)
         if (kv_local_is(&names[i], section->name) || kv_local_is(&names[i], "all") ||
             (by_default && kv_local_is(&names[i], "default")) ||

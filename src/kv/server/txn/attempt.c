@@ -306,7 +306,6 @@ run_attempt(struct txn *txn, void *arg)
         wire_put_raw(&attempt->reply, txn->repeated.data, txn->repeated.count);
         rc = 0;
     }
-    attempt->conn->txn_part_count = attempt->used_count;
     close_shares(attempt);
     return rc;
 }
@@ -338,7 +337,8 @@ kv_txn_submit(struct kv_conn *conn, struct replica_call *call, uint64_t deadline
     if (!kv_face_transacts(face))
         return call->status = -SKEIN_EMOVED;
     int rc = txn_run(&txn, run_attempt, &attempt);
-    conn->txn_conflict_count = txn.conflict_count;
+    kv_measure_note_transaction(
+        (struct kv_slow_transaction){attempt.used_count, txn.conflict_count});
     if (rc == 0)
         call->reply = reply_of(&attempt);
     else if (rc == -SKEIN_ENOLEADER && attempt.awaits_pruning)
