@@ -212,6 +212,7 @@ draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct p
     struct sim_plan set = *plan;
     sim_settings_apply(&options->settings, &set);
     plan->partitions = set.partitions;
+    plan->transactions = sim_plan_has_operator(&set);
     if (sim_plan_has_operator(&set))
         leave_time_for_operator(plan);
     sim_settings_apply(&options->settings, plan);
@@ -366,7 +367,8 @@ run_convergence(struct sim_cluster *cluster)
     while (cluster->verdict == SIM_PASSED && cluster->world.now_ns < until_ns) {
         run_until(cluster, cluster->world.now_ns + 100 * SIM_MS);
         if (sim_workload_done(cluster) && sim_commands_done(cluster) &&
-            !sim_operator_doing(cluster) && sim_oracle_converged(cluster))
+            !sim_operator_doing(cluster) && sim_transactions_are_over(cluster, false) &&
+            sim_oracle_converged(cluster))
             break;
     }
     if (sim_operator_doing(cluster))
@@ -375,7 +377,7 @@ run_convergence(struct sim_cluster *cluster)
     else if (!sim_workload_done(cluster))
         sim_violation(cluster, SIM_LIVENESS,
                       "the clients could not read every key after all was healed");
-    else if (!sim_oracle_converged(cluster))
+    else if (sim_transactions_are_over(cluster, true) && !sim_oracle_converged(cluster))
         sim_violation(cluster, SIM_LIVENESS,
                       "the members did not come to the same state after all was healed");
     if (cluster->verdict == SIM_PASSED)

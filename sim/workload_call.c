@@ -55,8 +55,19 @@ static void
 check_error(struct workload_call *call, const struct kv_reply *reply)
 {
     static const char *const troubles[] = {
-        "NOLEADER", "BUSY",   "OOM",   "NOSPACE", "STOPPING",  "DISKFAILED",
-        "WITNESS",  "NOTYET", "STALE", "UNKNOWN", "EXECABORT", "ERR the command was not applied"};
+        "NOLEADER",
+        "BUSY",
+        "OOM",
+        "NOSPACE",
+        "STOPPING",
+        "DISKFAILED",
+        "WITNESS",
+        "NOTYET",
+        "STALE",
+        "UNKNOWN",
+        "EXECABORT",
+        "ERR the command was not applied",
+        "ERR the script was stopped and has written nothing: it used too much memory"};
     struct sim_client *client = call->client;
     bool is_known = reply->type != KV_REPLY_ERROR || is_error(reply, call->expected_error);
     for (size_t i = 0; i < BASE_COUNT_OF(troubles); i++)

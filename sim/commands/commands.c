@@ -6,6 +6,7 @@
 #include "cluster/admin/resources.h"
 #include "kv/command/edition.h"
 #include "sim/commands/client.h"
+#include "sim/transactions/transactions.h"
 
 #define CLIENT_COUNT 2
 #define SEED UINT64_C(0x636f6d6d616e6473)
@@ -63,7 +64,9 @@ take_turn(struct command_client *client)
         reconnect(client);
     client->generator.wall_ms = skein_wall_ns() / SIM_MS;
     client->generator.tag += client_below(client, 20) == 0;
-    client->generator.mixes_tags = client_below(client, 8) == 0;
+    client->generator.has_transactions = sim_transactions_are_on(client->cluster);
+    client->generator.mixes_tags =
+        client_below(client, client->generator.has_transactions ? 2 : 8) == 0;
     if (client->line.stream)
         turns[chosen].run(client);
     if (client->cluster->plan.api && client->line.node && client_below(client, 2))

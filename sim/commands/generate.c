@@ -355,7 +355,7 @@ add_number(struct sim_request *request, uint32_t number)
 void
 sim_generate_checked(struct sim_generator *generator, uint32_t count, struct sim_request *request)
 {
-    generator->mixes_tags = false;
+    generator->mixes_tags &= generator->has_transactions;
     sim_request_word(request, "EVAL");
     sim_request_word(request, sim_model_script);
     sim_generate_syntax(generator, "", "1 key", request);

@@ -107,12 +107,34 @@ is_machines(const struct command_client *client, const struct sim_request *reque
     return !sim_plan_has_operator(&client->cluster->plan) || slots.first == slots.last;
 }
 
+/* The client's node may execute a batch itself, if it has a script or is a transaction across
+ * partitions (docs/design/0049-transactions.md). model.lua checks that execution. */
+static bool
+may_be_gathered(const struct command_client *client, const struct exchange *exchange)
+{
+    struct kv_slots all = KV_SLOTS_NONE;
+    bool has_script = false, has_multi = false;
+    for (const struct sim_request *request = exchange->requests;
+         request < exchange->requests + exchange->count; request++) {
+        const struct kv_command *command = kv_command_find(request->argv[0]);
+        if (!command || !kv_command_arity_ok(command, request->argc))
+            continue;
+        has_script |= command->script || strncmp(command->name, "evalsha", 7) == 0;
+        has_multi |= sim_request_is(request, 0, "multi");
+        if (command->kind != KV_LOCAL)
+            all = kv_slots_join(all, kv_route(command, request->argv, request->argc));
+    }
+    return sim_plan_has_operator(&client->cluster->plan) &&
+           (has_script || (has_multi && (all.first != all.last ||
+                                         sim_request_is(exchange->requests, 0, "watch"))));
+}
+
 void
 client_check(struct command_client *client, const struct exchange *exchange,
              const struct sim_request *request, const struct skein_redis_reply *reply)
 {
     sim_generator_learn(&client->generator, request, reply);
-    if (is_machines(client, request, reply) &&
+    if (is_machines(client, request, reply) && !may_be_gathered(client, exchange) &&
         !sim_reference_has_replied(client->reference, client->line.db, request->argv, request->argc,
                                    reply, exchange->begun_ns))
         sim_violation(client->cluster, SIM_SAFETY,

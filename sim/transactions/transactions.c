@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "sim/transactions/transactions.h"
 
+#include <inttypes.h>
+
+#include "replica/txn/participant.h"
+
 #define BURST_COUNT_MAX 3
 
 static uint32_t
@@ -61,6 +65,29 @@ sim_transactions_check(struct sim_cluster *cluster, FILE *report)
                                                             : "too wide to be decided");
         skein_linear_result_deinit(&result);
     }
+}
+
+bool
+sim_transactions_are_over(struct sim_cluster *cluster, bool reports)
+{
+    for (uint32_t node = 0; node < cluster->plan.node_count; node++) {
+        struct sim_replica replicas[SIM_NODE_GROUPS_MAX];
+        uint32_t count = sim_node_replicas(&cluster->nodes[node], replicas);
+        for (uint32_t i = 0; i < count; i++) {
+            struct txn_status status;
+            txn_status(replicas[i].replica, &status);
+            if (!status.lock_count && !status.record_count && !status.parked_count)
+                continue;
+            if (reports)
+                sim_violation(cluster, SIM_LIVENESS,
+                              "transactions have left %" PRIu64 " locks, %u records and %u parked "
+                              "requests in group %u of node %u",
+                              status.lock_count, status.record_count, status.parked_count,
+                              replicas[i].group, node + 1);
+            return false;
+        }
+    }
+    return true;
 }
 
 uint64_t

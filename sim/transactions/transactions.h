@@ -47,6 +47,9 @@ void sim_transactions_open(struct sim_cluster *cluster);
 void sim_transactions_close(struct sim_cluster *cluster);
 /* sim_transactions_check - the histories, once the run has ended. */
 void sim_transactions_check(struct sim_cluster *cluster, FILE *report);
+/* sim_transactions_are_over - no replica has a lock, a record or a parked request. With @reports,
+ * one that has is a violation. */
+bool sim_transactions_are_over(struct sim_cluster *cluster, bool reports);
 uint64_t sim_transactions_answered_count(const struct sim_cluster *cluster);
 /* sim_transactions_are_on - the plan has them, and every node is new enough. */
 bool sim_transactions_are_on(const struct sim_cluster *cluster);
