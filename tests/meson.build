@@ -82,6 +82,7 @@ if build_tests
   foreach t : [
       ['redis_types', 'redis_types.py', ['1', '1000'], []],
       ['redis_types_resp3_lmdb', 'redis_types.py', ['6', '3000'], ['long']],
+      ['redis_types_partitions', 'redis_types.py', ['5', '2500', '--partitions', '8', '--shards', '2'], ['long', 'sanitized']],
       ['redis_answers', 'redis_answers.py', [], []],
       ['redis_script_kill', 'redis_script_kill.py', [], ['long', 'sanitized']],
       ['redis_script_kill_partitions', 'redis_script_kill.py', ['--partitions', '4', '--shards', '2'], ['long']],

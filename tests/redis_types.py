@@ -4,11 +4,14 @@
 and databases reply as a real server does, errors included. Commands are drawn from the patterns in
 redis_types.txt and sent to both. An even seed uses RESP3, and a seed divisible by 3 uses LMDB.
 
-    [REDIS_SERVER=PROGRAM] tests/redis_types.py SKEIN [SEED [COUNT]]
+    [REDIS_SERVER=PROGRAM] tests/redis_types.py SKEIN [SEED [COUNT [FLAG...]]]
+
+The flags are the node's, such as --partitions 8. With any, most commands are sent in transactions.
 
 Skein follows Redis 7.2. With 7.0, which Debian 12 has, what changed since is not compared.
 Exit status: 0 when all replies are equal, 77 without a suitable redis-server, else 1.
 """
+import itertools
 import os
 import random
 import re
@@ -17,7 +20,7 @@ import subprocess
 import sys
 
 sys.dont_write_bytecode = True
-from redis_peer import Error, Servers  # noqa: E402
+from redis_peer import Error, Servers, until  # noqa: E402
 
 KEYS = {"list": "l1 l2 l3", "hash": "h1 h2", "set": "s1 s2 s3", "zset": "z1 z2 z3", "lex": "y1 y2",
         "stream": "x1 x2", "string": "b1 b2", "hll": "p1 p2 p3", "geo": "g1 g2"}
@@ -186,6 +189,32 @@ def exchange(redis, skein, words):
     return (shape(redis.call(*words)), [], False), (shape(got), absent, repeated)
 
 
+def transact(client, commands):
+    client.send(["MULTI"], *commands, ["EXEC"])
+    replies = [client.reply() for _ in range(len(commands) + 2)][-1]
+    return replies if isinstance(replies, list) else [replies] * len(commands)
+
+
+def fits_transaction(redis, words):
+    """A bad subcommand aborts a transaction in Redis, and is an ordinary error in Skein."""
+    redis.send(["MULTI"], words, ["DISCARD"])
+    return [redis.reply() for _ in range(3)][1] == ("+", b"QUEUED") and words[0] not in {"SPOP", *RANDOM, *SCANS}
+
+
+def exchange_all(draw, redis, skein, commands, transacts):
+    """Yields each command with its two replies."""
+    while commands:
+        size = draw.randrange(8) if transacts else 0
+        some = list(itertools.takewhile(lambda words: fits_transaction(redis, words), commands[:size]))
+        del commands[:len(some)]
+        if some:
+            # These keys are in two partitions, so the node executes the whole transaction itself.
+            some += [["SMOVE", "a", "b", "none"]] * draw.randrange(2)
+            yield from zip(some, transact(redis, some), transact(skein, some))
+        else:
+            yield commands[0], *exchange(redis, skein, commands.pop(0))
+
+
 def final_reads():
     reads = {"list": "LRANGE 0 -1", "hash": "HGETALL", "set": "SMEMBERS", "string": "GET",
              "zset": "ZRANGE 0 -1 WITHSCORES", "stream": "XRANGE - +"}
@@ -197,7 +226,7 @@ def final_reads():
         yield ["DBSIZE"]
 
 
-def compare(draw, count, redis, skein, old):
+def compare(draw, count, redis, skein, old, transacts):
     with open(os.path.join(os.path.dirname(__file__), "redis_types.txt")) as text:
         lines = [line.split() for line in text if line.strip() and line[0] != "#"]
     patterns = [line[line[0] == "7.2":] for line in lines if not (old and line[0] == "7.2")]
@@ -207,8 +236,8 @@ def compare(draw, count, redis, skein, old):
             if pattern[0] != "rarely" or draw.random() < 0.15:
                 commands.append(words.command(pattern[pattern[0] == "rarely":]))
     faults = []
-    for command in commands + list(final_reads()):
-        wanted, got = (comparable(command, reply, old) for reply in exchange(redis, skein, command))
+    for command, *replies in exchange_all(draw, redis, skein, commands + list(final_reads()), transacts):
+        wanted, got = (comparable(command, reply, old) for reply in replies)
         if wanted != got:
             faults.append(f"FAULT: {command!r:.300}\n    redis {wanted!r:.400}\n    skein {got!r:.400}")
     return faults
@@ -223,10 +252,12 @@ def main():
         print("skipped: needs redis-server 7 or 8")
         return 77
     flags = ["--store", "lmdb", "--checkpoint-log-bytes", "256K"] if seed % 3 == 0 else []
-    with Servers(sys.argv[1], 1, flags) as servers:
+    with Servers(sys.argv[1], 1, flags + sys.argv[4:]) as servers:
+        if "--partitions" in sys.argv:
+            until(lambda: b"settled:1" in servers.client().call("SKEIN", "PARTITIONS"), "the map has settled")
         real = servers.start_redis(program, "--hash-max-listpack-entries", "128")
         redis, skein = (servers.client(n, resp3=seed % 2 == 0) for n in (real, 1))
-        faults = compare(random.Random(seed), count, redis, skein, version.group(1) == "7.0")
+        faults = compare(random.Random(seed), count, redis, skein, version.group(1) == "7.0", bool(sys.argv[4:]))
     for fault in faults[:10]:
         print(fault)
     outcome = f"{len(faults)} faults" if faults else "equal replies"

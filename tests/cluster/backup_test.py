@@ -18,7 +18,7 @@ import time
 
 sys.dont_write_bytecode = True
 from resp_client import Client, Error, encode  # noqa: E402
-from store import Store, until  # noqa: E402
+from store import Store, strings_in, until  # noqa: E402
 
 SKEIN = sys.argv[1]
 SAMPLE = pathlib.Path(__file__).with_name("backup_sample.rdb")
@@ -194,27 +194,6 @@ def whole():
         with restored(store.dir / "again", 1) as new:
             same(content(new, 1), wanted)
             assert not new.map()["partitioned"]
-
-
-def strings_in(path):
-    """The keys of a backup that has only strings. None may appear twice."""
-    data, at, result = path.read_bytes(), 9, {}
-
-    def text():
-        nonlocal at
-        first = data[at]
-        size = 1 if first < 0x40 else 2 if first < 0x80 else 5
-        count = int.from_bytes(data[at + 1:at + 5], "big") if size == 5 else (
-            int.from_bytes(data[at:at + size], "big") & 0x3fff)
-        at += size + count
-        return data[at - count:at].decode("latin-1")
-    while (opcode := data[at]) != 255:
-        at += {254: 2, 252: 9}.get(opcode, 1)
-        if opcode in (0, 250):
-            key, value = text(), text()
-            assert opcode == 250 or key not in result, f"{key} appears twice"
-            result |= {key: value} if opcode == 0 else {}
-    return result
 
 
 class Writer(threading.Thread):

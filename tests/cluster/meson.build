@@ -103,6 +103,12 @@ if jansson.found() and have_quic
     test('cluster/' + case, find_program('one_cluster_test.py'), args: [skein_exe, case],
       suite: ['program'] + tiers, timeout: 600)
   endforeach
+  test('partition/bank', find_program('bank_test.py'), args: [skein_exe, '3', '2'],
+    suite: ['program', 'long'], timeout: 600)
+  test('partition/bank_soak', find_program('bank_test.py'), args: [skein_exe, '50', '20'],
+    suite: ['program', 'soak'], timeout: 3600)
+  test('partition/applications', find_program('applications_test.py'), args: skein_exe,
+    suite: ['program', 'soak'], timeout: 1200)
   test('partition/store_clients', find_program('clients_test.py'), args: skein_exe, suite: 'soak',
     timeout: 1200)
 endif
