@@ -123,7 +123,7 @@ begin_multibulk(struct kv_resp *parser, const uint8_t *data, size_t count)
 {
     int64_t argc;
     if (!take_usual_header(parser, data, count, KV_ARGC_MAX, &argc)) {
-        size_t bytes;
+        size_t bytes = 0;
         int rc = take_line(parser, data, count, "too big mbulk count string", &bytes);
         if (rc <= 0)
             return rc;
@@ -150,7 +150,7 @@ begin_bulk(struct kv_resp *parser, const uint8_t *data, size_t count)
     }
     if (take_usual_header(parser, data, count, parser->command_bytes_max, &parser->bulk_bytes))
         return 1;
-    size_t bytes;
+    size_t bytes = 0;
     int rc = take_line(parser, data, count, "too big bulk count string", &bytes);
     if (rc <= 0)
         return rc;
@@ -211,7 +211,7 @@ next_multibulk(struct kv_resp *parser, const uint8_t *data, size_t count)
 static int
 next_inline(struct kv_resp *parser, const uint8_t *data, size_t count)
 {
-    size_t bytes;
+    size_t bytes = 0;
     int rc = take_line(parser, data, count, "too big inline request", &bytes);
     if (rc <= 0)
         return rc;

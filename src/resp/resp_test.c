@@ -234,14 +234,50 @@ random_streams(void **state)
     }
 }
 
+/* A parser's first command takes the general path, because it has no room for arguments yet. */
+static void
+test_whole_commands_are_read_as_by_the_general_path(void **state)
+{
+    static const char command[] = "*2\r\n$3\r\nGET\r\n$10\r\n0123456789\r\n";
+    static const char changes[] = "*$019-\r\n/:";
+    const size_t count = sizeof(command) - 1;
+    for (size_t n = 0; n < count * sizeof(changes) * (count + 1); n++) {
+        size_t cut = n / count / sizeof(changes), limit = n % 7 ? 1024 : 14 + n % 20, used[2];
+        uint8_t *data = mem_alloc(cut);
+        struct kv_resp fresh, warm;
+        memcpy(data, command, cut);
+        if (n % count < cut)
+            data[n % count] = (uint8_t)changes[n / count % sizeof(changes)];
+        kv_resp_init(&fresh, limit);
+        kv_resp_init(&warm, limit);
+        assert_int_equal(kv_resp_next(&warm, (const uint8_t *)"*1\r\n$1\r\na\r\n", 11, used), 1);
+        int rc = kv_resp_next(&fresh, data, cut, &used[0]);
+        assert_int_equal(kv_resp_next(&warm, data, cut, &used[1]), rc);
+        assert_int_equal(used[0], used[1]);
+        assert_true(rc != 1 || warm.argc == fresh.argc);
+        for (uint32_t i = 0; rc == 1 && i < fresh.argc; i++) {
+            assert_int_equal(warm.argv[i].count, fresh.argv[i].count);
+            assert_memory_equal(warm.argv[i].data, fresh.argv[i].data, fresh.argv[i].count);
+        }
+        kv_resp_deinit(&fresh);
+        kv_resp_deinit(&warm);
+        mem_free(data);
+    }
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(broken_headers),      cmocka_unit_test(commands_before_an_error_count),
-        cmocka_unit_test(long_lines),          cmocka_unit_test(large_command),
-        cmocka_unit_test(claims_cost_nothing), cmocka_unit_test(pipelines),
-        cmocka_unit_test(inline_quoting),      cmocka_unit_test(integers),
+        cmocka_unit_test(test_whole_commands_are_read_as_by_the_general_path),
+        cmocka_unit_test(broken_headers),
+        cmocka_unit_test(commands_before_an_error_count),
+        cmocka_unit_test(long_lines),
+        cmocka_unit_test(large_command),
+        cmocka_unit_test(claims_cost_nothing),
+        cmocka_unit_test(pipelines),
+        cmocka_unit_test(inline_quoting),
+        cmocka_unit_test(integers),
         cmocka_unit_test(random_streams),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
