@@ -285,9 +285,8 @@ def failures():
         assert len(strings_in(path)) == filler and sent(1) - before > 0.99 * path.stat().st_size
         path.rename(store.dir / "kept")
 
-        before, saving = sent(1), begin()
-        until(lambda: sent(1) > before + 300000, "the first partition is being sent")
         store.stop(3)
+        saving = begin()
         assert saving.wait(120) == 1 and "is unavailable" in saving.stderr.read()
         assert not list(store.dir.glob("backup*"))
         with Store(SKEIN, 3, "--partitions", "3", "--replicas", "3", keyed=False) as new:

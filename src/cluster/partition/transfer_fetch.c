@@ -92,10 +92,14 @@ transfer_call(const struct transfer_fetch *fetch, const struct transfer_part *pa
         wire_put_u64(&request, fetch->bytes);
     struct bytes command = bytes_copy(request.data, request.count);
     wire_writer_deinit(&request);
-    return (struct partition_call){.op = PARTITION_SERVE,
-                                   .partition = part->id,
-                                   .node = part->node,
-                                   .call = {.kind = REPLICA_READ, .command = command}};
+    /* A captured state needs no leader, and only a stale read reaches a replica without one. */
+    bool is_captured = op == TRANSFER_READ || op == TRANSFER_KEEP || op == TRANSFER_CLOSE;
+    enum replica_level level = is_captured ? REPLICA_STALE : REPLICA_LINEARIZABLE;
+    return (struct partition_call){
+        .op = PARTITION_SERVE,
+        .partition = part->id,
+        .node = part->node,
+        .call = {.kind = REPLICA_READ, .level = level, .command = command}};
 }
 
 static int
