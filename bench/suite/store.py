@@ -127,8 +127,10 @@ def memory(session: Session) -> None:
             before = server.used_memory()
             server.fill(count, *words)
             server.settle()
-            sizes.append((server.used_memory() - before) / count)
             peak = peak or status_bytes(server.pids()[0], "VmHWM")
+            if server.name == "Skein":
+                server.call("SAVE")  # a checkpoint that still runs would keep old pages alive
+            sizes.append((server.used_memory() - before) / count)
         if server.call("DBSIZE") != keys + len(loads) - 1:
             raise Failed(f"{server.name} has lost keys")
         return sizes, peak / 1e6
