@@ -74,8 +74,9 @@ if build_tests
   # A simulated crash cannot free what GnuTLS has allocated, which a sanitizer would report.
   foreach name : have_cluster ? ['access', 'data_node', 'discovery', 'keys', 'load', 'manage', 'members', 'messages',
       'partitions', 'server', 'storage', 'transactions'] : []
-    test('sim/dialogue_' + name, dialogue_test, args: [name, '1', '2'], suite: ['unit', 'unsanitized'],
-      timeout: 120)
+    # Seed 3 of partitions forwards a write to a replica that has been reopened.
+    test('sim/dialogue_' + name, dialogue_test, args: [name, '1', name == 'partitions' ? '3' : '2'],
+      suite: ['unit', 'unsanitized'], timeout: 120)
     test('sim/dialogue_soak_' + name, dialogue_test, args: [name, '3', '100'], suite: 'soak', timeout: 1800)
   endforeach
   test('sim/replies', executable('sim_replies_test', 'commands/replies_test.c',
