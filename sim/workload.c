@@ -463,6 +463,11 @@ client_fiber(void *arg)
     workload_disconnect(client);
     skein_scope_join(&listener);
     client->cluster->clients_done++;
+    if (transactions_await_flush(client)) {
+        (void)ensure_connected(client);
+        transactions_flush(client);
+        workload_disconnect(client);
+    }
 }
 
 static int

@@ -7,6 +7,7 @@
 #include "kv/rdb/import.h"
 #include "replica/link/link_tcp.h"
 #include "replica/snapshot/backup.h"
+#include "replica/txn/participant.h"
 #include "sim/operator/operator.h"
 #include "sim/workload.h"
 #include "skein/file.h"
@@ -98,6 +99,10 @@ read_restored(struct sim_operator *admin, uint32_t group_count, const struct sim
     int rc = link_tcp_open(&options.replica.link, &link);
     if (rc < 0 || (rc = kv_node_open(&node, &options, why)) < 0)
         return rc;
+    struct txn_status status;
+    txn_status(kv_node_replica(node), &status);
+    if (status.lock_count > 0)
+        sim_violation(admin->cluster, SIM_SAFETY, "a restored node has the lock of its backup");
     struct kv_client *client = operator_connect(admin, admin->host->number);
     rc = client && operator_read_ledger(client, out_values) &&
                  workload_bank_check_backup(admin->cluster, client, banks)

@@ -4,8 +4,10 @@
 #include <inttypes.h>
 
 #include "replica/txn/participant.h"
+#include "sim/commands/commands.h"
 
 #define BURST_COUNT_MAX 3
+#define FLUSH_TURN_COUNT 12
 
 static uint32_t
 key_space_count(const struct sim_plan *plan)
@@ -17,7 +19,7 @@ struct sim_transactions *
 transactions_of(const struct sim_client *client)
 {
     const struct sim_cluster *cluster = client->cluster;
-    return &cluster->transactions[client->group % key_space_count(&cluster->plan)];
+    return &cluster->transactions[sim_plan_has_operator(&cluster->plan) ? 0 : client->group];
 }
 
 void
@@ -70,6 +72,8 @@ sim_transactions_check(struct sim_cluster *cluster, FILE *report)
 bool
 sim_transactions_are_over(struct sim_cluster *cluster, bool reports)
 {
+    if (cluster->transactions->flusher_count > 0 && !reports)
+        return false;
     for (uint32_t node = 0; node < cluster->plan.node_count; node++) {
         struct sim_replica replicas[SIM_NODE_GROUPS_MAX];
         uint32_t count = sim_node_replicas(&cluster->nodes[node], replicas);
@@ -120,6 +124,33 @@ transactions_turn(struct sim_client *client)
     for (uint32_t left = 1 + transactions_below(BURST_COUNT_MAX); left > 0 && !call.broken; left--)
         turn(&call);
     workload_call_deinit(&call);
+}
+
+bool
+transactions_await_flush(struct sim_client *client)
+{
+    struct sim_cluster *cluster = client->cluster;
+    /* An empty store would hide a partition that keeps another's keys, so most seeds do without. */
+    if (!sim_transactions_are_on(cluster) || !cluster->admin || cluster->plan.seed % 4 != 0)
+        return false;
+    cluster->transactions->flusher_count++;
+    while (!sim_workload_done(cluster) || sim_operator_doing(cluster) ||
+           !sim_commands_done(cluster))
+        if (skein_sleep(skein_deadline_in(20 * SIM_MS)) < 0)
+            break;
+    cluster->transactions->wide.flushes_all = true;
+    return true;
+}
+
+void
+transactions_flush(struct sim_client *client)
+{
+    struct workload_call call;
+    workload_call_init(&call, client);
+    for (int i = 0; i < FLUSH_TURN_COUNT && client->connection && !call.broken; i++)
+        wide_turn(&call);
+    workload_call_deinit(&call);
+    client->cluster->transactions->flusher_count--;
 }
 
 bool

@@ -10,8 +10,8 @@
  * lie in several partitions if there are any (docs/design/0012-simulator.md).
  *
  *   appends.c  appends and reads in every kind of transaction, checked by serial.c
- *   wide.c     MSET, MGET, DEL, FLUSHDB and SWAPDB, on keys that must change as one register
- *   tokens.c   LMOVE, SMOVE and RENAME, which must neither lose nor duplicate what they move
+ *   wide.c     MSET, MGET, DEL, FLUSHDB, FLUSHALL and SWAPDB, on keys that must change as one
+ * register tokens.c   LMOVE, SMOVE and RENAME, which must neither lose nor duplicate what they move
  *
  * workload_bank.c and workload_queue.c spread their keys too.
  */
@@ -32,6 +32,7 @@ struct wide {
     uint32_t generation;        /* of the keys in database 0 */
     uint32_t unknown_counts[3]; /* of the writes to each register */
     uint32_t value_count;
+    bool flushes_all; /* nobody needs the other keys any more */
 };
 
 /* The state of one key space: the whole cluster's, or without an operator each Raft group's. */
@@ -39,6 +40,7 @@ struct sim_transactions {
     struct appends appends;
     struct wide wide;
     bool has_tokens;
+    uint32_t flusher_count; /* clients between transactions_await_flush and its end */
     uint64_t answered_count;
 };
 
@@ -60,6 +62,11 @@ bool sim_transactions_are_on(const struct sim_cluster *cluster);
 void transactions_turn(struct sim_client *client);
 /* transactions_audit - read every key of the client's key space. False if that must be repeated. */
 bool transactions_audit(struct sim_client *client);
+
+/* transactions_await_flush - without a connection, after the client's last read. If it returns
+ * true, nobody needs any key, and transactions_flush must follow: a few turns with FLUSHALL. */
+bool transactions_await_flush(struct sim_client *client);
+void transactions_flush(struct sim_client *client);
 
 /* ---- within this folder ---- */
 

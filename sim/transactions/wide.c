@@ -170,7 +170,7 @@ static void
 flush_database(struct turn *turn)
 {
     begin(turn, SKEIN_LINEAR_DELETE);
-    WORKLOAD_SEND(turn->call, "FLUSHDB");
+    WORKLOAD_SEND(turn->call, turn->space->wide.flushes_all ? "FLUSHALL" : "FLUSHDB");
     end(turn, workload_receive(turn->call), NULL);
 }
 
@@ -225,7 +225,9 @@ wide_turn(struct workload_call *call)
 {
     static const enum place places[] = {IN_DB_0, IN_DB_0, IN_DB_0, FLUSHED, SWAPPED};
     struct turn turn;
-    if (!begin_turn(&turn, call, places[transactions_below(BASE_COUNT_OF(places))]))
+    bool flushes_all = transactions_of(call->client)->wide.flushes_all;
+    if (!begin_turn(&turn, call,
+                    flushes_all ? FLUSHED : places[transactions_below(BASE_COUNT_OF(places))]))
         return;
     /* FLUSHDB would also reach the keys of a new generation, so that register only gets reads. */
     bool is_worn = turn.space->wide.unknown_counts[turn.place] >= 3 * UNKNOWN_COUNT_MAX;
@@ -238,7 +240,7 @@ wide_turn(struct workload_call *call)
         write_value(&turn, dice == 8);
     else if (dice < 10)
         delete_keys(&turn);
-    else if (dice < 11)
+    else if (dice < 11 + 2u * flushes_all)
         flush_database(&turn);
     else
         swap_databases(&turn);
