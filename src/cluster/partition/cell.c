@@ -26,11 +26,10 @@
 #define REOPEN_AFTER_NS (2 * PARTITION_SECOND)
 #define RECOVER_RETRY_NS (2 * PARTITION_SECOND)
 #define QUIESCE_TIMEOUTS 2u
-/* A node has many shards and cells, so each gets a smaller log than the root. */
+/* A node has many shards, and each preallocates segments. */
 #define SEGMENT_BYTES_MAX (UINT64_C(8) << 20)
-#define CHECKPOINT_LOG_BYTES_MAX (UINT64_C(32) << 20)
+#define REPLAY_BYTES_MAX (UINT64_C(32) << 20)
 #define REPLAY_BYTES_PER_SECOND_MAX (UINT64_C(10) << 20)
-#define KEEP_LOG_BYTES_MAX (UINT64_C(4) << 20)
 
 /* Member lists need distinct addresses, and the real ones may change. */
 struct replica_peer
@@ -103,8 +102,8 @@ cells_update(struct partition_shard *shard, const struct replica_options *option
     struct replica_options *own = &shard->cell_options;
     replica_options_copy_live(own, options);
     own->segment_bytes = at_most(own->segment_bytes, SEGMENT_BYTES_MAX);
-    own->checkpoint_log_bytes = at_most(own->checkpoint_log_bytes, CHECKPOINT_LOG_BYTES_MAX);
-    own->keep_log_bytes = at_most(own->keep_log_bytes, KEEP_LOG_BYTES_MAX);
+    own->checkpoint_log_bytes = options->checkpoint_log_bytes / shard->host->shard_count + 1;
+    own->keep_log_bytes = options->keep_log_bytes / shard->host->shard_count;
     list_for_each (link, &shard->cells) {
         const struct cell *cell = LIST_ENTRY(link, struct cell, link);
         if (cell->replica && !cell->is_home)
@@ -257,7 +256,7 @@ follow_rate(struct cell *cell)
         return;
     if (rate == 0)
         rate = options->snapshot_bytes_per_second;
-    struct replica_pace pace = {rate, .learner_bytes_max = CHECKPOINT_LOG_BYTES_MAX};
+    struct replica_pace pace = {rate, .learner_bytes_max = REPLAY_BYTES_MAX};
     if (rate == 0 || rate > REPLAY_BYTES_PER_SECOND_MAX)
         rate = REPLAY_BYTES_PER_SECOND_MAX;
     uint64_t tick_bytes = at_most(rate * (options->tick_ns / PARTITION_MS) / 1000 + 1, UINT32_MAX);

@@ -338,6 +338,30 @@ late_main(void *arg)
     return 0;
 }
 
+/* One group fills the first segment and never takes a checkpoint. */
+static int
+stopped_main(void *arg)
+{
+    struct world *world = world_new(2, 256 << 10);
+    struct wal_stats stats = {0};
+    world_open(world);
+    for (uint64_t index = 1; index <= 10; index++)
+        append(world, 1, index, 20000);
+    for (uint64_t index = 1; index <= 500; index++) {
+        append(world, 0, index, 30000);
+        wait_all(world);
+        world->members[0].start = index;
+        wal_compact(world->wal, 0, index, world->members[0].terms[index]);
+        stats = caught_up(world);
+    }
+    assert_in_range(stats.segment_count, 2, 16); /* of about 65 that were written */
+    world_close(world);
+    world_open(world);
+    world_close(world);
+    mem_free(world);
+    return 0;
+}
+
 /* Returns how many of @group's entries there are from @from on; 0: none is held. */
 static uint64_t
 read_held(const struct world *world, uint32_t group, uint64_t from)
@@ -558,15 +582,18 @@ CASE(late)
 CASE(limit)
 CASE(many)
 CASE(old)
+CASE(stopped)
 CASE(thousand)
 
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_idle),     cmocka_unit_test(test_late), cmocka_unit_test(test_limit),
-        cmocka_unit_test(test_many),     cmocka_unit_test(test_old),  cmocka_unit_test(test_random),
+        cmocka_unit_test(test_idle),     cmocka_unit_test(test_late),
+        cmocka_unit_test(test_limit),    cmocka_unit_test(test_many),
+        cmocka_unit_test(test_old),      cmocka_unit_test(test_random),
         cmocka_unit_test(test_thousand), cmocka_unit_test(test_held),
+        cmocka_unit_test(test_stopped),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,7 +9,7 @@
 
 /* Fewer segments than this are kept without a look at who pins them. */
 #define MOVE_SEGMENTS_MIN 4u
-/* What lies in the oldest segment is moved when it is at most this part of a segment. */
+/* The oldest segment is emptied when at most this part of it, or of the whole log, is live. */
 #define MOVE_SHARE 8u
 /* For each new segment so many may be moved from: one more than keeps the log as long as it is, so
  * that it gets shorter again after the keeper had no time, or a group no checkpoint. */
@@ -45,16 +45,20 @@ wal_move_due(struct wal *wal)
     if (oldest->pin_count == 0 || wal->carried <= oldest->number ||
         (wal->frame_left_bytes > 0 && wal->frame_home <= oldest->number))
         return false;
-    uint64_t bytes = 0;
+    uint64_t bytes = 0, all_bytes = 0;
     bool is_held = false; /* what a checkpoint covers is not moved, and would be lost */
     for (size_t i = 0; i < wal->groups.count; i++) {
         const struct wal_group *group = wal->groups.items[i];
+        for (size_t p = 0; p < group->pin_count; p++)
+            all_bytes += group->pins[p].bytes;
         if (group->pin_count == 0 || group->pins[0].segment != oldest->number)
             continue;
         bytes += group->pins[0].bytes;
         is_held |= group->held_index > 0;
     }
-    bool is_little = !is_held && bytes <= wal->options.segment_bytes / MOVE_SHARE;
+    /* Groups that wrote much and then stopped would otherwise keep all that others write later. */
+    bool is_sparse = all_bytes <= wal->segments.count * wal->options.segment_bytes / MOVE_SHARE;
+    bool is_little = !is_held && (is_sparse || bytes <= wal->options.segment_bytes / MOVE_SHARE);
     if (is_little)
         wal->moves_left--;
     else

@@ -110,8 +110,6 @@ kv_cell_open(void *owner, uint32_t id, struct replica_options *options,
     struct kv_shards *shards = owner;
     struct kv_machine_config machine = machine_for(shards, options->data_dir, out_why);
     options->machine_config = &machine;
-    if (shards->options.resources.process_bytes_max)
-        options->checkpoint_log_bytes = options->checkpoint_log_bytes / CELLS_EXPECTED + 1;
     int rc = replica_open(out_replica, options, out_why);
     options->machine_config = NULL;
     if (rc < 0)

@@ -144,6 +144,8 @@ driver_detach(struct host *host)
     skein_timer_cancel(&schedule->timer);
     while (schedule->is_in_round)
         (void)!skein_wait(&schedule->left, SKEIN_NEVER);
+    host->driver->dormant_count -= schedule->is_dormant;
+    schedule->is_dormant = false;
     host->driver->host_count--;
     host->driver->group_count -= host->group_count;
 }

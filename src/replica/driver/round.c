@@ -261,8 +261,15 @@ note_dormancy(struct host *host)
     bool was_dormant = schedule->is_dormant;
     schedule->is_dormant = host->options.driver && host->failure == 0 && host->groups[0]->raft &&
                            list_is_empty(&schedule->awake);
-    if (was_dormant && !schedule->is_dormant)
+    if (was_dormant == schedule->is_dormant)
+        return;
+    if (was_dormant) {
+        host->driver->dormant_count--;
         skein_wake_all(&schedule->awakened);
+    } else {
+        host->driver->dormant_count++;
+        checkpoint_signal(host->groups[0]); /* its share of the log has shrunk */
+    }
 }
 
 static void

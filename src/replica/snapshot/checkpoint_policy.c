@@ -19,10 +19,23 @@
  * a quarter of it is waited for, and writes cost at most four times themselves. */
 #define LARGE_BYTES (UINT64_C(256) << 20)
 
+#define SHARE_BYTES_MIN (UINT64_C(256) << 10)
+
+/* The hosts of a driver divide what the options allow for the log. Those that write have all of it
+ * among them, and a dormant one keeps only its part among all. */
+static uint64_t
+share_of(const struct host *host, uint64_t bytes)
+{
+    const struct driver *driver = host->driver;
+    uint32_t count = driver->host_count - (host->schedule.is_dormant ? 0 : driver->dormant_count);
+    uint64_t least = bytes < SHARE_BYTES_MIN ? bytes : SHARE_BYTES_MIN;
+    return count <= 1 ? bytes : bytes / count > least ? bytes / count : least;
+}
+
 static uint64_t
 growth_wanted(const struct replica *replica)
 {
-    uint64_t least = replica->host->options.checkpoint_log_bytes;
+    uint64_t least = share_of(replica->host, replica->host->options.checkpoint_log_bytes);
     uint64_t file = persist_is_machines(replica) ? 0 : replica->checkpoint.file_bytes;
     /* A node has many partitions, which are large together. */
     bool is_large = file > LARGE_BYTES || replica->host->options.is_partition;
@@ -79,7 +92,8 @@ checkpoint_pause_ns(const struct replica *replica, uint64_t begun_log_bytes, uin
 uint64_t
 checkpoint_keep_from(const struct replica *replica, uint64_t index, uint64_t bytes_at_index)
 {
-    uint64_t keep = replica->host->options.keep_log_bytes, from = index + 1;
+    uint64_t keep = share_of(replica->host, replica->host->options.keep_log_bytes),
+             from = index + 1;
     for (uint32_t i = replica->checkpoint.mark_count; i > 0; i--) {
         const struct log_mark *mark = &replica->checkpoint.marks[i - 1];
         if (mark->index <= index && mark->bytes + keep >= bytes_at_index)
@@ -103,7 +117,8 @@ checkpoint_forget_marks(struct replica *replica, uint64_t before)
 void
 checkpoint_note_log(struct replica *replica, uint64_t index, uint64_t bytes)
 {
-    uint64_t step = replica->host->options.keep_log_bytes / (REPLICA_MARKS / 2) + 1;
+    uint64_t step =
+        share_of(replica->host, replica->host->options.keep_log_bytes) / (REPLICA_MARKS / 2) + 1;
     uint64_t last = replica->checkpoint.mark_count
                         ? replica->checkpoint.marks[replica->checkpoint.mark_count - 1].bytes
                         : 0;

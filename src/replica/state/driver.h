@@ -19,7 +19,7 @@ struct driver {
     bool is_closing;
     uint64_t yield_count;
 
-    uint32_t host_count, group_count;
+    uint32_t host_count, dormant_count, group_count;
     struct skein_list due;  /* signalled hosts */
     struct skein_list held; /* groups with a write that did not fit into the log's queue */
     uint64_t epoch_ns;      /* ticks count from here, so that those of all hosts coincide */
