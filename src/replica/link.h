@@ -111,6 +111,7 @@ struct replica_link_stats {
 
 struct replica_link_ops {
     const char *name;
+    bool copies; /* its sends keep no reference, so a message can be borrowed */
     /* start - begin to listen, dial and deliver to @handler (borrowed until stop returns). May
      * suspend. */
     int (*start)(struct replica_link *link, const struct replica_link_handler *handler);

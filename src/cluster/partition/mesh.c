@@ -249,6 +249,7 @@ link_send_ahead(struct replica_link *link, uint32_t node, struct bytes message)
 }
 
 const struct replica_link_ops mesh_link_ops = {.name = "mesh",
+                                               .copies = true,
                                                .start = link_start,
                                                .send = link_send,
                                                .send_ahead = link_send_ahead,

@@ -17,6 +17,7 @@
 #include "replica/request/relay.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
+#include "skein/timer.h"
 
 static struct skein_list *
 bucket(struct host *host, uint64_t attempt)
@@ -51,7 +52,7 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
     if (!peer || !host->link->ops->connected(host->link, leader))
         return false;
     skein_assert(request->state == REQUEST_QUEUED && request->replica == replica);
-    uint64_t now_ns = skein_now_ns();
+    uint64_t now_ns = skein_coarse_now_ns();
     struct envelope_forward item = {.group = replica->group,
                                     .id = ++host->forwarding.next_attempt,
                                     .kind = kind_of(request),

@@ -17,6 +17,7 @@
 #include "replica/control.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
+#include "skein/timer.h"
 
 static void
 flush_peer(struct host *host, struct peer *peer)
@@ -70,7 +71,8 @@ forward_answer(struct host *host, struct request *request, int status, const voi
 {
     skein_assert(request->origin != 0);
     struct peer *peer = host_peer(host, request->origin);
-    struct trace_stages stages = timing_end(request, status, skein_now_ns());
+    struct trace_stages stages =
+        timing_end(request, status, request->timing.trace ? skein_now_ns() : skein_coarse_now_ns());
     if (!peer)
         return; /* it was removed from the cluster since */
     struct envelope_reply item = {.id = request->origin_id, .outcome = outcome_of(status)};
@@ -147,7 +149,7 @@ take_request(struct replica *replica, struct peer *peer, const struct envelope_i
 {
     struct host *host = replica->host;
     struct request *request = mem_zalloc(sizeof *request);
-    uint64_t now_ns = skein_now_ns();
+    uint64_t now_ns = skein_coarse_now_ns();
     bool is_read = item->kind == ENVELOPE_READ || item->kind == ENVELOPE_LEASE_READ;
     *request = (struct request){
         .replica = replica,

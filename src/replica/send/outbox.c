@@ -4,36 +4,34 @@
 #include "replica/send/thrift.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
+#include "skein/timer.h"
 
-static struct bytes
-take_message(struct host *host, uint32_t node, struct wire_writer *out)
+static int
+send_message(struct host *host, uint32_t node, struct wire_writer *out, bool ahead)
 {
-    struct bytes message = bytes_copy(out->data, out->count);
+    const struct replica_link_ops *ops = host->link->ops;
+    struct bytes message = (ops->copies ? bytes_borrow : bytes_copy)(out->data, out->count);
     struct peer *peer = host_peer(host, node);
     if (peer)
-        peer->sent_ns = skein_now_ns();
+        peer->sent_ns = skein_coarse_now_ns();
+    int rc = (ahead ? ops->send_ahead : ops->send)(host->link, node, message);
+    bytes_unref(&message);
     out->count = 0;
     if (out->capacity > ENVELOPE_FORWARD_BYTES_MAX * 2)
         wire_writer_deinit(out);
-    return message;
+    return rc;
 }
 
 int
 outbox_send_writer(struct host *host, uint32_t node, struct wire_writer *out)
 {
-    struct bytes message = take_message(host, node, out);
-    int rc = host->link->ops->send(host->link, node, message);
-    bytes_unref(&message);
-    return rc;
+    return send_message(host, node, out, false);
 }
 
 int
 outbox_send_ahead(struct host *host, uint32_t node, struct wire_writer *out)
 {
-    struct bytes message = take_message(host, node, out);
-    int rc = host->link->ops->send_ahead(host->link, node, message);
-    bytes_unref(&message);
-    return rc;
+    return send_message(host, node, out, true);
 }
 
 static void

@@ -19,6 +19,7 @@
  * a quarter of it is waited for, and writes cost at most four times themselves. */
 #define LARGE_BYTES (UINT64_C(256) << 20)
 
+#define GOLDEN UINT64_C(0x9e3779b97f4a7c15)
 #define SHARE_BYTES_MIN (UINT64_C(256) << 10)
 
 /* The hosts of a driver divide what the options allow for the log. Those that write have all of it
@@ -37,6 +38,11 @@ growth_wanted(const struct replica *replica)
 {
     uint64_t least = share_of(replica->host, replica->host->options.checkpoint_log_bytes);
     uint64_t file = persist_is_machines(replica) ? 0 : replica->checkpoint.file_bytes;
+    /* From half to three halves, so that neighbors under equal load do not all take their
+     * checkpoints at once. The log and the heap would shrink and grow again each time. */
+    if (replica->host->driver->host_count > 1)
+        least = least / 2 +
+                least / 256 * ((replica->host->raft_id + replica->checkpoint.index) * GOLDEN >> 56);
     /* A node has many partitions, which are large together. */
     bool is_large = file > LARGE_BYTES || replica->host->options.is_partition;
     return is_large && file / 4 > least ? file / 4 : least;
