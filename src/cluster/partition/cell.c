@@ -27,7 +27,8 @@
 #define RECOVER_RETRY_NS (2 * PARTITION_SECOND)
 #define QUIESCE_TIMEOUTS 2u
 /* A node has many shards, and each preallocates segments. */
-#define SEGMENT_BYTES_MAX (UINT64_C(8) << 20)
+#define SEGMENT_BYTES_MAX (UINT64_C(32) << 20)
+#define SEGMENT_SHARES_MAX 4u
 #define REPLAY_BYTES_MAX (UINT64_C(32) << 20)
 #define REPLAY_BYTES_PER_SECOND_MAX (UINT64_C(10) << 20)
 
@@ -100,8 +101,9 @@ void
 cells_update(struct partition_shard *shard, const struct replica_options *options)
 {
     struct replica_options *own = &shard->cell_options;
+    unsigned shares = shard->host->shard_count > 2 ? SEGMENT_SHARES_MAX : shard->host->shard_count;
     replica_options_copy_live(own, options);
-    own->segment_bytes = at_most(own->segment_bytes, SEGMENT_BYTES_MAX);
+    own->segment_bytes = at_most(own->segment_bytes, SEGMENT_BYTES_MAX / shares);
     own->checkpoint_log_bytes = options->checkpoint_log_bytes / shard->host->shard_count + 1;
     own->keep_log_bytes = options->keep_log_bytes / shard->host->shard_count;
     list_for_each (link, &shard->cells) {
