@@ -125,6 +125,8 @@ void replica_driver_close(struct driver *driver);
 /* replica_dormancy - NULL, unless the replica shares a driver and its group is quiescent. Its role
  * and state then stay as they are until the returned queue is woken, which anybody may do early. */
 struct skein_waitq *replica_dormancy(struct replica *replica);
+/* replica_driver_is_dormant - whether all replicas that share its driver are. */
+bool replica_driver_is_dormant(const struct replica *replica);
 /* replica_wake - end its group's quiescence. */
 void replica_wake(struct replica *replica);
 

@@ -345,16 +345,19 @@ stopped_main(void *arg)
     struct world *world = world_new(2, 256 << 10);
     struct wal_stats stats = {0};
     world_open(world);
-    for (uint64_t index = 1; index <= 10; index++)
-        append(world, 1, index, 20000);
+    append(world, 1, 1, 200000);
     for (uint64_t index = 1; index <= 500; index++) {
         append(world, 0, index, 30000);
         wait_all(world);
         world->members[0].start = index;
         wal_compact(world->wal, 0, index, world->members[0].terms[index]);
-        stats = caught_up(world);
     }
-    assert_in_range(stats.segment_count, 2, 16); /* of about 65 that were written */
+    /* About 65 segments were written. The rest go as soon as the keeper has had the time. */
+    for (int looks = 0; looks == 0 || stats.segment_count > 16; looks++) {
+        assert_true(looks < 60000);
+        assert_int_equal(skein_sleep(skein_deadline_in(1000000)), 0);
+        wal_stats(world->wal, &stats);
+    }
     world_close(world);
     world_open(world);
     world_close(world);

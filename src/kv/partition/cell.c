@@ -13,6 +13,8 @@
 
 /* A node's limits are for about this many cells together. */
 #define CELLS_EXPECTED 8u
+/* A cell that wakes stays awake for longer than the time between two surveys. */
+#define DORMANT_SURVEY_NS UINT64_C(2000000000)
 
 struct kv_slots
 kv_cell_slots(const struct kv_cell *cell)
@@ -218,8 +220,18 @@ survey_shard(void *arg)
     const struct visit *visit = arg;
     struct kv_survey *survey = visit->survey;
     struct kv_shard *shard = kv_shard_here(visit->shards);
+    const struct kv_cell *last =
+        list_is_empty(&shard->cells) ? NULL : LIST_ENTRY(shard->cells.prev, struct kv_cell, link);
+    bool is_dormant = last && !last->is_home && replica_driver_is_dormant(last->replica);
+    if (is_dormant && survey->tends && !survey->checkpoints &&
+        skein_now_ns() < shard->stats_until_ns) {
+        kv_stats_add(&survey->stats, &shard->stats);
+        return 0;
+    }
     while (survey->tends && reclaim_some(shard))
         skein_yield();
+    shard->stats = (struct kv_machine_stats){0};
+    shard->stats_until_ns = is_dormant ? skein_deadline_in(DORMANT_SURVEY_NS) : 0;
     list_for_each (link, &shard->cells) {
         const struct kv_cell *cell = LIST_ENTRY(link, struct kv_cell, link);
         struct kv_machine_stats stats;
@@ -230,8 +242,9 @@ survey_shard(void *arg)
         if (survey->checkpoints)
             replica_want_checkpoint(cell->replica);
         kv_machine_stats(replica_machine(cell->replica), &stats);
-        kv_stats_add(&survey->stats, &stats);
+        kv_stats_add(&shard->stats, &stats);
     }
+    kv_stats_add(&survey->stats, &shard->stats);
     return 0;
 }
 

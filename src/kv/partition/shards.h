@@ -54,6 +54,8 @@ struct kv_shard {
     struct skein_list cells;
     struct skein_list chunks; /* of their feeds, the least recently written first */
     uint64_t feed_bytes;
+    struct kv_machine_stats stats; /* of its cells, by the last survey, */
+    uint64_t stats_until_ns;       /* which holds until then if they stay dormant */
     struct kv_long_reads long_reads;
     struct transfer_sources sources;
 };

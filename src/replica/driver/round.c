@@ -302,6 +302,12 @@ round_run(struct host *host)
     return host->failure < 0 ? SKEIN_NEVER : next_deadline_ns(host, now_ns);
 }
 
+bool
+replica_driver_is_dormant(const struct replica *replica)
+{
+    return replica->host->driver->dormant_count == replica->host->driver->host_count;
+}
+
 struct skein_waitq *
 replica_dormancy(struct replica *replica)
 {
