@@ -189,7 +189,7 @@ def scaling(session: Session) -> None:
     usage = output(ROOT / "bench/scaling", "--help")
     offered = re.findall(r"\w+", usage.split("\n  LINE")[1].split("\n\n")[0])
     # The page has Valkey elsewhere, and no comparison with an older commit.
-    words = [line for line in offered if line not in ("peer", "before", "disk", "move")] + ["move"]
+    words = [line for line in offered if line not in ("peer", "before", "disk", "move", "idle")] + ["move"]
     words += [f"{flag}=" for flag in set(re.findall(r"--before[\w-]*", usage))]
     text = output(ROOT / "bench/scaling", "--skein", session.program("skein"), "--seconds",
                   session.form.seconds, "--repeats", session.form.repeats, *words,
