@@ -19,6 +19,7 @@
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/snapshot/backup.h"
+#include "replica/txn/participant.h"
 #include "replica/reconfig/invite.h"
 #include "net/addr.h"
 #include "skein/error.h"
@@ -362,7 +363,8 @@ replica_phase_name(enum replica_phase phase)
 }
 
 int
-replica_backup(struct replica *replica, uint64_t deadline_ns, struct replica_backup_file *out_file)
+replica_backup_groups(struct replica *const *replicas, uint32_t count, uint64_t deadline_ns,
+                      struct replica_backup_file *out_files)
 {
     return -SKEIN_ENOTFOUND;
 }
@@ -707,6 +709,12 @@ control_figures(const struct replica *replica)
 }
 
 /* The fake stands for a cluster that has no transactions yet. */
+void
+txn_status(const struct replica *replica, struct txn_status *out_status)
+{
+    *out_status = (struct txn_status){0};
+}
+
 void
 kv_txn_init(struct kv_face *face)
 {
