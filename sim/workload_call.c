@@ -66,6 +66,8 @@ check_error(struct workload_call *call, const struct kv_reply *reply)
         "STALE",
         "UNKNOWN",
         "EXECABORT",
+        "NOAUTH",
+        "NOPERM",
         "ERR the command was not applied",
         "ERR the script was stopped and has written nothing: it used too much memory"};
     struct sim_client *client = call->client;
