@@ -104,10 +104,10 @@ transfer_call(const struct transfer_fetch *fetch, const struct transfer_part *pa
 
 static int
 call(struct transfer_fetch *fetch, const struct transfer_part *part, enum transfer_op op,
-     struct bytes *out_reply)
+     uint64_t timeout_ns, struct bytes *out_reply)
 {
     struct partition_call one = transfer_call(fetch, part, op);
-    partition_call_all(fetch->shard, &one, 1, skein_deadline_in(fetch->timeout_ns));
+    partition_call_all(fetch->shard, &one, 1, skein_deadline_in(timeout_ns));
     bytes_unref(&one.call.command);
     *out_reply = one.call.reply;
     return one.call.status;
@@ -126,7 +126,7 @@ static int
 open_source(struct transfer_fetch *fetch, struct transfer_part *part)
 {
     struct bytes reply;
-    int rc = call(fetch, part, TRANSFER_OPEN, &reply);
+    int rc = call(fetch, part, TRANSFER_OPEN, fetch->timeout_ns, &reply);
     if (rc < 0)
         return rc;
     rc = transfer_take_source(part, reply);
@@ -136,10 +136,10 @@ open_source(struct transfer_fetch *fetch, struct transfer_part *part)
 
 /* **Returns** 1 at the end, else 0 or an error. */
 static int
-read_source(struct transfer_fetch *fetch, const struct transfer_part *part)
+read_source(struct transfer_fetch *fetch, const struct transfer_part *part, uint64_t timeout_ns)
 {
     struct bytes reply;
-    int rc = call(fetch, part, TRANSFER_READ, &reply);
+    int rc = call(fetch, part, TRANSFER_READ, timeout_ns, &reply);
     if (rc < 0)
         return rc;
     rc = reply.count == 0 ? -SKEIN_EPROTO : reply.data[0] != 0;
@@ -155,11 +155,12 @@ read_source(struct transfer_fetch *fetch, const struct transfer_part *part)
 }
 
 int
-transfer_read_all(struct transfer_fetch *fetch, const struct transfer_part *part)
+transfer_read_all(struct transfer_fetch *fetch, const struct transfer_part *part,
+                  uint64_t timeout_ns)
 {
     int rc = 0;
     for (fetch->bytes = 0; rc == 0;)
-        rc = read_source(fetch, part);
+        rc = read_source(fetch, part, timeout_ns);
     return rc == 1 ? 0 : rc;
 }
 
@@ -219,7 +220,7 @@ transfer_fetch_one(struct transfer_fetch *fetch, uint8_t parts, uint32_t slot,
         int rc = -SKEIN_ENOLEADER;
         if (map)
             rc = part.pruning && fetch->awaits_pruning ? -SKEIN_EMOVED : open_source(fetch, &part);
-        if (rc == 0 && (rc = transfer_read_all(fetch, &part)) == 0)
+        if (rc == 0 && (rc = transfer_read_all(fetch, &part, fetch->timeout_ns)) == 0)
             return 0;
         if (fetch->why[0] || skein_cancelled())
             return rc;

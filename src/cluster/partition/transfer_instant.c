@@ -17,6 +17,8 @@
 /* For a call that the backup can do without. */
 #define BRIEF_NS (500 * MS_NS)
 #define KEEP_NS (2000 * MS_NS)
+/* A source answers a READ within half a second, so after this long its spare is the better hope. */
+#define SILENT_NS (2500 * MS_NS)
 
 /* A partition's first source, and its spare. A source without a node does not exist. */
 #define COPY_COUNT 2u
@@ -27,6 +29,7 @@ struct transfer_instant {
     uint32_t count;                /* of partitions */
     uint32_t next;                 /* to be fetched */
     uint32_t failed;               /* the partition that has spoilt the attempt */
+    uint32_t silent_node;          /* whose source failed last; its others are tried second */
     struct skein_scope scope;      /* of the fiber that keeps the sources alive */
 };
 
@@ -61,13 +64,16 @@ tell(struct transfer_instant *instant, enum transfer_op op, uint32_t first, uint
     return refused_count;
 }
 
-/* A slow client may hold the fetch up for longer than a source waits. */
+/* A slow client may hold the fetch up for longer than a source waits. The unused spares are closed
+ * here too, so that the fetch does not wait for one whose node is down. */
 static void
 keeper_main(void *arg)
 {
     struct transfer_instant *instant = arg;
-    while (skein_sleep(skein_deadline_in(KEEP_NS)) == 0)
+    while (skein_sleep(skein_deadline_in(KEEP_NS)) == 0) {
         (void)tell(instant, TRANSFER_KEEP, instant->next, instant->count, KEEP_NS, false);
+        (void)tell(instant, TRANSFER_CLOSE, 0, instant->next, BRIEF_NS, false);
+    }
 }
 
 void
@@ -257,11 +263,15 @@ transfer_instant_fetch_next(struct transfer_fetch *fetch, uint32_t slot, uint32_
     int rc = -SKEIN_ENOTFOUND;
     skein_assert(instant->next < instant->count && copies->request.first_slot == slot);
     *out_next_slot = copies->request.last_slot + 1u;
-    for (uint32_t i = 0; i < COPY_COUNT && rc < 0; i++) {
+    uint32_t first = copies[0].node == instant->silent_node;
+    for (uint32_t turn = 0; turn < COPY_COUNT && rc < 0; turn++) {
+        uint32_t i = (first + turn) % COPY_COUNT;
         const struct transfer_part part = copies[i]; /* the keeper may forget it meanwhile */
+        bool has_spare = copies[1 - i].node && fetch->timeout_ns > SILENT_NS;
         if (!part.node)
             continue;
-        rc = transfer_read_all(fetch, &part);
+        rc = transfer_read_all(fetch, &part, has_spare ? SILENT_NS : fetch->timeout_ns);
+        instant->silent_node = rc < 0 ? part.node : instant->silent_node;
         copies[i].node = 0;
         if (fetch->why[0] || skein_cancelled())
             return rc < 0 ? rc : -SKEIN_ECANCELED;
@@ -271,6 +281,5 @@ transfer_instant_fetch_next(struct transfer_fetch *fetch, uint32_t slot, uint32_
         return -SKEIN_EAGAIN;
     }
     instant->next++;
-    (void)tell(instant, TRANSFER_CLOSE, instant->next - 1, instant->next, BRIEF_NS, false);
     return 0;
 }

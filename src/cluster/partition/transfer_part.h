@@ -28,9 +28,10 @@ struct partition_call transfer_call(const struct transfer_fetch *fetch,
                                     const struct transfer_part *part, enum transfer_op op);
 /* transfer_take_source - from the reply to OPEN or PREPARE. */
 int transfer_take_source(struct transfer_part *part, struct bytes reply) SKEIN_MUST_CHECK;
-/* transfer_read_all - copy the source's content into the temporary file. Suspends. */
-int transfer_read_all(struct transfer_fetch *fetch,
-                      const struct transfer_part *part) SKEIN_MUST_CHECK;
+/* transfer_read_all - copy the source's content into the temporary file. @timeout_ns is that of
+ * each call. Suspends. */
+int transfer_read_all(struct transfer_fetch *fetch, const struct transfer_part *part,
+                      uint64_t timeout_ns) SKEIN_MUST_CHECK;
 int transfer_tick(struct transfer_fetch *fetch) SKEIN_MUST_CHECK;
 /* transfer_give_up - explain that @part has failed with @rc, and return that. */
 int transfer_give_up(struct transfer_fetch *fetch, const struct transfer_part *part, int rc);
