@@ -359,16 +359,6 @@ partition_api_is_lent(const struct skein_partitions *node)
 
 /* ---- commands ---- */
 
-/* Until there is a map, the root has all keys. Requests to it name generation 0, so once it has
- * been split they fail with -SKEIN_EMOVED, and their callers wait for the map. */
-static struct skein_replica *
-root_without_map(struct skein_partitions *node)
-{
-    bool asks_root =
-        node->is_lent && node->root && !partition_shard_map(partition_host_shard(node->host));
-    return asks_root ? &node->adapter : NULL;
-}
-
 static struct bytes
 wrap(const void *command, size_t count)
 {
@@ -377,24 +367,6 @@ wrap(const void *command, size_t count)
     if (count)
         memcpy(buf->data + 1, command, count);
     return bytes_of(buf, 1 + count);
-}
-
-static ssize_t
-ask_root(struct skein_replica *root, const struct skein_partition_request *request, void *reply,
-         size_t capacity, uint64_t deadline_ns)
-{
-    struct bytes command = wrap(request->command, request->command_bytes);
-    ssize_t n;
-    if (request->session)
-        n = skein_session_write(root, request->session, request->sequence, command.data,
-                                command.count, reply, capacity, deadline_ns);
-    else if (request->write)
-        n = skein_replica_write(root, command.data, command.count, reply, capacity, deadline_ns);
-    else
-        n = skein_replica_read_at(root, request->level, request->stale_ns, command.data,
-                                  command.count, reply, capacity, deadline_ns);
-    bytes_unref(&command);
-    return n;
 }
 
 static ssize_t
@@ -426,14 +398,7 @@ skein_partitions_request(struct skein_partitions *node,
     if ((unsigned)request->level > SKEIN_READ_STALE || (request->write && request->level) ||
         (request->session && (!request->write || bad_sequence)))
         return -SKEIN_EINVALID;
-    struct skein_replica *root = root_without_map(node);
-    ssize_t n = root ? ask_root(root, request, reply, capacity, deadline_ns) : -SKEIN_EMOVED;
-    if (n != -SKEIN_EMOVED)
-        return n;
-    n = route(node, request, reply, capacity, deadline_ns);
-    /* The root may have applied an earlier attempt of a write in a session. */
-    bool is_certain = n >= 0 || n == -SKEIN_EREPEATED || n == -SKEIN_ECANCELED;
-    return root && request->session && !is_certain ? -SKEIN_EUNKNOWN : n;
+    return route(node, request, reply, capacity, deadline_ns);
 }
 
 ssize_t
@@ -468,49 +433,17 @@ visit_reply(void *arg, struct bytes reply)
     visitor->visit(visitor->arg, reply.data, reply.count);
 }
 
-/* The reply's size is not known ahead, so a long one is asked for again. */
-static int
-visit_root(struct skein_replica *root, const struct skein_partition_request *request,
-           const struct visitor *visitor, uint64_t deadline_ns)
-{
-    for (size_t capacity = 4096;;) {
-        void *reply = mem_alloc(capacity);
-        ssize_t n = ask_root(root, request, reply, capacity, deadline_ns);
-        bool is_cut = n > (ssize_t)capacity;
-        if (n >= 0 && !is_cut)
-            visitor->visit(visitor->arg, reply, (size_t)n);
-        mem_free(reply);
-        if (!is_cut)
-            return n < 0 ? (int)n : 0;
-        capacity = 2 * (size_t)n;
-    }
-}
-
 int
 skein_partitions_read_all(struct skein_partitions *node, const void *command, size_t count,
                           void (*visit)(void *arg, const void *reply, size_t reply_bytes),
                           void *arg, uint64_t deadline_ns)
 {
     OBJECT_CHECK(node);
-    const struct skein_partition_request request = {.command = command, .command_bytes = count};
-    struct skein_replica *root = root_without_map(node);
-    int rc = root ? visit_root(root, &request, &(struct visitor){visit, arg}, deadline_ns)
-                  : -SKEIN_EMOVED;
-    if (rc != -SKEIN_EMOVED)
-        return rc;
     struct replica_call call = {.kind = REPLICA_READ, .command = wrap(command, count)};
-    rc = partition_route_all(partition_host_shard(node->host), &call, visit_reply,
-                             &(struct visitor){visit, arg}, deadline_ns);
+    int rc = partition_route_all(partition_host_shard(node->host), &call, visit_reply,
+                                 &(struct visitor){visit, arg}, deadline_ns);
     bytes_unref(&call.command);
     return rc;
-}
-
-/* Sessions change in any generation. A read that succeeds afterwards shows that the change precedes
- * every split, so that all partitions inherit it. */
-static int
-check_unsplit(struct skein_replica *root, int rc, uint64_t deadline_ns)
-{
-    return rc < 0 ? rc : (int)skein_replica_read(root, NULL, 0, NULL, 0, deadline_ns);
 }
 
 int
@@ -518,12 +451,6 @@ skein_partitions_session_open(struct skein_partitions *node, uint64_t ttl_ms, ui
                               uint64_t deadline_ns)
 {
     OBJECT_CHECK(node);
-    struct skein_replica *root = root_without_map(node);
-    int rc = root ? check_unsplit(root, skein_session_open(root, ttl_ms, out_session, deadline_ns),
-                                  deadline_ns)
-                  : -SKEIN_EMOVED;
-    if (rc != -SKEIN_EMOVED)
-        return rc;
     return partition_session_open(partition_host_shard(node->host), ttl_ms, deadline_ns,
                                   out_session);
 }
@@ -533,12 +460,6 @@ skein_partitions_session_close(struct skein_partitions *node, uint64_t session,
                                uint64_t deadline_ns)
 {
     OBJECT_CHECK(node);
-    struct skein_replica *root = root_without_map(node);
-    int rc = root
-                 ? check_unsplit(root, skein_session_close(root, session, deadline_ns), deadline_ns)
-                 : -SKEIN_EMOVED;
-    if (rc != -SKEIN_EMOVED)
-        return rc;
     return partition_session_close(partition_host_shard(node->host), session, deadline_ns);
 }
 

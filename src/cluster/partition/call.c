@@ -131,7 +131,7 @@ list_choices(struct partition_shard *shard, const struct partition_call *call,
         shard->map ? partition_map_find(shard->map, call->partition) : NULL;
     bool anywhere = call->call.kind == REPLICA_READ && call->call.level >= REPLICA_FOLLOWER;
     *choices = (struct choices){.lane = partition ? partition->lane : 0};
-    if (call->node || (!shard->map && call->op == PARTITION_SUBMIT)) {
+    if (call->node || partition_call_is_fixed(shard, call)) {
         add_choice(choices, call->node ? call->node : shard->node);
         return;
     }
@@ -417,7 +417,7 @@ judge(const struct partition_shard *shard, struct attempt *attempt, uint64_t dea
         attempt->state = ATTEMPT_FINAL;
         return;
     }
-    bool has_others = shard->map || attempt->call->op != PARTITION_SUBMIT;
+    bool has_others = !partition_call_is_fixed(shard, attempt->call);
     bool elsewhere = status == -SKEIN_ENOLEADER || status == -SKEIN_ENOTLEADER ||
                      status == -SKEIN_ESTALE ||
                      (has_others && (status == -SKEIN_ECLOSED || status == -SKEIN_ELATCHED));

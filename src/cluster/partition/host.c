@@ -192,6 +192,9 @@ open_shard(void *arg)
         list_init(&shard->calls[i]);
         list_init(&shard->cells_by_id[i]);
     }
+    if (host->options.root && !host->options.creates_map)
+        shard->fixed_map =
+            partition_map_create(0, host->options.scheme, replica_group_count(host->options.root));
     shard->cell_options = host->options.replica;
     shard->cell_options.driver = replica_driver_open();
     cells_update(shard, &host->options.replica);
@@ -363,6 +366,7 @@ free_shard(void *arg)
     struct partition_shard *shard = partition_host_shard(arg);
     mesh_deinit(&shard->mesh);
     partition_map_unref(shard->map);
+    partition_map_unref(shard->fixed_map);
     mem_free(shard);
     return 0;
 }

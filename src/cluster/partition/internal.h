@@ -71,6 +71,8 @@ struct partition_shard {
     uint32_t node;
     struct replica_options cell_options; /* as last reloaded, with the shard's driver and log */
     struct partition_map *map;
+    /* Until there is one, the root's Raft groups own the keys, unless it creates one by itself. */
+    struct partition_map *fixed_map;
     struct skein_waitq map_changed;
     bool stopping;
     uint64_t stop_deadline_ns;
@@ -119,6 +121,13 @@ struct partition_host {
     bool has_update, is_updating;
     bool wants_whole_map; /* a delta did not fit this node's */
 };
+
+/* Such a call goes to this node's member of the root, and to no other node. */
+static inline bool
+partition_call_is_fixed(const struct partition_shard *shard, const struct partition_call *call)
+{
+    return !shard->map && (call->op == PARTITION_SUBMIT || call->op == PARTITION_GENERATION);
+}
 
 static inline unsigned
 partition_shard_of(const struct partition_host *host, uint32_t lane)

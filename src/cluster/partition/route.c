@@ -3,11 +3,25 @@
 #include "cluster/partition/internal.h"
 #include "replica/session/sessions.h"
 
+static const struct partition_map *
+map_of(const struct partition_shard *shard)
+{
+    return shard->map ? shard->map : shard->fixed_map;
+}
+
+static struct partition_call
+call_for(struct partition_shard *shard, uint32_t id, const struct replica_call *call)
+{
+    bool is_home = !shard->map && shard->index == 0;
+    return (struct partition_call){PARTITION_SUBMIT, id, 0, *call,
+                                   is_home ? replica_group(shard->host->options.root, id) : NULL};
+}
+
 static int
 await_first_map(struct partition_shard *shard, uint64_t deadline_ns)
 {
     int rc = 0;
-    while (!shard->map && rc == 0)
+    while (!map_of(shard) && rc == 0)
         rc = partition_await_map(shard, 0, deadline_ns);
     return rc;
 }
@@ -19,10 +33,10 @@ partition_route(struct partition_shard *shard, struct bytes key, struct replica_
     bool doubtful = false;
     int rc = await_first_map(shard, deadline_ns);
     while (rc == 0) {
-        struct partition_bound at = partition_position(shard->map->scheme, key.data, key.count);
-        const struct partition *owner = partition_map_owner(shard->map, &at);
-        struct partition_call one = {PARTITION_SUBMIT, owner->id, 0, *call};
-        uint32_t epoch = shard->map->epoch;
+        struct partition_bound at = partition_position(map_of(shard)->scheme, key.data, key.count);
+        const struct partition *owner = partition_map_owner(map_of(shard), &at);
+        struct partition_call one = call_for(shard, owner->id, call);
+        uint32_t epoch = map_of(shard)->epoch;
         one.call.generation = owner->generation;
         rc = call_one(shard, &one, deadline_ns);
         call->reply = one.call.reply;
@@ -46,11 +60,11 @@ walk(struct partition_shard *shard,
     int rc = await_first_map(shard, deadline_ns);
     if (rc < 0)
         return rc;
-    struct partition_bound at = shard->map->partitions[0].start;
+    struct partition_bound at = map_of(shard)->partitions[0].start;
     for (;;) {
-        const struct partition *partition = partition_map_owner(shard->map, &at);
-        struct skein_partition_range range = partition_range(shard->map, partition);
-        uint32_t epoch = shard->map->epoch;
+        const struct partition *partition = partition_map_owner(map_of(shard), &at);
+        struct skein_partition_range range = partition_range(map_of(shard), partition);
+        uint32_t epoch = map_of(shard)->epoch;
         rc = step(shard, *partition, arg, deadline_ns);
         if (rc == -SKEIN_EMOVED)
             rc = partition_await_map(shard, epoch, deadline_ns);
@@ -74,7 +88,7 @@ visit_one(struct partition_shard *shard, struct partition partition, void *arg,
           uint64_t deadline_ns)
 {
     const struct visit *visit = arg;
-    struct partition_call one = {PARTITION_SUBMIT, partition.id, 0, *visit->call};
+    struct partition_call one = call_for(shard, partition.id, visit->call);
     one.call.generation = partition.generation;
     int rc = partition.pruning ? -SKEIN_EMOVED : call_one(shard, &one, deadline_ns);
     if (rc == 0) {
@@ -97,7 +111,7 @@ static int
 change_session(struct partition_shard *shard, struct partition partition, void *arg,
                uint64_t deadline_ns)
 {
-    struct partition_call change = {PARTITION_SUBMIT, partition.id, 0, *(struct replica_call *)arg};
+    struct partition_call change = call_for(shard, partition.id, arg);
     struct partition_call probe = {PARTITION_GENERATION, partition.id, 0, {.kind = REPLICA_READ}};
     int rc = call_one(shard, &change, deadline_ns);
     bytes_unref(&change.call.reply);

@@ -224,7 +224,7 @@ find_replica(struct served *served)
         served->replica = shard->index == 0 && !shard->stopping ? shard->host->options.root : NULL;
         return served->replica && !control_is_witness(served->replica) ? &shard->serving : NULL;
     }
-    if (!shard->map && served->from == shard->node && served->call.op == PARTITION_SUBMIT) {
+    if (partition_call_is_fixed(shard, &served->call) && served->from == shard->node) {
         struct replica *root = shard->stopping ? NULL : shard->host->options.root;
         served->replica = root ? replica_group(root, served->call.partition) : NULL;
         return served->replica ? &shard->serving : NULL;
