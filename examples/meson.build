@@ -77,6 +77,8 @@ if have_cluster
     dependencies: cluster)
   example_partitions = executable('10_partitions', '10_partitions.c',
     include_directories: example_inc, dependencies: partition)
+  example_transactions = executable('11_transactions', '11_transactions.c',
+    include_directories: example_inc, dependencies: partition)
 endif
 
 install_subdir('notes', install_dir: get_option('datadir') / 'doc/skein/examples')

@@ -63,6 +63,10 @@ struct skein_node_options {
     void *settings;
     size_t settings_bytes;
     const char *env_prefix; /* "JOBS_" makes JOBS_DATA of --data; NULL ignores the environment */
+
+    /* For transactions on skein_node_partitions, as in skein/partition.h. */
+    size_t (*key_of)(const void *command, size_t count, const void **out_key);
+    uint16_t transaction_edition;
 };
 
 #define SKEIN_NODE_OPTIONS_INIT SKEIN_ZEROED

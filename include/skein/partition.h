@@ -20,8 +20,8 @@ extern "C" {
  *     skein_partitions_stop(node, deadline_ns);
  *
  * A command names one key, which selects its partition, and may touch only data that always shares
- * that key's partition. Commands are linearizable for each key. Nothing is atomic across
- * partitions.
+ * that key's partition. Commands are linearizable for each key, and
+ * skein_partitions_transact makes any number of them atomic.
  *
  * The machine is that of skein/replica.h. Its `open` runs once for each replica, on that replica's
  * shard, so machine_config is shared between threads. A split gives both halves a copy of the whole
@@ -90,6 +90,14 @@ struct skein_partitions_options {
      * node in `peers`. Without it, a plaintext cluster admits all and one with keys admits none. */
     bool (*admit)(void *arg, uint32_t node, const struct skein_public_key *key);
     void *admit_arg;
+
+    /* Transactions need both of these. key_of - point @out_key at the key of a command or query,
+     * and return its length. Leave it NULL for one that is about a whole partition. It must be
+     * deterministic, take any bytes, and agree with the key by which the command is routed. */
+    size_t (*key_of)(const void *command, size_t count, const void **out_key);
+    /* The machine's first edition that has transactions, which is 1 in a new program. A program
+     * that adds them raises its edition, so that they begin only when all nodes know them. */
+    uint16_t transaction_edition;
 };
 
 #define SKEIN_PARTITIONS_OPTIONS_INIT SKEIN_ZEROED
@@ -168,6 +176,58 @@ int skein_partitions_session_open(struct skein_partitions *node, uint64_t ttl_ms
                                   uint64_t *out_session, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 int skein_partitions_session_close(struct skein_partitions *node, uint64_t session,
                                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* ---- transactions ---- */
+
+/* Of the queries, their replies and the commands of one transaction. */
+#define SKEIN_TRANSACTION_BYTES_MAX (8u << 20)
+
+struct skein_transaction;
+
+/* The body of a transaction. It is run again after a conflict, so it must have no other effects,
+ * and an attempt that is then dropped may read values of different instants. Return any error of
+ * the two functions below at once. A negative result drops the writes. */
+typedef int skein_transaction_fn(struct skein_transaction *transaction, void *arg);
+
+/*
+ * skein_partitions_transact - run @body so that its reads and writes take effect at one instant,
+ * on any keys. Transactions and single commands are strictly serializable, also during splits,
+ * moves and crashes. Conflicts are retried until @deadline_ns.
+ * **Returns** the result of @body; -SKEIN_EUNKNOWN: all its writes are applied, or none;
+ * -SKEIN_EBUSY: other transactions held its keys until the deadline; -SKEIN_ETIMEDOUT: it was still
+ * reading then; -SKEIN_EFORMAT: transaction_edition is not in force yet; -EOPNOTSUPP: that option
+ * is not set; an error of the two functions below or of skein_replica_write. Only -SKEIN_EUNKNOWN
+ * leaves open whether anything was applied.
+ */
+int skein_partitions_transact(struct skein_partitions *node, skein_transaction_fn *body, void *arg,
+                              uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_partitions_transact_once - the same in a session, so that it is safe to repeat. A repeat
+ * applies nothing, and returns the first result. @body must always begin with the same key.
+ * **Returns** in addition the errors of skein_session_write.
+ */
+int skein_partitions_transact_once(struct skein_partitions *node, uint64_t session,
+                                   uint64_t sequence, skein_transaction_fn *body, void *arg,
+                                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_transaction_read - run a query on the partition of its key. It does not see the
+ * transaction's own writes. Use it only within the body.
+ * **Returns** the reply's full length, of which @capacity bytes are stored; -SKEIN_EAGAIN: the body
+ * will be run again; -SKEIN_EINVALID: the query has no key; -SKEIN_ETOOBIG: the transaction exceeds
+ * SKEIN_TRANSACTION_BYTES_MAX; an error of skein_partitions_transact.
+ */
+ssize_t skein_transaction_read(struct skein_transaction *transaction, const void *query,
+                               size_t count, void *reply, size_t capacity) SKEIN_MUST_CHECK;
+
+/*
+ * skein_transaction_write - add a command that the commit applies, in the order of these calls
+ * within each partition. Its reply is dropped, so read whatever decides about it first.
+ * **Returns** 0, or an error as skein_transaction_read. It does not suspend.
+ */
+int skein_transaction_write(struct skein_transaction *transaction, const void *command,
+                            size_t count) SKEIN_MUST_CHECK;
 
 /* ---- the map ---- */
 

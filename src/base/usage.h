@@ -115,16 +115,17 @@ __attribute__((cold)) _Noreturn void usage_not_initialized(const char *function,
 
 /* These are lent to a callback or belong to another object. They have no magic, so only NULL is
  * caught. */
-#define OBJECT_KINDS_LENT(X)                             \
-    X(fiber, "skein_fiber_self", NULL)                   \
-    X(gen, "a skein_gen_ function", NULL)                \
-    X(http_multipart, "skein_http_multipart_open", NULL) \
-    X(linear_state, "the model's step callback", NULL)   \
-    X(partition_range, "the drop callback", NULL)        \
-    X(prop, "the property callback", NULL)               \
-    X(rpc_buffer, "the encode callback", NULL)           \
-    X(sim, "node_main or workload_main", NULL)           \
-    X(sink, "the snapshot_save callback", NULL)          \
+#define OBJECT_KINDS_LENT(X)                                      \
+    X(fiber, "skein_fiber_self", NULL)                            \
+    X(gen, "a skein_gen_ function", NULL)                         \
+    X(http_multipart, "skein_http_multipart_open", NULL)          \
+    X(linear_state, "the model's step callback", NULL)            \
+    X(partition_range, "the drop callback", NULL)                 \
+    X(prop, "the property callback", NULL)                        \
+    X(rpc_buffer, "the encode callback", NULL)                    \
+    X(sim, "node_main or workload_main", NULL)                    \
+    X(transaction, "the body of skein_partitions_transact", NULL) \
+    X(sink, "the snapshot_save callback", NULL)                   \
     X(source, "the snapshot_load callback", NULL)
 
 #define OBJECT_DECLARE(name, origin, end) struct skein_##name;

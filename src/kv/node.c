@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cluster/partition/router.h"
 #include "kv/server/rulebook.h"
 #include "kv/directory.h"
 #include "kv/group/expire.h"
@@ -101,11 +102,11 @@ open_face(struct kv_node *node, char out_why[512])
                                         .limits = options->server.limits,
                                         .command_timeout_ns = options->command_timeout_ns};
     rc = kv_expirer_start(&node->expirer, &node->expirer_scope);
-    struct partition_router *router = node->shards ? &node->shards->of[0]->router : &node->router;
-    partition_router_init(router, NULL, node->replicas.root);
-    for (uint32_t i = 0; i < group_count && rc == 0; i++)
-        rc = txn_recovery_start(&router->coordinator, replica_group(node->replicas.root, i),
-                                &node->expirer_scope);
+    /* Otherwise the partition library looks after the transactions of dead coordinators. */
+    partition_router_init(&node->router, NULL, node->replicas.root);
+    if (rc == 0 && !node->shards)
+        rc = txn_recovery_start_all(&node->router.coordinator, node->replicas.root,
+                                    &node->expirer_scope);
     if (rc < 0)
         snprintf(out_why, 512, "cannot start a Raft group's fibers: %s", skein_error_text(rc));
     return rc;

@@ -192,6 +192,13 @@ instance_query(void *arg, const struct replica_command *command, struct wire_wri
     instance->machine->inner->query(instance->inner, command, reply);
 }
 
+static uint64_t
+instance_blocker(void *arg, const struct txn_locks *locks, struct bytes command, bool writes)
+{
+    const struct instance *instance = arg;
+    return instance->machine->inner->blocker(instance->inner, locks, command, writes);
+}
+
 static void
 instance_close(void *arg)
 {
@@ -220,6 +227,9 @@ node_machine_check(const struct skein_node_options *options, char out_why[512])
         why = "the machine needs a name of 1 to 32 letters, digits, \"-\", \"_\" and \".\"";
     else if (!options->drop != !options->merge)
         why = "partitions need both options.drop and options.merge; give both or neither";
+    else
+        why = partition_api_transaction_objection(options->key_of != NULL,
+                                                  options->transaction_edition, ops);
     if (why)
         snprintf(out_why, 512, "%s", why);
     return why ? -SKEIN_EINVALID : 0;
@@ -230,7 +240,9 @@ node_machine_init(struct node_machine *machine, const struct skein_node_options 
 {
     const struct skein_partitions_options wrapped = {
         .replica = {.machine = options->machine, .machine_config = options->machine_config},
-        .drop = options->drop};
+        .drop = options->drop,
+        .key_of = options->key_of,
+        .transaction_edition = options->transaction_edition};
     *machine = (struct node_machine){.ops = {.name = machine->name,
                                              .edition = options->machine->edition,
                                              .open = instance_open,
@@ -238,7 +250,9 @@ node_machine_init(struct node_machine *machine, const struct skein_node_options 
                                              .query = instance_query,
                                              .snapshot_save = instance_save,
                                              .snapshot_load = instance_load,
-                                             .close = instance_close},
+                                             .close = instance_close,
+                                             .txn_edition = options->transaction_edition,
+                                             .blocker = instance_blocker},
                                      .merge = options->merge,
                                      .count_bytes = options->count_bytes};
     snprintf(machine->name, sizeof machine->name, NODE_MACHINE_PREFIX "%s", options->machine->name);

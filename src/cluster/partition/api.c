@@ -11,6 +11,7 @@
 #include "cluster/partition/node.h"
 #include "cluster/partition/owner.h"
 #include "replica/api/api.h"
+#include "replica/locks/locks.h"
 #include "replica/session/sessions.h"
 #include "skein/call.h"
 #include "skein/file.h"
@@ -117,6 +118,25 @@ machine_close(void *arg)
     mem_free(machine);
 }
 
+static uint64_t
+machine_blocker(void *inner, const struct txn_locks *locks, struct bytes command, bool writes)
+{
+    const struct machine *machine = api_user_machine(inner);
+    const void *key = NULL;
+    if (command.count == 0 || command.data[0] != COMMAND_USER)
+        return 0;
+    size_t key_bytes = machine->node->options.key_of(command.data + 1, command.count - 1, &key);
+    return txn_locks_blocker(locks, key ? txn_key_hash(key, key_bytes) : TXN_ALL, writes);
+}
+
+/* After the adapter has got its functions. */
+static void
+enable_transactions(struct skein_partitions *node)
+{
+    node->adapter.inner_ops.txn_edition = node->options.transaction_edition;
+    node->adapter.inner_ops.blocker = machine_blocker;
+}
+
 int
 partition_api_prune(void *owner, struct replica *replica, uint32_t generation,
                     const struct skein_partition_range *keep, struct wire_writer *cursor,
@@ -146,6 +166,17 @@ admit(void *owner, uint32_t number, const struct skein_public_key *key)
 
 /* ---- opening ---- */
 
+const char *
+partition_api_transaction_objection(bool has_key_of, uint16_t edition,
+                                    const struct skein_machine_ops *ops)
+{
+    if (has_key_of != (edition != 0))
+        return "transactions need both key_of and transaction_edition; give both or neither";
+    return edition > 1 && edition > ops->edition
+               ? "transaction_edition is above the machine's edition"
+               : NULL;
+}
+
 static const char *
 objection(const struct skein_partitions_options *options)
 {
@@ -162,7 +193,9 @@ objection(const struct skein_partitions_options *options)
             return "a zone has at most 63 bytes, and no spaces";
     if (skein_shard_index() != 0)
         return "call skein_partitions_open on shard 0";
-    return partition_policy_objection(&options->policy);
+    const char *why = partition_api_transaction_objection(options->key_of != NULL,
+                                                          options->transaction_edition, ops);
+    return why ? why : partition_policy_objection(&options->policy);
 }
 
 /* Sets @out_own to the peers of this node's link, which without a root is this node alone. */
@@ -218,6 +251,7 @@ start(struct skein_partitions *node, char out_why[512])
                            : api_prepare(&node->adapter, &wrapped, &own, &options.replica, out_why);
     if (rc < 0)
         return rc;
+    enable_transactions(node);
     options.link = options.replica.link;
     struct partition_owner owner = partition_owner_of(&options.replica, is_member);
     rc = partition_owner_check(wrapped.data_dir, &owner, out_why);
@@ -322,6 +356,7 @@ partition_api_create(const struct skein_partitions_options *options,
     struct skein_partitions *node = create(options);
     node->is_lent = true;
     api_adapt(&node->adapter, &node->ops, node);
+    enable_transactions(node);
     *out_ops = &node->adapter.inner_ops;
     *out_config = &node->adapter;
     return node;
@@ -351,6 +386,13 @@ partition_api_user_machine(void *inner)
     return ((struct machine *)api_user_machine(inner))->user;
 }
 
+const struct skein_partitions_options *
+partition_api_options(struct skein_partitions *node)
+{
+    OBJECT_CHECK(node);
+    return &node->options;
+}
+
 bool
 partition_api_is_lent(const struct skein_partitions *node)
 {
@@ -359,8 +401,8 @@ partition_api_is_lent(const struct skein_partitions *node)
 
 /* ---- commands ---- */
 
-static struct bytes
-wrap(const void *command, size_t count)
+struct bytes
+partition_api_wrap(const void *command, size_t count)
 {
     struct bytes_buf *buf = bytes_new(1 + count);
     buf->data[0] = COMMAND_USER;
@@ -378,7 +420,8 @@ route(struct skein_partitions *node, const struct skein_partition_request *reque
                                 .stale_ns = request->stale_ns,
                                 .session = request->session,
                                 .sequence = request->sequence,
-                                .command = wrap(request->command, request->command_bytes)};
+                                .command =
+                                    partition_api_wrap(request->command, request->command_bytes)};
     ssize_t n = partition_route(partition_host_shard(node->host),
                                 bytes_borrow(request->key, request->key_bytes), &call, deadline_ns);
     if (n == 0 && (n = (ssize_t)call.reply.count) > 0 && capacity > 0)
@@ -439,7 +482,8 @@ skein_partitions_read_all(struct skein_partitions *node, const void *command, si
                           void *arg, uint64_t deadline_ns)
 {
     OBJECT_CHECK(node);
-    struct replica_call call = {.kind = REPLICA_READ, .command = wrap(command, count)};
+    struct replica_call call = {.kind = REPLICA_READ,
+                                .command = partition_api_wrap(command, count)};
     int rc = partition_route_all(partition_host_shard(node->host), &call, visit_reply,
                                  &(struct visitor){visit, arg}, deadline_ns);
     bytes_unref(&call.command);

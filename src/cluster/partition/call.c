@@ -7,6 +7,7 @@
 
 /* A call that is safe to repeat goes elsewhere after this long, which doubles each time. */
 #define ATTEMPT_NS (500 * PARTITION_MS)
+#define ATTEMPT_NS_PER_BYTE 250u /* a long command takes longer to send and to commit */
 #define POLL_ATTEMPT_NS (1500 * PARTITION_MS)
 #define PAUSE_NS_MIN (2 * PARTITION_MS)
 #define PAUSE_NS_MAX (50 * PARTITION_MS)
@@ -255,6 +256,7 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
     uint64_t patience_ns = call->op == PARTITION_POLL
                                ? POLL_ATTEMPT_NS
                                : ATTEMPT_NS << (attempt->count < 16 ? attempt->count / 2 : 8);
+    patience_ns += call->call.command.count * ATTEMPT_NS_PER_BYTE;
     bool is_brief = is_repeatable(call) && call->op != PARTITION_SERVE;
     attempt->until_ns =
         is_brief && patience_ns < deadline_ns - now_ns ? now_ns + patience_ns : deadline_ns;

@@ -151,6 +151,9 @@ open_replica(struct cell *cell, const struct partition *partition, bool is_found
     cell->replica = rc == 0 ? replica : NULL;
     if (cell->replica)
         fence_await(replica, least_generation);
+    if (cell->replica &&
+        txn_recovery_start(partition_coordinator(cell->shard), replica, &cell->users) < 0)
+        partition_fail(cell->shard->host, -SKEIN_ENOMEM, "cannot start a fiber of a partition");
     cell->opened_ns = skein_now_ns();
     cell->currency.proven_ns = 0;
     return rc;

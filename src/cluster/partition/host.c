@@ -186,6 +186,7 @@ open_shard(void *arg)
     shard->last_call_id = skein_random() >> 1; /* a reply to an earlier process matches no call */
     skein_waitq_init(&shard->map_changed);
     list_init(&shard->cells);
+    partition_router_init(&shard->router, shard, host->options.root);
     skein_scope_init(&shard->cell_fibers);
     skein_scope_init(&shard->serving);
     for (uint32_t i = 0; i < PARTITION_CALL_BUCKETS; i++) {
@@ -276,6 +277,10 @@ partition_host_open(struct partition_host **out_host, const struct partition_opt
     skein_waitq_init(&host->root_changed);
     skein_waitq_init(&host->standing.refused);
     int rc = start(host, out_why);
+    if (rc == 0 && options->root &&
+        (rc = txn_recovery_start_all(partition_coordinator(host->shards[0]), options->root,
+                                     &host->agent)) < 0)
+        snprintf(out_why, 512, "cannot start a fiber: %s", skein_error_text(rc));
     if (rc < 0)
         partition_host_stop(host, 0);
     else
@@ -367,6 +372,7 @@ free_shard(void *arg)
     mesh_deinit(&shard->mesh);
     partition_map_unref(shard->map);
     partition_map_unref(shard->fixed_map);
+    txn_coordinator_deinit(&shard->router.coordinator);
     mem_free(shard);
     return 0;
 }

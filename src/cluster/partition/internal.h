@@ -9,6 +9,7 @@
 #include "cluster/partition/holdings.h"
 #include "cluster/partition/mesh.h"
 #include "cluster/partition/node.h"
+#include "cluster/partition/router.h"
 #include "replica/fence.h"
 #include "core/trace/trace.h"
 #include "replica/link/link_tcp.h"
@@ -80,6 +81,7 @@ struct partition_shard {
     struct skein_scope cell_fibers;
     struct skein_scope serving; /* calls for the directory */
     struct mesh mesh;
+    struct partition_router router;
     struct skein_list calls[PARTITION_CALL_BUCKETS]; /* that await a reply, by id */
     uint64_t last_call_id;
     struct {

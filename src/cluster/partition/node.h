@@ -239,6 +239,12 @@ void *partition_api_user_machine(void *inner);
 int partition_api_prune(void *owner, struct replica *replica, uint32_t generation,
                         const struct skein_partition_range *keep, struct wire_writer *cursor,
                         uint64_t deadline_ns);
+const struct skein_partitions_options *partition_api_options(struct skein_partitions *node);
+/* partition_api_wrap - a user's command as that machine takes it. **Ownership**: bytes_unref. */
+struct bytes partition_api_wrap(const void *command, size_t count);
+/* partition_api_transaction_objection - why these options for transactions are wrong, or NULL. */
+const char *partition_api_transaction_objection(bool has_key_of, uint16_t edition,
+                                                const struct skein_machine_ops *ops);
 /* partition_api_shard - the current shard's part of a node of skein/partition.h. */
 struct partition_shard *partition_api_shard(struct skein_partitions *node);
 

@@ -2,8 +2,9 @@
 #include "cluster/partition/router.h"
 
 #include "base/mem.h"
-#include "cluster/partition/node.h"
+#include "cluster/partition/internal.h"
 #include "skein/error.h"
+#include "skein/shard.h"
 
 void
 partition_call_each(struct partition_shard *shard, struct txn_call *calls, uint32_t count,
@@ -18,10 +19,21 @@ partition_call_each(struct partition_shard *shard, struct txn_call *calls, uint3
     mem_free(own);
 }
 
-/* A partition that the root lacks belongs to a map that has not come yet. */
-static void
-call_groups(struct replica *root, struct txn_call *calls, uint32_t count, uint64_t deadline_ns)
+struct visit {
+    struct replica *root;
+    struct txn_call *calls;
+    uint32_t count;
+    uint64_t deadline_ns;
+};
+
+/* On shard 0. A partition that the root lacks belongs to a map that has not come yet. */
+static int64_t
+call_groups(void *arg)
 {
+    const struct visit *visit = arg;
+    struct replica *root = visit->root;
+    struct txn_call *calls = visit->calls;
+    uint32_t count = visit->count;
     struct replica_call *own = mem_alloc(count * sizeof(*own));
     bool has_all = root != NULL;
     for (uint32_t i = 0; i < count && has_all; i++) {
@@ -29,12 +41,13 @@ call_groups(struct replica *root, struct txn_call *calls, uint32_t count, uint64
         has_all = (own[i].replica = replica_group(root, calls[i].partition)) != NULL;
     }
     if (has_all)
-        replica_submit_any(own, count, deadline_ns);
+        replica_submit_any(own, count, visit->deadline_ns);
     for (uint32_t i = 0; i < count; i++) {
         calls[i].call.status = has_all ? own[i].status : -SKEIN_EMOVED;
         calls[i].call.reply = has_all ? own[i].reply : (struct bytes){0};
     }
     mem_free(own);
+    return 0;
 }
 
 static struct partition_router *
@@ -48,10 +61,13 @@ call_all(struct txn_coordinator *coordinator, struct txn_call *calls, uint32_t c
          uint64_t deadline_ns)
 {
     const struct partition_router *router = router_of(coordinator);
+    struct visit visit = {router->root, calls, count, deadline_ns};
     if (router->shard && partition_shard_map(router->shard))
         partition_call_each(router->shard, calls, count, deadline_ns);
+    else if (!router->shard || router->shard->index == 0)
+        (void)call_groups(&visit);
     else
-        call_groups(router->root, calls, count, deadline_ns);
+        partition_on_shard(0, call_groups, &visit);
 }
 
 static int
@@ -67,4 +83,10 @@ partition_router_init(struct partition_router *router, struct partition_shard *s
                       struct replica *root)
 {
     *router = (struct partition_router){{call_all, await_map}, shard, root};
+}
+
+struct txn_coordinator *
+partition_coordinator(struct partition_shard *shard)
+{
+    return &shard->router.coordinator;
 }

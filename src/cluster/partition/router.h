@@ -18,6 +18,9 @@ struct partition_router {
 void partition_router_init(struct partition_router *router, struct partition_shard *shard,
                            struct replica *root);
 
+/* partition_coordinator - that of a shard of a partitioned node. */
+struct txn_coordinator *partition_coordinator(struct partition_shard *shard);
+
 /* partition_call_each - partition_call_all, for the calls of a transaction. */
 void partition_call_each(struct partition_shard *shard, struct txn_call *calls, uint32_t count,
                          uint64_t deadline_ns);

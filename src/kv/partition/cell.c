@@ -129,9 +129,8 @@ kv_cell_open(void *owner, uint32_t id, struct replica_options *options,
     kv_node_metrics_open(replica);
     replica_add_partition_metrics(replica, id);
     skein_scope_init(&cell->scope);
-    if ((rc = kv_expirer_start(&cell->expirer, &cell->scope)) < 0 ||
-        (rc = txn_recovery_start(&cell->shard->router.coordinator, replica, &cell->scope)) < 0) {
-        snprintf(out_why, 512, "cannot start a partition's fibers: %s", skein_error_text(rc));
+    if ((rc = kv_expirer_start(&cell->expirer, &cell->scope)) < 0) {
+        snprintf(out_why, 512, "cannot start the expirer: %s", skein_error_text(rc));
         kv_cell_close(shards, id, replica);
         replica_stop(replica, 0);
     }

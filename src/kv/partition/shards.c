@@ -32,7 +32,7 @@ static void
 on_map(void *owner, struct partition_shard *partitions)
 {
     struct kv_shard *shard = kv_shard_here(owner);
-    shard->router.shard = shard->partitions = partitions;
+    shard->partitions = partitions;
     if (!shard->face)
         return;
     /* A saved map arrives while the host is still opening, and the face then asks for editions. */
@@ -122,7 +122,6 @@ open_shard(void *arg)
     struct kv_shards *shards = arg;
     struct kv_shard *shard = shards->of[skein_shard_index()] = mem_zalloc(sizeof(*shard));
     shard->shards = shards;
-    partition_router_init(&shard->router, NULL, NULL);
     list_init(&shard->cells);
     list_init(&shard->chunks);
     kv_long_reads_init(&shard->long_reads);

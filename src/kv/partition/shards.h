@@ -3,7 +3,6 @@
 #define KV_SHARDS_H
 
 #include "cluster/partition/node.h"
-#include "cluster/partition/router.h"
 #include "kv/backup/export.h"
 #include "kv/command/service.h"
 #include "kv/group/expire.h"
@@ -47,7 +46,6 @@ struct kv_cell {
 };
 
 struct kv_shard {
-    struct partition_router router; /* for the recovery of transactions; it outlives the face */
     struct kv_shards *shards;
     struct partition_shard *partitions;
     struct kv_face *face; /* NULL once it is closed */

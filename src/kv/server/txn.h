@@ -17,15 +17,25 @@ struct kv_face_txn {
     /* A script may suspend in a transaction, so each that runs has an interpreter of its own. */
     struct kv_scripting *spares[KV_TXN_SPARE_MAX];
     uint32_t spare_count;
+    uint32_t paused_count; /* of scripts that have run for long */
+    uint64_t kill_count;
 };
 
 void kv_txn_init(struct kv_face *face);
 void kv_txn_deinit(struct kv_face *face);
 
+/* kv_txn_kill - stop the long scripts in this face's transactions. False if there is none. */
+static inline bool
+kv_txn_kill(struct kv_face_txn *txn)
+{
+    txn->kill_count++;
+    return txn->paused_count > 0;
+}
+
 /*
  * kv_txn_submit - run the batch of @call atomically, wherever its keys are, and set its reply.
- * Suspends. **Returns** as kv_submit; -EFBIG if it needs more than a transaction may hold;
- * -SKEIN_EMOVED, with nothing applied, while the cluster has no transactions.
+ * Suspends. **Returns** as kv_submit; -EFBIG or -ETIME if it needs more bytes or time than a
+ * transaction may have; -SKEIN_EMOVED, with nothing applied, while the cluster has no transactions.
  */
 int kv_txn_submit(struct kv_conn *conn, struct replica_call *call,
                   uint64_t deadline_ns) SKEIN_MUST_CHECK;

@@ -212,10 +212,22 @@ int
 txn_recovery_start(struct txn_coordinator *coordinator, struct replica *replica,
                    struct skein_scope *scope)
 {
+    if (!replica->host->options.machine_ops->txn_edition)
+        return 0;
     struct recovery *recovery = mem_alloc(sizeof(*recovery));
     *recovery = (struct recovery){coordinator, replica};
     int rc = skein_spawn(scope, "txn-recovery", recovery_main, recovery, SKEIN_STACK_SMALL);
     if (rc < 0)
         mem_free(recovery);
+    return rc;
+}
+
+int
+txn_recovery_start_all(struct txn_coordinator *coordinator, struct replica *any,
+                       struct skein_scope *scope)
+{
+    int rc = 0;
+    for (uint32_t i = 0; i < replica_group_count(any) && rc == 0; i++)
+        rc = txn_recovery_start(coordinator, replica_group(any, i), scope);
     return rc;
 }

@@ -13,8 +13,10 @@
 #define MS_NS UINT64_C(1000000)
 /* How long a round may take while locks are held. Participants wait twice as long. */
 #define ROUND_MS 750u
+#define BYTES_PER_MS 4096u /* that a round may take longer for its commands */
 #define DOUBLINGS_MAX 6u
 #define WHOLE_AFTER_CONFLICTS 6u
+#define MANY_ROUNDS 32u
 #define HOT_NS (100 * MS_NS)
 #define PAUSE_NS (5 * MS_NS)
 /* Recovery forgets those beyond. */
@@ -166,7 +168,8 @@ static uint32_t
 round_ms(const struct txn *txn)
 {
     uint32_t doublings = txn->timeout_count < DOUBLINGS_MAX ? txn->timeout_count : DOUBLINGS_MAX;
-    return (txn->patience_ms ? txn->patience_ms / 2 + 1 : ROUND_MS) << doublings;
+    uint32_t ms = txn->patience_ms ? txn->patience_ms / 2 + 1 : ROUND_MS;
+    return (ms + (uint32_t)(txn->command_bytes / BYTES_PER_MS)) << doublings;
 }
 
 static uint64_t
@@ -246,6 +249,8 @@ call_chosen(struct txn *txn, const struct round *round, size_t first, size_t cou
         if (parts[i]->is_chosen)
             calls[call_count++] =
                 (struct txn_call){parts[i]->partition, call_of(txn, round, parts[i])};
+    txn->round_count += call_count > 0;
+    txn->round_begun_ns = skein_now_ns();
     if (call_count > 0)
         txn->coordinator->call_all(txn->coordinator, calls, call_count, deadline_ns);
     for (size_t i = 0, at = 0; i < count && at < call_count; i++) {
@@ -265,6 +270,10 @@ judge_failure(struct txn *txn, struct txn_part *part)
         return -SKEIN_EFORMAT;
     if (part->status != -SKEIN_ENOLEADER && part->status != -SKEIN_EUNKNOWN)
         return part->status;
+    /* After many rounds, the last is cut off by the deadline although its partition would answer.
+     */
+    if (txn->round_count > MANY_ROUNDS && txn->round_begun_ns + ROUND_MS * MS_NS > txn->deadline_ns)
+        return -SKEIN_ETIMEDOUT;
     part->is_silent = true;
     return -SKEIN_EAGAIN;
 }
@@ -313,6 +322,7 @@ judge_lock(struct txn *txn, struct txn_part *part)
         return number == SKEIN_EREPEATED || number == SKEIN_EINVALID ? -(int)number
                                                                      : -SKEIN_ESESSION;
     case TXN_CONFLICT:
+        txn->has_met_lock = true;
         note_hot(txn, part);
         return -SKEIN_EAGAIN;
     default: /* recovery has ended this transaction, or raised the floor for another */
@@ -342,6 +352,7 @@ lock_chosen(struct txn *txn, struct bytes members)
     uint64_t deadline_ns = waits ? txn->deadline_ns : round_deadline_ns(txn);
     int rc = 0;
     round.request.flags = waits ? TXN_WAIT : 0;
+    txn->has_met_lock |= waits && !txn->locks_first;
     if (!waits)
         call_chosen(txn, &round, 0, txn->part_count, deadline_ns);
     for (size_t i = 0; i < txn->part_count && !(waits && rc < 0); i++) {
@@ -400,13 +411,20 @@ txn_read(struct txn *txn)
     for_each_part (part, txn)
         if (part->is_chosen && part->status < 0)
             rc = worse(rc, judge_failure(txn, part));
-    /* As in one partition, the time that a long read runs does not count. */
-    uint64_t took_ns = skein_now_ns() - begun_ns;
-    if (rc == 0 && took_ns > round_ms(txn) * MS_NS && txn->deadline_ns < SKEIN_NEVER - took_ns) {
-        txn->deadline_ns += took_ns;
-        txn->patience_ms = (uint32_t)(4 * (took_ns / MS_NS));
-    }
+    if (rc == 0)
+        txn_allow(txn, skein_now_ns() - begun_ns);
     return rc;
+}
+
+void
+txn_allow(struct txn *txn, uint64_t took_ns)
+{
+    uint64_t patience_ms = 4 * (took_ns / MS_NS);
+    if (took_ns < ROUND_MS * MS_NS / 2 || txn->deadline_ns >= SKEIN_NEVER - took_ns)
+        return;
+    txn->deadline_ns += took_ns;
+    if (patience_ms > txn->patience_ms && patience_ms <= UINT32_MAX >> DOUBLINGS_MAX)
+        txn->patience_ms = (uint32_t)patience_ms;
 }
 
 static void
@@ -423,6 +441,9 @@ int
 txn_prepare(struct txn *txn)
 {
     struct wire_writer members = {0};
+    txn->command_bytes = 0;
+    for_each_part (part, txn)
+        txn->command_bytes += part->commands.count;
     put_members(txn, false, &members);
     int rc = lock_chosen(txn, txn_view(&members));
     wire_writer_deinit(&members);
@@ -484,7 +505,8 @@ int
 txn_commit(struct txn *txn)
 {
     struct wire_writer members = {0};
-    uint64_t deadline_ns = skein_deadline_in(ROUND_MS * MS_NS);
+    uint64_t deadline_ns =
+        skein_deadline_in((ROUND_MS + txn->command_bytes / BYTES_PER_MS) * MS_NS);
     bool are_frozen = true, are_committed = true;
     deadline_ns = deadline_ns > txn->deadline_ns ? deadline_ns : txn->deadline_ns;
     put_members(txn, true, &members);
@@ -557,7 +579,7 @@ await_silent(struct txn *txn)
     }
     txn->timeout_count += has_silent;
     if (skein_now_ns() >= txn->deadline_ns)
-        return has_silent ? -SKEIN_ENOLEADER : -SKEIN_EBUSY;
+        return has_silent && !txn->has_met_lock ? -SKEIN_ENOLEADER : -SKEIN_EBUSY;
     call_chosen(txn, &(struct round){{TXN_FORGET}}, 0, txn->part_count, txn->deadline_ns);
     int rc = 0;
     for_each_part (part, txn) {

@@ -92,16 +92,22 @@ struct txn {
     /* The rest is private. */
     size_t part_capacity;
     struct txn_id id;
-    uint32_t timeout_count;
-    bool has_locked, is_decided;
+    uint32_t timeout_count, round_count;
+    uint64_t round_begun_ns, command_bytes;
+    bool has_locked, has_met_lock, is_decided;
 };
 
 /*
  * txn_run - run @body until it ends, or until the deadline. **Returns** what the body returned
- * last. At the deadline that is -SKEIN_EBUSY after conflicts, and -SKEIN_ENOLEADER if a partition
- * was silent. Of all errors, only -SKEIN_EUNKNOWN leaves open whether the transaction is applied.
+ * last. At the deadline that is -SKEIN_EBUSY after conflicts, -SKEIN_ETIMEDOUT after very many
+ * rounds, and -SKEIN_ENOLEADER if a partition was silent. Of all errors, only -SKEIN_EUNKNOWN
+ * leaves open whether the transaction is applied.
  */
 int txn_run(struct txn *txn, int (*body)(struct txn *txn, void *arg), void *arg) SKEIN_MUST_CHECK;
+
+/* txn_allow - the body has worked for @took_ns. As in one partition, long work does not count
+ * against the deadline, and participants wait for it in a further attempt. */
+void txn_allow(struct txn *txn, uint64_t took_ns);
 
 /* txn_part - find or add a participant. It is valid until the body returns. */
 struct txn_part *txn_part(struct txn *txn, uint32_t partition, uint32_t generation);
@@ -136,5 +142,8 @@ int txn_commit(struct txn *txn) SKEIN_MUST_CHECK;
  */
 int txn_recovery_start(struct txn_coordinator *coordinator, struct replica *replica,
                        struct skein_scope *scope) SKEIN_MUST_CHECK;
+/* txn_recovery_start_all - the same for every Raft group of @any's host. */
+int txn_recovery_start_all(struct txn_coordinator *coordinator, struct replica *any,
+                           struct skein_scope *scope) SKEIN_MUST_CHECK;
 
 #endif

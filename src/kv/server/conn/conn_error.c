@@ -49,6 +49,13 @@ kv_conn_error(struct wire_writer *out, int rc, bool read, uint64_t timeout_ns)
         kv_reply_error(out,
                        "ERR the command is larger than a log entry may be; it was not applied");
         return;
+    case -ETIME:
+        kv_reply_errorf(out,
+                        "ERR the transaction took longer than %" PRIu64
+                        " ms to fetch its keys; it was "
+                        "not applied; declare them in KEYS, or divide it",
+                        ms);
+        return;
     case -EFBIG:
         kv_reply_error(out,
                        "ERR the transaction reads or writes too much across partitions; it was "

@@ -3,6 +3,7 @@
  * (kv/lua/script_cache.h). */
 #include <string.h>
 
+#include "cluster/partition/node.h"
 #include "kv/machine/publish.h"
 #include "kv/command/edition.h"
 #include "kv/lua/vm.h"
@@ -204,16 +205,35 @@ interrupt_cell(void *out_found, uint32_t id, struct replica *replica)
     *(bool *)out_found |= replica_interrupt(replica);
 }
 
+struct killing {
+    struct kv_face *worker;
+    bool found;
+};
+
+static int64_t
+interrupt_worker(void *arg)
+{
+    struct killing *killing = arg;
+    killing->found |= kv_txn_kill(&killing->worker->txn);
+    return 0;
+}
+
 static void
 script_kill(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    const struct kv_face *face = local->face;
+    struct kv_face *face = local->face;
     bool found = false;
     /* Without a connection the command comes from a transaction's batch, and cannot suspend. */
     if (local->conn && face->options.replica)
         found = replica_interrupt(face->options.replica);
     if (local->conn && face->layout->epoch)
         face->options.visit_cells(face->options.owner, interrupt_cell, &found);
+    found |= local->conn && kv_txn_kill(&face->txn);
+    for (uint32_t i = 0; local->conn && i < face->worker_count; i++) {
+        struct killing killing = {face->workers[i]};
+        partition_on_shard(i + 1, interrupt_worker, &killing);
+        found |= killing.found;
+    }
     if (found)
         kv_reply_simple(local->out, "OK");
     else

@@ -140,7 +140,9 @@ int
 kv_attempt_read(struct kv_attempt *attempt)
 {
     ask(attempt);
+    uint64_t begun_ns = skein_now_ns();
     int rc = txn_read(attempt->txn);
+    attempt->read_ns += skein_now_ns() - begun_ns;
     if (rc == 0)
         take_answers(attempt);
     return rc;
@@ -343,9 +345,12 @@ kv_txn_submit(struct kv_conn *conn, struct replica_call *call, uint64_t deadline
         call->reply = reply_of(&attempt);
     else if (rc == -SKEIN_ENOLEADER && attempt.awaits_pruning)
         rc = -EINPROGRESS;
+    else if (rc == -SKEIN_ETIMEDOUT)
+        rc = -ETIME;
     else if (rc == -SKEIN_EFORMAT || rc == -SKEIN_ETOOBIG)
         rc = rc == -SKEIN_EFORMAT ? -SKEIN_EMOVED : -EFBIG;
     wire_writer_deinit(&attempt.reply);
+    wire_writer_deinit(&attempt.stopped);
     return call->status = rc;
 }
 

@@ -49,7 +49,9 @@ struct kv_attempt {
     struct wire_writer reply; /* without the guard's */
 
     /* These outlast the attempt. */
-    bool extends; /* a partition has no versions yet, which a commit changes */
+    uint64_t read_ns;           /* spent waiting for partitions */
+    struct wire_writer stopped; /* scripts that were killed or too long, as `undone` in gather.c */
+    bool extends;               /* a partition has no versions yet, which a commit changes */
     bool awaits_pruning;
 };
 

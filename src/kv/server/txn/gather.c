@@ -14,6 +14,9 @@ struct gathering {
     struct kv_share *home;
     struct kv_scripting *scripting; /* NULL until the first script */
     struct keyspace_listener server;
+    struct replica_command long_work; /* for its pause */
+    bool has_paused;
+    uint64_t kill_count; /* the face's, at the first pause */
     /* u32 place in the batch | list: its reply, for each script whose writes must be undone. */
     struct wire_writer undone;
     struct kv_arg *argv;
@@ -151,14 +154,20 @@ run_command(void *owner, struct kv_exec *exec, const struct kv_command *command,
 static bool
 pause_script(void *owner)
 {
+    struct gathering *g = owner;
+    struct kv_face_txn *own = &g->attempt->conn->face->txn;
+    if (!g->has_paused) {
+        own->paused_count++;
+        g->kill_count = own->kill_count;
+    }
+    g->has_paused = true;
     skein_yield();
-    return skein_cancelled();
+    return skein_cancelled() || own->kill_count != g->kill_count;
 }
 
 static void
 begin_scripts(struct gathering *g)
 {
-    static const struct replica_command long_work = {.pause = pause_script};
     struct kv_face *face = g->attempt->conn->face;
     if (!g->scripting)
         g->scripting = face->txn.spare_count ? face->txn.spares[--face->txn.spare_count]
@@ -170,13 +179,15 @@ begin_scripts(struct gathering *g)
     g->scripting->run = run_command;
     g->scripting->owner = g;
     g->scripting->room_bytes = g->attempt->limits.reply_bytes_max;
-    kv_scripting_begin(g->scripting, KV_SCRIPT_GATHERED, &long_work, true);
+    g->long_work = (struct replica_command){.pause = pause_script, .pause_owner = g};
+    kv_scripting_begin(g->scripting, KV_SCRIPT_GATHERED, &g->long_work, true);
 }
 
 static void
 end_scripts(struct gathering *g)
 {
     struct kv_face_txn *own = &g->attempt->conn->face->txn;
+    own->paused_count -= g->has_paused;
     if (g->scripting && own->spare_count < KV_TXN_SPARE_MAX) {
         own->spares[own->spare_count++] = g->scripting;
     } else if (g->scripting) {
@@ -204,9 +215,9 @@ want_keys(struct gathering *g, struct kv_batch_reader reader)
 }
 
 static bool
-repeat_undone(const struct gathering *g, uint32_t place, struct wire_writer *out)
+repeat_reply(const struct wire_writer *list, uint32_t place, struct wire_writer *out)
 {
-    for (struct wire_reader in = wire_reader_of(g->undone.data, g->undone.count); wire_left(&in);) {
+    for (struct wire_reader in = wire_reader_of(list->data, list->count); wire_left(&in);) {
         bool is_it = wire_get_u32(&in) == place;
         struct bytes reply = txn_get_list(&in);
         if (is_it) {
@@ -247,7 +258,9 @@ run_batch(struct gathering *g, struct kv_batch_reader reader)
         const struct kv_command *command = kv_data_command_find(g->argv[0]);
         uint64_t change_count = remote->change_count, waiter = exec.waiter;
         size_t mark = out->count;
-        if (kv_attempt_takes(g->attempt, g->argv, argc) || repeat_undone(g, reader.left, out))
+        if (kv_attempt_takes(g->attempt, g->argv, argc) ||
+            repeat_reply(&g->undone, reader.left, out) ||
+            repeat_reply(&g->attempt->stopped, reader.left, out))
             continue;
         remote->keys.db = reader.context.db;
         exec.resp3 = reader.context.resp3;
@@ -258,11 +271,15 @@ run_batch(struct gathering *g, struct kv_batch_reader reader)
         run_command(g, &exec, command, g->argv, argc);
         if (waiter && exec.waiter && remote->change_count > change_count)
             stop_waiting(g, waiter);
-        if (command->script && g->scripting->undo && remote->change_count > change_count) {
-            wire_put_u32(&g->undone, reader.left);
-            txn_put_list(&g->undone, out->data + mark, out->count - mark);
+        if (!command->script || !g->scripting->undo || remote->status < 0)
+            continue;
+        /* No other attempt runs a script again that was stopped. */
+        bool is_stopped = g->scripting->ran_out || g->has_paused;
+        struct wire_writer *list = is_stopped ? &g->attempt->stopped : &g->undone;
+        wire_put_u32(list, reader.left);
+        txn_put_list(list, out->data + mark, out->count - mark);
+        if (remote->change_count > change_count)
             return false;
-        }
     }
     return true;
 }
@@ -283,8 +300,10 @@ execute(struct gathering *g, struct kv_batch_reader reader)
         if (want_keys(g, reader))
             begin_scripts(g);
         kv_remote_fetch(g->remote);
+        uint64_t begun_ns = skein_now_ns() - attempt->read_ns;
         if ((is_done = run_batch(g, reader)))
             kv_remote_emit(g->remote);
+        txn_allow(attempt->txn, skein_now_ns() - attempt->read_ns - begun_ns);
         rc = g->remote->status;
         kv_remote_close(g->remote);
         if (rc == 0 && !is_done && reader.left > 1 && skein_now_ns() >= attempt->txn->deadline_ns)

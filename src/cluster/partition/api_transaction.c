@@ -1,0 +1,205 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The transactions of skein/partition.h, on replica/txn/coordinator.h. */
+#include <errno.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "base/usage.h"
+#include "cluster/partition/internal.h"
+#include "replica/locks/locks.h"
+#include "replica/session/sessions.h"
+#include "skein/shard.h"
+
+/* A query that is asked again under the locks, and what it had answered. */
+struct check {
+    struct txn_part *part;
+    struct bytes query, reply;
+};
+
+struct skein_transaction {
+    const struct skein_partitions_options *options;
+    struct partition_shard *shard;
+    skein_transaction_fn *body;
+    void *arg;
+    uint64_t session, sequence;
+    int result; /* of the body */
+
+    /* The current attempt. */
+    struct txn *txn;
+    struct partition_map *map; /* NULL: the root has all keys */
+    struct txn_part *first;    /* it has the session, because every attempt begins there */
+    struct check *checks;
+    size_t check_count, check_capacity;
+    struct wire_writer writes; /* lists, kept back until the body has agreed */
+    uint64_t bytes;
+    int status; /* why it cannot go on */
+};
+
+static int
+fail(struct skein_transaction *transaction, int status)
+{
+    transaction->status = transaction->status < 0 ? transaction->status : status;
+    return transaction->status == -SKEIN_EMOVED ? -SKEIN_EAGAIN : transaction->status;
+}
+
+/* The partition of a command's key, which is then wanted. NULL if the attempt has failed. */
+static struct txn_part *
+want(struct skein_transaction *transaction, struct bytes command, bool is_exclusive)
+{
+    const struct partition_map *map = transaction->map;
+    const void *key = NULL;
+    size_t key_bytes = transaction->options->key_of(command.data, command.count, &key);
+    if (fail(transaction, key ? 0 : -SKEIN_EINVALID) < 0)
+        return NULL;
+    struct partition_bound at =
+        map ? partition_position(map->scheme, key, key_bytes) : (struct partition_bound){0};
+    const struct partition *owner = map ? partition_map_owner(map, &at) : NULL;
+    struct txn_part *part =
+        txn_part(transaction->txn, owner ? owner->id : 0, owner ? owner->generation : 0);
+    txn_want(part, txn_key_hash(key, key_bytes), is_exclusive);
+    transaction->first = transaction->first ? transaction->first : part;
+    return part;
+}
+
+static int
+count_bytes(struct skein_transaction *transaction, size_t bytes)
+{
+    transaction->bytes += bytes + sizeof(struct check);
+    return fail(transaction, transaction->bytes > SKEIN_TRANSACTION_BYTES_MAX ? -SKEIN_ETOOBIG : 0);
+}
+
+ssize_t
+skein_transaction_read(struct skein_transaction *transaction, const void *query, size_t count,
+                       void *reply, size_t capacity)
+{
+    OBJECT_CHECK_LENT(transaction);
+    struct txn_part *part = want(transaction, bytes_borrow(query, count), false);
+    if (!part || count_bytes(transaction, count) < 0)
+        return fail(transaction, 0);
+    mem_grow(&transaction->checks, &transaction->check_capacity, transaction->check_count,
+             sizeof(struct check));
+    struct check *check = &transaction->checks[transaction->check_count++];
+    *check = (struct check){part, partition_api_wrap(query, count)};
+    txn_ask(part, check->query);
+    if (fail(transaction, txn_read(transaction->txn)) < 0)
+        return fail(transaction, 0);
+    struct bytes answer = txn_take_reply(part);
+    if (count_bytes(transaction, answer.count) < 0)
+        return fail(transaction, 0);
+    check->reply = bytes_copy(answer.data, answer.count);
+    if (answer.count > 0 && capacity > 0)
+        memcpy(reply, answer.data, answer.count < capacity ? answer.count : capacity);
+    return (ssize_t)answer.count;
+}
+
+int
+skein_transaction_write(struct skein_transaction *transaction, const void *command, size_t count)
+{
+    OBJECT_CHECK_LENT(transaction);
+    if (!want(transaction, bytes_borrow(command, count), true) ||
+        count_bytes(transaction, count) < 0)
+        return fail(transaction, 0);
+    txn_put_list(&transaction->writes, command, count);
+    return 0;
+}
+
+static void
+add_writes(struct skein_transaction *transaction)
+{
+    struct wire_reader in = wire_reader_of(transaction->writes.data, transaction->writes.count);
+    while (wire_left(&in) > 0) {
+        struct bytes command = txn_get_list(&in);
+        struct bytes wrapped = partition_api_wrap(command.data, command.count);
+        struct txn_part *part = want(transaction, command, true);
+        if (part)
+            txn_write(part, wrapped);
+        bytes_unref(&wrapped);
+    }
+}
+
+/* A body that gives up has decided so by what it read, so that is checked too. */
+static int
+finish(struct skein_transaction *transaction)
+{
+    struct txn *txn = transaction->txn;
+    bool is_once = transaction->session && transaction->first;
+    bool commits = is_once || (transaction->result >= 0 && transaction->writes.count > 0);
+    bool checks = !txn->locks_first && (commits || transaction->check_count > 1);
+    uint8_t result[4];
+    wire_store(result, (uint32_t)transaction->result, sizeof result);
+    if (transaction->result >= 0)
+        add_writes(transaction);
+    if (is_once)
+        txn_once(transaction->first,
+                 &(struct txn_once){transaction->session, transaction->sequence,
+                                    .reply = bytes_borrow(result, sizeof result)});
+    for (size_t i = 0; checks && i < transaction->check_count; i++)
+        txn_ask(transaction->checks[i].part, transaction->checks[i].query);
+    int rc = commits ? txn_prepare(txn) : checks ? txn_lock(txn) : 0;
+    for (size_t i = 0; checks && rc == 0 && i < transaction->check_count; i++) {
+        struct bytes now = txn_take_reply(transaction->checks[i].part);
+        struct bytes old = transaction->checks[i].reply;
+        if (now.count != old.count || (now.count && memcmp(now.data, old.data, now.count) != 0))
+            rc = -SKEIN_EAGAIN;
+    }
+    if (rc != -SKEIN_EEXIST)
+        return rc < 0 ? rc : commits ? txn_commit(txn) : txn_release(txn);
+    if (txn->repeated.count != sizeof result)
+        return -SKEIN_EINVALID;
+    transaction->result = (int32_t)wire_load(txn->repeated.data, sizeof result);
+    return 0;
+}
+
+static int
+attempt(struct txn *txn, void *arg)
+{
+    struct skein_transaction *transaction = arg;
+    struct partition_map *map = transaction->shard->map;
+    transaction->txn = txn;
+    transaction->map = map ? partition_map_ref(map) : NULL;
+    transaction->first = NULL;
+    transaction->writes.count = transaction->bytes = 0;
+    transaction->status = 0;
+    transaction->result = transaction->body(transaction, transaction->arg);
+    int rc = transaction->status < 0 ? transaction->status : finish(transaction);
+    while (transaction->check_count > 0) {
+        struct check *check = &transaction->checks[--transaction->check_count];
+        bytes_unref(&check->query);
+        bytes_unref(&check->reply);
+    }
+    partition_map_unref(transaction->map);
+    return rc;
+}
+
+static int
+transact(struct skein_partitions *node, struct skein_transaction *transaction, uint64_t deadline_ns)
+{
+    transaction->options = partition_api_options(node);
+    transaction->shard = partition_api_shard(node);
+    if (!transaction->options->transaction_edition)
+        return -EOPNOTSUPP;
+    struct txn txn = {.coordinator = partition_coordinator(transaction->shard),
+                      .deadline_ns = deadline_ns};
+    int rc = txn_run(&txn, attempt, transaction);
+    mem_free(transaction->checks);
+    wire_writer_deinit(&transaction->writes);
+    return rc < 0 ? rc : transaction->result;
+}
+
+int
+skein_partitions_transact(struct skein_partitions *node, skein_transaction_fn *body, void *arg,
+                          uint64_t deadline_ns)
+{
+    return transact(node, &(struct skein_transaction){.body = body, .arg = arg}, deadline_ns);
+}
+
+int
+skein_partitions_transact_once(struct skein_partitions *node, uint64_t session, uint64_t sequence,
+                               skein_transaction_fn *body, void *arg, uint64_t deadline_ns)
+{
+    struct skein_transaction transaction = {
+        .body = body, .arg = arg, .session = session, .sequence = sequence};
+    if (session == 0 || sequence == SESSIONS_OPEN || sequence == SESSIONS_CLOSE)
+        return -SKEIN_EINVALID;
+    return transact(node, &transaction, deadline_ns);
+}
