@@ -88,11 +88,11 @@ def runaway(servers):
 def partitions(servers):
     client = servers.client(2)
     assert client.call("EVAL", "return redis.call('incr', '{a}other')", 1, "a") == 1
-    assert "another Raft group" in client.call("EVAL", "return redis.call('incr', 'b')", 1, "a")
-    assert "another Raft group" in client.call("EVAL", "return redis.call('keys', '*')", 0)
+    assert client.call("EVAL", "return redis.call('incr', '{b}other')", 1, "a") == 1
+    assert client.call("EVAL", "return #redis.call('keys', '*}other')", 0) == 2
     assert client.call("EVAL", "return redis.call('blpop', KEYS[1], 0)", 1, "none") is None
     assert client.call("EVAL", "return redis.call('echo', 0.1)", 0) == b"0.1"
-    assert "another Raft group" in client.call("EVAL", "return redis.call('flushall')", 0)
+    assert client.call("EVAL", "redis.call('flushall') return redis.call('dbsize')", 0) == 0
 
 
 def upgrade(old, new):

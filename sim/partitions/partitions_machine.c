@@ -75,6 +75,13 @@ format_address(char *out, uint32_t node)
     return strlen(skein_net_format(&endpoint, out));
 }
 
+static size_t
+counters_key_of(const void *command, size_t count, const void **out_key)
+{
+    *out_key = count == 1 && *(const uint8_t *)command < SIM_COUNTER_COUNT ? command : NULL;
+    return 1;
+}
+
 int
 sim_partitions_open(struct skein_partitions **out_node, uint32_t number, uint32_t root_count,
                     struct skein_partitions_options options)
@@ -99,6 +106,8 @@ sim_partitions_open(struct skein_partitions **out_node, uint32_t number, uint32_
     options.address = address;
     options.zone = zone;
     options.drop = counters_drop;
+    options.key_of = counters_key_of;
+    options.transaction_edition = 1;
     return skein_partitions_open(out_node, &options, why);
 }
 

@@ -262,6 +262,56 @@ also_when_the_only_replica_moves(void **state)
     run(grow_and_shrink, (struct skein_partition_policy){.replica_count = 1});
 }
 
+/* Increments every counter, and returns what the first was before. With @arg it gives up. */
+static int
+increment_together(struct skein_transaction *transaction, void *arg)
+{
+    uint64_t first = 0;
+    int rc = (int)skein_transaction_read(transaction, &(uint8_t){0}, 1, &first, sizeof first);
+    for (uint8_t key = 0; key < SIM_COUNTER_COUNT && rc >= 0; key++)
+        rc = skein_transaction_write(transaction, &key, 1);
+    return rc < 0 ? rc : arg ? -SKEIN_EAGAIN : (int)first;
+}
+
+static int
+use_no_key(struct skein_transaction *transaction, void *arg)
+{
+    EXPECT(skein_transaction_write(transaction, &(uint8_t){0}, 1) == 0);
+    EXPECT(skein_transaction_write(transaction, "none", 4) == -SKEIN_EINVALID);
+    return 0;
+}
+
+static void
+transact_while_growing(void)
+{
+    uint64_t session;
+    settle(ROOT_COUNT);
+    EXPECT(skein_partitions_session_open(t.node, 60000, &session, soon()) == 0);
+    int before = (int)t.counts[0];
+    for (uint8_t key = 0; key < SIM_COUNTER_COUNT; key++)
+        t.counts[key] += 2;
+    EXPECT(skein_partitions_transact(t.node, use_no_key, NULL, soon()) == -SKEIN_EINVALID);
+    EXPECT(skein_partitions_transact(t.node, increment_together, &t, soon()) == -SKEIN_EAGAIN);
+    EXPECT(skein_partitions_transact_once(t.node, session, 0, increment_together, NULL, soon()) ==
+           -SKEIN_EINVALID);
+    EXPECT(skein_partitions_transact_once(t.node, session, 1, increment_together, NULL, soon()) ==
+           before);
+    EXPECT(skein_partitions_transact(t.node, increment_together, NULL, soon()) == before + 1);
+    grow();
+    EXPECT(skein_partitions_transact_once(t.node, session, 1, increment_together, NULL, soon()) ==
+           before);
+    EXPECT(skein_partitions_transact_once(t.node, session + 1, 1, increment_together, NULL,
+                                          soon()) == -SKEIN_ESESSION);
+    increment_all();
+}
+
+static void
+a_transaction_is_applied_once_or_not_at_all(void **state)
+{
+    run(transact_while_growing,
+        (struct skein_partition_policy){.replica_count = 3, .partition_count = 3});
+}
+
 static int
 remove_member(uint32_t number)
 {
@@ -399,6 +449,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(growing_and_shrinking_is_quick_and_pauses_briefly),
         cmocka_unit_test(also_when_the_only_replica_moves),
+        cmocka_unit_test(a_transaction_is_applied_once_or_not_at_all),
         cmocka_unit_test(a_member_is_not_removed_while_a_partition_needs_it),
         cmocka_unit_test(an_emptied_or_corrupt_node_gets_its_replicas_back),
         cmocka_unit_test(a_directory_opens_under_another_shard_count),

@@ -431,10 +431,9 @@ def case_same_results():
             store.ctl("drain", 1)
             assert [changed(*words.split()) for words in ("MULTI", "INCR a", "EXEC")][2] == ""
             assert [unchanged(*words.split()) for words in ("MULTI", "INCR b", "EXEC")][2] == ":2"
-        # Only expiries of its own keys let an MSET's transaction be divided.
         assert slot("b") < slot("c") < slot("a")
         replies = store.pipeline(1, ["MULTI", "MSET a 5 b 5", "EXPIRE c 100", "EXEC", "GET a"])
-        assert replies[3].startswith("-CROSSSLOT") and replies[4] == "1", replies
+        assert replies[4] == "5", replies
         assert call(store, 1, "CONFIG", "SET", "command-timeout-ms", 2000) == "+OK"
         copies, seconds = 10, 0
         while seconds < 2.5:

@@ -47,18 +47,16 @@ def check_many_keys(client):
     same(client.pipeline(["SWAPDB 0 3", "DBSIZE", "SELECT 3", "DBSIZE", f"GET {keys[0]}", "SWAPDB 3 0", "SELECT 0"]),
          ["OK", 0, "OK", len(keys), "last", "OK", "OK"])
     same(client.pipeline([("DEL", *keys[:40], keys[0], "absent"), "DBSIZE"]), [40, len(keys) - 40])
-    fails(client(f"MSETNX {LOW}x 1 {HIGH}x 1"), "CROSSSLOT")
-    fails(client(f"RENAME {keys[-1]} {LOW}x"), "CROSSSLOT")
+    same(client.pipeline([f"MSETNX {LOW}x 1 {keys[-1]} 1", f"RENAME {keys[-1]} {LOW}x", f"GET {LOW}x"]),
+         [0, "OK", keys[-1] + "v"])
 
 
 def check_transactions(client, other):
     same(client.pipeline(["MULTI", f"SET {LOW}a 1", f"INCR {LOW}a", f"SET {LOW}b x", "EXEC"])[-1], ["OK", 2, "OK"])
     replies = client.pipeline(["MULTI", f"INCR {LOW}a", f"INCR {HIGH}a", "EXEC", f"MGET {LOW}a {HIGH}a"])
-    assert any("CROSSSLOT" in str(reply) for reply in replies) and isinstance(replies[3], Error), replies
-    same(replies[4], ["2", None])
-    fails(client(f"WATCH {LOW}a {HIGH}a"), "CROSSSLOT")
+    same(replies[3:], [[3, 1], ["3", "1"]])
     for interferes in (False, True):
-        same(client(f"WATCH {HIGH}w"), "OK")
+        same(client(f"WATCH {LOW}a {HIGH}w"), "OK")
         other(f"SET {HIGH}{'w' if interferes else 'other'} 5")
         same(client.pipeline(["MULTI", f"SET {HIGH}w 1", "EXEC"])[-1], None if interferes else ["OK"])
     # Django's set_many.
@@ -72,8 +70,7 @@ def check_transactions(client, other):
 def check_scripts(client, other):
     same(client("EVAL", "redis.call('SET', KEYS[1] .. 'x', 7) return redis.call('INCR', KEYS[1] .. 'x')", 1, HIGH), 8)
     reply = client("EVAL", f"redis.call('SET', KEYS[1], 1) return redis.call('SET', '{HIGH}far', 1)", 1, f"{LOW}near")
-    assert isinstance(reply, Error), reply
-    same(other(f"EXISTS {HIGH}far"), 0)
+    same([reply, other(f"EXISTS {LOW}near {HIGH}far")], ["OK", 2])
     same(client("EVAL", "return 3", 0), 3)
     sha = client("SCRIPT", "LOAD", "return redis.call('GET', KEYS[1])")
     same(client("EVALSHA", sha, 1, f"{HIGH}x"), "8")
@@ -105,7 +102,10 @@ def check_blocking(store, node, other):
         same(client.read(), [f"{HIGH}queue", "a"])
         same(reader.read(), [[f"{LOW}stream", [["1-1", ["f", "v"]]]]])
         same(client(f"BZPOPMIN {LOW}none 0.01"), None)
-        fails(client(f"BLPOP {LOW}none {HIGH}none 0"), "CROSSSLOT")
+        client.send(f"BLPOP {LOW}none {HIGH}queue 0")
+        await_blocked(looker, 1)
+        other(f"RPUSH {HIGH}queue b")
+        same(client.read(), [f"{HIGH}queue", "b"])
 
 
 def subscribe(stack, store):

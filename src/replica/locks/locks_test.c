@@ -1,0 +1,110 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: locks exclude what they should, and the stored and sent formats stay readable. */
+#include "replica/locks/locks.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#define U32(n) (n), 0, 0, 0
+#define U64(n) U32(n), U32(0)
+
+/* clang-format off */
+static const uint8_t sample[] = {
+    1, U64(3), U64(9),
+    /* Frozen after its final LOCK, with key 5 shared and key 6 exclusive. */
+    U64(4), U64(70), TXN_STATE_FROZEN, U64(8), U32(2), U32(200),
+    U32(18), U64(5), 0, U64(6), 1, U32(5), U32(1), 'c', U32(12), U32(7), U64(0), U32(0),
+    /* Committed. */
+    U64(5), U64(71), TXN_STATE_COMMITTED, U64(9), U32(1), U32(200),
+    U32(0), U32(0), U32(12), U32(7), U64(9), U32(0)};
+
+static const uint8_t lock_request[] = {
+    TXN_LOCK, U64(4), U64(70), 1, 0, U64(2), U64(69), U32(3), U32(1), TXN_WAIT | TXN_ONCE, U32(200),
+    U32(9), U64(6), 1, U32(5), U32(1), 'q', U32(5), U32(1), 'c', U32(12), U32(7), U64(0),
+    U64(11), U64(12), U32(13), U32(1), 'r'};
+/* clang-format on */
+
+static void
+requests_are_checked(void **state)
+{
+    struct txn_request request;
+    for (size_t count = 0; count < sizeof lock_request; count++)
+        assert_false(txn_request_decode(bytes_borrow(lock_request, count), &request));
+    assert_true(txn_request_decode(bytes_borrow(lock_request, sizeof lock_request), &request));
+    assert_true(request.generation == 3 && request.patience_ms == 200 &&
+                request.once.sequence == 12 && request.locks.count == TXN_LOCK_BYTES);
+    struct bytes again = txn_request_encode(&request);
+    assert_int_equal(again.count, sizeof lock_request);
+    assert_memory_equal(again.data, lock_request, sizeof lock_request);
+    bytes_unref(&again);
+    const uint8_t twice[] = {U64(6), 0, U64(6), 1};
+    assert_false(txn_locks_are_sorted(bytes_borrow(twice, sizeof twice)));
+    assert_int_equal(txn_key_hash("a key of 17 bytes", 17), UINT64_C(0xf2c082540558e7c5));
+}
+
+static void
+a_stored_state_loads(void **state)
+{
+    struct txn_locks locks;
+    struct wire_writer out = {0};
+    txn_locks_init(&locks);
+    assert_false(txn_locks_load(&locks, bytes_borrow(sample, sizeof sample - 1)));
+    txn_locks_clear(&locks);
+    assert_true(txn_locks_load(&locks, bytes_borrow(sample, sizeof sample)));
+    assert_true(locks.floor == 3 && locks.record_count == 2 && locks.stored_bytes == 5);
+    assert_int_equal(txn_locks_blocker(&locks, 5, false), 0);
+    assert_int_equal(txn_locks_blocker(&locks, 5, true), 70);
+    assert_int_equal(txn_locks_blocker(&locks, 6, false), 70);
+    assert_int_equal(txn_locks_blocker(&locks, 7, true), 0);
+    assert_int_equal(txn_locks_blocker(&locks, TXN_ALL, false), 70);
+    txn_locks_save(&locks, &out);
+    assert_int_equal(out.count, sizeof sample);
+    assert_memory_equal(out.data, sample, sizeof sample);
+    wire_writer_deinit(&out);
+    txn_locks_clear(&locks);
+}
+
+static uint64_t
+lock_one(struct txn_locks *locks, struct txn_record *record, uint64_t hash, bool is_exclusive)
+{
+    uint8_t lock[TXN_LOCK_BYTES] = {[8] = is_exclusive};
+    wire_store(lock, hash, 8);
+    return txn_record_lock(locks, record, bytes_borrow(lock, sizeof lock));
+}
+
+/* The hashes collide in the table, so that each release has to close a gap. */
+static void
+locks_exclude_each_other(void **state)
+{
+    struct txn_locks locks;
+    txn_locks_init(&locks);
+    struct txn_record *odd = txn_record_add(&locks, (struct txn_id){1, 1}, 1);
+    struct txn_record *even = txn_record_add(&locks, (struct txn_id){1, 2}, 2);
+    for (uint64_t i = 1; i <= 100; i++)
+        assert_int_equal(lock_one(&locks, i % 2 ? odd : even, i << 20, true), 0);
+    assert_int_equal(lock_one(&locks, odd, 7, false), 0);
+    assert_int_equal(lock_one(&locks, even, 7, false), 0);
+    assert_int_not_equal(lock_one(&locks, even, 7, true), 0);
+    assert_int_not_equal(lock_one(&locks, even, TXN_ALL, false), 0);
+    txn_record_remove(&locks, odd);
+    for (uint64_t i = 1; i <= 100; i++)
+        assert_int_equal(txn_locks_blocker(&locks, i << 20, false), i % 2 ? 0 : 2);
+    assert_int_equal(lock_one(&locks, even, 7, true), 0);
+    assert_int_equal(lock_one(&locks, even, TXN_ALL, false), 0);
+    assert_true(txn_locks_blocker(&locks, 9, true) && !txn_locks_blocker(&locks, 9, false));
+    txn_record_commit(&locks, even);
+    assert_int_equal(txn_locks_blocker(&locks, TXN_ALL, true), 0);
+    txn_locks_clear(&locks);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(requests_are_checked),
+                                       cmocka_unit_test(a_stored_state_loads),
+                                       cmocka_unit_test(locks_exclude_each_other)};
+    return cmocka_run_group_tests_name("locks", tests, NULL, NULL);
+}
