@@ -124,9 +124,8 @@ static const struct flags_command cluster_command = {
         "failed.\n"
         "\n"
         "Changes of the partition map wait until it has settled, unless --no-wait is given.\n"
-        "The cluster remembers the flags of rebalance. Partitioning cannot be undone: older\n"
-        "versions can no longer join, and transactions, scripts and most multi-key commands\n"
-        "fail with CROSSSLOT if their keys are in different partitions.",
+        "The cluster remembers the flags of rebalance. Partitioning cannot be undone, and\n"
+        "older versions can no longer join.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
     .argument_min = 1,

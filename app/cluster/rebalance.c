@@ -243,9 +243,7 @@ warn(const struct cluster *cluster, bool partitioned, uint32_t count)
     if (!partitioned)
         fprintf(stderr,
                 "skein cluster: this partitions the cluster, which cannot be undone.\n"
-                "  Nothing is atomic across partitions; keys with the same {tag} stay together.\n"
-                "  In the store, transactions, scripts and multi-key commands then fail with\n"
-                "  CROSSSLOT across partitions. Older versions of Skein can no longer join.\n");
+                "  Older versions of Skein can no longer join.\n");
     else if (asked > 1 && asked - 1 < count)
         fprintf(stderr, "skein cluster: partitions never merge, so the cluster keeps its %u\n",
                 count);

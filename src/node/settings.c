@@ -274,8 +274,7 @@ static const struct skein_option partition_rows[] = {
     {"partitions", "N", "0",
      "Split the keys into at least this many partitions, which spread over the shards and nodes.",
      skein_option_number, FIELD(partitions.policy.partition_count), 0, SKEIN_PARTITION_COUNT_MAX,
-     .notes = "Commands whose keys are in several partitions then mostly fail with CROSSSLOT. "
-              "This flag, --replicas and --read-replicas only create a cluster's first partition "
+     .notes = "This flag, --replicas and --read-replicas only create a cluster's first partition "
               "map. After that, skein cluster rebalance changes the numbers."},
     {"replicas", "R", "0",
      "Keep each partition on this many nodes, and rebalance when nodes join. 0 means every node, "
