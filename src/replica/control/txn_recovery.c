@@ -227,7 +227,7 @@ txn_recovery_start_all(struct txn_coordinator *coordinator, struct replica *any,
                        struct skein_scope *scope)
 {
     int rc = 0;
-    for (uint32_t i = 0; i < replica_group_count(any) && rc == 0; i++)
-        rc = txn_recovery_start(coordinator, replica_group(any, i), scope);
+    for (uint32_t i = 0; i < any->host->group_count && rc == 0; i++)
+        rc = txn_recovery_start(coordinator, any->host->groups[i], scope);
     return rc;
 }
