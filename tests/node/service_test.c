@@ -25,6 +25,7 @@
 
 #define SECOND_NS UINT64_C(1000000000)
 #define KEY_COUNT 64u
+#define KEY_IN_SESSION 5
 /* More than one piece of a transfer, and more than a sink holds back. */
 #define PADDING_BYTES ((size_t)300 << 10)
 
@@ -121,7 +122,7 @@ struct site {
 static struct check check;
 static void (*body)(struct site *site, uint32_t number);
 static uint32_t done_count;
-static bool others_may_close;
+static bool others_may_close, has_transactions;
 static uint64_t acknowledged[KEY_COUNT];
 
 static uint64_t
@@ -211,6 +212,14 @@ expect_all(struct site *site, const uint64_t *least, const uint64_t *most)
     }
 }
 
+static size_t
+key_of(const void *command, size_t count, const void **out_key)
+{
+    if (count > 0)
+        *out_key = command;
+    return count > 0;
+}
+
 static int
 node_main(struct skein_sim *sim, uint32_t number, void *arg)
 {
@@ -221,6 +230,8 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
     site.options.arg = &site;
     site.options.start = start;
     site.options.stop = stop;
+    site.options.key_of = has_transactions ? key_of : NULL;
+    site.options.transaction_edition = has_transactions;
     body(&site, number);
     done_count++;
     return skein_sleep(SKEIN_NEVER);
@@ -549,6 +560,18 @@ save(struct site *site, struct saved *saved, unsigned index)
         saved->most[i] = acknowledged[i] + 1; /* one write may be in flight */
 }
 
+/* The writer goes round the keys, so at any instant they are all equal but for one step down. */
+static void
+expect_one_instant(struct site *site)
+{
+    uint64_t values[KEY_COUNT] = {0};
+    for (uint8_t key = 0; key < KEY_COUNT; key++) {
+        CHECK(&check, skein_node_read(site->node, &key, 1, &key, 1, &values[key], 8) == 8);
+        values[key] -= key == KEY_IN_SESSION;
+        CHECK(&check, key == 0 || (values[key] <= values[key - 1] && values[key] + 1 >= values[0]));
+    }
+}
+
 static void
 expect_restored(struct site *site, const struct saved *saved)
 {
@@ -562,6 +585,8 @@ expect_restored(struct site *site, const struct saved *saved)
                 open_site(site, ALONE "%s --cluster restored --peer-listen 10.0.0.1:7102", dir)))
         return;
     expect_all(site, saved->least, saved->most);
+    if (has_transactions)
+        expect_one_instant(site);
     skein_node_close(site->node);
 }
 
@@ -580,7 +605,7 @@ split_body(struct site *site, uint32_t number)
         return;
     }
     struct skein_partitions *partitions = skein_node_partitions(site->node);
-    uint8_t key = 5;
+    uint8_t key = KEY_IN_SESSION;
     uint64_t first = 0, again = 0;
     struct skein_partition_request once = {&key, &key, 1, 1, .write = true, .sequence = 1};
     CHECK(&check, skein_partitions_session_open(partitions, 600000, &once.session, patient()) == 0);
@@ -625,6 +650,14 @@ splits_keep_sessions_and_backups_whole(void **state)
 {
     for (uint64_t seed = 1; seed <= 2; seed++)
         simulate(split_body, 3, seed);
+}
+
+static void
+with_transactions_a_backup_is_one_instant(void **state)
+{
+    has_transactions = true;
+    simulate(split_body, 3, 3);
+    has_transactions = false;
 }
 
 static uint64_t
@@ -706,6 +739,7 @@ main(void)
         cmocka_unit_test(the_verdict_names_a_node_that_cannot_start),
         cmocka_unit_test(a_replica_reads_key_files),
         cmocka_unit_test(splits_keep_sessions_and_backups_whole),
+        cmocka_unit_test(with_transactions_a_backup_is_one_instant),
         cmocka_unit_test(a_large_partition_splits),
         cmocka_unit_test(a_witness_votes_and_a_survivor_recovers),
     };
