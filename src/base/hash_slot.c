@@ -3,17 +3,41 @@
 
 #include <string.h>
 
-/* CRC-16/XMODEM. The polynomial x^16 + x^12 + x^5 + 1 is so sparse that shifts do a whole byte. */
+/* A CRC is linear, so the entry of a byte is the sum of those of its eight bits. */
+#define BIT(byte, bit, crc) ((byte) >> (bit)&1 ? (crc) : 0)
+#define ENTRY(n, a, b, c, d, e, f, g, h)                                                      \
+    BIT(n, 0, a) ^ BIT(n, 1, b) ^ BIT(n, 2, c) ^ BIT(n, 3, d) ^ BIT(n, 4, e) ^ BIT(n, 5, f) ^ \
+        BIT(n, 6, g) ^ BIT(n, 7, h)
+#define FOUR(n, ...)                                                                 \
+    ENTRY(n, __VA_ARGS__), ENTRY((n) + 1, __VA_ARGS__), ENTRY((n) + 2, __VA_ARGS__), \
+        ENTRY((n) + 3, __VA_ARGS__)
+#define SIXTEEN(n, ...)                                                           \
+    FOUR(n, __VA_ARGS__), FOUR((n) + 4, __VA_ARGS__), FOUR((n) + 8, __VA_ARGS__), \
+        FOUR((n) + 12, __VA_ARGS__)
+#define QUARTER(n, ...)                                                                      \
+    SIXTEEN(n, __VA_ARGS__), SIXTEEN((n) + 16, __VA_ARGS__), SIXTEEN((n) + 32, __VA_ARGS__), \
+        SIXTEEN((n) + 48, __VA_ARGS__)
+#define TABLE(...)                                                                \
+    QUARTER(0, __VA_ARGS__), QUARTER(64, __VA_ARGS__), QUARTER(128, __VA_ARGS__), \
+        QUARTER(192, __VA_ARGS__)
+
+/* CRC-16/XMODEM of a byte that is followed by 0 to 3 zeros. */
+static const uint16_t tables[4][256] = {
+    {TABLE(0x1021, 0x2042, 0x4084, 0x8108, 0x1231, 0x2462, 0x48c4, 0x9188)},
+    {TABLE(0x3331, 0x6662, 0xccc4, 0x89a9, 0x0373, 0x06e6, 0x0dcc, 0x1b98)},
+    {TABLE(0x3730, 0x6e60, 0xdcc0, 0xa9a1, 0x4363, 0x86c6, 0x1dad, 0x3b5a)},
+    {TABLE(0x76b4, 0xed68, 0xcaf1, 0x85c3, 0x1ba7, 0x374e, 0x6e9c, 0xdd38)}};
+
 static uint16_t
 crc16(const uint8_t *data, size_t count)
 {
-    uint16_t crc = 0;
-    for (size_t i = 0; i < count; i++) {
-        unsigned top = (unsigned)(crc >> 8) ^ data[i];
-        top ^= top >> 4;
-        crc = (uint16_t)((unsigned)crc << 8 ^ top << 12 ^ top << 5 ^ top);
-    }
-    return crc;
+    unsigned crc = 0;
+    for (; count >= 4; data += 4, count -= 4)
+        crc = tables[3][data[0] ^ crc >> 8] ^ tables[2][data[1] ^ (crc & 0xff)] ^
+              tables[1][data[2]] ^ tables[0][data[3]];
+    for (size_t i = 0; i < count; i++)
+        crc = (crc << 8 & 0xffff) ^ tables[0][data[i] ^ crc >> 8];
+    return (uint16_t)crc;
 }
 
 struct bytes

@@ -36,18 +36,24 @@ route_patterns(const struct kv_arg *argv, uint32_t argc)
     return slots;
 }
 
+static bool
+is_sort(const struct kv_command *command)
+{
+    return command->name[1] == 'o' && strncmp(command->name, "sort", 4) == 0;
+}
+
 struct kv_slots
 kv_route(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
     struct kv_slots slots = KV_SLOTS_NONE;
     if (command->first_key == 1 && command->last_key == 1 && !command->find_keys &&
-        strncmp(command->name, "sort", 4) != 0)
+        !is_sort(command))
         return kv_slots_of(argv[1]);
     if (command->spread == KV_SPREAD_ANYWHERE || command->internal)
         return slots;
     if (!kv_command_has_keys(command))
         return KV_SLOTS_ALL;
-    if (strncmp(command->name, "sort", 4) == 0)
+    if (is_sort(command))
         slots = route_patterns(argv, argc);
     struct kv_key_range keys = kv_command_keys(command, argv, argc);
     for (uint32_t n = 0; n < kv_key_count(keys); n++)

@@ -7,6 +7,7 @@
 
 #include "kv/command/edition.h"
 #include "kv/partition/shards.h"
+#include "replica/inspect.h"
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "skein/shard.h"
@@ -99,7 +100,7 @@ append(struct kv_cell *cell, const struct kv_feed_record *record)
 {
     struct kv_shard *shard = cell->shard;
     struct kv_feed *feed = &cell->feed;
-    uint64_t index = control_figures(cell->replica).applied_index + 1;
+    uint64_t index = replica_applied_index(cell->replica) + 1;
     struct chunk *chunk = newest_chunk(feed);
     bool begins_entry = !chunk || chunk->last.index != index;
     if (begins_entry && (!chunk || chunk->records.count >= CHUNK_BYTES)) {

@@ -11,6 +11,12 @@
 /* Of entries that go into the log while others wait to be applied. */
 #define GATHERED_BYTES_MAX (UINT64_C(64) << 20)
 
+uint64_t
+replica_applied_index(const struct replica *replica)
+{
+    return replica->applied_index;
+}
+
 bool
 replica_is_leader(const struct replica *replica)
 {

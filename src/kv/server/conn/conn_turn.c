@@ -9,6 +9,8 @@
 #include "resp/resp_reply.h"
 #include "skein/timer.h"
 
+#define SHORT_REPLY_BYTES 16u
+
 void
 kv_turn_begin(struct kv_turn *turn)
 {
@@ -151,6 +153,27 @@ may_hold_error(struct bytes replies)
                     memmem(sign - 1, replies.count - (size_t)(sign - 1 - replies.data), "\n-", 2));
 }
 
+/* The reply to most writes is a short line that is no error. */
+static bool
+put_short(struct wire_writer *out, struct bytes *replies)
+{
+    const uint8_t *data = replies->data;
+    size_t count = 4,
+           limit = replies->count < SHORT_REPLY_BYTES ? replies->count : SHORT_REPLY_BYTES;
+    if (limit < count || (data[0] != '+' && data[0] != ':'))
+        return false;
+    while (count <= limit && data[count - 1] != '\n')
+        count++;
+    if (count > limit || data[2] == '\n')
+        return false;
+    uint8_t *to = wire_put_space(out, count);
+    for (size_t i = 0; i < count; i++)
+        to[i] = data[i];
+    replies->data += count;
+    replies->count -= count;
+    return true;
+}
+
 static int
 put_replies(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls)
 {
@@ -166,6 +189,8 @@ put_replies(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *ca
         struct replica_call *call = &calls[turn->batch_of[i]].call;
         struct wire_writer *out = conn_buffer_out(conn);
         size_t mark = out->count;
+        if (call->status == 0 && i + 1 < turn->count && put_short(out, &call->reply))
+            continue;
         if (call->status < 0 || !put_next(out, &call->reply))
             kv_conn_error(out, call->status < 0 ? call->status : -SKEIN_EUNKNOWN, is_read(turn, i),
                           timeout_ns);
