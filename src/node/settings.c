@@ -309,7 +309,7 @@ static const struct skein_option process_rows[] = {
      "share the busy client connections and the partitions. It may change at any restart.",
      skein_option_number, FIELD(shard_count), 0, 256,
      .notes = "Each partition runs on one shard, so writes use all cores only with --partitions. "
-              "Give --shards 1 to nodes that share a machine."},
+              "With 0, connections are shared only while one core is too few for the process."},
     {"io-properties", "FILE", NULL,
      "A file from skein iotune. Disk I/O is limited to the measured capacity and divided among "
      "scheduling groups by their shares. By default disk I/O is not limited.",

@@ -90,7 +90,8 @@ struct kv_face_options {
     uint32_t client_count_max;
     uint32_t client_descriptors_max;  /* a further bound on connections; 0: none */
     struct kv_long_reads *long_reads; /* borrowed; NULL: the replica answers every read */
-    struct kv_shortage *shortage;     /* borrowed; NULL: writes are never refused for room */
+    bool lends_when_saturated;    /* connections go to other shards only if one core is too few */
+    struct kv_shortage *shortage; /* borrowed; NULL: writes are never refused for room */
     uint64_t query_bytes_max;
     uint64_t command_bytes_max; /* the replica's, for INFO */
     bool advertised;            /* SKEIN LEADER names the leader: every key is its group's */
@@ -193,6 +194,10 @@ struct kv_face {
     struct kv_face **workers;
     struct kv_courier *couriers; /* one for each */
     uint32_t worker_count;
+    struct kv_face_load {
+        uint64_t measured_ns, cpu_us; /* of the process */
+        bool is_saturated;
+    } load;
     atomic_uint recall_count; /* a change ends every loan */
     struct kv_face_others others;
     struct kv_face *home;          /* of a worker; only shard 0 may use it */

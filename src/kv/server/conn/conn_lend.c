@@ -16,6 +16,7 @@
 #include "skein/call.h"
 #include "skein/shard.h"
 #include "skein/socket.h"
+#include "skein/timer.h"
 
 /* A move costs about as much as this many reads would save. */
 #define PLAIN_COUNT_MIN 16u
@@ -25,6 +26,8 @@
 #define SUBSCRIBER_COUNT_MIN 16u
 /* A loan for commands is short, so that CLIENT LIST and the room for writes stay current. */
 #define LOAN_NS UINT64_C(1000000000)
+#define LOAD_SPAN_NS UINT64_C(200000000)
+#define SATURATED_PERCENT 85u
 #define ALLOWANCE_BYTES_MIN (UINT64_C(1) << 20)
 #define AHEAD_BYTES ((size_t)64 << 10)
 
@@ -57,6 +60,26 @@ only_waits_for_messages(const struct kv_conn *conn)
            !conn_buffer_is_big(conn) && face->couriers[shard_for(conn) - 1].is_running;
 }
 
+/* A process that uses less than a core waits for its disk, its peers or its share of the machine,
+ * and a hop between shards would only add work. */
+static bool
+is_saturated(struct kv_face *face)
+{
+    const struct kv_shortage *shortage = face->options.shortage;
+    if (!face->options.lends_when_saturated || !shortage || !shortage->resources.measure_process)
+        return true;
+    struct kv_face_load *load = &face->load;
+    uint64_t now_ns = skein_coarse_now_ns(), span_ns = now_ns - load->measured_ns;
+    if (span_ns < LOAD_SPAN_NS)
+        return load->is_saturated;
+    struct kv_process process;
+    shortage->resources.measure_process(&process);
+    uint64_t cpu_us = process.user_us + process.system_us;
+    *load = (struct kv_face_load){
+        now_ns, cpu_us, (cpu_us - load->cpu_us) * 1000 >= span_ns / 100 * SATURATED_PERCENT};
+    return load->is_saturated;
+}
+
 static bool
 is_busy_with_data(const struct kv_conn *conn)
 {
@@ -66,7 +89,7 @@ is_busy_with_data(const struct kv_conn *conn)
            (!book || book->is_settled || conn->user.proof != KV_BY_DEFAULT) &&
            (conn->was_busy || face->waiting_count >= WAITING_COUNT_MIN) && !conn->user.token_id &&
            !conn->asking && !face->pubsub.monitors && !face->pause.until_ns &&
-           allowance_for(face) >= ALLOWANCE_BYTES_MIN;
+           allowance_for(face) >= ALLOWANCE_BYTES_MIN && is_saturated(conn->face);
 }
 
 bool
