@@ -560,6 +560,13 @@ save(struct site *site, struct saved *saved, unsigned index)
         saved->most[i] = acknowledged[i] + 1; /* one write may be in flight */
 }
 
+static void
+save_another(void *arg)
+{
+    struct site *site = arg;
+    opened(site, skein_node_backup(site->node, "another", site->why));
+}
+
 /* The writer goes round the keys, so at any instant they are all equal but for one step down. */
 static void
 expect_one_instant(struct site *site)
@@ -631,7 +638,11 @@ split_body(struct site *site, uint32_t number)
     while (skein_partitions_list(partitions, &status, NULL, 0, patient()) == 0 && !status.settled)
         skein_sleep(skein_deadline_in(SECOND_NS / 10));
     CHECK(&check, status.partition_count >= 4);
+    struct skein_scope others;
+    skein_scope_init(&others);
+    CHECK(&check, skein_spawn(&others, "overlap", save_another, site, SKEIN_STACK_LARGE) == 0);
     save(site, &saved[5], 5);
+    skein_scope_join(&others);
     writer.stops = true;
     skein_scope_join(&scope);
 

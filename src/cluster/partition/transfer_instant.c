@@ -4,8 +4,7 @@
  * first, so that writers wait only while a transaction locks every partition, has them capture
  * their states, and releases the locks. The states are then fetched one by one.
  */
-#include <inttypes.h>
-#include <stdio.h>
+#include <errno.h>
 
 #include "base/mem.h"
 #include "cluster/partition/router.h"
@@ -19,6 +18,8 @@
 #define KEEP_NS (2000 * MS_NS)
 /* A source answers a READ within half a second, so after this long its spare is the better hope. */
 #define SILENT_NS (2500 * MS_NS)
+/* The waits for checkpoints double, so this many take about a quarter of an hour. */
+#define WAIT_COUNT_MAX 7u
 
 /* A partition's first source, and its spare. A source without a node does not exist. */
 #define COPY_COUNT 2u
@@ -174,7 +175,7 @@ has_all_partitions(struct transfer_instant *instant)
 }
 
 static int
-prepare_all(struct transfer_instant *instant, uint64_t until_ns)
+prepare_all(struct transfer_instant *instant, uint32_t wait_count)
 {
     struct transfer_fetch *fetch = instant->fetch;
     for (uint32_t i = 0; fetch->awaits_pruning && i < instant->count; i++) {
@@ -187,10 +188,12 @@ prepare_all(struct transfer_instant *instant, uint64_t until_ns)
         (void)prepare_copies(instant, 1, BRIEF_NS);
     if (rc == 0)
         rc = skein_spawn(&instant->scope, "backup-keeper", keeper_main, instant, SKEIN_STACK_LARGE);
-    /* A source may have to wait for a checkpoint that is being written. */
-    while (rc == 0 && tell(instant, TRANSFER_KEEP, 0, instant->count, KEEP_NS, false) > 0 &&
-           !fetch->has_spares)
-        rc = skein_now_ns() < until_ns ? transfer_tick(fetch) : -SKEIN_ETIMEDOUT;
+    /* A source may have to wait for a checkpoint that is being written, or for another backup. That
+     * backup may be waiting for this one elsewhere, so both give way after a random time. */
+    uint64_t until_ns = skein_deadline_in((KEEP_NS + skein_random() % KEEP_NS) << wait_count);
+    while (rc == 0 && !fetch->has_spares &&
+           tell(instant, TRANSFER_KEEP, 0, instant->count, KEEP_NS, false) > 0)
+        rc = skein_now_ns() < until_ns ? transfer_tick(fetch) : -EINPROGRESS;
     return rc == 0 && !has_all_partitions(instant) ? -SKEIN_ENOLEADER : rc;
 }
 
@@ -228,7 +231,7 @@ transfer_fetch_instant(struct transfer_fetch *fetch, uint8_t parts, uint8_t firs
     uint64_t until_ns = skein_deadline_in(TRANSFER_TIMEOUT_COUNT * fetch->timeout_ns);
     transfer_instant_close(fetch);
     fetch->why[0] = '\0';
-    for (uint32_t hold_count = 0;;) {
+    for (uint32_t hold_count = 0, wait_count = 0;;) {
         const struct partition_map *map = partition_shard_map(fetch->shard);
         struct transfer_part failed = {0};
         uint32_t epoch = map ? map->epoch : 0;
@@ -236,7 +239,7 @@ transfer_fetch_instant(struct transfer_fetch *fetch, uint8_t parts, uint8_t firs
         if (map) {
             struct transfer_instant *instant = list_partitions(fetch, map, parts, first_parts);
             fetch->instant = instant;
-            rc = prepare_all(instant, until_ns);
+            rc = prepare_all(instant, wait_count);
             if (rc == 0 && (rc = hold_all(instant, hold_count++)) == 0)
                 return 0;
             failed = instant->sources[(size_t)instant->failed * COPY_COUNT];
@@ -247,6 +250,10 @@ transfer_fetch_instant(struct transfer_fetch *fetch, uint8_t parts, uint8_t firs
             return 0;
         if (fetch->why[0] || skein_cancelled())
             return rc;
+        if (rc == -EINPROGRESS && wait_count < WAIT_COUNT_MAX) {
+            wait_count++;
+            until_ns = skein_deadline_in(TRANSFER_TIMEOUT_COUNT * fetch->timeout_ns);
+        }
         if (skein_now_ns() >= until_ns)
             return transfer_give_up(fetch, &failed, rc);
         if ((rc = transfer_tick(fetch)) < 0 ||
