@@ -20,7 +20,7 @@ struct groups {
 };
 
 /* This node leads some of the groups at most: of the others it has what was answered before when it
- * can answer a read of its own. A group that has been split fails with -SKEIN_EMOVED. */
+ * can answer a read of its own. */
 static int
 catch_up(const struct groups *groups, uint64_t deadline_ns)
 {
@@ -35,6 +35,15 @@ catch_up(const struct groups *groups, uint64_t deadline_ns)
         bytes_unref(&calls[i].reply);
     }
     mem_free(calls);
+    return rc;
+}
+
+static int
+check_unpartitioned(const struct groups *groups)
+{
+    int rc = 0;
+    for (uint32_t i = 0; rc == 0 && i < groups->count; i++)
+        rc = replica_check_unpartitioned(groups->replicas[i]);
     return rc;
 }
 
@@ -126,13 +135,14 @@ replica_backup_groups(struct replica *const *replicas, uint32_t count, uint64_t 
     int rc = needs_locks ? -SKEIN_ESTALE : -SKEIN_EFORMAT;
     for (uint32_t i = 0; (rc == -SKEIN_ESTALE || rc == -SKEIN_EBUSY) && i < ATTEMPT_COUNT; i++) {
         close_files(groups);
-        rc = take_at_once(groups, i);
+        if ((rc = check_unpartitioned(groups)) == 0)
+            rc = take_at_once(groups, i);
     }
     if (rc == -SKEIN_EFORMAT)
         rc = take_one_by_one(groups);
     /* The cluster may have been partitioned meanwhile. */
-    for (uint32_t i = 0; rc == 0 && i < groups->count; i++)
-        rc = replica_check_unpartitioned(groups->replicas[i]);
+    if (rc == 0)
+        rc = check_unpartitioned(groups);
     if (rc < 0)
         close_files(groups);
     txn_coordinator_deinit(&groups->coordinator);
