@@ -207,7 +207,8 @@ reply_is_trouble(const struct skein_redis_reply *reply)
                                         "NOSESSION",
                                         "REPEATED",
                                         "UNBLOCKED",
-                                        "ERR the command was not applied"};
+                                        "ERR the command was not applied",
+                                        "ERR the transaction took longer"};
     for (size_t i = 0; i < BASE_COUNT_OF(codes); i++)
         if (reply->type == SKEIN_REDIS_ERROR &&
             strncmp(reply->data, codes[i], strlen(codes[i])) == 0)
