@@ -3,7 +3,9 @@
 
 #include <inttypes.h>
 
+#include "kv/command/edition.h"
 #include "replica/txn/participant.h"
+#include "replica/white_box.h"
 #include "sim/commands/commands.h"
 
 #define BURST_COUNT_MAX 3
@@ -103,13 +105,28 @@ sim_transactions_answered_count(const struct sim_cluster *cluster)
     return count;
 }
 
+static bool
+is_upgraded(const struct sim_cluster *cluster)
+{
+    for (const struct sim_node *node = cluster->nodes;
+         node < cluster->nodes + cluster->plan.node_count; node++) {
+        struct sim_replica replicas[SIM_NODE_GROUPS_MAX];
+        uint32_t count = sim_node_replicas(node, replicas);
+        if (node->older || (count == 0 && !node->spare && !sim_node_is_data_node(node)))
+            return false;
+        for (uint32_t i = 0; i < count; i++)
+            if (replicas[i].replica->edition.machine < KV_EDITION_TXN)
+                return false;
+    }
+    return true;
+}
+
 bool
 sim_transactions_are_on(const struct sim_cluster *cluster)
 {
-    bool are_on = cluster->plan.transactions;
-    for (uint32_t i = 0; i < cluster->plan.node_count; i++)
-        are_on &= !cluster->nodes[i].older;
-    return are_on;
+    if (cluster->plan.transactions && !cluster->transactions->are_on)
+        cluster->transactions->are_on = !cluster->plan.upgrade || is_upgraded(cluster);
+    return cluster->transactions->are_on;
 }
 
 void

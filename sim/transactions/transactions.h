@@ -40,6 +40,7 @@ struct sim_transactions {
     struct appends appends;
     struct wide wide;
     bool has_tokens;
+    bool are_on;            /* of the first key space, for all */
     uint32_t flusher_count; /* clients between transactions_await_flush and its end */
     uint64_t answered_count;
 };
@@ -53,7 +54,7 @@ void sim_transactions_check(struct sim_cluster *cluster, FILE *report);
  * one that has is a violation. */
 bool sim_transactions_are_over(struct sim_cluster *cluster, bool reports);
 uint64_t sim_transactions_answered_count(const struct sim_cluster *cluster);
-/* sim_transactions_are_on - the plan has them, and every node is new enough. */
+/* sim_transactions_are_on - the plan has them, and every node has been seen with their edition. */
 bool sim_transactions_are_on(const struct sim_cluster *cluster);
 
 /* These run on a client that is connected. */
