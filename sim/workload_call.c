@@ -69,7 +69,6 @@ check_error(struct workload_call *call, const struct kv_reply *reply)
         "NOAUTH",
         "NOPERM",
         "ERR the command was not applied",
-        "ERR the transaction took longer",
         "ERR the script was stopped and has written nothing: it used too much memory"};
     struct sim_client *client = call->client;
     bool is_known = reply->type != KV_REPLY_ERROR || is_error(reply, call->expected_error);

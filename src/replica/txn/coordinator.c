@@ -565,6 +565,7 @@ end_attempt(struct txn *txn)
                                   .is_silent = part->is_silent};
     }
     bytes_unref(&txn->repeated);
+    txn->round_count = 0;
     txn->has_locked = false;
 }
 
