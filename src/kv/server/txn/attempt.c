@@ -210,7 +210,7 @@ static int
 judge_share(struct kv_attempt *attempt, struct kv_share *share, bool checks, bool is_locked)
 {
     struct wire_writer stamps = {0};
-    struct wire_reader rest;
+    struct wire_reader rest = {0};
     int rc = 0;
     for (uint32_t left = kv_batch_count(&share->guard); left > 0; left--) {
         struct bytes answer = kv_attempt_next_reply(share);

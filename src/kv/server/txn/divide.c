@@ -169,7 +169,7 @@ run_reads(struct division *division)
 {
     struct kv_attempt *attempt = division->attempt;
     bool has_stamps = !attempt->txn->locks_first;
-    struct wire_reader rest;
+    struct wire_reader rest = {0};
     for (uint32_t i = 0; i < attempt->used_count && has_stamps; i++)
         if (attempt->used[i]->checks.count > 0)
             kv_batch_append(&attempt->used[i]->query, txn_view(&attempt->used[i]->checks));

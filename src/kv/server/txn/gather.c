@@ -95,7 +95,7 @@ read_databases(struct gathering *g, struct kv_exec *exec, const struct kv_comman
                                   argc,
                                   .context = {exec->keys->db, exec->resp3, .rules = exec->rules},
                                   .layout = attempt->layout};
-    struct wire_reader rest;
+    struct wire_reader rest = {0};
     kv_remote_emit(g->remote);
     int rc = g->remote->status < 0 ? g->remote->status : kv_spread_divide(&spread);
     for (size_t i = 0; i < spread.count && rc == 0; i++) {

@@ -181,7 +181,7 @@ take_time(struct kv_remote *remote, struct kv_share *share)
 {
     struct keyspace *keys = &remote->keys;
     struct kv_share copy = *share;
-    struct wire_reader in;
+    struct wire_reader in = {0};
     copy.stamps = (struct wire_writer){0};
     int rc = kv_attempt_take_shared(remote->attempt, &copy, &in);
     wire_writer_deinit(&copy.stamps);
@@ -200,7 +200,7 @@ take_keys(struct kv_remote *remote, struct kv_share *share, struct bytes asked)
 {
     struct kv_batch_reader reader;
     struct kv_arg *argv = NULL;
-    struct wire_reader in;
+    struct wire_reader in = {0};
     size_t capacity = 0;
     uint32_t argc;
     int rc = kv_batch_open(&reader, asked);
@@ -261,7 +261,7 @@ fetch_pages(struct kv_remote *remote, uint64_t id, uint64_t wanted, uint64_t swe
     uint8_t request[KV_SHARE_REQUEST_BYTES], name[ROW_PAGE_KEY_BYTES];
     const struct kv_arg argv[] = {{object->key.data, object->key.count},
                                   {request, sizeof(request)}};
-    struct wire_reader in;
+    struct wire_reader in = {0};
     wire_store(request, object->version, 8);
     wire_store(request + 8, wanted, 8);
     wire_store(request + 16, object->sweep_from == 1 ? 0 : object->sweep_from, 8);
@@ -310,7 +310,7 @@ static void
 fetch_meta(struct kv_remote *remote, const struct kv_arg *name)
 {
     struct kv_share *home = remote->home;
-    struct wire_reader in;
+    struct wire_reader in = {0};
     txn_want(home->txn, KV_LOCK_NO_KEY, false);
     if (home->checks.count == 0)
         kv_attempt_add(remote->attempt, &home->checks, 0, KV_INTERNAL_SHARE, KV_SHARE_STAMPS, NULL,
