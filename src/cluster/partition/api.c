@@ -389,7 +389,6 @@ partition_api_user_machine(void *inner)
 const struct skein_partitions_options *
 partition_api_options(struct skein_partitions *node)
 {
-    OBJECT_CHECK(node);
     return &node->options;
 }
 

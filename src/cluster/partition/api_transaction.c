@@ -190,6 +190,7 @@ int
 skein_partitions_transact(struct skein_partitions *node, skein_transaction_fn *body, void *arg,
                           uint64_t deadline_ns)
 {
+    OBJECT_CHECK(node);
     return transact(node, &(struct skein_transaction){.body = body, .arg = arg}, deadline_ns);
 }
 
@@ -197,6 +198,7 @@ int
 skein_partitions_transact_once(struct skein_partitions *node, uint64_t session, uint64_t sequence,
                                skein_transaction_fn *body, void *arg, uint64_t deadline_ns)
 {
+    OBJECT_CHECK(node);
     struct skein_transaction transaction = {
         .body = body, .arg = arg, .session = session, .sequence = sequence};
     if (session == 0 || sequence == SESSIONS_OPEN || sequence == SESSIONS_CLOSE)
