@@ -120,6 +120,7 @@ print_replica(const char *name, const struct wal_inspect *log, bool is_intact, b
 static void
 print_replicas(const char *data_dir, bool json)
 {
+    struct wal_inspect_cache cache = {0};
     struct skein_names names;
     if (partition_list_replicas(data_dir, &names) == 0 && names.count > 0 && !json)
         printf("\n%-9s %12s %10s  %s\n", "PARTITION", "LAST INDEX", "LAST TERM", "REPLICA HERE");
@@ -127,11 +128,13 @@ print_replicas(const char *data_dir, bool json)
         struct wal_inspect log;
         char dir[4200], why[512];
         snprintf(dir, sizeof dir, "%.4000s/" PARTITION_FOLDER "/%.64s", data_dir, names.names[i]);
-        bool is_intact = log_check_replica(dir, &log, why) == 0 && log.verdict <= WAL_INSPECT_TORN;
+        bool is_intact =
+            log_check_replica(&cache, dir, &log, why) == 0 && log.verdict <= WAL_INSPECT_TORN;
         printf("%s", json && i > 0 ? ", " : "");
         print_replica(names.names[i], &log, is_intact, json);
         wal_inspect_deinit(&log);
     }
+    wal_inspect_cache_deinit(&cache);
     skein_names_deinit(&names);
 }
 

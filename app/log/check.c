@@ -96,12 +96,14 @@ check_state(const char *data_dir, uint32_t group, const struct wal_inspect *log,
 }
 
 int
-log_check_replica(const char *dir, struct wal_inspect *out_log, char out_why[512])
+log_check_replica(struct wal_inspect_cache *cache, const char *dir, struct wal_inspect *out_log,
+                  char out_why[512])
 {
     struct identity identity = {.group_count = 1};
     char path[PATH_BYTES];
     snprintf(path, sizeof path, "%.4100s/wal", dir);
-    int rc = log_check_exists(dir, "wal") ? wal_inspect(path, out_log, out_why) : -SKEIN_ENOTFOUND;
+    int rc = log_check_exists(dir, "wal") ? wal_inspect_with(cache, path, out_log, out_why)
+                                          : -SKEIN_ENOTFOUND;
     bool has_log = rc == 0;
     if (!has_log)
         *out_log = (struct wal_inspect){0};

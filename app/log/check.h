@@ -8,9 +8,10 @@
  * whatever the verdict, or an error with @out_why if something cannot be read. */
 
 /* log_check_replica - the identity, log, checkpoints and tables in @dir, which belongs to the root
- * or to one partition. A replica that has no log yet has no segments.
+ * or to one partition. A replica that has no log yet has no segments. @cache: one for all the
+ * replicas of a node.
  * **Ownership**: wal_inspect_deinit, also after an error. */
-int log_check_replica(const char *dir, struct wal_inspect *out_log,
+int log_check_replica(struct wal_inspect_cache *cache, const char *dir, struct wal_inspect *out_log,
                       char out_why[512]) SKEIN_MUST_CHECK;
 
 /* log_check_map - the saved partition map and the record of the owner. A corrupt file raises the

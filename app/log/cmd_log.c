@@ -225,13 +225,14 @@ static bool
 check_partitions(const struct skein_names *names, struct wal_inspect *total,
                  const struct log_options *options)
 {
+    struct wal_inspect_cache cache = {0};
     bool all_read = true;
     for (size_t i = 0, shown = 0; i < names->count; i++) {
         struct wal_inspect log;
         char name[96], dir[4100], why[512] = "";
         snprintf(name, sizeof name, PARTITION_FOLDER "/%.64s", names->names[i]);
         snprintf(dir, sizeof dir, "%.4000s/%s", options->dir, name);
-        if (log_check_replica(dir, &log, why) < 0) {
+        if (log_check_replica(&cache, dir, &log, why) < 0) {
             fprintf(stderr, "skein log: %s\n", why);
             all_read = false;
         } else if (options->json) {
@@ -252,6 +253,7 @@ check_partitions(const struct skein_names *names, struct wal_inspect *total,
         }
         wal_inspect_deinit(&log);
     }
+    wal_inspect_cache_deinit(&cache);
     return all_read;
 }
 
@@ -268,7 +270,9 @@ check_root(const char *dir, struct wal_inspect *out_log, struct skein_names *out
             *out_log = (struct wal_inspect){0};
         return rc;
     }
-    int rc = log_check_replica(dir, out_log, out_why);
+    struct wal_inspect_cache cache = {0};
+    int rc = log_check_replica(&cache, dir, out_log, out_why);
+    wal_inspect_cache_deinit(&cache);
     if (rc < 0 || !is_partitioned)
         return rc;
     (void)!partition_owner_read(dir, &owner, out_why); /* log_check_map judges the record */

@@ -130,43 +130,87 @@ inspect_own(const char *dir, struct wal_inspect *out_inspect, char out_why[512])
     return rc;
 }
 
-/* Leaves only the part of @reference in @inspect, as group 0. False if it has none. */
-static bool
-narrow(struct wal_inspect *inspect, const struct wal_reference *reference)
+struct wal_inspect_cached {
+    char *path;
+    struct wal_inspect whole;
+};
+
+/* @out_whole: borrowed until the next call. */
+static int
+inspect_once(struct wal_inspect_cache *cache, const char *path, struct wal_inspect **out_whole,
+             char out_why[512])
 {
-    struct wal_group_recovery token = wal_recovery_take(&inspect->log, reference->group + 1);
-    struct wal_group_recovery own = wal_recovery_take(&inspect->log, reference->group);
-    bool is_own = token.hard_state.vote == reference->token;
-    uint64_t torn_bytes = inspect->log.torn_bytes;
-    wal_group_recovery_deinit(&token);
-    wal_recovery_deinit(&inspect->log);
-    if (!is_own) {
-        wal_group_recovery_deinit(&own);
-        return false;
+    size_t at = 0;
+    while (at < cache->count && strcmp(cache->logs[at].path, path) != 0)
+        at++;
+    if (at == cache->count) {
+        struct wal_inspect whole;
+        int rc = inspect_own(path, &whole, out_why);
+        if (rc < 0)
+            return rc;
+        mem_grow(&cache->logs, &cache->capacity, cache->count, sizeof *cache->logs);
+        cache->logs[cache->count++] = (struct wal_inspect_cached){mem_strdup(path), whole};
     }
-    inspect->log = (struct wal_recovery){mem_alloc(sizeof own), 1, torn_bytes};
-    inspect->log.groups[0] = own;
-    inspect->log.groups[0].group = 0;
-    return true;
+    *out_whole = &cache->logs[at].whole;
+    return 0;
+}
+
+/* Takes the part of @reference out of @whole, as group 0. -ENOENT if it certainly has none. */
+static int
+take_part(struct wal_inspect *whole, const struct wal_reference *reference,
+          struct wal_inspect *out_part)
+{
+    struct wal_group_recovery token = wal_recovery_take(&whole->log, reference->group + 1);
+    bool is_own = token.hard_state.vote == reference->token;
+    wal_group_recovery_deinit(&token);
+    if (!is_own && whole->verdict != WAL_INSPECT_DAMAGED)
+        return -ENOENT;
+    *out_part = *whole;
+    out_part->segments = mem_alloc((whole->segment_count + 1) * sizeof *whole->segments);
+    for (size_t i = 0; i < whole->segment_count; i++)
+        out_part->segments[i] = whole->segments[i];
+    out_part->log = (struct wal_recovery){0};
+    if (is_own) {
+        struct wal_group_recovery *own = mem_alloc(sizeof *own);
+        *own = wal_recovery_take(&whole->log, reference->group);
+        own->group = 0;
+        out_part->log = (struct wal_recovery){own, 1, whole->log.torn_bytes};
+    }
+    return 0;
+}
+
+/* The folder two above @dir. Where the path has their names, it is cut, as messages then name the
+ * shared log plainly, and the replica's directory may be a symbolic link. */
+static void
+folder_of(const char *dir, char out_folder[WAL_LONG_PATH_BYTES])
+{
+    snprintf(out_folder, WAL_LONG_PATH_BYTES, "%.4000s", dir);
+    for (int i = 0; i < 2; i++) {
+        char *slash = strrchr(out_folder, '/');
+        if (!slash || slash == out_folder || slash[1] == '\0' || slash[1] == '.') {
+            snprintf(out_folder, WAL_LONG_PATH_BYTES, "%.4000s/../..", dir);
+            return;
+        }
+        *slash = '\0';
+    }
 }
 
 static int
-inspect_shared(const char *dir, const struct wal_reference *reference,
-               struct wal_inspect *out_inspect, char out_why[512])
+inspect_shared(struct wal_inspect_cache *cache, const char *dir,
+               const struct wal_reference *reference, struct wal_inspect *out_inspect,
+               char out_why[512])
 {
     static const char *const suffixes[] = {"", ".damaged"};
     char folder[WAL_LONG_PATH_BYTES], path[WAL_LONG_PATH_BYTES];
-    snprintf(folder, sizeof folder, "%.4000s/../..", dir);
+    folder_of(dir, folder);
     wal_orphan_path(folder, reference->token, path);
     int rc = inspect_own(path, out_inspect, out_why);
     for (size_t i = 0; i < BASE_COUNT_OF(suffixes) && rc == -ENOENT; i++) {
+        struct wal_inspect *whole = NULL;
         wal_shared_path(folder, reference->number, suffixes[i], path);
-        rc = inspect_own(path, out_inspect, out_why);
-        if (rc == 0 && !narrow(out_inspect, reference) &&
-            out_inspect->verdict != WAL_INSPECT_DAMAGED) {
-            wal_inspect_deinit(out_inspect);
-            rc = -ENOENT;
-        }
+        rc = inspect_once(cache, path, &whole, out_why);
+        if (rc == 0)
+            rc = take_part(whole, reference, out_inspect);
     }
     if (rc == 0)
         out_inspect->identity = reference->identity;
@@ -177,18 +221,39 @@ inspect_shared(const char *dir, const struct wal_reference *reference,
 }
 
 int
-wal_inspect(const char *dir, struct wal_inspect *out_inspect, char out_why[512])
+wal_inspect_with(struct wal_inspect_cache *cache, const char *dir, struct wal_inspect *out_inspect,
+                 char out_why[512])
 {
     struct wal_reference reference;
     *out_inspect = (struct wal_inspect){0};
     int rc = wal_reference_read(dir, &reference, out_why);
     if (rc == 0)
-        return inspect_shared(dir, &reference, out_inspect, out_why);
+        return inspect_shared(cache, dir, &reference, out_inspect, out_why);
     if (rc != -SKEIN_ECORRUPT)
         return rc == -SKEIN_EFORMAT ? rc : inspect_own(dir, out_inspect, out_why);
     out_inspect->verdict = WAL_INSPECT_DAMAGED;
     memcpy(out_inspect->why, out_why, sizeof out_inspect->why);
     return 0;
+}
+
+int
+wal_inspect(const char *dir, struct wal_inspect *out_inspect, char out_why[512])
+{
+    struct wal_inspect_cache cache = {0};
+    int rc = wal_inspect_with(&cache, dir, out_inspect, out_why);
+    wal_inspect_cache_deinit(&cache);
+    return rc;
+}
+
+void
+wal_inspect_cache_deinit(struct wal_inspect_cache *cache)
+{
+    for (size_t i = 0; i < cache->count; i++) {
+        mem_free(cache->logs[i].path);
+        wal_inspect_deinit(&cache->logs[i].whole);
+    }
+    mem_free(cache->logs);
+    *cache = (struct wal_inspect_cache){0};
 }
 
 void

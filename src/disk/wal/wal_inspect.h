@@ -46,4 +46,16 @@ int wal_inspect(const char *dir, struct wal_inspect *out_inspect,
                 char out_why[512]) SKEIN_MUST_CHECK;
 void wal_inspect_deinit(struct wal_inspect *inspect);
 
+/* The shared logs that have been read. Zero it to begin. */
+struct wal_inspect_cache {
+    struct wal_inspect_cached *logs;
+    size_t count, capacity;
+};
+
+/* wal_inspect_with - as wal_inspect, but each shared log is read only once. Its entries leave
+ * @cache, so ask once for each @dir. */
+int wal_inspect_with(struct wal_inspect_cache *cache, const char *dir,
+                     struct wal_inspect *out_inspect, char out_why[512]) SKEIN_MUST_CHECK;
+void wal_inspect_cache_deinit(struct wal_inspect_cache *cache);
+
 #endif
