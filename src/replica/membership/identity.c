@@ -13,6 +13,7 @@
 #define IDENTITY_NAME "identity"
 #define IDENTITY_REJOINED 0x80u
 #define IDENTITY_VERSION 1
+#define IDENTITY_VERSION_SHARED 2
 #define IDENTITY_BYTES_MAX 4096
 
 static const char magic[8] = {'S', 'K', 'E', 'I', 'N', 'I', 'D', 'N'};
@@ -37,7 +38,8 @@ write_as(const char *dir, const char *name, const struct identity *identity)
         wire_put_u32(&out, identity->group_count);
     if (identity->recovered)
         wire_put_raw(&out, identity->former, sizeof identity->former);
-    int rc = smallfile_write(dir, name, magic, IDENTITY_VERSION, out.data, out.count);
+    uint32_t version = identity->shares_log ? IDENTITY_VERSION_SHARED : IDENTITY_VERSION;
+    int rc = smallfile_write(dir, name, magic, version, out.data, out.count);
     wire_writer_deinit(&out);
     return rc;
 }
@@ -96,6 +98,10 @@ identity_read(const char *dir, struct identity *out_identity, char out_why[512])
     struct bytes data = {0};
     int rc = smallfile_read(dir, IDENTITY_NAME, magic, IDENTITY_VERSION, IDENTITY_BYTES_MAX, &data,
                             out_why);
+    bool shares_log = rc == -SKEIN_EFORMAT;
+    if (shares_log)
+        rc = smallfile_read(dir, IDENTITY_NAME, magic, IDENTITY_VERSION_SHARED, IDENTITY_BYTES_MAX,
+                            &data, out_why);
     if (rc < 0)
         return rc;
     struct wire_reader in = wire_reader_of(data.data, data.count);
@@ -104,6 +110,8 @@ identity_read(const char *dir, struct identity *out_identity, char out_why[512])
         snprintf(out_why, 512,
                  "%.300s/" IDENTITY_NAME ": its content contradicts itself at byte %zu", dir,
                  (size_t)(in.at - data.data));
+    else
+        out_identity->shares_log = shares_log;
     bytes_unref(&data);
     return rc;
 }

@@ -16,6 +16,9 @@
  *
  * The state's bit 7: rejoined. log_begun is set once the log exists, before the first vote can
  * leave: a directory that says so and has no log has lost its memory, and is refused.
+ *
+ * Version 2 has the same content, and says that the log may be a shared one (wal_shared.h). Release
+ * 0.2.0 refuses it. It would otherwise take the log for lost, and set the replica aside.
  */
 struct identity {
     char name[GENESIS_NAME_BYTES_MAX + 1];
@@ -23,6 +26,7 @@ struct identity {
     uint64_t incarnation;
     enum genesis_state state;
     bool log_begun;
+    bool shares_log;      /* the file has version 2 */
     bool rejoined;        /* made when the directory was damaged: founds no cluster
                              (replica/recovery/aside.h) */
     uint32_t group_count; /* 1 to REPLICA_GROUPS_MAX */

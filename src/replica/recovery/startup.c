@@ -80,6 +80,21 @@ check_log_exists(struct host *host, char out_why[512])
 }
 
 static int
+record_log(struct host *host, char out_why[512])
+{
+    struct identity next = host->identity;
+    next.log_begun = true;
+    next.shares_log = host->options.log != NULL;
+    int rc = identity_write(host->data_dir, &next);
+    if (rc < 0)
+        snprintf(out_why, 512, "%.400s/identity: cannot be written (%s)", host->data_dir,
+                 skein_error_name(rc));
+    else
+        host->identity = next;
+    return rc;
+}
+
+static int
 open_log(struct host *host, struct wal_recovery *out_recovery, char out_why[512])
 {
     int rc = 0;
@@ -87,6 +102,9 @@ open_log(struct host *host, struct wal_recovery *out_recovery, char out_why[512]
         rc = repair_load(host->groups[i], out_why);
     if (rc == 0)
         rc = check_log_exists(host, out_why);
+    /* Before the log moves, so that no older program finds it gone. */
+    if (rc == 0 && host->options.log && host->identity.log_begun && !host->identity.shares_log)
+        rc = record_log(host, out_why);
     if (rc < 0)
         return rc;
     struct wal_options options = {.dir = host->wal_dir,
@@ -105,17 +123,7 @@ open_log(struct host *host, struct wal_recovery *out_recovery, char out_why[512]
                              out_recovery, out_why);
     else
         rc = wal_open(&host->wal, &options, &host->wal_scope, out_recovery, out_why);
-    if (rc < 0 || host->identity.log_begun)
-        return rc;
-    struct identity next = host->identity;
-    next.log_begun = true;
-    rc = identity_write(host->data_dir, &next);
-    if (rc < 0)
-        snprintf(out_why, 512, "%.400s/identity: cannot be written (%s)", host->data_dir,
-                 skein_error_name(rc));
-    else
-        host->identity = next;
-    return rc;
+    return rc < 0 || host->identity.log_begun ? rc : record_log(host, out_why);
 }
 
 /*
