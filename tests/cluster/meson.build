@@ -65,6 +65,10 @@ if jansson.found() and have_quic
     test('partition/data_node_' + case, find_program('data_node_test.py'), args: [skein_exe, case],
       suite: ['program', tier], timeout: 600)
   endforeach
+  foreach case : ['shard_count', 'only_replica', 'returned_replica', 'identity_sample']
+    test('partition/log_' + case, find_program('shard_log_test.py'), args: [skein_exe, case],
+      suite: ['program', 'long'], timeout: 600)
+  endforeach
   test('partition/load', find_program('load_test.py'), args: [skein_exe],
     suite: ['program', 'long'], timeout: 600)
   test('partition/shards', find_program('shards_test.py'), args: skein_exe,

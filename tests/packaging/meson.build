@@ -26,6 +26,7 @@ foreach name, arguments : {
     'upgrade_0.2.0_partitions': ['upgrade', '0.2.0', '--partitions', '4'],
     'upgrade_0.2.0_can_stop': ['with', '0.2.0', files('../cluster/mishaps_test.py'), skein_exe, 'upgrade'],
     'upgrade_0.2.0_data_node': ['with', '0.2.0', files('../cluster/data_node_test.py'), skein_exe, 'upgrade'],
+    'upgrade_0.2.0_and_back': ['with', '0.2.0', files('../cluster/shard_log_test.py'), skein_exe, 'downgrade'],
     'upgrade_0.2.0_editions': ['with', '0.2.0', files('../redis_editions.py'), skein_exe],
     'upgrade_0.2.0_editions_partitions': ['with', '0.2.0', files('../redis_editions.py'), skein_exe, '--partitions', '4'],
     'upgrade_0.1.0_then_partition': ['with', '0.1.0', files('../cluster/operator_test.py'), skein_exe, 'release'],

@@ -131,6 +131,8 @@ open_replica(struct cell *cell, const struct partition *partition, bool is_found
     options.cluster_name = name;
     options.data_dir = cell->dir;
     options.join = !(is_founder && partition->recovering);
+    /* A replica that has once joined believes that others have its data. The map knows better. */
+    options.refuse_damaged |= !partition_has_other_voters(partition, cell->shard->node);
     options.no_metrics = true;
     options.is_partition = true;
     options.group_count = 1;

@@ -275,7 +275,8 @@ cell_dir_quarantine(struct cell *cell, char why[512])
     const struct partition *partition = cell_partition(cell, cell->shard->map);
     const char *fix =
         partition && !partition_has_other_voters(partition, cell->shard->node)
-            ? "no other node has it; move the directory away and recover it"
+            ? "no other node has it; put missing files back, or give up its keys: move the "
+              "directory away and recover it"
         : host->options.replica.refuse_damaged ? "move the directory away to get a new copy"
         : skein_file_stat(aside, &stat) == 0
             ? "it was corrupt before; check the disk, and remove the copy named *.damaged"

@@ -60,7 +60,7 @@ open_log(struct partition_shard *shard, const struct opening *opening, uint32_t 
     if (rc == -SKEIN_ECORRUPT && !options.may_quarantine)
         snprintf(why + strlen(why), sizeof why - strlen(why),
                  "; nothing was changed; put missing files back, or move " WAL_SHARED_PREFIX
-                 "%u away: other nodes then replace the replicas that they have too",
+                 "%u away: its replicas that no other node has are then lost",
                  number);
     for (size_t i = 0; rc == 0 && i < opening->dirs.count; i++) {
         const struct cell_dir *dir = &opening->dirs.list[i];

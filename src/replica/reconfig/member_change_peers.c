@@ -306,7 +306,12 @@ members_tick(struct host *host, uint64_t now_ns)
     bool replaced = is_replaced(replica, now_ns);
     if ((!forgotten && !removed && !replaced) || is_needed(host, now_ns))
         return;
-    if (replaced)
+    if (replaced && host->options.is_partition)
+        host_fail(host, -SKEIN_EREMOVED,
+                  "a newer replica on node %u has taken the place of %.200s: stop the node, move "
+                  "that directory away and start it again",
+                  host->options.node, host->data_dir);
+    else if (replaced)
         host_fail(host, -SKEIN_EREMOVED,
                   "node %u goes on with another disk, which took the place of this one: do not "
                   "start it with %.200s again; to have one more node, give it a number and an "

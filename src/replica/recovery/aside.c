@@ -45,10 +45,12 @@ has_other_voters(const struct host *host)
 }
 
 static int
-refuse(char why[512], const char *reason, const char *remedy)
+refuse(const struct host *host, char why[512], const char *reason, const char *remedy)
 {
     size_t used = strlen(why);
-    snprintf(why + used, 512 - used, " (not set aside: %s); %s", reason, remedy);
+    /* The remedies are for a whole data directory. A partition's host has its own. */
+    if (!host->options.is_partition)
+        snprintf(why + used, 512 - used, " (not set aside: %s); %s", reason, remedy);
     return -SKEIN_EREFUSED;
 }
 
@@ -98,11 +100,11 @@ aside_take(struct host *host, char why[512])
     struct skein_names names = {0};
     bool done_before = false;
     if (host->identity.node == 0 || host->identity.state == GENESIS_UNBORN)
-        return refuse(why, "its members are not known", REMEDY_EITHER);
+        return refuse(host, why, "its members are not known", REMEDY_EITHER);
     if (!has_other_voters(host))
-        return refuse(why, "no other voter is known to have the data", REMEDY_EITHER);
+        return refuse(host, why, "no other voter is known to have the data", REMEDY_EITHER);
     if (host->options.refuse_damaged)
-        return refuse(why, "--refuse-damaged", REMEDY_ANEW);
+        return refuse(host, why, "--refuse-damaged", REMEDY_ANEW);
     int rc = skein_file_list(host->data_dir, &names);
     if (rc < 0)
         return rc;
@@ -110,7 +112,7 @@ aside_take(struct host *host, char why[512])
         done_before |= host->identity.rejoined && is_aside(names.names[i]);
     if (done_before) {
         skein_names_deinit(&names);
-        return refuse(why, "it was done before",
+        return refuse(host, why, "it was done before",
                       "look at the disk, and remove the *" SUFFIX " of that time");
     }
     obs_log(OBS_ERROR, "replica", "the damaged directory is set aside; this node joins anew",
