@@ -55,6 +55,9 @@ struct wal_damage {
     const char *why; /* a line for a person: file, offset, what is wrong */
 };
 
+/* A shared log (wal_shared.h) has a label on its metrics. */
+enum wal_metrics { WAL_METRICS_PLAIN, WAL_METRICS_SHARED, WAL_METRICS_NONE };
+
 struct wal_options {
     const char *dir; /* exists or is created */
     struct wal_identity identity;
@@ -71,7 +74,7 @@ struct wal_options {
      * goes. On the scrubber's fiber; must not suspend. */
     void (*on_rot)(void *owner, uint32_t group);
     uint64_t queue_bytes_max; /* 256 MiB queued and not durable: wal_submit refuses beyond */
-    enum { WAL_METRICS_PLAIN, WAL_METRICS_SHARED /* with a label */, WAL_METRICS_NONE } metrics;
+    enum wal_metrics metrics;
 };
 
 /* Groups have the ids 0 to WAL_GROUPS_MAX - 1. A log with small segments has room for fewer: what
