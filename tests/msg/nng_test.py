@@ -78,6 +78,12 @@ def both_send(case, transport, listens, mode, flag):
     nng_words = [flag, "--data", "from nng", *(REPEAT if mode == "bus" else [])]
     skein, nng = link(case, transport, listens, [mode, "--data", "from skein", *WAIT], nng_words)
     got = skein.finish()
+    if mode == "bus" and not got:
+        # nngcat 1.5 exits if a message arrives just as its interval ends.
+        nng.finish(1)
+        assert "Cannot set recv timeout" in nng.errors, nng.errors
+        both_send(case, transport, listens, mode, flag)
+        return
     assert set(got) == {"from nng"} and (mode == "bus" or len(got) == 1), got
     assert nng.line() == '"from skein"'
 
