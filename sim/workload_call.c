@@ -67,6 +67,7 @@ check_error(struct workload_call *call, const struct kv_reply *reply)
         "UNKNOWN",
         "EXECABORT",
         "NOAUTH",
+        "ERR the memory of this node",
         "NOPERM",
         "ERR the command was not applied",
         "ERR the script was stopped and has written nothing: it used too much memory"};
