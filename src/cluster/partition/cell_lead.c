@@ -2,6 +2,7 @@
 /* The leader of a partition makes it match the map: generation, members, data and leadership. */
 #include "cluster/partition/internal.h"
 #include "cluster/partition/plan.h"
+#include "obs/log.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
 #include "replica/membership/member_change.h"
@@ -199,15 +200,24 @@ move(struct cell *cell, struct partition *partition)
 }
 
 /* Clients are refused until the generation is the map's, so none sees a partition that a recovery
- * has left incomplete. */
+ * has left incomplete. A recovery never waits for locks, because the other participants of their
+ * transaction may be lost too, and be recovered only after this one. */
 static bool
 raise_generation(struct cell *cell, const struct partition *partition)
 {
     const struct partition_options *options = &cell->shard->host->options;
-    if (partition->recovering && options->hooks->replenish &&
-        options->hooks->replenish(options->owner, cell->replica, skein_deadline_in(STEP_NS)) < 0)
-        return false;
-    return fence_raise(cell->replica, partition->generation, skein_deadline_in(STEP_NS)) == 0;
+    struct replica *replica = cell->replica;
+    if (!partition->recovering)
+        return fence_raise(replica, partition->generation, skein_deadline_in(STEP_NS)) == 0;
+    if (options->hooks->replenish &&
+        options->hooks->replenish(options->owner, replica, skein_deadline_in(STEP_NS)) < 0) {
+        if (!fence_meets_locks(replica))
+            return false;
+        obs_log(OBS_WARN, "partition", "recovered with the functions that its replica had",
+                "node=%u partition=%u fix=\"load the libraries again if one is missing\"",
+                cell->shard->node, cell->id);
+    }
+    return fence_raise_past_locks(replica, partition->generation, skein_deadline_in(STEP_NS)) == 0;
 }
 
 bool

@@ -33,6 +33,23 @@ fence_raise(struct replica *replica, uint32_t generation, uint64_t deadline_ns)
     return control_change(replica, CONTROL_FENCE, &body, deadline_ns);
 }
 
+bool
+fence_meets_locks(const struct replica *replica)
+{
+    return !replica->load && replica->sessions->locks.held_count > 0;
+}
+
+/* Only members that have transactions can read the longer form, and only they can have locks. */
+int
+fence_raise_past_locks(struct replica *replica, uint32_t generation, uint64_t deadline_ns)
+{
+    struct wire_writer body = {0};
+    wire_put_u32(&body, generation);
+    if (fence_meets_locks(replica))
+        wire_put_u8(&body, 1);
+    return control_change(replica, CONTROL_FENCE, &body, deadline_ns);
+}
+
 int
 fence_store_map(struct replica *replica, uint32_t epoch, struct bytes map, uint64_t deadline_ns)
 {
@@ -49,6 +66,8 @@ fence_take(struct replica *replica, uint64_t kind, struct bytes body)
 {
     struct store_table *table = replica->sessions->table;
     const char *key = kind == CONTROL_MAP ? FENCE_MAP_KEY : FENCE_GENERATION_KEY;
+    if (kind == CONTROL_FENCE && body.count == FENCE_NUMBER_BYTES + 1)
+        body.count--; /* of fence_raise_past_locks */
     if (!fence_owns(bytes_borrow(key, FENCE_KEY_BYTES), body))
         return -SKEIN_EINVALID;
     uint32_t stored = fence_record_get(table, key, NULL),

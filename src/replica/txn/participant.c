@@ -71,14 +71,15 @@ txn_blocks_query(struct replica *replica, struct bytes query)
     return txn_read_blocker(replica, query) != 0;
 }
 
-/* A fence that raises the generation waits for all locks, so that no split divides them. */
+/* A fence that raises the generation waits for all locks, so that no split divides them. That of
+ * a recovery has another byte, and does not. */
 static uint64_t
 control_blocker(struct replica *replica, struct bytes command)
 {
     struct bytes body = body_of(command), tagged;
     if (control_untag(command, NULL, &tagged))
         return machine_blocker(replica, tagged, true);
-    if (wire_load(command.data + 8, 8) != CONTROL_FENCE || body.count < 4 ||
+    if (wire_load(command.data + 8, 8) != CONTROL_FENCE || body.count != 4 ||
         wire_load(body.data, 4) <= fence_offline_generation(replica))
         return 0;
     if (mutation_on(MUTATION_SPLIT_DROPS_LOCKS))
