@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "cluster/partition/map.h"
 #include "replica/white_box.h"
 #include "sim/cluster.h"
 
@@ -22,12 +23,28 @@ lost_count_max(const struct sim_plan *plan)
     return count;
 }
 
+/* As after a recovery, until the planner has added replicas one by one. */
+static bool
+has_thin_partition(const struct sim_cluster *cluster)
+{
+    const struct partition_map *map = sim_newest_map(cluster);
+    for (uint32_t i = 0; map && i < map->count; i++) {
+        const struct partition *partition = &map->partitions[i];
+        uint32_t count = 0;
+        for (uint32_t h = 0; h < partition->holder_count; h++)
+            count += partition->holders[h].role != PARTITION_LEARNER;
+        if (count > 0 && count < cluster->plan.replica_count)
+            return true;
+    }
+    return false;
+}
+
 bool
 sim_faults_may_lose(const struct sim_node *node)
 {
     const struct sim_cluster *cluster = node->cluster;
     return cluster->faults_on && !node->damaged && !node->replaced && !node->spare &&
-           !sim_operator_is_busy(cluster) &&
+           !sim_operator_is_busy(cluster) && !has_thin_partition(cluster) &&
            sim_faults_lost_count(cluster) < lost_count_max(&cluster->plan);
 }
 

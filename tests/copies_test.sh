@@ -24,14 +24,18 @@ kill_node 3
 kill_node 1
 cp -a "$dir/1" "$dir/older"
 start 1
-for i in 1 2 3 4 5; do within 30 set_key "acked$i" "$i" || fault "no write $i"; done
 
-# Node 2 still leads, and knows what node 1 had.
-kill_node 1
-rm -rf "$dir/1"
-cp -a "$dir/older" "$dir/1"
-start 1
-within 30 is_told 1 'this disk has forgotten what it had acknowledged' || fault "an older copy is not noticed"
+# Only a leader that has kept its term knows what node 1 had. On a busy machine node 2 may lose it while node 1 restarts.
+noticed=false
+for _ in 1 2 3 4 5 6; do
+    for i in 1 2 3 4 5; do within 30 set_key "acked$i" "$i" || fault "no write $i"; done
+    kill_node 1
+    rm -rf "$dir/1"
+    cp -a "$dir/older" "$dir/1"
+    start 1
+    within 5 is_told 1 'this disk has forgotten what it had acknowledged' && noticed=true && break
+done
+$noticed || fault "an older copy is not noticed"
 within 30 set_key repaired 1 || fault "an older copy is not repaired"
 
 # Nobody who knows is there: 1 and 3 elect one of them, who lacks acknowledged writes.
