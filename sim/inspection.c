@@ -23,11 +23,14 @@ draw_member(struct sim_cluster *cluster)
 {
     const struct sim_node *chosen = NULL;
     uint64_t count = 0;
+    /* A member that was removed while it was away still finds itself in its own list. */
+    const struct sim_node *leader = sim_leader_of(cluster, 0);
     for (const struct sim_node *node = cluster->nodes;
          node < cluster->nodes + cluster->plan.node_count; node++) {
         const struct replica *root = sim_node_group(node, 0);
         if (root && root->phase == REPLICA_RUNNING && !sim_node_is_witness(node) &&
-            roster_find(members_roster(root), node->host->number) &&
+            roster_find(members_roster(leader ? sim_node_group(leader, 0) : root),
+                        node->host->number) &&
             sim_draw(&cluster->world, 0, count++) == 0)
             chosen = node;
     }
