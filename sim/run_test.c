@@ -588,6 +588,20 @@ emptied_founders_rejoin_a_recovered_root(void **state)
     }
 }
 
+/* Node 1 is removed while it is away, and keeps running. It answered a subscriber's PING for ever,
+ * and never sent another message. */
+static void
+a_removed_member_closes_its_subscribers(void **state)
+{
+    struct sim_run_options options = {.seed = 520, .seconds = 12, .everything = true};
+    struct sim_run_result result;
+    char why[SIM_SETTINGS_WHY_BYTES];
+    assert_int_equal(sim_settings_list(&options.settings, "partitions=on,leaks=on,api=on", why), 0);
+    sim_run(&options, &result);
+    if (result.verdict != SIM_PASSED)
+        fail_msg("%s", result.reason);
+}
+
 /* Once partitioned, the root is idle. Asleep, it took an emptied member's old disk for alive, and
  * never admitted the new one. */
 static void
@@ -631,6 +645,7 @@ main(void)
         cmocka_unit_test(a_witness_speaks_only_of_its_own_attempt),
         cmocka_unit_test(emptied_founders_rejoin_a_recovered_root),
         cmocka_unit_test(a_sleeping_root_admits_an_emptied_member),
+        cmocka_unit_test(a_removed_member_closes_its_subscribers),
         cmocka_unit_test(known_bugs_are_seen),
         cmocka_unit_test(a_crowd_of_clients),
         cmocka_unit_test(a_healed_cluster_passes_its_inspection),

@@ -117,6 +117,8 @@ struct partition_host *partition_shard_host(const struct partition_shard *shard)
 /* partition_shard_map - NULL before there is one. Take a reference to keep it across a suspension.
  */
 struct partition_map *partition_shard_map(struct partition_shard *shard);
+/* partition_is_removed - a node with a newer map has refused this one, which it does not list. */
+bool partition_is_removed(const struct partition_shard *shard);
 /* partition_await_map - wait a short while for a map whose epoch is above @epoch, as after
  * -SKEIN_EMOVED. **Returns** 0, whether one came or not; -SKEIN_ENOLEADER at @deadline_ns;
  * -SKEIN_ECANCELED. */

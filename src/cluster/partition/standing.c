@@ -61,6 +61,12 @@ standing_on_refusal(struct partition_shard *shard, uint32_t epoch)
     skein_wake_all(&standing->refused);
 }
 
+bool
+partition_is_removed(const struct partition_shard *shard)
+{
+    return atomic_load(&shard->host->standing.state) == PARTITION_REMOVED;
+}
+
 /* ---- other clusters, and other processes as this node ---- */
 
 static bool

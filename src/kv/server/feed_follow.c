@@ -111,6 +111,9 @@ adopt_map(struct kv_face *face)
         struct kv_stream *stream = add_stream(face, id, slot);
         if (!parent)
             continue;
+        /* The child begins at the fence, and what its keys caused before that was never read. */
+        if (parent->position.generation == UNKNOWN)
+            lose(face);
         stream->parent = parent;
         stream->generation = stream->birth = ++parent->generation;
         stream->position = (struct kv_feed_position){stream->birth, 0};
@@ -321,6 +324,9 @@ poll_main(void *arg)
         enum outcome outcome = awaits_parent(stream) ? HELD : poll_at(stream, 0, false);
         if (outcome == GAP && !search_replicas(stream))
             outcome = poll_at(stream, 0, true);
+        /* A removed member keeps running, but no replica will answer it again. */
+        if (outcome > BEHIND && partition_is_removed(stream->face->partitions))
+            kv_pubsub_report_gap(stream->face);
         if (outcome > BEHIND)
             (void)!skein_sleep(skein_deadline_in(outcome == OLDER ? OLDER_RETRY_NS : RETRY_NS));
     }
