@@ -414,6 +414,17 @@ make_round(struct kv_face *face)
     return outcome == CURRENT && count == face->follower.stream_count;
 }
 
+/* It may never be admitted, and its subscribers should go to a node that is. */
+static bool
+awaits_admission(const struct kv_face *face)
+{
+    struct replica_status status;
+    if (face->layout->epoch || !face->options.replica)
+        return false;
+    replica_status(face->options.replica, &status);
+    return status.phase == REPLICA_JOINING;
+}
+
 static void
 follower_main(void *arg)
 {
@@ -435,6 +446,8 @@ follower_main(void *arg)
         rc = follower->wanted_count > follower->ended_count
                  ? 0
                  : skein_wait(&follower->wanted, skein_deadline_in(pause_ns));
+        if (rc == -SKEIN_ETIMEDOUT && face->pubsub.client_count && awaits_admission(face))
+            kv_pubsub_report_gap(face);
         /* This suspends, so the loop looks again whether a client has come. */
         if (rc < 0 && !interest_of(face))
             stop_polls(follower);
@@ -525,8 +538,8 @@ kv_follower_join(struct kv_face *face)
 {
     uint64_t until_ns = skein_deadline_in(face->options.command_timeout_ns);
     face->follower.joining_count++;
-    if (!face->layout->epoch)
-        (void)!kv_face_catch_up(face, ROUND_NS);
+    if (!face->layout->epoch && kv_face_catch_up(face, ROUND_NS) < 0)
+        (void)kv_follower_start(face); /* it watches whether this node is a member */
     if (face->layout->epoch)
         kv_follower_catch_up(face);
     /* A position that came only later would close the subscriber. */
