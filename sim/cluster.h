@@ -275,8 +275,9 @@ struct sim_cluster {
     struct prng upgrade_random;
     uint32_t born; /* nodes that have been members, a bit each */
     uint64_t upgrades;
-    uint64_t cas_count;                    /* commands of the newer build that were answered */
-    uint64_t slept;                        /* groups that were seen asleep, at each look */
+    uint64_t cas_count; /* commands of the newer build that were answered */
+    uint64_t slept;     /* groups that were seen asleep, at each look */
+    uint64_t outage_ns; /* the sum of the times without a write that exceed a second */
     uint64_t written_ns, write_gap_ns_max; /* oracle_progress.c; 0: nothing written yet */
     uint64_t write_ns_max;       /* that an acknowledged write took, while faults may happen */
     uint64_t led_load, led_most; /* at each look: of all groups, and of the busiest node's */

@@ -19,6 +19,9 @@ sim_oracle_written(struct sim_cluster *cluster, uint64_t begun_ns)
 {
     uint64_t now_ns = cluster->world.now_ns, before_ns = cluster->written_ns;
     cluster->written_ns = now_ns;
+    if (now_ns - (before_ns ? before_ns : SIM_TIME_START) > SIM_SECOND &&
+        !cluster->workload_stopping)
+        cluster->outage_ns += now_ns - (before_ns ? before_ns : SIM_TIME_START);
     if (before_ns && !cluster->workload_stopping && now_ns - before_ns > cluster->write_gap_ns_max)
         cluster->write_gap_ns_max = now_ns - before_ns;
     if (cluster->faults_on && begun_ns > SIM_TIME_START + FORMED_NS &&

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "kv/command/edition.h"
+#include "replica/inspect.h"
 #include "replica/txn/participant.h"
 #include "replica/white_box.h"
 #include "sim/commands/commands.h"
@@ -82,7 +83,9 @@ sim_transactions_are_over(struct sim_cluster *cluster, bool reports)
         for (uint32_t i = 0; i < count; i++) {
             struct txn_status status;
             txn_status(replicas[i].replica, &status);
-            if (!status.lock_count && !status.record_count && !status.parked_count)
+            /* A member that was removed while it was away keeps its last state, and no leader. */
+            if ((!status.lock_count && !status.record_count && !status.parked_count) ||
+                !replica_leader(replicas[i].replica))
                 continue;
             if (reports)
                 sim_violation(cluster, SIM_LIVENESS,

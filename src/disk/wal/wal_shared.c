@@ -253,7 +253,7 @@ static int export(struct wal_shared *shared, const char *dir, const struct wal_r
 int
 wal_shared_export(struct wal_shared *shared, const char *dir, char out_why[512])
 {
-    struct wal_reference reference;
+    struct wal_reference reference = {0};
     skein_shield(true);
     int rc = read_reference(dir, &reference, out_why);
     if (rc == 0)
@@ -267,7 +267,7 @@ wal_shared_export(struct wal_shared *shared, const char *dir, char out_why[512])
 int
 wal_shared_keep(struct wal_shared *shared, const char *dir, bool stays, char out_why[512])
 {
-    struct wal_reference reference;
+    struct wal_reference reference = {0};
     int rc = shared->count ? read_reference(dir, &reference, out_why) : -ENOENT;
     if (rc < 0 || !has(shared, &reference))
         return rc == -ENOENT || rc == -SKEIN_ECORRUPT ? 0 : rc;
@@ -395,7 +395,7 @@ int
 wal_shared_join(struct wal_shared *shared, const struct wal_options *own, struct wal **out_wal,
                 uint32_t *out_group, struct wal_recovery *out_recovery, char out_why[512])
 {
-    struct wal_reference reference;
+    struct wal_reference reference = {0};
     skein_shield(true);
     int rc = find_or_import(shared, own, &reference, out_why);
     if (rc == 0)
