@@ -489,6 +489,12 @@ partition_shard_map(struct partition_shard *shard)
     return the_fake->map;
 }
 
+bool
+partition_is_removed(const struct partition_shard *shard)
+{
+    return false;
+}
+
 uint32_t
 partition_leader(struct partition_shard *shard, const struct partition *partition)
 {
