@@ -137,6 +137,7 @@ struct kv_face_edition {
     bool is_followed, has_older_leader;
     bool lacks_txn;            /* a partition has been seen without transactions */
     uint64_t awaited_until_ns; /* kv_face_transacts; 0: it has not waited yet */
+    bool is_root_raised;       /* when that wait began */
 };
 
 /* Takes the pushes of lent subscribers to one other shard (conn_lend_push.c). */

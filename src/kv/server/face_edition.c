@@ -47,14 +47,25 @@ lacks_txn(struct kv_face *face)
     return face->edition.lacks_txn && kv_face_edition(face) < KV_EDITION_TXN;
 }
 
+/* The wait may have run out while the root still missed a member. The partitions can raise their
+ * editions only from then on too, so it begins once more when the root has raised its own. */
+static void
+begin_wait(struct kv_face *face)
+{
+    const struct replica *root = face->options.replica;
+    bool is_raised = root && replica_edition(root).machine >= KV_EDITION_TXN;
+    if (face->edition.awaited_until_ns == 0 || is_raised != face->edition.is_root_raised)
+        face->edition.awaited_until_ns = skein_deadline_in(RAISED_NS);
+    face->edition.is_root_raised = is_raised;
+}
+
 /* In doubt it says yes: a partition refuses a transaction that it cannot read, but nothing would
  * stop a command from running in pieces while other nodes promise that none does. */
 bool
 kv_face_transacts(struct kv_face *face)
 {
     while (kv_face_edition(face) < KV_EDITION_TXN && lacks_txn(face)) {
-        if (face->edition.awaited_until_ns == 0)
-            face->edition.awaited_until_ns = skein_deadline_in(RAISED_NS);
+        begin_wait(face);
         if (face->home || !kv_face_edition_comes(face, KV_EDITION_TXN) ||
             skein_now_ns() >= face->edition.awaited_until_ns ||
             skein_sleep(skein_deadline_in(PAUSE_NS_MIN)) < 0)
