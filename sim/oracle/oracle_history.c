@@ -19,8 +19,12 @@ sim_oracle_history(struct sim_cluster *cluster, FILE *report)
     size_t checked = skein_linear_checked_count(cluster->history);
     /* Without a majority, as faults may have it for long, there is nothing to check. */
     uint64_t whole_ns = cluster->plan.safety_ns + cluster->plan.liveness_ns;
-    /* The calm phase ends after a few operations, so an outage costs more than its time. */
-    uint64_t lost_ns = 2 * cluster->outage_ns;
+    /* The calm phase ends after a few operations, so an outage costs more than its time. Faults
+     * excuse no more than they lasted, or a run that hardly writes would excuse itself. */
+    uint64_t faulty_ns = cluster->plan.safety_ns;
+    uint64_t lost_ns = 2 * (cluster->outage_ns < faulty_ns ? cluster->outage_ns : faulty_ns);
+    if (lost_ns < cluster->write_gap_ns_max)
+        lost_ns = cluster->write_gap_ns_max;
     uint64_t seconds = (lost_ns < whole_ns ? whole_ns - lost_ns : 0) / SIM_SECOND;
     uint64_t least = SIM_CHECKED_PER_SECOND * seconds;
     /* Each partition has outages of its own, so only the calm phase counts then. */
