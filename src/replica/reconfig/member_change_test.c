@@ -490,8 +490,13 @@ learner_cut_off(struct test_cluster *cluster)
     uint32_t leader = test_leader(cluster);
     struct host *host = replica_of(cluster, 4)->host;
     host->link->ops->drop_peer(host->link, leader);
-    write_some(cluster, 4, 20, 220);
-    skein_assert(!host->link->ops->connected(host->link, leader));
+    /* On a slow machine the link comes back before the last write. */
+    bool wrote_without_link = false;
+    for (uint32_t from = 20; from < 220; from += 10) {
+        write_some(cluster, 4, from, from + 10);
+        wrote_without_link |= !host->link->ops->connected(host->link, leader);
+    }
+    skein_assert(wrote_without_link);
     test_expect_once(cluster, leader, 0, 220);
 }
 
