@@ -156,7 +156,10 @@ answer_hello(struct link_tcp_conn *conn, struct bytes payload)
     out = link_tcp_find(tcp, node, conn->channel);
     if (!out || (conn->channel != LINK_PLAIN && !skein_public_key_equal(&out->peer.key, &listed)))
         return -SKEIN_ECLOSED;
-    /* A dialler that connects again has given its older connection up. */
+    /* A dialler that connects again has given its older connection up. It may also have restarted
+     * after a power loss, and then no connection breaks until something is sent. */
+    if (out->accepted && link_tcp_carrier(out) == out->accepted)
+        tcp->handler->on_lost(tcp->handler->owner, node);
     link_tcp_cancel_inbound(out, conn);
     link_tcp_conn_up(conn, out, false);
     if (conn->channel > LINK_CONTROL)

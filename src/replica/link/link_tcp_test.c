@@ -310,6 +310,25 @@ finds_its_peer_again(struct fixture *f)
     bytes_unref(&message);
 }
 
+/* After a power loss a peer dials again, and its first connection has not been closed. */
+static void
+replaced_carrier_is_lost(struct fixture *f)
+{
+    int handles[2];
+    skein_assert(start(f, 2) == 0);
+    for (uint64_t i = 0; i < 2; i++) {
+        handles[i] = dial(f, 2);
+        send_hello(handles[i], "test", 1, 2);
+        skein_assert(verdict(handles[i]) == LINK_WELCOME);
+        send_frame(handles[i], "x", 1);
+        WAIT(f->ends[1].messages == i + 1);
+        skein_assert(f->ends[1].lost == i);
+    }
+    expect_end(handles[0]);
+    skein_assert(f->ends[1].lost == 1);
+    skein_close(handles[1]);
+}
+
 /* Whoever answers nothing any more, as without power, is given up, on both connections. */
 static void
 notices_silence(struct fixture *f)
@@ -587,6 +606,7 @@ CASE(versions_of_a_connection)
 CASE(rolling_upgrade)
 CASE(port_in_use)
 CASE(finds_its_peer_again)
+CASE(replaced_carrier_is_lost)
 CASE(notices_silence)
 CASE(full_queue)
 CASE(goes_past_long_ones)
@@ -605,6 +625,7 @@ main(void)
         cmocka_unit_test(test_rolling_upgrade),
         cmocka_unit_test(test_port_in_use),
         cmocka_unit_test(test_finds_its_peer_again),
+        cmocka_unit_test(test_replaced_carrier_is_lost),
         cmocka_unit_test(test_notices_silence),
         cmocka_unit_test(test_full_queue),
         cmocka_unit_test(test_goes_past_long_ones),
