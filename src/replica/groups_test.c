@@ -236,6 +236,40 @@ asleep(struct test_cluster *cluster)
     test_wait(cluster, all_asleep, 0);
 }
 
+static void
+ignore_loss(void *owner, uint32_t node)
+{
+}
+
+static bool
+is_in_all(struct test_cluster *cluster, uint64_t node)
+{
+    for (uint32_t group = 0; group < GROUPS; group++)
+        if (replica_group(cluster->nodes[node - 1].replica, group)->phase != REPLICA_RUNNING)
+            return false;
+    return true;
+}
+
+/* The node is back with an empty disk before it is missed, and no broken connection is noticed. */
+static void
+asleep_under_a_lost_disk(struct test_cluster *cluster)
+{
+    cluster->group_count = GROUPS;
+    cluster->quiesce_ticks = 5;
+    test_start_all(cluster);
+    write_ids(cluster, 0, 12, 0);
+    test_wait(cluster, all_asleep, 0);
+    uint32_t lost =
+        replica_raft_node(raft_leader(replica_group(cluster->nodes[0].replica, 3)->raft));
+    for (uint32_t i = 0; i < cluster->count; i++)
+        cluster->nodes[i].replica->host->handler.on_lost = ignore_loss;
+    test_cut(cluster, lost);
+    test_empty(cluster, lost);
+    test_start_all(cluster);
+    test_wait(cluster, is_in_all, lost);
+    expect_ids(cluster, lost, 12);
+}
+
 #define LARGE_BYTES 100000u
 
 struct large {
@@ -340,13 +374,20 @@ test_asleep(void **state)
     test_run(3, asleep);
 }
 
+static void
+test_asleep_under_a_lost_disk(void **state)
+{
+    (void)state;
+    test_run(3, asleep_under_a_lost_disk);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_one_node),    cmocka_unit_test(test_waves),
         cmocka_unit_test(test_three_nodes), cmocka_unit_test(test_sent_together),
-        cmocka_unit_test(test_asleep),
+        cmocka_unit_test(test_asleep),      cmocka_unit_test(test_asleep_under_a_lost_disk),
     };
     test_prepare();
     return cmocka_run_group_tests(tests, NULL, NULL);

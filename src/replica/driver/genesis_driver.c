@@ -140,6 +140,10 @@ static void
 let_in(struct replica *replica, uint64_t applicant)
 {
     struct host *host = replica->host;
+    /* A group may sleep under the old disk, and takes the new one's beats for its leader's. */
+    uint64_t leader = replica->raft ? raft_leader(replica->raft) : RAFT_NONE;
+    if (leader != applicant && replica_raft_node(leader) == replica_raft_node(applicant))
+        replica_wake(replica);
     if (!replica->raft || !replica_is_leader(replica) ||
         raft_config_find(&replica->config, applicant) >= 0 ||
         !edition_admits(replica, replica_raft_node(applicant)) ||
@@ -199,7 +203,7 @@ membership_on_message(struct host *host, uint32_t from, struct bytes data)
     if (outcome.reply)
         tell(host, from, false);
     if (message.state != GENESIS_UNBORN)
-        hint_answer(host, from);
+        hint_answer(host, from, message.join);
     if (outcome.applicant)
         lost_quorum_note(host, outcome.applicant);
     for (uint32_t i = 0; outcome.applicant && i < host->group_count; i++)

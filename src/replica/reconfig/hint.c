@@ -19,20 +19,32 @@ leader_of(const struct replica *replica)
     return replica->raft ? replica_raft_node(raft_leader(replica->raft)) : 0;
 }
 
-void
-hint_answer(struct host *host, uint32_t to)
+static void
+send_roster(struct host *host, uint32_t to, bool with_index)
 {
     struct wire_writer out = {0};
     const struct replica *first = host->groups[0];
-    if (roster_is_plain(members_roster(first)))
-        envelope_put_roster(&out, host->identity.map.cluster, members_roster(first));
-    else if (first->roster.count)
+    if (with_index)
         envelope_put_roster_at(&out, host->identity.map.cluster, first->applied_index,
                                &first->roster);
     else
-        return; /* the members have never changed */
+        envelope_put_roster(&out, host->identity.map.cluster, members_roster(first));
     (void)!outbox_send_writer(host, to, &out);
     wire_writer_deinit(&out);
+}
+
+void
+hint_answer(struct host *host, uint32_t to, bool applies)
+{
+    const struct replica *first = host->groups[0];
+    bool is_plain = roster_is_plain(members_roster(first));
+    bool may_be_removed =
+        !applies && !host->options.is_partition && !roster_find(&first->roster, to);
+    if (is_plain)
+        send_roster(host, to, false);
+    /* The roster is empty until the members change for the first time. */
+    if (first->roster.count && (!is_plain || may_be_removed))
+        send_roster(host, to, true);
 }
 
 void

@@ -21,8 +21,9 @@
 
 struct host;
 
-/* hint_answer - node @to has said that it is here: tell it who else is. */
-void hint_answer(struct host *host, uint32_t to);
+/* hint_answer - node @to has said that it is here: tell it who else is. Unless it @applies for
+ * admission, a node that the roster lacks also gets the index, which may prove its removal. */
+void hint_answer(struct host *host, uint32_t to, bool applies);
 /* hint_offer - while there is no leader, talk to the nodes of @roster too. */
 void hint_offer(struct host *host, struct roster roster);
 /* hint_on_message - an ENVELOPE_ROSTER. */

@@ -234,6 +234,19 @@ has_dropped(const struct host *host, const struct peer *peer, uint64_t since_ns)
 }
 
 /*
+ * A peer's roster lacks this node at a later index than any that is committed here. A leader that
+ * waits to add this node's number again sends that (hint.h), where it would otherwise refuse it.
+ */
+static bool
+is_unlisted(const struct host *host)
+{
+    const struct replica *first = host->groups[0];
+    return !host->options.is_partition && first->phase == REPLICA_RUNNING &&
+           host->keys.newer_index > raft_figures(first->raft).commit &&
+           !roster_find(&host->keys.newer, host->options.node);
+}
+
+/*
  * It missed its removal, and nobody is there who could tell it through the log. Not at once after a
  * start: it may have been let in just before.
  */
@@ -246,6 +259,9 @@ is_forgotten(const struct replica *replica, uint64_t now_ns)
         now_ns - leader_heard_ns(replica) < lonely_ns ||
         now_ns - replica->host->started_ns < lonely_ns)
         return false;
+    /* Only a witness is dropped by the first group while it still votes in another. */
+    if (is_unlisted(replica->host) && (replica->group == 0 || !witness_is_self(replica)))
+        return true;
     for (uint32_t i = 0; i < replica->host->peer_count; i++) {
         const struct peer *peer = &replica->host->peers[i];
         if (peer->gone || members_find(replica, peer->node) < 0)
