@@ -27,6 +27,7 @@ struct command_client {
     uint64_t sequence;        /* makes tokens and messages unique */
     bool may_destroy;         /* the other workloads have ended, so their keys may go too */
     uint32_t huge_count_left; /* of collections that take long to read */
+    uint64_t kills_until_ns;  /* its last SCRIPT KILL was answered; SKEIN_NEVER: not yet */
     char api_cursor[2 * SIM_WORD_BYTES], observer_token[4 * SIM_WORD_BYTES]; /* or empty */
 };
 
@@ -44,6 +45,11 @@ client_below(struct command_client *client, uint64_t limit)
 {
     return prng_below(&client->generator.random, limit);
 }
+
+/* ---- commands.c ---- */
+
+/* clients_may_have_killed - a SCRIPT KILL of any client was in flight at or after @since_ns. */
+bool clients_may_have_killed(const struct sim_cluster *cluster, uint64_t since_ns);
 
 /* ---- exchange.c ---- */
 

@@ -173,6 +173,15 @@ sim_commands_spawn(struct sim_cluster *cluster, struct skein_scope *scope)
 }
 
 bool
+clients_may_have_killed(const struct sim_cluster *cluster, uint64_t since_ns)
+{
+    for (uint32_t i = 0; i < CLIENT_COUNT; i++)
+        if (cluster->commands->clients[i].kills_until_ns >= since_ns)
+            return true;
+    return false;
+}
+
+bool
 sim_commands_done(const struct sim_cluster *cluster)
 {
     return cluster->commands->running_count == 0;

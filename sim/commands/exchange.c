@@ -85,6 +85,18 @@ format_token(const struct command_client *client, const struct exchange *exchang
                             exchange->begun_ns);
 }
 
+static bool
+kills_scripts(const struct exchange *exchange)
+{
+    for (uint32_t i = 0; i < exchange->count; i++) {
+        const struct sim_request *request = &exchange->requests[i];
+        if ((sim_request_is(request, 0, "script") || sim_request_is(request, 0, "function")) &&
+            sim_request_is(request, 1, "kill"))
+            return true;
+    }
+    return false;
+}
+
 bool
 exchange_send(struct command_client *client, struct line *line, struct exchange *exchange)
 {
@@ -93,6 +105,8 @@ exchange_send(struct command_client *client, struct line *line, struct exchange 
     if (!line->stream)
         return false;
     exchange->begun_ns = client->cluster->world.now_ns;
+    if (kills_scripts(exchange))
+        client->kills_until_ns = SKEIN_NEVER;
     for (uint32_t i = 0; i < exchange->count; i++) {
         trace_request(client, &exchange->requests[i]);
         kv_client_encode(&out, exchange->requests[i].argv, exchange->requests[i].argc);
@@ -151,6 +165,8 @@ exchange_receive(struct command_client *client, struct line *line, struct exchan
     bool is_complete = end > 0 && at == end;
     if (is_complete)
         skein_redis_reply_deinit(&exchange->replies[--exchange->reply_count]);
+    if (is_complete && kills_scripts(exchange))
+        client->kills_until_ns = client->cluster->world.now_ns;
     /* What follows the token is dropped here, so the line would go on in the middle of a reply. */
     if (!is_complete || end < in.count)
         line_close(line);

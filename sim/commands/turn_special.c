@@ -65,13 +65,21 @@ turn_long_read(struct command_client *client)
     exchange_deinit(&exchange);
 }
 
+static bool
+was_killed(const struct command_client *client, const struct exchange *exchange)
+{
+    return strstr(exchange->replies->data, "ERR Script killed by user") &&
+           clients_may_have_killed(client->cluster, exchange->begun_ns);
+}
+
 /* Sends the one script of @exchange, which must reply "ok". */
 static void
 run_check(struct command_client *client, struct exchange *exchange, const char *what)
 {
     /* A node whose allocations fail may abort any script. */
     if (client_run(client, exchange) && !reply_is(exchange->replies, "ok") &&
-        !reply_is_trouble(exchange->replies) && !strstr(exchange->replies->data, " memory"))
+        !reply_is_trouble(exchange->replies) && !strstr(exchange->replies->data, " memory") &&
+        !was_killed(client, exchange))
         sim_violation(client->cluster, SIM_SAFETY, "%s: %s", what, exchange->replies->data);
     exchange_deinit(exchange);
 }

@@ -8,6 +8,9 @@
 #include "kv/server/txn/remote.h"
 #include "skein/shard.h"
 
+/* A script pauses every 10 ms, and SCRIPT KILL is for those that have run for 0.1 s. */
+#define SHORT_PAUSE_COUNT 9u
+
 struct gathering {
     struct kv_attempt *attempt;
     struct kv_remote *remote;
@@ -15,8 +18,8 @@ struct gathering {
     struct kv_scripting *scripting; /* NULL until the first script */
     struct keyspace_listener server;
     struct replica_command long_work; /* for its pause */
-    bool has_paused;
-    uint64_t kill_count; /* the face's, at the first pause */
+    uint32_t pause_count;
+    uint64_t kill_count; /* the face's, when the scripts became long */
     /* u32 place in the batch | list: its reply, for each script whose writes must be undone. */
     struct wire_writer undone;
     struct kv_arg *argv;
@@ -156,13 +159,13 @@ pause_script(void *owner)
 {
     struct gathering *g = owner;
     struct kv_face_txn *own = &g->attempt->conn->face->txn;
-    if (!g->has_paused) {
+    if (g->pause_count++ == SHORT_PAUSE_COUNT) {
         own->paused_count++;
         g->kill_count = own->kill_count;
     }
-    g->has_paused = true;
     skein_yield();
-    return skein_cancelled() || own->kill_count != g->kill_count;
+    return skein_cancelled() ||
+           (g->pause_count > SHORT_PAUSE_COUNT && own->kill_count != g->kill_count);
 }
 
 static void
@@ -187,7 +190,7 @@ static void
 end_scripts(struct gathering *g)
 {
     struct kv_face_txn *own = &g->attempt->conn->face->txn;
-    own->paused_count -= g->has_paused;
+    own->paused_count -= g->pause_count > SHORT_PAUSE_COUNT;
     if (g->scripting && own->spare_count < KV_TXN_SPARE_MAX) {
         own->spares[own->spare_count++] = g->scripting;
     } else if (g->scripting) {
@@ -274,7 +277,7 @@ run_batch(struct gathering *g, struct kv_batch_reader reader)
         if (!command->script || !g->scripting->undo || remote->status < 0)
             continue;
         /* No other attempt runs a script again that was stopped. */
-        bool is_stopped = g->scripting->ran_out || g->has_paused;
+        bool is_stopped = g->scripting->ran_out || g->pause_count > 0;
         struct wire_writer *list = is_stopped ? &g->attempt->stopped : &g->undone;
         wire_put_u32(list, reader.left);
         txn_put_list(list, out->data + mark, out->count - mark);
