@@ -212,24 +212,34 @@ draw_victims(struct sim_cluster *cluster)
     return 1u << first | (sim_node_is_data_node(other) || may_lose_member ? 1u << second : 0);
 }
 
+/* A removed member runs on for a moment, and then exits with the replicas that it still has. */
+static bool
+is_removed(struct sim_cluster *cluster, uint32_t number)
+{
+    const struct replica *root = sim_node_group(sim_leader_of(cluster, 0), 0);
+    return !sim_node_is_data_node(&cluster->nodes[number - 1]) &&
+           !roster_find(members_roster(root), number);
+}
+
 /* False if a write would be lost, or if it is not certain who votes. */
 static bool
 assess(struct disaster *disaster, const struct partition *partition, uint32_t victims)
 {
-    const struct sim_cluster *cluster = disaster->admin->cluster;
+    struct sim_cluster *cluster = disaster->admin->cluster;
     uint32_t voter_count = 0, victim_count = 0;
-    bool has_copy = false, is_hit = false;
+    bool has_copy = false, is_hit = false, has_removed = false;
     for (uint32_t i = 0; i < partition->holder_count; i++) {
         const struct partition_holder *holder = &partition->holders[i];
         bool is_victim = victims >> holder->node & 1, votes = holder->role == PARTITION_VOTER;
         voter_count += votes;
         victim_count += votes && is_victim;
         is_hit |= is_victim;
+        has_removed |= is_removed(cluster, holder->node);
         has_copy |= !is_victim && has_everything(&cluster->nodes[holder->node - 1], partition->id);
     }
     if (!is_hit)
         return true;
-    if (!has_copy || !sim_partition_is_whole(cluster, partition))
+    if (!has_copy || has_removed || !sim_partition_is_whole(cluster, partition))
         return false;
     if (2 * victim_count >= voter_count) {
         skein_assert(disaster->lost_count < LOST_MAX);
