@@ -443,9 +443,12 @@ snapshot_send_keeps(const struct replica *replica)
         const struct snapshot_send *send = replica->views[i].send;
         if (!send || (send->done && (!send->whole_ns || now_ns - send->whole_ns > CATCHUP_NS)))
             continue;
-        if (grown_bytes(send) <= replica->host->options.catchup_log_bytes &&
-            send->snapshot.index + 1 < from)
-            from = send->snapshot.index + 1;
+        /* What the follower has acknowledged since would otherwise stay for all of CATCHUP_NS, in
+         * every partition that has gained a replica. */
+        uint64_t has = send->snapshot.index, accepted = replica->views[i].accepted_index;
+        has = send->done && accepted > has ? accepted : has;
+        if (grown_bytes(send) <= replica->host->options.catchup_log_bytes && has + 1 < from)
+            from = has + 1;
     }
     return from;
 }

@@ -368,6 +368,14 @@ static void
 behind_from_memory(struct test_cluster *cluster)
 {
     behind(cluster, 64u << 20);
+    /* Once the follower has caught up, the log is no longer kept for it. */
+    uint32_t leader = test_leader(cluster);
+    uint64_t caught_up = test_status(cluster, leader).raft.applied;
+    uint64_t end_ns = skein_deadline_in(10 * SECOND_NS);
+    for (uint32_t id = 7000; test_status(cluster, leader).raft.first_index <= caught_up; id++) {
+        skein_assert(skein_now_ns() < end_ns);
+        test_write_ids(cluster, leader, id, id + 1);
+    }
 }
 
 static void
