@@ -587,15 +587,24 @@ add_counts(struct replica_status *to, const struct replica_status *from)
     to->raft.dropped += from->raft.dropped;
 }
 
-/* A cell has a log of its own, unlike the root's groups. */
+struct cell_counts {
+    struct replica_status *sum;
+    unsigned next_shard; /* the logs of those before it are counted */
+};
+
+/* The cells of a shard share a log, and the shards are visited in order. */
 static void
 add_cell_counts(void *arg, uint32_t id, struct replica *replica)
 {
-    struct replica_status *sum = arg, status;
+    struct cell_counts *counts = arg;
+    struct replica_status status;
     replica_status(replica, &status);
-    add_counts(sum, &status);
-    sum->log_writes += status.log_writes;
-    sum->log_write_bytes += status.log_write_bytes;
+    add_counts(counts->sum, &status);
+    if (skein_shard_index() < counts->next_shard || status.log_writes == 0)
+        return;
+    counts->next_shard = skein_shard_index() + 1;
+    counts->sum->log_writes += status.log_writes;
+    counts->sum->log_write_bytes += status.log_write_bytes;
 }
 
 /* The first group's figures, with the counts of all. */
@@ -621,7 +630,7 @@ look(struct view *view)
         else
             add_counts(&view->status, &status);
     }
-    visit_cells(view, add_cell_counts, &view->status);
+    visit_cells(view, add_cell_counts, &(struct cell_counts){&view->status});
     kv_group_stats(view->face->options.replica, view->face->group_count, &view->machine);
     kv_stats_add(&view->machine, &view->face->cell_stats);
     view->commands = mem_alloc(sizeof(*view->commands));
