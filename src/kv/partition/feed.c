@@ -5,6 +5,7 @@
  */
 #include <string.h>
 
+#include "base/copy.h"
 #include "kv/command/edition.h"
 #include "kv/partition/shards.h"
 #include "replica/inspect.h"
@@ -60,13 +61,14 @@ drop_chunk(struct kv_shard *shard, struct chunk *chunk)
 static void
 put_record(struct wire_writer *out, const struct kv_feed_record *record)
 {
-    uint8_t *head = wire_put_space(out, RECORD_HEAD_BYTES);
+    uint8_t *head =
+        wire_put_space(out, RECORD_HEAD_BYTES + record->name.count + record->text.count);
     head[0] = record->kind;
     head[1] = record->db;
     wire_store(head + 2, record->name.count, 4);
     wire_store(head + 6, record->text.count, 4);
-    wire_put_raw(out, record->name.data, record->name.count);
-    wire_put_raw(out, record->text.data, record->text.count);
+    mem_copy(head + RECORD_HEAD_BYTES, record->name.data, record->name.count);
+    mem_copy(head + RECORD_HEAD_BYTES + record->name.count, record->text.data, record->text.count);
 }
 
 static void
