@@ -29,7 +29,7 @@ core_tests_fibers = ['sync/channel', 'sched/chaos', 'fiber/each', 'fiber/fiber',
 core_future = files('sync/future.c', 'sync/future_derive.c', 'sync/future_shards.c', 'sync/promise.c')
 # Scheduling groups, the watch on a shard's thread. Backtraces have lines with libdw, functions or
 # offsets without.
-core_sched = files('sched/group.c', 'io/io_class.c', 'io/io_properties.c', 'smp/metrics_gather.c', 'process/process_backtrace.c',
+core_sched = files('sched/group.c', 'sched/group_commit.c', 'io/io_class.c', 'io/io_properties.c', 'smp/metrics_gather.c', 'process/process_backtrace.c',
   'process/limits.c', 'process/plugin.c', 'process/process_child.c', 'process/process_shutdown.c',
   'process/process_signals.c', 'sched/run_queue.c', 'sched/stall.c', 'process/symbol.c', 'sched/watch.c', 'sched/fork.c')
 # libdw is loaded at the first backtrace, so only its header is needed here.

@@ -17,7 +17,7 @@ kv_machine_sources += files('command/command_keys.c', 'machine/exec/exec_args.c'
   'machine/tree_object.c', 'machine/tree_read.c', 'machine/tree_write.c')
 # The face's side: what clients see.
 kv_face_sources = files('caller.c', 'server/local/command_local.c', 'server/conn/conn.c', 'server/conn/conn_buffer.c', 'server/conn/conn_error.c',
-  'server/conn/conn_turn.c', 'server/conn/conn_multi.c', 'server/conn/conn_session.c', 'server/conn/conn_snapshot.c', 'server/conn/conn_spread.c', 'server/conn/conn_watch.c',
+  'server/combine.c', 'server/conn/conn_turn.c', 'server/conn/conn_multi.c', 'server/conn/conn_session.c', 'server/conn/conn_snapshot.c', 'server/conn/conn_spread.c', 'server/conn/conn_watch.c',
   'group/expire.c', 'server/face.c', 'server/face_metrics.c', 'group/group_stats.c', 'server/local/local_client.c', 'server/local/local_cluster.c', 'server/local/local_command.c', 'server/local/local_config.c', 'server/local/local_info.c',
   'server/local/local_script.c', 'server/local/local_session.c', 'server/local/local_skein.c', 'daemon/daemon.c', 'directory.c', 'node.c', 'group/node_metrics.c',
   'command/route.c', 'settings.c', 'lua/script_cache.c')
@@ -80,7 +80,7 @@ if build_tests
   test('kv/tree', executable('kv_tree_test', 'machine/tree_test.c', kv_machine_fixture, dependencies: [kv, cmocka]),
     args: files('machine/tree_test_snapshot.bin'), suite: 'unit', protocol: 'exitcode', timeout: 120)
   # The face over sockets, with a fake in place of replica and machine.
-  foreach t : ['caller', 'server/client', 'server/conn/conn_multi', 'server/face', 'server/groups', 'server/local/local', 'server/split']
+  foreach t : ['caller', 'server/client', 'server/combine', 'server/conn/conn_multi', 'server/face', 'server/groups', 'server/local/local', 'server/split']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', face_fake,
       dependencies: [kv, cmocka]), suite: ['unit'] + (t == 'server/face' ? ['threads'] : []),
       protocol: 'exitcode')

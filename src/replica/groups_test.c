@@ -136,7 +136,7 @@ waves(struct test_cluster *cluster)
     test_start_all(cluster);
     write_ids(cluster, 0, GROUPS, 0);
     struct replica *replica = cluster->nodes[0].replica;
-    struct wave *wave = &replica->host->driver->wave;
+    struct group_commit *wave = &replica->host->driver->wave.commit;
     uint64_t before = wave->number;
     skein_scope_init(&scope);
     for (uint32_t i = 0; i < WRITERS; i++) {

@@ -31,7 +31,7 @@ static struct fake *the_fake;
 
 const struct kv_command kv_data_commands[] = {
     {.name = "big", .arity = 2, .kind = KV_READ, .flags = "readonly"},
-    {"del", -2, KV_WRITE, "write", 1, -1, 1, KV_SPREAD_SUM, NULL, NULL},
+    {"del", -2, KV_WRITE, "write", 1, -1, 1, KV_SPREAD_SUM, NULL, NULL, .brief = true},
     {.name = "eval", .arity = -3, .kind = KV_WRITE, .flags = "", .counts_keys = true},
     {.name = "eval_ro", .arity = -3, .kind = KV_READ, .flags = "", .counts_keys = true},
     {"flushall", -1, KV_WRITE, "write", 0, 0, 0, KV_SPREAD_OK, NULL, NULL},
@@ -50,7 +50,14 @@ const struct kv_command kv_data_commands[] = {
     {"mset", -3, KV_WRITE, "write denyoom", 1, -1, 2, KV_SPREAD_OK, NULL, NULL},
     {"msetnx", -3, KV_WRITE, "write denyoom", 1, -1, 2, KV_SPREAD_REFUSED, NULL, NULL},
     {"scan", -2, KV_READ, "readonly", 0, 0, 0, KV_SPREAD_WALK, NULL, NULL},
-    {.name = "set", .arity = -3, .kind = KV_WRITE, .flags = "write denyoom", 1, 1, 1},
+    {.name = "set",
+     .arity = -3,
+     .kind = KV_WRITE,
+     .flags = "write denyoom",
+     1,
+     1,
+     1,
+     .brief = true},
 };
 const size_t kv_data_command_count = BASE_COUNT_OF(kv_data_commands);
 

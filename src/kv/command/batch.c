@@ -102,14 +102,20 @@ kv_batch_append(struct wire_writer *out, struct bytes batch)
     skein_assert(out->count >= HEADER_BYTES && batch.count >= HEADER_BYTES);
     kv_batch_require(out, batch.data[0]);
     wire_put_raw(out, batch.data + HEADER_BYTES, batch.count - HEADER_BYTES);
-    wire_store(out->data + COUNT_OFFSET,
-               kv_batch_count(out) + wire_load(batch.data + COUNT_OFFSET, 4), 4);
+    wire_store(out->data + COUNT_OFFSET, kv_batch_count(out) + kv_batch_count_of(batch), 4);
 }
 
 uint32_t
 kv_batch_count(const struct wire_writer *out)
 {
     return out->count < HEADER_BYTES ? 0 : (uint32_t)wire_load(out->data + COUNT_OFFSET, 4);
+}
+
+uint32_t
+kv_batch_count_of(struct bytes batch)
+{
+    skein_assert(batch.count >= HEADER_BYTES);
+    return (uint32_t)wire_load(batch.data + COUNT_OFFSET, 4);
 }
 
 int

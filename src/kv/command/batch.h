@@ -70,6 +70,8 @@ void kv_batch_require(struct wire_writer *out, uint8_t edition);
 void kv_batch_set_edition(struct wire_writer *out, uint8_t edition);
 /* kv_batch_count - commands so far in a batch under construction. */
 uint32_t kv_batch_count(const struct wire_writer *out);
+/* kv_batch_count_of - the commands of @batch, which this node has made. */
+uint32_t kv_batch_count_of(struct bytes batch);
 
 /* Decoding: bytes from a peer or the log. */
 struct kv_batch_reader {

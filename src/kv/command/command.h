@@ -108,6 +108,7 @@ struct kv_command {
     struct kv_key_range (*find_keys)(const struct kv_arg *argv, uint32_t argc);
     uint8_t edition; /* of the command as a whole; 0: kv_edition_of decides */
     bool blocks;     /* its client may have to wait (kv/server/blocking.h) */
+    bool brief;      /* kv_command_replies_briefly */
     bool revised;    /* it behaves differently in a batch of KV_EDITION_FIELDS */
     bool script;     /* it runs Lua, or stands for such a command (kv/machine/scripting.h) */
     bool publishes;  /* kv/machine/publish.h */
@@ -153,6 +154,10 @@ struct kv_key_range kv_command_keys(const struct kv_command *command, const stru
 /* kv_command_key_use - the enum kv_key_use of key number @n. */
 unsigned kv_command_key_use(const struct kv_command *command, const struct kv_arg *argv,
                             uint32_t argc, uint32_t n);
+
+/* kv_command_replies_briefly - whether it is a write whose reply is short, whatever is stored. */
+bool kv_command_replies_briefly(const struct kv_command *command, const struct kv_arg *argv,
+                                uint32_t argc);
 
 /* Values of find_keys (command_keys.c). The first three are for a number of keys at argument 1, at
  * argument 2, and at argument 2 after a destination. */

@@ -104,3 +104,10 @@ kv_command_key_use(const struct kv_command *command, const struct kv_arg *argv, 
                  (command->kind == KV_LOCAL && strstr(command->flags, "readonly"));
     return KV_KEY_ACCESS | (reads ? KV_KEY_RO : KV_KEY_RW | KV_KEY_UPDATE);
 }
+
+bool
+kv_command_replies_briefly(const struct kv_command *command, const struct kv_arg *argv,
+                           uint32_t argc)
+{
+    return command->brief && !is_set_that_reads(argv, argc);
+}

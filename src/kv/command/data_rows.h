@@ -10,7 +10,7 @@
  */
 /* clang-format off */
 ROW("append", append, 3, WRITE, "write denyoom fast", ONE, STRING, "key value",
-    "Append to a string.", .uses = {RW | INSERT}, .reach = KV_REACH_EDIT)
+    "Append to a string.", .uses = {RW | INSERT}, .reach = KV_REACH_EDIT, .brief = true)
 ROW("bitcount", bitcount, -2, READ, "readonly", ONE, BITMAP, "key [start [end [BYTE|BIT]]]",
     "Count the set bits.", .revised = true, .reach = KV_REACH_WHOLE)
 ROW("bitfield", bitfield, -2, WRITE, "write denyoom", ONE, BITMAP,
@@ -54,11 +54,11 @@ ROW("copy", copy, -3, WRITE, "write denyoom", TWO, GENERIC, "source destination 
 ROW("dbsize", dbsize, 1, READ, "readonly fast", NO_KEYS, SERVER, "",
     "Count the keys of the database.", .spread = KV_SPREAD_SUM, .categories = KEYSPACE)
 ROW("decr", decr, 2, WRITE, "write denyoom fast", ONE, STRING, "key",
-    "Subtract one from an integer.")
+    "Subtract one from an integer.", .brief = true)
 ROW("decrby", decrby, 3, WRITE, "write denyoom fast", ONE, STRING, "key decrement",
-    "Subtract from an integer.")
+    "Subtract from an integer.", .brief = true)
 ROW("del", del, -2, WRITE, "write", ALL, GENERIC, "key+", "Delete keys.", .spread = KV_SPREAD_SUM,
-    .uses = {RM | DELETE})
+    .uses = {RM | DELETE}, .brief = true)
 ROW("dump", dump, 2, READ, "readonly", ONE, GENERIC, "key", "Serialize a value for RESTORE.",
     .edition = 3, .reach = KV_REACH_WHOLE)
 ROW("eval", eval, -3, WRITE, "noscript stale no_mandatory_keys movablekeys", NO_KEYS, SCRIPTING,
@@ -70,9 +70,10 @@ ROW("eval_ro", eval, -3, READ, "readonly noscript stale no_mandatory_keys movabl
 ROW("exists", exists, -2, READ, "readonly fast", ALL, GENERIC, "key+", "Count the keys that exist.",
     .spread = KV_SPREAD_SUM, .uses = {RO})
 ROW("expire", expire, -3, WRITE, "write fast", ONE, GENERIC, "key seconds [NX|XX|GT|LT]",
-    "Let a key expire after seconds.", .uses = {RW | UPDATE}, .reach = KV_REACH_EDIT)
+    "Let a key expire after seconds.", .uses = {RW | UPDATE}, .reach = KV_REACH_EDIT, .brief = true)
 ROW("expireat", expireat, -3, WRITE, "write fast", ONE, GENERIC, "key unix-seconds [NX|XX|GT|LT]",
-    "Let a key expire at a time in seconds.", .uses = {RW | UPDATE}, .reach = KV_REACH_EDIT)
+    "Let a key expire at a time in seconds.", .uses = {RW | UPDATE}, .reach = KV_REACH_EDIT,
+    .brief = true)
 ROW("expiretime", expiretime, 2, READ, "readonly fast", ONE, GENERIC, "key",
     "Get a key's expiry in seconds.")
 ROW("fcall", fcall, -3, WRITE, "noscript stale no_mandatory_keys movablekeys", NO_KEYS, SCRIPTING,
@@ -95,7 +96,7 @@ ROW("function", function, -2, WRITE, "write noscript", NO_KEYS, SCRIPTING,
                 {"kill", ADMIN_ONLY}))
 ROW("geoadd", geoadd, -5, WRITE, "write denyoom", ONE, GEO,
     "key [NX|XX] [CH] <longitude latitude member>+", "Add places.", .edition = 3,
-    .uses = {RW | UPDATE})
+    .uses = {RW | UPDATE}, .brief = true)
 ROW("geodist", geodist, -4, READ, "readonly", ONE, GEO, "key member member [M|KM|FT|MI]",
     "Get the distance between two places.", .edition = 3)
 ROW("geohash", geohash, -2, READ, "readonly", ONE, GEO, "key [member]+", "Get places as geohashes.",
@@ -136,7 +137,7 @@ ROW("getrange", getrange, 4, READ, "readonly", ONE, STRING, "key start end",
 ROW("getset", getset, 3, WRITE, "write denyoom fast", ONE, STRING, "key value",
     "Replace a string and get the old one.")
 ROW("hdel", hdel, -3, WRITE, "write fast", ONE, HASH, "key field+", "Delete fields.", .edition = 3,
-    .uses = {RW | DELETE})
+    .uses = {RW | DELETE}, .brief = true)
 ROW("hexists", hexists, 3, READ, "readonly fast", ONE, HASH, "key field",
     "Check whether a field exists.", .edition = 3, .uses = {RO})
 ROW("hexpire", hexpire, -6, WRITE, "write denyoom fast", ONE, HASH,
@@ -157,7 +158,7 @@ ROW("hgetex", hgetex, -5, WRITE, "write fast", ONE, HASH,
     "key [EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|PERSIST] FIELDS count field+",
     "Get fields and change their expiry.", .edition = 5)
 ROW("hincrby", hincrby, 4, WRITE, "write denyoom fast", ONE, HASH, "key field increment",
-    "Add to an integer field.", .edition = 3)
+    "Add to an integer field.", .edition = 3, .brief = true)
 ROW("hincrbyfloat", hincrbyfloat, 4, WRITE, "write denyoom fast", ONE, HASH, "key field increment",
     "Add to a decimal field.", .edition = 3, .revised = true)
 ROW("hkeys", hkeys, 2, READ, "readonly", ONE, HASH, "key", "List the fields.", .edition = 3,
@@ -167,7 +168,7 @@ ROW("hlen", hlen, 2, READ, "readonly fast", ONE, HASH, "key", "Count the fields.
 ROW("hmget", hmget, -3, READ, "readonly fast", ONE, HASH, "key field+", "Get several values.",
     .edition = 3)
 ROW("hmset", hmset, -4, WRITE, "write denyoom fast", ONE, HASH, "key <field value>+", "Set fields.",
-    .edition = 3, .uses = {RW | UPDATE})
+    .edition = 3, .uses = {RW | UPDATE}, .brief = true)
 ROW("hpersist", hpersist, -5, WRITE, "write fast", ONE, HASH, "key FIELDS count field+",
     "Remove the expiry of fields.", .edition = 5, .uses = {RW | UPDATE})
 ROW("hpexpire", hpexpire, -6, WRITE, "write denyoom fast", ONE, HASH,
@@ -186,21 +187,22 @@ ROW("hscan", hscan, -3, READ, "readonly", ONE, HASH,
     "key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "Iterate over the fields.", .edition = 3,
     .revised = true, .reach = KV_REACH_CURSOR)
 ROW("hset", hset, -4, WRITE, "write denyoom fast", ONE, HASH, "key <field value>+", "Set fields.",
-    .edition = 3, .uses = {RW | UPDATE})
+    .edition = 3, .uses = {RW | UPDATE}, .brief = true)
 ROW("hsetex", hsetex, -6, WRITE, "write denyoom fast", ONE, HASH,
     "key [FNX|FXX] [EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|KEEPTTL] FIELDS count <field "
     "value>+", "Set fields and their expiry.", .edition = 5)
 ROW("hsetnx", hsetnx, 4, WRITE, "write denyoom fast", ONE, HASH, "key field value",
-    "Set a field unless it exists.", .edition = 3, .uses = {RW | INSERT})
+    "Set a field unless it exists.", .edition = 3, .uses = {RW | INSERT}, .brief = true)
 ROW("hstrlen", hstrlen, 3, READ, "readonly fast", ONE, HASH, "key field",
     "Get the length of a value.", .edition = 3, .uses = {RO})
 ROW("httl", httl, -5, READ, "readonly fast", ONE, HASH, "key FIELDS count field+",
     "Get the seconds until fields expire.", .edition = 5)
 ROW("hvals", hvals, 2, READ, "readonly", ONE, HASH, "key", "List the values.", .edition = 3,
     .reach = KV_REACH_WHOLE)
-ROW("incr", incr, 2, WRITE, "write denyoom fast", ONE, STRING, "key", "Add one to an integer.")
+ROW("incr", incr, 2, WRITE, "write denyoom fast", ONE, STRING, "key", "Add one to an integer.",
+    .brief = true)
 ROW("incrby", incrby, 3, WRITE, "write denyoom fast", ONE, STRING, "key increment",
-    "Add to an integer.")
+    "Add to an integer.", .brief = true)
 ROW("incrbyfloat", incrbyfloat, 3, WRITE, "write denyoom fast", ONE, STRING, "key increment",
     "Add to a decimal number.", .revised = true)
 ROW("keys", keys, 2, READ, "readonly", NO_KEYS, GENERIC, "pattern", "List the matching keys.",
@@ -228,7 +230,7 @@ ROW("lpos", lpos, -3, READ, "readonly", ONE, LIST,
     "key element [RANK rank] [COUNT count] [MAXLEN length]", "Find the index of an element.",
     .edition = 3, .reach = KV_REACH_WHOLE)
 ROW("lpush", lpush, -3, WRITE, "write denyoom fast", ONE, LIST, "key element+",
-    "Add elements at the front.", .edition = 3, .uses = {RW | INSERT})
+    "Add elements at the front.", .edition = 3, .uses = {RW | INSERT}, .brief = true)
 ROW("lpushx", lpushx, -3, WRITE, "write denyoom fast", ONE, LIST, "key element+",
     "Add elements at the front of an existing list.", .edition = 3, .uses = {RW | INSERT})
 ROW("lrange", lrange, 4, READ, "readonly", ONE, LIST, "key start stop", "Get a range of elements.",
@@ -239,7 +241,7 @@ ROW("lset", lset, 4, WRITE, "write denyoom", ONE, LIST, "key index element",
     "Replace an element by index.", .edition = 3, .uses = {RW | UPDATE})
 ROW("ltrim", ltrim, 4, WRITE, "write", ONE, LIST, "key start stop",
     "Keep only a range of elements.", .edition = 3, .uses = {RW | DELETE},
-    .reach = KV_REACH_OUTSIDE)
+    .reach = KV_REACH_OUTSIDE, .brief = true)
 ROW("memory", memory, -3, READ, "readonly", SECOND, SERVER, "USAGE key [SAMPLES count]",
     "Estimate the memory of a key.", .uses = {RO},
     SUBCOMMANDS({"stats usage"}))
@@ -248,29 +250,31 @@ ROW("mget", mget, -2, READ, "readonly fast", ALL, STRING, "key+", "Get several s
 ROW("move", move, 3, WRITE, "write fast", ONE, GENERIC, "key db", "Move a key to another database.",
     .edition = 3, .reach = KV_REACH_STRING)
 ROW("mset", mset, -3, WRITE, "write denyoom", PAIRS, STRING, "<key value>+", "Set several strings.",
-    .spread = KV_SPREAD_OK, .uses = {OW | UPDATE})
+    .spread = KV_SPREAD_OK, .uses = {OW | UPDATE}, .brief = true)
 ROW("msetnx", msetnx, -3, WRITE, "write denyoom", PAIRS, STRING, "<key value>+",
     "Set several strings if none exists.", .uses = {OW | INSERT})
 ROW("object", object, -3, READ, "readonly", SECOND, GENERIC,
     "<ENCODING|FREQ|IDLETIME|REFCOUNT> key", "Inspect how a key is stored.", .uses = {RO},
     SUBCOMMANDS({"encoding freq idletime refcount"}))
 ROW("persist", persist, 2, WRITE, "write fast", ONE, GENERIC, "key", "Remove a key's expiry.",
-    .uses = {RW | UPDATE}, .reach = KV_REACH_EDIT)
+    .uses = {RW | UPDATE}, .reach = KV_REACH_EDIT, .brief = true)
 ROW("pexpire", pexpire, -3, WRITE, "write fast", ONE, GENERIC, "key ms [NX|XX|GT|LT]",
-    "Let a key expire after milliseconds.", .uses = {RW | UPDATE}, .reach = KV_REACH_EDIT)
+    "Let a key expire after milliseconds.", .uses = {RW | UPDATE}, .reach = KV_REACH_EDIT,
+    .brief = true)
 ROW("pexpireat", pexpireat, -3, WRITE, "write fast", ONE, GENERIC, "key unix-ms [NX|XX|GT|LT]",
-    "Let a key expire at a time in milliseconds.", .uses = {RW | UPDATE}, .reach = KV_REACH_EDIT)
+    "Let a key expire at a time in milliseconds.", .uses = {RW | UPDATE}, .reach = KV_REACH_EDIT,
+    .brief = true)
 ROW("pexpiretime", pexpiretime, 2, READ, "readonly fast", ONE, GENERIC, "key",
     "Get a key's expiry in milliseconds.")
 ROW("pfadd", pfadd, -2, WRITE, "write denyoom fast", ONE, HYPERLOGLOG, "key [element]+",
-    "Add elements to an estimate.", .edition = 3, .uses = {RW | INSERT})
+    "Add elements to an estimate.", .edition = 3, .uses = {RW | INSERT}, .brief = true)
 ROW("pfcount", pfcount, -2, READ, "readonly", ALL, HYPERLOGLOG, "key+",
     "Estimate the distinct elements.", .edition = 3, .reach = KV_REACH_SKETCHES)
 ROW("pfmerge", pfmerge, -2, WRITE, "write denyoom", ALL, HYPERLOGLOG, "destination [source]+",
     "Merge estimates.", .edition = 3, .uses = {RW | ACCESS | INSERT, RO | ACCESS},
     .reach = KV_REACH_SKETCHES)
 ROW("psetex", psetex, 4, WRITE, "write denyoom", ONE, STRING, "key ms value",
-    "Set a string that expires after milliseconds.", .uses = {OW | UPDATE})
+    "Set a string that expires after milliseconds.", .uses = {OW | UPDATE}, .brief = true)
 ROW("pttl", pttl, 2, READ, "readonly fast", ONE, GENERIC, "key",
     "Get the milliseconds until a key expires.")
 ROW("publish", publish, 3, WRITE, "pubsub loading stale fast", NO_KEYS, PUBSUB, "channel message",
@@ -296,11 +300,11 @@ ROW("rpoplpush", rpoplpush, 3, WRITE, "write denyoom", TWO, LIST, "source destin
     "Move the last element to the front of a list.", .edition = 3,
     .uses = {RW | ACCESS | DELETE, RW | INSERT})
 ROW("rpush", rpush, -3, WRITE, "write denyoom fast", ONE, LIST, "key element+",
-    "Add elements at the end.", .edition = 3, .uses = {RW | INSERT})
+    "Add elements at the end.", .edition = 3, .uses = {RW | INSERT}, .brief = true)
 ROW("rpushx", rpushx, -3, WRITE, "write denyoom fast", ONE, LIST, "key element+",
     "Add elements at the end of an existing list.", .edition = 3, .uses = {RW | INSERT})
 ROW("sadd", sadd, -3, WRITE, "write denyoom fast", ONE, SET, "key member+", "Add members.",
-    .edition = 3, .uses = {RW | INSERT})
+    .edition = 3, .uses = {RW | INSERT}, .brief = true)
 ROW("scan", scan, -2, READ, "readonly", NO_KEYS, GENERIC,
     "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Iterate over the keys.",
     .spread = KV_SPREAD_WALK, .revised = true, .reach = KV_REACH_CURSOR, .lists_keys = true)
@@ -313,13 +317,13 @@ ROW("sdiffstore", sdiff, -3, WRITE, "write denyoom", ALL, SET, "destination key+
     .reach = KV_REACH_WHOLE)
 ROW("set", set, -3, WRITE, "write denyoom", ONE, STRING,
     "key value [NX|XX|IFEQ old] [GET] [EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|KEEPTTL]",
-    "Set a string.", .uses = {OW | UPDATE})
+    "Set a string.", .uses = {OW | UPDATE}, .brief = true)
 ROW("setbit", setbit, 4, WRITE, "write denyoom", ONE, BITMAP, "key offset value", "Set one bit.",
-    .reach = KV_REACH_OFFSET)
+    .reach = KV_REACH_OFFSET, .brief = true)
 ROW("setex", setex, 4, WRITE, "write denyoom", ONE, STRING, "key seconds value",
-    "Set a string that expires after seconds.", .uses = {OW | UPDATE})
+    "Set a string that expires after seconds.", .uses = {OW | UPDATE}, .brief = true)
 ROW("setnx", setnx, 3, WRITE, "write denyoom fast", ONE, STRING, "key value",
-    "Set a string unless it exists.", .uses = {OW | INSERT})
+    "Set a string unless it exists.", .uses = {OW | INSERT}, .brief = true)
 ROW("setrange", setrange, 4, WRITE, "write denyoom", ONE, STRING, "key offset value",
     "Overwrite part of a string.", .uses = {RW | UPDATE}, .reach = KV_REACH_OFFSET)
 ROW("sinter", sinter, -2, READ, "readonly", ALL, SET, "key+", "Intersect sets.", .edition = 3,
@@ -355,7 +359,7 @@ ROW("spublish", publish, 3, WRITE, "pubsub loading stale fast", ONE, PUBSUB, "sh
 ROW("srandmember", srandmember, -2, READ, "readonly", ONE, SET, "key [count]",
     "Get random members.", .edition = 3, .reach = KV_REACH_DRAWS)
 ROW("srem", srem, -3, WRITE, "write fast", ONE, SET, "key member+", "Remove members.", .edition = 3,
-    .uses = {RW | DELETE})
+    .uses = {RW | DELETE}, .brief = true)
 ROW("sscan", sscan, -3, READ, "readonly", ONE, SET, "key cursor [MATCH pattern] [COUNT count]",
     "Iterate over the members.", .edition = 3, .revised = true, .reach = KV_REACH_CURSOR)
 ROW("strlen", strlen, 2, READ, "readonly fast", ONE, STRING, "key", "Get the length of a string.",
@@ -375,12 +379,13 @@ ROW("ttl", ttl, 2, READ, "readonly fast", ONE, GENERIC, "key",
     "Get the seconds until a key expires.")
 ROW("type", type, 2, READ, "readonly fast", ONE, GENERIC, "key", "Get a key's type.", .uses = {RO})
 ROW("unlink", del, -2, WRITE, "write fast", ALL, GENERIC, "key+", "Delete keys.",
-    .spread = KV_SPREAD_SUM, .uses = {RM | DELETE})
+    .spread = KV_SPREAD_SUM, .uses = {RM | DELETE}, .brief = true)
 ROW("xack", xack, -4, WRITE, "write fast", ONE, STREAM, "key group id+", "Acknowledge entries.",
-    .edition = 3, .uses = {RW | UPDATE})
+    .edition = 3, .uses = {RW | UPDATE}, .brief = true)
 ROW("xadd", xadd, -5, WRITE, "write denyoom fast", ONE, STREAM,
     "key [NOMKSTREAM] [<MAXLEN|MINID> [=|~] threshold [LIMIT count]] <*|id> <field value>+",
-    "Append an entry.", .edition = 3, .uses = {RW | UPDATE}, .reach = KV_REACH_TRIMMED)
+    "Append an entry.", .edition = 3, .uses = {RW | UPDATE}, .reach = KV_REACH_TRIMMED,
+    .brief = true)
 ROW("xautoclaim", xautoclaim, -6, WRITE, "write fast", ONE, STREAM,
     "key group consumer min-idle-ms start [COUNT count] [JUSTID]",
     "Take over idle pending entries.", .edition = 3, .uses = {RW | DELETE},
@@ -421,7 +426,7 @@ ROW("xtrim", xtrim, -4, WRITE, "write", ONE, STREAM,
     .uses = {RW | DELETE}, .reach = KV_REACH_TRIMMED)
 ROW("zadd", zadd, -4, WRITE, "write denyoom fast", ONE, SORTED_SET,
     "key [NX|XX] [GT|LT] [CH] [INCR] <score member>+", "Add members or change their scores.",
-    .edition = 3, .uses = {RW | UPDATE})
+    .edition = 3, .uses = {RW | UPDATE}, .brief = true)
 ROW("zcard", zcard, 2, READ, "readonly fast", ONE, SORTED_SET, "key", "Count the members.",
     .edition = 3, .uses = {RO})
 ROW("zcount", zcount, 4, READ, "readonly fast", ONE, SORTED_SET, "key min max",
@@ -433,7 +438,7 @@ ROW("zdiffstore", zdiff, -4, WRITE, "write denyoom movablekeys", ONE, SORTED_SET
     "destination numkeys key+", "Store the difference of sorted sets.", .edition = 3,
     .find_keys = kv_keys_counted_store, .uses = {OW | UPDATE, RO | ACCESS}, .reach = KV_REACH_WHOLE)
 ROW("zincrby", zincrby, 4, WRITE, "write denyoom fast", ONE, SORTED_SET, "key increment member",
-    "Add to a score.", .edition = 3)
+    "Add to a score.", .edition = 3, .brief = true)
 ROW("zinter", zinter, -3, READ, "readonly movablekeys", NO_KEYS, SORTED_SET,
     "numkeys key+ [WEIGHTS weight+] [AGGREGATE <SUM|MIN|MAX>] [WITHSCORES]",
     "Intersect sorted sets.", .edition = 3, .find_keys = kv_keys_counted, .reach = KV_REACH_WHOLE)
@@ -476,7 +481,7 @@ ROW("zrangestore", zrange, -5, WRITE, "write denyoom", TWO, SORTED_SET,
 ROW("zrank", zrank, -3, READ, "readonly fast", ONE, SORTED_SET, "key member [WITHSCORE]",
     "Get a member's rank from the lowest.", .edition = 3)
 ROW("zrem", zrem, -3, WRITE, "write fast", ONE, SORTED_SET, "key member+", "Remove members.",
-    .edition = 3, .uses = {RW | DELETE})
+    .edition = 3, .uses = {RW | DELETE}, .brief = true)
 ROW("zremrangebylex", zlexcount, 4, WRITE, "write", ONE, SORTED_SET, "key min max",
     "Remove a range by name.", .edition = 3, .revised = true, .uses = {RW | DELETE},
     .reach = KV_REACH_RANGE)

@@ -224,6 +224,7 @@ int kv_conn_open(struct kv_face *face, struct skein_stream *stream, bool tls,
 struct kv_turn {
     uint32_t count, batch_count;
     bool has_script;
+    uint32_t brief_count;                        /* kv_command_replies_briefly */
     uint64_t reads[KV_CONN_BATCH_COMMANDS / 64]; /* bit: this command is a READ */
     uint8_t batch_of[KV_CONN_BATCH_COMMANDS];
     uint8_t row_of[KV_CONN_BATCH_COMMANDS]; /* in kv_data_commands; not while replaying */

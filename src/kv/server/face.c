@@ -250,6 +250,7 @@ kv_face_create(const struct kv_face_options *options)
     draw_run_id(face);
     kv_tracking_init(face);
     kv_txn_init(face);
+    kv_combiner_init(&face->combiner);
     kv_face_metrics_open(face);
     return face;
 }
@@ -257,6 +258,7 @@ kv_face_create(const struct kv_face_options *options)
 void
 kv_face_free(struct kv_face *face)
 {
+    kv_combiner_deinit(&face->combiner);
     if (face->options.on_close)
         face->options.on_close(face->options.owner);
     for (uint32_t i = 0; i < KV_FACE_BATCHES_MAX; i++)

@@ -13,6 +13,7 @@
 #include "kv/command/batch.h"
 #include "kv/server/access.h"
 #include "kv/server/blocking.h"
+#include "kv/server/combine.h"
 #include "kv/server/command_stats.h"
 #include "kv/server/face_metrics.h"
 #include "kv/server/feed.h"
@@ -188,6 +189,7 @@ struct kv_face {
     /* The batches of the turn under construction (struct kv_turn). */
     struct kv_open_batch batches[KV_FACE_BATCHES_MAX];
     uint8_t batch_of_part[SKEIN_PARTITION_COUNT_MAX + KV_GROUPS_MAX]; /* 1 + its number; 0: none */
+    struct kv_combiner combiner;
     uint32_t waiting_count;     /* clients whose commands are submitted */
     struct kv_far_blocking far; /* kv/server/blocking.h */
 

@@ -31,7 +31,6 @@ txn_park(struct replica *replica, struct request *request, uint64_t blocker)
     request->state = REQUEST_QUEUED;
     list_remove(&request->link);
     wave_leave(&replica->host->driver->wave, request); /* the next wave must not wait for it */
-    request->wave = 0;
     struct skein_list *before = parking->parked.prev;
     while (before != &parking->parked && request_at(before)->wait.order > request->wait.order)
         before = before->prev;

@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 #include "base/list.h"
+#include "core/group_commit.h"
 #include "replica/replica.h"
 #include "replica/request/timing.h"
 #include "replica/txn/participant.h"
@@ -57,8 +58,7 @@ struct request {
     const struct proposal *proposal; /* while it is proposed */
     struct request_timing timing;
     struct txn_wait wait;
-    struct skein_list wave_link; /* wave.held */
-    uint64_t wave;               /* in which it left; 0: none */
+    struct group_commit_write wave;
 
     /* where it came from; 0: here */
     uint32_t origin;

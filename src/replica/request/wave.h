@@ -15,9 +15,8 @@
  * driver. Each group alone sees too few writes to wait for the others.
  *
  * Therefore the writes that are submitted on this node leave in waves, whether it proposes or
- * forwards them. The next wave collects while the last one is in flight, and then until most of the
- * last one's clients are back. Each of the two waits ends after 2 ms, or up to 10 ms after a large
- * wave. A leader proposes a forwarded write at once, because the write has waited at its origin.
+ * forwards them (core/group_commit.h). A leader proposes a forwarded write at once, because the
+ * write has waited at its origin.
  *
  * A driver with one group has no waves: its leader collects the writes (gather.c).
  */

@@ -3,6 +3,7 @@
 #define REPLICA_STATE_REQUESTS_H
 
 #include "base/list.h"
+#include "core/group_commit.h"
 #include "skein/fiber.h"
 #include "skein/timer.h"
 
@@ -70,16 +71,7 @@ struct replica_relay {
 /* ---- request/wave.h ---- */
 
 struct wave {
-    struct skein_list held; /* the next wave; its requests are also in their groups' queues */
-    uint32_t held_count;
-    size_t held_bytes;
-
-    uint64_t number; /* of the last wave that left */
-    uint64_t begun_ns;
-    uint32_t count, unanswered_count;
-
-    uint32_t expected_count; /* the next wave leaves with so many, once the last is answered, */
-    uint64_t end_ns;         /* or at this time */
+    struct group_commit commit; /* held requests are also in their groups' queues */
     struct skein_timer timer;
 };
 

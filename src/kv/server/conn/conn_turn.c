@@ -2,6 +2,7 @@
 /* A turn (kv/server/conn.h): a batch for each partition, submitted together, answered in order. */
 #include <string.h>
 
+#include "base/copy.h"
 #include "base/mem.h"
 #include "kv/machine/share.h"
 #include "kv/server/conn.h"
@@ -10,11 +11,13 @@
 #include "skein/timer.h"
 
 #define SHORT_REPLY_BYTES 16u
+/* Batches with so many commands on average gain nothing from kv/server/combine.h. */
+#define LONG_BATCH_COMMANDS 16u
 
 void
 kv_turn_begin(struct kv_turn *turn)
 {
-    turn->count = turn->batch_count = 0;
+    turn->count = turn->batch_count = turn->brief_count = 0;
     turn->has_script = false;
     memset(turn->reads, 0, sizeof(turn->reads));
 }
@@ -102,6 +105,16 @@ take(struct kv_conn *conn, struct kv_open_batch *batch, struct kv_call *out_call
     return buf != NULL;
 }
 
+/* The marks of a tracking client, and a trace, would cover the commands of other clients. */
+static bool
+may_combine(const struct kv_conn *conn, const struct kv_turn *turn,
+            const struct kv_measure *measure)
+{
+    return turn->batch_count > 1 && turn->brief_count == turn->count &&
+           turn->count < turn->batch_count * LONG_BATCH_COMMANDS && !conn->tracker &&
+           !conn->replaying && measure->begun_ns && !measure->span.record;
+}
+
 static void
 submit(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls, bool is_guarded)
 {
@@ -113,7 +126,10 @@ submit(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls, 
         other_count += turn->batch_of[i] != 0;
     kv_measure_begin(&measure, begun_ns);
     face->waiting_count++;
-    kv_submit_all(face, calls, turn->batch_count, begun_ns + face->options.command_timeout_ns);
+    uint64_t deadline_ns = begun_ns + face->options.command_timeout_ns;
+    if (!may_combine(conn, turn, &measure) ||
+        !kv_combine_all(face, calls, turn->batch_count, deadline_ns))
+        kv_submit_all(face, calls, turn->batch_count, deadline_ns);
     face->waiting_count--;
     bool is_elsewhere = turn->has_script && kv_reply_is_elsewhere(calls[0].call.reply);
     if (is_guarded && calls[0].call.status == 0 && !is_elsewhere)
@@ -160,15 +176,13 @@ put_short(struct wire_writer *out, struct bytes *replies)
     const uint8_t *data = replies->data;
     size_t count = 4,
            limit = replies->count < SHORT_REPLY_BYTES ? replies->count : SHORT_REPLY_BYTES;
-    if (limit < count || (data[0] != '+' && data[0] != ':'))
+    if (limit < count || (data[0] != '+' && data[0] != ':') || data[2] == '\n')
         return false;
     while (count <= limit && data[count - 1] != '\n')
         count++;
-    if (count > limit || data[2] == '\n')
+    if (count > limit)
         return false;
-    uint8_t *to = wire_put_space(out, count);
-    for (size_t i = 0; i < count; i++)
-        to[i] = data[i];
+    mem_copy(wire_put_space(out, count), data, count);
     replies->data += count;
     replies->count -= count;
     return true;
@@ -185,9 +199,9 @@ put_replies(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *ca
         calls[0].call.reply = (struct bytes){0};
         return conn_buffer_send_if_long(conn);
     }
+    struct wire_writer *out = conn_buffer_out(conn);
     for (uint32_t i = 0; i < turn->count && rc == 0; i++) {
         struct replica_call *call = &calls[turn->batch_of[i]].call;
-        struct wire_writer *out = conn_buffer_out(conn);
         size_t mark = out->count;
         if (call->status == 0 && i + 1 < turn->count && put_short(out, &call->reply))
             continue;
@@ -303,6 +317,7 @@ kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
     kv_conn_batch_add(conn, &batch->data, kv_conn_context(conn), command, argv, argc);
     batch->writes |= command->kind == KV_WRITE;
     turn->has_script |= command->script;
+    turn->brief_count += face->layout->count > 1 && kv_command_replies_briefly(command, argv, argc);
     if (command->kind == KV_READ)
         turn->reads[turn->count / 64] |= UINT64_C(1) << (turn->count % 64);
     if (!conn->replaying)

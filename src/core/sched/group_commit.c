@@ -1,0 +1,93 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "core/group_commit.h"
+
+#include "skein/shard.h"
+#include "skein/timer.h"
+
+/* So much is worth its own syncs, and the clients then prepare more while it is in flight. */
+#define WAVE_BYTES ((size_t)256 << 10)
+#define WAIT_NS_MIN UINT64_C(2000000)
+#define WAIT_NS_EACH UINT64_C(50000)
+#define WAIT_NS_MAX UINT64_C(10000000)
+
+/* A large wave takes long because the nodes are busy. Sending the next one early would add its
+ * fixed costs, an entry in each group on each node, just when there is no time for them. */
+static uint64_t
+wait_ns_max(const struct group_commit *commit)
+{
+    uint64_t wait_ns = WAIT_NS_MIN + commit->count * WAIT_NS_EACH;
+    return wait_ns < WAIT_NS_MAX ? wait_ns : WAIT_NS_MAX;
+}
+
+static bool
+is_complete(const struct group_commit *commit)
+{
+    return commit->held_bytes >= WAVE_BYTES ||
+           (commit->unanswered_count == 0 && commit->held_count >= commit->expected_count);
+}
+
+void
+group_commit_init(struct group_commit *commit)
+{
+    *commit = (struct group_commit){0};
+    list_init(&commit->held);
+}
+
+bool
+group_commit_hold(struct group_commit *commit, struct group_commit_write *write, size_t bytes)
+{
+    skein_assert(!group_commit_holds(write));
+    write->bytes = bytes;
+    list_push_back(&commit->held, &write->link);
+    commit->held_bytes += bytes;
+    return ++commit->held_count == 1 || is_complete(commit);
+}
+
+bool
+group_commit_end(struct group_commit *commit, struct group_commit_write *write)
+{
+    if (group_commit_holds(write)) {
+        list_remove(&write->link);
+        commit->held_count--;
+        commit->held_bytes -= write->bytes;
+        return false;
+    }
+    /* Earlier waves do not count, so a group without a leader delays the others only once. */
+    if (write->wave == 0 || write->wave != commit->number)
+        return false;
+    write->wave = 0;
+    skein_assert(commit->unanswered_count > 0);
+    /* Before the first answer, the held writes are from other clients than this wave's. */
+    if (commit->unanswered_count == commit->count)
+        commit->expected_count = commit->held_count + commit->count * 4 / 5;
+    if (--commit->unanswered_count > 0)
+        return false;
+    uint64_t now_ns = skein_now_ns(), took_ns = now_ns - commit->begun_ns;
+    commit->end_ns = now_ns + (took_ns < wait_ns_max(commit) ? took_ns : wait_ns_max(commit));
+    return commit->held_count > 0;
+}
+
+uint64_t
+group_commit_due_ns(const struct group_commit *commit)
+{
+    return commit->held_count == 0 ? SKEIN_NEVER : is_complete(commit) ? 0 : commit->end_ns;
+}
+
+void
+group_commit_release(struct group_commit *commit, uint64_t now_ns,
+                     void (*on_release)(struct group_commit_write *write))
+{
+    skein_assert(commit->held_count > 0);
+    commit->number++;
+    commit->begun_ns = now_ns;
+    commit->count = commit->unanswered_count = commit->held_count;
+    commit->end_ns = now_ns + wait_ns_max(commit);
+    commit->held_count = 0;
+    commit->held_bytes = 0;
+    for (struct skein_list *link; (link = list_pop_front(&commit->held));) {
+        struct group_commit_write *write = LIST_ENTRY(link, struct group_commit_write, link);
+        write->wave = commit->number;
+        if (on_release)
+            on_release(write);
+    }
+}

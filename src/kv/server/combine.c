@@ -1,0 +1,289 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/server/combine.h"
+
+#include <string.h>
+
+#include "base/mem.h"
+#include "core/trace/trace.h"
+#include "kv/server/submit.h"
+#include "resp/resp_reply.h"
+#include "skein/shard.h"
+#include "skein/timer.h"
+
+/* A client's batch that is larger than this is worth a request of its own. */
+#define SHARE_BYTES_MAX ((size_t)8 << 10)
+#define COMBINED_BYTES_MAX ((size_t)64 << 10)
+#define COMBINED_COMMANDS_MAX 256u
+/* No client may be refused for the length of the others' replies, of which errors are longest. */
+#define REPLY_LIMIT_BYTES_MIN (COMBINED_COMMANDS_MAX * 1024u)
+#define SPARE_COUNT_MAX 64u
+#define SLOW_NS UINT64_C(500000000)
+/* Combining pauses for this many times the duration of a slow batch. */
+#define PAUSE_FACTOR 10u
+
+/* One client's calls. It lives on the client's stack. */
+struct waiter {
+    struct group_commit_write write;
+    uint32_t pending_count;
+    struct trace_stages *stages; /* may be NULL */
+    struct skein_waitq answered;
+};
+
+struct share {
+    struct waiter *waiter; /* NULL once it has given up */
+    struct replica_call *call;
+    uint32_t command_count;
+};
+
+struct kv_combined {
+    struct skein_list link;
+    struct kv_face *face;
+    struct kv_slots slots;
+    uint64_t deadline_ns;
+    struct wire_writer batch;
+    struct share *shares;
+    size_t share_count, share_capacity;
+};
+
+static void
+destroy(struct kv_combined *combined)
+{
+    wire_writer_deinit(&combined->batch);
+    mem_free(combined->shares);
+    mem_free(combined);
+}
+
+/* ---- answering ---- */
+
+/* Moves the next @count replies to @out_replies. False if they are missing, by another node's
+ * mistake. */
+static bool
+take_replies(struct bytes *replies, uint32_t count, struct bytes *out_replies)
+{
+    size_t bytes = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        struct kv_reply_scan scan = {.resp3 = true};
+        size_t left = replies->count - bytes;
+        if (left == 0 || kv_reply_scan(&scan, replies->data + bytes, left, left) != 1)
+            return false;
+        bytes += scan.position;
+    }
+    *out_replies = bytes_slice(*replies, 0, bytes);
+    replies->data += bytes;
+    replies->count -= bytes;
+    return true;
+}
+
+static void
+answer(struct kv_combined *combined, int status, struct bytes replies,
+       const struct trace_stages *stages)
+{
+    struct kv_combiner *combiner = &combined->face->combiner;
+    for (size_t i = 0; i < combined->share_count; i++) {
+        struct share *share = &combined->shares[i];
+        struct waiter *waiter = share->waiter;
+        struct bytes own = {0};
+        if (status == 0 && !take_replies(&replies, share->command_count, &own))
+            status = -SKEIN_EUNKNOWN;
+        if (!waiter) {
+            bytes_unref(&own);
+            continue;
+        }
+        share->call->status = status;
+        share->call->reply = own;
+        if (waiter->stages && stages->total_ns >= waiter->stages->total_ns)
+            *waiter->stages = *stages;
+        skein_assert(waiter->pending_count > 0);
+        if (--waiter->pending_count == 0)
+            skein_wake_all(&waiter->answered);
+    }
+    list_remove(&combined->link);
+    if (combiner->spare_count == SPARE_COUNT_MAX) {
+        destroy(combined);
+        return;
+    }
+    list_push_back(&combiner->spare, &combined->link);
+    combiner->spare_count++;
+}
+
+/* Each batch has a fiber, so that a partition without a leader holds up only its own clients. */
+static void
+submit_main(void *arg)
+{
+    struct kv_combined *combined = arg;
+    struct kv_face *face = combined->face;
+    struct trace_stages stages = {0};
+    struct replica_call call = {.kind = REPLICA_WRITE,
+                                .command =
+                                    bytes_borrow(combined->batch.data, combined->batch.count)};
+    uint64_t begun_ns = skein_coarse_now_ns();
+    trace_watch_stages(&stages);
+    int status = kv_submit(face, combined->slots, &call, combined->deadline_ns);
+    trace_watch_stages(NULL);
+    uint64_t now_ns = skein_coarse_now_ns(), took_ns = now_ns - begun_ns;
+    if (took_ns >= SLOW_NS)
+        face->combiner.paused_until_ns = now_ns + PAUSE_FACTOR * took_ns;
+    answer(combined, status, call.reply, &stages);
+    bytes_unref(&call.reply);
+}
+
+/* ---- waves ---- */
+
+static void
+release(struct kv_combiner *combiner, uint64_t now_ns)
+{
+    group_commit_release(&combiner->commit, now_ns, NULL);
+    memset(combiner->open_of_part, 0, sizeof(combiner->open_of_part));
+    for (struct skein_list *link; (link = list_pop_front(&combiner->open));) {
+        struct kv_combined *combined = LIST_ENTRY(link, struct kv_combined, link);
+        list_push_back(&combiner->sent, link);
+        if (skein_spawn(&combiner->fibers, "combined", submit_main, combined, SKEIN_STACK_SMALL) <
+            0)
+            answer(combined, -SKEIN_EBUSY, (struct bytes){0}, &(struct trace_stages){0});
+    }
+}
+
+/* A fiber releases the waves, so that the clients that are ready to run can still join. */
+static void
+release_main(void *arg)
+{
+    struct kv_combiner *combiner = arg;
+    while (!skein_cancelled()) {
+        uint64_t due_ns = group_commit_due_ns(&combiner->commit), now_ns = skein_now_ns();
+        if (now_ns < due_ns)
+            (void)!skein_wait(&combiner->wake, due_ns);
+        else
+            release(combiner, now_ns);
+    }
+}
+
+void
+kv_combiner_init(struct kv_combiner *combiner)
+{
+    group_commit_init(&combiner->commit);
+    skein_scope_init(&combiner->fibers);
+    skein_waitq_init(&combiner->wake);
+    list_init(&combiner->open);
+    list_init(&combiner->sent);
+    list_init(&combiner->spare);
+}
+
+void
+kv_combiner_deinit(struct kv_combiner *combiner)
+{
+    skein_assert(combiner->commit.held_count == 0 && list_is_empty(&combiner->open));
+    skein_scope_cancel(&combiner->fibers);
+    skein_scope_join(&combiner->fibers);
+    skein_assert(list_is_empty(&combiner->sent));
+    for (struct skein_list *link; (link = list_pop_front(&combiner->spare));)
+        destroy(LIST_ENTRY(link, struct kv_combined, link));
+}
+
+/* ---- joining ---- */
+
+/* The layout and the limits may have changed since @combined was opened. */
+static bool
+fits(const struct kv_combined *combined, const struct kv_call *call, uint32_t command_count)
+{
+    struct bytes batch = call->call.command;
+    return combined && combined->slots.first == call->slots.first &&
+           combined->slots.last == call->slots.last &&
+           combined->batch.count + batch.count <= COMBINED_BYTES_MAX &&
+           kv_batch_count(&combined->batch) + command_count <= COMBINED_COMMANDS_MAX &&
+           memcmp(combined->batch.data + 1, batch.data + 1, KV_BATCH_LIMITS_BYTES - 1) == 0;
+}
+
+static struct kv_combined *
+open_combined(struct kv_face *face, struct kv_slots slots, uint64_t deadline_ns)
+{
+    struct kv_combiner *combiner = &face->combiner;
+    struct skein_list *spare = list_pop_front(&combiner->spare);
+    struct kv_combined *combined =
+        spare ? LIST_ENTRY(spare, struct kv_combined, link) : mem_zalloc(sizeof(*combined));
+    combiner->spare_count -= spare != NULL;
+    combined->face = face;
+    combined->slots = slots;
+    combined->deadline_ns = deadline_ns;
+    combined->share_count = 0;
+    kv_batch_begin(&combined->batch, &face->options.limits);
+    list_push_back(&combiner->open, &combined->link);
+    return combined;
+}
+
+static void
+join(struct kv_face *face, uint32_t part, struct waiter *waiter, struct kv_call *call,
+     uint64_t deadline_ns)
+{
+    struct kv_combined **open = &face->combiner.open_of_part[part % KV_COMBINE_OPEN_COUNT];
+    uint32_t command_count = kv_batch_count_of(call->call.command);
+    if (!fits(*open, call, command_count))
+        *open = open_combined(face, call->slots, deadline_ns);
+    struct kv_combined *combined = *open;
+    kv_batch_append(&combined->batch, call->call.command);
+    mem_grow(&combined->shares, &combined->share_capacity, combined->share_count,
+             sizeof(*combined->shares));
+    combined->shares[combined->share_count++] = (struct share){waiter, &call->call, command_count};
+    /* This stands if the client is cancelled. Its commands may then be applied or not. */
+    call->call.status = -SKEIN_ECANCELED;
+}
+
+/* Its commands cannot be taken out again, and must not wait for a wave that may never come. */
+static void
+give_up(struct kv_combiner *combiner, const struct waiter *waiter)
+{
+    if (group_commit_holds(&waiter->write))
+        release(combiner, skein_now_ns());
+    list_for_each (link, &combiner->sent) {
+        struct kv_combined *combined = LIST_ENTRY(link, struct kv_combined, link);
+        for (size_t i = 0; i < combined->share_count; i++)
+            if (combined->shares[i].waiter == waiter)
+                combined->shares[i].waiter = NULL;
+    }
+}
+
+/* Returns 0 if the calls are not to be combined. */
+static size_t
+measure(const struct kv_face *face, const struct kv_call *calls, uint32_t count)
+{
+    const struct kv_limits *limits = &face->options.limits;
+    size_t bytes = 0;
+    /* A replica takes a command of the size of the largest value. */
+    if (skein_coarse_now_ns() < face->combiner.paused_until_ns ||
+        limits->value_bytes_max < COMBINED_BYTES_MAX ||
+        limits->reply_bytes_max < REPLY_LIMIT_BYTES_MIN)
+        return 0;
+    for (uint32_t i = 0; i < count; i++) {
+        struct bytes batch = calls[i].call.command;
+        skein_assert(calls[i].call.kind == REPLICA_WRITE && calls[i].call.session == 0);
+        if (batch.count > SHARE_BYTES_MAX || kv_batch_count_of(batch) > COMBINED_COMMANDS_MAX)
+            return 0;
+        bytes += batch.count;
+    }
+    return bytes;
+}
+
+bool
+kv_combine_all(struct kv_face *face, struct kv_call *calls, uint32_t count, uint64_t deadline_ns)
+{
+    struct kv_combiner *combiner = &face->combiner;
+    size_t bytes = measure(face, calls, count);
+    if (bytes && !combiner->is_running)
+        combiner->is_running = skein_spawn(&combiner->fibers, "combiner", release_main, combiner,
+                                           SKEIN_STACK_SMALL) == 0;
+    if (!bytes || !combiner->is_running)
+        return false;
+    struct waiter waiter = {.pending_count = count, .stages = trace_watched_stages()};
+    skein_waitq_init(&waiter.answered);
+    for (uint32_t i = 0; i < count; i++)
+        join(face, face->batches[i].part, &waiter, &calls[i], deadline_ns);
+    if (group_commit_hold(&combiner->commit, &waiter.write, bytes))
+        skein_wake_all(&combiner->wake);
+    /* Each combined batch ends by the deadline of its first client. */
+    while (waiter.pending_count > 0 && skein_wait(&waiter.answered, SKEIN_NEVER) == 0)
+        continue;
+    if (waiter.pending_count > 0)
+        give_up(combiner, &waiter);
+    if (group_commit_end(&combiner->commit, &waiter.write))
+        skein_wake_all(&combiner->wake);
+    return true;
+}

@@ -1,0 +1,46 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_COMBINE_H
+#define KV_COMBINE_H
+
+#include "core/group_commit.h"
+#include "skein/fiber.h"
+
+/*
+ * Write combining. A pipeline over many partitions falls into batches of one or two commands, and a
+ * batch costs every replica as much as several commands do. So such batches of different clients
+ * are joined, into one for each partition and wave (core/group_commit.h). A combined batch is one
+ * that a single client could have sent, so the log and the other nodes see nothing new.
+ *
+ * The clients of a combined batch share its fate: if one key is locked by a transaction, all wait.
+ * Combining therefore pauses after a batch that was slow.
+ */
+
+#define KV_COMBINE_OPEN_COUNT 256u
+
+struct kv_call;
+struct kv_face;
+
+struct kv_combiner {
+    struct group_commit commit;
+    struct skein_scope fibers;
+    struct skein_waitq wake;
+    bool is_running;
+    uint64_t paused_until_ns;
+    struct skein_list open, sent, spare; /* of struct kv_combined */
+    uint32_t spare_count;
+    struct kv_combined *open_of_part[KV_COMBINE_OPEN_COUNT];
+};
+
+void kv_combiner_init(struct kv_combiner *combiner);
+/* kv_combiner_deinit - after all clients have ended. Suspends while a batch is in flight. */
+void kv_combiner_deinit(struct kv_combiner *combiner);
+
+/*
+ * kv_combine_all - as kv_submit_all, for @calls that were just taken from face->batches. They must
+ * have only commands for which kv_command_replies_briefly holds. **Returns** false, and has done
+ * nothing, if they are better submitted by themselves.
+ */
+bool kv_combine_all(struct kv_face *face, struct kv_call *calls, uint32_t count,
+                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+#endif
