@@ -22,6 +22,8 @@ memtable_record_drop(struct memtable *table, struct record *record)
     if (--record->node_refs > 0)
         return;
     table->memory_bytes -= record_memory_bytes(record);
+    if (!record_is_packed(record) && record_large(record)->has_shortcut)
+        memtable_forget(table, record);
     record_free(&table->slabs, record);
 }
 
@@ -81,6 +83,7 @@ memtable_close(struct store_table *base)
     skein_assert(table->memory_bytes == 0);
     skein_assert(table->slabs.used_bytes == 0 && table->slabs.free_bytes == 0);
     bytes_unref(&(struct bytes){.buf = table->loan});
+    skein_assert(table->shortcuts.used_count == 0);
     mem_free(table->hints);
     mem_free(table);
 }
@@ -113,17 +116,6 @@ memtable_get(struct store_table *base, const void *key, size_t key_bytes, struct
     return 0;
 }
 
-static uint8_t *
-memtable_peek(struct store_table *base, const void *key, size_t key_bytes, size_t *out_value_bytes)
-{
-    struct memtable_place place;
-    struct record *record = memtable_find(memtable_of(base), key, key_bytes, true, &place);
-    if (!record || !place.is_owned)
-        return NULL;
-    *out_value_bytes = record_value_bytes(record);
-    return record_writable(record);
-}
-
 static void
 memtable_clear(struct store_table *base)
 {
@@ -137,9 +129,10 @@ static void
 memtable_stats(struct store_table *base, struct store_stats *out_stats)
 {
     const struct memtable *table = memtable_of(base);
+    size_t shortcut_bytes = table->shortcuts.slot_count * sizeof(struct record *);
     *out_stats = (struct store_stats){.key_count = table->key_count,
                                       .data_bytes = table->data_bytes,
-                                      .memory_bytes = table->memory_bytes,
+                                      .memory_bytes = table->memory_bytes + shortcut_bytes,
                                       .snapshot_count = table->snapshot_count,
                                       .current_bytes = table->record_bytes +
                                                        table->key_count * INDEX_BYTES_PER_KEY};

@@ -32,6 +32,13 @@ struct memtable_hint {
     uint8_t at[HINT_DEPTH_MAX];
 };
 
+/* Records by their keys, for values that are peeked at (store/memtable_find.c). */
+struct memtable_shortcuts {
+    struct record **slots; /* each is NULL or a large record that has not been freed */
+    size_t slot_count, used_count;
+    size_t last; /* the slot of the latest peek */
+};
+
 struct memtable {
     struct store_table base;
     struct node *root;
@@ -45,6 +52,7 @@ struct memtable {
     uint64_t version; /* of the current tree: a cursor on it notices that it has become invalid */
     struct memtable_hint *hints; /* NULL while the table is small */
     struct bytes_buf *loan;      /* the last copy of a packed value, reused once it is released */
+    struct memtable_shortcuts shortcuts;
     struct slabs slabs;
 };
 
@@ -76,6 +84,14 @@ memtable_reclaim_step(struct memtable *table)
         memtable_reclaim(table, 1);
 }
 
+/* memtable_has_one_version - every record that is not freed belongs to the current version alone.
+ * A cursor keeps the version of its snapshot alive. */
+static inline bool
+memtable_has_one_version(const struct memtable *table)
+{
+    return table->snapshot_count == 0 && table->cursor_count == 0 && !table->pending;
+}
+
 /* The tree's changes (store/memtable_change.c). */
 int memtable_put(struct store_table *base, const void *key, size_t key_bytes, struct bytes value);
 int memtable_edit(struct store_table *base, const void *key, size_t key_bytes, size_t value_bytes,
@@ -86,6 +102,15 @@ int memtable_remove(struct store_table *base, const void *key, size_t key_bytes)
 /* memtable_find - NULL if @key is absent. @is_page: about 1 KiB of the value will be read. */
 struct record *memtable_find(struct memtable *table, const void *key, size_t key_bytes,
                              bool is_page, struct memtable_place *out_place);
+uint8_t *memtable_peek(struct store_table *base, const void *key, size_t key_bytes,
+                       size_t *out_value_bytes);
+/* memtable_last_peeked - the owned record of @key, if the latest peek was at it; else NULL. */
+struct record *memtable_last_peeked(const struct memtable *table, const void *key,
+                                    size_t key_bytes);
+/* memtable_remember - give a record of the current version a shortcut, if it is large. */
+void memtable_remember(struct memtable *table, struct record *record);
+/* memtable_forget - the large @record is about to be freed. */
+void memtable_forget(struct memtable *table, const struct record *record);
 /* memtable_suggest - @key is probably at the positions in @path. */
 void memtable_suggest(struct memtable *table, const void *key, size_t key_bytes,
                       struct memtable_hint path);

@@ -225,6 +225,8 @@ install(struct memtable *table, const struct memtable_place *place, struct recor
     }
     struct record **slot = &node_records(*place->leaf)[place->at];
     table->record_bytes -= record_memory_bytes(*slot);
+    if (!record_is_packed(*slot) && record_large(*slot)->has_shortcut)
+        memtable_remember(table, record);
     memtable_record_drop(table, *slot);
     *slot = record;
 }
@@ -265,8 +267,7 @@ on_record_moved(void *owner, const struct record *from, struct record *to)
 static inline void
 compact_step(struct memtable *table)
 {
-    if (slabs_are_sparse(&table->slabs) && table->snapshot_count == 0 && table->cursor_count == 0 &&
-        !table->pending)
+    if (slabs_are_sparse(&table->slabs) && memtable_has_one_version(table))
         slabs_evacuate(&table->slabs, on_record_moved, table);
 }
 
@@ -301,7 +302,8 @@ memtable_edit(struct store_table *base, const void *key, size_t key_bytes, size_
     struct memtable_place place;
     skein_assert(value_bytes <= STORE_VALUE_BYTES_MAX);
     table->version++;
-    struct record *old = find_owned(table, key, key_bytes, &place);
+    struct record *peeked = memtable_last_peeked(table, key, key_bytes);
+    struct record *old = peeked ? peeked : find_owned(table, key, key_bytes, &place);
     if (!old)
         return -SKEIN_ENOTFOUND;
     size_t old_bytes = record_value_bytes(old);
@@ -313,6 +315,7 @@ memtable_edit(struct store_table *base, const void *key, size_t key_bytes, size_
             record_copy(old, value_bytes > old_bytes ? value_bytes + spare_bytes : old_bytes);
         if (!record)
             return -SKEIN_ENOMEM;
+        (void)find_owned(table, key, key_bytes, &place);
         install(table, &place, record);
         *out_data = record_resize(record, value_bytes);
     }

@@ -9,6 +9,7 @@
 #include "store/memtable.h"
 
 #define PAGE_BYTES 896u /* most are shorter */
+#define SHORTCUT_COUNT_MIN 64u
 #define HINT_BITS 12
 #define HINTED_KEY_COUNT_MIN 1024
 #define HINTED_BYTES_MIN (256u << 10)
@@ -146,4 +147,93 @@ memtable_find(struct memtable *table, const void *key, size_t key_bytes, bool is
             return out_place->found ? node_records(*out_place->leaf)[out_place->at] : NULL;
     }
     return search(table, key, key_bytes, is_page, out_place);
+}
+
+/*
+ * A write to a collection peeks at one page on each level of its tree. A *shortcut* leads from such
+ * a key straight to its record. It is dropped only when the record is freed, so it counts only
+ * while there is no other version: every record is then the current one of its key, and nothing
+ * shares it.
+ */
+
+/* Pages are numbered in the last bytes of their keys, so those of one collection do not collide. */
+static inline size_t
+shortcut_of(const struct memtable_shortcuts *shortcuts, const uint8_t *key, size_t key_bytes)
+{
+    uint64_t last = key_bytes >= 8 ? __builtin_bswap64(wire_load(key + key_bytes - 8, 8)) : 0;
+    uint64_t base = (last >> 32) * UINT64_C(0x9e3779b97f4a7c15) >> 32;
+    return (base + last) & (shortcuts->slot_count - 1);
+}
+
+void
+memtable_remember(struct memtable *table, struct record *record)
+{
+    struct memtable_shortcuts *shortcuts = &table->shortcuts;
+    if (record_is_packed(record))
+        return;
+    /* A larger array starts empty, because moving the entries would stall the shard. */
+    if (shortcuts->used_count >= shortcuts->slot_count / 4 * 3) {
+        size_t count = shortcuts->slots ? 2 * shortcuts->slot_count : SHORTCUT_COUNT_MIN;
+        mem_free(shortcuts->slots);
+        *shortcuts =
+            (struct memtable_shortcuts){mem_zalloc(count * sizeof(struct record *)), count};
+    }
+    shortcuts->last = shortcut_of(shortcuts, record_key(record), record_key_bytes(record));
+    shortcuts->used_count += !shortcuts->slots[shortcuts->last];
+    shortcuts->slots[shortcuts->last] = record;
+    record_large(record)->has_shortcut = true;
+}
+
+void
+memtable_forget(struct memtable *table, const struct record *record)
+{
+    struct memtable_shortcuts *shortcuts = &table->shortcuts;
+    size_t at = shortcut_of(shortcuts, record_key(record), record_key_bytes(record));
+    if (!shortcuts->slots || shortcuts->slots[at] != record)
+        return;
+    shortcuts->slots[at] = NULL;
+    if (--shortcuts->used_count > 0)
+        return;
+    mem_free(shortcuts->slots);
+    *shortcuts = (struct memtable_shortcuts){0};
+}
+
+struct record *
+memtable_last_peeked(const struct memtable *table, const void *key, size_t key_bytes)
+{
+    const struct memtable_shortcuts *shortcuts = &table->shortcuts;
+    struct record *record = shortcuts->slots ? shortcuts->slots[shortcuts->last] : NULL;
+    return record && memtable_has_one_version(table) && has_key(record, key, key_bytes) ? record
+                                                                                        : NULL;
+}
+
+static __attribute__((noinline)) uint8_t *
+peek_by_search(struct memtable *table, const void *key, size_t key_bytes, size_t *out_value_bytes)
+{
+    struct memtable_place place;
+    struct record *record = memtable_find(table, key, key_bytes, true, &place);
+    if (!record || !place.is_owned)
+        return NULL;
+    memtable_remember(table, record);
+    *out_value_bytes = record_value_bytes(record);
+    return record_writable(record);
+}
+
+uint8_t *
+memtable_peek(struct store_table *base, const void *key, size_t key_bytes, size_t *out_value_bytes)
+{
+    struct memtable *table = BASE_CONTAINER_OF(base, struct memtable, base);
+    struct memtable_shortcuts *shortcuts = &table->shortcuts;
+    if (!shortcuts->slots || !memtable_has_one_version(table))
+        return peek_by_search(table, key, key_bytes, out_value_bytes);
+    shortcuts->last = shortcut_of(shortcuts, key, key_bytes);
+    struct record *record = shortcuts->slots[shortcuts->last];
+    if (record)
+        prefetch_page(record);
+    if (!record || !has_key(record, key, key_bytes))
+        return peek_by_search(table, key, key_bytes, out_value_bytes);
+    skein_assert(record->node_refs == 1);
+    struct bytes value = record_large_value(record);
+    *out_value_bytes = value.count;
+    return value.buf->refs > 1 ? NULL : value.buf->data + (value.data - value.buf->data);
 }

@@ -281,6 +281,83 @@ test_peek_lends_only_what_nobody_shares(void **state)
     table->ops->close(table);
 }
 
+/* The first byte of row @number, as peek lends it; 0: it is not lent. */
+static uint8_t
+peek_page(struct store_table *table, uint64_t number)
+{
+    uint64_t key = __builtin_bswap64(number);
+    size_t count;
+    const uint8_t *data = table->ops->peek(table, &key, sizeof(key), &count);
+    return data ? data[0] : 0;
+}
+
+static void
+put_pages(struct store_table *table, uint64_t count, uint8_t fill, size_t bytes)
+{
+    uint8_t text[900];
+    memset(text, fill, sizeof(text));
+    for (uint64_t i = 0; i < count; i++) {
+        uint64_t key = __builtin_bswap64(i);
+        assert_int_equal(table->ops->put(table, &key, sizeof(key), bytes_borrow(text, bytes)), 0);
+    }
+}
+
+static void
+expect_pages(struct store_table *table, uint64_t count, uint8_t fill)
+{
+    for (uint64_t i = 0; i < 3 * count; i++)
+        assert_int_equal(peek_page(table, i % count), fill);
+}
+
+static void
+test_shortcuts_lead_only_to_current_records(void **state)
+{
+    enum { COUNT = 500 };
+    struct store_table *table = open_table();
+    uint64_t key = __builtin_bswap64(7);
+    uint8_t *data;
+    put_pages(table, COUNT, 'a', 400);
+    expect_pages(table, COUNT, 'a');
+    assert_true(BASE_CONTAINER_OF(table, struct memtable, base)->shortcuts.used_count == COUNT);
+    put_pages(table, COUNT, 'b', 900);
+    expect_pages(table, COUNT, 'b');
+
+    /* Old records live on in a snapshot, then in its cursor, and then on the pending list. */
+    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+    struct store_cursor *cursor = table->ops->cursor_open(table, snapshot, "", 0);
+    expect_pages(table, COUNT, 0);
+    put_pages(table, COUNT, 'c', 20);
+    expect_pages(table, COUNT, 'c');
+    table->ops->snapshot_release(snapshot);
+    expect_pages(table, COUNT, 'c');
+    table->ops->cursor_close(cursor);
+    expect_pages(table, COUNT, 'c');
+
+    /* An edit must not take the record of the last peek from a snapshot. */
+    put_pages(table, COUNT, 'd', 400);
+    expect_pages(table, COUNT, 'd');
+    assert_int_equal(peek_page(table, 7), 'd');
+    snapshot = table->ops->snapshot_take(table);
+    assert_int_equal(table->ops->edit(table, &key, sizeof(key), 400, &data), 0);
+    data[0] = 'e';
+    struct bytes row_key, value;
+    cursor = table->ops->cursor_open(table, snapshot, &key, sizeof(key));
+    assert_int_equal(table->ops->cursor_next(cursor, &row_key, &value), 0);
+    assert_int_equal(value.data[0], 'd');
+    table->ops->cursor_close(cursor);
+    table->ops->snapshot_release(snapshot);
+    assert_false(store_memtable_reclaim(table, SIZE_MAX));
+    assert_int_equal(peek_page(table, 7), 'e');
+
+    assert_int_equal(table->ops->remove(table, &key, sizeof(key)), 0);
+    assert_int_equal(peek_page(table, 7), 0);
+    table->ops->clear(table);
+    expect_pages(table, COUNT, 0);
+    assert_false(store_memtable_reclaim(table, SIZE_MAX));
+    assert_true(memory(table) < 200);
+    table->ops->close(table);
+}
+
 int
 main(void)
 {
@@ -295,6 +372,7 @@ main(void)
         cmocka_unit_test(test_record_in_more_versions_than_its_count_holds),
         cmocka_unit_test(test_sparse_slabs_are_given_back),
         cmocka_unit_test(test_peek_lends_only_what_nobody_shares),
+        cmocka_unit_test(test_shortcuts_lead_only_to_current_records),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

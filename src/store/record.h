@@ -43,6 +43,7 @@ struct record {
 
 struct large_record {
     struct record head;
+    bool has_shortcut; /* it may be in the table's shortcuts */
     uint32_t key_bytes;
     uint32_t value_bytes; /* RECORD_EXTERNAL: the key is followed by an aligned struct bytes */
     _Alignas(struct bytes) uint8_t data[];
