@@ -193,6 +193,14 @@ static inline __attribute__((always_inline)) size_t
 skip_entries(struct kv_arg page, uint64_t head, uint64_t *rank)
 {
     size_t at = 0;
+    /* Entries often have one size. The next one's place then does not wait for this one's load. */
+    uint64_t sizes = page.count >= HEAD_END ? wire_load(page.data, 2) : 0x8080;
+    size_t step = 2 + (sizes & 0xff) + (sizes >> 8);
+    while (!(sizes & 0x8080) && at + HEAD_END <= page.count &&
+           wire_load(page.data + at, 2) == sizes && head_at(page.data + at) < head) {
+        at += step;
+        ++*rank;
+    }
     while (at + HEAD_END <= page.count && !(wire_load(page.data + at, 2) & 0x8080) &&
            head_at(page.data + at) < head) {
         at += 2 + (size_t)page.data[at] + page.data[at + 1];
@@ -201,16 +209,23 @@ skip_entries(struct kv_arg page, uint64_t head, uint64_t *rank)
     return at <= page.count ? at : page.count;
 }
 
+static inline uint64_t
+head_of(struct kv_arg key)
+{
+    uint8_t padded[8] = {0};
+    if (key.count >= sizeof(padded))
+        return kv_load_big_endian(key.data, sizeof(padded));
+    mem_copy(padded, key.data, key.count);
+    return kv_load_big_endian(padded, sizeof(padded));
+}
+
 static inline __attribute__((always_inline)) bool
 seek(struct tree_cursor *cursor, struct kv_object *object, struct kv_arg key,
      struct kv_arg *out_value, bool to_write)
 {
     struct tree_level *level = begin(cursor, object, to_write);
     struct tree_entry link, entry;
-    uint8_t padded[8] = {0};
-    uint64_t rank = 0;
-    mem_copy(padded, key.data, key.count < sizeof(padded) ? key.count : sizeof(padded));
-    uint64_t head = kv_load_big_endian(padded, sizeof(padded));
+    uint64_t rank = 0, head = head_of(key);
     while (cursor->depth <= object->height) {
         struct kv_arg page = page_view(level->page);
         size_t at = 0, next = page_read_link(page, 0, &link), end;
