@@ -100,7 +100,8 @@ int skein_msgt_send(struct skein_msgt *socket, const struct skein_msg *message,
  * skein_msgt_send_lent - skein_msgt_send without copying the body, which pays from about 32 KiB.
  * After success the body must stay unchanged until @release(@arg) is called. That happens once, on
  * any thread, and @release must be quick and must not use a socket. It may be NULL for a body that
- * never changes. After an error it is not called.
+ * never changes. After an error it is not called. The queue to the background thread takes up to
+ * 1 MiB of lent bodies.
  * **Returns** as skein_msgt_send.
  */
 int skein_msgt_send_lent(struct skein_msgt *socket, const struct skein_msg *message,

@@ -296,6 +296,20 @@ an_unsent_body_is_released(void **state)
     assert_int_equal(released_count, 1);
 }
 
+static void
+the_outbox_takes_a_mebibyte_of_lent_bodies(void **state)
+{
+    struct skein_msgt *push = open_socket(SKEIN_MSG_PUSH);
+    struct skein_msg message = skein_msg_of(large_bodies[0], LARGE_BYTES);
+    size_t bytes = 0;
+    while (bytes < 4 << 20 && skein_msgt_send_lent(push, &message, NULL, NULL, 0) == 0)
+        bytes += LARGE_BYTES;
+    /* The background thread may hold one more queue of them. */
+    assert_in_range(bytes, 1000 << 10, 2 * ((1 << 20) + LARGE_BYTES));
+    assert_int_equal(skein_msgt_shutdown(push, 0, NULL), -SKEIN_ETIMEDOUT);
+    assert_int_equal(skein_msgt_close(push), 0);
+}
+
 int
 main(void)
 {
@@ -305,6 +319,7 @@ main(void)
                                        cmocka_unit_test(a_full_socket_pushes_back_and_reports),
                                        cmocka_unit_test(lent_bodies_stay_unchanged),
                                        cmocka_unit_test(an_unsent_body_is_released),
+                                       cmocka_unit_test(the_outbox_takes_a_mebibyte_of_lent_bodies),
                                        cmocka_unit_test(hooks_name_the_peer)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

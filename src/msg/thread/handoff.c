@@ -135,7 +135,8 @@ copy_contents(struct handoff_chunk *chunk, struct skein_msg *copy)
 }
 
 static struct handoff_record *
-push_into(struct handoff *queue, struct handoff_chunk *chunk, const struct skein_msg *message)
+push_into(struct handoff *queue, struct handoff_chunk *chunk, const struct skein_msg *message,
+          size_t lent_bytes)
 {
     size_t start = chunk->used_bytes;
     struct handoff_record *record = (struct handoff_record *)(chunk->data + start);
@@ -147,7 +148,7 @@ push_into(struct handoff *queue, struct handoff_chunk *chunk, const struct skein
     record->is_reply = false;
     record->receiver = NULL;
     copy_contents(chunk, &record->message);
-    record->bytes = chunk->used_bytes - start + (chunk->lender.release ? message->body.count : 0);
+    record->bytes = chunk->used_bytes - start + lent_bytes;
     *(queue->first ? &queue->last->next : &queue->first) = record;
     queue->last = record;
     queue->count++;
@@ -161,7 +162,7 @@ handoff_push(struct handoff *queue, const struct skein_msg *message)
     struct handoff_chunk *chunk = chunk_with_room(queue, copy_bytes_max(message));
     if (!chunk)
         return NULL;
-    struct handoff_record *record = push_into(queue, chunk, message);
+    struct handoff_record *record = push_into(queue, chunk, message, 0);
     if (chunk->capacity_bytes > CHUNK_BYTES_MAX)
         seal(queue); /* or an idle queue would keep a huge message alive */
     return record;
@@ -170,14 +171,14 @@ handoff_push(struct handoff *queue, const struct skein_msg *message)
 /* The record gets a chunk of its own, so that the loan ends when the message is freed. */
 struct handoff_record *
 handoff_push_lent(struct handoff *queue, const struct skein_msg *message,
-                  struct handoff_lender lender)
+                  struct handoff_lender lender, size_t counted_bytes)
 {
     struct handoff_chunk *chunk =
         chunk_open(copy_bytes_max(message) - padded(message->body.count), 1);
     if (!chunk)
         return NULL;
     chunk->lender = lender;
-    return push_into(queue, chunk, message);
+    return push_into(queue, chunk, message, counted_bytes);
 }
 
 struct handoff_record *
@@ -187,8 +188,8 @@ handoff_push_received(struct handoff *queue, const struct skein_msg *message)
         message->body.count >= HANDOFF_LEND_BYTES_MIN ? msg_loan_open(message->body) : NULL;
     if (!loan)
         return handoff_push(queue, message);
-    struct handoff_record *record =
-        handoff_push_lent(queue, message, (struct handoff_lender){msg_loan_release, loan});
+    struct handoff_record *record = handoff_push_lent(
+        queue, message, (struct handoff_lender){msg_loan_release, loan}, message->body.count);
     if (!record)
         msg_loan_release(loan);
     return record;

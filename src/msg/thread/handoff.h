@@ -49,9 +49,9 @@ struct handoff_record *handoff_push_received(struct handoff *queue,
                                              const struct skein_msg *message);
 
 /* handoff_push_lent - the same without copying the body. The record takes over @lender, unless the
- * result is NULL. */
+ * result is NULL. The body adds @counted_bytes to the queue's size. */
 struct handoff_record *handoff_push_lent(struct handoff *queue, const struct skein_msg *message,
-                                         struct handoff_lender lender);
+                                         struct handoff_lender lender, size_t counted_bytes);
 
 /* handoff_pop - take the first record, or NULL. Release it afterwards. */
 struct handoff_record *handoff_pop(struct handoff *queue);

@@ -12,6 +12,9 @@
 #define RETRY_NS 10000000
 /* All spills together hold at most this fraction of send_bytes_max. Beyond it the pump waits. */
 #define SPILLS_BUDGET_DIVISOR 4
+/* A lent body counts this fraction of its size. It takes no room in the outbox, and bodies that are
+ * worth lending would else cost a switch of threads for every few messages. */
+#define LENT_BYTES_DIVISOR 4
 
 #define ANSWERING (MSGT_PATTERN(REP) | MSGT_PATTERN(RESPONDENT))
 #define ADDRESSING (ANSWERING | MSGT_PATTERN(ROUTER))
@@ -267,7 +270,8 @@ enqueue(struct skein_msgt *socket, const struct skein_msg *message, bool is_repl
         rc = -SKEIN_ECLOSED;
     struct handoff_record *record = NULL;
     if (rc == 0)
-        record = lender ? handoff_push_lent(&pump->queue, message, *lender)
+        record = lender ? handoff_push_lent(&pump->queue, message, *lender,
+                                            message->body.count / LENT_BYTES_DIVISOR)
                         : handoff_push(&pump->queue, message);
     if (record) {
         record->is_reply = is_reply;
