@@ -18,6 +18,7 @@
 #include "skein/file.h"
 
 #define BACKLOG 4096
+#define UNSENT_BYTES_MAX (512 << 10)
 #define KEEPALIVE_S_MIN 5
 #define KEEPALIVE_S_MAX 7200
 
@@ -74,6 +75,16 @@ keep_alive(const struct skein_msg_socket *socket, int handle)
             return;
 }
 
+/* What waits in the kernel has left the processor's cache by the time it is sent. A limit
+ * that the user has set stays. */
+static void
+limit_unsent(int handle)
+{
+    int64_t bytes = 0;
+    if (skein_net_get(handle, SKEIN_SOCKET_UNSENT_BYTES, &bytes) == 0 && bytes == 0)
+        (void)!skein_net_set(handle, SKEIN_SOCKET_UNSENT_BYTES, UNSENT_BYTES_MAX);
+}
+
 /* ---- listening ---- */
 
 static int
@@ -94,8 +105,10 @@ open_listener(const struct skein_msg_place *place, struct skein_endpoint local, 
         skein_close(handle);
         return rc;
     }
-    if (!local.is_unix)
-        keep_alive(place->socket, handle); /* connections inherit it */
+    if (!local.is_unix) { /* connections inherit both */
+        keep_alive(place->socket, handle);
+        limit_unsent(handle);
+    }
     struct listener *listener = mem_zalloc(sizeof(*listener));
     listener->local = local;
     skein_acceptor_init(&listener->acceptor, handle, UINT32_MAX);
@@ -177,6 +190,7 @@ adopt(const struct skein_msg_place *place, int handle, struct skein_stream **out
         return -ECONNREFUSED;
     }
     keep_alive(place->socket, handle);
+    limit_unsent(handle);
     *out_stream = skein_stream_from_socket(handle);
     return 0;
 }
