@@ -4,6 +4,7 @@
 
 #include <errno.h>
 
+#include "base/copy.h"
 #include "base/mem.h"
 #include "core/owner.h"
 
@@ -81,11 +82,9 @@ alloc_block(struct skein_http_exchange *x, size_t bytes)
     return block->data;
 }
 
-void *
-skein_http_alloc(struct skein_http_exchange *x, size_t bytes)
+static inline void *
+allocate(struct skein_http_exchange *x, size_t bytes)
 {
-    OBJECT_CHECK(x);
-    OWNER_CHECK(x->shard);
     if (bytes > SIZE_MAX / 2)
         return NULL;
     bytes = (bytes + 15) & ~(size_t)15;
@@ -95,12 +94,20 @@ skein_http_alloc(struct skein_http_exchange *x, size_t bytes)
     return x->free_begin - bytes;
 }
 
+void *
+skein_http_alloc(struct skein_http_exchange *x, size_t bytes)
+{
+    OBJECT_CHECK(x);
+    OWNER_CHECK(x->shard);
+    return allocate(x, bytes);
+}
+
 char *
 http_copy(struct skein_http_exchange *x, const void *data, size_t count)
 {
-    char *copy = skein_http_alloc(x, count + 1);
+    char *copy = allocate(x, count + 1);
     if (copy) {
-        memcpy(copy, data, count);
+        mem_copy(copy, data, count);
         copy[count] = '\0';
     }
     return copy;

@@ -104,6 +104,15 @@ field(const char *name, const char *value)
                         strlen(value), NGHTTP2_NV_FLAG_NONE};
 }
 
+/* @name is a constant in lower case, which nghttp2 need neither copy nor convert. */
+static nghttp2_nv
+own_field(const char *name, const char *value)
+{
+    nghttp2_nv nv = field(name, value);
+    nv.flags = NGHTTP2_NV_FLAG_NO_COPY_NAME;
+    return nv;
+}
+
 static void
 send_continue(struct h2_stream *stream)
 {
@@ -232,9 +241,9 @@ submit_head(struct h2_stream *stream)
     size_t count = 0;
     if (x->front) {
         http_format_number(status, (uint64_t)x->status);
-        nvs[count++] = field(":status", status);
+        nvs[count++] = own_field(":status", status);
         if (!x->out.has_date)
-            nvs[count++] = field("date", http_front_date(x->front));
+            nvs[count++] = own_field("date", http_front_date(x->front));
     } else {
         nvs[count++] = field(":method", x->method);
         nvs[count++] = field(":scheme", x->secure ? "https" : "http");
@@ -245,7 +254,7 @@ submit_head(struct h2_stream *stream)
     if (x->out.length != HTTP_LENGTH_UNKNOWN && x->out.length > 0 &&
         (!x->front || http_status_has_body(x->status))) {
         length[http_format_number(length, x->out.length)] = '\0';
-        nvs[count++] = field("content-length", length);
+        nvs[count++] = own_field("content-length", length);
     }
     count = put_fields(nvs, count, &x->out.headers);
     nghttp2_data_provider provider = {.source.ptr = stream, .read_callback = provide};
