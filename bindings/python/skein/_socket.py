@@ -106,9 +106,11 @@ class Socket(BaseSocket):
         """Wait for the next message."""
         if self._address:
             result = speedups.recv(self._address, self._answers, timeout)
-            if type(result) is Message and not self._answers:
+            if type(result) is Message:
+                if self._answers:
+                    self._asked.request = result
                 return result
-            if type(result) is Message or result > 0:
+            if result > 0:
                 return self._adopted(result)
         pointer = ctypes.c_void_p()
         self._wait(lib.skein_msgt_recv, timeout, byref(pointer))
