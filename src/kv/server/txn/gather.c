@@ -300,9 +300,12 @@ execute(struct gathering *g, struct kv_batch_reader reader)
             attempt->used[i]->writes.count = attempt->used[i]->events.count = 0;
             attempt->used[i]->is_marked = false;
         }
-        if (want_keys(g, reader))
-            begin_scripts(g);
+        bool has_script = want_keys(g, reader);
         kv_remote_fetch(g->remote);
+        /* Only now, so that a script with declared keys never suspends with an interpreter, and
+         * any number of them share one. */
+        if (has_script)
+            begin_scripts(g);
         uint64_t begun_ns = skein_now_ns() - attempt->read_ns;
         if ((is_done = run_batch(g, reader)))
             kv_remote_emit(g->remote);
@@ -339,6 +342,7 @@ gathering_main(void *arg)
         return;
     g->home = find_home(g, reader);
     g->status = execute(g, reader);
+    end_scripts(g); /* here, because other transactions run before the caller resumes */
 }
 
 /* In a fiber of its own, because commands need a larger stack than a connection has. */
@@ -351,7 +355,6 @@ kv_attempt_gather(struct kv_attempt *attempt)
     skein_scope_init(&scope);
     int rc = skein_spawn(&scope, "transaction", gathering_main, &g, SKEIN_STACK_LARGE);
     skein_scope_join(&scope);
-    end_scripts(&g);
     wire_writer_deinit(&g.undone);
     mem_free(g.argv);
     if (rc < 0 || g.status < 0)
