@@ -39,9 +39,8 @@ struct fence_guard {
 
 /* fence_generation - as of the last applied entry; 0 while a snapshot is being loaded. */
 uint32_t fence_generation(const struct replica *replica);
-/* fence_meets_locks - whether fence_raise would wait for transactions. */
-bool fence_meets_locks(const struct replica *replica);
-/* fence_raise_past_locks - fence_raise without that wait, for a range that stays the same. */
+/* fence_raise_past_locks - as fence_raise, but it does not wait for the locks of transactions. It
+ * is for a range that stays the same. */
 int fence_raise_past_locks(struct replica *replica, uint32_t generation,
                            uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* fence_raise - raise the generation to at least @generation. **Returns** as control_update. */

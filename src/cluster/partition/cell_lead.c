@@ -210,13 +210,8 @@ raise_generation(struct cell *cell, const struct partition *partition)
     if (!partition->recovering)
         return fence_raise(replica, partition->generation, skein_deadline_in(STEP_NS)) == 0;
     if (options->hooks->replenish &&
-        options->hooks->replenish(options->owner, replica, skein_deadline_in(STEP_NS)) < 0) {
-        if (!fence_meets_locks(replica))
-            return false;
-        obs_log(OBS_WARN, "partition", "recovered with the functions that its replica had",
-                "node=%u partition=%u fix=\"load the libraries again if one is missing\"",
-                cell->shard->node, cell->id);
-    }
+        options->hooks->replenish(options->owner, replica, skein_deadline_in(STEP_NS)) < 0)
+        return false;
     return fence_raise_past_locks(replica, partition->generation, skein_deadline_in(STEP_NS)) == 0;
 }
 

@@ -61,6 +61,10 @@ kv_command_each_lock(const struct kv_command *command, const struct kv_arg *argv
         return each_internal_lock(argv, argc, visit, owner);
     if (command->publishes)
         return 0;
+    /* Where there are several partitions, a client's FUNCTION is gathered and locks them all. One
+     * that comes here refills a recovered partition, whose locks may wait for that recovery. */
+    if (command->script && strcmp(command->name, "function") == 0)
+        return 0;
     /* A step of SCAN promises no instant. */
     if (command->spread == KV_SPREAD_WALK)
         return visit(owner, KV_LOCK_NO_KEY, false);

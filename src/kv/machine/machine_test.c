@@ -17,6 +17,7 @@
 #include "kv/command/batch.h"
 #include "kv/machine/keyspace.h"
 #include "kv/command/edition.h"
+#include "replica/locks/locks.h"
 #include "tests/support/kv_machine_fixture.h"
 #include "skein/error.h"
 
@@ -433,6 +434,35 @@ test_later_edition(void **state)
     bench_close(&bench);
 }
 
+/* The locks of a recovered partition may be released only after it has its functions again. */
+static void
+test_functions_are_copied_past_locks(void **state)
+{
+    static const uint8_t whole[TXN_LOCK_BYTES] = {[8] = true};
+    static const struct {
+        const char *line;
+        bool waits;
+    } rows[] = {{"function dump", false},
+                {"function restore payload replace", false},
+                {"fcall f 0", true},
+                {"flushall", true}};
+    struct bench bench = bench_open(NULL);
+    struct txn_locks locks;
+    txn_locks_init(&locks);
+    struct txn_record *record = txn_record_add(&locks, (struct txn_id){1, 1}, 1);
+    assert_int_equal(txn_record_lock(&locks, record, bytes_borrow(whole, sizeof(whole))), 0);
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        struct wire_writer batch = {0};
+        kv_batch_begin(&batch, &bench.limits);
+        bench_add_line(&batch, rows[i].line);
+        assert_int_equal(kv_machine_ops.blocker(bench.machine, &locks, txn_view(&batch), true) != 0,
+                         rows[i].waits);
+        wire_writer_deinit(&batch);
+    }
+    txn_locks_clear(&locks);
+    bench_close(&bench);
+}
+
 int
 main(void)
 {
@@ -447,6 +477,7 @@ main(void)
         cmocka_unit_test(test_log_time_is_saved),
         cmocka_unit_test(test_damaged_snapshots),
         cmocka_unit_test(test_hash_is_fixed),
+        cmocka_unit_test(test_functions_are_copied_past_locks),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -33,8 +33,8 @@ fence_raise(struct replica *replica, uint32_t generation, uint64_t deadline_ns)
     return control_change(replica, CONTROL_FENCE, &body, deadline_ns);
 }
 
-bool
-fence_meets_locks(const struct replica *replica)
+static bool
+meets_locks(const struct replica *replica)
 {
     return !replica->load && replica->sessions->locks.held_count > 0;
 }
@@ -45,7 +45,7 @@ fence_raise_past_locks(struct replica *replica, uint32_t generation, uint64_t de
 {
     struct wire_writer body = {0};
     wire_put_u32(&body, generation);
-    if (fence_meets_locks(replica))
+    if (meets_locks(replica))
         wire_put_u8(&body, 1);
     return control_change(replica, CONTROL_FENCE, &body, deadline_ns);
 }
