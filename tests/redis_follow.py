@@ -232,6 +232,22 @@ def restarted_source(servers):
     assert not isinstance(servers.client(REDIS).call("SET", "unpaused", 1), Error)
 
 
+def partitioned(servers):
+    servers.start_redis(SERVER, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")
+    until(lambda: len(servers.client(1).call("CLUSTER", "SLOTS")) > 1, "the cluster has partitions")
+    redis, writer = servers.client(REDIS), Writer(servers)
+    redis.call("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('one', function() return 1 end)")
+    for _ in range(3):
+        writer.await_progress()
+        follow_and_stop(servers)
+        redis.call("SWAPDB", 0, 3)
+    writer.running = False
+    writer.join()
+    run(servers, "--cut-over", says=" 0 keys copied again")
+    assert_equal(servers)
+    assert servers.client(1).call("FCALL", "one", 0) == 1
+
+
 def main():
     with Servers(sys.argv[1], 3, ["--shards", "1", "--value-bytes-max", "1M", "--command-bytes-max", "2M"]) as servers:
         servers.start_redis(SERVER, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")
@@ -242,8 +258,8 @@ def main():
                 subprocess.run(["tail", "-n", "20", f"{servers.directory}/follow.log"], check=False)
                 raise
             print("ok", check.__name__, flush=True)
-    with Servers(sys.argv[1], 1, ["--groups", "2"]) as servers:
-        run(servers, status=1, says="skein cluster rebalance after the cut-over")
+    with Servers(sys.argv[1], 1, ["--shards", "1", "--partitions", "4"]) as servers:
+        partitioned(servers)
 
 
 main()

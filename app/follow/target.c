@@ -120,12 +120,6 @@ open_attempt(struct follow *follow, void *arg)
     struct kv_reply reply;
     send_words(follow->target.client, "INFO", "skein", NULL);
     int rc = follow_target_receive(follow, &reply);
-    if (rc == 0 &&
-        (nodes_number(reply.text, "partition_epoch") || nodes_number(reply.text, "groups") > 1))
-        rc = follow_fail(follow, -SKEIN_EREFUSED,
-                         "the cluster has partitions or several --groups, so it cannot apply the "
-                         "source's commands atomically; follow into a cluster without them, and "
-                         "run skein cluster rebalance after the cut-over");
     uint64_t limit = nodes_number(reply.text, "command_bytes_max");
     follow->target.command_bytes_max = limit ? limit : UINT64_MAX;
     kv_reply_deinit(&reply);
