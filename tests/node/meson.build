@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 test('node/service', executable('node_service_test', 'service_test.c',
   dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
+test('node/transactions', executable('node_transactions_test', 'transactions_test.c',
+  dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
 # A simulated crash cannot free what jansson has allocated, which a sanitizer reports as a leak
 # (docs/library/embedding.md).
 test('node/job_queue_sim', example_job_queue_sim, args: ['1', '2'], suite: ['unit', 'unsanitized'],
