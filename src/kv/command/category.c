@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/command/category.h"
 
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
@@ -111,8 +112,9 @@ derive_all(void)
 struct kv_arg
 kv_subcommand_next(const char **names)
 {
-    struct kv_arg name = {(const uint8_t *)*names, strcspn(*names, " ")};
-    *names += name.count + ((*names)[name.count] == ' ');
+    struct kv_arg name = {(const uint8_t *)*names, strcspn(*names, " /")};
+    *names += strcspn(*names, " ");
+    *names += **names == ' ';
     return name;
 }
 
@@ -134,6 +136,16 @@ kv_subcommand_find(const struct kv_command *command, struct kv_arg name)
 {
     struct kv_arg found;
     return find_subcommand(command, name, &found) ? found : (struct kv_arg){0};
+}
+
+int
+kv_subcommand_arity(const struct kv_command *command, struct kv_arg name)
+{
+    struct kv_arg found;
+    if (!find_subcommand(command, name, &found))
+        return 0;
+    const char *rest = (const char *)found.data + found.count;
+    return *rest == '/' ? (int)strtol(rest + 1, NULL, 10) : -2;
 }
 
 uint32_t

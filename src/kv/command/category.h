@@ -71,7 +71,7 @@ enum kv_category {
 
 /* Subcommands that have the same categories. */
 struct kv_subcommands {
-    const char *names;   /* separated by spaces */
+    const char *names;   /* separated by spaces; "name/n" has the arity n, and others have -2 */
     uint32_t categories; /* beyond that of the group; 0: those of the command */
 };
 
@@ -86,6 +86,8 @@ const char *kv_group_name(enum kv_group group);
 struct kv_arg kv_subcommand_next(const char **names);
 /* kv_subcommand_find - @name as the row spells it; empty if the row does not list it. */
 struct kv_arg kv_subcommand_find(const struct kv_command *command, struct kv_arg name);
+/* kv_subcommand_arity - as that of a command; 0 if the row does not list @name. */
+int kv_subcommand_arity(const struct kv_command *command, struct kv_arg name);
 /* kv_command_categories - of a command that clients can name. A @subcommand that is NULL or that
  * the row does not list has those of the command. */
 uint32_t kv_command_categories(const struct kv_command *command, const struct kv_arg *subcommand);

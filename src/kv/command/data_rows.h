@@ -91,9 +91,9 @@ ROW("flushdb", flushdb, -1, WRITE, "write", NO_KEYS, SERVER, "[ASYNC|SYNC]",
 ROW("function", function, -2, WRITE, "write noscript", NO_KEYS, SCRIPTING,
     "<LOAD|LIST|DELETE|FLUSH|DUMP|RESTORE|STATS> [arg]+", "Manage libraries of functions.",
     .spread = KV_SPREAD_ANY, .edition = 3, .script = true, .categories = EVERYTHING,
-    SUBCOMMANDS({"dump help list stats", READ_ONLY},
-                {"delete flush load restore", WRITE | EVERYTHING},
-                {"kill", ADMIN_ONLY}))
+    SUBCOMMANDS({"dump/2 help/2 list stats/2", READ_ONLY},
+                {"delete/3 flush load/-3 restore/-3", WRITE | EVERYTHING},
+                {"kill/2", ADMIN_ONLY}))
 ROW("geoadd", geoadd, -5, WRITE, "write denyoom", ONE, GEO,
     "key [NX|XX] [CH] <longitude latitude member>+", "Add places.", .edition = 3,
     .uses = {RW | UPDATE}, .brief = true)
@@ -244,7 +244,7 @@ ROW("ltrim", ltrim, 4, WRITE, "write", ONE, LIST, "key start stop",
     .reach = KV_REACH_OUTSIDE, .brief = true)
 ROW("memory", memory, -3, READ, "readonly", SECOND, SERVER, "USAGE key [SAMPLES count]",
     "Estimate the memory of a key.", .uses = {RO},
-    SUBCOMMANDS({"stats usage"}))
+    SUBCOMMANDS({"stats/2 usage/-3"}))
 ROW("mget", mget, -2, READ, "readonly fast", ALL, STRING, "key+", "Get several strings.",
     .spread = KV_SPREAD_GATHER)
 ROW("move", move, 3, WRITE, "write fast", ONE, GENERIC, "key db", "Move a key to another database.",
@@ -255,7 +255,7 @@ ROW("msetnx", msetnx, -3, WRITE, "write denyoom", PAIRS, STRING, "<key value>+",
     "Set several strings if none exists.", .uses = {OW | INSERT})
 ROW("object", object, -3, READ, "readonly", SECOND, GENERIC,
     "<ENCODING|FREQ|IDLETIME|REFCOUNT> key", "Inspect how a key is stored.", .uses = {RO},
-    SUBCOMMANDS({"encoding freq idletime refcount"}))
+    SUBCOMMANDS({"encoding/3 freq/3 idletime/3 refcount/3"}))
 ROW("persist", persist, 2, WRITE, "write fast", ONE, GENERIC, "key", "Remove a key's expiry.",
     .uses = {RW | UPDATE}, .reach = KV_REACH_EDIT, .brief = true)
 ROW("pexpire", pexpire, -3, WRITE, "write fast", ONE, GENERIC, "key ms [NX|XX|GT|LT]",
@@ -398,10 +398,10 @@ ROW("xdel", xdel, -3, WRITE, "write fast", ONE, STREAM, "key id+", "Delete entri
 ROW("xgroup", xgroup, -2, WRITE, "write denyoom", SECOND, STREAM,
     "<CREATE|SETID|DESTROY|CREATECONSUMER|DELCONSUMER> key group [arg]+", "Manage consumer groups.",
     .edition = 3, .reach = KV_REACH_PENDING,
-    SUBCOMMANDS({"create createconsumer delconsumer destroy help setid"}))
+    SUBCOMMANDS({"create/-5 createconsumer/5 delconsumer/5 destroy/4 help/2 setid/-5"}))
 ROW("xinfo", xinfo, -2, READ, "readonly", SECOND, STREAM, "<STREAM|GROUPS|CONSUMERS> key [arg]+",
     "Describe a stream or its groups.", .edition = 3, .reach = KV_REACH_PENDING,
-    SUBCOMMANDS({"consumers groups help stream"}))
+    SUBCOMMANDS({"consumers/4 groups/3 help/2 stream/-3"}))
 ROW("xlen", xlen, 2, READ, "readonly fast", ONE, STREAM, "key", "Count the entries.", .edition = 3,
     .uses = {RO})
 ROW("xpending", xpending, -3, READ, "readonly", ONE, STREAM,

@@ -12,10 +12,10 @@
 ROW("acl", acl, -2, "noscript loading stale", NO_KEYS, SERVER,
     "<SETUSER|DELUSER|GETUSER|LIST|USERS|WHOAMI|CAT|DRYRUN|GENPASS|LOG> [arg]+",
     "Manage the users and their rules.",
-    SUBCOMMANDS({"cat genpass help whoami", READ_ONLY},
-                {"dryrun load save users", ADMIN},
-                {"getuser list log", ADMIN | READS_ALL},
-                {"deluser setuser", ADMIN | EVERYTHING | MANAGEMENT | AUDITED}))
+    SUBCOMMANDS({"cat genpass help/2 whoami/2", READ_ONLY},
+                {"dryrun/-4 load/2 save/2 users/2", ADMIN},
+                {"getuser/3 list/2 log", ADMIN | READS_ALL},
+                {"deluser/-3 setuser/-3", ADMIN | EVERYTHING | MANAGEMENT | AUDITED}))
 ROW("asking", asking, 1, "fast", NO_KEYS, CLUSTER, "",
     "Serve the next command here, without redirection.",
     .categories = KV_ACL_CONNECTION | READ_ONLY)
@@ -24,24 +24,25 @@ ROW("auth", auth, -2, "noscript loading stale fast no_auth allow_busy", NO_KEYS,
 ROW("client", client, -2, "noscript loading stale", NO_KEYS, CONNECTION,
     "<ID|INFO|LIST|KILL|REPLY|UNBLOCK|PAUSE|UNPAUSE|GETNAME|SETNAME|SETINFO|TRACKING|CACHING> "
     "[arg]+", "Manage connections.",
-    SUBCOMMANDS({"capa getname id setinfo setname", READ_ONLY | OBSERVER},
-                {"caching getredir help info reply tracking trackinginfo", READ_ONLY},
-                {"no-evict", READ_ONLY | ADMIN},
-                {"kill list pause unblock unpause", ADMIN}))
+    SUBCOMMANDS({"capa/-3 getname/2 id/2 setinfo/4 setname/3", READ_ONLY | OBSERVER},
+                {"caching/3 getredir/2 help/2 info/2 reply/3 tracking/-3", READ_ONLY},
+                {"trackinginfo/2", READ_ONLY},
+                {"no-evict/3", READ_ONLY | ADMIN},
+                {"kill/-3 list pause/-3 unblock/-3 unpause/2", ADMIN}))
 ROW("cluster", cluster, -2, "loading stale", NO_KEYS, CLUSTER,
     "<INFO|NODES|SLOTS|SHARDS|KEYSLOT|MYID> [arg]+", "Describe the cluster to cluster clients.",
     .categories = READ_ONLY,
-    SUBCOMMANDS({"help info keyslot myid nodes shards slots"}))
+    SUBCOMMANDS({"help/2 info/2 keyslot/3 myid/2 nodes/2 shards/2 slots/2"}))
 ROW("command", command, -1, "loading stale", NO_KEYS, SERVER,
     "[COUNT|DOCS|GETKEYS|GETKEYSANDFLAGS|INFO|LIST] [arg]+", "Describe the commands.",
     .categories = KV_ACL_CONNECTION | READ_ONLY | OBSERVER,
-    SUBCOMMANDS({"count docs getkeys getkeysandflags help info list"}))
+    SUBCOMMANDS({"count/2 docs getkeys/-3 getkeysandflags/-3 help/2 info list"}))
 ROW("config", config, -2, "admin noscript loading stale", NO_KEYS, SERVER,
     "<GET|SET|RESETSTAT> [arg]+", "Read or change this node's settings.",
-    SUBCOMMANDS({"help", READ_ONLY},
-                {"get", ADMIN | READ_ONLY | MONITOR | MANAGEMENT},
-                {"resetstat rewrite", ADMIN | MANAGEMENT | AUDITED},
-                {"set", ADMIN | WRITES_ALL | MANAGEMENT | AUDITED}))
+    SUBCOMMANDS({"help/2", READ_ONLY},
+                {"get/-3", ADMIN | READ_ONLY | MONITOR | MANAGEMENT},
+                {"resetstat/2 rewrite/2", ADMIN | MANAGEMENT | AUDITED},
+                {"set/-4", ADMIN | WRITES_ALL | MANAGEMENT | AUDITED}))
 ROW("discard", discard, 1, "noscript loading stale fast allow_busy", NO_KEYS, TRANSACTIONS, "",
     "Abandon the transaction.", .categories = READ_ONLY)
 ROW("echo", echo, 2, "loading stale fast", NO_KEYS, CONNECTION, "message", "Return the message.",
@@ -63,12 +64,12 @@ ROW("lastsave", lastsave, 1, "loading stale fast", NO_KEYS, SERVER, "",
     "Get the time up to which acknowledged writes are on disk.", .categories = ADMIN | READ_ONLY)
 ROW("latency", latency, -2, "admin noscript loading stale", NO_KEYS, SERVER,
     "<LATEST|HISTORY|RESET> [event]+", "Read when commands were slow.",
-    SUBCOMMANDS({"history latest reset"},
-                {"help", ADMIN_ONLY}))
+    SUBCOMMANDS({"history/3 latest/2 reset"},
+                {"help/2", ADMIN_ONLY}))
 ROW("module", module, -2, "noscript loading stale", NO_KEYS, SERVER, "LIST",
     "Report that there are no modules.", .categories = ADMIN | READ_ONLY,
-    SUBCOMMANDS({"list"},
-                {"help", READ_ONLY}))
+    SUBCOMMANDS({"list/2"},
+                {"help/2", READ_ONLY}))
 ROW("monitor", monitor, 1, "admin noscript loading stale no_multi", NO_KEYS, SERVER, "",
     "Stream the commands of this node's clients.", .categories = READS_ALL | ALL_CHANNELS)
 ROW("multi", multi, 1, "noscript loading stale fast allow_busy", NO_KEYS, TRANSACTIONS, "",
@@ -81,7 +82,7 @@ ROW("psubscribe", subscribe, -2, "pubsub noscript loading stale", NO_KEYS, PUBSU
 ROW("pubsub", pubsub, -2, "pubsub loading stale", NO_KEYS, PUBSUB,
     "<CHANNELS|NUMPAT|NUMSUB|SHARDCHANNELS|SHARDNUMSUB> [arg]+",
     "Describe this node's subscriptions.", .categories = READ_ONLY,
-    SUBCOMMANDS({"channels help numpat numsub shardchannels shardnumsub"}))
+    SUBCOMMANDS({"channels help/2 numpat/2 numsub shardchannels shardnumsub"}))
 ROW("punsubscribe", unsubscribe, -1, "pubsub noscript loading stale", NO_KEYS, PUBSUB, "[pattern]+",
     "Unsubscribe from patterns.", .categories = READ_ONLY)
 ROW("quit", quit, -1, "noscript loading stale fast no_auth allow_busy", NO_KEYS, CONNECTION, "",
@@ -100,15 +101,15 @@ ROW("save", save, 1, "admin noscript no_multi", NO_KEYS, SERVER, "",
     "Write a checkpoint of this node, and wait for it.")
 ROW("script", script, -2, "noscript", NO_KEYS, SCRIPTING, "<LOAD|EXISTS|FLUSH> [arg]+",
     "Manage this node's cached scripts.",
-    SUBCOMMANDS({"exists help load", READ_ONLY},
-                {"flush kill"}))
+    SUBCOMMANDS({"exists/-3 help/2 load/3", READ_ONLY},
+                {"flush kill/2"}))
 ROW("select", select, 2, "loading stale fast", NO_KEYS, CONNECTION, "db", "Choose the database.",
     .categories = READ_ONLY)
 ROW("sentinel", sentinel, -2, "noscript loading stale", NO_KEYS, SERVER, "subcommand [arg]+",
     "Tell clients of Redis Sentinel where to connect.",
-    SUBCOMMANDS({"ckquorum get-master-addr-by-name help master masters myid", READ_ONLY},
-                {"replicas sentinels slaves", READ_ONLY},
-                {"failover", ADMIN}))
+    SUBCOMMANDS({"ckquorum/3 get-master-addr-by-name/3 help/2 master/3", READ_ONLY},
+                {"masters/2 myid/2 replicas/3 sentinels/3 slaves/3", READ_ONLY},
+                {"failover/3", ADMIN}))
 ROW("skein", skein, -2, "admin noscript loading stale no_multi", NO_KEYS, SERVER,
     "subcommand [arg]+", "Manage the cluster, sessions and read levels.",
     .categories = EVERYTHING | MANAGEMENT,
@@ -122,9 +123,9 @@ ROW("skein", skein, -2, "admin noscript loading stale no_multi", NO_KEYS, SERVER
                 {"snapshot", ADMIN | READS_ALL | MANAGEMENT | AUDITED}))
 ROW("slowlog", slowlog, -2, "admin loading stale", NO_KEYS, SERVER, "<GET|LEN|RESET> [count]",
     "Read the slowest recent commands.",
-    SUBCOMMANDS({"len reset"},
+    SUBCOMMANDS({"len/2 reset/2"},
                 {"get", ADMIN | READS_ALL},
-                {"help", ADMIN_ONLY}))
+                {"help/2", ADMIN_ONLY}))
 ROW("ssubscribe", subscribe, -2, "pubsub noscript loading stale", ALL, PUBSUB, "shardchannel+",
     "Subscribe to shard channels.", .uses = {NOT_KEY}, .channels = KV_CHANNELS_EACH,
     .categories = READ_ONLY)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* MULTI, EXEC and DISCARD: the commands of a transaction become one batch (kv/server/conn.h). */
+#include <ctype.h>
 #include <string.h>
 
 #include "kv/command/command.h"
@@ -12,6 +13,7 @@
 
 /* What stands around a command and an argument in a batch. */
 #define FRAME_BYTES 4
+#define NAME_BYTES 32
 #define LOCALS_PER_YIELD 64u
 
 static size_t
@@ -156,6 +158,30 @@ ends_transaction(const struct kv_command *command)
            command->local == kv_local_watch || command->local == kv_local_reset;
 }
 
+/* Redis checks a subcommand's name and arity as early as a command's, so a mistake in either
+ * spoils the transaction. False, with the error replied, after such a mistake. */
+static bool
+check_subcommand(struct kv_conn *conn, const struct kv_command *command, const struct kv_arg *argv,
+                 uint32_t argc)
+{
+    if (!command->subcommands || argc < 2)
+        return true;
+    struct kv_command own = {.arity = kv_subcommand_arity(command, argv[1])};
+    if (own.arity != 0 && kv_command_arity_ok(&own, argc))
+        return true;
+    struct kv_local local = {.face = conn->face, .conn = conn, .out = conn_buffer_out(conn)};
+    struct kv_arg name = kv_subcommand_find(command, argv[1]);
+    char title[NAME_BYTES] = "";
+    for (size_t i = 0; command->name[i] && i + 1 < sizeof(title); i++)
+        title[i] = (char)toupper(command->name[i]);
+    if (own.arity == 0)
+        kv_local_unknown_subcommand(&local, &argv[1], title);
+    else
+        kv_reply_errorf(local.out, "ERR wrong number of arguments for '%s|%.*s' command",
+                        command->name, (int)name.count, (const char *)name.data);
+    return false;
+}
+
 bool
 kv_conn_multi_queue(struct kv_conn *conn, const struct kv_command *command, bool arity_ok,
                     const struct kv_arg *argv, uint32_t argc)
@@ -169,7 +195,10 @@ kv_conn_multi_queue(struct kv_conn *conn, const struct kv_command *command, bool
     if (!conn->multi.open || (arity_ok && ends_transaction(command)))
         return false;
     if (arity_ok && may_queue(command, argv)) {
-        queue(conn, command, argv, argc);
+        if (check_subcommand(conn, command, argv, argc))
+            queue(conn, command, argv, argc);
+        else
+            kv_conn_multi_spoil(conn);
         return true;
     }
     if (!command)

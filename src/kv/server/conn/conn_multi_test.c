@@ -38,6 +38,13 @@ misuse_body(struct fake *fake)
     fake_exchange(fake, "multi\r\nhello 3\r\nexec\r\nping\r\n", OK FORBIDDEN ABORTED "+PONG\r\n");
     fake_exchange(fake, "multi\r\nskein once 1 1 set a b\r\nskein snapshot\r\nexec\r\n",
                   OK FORBIDDEN FORBIDDEN ABORTED);
+    fake_exchange(fake, "multi\r\nset a b\r\nclient none\r\nscript none a\r\nexec\r\n",
+                  OK QUEUED "-ERR unknown subcommand 'none'. Try CLIENT HELP.\r\n"
+                            "-ERR unknown subcommand 'none'. Try SCRIPT HELP.\r\n" ABORTED);
+    fake_exchange(
+        fake, "multi\r\nCONFIG GET\r\ncluster keyslot a b\r\nclient id\r\nexec\r\n",
+        OK "-ERR wrong number of arguments for 'config|get' command\r\n"
+           "-ERR wrong number of arguments for 'cluster|keyslot' command\r\n" QUEUED ABORTED);
     CHECK(&fake->check, fake->batch_count == 0);
     CHECK(&fake->check, fake->face->query_bytes == 0 || fake->face->conn_count > 0);
 }
