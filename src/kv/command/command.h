@@ -170,6 +170,10 @@ struct kv_key_range kv_keys_georadius(const struct kv_arg *argv, uint32_t argc);
 
 /* Keys of several groups in what is carried out in one; Redis' words. */
 #define KV_REPLY_CROSSSLOT "CROSSSLOT Keys in request don't hash to the same slot"
+/* The same for a client that has not asked for redirections, and so expects a transaction. */
+#define KV_REPLY_NO_TRANSACTIONS                                                                \
+    KV_REPLY_CROSSSLOT ", and transactions across partitions begin only once every member has " \
+                       "run version 0.3.0 or later; start, upgrade or remove the others"
 
 #define KV_REPLY_NOTYET \
     "NOTYET not every node of the cluster runs a version that knows this command"

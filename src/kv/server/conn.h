@@ -214,6 +214,12 @@ kv_conn_may_span(struct kv_conn *conn)
     return !conn->wants_redirects && kv_face_transacts(conn->face);
 }
 
+static inline const char *
+kv_conn_crossslot(const struct kv_conn *conn)
+{
+    return conn->wants_redirects ? KV_REPLY_CROSSSLOT : KV_REPLY_NO_TRANSACTIONS;
+}
+
 /* kv_conn_open - a connection on @stream, with its fiber. **Ownership**: takes @stream on success.
  * **Returns** as skein_spawn. */
 int kv_conn_open(struct kv_face *face, struct skein_stream *stream, bool tls,

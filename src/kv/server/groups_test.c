@@ -17,6 +17,7 @@
 
 /* With 4 groups: hello is in group 0, bar in 1, foo in 2, {a} in 3. */
 #define GROUPS 4
+#define CROSSSLOT "-" KV_REPLY_NO_TRANSACTIONS "\r\n"
 
 static uint32_t
 seen(const struct fake *fake, uint32_t from)
@@ -103,8 +104,7 @@ long_pipeline(void **state)
 static void
 spread_body(struct fake *fake)
 {
-    fake_exchange(fake, "msetnx foo 1 bar 2\r\nmset foo 1 {foo}x 2\r\n",
-                  "-CROSSSLOT Keys in request don't hash to the same slot\r\n:5\r\n");
+    fake_exchange(fake, "msetnx foo 1 bar 2\r\nmset foo 1 {foo}x 2\r\n", CROSSSLOT ":5\r\n");
     CHECK(&fake->check, fake->batch_count == 1);
     fake_exchange(fake, "get foo\r\nmget foo bar foo hello {foo}2\r\nget bar\r\n",
                   "$3\r\nfoo\r\n*5\r\n$3\r\nfoo\r\n$3\r\nbar\r\n$3\r\nfoo\r\n$5\r\nhello\r\n"
@@ -180,8 +180,7 @@ outcomes_body(struct fake *fake)
                   "-NOSESSION no such session, or it has expired; whether an earlier copy of this "
                   "write was applied is not known\r\n");
     fake->rc_of[1] = fake->rc_of[2] = 0;
-    fake_exchange(fake, "skein once 000000000000feed 3 msetnx foo 1 bar 2\r\n",
-                  "-CROSSSLOT Keys in request don't hash to the same slot\r\n");
+    fake_exchange(fake, "skein once 000000000000feed 3 msetnx foo 1 bar 2\r\n", CROSSSLOT);
     fake_exchange(fake, "skein once 000000000000feed 4 set bar 2\r\n", "+OK\r\n");
     CHECK(&fake->check, fake->batches[fake->batch_count - 1].group == 1);
 }
@@ -200,10 +199,10 @@ transactions_body(struct fake *fake)
                   "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n$6\r\n{foo}2\r\n");
     CHECK(&fake->check, fake->batch_count == 1 && seen(fake, 0) == 1 << 2);
     fake_exchange(fake, "multi\r\nset foo 1\r\nset bar 1\r\nexec\r\nset bar 1\r\n",
-                  "+OK\r\n+QUEUED\r\n-CROSSSLOT Keys in request don't hash to the same slot\r\n"
+                  "+OK\r\n+QUEUED\r\n" CROSSSLOT
                   "-EXECABORT Transaction discarded because of previous errors.\r\n+OK\r\n");
     fake_exchange(fake, "multi\r\nmget foo bar\r\nexec\r\n",
-                  "+OK\r\n-CROSSSLOT Keys in request don't hash to the same slot\r\n"
+                  "+OK\r\n" CROSSSLOT
                   "-EXECABORT Transaction discarded because of previous errors.\r\n");
     CHECK(&fake->check, fake->batch_count == 2);
 }
@@ -211,16 +210,13 @@ transactions_body(struct fake *fake)
 static void
 watch_body(struct fake *fake)
 {
-    fake_exchange(fake, "watch foo bar\r\n",
-                  "-CROSSSLOT Keys in request don't hash to the same slot\r\n");
-    fake_exchange(
-        fake,
-        "watch foo\r\nwatch bar\r\nget foo\r\nget bar\r\nget foo\r\nmget foo bar\r\n"
-        "multi\r\nset bar 1\r\nexec\r\n",
-        "+OK\r\n-CROSSSLOT Keys in request don't hash to the same slot\r\n$3\r\nfoo\r\n"
-        "$3\r\nbar\r\n$3\r\nfoo\r\n-CROSSSLOT Keys in request don't hash to the same slot\r\n"
-        "+OK\r\n-CROSSSLOT Keys in request don't hash to the same slot\r\n"
-        "-EXECABORT Transaction discarded because of previous errors.\r\n");
+    fake_exchange(fake, "watch foo bar\r\n", CROSSSLOT);
+    fake_exchange(fake,
+                  "watch foo\r\nwatch bar\r\nget foo\r\nget bar\r\nget foo\r\nmget foo bar\r\n"
+                  "multi\r\nset bar 1\r\nexec\r\n",
+                  "+OK\r\n" CROSSSLOT "$3\r\nfoo\r\n"
+                  "$3\r\nbar\r\n$3\r\nfoo\r\n" CROSSSLOT "+OK\r\n" CROSSSLOT
+                  "-EXECABORT Transaction discarded because of previous errors.\r\n");
 }
 
 static void
@@ -252,7 +248,7 @@ cluster_body(struct fake *fake)
     fake_exchange(fake, "readonly\r\nget foo\r\nreadwrite\r\nwait 1 0\r\n",
                   "+OK\r\n$3\r\nfoo\r\n+OK\r\n:0\r\n");
     fake_exchange(fake, "eval x 2 foo {foo}2\r\neval x 2 foo bar\r\neval x 0\r\n",
-                  ":5\r\n-CROSSSLOT Keys in request don't hash to the same slot\r\n:3\r\n");
+                  ":5\r\n" CROSSSLOT ":3\r\n");
     CHECK(&fake->check, fake->batches[fake->batch_count - 1].group == 0);
     CHECK(&fake->check, fake->batches[fake->batch_count - 2].group == 2);
 }

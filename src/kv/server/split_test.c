@@ -10,7 +10,7 @@
 #include "cluster/partition/map.h"
 #include "tests/support/face_fake.h"
 
-#define CROSSSLOT "-CROSSSLOT Keys in request don't hash to the same slot\r\n"
+#define CROSSSLOT "-" KV_REPLY_NO_TRANSACTIONS "\r\n"
 
 /* The slots of the keys: hello 866, bar 5061, foo 12182. */
 static void

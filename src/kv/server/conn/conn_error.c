@@ -39,7 +39,7 @@ kv_conn_error(struct wire_writer *out, int rc, bool read, uint64_t timeout_ns)
                             "applied, try again");
         return;
     case -SKEIN_EMOVED:
-        kv_reply_error(out, KV_REPLY_CROSSSLOT);
+        kv_reply_error(out, KV_REPLY_NO_TRANSACTIONS);
         return;
     case -EINPROGRESS:
         kv_reply_error(out, "TRYAGAIN a partition has just been split and is still removing the "

@@ -112,7 +112,7 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
     const char *why =
         is_divisible || kv_layout_find(conn->face->layout, slots) || kv_conn_may_span(conn)
             ? refusal(conn, batch_bytes(argv, argc))
-            : KV_REPLY_CROSSSLOT;
+            : kv_conn_crossslot(conn);
     if (why) {
         kv_reply_error(conn_buffer_out(conn), why);
         kv_conn_multi_spoil(conn);

@@ -344,7 +344,7 @@ kv_conn_spread(struct kv_conn *conn, uint64_t session, uint64_t sequence,
         (command->script || kv_face_transacts(conn->face)) && transact(conn, command, argv, argc))
         return;
     if (command->spread == KV_SPREAD_REFUSED || (conn->watch && command->first_key)) {
-        kv_reply_error(conn_buffer_out(conn), KV_REPLY_CROSSSLOT);
+        kv_reply_error(conn_buffer_out(conn), kv_conn_crossslot(conn));
         return;
     }
     if (command->key_step == 2 && argc % 2 == 0) {

@@ -310,7 +310,7 @@ kv_conn_watch(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     if (conn->multi.open || apart) {
         kv_reply_error(conn_buffer_out(conn), conn->multi.open
                                                   ? "ERR WATCH inside MULTI is not allowed"
-                                                  : KV_REPLY_CROSSSLOT);
+                                                  : kv_conn_crossslot(conn));
         return;
     }
     const struct kv_arg guard = {(const uint8_t *)"", 1};
