@@ -48,6 +48,7 @@ struct replica_command {
     bool (*pause)(void *owner);
     void *pause_owner;
     const struct txn_locks *locks; /* of transactions (replica/locks/locks.h); NULL: none is held */
+    uint64_t term;                 /* only for query: that of the last applied entry */
 };
 
 /* Where snapshot_save puts its bytes and snapshot_load gets them. Both may suspend the fiber. */

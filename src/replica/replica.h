@@ -260,6 +260,10 @@ struct replica_call {
     struct bytes command;       /* borrowed for the call */
     int status;                 /* set: as replica_submit, _read and _submit_once return */
     struct bytes reply;         /* set when status is 0. **Ownership**: bytes_unref */
+    /* The leader answers this REPLICA_LINEARIZABLE read without asking a majority. It counts only
+     * once a later request has been answered in the same replica_command.term. All members must
+     * have the machine's txn_edition. */
+    bool is_unconfirmed;
 };
 /*
  * replica_submit_all - several commands at once, and wait for all of them. They are carried out

@@ -212,7 +212,7 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
     wire_store(head + 8, shard->index, 2);
     head[10] = (uint8_t)(outer->op | (trace ? CALL_TRACED : 0));
     head[11] = (uint8_t)call->kind;
-    head[12] = (uint8_t)call->level;
+    head[12] = call->is_unconfirmed ? CALL_UNCONFIRMED : (uint8_t)call->level;
     wire_store(head + 13, call->generation, 4);
     wire_store(head + 17, call->stale_ns, 8);
     wire_store(head + 25, call->session, 8);

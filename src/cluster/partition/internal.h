@@ -297,6 +297,7 @@ void serve_on_call(struct partition_shard *shard, const struct mesh_head *head, 
 #define CALL_HEAD_BYTES 49u
 /* This bit of the op says that a struct skein_trace_context precedes the command. */
 #define CALL_TRACED 0x80u
+#define CALL_UNCONFIRMED 0x80u /* in place of the level: replica_call.is_unconfirmed */
 /* u64 id | u16 error | u16 the partition's leader | u32 microseconds for each trace stage | reply
  */
 #define REPLY_STAGES_AT 12u

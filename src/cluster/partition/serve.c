@@ -204,6 +204,8 @@ decode(struct bytes body, struct served *served)
     const uint8_t *trace = served->is_traced ? wire_get_raw(&in, sizeof served->trace) : NULL;
     if (trace)
         memcpy(&served->trace, trace, sizeof served->trace);
+    call->is_unconfirmed = kind == REPLICA_READ && level == CALL_UNCONFIRMED;
+    level = call->is_unconfirmed ? REPLICA_LINEARIZABLE : level;
     if (in.failed || op >= PARTITION_OP_END || kind > REPLICA_READ || level > REPLICA_STALE ||
         (kind == REPLICA_READ ? call->session != 0 : level != REPLICA_LINEARIZABLE))
         return false;

@@ -27,6 +27,7 @@ struct kv_exec {
     const struct kv_limits *limits;
     uint8_t edition;         /* of the batch: what its commands may be (kv/command/edition.h) */
     uint8_t group_edition;   /* in force; 0 while the log is applied */
+    uint64_t term;           /* of Raft, in a query */
     struct wire_writer *out; /* NULL: nobody waits */
     size_t out_bytes_max;    /* out->count stays below */
     uint64_t returned_bytes; /* by the writes of this batch */

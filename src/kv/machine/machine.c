@@ -130,6 +130,7 @@ run_batch(struct machine *machine, const struct replica_command *command, struct
                            .limits = &reader.limits,
                            .edition = reader.edition,
                            .group_edition = (uint8_t)command->edition,
+                           .term = command->term,
                            .scripting = machine->scripting,
                            .out = reply,
                            .out_bytes_max = start + reader.limits.reply_bytes_max};

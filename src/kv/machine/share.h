@@ -11,7 +11,7 @@
  *
  * KV_INTERNAL_SHARE replies with one bulk string, or an error if that would be too long:
  *
- *   u8 extended | u64 mark | u32 count x u64 stamp | what the operation adds
+ *   u8 extended | u64 mark | u64 Raft term | u32 count x u64 stamp | what the operation adds
  *
  * A stamp changes whenever its key does, and is odd if the key is absent. The mark changes with
  * each transaction that locks the whole partition.

@@ -35,6 +35,7 @@ query(struct replica *replica, struct request *request, uint64_t now_ms)
                                       .time_ms = replica->log_time_ms,
                                       .data = request->command,
                                       .now_ms = now_ms,
+                                      .term = replica->applied_term,
                                       .edition = replica->edition.machine,
                                       .is_long = request->resolve_need == RESOLVE_LONG};
     command.pause = command.is_long ? pause_work : NULL;

@@ -39,6 +39,8 @@ flush_peer(struct host *host, struct peer *peer)
 static enum envelope_request
 kind_of(const struct request *request)
 {
+    if (request->is_unconfirmed)
+        return ENVELOPE_UNCONFIRMED_READ;
     if (request->kind == REPLICA_READ)
         return request->level == REPLICA_LEASE ? ENVELOPE_LEASE_READ : ENVELOPE_READ;
     return request->in_session ? ENVELOPE_SESSION_WRITE : ENVELOPE_WRITE;

@@ -150,7 +150,7 @@ take_request(struct replica *replica, struct peer *peer, const struct envelope_i
     struct host *host = replica->host;
     struct request *request = mem_zalloc(sizeof *request);
     uint64_t now_ns = skein_coarse_now_ns();
-    bool is_read = item->kind == ENVELOPE_READ || item->kind == ENVELOPE_LEASE_READ;
+    bool is_read = item->kind != ENVELOPE_WRITE && item->kind != ENVELOPE_SESSION_WRITE;
     *request = (struct request){
         .replica = replica,
         .state = REQUEST_QUEUED,
@@ -158,6 +158,7 @@ take_request(struct replica *replica, struct peer *peer, const struct envelope_i
         .level = item->kind == ENVELOPE_LEASE_READ ? REPLICA_LEASE : REPLICA_LINEARIZABLE,
         .in_session = item->kind == ENVELOPE_SESSION_WRITE,
         .is_control = item->kind == ENVELOPE_SESSION_WRITE && control_is(item->command),
+        .is_unconfirmed = item->kind == ENVELOPE_UNCONFIRMED_READ,
         .generation = item->generation,
         .command = bytes_ref(item->command),
         .deadline_ns = item->left_ns > SKEIN_NEVER - now_ns ? SKEIN_NEVER : now_ns + item->left_ns,

@@ -7,6 +7,9 @@
  *   FOLLOWER      here, by a round of the leader's ---------------------+    answered when applied
  *   STALE         here, at once while the last round is recent enough, else by a round
  *
+ * A transaction's first reads are unconfirmed: the leader answers them at its commit index, and
+ * the transaction's next request takes the place of the round (docs/design/0049-transactions.md).
+ *
  * A round that a node began at t and that was confirmed with an index shows, as soon as that index
  * is applied, that the node's state holds everything that was committed before t.
  */
@@ -167,6 +170,27 @@ read_by_lease(struct replica *replica)
     apply_reads(replica);
 }
 
+/* Until a leader has applied an entry of its own term, these too wait for a round. */
+static void
+read_unconfirmed(struct replica *replica)
+{
+    struct read_batch *batch = NULL;
+    if (replica->applied_term != raft_term(replica->raft))
+        return;
+    list_for_each_safe (link, &replica->queue) {
+        struct request *request = LIST_ENTRY(link, struct request, link);
+        if (!request->is_unconfirmed)
+            continue;
+        if (!batch)
+            batch = batch_new(replica);
+        join(batch, request);
+    }
+    if (!batch)
+        return;
+    batch->index = raft_figures(replica->raft).commit;
+    apply_reads(replica);
+}
+
 static void
 read_stale(struct replica *replica)
 {
@@ -232,8 +256,10 @@ reads_take(struct replica *replica, uint64_t now_ns)
     if (mutation_on(MUTATION_READ_OWN_STATE))
         read_own_state(replica);
     read_stale(replica);
-    if (replica_is_leader(replica))
+    if (replica_is_leader(replica)) {
         read_by_lease(replica);
+        read_unconfirmed(replica);
+    }
     begin_round(replica, now_ns);
 }
 

@@ -345,6 +345,7 @@ request_of(const struct replica_call *call, uint64_t deadline_ns)
     return (struct request){.kind = call->kind,
                             .level = call->level,
                             .stale_ns = call->stale_ns,
+                            .is_unconfirmed = call->is_unconfirmed,
                             .generation = call->generation,
                             .in_session = in_session,
                             .is_control = is_tagged,

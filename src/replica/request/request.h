@@ -50,6 +50,7 @@ struct request {
     bool doubtful;       /* it was forwarded before, and may have been executed then */
     bool is_control;     /* marked as in_session, but never resent (replica/control.h) */
     bool is_barrier;     /* a read that asks the machine nothing */
+    bool is_unconfirmed; /* as in replica_call */
     uint32_t generation; /* replica/fence.h */
     enum resolve_need resolve_need;
     struct bytes command;

@@ -188,6 +188,7 @@ call_of(struct txn *txn, const struct round *round, struct txn_part *part)
         skein_assert(wire_done(&in));
         return (struct replica_call){.kind = REPLICA_READ,
                                      .level = txn->level,
+                                     .is_unconfirmed = txn->skips_confirmation,
                                      .generation = part->generation,
                                      .command = bytes_copy(query.data, query.count)};
     }

@@ -82,6 +82,7 @@ struct txn {
     uint64_t deadline_ns;
     enum replica_level level; /* of txn_read; not REPLICA_STALE */
     bool locks_first;         /* txn_read locks; it is set after a conflict */
+    bool skips_confirmation;  /* the next txn_read has replica_call.is_unconfirmed */
     uint32_t patience_ms;     /* how long participants wait for the next request; 0: the default */
 
     uint32_t conflict_count;

@@ -200,6 +200,7 @@ apply_lock(struct applying *a)
     a->number = a->record->ticket;
     if (a->is_awaited && request->queries.count > 0) {
         a->command.now_ms = replica_now_ms(replica);
+        a->command.term = replica->applied_term;
         a->command.edition = replica->edition.machine;
         run_each(a, request->queries, replica->host->options.machine_ops->query);
     }

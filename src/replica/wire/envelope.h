@@ -73,6 +73,7 @@ enum envelope_request {
     ENVELOPE_READ,
     ENVELOPE_SESSION_WRITE, /* replica/session/sessions.h */
     ENVELOPE_LEASE_READ,
+    ENVELOPE_UNCONFIRMED_READ,
     ENVELOPE_REQUEST_END
 };
 struct envelope_forward {

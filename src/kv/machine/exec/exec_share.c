@@ -129,6 +129,7 @@ KV_EXEC_COMMAND(share)
     (void)kv_keyspace_meta_get(keys, mark_name, &mark);
     wire_put_u8(&out, keys->extended);
     wire_put_u64(&out, mark.count == 8 ? wire_load(mark.data, 8) : 0);
+    wire_put_u64(&out, exec->term);
     bytes_unref(&mark);
     if (op == KV_SHARE_KEYS) {
         wire_put_u64(&rest, keys->time_ms);

@@ -136,12 +136,24 @@ take_answers(struct kv_attempt *attempt)
     }
 }
 
+/* Whether the check will most likely come anyway, and so can confirm the leaders too. */
+static bool
+may_skip_confirmation(const struct kv_attempt *attempt)
+{
+    return !attempt->txn->locks_first && attempt->txn->level == REPLICA_LINEARIZABLE &&
+           (attempt->writes || attempt->used_count > 1) &&
+           kv_face_edition(attempt->conn->face) >= KV_EDITION_TXN;
+}
+
 int
 kv_attempt_read(struct kv_attempt *attempt)
 {
     ask(attempt);
     uint64_t begun_ns = skein_now_ns();
+    attempt->txn->skips_confirmation = may_skip_confirmation(attempt);
+    attempt->is_unconfirmed |= attempt->txn->skips_confirmation;
     int rc = txn_read(attempt->txn);
+    attempt->txn->skips_confirmation = false;
     attempt->read_ns += skein_now_ns() - begun_ns;
     if (rc == 0)
         take_answers(attempt);
@@ -170,13 +182,16 @@ take_shared(struct kv_attempt *attempt, struct kv_share *share, struct wire_writ
         return reply.count > 1 && reply.data[1] == 'T' ? -EFBIG : -SKEIN_EFORMAT;
     *out_rest = wire_reader_of(end + 1, (size_t)(reply.data + reply.count - end) - 3);
     attempt->extends |= !wire_get_u8(out_rest);
-    uint64_t mark = wire_get_u64(out_rest);
+    uint64_t mark = wire_get_u64(out_rest), term = wire_get_u64(out_rest);
     size_t stamp_bytes = (size_t)wire_get_u32(out_rest) * 8;
     const uint8_t *stamps = wire_get_raw(out_rest, stamp_bytes);
     if (out_rest->failed)
         return -SKEIN_EPROTO;
-    if (share->has_mark && mark != share->mark)
+    /* After a change of term, the first answer may have come from a deposed leader. */
+    if (share->has_mark &&
+        (mark != share->mark || (attempt->is_unconfirmed && term != share->term)))
         return -SKEIN_EAGAIN;
+    share->term = term;
     share->has_mark = true;
     share->mark = mark;
     wire_put_raw(out_stamps, stamps, stamp_bytes);
@@ -226,16 +241,19 @@ judge_share(struct kv_attempt *attempt, struct kv_share *share, bool checks, boo
     return rc;
 }
 
-/* What was read under locks needs no check, and nor does a single read. */
+/* What was read under locks needs no check, and nor does a single confirmed read. */
 static int
 check(struct kv_attempt *attempt, bool commits)
 {
-    bool checks =
-        !attempt->txn->locks_first && (commits || attempt->read_count > 1 || attempt->guard_mode);
+    bool checks = !attempt->txn->locks_first && (commits || attempt->read_count > 1 ||
+                                                 attempt->guard_mode || attempt->is_unconfirmed);
+    skein_assert(checks || !attempt->is_unconfirmed);
     for (uint32_t i = 0; i < attempt->used_count; i++) {
         struct kv_share *share = attempt->used[i];
         if (share->guard.count > 0)
             kv_batch_append(kv_attempt_begin(attempt, &share->query), txn_view(&share->guard));
+        if (attempt->is_unconfirmed && share->has_mark && share->checks.count == 0) /* the time */
+            kv_attempt_add(attempt, &share->checks, 0, KV_INTERNAL_SHARE, KV_SHARE_STAMPS, NULL, 0);
         if (checks && share->checks.count > 0)
             kv_batch_append(kv_attempt_begin(attempt, &share->query), txn_view(&share->checks));
         if (commits && (share->writes.count > 0 || attempt->extends))
@@ -299,7 +317,7 @@ run_attempt(struct txn *txn, void *arg)
     attempt->used = attempt->shares + attempt->layout->count;
     attempt->used_count = attempt->read_count = 0;
     attempt->guard_mode = 0;
-    attempt->is_guard_broken = attempt->awaits_pruning = false;
+    attempt->is_guard_broken = attempt->awaits_pruning = attempt->is_unconfirmed = false;
     attempt->reply.count = 0;
     int rc =
         kv_attempt_is_divisible(attempt) ? kv_attempt_divide(attempt) : kv_attempt_gather(attempt);

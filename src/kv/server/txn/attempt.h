@@ -27,7 +27,7 @@ struct kv_share {
     struct wire_writer guard;  /* of its watched keys */
     /* The commands that repeat the stamps of what was read, and what these were. */
     struct wire_writer checks, stamps;
-    uint64_t mark;
+    uint64_t mark, term; /* of its first answer */
     bool has_mark, is_marked;
     struct bytes replies; /* of the last round; a view that is consumed */
 };
@@ -43,7 +43,8 @@ struct kv_attempt {
     uint32_t used_count;
     uint32_t read_count; /* calls to partitions */
     bool writes;
-    uint8_t guard_mode; /* of the batch's first command; 0: it is no guard */
+    bool is_unconfirmed; /* a leader has answered a read without asking a majority */
+    uint8_t guard_mode;  /* of the batch's first command; 0: it is no guard */
     bool is_guard_broken;
     struct kv_arg origin;     /* KV_INTERNAL_ORIGIN; may be empty */
     struct wire_writer reply; /* without the guard's */
