@@ -6,17 +6,22 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
+#define STACK_CALL_COUNT 4u
+
 void
 partition_call_each(struct partition_shard *shard, struct txn_call *calls, uint32_t count,
                     uint64_t deadline_ns)
 {
-    struct partition_call *own = mem_alloc(count * sizeof(*own));
+    struct partition_call on_stack[STACK_CALL_COUNT];
+    struct partition_call *own =
+        count <= STACK_CALL_COUNT ? on_stack : mem_alloc(count * sizeof(*own));
     for (uint32_t i = 0; i < count; i++)
         own[i] = (struct partition_call){PARTITION_SUBMIT, calls[i].partition, 0, calls[i].call};
     partition_call_all(shard, own, count, deadline_ns);
     for (uint32_t i = 0; i < count; i++)
         calls[i].call = own[i].call;
-    mem_free(own);
+    if (own != on_stack)
+        mem_free(own);
 }
 
 struct visit {

@@ -17,6 +17,7 @@ struct kv_face_txn {
     /* A script may suspend in a transaction, so each that runs has an interpreter of its own. */
     struct kv_scripting *spares[KV_TXN_SPARE_MAX];
     uint32_t spare_count;
+    uint8_t *scratch;      /* a spare for keyspace.scratch, or NULL */
     uint32_t paused_count; /* of scripts that have run for long */
     uint64_t kill_count;
 };

@@ -202,7 +202,8 @@ txn_record_lock(struct txn_locks *locks, struct txn_record *record, struct bytes
     uint64_t blocker = txn_locks_list_blocker(locks, list);
     if (!blocker) {
         struct wire_writer merged = {0};
-        merge(&merged, txn_view(&record->locks), list);
+        merge(txn_reserve(&merged, record->locks.count + list.count), txn_view(&record->locks),
+              list);
         wire_writer_deinit(&record->locks);
         record->locks = merged;
     }
@@ -225,7 +226,7 @@ txn_record_unlock(struct txn_locks *locks, struct txn_record *record)
 void
 txn_record_store(struct txn_locks *locks, struct txn_record *record, struct bytes commands)
 {
-    wire_put_raw(&record->commands, commands.data, commands.count);
+    txn_append(&record->commands, commands);
     locks->stored_bytes += commands.count;
 }
 

@@ -3,6 +3,9 @@
 
 #include "base/assert.h"
 
+/* A LOCK with a once, without the elements of its lists. */
+#define REQUEST_FIXED_BYTES_MAX (1 + TXN_ID_BYTES + 2 + 13 + 4 * 4 + 24)
+
 static void
 put_view(struct wire_writer *out, struct bytes view)
 {
@@ -31,7 +34,11 @@ txn_get_once(struct wire_reader *in)
 struct bytes
 txn_request_encode(const struct txn_request *request)
 {
-    struct wire_writer out = {0};
+    size_t bytes_max = REQUEST_FIXED_BYTES_MAX + request->forgotten.count + request->locks.count +
+                       request->queries.count + request->commands.count + request->members.count +
+                       request->once.reply.count;
+    struct bytes_buf *buf = bytes_new(bytes_max);
+    struct wire_writer out = {buf->data, .capacity = bytes_max}; /* it never grows */
     skein_assert(request->forgotten.count / TXN_ID_BYTES <= UINT16_MAX);
     wire_put_u8(&out, (uint8_t)request->op);
     txn_put_id(&out, request->id);
@@ -53,9 +60,8 @@ txn_request_encode(const struct txn_request *request)
         wire_put_u64(&out, request->ticket);
         put_view(&out, request->members);
     }
-    struct bytes data = bytes_copy(out.data, out.count);
-    wire_writer_deinit(&out);
-    return data;
+    skein_assert(out.data == buf->data);
+    return bytes_of(buf, out.count);
 }
 
 bool
@@ -73,32 +79,32 @@ bool
 txn_request_decode(struct bytes data, struct txn_request *out_request)
 {
     struct wire_reader in = wire_reader_of(data.data, data.count);
-    struct txn_request request = {0};
+    struct txn_request *request = out_request;
+    *request = (struct txn_request){0};
     uint8_t op = wire_get_u8(&in);
-    request.id = txn_get_id(&in);
+    request->id = txn_get_id(&in);
     size_t forgotten_bytes = (size_t)wire_get_u16(&in) * TXN_ID_BYTES;
-    request.forgotten = bytes_borrow(wire_get_raw(&in, forgotten_bytes), forgotten_bytes);
+    request->forgotten = bytes_borrow(wire_get_raw(&in, forgotten_bytes), forgotten_bytes);
     if (op == TXN_LOCK) {
-        request.generation = wire_get_u32(&in);
-        request.step = wire_get_u32(&in);
-        request.flags = wire_get_u8(&in);
-        request.patience_ms = wire_get_u32(&in);
-        request.locks = txn_get_list(&in);
-        request.queries = txn_get_list(&in);
-        request.commands = txn_get_list(&in);
-        request.members = txn_get_list(&in);
-        if (request.flags & TXN_ONCE)
-            request.once = txn_get_once(&in);
+        request->generation = wire_get_u32(&in);
+        request->step = wire_get_u32(&in);
+        request->flags = wire_get_u8(&in);
+        request->patience_ms = wire_get_u32(&in);
+        request->locks = txn_get_list(&in);
+        request->queries = txn_get_list(&in);
+        request->commands = txn_get_list(&in);
+        request->members = txn_get_list(&in);
+        if (request->flags & TXN_ONCE)
+            request->once = txn_get_once(&in);
     } else if (op == TXN_COMMIT) {
-        request.flags = wire_get_u8(&in);
-        request.ticket = wire_get_u64(&in);
-        request.members = txn_get_list(&in);
+        request->flags = wire_get_u8(&in);
+        request->ticket = wire_get_u64(&in);
+        request->members = txn_get_list(&in);
     }
-    if (!wire_done(&in) || op > TXN_FREEZE || request.id.random == 0 ||
-        !txn_locks_are_sorted(request.locks) || request.members.count % TXN_MEMBER_BYTES)
+    if (!wire_done(&in) || op > TXN_FREEZE || request->id.random == 0 ||
+        !txn_locks_are_sorted(request->locks) || request->members.count % TXN_MEMBER_BYTES)
         return false;
-    request.op = op;
-    *out_request = request;
+    request->op = op;
     return true;
 }
 

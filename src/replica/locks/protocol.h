@@ -92,8 +92,26 @@ struct txn_once txn_get_once(struct wire_reader *in);
 static inline void
 txn_put_list(struct wire_writer *out, const void *data, size_t count)
 {
-    wire_put_u32(out, (uint32_t)count);
-    wire_put_raw(out, data, count);
+    uint8_t *to = wire_put_space(out, 4 + count);
+    wire_store(to, count, 4);
+    if (count)
+        memcpy(to + 4, data, count);
+}
+
+/* txn_reserve - give a writer without a buffer one of just @bytes. Most lists are written once, and
+ * are far shorter than a writer's first buffer, which also takes malloc longer to find. */
+static inline struct wire_writer *
+txn_reserve(struct wire_writer *out, size_t bytes)
+{
+    if (out->capacity == 0 && bytes > 0)
+        *out = (struct wire_writer){mem_alloc(bytes), .capacity = bytes};
+    return out;
+}
+
+static inline void
+txn_append(struct wire_writer *out, struct bytes data)
+{
+    wire_put_raw(txn_reserve(out, data.count), data.data, data.count);
 }
 
 /* txn_get_list - a view, which is empty if @in has failed. */

@@ -16,6 +16,7 @@
 #define BYTES_PER_MS 4096u /* that a round may take longer for its commands */
 #define DOUBLINGS_MAX 6u
 #define WHOLE_AFTER_CONFLICTS 6u
+#define STACK_CALL_COUNT 4u
 #define MANY_ROUNDS 32u
 #define HOT_NS (100 * MS_NS)
 #define PAUSE_NS (5 * MS_NS)
@@ -199,6 +200,7 @@ call_of(struct txn *txn, const struct round *round, struct txn_part *part)
     request.forgotten = txn_view(finished);
     if (request.op == TXN_LOCK) {
         sort_wanted(part);
+        txn_reserve(&locks, (part->lock_count - part->held_count) * TXN_LOCK_BYTES);
         for (size_t i = part->held_count; i < part->lock_count; i++) {
             wire_put_u64(&locks, part->locks[i].hash);
             wire_put_u8(&locks, part->locks[i].is_exclusive);
@@ -243,7 +245,9 @@ static void
 call_chosen(struct txn *txn, const struct round *round, size_t first, size_t count,
             uint64_t deadline_ns)
 {
-    struct txn_call *calls = mem_alloc((count + 1) * sizeof(*calls));
+    struct txn_call on_stack[STACK_CALL_COUNT];
+    struct txn_call *calls =
+        count <= STACK_CALL_COUNT ? on_stack : mem_alloc(count * sizeof(*calls));
     struct txn_part **parts = count ? txn->parts + first : NULL;
     uint32_t call_count = 0;
     for (size_t i = 0; i < count; i++)
@@ -260,7 +264,8 @@ call_chosen(struct txn *txn, const struct round *round, size_t first, size_t cou
         take_answer(round, parts[i], &calls[at].call);
         bytes_unref(&calls[at++].call.command);
     }
-    mem_free(calls);
+    if (calls != on_stack)
+        mem_free(calls);
 }
 
 /* What the body is told of a call that has failed before the commit. */
@@ -431,6 +436,7 @@ txn_allow(struct txn *txn, uint64_t took_ns)
 static void
 put_members(const struct txn *txn, bool with_tickets, struct wire_writer *out)
 {
+    txn_reserve(out, txn->part_count * TXN_MEMBER_BYTES);
     for_each_part (part, txn) {
         wire_put_u32(out, part->partition);
         wire_put_u64(out, with_tickets ? part->ticket : 0);
@@ -542,11 +548,14 @@ draw_id(struct txn *txn)
     struct txn_coordinator *coordinator = txn->coordinator;
     /* Wall time only makes it unlikely that another coordinator's id has raised a floor above. */
     uint64_t wall_us = skein_wall_ns() / 1000;
+    if (!coordinator->is_seeded)
+        prng_init(&coordinator->prng, skein_random());
+    coordinator->is_seeded = true;
     coordinator->timestamp =
         wall_us > coordinator->timestamp ? wall_us : coordinator->timestamp + 1;
     txn->id = (struct txn_id){coordinator->timestamp};
     while (txn->id.random == 0)
-        txn->id.random = skein_random();
+        txn->id.random = prng_next(&coordinator->prng);
 }
 
 /* Keeps only the locks that it wanted. */

@@ -2,6 +2,7 @@
 #ifndef TXN_COORDINATOR_H
 #define TXN_COORDINATOR_H
 
+#include "base/prng.h"
 #include "replica/replica.h"
 #include "replica/locks/protocol.h"
 
@@ -45,6 +46,8 @@ struct txn_coordinator {
 
     /* The rest is private. */
     uint64_t timestamp;
+    struct prng prng; /* for ids, because entropy costs a system call */
+    bool is_seeded;
     struct txn_finished *finished; /* for each partition, the commits that it may forget */
     size_t finished_count, finished_capacity;
     uint64_t hot_until_ns[TXN_HOT_COUNT]; /* by the hash of a lock that has met a conflict */

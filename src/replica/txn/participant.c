@@ -48,6 +48,13 @@ txn_decode(const struct replica *replica, struct bytes command, struct txn_reque
            txn_request_decode(body_of(command), out_request);
 }
 
+/* It saves decoding the other requests. */
+static bool
+has_op(struct bytes command, enum txn_op op)
+{
+    return command.count > SESSIONS_HEAD_BYTES && command.data[SESSIONS_HEAD_BYTES] == op;
+}
+
 /* ---- what waits ---- */
 
 static uint64_t
@@ -99,7 +106,7 @@ txn_write_blocker(struct replica *replica, struct bytes command, bool in_session
         return machine_blocker(replica, command, true);
     if (control_is(command))
         return control_blocker(replica, command);
-    if (txn_decode(replica, command, &request)) {
+    if (has_op(command, TXN_LOCK) && txn_decode(replica, command, &request)) {
         bool waits = request.flags & TXN_WAIT && !txn_record_find(locks, request.id);
         return waits ? txn_locks_list_blocker(locks, request.locks) : 0;
     }
@@ -177,7 +184,7 @@ take_step(struct applying *a)
     a->record->patience_ms = request->patience_ms;
     a->record->due_ns = 0;
     txn_record_store(locks, a->record, request->commands);
-    wire_put_raw(&a->record->members, request->members.data, request->members.count);
+    txn_append(&a->record->members, request->members);
     if (request->flags & TXN_ONCE)
         txn_put_once(&a->record->once, &request->once);
     return TXN_HELD;
@@ -249,7 +256,7 @@ apply_commit(struct applying *a)
     wire_put_raw(&record->members, a->request->members.data, a->request->members.count);
     record->has_replies = a->list.count <= KEPT_BYTES_MAX;
     if (record->has_replies)
-        wire_put_raw(&record->replies, a->list.data, a->list.count);
+        txn_append(&record->replies, txn_view(&a->list));
     if (mutation_on(MUTATION_DECISION_LOST))
         txn_record_remove(locks, record);
     a->number = 1;
@@ -315,7 +322,7 @@ struct bytes
 txn_stored_commands(const struct replica *replica, struct bytes command)
 {
     struct txn_request request;
-    bool commits = txn_decode(replica, command, &request) && request.op == TXN_COMMIT;
+    bool commits = has_op(command, TXN_COMMIT) && txn_decode(replica, command, &request);
     const struct txn_record *record =
         commits ? txn_record_find(locks_of(replica), request.id) : NULL;
     return record ? txn_view(&record->commands) : (struct bytes){0};

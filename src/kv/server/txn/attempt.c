@@ -12,6 +12,8 @@
 #include "resp/resp_reply.h"
 #include "skein/shard.h"
 
+#define STACK_ARG_COUNT 4u
+
 /* ---- shares ---- */
 
 struct kv_share *
@@ -46,13 +48,16 @@ void
 kv_attempt_add(const struct kv_attempt *attempt, struct wire_writer *batch, uint8_t db,
                uint8_t name, uint8_t op, const struct kv_arg *argv, uint32_t argc)
 {
-    struct kv_arg *own = mem_alloc((2 + (size_t)argc) * sizeof(*own));
+    struct kv_arg on_stack[2 + STACK_ARG_COUNT];
+    struct kv_arg *own =
+        argc <= STACK_ARG_COUNT ? on_stack : mem_alloc((2 + (size_t)argc) * sizeof(*own));
     own[0] = (struct kv_arg){&name, 1};
     own[1] = (struct kv_arg){&op, 1};
     if (argc > 0)
         memcpy(own + 2, argv, argc * sizeof(*own));
     kv_batch_add_in(kv_attempt_begin(attempt, batch), (struct kv_context){db}, own, 2 + argc);
-    mem_free(own);
+    if (own != on_stack)
+        mem_free(own);
 }
 
 struct wire_writer *
@@ -194,7 +199,7 @@ take_shared(struct kv_attempt *attempt, struct kv_share *share, struct wire_writ
     share->term = term;
     share->has_mark = true;
     share->mark = mark;
-    wire_put_raw(out_stamps, stamps, stamp_bytes);
+    txn_append(out_stamps, bytes_borrow(stamps, stamp_bytes));
     return 0;
 }
 
@@ -421,5 +426,7 @@ kv_txn_deinit(struct kv_face *face)
         kv_scripting_deinit(face->txn.spares[--face->txn.spare_count]);
         mem_free(face->txn.spares[face->txn.spare_count]);
     }
+    mem_free(face->txn.scratch);
+    face->txn.scratch = NULL;
     txn_coordinator_deinit(&face->txn.coordinator);
 }

@@ -78,9 +78,19 @@ kv_remote_split(struct bytes row, uint64_t *out_space, struct kv_arg *out_key)
     return true;
 }
 
+static void
+reserve_name(struct kv_remote *remote, size_t key_bytes)
+{
+    if (remote->name_capacity >= KEYSPACE_KEY_HEAD_BYTES_MAX + key_bytes)
+        return;
+    remote->name_capacity = KEYSPACE_KEY_HEAD_BYTES_MAX + 2 * key_bytes;
+    remote->name = mem_realloc(remote->name, remote->name_capacity);
+}
+
 size_t
 kv_remote_name_key(struct kv_remote *remote, uint64_t space, struct kv_arg key)
 {
+    reserve_name(remote, key.count);
     size_t at = kv_row_prefix(remote->name, ROW_KEY, space);
     kv_store_big_endian(remote->name + at, kv_keyspace_hash(key), KEYSPACE_HASH_BYTES);
     if (key.count)
@@ -211,6 +221,16 @@ take_keys(struct kv_remote *remote, struct kv_share *share, struct bytes asked)
     mem_free(argv);
 }
 
+/* It is large, and only commands need it. Most transactions do not suspend between their first
+ * round and their last command, and so take turns with one. */
+static void
+borrow_scratch(struct kv_remote *remote)
+{
+    struct kv_face_txn *own = &remote->attempt->conn->face->txn;
+    remote->keys.scratch = own->scratch ? own->scratch : mem_alloc(STORE_KEY_BYTES_MAX);
+    own->scratch = NULL;
+}
+
 void
 kv_remote_fetch(struct kv_remote *remote)
 {
@@ -226,6 +246,8 @@ kv_remote_fetch(struct kv_remote *remote)
     for (uint32_t i = 0; i < count; i++)
         asked_bytes[i] = attempt->used[i]->query.count;
     kv_remote_fail(remote, kv_attempt_read(attempt));
+    if (!remote->keys.scratch)
+        borrow_scratch(remote);
     for (uint32_t i = 0; i < count && !had_time && remote->status == 0; i++)
         if (asked_bytes[i] > 0)
             take_time(remote, attempt->used[i]);
@@ -324,6 +346,7 @@ fetch_meta(struct kv_remote *remote, const struct kv_arg *name)
                        in.failed || found.count - 1 >= KV_KEY_BYTES_MAX ? -SKEIN_EPROTO : 0);
         if (remote->status < 0)
             return;
+        reserve_name(remote, found.count);
         remote->name[0] = ROW_META;
         memcpy(remote->name + 1, found.data, found.count);
         learn(remote, remote->name, 1 + found.count, value);
@@ -459,8 +482,8 @@ kv_remote_open(struct kv_attempt *attempt, struct kv_share *home)
     remote->table.ops = &remote->ops;
     remote->attempt = attempt;
     remote->home = home;
-    remote->name = mem_alloc(STORE_KEY_BYTES_MAX);
-    kv_keyspace_init(&remote->keys, &remote->table);
+    remote->keys.table = &remote->table;
+    kv_row_reset_dbs(&remote->keys);
     remote->keys.extended = true;
     remote->keys.may_yield = true;
     remote->keys.drawn = skein_random();
@@ -472,6 +495,11 @@ kv_remote_open(struct kv_attempt *attempt, struct kv_share *home)
 void
 kv_remote_close(struct kv_remote *remote)
 {
+    struct kv_face_txn *own = &remote->attempt->conn->face->txn;
+    if (!own->scratch) {
+        own->scratch = remote->keys.scratch;
+        remote->keys.scratch = NULL;
+    }
     kv_keyspace_deinit(&remote->keys);
     for (size_t i = 0; i < remote->object_count; i++)
         bytes_unref(&remote->objects[i].key);

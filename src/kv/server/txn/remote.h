@@ -39,6 +39,7 @@ struct kv_remote {
     struct kv_remote_object *objects; /* by their numbers here */
     size_t object_count, object_capacity;
     uint8_t *name; /* room for a row's key */
+    size_t name_capacity;
     uint64_t bytes, change_count, use_count;
     uint32_t wanted_count; /* keys in the next round */
     bool has_time, has_all_meta;
