@@ -131,6 +131,7 @@ test_log_try_submit(struct test_log *log, uint64_t term, uint64_t index, uint64_
     }
     submitted->write.entries = submitted->entries;
     submitted->write.entry_count = count;
+    submitted->write.linger_ns = log->linger_ns;
     int rc = wal_submit(log->wal, &submitted->write);
     if (rc < 0) {
         log->pending++;

@@ -20,6 +20,7 @@ struct test_log {
     char why[512];
     uint64_t node; /* 0: 7 */
     uint64_t queue_bytes_max;
+    uint32_t linger_ns; /* of the next writes */
 
     uint64_t term;
     /* The model: terms and lengths by index - 1, of what was submitted. */

@@ -348,6 +348,8 @@ wal_submit(struct wal *wal, struct wal_write *write)
         wal->urgent_count++;
     else
         wal->lazy_count++;
+    if (write->linger_ns && wal->lingering_count++ == 0)
+        wal->linger_end_ns = skein_deadline_in(write->linger_ns);
     skein_wake_one(&wal->writer_q);
     return 0;
 }

@@ -132,6 +132,7 @@ struct wal_write {
                        int status); /* 0 or negative; on the shard, not in submit */
     void *owner;
     struct skein_list link; /* the log's */
+    uint32_t linger_ns;     /* with sync: how long it may wait to share the sync of another write */
 };
 
 /* wal_submit - queue @write. Writes of one group become durable in their order.

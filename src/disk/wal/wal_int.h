@@ -95,7 +95,8 @@ struct wal {
     struct skein_list queue;   /* wal_write.link */
     struct skein_list encoded; /* whole in the batch being built */
     uint64_t queued_bytes;
-    uint64_t urgent_count; /* queued with sync */
+    uint64_t urgent_count;                   /* queued with sync */
+    uint64_t lingering_count, linger_end_ns; /* of those; when the first has waited enough */
     uint64_t lazy_count;
     bool lazy_due;
     struct wal_move *move;      /* NULL: nothing is moved */

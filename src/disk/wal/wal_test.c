@@ -359,6 +359,39 @@ test_lazy_writes(void **state)
 }
 
 static int
+linger_main(void *arg)
+{
+    struct test_log log = {0};
+    struct wal_stats before, after;
+    (void)arg;
+    test_log_open(&log, dir, 1 << 16);
+    test_log_append(&log, 1, 1, 1, 10);
+    wal_stats(log.wal, &before);
+    log.linger_ns = UINT32_MAX;
+    test_log_submit(&log, 1, 2, 1, 10, true);
+    skein_yield();
+    skein_yield();
+    log.linger_ns = 0;
+    test_log_append(&log, 1, 3, 1, 10);
+    wal_stats(log.wal, &after);
+    assert_int_equal(after.writes, before.writes + 1);
+    log.linger_ns = 100000; /* nothing follows this one */
+    test_log_append(&log, 1, 4, 1, 10);
+    log.linger_ns = UINT32_MAX;
+    test_log_submit(&log, 1, 5, 1, 10, true);
+    test_log_close(&log);
+    assert_int_equal(log.durable_last, 5);
+    return 0;
+}
+
+static void
+test_lingering_writes(void **state)
+{
+    (void)state;
+    disk_test_run(linger_main, NULL);
+}
+
+static int
 bound_main(void *arg)
 {
     struct test_log log = {.queue_bytes_max = 4096};
@@ -713,13 +746,13 @@ main(void)
 #define TEST(name) \
     cmocka_unit_test_prestate_setup_teardown(name, disk_test_begin, disk_test_end, dir)
     const struct CMUnitTest tests[] = {
-        TEST(test_bad_directory),   TEST(test_identity),     TEST(test_format),
-        TEST(test_missing_segment), TEST(test_recover),      TEST(test_huge_entries),
-        TEST(test_random),          TEST(test_group_commit), TEST(test_lazy_writes),
-        TEST(test_queue_bound),     TEST(test_compact),      TEST(test_latch),
-        TEST(test_scrub),           TEST(test_half_write),   TEST(test_full_disk),
-        TEST(test_full_once),       TEST(test_carry_first),  TEST(test_stuck_segment),
-        TEST(test_missing_end),
+        TEST(test_bad_directory),   TEST(test_identity),         TEST(test_format),
+        TEST(test_missing_segment), TEST(test_recover),          TEST(test_huge_entries),
+        TEST(test_random),          TEST(test_group_commit),     TEST(test_lazy_writes),
+        TEST(test_queue_bound),     TEST(test_compact),          TEST(test_latch),
+        TEST(test_scrub),           TEST(test_half_write),       TEST(test_full_disk),
+        TEST(test_full_once),       TEST(test_carry_first),      TEST(test_stuck_segment),
+        TEST(test_missing_end),     TEST(test_lingering_writes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -8,6 +8,7 @@
 #include "disk/wal/wal_int.h"
 #include "obs/log.h"
 #include "skein/error.h"
+#include "skein/shard.h"
 
 static int round_write(struct wal *wal);
 static void latch(struct wal *wal, int code);
@@ -18,8 +19,12 @@ static int room(struct wal *wal);
 static bool
 round_due(const struct wal *wal)
 {
-    return wal->urgent_count > 0 || (wal->move && wal->move->ready) || wal->rotate_due ||
-           !list_is_empty(&wal->compacts) || wal->lazy_count > WAL_LAZY_COUNT_MAX ||
+    if (wal->lingering_count > 0 &&
+        (wal->lingering_count > 1 || wal->closing || skein_now_ns() >= wal->linger_end_ns))
+        return true;
+    return wal->urgent_count > wal->lingering_count || (wal->move && wal->move->ready) ||
+           wal->rotate_due || !list_is_empty(&wal->compacts) ||
+           wal->lazy_count > WAL_LAZY_COUNT_MAX ||
            (wal->lazy_count > 0 && (wal->lazy_due || wal->closing));
 }
 
@@ -38,7 +43,9 @@ wal_writer(void *arg)
         if (wal->closing)
             break;
         uint64_t until = wal->lazy_count ? skein_deadline_in(WAL_LAZY_NS_MAX) : SKEIN_NEVER;
-        if (skein_wait(&wal->writer_q, until) == -SKEIN_ETIMEDOUT)
+        if (wal->lingering_count > 0)
+            (void)!skein_wait(&wal->writer_q, wal->linger_end_ns);
+        else if (skein_wait(&wal->writer_q, until) == -SKEIN_ETIMEDOUT)
             wal->lazy_due = true;
     }
     while (!wal->closing) {
@@ -74,6 +81,7 @@ round_write(struct wal *wal)
             wal->urgent_count--;
         else
             wal->lazy_count--;
+        wal->lingering_count -= write->linger_ns > 0;
     }
     wal->lazy_due = false;
     return rc < 0 ? rc : wal_batch_flush(wal);
@@ -113,7 +121,7 @@ latch(struct wal *wal, int code)
             wal->segment, skein_error_name(code));
     complete(wal, &wal->encoded, code);
     complete(wal, &wal->queue, code);
-    wal->urgent_count = 0;
+    wal->urgent_count = wal->lingering_count = 0;
     wal->lazy_count = 0;
     while (list_pop_front(&wal->compacts))
         ;

@@ -12,6 +12,7 @@
 #include "replica/request/answer.h"
 #include "replica/request/forward.h"
 #include "replica/request/reads.h"
+#include "replica/request/request.h"
 #include "replica/request/timing.h"
 #include "replica/request/wave.h"
 #include "replica/send/outbox.h"
@@ -24,6 +25,7 @@
 
 /* Taken in one turn; then other groups have theirs. */
 #define TURN_READIES 8u
+#define TXN_LINGER_NS 100000u
 
 /* A snapshot leaves behind its file. */
 static void
@@ -150,6 +152,24 @@ note_stamps(struct replica *replica, const struct raft_ready *ready)
             log_clock_see(&replica->clock, entry_time_ms(ready->entries[i].data), now_ns);
 }
 
+/* The leaders of a transaction's partitions propose at the same moment, and often follow each
+ * other. A write that has begun would make the other leader's entry wait for a second sync, while
+ * this one's commit needs a follower's write anyway, which begins later. */
+static uint32_t
+linger_ns(const struct replica *replica, const struct raft_ready *ready)
+{
+    if (ready->entry_count == 0 || list_is_empty(&replica->proposals) ||
+        !replica_is_leader(replica))
+        return 0;
+    const struct proposal *last = LIST_ENTRY(replica->proposals.prev, struct proposal, link);
+    if (list_is_empty(&last->requests))
+        return 0;
+    const struct request *first = LIST_ENTRY(last->requests.next, struct request, link);
+    bool is_shared = first->in_session && txn_is_request(first->command) &&
+                     raft_config_count(&replica->config, RAFT_VOTER) > 1;
+    return is_shared ? TXN_LINGER_NS : 0;
+}
+
 static void
 begin_write(struct replica *replica, const struct raft_ready *ready)
 {
@@ -166,6 +186,7 @@ begin_write(struct replica *replica, const struct raft_ready *ready)
                            .entries = own->entries,
                            .entry_count = own->entry_count,
                            .sync = own->must_sync,
+                           .linger_ns = linger_ns(replica, own),
                            .on_durable = on_durable,
                            .owner = write};
     submit(replica, write);
