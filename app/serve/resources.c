@@ -16,6 +16,7 @@
 
 #include "core/process/limits.h"
 #include "obs/log.h"
+#include "skein/call.h"
 #include "skein/shard.h"
 
 /* Room for four maps of LMDB's usual size, which is 1 TiB, for each Raft group. */
@@ -133,6 +134,13 @@ measure_process(struct kv_process *out_process)
                  system.release, system.machine);
 }
 
+/* A pinned shard sees only its own core, which says nothing about the others. */
+static uint64_t
+measure_idle_us(void)
+{
+    return limits_idle_us("", skein_shard_count());
+}
+
 static uint32_t
 raise_descriptor_limit(void)
 {
@@ -152,6 +160,7 @@ serve_resources_find(struct kv_node_options *options)
     resources->measure_disk = measure_disk;
     resources->trim_heap = trim_heap;
     resources->measure_process = measure_process;
+    resources->measure_idle_us = measure_idle_us;
     resources->process_bytes_max = limits_memory();
     resources->descriptor_count = raise_descriptor_limit();
     if (options->store == KV_STORE_LMDB)

@@ -1,12 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/process/limits.h"
 
+#include <sched.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
+#include <unistd.h>
+
+#include "base/have.h"
 
 #ifndef MAP_NORESERVE
 #define MAP_NORESERVE 0
@@ -88,4 +92,34 @@ limits_address_space(uint64_t bytes_max)
         return bytes;
     }
     return 0;
+}
+
+uint64_t
+limits_idle_us(const char *root, unsigned cpu_count_min)
+{
+    uint64_t ticks = 0;
+#if HAVE_AFFINITY
+    char line[600];
+    cpu_set_t allowed;
+    if (sched_getaffinity(0, sizeof allowed, &allowed) != 0 ||
+        (unsigned)CPU_COUNT(&allowed) < cpu_count_min)
+        return 0;
+    snprintf(line, sizeof line, "%.400s/proc/stat", root);
+    FILE *file = fopen(line, "re");
+    if (!file)
+        return 0;
+    /* "cpu" is the sum. Each "cpuN" is followed by user, nice, system, idle and iowait. */
+    while (fgets(line, sizeof line, file) && strncmp(line, "cpu", 3) == 0) {
+        char *at;
+        unsigned long cpu = strtoul(line + 3, &at, 10);
+        if (line[3] == ' ' || cpu >= CPU_SETSIZE || !CPU_ISSET(cpu, &allowed))
+            continue;
+        for (int column = 0; column < 5; column++) {
+            uint64_t count = strtoull(at, &at, 10);
+            ticks += column >= 3 ? count : 0;
+        }
+    }
+    fclose(file);
+#endif
+    return ticks * (1000000 / (uint64_t)sysconf(_SC_CLK_TCK));
 }

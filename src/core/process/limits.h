@@ -14,5 +14,9 @@ uint64_t limits_memory(void);
 /* limits_address_space - the largest mapping that can be made now, to a factor of two and up to
  * @bytes_max. */
 uint64_t limits_address_space(uint64_t bytes_max);
+/* limits_idle_us - the total time for which the processors that this thread may use have been idle;
+ * 0 if that is unknown, or if it may use fewer than @cpu_count_min. It only reads /proc/stat, and
+ * may be called at any time. */
+uint64_t limits_idle_us(const char *root, unsigned cpu_count_min);
 
 #endif

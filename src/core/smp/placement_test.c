@@ -5,6 +5,7 @@
  */
 #include <errno.h>
 #include <limits.h>
+#include <sched.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -15,6 +16,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
+#include "base/have.h"
 #include "core/process/limits.h"
 #include "core/smp/placement.h"
 
@@ -242,6 +244,33 @@ the_smallest_memory_limit_counts(void **state)
     remove_fake(&fake);
 }
 
+static void
+only_allowed_processors_count_as_idle(void **state)
+{
+#if HAVE_AFFINITY
+    char text[200];
+    struct fake fake;
+    cpu_set_t allowed;
+    int own = 0, other = 0;
+    assert_int_equal(sched_getaffinity(0, sizeof allowed, &allowed), 0);
+    while (!CPU_ISSET(own, &allowed))
+        own++;
+    while (other < CPU_SETSIZE && CPU_ISSET(other, &allowed))
+        other++;
+    two_nodes(&fake, "0-7");
+    assert_int_equal(limits_idle_us(fake.root, 1), 0);
+    snprintf(text, sizeof text,
+             "cpu  0 9 9 900 90 9\ncpu%d 1 2 3 400 50 6\ncpu%d 1 2 3 500 40 6\nintr 1 2 3 4 5\n",
+             own, other);
+    put(&fake, "/proc/stat", text);
+    assert_int_equal(limits_idle_us(fake.root, 1), 450 * (1000000 / sysconf(_SC_CLK_TCK)));
+    assert_int_equal(limits_idle_us(fake.root, (unsigned)CPU_COUNT(&allowed) + 1), 0);
+    remove_fake(&fake);
+#else
+    skip();
+#endif
+}
+
 int
 main(void)
 {
@@ -253,6 +282,7 @@ main(void)
         cmocka_unit_test(nonsense_names_its_file),
         cmocka_unit_test(the_smallest_quota_counts),
         cmocka_unit_test(the_smallest_memory_limit_counts),
+        cmocka_unit_test(only_allowed_processors_count_as_idle),
         cmocka_unit_test(a_node_without_processors_is_memory_only),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -299,6 +299,8 @@ bool kv_conn_redirect(struct kv_conn *conn, const struct kv_command *command);
  * Suspends. Negative: the connection is broken; 1: it never left. */
 bool kv_conn_may_lend(const struct kv_conn *conn);
 int kv_conn_lend(struct kv_conn *conn) SKEIN_MUST_CHECK;
+/* kv_load_wants_shards - whether lending pays, judged by the time between two measurements. */
+bool kv_load_wants_shards(const struct kv_face_load *before, const struct kv_face_load *now);
 /* kv_conn_serve_loan - the other shard's part (conn.c). */
 int kv_conn_serve_loan(struct kv_conn *conn) SKEIN_MUST_CHECK;
 /* kv_conn_serve_listener - the same for a subscriber (conn_lend_push.c). */

@@ -199,6 +199,7 @@ struct kv_face {
     uint32_t worker_count;
     struct kv_face_load {
         uint64_t measured_ns, cpu_us; /* of the process */
+        uint64_t idle_us;             /* of its cores; 0: unknown */
         bool is_saturated;
     } load;
     atomic_uint recall_count; /* a change ends every loan */

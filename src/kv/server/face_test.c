@@ -385,15 +385,42 @@ port_in_use(void **state)
     assert_int_equal(fake_run(port_in_use_body, NULL), 0);
 }
 
+/* A second has passed, in which the process used @used_ms and its cores idled for @idle_ms. */
+static bool
+wants_shards(uint64_t used_ms, int64_t idle_ms)
+{
+    const struct kv_face_load before = {5 * MS_NS, 7000, 9000000};
+    const struct kv_face_load now = {1005 * MS_NS, 7000 + 1000 * used_ms,
+                                     (uint64_t)(9000000 + 1000 * idle_ms)};
+    return kv_load_wants_shards(&before, &now);
+}
+
+static void
+lending_needs_a_free_core(void **state)
+{
+    assert_false(wants_shards(600, 3000));
+    assert_true(wants_shards(950, 700));
+    assert_true(wants_shards(1650, 0)); /* the same load after lending began */
+    assert_false(wants_shards(950, 200));
+    assert_false(wants_shards(950, -10));
+    assert_true(wants_shards(950, -9000)); /* the idle time is unknown */
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(broken_streams), cmocka_unit_test(port_in_use),
-        cmocka_unit_test(errors),         cmocka_unit_test(client_limit),
-        cmocka_unit_test(slow_reader),    cmocka_unit_test(batches),
-        cmocka_unit_test(long_pipeline),  cmocka_unit_test(whole_pipeline),
-        cmocka_unit_test(big_values),     cmocka_unit_test(stop),
+        cmocka_unit_test(broken_streams),
+        cmocka_unit_test(port_in_use),
+        cmocka_unit_test(errors),
+        cmocka_unit_test(client_limit),
+        cmocka_unit_test(slow_reader),
+        cmocka_unit_test(batches),
+        cmocka_unit_test(long_pipeline),
+        cmocka_unit_test(whole_pipeline),
+        cmocka_unit_test(big_values),
+        cmocka_unit_test(stop),
+        cmocka_unit_test(lending_needs_a_free_core),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -51,6 +51,9 @@ struct kv_resources {
     int (*measure_disk)(const char *data_dir, struct kv_disk_space *out_space);
     void (*trim_heap)(void); /* returns free memory to the kernel; may be NULL */
     void (*measure_process)(struct kv_process *out_process); /* for INFO; may be NULL */
+    /* The total time for which the shards' cores have been idle, or 0 if that is unknown. May be
+     * NULL. */
+    uint64_t (*measure_idle_us)(void);
 };
 
 struct kv_shards;

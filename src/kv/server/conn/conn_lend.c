@@ -27,7 +27,9 @@
 /* A loan for commands is short, so that CLIENT LIST and the room for writes stay current. */
 #define LOAN_NS UINT64_C(1000000000)
 #define LOAD_SPAN_NS UINT64_C(200000000)
+/* Of one core: what the process uses, and what it could get with the idle time of its cores. */
 #define SATURATED_PERCENT 85u
+#define AVAILABLE_PERCENT_MIN 150u
 #define ALLOWANCE_BYTES_MIN (UINT64_C(1) << 20)
 #define AHEAD_BYTES ((size_t)64 << 10)
 
@@ -61,7 +63,22 @@ only_waits_for_messages(const struct kv_conn *conn)
 }
 
 /* A process that uses less than a core waits for its disk, its peers or its share of the machine,
- * and a hop between shards would only add work. */
+ * and a hop between shards would only add work. So would it where other processes keep the other
+ * cores busy. The sum of used and idle time does not change when lending begins. */
+bool
+kv_load_wants_shards(const struct kv_face_load *before, const struct kv_face_load *now)
+{
+    uint64_t span_us = (now->measured_ns - before->measured_ns) / 1000;
+    uint64_t used_us = now->cpu_us - before->cpu_us;
+    if (used_us * 100 < span_us * SATURATED_PERCENT)
+        return false;
+    if (before->idle_us == 0 || now->idle_us == 0)
+        return true;
+    /* The kernel's count of the time that waited for I/O can go back. */
+    uint64_t idle_us = now->idle_us > before->idle_us ? now->idle_us - before->idle_us : 0;
+    return (used_us + idle_us) * 100 >= span_us * AVAILABLE_PERCENT_MIN;
+}
+
 static bool
 is_saturated(struct kv_face *face)
 {
@@ -74,9 +91,11 @@ is_saturated(struct kv_face *face)
         return load->is_saturated;
     struct kv_process process;
     shortage->resources.measure_process(&process);
-    uint64_t cpu_us = process.user_us + process.system_us;
-    *load = (struct kv_face_load){
-        now_ns, cpu_us, (cpu_us - load->cpu_us) * 1000 >= span_ns / 100 * SATURATED_PERCENT};
+    struct kv_face_load now = {now_ns, process.user_us + process.system_us};
+    if (shortage->resources.measure_idle_us)
+        now.idle_us = shortage->resources.measure_idle_us();
+    now.is_saturated = kv_load_wants_shards(load, &now);
+    *load = now;
     return load->is_saturated;
 }
 
