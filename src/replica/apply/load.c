@@ -23,6 +23,7 @@
 struct source {
     struct replica_source base;
     struct checkpoint_reader *reader;
+    uint64_t read_bytes;
 };
 
 /* What a file says beside the machine's state. */
@@ -46,6 +47,7 @@ static int
 read_source(struct replica_source *base, void *data, size_t count)
 {
     struct source *source = BASE_CONTAINER_OF(base, struct source, base);
+    source->read_bytes += count;
     return checkpoint_read(source->reader, data, count);
 }
 
@@ -76,6 +78,9 @@ read_file(struct replica *replica, const char *path, struct loaded *out_loaded, 
     else if ((rc = sessions_load(replica->sessions, replica->host->options.machine_ops,
                                  replica->machine, &source.base)) == 0)
         rc = checkpoint_finish(source.reader);
+    /* The next checkpoint is scheduled and paced by the size of this one. */
+    if (rc == 0)
+        replica->checkpoint.file_bytes = source.read_bytes;
     const char *why = checkpoint_reader_why(source.reader);
     if (rc < 0 && why[0])
         snprintf(out_why, 512, "%s (the machine's state, %s)", why, skein_error_name(rc));
