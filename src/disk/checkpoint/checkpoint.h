@@ -120,11 +120,16 @@ int checkpoint_find(const char *dir, char *out_path, size_t path_bytes,
 int checkpoint_verify_newest(const char *dir, char out_why[512]) SKEIN_MUST_CHECK;
 /* checkpoint_path - the final name for @index. */
 void checkpoint_path(const char *dir, uint64_t index, char *out_path, size_t path_bytes);
+/* Files that nobody reads any more are freed in steps, so that syncs of other files come through.
+ * One of @spare_bytes_min (0: 4 MiB) to 256 MiB is kept for checkpoint_create to overwrite. */
+struct checkpoint_gently {
+    int (*pause)(void *context); /* after each step; if it fails, the rest is freed at once */
+    void *context;
+    uint64_t spare_bytes_min;
+};
 /* checkpoint_prune - remove all but the newest @keep_count files (0: 1), and what was received in
- * part and is not newer than they are. @gently: freed in steps, so that syncs of other files come
- * through, or, from @spare_bytes_min (0: 4 MiB) to 256 MiB, one is kept for checkpoint_create to
- * overwrite; nobody may read them any more. */
-int checkpoint_prune(const char *dir, uint32_t keep_count, bool gently, uint64_t spare_bytes_min);
+ * part and is not newer than they are. @gently: NULL, at once. */
+int checkpoint_prune(const char *dir, uint32_t keep_count, const struct checkpoint_gently *gently);
 
 /*
  * ---- receiving one from a peer: the file's bytes in their order, verified and installed ----

@@ -7,16 +7,15 @@
 #include "base/decimal.h"
 #include "disk/checkpoint/checkpoint_block.h"
 #include "disk/explain.h"
+#include "disk/pace.h"
 #include "skein/error.h"
-#include "skein/fiber.h"
 #include "skein/file.h"
 
 static const char name_prefix[] = "checkpoint-";
 #define PREFIX_BYTES (sizeof(name_prefix) - 1)
 #define DIGITS 20u
-#define STEP_BYTES (UINT64_C(4) << 20)
+#define SPARE_BYTES_MIN (UINT64_C(4) << 20)
 #define SPARE_BYTES_MAX (UINT64_C(256) << 20)
-#define STEP_PAUSE_NS (2 * UINT64_C(1000000))
 
 /* For each checkpoint some paths are made: too many for printf. What does not fit is cut off. */
 static void
@@ -94,8 +93,7 @@ struct keep {
     bool temporary;   /* a checkpoint is being written */
     const char *part; /* its name; NULL: the newest one, when it is newer than every whole file */
     bool parts_only;  /* whole files stay */
-    bool gently;
-    uint64_t spare_bytes_min;
+    const struct checkpoint_gently *gently;
     bool unsynced; /* what is back after a power loss goes the next time */
 };
 
@@ -148,7 +146,7 @@ stays(const struct keep *keep, const struct survey *survey, const char *name)
 /* The name goes at once. Freeing all blocks of a large file in one step would hold up whoever syncs
  * meanwhile: they go in steps, and at once when that is cut off. */
 static int
-remove_gently(const char *path)
+remove_gently(const char *path, const struct checkpoint_gently *gently)
 {
     uint64_t bytes = 0;
     int handle = skein_file_open(path, SKEIN_FILE_RDWR, 0);
@@ -156,11 +154,11 @@ remove_gently(const char *path)
         return skein_file_unlink(path, 0);
     int rc = skein_file_unlink(path, 0);
     int step = rc < 0 ? rc : skein_file_size(handle, &bytes);
-    while (step == 0 && bytes > STEP_BYTES) {
-        bytes -= STEP_BYTES;
+    while (step == 0 && bytes > DISK_PACE_FREE_BYTES) {
+        bytes -= DISK_PACE_FREE_BYTES;
         step = skein_file_truncate(handle, bytes);
         if (step == 0)
-            step = skein_sleep(skein_deadline_in(STEP_PAUSE_NS));
+            step = gently->pause(gently->context);
     }
     (void)skein_close(handle);
     return rc;
@@ -169,13 +167,13 @@ remove_gently(const char *path)
 /* A file that nobody needs or reads. Blocks that are kept for the next one need be neither freed
  * nor found again. */
 static int
-retire(const char *dir, const char *path, uint64_t spare_bytes_min)
+retire(const char *dir, const char *path, const struct checkpoint_gently *gently)
 {
     char spare[CHECKPOINT_PATH_BYTES];
     struct skein_stat stat;
     if (skein_file_stat(path, &stat) < 0 || stat.size_bytes > SPARE_BYTES_MAX)
-        return remove_gently(path);
-    if (stat.size_bytes < spare_bytes_min)
+        return remove_gently(path, gently);
+    if (stat.size_bytes < (gently->spare_bytes_min ? gently->spare_bytes_min : SPARE_BYTES_MIN))
         return skein_file_unlink(path, 0);
     checkpoint_spare_path(dir, spare);
     return skein_file_rename(path, spare);
@@ -195,7 +193,7 @@ sweep(const char *dir, const struct keep *keep, uint64_t *out_newest)
         if (stays(keep, &survey, names.names[i]))
             continue;
         put_path(dir, names.names[i], path, sizeof(path));
-        rc = keep->gently ? retire(dir, path, keep->spare_bytes_min) : skein_file_unlink(path, 0);
+        rc = keep->gently ? retire(dir, path, keep->gently) : skein_file_unlink(path, 0);
         removed = true;
     }
     skein_names_deinit(&names);
@@ -246,13 +244,12 @@ checkpoint_verify_newest(const char *dir, char out_why[512])
 }
 
 int
-checkpoint_prune(const char *dir, uint32_t keep_count, bool gently, uint64_t spare_bytes_min)
+checkpoint_prune(const char *dir, uint32_t keep_count, const struct checkpoint_gently *gently)
 {
     uint64_t newest = 0;
     const struct keep keep = {.whole_count = keep_count ? keep_count : 1,
                               .temporary = true,
                               .gently = gently,
-                              .spare_bytes_min = spare_bytes_min ? spare_bytes_min : STEP_BYTES,
                               .unsynced = true};
     return sweep(dir, &keep, &newest);
 }

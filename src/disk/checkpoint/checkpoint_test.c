@@ -248,6 +248,17 @@ test_sizes(void **state)
     disk_test_run(sizes_main, NULL);
 }
 
+/* Counts the pauses, and refuses the third. */
+static int
+count_pause(void *context)
+{
+    uint32_t *count = context;
+    return ++*count < 3 ? 0 : -SKEIN_ECANCELED;
+}
+
+static uint32_t pause_count;
+static const struct checkpoint_gently gently = {count_pause, &pause_count};
+
 static int
 directory_main(void *arg)
 {
@@ -273,7 +284,7 @@ directory_main(void *arg)
     assert_int_equal(index, 43);
     checkpoint_path(dir, 43, path, sizeof(path));
     assert_string_equal(found, path);
-    assert_int_equal(checkpoint_prune(dir, 1, true, 0), 0);
+    assert_int_equal(checkpoint_prune(dir, 1, &gently), 0);
     struct skein_stat stat;
     checkpoint_path(dir, 42, path, sizeof(path));
     assert_int_equal(skein_file_stat(path, &stat), -ENOENT);
@@ -306,7 +317,7 @@ kept_main(void *arg)
     static const uint32_t keeps[] = {12, 11, 3, 1, 0};
     for (size_t i = 0; i < BASE_COUNT_OF(keeps); i++) {
         uint64_t oldest = keeps[i] ? 13 - keeps[i] : 12;
-        assert_int_equal(checkpoint_prune(dir, keeps[i], i % 2 == 0, 0), 0);
+        assert_int_equal(checkpoint_prune(dir, keeps[i], i % 2 == 0 ? &gently : NULL), 0);
         for (uint64_t index = 1; index <= 12; index++) {
             checkpoint_path(dir, index, path, sizeof(path));
             assert_int_equal(skein_file_stat(path, &stat), index < oldest ? -ENOENT : 0);
@@ -322,6 +333,33 @@ test_kept(void **state)
     disk_test_run(kept_main, NULL);
 }
 
+/* A file that is too large to be a spare loses its name, and then shrinks between pauses. */
+static int
+freed_main(void *arg)
+{
+    char path[512];
+    struct checkpoint_writer *writer;
+    struct checkpoint_info later = info;
+    checkpoint_make(10);
+    checkpoint_path(dir, info.snapshot.index, path, sizeof(path));
+    disk_test_truncate(path, (uint64_t)300 << 20);
+    later.snapshot.index++;
+    assert_int_equal(checkpoint_create(&writer, dir, &later), 0);
+    assert_int_equal(checkpoint_commit(writer), 0);
+    pause_count = 0;
+    assert_int_equal(checkpoint_prune(dir, 1, &gently), 0);
+    assert_int_equal(pause_count, 3);
+    struct skein_stat stat;
+    assert_int_equal(skein_file_stat(path, &stat), -ENOENT);
+    return 0;
+}
+
+static void
+test_freed(void **state)
+{
+    disk_test_run(freed_main, NULL);
+}
+
 #define LARGE_BYTES ((size_t)5 << 20)
 
 /* A large checkpoint 42, outdated by 43. */
@@ -334,7 +372,7 @@ spare_make(const char *spare)
     checkpoint_make(LARGE_BYTES);
     assert_int_equal(checkpoint_create(&writer, dir, &later), 0);
     assert_int_equal(checkpoint_commit(writer), 0);
-    assert_int_equal(checkpoint_prune(dir, 1, true, 0), 0);
+    assert_int_equal(checkpoint_prune(dir, 1, &gently), 0);
     assert_true(disk_test_size(spare) > LARGE_BYTES);
 }
 
@@ -476,6 +514,7 @@ main(void)
         TEST(test_sizes),
         TEST(test_directory),
         TEST(test_kept),
+        TEST(test_freed),
         TEST(test_recycled),
         TEST(test_failing_disk),
         TEST(test_smallfile),

@@ -5,15 +5,24 @@
 #include "base/mem.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
+#include "disk/pace.h"
 #include "disk/wal/wal_int.h"
 #include "obs/log.h"
 #include "skein/error.h"
+#include "skein/shard.h"
 
 #define FILL_BYTES (256u << 10)
 
+/* A deleted segment that is still open, so that its blocks can be freed in steps. */
+struct remains {
+    int handle; /* -1: none */
+    uint64_t bytes;
+    struct disk_pace pace;
+};
+
 static int segment_renew(struct wal *wal, int handle, uint32_t number);
 static int segment_fill(struct wal *wal, int handle, uint32_t number);
-static int oldest_remove(struct wal *wal);
+static int oldest_remove(struct wal *wal, struct remains *remains);
 static bool oldest_unneeded(const struct wal *wal);
 
 /* Under its final name, durably: what @handle, known as @name, is now. */
@@ -122,6 +131,26 @@ segment_renew(struct wal *wal, int handle, uint32_t number)
     return rc;
 }
 
+/* The spare is to be ready when the active segment is three quarters full. */
+static bool
+fill_is_behind(const struct wal *wal, uint64_t filled_bytes)
+{
+    double used = wal->segment_blocks ? (double)wal->next_block / wal->segment_blocks : 1;
+    return wal->rotate_due || wal->closing || !list_is_empty(&wal->spare_q.waiters) ||
+           0.75 * (double)filled_bytes < used * (double)wal->options.segment_bytes;
+}
+
+static void
+fill_pause(struct wal *wal, struct disk_pace *pace, uint64_t filled_bytes)
+{
+    uint64_t now_ns = skein_now_ns();
+    uint64_t until_ns = now_ns + disk_pace_pause_ns(pace, wal->stats.writes, now_ns);
+    while (until_ns > now_ns && !fill_is_behind(wal, filled_bytes) &&
+           skein_wait(&wal->keeper_q, until_ns) == 0)
+        continue;
+    pace->step_begun_ns = skein_now_ns();
+}
+
 /* Space first (one extent), then zeros: a write into zeroed space changes no metadata. */
 static int
 segment_fill(struct wal *wal, int handle, uint32_t number)
@@ -134,6 +163,7 @@ segment_fill(struct wal *wal, int handle, uint32_t number)
     uint8_t *chunk = mem_alloc_aligned(WAL_BLOCK_BYTES, chunk_bytes);
     memset(chunk, 0, chunk_bytes);
     header_make(wal, chunk, number);
+    struct disk_pace pace = disk_pace_begin(wal->stats.writes, skein_now_ns());
     rc = 0;
     for (uint64_t offset = 0; offset < bytes && rc == 0;) {
         uint64_t count = bytes - offset < chunk_bytes ? bytes - offset : chunk_bytes;
@@ -144,6 +174,8 @@ segment_fill(struct wal *wal, int handle, uint32_t number)
             rc = -SKEIN_ECLOSED;
         offset += count;
         wal->stats.fill_bytes += count;
+        if (rc == 0 && offset < bytes)
+            fill_pause(wal, &pace, offset);
     }
     mem_free(chunk);
     return rc;
@@ -216,10 +248,31 @@ keeper_wait(struct wal *wal)
     skein_assert(rc == 0);
 }
 
+/* Frees one step, and then pauses unless a spare is needed, for which the disk may lack the room.
+ */
+static void
+remains_shrink(struct wal *wal, struct remains *remains)
+{
+    remains->pace.step_begun_ns = skein_now_ns();
+    remains->bytes -= remains->bytes < DISK_PACE_FREE_BYTES ? remains->bytes : DISK_PACE_FREE_BYTES;
+    if (remains->bytes == 0 || skein_file_truncate(remains->handle, remains->bytes) < 0) {
+        (void)skein_close(remains->handle);
+        remains->handle = -1;
+        wal->spare_error = 0;
+        return;
+    }
+    uint64_t now_ns = skein_now_ns();
+    uint64_t until_ns = now_ns + disk_pace_pause_ns(&remains->pace, wal->stats.writes, now_ns);
+    while (until_ns > now_ns && wal->spare_handle >= 0 && !wal->writer_done &&
+           skein_wait(&wal->keeper_q, until_ns) == 0)
+        continue;
+}
+
 void
 wal_keeper(void *arg)
 {
     struct wal *wal = arg;
+    struct remains remains = {.handle = -1};
     skein_shield(true);
     while (!wal->writer_done) {
         if (spare_due(wal)) {
@@ -230,7 +283,9 @@ wal_keeper(void *arg)
                         skein_error_name(wal->spare_error));
             wal->spare_warned = wal->spare_error;
             skein_wake_all(&wal->spare_q);
-        } else if (wal->latched == 0 && oldest_unneeded(wal) && oldest_remove(wal) == 0) {
+        } else if (remains.handle >= 0) {
+            remains_shrink(wal, &remains);
+        } else if (wal->latched == 0 && oldest_unneeded(wal) && oldest_remove(wal, &remains) == 0) {
             wal->spare_error = 0;
         } else if (wal->latched == 0 && wal_move_due(wal)) {
             (void)!wal_move_read(wal);
@@ -238,6 +293,8 @@ wal_keeper(void *arg)
             keeper_wait(wal);
         }
     }
+    if (remains.handle >= 0)
+        (void)skein_close(remains.handle);
     if (wal->spare_handle >= 0)
         (void)skein_close(wal->spare_handle);
     wal->spare_handle = -1;
@@ -274,15 +331,18 @@ wal_free_note(struct wal *wal, uint32_t number)
     return 0;
 }
 
-/* One at a time and the directory synced after each: a crash leaves a run without gaps. */
+/* One at a time and the directory synced after each: a crash leaves a run without gaps. A deleted
+ * file is truncated only after that, so that its name cannot return with a part of it missing. */
 static int
-oldest_remove(struct wal *wal)
+oldest_remove(struct wal *wal, struct remains *remains)
 {
     char path[WAL_PATH_BYTES], aside[WAL_PATH_BYTES];
     uint32_t number = wal->segments.items[0].number;
     bool again = wal->free_count < WAL_FREE_MAX && !wal->segments.items[0].unclean;
     wal_path(wal, number, "", path);
     wal_path(wal, number, ".free", aside);
+    bool is_large = wal->options.segment_bytes > DISK_PACE_FREE_BYTES;
+    int handle = is_large && !again ? skein_file_open(path, SKEIN_FILE_RDWR, 0) : -1;
     int rc = again ? skein_file_rename(path, aside) : skein_file_unlink(path, 0);
     if (rc == 0 || rc == -ENOENT)
         rc = skein_file_sync_directory(wal->dir);
@@ -291,8 +351,13 @@ oldest_remove(struct wal *wal)
     if (rc < 0) {
         obs_log(OBS_WARN, "wal", "cannot remove a segment", "path=%s cause=%s", path,
                 skein_error_name(rc));
+        if (handle >= 0)
+            (void)skein_close(handle);
         return rc;
     }
+    if (handle >= 0)
+        *remains = (struct remains){handle, wal->options.segment_bytes,
+                                    disk_pace_begin(wal->stats.writes, skein_now_ns())};
     wal->segments.count--;
     memmove(wal->segments.items, wal->segments.items + 1,
             wal->segments.count * sizeof(*wal->segments.items));

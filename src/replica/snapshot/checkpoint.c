@@ -24,8 +24,8 @@ struct save_sink {
     struct checkpoint_info info;
     struct checkpoint_writer *writer; /* created at the first byte: nothing suspends before */
     uint64_t since_pause_bytes;
-    uint64_t written_bytes, begun_log_bytes;
-    bool is_wanted; /* somebody waits for it */
+    uint64_t written_bytes;
+    struct checkpoint_pace pace;
 };
 
 static int
@@ -45,6 +45,14 @@ persist_now(struct replica *replica, struct raft_snapshot *out_snapshot)
 }
 
 static int
+pause_for(struct checkpoint_pace *pace, uint64_t pause_ns)
+{
+    int rc = pause_ns ? skein_sleep(skein_deadline_in(pause_ns)) : 0;
+    pace->disk.step_begun_ns = skein_now_ns();
+    return rc;
+}
+
+static int
 write_piece(struct replica_sink *sink, const void *data, size_t count)
 {
     struct save_sink *save = BASE_CONTAINER_OF(sink, struct save_sink, base);
@@ -55,9 +63,9 @@ write_piece(struct replica_sink *sink, const void *data, size_t count)
     save->written_bytes += count;
     if (rc == 0 && save->since_pause_bytes >= PIECE_BYTES) {
         save->since_pause_bytes = 0;
-        uint64_t pause_ns = checkpoint_pause_ns(save->replica, save->begun_log_bytes,
-                                                save->is_wanted ? 0 : save->written_bytes);
-        (void)!skein_sleep(skein_deadline_in(pause_ns));
+        uint64_t pause_ns =
+            checkpoint_pace_write_ns(&save->pace, save->written_bytes, skein_now_ns());
+        (void)!pause_for(&save->pace, pause_ns);
     }
     /* A large file takes its time: what is applied meanwhile must not gather in memory. */
     if (rc == 0 && persist_is_machines(save->replica) && checkpoint_is_time(save->replica))
@@ -96,6 +104,28 @@ drop_file(struct replica *replica)
     (void)!skein_file_unlink(path, 0);
 }
 
+static int
+pause_removal(void *arg)
+{
+    struct checkpoint_pace *pace = arg;
+    if (pace->replica->host->ending)
+        return -SKEIN_ECANCELED;
+    return pause_for(pace, checkpoint_pace_remove_ns(pace, skein_now_ns()));
+}
+
+static void
+prune(struct replica *replica)
+{
+    const struct host *host = replica->host;
+    struct checkpoint_pace pace;
+    checkpoint_pace_init(&pace, replica, skein_now_ns());
+    const struct checkpoint_gently gently = {pause_removal, &pace,
+                                             host->options.checkpoint_spare_bytes_min};
+    /* Files that are being sent are open, and last as long. */
+    bool is_read = host->sends.active > 0 || host->checkpoints.backups_open > 0;
+    (void)!checkpoint_prune(replica->dir, host->options.checkpoints_kept, is_read ? NULL : &gently);
+}
+
 static void
 cut(struct replica *replica, const struct raft_snapshot *snapshot, uint64_t log_bytes, bool is_file)
 {
@@ -114,12 +144,8 @@ cut(struct replica *replica, const struct raft_snapshot *snapshot, uint64_t log_
         return;
     }
     replica->checkpoint.file_index = snapshot->index;
-    /* Files that are being sent are open, and last as long. */
-    struct host *host = replica->host;
-    bool is_read = host->sends.active > 0 || host->checkpoints.backups_open > 0;
     if (!replica->receive.receiver)
-        (void)!checkpoint_prune(replica->dir, host->options.checkpoints_kept, !is_read,
-                                host->options.checkpoint_spare_bytes_min);
+        prune(replica);
 }
 
 static void
@@ -151,10 +177,8 @@ checkpoint_describe(const struct replica *replica, struct checkpoint_info *out_i
 static int
 take_file(struct replica *replica, struct raft_snapshot *out_snapshot)
 {
-    struct save_sink sink = {.base.write = write_piece,
-                             .replica = replica,
-                             .begun_log_bytes = replica->checkpoint.log_bytes,
-                             .is_wanted = replica->checkpoint.wanted};
+    struct save_sink sink = {.base.write = write_piece, .replica = replica};
+    checkpoint_pace_init(&sink.pace, replica, skein_now_ns());
     checkpoint_describe(replica, &sink.info);
     replica->checkpoint.wanted = false;
     if (mutation_on(MUTATION_INDEX_WITHOUT_DATA))
@@ -167,7 +191,7 @@ take_file(struct replica *replica, struct raft_snapshot *out_snapshot)
     if (rc == 0)
         replica->checkpoint.file_bytes = sink.written_bytes;
     else
-        replica->checkpoint.wanted |= sink.is_wanted; /* still */
+        replica->checkpoint.wanted |= sink.pace.is_wanted; /* still */
     return rc;
 }
 

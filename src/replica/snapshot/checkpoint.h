@@ -7,6 +7,7 @@
 
 #include "base/list.h"
 #include "disk/checkpoint/checkpoint.h"
+#include "disk/pace.h"
 #include "skein/fiber.h"
 
 /* Checkpoints that are written at once, each of another group. */
@@ -30,10 +31,20 @@ void checkpoint_note_applied(struct replica *replica, uint64_t index, uint64_t b
 bool checkpoint_is_time(const struct replica *replica);
 /* checkpoint_interval_end_ns - when one is due by time alone, or SKEIN_NEVER. */
 uint64_t checkpoint_interval_end_ns(const struct replica *replica);
-/* checkpoint_pause_ns - after a piece of a file that was begun when the log had @begun_log_bytes
- * and has @written_bytes now; 0: somebody waits for it. */
-uint64_t checkpoint_pause_ns(const struct replica *replica, uint64_t begun_log_bytes,
-                             uint64_t written_bytes);
+/* How fast one checkpoint is written and its predecessor is removed. */
+struct checkpoint_pace {
+    const struct replica *replica;
+    bool is_wanted; /* somebody waits for it */
+    uint64_t begun_log_bytes;
+    struct disk_pace disk;
+};
+void checkpoint_pace_init(struct checkpoint_pace *pace, const struct replica *replica,
+                          uint64_t now_ns);
+/* checkpoint_pace_write_ns - the pause after a piece of a file that now has @written_bytes. */
+uint64_t checkpoint_pace_write_ns(struct checkpoint_pace *pace, uint64_t written_bytes,
+                                  uint64_t now_ns);
+/* checkpoint_pace_remove_ns - the pause after a part of an old file has been freed. */
+uint64_t checkpoint_pace_remove_ns(struct checkpoint_pace *pace, uint64_t now_ns);
 /* checkpoint_keep_from - where the log begins behind a checkpoint at @index, when it had
  * @bytes_at_index; up to @index + 1. */
 uint64_t checkpoint_keep_from(const struct replica *replica, uint64_t index,

@@ -77,20 +77,56 @@ checkpoint_interval_end_ns(const struct replica *replica)
                : SKEIN_NEVER;
 }
 
-/*
- * So fast that the file, if it is as long as the one before, is written when the log has grown by
- * half of what makes the next one due; and no slower than 32 MiB a second.
- */
-uint64_t
-checkpoint_pause_ns(const struct replica *replica, uint64_t begun_log_bytes, uint64_t written_bytes)
+static uint64_t
+log_write_count(const struct replica *replica)
 {
-    uint64_t half = growth_wanted(replica) / 2;
-    uint64_t grown = replica->checkpoint.log_bytes - begun_log_bytes,
-             expected = replica->checkpoint.file_bytes;
-    if (half == 0 || grown >= half || expected == 0)
+    struct wal_stats stats;
+    wal_stats(replica->host->wal, &stats);
+    return stats.writes;
+}
+
+void
+checkpoint_pace_init(struct checkpoint_pace *pace, const struct replica *replica, uint64_t now_ns)
+{
+    *pace = (struct checkpoint_pace){.replica = replica,
+                                     .is_wanted = replica->checkpoint.wanted,
+                                     .begun_log_bytes = replica->checkpoint.log_bytes,
+                                     .disk = disk_pace_begin(log_write_count(replica), now_ns)};
+}
+
+/* The bound on the log comes before the clients' latency: a file as long as the previous one is to
+ * be complete when the log has grown by half of what makes the next one due. */
+static bool
+is_behind(const struct checkpoint_pace *pace, uint64_t written_bytes)
+{
+    const struct replica_checkpoint *checkpoint = &pace->replica->checkpoint;
+    uint64_t half = growth_wanted(pace->replica) / 2;
+    uint64_t grown = checkpoint->log_bytes - pace->begun_log_bytes;
+    /* The very first file has no size to plan with, so it is hurried unless it was asked for. */
+    if (grown >= half || (checkpoint->file_bytes == 0 && !pace->is_wanted))
+        return true;
+    return (double)written_bytes * (double)half < (double)checkpoint->file_bytes * (double)grown;
+}
+
+uint64_t
+checkpoint_pace_write_ns(struct checkpoint_pace *pace, uint64_t written_bytes, uint64_t now_ns)
+{
+    const struct replica *replica = pace->replica;
+    uint64_t pause_ns = disk_pace_pause_ns(&pace->disk, log_write_count(replica), now_ns);
+    if (is_behind(pace, written_bytes))
         return PAUSE_NS_MIN;
-    double wanted = (double)expected * (double)grown / (double)half;
-    return (double)written_bytes > wanted ? PAUSE_NS_MAX : PAUSE_NS_MIN;
+    uint64_t least_ns = pace->is_wanted ? PAUSE_NS_MIN : PAUSE_NS_MAX;
+    return pause_ns > least_ns ? pause_ns : least_ns;
+}
+
+/* The next checkpoint cannot begin before the old file is gone. Once that is due, the removal takes
+ * half of the disk's time. */
+uint64_t
+checkpoint_pace_remove_ns(struct checkpoint_pace *pace, uint64_t now_ns)
+{
+    const struct replica *replica = pace->replica;
+    uint64_t pause_ns = disk_pace_pause_ns(&pace->disk, log_write_count(replica), now_ns);
+    return checkpoint_is_time(replica) ? pause_ns / DISK_PACE_FACTOR : pause_ns;
 }
 
 /* The first index of the entries that stay: for followers that are a little late, and for those

@@ -198,6 +198,61 @@ large_state(struct test_cluster *cluster)
     replica->checkpoint.log_bytes = log_bytes;
 }
 
+/* The pause after a step of @step_ns, during which the log was written if @is_busy. */
+static uint64_t
+pause_after(struct checkpoint_pace *pace, uint64_t step_ns, bool is_busy, uint64_t written_bytes)
+{
+    pace->disk.log_write_count -= is_busy;
+    pace->disk.step_begun_ns += step_ns;
+    uint64_t now_ns = pace->disk.step_begun_ns + step_ns;
+    return written_bytes ? checkpoint_pace_write_ns(pace, written_bytes, now_ns)
+                         : checkpoint_pace_remove_ns(pace, now_ns);
+}
+
+/* A checkpoint yields to a busy log by as much as the disk is slow, but not once the log would
+ * outgrow its bound. The clock is the test's own. */
+static void
+paced(struct test_cluster *cluster)
+{
+    const uint64_t ms = SECOND_NS / 1000, gigabyte = UINT64_C(1) << 30;
+    struct replica *replica = start_with(cluster, 10);
+    const uint64_t log_bytes = replica->checkpoint.log_bytes;
+    struct checkpoint_pace pace;
+    replica->host->options.checkpoint_log_bytes = 1 << 20;
+    replica->checkpoint.file_bytes = gigabyte;
+    checkpoint_pace_init(&pace, replica, 0);
+    skein_assert(pause_after(&pace, 3 * ms, false, 1) == 8 * ms);
+    pace.is_wanted = true;
+    skein_assert(pause_after(&pace, 3 * ms, false, 1) == ms);
+    skein_assert(pause_after(&pace, 3 * ms, false, 0) == 0);
+    skein_assert(pause_after(&pace, ms, true, 1) == DISK_PACE_FACTOR * ms);
+    skein_assert(pause_after(&pace, 3 * ms, false, 1) == DISK_PACE_FACTOR * 3 * ms);
+    skein_assert(pause_after(&pace, SECOND_NS, true, 1) == DISK_PACE_PAUSE_NS_MAX);
+    skein_assert(pause_after(&pace, 2 * SECOND_NS, false, 1) == ms);
+    /* Half of the log's allowance is used, so half of the file has to be written. */
+    replica->checkpoint.log_bytes += gigabyte / 16;
+    skein_assert(pause_after(&pace, ms, true, gigabyte / 2) == DISK_PACE_FACTOR * ms);
+    skein_assert(pause_after(&pace, ms, true, gigabyte / 2 - 1) == ms);
+    skein_assert(pause_after(&pace, ms, true, 0) == DISK_PACE_FACTOR * ms);
+    replica->checkpoint.log_bytes += gigabyte / 4;
+    skein_assert(pause_after(&pace, ms, true, 3 * gigabyte) == ms);
+    skein_assert(pause_after(&pace, ms, true, 0) == ms);
+    replica->checkpoint.log_bytes = log_bytes;
+}
+
+/* Otherwise the first checkpoint after a restart would come early and in a hurry. */
+static void
+size_survives_restart(struct test_cluster *cluster)
+{
+    struct replica_backup_file file;
+    struct replica *replica = start_with(cluster, 10);
+    skein_assert(replica_backup(replica, skein_deadline_in(60 * SECOND_NS), &file) == 0);
+    replica_backup_close(replica, &file);
+    uint64_t bytes = replica->checkpoint.file_bytes;
+    test_cut(cluster, 1);
+    skein_assert(bytes > 0 && start_with(cluster, 0)->checkpoint.file_bytes == bytes);
+}
+
 /* One program, one thread: its own. */
 static uint32_t saved_count;
 
@@ -237,6 +292,8 @@ written_once(struct test_cluster *cluster)
 
 CASE(backup_waits, 1)
 CASE(large_state, 1)
+CASE(paced, 1)
+CASE(size_survives_restart, 1)
 CASE(written_once, 3)
 CASE(log_is_kept, 1)
 CASE(persisted_while_sending, 3)
@@ -246,9 +303,14 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_backup_waits),      cmocka_unit_test(test_large_state),
-        cmocka_unit_test(test_log_is_kept),       cmocka_unit_test(test_persisted_while_sending),
-        cmocka_unit_test(test_wanted_and_failed), cmocka_unit_test(test_written_once),
+        cmocka_unit_test(test_backup_waits),
+        cmocka_unit_test(test_large_state),
+        cmocka_unit_test(test_log_is_kept),
+        cmocka_unit_test(test_persisted_while_sending),
+        cmocka_unit_test(test_wanted_and_failed),
+        cmocka_unit_test(test_written_once),
+        cmocka_unit_test(test_paced),
+        cmocka_unit_test(test_size_survives_restart),
     };
     test_prepare();
     return cmocka_run_group_tests(tests, NULL, NULL);
