@@ -20,15 +20,21 @@
 #define PAUSE_NS_MIN UINT64_C(10000000)
 #define PAUSE_NS_MAX UINT64_C(1000000000)
 
-uint32_t
-kv_face_edition(const struct kv_face *face)
+static uint32_t
+lowest_of_groups(const struct kv_face *face, uint32_t edition)
 {
-    uint32_t edition = face->group_count && !face->layout->epoch ? UINT32_MAX : face->edition.known;
     for (uint32_t i = 0; i < face->group_count; i++) {
         uint32_t one = replica_edition(kv_face_group(face, i)).machine;
         edition = one < edition ? one : edition;
     }
     return edition;
+}
+
+uint32_t
+kv_face_edition(const struct kv_face *face)
+{
+    bool has_all = face->group_count && !face->layout->epoch;
+    return lowest_of_groups(face, has_all ? UINT32_MAX : face->edition.known);
 }
 
 bool
@@ -131,7 +137,10 @@ asker_main(void *arg)
 void
 kv_face_follow_editions(struct kv_face *face)
 {
-    if (!face->home && !face->stopping && !face->edition.is_followed)
-        face->edition.is_followed =
-            skein_spawn(&face->scope, "editions", asker_main, face, SKEIN_STACK_SMALL) == 0;
+    if (face->home || face->stopping || face->edition.is_followed)
+        return;
+    /* What the groups lacked when the cluster was new must not count until they are asked. */
+    face->edition.lacks_txn &= lowest_of_groups(face, UINT32_MAX) < KV_EDITION_TXN;
+    face->edition.is_followed =
+        skein_spawn(&face->scope, "editions", asker_main, face, SKEIN_STACK_SMALL) == 0;
 }
