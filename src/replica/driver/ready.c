@@ -7,15 +7,16 @@
 #include "replica/apply/apply.h"
 #include "replica/apply/backlog.h"
 #include "replica/apply/load.h"
+#include "replica/driver/partner.h"
 #include "replica/driver/ready.h"
 #include "replica/peer/balance.h"
 #include "replica/request/answer.h"
 #include "replica/request/forward.h"
 #include "replica/request/reads.h"
-#include "replica/request/request.h"
 #include "replica/request/timing.h"
 #include "replica/request/wave.h"
 #include "replica/send/outbox.h"
+#include "replica/send/thrift.h"
 #include "replica/wire/entry.h"
 #include "replica/snapshot/transfer.h"
 #include "replica/state/replica.h"
@@ -25,7 +26,6 @@
 
 /* Taken in one turn; then other groups have theirs. */
 #define TURN_READIES 8u
-#define TXN_LINGER_NS 100000u
 
 /* A snapshot leaves behind its file. */
 static void
@@ -152,26 +152,8 @@ note_stamps(struct replica *replica, const struct raft_ready *ready)
             log_clock_see(&replica->clock, entry_time_ms(ready->entries[i].data), now_ns);
 }
 
-/* The leaders of a transaction's partitions propose at the same moment, and often follow each
- * other. A write that has begun would make the other leader's entry wait for a second sync, while
- * this one's commit needs a follower's write anyway, which begins later. */
-static uint32_t
-linger_ns(const struct replica *replica, const struct raft_ready *ready)
-{
-    if (ready->entry_count == 0 || list_is_empty(&replica->proposals) ||
-        !replica_is_leader(replica))
-        return 0;
-    const struct proposal *last = LIST_ENTRY(replica->proposals.prev, struct proposal, link);
-    if (list_is_empty(&last->requests))
-        return 0;
-    const struct request *first = LIST_ENTRY(last->requests.next, struct request, link);
-    bool is_shared = first->in_session && txn_is_request(first->command) &&
-                     raft_config_count(&replica->config, RAFT_VOTER) > 1;
-    return is_shared ? TXN_LINGER_NS : 0;
-}
-
 static void
-begin_write(struct replica *replica, const struct raft_ready *ready)
+begin_write(struct replica *replica, const struct raft_ready *ready, uint32_t linger_ns)
 {
     struct durable_write *write = mem_zalloc(sizeof *write);
     write->replica = replica;
@@ -186,7 +168,7 @@ begin_write(struct replica *replica, const struct raft_ready *ready)
                            .entries = own->entries,
                            .entry_count = own->entry_count,
                            .sync = own->must_sync,
-                           .linger_ns = linger_ns(replica, own),
+                           .linger_ns = linger_ns,
                            .on_durable = on_durable,
                            .owner = write};
     submit(replica, write);
@@ -229,6 +211,9 @@ take_one(struct replica *replica)
 {
     struct raft_ready ready;
     raft_take_ready(replica->raft, &ready);
+    uint32_t partner = ready.entry_count > 0 ? partner_on_entry(replica, ready.entries) : 0;
+    if (partner)
+        thrift_prefer(replica, partner);
     for (size_t i = 0; i < ready.message_count; i++)
         if (!read_round_spares(replica, &ready.messages[i]))
             send_message(replica, &ready.messages[i]);
@@ -251,7 +236,7 @@ take_one(struct replica *replica)
         rest.entries = NULL;
         rest.responses = NULL;
         rest.entry_count = rest.response_count = 0;
-        begin_write(replica, &ready);
+        begin_write(replica, &ready, partner ? PARTNER_LINGER_NS : 0);
     }
     if (replica->phase == REPLICA_FAILED) {
         raft_ready_deinit(&rest);

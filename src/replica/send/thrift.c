@@ -11,6 +11,14 @@ thrift_on_accepted(struct replica *replica, uint32_t node, uint64_t index)
     view->accepted_order = ++replica->accepted_count;
 }
 
+void
+thrift_prefer(struct replica *replica, uint32_t node)
+{
+    struct peer_view *view = replica_view(replica, node);
+    if (view)
+        view->accepted_order = 0;
+}
+
 /* A quorum has everything before @message, and had it sooner than its addressee. */
 static bool
 is_spare(struct replica *replica, const struct raft_message *message)

@@ -27,6 +27,10 @@
 /* thrift_on_accepted - @node says that its disk has this leader's log up to @index. */
 void thrift_on_accepted(struct replica *replica, uint32_t node, uint64_t index);
 
+/* thrift_prefer - count @node as the quickest for the next append, provided that it has caught up.
+ */
+void thrift_prefer(struct replica *replica, uint32_t node);
+
 /* thrift_on_append - @message is about to join @peer's appends: decides how long they may wait. */
 void thrift_on_append(struct replica *replica, struct peer *peer,
                       const struct raft_message *message, uint64_t now_ns);

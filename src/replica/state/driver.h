@@ -11,6 +11,14 @@
 
 /* ---- driver/driver.h ---- */
 
+#define PARTNER_COUNT 128u
+
+/* Another node that leads one of a set of partitions (replica/driver/partner.h). */
+struct partner {
+    uint64_t members_hash, until_ns;
+    uint32_t node;
+};
+
 struct driver {
     struct skein_scope fibers;
     struct skein_waitq wake;
@@ -24,6 +32,7 @@ struct driver {
     struct skein_list held; /* groups with a write that did not fit into the log's queue */
     uint64_t epoch_ns;      /* ticks count from here, so that those of all hosts coincide */
     struct wave wave;
+    struct partner partners[PARTNER_COUNT]; /* by the hash */
 };
 
 /* One host's place in its driver. */

@@ -1,0 +1,49 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/driver/partner.h"
+
+#include "replica/txn/participant.h"
+#include "replica/wire/entry.h"
+#include "skein/shard.h"
+#include "skein/timer.h"
+
+#define FIRST_COMMAND_AT (ENTRY_HEADER_BYTES + ENTRY_COMMAND_HEADER_BYTES)
+/* Leaders change, and partitions move away. */
+#define REMEMBERED_NS UINT64_C(1000000000)
+
+/* A hash of the partitions of the transaction that @entry begins with, or 0. */
+static uint64_t
+hash_members(const struct replica *replica, const struct raft_entry *entry)
+{
+    struct bytes data = entry->data;
+    struct entry_reader reader;
+    struct txn_request request;
+    bool in_session;
+    uint64_t hash = 0;
+    /* The first look spares ordinary entries the walk of entry_open. */
+    if (entry->type != RAFT_ENTRY_NORMAL || data.count < FIRST_COMMAND_AT ||
+        !txn_is_request(
+            bytes_borrow(data.data + FIRST_COMMAND_AT, data.count - FIRST_COMMAND_AT)) ||
+        entry_open(&reader, data) < 0 || reader.left == 0 ||
+        !txn_decode(replica, entry_next(&reader, &in_session), &request))
+        return 0;
+    for (size_t at = 0; at < request.members.count; at += TXN_MEMBER_BYTES)
+        hash = txn_once_hash(hash, wire_load(request.members.data + at, 4));
+    return hash;
+}
+
+/* A replica does not know who leads other partitions. Its driver learns that from the entries that
+ * it logs as a follower for transactions on the same partitions. */
+uint32_t
+partner_on_entry(struct replica *replica, const struct raft_entry *entry)
+{
+    uint64_t hash = hash_members(replica, entry);
+    if (hash == 0)
+        return 0;
+    struct partner *known = &replica->host->driver->partners[(hash >> 32) % PARTNER_COUNT];
+    uint64_t now_ns = skein_coarse_now_ns();
+    if (replica_is_leader(replica))
+        return known->members_hash == hash && now_ns < known->until_ns ? known->node : 0;
+    *known = (struct partner){hash, now_ns + REMEMBERED_NS,
+                              replica_raft_node(raft_leader(replica->raft))};
+    return 0;
+}
