@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "cluster/partition/owner.h"
+#include "disk/explain.h"
 #include "kv/machine/machine.h"
 
 /* A node with the wrong store would fail at its old replicas, but could create new ones first. */
@@ -13,8 +14,8 @@ check_stores(const char *dir, enum kv_store store, char out_why[512])
     struct skein_names names = {0};
     char path[4200];
     int rc = kv_store_check(dir, store, out_why);
-    if (rc == 0)
-        rc = partition_list_replicas(dir, &names);
+    if (rc == 0 && (rc = partition_list_replicas(dir, &names)) < 0)
+        disk_explain(rc, "cannot list the partitions in", dir, out_why);
     for (size_t i = 0; rc == 0 && i < names.count; i++) {
         snprintf(path, sizeof path, "%.4000s/" PARTITION_FOLDER "/%.64s", dir, names.names[i]);
         rc = kv_store_check(path, store, out_why);

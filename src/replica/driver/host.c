@@ -208,11 +208,13 @@ host_lock(struct host *host, char out_why[512])
     rc = skein_file_lock(host->lock);
     if (rc == 0)
         return sync_names(host, out_why);
+    if (rc != -EWOULDBLOCK)
+        return disk_explain(rc, "cannot lock", path, out_why);
     snprintf(out_why, 512,
              "%.300s: another process uses this data directory; stop it, or give this node a "
              "directory of its own",
              host->data_dir);
-    return rc == -EWOULDBLOCK ? -SKEIN_EBUSY : rc;
+    return -SKEIN_EBUSY;
 }
 
 /* A directory without an identity must not hold anything that an identity should speak for. */

@@ -169,8 +169,8 @@ walk_begin(struct walk *walk, struct checkpoint_set *out_set, char out_why[512])
 {
     struct skein_stat stat = {0};
     int rc = checkpoint_set_open(walk->path, out_set, out_why);
-    if (rc == 0)
-        rc = skein_file_stat(walk->path, &stat);
+    if (rc == 0 && (rc = skein_file_stat(walk->path, &stat)) < 0)
+        disk_explain(rc, "cannot read the backup", walk->path, out_why);
     walk->all_bytes = stat.size_bytes;
     return rc;
 }
@@ -222,6 +222,12 @@ target_make(const char *dir, char out_why[512])
 {
     struct skein_names names = {0};
     int rc = skein_file_mkdir(dir, 0700);
+    /* Otherwise a power loss could take the whole directory, and the node would start empty. */
+    if (rc == 0) {
+        char parent[4100];
+        snprintf(parent, sizeof parent, "%.4000s/..", dir);
+        rc = skein_file_sync_directory(parent);
+    }
     if (rc < 0 && rc != -EEXIST)
         return disk_explain(rc, "cannot create the data directory", dir, out_why);
     rc = skein_file_list(dir, &names);
