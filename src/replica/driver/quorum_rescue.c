@@ -245,6 +245,12 @@ look_and_make(struct rescue *rescue)
     }
     if (rc < 0)
         return rc;
+    /* The host was made before the lock, and has one Raft group if that read has failed. */
+    if (host->identity.group_count != host->group_count) {
+        snprintf(rescue->why, 512, "%.400s/identity: could not be read at first; try again",
+                 rescue->options->data_dir);
+        return -EIO;
+    }
     if (witness_is(host->identity.incarnation)) {
         snprintf(rescue->why, 512,
                  "%.400s: belongs to a witness and holds no data; use a data node's",
@@ -268,8 +274,10 @@ go_on(struct rescue *rescue)
 {
     enum rescue_progress progress;
     int rc = rescue_progress(rescue, &progress);
-    if (rc < 0 || progress == RESCUE_NONE)
-        return rc < 0 ? rc : look_and_make(rescue);
+    if (rc < 0)
+        return disk_explain(rc, "cannot look at", rescue->dir, rescue->why);
+    if (progress == RESCUE_NONE)
+        return look_and_make(rescue);
     if (!rescue->options->confirmed)
         return progress == RESCUE_PARTLY ? look_and_make(rescue)
                                          : rescue_check(rescue->options->data_dir, rescue->why);

@@ -22,19 +22,24 @@ path_in(char out[RESCUE_PATH_BYTES], const char *dir, const char *name)
     return count < (int)RESCUE_PATH_BYTES ? 0 : -ENAMETOOLONG;
 }
 
-static bool
-is_there(const char *dir, const char *name)
+/* **Returns** 1, 0 or an error, which must not pass for absence: that would skip a step. */
+static int
+look_for(const char *dir, const char *name)
 {
     char path[RESCUE_PATH_BYTES];
     struct skein_stat stat;
-    return path_in(path, dir, name) == 0 && skein_file_stat(path, &stat) == 0;
+    int rc = path_in(path, dir, name);
+    if (rc == 0)
+        rc = skein_file_stat(path, &stat);
+    return rc == -ENOENT || rc == -ENOTDIR ? 0 : rc < 0 ? rc : 1;
 }
 
 int
 rescue_check(const char *data_dir, char out_why[512])
 {
-    if (!is_there(data_dir, RESCUE_NAME))
-        return 0;
+    int rc = look_for(data_dir, RESCUE_NAME);
+    if (rc <= 0)
+        return rc < 0 ? disk_explain(rc, "cannot look into", data_dir, out_why) : 0;
     snprintf(
         out_why, 512,
         "%.150s: a recovery of this directory was begun and not finished; finish it with: skein "
@@ -50,16 +55,17 @@ rescue_progress(struct rescue *rescue, enum rescue_progress *out_progress)
     char why[512];
     const char *data_dir = rescue->options->data_dir;
     *out_progress = RESCUE_NONE;
-    if (!is_there(data_dir, RESCUE_NAME))
-        return 0;
+    int rc = look_for(data_dir, RESCUE_NAME);
+    if (rc <= 0)
+        return rc;
     *out_progress = RESCUE_PARTLY;
-    if (is_there(rescue->dir, "identity")) {
+    if ((rc = look_for(rescue->dir, "identity")) != 0) {
         *out_progress = RESCUE_COMPLETE;
-        return 0;
+        return rc < 0 ? rc : 0;
     }
     /* The identity goes last; before it is in place the marker is there. */
     struct skein_names names = {0};
-    int rc = skein_file_list(rescue->dir, &names);
+    rc = skein_file_list(rescue->dir, &names);
     if (rc < 0)
         return rc;
     bool empty = names.count == 0, moved = false;
@@ -155,7 +161,7 @@ move_old(struct rescue *rescue)
         if (aside_is_state(rescue->options->machine_ops, names.names[i]))
             rc = move(rescue, data_dir, former, names.names[i]);
     skein_names_deinit(&names);
-    if (rc == 0 && is_there(data_dir, "identity"))
+    if (rc == 0 && (rc = look_for(data_dir, "identity")) > 0)
         rc = move(rescue, data_dir, former, "identity");
     if (rc == 0)
         rc = sync_both(former, data_dir);
@@ -175,7 +181,7 @@ move_new(struct rescue *rescue)
     skein_names_deinit(&names);
     if (rc == 0)
         rc = sync_both(data_dir, rescue->dir);
-    if (rc == 0 && is_there(rescue->dir, "identity"))
+    if (rc == 0 && (rc = look_for(rescue->dir, "identity")) > 0)
         rc = move(rescue, rescue->dir, data_dir, "identity");
     return rc == 0 ? sync_both(data_dir, rescue->dir) : rc;
 }
@@ -203,7 +209,10 @@ rescue_switch(struct rescue *rescue)
 {
     struct rescue_report *report = rescue->report;
     struct identity next;
-    bool staged = is_there(rescue->dir, "identity");
+    int staged = look_for(rescue->dir, "identity"), moved = look_for(rescue->dir, "moved");
+    if (staged < 0 || moved < 0)
+        return disk_explain(staged < 0 ? staged : moved, "cannot look into", rescue->dir,
+                            rescue->why);
     int rc = identity_read(staged ? rescue->dir : rescue->options->data_dir, &next, rescue->why);
     if (rc < 0)
         return rc;
@@ -212,7 +221,7 @@ rescue_switch(struct rescue *rescue)
     memcpy(report->new_cluster, next.map.cluster, sizeof report->new_cluster);
     memcpy(report->cluster_name, next.name, sizeof report->cluster_name);
     report->node = next.node;
-    if (staged && !is_there(rescue->dir, "moved"))
+    if (staged && !moved)
         rc = move_old(rescue);
     if (rc == 0)
         rc = move_new(rescue);
