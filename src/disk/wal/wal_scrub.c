@@ -49,12 +49,14 @@ wal_scrubber(void *arg)
     struct pass pass = {.wal = wal, .chunk = mem_alloc_aligned(WAL_BLOCK_BYTES, READ_BYTES)};
     skein_shield(true);
     while (!wal->closing && wal->latched == 0) {
-        uint64_t reads = wal->segments.count * (wal->options.segment_bytes / READ_BYTES);
-        pass.pause_ns = wal->options.scrub_period_ns / (reads + 1) + 1;
         uint32_t first = wal->segments.items[0].number;
-        for (pass.number = first; pass.number <= wal->segment; pass.number++)
+        for (pass.number = first; pass.number <= wal->segment; pass.number++) {
+            /* The log may have grown since the pass began. */
+            uint64_t reads = wal->segments.count * (wal->options.segment_bytes / READ_BYTES);
+            pass.pause_ns = wal->options.scrub_period_ns / (reads + 1) + 1;
             if (segment_scrub(&pass) < 0)
                 break;
+        }
         wal->stats.scrub_passes += pass.number > wal->segment;
         (void)!pause_for(wal, pass.pause_ns);
     }
