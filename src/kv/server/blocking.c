@@ -278,6 +278,7 @@ static uint64_t
 dispatch(struct kv_blocking *blocking, struct queue *queue, uint64_t now_ns)
 {
     uint64_t available = blocking->keys->loading ? 0 : count_available(blocking->keys, queue);
+    const struct kv_waiter *ahead = NULL;
     for (struct skein_list *link = queue->places.next; link != &queue->places;) {
         struct kv_waiter *waiter = LIST_ENTRY(link, struct kv_place, link)->waiter;
         link = link->next;
@@ -286,6 +287,11 @@ dispatch(struct kv_blocking *blocking, struct queue *queue, uint64_t now_ns)
             break;
         }
         if (waiter->is_local) {
+            /* Adopted waiters of two nodes would race for the first element. The queue is poked
+             * when the one ahead leaves. */
+            if (ahead && ahead->id >> 32 != waiter->id >> 32)
+                break;
+            ahead = waiter;
             available--;
             waiter->go |= !waiter->pending;
             waiter->pending = true;
