@@ -24,6 +24,12 @@
 
 #define ARENA_MAGIC 0x616e657261656e6bull
 #define CLASS_COUNT 128
+/* Only this much of a block is filled and checked, because large buffers are mostly never touched.
+ */
+#define JUNK_BYTES_MAX 512
+#define GUARD_BYTES_MAX 16
+#define NEW_JUNK 0xa5
+#define FREED_JUNK 0xdd
 
 /* Lies in the 16 bytes before each block. While the block is free, its first word links the list.
  */
@@ -113,6 +119,19 @@ header_of(const void *p)
     return (struct block_header *)((uintptr_t)p - sizeof(struct block_header));
 }
 
+static void
+fill(char *at, size_t bytes, size_t bytes_max, int junk)
+{
+    memset(at, junk, bytes < bytes_max ? bytes : bytes_max);
+}
+
+static bool
+is_filled(const char *at, size_t bytes, size_t bytes_max, int junk)
+{
+    bytes = bytes < bytes_max ? bytes : bytes_max;
+    return bytes == 0 || (at[0] == (char)junk && memcmp(at, at + 1, bytes - 1) == 0);
+}
+
 void *
 arena_alloc(struct mem_arena *arena, size_t align, size_t bytes)
 {
@@ -129,6 +148,9 @@ arena_alloc(struct mem_arena *arena, size_t align, size_t bytes)
     if (arena->free_blocks[class_index]) {
         block = arena->free_blocks[class_index];
         UNPOISON(block, rounded);
+        bool is_unwritten_since_free =
+            is_filled(block + sizeof(void *), rounded - sizeof(void *), JUNK_BYTES_MAX, FREED_JUNK);
+        skein_assert(is_unwritten_since_free);
         memcpy(&arena->free_blocks[class_index], block, sizeof(void *));
     } else {
         if (arena->next + whole > ARENA_REGION_BYTES)
@@ -144,7 +166,10 @@ arena_alloc(struct mem_arena *arena, size_t align, size_t bytes)
     header->rounded = (uint32_t)rounded;
     header->bytes = (uint32_t)bytes;
     arena->used += whole;
-    POISON((char *)aligned + bytes, rounded - header->align_slack - bytes);
+    size_t spare_bytes = rounded - header->align_slack - bytes;
+    fill((char *)aligned, bytes, JUNK_BYTES_MAX, NEW_JUNK);
+    fill((char *)aligned + bytes, spare_bytes, GUARD_BYTES_MAX, NEW_JUNK);
+    POISON((char *)aligned + bytes, spare_bytes);
     return (void *)aligned;
 }
 
@@ -159,6 +184,12 @@ arena_free(struct mem_arena *arena, void *p)
     arena->used -= rounded + sizeof(struct block_header);
     char *block = (char *)p - header->align_slack;
     UNPOISON(block, rounded);
+    bool is_within_bounds =
+        is_filled((char *)p + header->bytes, rounded - header->align_slack - header->bytes,
+                  GUARD_BYTES_MAX, NEW_JUNK);
+    skein_assert(is_within_bounds);
+    header->class_index = CLASS_COUNT; /* a second free fails the assertion above */
+    fill(block + sizeof(void *), rounded - sizeof(void *), JUNK_BYTES_MAX, FREED_JUNK);
     memcpy(block, &arena->free_blocks[class_index], sizeof(void *));
     arena->free_blocks[class_index] = block;
     POISON(block, rounded);

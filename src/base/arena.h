@@ -13,6 +13,9 @@
  * from size classes (four a power of two); a freed block goes on its class's list. The order of
  * addresses is a function of the calls alone: the same run gives the same offsets.
  *
+ * New and freed blocks are filled with junk, so that a read of either shows. A write just past a
+ * block's end, a write to a freed block and a second free each fail an assertion.
+ *
  * Not for several threads at once. At most ARENA_MAX arenas live in a process.
  */
 
