@@ -65,6 +65,16 @@ void workload_disconnect(struct sim_client *client);
 /* ---- workload_call.c ---- */
 enum workload_outcome { WORKLOAD_DONE, WORKLOAD_REFUSED, WORKLOAD_UNKNOWN };
 
+/* Errors that say nothing against a command, and may be gone at the next attempt. */
+enum workload_error {
+    WORKLOAD_OUTAGE = 1,     /* any command may get it during a fault */
+    WORKLOAD_DETOUR = 2,     /* only generated commands ask for it: redirects, sessions, UNBLOCK */
+    WORKLOAD_SIDE_EFFECT = 4 /* of an earlier error, a shortage, or another workload's users */
+};
+
+/* workload_error_kind - of the error @text; 0 for any other. */
+unsigned workload_error_kind(struct bytes text);
+
 struct workload_call {
     struct sim_client *client;
     uint32_t unanswered;

@@ -50,31 +50,52 @@ is_error(const struct kv_reply *reply, const char *start)
            memcmp(reply->text.data, start, strlen(start)) == 0;
 }
 
+unsigned
+workload_error_kind(struct bytes text)
+{
+    static const struct {
+        const char *start;
+        enum workload_error kind;
+    } errors[] = {
+        {"NOLEADER", WORKLOAD_OUTAGE},
+        {"BUSY", WORKLOAD_OUTAGE},
+        {"OOM", WORKLOAD_OUTAGE},
+        {"NOSPACE", WORKLOAD_OUTAGE},
+        {"STOPPING", WORKLOAD_OUTAGE},
+        {"DISKFAILED", WORKLOAD_OUTAGE},
+        {"WITNESS", WORKLOAD_OUTAGE},
+        {"NOTYET", WORKLOAD_OUTAGE},
+        {"STALE", WORKLOAD_OUTAGE},
+        {"UNKNOWN", WORKLOAD_OUTAGE},
+        {"ERR the command was not applied", WORKLOAD_OUTAGE},
+        {"MOVED", WORKLOAD_DETOUR},
+        {"ASK", WORKLOAD_DETOUR},
+        {"TRYAGAIN", WORKLOAD_DETOUR},
+        {"NOSESSION", WORKLOAD_DETOUR},
+        {"REPEATED", WORKLOAD_DETOUR},
+        {"UNBLOCKED", WORKLOAD_DETOUR},
+        {"ERR the transaction took longer", WORKLOAD_DETOUR},
+        {"EXECABORT", WORKLOAD_SIDE_EFFECT},
+        {"NOAUTH", WORKLOAD_SIDE_EFFECT},
+        {"NOPERM", WORKLOAD_SIDE_EFFECT},
+        {"ERR the memory of this node", WORKLOAD_SIDE_EFFECT},
+        {"ERR the script was stopped and has written nothing: it used too much memory",
+         WORKLOAD_SIDE_EFFECT},
+    };
+    for (size_t i = 0; i < BASE_COUNT_OF(errors); i++)
+        if (text.count >= strlen(errors[i].start) &&
+            memcmp(text.data, errors[i].start, strlen(errors[i].start)) == 0)
+            return errors[i].kind;
+    return 0;
+}
+
 /* Keys in several partitions must cause no error that a single key could not get. */
 static void
 check_error(struct workload_call *call, const struct kv_reply *reply)
 {
-    static const char *const troubles[] = {
-        "NOLEADER",
-        "BUSY",
-        "OOM",
-        "NOSPACE",
-        "STOPPING",
-        "DISKFAILED",
-        "WITNESS",
-        "NOTYET",
-        "STALE",
-        "UNKNOWN",
-        "EXECABORT",
-        "NOAUTH",
-        "ERR the memory of this node",
-        "NOPERM",
-        "ERR the command was not applied",
-        "ERR the script was stopped and has written nothing: it used too much memory"};
     struct sim_client *client = call->client;
-    bool is_known = reply->type != KV_REPLY_ERROR || is_error(reply, call->expected_error);
-    for (size_t i = 0; i < BASE_COUNT_OF(troubles); i++)
-        is_known |= is_error(reply, troubles[i]);
+    bool is_known = reply->type != KV_REPLY_ERROR || is_error(reply, call->expected_error) ||
+                    workload_error_kind(reply->text) & (WORKLOAD_OUTAGE | WORKLOAD_SIDE_EFFECT);
     if (!is_known && sim_transactions_are_on(client->cluster))
         sim_violation(client->cluster, SIM_SAFETY, "client %u got the error %.*s", client->number,
                       (int)reply->text.count, (const char *)reply->text.data);

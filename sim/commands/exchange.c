@@ -10,6 +10,7 @@
 #include "db/redis/client.h"
 #include "db/redis/reply.h"
 #include "sim/commands/client.h"
+#include "sim/workload.h"
 #include "skein/socket.h"
 
 #define CONNECT_NS (400 * SIM_MS)
@@ -207,27 +208,7 @@ reply_is(const struct skein_redis_reply *reply, const char *text)
 bool
 reply_is_trouble(const struct skein_redis_reply *reply)
 {
-    static const char *const codes[] = {"NOLEADER",
-                                        "BUSY",
-                                        "OOM",
-                                        "NOSPACE",
-                                        "STOPPING",
-                                        "DISKFAILED",
-                                        "WITNESS",
-                                        "NOTYET",
-                                        "STALE",
-                                        "MOVED",
-                                        "ASK",
-                                        "TRYAGAIN",
-                                        "UNKNOWN",
-                                        "NOSESSION",
-                                        "REPEATED",
-                                        "UNBLOCKED",
-                                        "ERR the command was not applied",
-                                        "ERR the transaction took longer"};
-    for (size_t i = 0; i < BASE_COUNT_OF(codes); i++)
-        if (reply->type == SKEIN_REDIS_ERROR &&
-            strncmp(reply->data, codes[i], strlen(codes[i])) == 0)
-            return true;
-    return false;
+    return reply->type == SKEIN_REDIS_ERROR &&
+           workload_error_kind(bytes_borrow(reply->data, reply->bytes)) &
+               (WORKLOAD_OUTAGE | WORKLOAD_DETOUR);
 }
