@@ -29,7 +29,7 @@ if not have_redis
   commands_sources += files('../src/db/redis/reply.c')
 endif
 dialogue_sources = files('dialogue/dialogue.c', 'dialogue/manage.c', 'dialogue/pattern.c', 'dialogue/schema.c',
-  'dialogue/talk.c')
+  'dialogue/talk.c', 'dialogue/trouble.c')
 dialogue_sources += [files('inspection.c'), custom_target('inspection_text', input: 'inspection.txt',
   output: 'inspection_text.c', command: [find_program('../tools/text-to-c'), 'sim_inspection_text', '@INPUT@'],
   capture: true)]
@@ -69,13 +69,14 @@ if build_tests
     dependencies: [sim, cmocka]), suite: ['unit', 'long', 'unsanitized'], protocol: 'exitcode', timeout: 600)
   test('sim/serial', executable('sim_serial_test', 'transactions/serial_test.c',
     dependencies: [sim, cmocka]), suite: 'unit', protocol: 'exitcode')
-  dialogue_test = executable('sim_dialogue_test', 'dialogue/dialogue_test.c', 'dialogue/stage.c',
+  dialogue_test = executable('sim_dialogue_test', 'dialogue/dialogue_test.c', 'dialogue/offline.c', 'dialogue/stage.c',
     c_args: '-DDIALOGUE_DIR="@0@"'.format(meson.current_source_dir() / 'dialogue'), dependencies: sim)
   # A simulated crash cannot free what GnuTLS has allocated, which a sanitizer would report.
-  foreach name : have_cluster ? ['access', 'data_node', 'discovery', 'keys', 'load', 'manage', 'members', 'messages',
-      'partitions', 'server', 'storage', 'transactions'] : []
+  foreach name : have_cluster ? ['access', 'data_node', 'discovery', 'disk_errors', 'keys', 'large', 'load', 'manage', 'members',
+      'messages', 'mishaps', 'offline', 'options', 'partitions', 'refusals', 'server', 'storage', 'transactions', 'waiting'] : []
     # Seed 3 of partitions forwards a write to a replica that has been reopened.
-    test('sim/dialogue_' + name, dialogue_test, args: [name, '1', name == 'partitions' ? '3' : '2'],
+    seed_count = {'partitions': '3', 'large': '1', 'options': '1', 'refusals': '1'}.get(name, '2')
+    test('sim/dialogue_' + name, dialogue_test, args: [name, '1', seed_count],
       suite: ['unit', 'unsanitized'], timeout: 120)
     test('sim/dialogue_soak_' + name, dialogue_test, args: [name, '3', '100'], suite: 'soak', timeout: 1800)
   endforeach
@@ -85,6 +86,10 @@ if build_tests
     test('sim/' + name, executable('sim_' + name + '_test', name + '_test.c', dependencies: [sim_user, replica, cluster]),
       suite: ['unit', 'unsanitized'], timeout: 180)
   endforeach
+  errors_test = executable('sim_disk_errors_test', 'disk_errors_test.c', dependencies: [sim_user, replica])
+  # Seed 1 has lost a restored directory, and recovered one of two Raft groups.
+  test('sim/disk_errors', errors_test, args: ['1'], suite: ['unit', 'long', 'unsanitized'], timeout: 600)
+  test('sim/disk_errors_soak', errors_test, args: ['2', '60'], suite: 'soak', timeout: 1800)
   test('sim/raft', executable('sim_raft_test', 'raft_test.c', dependencies: [raft, base]), suite: 'unit')
   test('sim/replica', executable('sim_replica_test', 'replica_test.c', dependencies: [sim_user, replica]),
     suite: ['unit', 'unsanitized'])

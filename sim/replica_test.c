@@ -2,15 +2,18 @@
 /*
  * Goal: a counter that uses only skein/replica.h, under the simulator's usual faults. Each
  * acknowledged increment counts once, also if it is retried in a session, and no read is stale.
+ * Calls come from either shard, and each documented limit admits its last value and no more.
  *
  *     sim_replica_test [COUNT [FIRST_SEED]]
  */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/mem.h"
 #include "net/addr.h"
+#include "skein/call.h"
 #include "skein/fiber.h"
 #include "skein/proposal.h"
 #include "skein/replica.h"
@@ -23,6 +26,11 @@
 #define PEER_PORT 7100
 #define ATTEMPT_COUNT_MAX 4
 #define CALM_COUNT 20
+#define SHARD_COUNT 2
+#define COMMAND_BYTES_MAX 1024
+
+#define EXPECT(sim, holds) \
+    ((holds) ? (void)0 : skein_sim_fail(sim, "line %d: not %s", __LINE__, #holds))
 
 /* Increments, of all nodes. */
 struct ledger {
@@ -46,7 +54,7 @@ counter_query(void *machine, const struct skein_command *command, struct skein_r
 static void
 counter_apply(void *machine, const struct skein_command *command, struct skein_reply *reply)
 {
-    *(uint64_t *)machine += command->count;
+    *(uint64_t *)machine += command->count > 0 && *(const char *)command->data == '+';
     counter_query(machine, command, reply);
 }
 
@@ -106,6 +114,77 @@ take_turn(struct skein_sim *sim, struct ledger *ledger, struct skein_replica *re
     ledger->acknowledged = value > ledger->acknowledged ? value : ledger->acknowledged;
 }
 
+/* A fault may cause any other error. These commands do not change the counter. */
+static void
+probe_limits(struct skein_sim *sim, struct skein_replica *replica)
+{
+    static const char zeros[COMMAND_BYTES_MAX + 1];
+    char text[SKEIN_PROPOSAL_TEXT_BYTES_MAX + 2] = "", reply[2] = {0, '!'};
+    uint64_t session, deadline_ns = skein_deadline_in(CALL_NS);
+    size_t over = skein_random() % 2;
+    ssize_t n =
+        skein_replica_write(replica, zeros, COMMAND_BYTES_MAX + over, reply, 1, deadline_ns);
+    EXPECT(sim, over ? n < 0 : n != -SKEIN_ETOOBIG);
+    EXPECT(sim, (n < 0 || n == sizeof(uint64_t)) && reply[1] == '!');
+    memset(text, 'x', SKEIN_PROPOSAL_TEXT_BYTES_MAX + over);
+    const struct skein_proposal_metadata metadata[] = {
+        {.origin = text},
+        {.correlation_id = text},
+        {.priority = (enum skein_proposal_priority)(SKEIN_PROPOSAL_CRITICAL + over)}};
+    for (size_t i = 0; i < BASE_COUNT_OF(metadata); i++)
+        EXPECT(sim, over == (skein_replica_propose(replica, &metadata[i], "?", 1, NULL, 0,
+                                                   deadline_ns) == -SKEIN_EINVALID));
+    n = skein_replica_read_at(replica, (enum skein_read_level)(SKEIN_READ_STALE + over), CALL_NS,
+                              "?", 1, NULL, 0, deadline_ns);
+    EXPECT(sim, over == (n == -SKEIN_EINVALID));
+    n = skein_session_open(replica, skein_random() % 2 ? 1000 - over : 604800000 + over, &session,
+                           deadline_ns);
+    EXPECT(sim, over == (n == -SKEIN_EINVALID));
+    if (n < 0)
+        return;
+    EXPECT(sim, skein_session_write(replica, session, 0, "?", 1, NULL, 0, deadline_ns) ==
+                    -SKEIN_EINVALID);
+    if (skein_session_close(replica, session, deadline_ns) == 0)
+        EXPECT(sim, skein_session_write(replica, session, 1, "+", 1, NULL, 0, deadline_ns) < 0);
+}
+
+/* Each has one field just past its limit. None touches the disk or the network. */
+static void
+open_with_bad_options(struct skein_sim *sim, const struct skein_replica_options *good)
+{
+    struct skein_machine_ops incomplete = counter;
+    struct skein_replica_options bad[20];
+    size_t count = 0;
+    for (size_t i = 0; i < BASE_COUNT_OF(bad); i++)
+        bad[i] = *good;
+    incomplete.snapshot_load = NULL;
+    bad[count++].cluster_name = "";
+    bad[count++].cluster_name = "sixty-five bytes, which is one more than a cluster's name may be.";
+    bad[count++].node = 0;
+    bad[count++].node = NODE_COUNT + 1;
+    bad[count++].peers = NULL;
+    bad[count++].peers = "1=nowhere";
+    bad[count++].data_dir = "";
+    bad[count++].machine = &incomplete;
+    bad[count++].tick_ns = MS - 1;
+    bad[count++].tick_ns = 60000 * MS + 1;
+    bad[count++].command_bytes_max = (63 << 20) + 1;
+    bad[count++].election_ticks = 1;
+    bad[count++].election_ticks = 1001;
+    bad[count++].segment_bytes = (64 << 10) + 1;
+    bad[count++].segment_bytes = 60 << 10;
+    bad[count++].segment_bytes = (1 << 30) + 4096;
+    bad[count++].migrate_to_keys = true;
+    bad[count++].peer_listen = "no port";
+    bad[count++].ticket = "no ticket";
+    for (size_t i = 0; i < count; i++) {
+        char why[SKEIN_REPLICA_WHY_BYTES] = "";
+        struct skein_replica *replica;
+        if (skein_replica_open(&replica, &bad[i], why) != -SKEIN_EINVALID || !why[0])
+            skein_sim_fail(sim, "bad option %zu is not refused with a message: %s", i, why);
+    }
+}
+
 static void
 look_after(struct skein_sim *sim, struct skein_replica *replica)
 {
@@ -116,6 +195,33 @@ look_after(struct skein_sim *sim, struct skein_replica *replica)
         skein_sim_fail(sim, "a status contradicts itself");
     if (skein_random() % 50 == 0)
         (void)!skein_replica_backup(replica, "/backup", skein_deadline_in(CALL_NS), why);
+}
+
+struct turn {
+    struct skein_sim *sim;
+    struct ledger *ledger;
+    struct skein_replica *replica;
+};
+
+static void
+run_turn(void *arg)
+{
+    const struct turn *turn = arg;
+    take_turn(turn->sim, turn->ledger, turn->replica);
+    look_after(turn->sim, turn->replica);
+    if (skein_random() % 20 == 0)
+        probe_limits(turn->sim, turn->replica);
+}
+
+/* On any shard. */
+static int64_t
+run_turn_with_large_stack(void *turn)
+{
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    int rc = skein_spawn(&scope, "turn", run_turn, turn, SKEIN_STACK_LARGE);
+    skein_scope_join(&scope);
+    return rc;
 }
 
 static int
@@ -138,14 +244,17 @@ node_main(struct skein_sim *sim, uint32_t node, void *ledger)
                                                   .segment_bytes = 64 << 10,
                                                   .checkpoint_entries = 40,
                                                   .keep_log_bytes = 1,
+                                                  .command_bytes_max = COMMAND_BYTES_MAX,
                                                   .lease_drift_ppm = 100000};
+    open_with_bad_options(sim, &options);
     if (skein_replica_open(&replica, &options, why) < 0)
         return 1;
+    struct turn turn = {sim, ledger, skein_replica_group(replica, 0)};
+    EXPECT(sim, turn.replica == replica && !skein_replica_group(replica, 1));
     while (skein_replica_failure(replica, why) == 0 && skein_random() % 500 != 0 &&
-           skein_sleep(skein_deadline_in(skein_random() % (100 * MS))) == 0) {
-        take_turn(sim, ledger, skein_replica_group(replica, 0));
-        look_after(sim, replica);
-    }
+           skein_sleep(skein_deadline_in(skein_random() % (100 * MS))) == 0)
+        (void)!skein_call((unsigned)(skein_random() % SHARD_COUNT), run_turn_with_large_stack,
+                          &turn, SKEIN_NEVER);
     skein_replica_stop(replica, skein_deadline_in(CALL_NS));
     return 1; /* it is started again */
 }
@@ -174,6 +283,7 @@ main(int argc, char **argv)
         struct skein_sim_result result;
         const struct skein_sim_options options = {.seed = seed,
                                                   .node_count = NODE_COUNT,
+                                                  .shard_count = SHARD_COUNT,
                                                   .arg = &ledger,
                                                   .node_main = node_main,
                                                   .workload_main = await_progress,

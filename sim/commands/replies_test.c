@@ -32,6 +32,8 @@
 #define CALL_COUNT 160
 #define LINE_BYTES 2048
 #define VARIANT_COUNT 12
+#define DAMAGED_COUNT 3000
+#define PAYLOAD_TAIL_BYTES 10 /* the version and the checksum */
 
 struct series {
     struct sim_generator generator;
@@ -258,6 +260,26 @@ call_checking_scripts(struct series *series, const char *name)
     }
 }
 
+/* Payloads of Skein and of Redis with one byte changed, under a checksum that fits again. */
+static void
+restore_damaged(struct series *series, const char *name)
+{
+    const struct kv_command *dump = kv_command_find((struct kv_arg){(const uint8_t *)"dump", 4});
+    for (int i = 0; i < DAMAGED_COUNT; i++) {
+        struct sim_request request = {0};
+        prepare(series, dump, 1);
+        sim_generate_syntax(&series->generator, "", "RESTORE 'damaged 0 payload REPLACE", &request);
+        uint8_t *data = (uint8_t *)request.argv[3].data;
+        size_t bytes = request.argv[3].count;
+        if (bytes > PAYLOAD_TAIL_BYTES) {
+            uint8_t *at = data + below(series, below(series, 4) ? bytes - PAYLOAD_TAIL_BYTES : 1);
+            *at = (uint8_t)(below(series, 2) ? *at + below(series, 5) - 2 : below(series, 256));
+            wire_store(data + bytes - 8, rdb_crc64(0, data, bytes - 8), 8);
+        }
+        run(series, &request);
+    }
+}
+
 static void
 digest(struct report *report, const char *name, uint8_t edition,
        void (*call)(struct series *series, const char *name))
@@ -301,6 +323,7 @@ digest_all(struct report *report)
     digest(report, "checking-scripts", KV_EDITION_SCRIPT, call_checking_scripts);
     digest(report, "compared-scripts", KV_EDITION, call_compared_scripts);
     digest(report, "compared-scripts", KV_EDITION_SCRIPT, call_compared_scripts);
+    digest(report, "damaged-payloads", KV_EDITION, restore_damaged);
     wire_put_u8(&report->lines, 0);
 }
 

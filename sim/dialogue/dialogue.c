@@ -188,7 +188,8 @@ static const struct dialogue_verb *
 find_verb(const struct dialogue *dialogue, const char *name)
 {
     const struct dialogue_verb *const tables[] = {plain_verbs, dialogue_talk_verbs,
-                                                  dialogue_manage_verbs, dialogue->own_verbs};
+                                                  dialogue_manage_verbs, dialogue_trouble_verbs,
+                                                  dialogue->own_verbs};
     for (size_t i = 0; i < BASE_COUNT_OF(tables); i++)
         for (const struct dialogue_verb *verb = tables[i]; verb && verb->name; verb++)
             if (verb->name[0] == '.'

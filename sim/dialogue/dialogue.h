@@ -16,12 +16,15 @@
  *   pattern.c   the patterns of expected replies
  *   talk.c      statements for the client port
  *   manage.c    statements for the management API
+ *   trouble.c   statements that disturb a machine, and one that tells what it has used
+ *   offline.c   the tools that work on the files of a stopped node
  *   stage.c     machines that run `skein serve`, and the statements that start and stop them
  */
 
 #define DIALOGUE_CLIENT_PORT 7000
 #define DIALOGUE_HTTP_PORT 8080
 #define DIALOGUE_PEER_PORT 7100
+#define DIALOGUE_MACHINE_COUNT 6
 #define DIALOGUE_WORD_COUNT_MAX 64
 #define DIALOGUE_VARIABLE_COUNT_MAX 64
 #define DIALOGUE_NAME_BYTES 24
@@ -47,6 +50,12 @@ struct dialogue_connection {
     struct wire_writer in;       /* received, and not yet part of a reply */
 };
 
+/* What trouble.c remembers of a machine. */
+struct dialogue_machine {
+    char failing_path[64];
+    uint64_t now_ns, turns, sent_bytes, writes, syncs; /* at the last "usage" */
+};
+
 /* Set the first group of fields, and zero the rest. */
 struct dialogue {
     const char *name, *text;
@@ -61,6 +70,7 @@ struct dialogue {
     size_t body_at;           /* what precedes this offset is only for "~" and "!" */
     bool is_error;            /* the reply fails a statement that has no "=>" */
     struct dialogue_connection connections['z' - 'a' + 1];
+    struct dialogue_machine machines[DIALOGUE_MACHINE_COUNT];
     struct {
         char name[DIALOGUE_NAME_BYTES];
         char *value;
@@ -94,15 +104,21 @@ uint64_t dialogue_number(struct dialogue *dialogue, const struct dialogue_words 
 bool dialogue_match(struct dialogue *dialogue, const char *pattern, const char *text,
                     bool anywhere);
 
-/* ---- talk.c, manage.c ---- */
+/* ---- talk.c, manage.c, trouble.c ---- */
 
-extern const struct dialogue_verb dialogue_talk_verbs[], dialogue_manage_verbs[];
+extern const struct dialogue_verb dialogue_talk_verbs[], dialogue_manage_verbs[],
+    dialogue_trouble_verbs[];
 /* dialogue_connect - to a port of machine @node. False, with the reply set, if that fails. */
 bool dialogue_connect(struct dialogue *dialogue, struct dialogue_connection *connection,
                       uint32_t node, uint16_t port);
 /* dialogue_receive - more bytes. **Returns** as skein_stream_read. */
 ssize_t dialogue_receive(struct dialogue_connection *connection, uint64_t deadline_ns);
 void dialogue_disconnect(struct dialogue_connection *connection);
+
+/* ---- offline.c ---- */
+
+/* dialogue_offline - run the tool that @argv names. @out_text gets its findings or its error. */
+int dialogue_offline(int argc, char **argv, char out_text[512]);
 
 /* ---- stage.c ---- */
 

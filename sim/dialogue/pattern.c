@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * In a pattern, * is any text, %d a number, %p a positive number, %w a word, and %{name} a word
- * that becomes a variable. After any other %, a character stands for itself.
+ * In a pattern, * is any text, %d a number, %p a positive number, %(3-7) a number in that
+ * range, %w a word, and %{name} a word that becomes a variable. After any other %, a character
+ * stands for itself.
  */
+#include <stdlib.h>
 #include <string.h>
 
 #include "sim/dialogue/dialogue.h"
@@ -41,6 +43,19 @@ match_class(const struct matching *matching, /* NOLINT(misc-no-recursion) */
     return bytes > 0;
 }
 
+/* @pattern follows "%(". */
+static bool
+match_range(const struct matching *matching, /* NOLINT(misc-no-recursion) */
+            const char *pattern, const char *text)
+{
+    char *rest;
+    uint64_t low = strtoull(pattern, &rest, 10), number = strtoull(text, NULL, 10);
+    uint64_t high = *rest == '-' ? strtoull(rest + 1, &rest, 10) : 0;
+    size_t bytes = span('d', text);
+    return *rest == ')' && bytes > 0 && number >= low && number <= high &&
+           match(matching, rest + 1, text + bytes);
+}
+
 static bool
 match(const struct matching *matching, /* NOLINT(misc-no-recursion) */
       const char *pattern, const char *text)
@@ -54,6 +69,8 @@ match(const struct matching *matching, /* NOLINT(misc-no-recursion) */
         }
         if (*pattern == '%' && pattern[1] && strchr("dpw{", pattern[1]))
             return match_class(matching, pattern + 1, text);
+        if (*pattern == '%' && pattern[1] == '(')
+            return match_range(matching, pattern + 2, text);
         pattern += *pattern == '%' && pattern[1];
         if (*pattern != *text)
             return false;

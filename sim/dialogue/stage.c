@@ -7,6 +7,7 @@
  * - No node ends unless the dialogue stops it or waits for its end.
  * - A node that stops has freed its memory, closed its files, and left no temporary file.
  */
+#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,18 +20,22 @@
 #include "skein/file.h"
 #include "skein/memory.h"
 
-#define MACHINE_COUNT 6
+#define MACHINE_COUNT DIALOGUE_MACHINE_COUNT
 #define ALLOWED_COUNT_MAX 32
 #define PATH_BYTES 256
 #define FREE_BYTES ((uint64_t)100 << 30)
 #define STOP_NS (15 * SIM_SECOND)
 #define POLL_NS (5 * SIM_MS)
+#define SPARE "-00000000000000000000.skc"
+#define SPARE_BYTES ((int)sizeof SPARE - 1)
 
 /* Its texts are in the C library's heap. */
 struct machine {
     struct sim_host *host;
     char *argv[2 * DIALOGUE_WORD_COUNT_MAX];
     int argc;
+    bool has_faltered;         /* so it may not have been able to tidy up */
+    bool runs_tool;            /* of offline.c, and not a node */
     struct kv_daemon *service; /* while it can be interrupted */
     bool has_ended;            /* and the dialogue has not asked why */
     int result;
@@ -97,6 +102,8 @@ static int
 machine_main(void *arg)
 {
     struct machine *machine = arg;
+    if (machine->runs_tool)
+        return dialogue_offline(machine->argc, machine->argv, machine->why);
     struct kv_daemon *service = mem_alloc(sizeof *service);
     struct skein_option *rows = mem_alloc(KV_ROW_COUNT_MAX * sizeof *rows);
     const struct skein_config_schema schema = kv_settings_schema(rows);
@@ -151,9 +158,14 @@ on_machine_exit(struct sim_host *host, int result)
                       host->number, host->leaked_bytes, host->leaked_file_count);
     sim_disk_list_below(host->disk, "", &files);
     wire_put_u8(&files, 0);
-    if (result == 0 && strstr((const char *)files.data, ".tmp "))
-        dialogue_fail(stage->dialogue, "node %u leaves a temporary file among %s", host->number,
-                      (const char *)files.data);
+    const char *all = (const char *)files.data, *suffix = strstr(all, ".tmp ");
+    /* The checkpoint of index 0 is the spare, which the next one overwrites. */
+    while (suffix && suffix - all >= SPARE_BYTES &&
+           strncmp(suffix - SPARE_BYTES, SPARE, SPARE_BYTES) == 0)
+        suffix = strstr(suffix + 1, ".tmp ");
+    if (result == 0 && suffix && !machine->has_faltered)
+        dialogue_fail(stage->dialogue, "node %u leaves a temporary file: ...%.60s", host->number,
+                      suffix - all > 50 ? suffix - 50 : all);
     wire_writer_deinit(&files);
 }
 
@@ -271,7 +283,8 @@ start(struct dialogue *dialogue, const struct dialogue_words *words)
     struct mem_arena *arena = mem_arena_set_current(NULL);
     free_texts(machine->argv);
     machine->argc = 0;
-    for (size_t i = 0; stage->flags[i]; i++)
+    machine->runs_tool = strcmp(words->at[0], "tool") == 0;
+    for (size_t i = 0; stage->flags[i] && !machine->runs_tool; i++)
         add_flag(machine, stage->flags[i]);
     for (uint32_t i = 2; i < words->count; i++)
         add_flag(machine, words->at[i]);
@@ -292,7 +305,7 @@ await_end(struct dialogue *dialogue, struct machine *machine)
     else if (machine->result < 0)
         dialogue_print(dialogue, "%s %s", skein_error_name(machine->result), machine->why);
     else
-        dialogue_print(dialogue, "OK");
+        dialogue_print(dialogue, "%s", machine->runs_tool && machine->why[0] ? machine->why : "OK");
     machine->has_ended = false;
 }
 
@@ -303,10 +316,59 @@ ended(struct dialogue *dialogue, const struct dialogue_words *words)
 }
 
 static void
+run_tool(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    start(dialogue, words);
+    ended(dialogue, words);
+}
+
+static void
 stop(struct dialogue *dialogue, const struct dialogue_words *words)
 {
     act(dialogue->owner, interrupt, machine_of(dialogue, words, 1));
     ended(dialogue, words);
+}
+
+struct countdown {
+    int64_t left;
+    char path[PATH_BYTES]; /* the last that was named up to the error */
+};
+
+static int
+fail_once(void *owner, const struct backend_op *op)
+{
+    struct countdown *countdown = owner;
+    if (--countdown->left >= 0 && op->path)
+        snprintf(countdown->path, sizeof countdown->path, "%s", op->path);
+    return countdown->left == 0 ? -EIO : 0;
+}
+
+/* The words are STEP NODE FLAG... It starts the node again and again, with an error at every STEPth
+ * disk operation in turn, until a start has fewer. A node that gives up must name a path. */
+static void
+falter(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    struct dialogue_words node = {.count = words->count - 1};
+    memcpy(node.at, words->at + 1, node.count * sizeof node.at[0]);
+    struct machine *machine = machine_of(dialogue, &node, 1);
+    struct sim_disk_faults *faults = sim_disk_faults(machine->host->disk);
+    uint64_t step = dialogue_number(dialogue, words, 1, 1000);
+    struct countdown countdown = {0};
+    faults->owner = &countdown;
+    machine->has_faltered = true;
+    for (uint64_t at = sim_draw(dialogue->world, 1, step); countdown.left <= 0; at += step) {
+        countdown.left = (int64_t)at;
+        faults->intercept = fail_once;
+        start(dialogue, &node);
+        (void)!skein_sleep(skein_deadline_in(dialogue->within_ns));
+        faults->intercept = NULL;
+        dialogue->reply.count = 0;
+        stop(dialogue, &node);
+        if (dialogue->is_error && (countdown.left > 0 || !strchr(machine->why, '/')))
+            dialogue_fail(dialogue, "an error at operation %" PRIu64 ", near %s, ends it with %.*s",
+                          at, countdown.path, (int)dialogue->reply.count,
+                          (const char *)dialogue->reply.data);
+    }
 }
 
 static void
@@ -319,22 +381,6 @@ static void
 wipe(struct dialogue *dialogue, const struct dialogue_words *words)
 {
     act(dialogue->owner, empty_disk, machine_of(dialogue, words, 1));
-}
-
-static void
-isolate(struct dialogue *dialogue, const struct dialogue_words *words)
-{
-    const struct sim_host *host = machine_of(dialogue, words, 1)->host;
-    for (uint32_t other = 1; other <= MACHINE_COUNT; other++) {
-        sim_net_block(host->world->net, host->number, other, other != host->number);
-        sim_net_block(host->world->net, other, host->number, other != host->number);
-    }
-}
-
-static void
-heal(struct dialogue *dialogue, const struct dialogue_words *words)
-{
-    sim_net_heal(dialogue->world->net);
 }
 
 /* At the offset 0 it replaces the file. */
@@ -416,11 +462,11 @@ show_log(struct dialogue *dialogue, const struct dialogue_words *words)
 }
 
 static const struct dialogue_verb verbs[] = {
-    {"flags", 1, set_flags},  {"allow", 1, allow},        {"start", 2, start},
-    {"stop", 2, stop},        {"ended", 2, ended},        {"crash", 2, crash},
-    {"wipe", 2, wipe},        {"isolate", 2, isolate},    {"heal", 1, heal},
-    {"write", 4, write_file}, {"remove", 3, remove_file}, {"key", 3, make_key},
-    {"files", 3, show_files}, {"log", 2, show_log},       {0}};
+    {"flags", 1, set_flags}, {"allow", 1, allow},      {"start", 2, start},
+    {"stop", 2, stop},       {"ended", 2, ended},      {"crash", 2, crash},
+    {"wipe", 2, wipe},       {"write", 4, write_file}, {"remove", 3, remove_file},
+    {"key", 3, make_key},    {"files", 3, show_files}, {"log", 2, show_log},
+    {"falter", 3, falter},   {"tool", 3, run_tool},    {0}};
 
 /* ---- the run ---- */
 

@@ -6,6 +6,7 @@
 #include "db/redis/client.h"
 #include "db/redis/reply.h"
 #include "kv/command/command.h"
+#include "replica/link_frame.h"
 #include "sim/dialogue/dialogue.h"
 #include "sim/world/net.h"
 #include "skein/fiber.h"
@@ -141,6 +142,15 @@ send_raw(struct dialogue *dialogue, const struct dialogue_words *words)
 }
 
 static void
+send_frame(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    uint8_t header[LINK_FRAME_HEADER_BYTES];
+    link_frame_header(header, words->at[1], words->bytes[1]);
+    send_bytes(dialogue, words, header, sizeof header);
+    send_raw(dialogue, words);
+}
+
+static void
 receive_raw(struct dialogue *dialogue, const struct dialogue_words *words)
 {
     struct dialogue_connection *connection = connection_of(dialogue, words);
@@ -169,11 +179,7 @@ close_connection(struct dialogue *dialogue, const struct dialogue_words *words)
     dialogue_disconnect(connection_of(dialogue, words));
 }
 
-const struct dialogue_verb dialogue_talk_verbs[] = {{".@", 2, open_connection},
-                                                    {"..", 1, close_connection},
-                                                    {".:", 2, call},
-                                                    {".>", 2, send_command},
-                                                    {".<", 1, receive_reply},
-                                                    {".>>", 2, send_raw},
-                                                    {".<<", 1, receive_raw},
-                                                    {0}};
+const struct dialogue_verb dialogue_talk_verbs[] = {
+    {".@", 2, open_connection}, {"..", 1, close_connection}, {".:", 2, call},
+    {".>", 2, send_command},    {".<", 1, receive_reply},    {".>>", 2, send_raw},
+    {".>|", 2, send_frame},     {".<<", 1, receive_raw},     {0}};

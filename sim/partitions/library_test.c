@@ -3,7 +3,8 @@
  * Goal: a program on skein/partition.h, with every scheme, keeps its data under the faults of
  * skein/sim.h while its partitions split, move and drain. Clients on every shard increment and read
  * counters. No value is returned twice, none is older than what was acknowledged before its call,
- * and none counts more increments than may have been applied.
+ * and none counts more increments than may have been applied. That holds for transactions too,
+ * which increment two counters together.
  *
  *   sim_library_test [SEEDS]
  */
@@ -150,6 +151,50 @@ increment(struct process *process, uint8_t key, uint64_t session, uint64_t seque
     ledger_judge(ledger, key, true, least, value);
 }
 
+/* **Returns** both new values, which a repeat in a session gets too. */
+static int
+increment_both(struct skein_transaction *transaction, void *arg)
+{
+    const uint8_t *keys = arg;
+    uint64_t values[2] = {0};
+    ssize_t n = 0;
+    for (int i = 0; i < 2 && n >= 0; i++)
+        if ((n = skein_transaction_read(transaction, &keys[i], 1, &values[i], 8)) >= 0)
+            n = skein_transaction_write(transaction, &keys[i], 1);
+    skein_assert(values[0] + 1 < VALUE_MAX / 2);
+    return n < 0 ? (int)n : (int)((values[0] + 1) * VALUE_MAX + values[1] + 1);
+}
+
+static void
+transact(struct process *process, uint8_t key, uint64_t session, uint64_t sequence)
+{
+    struct ledger *ledger = process->ledger;
+    uint8_t keys[2] = {key,
+                       (uint8_t)((key + 1 + below(SIM_COUNTER_COUNT - 1)) % SIM_COUNTER_COUNT)};
+    uint64_t least[2];
+    bool doubtful = false;
+    int rc;
+    for (int i = 0; i < 2; i++) {
+        least[i] = ledger->counters[keys[i]].acknowledged;
+        ledger->counters[keys[i]].possible++;
+    }
+    do {
+        uint64_t deadline_ns = skein_deadline_in(CALL_NS);
+        rc = session ? skein_partitions_transact_once(process->node, session, sequence,
+                                                      increment_both, keys, deadline_ns)
+                     : skein_partitions_transact(process->node, increment_both, keys, deadline_ns);
+        doubtful |= rc == -SKEIN_EUNKNOWN || rc == -SKEIN_ECANCELED;
+    } while (session && rc != -SKEIN_ESESSION && (rc < 0 ? doubtful : (doubtful = below(3) == 0)) &&
+             nap(20 * SIM_MS));
+    for (int i = 0; i < 2; i++) {
+        if (rc >= 0)
+            ledger_judge(ledger, keys[i], true, least[i],
+                         i ? (uint64_t)rc % VALUE_MAX : (uint64_t)rc / VALUE_MAX);
+        else
+            ledger->counters[keys[i]].possible -= !doubtful;
+    }
+}
+
 struct census {
     uint64_t present, twice;
 };
@@ -195,6 +240,8 @@ client_main(void *arg)
                                dice < 20 ? SKEIN_READ_LINEARIZABLE : SKEIN_READ_FOLLOWER);
         else if (dice < 32)
             (void)read_everything(process);
+        else if (dice < 40)
+            transact(process, key, dice < 36 ? 0 : session, ++sequence);
         else if (dice < 70)
             increment(process, key, 0, 0);
         else if (session)

@@ -201,6 +201,20 @@ sim_file_close(struct sim_host *host, struct sim_handle *file)
     sim_disk_release(host->disk, file->inode, file->locked);
 }
 
+static int
+intercept(struct sim_op *sop)
+{
+    struct sim_disk *disk = sop->host->disk;
+    const struct sim_disk_faults *faults = sim_disk_faults(disk);
+    int rc = faults->intercept ? faults->intercept(faults->owner, sop->op) : 0;
+    if (rc == 0 || sop->op->kind != BACKEND_SYNC)
+        return rc;
+    struct sim_handle *file = sim_handle_get(&sop->host->backend, sop->op->handle, SIM_HANDLE_FILE);
+    if (file)
+        sim_disk_sync_failed(disk, file->inode, sop->stamp);
+    return rc;
+}
+
 int64_t
 sim_file_perform(struct sim_op *sop)
 {
@@ -212,6 +226,9 @@ sim_file_perform(struct sim_op *sop)
         return -EROFS;
     if (op->kind >= BACKEND_WATCH_OPEN)
         return perform_on_watch(sop);
+    int rc = intercept(sop);
+    if (rc < 0)
+        return rc;
     if (op->kind == BACKEND_OPEN)
         return perform_open(sop);
     if (op->kind == BACKEND_STAT && op->path)

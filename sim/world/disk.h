@@ -43,9 +43,13 @@ struct sim_disk_faults {
     uint32_t write_error_per_mille, sync_error_per_mille, read_error_per_mille;
     bool next_write_fails;
     bool is_steady;          /* no operation takes much longer than the others */
+    bool has_atomic_renames; /* syncing either directory makes all of a rename durable */
     uint32_t torn_per_mille; /* of the unsynced blocks that a crash leaves: only some sectors */
     uint32_t slow_factor;    /* 1: as it is */
     uint64_t capacity_bytes; /* 0: unlimited */
+    /* Sees every operation first, and returns the error with which it fails, or 0. May be NULL. */
+    int (*intercept)(void *owner, const struct backend_op *op);
+    void *owner;
 };
 
 struct sim_disk_stats {

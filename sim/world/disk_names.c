@@ -102,9 +102,16 @@ void
 names_sync(struct sim_disk *disk, struct sim_inode *directory, uint64_t stamp)
 {
     size_t kept = 0;
+    bool is_synced = false;
     for (size_t i = 0; i < disk->change_count; i++) {
         struct sim_change *change = &disk->changes[i];
-        if (change->directory == directory && change->stamp < stamp)
+        bool has_pairs = disk->faults.has_atomic_renames;
+        bool is_first_half = has_pairs && i + 1 < disk->change_count && change[1].joined;
+        if (!has_pairs || !change->joined)
+            is_synced =
+                change->stamp < stamp && (change->directory == directory ||
+                                          (is_first_half && change[1].directory == directory));
+        if (is_synced)
             change_deinit(disk, change);
         else
             disk->changes[kept++] = *change;

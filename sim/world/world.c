@@ -292,7 +292,7 @@ end_life(struct sim_host *host, bool finished, bool power_loss)
     sim_net_host_down(world->net, host, power_loss);
     host->leaked_file_count = 0;
     for (size_t i = 0; finished && i < host->backend.handle_count; i++)
-        host->leaked_file_count += host->backend.handles[i].kind == SIM_HANDLE_FILE;
+        host->leaked_file_count += host->backend.handles[i].kind != SIM_HANDLE_FREE;
     sim_backend_drop(&host->backend, power_loss);
     if (host->disk)
         sim_disk_process_died(host->disk, power_loss);

@@ -135,7 +135,7 @@ struct sim_host {
     struct sim_event exhausted_event;
     size_t arena_bytes_max;   /* high-water mark, sampled */
     size_t leaked_bytes;      /* what the last life that ended by itself had not freed */
-    size_t leaked_file_count; /* or closed */
+    size_t leaked_file_count; /* or closed; sockets count too */
     /* Of its first shard, when chaos_on; the others have its seed. The world's shuffle turns it on.
      */
     struct skein_chaos chaos;

@@ -1,0 +1,162 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Faults of a machine's network, clock and disk, and what the machine has used. */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "sim/dialogue/dialogue.h"
+#include "sim/world/disk.h"
+#include "sim/world/net.h"
+#include "skein/file.h"
+
+#define PATH_BYTES 256
+
+static struct sim_host *
+host_of(struct dialogue *dialogue, const struct dialogue_words *words, uint32_t at)
+{
+    return dialogue->world->hosts[dialogue_number(dialogue, words, at, DIALOGUE_MACHINE_COUNT) - 1];
+}
+
+static void
+block(const struct sim_host *host, uint32_t other)
+{
+    sim_net_block(host->world->net, host->number, other, other != host->number);
+    sim_net_block(host->world->net, other, host->number, other != host->number);
+}
+
+static void
+isolate(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    for (uint32_t other = 1; other <= DIALOGUE_MACHINE_COUNT; other++)
+        block(host_of(dialogue, words, 1), other);
+}
+
+static void
+cut(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    block(host_of(dialogue, words, 1), host_of(dialogue, words, 2)->number);
+}
+
+static void
+heal(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    sim_net_heal(dialogue->world->net);
+    for (size_t i = 0; i < DIALOGUE_MACHINE_COUNT; i++) {
+        struct sim_disk_faults *faults = sim_disk_faults(dialogue->world->hosts[i]->disk);
+        faults->intercept = NULL;
+        faults->slow_factor = 1;
+    }
+}
+
+static void
+freeze(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    sim_host_pause(host_of(dialogue, words, 1),
+                   dialogue_number(dialogue, words, 2, 600000) * SIM_MS);
+}
+
+static void
+move_clock(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    host_of(dialogue, words, 1)->wall_offset_ns +=
+        strtoll(words->at[2], NULL, 10) * (int64_t)SIM_MS;
+}
+
+static void
+slow_disk(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    sim_disk_faults(host_of(dialogue, words, 1)->disk)->slow_factor =
+        (uint32_t)dialogue_number(dialogue, words, 2, 100000);
+}
+
+static int
+fail_at_path(void *owner, const struct backend_op *op)
+{
+    const struct dialogue_machine *machine = owner;
+    if (!machine->failing_path[0])
+        return op->kind == BACKEND_WRITE ? -EIO : 0;
+    return op->path && strstr(op->path, machine->failing_path) ? -EIO : 0;
+}
+
+/* Operations on paths that contain the word fail, or without one all writes. */
+static void
+break_disk(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    const struct sim_host *host = host_of(dialogue, words, 1);
+    struct dialogue_machine *machine = &dialogue->machines[host->number - 1];
+    snprintf(machine->failing_path, sizeof machine->failing_path, "%s",
+             words->count > 2 ? words->at[2] : "");
+    sim_disk_faults(host->disk)->intercept = fail_at_path;
+    sim_disk_faults(host->disk)->owner = machine;
+}
+
+static int
+copy_file(struct sim_disk *from, const char *path, struct sim_disk *to)
+{
+    struct sim_inode *source, *copy;
+    char folder[PATH_BYTES];
+    for (const char *slash = path; (slash = strchr(slash + 1, '/'));) {
+        snprintf(folder, sizeof folder, "%.*s", (int)(slash - path), path);
+        (void)sim_disk_mkdir(to, folder);
+    }
+    int rc = sim_disk_lookup(from, path, SKEIN_FILE_RDONLY, &source);
+    if (rc < 0)
+        return rc;
+    const struct iovec all = {mem_alloc(sim_inode_bytes(source)), sim_inode_bytes(source)};
+    rc = sim_disk_lookup(to, path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, &copy);
+    if (rc == 0) {
+        if (sim_disk_read(from, source, &all, 1, 0) < 0 ||
+            sim_disk_write(to, copy, &all, 1, 0, SKEIN_FILE_DSYNC, 1000) < 0)
+            rc = -EIO;
+        sim_disk_release(to, copy, false);
+    }
+    sim_disk_release(from, source, false);
+    mem_free(all.iov_base);
+    return rc;
+}
+
+/* The words are NODE PATH NODE. A folder is copied with all that is below it. */
+static void
+copy(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    struct sim_disk *from = host_of(dialogue, words, 1)->disk;
+    struct sim_disk *to = host_of(dialogue, words, 3)->disk;
+    struct wire_writer files = {0};
+    struct mem_arena *arena = mem_arena_set_current(NULL);
+    sim_disk_list_below(from, words->at[2], &files);
+    dialogue->is_error = files.count == 0;
+    wire_put_u8(&files, 0);
+    for (char *rest = (char *)files.data, *path; (path = strsep(&rest, " ")) && *path;)
+        dialogue->is_error |= copy_file(from, path, to) < 0;
+    wire_writer_deinit(&files);
+    mem_arena_set_current(arena);
+}
+
+/* All but the memory counts from the last time that it was asked. */
+static void
+show_usage(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    const struct sim_host *host = host_of(dialogue, words, 1);
+    const struct sim_disk_stats *disk = sim_disk_stats(host->disk);
+    struct dialogue_machine *last = &dialogue->machines[host->number - 1];
+    dialogue_print(dialogue,
+                   "ms=%" PRIu64 " turns=%" PRIu64 " sent=%" PRIu64 " writes=%" PRIu64
+                   " syncs=%" PRIu64 " memory=%zu",
+                   (uint64_t)((host->world->now_ns - last->now_ns) / SIM_MS),
+                   host->turns - last->turns, host->sent_bytes - last->sent_bytes,
+                   disk->writes - last->writes, disk->syncs - last->syncs,
+                   host->arena ? arena_used_bytes(host->arena) : 0);
+    last->now_ns = host->world->now_ns;
+    last->turns = host->turns;
+    last->sent_bytes = host->sent_bytes;
+    last->writes = disk->writes;
+    last->syncs = disk->syncs;
+}
+
+const struct dialogue_verb dialogue_trouble_verbs[] = {
+    {"isolate", 2, isolate},  {"cut", 3, cut},
+    {"heal", 1, heal},        {"freeze", 3, freeze},
+    {"clock", 3, move_clock}, {"slow", 3, slow_disk},
+    {"break", 2, break_disk}, {"copy", 4, copy},
+    {"usage", 2, show_usage}, {0}};
