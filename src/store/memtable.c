@@ -122,6 +122,7 @@ memtable_clear(struct store_table *base)
     struct memtable *table = memtable_of(base);
     memtable_node_drop(table, table->root);
     set_empty_root(table);
+    table->reclaim_step_count = 0;
     memtable_reclaim(table, 1);
 }
 
@@ -158,6 +159,7 @@ memtable_snapshot_release(struct store_snapshot *snapshot)
     skein_assert(table->snapshot_count > 0);
     table->snapshot_count--;
     memtable_node_drop(table, snapshot->root);
+    table->reclaim_step_count = 0;
     memtable_reclaim(table, 1);
     mem_free(snapshot);
 }

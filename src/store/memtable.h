@@ -43,6 +43,7 @@ struct memtable {
     struct store_table base;
     struct node *root;
     struct node *pending;
+    uint32_t reclaim_step_count; /* since a snapshot was released or the table was cleared */
     uint64_t key_count;
     uint64_t data_bytes;
     uint64_t memory_bytes;
@@ -76,11 +77,19 @@ void memtable_record_drop(struct memtable *table, struct record *record);
 /* memtable_reclaim - free at most @node_count_max pending nodes. */
 void memtable_reclaim(struct memtable *table, size_t node_count_max);
 
-/* memtable_reclaim_step - an operation's share of the pending nodes. */
+#define MEMTABLE_RECLAIM_EAGER_COUNT 64u
+#define MEMTABLE_RECLAIM_PERIOD 16u
+
+/* memtable_reclaim_step - an operation's share of the pending nodes. Freeing a leaf costs as much
+ * as many operations, so only a few nodes go one by one, and a large backlog is spread more thinly.
+ */
 static inline void
 memtable_reclaim_step(struct memtable *table)
 {
-    if (table->pending)
+    if (!table->pending)
+        return;
+    uint32_t count = ++table->reclaim_step_count;
+    if (count <= MEMTABLE_RECLAIM_EAGER_COUNT || count % MEMTABLE_RECLAIM_PERIOD == 0)
         memtable_reclaim(table, 1);
 }
 

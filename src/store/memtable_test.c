@@ -358,6 +358,24 @@ test_shortcuts_lead_only_to_current_records(void **state)
     table->ops->close(table);
 }
 
+static void
+test_large_backlog_is_spread_over_operations(void **state)
+{
+    struct store_table *table = open_table();
+    struct bytes value = bytes_borrow("v", 1);
+    for (uint32_t i = 0; i < 50000; i++)
+        put(table, i, value);
+    table->ops->clear(table);
+    uint32_t freeing_count = 0;
+    for (uint32_t i = 0; i < MEMTABLE_RECLAIM_EAGER_COUNT + 10 * MEMTABLE_RECLAIM_PERIOD; i++) {
+        uint64_t before = memory(table);
+        assert_int_equal(table->ops->get(table, "none", 4, &value), -SKEIN_ENOTFOUND);
+        freeing_count += memory(table) < before;
+    }
+    assert_int_equal(freeing_count, MEMTABLE_RECLAIM_EAGER_COUNT + 10);
+    table->ops->close(table);
+}
+
 int
 main(void)
 {
@@ -365,6 +383,7 @@ main(void)
         cmocka_unit_test(test_small_part_of_large_buffer_is_copied),
         cmocka_unit_test(test_overwrite_in_place_spares_readers),
         cmocka_unit_test(test_clear_gives_back_in_steps),
+        cmocka_unit_test(test_large_backlog_is_spread_over_operations),
         cmocka_unit_test(test_snapshot_costs_what_changed),
         cmocka_unit_test(test_hints_respect_snapshots_and_changes),
         cmocka_unit_test(test_cursor_outlives_its_snapshot),
