@@ -105,6 +105,10 @@ void metric_put_labels(struct metric_text *text, const struct metric_labels *lab
 /* metric_flush - hand over what is there when there is much; with @all, whatever there is. */
 void metric_flush(struct metric_text *text, bool all);
 
+/* metric_reserve - raise the limits, so that @series_count series, of which @family_count have one
+ * name, leave as much room as an empty registry has by default. */
+void metric_reserve(struct skein_metrics *metrics, uint32_t series_count, uint32_t family_count);
+
 void metric_write_prometheus(struct metric_text *text, const struct skein_snapshot *snapshot,
                              bool openmetrics);
 void metric_write_json(struct metric_text *text, const struct skein_snapshot *snapshot);

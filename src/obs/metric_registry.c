@@ -60,6 +60,16 @@ skein_metrics_open(const struct skein_metrics_options *options)
 }
 
 void
+metric_reserve(struct skein_metrics *metrics, uint32_t series_count, uint32_t family_count)
+{
+    struct skein_metrics_options *limits = &metrics->options;
+    if (limits->series_max < SERIES_MAX_DEFAULT + series_count)
+        limits->series_max = SERIES_MAX_DEFAULT + series_count;
+    if (limits->family_series_max < FAMILY_SERIES_MAX_DEFAULT + family_count)
+        limits->family_series_max = FAMILY_SERIES_MAX_DEFAULT + family_count;
+}
+
+void
 skein_metrics_close(struct skein_metrics *metrics)
 {
     OBJECT_CHECK_OR_NULL(metrics);

@@ -116,6 +116,12 @@ series_are_limited(void **state)
     assert_int_equal(skein_metrics_add(metrics, &things[4], &done, 1, NULL, 0), -SKEIN_EAGAIN);
     skein_metrics_remove(metrics, &things[1]);
     assert_int_equal(skein_metrics_add(metrics, &things[3], &level, 1, NULL, 0), 0);
+    /* A reserve comes on top of the default limits of 10,000 and 1,000. */
+    metric_reserve(metrics, 16000, 12000);
+    uint32_t count = 3;
+    while (skein_metrics_add(metrics, &things[1], &level, 1, NULL, 0) == 0)
+        count++;
+    assert_int_equal(count, 13000);
     skein_metrics_close(metrics);
 }
 

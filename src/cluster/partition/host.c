@@ -9,10 +9,13 @@
 #include "disk/explain.h"
 #include "disk/wal/wal_shared.h"
 #include "obs/log.h"
+#include "obs/metric.h"
 #include "skein/file.h"
 
 /* A partition's own generation may be what lags, so a caller does not wait for a map for long. */
 #define MAP_WAIT_NS (20 * PARTITION_MS)
+/* Metrics of a replica and its machine. They must not crowd out those of the application. */
+#define SERIES_PER_REPLICA_MAX 16u
 
 void
 partition_on_shard(unsigned shard, int64_t (*fn)(void *arg), void *arg)
@@ -184,6 +187,8 @@ open_shard(void *arg)
     shard->index = skein_shard_index();
     shard->node = host->options.replica.node;
     shard->last_call_id = skein_random() >> 1; /* a reply to an earlier process matches no call */
+    metric_reserve(skein_shard_metrics(), SKEIN_PARTITION_COUNT_MAX * SERIES_PER_REPLICA_MAX,
+                   SKEIN_PARTITION_COUNT_MAX);
     skein_waitq_init(&shard->map_changed);
     list_init(&shard->cells);
     partition_router_init(&shard->router, shard, host->options.root);

@@ -324,7 +324,7 @@ ONE_READER(applied)
 ONE_READER(leader_changes)
 ONE_READER(checkpoint_failing)
 
-/* Few, because a registry has room for 10,000 series and a node may have 1,024 partitions. */
+/* Few, because a node may have 1,024 partitions. */
 static const struct skein_metric partition_rows[] = {
     {"skein_partition_leads", "1: this node leads the partition and serves it.", SKEIN_GAUGE,
      .read = read_one_leads},
