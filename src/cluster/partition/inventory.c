@@ -21,12 +21,15 @@
 #define READY_WAIT_NS (100 * PARTITION_MS)
 #define LOOK_NS (2 * PARTITION_MS)
 
+struct subject;
+
 struct visit {
     struct partition_host *host;
     uint32_t partition;
     uint64_t since_ns; /* an earlier barrier proves nothing */
     uint64_t until_ns;
     struct holdings *found;
+    bool (*describe)(const struct visit *visit, const struct subject *subject);
 };
 
 struct barrier {
@@ -152,7 +155,7 @@ describe_shard(void *arg)
     while (each_open(visit, awaits_barrier) && skein_now_ns() < visit->until_ns &&
            skein_sleep(skein_deadline_in(LOOK_NS)) == 0)
         continue;
-    (void)each_open(visit, describe);
+    (void)each_open(visit, visit->describe);
     return 0;
 }
 
@@ -226,8 +229,8 @@ inventory_serve(struct partition_host *host, struct bytes request, struct wire_w
     struct wire_reader in = wire_reader_of(request.data, request.count);
     struct holdings found = {0};
     uint8_t version = wire_get_u8(&in);
-    struct visit visit = {host, wire_get_u32(&in), skein_now_ns(), skein_deadline_in(BARRIER_NS),
-                          &found};
+    struct visit visit = {host,   wire_get_u32(&in), skein_now_ns(), skein_deadline_in(BARRIER_NS),
+                          &found, describe};
     if (in.failed || version != INVENTORY_VERSION)
         return -SKEIN_EPROTO;
     visit_shards(&visit);
@@ -250,13 +253,36 @@ is_in_transit(const struct partition *partition, const struct partition_holder *
     return holder->role == PARTITION_LEAVING || (partition->moving && is_newest && has_elder);
 }
 
+/* Readiness is checked every second, so it leaves out all that it does not need. */
 static bool
-is_current(const struct holdings *found, uint32_t partition, uint32_t since)
+list_if_current(const struct visit *visit, const struct subject *subject)
 {
-    for (size_t i = 0; i < found->count; i++)
-        if (found->list[i].partition == partition && found->list[i].since == since)
-            return found->list[i].state == HOLDING_CURRENT;
-    return false;
+    if (!is_proven(visit, subject) || atomic_load(&visit->host->has_lost_files))
+        return false;
+    holdings_add(visit->found, subject->partition, visit->host->options.replica.node)->since =
+        subject->since;
+    return true;
+}
+
+/* This node's place in @partition, if the node is not ready without that replica. */
+static const struct partition_holder *
+needed_holder(const struct partition_shard *shard, struct partition *partition)
+{
+    const struct partition_holder *holder =
+        partition ? partition_holder(partition, shard->node) : NULL;
+    return holder && !is_in_transit(partition, holder) ? holder : NULL;
+}
+
+static bool
+is_needed(const struct partition_shard *shard, const struct holding *holding)
+{
+    struct replica *root = shard->host->options.root;
+    if (root && holding->partition < replica_group_count(root) && holding->since == 0)
+        return true;
+    struct partition *partition =
+        shard->map ? partition_map_find(shard->map, holding->partition) : NULL;
+    const struct partition_holder *holder = needed_holder(shard, partition);
+    return holder && holder->since == holding->since && partition != &shard->map->split.child;
 }
 
 bool
@@ -265,20 +291,15 @@ partition_is_ready(struct partition_shard *shard, char out_why[256])
     struct partition_host *host = shard->host;
     struct replica *root = host->options.root;
     struct holdings found = {0};
-    uint32_t count = 0, current_count = 0;
     /* Any barrier will do: a partition that loses its leader must not make all its nodes unready.
      */
-    visit_shards(&(struct visit){host, HOLDINGS_ALL, 1, skein_deadline_in(READY_WAIT_NS), &found});
-    for (; root && count < replica_group_count(root); count++)
-        current_count += is_current(&found, count, 0);
-    for (uint32_t i = 0; shard->map && i < shard->map->count; i++) {
-        struct partition *partition = &shard->map->partitions[i];
-        const struct partition_holder *holder = partition_holder(partition, shard->node);
-        if (!holder || is_in_transit(partition, holder))
-            continue;
-        count++;
-        current_count += is_current(&found, partition->id, holder->since);
-    }
+    visit_shards(&(struct visit){host, HOLDINGS_ALL, 1, skein_deadline_in(READY_WAIT_NS), &found,
+                                 list_if_current});
+    uint32_t count = root ? replica_group_count(root) : 0, current_count = 0;
+    for (uint32_t i = 0; shard->map && i < shard->map->count; i++)
+        count += needed_holder(shard, &shard->map->partitions[i]) != NULL;
+    for (size_t i = 0; i < found.count; i++)
+        current_count += is_needed(shard, &found.list[i]);
     holdings_deinit(&found);
     enum partition_standing standing = atomic_load(&host->standing.state);
     out_why[0] = '\0';
