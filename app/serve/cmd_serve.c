@@ -3,6 +3,7 @@
 #include "app/commands.h"
 #include "app/serve/resources.h"
 #include "app/serve/serve.h"
+#include "base/mem_cache.h"
 #include "kv/daemon/daemon.h"
 #include "node/process.h"
 
@@ -18,6 +19,7 @@ cmd_serve(int argc, char **argv)
     kv_daemon_init(&serve, serve_resources_find);
     if (serve_load(&serve.settings, argc - 1, argv + 1) == 0) {
         mem_prefer_huge_pages();
+        (void)mem_cache_enable();
         status = node_process_run(&serve.node, "skein serve");
     } else {
         flags_print_problems("serve", serve.settings.node.config);

@@ -14,6 +14,7 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include "base/mem_cache.h"
 #include "core/process/limits.h"
 #include "obs/log.h"
 #include "skein/call.h"
@@ -95,6 +96,7 @@ measure_disk(const char *data_dir, struct kv_disk_space *out_space)
 static void
 trim_heap(void)
 {
+    mem_cache_flush();
     (void)malloc_trim(0);
 }
 

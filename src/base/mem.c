@@ -8,6 +8,7 @@
 
 #include "base/arena.h"
 #include "base/have.h"
+#include "base/mem_cache.h"
 
 #if HAVE_HUGE_PAGES && HAVE_MALLOPT
 #include <malloc.h>
@@ -96,6 +97,9 @@ take(size_t bytes)
 {
     if (current_arena)
         return arena_alloc(current_arena, 16, bytes);
+    void *cached = mem_cache_take(bytes);
+    if (cached)
+        return cached;
     if (heap_begin)
         follow_heap();
     return malloc(bytes ? bytes : 1);
@@ -231,7 +235,7 @@ mem_free(void *p)
     if (owner)
         arena_free(owner, p);
     else
-        free(p);
+        mem_cache_put(p);
 }
 
 char *

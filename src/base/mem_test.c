@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: no size gives less than was asked for, zero included; and who runs out of memory is told,
  * or ends by way of its handler. */
+#include <malloc.h>
+#include <pthread.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -13,6 +15,7 @@
 #include <cmocka.h>
 
 #include "base/mem.h"
+#include "base/mem_cache.h"
 
 static void
 an_allocation_fails_when_asked(void **state)
@@ -148,6 +151,50 @@ huge_pages_follow_the_heap_down_and_up(void **state)
     }
 }
 
+static void *
+free_on_thread(void *block)
+{
+    mem_free(block);
+    return NULL;
+}
+
+/* Every size gets a block that is large enough, and the last one freed comes back first. */
+static void
+small_blocks_are_cached(void **state)
+{
+    enum { COUNT = 2 * MEM_CACHE_BLOCKS_MAX };
+    void *blocks[COUNT];
+    if (!mem_cache_enable())
+        skip();
+    for (size_t bytes = 0; bytes <= 1100; bytes++) {
+        void *block = memset(mem_alloc(bytes), 1, bytes);
+        assert_true(malloc_usable_size(block) >= bytes);
+        mem_free(block);
+    }
+    blocks[0] = mem_alloc(200);
+    size_t bytes = malloc_usable_size(blocks[0]);
+    mem_free(blocks[0]);
+    assert_ptr_equal(mem_cache_take(bytes), blocks[0]);
+    mem_free(blocks[0]);
+    mem_cache_flush();
+    assert_null(mem_cache_take(bytes));
+
+    for (size_t i = 0; i < COUNT; i++)
+        blocks[i] = mem_alloc(200);
+    for (size_t i = 0; i < COUNT; i++)
+        mem_free(blocks[i]);
+    size_t count = 0;
+    for (void *block; (block = mem_cache_take(200)); count++)
+        free(block);
+    assert_int_equal(count, MEM_CACHE_BLOCKS_MAX);
+
+    /* Another thread has a cache of its own. */
+    pthread_t thread;
+    assert_int_equal(pthread_create(&thread, NULL, free_on_thread, mem_alloc(200)), 0);
+    assert_int_equal(pthread_join(thread, NULL), 0);
+    assert_null(mem_cache_take(200));
+}
+
 static jmp_buf rescue;
 
 static void
@@ -180,6 +227,7 @@ main(void)
         cmocka_unit_test(exhaustion_goes_to_its_handler),
         cmocka_unit_test(a_large_buffer_is_one_huge_page),
         cmocka_unit_test(huge_pages_follow_the_heap_down_and_up),
+        cmocka_unit_test(small_blocks_are_cached),
     };
     return cmocka_run_group_tests_name("mem", tests, NULL, NULL);
 }

@@ -1,0 +1,134 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "base/mem_cache.h"
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdint.h>
+#include <stdlib.h>
+
+#include "base/have.h"
+
+#if HAVE_MALLOPT
+#include <malloc.h>
+#endif
+
+#if !defined(__has_feature)
+#define __has_feature(name) 0 /* NOLINT(bugprone-reserved-identifier) */
+#endif
+#if !HAVE_MALLOPT || defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__) || \
+    __has_feature(address_sanitizer) || __has_feature(thread_sanitizer)
+#define CAN_CACHE 0
+#else
+#define CAN_CACHE 1
+#endif
+
+/* The blocks of class n have at least 16 n + 8 bytes, which are the sizes that glibc gives. */
+#define CLASS_COUNT 65u
+
+struct block {
+    struct block *next;
+};
+
+struct cache {
+    unsigned generation;
+    struct {
+        struct block *first;
+        uint32_t count;
+    } classes[CLASS_COUNT];
+};
+
+static bool is_enabled;
+static atomic_uint generation;
+static pthread_key_t key; /* for its destructor */
+static __thread struct cache *own;
+
+static void
+empty(struct cache *cache)
+{
+    for (size_t i = 0; i < CLASS_COUNT; i++) {
+        for (struct block *block; (block = cache->classes[i].first);) {
+            cache->classes[i].first = block->next;
+            free(block);
+        }
+        cache->classes[i].count = 0;
+    }
+    cache->generation = atomic_load_explicit(&generation, memory_order_relaxed);
+}
+
+static void
+on_thread_end(void *cache)
+{
+    empty(cache);
+    free(cache);
+    own = NULL;
+}
+
+bool
+mem_cache_enable(void)
+{
+    if (CAN_CACHE && !is_enabled)
+        is_enabled = pthread_key_create(&key, on_thread_end) == 0;
+    return is_enabled;
+}
+
+void
+mem_cache_flush(void)
+{
+    atomic_fetch_add_explicit(&generation, 1, memory_order_relaxed);
+    if (own)
+        empty(own);
+}
+
+void *
+mem_cache_take(size_t bytes)
+{
+    struct cache *cache = own;
+    if (!cache || bytes > 16 * (CLASS_COUNT - 1) + 8)
+        return NULL;
+    size_t number = bytes <= 8 ? 1 : (bytes + 7) / 16;
+    struct block *block = cache->classes[number].first;
+    if (!block)
+        return NULL;
+    cache->classes[number].first = block->next;
+    cache->classes[number].count--;
+    return block;
+}
+
+static size_t
+class_of(void *block)
+{
+#if CAN_CACHE
+    return (malloc_usable_size(block) - 8) / 16;
+#else
+    return CLASS_COUNT;
+#endif
+}
+
+/* NULL if there is no memory for it. */
+static struct cache *
+open_own(void)
+{
+    struct cache *cache = calloc(1, sizeof(*cache));
+    if (cache && pthread_setspecific(key, cache) != 0) {
+        free(cache);
+        return NULL;
+    }
+    return own = cache;
+}
+
+void
+mem_cache_put(void *block)
+{
+    struct cache *cache = !is_enabled ? NULL : own ? own : open_own();
+    if (cache && cache->generation != atomic_load_explicit(&generation, memory_order_relaxed))
+        empty(cache);
+    size_t number = cache ? class_of(block) : CLASS_COUNT;
+    if (number == 0 || number >= CLASS_COUNT ||
+        cache->classes[number].count == MEM_CACHE_BLOCKS_MAX) {
+        free(block);
+        return;
+    }
+    ((struct block *)block)->next = cache->classes[number].first;
+    cache->classes[number].first = block;
+    cache->classes[number].count++;
+}
