@@ -122,6 +122,7 @@ foreach name, args : {
   'api': ['--seeds', '2', '--everything', '--set', 'api=on,leaks=on'],
   'message_before_map': ['--seed', '939', '--everything', '--seconds', '10', '--clients', '3'],
   'scan_of_partitions': ['--seed', '240', '--everything', '--seconds', '10', '--clients', '3'],
+  'subscriber_before_admission': ['--seed', '4639', '--everything', '--seconds', '10', '--clients', '3'],
 }
   test('sim/' + name, skein_exe, args: ['sim', '--jobs', '1'] + args, suite: 'long', timeout: 300)
 endforeach

@@ -422,7 +422,7 @@ awaits_admission(const struct kv_face *face)
     if (face->layout->epoch || !face->options.replica)
         return false;
     replica_status(face->options.replica, &status);
-    return status.phase == REPLICA_JOINING;
+    return status.phase == REPLICA_JOINING || status.phase == REPLICA_FORMING;
 }
 
 static void
