@@ -103,7 +103,10 @@ read_restored(struct sim_operator *admin, uint32_t group_count, const struct sim
     txn_status(kv_node_replica(node), &status);
     if (status.lock_count > 0)
         sim_violation(admin->cluster, SIM_SAFETY, "a restored node has the lock of its backup");
-    struct kv_client *client = operator_connect(admin, admin->host->number);
+    /* The faults of the network also hit a host's connections to itself. */
+    struct kv_client *client = NULL;
+    for (uint32_t i = 0; i < 5 && !client; i++)
+        client = operator_connect(admin, admin->host->number);
     rc = client && operator_read_ledger(client, out_values) &&
                  workload_bank_check_backup(admin->cluster, client, banks)
              ? 0
