@@ -4,8 +4,8 @@
  * of the mutant that is on. MUTANT_HITS names a file with a 32-bit counter for each mutant, which
  * counts how often it would have changed something.
  */
-#include <fcntl.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <unistd.h>
@@ -17,13 +17,14 @@ __attribute__((constructor(101))) static void
 mutant_init(void)
 {
     const char *chosen = getenv("MUTANT"), *path = getenv("MUTANT_HITS");
-    int fd = path && !mutant_hits ? open(path, O_RDWR) : -1;
+    FILE *file = path && !mutant_hits ? fopen(path, "r+e") : NULL;
     mutant_chosen = chosen ? strtol(chosen, NULL, 10) : 0;
-    if (fd < 0)
+    if (!file)
         return;
+    int fd = fileno(file);
     mutant_hits =
         mmap(NULL, (size_t)lseek(fd, 0, SEEK_END), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
-    close(fd);
+    fclose(file);
 }
 
 static inline int
