@@ -368,6 +368,10 @@ run(void *arg)
         rc = snapshot_tail_send(replica, &send->message);
     if (replica->raft)
         raft_report_snapshot(replica->raft, send->message.to, rc == 0);
+    /* What an earlier disk of that node has acknowledged must not count (snapshot_send_keeps). */
+    struct peer_view *view = replica_view(replica, replica_raft_node(send->message.to));
+    if (view)
+        view->accepted_index = 0;
     send->done = true;
     send->whole_ns = rc == 0 ? skein_now_ns() : 0;
     snapshot_send_hold(replica);
