@@ -35,6 +35,7 @@ begin(struct fake *fake)
     split_at(fake, 16000);
     fake->face->partitions = (struct partition_shard *)fake;
     kv_face_follow_map(fake->face, fake->map);
+    fake->face->edition.lacks_txn = true; /* as the fake's partitions will say when asked */
 }
 
 static uint32_t
