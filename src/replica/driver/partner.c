@@ -31,8 +31,8 @@ hash_members(const struct replica *replica, const struct raft_entry *entry)
     return hash;
 }
 
-/* A replica does not know who leads other partitions. Its driver learns that from the entries that
- * it logs as a follower for transactions on the same partitions. */
+/* A replica does not know the leaders of other partitions. Its driver learns them from the entries
+ * that it logs as a follower for transactions on the same partitions. */
 uint32_t
 partner_on_entry(struct replica *replica, const struct raft_entry *entry)
 {
