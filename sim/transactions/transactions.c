@@ -72,6 +72,13 @@ sim_transactions_check(struct sim_cluster *cluster, FILE *report)
     }
 }
 
+static bool
+is_left_out(struct sim_cluster *cluster, uint32_t node)
+{
+    const struct sim_node *leader = cluster->plan.partitions ? NULL : sim_leader_of(cluster, 0);
+    return leader && !roster_find(members_roster(sim_node_group(leader, 0)), node);
+}
+
 bool
 sim_transactions_are_over(struct sim_cluster *cluster, bool reports)
 {
@@ -83,9 +90,10 @@ sim_transactions_are_over(struct sim_cluster *cluster, bool reports)
         for (uint32_t i = 0; i < count; i++) {
             struct txn_status status;
             txn_status(replicas[i].replica, &status);
-            /* A member that was removed while it was away keeps its last state, and no leader. */
+            /* A member that was removed while it was away keeps its last state. It has no leader,
+             * unless its own log had not admitted it yet. */
             if ((!status.lock_count && !status.record_count && !status.parked_count) ||
-                !replica_leader(replicas[i].replica))
+                !replica_leader(replicas[i].replica) || is_left_out(cluster, node + 1))
                 continue;
             if (reports)
                 sim_violation(cluster, SIM_LIVENESS,
@@ -129,6 +137,8 @@ sim_transactions_are_on(const struct sim_cluster *cluster)
 {
     if (cluster->plan.transactions && !cluster->transactions->are_on)
         cluster->transactions->are_on = !cluster->plan.upgrade || is_upgraded(cluster);
+    if (cluster->transactions->are_on && !cluster->transactions->are_due)
+        cluster->transactions->are_due = is_upgraded(cluster);
     return cluster->transactions->are_on;
 }
 

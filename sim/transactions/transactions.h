@@ -40,7 +40,8 @@ struct sim_transactions {
     struct appends appends;
     struct wide wide;
     bool has_tokens;
-    bool are_on;            /* of the first key space, for all */
+    bool are_on;  /* of the first key space, for all */
+    bool are_due; /* and every node has been seen with their edition; only in the first too */
     uint32_t flusher_count; /* clients between transactions_await_flush and its end */
     uint64_t answered_count;
 };
