@@ -92,6 +92,7 @@ keep_main(void *arg)
         /* Shard 0 may have learnt it from a call of its own. */
         spread(host, bytes_borrow(out.data, out.count));
         keep(host, bytes_borrow(out.data, out.count));
+        succession_keep(host);
         wire_writer_deinit(&out);
     }
 }

@@ -269,6 +269,7 @@ partition_host_open(struct partition_host **out_host, const struct partition_opt
         host->key = *options->key;
         host->options.key = &host->key;
     }
+    succession_init(host);
     if (options->root) {
         host->options.self.peer = cell_peer(options->replica.node);
         host->options.self.flags |= PARTITION_NODE_ROOT;

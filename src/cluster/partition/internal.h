@@ -10,6 +10,7 @@
 #include "cluster/partition/mesh.h"
 #include "cluster/partition/node.h"
 #include "cluster/partition/router.h"
+#include "cluster/partition/succession.h"
 #include "replica/fence.h"
 #include "core/trace/trace.h"
 #include "replica/link/link_tcp.h"
@@ -112,6 +113,8 @@ struct partition_host {
     struct fence_guard guard;
     bool owner_recorded; /* cluster/partition/owner.h */
     struct standing standing;
+    struct key_history key_history;
+    bool has_kept_key_history;
     atomic_bool has_lost_files;     /* the data directory was deleted under the running node */
     struct currency *root_currency; /* by Raft group */
     /* The nodes that the root's leader does not hear, as of its last answer. */

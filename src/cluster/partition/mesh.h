@@ -24,6 +24,9 @@
 #define MESH_HANDSHAKE_NS UINT64_C(5000000000)
 #define MESH_BUCKETS 64u
 
+/* What a hello asks for (mesh_dial.c). */
+enum mesh_greeting { MESH_PLAINTEXT, MESH_KEYED, MESH_KEY_HISTORY };
+
 /* The acceptor's last byte in the handshake (mesh_dial.c). */
 #define MESH_ADMITTED 1
 #define MESH_UNLISTED 2
@@ -66,6 +69,9 @@ struct mesh_peer {
     /* Heartbeats and votes use the second, so that they never wait behind long messages. */
     struct mesh_queue queues[2];
     uint64_t suspect_until_ns; /* it has left a call unanswered */
+    /* Endorsed by the key that the map of this epoch lists; another map ends that. */
+    struct skein_public_key successor;
+    uint32_t successor_epoch;
 };
 
 struct mesh {
@@ -112,6 +118,9 @@ bool mesh_finds_twin(struct partition_shard *shard, const struct replica_peer *p
  * unknown or removed. The key counts only if mesh_is_keyed. */
 const struct replica_peer *mesh_listed(struct partition_shard *shard, uint32_t node);
 bool mesh_is_keyed(struct partition_shard *shard, const struct replica_peer *peer);
+/* mesh_key - the key that @peer has now: the listed one, or a successor that it has endorsed. */
+const struct skein_public_key *mesh_key(struct partition_shard *shard,
+                                        const struct replica_peer *peer);
 /* mesh_uses_seeds - without a map, and on a data node until the root has answered: the members
  * in a saved map may all have been replaced. */
 bool mesh_uses_seeds(const struct partition_shard *shard);

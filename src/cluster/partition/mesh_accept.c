@@ -19,7 +19,7 @@ struct inbound {
     struct partition_shard *shard;
     int handle;
     uint32_t node;
-    bool keyed;
+    bool keyed, asks_for_history;
     uint64_t map_id;
     struct skein_public_key key; /* that it has proved; all zero in plaintext */
 };
@@ -35,8 +35,10 @@ objection(const struct inbound *in)
     if (peer && !mesh_is_keyed(shard, peer))
         return NULL;
     if (peer)
-        return skein_public_key_equal(&peer->key, &in->key) ? NULL
-                                                            : "its key is not the listed one";
+        return skein_public_key_equal(&peer->key, &in->key) ||
+                       skein_public_key_equal(mesh_key(shard, peer), &in->key)
+                   ? NULL
+                   : "its key is not the listed one";
     if (shard->map && partition_map_node(shard->map, in->node))
         return "it was removed";
     bool admitted = options->hooks->admit && in->keyed == (options->key != NULL) &&
@@ -67,6 +69,16 @@ leads_other_cluster(const struct inbound *in)
     return shard->map ? in->map_id != shard->map->id : fence_map(root, NULL) == 0;
 }
 
+static void
+say_key_history(const struct inbound *in, struct skein_stream *stream, uint64_t deadline_ns)
+{
+    if (in->shard->index != 0)
+        return;
+    const struct key_history history = in->shard->host->key_history;
+    size_t count = offsetof(struct key_history, list) + history.count * sizeof history.list[0];
+    (void)!skein_stream_write(stream, &history, count, deadline_ns);
+}
+
 static int
 shake_hands(struct inbound *in, struct skein_stream **stream)
 {
@@ -77,7 +89,9 @@ shake_hands(struct inbound *in, struct skein_stream **stream)
     if (seeks_twin && (!in->shard->map || in->map_id != in->shard->map->id))
         return -SKEIN_EIDENTITY;
     int rc = skein_stream_write(*stream, "\1", 1, deadline_ns);
-    if (seeks_twin)
+    if (rc == 0 && in->asks_for_history)
+        say_key_history(in, *stream, deadline_ns);
+    if (seeks_twin || in->asks_for_history)
         return -SKEIN_EIDENTITY;
     if (rc == 0 && in->keyed)
         rc = mesh->tls ? skein_tls_accept(mesh->tls, stream, NULL, deadline_ns) : -SKEIN_EIDENTITY;
@@ -182,7 +196,9 @@ mesh_on_connection(struct link_guest *guest, int handle, struct bytes frame)
     in->node = wire_get_u16(&hello);
     uint32_t to = wire_get_u16(&hello);
     in->shard = host->shards[partition_shard_of(host, wire_get_u16(&hello))];
-    in->keyed = wire_get_u8(&hello);
+    uint8_t greeting = wire_get_u8(&hello);
+    in->keyed = greeting != MESH_PLAINTEXT;
+    in->asks_for_history = greeting == MESH_KEY_HISTORY;
     in->map_id = wire_get_u64(&hello);
     bool fits = !hello.failed && version == MESH_VERSION && to == in->shard->node &&
                 in->node != 0 && wire_left(&hello) == strlen(host->cluster_name) &&

@@ -7,7 +7,7 @@
  *   acceptor: MESH_ADMITTED, or MESH_UNLISTED | u32 its map's epoch, or MESH_FOREIGN, or nothing
  *
  * A hello with from = to asks whether that node runs. It gets the first byte only if the map id
- * fits.
+ * fits. One with `keyed` 2 gets the first byte and the history of the key (succession.h).
  */
 #include <string.h>
 
@@ -66,6 +66,21 @@ mesh_is_keyed(struct partition_shard *shard, const struct replica_peer *peer)
            (!self || replica_key_is_set(&self->key));
 }
 
+static uint32_t
+epoch_of(const struct partition_shard *shard)
+{
+    return shard->map ? shard->map->epoch : 0;
+}
+
+const struct skein_public_key *
+mesh_key(struct partition_shard *shard, const struct replica_peer *peer)
+{
+    const struct mesh_peer *known = mesh_peer(shard, peer->node);
+    bool is_succeeded =
+        replica_key_is_set(&known->successor) && known->successor_epoch == epoch_of(shard);
+    return is_succeeded ? &known->successor : &peer->key;
+}
+
 void
 mesh_watch(int handle)
 {
@@ -79,7 +94,8 @@ mesh_watch(int handle)
 }
 
 static int
-say_hello(struct mesh_queue *queue, bool keyed, uint64_t map_id, uint64_t deadline_ns)
+say_hello(struct mesh_queue *queue, enum mesh_greeting greeting, uint64_t map_id,
+          uint64_t deadline_ns)
 {
     struct partition_shard *shard = queue->shard;
     struct wire_writer out = {0};
@@ -89,7 +105,7 @@ say_hello(struct mesh_queue *queue, bool keyed, uint64_t map_id, uint64_t deadli
     wire_put_u16(&out, (uint16_t)shard->node);
     wire_put_u16(&out, (uint16_t)queue->target);
     wire_put_u16(&out, (uint16_t)shard->index);
-    wire_put_u8(&out, keyed);
+    wire_put_u8(&out, (uint8_t)greeting);
     wire_put_u64(&out, map_id);
     wire_put_raw(&out, shard->host->cluster_name, strlen(shard->host->cluster_name));
     link_frame_header(out.data, out.data + LINK_FRAME_HEADER_BYTES,
@@ -131,8 +147,8 @@ read_verdict(struct mesh_queue *queue, uint64_t deadline_ns)
 
 /* Up to the acceptor's first byte. */
 static int
-greet(struct mesh_queue *queue, const struct replica_peer *peer, bool keyed, uint64_t map_id,
-      uint64_t deadline_ns)
+greet(struct mesh_queue *queue, const struct replica_peer *peer, enum mesh_greeting greeting,
+      uint64_t map_id, uint64_t deadline_ns)
 {
     struct skein_dns_addresses addresses;
     uint8_t answer;
@@ -144,7 +160,7 @@ greet(struct mesh_queue *queue, const struct replica_peer *peer, bool keyed, uin
         return rc;
     queue->stream = skein_stream_from_socket(rc);
     mesh_watch(rc);
-    rc = say_hello(queue, keyed, map_id, deadline_ns);
+    rc = say_hello(queue, greeting, map_id, deadline_ns);
     return rc < 0 ? rc : skein_stream_read_all(queue->stream, &answer, 1, deadline_ns);
 }
 
@@ -152,9 +168,32 @@ bool
 mesh_finds_twin(struct partition_shard *shard, const struct replica_peer *place, uint64_t map_id)
 {
     struct mesh_queue queue = {.shard = shard, .target = shard->node};
-    int rc = greet(&queue, place, false, map_id, skein_deadline_in(2 * CONNECT_NS));
+    int rc = greet(&queue, place, MESH_PLAINTEXT, map_id, skein_deadline_in(2 * CONNECT_NS));
     skein_stream_close(queue.stream);
     return rc == 0;
+}
+
+/* A peer of version 0.2.0 waits for TLS instead, so the deadline is short. */
+static void
+ask_for_successor(struct partition_shard *shard, const struct replica_peer *peer, uint32_t epoch)
+{
+    struct mesh_queue queue = {.shard = shard, .target = peer->node};
+    struct key_history history = {0};
+    uint64_t deadline_ns = skein_deadline_in(2 * CONNECT_NS);
+    bool is_endorsed =
+        greet(&queue, peer, MESH_KEY_HISTORY, 0, deadline_ns) == 0 &&
+        skein_stream_read_all(queue.stream, &history, offsetof(struct key_history, list),
+                              deadline_ns) == 0 &&
+        history.count <= SUCCESSION_COUNT_MAX &&
+        skein_stream_read_all(queue.stream, history.list, history.count * sizeof history.list[0],
+                              deadline_ns) == 0 &&
+        succession_leads_from(&history, shard->host->cluster_name, peer->node, &peer->key);
+    skein_stream_close(queue.stream);
+    if (!is_endorsed)
+        return;
+    struct mesh_peer *known = mesh_peer(shard, peer->node);
+    known->successor_epoch = epoch;
+    known->successor = history.current;
 }
 
 static int
@@ -166,14 +205,20 @@ open_stream(struct mesh_queue *queue, uint32_t failure_count)
         return -SKEIN_ENOTFOUND;
     const struct replica_peer peer = failure_count % 2 ? place_of_seed(shard, *listed) : *listed;
     bool keyed = mesh_is_keyed(shard, &peer);
+    uint32_t epoch = epoch_of(shard);
     uint64_t deadline_ns = skein_deadline_in(MESH_HANDSHAKE_NS);
-    int rc = greet(queue, &peer, keyed, shard->map ? shard->map->id : 0, deadline_ns);
+    int rc = greet(queue, &peer, keyed ? MESH_KEYED : MESH_PLAINTEXT,
+                   shard->map ? shard->map->id : 0, deadline_ns);
     /* Until the map has the new key, only the previous one gets a poll to the root (agent.c). */
     bool as_before = shard->mesh.previous_tls && failure_count % 4 >= 2;
+    const struct skein_public_key key = *mesh_key(shard, &peer);
     if (rc == 0 && keyed)
         rc = skein_tls_connect(as_before ? shard->mesh.previous_tls : shard->mesh.tls,
-                               &queue->stream, &(struct skein_tls_peer){.key = &peer.key}, NULL,
+                               &queue->stream, &(struct skein_tls_peer){.key = &key}, NULL,
                                deadline_ns);
+    /* Members learn keys from the root's log, and the other shards from shard 0's map. */
+    if (rc == -SKEIN_EIDENTITY && !shard->host->options.root && shard->index == 0)
+        ask_for_successor(shard, &peer, epoch);
     return rc < 0 ? rc : read_verdict(queue, deadline_ns);
 }
 

@@ -3,7 +3,7 @@ partition_lib = static_library('skein_partition',
   'agent.c', 'api.c', 'api_map.c', 'api_transaction.c', 'call.c', 'cell.c', 'cell_dir.c', 'cell_lead.c', 'shard_log.c', 'change.c',
   'controller.c', 'directory.c', 'host.c', 'map.c', 'map_codec.c', 'mesh.c', 'mesh_accept.c',
   'mesh_dial.c', 'operator.c', 'owner.c', 'survey.c',
-  'holdings.c', 'inventory.c', 'retire.c', 'standing.c',
+  'holdings.c', 'inventory.c', 'retire.c', 'standing.c', 'succession.c',
   'delta.c', 'load.c', 'plan.c', 'route.c', 'router.c', 'scheme.c', 'serve.c', 'split.c',
   'transfer_fetch.c', 'transfer_instant.c', 'transfer_source.c',
   include_directories: inc)
