@@ -20,6 +20,7 @@
 
 #include "disk/wal/wal_inspect.h"
 #include "replica/snapshot/backup.h"
+#include "sim/library_tests.h"
 #include "sim/world/disk.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
@@ -70,27 +71,7 @@ static void __attribute__((format(printf, 2, 3))) fail(struct trial *trial, cons
 /* ---- a counter whose snapshot is larger than a sink holds ---- */
 
 static int
-counter_open(void **out_machine, void *config)
-{
-    *out_machine = mem_zalloc(sizeof(uint64_t));
-    return 0;
-}
-
-static void
-counter_query(void *machine, const struct skein_command *command, struct skein_reply *reply)
-{
-    skein_reply_put(reply, machine, sizeof(uint64_t));
-}
-
-static void
-counter_apply(void *machine, const struct skein_command *command, struct skein_reply *reply)
-{
-    ++*(uint64_t *)machine;
-    counter_query(machine, command, reply);
-}
-
-static int
-counter_save(void *machine, struct skein_sink *sink)
+save_with_ballast(void *machine, struct skein_sink *sink)
 {
     uint64_t piece[128] = {*(uint64_t *)machine};
     int rc = 0;
@@ -100,7 +81,7 @@ counter_save(void *machine, struct skein_sink *sink)
 }
 
 static int
-counter_load(void *machine, struct skein_source *source)
+load_with_ballast(void *machine, struct skein_source *source)
 {
     uint64_t piece[128] = {0};
     int rc = 0;
@@ -113,7 +94,8 @@ counter_load(void *machine, struct skein_source *source)
 }
 
 static const struct skein_machine_ops counter = {
-    "counter", counter_open, counter_apply, counter_query, counter_save, counter_load, mem_free};
+    "counter",         counter_open,      counter_apply, counter_query,
+    save_with_ballast, load_with_ballast, mem_free};
 
 /* ---- what a program does with its node ---- */
 

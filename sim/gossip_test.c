@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "sim/library_tests.h"
 #include "skein/cluster.h"
 #include "skein/fiber.h"
 #include "skein/sim.h"
@@ -285,10 +286,5 @@ run_seed(uint64_t seed)
 int
 main(int argc, char **argv)
 {
-    uint64_t count = argc > 1 ? strtoull(argv[1], NULL, 10) : 2;
-    uint64_t first = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
-    bool passed = true;
-    for (uint64_t seed = first; seed < first + count; seed++)
-        passed &= run_seed(seed);
-    return !passed;
+    return sim_run_seeds(argc, argv, 2, run_seed);
 }

@@ -6,6 +6,7 @@
  *
  *     sim_members_test [COUNT [FIRST_SEED]]
  */
+#include "sim/library_tests.h"
 #include "skein/members.h"
 
 #include <inttypes.h>
@@ -45,39 +46,6 @@ struct process {
 
 #define EXPECT(story, holds) \
     ((holds) ? (void)0 : skein_sim_fail((story)->sim, "line %d: not %s", __LINE__, #holds))
-
-static int
-counter_open(void **out_machine, void *config)
-{
-    *out_machine = mem_zalloc(sizeof(uint64_t));
-    return 0;
-}
-
-static void
-counter_query(void *machine, const struct skein_command *command, struct skein_reply *reply)
-{
-    if (reply)
-        skein_reply_put(reply, machine, sizeof(uint64_t));
-}
-
-static void
-counter_apply(void *machine, const struct skein_command *command, struct skein_reply *reply)
-{
-    ++*(uint64_t *)machine;
-    counter_query(machine, command, reply);
-}
-
-static int
-counter_save(void *machine, struct skein_sink *sink)
-{
-    return skein_sink_put(sink, machine, sizeof(uint64_t));
-}
-
-static int
-counter_load(void *machine, struct skein_source *source)
-{
-    return skein_source_get(source, machine, sizeof(uint64_t));
-}
 
 static const struct skein_machine_ops counter = {
     "counter", counter_open, counter_apply, counter_query, counter_save, counter_load, mem_free};
@@ -276,10 +244,5 @@ run_seed(uint64_t seed)
 int
 main(int argc, char **argv)
 {
-    uint64_t count = argc > 1 ? strtoull(argv[1], NULL, 10) : 2;
-    uint64_t first = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
-    bool passed = true;
-    for (uint64_t seed = first; seed < first + count; seed++)
-        passed &= run_seed(seed);
-    return !passed;
+    return sim_run_seeds(argc, argv, 2, run_seed);
 }

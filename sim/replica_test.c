@@ -13,6 +13,7 @@
 
 #include "base/mem.h"
 #include "net/addr.h"
+#include "sim/library_tests.h"
 #include "skein/call.h"
 #include "skein/fiber.h"
 #include "skein/proposal.h"
@@ -37,44 +38,15 @@ struct ledger {
     uint64_t begun, acknowledged; /* the latter is the highest value that was returned */
 };
 
-static int
-counter_open(void **out_machine, void *config)
-{
-    *out_machine = mem_zalloc(sizeof(uint64_t));
-    return 0;
-}
-
 static void
-counter_query(void *machine, const struct skein_command *command, struct skein_reply *reply)
-{
-    if (reply)
-        skein_reply_put(reply, machine, sizeof(uint64_t));
-}
-
-static void
-counter_apply(void *machine, const struct skein_command *command, struct skein_reply *reply)
+apply_plus(void *machine, const struct skein_command *command, struct skein_reply *reply)
 {
     *(uint64_t *)machine += command->count > 0 && *(const char *)command->data == '+';
     counter_query(machine, command, reply);
 }
 
-static int
-counter_save(void *machine, struct skein_sink *sink)
-{
-    return skein_sink_put(sink, machine, sizeof(uint64_t));
-}
-
-static int
-counter_load(void *machine, struct skein_source *source)
-{
-    uint64_t value = 0;
-    int rc = skein_source_get(source, &value, sizeof(value));
-    *(uint64_t *)machine = rc < 0 ? 0 : value;
-    return rc;
-}
-
 static const struct skein_machine_ops counter = {
-    "counter", counter_open, counter_apply, counter_query, counter_save, counter_load, mem_free};
+    "counter", counter_open, apply_plus, counter_query, counter_save, counter_load, mem_free};
 
 static ssize_t
 increment_once(struct skein_replica *replica, uint64_t *out_value)
@@ -273,27 +245,29 @@ await_progress(struct skein_sim *sim, void *arg)
     return 0;
 }
 
+static bool
+run_seed(uint64_t seed)
+{
+    struct ledger ledger = {0};
+    struct skein_sim_result result = {0};
+    const struct skein_sim_options options = {.seed = seed,
+                                              .node_count = NODE_COUNT,
+                                              .shard_count = SHARD_COUNT,
+                                              .arg = &ledger,
+                                              .node_main = node_main,
+                                              .workload_main = await_progress,
+                                              .faults = SKEIN_SIM_FAULTS_USUAL};
+    bool passed = skein_sim_run(&options, &result) == 0 && result.verdict == SKEIN_SIM_PASSED;
+    if (passed)
+        printf("seed %" PRIu64 ": passed, the counter is %" PRIu64 "\n", seed, ledger.acknowledged);
+    else
+        printf("seed %" PRIu64 ": %s; replay: sim_replica_test 1 %" PRIu64 "\n", seed, result.why,
+               seed);
+    return passed;
+}
+
 int
 main(int argc, char **argv)
 {
-    uint64_t count = argc > 1 ? strtoull(argv[1], NULL, 10) : 3;
-    uint64_t first = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
-    for (uint64_t seed = first; seed < first + count; seed++) {
-        struct ledger ledger = {0};
-        struct skein_sim_result result;
-        const struct skein_sim_options options = {.seed = seed,
-                                                  .node_count = NODE_COUNT,
-                                                  .shard_count = SHARD_COUNT,
-                                                  .arg = &ledger,
-                                                  .node_main = node_main,
-                                                  .workload_main = await_progress,
-                                                  .faults = SKEIN_SIM_FAULTS_USUAL};
-        if (skein_sim_run(&options, &result) < 0 || result.verdict != SKEIN_SIM_PASSED) {
-            printf("seed %" PRIu64 ": %s; replay: sim_replica_test 1 %" PRIu64 "\n", seed,
-                   result.why, seed);
-            return 1;
-        }
-        printf("seed %" PRIu64 ": passed, the counter is %" PRIu64 "\n", seed, ledger.acknowledged);
-    }
-    return 0;
+    return sim_run_seeds(argc, argv, 3, run_seed);
 }

@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "sim/library_tests.h"
 #include "sim/partitions/partitions.h"
 #include "sim/user/user.h"
 #include "sim/world/disk.h"
@@ -391,10 +392,5 @@ passes(uint64_t seed)
 int
 main(int argc, char **argv)
 {
-    uint64_t count = argc > 1 ? strtoull(argv[1], NULL, 10) : 8;
-    uint64_t first = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
-    bool passed = true;
-    for (uint64_t seed = first; seed < first + count; seed++)
-        passed &= passes(seed);
-    return passed ? 0 : 1;
+    return sim_run_seeds(argc, argv, 8, passes);
 }
