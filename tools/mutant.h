@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * tools/mutants includes this in each file that it changes. MUTANT in the environment is the number
- * of the mutant that is on. MUTANT_HITS names a file with a 32-bit counter for each mutant, which
- * counts how often it would have changed something.
+ * tools/mutants includes this in each file that it changes. MUTANT in the environment has the
+ * numbers of the mutants that are on. MUTANT_HITS names a file with a 32-bit counter for each
+ * mutant, which counts how often it would have changed something.
  */
 #include <stdint.h>
 #include <stdio.h>
@@ -10,7 +10,9 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-__attribute__((weak)) long mutant_chosen;
+#define MUTANT_COUNT_MAX 65536
+
+__attribute__((weak)) uint8_t mutant_chosen[MUTANT_COUNT_MAX];
 __attribute__((weak)) uint32_t *mutant_hits;
 
 __attribute__((constructor(101))) static void
@@ -18,7 +20,8 @@ mutant_init(void)
 {
     const char *chosen = getenv("MUTANT"), *path = getenv("MUTANT_HITS");
     FILE *file = path && !mutant_hits ? fopen(path, "r+e") : NULL;
-    mutant_chosen = chosen ? strtol(chosen, NULL, 10) : 0;
+    for (char *end; chosen && *chosen; chosen = end > chosen ? end : NULL)
+        mutant_chosen[strtoul(chosen, &end, 10) % MUTANT_COUNT_MAX] = 1;
     if (!file)
         return;
     int fd = fileno(file);
@@ -32,7 +35,7 @@ mutant_on(long number)
 {
     if (mutant_hits)
         mutant_hits[number]++;
-    return mutant_chosen == number;
+    return mutant_chosen[number];
 }
 
 /* Turns < into <=, >= into >, and so on. That matters only where both sides are equal. */

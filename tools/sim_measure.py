@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """What tools/coverage and tools/mutants share: the measured sources, and the simulator's runs."""
-import itertools
+import math
 import pathlib
 import shlex
 import subprocess
@@ -21,16 +21,21 @@ def sources(folder: str) -> list[str]:
     return sorted(str(p.relative_to(ROOT)) for p in paths if not p.name.endswith("_test.c"))
 
 
+def kinds() -> list[tuple[float, str]]:
+    """Each kind of run, after the number of its turns."""
+    rows = [line.split(maxsplit=1) for line in lines_of("sim-runs")]
+    return [(math.inf if turns == "*" else int(turns), kind) for turns, kind in rows]
+
+
 def runs(count: int, only: str = "") -> list[tuple[str, list[str]]]:
     """The kind and the command of `count` runs, of the kinds that contain `only`."""
-    kinds = [line for line in lines_of("sim-runs") if only in line]
-    return [(kind, shlex.split(kind.replace("SEED", str(seed))))
-            for seed, kind in zip(range(1, count + 1), itertools.cycle(kinds))
-            if "SEED" in kind or seed <= len(kinds)]
+    all_kinds = [kind for kind in kinds() if only in kind[1]]
+    turns = [kind for turn in range(count) for turns_max, kind in all_kinds if turn < turns_max]
+    return [(kind, shlex.split(kind.replace("SEED", str(seed)))) for seed, kind in enumerate(turns[:count], 1)]
 
 
 def programs() -> list[str]:
-    return sorted({line.split()[0] for line in lines_of("sim-runs")})
+    return sorted({kind.split()[0] for _, kind in kinds()})
 
 
 def build(tree: pathlib.Path, kind: str, folder: pathlib.Path, jobs: int, targets: list[str]) -> None:
