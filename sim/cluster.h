@@ -107,6 +107,7 @@ struct sim_plan {
     bool commands;          /* further clients send every command (sim/commands/commands.h) */
     bool api;               /* and call the management API, which the nodes then serve */
     bool leaks;             /* an orderly end must free everything, and the run ends with one */
+    bool calm;              /* nothing goes wrong, so nothing may fail or wait (oracle_calm.c) */
     uint64_t tick_ns;
     uint32_t election_ticks;
     uint64_t segment_bytes, checkpoint_log_bytes, keep_log_bytes, append_bytes_max;
@@ -368,6 +369,9 @@ void sim_operator_stop(struct sim_cluster *cluster);
 const char *sim_operator_doing(const struct sim_cluster *cluster);
 /* sim_operator_is_busy - it works on a node, so nobody else may take a member or a disk away. */
 bool sim_operator_is_busy(const struct sim_cluster *cluster);
+/* sim_operator_may_change_map - only while there are faults, and in the first half of a calm run.
+ */
+bool sim_operator_may_change_map(const struct sim_cluster *cluster);
 /* sim_operator_recovers - it has asked for a new cluster in place of one that is lost. */
 bool sim_operator_recovers(const struct sim_cluster *cluster);
 void sim_operator_count(const struct sim_cluster *cluster, uint64_t out_counts[SIM_TASK_COUNT]);
@@ -510,6 +514,15 @@ void sim_oracle_written(struct sim_cluster *cluster, uint64_t begun_ns);
 void sim_oracle_memory(struct sim_cluster *cluster, uint64_t bytes_max);
 /* sim_oracle_leaks - the process of @host has ended in order. */
 void sim_oracle_leaks(struct sim_cluster *cluster, const struct sim_host *host);
+/* sim_oracle_idle - the clients have gone; run until each node has been seen idle. */
+void sim_oracle_idle(struct sim_cluster *cluster);
+/* sim_oracle_on_log - a line of a node's log; fits obs_sink.write. */
+void sim_oracle_on_log(void *owner, const char *line, uint64_t bytes);
+/* sim_oracle_on_end - the process of @node has ended by itself. */
+void sim_oracle_on_end(struct sim_node *node, int code);
+/* sim_oracle_reply - a command was answered, with @error unless it is empty. */
+void sim_oracle_reply(struct sim_cluster *cluster, struct kv_arg command, uint64_t sent_ns,
+                      struct bytes error);
 /* sim_oracle_history - what the clients saw can be ordered, and was enough. @report: why not;
  * NULL: nowhere. */
 void sim_oracle_history(struct sim_cluster *cluster, FILE *report);

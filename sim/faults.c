@@ -118,10 +118,10 @@ link_calm(struct sim_cluster *cluster)
     const struct sim_rates *always = &cluster->plan.always;
     cluster->links.loss_per_mille = always->loss;
     cluster->links.delay_per_mille = always->late;
-    cluster->links.repeat_per_mille = 5 + always->repeat;
+    cluster->links.repeat_per_mille = cluster->plan.calm ? 0 : 5 + always->repeat;
     cluster->links.delay_ns_max = 100 * MS;
     struct sim_net_options *net = sim_net_options(cluster->world.net);
-    net->tail_per_mille = 5;
+    net->tail_per_mille = cluster->plan.calm ? 0 : 5;
     net->tail_ns_max = 20 * MS;
 }
 

@@ -62,6 +62,7 @@ sim_faults_disk_calm(struct sim_node *node)
     const struct sim_rates *always = &node->cluster->plan.always;
     *sim_disk_faults(node->host->disk) =
         (struct sim_disk_faults){.slow_factor = 1,
+                                 .is_steady = node->cluster->plan.calm,
                                  .read_error_per_mille = always->read_error,
                                  .write_error_per_mille = always->write_error,
                                  .sync_error_per_mille = always->sync_error};

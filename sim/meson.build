@@ -36,6 +36,7 @@ dialogue_sources += [files('inspection.c'), custom_target('inspection_text', inp
 sim_lib = static_library('skein_sim', draw_page, commands_sources, dialogue_sources,
   'faults_midway.c', 'lmdb.c', 'node_discovery.c', 'replicas.c',
   'operator/backup.c', 'operator/layout.c', 'operator/ledger.c', 'operator/operator.c', 'operator/recover.c', 'operator/upkeep.c',
+  'oracle/oracle_calm.c', 'oracle/oracle_idle.c', 'oracle/oracle_words.c',
   'oracle/oracle_ledger.c', 'oracle/oracle_one_cluster.c', 'oracle/oracle_ownership.c', 'oracle/oracle_ready.c',
   'draw.c', 'faults.c', 'faults_disk.c', 'faults_staged.c', 'groups.c', 'keys.c', 'link.c', 'link_keys.c', 'members.c', 'node.c', 'oracle/oracle.c', 'oracle/oracle_append_only.c', 'oracle/oracle_commit.c',
   'oracle/oracle_completeness.c', 'oracle/oracle_durability.c', 'oracle/oracle_election.c', 'oracle/oracle_forgery.c',
@@ -69,13 +70,16 @@ if build_tests
     dependencies: [sim, cmocka]), suite: ['unit', 'long', 'unsanitized'], protocol: 'exitcode', timeout: 600)
   test('sim/serial', executable('sim_serial_test', 'transactions/serial_test.c',
     dependencies: [sim, cmocka]), suite: 'unit', protocol: 'exitcode')
-  dialogue_test = executable('sim_dialogue_test', 'dialogue/dialogue_test.c', 'dialogue/offline.c', 'dialogue/stage.c',
-    c_args: '-DDIALOGUE_DIR="@0@"'.format(meson.current_source_dir() / 'dialogue'), dependencies: sim)
+  dialogue_test = executable('sim_dialogue_test', 'dialogue/dialogue_test.c', 'dialogue/equipment.c',
+    'dialogue/offline.c', 'dialogue/stage.c', dependencies: [sim, gnutls],
+    c_args: ['-DDIALOGUE_DIR="@0@"'.format(meson.current_source_dir() / 'dialogue')] + (have_tls ? ['-DHAVE_TLS'] : []))
   # A simulated crash cannot free what GnuTLS has allocated, which a sanitizer would report.
   foreach name : have_cluster ? ['access', 'data_node', 'discovery', 'disk_errors', 'keys', 'large', 'load', 'manage', 'members',
-      'messages', 'mishaps', 'offline', 'options', 'partitions', 'refusals', 'server', 'storage', 'transactions', 'waiting'] : []
+      'messages', 'mishaps', 'offline', 'options', 'partitions', 'refusals', 'server', 'storage', 'transactions', 'waiting',
+      'imports', 'limits', 'older', 'strangers', 'tls'] : []
     # Seed 3 of partitions forwards a write to a replica that has been reopened.
-    seed_count = {'partitions': '3', 'large': '1', 'options': '1', 'refusals': '1'}.get(name, '2')
+    seed_count = {'partitions': '3', 'large': '1', 'options': '1', 'refusals': '1', 'imports': '1', 'limits': '1',
+      'older': '1', 'strangers': '1'}.get(name, '2')
     test('sim/dialogue_' + name, dialogue_test, args: [name, '1', seed_count],
       suite: ['unit', 'unsanitized'], timeout: 120)
     test('sim/dialogue_soak_' + name, dialogue_test, args: [name, '3', '100'], suite: 'soak', timeout: 1800)

@@ -341,6 +341,7 @@ process_ended(struct sim_node *node, int code)
 {
     struct sim_cluster *cluster = node->cluster;
     node->exits++;
+    sim_oracle_on_end(node, code);
     sim_trace_text(&cluster->world.trace, node->host->number, "node.exit", "%s %s",
                    skein_error_name(code), code ? node->why : "in order");
     cluster->keys.tickets_refused += code == -SKEIN_EREFUSED;
@@ -419,6 +420,9 @@ sim_node_init(struct sim_cluster *cluster, uint32_t number)
     node->host->main_fn = node_main;
     node->host->main_arg = node;
     node->host->on_exit = on_host_exit;
+    node->host->sink.write = sim_oracle_on_log;
+    if (!cluster->world.log)
+        node->host->sink.level = OBS_WARN;
     node->restart_event = (struct sim_event){.fire = on_restart, .owner = node};
     node->exit_event = (struct sim_event){.fire = on_exit_event, .owner = node};
     if (cluster->plan.lmdb_per_mille && sim_chance(&cluster->world, cluster->plan.lmdb_per_mille))

@@ -516,7 +516,7 @@ sim_run(const struct sim_run_options *options, struct sim_run_result *out_result
     open_cluster(&cluster, options);
     sim_faults_start(&cluster);
     run_until(&cluster, SIM_TIME_START + cluster.plan.safety_ns);
-    if (cluster.verdict == SIM_PASSED && cluster.admin)
+    if (cluster.verdict == SIM_PASSED && (cluster.admin || cluster.plan.calm))
         run_calm(&cluster);
     else if (cluster.verdict == SIM_PASSED)
         run_liveness(&cluster);
@@ -528,6 +528,7 @@ sim_run(const struct sim_run_options *options, struct sim_run_result *out_result
     if (cluster.verdict == SIM_PASSED && cluster.plan.api)
         sim_inspect(&cluster, options->log ? stderr : NULL);
     if (cluster.plan.leaks) {
+        sim_oracle_idle(&cluster);
         run_shutdown(&cluster);
         sim_inspect_disks(&cluster);
     }

@@ -96,6 +96,8 @@ static const struct row rows[] = {
      "those clients also call the management API; commands goes with it"},
     {"leaks", KIND_SWITCH, IN_PLAN(leaks), 0, 1, 1,
      "all nodes stop in the end, and one that stops must free its memory and files"},
+    {"calm", KIND_SWITCH, IN_PLAN(calm), 0, 1, 1,
+     "no faults, and therefore no errors, elections or delays"},
     {"balance", KIND_NUMBER, IN_PLAN(balance_load), 0, 1000000, 1,
      "requests a second for which a group's leader moves; 0: never"},
     {"tick-ms", KIND_NUMBER, IN_PLAN(tick_ns), 5, 1000, SIM_MS, "a heartbeat"},
@@ -242,6 +244,21 @@ store(struct sim_plan *plan, const struct row *row, uint64_t value)
         memcpy(field, &on, sizeof(on));
 }
 
+static void
+make_calm(struct sim_plan *plan)
+{
+    memset(plan->weights, 0, sizeof plan->weights);
+    plan->always = (struct sim_rates){0};
+    plan->aimed_per_mille = plan->aimed_write_per_mille = 0;
+    plan->midway_per_mille = plan->stale_tail_per_mille = 0;
+    plan->members = plan->keys = plan->upgrade = plan->commands = plan->api = false;
+    memset(plan->task_per_mille, 0, sizeof plan->task_per_mille);
+    plan->balance_load = 0;
+    plan->latency_shape = SIM_NET_UNIFORM;
+    plan->latency_ns_min = 20000;
+    plan->latency_ns_max = 150000;
+}
+
 void
 sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
 {
@@ -254,6 +271,8 @@ sim_settings_apply(const struct sim_settings *settings, struct sim_plan *plan)
         else
             store(plan, &rows[item->row], item->value);
     }
+    if (plan->calm)
+        make_calm(plan);
     /* Partitions and gossip share the real link's port, and only connections have versions. */
     bool needs_tcp = plan->partitions || plan->discovery;
     plan->discovery &= sim_discovery_is_built();

@@ -214,6 +214,9 @@ take_reply(struct sim_client *client, uint32_t slot, const struct kv_reply *repl
     char number[32];
     bool has_observed;
     struct skein_linear_value observed;
+    if (op->recorded)
+        sim_oracle_reply(client->cluster, op->argv[0], op->begun_ns,
+                         reply->type == KV_REPLY_ERROR ? reply->text : (struct bytes){0});
     if (reply->type == KV_REPLY_ERROR) {
         bool unknown = begins_with(reply->text, "UNKNOWN");
         sim_trace_text(&client->cluster->world.trace, client->number, "client.error", "%.*s",

@@ -78,6 +78,8 @@ unsigned workload_error_kind(struct bytes text);
 struct workload_call {
     struct sim_client *client;
     uint32_t unanswered;
+    struct kv_arg command;      /* the name of the latest */
+    uint64_t sent_ns;           /* of the latest */
     bool broken;                /* nothing more can be sent, and deinit disconnects */
     struct kv_reply reply;      /* the latest */
     const char *expected_error; /* an error that begins like this is an answer; or NULL */

@@ -29,6 +29,8 @@ to_argv(struct workload_call *call, const char *const *words, struct kv_arg argv
         skein_assert(argc < ARGC_MAX);
         argv[argc] = (struct kv_arg){(const uint8_t *)words[argc], strlen(words[argc])};
     }
+    call->command = argv[0];
+    call->sent_ns = call->client->cluster->world.now_ns;
     sim_trace_line(&call->client->cluster->world.trace, call->client->number, "client.send",
                    words[0]);
     return argc;
@@ -110,9 +112,13 @@ judge(struct workload_call *call)
     struct sim_client *client = call->client;
     for (size_t i = 0; i < call->reply.element_count; i++)
         check_error(call, &call->reply.elements[i]);
-    if (call->reply.type != KV_REPLY_ERROR || is_error(&call->reply, call->expected_error))
-        return WORKLOAD_DONE;
+    bool is_done =
+        call->reply.type != KV_REPLY_ERROR || is_error(&call->reply, call->expected_error);
     struct bytes text = call->reply.text;
+    sim_oracle_reply(client->cluster, call->command, call->sent_ns,
+                     is_done ? (struct bytes){0} : text);
+    if (is_done)
+        return WORKLOAD_DONE;
     sim_trace_text(&client->cluster->world.trace, client->number, "client.error", "%.*s",
                    (int)text.count, (const char *)text.data);
     call->broken = true;

@@ -18,6 +18,7 @@
  *   manage.c    statements for the management API
  *   trouble.c   statements that disturb a machine, and one that tells what it has used
  *   offline.c   the tools that work on the files of a stopped node
+ *   equipment.c what a node finds on its machine
  *   stage.c     machines that run `skein serve`, and the statements that start and stop them
  */
 
@@ -47,6 +48,7 @@ struct dialogue_verb {
 
 struct dialogue_connection {
     struct skein_stream *stream; /* NULL: closed */
+    struct skein_tls *tls;       /* NULL: plaintext */
     struct wire_writer in;       /* received, and not yet part of a reply */
 };
 
@@ -111,6 +113,9 @@ extern const struct dialogue_verb dialogue_talk_verbs[], dialogue_manage_verbs[]
 /* dialogue_connect - to a port of machine @node. False, with the reply set, if that fails. */
 bool dialogue_connect(struct dialogue *dialogue, struct dialogue_connection *connection,
                       uint32_t node, uint16_t port);
+/* dialogue_open_tls - trust the file $trust, and show the file $certificate if that is set. NULL if
+ * $trust is not set. */
+struct skein_tls *dialogue_open_tls(struct dialogue *dialogue);
 /* dialogue_receive - more bytes. **Returns** as skein_stream_read. */
 ssize_t dialogue_receive(struct dialogue_connection *connection, uint64_t deadline_ns);
 void dialogue_disconnect(struct dialogue_connection *connection);

@@ -105,13 +105,13 @@ finish_call(struct dialogue *dialogue, struct admin_request *request, int status
 
 static void
 call_with(struct dialogue *dialogue, const struct dialogue_words *words,
-          const struct admin_target *target, struct skein_tls *quic_tls)
+          const struct admin_target *target, bool is_quic, struct skein_tls *tls)
 {
-    const struct admin_client_options options = {.quic = quic_tls != NULL,
+    const struct admin_client_options options = {.quic = is_quic,
                                                  .token = credential(dialogue, "token"),
                                                  .user = credential(dialogue, "user"),
                                                  .password = credential(dialogue, "password"),
-                                                 .tls = quic_tls};
+                                                 .tls = tls};
     uint64_t deadline_ns = skein_deadline_in(dialogue->within_ns);
     struct admin_request request;
     struct admin_response *response = NULL;
@@ -135,7 +135,9 @@ static void
 call_by_http(struct dialogue *dialogue, const struct dialogue_words *words)
 {
     const struct admin_target target = target_of(dialogue, words, DIALOGUE_HTTP_PORT);
-    call_with(dialogue, words, &target, NULL);
+    struct skein_tls *tls = dialogue_open_tls(dialogue);
+    call_with(dialogue, words, &target, false, tls);
+    skein_tls_close(tls);
 }
 
 static void
@@ -153,7 +155,7 @@ call_by_quic(struct dialogue *dialogue, const struct dialogue_words *words)
         dialogue_fail(dialogue, "$client_key must be a key's file, and $node_key a public key");
         return;
     }
-    call_with(dialogue, words, &target, tls);
+    call_with(dialogue, words, &target, true, tls);
     skein_tls_close(tls);
 }
 

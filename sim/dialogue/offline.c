@@ -7,12 +7,18 @@
 
 #include "disk/wal/wal_inspect.h"
 #include "kv/backup/checkpoint_scan.h"
+#include "kv/backup/commands.h"
 #include "kv/machine/machine.h"
 #include "replica/recovery/machine_name.h"
 #include "replica/recovery/quorum_rescue.h"
 #include "replica/snapshot/backup.h"
 #include "sim/dialogue/dialogue.h"
 #include "skein/fiber.h"
+#include "skein/file.h"
+#include "skein/memory.h"
+
+#define SHOWN_BYTES 40
+#define FILE_BYTES_MAX (1 << 20)
 
 static int
 rescue(const char *dir, bool confirmed, char text[512])
@@ -98,6 +104,62 @@ inspect(const char *dir, char text[512])
     return 0;
 }
 
+struct listing {
+    struct kv_import_visitor visitor;
+    struct kv_command_sink sink;
+    char text[512];
+};
+
+static bool
+list_command(struct kv_command_sink *sink, const struct kv_arg *argv, uint32_t argc)
+{
+    char *text = BASE_CONTAINER_OF(sink, struct listing, sink)->text;
+    for (uint32_t i = 0; i < argc; i++)
+        snprintf(text + strlen(text), 512 - strlen(text), "%.*s%c",
+                 argv[i].count < SHOWN_BYTES ? (int)argv[i].count : SHOWN_BYTES,
+                 (const char *)argv[i].data, i + 1 < argc ? ' ' : ';');
+    return true;
+}
+
+static bool
+list_key(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_arg key, size_t offset)
+{
+    kv_commands_of_large(keys, key, &BASE_CONTAINER_OF(visitor, struct listing, visitor)->sink);
+    return true;
+}
+
+static bool
+list_library(struct kv_import_visitor *visitor, struct kv_arg code)
+{
+    return list_command(&BASE_CONTAINER_OF(visitor, struct listing, visitor)->sink, &code, 1);
+}
+
+/* The commands that would load a backup or an RDB file. The latter must also do for a restore. */
+static int
+list_commands(const char *path, char text[512])
+{
+    struct listing listing = {{list_key, list_library}, {list_command}, ""};
+    uint64_t now_ms = skein_wall_ns() / SIM_MS;
+    struct kv_import import = {0};
+    void *data = NULL;
+    size_t count;
+    int rc = strstr(path, ".rdb")
+                 ? skein_file_load(path, FILE_BYTES_MAX, &data, &count)
+                 : kv_checkpoint_scan(&import, path, now_ms, &listing.visitor, text);
+    if (data) {
+        rc = kv_import_open(&import, data, count, 2, now_ms, text);
+        kv_import_close(&import);
+    }
+    if (data && rc == 0) {
+        rc = kv_import_scan(&import, data, count, 1, now_ms, &listing.visitor, text);
+        kv_import_close(&import);
+    }
+    skein_free(data);
+    if (rc == 0)
+        memcpy(text, listing.text, sizeof listing.text);
+    return rc;
+}
+
 int
 dialogue_offline(int argc, char **argv, char out_text[512])
 {
@@ -107,6 +169,8 @@ dialogue_offline(int argc, char **argv, char out_text[512])
         return verify(argv[1], out_text);
     if (argc == 2 && strcmp(argv[0], "inspect") == 0)
         return inspect(argv[1], out_text);
+    if (argc == 2 && strcmp(argv[0], "commands") == 0)
+        return list_commands(argv[1], out_text);
     if (argc == 3 && strcmp(argv[0], "restore") == 0)
         return restore(argv[1], argv[2], out_text);
     snprintf(out_text, 512, "there is no such tool");

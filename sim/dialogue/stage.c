@@ -6,15 +6,17 @@
  * - No node logs a warning or an error that the dialogue has not allowed.
  * - No node ends unless the dialogue stops it or waits for its end.
  * - A node that stops has freed its memory, closed its files, and left no temporary file.
+ * - Every warning, and every end by an error, gives its reason.
+ * - When the dialogue has closed its connections, each node becomes idle (oracle_idle.c).
  */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "cluster/admin/resources.h"
 #include "kv/daemon/daemon.h"
-#include "sim/dialogue/dialogue.h"
+#include "sim/dialogue/equipment.h"
+#include "sim/oracle/oracle.h"
 #include "sim/world/disk.h"
 #include "sim/world/net.h"
 #include "skein/file.h"
@@ -23,7 +25,6 @@
 #define MACHINE_COUNT DIALOGUE_MACHINE_COUNT
 #define ALLOWED_COUNT_MAX 32
 #define PATH_BYTES 256
-#define FREE_BYTES ((uint64_t)100 << 30)
 #define STOP_NS (15 * SIM_SECOND)
 #define POLL_NS (5 * SIM_MS)
 #define SPARE "-00000000000000000000.skc"
@@ -37,6 +38,7 @@ struct machine {
     bool has_faltered;         /* so it may not have been able to tidy up */
     bool runs_tool;            /* of offline.c, and not a node */
     struct kv_daemon *service; /* while it can be interrupted */
+    bool is_serving;           /* its store is open */
     bool has_ended;            /* and the dialogue has not asked why */
     int result;
     char why[512];
@@ -67,34 +69,23 @@ free_texts(char **texts)
 
 /* ---- a node's process ---- */
 
-static const struct admin_resources resources = {NULL, 1 << 20, 1 << 30, FREE_BYTES,
-                                                 2 * FREE_BYTES};
-
-static int
-measure_disk(const char *data_dir, struct kv_disk_space *out_space)
-{
-    out_space->free_bytes = FREE_BYTES;
-    return 0;
-}
-
-static void
-find_resources(struct kv_node_options *options)
-{
-    options->resources.measure_disk = measure_disk;
-}
-
 static int
 run_node(struct machine *machine, struct kv_daemon *service)
 {
     struct node *node = &service->node;
+    struct skein_telemetry *telemetry = dialogue_open_telemetry();
     node_init(node);
     machine->service = service;
     int rc = node_find_place(node, NULL, machine->why);
-    if (rc == 0 && !node->is_interrupted && (rc = node_start(node, machine->why)) == 0)
+    if (rc == 0 && !node->is_interrupted && (rc = node_start(node, machine->why)) == 0) {
+        machine->is_serving = service->store != NULL;
         rc = node_wait(node, machine->why);
+    }
+    machine->is_serving = false;
     machine->service = NULL;
     int stopped = node_stop(node, NULL, NULL);
     skein_assert(stopped == 0);
+    skein_telemetry_close(telemetry, SKEIN_NEVER);
     return rc;
 }
 
@@ -107,7 +98,7 @@ machine_main(void *arg)
     struct kv_daemon *service = mem_alloc(sizeof *service);
     struct skein_option *rows = mem_alloc(KV_ROW_COUNT_MAX * sizeof *rows);
     const struct skein_config_schema schema = kv_settings_schema(rows);
-    kv_daemon_init(service, find_resources);
+    kv_daemon_init(service, dialogue_find_resources);
     struct skein_config *config = service->settings.node.config = skein_config_open(&schema);
     int rc = skein_config_load(config, machine->argc, machine->argv, &service->settings, NULL);
     if (rc < 0)
@@ -141,7 +132,7 @@ on_log(void *owner, const char *line, uint64_t bytes)
     snprintf(text, sizeof text, "%.*s", (int)bytes - 1, line);
     if (stage->shows_log)
         printf("node %u: %s\n", host->number, text);
-    if (!is_allowed(stage, text))
+    if (!is_allowed(stage, text) || oracle_is_garbled(text))
         dialogue_fail(stage->dialogue, "node %u logs %s", host->number, text);
 }
 
@@ -153,6 +144,9 @@ on_machine_exit(struct sim_host *host, int result)
     struct wire_writer files = {0};
     machine->has_ended = true;
     machine->result = result;
+    if (result < 0 && oracle_is_garbled(machine->why))
+        dialogue_fail(stage->dialogue, "node %u ends with %s, and gives no reason: %s",
+                      host->number, skein_error_name(result), machine->why);
     if (host->leaked_bytes > 0 || host->leaked_file_count > 0)
         dialogue_fail(stage->dialogue, "node %u has ended, but kept %zu bytes and %zu files",
                       host->number, host->leaked_bytes, host->leaked_file_count);
@@ -219,6 +213,7 @@ static void
 kill_process(struct machine *machine)
 {
     machine->service = NULL;
+    machine->is_serving = false;
     if (is_up(machine))
         sim_host_crash(machine->host, false);
 }
@@ -441,6 +436,18 @@ make_key(struct dialogue *dialogue, const struct dialogue_words *words)
     dialogue_print(dialogue, "%s", skein_public_key_format(&key.public_key, text));
 }
 
+/* The words are NODE PATH NAME. The dialogue's own machine keeps a copy at the same path. */
+static void
+make_certificate(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    struct wire_writer pem = {0};
+    dialogue->is_error = !dialogue_make_certificate(words->at[3], &pem) ||
+                         skein_file_store(words->at[2], pem.data, pem.count, 0600) < 0;
+    if (!dialogue->is_error)
+        store(dialogue, words, pem.data, pem.count, 0);
+    wire_writer_deinit(&pem);
+}
+
 static void
 show_files(struct dialogue *dialogue, const struct dialogue_words *words)
 {
@@ -461,12 +468,48 @@ show_log(struct dialogue *dialogue, const struct dialogue_words *words)
     log->count = 0;
 }
 
-static const struct dialogue_verb verbs[] = {
-    {"flags", 1, set_flags}, {"allow", 1, allow},      {"start", 2, start},
-    {"stop", 2, stop},       {"ended", 2, ended},      {"crash", 2, crash},
-    {"wipe", 2, wipe},       {"write", 4, write_file}, {"remove", 3, remove_file},
-    {"key", 3, make_key},    {"files", 3, show_files}, {"log", 2, show_log},
-    {"falter", 3, falter},   {"tool", 3, run_tool},    {0}};
+static void
+await_idle(struct dialogue *dialogue, const struct machine *machine)
+{
+    uint64_t deadline_ns = skein_deadline_in(ORACLE_IDLE_NS);
+    char why[ORACLE_WHY_BYTES];
+    while (is_up(machine) && machine->is_serving && !oracle_is_idle(machine->service->store, why)) {
+        if (skein_now_ns() >= deadline_ns) {
+            dialogue_fail(dialogue, "node %u has no clients, but %s", machine->host->number, why);
+            return;
+        }
+        (void)!skein_sleep(skein_deadline_in(ORACLE_IDLE_LOOK_NS));
+    }
+}
+
+static void
+await_all_idle(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    const struct stage *stage = dialogue->owner;
+    for (size_t i = 0; i < BASE_COUNT_OF(dialogue->connections); i++)
+        dialogue_disconnect(&dialogue->connections[i]);
+    for (size_t i = 0; i < MACHINE_COUNT; i++)
+        await_idle(dialogue, &stage->machines[i]);
+}
+
+static const struct dialogue_verb verbs[] = {{"flags", 1, set_flags},
+                                             {"allow", 1, allow},
+                                             {"start", 2, start},
+                                             {"stop", 2, stop},
+                                             {"ended", 2, ended},
+                                             {"crash", 2, crash},
+                                             {"wipe", 2, wipe},
+                                             {"write", 4, write_file},
+                                             {"remove", 3, remove_file},
+                                             {"key", 3, make_key},
+                                             {"files", 3, show_files},
+                                             {"log", 2, show_log},
+                                             {"falter", 3, falter},
+                                             {"tool", 3, run_tool},
+                                             {"idle", 1, await_all_idle},
+                                             {"equip", 3, dialogue_equip},
+                                             {"certificate", 4, make_certificate},
+                                             {0}};
 
 /* ---- the run ---- */
 
@@ -478,6 +521,7 @@ driver_main(void *arg)
     static const struct dialogue_words anything = {{"allow", "*"}, {5, 1}, 2};
     if (!dialogue_run(dialogue))
         return 0;
+    await_all_idle(dialogue, NULL);
     allow(dialogue, &anything); /* the last nodes miss their peers */
     for (struct machine *machine = stage->machines; machine < stage->machines + MACHINE_COUNT;
          machine++) {
@@ -520,7 +564,7 @@ dialogue_perform(struct dialogue *dialogue, uint64_t seed, bool shows_log)
     sim_world_open(world, seed, NULL);
     world->owner = dialogue->owner = stage;
     world->shuffle = seed % 2 == 0;
-    admin_use_resources(&resources);
+    dialogue_equipment_open();
     stage->dialogue = dialogue;
     stage->shows_log = shows_log;
     stage->event = (struct sim_event){.fire = on_act, .owner = stage};
@@ -543,7 +587,7 @@ dialogue_perform(struct dialogue *dialogue, uint64_t seed, bool shows_log)
     if (!sim_world_run(world, UINT64_MAX) || stage->driver->state == SIM_HOST_UP)
         dialogue_fail(dialogue, "the run does not end");
     sim_world_close(world);
-    admin_use_resources(NULL);
+    dialogue_equipment_close();
     for (size_t i = 0; i < MACHINE_COUNT; i++) {
         free_texts(stage->machines[i].argv);
         wire_writer_deinit(&stage->machines[i].log);

@@ -11,6 +11,7 @@
 #include "sim/world/net.h"
 #include "skein/fiber.h"
 #include "skein/socket.h"
+#include "skein/tls.h"
 
 #define PIECE_BYTES 4096
 
@@ -34,8 +35,23 @@ dialogue_disconnect(struct dialogue_connection *connection)
 {
     if (connection->stream)
         skein_stream_close(connection->stream);
+    skein_tls_close(connection->tls);
     wire_writer_deinit(&connection->in);
     *connection = (struct dialogue_connection){0};
+}
+
+struct skein_tls *
+dialogue_open_tls(struct dialogue *dialogue)
+{
+    struct skein_tls_options options = {.ca_file = dialogue_get(dialogue, "trust")};
+    const char *own = dialogue_get(dialogue, "certificate");
+    struct skein_tls_error error;
+    struct skein_tls *tls = NULL;
+    if (own && *own)
+        options.certificate = (struct skein_tls_certificate){.chain_file = own, .key_file = own};
+    if (options.ca_file && *options.ca_file && skein_tls_open(&tls, &options, &error) < 0)
+        dialogue_fail(dialogue, "%s", error.text);
+    return tls;
 }
 
 ssize_t
@@ -168,9 +184,16 @@ open_connection(struct dialogue *dialogue, const struct dialogue_words *words)
 {
     uint64_t port =
         words->count > 2 ? dialogue_number(dialogue, words, 2, UINT16_MAX) : DIALOGUE_CLIENT_PORT;
-    (void)dialogue_connect(dialogue, connection_of(dialogue, words),
-                           (uint32_t)dialogue_number(dialogue, words, 1, SIM_MACHINE_MAX),
-                           (uint16_t)port);
+    struct dialogue_connection *connection = connection_of(dialogue, words);
+    uint32_t node = (uint32_t)dialogue_number(dialogue, words, 1, SIM_MACHINE_MAX);
+    if (!dialogue_connect(dialogue, connection, node, (uint16_t)port) ||
+        !(connection->tls = dialogue_open_tls(dialogue)))
+        return;
+    dialogue->is_error = skein_tls_connect(connection->tls, &connection->stream,
+                                           &(struct skein_tls_peer){.name = "localhost"}, NULL,
+                                           skein_deadline_in(dialogue->within_ns)) < 0;
+    if (dialogue->is_error)
+        dialogue_print(dialogue, "(no handshake)");
 }
 
 static void

@@ -13,6 +13,14 @@ below(uint32_t limit)
     return (uint32_t)(skein_random() % limit);
 }
 
+bool
+sim_operator_may_change_map(const struct sim_cluster *cluster)
+{
+    const struct sim_plan *plan = &cluster->plan;
+    return cluster->faults_on &&
+           !(plan->calm && cluster->world.now_ns > SIM_TIME_START + plan->safety_ns / 2);
+}
+
 static void
 count(struct sim_operator *admin, enum sim_task task, const char *reply)
 {
@@ -36,7 +44,7 @@ attach(struct sim_operator *admin, const struct partition_map *map)
     for (uint32_t i = sim_plan_member_count(&cluster->plan); i < cluster->plan.node_count; i++) {
         struct sim_node *node = &cluster->nodes[i];
         if (partition_map_node(map, i + 1) || admin->detaching == i + 1 ||
-            (node->spare && (!cluster->faults_on || below(2))))
+            (node->spare && (!sim_operator_may_change_map(cluster) || below(2))))
             continue;
         if (node->spare)
             operator_act(admin, start_node, node);
@@ -114,7 +122,8 @@ take_turn(struct sim_operator *admin)
     if (!map && !plan->partitions_by_flag)
         operator_ask(admin, reply, "SKEIN REBALANCE PARTITIONS %u REPLICAS %u READ-REPLICAS %u",
                      plan->partition_count, plan->replica_count, plan->read_replica_count);
-    if (!map || attach(admin, map) || !admin->cluster->faults_on || admin->holds_layout)
+    if (!map || attach(admin, map) || !sim_operator_may_change_map(admin->cluster) ||
+        admin->holds_layout)
         return;
     if (dice < 4 && partition_map_owning_count(map) < PARTITIONS_MAX)
         split(admin, map);

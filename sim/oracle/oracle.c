@@ -312,6 +312,7 @@ look_at_group(struct sim_cluster *cluster, struct sim_node *node, const struct s
     oracle_state(&view);
     oracle_forgery(&view);
     oracle_members(&view);
+    oracle_calm(&view);
     note_reign(&view);
     trace_state(&view);
 }
@@ -374,6 +375,7 @@ on_sample(struct sim_event *event)
     struct sim_cluster *cluster = event->owner;
     cluster->oracle->sample_count++;
     look_at_load(cluster);
+    oracle_calm_note_map(cluster);
     for (uint32_t i = 0; i < cluster->plan.node_count && cluster->verdict == SIM_PASSED; i++)
         look_at(cluster, &cluster->nodes[i]);
     sim_event_at(&cluster->world, event, cluster->world.now_ns + SAMPLE_NS);

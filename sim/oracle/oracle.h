@@ -30,6 +30,9 @@
  *   oracle_ledger.c        no acknowledged write disappears, and a backup has all those before it
  *   oracle_ownership.c     no partition keeps another's keys
  *   oracle_ready.c         a node that reports itself ready has its data
+ *   oracle_words.c         every warning and every end by an error gives its reason
+ *   oracle_idle.c          when the clients have gone, a node's running totals return to zero
+ *   oracle_calm.c          without faults there is no error, election or delay
  *
  * A group is a Raft group of the root or a partition. oracle.c looks at each group of each node
  * every few simulated milliseconds and asks them in this order. What is known is known of a group:
@@ -117,6 +120,7 @@ struct sim_oracle {
     uint64_t turns[REPLICA_NODES_MAX];  /* of the host, at the last look */
     uint64_t slept[REPLICA_NODES_MAX];  /* its groups that slept then */
     uint64_t sample_count;
+    uint64_t disturbed_until_ns; /* by a change of the partition map (oracle_calm.c) */
 };
 
 /* One group of a node at this instant. */
@@ -148,6 +152,8 @@ void oracle_state_machine(const struct oracle_view *view);
 void oracle_state(const struct oracle_view *view);
 void oracle_durability(const struct oracle_view *view);
 void oracle_forgery(const struct oracle_view *view);
+void oracle_calm_note_map(struct sim_cluster *cluster);
+void oracle_calm(const struct oracle_view *view);
 void oracle_members(const struct oracle_view *view);
 /* oracle_one_cluster - @serves: the replica leads, and takes requests. **Returns** whether it is of
  * the cluster that view->known is about, so that the other oracles apply. */
@@ -169,6 +175,17 @@ struct oracle_visit {
 };
 struct oracle_visit oracle_enter(const struct sim_node *node);
 void oracle_leave(struct oracle_visit visit);
+
+#define ORACLE_WHY_BYTES 128
+/* A node must be idle at one of the looks in this time. Their period fits no timer's. */
+#define ORACLE_IDLE_NS (30 * SIM_SECOND)
+#define ORACLE_IDLE_LOOK_NS (7 * SIM_MS + 1013)
+/* oracle_is_idle - whether all its running totals are zero. It allocates nothing. */
+bool oracle_is_idle(struct kv_node *node, char out_why[ORACLE_WHY_BYTES]);
+/* oracle_is_garbled - whether a log line or an error's text lacks its reason, or shows junk. */
+bool oracle_is_garbled(const char *text);
+/* oracle_is_calm - the run has no faults, its cluster has settled, and its clients work. */
+bool oracle_is_calm(const struct sim_cluster *cluster);
 
 /* Counters that only grow, for oracle_ledger.c. */
 #define ORACLE_LEDGER_KEYS 32u

@@ -1,0 +1,139 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What a real node finds on its machine: memory, disk space, a release, tracing, certificates. */
+#include "sim/dialogue/equipment.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cluster/admin/resources.h"
+#include "obs/log.h"
+#include "skein/file.h"
+#ifdef HAVE_TLS
+#include "net/tls/context.h"
+#endif
+
+#define FREE_BYTES (INT64_C(100) << 30)
+#define OLDER_LOG_EDITION 2
+
+enum item { FREE, MEMORY, FILES, EDITION, BUSY, DELETED, TRACES, ITEM_COUNT };
+
+/* Of all machines, because the store's hooks take no argument. */
+static int64_t items[ITEM_COUNT];
+static struct admin_resources reported;
+
+void
+dialogue_equipment_open(void)
+{
+    memset(items, 0, sizeof items);
+    items[FREE] = FREE_BYTES;
+    reported = (struct admin_resources){NULL, 1 << 20, 1 << 30, FREE_BYTES, 2 * FREE_BYTES};
+    admin_use_resources(&reported);
+}
+
+void
+dialogue_equipment_close(void)
+{
+    admin_use_resources(NULL);
+}
+
+void
+dialogue_equip(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    static const char *const names[ITEM_COUNT] = {"free", "memory",  "files", "edition",
+                                                  "busy", "deleted", "traces"};
+    size_t item = 0;
+    while (item < ITEM_COUNT && strcmp(names[item], words->at[1]) != 0)
+        item++;
+    if (item == ITEM_COUNT) {
+        dialogue_fail(dialogue, "a machine has no such thing");
+        return;
+    }
+    items[item] = strtoll(words->at[2], NULL, 10);
+    reported.disk_free_bytes = items[FREE];
+}
+
+static int
+measure_disk(const char *data_dir, struct kv_disk_space *out_space)
+{
+    out_space->free_bytes = (uint64_t)items[FREE];
+    out_space->folders = items[DELETED] ? 0 : out_space->folders;
+    return 0;
+}
+
+/* It is busy for a constant share of the time, mostly in user mode. */
+static void
+measure_process(struct kv_process *out_process)
+{
+    uint64_t used_us = skein_now_ns() / 1000 * (uint64_t)items[BUSY] / 100;
+    *out_process = (struct kv_process){
+        4242, 3 << 20, UINT64_C(1) << 30, used_us - used_us / 4, used_us / 4, "Simulated"};
+}
+
+void
+dialogue_find_resources(struct kv_node_options *options)
+{
+    options->resources.measure_disk = measure_disk;
+    options->resources.measure_process = items[BUSY] ? measure_process : NULL;
+    options->resources.process_bytes_max = (uint64_t)items[MEMORY];
+    options->resources.descriptor_count = (uint32_t)items[FILES];
+    if (items[EDITION])
+        options->replica.edition_max =
+            (struct replica_edition){OLDER_LOG_EDITION, (uint16_t)items[EDITION]};
+}
+
+static void
+log_span(const struct skein_span_data *span)
+{
+    char text[512] = "";
+    for (uint32_t i = 0; i < span->attribute_count; i++) {
+        const struct skein_attribute *one = &span->attributes[i];
+        size_t at = strlen(text);
+        if (one->text)
+            snprintf(text + at, sizeof text - at, " %s=%s", one->key, one->text);
+        else
+            snprintf(text + at, sizeof text - at, " %s=%" PRId64, one->key, one->number);
+    }
+    obs_log(OBS_INFO, "span", span->name,
+            "kind=%d trace=%" PRIx64 " id=%" PRIx64 " parent=%" PRIx64 " us=%" PRIu64
+            " failed=%d%s",
+            (int)span->kind, wire_load(span->context.trace_id, 8),
+            wire_load(span->context.span_id, 8), wire_load(span->parent_id, 8),
+            (span->end_wall_ns - span->start_wall_ns) / 1000, span->error != NULL, text);
+}
+
+static int
+log_spans(void *arg, const struct skein_span_data *const *spans, size_t count, uint64_t deadline_ns)
+{
+    for (size_t i = 0; i < count; i++)
+        log_span(spans[i]);
+    return 0;
+}
+
+struct skein_telemetry *
+dialogue_open_telemetry(void)
+{
+    struct skein_telemetry_options options = SKEIN_TELEMETRY_OPTIONS_INIT;
+    struct skein_telemetry *telemetry = NULL;
+    options.exporter.export_spans = log_spans;
+    options.span_delay_ns = 10 * SIM_MS;
+    int rc = items[TRACES] ? skein_telemetry_open(&telemetry, &options) : 0;
+    skein_assert(rc == 0);
+    return telemetry;
+}
+
+bool
+dialogue_make_certificate(const char *name, struct wire_writer *out)
+{
+#ifdef HAVE_TLS
+    gnutls_datum_t parts[2] = {{0}};
+    bool is_made = tls_self_sign(name, &parts[0], &parts[1]) == 0;
+    for (size_t i = 0; i < BASE_COUNT_OF(parts); i++) {
+        wire_put_raw(out, parts[i].data, parts[i].size);
+        gnutls_free(parts[i].data);
+    }
+    return is_made;
+#else
+    return false;
+#endif
+}

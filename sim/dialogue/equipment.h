@@ -1,0 +1,21 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SIM_DIALOGUE_EQUIPMENT_H
+#define SIM_DIALOGUE_EQUIPMENT_H
+
+#include "kv/node.h"
+#include "sim/dialogue/dialogue.h"
+#include "skein/telemetry.h"
+
+/* dialogue_equipment_open - plenty of everything, until dialogue_equipment_close. */
+void dialogue_equipment_open(void);
+void dialogue_equipment_close(void);
+/* dialogue_equip - the statement `equip ITEM VALUE`. */
+void dialogue_equip(struct dialogue *dialogue, const struct dialogue_words *words);
+/* dialogue_find_resources - for kv_daemon_init. */
+void dialogue_find_resources(struct kv_node_options *options);
+/* dialogue_open_telemetry - it writes this shard's spans to the log. NULL without `traces`. */
+struct skein_telemetry *dialogue_open_telemetry(void);
+/* dialogue_make_certificate - append a self-signed certificate for @name and its key, as PEM. */
+bool dialogue_make_certificate(const char *name, struct wire_writer *out);
+
+#endif

@@ -1,0 +1,76 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Under faults a timeout or an election hides a lost wake-up or a dropped message. With calm=on
+ * there are none, so nothing excuses an error, a warning, an election or a wait for the next tick.
+ * While the operator changes the partition map, only errors and long waits count.
+ */
+#include "sim/oracle/oracle.h"
+
+#include <string.h>
+
+#include "cluster/partition/map.h"
+
+#define FORMED_NS (SIM_TIME_START + 4 * SIM_SECOND)
+#define SETTLED_NS (2 * SIM_SECOND)
+/* Shorter than any tick. */
+#define REPLY_NS (15 * SIM_MS)
+/* Transactions across partitions may conflict, and then pause and begin again. */
+#define PARTITIONED_REPLY_NS (60 * SIM_MS)
+#define DISTURBED_REPLY_NS (400 * SIM_MS)
+
+void
+oracle_calm_note_map(struct sim_cluster *cluster)
+{
+    const struct partition_map *map = cluster->plan.calm ? sim_newest_map(cluster) : NULL;
+    if (cluster->plan.partitions &&
+        (!map || !partition_map_is_settled(map) || sim_operator_may_change_map(cluster)))
+        cluster->oracle->disturbed_until_ns = cluster->world.now_ns + SETTLED_NS;
+}
+
+static bool
+is_watched(const struct sim_cluster *cluster, uint64_t since_ns)
+{
+    return cluster->plan.calm && since_ns > FORMED_NS && !cluster->workload_stopping;
+}
+
+bool
+oracle_is_calm(const struct sim_cluster *cluster)
+{
+    return is_watched(cluster, cluster->world.now_ns) &&
+           cluster->world.now_ns > cluster->oracle->disturbed_until_ns;
+}
+
+void
+oracle_calm(const struct oracle_view *view)
+{
+    if (oracle_is_calm(view->cluster) && view->status.role != RAFT_LEADER &&
+        view->status.role != RAFT_FOLLOWER)
+        oracle_violation(view, "without any fault, node %u campaigns", view->number);
+}
+
+/* These block, or wait for an edition that is raised at its first use. */
+static bool
+may_wait(struct kv_arg command)
+{
+    return command.count > 2 &&
+           (memcmp(command.data, "BL", 2) == 0 || memcmp(command.data, "ACL", 3) == 0);
+}
+
+void
+sim_oracle_reply(struct sim_cluster *cluster, struct kv_arg command, uint64_t sent_ns,
+                 struct bytes error)
+{
+    uint64_t took_ns = cluster->world.now_ns - sent_ns;
+    uint64_t took_ns_max = !oracle_is_calm(cluster)   ? DISTURBED_REPLY_NS
+                           : cluster->plan.partitions ? PARTITIONED_REPLY_NS
+                                                      : REPLY_NS;
+    if (!is_watched(cluster, sent_ns))
+        return;
+    if (error.count > 0)
+        sim_violation(cluster, SIM_LIVENESS, "without any fault, %.*s gets the error %.*s",
+                      (int)command.count, (const char *)command.data, (int)error.count,
+                      (const char *)error.data);
+    else if (took_ns > took_ns_max && !may_wait(command))
+        sim_violation(cluster, SIM_LIVENESS, "without any fault, %.*s takes %" PRIu64 " ms",
+                      (int)command.count, (const char *)command.data, (uint64_t)(took_ns / SIM_MS));
+}

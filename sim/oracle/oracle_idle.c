@@ -1,0 +1,153 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A node keeps many running totals, which decide what it admits and when it waits. One that drifts
+ * does harm only after hours. But each must be back at zero once the clients have gone.
+ */
+#include "sim/oracle/oracle.h"
+
+#include "cluster/partition/internal.h"
+#include "disk/wal/wal_int.h"
+#include "kv/server/face.h"
+#include "raft/internal.h"
+
+/* The first total that is not zero. */
+struct finding {
+    const char *name;
+    uint64_t value;
+};
+
+static void
+note(struct finding *finding, const char *name, uint64_t value)
+{
+    if (!finding->name && value != 0)
+        *finding = (struct finding){name, value};
+}
+
+#define EXPECT_ZERO(total) note(finding, #total, total)
+
+static void
+look_at_server(struct finding *finding, const struct kv_face *face)
+{
+    EXPECT_ZERO(face->conn_count);
+    EXPECT_ZERO(face->caller_count);
+    EXPECT_ZERO(face->blocked_count);
+    EXPECT_ZERO(face->snapshot_count);
+    EXPECT_ZERO(face->query_bytes);
+    EXPECT_ZERO(face->reply_bytes);
+    EXPECT_ZERO(face->waiting_count);
+    EXPECT_ZERO(face->evicting);
+    EXPECT_ZERO(face->access.leaving_count);
+    EXPECT_ZERO(face->pause.held_count);
+    EXPECT_ZERO(face->follower.joining_count);
+    EXPECT_ZERO(face->txn.paused_count);
+    EXPECT_ZERO(face->pubsub.client_count);
+    EXPECT_ZERO(face->pubsub.outbox_bytes);
+    EXPECT_ZERO(face->tracking.tracker_count);
+    EXPECT_ZERO(face->tracking.key_count);
+    EXPECT_ZERO(face->tracking.distinct_count);
+    EXPECT_ZERO(face->tracking.bytes);
+}
+
+static void
+look_at_raft(struct finding *finding, const struct raft *raft)
+{
+    uint64_t entry_bytes = 0, witnessed_count = 0;
+    for (size_t i = raft->log.head; i < raft->log.head + raft->log.count; i++) {
+        entry_bytes += raft->log.entries[i].data.count;
+        witnessed_count += raft->log.entries[i].type == RAFT_ENTRY_WITNESSED;
+    }
+    EXPECT_ZERO(raft->log.bytes - entry_bytes);
+    EXPECT_ZERO(raft->log.witnessed - witnessed_count);
+    EXPECT_ZERO(raft->log.applying_bytes);
+    EXPECT_ZERO(raft->log.applying_paused);
+    EXPECT_ZERO(raft->uncommitted_bytes);
+    EXPECT_ZERO(raft->read_count);
+    EXPECT_ZERO(raft->transferee);
+    for (uint32_t i = 0; raft->role == RAFT_LEADER && i < raft->config.count; i++) {
+        if (raft->peers[i].match < raft->log.base_index + raft->log.count)
+            continue; /* it may be down */
+        EXPECT_ZERO(raft->peers[i].inflights.count);
+        EXPECT_ZERO(raft->peers[i].inflights.bytes);
+    }
+}
+
+static void
+look_at_log(struct finding *finding, const struct wal *wal)
+{
+    EXPECT_ZERO(wal->urgent_count);
+    EXPECT_ZERO(wal->lingering_count);
+    if (list_is_empty(&wal->queue)) {
+        EXPECT_ZERO(wal->queued_bytes);
+        EXPECT_ZERO(wal->lazy_count);
+    }
+}
+
+static void
+look_at_replica(struct finding *finding, const struct replica *replica)
+{
+    const struct host *host = replica->host;
+    EXPECT_ZERO(host->requests.pending_bytes);
+    EXPECT_ZERO(host->requests.local_count);
+    EXPECT_ZERO(host->inbox.bytes);
+    EXPECT_ZERO(host->sends.active);
+    EXPECT_ZERO(host->sends.silent);
+    EXPECT_ZERO(host->checkpoints.backups_open);
+    EXPECT_ZERO(host->counters.undecodable_dropped);
+    EXPECT_ZERO(replica->writes.ahead);
+    EXPECT_ZERO(replica->receive.pending_count);
+    EXPECT_ZERO(replica->checkpoint.busy);
+    EXPECT_ZERO(replica->checkpoint.is_claimed);
+    if (replica->raft)
+        look_at_raft(finding, replica->raft);
+    if (host->wal)
+        look_at_log(finding, host->wal);
+}
+
+static void
+look_at_shard(struct finding *finding, const struct partition_shard *shard)
+{
+    EXPECT_ZERO(shard->mesh.inbound_count);
+    list_for_each (link, &shard->cells) {
+        const struct cell *cell = LIST_ENTRY(link, struct cell, link);
+        EXPECT_ZERO(cell->currency.barrier_count);
+        if (cell->replica && !cell->is_home)
+            look_at_replica(finding, cell->replica);
+    }
+}
+
+bool
+oracle_is_idle(struct kv_node *node, char out_why[ORACLE_WHY_BYTES])
+{
+    const struct kv_face *face = kv_node_face(node);
+    const struct partition_shard *first = kv_node_partitions(node);
+    struct replica *root = kv_node_replica(node);
+    struct finding finding = {0};
+    look_at_server(&finding, face);
+    for (uint32_t i = 0; i < face->worker_count; i++)
+        look_at_server(&finding, face->workers[i]);
+    for (uint32_t i = 0; root && i < replica_group_count(root); i++)
+        look_at_replica(&finding, replica_group(root, i));
+    for (unsigned i = 0; first && i < first->host->shard_count; i++)
+        look_at_shard(&finding, first->host->shards[i]);
+    if (finding.name)
+        snprintf(out_why, ORACLE_WHY_BYTES, "%s stays at %" PRId64, finding.name,
+                 (int64_t)finding.value);
+    return !finding.name;
+}
+
+void
+sim_oracle_idle(struct sim_cluster *cluster)
+{
+    char why[ORACLE_WHY_BYTES];
+    for (const struct sim_node *node = cluster->nodes;
+         node < cluster->nodes + cluster->plan.node_count; node++) {
+        uint64_t end_ns = cluster->world.now_ns + ORACLE_IDLE_NS;
+        while (cluster->verdict == SIM_PASSED && sim_node_up(node) && node->kv &&
+               !oracle_is_idle(node->kv, why)) {
+            if (cluster->world.now_ns >= end_ns ||
+                !sim_world_run(&cluster->world, cluster->world.now_ns + ORACLE_IDLE_LOOK_NS))
+                sim_violation(cluster, SIM_LIVENESS, "node %u has no clients, but %s",
+                              node->host->number, why);
+        }
+    }
+}
