@@ -17,9 +17,6 @@
 
 struct host;
 
-/* admission_put_succession - append what the previous key of @node signs to endorse @successor. */
-void admission_put_succession(struct wire_writer *out, const char *cluster_name, uint32_t node,
-                              const struct skein_public_key *successor);
 /* admission_vouches - @credential is a used ticket for @cluster that this node's key has signed. */
 bool admission_vouches(const struct host *host, const uint8_t cluster[16], struct bytes credential);
 
