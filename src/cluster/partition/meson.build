@@ -16,3 +16,7 @@ if build_tests
   test('partition/holdings', executable('partition_holdings_test', 'holdings_test.c',
     dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode')
 endif
+if build_tests and have_tls
+  test('partition/succession', executable('partition_succession_test', 'succession_test.c',
+    dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode')
+endif

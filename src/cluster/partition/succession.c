@@ -5,7 +5,7 @@
 #include "cluster/partition/internal.h"
 #include "disk/smallfile.h"
 #include "obs/log.h"
-#include "replica/reconfig/admission.h"
+#include "replica/keys/endorsement.h"
 
 #define FILE_NAME "successions"
 #define FILE_VERSION 1
@@ -25,8 +25,7 @@ succession_init(struct partition_host *host)
         return;
     history->list[0] = (struct succession){previous->public_key, history->current};
     history->count = 1;
-    admission_put_succession(&body, host->cluster_name, host->options.replica.node,
-                             &history->current);
+    endorsement_put(&body, host->cluster_name, host->options.replica.node, &history->current);
     skein_key_sign(previous, body.data, body.count, history->list[0].signature);
     wire_writer_deinit(&body);
 }
@@ -88,7 +87,7 @@ succession_leads_from(const struct key_history *history, const char *cluster_nam
         struct wire_writer body = {0};
         if (!skein_public_key_equal(&entry->next, key))
             continue;
-        admission_put_succession(&body, cluster_name, node, key);
+        endorsement_put(&body, cluster_name, node, key);
         if (skein_public_key_verify(&entry->previous, body.data, body.count, entry->signature))
             key = &entry->previous;
         wire_writer_deinit(&body);

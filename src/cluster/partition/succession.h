@@ -13,7 +13,7 @@
 
 #define SUCCESSION_COUNT_MAX 32u
 
-/* As in the file and on the wire. The previous key has signed the next (admission.h). */
+/* As in the file and on the wire. The previous key has signed the next (endorsement.h). */
 struct succession {
     struct skein_public_key previous, next;
     uint8_t signature[SKEIN_SIGNATURE_BYTES];

@@ -7,6 +7,7 @@
 
 #include "obs/log.h"
 #include "replica/fence.h"
+#include "replica/keys/endorsement.h"
 #include "replica/reconfig/keys.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
@@ -20,17 +21,6 @@
 _Static_assert(2 + LINK_HELLO_BYTES_MAX + 2 + REPLICA_PLACE_BYTES + TICKET_BYTES_MAX <=
                    LINK_KEYED_HELLO_BYTES_MAX,
                "the longest ticket fits into a hello");
-
-void
-admission_put_succession(struct wire_writer *out, const char *cluster_name, uint32_t node,
-                         const struct skein_public_key *successor)
-{
-    static const char context[] = "skein successor";
-    wire_put_raw(out, context, sizeof context - 1);
-    wire_put_u32(out, node);
-    wire_put_raw(out, successor->bytes, sizeof successor->bytes);
-    wire_put_raw(out, cluster_name, strlen(cluster_name));
-}
 
 void
 admission_credential(void *owner, struct wire_writer *out)
@@ -47,7 +37,7 @@ admission_credential(void *owner, struct wire_writer *out)
         wire_put_raw(out, host->keys.ticket.data, host->keys.ticket.count);
     } else if (replica_key_is_set(&own->previous)) {
         struct wire_writer body = {0};
-        admission_put_succession(&body, host->identity.name, host->options.node, &own->key);
+        endorsement_put(&body, host->identity.name, host->options.node, &own->key);
         wire_put_u8(out, CREDENTIAL_ENDORSEMENT);
         own->sign(own, true, body.data, body.count, wire_put_space(out, SKEIN_SIGNATURE_BYTES));
         wire_writer_deinit(&body);
@@ -75,7 +65,7 @@ is_endorsed(const struct host *host, const struct replica_peer *member,
             const struct skein_public_key *key, const uint8_t *signature)
 {
     struct wire_writer body = {0};
-    admission_put_succession(&body, host->identity.name, member->node, key);
+    endorsement_put(&body, host->identity.name, member->node, key);
     bool good = replica_key_is_set(&member->key) &&
                 host->keys.own->verify(&member->key, body.data, body.count, signature);
     wire_writer_deinit(&body);
