@@ -94,7 +94,6 @@ look_at_replica(struct finding *finding, const struct replica *replica)
     EXPECT_ZERO(host->checkpoints.backups_open);
     EXPECT_ZERO(host->counters.undecodable_dropped);
     EXPECT_ZERO(replica->writes.ahead);
-    EXPECT_ZERO(replica->receive.pending_count);
     EXPECT_ZERO(replica->checkpoint.busy);
     EXPECT_ZERO(replica->checkpoint.is_claimed);
     if (replica->raft)

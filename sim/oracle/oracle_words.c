@@ -2,6 +2,7 @@
 /* Whatever has gone wrong, a node says what it was. */
 #include "sim/oracle/oracle.h"
 
+#include <errno.h>
 #include <string.h>
 
 #define LINE_BYTES 2048
@@ -44,7 +45,8 @@ sim_oracle_on_log(void *owner, const char *line, uint64_t bytes)
 void
 sim_oracle_on_end(struct sim_node *node, int code)
 {
-    if (code < 0 && oracle_is_garbled(node->why))
+    /* A process that finds no memory where it must is ended by the world. */
+    if (code < 0 && code != -ENOMEM && oracle_is_garbled(node->why))
         sim_violation(node->cluster, SIM_SAFETY, "node %u ends with %s, and gives no reason: %s",
                       node->host->number, skein_error_name(code), node->why);
 }
