@@ -76,10 +76,10 @@ if build_tests
   # A simulated crash cannot free what GnuTLS has allocated, which a sanitizer would report.
   foreach name : have_cluster ? ['access', 'data_node', 'discovery', 'disk_errors', 'keys', 'large', 'load', 'manage', 'members',
       'messages', 'mishaps', 'offline', 'options', 'partitions', 'refusals', 'server', 'storage', 'transactions', 'waiting',
-      'imports', 'limits', 'older', 'strangers', 'tls'] : []
+      'imports', 'limits', 'losses', 'older', 'strangers', 'tls'] : []
     # Seed 3 of partitions forwards a write to a replica that has been reopened.
     seed_count = {'partitions': '3', 'large': '1', 'options': '1', 'refusals': '1', 'imports': '1', 'limits': '1',
-      'older': '1', 'strangers': '1'}.get(name, '2')
+      'losses': '1', 'older': '1', 'strangers': '1'}.get(name, '2')
     test('sim/dialogue_' + name, dialogue_test, args: [name, '1', seed_count],
       suite: ['unit', 'unsanitized'], timeout: 120)
     test('sim/dialogue_soak_' + name, dialogue_test, args: [name, '3', '100'], suite: 'soak', timeout: 1800)
