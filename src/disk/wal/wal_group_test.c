@@ -265,6 +265,31 @@ caught_up(const struct world *world)
     return stats;
 }
 
+/* Entries of groups that all keep writing are left to their checkpoints, but not forever. */
+static int
+busy_main(void *arg)
+{
+    struct world *world = world_new(2, 2 << 20);
+    struct wal_stats stats = {0};
+    (void)arg;
+    world_open(world);
+    for (uint64_t index = 1; stats.moved_bytes == 0; index++) {
+        assert_in_range(stats.segment_count, 0, 9);
+        append(world, 0, index, 100000);
+        append(world, 1, index, 60);
+        wait_all(world);
+        world->members[0].start = index;
+        wal_compact(world->wal, 0, index, world->members[0].terms[index]);
+        stats = caught_up(world);
+        assert_true(stats.moved_bytes == 0 || index > 5 * (2 << 20) / 110000);
+    }
+    world_close(world);
+    world_open(world);
+    world_close(world);
+    mem_free(world);
+    return 0;
+}
+
 /* One group of a thousand is busy: the others do not keep its old segments. */
 static int
 idle_main(void *arg)
@@ -579,6 +604,7 @@ old_main(void *arg)
         disk_test_run(name##_main, NULL); \
         disk_test_remove(dir);            \
     }
+CASE(busy)
 CASE(held)
 CASE(idle)
 CASE(late)
@@ -596,7 +622,7 @@ main(void)
         cmocka_unit_test(test_limit),    cmocka_unit_test(test_many),
         cmocka_unit_test(test_old),      cmocka_unit_test(test_random),
         cmocka_unit_test(test_thousand), cmocka_unit_test(test_held),
-        cmocka_unit_test(test_stopped),
+        cmocka_unit_test(test_stopped),  cmocka_unit_test(test_busy),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,6 +9,9 @@
 
 /* Fewer segments than this are kept without a look at who pins them. */
 #define MOVE_SEGMENTS_MIN 4u
+/* Groups that still write will reach a checkpoint, which frees the oldest segment without reading
+ * it. The log waits for that until it has so many segments. */
+#define MOVE_SEGMENTS_BUSY_MIN 6u
 /* The oldest segment is emptied when at most this part of it, or of the whole log, is live. */
 #define MOVE_SHARE 8u
 /* For each new segment so many may be moved from: one more than keeps the log as long as it is, so
@@ -47,6 +50,7 @@ wal_move_due(struct wal *wal)
         return false;
     uint64_t bytes = 0, all_bytes = 0;
     bool is_held = false; /* what a checkpoint covers is not moved, and would be lost */
+    bool are_busy = wal->segments.count < MOVE_SEGMENTS_BUSY_MIN;
     for (size_t i = 0; i < wal->groups.count; i++) {
         const struct wal_group *group = wal->groups.items[i];
         for (size_t p = 0; p < group->pin_count; p++)
@@ -55,10 +59,12 @@ wal_move_due(struct wal *wal)
             continue;
         bytes += group->pins[0].bytes;
         is_held |= group->held_index > 0;
+        are_busy &= group->pins[group->pin_count - 1].segment + 1 >= wal->carried;
     }
     /* Groups that wrote much and then stopped would otherwise keep all that others write later. */
     bool is_sparse = all_bytes <= wal->segments.count * wal->options.segment_bytes / MOVE_SHARE;
-    bool is_little = !is_held && (is_sparse || bytes <= wal->options.segment_bytes / MOVE_SHARE);
+    bool is_little =
+        !is_held && !are_busy && (is_sparse || bytes <= wal->options.segment_bytes / MOVE_SHARE);
     if (is_little)
         wal->moves_left--;
     else
