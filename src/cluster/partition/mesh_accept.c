@@ -10,7 +10,10 @@
 #include "skein/stream.h"
 #include "skein/tls.h"
 
-#define RECEIVE_BYTES ((size_t)64 << 10)
+/* A wave of writes that is read in pieces becomes several entries and syncs. A node has many
+ * connections, so only those that carry such waves get a large buffer. */
+#define RECEIVE_BYTES_MIN ((size_t)32 << 10)
+#define RECEIVE_BYTES_MAX ((size_t)512 << 10)
 /* On one shard, of connections whose node has not been admitted yet. */
 #define HANDSHAKE_COUNT_MAX 256u
 #define LINGER_NS (500 * PARTITION_MS)
@@ -120,10 +123,11 @@ read_frames(struct inbound *in, struct skein_stream *stream)
 {
     struct partition_shard *shard = in->shard;
     struct link_frame_parser parser = {.limit_bytes = MESH_MESSAGE_BYTES_MAX, .trusted = in->keyed};
-    uint8_t *buffer = mem_alloc(RECEIVE_BYTES);
+    size_t room_bytes = RECEIVE_BYTES_MIN;
+    uint8_t *buffer = mem_alloc(room_bytes);
     uint32_t judged_epoch = 0;
     ssize_t n;
-    while ((n = skein_stream_read(stream, buffer, RECEIVE_BYTES, SKEIN_NEVER)) > 0) {
+    while ((n = skein_stream_read(stream, buffer, room_bytes, SKEIN_NEVER)) > 0) {
         if (shard->map && shard->map->epoch != judged_epoch) {
             judged_epoch = shard->map->epoch;
             if (objection(in))
@@ -131,8 +135,11 @@ read_frames(struct inbound *in, struct skein_stream *stream)
         }
         if (mesh_receive(shard, &parser, in->node, buffer, (size_t)n) < 0)
             break;
-        if ((size_t)n == RECEIVE_BYTES)
-            skein_yield();
+        if ((size_t)n < room_bytes)
+            continue;
+        if (room_bytes < RECEIVE_BYTES_MAX)
+            buffer = mem_realloc(buffer, room_bytes *= 2);
+        skein_yield();
     }
     link_frame_parser_deinit(&parser);
     mem_free(buffer);

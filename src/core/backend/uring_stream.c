@@ -15,8 +15,9 @@
  */
 #define DIRECT_ROOM_BYTES_MIN (16u << 10)
 #define DIRECT_RESULT_BYTES_MIN (8u << 10)
-/* Short receives in a row that end a bulk transfer. One is often just the tail of a message. */
-#define BULK_PATIENCE 4u
+/* Short receives in a row that end a bulk transfer. Peers send several short messages, such as
+ * acknowledgements, between two long ones. */
+#define BULK_PATIENCE 16u
 /* Connections waiting to be taken, from which on no more are accepted: they wait in the kernel. */
 #define ACCEPTED_COUNT_MAX 64u
 
