@@ -59,7 +59,7 @@ group_commit_end(struct group_commit *commit, struct group_commit_write *write)
     skein_assert(commit->unanswered_count > 0);
     /* Before the first answer, the held writes are from other clients than this wave's. */
     if (commit->unanswered_count == commit->count)
-        commit->expected_count = commit->held_count + commit->count * 4 / 5;
+        commit->expected_count = commit->held_count + commit->count * 19 / 20;
     if (--commit->unanswered_count > 0)
         return false;
     uint64_t now_ns = skein_now_ns(), took_ns = now_ns - commit->begun_ns;
