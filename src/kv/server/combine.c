@@ -79,6 +79,11 @@ answer(struct kv_combined *combined, int status, struct bytes replies,
        const struct trace_stages *stages)
 {
     struct kv_combiner *combiner = &combined->face->combiner;
+    /* Each client's call has left the caches while it waited. */
+    for (size_t i = 0; i < combined->share_count; i++) {
+        __builtin_prefetch(&combined->shares[i].call->status, 1);
+        __builtin_prefetch(combined->shares[i].waiter, 1);
+    }
     for (size_t i = 0; i < combined->share_count; i++) {
         struct share *share = &combined->shares[i];
         struct waiter *waiter = share->waiter;

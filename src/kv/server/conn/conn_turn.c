@@ -83,26 +83,35 @@ replay(struct kv_conn *conn, struct replica_call *call)
 
 /* ---- submitting ---- */
 
-/* Empties the face's batch, which other connections use once this one suspends. False if there is
- * no memory for the call's copy. */
-static bool
-take(struct kv_conn *conn, struct kv_open_batch *batch, struct kv_call *out_call)
+/* Empties the face's batches, which other connections use once this one suspends. The calls borrow
+ * their commands from the one buffer that is returned. It is NULL if there is no memory. */
+static struct bytes_buf *
+take(struct kv_conn *conn, uint32_t count, struct kv_call *out_calls)
 {
-    struct wire_writer *data = &batch->data;
-    if (batch->is_guarded)
-        kv_conn_guard(conn, data, batch->slots, KV_GUARD_LOOK);
-    struct bytes_buf *buf = conn_buffer_command(conn, data->count);
-    *out_call = (struct kv_call){.slots = batch->slots,
-                                 .call = kv_conn_call(conn, batch->writes, (struct bytes){0})};
-    if (buf) {
-        memcpy(buf->data, data->data, data->count);
-        out_call->call.command = bytes_of(buf, data->count);
+    struct kv_open_batch *batches = conn->face->batches;
+    size_t bytes = 0, at = 0;
+    for (struct kv_open_batch *batch = batches; batch < batches + count; batch++) {
+        if (batch->is_guarded)
+            kv_conn_guard(conn, &batch->data, batch->slots, KV_GUARD_LOOK);
+        bytes += batch->data.count;
     }
-    conn->face->batch_of_part[batch->part] = 0;
-    data->count = 0;
-    if (data->capacity > 4 * KV_CONN_BATCH_BYTES / (batch == conn->face->batches ? 1 : 16))
-        wire_writer_deinit(data);
-    return buf != NULL;
+    struct bytes_buf *buf = conn_buffer_command(conn, bytes);
+    for (uint32_t i = 0; i < count; i++) {
+        struct wire_writer *data = &batches[i].data;
+        struct bytes command = {0};
+        if (buf)
+            command = (struct bytes){.buf = buf,
+                                     .data = memcpy(buf->data + at, data->data, data->count),
+                                     .count = data->count};
+        out_calls[i] = (struct kv_call){.slots = batches[i].slots,
+                                        .call = kv_conn_call(conn, batches[i].writes, command)};
+        conn->face->batch_of_part[batches[i].part] = 0;
+        at += data->count;
+        data->count = 0;
+        if (data->capacity > 4 * KV_CONN_BATCH_BYTES / (i == 0 ? 1 : 16))
+            wire_writer_deinit(data);
+    }
+    return buf;
 }
 
 /* The marks of a tracking client, and a trace, would cover the commands of other clients. */
@@ -225,13 +234,13 @@ kv_turn_end(struct kv_conn *conn, struct kv_turn *turn)
     struct kv_call one, *calls = count == 1 ? &one : mem_alloc(count * sizeof(*calls));
     bool is_guarded = face->batches[0].is_guarded;
     int refusal = face->reply_bytes <= KV_FACE_REPLY_BYTES_MAX ? 0 : -SKEIN_EBUSY;
-    for (uint32_t i = 0; i < count; i++)
-        refusal = take(conn, &face->batches[i], &calls[i]) ? refusal : -SKEIN_ENOMEM;
+    struct bytes commands = {.buf = take(conn, count, calls)};
+    refusal = commands.buf ? refusal : -SKEIN_ENOMEM;
     if (refusal == 0)
         submit(conn, turn, calls, is_guarded);
+    conn_buffer_command_done(conn, &commands);
     for (uint32_t i = 0; i < count; i++) {
         calls[i].call.status = refusal ? refusal : calls[i].call.status;
-        conn_buffer_command_done(conn, &calls[i].call.command);
         face->stats.failed_batches += calls[i].call.status < 0;
     }
     face->stats.batches += count;
