@@ -110,7 +110,7 @@ def shard_count():
 
 
 def only_replica():
-    """A replica that was moved here, and so has joined, is kept while its log is away."""
+    """A replica that was moved here, and so has joined, is kept while its log is away or old."""
     with Store(SKEIN, 1, "--shards", "1", "--partitions", "2", "--replicas", "1", keyed=False) as store:
         await_partitions(store, 2)
         store.fill(100)
@@ -136,8 +136,19 @@ def only_replica():
         assert "nothing was changed" in refused_start(store, 2, "--data-node")
         away.rename(segment)
 
+        older = shutil.copytree(log, store.dir / "older")
         store.start(2, "--data-node")
         store.check_filler(1, 100)
+        assert store.pipeline(1, ["SET late 1"]) == ["+OK"]
+        store.stop(2)
+        log.rename(away)
+        older.rename(log)
+        assert f"{log} is an older copy" in refused_start(store, 2, "--data-node")
+        assert store.run("log", "verify", store.dir / "2", check=False).returncode == 3
+        shutil.rmtree(log)
+        away.rename(log)
+        store.start(2, "--data-node")
+        until(lambda: store.pipeline(1, ["GET late"]) == ["1"], "the last write is there")
 
 
 def await_saved_map(store, node):

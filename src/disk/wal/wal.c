@@ -79,6 +79,8 @@ wal_open(struct wal **out_wal, const struct wal_options *options, struct skein_s
         rc = wal_salvage(wal, &scan, &found, out_why);
     if (rc == 0)
         rc = log_resume(wal, &scan, &found, out_why);
+    if (rc == 0)
+        rc = wal_reached_open(wal, out_why);
     if (rc == 0) {
         rc = fibers_start(wal, scope);
         if (rc < 0)
@@ -92,6 +94,8 @@ wal_open(struct wal **out_wal, const struct wal_options *options, struct skein_s
             (void)skein_close(wal->handle);
         if (wal->newest_handle >= 0)
             (void)skein_close(wal->newest_handle);
+        if (wal->reached.handle >= 0)
+            (void)skein_close(wal->reached.handle);
         if (wal->spare_handle >= 0)
             (void)skein_close(wal->spare_handle);
         wal->writer_done = wal->keeper_done = true;
@@ -122,6 +126,11 @@ fibers_start(struct wal *wal, struct skein_scope *scope)
                     skein_error_name(scrubs));
         }
     }
+    if (rc == 0 && wal->reached.handle >= 0 &&
+        skein_spawn(scope, "wal reached", wal_reached_main, wal, SKEIN_STACK_SMALL) < 0) {
+        (void)skein_close(wal->reached.handle); /* the record stays at this start */
+        wal->reached.handle = -1;
+    }
     while (rc < 0 && !wal->keeper_done)
         skein_yield();
     return rc;
@@ -137,6 +146,9 @@ wal_new(const struct wal_options *options)
     wal->options.dir = wal->dir;
     wal->handle = -1;
     wal->newest_handle = -1;
+    wal->reached.handle = -1;
+    skein_waitq_init(&wal->reached.grown);
+    skein_waitq_init(&wal->reached.ended);
     wal->spare_handle = -1;
     wal->buffer_blocks = (uint32_t)(options->segment_bytes / WAL_BLOCK_BYTES);
     if (wal->buffer_blocks > WAL_BATCH_BLOCKS_MAX)

@@ -43,6 +43,13 @@ struct wal_move {
     size_t next; /* of scan.groups */
 };
 
+/* The record beside a shared log (wal_reached.c). */
+struct wal_reached {
+    int handle; /* negative: this log has none */
+    struct wal_position written;
+    struct skein_waitq grown, ended; /* the writer's end wakes both */
+};
+
 struct wal {
     uint32_t magic;
     struct wal_options options;
@@ -59,6 +66,7 @@ struct wal {
     uint64_t batch_next;
     struct wal_position end; /* behind the last durable batch */
     uint64_t generation_next;
+    struct wal_reached reached;
 
     struct wal_groups groups; /* after the frames encoded whole */
     uint64_t groups_max;
@@ -151,6 +159,19 @@ int wal_segments_list(struct wal *wal, struct wal_found *out_found,
 /* wal_recover - read every segment into @scan. Says why in @out_why when it fails. */
 int wal_recover(struct wal *wal, struct wal_scan *scan, struct wal_found *out_found,
                 char out_why[512]) SKEIN_MUST_CHECK;
+
+/* ---- how far a shared log has come (wal_reached.c); these do nothing for another log ---- */
+/* wal_reached_read - @out_reached is zero if nothing is known. **Returns** 0 or -errno. */
+int wal_reached_read(const char *dir, struct wal_position *out_reached,
+                     char out_why[512]) SKEIN_MUST_CHECK;
+/* wal_reached_check - **Returns** 0, or -SKEIN_ECORRUPT if the log's @end is before @reached. */
+int wal_reached_check(const char *dir, struct wal_position reached, struct wal_position end,
+                      char out_why[512]) SKEIN_MUST_CHECK;
+/* wal_reached_remove - durably, before a new log is begun in @dir. */
+int wal_reached_remove(const char *dir) SKEIN_MUST_CHECK;
+/* wal_reached_open - record the present end. wal_reached_main is the fiber that goes on. */
+int wal_reached_open(struct wal *wal, char out_why[512]) SKEIN_MUST_CHECK;
+void wal_reached_main(void *arg);
 
 /* ---- the file that names the segment being written (wal_newest.c) ---- */
 /* wal_newest_read - @out_number is 0 if the file is absent or unreadable. **Returns** 0 or -errno.

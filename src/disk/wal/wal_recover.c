@@ -29,7 +29,12 @@ int
 wal_recover(struct wal *wal, struct wal_scan *scan, struct wal_found *out_found, char out_why[512])
 {
     uint32_t newest = 0;
-    int rc = wal_segments_list(wal, out_found, out_why);
+    struct wal_position reached;
+    *out_found = (struct wal_found){0};
+    /* First, because the log may be growing while it is inspected. */
+    int rc = wal_reached_read(wal->dir, &reached, out_why);
+    if (rc == 0)
+        rc = wal_segments_list(wal, out_found, out_why);
     if (rc == 0)
         rc = wal_newest_read(wal, &newest, out_why);
     if (rc < 0)
@@ -54,6 +59,8 @@ wal_recover(struct wal *wal, struct wal_scan *scan, struct wal_found *out_found,
         scan->suspect = WAL_SUSPECT_NONE; /* what remains cannot tell what was promised */
         return wal_newest_explain(wal, newest, out_why);
     }
+    if (rc == 0)
+        rc = wal_reached_check(wal->dir, reached, scan->end, out_why);
     if (rc == 0 && out_found->last_number == UINT32_MAX) {
         rc = -SKEIN_ECORRUPT;
         snprintf(out_why, 512, "the log in %.300s has used up its segment numbers", wal->dir);

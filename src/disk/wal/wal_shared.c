@@ -80,9 +80,14 @@ open_log(struct wal_shared *shared, char out_why[512])
                                   .on_rot = on_rot,
                                   .owner = shared};
     struct wal_recovery recovery;
+    struct skein_stat stat;
+    /* A new log begins at segment 1 again. */
+    int rc = skein_file_stat(shared->dir, &stat) == -ENOENT ? wal_reached_remove(shared->dir) : 0;
+    if (rc < 0)
+        return disk_explain(rc, "cannot begin the log", shared->dir, out_why);
     while (wal_groups_max(options.segment_bytes) < 2 * (uint64_t)shared->options.member_count_max)
         options.segment_bytes *= 2;
-    int rc = wal_open(&shared->wal, &options, &shared->scope, &recovery, out_why);
+    rc = wal_open(&shared->wal, &options, &shared->scope, &recovery, out_why);
     if (rc < 0)
         return rc;
     for (size_t i = 0; i < recovery.group_count; i++) {
@@ -171,8 +176,10 @@ delete_if_unused(struct wal_shared *shared)
         wal_shared_path(shared->folder, shared->options.number, ".gone", gone);
         (void)!skein_file_remove_tree(gone);
         if (skein_file_rename(shared->dir, gone) == 0 &&
-            skein_file_sync_directory(shared->folder) == 0)
+            skein_file_sync_directory(shared->folder) == 0) {
             (void)!skein_file_remove_tree(gone);
+            (void)!wal_reached_remove(shared->dir);
+        }
     }
     skein_mutex_unlock(&shared->existence);
 }

@@ -9,6 +9,7 @@
  * (docs/design/0050-one-log-for-a-shard.md).
  *
  *   <folder>/log.<number>/          the shared log
+ *   <folder>/reached.<number>       how far it has come, so that an older copy is refused
  *   <folder>/<replica>/wal/shared   the reference: which log, which group, and a random token
  *
  * A replica's log is in exactly one place. While its `wal` has a reference, that counts, and

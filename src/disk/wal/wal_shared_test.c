@@ -15,6 +15,7 @@
 #include "disk/wal/wal_shared.h"
 #include "skein/error.h"
 #include "skein/file.h"
+#include "skein/shard.h"
 
 #define START 4u
 #define ENTRY_BYTES 9000u
@@ -226,6 +227,103 @@ corrupt_main(void *arg)
     return 0;
 }
 
+static void
+copy_log(const char *from, const char *to)
+{
+    struct skein_names names;
+    static uint8_t data[1 << 16];
+    char name[64];
+    (void)!skein_file_remove_tree(path_of(to));
+    assert_int_equal(skein_file_mkdir(path_of(to), 0700), 0);
+    assert_int_equal(skein_file_list(path_of(from), &names), 0);
+    for (size_t i = 0; i < names.count; i++) {
+        snprintf(name, sizeof name, "%s/%.30s", from, names.names[i]);
+        int handle = skein_file_open(path_of(name), SKEIN_FILE_RDONLY, 0);
+        if (handle == -ENOENT)
+            continue; /* a spare segment that has just got its name */
+        ssize_t count = skein_file_pread(handle, data, sizeof data, 0);
+        assert_true(count >= 0);
+        skein_close(handle);
+        snprintf(name, sizeof name, "%s/%.30s", to, names.names[i]);
+        disk_test_write(path_of(name), data, (size_t)count);
+    }
+    skein_names_deinit(&names);
+}
+
+static bool
+is_inspected_as_older(const char *name)
+{
+    struct wal_inspect log;
+    assert_int_equal(wal_inspect(path_of(name), &log, why), 0);
+    bool is_older = log.verdict == WAL_INSPECT_DAMAGED && strstr(log.why, "is an older copy");
+    wal_inspect_deinit(&log);
+    return is_older;
+}
+
+static void
+expect_refusal(const char *copy)
+{
+    struct wal_shared *shared;
+    copy_log(copy, "log.0");
+    assert_true(is_inspected_as_older("1/wal"));
+    /* A refusal changes nothing, so a second start is refused too. */
+    for (int i = 0; i < 2; i++) {
+        assert_int_equal(open_shared(&shared, 0, false), -SKEIN_ECORRUPT);
+        assert_non_null(strstr(why, "log.0 is an older copy"));
+        assert_non_null(strstr(why, "delete the file `reached.0`"));
+    }
+}
+
+static int
+older_main(void *arg)
+{
+    uint64_t last;
+    struct wal_position before, reached;
+    make_own_log(1, 6);
+    struct wal_shared *shared = start(0, true);
+    assert_int_equal(must_visit(shared, 1), 7);
+    wal_shared_close(shared);
+    copy_log("log.0", "stopped");
+
+    /* The record follows a running log, also within a segment. */
+    shared = start(0, true);
+    copy_log("log.0", "running");
+    assert_int_equal(wal_reached_read(path_of("log.0"), &before, why), 0);
+    assert_int_equal(must_visit(shared, 1), 8);
+    do {
+        assert_int_equal(skein_sleep(skein_deadline_in(1000000)), 0);
+        assert_int_equal(wal_reached_read(path_of("log.0"), &reached, why), 0);
+    } while (reached.block <= before.block);
+    assert_int_equal(reached.segment, before.segment);
+    wal_shared_close(shared);
+    copy_log("log.0", "latest");
+    expect_refusal("stopped");
+    expect_refusal("running");
+
+    copy_log("latest", "log.0");
+    shared = start(0, true);
+    assert_int_equal(must_visit(shared, 1), 9);
+    wal_shared_close(shared);
+
+    /* Without the record, the loss is accepted. */
+    expect_refusal("running");
+    assert_int_equal(skein_file_unlink(path_of("reached.0"), 0), 0);
+    shared = start(0, true);
+    assert_int_equal(must_visit(shared, 1), 8);
+    wal_shared_close(shared);
+
+    /* Where other nodes have the replicas, a new log takes its place. */
+    copy_log("stopped", "log.0");
+    make_own_log(2, 6);
+    shared = start(0, true);
+    assert_int_equal(visit(shared, 1, &last), -SKEIN_ECORRUPT);
+    assert_int_equal(must_visit(shared, 2), 7);
+    wal_shared_close(shared);
+    assert_int_equal(open_shared(&shared, 0, false), 0);
+    wal_shared_close(shared);
+    return 0;
+}
+
 /* **Returns** whether the fault was reached. */
 static bool
 cut_off(enum backend_op_kind kind, uint64_t countdown)
@@ -261,7 +359,7 @@ cut_off_main(void *arg)
     return 0;
 }
 
-/* A stored reference of version 1. */
+/* A stored reference, and a record of how far a log has come, both of version 1. */
 static int
 sample_main(void *arg)
 {
@@ -277,6 +375,16 @@ sample_main(void *arg)
     assert_int_equal(reference.token, 0x1122334455667789);
     assert_string_equal((const char *)reference.identity.cluster, "a partition");
     assert_int_equal(reference.identity.node, 9);
+
+    char record[] = "SKEINRCH\x01\x00\x00\x00\x07\x00\x00\x00\x2c\x01\x00\x00\x04\xb3\xc2\x94";
+    struct wal_position reached;
+    disk_test_write(path_of("reached.3"), record, sizeof record - 1);
+    assert_int_equal(wal_reached_read(path_of("log.3"), &reached, why), 0);
+    assert_true(reached.segment == 7 && reached.block == 300);
+    record[12]++;
+    disk_test_write(path_of("reached.3"), record, sizeof record - 1);
+    assert_int_equal(wal_reached_read(path_of("log.3"), &reached, why), 0);
+    assert_int_equal(reached.segment, 0);
     return 0;
 }
 
@@ -288,6 +396,7 @@ sample_main(void *arg)
 TEST(moves)
 TEST(away)
 TEST(corrupt)
+TEST(older)
 TEST(cut_off)
 TEST(sample)
 
@@ -297,8 +406,8 @@ TEST(sample)
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {IN_FOLDER(test_moves), IN_FOLDER(test_away),
+    const struct CMUnitTest tests[] = {IN_FOLDER(test_moves),   IN_FOLDER(test_away),
                                        IN_FOLDER(test_corrupt), IN_FOLDER(test_cut_off),
-                                       IN_FOLDER(test_sample)};
+                                       IN_FOLDER(test_older),   IN_FOLDER(test_sample)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -57,6 +57,8 @@ wal_writer(void *arg)
     (void)skein_close(wal->newest_handle);
     wal->handle = wal->newest_handle = -1;
     wal->writer_done = true;
+    skein_wake_all(&wal->reached.grown);
+    skein_wake_all(&wal->reached.ended);
     skein_wake_all(&wal->keeper_q);
     skein_shield(false);
 }
@@ -501,5 +503,6 @@ wal_batch_flush(struct wal *wal)
         skein_histogram_record(wal->sync_latency, skein_now_ns() - begun_ns);
     effects_apply(wal);
     complete(wal, &wal->encoded, 0);
+    skein_wake_all(&wal->reached.grown);
     return 0;
 }
