@@ -18,8 +18,8 @@
  * command whose reply would pass reply_bytes_max sets too_large, and the machine puts an error in
  * its place. Whether a *write* takes place may not hang on a reply that only some members build:
  * those that return a value ask kv_exec_return_fits first, which counts alike on every member,
- * against a budget of its own. So a batch's reply is at most twice reply_bytes_max, and a few bytes
- * for each command.
+ * against a budget of its own. Scripts that write have a third, on the leader. So a batch's reply
+ * is at most three times reply_bytes_max, and a few bytes for each command.
  */
 
 struct kv_exec {

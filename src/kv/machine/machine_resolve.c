@@ -21,6 +21,7 @@ struct kv_fork {
     struct machine machine;
     uint64_t steps; /* of the whole entry */
     uint32_t checksum;
+    size_t replied_bytes; /* by the scripts of this batch so far */
     struct wire_writer batch, reply;
 };
 
@@ -100,6 +101,10 @@ run_script(struct kv_fork *fork, const struct kv_exec *outer, const struct kv_co
     struct keyspace *keys = &fork->machine.keys, before = *keys;
     struct kv_exec exec = *outer;
     exec.out = &fork->reply;
+    /* Only the leader judges this, and the entry has its verdict. The budget is not that of the
+     * other writes, which must do the same here as where the entry is applied. */
+    exec.out_bytes_max -=
+        fork->replied_bytes < exec.out_bytes_max ? fork->replied_bytes : exec.out_bytes_max;
     fork->reply.count = 0;
     scripting->write_steps = 0;
     scripting->undo = false;
@@ -109,6 +114,7 @@ run_script(struct kv_fork *fork, const struct kv_exec *outer, const struct kv_co
     kv_exec_run(&exec, command, fork->machine.argv, argc);
     scripting->mode = KV_SCRIPT_REPLAY;
     if (!scripting->undo) {
+        fork->replied_bytes += fork->reply.count;
         kv_overlay_keep(keys->table);
         return;
     }
@@ -161,6 +167,7 @@ resolve(void *opaque, const struct replica_command *command, unsigned flags,
     fork->machine.replaces = (flags & REPLICA_RESOLVE_NEEDED) && kv_batch_open(&reader, batch) == 0;
     if (fork->machine.replaces) {
         kv_batch_begin(&fork->batch, &reader.limits);
+        fork->replied_bytes = 0;
         fork->machine.replacement_edition = kv_script_edition(reader.edition, command->edition);
         kv_batch_require(&fork->batch, fork->machine.replacement_edition);
         fork->checksum =

@@ -29,7 +29,9 @@ call_of(const struct kv_limits *limits, uint32_t generation, struct kv_arg paylo
     const struct kv_arg argv[] = {word("function"), word(policy ? "restore" : "dump"), payload,
                                   word(policy ? policy : "")};
     struct wire_writer out = {0};
-    kv_batch_begin(&out, limits);
+    struct kv_limits own = *limits;
+    own.reply_bytes_max = KV_REPLY_BYTES_MAX; /* the flag is for replies to clients */
+    kv_batch_begin(&out, &own);
     kv_batch_add(&out, argv, policy ? 4 : 2);
     struct replica_call call = {.kind = REPLICA_WRITE,
                                 .generation = generation,

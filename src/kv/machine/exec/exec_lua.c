@@ -117,7 +117,8 @@ execute(struct kv_script_host *host, const struct kv_command *command, const str
         if (host->run.aborted)
             return;
         kv_batch_add_in(&scripting->writes, (struct kv_context){keys->db, resp3}, argv, argc);
-        host->run.out_bytes_max = scripting->room_bytes - bytes;
+        if (host->run.out_bytes_max > scripting->room_bytes - bytes)
+            host->run.out_bytes_max = scripting->room_bytes - bytes;
     }
     run_inner(host->exec, &scripting->reply, resp3, command, argv, argc);
     uint64_t steps =
@@ -344,7 +345,10 @@ kv_script_host_open(struct kv_script_host *host, struct kv_exec *exec)
         scripting->deadline_ns = scripting->now_ns() + time_limit_ns(scripting);
     uint64_t used = scripting->steps, limit = scripting->steps_max;
     uint64_t spare = used < limit + limit / 2 ? SPARE_STEPS : 0;
-    bool resolves = scripting->mode == KV_SCRIPT_RESOLVE;
+    size_t out_bytes_max = kv_exec_room(exec);
+    /* The result must fit into the log entry too. */
+    if (scripting->mode == KV_SCRIPT_RESOLVE && out_bytes_max > scripting->room_bytes)
+        out_bytes_max = scripting->room_bytes;
     *host = (struct kv_script_host){
         .run = {.call = on_call,
                 .permits = on_permits,
@@ -354,7 +358,7 @@ kv_script_host_open(struct kv_script_host *host, struct kv_exec *exec)
                 .read_only = exec->command->kind == KV_READ,
                 .resp3 = exec->resp3,
                 .out = &host->result,
-                .out_bytes_max = resolves ? scripting->room_bytes : kv_exec_room(exec),
+                .out_bytes_max = out_bytes_max,
                 .steps_max = used + spare < limit ? limit - used : spare},
         .exec = exec,
         .scripting = scripting};

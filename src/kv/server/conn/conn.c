@@ -90,13 +90,6 @@ refuse_arity(struct wire_writer *out, const struct kv_command *command, uint32_t
         kv_reply_wrong_arity(out, command);
 }
 
-/* The table's row of MEMORY is the machine's, whose arity requires a key. */
-static bool
-is_memory_stats(const struct kv_arg *argv, uint32_t argc)
-{
-    return argc == 2 && kv_local_is(&argv[0], "memory") && kv_local_is(&argv[1], "stats");
-}
-
 /* Not part of a batch. Suspends. */
 static int
 carry_out(struct kv_conn *conn, const struct kv_command *command, bool arity_ok)
@@ -117,7 +110,7 @@ carry_out(struct kv_conn *conn, const struct kv_command *command, bool arity_ok)
     struct kv_local local = {.face = conn->face, .conn = conn, .out = conn_buffer_out(conn)};
     if (!command)
         kv_reply_unknown_command(local.out, argv, argc);
-    else if (is_memory_stats(argv, argc) && !only_listens(conn))
+    else if (kv_local_is_memory_stats(argv, argc) && !only_listens(conn))
         kv_local_memory_stats(&local);
     else if (!arity_ok)
         refuse_arity(local.out, command, argc);

@@ -658,6 +658,12 @@ put_ratio(struct kv_local *local, const char *name, double part, uint64_t whole)
         kv_reply_bulk(local->out, text, (size_t)bytes);
 }
 
+bool
+kv_local_is_memory_stats(const struct kv_arg *argv, uint32_t argc)
+{
+    return argc == 2 && kv_local_is(&argv[0], "memory") && kv_local_is(&argv[1], "stats");
+}
+
 void
 kv_local_memory_stats(struct kv_local *local)
 {
