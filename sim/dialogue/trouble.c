@@ -46,6 +46,7 @@ heal(struct dialogue *dialogue, const struct dialogue_words *words)
         struct sim_disk_faults *faults = sim_disk_faults(dialogue->world->hosts[i]->disk);
         faults->intercept = NULL;
         faults->slow_factor = 1;
+        faults->capacity_bytes = 0;
     }
 }
 
@@ -68,6 +69,15 @@ slow_disk(struct dialogue *dialogue, const struct dialogue_words *words)
 {
     sim_disk_faults(host_of(dialogue, words, 1)->disk)->slow_factor =
         (uint32_t)dialogue_number(dialogue, words, 2, 100000);
+}
+
+/* So many bytes remain free, and what is deleted later. */
+static void
+fill_disk(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    struct sim_disk *disk = host_of(dialogue, words, 1)->disk;
+    sim_disk_faults(disk)->capacity_bytes =
+        sim_disk_used_bytes(disk) + dialogue_number(dialogue, words, 2, UINT32_MAX);
 }
 
 static int
@@ -154,9 +164,14 @@ show_usage(struct dialogue *dialogue, const struct dialogue_words *words)
     last->syncs = disk->syncs;
 }
 
-const struct dialogue_verb dialogue_trouble_verbs[] = {
-    {"isolate", 2, isolate},  {"cut", 3, cut},
-    {"heal", 1, heal},        {"freeze", 3, freeze},
-    {"clock", 3, move_clock}, {"slow", 3, slow_disk},
-    {"break", 2, break_disk}, {"copy", 4, copy},
-    {"usage", 2, show_usage}, {0}};
+const struct dialogue_verb dialogue_trouble_verbs[] = {{"isolate", 2, isolate},
+                                                       {"cut", 3, cut},
+                                                       {"heal", 1, heal},
+                                                       {"freeze", 3, freeze},
+                                                       {"clock", 3, move_clock},
+                                                       {"slow", 3, slow_disk},
+                                                       {"break", 2, break_disk},
+                                                       {"copy", 4, copy},
+                                                       {"usage", 2, show_usage},
+                                                       {"fill", 3, fill_disk},
+                                                       {0}};

@@ -2,6 +2,9 @@
 #ifndef DISK_EXPLAIN_H
 #define DISK_EXPLAIN_H
 
+#include <errno.h>
+#include <stdbool.h>
+
 /*
  * What a person reads when the disk refuses.
  *
@@ -12,5 +15,12 @@
  * depends on whose bytes they are. A node's: replica/recovery/aside.h. A backup's: skein snapshot.
  */
 int disk_explain(int code, const char *what, const char *path, char out_why[512]);
+
+/* disk_is_full - whether @code says that there is no room. */
+static inline bool
+disk_is_full(int code)
+{
+    return code == -ENOSPC || code == -EDQUOT;
+}
 
 #endif

@@ -12,6 +12,7 @@
 
 #include "base/crc32c.h"
 #include "cluster/partition/internal.h"
+#include "disk/explain.h"
 #include "disk/wal/wal_shared.h"
 #include "obs/log.h"
 #include "replica/inspect.h"
@@ -25,6 +26,7 @@
 #define CLOSE_NS PARTITION_SECOND
 #define REOPEN_AFTER_NS (2 * PARTITION_SECOND)
 #define RECOVER_RETRY_NS (2 * PARTITION_SECOND)
+#define ROOM_RETRY_NS (500 * PARTITION_MS)
 #define QUIESCE_TIMEOUTS 2u
 /* A node has many shards, and each preallocates segments. */
 #define SEGMENT_BYTES_MAX (UINT64_C(32) << 20)
@@ -158,6 +160,7 @@ open_replica(struct cell *cell, const struct partition *partition, bool is_found
         partition_fail(cell->shard->host, -SKEIN_ENOMEM, "cannot start a fiber of a partition");
     cell->opened_ns = skein_now_ns();
     cell->currency.proven_ns = 0;
+    cell->is_unfenced = false;
     return rc;
 }
 
@@ -225,6 +228,26 @@ stop_replica(struct cell *cell)
     skein_shield(false);
 }
 
+/* Draining is how an operator gets room, so a full disk must not end the node here. **Returns**
+ * false if the node stops. */
+static bool
+await_room(struct cell *cell, const char *why)
+{
+    char quoted[600];
+    if (!cell->awaits_room)
+        obs_log(OBS_WARN, "partition", "a replica waits for disk space",
+                "node=%u partition=%u why=%s", cell->shard->node, cell->id,
+                obs_quote(quoted, sizeof quoted, why, strlen(why)));
+    cell->awaits_room = true;
+    return skein_sleep(skein_deadline_in(ROOM_RETRY_NS)) == 0;
+}
+
+static void
+remove_dir(void *cell)
+{
+    cell_dir_remove(((struct cell *)cell)->dir);
+}
+
 /* A closed directory is complete by itself, so that it can be recovered, quarantined or deleted.
  * Only a node that stops leaves its replicas in the shard's log. **Returns** whether it is. */
 static bool
@@ -232,11 +255,21 @@ close_replica(struct cell *cell)
 {
     struct partition_shard *shard = cell->shard;
     char log[4096], why[512];
+    if (cell->replica)
+        cell->is_unfenced = fence_is_missing(cell->replica, cell->fence_generation);
     stop_replica(cell);
     if (cell->is_home || (shard->stopping && cell_partition(cell, shard->map)))
         return cell->is_home;
     snprintf(log, sizeof log, "%.4000s/wal", cell->dir);
-    int rc = wal_shared_export(shard->cell_options.log, log, why);
+    int rc;
+    while (disk_is_full(rc = wal_shared_export(shard->cell_options.log, log, why))) {
+        bool is_spare =
+            partition_map_find(shard->map, cell->id) ? retire_may_delete(cell) : cell->is_unfenced;
+        if (is_spare && wal_shared_discard(shard->cell_options.log, log, remove_dir, cell))
+            return true;
+        if (!await_room(cell, why))
+            return false;
+    }
     if (rc < 0)
         give_up(cell, rc, why);
     return rc == 0;
@@ -334,6 +367,14 @@ run(struct cell *cell, char out_why[512])
         int rc = cell->replica ? 0 : try_to_open(cell, out_why);
         if (rc == 0 && cell->replica && !cell->is_home)
             rc = replica_failure(cell->replica, out_why);
+        /* A replica that has not opened, or not joined, has left nothing half done. */
+        if (disk_is_full(rc) &&
+            (!cell->replica ||
+             cell_dir_content(shard->host, cell->dir, &(uint64_t){0}) == CELL_NOTHING)) {
+            stop_replica(cell);
+            (void)await_room(cell, out_why);
+            continue;
+        }
         if (rc < 0 && rc != -SKEIN_EREMOVED)
             return rc;
         /* A removed replica is reopened while it is listed. A member that has crashed may have
@@ -375,13 +416,12 @@ cell_main(void *arg)
                  skein_error_text(rc));
     else
         rc = run(cell, why);
-    bool is_unfenced = cell->replica && fence_is_missing(cell->replica, cell->fence_generation);
     if (rc < 0 && cell_partition(cell, shard->map) && !skein_cancelled()) {
         stop_replica(cell);
         give_up(cell, rc, why);
     }
     if (close_replica(cell) && !partition_map_find(shard->map, cell->id))
-        cell_dir_drop_copy(cell, is_unfenced);
+        cell_dir_drop_copy(cell);
     list_remove(&cell->link);
     list_remove(&cell->bucket_link);
     wire_writer_deinit(&cell->prune_cursor);

@@ -8,6 +8,7 @@
 #include "cluster/partition/internal.h"
 #include "disk/checkpoint/checkpoint.h"
 #include "disk/wal/wal_inspect.h"
+#include "disk/wal/wal_shared.h"
 #include "obs/log.h"
 #include "replica/membership/identity.h"
 #include "skein/file.h"
@@ -251,11 +252,11 @@ rescue(const struct cell *cell, bool confirmed, struct rescue_report *out_report
  * root that was recovered from an outdated member aborts a split whose commit it has missed.
  */
 void
-cell_dir_drop_copy(struct cell *cell, bool is_unfenced)
+cell_dir_drop_copy(struct cell *cell)
 {
     struct rescue_report report = {0};
     char why[512] = "";
-    int rc = is_unfenced ? 0 : rescue(cell, false, &report, why);
+    int rc = cell->is_unfenced ? 0 : rescue(cell, false, &report, why);
     if (rc == -SKEIN_ENOTFOUND || (rc == 0 && report.generation < cell->fence_generation))
         cell_dir_remove(cell->dir);
     else if (rc != -SKEIN_EBUSY && !skein_cancelled()) /* a seed that still copies removes it */
@@ -329,8 +330,12 @@ int
 cell_dir_recover(struct cell *cell)
 {
     struct rescue_report report = {0};
-    char why[512] = "", quoted[600];
+    char why[512] = "", quoted[600], log[PATH_BYTES];
     int rc = cell_partition(cell, cell->shard->map)->starts_empty ? 0 : adopt_unlisted(cell);
+    /* On a full disk, the adopted directory may have left its log in the shard's. */
+    snprintf(log, sizeof log, "%.4000s/wal", cell->dir);
+    if (rc == 0)
+        rc = wal_shared_export(cell->shard->cell_options.log, log, why);
     if (rc == 0)
         rc = rescue(cell, true, &report, why);
     rescue_report_deinit(&report);

@@ -64,6 +64,8 @@ struct cell {
     uint32_t prune_generation;
     uint32_t recovered_generation; /* of the last recovery that this process has prepared */
     uint32_t fence_generation;     /* of the split whose copy it was when it started; else 0 */
+    bool is_unfenced; /* its replica is known to have lacked that fence when it was closed */
+    bool awaits_room; /* it has logged that the disk is full */
     struct currency currency;
 };
 
@@ -175,6 +177,8 @@ int standing_check(struct partition_host *host, const struct partition_map *map,
 /* standing_main, retire_main - fibers of the host (arg) on shard 0. */
 void standing_main(void *arg);
 void retire_main(void *arg);
+/* retire_may_delete - whether other nodes have all data of the closed @cell. Suspends. */
+bool retire_may_delete(const struct cell *cell);
 
 /* ---- inventory.c, holdings.c ---- */
 void inventory_request(struct wire_writer *out, uint32_t partition);
@@ -254,9 +258,8 @@ void cells_sweep(struct partition_host *host, struct partition_map *map);
 /* cell_dir_set_aside - quarantine a directory that may have the only copy of some writes. */
 void cell_dir_set_aside(const struct partition_host *host, uint32_t id, const char *dir,
                         const char *why);
-/* cell_dir_drop_copy - dispose of the closed copy of an aborted split. @is_unfenced: it is known to
- * lack the fence. */
-void cell_dir_drop_copy(struct cell *cell, bool is_unfenced);
+/* cell_dir_drop_copy - dispose of the closed copy of an aborted split. */
+void cell_dir_drop_copy(struct cell *cell);
 /* cell_dir_remove - if it fails, cells_sweep finishes the work at the next start. */
 void cell_dir_remove(const char *dir);
 /* cell_dir_quarantine - move a corrupt directory away if other nodes can replace it. **Returns** 0,

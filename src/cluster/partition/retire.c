@@ -14,7 +14,7 @@
 #define RETRY_NS_MIN (100 * PARTITION_MS)
 #define RETRY_NS_MAX (5 * PARTITION_SECOND)
 
-enum verdict { VERDICT_NONE, VERDICT_SUCCEEDED, VERDICT_DIVERGED };
+enum verdict { VERDICT_NONE, VERDICT_STAYS, VERDICT_SUCCEEDED, VERDICT_DIVERGED };
 
 static enum verdict
 ask_successors(struct partition_shard *shard, struct partition_map *map,
@@ -40,6 +40,7 @@ ask_successors(struct partition_shard *shard, struct partition_map *map,
 struct usage {
     struct partition_host *host;
     const struct cell_dir *dir;
+    const struct cell *asking; /* has closed it; may be NULL */
     uint32_t epoch;
     bool is_used;
 };
@@ -53,44 +54,68 @@ look_for_user(void *arg)
     usage->is_used |= !shard->map || shard->map->epoch < usage->epoch;
     list_for_each (link, &shard->cells) {
         const struct cell *cell = LIST_ENTRY(link, struct cell, link);
-        usage->is_used |= cell->id == usage->dir->id && cell->since == usage->dir->since;
+        usage->is_used |=
+            cell != usage->asking && cell->id == usage->dir->id && cell->since == usage->dir->since;
     }
     return 0;
 }
 
-/* **Returns** whether the directory is to be judged again. */
-static bool
-judge(struct partition_host *host, struct partition_map *map, const struct cell_dir *dir)
+/* **Returns** VERDICT_NONE if the directory is to be judged again. */
+static enum verdict
+judge(struct partition_host *host, struct partition_map *map, const struct cell_dir *dir,
+      const struct cell *asking)
 {
     struct partition_shard *shard = host->shards[0];
     struct partition *partition = partition_map_find(map, dir->id);
     /* The copy of an aborted split is judged by its cell, or else by cells_sweep. */
     if (dir->kind != CELL_DIR_PLAIN || !cell_dir_is_unlisted(host, map, dir) || !partition ||
         partition == &map->split.child || partition_is_home(map, partition))
-        return false;
-    struct usage usage = {host, dir, map->epoch, partition->recovering};
+        return VERDICT_STAYS;
+    struct usage usage = {host, dir, asking, map->epoch, partition->recovering};
     for (unsigned i = 0; i < host->shard_count; i++)
         partition_on_shard(i, look_for_user, &usage);
     if (usage.is_used)
-        return true;
+        return VERDICT_NONE;
     uint64_t lineage = 0;
     enum cell_content content = cell_dir_content(host, dir->path, &lineage);
     if (content == CELL_FOREIGN)
-        return false;
+        return VERDICT_STAYS;
     enum verdict verdict = content == CELL_NOTHING ? VERDICT_SUCCEEDED
                                                    : ask_successors(shard, map, partition, lineage);
     /* A recovery that has begun meanwhile may have chosen this directory. */
-    if (verdict == VERDICT_NONE || skein_cancelled() ||
-        partition_map_find(shard->map, dir->id)->recovering)
-        return true;
-    if (verdict == VERDICT_DIVERGED) {
-        cell_dir_set_aside(host, dir->id, dir->path,
-                           "the partition's replicas do not descend from it, as after a recovery");
-        return false;
-    }
-    obs_log(OBS_INFO, "partition", "replica removed", "node=%u partition=%u", shard->node, dir->id);
-    cell_dir_remove(dir->path);
-    return false;
+    if (skein_cancelled() || partition_map_find(shard->map, dir->id)->recovering)
+        return VERDICT_NONE;
+    if (verdict == VERDICT_SUCCEEDED)
+        obs_log(OBS_INFO, "partition", "replica removed", "node=%u partition=%u", shard->node,
+                dir->id);
+    return verdict;
+}
+
+struct question {
+    const struct cell *cell;
+    enum verdict verdict;
+};
+
+static int64_t
+judge_cell(void *arg)
+{
+    struct question *question = arg;
+    const struct cell *cell = question->cell;
+    struct partition_host *host = cell->shard->host;
+    struct partition_map *map = host->shards[0]->map;
+    if (map)
+        question->verdict = judge(host, partition_map_ref(map),
+                                  &(struct cell_dir){cell->dir, cell->id, cell->since}, cell);
+    partition_map_unref(map);
+    return 0;
+}
+
+bool
+retire_may_delete(const struct cell *cell)
+{
+    struct question question = {cell};
+    partition_on_shard(0, judge_cell, &question);
+    return question.verdict == VERDICT_SUCCEEDED;
 }
 
 static uint32_t
@@ -100,8 +125,17 @@ judge_all(struct partition_host *host)
     struct cell_dirs dirs;
     uint32_t left_count = 0;
     cell_dirs_list(host, &dirs);
-    for (size_t i = 0; i < dirs.count && !skein_cancelled(); i++)
-        left_count += judge(host, map, &dirs.list[i]);
+    for (size_t i = 0; i < dirs.count && !skein_cancelled(); i++) {
+        const struct cell_dir *dir = &dirs.list[i];
+        enum verdict verdict = judge(host, map, dir, NULL);
+        left_count += verdict == VERDICT_NONE;
+        if (verdict == VERDICT_SUCCEEDED)
+            cell_dir_remove(dir->path);
+        else if (verdict == VERDICT_DIVERGED)
+            cell_dir_set_aside(
+                host, dir->id, dir->path,
+                "the partition's replicas do not descend from it, as after a recovery");
+    }
     cell_dirs_deinit(&dirs);
     partition_map_unref(map);
     return left_count;

@@ -248,6 +248,9 @@ static int export(struct wal_shared *shared, const char *dir, const struct wal_r
         rc = wal_reference_clear(dir, out_why);
     if (rc == 0)
         rc = wal_state_write(dir, reference->identity, &state, out_why);
+    /* The shared log may need that room. */
+    if (disk_is_full(rc))
+        (void)!wal_reference_clear(dir, (char[512]){0});
     if (!is_here)
         wal_group_recovery_deinit(&state);
     if (rc == 0)
@@ -269,6 +272,25 @@ wal_shared_export(struct wal_shared *shared, const char *dir, char out_why[512])
         delete_if_unused(shared);
     skein_shield(false);
     return rc == -ENOENT || rc == -SKEIN_ENOTFOUND || rc == -SKEIN_ECORRUPT ? 0 : rc;
+}
+
+/* The directory goes first, because one whose log is gone counts as corrupt. A crash in between
+ * leaves a member that no directory claims. */
+bool
+wal_shared_discard(struct wal_shared *shared, const char *dir, void (*remove)(void *arg), void *arg)
+{
+    struct wal_reference reference = {0};
+    struct skein_stat stat;
+    char why[512];
+    skein_shield(true);
+    int rc = read_reference(dir, &reference, why);
+    remove(arg);
+    bool is_gone = skein_file_stat(dir, &stat) == -ENOENT;
+    if (rc == 0 && is_gone && has(shared, &reference) &&
+        skein_file_sync_directory(shared->folder) == 0 && forget(shared, reference.group, why) == 0)
+        delete_if_unused(shared);
+    skein_shield(false);
+    return is_gone;
 }
 
 int
@@ -369,6 +391,10 @@ import(struct wal_shared *shared, const struct wal_options *own,
                 : wal_reference_write(own->dir, out_reference, out_why);
     /* Also after a failure, which may have left the reference in place. */
     member_of(shared, group)->status = MEMBER_KEPT;
+    /* On a full disk the import is repeated, and must not take another group each time. */
+    char why[512];
+    if (disk_is_full(rc) && read_reference(own->dir, &(struct wal_reference){0}, why) == -ENOENT)
+        (void)!forget(shared, group, why);
     return rc;
 }
 

@@ -68,5 +68,9 @@ void wal_shared_leave(struct wal_shared *shared, uint32_t group, struct wal_grou
  * **Returns** 0, also if it has one already, or its log is gone; -errno. */
 int wal_shared_export(struct wal_shared *shared, const char *dir,
                       char out_why[512]) SKEIN_MUST_CHECK;
+/* wal_shared_discard - in place of an export, which needs room: call @remove, which deletes the
+ * replica's directory, and then forget its log. **Returns** whether the directory is gone. */
+bool wal_shared_discard(struct wal_shared *shared, const char *dir, void (*remove)(void *arg),
+                        void *arg);
 
 #endif
