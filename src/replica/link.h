@@ -136,6 +136,9 @@ struct replica_link_ops {
     /* peer_key - the key that @node has proved on the connection in use. False if that connection
      * is plaintext or there is none. Only a link with keys needs this. */
     bool (*peer_key)(struct replica_link *link, uint32_t node, struct skein_public_key *out_key);
+    /* send_aside - as send_ahead, but by the connection to @node that is not in use, if there is
+     * one. A second process of that node may be at its end (replica/peer/twin.h). May be NULL. */
+    int (*send_aside)(struct replica_link *link, uint32_t node, struct bytes message);
 };
 
 /* Every implementation begins with this. */

@@ -94,6 +94,7 @@ host_create(const struct replica_options *options)
     skein_waitq_init(&host->checkpoints.wake);
     for (uint32_t i = 0; i < REPLICA_FORWARD_BUCKETS; i++)
         list_init(&host->forwarding.buckets[i]);
+    list_init(&host->forwarding.long_replies);
     for (uint32_t i = 0; i < options->peer_count && i < REPLICA_NODES_MAX; i++) {
         (void)roster_put(&host->configured, &options->peers[i]);
         if (options->peers[i].node != options->node)
@@ -349,6 +350,7 @@ host_free(struct host *host)
         request_finish_all(host->groups[i], -SKEIN_ECLOSED);
     if (host->link_started)
         forward_flush_replies(host);
+    forward_long_expire(host);
     if (host->link)
         host->link->ops->stop(host->link);
     recover_close_log(host);

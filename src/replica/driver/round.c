@@ -154,6 +154,7 @@ tick(struct host *host, uint64_t now_ns)
     host->schedule.next_tick_ns = next_multiple_ns(host, host->options.tick_ns, now_ns);
     tick_awake(host, now_ns);
     members_tick(host, now_ns);
+    forward_long_expire(host);
     beat_tick(host, now_ns);
     former_tick(host, now_ns);
     card_tick(host, now_ns);

@@ -46,7 +46,7 @@ start_dialler(struct link_tcp_outbound *out)
         return rc;
     out->live_count++;
     struct link_tcp_lane *lanes[] = {&out->main, &out->ahead};
-    size_t lane_count = out->channel == LINK_PLAIN ? 2 : 1;
+    size_t lane_count = out->channel <= LINK_CONTROL ? 2 : 1;
     for (size_t i = 0; i < lane_count && rc == 0; i++) {
         rc = skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &out->scope, "link-write", link_tcp_write,
                             lanes[i], link_tcp_stack(out->tcp));
@@ -162,6 +162,13 @@ tcp_send_ahead(struct replica_link *link, uint32_t node, struct bytes message)
     bool busy = out->channel == LINK_PLAIN && out->main.bytes > LINK_TCP_UNSENT_BYTES &&
                 link_tcp_standby(out);
     return put(busy ? &out->ahead : &out->main, message);
+}
+
+static int
+tcp_send_aside(struct replica_link *link, uint32_t node, struct bytes message)
+{
+    struct link_tcp_outbound *out = choose(of_link(link), node, LINK_CONTROL);
+    return out && link_tcp_standby(out) ? put(&out->ahead, message) : -SKEIN_ENOTFOUND;
 }
 
 static bool
@@ -346,7 +353,8 @@ static const struct replica_link_ops tcp_ops = {.name = "tcp",
                                                 .drop_peer = tcp_drop_peer,
                                                 .stats = tcp_stats,
                                                 .stop = tcp_stop,
-                                                .peer_key = tcp_peer_key};
+                                                .peer_key = tcp_peer_key,
+                                                .send_aside = tcp_send_aside};
 
 void
 link_tcp_share_port(struct replica_link *link, struct link_guest *guest)

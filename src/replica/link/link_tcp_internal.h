@@ -58,7 +58,8 @@ struct link_tcp_lane {
     struct skein_waitq wake;
 };
 
-/* One channel to one peer: a fiber that dials it, and a lane; plaintext has a second lane. */
+/* One channel to one peer: a fiber that dials it, and a lane. Plaintext and the control channel
+ * have a second lane. */
 struct link_tcp_outbound {
     struct skein_list link;
     struct link_tcp *tcp;

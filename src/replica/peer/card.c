@@ -38,6 +38,12 @@ tell(struct host *host, const struct peer *peer)
     twin_tell(host, peer, &card);
     rival_claim(host, &card.claim);
     envelope_put_card(&out, &card);
+    /* The second process has only the connection that it dialled, which may not be in use. */
+    if (card.first && host->link->ops->send_aside) {
+        struct bytes message = bytes_copy(out.data, out.count);
+        (void)host->link->ops->send_aside(host->link, peer->node, message);
+        bytes_unref(&message);
+    }
     (void)!outbox_send_writer(host, peer->node, &out);
     wire_writer_deinit(&out);
 }
@@ -83,6 +89,7 @@ card_on_message(struct host *host, uint32_t from, struct bytes message)
     peer->clock_offset_ms = trusted_offset_ms(card.wall_ms);
     peer->rank = card.rank;
     peer->takes_timing = card.takes_timing;
+    peer->takes_pieces = card.takes_pieces;
     bool news = !edition_covers(peer->edition, card.edition);
     peer->edition = card.edition;
     if (news)

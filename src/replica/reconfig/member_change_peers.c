@@ -229,8 +229,9 @@ members_lonely(const struct replica *replica, uint64_t now_ns)
 static bool
 has_dropped(const struct host *host, const struct peer *peer, uint64_t since_ns)
 {
-    return peer->refused_ns > since_ns && peer->heard_ns <= since_ns &&
-           (peer->heard_ns || !host->let_in_here);
+    const struct replica *first = host->groups[0];
+    bool is_new = host->let_in_here || (first->phase == REPLICA_JOINING && first->leader_heard_ns);
+    return peer->refused_ns > since_ns && peer->heard_ns <= since_ns && (peer->heard_ns || !is_new);
 }
 
 /*
@@ -255,7 +256,10 @@ is_forgotten(const struct replica *replica, uint64_t now_ns)
 {
     uint64_t lonely_ns = timeouts_ns(replica->host, LONELY_TIMEOUTS);
     uint32_t others = 0, refused = 0;
-    if (replica->phase != REPLICA_RUNNING || replica_is_leader(replica) ||
+    /* It has a term once a leader has admitted it, before its own log shows that. */
+    bool joins =
+        replica->group == 0 && replica->phase == REPLICA_JOINING && raft_term(replica->raft) > 0;
+    if ((replica->phase != REPLICA_RUNNING && !joins) || replica_is_leader(replica) ||
         now_ns - leader_heard_ns(replica) < lonely_ns ||
         now_ns - replica->host->started_ns < lonely_ns)
         return false;
@@ -264,7 +268,9 @@ is_forgotten(const struct replica *replica, uint64_t now_ns)
         return true;
     for (uint32_t i = 0; i < replica->host->peer_count; i++) {
         const struct peer *peer = &replica->host->peers[i];
-        if (peer->gone || members_find(replica, peer->node) < 0)
+        /* The configuration of a node that joins may be long outdated. */
+        if (peer->gone ||
+            (joins ? !peer->heard_ns && !peer->refused_ns : members_find(replica, peer->node) < 0))
             continue;
         others++;
         refused += has_dropped(replica->host, peer, now_ns - lonely_ns);
@@ -338,7 +344,10 @@ members_tick(struct host *host, uint64_t now_ns)
                   "node %u was removed from the cluster%s; to let it in again, empty its data "
                   "directory and add it as a new node",
                   host->options.node,
-                  forgotten ? " while it was away: most others do not know it any more" : "");
+                  !forgotten ? ""
+                  : replica->phase == REPLICA_JOINING
+                      ? " while it was joining: most others do not know it any more"
+                      : " while it was away: most others do not know it any more");
 }
 
 void

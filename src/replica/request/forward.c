@@ -161,6 +161,9 @@ take_reply(struct request *request, const struct envelope_reply *reply)
     case ENVELOPE_MOVED:
         request_finish(replica, request, -SKEIN_EMOVED, NULL, 0);
         return;
+    case ENVELOPE_PIECE:
+        forward_long_on_piece(request, reply->reply);
+        return;
     case ENVELOPE_SESSION:
     case ENVELOPE_OUTCOME_END:
         return;

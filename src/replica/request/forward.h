@@ -8,6 +8,8 @@
 #include "base/bytes.h"
 #include "base/list.h"
 
+struct envelope_forward;
+struct envelope_items;
 struct host;
 struct peer;
 struct replica;
@@ -34,5 +36,15 @@ void forward_forget_token(struct host *host, struct peer *peer);
 /* ---- forward_serve.c: this node leads, or is believed to ---- */
 void forward_answer(struct host *host, struct request *request, int status, const void *reply,
                     size_t reply_bytes);
+
+/* ---- forward_long.c: a write's reply that is too long for one message ---- */
+/* forward_long_begin - send the first piece. False: there is no room to keep @reply. */
+bool forward_long_begin(struct host *host, const struct request *request, struct bytes reply);
+void forward_long_on_more(struct host *host, uint32_t from, const struct envelope_items *items,
+                          const struct envelope_forward *item);
+/* forward_long_on_piece - the last one finishes @request. */
+void forward_long_on_piece(struct request *request, struct bytes piece);
+/* forward_long_expire - free the replies that were abandoned, or all if the host is ending. */
+void forward_long_expire(struct host *host);
 
 #endif

@@ -81,7 +81,11 @@ forward_answer(struct host *host, struct request *request, int status, const voi
     /* A node whose log failed says nothing: it does not know what the cluster will do. */
     if (status == -SKEIN_ELATCHED || status == -SKEIN_ECLOSED)
         return;
-    if (reply_bytes > REPLICA_MESSAGE_BYTES_MAX - 4096)
+    bool is_long = reply_bytes > REPLICA_MESSAGE_BYTES_MAX - 4096;
+    if (is_long && status == 0 && request->kind == REPLICA_WRITE && peer->takes_pieces &&
+        forward_long_begin(host, request, item.reply))
+        return;
+    if (is_long)
         item = (struct envelope_reply){.id = request->origin_id,
                                        .outcome = request->kind == REPLICA_READ ? ENVELOPE_TOO_BIG
                                                                                 : ENVELOPE_UNKNOWN};
@@ -203,6 +207,10 @@ forward_on_request(struct host *host, uint32_t from, struct bytes message)
     session->used_ns = skein_now_ns();
     while ((rc = envelope_next_forward(&items, &item)) == 0) {
         struct replica *replica = host_group(host, item.group);
+        if (item.kind == ENVELOPE_MORE) {
+            forward_long_on_more(host, from, &items, &item);
+            continue;
+        }
         bool first = window_take(session->window, item.id);
         if (!replica)
             break;

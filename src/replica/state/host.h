@@ -53,6 +53,7 @@ struct peer {
     uint64_t sent_ns;        /* the last message to it */
     int64_t clock_offset_ms; /* replica/state/trusted_time.h; 0: it has reported none */
     bool takes_timing;       /* as its last status message on this connection said */
+    bool takes_pieces;       /* likewise */
     bool has_card;           /* card.h */
     /* twin.h: of this node number the process heard of last, the one before it, and whom its last
      * card was for; 0: none */

@@ -26,6 +26,7 @@ struct host_requests {
 /* The requests of all Raft groups that were forwarded to a leader and wait for its reply. */
 struct host_forwarding {
     struct skein_list buckets[REPLICA_FORWARD_BUCKETS]; /* by attempt */
+    struct skein_list long_replies;                     /* forward_long.c */
     uint64_t next_attempt;
     uint64_t session; /* of this process */
 };

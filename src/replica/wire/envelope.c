@@ -13,6 +13,7 @@
 #define FORWARD_HAS_TRACE 0x80u
 #define REPLY_HAS_STAGES 0x80u
 #define CARD_VERSION 6
+#define CARD_VERSION_PIECES 6
 #define CARD_VERSION_HOST 5
 #define CARD_VERSION_TIMING 5
 #define CARD_VERSION_PROCESS 4
@@ -352,6 +353,7 @@ envelope_get_card(struct bytes frame, struct envelope_card *out_card)
     wire_get_u8(&in);
     uint8_t version = wire_get_u8(&in);
     card.takes_timing = version >= CARD_VERSION_TIMING;
+    card.takes_pieces = version >= CARD_VERSION_PIECES;
     card.rank = wire_get_u8(&in);
     const uint8_t *ip = wire_get_raw(&in, sizeof card.client.ip);
     card.client.port = wire_get_u16(&in);

@@ -74,6 +74,7 @@ enum envelope_request {
     ENVELOPE_SESSION_WRITE, /* replica/session/sessions.h */
     ENVELOPE_LEASE_READ,
     ENVELOPE_UNCONFIRMED_READ,
+    ENVELOPE_MORE, /* of a long reply (replica/request/forward_long.c) */
     ENVELOPE_REQUEST_END
 };
 struct envelope_forward {
@@ -102,6 +103,7 @@ enum envelope_outcome {
     ENVELOPE_REPEATED,   /* -SKEIN_EREPEATED */
     ENVELOPE_INVALID,    /* -SKEIN_EINVALID: of a session, not applied */
     ENVELOPE_MOVED,      /* -SKEIN_EMOVED: not applied */
+    ENVELOPE_PIECE,      /* executed; only for a peer whose status message has takes_pieces */
     ENVELOPE_OUTCOME_END
 };
 
@@ -182,6 +184,7 @@ int envelope_get_recovered(struct bytes frame, uint8_t out_former[16],
  * edition; what later ones have behind this is skipped. */
 struct envelope_card {
     bool takes_timing; /* decoded only: from version 5 on, see struct envelope_forward */
+    bool takes_pieces; /* decoded only: from version 6 on, see ENVELOPE_PIECE */
     uint8_t rank;      /* up to RAFT_RANK_MAX */
     struct skein_addr client;
     uint64_t load;                  /* balance.h; UINT64_MAX: not told */

@@ -1,0 +1,164 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The reply to a forwarded write that is too long for one message. A write cannot be repeated, so
+ * the leader keeps the reply and the origin fetches it, one piece at a time:
+ *
+ *   ENVELOPE_PIECE  u64 offset | u64 length of the reply | bytes
+ *   ENVELOPE_MORE   u64 offset, under the attempt's id
+ *
+ * If a message is lost, the write ends at its deadline with an unknown outcome, like any other.
+ */
+#include "base/mem.h"
+#include "replica/request/forward.h"
+#include "replica/request/request.h"
+#include "replica/send/outbox.h"
+#include "replica/state/replica.h"
+#include "skein/shard.h"
+
+#define PIECE_BYTES ((size_t)4 << 20)
+#define PIECE_HEAD_BYTES 16u
+#define ABANDONED_NS UINT64_C(10000000000)
+/* Of all replies that a host keeps, beside the first. */
+#define KEPT_BYTES_MAX (UINT64_C(1) << 30)
+
+/* On the leader it is being fetched, and on the origin assembled. */
+struct long_reply {
+    struct skein_list link;
+    uint32_t node;
+    uint64_t session, id; /* the origin's process, and its attempt */
+    struct bytes_buf *buf;
+    uint64_t done_bytes, total_bytes;
+    uint64_t used_ns;
+};
+
+static struct long_reply *
+find(struct host *host, uint32_t node, uint64_t session, uint64_t id)
+{
+    list_for_each (link, &host->forwarding.long_replies) {
+        struct long_reply *one = LIST_ENTRY(link, struct long_reply, link);
+        if (one->node == node && one->session == session && one->id == id)
+            return one;
+    }
+    return NULL;
+}
+
+static struct long_reply *
+add(struct host *host, uint32_t node, uint64_t session, uint64_t id, uint64_t total_bytes)
+{
+    uint64_t kept_bytes = 0;
+    list_for_each (link, &host->forwarding.long_replies)
+        kept_bytes += LIST_ENTRY(link, struct long_reply, link)->total_bytes;
+    bool fits = total_bytes <= UINT32_MAX && kept_bytes <= KEPT_BYTES_MAX;
+    struct bytes_buf *buf = fits ? bytes_try_new(total_bytes) : NULL;
+    if (!buf)
+        return NULL;
+    struct long_reply *one = mem_alloc(sizeof *one);
+    *one = (struct long_reply){.node = node,
+                               .session = session,
+                               .id = id,
+                               .buf = buf,
+                               .total_bytes = total_bytes,
+                               .used_ns = skein_now_ns()};
+    list_push_back(&host->forwarding.long_replies, &one->link);
+    return one;
+}
+
+static void
+drop(struct long_reply *one)
+{
+    list_remove(&one->link);
+    mem_free(one->buf);
+    mem_free(one);
+}
+
+void
+forward_long_expire(struct host *host)
+{
+    list_for_each_safe (link, &host->forwarding.long_replies) {
+        struct long_reply *one = LIST_ENTRY(link, struct long_reply, link);
+        if (host->ending || skein_now_ns() - one->used_ns >= ABANDONED_NS)
+            drop(one);
+    }
+}
+
+/* ---- on the leader ---- */
+
+static void
+send_piece(struct host *host, struct long_reply *one, uint64_t token)
+{
+    struct wire_writer piece = {0}, out = {0};
+    uint64_t left = one->total_bytes - one->done_bytes;
+    size_t count = left < PIECE_BYTES ? left : PIECE_BYTES;
+    wire_put_u64(&piece, one->done_bytes);
+    wire_put_u64(&piece, one->total_bytes);
+    wire_put_raw(&piece, one->buf->data + one->done_bytes, count);
+    envelope_begin_items(&out, ENVELOPE_FORWARD_REPLY, one->session, token);
+    envelope_add_reply(&out, &(struct envelope_reply){one->id, ENVELOPE_PIECE,
+                                                      bytes_borrow(piece.data, piece.count)});
+    (void)!outbox_send_writer(host, one->node, &out);
+    wire_writer_deinit(&piece);
+    wire_writer_deinit(&out);
+    one->used_ns = skein_now_ns();
+    if ((one->done_bytes += count) == one->total_bytes)
+        drop(one);
+}
+
+bool
+forward_long_begin(struct host *host, const struct request *request, struct bytes reply)
+{
+    struct long_reply *one =
+        add(host, request->origin, request->origin_session, request->origin_id, reply.count);
+    if (!one)
+        return false;
+    memcpy(one->buf->data, reply.data, reply.count);
+    send_piece(host, one, request->origin_token);
+    return true;
+}
+
+void
+forward_long_on_more(struct host *host, uint32_t from, const struct envelope_items *items,
+                     const struct envelope_forward *item)
+{
+    struct long_reply *one = find(host, from, items->session, item->id);
+    if (one && item->command.count == 8 && wire_load(item->command.data, 8) == one->done_bytes)
+        send_piece(host, one, items->token);
+}
+
+/* ---- on the origin ---- */
+
+static void
+ask_for_more(struct host *host, const struct request *request, uint64_t offset)
+{
+    struct wire_writer out = {0};
+    uint8_t command[8];
+    wire_store(command, offset, sizeof command);
+    envelope_begin_items(&out, ENVELOPE_FORWARD, host->forwarding.session, request->target_token);
+    envelope_add_forward(
+        &out, &(struct envelope_forward){request->replica->group, request->attempt, ENVELOPE_MORE,
+                                         .command = bytes_borrow(command, sizeof command)});
+    (void)!outbox_send_writer(host, request->target, &out);
+    wire_writer_deinit(&out);
+}
+
+void
+forward_long_on_piece(struct request *request, struct bytes piece)
+{
+    struct host *host = request->replica->host;
+    uint64_t session = host->forwarding.session;
+    if (piece.count <= PIECE_HEAD_BYTES)
+        return;
+    uint64_t offset = wire_load(piece.data, 8), count = piece.count - PIECE_HEAD_BYTES;
+    struct long_reply *one = find(host, request->target, session, request->attempt);
+    if (!one && offset == 0)
+        one = add(host, request->target, session, request->attempt, wire_load(piece.data + 8, 8));
+    if (!one || offset != one->done_bytes || count > one->total_bytes - offset)
+        return;
+    memcpy(one->buf->data + offset, piece.data + PIECE_HEAD_BYTES, count);
+    one->used_ns = skein_now_ns();
+    if ((one->done_bytes += count) < one->total_bytes) {
+        ask_for_more(host, request, one->done_bytes);
+        return;
+    }
+    request_finish(request->replica, request, 0, one->buf->data, one->total_bytes);
+    drop(one);
+}
