@@ -3,6 +3,9 @@
 #include "tests/support/net_fixture.h"
 
 #include <errno.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <sys/socket.h>
 
 #include "skein/metrics.h"
 #include "tests/support/msg_fixture.h"
@@ -315,6 +318,45 @@ statistics_are_exported(void *arg)
     return 0;
 }
 
+/* How many of this process' TCP connections have that limit on unsent bytes in the kernel. */
+static unsigned
+connections_limited_to(int bytes)
+{
+    unsigned count = 0;
+    for (int handle = 0; handle < 1024; handle++) {
+        struct sockaddr_storage peer;
+        int value = 0;
+        count += getpeername(handle, (struct sockaddr *)&peer, &(socklen_t){sizeof peer}) == 0 &&
+                 getsockopt(handle, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &value,
+                            &(socklen_t){sizeof value}) == 0 &&
+                 value == bytes;
+    }
+    return count;
+}
+
+static int
+unsent_bytes_are_limited(void *arg)
+{
+    static const struct skein_socket_option own = {SKEIN_SOCKET_UNSENT_BYTES, 70000};
+    const struct skein_net_options net = {.options = &own, .option_count = 1};
+    const struct skein_msg_endpoint_options endpoints[] = {
+        {.dialect = NATIVE}, {.dialect = NATIVE, .transport_options = &net}};
+    /* Both ends have the default, and then both keep the user's own limit. */
+    for (size_t i = 0; i < BASE_COUNT_OF(endpoints); i++) {
+        struct skein_msg_socket *rep = msg_test_open(SKEIN_MSG_REP, NULL);
+        struct skein_msg_socket *req = msg_test_open(SKEIN_MSG_REQ, NULL);
+        MUST(skein_msg_connect(req, msg_test_listen(rep, TCP, &endpoints[i]), &endpoints[i],
+                               NULL) >= 0);
+        msg_test_send(req, "x");
+        msg_test_echo(rep);
+        msg_test_expect_text(req, "x");
+        MUST_BE(connections_limited_to(i ? 70000 : 512 << 10), 2);
+        msg_test_close(req);
+        msg_test_close(rep);
+    }
+    return 0;
+}
+
 static void
 run_cases(void **state)
 {
@@ -327,6 +369,7 @@ run_cases(void **state)
     net_test_run(repeated_connects_share_a_connection);
     net_test_run(subscriptions_survive_a_reconnect);
     net_test_run(statistics_are_exported);
+    net_test_run(unsent_bytes_are_limited);
     assert_int_equal(net_test_descriptor_count(), before_count);
 }
 

@@ -44,10 +44,12 @@ if jansson.found() and have_quic
     test('partition/store_' + case, find_program('operator_test.py'), args: [skein_exe, case],
       suite: ['program', case == 'commands' ? 'long' : 'soak'], timeout: 600)
   endforeach
-  foreach name, run : {'memory': ['long', []], 'lmdb': ['soak', ['--store', 'lmdb']]}
+  foreach name, run : {'memory': ['long', []], 'lmdb': ['long', ['--store', 'lmdb']]}
     test('partition/transactions_' + name, find_program('transactions_test.py'),
       args: [skein_exe, run[1]], suite: ['program', run[0]], timeout: 600)
   endforeach
+  test('partition/combine', find_program('combine_test.py'), args: skein_exe,
+    suite: ['program', 'long'], timeout: 600)
   test('partition/store_redirect', find_program('redirect_test.py'), args: skein_exe,
     suite: ['program', 'long'], timeout: 600)
   foreach case, tier : {'best_replica': 'long', 'emptied_node': 'long', 'lagging_member': 'long',
