@@ -74,16 +74,19 @@ if build_tests
     'dialogue/offline.c', 'dialogue/stage.c', dependencies: [sim, gnutls],
     c_args: ['-DDIALOGUE_DIR="@0@"'.format(meson.current_source_dir() / 'dialogue')] + (have_tls ? ['-DHAVE_TLS'] : []))
   # A simulated crash cannot free what GnuTLS has allocated, which a sanitizer would report.
-  foreach name : have_cluster ? ['access', 'data_node', 'discovery', 'disk_errors', 'keys', 'large', 'load', 'manage', 'members',
+  foreach name : have_cluster ? ['access', 'full_disk', 'splits', 'strays', 'data_node', 'discovery', 'disk_errors', 'keys', 'large', 'load', 'manage', 'members',
       'messages', 'mishaps', 'offline', 'options', 'partitions', 'refusals', 'server', 'storage', 'transactions', 'waiting',
       'imports', 'limits', 'losses', 'older', 'strangers', 'tls'] : []
     # Seed 3 of partitions forwards a write to a replica that has been reopened.
-    seed_count = {'partitions': '3', 'large': '1', 'options': '1', 'refusals': '1', 'imports': '1', 'limits': '1',
+    seed_count = {'partitions': '3', 'splits': '1', 'large': '1', 'options': '1', 'refusals': '1', 'imports': '1', 'limits': '1',
       'losses': '1', 'older': '1', 'strangers': '1'}.get(name, '2')
     test('sim/dialogue_' + name, dialogue_test, args: [name, '1', seed_count],
       suite: ['unit', 'unsanitized'], timeout: 120)
     test('sim/dialogue_soak_' + name, dialogue_test, args: [name, '3', '100'], suite: 'soak', timeout: 1800)
   endforeach
+  if have_cluster
+    test('sim/dialogue_long_reply', dialogue_test, args: 'long_reply', suite: ['long', 'unsanitized'], timeout: 300)
+  endif
   test('sim/replies', executable('sim_replies_test', 'commands/replies_test.c',
     c_args: '-DSOURCE_DIR="@0@"'.format(meson.project_source_root()), dependencies: sim), suite: 'unit', timeout: 180)
   foreach name : have_cluster ? ['gossip', 'members'] : []

@@ -28,6 +28,15 @@ backoff_jitter(uint64_t pause_ns)
     return half_ns ? half_ns + skein_random() % half_ns : pause_ns;
 }
 
+/* backoff_since - the pause of a loop that has been polling since @begun_ns. It adds an eighth to
+ * the time waited, within the bounds. */
+static inline uint64_t
+backoff_since(uint64_t begun_ns, uint64_t min_ns, uint64_t max_ns)
+{
+    uint64_t pause_ns = (skein_now_ns() - begun_ns) / 8;
+    return pause_ns < min_ns ? min_ns : pause_ns < max_ns ? pause_ns : max_ns;
+}
+
 static inline struct backoff
 backoff_of(uint64_t min_ns, uint64_t max_ns)
 {

@@ -176,9 +176,9 @@ room_for(const struct raft *raft, const struct raft_progress *p)
     uint64_t bytes = raft->options.append_bytes_max;
     if (!is_paced(raft, p))
         return bytes;
-    return p->credit_bytes <= 0                ? 0
-           : (uint64_t)p->credit_bytes < bytes ? (uint64_t)p->credit_bytes
-                                               : bytes;
+    /* The first tick's credit is advanced, so that a short log does not wait for it. */
+    int64_t credit = p->credit_bytes + (p->paced_bytes ? 0 : raft->pace_tick_bytes);
+    return credit <= 0 ? 0 : (uint64_t)credit < bytes ? (uint64_t)credit : bytes;
 }
 
 /* One append, or a snapshot. Returns whether anything was sent. */

@@ -12,6 +12,7 @@
 
 #include "base/crc32c.h"
 #include "cluster/partition/internal.h"
+#include "core/backoff.h"
 #include "disk/explain.h"
 #include "disk/wal/wal_shared.h"
 #include "obs/log.h"
@@ -21,6 +22,7 @@
 #include "replica/options.h"
 #include "skein/file.h"
 
+#define TURN_NS_MIN (2 * PARTITION_MS)
 #define TURN_NS (20 * PARTITION_MS)
 #define IDLE_TURN_NS (250 * PARTITION_MS)
 #define CLOSE_NS PARTITION_SECOND
@@ -398,8 +400,10 @@ run(struct cell *cell, char out_why[512])
         if (shard->map->epoch == epoch && dormancy)
             (void)!skein_wait(dormancy, SKEIN_NEVER);
         else if (shard->map->epoch == epoch)
-            (void)!skein_wait(&shard->map_changed,
-                              skein_deadline_in(busy ? TURN_NS : IDLE_TURN_NS));
+            (void)!skein_wait(
+                &shard->map_changed,
+                skein_deadline_in(busy ? backoff_since(cell->opened_ns, TURN_NS_MIN, TURN_NS)
+                                       : IDLE_TURN_NS));
     }
     return 0;
 }
@@ -450,6 +454,7 @@ start_if_missing(struct partition_shard *shard, struct partition *partition)
                           .lane = partition->lane,
                           .peers.ops = &mesh_link_ops,
                           .is_home = is_home,
+                          .opened_ns = skein_now_ns(),
                           .replica = home};
     if (partition == &shard->map->split.child)
         cell->fence_generation = partition->generation + 1;

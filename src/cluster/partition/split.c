@@ -15,6 +15,7 @@
 
 #include "base/mutation.h"
 #include "cluster/partition/internal.h"
+#include "core/backoff.h"
 #include "obs/log.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
@@ -224,16 +225,17 @@ static int
 feed_until(struct split *split, bool (*is_done)(const struct split *split))
 {
     int rc = 0;
-    while (rc == 0 && !is_done(split)) {
+    for (uint64_t begun_ns = skein_now_ns(); rc == 0 && !is_done(split);) {
+        uint64_t until_ns = skein_deadline_in(backoff_since(begun_ns, PARTITION_MS, PAUSE_NS));
         if (!goes_on(split))
             return give_up(split, -SKEIN_ECANCELED, "it was called off");
         /* A seed that is cut off from the parent's leader would keep the keys unavailable. */
         if (split->state == SPLIT_DRAINING && skein_now_ns() >= split->fenced_until_ns)
             return give_up(split, -SKEIN_ETIMEDOUT, "the fence has not reached the seed");
         if (split->state == SPLIT_ELECTING)
-            rc = skein_sleep(skein_deadline_in(PAUSE_NS));
+            rc = skein_sleep(until_ns);
         else if (split->tail_count == 0)
-            rc = skein_wait(&split->grown, skein_deadline_in(PAUSE_NS));
+            rc = skein_wait(&split->grown, until_ns);
         if (rc == 0 || rc == -SKEIN_ETIMEDOUT)
             rc = feed(split);
     }

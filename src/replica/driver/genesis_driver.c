@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* genesis.h driven: gossip, the durable steps of a birth, and letting new disks in. */
+#include "core/backoff.h"
 #include "replica/control/edition_raise.h"
 #include "replica/driver/round.h"
+#include "replica/peer/card.h"
 #include "replica/peer/rival.h"
 #include "replica/reconfig/members.h"
 #include "replica/recovery/startup.h"
@@ -20,6 +22,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#define GOSSIP_NS_MIN (5 * UINT64_C(1000000))
 #define GOSSIP_UNBORN_NS (100 * UINT64_C(1000000))
 #define GOSSIP_JOINING_NS (500 * UINT64_C(1000000))
 
@@ -120,9 +123,18 @@ membership_turn(struct host *host, uint64_t now_ns)
     }
     if (host->next_gossip_ns != SKEIN_NEVER && now_ns < host->next_gossip_ns)
         return;
-    host->next_gossip_ns =
-        now_ns +
-        (unborn || rival_holds_requests(host, now_ns) ? GOSSIP_UNBORN_NS : GOSSIP_JOINING_NS);
+    uint64_t pause_ns =
+        unborn || rival_holds_requests(host, now_ns) ? GOSSIP_UNBORN_NS : GOSSIP_JOINING_NS;
+    /* The replicas of a new partition start together, and its split waits until they have joined.
+     */
+    if (host->options.is_partition)
+        pause_ns = backoff_since(host->started_ns, GOSSIP_NS_MIN, pause_ns);
+    host->next_gossip_ns = now_ns + pause_ns;
+    /* The leader admits only a replica whose edition it has heard. */
+    if (joining && host->options.is_partition) {
+        host->card.next_ns = 0;
+        card_tick(host, now_ns);
+    }
     tell_all(host, joining);
 }
 

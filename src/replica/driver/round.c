@@ -208,6 +208,7 @@ turn(struct replica *replica)
     ready_take(replica);
     replica->reads.beat_for_all = false;
     repair_turn(replica);
+    members_hasten(replica);
     driver_note_awaiting(replica);
 }
 

@@ -167,6 +167,7 @@ propose(struct replica *replica, const struct raft_change *changes, uint32_t cou
     conf.context = bytes_borrow(out.data, out.count);
     int rc = raft_propose_config(replica->raft, &conf, &index, &term);
     wire_writer_deinit(&out);
+    change->awaited_index = rc == 0 ? index : UINT64_MAX;
     obs_log(OBS_INFO, "replica", "change of members", "node=%u changes=%u result=%s",
             replica->host->options.node, count, rc < 0 ? skein_error_name(rc) : "proposed");
     if (rc == 0) {
@@ -434,6 +435,15 @@ members_turn(struct replica *replica, uint64_t now_ns)
         end(replica, rc);
 }
 
+void
+members_hasten(struct replica *replica)
+{
+    if (replica->change.status.state == REPLICA_CHANGE_RUNNING &&
+        replica->host->options.is_partition &&
+        replica->applied_index >= replica->change.awaited_index)
+        members_turn(replica, skein_now_ns());
+}
+
 bool
 members_on_applicant(struct replica *replica, uint64_t applicant)
 {
@@ -444,6 +454,7 @@ members_on_applicant(struct replica *replica, uint64_t applicant)
             if (change->target.peers[i].node == node &&
                 !roster_find(members_roster(replica), node)) {
                 change->candidates[i] = applicant;
+                replica_signal(replica);
                 return true;
             }
     return !roster_find(members_roster(replica), node);

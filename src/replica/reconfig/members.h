@@ -29,6 +29,9 @@ uint64_t members_begin(struct replica *replica, const struct roster *target,
                        const uint8_t roles[REPLICA_NODES_MAX], bool force);
 /* members_turn - the next step of the change under way. */
 void members_turn(struct replica *replica, uint64_t now_ns);
+/* members_hasten - the same between two ticks, for a partition: each split needs several steps, and
+ * splits run one after another. */
+void members_hasten(struct replica *replica);
 /* members_on_applicant - a disk asks to be let in. True: that is the change's business, or the node
  * is none of the cluster's. */
 bool members_on_applicant(struct replica *replica, uint64_t applicant);

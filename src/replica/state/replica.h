@@ -36,6 +36,7 @@ struct member_change {
     uint64_t round_index[REPLICA_NODES_MAX]; /* a learner's round of catching up */
     uint64_t round_begun_ns[REPLICA_NODES_MAX];
     uint64_t matched[REPLICA_NODES_MAX];
+    uint64_t awaited_index;   /* until that is applied, only a tick takes a step */
     uint64_t moved_ns;        /* when it last came on */
     uint64_t sent_ns;         /* when a state was last being sent: it has yet to be loaded then */
     bool waits_for_groups;    /* on the first one's leader: the others go on by themselves */
