@@ -63,8 +63,8 @@ static void
 spread(struct partition_host *host, struct bytes encoded)
 {
     struct delivery delivery = {host, bytes_borrow(encoded.data, encoded.count)};
-    for (unsigned i = 0; encoded.count > 0 && i < host->shard_count; i++)
-        partition_on_shard(i, install_here, &delivery);
+    if (encoded.count > 0)
+        partition_on_all(install_here, &delivery);
 }
 
 void
@@ -215,8 +215,7 @@ put_report(struct partition_host *host, struct wire_writer *out)
 {
     const struct partition_options *options = &host->options;
     struct measuring measuring = {.host = host};
-    for (unsigned i = 0; i < host->shard_count; i++)
-        partition_on_shard(i, measure_shard, &measuring);
+    partition_on_all(measure_shard, &measuring);
     partition_report_encode(
         out, options->hooks->room_bytes ? options->hooks->room_bytes(options->owner) : UINT64_MAX,
         &measuring.led);

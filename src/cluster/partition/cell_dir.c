@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The directories of cells: naming, removing, quarantining and recovering them. */
+#include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -37,8 +38,8 @@ cell_dir_remove(const char *dir)
         (void)!skein_file_remove_tree(gone);
 }
 
-static bool
-parse_name(const char *name, struct cell_dir *out_dir)
+bool
+cell_dir_parse(const char *name, struct cell_dir *out_dir)
 {
     static const char *const suffixes[] = {[CELL_DIR_PLAIN] = "",
                                            [CELL_DIR_QUARANTINED] = QUARANTINED,
@@ -46,7 +47,7 @@ parse_name(const char *name, struct cell_dir *out_dir)
                                            [CELL_DIR_GONE] = ".gone"};
     char *end;
     out_dir->id = (uint32_t)strtoul(name, &end, 10);
-    if (end == name || *end != '-')
+    if (!isdigit((uint8_t)name[0]) || *end != '-' || !isdigit((uint8_t)end[1]))
         return false;
     out_dir->since = (uint32_t)strtoul(end + 1, &end, 10);
     for (size_t i = 0; i < BASE_COUNT_OF(suffixes); i++) {
@@ -65,7 +66,7 @@ cell_dirs_of(const struct partition_host *host, const struct skein_names *names,
     for (size_t i = 0; i < names->count; i++) {
         char path[PATH_BYTES];
         struct cell_dir dir;
-        if (!parse_name(names->names[i], &dir))
+        if (!cell_dir_parse(names->names[i], &dir))
             continue;
         snprintf(path, sizeof path, "%.3700s/%.300s", host->data_dir, names->names[i]);
         dir.path = mem_strdup(path);

@@ -31,6 +31,13 @@ partition_on_shard(unsigned shard, int64_t (*fn)(void *arg), void *arg)
     skein_shield(false);
 }
 
+void
+partition_on_all(int64_t (*fn)(void *arg), void *arg)
+{
+    for (unsigned i = 0; i < skein_shard_count(); i++)
+        partition_on_shard(i, fn, arg);
+}
+
 struct partition_shard *
 partition_host_shard(struct partition_host *host)
 {
@@ -235,8 +242,7 @@ static int
 start(struct partition_host *host, char out_why[512])
 {
     struct replica_link *link = host->options.link;
-    for (unsigned i = 0; i < host->shard_count; i++)
-        partition_on_shard(i, open_shard, host);
+    partition_on_all(open_shard, host);
     int rc = partition_host_failure(host, out_why);
     if (rc == 0)
         rc = open_folder(host, out_why);
@@ -315,8 +321,7 @@ update_main(void *arg)
     while (host->has_update) {
         struct replica_options options = host->update;
         host->has_update = false;
-        for (unsigned i = 0; i < host->shard_count; i++)
-            partition_on_shard(i, update_shard, &(struct update){host, &options});
+        partition_on_all(update_shard, &(struct update){host, &options});
     }
     host->is_updating = false;
 }
@@ -393,13 +398,11 @@ partition_host_stop(struct partition_host *host, uint64_t deadline_ns)
     skein_scope_join(&host->agent);
     if (root)
         fence_watch(root, NULL, NULL);
-    for (unsigned i = 0; i < host->shard_count; i++)
-        partition_on_shard(i, begin_stop, &(struct stop){host, deadline_ns});
+    partition_on_all(begin_stop, &(struct stop){host, deadline_ns});
     for (size_t phase = 0; phase < BASE_COUNT_OF(phases); phase++) {
         if (phases[phase] == stop_mesh)
             link_tcp_share_port(host->options.link, NULL);
-        for (unsigned i = 0; i < host->shard_count; i++)
-            partition_on_shard(i, phases[phase], host);
+        partition_on_all(phases[phase], host);
     }
     if (!root)
         host->options.link->ops->stop(host->options.link);

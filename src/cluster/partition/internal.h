@@ -234,6 +234,8 @@ struct cell_dirs {
     struct cell_dir *list;
     size_t count, capacity;
 };
+/* cell_dir_parse - whether @name is that of such an entry. It sets no path. */
+bool cell_dir_parse(const char *name, struct cell_dir *out_dir);
 /* cell_dirs_list - empty if the folder cannot be read. **Ownership**: cell_dirs_deinit. */
 void cell_dirs_list(const struct partition_host *host, struct cell_dirs *out_dirs);
 void cell_dirs_of(const struct partition_host *host, const struct skein_names *names,

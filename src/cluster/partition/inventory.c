@@ -163,10 +163,8 @@ describe_shard(void *arg)
 static void
 visit_shards(struct visit *visit)
 {
-    for (unsigned i = 0; i < visit->host->shard_count; i++)
-        partition_on_shard(i, begin_barriers, visit);
-    for (unsigned i = 0; i < visit->host->shard_count; i++)
-        partition_on_shard(i, describe_shard, visit);
+    partition_on_all(begin_barriers, visit);
+    partition_on_all(describe_shard, visit);
 }
 
 void

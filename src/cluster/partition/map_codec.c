@@ -92,6 +92,15 @@ put_partition(struct wire_writer *out, const struct partition *partition)
     }
 }
 
+/* Every shard decodes every map, so this must not search all partitions for each. */
+static bool
+is_taken(struct partition_map *map, uint32_t id)
+{
+    uint32_t slot = id % BASE_COUNT_OF(map->places), place = map->places[slot];
+    return place < map->count && map->partitions[place].id % BASE_COUNT_OF(map->places) == slot &&
+           partition_map_find(map, id);
+}
+
 static bool
 get_partition(struct wire_reader *in, struct partition_map *map, struct partition *out)
 {
@@ -109,7 +118,7 @@ get_partition(struct wire_reader *in, struct partition_map *map, struct partitio
     if (in->failed || out->start.count > sizeof out->start.data || out->id >= map->next_id ||
         (map->scheme != SKEIN_PARTITION_RANGES && out->start.count != 8) ||
         holder_count > PARTITION_HOLDERS_MAX ||
-        partition_is_home(map, out) != (holder_count == 0) || partition_map_find(map, out->id))
+        partition_is_home(map, out) != (holder_count == 0) || is_taken(map, out->id))
         return false;
     memcpy(out->start.data, start, out->start.count);
     while (out->holder_count < holder_count) {
@@ -182,6 +191,7 @@ get_partitions(struct wire_reader *in, struct partition_map *map)
             (map->count > 0 && partition_bound_compare(&one[-1].start, &one->start) > 0))
             return false;
         home_count += partition_is_home(map, one);
+        map->places[one->id % BASE_COUNT_OF(map->places)] = (uint16_t)map->count;
     }
     const struct partition_bound *first = &map->partitions[0].start;
     return home_count == map->home_count &&
@@ -247,7 +257,5 @@ partition_map_decode(struct bytes data)
         partition_map_unref(map);
         return NULL;
     }
-    for (uint32_t i = 0; i < map->count; i++)
-        map->places[map->partitions[i].id % BASE_COUNT_OF(map->places)] = (uint16_t)i;
     return map;
 }

@@ -124,8 +124,6 @@ const struct skein_public_key *mesh_key(struct partition_shard *shard,
 /* mesh_uses_seeds - without a map, and on a data node until the root has answered: the members
  * in a saved map may all have been replaced. */
 bool mesh_uses_seeds(const struct partition_shard *shard);
-/* mesh_watch - let the kernel notice a peer that has vanished. */
-void mesh_watch(int handle);
 
 /* ---- mesh_accept.c ---- */
 void mesh_on_connection(struct link_guest *guest, int handle, struct bytes frame);

@@ -151,7 +151,7 @@ inbound_main(void *arg)
 {
     struct inbound *in = arg;
     struct skein_stream *stream = skein_stream_from_socket(in->handle);
-    mesh_watch(in->handle);
+    link_watch(in->handle);
     int rc = shake_hands(in, &stream);
     in->shard->mesh.inbound_count--;
     if (rc == 0)

@@ -81,18 +81,6 @@ mesh_key(struct partition_shard *shard, const struct replica_peer *peer)
     return is_succeeded ? &known->successor : &peer->key;
 }
 
-void
-mesh_watch(int handle)
-{
-    static const struct skein_socket_option options[] = {
-        {SKEIN_SOCKET_USER_TIMEOUT_MS, SILENCE_NS / PARTITION_MS},
-        {SKEIN_SOCKET_KEEPALIVE_IDLE_S, 5},
-        {SKEIN_SOCKET_KEEPALIVE_INTERVAL_S, 2},
-        {SKEIN_SOCKET_KEEPALIVE, 1}};
-    for (size_t i = 0; i < BASE_COUNT_OF(options); i++)
-        (void)!skein_net_set(handle, options[i].name, options[i].value);
-}
-
 static int
 say_hello(struct mesh_queue *queue, enum mesh_greeting greeting, uint64_t map_id,
           uint64_t deadline_ns)
@@ -159,7 +147,7 @@ greet(struct mesh_queue *queue, const struct replica_peer *peer, enum mesh_greet
     if (rc < 0)
         return rc;
     queue->stream = skein_stream_from_socket(rc);
-    mesh_watch(rc);
+    link_watch(rc);
     rc = say_hello(queue, greeting, map_id, deadline_ns);
     return rc < 0 ? rc : skein_stream_read_all(queue->stream, &answer, 1, deadline_ns);
 }

@@ -109,6 +109,7 @@ void partition_host_note_lost_files(struct partition_host *host);
 
 /* partition_on_shard - run @fn there and wait for it, whatever happens to the caller meanwhile. */
 void partition_on_shard(unsigned shard, int64_t (*fn)(void *arg), void *arg);
+void partition_on_all(int64_t (*fn)(void *arg), void *arg); /* on each shard in turn */
 
 /* Everything below runs on the shard that this returns. */
 struct partition_shard *partition_host_shard(struct partition_host *host);

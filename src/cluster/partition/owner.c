@@ -35,22 +35,6 @@ partition_owner_of(const struct replica_options *options, bool is_member)
     return owner;
 }
 
-const char *
-partition_owner_kind_name(enum partition_owner_kind kind)
-{
-    static const char *const names[] = {"node", "member", "witness", "data node"};
-    return names[kind];
-}
-
-/* "ID-SINCE". Names with a suffix are copies and quarantined replicas, which no node opens. */
-static bool
-is_replica(const char *name)
-{
-    size_t id = strspn(name, "0123456789");
-    size_t since = id && name[id] == '-' ? strspn(name + id + 1, "0123456789") : 0;
-    return since > 0 && name[id + 1 + since] == '\0';
-}
-
 static int
 compare_names(const void *a, const void *b)
 {
@@ -67,7 +51,8 @@ partition_list_replicas(const char *dir, struct skein_names *out_names)
     if (rc < 0)
         return rc == -ENOENT || rc == -ENOTDIR ? 0 : rc;
     for (size_t i = 0; i < out_names->count; i++) {
-        if (is_replica(out_names->names[i]))
+        struct cell_dir found;
+        if (cell_dir_parse(out_names->names[i], &found) && found.kind == CELL_DIR_PLAIN)
             out_names->names[count++] = out_names->names[i];
         else
             mem_free(out_names->names[i]);
@@ -173,6 +158,7 @@ static int
 check_kind(const char *dir, enum partition_owner_kind kind, enum partition_owner_kind wanted,
            char out_why[512])
 {
+    static const char *const names[] = {"node", "member", "witness", "data node"};
     /* A data node would ignore a member's keys without a word. */
     if (wanted == PARTITION_OWNER_DATA_NODE && kind != PARTITION_OWNER_WITNESS &&
         (has(dir, "identity") || has(dir, "wal")))
@@ -180,7 +166,7 @@ check_kind(const char *dir, enum partition_owner_kind kind, enum partition_owner
     if (kind == PARTITION_OWNER_UNKNOWN || kind == wanted)
         return 0;
     snprintf(out_why, 512, "%.300s is the directory of a %s; %s, or give an empty one", dir,
-             partition_owner_kind_name(kind),
+             names[kind],
              kind == PARTITION_OWNER_DATA_NODE     ? "start it with --data-node"
              : wanted == PARTITION_OWNER_DATA_NODE ? "leave out --data-node"
              : kind == PARTITION_OWNER_WITNESS     ? "start it with --witness"

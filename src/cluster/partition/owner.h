@@ -37,8 +37,6 @@ struct partition_owner {
 
 /* partition_owner_of - the node that @options describe. */
 struct partition_owner partition_owner_of(const struct replica_options *options, bool is_member);
-/* partition_owner_kind_name - "member", "witness", "data node" or "node". */
-const char *partition_owner_kind_name(enum partition_owner_kind kind);
 
 /* partition_owner_read - changes nothing. Without a record, @out_owner is what can be inferred.
  * **Returns** 0, also without a record; else as smallfile_read, with the inferred owner. */

@@ -72,8 +72,7 @@ judge(struct partition_host *host, struct partition_map *map, const struct cell_
         partition == &map->split.child || partition_is_home(map, partition))
         return VERDICT_STAYS;
     struct usage usage = {host, dir, asking, map->epoch, partition->recovering};
-    for (unsigned i = 0; i < host->shard_count; i++)
-        partition_on_shard(i, look_for_user, &usage);
+    partition_on_all(look_for_user, &usage);
     if (usage.is_used)
         return VERDICT_NONE;
     uint64_t lineage = 0;

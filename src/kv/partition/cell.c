@@ -252,8 +252,8 @@ kv_cells_survey(struct kv_shards *shards, struct kv_survey *survey)
 {
     struct partition_shard *partitions = shards->of[0]->partitions;
     survey->stats = (struct kv_machine_stats){0};
-    for (unsigned i = 0; partitions && partition_shard_map(partitions) && i < shards->count; i++)
-        partition_on_shard(i, survey_shard, &(struct visit){shards, survey});
+    if (partitions && partition_shard_map(partitions))
+        partition_on_all(survey_shard, &(struct visit){shards, survey});
 }
 
 struct tour {
@@ -278,8 +278,7 @@ void
 kv_cells_visit(void *shards, kv_visit_cell_fn *visit, void *arg)
 {
     struct tour tour = {shards, visit, arg};
-    for (unsigned i = 0; i < tour.shards->count; i++)
-        partition_on_shard(i, visit_shard, &tour);
+    partition_on_all(visit_shard, &tour);
 }
 
 struct notice {
@@ -302,6 +301,5 @@ announce(void *arg)
 void
 kv_cells_expect_work(struct kv_shards *shards, uint64_t ms)
 {
-    for (unsigned i = 0; i < shards->count; i++)
-        partition_on_shard(i, announce, &(struct notice){shards, ms});
+    partition_on_all(announce, &(struct notice){shards, ms});
 }

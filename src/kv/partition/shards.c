@@ -144,8 +144,7 @@ kv_shards_create(const struct kv_node_options *options, const struct kv_machine_
     shards->of = mem_zalloc(shards->count * sizeof(struct kv_shard *));
     atomic_store(&shards->event_mask, options->server.event_mask);
     skein_scope_init(&shards->scope);
-    for (unsigned i = 0; i < shards->count; i++)
-        partition_on_shard(i, open_shard, shards);
+    partition_on_all(open_shard, shards);
     return shards;
 }
 
@@ -171,8 +170,7 @@ kv_shards_start(struct kv_shards *shards, struct kv_face *face, struct node_repl
     if (rc < 0)
         return rc;
     shards->host = replicas->host;
-    for (unsigned i = 0; i < shards->count; i++)
-        partition_on_shard(i, connect_shard, shards);
+    partition_on_all(connect_shard, shards);
     return 0;
 }
 

@@ -74,6 +74,9 @@ void link_tcp_share_port(struct replica_link *link, struct link_guest *guest);
 /* link_secure_quic - the endpoint of any started link, to serve other protocols on; or NULL. */
 struct skein_quic *link_secure_quic(const struct replica_link *link);
 
+/* link_watch - let the kernel notice within 10 s that the socket's peer has vanished. */
+void link_watch(int handle);
+
 /* link_resolve - the addresses to try for @peer, at least one, IPv4 first. @dns is opened when it
  * is first needed. Suspends. **Returns** 0, or an error of skein_dns_lookup. */
 struct skein_dns;

@@ -25,15 +25,14 @@ link_tcp_conn_deinit(struct link_tcp_conn *conn)
 
 /* Who has lost its power, or is cut off, answers nothing and does not say that it is gone: without
  * this, TCP goes on trying for a quarter of an hour, and long after the way is open again. */
-static void
-watch(int handle)
+void
+link_watch(int handle)
 {
     static const struct skein_socket_option options[] = {
         {SKEIN_SOCKET_USER_TIMEOUT_MS, LINK_TCP_SEND_NS / 1000000},
         {SKEIN_SOCKET_KEEPALIVE_IDLE_S, 5},
         {SKEIN_SOCKET_KEEPALIVE_INTERVAL_S, 2},
-        {SKEIN_SOCKET_KEEPALIVE, 1},
-        {SKEIN_SOCKET_UNSENT_BYTES, LINK_TCP_UNSENT_BYTES}};
+        {SKEIN_SOCKET_KEEPALIVE, 1}};
     for (size_t i = 0; handle >= 0 && i < BASE_COUNT_OF(options); i++)
         (void)!skein_net_set(handle, options[i].name, options[i].value);
 }
@@ -54,7 +53,10 @@ link_tcp_conn_up(struct link_tcp_conn *conn, struct link_tcp_outbound *out, bool
     if (dialled && out->channel == LINK_CONTROL)
         list_for_each (link, &out->tcp->outbounds)
             skein_wake_all(&LIST_ENTRY(link, struct link_tcp_outbound, link)->control_up);
-    watch(skein_stream_socket(conn->stream)); /* may suspend: @out may be gone afterwards */
+    int handle = skein_stream_socket(conn->stream);
+    link_watch(handle); /* may suspend: @out may be gone afterwards */
+    if (handle >= 0)
+        (void)!skein_net_set(handle, SKEIN_SOCKET_UNSENT_BYTES, LINK_TCP_UNSENT_BYTES);
 }
 
 struct link_tcp_conn *
