@@ -21,9 +21,6 @@
 /* A smaller loss of data is not worth a checkpoint or a walk over the heap. */
 #define SHRUNK_BYTES_MIN (32 * MIB)
 #define TRIM_BYTES_PER_MS (2 * MIB)
-/* Beside clients, old versions are freed this many nodes at a time, in a fifth of the time. */
-#define GENTLE_RECLAIM_NODES 16u
-#define GENTLE_PAUSE_FACTOR 4u
 #define CHECKPOINT_BYTES_PER_KEY 16u
 
 static uint64_t
@@ -255,10 +252,11 @@ measure_disk(struct kv_shortage *shortage)
 
 /* Frees a little of what deleted data holds. Returns whether there is more. */
 static bool
-reclaim_some(struct kv_shortage *shortage, size_t node_count)
+reclaim_some(struct kv_shortage *shortage)
 {
     for (uint32_t i = 0; i < group_count(shortage); i++)
-        if (kv_machine_reclaim(replica_machine(replica_group(shortage->replica, i)), node_count))
+        if (kv_machine_reclaim(replica_machine(replica_group(shortage->replica, i)),
+                               KV_RECLAIM_NODES))
             return true;
     return false;
 }
@@ -266,24 +264,10 @@ reclaim_some(struct kv_shortage *shortage, size_t node_count)
 static void
 reclaim_all(struct kv_shortage *shortage)
 {
-    while (reclaim_some(shortage, KV_RECLAIM_NODES) && !skein_cancelled())
+    while (reclaim_some(shortage) && !skein_cancelled())
         skein_yield();
     if (shortage->shards)
         survey_cells(shortage);
-}
-
-/* The end of a large checkpoint leaves so many old versions that freeing them at full speed would
- * hold up the clients. Returns whether there are more at @until_ns. */
-static bool
-reclaim_gently(struct kv_shortage *shortage, uint64_t until_ns)
-{
-    for (uint64_t begun_ns = skein_now_ns(); begun_ns < until_ns; begun_ns = skein_now_ns()) {
-        if (!reclaim_some(shortage, GENTLE_RECLAIM_NODES))
-            return false;
-        if (skein_sleep(skein_deadline_in(GENTLE_PAUSE_FACTOR * (skein_now_ns() - begun_ns))) < 0)
-            break;
-    }
-    return true;
 }
 
 /* For a client's write, which must not be refused because of what it has just deleted. */
@@ -369,27 +353,19 @@ watch(void *arg)
 {
     struct kv_shortage *shortage = arg;
     uint64_t pause_ns = LOOK_NS, disk_ns = 0;
-    bool is_gentle = false; /* clients are busy, and there is plenty of room */
     while (skein_sleep(skein_deadline_in(pause_ns)) == 0) {
-        bool has_more = is_gentle && reclaim_gently(shortage, skein_deadline_in(LOOK_NS));
-        if (!has_more)
-            reclaim_all(shortage);
-        else if (shortage->shards)
-            survey_cells(shortage);
+        reclaim_all(shortage);
         struct kv_machine_stats stats = stats_of(shortage);
         uint64_t now_ns = skein_now_ns();
         bool busy = stats.commands_total != shortage->commands_total;
         shortage->commands_total = stats.commands_total;
         compact(shortage, &stats, now_ns);
-        if (!has_more)
-            trim(shortage, &stats, now_ns);
+        trim(shortage, &stats, now_ns);
         if (busy || shortage->own || now_ns - disk_ns >= LOOK_IDLE_DISK_NS) {
             disk_ns = now_ns;
             measure_disk(shortage);
         }
-        bool is_near = judge(shortage) < NEAR_BYTES;
-        is_gentle = busy && !is_near;
-        pause_ns = has_more ? 0 : is_near && busy ? LOOK_NEAR_NS : LOOK_NS;
+        pause_ns = judge(shortage) < NEAR_BYTES && busy ? LOOK_NEAR_NS : LOOK_NS;
     }
 }
 

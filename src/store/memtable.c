@@ -45,7 +45,7 @@ memtable_reclaim(struct memtable *table, size_t node_count_max)
         table->pending = node->next_free;
         for (size_t k = 0; k < node->count; k++) {
             memtable_record_drop(table, node_records(node)[k]);
-            if (!node->is_leaf)
+            if (!node->is_leaf && node_children(node)[k]) /* NULL behind a draining cursor */
                 memtable_node_drop(table, node_children(node)[k]);
         }
         table->memory_bytes -= node_memory_bytes(node);
@@ -122,7 +122,6 @@ memtable_clear(struct store_table *base)
     struct memtable *table = memtable_of(base);
     memtable_node_drop(table, table->root);
     set_empty_root(table);
-    table->reclaim_step_count = 0;
     memtable_reclaim(table, 1);
 }
 
@@ -158,8 +157,8 @@ memtable_snapshot_release(struct store_snapshot *snapshot)
     struct memtable *table = snapshot->table;
     skein_assert(table->snapshot_count > 0);
     table->snapshot_count--;
-    memtable_node_drop(table, snapshot->root);
-    table->reclaim_step_count = 0;
+    if (snapshot->root)
+        memtable_node_drop(table, snapshot->root);
     memtable_reclaim(table, 1);
     mem_free(snapshot);
 }
@@ -187,6 +186,7 @@ static const struct store_ops memtable_ops = {
     .cursor_open = memtable_cursor_open,
     .cursor_next = memtable_cursor_next,
     .cursor_close = memtable_cursor_close,
+    .cursor_drain = memtable_cursor_drain,
 };
 
 int

@@ -43,7 +43,6 @@ struct memtable {
     struct store_table base;
     struct node *root;
     struct node *pending;
-    uint32_t reclaim_step_count; /* since a snapshot was released or the table was cleared */
     uint64_t key_count;
     uint64_t data_bytes;
     uint64_t memory_bytes;
@@ -67,7 +66,7 @@ struct memtable_place {
 
 struct store_snapshot {
     struct memtable *table;
-    struct node *root;
+    struct node *root; /* NULL once a draining cursor has taken it over */
     uint64_t key_count;
 };
 
@@ -77,19 +76,11 @@ void memtable_record_drop(struct memtable *table, struct record *record);
 /* memtable_reclaim - free at most @node_count_max pending nodes. */
 void memtable_reclaim(struct memtable *table, size_t node_count_max);
 
-#define MEMTABLE_RECLAIM_EAGER_COUNT 64u
-#define MEMTABLE_RECLAIM_PERIOD 16u
-
-/* memtable_reclaim_step - an operation's share of the pending nodes. Freeing a leaf costs as much
- * as many operations, so only a few nodes go one by one, and a large backlog is spread more thinly.
- */
+/* memtable_reclaim_step - an operation's share of the pending nodes. */
 static inline void
 memtable_reclaim_step(struct memtable *table)
 {
-    if (!table->pending)
-        return;
-    uint32_t count = ++table->reclaim_step_count;
-    if (count <= MEMTABLE_RECLAIM_EAGER_COUNT || count % MEMTABLE_RECLAIM_PERIOD == 0)
+    if (table->pending)
         memtable_reclaim(table, 1);
 }
 
@@ -102,6 +93,8 @@ memtable_has_one_version(const struct memtable *table)
 }
 
 /* The tree's changes (store/memtable_change.c). */
+/* memtable_own - the node behind @slot, which is cloned if another version shares it. */
+struct node *memtable_own(struct memtable *table, struct node **slot);
 int memtable_put(struct store_table *base, const void *key, size_t key_bytes, struct bytes value);
 int memtable_edit(struct store_table *base, const void *key, size_t key_bytes, size_t value_bytes,
                   uint8_t **out_data);
@@ -130,6 +123,7 @@ void memtable_prefetch(struct store_table *base, const struct bytes *keys, size_
 /* store/memtable_cursor.c */
 struct store_cursor *memtable_cursor_open(struct store_table *base, struct store_snapshot *snapshot,
                                           const void *key, size_t key_bytes);
+struct store_cursor *memtable_cursor_drain(struct store_snapshot *snapshot);
 int memtable_cursor_next(struct store_cursor *cursor, struct bytes *out_key,
                          struct bytes *out_value);
 void memtable_cursor_close(struct store_cursor *cursor);

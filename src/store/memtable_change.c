@@ -39,9 +39,8 @@ share(struct memtable *table, struct record *record, bool is_in_leaf)
     return copy;
 }
 
-/* The node behind @slot, cloned when an older version shares it. */
-static struct node *
-own(struct memtable *table, struct node **slot)
+struct node *
+memtable_own(struct memtable *table, struct node **slot)
 {
     struct node *node = *slot;
     if (node->refs == 1)
@@ -140,7 +139,7 @@ static void
 descend(struct memtable *table, struct way *way, const uint8_t *key, size_t key_bytes,
         bool make_room)
 {
-    struct node *node = own(table, &table->root);
+    struct node *node = memtable_own(table, &table->root);
     way->depth = 0;
     if (make_room && !node->is_leaf && node->count == NODE_MAX) {
         grow_root(table);
@@ -149,7 +148,7 @@ descend(struct memtable *table, struct way *way, const uint8_t *key, size_t key_
     }
     while (!node->is_leaf) {
         size_t at = node_child_index(node, key, key_bytes);
-        struct node *child = own(table, &node_children(node)[at]);
+        struct node *child = memtable_own(table, &node_children(node)[at]);
         if (make_room && !child->is_leaf && child->count == NODE_MAX) {
             /* Keys that come in order fill the left part: it will not be visited again. */
             bool last = node_child_index(child, key, key_bytes) == NODE_MAX - 1;
@@ -327,8 +326,8 @@ memtable_edit(struct store_table *base, const void *key, size_t key_bytes, size_
 static void
 rebalance_pair(struct memtable *table, struct node *parent, size_t at)
 {
-    struct node *left = own(table, &node_children(parent)[at]);
-    struct node *right = own(table, &node_children(parent)[at + 1]);
+    struct node *left = memtable_own(table, &node_children(parent)[at]);
+    struct node *right = memtable_own(table, &node_children(parent)[at + 1]);
     struct record *records[2 * NODE_MAX];
     struct node *children[2 * NODE_MAX];
     size_t total = (size_t)left->count + right->count;

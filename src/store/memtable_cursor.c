@@ -8,21 +8,23 @@ struct store_cursor {
     struct node *root; /* of a snapshot: referenced; NULL: the current version */
     uint64_t version;  /* of the current version when it was opened */
     size_t depth;      /* levels above the leaf */
+    bool is_draining;  /* it owns the branches on its path, and drops the children behind it */
     const struct node *nodes[NODE_DEPTH_MAX];
     size_t at[NODE_DEPTH_MAX]; /* of the leaf: the next entry to give; of branches: where we are */
     uint8_t unpacked[RECORD_UNPACKED_BYTES];
 };
 
 static void
-descend_first(struct store_cursor *cursor, const struct node *node)
+descend_first(struct store_cursor *cursor, struct node **slot)
 {
-    while (!node->is_leaf) {
+    while (!(*slot)->is_leaf) {
+        const struct node *node = cursor->is_draining ? memtable_own(cursor->table, slot) : *slot;
         skein_assert(cursor->depth < NODE_DEPTH_MAX - 1);
         cursor->nodes[cursor->depth] = node;
         cursor->at[cursor->depth++] = 0;
-        node = node_children(node)[0];
+        slot = &node_children(node)[0];
     }
-    cursor->nodes[cursor->depth] = node;
+    cursor->nodes[cursor->depth] = *slot;
     cursor->at[cursor->depth] = 0;
 }
 
@@ -37,6 +39,8 @@ memtable_cursor_open(struct store_table *base, struct store_snapshot *snapshot, 
     cursor->root = snapshot ? snapshot->root : NULL;
     cursor->version = table->version;
     cursor->depth = 0;
+    cursor->is_draining = false;
+    skein_assert(!snapshot || snapshot->root);
     if (snapshot)
         cursor->root->refs++;
     table->cursor_count++;
@@ -55,6 +59,29 @@ memtable_cursor_open(struct store_table *base, struct store_snapshot *snapshot, 
     return cursor;
 }
 
+struct store_cursor *
+memtable_cursor_drain(struct store_snapshot *snapshot)
+{
+    skein_assert(snapshot->root);
+    struct store_cursor *cursor = mem_alloc(sizeof(*cursor));
+    *cursor = (struct store_cursor){
+        .table = snapshot->table, .root = snapshot->root, .is_draining = true};
+    snapshot->root = NULL;
+    cursor->table->cursor_count++;
+    descend_first(cursor, &cursor->root);
+    return cursor;
+}
+
+/* If the node was replaced meanwhile, it is freed now, while its records are in the processor's
+ * cache. Otherwise it belongs to the current version alone again, and a write need not clone it. */
+static void
+drop_behind(struct memtable *table, struct node **slot)
+{
+    memtable_node_drop(table, *slot);
+    *slot = NULL;
+    memtable_reclaim(table, 1);
+}
+
 /* Go on to the next leaf; false: that was the last. */
 static bool
 next_leaf(struct store_cursor *cursor)
@@ -63,10 +90,12 @@ next_leaf(struct store_cursor *cursor)
         cursor->depth--;
         const struct node *branch = cursor->nodes[cursor->depth];
         size_t at = cursor->at[cursor->depth] + 1;
+        if (cursor->is_draining)
+            drop_behind(cursor->table, &node_children(branch)[at - 1]);
         if (at >= branch->count)
             continue;
         cursor->at[cursor->depth++] = at;
-        descend_first(cursor, node_children(branch)[at]);
+        descend_first(cursor, &node_children(branch)[at]);
         return true;
     }
     return false;

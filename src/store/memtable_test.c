@@ -359,21 +359,75 @@ test_shortcuts_lead_only_to_current_records(void **state)
 }
 
 static void
-test_large_backlog_is_spread_over_operations(void **state)
+expect_next(struct store_table *table, struct store_cursor *cursor, uint32_t number)
+{
+    struct bytes key, value;
+    assert_int_equal(table->ops->cursor_next(cursor, &key, &value), 0);
+    assert_int_equal(key.data[2] << 8 | key.data[3], number);
+    assert_int_equal(value.count, 3);
+    assert_memory_equal(value.data, "old", 3);
+}
+
+static void
+put_range(struct store_table *table, uint32_t from, uint32_t to, const char *value)
+{
+    for (uint32_t i = from; i < to; i++)
+        put(table, i, bytes_borrow(value, 3));
+}
+
+static void
+test_draining_frees_what_is_behind_the_cursor(void **state)
 {
     struct store_table *table = open_table();
-    struct bytes value = bytes_borrow("v", 1);
-    for (uint32_t i = 0; i < 50000; i++)
-        put(table, i, value);
-    table->ops->clear(table);
-    uint32_t freeing_count = 0;
-    for (uint32_t i = 0; i < MEMTABLE_RECLAIM_EAGER_COUNT + 10 * MEMTABLE_RECLAIM_PERIOD; i++) {
-        uint64_t before = memory(table);
-        assert_int_equal(table->ops->get(table, "none", 4, &value), -SKEIN_ENOTFOUND);
-        freeing_count += memory(table) < before;
-    }
-    assert_int_equal(freeing_count, MEMTABLE_RECLAIM_EAGER_COUNT + 10);
+    struct bytes key, value;
+    put_range(table, 0, 20000, "old");
+    uint64_t full = memory(table), slack = full / 50;
+    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+    struct store_cursor *cursor = table->ops->cursor_drain(snapshot);
+    for (uint32_t i = 0; i < 10000; i++)
+        expect_next(table, cursor, i);
+    put_range(table, 0, 10000, "new");
+    assert_true(memory(table) < full + slack);
+    put_range(table, 10000, 20000, "new");
+    assert_true(memory(table) > full + full / 3);
+    for (uint32_t i = 10000; i < 20000; i++)
+        expect_next(table, cursor, i);
+    assert_true(memory(table) < full + slack);
+    for (int i = 0; i < 2; i++)
+        assert_int_equal(table->ops->cursor_next(cursor, &key, &value), -SKEIN_ENOTFOUND);
+    table->ops->cursor_close(cursor);
+    table->ops->snapshot_release(snapshot);
+    assert_false(store_memtable_reclaim(table, 1));
+    assert_int_equal(memory(table), full);
     table->ops->close(table);
+}
+
+/* Closing the table asserts that nothing has leaked, wherever the draining cursor stopped. */
+static void
+test_draining_spares_other_versions(void **state)
+{
+    for (uint32_t stop = 0; stop <= 9000; stop += 1500) {
+        struct store_table *table = open_table();
+        put_range(table, 0, 9000, "old");
+        struct store_snapshot *other = table->ops->snapshot_take(table);
+        struct store_snapshot *snapshot = table->ops->snapshot_take(table);
+        struct store_cursor *cursor = table->ops->cursor_drain(snapshot);
+        for (uint32_t i = 0; i < stop; i++) {
+            expect_next(table, cursor, i);
+            put(table, i * 7919 % 12000, bytes_borrow("new", 3));
+            if (i == 5000)
+                table->ops->clear(table);
+        }
+        table->ops->cursor_close(cursor);
+        table->ops->snapshot_release(snapshot);
+        assert_false(store_memtable_reclaim(table, SIZE_MAX));
+        cursor = table->ops->cursor_open(table, other, NULL, 0);
+        for (uint32_t i = 0; i < 9000; i++)
+            expect_next(table, cursor, i);
+        table->ops->cursor_close(cursor);
+        table->ops->snapshot_release(other);
+        table->ops->close(table);
+    }
 }
 
 int
@@ -383,10 +437,11 @@ main(void)
         cmocka_unit_test(test_small_part_of_large_buffer_is_copied),
         cmocka_unit_test(test_overwrite_in_place_spares_readers),
         cmocka_unit_test(test_clear_gives_back_in_steps),
-        cmocka_unit_test(test_large_backlog_is_spread_over_operations),
         cmocka_unit_test(test_snapshot_costs_what_changed),
         cmocka_unit_test(test_hints_respect_snapshots_and_changes),
         cmocka_unit_test(test_cursor_outlives_its_snapshot),
+        cmocka_unit_test(test_draining_frees_what_is_behind_the_cursor),
+        cmocka_unit_test(test_draining_spares_other_versions),
         cmocka_unit_test(test_small_rows_are_packed),
         cmocka_unit_test(test_record_in_more_versions_than_its_count_holds),
         cmocka_unit_test(test_sparse_slabs_are_given_back),

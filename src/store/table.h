@@ -137,6 +137,10 @@ struct store_ops {
      * -SKEIN_ENOTFOUND at the end. After another code the cursor is of no use any more. */
     int (*cursor_next)(struct store_cursor *cursor, struct bytes *out_key, struct bytes *out_value);
     void (*cursor_close)(struct store_cursor *cursor);
+    /* cursor_drain - at the first key of @snapshot, for its last reader. The table frees the old
+     * versions behind the cursor, so no other cursor may be opened on @snapshot afterwards. It is
+     * still to be released. NULL: use cursor_open. */
+    struct store_cursor *(*cursor_drain)(struct store_snapshot *snapshot);
 };
 
 /* Every implementation begins with this. */

@@ -58,7 +58,9 @@ table_stream_save(struct store_table *table, struct store_snapshot *snapshot,
     struct saver saver = {.write = write, .context = context};
     saver.chunk =
         (struct wire_writer){.data = mem_alloc(CHUNK_BEGIN_BYTES), .capacity = CHUNK_BEGIN_BYTES};
-    struct store_cursor *cursor = table->ops->cursor_open(table, snapshot, NULL, 0);
+    struct store_cursor *cursor = table->ops->cursor_drain
+                                      ? table->ops->cursor_drain(snapshot)
+                                      : table->ops->cursor_open(table, snapshot, NULL, 0);
     struct bytes key, value;
     uint64_t key_count = 0;
     int rc = 0;

@@ -27,10 +27,10 @@ typedef int (*table_stream_read_fn)(void *context, void *data, size_t count);
 typedef int (*table_stream_check_fn)(void *context, struct bytes key, struct bytes value);
 
 /*
- * table_stream_save - write all of @snapshot, which the caller keeps until this returns; the table
- * may be changed meanwhile. **Runs on**: a fiber; suspends only inside @write, and while a table on
- * disk reads ahead. **Returns** 0 or
- * @write's code; the cursor's; -SKEIN_ECORRUPT: there were fewer or more keys than the table knows.
+ * table_stream_save - write all of @snapshot, which is used up by it (cursor_drain) and which the
+ * caller releases afterwards; the table may be changed meanwhile. **Runs on**: a fiber; suspends
+ * only inside @write, and while a table on disk reads ahead. **Returns** 0 or @write's code; the
+ * cursor's; -SKEIN_ECORRUPT: there were fewer or more keys than the table knows.
  */
 int table_stream_save(struct store_table *table, struct store_snapshot *snapshot,
                       table_stream_write_fn write, void *context) SKEIN_MUST_CHECK;

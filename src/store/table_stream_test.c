@@ -190,13 +190,13 @@ static void
 test_failing_sink(void **state)
 {
     struct store_table *table = open_filled(1000);
-    struct store_snapshot *snapshot = table->ops->snapshot_take(table);
     for (size_t fail_at = 1; fail_at < 300000; fail_at += 50000) {
+        struct store_snapshot *snapshot = table->ops->snapshot_take(table);
         struct tape tape = {.fail_at = fail_at};
         assert_int_equal(table_stream_save(table, snapshot, tape_write, &tape), -SKEIN_ECANCELED);
         wire_writer_deinit(&tape.bytes);
+        table->ops->snapshot_release(snapshot);
     }
-    table->ops->snapshot_release(snapshot);
     table->ops->close(table);
 }
 
