@@ -197,6 +197,9 @@ int wal_free_note(struct wal *wal, uint32_t number) SKEIN_MUST_CHECK;
 int wal_segment_prepare(struct wal *wal, uint32_t number) SKEIN_MUST_CHECK;
 /* wal_segment_advance - the spare becomes the active segment; waits for the keeper to make it. */
 int wal_segment_advance(struct wal *wal) SKEIN_MUST_CHECK;
+struct disk_pace;
+/* wal_fill_pause - after a step of filling the spare: yield to the log, until the spare is late. */
+void wal_fill_pause(struct wal *wal, struct disk_pace *pace, uint64_t filled_bytes);
 void wal_keeper(void *arg);
 /* wal_scrubber - a fiber: reads all that is durable once in options.scrub_period_ns. */
 void wal_scrubber(void *arg);
