@@ -25,3 +25,24 @@ raft_drop_entries(struct raft *raft, uint64_t keep_from)
         raft->snapshot.index < raft->log.applied ? raft->snapshot.index : raft->log.applied;
     raft_log_compact(&raft->log, keep_from <= covered ? keep_from : covered + 1);
 }
+
+static uint64_t
+lowest_match(const struct raft *raft)
+{
+    uint64_t index = raft->log.applied;
+    for (uint32_t i = 0; i < raft->config.count; i++)
+        if (raft->peers[i].id != raft->id && raft->peers[i].match < index)
+            index = raft->peers[i].match;
+    return index;
+}
+
+uint64_t
+raft_drop_replicated(struct raft *raft, uint64_t keep_from)
+{
+    if (raft->role == RAFT_LEADER)
+        raft->replicated_index = lowest_match(raft);
+    uint64_t unneeded =
+        raft->replicated_index < raft->log.applied ? raft->replicated_index : raft->log.applied;
+    raft_log_compact(&raft->log, keep_from <= unneeded ? keep_from : unneeded + 1);
+    return raft->log.base_index + 1;
+}

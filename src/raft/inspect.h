@@ -16,4 +16,13 @@ void raft_log_base(const struct raft *raft, uint64_t *out_index, uint64_t *out_t
  * snapshot of the last raft_compact covers them. */
 void raft_drop_entries(struct raft *raft, uint64_t keep_from);
 
+/*
+ * raft_drop_replicated - drop the entries below @keep_from, as far as they are applied and every
+ * member has them, even if no snapshot covers them. The disk must keep them. A leader knows what
+ * the members have, and after this call its heartbeats tell the followers. If a peer needs such
+ * entries after all, because it is new or has lost them, raft_wants_checkpoint becomes true.
+ * **Returns** the first index that the log has now.
+ */
+uint64_t raft_drop_replicated(struct raft *raft, uint64_t keep_from);
+
 #endif

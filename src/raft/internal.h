@@ -239,6 +239,7 @@ struct raft {
 
     enum raft_ballot ballots[RAFT_MEMBERS_MAX]; /* beside config.ids */
     struct raft_snapshot snapshot;              /* the newest complete one, to send */
+    uint64_t replicated_index; /* every member had the log up to here (raft_drop_replicated) */
     struct prng prng;
 };
 
@@ -300,6 +301,8 @@ void raft_send_rest(struct raft *raft, struct raft_progress *p);
 void raft_pace_tick(struct raft *raft);
 void raft_pace_append(struct raft *raft, uint64_t bytes);
 void raft_send_heartbeats(struct raft *raft);
+/* raft_has_usable_snapshot - there is one, and the log in memory continues it. */
+bool raft_has_usable_snapshot(const struct raft *raft);
 /* raft_flush - the appends that wait. */
 void raft_flush(struct raft *raft);
 

@@ -133,7 +133,7 @@ enum raft_message_type {
     RAFT_PRE_VOTE,      /* term is the one the sender would start (thesis section 9.6) */
     RAFT_PRE_VOTE_RESPONSE,
     RAFT_SNAPSHOT,           /* leader -> follower: snapshot */
-    RAFT_HEARTBEAT,          /* commit; context: a read's */
+    RAFT_HEARTBEAT,          /* commit; context: a read's; reject_hint: raft_drop_replicated */
     RAFT_HEARTBEAT_RESPONSE, /* context: echoed */
     RAFT_TIMEOUT_NOW, /* leader -> its chosen successor: campaign at once (thesis section 3.10) */
     /* local: entries up to (index, log_term) are durable, unless index is 0; so is snapshot */
@@ -493,8 +493,8 @@ void raft_status(const struct raft *raft, struct raft_status *out_status);
 /* raft_status_peer - what the leader knows of member @id; NULL: it is none, or nobody leads here.
  */
 const struct raft_peer_status *raft_status_peer(const struct raft_status *status, uint64_t id);
-/* raft_wants_checkpoint - a peer of this leader needs a snapshot and none exists: make one, then
- * raft_compact. */
+/* raft_wants_checkpoint - a peer of this leader needs a snapshot and none exists that the log
+ * continues: make one, then raft_compact. */
 bool raft_wants_checkpoint(const struct raft *raft);
 /* raft_snapshot_pending - a received snapshot is not durable yet: nothing is applied meanwhile. */
 bool raft_snapshot_pending(const struct raft *raft);

@@ -30,6 +30,7 @@ raft_on_heartbeat(struct raft *raft, const struct raft_message *m)
 {
     if (raft_quiesce_on_heartbeat(raft, m))
         return 0;
+    raft->replicated_index = m->reject_hint;
     bool sleep = m->context == RAFT_CONTEXT_SLEEP;
     /* The leader's clock goes back only with the promise that it stands for (lease.c). */
     bool promised = raft->options.lease_ns && !sleep;

@@ -67,17 +67,23 @@ raft_send_heartbeats(struct raft *raft)
                                               .to = p->id,
                                               .index = raft->options.lease_ns ? raft->now_ns : 0,
                                               .commit = p->sent_commit,
+                                              .reject_hint = raft->replicated_index,
                                               .context = raft_reads_seq(raft)});
     }
     raft->read_round_wanted = false;
 }
 
+bool
+raft_has_usable_snapshot(const struct raft *raft)
+{
+    return raft->snapshot.index > 0 && raft->snapshot.index >= raft->log.base_index;
+}
+
 static bool
 send_snapshot(struct raft *raft, struct raft_progress *p)
 {
-    if (!p->recent_active || !raft->snapshot.index)
+    if (!p->recent_active || !raft_has_usable_snapshot(raft))
         return false;
-    skein_assert(raft->snapshot.index >= raft->log.base_index);
     raft_progress_become_snapshot(p, raft->snapshot.index);
     raft_send(raft, (struct raft_message){.type = RAFT_SNAPSHOT,
                                           .to = p->id,

@@ -65,11 +65,11 @@ bool
 raft_wants_checkpoint(const struct raft *raft)
 {
     skein_assert(raft->magic == RAFT_MAGIC);
-    if (raft->role != RAFT_LEADER)
+    if (raft->role != RAFT_LEADER || raft_has_usable_snapshot(raft))
         return false;
-    for (uint32_t i = 0; i < raft->config.count; i++)
-        if (raft->peers[i].id != raft->id && raft->peers[i].needs_snapshot)
-            return raft->snapshot.index == 0;
+    for (const struct raft_progress *p = raft->peers; p < raft->peers + raft->config.count; p++)
+        if (p->id != raft->id && (p->needs_snapshot || p->next <= raft->log.base_index))
+            return true;
     return false;
 }
 

@@ -316,6 +316,7 @@ sent_together(struct test_cluster *cluster)
     struct large *large = mem_zalloc(sizeof *large);
     uint32_t groups[2];
     cluster->group_count = GROUPS;
+    cluster->keep_log_bytes = 1 << 20;
     test_start_all(cluster);
     write_ids(cluster, 0, GROUPS, 0);
     uint32_t leader = find_two(cluster, groups);

@@ -41,8 +41,9 @@
         64 << 10, UINT64_C(64) << 30, \
         .notes = "With keys in LMDB, it also sets how much is buffered in memory between " \
         "flushes. If the last checkpoint is larger than 256 MiB, the log must also have grown by " \
-        "a quarter of its size. The log since the last checkpoint is also held in memory. With " \
-        "several Raft groups, each gets an equal share of this limit, but at least 256 KiB."}, \
+        "a quarter of its size. The log since the last checkpoint is also held in memory while a " \
+        "member lacks it, and with partitions. With several Raft groups, each gets an equal " \
+        "share of this limit, but at least 256 KiB."}, \
     {"checkpoint-entries", "N", "0", \
         "Also write a checkpoint after N applied entries. 0 disables this trigger.", \
         skein_option_number, SKEIN_OPTION_FIELD(type, in checkpoint_entries), \
@@ -68,7 +69,8 @@
         "How much log to keep from before a checkpoint for lagging followers. A follower that " \
         "lags further gets a snapshot.", \
         skein_option_bytes, SKEIN_OPTION_FIELD(type, in keep_log_bytes), \
-        0, UINT64_C(16) << 30, .live = true}, \
+        0, UINT64_C(16) << 30, .live = true, \
+        .notes = "Memory keeps this much of the newest entries even if every member has them."}, \
     {"snapshot-bytes-per-second", "BYTES", "0", \
         "The total rate at which this node sends snapshots and backups. 0 means no limit.", \
         skein_option_bytes, SKEIN_OPTION_FIELD(type, in snapshot_bytes_per_second), \

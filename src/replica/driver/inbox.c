@@ -116,8 +116,8 @@ was_only_beat(struct replica *replica, enum raft_message_type type)
 }
 
 /*
- * Entries are in memory until their group's next checkpoint, and keep alive all that they came in:
- * those of a group that writes little must not keep what a busy one was sent along with them.
+ * Entries may be in memory until their group's next checkpoint, and keep alive all that they came
+ * in: those of a group that writes little must not keep what a busy one was sent along with them.
  */
 static void
 own_entries(struct raft_message *message)

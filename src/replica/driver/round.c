@@ -37,7 +37,8 @@
 #define CLOCK_LOOK_NS (10000 * MS_NS)
 #define CLOCK_AHEAD_MS 10000u
 
-/* A peer that cannot be served from the log waits for a snapshot, and there is none yet. */
+/* A peer that cannot be served from the log waits for a snapshot, and there is none that the
+ * log in memory continues. */
 static void
 note_wanted_checkpoint(struct replica *replica)
 {

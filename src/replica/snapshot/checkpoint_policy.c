@@ -94,18 +94,34 @@ checkpoint_pace_init(struct checkpoint_pace *pace, const struct replica *replica
                                      .disk = disk_pace_begin(log_write_count(replica), now_ns)};
 }
 
+/* By how much the log may grow while a file is written: by half of what makes the next one due. If
+ * the log stays on the disk alone (drop_replicated), it may also grow by three eighths of the file.
+ * Two such spans are the longest log, which a restart reads into memory beside the state. */
+static uint64_t
+growth_allowed(const struct replica *replica, uint64_t file_bytes)
+{
+    struct raft_status status;
+    raft_status(replica->raft, &status);
+    uint64_t half = growth_wanted(replica) / 2, by_file = file_bytes / 8 * 3;
+    uint64_t keep = share_of(replica->host, replica->host->options.keep_log_bytes);
+    bool fills_memory = status.log_bytes > keep + half || persist_is_machines(replica);
+    return fills_memory || by_file < half ? half : by_file;
+}
+
 /* The bound on the log comes before the clients' latency: a file as long as the previous one is to
- * be complete when the log has grown by half of what makes the next one due. */
+ * be complete when the log has grown by what is allowed. */
 static bool
 is_behind(const struct checkpoint_pace *pace, uint64_t written_bytes)
 {
     const struct replica_checkpoint *checkpoint = &pace->replica->checkpoint;
-    uint64_t half = growth_wanted(pace->replica) / 2;
+    uint64_t file_bytes =
+        written_bytes > checkpoint->file_bytes ? written_bytes : checkpoint->file_bytes;
+    uint64_t allowed = growth_allowed(pace->replica, file_bytes);
     uint64_t grown = checkpoint->log_bytes - pace->begun_log_bytes;
     /* The very first file has no size to plan with, so it is hurried unless it was asked for. */
-    if (grown >= half || (checkpoint->file_bytes == 0 && !pace->is_wanted))
+    if (grown >= allowed || (checkpoint->file_bytes == 0 && !pace->is_wanted))
         return true;
-    return (double)written_bytes * (double)half < (double)checkpoint->file_bytes * (double)grown;
+    return (double)written_bytes * (double)allowed < (double)file_bytes * (double)grown;
 }
 
 uint64_t
@@ -156,6 +172,17 @@ checkpoint_forget_marks(struct replica *replica, uint64_t before)
             replica->checkpoint.mark_count * sizeof(replica->checkpoint.marks[0]));
 }
 
+/* Entries that every member has are needed only by a restart, which reads the disk. A shared log is
+ * the exception: a replica that leaves it hands over its entries from memory (wal_shared_leave). */
+static void
+drop_replicated(struct replica *replica, uint64_t index)
+{
+    if (!replica->raft || replica->host->options.log)
+        return;
+    uint64_t from = checkpoint_keep_from(replica, index, replica->checkpoint.log_bytes);
+    checkpoint_forget_marks(replica, raft_drop_replicated(replica->raft, from));
+}
+
 void
 checkpoint_note_log(struct replica *replica, uint64_t index, uint64_t bytes)
 {
@@ -170,6 +197,7 @@ checkpoint_note_log(struct replica *replica, uint64_t index, uint64_t bytes)
         skein_assert(replica->checkpoint.mark_count < REPLICA_MARKS);
         replica->checkpoint.marks[replica->checkpoint.mark_count++] =
             (struct log_mark){.index = index, .bytes = replica->checkpoint.log_bytes};
+        drop_replicated(replica, index);
     }
     replica->checkpoint.log_bytes += bytes;
 }

@@ -230,14 +230,115 @@ paced(struct test_cluster *cluster)
     skein_assert(pause_after(&pace, SECOND_NS, true, 1) == DISK_PACE_PAUSE_NS_MAX);
     skein_assert(pause_after(&pace, 2 * SECOND_NS, false, 1) == ms);
     /* Half of the log's allowance is used, so half of the file has to be written. */
-    replica->checkpoint.log_bytes += gigabyte / 16;
+    replica->checkpoint.log_bytes += 3 * gigabyte / 16;
     skein_assert(pause_after(&pace, ms, true, gigabyte / 2) == DISK_PACE_FACTOR * ms);
     skein_assert(pause_after(&pace, ms, true, gigabyte / 2 - 1) == ms);
     skein_assert(pause_after(&pace, ms, true, 0) == DISK_PACE_FACTOR * ms);
+    /* The allowance grows with a file that is longer than the previous one. */
     replica->checkpoint.log_bytes += gigabyte / 4;
-    skein_assert(pause_after(&pace, ms, true, 3 * gigabyte) == ms);
+    skein_assert(pause_after(&pace, ms, true, gigabyte + 1) == ms);
+    skein_assert(pause_after(&pace, ms, true, 2 * gigabyte) == DISK_PACE_FACTOR * ms);
     skein_assert(pause_after(&pace, ms, true, 0) == ms);
     replica->checkpoint.log_bytes = log_bytes;
+}
+
+static bool
+has_dropped(struct test_cluster *cluster, uint64_t node)
+{
+    /* A follower looks only when it applies an entry. */
+    skein_assert(test_write(cluster, test_leader(cluster), TEST_IDS - 1) == 0);
+    return test_status(cluster, (uint32_t)node).raft.log_bytes <= 2 * cluster->keep_log_bytes;
+}
+
+static uint32_t
+start_and_drop(struct test_cluster *cluster)
+{
+    cluster->keep_log_bytes = 3000;
+    cluster->checkpoint_log_bytes = UINT64_C(1) << 30;
+    test_start_all(cluster);
+    test_write_ids(cluster, test_leader(cluster), 0, 100);
+    for (uint32_t node = 1; node <= cluster->count; node++) {
+        test_wait(cluster, has_dropped, node);
+        skein_assert(cluster->nodes[node - 1].replica->checkpoint.index == 0);
+    }
+    return test_leader(cluster);
+}
+
+/* Every node frees what all members have, and keeps what one of them lacks. */
+static void
+replicated_entries_leave_memory(struct test_cluster *cluster)
+{
+    char why[512];
+    uint32_t away = start_and_drop(cluster) % 3 + 1;
+    test_cut(cluster, away);
+    test_write_ids(cluster, test_leader(cluster), 100, 200);
+    for (uint32_t node = 1; node <= 3; node++)
+        skein_assert(node == away || !has_dropped(cluster, node));
+    skein_assert(test_start(cluster, away, why) == 0);
+    for (uint32_t node = 1; node <= 3; node++)
+        test_wait(cluster, has_dropped, node);
+    skein_assert(test_status(cluster, away).snapshots_installed == 0);
+    /* The disks still have everything. */
+    test_stop_all(cluster);
+    test_start_all(cluster);
+    test_expect_once(cluster, test_leader(cluster), 0, 200);
+}
+
+static bool
+has_installed(struct test_cluster *cluster, uint64_t node)
+{
+    return test_status(cluster, (uint32_t)node).snapshots_installed > 0;
+}
+
+static bool
+has_seen(struct test_cluster *cluster, uint64_t node)
+{
+    return has_installed(cluster, node) && test_machine(cluster, (uint32_t)node)->seen[199] == 1;
+}
+
+/* The leader's memory does not reach back to its checkpoint, so a new member gets a new one. */
+static void
+new_member_after_drop(struct test_cluster *cluster)
+{
+    char why[512];
+    struct replica_backup_file file;
+    uint32_t leader = start_and_drop(cluster), away = leader % 3 + 1;
+    struct replica *replica = cluster->nodes[leader - 1].replica;
+    skein_assert(replica_backup(replica, skein_deadline_in(60 * SECOND_NS), &file) == 0);
+    uint64_t old_index = file.index;
+    replica_backup_close(replica, &file);
+    test_write_ids(cluster, leader, 100, 200);
+    test_wait(cluster, has_dropped, leader);
+    test_cut(cluster, away);
+    test_empty(cluster, away);
+    skein_assert(test_start(cluster, away, why) == 0);
+    test_wait(cluster, has_seen, away);
+    skein_assert(cluster->nodes[away - 1].replica->checkpoint.index > old_index);
+    for (uint32_t id = 0; id < 200; id++)
+        skein_assert(test_machine(cluster, away)->seen[id] == 1);
+}
+
+/* A log that a missing member keeps in memory may grow less while a file is written. */
+static void
+hurried_by_memory(struct test_cluster *cluster)
+{
+    const uint64_t ms = SECOND_NS / 1000, file_bytes = 1 << 20;
+    uint32_t away = start_and_drop(cluster) % 3 + 1;
+    for (uint32_t is_missing = 0; is_missing < 2; is_missing++) {
+        struct replica *replica = cluster->nodes[test_leader(cluster) - 1].replica;
+        struct checkpoint_pace pace;
+        checkpoint_pace_init(&pace, replica, 0);
+        pace.begun_log_bytes -= 8000;
+        replica->checkpoint.file_bytes = file_bytes;
+        replica->host->options.checkpoint_log_bytes = 20000;
+        uint64_t pause_ns = pause_after(&pace, 3 * ms, true, file_bytes / 2);
+        skein_assert(pause_ns == (is_missing ? ms : DISK_PACE_FACTOR * 3 * ms));
+        replica->host->options.checkpoint_log_bytes = cluster->checkpoint_log_bytes;
+        if (is_missing)
+            return;
+        test_cut(cluster, away);
+        test_write_ids(cluster, test_leader(cluster), 100, 200);
+    }
 }
 
 /* Otherwise the first checkpoint after a restart would come early and in a hurry. */
@@ -262,12 +363,6 @@ save_slowly(void *machine, struct replica_sink *sink)
     saved_count++;
     skein_assert(skein_sleep(skein_deadline_in(SECOND_NS / 5)) == 0); /* nobody writes meanwhile */
     return test_machine_ops.snapshot_save(machine, sink);
-}
-
-static bool
-has_installed(struct test_cluster *cluster, uint64_t node)
-{
-    return test_status(cluster, (uint32_t)node).snapshots_installed > 0;
 }
 
 /* A follower asks again and again while the file that it needs is being written: one is enough, and
@@ -297,6 +392,9 @@ CASE(size_survives_restart, 1)
 CASE(written_once, 3)
 CASE(log_is_kept, 1)
 CASE(persisted_while_sending, 3)
+CASE(replicated_entries_leave_memory, 3)
+CASE(new_member_after_drop, 3)
+CASE(hurried_by_memory, 3)
 CASE(wanted_and_failed, 1)
 
 int
@@ -311,6 +409,9 @@ main(void)
         cmocka_unit_test(test_written_once),
         cmocka_unit_test(test_paced),
         cmocka_unit_test(test_size_survives_restart),
+        cmocka_unit_test(test_replicated_entries_leave_memory),
+        cmocka_unit_test(test_new_member_after_drop),
+        cmocka_unit_test(test_hurried_by_memory),
     };
     test_prepare();
     return cmocka_run_group_tests(tests, NULL, NULL);
