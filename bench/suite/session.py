@@ -65,13 +65,16 @@ class Session:
         """Builds it, and returns its path."""
         return built(self.build, target)
 
-    def turns(self, names: Sequence[Name], measure: Callable[[Name], Run]) -> dict[Name, Runs]:
+    def turns(self, names: Sequence[Name], measure: Callable[[Name], Run],
+              is_decided: Callable[[dict[Name, Runs]], bool] | None = None) -> dict[Name, Runs]:
         """The order rotates, so that a change in the machine's speed meets all alike."""
         runs: dict[Name, Runs] = {name: [] for name in names}
         for turn in range(self.form.repeats):
             for i in range(len(names)):
                 name = names[(i + turn) % len(names)]
                 runs[name].append(measure(name))
+            if is_decided and is_decided(runs):
+                break
         self.result.runs.append({str(name): own for name, own in runs.items()})
         return runs
 

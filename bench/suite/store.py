@@ -4,6 +4,7 @@
 import json
 import os
 import re
+import shutil
 import socket
 import threading
 import time
@@ -15,7 +16,7 @@ from unittest.mock import patch
 from . import servers
 from .servers import GET, SET, Server, shape
 from .session import (
-    ROOT, Failed, Run, Session, median, number, output, ratios, spread, status_bytes,
+    ROOT, Failed, Run, Runs, Session, median, number, output, ratios, spread, status_bytes,
 )  # fmt: skip
 
 ELEMENT = "element:{key}"
@@ -148,18 +149,32 @@ def memory(session: Session) -> None:
     session.target(f"peak resident memory, to {peer.name}", [peak / peer_peak], 1.6, 1.1)
 
 
+def await_calm_disk(session: Session) -> None:
+    """The kernel would otherwise write other programs' files, such as a build's, in the middle of a
+    turn, which stalls the log for 100 ms. And the nodes free an old log in steps."""
+    os.sync()
+    for _ in range(100):
+        before = shutil.disk_usage(session.folder).used
+        time.sleep(0.1)
+        if abs(shutil.disk_usage(session.folder).used - before) < 1 << 20:
+            return
+
+
 def checkpoints(session: Session) -> None:
     """Three nodes hold {keys:,} values of 1,000 bytes. 200 clients overwrite them in an open loop at
     {rate} a second, half of what they reach in a closed loop, and latency counts from when a SET was
-    due. In one turn all three nodes write a checkpoint to the one disk at once, which takes
-    {seconds} s. The turn without a checkpoint is as long."""
+    due. In one turn all three nodes get `SAVE` and write a checkpoint to the one disk at once, which
+    takes {seconds} s. The turn without a checkpoint takes {calm_seconds:g} s, and begins when the old log
+    has been deleted. These turns are long, so they end early when a majority of them agree within a
+    factor of 1.5; this run had {turns}."""
     keys = 1_000_000 if session.form.is_real else 10_000
     words = ("SET", "key:{key}", "{body}", "--size", "1000", "--keys", str(keys), *shape(200, 1))
+    calm_seconds = 4 * session.form.seconds
     only_on_request = ("--checkpoint-log-bytes", "64G", "--command-timeout-ms", "60s")
     with servers.skein(session, 3, ("--shards", "1", *only_on_request)) as server:
         server.fill(keys, b"SET", b"key:%012d", b"v" * 1000)
+        await_calm_disk(session)
         rate = int(server.load(*words, seconds=2 * session.form.seconds)["per_sec"] / 2)
-        lengths: list[float] = []
 
         def save_everywhere() -> None:
             time.sleep(0.3)  # the generator connects
@@ -167,14 +182,19 @@ def checkpoints(session: Session) -> None:
                 list(pool.map(lambda node: server.call("SAVE", node=node), (1, 2, 3)))
 
         def measure(name: str) -> Run:
+            await_calm_disk(session)
             if name == "without":
-                return server.load(*words, f"--rate={rate}", seconds=lengths[-1])
-            run = server.load(*words, f"--rate={rate}", seconds=600, during=save_everywhere)
-            lengths.append(run["end_s"])
-            return run
+                return server.load(*words, f"--rate={rate}", seconds=calm_seconds)
+            return server.load(*words, f"--rate={rate}", seconds=600, during=save_everywhere)
 
-        runs = session.turns(["during", "without"], measure)
-    session.result.values.update(keys=keys, rate=number(rate), seconds=median(runs["during"], "end_s"))
+        def is_decided(runs: dict[str, Runs]) -> bool:
+            """The median of all turns would lie among these, whatever the others gave."""
+            so_far = ratios(runs["during"], runs["without"], "p999_ms")
+            return 2 * len(so_far) > session.form.repeats and max(so_far) <= 1.5 * min(so_far)
+
+        runs = session.turns(["during", "without"], measure, is_decided)
+    session.result.values.update(keys=keys, rate=number(rate), seconds=median(runs["during"], "end_s"),
+                                 calm_seconds=calm_seconds, turns=len(runs["during"]))
     rows = session.table("latency of SET", "during checkpoints, ms", "without, ms", "ratio")
     for what, figure in ("median", "p50_ms"), ("p99", "p99_ms"), ("p99.9", "p999_ms"):
         slowdown = ratios(runs["during"], runs["without"], figure)
