@@ -21,8 +21,8 @@
 #include "skein/core.h"
 
 #define MESSAGE_BYTES_MAX ((size_t)4 << 20)
-#define RUN_BYTES ((size_t)256 << 20)
-#define MESSAGE_COUNT_MAX 20000u
+#define RUN_BYTES ((size_t)64 << 20)
+#define MESSAGE_COUNT_MAX 5000u
 #define COPY_BYTES 65536
 
 static char buffers[2][COPY_BYTES];

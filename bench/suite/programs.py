@@ -54,13 +54,13 @@ def runtime(session: Session) -> None:
     rows.append(["a call to another shard and back, to passing a cache line", number(shards["call_ratio"])])
     rows.append(["waking a shard, to waking a thread through an eventfd", number(shards["wake_ratio"])])
     rows.append(["messages to another shard, per second", number(shards["messages_per_second"])])
-    cases = report(session, "echo", "--seconds", form.seconds / 5, "--repeats", form.repeats, "--idle", 0)[0]["cases"]
+    cases = report(session, "echo", "--seconds", form.seconds / 5, "--repeats", form.long_repeats, "--idle", 0)[0]["cases"]
     cost = {(case["server"], case["connections"]): case["cpu_us"] for case in cases}
     for count in sorted({count for _, count in cost}):
         rows.append([f"CPU per echo of 64 bytes with {count:,} open, to libuv and to a bare loop",
                      ", ".join(number(cost["ours", count] / cost[peer, count]) for peer in ("libuv", "bare"))])
     files = report(session, "bench_file", "--dir", session.folder, "--seconds", form.seconds / 3,
-                   "--repeats", form.repeats, "--file-mib", math.ceil(512 * form.scale))[0]
+                   "--repeats", form.long_repeats, "--file-mib", math.ceil(512 * form.scale))[0]
     rows.append(["random reads of 4 KiB, to fio's rate", number(files["cases"][0]["ratio"])])
 
 
@@ -89,14 +89,14 @@ def raft_quic(session: Session) -> None:
     On loopback QUIC has packets of 32,000 bytes, so expect a lower ratio on a real network."""
     session.program("skein")
     with peers.Servers("", 0) as ports:
-        text = output(ROOT / "bench/peer-transport", session.build, session.form.repeats, ports.base + 1)
+        text = output(ROOT / "bench/peer-transport", session.build, session.form.long_repeats, ports.base + 1)
     session.table("clients x outstanding", "rate, to plain TCP").extend(matches(r"^(\S+) +QUIC.* ratio (\S+)", text))
 
 
 def databases(session: Session) -> None:
     """Each client has one thread, and shares the cores with PostgreSQL or Redis. CPU is the client's,
     for each operation."""
-    text = output(ROOT / "bench/db", env={"BUILD": str(session.build), "DB_REPEATS": str(session.form.repeats),
+    text = output(ROOT / "bench/db", env={"BUILD": str(session.build), "DB_REPEATS": str(session.form.long_repeats),
                                          "DB_SECONDS": str(max(int(session.form.seconds), 1)), "TMPDIR": "/tmp"})
     rows = session.table("client", "per second", "CPU us")
     for name, rate, cost in matches(r"^(.*?) +(\d+) +\d+-\d+ +(\S+)$", text):

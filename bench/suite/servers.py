@@ -87,7 +87,7 @@ class Server:
     def warm(self) -> "Server":
         """Writes every key, and then enough for the log in memory to reach its usual size."""
         self.fill(KEYS, b"SET", b"key:%012d", b"v" * 256)
-        self.load(*SET, *shape(50, 64))
+        self.load(*SET, *shape(50, 64), seconds=2 * self.session.form.seconds)
         return self
 
     def load(self, *words: str, seconds: float = 0, during: Callable[[], None] | None = None) -> Run:

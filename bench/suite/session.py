@@ -33,11 +33,13 @@ class Skipped(Exception):
 class Form:
     seconds: float  # of one turn
     repeats: int
+    long_repeats: int  # of turns that cannot be made short
     scale: float  # of the counts of messages and keys
     is_real: bool = True
 
 
-FORMS = {"full": Form(5, 7, 2), "short": Form(1.5, 3, 0.5), "smoke": Form(0.2, 1, 0.02, False)}
+# A shared machine's speed changes within a second, so many short turns agree better than a few long ones.
+FORMS = {"full": Form(5, 7, 7, 2), "short": Form(1, 5, 3, 0.3), "smoke": Form(0.2, 1, 1, 0.02, False)}
 
 
 @dataclass
@@ -67,9 +69,10 @@ class Session:
 
     def turns(self, names: Sequence[Name], measure: Callable[[Name], Run],
               is_decided: Callable[[dict[Name, Runs]], bool] | None = None) -> dict[Name, Runs]:
-        """The order rotates, so that a change in the machine's speed meets all alike."""
+        """The order rotates, so that a change in the machine's speed meets all alike. Turns
+        with `is_decided` are long ones, and end as soon as it says so."""
         runs: dict[Name, Runs] = {name: [] for name in names}
-        for turn in range(self.form.repeats):
+        for turn in range(self.form.long_repeats if is_decided else self.form.repeats):
             for i in range(len(names)):
                 name = names[(i + turn) % len(names)]
                 runs[name].append(measure(name))

@@ -169,12 +169,12 @@ def checkpoints(session: Session) -> None:
     factor of 1.5; this run had {turns}."""
     keys = 1_000_000 if session.form.is_real else 10_000
     words = ("SET", "key:{key}", "{body}", "--size", "1000", "--keys", str(keys), *shape(200, 1))
-    calm_seconds = 4 * session.form.seconds
+    calm_seconds = 6 * session.form.seconds
     only_on_request = ("--checkpoint-log-bytes", "64G", "--command-timeout-ms", "60s")
     with servers.skein(session, 3, ("--shards", "1", *only_on_request)) as server:
         server.fill(keys, b"SET", b"key:%012d", b"v" * 1000)
         await_calm_disk(session)
-        rate = int(server.load(*words, seconds=2 * session.form.seconds)["per_sec"] / 2)
+        rate = int(server.load(*words, seconds=3 * session.form.seconds)["per_sec"] / 2)
 
         def save_everywhere() -> None:
             time.sleep(0.3)  # the generator connects
@@ -190,7 +190,7 @@ def checkpoints(session: Session) -> None:
         def is_decided(runs: dict[str, Runs]) -> bool:
             """The median of all turns would lie among these, whatever the others gave."""
             so_far = ratios(runs["during"], runs["without"], "p999_ms")
-            return 2 * len(so_far) > session.form.repeats and max(so_far) <= 1.5 * min(so_far)
+            return 2 * len(so_far) > session.form.long_repeats and max(so_far) <= 1.5 * min(so_far)
 
         runs = session.turns(["during", "without"], measure, is_decided)
     session.result.values.update(keys=keys, rate=number(rate), seconds=median(runs["during"], "end_s"),
