@@ -313,7 +313,7 @@ effects_make_followers_alike(void **state)
     bench_run(&follower, &entry, false);
     assert_string_equal(leader.reply.data,
                         "+OK\r\n:6\r\n" STOPPED ": its result is too large for --reply-bytes-max "
-                                                "or for a log entry\r\n*2\r\n$1\r\n6\r\n$-1\r\n");
+                        "or for a log entry\r\n*2\r\n$1\r\n6\r\n$-1\r\n");
     assert_string_equal(follower.reply.data, leader.reply.data);
     assert_int_equal(kv_machine_checksum(leader.machine), kv_machine_checksum(follower.machine));
     assert_string_equal(bench_call(&follower, "exists address s", true), ":1\r\n");
