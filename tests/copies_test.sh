@@ -20,10 +20,12 @@ is_told() { grep -q "$2" "$dir/$1.log"; }
 for node in 1 2 3; do start $node; done
 within 30 set_key before 1 || fault "no cluster"
 within 30 "$skein" cluster transfer 2 --wait --connect "$all" || fault "node 2 does not lead"
-kill_node 3
+# Node 2 keeps its quorum meanwhile. In a new term it would write entries that 1 and 3 later write with the same term.
 kill_node 1
 cp -a "$dir/1" "$dir/older"
 start 1
+within 30 "$skein" cluster can-stop 3 --connect "$(client_of 2)" || fault "node 1 does not return"
+kill_node 3
 
 # Only a leader that has kept its term knows what node 1 had. On a busy machine node 2 may lose it while node 1 restarts.
 noticed=false
