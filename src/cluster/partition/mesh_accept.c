@@ -14,6 +14,9 @@
  * connections, so only those that carry such waves get a large buffer. */
 #define RECEIVE_BYTES_MIN ((size_t)32 << 10)
 #define RECEIVE_BYTES_MAX ((size_t)512 << 10)
+/* Nothing is sent back on an inbound connection, so Linux would acknowledge each message with a
+ * packet of its own. It returns to that after a pause, so it is told again after so many reads. */
+#define DELAY_ACKS_READ_COUNT 32u
 /* On one shard, of connections whose node has not been admitted yet. */
 #define HANDSHAKE_COUNT_MAX 256u
 #define LINGER_NS (500 * PARTITION_MS)
@@ -125,7 +128,7 @@ read_frames(struct inbound *in, struct skein_stream *stream)
     struct link_frame_parser parser = {.limit_bytes = MESH_MESSAGE_BYTES_MAX, .trusted = in->keyed};
     size_t room_bytes = RECEIVE_BYTES_MIN;
     uint8_t *buffer = mem_alloc(room_bytes);
-    uint32_t judged_epoch = 0;
+    uint32_t judged_epoch = 0, read_count = 0;
     ssize_t n;
     while ((n = skein_stream_read(stream, buffer, room_bytes, SKEIN_NEVER)) > 0) {
         if (shard->map && shard->map->epoch != judged_epoch) {
@@ -135,6 +138,8 @@ read_frames(struct inbound *in, struct skein_stream *stream)
         }
         if (mesh_receive(shard, &parser, in->node, buffer, (size_t)n) < 0)
             break;
+        if (++read_count % DELAY_ACKS_READ_COUNT == 0)
+            (void)!skein_net_set(in->handle, SKEIN_SOCKET_QUICKACK, 0);
         if ((size_t)n < room_bytes)
             continue;
         if (room_bytes < RECEIVE_BYTES_MAX)
