@@ -166,7 +166,8 @@ def checkpoints(session: Session) -> None:
     due. In one turn all three nodes get `SAVE` and write a checkpoint to the one disk at once, which
     takes {seconds} s. The turn without a checkpoint takes {calm_seconds:g} s, and begins when the old log
     has been deleted. These turns are long, so they end early when a majority of them agree within a
-    factor of 1.5; this run had {turns}."""
+    factor of 1.5; this run had {turns}. A virtual disk can stall for 100 ms even under a bare loop of
+    small writes. One such stall decides a turn's p99.9, and the longer turn meets more of them."""
     keys = 1_000_000 if session.form.is_real else 10_000
     words = ("SET", "key:{key}", "{body}", "--size", "1000", "--keys", str(keys), *shape(200, 1))
     calm_seconds = 6 * session.form.seconds
