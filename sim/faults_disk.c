@@ -23,6 +23,20 @@ lost_count_max(const struct sim_plan *plan)
     return count;
 }
 
+/* The map names the voters that a moving partition is to have, and not those that it has. */
+static bool
+lacks_voters(const struct sim_cluster *cluster, const struct partition *partition)
+{
+    for (uint32_t i = 0; partition->moving && i < partition->holder_count; i++) {
+        const struct replica *replica =
+            sim_node_group(&cluster->nodes[partition->holders[i].node - 1], partition->id);
+        if (replica && replica_leads(replica) &&
+            raft_config_count(&replica->config, RAFT_VOTER) < cluster->plan.replica_count)
+            return true;
+    }
+    return false;
+}
+
 /* As after a recovery, until the planner has added replicas one by one. */
 static bool
 has_thin_partition(const struct sim_cluster *cluster)
@@ -33,7 +47,7 @@ has_thin_partition(const struct sim_cluster *cluster)
         uint32_t count = 0;
         for (uint32_t h = 0; h < partition->holder_count; h++)
             count += partition->holders[h].role != PARTITION_LEARNER;
-        if (count > 0 && count < cluster->plan.replica_count)
+        if ((count > 0 && count < cluster->plan.replica_count) || lacks_voters(cluster, partition))
             return true;
     }
     return false;
