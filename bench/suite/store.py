@@ -164,13 +164,13 @@ def checkpoints(session: Session) -> None:
     """Three nodes hold {keys:,} values of 1,000 bytes. 200 clients overwrite them in an open loop at
     {rate} a second, half of what they reach in a closed loop, and latency counts from when a SET was
     due. In one turn all three nodes get `SAVE` and write a checkpoint to the one disk at once, which
-    takes {seconds} s. The turn without a checkpoint takes {calm_seconds:g} s, and begins when the old log
+    takes {seconds} s. The turn without a checkpoint is as long, and begins when the old log
     has been deleted. These turns are long, so they end early when a majority of them agree within a
     factor of 1.5; this run had {turns}. A virtual disk can stall for 100 ms even under a bare loop of
-    small writes. One such stall decides a turn's p99.9, and the longer turn meets more of them."""
+    small writes. One such stall decides a turn's p99.9, with or without a checkpoint."""
     keys = 1_000_000 if session.form.is_real else 10_000
     words = ("SET", "key:{key}", "{body}", "--size", "1000", "--keys", str(keys), *shape(200, 1))
-    calm_seconds = 6 * session.form.seconds
+    lengths: list[float] = []
     only_on_request = ("--checkpoint-log-bytes", "64G", "--command-timeout-ms", "60s")
     with servers.skein(session, 3, ("--shards", "1", *only_on_request)) as server:
         server.fill(keys, b"SET", b"key:%012d", b"v" * 1000)
@@ -185,8 +185,10 @@ def checkpoints(session: Session) -> None:
         def measure(name: str) -> Run:
             await_calm_disk(session)
             if name == "without":
-                return server.load(*words, f"--rate={rate}", seconds=calm_seconds)
-            return server.load(*words, f"--rate={rate}", seconds=600, during=save_everywhere)
+                return server.load(*words, f"--rate={rate}", seconds=lengths[-1])
+            run = server.load(*words, f"--rate={rate}", seconds=600, during=save_everywhere)
+            lengths.append(run["end_s"])
+            return run
 
         def is_decided(runs: dict[str, Runs]) -> bool:
             """The median of all turns would lie among these, whatever the others gave."""
@@ -195,7 +197,7 @@ def checkpoints(session: Session) -> None:
 
         runs = session.turns(["during", "without"], measure, is_decided)
     session.result.values.update(keys=keys, rate=number(rate), seconds=median(runs["during"], "end_s"),
-                                 calm_seconds=calm_seconds, turns=len(runs["during"]))
+                                 turns=len(runs["during"]))
     rows = session.table("latency of SET", "during checkpoints, ms", "without, ms", "ratio")
     for what, figure in ("median", "p50_ms"), ("p99", "p99_ms"), ("p99.9", "p999_ms"):
         slowdown = ratios(runs["during"], runs["without"], figure)
