@@ -26,7 +26,7 @@ def find_etcd(session: Session) -> str:
         folder.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / "bench/etcd_go/main.go", folder)
         (folder / "go.mod").write_text(f"module peer\nrequire go.etcd.io/etcd/server/v3 v{VERSION}\n")
-        output("env", "-C", folder, "sh", "-c", "go mod tidy && go build -o etcd .", statuses=(0, 1))
+        output("env", "-C", folder, "sh", "-c", "go build -mod=mod -o etcd .", statuses=(0, 1))
     return str(folder / "etcd") if (folder / "etcd").exists() else "etcd"
 
 
