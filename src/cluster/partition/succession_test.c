@@ -5,10 +5,13 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <stdio.h>
 
 #include <cmocka.h>
 
+#include "cluster/partition/internal.h"
 #include "replica/keys/endorsement.h"
+#include "tests/support/disk_fixture.h"
 
 #define NODE 7
 
@@ -86,11 +89,50 @@ a_rotation_that_was_given_up_is_skipped(void **state)
     assert_false(leads_from(&history, 3));
 }
 
+/* A stored file of version 1, with the rotation from key 1 to key 2. */
+static int
+sample_main(void *folder)
+{
+    static const char sample[] =
+        "\x53\x4b\x45\x49\x4e\x53\x55\x43\x01\x00\x00\x00\x80\x00\x00\x00\xb5\xe3\x83\xdd"
+        "\xce\xcc\x15\x07\xdc\x1d\xdd\x72\x95\x95\x1c\x29\x08\x88\xf0\x95\xad\xb9\x04\x4d"
+        "\x1b\x73\xd6\x96\xe6\xdf\x06\x5d\x68\x3b\xd4\xfc\x6b\x79\xc5\x7e\x6a\x09\x52\x39"
+        "\x28\x2c\x04\x81\x8e\x96\x11\x2f\x3f\x03\xa4\x00\x1b\xa9\x7a\x56\x4c\x23\x85\x2a"
+        "\x3f\x1e\xa5\xfc\xcb\xd6\xa7\x85\x3f\x9c\x96\xbb\xfd\xfa\xcc\x9f\xf1\x17\x1a\x47"
+        "\x71\xf8\xde\xdb\x9e\x2f\xc5\xa0\x70\xed\x47\x0a\x29\x7d\x6c\x92\xca\x53\xed\xc6"
+        "\xee\x6c\x7c\x4b\x88\xa4\x32\x08\x83\xcc\xd4\xe2\xd6\xe9\xc9\x60\x7f\x2a\x82\x90"
+        "\x1f\xfe\x52\xe6\xea\xd3\xe6\x0f";
+    static struct partition_host host;
+    const struct skein_key previous = key_of(2);
+    char path[300];
+    snprintf(path, sizeof path, "%s/successions", (const char *)folder);
+    disk_test_write(path, sample, sizeof sample - 1);
+    host = (struct partition_host){.cluster_name = "skein", .data_dir = folder, .key = key_of(3)};
+    host.options.key = &host.key;
+    host.options.previous_key = &previous;
+    host.options.replica.node = NODE;
+    succession_init(&host);
+    assert_false(leads_from(&host.key_history, 1));
+    succession_keep(&host);
+    assert_true(leads_from(&host.key_history, 1));
+    return 0;
+}
+
+static void
+a_stored_history_is_continued(void **state)
+{
+    char folder[256];
+    disk_test_dir(folder);
+    disk_test_run(sample_main, folder);
+    disk_test_remove(folder);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_link_must_be_signed_by_its_previous_key),
+        cmocka_unit_test(a_stored_history_is_continued),
         cmocka_unit_test(a_history_holds_for_one_node_of_one_cluster),
         cmocka_unit_test(a_key_that_was_replaced_from_outside_leads_nowhere),
         cmocka_unit_test(a_rotation_that_was_given_up_is_skipped)};
