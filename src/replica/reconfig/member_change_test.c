@@ -357,7 +357,8 @@ learns(struct test_cluster *cluster, uint64_t node)
 static bool
 has_applied(struct test_cluster *cluster, uint64_t count)
 {
-    return test_machine(cluster, 4)->total >= count;
+    /* A snapshot that is half read has the total already, and its end renews the links. */
+    return !replica_of(cluster, 4)->load && test_machine(cluster, 4)->total >= count;
 }
 
 /* Asked again and again: who has not applied its promotion yet does not take over. */

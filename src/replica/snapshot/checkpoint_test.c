@@ -365,6 +365,14 @@ save_slowly(void *machine, struct replica_sink *sink)
     return test_machine_ops.snapshot_save(machine, sink);
 }
 
+static bool
+has_all_at_leader(struct test_cluster *cluster, uint64_t node)
+{
+    struct raft_status status = test_status(cluster, test_leader(cluster)).raft;
+    uint64_t raft_id = cluster->nodes[node - 1].replica->host->raft_id;
+    return raft_status_peer(&status, raft_id)->match == status.last_index;
+}
+
 /* A follower asks again and again while the file that it needs is being written: one is enough, and
  * stays as long as it is needed. */
 static void
@@ -375,6 +383,7 @@ written_once(struct test_cluster *cluster)
     test_start_all(cluster);
     uint32_t leader = test_leader(cluster), away = leader % 3 + 1;
     test_write_ids(cluster, leader, 0, 50);
+    test_wait(cluster, has_all_at_leader, away); /* or its old disk needs a file, too */
     test_cut(cluster, away);
     test_empty(cluster, away);
     cluster->machine_ops[leader - 1].snapshot_save = save_slowly;
