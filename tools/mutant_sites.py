@@ -10,6 +10,7 @@ from collections.abc import Iterator
 TOKEN = re.compile(
     r"""/\*.*?\*/|^[ ]*\#(?:\\\n|[^\n])*|("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|\w+"""
     r"""|->|\+\+|--|<<=?|>>=?|&&|\|\||[-+*/%&|^<>=!]=|\S)""", re.S | re.M)
+TYPE = re.compile(r"void|bool|char|int|unsigned|double|\w+_t")
 UNTOUCHED = {"skein_assert", "_Static_assert", "obs_log", "static", "enum", "case"}
 KEYWORDS = {"if", "else", "for", "while", "do", "switch", "return", "break", "continue", "goto", "default",
             "struct", "union", "const", "skein_unreachable"}
@@ -59,7 +60,7 @@ class File:
     def body(self, at: int, end: int) -> Iterator[Site]:
         while at < end:
             word = self.words[at]
-            is_header = word in ("if", "while", "for", "switch") or "for_each" in word
+            is_header = word in ("if", "while", "for", "switch") or "for_each" in word or "foreach" in word
             if word in ("{", "}", "else", "do", ";", ":") or self.words[at + 1] == ":":
                 at += 1
                 continue
@@ -81,6 +82,8 @@ class File:
 
     def is_declaration(self, at: int) -> bool:
         first, second = self.words[at:at + 2]
+        if TYPE.fullmatch(first):  # also of a pointer to a function or to an array
+            return True
         return first != "return" and first.isidentifier() and (second.isidentifier() or second == "*")
 
     def is_expression(self, at: int) -> bool:
@@ -106,7 +109,8 @@ class File:
                 yield self.site(f"{word} to {BOUNDS[word]}", left, right,
                                 [*self.around(left, right, "MUTANT_BOUND(@, (", "))"),
                                  (self.begins[at], self.ends[at], f"), {word}, (")])
-            elif word in ("+", "-") and self.words[at + 1] == "1" and self.source[self.ends[at]].isspace():
+            elif (word in ("+", "-") and self.words[at + 1] == "1" and self.words[at + 2] != "."
+                  and self.source[self.ends[at]].isspace()):
                 yield self.site(f"without {word} 1", self.operand_end(at, -1), at + 1,
                                 [(self.begins[at + 1], self.ends[at + 1], "!mutant_on(@)")])
 
