@@ -21,7 +21,7 @@ draw_page = custom_target('draw_page', input: 'draw_page.html', output: 'draw_pa
   command: [find_program('../tools/text-to-c'), 'sim_draw_page', '@INPUT@'], capture: true)
 commands_sources = files('commands/commands.c', 'commands/exchange.c', 'commands/generate.c', 'commands/reference.c',
   'commands/scripts.c', 'commands/turn_special.c', 'commands/turn_table.c', 'commands/values.c',
-  'commands/turn_api.c', 'commands/turn_export.c', 'commands/turn_spread.c', 'commands/payloads.c')
+  'commands/turn_api.c', 'commands/turn_export.c', 'commands/turn_spread.c', 'commands/payloads.c', 'commands/edges.c')
 commands_sources += custom_target('model_script', input: 'commands/model.lua', output: 'model_script.c',
   command: [find_program('../tools/text-to-c'), 'sim_model_script', '@INPUT@'], capture: true)
 # Their replies are parsed as by the Redis client, also where that is not built.
@@ -36,7 +36,7 @@ dialogue_sources += [files('inspection.c'), custom_target('inspection_text', inp
 sim_lib = static_library('skein_sim', draw_page, commands_sources, dialogue_sources,
   'faults_midway.c', 'lmdb.c', 'node_discovery.c', 'replicas.c',
   'operator/backup.c', 'operator/layout.c', 'operator/ledger.c', 'operator/operator.c', 'operator/recover.c', 'operator/upkeep.c',
-  'oracle/oracle_calm.c', 'oracle/oracle_idle.c', 'oracle/oracle_words.c',
+  'oracle/oracle_calm.c', 'oracle/oracle_idle.c', 'oracle/oracle_store.c', 'oracle/oracle_words.c',
   'oracle/oracle_ledger.c', 'oracle/oracle_one_cluster.c', 'oracle/oracle_ownership.c', 'oracle/oracle_ready.c',
   'draw.c', 'faults.c', 'faults_disk.c', 'faults_staged.c', 'groups.c', 'keys.c', 'link.c', 'link_keys.c', 'members.c', 'node.c', 'oracle/oracle.c', 'oracle/oracle_append_only.c', 'oracle/oracle_commit.c',
   'oracle/oracle_completeness.c', 'oracle/oracle_durability.c', 'oracle/oracle_election.c', 'oracle/oracle_forgery.c',
@@ -71,7 +71,8 @@ if build_tests
   test('sim/serial', executable('sim_serial_test', 'transactions/serial_test.c',
     dependencies: [sim, cmocka]), suite: 'unit', protocol: 'exitcode')
   dialogue_test = executable('sim_dialogue_test', 'dialogue/dialogue_test.c', 'dialogue/equipment.c',
-    'dialogue/offline.c', 'dialogue/stage.c', dependencies: [sim, gnutls],
+    'dialogue/multicast.c', 'dialogue/offline.c', 'dialogue/stage.c', dependencies: [sim, gnutls],
+    link_args: '-Wl,--wrap=ioctl,--wrap=if_nametoindex',
     c_args: ['-DDIALOGUE_DIR="@0@"'.format(meson.current_source_dir() / 'dialogue')] + (have_tls ? ['-DHAVE_TLS'] : []))
   # A simulated crash cannot free what GnuTLS has allocated, which a sanitizer would report.
   foreach name : have_cluster ? ['access', 'full_disk', 'splits', 'strays', 'data_node', 'discovery', 'disk_errors', 'keys', 'large', 'load', 'manage', 'members',
@@ -84,11 +85,20 @@ if build_tests
       suite: ['unit', 'unsanitized'], timeout: 120)
     test('sim/dialogue_soak_' + name, dialogue_test, args: [name, '3', '100'], suite: 'soak', timeout: 1800)
   endforeach
+  foreach name : have_cluster ? ['bounds', 'contention', 'distance', 'mdns', 'memory', 'reports', 'reports_partitions',
+      'reports_roles', 'waste'] : []
+    test('sim/dialogue_' + name, dialogue_test, args: name, suite: ['unit', 'long', 'unsanitized'], timeout: 300)
+    test('sim/dialogue_soak_' + name, dialogue_test, args: [name, '2', '50'], suite: 'soak', timeout: 1800)
+  endforeach
   if have_cluster
     test('sim/dialogue_long_reply', dialogue_test, args: 'long_reply', suite: ['long', 'unsanitized'], timeout: 300)
   endif
-  test('sim/replies', executable('sim_replies_test', 'commands/replies_test.c',
-    c_args: '-DSOURCE_DIR="@0@"'.format(meson.project_source_root()), dependencies: sim), suite: 'unit', timeout: 180)
+  replies_test = executable('sim_replies_test', 'commands/replies_test.c',
+    c_args: '-DSOURCE_DIR="@0@"'.format(meson.project_source_root()), dependencies: sim)
+  test('sim/replies', replies_test, args: 'usual', suite: 'unit', timeout: 180)
+  foreach part : ['edges', 'scripts']
+    test('sim/replies_' + part, replies_test, args: part, suite: ['unit', 'long', 'unsanitized'], timeout: 600)
+  endforeach
   foreach name : have_cluster ? ['gossip', 'members'] : []
     test('sim/' + name, executable('sim_' + name + '_test', name + '_test.c', dependencies: [sim_user, replica, cluster]),
       suite: ['unit', 'unsanitized'], timeout: 180)

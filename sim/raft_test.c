@@ -4,6 +4,9 @@
  * of crashes, slow disks, and lost, repeated and reordered messages. It also takes the options and
  * calls that the store never uses. The core is pure, so it needs no simulated machines.
  *
+ * A second group has no faults and no delays. There each step must take as few ticks and messages
+ * as the protocol needs, which a retry would hide in the first.
+ *
  *     sim_raft_test [COUNT [FIRST_SEED]]
  */
 #include <inttypes.h>
@@ -26,6 +29,7 @@
 #define WRITE_COUNT_MAX 4
 #define PACKET_COUNT_MAX 64
 #define ENTRY_BYTES_MAX 96
+#define MARK "a marked entry"
 
 struct stored {
     struct skein_raft_entry entry;
@@ -61,6 +65,7 @@ struct group {
     /* What the oracles know. */
     struct stored committed[INDEX_MAX];
     uint64_t commit, leaders[INDEX_MAX], read_count;
+    uint64_t sent_count, marked_count, answered_count; /* messages, entries with MARK, and reads */
 };
 
 static void
@@ -175,6 +180,17 @@ deliver(struct group *group, size_t at, bool is_lost, bool is_kept)
 }
 
 static void
+count_sent(struct group *group, const struct skein_raft_send *send)
+{
+    const char *at = send->data, *end = at + send->bytes;
+    if (send->to == group->isolated)
+        return;
+    group->sent_count++;
+    for (; (at = memmem(at, (size_t)(end - at), MARK, sizeof MARK)); at++)
+        group->marked_count++;
+}
+
+static void
 take(struct group *group, struct node *node)
 {
     struct skein_raft_ready ready;
@@ -182,6 +198,7 @@ take(struct group *group, struct node *node)
     skein_raft_take(node->raft, &ready);
     for (const struct skein_raft_send *send = ready.sends; send < ready.sends + ready.send_count;
          send++) {
+        count_sent(group, send);
         if (group->packet_count == PACKET_COUNT_MAX)
             deliver(group, 0, true, false);
         group->packets[group->packet_count++] =
@@ -201,6 +218,7 @@ take(struct group *group, struct node *node)
     /* The upper half of a read's context is what had been applied anywhere when it began. */
     for (size_t i = 0; i < ready.read_count; i++)
         require(group, ready.reads[i].index >= ready.reads[i].context >> 32, "a read is stale");
+    group->answered_count += ready.read_count;
     if (ready.write)
         node->writes[node->write_count++] = ready;
     else
@@ -352,18 +370,18 @@ recover(struct group *group)
     }
 }
 
-static void
-run(uint64_t seed)
+static struct group *
+create_group(uint64_t seed)
 {
     struct group *group = mem_zalloc(sizeof(*group));
     group->seed = seed;
     prng_init(&group->random, seed);
-    group->options.quiesce_ticks = below(group, 3) ? 0 : 2;
-    group->options.append_bytes_max = below(group, 2) * 20;
-    group->options.inflight_count_max = (uint32_t)below(group, 3);
-    group->options.uncommitted_bytes_max = below(group, 2) * 100;
-    group->options.apply_bytes_max = below(group, 2) * 30;
-    group->options.forward_proposals = below(group, 2);
+    return group;
+}
+
+static void
+start_all(struct group *group)
+{
     for (uint64_t i = 0; i < NODE_COUNT; i++) {
         group->nodes[i].id = i + 1;
         if (i < FOUNDER_COUNT)
@@ -371,15 +389,178 @@ run(uint64_t seed)
                 {1, 2, 3}, {SKEIN_RAFT_VOTER, SKEIN_RAFT_VOTER, SKEIN_RAFT_VOTER}, FOUNDER_COUNT};
         start(group, &group->nodes[i]);
     }
-    for (int i = 0; i < STEP_COUNT; i++)
-        step(group, true);
-    recover(group);
+}
+
+static void
+destroy_group(struct group *group)
+{
     while (group->packet_count > 0)
         deliver(group, 0, true, false);
     for (size_t i = 0; i < NODE_COUNT; i++)
         stop(&group->nodes[i]);
-    printf("seed %" PRIu64 ": passed, %" PRIu64 " entries\n", seed, group->commit);
     mem_free(group);
+}
+
+/* ---- without faults ---- */
+
+static struct skein_raft_status
+status_of(const struct node *node)
+{
+    struct skein_raft_status status;
+    skein_raft_status(node->raft, &status);
+    return status;
+}
+
+/* All that can happen without a tick. */
+static void
+settle(struct group *group)
+{
+    for (int rounds = 0, is_busy = true; is_busy; rounds++) {
+        require(group, rounds < STEP_COUNT, "the nodes never fall silent");
+        is_busy = false;
+        for (struct node *node = group->nodes; node < group->nodes + NODE_COUNT; node++) {
+            is_busy |= skein_raft_has_ready(node->raft);
+            if (skein_raft_has_ready(node->raft))
+                take(group, node);
+            while (node->write_count > 0)
+                complete_write(node);
+            while (group->packet_count > 0)
+                deliver(group, 0, false, false);
+        }
+    }
+}
+
+static void
+tick_all(struct group *group, uint32_t count)
+{
+    for (; count > 0; count--) {
+        for (size_t i = 0; i < NODE_COUNT; i++)
+            skein_raft_tick(group->nodes[i].raft);
+        settle(group);
+    }
+}
+
+static void
+propose_marked(struct group *group, struct node *node, uint64_t count)
+{
+    uint64_t index, term;
+    for (; count > 0; count--) {
+        require(group, skein_raft_propose(node->raft, MARK, sizeof MARK, &index, &term) == 0,
+                "a leader refuses an entry");
+        if (below(group, 3) == 0)
+            settle(group);
+    }
+    settle(group);
+}
+
+static void
+elect_first(struct group *group)
+{
+    struct node *first = group->nodes;
+    uint32_t ticks = 0, timeout = group->options.election_ticks;
+    for (; status_of(first).role == SKEIN_RAFT_FOLLOWER && ticks < 2 * timeout; ticks++)
+        skein_raft_tick(first->raft);
+    require(group, ticks >= timeout && ticks < 2 * timeout, "a timeout is not in [n, 2n)");
+    settle(group);
+    require(group, status_of(first).role == SKEIN_RAFT_LEADER && first->applied == 1,
+            "an election waits for a tick");
+}
+
+static void
+serve_frugally(struct group *group)
+{
+    struct node *leader = group->nodes;
+    uint64_t count = 1 + below(group, 40);
+    uint32_t beat_count = 3 * group->options.election_ticks;
+    propose_marked(group, leader, count);
+    require(group, leader->applied == 1 + count, "a commit waits for a tick");
+    require(group, group->marked_count == 2 * count, "a follower gets an entry twice");
+    tick_all(group, group->options.heartbeat_ticks);
+    require(group, group->nodes[2].applied == 1 + count, "a heartbeat does not tell the commit");
+
+    group->sent_count = 0;
+    tick_all(group, beat_count * group->options.heartbeat_ticks);
+    require(group, group->sent_count == 4 * (uint64_t)beat_count,
+            "an idle group sends other than heartbeats and their answers");
+    group->sent_count = 0;
+    for (struct node *node = leader; node < leader + 2; node++) {
+        require(group, skein_raft_read(node->raft, group->commit << 32 | node->id) == 0,
+                "a read is refused");
+        settle(group);
+        require(group, group->answered_count == node->id, "a read waits for a tick");
+    }
+    require(group, group->sent_count <= 4 + 6, "a read takes more than a round of heartbeats");
+}
+
+static struct node *
+transfer_to(struct group *group, struct node *from, struct node *to)
+{
+    require(group, skein_raft_transfer(from->raft, to->id) == 0, "a transfer is refused");
+    settle(group);
+    require(group, status_of(to).role == SKEIN_RAFT_LEADER, "a transfer waits for a tick");
+    return to;
+}
+
+/* The old leader's log ends in a long stale tail, and the next leader learns where it begins from
+ * one rejection, not from one for each entry. */
+static void
+return_after_isolation(struct group *group, struct node *old)
+{
+    struct node *leader = group->nodes, *other = group->nodes + 2;
+    uint64_t count = 20 + below(group, 40);
+    group->isolated = old->id;
+    propose_marked(group, old, 20 + below(group, 40));
+    tick_all(group, 2 * group->options.election_ticks);
+    require(group, status_of(old).role != SKEIN_RAFT_LEADER, "a leader without a quorum stays");
+    for (int i = 0; status_of(leader).role != SKEIN_RAFT_LEADER; i++) {
+        require(group, i < STEP_COUNT, "a majority elects nobody");
+        if (status_of(other).role == SKEIN_RAFT_LEADER)
+            (void)transfer_to(group, other, leader);
+        else
+            tick_all(group, 1);
+    }
+    propose_marked(group, leader, count);
+    leader = transfer_to(group, leader, other);
+    uint64_t term = status_of(leader).hard_state.term;
+    group->isolated = group->sent_count = group->marked_count = 0;
+    tick_all(group, group->options.heartbeat_ticks);
+    require(group, old->applied == leader->applied, "catching up waits for a second heartbeat");
+    require(group, group->marked_count == count, "catching up sends an entry twice");
+    require(group, group->sent_count <= 16, "catching up takes too many messages");
+    require(group, status_of(leader).hard_state.term == term, "a node that returns disturbs");
+}
+
+static void
+run_calm(uint64_t seed)
+{
+    struct group *group = create_group(seed);
+    group->options.election_ticks = 4 + (uint32_t)below(group, 3);
+    group->options.heartbeat_ticks = 1 + (uint32_t)below(group, 2);
+    start_all(group);
+    elect_first(group);
+    serve_frugally(group);
+    return_after_isolation(group, transfer_to(group, group->nodes, group->nodes + 1));
+    destroy_group(group);
+}
+
+/* ---- with faults ---- */
+
+static void
+run(uint64_t seed)
+{
+    struct group *group = create_group(seed);
+    group->options.quiesce_ticks = below(group, 3) ? 0 : 2;
+    group->options.append_bytes_max = below(group, 2) * 20;
+    group->options.inflight_count_max = (uint32_t)below(group, 3);
+    group->options.uncommitted_bytes_max = below(group, 2) * 100;
+    group->options.apply_bytes_max = below(group, 2) * 30;
+    group->options.forward_proposals = below(group, 2);
+    start_all(group);
+    for (int i = 0; i < STEP_COUNT; i++)
+        step(group, true);
+    recover(group);
+    printf("seed %" PRIu64 ": passed, %" PRIu64 " entries\n", seed, group->commit);
+    destroy_group(group);
 }
 
 int
@@ -387,7 +568,9 @@ main(int argc, char **argv)
 {
     uint64_t count = argc > 1 ? strtoull(argv[1], NULL, 10) : 30;
     uint64_t first = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
-    for (uint64_t seed = first; seed < first + count; seed++)
+    for (uint64_t seed = first; seed < first + count; seed++) {
+        run_calm(seed);
         run(seed);
+    }
     return 0;
 }

@@ -80,6 +80,17 @@ const char *sim_values_of(const char *context, const char *name);
 /* sim_syntax_of - the arguments of a command whose documentation leaves them open; else NULL. */
 const char *sim_syntax_of(const char *name);
 
+/* ---- edges.c ---- */
+
+/* sim_generate_edge - replace the argument @at by a value of its kind at which some limit lies. */
+void sim_generate_edge(struct sim_generator *generator, struct sim_request *request, uint32_t at);
+/* sim_generate_library_call - a script that calls one of the functions in @row of a table, with
+ * arguments of any number and type. False if there is no such row. */
+bool sim_generate_library_call(struct sim_generator *generator, size_t row, bool is_frozen,
+                               struct wire_writer *out);
+/* sim_generate_expression - a script that gives values of any type to operators and statements. */
+void sim_generate_expression(struct sim_generator *generator, struct wire_writer *out);
+
 /* ---- payloads.c ---- */
 
 extern const struct kv_arg sim_redis_payloads[];

@@ -10,7 +10,12 @@
  * with Redis do that. Nodes of different versions apply one log, so a changed write of a released
  * edition is a bug, or needs a new edition.
  *
- *     sim_replies_test                 compare with replies.txt
+ * The part "edges" gives each argument the values at which limits lie, in the millisecond of an
+ * expiry and under small limits, and reads the keys back after each write. The part "scripts" does
+ * so for Lua. Throughout, the store must be sound (oracle_store.c), and a follower that makes no
+ * replies must reach the same state.
+ *
+ *     sim_replies_test [PART]          compare with replies.txt; PART is usual, edges or scripts
  *     sim_replies_test --show NAME     print what is digested, to compare two builds with diff
  *     sim_replies_test --write         accept the present behaviour
  */
@@ -21,15 +26,21 @@
 
 #include "base/crc32c.h"
 #include "db/redis/reply.h"
+#include "kv/acl/rules.h"
 #include "kv/command/edition.h"
 #include "kv/machine/machine.h"
 #include "kv/rdb/rdb.h"
 #include "sim/commands/generate.h"
+#include "sim/commands/reference.h"
+#include "sim/oracle/oracle.h"
 
 #define DIGESTS_PATH SOURCE_DIR "/sim/commands/replies.txt"
 #define SCRIPTS_PATH SOURCE_DIR "/tests/redis_scripts.txt"
 #define BEGIN_MS UINT64_C(1767225600000)
 #define CALL_COUNT 160
+#define EDGE_CALL_COUNT 300
+#define LIBRARY_CALL_COUNT 700
+#define CHECK_EVERY 64
 #define LINE_BYTES 2048
 #define VARIANT_COUNT 12
 #define DAMAGED_COUNT 3000
@@ -37,13 +48,22 @@
 
 struct series {
     struct sim_generator generator;
-    void *machine;
+    const char *name;
+    void *machine, *follower;
+    struct kv_limits limits;
+    struct kv_context context;
+    uint64_t batch_count;
     uint8_t edition;
+    bool holds_time; /* the next batch has the time of the generator, and no later one */
+    bool reads_back;
     bool is_shown, is_digested; /* the latter is false while keys are prepared */
     uint32_t digest;
 };
 
+static const struct kv_limits usual_limits = {1 << 16, 1 << 20, 1 << 24};
+
 struct report {
+    const char *part;  /* NULL: all */
     const char *shown; /* the name of --show, or NULL */
     struct wire_writer lines;
 };
@@ -106,19 +126,74 @@ note_values(struct series *series, const struct sim_request *request)
     }
 }
 
+static void
+check_store(const struct series *series)
+{
+    struct keyspace *keys = kv_machine_keys(series->machine);
+    const char *fault = keys->failure ? "the keyspace has failed" : oracle_store_fault(keys);
+    if (!fault && sim_state_checksum(keys) != sim_state_checksum(kv_machine_keys(series->follower)))
+        fault = "a follower has another state";
+    if (!fault)
+        return;
+    printf("%s: after %" PRIu64 " batches, %s\n", series->name, series->batch_count, fault);
+    exit(1);
+}
+
+/* @syntax is a command in which "k" stands for @key. */
+static void
+note_query(struct series *series, const char *syntax, struct kv_arg key)
+{
+    struct kv_arg argv[12];
+    struct wire_writer batch = {0}, out = {0};
+    uint32_t argc = 0;
+    for (size_t bytes; (bytes = strcspn(syntax, " ")); syntax += bytes + (syntax[bytes] != '\0'))
+        argv[argc++] = *syntax == 'k' ? key : (struct kv_arg){(const uint8_t *)syntax, bytes};
+    kv_batch_begin(&batch, &usual_limits);
+    kv_batch_require(&batch, KV_EDITION);
+    kv_batch_add_in(&batch, (struct kv_context){.db = series->context.db}, argv, argc);
+    const struct replica_command command = {.time_ms = series->generator.wall_ms,
+                                            .now_ms = series->generator.wall_ms,
+                                            .edition = KV_EDITION,
+                                            .data = bytes_borrow(batch.data, batch.count)};
+    kv_machine_ops.query(series->machine, &command, &out);
+    note(series, "then", out.data, out.count);
+    wire_writer_deinit(&batch);
+    wire_writer_deinit(&out);
+}
+
+/* What a client can learn of the keys beyond their DUMP. */
+static void
+read_back(struct series *series, const struct sim_request *request)
+{
+    const struct kv_command *command = kv_command_find(request->argv[0]);
+    if (command->kind != KV_WRITE || !kv_command_arity_ok(command, request->argc))
+        return;
+    struct kv_key_range range = kv_command_keys(command, request->argv, request->argc);
+    note_query(series, "DBSIZE", request->argv[0]);
+    for (uint32_t i = 0; i < kv_key_count(range); i++) {
+        struct kv_arg key = request->argv[kv_key_at(range, i)];
+        note_query(series, "OBJECT ENCODING k", key);
+        note_query(series, "PEXPIRETIME k", key);
+        if (command->name[0] == 'x') {
+            note_query(series, "XINFO STREAM k FULL COUNT 20", key);
+            note_query(series, "XPENDING k g0 - + 20", key);
+        } else if (command->name[0] == 'h') {
+            note_query(series, "HLEN k", key);
+        }
+    }
+}
+
 /* As the leader does, it first turns a script into its effects. */
 static void
 execute(struct series *series, const struct sim_request *request, struct wire_writer *out)
 {
-    const struct kv_limits limits = {1 << 16, 1 << 20, 1 << 24};
     const struct replica_resolver_ops *resolver = kv_machine_ops.resolver;
-    const struct kv_context context = {.resp3 = series->edition >= KV_EDITION_TYPES &&
-                                                below(series, 3) == 0};
     struct wire_writer batch = {0};
-    kv_batch_begin(&batch, &limits);
+    series->context.resp3 = series->edition >= KV_EDITION_TYPES && below(series, 3) == 0;
+    kv_batch_begin(&batch, &series->limits);
     kv_batch_require(&batch, series->edition);
-    kv_batch_add_in(&batch, context, request->argv, request->argc);
-    series->generator.wall_ms += below(series, 20);
+    kv_batch_add_in(&batch, series->context, request->argv, request->argc);
+    series->generator.wall_ms += series->holds_time ? 0 : below(series, 20);
     struct replica_command command = {.time_ms = series->generator.wall_ms,
                                       .edition = series->edition,
                                       .data = bytes_copy(batch.data, batch.count)};
@@ -132,6 +207,9 @@ execute(struct series *series, const struct sim_request *request, struct wire_wr
         command.data = bytes_copy(batch.data, batch.count);
     }
     kv_machine_ops.apply(series->machine, &command, out);
+    kv_machine_ops.apply(series->follower, &command, NULL);
+    if (++series->batch_count % CHECK_EVERY == 0)
+        check_store(series);
     bytes_unref(&command.data);
     wire_writer_deinit(&batch);
 }
@@ -147,6 +225,8 @@ run(struct series *series, struct sim_request *request)
         note(series, i ? " " : "call", request->argv[i].data, request->argv[i].count);
     execute(series, request, &out);
     note(series, "reply", out.data, out.count);
+    if (series->reads_back && series->is_digested)
+        read_back(series, request);
     note_values(series, request);
     if (redis_scan(&scan, (const char *)out.data, out.count, KV_REPLY_BYTES_MAX) == 1 &&
         redis_build(&scan, (const char *)out.data, &reply) == 0) {
@@ -213,6 +293,143 @@ call_command(struct series *series, const char *name)
     }
 }
 
+/* The same call from a script, for a user of any rights. */
+static void
+wrap_in_script(struct series *series, struct sim_request *request)
+{
+    struct sim_request inner = *request;
+    *request = (struct sim_request){0};
+    sim_request_word(request, "EVAL");
+    sim_request_word(request, series->edition < KV_EDITION_TYPES || below(series, 2)
+                                  ? "return redis.pcall(unpack(ARGV))"
+                                  : "redis.setresp(3) return redis.call(unpack(ARGV))");
+    sim_request_word(request, "0");
+    for (uint32_t i = 0; i < inner.argc; i++)
+        sim_request_add(request, inner.argv[i].data, inner.argv[i].count);
+    sim_request_deinit(&inner);
+    uint64_t rights = series->edition >= KV_EDITION_USERS ? below(series, 6) : 5;
+    series->context.admin = rights == 0;
+    if (rights == 1 || rights == 2)
+        series->context.rules =
+            kv_preset_rules(rights == 1 ? KV_PRESET_READ_ONLY : KV_PRESET_READ_WRITE);
+}
+
+/* The call's keys, or some of their fields, expire in its very millisecond, or in the next. So many
+ * others expire with them that they are still in the table. */
+static void
+expire_at_call(struct series *series, const struct sim_request *call)
+{
+    static const char script[] =
+        "local at, fields = ARGV[1], redis.call('type', KEYS[1]).ok == 'hash' and ARGV[2] == '1' "
+        "for i = 1, fields and 135 or 70 do if fields then redis.call('hset', '!', i, i) "
+        "redis.call('hpexpireat', '!', at, 'fields', 1, i) "
+        "else redis.call('set', '!' .. i, i, 'pxat', at) end end "
+        "if fields then redis.call('hpexpireat', KEYS[1], at, 'fields', 3, 'm0', 'm2', 'm4') "
+        "else redis.call('pexpireat', KEYS[1], at) end";
+    const struct kv_command *command = kv_command_find(call->argv[0]);
+    struct sim_request request = {0};
+    struct kv_key_range range = {0};
+    if (kv_command_arity_ok(command, call->argc))
+        range = kv_command_keys(command, call->argv, call->argc);
+    uint64_t at_ms = series->generator.wall_ms + 50;
+    char at[24];
+    snprintf(at, sizeof at, "%" PRIu64, at_ms);
+    sim_request_word(&request, "EVAL");
+    sim_request_word(&request, script);
+    sim_generate_syntax(&series->generator, "", "'1", &request);
+    if (range.step && kv_key_count(range) > 0) {
+        struct kv_arg key = call->argv[kv_key_at(range, below(series, kv_key_count(range)))];
+        sim_request_add(&request, key.data, key.count);
+    } else {
+        sim_generate_syntax(&series->generator, "", "key", &request);
+    }
+    sim_request_word(&request, at);
+    sim_request_word(&request, below(series, 3) ? "1" : "0");
+    series->is_digested = false;
+    run(series, &request);
+    series->is_digested = true;
+    series->generator.wall_ms = at_ms - (below(series, 4) == 0);
+}
+
+/* Limits that the call just meets, or just exceeds. */
+static void
+tighten_limits(struct series *series, const struct sim_request *request)
+{
+    uint64_t bytes = request->argv[below(series, request->argc)].count + below(series, 3);
+    uint64_t dice = below(series, 4);
+    if (dice == 0)
+        series->limits.key_bytes_max = bytes > 1 && bytes < KV_KEY_BYTES_MAX ? bytes - 1 : 1;
+    else if (dice == 1)
+        series->limits.value_bytes_max = bytes > 1 ? bytes - 1 : 1;
+    else
+        series->limits.reply_bytes_max = 1 + below(series, dice == 2 ? 40 : 300);
+}
+
+static void
+call_at_edges(struct series *series, const char *name)
+{
+    const struct kv_command *command =
+        kv_command_find((struct kv_arg){(const uint8_t *)name, strcspn(name, "/")});
+    series->reads_back = true;
+    /* Large enough for a value of many pages, and small enough to be reached quickly. */
+    const struct kv_limits limits = {1 << 10, 1 << 16, 1 << 18};
+    series->limits = limits;
+    prepare(series, command, 12);
+    for (int i = 0; i < EDGE_CALL_COUNT; i++) {
+        struct sim_request request = {0};
+        uint64_t dice = below(series, 40);
+        if (i == EDGE_CALL_COUNT / 2) { /* the other half is in a second database */
+            series->context.db = 1;
+            prepare(series, command, 12);
+        }
+        prepare(series, command, below(series, 2));
+        sim_generate(&series->generator, command, &request);
+        for (uint64_t left = dice < 22 ? 1 + dice / 18 : 0; left > 0 && request.argc > 1; left--)
+            sim_generate_edge(&series->generator, &request,
+                              request.argc - 1 -
+                                  (uint32_t)below(series, 1 + below(series, request.argc - 1)));
+        if (dice == 22)
+            expire_at_call(series, &request);
+        else if (dice > 32)
+            tighten_limits(series, &request);
+        if (!command->script && below(series, 8) == 0)
+            wrap_in_script(series, &request);
+        series->holds_time = true;
+        run(series, &request);
+        series->holds_time = false;
+        series->limits = limits;
+        series->context = (struct kv_context){.db = series->context.db};
+    }
+}
+
+static bool
+is_of_machine(const struct kv_command *command)
+{
+    /* The server turns the others into other commands, and MEMORY estimates. */
+    return command->kind != KV_LOCAL && !command->publishes && !strstr(command->name, "evalsha") &&
+           strcmp(command->name, "memory") != 0;
+}
+
+/* A log of an earlier release must replay as it ran, its refusals included. */
+static void
+call_every_command(struct series *series, const char *name)
+{
+    for (size_t i = 0; i < 12 * series->generator.command_count; i++) {
+        const struct kv_command *command = series->generator.commands[i / 12];
+        struct sim_request request = {0};
+        if (!is_of_machine(command))
+            continue;
+        prepare(series, command, 1);
+        sim_generate(&series->generator, command, &request);
+        uint8_t edition = kv_edition_of(request.argv, request.argc);
+        note(series, "edition", &edition, 1);
+        if (i % 2)
+            wrap_in_script(series, &request);
+        run(series, &request);
+        series->context = (struct kv_context){0};
+    }
+}
+
 static void
 call_script(struct series *series, const char *text, size_t bytes)
 {
@@ -236,6 +453,28 @@ call_compared_scripts(struct series *series, const char *name)
             call_script(series, text, strcspn(text, "\n"));
     }
     fclose(file);
+}
+
+static void
+call_libraries(struct series *series, const char *name)
+{
+    struct wire_writer text = {0};
+    for (size_t i = 0; sim_generate_library_call(&series->generator, i / LIBRARY_CALL_COUNT,
+                                                 series->edition == KV_EDITION_SCRIPT, &text);
+         i++, text.count = 0)
+        call_script(series, (const char *)text.data, text.count);
+    wire_writer_deinit(&text);
+}
+
+static void
+call_expressions(struct series *series, const char *name)
+{
+    struct wire_writer text = {0};
+    for (int i = 0; i < 5 * LIBRARY_CALL_COUNT; i++, text.count = 0) {
+        sim_generate_expression(&series->generator, &text);
+        call_script(series, (const char *)text.data, text.count);
+    }
+    wire_writer_deinit(&text);
 }
 
 /* The checking scripts, also cut short and without one character, for the errors of each part of
@@ -280,11 +519,105 @@ restore_damaged(struct series *series, const char *name)
     }
 }
 
+struct image {
+    struct replica_sink sink;
+    struct replica_source source;
+    struct wire_writer bytes;
+    size_t at, end;
+};
+
+static int
+write_image(struct replica_sink *sink, const void *data, size_t count)
+{
+    wire_put_raw(&BASE_CONTAINER_OF(sink, struct image, sink)->bytes, data, count);
+    return 0;
+}
+
+static int
+read_image(struct replica_source *source, void *data, size_t count)
+{
+    struct image *image = BASE_CONTAINER_OF(source, struct image, source);
+    if (count > image->end - image->at)
+        return -SKEIN_EEOF;
+    memcpy(data, image->bytes.data + image->at, count);
+    image->at += count;
+    return 0;
+}
+
+/* A whole snapshot gives the same state, and one that is cut short is refused. With a changed byte,
+ * which only the file's checksum would notice, it is refused or loaded as it always was. */
+static void
+load_damaged(struct series *series, const char *name)
+{
+    struct image image = {.sink.write = write_image, .source.read = read_image};
+    for (int i = 0; i < 6; i++) {
+        struct sim_request request = {0};
+        series->context.db = series->edition >= KV_EDITION_TYPES && i % 2;
+        sim_generate_syntax(&series->generator, "hash",
+                            i < 2   ? "SET 'k value PX 100000"
+                            : i < 4 ? "HSET 'h 'f value"
+                                    : "HPEXPIRE 'h 100000 FIELDS 1 'f",
+                            &request);
+        run(series, &request);
+    }
+    int rc = kv_machine_ops.snapshot_save(series->machine, &image.sink);
+    skein_assert(rc == 0);
+    for (size_t i = 0; i <= 4 * image.bytes.count; i++) {
+        uint8_t *data = image.bytes.data, change = (uint8_t[]){0, 1, 0xff, 0x80}[i % 4];
+        image.at = 0;
+        image.end = change ? image.bytes.count : i / 4;
+        data[i / 4 % image.bytes.count] += change;
+        bool looks_so[] = {kv_machine_is_snapshot(data, image.end, true),
+                           kv_machine_is_snapshot(data, image.end, false)};
+        rc = kv_machine_ops.snapshot_load(series->follower, &image.source);
+        skein_assert(change || (rc == 0) == (image.end == image.bytes.count));
+        skein_assert(change || looks_so[0] == (rc == 0));
+        note(series, "looks", looks_so, sizeof looks_so);
+        note(series, "load", skein_error_name(rc), strlen(skein_error_name(rc)));
+        data[i / 4 % image.bytes.count] -= change;
+    }
+    wire_writer_deinit(&image.bytes);
+}
+
+/* A batch that cannot be read is refused whole, alike on every replica. */
+static void
+apply_damaged(struct series *series, const char *name)
+{
+    const struct kv_arg argv[] = {{(const uint8_t *)"INCR", 4}, {(const uint8_t *)"n", 1}};
+    struct wire_writer batch = {0}, out = {0};
+    kv_batch_begin(&batch, &usual_limits);
+    kv_batch_require(&batch, series->edition);
+    kv_batch_add(&batch, argv, 2);
+    kv_batch_add(&batch, argv, 2);
+    for (size_t i = 4; i < 256 * batch.count; i++, out.count = 0) {
+        size_t at = i / 256;
+        if (at == 0 && i > 0 && (uint8_t)(series->edition + i) > KV_EDITION)
+            continue; /* an unknown edition stops the machine */
+        batch.data[at] += (uint8_t)i;
+        struct replica_command command = {.time_ms = BEGIN_MS,
+                                          .edition = series->edition,
+                                          .data =
+                                              bytes_copy(batch.data, i % 256 ? batch.count : at)};
+        kv_machine_ops.query(series->machine, &command, &out);
+        kv_machine_ops.apply(series->machine, &command, &out);
+        kv_machine_ops.apply(series->follower, &command, NULL);
+        note(series, "reply", out.data, out.count);
+        bytes_unref(&command.data);
+        batch.data[at] -= (uint8_t)i;
+    }
+    wire_writer_deinit(&batch);
+    wire_writer_deinit(&out);
+}
+
 static void
 digest(struct report *report, const char *name, uint8_t edition,
        void (*call)(struct series *series, const char *name))
 {
-    struct series series = {.edition = edition, .is_shown = report->shown, .is_digested = true};
+    struct series series = {.name = name,
+                            .limits = usual_limits,
+                            .edition = edition,
+                            .is_shown = report->shown,
+                            .is_digested = true};
     char line[96], suffix[8] = "";
     if (report->shown && strcmp(report->shown, name) != 0)
         return;
@@ -292,10 +625,14 @@ digest(struct report *report, const char *name, uint8_t edition,
     series.generator.wall_ms = BEGIN_MS;
     int rc = kv_machine_ops.open(&series.machine, "", NULL);
     skein_assert(rc == 0);
+    rc = kv_machine_ops.open(&series.follower, "", NULL);
+    skein_assert(rc == 0);
     kv_machine_keys(series.machine)->listener =
         (struct keyspace_listener){.owner = &series, .event = on_event, .changed = on_changed};
     call(&series, name);
+    check_store(&series);
     kv_machine_ops.close(series.machine);
+    kv_machine_ops.close(series.follower);
     sim_generator_deinit(&series.generator);
     /* A new edition changes only the lines of the commands that it changes. */
     if (edition < KV_EDITION)
@@ -306,13 +643,11 @@ digest(struct report *report, const char *name, uint8_t edition,
 }
 
 static void
-digest_all(struct report *report)
+digest_usual(struct report *report)
 {
     const struct kv_command *command;
     for (size_t i = 0; (command = kv_command_at(i)); i++) {
-        /* The server turns these into other commands, and MEMORY estimates. */
-        if (command->kind == KV_LOCAL || command->publishes || strstr(command->name, "evalsha") ||
-            strcmp(command->name, "memory") == 0)
+        if (!is_of_machine(command))
             continue;
         digest(report, command->name, KV_EDITION, call_command);
         if (command->revised)
@@ -324,6 +659,44 @@ digest_all(struct report *report)
     digest(report, "compared-scripts", KV_EDITION, call_compared_scripts);
     digest(report, "compared-scripts", KV_EDITION_SCRIPT, call_compared_scripts);
     digest(report, "damaged-payloads", KV_EDITION, restore_damaged);
+}
+
+static void
+digest_edges(struct report *report)
+{
+    const struct kv_command *command;
+    char name[SIM_WORD_BYTES];
+    for (size_t i = 0; (command = kv_command_at(i)); i++) {
+        snprintf(name, sizeof name, "%.40s/edges", command->name);
+        if (is_of_machine(command))
+            digest(report, name, KV_EDITION, call_at_edges);
+    }
+}
+
+static void
+digest_scripts(struct report *report)
+{
+    for (uint8_t edition = 1; edition <= KV_EDITION; edition++)
+        digest(report, "every-command", edition, call_every_command);
+    digest(report, "damaged-snapshots", KV_EDITION, load_damaged);
+    digest(report, "damaged-snapshots", KV_EDITION_SCRIPT, load_damaged);
+    digest(report, "damaged-batches", KV_EDITION, apply_damaged);
+    digest(report, "damaged-batches", KV_EDITION_TYPES, apply_damaged);
+    digest(report, "libraries", KV_EDITION, call_libraries);
+    digest(report, "libraries", KV_EDITION_SCRIPT, call_libraries);
+    digest(report, "expressions", KV_EDITION, call_expressions);
+    digest(report, "expressions", KV_EDITION_SCRIPT, call_expressions);
+}
+
+static void
+digest_all(struct report *report)
+{
+    if (!report->part || strcmp(report->part, "usual") == 0)
+        digest_usual(report);
+    if (!report->part || strcmp(report->part, "edges") == 0)
+        digest_edges(report);
+    if (!report->part || strcmp(report->part, "scripts") == 0)
+        digest_scripts(report);
     wire_put_u8(&report->lines, 0);
 }
 
@@ -354,12 +727,15 @@ main(int argc, char **argv)
 {
     bool writes = argc == 2 && strcmp(argv[1], "--write") == 0;
     struct report report = {.shown = argc == 3 && strcmp(argv[1], "--show") == 0 ? argv[2] : NULL};
-    if (argc > 1 && !writes && !report.shown) {
-        fprintf(stderr, "usage: sim_replies_test [--show NAME | --write]\n");
-        return 64;
-    }
+    report.part = argc > 1 && !writes && !report.shown ? argv[1] : NULL;
     digest_all(&report);
     const char *lines = (const char *)report.lines.data;
+    if (!*lines) {
+        fprintf(stderr,
+                "usage: sim_replies_test [usual | edges | scripts | --show NAME | --write]\n");
+        wire_writer_deinit(&report.lines);
+        return 64;
+    }
     FILE *file = fopen(DIGESTS_PATH, writes ? "we" : "re");
     bool failed = !file;
     if (!file)

@@ -201,19 +201,25 @@ find_verb(const struct dialogue *dialogue, const char *name)
 
 /* ---- running ---- */
 
+void
+dialogue_execute(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    const struct dialogue_verb *verb = words->count ? find_verb(dialogue, words->at[0]) : NULL;
+    dialogue->reply.count = dialogue->body_at = 0;
+    dialogue->is_error = false;
+    if (verb && words->count >= verb->word_count_min)
+        verb->run(dialogue, words);
+    else
+        dialogue_fail(dialogue, "the statement is unknown, or lacks a word");
+}
+
 static void
 execute(struct dialogue *dialogue, struct text text)
 {
     struct dialogue_words words;
     char *line = expand(dialogue, text);
     split(line, &words);
-    const struct dialogue_verb *verb = words.count ? find_verb(dialogue, words.at[0]) : NULL;
-    dialogue->reply.count = dialogue->body_at = 0;
-    dialogue->is_error = false;
-    if (verb && words.count >= verb->word_count_min)
-        verb->run(dialogue, &words);
-    else
-        dialogue_fail(dialogue, "the statement is unknown, or lacks a word");
+    dialogue_execute(dialogue, &words);
     wire_put_u8(&dialogue->reply, 0);
     mem_free(line);
 }

@@ -19,6 +19,7 @@
  *   trouble.c   statements that disturb a machine, and one that tells what it has used
  *   offline.c   the tools that work on the files of a stopped node
  *   equipment.c what a node finds on its machine
+ *   multicast.c its network interface, and a statement for multicast DNS
  *   stage.c     machines that run `skein serve`, and the statements that start and stop them
  */
 
@@ -85,6 +86,8 @@ struct dialogue {
 /* dialogue_run - **Runs on** a simulated machine, in a fiber with a large stack. It frees what it
  * has allocated. **Returns** false, with a line in `why`, if a statement has failed. */
 bool dialogue_run(struct dialogue *dialogue);
+/* dialogue_execute - run one statement, and leave its reply. */
+void dialogue_execute(struct dialogue *dialogue, const struct dialogue_words *words);
 /* dialogue_fail - note the first failure, with the present line. */
 void dialogue_fail(struct dialogue *dialogue, const char *format, ...)
     __attribute__((format(printf, 2, 3)));

@@ -17,5 +17,8 @@ void dialogue_find_resources(struct kv_node_options *options);
 struct skein_telemetry *dialogue_open_telemetry(void);
 /* dialogue_make_certificate - append a self-signed certificate for @name and its key, as PEM. */
 bool dialogue_make_certificate(const char *name, struct wire_writer *out);
+/* dialogue_multicast - the statement "mdns peer|client BYTES" (multicast.c). It sends a datagram to
+ * the group from port 5353 or from another, and the reply has the responses that come in time. */
+void dialogue_multicast(struct dialogue *dialogue, const struct dialogue_words *words);
 
 #endif

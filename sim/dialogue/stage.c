@@ -7,7 +7,8 @@
  * - No node ends unless the dialogue stops it or waits for its end.
  * - A node that stops has freed its memory, closed its files, and left no temporary file.
  * - Every warning, and every end by an error, gives its reason.
- * - When the dialogue has closed its connections, each node becomes idle (oracle_idle.c).
+ * - When the dialogue has closed its connections, each node becomes idle (oracle_idle.c). It then
+ *   rests: it hardly runs, sends, writes or logs.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -26,6 +27,8 @@
 #define ALLOWED_COUNT_MAX 32
 #define PATH_BYTES 256
 #define STOP_NS (15 * SIM_SECOND)
+#define RESTART_NS (3 * SIM_SECOND)
+#define REST_NS (2 * SIM_SECOND)
 #define POLL_NS (5 * SIM_MS)
 #define SPARE "-00000000000000000000.skc"
 #define SPARE_BYTES ((int)sizeof SPARE - 1)
@@ -36,6 +39,7 @@ struct machine {
     char *argv[2 * DIALOGUE_WORD_COUNT_MAX];
     int argc;
     bool has_faltered;         /* so it may not have been able to tidy up */
+    bool has_starved;          /* an allocation has failed */
     bool runs_tool;            /* of offline.c, and not a node */
     struct kv_daemon *service; /* while it can be interrupted */
     bool is_serving;           /* its store is open */
@@ -144,6 +148,8 @@ on_machine_exit(struct sim_host *host, int result)
     struct wire_writer files = {0};
     machine->has_ended = true;
     machine->result = result;
+    if (host->fails_once && result == -ENOMEM && !machine->why[0])
+        return; /* it has died while it applied a committed command */
     if (result < 0 && oracle_is_garbled(machine->why))
         dialogue_fail(stage->dialogue, "node %u ends with %s, and gives no reason: %s",
                       host->number, skein_error_name(result), machine->why);
@@ -367,6 +373,57 @@ falter(struct dialogue *dialogue, const struct dialogue_words *words)
 }
 
 static void
+await_restart(struct dialogue *dialogue, struct machine *machine)
+{
+    machine->has_ended = machine->is_serving = false;
+    machine->has_faltered = true;
+    machine->service = NULL;
+    act(dialogue->owner, boot, machine);
+    (void)!skein_sleep(skein_deadline_in(RESTART_NS));
+}
+
+/* The words are NODE STATEMENT. It repeats the statement, on a new connection if it needs one, and
+ * each of the node's fallible allocations fails in turn. The reply must be an error, or the same as
+ * without a failure. A node that cannot go on is started again. */
+static void
+starve(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    struct machine *machine = machine_of(dialogue, words, 1);
+    struct sim_host *host = machine->host;
+    struct dialogue_words inner = {.count = words->count - 2};
+    const char verb[] = {words->at[2][0], '@', '\0'};
+    const struct dialogue_words connect = {{verb, words->at[1]}, {2, 1}, 2};
+    struct wire_writer usual = {0}, *reply = &dialogue->reply;
+    memcpy(inner.at, words->at + 2, inner.count * sizeof inner.at[0]);
+    memcpy(inner.bytes, words->bytes + 2, inner.count * sizeof inner.bytes[0]);
+    host->fails_once = machine->has_starved = true;
+    for (uint64_t nth = 0; host->failing_in == 0 && !dialogue->why[0]; nth++) {
+        if (inner.bytes[0] == 2)
+            dialogue_execute(dialogue, &connect);
+        host->failing_in = nth;
+        dialogue_execute(dialogue, &inner);
+        if (dialogue->transcript)
+            fprintf(dialogue->transcript, "    allocation %" PRIu64 ": %.*s\n", nth,
+                    (int)(reply->count < 80 ? reply->count : 80), (const char *)reply->data);
+        if (nth == 0)
+            wire_put_raw(&usual, reply->data, reply->count);
+        bool is_usual = reply->count == usual.count &&
+                        (!usual.data || !memcmp(reply->data, usual.data, usual.count));
+        bool is_silent = reply->count == 9 && !memcmp(reply->data, "(silence)", 9);
+        if (is_silent || (!is_usual && !dialogue->is_error))
+            dialogue_fail(dialogue, "when allocation %" PRIu64 " fails, the reply is %.*s", nth,
+                          (int)reply->count, (const char *)reply->data);
+        if (!is_usual) /* it may be about to end */
+            (void)!skein_sleep(skein_deadline_in(RESTART_NS));
+        if (!is_up(machine))
+            await_restart(dialogue, machine);
+    }
+    host->fails_once = false;
+    host->failing_in = 0;
+    wire_writer_deinit(&usual);
+}
+
+static void
 crash(struct dialogue *dialogue, const struct dialogue_words *words)
 {
     act(dialogue->owner, kill_process, machine_of(dialogue, words, 1));
@@ -473,7 +530,8 @@ await_idle(struct dialogue *dialogue, const struct machine *machine)
 {
     uint64_t deadline_ns = skein_deadline_in(ORACLE_IDLE_NS);
     char why[ORACLE_WHY_BYTES];
-    while (is_up(machine) && machine->is_serving && !oracle_is_idle(machine->service->store, why)) {
+    while (is_up(machine) && machine->is_serving &&
+           !oracle_is_idle(machine->service->store, machine->has_starved, why)) {
         if (skein_now_ns() >= deadline_ns) {
             dialogue_fail(dialogue, "node %u has no clients, but %s", machine->host->number, why);
             return;
@@ -505,6 +563,8 @@ static const struct dialogue_verb verbs[] = {{"flags", 1, set_flags},
                                              {"files", 3, show_files},
                                              {"log", 2, show_log},
                                              {"falter", 3, falter},
+                                             {"starve", 4, starve},
+                                             {"mdns", 3, dialogue_multicast},
                                              {"tool", 3, run_tool},
                                              {"idle", 1, await_all_idle},
                                              {"equip", 3, dialogue_equip},
@@ -512,6 +572,43 @@ static const struct dialogue_verb verbs[] = {{"flags", 1, set_flags},
                                              {0}};
 
 /* ---- the run ---- */
+
+struct effort {
+    uint64_t turns, sent_bytes, writes, log_bytes;
+};
+
+static struct effort
+effort_of(const struct machine *machine)
+{
+    const struct sim_host *host = machine->host;
+    return (struct effort){host->turns, host->sent_bytes, sim_disk_stats(host->disk)->writes,
+                           machine->log.count};
+}
+
+/* Heartbeats and status messages take less than half of these limits; a loop takes far more. */
+static void
+await_rest(struct stage *stage)
+{
+    static const struct effort limit = {
+        .turns = 4000, .sent_bytes = 200000, .writes = 40, .log_bytes = 1000};
+    struct effort before[MACHINE_COUNT];
+    (void)!skein_sleep(skein_deadline_in(REST_NS));
+    for (size_t i = 0; i < MACHINE_COUNT; i++)
+        before[i] = effort_of(&stage->machines[i]);
+    (void)!skein_sleep(skein_deadline_in(REST_NS));
+    for (size_t i = 0; i < MACHINE_COUNT; i++) {
+        const struct effort now = effort_of(&stage->machines[i]);
+        const struct effort spent = {
+            now.turns - before[i].turns, now.sent_bytes - before[i].sent_bytes,
+            now.writes - before[i].writes, now.log_bytes - before[i].log_bytes};
+        if (spent.turns > limit.turns || spent.sent_bytes > limit.sent_bytes ||
+            spent.writes > limit.writes || spent.log_bytes > limit.log_bytes)
+            dialogue_fail(stage->dialogue,
+                          "node %zu does not rest: turns=%" PRIu64 " sent=%" PRIu64
+                          " writes=%" PRIu64 " logged=%" PRIu64,
+                          i + 1, spent.turns, spent.sent_bytes, spent.writes, spent.log_bytes);
+    }
+}
 
 static int
 driver_main(void *arg)
@@ -523,6 +620,7 @@ driver_main(void *arg)
         return 0;
     await_all_idle(dialogue, NULL);
     allow(dialogue, &anything); /* the last nodes miss their peers */
+    await_rest(stage);
     for (struct machine *machine = stage->machines; machine < stage->machines + MACHINE_COUNT;
          machine++) {
         if (!is_up(machine) && !machine->has_ended)

@@ -57,6 +57,14 @@ freeze(struct dialogue *dialogue, const struct dialogue_words *words)
                    dialogue_number(dialogue, words, 2, 600000) * SIM_MS);
 }
 
+/* Every message takes so long from now on, so that a reply's time counts its round trips. */
+static void
+set_distance(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    struct sim_net_options *net = sim_net_options(dialogue->world->net);
+    net->latency_ns_min = net->latency_ns_max = dialogue_number(dialogue, words, 1, 1000) * SIM_MS;
+}
+
 static void
 move_clock(struct dialogue *dialogue, const struct dialogue_words *words)
 {
@@ -164,14 +172,8 @@ show_usage(struct dialogue *dialogue, const struct dialogue_words *words)
     last->syncs = disk->syncs;
 }
 
-const struct dialogue_verb dialogue_trouble_verbs[] = {{"isolate", 2, isolate},
-                                                       {"cut", 3, cut},
-                                                       {"heal", 1, heal},
-                                                       {"freeze", 3, freeze},
-                                                       {"clock", 3, move_clock},
-                                                       {"slow", 3, slow_disk},
-                                                       {"break", 2, break_disk},
-                                                       {"copy", 4, copy},
-                                                       {"usage", 2, show_usage},
-                                                       {"fill", 3, fill_disk},
-                                                       {0}};
+const struct dialogue_verb dialogue_trouble_verbs[] = {
+    {"isolate", 2, isolate},  {"cut", 3, cut},          {"heal", 1, heal},
+    {"freeze", 3, freeze},    {"clock", 3, move_clock}, {"distance", 2, set_distance},
+    {"slow", 3, slow_disk},   {"break", 2, break_disk}, {"copy", 4, copy},
+    {"usage", 2, show_usage}, {"fill", 3, fill_disk},   {0}};

@@ -20,6 +20,7 @@
  *                          nothing that is not durable on a majority
  *   oracle_state_machine.c what is applied at an index is the same everywhere (5.4.3)
  *   oracle_state.c         the state at an index has the same checksum everywhere
+ *   oracle_store.c         a state's counters add up, and it has no orphaned page
  *   oracle_durability.c    a node that comes back has what it had acknowledged, if committed
  *   oracle_forgery.c       forged messages are counted, not believed
  *   oracle_history.c       the clients' history is linearizable, and long enough
@@ -181,7 +182,9 @@ void oracle_leave(struct oracle_visit visit);
 #define ORACLE_IDLE_NS (30 * SIM_SECOND)
 #define ORACLE_IDLE_LOOK_NS (7 * SIM_MS + 1013)
 /* oracle_is_idle - whether all its running totals are zero. It allocates nothing. */
-bool oracle_is_idle(struct kv_node *node, char out_why[ORACLE_WHY_BYTES]);
+bool oracle_is_idle(struct kv_node *node, bool has_lacked_memory, char out_why[ORACLE_WHY_BYTES]);
+/* oracle_store_fault - what is wrong with the rows and counters of @keys, or NULL. */
+const char *oracle_store_fault(struct keyspace *keys);
 /* oracle_is_garbled - whether a log line or an error's text lacks its reason, or shows junk. */
 bool oracle_is_garbled(const char *text);
 /* oracle_is_calm - the run has no faults, its cluster has settled, and its clients work. */

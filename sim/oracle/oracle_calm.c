@@ -40,12 +40,36 @@ oracle_is_calm(const struct sim_cluster *cluster)
            cluster->world.now_ns > cluster->oracle->disturbed_until_ns;
 }
 
+/* The traces of a retry, a probe or a timeout; NULL if there are none. */
+static const char *
+waste_of(const struct replica *replica)
+{
+    const struct host *host = replica->host;
+    if (host->counters.inbox_dropped || host->counters.chunks_dropped ||
+        replica->counters.chunks_dropped)
+        return "has dropped a message";
+    if (host->sends.silent || replica->counters.snapshots_resumed)
+        return "has interrupted a snapshot";
+    if (replica->counters.repairs || replica->counters.scrub_findings ||
+        replica->checkpoint.failures)
+        return "has trouble with its files";
+    if (replica->relay.active)
+        return "goes around its leader";
+    for (uint32_t i = 0; i < host->peer_count; i++)
+        if (replica->views[i].send_refusals)
+            return "has had a snapshot refused";
+    return NULL;
+}
+
 void
 oracle_calm(const struct oracle_view *view)
 {
     if (oracle_is_calm(view->cluster) && view->status.role != RAFT_LEADER &&
         view->status.role != RAFT_FOLLOWER)
         oracle_violation(view, "without any fault, node %u campaigns", view->number);
+    if (oracle_is_calm(view->cluster) && waste_of(view->replica))
+        oracle_violation(view, "without any fault, node %u %s", view->number,
+                         waste_of(view->replica));
 }
 
 /* These block, or wait for an edition that is raised at its first use. */

@@ -14,16 +14,27 @@
 struct finding {
     const char *name;
     uint64_t value;
+    bool has_lacked_memory;
 };
 
 static void
 note(struct finding *finding, const char *name, uint64_t value)
 {
     if (!finding->name && value != 0)
-        *finding = (struct finding){name, value};
+        *finding = (struct finding){name, value, finding->has_lacked_memory};
 }
 
 #define EXPECT_ZERO(total) note(finding, #total, total)
+#define EXPECT_EMPTY(list) note(finding, "the length of " #list, length_of(&(list)))
+
+static uint64_t
+length_of(const struct skein_list *list)
+{
+    uint64_t count = 0;
+    for (const struct skein_list *link = list->next; link && link != list; link = link->next)
+        count++;
+    return count;
+}
 
 static void
 look_at_server(struct finding *finding, const struct kv_face *face)
@@ -46,6 +57,20 @@ look_at_server(struct finding *finding, const struct kv_face *face)
     EXPECT_ZERO(face->tracking.key_count);
     EXPECT_ZERO(face->tracking.distinct_count);
     EXPECT_ZERO(face->tracking.bytes);
+    EXPECT_ZERO(face->pubsub.monitors != NULL);
+    EXPECT_ZERO(face->pubsub.event_key != NULL);
+    for (size_t kind = 0; kind < KV_TOPIC_KINDS; kind++)
+        EXPECT_ZERO(face->pubsub.counts[kind]);
+    EXPECT_EMPTY(face->conns);
+    EXPECT_EMPTY(face->done);
+    EXPECT_EMPTY(face->tracking.trackers);
+    EXPECT_EMPTY(face->combiner.open);
+    EXPECT_EMPTY(face->combiner.sent);
+    EXPECT_ZERO(face->combiner.spare_count - length_of(&face->combiner.spare));
+    for (size_t i = 0; i < KV_COMBINE_OPEN_COUNT; i++)
+        EXPECT_ZERO(face->combiner.open_of_part[i] != NULL);
+    for (uint32_t i = 0; face->couriers && i < face->worker_count; i++)
+        EXPECT_EMPTY(face->couriers[i].loans);
 }
 
 static void
@@ -76,9 +101,57 @@ look_at_log(struct finding *finding, const struct wal *wal)
 {
     EXPECT_ZERO(wal->urgent_count);
     EXPECT_ZERO(wal->lingering_count);
+    EXPECT_ZERO(wal->effect_count);
+    EXPECT_ZERO(wal->move != NULL);
+    EXPECT_EMPTY(wal->encoded);
     if (list_is_empty(&wal->queue)) {
         EXPECT_ZERO(wal->queued_bytes);
         EXPECT_ZERO(wal->lazy_count);
+    }
+}
+
+/* A mark stands for an entry that is still in the log, and they are in order. */
+static void
+look_at_marks(struct finding *finding, const struct replica *replica)
+{
+    const struct replica_checkpoint *checkpoint = &replica->checkpoint;
+    for (uint32_t i = 1; i < checkpoint->mark_count; i++)
+        EXPECT_ZERO(checkpoint->marks[i].bytes < checkpoint->marks[i - 1].bytes);
+    EXPECT_ZERO(checkpoint->covered_log_bytes > checkpoint->log_bytes);
+    EXPECT_ZERO(checkpoint->mark_count > 1 &&
+                checkpoint->marks[1].index < replica->raft->log.base_index);
+}
+
+static void
+look_at_requests(struct finding *finding, const struct replica *replica)
+{
+    const struct host *host = replica->host;
+    EXPECT_EMPTY(replica->queue);
+    EXPECT_EMPTY(replica->proposals);
+    EXPECT_EMPTY(replica->forwarded);
+    EXPECT_EMPTY(replica->remotes);
+    EXPECT_EMPTY(replica->parking.parked);
+    EXPECT_EMPTY(replica->writes.durable);
+    EXPECT_EMPTY(host->forwarding.long_replies);
+    EXPECT_ZERO(replica->backlog.count);
+    EXPECT_ZERO(replica->writes.held != NULL);
+    EXPECT_ZERO(replica->gathers);
+    EXPECT_ZERO(host->pause.is_active);
+    for (size_t i = 0; replica->group == 0 && i < REPLICA_FORWARD_BUCKETS; i++)
+        EXPECT_EMPTY(host->forwarding.buckets[i]);
+}
+
+static void
+look_at_transfers(struct finding *finding, const struct replica *replica)
+{
+    const struct host *host = replica->host;
+    EXPECT_ZERO(replica->load != NULL);
+    EXPECT_ZERO(replica->receive.busy);
+    /* An abandoned transfer may keep chunks that came early. */
+    EXPECT_ZERO(replica->receive.pending_count > REPLICA_CHUNKS_PENDING / 2);
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        EXPECT_ZERO(host->peers[i].forwards.count);
+        EXPECT_ZERO(host->peers[i].replies.count);
     }
 }
 
@@ -92,12 +165,17 @@ look_at_replica(struct finding *finding, const struct replica *replica)
     EXPECT_ZERO(host->sends.active);
     EXPECT_ZERO(host->sends.silent);
     EXPECT_ZERO(host->checkpoints.backups_open);
-    EXPECT_ZERO(host->counters.undecodable_dropped);
+    if (!finding->has_lacked_memory) /* to decode a message */
+        EXPECT_ZERO(host->counters.undecodable_dropped);
     EXPECT_ZERO(replica->writes.ahead);
     EXPECT_ZERO(replica->checkpoint.busy);
     EXPECT_ZERO(replica->checkpoint.is_claimed);
-    if (replica->raft)
+    look_at_requests(finding, replica);
+    look_at_transfers(finding, replica);
+    if (replica->raft) {
         look_at_raft(finding, replica->raft);
+        look_at_marks(finding, replica);
+    }
     if (host->wal)
         look_at_log(finding, host->wal);
 }
@@ -109,18 +187,19 @@ look_at_shard(struct finding *finding, const struct partition_shard *shard)
     list_for_each (link, &shard->cells) {
         const struct cell *cell = LIST_ENTRY(link, struct cell, link);
         EXPECT_ZERO(cell->currency.barrier_count);
+        EXPECT_ZERO(cell->user_count);
         if (cell->replica && !cell->is_home)
             look_at_replica(finding, cell->replica);
     }
 }
 
 bool
-oracle_is_idle(struct kv_node *node, char out_why[ORACLE_WHY_BYTES])
+oracle_is_idle(struct kv_node *node, bool has_lacked_memory, char out_why[ORACLE_WHY_BYTES])
 {
     const struct kv_face *face = kv_node_face(node);
     const struct partition_shard *first = kv_node_partitions(node);
     struct replica *root = kv_node_replica(node);
-    struct finding finding = {0};
+    struct finding finding = {.has_lacked_memory = has_lacked_memory};
     look_at_server(&finding, face);
     for (uint32_t i = 0; i < face->worker_count; i++)
         look_at_server(&finding, face->workers[i]);
@@ -138,11 +217,13 @@ void
 sim_oracle_idle(struct sim_cluster *cluster)
 {
     char why[ORACLE_WHY_BYTES];
+    bool has_lacked_memory =
+        cluster->fault_counts[SIM_FAULT_MEMORY] > 0 || cluster->plan.always.memory_error > 0;
     for (const struct sim_node *node = cluster->nodes;
          node < cluster->nodes + cluster->plan.node_count; node++) {
         uint64_t end_ns = cluster->world.now_ns + ORACLE_IDLE_NS;
         while (cluster->verdict == SIM_PASSED && sim_node_up(node) && node->kv &&
-               !oracle_is_idle(node->kv, why)) {
+               !oracle_is_idle(node->kv, has_lacked_memory, why)) {
             if (cluster->world.now_ns >= end_ns ||
                 !sim_world_run(&cluster->world, cluster->world.now_ns + ORACLE_IDLE_LOOK_NS))
                 sim_violation(cluster, SIM_LIVENESS, "node %u has no clients, but %s",

@@ -7,6 +7,7 @@
  * still at every so many of those. */
 #define CHECKSUM_EVERY 10
 #define AGAIN_EVERY 200
+#define STORE_CHECK_EVERY 80
 
 static bool
 is_due(const struct oracle_view *view, uint64_t applied)
@@ -22,6 +23,17 @@ is_due(const struct oracle_view *view, uint64_t applied)
     return true;
 }
 
+/* First in a visit. Its allocations neither fail nor count, so it leaves the run as it is. */
+static const char *
+check_store(const struct oracle_view *view)
+{
+    const struct sim_host *host = view->node->host;
+    mem_fail_at(0);
+    const char *fault = oracle_store_fault(kv_machine_keys(view->replica->machine));
+    mem_fail_at(host->memory_error_per_mille > 0 ? host->failing_in : 0);
+    return fault;
+}
+
 void
 oracle_state(const struct oracle_view *view)
 {
@@ -31,9 +43,13 @@ oracle_state(const struct oracle_view *view)
         return;
     struct seen *seen = oracle_seen_at(view->known, applied);
     struct oracle_visit visit = oracle_enter(view->node);
+    const char *fault =
+        view->oracle->sample_count % STORE_CHECK_EVERY == 0 ? check_store(view) : NULL;
     uint32_t checksum = sim_state_checksum(kv_machine_keys(view->replica->machine)) ^
                         sessions_checksum(view->replica->sessions);
     oracle_leave(visit);
+    if (fault)
+        oracle_violation(view, "in the state of node %u, %s", view->number, fault);
     if (seen->has_checksum && seen->checksum != checksum)
         oracle_violation(view, "the state of node %u at index %" PRIu64 " differs from the others'",
                          view->number, applied);

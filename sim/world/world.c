@@ -175,7 +175,7 @@ sim_host_enter(struct sim_host *host)
     struct sim_context context = {.arena = mem_arena_set_current(host->arena)};
     context.sink = obs_set_sink(&host->sink);
     mem_on_exhausted(die_exhausted, host);
-    if (host->memory_error_per_mille > 0) {
+    if (host->memory_error_per_mille > 0 || (host->fails_once && host->failing_in > 0)) {
         context.failing = host;
         if (host->failing_in == 0)
             host->failing_in =

@@ -129,6 +129,7 @@ struct sim_host {
     /* Of the calls of mem_try_alloc and its like; failing_in: how many more succeed until then. */
     uint32_t memory_error_per_mille;
     uint64_t failing_in;
+    bool fails_once; /* failing_in counts also without a rate */
     /* There was none where one must be: the process ends with exhausted_event, at this instant, and
      * nothing that it does until then leaves it. */
     bool dying;

@@ -4,8 +4,7 @@
 
 #include "skein/cluster.h"
 
-/* Announces this node by multicast DNS and looks for the others. It does not run in the simulator.
- */
+/* Announces this node by multicast DNS and looks for the others. */
 
 struct mdns;
 
