@@ -15,6 +15,8 @@
 #include "skein/timer.h"
 
 #define CHUNK_BYTES ((size_t)32 << 10)
+/* A chunk with so much takes no further entry, so that its last one rarely makes it grow. */
+#define CHUNK_FULL_BYTES (CHUNK_BYTES / 4 * 3)
 #define REPLY_BYTES ((size_t)1 << 20)
 #define RECORD_HEAD_BYTES 10u
 /* A gap in the changed keys only empties caches, so they are recorded only while somebody asks. */
@@ -97,6 +99,21 @@ newest_chunk(const struct kv_feed *feed)
     return list_is_empty(&feed->chunks) ? NULL : LIST_ENTRY(feed->chunks.prev, struct chunk, link);
 }
 
+/* A feed that has filled a chunk will fill the next, which then need not grow in steps. */
+static struct chunk *
+add_chunk(struct kv_shard *shard, struct kv_feed *feed)
+{
+    struct chunk *chunk = mem_zalloc(sizeof(*chunk));
+    chunk->feed = feed;
+    if (newest_chunk(feed)) {
+        wire_put_space(&chunk->records, CHUNK_BYTES);
+        chunk->records.count = 0;
+        shard->feed_bytes += chunk->records.capacity;
+    }
+    list_push_back(&feed->chunks, &chunk->link);
+    return chunk;
+}
+
 static void
 append(struct kv_cell *cell, const struct kv_feed_record *record)
 {
@@ -105,13 +122,10 @@ append(struct kv_cell *cell, const struct kv_feed_record *record)
     uint64_t index = replica_applied_index(cell->replica) + 1;
     struct chunk *chunk = newest_chunk(feed);
     bool begins_entry = !chunk || chunk->last.index != index;
-    if (begins_entry && (!chunk || chunk->records.count >= CHUNK_BYTES)) {
-        chunk = mem_zalloc(sizeof(*chunk));
-        chunk->feed = feed;
-        list_push_back(&feed->chunks, &chunk->link);
-    } else if (begins_entry) {
+    if (begins_entry && (!chunk || chunk->records.count >= CHUNK_FULL_BYTES))
+        chunk = add_chunk(shard, feed);
+    else if (begins_entry)
         list_remove(&chunk->shard_link);
-    }
     shard->feed_bytes -= chunk->records.capacity;
     if (begins_entry) {
         list_push_back(&shard->chunks, &chunk->shard_link);
