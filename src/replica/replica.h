@@ -87,7 +87,7 @@ struct replica_options {
     uint64_t keep_log_bytes;    /* 16 MiB of entries kept behind a checkpoint for slow followers */
     uint64_t
         snapshot_chunk_bytes; /* of a checkpoint file in one message; 0, and at most: 256 KiB */
-    uint64_t checkpoint_spare_bytes_min; /* smaller files are not recycled; 0: 4 MiB */
+    uint64_t checkpoint_spare_bytes_min; /* smaller files are not recycled; 0: 1 MiB */
     uint64_t snapshot_bytes_per_second;  /* sent by this node, backups included; 0: no limit */
     uint32_t snapshot_sends_max;         /* at once, by this node, to peers that answer; others
                                             wait; 0: 2 */

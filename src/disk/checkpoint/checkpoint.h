@@ -121,7 +121,7 @@ int checkpoint_verify_newest(const char *dir, char out_why[512]) SKEIN_MUST_CHEC
 /* checkpoint_path - the final name for @index. */
 void checkpoint_path(const char *dir, uint64_t index, char *out_path, size_t path_bytes);
 /* Files that nobody reads any more are freed in steps, so that syncs of other files come through.
- * One of @spare_bytes_min (0: 4 MiB) to 256 MiB is kept for checkpoint_create to overwrite. */
+ * One of @spare_bytes_min (0: 1 MiB) to 256 MiB is kept for checkpoint_create to overwrite. */
 struct checkpoint_gently {
     int (*pause)(void *context); /* after each step; if it fails, the rest is freed at once */
     void *context;

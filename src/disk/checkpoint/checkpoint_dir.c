@@ -14,7 +14,7 @@
 static const char name_prefix[] = "checkpoint-";
 #define PREFIX_BYTES (sizeof(name_prefix) - 1)
 #define DIGITS 20u
-#define SPARE_BYTES_MIN (UINT64_C(4) << 20)
+#define SPARE_BYTES_MIN (UINT64_C(1) << 20)
 #define SPARE_BYTES_MAX (UINT64_C(256) << 20)
 
 /* For each checkpoint some paths are made: too many for printf. What does not fit is cut off. */
