@@ -52,22 +52,36 @@ wanted(const struct replica *replica)
     return edition;
 }
 
-/* What every node reads, also one whose new disk is yet to be let in; 0.0 while one has not said it
- * since it was last connected. */
+/* What @member is known to read. One that can connect only with its key knows keys, whether it has
+ * said so or not. Otherwise a founder that is lost before the edition first rises could never be
+ * removed, because the list of those who stay has keys. */
+static struct replica_edition
+read_by(const struct replica *replica, const struct replica_peer *member)
+{
+    const struct peer *peer = host_peer(replica->host, member->node);
+    const struct replica_keys *keys = replica->host->keys.own;
+    if (peer && peer->edition.log)
+        return peer->edition;
+    bool needs_key = keys && !keys->migrating && replica_key_is_set(&member->key);
+    if (needs_key && replica->change.status.state == REPLICA_CHANGE_RUNNING)
+        return (struct replica_edition){REPLICA_EDITION_KEYS, replica->edition.machine};
+    return (struct replica_edition){0};
+}
+
+/* What every node reads, also one whose new disk is yet to be let in; 0.0 while that is unknown of
+ * one, because it has not said it since it was last connected. */
 static struct replica_edition
 common(const struct replica *replica)
 {
     struct replica_edition all = wanted(replica);
     const struct roster *roster = members_roster(replica);
     for (uint32_t i = 0; i < roster->count; i++) {
-        uint32_t node = roster->peers[i].node;
-        const struct peer *peer = host_peer(replica->host, node);
-        if (node == replica->host->options.node || mutation_on(MUTATION_EDITION_UNASKED))
+        const struct replica_peer *member = &roster->peers[i];
+        if (member->node == replica->host->options.node || mutation_on(MUTATION_EDITION_UNASKED))
             continue;
-        if (!peer)
-            return (struct replica_edition){0};
-        all.log = smaller(all.log, peer->edition.log);
-        all.machine = smaller(all.machine, peer->edition.machine);
+        struct replica_edition read = read_by(replica, member);
+        all.log = smaller(all.log, read.log);
+        all.machine = smaller(all.machine, read.machine);
     }
     return all;
 }
