@@ -66,8 +66,8 @@ kv_conn_error(struct wire_writer *out, int rc, bool read, uint64_t timeout_ns)
                             "applied, use another node");
         return;
     case -SKEIN_ELATCHED:
-        kv_reply_error(out, "DISKFAILED the disk of this node failed and it serves nothing more; "
-                            "the command was not applied, use another node");
+        kv_reply_error(out, "DISKFAILED the disk or the memory of this node failed and it serves "
+                            "nothing more; the command was not applied, use another node");
         return;
     case -SKEIN_ECLOSED:
         kv_reply_error(out, "STOPPING this node is shutting down; the command was not applied, use "
