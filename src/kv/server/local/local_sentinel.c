@@ -255,11 +255,31 @@ sentinel_sentinels(struct kv_local *local, const struct kv_arg *argv, uint32_t a
     mem_free(shard);
 }
 
+/* Voters that this node has never heard from, and witnesses, count although they have no place. */
+static bool
+has_quorum(struct replica *root)
+{
+    struct replica_status status;
+    struct replica_node nodes[REPLICA_NODES_MAX + 1];
+    replica_status(root, &status);
+    const struct raft_config *config = &status.raft.config;
+    uint32_t node_count = replica_nodes(root, nodes), voter_count = 0, up_count = 0;
+    for (uint32_t i = 0; i < config->count; i++) {
+        if (!(config->roles[i] & RAFT_VOTER))
+            continue;
+        voter_count++;
+        for (uint32_t n = 0; n < node_count; n++)
+            up_count += nodes[n].is_up && nodes[n].node == replica_raft_node(config->ids[i]);
+    }
+    return up_count > voter_count / 2;
+}
+
 static void
 sentinel_ckquorum(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     struct kv_places *shard = look(local);
-    if (shard->up_count > shard->count / 2)
+    struct replica *root = local->face->options.replica;
+    if (!root || has_quorum(root))
         kv_reply_simplef(local->out,
                          "OK %u usable Sentinels. Quorum and failover authorization can be reached",
                          shard->up_count);
