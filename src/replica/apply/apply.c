@@ -42,7 +42,8 @@ finish_proposal(struct replica *replica, struct proposal *proposal, int status)
 
 /*
  * The proposal that became @entry, or NULL. Another one that hoped for this index has lost it, and
- * will never be applied: a term's entry is in one place only.
+ * will never be applied: a term's entry is in one place only. Nor will one of an earlier term that
+ * hoped for a later index, because the terms in a log never decrease.
  */
 static struct proposal *
 claim(struct replica *replica, const struct raft_entry *entry)
@@ -52,7 +53,7 @@ claim(struct replica *replica, const struct raft_entry *entry)
         struct proposal *proposal = LIST_ENTRY(link, struct proposal, link);
         if (proposal->term >= entry->term && proposal->index > entry->index)
             break;
-        if (proposal->index != entry->index)
+        if (proposal->index < entry->index)
             continue;
         skein_assert(!found || proposal->term != entry->term);
         if (proposal->term == entry->term)
