@@ -602,6 +602,20 @@ a_removed_member_closes_its_subscribers(void **state)
         fail_msg("%s", result.reason);
 }
 
+/* Node 5 learns of its removal in the first group alone. Nobody refused it, because its number was
+ * to be added again, and it waited for the other groups for ever. */
+static void
+a_member_removed_from_the_first_group_ends(void **state)
+{
+    struct sim_run_options options = {.seed = 256};
+    struct sim_run_result result;
+    char why[SIM_SETTINGS_WHY_BYTES];
+    assert_int_equal(sim_settings_list(&options.settings, "keys=on,members=on,leaks=on", why), 0);
+    sim_run(&options, &result);
+    if (result.verdict != SIM_PASSED)
+        fail_msg("%s", result.reason);
+}
+
 /* Once partitioned, the root is idle. Asleep, it took an emptied member's old disk for alive, and
  * never admitted the new one. */
 static void
@@ -646,6 +660,7 @@ main(void)
         cmocka_unit_test(emptied_founders_rejoin_a_recovered_root),
         cmocka_unit_test(a_sleeping_root_admits_an_emptied_member),
         cmocka_unit_test(a_removed_member_closes_its_subscribers),
+        cmocka_unit_test(a_member_removed_from_the_first_group_ends),
         cmocka_unit_test(known_bugs_are_seen),
         cmocka_unit_test(a_crowd_of_clients),
         cmocka_unit_test(a_healed_cluster_passes_its_inspection),

@@ -237,12 +237,14 @@ has_dropped(const struct host *host, const struct peer *peer, uint64_t since_ns)
 /*
  * A peer's roster lacks this node at a later index than any that is committed here. A leader that
  * waits to add this node's number again sends that (hint.h), where it would otherwise refuse it.
+ * The first group may know of the removal already, while the others have missed theirs.
  */
 static bool
 is_unlisted(const struct host *host)
 {
     const struct replica *first = host->groups[0];
-    return !host->options.is_partition && first->phase == REPLICA_RUNNING &&
+    bool was_let_in = first->phase == REPLICA_RUNNING || first->removal.removed;
+    return !host->options.is_partition && was_let_in &&
            host->keys.newer_index > raft_figures(first->raft).commit &&
            !roster_find(&host->keys.newer, host->options.node);
 }
