@@ -119,6 +119,7 @@ link_calm(struct sim_cluster *cluster)
     cluster->links.loss_per_mille = always->loss;
     cluster->links.delay_per_mille = always->late;
     cluster->links.repeat_per_mille = cluster->plan.calm ? 0 : 5 + always->repeat;
+    cluster->links.keeps_order = cluster->plan.calm;
     cluster->links.delay_ns_max = 100 * MS;
     struct sim_net_options *net = sim_net_options(cluster->world.net);
     net->tail_per_mille = cluster->plan.calm ? 0 : 5;

@@ -233,6 +233,10 @@ delay_of(struct sim_links *links, uint32_t from, uint32_t to)
     uint64_t delay_ns = sim_net_latency_ns(links->world->net, from, to);
     if (sim_chance(links->world, links->delay_per_mille))
         delay_ns += sim_draw(links->world, 0, links->delay_ns_max);
+    uint64_t now_ns = links->world->now_ns, *last_ns = &links->last_arrival_ns[from][to];
+    if (links->keeps_order && now_ns + delay_ns <= *last_ns)
+        delay_ns = *last_ns + 1 - now_ns;
+    *last_ns = now_ns + delay_ns;
     return delay_ns;
 }
 

@@ -35,6 +35,8 @@ struct sim_links {
     uint64_t under_way_bytes[SIM_HOST_MAX + 1][SIM_HOST_MAX + 1];
     uint32_t node_count;
     struct skein_list mails;
+    bool keeps_order; /* of the messages from one node to another, as a connection does */
+    uint64_t last_arrival_ns[SIM_HOST_MAX + 1][SIM_HOST_MAX + 1];
     bool keeps_replies;
     struct sim_kept_replies kept[SIM_HOST_MAX + 1][2];
     /* Called after a message was taken to be sent (for faults that aim); may be NULL. */
