@@ -82,7 +82,7 @@ join_peers(const struct ticket *ticket, struct replica_peers *out_peers, char ou
         snprintf(out_why, 256,
                  "cannot choose an address at which the ticket's members reach this node (%s); "
                  "check the network, or name one: skein cluster invite %u=ADDR:PORT",
-                 skein_error_text(rc), self.node);
+                 skein_dns_error_text(rc), self.node);
         return rc;
     }
     memcpy(out_peers->list, ticket->members.peers, sizeof out_peers->list);
