@@ -8,7 +8,7 @@ disk_lib = static_library('skein_disk',
 disk = declare_dependency(link_with: disk_lib, include_directories: inc, dependencies: [base, raft, core, obs])
 
 if build_tests
-  foreach t : ['checkpoint/checkpoint', 'checkpoint/checkpoint_receive', 'smallfile', 'wal/wal', 'wal/wal_block', 'wal/wal_group', 'wal/wal_read', 'wal/wal_salvage', 'wal/wal_segment', 'wal/wal_shared']
+  foreach t : ['checkpoint/checkpoint', 'checkpoint/checkpoint_receive', 'pace', 'smallfile', 'wal/wal', 'wal/wal_block', 'wal/wal_group', 'wal/wal_read', 'wal/wal_salvage', 'wal/wal_segment', 'wal/wal_shared']
     test('disk/' + fs.name(t),
       executable('disk_' + fs.name(t) + '_test', t + '_test.c', wal_fixture, disk_fixture,
         dependencies: [disk, cmocka]),

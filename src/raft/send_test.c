@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: what is committed is told with the next entries or heartbeat; in a message of its own only
  * to whoever has to know at once, and with eager_sends to everybody. */
+#include "raft/inspect.h"
 #include "tests/support/raft_test_util.h"
 
 static void
@@ -75,6 +76,29 @@ test_eager_sends_tell_everybody(void **state)
     testnet_deinit(&net);
 }
 
+/* The leader keeps in memory exactly the entries that it may still have to send. */
+static void
+test_entries_stay_until_everybody_has_them(void **state)
+{
+    struct testnet net;
+    lead(&net, 3);
+    struct raft *leader = net.nodes[1].raft;
+    propose(&net, 1, "x");
+    propose(&net, 1, "y");
+    testnet_crash(&net, 3);
+    propose(&net, 1, "z");
+    assert_int_equal(testnet_commit(&net, 1), 4);
+    assert_int_equal(raft_drop_replicated(leader, 2), 2);
+    assert_int_equal(raft_drop_replicated(leader, 3), 3);
+    assert_int_equal(raft_drop_replicated(leader, UINT64_MAX), 4);
+    testnet_start(&net, 3);
+    propose(&net, 1, "w");
+    testnet_tick(&net, 1);
+    assert_int_equal(testnet_commit(&net, 3), 5);
+    assert_int_equal(raft_drop_replicated(leader, UINT64_MAX), 6);
+    testnet_deinit(&net);
+}
+
 int
 main(void)
 {
@@ -83,6 +107,7 @@ main(void)
         cmocka_unit_test(test_reader_learns_at_once),
         cmocka_unit_test(test_configuration_is_told_at_once),
         cmocka_unit_test(test_eager_sends_tell_everybody),
+        cmocka_unit_test(test_entries_stay_until_everybody_has_them),
     };
     return cmocka_run_group_tests_name("raft send", tests, NULL, NULL);
 }

@@ -136,6 +136,34 @@ test_two_decisions_beyond_them(void **state)
     assert_true(seed < 200);
 }
 
+/* A proposer that is behind would otherwise need one attempt for each round that it has missed. */
+static void
+test_a_refusal_tells_the_ballot_to_beat(void **state)
+{
+    const struct formation_candidate candidates[] = {{id_of(0)}, {id_of(1)}, {id_of(2)}};
+    const struct formation_view view = {candidates, BASE_COUNT_OF(candidates)};
+    const struct formation_message promised = {FORMATION_PROMISE, UINT64_C(1) << 60};
+    struct formation proposer, acceptor;
+    struct formation_output request, answer, next;
+    uint64_t now_ns = FORMATION_SETTLE_NS;
+    formation_init(&proposer, &candidates[0].id, 3, NULL, 1);
+    formation_init(&acceptor, &candidates[1].id, 3, &promised, 2);
+    formation_tick(&proposer, &view, now_ns, &request);
+    assert_int_equal(request.message.kind, FORMATION_PREPARE);
+    formation_step(&acceptor, &view, &proposer.id, &request.message, now_ns, &answer);
+    assert_true(answer.to == FORMATION_TO_SENDER && !answer.persist);
+    assert_int_equal(answer.message.kind, FORMATION_REJECT);
+    formation_step(&proposer, &view, &acceptor.id, &answer.message, now_ns, &next);
+
+    now_ns = proposer.retry_ns;
+    formation_tick(&proposer, &view, now_ns, &request);
+    formation_step(&acceptor, &view, &proposer.id, &request.message, now_ns, &answer);
+    assert_true(answer.message.kind == FORMATION_PROMISE && answer.persist);
+    assert_true(answer.message.ballot > promised.ballot);
+    formation_deinit(&proposer);
+    formation_deinit(&acceptor);
+}
+
 static void
 test_voters_spread_over_zones(void **state)
 {
@@ -175,6 +203,7 @@ formation_cases(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_one_decision_within_the_documented_limits),
         cmocka_unit_test(test_two_decisions_beyond_them),
+        cmocka_unit_test(test_a_refusal_tells_the_ballot_to_beat),
         cmocka_unit_test(test_voters_spread_over_zones),
         cmocka_unit_test(test_the_stored_vote_keeps_its_format),
     };

@@ -205,9 +205,8 @@ service_close(struct service *service)
     skein_replica_stop(service->replica, skein_deadline_in(PATIENCE_NS));
 }
 
-/* Whether the operation answers with @status and a body that contains @text. */
-static bool
-answers(struct service *service, const char *operation, int status, const char *text)
+static json_t *
+ask(struct service *service, const char *operation, int *out_status)
 {
     struct admin_client *client = admin_client_open(&(struct admin_client_options){0});
     struct admin_response *response;
@@ -217,13 +216,36 @@ answers(struct service *service, const char *operation, int status, const char *
                                why, skein_deadline_in(PATIENCE_NS));
     skein_assert(rc > 0);
     json_t *result = admin_response_json(response, SKEIN_NEVER);
+    admin_response_close(response);
+    admin_client_close(client);
+    *out_status = rc;
+    return result;
+}
+
+/* Whether the operation answers with @status and a body that contains @text. */
+static bool
+answers(struct service *service, const char *operation, int status, const char *text)
+{
+    int rc;
+    json_t *result = ask(service, operation, &rc);
     char *body = json_dumps(result, JSON_COMPACT);
     bool found = rc == status && strstr(body, text);
     free(body);
     json_decref(result);
-    admin_response_close(response);
-    admin_client_close(client);
     return found;
+}
+
+/* The simulator replaces these figures, so only a real process can show that they are measured. */
+static bool
+shows_its_memory(struct service *service)
+{
+    int status;
+    json_t *cluster = ask(service, "get-cluster", &status);
+    const json_t *own = json_array_get(json_object_get(cluster, "members"), 0);
+    json_int_t used = json_integer_value(json_object_get(own, "memory_bytes"));
+    json_int_t total = json_integer_value(json_object_get(own, "memory_total_bytes"));
+    json_decref(cluster);
+    return used > 256 << 10 && used < total;
 }
 
 #define AWAIT(...)                                                                 \
@@ -250,6 +272,8 @@ service_main(void *dir)
     propose(&service, too_long, -SKEIN_EINVALID);
     skein_assert(propose(&service, "billing", 8) == 3);
     AWAIT(&service, "list-entries", 200, "\"origin\":\"billing\"");
+    for (uint64_t end_ns = skein_deadline_in(PATIENCE_NS); !shows_its_memory(&service);)
+        skein_assert(skein_now_ns() < end_ns && skein_sleep(skein_deadline_in(10000000)) == 0);
     skein_assert(skein_admin_publish(service.admin, "a b", "", NULL, 0) == -SKEIN_EINVALID);
     skein_assert(skein_admin_publish(service.admin, "a", "", "[]", 0) == -SKEIN_EINVALID);
     skein_assert(skein_admin_publish(service.admin, "import", "done", "{\"rows\": [42]}",
