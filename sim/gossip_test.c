@@ -3,7 +3,8 @@
  * Goal: once a faulty network has healed, the views of skein/cluster.h agree with the truth. Every
  * node lists all others with their newest tags, and its events say the same. Then a broadcast and a
  * message to a tag reach just the right nodes once, and a node that leaves is seen to, and is
- * forgotten. The last node is admitted by a ticket.
+ * forgotten. The last node is admitted by a ticket. A reader that falls behind loses the oldest
+ * events, and is told once how many.
  *
  *     sim_gossip_test [COUNT [FIRST_SEED]]
  */
@@ -12,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/node/node.h"
 #include "sim/library_tests.h"
 #include "skein/cluster.h"
 #include "skein/fiber.h"
@@ -21,6 +23,7 @@
 #define NODE_COUNT 4u
 #define ALL ((1u << NODE_COUNT) - 1)
 #define LAST (NODE_COUNT - 1)
+#define WAITING_MAX 1024u /* events, as skein/cluster.h says */
 #define POLL_NS (50 * MS)
 #define FORGET_NS (20000 * MS)
 
@@ -85,6 +88,7 @@ take_event(struct node *node, const struct skein_cluster_event *event)
 {
     uint32_t from = number_of(node, &event->member.id), bit = 1u << from;
     EXPECT(node, from != node->number && *skein_cluster_event_name(event->kind));
+    EXPECT(node, event->missed_count == 0);
     if (event->kind == SKEIN_CLUSTER_ON_BROADCAST) {
         EXPECT(node, !(node->broadcasts & bit) && event->count == 1 && event->data[0] == from);
         node->broadcasts |= bit;
@@ -201,6 +205,22 @@ see_last_leave(struct node *node)
     finish(node, LEAVE);
 }
 
+/* The broadcasts skip the network, where so many would take minutes. */
+static void
+fall_behind(struct node *node, uint32_t lost_count)
+{
+    struct skein_cluster_event event;
+    while (skein_cluster_event_next(node->cluster, &event, 0) == 0)
+        take_event(node, &event);
+    for (uint32_t i = 0; i < WAITING_MAX + lost_count; i++)
+        cluster_on_broadcast(node->cluster, &node->key.public_key, bytes_borrow(&i, sizeof i));
+    for (uint32_t i = lost_count; i < WAITING_MAX + lost_count; i++) {
+        EXPECT(node, skein_cluster_event_next(node->cluster, &event, 0) == 0);
+        EXPECT(node, event.count == sizeof i && memcmp(event.data, &i, sizeof i) == 0);
+        EXPECT(node, event.missed_count == (i == lost_count ? lost_count : 0));
+    }
+}
+
 static int
 open_node(struct node *node)
 {
@@ -232,6 +252,7 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
     while (open_node(node) < 0)
         (void)!skein_sleep(skein_deadline_in(1000 * MS));
     agree(node);
+    fall_behind(node, node->number);
     announce(node);
     if (node->number != LAST)
         see_last_leave(node);

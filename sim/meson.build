@@ -77,7 +77,8 @@ if build_tests
   # A simulated crash cannot free what GnuTLS has allocated, which a sanitizer would report.
   foreach name : have_cluster ? ['access', 'full_disk', 'splits', 'strays', 'data_node', 'discovery', 'disk_errors', 'keys', 'large', 'load', 'manage', 'members',
       'messages', 'mishaps', 'offline', 'options', 'partitions', 'refusals', 'server', 'storage', 'transactions', 'waiting',
-      'founders', 'imports', 'limits', 'losses', 'older', 'strangers', 'tls'] : []
+      'founders', 'imports', 'limits', 'losses', 'older', 'strangers', 'tls',
+      'full_queue', 'host_names', 'notes', 'rates', 'suspects'] : []
     # Seed 3 of partitions forwards a write to a replica that has been reopened.
     seed_count = {'partitions': '3', 'splits': '1', 'large': '1', 'options': '1', 'refusals': '1', 'imports': '1', 'limits': '1',
       'losses': '1', 'older': '1', 'strangers': '1'}.get(name, '2')

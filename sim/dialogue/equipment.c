@@ -7,7 +7,10 @@
 #include <string.h>
 
 #include "cluster/admin/resources.h"
+#include "cluster/partition/internal.h"
+#include "disk/wal/wal_int.h"
 #include "obs/log.h"
+#include "replica/white_box.h"
 #include "skein/file.h"
 #ifdef HAVE_TLS
 #include "net/tls/context.h"
@@ -16,7 +19,7 @@
 #define FREE_BYTES (INT64_C(100) << 30)
 #define OLDER_LOG_EDITION 2
 
-enum item { FREE, MEMORY, FILES, EDITION, BUSY, DELETED, TRACES, ITEM_COUNT };
+enum item { FREE, MEMORY, FILES, EDITION, BUSY, DELETED, TRACES, LOG_EDITION, ITEM_COUNT };
 
 /* Of all machines, because the store's hooks take no argument. */
 static int64_t items[ITEM_COUNT];
@@ -27,6 +30,7 @@ dialogue_equipment_open(void)
 {
     memset(items, 0, sizeof items);
     items[FREE] = FREE_BYTES;
+    items[LOG_EDITION] = OLDER_LOG_EDITION;
     reported = (struct admin_resources){NULL, 1 << 20, 1 << 30, FREE_BYTES, 2 * FREE_BYTES};
     admin_use_resources(&reported);
 }
@@ -40,8 +44,8 @@ dialogue_equipment_close(void)
 void
 dialogue_equip(struct dialogue *dialogue, const struct dialogue_words *words)
 {
-    static const char *const names[ITEM_COUNT] = {"free", "memory",  "files", "edition",
-                                                  "busy", "deleted", "traces"};
+    static const char *const names[ITEM_COUNT] = {"free", "memory",  "files",  "edition",
+                                                  "busy", "deleted", "traces", "log-edition"};
     size_t item = 0;
     while (item < ITEM_COUNT && strcmp(names[item], words->at[1]) != 0)
         item++;
@@ -79,7 +83,22 @@ dialogue_find_resources(struct kv_node_options *options)
     options->resources.descriptor_count = (uint32_t)items[FILES];
     if (items[EDITION])
         options->replica.edition_max =
-            (struct replica_edition){OLDER_LOG_EDITION, (uint16_t)items[EDITION]};
+            (struct replica_edition){(uint16_t)items[LOG_EDITION], (uint16_t)items[EDITION]};
+}
+
+void
+dialogue_narrow_logs(struct kv_node *node, uint64_t queue_bytes_max)
+{
+    const struct partition_shard *first = kv_node_partitions(node);
+    const struct replica *root = kv_node_replica(node);
+    if (root && root->host->wal)
+        root->host->wal->options.queue_bytes_max = queue_bytes_max;
+    for (unsigned i = 0; first && i < first->host->shard_count; i++)
+        list_for_each (link, &first->host->shards[i]->cells) {
+            const struct replica *replica = LIST_ENTRY(link, struct cell, link)->replica;
+            if (replica && replica->host->wal)
+                replica->host->wal->options.queue_bytes_max = queue_bytes_max;
+        }
 }
 
 static void

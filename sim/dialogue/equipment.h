@@ -13,6 +13,8 @@ void dialogue_equipment_close(void);
 void dialogue_equip(struct dialogue *dialogue, const struct dialogue_words *words);
 /* dialogue_find_resources - for kv_daemon_init. */
 void dialogue_find_resources(struct kv_node_options *options);
+/* dialogue_narrow_logs - the logs that are open now queue no more than this, or one write. */
+void dialogue_narrow_logs(struct kv_node *node, uint64_t queue_bytes_max);
 /* dialogue_open_telemetry - it writes this shard's spans to the log. NULL without `traces`. */
 struct skein_telemetry *dialogue_open_telemetry(void);
 /* dialogue_make_certificate - append a self-signed certificate for @name and its key, as PEM. */

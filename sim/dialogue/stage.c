@@ -525,6 +525,18 @@ show_log(struct dialogue *dialogue, const struct dialogue_words *words)
     log->count = 0;
 }
 
+/* The words are NODE BYTES. No flag sets the size of a log's queue, and filling the real one would
+ * take hundreds of megabytes. */
+static void
+narrow(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    const struct machine *machine = machine_of(dialogue, words, 1);
+    dialogue->is_error = !machine->is_serving;
+    if (machine->is_serving)
+        dialogue_narrow_logs(machine->service->store,
+                             dialogue_number(dialogue, words, 2, UINT32_MAX));
+}
+
 static void
 await_idle(struct dialogue *dialogue, const struct machine *machine)
 {
@@ -564,6 +576,7 @@ static const struct dialogue_verb verbs[] = {{"flags", 1, set_flags},
                                              {"log", 2, show_log},
                                              {"falter", 3, falter},
                                              {"starve", 4, starve},
+                                             {"narrow", 3, narrow},
                                              {"mdns", 3, dialogue_multicast},
                                              {"tool", 3, run_tool},
                                              {"idle", 1, await_all_idle},

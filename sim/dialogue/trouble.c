@@ -110,6 +110,26 @@ break_disk(struct dialogue *dialogue, const struct dialogue_words *words)
 }
 
 static int
+fail_after_rename(void *owner, const struct backend_op *op)
+{
+    struct dialogue_machine *machine = owner;
+    if (!machine->failing_path[0])
+        return fail_at_path(owner, op);
+    const char *found = op->kind == BACKEND_RENAME ? strrchr(op->path2, '.') : NULL;
+    if (found && strcmp(found, machine->failing_path) == 0)
+        machine->failing_path[0] = '\0';
+    return 0;
+}
+
+/* All writes fail once a file has been renamed to a path with that extension. */
+static void
+break_disk_later(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    break_disk(dialogue, words);
+    sim_disk_faults(host_of(dialogue, words, 1)->disk)->intercept = fail_after_rename;
+}
+
+static int
 copy_file(struct sim_disk *from, const char *path, struct sim_disk *to)
 {
     struct sim_inode *source, *copy;
@@ -172,8 +192,16 @@ show_usage(struct dialogue *dialogue, const struct dialogue_words *words)
     last->syncs = disk->syncs;
 }
 
-const struct dialogue_verb dialogue_trouble_verbs[] = {
-    {"isolate", 2, isolate},  {"cut", 3, cut},          {"heal", 1, heal},
-    {"freeze", 3, freeze},    {"clock", 3, move_clock}, {"distance", 2, set_distance},
-    {"slow", 3, slow_disk},   {"break", 2, break_disk}, {"copy", 4, copy},
-    {"usage", 2, show_usage}, {"fill", 3, fill_disk},   {0}};
+const struct dialogue_verb dialogue_trouble_verbs[] = {{"isolate", 2, isolate},
+                                                       {"cut", 3, cut},
+                                                       {"heal", 1, heal},
+                                                       {"freeze", 3, freeze},
+                                                       {"clock", 3, move_clock},
+                                                       {"distance", 2, set_distance},
+                                                       {"slow", 3, slow_disk},
+                                                       {"break", 2, break_disk},
+                                                       {"copy", 4, copy},
+                                                       {"usage", 2, show_usage},
+                                                       {"fill", 3, fill_disk},
+                                                       {"break-after", 3, break_disk_later},
+                                                       {0}};
