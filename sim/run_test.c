@@ -616,6 +616,19 @@ a_member_removed_from_the_first_group_ends(void **state)
         fail_msg("%s", result.reason);
 }
 
+/* Nodes 3 and 5 catch up by the log while a snapshot comes in. They never became ready. */
+static void
+an_overtaken_snapshot_is_given_up(void **state)
+{
+    struct sim_run_options options = {.seed = 2000, .everything = true};
+    struct sim_run_result result;
+    char why[SIM_SETTINGS_WHY_BYTES];
+    assert_int_equal(sim_settings_list(&options.settings, "api=on,lmdb=on,leaks=on", why), 0);
+    sim_run(&options, &result);
+    if (result.verdict != SIM_PASSED)
+        fail_msg("%s", result.reason);
+}
+
 /* Once partitioned, the root is idle. Asleep, it took an emptied member's old disk for alive, and
  * never admitted the new one. */
 static void
@@ -660,6 +673,7 @@ main(void)
         cmocka_unit_test(emptied_founders_rejoin_a_recovered_root),
         cmocka_unit_test(a_sleeping_root_admits_an_emptied_member),
         cmocka_unit_test(a_removed_member_closes_its_subscribers),
+        cmocka_unit_test(an_overtaken_snapshot_is_given_up),
         cmocka_unit_test(a_member_removed_from_the_first_group_ends),
         cmocka_unit_test(known_bugs_are_seen),
         cmocka_unit_test(a_crowd_of_clients),

@@ -147,6 +147,8 @@ look_at_transfers(struct finding *finding, const struct replica *replica)
     const struct host *host = replica->host;
     EXPECT_ZERO(replica->load != NULL);
     EXPECT_ZERO(replica->receive.busy);
+    EXPECT_ZERO(replica->receive.transfer &&
+                replica->receive.snapshot.index <= replica->applied_index);
     /* An abandoned transfer may keep chunks that came early. */
     EXPECT_ZERO(replica->receive.pending_count > REPLICA_CHUNKS_PENDING / 2);
     for (uint32_t i = 0; i < host->peer_count; i++) {

@@ -17,6 +17,9 @@
 #include <inttypes.h>
 #include <string.h>
 
+/* How often a transfer without news is compared with the log. */
+#define LOOK_NS UINT64_C(250000000)
+
 static void
 ack(struct replica *replica, uint32_t to, uint64_t transfer, enum envelope_ack_state state,
     uint64_t offset)
@@ -224,6 +227,21 @@ take_pending(struct snapshot_receive *receive, uint32_t place)
     return taken;
 }
 
+/* The log may bring the replica as far as the file would, and then no more chunks come. An open
+ * transfer would keep the node from being ready, and its old checkpoints from being deleted.
+ * **Returns** false if the fiber has nothing left to do. */
+static bool
+await_chunk(struct replica *replica)
+{
+    struct snapshot_receive *receive = &replica->receive;
+    if (receive->transfer == 0)
+        return false;
+    if (receive->snapshot.index > replica->applied_index)
+        return skein_wait(&receive->wake, skein_deadline_in(LOOK_NS)) != -SKEIN_ECANCELED;
+    end_transfer(receive, false);
+    return true;
+}
+
 static void
 run(void *arg)
 {
@@ -240,8 +258,7 @@ run(void *arg)
         }
         uint32_t due = find_due(receive);
         if (due == receive->pending_count) {
-            if (receive->transfer == 0 ||
-                skein_wait(&receive->wake, SKEIN_NEVER) == -SKEIN_ECANCELED)
+            if (!await_chunk(replica))
                 break;
             continue;
         }
