@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* For LD_PRELOAD: the rules of a kernel with 64 KiB pages, for the calls that a program makes. */
+#undef _FILE_OFFSET_BITS /* it would rename mmap to mmap64 */
 #include <errno.h>
 #include <stdint.h>
 #include <sys/mman.h>
@@ -47,6 +48,16 @@ mmap(void *start, size_t bytes, int protection, int flags, int file, off_t offse
     }
     return (void *)syscall(SYS_mmap, at, whole, protection, flags | MAP_FIXED, file, offset);
 }
+
+#ifdef __GLIBC__
+/* Libraries call either name. A mapping that missed the rounding would be unmapped together with
+ * its neighbor. */
+EXPORT void *
+mmap64(void *start, size_t bytes, int protection, int flags, int file, off64_t offset)
+{
+    return mmap(start, bytes, protection, flags, file, (off_t)offset);
+}
+#endif
 
 EXPORT int
 munmap(void *start, size_t bytes)
