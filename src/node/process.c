@@ -36,6 +36,7 @@ struct process {
     struct skein_host_metrics *host_metrics;
     struct skein_telemetry *telemetry;
     int signal; /* the one that came first; 0: none */
+    bool has_failed;
     char why[512];
 };
 
@@ -126,7 +127,7 @@ fail(struct process *process, int rc)
         snprintf(process->why, sizeof(process->why), "%s", skein_error_text(rc));
     obs_log(OBS_ERROR, "serve", "failed", "code=%s why=%s", skein_error_name(rc),
             obs_quote(quoted, sizeof(quoted), process->why, strlen(process->why)));
-    fprintf(stderr, "%s: %s\n", process->program, process->why);
+    process->has_failed = true;
     /* A node that was removed is done: nothing should start it again. */
     return rc == -SKEIN_EREMOVED ? 0 : 1;
 }
@@ -307,6 +308,9 @@ node_process_run(struct node *node, const char *program)
     int status = node_run_shards(program, settings->shard_count, settings->backend,
                                  &process.backend, process_main, &process);
     obs_set_sink(NULL);
+    /* The reason is the last line. While shards run, a warning of theirs could follow it. */
+    if (process.has_failed)
+        fprintf(stderr, "%s: %s\n", program, process.why);
     skein_signals_close(process.signals);
     return status;
 }
