@@ -68,8 +68,8 @@ read_by(const struct replica *replica, const struct replica_peer *member)
     return (struct replica_edition){0};
 }
 
-/* What every node reads, also one whose new disk is yet to be let in; 0.0 while that is unknown of
- * one, because it has not said it since it was last connected. */
+/* The highest edition that all members support, including any that await admission. It is 0.0 while
+ * a member's edition is unknown. */
 static struct replica_edition
 common(const struct replica *replica)
 {
