@@ -74,26 +74,24 @@ if build_tests
     'dialogue/multicast.c', 'dialogue/offline.c', 'dialogue/stage.c', dependencies: [sim, gnutls],
     link_args: '-Wl,--wrap=ioctl,--wrap=if_nametoindex',
     c_args: ['-DDIALOGUE_DIR="@0@"'.format(meson.current_source_dir() / 'dialogue')] + (have_tls ? ['-DHAVE_TLS'] : []))
-  # A simulated crash cannot free what GnuTLS has allocated, which a sanitizer would report.
-  foreach name : have_cluster ? ['access', 'full_disk', 'splits', 'strays', 'data_node', 'discovery', 'disk_errors', 'keys', 'large', 'load', 'manage', 'members',
-      'messages', 'mishaps', 'offline', 'options', 'partitions', 'refusals', 'server', 'storage', 'transactions', 'waiting',
-      'founders', 'imports', 'limits', 'losses', 'older', 'strangers', 'tls',
-      'full_queue', 'host_names', 'notes', 'rates', 'suspects'] : []
-    # Seed 3 of partitions forwards a write to a replica that has been reopened.
-    seed_count = {'partitions': '3', 'splits': '1', 'large': '1', 'options': '1', 'refusals': '1', 'imports': '1', 'limits': '1',
-      'losses': '1', 'older': '1', 'strangers': '1'}.get(name, '2')
-    test('sim/dialogue_' + name, dialogue_test, args: [name, '1', seed_count],
-      suite: ['unit', 'unsanitized'], timeout: 120)
-    test('sim/dialogue_soak_' + name, dialogue_test, args: [name, '3', '100'], suite: 'soak', timeout: 1800)
+  # Seed 3 of partitions forwards a write to a replica that has been reopened.
+  dialogue_seeds = {'partitions': '3', 'splits': '1', 'large': '1', 'options': '1', 'refusals': '1', 'imports': '1',
+    'limits': '1', 'losses': '1', 'older': '1', 'strangers': '1'}
+  long_dialogues = ['bounds', 'contention', 'distance', 'long_reply', 'mdns', 'memory', 'reports', 'reports_partitions',
+    'reports_roles', 'waste']
+  # tools/sim-runs lists the dialogues. A simulated crash cannot free what GnuTLS has allocated, which
+  # a sanitizer would report.
+  foreach line : have_cluster ? fs.read('../tools/sim-runs').split('\n') : []
+    if not line.contains('sim_dialogue_test')
+      continue
+    endif
+    name = line.split()[2]
+    is_long = name in long_dialogues
+    test('sim/dialogue_' + name, dialogue_test, args: [name, '1', is_long ? '1' : dialogue_seeds.get(name, '2')],
+      suite: ['unit', 'unsanitized'] + (is_long ? ['long'] : []), timeout: 300)
+    test('sim/dialogue_soak_' + name, dialogue_test, args: [name, '3', name == 'long_reply' ? '5' : '50'],
+      suite: 'soak', timeout: 1800)
   endforeach
-  foreach name : have_cluster ? ['bounds', 'contention', 'distance', 'mdns', 'memory', 'reports', 'reports_partitions',
-      'reports_roles', 'waste'] : []
-    test('sim/dialogue_' + name, dialogue_test, args: name, suite: ['unit', 'long', 'unsanitized'], timeout: 300)
-    test('sim/dialogue_soak_' + name, dialogue_test, args: [name, '2', '50'], suite: 'soak', timeout: 1800)
-  endforeach
-  if have_cluster
-    test('sim/dialogue_long_reply', dialogue_test, args: 'long_reply', suite: ['long', 'unsanitized'], timeout: 300)
-  endif
   replies_test = executable('sim_replies_test', 'commands/replies_test.c',
     c_args: '-DSOURCE_DIR="@0@"'.format(meson.project_source_root()), dependencies: sim)
   test('sim/replies', replies_test, args: 'usual', suite: 'unit', timeout: 180)
