@@ -106,6 +106,27 @@ if build_tests
   # Seed 1 has lost a restored directory, and recovered one of two Raft groups.
   test('sim/disk_errors', errors_test, args: ['1'], suite: ['unit', 'long', 'unsanitized'], timeout: 600)
   test('sim/disk_errors_soak', errors_test, args: ['2', '60'], suite: 'soak', timeout: 1800)
+  # The replica's own tests, on a simulated machine. Each file's main becomes cases_NAME.
+  case_files = {'api': 'api/api', 'api_members': 'api/api_members', 'backlog': 'apply/backlog', 'card': 'peer/card',
+    'checkpoint': 'snapshot/checkpoint', 'edition': 'control/edition', 'groups': 'groups',
+    'log_repair': 'recovery/log_repair', 'member_change': 'reconfig/member_change',
+    'member_change_groups': 'reconfig/member_change_groups', 'quorum_rescue': 'recovery/quorum_rescue',
+    'reads': 'request/replica_reads', 'replica': 'replica', 'scrub': 'recovery/scrub',
+    'session': 'session/replica_session', 'snapshot': 'snapshot/snapshot'}
+  case_libs = []
+  foreach name, path : case_files
+    case_libs += static_library('cases_' + name, '../src/replica' / path + '_test.c', dependencies: [replica, cmocka],
+      c_args: ['-Dmain=cases_' + name, '-Wno-missing-prototypes'])
+  endforeach
+  cases_test = executable('sim_cases_test', 'cases/cases_test.c', replica_cluster_common, link_whole: case_libs,
+    dependencies: [sim_user, replica, cmocka])
+  foreach line : fs.read('../tools/sim-runs').split('\n')
+    if line.contains('sim_cases_test')
+      name = line.split()[2]
+      test('sim/cases_' + name, cases_test, args: [name, '1'], suite: ['unit', 'unsanitized'], timeout: 300)
+      test('sim/cases_soak_' + name, cases_test, args: [name, '2', '30'], suite: 'soak', timeout: 1800)
+    endif
+  endforeach
   test('sim/raft', executable('sim_raft_test', 'raft_test.c', dependencies: [raft, base]), suite: 'unit')
   test('sim/replica', executable('sim_replica_test', 'replica_test.c', dependencies: [sim_user, replica]),
     suite: ['unit', 'unsanitized'])

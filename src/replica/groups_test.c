@@ -159,6 +159,19 @@ waves(struct test_cluster *cluster)
     expect_ids(cluster, 1, id);
 }
 
+static bool
+none_led_by(struct test_cluster *cluster, uint64_t lost)
+{
+    for (uint32_t node = 1; node <= cluster->count; node++)
+        for (uint32_t group = 0; node != lost && group < GROUPS; group++) {
+            const struct replica *replica = replica_group(cluster->nodes[node - 1].replica, group);
+            uint32_t leader = replica_raft_node(raft_leader(replica->raft));
+            if (leader == 0 || leader == lost)
+                return false;
+        }
+    return true;
+}
+
 static void
 three_nodes(struct test_cluster *cluster)
 {
@@ -168,6 +181,7 @@ three_nodes(struct test_cluster *cluster)
     write_ids(cluster, 0, 120, 0);
     expect_ids(cluster, 2, 24);
     test_cut(cluster, 3);
+    test_wait(cluster, none_led_by, 3); /* a write forwarded to it has an unknown outcome */
     write_ids(cluster, 120, 180, 3);
     test_start_all(cluster);
     test_wait(cluster, has_all, 3);
@@ -190,19 +204,6 @@ all_asleep(struct test_cluster *cluster, uint64_t without)
         for (uint32_t group = 0; node != without && group < GROUPS; group++) {
             const struct replica *replica = replica_group(cluster->nodes[node - 1].replica, group);
             if (!replica->raft || !raft_asleep(replica->raft) || replica->awake)
-                return false;
-        }
-    return true;
-}
-
-static bool
-none_led_by(struct test_cluster *cluster, uint64_t lost)
-{
-    for (uint32_t node = 1; node <= cluster->count; node++)
-        for (uint32_t group = 0; node != lost && group < GROUPS; group++) {
-            const struct replica *replica = replica_group(cluster->nodes[node - 1].replica, group);
-            uint32_t leader = replica_raft_node(raft_leader(replica->raft));
-            if (leader == 0 || leader == lost)
                 return false;
         }
     return true;

@@ -1,27 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "tests/support/replica_cluster.h"
 
-#include "obs/log.h"
-
-#include <netinet/in.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
+#include <errno.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/statvfs.h>
-#include <unistd.h>
-#include <cmocka.h>
 
 #include "base/mem.h"
+#include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
-#include "skein/socket.h"
+#include "skein/memory.h"
 #include "skein/shard.h"
-#include "core/backend/uring.h"
-#include "skein/error.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 
@@ -114,109 +103,101 @@ const struct replica_machine_ops test_machine_ops = {.name = "counter",
                                                      .snapshot_load = machine_load,
                                                      .close = mem_free};
 
-static void
-remove_tree(const char *path)
+static char log_text[1 << 20];
+static size_t log_bytes;
+
+void
+test_log_add(const char *line, size_t bytes)
 {
-    char command[512];
-    snprintf(command, sizeof command, "rm -rf '%s'", path);
-    int rc = system(command);
-    skein_assert(rc == 0);
+    if (log_bytes + bytes >= sizeof log_text)
+        return;
+    memcpy(log_text + log_bytes, line, bytes);
+    log_bytes += bytes;
+    log_text[log_bytes] = '\0';
 }
 
-/* Bound and not listening: connections are refused, a node can listen there, and the kernel gives
- * the port to nobody else while that node is down. */
-static int
-reserve_port(struct skein_addr *out_addr)
+uint32_t
+test_log_count(const char *text)
 {
-    struct sockaddr_in addr = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-    socklen_t addr_bytes = sizeof addr;
-    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    skein_assert(fd >= 0);
-    int rc = setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int));
-    if (rc == 0)
-        rc = bind(fd, (struct sockaddr *)&addr, addr_bytes);
-    if (rc == 0)
-        rc = getsockname(fd, (struct sockaddr *)&addr, &addr_bytes);
-    skein_assert(rc == 0);
-    *out_addr = (struct skein_addr){.ip = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1},
-                                    .port = ntohs(addr.sin_port)};
-    return fd;
-}
-
-/* In memory where there is room: one sync of a busy disk outlasts these nodes' election timeout,
- * and then others lead than the test has arranged. */
-static const char *
-choose_base(void)
-{
-    struct statvfs memory;
-    if (access("/dev/shm", W_OK) == 0 && statvfs("/dev/shm", &memory) == 0 &&
-        (uint64_t)memory.f_bavail * memory.f_frsize >= (UINT64_C(2) << 30))
-        return "/dev/shm";
-    const char *base = getenv("TMPDIR");
-    return base ? base : "/tmp";
-}
-
-struct run {
-    struct test_cluster *cluster;
-    void (*fn)(struct test_cluster *cluster);
-};
-
-static int
-main_fiber(void *arg)
-{
-    struct run *run = arg;
-    run->fn(run->cluster);
-    test_stop_all(run->cluster);
-    return 0;
-}
-
-static void
-run_shard(int (*main)(void *arg), void *arg)
-{
-    struct backend *backend;
-    struct skein_shard *shard;
-    struct skein_stack_pool *stacks = skein_stack_pool_open();
-    int rc = uring_open(&backend, 2);
-    skein_assert(rc == 0);
-    struct skein_shard_options options = {.backend = backend, .stacks = stacks};
-    rc = skein_shard_open(&shard, &options);
-    skein_assert(rc == 0);
-    rc = skein_shard_run(shard, main, arg);
-    skein_assert(rc == 0);
-    skein_shard_close(shard);
-    uring_close(backend);
-    skein_stack_pool_close(stacks);
+    uint32_t count = 0;
+    for (const char *at = log_text; (at = strstr(at, text)); at++)
+        count++;
+    return count;
 }
 
 void
-test_run_on(void (*run_main)(int (*main)(void *arg), void *arg), uint32_t count,
-            void (*fn)(struct test_cluster *cluster))
+test_log_clear(void)
 {
-    struct test_cluster cluster = {.count = count};
-    skein_waitq_init(&cluster.load_wake);
-    struct run run = {&cluster, fn};
-    int reserved[REPLICA_NODES_MAX];
-    snprintf(cluster.root, sizeof cluster.root, "%.80s/skein-replica-XXXXXX", choose_base());
-    skein_assert(mkdtemp(cluster.root) != NULL);
+    log_bytes = 0;
+    log_text[0] = '\0';
+}
+
+void
+test_cluster_init(struct test_cluster *cluster, const char *root, uint32_t count)
+{
+    *cluster = (struct test_cluster){.count = count};
+    test_log_clear();
+    skein_waitq_init(&cluster->load_wake);
+    snprintf(cluster->root, sizeof cluster->root, "%s", root);
     for (uint32_t i = 0; i < count; i++) {
-        snprintf(cluster.nodes[i].dir, sizeof cluster.nodes[i].dir, "%s/%u", cluster.root, i + 1);
-        cluster.peers[i].node = i + 1;
-        reserved[i] = reserve_port(&cluster.peers[i].addr);
+        snprintf(cluster->nodes[i].dir, sizeof cluster->nodes[i].dir, "%s/%u", root, i + 1);
+        cluster->peers[i].node = i + 1;
+        cluster->peers[i].addr.ip[10] = cluster->peers[i].addr.ip[11] = 0xff;
+        cluster->peers[i].addr.ip[12] = 127;
+        cluster->peers[i].addr.ip[15] = 1;
     }
-    run_main(main_fiber, &run);
-    for (uint32_t i = 0; i < count; i++)
-        close(reserved[i]);
-    remove_tree(cluster.root);
+}
+
+bool
+test_exists(const char *path)
+{
+    struct skein_stat stat;
+    return skein_file_stat(path, &stat) == 0;
 }
 
 void
-test_run(uint32_t count, void (*fn)(struct test_cluster *cluster))
+test_remove(const char *path)
 {
-    test_run_on(run_shard, count, fn);
+    int rc = skein_file_remove_tree(path);
+    skein_assert(rc == 0 || rc == -ENOENT);
 }
 
-int
-test_start(struct test_cluster *cluster, uint32_t node, char out_why[512])
+void
+test_copy(const char *from, const char *to) /* NOLINT(misc-no-recursion) */
+{
+    struct skein_names names;
+    test_remove(to);
+    if (skein_file_list(from, &names) < 0) {
+        void *data;
+        size_t count;
+        skein_assert(skein_file_load(from, (size_t)1 << 30, &data, &count) == 0);
+        skein_assert(skein_file_store(to, data, count, 0600) == 0);
+        skein_free(data);
+        return;
+    }
+    skein_assert(skein_file_mkdir(to, 0700) == 0);
+    for (size_t i = 0; i < names.count; i++) {
+        char inner_from[512], inner_to[512];
+        snprintf(inner_from, sizeof inner_from, "%s/%s", from, names.names[i]);
+        snprintf(inner_to, sizeof inner_to, "%s/%s", to, names.names[i]);
+        test_copy(inner_from, inner_to);
+    }
+    skein_names_deinit(&names);
+}
+
+void
+test_flip(const char *path, uint64_t offset)
+{
+    uint8_t byte;
+    int handle = skein_file_open(path, SKEIN_FILE_RDWR, 0);
+    skein_assert(handle >= 0 && skein_file_pread(handle, &byte, 1, offset) == 1);
+    byte ^= 4;
+    skein_assert(skein_file_pwrite(handle, &byte, 1, offset, SKEIN_FILE_DSYNC) == 0);
+    skein_close(handle);
+}
+
+struct replica_options
+test_options(struct test_cluster *cluster, uint32_t node)
 {
     struct test_node *n = &cluster->nodes[node - 1];
     struct replica_link *link;
@@ -264,7 +245,15 @@ test_start(struct test_cluster *cluster, uint32_t node, char out_why[512])
         .snapshot_sends_max = cluster->snapshot_sends_max,
         .pending_bytes_max = 64u << 20,
         .command_bytes_max = 16u << 20};
-    rc = replica_open(&n->replica, &options, out_why);
+    return options;
+}
+
+int
+test_start(struct test_cluster *cluster, uint32_t node, char out_why[512])
+{
+    struct test_node *n = &cluster->nodes[node - 1];
+    const struct replica_options options = test_options(cluster, node);
+    int rc = replica_open(&n->replica, &options, out_why);
     if (rc < 0)
         n->replica = NULL;
     return rc;
@@ -315,7 +304,7 @@ void
 test_empty(struct test_cluster *cluster, uint32_t node)
 {
     skein_assert(cluster->nodes[node - 1].replica == NULL);
-    remove_tree(cluster->nodes[node - 1].dir);
+    test_remove(cluster->nodes[node - 1].dir);
 }
 
 struct test_machine *
@@ -506,32 +495,4 @@ test_change(struct test_cluster *cluster, enum replica_change_kind kind, uint32_
         skein_assert(rc == 0 || rc == -SKEIN_ENOTLEADER || rc == -SKEIN_EBUSY);
         skein_assert(skein_sleep(skein_deadline_in(SECOND_NS / 100)) == 0);
     }
-}
-
-static uint64_t
-sink_now(void *owner)
-{
-    (void)owner;
-    return skein_shard_current() ? skein_wall_ns() : 0;
-}
-
-static void
-sink_write(void *owner, const char *line, uint64_t line_bytes)
-{
-    (void)owner;
-    fwrite(line, 1, line_bytes, stderr);
-}
-
-void
-test_prepare(void)
-{
-    /* The log keeps a pointer to it: it outlives this call. */
-    static struct obs_sink sink;
-    sink = (struct obs_sink){.level = getenv("SKEIN_TEST_LOG") ? OBS_DEBUG : OBS_ERROR,
-                             .wall_ns = sink_now,
-                             .write = sink_write};
-    const char *filter = getenv("SKEIN_TEST_FILTER");
-    obs_set_sink(&sink);
-    if (filter)
-        cmocka_set_test_filter(filter);
 }

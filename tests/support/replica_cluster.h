@@ -3,15 +3,18 @@
 #define REPLICA_TEST_CLUSTER_H
 
 #include "skein/fiber.h"
+#include "skein/file.h"
 #include "replica/link/link_tcp.h"
 #include "replica/membership/member_change.h"
 #include "replica/replica.h"
 
 /*
- * What the replica's tests share: a shard on a real ring, directories of their own, up to three
- * nodes on that shard over loopback, and a machine that counts how often each number was applied
- * (so that a lost and a repeated write are both seen). Checks inside fibers are skein_assert: they
- * name file and line.
+ * What the replica's tests share: directories of their own, nodes on one shard over loopback, and a
+ * machine that counts how often each number was applied (so that a lost and a repeated write are
+ * both seen). Checks inside fibers are skein_assert: they name file and line.
+ *
+ * The same tests run on a real ring (replica_cluster_kernel.c) and on a simulated machine
+ * (sim/cases). So they reach files only through skein/file.h.
  */
 
 #define TEST_IDS 65536u
@@ -33,6 +36,7 @@ struct test_cluster {
     struct replica_peer peers[REPLICA_NODES_MAX];
     struct test_node nodes[REPLICA_NODES_MAX];
     uint32_t count;
+    bool is_simulated;
     uint32_t founder_count; /* the first members; 0: all. The others are started with all in their
                                list */
     uint32_t group_count;   /* 0: 1 */
@@ -56,6 +60,9 @@ struct test_cluster {
     uint64_t persist_count;
 };
 
+/* test_cluster_init - @count nodes below the directory @root, on loopback but without ports. */
+void test_cluster_init(struct test_cluster *cluster, const char *root, uint32_t count);
+
 /* test_prepare - where the logs go (SKEIN_TEST_LOG: all of them), and which tests run
  * (SKEIN_TEST_FILTER). */
 void test_prepare(void);
@@ -72,6 +79,20 @@ void test_run(uint32_t count, void (*fn)(struct test_cluster *cluster));
 void test_run_on(void (*run_main)(int (*main)(void *arg), void *arg), uint32_t count,
                  void (*fn)(struct test_cluster *cluster));
 
+/* test_log_count - how often @text was logged since the case began, or since test_log_clear. On a
+ * real ring only errors are logged. */
+uint32_t test_log_count(const char *text);
+void test_log_clear(void);
+void test_log_add(const char *line, size_t bytes);
+
+/* For a file or a whole directory. test_copy replaces @to, and test_flip changes one bit. */
+bool test_exists(const char *path);
+void test_remove(const char *path);
+void test_copy(const char *from, const char *to);
+void test_flip(const char *path, uint64_t offset);
+
+/* test_options - those of test_start, with a new link, which replica_open takes. */
+struct replica_options test_options(struct test_cluster *cluster, uint32_t node);
 int test_start(struct test_cluster *cluster, uint32_t node, char out_why[512]);
 void test_start_all(struct test_cluster *cluster);
 /* test_stop - gracefully. test_cut - with a deadline that has passed. */

@@ -224,12 +224,12 @@ cancel_a_backup(struct skein_replica *replica, const char *path)
     skein_scope_init(&scope);
     int rc = skein_spawn(&scope, "saver", save_one, &saver, SKEIN_STACK_LARGE);
     skein_assert(rc == 0);
-    while (access(part, F_OK) < 0)
+    while (!test_exists(part))
         skein_yield();
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     skein_assert(saver.rc == -SKEIN_ECANCELED);
-    skein_assert(access(path, F_OK) < 0 && access(part, F_OK) < 0);
+    skein_assert(!test_exists(path) && !test_exists(part));
 }
 
 /* What a program saves, a new cluster of the same program begins with. */
@@ -250,7 +250,7 @@ back_up(struct test_cluster *cluster)
     int rc = skein_replica_backup(replica, "/absent/backup", by_ns, why);
     skein_assert(rc == -ENOENT && strstr(why, "/absent/backup"));
     rc = skein_replica_backup(replica, path, 0, why);
-    skein_assert(rc < 0 && access(path, F_OK) < 0);
+    skein_assert(rc < 0 && !test_exists(path));
     cancel_a_backup(replica, path);
     rc = skein_replica_backup(replica, path, by_ns, why);
     skein_assert(rc == 0);

@@ -66,14 +66,6 @@ all_have_applied(struct test_cluster *cluster, uint64_t count)
 }
 
 static void
-copy(const char *from, const char *to)
-{
-    char command[1200];
-    snprintf(command, sizeof command, "rm -rf '%s' && cp -a '%s' '%s'", to, from, to);
-    skein_assert(system(command) == 0);
-}
-
-static void
 holds_what_it_says(struct test_cluster *cluster)
 {
     struct rescue_report report;
@@ -112,10 +104,10 @@ cut_off_anywhere(struct test_cluster *cluster)
     test_wait(cluster, all_have_applied, IDS);
     test_stop_all(cluster);
     snprintf(kept, sizeof kept, "%s.kept", cluster->nodes[2].dir);
-    copy(cluster->nodes[2].dir, kept);
+    test_copy(cluster->nodes[2].dir, kept);
     uint32_t cuts = 0;
     for (uint32_t steps = 1; !whole; steps++) {
-        copy(kept, cluster->nodes[2].dir);
+        test_copy(kept, cluster->nodes[2].dir);
         int rc = rescue(cluster, 3, true, steps, &report, why);
         rescue_report_deinit(&report);
         whole = rc == 0;
@@ -146,7 +138,7 @@ cut_off_anywhere(struct test_cluster *cluster)
     skein_assert(test_start(cluster, 3, why) == 0);
     expect_ids(cluster, 3, IDS + 1);
     test_stop(cluster, 3);
-    copy(kept, cluster->nodes[2].dir); /* the directory beside goes with the root */
+    test_copy(kept, cluster->nodes[2].dir); /* the directory beside goes with the root */
 }
 
 static void
@@ -272,33 +264,16 @@ left_behind(struct test_cluster *cluster)
     expect_ids(cluster, 1, IDS + 1);
 }
 
-static void
-count_line(void *owner, const char *line, uint64_t line_bytes)
-{
-    if (strstr(line, "one cluster was recovered on two nodes") != NULL)
-        ++*(uint64_t *)owner;
-}
-
-static uint64_t
-no_clock(void *owner)
-{
-    return 0;
-}
-
-static uint64_t lines_said;
-
 static bool
 has_said(struct test_cluster *cluster, uint64_t count)
 {
-    return lines_said >= count;
+    return test_log_count("one cluster was recovered on two nodes") >= count;
 }
 
 /* Each of them serves, as a cluster of its own: somebody has to be told. */
 static void
 recovered_on_two(struct test_cluster *cluster)
 {
-    struct skein_log_sink sink = {
-        .owner = &lines_said, .level = SKEIN_LOG_ERROR, .wall_ns = no_clock, .write = count_line};
     struct rescue_report report;
     char why[512];
     test_start_all(cluster);
@@ -308,11 +283,9 @@ recovered_on_two(struct test_cluster *cluster)
         skein_assert(rescue(cluster, node, true, 0, &report, why) == 0);
         rescue_report_deinit(&report);
     }
-    struct skein_log_sink *before = skein_log_set_sink(&sink);
     for (uint32_t node = 1; node <= 2; node++)
         skein_assert(test_start(cluster, node, why) == 0);
     test_wait(cluster, has_said, 2);
-    skein_log_set_sink(before);
 }
 
 CASE(holds_what_it_says, 3)

@@ -18,17 +18,6 @@
 
 #define SECOND_NS UINT64_C(1000000000)
 
-static void
-flip(const char *path, long offset)
-{
-    FILE *file = fopen(path, "r+");
-    skein_assert(file != NULL);
-    skein_assert(fseek(file, offset, SEEK_SET) == 0);
-    int byte = fgetc(file);
-    skein_assert(byte != EOF && fseek(file, offset, SEEK_SET) == 0);
-    skein_assert(fputc(byte ^ 4, file) != EOF && fclose(file) == 0);
-}
-
 static bool
 file_found(struct test_cluster *cluster, uint64_t before)
 {
@@ -73,14 +62,14 @@ found_and_mended(struct test_cluster *cluster)
     const struct replica *replica = cluster->nodes[0].replica;
     uint64_t taken = test_status(cluster, 1).checkpoints_taken;
     checkpoint_path(replica->host->data_dir, replica->checkpoint.file_index, path, sizeof path);
-    flip(path, 9000);
+    test_flip(path, 9000);
     test_wait(cluster, file_found, taken);
     test_wait(cluster, segments_at_most, 1);
     int number = 0;
     do {
         snprintf(path, sizeof path, "%s/%08d.wal", replica->host->wal_dir, ++number);
-    } while (access(path, F_OK) != 0);
-    flip(path, 4096 + 50); /* in the carry of the segment that is written */
+    } while (!test_exists(path));
+    test_flip(path, 4096 + 50); /* in the carry of the segment that is written */
     test_wait(cluster, block_found, 1);
     skein_assert(test_write(cluster, 1, 300) == 0);
     test_wait(cluster, segments_at_most, 1);

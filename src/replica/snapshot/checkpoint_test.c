@@ -63,13 +63,13 @@ wanted_and_failed(struct test_cluster *cluster)
     char path[4100];
     struct replica *replica = start_with(cluster, 10);
     obstacle_of(replica, path);
-    skein_assert(mkdir(path, 0755) == 0);
+    skein_assert(skein_file_mkdir(path, 0755) == 0);
     scrub_on_rot(replica->host, 0);
     test_wait(cluster, has_begun, 0);
     skein_assert(replica->checkpoint.file_index == 0);
     skein_assert(test_write(cluster, 1, 10) == 0); /* it goes on, and the next file is another */
     test_wait(cluster, has_file, 1);
-    skein_assert(rmdir(path) == 0);
+    test_remove(path);
     test_cut(cluster, 1);
     (void)start_with(cluster, 0);
     skein_assert(test_machine(cluster, 1)->total == 11);
@@ -98,10 +98,10 @@ backup_waits(struct test_cluster *cluster)
     struct checkpoint_info info;
     struct replica *replica = start_with(cluster, 10);
     obstacle_of(replica, path);
-    skein_assert(mkdir(path, 0755) == 0);
+    skein_assert(skein_file_mkdir(path, 0755) == 0);
     int rc = replica_backup(replica, skein_deadline_in(SECOND_NS / 10), &file);
     skein_assert(rc == -SKEIN_ETIMEDOUT);
-    skein_assert(rmdir(path) == 0);
+    test_remove(path);
     skein_assert(replica_backup(replica, skein_deadline_in(20 * SECOND_NS), &file) == 0);
     skein_assert(file.index == replica->applied_index);
     /* The next one takes its place, and this one can be read all the same. */
@@ -112,7 +112,7 @@ backup_waits(struct test_cluster *cluster)
     uint64_t bytes = 0;
     skein_assert(skein_file_size(file.handle, &bytes) == 0 && bytes == file.bytes);
     checkpoint_path(replica->dir, file.index, path, sizeof path);
-    skein_assert(access(path, F_OK) != 0);
+    skein_assert(!test_exists(path));
     checkpoint_path(replica->dir, next.index, path, sizeof path);
     struct seen seen = {0};
     struct backup_progress progress = {see, &seen};

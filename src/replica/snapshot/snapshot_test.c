@@ -112,11 +112,11 @@ receiver_refuses(struct test_cluster *cluster)
     const char *dir = cluster->nodes[lost - 1].dir;
     skein_assert(checkpoint_part_path(dir, &file, path) == 0);
     start(cluster, lost);
-    skein_assert(mkdir(path, 0755) == 0);
+    skein_assert(skein_file_mkdir(path, 0755) == 0);
     test_wait(cluster, has_refused, 3);
     skein_assert(skein_sleep(skein_deadline_in(2 * SECOND_NS)) == 0);
     skein_assert(!has_refused(cluster, 7)); /* the seventh comes after 6.3 s */
-    skein_assert(rmdir(path) == 0);
+    test_remove(path);
     test_wait(cluster, has_installed, lost);
     skein_assert(!has_refused(cluster, 1));
 }
