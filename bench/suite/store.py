@@ -212,7 +212,8 @@ def scaling(session: Session) -> None:
     usage = output(ROOT / "bench/scaling", "--help")
     offered = re.findall(r"\w+", usage.split("\n  LINE")[1].split("\n\n")[0])
     # The page has Valkey elsewhere, and no comparison with an older commit.
-    words = [line for line in offered if line not in ("peer", "before", "disk", "move", "idle")] + ["move"]
+    left_out = ("peer", "before", "shards_before", "disk", "move", "idle")
+    words = [line for line in offered if line not in left_out] + ["move"]
     words += [f"{flag}=" for flag in set(re.findall(r"--before[\w-]*", usage))]
     text = output(ROOT / "bench/scaling", "--skein", session.program("skein"), "--seconds",
                   session.form.seconds, "--repeats", session.form.repeats, *words,
