@@ -326,6 +326,7 @@ static void
 tcp_stop(struct replica_link *link)
 {
     struct link_tcp *tcp = of_link(link);
+    tcp->stopping = true;
     skein_shield(true);
     skein_scope_cancel(&tcp->scope);
     link_secure_stop_accepting(tcp->secure);

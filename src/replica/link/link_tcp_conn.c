@@ -152,6 +152,7 @@ link_tcp_conn_close(struct link_tcp_conn *conn)
         (void)!skein_wait(&out->idle, SKEIN_NEVER);
     skein_stream_close(conn->stream);
     skein_shield(false);
-    if (carried && !skein_cancelled())
+    /* Also if this reader was cancelled because a send has failed or a key was revoked. */
+    if (carried && !conn->tcp->stopping)
         conn->tcp->handler->on_lost(conn->tcp->handler->owner, conn->node);
 }

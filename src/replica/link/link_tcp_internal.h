@@ -103,7 +103,7 @@ struct link_tcp {
     struct link_guest *guest;
     struct skein_scope scope;
     struct skein_acceptor acceptor; /* the limit is kept by refusing: a peer then tries again */
-    bool started, loopback_only;
+    bool started, stopping, loopback_only;
     void (*locate)(void *arg, const struct skein_public_key *key, struct skein_addr *addr);
     void *locate_arg;
     struct skein_list outbounds;
