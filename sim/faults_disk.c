@@ -23,18 +23,37 @@ lost_count_max(const struct sim_plan *plan)
     return count;
 }
 
-/* The map names the voters that a moving partition is to have, and not those that it has. */
+/* Whether every open replica that has a configuration counts @voter, also in a joint one. */
+static bool
+votes_for_all(const struct replica *voter, const struct replica *const *replicas, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        const struct raft_config *config = &replicas[i]->config;
+        if (config->count > 0 && (!raft_config_is(config, voter->host->raft_id, RAFT_VOTER) ||
+                                  (raft_config_count(config, RAFT_OUTGOING) > 0 &&
+                                   !raft_config_is(config, voter->host->raft_id, RAFT_OUTGOING))))
+            return false;
+    }
+    return voter->config.count > 0;
+}
+
+/* The map names the voters that a moving partition is to have, and not those that it has. It also
+ * names a member that was replaced and has lost its disk. Only open replicas prove a vote then. */
 static bool
 lacks_voters(const struct sim_cluster *cluster, const struct partition *partition)
 {
-    for (uint32_t i = 0; partition->moving && i < partition->holder_count; i++) {
-        const struct replica *replica =
-            sim_node_group(&cluster->nodes[partition->holders[i].node - 1], partition->id);
-        if (replica && replica_leads(replica) &&
-            raft_config_count(&replica->config, RAFT_VOTER) < cluster->plan.replica_count)
-            return true;
+    const struct replica *replicas[PARTITION_HOLDERS_MAX];
+    uint32_t count = 0, voter_count = 0;
+    if (partition->holder_count == 0 || !(partition->moving || cluster->plan.replaces))
+        return false;
+    for (uint32_t i = 0; i < partition->holder_count; i++) {
+        const struct sim_node *node = &cluster->nodes[partition->holders[i].node - 1];
+        replicas[count] = sim_node_group(node, partition->id);
+        count += replicas[count] != NULL;
     }
-    return false;
+    for (uint32_t i = 0; i < count; i++)
+        voter_count += votes_for_all(replicas[i], replicas, count);
+    return voter_count < cluster->plan.replica_count;
 }
 
 /* As after a recovery, until the planner has added replicas one by one. */
