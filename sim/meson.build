@@ -102,6 +102,15 @@ if build_tests
     test('sim/' + name, executable('sim_' + name + '_test', name + '_test.c', dependencies: [sim_user, replica, cluster]),
       suite: ['unit', 'unsanitized'], timeout: 180)
   endforeach
+  if have_cluster
+    scenes_test = executable('sim_scenes_test', 'scenes/scenes_test.c', 'scenes/cluster.c', 'scenes/formation.c',
+      'scenes/gossip.c', 'scenes/link.c', 'scenes/messages.c', 'scenes/replica.c', 'scenes/requests.c',
+      dependencies: [sim_user, replica, recovery])
+    foreach part : ['cluster', 'formation', 'gossip', 'link', 'messages', 'replica', 'requests']
+      test('sim/scenes_' + part, scenes_test, args: [part, '1'], suite: 'unit', timeout: 300)
+      test('sim/scenes_soak_' + part, scenes_test, args: [part, '2', '100'], suite: 'soak', timeout: 1800)
+    endforeach
+  endif
   errors_test = executable('sim_disk_errors_test', 'disk_errors_test.c', dependencies: [sim_user, replica])
   # Seed 1 has lost a restored directory, and recovered one of two Raft groups.
   test('sim/disk_errors', errors_test, args: ['1'], suite: ['unit', 'long', 'unsanitized'], timeout: 600)

@@ -99,9 +99,12 @@ do_open(struct sim_net *net, struct sim_op *sop)
         local.addr.port = net_pick_port(net, sop->host);
     /* As a kernel does, connecting gives a wildcard socket the address from which it sends. */
     static const uint8_t any_ipv4[16] = {[10] = 0xff, [11] = 0xff};
-    if (!local.is_unix && op->peer && memcmp(local.addr.ip, any_ipv4, sizeof any_ipv4) == 0 &&
-        net_host_of(net, sop->host, &op->peer->addr) != sop->host)
-        local.addr = sim_host_addr(sop->host->number, local.addr.port);
+    if (!local.is_unix && op->peer && memcmp(local.addr.ip, any_ipv4, sizeof any_ipv4) == 0) {
+        const struct skein_addr own = sim_host_addr(sop->host->number, local.addr.port);
+        if (net_host_of(net, sop->host, &op->peer->addr) != sop->host ||
+            memcmp(op->peer->addr.ip, own.ip, sizeof own.ip) == 0)
+            local.addr = own;
+    }
     int handle = sim_handle_new(&sop->host->backend, SIM_HANDLE_DATAGRAM);
     if (handle < 0)
         return handle;
