@@ -242,6 +242,8 @@ wal_inspect(const char *dir, struct wal_inspect *out_inspect, char out_why[512])
     struct wal_inspect_cache cache = {0};
     int rc = wal_inspect_with(&cache, dir, out_inspect, out_why);
     wal_inspect_cache_deinit(&cache);
+    if (rc == 0)
+        out_why[0] = '\0'; /* it names a place where the log was looked for in vain */
     return rc;
 }
 
