@@ -3,7 +3,7 @@
 subdir('linear')
 
 sim_world_lib = static_library('skein_sim_world',
-  'world/backend.c', 'world/backend_file.c', 'world/disk.c', 'world/disk_crash.c', 'world/disk_names.c', 'world/disk_watch.c', 'world/net.c',
+  'world/backend.c', 'world/backend_file.c', 'world/disk.c', 'world/disk_audit.c', 'world/disk_crash.c', 'world/disk_names.c', 'world/disk_watch.c', 'world/net.c',
   'world/net_datagram.c', 'world/net_options.c',
   'world/net_stream.c', 'world/queue.c', 'world/setting_text.c', 'world/trace.c', 'world/world.c',
   include_directories: inc, dependencies: [core, obs])
@@ -127,7 +127,8 @@ if build_tests
     case_libs += static_library('cases_' + name, '../src/replica' / path + '_test.c', dependencies: [replica, cmocka],
       c_args: ['-Dmain=cases_' + name, '-Wno-missing-prototypes'])
   endforeach
-  cases_test = executable('sim_cases_test', 'cases/cases_test.c', replica_cluster_common, link_whole: case_libs,
+  cases_test = executable('sim_cases_test', 'cases/cases_test.c', 'cases/cases.c', 'cases/tools.c', 'cases/peers.c', 'cases/transfers.c', 'cases/opening.c',
+    replica_cluster_common, link_whole: case_libs,
     dependencies: [sim_user, replica, cmocka])
   foreach line : fs.read('../tools/sim-runs').split('\n')
     if line.contains('sim_cases_test')

@@ -9,16 +9,9 @@
  * SKEIN_TEST_FILTER chooses cases, and SKEIN_TEST_LOG shows the log.
  */
 #include <inttypes.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <sys/wait.h>
 #include <unistd.h>
-#include <cmocka.h>
 
 #include "sim/cases/cases.h"
 #include "sim/world/net.h"
@@ -27,20 +20,11 @@
 #define FIRST_PORT 7101
 #define LIFE_NS (3600 * SIM_SECOND)
 
-#define SUITES(X)                                                                        \
-    X(api)                                                                               \
-    X(api_members)                                                                       \
-    X(backlog) X(card) X(checkpoint) X(edition) X(groups) X(log_repair) X(member_change) \
-        X(member_change_groups) X(quorum_rescue) X(reads) X(replica) X(scrub) X(session) \
-            X(snapshot)
-#define DECLARE(name) int cases_##name(void);
 #define ROW(name) {#name, cases_##name},
-SUITES(DECLARE)
-
 static const struct {
     const char *name;
     int (*run)(void);
-} suites[] = {SUITES(ROW)};
+} suites[] = {CASE_SUITES(ROW)};
 
 /* The case in progress. */
 static struct {
@@ -49,18 +33,6 @@ static struct {
     struct test_cluster cluster;
     void (*fn)(struct test_cluster *cluster);
 } run;
-
-struct sim_disk *
-case_disk(void)
-{
-    return run.world.hosts[0]->disk;
-}
-
-void
-case_compute(uint64_t ns)
-{
-    run.world.hosts[0]->mono_offset_ns += ns;
-}
 
 static void
 on_log(void *owner, const char *line, uint64_t bytes)
@@ -97,6 +69,7 @@ test_run(uint32_t count, void (*fn)(struct test_cluster *cluster))
     sim_net_options(run.world.net)->tail_per_mille = 0;
     struct sim_host *host = sim_host_add(&run.world, sim_disk_open(&run.world));
     sim_disk_faults(host->disk)->is_steady = true;
+    case_state = (struct case_state){.host = host};
     host->main_fn = machine_main;
     host->on_exit = on_machine_exit;
     host->sink.level = OBS_INFO;
@@ -113,9 +86,7 @@ test_run(uint32_t count, void (*fn)(struct test_cluster *cluster))
 void
 test_prepare(void)
 {
-    const char *filter = getenv("SKEIN_TEST_FILTER");
-    if (filter)
-        cmocka_set_test_filter(filter);
+    /* main has done that */
 }
 
 int
@@ -128,6 +99,8 @@ main(int argc, char **argv)
         fprintf(stderr, "usage: sim_cases_test NAME [FIRST_SEED [LAST_SEED]]\n");
         return 2;
     }
+    if (getenv("SKEIN_TEST_FILTER"))
+        cmocka_set_test_filter(getenv("SKEIN_TEST_FILTER"));
     uint64_t first = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
     uint64_t last = argc > 3 ? strtoull(argv[3], NULL, 10) : first;
     for (run.seed = first; run.seed <= last; run.seed++) {

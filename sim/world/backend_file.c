@@ -28,8 +28,11 @@ sim_file_latency_ns(struct sim_op *sop)
         latency_ns += sim_draw(world, 0, 20 * SIM_MS);
     if (op->kind == BACKEND_SYNC && sop->host->disk)
         sop->stamp = sim_disk_stamp(sop->host->disk);
-    if (sop->host->disk)
-        latency_ns *= sim_disk_faults(sop->host->disk)->slow_factor;
+    if (sop->host->disk) {
+        const struct sim_disk_faults *faults = sim_disk_faults(sop->host->disk);
+        latency_ns *= faults->slow_factor;
+        latency_ns += faults->delay ? faults->delay(faults->owner, op) : 0;
+    }
     return latency_ns < LATENCY_NS_MAX ? latency_ns : LATENCY_NS_MAX;
 }
 

@@ -49,6 +49,8 @@ struct sim_disk_faults {
     uint64_t capacity_bytes; /* 0: unlimited */
     /* Sees every operation first, and returns the error with which it fails, or 0. May be NULL. */
     int (*intercept)(void *owner, const struct backend_op *op);
+    /* How much longer an operation takes, in nanoseconds. May be NULL. */
+    uint64_t (*delay)(void *owner, const struct backend_op *op);
     void *owner;
 };
 
@@ -85,6 +87,14 @@ bool sim_disk_misdirect(struct sim_disk *disk, char *out_path, size_t path_bytes
 bool sim_disk_rot(struct sim_disk *disk, char *out_path, size_t path_bytes);
 /* sim_disk_rot_any - the same in every file, whatever its name is. */
 bool sim_disk_rot_any(struct sim_disk *disk, char *out_path, size_t path_bytes);
+
+/* sim_disk_path_of - "" if @inode has no name. */
+void sim_disk_path_of(const struct sim_disk *disk, const struct sim_inode *inode, char *out_path,
+                      size_t path_bytes);
+/* sim_disk_find_unsynced - a path that begins with @prefix, is no temporary file, and whose name or
+ * bytes a power loss could take. **Returns** false if there is none. */
+bool sim_disk_find_unsynced(const struct sim_disk *disk, const char *prefix, char *out_path,
+                            size_t path_bytes);
 
 /* ---- the calls behind the backend's ops; results as the op's. Memory: NULL arena current. ---- */
 int sim_disk_lookup(struct sim_disk *disk, const char *path, uint32_t flags,

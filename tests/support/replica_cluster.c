@@ -47,7 +47,8 @@ static void
 machine_query(void *machine, const struct replica_command *command, struct wire_writer *reply)
 {
     const struct test_machine *m = machine;
-    wire_put_u64(reply, m->seen[wire_load(command->data.data, 4) % TEST_IDS]);
+    if (command->data.count >= 4) /* a backup asks an empty query */
+        wire_put_u64(reply, m->seen[wire_load(command->data.data, 4) % TEST_IDS]);
 }
 
 static int

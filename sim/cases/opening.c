@@ -1,0 +1,308 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: a replica opens with every option at its limit, and refuses one past it, a directory that
+ * is not its own, and a log or entry that it cannot follow. Each refusal says what is wrong.
+ */
+#include "sim/cases/cases.h"
+
+#include "disk/smallfile.h"
+#include "disk/wal/wal_group.h"
+#include "replica/recovery/machine_name.h"
+#include "replica/wire/entry.h"
+#include "skein/config.h"
+#include "skein/replica.h"
+
+#define NAME_64 "sixty-four bytes, which is the most that a cluster's name may be"
+
+/* The edit changes `o`, the options of node 1. */
+#define REFUSES(edit, code, text)                            \
+    do {                                                     \
+        struct replica_options o = case_options(cluster, 1); \
+        edit;                                                \
+        skein_assert(case_open(cluster, &o) == (code));      \
+        CASE_HAS(case_why, text);                            \
+    } while (0)
+#define ADMITS(edit)                                         \
+    do {                                                     \
+        struct replica_options o = case_options(cluster, 1); \
+        edit;                                                \
+        skein_assert(case_open(cluster, &o) == 0);           \
+        test_cut(cluster, 1);                                \
+        test_empty(cluster, 1);                              \
+    } while (0)
+
+static void
+limits(struct test_cluster *cluster)
+{
+    ADMITS(o.cluster_name = NAME_64);
+    ADMITS(o.cluster_name = "x");
+    REFUSES(o.cluster_name = NAME_64 ".", -SKEIN_EINVALID, "this one has 65 bytes and 15 nodes");
+    REFUSES(o.cluster_name = "", -SKEIN_EINVALID, "has 0 bytes");
+    REFUSES(o.peer_count = 0, -SKEIN_EINVALID, "and 0 nodes");
+    REFUSES(o.peer_count++, -SKEIN_EINVALID, "and 16 nodes");
+    ADMITS(o.election_rank = REPLICA_RANK_MAX);
+    REFUSES(o.election_rank = REPLICA_RANK_MAX + 1, -SKEIN_EINVALID, "ranks are 0 to 4");
+    ADMITS((o.lease_drift_ppm = REPLICA_DRIFT_PPM_MAX, o.election_ticks = 3));
+    REFUSES(o.lease_drift_ppm = REPLICA_DRIFT_PPM_MAX + 1, -SKEIN_EINVALID, "at most 100000 ppm");
+    REFUSES((o.lease_drift_ppm = 1, o.election_ticks = 2), -SKEIN_EINVALID, "3 election ticks");
+    REFUSES(o.group_count = (uint32_t)wal_groups_max(o.segment_bytes) + 1, -SKEIN_EINVALID,
+            "with segments of 65536 bytes");
+    REFUSES((o.segment_bytes = 1 << 20, o.group_count = REPLICA_GROUPS_MAX + 1), -SKEIN_EINVALID,
+            "4097 groups are too many");
+    /* At the limit they pass this check, and the next one refuses them before they take memory. */
+    REFUSES((o.group_count = (uint32_t)wal_groups_max(o.segment_bytes), o.node = 16),
+            -SKEIN_EINVALID, "this node's (16)");
+    REFUSES((o.segment_bytes = 1 << 20, o.group_count = REPLICA_GROUPS_MAX, o.node = 16),
+            -SKEIN_EINVALID, "this node's (16)");
+}
+
+static void
+node_numbers(struct test_cluster *cluster)
+{
+    struct replica_peer peers[3];
+    memcpy(peers, cluster->peers, sizeof peers);
+    ADMITS((o.peers = peers, peers[1].node = 65535));
+    REFUSES((o.peers = peers, peers[1].node = 65536), -SKEIN_EINVALID, "are 1 to 65535");
+    REFUSES((o.peers = peers, peers[1].node = 0), -SKEIN_EINVALID, "are 1 to 65535");
+    REFUSES((o.peers = peers, peers[1].node = 3), -SKEIN_EINVALID, "each once");
+    REFUSES((o.peers = peers, peers[1].node = 2, peers[2].node = 1), -SKEIN_EINVALID, "each once");
+    /* The order of the list does not matter. */
+    for (uint32_t i = 0; i < 3; i++)
+        peers[i] = cluster->peers[2 - i];
+    struct replica_options reversed = case_options(cluster, 1);
+    reversed.peers = peers;
+    skein_assert(case_open(cluster, &reversed) == 0);
+    case_sleep(300);
+    struct replica_status status = test_status(cluster, 1);
+    skein_assert(status.phase == REPLICA_FORMING && strchr(status.waiting_for, '3'));
+    skein_assert(test_write(cluster, case_start_all(cluster), 1) == 0);
+    skein_assert(test_log_count("configured differently") == 0);
+}
+
+static int
+open_nothing(void **out_machine, const char *dir, void *config)
+{
+    return -SKEIN_ENOMEM;
+}
+
+static void
+directory(struct test_cluster *cluster)
+{
+    static const char *const states[] = {"wal", "groups", "checkpoint-1"};
+    REFUSES(o.data_dir = "/none/data", -ENOENT, "/none/data: cannot be made");
+    case_break(BACKEND_SYNC, "/test", -EACCES);
+    REFUSES((void)o, -EACCES, "/test/1: cannot be made");
+    /* The parent of a directory that exists need not be the node's to read. */
+    case_break(BACKEND_OPEN, "/1/..", -EACCES);
+    ADMITS((void)o);
+    case_break(BACKEND_LOCK, "LOCK", -ENOLCK);
+    REFUSES((void)o, -ENOLCK, "cannot lock /test/1/LOCK");
+    case_break(BACKEND_LIST, "/test/1", -EIO);
+    REFUSES((void)o, -EIO, "/test/1: cannot be listed");
+    case_break(BACKEND_WRITE, "identity", -ENOSPC);
+    REFUSES((void)o, -ENOSPC, "/test/1/identity: cannot be written");
+    case_break(BACKEND_WRITE, "", 0);
+    for (size_t i = 0; i < BASE_COUNT_OF(states); i++) {
+        skein_assert(skein_file_mkdir(case_path(1, states[i]), 0700) == 0);
+        REFUSES((void)o, -SKEIN_ECORRUPT,
+                "identity is gone; put it back (not set aside: its members");
+        test_remove(case_path(1, states[i]));
+    }
+    REFUSES(cluster->machine_ops[0].open = open_nothing, -SKEIN_ENOMEM,
+            "/test/1: the state machine cannot be opened");
+    case_start(cluster, 1);
+    REFUSES(o.data_dir = "/other", -EADDRINUSE, "on port 7101 (node 1)");
+    CASE_HAS(case_why, "stop the program that has it");
+}
+
+/* A node that has stopped, however briefly it ran, leaves nothing to a power loss. */
+static void
+all_is_synced(struct test_cluster *cluster)
+{
+    cluster->group_count = 3;
+    case_start(cluster, 1);
+    CASE_DURABLE("/test/1");
+    for (uint32_t life = 0; life < 2; life++) {
+        test_write_ids(cluster, case_start_all(cluster), 30 * life, 30 * life + 30);
+        case_checkpoint(cluster, 1);
+        test_stop_all(cluster);
+        CASE_DURABLE("/test/");
+    }
+}
+
+static void
+machine_names(struct test_cluster *cluster)
+{
+    char name[MACHINE_NAME_BYTES];
+    const char **own = &cluster->machine_ops[0].name;
+    /* A full disk must still open. */
+    case_break(BACKEND_WRITE, "machine", -ENOSPC);
+    case_start_all(cluster);
+    skein_assert(test_log_count("cannot record the name") == 1);
+    skein_assert(!machine_name_read(case_path(1, ""), name));
+    test_stop(cluster, 1);
+    case_break(BACKEND_WRITE, "", 0);
+    case_start(cluster, 1);
+    test_stop(cluster, 1);
+    skein_assert(test_log_count("cannot record the name") == 1);
+    skein_assert(machine_name_read(case_path(1, ""), name) && strcmp(name, "counter") == 0);
+    REFUSES(*own = "counted", -SKEIN_EIDENTITY, "\"counter\", and this program's is \"counted\"");
+    REFUSES(*own = "count", -SKEIN_EIDENTITY, "this program's is \"count\";");
+    REFUSES(*own = NULL, -SKEIN_EIDENTITY, "remove the file \"machine\"");
+    test_flip(case_path(1, "machine"), 22);
+    ADMITS(*own = "renamed");
+}
+
+/* Each file that a start needs is missed, and the only voter changes nothing. */
+static void
+missing_files(struct test_cluster *cluster)
+{
+    char checkpoint[512];
+    test_write_ids(cluster, case_start_all(cluster), 0, 30);
+    case_checkpoint(cluster, 1);
+    test_write_ids(cluster, 1, 30, 60);
+    snprintf(checkpoint, sizeof checkpoint, "%s", case_checkpoint_path(cluster, 1));
+    test_stop(cluster, 1);
+    test_copy(case_path(1, ""), "/copy");
+    test_remove(checkpoint);
+    REFUSES((void)o, -SKEIN_ECORRUPT, "a checkpoint file or the table is missing");
+
+    test_copy("/copy", case_path(1, ""));
+    char segment[32];
+    for (uint32_t number = 9, left = 3; left > 0; number--) {
+        snprintf(segment, sizeof segment, "wal/%08u.wal", number);
+        left -= test_exists(case_path(1, segment));
+        if (case_file_count(case_path(1, "wal"), ".wal") > 1)
+            test_remove(case_path(1, segment));
+    }
+    REFUSES((void)o, -SKEIN_ECORRUPT, ".wal, but its last segments are missing");
+
+    uint8_t promise[48] = {[24] = 200}; /* its log began behind index 200 */
+    test_copy("/copy", case_path(1, ""));
+    skein_assert(smallfile_write(case_path(1, ""), "repair", "SKEINREP", 1, promise, 48) == 0);
+    REFUSES((void)o, -SKEIN_ECORRUPT, "began behind a checkpoint at 200 or later");
+    skein_assert(smallfile_write(case_path(1, ""), "repair", "SKEINREP", 1, promise, 47) == 0);
+    REFUSES((void)o, -SKEIN_ECORRUPT, "/test/1/repair: too short");
+    test_remove(case_path(1, "repair"));
+    case_break(BACKEND_LIST, "/test/1", -EIO);
+    REFUSES((void)o, -EIO, "/test/1: cannot be listed");
+    case_break(BACKEND_LIST, "", 0);
+    test_expect_once(cluster, case_start_all(cluster), 0, 60);
+}
+
+static int
+load_too_little(void *machine, struct replica_source *source)
+{
+    return source->read(source, machine, 8);
+}
+
+static int
+load_never(void *machine, struct replica_source *source)
+{
+    return -SKEIN_EFORMAT;
+}
+
+static void
+foreign_checkpoint(struct test_cluster *cluster)
+{
+    struct checkpoint_info info;
+    struct checkpoint_reader *reader;
+    struct checkpoint_writer *writer;
+    char path[512];
+    cluster->editions[0] = 3;
+    test_write_ids(cluster, case_start_all(cluster), 0, 3);
+    case_checkpoint(cluster, 1);
+    snprintf(path, sizeof path, "%s", case_checkpoint_path(cluster, 1));
+    test_stop(cluster, 1);
+    REFUSES(cluster->machine_ops[0].snapshot_load = load_too_little, -SKEIN_ECORRUPT,
+            "more content than was wanted (the machine's state");
+    REFUSES(cluster->machine_ops[0].snapshot_load = load_never, -SKEIN_EFORMAT,
+            ".skc: the state machine does not take its state");
+    REFUSES(o.edition_max.machine = 2, -SKEIN_EFORMAT, "this one reads them up to 4.2");
+    REFUSES(o.edition_max.log = 1, -SKEIN_EFORMAT, "this one reads them up to 1.3");
+    skein_assert(checkpoint_open(&reader, path, NULL, &info, case_why) == 0);
+    checkpoint_close(reader);
+    info.note_bytes = 1;
+    info.note[0] = 0xff;
+    skein_assert(checkpoint_create(&writer, case_path(1, ""), &info) == 0);
+    skein_assert(checkpoint_commit(writer) == 0);
+    REFUSES((void)o, -SKEIN_ECORRUPT, ".skc: its list of nodes makes no sense");
+}
+
+/* Skipping what a newer version wrote would make this node differ from the others. */
+static void
+unreadable_entries(struct test_cluster *cluster)
+{
+    static const uint8_t no_commands[ENTRY_HEADER_BYTES] = {[8] = 1};
+    static const uint8_t unknown_word[ENTRY_HEADER_BYTES] = {[8] = 9, [11] = 0x80};
+    struct bytes entries[] = {bytes_copy(no_commands, sizeof no_commands),
+                              bytes_copy(unknown_word, sizeof unknown_word),
+                              entry_of_edition((struct replica_edition){2, 7}, 1)};
+    for (size_t i = 0; i < BASE_COUNT_OF(entries); i++) {
+        uint64_t index, term;
+        struct replica *replica = case_replica(cluster, case_start_all(cluster));
+        skein_assert(raft_propose(replica->raft, entries[i], &index, &term) == 0);
+        bytes_unref(&entries[i]);
+        replica_signal(replica);
+        CASE_IN(case_await(cluster, case_has_failed, 1), 0, 5);
+        CASE_HAS(case_why, i < 2 ? "a kind that this version does not know" : "edition 2.7");
+        skein_assert(replica->applied_index == index - 1 && !replica_machine_is_whole(replica));
+        skein_assert(test_status(cluster, 1).phase == REPLICA_FAILED);
+        skein_assert(test_write(cluster, 1, 1) == -SKEIN_ECLOSED);
+        test_stop(cluster, 1);
+        test_empty(cluster, 1);
+    }
+}
+
+/* A corrupt directory is quarantined once, and a second time needs a person. */
+static void
+quarantined_once(struct test_cluster *cluster)
+{
+    for (uint32_t time = 0; time < 2; time++) {
+        char path[512];
+        test_write_ids(cluster, case_start_all(cluster), 10 * time, 10 * time + 10);
+        case_await(cluster, case_has_caught_up, 1);
+        case_checkpoint(cluster, 1);
+        snprintf(path, sizeof path, "%s", case_checkpoint_path(cluster, 1));
+        test_stop(cluster, 1);
+        test_flip(path, 9000);
+        REFUSES(o.refuse_damaged = true, -SKEIN_ECORRUPT, "(not set aside: --refuse-damaged)");
+        if (time == 1)
+            break;
+        case_break(BACKEND_RENAME, "/1/wal", -EIO);
+        REFUSES((void)o, -SKEIN_ECORRUPT, "is damaged at byte 4096");
+        skein_assert(test_log_count("it cannot be set aside") == 1);
+        case_break(BACKEND_RENAME, "", 0);
+        case_start(cluster, 1);
+        CASE_DURABLE("/test/1/");
+        skein_assert(test_log_count("it cannot be set aside") == 1);
+        skein_assert(case_file_count(case_path(1, ""), ".skc.damaged") == 1);
+        skein_assert(test_exists(case_path(1, "wal.damaged")));
+    }
+    REFUSES((void)o, -SKEIN_ECORRUPT, "it was done before); look at the disk");
+}
+
+CASE(limits, REPLICA_NODES_MAX)
+CASE(node_numbers, 3)
+CASE(directory, 1)
+CASE(all_is_synced, 2)
+CASE(machine_names, 1)
+CASE(missing_files, 1)
+CASE(foreign_checkpoint, 1)
+CASE(unreadable_entries, 1)
+CASE(quarantined_once, 3)
+
+int
+cases_opening(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_limits),
+                                       cmocka_unit_test(test_node_numbers),
+                                       cmocka_unit_test(test_directory),
+                                       cmocka_unit_test(test_all_is_synced),
+                                       cmocka_unit_test(test_machine_names),
+                                       cmocka_unit_test(test_missing_files),
+                                       cmocka_unit_test(test_foreign_checkpoint),
+                                       cmocka_unit_test(test_unreadable_entries),
+                                       cmocka_unit_test(test_quarantined_once)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

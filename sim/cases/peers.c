@@ -1,0 +1,537 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: what nodes tell each other beside Raft has its effect in time, and costs no more messages
+ * than it needs: status, beats, notices of long work, load, and claims of another cluster.
+ */
+#include "sim/cases/cases.h"
+
+#include "replica/peer/claim.h"
+#include "replica/recovery/quorum_rescue.h"
+#include "replica/snapshot/backup.h"
+
+#define GROUP_COUNT 6
+
+static uint32_t mute_node;
+
+static bool
+passes_unless_mute(uint32_t from, uint32_t to, struct bytes message)
+{
+    return from != mute_node;
+}
+
+static void
+mute(uint32_t node)
+{
+    mute_node = node;
+    case_state.passes = passes_unless_mute;
+}
+
+static uint64_t
+term_of(struct test_cluster *cluster, uint32_t node)
+{
+    return test_status(cluster, node).raft.hard_state.term;
+}
+
+static bool
+another_leads(struct test_cluster *cluster, uint64_t node)
+{
+    return case_leads(cluster, node % 3 + 1) || case_leads(cluster, (node + 1) % 3 + 1);
+}
+
+/* Each is counted once, and disturbs nothing. */
+static void
+malformed_messages(struct test_cluster *cluster)
+{
+    static const uint8_t kinds[] = {ENVELOPE_RAFT,    ENVELOPE_SNAP_CHUNK, ENVELOPE_SNAP_ACK,
+                                    ENVELOPE_GENESIS, ENVELOPE_RECOVERED,  ENVELOPE_CARD,
+                                    ENVELOPE_FORWARD, CASE_KIND_COUNT,     0};
+    uint32_t leader = case_start_all(cluster), node = leader % 3 + 1, third = node % 3 + 1;
+    struct host *host = case_replica(cluster, node)->host;
+    struct raft_message beat = {.type = RAFT_HEARTBEAT,
+                                .from = case_replica(cluster, leader)->host->raft_id,
+                                .to = host->raft_id,
+                                .term = 99};
+    struct wire_writer out = {0};
+    case_inject(cluster, leader, node, &out);
+    for (size_t i = 0; i < BASE_COUNT_OF(kinds); i++) {
+        wire_put_u8(&out, kinds[i]);
+        case_inject(cluster, leader, node, &out);
+        case_sleep(1);
+        CASE_IN(test_status(cluster, node).undecodable_dropped, i + 1, i + 1);
+    }
+    /* A group that does not exist, the wrong sender, another cluster, and an unknown type. */
+    for (uint32_t i = 0; i < 4; i++) {
+        envelope_begin_raft(&out, host->identity.map.cluster);
+        envelope_add_raft(&out, i == 0, &beat);
+        out.data[1] ^= i == 2;
+        out.data[ENVELOPE_RAFT_FIRST_BYTES] |= i == 3 ? 0x7f : 0;
+        case_inject(cluster, i == 1 ? third : leader, node, &out);
+    }
+    /* For another disk of this node. */
+    beat.to ^= 2;
+    for (uint32_t i = 0; i < 3; i++) {
+        envelope_begin_raft(&out, host->identity.map.cluster);
+        envelope_add_raft(&out, 0, &beat);
+        case_inject(cluster, leader, node, &out);
+    }
+    case_sleep(2000);
+    struct replica_status status = test_status(cluster, node);
+    skein_assert(status.undecodable_dropped == BASE_COUNT_OF(kinds) + 2);
+    skein_assert(status.forged_dropped == 1 && status.raft.hard_state.term < 99);
+    skein_assert(test_log_count("messages for another disk") == 1);
+    skein_assert(test_write(cluster, node, 1) == 0);
+}
+
+/* It holds 128 MiB. */
+static void
+full_inbox(struct test_cluster *cluster)
+{
+    const size_t bytes = 1 << 20, room = 128;
+    case_start_all(cluster);
+    struct host *host = case_replica(cluster, 1)->host;
+    struct bytes_buf *buf = bytes_try_new(bytes);
+    buf->data[0] = CASE_KIND_COUNT;
+    struct bytes message = bytes_of(buf, bytes);
+    for (uint64_t time = 1; time <= 2; time++) {
+        for (size_t i = 0; i < 2 * room; i++)
+            host->handler.on_message(host, 2, message);
+        case_sleep(1);
+        struct replica_status status = test_status(cluster, 1);
+        CASE_IN(status.inbox_dropped, time * room, time * (room + 1));
+        skein_assert(status.inbox_dropped + status.undecodable_dropped == time * 2 * room);
+    }
+    bytes_unref(&message);
+}
+
+static bool
+is_reported_down(struct test_cluster *cluster, uint64_t node)
+{
+    struct replica_node nodes[REPLICA_NODES_MAX + 1];
+    skein_assert(replica_nodes(case_replica(cluster, 1), nodes) == 3);
+    skein_assert(nodes[0].node == 1 && nodes[0].is_up && nodes[node - 1].node == node);
+    return !nodes[node - 1].is_up;
+}
+
+/* Once a second to each peer, and at the next tick when there is news. */
+static void
+status_messages(struct test_cluster *cluster)
+{
+    char text[REPLICA_HOST_BYTES + 8];
+    uint32_t node = 0;
+    case_start_all(cluster);
+    struct replica *first = case_replica(cluster, 1), *second = case_replica(cluster, 2);
+    uint64_t before = case_state.sent[2][ENVELOPE_CARD].count;
+    case_sleep(5000);
+    CASE_IN(case_state.sent[2][ENVELOPE_CARD].count - before, 8, 10);
+    skein_assert(case_state.sent[2][ENVELOPE_BEAT].count == 0);
+    before = case_state.sent[2][ENVELOPE_GENESIS].count;
+    skein_assert(replica_client_format(first, 2, text)[0] == '\0');
+    replica_advertise(second, &cluster->peers[1].addr);
+    case_sleep(CASE_TICK_MS + 1);
+    CASE_HAS(replica_client_format(first, 2, text), "127.0.0.1:7102");
+    replica_advertise_host(second, "two");
+    case_sleep(CASE_TICK_MS + 1);
+    CASE_HAS(replica_client_format(first, 2, text), "two:7102");
+    CASE_HAS(replica_client_format(second, 2, text), "two:7102");
+    skein_assert(replica_client_format(first, 9, text)[0] == '\0');
+    for (uint8_t shortage = 0; shortage < 3; shortage++) {
+        replica_report_shortage(second, shortage);
+        case_sleep(CASE_TICK_MS + 1);
+        skein_assert(replica_peer_shortage(first, &node) == shortage && (node == 2 || !shortage));
+    }
+    skein_assert(case_state.sent[2][ENVELOPE_GENESIS].count == before);
+    test_cut(cluster, 2);
+    CASE_IN(case_await(cluster, is_reported_down, 2), 4900, 5050);
+    skein_assert(replica_peer_shortage(first, &node) == 0 && !is_reported_down(cluster, 3));
+    /* A new process is answered at once, and not in its turn. */
+    case_start(cluster, 2);
+    while (is_reported_down(cluster, 2))
+        case_sleep(1);
+    case_sleep(2);
+    skein_assert(host_peer(case_replica(cluster, 2)->host, 1)->has_card);
+}
+
+/* Sleeping groups cost three beats in an election timeout, and elect when the beats stay away. */
+static void
+beats(struct test_cluster *cluster)
+{
+    cluster->quiesce_ticks = 2;
+    uint32_t leader = case_start_all(cluster);
+    memset(case_state.sent, 0, sizeof case_state.sent);
+    uint64_t turns = case_state.host->turns, term = term_of(cluster, leader);
+    case_sleep(3000);
+    for (uint32_t node = 1; node <= 3; node++) {
+        CASE_IN(case_state.sent[node][ENVELOPE_BEAT].count, 2 * 40, 2 * 52);
+        skein_assert(case_state.sent[node][ENVELOPE_RAFT].count == 0);
+        skein_assert(!case_replica(cluster, node)->awake);
+    }
+    CASE_IN(case_state.host->turns - turns, 1, 1500);
+    /* Raft's own messages take the place of beats. */
+    memset(case_state.sent, 0, sizeof case_state.sent);
+    for (uint32_t id = 0; id < 30; id++, case_sleep(10))
+        skein_assert(test_write(cluster, leader, id) == 0);
+    CASE_IN(case_state.sent[leader][ENVELOPE_BEAT].count, 0, 2);
+    case_sleep(500);
+    skein_assert(term_of(cluster, leader) == term);
+    mute(leader);
+    CASE_IN(case_await(cluster, another_leads, leader), CASE_TIMEOUT_MS, 8 * CASE_TIMEOUT_MS);
+}
+
+/* The peers wait for ten times the estimate and an election timeout, and no longer. */
+static void
+busy_leader(struct test_cluster *cluster)
+{
+    uint32_t leader = case_start_all(cluster);
+    struct replica *replica = case_replica(cluster, leader);
+    const struct case_traffic *notices = &case_state.sent[leader][ENVELOPE_BEAT];
+    replica_expect_work(replica, CASE_TIMEOUT_MS / 4);
+    case_sleep(2 * CASE_TICK_MS);
+    skein_assert(notices->count == 0);
+    /* Short pieces of one round add up. */
+    replica_expect_work(replica, CASE_TIMEOUT_MS / 4);
+    replica_expect_work(replica, CASE_TIMEOUT_MS / 4);
+    replica_expect_work(replica, CASE_TIMEOUT_MS / 4);
+    skein_assert(notices->count == 2);
+    const struct peer *known = host_peer(case_replica(cluster, leader % 3 + 1)->host, leader);
+    CASE_IN((known->busy_until_ns - skein_now_ns()) / SIM_MS, 690, 700);
+    case_sleep(5 * CASE_TICK_MS);
+    skein_assert(notices->count == 4 && known->busy_until_ns <= skein_now_ns());
+    case_sleep(1000);
+    skein_assert(notices->count == 4);
+    replica_expect_work(replica, 200);
+    mute(leader);
+    CASE_IN(case_await(cluster, another_leads, leader), 2200, 2200 + 6 * CASE_TIMEOUT_MS);
+}
+
+static void
+busy_follower(struct test_cluster *cluster)
+{
+    uint32_t leader = case_start_all(cluster), follower = 3 - leader;
+    replica_expect_work(case_replica(cluster, follower), 100);
+    mute(follower);
+    case_sleep(1200);
+    skein_assert(case_leads(cluster, leader));
+    case_sleep(2 * CASE_TIMEOUT_MS + CASE_TICK_MS);
+    skein_assert(!case_leads(cluster, leader));
+    /* No notice is longer than half a minute, and a broken connection ends it. */
+    mute(0);
+    replica_expect_work(case_replica(cluster, follower), UINT64_MAX);
+    const struct peer *known = host_peer(case_replica(cluster, leader)->host, follower);
+    CASE_IN((known->busy_until_ns - skein_now_ns()) / SIM_MS, 29900, 30000);
+    mute(follower);
+    test_cut(cluster, follower);
+    case_sleep(CASE_TICK_MS);
+    skein_assert(known->busy_until_ns == 0 && known->edition.log == 0);
+    skein_assert(!known->takes_timing && !known->takes_pieces && !known->lost);
+}
+
+static void
+priority_returns(struct test_cluster *cluster)
+{
+    cluster->ranks[0] = 1;
+    cluster->ranks[1] = 2;
+    cluster->ranks[2] = 3;
+    skein_assert(case_start_all(cluster) == 1);
+    test_stop(cluster, 1);
+    CASE_IN(case_await(cluster, case_leads, 2), 0, 4 * CASE_TIMEOUT_MS);
+    case_sleep(3000);
+    uint64_t term = term_of(cluster, 2);
+    test_log_clear();
+    case_start(cluster, 1);
+    CASE_IN(case_await(cluster, case_leads, 1), 0, 1500 + CASE_TIMEOUT_MS);
+    case_sleep(5000);
+    skein_assert(term_of(cluster, 1) == term + 1 && test_log_count("higher priority") == 1);
+}
+
+/* ---- load ---- */
+
+static void
+tune_balance(struct replica_options *options)
+{
+    options->group_count = GROUP_COUNT;
+    options->balance_load = 5;
+    options->tick_ns = 50 * SIM_MS;
+}
+
+static uint32_t
+led_count(struct test_cluster *cluster, uint32_t node)
+{
+    uint32_t count = 0;
+    for (uint32_t group = 0; group < GROUP_COUNT; group++)
+        count += replica_leads(replica_group(case_replica(cluster, node), group));
+    return count;
+}
+
+static bool
+first_leads_all(struct test_cluster *cluster, uint64_t arg)
+{
+    uint64_t first = case_replica(cluster, 1)->host->raft_id;
+    for (uint32_t i = 0; i < 2 * GROUP_COUNT; i++) {
+        struct replica *replica = replica_group(case_replica(cluster, 2 + i % 2), i / 2);
+        if (replica_leads(replica) && raft_transfer(replica->raft, first) == 0)
+            replica_signal(replica);
+    }
+    return led_count(cluster, 1) == GROUP_COUNT;
+}
+
+/* Ten requests a second for each group. */
+static void
+work(struct test_cluster *cluster, uint32_t node, enum replica_kind kind, uint32_t seconds)
+{
+    static const uint8_t command[4];
+    for (uint64_t i = 1, begun_ns = skein_now_ns(); i <= 10 * (uint64_t)seconds; i++) {
+        struct replica_call calls[GROUP_COUNT];
+        for (uint32_t group = 0; group < GROUP_COUNT; group++)
+            calls[group] =
+                (struct replica_call){replica_group(case_replica(cluster, node), group), kind,
+                                      .command = bytes_borrow(command, sizeof command)};
+        replica_submit_all(calls, GROUP_COUNT, skein_deadline_in(SIM_SECOND));
+        for (uint32_t group = 0; group < GROUP_COUNT; group++)
+            bytes_unref(&calls[group].reply);
+        skein_assert(skein_sleep(begun_ns + i * 100 * SIM_MS) == 0);
+    }
+}
+
+static void
+load_is_spread(struct test_cluster *cluster)
+{
+    case_state.tune = tune_balance;
+    case_start_all(cluster);
+    case_await(cluster, first_leads_all, 0);
+    /* Groups stay with the node of their writers. */
+    work(cluster, 1, REPLICA_WRITE, 8);
+    struct replica_status status = test_status(cluster, 1);
+    skein_assert(led_count(cluster, 1) == GROUP_COUNT && status.leaders_moved == 0);
+    CASE_IN(status.load, 9, 11);
+    CASE_IN(host_peer(case_replica(cluster, 2)->host, 1)->load, 54, 66);
+    skein_assert(test_status(cluster, 2).load == 0);
+    uint64_t moved_ms = 0;
+    for (uint32_t second = 0; second < 30; second++) {
+        work(cluster, 1, REPLICA_READ, 1);
+        uint64_t before = status.leaders_moved;
+        status = test_status(cluster, 1);
+        if (status.leaders_moved == before)
+            continue;
+        /* One at a time, with a pause in which the loads become known. */
+        skein_assert(status.leaders_moved == before + 1 && case_now_ms() - moved_ms >= 1900);
+        moved_ms = case_now_ms();
+    }
+    for (uint32_t node = 1; node <= 3; node++)
+        skein_assert(led_count(cluster, node) == GROUP_COUNT / 3);
+    skein_assert(status.leaders_moved == 4 && test_log_count("has less to do") == 4);
+    case_sleep(25000);
+    CASE_IN(case_replica(cluster, 1)->host->balance.load, 0, 2);
+}
+
+/* A silent node, and one of a lower priority, get no group. */
+static void
+tune_unequal(struct replica_options *options)
+{
+    tune_balance(options);
+    options->election_rank = options->node == 3;
+}
+
+static void
+load_stays(struct test_cluster *cluster)
+{
+    case_state.tune = tune_unequal;
+    case_start_all(cluster);
+    case_await(cluster, first_leads_all, 0);
+    mute(2);
+    work(cluster, 3, REPLICA_READ, 8);
+    skein_assert(led_count(cluster, 1) == GROUP_COUNT && test_log_count("has less to do") == 0);
+    mute(0);
+    work(cluster, 3, REPLICA_READ, 16);
+    skein_assert(led_count(cluster, 1) == 3 && led_count(cluster, 2) == 3);
+}
+
+/* ---- two clusters of one name ---- */
+
+static void
+found_alone(uint32_t node)
+{
+    const struct backup_restore restore = {NULL, case_path(node, ""), "test", node};
+    skein_assert(backup_found_empty(&restore, 1, case_why) == 0);
+    CASE_DURABLE(case_path(node, ""));
+    case_sleep(10);
+}
+
+static uint64_t
+time_write(struct test_cluster *cluster, uint32_t node)
+{
+    uint64_t begun_ms = case_now_ms();
+    skein_assert(test_write(cluster, node, 1) == 0);
+    return case_now_ms() - begun_ms;
+}
+
+/* A restored node asks its peers for two seconds, or until all have shown that they are new. */
+static void
+restored_asks_first(struct test_cluster *cluster)
+{
+    found_alone(1);
+    case_start(cluster, 1);
+    CASE_IN(time_write(cluster, 1), 1950, 2000 + CASE_TICK_MS + 5);
+    test_stop(cluster, 1);
+    case_start(cluster, 2);
+    case_start(cluster, 3);
+    case_start(cluster, 1);
+    CASE_IN(time_write(cluster, 1), 0, 1500);
+    skein_assert(test_log_count("another cluster") == 0);
+}
+
+static bool
+is_no_status(uint32_t from, uint32_t to, struct bytes message)
+{
+    return message.data[0] != ENVELOPE_CARD;
+}
+
+/* The one that is still asking ends, also if the other is too old to make claims. */
+static void
+restored_twice(struct test_cluster *cluster)
+{
+    case_state.passes = is_no_status;
+    found_alone(1);
+    found_alone(2);
+    case_start(cluster, 1);
+    (void)time_write(cluster, 1);
+    case_start(cluster, 2);
+    skein_assert(test_write(cluster, 2, 1) == -SKEIN_ECLOSED);
+    skein_assert(case_has_failed(cluster, 2) && !case_has_failed(cluster, 1));
+    CASE_HAS(case_why,
+             "is a cluster of its own, as after a restore, and node 1 belongs to another");
+    CASE_IN(test_log_count("a peer belongs to another cluster"), 1, 2);
+}
+
+/* A cluster yields only to an older one that serves, and then stays down. */
+static void
+younger_yields(struct test_cluster *cluster)
+{
+    found_alone(2);
+    case_start(cluster, 2);
+    (void)time_write(cluster, 2);
+    struct replica *younger = case_replica(cluster, 2);
+    struct link_claim claim, own;
+    replica_claim(younger, &own);
+    skein_assert(own.serves && !own.yields && replica_rival_node(younger) == 0);
+    claim = own;
+    claim.cluster[0] ^= 1;
+    claim.cluster[12]--; /* a minute earlier */
+    claim.serves = false;
+    replica_on_claim(younger, 1, &own);
+    for (uint32_t second = 0; second < 12; second++, case_sleep(1000))
+        replica_on_claim(younger, 1, &claim);
+    skein_assert(!replica_yields(younger) && replica_rival_node(younger) == 1);
+    skein_assert(test_log_count("met another cluster") == 2);
+    case_sleep(9100);
+    skein_assert(replica_rival_node(younger) == 0);
+
+    claim.serves = true;
+    replica_on_claim(younger, 1, &claim);
+    replica_on_claim(younger, 1, &claim);
+    replica_claim(younger, &own);
+    skein_assert(replica_yields(younger) && own.yields && !own.serves);
+    case_sleep(5);
+    skein_assert(test_exists(case_path(2, "yielded")) && test_log_count("is the younger") == 1);
+    CASE_IN(case_await(cluster, case_has_failed, 2), 1450, 1550);
+    test_stop(cluster, 2);
+    for (uint32_t time = 0; time < 2; time++) {
+        skein_assert(case_try_start(cluster, 2) == -SKEIN_EIDENTITY);
+        CASE_HAS(case_why, "/test/2: its cluster has met an older cluster");
+        test_flip(case_path(2, "yielded"), 21 + time); /* damage lifts nothing */
+    }
+    test_remove(case_path(2, "yielded"));
+    case_start(cluster, 2);
+}
+
+/* One member's word is enough for all. */
+static void
+all_members_yield(struct test_cluster *cluster)
+{
+    struct link_claim claim;
+    case_start_all(cluster);
+    replica_claim(case_replica(cluster, 1), &claim);
+    claim.cluster[12]--;
+    case_break(BACKEND_WRITE, "/3/yielded", -ENOSPC);
+    replica_on_claim(case_replica(cluster, 1), 9, &claim);
+    case_sleep(1500 + 3 * CASE_TICK_MS);
+    for (uint32_t node = 1; node <= 3; node++)
+        skein_assert(case_has_failed(cluster, node));
+    skein_assert(test_log_count("cannot write the file yielded") == 1);
+}
+
+/* Members that have a leader go on when a recovered node calls, and say so once. */
+static void
+recovered_beside(struct test_cluster *cluster)
+{
+    const struct rescue_options options = {"/test/3", &test_machine_ops, cluster, true};
+    struct rescue_report report;
+    case_start_all(cluster);
+    test_stop(cluster, 3);
+    skein_assert(rescue_run(&options, &report, case_why) == 0);
+    rescue_report_deinit(&report);
+    (void)test_leader(cluster);
+    struct wire_writer out = {0};
+    for (uint32_t i = 0; i < 3; i++) {
+        envelope_put_recovered(&out, report.cluster, report.new_cluster);
+        case_inject(cluster, 3, 2, &out);
+    }
+    case_sleep(1);
+    skein_assert(test_log_count("was recovered elsewhere, and serves here") == 1);
+    skein_assert(!case_has_failed(cluster, 2));
+}
+
+static void
+majority_lost(struct test_cluster *cluster)
+{
+    case_start_all(cluster);
+    test_cut(cluster, 2);
+    test_cut(cluster, 3);
+    test_empty(cluster, 2);
+    test_empty(cluster, 3);
+    case_sleep(1000);
+    case_start(cluster, 2);
+    case_sleep(3000);
+    skein_assert(test_status(cluster, 1).waiting_for[0] == '\0');
+    case_start(cluster, 3);
+    case_sleep(3000);
+    skein_assert(strcmp(test_status(cluster, 1).waiting_for, "the former disks of nodes 2 3") == 0);
+    skein_assert(test_log_count("a majority of the voters has lost its disks") == 1);
+    skein_assert(test_status(cluster, 3).phase == REPLICA_JOINING);
+    /* They ask twice a second. */
+    uint64_t before = case_state.sent[3][ENVELOPE_GENESIS].count;
+    test_cut(cluster, 2);
+    case_sleep(3100);
+    CASE_IN(case_state.sent[3][ENVELOPE_GENESIS].count - before, 10, 24);
+    skein_assert(test_status(cluster, 1).waiting_for[0] == '\0');
+}
+
+CASE(malformed_messages, 3)
+CASE(full_inbox, 2)
+CASE(status_messages, 3)
+CASE(beats, 3)
+CASE(busy_leader, 3)
+CASE(busy_follower, 2)
+CASE(priority_returns, 3)
+CASE(load_is_spread, 3)
+CASE(load_stays, 3)
+CASE(restored_asks_first, 3)
+CASE(restored_twice, 2)
+CASE(younger_yields, 2)
+CASE(all_members_yield, 3)
+CASE(recovered_beside, 3)
+CASE(majority_lost, 3)
+
+int
+cases_peers(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_malformed_messages), cmocka_unit_test(test_full_inbox),
+        cmocka_unit_test(test_status_messages),    cmocka_unit_test(test_beats),
+        cmocka_unit_test(test_busy_leader),        cmocka_unit_test(test_busy_follower),
+        cmocka_unit_test(test_priority_returns),   cmocka_unit_test(test_load_is_spread),
+        cmocka_unit_test(test_load_stays),         cmocka_unit_test(test_restored_asks_first),
+        cmocka_unit_test(test_restored_twice),     cmocka_unit_test(test_younger_yields),
+        cmocka_unit_test(test_all_members_yield),  cmocka_unit_test(test_recovered_beside),
+        cmocka_unit_test(test_majority_lost)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

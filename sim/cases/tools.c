@@ -1,0 +1,439 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: backups, restores and the recovery of a lost quorum report what is on the disk, are durable
+ * when they return, and leave nothing behind when they fail (docs/design/0010, 0023).
+ */
+#include "sim/cases/cases.h"
+
+#include "base/crc32c.h"
+#include "disk/wal/wal_int.h"
+#include "replica/recovery/quorum_rescue.h"
+#include "replica/snapshot/backup.h"
+
+#define GROUP_COUNT 3
+#define FILE_BYTES 536576 /* of the test machine */
+#define BACKUP "/test/backup"
+
+static int
+save(struct test_cluster *cluster, uint64_t deadline_ns)
+{
+    return replica_backup_save(case_replica(cluster, 1), BACKUP, deadline_ns, case_why);
+}
+
+/* Group N gets N + 1 writes. */
+static void
+write_groups(struct test_cluster *cluster)
+{
+    cluster->group_count = GROUP_COUNT;
+    case_start_all(cluster);
+    for (cluster->group = 0; cluster->group < GROUP_COUNT; cluster->group++)
+        test_write_ids(cluster, 1, 0, cluster->group + 1);
+    cluster->group = 0;
+}
+
+static void
+expect_groups(struct test_cluster *cluster)
+{
+    case_start(cluster, 1);
+    case_sleep(100);
+    for (uint32_t group = 0; group < GROUP_COUNT; group++) {
+        const struct test_machine *machine =
+            replica_machine(replica_group(case_replica(cluster, 1), group));
+        skein_assert(machine->total == group + 1);
+    }
+}
+
+struct progress {
+    uint64_t verified_bytes, restored_bytes, all_bytes;
+};
+
+static void
+on_progress(void *owner, const char *what, uint64_t done_bytes, uint64_t all_bytes)
+{
+    struct progress *progress = owner;
+    uint64_t *done =
+        strcmp(what, "verified") == 0 ? &progress->verified_bytes : &progress->restored_bytes;
+    skein_assert(done_bytes > *done && done_bytes <= all_bytes);
+    *done = done_bytes;
+    progress->all_bytes = all_bytes;
+}
+
+static void
+save_and_restore(struct test_cluster *cluster)
+{
+    struct progress seen = {0};
+    const struct backup_progress progress = {on_progress, &seen};
+    const struct backup_restore restore = {BACKUP, "/test/1", "test", 1, &progress};
+    struct checkpoint_info info;
+    uint32_t group_count;
+    write_groups(cluster);
+    skein_assert(save(cluster, SKEIN_NEVER) == 0);
+    CASE_DURABLE(BACKUP);
+    /* The files are still new enough for a second one. */
+    skein_assert(save(cluster, SKEIN_NEVER) == 0 && test_status(cluster, 1).checkpoints_taken == 1);
+    const struct host *host = case_replica(cluster, 1)->host;
+    skein_assert(host->checkpoints.backups_open == 0 && host->requests.local_count == 0);
+    struct replica_status before = test_status(cluster, 1);
+    test_stop(cluster, 1);
+    test_empty(cluster, 1);
+    skein_assert(backup_restore(&restore, &info, &group_count, case_why) == 0);
+    CASE_DURABLE("/test/1");
+    skein_assert(group_count == GROUP_COUNT && info.snapshot.index == before.raft.applied);
+    skein_assert(seen.all_bytes == CHECKPOINT_SET_HEAD_BYTES + GROUP_COUNT * FILE_BYTES);
+    CASE_IN(seen.verified_bytes, seen.all_bytes / 100 * 95, seen.all_bytes);
+    CASE_IN(seen.restored_bytes, seen.all_bytes / 100 * 95, seen.all_bytes);
+    expect_groups(cluster);
+    skein_assert(memcmp(test_status(cluster, 1).cluster_id, before.cluster_id, 16) != 0);
+}
+
+static void
+save_in_fiber(void *cluster)
+{
+    skein_assert(save(cluster, SKEIN_NEVER) == 0);
+}
+
+static void
+save_too_late(void *cluster)
+{
+    case_sleep(1);
+    char why[512];
+    skein_assert(replica_backup_save(case_replica(cluster, 1), "/test/late", SKEIN_NEVER, why) ==
+                 -SKEIN_ECLOSED);
+    CASE_HAS(why, "this node is stopping");
+}
+
+static void
+save_fails(struct test_cluster *cluster)
+{
+    static const struct {
+        enum backend_op_kind kind;
+        const char *word;
+    } faults[] = {{BACKEND_OPEN, "backup"}, {BACKEND_WRITE, "backup"},  {BACKEND_SYNC, "backup"},
+                  {BACKEND_READ, "/2/"},    {BACKEND_RENAME, "backup"}, {BACKEND_OPEN, "/2/"},
+                  {BACKEND_STAT, "/2/"}};
+    struct skein_scope scope;
+    write_groups(cluster);
+    skein_assert(save(cluster, SKEIN_NEVER) == 0);
+    test_remove(BACKUP);
+    for (size_t i = 0; i < BASE_COUNT_OF(faults); i++) {
+        case_break(faults[i].kind, faults[i].word, -EIO);
+        skein_assert(save(cluster, SKEIN_NEVER) == -EIO);
+        CASE_HAS(case_why, "the backup /test/backup");
+        case_break(faults[i].kind, "", 0);
+        skein_assert(!test_exists(BACKUP) && !test_exists(BACKUP ".part"));
+        skein_assert(case_replica(cluster, 1)->host->checkpoints.backups_open == 0);
+    }
+    sim_disk_faults(case_state.host->disk)->slow_factor = 100;
+    skein_assert(save(cluster, skein_deadline_in(20 * SIM_MS)) == -SKEIN_ETIMEDOUT);
+    /* A stop waits for the backup in flight, and admits no other. */
+    skein_scope_init(&scope);
+    skein_assert(skein_spawn(&scope, "save", save_in_fiber, cluster, SKEIN_STACK_LARGE) == 0);
+    case_sleep(20);
+    skein_assert(skein_spawn(&scope, "late", save_too_late, cluster, SKEIN_STACK_LARGE) == 0);
+    uint64_t begun_ms = case_now_ms();
+    test_stop(cluster, 1);
+    CASE_IN(case_now_ms() - begun_ms, 2, 1000);
+    skein_scope_join(&scope);
+    skein_assert(test_exists(BACKUP));
+}
+
+/* A claim waits for the checkpoint in flight, and keeps later ones back. */
+static void
+claims(struct test_cluster *cluster)
+{
+    struct replica_backup_file file;
+    struct replica *replica = case_replica(cluster, case_start_all(cluster));
+    replica_want_checkpoint(replica);
+    case_sleep(1);
+    skein_assert(replica_backup_claim(replica, skein_now_ns()) == -SKEIN_ETIMEDOUT);
+    skein_assert(replica_backup_claim(replica, skein_deadline_in(SIM_SECOND)) == 0);
+    skein_assert(replica->counters.checkpoints_taken == 1);
+    skein_assert(replica_backup_claim(replica, skein_deadline_in(SIM_MS)) == -SKEIN_ETIMEDOUT);
+    replica_want_checkpoint(replica);
+    test_write_ids(cluster, 1, 0, 2);
+    case_sleep(100);
+    uint64_t index = replica->applied_index;
+    skein_assert(replica->counters.checkpoints_taken == 1 && replica_backup_begin(replica) == 0);
+    test_write_ids(cluster, 1, 2, 4);
+    skein_assert(replica_backup_finish(replica, SKEIN_NEVER, &file) == 0);
+    skein_assert(file.index == index && file.bytes == FILE_BYTES);
+    replica_backup_close(replica, &file);
+    case_break(BACKEND_WRITE, ".skc", -ENOSPC);
+    skein_assert(replica_backup_begin(replica) == 0);
+    skein_assert(replica_backup_finish(replica, SKEIN_NEVER, &file) == -ENOSPC);
+    case_break(BACKEND_WRITE, "", 0);
+    skein_assert(case_file_count("/test/1", ".tmp") == 0);
+    replica_backup_unclaim(replica);
+    case_sleep(100);
+    skein_assert(replica->counters.checkpoints_taken == 3 && replica->checkpoint.failure == 0);
+    skein_assert(test_log_count("no checkpoint can be written") == 1);
+    skein_assert(test_log_count("checkpoints succeed again") == 1);
+}
+
+/* It sets a field in the head of the backup, and keeps the checksum right. */
+static void
+forge_head(uint32_t at, uint32_t value)
+{
+    uint8_t head[CHECKPOINT_SET_HEAD_BYTES];
+    int handle = skein_file_open(BACKUP, SKEIN_FILE_RDWR, 0);
+    skein_assert(handle >= 0 && skein_file_pread(handle, head, sizeof head, 0) == sizeof head);
+    wire_store(head + at, value, 4);
+    wire_store(head, crc32c(0, head + 4, sizeof head - 4), 4);
+    skein_assert(skein_file_pwrite(handle, head, sizeof head, 0, 0) == 0);
+    skein_close(handle);
+}
+
+static void
+expect_refused(int code, const char *text)
+{
+    const struct backup_restore restore = {BACKUP, "/test/new", "test", 1};
+    struct checkpoint_info info;
+    uint32_t group_count = 9;
+    skein_assert(backup_restore(&restore, &info, &group_count, case_why) == code);
+    CASE_HAS(case_why, text);
+    skein_assert(group_count == 0 && !test_exists("/test/new"));
+    test_copy("/test/good", BACKUP);
+}
+
+static void
+damaged_backups(struct test_cluster *cluster)
+{
+    write_groups(cluster);
+    skein_assert(save(cluster, SKEIN_NEVER) == 0);
+    test_copy(BACKUP, "/test/good");
+    test_flip(BACKUP, 100);
+    expect_refused(-SKEIN_ECORRUPT, "the head's checksum does not match");
+    forge_head(12, 2);
+    expect_refused(-SKEIN_EFORMAT, "has format version 2");
+    forge_head(16, GROUP_COUNT - 1);
+    expect_refused(-SKEIN_ECORRUPT, "not as long as the file");
+    forge_head(16, CHECKPOINT_SET_MAX + 1);
+    expect_refused(-SKEIN_ECORRUPT, "not as long as the file");
+    test_flip(BACKUP, CHECKPOINT_SET_HEAD_BYTES + 2 * FILE_BYTES + 100);
+    expect_refused(-SKEIN_ECORRUPT, "at byte 1077248: the header's checksum");
+    test_flip(BACKUP, CHECKPOINT_SET_HEAD_BYTES + 2 * FILE_BYTES - 100);
+    expect_refused(-SKEIN_ECORRUPT, "at byte 1073152: checksum does not match");
+}
+
+static int
+save_never(void *machine, struct replica_sink *sink)
+{
+    return -SKEIN_ENOMEM;
+}
+
+static int
+read_total(void *out_total, const struct checkpoint_info *info, struct checkpoint_reader *reader)
+{
+    skein_assert(info->time_ms == 77 && info->snapshot.index == 1);
+    return out_total ? checkpoint_read(reader, out_total, 8) : -SKEIN_ENOMEM;
+}
+
+/* As an import does it. */
+static void
+from_a_state(struct test_cluster *cluster)
+{
+    static struct test_machine machines[GROUP_COUNT] = {{.total = 1}, {.total = 2}, {.total = 3}};
+    static const uint8_t id[16] = {1};
+    void *each[] = {machines, machines + 1, machines + 2};
+    struct replica_machine_ops failing = test_machine_ops;
+    struct backup_state state = {&test_machine_ops, each, GROUP_COUNT, 1, 77};
+    struct backup_restore restore = {NULL, "/test/1", "test", 1};
+    uint64_t total = 0;
+    cluster->group_count = GROUP_COUNT;
+    skein_assert(backup_create(&restore, &state, case_why) == 0);
+    CASE_DURABLE("/test/1");
+    skein_assert(backup_create(&restore, &state, case_why) == -SKEIN_EEXIST);
+    skein_assert(backup_found_empty(&restore, 1, case_why) == -SKEIN_EEXIST);
+    expect_groups(cluster);
+
+    state.group_count = 1;
+    skein_assert(backup_write(BACKUP, &state, id, case_why) == 0 && !test_exists(BACKUP ".parts"));
+    CASE_DURABLE(BACKUP);
+    skein_assert(backup_read_state(BACKUP, read_total, &total, case_why) == 0 && total == 1);
+    skein_assert(backup_read_state(BACKUP, read_total, NULL, case_why) == -SKEIN_ENOMEM);
+    CASE_HAS(case_why, BACKUP ": ");
+    skein_assert(backup_write("/none/backup", &state, id, case_why) == -ENOENT);
+    CASE_HAS(case_why, "cannot create /none/backup.parts");
+    failing.snapshot_save = save_never;
+    state.ops = &failing;
+    skein_assert(backup_write("/test/other", &state, id, case_why) == -SKEIN_ENOMEM);
+    skein_assert(!test_exists("/test/other") && !test_exists("/test/other.parts"));
+    restore.data_dir = "/test/other";
+    skein_assert(backup_create(&restore, &state, case_why) == -SKEIN_ENOMEM);
+    CASE_HAS(case_why, "cannot write the state to /test/other");
+    skein_assert(case_file_count("/test/other", "") == 0);
+    case_break(BACKEND_WRITE, "identity", -ENOSPC);
+    skein_assert(backup_found_empty(&restore, 1, case_why) == -ENOSPC);
+    CASE_HAS(case_why, "cannot write the identity in /test/other");
+}
+
+/* ---- a lost quorum ---- */
+
+static struct rescue_report report;
+
+static int
+rescue(struct test_cluster *cluster, bool confirmed, uint32_t steps_max)
+{
+    const struct rescue_options options = {"/test/1", cluster->machine_ops, cluster, confirmed,
+                                           steps_max};
+    rescue_report_deinit(&report);
+    snprintf(case_why, sizeof case_why, "junk");
+    int rc = rescue_run(&options, &report, case_why);
+    skein_assert(rc == 0 ? !case_why[0] : case_why[0] && !strstr(case_why, "junk"));
+    return rc;
+}
+
+static void
+recovery_reports(struct test_cluster *cluster)
+{
+    struct replica_status known[GROUP_COUNT];
+    write_groups(cluster);
+    case_checkpoint(cluster, 1);
+    case_sleep(1500);
+    test_cut(cluster, 2);
+    test_cut(cluster, 3);
+    case_sleep(CASE_TICK_MS);
+    for (uint32_t group = 0; group < GROUP_COUNT; group++)
+        replica_status(replica_group(case_replica(cluster, 1), group), &known[group]);
+    test_cut(cluster, 1);
+    skein_assert(rescue(cluster, false, 0) == 0 && !test_exists("/test/1/recovery"));
+    skein_assert(report.node == 1 && report.state == GENESIS_MEMBER && report.config.count == 3);
+    skein_assert(report.group_count == GROUP_COUNT && !report.damage[0] && !report.finished);
+    skein_assert(!strcmp(report.cluster_name, "test") &&
+                 !memcmp(report.cluster, known->cluster_id, 16));
+    for (uint32_t i = 0; i < GROUP_COUNT; i++) {
+        const struct rescue_group *group = &report.groups[i];
+        const struct raft_status *raft = &known[i].raft;
+        skein_assert(group->term == raft->hard_state.term && group->promised_index == 0);
+        skein_assert(group->vote_node == replica_raft_node(raft->hard_state.vote));
+        skein_assert(group->last_index == raft->last_index && group->last_term == raft->last_term);
+        skein_assert(group->commit_index == raft->hard_state.commit);
+        skein_assert(group->checkpoint_index == known[i].checkpoint_index);
+    }
+    /* One that was cut off keeps the node from starting, until it is finished. */
+    skein_assert(rescue(cluster, true, 2) == -SKEIN_ECANCELED);
+    CASE_DURABLE("/test/1/recovery");
+    skein_assert(case_try_start(cluster, 1) == -SKEIN_EIDENTITY);
+    CASE_HAS(case_why, "skein cluster recover --data /test/1 --accept-loss");
+    skein_assert(rescue(cluster, false, 0) == -SKEIN_EIDENTITY);
+    skein_assert(rescue(cluster, true, 0) == 0 && report.finished && report.node == 1);
+    CASE_DURABLE("/test/1");
+    skein_assert(!strcmp(report.cluster_name, "test") &&
+                 test_exists(case_path(1, report.former_dir)));
+    expect_groups(cluster);
+    skein_assert(memcmp(test_status(cluster, 1).cluster_id, report.new_cluster, 16) == 0);
+    rescue_report_deinit(&report);
+}
+
+static int
+open_nothing(void **out_machine, const char *dir, void *config)
+{
+    return -SKEIN_ENOMEM;
+}
+
+static void
+recovery_of_damage(struct test_cluster *cluster)
+{
+    char checkpoint[512];
+    case_start_all(cluster);
+    test_write_ids(cluster, 1, 0, 3);
+    case_await(cluster, case_has_caught_up, 1);
+    case_checkpoint(cluster, 1);
+    snprintf(checkpoint, sizeof checkpoint, "%s", case_checkpoint_path(cluster, 1));
+    test_stop(cluster, 1);
+    case_start_all(cluster);
+    for (uint32_t id = 3; id < 9; id++, case_sleep(10))
+        skein_assert(test_write(cluster, 1, id) == 0);
+    struct replica_status known = test_status(cluster, 1);
+    char segment[32];
+    snprintf(segment, sizeof segment, "wal/%08u.wal",
+             case_replica(cluster, 1)->host->wal->first_own);
+    test_cut(cluster, 1);
+    test_copy("/test/1", "/test/good");
+
+    test_flip(case_path(1, segment), 2 * 4096 + 100);
+    skein_assert(rescue(cluster, false, 0) == 0);
+    CASE_HAS(report.damage, ".wal is damaged at byte 8192");
+    skein_assert(report.groups->promised_index == known.raft.last_index);
+    skein_assert(report.groups->last_index < known.raft.last_index);
+    /* A start gives the damaged part up, and the promise stays until peers have repaired it. */
+    test_stop_all(cluster);
+    case_start(cluster, 1);
+    skein_assert(test_status(cluster, 1).repairing && !replica_is_intact(case_replica(cluster, 1)));
+    test_stop(cluster, 1);
+    skein_assert(rescue(cluster, false, 0) == 0 && !report.damage[0]);
+    skein_assert(report.groups->promised_index == known.raft.last_index);
+    case_start_all(cluster);
+    skein_assert(test_status(cluster, 1).repairs == 1 && !test_exists("/test/1/repair"));
+    skein_assert(case_file_count("/test/1/wal", ".damaged") == 0);
+    test_stop_all(cluster);
+
+    test_copy("/test/good", "/test/1");
+    test_remove("/test/1/wal");
+    skein_assert(rescue(cluster, false, 0) == 0 &&
+                 report.groups->last_index == known.checkpoint_index);
+    CASE_HAS(report.damage, "/test/1/wal: the log is gone");
+    cluster->machine_ops->snapshot_save = save_never;
+    skein_assert(rescue(cluster, true, 0) == -SKEIN_ENOMEM);
+    skein_assert(case_file_count("/test/1/recovery", "") == 0);
+    test_copy("/test/good", "/test/1");
+    test_remove(checkpoint);
+    skein_assert(rescue(cluster, false, 0) == -SKEIN_ECORRUPT);
+    CASE_HAS(case_why, "a checkpoint file or the table is missing");
+    cluster->machine_ops->open = open_nothing;
+    skein_assert(rescue(cluster, false, 0) == -SKEIN_ENOMEM);
+    CASE_HAS(case_why, skein_error_text(-SKEIN_ENOMEM));
+    cluster->machine_ops->name = "other";
+    skein_assert(rescue(cluster, false, 0) == -SKEIN_EIDENTITY);
+    rescue_report_deinit(&report);
+}
+
+static void
+tune_witness(struct replica_options *options)
+{
+    options->witness = options->node == 1;
+}
+
+static void
+nothing_to_recover(struct test_cluster *cluster)
+{
+    struct replica_backup_file file;
+    case_state.tune = tune_witness;
+    case_start(cluster, 1);
+    test_stop(cluster, 1);
+    skein_assert(rescue(cluster, true, 0) == -SKEIN_ENOTFOUND);
+    CASE_HAS(case_why, "never was in a cluster");
+    case_start_all(cluster);
+    skein_assert(replica_backup(case_replica(cluster, 1), SKEIN_NEVER, &file) == -EOPNOTSUPP);
+    skein_assert(replica_backup_claim(case_replica(cluster, 1), SKEIN_NEVER) == -EOPNOTSUPP);
+    test_stop(cluster, 1);
+    skein_assert(rescue(cluster, true, 0) == -SKEIN_ENOTFOUND);
+    CASE_HAS(case_why, "belongs to a witness");
+    /* Quarantined, it comes back as a witness. */
+    test_remove("/test/1/wal");
+    case_start(cluster, 1);
+    skein_assert(witness_is_self(case_replica(cluster, 1)));
+}
+
+CASE(save_and_restore, 1)
+CASE(save_fails, 1)
+CASE(claims, 1)
+CASE(damaged_backups, 1)
+CASE(from_a_state, 1)
+CASE(recovery_reports, 3)
+CASE(recovery_of_damage, 3)
+CASE(nothing_to_recover, 3)
+
+int
+cases_tools(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_save_and_restore),
+                                       cmocka_unit_test(test_save_fails),
+                                       cmocka_unit_test(test_claims),
+                                       cmocka_unit_test(test_damaged_backups),
+                                       cmocka_unit_test(test_from_a_state),
+                                       cmocka_unit_test(test_recovery_reports),
+                                       cmocka_unit_test(test_recovery_of_damage),
+                                       cmocka_unit_test(test_nothing_to_recover)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,533 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: a snapshot and the entries behind it reach a follower at the least cost that the losses
+ * allow. A retry would hide most mistakes here, so each case bounds the bytes and the time
+ * (docs/design/0017-snapshots.md).
+ */
+#include "sim/cases/cases.h"
+
+#include "replica/control.h"
+#include "replica/options.h"
+
+#define CHUNK_BYTES (16 << 10)
+#define WINDOW_BYTES (4 * CHUNK_BYTES)
+#define FILE_BYTES 536576 /* of the test machine */
+#define CHUNK_COUNT (FILE_BYTES / CHUNK_BYTES + 1)
+#define QUESTION_COUNT_MAX 64
+
+static struct transfer {
+    uint32_t leader, follower;
+    /* What the leader has sent, and when it asked where to go on. */
+    uint64_t chunk_count, bytes, ahead_bytes_max, append_bytes;
+    uint64_t question_ms[QUESTION_COUNT_MAX];
+    uint32_t question_count;
+    struct envelope_chunk last; /* without its data */
+    uint64_t acked, ack_counts[ENVELOPE_ACK_BUSY + 1];
+    /* The faults. */
+    uint64_t lost_chunk, lost_append, append_count; /* by their number, from 1 */
+    uint64_t silent_from;                           /* the offset from which no chunk arrives */
+    bool loses_appends;
+    struct wire_writer lost;
+} t;
+
+static bool
+passes_append(struct bytes message)
+{
+    if (message.count < 10000)
+        return true;
+    t.append_bytes += message.count;
+    return ++t.append_count != t.lost_append && !t.loses_appends;
+}
+
+static bool
+passes(uint32_t from, uint32_t to, struct bytes message)
+{
+    struct envelope_chunk chunk;
+    struct envelope_ack ack;
+    if (message.data[0] == ENVELOPE_RAFT && to == t.follower)
+        return passes_append(message);
+    if (message.data[0] == ENVELOPE_SNAP_ACK && envelope_get_ack(message, &ack) == 0) {
+        t.ack_counts[ack.state]++;
+        t.acked = ack.offset > t.acked ? ack.offset : t.acked;
+    }
+    if (message.data[0] != ENVELOPE_SNAP_CHUNK || envelope_get_chunk(message, &chunk) < 0)
+        return true;
+    t.last = chunk;
+    t.last.data = (struct bytes){0};
+    if (chunk.data.count == 0 && t.question_count < QUESTION_COUNT_MAX)
+        t.question_ms[t.question_count++] = case_now_ms();
+    t.bytes += chunk.data.count;
+    if (chunk.offset + chunk.data.count > t.acked + t.ahead_bytes_max)
+        t.ahead_bytes_max = chunk.offset + chunk.data.count - t.acked;
+    if (chunk.data.count > 0 && ++t.chunk_count == t.lost_chunk) {
+        wire_put_raw(&t.lost, message.data, message.count);
+        return false;
+    }
+    return !t.silent_from || t.bytes <= t.silent_from;
+}
+
+static void
+tune(struct replica_options *options)
+{
+    options->snapshot_chunk_bytes = CHUNK_BYTES;
+}
+
+/* The follower is stopped, and the leader's log has been cut behind what it has. */
+static void
+fall_behind(struct test_cluster *cluster)
+{
+    t = (struct transfer){0};
+    case_state.tune = case_state.tune ? case_state.tune : tune;
+    case_state.passes = passes;
+    t.leader = case_start_all(cluster);
+    t.follower = t.leader % 3 + 1;
+    test_stop(cluster, t.follower);
+    test_write_ids(cluster, t.leader, 0, 10);
+    case_checkpoint(cluster, t.leader);
+    control_compact(case_replica(cluster, t.leader));
+}
+
+static bool
+has_sent(struct test_cluster *cluster, uint64_t chunk_count)
+{
+    return t.chunk_count >= chunk_count;
+}
+
+static bool
+has_asked(struct test_cluster *cluster, uint64_t count)
+{
+    return t.question_count >= count;
+}
+
+static bool
+has_installed(struct test_cluster *cluster, uint64_t count)
+{
+    return test_status(cluster, t.follower).snapshots_installed >= count;
+}
+
+static bool
+has_given_up(struct test_cluster *cluster, uint64_t arg)
+{
+    return test_log_count("result=ETIMEDOUT") > 0;
+}
+
+static void
+start_follower(struct test_cluster *cluster)
+{
+    case_start(cluster, t.follower);
+    case_await(cluster, has_asked, 1);
+}
+
+static void
+expect_installed_once(struct test_cluster *cluster, uint32_t id_count)
+{
+    CASE_IN(case_await(cluster, case_has_caught_up, t.follower), 0, 2 * CASE_TICK_MS);
+    skein_assert(test_machine(cluster, t.follower)->total == id_count);
+    skein_assert(test_status(cluster, t.follower).snapshots_installed == 1);
+    skein_assert(replica_is_intact(case_replica(cluster, t.follower)));
+    skein_assert(case_file_count(case_path(t.follower, ""), ".part") == 0);
+    CASE_DURABLE(case_path(t.follower, "checkpoint-"));
+    wire_writer_deinit(&t.lost);
+}
+
+static void
+without_loss(struct test_cluster *cluster)
+{
+    fall_behind(cluster);
+    start_follower(cluster);
+    CASE_IN(case_await(cluster, has_installed, 1), 0, CASE_TICK_MS);
+    expect_installed_once(cluster, 10);
+    skein_assert(t.bytes == FILE_BYTES && t.chunk_count == CHUNK_COUNT && t.question_count == 1);
+    CASE_IN(t.ahead_bytes_max, 2 * CHUNK_BYTES, WINDOW_BYTES);
+    skein_assert(t.ack_counts[ENVELOPE_ACK_RESUME] == 1 && t.ack_counts[ENVELOPE_ACK_WHOLE] == 1);
+    skein_assert(t.ack_counts[ENVELOPE_ACK_MORE] == CHUNK_COUNT - 1);
+    struct replica_status sender = test_status(cluster, t.leader);
+    skein_assert(sender.snapshots_sent == 1 && sender.snapshot_bytes_sent == FILE_BYTES);
+    skein_assert(test_status(cluster, t.follower).snapshots_resumed == 0);
+    skein_assert(test_status(cluster, t.follower).checkpoint_index == sender.checkpoint_index);
+    skein_assert(test_log_count("result=whole from=0 bytes=536576 ") == 1);
+    skein_assert(test_log_count("behind a snapshot") == 0);
+    /* The file is its checkpoint, and needs no successor. */
+    case_sleep(2000);
+    skein_assert(test_status(cluster, t.follower).checkpoints_taken == 0);
+    skein_assert(test_exists(case_checkpoint_path(cluster, t.follower)));
+}
+
+/* One timeout, one question, and the chunks that had overtaken the lost one are not needed again.
+ */
+static void
+lost_chunk(struct test_cluster *cluster)
+{
+    fall_behind(cluster);
+    t.lost_chunk = 10;
+    start_follower(cluster);
+    CASE_IN(case_await(cluster, has_installed, 1), 490, 540);
+    expect_installed_once(cluster, 10);
+    CASE_IN(t.bytes, FILE_BYTES + CHUNK_BYTES, FILE_BYTES + WINDOW_BYTES);
+    skein_assert(t.question_count == 2);
+    skein_assert(test_log_count("result=whole from=0 bytes=536576 ") == 1);
+}
+
+static void
+late_chunk(struct test_cluster *cluster)
+{
+    fall_behind(cluster);
+    t.lost_chunk = 10;
+    start_follower(cluster);
+    case_await(cluster, has_sent, 13);
+    case_sleep(300);
+    skein_assert(!replica_is_intact(case_replica(cluster, t.follower)));
+    case_inject(cluster, t.leader, t.follower, &t.lost);
+    CASE_IN(case_await(cluster, has_installed, 1), 0, CASE_TICK_MS);
+    expect_installed_once(cluster, 10);
+    skein_assert(t.bytes == FILE_BYTES && t.question_count == 1);
+}
+
+/* It is asked after half a second, then half as often down to every four seconds, and given up
+ * after twenty. The next transfer goes on where this one ended. */
+static void
+silent_receiver(struct test_cluster *cluster)
+{
+    static const uint64_t gaps_ms[] = {500, 1000, 2000, 4000, 4000, 4000, 4000};
+    fall_behind(cluster);
+    t.silent_from = 16 * CHUNK_BYTES;
+    start_follower(cluster);
+    case_await(cluster, has_asked, 2);
+    const struct host_sends *sends = &case_replica(cluster, t.leader)->host->sends;
+    skein_assert(sends->active == 1 && sends->silent == 1);
+    CASE_IN(case_await(cluster, has_given_up, 0), 19500, 24000);
+    for (size_t i = 0; i < BASE_COUNT_OF(gaps_ms); i++)
+        CASE_IN(t.question_ms[i + 1] - t.question_ms[i], gaps_ms[i], gaps_ms[i] + CASE_TICK_MS);
+    skein_assert(t.bytes == t.silent_from + WINDOW_BYTES);
+    t.silent_from = 0;
+    CASE_IN(case_await(cluster, has_installed, 1), 0, 600);
+    expect_installed_once(cluster, 10);
+    CASE_IN(t.bytes, FILE_BYTES + WINDOW_BYTES, FILE_BYTES + 2 * WINDOW_BYTES);
+    skein_assert(sends->active == 0 && sends->silent == 0);
+    skein_assert(test_status(cluster, t.follower).snapshots_resumed == 1);
+    skein_assert(test_status(cluster, t.leader).snapshots_sent == 1);
+    /* The header and three blocks had been verified. */
+    skein_assert(test_log_count("result=whole from=200704 bytes=335872 ") == 1);
+}
+
+/* A full disk says so before any chunk is sent, and is asked half as often each time. */
+static void
+full_receiver(struct test_cluster *cluster)
+{
+    fall_behind(cluster);
+    case_break(BACKEND_ALLOCATE, ".part", -ENOSPC);
+    start_follower(cluster);
+    case_await(cluster, has_asked, 6);
+    for (uint32_t i = 0; i < 5; i++)
+        CASE_IN(t.question_ms[i + 1] - t.question_ms[i], 100 << i, (100 << i) + 3 * CASE_TICK_MS);
+    case_sleep(CASE_TICK_MS);
+    skein_assert(t.bytes == 0 && t.ack_counts[ENVELOPE_ACK_FAILED] == 6);
+    skein_assert(test_log_count("snapshot failed") == 6);
+    skein_assert(test_status(cluster, t.leader).checkpoints_taken == 1);
+    /* A file system that cannot reserve space is no obstacle. */
+    case_break(BACKEND_ALLOCATE, ".part", -EOPNOTSUPP);
+    case_await(cluster, has_installed, 1);
+    expect_installed_once(cluster, 10);
+}
+
+/* Whichever step fails, nothing of the file stays, and a later transfer succeeds. */
+static void
+failing_receiver(struct test_cluster *cluster)
+{
+    static const enum backend_op_kind kinds[] = {BACKEND_OPEN, BACKEND_WRITE, BACKEND_SYNC,
+                                                 BACKEND_RENAME};
+    fall_behind(cluster);
+    case_start(cluster, t.follower);
+    for (size_t i = 0; i < BASE_COUNT_OF(kinds); i++) {
+        case_break(kinds[i], ".part", -EIO);
+        while (test_log_count("snapshot failed") == i)
+            case_sleep(1);
+        case_sleep(CASE_TICK_MS);
+        skein_assert(case_file_count(case_path(t.follower, ""), ".part") == 0);
+        skein_assert(replica_is_intact(case_replica(cluster, t.follower)));
+    }
+    skein_assert(test_log_count("snapshot refused") == 2);
+    skein_assert(test_log_count("cannot write the checkpoint /test/") == 1);
+    skein_assert(test_log_count("cannot install the checkpoint /test/") == 1);
+    case_break(BACKEND_OPEN, "", 0);
+    case_await(cluster, has_installed, 1);
+    expect_installed_once(cluster, 10);
+}
+
+static void
+replace_own_file(struct test_cluster *cluster, bool is_gone)
+{
+    fall_behind(cluster);
+    if (is_gone)
+        test_remove(case_checkpoint_path(cluster, t.leader));
+    else
+        test_flip(case_checkpoint_path(cluster, t.leader), 200000);
+    case_start(cluster, t.follower);
+    CASE_IN(case_await(cluster, has_installed, 1), 0, 1000);
+    expect_installed_once(cluster, 10);
+    skein_assert(test_status(cluster, t.leader).checkpoints_taken == 2);
+    skein_assert(test_log_count("a checkpoint is damaged") == !is_gone);
+    skein_assert(test_log_count("is damaged at byte 135168") == !is_gone);
+}
+
+static void
+corrupt_own_file(struct test_cluster *cluster)
+{
+    replace_own_file(cluster, false);
+}
+
+static void
+missing_own_file(struct test_cluster *cluster)
+{
+    replace_own_file(cluster, true);
+}
+
+static void
+inject_chunk(struct test_cluster *cluster, const struct envelope_chunk *chunk, uint32_t count)
+{
+    for (struct wire_writer out = {0}; count > 0; count--) {
+        envelope_put_chunk(&out, chunk);
+        case_inject(cluster, t.leader, t.follower, &out);
+    }
+    case_sleep(5);
+}
+
+/* Chunks of another cluster, an earlier term or a transfer that is over change nothing. */
+static void
+stray_chunks(struct test_cluster *cluster)
+{
+    fall_behind(cluster);
+    t.silent_from = 8 * CHUNK_BYTES;
+    start_follower(cluster);
+    case_sleep(CASE_TICK_MS);
+    const struct snapshot_receive *receive = &case_replica(cluster, t.follower)->receive;
+    struct envelope_chunk own = t.last, stray = own;
+    uint64_t ack_count = case_state.sent[t.follower][ENVELOPE_SNAP_ACK].count;
+    stray.transfer = 2;
+    stray.term--;
+    inject_chunk(cluster, &stray, 1);
+    stray.term++;
+    stray.cluster[0] ^= 1;
+    inject_chunk(cluster, &stray, 1);
+    stray = own;
+    stray.file.chain ^= 1;
+    stray.offset = 0;
+    inject_chunk(cluster, &stray, 1);
+    skein_assert(case_state.sent[t.follower][ENVELOPE_SNAP_ACK].count == ack_count);
+    skein_assert(receive->transfer == own.transfer);
+
+    own.offset = 0;
+    inject_chunk(cluster, &own, REPLICA_CHUNKS_PENDING + 3);
+    skein_assert(test_status(cluster, t.follower).chunks_dropped == 3);
+    stray = own;
+    stray.transfer = 2;
+    inject_chunk(cluster, &stray, 1);
+    skein_assert(receive->transfer == 2 && t.ack_counts[ENVELOPE_ACK_FAILED] == 0);
+    t.silent_from = 0;
+    inject_chunk(cluster, &own, 1);
+    skein_assert(t.ack_counts[ENVELOPE_ACK_FAILED] > 0);
+    case_await(cluster, has_installed, 1);
+    expect_installed_once(cluster, 10);
+    inject_chunk(cluster, &stray, 1);
+    skein_assert(t.ack_counts[ENVELOPE_ACK_WHOLE] == 2 && receive->transfer == 0);
+}
+
+/* The wait for a low rate is no silence, and ends when the rate is raised. */
+static void
+slow_rate(struct test_cluster *cluster)
+{
+    cluster->snapshot_bytes_per_second = 100;
+    fall_behind(cluster);
+    start_follower(cluster);
+    case_sleep(30000);
+    skein_assert(t.bytes == THROTTLE_BURST_BYTES_MIN && t.question_count == 1);
+    struct replica *leader = case_replica(cluster, t.leader);
+    struct replica_options options = leader->host->options;
+    options.snapshot_bytes_per_second = 0;
+    replica_update(leader, &options);
+    CASE_IN(case_await(cluster, has_installed, 1), 0, 1000 + CASE_TICK_MS);
+    expect_installed_once(cluster, 10);
+    skein_assert(t.bytes == FILE_BYTES && t.question_count == 1);
+}
+
+/* ---- the entries behind a snapshot ---- */
+
+#define ENTRY_BYTES 20000
+
+/* While the transfer stands still, the leader writes @count entries and cuts its log behind them.
+ */
+static void
+write_meanwhile(struct test_cluster *cluster, uint32_t count)
+{
+    fall_behind(cluster);
+    t.lost_chunk = 10;
+    start_follower(cluster);
+    t.loses_appends = true;
+    for (uint32_t id = 10; id < 10 + count; id++)
+        skein_assert(case_write(case_replica(cluster, t.leader), id, ENTRY_BYTES) == 0);
+    case_checkpoint(cluster, t.leader);
+    skein_assert(t.question_count == 1 && t.append_bytes == 0);
+    t.loses_appends = false;
+}
+
+static void
+expect_tail_sent(struct test_cluster *cluster, uint32_t count)
+{
+    expect_installed_once(cluster, 10 + count);
+    case_sleep(CASE_TICK_MS);
+    skein_assert(test_log_count("entries behind a snapshot sent from the disk") == 1);
+    skein_assert(test_log_count("result=whole entries=") == 1);
+    skein_assert(test_status(cluster, t.leader).snapshots_sent == 1);
+    /* The log no longer keeps them. */
+    CASE_IN(case_file_count(case_path(t.leader, "wal"), ".wal"), 2, 3);
+}
+
+static void
+tail_from_disk(struct test_cluster *cluster)
+{
+    write_meanwhile(cluster, 20);
+    case_await(cluster, has_installed, 1);
+    CASE_IN(case_await(cluster, case_has_caught_up, t.follower), 0, 100);
+    expect_tail_sent(cluster, 20);
+    CASE_IN(t.append_bytes, 20 * ENTRY_BYTES, 21 * ENTRY_BYTES);
+    skein_assert(test_log_count("result=whole entries=20 ") == 1);
+}
+
+static void
+tail_with_loss(struct test_cluster *cluster)
+{
+    write_meanwhile(cluster, 20);
+    t.lost_append = 3;
+    case_await(cluster, has_installed, 1);
+    CASE_IN(case_await(cluster, case_has_caught_up, t.follower), 950, 1100);
+    expect_tail_sent(cluster, 20);
+    CASE_IN(t.append_bytes, 21 * ENTRY_BYTES, 24 * ENTRY_BYTES);
+}
+
+static void
+tail_unanswered(struct test_cluster *cluster)
+{
+    write_meanwhile(cluster, 20);
+    t.loses_appends = true;
+    case_await(cluster, has_installed, 1);
+    CASE_IN(case_await(cluster, has_given_up, 0), 19900, 20200);
+    CASE_IN(t.append_count, 19, 21);
+    t.loses_appends = false;
+    case_await(cluster, has_installed, 2);
+    wire_writer_deinit(&t.lost);
+}
+
+/* The disk keeps as much as the snapshot has. Beyond that another snapshot is cheaper. */
+static void
+tail_too_long(struct test_cluster *cluster)
+{
+    write_meanwhile(cluster, 30);
+    case_sleep(CASE_TICK_MS);
+    CASE_IN(case_file_count(case_path(t.leader, "wal"), ".wal"), 2, 3);
+    case_await(cluster, has_installed, 2);
+    skein_assert(test_log_count("the log behind it is gone") == 1 && t.append_bytes == 0);
+    skein_assert(test_machine(cluster, t.follower)->total == 40);
+    wire_writer_deinit(&t.lost);
+}
+
+static void
+tail_from_memory(struct test_cluster *cluster)
+{
+    cluster->catchup_log_bytes = 40 * ENTRY_BYTES;
+    write_meanwhile(cluster, 30);
+    case_await(cluster, has_installed, 1);
+    expect_installed_once(cluster, 40);
+    skein_assert(test_log_count("behind a snapshot") == 0);
+    CASE_IN(t.append_bytes, 30 * ENTRY_BYTES, 31 * ENTRY_BYTES);
+    case_checkpoint(cluster, t.leader);
+    CASE_IN(test_status(cluster, t.leader).raft.log_bytes, 0, 2 * ENTRY_BYTES);
+}
+
+/* A node that stops in the middle keeps the part, and frees the chunks that wait. */
+static void
+stopped_midway(struct test_cluster *cluster)
+{
+    fall_behind(cluster);
+    t.lost_chunk = 20;
+    start_follower(cluster);
+    case_sleep(100);
+    test_stop(cluster, t.follower);
+    skein_assert(case_file_count(case_path(t.follower, ""), ".part") == 1);
+    case_start(cluster, t.follower);
+    CASE_IN(case_await(cluster, has_installed, 1), 0, 600);
+    expect_installed_once(cluster, 10);
+    CASE_IN(t.bytes, FILE_BYTES, FILE_BYTES + 2 * WINDOW_BYTES);
+    skein_assert(test_status(cluster, t.follower).snapshots_resumed == 1);
+}
+
+static int
+load_never(void *machine, struct replica_source *source)
+{
+    return -SKEIN_ENOMEM;
+}
+
+static void
+load_fails(struct test_cluster *cluster)
+{
+    fall_behind(cluster);
+    start_follower(cluster);
+    cluster->machine_ops[t.follower - 1].snapshot_load = load_never;
+    CASE_IN(case_await(cluster, case_has_failed, t.follower), 0, CASE_TICK_MS);
+    CASE_HAS(case_why, "does not take its state (ENOMEM)");
+    skein_assert(test_write(cluster, t.follower, 1) == -SKEIN_ELATCHED);
+}
+
+static void
+tune_witness(struct replica_options *options)
+{
+    options->witness = options->node == 3;
+    options->election_rank = options->node == 2 ? 0 : REPLICA_RANK_MAX;
+}
+
+/* A witness gets a header and a footer. */
+static void
+to_a_witness(struct test_cluster *cluster)
+{
+    case_state.tune = tune_witness;
+    fall_behind(cluster);
+    skein_assert(t.follower == 3);
+    start_follower(cluster);
+    CASE_IN(case_await(cluster, has_installed, 1), 0, CASE_TICK_MS);
+    expect_installed_once(cluster, 0);
+    skein_assert(t.bytes == 8192 && !test_exists(case_path(t.leader, "for-witness-3")));
+}
+
+CASE(without_loss, 3)
+CASE(lost_chunk, 3)
+CASE(late_chunk, 3)
+CASE(silent_receiver, 3)
+CASE(full_receiver, 3)
+CASE(failing_receiver, 3)
+CASE(corrupt_own_file, 3)
+CASE(missing_own_file, 3)
+CASE(stray_chunks, 3)
+CASE(slow_rate, 3)
+CASE(tail_from_disk, 3)
+CASE(tail_with_loss, 3)
+CASE(tail_unanswered, 3)
+CASE(tail_too_long, 3)
+CASE(tail_from_memory, 3)
+CASE(stopped_midway, 3)
+CASE(load_fails, 3)
+CASE(to_a_witness, 3)
+
+int
+cases_transfers(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_without_loss),     cmocka_unit_test(test_lost_chunk),
+        cmocka_unit_test(test_late_chunk),       cmocka_unit_test(test_silent_receiver),
+        cmocka_unit_test(test_full_receiver),    cmocka_unit_test(test_failing_receiver),
+        cmocka_unit_test(test_corrupt_own_file), cmocka_unit_test(test_missing_own_file),
+        cmocka_unit_test(test_stray_chunks),     cmocka_unit_test(test_slow_rate),
+        cmocka_unit_test(test_tail_from_disk),   cmocka_unit_test(test_tail_with_loss),
+        cmocka_unit_test(test_tail_unanswered),  cmocka_unit_test(test_tail_too_long),
+        cmocka_unit_test(test_tail_from_memory), cmocka_unit_test(test_stopped_midway),
+        cmocka_unit_test(test_load_fails),       cmocka_unit_test(test_to_a_witness)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,73 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What is not durable yet. A power loss shows a missing sync only if it comes in time, and this
+ * shows it at once. */
+#include <stdio.h>
+#include <string.h>
+
+#include "sim/world/disk_internal.h"
+
+struct search {
+    const struct sim_disk *disk;
+    bool (*is_found)(const struct search *search, const struct sim_inode *directory,
+                     const struct sim_entry *entry);
+    const void *wanted;
+    char *path;
+    size_t path_bytes;
+};
+
+/* Depth first. On success the path is that of the entry. */
+static bool
+search_in(struct search *search, const struct sim_inode *directory) /* NOLINT(misc-no-recursion) */
+{
+    size_t at = strlen(search->path);
+    for (size_t i = 0; i < directory->entry_count; i++) {
+        const struct sim_entry *entry = &directory->entries[i];
+        snprintf(search->path + at, search->path_bytes - at, "/%s", entry->name);
+        if (search->is_found(search, directory, entry) || search_in(search, entry->inode))
+            return true;
+    }
+    search->path[at] = '\0';
+    return false;
+}
+
+static bool
+is_inode(const struct search *search, const struct sim_inode *directory,
+         const struct sim_entry *entry)
+{
+    return entry->inode == search->wanted;
+}
+
+void
+sim_disk_path_of(const struct sim_disk *disk, const struct sim_inode *inode, char *out_path,
+                 size_t path_bytes)
+{
+    out_path[0] = '\0';
+    (void)search_in(&(struct search){disk, is_inode, inode, out_path, path_bytes}, disk->root);
+}
+
+static bool
+is_unsynced(const struct search *search, const struct sim_inode *directory,
+            const struct sim_entry *entry)
+{
+    const struct sim_disk *disk = search->disk;
+    const struct sim_inode *inode = entry->inode;
+    if (strncmp(search->path, search->wanted, strlen(search->wanted)) != 0 ||
+        strstr(entry->name, ".tmp"))
+        return false;
+    for (size_t i = 0; i < disk->change_count; i++)
+        if (disk->changes[i].directory == directory &&
+            strcmp(disk->changes[i].name, entry->name) == 0)
+            return true;
+    for (size_t i = 0; i < inode->block_count; i++)
+        if (inode->blocks[i].dirty)
+            return true;
+    return inode->size_bytes > inode->synced_size_bytes;
+}
+
+bool
+sim_disk_find_unsynced(const struct sim_disk *disk, const char *prefix, char *out_path,
+                       size_t path_bytes)
+{
+    out_path[0] = '\0';
+    return search_in(&(struct search){disk, is_unsynced, prefix, out_path, path_bytes}, disk->root);
+}
