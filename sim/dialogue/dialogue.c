@@ -108,13 +108,34 @@ dialogue_number(struct dialogue *dialogue, const struct dialogue_words *words, u
 
 /* ---- words ---- */
 
-/* $name is a variable, and $[N] is N times "x". Any other $ stays. **Returns** a text to free. */
+/* @at follows "$[". $[N] is N times "x", and $[N:TEXT] is N times the text, in which "?" counts
+ * from 1. **Returns** what follows the bracket. */
+static const char *
+put_repeated(struct wire_writer *out, const char *at)
+{
+    char *text, number[24];
+    size_t count = strtoul(at, &text, 10);
+    const char *end = text + strcspn(text, "]\n");
+    if (*text != ':' && count > 0)
+        memset(wire_put_space(out, count), 'x', count);
+    for (size_t i = 1; *text == ':' && i <= count; i++) {
+        for (const char *c = text + 1; c < end; c++) {
+            if (*c == '?')
+                wire_put_raw(out, number, (size_t)snprintf(number, sizeof number, "%zu", i));
+            else
+                wire_put_u8(out, (uint8_t)*c);
+        }
+    }
+    return end + (*end == ']');
+}
+
+/* $name is a variable, and $[...] a repetition. Any other $ stays. **Returns** a text to free. */
 static char *
 expand(const struct dialogue *dialogue, struct text text)
 {
     struct wire_writer out = {0};
     while (text.at < text.end) {
-        char name[DIALOGUE_NAME_BYTES] = "", *end;
+        char name[DIALOGUE_NAME_BYTES] = "";
         if (text.at[0] == '$')
             snprintf(name, sizeof name, "%.*s", (int)strspn(text.at + 1, NAME_LETTERS),
                      text.at + 1);
@@ -123,9 +144,7 @@ expand(const struct dialogue *dialogue, struct text text)
             wire_put_raw(&out, value, strlen(value));
             text.at += 1 + strlen(name);
         } else if (text.at[0] == '$' && text.at[1] == '[') {
-            size_t count = strtoul(text.at + 2, &end, 10);
-            memset(wire_put_space(&out, count), 'x', count);
-            text.at = end + 1;
+            text.at = put_repeated(&out, text.at + 2);
         } else {
             wire_put_u8(&out, (uint8_t)*text.at++);
         }
@@ -209,7 +228,7 @@ dialogue_execute(struct dialogue *dialogue, const struct dialogue_words *words)
     dialogue->is_error = false;
     if (verb && words->count >= verb->word_count_min)
         verb->run(dialogue, words);
-    else
+    else if (verb || !words->count || !dialogue_talk_together(dialogue, words))
         dialogue_fail(dialogue, "the statement is unknown, or lacks a word");
 }
 

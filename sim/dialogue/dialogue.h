@@ -113,6 +113,9 @@ bool dialogue_match(struct dialogue *dialogue, const char *pattern, const char *
 
 extern const struct dialogue_verb dialogue_talk_verbs[], dialogue_manage_verbs[],
     dialogue_trouble_verbs[];
+/* dialogue_talk_together - run a statement that names several connections, such as "abc: PING".
+ * False if it is none. */
+bool dialogue_talk_together(struct dialogue *dialogue, const struct dialogue_words *words);
 /* dialogue_connect - to a port of machine @node. False, with the reply set, if that fails. */
 bool dialogue_connect(struct dialogue *dialogue, struct dialogue_connection *connection,
                       uint32_t node, uint16_t port);

@@ -19,7 +19,7 @@
 #define FREE_BYTES (INT64_C(100) << 30)
 #define OLDER_LOG_EDITION 2
 
-enum item { FREE, MEMORY, FILES, EDITION, BUSY, DELETED, TRACES, LOG_EDITION, ITEM_COUNT };
+enum item { FREE, MEMORY, FILES, EDITION, BUSY, DELETED, TRACES, LOG_EDITION, SHARDS, ITEM_COUNT };
 
 /* Of all machines, because the store's hooks take no argument. */
 static int64_t items[ITEM_COUNT];
@@ -44,8 +44,8 @@ dialogue_equipment_close(void)
 void
 dialogue_equip(struct dialogue *dialogue, const struct dialogue_words *words)
 {
-    static const char *const names[ITEM_COUNT] = {"free", "memory",  "files",  "edition",
-                                                  "busy", "deleted", "traces", "log-edition"};
+    static const char *const names[ITEM_COUNT] = {
+        "free", "memory", "files", "edition", "busy", "deleted", "traces", "log-edition", "shards"};
     size_t item = 0;
     while (item < ITEM_COUNT && strcmp(names[item], words->at[1]) != 0)
         item++;
@@ -55,6 +55,12 @@ dialogue_equip(struct dialogue *dialogue, const struct dialogue_words *words)
     }
     items[item] = strtoll(words->at[2], NULL, 10);
     reported.disk_free_bytes = items[FREE];
+}
+
+unsigned
+dialogue_shard_count(unsigned drawn)
+{
+    return items[SHARDS] ? (unsigned)items[SHARDS] : drawn;
 }
 
 static int

@@ -11,6 +11,8 @@ void dialogue_equipment_open(void);
 void dialogue_equipment_close(void);
 /* dialogue_equip - the statement `equip ITEM VALUE`. */
 void dialogue_equip(struct dialogue *dialogue, const struct dialogue_words *words);
+/* dialogue_shard_count - of a machine that starts: @drawn, unless the dialogue has set it. */
+unsigned dialogue_shard_count(unsigned drawn);
 /* dialogue_find_resources - for kv_daemon_init. */
 void dialogue_find_resources(struct kv_node_options *options);
 /* dialogue_narrow_logs - the logs that are open now queue no more than this, or one write. */

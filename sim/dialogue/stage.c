@@ -200,7 +200,8 @@ static void
 boot(struct machine *machine)
 {
     machine->why[0] = '\0';
-    machine->host->shard_count = (unsigned)sim_draw(machine->host->world, 1, 3);
+    machine->host->shard_count =
+        dialogue_shard_count((unsigned)sim_draw(machine->host->world, 1, 3));
     sim_host_start(machine->host);
 }
 
@@ -435,6 +436,26 @@ wipe(struct dialogue *dialogue, const struct dialogue_words *words)
     act(dialogue->owner, empty_disk, machine_of(dialogue, words, 1));
 }
 
+/* The clients' machine drops its connections without a word. No node may have closed one of them,
+ * because the network would free that at once. */
+static void
+vanish(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    const struct stage *stage = dialogue->owner;
+    struct mem_arena *arena = mem_arena_set_current(NULL);
+    sim_net_host_down(stage->world.net, stage->driver, true);
+    mem_arena_set_current(arena);
+    for (size_t i = 0; i < BASE_COUNT_OF(dialogue->connections); i++)
+        dialogue_disconnect(&dialogue->connections[i]);
+}
+
+/* For what holds only if a pipeline arrives in one read. */
+static void
+keep_whole(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    sim_net_options(dialogue->world->net)->piece_bytes_max = UINT64_C(1) << 40;
+}
+
 /* At the offset 0 it replaces the file. */
 static void
 store(struct dialogue *dialogue, const struct dialogue_words *words, const void *data, size_t count,
@@ -569,6 +590,8 @@ static const struct dialogue_verb verbs[] = {{"flags", 1, set_flags},
                                              {"ended", 2, ended},
                                              {"crash", 2, crash},
                                              {"wipe", 2, wipe},
+                                             {"vanish", 1, vanish},
+                                             {"whole", 1, keep_whole},
                                              {"write", 4, write_file},
                                              {"remove", 3, remove_file},
                                              {"key", 3, make_key},

@@ -202,6 +202,47 @@ close_connection(struct dialogue *dialogue, const struct dialogue_words *words)
     dialogue_disconnect(connection_of(dialogue, words));
 }
 
+/* Replies that all connections have in common appear once. */
+static void
+run_on_each(struct dialogue *dialogue, const struct dialogue_words *words, size_t letter_count,
+            const char *verb)
+{
+    struct dialogue_words own = *words;
+    struct wire_writer all = {0}, *reply = &dialogue->reply;
+    size_t first_bytes = 0;
+    bool is_error = false, are_equal = true;
+    char name[4];
+    own.at[0] = name;
+    for (size_t i = 0; i < letter_count; i++) {
+        snprintf(name, sizeof name, "%c%.2s", words->at[0][i], verb);
+        dialogue_execute(dialogue, &own);
+        is_error |= dialogue->is_error;
+        first_bytes = i == 0 ? reply->count : first_bytes;
+        are_equal &= i == 0 || (reply->count == first_bytes &&
+                                (!first_bytes || !memcmp(all.data, reply->data, first_bytes)));
+        wire_put_raw(&all, " | ", i > 0 ? 3 : 0);
+        wire_put_raw(&all, reply->data, reply->count);
+    }
+    reply->count = 0;
+    wire_put_raw(reply, all.data, are_equal ? first_bytes : all.count);
+    dialogue->is_error = is_error;
+    wire_writer_deinit(&all);
+}
+
+bool
+dialogue_talk_together(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    size_t letter_count = strspn(words->at[0], "abcdefghijklmnopqrstuvwxyz");
+    const char *verb = words->at[0] + letter_count;
+    bool calls = strcmp(verb, ":") == 0;
+    if (letter_count < 2 || !*verb || strlen(verb) > 2)
+        return false;
+    if (calls)
+        run_on_each(dialogue, words, letter_count, ">");
+    run_on_each(dialogue, words, letter_count, calls ? "<" : verb);
+    return true;
+}
+
 const struct dialogue_verb dialogue_talk_verbs[] = {
     {".@", 2, open_connection}, {"..", 1, close_connection}, {".:", 2, call},
     {".>", 2, send_command},    {".<", 1, receive_reply},    {".>>", 2, send_raw},
