@@ -188,6 +188,7 @@ kv_conn_multi_queue(struct kv_conn *conn, const struct kv_command *command, bool
 {
     if (command && command->local == kv_local_exec && !arity_ok) {
         kv_conn_multi_reset(conn);
+        kv_conn_unwatch(conn);
         kv_reply_error(conn_buffer_out(conn), "EXECABORT Transaction discarded because of: wrong "
                                               "number of arguments for 'exec' command");
         return true;
