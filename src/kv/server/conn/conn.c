@@ -302,10 +302,12 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
         kv_conn_await_messages(conn);
     kv_conn_push_flush(conn);
     size_t mark = conn_buffer_pending(conn);
+    bool was_in_multi = conn->multi.open;
     if (rc == 0 && !permitted)
         kv_conn_deny(conn, command);
     else if (rc == 0)
         rc = carry_out(conn, command, arity_ok);
+    conn->asking &= !was_in_multi || conn->multi.open; /* it ends with its transaction */
     conn_buffer_count_reply(conn, command, mark, !arity_ok || is_data);
     return rc < 0 ? rc : conn_buffer_send_if_long(conn);
 }
