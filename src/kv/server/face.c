@@ -104,11 +104,29 @@ close_idle_conns(struct kv_face *face)
     }
 }
 
+/* TCP keepalive finds clients whose host has vanished. Accepted sockets inherit the options. */
+static void
+set_keepalive(int listener, uint64_t timeout_ns)
+{
+    int64_t timeout_s = (int64_t)(timeout_ns / SECOND_NS);
+    const struct skein_socket_option options[] = {
+        {SKEIN_SOCKET_KEEPALIVE_IDLE_S, timeout_s / 2 > 1 ? timeout_s / 2 : 1},
+        {SKEIN_SOCKET_KEEPALIVE_INTERVAL_S, timeout_s / 6 > 1 ? timeout_s / 6 : 1},
+        {SKEIN_SOCKET_USER_TIMEOUT_MS, (int64_t)(timeout_ns / MS_NS)},
+        {SKEIN_SOCKET_KEEPALIVE, timeout_ns > 0}};
+    for (size_t i = 0; i < BASE_COUNT_OF(options) && listener >= 0; i++) {
+        int rc = skein_net_set(listener, options[i].name, options[i].value);
+        if (rc < 0)
+            obs_log(OBS_WARN, "kv", "cannot set TCP keepalive", "error=%s", skein_error_name(rc));
+    }
+}
+
+/* It also applies the options that have changed, for which kv_node_update wakes it. */
 static void
 reaper_main(void *arg)
 {
     struct kv_face *face = arg;
-    uint64_t sweep_ns = 0;
+    uint64_t sweep_ns = 0, keepalive_ns = face->options.keepalive_ns;
     skein_shield(true);
     for (;;) {
         struct skein_list *link;
@@ -121,6 +139,12 @@ reaper_main(void *arg)
             skein_wake_all(&face->empty_q);
         if (face->reaper_ends)
             return;
+        if (keepalive_ns != face->options.keepalive_ns) {
+            keepalive_ns = face->options.keepalive_ns;
+            set_keepalive(face->acceptor.listener, keepalive_ns);
+            set_keepalive(face->tls_acceptor.listener, keepalive_ns);
+            continue; /* that has suspended, and may have missed a wake-up */
+        }
         if (face->options.idle_ns && skein_now_ns() >= sweep_ns) {
             close_idle_conns(face);
             sweep_ns = skein_deadline_in(SECOND_NS);
@@ -139,23 +163,6 @@ draw_run_id(struct kv_face *face)
         snprintf(face->run_id + 2 * i, 3, "%02x", id[i]);
 }
 
-/* TCP keepalive finds clients whose host has vanished. Accepted sockets inherit the options. */
-static void
-enable_keepalive(int listener, uint64_t timeout_ns)
-{
-    int64_t timeout_s = (int64_t)(timeout_ns / SECOND_NS);
-    const struct skein_socket_option options[] = {
-        {SKEIN_SOCKET_KEEPALIVE_IDLE_S, timeout_s / 2 > 1 ? timeout_s / 2 : 1},
-        {SKEIN_SOCKET_KEEPALIVE_INTERVAL_S, timeout_s / 6 > 1 ? timeout_s / 6 : 1},
-        {SKEIN_SOCKET_USER_TIMEOUT_MS, (int64_t)(timeout_ns / MS_NS)},
-        {SKEIN_SOCKET_KEEPALIVE, 1}};
-    for (size_t i = 0; i < BASE_COUNT_OF(options) && timeout_ns; i++) {
-        int rc = skein_net_set(listener, options[i].name, options[i].value);
-        if (rc < 0)
-            obs_log(OBS_WARN, "kv", "cannot set TCP keepalive", "error=%s", skein_error_name(rc));
-    }
-}
-
 static int
 begin_listening(struct kv_face *face, bool tls, char out_why[512])
 {
@@ -171,7 +178,8 @@ begin_listening(struct kv_face *face, bool tls, char out_why[512])
                  skein_error_text(handle), handle == -EADDRINUSE ? fix : "");
         return handle;
     }
-    enable_keepalive(handle, face->options.keepalive_ns);
+    if (face->options.keepalive_ns)
+        set_keepalive(handle, face->options.keepalive_ns);
     skein_acceptor_init(kv_face_acceptor(face, tls), handle, UINT32_MAX);
     int rc = skein_socket_local_addr(handle, tls ? &face->tls_addr : &face->addr);
     if (rc < 0)
