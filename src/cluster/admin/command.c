@@ -195,7 +195,9 @@ read_error(const struct admin_operation *operation, bool as_api, char *text, int
     bool is_final = strcmp(word, "REFUSED") == 0 && !admin_param_find(operation, "force");
     if (is_final && !as_api && strcmp(operation->name, "can-stop") == 0) {
         *out_status = operation->status;
-        return json_pack("{s:b,s:o}", "can_stop", false, "reason", admin_json_format("%s", rest));
+        json_t *result = admin_schema_blank(operation->result);
+        json_object_set_new(result, "reason", admin_json_format("%s", rest));
+        return result;
     }
     for (size_t i = 0; !is_final && i < BASE_COUNT_OF(error_words); i++) {
         if (strcmp(word, error_words[i].word) == 0) {
