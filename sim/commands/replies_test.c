@@ -16,6 +16,7 @@
  * replies must reach the same state.
  *
  *     sim_replies_test [PART]          compare with replies.txt; PART is usual, edges or scripts
+ *     sim_replies_test --only NAME     compare the digests of one name
  *     sim_replies_test --show NAME     print what is digested, to compare two builds with diff
  *     sim_replies_test --write         accept the present behaviour
  */
@@ -63,8 +64,9 @@ struct series {
 static const struct kv_limits usual_limits = {1 << 16, 1 << 20, 1 << 24};
 
 struct report {
-    const char *part;  /* NULL: all */
-    const char *shown; /* the name of --show, or NULL */
+    const char *part; /* NULL: all */
+    const char *only; /* the name of --only or --show, or NULL */
+    bool shows;
     struct wire_writer lines;
 };
 
@@ -616,10 +618,10 @@ digest(struct report *report, const char *name, uint8_t edition,
     struct series series = {.name = name,
                             .limits = usual_limits,
                             .edition = edition,
-                            .is_shown = report->shown,
+                            .is_shown = report->shows,
                             .is_digested = true};
     char line[96], suffix[8] = "";
-    if (report->shown && strcmp(report->shown, name) != 0)
+    if (report->only && strcmp(report->only, name) != 0)
         return;
     sim_generator_init(&series.generator, crc32c(0, name, strlen(name)));
     series.generator.wall_ms = BEGIN_MS;
@@ -726,13 +728,13 @@ int
 main(int argc, char **argv)
 {
     bool writes = argc == 2 && strcmp(argv[1], "--write") == 0;
-    struct report report = {.shown = argc == 3 && strcmp(argv[1], "--show") == 0 ? argv[2] : NULL};
-    report.part = argc > 1 && !writes && !report.shown ? argv[1] : NULL;
+    struct report report = {.shows = argc == 3 && strcmp(argv[1], "--show") == 0};
+    report.only = report.shows || (argc == 3 && strcmp(argv[1], "--only") == 0) ? argv[2] : NULL;
+    report.part = argc > 1 && !writes && !report.only ? argv[1] : NULL;
     digest_all(&report);
     const char *lines = (const char *)report.lines.data;
     if (!*lines) {
-        fprintf(stderr,
-                "usage: sim_replies_test [usual | edges | scripts | --show NAME | --write]\n");
+        fprintf(stderr, "usage: sim_replies_test [PART | --only NAME | --show NAME | --write]\n");
         wire_writer_deinit(&report.lines);
         return 64;
     }
