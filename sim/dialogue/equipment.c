@@ -47,6 +47,10 @@ dialogue_equip(struct dialogue *dialogue, const struct dialogue_words *words)
     static const char *const names[ITEM_COUNT] = {
         "free", "memory", "files", "edition", "busy", "deleted", "traces", "log-edition", "shards"};
     size_t item = 0;
+    if (strcmp(words->at[1], "resident") == 0) { /* only reported, so it is no item */
+        reported.memory_bytes = strtoll(words->at[2], NULL, 10);
+        return;
+    }
     while (item < ITEM_COUNT && strcmp(names[item], words->at[1]) != 0)
         item++;
     if (item == ITEM_COUNT) {

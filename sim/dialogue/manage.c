@@ -15,9 +15,11 @@
 #include "sim/dialogue/schema.h"
 #include "sim/world/net.h"
 #include "skein/fiber.h"
+#include "skein/quic.h"
 #include "skein/tls.h"
 
 #define PIECE_BYTES 4096
+#define CROWD_COUNT_MAX 200
 
 static const char *
 credential(const struct dialogue *dialogue, const char *name)
@@ -140,21 +142,30 @@ call_by_http(struct dialogue *dialogue, const struct dialogue_words *words)
     skein_tls_close(tls);
 }
 
-static void
-call_by_quic(struct dialogue *dialogue, const struct dialogue_words *words)
+/* **Returns** the credentials of $client_key, or NULL. @target gets $node_key. */
+static struct skein_tls *
+open_keys(struct dialogue *dialogue, struct admin_target *target)
 {
-    struct admin_target target = target_of(dialogue, words, DIALOGUE_PEER_PORT);
     const char *path = credential(dialogue, "client_key");
     const char *node_key = credential(dialogue, "node_key");
     struct skein_tls_error error;
     struct skein_tls *tls;
     struct skein_key key;
-    if (!path || !node_key || skein_public_key_parse(&target.key, node_key, strlen(node_key)) < 0 ||
-        skein_key_load(&key, path) < 0 ||
-        skein_tls_open(&tls, &(struct skein_tls_options){.key = &key}, &error) < 0) {
-        dialogue_fail(dialogue, "$client_key must be a key's file, and $node_key a public key");
+    if (path && node_key && skein_public_key_parse(&target->key, node_key, strlen(node_key)) == 0 &&
+        skein_key_load(&key, path) == 0 &&
+        skein_tls_open(&tls, &(struct skein_tls_options){.key = &key}, &error) == 0)
+        return tls;
+    dialogue_fail(dialogue, "$client_key must be a key's file, and $node_key a public key");
+    return NULL;
+}
+
+static void
+call_by_quic(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    struct admin_target target = target_of(dialogue, words, DIALOGUE_PEER_PORT);
+    struct skein_tls *tls = open_keys(dialogue, &target);
+    if (!tls)
         return;
-    }
     call_with(dialogue, words, &target, true, tls);
     skein_tls_close(tls);
 }
@@ -252,8 +263,118 @@ request_bare(struct dialogue *dialogue, const struct dialogue_words *words)
     dialogue_disconnect(&connection);
 }
 
+/* ---- many connections at once ---- */
+
+/* Frees @answers. Equal neighbours are shown once, as in "3: text; 1: other text". */
+static void
+put_answers(struct dialogue *dialogue, struct wire_writer *answers, size_t count)
+{
+    for (size_t first = 0, end = 1; first < count; first = end++) {
+        while (end < count && answers[end].count == answers[first].count &&
+               (answers[end].count == 0 ||
+                memcmp(answers[end].data, answers[first].data, answers[end].count) == 0))
+            end++;
+        dialogue_print(dialogue, "%s%zu: ", first ? "; " : "", end - first);
+        dialogue_put(dialogue, answers[first].data, answers[first].count);
+    }
+    for (size_t i = 0; i < count; i++)
+        wire_writer_deinit(&answers[i]);
+}
+
+/* The words are NODE COUNT BYTES. An answer is the first line of the response. */
+static void
+crowd_by_http(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    uint32_t node = (uint32_t)dialogue_number(dialogue, words, 1, SIM_MACHINE_MAX);
+    size_t count = dialogue_number(dialogue, words, 2, CROWD_COUNT_MAX);
+    struct dialogue_connection connections[CROWD_COUNT_MAX] = {{0}};
+    struct wire_writer answers[CROWD_COUNT_MAX] = {{0}};
+    for (size_t i = 0; i < count; i++) {
+        struct dialogue_connection *one = &connections[i];
+        uint64_t deadline_ns = skein_deadline_in(dialogue->within_ns);
+        const uint8_t *end = NULL;
+        if (!dialogue_connect(dialogue, one, node, DIALOGUE_HTTP_PORT))
+            continue;
+        (void)!skein_stream_write(one->stream, words->at[3], words->bytes[3], deadline_ns);
+        while (!end && dialogue_receive(one, deadline_ns) > 0)
+            end = memchr(one->in.data, '\r', one->in.count);
+        if (end)
+            wire_put_raw(&answers[i], one->in.data, (size_t)(end - one->in.data));
+    }
+    put_answers(dialogue, answers, count);
+    for (size_t i = 0; i < count; i++)
+        dialogue_disconnect(&connections[i]);
+}
+
+/* Sends the word @at on a new stream, and replaces @answer with all that arrives in time. */
+static void
+exchange(struct dialogue *dialogue, const struct dialogue_words *words, uint32_t at,
+         struct skein_quic_conn *conn, struct wire_writer *answer)
+{
+    uint64_t deadline_ns = skein_deadline_in(dialogue->within_ns);
+    uint8_t piece[PIECE_BYTES];
+    struct skein_stream *stream;
+    answer->count = 0;
+    if (skein_quic_stream_open(conn, &stream, deadline_ns) < 0)
+        return;
+    if (skein_stream_write(stream, words->at[at], words->bytes[at], deadline_ns) == 0)
+        (void)!skein_stream_shutdown(stream, deadline_ns);
+    for (ssize_t n; (n = skein_stream_read(stream, piece, sizeof piece, deadline_ns)) > 0;)
+        wire_put_raw(answer, piece, (size_t)n);
+    skein_stream_close(stream);
+}
+
+/* The words are NODE COUNT [BYTES [TIMES]]. An answer is the last response, or "(closed)" if the
+ * node ends the connection within the time of a reply. Meanwhile no datagram is lost. */
+static void
+crowd_by_quic(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    struct admin_target target = target_of(dialogue, words, DIALOGUE_PEER_PORT);
+    const struct skein_quic_peer peer = {
+        .key = &target.key, .addrs = &target.addr, .addr_count = 1};
+    const struct skein_addr local = sim_host_addr(DIALOGUE_MACHINE_COUNT + 1, 0);
+    size_t count = dialogue_number(dialogue, words, 2, CROWD_COUNT_MAX);
+    uint64_t times =
+        words->count > 4 ? dialogue_number(dialogue, words, 4, CROWD_COUNT_MAX) : words->count > 3;
+    struct skein_quic_conn *conns[CROWD_COUNT_MAX] = {0};
+    struct wire_writer answers[CROWD_COUNT_MAX] = {{0}};
+    const struct skein_quic_options options = {.tls = open_keys(dialogue, &target)};
+    struct skein_quic *quic;
+    if (!options.tls)
+        return;
+    struct sim_net_options *net = sim_net_options(dialogue->world->net);
+    uint32_t loss_per_mille = net->loss_per_mille;
+    net->loss_per_mille = 0;
+    int rc = skein_quic_open(&quic, &local, &options);
+    skein_assert(rc == 0);
+    for (size_t i = 0; i < count; i++) {
+        rc = skein_quic_connect(quic, &peer, ADMIN_PROTOCOL, &conns[i], NULL,
+                                skein_deadline_in(dialogue->within_ns));
+        for (uint64_t k = 0; k < times && rc == 0; k++)
+            exchange(dialogue, words, 3, conns[i], &answers[i]);
+    }
+    (void)!skein_sleep(skein_deadline_in(dialogue->within_ns));
+    for (size_t i = 0; i < count; i++) {
+        struct skein_quic_conn_info info = {.error = -SKEIN_ECLOSED};
+        if (conns[i]) {
+            skein_quic_conn_info(conns[i], &info);
+            skein_quic_conn_close(conns[i]);
+        }
+        if (info.error < 0) {
+            answers[i].count = 0;
+            wire_put_raw(&answers[i], "(closed)", 8);
+        }
+    }
+    put_answers(dialogue, answers, count);
+    skein_quic_close(quic, skein_deadline_in(dialogue->within_ns));
+    skein_tls_close(options.tls);
+    net->loss_per_mille = loss_per_mille;
+}
+
 const struct dialogue_verb dialogue_manage_verbs[] = {{"api", 3, call_by_http},
                                                       {"quic", 3, call_by_quic},
                                                       {"resp", 3, call_by_resp},
                                                       {"http", 4, request_bare},
+                                                      {"http-crowd", 4, crowd_by_http},
+                                                      {"quic-crowd", 3, crowd_by_quic},
                                                       {0}};
