@@ -1,0 +1,211 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The machine removes the right keys unasked: those that a policy names, and after a split those
+ * of the other half. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "kv/command/route.h"
+#include "kv/machine/evict.h"
+#include "sim/machine/rig.h"
+
+/* Key N has an expiry if N is even, a later one for a higher N, and is in use if N ends in 0. */
+#define KEY_COUNT 5000
+#define VALUE_BYTES 1000
+#define ALL_BYTES UINT64_MAX
+
+struct victims {
+    bool has_garbage;
+    uint8_t db;
+    uint32_t count, numbers[KV_VICTIMS_MAX];
+};
+
+static struct victims
+choose(struct sim_rig *rig, uint8_t policy, uint64_t wanted_bytes)
+{
+    uint8_t name = KV_INTERNAL_VICTIMS, wanted[8];
+    wire_store(wanted, wanted_bytes, sizeof wanted);
+    sim_rig_add(rig, (struct kv_arg[]){{&name, 1}, {&policy, 1}, {wanted, sizeof wanted}}, 3);
+    sim_rig_query(rig);
+    struct wire_reader in = wire_reader_of(rig->reply.data, rig->reply.count);
+    struct victims victims = {.has_garbage = wire_get_u8(&in)};
+    victims.db = wire_get_u8(&in);
+    while (wire_left(&in) > 0 && !in.failed) {
+        char key[16];
+        int bytes = (int)wire_get_u32(&in);
+        snprintf(key, sizeof key, "%.*s", bytes, (const char *)wire_get_raw(&in, (size_t)bytes));
+        sim_rig_require(victims.count < KV_VICTIMS_MAX, "there are too many victims");
+        victims.numbers[victims.count++] = (uint32_t)strtoul(key, NULL, 10);
+    }
+    sim_rig_require(!in.failed, "the victims are malformed");
+    return victims;
+}
+
+static void
+fill(struct sim_rig *rig, uint32_t count)
+{
+    for (uint32_t i = 1; i <= count; i++)
+        if (i % 2)
+            sim_rig_write(rig, "SET %u %0*d", i, VALUE_BYTES, 0);
+        else
+            sim_rig_write(rig, "SET %u %0*d EX %u", i, VALUE_BYTES, 0, 100000 + i);
+    sim_rig_apply(rig);
+}
+
+static void
+use(struct sim_rig *rig, uint32_t last_digit, int times)
+{
+    for (int k = 0; k < times; k++) {
+        for (uint32_t i = last_digit; i <= KEY_COUNT; i += 10)
+            sim_rig_write(rig, "STRLEN %u", i);
+        sim_rig_query(rig);
+    }
+}
+
+static void
+check_policy(uint64_t seed, enum kv_evict_policy policy)
+{
+    const char *name = kv_evict_policy_name(policy);
+    bool by_frequency = strstr(name, "lfu"), by_use = by_frequency || strstr(name, "lru");
+    uint32_t used_count = 0, lasting_count = 0, odd_count = 0;
+    struct sim_rig rig;
+    sim_rig_open(&rig);
+    rig.time_ms += seed;
+    rig.context.db = 3;
+    kv_usage_track(rig.keys, policy);
+    fill(&rig, KEY_COUNT);
+    use(&rig, 0, by_frequency ? 50 : 1);
+    kv_usage_track(rig.keys, policy); /* which forgets nothing */
+    /* One look at all other keys is more recent, but not more frequent. */
+    for (uint32_t digit = 1; digit < 10 && by_frequency; digit++)
+        use(&rig, digit, 1);
+    struct victims victims = choose(&rig, policy, ALL_BYTES);
+    sim_rig_require(victims.db == 3 && victims.count == KV_VICTIMS_MAX && !victims.has_garbage,
+                    "%s chooses %u keys of database %u", name, victims.count, victims.db);
+    for (uint32_t i = 0; i < victims.count; i++) {
+        used_count += victims.numbers[i] % 10 == 0;
+        lasting_count += victims.numbers[i] != 2 * (i + 1);
+        odd_count += victims.numbers[i] % 2;
+    }
+    /* Frequencies are approximate. By chance alone, at least 25 would be expected. */
+    sim_rig_require((used_count <= 4) == by_use, "%s chooses %u keys in use", name, used_count);
+    sim_rig_require((odd_count == 0) == policy % 2, "%s chooses %u without expiry", name,
+                    odd_count);
+    sim_rig_require((lasting_count == 0) == (policy == KV_EVICT_VOLATILE_TTL),
+                    "%s chooses %u keys out of the order of expiries", name, lasting_count);
+    victims = choose(&rig, policy, 10 * VALUE_BYTES);
+    sim_rig_require(victims.count == 10, "%s frees ten values with %u", name, victims.count);
+    /* What was frequent long ago no longer counts. */
+    rig.time_ms += 3600000;
+    SIM_RIG_CALL(&rig, "DEL none");
+    use(&rig, 2, 1);
+    victims = choose(&rig, policy, ALL_BYTES);
+    for (uint32_t i = 0; i < victims.count && by_use; i++)
+        sim_rig_require(victims.numbers[i] % 10 != 2, "%s chooses a key of this minute", name);
+    sim_rig_close(&rig);
+}
+
+static const char *
+evict(struct sim_rig *rig, uint8_t policy, const char *key)
+{
+    uint8_t name = KV_INTERNAL_EVICT;
+    sim_rig_add(
+        rig, (struct kv_arg[]){{&name, 1}, {&policy, 1}, {(const uint8_t *)key, strlen(key)}}, 3);
+    return sim_rig_apply(rig);
+}
+
+static void
+check_few_keys(uint64_t seed)
+{
+    struct kv_machine_stats stats;
+    struct sim_rig rig;
+    sim_rig_open(&rig);
+    rig.time_ms += seed;
+    fill(&rig, 8);
+    /* Without any record of use, as after a restart, the oldest write goes first. */
+    for (int i = 0; i < 20; i++) {
+        struct victims victims = choose(&rig, KV_EVICT_ALLKEYS_LRU, ALL_BYTES);
+        sim_rig_require(victims.count == 1 && victims.numbers[0] == 1, "a newer key goes first");
+    }
+    sim_rig_require(strcmp(evict(&rig, KV_EVICT_VOLATILE_LRU, "1"), ":0\r\n") == 0 &&
+                        strcmp(evict(&rig, KV_EVICT_VOLATILE_LRU, "2"), ":1\r\n") == 0 &&
+                        strcmp(evict(&rig, KV_EVICT_ALLKEYS_LRU, "2"), ":0\r\n") == 0 &&
+                        strcmp(evict(&rig, KV_EVICT_ALLKEYS_LRU, "1"), ":1\r\n") == 0,
+                    "a victim is not judged again when it is removed");
+    kv_machine_stats(rig.machine, &stats);
+    sim_rig_require(stats.evicted_total == 2 && stats.key_count == 6, "evictions are miscounted");
+
+    /* Databases lose keys in proportion to their size, or the one whose key expires first. */
+    uint32_t large_count = 0;
+    rig.context.db = 5;
+    fill(&rig, 18);
+    rig.context.db = 2;
+    SIM_RIG_CALL(&rig, "SET 77 v EX 100");
+    for (int i = 0; i < 400; i++)
+        large_count += choose(&rig, KV_EVICT_ALLKEYS_RANDOM, 1).db == 5;
+    sim_rig_require(large_count > 230 && large_count < 345,
+                    "%u of 400 victims are from 18 of 25 keys", large_count);
+    struct victims victims = choose(&rig, KV_EVICT_VOLATILE_TTL, 1);
+    sim_rig_require(victims.db == 2 && victims.numbers[0] == 77, "a later expiry goes first");
+
+    /* A collection counts with its elements, and what is already deleted goes before any key. */
+    rig.context.db = 0;
+    SIM_RIG_CALL(&rig, "FLUSHALL");
+    for (int i = 0; i < 16 * 150; i++)
+        sim_rig_write(&rig, "RPUSH %d %0*d", i % 16, VALUE_BYTES, 0);
+    sim_rig_apply(&rig);
+    sim_rig_require(choose(&rig, KV_EVICT_ALLKEYS_RANDOM, 100 * VALUE_BYTES).count == 1 &&
+                        choose(&rig, KV_EVICT_ALLKEYS_RANDOM, 250 * VALUE_BYTES).count == 2,
+                    "a list's size is misjudged");
+    SIM_RIG_CALL(&rig, "DEL 0 1 2 3");
+    victims = choose(&rig, KV_EVICT_ALLKEYS_RANDOM, 1);
+    sim_rig_require(victims.has_garbage && victims.count == 0, "keys go before the garbage");
+    evict(&rig, KV_EVICT_ALLKEYS_RANDOM, "none");
+    sim_rig_require(!choose(&rig, KV_EVICT_ALLKEYS_RANDOM, 1).has_garbage, "the garbage stays");
+    sim_rig_close(&rig);
+}
+
+static void
+check_pruning(uint64_t seed)
+{
+    const struct kv_slots keep = {(uint16_t)(seed % 8000), (uint16_t)(seed % 8000 + 8000)};
+    uint8_t name = KV_INTERNAL_PRUNE, request[KV_PRUNE_BYTES] = {0};
+    const struct kv_arg argv[] = {{&name, 1}, {request, sizeof request}};
+    uint32_t step_count = 0;
+    struct sim_rig rig;
+    sim_rig_open(&rig);
+    for (rig.context.db = 0; rig.context.db < 3; rig.context.db++)
+        fill(&rig, KEY_COUNT >> (rig.context.db + 1) % 3);
+    wire_store(request, keep.first, 2);
+    wire_store(request + 2, keep.last, 2);
+    do {
+        sim_rig_add(&rig, argv, 2);
+        memcpy(request + 4, sim_rig_apply(&rig), 8);
+    } while (++step_count < 100 && wire_load(request + 4, 8) != 0);
+    sim_rig_require(step_count >= 3 && step_count <= 10, "pruning takes %u steps", step_count);
+    for (rig.context.db = 0; rig.context.db < 3; rig.context.db++) {
+        for (uint32_t i = 1; i <= KEY_COUNT >> (rig.context.db + 1) % 3; i++) {
+            char key[16];
+            size_t bytes = (size_t)snprintf(key, sizeof key, "%u", i);
+            bool is_own =
+                kv_slots_cover(keep, kv_slots_of((struct kv_arg){(const uint8_t *)key, bytes}));
+            sim_rig_write(&rig, "EXISTS %s", key);
+            sim_rig_require(sim_rig_query(&rig)[1] == '0' + is_own, "pruning errs at key %s", key);
+        }
+    }
+    wire_store(request + 4, UINT64_MAX, 8);
+    sim_rig_add(&rig, argv, 2);
+    sim_rig_require(sim_rig_apply(&rig)[0] == '-', "pruning takes a position that is none");
+    sim_rig_close(&rig);
+}
+
+void
+sim_check_eviction(uint64_t seed)
+{
+    for (enum kv_evict_policy policy = KV_EVICT_VOLATILE_LRU; policy < KV_EVICT_POLICY_COUNT;
+         policy++)
+        check_policy(seed, policy);
+    check_few_keys(seed);
+    check_pruning(seed);
+}
