@@ -172,11 +172,12 @@ cluster_info(struct kv_local *local)
     struct wire_writer text = {0};
     struct replica_status status;
     replica_status(local->face->options.replica, &status);
+    uint32_t ok = status.leader_node ? KV_SLOT_COUNT : 0;
     kv_local_printf(&text,
                     "cluster_state:%s\r\ncluster_slots_assigned:%u\r\ncluster_slots_ok:%u\r\n"
-                    "cluster_slots_pfail:0\r\ncluster_slots_fail:0\r\ncluster_known_nodes:%u\r\n"
+                    "cluster_slots_pfail:0\r\ncluster_slots_fail:%u\r\ncluster_known_nodes:%u\r\n"
                     "cluster_size:1\r\n",
-                    status.leader_node ? "ok" : "fail", KV_SLOT_COUNT, KV_SLOT_COUNT,
+                    ok ? "ok" : "fail", KV_SLOT_COUNT, ok, KV_SLOT_COUNT - ok,
                     status.raft.config.count);
     kv_local_text(local, &text);
     wire_writer_deinit(&text);
