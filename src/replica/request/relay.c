@@ -20,6 +20,10 @@ has_way(const struct replica *replica, uint32_t node)
 static bool
 is_there(const struct replica *replica, const struct peer *peer, uint64_t now_ns)
 {
+    /* A removed replica of a partition closes behind a connection that stays, and a write that was
+     * sent to it would end with an unknown outcome. */
+    if (replica->host->options.is_partition && !roster_find(members_roster(replica), peer->node))
+        return false;
     return !peer->gone && now_ns - peer->heard_ns < timeout_ns(replica) &&
            has_way(replica, peer->node);
 }
