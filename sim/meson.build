@@ -66,8 +66,12 @@ if build_tests
     test('sim/' + fs.name(t), executable('sim_' + fs.name(t) + '_test', t + '_test.c',
         dependencies: [sim, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
-  test('sim/partitions', executable('sim_partitions_test', 'partitions/partitions_test.c',
-    dependencies: [sim, cmocka]), suite: ['unit', 'long', 'unsanitized'], protocol: 'exitcode', timeout: 600)
+  partitions_test = executable('sim_partitions_test', 'partitions/partitions_test.c', 'partitions/script.c',
+    'partitions/script_call.c', 'partitions/script_coordinator.c', 'partitions/script_directory.c',
+    'partitions/script_interface.c', 'partitions/script_operator.c', 'partitions/script_participant.c',
+    'partitions/script_planner.c', dependencies: sim)
+  test('sim/partitions', partitions_test, suite: ['unit', 'unsanitized'], timeout: 600)
+  test('sim/partitions_soak', partitions_test, args: ['', '2', '40'], suite: 'soak', timeout: 1800)
   test('sim/serial', executable('sim_serial_test', 'transactions/serial_test.c',
     dependencies: [sim, cmocka]), suite: 'unit', protocol: 'exitcode')
   dialogue_test = executable('sim_dialogue_test', 'dialogue/dialogue_test.c', 'dialogue/equipment.c',

@@ -17,11 +17,23 @@ counters_open(void **out_machine, void *config)
 }
 
 static void
+put_padding(const struct skein_command *command, struct skein_reply *reply)
+{
+    uint8_t piece[251 * 16];
+    size_t left = command->count == 5 ? wire_load((const uint8_t *)command->data + 1, 4) : 0;
+    for (size_t i = 0; left > 0 && i < sizeof piece; i++)
+        piece[i] = (uint8_t)(i % 251);
+    for (size_t count; left > 0; left -= count)
+        skein_reply_put(reply, piece, count = left < sizeof piece ? left : sizeof piece);
+}
+
+static void
 counters_apply(void *machine, const struct skein_command *command, struct skein_reply *reply)
 {
     uint64_t *counter = (uint64_t *)machine + *(const uint8_t *)command->data;
     ++*counter;
     skein_reply_put(reply, counter, sizeof *counter);
+    put_padding(command, reply);
 }
 
 static void
@@ -33,6 +45,7 @@ counters_query(void *machine, const struct skein_command *command, struct skein_
     for (uint32_t i = 0; number == SIM_COUNTERS_PRESENT && i < SIM_COUNTER_COUNT; i++)
         answer |= (uint64_t)(counters[i] > 0) << i;
     skein_reply_put(reply, &answer, sizeof answer);
+    put_padding(command, reply);
 }
 
 static int
@@ -78,7 +91,8 @@ format_address(char *out, uint32_t node)
 static size_t
 counters_key_of(const void *command, size_t count, const void **out_key)
 {
-    *out_key = count == 1 && *(const uint8_t *)command < SIM_COUNTER_COUNT ? command : NULL;
+    bool has_key = count == 1 || count == 5;
+    *out_key = has_key && *(const uint8_t *)command < SIM_COUNTER_COUNT ? command : NULL;
     return 1;
 }
 
@@ -86,9 +100,19 @@ int
 sim_partitions_open(struct skein_partitions **out_node, uint32_t number, uint32_t root_count,
                     struct skein_partitions_options options)
 {
+    char why[SKEIN_REPLICA_WHY_BYTES];
+    return sim_partitions_open_with(out_node, number, root_count, options, NULL, why);
+}
+
+int
+sim_partitions_open_with(struct skein_partitions **out_node, uint32_t number, uint32_t root_count,
+                         struct skein_partitions_options options,
+                         void (*adjust)(struct skein_partitions_options *options),
+                         char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
     char peers[SKEIN_REPLICA_NODES_MAX * (SKEIN_ENDPOINT_TEXT_BYTES + 4)];
     char address[SKEIN_ENDPOINT_TEXT_BYTES];
-    char zone[] = {(char)('a' + number % 3), '\0'}, why[SKEIN_REPLICA_WHY_BYTES];
+    char zone[] = {(char)('a' + number % 3), '\0'};
     size_t at = 0;
     for (uint32_t node = 1; node <= root_count; node++) {
         at += (size_t)sprintf(peers + at, "%s%u=", at ? "," : "", node);
@@ -108,7 +132,9 @@ sim_partitions_open(struct skein_partitions **out_node, uint32_t number, uint32_
     options.drop = counters_drop;
     options.key_of = counters_key_of;
     options.transaction_edition = 1;
-    return skein_partitions_open(out_node, &options, why);
+    if (adjust)
+        adjust(&options);
+    return skein_partitions_open(out_node, &options, out_why);
 }
 
 void

@@ -100,11 +100,32 @@ locks_exclude_each_other(void **state)
     txn_locks_clear(&locks);
 }
 
+static void
+a_large_table_is_freed_when_it_is_empty(void **state)
+{
+    struct txn_locks locks;
+    struct wire_writer list = {0};
+    txn_locks_init(&locks);
+    for (uint64_t hash = 1; hash <= 5000; hash++) {
+        wire_put_u64(&list, hash);
+        wire_put_u8(&list, true);
+    }
+    struct txn_record *record = txn_record_add(&locks, (struct txn_id){1, 1}, 1);
+    assert_int_equal(txn_record_lock(&locks, record, txn_view(&list)), 0);
+    txn_record_unlock(&locks, record);
+    assert_true(locks.slots == NULL && locks.slot_capacity == 0);
+    assert_int_equal(lock_one(&locks, record, 7, true), 0);
+    assert_int_equal(txn_locks_blocker(&locks, 7, false), 1);
+    wire_writer_deinit(&list);
+    txn_locks_clear(&locks);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(requests_are_checked),
                                        cmocka_unit_test(a_stored_state_loads),
+                                       cmocka_unit_test(a_large_table_is_freed_when_it_is_empty),
                                        cmocka_unit_test(locks_exclude_each_other)};
     return cmocka_run_group_tests_name("locks", tests, NULL, NULL);
 }

@@ -1,0 +1,436 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The machines on which scripts run, their oracles, and the steps that many scripts take. */
+#include "sim/partitions/script.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "base/crc32c.h"
+#include "sim/world/disk.h"
+#include "sim/world/net.h"
+#include "skein/log.h"
+
+#define EPOCH_COUNT_MAX 4096u
+
+struct script_state t;
+
+static struct run {
+    const struct script *script;
+    uint64_t seed;
+    bool is_done, shows_log;
+    uint32_t map_checksums[EPOCH_COUNT_MAX]; /* by epoch */
+    size_t log_bytes;
+    char log[1 << 18];
+} run;
+
+static void
+report(const char *why)
+{
+    printf("%s\nreplay: sim_partitions_test --log %s %" PRIu64 "\n", why, run.script->name,
+           run.seed);
+}
+
+void
+script_expect(bool holds, const char *what, const char *file, int line)
+{
+    char why[SKEIN_SIM_WHY_BYTES];
+    if (holds)
+        return;
+    snprintf(why, sizeof why, "%.24s:%d: %.100s (%.110s)", strrchr(file, '/') + 1, line, what,
+             t.why);
+    if (!t.sim) {
+        report(why);
+        exit(1);
+    }
+    skein_sim_fail(t.sim, "%s", why);
+    skein_shield(true);
+    (void)!skein_sleep(SKEIN_NEVER);
+}
+
+/* ---- steps ---- */
+
+uint64_t
+soon(void)
+{
+    return skein_deadline_in(10 * SIM_SECOND);
+}
+
+void
+pause_ms(uint64_t ms)
+{
+    (void)!skein_sleep(skein_deadline_in(ms * SIM_MS));
+}
+
+void
+increment_all(void)
+{
+    for (uint8_t key = 0; key < SIM_COUNTER_COUNT; key++) {
+        uint64_t value = 0, begun_ns = skein_now_ns();
+        ssize_t n = skein_partitions_write(t.node, &key, 1, &key, 1, &value, 8, soon());
+        if (n < 0)
+            snprintf(t.why, sizeof t.why, "%s in partition %u after %" PRIu64 " ms",
+                     skein_error_name((int)n), owner_of(key)->id, ms_since(begun_ns));
+        EXPECT(n == 8);
+        EXPECT(value == ++t.counts[key]);
+        if (skein_now_ns() - begun_ns > t.write_ns_max)
+            t.write_ns_max = skein_now_ns() - begun_ns;
+    }
+}
+
+uint64_t
+settle(uint32_t node_count)
+{
+    uint64_t begun_ns = skein_now_ns(), epoch;
+    do {
+        epoch = t.status.epoch;
+        increment_all();
+        list();
+    } while (!t.status.settled || t.status.node_count != node_count || t.status.epoch != epoch);
+    return skein_now_ns() - begun_ns;
+}
+
+uint32_t
+holds(uint32_t number)
+{
+    return partition_map_holds(partition_api_shard(t.node)->map, number);
+}
+
+void
+drain(uint32_t number)
+{
+    EXPECT(skein_partitions_set_use(t.node, number, SKEIN_PARTITION_DRAIN, soon(), t.why) == 0);
+}
+
+uint32_t
+count_replicas(enum holding_state state)
+{
+    struct partition_shard *shard = partition_api_shard(t.node);
+    struct partition_map *map = partition_map_ref(shard->map);
+    struct holdings holdings;
+    uint32_t count = 0;
+    holdings_gather(shard, map, HOLDINGS_ALL, &holdings);
+    for (size_t i = 0; i < holdings.count; i++)
+        count += holdings.list[i].state == state && !holdings.list[i].is_root;
+    holdings_deinit(&holdings);
+    partition_map_unref(map);
+    return count;
+}
+
+void
+await_verdicts(void)
+{
+    while (count_replicas(HOLDING_UNLISTED) > 0)
+        pause_ms(100);
+}
+
+uint64_t
+in_ms(uint64_t ms)
+{
+    return skein_deadline_in(ms * SIM_MS);
+}
+
+uint64_t
+ms_since(uint64_t begun_ns)
+{
+    return (skein_now_ns() - begun_ns) / SIM_MS;
+}
+
+void
+set_running(uint32_t number, bool wanted)
+{
+    struct script_node *node = &t.nodes[number];
+    node->failure = 0;
+    for (node->wanted = wanted; node->running != node->wanted;)
+        pause_ms(10);
+}
+
+void
+isolate(uint32_t number)
+{
+    for (uint32_t other = 1; other <= NODE_COUNT; other++) {
+        sim_net_block(t.sim->world.net, number, other, other != number);
+        sim_net_block(t.sim->world.net, other, number, other != number);
+    }
+}
+
+void
+heal(void)
+{
+    struct mem_arena *arena = mem_arena_set_current(NULL);
+    sim_net_heal(t.sim->world.net);
+    mem_arena_set_current(arena);
+}
+
+uint64_t
+read_counter(uint8_t key)
+{
+    uint64_t value = 0;
+    EXPECT(skein_partitions_read(t.node, &key, 1, &key, 1, &value, 8, soon()) == 8);
+    return value;
+}
+
+void
+list(void)
+{
+    EXPECT(skein_partitions_list(t.node, &t.status, t.all, PARTITIONS_MAX, soon()) == 0);
+}
+
+struct partition *
+owner_of(uint8_t key)
+{
+    const struct partition_map *map = partition_api_shard(t.node)->map;
+    struct partition_bound position = partition_position(map->scheme, &key, 1);
+    return partition_map_owner(map, &position);
+}
+
+struct replica *
+replica_on(uint32_t number, uint32_t partition)
+{
+    struct skein_partitions *handle = t.nodes[number].handle;
+    struct partition_host *host = handle ? partition_api_shard(handle)->host : NULL;
+    for (unsigned i = 0; host && i < host->shard_count; i++)
+        if (partition_local(host->shards[i], partition))
+            return partition_local(host->shards[i], partition);
+    return NULL;
+}
+
+uint32_t
+leader_of(uint32_t partition)
+{
+    for (uint32_t number = 1; number <= NODE_COUNT; number++)
+        if (replica_on(number, partition) && replica_leads(replica_on(number, partition)))
+            return number;
+    return 0;
+}
+
+void
+await_leaders(void)
+{
+    uint64_t begun_ns = skein_now_ns();
+    list();
+    for (uint32_t i = 0; i < t.status.partition_count; i++)
+        for (; leader_of(t.all[i].id) != t.all[i].nodes[0]; pause_ms(50))
+            EXPECT(ms_since(begun_ns) < 8000);
+    pause_ms(100);
+}
+
+int
+script_on(uint32_t number, void (*job)(struct skein_partitions *node))
+{
+    for (t.nodes[number].job = job; t.nodes[number].job;)
+        pause_ms(10);
+    return t.result;
+}
+
+/* ---- the log ---- */
+
+static void
+keep_line(void *owner, const char *line, uint64_t bytes)
+{
+    if (run.shows_log)
+        fwrite(line, 1, bytes, stdout);
+    if (run.log_bytes + bytes >= sizeof run.log)
+        script_forget_log();
+    memcpy(run.log + run.log_bytes, line, bytes);
+    run.log[run.log_bytes += bytes] = '\0';
+}
+
+void
+script_forget_log(void)
+{
+    run.log[run.log_bytes = 0] = '\0';
+}
+
+uint32_t
+script_logged(const char *text)
+{
+    uint32_t count = 0;
+    for (const char *at = run.log; (at = strstr(at, text)); at++)
+        count++;
+    return count;
+}
+
+/* ---- maps ---- */
+
+static void
+check_partition(const struct partition_map *map, const struct partition *one)
+{
+    EXPECT(one->id < map->next_id && (one->holder_count == 0) == partition_is_home(map, one));
+    EXPECT(one->recovering ? one->moving : !one->starts_empty);
+    for (uint32_t i = 0; i < one->holder_count; i++) {
+        const struct partition_holder *holder = &one->holders[i];
+        EXPECT(holder->since >= 1 && holder->since <= map->epoch);
+        EXPECT(one->moving || holder->role != PARTITION_LEAVING);
+        EXPECT(!one->recovering || holder->role == (i ? PARTITION_LEAVING : PARTITION_VOTER));
+        EXPECT(partition_map_node(map, holder->node) != NULL);
+    }
+    EXPECT(one->holder_count == 0 || one->holders[0].role == PARTITION_VOTER);
+}
+
+void
+script_check_map(const struct partition_map *map)
+{
+    double share = 0;
+    for (const struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
+        check_partition(map, one);
+        EXPECT(!partition_is_empty(map, one) || partition_is_home(map, one));
+        share += partition_share(map, one);
+    }
+    EXPECT(share > 0.999999 && share < 1.000001);
+    EXPECT(partition_map_owning_count(map) <= map->count_max);
+    EXPECT(map->split.pending || !map->split.begun);
+    if (!map->split.pending)
+        return;
+    const struct partition *parent = partition_map_owner(map, &map->split.child.start);
+    check_partition(map, &map->split.child);
+    EXPECT(parent->id == map->split.parent && parent->generation == map->split.child.generation);
+    EXPECT(!parent->moving && !parent->pruning && map->split.child.id == map->next_id - 1);
+}
+
+static void
+watch_map(const struct partition_map *map, uint32_t *epoch)
+{
+    struct wire_writer out = {0};
+    if (!map || map->epoch == *epoch)
+        return;
+    EXPECT(map->epoch > *epoch && map->epoch < EPOCH_COUNT_MAX);
+    script_check_map(map);
+    partition_map_encode(&out, map);
+    uint32_t checksum = crc32c(0, out.data, out.count);
+    uint32_t *known = &run.map_checksums[ *epoch = map->epoch];
+    EXPECT(*known == 0 || *known == checksum);
+    *known = checksum;
+    wire_writer_deinit(&out);
+}
+
+/* ---- the machines ---- */
+
+static void
+script_main(void *arg)
+{
+    run.script->run();
+    heal();
+    for (uint32_t number = 1; number <= NODE_COUNT; number++)
+        t.nodes[number].wanted = false;
+    run.is_done = true;
+}
+
+static void
+check_leaks(const struct sim_host *host)
+{
+    if (host->leaked_bytes > 0 || host->leaked_file_count > 0)
+        skein_sim_fail(t.sim, "node %u has kept %zu bytes and %zu files", host->number,
+                       host->leaked_bytes, host->leaked_file_count);
+}
+
+static void
+before_restart(struct user_node *node)
+{
+    check_leaks(node->host);
+    node->host->shard_count = node->host->shard_count % 3 + 1;
+}
+
+static void
+do_damage(struct script_node *own, struct sim_disk *disk)
+{
+    struct mem_arena *arena = mem_arena_set_current(NULL);
+    if (own->damage == DAMAGE_WIPE)
+        sim_disk_wipe(disk);
+    if (own->damage == DAMAGE_CORRUPT)
+        sim_partitions_corrupt(disk);
+    own->damage = DAMAGE_NONE;
+    mem_arena_set_current(arena);
+}
+
+static void
+serve(struct script_node *own, struct skein_partitions *node)
+{
+    struct skein_scope scope;
+    uint32_t epoch = 0;
+    own->handle = node;
+    own->running = true;
+    skein_scope_init(&scope);
+    if (own == &t.nodes[1]) {
+        t.node = node;
+        EXPECT(skein_spawn(&scope, "script", script_main, NULL, SKEIN_STACK_LARGE) == 0);
+    }
+    for (; own->wanted && (own->failure = skein_partitions_failure(node, own->why)) == 0;
+         pause_ms(20)) {
+        watch_map(partition_api_shard(node)->map, &epoch);
+        if (own->job)
+            own->job(node);
+        own->job = NULL;
+    }
+    own->handle = NULL;
+    if (own->failure && !own->may_fail)
+        return;
+    skein_scope_join(&scope);
+    skein_partitions_stop(node, soon());
+}
+
+static int
+node_main(struct skein_sim *sim, uint32_t number, void *arg)
+{
+    struct script_node *own = &t.nodes[number];
+    struct skein_partitions_options options = {.scheme = run.script->scheme, .policy = t.policy};
+    struct skein_partitions *node;
+    t.sim = sim;
+    sim->before_restart = before_restart;
+    while (!own->wanted)
+        pause_ms(50);
+    do_damage(own, sim->nodes[number - 1].host->disk);
+    own->failure = sim_partitions_open_with(&node, number, ROOT_COUNT, options, NULL, own->why);
+    if (own->failure == 0)
+        serve(own, node);
+    if (own->failure && !own->may_fail)
+        skein_sim_fail(sim, "node %u has failed: %.200s", number, own->why);
+    own->wanted &= !own->failure;
+    own->running = false;
+    return 0;
+}
+
+static int
+workload_main(struct skein_sim *sim, void *arg)
+{
+    for (uint32_t number = 1; number <= NODE_COUNT; number++)
+        while (!run.is_done || t.nodes[number].running)
+            pause_ms(100);
+    pause_ms(100);
+    for (uint32_t i = 0; i < NODE_COUNT; i++)
+        check_leaks(sim->nodes[i].host);
+    return 0;
+}
+
+bool
+script_perform(const struct script *script, uint64_t seed, bool shows_log)
+{
+    struct skein_sim_options options = {.seed = seed,
+                                        .node_count = NODE_COUNT,
+                                        .shard_count = 2,
+                                        .node_main = node_main,
+                                        .workload_main = workload_main,
+                                        .time_ns_max = 400 * SIM_SECOND};
+    struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_INFO);
+    struct skein_sim_result result;
+    memset(&run, 0, sizeof run);
+    run.script = script;
+    run.seed = seed;
+    run.shows_log = shows_log;
+    t = (struct script_state){.policy = script->policy};
+    prng_init(&t.random, seed);
+    if (script->needs_no_cluster) {
+        script->run();
+        return true;
+    }
+    for (uint32_t number = 1; number <= ROOT_COUNT; number++)
+        t.nodes[number].wanted = true;
+    sink.write = keep_line;
+    sink.lines_per_second = 0;
+    struct skein_log_sink *previous = skein_log_set_sink(&sink);
+    int rc = skein_sim_run(&options, &result);
+    skein_log_set_sink(previous);
+    skein_assert(rc == 0);
+    if (result.verdict != SKEIN_SIM_PASSED)
+        report(result.why);
+    return result.verdict == SKEIN_SIM_PASSED;
+}

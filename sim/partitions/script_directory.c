@@ -1,0 +1,308 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: no directory that may have the only copy of a write is deleted, a recovery finds the best
+ * one wherever it is, and what a crash leaves behind is cleared away. */
+#include "sim/partitions/script.h"
+#include "sim/world/disk.h"
+#include "sim/world/net.h"
+
+static struct sim_disk *
+disk_of(uint32_t number)
+{
+    return t.sim->nodes[number - 1].host->disk;
+}
+
+/* It lasts for the next three calls. */
+static const char *
+path_of(uint32_t id, uint32_t since, const char *suffix)
+{
+    static char paths[4][96];
+    static unsigned turn;
+    char *path = paths[turn++ % BASE_COUNT_OF(paths)];
+    snprintf(path, sizeof paths[0], "data/partitions/%u-%u%s", id, since, suffix);
+    return path;
+}
+
+static bool
+exists(uint32_t number, const char *path)
+{
+    struct skein_stat stat;
+    return sim_disk_stat(disk_of(number), path, &stat) == 0;
+}
+
+/* Renames @from, or without that creates a folder or a file. */
+static void
+put(uint32_t number, const char *from, const char *path, bool is_folder)
+{
+    struct mem_arena *arena = mem_arena_set_current(NULL);
+    struct sim_inode *file = NULL;
+    int rc = from        ? sim_disk_rename(disk_of(number), from, path)
+             : is_folder ? sim_disk_mkdir(disk_of(number), path)
+                         : sim_disk_lookup(disk_of(number), path,
+                                           SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, &file);
+    if (file)
+        sim_disk_release(disk_of(number), file, false);
+    mem_arena_set_current(arena);
+    EXPECT(rc == 0);
+}
+
+/* The only partition moves to the nodes from 4 to @last. **Returns** its id. */
+static uint32_t
+move_to_data_nodes(uint32_t last)
+{
+    (void)settle(ROOT_COUNT);
+    for (uint32_t number = ROOT_COUNT + 1; number <= last; number++)
+        set_running(number, true);
+    (void)settle(last);
+    for (uint32_t number = 1; number <= ROOT_COUNT; number++)
+        drain(number);
+    (void)settle(last);
+    await_leaders();
+    await_verdicts();
+    script_forget_log();
+    return t.all[0].id;
+}
+
+static uint32_t
+since_of(uint32_t number)
+{
+    return partition_holder(owner_of(0), number)->since;
+}
+
+static int
+recover_from(uint32_t id, uint32_t number)
+{
+    return skein_partitions_recover(t.node, id, number, soon(), t.why);
+}
+
+/* What the node reports of its newest directory in @state. */
+static struct holding
+holding_of(uint32_t id, uint32_t number, enum holding_state state)
+{
+    struct partition_shard *shard = partition_api_shard(t.node);
+    struct partition_map *map = partition_map_ref(shard->map);
+    struct holding found = {0};
+    struct holdings holdings;
+    holdings_gather(shard, map, id, &holdings);
+    for (size_t i = holdings.count; i-- > 0;)
+        if (holdings.list[i].node == number && holdings.list[i].state == state)
+            found = holdings.list[i];
+    holdings_deinit(&holdings);
+    partition_map_unref(map);
+    EXPECT(found.node == number && found.partition == id && !found.is_root);
+    return found;
+}
+
+static bool
+can_stop(uint32_t number)
+{
+    struct partition_shard *shard = partition_api_shard(t.node);
+    struct partition_map *map = partition_map_ref(shard->map);
+    struct holdings holdings;
+    holdings_gather(shard, map, HOLDINGS_ALL, &holdings);
+    bool can = holdings_can_stop(&holdings, number, t.why);
+    holdings_deinit(&holdings);
+    partition_map_unref(map);
+    return can;
+}
+
+/* Node 4 has the only replica and goes away. The partition starts again empty, is lost too, and
+ * then continues from the directory that node 4 has kept. */
+static void
+recover_from_quarantine(void)
+{
+    uint64_t counts[SIM_COUNTER_COUNT];
+    uint32_t id = move_to_data_nodes(4), since = since_of(4);
+    struct holding open = holding_of(id, 4, HOLDING_CURRENT);
+    memcpy(counts, t.counts, sizeof counts);
+    EXPECT_REFUSED(recover_from(id, 4), "needs no recovery");
+    EXPECT_REFUSED(recover_from(77, 4), "no such partition");
+    set_running(4, false);
+    EXPECT_REFUSED(recover_from(id, 4), "does not answer; start a node that has its data");
+    EXPECT_REFUSED(recover_from(id, 2), "has no replica");
+    EXPECT_REFUSED(recover_from(id, PARTITION_BEST), "no node that answers has any");
+    set_running(5, true);
+    EXPECT(recover_from(id, 0) == 0);
+    memset(t.counts, 0, sizeof t.counts);
+    (void)settle(5);
+    EXPECT(script_logged("recovered without data") == 1 && holds(5) == 1 && holds(4) == 0);
+
+    /* The old directory is kept while its successor is silent, and then quarantined. */
+    await_verdicts();
+    set_running(5, false);
+    set_running(4, true);
+    pause_ms(20000);
+    EXPECT(script_logged("have the data\" node=4 count=1") == 1 &&
+           exists(4, path_of(id, since, "")));
+    struct holding closed = holding_of(id, 4, HOLDING_UNLISTED);
+    EXPECT(closed.since == since && closed.lineage == open.lineage);
+    EXPECT(closed.last_index >= open.last_index && closed.last_term >= open.last_term);
+    set_running(5, true);
+    await_verdicts();
+    EXPECT(script_logged("replica quarantined") == 1 && !exists(4, path_of(id, since, "")));
+    struct holding kept = holding_of(id, 4, HOLDING_QUARANTINED);
+    EXPECT(kept.last_index == closed.last_index && kept.last_term == closed.last_term);
+    EXPECT(kept.lineage != holding_of(id, 5, HOLDING_CURRENT).lineage && kept.lag_entries == -1);
+
+    set_running(4, false);
+    set_running(4, true);
+    set_running(5, false);
+    EXPECT_REFUSED(recover_from(id, 5), "node 4 has the best replica (quarantined");
+    EXPECT(recover_from(id, PARTITION_BEST) == 0);
+    memcpy(t.counts, counts, sizeof counts);
+    (void)settle(5);
+    EXPECT(holds(4) == 1 && count_replicas(HOLDING_QUARANTINED) == 0);
+    EXPECT(!exists(4, path_of(id, since, ".quarantined")) && script_logged("level=error") == 0);
+}
+
+/* The leader is lost while one follower is cut off, and has missed the last writes. */
+static void
+recover_from_the_best(void)
+{
+    uint32_t id = move_to_data_nodes(NODE_COUNT);
+    uint32_t leader = t.all[0].nodes[0], good = t.all[0].nodes[1], stale = t.all[0].nodes[2];
+    uint32_t stale_since = since_of(stale);
+    char why[256];
+    EXPECT(can_stop(stale));
+    (void)read_counter(0); /* so that node 1 knows the leader */
+    sim_net_block(t.sim->world.net, leader, stale, true);
+    sim_net_block(t.sim->world.net, stale, leader, true);
+    sim_net_block(t.sim->world.net, good, stale, true);
+    sim_net_block(t.sim->world.net, stale, good, true);
+    for (int i = 0; i < 4; i++)
+        increment_all();
+    pause_ms(3000);
+    struct holding best = holding_of(id, leader, HOLDING_CURRENT);
+    struct holding behind = holding_of(id, stale, HOLDING_LEADERLESS);
+    EXPECT(best.lag_entries == 0 && best.member_count == 3 &&
+           best.applied_index == best.commit_index);
+    EXPECT(behind.lag_entries >= 4 * (int64_t)SIM_COUNTER_COUNT &&
+           behind.applied_index + (uint64_t)behind.lag_entries == best.commit_index);
+    snprintf(why, sizeof why, "the replica on node %u is leaderless", stale);
+    EXPECT(!can_stop(good) && strstr(t.why, why));
+    EXPECT(can_stop(stale));
+    set_running(leader, false);
+    pause_ms(2000);
+    snprintf(why, sizeof why, "not lost; node %u has the best replica (leaderless", good);
+    EXPECT_REFUSED(recover_from(id, 0), why);
+    EXPECT(recover_from(id, PARTITION_BEST) == 0);
+    heal();
+    increment_all();
+    EXPECT(script_logged("recovered") >= 1 && script_logged("recovered without data") == 0);
+    set_running(leader, true);
+    (void)settle(NODE_COUNT);
+    while (count_replicas(HOLDING_QUARANTINED) != 2 || count_replicas(HOLDING_CURRENT) != 3)
+        pause_ms(100);
+    EXPECT(exists(stale, path_of(id, stale_since, ".quarantined/identity")));
+}
+
+static void
+restart_failing(uint32_t number, int code, const char *text)
+{
+    t.nodes[number].may_fail = true;
+    set_running(number, true);
+    for (uint64_t begun_ns = skein_now_ns(); t.nodes[number].running; pause_ms(20))
+        EXPECT(ms_since(begun_ns) < 2000);
+    snprintf(t.why, sizeof t.why, "%s", t.nodes[number].why);
+    EXPECT(t.nodes[number].failure == code && strstr(t.why, text));
+    t.nodes[number].may_fail = false;
+}
+
+static void
+sweep_leftovers(void)
+{
+    uint32_t id = move_to_data_nodes(5), holder = t.all[0].nodes[0], other = 9 - holder;
+    uint32_t since = since_of(holder);
+    set_running(holder, false);
+    put(holder, NULL, path_of(70, 2, ".copy"), false);
+    put(holder, NULL, path_of(71, 2, ".gone"), true);
+    put(holder, NULL, path_of(71, 2, ".gone/identity"), false);
+    put(holder, NULL, path_of(72, 2, ""), true); /* it never had data */
+    put(holder, NULL, path_of(73, 2, ""), true); /* it may have */
+    put(holder, NULL, path_of(73, 2, "/wal"), true);
+    put(holder, NULL, path_of(74, 9999, ""), true); /* a newer map may list it */
+    put(holder, NULL, path_of(75, 2, ".mine"), true);
+    set_running(holder, true);
+    EXPECT(!exists(holder, path_of(70, 2, ".copy")) && !exists(holder, path_of(71, 2, ".gone")));
+    EXPECT(!exists(holder, path_of(72, 2, "")) && !exists(holder, path_of(72, 2, ".gone")));
+    EXPECT(!exists(holder, path_of(72, 2, ".quarantined")));
+    EXPECT(exists(holder, path_of(73, 2, ".quarantined/wal")));
+    EXPECT(exists(holder, path_of(74, 9999, "")) && exists(holder, path_of(75, 2, ".mine")));
+    EXPECT(script_logged("the map has no such partition") == 1);
+    increment_all();
+
+    /* A saved map and a record of the owner that cannot be read are replaced. */
+    set_running(holder, false);
+    put(holder, NULL, "data/blank", false);
+    put(holder, "data/blank", "data/partitions/map", false);
+    put(holder, NULL, "data/blank", false);
+    put(holder, "data/blank", "data/partitions/owner", false);
+    set_running(holder, true);
+    increment_all();
+    EXPECT(script_logged("ignoring the saved partition map") == 1);
+    pause_ms(1500);
+
+    /* The only replica is never quarantined for its corruption. */
+    set_running(holder, false);
+    put(holder, path_of(id, since, "/identity"), "data/identity.saved", false);
+    restart_failing(holder, -SKEIN_ECORRUPT, "no other node has it");
+    put(holder, "data/identity.saved", path_of(id, since, "/identity"), false);
+    set_running(holder, true);
+    increment_all();
+
+    /* Without the root, a node serves by its saved map after three seconds. */
+    set_running(other, false);
+    set_running(2, false);
+    set_running(3, false);
+    increment_all();
+    set_running(holder, false);
+    set_running(holder, true);
+    pause_ms(2500);
+    EXPECT(script_logged("serving by the saved map") == 0);
+    pause_ms(2000);
+    EXPECT(script_logged("serving by the saved map") == 1);
+    increment_all();
+}
+
+/* A replica that others can replace is quarantined once. A second time points to the disk. */
+static void
+quarantine_once(void)
+{
+    (void)settle(ROOT_COUNT);
+    uint32_t id = t.all[0].id, since = since_of(2);
+    for (int turn = 0; turn < 2; turn++) {
+        while (!can_stop(3))
+            pause_ms(50);
+        set_running(2, false);
+        t.nodes[2].damage = DAMAGE_CORRUPT;
+        if (turn == 0)
+            set_running(2, true);
+        increment_all();
+    }
+    EXPECT(script_logged("corrupt replica quarantined") == 1);
+    EXPECT(exists(2, path_of(id, since, ".damaged")));
+    restart_failing(2, -SKEIN_ECORRUPT, "it was corrupt before");
+    increment_all();
+}
+
+/* The only voter is to move to a node that is down, and that node is then drained. */
+static void
+call_a_move_off(void)
+{
+    uint32_t id = move_to_data_nodes(5), holder = t.all[0].nodes[0], target = 9 - holder;
+    uint32_t since = since_of(holder);
+    set_running(target, false);
+    EXPECT(skein_partitions_move(t.node, id, holder, target, soon(), t.why) == 0);
+    pause_ms(1000);
+    increment_all();
+    drain(target);
+    (void)settle(5);
+    EXPECT(holds(target) == 0 && since_of(holder) == since && t.all[0].node_count == 1);
+}
+
+const struct script directory_scripts[] = {
+    {"dir-quarantine", recover_from_quarantine, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"dir-best", recover_from_the_best, {3, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"dir-leftovers", sweep_leftovers, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"dir-corrupt", quarantine_once, {0}, SKEIN_PARTITION_RANGES},
+    {"dir-move-off", call_a_move_off, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {0}};

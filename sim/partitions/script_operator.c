@@ -1,0 +1,198 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: what an operator does to a partitioned cluster works, and without faults it is quick and
+ * pauses no key for long. */
+#include "sim/partitions/script.h"
+
+static uint64_t
+grow(void)
+{
+    (void)settle(ROOT_COUNT);
+    t.write_ns_max = 0;
+    for (uint32_t number = ROOT_COUNT + 1; number <= NODE_COUNT; number++)
+        t.nodes[number].wanted = true;
+    return settle(NODE_COUNT);
+}
+
+/* An election would take at least 500 ms. */
+static void
+grow_and_shrink(void)
+{
+    uint64_t grow_ns = grow();
+    for (uint32_t number = 1; number <= NODE_COUNT; number++)
+        EXPECT(holds(number) >= 4 && holds(number) <= 6);
+    for (uint32_t number = ROOT_COUNT + 1; number <= NODE_COUNT; number++)
+        drain(number);
+    uint64_t shrink_ns = settle(NODE_COUNT);
+    EXPECT(holds(1) + holds(2) + holds(3) == t.status.partition_count * t.policy.replica_count);
+    EXPECT(grow_ns < 10 * SIM_SECOND && shrink_ns < 10 * SIM_SECOND);
+    EXPECT(t.write_ns_max < 250 * SIM_MS);
+    await_verdicts();
+    EXPECT(count_replicas(HOLDING_QUARANTINED) == 0);
+    EXPECT(count_replicas(HOLDING_CURRENT) == t.status.partition_count * t.policy.replica_count);
+}
+
+/* Increments every counter, and returns what the first was before. With @arg it gives up. */
+static int
+increment_together(struct skein_transaction *transaction, void *arg)
+{
+    uint64_t first = 0;
+    int rc = (int)skein_transaction_read(transaction, &(uint8_t){0}, 1, &first, sizeof first);
+    for (uint8_t key = 0; key < SIM_COUNTER_COUNT && rc >= 0; key++)
+        rc = skein_transaction_write(transaction, &key, 1);
+    return rc < 0 ? rc : arg ? -SKEIN_EAGAIN : (int)first;
+}
+
+static int
+use_no_key(struct skein_transaction *transaction, void *arg)
+{
+    EXPECT(skein_transaction_write(transaction, &(uint8_t){0}, 1) == 0);
+    EXPECT(skein_transaction_write(transaction, "none", 4) == -SKEIN_EINVALID);
+    return 0;
+}
+
+static void
+transact_while_growing(void)
+{
+    uint64_t session;
+    settle(ROOT_COUNT);
+    EXPECT(skein_partitions_session_open(t.node, 60000, &session, soon()) == 0);
+    int before = (int)t.counts[0];
+    for (uint8_t key = 0; key < SIM_COUNTER_COUNT; key++)
+        t.counts[key] += 2;
+    EXPECT(skein_partitions_transact(t.node, use_no_key, NULL, soon()) == -SKEIN_EINVALID);
+    EXPECT(skein_partitions_transact(t.node, increment_together, &t, soon()) == -SKEIN_EAGAIN);
+    EXPECT(skein_partitions_transact_once(t.node, session, 0, increment_together, NULL, soon()) ==
+           -SKEIN_EINVALID);
+    EXPECT(skein_partitions_transact_once(t.node, session, 1, increment_together, NULL, soon()) ==
+           before);
+    EXPECT(skein_partitions_transact(t.node, increment_together, NULL, soon()) == before + 1);
+    grow();
+    EXPECT(skein_partitions_transact_once(t.node, session, 1, increment_together, NULL, soon()) ==
+           before);
+    EXPECT(skein_partitions_transact_once(t.node, session + 1, 1, increment_together, NULL,
+                                          soon()) == -SKEIN_ESESSION);
+    increment_all();
+}
+
+static void
+try_to_remove(struct skein_partitions *node)
+{
+    struct replica *root = partition_api_shard(node)->host->options.root;
+    struct replica_change change = {REPLICA_REMOVE, {{.node = 3}}, 1};
+    uint64_t id;
+    t.result = replica_leads(root) ? replica_change_begin(root, &change, &id, t.why) : 1;
+}
+
+/* Removes node 3, on whichever node leads the root. */
+static int
+remove_member(void)
+{
+    for (uint32_t turn = 0; script_on(1 + turn % ROOT_COUNT, try_to_remove) == 1; turn++)
+        continue;
+    return t.result;
+}
+
+static void
+remove_after_draining(void)
+{
+    (void)settle(ROOT_COUNT);
+    EXPECT(remove_member() == -SKEIN_EREFUSED && strstr(t.why, "drain"));
+    drain(3);
+    (void)settle(ROOT_COUNT);
+    t.nodes[3].may_fail = true;
+    EXPECT(remove_member() == 0);
+}
+
+/* With node 3 stopped, every write needs node 2's new replicas. */
+static void
+lose_data_on_one_node(void)
+{
+    (void)settle(ROOT_COUNT);
+    for (enum damage damage = DAMAGE_WIPE; damage <= DAMAGE_CORRUPT; damage++) {
+        t.nodes[2].damage = damage;
+        set_running(2, false);
+        EXPECT(partition_can_stop(partition_api_shard(t.node), 3, t.why) < 0);
+        set_running(2, true);
+        while (partition_can_stop(partition_api_shard(t.node), 3, t.why) < 0)
+            pause_ms(10);
+        set_running(3, false);
+        pause_ms(100);
+        increment_all();
+        set_running(3, true);
+        while (partition_can_stop(partition_api_shard(t.node), 2, t.why) < 0)
+            pause_ms(10);
+    }
+}
+
+static void
+restart_in_turn(void)
+{
+    (void)settle(ROOT_COUNT);
+    for (uint32_t round = 0; round < 4; round++) {
+        set_running(2 + round % 2, false);
+        pause_ms(100);
+        increment_all();
+        set_running(2 + round % 2, true);
+    }
+}
+
+static bool
+has_lost_majority(const struct skein_partition_info *one, uint32_t *out_survivor)
+{
+    uint32_t lost = 0;
+    *out_survivor = 0;
+    for (uint32_t i = 0; i < one->voter_count; i++) {
+        lost += one->nodes[i] > ROOT_COUNT;
+        *out_survivor = one->nodes[i] > ROOT_COUNT ? *out_survivor : one->nodes[i];
+    }
+    return 2 * lost >= one->voter_count;
+}
+
+static void
+lose_three_nodes(void)
+{
+    uint32_t survivor, recovered = 0;
+    (void)grow();
+    pause_ms(500);
+    const struct partition_map *map = partition_api_shard(t.node)->map;
+    uint32_t owners[SIM_COUNTER_COUNT];
+    for (uint8_t key = 0; key < SIM_COUNTER_COUNT; key++) {
+        struct partition_bound position = partition_position(map->scheme, &key, 1);
+        owners[key] = partition_map_owner(map, &position)->id;
+    }
+    EXPECT(skein_partitions_recover(t.node, t.all[0].id, t.all[0].nodes[0], soon(), t.why) ==
+           -SKEIN_EREFUSED);
+    for (uint32_t number = ROOT_COUNT + 1; number <= NODE_COUNT; number++)
+        set_running(number, false);
+    for (uint32_t i = 0; i < t.status.partition_count; i++) {
+        if (!has_lost_majority(&t.all[i], &survivor))
+            continue;
+        EXPECT(skein_partitions_recover(t.node, t.all[i].id, survivor, soon(), t.why) == 0);
+        for (uint8_t key = 0; key < SIM_COUNTER_COUNT && !survivor; key++)
+            t.counts[key] = owners[key] == t.all[i].id ? 0 : t.counts[key];
+        recovered++;
+    }
+    EXPECT(recovered > 0);
+    increment_all();
+    /* The old majorities return, and must neither serve nor disturb. */
+    for (uint32_t number = ROOT_COUNT + 1; number <= NODE_COUNT; number++)
+        set_running(number, true);
+    pause_ms(2000);
+    (void)settle(NODE_COUNT);
+    for (uint32_t i = 0; i < t.status.partition_count; i++)
+        EXPECT(t.all[i].voter_count == t.policy.replica_count);
+    /* Their replicas may have writes that the recoveries lack. */
+    await_verdicts();
+    EXPECT(count_replicas(HOLDING_QUARANTINED) >= recovered);
+}
+
+const struct script operator_scripts[] = {
+    {"grow", grow_and_shrink, {.replica_count = 3}},
+    {"grow-single", grow_and_shrink, {.replica_count = 1}},
+    {"transact-once", transact_while_growing, {.replica_count = 3, .partition_count = 3}},
+    {"remove-member", remove_after_draining, {.replica_count = 2}},
+    {"lose-disk", lose_data_on_one_node, {.partition_count = 4}},
+    {"shard-counts", restart_in_turn, {.partition_count = 4}},
+    {"lose-majority", lose_three_nodes, {.replica_count = 3}},
+    {"lose-all", lose_three_nodes, {.replica_count = 1}},
+    {0}};
