@@ -11,7 +11,7 @@
 #include "sim/machine/rig.h"
 
 /* Key N has an expiry if N is even, a later one for a higher N, and is in use if N ends in 0. */
-#define KEY_COUNT 5000
+#define KEY_COUNT 5000u
 #define VALUE_BYTES 1000
 #define ALL_BYTES UINT64_MAX
 
