@@ -99,8 +99,8 @@ if build_tests
   replies_test = executable('sim_replies_test', 'commands/replies_test.c',
     c_args: '-DSOURCE_DIR="@0@"'.format(meson.project_source_root()), dependencies: sim)
   machine_test = executable('sim_machine_test', 'machine/damage.c', 'machine/estimates.c', 'machine/eviction.c',
-    'machine/isolation.c', 'machine/machine_test.c', 'machine/patience.c', 'machine/transfer.c', dependencies: sim)
-  foreach part : ['damage', 'estimates', 'eviction', 'isolation', 'patience', 'transfer']
+    'machine/growth.c', 'machine/isolation.c', 'machine/machine_test.c', 'machine/patience.c', 'machine/transfer.c', dependencies: sim)
+  foreach part : ['damage', 'estimates', 'eviction', 'growth', 'isolation', 'patience', 'transfer']
     test('sim/machine_' + part, machine_test, args: part, suite: 'unit', timeout: 300)
   endforeach
   test('sim/replies', replies_test, args: 'usual', suite: 'unit', timeout: 180)
