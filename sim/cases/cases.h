@@ -31,6 +31,8 @@
     X(transfers)                                                                         \
     X(peers)                                                                             \
     X(tools)                                                                             \
+    X(driver)                                                                            \
+    X(log)                                                                               \
     X(api)                                                                               \
     X(api_members)                                                                       \
     X(backlog) X(card) X(checkpoint) X(edition) X(groups) X(log_repair) X(member_change) \

@@ -58,7 +58,7 @@ is_unsynced(const struct search *search, const struct sim_inode *directory,
         if (disk->changes[i].directory == directory &&
             strcmp(disk->changes[i].name, entry->name) == 0)
             return true;
-    for (size_t i = 0; i < inode->block_count; i++)
+    for (size_t i = 0; i < inode->block_count && i * SIM_BLOCK_BYTES < inode->size_bytes; i++)
         if (inode->blocks[i].dirty)
             return true;
     return inode->size_bytes > inode->synced_size_bytes;

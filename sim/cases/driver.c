@@ -1,0 +1,612 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: the driver batches what it can, waits for nothing longer than it must, and lets others run
+ * between long pieces of work. Checkpoints come when they are due, and keep the promised log.
+ */
+#include "sim/cases/cases.h"
+
+#include "replica/control.h"
+#include "replica/options.h"
+#include "replica/snapshot/backup.h"
+
+#define CALL_COUNT_MAX 64
+#define FILE_BYTES 536576 /* of the test machine */
+
+static uint64_t
+last_index(struct test_cluster *cluster, uint32_t node)
+{
+    return test_status(cluster, node).raft.last_index;
+}
+
+/* **Returns** the number of entries that @count commands of @bytes take. */
+static uint64_t
+submit_many(struct replica *replica, enum replica_kind kind, uint32_t count, size_t bytes)
+{
+    static const uint8_t zeros[1 << 20];
+    struct replica_call calls[CALL_COUNT_MAX];
+    uint64_t before = replica->applied_index, begun_ms = case_now_ms();
+    for (uint32_t i = 0; i < count; i++)
+        calls[i] = (struct replica_call){replica, kind, .command = bytes_borrow(zeros, bytes)};
+    replica_submit_all(calls, count, skein_deadline_in(5 * SIM_SECOND));
+    for (uint32_t i = 0; i < count; i++) {
+        skein_assert(calls[i].status == 0);
+        bytes_unref(&calls[i].reply);
+    }
+    CASE_IN(case_now_ms() - begun_ms, 0, 100); /* with slow ticks, none was waited for */
+    return replica->applied_index - before;
+}
+
+static void
+tune_slow_ticks(struct replica_options *options)
+{
+    options->tick_ns = 10 * SIM_SECOND;
+    options->segment_bytes = 1 << 20;
+}
+
+static void
+query_long(void *machine, const struct replica_command *command, struct wire_writer *out)
+{
+    static const uint8_t mib[1 << 20];
+    wire_put_raw(out, mib, sizeof mib);
+}
+
+static void
+batches(struct test_cluster *cluster)
+{
+    case_state.tune = tune_slow_ticks;
+    struct replica *replica = case_replica(cluster, case_start_all(cluster));
+    struct replica_status before = test_status(cluster, 1);
+    uint64_t applied_count = replica->entries_applied;
+    skein_assert(submit_many(replica, REPLICA_WRITE, 64, 100) == 1);
+    struct replica_status after = test_status(cluster, 1);
+    skein_assert(after.log_writes == before.log_writes + 1);
+    skein_assert(after.log_write_bytes == before.log_write_bytes + 2 * 4096);
+    /* An entry is full at 96 KiB, and only a single command may exceed 1 MiB. */
+    skein_assert(submit_many(replica, REPLICA_WRITE, 21, 10000) == 3);
+    skein_assert(submit_many(replica, REPLICA_WRITE, 20, 100000) == 20);
+    skein_assert(replica->entries_applied == applied_count + 24);
+    skein_assert(test_status(cluster, 1).log_time_ms + 100 > skein_wall_ns() / SIM_MS);
+    cluster->machine_ops->query = query_long;
+    uint64_t yield_count = replica->host->driver->yield_count;
+    skein_assert(submit_many(replica, REPLICA_READ, 40, 4) == 0);
+    CASE_IN(replica->host->driver->yield_count - yield_count, 1, 4);
+}
+
+struct writer {
+    struct replica *replica;
+    uint32_t count;
+    int result;
+};
+
+static void
+write_one(void *arg)
+{
+    struct writer *writer = arg;
+    int rc = case_write(writer->replica, 1, 4);
+    writer->count++;
+    writer->result = rc < 0 ? rc : writer->result;
+}
+
+static void
+spawn_write(struct skein_scope *scope, struct writer *writer)
+{
+    skein_assert(skein_spawn(scope, "write", write_one, writer, SKEIN_STACK_SMALL) == 0);
+}
+
+/* While the log is busy with two entries, later writes share the third. */
+static void
+group_commit(struct test_cluster *cluster)
+{
+    struct writer writer = {case_replica(cluster, case_start_all(cluster))};
+    struct skein_scope scope;
+    uint64_t before = last_index(cluster, 1);
+    case_delay(BACKEND_WRITE, ".wal", 300);
+    skein_scope_init(&scope);
+    for (uint32_t i = 0; i < 10; i++, case_sleep(25))
+        spawn_write(&scope, &writer);
+    skein_assert(last_index(cluster, 1) == before + 2 && writer.count == 0);
+    skein_scope_join(&scope);
+    skein_assert(last_index(cluster, 1) == before + 3 && writer.result == 0);
+}
+
+static void
+apply_slowly(void *machine, const struct replica_command *command, struct wire_writer *reply)
+{
+    case_compute(1);
+    test_machine_ops.apply(machine, command, reply);
+}
+
+/* A long log is applied in turns, between which replies leave. */
+static void
+long_log(struct test_cluster *cluster)
+{
+    test_write_ids(cluster, case_start_all(cluster), 0, 40);
+    test_stop(cluster, 1);
+    case_state.tune = tune_slow_ticks;
+    struct replica_options options = case_options(cluster, 1);
+    cluster->machine_ops->apply = apply_slowly;
+    skein_assert(case_open(cluster, &options) == 0);
+    CASE_IN(case_await(cluster, case_leads, 1), 0, 60);
+    skein_assert(test_machine(cluster, 1)->total == 40);
+    CASE_IN(case_replica(cluster, 1)->host->driver->yield_count, 39, 60);
+}
+
+static const char *
+log_of(uint32_t node)
+{
+    static const char *const logs[] = {"/1/wal/", "/2/wal/", "/3/wal/"};
+    return logs[node - 1];
+}
+
+static bool
+has_stepped_down(struct test_cluster *cluster, uint64_t node)
+{
+    return !case_leads(cluster, node);
+}
+
+static bool
+has_no_transfer(uint32_t from, uint32_t to, struct bytes message)
+{
+    struct envelope_rafts items;
+    struct bytes body;
+    uint32_t group;
+    if (message.data[0] != ENVELOPE_RAFT || envelope_open_raft(&items, message) < 0)
+        return true;
+    while (envelope_next_raft(&items, &group, &body) == 0)
+        if (body.data[0] == RAFT_TIMEOUT_NOW)
+            return false;
+    return true;
+}
+
+/* After four election timeouts it hands over, and tries again after each further one. */
+static void
+stalled_disk(struct test_cluster *cluster)
+{
+    uint32_t leader = case_start_all(cluster);
+    struct writer writer = {case_replica(cluster, leader)};
+    struct skein_scope scope;
+    case_delay(BACKEND_WRITE, log_of(leader), 3000);
+    case_state.passes = has_no_transfer;
+    skein_scope_init(&scope);
+    spawn_write(&scope, &writer);
+    case_sleep(3 * CASE_TIMEOUT_MS + CASE_TIMEOUT_MS / 2);
+    for (uint32_t i = 0; i < 3; i++, case_sleep(CASE_TIMEOUT_MS))
+        skein_assert(test_log_count("the disk does not answer") == i);
+    case_state.passes = NULL;
+    CASE_IN(case_await(cluster, has_stepped_down, leader), 0, 3 * CASE_TIMEOUT_MS);
+    case_delay(BACKEND_WRITE, "", 0);
+    skein_scope_join(&scope);
+    skein_assert(writer.result == 0);
+}
+
+static uint64_t
+time_stop(struct test_cluster *cluster, uint32_t node, uint64_t deadline_ms)
+{
+    uint64_t begun_ms = case_now_ms();
+    replica_stop(case_replica(cluster, node), skein_deadline_in(deadline_ms * SIM_MS));
+    cluster->nodes[node - 1].replica = NULL;
+    return case_now_ms() - begun_ms;
+}
+
+static void
+stops(struct test_cluster *cluster)
+{
+    struct skein_scope scope;
+    CASE_IN(time_stop(cluster, case_start_all(cluster) % 3 + 1, 5000), 0, 3);
+    /* A leader answers the write in flight, hands over, and waits a tick for forwarded ones. */
+    uint32_t leader = case_start_all(cluster);
+    struct writer writer = {case_replica(cluster, leader)};
+    skein_scope_init(&scope);
+    case_delay(BACKEND_WRITE, log_of(leader), 100);
+    spawn_write(&scope, &writer);
+    case_sleep(1);
+    case_delay(BACKEND_WRITE, "", 0);
+    CASE_IN(time_stop(cluster, leader, 5000), 100 + CASE_TICK_MS, 100 + 2 * CASE_TICK_MS);
+    skein_scope_join(&scope);
+    skein_assert(writer.result == 0);
+    skein_assert(case_leads(cluster, leader % 3 + 1) || case_leads(cluster, (leader + 1) % 3 + 1));
+    /* A handover that fails costs an election timeout at most, and never passes the deadline. */
+    leader = case_start_all(cluster);
+    case_state.passes = has_no_transfer;
+    CASE_IN(time_stop(cluster, leader, 5000), CASE_TIMEOUT_MS, CASE_TIMEOUT_MS + 2 * CASE_TICK_MS);
+    CASE_IN(time_stop(cluster, case_start_all(cluster), 50), 50, 60);
+}
+
+static void
+failing_log(struct test_cluster *cluster)
+{
+    struct writer writer = {case_replica(cluster, case_start_all(cluster))};
+    struct skein_scope scope;
+    case_break(BACKEND_WRITE, ".wal", -EIO);
+    case_delay(BACKEND_WRITE, ".wal", 100);
+    skein_scope_init(&scope);
+    for (uint32_t i = 0; i < 3; i++, case_sleep(25))
+        spawn_write(&scope, &writer);
+    CASE_IN(case_await(cluster, case_has_failed, 1), 20, 30);
+    CASE_HAS(case_why, "a write failed in /test/1/wal: the disk reports an error");
+    case_sleep(1);
+    skein_assert(writer.count == 3 && writer.result < 0 && test_machine(cluster, 1)->total == 0);
+    skein_scope_join(&scope);
+    skein_assert(test_write(cluster, 1, 1) == -SKEIN_ELATCHED);
+    skein_assert(test_log_count("replica failed") == 1);
+    uint64_t turns = case_state.host->turns;
+    case_sleep(10000);
+    CASE_IN(case_state.host->turns - turns, 0, 5);
+}
+
+/* ---- hosts that share a driver ---- */
+
+static bool
+prepare_slowly(void *machine, const struct bytes *commands, size_t count)
+{
+    case_sleep(100);
+    return false;
+}
+
+static void
+start_alone(struct test_cluster *cluster, uint32_t node, struct driver *driver)
+{
+    struct replica_options options = case_options(cluster, node);
+    options.link->ops->drop_peer(options.link, node % 3 + 1);
+    options.link->ops->drop_peer(options.link, (node + 1) % 3 + 1);
+    options.peers += node - 1;
+    options.peer_count = 1;
+    options.driver = driver;
+    options.quiesce_ticks = 2;
+    options.no_metrics = true;
+    skein_assert(case_open(cluster, &options) == 0);
+}
+
+static void
+shared_driver(struct test_cluster *cluster)
+{
+    struct driver *driver = replica_driver_open();
+    struct skein_scope scope;
+    for (uint32_t node = 1; node <= 3; node++)
+        start_alone(cluster, node, driver);
+    struct replica *third = case_replica(cluster, 3);
+    case_sleep(2000);
+    uint64_t turns = case_state.host->turns;
+    case_sleep(5000);
+    CASE_IN(case_state.host->turns - turns, 0, 30);
+    skein_assert(replica_driver_is_dormant(third) && replica_dormancy(third));
+    /* Two rounds that suspend hold up no third, and a stop waits for its host's round. */
+    struct writer writers[] = {{case_replica(cluster, 1)}, {case_replica(cluster, 2)}};
+    skein_scope_init(&scope);
+    for (uint32_t i = 0; i < 2; i++) {
+        cluster->machine_ops[i].prepare = prepare_slowly;
+        spawn_write(&scope, &writers[i]);
+        case_sleep(5);
+    }
+    uint64_t begun_ms = case_now_ms();
+    skein_assert(case_write(third, 1, 4) == 0 && !replica_dormancy(third));
+    CASE_IN(case_now_ms() - begun_ms, 0, 2);
+    skein_assert(!replica_driver_is_dormant(third));
+    CASE_IN(time_stop(cluster, 1, 0), 80, 100);
+    skein_scope_join(&scope);
+    case_sleep(2000);
+    CASE_IN(driver->idle_count, 1, 2);
+    test_stop(cluster, 2);
+    skein_assert(replica_driver_is_dormant(third) && driver->group_count == 1);
+    test_stop(cluster, 3);
+    replica_driver_close(driver);
+}
+
+/* ---- checkpoints ---- */
+
+static uint64_t
+taken(struct test_cluster *cluster)
+{
+    return test_status(cluster, 1).checkpoints_taken;
+}
+
+static bool
+has_taken(struct test_cluster *cluster, uint64_t count)
+{
+    return taken(cluster) >= count;
+}
+
+/* Each of four groups gets a quarter of both limits. */
+static void
+shares_of_the_log(struct test_cluster *cluster)
+{
+    cluster->group_count = 4;
+    cluster->checkpoint_log_bytes = 4 * 300000;
+    cluster->keep_log_bytes = 4 * 100000;
+    struct replica *replica = case_replica(cluster, case_start_all(cluster));
+    for (uint32_t id = 1; id <= 60; id++, case_sleep(30)) {
+        skein_assert(taken(cluster) == (id - 1) / 30);
+        skein_assert(case_write(replica, id, 10000) == 0);
+        if (id > 12)
+            CASE_IN(test_status(cluster, 1).raft.log_bytes, 90000, 115000);
+    }
+    struct replica_options options = replica->host->options;
+    options.keep_log_bytes = 4 * 30000;
+    options.checkpoint_interval_ns = SIM_SECOND;
+    skein_assert(case_write(replica, 1, 10000) == 0);
+    replica_update(replica, &options);
+    CASE_IN(case_await(cluster, has_taken, 3), 950, 1010);
+    CASE_IN(test_status(cluster, 1).raft.log_bytes, 20000, 35000);
+    control_compact(replica);
+    skein_assert(test_status(cluster, 1).raft.log_bytes == 0);
+    case_sleep(3000);
+    skein_assert(taken(cluster) == 3);
+}
+
+/* A file that nobody waits for is written at 32 MiB/s, except the first. */
+static void
+pace(struct test_cluster *cluster)
+{
+    cluster->checkpoint_entries = 10;
+    struct replica *replica = case_replica(cluster, case_start_all(cluster));
+    for (uint64_t count = 1; count <= 2; count++) {
+        while (replica->applied_index < 10 * count)
+            test_write_ids(cluster, 1, 0, 1);
+        CASE_IN(case_await(cluster, has_taken, count), count == 1 ? 2 : 16, count == 1 ? 5 : 19);
+        case_sleep(100);
+    }
+    replica_want_checkpoint(replica);
+    CASE_IN(case_await(cluster, has_taken, 3), 2, 5);
+    /* A failed one is tried again each second, and reported once. */
+    case_break(BACKEND_RENAME, ".skc.tmp", -ENOSPC);
+    replica_want_checkpoint(replica);
+    case_sleep(3500);
+    skein_assert(control_figures(replica).checkpoint_failure_count == 4);
+    skein_assert(test_log_count("no checkpoint can be written") == 1);
+    case_break(BACKEND_RENAME, "", 0);
+    CASE_IN(case_await(cluster, has_taken, 4), 400, 600);
+}
+
+static void
+tune_spare(struct replica_options *options)
+{
+    options->checkpoint_spare_bytes_min = FILE_BYTES;
+}
+
+static void
+resize(const char *path, uint64_t bytes)
+{
+    int handle = skein_file_open(path, SKEIN_FILE_RDWR, 0);
+    skein_assert(handle >= 0 && skein_file_truncate(handle, bytes) == 0);
+    skein_close(handle);
+}
+
+/* An old file is overwritten by the next but one, unless it is being read or is very large. */
+static void
+old_files(struct test_cluster *cluster)
+{
+    struct replica_backup_file file;
+    case_state.tune = tune_spare;
+    struct replica *replica = case_replica(cluster, case_start_all(cluster));
+    for (uint32_t id = 0; id < 4; id++) {
+        test_write_ids(cluster, 1, id, id + 1);
+        case_checkpoint(cluster, 1);
+        skein_assert(case_file_count("/test/1", ".skc") == 1);
+        skein_assert(case_file_count("/test/1", ".tmp") == (id > 0));
+        CASE_DURABLE("/test/1/checkpoint-");
+    }
+    skein_assert(replica_backup(replica, SKEIN_NEVER, &file) == 0);
+    test_write_ids(cluster, 1, 4, 5);
+    case_checkpoint(cluster, 1);
+    skein_assert(case_file_count("/test/1", ".tmp") == 0);
+    replica_backup_close(replica, &file);
+
+    resize(case_checkpoint_path(cluster, 1), 300 << 20);
+    test_write_ids(cluster, 1, 5, 6);
+    case_delay(BACKEND_TRUNCATE, "", 2);
+    uint64_t begun_ms = case_now_ms();
+    case_checkpoint(cluster, 1);
+    CASE_IN(case_now_ms() - begun_ms, 2 * 299, 2 * 299 + 50); /* a mebibyte at a time */
+    skein_assert(case_file_count("/test/1", ".tmp") + case_file_count("/test/1", ".skc") == 1);
+    /* A stop does not wait for that. */
+    resize(case_checkpoint_path(cluster, 1), 300 << 20);
+    test_write_ids(cluster, 1, 6, 7);
+    replica_want_checkpoint(replica);
+    case_sleep(50);
+    CASE_IN(time_stop(cluster, 1, 0), 0, 10);
+    test_expect_once(cluster, case_start_all(cluster), 0, 7);
+}
+
+static bool
+has_found(struct test_cluster *cluster, uint64_t count)
+{
+    return test_status(cluster, 1).scrub_findings >= count;
+}
+
+static void
+scrubbing(struct test_cluster *cluster)
+{
+    cluster->scrub_period_ns = 2 * SIM_SECOND;
+    test_write_ids(cluster, case_start_all(cluster), 0, 3);
+    case_checkpoint(cluster, 1);
+    case_sleep(15000);
+    /* A pass takes a period, and half a period lies between two. */
+    CASE_IN(test_status(cluster, 1).scrubbed_bytes / FILE_BYTES, 4, 5);
+    skein_assert(!has_found(cluster, 1) && taken(cluster) == 1);
+    for (uint64_t count = 1; count <= 3; count++) {
+        if (count == 1)
+            test_flip(case_checkpoint_path(cluster, 1), 500000);
+        if (count == 2)
+            test_remove(case_checkpoint_path(cluster, 1));
+        case_break(BACKEND_READ, ".skc", count == 3 ? -EIO : 0);
+        CASE_IN(case_await(cluster, has_found, count), 0, 5000);
+        CASE_IN(case_await(cluster, has_taken, 1 + count), 0, 10);
+    }
+    skein_assert(test_log_count("the checkpoint is damaged") == 3);
+}
+
+/* ---- a machine that keeps its own state ---- */
+
+static struct {
+    uint8_t note[8192];
+    size_t bytes;
+    int persist_result, note_result;
+} table;
+
+static int
+table_persist(void *machine, struct bytes note)
+{
+    skein_assert(note.count < sizeof table.note);
+    memcpy(table.note, note.data, table.bytes = note.count);
+    return table.persist_result;
+}
+
+static int
+table_note(void *machine, struct bytes *out_note)
+{
+    if (table.bytes > 0 && table.note_result == 0)
+        *out_note = bytes_copy(table.note, table.bytes);
+    return table.bytes > 0 ? table.note_result : -SKEIN_ENOTFOUND;
+}
+
+static int
+open_table(struct test_cluster *cluster, uint16_t edition)
+{
+    cluster->editions[0] = edition;
+    const struct replica_options options = case_options(cluster, 1);
+    cluster->machine_ops->persist = table_persist;
+    cluster->machine_ops->note = table_note;
+    return case_open(cluster, &options);
+}
+
+static void
+own_state(struct test_cluster *cluster)
+{
+    struct replica_backup_file file;
+    skein_assert(open_table(cluster, 2) == 0);
+    test_write_ids(cluster, case_start_all(cluster), 0, 3);
+    /* It has a file only while somebody needs one. */
+    skein_assert(replica_backup(case_replica(cluster, 1), SKEIN_NEVER, &file) == 0);
+    replica_backup_close(case_replica(cluster, 1), &file);
+    skein_assert(case_file_count("/test/1", ".skc") == 1);
+    test_write_ids(cluster, 1, 3, 6);
+    case_checkpoint(cluster, 1);
+    case_sleep(100);
+    skein_assert(case_file_count("/test/1", ".skc") == 0 && taken(cluster) == 2);
+    uint64_t index = last_index(cluster, 1);
+    test_stop(cluster, 1);
+
+    skein_assert(open_table(cluster, 1) == -SKEIN_EFORMAT);
+    CASE_HAS(case_why, "start this node with the newer version");
+    const size_t bytes = table.bytes, wrong_bytes[] = {100, bytes + 1};
+    for (size_t i = 0; i < BASE_COUNT_OF(wrong_bytes); i++) {
+        table.bytes = wrong_bytes[i];
+        skein_assert(open_table(cluster, 2) == -SKEIN_ECORRUPT);
+        CASE_HAS(case_why, "the table's note cannot be read in /test/1");
+    }
+    table.bytes = bytes;
+    table.note_result = -EIO;
+    skein_assert(open_table(cluster, 2) == -EIO);
+    table.note_result = 0;
+    skein_assert(open_table(cluster, 2) == 0 && test_status(cluster, 1).checkpoint_index == index);
+    table.persist_result = -ENOSPC;
+    replica_want_checkpoint(case_replica(cluster, case_start_all(cluster)));
+    CASE_IN(case_await(cluster, case_has_failed, 1), 0, 2);
+    CASE_HAS(case_why, "the state cannot be written any more in /test/1: the disk is full");
+    test_stop(cluster, 1);
+
+    const size_t foreign_bytes = table.bytes;
+    table.bytes = 0;
+    test_empty(cluster, 1);
+    case_start_all(cluster);
+    test_stop(cluster, 1);
+    table.bytes = foreign_bytes;
+    skein_assert(open_table(cluster, 2) == -SKEIN_EIDENTITY);
+    CASE_HAS(case_why, "the table belongs to another cluster");
+}
+
+/* ---- clocks, and disks that have gone back ---- */
+
+static void
+clock_set_back(struct test_cluster *cluster)
+{
+    test_write_ids(cluster, case_start_all(cluster), 0, 1);
+    case_sleep(11000);
+    skein_assert(test_log_count("log time is ahead") == 0);
+    test_write_ids(cluster, 1, 1, 2);
+    uint64_t time_ms = test_status(cluster, 1).log_time_ms;
+    case_checkpoint(cluster, 1);
+    test_stop(cluster, 1);
+    case_state.host->wall_offset_ns -= (int64_t)(100 * SIM_SECOND);
+    case_start(cluster, 1);
+    case_sleep(25600);
+    skein_assert(test_log_count("log time is ahead") == 1 && test_log_count("ahead_s=99 ") == 1);
+    test_write_ids(cluster, 1, 2, 3);
+    CASE_IN(test_status(cluster, 1).log_time_ms - time_ms, 25190, 25220); /* at 63/64 */
+}
+
+/* Nodes 2 and 3 are set back to older copies, and node 1 keeps the writes that they have lost. */
+static void
+majority_set_back(struct test_cluster *cluster)
+{
+    case_start_all(cluster);
+    test_stop_all(cluster);
+    test_copy("/test/2", "/test/old2");
+    test_copy("/test/3", "/test/old3");
+    test_write_ids(cluster, case_start_all(cluster), 0, 10);
+    case_sleep(1500);
+    test_stop_all(cluster);
+    test_copy("/test/old2", "/test/2");
+    test_copy("/test/old3", "/test/3");
+    for (uint32_t life = 0; life < 4; life++) { /* until their term is the higher one */
+        test_stop_all(cluster);
+        case_start(cluster, 2);
+        case_start(cluster, 3);
+        test_write_ids(cluster, test_leader(cluster), 20 + life, 21 + life);
+    }
+    case_start(cluster, 1);
+    case_await(cluster, case_has_failed, 1);
+    CASE_HAS(case_why, "leads without writes that were acknowledged and are in /test/1");
+}
+
+static void
+follower_set_back(struct test_cluster *cluster)
+{
+    uint32_t leader = case_start_all(cluster), follower = leader % 3 + 1;
+    test_copy(case_path(follower, ""), "/test/old");
+    test_write_ids(cluster, leader, 0, 10);
+    case_sleep(100);
+    test_stop(cluster, follower);
+    test_copy("/test/old", case_path(follower, ""));
+    skein_assert(test_log_count("has forgotten") == 0);
+    case_start(cluster, follower);
+    case_await(cluster, case_has_caught_up, follower);
+    CASE_IN(test_log_count("this disk has forgotten what it had acknowledged"), 1, 2);
+}
+
+CASE(batches, 1)
+CASE(group_commit, 1)
+CASE(long_log, 1)
+CASE(stalled_disk, 3)
+CASE(stops, 3)
+CASE(failing_log, 1)
+CASE(shared_driver, 3)
+CASE(shares_of_the_log, 1)
+CASE(pace, 1)
+CASE(old_files, 1)
+CASE(scrubbing, 1)
+CASE(own_state, 1)
+CASE(clock_set_back, 1)
+CASE(majority_set_back, 3)
+CASE(follower_set_back, 3)
+
+int
+cases_driver(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_batches),
+                                       cmocka_unit_test(test_group_commit),
+                                       cmocka_unit_test(test_long_log),
+                                       cmocka_unit_test(test_stalled_disk),
+                                       cmocka_unit_test(test_stops),
+                                       cmocka_unit_test(test_failing_log),
+                                       cmocka_unit_test(test_shared_driver),
+                                       cmocka_unit_test(test_shares_of_the_log),
+                                       cmocka_unit_test(test_pace),
+                                       cmocka_unit_test(test_old_files),
+                                       cmocka_unit_test(test_scrubbing),
+                                       cmocka_unit_test(test_own_state),
+                                       cmocka_unit_test(test_clock_set_back),
+                                       cmocka_unit_test(test_majority_set_back),
+                                       cmocka_unit_test(test_follower_set_back)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
