@@ -146,7 +146,8 @@ if build_tests
       test('sim/cases_soak_' + name, cases_test, args: [name, '2', '30'], suite: 'soak', timeout: 1800)
     endif
   endforeach
-  test('sim/raft', executable('sim_raft_test', 'raft_test.c', dependencies: [raft, base]), suite: 'unit')
+  test('sim/raft', executable('sim_raft_test', 'raft_test.c', 'oracle/oracle_raft.c',
+    dependencies: [raft, base]), suite: 'unit')
   test('sim/replica', executable('sim_replica_test', 'replica_test.c', dependencies: [sim_user, replica]),
     suite: ['unit', 'unsanitized'])
   test('sim/library', executable('sim_library_test', 'partitions/library_test.c', dependencies: sim),

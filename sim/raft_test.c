@@ -5,7 +5,8 @@
  * calls that the store never uses. The core is pure, so it needs no simulated machines.
  *
  * A second group has no faults and no delays. There each step must take as few ticks and messages
- * as the protocol needs, which a retry would hide in the first.
+ * as the protocol needs, which a retry would hide in the first. In both, each core's counts must
+ * equal a recount (oracle_raft.c), and all memory must be freed.
  *
  *     sim_raft_test [COUNT [FIRST_SEED]]
  */
@@ -13,10 +14,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 
+#include "base/arena.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/prng.h"
+#include "sim/oracle/oracle_raft.h"
 #include "skein/raft.h"
 
 #define NODE_COUNT 5
@@ -29,6 +33,7 @@
 #define WRITE_COUNT_MAX 4
 #define PACKET_COUNT_MAX 64
 #define ENTRY_BYTES_MAX 96
+#define ARENA_BYTES_MAX ((size_t)256 << 20)
 #define MARK "a marked entry"
 
 struct stored {
@@ -196,6 +201,8 @@ take(struct group *group, struct node *node)
     struct skein_raft_ready ready;
     struct skein_raft_status status;
     skein_raft_take(node->raft, &ready);
+    const char *fault = oracle_raft_fault(node->raft);
+    require(group, !fault, fault);
     for (const struct skein_raft_send *send = ready.sends; send < ready.sends + ready.send_count;
          send++) {
         count_sent(group, send);
@@ -531,6 +538,178 @@ return_after_isolation(struct group *group, struct node *old)
 }
 
 static void
+change_one(struct group *group, struct node *leader, enum skein_raft_change_type type, uint64_t id)
+{
+    uint64_t index, term;
+    require(group,
+            skein_raft_change(leader->raft, &(struct skein_raft_change){type, id}, 1, &index,
+                              &term) == 0,
+            "a change is refused");
+}
+
+static bool
+is_member(const struct node *node)
+{
+    struct skein_raft_members members = status_of(node).members;
+    bool is_listed = false;
+    for (uint32_t i = 0; i < members.count; i++)
+        is_listed |= members.ids[i] == node->id;
+    return is_listed;
+}
+
+static void
+change_frugally(struct group *group, struct node *leader)
+{
+    struct node *fourth = group->nodes + 3, *first = group->nodes;
+    struct skein_raft_progress progress;
+    change_one(group, leader, SKEIN_RAFT_ADD_VOTER, fourth->id);
+    settle(group);
+    require(group, status_of(leader).wants_snapshot, "a new member is not asked at once");
+    compact(group, leader);
+    settle(group);
+    tick_all(group, group->options.heartbeat_ticks);
+    require(group, fourth->applied == leader->applied, "a new member waits for its snapshot");
+
+    /* Three of four are a quorum, and then two of three. */
+    group->isolated = fourth->id;
+    change_one(group, leader, SKEIN_RAFT_REMOVE, first->id);
+    propose_marked(group, leader, 1);
+    require(group, !is_member(first), "a removed member does not hear of it");
+    require(group, leader->applied == status_of(leader).last_index, "a removal holds up a commit");
+    group->isolated = 0;
+    tick_all(group, 2 * group->options.heartbeat_ticks);
+
+    /* A silent newcomer is presumed alive at first, and those beside it keep their progress. */
+    group->isolated = first->id;
+    group->marked_count = 0;
+    change_one(group, leader, SKEIN_RAFT_ADD_LEARNER, first->id);
+    settle(group);
+    require(group,
+            skein_raft_progress(leader->raft, first->id, &progress) == 0 && progress.active &&
+                progress.match == 0,
+            "a new member has a past");
+    require(group,
+            skein_raft_progress(leader->raft, fourth->id, &progress) == 0 &&
+                progress.match == leader->applied && group->marked_count == 0,
+            "a change loses progress");
+    tick_all(group, 2 * group->options.election_ticks);
+    require(group, skein_raft_progress(leader->raft, first->id, &progress) == 0 && !progress.active,
+            "a silent member counts as active");
+}
+
+static bool
+all_sleep(const struct group *group)
+{
+    return skein_raft_asleep(group->nodes[0].raft) && skein_raft_asleep(group->nodes[1].raft) &&
+           skein_raft_asleep(group->nodes[2].raft);
+}
+
+static void
+fall_asleep(struct group *group)
+{
+    tick_all(group, 2 * group->options.election_ticks);
+    group->sent_count = 0;
+    tick_all(group, 3 * group->options.election_ticks);
+    require(group, all_sleep(group) && group->sent_count == 0, "an idle group does not sleep");
+}
+
+/* Whatever a node is asked to do wakes it, or a lost message would never be sent again. */
+static void
+run_sleepy(uint64_t seed)
+{
+    struct group *group = create_group(seed);
+    struct node *leader = group->nodes, *follower = group->nodes + 1;
+    uint64_t index, term;
+    group->options.election_ticks = 4 + (uint32_t)below(group, 3);
+    group->options.quiesce_ticks = 2;
+    start_all(group);
+    elect_first(group);
+    for (int request = 0; request < 7; request++) {
+        struct skein_raft *raft = (request < 2 ? leader : follower)->raft;
+        fall_asleep(group);
+        if (request == 0)
+            (void)!skein_raft_propose(raft, MARK, sizeof MARK, &index, &term);
+        else if (request == 1 || request == 2)
+            (void)!skein_raft_read(raft, group->commit << 32);
+        else if (request == 3)
+            skein_raft_unreachable(raft, leader->id);
+        else
+            (request == 4   ? skein_raft_wake
+             : request == 5 ? skein_raft_campaign
+                            : skein_raft_forget_leader)(raft);
+        require(group, !skein_raft_asleep(raft), "a request leaves a node asleep");
+        settle(group);
+        propose_marked(group, leader, 1);
+    }
+    require(group, status_of(leader).hard_state.term == 1, "waking deposes the leader");
+    destroy_group(group);
+}
+
+/* A lease counts from the sending of the heartbeats that a quorum has answered, less the drift. */
+static void
+run_leased(uint64_t seed)
+{
+    struct group *group = create_group(seed);
+    struct node *leader = group->nodes, *follower = group->nodes + 1;
+    const uint64_t second_ns = 1000000000;
+    uint64_t index = 0;
+    group->options.election_ticks = 4;
+    group->options.lease_ns = second_ns;
+    group->options.drift_ppm = 100000;
+    group->options.election_rank = 1;
+    start_all(group);
+    tick_all(group, 4); /* a node that starts may have promised before */
+    skein_raft_campaign(leader->raft);
+    settle(group);
+    require(group, skein_raft_read_lease(leader->raft, 1, &index) == -SKEIN_EAGAIN,
+            "a lease needs no heartbeat");
+    skein_raft_clock(leader->raft, 10 * second_ns);
+    skein_raft_tick(leader->raft);
+    skein_raft_clock(leader->raft, 20 * second_ns);
+    settle(group);
+    require(group,
+            skein_raft_read_lease(leader->raft, second_ns / 100 * 1089, &index) == 0 &&
+                index == leader->applied,
+            "a lease ends early");
+    require(group,
+            skein_raft_read_lease(leader->raft, second_ns / 100 * 1090, &index) == -SKEIN_EAGAIN,
+            "a lease ends late");
+    skein_raft_forget_leader(follower->raft);
+    skein_raft_campaign(follower->raft);
+    require(group, status_of(follower).leader == leader->id, "a follower breaks its promise");
+    require(group,
+            skein_raft_transfer(leader->raft, follower->id) == 0 &&
+                skein_raft_read_lease(leader->raft, 10 * second_ns, &index) == -SKEIN_EAGAIN,
+            "a lease outlasts a transfer");
+    destroy_group(group);
+}
+
+/* While a follower does not answer, exactly a window is sent. One bound or the other closes it. */
+static void
+run_narrow(uint64_t seed)
+{
+    struct group *group = create_group(seed);
+    struct node *leader = group->nodes;
+    const uint64_t entry_bytes = sizeof MARK + 32, window = 1 + below(group, 12);
+    uint64_t index, term, count = 0;
+    group->options.election_ticks = 4;
+    group->options.append_bytes_max = entry_bytes;
+    group->options.inflight_count_max = (uint32_t)(window + seed % 2);
+    group->options.inflight_bytes_max = (window + 1 - seed % 2) * entry_bytes;
+    group->options.uncommitted_bytes_max = 20 * entry_bytes;
+    start_all(group);
+    elect_first(group);
+    while (count <= 20 && skein_raft_propose(leader->raft, MARK, sizeof MARK, &index, &term) == 0)
+        count++;
+    require(group, count == 20, "uncommitted_bytes_max admits another amount");
+    take(group, leader);
+    require(group, group->marked_count == 2 * window, "a window has another size");
+    settle(group);
+    require(group, leader->applied == 21 && group->marked_count == 40, "a window does not move on");
+    destroy_group(group);
+}
+
+static void
 run_calm(uint64_t seed)
 {
     struct group *group = create_group(seed);
@@ -540,6 +719,7 @@ run_calm(uint64_t seed)
     elect_first(group);
     serve_frugally(group);
     return_after_isolation(group, transfer_to(group, group->nodes, group->nodes + 1));
+    change_frugally(group, group->nodes + 2);
     destroy_group(group);
 }
 
@@ -568,9 +748,26 @@ main(int argc, char **argv)
 {
     uint64_t count = argc > 1 ? strtoull(argv[1], NULL, 10) : 30;
     uint64_t first = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
+    char *region = mmap(NULL, 2 * ARENA_REGION_BYTES, PROT_READ | PROT_WRITE,
+                        MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+    skein_assert(region != MAP_FAILED);
+    region += -(uintptr_t)region % ARENA_REGION_BYTES;
     for (uint64_t seed = first; seed < first + count; seed++) {
+        /* An arena counts its bytes. The other seeds use the heap, which a sanitizer watches. */
+        struct mem_arena *arena = seed % 3 ? NULL : arena_init(region, ARENA_BYTES_MAX);
+        mem_arena_set_current(arena);
         run_calm(seed);
+        run_sleepy(seed);
+        run_leased(seed);
+        run_narrow(seed);
         run(seed);
+        mem_arena_set_current(NULL);
+        if (!arena)
+            continue;
+        static struct group ended;
+        ended.seed = seed;
+        require(&ended, arena_used_bytes(arena) == 0, "memory is not freed");
+        arena_deinit(arena);
     }
     return 0;
 }
