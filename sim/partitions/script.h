@@ -34,7 +34,8 @@ struct script {
 };
 
 extern const struct script operator_scripts[], interface_scripts[], call_scripts[],
-    directory_scripts[], coordinator_scripts[], participant_scripts[], planner_scripts[];
+    directory_scripts[], coordinator_scripts[], participant_scripts[], planner_scripts[],
+    split_scripts[];
 
 enum damage { DAMAGE_NONE, DAMAGE_WIPE, DAMAGE_CORRUPT };
 

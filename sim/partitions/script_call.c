@@ -132,7 +132,6 @@ go_around_failures(void)
     EXPECT(script_logged("cannot connect to a node") > 0);
     for (uint32_t number = ROOT_COUNT + 1; number <= NODE_COUNT; number++)
         set_running(number, true);
-    begun_ns = skein_now_ns();
     increment_all();
     await_leaders();
 }

@@ -28,8 +28,11 @@ below(uint32_t limit)
     return (uint32_t)prng_below(&t.random, limit);
 }
 
-#define for_each_partition(one, map) \
-    for (struct partition *one = (map)->partitions; one < (map)->partitions + (map)->count; one++)
+static struct partition *
+end_of(const struct partition_map *map)
+{
+    return map->partitions + map->count;
+}
 
 static uint32_t
 count_role(const struct partition *one, enum partition_role role)
@@ -91,15 +94,14 @@ store(const struct partition_map *old)
     EXPECT(delta_apply(&got, from, bytes_borrow(delta.data, delta.count), target.count));
     EXPECT(got.count == target.count && memcmp(got.data, target.data, got.count) == 0);
     uint32_t changed_count = 0;
-    for_each_partition(one, old) changed_count +=
-        memcmp(one, partition_map_find(c.map, one->id), sizeof *one) != 0;
+    for (struct partition *one = old->partitions; one < end_of(old); one++)
+        changed_count += memcmp(one, partition_map_find(c.map, one->id), sizeof *one) != 0;
     EXPECT(delta.count < 400 + 130 * changed_count);
     struct partition_map *map = partition_map_decode(to);
     EXPECT(map && partition_map_continues(map, old) && map->rebalancing == c.map->rebalancing);
     EXPECT(partition_map_is_known(map, from) && !partition_map_is_known(old, to));
     EXPECT(!partition_map_decode(bytes_borrow(to.data, below((uint32_t)to.count))));
-    for_each_partition(one, c.map)
-    {
+    for (struct partition *one = c.map->partitions; one < end_of(c.map); one++) {
         const struct partition *copy = partition_map_find(map, one->id);
         EXPECT(copy->lane == one->lane && copy->generation == one->generation);
         EXPECT(copy->moving == one->moving && copy->pruning == one->pruning);
@@ -150,8 +152,7 @@ work(void)
         c.map->split.child.moving = false;
         partition_map_commit_split(c.map);
     }
-    for_each_partition(one, c.map)
-    {
+    for (struct partition *one = c.map->partitions; one < end_of(c.map); one++) {
         uint8_t count = 0;
         bool moves = one->moving && has_majority_up(one);
         has_work |= moves || one->pruning;
@@ -188,8 +189,7 @@ report(void)
     struct partition_load load = {{SPLIT_BYTES, SPLIT_REQUESTS}, .is_complete = true};
     struct partition_reports led = {0};
     struct wire_writer out = {0};
-    for_each_partition(one, c.map)
-    {
+    for (struct partition *one = c.map->partitions; one < end_of(c.map); one++) {
         struct partition_measure own = measure(one);
         if (one->holder_count)
             partition_reports_put(&led, &own);
@@ -199,8 +199,7 @@ report(void)
     EXPECT(partition_report_take(&c.reports, &in, c.now_ns += SIM_SECOND, &load.room_bytes));
     EXPECT(wire_done(&in) && load.room_bytes == c.room_bytes && c.reports.count <= c.map->count);
     partition_load_fill(&load, c.map, &c.reports, c.now_ns);
-    for_each_partition(one, c.map)
-    {
+    for (struct partition *one = c.map->partitions; one < end_of(c.map); one++) {
         const struct partition_measure *got = &load.measures[one - c.map->partitions];
         EXPECT(!one->holder_count ||
                (got->bytes == measure(one).bytes && got->requests == measure(one).requests));
@@ -237,8 +236,7 @@ check_split(struct partition_map *old)
     EXPECT(child->holder_count == wanted(PARTITION_VOTER) &&
            child->moving == (child->holder_count > 1));
     check_new_holders(child, 1);
-    for_each_partition(one, old)
-    {
+    for (struct partition *one = old->partitions; one < end_of(old); one++) {
         EXPECT(!one->holder_count || one->lane != child->lane);
         /* Rebalancing halves the widest. */
         EXPECT(!old->rebalancing || !parent->holder_count ||
@@ -258,8 +256,7 @@ check_step(struct partition_map *old)
     if (old->split.pending && !c.map->split.pending) /* an abort */
         EXPECT(partition_map_find(c.map, old->split.parent)->generation >
                old->split.child.generation + 1);
-    for_each_partition(was, old)
-    {
+    for (struct partition *was = old->partitions; was < end_of(old); was++) {
         const struct partition *now = partition_map_find(c.map, was->id);
         bool is_up = true;
         for (uint32_t i = 0; i < was->holder_count; i++)
@@ -294,8 +291,9 @@ plan(void)
         partition_map_unref(c.map);
         c.map = stored;
     } else {
-        for_each_partition(one, old) EXPECT(
-            one->holders[0].node == c.map->partitions[one - old->partitions].holders[0].node);
+        for (struct partition *one = old->partitions; one < end_of(old); one++)
+            EXPECT(one->holders[0].node ==
+                   c.map->partitions[one - old->partitions].holders[0].node);
     }
     mem_free(load.measures);
     partition_map_unref(old);
@@ -330,8 +328,7 @@ check_copies(void)
     uint32_t count = partition_map_owning_count(c.map);
     EXPECT(partition_map_is_settled(c.map) && count >= c.map->policy.partition_count);
     EXPECT(nodes == copy_count || count * copy_count >= 4 * nodes);
-    for_each_partition(one, c.map)
-    {
+    for (struct partition *one = c.map->partitions; one < end_of(c.map); one++) {
         EXPECT(one->holder_count > 0 || partition_is_empty(c.map, one));
         if (one->holder_count == 0)
             continue;
@@ -362,14 +359,12 @@ check_balance(const double *parts, double slack)
 {
     struct shares shares = {0};
     double mean = (double)(wanted(PARTITION_VOTER) + wanted(PARTITION_LEARNER)) / count_nodes();
-    for_each_partition(one, c.map)
-    {
+    for (struct partition *one = c.map->partitions; one < end_of(c.map); one++) {
         shares.led[one->holders[0].node] += one->holder_count > 0;
         for (uint32_t i = 0; i < one->holder_count; i++)
             shares.held[one->holders[i].node] += parts[one - c.map->partitions];
     }
-    for_each_partition(one, c.map)
-    {
+    for (struct partition *one = c.map->partitions; one < end_of(c.map); one++) {
         double part = parts[one - c.map->partitions];
         for (const struct partition_holder *holder = one->holders;
              holder < one->holders + one->holder_count; holder++) {
@@ -391,9 +386,10 @@ check_balance(const double *parts, double slack)
 static void
 check_rest(void)
 {
-    double parts[PLACE_COUNT_MAX];
+    double parts[PLACE_COUNT_MAX] = {0};
     check_copies();
-    for_each_partition(one, c.map) parts[one - c.map->partitions] = partition_share(c.map, one);
+    for (struct partition *one = c.map->partitions; one < end_of(c.map); one++)
+        parts[one - c.map->partitions] = partition_share(c.map, one);
     check_balance(parts, 0);
     c.map->rebalancing = true;
     EXPECT(come_to_rest() == 1);
@@ -406,8 +402,10 @@ shard_spread(bool of_leaders)
     uint32_t spread = 0;
     for (uint32_t number = 1; number <= c.last_number; number++) {
         uint32_t counts[8] = {0};
-        for_each_partition(one, c.map) counts[one->lane % c.shard_count] +=
-            of_leaders ? one->holders[0].node == number : partition_holder(one, number) != NULL;
+        skein_assert(c.shard_count > 0);
+        for (struct partition *one = c.map->partitions; one < end_of(c.map); one++)
+            counts[one->lane % c.shard_count] +=
+                of_leaders ? one->holders[0].node == number : partition_holder(one, number) != NULL;
         for (uint32_t a = 0; a < c.shard_count; a++)
             for (uint32_t b = 0; b < c.shard_count; b++)
                 spread = counts[a] > counts[b] + spread ? counts[a] - counts[b] : spread;
@@ -532,7 +530,7 @@ open_measured(uint32_t node_count, uint32_t partition_count)
 static void
 follow_bytes(void)
 {
-    double parts[PLACE_COUNT_MAX], sum = 0;
+    double parts[PLACE_COUNT_MAX] = {0}, sum = 0;
     open_measured(5 + below(4), 8);
     spread_load(c.bytes, 0, 16, SPLIT_BYTES / 5); /* too little to count */
     EXPECT(come_to_rest() == 0);
@@ -545,9 +543,9 @@ follow_bytes(void)
     EXPECT(come_to_rest() == 0);
     c.map->policy.manual = false;
     EXPECT(come_to_rest() > 0);
-    for_each_partition(one, c.map) sum += (double)measure(one).bytes;
-    for_each_partition(one, c.map)
-    {
+    for (struct partition *one = c.map->partitions; one < end_of(c.map); one++)
+        sum += (double)measure(one).bytes;
+    for (struct partition *one = c.map->partitions; one < end_of(c.map); one++) {
         EXPECT(measure(one).bytes <= SPLIT_BYTES);
         parts[one - c.map->partitions] = (double)measure(one).bytes / sum;
     }

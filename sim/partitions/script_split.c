@@ -1,0 +1,313 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: a split that is interrupted at any moment loses no write and leaves no directory behind, is
+ * tried again ever later, and never divides a lock. Idle partitions sleep, and failures wake them.
+ */
+#include "replica/txn/participant.h"
+#include "sim/partitions/script.h"
+#include "sim/world/disk.h"
+
+static struct sim_host *
+host_of(uint32_t number)
+{
+    return t.sim->nodes[number - 1].host;
+}
+
+/* The node has the directories that the map lists for it. **Returns** how many are quarantined. */
+static uint32_t
+expect_tidy(uint32_t number)
+{
+    struct partition_map *map = partition_api_shard(t.node)->map;
+    struct skein_names names = {0};
+    uint32_t listed_count = 0, quarantined_count = 0;
+    EXPECT(sim_disk_list(host_of(number)->disk, "data/partitions", &names, NULL) == 0);
+    for (size_t i = 0; i < names.count; i++) {
+        struct cell_dir dir;
+        if (!cell_dir_parse(names.names[i], &dir))
+            continue;
+        snprintf(t.why, sizeof t.why, "%s on node %u", names.names[i], number);
+        struct partition *partition = partition_map_find(map, dir.id);
+        EXPECT(dir.kind == (partition ? CELL_DIR_PLAIN : CELL_DIR_QUARANTINED));
+        EXPECT(!partition || partition_holder(partition, number)->since == dir.since);
+        *(partition ? &listed_count : &quarantined_count) += 1;
+    }
+    EXPECT(listed_count == holds(number));
+    skein_names_deinit(&names);
+    return quarantined_count;
+}
+
+/* ---- interruptions ---- */
+
+static void
+on_crash(struct sim_event *event)
+{
+    struct user_node *node = event->owner;
+    t.nodes[node->number].handle = NULL;
+    t.nodes[node->number].running = false;
+    user_node_crash(node, prng_chance(&t.random, 1, 2), 0);
+}
+
+/* Splits the widest partition. **Returns** the pending split. */
+static struct partition_split
+begin_split(void)
+{
+    const struct skein_partition_info *widest = t.all;
+    for (uint32_t i = 1; i < t.status.partition_count; i++)
+        widest = t.all[i].share > widest->share ? &t.all[i] : widest;
+    EXPECT(skein_partitions_split(t.node, widest->id, NULL, 0, soon(), t.why) == 0);
+    EXPECT(partition_api_shard(t.node)->map->split.pending);
+    return partition_api_shard(t.node)->map->split;
+}
+
+static void
+await_rest(void)
+{
+    do {
+        pause_ms(200);
+        list();
+    } while (!t.status.settled || !t.nodes[2].running || !t.nodes[3].running ||
+             count_replicas(HOLDING_CURRENT) < ROOT_COUNT * t.status.partition_count);
+    await_leaders();
+}
+
+/* After a power loss, the first write on a connection may have an unknown outcome. */
+static void
+increment_in_session(uint64_t session, uint64_t *sequence)
+{
+    for (uint8_t key = 0; key < SIM_COUNTER_COUNT; key++) {
+        struct skein_partition_request request = {
+            &key, &key, 1, 1, true, .session = session, .sequence = ++*sequence};
+        uint64_t value = 0;
+        EXPECT(skein_partitions_request(t.node, &request, &value, 8, soon()) == 8);
+        EXPECT(value == ++t.counts[key]);
+    }
+}
+
+static void
+crash_during_splits(void)
+{
+    static struct sim_event crash;
+    uint32_t quarantined_count = 0, aborted_count = 0;
+    uint64_t session, sequence = 0;
+    (void)settle(ROOT_COUNT);
+    EXPECT(skein_partitions_session_open(t.node, 600000, &session, soon()) == 0);
+    for (uint64_t delay_ms = 2; delay_ms < 130; delay_ms += 12) {
+        struct partition_split split = begin_split();
+        uint32_t victim = split.child.holders[split.child.holders[0].node == 1].node;
+        uint64_t delay_ns = prng_range(&t.random, delay_ms * SIM_MS, (delay_ms + 12) * SIM_MS);
+        crash = (struct sim_event){.fire = on_crash, .owner = &t.sim->nodes[victim - 1]};
+        struct mem_arena *arena = mem_arena_set_current(NULL);
+        sim_event_at(&t.sim->world, &crash, t.sim->world.now_ns + delay_ns);
+        mem_arena_set_current(arena);
+        await_rest();
+        increment_in_session(session, &sequence);
+        aborted_count += !partition_map_find(partition_api_shard(t.node)->map, split.child.id);
+    }
+    /* A start clears away what a node that was down has missed. */
+    for (uint32_t number = 2; number <= ROOT_COUNT; number++) {
+        set_running(number, false);
+        set_running(number, true);
+        await_rest();
+    }
+    for (uint32_t number = 1; number <= ROOT_COUNT; number++)
+        quarantined_count += expect_tidy(number);
+    EXPECT(aborted_count > 0 && quarantined_count <= ROOT_COUNT * aborted_count);
+}
+
+/* A copy that never had the fence is deleted, on the seed and on a node that has joined it. */
+static void
+lose_a_holder_of_the_child(void)
+{
+    (void)settle(ROOT_COUNT);
+    await_leaders();
+    uint32_t generation = owner_of(0)->generation;
+    struct partition_split split = begin_split();
+    uint32_t absent = split.child.holders[0].node == 3 ? 2 : 3;
+    isolate(absent);
+    do {
+        pause_ms(100);
+        list();
+    } while (!t.status.settled);
+    increment_all();
+    pause_ms(3500); /* the seed may be feeding a child that has closed */
+    EXPECT(t.status.partition_count == 1 && owner_of(0)->generation == generation + 2);
+    EXPECT(script_logged("state=catching-up") == 1);
+    EXPECT(expect_tidy(1) + expect_tidy(5 - absent) == 0);
+    heal();
+    await_rest();
+    EXPECT(expect_tidy(absent) == 0);
+}
+
+static int
+fail_at(void *word, const struct backend_op *op)
+{
+    return op->path && strstr(op->path, word) && op->kind == BACKEND_OPEN ? -EIO : 0;
+}
+
+static void
+break_disks(char *word)
+{
+    for (uint32_t number = 1; number <= ROOT_COUNT; number++) {
+        sim_disk_faults(host_of(number)->disk)->intercept = word ? fail_at : NULL;
+        sim_disk_faults(host_of(number)->disk)->owner = word;
+    }
+}
+
+/* The pauses double from a quarter of a second, so the sixth attempt comes after about eight. */
+static void
+back_off(void)
+{
+    static char word[] = ".copy";
+    (void)settle(ROOT_COUNT);
+    break_disks(word);
+    EXPECT(skein_partitions_set_policy(
+               t.node, &(struct skein_partition_policy){.partition_count = 2}, soon(), t.why) == 0);
+    pause_ms(7000);
+    EXPECT(script_logged("state=copying why=\"cannot copy the parent (EIO)") == 5);
+    increment_all();
+    break_disks(NULL);
+    EXPECT(settle(ROOT_COUNT) < 2 * SIM_SECOND && t.status.partition_count == 2);
+    for (uint32_t number = 1; number <= ROOT_COUNT; number++)
+        EXPECT(expect_tidy(number) == 0);
+}
+
+/* ---- locks ---- */
+
+/* A request of a transaction whose LOCK takes counter 1. */
+static enum txn_verdict
+send_request(enum txn_op op, uint64_t timestamp, uint32_t generation)
+{
+    uint8_t lock[TXN_LOCK_BYTES] = {[8] = true};
+    struct txn_reply reply = {0};
+    wire_store(lock, txn_key_hash("\1", 1), 8);
+    struct txn_request request = {
+        op,        {timestamp, 1},        .generation = generation,
+        .step = 1, .patience_ms = 600000, .locks = bytes_borrow(lock, sizeof lock)};
+    struct txn_call call = {
+        owner_of(1)->id,
+        {.kind = REPLICA_WRITE, .session = TXN_SESSION, .command = txn_request_encode(&request)}};
+    partition_call_each(partition_api_shard(t.node), &call, 1, soon());
+    EXPECT(call.call.status == 0 && txn_reply_decode(call.call.reply, &reply));
+    bytes_unref(&call.call.command);
+    bytes_unref(&call.call.reply);
+    return reply.verdict;
+}
+
+struct waiter {
+    struct skein_partition_request request;
+    bool is_done;
+};
+
+static void
+waiter_main(void *arg)
+{
+    struct waiter *waiter = arg;
+    waiter->request.key = waiter->request.command = "\1";
+    waiter->request.key_bytes = waiter->request.command_bytes = 1;
+    EXPECT(skein_partitions_request(t.node, &waiter->request, NULL, 0, soon()) == 8);
+    t.counts[1] += waiter->request.write;
+    waiter->is_done = true;
+}
+
+static void
+wait_for_a_lock(void)
+{
+    struct waiter waiters[] = {{{.write = true}}, {{.write = true, .sequence = 1}}, {{0}}};
+    struct skein_scope scope;
+    struct txn_status status;
+    (void)settle(ROOT_COUNT);
+    await_leaders();
+    uint32_t generation = owner_of(1)->generation;
+    EXPECT(send_request(TXN_LOCK, 1, generation) == TXN_HELD);
+    EXPECT(skein_partitions_session_open(t.node, 60000, &waiters[1].request.session, soon()) == 0);
+    skein_scope_init(&scope);
+    for (size_t i = 0; i < BASE_COUNT_OF(waiters); i++)
+        EXPECT(skein_spawn(&scope, "waiter", waiter_main, &waiters[i], SKEIN_STACK_LARGE) == 0);
+    pause_ms(200);
+    txn_status(replica_on(leader_of(owner_of(1)->id), owner_of(1)->id), &status);
+    EXPECT(!waiters[0].is_done && !waiters[1].is_done && !waiters[2].is_done);
+    EXPECT(status.parked_count == 3 && status.waits >= 2);
+    EXPECT(send_request(TXN_ABORT, 1, 0) == TXN_HELD);
+    pause_ms(25);
+    EXPECT(waiters[0].is_done && waiters[1].is_done && waiters[2].is_done);
+    skein_scope_join(&scope);
+
+    /* The fence of a split waits too, and the other keys are served meanwhile. */
+    EXPECT(send_request(TXN_LOCK, 2, generation) == TXN_HELD);
+    (void)begin_split();
+    pause_ms(1000);
+    list();
+    EXPECT(t.all[0].splitting && read_counter(2) == t.counts[2]);
+    EXPECT(send_request(TXN_ABORT, 2, 0) == TXN_HELD);
+    EXPECT(settle(ROOT_COUNT) < SIM_SECOND && t.status.partition_count == 2);
+    EXPECT(send_request(TXN_LOCK, 3, generation) == TXN_MOVED);
+}
+
+/* The fence of a recovery does not wait, because the lock's other participants may be lost too. */
+static void
+recover_with_a_lock(void)
+{
+    (void)settle(ROOT_COUNT);
+    await_leaders();
+    uint32_t id = owner_of(1)->id,
+             lost = owner_of(1)->holders[owner_of(1)->holders[0].node == 1].node;
+    uint32_t left = owner_of(1)->holders[0].node + owner_of(1)->holders[1].node - lost;
+    uint8_t other = 2;
+    while (owner_of(other)->id != id)
+        other++;
+    EXPECT(send_request(TXN_LOCK, 1, owner_of(1)->generation) == TXN_HELD);
+    pause_ms(200);
+    set_running(lost, false);
+    EXPECT(skein_partitions_recover(t.node, id, left, soon(), t.why) == 0);
+    EXPECT(read_counter(other) == t.counts[other]);
+    EXPECT(send_request(TXN_ABORT, 1, 0) == TXN_HELD && read_counter(1) == t.counts[1]);
+}
+
+/* ---- sleep ---- */
+
+static int
+fail_writes(void *owner, const struct backend_op *op)
+{
+    return op->kind == BACKEND_WRITE ? -EIO : 0;
+}
+
+static void
+sleep_and_wake(void)
+{
+    (void)settle(ROOT_COUNT);
+    set_running(4, true);
+    (void)settle(4);
+    await_leaders();
+    pause_ms(4000);
+    uint64_t sent_bytes = host_of(4)->sent_bytes, epoch = t.status.epoch;
+    pause_ms(3000);
+    list();
+    EXPECT(host_of(4)->sent_bytes - sent_bytes < 2000 && t.status.epoch == epoch);
+    for (uint32_t i = 0; i < t.status.partition_count; i++)
+        EXPECT(replica_dormancy(replica_on(t.all[i].nodes[0], t.all[i].id)) != NULL);
+
+    /* A node whose disk fails says so. Its partitions get other leaders without any request. */
+    uint8_t key = 0;
+    while (!partition_holder(owner_of(key), 4))
+        key++;
+    t.nodes[4].may_fail = true;
+    sim_disk_faults(host_of(4)->disk)->intercept = fail_writes;
+    (void)!skein_partitions_write(t.node, &key, 1, &key, 1, NULL, 0, soon());
+    for (uint64_t begun_ns = skein_now_ns(); t.nodes[4].running; pause_ms(20))
+        EXPECT(ms_since(begun_ns) < 3000);
+    EXPECT(t.nodes[4].failure < 0 && strstr(t.nodes[4].why, "data/partitions/"));
+    EXPECT(script_logged("error partition failed node=4") == 1);
+    pause_ms(3000);
+    for (uint32_t i = 0; i < t.status.partition_count; i++)
+        EXPECT(leader_of(t.all[i].id) != 0);
+    t.counts[key] = read_counter(key);
+    increment_all();
+}
+
+const struct script split_scripts[] = {
+    {"split-crashes", crash_during_splits, {.manual = true}, SKEIN_PARTITION_RING},
+    {"split-aborted", lose_a_holder_of_the_child, {.manual = true}},
+    {"split-backoff", back_off},
+    {"held-split", wait_for_a_lock},
+    {"held-recovery", recover_with_a_lock, {.replica_count = 2, .manual = true}},
+    {"sleep", sleep_and_wake, {.replica_count = 3}},
+    {0}};
