@@ -78,6 +78,7 @@ refuse_bytes(struct replica_sink *sink, const void *data, size_t count)
 static void
 check_rows(size_t kind, bool removes)
 {
+    struct replica_sink sink = {refuse_bytes};
     struct sim_rig intact, rig;
     char why[512] = "";
     fill(&intact);
@@ -93,7 +94,8 @@ check_rows(size_t kind, bool removes)
         sim_rig_require(rc == 0 ? is_right : rc == -SKEIN_ECORRUPT && strstr(why, "the table"),
                         "damage of row %zu goes unnoticed by %s", number, visits[kind][0]);
         if (rc < 0)
-            rc = kv_machine_ops.snapshot_save(rig.machine, &(struct replica_sink){refuse_bytes});
+            sim_rig_require(kv_machine_ops.snapshot_save(rig.machine, &sink) == rc,
+                            "a failed snapshot hides its cause");
         sim_rig_close(&rig);
     }
     sim_rig_close(&rig);

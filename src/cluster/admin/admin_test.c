@@ -192,6 +192,10 @@ service_open(struct service *service, const char *dir)
     options.health = service->health = skein_health_open();
     skein_assert(skein_admin_open(&service->admin, service->replica, &options, why) == 0);
     skein_assert(skein_admin_open(&second, service->replica, &options, why) == -SKEIN_EEXIST);
+    skein_assert(strstr(why, "open already"));
+    options.timeout_ns = 0;
+    skein_assert(skein_admin_open(&second, service->replica, &options, why) == -SKEIN_EINVALID);
+    skein_assert(strstr(why, "SKEIN_ADMIN_OPTIONS_INIT"));
     service->target.host = "127.0.0.1";
     skein_assert(net_addr_parse(skein_admin_url(service->admin) + 7, &service->target.addr, why) ==
                  0);
@@ -237,15 +241,17 @@ answers(struct service *service, const char *operation, int status, const char *
 
 /* The simulator replaces these figures, so only a real process can show that they are measured. */
 static bool
-shows_its_memory(struct service *service)
+shows_its_resources(struct service *service)
 {
     int status;
     json_t *cluster = ask(service, "get-cluster", &status);
     const json_t *own = json_array_get(json_object_get(cluster, "members"), 0);
     json_int_t used = json_integer_value(json_object_get(own, "memory_bytes"));
     json_int_t total = json_integer_value(json_object_get(own, "memory_total_bytes"));
+    json_int_t free_bytes = admin_integer(own, "disk_free_bytes");
+    bool has_disk = free_bytes > 0 && free_bytes <= admin_integer(own, "disk_total_bytes");
     json_decref(cluster);
-    return used > 256 << 10 && used < total;
+    return used > 256 << 10 && used < total && has_disk;
 }
 
 #define AWAIT(...)                                                                 \
@@ -272,8 +278,11 @@ service_main(void *dir)
     propose(&service, too_long, -SKEIN_EINVALID);
     skein_assert(propose(&service, "billing", 8) == 3);
     AWAIT(&service, "list-entries", 200, "\"origin\":\"billing\"");
-    for (uint64_t end_ns = skein_deadline_in(PATIENCE_NS); !shows_its_memory(&service);)
+    for (uint64_t end_ns = skein_deadline_in(PATIENCE_NS); !shows_its_resources(&service);)
         skein_assert(skein_now_ns() < end_ns && skein_sleep(skein_deadline_in(10000000)) == 0);
+    AWAIT(&service, "browse-keys", 409, "no keys to browse");
+    AWAIT(&service, "get-config", 200, "\"options\":[]");
+    AWAIT(&service, "get-cluster", 200, "\"is_store\":false");
     skein_assert(skein_admin_publish(service.admin, "a b", "", NULL, 0) == -SKEIN_EINVALID);
     skein_assert(skein_admin_publish(service.admin, "a", "", "[]", 0) == -SKEIN_EINVALID);
     skein_assert(skein_admin_publish(service.admin, "import", "done", "{\"rows\": [42]}",
