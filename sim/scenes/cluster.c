@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: skein/cluster.h keeps what it says of options, admission, discovery and founders. */
 #include <errno.h>
+#include <sodium.h>
 
 #include "base/crc32c.h"
 #include "cluster/discovery/discovery.h"
@@ -9,6 +10,7 @@
 #include "sim/world/disk.h"
 #include "skein/metrics.h"
 #include "skein/net.h"
+#include "skein/tls.h"
 
 int
 peer_open(struct peer *peer, uint32_t number, struct skein_cluster_options options)
@@ -213,6 +215,105 @@ admission(void)
         "\nskein_cluster_queue_bytes 0\n", NULL});
     skein_cluster_close(a.cluster);
     EXPECT_IS(skein_metrics_series(skein_shard_metrics()), series);
+}
+
+/* ---- a member that is played here, from docs/design/0039-gossip.md ---- */
+
+static bool
+admit_any(void *arg, const struct skein_identity *peer)
+{
+    return true;
+}
+
+static void
+prove(const uint8_t *cluster_key, char role, const struct skein_public_key *prover,
+      const struct skein_public_key *verifier, uint8_t out_proof[32])
+{
+    uint8_t text[65] = {(uint8_t)role};
+    memcpy(text + 1, prover, 32);
+    memcpy(text + 33, verifier, 32);
+    digest_hmac_sha256(cluster_key, 32, text, sizeof text, out_proof);
+}
+
+/* It is admitted, and then claims a member list of @bytes. **Returns** the time until it is shut
+ * out. */
+static uint64_t
+claim_list(const struct peer *peer, const uint8_t *cluster_key, uint32_t bytes)
+{
+    const struct skein_key key = scene_key(9);
+    const struct skein_tls_options options = {.key = &key,
+                                              .admit = admit_any,
+                                              .protocols = (const char *[]){"skein-discovery/1"},
+                                              .protocol_count = 1};
+    struct skein_stream *stream;
+    struct skein_tls *tls;
+    uint8_t frame[33] = {1}, proof[32];
+    uint64_t begun_ns = skein_now_ns();
+    EXPECT_IS(skein_tls_open(&tls, &options, NULL), 0);
+    EXPECT_IS(skein_stream_connect(&stream, &(struct skein_endpoint){.addr = peer->self.addr}, NULL,
+                                   SKEIN_NEVER),
+              0);
+    EXPECT_IS(skein_tls_connect(tls, &stream, NULL, NULL, SKEIN_NEVER), 0);
+    prove(cluster_key, 'd', &key.public_key, &peer->self.id, frame + 1);
+    prove(cluster_key, 'l', &peer->self.id, &key.public_key, proof);
+    EXPECT_IS(skein_stream_write(stream, frame, sizeof frame, SKEIN_NEVER), 0);
+    EXPECT_IS(skein_stream_read_all(stream, frame, sizeof frame, SKEIN_NEVER), 0);
+    EXPECT(frame[0] == 1 && memcmp(frame + 1, proof, sizeof proof) == 0);
+    EXPECT_IS(skein_stream_write(stream, &bytes, sizeof bytes, SKEIN_NEVER), 0);
+    EXPECT(skein_stream_read(stream, frame, 1, SKEIN_NEVER) <= 0);
+    skein_stream_close(stream);
+    skein_tls_close(tls);
+    return skein_now_ns() - begun_ns;
+}
+
+static void
+formats(void)
+{
+    uint8_t cluster_key[32], packet_key[32], ping[53] = {1, [41] = 77}, sealed[1300],
+                                             nonce[24] = {0};
+    uint8_t plain[sizeof sealed];
+    struct peer a;
+    OPEN(&a, 1, .probe_ns = 60 * SECOND);
+    digest_hmac_sha256(PEER_SECRET, 16, "skein cluster skein", 19, cluster_key);
+    digest_hmac_sha256(cluster_key, 32, "gossip", 6, packet_key);
+    EXPECT(claim_list(&a, cluster_key, 0) < 20 * MS);
+    EXPECT(claim_list(&a, cluster_key, 16384 * GOSSIP_RECORD_BYTES_MAX + 1) < 20 * MS);
+    EXPECT_IN(claim_list(&a, cluster_key, 16384 * GOSSIP_RECORD_BYTES_MAX), 10 * SECOND,
+              11 * SECOND);
+    EXPECT(scene_logged("refused") == 0 && a.cluster->counts.exchanges == 0);
+
+    /* Each of many pings is answered at once, under a nonce of its own. */
+    int udp =
+        skein_datagram_open(&(struct skein_endpoint){.addr = skein_sim_addr(1, 0)}, NULL, NULL);
+    memcpy(ping + 33, &a.self.id, 8);
+    for (int i = 0; i < 1100; i++) {
+        struct iovec iov = {sealed, sizeof ping + 41};
+        struct skein_datagram datagram = {
+            .iov = &iov, .iov_count = 1, .has_addr = true, .addr = a.self.addr};
+        sealed[0] = 1;
+        memcpy(sealed + 1, nonce, sizeof nonce);
+        crypto_aead_xchacha20poly1305_ietf_encrypt(sealed + 25, NULL, ping, sizeof ping, sealed, 1,
+                                                   NULL, nonce, packet_key);
+        EXPECT_IS(skein_datagram_send(udp, &datagram, 1, SKEIN_NEVER), 1);
+        iov.iov_len = sizeof sealed;
+        EXPECT_IS(skein_datagram_recv(udp, &datagram, 1, skein_deadline_in(2 * MS)), 1);
+        EXPECT(sealed[0] == 1 && memcmp(nonce, sealed + 1, sizeof nonce) != 0);
+        memcpy(nonce, sealed + 1, sizeof nonce);
+        EXPECT_IS(crypto_aead_xchacha20poly1305_ietf_decrypt(plain, NULL, NULL, sealed + 25,
+                                                             datagram.bytes - 25, sealed, 1, nonce,
+                                                             packet_key),
+                  0);
+        EXPECT(plain[0] == 2 && plain[41] == 77);
+    }
+    skein_close(udp);
+
+    /* Connections that have ended take no place among the 1,024. */
+    for (int i = 0; i < 1100; i++)
+        skein_close(skein_socket_connect(&a.self.addr, SKEIN_NEVER));
+    scene_sleep(SECOND);
+    peer_join(&a, &a);
+    EXPECT(a.cluster->outgoing_count == 0 && a.cluster->counts.unsent == 0);
+    skein_cluster_close(a.cluster);
 }
 
 static void
@@ -516,8 +617,27 @@ founders(void)
     EXPECT_IS(skein_cluster_founders(peers[0].cluster, &other, SKEIN_NEVER), 0);
     EXPECT_IN(skein_now_ns() - begun_ns, 1500 * MS, 2500 * MS); /* the view must settle */
     skein_cluster_close(peers[0].cluster);
+
+    /* In a list of twice the expected length, all must answer, even those that do not vote. */
+    EXPECT(skein_file_remove_tree("/a") == 0 && skein_file_remove_tree("/b") == 0 &&
+           skein_file_remove_tree("/c") == 0);
+    source = (struct source){.first = 1, .count = 3, .listed_count = 3};
+    open_founder(peers, 0, 1, &source);
+    open_founder(peers, 1, 1, &source);
+    expect_waiting(peers, "so many listed addresses are silent");
+    open_founder(peers, 2, 0, &source);
+    EXPECT_IS(skein_cluster_founders(peers[0].cluster, &other, skein_deadline_in(10 * SECOND)), 0);
+    close_all(peers, 3);
 }
 
-const struct scene cluster_scenes[] = {
-    SCENE(bad_options), SCENE(directory), SCENE(admission),    SCENE(tickets),  SCENE(news),
-    SCENE(discovery),   SCENE(lists),     SCENE(source_texts), SCENE(founders), {0}};
+const struct scene cluster_scenes[] = {SCENE(bad_options),
+                                       SCENE(directory),
+                                       SCENE(admission),
+                                       SCENE(formats),
+                                       SCENE(tickets),
+                                       SCENE(news),
+                                       SCENE(discovery),
+                                       SCENE(lists),
+                                       SCENE(source_texts),
+                                       SCENE(founders),
+                                       {0}};

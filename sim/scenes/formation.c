@@ -135,7 +135,8 @@ proposer(void)
     EXPECT(tick(1400 * MS) == 0 && tick(100 * MS) == FORMATION_PREPARE);
     uint64_t first = sent->ballot;
     EXPECT(node.disk.ballot == first && node.out.to == FORMATION_TO_ALL);
-    EXPECT(tick(100 * MS) == 0 && tick(100 * MS) == FORMATION_PREPARE && sent->ballot == first);
+    EXPECT_IS(tick(100 * MS), 0);
+    EXPECT(tick(100 * MS) == FORMATION_PREPARE && sent->ballot == first);
     EXPECT(tick(100 * MS) == 0 && HEAR(3, FORMATION_PROMISE, first) == 0);
     EXPECT(tick(3 * SECOND) == FORMATION_PREPARE && sent->ballot > first);
     EXPECT_IS(HEAR(1, FORMATION_REJECT, BALLOT(7) + 255), 0);

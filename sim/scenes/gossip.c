@@ -696,19 +696,19 @@ static void
 bad_packets(void)
 {
     start(4, 4);
-    for (uint8_t kind = 0; kind <= GOSSIP_STATE_COUNT + 1; kind++) {
+    for (int kind = 0; kind <= GOSSIP_STATE_COUNT + 1; kind++) {
         if (kind == GOSSIP_STATE_COUNT)
             EXPECT(broadcast(1, 1000, 3));
         else if (kind > GOSSIP_STATE_COUNT)
             ask_for(2, 0, 3);
         else
-            tell(kind, 3, 1, 3);
+            tell((uint8_t)kind, 3, 1, 3);
         while (--net.packet.count > 0)
             EXPECT_IS(deliver(), net.packet.count == HEAD_BYTES && kind <= GOSSIP_STATE_COUNT);
     }
     forget();
-    for (uint8_t type = 0; type <= TYPE_END; type += TYPE_END) {
-        begin(type, 2, 0);
+    for (int type = 0; type <= TYPE_END; type += TYPE_END) {
+        begin((uint8_t)type, 2, 0);
         EXPECT(!deliver());
     }
     for (int i = 0; i < 3; i++) {

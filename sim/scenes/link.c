@@ -5,6 +5,7 @@
  */
 #include <errno.h>
 
+#include "base/arena.h"
 #include "replica/link/link_tcp.h"
 #include "replica/wire/envelope.h"
 #include "sim/scenes/scene.h"
@@ -484,12 +485,12 @@ answers(void)
     uint8_t payload[256];
     set_stage(PLAIN);
     int listener = skein_socket_listen(&peers[1].addr, 8), handle;
-    for (uint8_t verdict = LINK_WRONG_VERSION; verdict <= LINK_VERDICT_END + 1; verdict++) {
+    for (int verdict = LINK_WRONG_VERSION; verdict <= LINK_VERDICT_END + 1; verdict++) {
         scene_forget_log();
         start(options_of(1, PLAIN));
         for (int i = 0; i < 2; i++) {
             handle = take_call(listener, &hello, 100 * MS);
-            put_frame(handle, (const uint8_t[]){verdict, 6, 0, 7, 0}, 5);
+            put_frame(handle, (const uint8_t[]){(uint8_t)verdict, 6, 0, 7, 0}, 5);
             expect_end(handle, SOON);
         }
         EXPECT_IS(scene_logged("versions=3-5 its_versions=6-7"), verdict != LINK_NOT_YET);
@@ -588,6 +589,7 @@ check_keys(enum transport transport)
     struct link_tcp_options other = options_of(2, transport);
     struct link_answer answer;
     struct skein_public_key key;
+    char text[SKEIN_PUBLIC_KEY_TEXT_BYTES];
     set_stage(transport);
     start(options_of(1, transport));
     expect_end(greet((struct link_hello){2, 1, "c", {3, 5}}, &answer), SOON);
@@ -608,6 +610,7 @@ check_keys(enum transport transport)
         EXPECT(verdict == LINK_NOT_YET || stats(1).refused > refused);
         stop(2);
     }
+    EXPECT(scene_logged(skein_public_key_format(&keys[3].public_key, text)) > 0);
     ends[1].verdict = LINK_WELCOME;
     start(other);
     AWAIT(CALL(1, peer_key, 2, &key), SOON);
@@ -638,6 +641,75 @@ wrong_keys(void)
     check_keys(QUIC);
 }
 
+static void
+locate(void *arg, const struct skein_public_key *key, struct skein_addr *addr)
+{
+    *addr = *(const struct skein_addr *)arg;
+}
+
+static void
+on_guest(struct link_guest *guest, int handle, struct bytes frame)
+{
+    EXPECT_IS(frame.count, 8);
+    put_frame(handle, "guest", 5);
+    skein_close(handle);
+}
+
+static void
+comings_and_goings(void)
+{
+    struct link_tcp_options options = options_of(1, PLAIN);
+    struct skein_addr found = peer_of(5, 0).addr;
+    struct link_guest guest = {on_guest};
+    const uint64_t magic = LINK_GUEST_MAGIC;
+    struct link_hello hello;
+    uint8_t payload[256];
+    size_t used_bytes = 0;
+    set_stage(PLAIN);
+    options.locate = locate;
+    options.locate_arg = &found;
+    int listener = skein_socket_listen(&found, 8);
+    start(options);
+
+    /* Peers that are dropped, even in the middle of a send, leave nothing behind. */
+    for (uint32_t i = 0; i < 30; i++) {
+        int handle = take_call(listener, &hello, 100 * MS);
+        put_frame(handle, (const uint8_t[]){LINK_WELCOME}, 1);
+        AWAIT(CALL(1, connected, 2), SOON);
+        EXPECT_IS(SEND(send, 1, 0, 1 << 20), 0);
+        scene_sleep(MS);
+        EXPECT_IS(SEND(send, 1, 0, 1), 0);
+        CALL(1, drop_peer, 2);
+        scene_sleep(MS);
+        skein_close(handle);
+        scene_sleep(SOON);
+        EXPECT_IS(CALL(1, set_peer, &peers[1]), 0);
+        used_bytes = i == 5 ? arena_used_bytes(scene_host()->arena) : used_bytes;
+    }
+    EXPECT(arena_used_bytes(scene_host()->arena) < used_bytes + (4 << 10));
+    EXPECT(stats(1).dropped_unconnected >= 29 && stats(1).sent == 0);
+
+    /* Each loss of a connection is reported. */
+    scene_forget_log();
+    for (uint32_t i = 1; i <= 3; i++) {
+        int handle = take_call(listener, &hello, 100 * MS);
+        put_frame(handle, (const uint8_t[]){LINK_WELCOME}, 1);
+        AWAIT(CALL(1, connected, 2), SOON);
+        skein_close(handle);
+        AWAIT(scene_logged("connection lost") == i, SOON);
+    }
+    skein_close(listener);
+
+    for (int has_guest = 0; has_guest < 2; has_guest++) {
+        int handle = dial();
+        link_tcp_share_port(ends[1].link, has_guest ? &guest : NULL);
+        put_frame(handle, &magic, sizeof magic);
+        EXPECT_IS(get_frame(handle, payload, SOON), has_guest ? 5 : CLOSED);
+        skein_close(handle);
+    }
+    stop(1);
+}
+
 /* Plaintext is allowed until the peer's key is recorded. */
 static void
 migration(void)
@@ -657,14 +729,7 @@ migration(void)
     stop(2);
 }
 
-const struct scene link_scenes[] = {SCENE(talk_plain),
-                                    SCENE(talk_tls),
-                                    SCENE(talk_quic),
-                                    SCENE(bad_options),
-                                    SCENE(hellos),
-                                    SCENE(bad_frames),
-                                    SCENE(answers),
-                                    SCENE(places),
-                                    SCENE(wrong_keys),
-                                    SCENE(migration),
-                                    {0}};
+const struct scene link_scenes[] = {
+    SCENE(talk_plain), SCENE(talk_tls),           SCENE(talk_quic), SCENE(bad_options),
+    SCENE(hellos),     SCENE(bad_frames),         SCENE(answers),   SCENE(places),
+    SCENE(wrong_keys), SCENE(comings_and_goings), SCENE(migration), {0}};

@@ -90,6 +90,7 @@ delivery(void)
     FLUSH(SOON);
     EXPECT(a.last_id == id && a.outcome_id == id && a.outcome == 0);
     close_sender();
+    scene_sleep(MS);
     open_sender(NULL, 0);
     EXPECT_IS(TRY_SEND("x", 0), -SKEIN_ENOTFOUND);
     open_receiver();
@@ -103,7 +104,7 @@ delivery(void)
     FLUSH(SOON);
     EXPECT(a.received_count + b.received_count == 40 && a.received_count > 0 &&
            b.received_count > 0);
-    EXPECT(a.last_id > id); /* ids rise across restarts */
+    EXPECT(a.outcome_id > id + 40); /* ids rise across restarts */
 
     /* A queue of any length and size goes in requests that the addressee accepts. */
     for (int i = 0; i < 3; i++)

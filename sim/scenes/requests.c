@@ -3,16 +3,21 @@
  * Goal: requests get the outcome that skein/replica.h names, on the leader and through a follower,
  * when single messages between the two are lost, repeated, changed or malformed.
  */
+#include "core/trace/trace.h"
 #include "replica/api/api.h"
 #include "replica/white_box.h"
 #include "replica/wire/envelope.h"
 #include "sim/scenes/replicas.h"
+#include "sim/world/disk.h"
 
 #define KIND_END (ENVELOPE_SIDE + 1)
+#define WINDOW_IDS UINT64_C(16384) /* docs/design/0003-peer-protocol.md */
 
 /* What a node sends to another. */
 struct path {
     uint32_t dropped_kinds; /* bits */
+    bool is_down;           /* the sender knows that */
+    size_t bytes_max;
     uint32_t counts[KIND_END];
     struct wire_writer last[KIND_END];
 };
@@ -33,6 +38,7 @@ passes(struct replica_link *link, uint32_t to, struct bytes message)
     uint8_t kind = message.data[0];
     EXPECT_IS(envelope_check(message), 0);
     path->counts[kind]++;
+    path->bytes_max = message.count > path->bytes_max ? message.count : path->bytes_max;
     path->last[kind].count = 0;
     wire_put_raw(&path->last[kind], message.data, message.count);
     return !(path->dropped_kinds >> kind & 1);
@@ -50,6 +56,12 @@ send_ahead_tapped(struct replica_link *link, uint32_t to, struct bytes message)
     return passes(link, to, message) ? plain_ops.send_ahead(link, to, message) : 0;
 }
 
+static bool
+is_connected_tapped(struct replica_link *link, uint32_t to)
+{
+    return !paths[link->listen_port - 7100][to].is_down && plain_ops.connected(link, to);
+}
+
 static void
 tap(uint32_t node)
 {
@@ -57,6 +69,7 @@ tap(uint32_t node)
     tapped_ops = plain_ops = *link->ops;
     tapped_ops.send = send_tapped;
     tapped_ops.send_ahead = send_ahead_tapped;
+    tapped_ops.connected = is_connected_tapped;
     link->ops = &tapped_ops;
 }
 
@@ -401,6 +414,178 @@ limits(void)
     stop();
 }
 
+static void
+break_connection(uint32_t a, uint32_t b)
+{
+    host_of(a)->handler.on_lost(host_of(a), b);
+    host_of(b)->handler.on_lost(host_of(b), a);
+}
+
+static void
+broken_links(void)
+{
+    start(OPTIONS(0));
+    uint64_t session = open_session(2, 600000);
+    paths[2][1].dropped_kinds = 1u << ENVELOPE_FORWARD;
+    for (int kind = WRITE; kind < CALL_KIND_COUNT; kind++)
+        begin_call(kind, session);
+    paths[2][1].dropped_kinds = 0;
+    break_connection(2, 3);
+    scene_sleep(SOON);
+    EXPECT(!calls[READ].is_done && !calls[SESSION_WRITE].is_done);
+    break_connection(2, 1);
+    EXPECT(end_call(READ, 100 * MS) >= 0 && end_call(SESSION_WRITE, 100 * MS) == 1);
+    EXPECT(!calls[WRITE].is_done);
+    skein_scope_cancel(&calls[WRITE].scope);
+    (void)end_call(WRITE, 2 * MS);
+
+    /* A node that is cut off from the leader goes by way of the third, until it has a way again. */
+    paths[2][1].dropped_kinds = paths[1][2].dropped_kinds = UINT32_MAX;
+    paths[2][1].is_down = paths[1][2].is_down = true;
+    break_connection(2, 1);
+    scene_sleep(2 * SECOND);
+    for (int64_t count = 2; count < 12; count++) {
+        EXPECT(replicas_write(2, SECOND) == count &&
+               read_at(2, SKEIN_READ_LINEARIZABLE, 0, SECOND) == count);
+        scene_sleep(130 * MS);
+    }
+    EXPECT(paths[2][3].counts[ENVELOPE_FORWARD] >= 20 && replicas_status(1).leads);
+
+    /* If that one has no way either, it is not asked in a loop. */
+    paths[3][1].is_down = true;
+    paths[2][3].counts[ENVELOPE_FORWARD] = 0;
+    EXPECT_IS(replicas_write(2, 3 * SECOND), -SKEIN_ENOLEADER);
+    EXPECT_IN(paths[2][3].counts[ENVELOPE_FORWARD], 1, 10);
+    paths[2][1].is_down = paths[1][2].is_down = paths[3][1].is_down = false;
+    cut_off(2, 0);
+    scene_sleep(SECOND);
+    paths[2][3].counts[ENVELOPE_FORWARD] = 0;
+    EXPECT(replicas_write(2, SOON) == 12 && paths[2][3].counts[ENVELOPE_FORWARD] == 0);
+    stop();
+}
+
+static void
+read_large(void *arg)
+{
+    static char command[300 << 10];
+    wire_store(command, sizeof command, 4);
+    EXPECT_IS(skein_replica_read(replicas[2], command, sizeof command, NULL, 0, SKEIN_NEVER),
+              sizeof command);
+}
+
+static void
+write_five(void *arg)
+{
+    for (int i = 0; i < 5; i++)
+        EXPECT(replicas_write(2, 100 * MS) > 0 && read_at(2, SKEIN_READ_LINEARIZABLE, 0, SOON) > 0);
+}
+
+/* They begin while node 2 has no way to anybody, so that their first requests meet in its queue. */
+static void
+run_together(void (*run)(void *arg), int count)
+{
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    paths[2][1].is_down = paths[2][3].is_down = true;
+    for (int i = 0; i < count; i++)
+        EXPECT_IS(skein_spawn(&scope, "client", run, NULL, SKEIN_STACK_LARGE), 0);
+    scene_sleep(MS);
+    paths[2][1].is_down = paths[2][3].is_down = false;
+    skein_scope_join(&scope);
+}
+
+/* Requests share messages up to their limit, and entries. */
+static void
+crowds(void)
+{
+    start(OPTIONS(0));
+    EXPECT_IS(replicas_write(2, SOON), 1);
+    uint64_t first = replicas_status(1).last_index;
+    run_together(write_five, 100);
+    EXPECT_IN(replicas_status(1).last_index - first, 5, 50);
+    paths[2][1].counts[ENVELOPE_FORWARD] = 0;
+    run_together(read_large, 10);
+    EXPECT_IN(paths[2][1].counts[ENVELOPE_FORWARD], 4, 5);
+    EXPECT_IN(paths[2][1].bytes_max, 900 << 10, ENVELOPE_FORWARD_BYTES_MAX);
+    EXPECT_IN(paths[1][2].bytes_max, 300 << 10, ENVELOPE_FORWARD_BYTES_MAX);
+    EXPECT_IS(read_at(3, SKEIN_READ_FOLLOWER, 0, 100 * MS), 501);
+
+    /* An id is taken once, and one that lies far back counts as taken. */
+    struct envelope_items items;
+    const struct wire_writer *last = &paths[2][1].last[ENVELOPE_FORWARD];
+    EXPECT_IS(envelope_open_items(&items, bytes_borrow(last->data, last->count)), 0);
+    static const struct {
+        uint64_t id;
+        bool is_new;
+    } rows[] = {{WINDOW_IDS, true},         {2, false},
+                {WINDOW_IDS + 1, true},     {WINDOW_IDS + 9, true},
+                {WINDOW_IDS + 2, true},     {WINDOW_IDS + 2, false},
+                {WINDOW_IDS, false},        {4 * WINDOW_IDS + 1, true},
+                {3 * WINDOW_IDS + 2, true}, {3 * WINDOW_IDS + 1, false},
+                {2 * WINDOW_IDS + 5, false}};
+    int64_t count = 501;
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        struct wire_writer out = {0};
+        envelope_begin_items(&out, ENVELOPE_FORWARD, items.session, items.token);
+        envelope_add_forward(&out, &(struct envelope_forward){.id = rows[i].id, .left_ns = SECOND});
+        inject(2, 1, out.data, out.count);
+        wire_writer_deinit(&out);
+        scene_sleep(SOON);
+        EXPECT_IS(read_at(1, SKEIN_READ_LINEARIZABLE, 0, SOON), count += rows[i].is_new);
+    }
+    stop();
+}
+
+static struct trace_stages
+time_request(uint32_t node, bool writes)
+{
+    struct trace_stages stages = {0};
+    uint64_t begun_ns = skein_now_ns(), sum_ns = 0;
+    trace_watch_stages(&stages);
+    (void)(writes ? replicas_write(node, 200 * MS)
+                  : read_at(node, SKEIN_READ_LINEARIZABLE, 0, 200 * MS));
+    trace_watch_stages(NULL);
+    for (int i = 0; i < TRACE_STAGE_COUNT; i++)
+        sum_ns += stages.ns[i];
+    EXPECT_IN(stages.total_ns + MS, skein_now_ns() - begun_ns, skein_now_ns() - begun_ns + 2 * MS);
+    EXPECT_IS(sum_ns, stages.total_ns);
+    return stages;
+}
+
+static bool
+is_mostly(struct trace_stages stages, enum trace_stage stage)
+{
+    return stages.ns[stage] > stages.total_ns / 2;
+}
+
+/* The time of a slow request is put down to the stage that has caused it. */
+static void
+stages(void)
+{
+    struct sim_disk_faults *disk = sim_disk_faults(scene_host()->disk);
+    start(OPTIONS(.election_ticks = 40));
+    scene_sleep(2 * SECOND);
+    EXPECT_IS(replicas_write(2, SOON), 1);
+    disk->slow_factor = 50;
+    for (uint32_t node = 1; node <= 2; node++) {
+        const struct trace_stages slow = time_request(node, true);
+        EXPECT(slow.ns[TRACE_SYNC] + slow.ns[TRACE_REPLICATE] > slow.total_ns / 2 &&
+               slow.ns[TRACE_SYNC] > 0);
+        EXPECT((slow.ns[TRACE_FORWARD] > 0) == (node == 2) &&
+               time_request(node, false).ns[TRACE_SYNC] == 0);
+    }
+    disk->slow_factor = 1;
+    scene_sleep(SECOND);
+    paths[1][2].dropped_kinds = 1u << ENVELOPE_FORWARD_REPLY;
+    EXPECT(is_mostly(time_request(2, true), TRACE_FORWARD));
+    cut_off(1, 1u << ENVELOPE_RAFT);
+    EXPECT(is_mostly(time_request(1, true), TRACE_REPLICATE) &&
+           is_mostly(time_request(1, false), TRACE_REPLICATE));
+    paths[2][1].is_down = paths[2][3].is_down = true;
+    EXPECT(is_mostly(time_request(2, true), TRACE_QUEUE));
+    stop();
+}
+
 /* **Returns** whether node 2 finds it malformed, as the decoder alone does. */
 static bool
 is_dropped(const uint8_t *data, size_t count)
@@ -471,9 +656,9 @@ bad_messages(void)
     expect_field(&last[ENVELOPE_WISH], 35, 4, INT32_MAX, 1u + INT32_MAX);
     expect_field(&last[ENVELOPE_WISH], 40, 1, ' ', ' ' - 1);
     static const size_t card_bytes[] = {21, 29, 33, 65, 75};
-    for (uint8_t version = 1; version <= BASE_COUNT_OF(card_bytes); version++) {
+    for (size_t version = 1; version <= BASE_COUNT_OF(card_bytes); version++) {
         wire_put_raw(&out, last[ENVELOPE_CARD].data, card_bytes[version - 1]);
-        out.data[1] = version;
+        out.data[1] = (uint8_t)version;
         check_cuts(&out);
         out.count = 0;
     }
@@ -503,5 +688,5 @@ bad_messages(void)
 }
 
 const struct scene request_scenes[] = {
-    SCENE(sessions),     SCENE(reads), SCENE(lost_messages), SCENE(outcomes), SCENE(limits),
-    SCENE(bad_messages), {0}};
+    SCENE(sessions),     SCENE(reads),  SCENE(lost_messages), SCENE(outcomes),     SCENE(limits),
+    SCENE(broken_links), SCENE(crowds), SCENE(stages),        SCENE(bad_messages), {0}};
