@@ -249,6 +249,10 @@ lost_majority(struct test_cluster *cluster)
         open_node(cluster, node, false);
     for (uint32_t i = 0; i < 50; i++)
         write_one();
+    /* A recovery keeps only what node 1 has, and a majority does not need that node. */
+    ssize_t count = skein_replica_read_at(nodes[1], SKEIN_READ_FOLLOWER, 0, "", 0, NULL, 0,
+                                          skein_deadline_in(20 * SECOND_NS));
+    skein_assert(count >= 0);
     struct skein_machine_ops partial = count_ops;
     partial.snapshot_load = NULL;
     int rc = skein_replica_recover(cluster->nodes[0].dir, &partial, NULL, why);
