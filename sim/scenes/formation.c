@@ -5,6 +5,7 @@
  */
 #include "cluster/formation/formation.h"
 
+#include "cluster/failure/detector.h"
 #include "cluster/recovery/plan.h"
 #include "sim/scenes/scene.h"
 
@@ -365,5 +366,45 @@ plans(void)
     }
 }
 
-const struct scene formation_scenes[] = {SCENE(acceptor),     SCENE(proposer), SCENE(quorums),
-                                         SCENE(bad_messages), SCENE(plans),    {0}};
+static enum detector_verdict
+judge(struct detector *detector, uint64_t term, uint32_t number, uint64_t link_silence_ns,
+      bool must_poll)
+{
+    return detector_verdict(detector, detector_sighting(detector, term, number), link_silence_ns,
+                            must_poll, skein_now_ns());
+}
+
+/* A node is gone when every sign of life is old, and a new leader starts counting again. */
+static void
+silence(void)
+{
+    static struct detector detector;
+    detector = (struct detector){.policy_ns = 20 * SECOND, .replace_after_ns = 10 * SECOND};
+    for (uint64_t term = 1; term <= 2; term++) {
+        for (uint64_t s = 0; s <= 12; s++, scene_sleep(SECOND)) {
+            enum detector_verdict silent = s < 10 ? DETECTOR_SILENT : DETECTOR_GONE;
+            EXPECT_IS(judge(&detector, term, 1, UINT64_MAX, false),
+                      s < 3 ? DETECTOR_UNKNOWN : silent);
+            EXPECT_IS(judge(&detector, term, 2, s * SECOND, false), s < 3 ? DETECTOR_UP : silent);
+            EXPECT_IS(judge(&detector, term, 3, 0, true),
+                      s < 3 ? DETECTOR_UNKNOWN : DETECTOR_SILENT);
+            detector_sighting(&detector, term, 4)->polled_ns = skein_now_ns();
+            EXPECT_IS(judge(&detector, term, 4, UINT64_MAX, true), DETECTOR_UP);
+        }
+    }
+
+    /* In a full table, the node that has not polled for longest gives way. */
+    for (uint32_t i = 1; i <= SKEIN_PARTITION_NODES_MAX + 1; i++)
+        detector_sighting(&detector, 3, i)->polled_ns = i == 7 ? 1 : 1 + i;
+    EXPECT_IS(detector.count, SKEIN_PARTITION_NODES_MAX);
+    for (uint32_t i = 0; i < detector.count; i++)
+        EXPECT(detector.sightings[i].node != 7);
+}
+
+const struct scene formation_scenes[] = {SCENE(acceptor),
+                                         SCENE(proposer),
+                                         SCENE(quorums),
+                                         SCENE(bad_messages),
+                                         SCENE(plans),
+                                         SCENE(silence),
+                                         {0}};
