@@ -116,7 +116,7 @@ if build_tests
       'scenes/gossip.c', 'scenes/link.c', 'scenes/messages.c', 'scenes/replica.c', 'scenes/requests.c',
       dependencies: [sim_user, replica, recovery, sodium])
     foreach part : ['cluster', 'formation', 'gossip', 'link', 'messages', 'replica', 'requests']
-      test('sim/scenes_' + part, scenes_test, args: [part, '1'], suite: 'unit', timeout: 300)
+      test('sim/scenes_' + part, scenes_test, args: [part, '1'], suite: ['unit', 'unsanitized'], timeout: 300)
       test('sim/scenes_soak_' + part, scenes_test, args: [part, '2', '100'], suite: 'soak', timeout: 1800)
     endforeach
   endif
