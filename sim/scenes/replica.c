@@ -487,7 +487,7 @@ tickets(void)
            invite("4=10.0.0.1:7109", 60, texts[3]) == 0);
     EXPECT(scene_logged("\"ticket issued\" node=1 for=3 valid_s=60") == 2 &&
            !strpbrk(texts[0], "+/="));
-    snprintf(spare, sizeof spare, "\xef\xbb\xbf%.40s\r\n %s\n", texts[0], texts[0] + 40);
+    snprintf(spare, sizeof spare, "\xef\xbb\xbf%.40s\r\n %.4000s\n", texts[0], texts[0] + 40);
     EXPECT_IS(skein_file_store("/ticket", spare, strlen(spare), 0600), 0);
     OPEN(2, 0, .ticket_file = "/ticket", .key = &keys[2]);
     OPEN(3, 0, .ticket = texts[1], .key = &keys[3]);
