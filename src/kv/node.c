@@ -320,6 +320,8 @@ kv_node_stop_replica(struct kv_node *node, uint64_t deadline_ns)
     struct kv_shards *shards = node->shards;
     node->shards = NULL;
     kv_shards_close(shards, &node->replicas, deadline_ns);
+    if (node->replicas.root)
+        skein_metrics_remove(skein_shard_metrics(), node->replicas.root);
     node_replicas_stop(&node->replicas, deadline_ns);
 }
 

@@ -4,8 +4,8 @@
 
 struct replica;
 
-/* kv_node_metrics_open - the machine's figures in the shard's registry; they leave it with the
- * replica's. */
+/* kv_node_metrics_open - the machine's figures in the shard's registry. Remove them with
+ * skein_metrics_remove of @replica before it stops. */
 void kv_node_metrics_open(struct replica *replica);
 
 #endif
