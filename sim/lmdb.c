@@ -4,6 +4,8 @@
  * of "data.mdb" on the simulated disk, so it is renamed, deleted and wiped with its directory. A
  * transaction happens at one instant, like all work of helper threads, and no fault touches it.
  */
+#include "sim/lmdb_files.h"
+
 #include <errno.h>
 #include <lmdb.h>
 #include <stdio.h>
@@ -111,21 +113,34 @@ close_env(struct store_lmdb_files *files, MDB_env *env)
         mdb_env_close(env);
 }
 
+struct sim_lmdb *
+sim_lmdb_attach(struct sim_world *world)
+{
+    struct sim_lmdb *lmdb = mem_alloc(sizeof *lmdb);
+    *lmdb = (struct sim_lmdb){.files = {open_env, close_env}, .world = world};
+    store_lmdb_use_files(&lmdb->files);
+    return lmdb;
+}
+
+void
+sim_lmdb_detach(struct sim_lmdb *lmdb)
+{
+    store_lmdb_use_files(NULL);
+    while (lmdb->count > 0)
+        close_at(lmdb, 0);
+    mem_free(lmdb->open);
+    mem_free(lmdb);
+}
+
 void
 sim_lmdb_open(struct sim_cluster *cluster)
 {
-    cluster->lmdb = mem_alloc(sizeof *cluster->lmdb);
-    *cluster->lmdb = (struct sim_lmdb){.files = {open_env, close_env}, .world = &cluster->world};
-    store_lmdb_use_files(&cluster->lmdb->files);
+    cluster->lmdb = sim_lmdb_attach(&cluster->world);
 }
 
 void
 sim_lmdb_close(struct sim_cluster *cluster)
 {
-    store_lmdb_use_files(NULL);
-    while (cluster->lmdb->count > 0)
-        close_at(cluster->lmdb, 0);
-    mem_free(cluster->lmdb->open);
-    mem_free(cluster->lmdb);
+    sim_lmdb_detach(cluster->lmdb);
     cluster->lmdb = NULL;
 }

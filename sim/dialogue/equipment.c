@@ -2,6 +2,7 @@
 /* What a real node finds on its machine: memory, disk space, a release, tracing, certificates. */
 #include "sim/dialogue/equipment.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -72,7 +73,7 @@ measure_disk(const char *data_dir, struct kv_disk_space *out_space)
 {
     out_space->free_bytes = (uint64_t)items[FREE];
     out_space->folders = items[DELETED] ? 0 : out_space->folders;
-    return 0;
+    return items[FREE] < 0 ? -EIO : 0;
 }
 
 /* It is busy for a constant share of the time, mostly in user mode. */
@@ -84,10 +85,17 @@ measure_process(struct kv_process *out_process)
         4242, 3 << 20, UINT64_C(1) << 30, used_us - used_us / 4, used_us / 4, "Simulated"};
 }
 
+static void
+trim_heap(void)
+{
+    obs_log(OBS_INFO, "machine", "heap trimmed", NULL);
+}
+
 void
 dialogue_find_resources(struct kv_node_options *options)
 {
     options->resources.measure_disk = measure_disk;
+    options->resources.trim_heap = trim_heap;
     options->resources.measure_process = items[BUSY] ? measure_process : NULL;
     options->resources.process_bytes_max = (uint64_t)items[MEMORY];
     options->resources.descriptor_count = (uint32_t)items[FILES];

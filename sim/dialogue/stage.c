@@ -5,7 +5,8 @@
  *
  * - No node logs a warning or an error that the dialogue has not allowed.
  * - No node ends unless the dialogue stops it or waits for its end.
- * - A node that stops has freed its memory, closed its files, and left no temporary file.
+ * - A node that stops has freed its memory, closed its files, removed its metrics, and left no
+ *   temporary file.
  * - Every warning, and every end by an error, gives its reason.
  * - When the dialogue has closed its connections, each node becomes idle (oracle_idle.c). It then
  *   rests: it hardly runs, sends, writes or logs.
@@ -17,11 +18,13 @@
 
 #include "kv/daemon/daemon.h"
 #include "sim/dialogue/equipment.h"
+#include "sim/lmdb_files.h"
 #include "sim/oracle/oracle.h"
 #include "sim/world/disk.h"
 #include "sim/world/net.h"
 #include "skein/file.h"
 #include "skein/memory.h"
+#include "skein/metrics.h"
 
 #define MACHINE_COUNT DIALOGUE_MACHINE_COUNT
 #define ALLOWED_COUNT_MAX 32
@@ -74,6 +77,37 @@ free_texts(char **texts)
 /* ---- a node's process ---- */
 
 static int
+put_metrics(void *text, const char *piece, size_t bytes)
+{
+    wire_put_raw(text, piece, bytes);
+    return 0;
+}
+
+/* A series of a node that has stopped would point into freed memory. */
+static void
+check_metrics_removed(const struct machine *machine)
+{
+    static const char *const prefixes[] = {"skein_kv_",   "skein_replica_", "skein_wal_",
+                                           "skein_link_", "skein_admin_",   "skein_cluster_"};
+    const struct stage *stage = machine->host->world->owner;
+    struct skein_snapshot *snapshot = skein_snapshot_open();
+    struct wire_writer text = {0};
+    int rc = skein_metrics_gather(snapshot, SKEIN_NEVER);
+    if (rc == 0)
+        rc = skein_snapshot_write(snapshot, SKEIN_FORMAT_PROMETHEUS, 0, put_metrics, &text);
+    skein_assert(rc == 0);
+    wire_put_u8(&text, 0);
+    for (size_t i = 0; i < BASE_COUNT_OF(prefixes); i++) {
+        const char *found = strstr((const char *)text.data, prefixes[i]);
+        if (found)
+            dialogue_fail(stage->dialogue, "node %u has stopped, but keeps the metric %.*s",
+                          machine->host->number, (int)strcspn(found, " "), found);
+    }
+    wire_writer_deinit(&text);
+    skein_snapshot_close(snapshot);
+}
+
+static int
 run_node(struct machine *machine, struct kv_daemon *service)
 {
     struct node *node = &service->node;
@@ -89,6 +123,7 @@ run_node(struct machine *machine, struct kv_daemon *service)
     machine->service = NULL;
     int stopped = node_stop(node, NULL, NULL);
     skein_assert(stopped == 0);
+    check_metrics_removed(machine);
     skein_telemetry_close(telemetry, SKEIN_NEVER);
     return rc;
 }
@@ -699,6 +734,7 @@ dialogue_perform(struct dialogue *dialogue, uint64_t seed, bool shows_log)
     world->owner = dialogue->owner = stage;
     world->shuffle = seed % 2 == 0;
     dialogue_equipment_open();
+    struct sim_lmdb *lmdb = sim_lmdb_attach(world);
     stage->dialogue = dialogue;
     stage->shows_log = shows_log;
     stage->event = (struct sim_event){.fire = on_act, .owner = stage};
@@ -720,6 +756,7 @@ dialogue_perform(struct dialogue *dialogue, uint64_t seed, bool shows_log)
     sim_host_start(stage->driver);
     if (!sim_world_run(world, UINT64_MAX) || stage->driver->state == SIM_HOST_UP)
         dialogue_fail(dialogue, "the run does not end");
+    sim_lmdb_detach(lmdb);
     sim_world_close(world);
     dialogue_equipment_close();
     for (size_t i = 0; i < MACHINE_COUNT; i++) {
