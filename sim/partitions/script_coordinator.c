@@ -47,11 +47,12 @@ static struct tap {
     struct history histories[ID_COUNT_MAX];
     uint32_t history_count;
     struct txn_stats stats;
+    uint32_t recovery_rounds[READ]; /* by op */
     struct trial {
         struct trouble troubles[2];
         uint32_t recovery_loss_percent, recovery_count, attempt_count;
         bool is_dead, has_whole_lock;
-        uint32_t patience_ms;
+        uint32_t patience_ms, recovery_delay_ms, forgotten_count;
         struct txn_call echo;
         char rounds[256]; /* a letter for each of the script's; W is a LOCK that waits */
     } now;
@@ -98,6 +99,7 @@ judge(const struct txn_call *call, bool is_recovery)
     struct wire_reader in = wire_reader_of(request.forgotten.data, request.forgotten.count);
     while (wire_left(&in) > 0) {
         const struct history *forgotten = history_of(txn_get_id(&in));
+        tap.now.forgotten_count++;
         EXPECT(forgotten->members && forgotten->may_be_committed == forgotten->members);
     }
     for (size_t at = 0; at < request.members.count; at += TXN_MEMBER_BYTES)
@@ -112,6 +114,7 @@ judge(const struct txn_call *call, bool is_recovery)
     EXPECT(history == &tap.histories[0] || history->id.timestamp > history[-1].id.timestamp);
     EXPECT(request.members.count > 0 || request.commands.count == 0);
     tap.now.has_whole_lock = request.locks.count > 0 && wire_load(request.locks.data, 8) == TXN_ALL;
+    EXPECT(!tap.now.has_whole_lock || request.locks.count <= 2 * TXN_LOCK_BYTES);
     tap.now.patience_ms = request.patience_ms;
 }
 
@@ -187,6 +190,10 @@ tap_call_all(struct txn_coordinator *coordinator, struct txn_call *calls, uint32
     bool is_recovery = skein_fiber_self() != tap.fiber;
     struct trouble trouble = is_recovery ? (struct trouble){0} : note_round(calls, count);
     tap.now.recovery_count += is_recovery;
+    if (is_recovery) {
+        tap.recovery_rounds[request_of(calls).op]++;
+        pause_ms(tap.now.recovery_delay_ms);
+    }
     for (uint32_t i = 0; i < count; i++) {
         judge(&calls[i], is_recovery);
         if (is_recovery && prng_chance(&t.random, tap.now.recovery_loss_percent, 100)) {
@@ -390,8 +397,9 @@ lose_messages(enum txn_op op)
                 try_trouble((struct trouble){fault, op, parts, .count = 1}, losses[i]);
         }
     }
-    EXPECT(total_status().recovered > 0);
+    EXPECT(total_status().recovered > 0 && tap.recovery_rounds[TXN_ABORT] > 0);
     close_tap();
+    EXPECT(tap.recovery_rounds[TXN_COMMIT] > 0 && tap.recovery_rounds[TXN_FORGET] > 0);
 }
 
 static void
@@ -489,6 +497,9 @@ count_rounds(void)
         succeed(update, "RRRLC");
     pause_ms(200); /* each has had its predecessor forgotten */
     EXPECT(total_status().record_count == ROOT_COUNT * PART_COUNT && tap.now.recovery_count == 0);
+    check_outcome(transact(update, soon()), 0);
+    EXPECT(tap.now.forgotten_count == PART_COUNT);
+    expect_rounds("RRRLC");
     EXPECT(transact(read_one, soon()) == 8);
     expect_rounds("R");
     EXPECT(transact(read_all, soon()) == 7 && !has_locks());
@@ -591,6 +602,37 @@ work_long(struct txn *txn, void *arg)
     return txn_release(txn);
 }
 
+/* Far more coordinators die than recoveries run at once. Each record gets only one at a time. */
+static void
+abandon_many(void)
+{
+    open_tap();
+    for (uint64_t timestamp = 1; timestamp <= 100; timestamp++) {
+        uint8_t lock[TXN_LOCK_BYTES] = {(uint8_t)timestamp}, member[TXN_MEMBER_BYTES] = {0};
+        wire_store(member, tap.partitions[0], 4);
+        struct txn_request request = {TXN_LOCK,
+                                      {timestamp, timestamp},
+                                      .generation = owner_of(tap.keys[0])->generation,
+                                      .step = 1,
+                                      .patience_ms = PATIENCE_MS,
+                                      .locks = bytes_borrow(lock, sizeof lock),
+                                      .members = bytes_borrow(member, sizeof member)};
+        struct txn_call call = {tap.partitions[0],
+                                {.kind = REPLICA_WRITE,
+                                 .session = TXN_SESSION,
+                                 .command = txn_request_encode(&request)}};
+        tap.call_all(own_coordinator(), &call, 1, soon());
+        bytes_unref(&call.call.command);
+        bytes_unref(&call.call.reply);
+    }
+    EXPECT(leader_locks(0) == 100);
+    tap.now.recovery_delay_ms = 300;
+    pause_ms(PATIENCE_MS + 1500);
+    EXPECT(!has_locks() && tap.recovery_rounds[TXN_FREEZE] == 100);
+    EXPECT(total_status().recovered == 100);
+    close_tap();
+}
+
 static void
 hold_locks(void)
 {
@@ -610,5 +652,6 @@ hold_locks(void)
 const struct script coordinator_scripts[] = {{"txn-locks", lose_locks, {.partition_count = 4}},
                                              {"txn-commits", lose_commits, {.partition_count = 4}},
                                              {"txn-rounds", count_rounds, {.partition_count = 4}},
+                                             {"txn-many", abandon_many, {.partition_count = 4}},
                                              {"txn-held", hold_locks, {.partition_count = 4}},
                                              {0}};

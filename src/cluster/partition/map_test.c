@@ -333,6 +333,94 @@ copy_of(const struct partition_map *map)
     return copy;
 }
 
+static bool
+is_decodable(const struct partition_map *map)
+{
+    struct wire_writer out = {0};
+    partition_map_encode(&out, map);
+    struct partition_map *copy = partition_map_decode(bytes_borrow(out.data, out.count));
+    assert_in_range(out.count, 1, PARTITION_MAP_BYTES_MAX);
+    partition_map_unref(copy);
+    wire_writer_deinit(&out);
+    return copy != NULL;
+}
+
+/* The map is valid as it is, and is refused while @field has @value. */
+#define ASSERT_REFUSED(map, field, value)   \
+    do {                                    \
+        __typeof__(field) valid_ = (field); \
+        (field) = (value);                  \
+        assert_false(is_decodable(map));    \
+        (field) = valid_;                   \
+    } while (0)
+
+static void
+a_map_at_its_limits(void **state)
+{
+    struct partition_map *map = partition_map_create(7, SKEIN_PARTITION_SLOTS, 256);
+    add_nodes(map, 1, SKEIN_PARTITION_NODES_MAX, 3);
+    assert_null(partition_map_add_node(map, SKEIN_PARTITION_NODES_MAX + 1));
+    memset(map->nodes[0].zone, 'z', SKEIN_PARTITION_ZONE_BYTES - 1);
+    map->policy = (struct skein_partition_policy){
+        SKEIN_PARTITION_REPLICAS_MAX, SKEIN_PARTITION_READ_REPLICAS_MAX, SKEIN_PARTITION_COUNT_MAX};
+    map->next_id = map->count = 256 + SKEIN_PARTITION_COUNT_MAX;
+    map->partitions = mem_realloc(map->partitions, map->count * sizeof *map->partitions);
+    for (uint32_t i = 256; i < map->count; i++) {
+        struct partition *one = &map->partitions[i];
+        *one =
+            (struct partition){i, .start = partition_bound_of_slot(SKEIN_PARTITION_SLOT_COUNT - 1)};
+        for (; one->holder_count < PARTITION_HOLDERS_MAX; one->holder_count++)
+            one->holders[one->holder_count].node = (uint16_t)(one->holder_count + 1);
+    }
+    struct partition *last = &map->partitions[map->count - 1];
+    assert_true(is_decodable(map));
+    ASSERT_REFUSED(map, map->policy.replica_count, SKEIN_PARTITION_REPLICAS_MAX + 1);
+    ASSERT_REFUSED(map, map->count_max, SKEIN_PARTITION_COUNT_MAX + 1);
+    ASSERT_REFUSED(map, map->scheme, SKEIN_PARTITION_RANGES + 1);
+    ASSERT_REFUSED(map, map->home_count, 255);
+    ASSERT_REFUSED(map, map->nodes[0].zone[9], ' ');
+    ASSERT_REFUSED(map, map->nodes[0].zone[9], 0x7f);
+    ASSERT_REFUSED(map, map->nodes[0].peer.node, 0);
+    ASSERT_REFUSED(map, map->nodes[99].peer.node, 99);
+    ASSERT_REFUSED(map, map->partitions[0].start.data[7], 1);
+    ASSERT_REFUSED(map, last->id, map->next_id);
+    ASSERT_REFUSED(map, last->id, last->id - 1);
+    ASSERT_REFUSED(map, last->start.count, 7);
+    ASSERT_REFUSED(map, last->start.data[0], 0);
+    ASSERT_REFUSED(map, last->holder_count, 0);
+    ASSERT_REFUSED(map, last->holders[0].role, PARTITION_LEARNER);
+    ASSERT_REFUSED(map, last->holders[1].role, PARTITION_LEAVING + 1);
+    ASSERT_REFUSED(map, last->holders[1].node, 1);
+    ASSERT_REFUSED(map, last->holders[1].node, SKEIN_PARTITION_NODES_MAX + 1);
+    partition_map_unref(map);
+}
+
+static void
+splitting_ends_at_one_slot_or_at_the_limit(void **state)
+{
+    struct partition_map *map = cluster_of(1, 3, 0);
+    (void)settle(map);
+    struct partition_bound at = partition_bound_of_slot(3);
+    assert_null(partition_plan_split(map, health, &map->partitions[1], &at));
+    (void)carry_out(map);
+    assert_null(partition_plan_split(map, health, &map->partitions[1], NULL));
+    (void)carry_out(map);
+    assert_int_equal(partition_bound_number(&map->partitions[2].start),
+                     UINT64_C(1) << PARTITION_SLOT_SHIFT);
+    assert_non_null(strstr(partition_plan_split(map, health, &map->partitions[1], NULL), "small"));
+    assert_non_null(
+        strstr(partition_plan_split(map, health, &map->partitions[0], NULL), "no keys"));
+    map->count_max = 3;
+    assert_non_null(
+        strstr(partition_plan_split(map, health, &map->partitions[2], NULL), "as many"));
+    map->count_max = 4;
+    assert_null(partition_plan_split(map, health, &map->partitions[2], NULL));
+    /* A recovery of the parent ends the split. */
+    assert_null(partition_plan_recover(map, &map->partitions[2], 2));
+    assert_true(!map->split.pending && map->partitions[2].pruning);
+    partition_map_unref(map);
+}
+
 static void
 a_map_that_went_back_is_noticed(void **state)
 {
@@ -629,6 +717,8 @@ main(void)
         cmocka_unit_test(a_read_replica_replaces_a_voter_that_blocks_a_move),
         cmocka_unit_test(a_node_is_needed_while_a_majority_depends_on_it),
         cmocka_unit_test(a_map_that_went_back_is_noticed),
+        cmocka_unit_test(a_map_at_its_limits),
+        cmocka_unit_test(splitting_ends_at_one_slot_or_at_the_limit),
         cmocka_unit_test(the_stored_form)};
     return cmocka_run_group_tests_name("partition map", tests, NULL, NULL);
 }
