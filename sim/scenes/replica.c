@@ -227,6 +227,34 @@ bad_options(void)
     replicas_stop_all();
 }
 
+static void
+write_in_vain(void *result)
+{
+    *(int64_t *)result = replicas_write(1, 20 * SECOND);
+}
+
+/* A call from another shard ends when it is cancelled, or when its replica stops. */
+static void
+remote_calls(void)
+{
+    EXPECT_IS(replicas_open(1, 3, 1, OPTIONS(0)), 0);
+    for (int stops = 0; stops < 2; stops++) {
+        struct skein_scope scope;
+        int64_t result = 0;
+        uint64_t begun_ns = skein_now_ns();
+        skein_scope_init(&scope);
+        EXPECT_IS(skein_spawn(&scope, "write", write_in_vain, &result, SKEIN_STACK_LARGE), 0);
+        scene_sleep(SOON);
+        if (stops)
+            replicas_stop(1);
+        else
+            skein_scope_cancel(&scope);
+        skein_scope_join(&scope);
+        EXPECT_IS(result, stops ? -SKEIN_ECLOSED : -SKEIN_ECANCELED);
+        EXPECT(skein_now_ns() - begun_ns < 2 * SECOND);
+    }
+}
+
 /* ---- members ---- */
 
 static uint64_t change_id;
@@ -529,10 +557,55 @@ tickets(void)
     REFUSED(-SKEIN_EINVALID, "newer version", .ticket = texts[2]);
 }
 
-const struct scene replica_scenes[] = {SCENE(bad_options),
-                                       SCENE(refusals),
-                                       SCENE(patience),
-                                       SCENE(changes),
-                                       SCENE(changes_of_groups),
-                                       SCENE(tickets),
-                                       {0}};
+static bool
+has_key(uint32_t node, const struct skein_key *key)
+{
+    struct skein_public_key listed;
+    return skein_members_key(replicas[1], node, &listed) == 0 &&
+           skein_public_key_equal(&listed, &key->public_key);
+}
+
+/* Keys are recorded only when every member has shown its own, and a new one needs the old one. */
+static void
+rotation(void)
+{
+    const struct skein_key keys[] = {scene_key(0), scene_key(1), scene_key(2), scene_key(3)};
+    found_three(1);
+    for (uint32_t node = 3; node >= 1; node--) {
+        EXPECT(replicas_write(1, 3 * SECOND) > 0 &&
+               scene_logged("recording the members' keys") == 0);
+        replicas_stop(node);
+        OPEN(node, 3, .key = &keys[node], .migrate_to_keys = true);
+        scene_sleep(3 * SECOND);
+    }
+    AWAIT(has_key(1, &keys[1]) && has_key(2, &keys[2]) && has_key(3, &keys[3]), 10 * SECOND);
+    replicas_lead(1);
+
+    /* The leader's own key, and then a follower's. */
+    for (uint32_t node = 1; node <= 2; node++) {
+        const struct skein_key next = scene_key(10 + node);
+        replicas_stop(node);
+        OPEN(node, 3, .key = &next, .previous_key = &keys[node]);
+        AWAIT(has_key(node, &next), 10 * SECOND);
+        AWAIT(replicas_write(node, SECOND) > 0, 10 * SECOND);
+    }
+    EXPECT(scene_logged("recording a rotated key") >= 2);
+    scene_sleep(3 * SECOND);
+
+    /* A node whose key the others do not list ends, but not before they could have caught up. */
+    for (int endorsed = 0; endorsed < 2; endorsed++) {
+        replicas_stop(3);
+        OPEN(3, 3, .key = &keys[0], .previous_key = endorsed ? &keys[2] : NULL,
+             .peers = list_of(1, 3, true));
+        uint64_t begun_ns = skein_now_ns();
+        AWAIT(skein_replica_failure(replicas[3], why) == -SKEIN_EIDENTITY, 10 * SECOND);
+        EXPECT(strstr(why, "another key for node 3") && skein_now_ns() - begun_ns > 2 * SECOND);
+        EXPECT(has_key(3, &keys[3]));
+    }
+    replicas_stop_all();
+}
+
+const struct scene replica_scenes[] = {
+    SCENE(bad_options), SCENE(refusals),          SCENE(patience),
+    SCENE(changes),     SCENE(changes_of_groups), SCENE(tickets),
+    SCENE(rotation),    SCENE(remote_calls),      {0}};
