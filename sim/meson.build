@@ -5,7 +5,7 @@ subdir('linear')
 sim_world_lib = static_library('skein_sim_world',
   'world/backend.c', 'world/backend_file.c', 'world/disk.c', 'world/disk_audit.c', 'world/disk_crash.c', 'world/disk_names.c', 'world/disk_watch.c', 'world/net.c',
   'world/net_datagram.c', 'world/net_options.c',
-  'world/net_stream.c', 'world/queue.c', 'world/setting_text.c', 'world/trace.c', 'world/world.c',
+  'world/heap.c', 'world/net_stream.c', 'world/queue.c', 'world/setting_text.c', 'world/trace.c', 'world/world.c',
   include_directories: inc, dependencies: [core, obs])
 sim_world = declare_dependency(link_with: sim_world_lib, include_directories: inc,
   dependencies: [base, obs, core])
@@ -101,7 +101,8 @@ if build_tests
   machine_test = executable('sim_machine_test', 'machine/damage.c', 'machine/estimates.c', 'machine/eviction.c',
     'machine/growth.c', 'machine/isolation.c', 'machine/machine_test.c', 'machine/patience.c', 'machine/transfer.c', dependencies: sim)
   foreach part : ['damage', 'estimates', 'eviction', 'growth', 'isolation', 'patience', 'transfer']
-    test('sim/machine_' + part, machine_test, args: part, suite: 'unit', timeout: 300)
+    test('sim/machine_' + part, machine_test, args: part, timeout: 300,
+      suite: part == 'isolation' ? ['unit', 'long', 'unsanitized'] : ['unit'])
   endforeach
   test('sim/replies', replies_test, args: 'usual', suite: 'unit', timeout: 180)
   foreach part : ['edges', 'scripts']

@@ -13,7 +13,7 @@
  * The part "edges" gives each argument the values at which limits lie, in the millisecond of an
  * expiry and under small limits, and reads the keys back after each write. The part "scripts" does
  * so for Lua. Throughout, the store must be sound (oracle_store.c), and a follower that makes no
- * replies must reach the same state.
+ * replies must reach the same state. Each series has a checked heap, and must leave it empty.
  *
  *     sim_replies_test [PART]          compare with replies.txt; PART is usual, edges or scripts
  *     sim_replies_test --only NAME     compare the digests of one name
@@ -34,6 +34,7 @@
 #include "sim/commands/generate.h"
 #include "sim/commands/reference.h"
 #include "sim/oracle/oracle.h"
+#include "sim/world/heap.h"
 
 #define DIGESTS_PATH SOURCE_DIR "/sim/commands/replies.txt"
 #define SCRIPTS_PATH SOURCE_DIR "/tests/redis_scripts.txt"
@@ -623,6 +624,7 @@ digest(struct report *report, const char *name, uint8_t edition,
     char line[96], suffix[8] = "";
     if (report->only && strcmp(report->only, name) != 0)
         return;
+    sim_heap_enter();
     sim_generator_init(&series.generator, crc32c(0, name, strlen(name)));
     series.generator.wall_ms = BEGIN_MS;
     int rc = kv_machine_ops.open(&series.machine, "", NULL);
@@ -636,6 +638,11 @@ digest(struct report *report, const char *name, uint8_t edition,
     kv_machine_ops.close(series.machine);
     kv_machine_ops.close(series.follower);
     sim_generator_deinit(&series.generator);
+    size_t leaked_bytes = sim_heap_leave();
+    if (leaked_bytes > 0) {
+        printf("%s: %zu bytes were not freed\n", name, leaked_bytes);
+        exit(1);
+    }
     /* A new edition changes only the lines of the commands that it changes. */
     if (edition < KV_EDITION)
         snprintf(suffix, sizeof suffix, "@%u", edition);

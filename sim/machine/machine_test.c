@@ -14,6 +14,7 @@
 
 #include "kv/command/edition.h"
 #include "sim/machine/rig.h"
+#include "sim/world/heap.h"
 
 #define WORD_COUNT_MAX 32
 
@@ -139,7 +140,10 @@ main(int argc, char **argv)
         if (strcmp(argv[1], parts[i].name) != 0)
             continue;
         snprintf(replay, sizeof replay, "%s %" PRIu64, parts[i].name, seed);
+        sim_heap_enter();
         parts[i].check(seed);
+        size_t leaked_bytes = sim_heap_leave();
+        sim_rig_require(leaked_bytes == 0, "%zu bytes were not freed", leaked_bytes);
         return 0;
     }
     fprintf(stderr, "usage: sim_machine_test PART [SEED]\n");

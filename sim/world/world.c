@@ -10,6 +10,7 @@
 #include "skein/fiber.h"
 #include "sim/world/backend.h"
 #include "sim/world/disk.h"
+#include "sim/world/heap.h"
 #include "sim/world/net.h"
 
 #define EVENT_COUNT_MAX 5000000ull
@@ -75,26 +76,6 @@ sim_world_close(struct sim_world *world)
     *world = (struct sim_world){0};
 }
 
-/* Address space for one arena, aligned to its own size. */
-static void *
-map_region(void)
-{
-    size_t twice = 2 * ARENA_REGION_BYTES;
-    char *raw = mmap(NULL, twice, PROT_READ | PROT_WRITE,
-                     MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-    if (raw == MAP_FAILED)
-        base_die(__FILE__, __LINE__, "no address space for a simulated host");
-    char *aligned =
-        (char *)(((uintptr_t)raw + ARENA_REGION_BYTES - 1) & ~(uintptr_t)(ARENA_REGION_BYTES - 1));
-    if (aligned != raw)
-        munmap(raw, (size_t)(aligned - raw));
-    char *end = aligned + ARENA_REGION_BYTES;
-    if (raw + twice != end)
-        munmap(end, (size_t)(raw + twice - end));
-    madvise(aligned, ARENA_WARM_BYTES, MADV_HUGEPAGE);
-    return aligned;
-}
-
 static uint64_t
 sink_wall_ns(void *owner)
 {
@@ -153,7 +134,8 @@ sim_host_add(struct sim_world *world, struct sim_disk *disk)
     host->world = world;
     host->number = world->host_count + 1;
     host->state = SIM_HOST_DOWN;
-    host->region = map_region();
+    host->region = sim_heap_map();
+    madvise(host->region, ARENA_WARM_BYTES, MADV_HUGEPAGE);
     host->disk = disk;
     host->turn_event = (struct sim_event){.fire = on_turn, .owner = host};
     host->exhausted_event = (struct sim_event){.fire = on_exhausted, .owner = host};

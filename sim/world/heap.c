@@ -1,0 +1,43 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "sim/world/heap.h"
+
+#include <sys/mman.h>
+
+#include "sim/world/world.h"
+
+void *
+sim_heap_map(void)
+{
+    size_t twice = 2 * ARENA_REGION_BYTES;
+    char *raw = mmap(NULL, twice, PROT_READ | PROT_WRITE,
+                     MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+    if (raw == MAP_FAILED)
+        base_die(__FILE__, __LINE__, "no address space for a simulated host");
+    char *aligned =
+        (char *)(((uintptr_t)raw + ARENA_REGION_BYTES - 1) & ~(uintptr_t)(ARENA_REGION_BYTES - 1));
+    if (aligned != raw)
+        munmap(raw, (size_t)(aligned - raw));
+    char *end = aligned + ARENA_REGION_BYTES;
+    if (raw + twice != end)
+        munmap(end, (size_t)(raw + twice - end));
+    return aligned;
+}
+
+void
+sim_heap_enter(void)
+{
+    static void *region;
+    if (!region)
+        region = sim_heap_map();
+    struct mem_arena *outer = mem_arena_set_current(arena_init(region, SIM_ARENA_LIMIT_BYTES));
+    skein_assert(!outer);
+}
+
+size_t
+sim_heap_leave(void)
+{
+    struct mem_arena *arena = mem_arena_set_current(NULL);
+    size_t used_bytes = arena_used_bytes(arena);
+    arena_deinit(arena);
+    return used_bytes;
+}

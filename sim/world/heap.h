@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SIM_HEAP_H
+#define SIM_HEAP_H
+
+#include <stddef.h>
+
+/* sim_heap_map - address space for one arena (base/arena.h), aligned to its own size. */
+void *sim_heap_map(void);
+
+/* sim_heap_enter - give code that needs no simulated machine the checked heap of one. */
+void sim_heap_enter(void);
+/* sim_heap_leave - drop that heap. **Returns** the bytes that were not freed. */
+size_t sim_heap_leave(void);
+
+#endif
