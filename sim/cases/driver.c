@@ -284,6 +284,14 @@ shared_driver(struct test_cluster *cluster)
     skein_assert(!replica_driver_is_dormant(third));
     CASE_IN(time_stop(cluster, 1, 0), 80, 100);
     skein_scope_join(&scope);
+    skein_scope_init(&scope);
+    /* Nor does one hold up a host that was due at the same moment. */
+    struct writer quick = {third};
+    spawn_write(&scope, &writers[1]);
+    spawn_write(&scope, &quick);
+    case_sleep(5);
+    skein_assert(quick.count == 1 && writers[1].count == 1);
+    skein_scope_join(&scope);
     case_sleep(2000);
     CASE_IN(driver->idle_count, 1, 2);
     test_stop(cluster, 2);

@@ -505,6 +505,63 @@ majority_lost(struct test_cluster *cluster)
     skein_assert(test_status(cluster, 1).waiting_for[0] == '\0');
 }
 
+static bool
+all_are_running(struct test_cluster *cluster, uint64_t arg)
+{
+    for (uint32_t node = 1; node <= cluster->count; node++)
+        if (replica_phase(case_replica(cluster, node)) != REPLICA_RUNNING)
+            return false;
+    return true;
+}
+
+static bool
+is_born(struct test_cluster *cluster, uint64_t node)
+{
+    return case_replica(cluster, (uint32_t)node)->raft != NULL;
+}
+
+/* The founders hear of the decision at once. An emptied node is admitted in two steps, and notes
+ * that once. */
+static void
+founding_and_joining(struct test_cluster *cluster)
+{
+    struct identity identity;
+    for (uint32_t node = 1; node <= 3; node++)
+        case_start(cluster, node);
+    case_await(cluster, is_born, 1);
+    CASE_IN(case_await(cluster, all_are_running, 0), 0, 20);
+    uint32_t leader = case_start_all(cluster), node = leader % 3 + 1;
+    CASE_IN(case_replica(cluster, node)->leader_changes, 1, 12);
+    test_stop(cluster, node);
+    test_empty(cluster, node);
+    case_sleep(1000);
+    case_start(cluster, node);
+    case_await(cluster, is_born, node);
+    CASE_IN(case_await(cluster, all_are_running, 0), 0, 2 * 500 + 4 * CASE_TICK_MS);
+    case_sleep(100);
+    skein_assert(test_log_count("old disk out") == 1 && test_log_count("new disk in") == 1);
+    skein_assert(identity_read(case_path(node, ""), &identity, case_why) == 0);
+    skein_assert(identity.let_in_index == case_replica(cluster, leader)->applied_index);
+    case_break(BACKEND_WRITE, "identity", -EIO);
+    uint64_t asked_count = case_state.sent[node][ENVELOPE_GENESIS].count;
+    case_sleep(2000);
+    skein_assert(case_state.sent[node][ENVELOPE_GENESIS].count == asked_count);
+    skein_assert(test_log_count("identity cannot be written") == 0);
+}
+
+static void
+other_list(struct test_cluster *cluster)
+{
+    case_start(cluster, 1);
+    struct replica_options options = case_options(cluster, 2);
+    options.peer_count = 2;
+    skein_assert(case_open(cluster, &options) == 0);
+    case_sleep(1000);
+    skein_assert(test_log_count("configured differently") > 0 && !is_born(cluster, 1));
+}
+
+CASE(founding_and_joining, 3)
+CASE(other_list, 3)
 CASE(malformed_messages, 3)
 CASE(full_inbox, 2)
 CASE(status_messages, 3)
@@ -525,13 +582,14 @@ int
 cases_peers(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_malformed_messages), cmocka_unit_test(test_full_inbox),
-        cmocka_unit_test(test_status_messages),    cmocka_unit_test(test_beats),
-        cmocka_unit_test(test_busy_leader),        cmocka_unit_test(test_busy_follower),
-        cmocka_unit_test(test_priority_returns),   cmocka_unit_test(test_load_is_spread),
-        cmocka_unit_test(test_load_stays),         cmocka_unit_test(test_restored_asks_first),
-        cmocka_unit_test(test_restored_twice),     cmocka_unit_test(test_younger_yields),
-        cmocka_unit_test(test_all_members_yield),  cmocka_unit_test(test_recovered_beside),
+        cmocka_unit_test(test_founding_and_joining), cmocka_unit_test(test_other_list),
+        cmocka_unit_test(test_malformed_messages),   cmocka_unit_test(test_full_inbox),
+        cmocka_unit_test(test_status_messages),      cmocka_unit_test(test_beats),
+        cmocka_unit_test(test_busy_leader),          cmocka_unit_test(test_busy_follower),
+        cmocka_unit_test(test_priority_returns),     cmocka_unit_test(test_load_is_spread),
+        cmocka_unit_test(test_load_stays),           cmocka_unit_test(test_restored_asks_first),
+        cmocka_unit_test(test_restored_twice),       cmocka_unit_test(test_younger_yields),
+        cmocka_unit_test(test_all_members_yield),    cmocka_unit_test(test_recovered_beside),
         cmocka_unit_test(test_majority_lost)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -86,6 +86,28 @@ save_and_restore(struct test_cluster *cluster)
     skein_assert(memcmp(test_status(cluster, 1).cluster_id, before.cluster_id, 16) != 0);
 }
 
+/* Log time that is ahead is set back only on request. */
+static void
+restore_resets_clock(struct test_cluster *cluster)
+{
+    struct checkpoint_info info;
+    uint32_t group_count;
+    test_write_ids(cluster, case_start_all(cluster), 0, 1);
+    skein_assert(save(cluster, SKEIN_NEVER) == 0);
+    uint64_t time_ms = test_status(cluster, 1).log_time_ms;
+    for (uint32_t i = 0; i < 3; i++) {
+        const struct backup_restore restore = {BACKUP, "/test/1", "test", 1,
+                                               .resets_clock = i != 1};
+        test_stop(cluster, 1);
+        test_empty(cluster, 1);
+        case_state.host->wall_offset_ns -= i == 1 ? (int64_t)(100 * SIM_SECOND) : 0;
+        skein_assert(backup_restore(&restore, &info, &group_count, case_why) == 0);
+        case_start(cluster, 1);
+        CASE_IN(time_ms - test_status(cluster, 1).log_time_ms, i == 2 ? 99000 : 0,
+                i == 2 ? 100000 : 0);
+    }
+}
+
 static void
 save_in_fiber(void *cluster)
 {
@@ -416,6 +438,7 @@ nothing_to_recover(struct test_cluster *cluster)
 }
 
 CASE(save_and_restore, 1)
+CASE(restore_resets_clock, 1)
 CASE(save_fails, 1)
 CASE(claims, 1)
 CASE(damaged_backups, 1)
@@ -427,13 +450,11 @@ CASE(nothing_to_recover, 3)
 int
 cases_tools(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_save_and_restore),
-                                       cmocka_unit_test(test_save_fails),
-                                       cmocka_unit_test(test_claims),
-                                       cmocka_unit_test(test_damaged_backups),
-                                       cmocka_unit_test(test_from_a_state),
-                                       cmocka_unit_test(test_recovery_reports),
-                                       cmocka_unit_test(test_recovery_of_damage),
-                                       cmocka_unit_test(test_nothing_to_recover)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_save_and_restore),  cmocka_unit_test(test_restore_resets_clock),
+        cmocka_unit_test(test_save_fails),        cmocka_unit_test(test_claims),
+        cmocka_unit_test(test_damaged_backups),   cmocka_unit_test(test_from_a_state),
+        cmocka_unit_test(test_recovery_reports),  cmocka_unit_test(test_recovery_of_damage),
+        cmocka_unit_test(test_nothing_to_recover)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -29,6 +29,46 @@ damaged_twice(struct test_cluster *cluster)
 }
 
 static void
+expect_promise(struct replica *replica, uint64_t term, uint64_t start_index, uint64_t last_index,
+               uint64_t last_term)
+{
+    char why[512];
+    replica->promise = (struct wal_damage){0};
+    skein_assert(repair_load(replica, why) == 0);
+    const struct wal_damage *promise = &replica->promise;
+    skein_assert(promise->hard_state.term == term && promise->hard_state.commit == term - 60);
+    skein_assert(promise->start_index == start_index && promise->last_index == last_index &&
+                 promise->last_term == last_term);
+}
+
+/* Of two promises, the file keeps the later state, the later start and the longer log. */
+static void
+promises_add_up(struct test_cluster *cluster)
+{
+    static const struct wal_damage damages[] = {{0, {70, 2, 10}, 5, 20, 60, "first"},
+                                                {0, {69, 3, 9}, 4, 30, 59, "less in all"},
+                                                {0, {71, 0, 11}, 6, 19, 60, "a shorter log"},
+                                                {0, {71, 0, 11}, 6, 18, 61, "a later term"}};
+    /* No driver runs this replica, which would find its log whole and end the repair. */
+    static struct host host;
+    static struct replica alone, *replica = &alone;
+    host.groups = &replica;
+    host.group_count = 1;
+    alone.host = &host;
+    alone.dir = cluster->root;
+    alone.config = raft_config_of((const uint64_t[]){1, 2}, 2);
+    skein_assert(repair_on_damage(&host, &(struct wal_damage){.group = 1}) < 0);
+    for (uint64_t i = 0; i < BASE_COUNT_OF(damages); i++) {
+        skein_assert(repair_on_damage(replica->host, &damages[i]) == 0);
+        expect_promise(replica, i < 2 ? 70 : 71, i < 2 ? 5 : 6, i < 3 ? 20 : 18, i < 3 ? 60 : 61);
+    }
+    struct raft_hard_state older = {.term = 70, .vote = 2}, newer = {.term = 72};
+    skein_assert(repair_merge(replica, &older) && older.term == 71 && older.vote == RAFT_NONE);
+    skein_assert(!repair_merge(replica, &older) && !repair_merge(replica, &newer));
+}
+CASE(promises_add_up, 1)
+
+static void
 test_damaged_twice(void **state)
 {
     (void)state;
@@ -40,6 +80,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_damaged_twice),
+        cmocka_unit_test(test_promises_add_up),
     };
     test_prepare();
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,267 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: each kind of damage in each block of a log gets the right verdict and place, and repair
+ * keeps exactly what lies before it (docs/design/0002, 0007). Frames and carries whose checksums
+ * are right and whose content is not are refused with their reason.
+ */
+#include "sim/cases/cases.h"
+
+#include "disk/wal/wal_carry.h"
+#include "disk/wal/wal_frame.h"
+#include "disk/wal/wal_inspect.h"
+#include "disk/wal/wal_int.h"
+
+#define DIR "/test/wal"
+#define ENTRY_COUNT 10
+#define BLOCK_COUNT 16 /* of a segment */
+
+enum harm { FLIP, BLANK_SECTOR, BLANK_BLOCK, MISPLACE, CUT, HARM_COUNT };
+
+static const uint8_t zeros[2 * WAL_BLOCK_BYTES];
+static struct wal_damage promise;
+
+static int
+on_damage(void *owner, const struct wal_damage *damage)
+{
+    promise = *damage;
+    return 0;
+}
+
+/* It appends @count entries of two blocks each. **Returns** how many it had found, or an error. */
+static int
+use_log(uint32_t count)
+{
+    const struct wal_options options = {.dir = DIR,
+                                        .identity.node = 1,
+                                        .segment_bytes = BLOCK_COUNT * WAL_BLOCK_BYTES,
+                                        .on_damage = on_damage};
+    struct wal_recovery recovery;
+    struct skein_scope scope;
+    struct wal *wal;
+    skein_scope_init(&scope);
+    int rc = wal_open(&wal, &options, &scope, &recovery, case_why);
+    if (rc < 0)
+        return rc;
+    size_t found = recovery.group_count ? recovery.groups[0].entry_count : 0;
+    for (uint64_t index = found + 1; index <= found + count; index++) {
+        const struct raft_hard_state hard_state = {5, 3, index - 1};
+        const struct raft_entry entry = {
+            .term = 4, .index = index, .data = bytes_borrow(zeros, 6000)};
+        skein_assert(wal_write_now(wal, (struct wal_write){.hard_state = &hard_state,
+                                                           .entries = &entry,
+                                                           .entry_count = 1}) == 0);
+    }
+    case_sleep(5);
+    wal_recovery_deinit(&recovery);
+    wal_close(wal);
+    skein_scope_join(&scope);
+    wal_free(wal);
+    return (int)found;
+}
+
+static void
+do_harm(enum harm harm, struct wal_position at)
+{
+    uint8_t other[WAL_BLOCK_BYTES];
+    uint64_t offset = (uint64_t)at.block * WAL_BLOCK_BYTES;
+    uint64_t sector = offset + skein_random() % WAL_SECTORS * WAL_SECTOR_BYTES;
+    const char *path = at.segment == 1 ? DIR "/00000001.wal" : DIR "/00000002.wal";
+    int handle = skein_file_open(path, SKEIN_FILE_RDWR, 0), rc = 0;
+    if (harm == FLIP)
+        test_flip(path, sector + 100);
+    else if (harm == BLANK_SECTOR)
+        rc = skein_file_pwrite(handle, zeros, WAL_SECTOR_BYTES, sector, 0);
+    else if (harm == BLANK_BLOCK)
+        rc = skein_file_pwrite(handle, zeros, WAL_BLOCK_BYTES, offset, 0);
+    else if (harm == CUT)
+        rc = skein_file_truncate(handle, offset);
+    else if (skein_file_pread(handle, other, sizeof other, offset - sizeof other) > 0)
+        rc = skein_file_pwrite(handle, other, sizeof other, offset, 0);
+    skein_assert(handle >= 0 && rc == 0);
+    skein_close(handle);
+}
+
+/* The first segment has a carry and seven entries. The second's carry shares a batch with the
+ * eighth, and the tenth ends with block 7. */
+static void
+judge(enum harm harm, struct wal_position at)
+{
+    uint32_t first = at.block < (at.segment == 1 ? 2 : 4) ? 1 : at.block / 2 * 2;
+    uint32_t before = (at.segment - 1) * 7 + (first > 1 ? first / 2 - 1 : 0);
+    bool is_blank = harm == BLANK_SECTOR || harm == BLANK_BLOCK;
+    bool is_torn = is_blank && before == ENTRY_COUNT - 1;
+    bool is_last = at.segment == 2 && at.block == 7;
+    struct wal_inspect found;
+    char place[64];
+    test_copy("/test/good", DIR);
+    do_harm(harm, at);
+    skein_assert(wal_inspect(DIR, &found, case_why) == 0);
+    CASE_IN(found.log.group_count ? found.log.groups[0].entry_count : 0, before, before);
+    snprintf(place, sizeof place, "%u.wal is damaged at byte %u: ", at.segment,
+             (is_blank ? first : at.block) * WAL_BLOCK_BYTES);
+    if (is_torn) {
+        skein_assert(found.verdict == WAL_INSPECT_TORN);
+        CASE_IN(found.log.torn_bytes / WAL_BLOCK_BYTES, 2 - (harm == BLANK_BLOCK),
+                2 - (harm == BLANK_BLOCK));
+    } else {
+        CASE_HAS(found.why, place);
+        CASE_HAS(found.why, is_blank      ? "a batch is missing"
+                            : harm == CUT ? "the file ends"
+                                          : "checksum");
+        /* Without its last block, nothing tells what the log has promised. */
+        skein_assert(found.verdict == (is_last ? WAL_INSPECT_DAMAGED : WAL_INSPECT_REPAIRABLE));
+        skein_assert(is_last || found.mark.last_index == ENTRY_COUNT);
+        skein_assert(found.segments[at.segment - 1].bad_blocks ==
+                     (harm == FLIP || harm == MISPLACE));
+    }
+    wal_inspect_deinit(&found);
+
+    promise = (struct wal_damage){0};
+    test_log_clear();
+    if (is_last && !is_torn) {
+        skein_assert(use_log(0) == -SKEIN_ECORRUPT && promise.last_index == 0);
+        CASE_HAS(case_why, place);
+        return;
+    }
+    skein_assert(use_log(1) == (int)before);
+    skein_assert(test_log_count("dropped a torn end") == is_torn);
+    skein_assert((case_file_count(DIR, ".damaged") > 0) == !is_torn);
+    skein_assert(is_torn ? promise.last_index == 0
+                         : promise.last_index == ENTRY_COUNT && promise.last_term == 4 &&
+                               promise.hard_state.term == 5 && promise.hard_state.vote == 3);
+    promise = (struct wal_damage){0};
+    skein_assert(use_log(0) == (int)before + 1 && promise.last_index == 0);
+    skein_assert(wal_forget_damaged(DIR) == 0 && case_file_count(DIR, ".damaged") == 0);
+}
+
+static void
+every_block(struct test_cluster *cluster)
+{
+    skein_assert(use_log(ENTRY_COUNT) == 0);
+    test_copy(DIR, "/test/good");
+    for (uint32_t segment = 1; segment <= 2; segment++)
+        for (uint32_t block = 1; block < (segment == 1 ? BLOCK_COUNT : 8); block++)
+            for (int harm = 0; harm < HARM_COUNT - (segment == 2); harm++)
+                judge((enum harm)harm, (struct wal_position){segment, block});
+}
+
+/* ---- well-sealed nonsense ---- */
+
+struct forgery {
+    uint32_t at, bytes;
+    uint64_t value;
+    const char *reason;
+};
+
+#define FIRST_AT WAL_FRAME_HEAD_BYTES
+#define SECOND_AT (FIRST_AT + WAL_ENTRY_HEAD_BYTES + 8)
+#define FRAME_BYTES (SECOND_AT + WAL_ENTRY_HEAD_BYTES)
+#define CARRY_BYTES (WAL_CARRY_HEAD_BYTES + WAL_CARRY_ROW_BYTES)
+
+/* A segment with a frame of two entries, in pieces of any size, and the next one's carry. The
+ * forgery's offset runs through the frame and then the carry. */
+static void
+read_forged(const struct forgery *forgery)
+{
+    const struct raft_entry entries[] = {{.term = 2, .index = 1, .data = bytes_borrow(zeros, 8)},
+                                         {.term = 2, .index = 2}};
+    const struct wal_write write = {.group = 3, .entries = entries, .entry_count = 2};
+    struct wal_groups groups = {0}, written = {0};
+    struct wal_segments segments = {0};
+    struct wal_frames frames;
+    uint8_t raw[FRAME_BYTES + CARRY_BYTES] = {0};
+    wal_frame_head(raw, &write);
+    wal_entry_head(raw + FIRST_AT, &entries[0]);
+    wal_entry_head(raw + SECOND_AT, &entries[1]);
+    *wal_groups_get(&written, 3) = (struct wal_group){3, true, .last_index = 2, .last_term = 2};
+    wal_carry_encode(raw + FRAME_BYTES, &(struct wal_carry){0}, &written);
+    wire_store(raw + forgery->at, forgery->value, forgery->bytes);
+
+    wal_frames_init(&frames, &groups, &segments);
+    wal_frames_segment(&frames, 1);
+    int rc = wal_frames_carry(&frames, zeros, WAL_CARRY_HEAD_BYTES);
+    for (size_t at = 0, count; rc == 0 && at < FRAME_BYTES; at += count) {
+        count = 1 + skein_random() % 20;
+        count = count < FRAME_BYTES - at ? count : FRAME_BYTES - at;
+        rc = wal_frames_push(&frames, 1, raw + at, count);
+    }
+    wal_frames_segment(&frames, 2);
+    if (rc == 0)
+        rc = wal_frames_carry(&frames, raw + FRAME_BYTES, WAL_CARRY_HEAD_BYTES);
+    if (rc == 0)
+        rc = wal_frames_carry(&frames, raw + FRAME_BYTES + WAL_CARRY_HEAD_BYTES,
+                              WAL_CARRY_ROW_BYTES);
+    if (rc == 0)
+        rc = wal_frames_push(&frames, 2, zeros, 0);
+    CASE_HAS(rc == -SKEIN_ECORRUPT ? frames.error : "intact", forgery->reason);
+    wal_frames_deinit(&frames);
+    wal_groups_deinit(&groups);
+    wal_groups_deinit(&written);
+    wal_segments_deinit(&segments);
+}
+
+static void
+forged_frames(struct test_cluster *cluster)
+{
+    enum { ROW_AT = FRAME_BYTES + WAL_CARRY_HEAD_BYTES };
+    static const struct forgery forgeries[] = {
+        {0, 4, WAL_FRAME_MAGIC, "intact"},
+        {0, 4, 1, "no frame begins"},
+        {4, 2, 2 * WAL_FRAME_MOVED, "no frame begins"},
+        {4, 2, WAL_FRAME_FORGET, "forgets its group and has entries"},
+        {4, 2, WAL_FRAME_MOVED, "that the group does not have"},
+        {8, 8, WAL_FRAME_HEAD_BYTES - 1, "shorter than its entries"},
+        {8, 8, FRAME_BYTES + 1, "longer than its entries"},
+        {16, 8, 3, "shorter than its entries"},
+        {FIRST_AT, 8, 0, "no entry looks like this"},
+        {FIRST_AT, 8, UINT64_MAX, "no entry looks like this"},
+        {FIRST_AT + 20, 4, RAFT_ENTRY_TYPE_END, "no entry looks like this"},
+        {FIRST_AT + 20, 4, RAFT_ENTRY_TYPE_END - 1, "intact"},
+        {SECOND_AT, 8, 3, "do not follow each other"},
+        {SECOND_AT + 16, 4, 1, "longer than its frame"},
+        {FRAME_BYTES, 8, 1, "continues another frame"},
+        {FRAME_BYTES + 8, 4, 0, "other groups are carried"},
+        {FRAME_BYTES + 8, 4, WAL_GROUPS_MAX, "before the carry is complete"},
+        {FRAME_BYTES + 8, 4, WAL_GROUPS_MAX + 1, "no carry looks like this"},
+        {FRAME_BYTES + 12, 4, 2, "no carry looks like this"},
+        {FRAME_BYTES + 72, 4, WAL_GROUPS_MAX, "no carry looks like this"},
+        {ROW_AT + 8, 8, 1, "contradicts the segments before"},
+        {ROW_AT + 40, 8, 1, "contradicts the segments before"},
+        {ROW_AT + 48, 8, 1, "contradicts the segments before"},
+        {ROW_AT + 56, 4, 2, "contradicts the segments before"}};
+    for (size_t i = 0; i < BASE_COUNT_OF(forgeries); i++)
+        read_forged(&forgeries[i]);
+}
+
+/* Blocks that are intact and contradict each other are no damage that peers may repair. */
+static void
+forged_block(struct test_cluster *cluster)
+{
+    uint8_t raw[WAL_BLOCK_BYTES], payload[WAL_BLOCK_BYTES];
+    const uint64_t offset = 4 * sizeof raw;
+    skein_assert(use_log(3) == 0);
+    int handle = skein_file_open(DIR "/00000001.wal", SKEIN_FILE_RDWR, 0);
+    skein_assert(skein_file_pread(handle, raw, sizeof raw, offset) == sizeof raw);
+    struct wal_judged judged = wal_block_judge(raw, (struct wal_position){1, 4}, 1, true);
+    size_t count = wal_block_payload(raw, &judged.block, payload);
+    payload[0] ^= 1;
+    memcpy(raw + WAL_BLOCK_HEAD_BYTES, payload, count);
+    wal_block_seal(raw, &judged.block);
+    skein_assert(skein_file_pwrite(handle, raw, sizeof raw, offset, 0) == 0);
+    skein_close(handle);
+    skein_assert(use_log(0) == -SKEIN_ECORRUPT);
+    CASE_HAS(case_why, "1.wal is damaged at byte 16384: no frame begins where one should");
+}
+
+CASE(every_block, 1)
+CASE(forged_frames, 1)
+CASE(forged_block, 1)
+
+int
+cases_damage(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_every_block),
+                                       cmocka_unit_test(test_forged_frames),
+                                       cmocka_unit_test(test_forged_block)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
