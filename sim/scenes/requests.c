@@ -381,6 +381,17 @@ outcomes(void)
             EXPECT_IS(result < 0 ? result : 1, rows[i].results[kind]);
         }
     }
+
+    /* A write that finds no leader for its repeat is "not applied" only if the first try was. */
+    for (int is_unknown = 0; is_unknown < 2; is_unknown++) {
+        paths[2][1].dropped_kinds = 1u << ENVELOPE_FORWARD;
+        paths[2][1].is_down = false;
+        begin_call(SESSION_WRITE, session);
+        paths[2][1].is_down = paths[2][3].is_down = true;
+        answer(is_unknown ? ENVELOPE_UNKNOWN : ENVELOPE_LOST, 0);
+        EXPECT_IS(end_call(SESSION_WRITE, 21 * SECOND),
+                  is_unknown ? -SKEIN_EUNKNOWN : -SKEIN_ENOLEADER);
+    }
     stop();
 }
 
@@ -438,6 +449,13 @@ broken_links(void)
     EXPECT(!calls[WRITE].is_done);
     skein_scope_cancel(&calls[WRITE].scope);
     (void)end_call(WRITE, 2 * MS);
+
+    /* Another process may be behind the next connection, so the old token is not used again. */
+    break_connection(2, 1);
+    scene_sleep(100 * MS);
+    paths[2][1].dropped_kinds = 1u << ENVELOPE_FORWARD;
+    EXPECT_IS(read_at(2, SKEIN_READ_LINEARIZABLE, 0, SOON), -SKEIN_ENOLEADER);
+    EXPECT_IS(wire_load(paths[2][1].last[ENVELOPE_FORWARD].data + 9, 8), 0);
 
     /* A node that is cut off from the leader goes by way of the third, until it has a way again. */
     paths[2][1].dropped_kinds = paths[1][2].dropped_kinds = UINT32_MAX;
@@ -514,6 +532,8 @@ crowds(void)
     struct envelope_items items;
     const struct wire_writer *last = &paths[2][1].last[ENVELOPE_FORWARD];
     EXPECT_IS(envelope_open_items(&items, bytes_borrow(last->data, last->count)), 0);
+    struct envelope_forward item;
+    EXPECT(envelope_next_forward(&items, &item) == 0 && item.left_ns == SKEIN_NEVER);
     static const struct {
         uint64_t id;
         bool is_new;
