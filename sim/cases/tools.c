@@ -6,6 +6,7 @@
 #include "sim/cases/cases.h"
 
 #include "base/crc32c.h"
+#include "disk/smallfile.h"
 #include "disk/wal/wal_int.h"
 #include "replica/recovery/quorum_rescue.h"
 #include "replica/snapshot/backup.h"
@@ -190,6 +191,30 @@ claims(struct test_cluster *cluster)
     skein_assert(replica->counters.checkpoints_taken == 3 && replica->checkpoint.failure == 0);
     skein_assert(test_log_count("no checkpoint can be written") == 1);
     skein_assert(test_log_count("checkpoints succeed again") == 1);
+}
+
+static void
+write_small_file(void *arg)
+{
+    skein_assert(smallfile_write("/test", "small", "SKEINTST", 1, "x", 1) == -SKEIN_ECANCELED);
+}
+
+/* A stop cancels the fibers that write files, and they still remove what they have begun. */
+static void
+cancelled_writes(struct test_cluster *cluster)
+{
+    struct skein_scope scope;
+    replica_want_checkpoint(case_replica(cluster, case_start_all(cluster)));
+    case_delay(BACKEND_WRITE, ".tmp", 50);
+    skein_scope_init(&scope);
+    skein_assert(skein_spawn(&scope, "write", write_small_file, NULL, SKEIN_STACK_LARGE) == 0);
+    case_sleep(10);
+    skein_assert(case_file_count("/test", ".tmp") == 1 && case_file_count("/test/1", ".tmp") == 1);
+    skein_scope_cancel(&scope);
+    test_stop(cluster, 1);
+    skein_scope_join(&scope);
+    skein_assert(case_file_count("/test/1", ".tmp") == 0);
+    skein_assert(case_file_count("/test", ".tmp") == 0);
 }
 
 /* It sets a field in the head of the backup, and keeps the checksum right. */
@@ -441,6 +466,7 @@ CASE(save_and_restore, 1)
 CASE(restore_resets_clock, 1)
 CASE(save_fails, 1)
 CASE(claims, 1)
+CASE(cancelled_writes, 1)
 CASE(damaged_backups, 1)
 CASE(from_a_state, 1)
 CASE(recovery_reports, 3)
@@ -451,10 +477,10 @@ int
 cases_tools(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_save_and_restore),  cmocka_unit_test(test_restore_resets_clock),
-        cmocka_unit_test(test_save_fails),        cmocka_unit_test(test_claims),
-        cmocka_unit_test(test_damaged_backups),   cmocka_unit_test(test_from_a_state),
-        cmocka_unit_test(test_recovery_reports),  cmocka_unit_test(test_recovery_of_damage),
-        cmocka_unit_test(test_nothing_to_recover)};
+        cmocka_unit_test(test_save_and_restore),   cmocka_unit_test(test_restore_resets_clock),
+        cmocka_unit_test(test_save_fails),         cmocka_unit_test(test_claims),
+        cmocka_unit_test(test_cancelled_writes),   cmocka_unit_test(test_damaged_backups),
+        cmocka_unit_test(test_from_a_state),       cmocka_unit_test(test_recovery_reports),
+        cmocka_unit_test(test_recovery_of_damage), cmocka_unit_test(test_nothing_to_recover)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -57,7 +57,12 @@ smallfile_write(const char *dir, const char *name, const char magic[8], uint32_t
     mem_free(file);
     if (rc == 0)
         rc = skein_file_rename(temporary, path);
-    return rc < 0 ? rc : skein_file_sync_directory(dir);
+    if (rc == 0)
+        return skein_file_sync_directory(dir);
+    skein_shield(true); /* a cancelled fiber removes no file */
+    (void)!skein_file_unlink(temporary, 0);
+    skein_shield(false);
+    return rc;
 }
 
 static int

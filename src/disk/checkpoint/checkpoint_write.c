@@ -163,7 +163,9 @@ void
 checkpoint_abort(struct checkpoint_writer *writer)
 {
     (void)skein_close(writer->handle);
+    skein_shield(true); /* a cancelled fiber removes no file */
     int rc = skein_file_unlink(writer->path, 0);
     (void)rc; /* what stays is removed at the next start */
+    skein_shield(false);
     writer_free(writer);
 }
