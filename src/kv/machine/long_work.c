@@ -66,6 +66,18 @@ size_of(struct keyspace *keys, struct kv_arg key)
     return size;
 }
 
+/* Negative ranks count from the last member, and a large sorted set has two rows for each. */
+static uint64_t
+rank_count(struct keyspace *keys, struct kv_arg key, uint64_t size)
+{
+    struct kv_object zset;
+    if (size < COMMAND_US_MIN / WRITE_US || !kv_object_open(&zset, keys, key, KV_ZSET))
+        return size;
+    size = kv_object_size(&zset);
+    kv_object_close(&zset);
+    return size;
+}
+
 static bool
 parse_score(struct kv_arg arg, double *out_score)
 {
@@ -256,7 +268,7 @@ elements_of(struct keyspace *keys, const struct kv_command *command, enum kv_rea
     case KV_REACH_RANGE:
         size = size_of(keys, argv[1]);
         if (reach == KV_REACH_RANKS && !is_by_value(argv, argc))
-            return between_ranks(argv, size);
+            return between_ranks(argv, rank_count(keys, argv[1], size));
         return smaller(between_scores(keys, argv, size), bound_of(argv, argc, UINT64_MAX));
     case KV_REACH_NUMBER:
     case KV_REACH_DRAWS:
