@@ -26,8 +26,7 @@ grow_and_shrink(void)
     EXPECT(holds(1) + holds(2) + holds(3) == t.status.partition_count * t.policy.replica_count);
     EXPECT(grow_ns < 10 * SIM_SECOND && shrink_ns < 10 * SIM_SECOND);
     snprintf(t.why, sizeof t.why, "a write took %u ms", (unsigned)(t.write_ns_max / SIM_MS));
-    /* With a single replica, about one run in seven has a write that waits half a second. */
-    EXPECT(t.write_ns_max < (t.policy.replica_count > 1 ? 250 : 1000) * SIM_MS);
+    EXPECT(t.write_ns_max < 250 * SIM_MS);
     await_verdicts();
     EXPECT(count_replicas(HOLDING_QUARANTINED) == 0);
     EXPECT(count_replicas(HOLDING_CURRENT) == t.status.partition_count * t.policy.replica_count);

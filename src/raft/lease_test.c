@@ -130,6 +130,12 @@ test_late_and_false_answers(void **state)
     testnet_deinit(&net);
 }
 
+static bool
+is_order(struct testnet *net, const struct raft_message *m)
+{
+    return m->type == RAFT_TIMEOUT_NOW;
+}
+
 static void
 test_row_27_void_after_handing_on(void **state)
 {
@@ -141,9 +147,7 @@ test_row_27_void_after_handing_on(void **state)
     assert_int_equal(raft_transfer(one, 2), 0);
     assert_int_equal(read_at(one, 5100), -SKEIN_EAGAIN);
     /* Given up: the order may still be under way. */
-    testnet_collect(&net, 1);
-    while (net.bag_count)
-        testnet_lose(&net, 0);
+    net.filter = is_order;
     for (uint32_t i = 0; i < 12; i++)
         beat(&net, 6000 + i);
     assert_int_equal(testnet_status(&net, 1).transferee, RAFT_NONE);

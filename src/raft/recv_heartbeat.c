@@ -58,6 +58,10 @@ raft_on_heartbeat_response(struct raft *raft, const struct raft_message *m)
      */
     if (p->match < raft_log_last(&raft->log) || p->state == RAFT_PROBE)
         raft_send_append(raft, p);
+    /* The successor may have missed the request to campaign, or have been unable to follow it while
+     * it loaded a snapshot. Writes are held meanwhile, so the request is repeated. */
+    if (!raft->options.etcd_rules)
+        raft_transfer_maybe_finish(raft, p);
     uint64_t round = mutation_on(MUTATION_REPLY_OF_OLD_ROUND) ? raft->read_seq_last : m->context;
     if (round > p->read_seq) {
         p->read_seq = round;

@@ -95,6 +95,20 @@ test_catches_up_first(void **state)
 }
 
 static void
+test_lost_request_is_repeated(void **state)
+{
+    struct testnet net;
+    lead(&net, 3);
+    testnet_isolate(&net, 3, true);
+    assert_int_equal(raft_transfer(net.nodes[1].raft, 3), 0);
+    testnet_run(&net);
+    testnet_isolate(&net, 3, false);
+    testnet_tick(&net, 3);
+    assert_int_equal(testnet_leader(&net), 3);
+    testnet_deinit(&net);
+}
+
+static void
 test_step_down_forgets_it(void **state)
 {
     struct testnet net;
@@ -127,6 +141,7 @@ main(void)
         cmocka_unit_test(test_chooses_the_most_up_to_date),
         cmocka_unit_test(test_given_up),
         cmocka_unit_test(test_catches_up_first),
+        cmocka_unit_test(test_lost_request_is_repeated),
         cmocka_unit_test(test_step_down_forgets_it),
         cmocka_unit_test(test_stranger_cannot_order_it),
     };
