@@ -66,6 +66,7 @@ await_rest(void)
         list();
     } while (!t.status.settled || !t.nodes[2].running || !t.nodes[3].running ||
              count_replicas(HOLDING_CURRENT) < ROOT_COUNT * t.status.partition_count);
+    await_leaders();
 }
 
 /* After a power loss, the first write on a connection may have an unknown outcome. */

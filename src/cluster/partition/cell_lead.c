@@ -143,9 +143,14 @@ yield_to(struct cell *cell, uint32_t node)
     if (skein_now_ns() < cell->transfer_after_ns)
         return false;
     uint32_t count = replica_members(replica, members);
+    uint64_t applied_index = control_figures(replica).applied_index;
     for (uint32_t i = 0; i < count; i++) {
-        if (members[i].node != node || !members[i].answers || members[i].state != RAFT_REPLICATE ||
-            members[i].match + CAUGHT_UP_ENTRIES < control_figures(replica).applied_index)
+        /* A sleeping group sends no append, so a member that has reconnected stays probed. */
+        bool sleeps_probed = members[i].state == RAFT_PROBE && replica_dormancy(replica) &&
+                             members[i].match >= applied_index;
+        if (members[i].node != node || !members[i].answers ||
+            (members[i].state != RAFT_REPLICATE && !sleeps_probed) ||
+            members[i].match + CAUGHT_UP_ENTRIES < applied_index)
             continue;
         cell->transfer_after_ns = skein_deadline_in(TRANSFER_PAUSE_NS);
         return replica_transfer(replica, node, why) == 0;
