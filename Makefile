@@ -6,6 +6,7 @@ PROFILE ?=
 BUILD  ?= build$(if $(PROFILE),-$(PROFILE))
 PREFIX ?= /usr/local
 SEEDS  ?= 100
+RUNS   ?= 200
 SEED   ?=
 BENCH  ?=
 MUTANTS ?= 100
@@ -50,11 +51,11 @@ instructions: configure-tests  ## record the instructions per operation that the
 sim: build  ## simulate one seed (SEED=7), or SEEDS=100 of them
 	@$(BUILD)/skein sim $(if $(SEED),--seed $(SEED),--seeds $(SEEDS))
 
-coverage: deps-build deps-test  ## the lines and branches that SEEDS=100 simulations reach, by folder
-	@tools/coverage --runs $(SEEDS)
+coverage: deps-build deps-test  ## the lines and branches that RUNS=200 simulations reach, by folder
+	@tools/coverage --runs $(RUNS)
 
 mutants: deps-build deps-test  ## plant MUTANTS=100 random bugs, and report which the simulator misses
-	@tools/mutants --count $(MUTANTS) --runs $(SEEDS)
+	@tools/mutants --count $(MUTANTS) --runs $(RUNS)
 
 soak: configure-tests deps-fuzz deps-soak  ## the long forms: 10,000 seeds of 3 and of 5 nodes, every gate; hours
 	@ninja -C $(BUILD) $(NINJA_QUIET)
