@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "core/internal.h"
 #include "sim/world/backend.h"
 
 #define AWAIT_MS_MAX 120000
@@ -206,6 +207,13 @@ void
 case_compute(uint64_t ms)
 {
     case_state.host->mono_offset_ns += ms * SIM_MS;
+}
+
+void
+case_limit_fibers(uint32_t count)
+{
+    struct skein_shard *shard = case_state.host->shard;
+    shard->fiber_count_max = shard->fiber_count + count;
 }
 
 /* ---- the disk ---- */

@@ -26,20 +26,23 @@
 #define CASE_KIND_COUNT (ENVELOPE_SIDE + 1)
 
 /* The files of this folder, and the tests of src/replica under the names of sim/meson.build. */
-#define CASE_SUITES(X)                                                                   \
-    X(opening)                                                                           \
-    X(transfers)                                                                         \
-    X(peers)                                                                             \
-    X(tools)                                                                             \
-    X(driver)                                                                            \
-    X(log)                                                                               \
-    X(damage)                                                                            \
-    X(api)                                                                               \
-    X(api_members)                                                                       \
-    X(backlog)                                                                           \
-    X(card) X(checkpoint) X(edition) X(groups) X(log_repair) X(member_change)            \
-        X(member_change_groups) X(quorum_rescue) X(reads) X(replica) X(scrub) X(session) \
-            X(snapshot)
+#define CASE_SUITES(X)                                                                         \
+    X(opening)                                                                                 \
+    X(transfers)                                                                               \
+    X(peers)                                                                                   \
+    X(tools)                                                                                   \
+    X(driver)                                                                                  \
+    X(log)                                                                                     \
+    X(log_races)                                                                               \
+    X(damage)                                                                                  \
+    X(api)                                                                                     \
+    X(api_members)                                                                             \
+    X(backlog)                                                                                 \
+    X(card)                                                                                    \
+    X(checkpoint)                                                                              \
+    X(edition)                                                                                 \
+    X(groups) X(log_repair) X(member_change) X(member_change_groups) X(quorum_rescue) X(reads) \
+        X(replica) X(scrub) X(session) X(snapshot)
 #define CASE_DECLARE(name) int cases_##name(void);
 CASE_SUITES(CASE_DECLARE)
 
@@ -96,6 +99,10 @@ uint64_t case_await(struct test_cluster *cluster,
                     bool (*done)(struct test_cluster *cluster, uint64_t arg), uint64_t arg);
 /* case_compute - the clock advances by @ms, and no other fiber runs. */
 void case_compute(uint64_t ms);
+
+/* case_limit_fibers - no more than @count fibers beyond those of now; CASE_ANY_COUNT ends it. */
+#define CASE_ANY_COUNT 60000
+void case_limit_fibers(uint32_t count);
 
 /* ---- the disk, which all nodes share ---- */
 

@@ -6,6 +6,7 @@
  */
 #include "sim/cases/cases.h"
 
+#include "base/crc32c.h"
 #include "disk/wal/wal_carry.h"
 #include "disk/wal/wal_frame.h"
 #include "disk/wal/wal_inspect.h"
@@ -253,15 +254,137 @@ forged_block(struct test_cluster *cluster)
     CASE_HAS(case_why, "1.wal is damaged at byte 16384: no frame begins where one should");
 }
 
+/* The head of block @number of the first segment is changed by @edit, and sealed again. */
+static void
+reseal(uint32_t number, void (*edit)(struct wal_block *block))
+{
+    uint8_t raw[WAL_BLOCK_BYTES], payload[WAL_BLOCK_BYTES];
+    const uint64_t offset = number * sizeof raw;
+    int handle = skein_file_open(DIR "/00000001.wal", SKEIN_FILE_RDWR, 0);
+    skein_assert(skein_file_pread(handle, raw, sizeof raw, offset) == sizeof raw);
+    struct wal_judged judged = wal_block_judge(raw, (struct wal_position){1, number}, 1, true);
+    skein_assert(judged.verdict == WAL_VERDICT_GOOD);
+    memcpy(raw + WAL_BLOCK_HEAD_BYTES, payload, wal_block_payload(raw, &judged.block, payload));
+    edit(&judged.block);
+    wal_block_seal(raw, &judged.block);
+    skein_assert(skein_file_pwrite(handle, raw, sizeof raw, offset, 0) == 0);
+    skein_close(handle);
+}
+
+/* Nothing is promised or quarantined. The good log is then put back. */
+static void
+expect_refused(int code, const char *text)
+{
+    promise = (struct wal_damage){0};
+    skein_assert(use_log(0) == code);
+    CASE_HAS(case_why, text);
+    skein_assert(promise.last_index == 0 && case_file_count(DIR, ".damaged") == 0);
+    test_copy("/test/good", DIR);
+}
+
+static void
+make_carry(struct wal_block *block)
+{
+    block->kind = WAL_BLOCK_CARRY;
+}
+
+static void
+make_older(struct wal_block *block)
+{
+    block->batch--;
+}
+
+static void
+forged_batches(struct test_cluster *cluster)
+{
+    struct wal_inspect found;
+    skein_assert(use_log(3) == 0);
+    test_copy(DIR, "/test/good");
+    reseal(5, make_carry);
+    expect_refused(-SKEIN_ECORRUPT, "at byte 16384: a carry behind the frames of its batch");
+    /* No crash leaves an old batch at the end, even if the rest of it is blank. */
+    reseal(6, make_older);
+    do_harm(BLANK_BLOCK, (struct wal_position){1, 7});
+    skein_assert(wal_inspect(DIR, &found, case_why) == 0 && found.verdict != WAL_INSPECT_TORN);
+    CASE_HAS(found.why, "at byte 24576: a batch that has no place here");
+    wal_inspect_deinit(&found);
+}
+
+/* What remains of a log whose end is gone cannot tell what was promised. */
+static void
+damaged_and_cut(struct test_cluster *cluster)
+{
+    skein_assert(use_log(ENTRY_COUNT) == 0);
+    test_copy(DIR, "/test/good");
+    do_harm(FLIP, (struct wal_position){1, 4});
+    test_remove(DIR "/00000002.wal");
+    test_remove(DIR "/00000003.wal");
+    expect_refused(-SKEIN_ECORRUPT, "its last segments are missing");
+}
+
+/* It sets a field in the header of the second segment, and keeps the checksum right. */
+static void
+forge_header(uint32_t at, uint32_t value)
+{
+    uint8_t raw[WAL_BLOCK_BYTES];
+    int handle = skein_file_open(DIR "/00000002.wal", SKEIN_FILE_RDWR, 0);
+    skein_assert(skein_file_pread(handle, raw, sizeof raw, 0) == sizeof raw);
+    wire_store(raw + at, value, 4);
+    wire_store(raw, crc32c(0, raw + 4, sizeof raw - 4), 4);
+    skein_assert(skein_file_pwrite(handle, raw, sizeof raw, 0, 0) == 0);
+    skein_close(handle);
+}
+
+static void
+expect_reason(const char *text)
+{
+    struct wal_inspect found;
+    skein_assert(wal_inspect(DIR, &found, case_why) == 0);
+    CASE_HAS(found.why, text);
+    wal_inspect_deinit(&found);
+    test_copy("/test/good", DIR);
+}
+
+static void
+forged_headers(struct test_cluster *cluster)
+{
+    struct wal_inspect found;
+    skein_assert(use_log(ENTRY_COUNT) == 0);
+    test_copy(DIR, "/test/good");
+    forge_header(12, WAL_FORMAT_VERSION + 1);
+    skein_assert(wal_inspect(DIR, &found, case_why) == -SKEIN_EFORMAT);
+    CASE_HAS(case_why, "00000002.wal has format version");
+    expect_refused(-SKEIN_EFORMAT, "use the program that wrote it");
+    forge_header(32, 2);
+    expect_refused(-SKEIN_EIDENTITY, "00000002.wal");
+    forge_header(40, 1);
+    expect_reason("2.wal is damaged at byte 0: the header is another segment's");
+    do_harm(CUT, (struct wal_position){2, BLOCK_COUNT + 1});
+    expect_reason("2.wal is damaged at byte 0: its length does not fit its header");
+    do_harm(CUT, (struct wal_position){2, 0});
+    expect_reason("2.wal is damaged at byte 0: the segment's header is damaged");
+
+    test_copy(DIR "/00000001.wal", DIR "/00000004.wal.tmp");
+    case_break(BACKEND_UNLINK, ".wal.tmp", -EIO);
+    skein_assert(use_log(0) == -EIO);
+    CASE_HAS(case_why, "cannot remove the leftover " DIR "/00000004.wal.tmp");
+    case_break(BACKEND_UNLINK, "", 0);
+    skein_assert(use_log(0) == ENTRY_COUNT && case_file_count(DIR, ".tmp") == 0);
+}
+
 CASE(every_block, 1)
 CASE(forged_frames, 1)
 CASE(forged_block, 1)
+CASE(forged_batches, 1)
+CASE(damaged_and_cut, 1)
+CASE(forged_headers, 1)
 
 int
 cases_damage(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_every_block),
-                                       cmocka_unit_test(test_forged_frames),
-                                       cmocka_unit_test(test_forged_block)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_every_block),     cmocka_unit_test(test_forged_frames),
+        cmocka_unit_test(test_forged_block),    cmocka_unit_test(test_forged_batches),
+        cmocka_unit_test(test_damaged_and_cut), cmocka_unit_test(test_forged_headers)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

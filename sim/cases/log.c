@@ -6,6 +6,7 @@
  */
 #include "sim/cases/cases.h"
 
+#include "disk/smallfile.h"
 #include "disk/wal/wal_frame.h"
 #include "disk/wal/wal_inspect.h"
 #include "disk/wal/wal_int.h"
@@ -653,6 +654,57 @@ wrong_directories(struct test_cluster *cluster)
     CASE_HAS(case_why, "the shared log that it refers to is gone");
 }
 
+/* Scrubbing tells a member of its damage as if the log were its own. */
+static void
+shared_scrubbing(struct test_cluster *cluster)
+{
+    const struct wal_shared_options options = {"/test", 0, 2, SEGMENT_BYTES,
+                                               .scrub_period_ns = SIM_SECOND};
+    struct wal_recovery recovery;
+    struct wal_shared *shared;
+    uint32_t group;
+    begin_shared();
+    const struct wal_options own = own_options(2);
+    skein_assert(wal_shared_open(&shared, &options, case_why) == 0);
+    skein_assert(wal_shared_keep(shared, own.dir, true, case_why) == 0);
+    skein_assert(wal_shared_join(shared, &own, &t.wal, &group, &recovery, case_why) == 0);
+    wal_recovery_deinit(&recovery);
+    test_flip("/test/log.0/00000001.wal", 2 * WAL_BLOCK_BYTES + 100);
+    case_await(cluster, has_found, 1);
+    case_sleep(1000);
+    skein_assert(group != 0 && t.rot_counts[0] > 0 && t.rot_counts[group] == 0);
+    wal_shared_leave(shared, group, NULL);
+    wal_shared_close(shared);
+}
+
+static void
+odd_inspections(struct test_cluster *cluster)
+{
+    static const char *const paths[] = {"/test/1/wal/", "/test/1/./wal", "/test/1/wal/."};
+    static const uint8_t no_token[40];
+    char long_path[WAL_PATH_BYTES];
+    struct wal_inspect found;
+    begin_shared();
+    for (size_t i = 0; i < BASE_COUNT_OF(paths); i++) {
+        skein_assert(wal_inspect(paths[i], &found, case_why) == 0);
+        expect_group(&t.groups[1], &found.log, 0);
+        wal_inspect_deinit(&found);
+    }
+    skein_assert(wal_inspect("/test/1", &found, case_why) == -SKEIN_ENOTFOUND);
+    CASE_HAS(case_why, "/test/1: there is no log here");
+    memset(long_path, 'x', sizeof long_path - 1);
+    long_path[sizeof long_path - 1] = '\0';
+    t.options.dir = long_path;
+    skein_assert(open_log() == -ENAMETOOLONG);
+    for (size_t bytes = sizeof no_token - 1; bytes <= sizeof no_token; bytes++) {
+        skein_assert(smallfile_write("/test/1/wal", "shared", "SKEINREF", 1, no_token, bytes) == 0);
+        skein_assert(wal_inspect("/test/1/wal", &found, case_why) == 0);
+        skein_assert(found.verdict == WAL_INSPECT_DAMAGED);
+        CASE_HAS(found.why, "/test/1/wal/shared is malformed");
+        wal_inspect_deinit(&found);
+    }
+}
+
 CASE(random_writes, 1)
 CASE(held_entries, 1)
 CASE(idle_group, 1)
@@ -661,6 +713,8 @@ CASE(full_for_a_while, 1)
 CASE(moves, 1)
 CASE(moves_with_errors, 1)
 CASE(wrong_directories, 1)
+CASE(shared_scrubbing, 1)
+CASE(odd_inspections, 1)
 
 int
 cases_log(void)
@@ -669,6 +723,7 @@ cases_log(void)
         cmocka_unit_test(test_random_writes),     cmocka_unit_test(test_held_entries),
         cmocka_unit_test(test_idle_group),        cmocka_unit_test(test_scrubbing),
         cmocka_unit_test(test_full_for_a_while),  cmocka_unit_test(test_moves),
-        cmocka_unit_test(test_moves_with_errors), cmocka_unit_test(test_wrong_directories)};
+        cmocka_unit_test(test_moves_with_errors), cmocka_unit_test(test_wrong_directories),
+        cmocka_unit_test(test_shared_scrubbing),  cmocka_unit_test(test_odd_inspections)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -5,6 +5,7 @@
  */
 #include "sim/cases/cases.h"
 
+#include "base/crc32c.h"
 #include "disk/smallfile.h"
 #include "disk/wal/wal_group.h"
 #include "replica/recovery/machine_name.h"
@@ -183,6 +184,8 @@ missing_files(struct test_cluster *cluster)
     REFUSES((void)o, -SKEIN_ECORRUPT, "began behind a checkpoint at 200 or later");
     skein_assert(smallfile_write(case_path(1, ""), "repair", "SKEINREP", 1, promise, 47) == 0);
     REFUSES((void)o, -SKEIN_ECORRUPT, "/test/1/repair: too short");
+    skein_assert(smallfile_write(case_path(1, ""), "repair", "SKEINTST", 1, promise, 48) == 0);
+    REFUSES((void)o, -SKEIN_ECORRUPT, "repair is damaged at byte 0: it is another kind of file");
     test_remove(case_path(1, "repair"));
     case_break(BACKEND_LIST, "/test/1", -EIO);
     REFUSES((void)o, -EIO, "/test/1: cannot be listed");
@@ -227,6 +230,15 @@ foreign_checkpoint(struct test_cluster *cluster)
     skein_assert(checkpoint_create(&writer, case_path(1, ""), &info) == 0);
     skein_assert(checkpoint_commit(writer) == 0);
     REFUSES((void)o, -SKEIN_ECORRUPT, ".skc: its list of nodes makes no sense");
+
+    uint8_t header[4096];
+    int handle = skein_file_open(path, SKEIN_FILE_RDWR, 0);
+    skein_assert(skein_file_pread(handle, header, sizeof header, 0) == sizeof header);
+    wire_store(header + 12, 99, 4);
+    wire_store(header, crc32c(0, header + 4, sizeof header - 4), 4);
+    skein_assert(skein_file_pwrite(handle, header, sizeof header, 0, 0) == 0);
+    skein_close(handle);
+    REFUSES((void)o, -SKEIN_EFORMAT, ".skc has format version 99, this program reads them up to");
 }
 
 /* Skipping what a newer version wrote would make this node differ from the others. */
@@ -282,6 +294,59 @@ quarantined_once(struct test_cluster *cluster)
     REFUSES((void)o, -SKEIN_ECORRUPT, "it was done before); look at the disk");
 }
 
+/* Whichever fiber finds no room, the start fails with a reason and leaves the directory usable. */
+static void
+few_fibers(struct test_cluster *cluster)
+{
+    bool was_the_log = false, was_the_host = false;
+    cluster->scrub_period_ns = SIM_SECOND;
+    test_write_ids(cluster, case_start_all(cluster), 0, 3);
+    test_stop(cluster, 1);
+    for (uint32_t count = 0; !case_replica(cluster, 1); count++) {
+        skein_assert(count < 30);
+        case_limit_fibers(count);
+        int rc = case_try_start(cluster, 1);
+        case_limit_fibers(CASE_ANY_COUNT);
+        skein_assert(rc == 0 || rc == -SKEIN_EAGAIN);
+        was_the_log |= strstr(case_why, "cannot start the log's fibers for /test/1/wal") != NULL;
+        was_the_host |= strstr(case_why, "no room for another fiber") != NULL;
+    }
+    skein_assert(was_the_log && was_the_host && test_log_count("the log is not scrubbed") > 0);
+    test_expect_once(cluster, case_start_all(cluster), 0, 3);
+}
+
+/* A node that would begin the same repair at its next start must not go on as repaired. */
+static void
+repair_cannot_end(struct test_cluster *cluster)
+{
+    static const uint8_t promise[48];
+    test_write_ids(cluster, case_start_all(cluster), 0, 3);
+    test_stop(cluster, 1);
+    skein_assert(smallfile_write(case_path(1, ""), "repair", "SKEINREP", 1, promise, 48) == 0);
+    case_break(BACKEND_UNLINK, "/1/repair", -EIO);
+    case_start(cluster, 1);
+    case_await(cluster, case_has_failed, 1);
+    CASE_HAS(case_why, "/test/1/repair: cannot be removed after the repair (EIO)");
+    case_break(BACKEND_UNLINK, "", 0);
+    test_stop(cluster, 1);
+    case_start_all(cluster);
+    skein_assert(test_status(cluster, 1).repairs == 1 && !test_exists(case_path(1, "repair")));
+}
+
+static void
+listen_flag(struct test_cluster *cluster)
+{
+    struct skein_option rows[SKEIN_REPLICA_OPTION_ROWS_MAX];
+    size_t count = skein_replica_option_rows(rows, 0), at = 0;
+    const char *field = NULL;
+    while (at < count && strcmp(rows[at].name, "peer-listen") != 0)
+        at++;
+    skein_assert(at < count && rows[at].parse(&rows[at], "db:7101", &field, case_why) == 0);
+    skein_assert(field && strcmp(field, "db:7101") == 0);
+    skein_assert(rows[at].parse(&rows[at], "db:port", &field, case_why) == -SKEIN_EINVALID);
+    CASE_HAS(case_why, "an address or host name, and a port");
+}
+
 CASE(limits, REPLICA_NODES_MAX)
 CASE(node_numbers, 3)
 CASE(directory, 1)
@@ -291,6 +356,9 @@ CASE(missing_files, 1)
 CASE(foreign_checkpoint, 1)
 CASE(unreadable_entries, 1)
 CASE(quarantined_once, 3)
+CASE(few_fibers, 1)
+CASE(repair_cannot_end, 3)
+CASE(listen_flag, 1)
 
 int
 cases_opening(void)
@@ -303,6 +371,9 @@ cases_opening(void)
                                        cmocka_unit_test(test_missing_files),
                                        cmocka_unit_test(test_foreign_checkpoint),
                                        cmocka_unit_test(test_unreadable_entries),
-                                       cmocka_unit_test(test_quarantined_once)};
+                                       cmocka_unit_test(test_quarantined_once),
+                                       cmocka_unit_test(test_few_fibers),
+                                       cmocka_unit_test(test_repair_cannot_end),
+                                       cmocka_unit_test(test_listen_flag)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

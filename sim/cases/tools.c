@@ -462,6 +462,86 @@ nothing_to_recover(struct test_cluster *cluster)
     skein_assert(witness_is_self(case_replica(cluster, 1)));
 }
 
+/* The log says that more was committed than it holds. */
+static void
+commit_beyond_the_log(struct test_cluster *cluster)
+{
+    struct replica *replica = case_replica(cluster, case_start_all(cluster));
+    struct wal_options options = replica->host->wal->options;
+    struct wal_recovery recovery;
+    struct skein_scope scope;
+    struct wal *wal;
+    test_write_ids(cluster, 1, 0, 3);
+    struct raft_hard_state hard_state = test_status(cluster, 1).raft.hard_state;
+    test_cut(cluster, 1);
+    options.dir = "/test/1/wal";
+    hard_state.commit = 1000;
+    skein_scope_init(&scope);
+    skein_assert(wal_open(&wal, &options, &scope, &recovery, case_why) == 0);
+    wal_recovery_deinit(&recovery);
+    skein_assert(wal_write_now(wal, (struct wal_write){.hard_state = &hard_state}) == 0);
+    wal_close(wal);
+    skein_scope_join(&scope);
+    wal_free(wal);
+    skein_assert(case_try_start(cluster, 1) == -SKEIN_ECORRUPT);
+    CASE_HAS(case_why, "/test/1/wal: log and checkpoint contradict each other");
+    skein_assert(rescue(cluster, false, 0) == 0 && report.groups->promised_index == 1000);
+    rescue_report_deinit(&report);
+}
+
+static void
+damage_once(void *is_done, const char *what, uint64_t done_bytes, uint64_t all_bytes)
+{
+    if (strcmp(what, "restored") != 0 || *(bool *)is_done)
+        return;
+    *(bool *)is_done = true;
+    test_flip(BACKUP, all_bytes - FILE_BYTES / 2);
+}
+
+/* A restore that fails says where, and leaves neither an identity nor half a checkpoint. */
+static void
+restore_fails(struct test_cluster *cluster)
+{
+    static const struct {
+        enum backend_op_kind kind;
+        const char *word, *text;
+    } faults[] = {{BACKEND_WRITE, "identity", "cannot write the identity in /test/new"},
+                  {BACKEND_MKDIR, "new/groups", "cannot write the restored state to /test/new"},
+                  {BACKEND_MKDIR, "new/groups/2", "cannot write the restored state to /test/new"},
+                  {BACKEND_OPEN, "new/groups/1/", "cannot write the restored state to /test/new"},
+                  {BACKEND_WRITE, "new/check", "cannot write the restored state to /test/new"},
+                  {BACKEND_RENAME, "new/check", "cannot write the restored state to /test/new"},
+                  {BACKEND_SYNC, "new/groups", "cannot write the restored state to /test/new"},
+                  {BACKEND_MKDIR, "/test/new", "/test/new"},
+                  {BACKEND_STAT, BACKUP, BACKUP},
+                  {BACKEND_READ, BACKUP, BACKUP}};
+    bool is_damaged = false;
+    const struct backup_progress progress = {damage_once, &is_damaged};
+    struct backup_restore restore = {BACKUP, "/test/new", "test", 1};
+    struct checkpoint_info info;
+    uint32_t group_count;
+    write_groups(cluster);
+    skein_assert(save(cluster, SKEIN_NEVER) == 0);
+    test_stop(cluster, 1);
+    for (size_t i = 0; i < BASE_COUNT_OF(faults); i++) {
+        case_why[0] = '\0';
+        case_break(faults[i].kind, faults[i].word, -EIO);
+        skein_assert(backup_restore(&restore, &info, &group_count, case_why) == -EIO);
+        case_break(faults[i].kind, "", 0);
+        CASE_HAS(case_why, faults[i].text);
+        if (!test_exists("/test/new"))
+            continue;
+        skein_assert(!test_exists("/test/new/identity") && !case_file_count("/test/new", ".tmp"));
+        test_remove("/test/new");
+    }
+    /* It was intact when it was verified. */
+    restore.progress = &progress;
+    case_why[0] = '\0';
+    skein_assert(backup_restore(&restore, &info, &group_count, case_why) == -SKEIN_ECORRUPT);
+    CASE_HAS(case_why, BACKUP " is damaged at byte");
+    skein_assert(!test_exists("/test/new/identity") && !case_file_count("/test/new/groups/2", ""));
+}
+
 CASE(save_and_restore, 1)
 CASE(restore_resets_clock, 1)
 CASE(save_fails, 1)
@@ -472,15 +552,23 @@ CASE(from_a_state, 1)
 CASE(recovery_reports, 3)
 CASE(recovery_of_damage, 3)
 CASE(nothing_to_recover, 3)
+CASE(commit_beyond_the_log, 1)
+CASE(restore_fails, 1)
 
 int
 cases_tools(void)
 {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_save_and_restore),   cmocka_unit_test(test_restore_resets_clock),
-        cmocka_unit_test(test_save_fails),         cmocka_unit_test(test_claims),
-        cmocka_unit_test(test_cancelled_writes),   cmocka_unit_test(test_damaged_backups),
-        cmocka_unit_test(test_from_a_state),       cmocka_unit_test(test_recovery_reports),
-        cmocka_unit_test(test_recovery_of_damage), cmocka_unit_test(test_nothing_to_recover)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_save_and_restore),
+                                       cmocka_unit_test(test_restore_resets_clock),
+                                       cmocka_unit_test(test_save_fails),
+                                       cmocka_unit_test(test_claims),
+                                       cmocka_unit_test(test_cancelled_writes),
+                                       cmocka_unit_test(test_damaged_backups),
+                                       cmocka_unit_test(test_from_a_state),
+                                       cmocka_unit_test(test_recovery_reports),
+                                       cmocka_unit_test(test_recovery_of_damage),
+                                       cmocka_unit_test(test_nothing_to_recover),
+                                       cmocka_unit_test(test_commit_beyond_the_log),
+                                       cmocka_unit_test(test_restore_fails)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

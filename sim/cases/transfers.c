@@ -6,6 +6,7 @@
  */
 #include "sim/cases/cases.h"
 
+#include "disk/checkpoint/checkpoint_block.h"
 #include "replica/control.h"
 #include "replica/options.h"
 
@@ -497,6 +498,96 @@ to_a_witness(struct test_cluster *cluster)
     skein_assert(t.bytes == 8192 && !test_exists(case_path(t.leader, "for-witness-3")));
 }
 
+/* What the disk gives back is checked again before the file counts. */
+static void
+damaged_after_receipt(struct test_cluster *cluster)
+{
+    char path[CHECKPOINT_PATH_BYTES];
+    fall_behind(cluster);
+    t.lost_chunk = 20;
+    start_follower(cluster);
+    case_sleep(100);
+    skein_assert(checkpoint_part_path(case_path(t.follower, ""), &t.last.file, path) == 0);
+    test_flip(path, 5000);
+    case_await(cluster, has_installed, 1);
+    expect_installed_once(cluster, 10);
+    skein_assert(test_log_count("snapshot refused") == 1);
+    skein_assert(test_log_count(".part is damaged at byte 4096") == 1);
+}
+
+/* A transfer ends as soon as the log has brought the follower to its index. */
+static void
+overtaken_by_the_log(struct test_cluster *cluster)
+{
+    fall_behind(cluster);
+    start_follower(cluster);
+    case_await(cluster, has_installed, 1);
+    expect_installed_once(cluster, 10);
+    const struct replica *follower = case_replica(cluster, t.follower);
+    struct envelope_chunk chunk = t.last;
+    chunk.transfer = 2;
+    chunk.offset = 0;
+    chunk.file.index = chunk.snapshot.index = follower->applied_index + 1;
+    inject_chunk(cluster, &chunk, 1);
+    case_sleep(1000);
+    skein_assert(!replica_is_intact(follower) && follower->receive.transfer == 2);
+    test_write_ids(cluster, t.leader, 10, 11);
+    case_sleep(250 + 3 * CASE_TICK_MS);
+    skein_assert(follower->applied_index == chunk.snapshot.index && replica_is_intact(follower));
+    skein_assert(case_file_count(case_path(t.follower, ""), ".part") == 0);
+}
+
+/* The machine is not replaced while its own checkpoint is being written. The sender of another
+ * snapshot is told to wait meanwhile. */
+static void
+load_waits_for_checkpoint(struct test_cluster *cluster)
+{
+    fall_behind(cluster);
+    t.lost_chunk = 10;
+    start_follower(cluster);
+    struct replica *follower = case_replica(cluster, t.follower);
+    case_delay(BACKEND_RENAME, ".skc.tmp", 2000);
+    replica_want_checkpoint(follower);
+    case_sleep(1000);
+    skein_assert(follower->checkpoint.busy && t.ack_counts[ENVELOPE_ACK_WHOLE] == 1);
+    skein_assert(test_machine(cluster, t.follower)->total == 0 && !has_installed(cluster, 1));
+    struct envelope_chunk later = t.last;
+    later.transfer = 2;
+    later.offset = 0;
+    later.file.index = ++later.snapshot.index;
+    inject_chunk(cluster, &later, 1);
+    skein_assert(t.ack_counts[ENVELOPE_ACK_BUSY] == 1);
+    case_delay(BACKEND_RENAME, "", 0);
+    CASE_IN(case_await(cluster, has_installed, 1), 950, 1050);
+    expect_installed_once(cluster, 10);
+    skein_assert(follower->checkpoint.index == t.last.snapshot.index);
+    test_stop(cluster, t.follower);
+    test_expect_once(cluster, case_start_all(cluster), 0, 10);
+}
+
+static bool
+passes_no_raft(uint32_t from, uint32_t to, struct bytes message)
+{
+    return to != t.follower || message.data[0] != ENVELOPE_RAFT;
+}
+
+/* A transfer that finds no room for its fiber is tried again. */
+static void
+no_fiber_to_send(struct test_cluster *cluster)
+{
+    fall_behind(cluster);
+    case_state.passes = passes_no_raft;
+    case_start(cluster, t.follower);
+    case_sleep(1000);
+    case_limit_fibers(0);
+    case_state.passes = passes;
+    case_sleep(1000);
+    skein_assert(t.question_count == 0);
+    case_limit_fibers(CASE_ANY_COUNT);
+    CASE_IN(case_await(cluster, has_installed, 1), 0, 1000);
+    expect_installed_once(cluster, 10);
+}
+
 CASE(without_loss, 3)
 CASE(lost_chunk, 3)
 CASE(late_chunk, 3)
@@ -515,19 +606,35 @@ CASE(tail_from_memory, 3)
 CASE(stopped_midway, 3)
 CASE(load_fails, 3)
 CASE(to_a_witness, 3)
+CASE(damaged_after_receipt, 3)
+CASE(overtaken_by_the_log, 3)
+CASE(load_waits_for_checkpoint, 3)
+CASE(no_fiber_to_send, 3)
 
 int
 cases_transfers(void)
 {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_without_loss),     cmocka_unit_test(test_lost_chunk),
-        cmocka_unit_test(test_late_chunk),       cmocka_unit_test(test_silent_receiver),
-        cmocka_unit_test(test_full_receiver),    cmocka_unit_test(test_failing_receiver),
-        cmocka_unit_test(test_corrupt_own_file), cmocka_unit_test(test_missing_own_file),
-        cmocka_unit_test(test_stray_chunks),     cmocka_unit_test(test_slow_rate),
-        cmocka_unit_test(test_tail_from_disk),   cmocka_unit_test(test_tail_with_loss),
-        cmocka_unit_test(test_tail_unanswered),  cmocka_unit_test(test_tail_too_long),
-        cmocka_unit_test(test_tail_from_memory), cmocka_unit_test(test_stopped_midway),
-        cmocka_unit_test(test_load_fails),       cmocka_unit_test(test_to_a_witness)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_without_loss),
+                                       cmocka_unit_test(test_lost_chunk),
+                                       cmocka_unit_test(test_late_chunk),
+                                       cmocka_unit_test(test_silent_receiver),
+                                       cmocka_unit_test(test_full_receiver),
+                                       cmocka_unit_test(test_failing_receiver),
+                                       cmocka_unit_test(test_corrupt_own_file),
+                                       cmocka_unit_test(test_missing_own_file),
+                                       cmocka_unit_test(test_stray_chunks),
+                                       cmocka_unit_test(test_slow_rate),
+                                       cmocka_unit_test(test_tail_from_disk),
+                                       cmocka_unit_test(test_tail_with_loss),
+                                       cmocka_unit_test(test_tail_unanswered),
+                                       cmocka_unit_test(test_tail_too_long),
+                                       cmocka_unit_test(test_tail_from_memory),
+                                       cmocka_unit_test(test_stopped_midway),
+                                       cmocka_unit_test(test_load_fails),
+                                       cmocka_unit_test(test_to_a_witness),
+                                       cmocka_unit_test(test_damaged_after_receipt),
+                                       cmocka_unit_test(test_overtaken_by_the_log),
+                                       cmocka_unit_test(test_load_waits_for_checkpoint),
+                                       cmocka_unit_test(test_no_fiber_to_send)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: whatever members send, in whatever order, and however slow the disk is: no assertion fails,
  * and what is committed stays. Messages are drawn so that they look right. */
+#include "raft/codec.h"
 #include "raft/confchange.h"
 #include "tests/support/raft_test_util.h"
 
@@ -245,9 +246,76 @@ test_nothing_breaks_it(void **state)
         attack(seed);
 }
 
+/* **Returns** what a follower in @term says to @m from node 2. */
+static int
+step_in_term(uint64_t term, struct raft_message m)
+{
+    const struct raft_options options = {
+        .id = 1,
+        .hard_state.term = term,
+        .snapshot.config = {.ids = {1, 2}, .roles = {RAFT_VOTER, RAFT_VOTER}, .count = 2}};
+    struct raft *raft;
+    assert_int_equal(raft_open(&raft, &options), 0);
+    m.from = 2;
+    m.to = 1;
+    int rc = raft_step(raft, &m);
+    assert_int_equal(raft_term(raft), rc == 0 ? m.term : term);
+    raft_close(raft);
+    return rc;
+}
+
+/* Each number at its limit, and one past it. */
+static void
+test_limits(void **state)
+{
+    for (uint64_t past = 0; past <= 1; past++) {
+        const uint64_t number = RAFT_NUMBER_MAX - 1 + past;
+        const int code = past ? -SKEIN_EPROTO : 0;
+        const struct raft_snapshot snapshot = {
+            number, 1, {.ids = {1, 2}, .roles = {RAFT_VOTER, RAFT_VOTER}, .count = 2}};
+        const struct raft_message messages[] = {
+            {.type = RAFT_HEARTBEAT, .term = 1 + RAFT_TERM_LEAP_MAX + past},
+            {.type = RAFT_APPEND, .term = 2, .index = number, .log_term = 1},
+            {.type = RAFT_APPEND, .term = 2, .commit = number},
+            {.type = RAFT_APPEND_RESPONSE, .term = 2, .reject = true, .reject_hint = number},
+            {.type = RAFT_SNAPSHOT, .term = 2, .snapshot = raft_snapshot_copy(&snapshot)}};
+        for (size_t i = 0; i < BASE_COUNT_OF(messages); i++)
+            assert_int_equal(step_in_term(1, messages[i]), code);
+        struct raft_message m = {.type = RAFT_HEARTBEAT, .term = number};
+        assert_int_equal(step_in_term(number - 1, m), code);
+    }
+    struct raft_message m = {
+        .type = RAFT_APPEND, .term = 2, .entries = entries_of(1, 1, 2), .entry_count = 1};
+    m.entries->type = RAFT_ENTRY_TYPE_END;
+    assert_int_equal(step_in_term(1, m), -SKEIN_EPROTO);
+}
+
+/* The largest change survives its encoding, and one more byte of context does not. */
+static void
+test_largest_change(void **state)
+{
+    static const uint8_t context[RAFT_CHANGE_CONTEXT_BYTES_MAX];
+    struct raft_conf_change found, change = {.change_count = RAFT_CHANGES_MAX,
+                                             .context = bytes_borrow(context, sizeof context)};
+    struct wire_writer out = {0};
+    raft_encode_conf_change(&out, &change);
+    struct bytes data = bytes_borrow(out.data, out.count);
+    assert_int_equal(raft_decode_conf_change(RAFT_ENTRY_CONFIG_V2, data, &found), 0);
+    assert_int_equal(found.change_count, RAFT_CHANGES_MAX);
+    assert_int_equal(found.context.count, sizeof context);
+    wire_put_u8(&out, 0);
+    data = bytes_borrow(out.data, out.count);
+    assert_int_equal(raft_decode_conf_change(RAFT_ENTRY_CONFIG_V2, data, &found), -SKEIN_EPROTO);
+    wire_writer_deinit(&out);
+}
+
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_nothing_breaks_it)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_nothing_breaks_it),
+        cmocka_unit_test(test_limits),
+        cmocka_unit_test(test_largest_change),
+    };
     return cmocka_run_group_tests_name("raft hostile", tests, NULL, NULL);
 }

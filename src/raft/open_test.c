@@ -132,6 +132,58 @@ test_a_joint_configuration_stays_what_it_was(void **state)
     raft_close(raft);
 }
 
+/* The edit changes `o`, the options of an empty log. */
+#define EXPECT_OPEN(edit, code)                \
+    do {                                       \
+        struct raft_options o = disk(NULL, 0); \
+        o.hard_state.commit = 0;               \
+        o.check_quorum = true;                 \
+        edit;                                  \
+        assert_int_equal(try(&o), code);       \
+    } while (0)
+
+static void
+stand_at(struct raft_options *options, uint64_t index)
+{
+    options->snapshot.index = options->applied = index;
+    options->snapshot.term = 1;
+}
+
+static void
+test_limits(void **state)
+{
+    struct raft_entry last = {1, RAFT_NUMBER_MAX, 0, {0}};
+    EXPECT_OPEN(o.election_rank = RAFT_RANK_MAX, 0);
+    EXPECT_OPEN(o.election_rank = RAFT_RANK_MAX + 1, -SKEIN_EINVALID);
+    EXPECT_OPEN(o.election_ticks = UINT32_MAX / 256, 0);
+    EXPECT_OPEN(o.election_ticks = UINT32_MAX / 256 + 1, -SKEIN_EINVALID);
+    EXPECT_OPEN(o.lease_ns = RAFT_NUMBER_MAX - 1, 0);
+    EXPECT_OPEN(o.lease_ns = RAFT_NUMBER_MAX, -SKEIN_EINVALID);
+    EXPECT_OPEN(o.hard_state.term = RAFT_NUMBER_MAX - 1, 0);
+    EXPECT_OPEN(o.hard_state.term = RAFT_NUMBER_MAX, -SKEIN_ECORRUPT);
+    EXPECT_OPEN(stand_at(&o, RAFT_NUMBER_MAX - 1), 0);
+    EXPECT_OPEN(stand_at(&o, RAFT_NUMBER_MAX), -SKEIN_ECORRUPT);
+    EXPECT_OPEN((stand_at(&o, RAFT_NUMBER_MAX - 1), o.entries = &last, o.entry_count = 1),
+                -SKEIN_ECORRUPT);
+}
+
+/* There is no term after the last to stand in. */
+static void
+test_last_term(void **state)
+{
+    struct raft_options o = disk(NULL, 0);
+    struct raft_status s;
+    struct raft *raft;
+    o.hard_state = (struct raft_hard_state){.term = RAFT_NUMBER_MAX - 1};
+    assert_int_equal(raft_open(&raft, &o), 0);
+    for (int i = 0; i < 100; i++)
+        raft_tick(raft);
+    raft_status(raft, &s);
+    assert_int_equal(s.role, RAFT_FOLLOWER);
+    assert_int_equal(s.hard_state.term, RAFT_NUMBER_MAX - 1);
+    raft_close(raft);
+}
+
 int
 main(void)
 {
@@ -140,6 +192,8 @@ main(void)
         cmocka_unit_test(test_overlaps),
         cmocka_unit_test(test_applied_changes_are_in_force),
         cmocka_unit_test(test_a_joint_configuration_stays_what_it_was),
+        cmocka_unit_test(test_limits),
+        cmocka_unit_test(test_last_term),
     };
     return cmocka_run_group_tests_name("raft open", tests, NULL, NULL);
 }

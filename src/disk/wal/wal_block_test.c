@@ -6,7 +6,10 @@
  */
 #include <string.h>
 
+#include "base/crc32c.h"
 #include "base/prng.h"
+#include "base/wire.h"
+#include "skein/error.h"
 #include "tests/support/disk_fixture.h"
 #include "disk/wal/wal_block.h"
 #include "disk/wal/wal_carry.h"
@@ -188,6 +191,85 @@ test_older(void **state)
     assert_int_equal(wal_block_judge(raw, place, NOW, false).verdict, WAL_VERDICT_BAD);
 }
 
+/* "" for a block that counts. */
+static const char *
+reason_of(const struct wal_block *block, struct wal_position at)
+{
+    uint8_t raw[WAL_BLOCK_BYTES], payload[WAL_BLOCK_BYTES];
+    block_make(raw, payload, 4, block);
+    struct wal_judged judged = wal_block_judge(raw, at, NOW, block->layout == WAL_LAYOUT_SECTORS);
+    assert_int_equal(judged.verdict, judged.reason ? WAL_VERDICT_BAD : WAL_VERDICT_GOOD);
+    assert_int_equal(judged.head, !judged.reason);
+    assert_true(judged.reason || (judged.fresh && judged.block.batch == block->batch));
+    return judged.reason ? judged.reason : "";
+}
+
+/* The edit changes `b`, a block of the layout `layout`. */
+#define EXPECT_REASON(edit, reason)                       \
+    do {                                                  \
+        struct wal_block b = block_of(NOW, layout, 10);   \
+        edit;                                             \
+        assert_string_equal(reason_of(&b, b.at), reason); \
+    } while (0)
+
+/* A right checksum does not excuse a head that no writer makes. */
+static void
+test_heads(void **state)
+{
+    (void)state;
+    for (unsigned layout = WAL_LAYOUT_GROUPS; layout <= WAL_LAYOUT_SECTORS; layout++) {
+        EXPECT_REASON(b.kind = (enum wal_block_kind)1, "unknown kind of block");
+        EXPECT_REASON(b.mark.group = WAL_GROUPS_MAX - 1, "");
+        EXPECT_REASON(b.mark.group = WAL_GROUPS_MAX, "senseless mark");
+        EXPECT_REASON(b.mark.group_count = WAL_GROUPS_MAX, "");
+        EXPECT_REASON(b.mark.group_count = WAL_GROUPS_MAX + 1, "senseless mark");
+        EXPECT_REASON(b.count = WAL_BATCH_BLOCKS_MAX, "");
+        EXPECT_REASON(b.count = WAL_BATCH_BLOCKS_MAX + 1, "senseless batch length");
+        EXPECT_REASON(b.batch = 0, "senseless batch number");
+        EXPECT_REASON(b.at.block = 2, "");
+        EXPECT_REASON(b.at.block = 1, "senseless batch number");
+        EXPECT_REASON((b.at.block = 1, b.number = 0), "carry block out of place");
+        EXPECT_REASON(b.kind = WAL_BLOCK_CARRY, "");
+    }
+    unsigned layout = WAL_LAYOUT_MARK;
+    EXPECT_REASON(b.kind = WAL_BLOCK_CARRY, "carry block out of place");
+    EXPECT_REASON((b.kind = WAL_BLOCK_CARRY, b.at.block = 1, b.number = 0),
+                  "carry block of a wrong length");
+    EXPECT_REASON(b.generation++, "block of a later generation");
+    struct wal_block block = block_of(NOW, layout, 10);
+    assert_string_equal(reason_of(&block, (struct wal_position){4, 5}),
+                        "block that belongs to another place");
+
+    /* Sealing refuses a block behind the end of its batch. */
+    uint8_t raw[WAL_BLOCK_BYTES], payload[WAL_BLOCK_BYTES];
+    block_make(raw, payload, 4, &block);
+    wire_store(raw + 40, block.count, 2);
+    assert_string_equal(wal_block_judge(raw, place, NOW, false).reason, "checksum does not match");
+    wire_store(raw, crc32c(0, raw + 4, sizeof raw - 4), 4);
+    assert_string_equal(wal_block_judge(raw, place, NOW, false).reason, "senseless batch length");
+}
+
+static void
+test_segment_sizes(void **state)
+{
+    static const struct {
+        uint64_t bytes;
+        int code;
+    } sizes[] = {{WAL_SEGMENT_BYTES_MIN - WAL_BLOCK_BYTES, -SKEIN_ECORRUPT},
+                 {WAL_SEGMENT_BYTES_MIN, 0},
+                 {WAL_SEGMENT_BYTES_MIN + 1, -SKEIN_ECORRUPT},
+                 {WAL_SEGMENT_BYTES_MAX, 0},
+                 {WAL_SEGMENT_BYTES_MAX + WAL_BLOCK_BYTES, -SKEIN_ECORRUPT}};
+    uint8_t raw[WAL_BLOCK_BYTES];
+    struct wal_header header;
+    uint32_t version;
+    (void)state;
+    for (size_t i = 0; i < BASE_COUNT_OF(sizes); i++) {
+        wal_header_encode(raw, &(struct wal_header){.segment_bytes = sizes[i].bytes});
+        assert_int_equal(wal_header_decode(raw, &header, &version), sizes[i].code);
+    }
+}
+
 int
 main(void)
 {
@@ -195,6 +277,7 @@ main(void)
         cmocka_unit_test(test_torn),    cmocka_unit_test(test_flips),
         cmocka_unit_test(test_astray),  cmocka_unit_test(test_header_astray),
         cmocka_unit_test(test_payload), cmocka_unit_test(test_older),
+        cmocka_unit_test(test_heads),   cmocka_unit_test(test_segment_sizes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

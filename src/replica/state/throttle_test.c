@@ -70,6 +70,7 @@ test_pauses(void **state)
     assert_int_equal(throttle_take(&throttle, THROTTLE_BURST_BYTES_MIN, 1000 * SECOND_NS), 0);
     wait_ns = throttle_take(&throttle, 1024, 1000 * SECOND_NS);
     assert_true(wait_ns >= SECOND_NS / 1024 && wait_ns < SECOND_NS / 1024 + 2000);
+    assert_true(throttle_take(&throttle, 0, 999 * SECOND_NS) > 0);
     /* asked every few nanoseconds it fills all the same */
     throttle_init(&throttle, 1000, 0);
     throttle_take(&throttle, THROTTLE_BURST_BYTES_MIN + 1, 0);
