@@ -170,6 +170,34 @@ back_off(void)
         EXPECT(expect_tidy(number) == 0);
 }
 
+static void
+limit_tails(uint64_t bytes)
+{
+    for (uint32_t number = 1; number <= ROOT_COUNT; number++) {
+        struct partition_host *host = partition_api_shard(t.nodes[number].handle)->host;
+        for (unsigned i = 0; i < host->shard_count; i++)
+            host->shards[i]->cell_options.catchup_log_bytes = bytes;
+    }
+}
+
+/* What is written meanwhile waits in the seed's memory, which has a limit. */
+static void
+outrun_the_child(void)
+{
+    (void)settle(ROOT_COUNT);
+    await_leaders();
+    for (uint32_t partition_count = 1; partition_count <= 2; partition_count++) {
+        limit_tails(partition_count == 1 ? 1 : 1 << 20);
+        (void)begin_split();
+        while (partition_api_shard(t.node)->map->split.pending)
+            increment_all();
+        await_rest();
+        EXPECT(t.status.partition_count == partition_count);
+        EXPECT(script_logged("more is written than --catchup-log-bytes (ETOOBIG)") == 1);
+    }
+    increment_all();
+}
+
 /* ---- locks ---- */
 
 /* A request of a transaction whose LOCK takes counter 1. */
@@ -307,6 +335,7 @@ const struct script split_scripts[] = {
     {"split-crashes", crash_during_splits, {.manual = true}, SKEIN_PARTITION_RING},
     {"split-aborted", lose_a_holder_of_the_child, {.manual = true}},
     {"split-backoff", back_off},
+    {"split-outrun", outrun_the_child, {.manual = true}},
     {"held-split", wait_for_a_lock},
     {"held-recovery", recover_with_a_lock, {.replica_count = 2, .manual = true}},
     {"sleep", sleep_and_wake, {.replica_count = 3}},

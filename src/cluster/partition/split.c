@@ -326,7 +326,7 @@ static int
 copy(struct split *split)
 {
     struct checkpoint_info info;
-    char path[4096], name[32];
+    char path[4096], name[32], why[512] = "";
     uint32_t group_count;
     snprintf(path, sizeof path, "%.4000s.copy", split->dir);
     snprintf(name, sizeof name, "partition-%u", split->child.id);
@@ -339,8 +339,8 @@ copy(struct split *split)
     split->tap_begin_index = split->tapped_index;
     if ((rc = partition_make_dir(split->shard->host)) == 0 &&
         (rc = copy_checkpoint(split, path)) == 0 &&
-        (rc = backup_restore(&restore, &info, &group_count, split->why)) == 0)
-        split->why[0] = '\0';
+        (rc = backup_restore(&restore, &info, &group_count, why)) < 0 && !split->why[0])
+        memcpy(split->why, why, sizeof why);
     skein_shield(true);
     (void)!skein_file_unlink(path, 0);
     skein_shield(false);
