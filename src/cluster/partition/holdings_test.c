@@ -151,11 +151,73 @@ a_new_disk_does_not_have_the_vote_of_the_former_one(void **state)
     holdings_deinit(&holdings);
 }
 
+static void
+a_report_may_have_the_most_members_and_a_newer_state(void **state)
+{
+    struct holdings holdings = {0};
+    uint8_t full[sizeof sample + (size_t)3 * (RAFT_MEMBERS_MAX - 1)] = {0};
+    memcpy(full, sample, sizeof sample);
+    full[sizeof sample - 4] = RAFT_MEMBERS_MAX;
+    full[8] = HOLDING_STATE_END;
+    assert_true(inventory_decode(bytes_borrow(full, sizeof full), 4, &holdings));
+    assert_int_equal(holdings.list->member_count, RAFT_MEMBERS_MAX);
+    assert_int_equal(holdings.list->state, HOLDING_UNKNOWN);
+    assert_false(inventory_decode(bytes_borrow(full, sizeof full - 1), 5, &holdings));
+    assert_int_equal(holdings.count, 1);
+    holdings_deinit(&holdings);
+}
+
+static void
+expect_objection(const struct holdings *holdings, const char *text)
+{
+    char why[512] = "";
+    assert_false(holdings_can_stop(holdings, 1, why));
+    assert_non_null(strstr(why, "without node 1, partition 7 would lack a majority: "));
+    assert_non_null(strstr(why, text));
+}
+
+/* As when all of them run version 0.2.0. */
+static void
+without_a_list_of_members_all_listed_replicas_vote(void **state)
+{
+    struct holdings holdings = {0};
+    char why[512];
+    add(&holdings, 1, HOLDING_CURRENT, 0, 0, 0);
+    add(&holdings, 2, HOLDING_CURRENT, 0, 0, 0);
+    expect_objection(&holdings, "it has too few voters");
+    add(&holdings, 3, HOLDING_UNKNOWN, 0, 0, 0);
+    expect_objection(&holdings, "node 3 does not answer");
+    holdings.list[2].is_older = true;
+    expect_objection(&holdings, "node 3 runs an older version");
+    holdings.list[2].state = HOLDING_CURRENT;
+    add(&holdings, 4, HOLDING_UNLISTED, 0, 0, 0);
+    assert_true(holdings_can_stop(&holdings, 1, why));
+    holdings_deinit(&holdings);
+}
+
+static void
+an_empty_directory_does_not_hide_an_unlisted_one(void **state)
+{
+    struct holdings holdings = {0};
+    add(&holdings, 1, HOLDING_EMPTY, 0, 0, 0);
+    add(&holdings, 1, HOLDING_UNLISTED, 5, 2, 50);
+    assert_ptr_equal(holdings_best(&holdings, 1), &holdings.list[1]);
+    /* Of two equal logs, the listed one is taken. */
+    add(&holdings, 2, HOLDING_CLOSED, 5, 2, 50);
+    add(&holdings, 3, HOLDING_QUARANTINED, 5, 2, 50);
+    assert_int_equal(holdings_best(&holdings, 0)->node, 2);
+    assert_false(holding_awaits_vote(&holdings.list[2], true));
+    holdings_deinit(&holdings);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_malformed_report_adds_nothing),
+        cmocka_unit_test(a_report_may_have_the_most_members_and_a_newer_state),
+        cmocka_unit_test(without_a_list_of_members_all_listed_replicas_vote),
+        cmocka_unit_test(an_empty_directory_does_not_hide_an_unlisted_one),
         cmocka_unit_test(the_stored_sample_is_read),
         cmocka_unit_test(the_best_replica_has_the_latest_log),
         cmocka_unit_test(a_new_disk_does_not_have_the_vote_of_the_former_one),

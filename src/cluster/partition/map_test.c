@@ -650,6 +650,49 @@ a_change_of_a_large_map_is_small(void **state)
     partition_map_unref(map);
 }
 
+static void
+a_delta_stays_within_its_base(void **state)
+{
+    static const char text[] = "0123456789abcdefghijklmnopqrstuv";
+    const struct bytes base = bytes_borrow(text, 32);
+    for (size_t count = 0; count <= base.count; count++) {
+        struct wire_writer delta = {0}, got = {0};
+        delta_encode(&delta, base, bytes_borrow(text + base.count - count, count));
+        struct bytes steps = bytes_borrow(delta.data, delta.count);
+        assert_int_equal(delta_apply(&got, base, steps, count), count > 0);
+        for (size_t offset = 32; count > 0 && offset <= 33; offset++) {
+            wire_put_u32(&delta, 0);
+            wire_put_u32(&delta, (uint32_t)offset);
+            wire_put_u32(&delta, 0);
+            got.count = 0;
+            steps = bytes_borrow(delta.data, delta.count);
+            assert_int_equal(delta_apply(&got, base, steps, count), offset == 32);
+        }
+        wire_writer_deinit(&delta);
+        wire_writer_deinit(&got);
+    }
+}
+
+static void
+a_zone_must_fit_with_its_end(void **state)
+{
+    struct partition_map *map = cluster_of(1, 1, 0);
+    for (size_t count = SKEIN_PARTITION_ZONE_BYTES - 1; count <= SKEIN_PARTITION_ZONE_BYTES;
+         count++) {
+        struct wire_writer out = {0};
+        struct partition_node node;
+        partition_node_encode(&out, map->nodes);
+        out.count -= 2; /* an empty zone and an empty address for clients */
+        wire_put_u8(&out, (uint8_t)count);
+        memset(wire_put_space(&out, count), 'z', count);
+        wire_put_u8(&out, 0);
+        struct wire_reader in = wire_reader_of(out.data, out.count);
+        assert_int_equal(partition_node_decode(&in, &node), count < SKEIN_PARTITION_ZONE_BYTES);
+        wire_writer_deinit(&out);
+    }
+    partition_map_unref(map);
+}
+
 /* Plans every 50 ms until a split begins. **Returns** how long that took. */
 static uint64_t
 ms_until_split(struct partition_map *map, struct partition_backoff *backoff, uint64_t *now_ms)
@@ -697,6 +740,8 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_empty_recovery_is_stored),
+        cmocka_unit_test(a_delta_stays_within_its_base),
+        cmocka_unit_test(a_zone_must_fit_with_its_end),
         cmocka_unit_test(positions_never_change),
         cmocka_unit_test(large_partitions_split_and_spread),
         cmocka_unit_test(a_single_partition_is_left_whole),

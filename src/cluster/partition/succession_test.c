@@ -2,6 +2,7 @@
 /* Goal: a key's history leads only along endorsements that its previous keys have signed. */
 #include "cluster/partition/succession.h"
 
+#include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -127,11 +128,74 @@ a_stored_history_is_continued(void **state)
     disk_test_remove(folder);
 }
 
+/* Starts a node with key @to, and with the previous key @from unless that is 0. */
+static struct partition_host *
+start(char *folder, uint8_t from, uint8_t to)
+{
+    static struct partition_host host;
+    const struct skein_key previous = key_of(from);
+    host = (struct partition_host){.cluster_name = "skein", .key = key_of(to)};
+    host.data_dir = folder;
+    host.options.key = &host.key;
+    host.options.previous_key = from ? &previous : NULL;
+    host.options.replica.node = NODE;
+    succession_init(&host);
+    host.options.previous_key = NULL;
+    succession_keep(&host);
+    return &host;
+}
+
+static int
+rotations_main(void *folder)
+{
+    const uint8_t last = SUCCESSION_COUNT_MAX + 2;
+    char path[300];
+    snprintf(path, sizeof path, "%s/successions", (const char *)folder);
+    assert_int_equal(start(folder, 0, 1)->key_history.count, 0);
+    for (uint8_t key = 1; key <= SUCCESSION_COUNT_MAX; key++)
+        assert_int_equal(start(folder, key, key + 1)->key_history.count, key);
+
+    /* A restart, with the previous key or without it, adds nothing and writes nothing. */
+    *disk_test_fault() = (struct disk_test_fault){BACKEND_WRITE, .countdown = 1, .code = -EIO};
+    assert_true(leads_from(&start(folder, last - 2, last - 1)->key_history, 1));
+    assert_true(leads_from(&start(folder, 0, last - 1)->key_history, 1));
+
+    /* After a failed write it is tried again. The oldest rotation makes room. */
+    struct partition_host *host = start(folder, last - 1, last);
+    assert_false(host->has_kept_key_history);
+    assert_true(leads_from(&host->key_history, last - 1));
+    *disk_test_fault() = (struct disk_test_fault){0};
+    succession_keep(host);
+    assert_true(host->has_kept_key_history);
+    host = start(folder, 0, last);
+    assert_int_equal(host->key_history.count, SUCCESSION_COUNT_MAX);
+    assert_true(leads_from(&host->key_history, 2));
+    assert_false(leads_from(&host->key_history, 1));
+
+    /* A damaged file is begun anew. */
+    disk_test_flip(path, 100, 1);
+    assert_true(start(folder, last, last + 1)->has_kept_key_history);
+    host = start(folder, 0, last + 1);
+    assert_int_equal(host->key_history.count, 1);
+    assert_true(leads_from(&host->key_history, last));
+    return 0;
+}
+
+static void
+the_last_rotations_are_kept(void **state)
+{
+    char folder[256];
+    disk_test_dir(folder);
+    disk_test_run(rotations_main, folder);
+    disk_test_remove(folder);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_link_must_be_signed_by_its_previous_key),
+        cmocka_unit_test(the_last_rotations_are_kept),
         cmocka_unit_test(a_stored_history_is_continued),
         cmocka_unit_test(a_history_holds_for_one_node_of_one_cluster),
         cmocka_unit_test(a_key_that_was_replaced_from_outside_leads_nowhere),

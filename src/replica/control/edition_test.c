@@ -12,8 +12,12 @@
 #include <cmocka.h>
 
 #include "replica/apply/apply.h"
+#include "replica/control.h"
 #include "replica/control/edition_raise.h"
+#include "replica/control/internal.h"
 #include "replica/replica.h"
+#include "replica/request/request.h"
+#include "replica/state/replica.h"
 #include "replica/wire/entry.h"
 #include "tests/support/replica_cluster.h"
 #include "skein/error.h"
@@ -66,6 +70,8 @@ all_have_to_read_it(struct test_cluster *cluster)
     restart(cluster, 3, 2);
     test_wait(cluster, is_edition, 2);
     test_write_ids(cluster, 1, 20, 40);
+    /* Without keys, names and control commands, the log stays readable by older builds. */
+    skein_assert(test_status(cluster, 1).edition.log == REPLICA_EDITION_COMPARES);
     restart(cluster, 3, 1);
     test_wait(cluster, has_failed, 3);
     skein_assert(replica_failure(cluster->nodes[2].replica, why) == -SKEIN_EFORMAT);
@@ -151,6 +157,141 @@ test_pack(void **state)
     assert_false(edition_covers(back, (struct replica_edition){2, 1}));
 }
 
+/* ---- decisions, on a replica that does not run ---- */
+
+#define SECOND_NS UINT64_C(1000000000)
+
+/* Node 1 of two, whose machine has edition 3. Node 2 has said that it reads @heard. */
+static struct replica *
+replica_at(struct replica_edition edition, struct replica_edition heard)
+{
+    static const struct replica_machine_ops ops = {.edition = 3};
+    static struct host host;
+    static struct replica replica;
+    memset(&host, 0, sizeof host);
+    memset(&replica, 0, sizeof replica);
+    host.options.node = 1;
+    host.options.machine_ops = &ops;
+    host.peers[0].node = 2;
+    host.peers[0].edition = heard;
+    host.peer_count = 1;
+    replica.host = &host;
+    replica.edition = edition;
+    replica.roster = (struct roster){{{.node = 1}, {.node = 2}}, 2};
+    list_init(&replica.queue);
+    return &replica;
+}
+
+#define EDITION(log, machine) ((struct replica_edition){log, machine})
+
+static void
+test_only_who_reads_the_log_is_admitted(void **state)
+{
+    assert_true(edition_admits(replica_at(EDITION(1, 1), EDITION(0, 0)), 2));
+    assert_true(edition_admits(replica_at(EDITION(1, 1), EDITION(0, 0)), 3));
+    assert_false(edition_admits(replica_at(EDITION(2, 1), EDITION(0, 0)), 2));
+    assert_false(edition_admits(replica_at(EDITION(2, 1), EDITION(2, 1)), 3));
+    assert_true(edition_admits(replica_at(EDITION(2, 2), EDITION(2, 2)), 2));
+    assert_false(edition_admits(replica_at(EDITION(2, 2), EDITION(1, 3)), 2));
+}
+
+static void
+test_names_wait_for_every_member(void **state)
+{
+    const uint16_t keys = REPLICA_EDITION_KEYS;
+    assert_false(edition_bars_names(replica_at(EDITION(keys, 1), EDITION(0, 0))));
+    for (uint16_t heard = 0; heard <= REPLICA_EDITION_LOG; heard++) {
+        struct replica *replica = replica_at(EDITION(keys - 1, 1), EDITION(heard, 1));
+        assert_true(edition_bars_names(replica)); /* nobody has asked for one */
+        replica->change.target.count = 1;
+        strcpy(replica->change.target.peers[0].host, "db-3");
+        assert_true(edition_bars_names(replica));
+        replica->change.status.state = REPLICA_CHANGE_RUNNING;
+        assert_int_equal(edition_bars_names(replica), heard < keys);
+    }
+}
+
+/* Otherwise a founder that was lost before it said anything could never be removed. */
+static void
+test_a_member_that_needs_its_key_knows_keys(void **state)
+{
+    struct replica_keys keys = {0};
+    struct replica *replica = replica_at(EDITION(1, 1), EDITION(0, 0));
+    replica->host->keys.own = &keys;
+    replica->roster.peers[1].key.bytes[0] = 1;
+    assert_true(edition_bars_names(replica));
+    replica->change.status.state = REPLICA_CHANGE_RUNNING;
+    assert_false(edition_bars_names(replica));
+    keys.migrating = true;
+    assert_true(edition_bars_names(replica));
+    replica->host->keys.own = NULL;
+}
+
+static void
+test_an_edition_comes_unless_a_member_is_older(void **state)
+{
+    assert_true(replica_edition_comes(replica_at(EDITION(1, 1), EDITION(0, 0)), 3));
+    assert_true(replica_edition_comes(replica_at(EDITION(1, 1), EDITION(2, 3)), 3));
+    assert_false(replica_edition_comes(replica_at(EDITION(1, 1), EDITION(2, 2)), 3));
+    assert_false(replica_edition_comes(replica_at(EDITION(1, 1), EDITION(2, 4)), 4));
+}
+
+static bool
+holds_sessions(struct replica *replica, uint64_t now_ns, bool in_session)
+{
+    struct request request = {.in_session = in_session};
+    list_push_back(&replica->queue, &request.link);
+    bool holds = edition_holds_sessions(replica, now_ns);
+    list_remove(&request.link);
+    return holds;
+}
+
+static void
+test_sessions_wait_briefly_for_an_edition_that_can_come(void **state)
+{
+    const uint16_t compares = REPLICA_EDITION_COMPARES;
+    struct replica *replica = replica_at(EDITION(1, 1), EDITION(0, 0));
+    assert_false(holds_sessions(replica, SECOND_NS, false));
+    assert_true(holds_sessions(replica, 10 * SECOND_NS, true));
+    assert_true(holds_sessions(replica, 12 * SECOND_NS, true));
+    assert_false(holds_sessions(replica, 13 * SECOND_NS, true));
+    assert_true(holds_sessions(replica_at(EDITION(1, 1), EDITION(compares, 1)), 1, true));
+    assert_false(holds_sessions(replica_at(EDITION(1, 1), EDITION(1, 1)), 1, true));
+    assert_false(holds_sessions(replica_at(EDITION(compares, 1), EDITION(0, 0)), 1, true));
+    for (uint16_t own = 1; own <= compares; own++) {
+        replica = replica_at(EDITION(1, 1), EDITION(0, 0));
+        replica->host->options.edition_max.log = own;
+        assert_int_equal(holds_sessions(replica, 1, true), own == compares);
+    }
+}
+
+static void
+add_up(void *sum, uint32_t from, struct bytes message)
+{
+    *(size_t *)sum += 1 + message.count;
+}
+
+static void
+test_side_messages_have_limits(void **state)
+{
+    static uint8_t data[ENVELOPE_SIDE_HEADER_BYTES + CONTROL_SIDE_BYTES_MAX + 1];
+    struct replica *replica = replica_at(EDITION(1, 1), EDITION(REPLICA_EDITION_CONTROL, 1));
+    struct host *host = replica->host;
+    size_t sum = 0;
+    assert_true(control_side_listen(replica, add_up, &sum));
+    assert_false(control_side_listen(replica, add_up, NULL));
+    control_side_on_message(host, 2, bytes_borrow(data, ENVELOPE_SIDE_HEADER_BYTES - 1));
+    control_side_on_message(host, 2, bytes_borrow(data, sizeof data));
+    assert_true(sum == 0 && host->counters.undecodable_dropped == 2);
+    control_side_on_message(host, 2, bytes_borrow(data, ENVELOPE_SIDE_HEADER_BYTES));
+    control_side_on_message(host, 2, bytes_borrow(data, sizeof data - 1));
+    host->identity.map.cluster[15] = 1;
+    control_side_on_message(host, 2, bytes_borrow(data, sizeof data - 1));
+    assert_true(sum == 2 + CONTROL_SIDE_BYTES_MAX && host->counters.undecodable_dropped == 2);
+    assert_false(control_side_send(replica, 2, data, CONTROL_SIDE_BYTES_MAX + 1));
+    assert_true(control_side_listen(replica, NULL, NULL));
+}
+
 CASE(all_have_to_read_it, 3)
 CASE(stops_at_the_entry, 1)
 CASE(checkpoints_carry_it, 1)
@@ -161,6 +302,12 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_entry),
         cmocka_unit_test(test_pack),
+        cmocka_unit_test(test_only_who_reads_the_log_is_admitted),
+        cmocka_unit_test(test_names_wait_for_every_member),
+        cmocka_unit_test(test_a_member_that_needs_its_key_knows_keys),
+        cmocka_unit_test(test_an_edition_comes_unless_a_member_is_older),
+        cmocka_unit_test(test_sessions_wait_briefly_for_an_edition_that_can_come),
+        cmocka_unit_test(test_side_messages_have_limits),
         cmocka_unit_test(test_all_have_to_read_it),
         cmocka_unit_test(test_stops_at_the_entry),
         cmocka_unit_test(test_checkpoints_carry_it),
