@@ -1,8 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a call to a partition on other nodes takes the shortest way, goes around a node that has
- * failed as soon as that is safe, and carries a reply of any length. */
+ * failed as soon as that is safe, and carries a reply of any length. A node takes nothing that is
+ * malformed or comes from a stranger. */
 #include "sim/partitions/script.h"
+#include "replica/link_frame.h"
 #include "sim/world/net.h"
+#include "skein/dial.h"
+#include "skein/stream.h"
 
 #define HOP_MS UINT64_C(10)
 
@@ -187,7 +191,346 @@ carry_long_replies(void)
     increment_all();
 }
 
+/* ---- long reads ---- */
+
+static struct {
+    uint64_t takes_ms; /* 0: no read is long */
+    uint32_t begun_count;
+} slow;
+
+static bool
+is_long_read(const struct replica_call *call)
+{
+    return slow.takes_ms > 0;
+}
+
+static void
+read_long(void *owner, struct replica_call *call, uint64_t deadline_ns)
+{
+    slow.begun_count++;
+    if ((call->status = skein_sleep(in_ms(slow.takes_ms))) == 0)
+        replica_submit_any(call, 1, soon());
+}
+
+/* One node's hooks, which may then be changed. */
+static struct partition_hooks *
+own_hooks(uint32_t number)
+{
+    static struct partition_hooks hooks;
+    struct partition_options *options = &partition_api_shard(t.nodes[number].handle)->host->options;
+    hooks = *options->hooks;
+    options->hooks = &hooks;
+    return &hooks;
+}
+
+static void
+slow_down(uint32_t number, uint64_t takes_ms)
+{
+    struct partition_hooks *hooks = own_hooks(number);
+    hooks->is_long_read = is_long_read;
+    hooks->read_long = read_long;
+    slow.takes_ms = takes_ms;
+    slow.begun_count = 0;
+}
+
+/* A command on counter 1 that only @node may answer. **Ownership**: drop_call. */
+static struct partition_call
+call_for(uint32_t node, enum replica_kind kind)
+{
+    return (struct partition_call){PARTITION_SUBMIT,
+                                   owner_of(1)->id,
+                                   node,
+                                   {.kind = kind,
+                                    .generation = owner_of(1)->generation,
+                                    .command = partition_api_wrap("\1", 1)}};
+}
+
+static void
+drop_call(struct partition_call *call)
+{
+    bytes_unref(&call->call.command);
+    bytes_unref(&call->call.reply);
+}
+
+struct caller {
+    struct partition_call call;
+    uint64_t patience_ms, id, took_ms;
+    bool is_done;
+    struct skein_scope scope;
+};
+
+static void
+caller_main(void *arg)
+{
+    struct caller *caller = arg;
+    struct partition_shard *shard = partition_api_shard(t.node);
+    uint64_t begun_ns = skein_now_ns();
+    caller->id = shard->last_call_id + 1;
+    (void)call_one(shard, &caller->call, in_ms(caller->patience_ms));
+    caller->took_ms = ms_since(begun_ns);
+    caller->is_done = true;
+}
+
+static void
+begin_call(struct caller *caller, struct partition_call call, uint64_t patience_ms)
+{
+    *caller = (struct caller){call, patience_ms};
+    skein_scope_init(&caller->scope);
+    EXPECT(skein_spawn(&caller->scope, "caller", caller_main, caller, SKEIN_STACK_LARGE) == 0);
+    pause_ms(1);
+}
+
+/* **Returns** its status. If that is 0, @reply is NULL or what it must have got. */
+static int
+end_call(struct caller *caller, const char *reply)
+{
+    const struct replica_call *call = &caller->call.call;
+    skein_scope_join(&caller->scope);
+    snprintf(t.why, sizeof t.why, "status %d after %u ms", call->status, (unsigned)caller->took_ms);
+    EXPECT(call->status < 0 || !reply ||
+           (call->reply.count == strlen(reply) && !memcmp(call->reply.data, reply, strlen(reply))));
+    drop_call(&caller->call);
+    return call->status;
+}
+
+static void
+wait_for_long_reads(void)
+{
+    uint32_t holder = move_away(ROOT_COUNT + 1);
+    struct caller caller;
+    slow_down(holder, 5000);
+
+    /* It outlasts its deadline, and is not sent again. A write is never long. */
+    begin_call(&caller, call_for(0, REPLICA_READ), 1000);
+    increment_all();
+    EXPECT(end_call(&caller, NULL) == 0 && caller.took_ms / 100 == 50 && slow.begun_count == 1);
+
+    /* Its time does not count against the calls that are made with it. */
+    struct partition_call calls[] = {call_for(0, REPLICA_READ), call_for(NODE_COUNT, REPLICA_READ)};
+    uint64_t begun_ns = skein_now_ns();
+    partition_call_all(partition_api_shard(t.node), calls, 2, in_ms(1000));
+    EXPECT(calls[0].call.status == 0 && wire_load(calls[0].call.reply.data, 8) == t.counts[1]);
+    EXPECT(calls[1].call.status == -SKEIN_ENOLEADER && ms_since(begun_ns) / 100 == 60);
+    drop_call(&calls[0]);
+    drop_call(&calls[1]);
+
+    /* A node that falls silent is given up, and so is one that stops. */
+    begin_call(&caller, call_for(0, REPLICA_READ), 500);
+    pause_ms(1100);
+    cut(1, holder);
+    EXPECT(end_call(&caller, NULL) == -SKEIN_ENOLEADER && caller.took_ms / 500 == 6);
+    heal();
+    pause_ms(5000);
+    increment_all();
+    slow_down(holder, 60000);
+    begin_call(&caller, call_for(0, REPLICA_READ), 500);
+    pause_ms(1000);
+    set_running(holder, false);
+    EXPECT(end_call(&caller, NULL) == -SKEIN_ENOLEADER && caller.took_ms < 3500);
+}
+
+/* ---- the script as the other side ---- */
+
+static void
+give_piece(const struct caller *caller, uint64_t tag, uint64_t at, uint64_t total, const char *text)
+{
+    const struct mesh_head head = {MESH_PIECE, caller->call.node};
+    uint8_t body[64];
+    wire_store(body, caller->id, 8);
+    wire_store(body + 8, tag, 8);
+    wire_store(body + 16, at, 8);
+    wire_store(body + 24, total, 8);
+    memcpy(body + 32, text, strlen(text) + 1);
+    call_on_piece(partition_api_shard(t.node), &head, bytes_borrow(body, 32 + strlen(text)));
+    pause_ms(1);
+}
+
+static void
+give_status(const struct caller *caller, uint32_t from, int status, size_t count)
+{
+    const struct mesh_head head = {MESH_REPLY, from};
+    uint8_t body[REPLY_HEAD_BYTES] = {0};
+    wire_store(body, caller->id, 8);
+    wire_store(body + 8, (uint64_t)-status, 2);
+    call_on_reply(partition_api_shard(t.node), &head, bytes_borrow(body, count));
+    pause_ms(1);
+}
+
+/* The node that is asked never gets the call, and the script answers for it. */
+static void
+put_pieces_together(void)
+{
+    uint32_t holder = move_away(ROOT_COUNT + 1);
+    struct caller caller;
+    cut(1, holder);
+
+    /* A later reply replaces an earlier one, whose remaining pieces and status are ignored. */
+    begin_call(&caller, call_for(holder, REPLICA_READ), 300);
+    give_piece(&caller, 1, 3, 6, "LD.");
+    give_piece(&caller, 1, 0, 6, "OLD");
+    give_piece(&caller, 2, 0, 8, "the");
+    give_piece(&caller, 1, 3, 6, "ER.");
+    give_status(&caller, holder, -SKEIN_ETOOBIG, REPLY_HEAD_BYTES);
+    give_piece(&caller, 2, 4, 8, "gap.");
+    give_piece(&caller, 2, 3, 8, "excess");
+    give_piece(&caller, 2, 3, 8, " ne");
+    pause_ms(1000); /* pieces are a sign of life */
+    EXPECT(!caller.is_done);
+    give_piece(&caller, 2, 6, 8, "w.");
+    EXPECT(caller.is_done && end_call(&caller, "the new.") == 0);
+
+    /* Half a reply is none, and neither is one of an impossible length. */
+    begin_call(&caller, call_for(holder, REPLICA_WRITE), 300);
+    give_piece(&caller, 1, 0, 6, "one");
+    give_piece(&caller, 2, 0, UINT64_C(1) << 32 | 3, "two");
+    EXPECT(end_call(&caller, NULL) == -SKEIN_EUNKNOWN && caller.took_ms == 300);
+
+    /* Only a whole refusal by the node that was asked counts. */
+    begin_call(&caller, call_for(holder, REPLICA_WRITE), 300);
+    give_status(&caller, 2, -SKEIN_EBUSY, REPLY_HEAD_BYTES);
+    give_status(&caller, holder, -SKEIN_EBUSY, REPLY_HEAD_BYTES - 1);
+    EXPECT(!caller.is_done);
+    give_status(&caller, holder, -SKEIN_ETOOBIG, REPLY_HEAD_BYTES);
+    EXPECT(caller.is_done && end_call(&caller, NULL) == -SKEIN_ETOOBIG);
+}
+
+/* A call that makes no sense gets no answer, and one that is not served there an error. */
+static void
+refuse_wrong_calls(void)
+{
+    static const struct {
+        enum partition_op op;
+        enum replica_kind kind;
+        enum replica_level level;
+        uint64_t session;
+        int status;
+    } cases[] = {{PARTITION_OP_END, REPLICA_READ, .status = -SKEIN_ENOLEADER},
+                 {PARTITION_SUBMIT, REPLICA_READ, REPLICA_STALE + 1, .status = -SKEIN_ENOLEADER},
+                 {PARTITION_SUBMIT, REPLICA_READ, .session = 7, .status = -SKEIN_ENOLEADER},
+                 {PARTITION_SUBMIT, REPLICA_WRITE, REPLICA_STALE, .status = -SKEIN_EUNKNOWN},
+                 {PARTITION_SUBMIT, REPLICA_READ + 1, .status = -SKEIN_EUNKNOWN},
+                 {PARTITION_SERVE, REPLICA_READ, .status = -SKEIN_EPROTO},
+                 {PARTITION_FEED, REPLICA_WRITE, .status = -SKEIN_EPROTO},
+                 {PARTITION_POLL, REPLICA_READ, .status = -SKEIN_EPROTO}};
+    uint32_t holder = move_away(ROOT_COUNT + 1);
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
+        struct partition_call call = call_for(holder, cases[i].kind);
+        struct caller caller;
+        call.op = cases[i].op;
+        call.call.level = cases[i].level;
+        call.call.session = cases[i].session;
+        begin_call(&caller, call, 300);
+        EXPECT(end_call(&caller, NULL) == cases[i].status);
+        EXPECT((caller.took_ms < 100) == (cases[i].status == -SKEIN_EPROTO));
+    }
+    increment_all();
+}
+
+struct hello {
+    uint8_t version;
+    uint16_t from, to;
+    enum mesh_greeting greeting;
+    uint64_t map_id;
+    const char *name;
+};
+
+static void
+send_frame(struct skein_stream *stream, struct wire_writer *body)
+{
+    uint8_t header[LINK_FRAME_HEADER_BYTES];
+    link_frame_header(header, body->data, body->count);
+    EXPECT(skein_stream_write(stream, header, sizeof header, soon()) == 0);
+    EXPECT(skein_stream_write(stream, body->data, body->count, soon()) == 0);
+    wire_writer_deinit(body);
+}
+
+/* Greets the data node 4, which must answer exactly @answer. **Ownership**: skein_stream_close. */
+static struct skein_stream *
+greet(struct hello hello, const void *answer, size_t count)
+{
+    const struct skein_addr addr = skein_sim_addr(4, SIM_PEER_PORT);
+    struct wire_writer out = {0};
+    uint8_t got[8];
+    int handle = skein_dial_any(&addr, 1, NULL, NULL, soon());
+    EXPECT(handle >= 0);
+    struct skein_stream *stream = skein_stream_from_socket(handle);
+    wire_put_u64(&out, LINK_GUEST_MAGIC);
+    wire_put_u8(&out, hello.version);
+    wire_put_u16(&out, hello.from);
+    wire_put_u16(&out, hello.to);
+    wire_put_u16(&out, 1);
+    wire_put_u8(&out, (uint8_t)hello.greeting);
+    wire_put_u64(&out, hello.map_id);
+    wire_put_raw(&out, hello.name, strlen(hello.name));
+    send_frame(stream, &out);
+    EXPECT(count == 0 || skein_stream_read_all(stream, got, count, in_ms(200)) == 0);
+    EXPECT(memcmp(got, answer, count) == 0);
+    return stream;
+}
+
+static void
+expect_closed(struct skein_stream *stream, uint64_t within_ms)
+{
+    uint8_t byte;
+    ssize_t n = skein_stream_read(stream, &byte, 1, in_ms(within_ms));
+    EXPECT(n <= 0 && n != -SKEIN_ETIMEDOUT);
+    skein_stream_close(stream);
+}
+
+static void
+admit_only_listed_nodes(void)
+{
+    (void)move_away(ROOT_COUNT + 1);
+    pause_ms(1000);
+    own_hooks(4)->admit = NULL;
+    const struct partition_map *map = partition_api_shard(t.node)->map;
+    const uint64_t id = map->id;
+    uint8_t unlisted[6] = {1, MESH_UNLISTED}, byte;
+    wire_store(unlisted + 2, map->epoch, 4);
+    const struct hello strangers[] = {{MESH_VERSION + 1, 2, 4, MESH_PLAINTEXT, id, "simulated"},
+                                      {MESH_VERSION, 0, 4, MESH_PLAINTEXT, id, "simulated"},
+                                      {MESH_VERSION, 2, 5, MESH_PLAINTEXT, id, "simulated"},
+                                      {MESH_VERSION, 2, 4, MESH_PLAINTEXT, id, "simulate"},
+                                      {MESH_VERSION, 2, 4, MESH_PLAINTEXT, id, "simulates"},
+                                      {MESH_VERSION, 4, 4, MESH_PLAINTEXT, id ^ 1, "simulated"}};
+    for (size_t i = 0; i < BASE_COUNT_OF(strangers); i++)
+        expect_closed(greet(strangers[i], "", 0), 200);
+
+    /* These are greeted: a twin, a node with a key, another cluster, and a node that is unknown. */
+    script_forget_log();
+    struct hello hello = {MESH_VERSION, 4, 4, MESH_PLAINTEXT, id, "simulated"};
+    expect_closed(greet(hello, "\1", 1), 200);
+    hello = (struct hello){MESH_VERSION, 2, 4, MESH_KEYED, id, "simulated"};
+    expect_closed(greet(hello, "\1", 1), 200);
+    hello = (struct hello){MESH_VERSION, 2, 4, MESH_PLAINTEXT, id ^ 1, "simulated"};
+    expect_closed(greet(hello, "\1", 1), 200);
+    EXPECT(script_logged("node=4 from=2 why=\"it belongs to another cluster\"") == 1);
+    hello = (struct hello){MESH_VERSION, 9, 4, MESH_PLAINTEXT, id, "simulated"};
+    struct skein_stream *stream = greet(hello, unlisted, sizeof unlisted);
+    EXPECT(skein_stream_read(stream, &byte, 1, in_ms(200)) == -SKEIN_ETIMEDOUT);
+    expect_closed(stream, 1000);
+    EXPECT(script_logged("from=9 why=\"the partition map does not list it\"") == 1);
+
+    /* A listed node may send types that are unknown, but only under its own number. */
+    hello.from = 2;
+    stream = greet(hello, (uint8_t[]){1, MESH_ADMITTED}, 2);
+    for (uint16_t sender = 2; sender <= 3; sender++) {
+        struct wire_writer out = {0};
+        wire_put_u8(&out, MESH_TYPE_END);
+        wire_put_u16(&out, sender);
+        wire_put_u64(&out, 0);
+        send_frame(stream, &out);
+        EXPECT(sender == 3 || skein_stream_read(stream, &byte, 1, in_ms(200)) == -SKEIN_ETIMEDOUT);
+    }
+    expect_closed(stream, 200);
+    increment_all();
+}
+
 const struct script call_scripts[] = {
+    {"call-long-reads", wait_for_long_reads, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"call-pieces", put_pieces_together, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"call-wrong", refuse_wrong_calls, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"call-hellos", admit_only_listed_nodes, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-failures", go_around_failures, {3, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-hops", take_the_shortest_way, {2, 1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"long-reply", carry_long_replies, {1, .manual = true}, SKEIN_PARTITION_RANGES},

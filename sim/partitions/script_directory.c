@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: no directory that may have the only copy of a write is deleted, a recovery finds the best
  * one wherever it is, and what a crash leaves behind is cleared away. */
+#include "cluster/partition/owner.h"
+#include "disk/smallfile.h"
 #include "sim/partitions/script.h"
 #include "sim/world/disk.h"
 #include "sim/world/net.h"
@@ -299,7 +301,119 @@ call_a_move_off(void)
     EXPECT(holds(target) == 0 && since_of(holder) == since && t.all[0].node_count == 1);
 }
 
+/* ---- maps that a node must not follow ---- */
+
+static struct partition_map *offered;
+
+static void
+install_offered(struct skein_partitions *node)
+{
+    struct partition_shard *shard = partition_api_shard(node);
+    struct wire_writer out = {0};
+    uint32_t epoch = shard->map->epoch;
+    partition_map_encode(&out, offered);
+    partition_install(shard, bytes_borrow(out.data, out.count));
+    wire_writer_deinit(&out);
+    t.result = shard->map->epoch == epoch && shard->map->id == partition_api_shard(t.node)->map->id;
+}
+
+static void
+expect_refusal_of_map(const char *text)
+{
+    t.nodes[4].may_fail = true;
+    EXPECT(script_on(4, install_offered));
+    for (uint64_t begun_ns = skein_now_ns(); t.nodes[4].running; pause_ms(20))
+        EXPECT(ms_since(begun_ns) < 2000);
+    EXPECT(t.nodes[4].failure == -SKEIN_EIDENTITY && strstr(t.nodes[4].why, text));
+    t.nodes[4].may_fail = false;
+    set_running(4, true);
+    increment_all();
+}
+
+static void
+keep_replicas_from_wrong_maps(void)
+{
+    struct wire_writer old = {0};
+    uint32_t id = move_to_data_nodes(4);
+    partition_map_encode(&old, partition_api_shard(t.node)->map);
+    offered = partition_map_decode(bytes_borrow(old.data, old.count));
+    wire_writer_deinit(&old);
+    EXPECT(skein_partitions_split(t.node, id, "\4", 1, soon(), t.why) == 0);
+    (void)settle(4);
+    pause_ms(500);
+    offered->epoch += 100;
+    expect_refusal_of_map("lacks a split or move that this node has seen");
+    offered->id ^= 1;
+    expect_refusal_of_map("belongs to another cluster");
+    partition_map_unref(offered);
+}
+
+/* ---- the directory of a data node, before it starts ---- */
+
+static void
+copy_file(const char *from, const char *to)
+{
+    uint8_t data[4096];
+    int source = skein_file_open(from, SKEIN_FILE_RDWR, 0);
+    int target = skein_file_open(to, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0600);
+    ssize_t n = skein_file_pread(source, data, sizeof data, 0);
+    EXPECT(n > 0 && skein_file_pwrite(target, data, (size_t)n, 0, 0) == 0);
+    skein_close(source);
+    skein_close(target);
+}
+
+static int
+fail_at_owner(void *owner, const struct backend_op *op)
+{
+    return op->kind == BACKEND_OPEN && strstr(op->path, "spare/partitions/owner") ? -EIO : 0;
+}
+
+static int
+hide_parent(void *owner, const struct backend_op *op)
+{
+    return op->path && strcmp(op->path, "spare/..") == 0 ? -EACCES : 0;
+}
+
+static void
+check_a_directory(void)
+{
+    struct replica_options options = {.cluster_name = "simulated", .node = 9, .data_dir = "spare"};
+    const struct partition_owner wanted = partition_owner_of(&options, false);
+    struct partition_owner found;
+    struct partition_map *map = NULL;
+    (void)settle(ROOT_COUNT);
+
+    /* It is claimed and locked, also in a folder that may not be read. */
+    sim_disk_faults(disk_of(1))->intercept = fail_at_owner;
+    EXPECT_ERROR(partition_lock_directory(&options, t.why), -EIO, "cannot write to");
+    sim_disk_faults(disk_of(1))->intercept = hide_parent;
+    int lock = partition_lock_directory(&options, t.why);
+    sim_disk_faults(disk_of(1))->intercept = NULL;
+    EXPECT(lock >= 0);
+    EXPECT_ERROR(partition_lock_directory(&options, t.why), -SKEIN_EBUSY, "cannot be locked");
+    skein_close(lock);
+    EXPECT(partition_owner_write("spare", &wanted) == 0);
+    EXPECT(partition_owner_check("spare", &wanted, t.why) == 0);
+
+    /* A replica that was copied in from another node is named. */
+    EXPECT(skein_file_mkdir("spare/partitions/5-2", 0700) == 0);
+    copy_file(path_of(owner_of(0)->id, since_of(1), "/identity"), "spare/partitions/5-2/identity");
+    EXPECT_ERROR(partition_owner_check("spare", &wanted, t.why), -SKEIN_EIDENTITY,
+                 "spare/partitions/5-2: belongs to node 1, and this is node 9");
+
+    /* So is a file that has a right checksum and makes no sense. */
+    EXPECT(smallfile_write("spare/partitions", "owner", "SKEINOWN", 1, "\7\1", 3) == 0);
+    EXPECT_ERROR(partition_owner_read("spare", &found, t.why), -SKEIN_ECORRUPT,
+                 "spare/partitions/owner is malformed");
+    EXPECT(found.node == 1 && found.kind == PARTITION_OWNER_UNKNOWN);
+    EXPECT(smallfile_write("spare/partitions", "map", "SKEINMAP", 1, "\1", 1) == 0);
+    EXPECT_ERROR(partition_saved_map("spare", &map, t.why), -SKEIN_ECORRUPT,
+                 "spare/partitions/map is malformed");
+}
+
 const struct script directory_scripts[] = {
+    {"dir-wrong-maps", keep_replicas_from_wrong_maps, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"dir-checks", check_a_directory, {0}, SKEIN_PARTITION_RANGES},
     {"dir-quarantine", recover_from_quarantine, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"dir-best", recover_from_the_best, {3, .manual = true}, SKEIN_PARTITION_RANGES},
     {"dir-leftovers", sweep_leftovers, {1, .manual = true}, SKEIN_PARTITION_RANGES},
