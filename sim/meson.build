@@ -99,8 +99,9 @@ if build_tests
   replies_test = executable('sim_replies_test', 'commands/replies_test.c',
     c_args: '-DSOURCE_DIR="@0@"'.format(meson.project_source_root()), dependencies: sim)
   machine_test = executable('sim_machine_test', 'machine/damage.c', 'machine/estimates.c', 'machine/eviction.c',
-    'machine/growth.c', 'machine/isolation.c', 'machine/machine_test.c', 'machine/patience.c', 'machine/transfer.c', dependencies: sim)
-  foreach part : ['damage', 'estimates', 'eviction', 'growth', 'isolation', 'patience', 'transfer']
+    'machine/growth.c', 'machine/isolation.c', 'machine/machine_test.c', 'machine/patience.c', 'machine/transfer.c',
+    'machine/geometry.c', 'machine/payloads.c', 'machine/shares.c', dependencies: sim)
+  foreach part : ['damage', 'estimates', 'eviction', 'geometry', 'growth', 'isolation', 'patience', 'payloads', 'shares', 'transfer']
     test('sim/machine_' + part, machine_test, args: part, timeout: 300,
       suite: part == 'isolation' ? ['unit', 'long', 'unsanitized'] : ['unit'])
   endforeach

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Connections to the client port. Each has a letter, with which its statements begin. */
+#include <errno.h>
 #include <inttypes.h>
 #include <string.h>
 
 #include "db/redis/client.h"
 #include "db/redis/reply.h"
+#include "kv/caller.h"
 #include "kv/command/command.h"
 #include "replica/link_frame.h"
 #include "sim/dialogue/dialogue.h"
@@ -202,6 +204,46 @@ close_connection(struct dialogue *dialogue, const struct dialogue_words *words)
     dialogue_disconnect(connection_of(dialogue, words));
 }
 
+static int
+reject_first_node(struct skein_stream **stream, const struct skein_addr *addr, uint64_t deadline_ns)
+{
+    struct skein_addr first = sim_host_addr(1, 0);
+    return memcmp(addr->ip, first.ip, sizeof first.ip) == 0 ? -EACCES : 0;
+}
+
+/* caller NODES LEVEL COMMAND...: as the program's own commands call. NODES are digits, and after a
+ * "!" it does not accept node 1. LEVEL is "linearizable", or the bound of a stale read. */
+static void
+call_as_program(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    struct skein_addr addrs[DIALOGUE_MACHINE_COUNT];
+    struct kv_arg argv[DIALOGUE_WORD_COUNT_MAX];
+    struct kv_caller *caller;
+    struct kv_reply reply = {0};
+    bool rejects = words->at[1][0] == '!';
+    uint32_t count = 0;
+    for (const char *at = words->at[1] + rejects; *at && count < DIALOGUE_MACHINE_COUNT; at++)
+        addrs[count++] = sim_host_addr((uint32_t)(*at - '0'), DIALOGUE_CLIENT_PORT);
+    for (uint32_t i = 3; i < words->count; i++)
+        argv[i - 3] = (struct kv_arg){(const uint8_t *)words->at[i], words->bytes[i]};
+    kv_caller_open(&caller, addrs, count, 60000);
+    if (rejects)
+        kv_caller_set_prepare(caller, reject_first_node);
+    if (strcmp(words->at[2], "linearizable") != 0)
+        kv_caller_read_level(caller, REPLICA_STALE, dialogue_number(dialogue, words, 2, INT64_MAX));
+    int rc = kv_caller_call(caller, argv, words->count - 3, skein_deadline_in(dialogue->within_ns),
+                            &reply);
+    dialogue->is_error = rc < 0 || reply.type == KV_REPLY_ERROR;
+    if (rc < 0)
+        dialogue_print(dialogue, "%s %s", skein_error_name(rc), kv_caller_why(caller));
+    else if (reply.type == KV_REPLY_INTEGER)
+        dialogue_print(dialogue, ":%" PRId64, reply.integer);
+    else
+        dialogue_put(dialogue, reply.text.data, reply.text.count);
+    kv_reply_deinit(&reply);
+    kv_caller_close(caller);
+}
+
 /* Replies that all connections have in common appear once. */
 static void
 run_on_each(struct dialogue *dialogue, const struct dialogue_words *words, size_t letter_count,
@@ -243,7 +285,13 @@ dialogue_talk_together(struct dialogue *dialogue, const struct dialogue_words *w
     return true;
 }
 
-const struct dialogue_verb dialogue_talk_verbs[] = {
-    {".@", 2, open_connection}, {"..", 1, close_connection}, {".:", 2, call},
-    {".>", 2, send_command},    {".<", 1, receive_reply},    {".>>", 2, send_raw},
-    {".>|", 2, send_frame},     {".<<", 1, receive_raw},     {0}};
+const struct dialogue_verb dialogue_talk_verbs[] = {{".@", 2, open_connection},
+                                                    {"..", 1, close_connection},
+                                                    {".:", 2, call},
+                                                    {".>", 2, send_command},
+                                                    {".<", 1, receive_reply},
+                                                    {".>>", 2, send_raw},
+                                                    {".>|", 2, send_frame},
+                                                    {".<<", 1, receive_raw},
+                                                    {"caller", 4, call_as_program},
+                                                    {0}};

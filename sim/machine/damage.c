@@ -3,10 +3,12 @@
  * A machine that cannot go on says so, and serves nothing wrong. A table on disk is not checked
  * when it is opened, so each row in turn is lost or cut short here while the machine runs.
  */
+#include <errno.h>
 #include <string.h>
 
 #include "kv/command/edition.h"
-#include "kv/machine/rows.h"
+#include "kv/machine/fields.h"
+#include "kv/machine/page.h"
 #include "sim/machine/rig.h"
 
 #define ELEMENT_COUNT 120
@@ -102,6 +104,171 @@ check_rows(size_t kind, bool removes)
     sim_rig_close(&intact);
 }
 
+/* ---- a collection that fits into its key's row ---- */
+
+enum flaw { BAD_ENCODING, LONG_STREAM, SHORT_KEYS, EMPTY_VALUES, SHORT_PAGE };
+
+/* The row has the encoding, the height, the count, and a length that the meta data follows. */
+#define META_AT (3 + ROW_ID_BYTES)
+
+static void
+spoil(struct keyspace *keys, struct kv_arg key, enum flaw flaw)
+{
+    struct keyspace_entry entry;
+    struct wire_writer row = {0};
+    struct tree_entry one;
+    sim_rig_require(kv_keyspace_get(keys, key, &entry) && entry.value[1] == 0, "it has pages");
+    size_t root_at = META_AT + entry.value[META_AT - 1];
+    const struct kv_arg root = {entry.value + root_at, entry.value_bytes - root_at};
+    wire_put_raw(&row, entry.value, root_at);
+    for (size_t at = 0; (at = page_read(root, at, &one));) {
+        one.key.count = flaw == SHORT_KEYS ? 1 : one.key.count;
+        one.value.count = flaw == EMPTY_VALUES ? 0 : one.value.count;
+        wire_put_u8(&row, (uint8_t)one.key.count);
+        wire_put_u8(&row, (uint8_t)one.value.count);
+        wire_put_raw(&row, one.key.data, one.key.count);
+        wire_put_raw(&row, one.value.data, one.value.count);
+    }
+    row.count -= flaw == SHORT_PAGE;
+    if (flaw == BAD_ENCODING || flaw == LONG_STREAM)
+        row.data[flaw == BAD_ENCODING ? 0 : META_AT] = 99;
+    struct keyspace_entry old = {0};
+    kv_keyspace_update(keys, key, &old, entry.type, (struct kv_arg){row.data, row.count},
+                       (struct kv_arg){0}, 0);
+    kv_keyspace_entry_deinit(&entry);
+    wire_writer_deinit(&row);
+}
+
+static bool
+never_give_up(void *owner)
+{
+    return false;
+}
+
+/* A query that may pause runs on a copy of the machine, whose failure must reach the original. */
+static void
+read_with_pauses(struct sim_rig *rig, const char *words)
+{
+    sim_rig_write(rig, "%s", words);
+    struct replica_command command = sim_rig_take_batch(rig);
+    command.pause = never_give_up;
+    kv_machine_ops.query(rig->machine, &command, &rig->reply);
+    bytes_unref(&command.data);
+}
+
+static void
+check_roots(bool may_pause)
+{
+    static const struct {
+        const char *key;
+        enum flaw flaw;
+        const char *command;
+    } cases[] = {{"list", BAD_ENCODING, "LLEN list"},
+                 {"list", SHORT_PAGE, "LRANGE list 0 -1"},
+                 {"list", SHORT_PAGE, "LPOS list a RANK -1"},
+                 {"hash", SHORT_KEYS, "HGETALL hash"},
+                 {"stream", LONG_STREAM, "XLEN stream"},
+                 {"stream", EMPTY_VALUES, "XRANGE stream - +"},
+                 {"stream", EMPTY_VALUES, "XREVRANGE stream + -"},
+                 {"stream", EMPTY_VALUES, "XPENDING stream g"},
+                 {"hash", SHORT_KEYS, NULL /* its field expires */}};
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
+        struct sim_rig rig;
+        sim_rig_open(&rig);
+        sim_rig_write(&rig, "RPUSH list a b c");
+        sim_rig_write(&rig, "HSET hash f v g w");
+        sim_rig_write(&rig, "HPEXPIRE hash 5000 FIELDS 1 f");
+        sim_rig_write(&rig, "XADD stream 1 f v");
+        SIM_RIG_CALL(&rig, "XGROUP CREATE stream g 0");
+        spoil(rig.keys, (struct kv_arg){(const uint8_t *)cases[i].key, strlen(cases[i].key)},
+              cases[i].flaw);
+        sim_rig_require(rig.keys->failure == 0, "flaw %zu cannot be planted", i);
+        if (cases[i].command && may_pause) {
+            read_with_pauses(&rig, cases[i].command);
+        } else if (cases[i].command) {
+            SIM_RIG_CALL(&rig, "%s", cases[i].command);
+        } else {
+            kv_keyspace_advance(rig.keys, rig.time_ms + 6000);
+            kv_fields_expire(rig.keys, 10);
+        }
+        sim_rig_require(rig.keys->failure == -SKEIN_ECORRUPT, "flaw %zu goes unnoticed", i);
+        sim_rig_close(&rig);
+    }
+}
+
+static void
+check_missing_garbage(void)
+{
+    struct sim_rig rig;
+    sim_rig_open(&rig);
+    SIM_RIG_CALL(&rig, "RPUSH list a");
+    rig.keys->garbage_count++;
+    kv_keyspace_collect(rig.keys, 10);
+    sim_rig_require(rig.keys->failure == -SKEIN_ECORRUPT, "a lost note of garbage goes unnoticed");
+    sim_rig_close(&rig);
+}
+
+/* ---- a table that fails ---- */
+
+/* The table's operations take no argument of ours. */
+static struct {
+    const struct store_ops *ops;
+    int64_t left; /* operations that succeed before one fails */
+} faulty;
+
+static int
+faulty_get(struct store_table *table, const void *key, size_t key_bytes, struct bytes *out_value)
+{
+    return faulty.left-- == 0 ? -EIO : faulty.ops->get(table, key, key_bytes, out_value);
+}
+
+static int
+faulty_put(struct store_table *table, const void *key, size_t key_bytes, struct bytes value)
+{
+    return faulty.left-- == 0 ? -EIO : faulty.ops->put(table, key, key_bytes, value);
+}
+
+static int
+faulty_remove(struct store_table *table, const void *key, size_t key_bytes)
+{
+    return faulty.left-- == 0 ? -EIO : faulty.ops->remove(table, key, key_bytes);
+}
+
+static int
+faulty_edit(struct store_table *table, const void *key, size_t key_bytes, size_t value_bytes,
+            uint8_t **out_value)
+{
+    return faulty.left-- == 0 ? -EIO
+                              : faulty.ops->edit(table, key, key_bytes, value_bytes, out_value);
+}
+
+/* Each operation of @command fails in turn. The machine stops with that cause, and leaks nothing.
+ */
+static void
+check_errors(const char *command)
+{
+    for (int64_t number = 0, has_failed = true; has_failed; number++) {
+        struct sim_rig rig;
+        fill(&rig);
+        SIM_RIG_CALL(&rig, "SETRANGE long 70000 x");
+        struct store_ops ops = *rig.keys->table->ops;
+        faulty.ops = rig.keys->table->ops;
+        faulty.left = number;
+        ops.get = faulty_get;
+        ops.put = faulty_put;
+        ops.remove = faulty_remove;
+        ops.edit = faulty_edit;
+        rig.keys->table->ops = &ops;
+        SIM_RIG_CALL(&rig, "%s", command);
+        rig.keys->table->ops = faulty.ops;
+        has_failed = faulty.left < 0;
+        sim_rig_require(rig.keys->failure == (has_failed ? -EIO : 0),
+                        "an error of operation %d of %s becomes %d", (int)number, command,
+                        rig.keys->failure);
+        sim_rig_close(&rig);
+    }
+}
+
 /* A node that is too old for a committed batch applies none of it, and names the cure. */
 static void
 check_later_edition(void)
@@ -127,7 +294,27 @@ check_later_edition(void)
 void
 sim_check_damage(uint64_t seed)
 {
+    static const char *const writes[] = {"APPEND long x",
+                                         "SETRANGE long 5 x",
+                                         "SET text w",
+                                         "RPUSH list x",
+                                         "LSET list 60 x",
+                                         "LPOP list 50",
+                                         "HSET hash 60 w",
+                                         "HDEL hash 7",
+                                         "ZADD zset 0 a",
+                                         "XADD stream 200 f v",
+                                         "XACK stream g 1",
+                                         "COPY list other",
+                                         "RENAME hash other",
+                                         "DEL zset",
+                                         "EVAL 'return redis.call(\"lpush\", \"list\", 1)' 0"};
     check_later_edition();
+    check_roots(false);
+    check_roots(true);
+    check_missing_garbage();
+    for (size_t i = 0; i < BASE_COUNT_OF(writes); i++)
+        check_errors(writes[i]);
     for (size_t i = 0; i < 2 * BASE_COUNT_OF(visits); i++)
         check_rows(i / 2, i % 2);
 }

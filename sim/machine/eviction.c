@@ -8,6 +8,7 @@
 
 #include "kv/command/route.h"
 #include "kv/machine/evict.h"
+#include "kv/machine/fields.h"
 #include "sim/machine/rig.h"
 
 /* Key N has an expiry if N is even, a later one for a higher N, and is in use if N ends in 0. */
@@ -200,6 +201,96 @@ check_pruning(uint64_t seed)
     sim_rig_close(&rig);
 }
 
+/* The second word of the key undoes the first, so that all such keys have one hash. */
+static struct kv_arg
+colliding_key(uint64_t number, uint8_t out_key[16])
+{
+    const uint64_t golden = UINT64_C(0x9e3779b97f4a7c15);
+    wire_store(out_key, number, 8);
+    wire_store(out_key + 8, kv_keyspace_mix(golden ^ 16 ^ number) + golden, 8);
+    return (struct kv_arg){out_key, 16};
+}
+
+/* A position is a hash, so a step that ended among equal hashes would be repeated for ever. */
+static void
+check_equal_hashes(void)
+{
+    const struct kv_slots keep = {0, 14000};
+    uint8_t name = KV_INTERNAL_PRUNE, request[KV_PRUNE_BYTES] = {0}, text[16];
+    uint64_t hash = kv_keyspace_hash(colliding_key(0, text)), kept_count = 0;
+    struct sim_rig rig;
+    char head[32];
+    sim_rig_open(&rig);
+    for (uint64_t i = 0; i < 2000; i++) {
+        struct kv_arg key = colliding_key(i, text);
+        sim_rig_require(kv_keyspace_hash(key) == hash, "the keys do not collide");
+        sim_rig_add(&rig, (struct kv_arg[]){{(const uint8_t *)"SET", 3}, key, key}, 3);
+        kept_count += kv_slots_cover(keep, kv_slots_of(key));
+    }
+    sim_rig_apply(&rig);
+    wire_store(request + 2, keep.last, 2);
+    sim_rig_add(&rig, (struct kv_arg[]){{&name, 1}, {request, sizeof request}}, 2);
+    sim_rig_require(wire_load((const uint8_t *)sim_rig_apply(&rig), 8) == 0 &&
+                        kv_keyspace_count(rig.keys) == kept_count,
+                    "pruning stops among equal hashes");
+    int bytes = snprintf(head, sizeof head, "*2\r\n$1\r\n0\r\n*%u\r\n", (unsigned)kept_count);
+    sim_rig_require(strncmp(SIM_RIG_CALL(&rig, "SCAN 0 COUNT 10"), head, (size_t)bytes) == 0,
+                    "SCAN stops among equal hashes");
+    sim_rig_close(&rig);
+}
+
+static struct kv_arg
+numbered_key(const uint64_t *number)
+{
+    return (struct kv_arg){(const uint8_t *)number, sizeof *number};
+}
+
+static uint64_t
+frequency_of(const struct keyspace *keys, uint64_t number)
+{
+    const struct keyspace_item item = {.hash = kv_keyspace_hash(numbered_key(&number))};
+    return kv_usage_worth(keys, &item) >> 32;
+}
+
+/* The record of uses grows with the database: it forgets no use, and invents few. */
+static void
+check_many_keys(void)
+{
+    const uint64_t used_count = 400000;
+    uint32_t invented_count = 0;
+    struct sim_rig rig;
+    sim_rig_open(&rig);
+    kv_usage_track(rig.keys, KV_EVICT_ALLKEYS_LFU);
+    for (uint64_t i = 0; i < used_count; i++) {
+        rig.keys->dbs[0].key_count = 4 * i; /* as if one key in four were used */
+        kv_usage_touch(rig.keys, numbered_key(&i));
+    }
+    rig.keys->dbs[0].key_count = 0;
+    for (uint64_t i = 0; i < 1000; i++) {
+        sim_rig_require(frequency_of(rig.keys, i) > 0, "a use is forgotten");
+        invented_count += frequency_of(rig.keys, used_count + i) > 0;
+    }
+    sim_rig_require(invented_count < 700, "%u of 1000 unused keys seem used", invented_count);
+    sim_rig_close(&rig);
+}
+
+/* A hash that has expired as a whole counts as one expired key, whichever sweep meets it first. */
+static void
+check_expired_hash(void)
+{
+    struct sim_rig rig;
+    sim_rig_open(&rig);
+    sim_rig_write(&rig, "HSET h f v g w");
+    sim_rig_write(&rig, "HPEXPIRE h 100 FIELDS 1 f");
+    SIM_RIG_CALL(&rig, "PEXPIRE h 200");
+    kv_keyspace_advance(rig.keys, rig.time_ms + 300);
+    kv_fields_expire(rig.keys, 10);
+    sim_rig_require(rig.keys->failure == 0 && rig.keys->expired_total == 1 &&
+                        kv_fields_next_expiry_ms(rig.keys) == UINT64_MAX,
+                    "the sweep of fields leaves an expired hash");
+    sim_rig_close(&rig);
+}
+
 void
 sim_check_eviction(uint64_t seed)
 {
@@ -208,4 +299,7 @@ sim_check_eviction(uint64_t seed)
         check_policy(seed, policy);
     check_few_keys(seed);
     check_pruning(seed);
+    check_equal_hashes();
+    check_expired_hash();
+    check_many_keys();
 }

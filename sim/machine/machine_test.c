@@ -134,7 +134,8 @@ main(int argc, char **argv)
     } parts[] = {{"estimates", sim_check_estimates}, {"eviction", sim_check_eviction},
                  {"isolation", sim_check_isolation}, {"damage", sim_check_damage},
                  {"growth", sim_check_growth},       {"patience", sim_check_patience},
-                 {"transfer", sim_check_transfer}};
+                 {"transfer", sim_check_transfer},   {"geometry", sim_check_geometry},
+                 {"payloads", sim_check_payloads},   {"shares", sim_check_shares}};
     uint64_t seed = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
     for (size_t i = 0; argc > 1 && i < BASE_COUNT_OF(parts); i++) {
         if (strcmp(argv[1], parts[i].name) != 0)

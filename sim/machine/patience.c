@@ -168,6 +168,22 @@ check_pauses(struct sim_rig *rig)
                     "an edit that is in no log entry can be seen");
 }
 
+/* Queries that may pause do not all draw the same numbers. */
+static void
+check_draws(struct sim_rig *rig)
+{
+    struct pauses pauses = {rig};
+    bool is_drawn[2] = {false};
+    step_ns = 0;
+    SIM_RIG_CALL(rig, "SADD coin heads tails");
+    for (int i = 0; i < 64; i++) {
+        sim_rig_write(rig, "SRANDMEMBER coin");
+        query(rig, &pauses);
+        is_drawn[has(rig, "heads")] = true;
+    }
+    sim_rig_require(is_drawn[0] && is_drawn[1], "a coin always shows one side");
+}
+
 void
 sim_check_patience(uint64_t seed)
 {
@@ -177,5 +193,6 @@ sim_check_patience(uint64_t seed)
     check_time_limits(&rig);
     check_first_attempts(&rig);
     check_pauses(&rig);
+    check_draws(&rig);
     sim_rig_close(&rig);
 }

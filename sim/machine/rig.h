@@ -43,8 +43,11 @@ void sim_check_estimates(uint64_t seed);
 void sim_check_eviction(uint64_t seed);
 void sim_check_isolation(uint64_t seed);
 void sim_check_damage(uint64_t seed);
+void sim_check_geometry(uint64_t seed);
 void sim_check_growth(uint64_t seed);
 void sim_check_patience(uint64_t seed);
+void sim_check_payloads(uint64_t seed);
+void sim_check_shares(uint64_t seed);
 void sim_check_transfer(uint64_t seed);
 
 #endif

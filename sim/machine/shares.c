@@ -1,0 +1,247 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The commands by which a transaction's coordinator reads and writes a partition keep to
+ * kv/machine/share.h, also when their arguments do not. */
+#include <string.h>
+
+#include "kv/machine/share.h"
+#include "replica/locks/locks.h"
+#include "replica/locks/protocol.h"
+#include "sim/machine/rig.h"
+
+#define ARGUMENT_COUNT_MAX 52
+
+static struct kv_arg
+word(const char *text)
+{
+    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
+}
+
+static void
+add(struct sim_rig *rig, uint8_t name, uint8_t op, const struct kv_arg *rest, uint32_t count)
+{
+    struct kv_arg argv[2 + ARGUMENT_COUNT_MAX] = {{&name, 1}, {&op, 1}};
+    for (uint32_t i = 0; i < count; i++)
+        argv[2 + i] = rest[i];
+    sim_rig_add(rig, argv, 2 + count);
+}
+
+struct answer {
+    uint64_t mark, first_stamp;
+    struct wire_reader rest; /* what the operation adds */
+};
+
+static struct answer
+ask(struct sim_rig *rig, enum kv_share_op op, const struct kv_arg *rest, uint32_t count)
+{
+    struct answer answer = {0};
+    add(rig, KV_INTERNAL_SHARE, (uint8_t)op, rest, count);
+    const char *reply = sim_rig_query(rig);
+    size_t head_bytes = strcspn(reply, "\n") + 1;
+    sim_rig_require(reply[0] == '$', "operation %d fails: %s", op, reply);
+    answer.rest = wire_reader_of(reply + head_bytes, rig->reply.count - head_bytes - 2);
+    sim_rig_require(wire_get_u8(&answer.rest) == rig->keys->extended, "the layout is misreported");
+    answer.mark = wire_get_u64(&answer.rest);
+    wire_get_u64(&answer.rest);
+    for (uint32_t i = 0, stamp_count = wire_get_u32(&answer.rest); i < stamp_count; i++) {
+        uint64_t stamp = wire_get_u64(&answer.rest);
+        answer.first_stamp = i == 0 ? stamp : answer.first_stamp;
+    }
+    return answer;
+}
+
+static void
+check_stamps(bool is_extended)
+{
+    static const struct {
+        const char *command;
+        bool exists, comes_or_goes;
+    } steps[] = {{"SET k 1", true, true},     {"SET k 2", true},          {"PEXPIRE k 99", true},
+                 {"APPEND k 3", true},        {"DEL k", false, true},     {"SET k 1", true, true},
+                 {"RENAME k j", false, true}, {"RENAME j k", true, true}, {"FLUSHDB", false, true}};
+    const struct kv_arg key = word("k");
+    struct sim_rig rig;
+    sim_rig_open(&rig);
+    if (is_extended)
+        SIM_RIG_CALL(&rig, "RPUSH list 1");
+    for (size_t i = 0; i <= BASE_COUNT_OF(steps); i++) {
+        uint64_t own = ask(&rig, KV_SHARE_STAMPS, &key, 1).first_stamp;
+        uint64_t all = ask(&rig, KV_SHARE_STAMP_ALL, NULL, 0).first_stamp;
+        sim_rig_require(own % 2 == !(i > 0 && steps[i - 1].exists) && all % 2 == 0 &&
+                            ask(&rig, KV_SHARE_KEYS, &key, 1).first_stamp == own,
+                        "a stamp is wrong before step %zu", i);
+        /* At last the key comes and goes between two looks. */
+        bool is_last = i == BASE_COUNT_OF(steps);
+        if (is_last)
+            sim_rig_write(&rig, "SET k 1");
+        SIM_RIG_CALL(&rig, "%s", is_last ? "DEL k" : steps[i].command);
+        sim_rig_require(ask(&rig, KV_SHARE_STAMPS, &key, 1).first_stamp != own,
+                        "the key's stamp misses step %zu", i);
+        sim_rig_require(ask(&rig, KV_SHARE_STAMP_ALL, NULL, 0).first_stamp != all ||
+                            !(is_last || steps[i].comes_or_goes),
+                        "the database's stamp misses step %zu", i);
+    }
+    sim_rig_close(&rig);
+}
+
+static void
+check_size_limit(struct sim_rig *rig)
+{
+    struct kv_arg keys[ARGUMENT_COUNT_MAX];
+    for (size_t i = 0; i < ARGUMENT_COUNT_MAX; i++)
+        keys[i] = word("large");
+    SIM_RIG_CALL(rig, "SETRANGE large %zu x", KV_SHARE_BYTES_MAX / (ARGUMENT_COUNT_MAX - 2));
+    struct answer answer = ask(rig, KV_SHARE_KEYS, keys, 2);
+    sim_rig_require(wire_get_u64(&answer.rest) == rig->time_ms, "the log time is misreported");
+    add(rig, KV_INTERNAL_SHARE, KV_SHARE_KEYS, keys, ARGUMENT_COUNT_MAX);
+    sim_rig_require(strcmp(sim_rig_query(rig), "-TOOBIG\r\n") == 0, "a share has no limit");
+    SIM_RIG_CALL(rig, "DEL large");
+}
+
+static struct answer
+ask_for_pages(struct sim_rig *rig, uint64_t version, uint64_t from, size_t request_bytes)
+{
+    uint8_t request[KV_SHARE_REQUEST_BYTES] = {0};
+    wire_store(request, version, 8);
+    wire_store(request + 8, UINT32_MAX, 8); /* no page has this number */
+    wire_store(request + 16, from, 8);
+    wire_store(request + 24, 1, 8);
+    return ask(rig, KV_SHARE_PAGES, (struct kv_arg[]){word("pages"), {request, request_bytes}}, 2);
+}
+
+/* A sweep that asks for one byte at a time still advances, and brings each page once. */
+static void
+check_pages(struct sim_rig *rig)
+{
+    struct keyspace_entry entry;
+    uint64_t from = 0, bytes = 0, step_count = 0;
+    for (int i = 0; i < 300; i++)
+        sim_rig_write(rig, "RPUSH pages %0100d", i);
+    sim_rig_apply(rig);
+    sim_rig_require(kv_keyspace_get(rig->keys, word("pages"), &entry), "the list is missing");
+    uint64_t version = entry.version;
+    kv_keyspace_entry_deinit(&entry);
+    do {
+        struct wire_reader in = ask_for_pages(rig, version, from, KV_SHARE_REQUEST_BYTES).rest;
+        uint64_t next = wire_get_u64(&in);
+        sim_rig_require(wire_get_u64(&in) >= from && (next == 0 || next > from),
+                        "a sweep goes back");
+        bytes += txn_get_list(&in).count;
+        sim_rig_require(wire_done(&in), "a step of a sweep has more than was asked for");
+        from = next;
+        step_count++;
+    } while (from > 0);
+    sim_rig_require(step_count > 1 && bytes >= 300 * 100 && bytes < 300 * 110,
+                    "a sweep brings %zu bytes", (size_t)bytes);
+    struct wire_reader in = ask_for_pages(rig, version + 1, 0, KV_SHARE_REQUEST_BYTES).rest;
+    sim_rig_require(wire_done(&in), "pages of another version are served");
+    in = ask_for_pages(rig, version, 0, KV_SHARE_REQUEST_BYTES - 1).rest;
+    sim_rig_require(wire_done(&in), "a request for pages that is cut short is served");
+}
+
+static void
+check_installing(struct sim_rig *rig)
+{
+    static const struct {
+        uint8_t type, head_bytes, argument_count;
+        const char *reply;
+    } cases[] = {{KV_NONE, KV_INSTALL_HEAD_BYTES, 4, "$3\r\nold\r\n"},
+                 {KV_STREAM + 1, KV_INSTALL_HEAD_BYTES, 4, "$3\r\nold\r\n"},
+                 {KV_LIST, KV_INSTALL_HEAD_BYTES, 4, "$3\r\nold\r\n"},
+                 {KV_STRING, KV_INSTALL_HEAD_BYTES - 1, 4, "$3\r\nold\r\n"},
+                 {KV_STRING, KV_INSTALL_HEAD_BYTES, 3, "$3\r\nold\r\n"},
+                 {KV_STRING, KV_INSTALL_HEAD_BYTES, 4, "$3\r\nnew\r\n"}};
+    SIM_RIG_CALL(rig, "SET k old");
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
+        const uint8_t head[KV_INSTALL_HEAD_BYTES] = {cases[i].type};
+        const struct kv_arg rest[] = {
+            word("k"), {head, cases[i].head_bytes}, word("new"), word("")};
+        add(rig, KV_INTERNAL_INSTALL, KV_INSTALL_PUT, rest, cases[i].argument_count);
+        sim_rig_require(strcmp(SIM_RIG_CALL(rig, "GET k"), cases[i].reply) == 0,
+                        "case %zu of installing gives %s", i, rig->reply.data);
+    }
+    for (int i = 0; i < 2; i++) {
+        uint64_t mark = ask(rig, KV_SHARE_STAMPS, NULL, 0).mark;
+        add(rig, KV_INTERNAL_INSTALL, KV_INSTALL_MARK, NULL, 0);
+        sim_rig_apply(rig);
+        sim_rig_require(ask(rig, KV_SHARE_STAMPS, NULL, 0).mark != mark, "the mark stays");
+    }
+}
+
+static void
+check_trying(struct sim_rig *rig)
+{
+    const uint8_t name = KV_INTERNAL_TRY;
+    SIM_RIG_CALL(rig, "SET n 5");
+    uint32_t checksum = kv_machine_checksum(rig->machine);
+    sim_rig_write(rig, "INCR n");
+    sim_rig_write(rig, "INCR n too many");
+    sim_rig_write(rig, "NONSENSE n");
+    sim_rig_write(rig, "EVAL 'return redis.call(\"incr\", \"n\")' 0");
+    rig->context.db = 1;
+    sim_rig_write(rig, "INCR n");
+    rig->context.db = 0;
+    sim_rig_write(rig, "INCR n");
+    struct replica_command tried = sim_rig_take_batch(rig);
+    sim_rig_add(rig, (struct kv_arg[]){{&name, 1}, {tried.data.data, tried.data.count}}, 2);
+    sim_rig_require(strcmp(sim_rig_query(rig), ":7\r\n") == 0 &&
+                        kv_machine_checksum(rig->machine) == checksum,
+                    "a trial gives %s, or leaves a trace", rig->reply.data);
+    bytes_unref(&tried.data);
+}
+
+/* Appends the lock's key, or * for the partition, and whether it is shared (r) or exclusive (w). */
+static uint64_t
+note_lock(void *text, uint64_t hash, bool is_exclusive)
+{
+    char name = hash == TXN_ALL ? '*' : hash == KV_LOCK_NO_KEY ? '-' : '?';
+    for (const char *key = "abc"; *key; key++)
+        if (hash == txn_key_hash(key, 1))
+            name = *key;
+    wire_put_raw(text, (char[]){name, is_exclusive ? 'w' : 'r'}, 2);
+    return 0;
+}
+
+static void
+check_locks(void)
+{
+    static const struct {
+        const char *words[8], *locks;
+    } cases[] = {{{"GET", "a"}, "ar"},
+                 {{"MSET", "a", "c", "b", "c"}, "awbw"},
+                 {{"FLUSHDB"}, "*w"},
+                 {{"KEYS", "a"}, "*r"},
+                 {{"SCAN", "0"}, "-r"},
+                 {{"FUNCTION", "FLUSH"}, ""},
+                 {{"EVAL", "", "1", "a", "b"}, "-raw"},
+                 {{"SORT_RO", "a", "ALPHA"}, "ar"},
+                 {{"SORT_RO", "a", "BY", "w*"}, "*rar"},
+                 {{"SORT", "a", "GET", "w*", "STORE", "b"}, "*rawbw"}};
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
+        struct wire_writer text = {0};
+        struct kv_arg argv[8];
+        uint32_t argc = 0;
+        for (; cases[i].words[argc]; argc++)
+            argv[argc] = word(cases[i].words[argc]);
+        (void)kv_command_each_lock(kv_data_command_find(word(cases[i].words[0])), argv, argc,
+                                   note_lock, &text);
+        wire_put_u8(&text, 0);
+        sim_rig_require(strcmp((const char *)text.data, cases[i].locks) == 0, "%s needs %s",
+                        cases[i].words[0], text.data);
+        wire_writer_deinit(&text);
+    }
+}
+
+void
+sim_check_shares(uint64_t seed)
+{
+    struct sim_rig rig;
+    check_locks();
+    check_stamps(false);
+    check_stamps(true);
+    sim_rig_open(&rig);
+    check_pages(&rig);
+    check_size_limit(&rig);
+    check_installing(&rig);
+    check_trying(&rig);
+    sim_rig_close(&rig);
+}
