@@ -20,6 +20,7 @@
 #include "core/backend/uring.h"
 #include "db/redis/client.h"
 #include "kv/node.h"
+#include "kv/shortage.h"
 #include "kv/command/route.h"
 #include "replica/snapshot/backup.h"
 #include "replica/link/link_tcp.h"
@@ -299,6 +300,7 @@ groups_body(struct fixture *f)
     CHECK(&f->check, strstr(why, "founded with 8 groups") != NULL);
     f->groups = KV_GROUPS_MAX + 1;
     CHECK(&f->check, open_node(f, "test", why) == -SKEIN_EINVALID);
+    CHECK(&f->check, strstr(why, "groups: at most") != NULL);
 }
 
 static void
@@ -474,6 +476,26 @@ wait_is_cancelled(void **state)
     run(wait_is_cancelled_body);
 }
 
+/* The log's buffers together take less than half of the process, but the largest command fits. */
+static void
+fits_its_memory(void **state)
+{
+    for (uint64_t bytes = UINT64_C(1) << 26; bytes <= UINT64_C(1) << 40; bytes *= 2) {
+        struct kv_node_options options;
+        kv_node_options_init(&options);
+        options.replica.command_bytes_max = UINT64_C(1) << 24;
+        const struct replica_options given = options.replica, *fitted = &options.replica;
+        kv_resources_fit(&(struct kv_resources){.process_bytes_max = bytes}, &options.replica);
+        assert_in_range(fitted->pending_bytes_max, given.command_bytes_max + 1,
+                        given.pending_bytes_max);
+        assert_true(fitted->pending_bytes_max <= bytes / 8 || bytes / 8 <= given.command_bytes_max);
+        assert_in_range(fitted->checkpoint_log_bytes, 1, given.checkpoint_log_bytes);
+        assert_true(fitted->checkpoint_log_bytes + fitted->keep_log_bytes +
+                        fitted->catchup_log_bytes <=
+                    bytes / 4);
+    }
+}
+
 int
 main(void)
 {
@@ -482,6 +504,7 @@ main(void)
         cmocka_unit_test(file_is_dropped), cmocka_unit_test(tells_its_metrics),
         cmocka_unit_test(expires),         cmocka_unit_test(wait_is_cancelled),
         cmocka_unit_test(has_groups),      cmocka_unit_test(has_groups_on_disk),
+        cmocka_unit_test(fits_its_memory),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: the replies and errors of the machine's commands are Redis' own, byte for byte, with every
  * option and at the edges. */
+#include <math.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdint.h>
@@ -580,6 +581,40 @@ test_limits(void **state)
     bench_close(&bench);
 }
 
+/* PFCOUNT of a dense counter with @full_count registers at the highest rank, and the rest at 45. */
+static double
+count_with_full_registers(struct bench *bench, uint32_t full_count)
+{
+    uint8_t value[16 + 16384 / 4 * 3] = {'H', 'Y', 'L', 'L', [15] = 0x80};
+    const struct kv_arg argv[] = {
+        {(const uint8_t *)"set", 3}, {(const uint8_t *)"h", 1}, {value, sizeof(value)}};
+    struct wire_writer batch = {0};
+    for (uint32_t i = 0; i < 16384; i += 4)
+        wire_store(value + 16 + i / 4 * 3, (i < full_count ? 51u : 45u) * 0x41041u, 3);
+    kv_batch_begin(&batch, &bench->limits);
+    kv_batch_add(&batch, argv, 3);
+    bench_run(bench, &batch, false);
+    wire_writer_deinit(&batch);
+    return strtod(bench_call(bench, "pfcount h", true) + 1, NULL);
+}
+
+/* Ertl's estimator corrects for registers that cannot grow any further. */
+static void
+test_saturated_hyperloglog(void **state)
+{
+    const double m = 16384;
+    struct bench bench = bench_open(NULL);
+    for (uint32_t full_count = 0; full_count <= 12288; full_count += 4096) {
+        double x = 1 - full_count / m, tau = 1 - x;
+        for (int k = 1; k < 60; k++)
+            tau -= ldexp(pow(1 - pow(x, ldexp(1, -k)), 2), -k);
+        double wanted = m * m / (2 * M_LN2) / (ldexp(m * tau / 3, -50) + ldexp(m * x, -45));
+        assert_true(fabs(count_with_full_registers(&bench, full_count) / wanted - 1) < 1e-9);
+    }
+    assert_true(count_with_full_registers(&bench, 16384) == (double)INT64_MAX);
+    bench_close(&bench);
+}
+
 int
 main(void)
 {
@@ -597,6 +632,7 @@ main(void)
         cmocka_unit_test(test_expire_commands),
         cmocka_unit_test(test_expired_is_absent_everywhere),
         cmocka_unit_test(test_limits),
+        cmocka_unit_test(test_saturated_hyperloglog),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
