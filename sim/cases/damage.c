@@ -372,12 +372,36 @@ forged_headers(struct test_cluster *cluster)
     skein_assert(use_log(0) == ENTRY_COUNT && case_file_count(DIR, ".tmp") == 0);
 }
 
+static uint64_t
+generation_of(uint32_t number)
+{
+    struct wal_inspect found;
+    skein_assert(wal_inspect(DIR, &found, case_why) == 0 && found.segment_count >= number);
+    uint64_t generation = found.segments[number - 1].generation;
+    wal_inspect_deinit(&found);
+    return generation;
+}
+
+/* Without a header its blocks still tell what was promised, and which generation is used up. */
+static void
+lost_header(struct test_cluster *cluster)
+{
+    skein_assert(use_log(ENTRY_COUNT) == 0);
+    uint64_t generation = generation_of(2);
+    test_remove(DIR "/00000003.wal");
+    test_flip(DIR "/00000002.wal", 100);
+    promise = (struct wal_damage){0};
+    skein_assert(use_log(1) == 7 && promise.last_index == ENTRY_COUNT);
+    skein_assert(generation_of(2) > generation);
+}
+
 CASE(every_block, 1)
 CASE(forged_frames, 1)
 CASE(forged_block, 1)
 CASE(forged_batches, 1)
 CASE(damaged_and_cut, 1)
 CASE(forged_headers, 1)
+CASE(lost_header, 1)
 
 int
 cases_damage(void)
@@ -385,6 +409,7 @@ cases_damage(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_every_block),     cmocka_unit_test(test_forged_frames),
         cmocka_unit_test(test_forged_block),    cmocka_unit_test(test_forged_batches),
-        cmocka_unit_test(test_damaged_and_cut), cmocka_unit_test(test_forged_headers)};
+        cmocka_unit_test(test_damaged_and_cut), cmocka_unit_test(test_forged_headers),
+        cmocka_unit_test(test_lost_header)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -582,6 +582,60 @@ follower_set_back(struct test_cluster *cluster)
     CASE_IN(test_log_count("this disk has forgotten what it had acknowledged"), 1, 2);
 }
 
+static int
+pause_three_times(void *count)
+{
+    return ++*(uint32_t *)count < 3 ? 0 : -SKEIN_ECANCELED;
+}
+
+static void
+write_file(uint64_t index, int code)
+{
+    const struct checkpoint_info info = {
+        .snapshot = {index, 1, {.ids = {1}, .roles = {RAFT_VOTER}, .count = 1}}};
+    struct checkpoint_writer *writer;
+    skein_assert(checkpoint_create(&writer, "/test", &info) == code);
+    skein_assert(code < 0 || checkpoint_commit(writer) == 0);
+}
+
+/* The owner is asked after each step of freeing a file. A spare that cannot be opened is removed.
+ */
+static void
+freed_and_reused(struct test_cluster *cluster)
+{
+    char path[512];
+    uint32_t pause_count = 0;
+    const struct checkpoint_gently gently = {pause_three_times, &pause_count, 4096};
+    write_file(1, 0);
+    write_file(2, 0);
+    checkpoint_path("/test", 1, path, sizeof path);
+    resize(path, 300 << 20);
+    skein_assert(checkpoint_prune("/test", 1, &gently) == 0 && pause_count == 3);
+    write_file(3, 0);
+    skein_assert(checkpoint_prune("/test", 1, &gently) == 0);
+    skein_assert(case_file_count("/test", ".tmp") == 1);
+    case_break(BACKEND_OPEN, ".tmp", -EIO);
+    write_file(4, -EIO);
+    case_break(BACKEND_OPEN, "", 0);
+    skein_assert(case_file_count("/test", "") == 1);
+}
+
+/* A backup that has its claim and finds the node failed leaves no checkpoint under way. */
+static void
+fails_after_claim(struct test_cluster *cluster)
+{
+    struct replica_backup_file file;
+    struct replica *replica = case_replica(cluster, case_start_all(cluster));
+    skein_assert(replica_backup_claim(replica, SKEIN_NEVER) == 0);
+    host_fail(replica->host, -EIO, "a test");
+    int rc = replica_backup_begin(replica);
+    if (rc == 0)
+        rc = replica_backup_finish(replica, skein_deadline_in(SIM_SECOND), &file);
+    replica_backup_unclaim(replica);
+    case_sleep(1);
+    skein_assert(rc < 0 && rc != -SKEIN_ETIMEDOUT && !replica->checkpoint.busy);
+}
+
 CASE(batches, 1)
 CASE(group_commit, 1)
 CASE(long_log, 1)
@@ -597,6 +651,8 @@ CASE(own_state, 1)
 CASE(clock_set_back, 1)
 CASE(majority_set_back, 3)
 CASE(follower_set_back, 3)
+CASE(freed_and_reused, 1)
+CASE(fails_after_claim, 1)
 
 int
 cases_driver(void)
@@ -615,6 +671,8 @@ cases_driver(void)
                                        cmocka_unit_test(test_own_state),
                                        cmocka_unit_test(test_clock_set_back),
                                        cmocka_unit_test(test_majority_set_back),
-                                       cmocka_unit_test(test_follower_set_back)};
+                                       cmocka_unit_test(test_follower_set_back),
+                                       cmocka_unit_test(test_freed_and_reused),
+                                       cmocka_unit_test(test_fails_after_claim)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

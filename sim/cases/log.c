@@ -705,6 +705,61 @@ odd_inspections(struct test_cluster *cluster)
     }
 }
 
+/* After a crash during a sweep, the shared log counts and the orphan is outdated. */
+static void
+outdated_orphan(struct test_cluster *cluster)
+{
+    begin_shared();
+    test_copy("/test/log.0", "/test/old");
+    skein_assert(live(LEAVE_BEHIND) == 0 && case_file_count("/test", ".orphan") == 1);
+    test_copy("/test/old", "/test/log.0");
+    test_remove("/test/reached.0");
+    case_break(BACKEND_UNLINK, ".orphan", -EIO);
+    skein_assert(live(KEEP) == -EIO);
+    CASE_HAS(case_why, "cannot remove /test/");
+    case_break(BACKEND_UNLINK, "", 0);
+    skein_assert(live(APPEND) == 0 && case_file_count("/test", ".orphan") == 0);
+    expect_members_inspected();
+}
+
+/* An export that fills the disk gives its room back. */
+static void
+export_on_full_disk(struct test_cluster *cluster)
+{
+    begin_shared();
+    test_remove("/test/1/wal");
+    test_remove("/test/2/wal");
+    t.groups[1] = t.groups[2] = (struct model){0};
+    t.entry_bytes = 30000; /* so that each needs several segments */
+    skein_assert(live(APPEND) == 0);
+    case_break(BACKEND_WRITE, "/1/wal/00000002", -ENOSPC);
+    skein_assert(live(EXPORT) == -ENOSPC && case_file_count("/test/1/wal", "") == 1);
+    case_break(BACKEND_WRITE, "", 0);
+    skein_assert(live(EXPORT) == 0);
+    expect_members_inspected();
+}
+
+static void
+two_shared_logs(struct test_cluster *cluster)
+{
+    static const uint32_t members[] = {1, 3, 2};
+    const struct wal_shared_options options = {"/test", 1, 2, SEGMENT_BYTES};
+    struct wal_inspect_cache cache = {0};
+    struct wal_shared *shared;
+    struct wal_inspect found;
+    begin_shared();
+    skein_assert(skein_file_mkdir("/test/3", 0700) == 0);
+    skein_assert(wal_shared_open(&shared, &options, case_why) == 0 && visit(shared, 3, true) == 0);
+    wal_shared_close(shared);
+    for (size_t i = 0; i < BASE_COUNT_OF(members); i++) {
+        skein_assert(wal_inspect_with(&cache, case_path(members[i], "wal"), &found, case_why) == 0);
+        expect_group(&t.groups[members[i]], &found.log, 0);
+        wal_inspect_deinit(&found);
+    }
+    skein_assert(cache.count == 2);
+    wal_inspect_cache_deinit(&cache);
+}
+
 CASE(random_writes, 1)
 CASE(held_entries, 1)
 CASE(idle_group, 1)
@@ -715,6 +770,9 @@ CASE(moves_with_errors, 1)
 CASE(wrong_directories, 1)
 CASE(shared_scrubbing, 1)
 CASE(odd_inspections, 1)
+CASE(outdated_orphan, 1)
+CASE(export_on_full_disk, 1)
+CASE(two_shared_logs, 1)
 
 int
 cases_log(void)
@@ -724,6 +782,8 @@ cases_log(void)
         cmocka_unit_test(test_idle_group),        cmocka_unit_test(test_scrubbing),
         cmocka_unit_test(test_full_for_a_while),  cmocka_unit_test(test_moves),
         cmocka_unit_test(test_moves_with_errors), cmocka_unit_test(test_wrong_directories),
-        cmocka_unit_test(test_shared_scrubbing),  cmocka_unit_test(test_odd_inspections)};
+        cmocka_unit_test(test_shared_scrubbing),  cmocka_unit_test(test_odd_inspections),
+        cmocka_unit_test(test_outdated_orphan),   cmocka_unit_test(test_export_on_full_disk),
+        cmocka_unit_test(test_two_shared_logs)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

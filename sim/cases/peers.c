@@ -6,6 +6,7 @@
 #include "sim/cases/cases.h"
 
 #include "replica/peer/claim.h"
+#include "replica/peer/rival.h"
 #include "replica/recovery/quorum_rescue.h"
 #include "replica/snapshot/backup.h"
 
@@ -560,6 +561,83 @@ other_list(struct test_cluster *cluster)
     skein_assert(test_log_count("configured differently") > 0 && !is_born(cluster, 1));
 }
 
+/* Of two that serve and whose ids have no time, the higher node ends, after six seconds. */
+static void
+rivals_without_age(struct test_cluster *cluster)
+{
+    struct genesis_message message = {.state = GENESIS_MEMBER, .map.cluster = {1}};
+    struct identity identity;
+    found_alone(2);
+    skein_assert(identity_read(case_path(2, ""), &identity, case_why) == 0);
+    memset(identity.map.cluster, 2, sizeof identity.map.cluster);
+    skein_assert(identity_write(case_path(2, ""), &identity) == 0);
+    case_start(cluster, 2);
+    case_sleep(10000);
+    struct host *host = case_replica(cluster, 2)->host;
+    for (uint32_t i = 0; i < 20; i++, case_sleep(500))
+        rival_on_message(host, 3, &message);
+    skein_assert(test_log_count("a peer belongs to another cluster") == 1);
+    case_sleep(3000);
+    uint64_t begun_ms = case_now_ms();
+    for (; !case_has_failed(cluster, 2) && case_now_ms() - begun_ms < 10000; case_sleep(500))
+        rival_on_message(host, 1, &message);
+    CASE_IN(case_now_ms() - begun_ms, 6000, 7100);
+    skein_assert(test_log_count("a peer belongs to another cluster") == 2);
+}
+
+/* The wait ends with the last peer that shows itself to be new. */
+static void
+peers_are_harmless(struct test_cluster *cluster)
+{
+    const struct genesis_message unborn = {.state = GENESIS_UNBORN};
+    found_alone(1);
+    case_start(cluster, 1);
+    struct host *host = case_replica(cluster, 1)->host;
+    for (uint32_t node = 2; node <= 3; node++) {
+        skein_assert(rival_holds_requests(host, skein_now_ns()));
+        rival_on_message(host, node, &unborn);
+    }
+    skein_assert(!rival_holds_requests(host, skein_now_ns()));
+}
+
+#define LARGE_BYTES (600 << 10)
+
+static bool
+is_bounded(uint32_t from, uint32_t to, struct bytes message)
+{
+    CASE_IN(message.count, 1, ENVELOPE_RAFT_BYTES_MAX + LARGE_BYTES + 1000);
+    return true;
+}
+
+static void
+tune_first_leads(struct replica_options *options)
+{
+    options->group_count = GROUP_COUNT;
+    options->segment_bytes = 1 << 20;
+    options->election_rank = options->node == 1 ? 0 : REPLICA_RANK_MAX;
+}
+
+/* The appends of many groups share messages only up to a limit. */
+static void
+large_round(struct test_cluster *cluster)
+{
+    static uint8_t zeros[LARGE_BYTES];
+    struct replica_call calls[GROUP_COUNT];
+    case_state.tune = tune_first_leads;
+    case_start_all(cluster);
+    case_await(cluster, first_leads_all, 0);
+    case_sleep(CASE_TIMEOUT_MS);
+    case_state.passes = is_bounded;
+    for (uint32_t i = 0; i < GROUP_COUNT; i++)
+        calls[i] = (struct replica_call){replica_group(case_replica(cluster, 1), i), REPLICA_WRITE,
+                                         .command = bytes_borrow(zeros, sizeof zeros)};
+    replica_submit_all(calls, GROUP_COUNT, skein_deadline_in(5 * SIM_SECOND));
+    for (uint32_t i = 0; i < GROUP_COUNT; i++) {
+        skein_assert(calls[i].status == 0);
+        bytes_unref(&calls[i].reply);
+    }
+}
+
 CASE(founding_and_joining, 3)
 CASE(other_list, 3)
 CASE(malformed_messages, 3)
@@ -577,6 +655,9 @@ CASE(younger_yields, 2)
 CASE(all_members_yield, 3)
 CASE(recovered_beside, 3)
 CASE(majority_lost, 3)
+CASE(rivals_without_age, 3)
+CASE(peers_are_harmless, 3)
+CASE(large_round, 3)
 
 int
 cases_peers(void)
@@ -590,6 +671,7 @@ cases_peers(void)
         cmocka_unit_test(test_load_stays),           cmocka_unit_test(test_restored_asks_first),
         cmocka_unit_test(test_restored_twice),       cmocka_unit_test(test_younger_yields),
         cmocka_unit_test(test_all_members_yield),    cmocka_unit_test(test_recovered_beside),
-        cmocka_unit_test(test_majority_lost)};
+        cmocka_unit_test(test_majority_lost),        cmocka_unit_test(test_rivals_without_age),
+        cmocka_unit_test(test_peers_are_harmless),   cmocka_unit_test(test_large_round)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

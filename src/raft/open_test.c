@@ -2,6 +2,7 @@
 /* Goal: a disk whose parts contradict each other is refused; everything else opens as it was left.
  */
 #include "raft/codec.h"
+#include "raft/inspect.h"
 #include "tests/support/raft_test_util.h"
 
 static struct raft_options
@@ -184,6 +185,31 @@ test_last_term(void **state)
     raft_close(raft);
 }
 
+/* No entry is dropped before it has been applied, and a dropped one is not found. */
+static void
+test_compaction_bounds(void **state)
+{
+    struct raft_entry entries[] = {{1, 1, 0, {0}}, {1, 2, 0, {0}}, {2, 3, 0, {0}}};
+    struct raft_options o = disk(entries, 3);
+    struct raft_snapshot snapshot = {2, 1, o.snapshot.config};
+    struct raft_ready ready;
+    struct raft *raft;
+    o.applied = 1;
+    assert_int_equal(raft_open(&raft, &o), 0);
+    raft_take_ready(raft, &ready);
+    raft_compact(raft, &snapshot, 3);
+    assert_null(raft_entry_at(raft, 1));
+    assert_non_null(raft_entry_at(raft, 2));
+    raft_applied(raft, 2);
+    raft_drop_entries(raft, 2);
+    assert_non_null(raft_entry_at(raft, 2));
+    raft_drop_entries(raft, 4);
+    assert_null(raft_entry_at(raft, 2));
+    assert_non_null(raft_entry_at(raft, 3));
+    raft_ready_deinit(&ready);
+    raft_close(raft);
+}
+
 int
 main(void)
 {
@@ -194,6 +220,7 @@ main(void)
         cmocka_unit_test(test_a_joint_configuration_stays_what_it_was),
         cmocka_unit_test(test_limits),
         cmocka_unit_test(test_last_term),
+        cmocka_unit_test(test_compaction_bounds),
     };
     return cmocka_run_group_tests_name("raft open", tests, NULL, NULL);
 }

@@ -19,6 +19,9 @@ small_steps_and_steps_back_are_followed(void **state)
     assert_int_equal(steady_clock_read(&clock, WALL_MS, 0), WALL_MS);
     assert_int_equal(steady_clock_read(&clock, WALL_MS + 30000, 10), WALL_MS + 30000);
     assert_int_equal(steady_clock_read(&clock, WALL_MS - DAY_MS, 20), WALL_MS - DAY_MS);
+    const uint64_t stepped_ms = WALL_MS - DAY_MS + TRUSTED_JUMP_MS;
+    assert_int_equal(steady_clock_read(&clock, stepped_ms, 20), stepped_ms);
+    assert_int_equal(steady_clock_read(&clock, stepped_ms + TRUSTED_JUMP_MS + 1, 20), stepped_ms);
 }
 
 static void
