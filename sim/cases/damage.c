@@ -395,6 +395,26 @@ lost_header(struct test_cluster *cluster)
     skein_assert(generation_of(2) > generation);
 }
 
+/* In a reused file without a header, the blocks of an earlier segment are no damage. */
+static void
+reused_without_header(struct test_cluster *cluster)
+{
+    const struct wal_header lost = {0};
+    const struct wal_block block = {.kind = WAL_BLOCK_DATA,
+                                    .generation = 5,
+                                    .at = {3, 2},
+                                    .batch = 9,
+                                    .count = 1,
+                                    .layout = WAL_LAYOUT_SECTORS};
+    uint8_t raw[WAL_BLOCK_BYTES];
+    wal_block_seal(raw, &block);
+    for (uint32_t segment = 2; segment <= 4; segment++) {
+        struct wal_survey survey = {0};
+        wal_survey_block(&survey, raw, (struct wal_position){segment, 2}, &lost);
+        skein_assert(survey.good_blocks == (segment == 3) && survey.bad_blocks == (segment == 2));
+    }
+}
+
 CASE(every_block, 1)
 CASE(forged_frames, 1)
 CASE(forged_block, 1)
@@ -402,6 +422,7 @@ CASE(forged_batches, 1)
 CASE(damaged_and_cut, 1)
 CASE(forged_headers, 1)
 CASE(lost_header, 1)
+CASE(reused_without_header, 1)
 
 int
 cases_damage(void)
@@ -410,6 +431,6 @@ cases_damage(void)
         cmocka_unit_test(test_every_block),     cmocka_unit_test(test_forged_frames),
         cmocka_unit_test(test_forged_block),    cmocka_unit_test(test_forged_batches),
         cmocka_unit_test(test_damaged_and_cut), cmocka_unit_test(test_forged_headers),
-        cmocka_unit_test(test_lost_header)};
+        cmocka_unit_test(test_lost_header),     cmocka_unit_test(test_reused_without_header)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

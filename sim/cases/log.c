@@ -640,6 +640,11 @@ wrong_directories(struct test_cluster *cluster)
                                                .may_quarantine = true};
     struct wal_shared *shared;
     test_copy("/test/old", "/test/log.0/00000099.wal");
+    case_break(BACKEND_SYNC, "/test", -EIO);
+    skein_assert(wal_shared_open(&shared, &options, case_why) == -EIO);
+    CASE_HAS(case_why, "cannot quarantine /test/log.0");
+    case_break(BACKEND_SYNC, "", 0);
+    skein_assert(skein_file_rename("/test/log.0.damaged", "/test/log.0") == 0);
     skein_assert(wal_shared_open(&shared, &options, case_why) == 0);
     CASE_DURABLE("/test/log.0.damaged/0000000");
     skein_assert(visit(shared, 1, false) == -SKEIN_ECORRUPT);

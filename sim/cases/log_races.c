@@ -249,12 +249,44 @@ large_segments(struct test_cluster *cluster)
     case_delay(BACKEND_TRUNCATE, "", 0);
 }
 
+/* An entry that is overwritten while its copy waits for the writer does not come back. */
+static void
+changes_before_the_copy(struct test_cluster *cluster)
+{
+    struct skein_scope scope;
+    uint32_t busy = 0;
+    begin();
+    skein_assert(open_log() == 0);
+    append(1, 4);
+    case_delay(BACKEND_READ, "01.wal", 100);
+    provoke_move();
+    case_sleep(20);
+    case_delay(BACKEND_WRITE, ".wal", 200);
+    skein_scope_init(&scope);
+    skein_assert(skein_spawn(&scope, "append", append_in_fiber, &busy, SKEIN_STACK_LARGE) == 0);
+    case_sleep(150);
+    skein_assert(t.wal->move && t.wal->move->ready);
+    case_delay(BACKEND_WRITE, "", 0);
+    compact(1, 1);
+    t.last[1] = 3;
+    t.term++;
+    append(1, 1);
+    skein_scope_join(&scope);
+    case_sleep(10);
+    CASE_IN((stats().moved_bytes - WAL_FRAME_HEAD_BYTES) / (WAL_ENTRY_HEAD_BYTES + 100), 2, 4);
+    append(0, 1);
+    close_log();
+    skein_assert(open_log() == 0);
+    close_log();
+}
+
 CASE(few_fibers, 1)
 CASE(full_queue, 1)
 CASE(changes_during_a_move, 1)
 CASE(damage_stops_a_move, 1)
 CASE(released_during_a_read, 1)
 CASE(large_segments, 1)
+CASE(changes_before_the_copy, 1)
 
 int
 cases_log_races(void)
@@ -264,6 +296,7 @@ cases_log_races(void)
                                        cmocka_unit_test(test_changes_during_a_move),
                                        cmocka_unit_test(test_damage_stops_a_move),
                                        cmocka_unit_test(test_released_during_a_read),
-                                       cmocka_unit_test(test_large_segments)};
+                                       cmocka_unit_test(test_large_segments),
+                                       cmocka_unit_test(test_changes_before_the_copy)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

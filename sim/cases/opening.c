@@ -347,6 +347,21 @@ listen_flag(struct test_cluster *cluster)
     CASE_HAS(case_why, "an address or host name, and a port");
 }
 
+/* The rows fit a struct that embeds the options. None is live, and no size can be set to the 0
+ * that means its default. */
+static void
+embedded_rows(struct test_cluster *cluster)
+{
+    struct skein_option rows[SKEIN_REPLICA_OPTION_ROWS_MAX], moved[SKEIN_REPLICA_OPTION_ROWS_MAX];
+    size_t count = skein_replica_option_rows(rows, 0);
+    skein_assert(skein_replica_option_rows(moved, 64) == count);
+    for (size_t i = 0; i < count; i++) {
+        skein_assert(moved[i].field_offset == rows[i].field_offset + 64 && !rows[i].live);
+        if (rows[i].parse == skein_option_bytes)
+            skein_assert((rows[i].min == 0) == (strcmp(rows[i].fallback, "0") == 0));
+    }
+}
+
 CASE(limits, REPLICA_NODES_MAX)
 CASE(node_numbers, 3)
 CASE(directory, 1)
@@ -359,6 +374,7 @@ CASE(quarantined_once, 3)
 CASE(few_fibers, 1)
 CASE(repair_cannot_end, 3)
 CASE(listen_flag, 1)
+CASE(embedded_rows, 1)
 
 int
 cases_opening(void)
@@ -374,6 +390,7 @@ cases_opening(void)
                                        cmocka_unit_test(test_quarantined_once),
                                        cmocka_unit_test(test_few_fibers),
                                        cmocka_unit_test(test_repair_cannot_end),
-                                       cmocka_unit_test(test_listen_flag)};
+                                       cmocka_unit_test(test_listen_flag),
+                                       cmocka_unit_test(test_embedded_rows)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

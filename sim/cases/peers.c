@@ -6,7 +6,6 @@
 #include "sim/cases/cases.h"
 
 #include "replica/peer/claim.h"
-#include "replica/peer/rival.h"
 #include "replica/recovery/quorum_rescue.h"
 #include "replica/snapshot/backup.h"
 

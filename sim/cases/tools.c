@@ -271,7 +271,7 @@ save_never(void *machine, struct replica_sink *sink)
 static int
 read_total(void *out_total, const struct checkpoint_info *info, struct checkpoint_reader *reader)
 {
-    skein_assert(info->time_ms == 77 && info->snapshot.index == 1);
+    skein_assert(info->time_ms == 77 && info->snapshot.index == 1 && info->cluster[0] == 1);
     return out_total ? checkpoint_read(reader, out_total, 8) : -SKEIN_ENOMEM;
 }
 
@@ -301,6 +301,14 @@ from_a_state(struct test_cluster *cluster)
     CASE_HAS(case_why, BACKUP ": ");
     skein_assert(backup_write("/none/backup", &state, id, case_why) == -ENOENT);
     CASE_HAS(case_why, "cannot create /none/backup.parts");
+    case_break(BACKEND_RENAME, ".skc.tmp", -EIO);
+    skein_assert(backup_write("/test/other", &state, id, case_why) == -EIO);
+    case_break(BACKEND_RENAME, "", 0);
+    skein_assert(skein_file_mkdir("/test/taken", 0700) == 0);
+    skein_assert(skein_file_mkdir("/test/taken/inside", 0700) == 0);
+    skein_assert(backup_write("/test/taken", &state, id, case_why) < 0);
+    CASE_HAS(case_why, "cannot write the backup /test/taken");
+    skein_assert(!test_exists("/test/other.parts") && !test_exists("/test/taken.parts"));
     failing.snapshot_save = save_never;
     state.ops = &failing;
     skein_assert(backup_write("/test/other", &state, id, case_why) == -SKEIN_ENOMEM);
