@@ -7,6 +7,7 @@
 
 #include "disk/wal/wal_frame.h"
 #include "disk/wal/wal_int.h"
+#include "disk/wal/wal_reference.h"
 
 #define DIR "/test/wal"
 #define OLDEST DIR "/00000001.wal"
@@ -280,6 +281,32 @@ changes_before_the_copy(struct test_cluster *cluster)
     close_log();
 }
 
+/* A state that is written in several pieces arrives whole, and nothing before it can be read. */
+static void
+state_in_pieces(struct test_cluster *cluster)
+{
+    static uint8_t zeros[600 << 10];
+    struct raft_entry entries[3];
+    const struct wal_group_recovery state = {.hard_state.term = 1,
+                                             .start_index = 10,
+                                             .start_term = 1,
+                                             .entries = entries,
+                                             .entry_count = BASE_COUNT_OF(entries)};
+    struct wal_group_recovery found;
+    for (size_t i = 0; i < BASE_COUNT_OF(entries); i++)
+        entries[i] = (struct raft_entry){
+            .term = 1, .index = 11 + i, .data = bytes_borrow(zeros, sizeof zeros)};
+    begin();
+    t.options.segment_bytes = 2 << 20;
+    skein_assert(open_log() == 0 && wal_state_put(t.wal, 0, &state) == 0);
+    wal_hold(t.wal, 0, 1);
+    skein_assert(wal_read(t.wal, 0, 5, &found) == -SKEIN_ENOTFOUND);
+    close_log();
+    skein_assert(wal_state_read(&t.options, &found, case_why) == 0);
+    skein_assert(found.start_index == 10 && found.entry_count == 3 && found.entries->index == 11);
+    wal_group_recovery_deinit(&found);
+}
+
 CASE(few_fibers, 1)
 CASE(full_queue, 1)
 CASE(changes_during_a_move, 1)
@@ -287,6 +314,7 @@ CASE(damage_stops_a_move, 1)
 CASE(released_during_a_read, 1)
 CASE(large_segments, 1)
 CASE(changes_before_the_copy, 1)
+CASE(state_in_pieces, 1)
 
 int
 cases_log_races(void)
@@ -297,6 +325,7 @@ cases_log_races(void)
                                        cmocka_unit_test(test_damage_stops_a_move),
                                        cmocka_unit_test(test_released_during_a_read),
                                        cmocka_unit_test(test_large_segments),
-                                       cmocka_unit_test(test_changes_before_the_copy)};
+                                       cmocka_unit_test(test_changes_before_the_copy),
+                                       cmocka_unit_test(test_state_in_pieces)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
