@@ -406,12 +406,139 @@ check_a_directory(void)
     EXPECT_ERROR(partition_owner_read("spare", &found, t.why), -SKEIN_ECORRUPT,
                  "spare/partitions/owner is malformed");
     EXPECT(found.node == 1 && found.kind == PARTITION_OWNER_UNKNOWN);
+    /* Without the record, the saved map tells what kind of node has made the replicas. */
+    pause_ms(1500);
+    copy_file("data/partitions/map", "spare/partitions/map");
+    EXPECT_ERROR(partition_owner_check("spare", &wanted, t.why), -SKEIN_EIDENTITY,
+                 "is the directory of a member; leave out --data-node");
     EXPECT(smallfile_write("spare/partitions", "map", "SKEINMAP", 1, "\1", 1) == 0);
     EXPECT_ERROR(partition_saved_map("spare", &map, t.why), -SKEIN_ECORRUPT,
                  "spare/partitions/map is malformed");
 }
 
+/* ---- a full disk ---- */
+
+/* It lets nothing new be made in the directory of any replica. */
+static int
+fail_in_replicas(void *code, const struct backend_op *op)
+{
+    const char *name = op->path ? strstr(op->path, "data/partitions/") : NULL;
+    bool creates =
+        op->kind == BACKEND_MKDIR || (op->kind == BACKEND_OPEN && op->flags & SKEIN_FILE_CREATE);
+    return name && creates && name[16] >= '0' && name[16] <= '9' ? *(int *)code : 0;
+}
+
+static void
+fail_replicas_with(uint32_t number, int error)
+{
+    static int code;
+    code = error;
+    sim_disk_faults(disk_of(number))->intercept = fail_in_replicas;
+    sim_disk_faults(disk_of(number))->owner = &code;
+}
+
+/* A node without room stays up. It takes a replica once it has room, and can give one away. */
+static void
+move_with_a_full_disk(void)
+{
+    uint32_t id = move_to_data_nodes(5), holder = t.all[0].nodes[0], target = 9 - holder;
+    uint32_t since = since_of(holder);
+    fail_replicas_with(target, -ENOSPC);
+    EXPECT(skein_partitions_move(t.node, id, holder, target, soon(), t.why) == 0);
+    pause_ms(5000);
+    increment_all();
+    EXPECT(script_logged("a replica waits for disk space") == 1 && leader_of(id) == holder);
+    sim_disk_faults(disk_of(target))->intercept = NULL;
+    fail_replicas_with(holder, -ENOSPC);
+    (void)settle(5);
+    EXPECT(leader_of(id) == target);
+    for (uint64_t begun_ns = skein_now_ns(); exists(holder, path_of(id, since, "")); pause_ms(50))
+        EXPECT(ms_since(begun_ns) < 10000);
+    EXPECT(!exists(holder, path_of(id, since, ".quarantined")));
+    increment_all();
+}
+
+/* ---- what a data node hears of other clusters ---- */
+
+static uint32_t speaker;
+
+static void
+hear_of_another_cluster(struct skein_partitions *node)
+{
+    standing_on_foreign(partition_api_shard(node), speaker);
+}
+
+static void
+hear_of_a_yield(struct skein_partitions *node)
+{
+    struct partition_shard *shard = partition_api_shard(node);
+    standing_on_yield(shard, speaker);
+    t.result = atomic_load(&shard->host->standing.state) == PARTITION_SERVING;
+}
+
+/* Until the node fails. **Returns** for how long. */
+static uint64_t
+keep_telling(uint32_t number, uint32_t from, uint64_t pause_between_ms, uint64_t ms_max)
+{
+    uint64_t begun_ns = skein_now_ns();
+    for (speaker = from; ms_since(begun_ns) < ms_max && !t.nodes[number].failure;
+         pause_ms(pause_between_ms))
+        (void)script_on(number, hear_of_another_cluster);
+    return ms_since(begun_ns);
+}
+
+/* It ends only if a member's address keeps answering for another cluster, and its root does not. */
+static void
+doubt_other_clusters(void)
+{
+    (void)move_to_data_nodes(5);
+    (void)keep_telling(4, 2, 500, 7000);
+    isolate(2);
+    isolate(4);
+    (void)keep_telling(2, 3, 500, 4500);
+    (void)keep_telling(4, 5, 500, 4500);
+    (void)keep_telling(4, 2, 3500, 7000);
+    t.nodes[4].may_fail = true;
+    EXPECT(keep_telling(4, 2, 500, 6000) / 1000 == 3);
+    EXPECT(t.nodes[4].failure == -SKEIN_EIDENTITY &&
+           strstr(t.nodes[4].why, "node 2 leads another cluster now"));
+    while (t.nodes[4].running)
+        pause_ms(20);
+    heal();
+    set_running(4, true);
+    (void)read_counter(0);
+}
+
+static void
+lose_files(struct skein_partitions *node)
+{
+    partition_host_note_lost_files(partition_api_shard(node)->host);
+}
+
+/* Only a member can say that the cluster yields, and then the data node serves no more. */
+static void
+yield_with_the_root(void)
+{
+    uint32_t id = move_to_data_nodes(5), holder = t.all[0].nodes[0];
+    speaker = 9 - holder;
+    EXPECT(script_on(holder, hear_of_a_yield));
+    speaker = 3;
+    EXPECT(script_on(2, hear_of_a_yield));
+    increment_all();
+    (void)script_on(holder, lose_files);
+    (void)holding_of(id, holder, HOLDING_EMPTY);
+    t.nodes[holder].may_fail = true;
+    EXPECT(!script_on(holder, hear_of_a_yield));
+    for (uint64_t begun_ns = skein_now_ns(); t.nodes[holder].running; pause_ms(20))
+        EXPECT(ms_since(begun_ns) < 2000);
+    EXPECT(t.nodes[holder].failure == -SKEIN_EIDENTITY);
+    restart_failing(holder, -SKEIN_EIDENTITY, "has met an older cluster");
+}
+
 const struct script directory_scripts[] = {
+    {"dir-full", move_with_a_full_disk, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"dir-foreign", doubt_other_clusters, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"dir-yield", yield_with_the_root, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"dir-wrong-maps", keep_replicas_from_wrong_maps, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"dir-checks", check_a_directory, {0}, SKEIN_PARTITION_RANGES},
     {"dir-quarantine", recover_from_quarantine, {1, .manual = true}, SKEIN_PARTITION_RANGES},

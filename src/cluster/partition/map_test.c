@@ -693,6 +693,35 @@ a_zone_must_fit_with_its_end(void **state)
     partition_map_unref(map);
 }
 
+/* Aborted splits leave reports on numbers that are never used again. */
+static void
+reports_do_not_pile_up(void **state)
+{
+    struct partition_reports reports = {0};
+    for (uint32_t id = 0; id < 10 * SKEIN_PARTITION_COUNT_MAX; id++) {
+        partition_reports_put(&reports, &(struct partition_measure){id});
+        assert_in_range(reports.count, 1, 4 * SKEIN_PARTITION_COUNT_MAX);
+        assert_int_equal(reports.list[reports.count - 1].id, id);
+    }
+    partition_reports_deinit(&reports);
+}
+
+static void
+a_partition_splits_only_above_its_limit(void **state)
+{
+    struct partition_map *map = settled_cluster(3, 2, 8);
+    for (uint64_t more = 0; more <= 1; more++) {
+        struct partition_load load = load_of(map, (struct heap[2]){0}, UINT64_MAX);
+        load.measures[1].bytes = load.measures[2].bytes = load.limits.bytes + more;
+        assert_int_equal(partition_load_excess(&load, map, 1, 24) > 0, more);
+        load.measures[1].bytes = 0;
+        load.measures[1].requests = load.measures[2].requests =
+            load.limits.requests_per_second + more;
+        assert_int_equal(partition_load_excess(&load, map, 1, 24) > 0, more);
+    }
+    partition_map_unref(map);
+}
+
 /* Plans every 50 ms until a split begins. **Returns** how long that took. */
 static uint64_t
 ms_until_split(struct partition_map *map, struct partition_backoff *backoff, uint64_t *now_ms)
@@ -742,6 +771,8 @@ main(void)
         cmocka_unit_test(an_empty_recovery_is_stored),
         cmocka_unit_test(a_delta_stays_within_its_base),
         cmocka_unit_test(a_zone_must_fit_with_its_end),
+        cmocka_unit_test(reports_do_not_pile_up),
+        cmocka_unit_test(a_partition_splits_only_above_its_limit),
         cmocka_unit_test(positions_never_change),
         cmocka_unit_test(large_partitions_split_and_spread),
         cmocka_unit_test(a_single_partition_is_left_whole),

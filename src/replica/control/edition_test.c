@@ -292,6 +292,19 @@ test_side_messages_have_limits(void **state)
     assert_true(control_side_listen(replica, NULL, NULL));
 }
 
+static void
+test_a_refused_tag_leaves_nothing(void **state)
+{
+    char text[SKEIN_PROPOSAL_TEXT_BYTES_MAX + 2] = "";
+    const struct skein_proposal_metadata metadata = {.correlation_id = text};
+    struct wire_writer out = {0};
+    memset(text, 'x', SKEIN_PROPOSAL_TEXT_BYTES_MAX);
+    assert_true(control_tag(&out, &metadata, bytes_borrow("c", 1)));
+    text[SKEIN_PROPOSAL_TEXT_BYTES_MAX] = 'x';
+    assert_false(control_tag(&out, &metadata, bytes_borrow("c", 1)));
+    assert_null(out.data);
+}
+
 CASE(all_have_to_read_it, 3)
 CASE(stops_at_the_entry, 1)
 CASE(checkpoints_carry_it, 1)
@@ -308,6 +321,7 @@ main(void)
         cmocka_unit_test(test_an_edition_comes_unless_a_member_is_older),
         cmocka_unit_test(test_sessions_wait_briefly_for_an_edition_that_can_come),
         cmocka_unit_test(test_side_messages_have_limits),
+        cmocka_unit_test(test_a_refused_tag_leaves_nothing),
         cmocka_unit_test(test_all_have_to_read_it),
         cmocka_unit_test(test_stops_at_the_entry),
         cmocka_unit_test(test_checkpoints_carry_it),
