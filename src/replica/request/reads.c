@@ -24,6 +24,9 @@
 #include "skein/error.h"
 #include "skein/timer.h"
 
+/* A follower's question takes two round trips, and each may take nearly an election timeout. */
+#define REPEAT_COUNT_MAX 3u
+
 static struct read_batch *
 batch_new(struct replica *replica)
 {
@@ -273,7 +276,10 @@ reads_drop(struct replica *replica)
     }
 }
 
-/* A leader asks again with each heartbeat; what a follower asked may be lost for good. */
+/*
+ * A leader asks again with each heartbeat; what a follower asked may be lost for good. It may also
+ * be only slow, so the question is repeated with its context, and an answer to any copy counts.
+ */
 void
 reads_tick(struct replica *replica, uint64_t now_ns)
 {
@@ -283,7 +289,10 @@ reads_tick(struct replica *replica, uint64_t now_ns)
         return;
     list_for_each_safe (link, &replica->reads.batches) {
         struct read_batch *batch = LIST_ENTRY(link, struct read_batch, link);
-        if (batch->index == 0 && now_ns - batch->begun_ns >= patience_ns)
+        if (batch->index != 0 || now_ns - batch->begun_ns < (batch->repeat_count + 1) * patience_ns)
+            continue;
+        if (++batch->repeat_count > REPEAT_COUNT_MAX ||
+            raft_read_index(replica->raft, batch->context) < 0)
             batch_drop(replica, batch);
     }
 }
