@@ -16,7 +16,8 @@ struct sim_packet {
     struct sim_host *from_host, *to_host;
     struct skein_endpoint from;
     struct skein_endpoint to;
-    bool answers; /* nobody there is told to the sender */
+    bool answers;  /* nobody there is told to the sender */
+    uint32_t rank; /* among the sockets that share the port; 0 unless it is for a group */
     size_t bytes;
     uint8_t data[];
 };
@@ -40,15 +41,23 @@ has_name(const struct sim_datagram *socket, const struct skein_endpoint *name)
     return socket->addr.port == name->addr.port;
 }
 
+/* Sockets with SKEIN_SOCKET_REUSEPORT may share a name. @rank counts them from the oldest. */
 static struct sim_datagram *
-find(struct sim_net *net, const struct sim_host *host, const struct skein_endpoint *name)
+find_ranked(struct sim_net *net, const struct sim_host *host, const struct skein_endpoint *name,
+            uint32_t rank)
 {
     list_for_each (link, &net->datagrams) {
         struct sim_datagram *socket = LIST_ENTRY(link, struct sim_datagram, link);
-        if (socket->host == host && has_name(socket, name))
+        if (socket->host == host && has_name(socket, name) && rank-- == 0)
             return socket;
     }
     return NULL;
+}
+
+static struct sim_datagram *
+find(struct sim_net *net, const struct sim_host *host, const struct skein_endpoint *name)
+{
+    return find_ranked(net, host, name, 0);
 }
 
 static bool
@@ -93,7 +102,9 @@ do_open(struct sim_net *net, struct sim_op *sop)
     else if (net_host_of(net, sop->host, &local.addr) != sop->host)
         return -EADDRNOTAVAIL;
     bool named = local.is_unix ? local.unix_addr.path[0] != '\0' : local.addr.port != 0;
-    if (named && find(net, sop->host, &local))
+    const struct sim_datagram *owner = named ? find(net, sop->host, &local) : NULL;
+    if (owner && (local.is_unix || !owner->options.values[SKEIN_SOCKET_REUSEPORT] ||
+                  !options.values[SKEIN_SOCKET_REUSEPORT]))
         return -EADDRINUSE;
     if (!local.is_unix && !named)
         local.addr.port = net_pick_port(net, sop->host);
@@ -195,7 +206,7 @@ on_arrival(struct sim_event *event)
     struct sim_packet *packet = event->owner;
     struct sim_net *net = packet->net;
     uint32_t from = packet->from_host->number, to = packet->to_host->number;
-    struct sim_datagram *socket = find(net, packet->to_host, &packet->to);
+    struct sim_datagram *socket = find_ranked(net, packet->to_host, &packet->to, packet->rank);
     bool lost = from != to && (sim_net_blocked(net, from, to) ||
                                sim_chance(net->world, net->options.loss_per_mille));
     sim_trace_event(&net->world->trace, from, "net.datagram", to, packet->bytes, lost);
@@ -213,7 +224,7 @@ on_arrival(struct sim_event *event)
     wake(socket, 0);
 }
 
-static void
+static struct sim_packet *
 post(struct sim_datagram *from, struct sim_host *to_host, const struct skein_endpoint *to,
      const uint8_t *data, size_t bytes)
 {
@@ -236,6 +247,7 @@ post(struct sim_datagram *from, struct sim_host *to_host, const struct skein_end
     list_push_back(&net->packets, &packet->link);
     uint64_t latency_ns = sim_net_latency_ns(net, from->host->number, to_host->number);
     sim_event_at(net->world, &packet->event, net->world->now_ns + latency_ns);
+    return packet;
 }
 
 /* Once to everybody it is for; between hosts now and then twice. */
@@ -247,8 +259,11 @@ post_to_all(struct sim_datagram *from, const struct skein_endpoint *to, const ui
     if (!to->is_unix && is_group(&to->addr)) {
         list_for_each (link, &net->datagrams) {
             struct sim_datagram *socket = LIST_ENTRY(link, struct sim_datagram, link);
-            if (has_name(socket, to) && in_group(socket, &to->addr))
-                post(from, socket->host, to, data, bytes);
+            if (!has_name(socket, to) || !in_group(socket, &to->addr))
+                continue;
+            struct sim_packet *packet = post(from, socket->host, to, data, bytes);
+            while (find_ranked(net, socket->host, to, packet->rank) != socket)
+                packet->rank++;
         }
         return;
     }
