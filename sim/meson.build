@@ -115,9 +115,10 @@ if build_tests
   endforeach
   if have_cluster
     scenes_test = executable('sim_scenes_test', 'scenes/scenes_test.c', 'scenes/cluster.c', 'scenes/formation.c',
-      'scenes/gossip.c', 'scenes/link.c', 'scenes/messages.c', 'scenes/replica.c', 'scenes/requests.c',
+      'scenes/gossip.c', 'scenes/link.c', 'scenes/mdns.c', 'scenes/messages.c', 'scenes/replica.c', 'scenes/requests.c',
+      'scenes/shortage.c', link_args: '-Wl,--wrap=ioctl,--wrap=if_nametoindex',
       dependencies: [sim_user, replica, recovery, sodium])
-    foreach part : ['cluster', 'formation', 'gossip', 'link', 'messages', 'replica', 'requests']
+    foreach part : ['cluster', 'formation', 'gossip', 'link', 'mdns', 'messages', 'replica', 'requests', 'shortage']
       test('sim/scenes_' + part, scenes_test, args: [part, '1'], suite: ['unit', 'unsanitized'], timeout: 300)
       test('sim/scenes_soak_' + part, scenes_test, args: [part, '2', '100'], suite: 'soak', timeout: 1800)
     endforeach

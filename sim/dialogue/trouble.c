@@ -130,6 +130,18 @@ break_disk_later(struct dialogue *dialogue, const struct dialogue_words *words)
 }
 
 static int
+fail_reads(void *owner, const struct backend_op *op)
+{
+    return op->kind == BACKEND_READ ? -EIO : 0;
+}
+
+static void
+break_reads(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    sim_disk_faults(host_of(dialogue, words, 1)->disk)->intercept = fail_reads;
+}
+
+static int
 copy_file(struct sim_disk *from, const char *path, struct sim_disk *to)
 {
     struct sim_inode *source, *copy;
@@ -204,4 +216,5 @@ const struct dialogue_verb dialogue_trouble_verbs[] = {{"isolate", 2, isolate},
                                                        {"usage", 2, show_usage},
                                                        {"fill", 3, fill_disk},
                                                        {"break-after", 3, break_disk_later},
+                                                       {"break-reads", 2, break_reads},
                                                        {0}};

@@ -402,6 +402,11 @@ news(void)
     EXPECT_IS(skein_cluster_broadcast(b.cluster, scene_text(512), 512), 0);
     event = await_event(&a, SKEIN_CLUSTER_ON_BROADCAST, 2 * MS);
     EXPECT(event.count == 512 && event.data[511] == 'x' && event.member.zone[0] == 'z');
+    /* Of a sender that this node does not know, there is only the id. */
+    const struct skein_public_key stranger = scene_key(9).public_key;
+    cluster_on_broadcast(a.cluster, &stranger, bytes_borrow("x", 1));
+    event = await_event(&a, SKEIN_CLUSTER_ON_BROADCAST, 0);
+    EXPECT(skein_public_key_equal(&event.member.id, &stranger) && !event.member.zone[0]);
     skein_cluster_close(b.cluster);
     (void)await_event(&a, SKEIN_CLUSTER_ON_LEFT, 2 * MS);
     EXPECT_IS(skein_cluster_event_next(a.cluster, &event, 0), -SKEIN_ETIMEDOUT);
@@ -409,6 +414,27 @@ news(void)
 }
 
 /* ---- discovery ---- */
+
+/* A member that gossip finds to have another view is called at once, and once. */
+static void
+divergence(void)
+{
+    struct peer peers[2];
+    OPEN(&peers[0], 1, 0);
+    OPEN(&peers[1], 2, 0);
+    const struct skein_addr addr = skein_sim_addr(1, 7303);
+    int listener = skein_socket_listen(&addr, 8);
+    scene_sleep(skein_random() % SECOND);
+    discovery_exchange_soon(peers[0].cluster->discovery, &addr);
+    int handle = skein_socket_accept(listener, NULL, skein_deadline_in(5 * MS));
+    EXPECT(handle >= 0);
+    skein_close(handle);
+    EXPECT_IS(skein_socket_accept(listener, NULL, skein_deadline_in(5 * SECOND)), -SKEIN_ETIMEDOUT);
+    skein_close(listener);
+    discovery_exchange_soon(peers[0].cluster->discovery, &peers[1].self.addr);
+    AWAIT(sees(&peers[0], &peers[1], SKEIN_CLUSTER_ALIVE), 20 * MS);
+    close_all(peers, 2);
+}
 
 struct source {
     uint32_t first, count, listed_count, call_count;
@@ -630,6 +656,28 @@ founders(void)
     close_all(peers, 3);
 }
 
+static int
+fail_renames(void *owner, const struct backend_op *op)
+{
+    return op->kind == BACKEND_RENAME ? -EIO : 0;
+}
+
+/* A vote that cannot be stored founds nothing. It is tried again, but not in a loop. */
+static void
+unstored_votes(void)
+{
+    struct skein_cluster_founders chosen;
+    struct peer a;
+    OPEN(&a, 1, .expect_count = 1, .data_dir = "/a");
+    sim_disk_faults(scene_host()->disk)->intercept = fail_renames;
+    EXPECT_IS(skein_cluster_founders(a.cluster, &chosen, skein_deadline_in(10 * SECOND)),
+              -SKEIN_ETIMEDOUT);
+    EXPECT_IN(scene_logged("cannot store the vote"), 2, 10);
+    sim_disk_faults(scene_host()->disk)->intercept = NULL;
+    EXPECT_IS(skein_cluster_founders(a.cluster, &chosen, skein_deadline_in(5 * SECOND)), 0);
+    skein_cluster_close(a.cluster);
+}
+
 const struct scene cluster_scenes[] = {SCENE(bad_options),
                                        SCENE(directory),
                                        SCENE(admission),
@@ -640,4 +688,6 @@ const struct scene cluster_scenes[] = {SCENE(bad_options),
                                        SCENE(lists),
                                        SCENE(source_texts),
                                        SCENE(founders),
+                                       SCENE(divergence),
+                                       SCENE(unstored_votes),
                                        {0}};

@@ -568,6 +568,9 @@ places(void)
     start(options);
     EXPECT_IS(ends[1].link->listen_port, 7109);
     skein_close(take_call(listener, &hello, 100 * MS));
+    EXPECT_IS(CALL(1, set_peer, &moved), 0); /* without a leader, it returns to the name */
+    ends[1].is_leaderless = true;
+    skein_close(take_call(listener, &hello, 10 * SECOND));
     stop(1);
     for (int is_far = 0; is_far < 2; is_far++) {
         snprintf(peers[1].host, sizeof peers[1].host, is_far ? "two" : "absent");

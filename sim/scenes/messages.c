@@ -296,5 +296,84 @@ outbox(void)
     EXPECT(TRY_OPEN(&a, 1, .data_dir = "/a") == -SKEIN_ECORRUPT && strstr(a.why, path));
 }
 
-const struct scene message_scenes[] = {
-    SCENE(delivery), SCENE(refusals), SCENE(limits), SCENE(outbox), {0}};
+static bool has_unlinked;
+
+static int
+fail_unlinks(void *owner, const struct backend_op *op)
+{
+    return op->kind == BACKEND_UNLINK ? -EIO : 0;
+}
+
+static int
+fail_syncs_after_unlink(void *owner, const struct backend_op *op)
+{
+    has_unlinked |= op->kind == BACKEND_UNLINK;
+    return has_unlinked && op->kind == BACKEND_SYNC ? -EIO : 0;
+}
+
+/* Until a delivered message is gone from the disk for good, no later one may follow it. */
+static void
+spent_messages(void)
+{
+    struct sim_disk_faults *faults = sim_disk_faults(scene_host()->disk);
+    char path[128];
+    open_sender("/a", 0);
+    open_receiver();
+    for (uint32_t turn = 0; turn < 2; turn++) {
+        has_unlinked = false;
+        faults->intercept = turn ? fail_syncs_after_unlink : fail_unlinks;
+        SEND("1", SKEIN_CLUSTER_ORDERED, true);
+        FLUSH(SECOND);
+        SEND("2", SKEIN_CLUSTER_ORDERED);
+        scene_sleep(2 * SECOND);
+        EXPECT_IS(b.received_count, 2 * turn + 1);
+        faults->intercept = NULL;
+        FLUSH(SECOND);
+        EXPECT(list_outbox(path) == 0 &&
+               list_is_empty(&channel_find(a.cluster->post, &b.self.id)->spent));
+    }
+
+    /* A node that closes tries once more. */
+    faults->intercept = fail_unlinks;
+    SEND("3", SKEIN_CLUSTER_ORDERED, true);
+    FLUSH(SECOND);
+    scene_sleep(SOON);
+    faults->intercept = NULL;
+    close_sender();
+    EXPECT(list_outbox(path) == 0 && strcmp(b.received, "12123") == 0);
+    close_receiver();
+}
+
+/* At the limit, the receiver forgets the sender that has been silent for the longest. */
+static void
+many_senders(void)
+{
+    const size_t count_max = 32768, oldest = 1000;
+    open_sender("/a", 0);
+    open_receiver();
+    SEND("1", SKEIN_CLUSTER_ORDERED);
+    FLUSH(SOON);
+    struct post *post = b.cluster->post;
+    const struct mark first = post->marks[0];
+    for (size_t i = 1; i < count_max; i++) {
+        mem_grow(&post->marks, &post->mark_capacity, post->mark_count, sizeof post->marks[0]);
+        post->marks[post->mark_count++] = (struct mark){.stream = i, .used_ns = 2 - (i == oldest)};
+    }
+    close_sender();
+    open_sender("/a", 0);
+    peer_join(&a, &b);
+    SEND("2", SKEIN_CLUSTER_ORDERED);
+    FLUSH(SOON);
+    EXPECT(post->mark_count == count_max && post->marks[0].id == first.id &&
+           post->marks[oldest].id == b.last_id);
+    close_sender();
+    close_receiver();
+}
+
+const struct scene message_scenes[] = {SCENE(delivery),
+                                       SCENE(refusals),
+                                       SCENE(limits),
+                                       SCENE(outbox),
+                                       SCENE(spent_messages),
+                                       SCENE(many_senders),
+                                       {0}};

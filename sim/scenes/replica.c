@@ -198,6 +198,8 @@ bad_options(void)
             .key = &key, .migrate_to_keys = true);
     REFUSED(-SKEIN_EINVALID, "peer_transport", .key = &key, .peer_transport = SKEIN_PEER_TLS + 1);
     REFUSED(-SKEIN_EINVALID, "need a key", .previous_key = &key);
+    REFUSED(-SKEIN_EINVALID, "name has 1 to 64 bytes", .cluster_name = "");
+    REFUSED(-SKEIN_EINVALID, "name has 1 to 64 bytes", .cluster_name = scene_text(65));
     REFUSED(-SKEIN_EINVALID, "peer_listen: ", .peer_listen = "x");
     EXPECT(replicas_open(1, 1, 0, OPTIONS(.peer_listen = "absent:7101")) < 0 && why[0]);
     EXPECT_IS(skein_file_remove_tree("/1"), 0);

@@ -17,6 +17,7 @@
 struct path {
     uint32_t dropped_kinds; /* bits */
     bool is_down;           /* the sender knows that */
+    uint32_t refusals_left; /* of forwarded requests, as if the link's queue were full */
     size_t bytes_max;
     uint32_t counts[KIND_END];
     struct wire_writer last[KIND_END];
@@ -47,6 +48,11 @@ passes(struct replica_link *link, uint32_t to, struct bytes message)
 static int
 send_tapped(struct replica_link *link, uint32_t to, struct bytes message)
 {
+    struct path *path = &paths[link->listen_port - 7100][to];
+    if (path->refusals_left > 0 && message.data[0] == ENVELOPE_FORWARD) {
+        path->refusals_left--;
+        return -SKEIN_EAGAIN;
+    }
     return passes(link, to, message) ? plain_ops.send(link, to, message) : 0;
 }
 
@@ -408,6 +414,14 @@ limits(void)
         EXPECT_IS(skein_replica_read(replicas[node], command, 1000 << 10, NULL, 0, SKEIN_NEVER), 8);
     }
 
+    static const uint64_t ttls_ms[] = {SESSIONS_TTL_MS_MIN - 1, SESSIONS_TTL_MS_MIN,
+                                       SESSIONS_TTL_MS_MAX, SESSIONS_TTL_MS_MAX + UINT64_C(1)};
+    for (size_t i = 0; i < BASE_COUNT_OF(ttls_ms); i++) {
+        uint64_t session;
+        EXPECT_IS(replica_session_open_all(replicas[1]->replica, ttls_ms[i], SKEIN_NEVER, &session),
+                  i == 1 || i == 2 ? 0 : -SKEIN_EINVALID);
+    }
+
     /* The leader's limits hold for what is handed to it, too. */
     replicas_stop(2);
     EXPECT_IS(replicas_open(2, 3, 0, OPTIONS(0)), 0);
@@ -422,6 +436,44 @@ limits(void)
         EXPECT_IS(replicas_open(2, 3, 0, OPTIONS(0)), 0);
         EXPECT_IS(replicas_write(2, 2 * SECOND), count);
     }
+    const struct skein_proposal_metadata metadata = {.origin = "test"};
+    EXPECT_IS(skein_replica_propose(replicas[1], &metadata, "x", 1, NULL, 0, SKEIN_NEVER), 8);
+    stop();
+}
+
+/* A long reply that nobody fetches is kept for 10 s, or until the node stops. */
+static void
+abandoned_replies(void)
+{
+    static char reply[5 << 20];
+    start(OPTIONS(0));
+    const struct skein_list *kept = &host_of(1)->forwarding.long_replies;
+    for (uint64_t id = 1; id <= 3; id++) {
+        const struct request request = {
+            .origin = 2, .origin_session = 1, .origin_token = 1, .origin_id = id};
+        EXPECT(forward_long_begin(host_of(1), &request, bytes_borrow(reply, sizeof reply)));
+        scene_sleep(id == 2 ? 9 * SECOND : SOON);
+        EXPECT(!list_is_empty(kept));
+        if (id == 2)
+            AWAIT(list_is_empty(kept), 2 * SECOND);
+    }
+    stop();
+}
+
+/* A leader that has not committed an entry of its own term changes no members. */
+static void
+new_leader(void)
+{
+    uint64_t id;
+    start(OPTIONS(.election_ticks = 40));
+    sim_disk_faults(scene_host()->disk)->slow_factor = 100;
+    EXPECT_IS(skein_members_transfer(replicas[1], 2, replicas_why), 0);
+    AWAIT(replica_is_leader(replicas[2]->replica), 2 * SECOND);
+    EXPECT_IS(
+        skein_members_change(replicas[2], SKEIN_MEMBERS_REMOVE, "3", false, &id, replicas_why),
+        -SKEIN_ENOTLEADER);
+    EXPECT(strstr(replicas_why, "the leader is new"));
+    sim_disk_faults(scene_host()->disk)->slow_factor = 1;
     stop();
 }
 
@@ -449,6 +501,10 @@ broken_links(void)
     EXPECT(!calls[WRITE].is_done);
     skein_scope_cancel(&calls[WRITE].scope);
     (void)end_call(WRITE, 2 * MS);
+
+    /* A read that the link refuses is asked again, without waiting for a timeout. */
+    paths[2][1].refusals_left = 1;
+    EXPECT(read_at(2, SKEIN_READ_LINEARIZABLE, 0, 200 * MS) == 1 && !paths[2][1].refusals_left);
 
     /* Another process may be behind the next connection, so the old token is not used again. */
     break_connection(2, 1);
@@ -707,6 +763,9 @@ bad_messages(void)
     stop();
 }
 
-const struct scene request_scenes[] = {
-    SCENE(sessions),     SCENE(reads),  SCENE(lost_messages), SCENE(outcomes),     SCENE(limits),
-    SCENE(broken_links), SCENE(crowds), SCENE(stages),        SCENE(bad_messages), {0}};
+const struct scene request_scenes[] = {SCENE(sessions),      SCENE(reads),
+                                       SCENE(lost_messages), SCENE(outcomes),
+                                       SCENE(limits),        SCENE(broken_links),
+                                       SCENE(crowds),        SCENE(stages),
+                                       SCENE(bad_messages),  SCENE(abandoned_replies),
+                                       SCENE(new_leader),    {0}};

@@ -33,7 +33,7 @@ struct scene {
     }
 
 extern const struct scene gossip_scenes[], formation_scenes[], cluster_scenes[], message_scenes[],
-    link_scenes[], replica_scenes[], request_scenes[];
+    link_scenes[], replica_scenes[], request_scenes[], mdns_scenes[], shortage_scenes[];
 
 /* scene_fail - print the place and the command that replays the scene, and end the process. */
 _Noreturn void scene_fail(const char *file, int line, const char *what, int64_t value);

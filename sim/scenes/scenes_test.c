@@ -15,10 +15,10 @@
 static const struct {
     const char *name;
     const struct scene *scenes;
-} parts[] = {{"gossip", gossip_scenes},   {"formation", formation_scenes},
-             {"cluster", cluster_scenes}, {"messages", message_scenes},
-             {"link", link_scenes},       {"replica", replica_scenes},
-             {"requests", request_scenes}};
+} parts[] = {
+    {"gossip", gossip_scenes},    {"formation", formation_scenes}, {"cluster", cluster_scenes},
+    {"messages", message_scenes}, {"link", link_scenes},           {"replica", replica_scenes},
+    {"requests", request_scenes}, {"mdns", mdns_scenes},           {"shortage", shortage_scenes}};
 
 static struct {
     const struct scene *scene;

@@ -8,6 +8,8 @@
 #include "replica/peer/balance.h"
 #include "replica/peer/rival.h"
 #include "replica/reconfig/members.h"
+#include "replica/request/forward.h"
+#include "replica/request/request.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/state/replica.h"
 #include "replica/txn/coordinator.h"

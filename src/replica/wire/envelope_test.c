@@ -151,6 +151,9 @@ test_rafts_of_two_groups(void **state)
         raft_message_deinit(&message);
     }
     assert_int_equal(envelope_next_raft(&items, &group, &body), -SKEIN_ENOTFOUND);
+    /* An item may be framed well, and still hold no Raft message. */
+    memset(out.data + out.count - body.count, 0xff, body.count);
+    assert_true(envelope_check(bytes_borrow(out.data, out.count)) < 0);
     wire_writer_deinit(&out);
 }
 
