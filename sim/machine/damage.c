@@ -163,9 +163,12 @@ check_roots(bool may_pause)
         const char *key;
         enum flaw flaw;
         const char *command;
+        bool writes;
     } cases[] = {{"list", BAD_ENCODING, "LLEN list"},
                  {"list", SHORT_PAGE, "LRANGE list 0 -1"},
                  {"list", SHORT_PAGE, "LPOS list a RANK -1"},
+                 {"list", SHORT_PAGE, "LSET list 2 x", .writes = true},
+                 {"list", SHORT_PAGE, "RPOP list", .writes = true},
                  {"hash", SHORT_KEYS, "HGETALL hash"},
                  {"stream", LONG_STREAM, "XLEN stream"},
                  {"stream", EMPTY_VALUES, "XRANGE stream - +"},
@@ -183,7 +186,7 @@ check_roots(bool may_pause)
         spoil(rig.keys, (struct kv_arg){(const uint8_t *)cases[i].key, strlen(cases[i].key)},
               cases[i].flaw);
         sim_rig_require(rig.keys->failure == 0, "flaw %zu cannot be planted", i);
-        if (cases[i].command && may_pause) {
+        if (cases[i].command && may_pause && !cases[i].writes) {
             read_with_pauses(&rig, cases[i].command);
         } else if (cases[i].command) {
             SIM_RIG_CALL(&rig, "%s", cases[i].command);
@@ -291,6 +294,21 @@ check_later_edition(void)
     sim_rig_close(&rig);
 }
 
+/* Replicas whose values are equal, but under other keys, have diverged too. */
+static void
+check_checksum_of_keys(void)
+{
+    uint32_t checksums[2];
+    for (int i = 0; i < 2; i++) {
+        struct sim_rig rig;
+        sim_rig_open(&rig);
+        SIM_RIG_CALL(&rig, "SET k%d v", i);
+        checksums[i] = kv_machine_checksum(rig.machine);
+        sim_rig_close(&rig);
+    }
+    sim_rig_require(checksums[0] != checksums[1], "the checksum ignores keys");
+}
+
 void
 sim_check_damage(uint64_t seed)
 {
@@ -313,6 +331,7 @@ sim_check_damage(uint64_t seed)
     check_roots(false);
     check_roots(true);
     check_missing_garbage();
+    check_checksum_of_keys();
     for (size_t i = 0; i < BASE_COUNT_OF(writes); i++)
         check_errors(writes[i]);
     for (size_t i = 0; i < 2 * BASE_COUNT_OF(visits); i++)
