@@ -26,23 +26,13 @@
 #define CASE_KIND_COUNT (ENVELOPE_SIDE + 1)
 
 /* The files of this folder, and the tests of src/replica under the names of sim/meson.build. */
-#define CASE_SUITES(X)                                                                         \
-    X(opening)                                                                                 \
-    X(transfers)                                                                               \
-    X(peers)                                                                                   \
-    X(tools)                                                                                   \
-    X(driver)                                                                                  \
-    X(log)                                                                                     \
-    X(log_races)                                                                               \
-    X(damage)                                                                                  \
-    X(api)                                                                                     \
-    X(api_members)                                                                             \
-    X(backlog)                                                                                 \
-    X(card)                                                                                    \
-    X(checkpoint)                                                                              \
-    X(edition)                                                                                 \
-    X(groups) X(log_repair) X(member_change) X(member_change_groups) X(quorum_rescue) X(reads) \
-        X(replica) X(scrub) X(session) X(snapshot)
+/* clang-format off */
+#define CASE_SUITES(X) \
+    X(opening) X(transfers) X(peers) X(tools) X(driver) X(log) X(log_races) X(damage) X(api) \
+    X(api_members) X(backlog) X(card) X(checkpoint) X(edition) X(groups) X(log_repair) \
+    X(member_change) X(member_change_groups) X(quorum_rescue) X(reads) X(replica) X(scrub) \
+    X(session) X(snapshot)
+/* clang-format on */
 #define CASE_DECLARE(name) int cases_##name(void);
 CASE_SUITES(CASE_DECLARE)
 
