@@ -245,7 +245,7 @@ grep -q "move the data directory" "$dir/out" && fault "log verify names another 
 grep -q '"verdict":"repairable"' "$dir/out" || fault "log verify --json"
 refused 1 "there is no log here" log verify "$dir"
 refused 73 "--html: $dir/nowhere/page: .*can be written" sim --seed 1 --html "$dir/nowhere/page"
-refused 73 "--html: /dev/full: .*can be written" sim --seed 1 --html /dev/full
+refused 73 "--html: /dev/full: .*can be written" sim --seed 1 --seconds 1 --html /dev/full
 # one line of JSON, also of a failure that is made smaller: one client that thinks for 10 s does too little
 checks=$((checks + 1))
 "$skein" sim --seed 1 --seconds 1 --clients 1 --set think-ms=10000 --shrink --json >"$dir/out"
