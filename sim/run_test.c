@@ -629,6 +629,20 @@ an_overtaken_snapshot_is_given_up(void **state)
         fail_msg("%s", result.reason);
 }
 
+/* Node 3 lacks the memory to read its replica of a partition that is being recovered. It took the
+ * replica for an empty one, and quarantined it. */
+static void
+an_unread_replica_is_not_an_empty_one(void **state)
+{
+    struct sim_run_options options = {.seed = 8, .everything = true};
+    struct sim_run_result result;
+    char why[SIM_SETTINGS_WHY_BYTES];
+    assert_int_equal(sim_settings_list(&options.settings, "api=on,lmdb=on,leaks=on", why), 0);
+    sim_run(&options, &result);
+    if (result.verdict != SIM_PASSED)
+        fail_msg("%s", result.reason);
+}
+
 /* Once partitioned, the root is idle. Asleep, it took an emptied member's old disk for alive, and
  * never admitted the new one. */
 static void
@@ -673,6 +687,7 @@ main(void)
         cmocka_unit_test(emptied_founders_rejoin_a_recovered_root),
         cmocka_unit_test(a_sleeping_root_admits_an_emptied_member),
         cmocka_unit_test(a_removed_member_closes_its_subscribers),
+        cmocka_unit_test(an_unread_replica_is_not_an_empty_one),
         cmocka_unit_test(an_overtaken_snapshot_is_given_up),
         cmocka_unit_test(a_member_removed_from_the_first_group_ends),
         cmocka_unit_test(known_bugs_are_seen),

@@ -8,6 +8,7 @@
 
 #include "cluster/partition/internal.h"
 #include "disk/checkpoint/checkpoint.h"
+#include "disk/explain.h"
 #include "disk/wal/wal_inspect.h"
 #include "disk/wal/wal_shared.h"
 #include "obs/log.h"
@@ -127,19 +128,31 @@ note_position(struct holding *holding, uint64_t term, uint64_t index)
     holding->last_index = index;
 }
 
-/* How far a closed directory has come. It takes no lock, so its cell may open it meanwhile. */
-static void
+/* Keeps only the errors that say nothing about the files. */
+static int
+shortage_of(int rc)
+{
+    return rc == -SKEIN_ENOMEM || rc == -ENOMEM || rc == -EMFILE || rc == -ENFILE ? rc : 0;
+}
+
+/* How far a closed directory has come. It takes no lock, so its cell may open it meanwhile.
+ * **Returns** 0, also for damaged files, or the shortage that may have left @holding too low. */
+static int
 read_position(const struct partition_host *host, const char *dir, struct holding *holding)
 {
     struct wal_inspect log = {0};
     struct skein_names names = {0};
     struct identity identity;
     char path[PATH_BYTES], why[512];
-    if (cell_dir_content(host, dir, &holding->lineage) != CELL_DATA ||
-        identity_read(dir, &identity, why) < 0)
-        return;
+    if (cell_dir_content(host, dir, &holding->lineage) != CELL_DATA)
+        return 0;
+    int rc = identity_read(dir, &identity, why);
+    if (rc < 0)
+        return shortage_of(rc);
     snprintf(path, sizeof path, "%.4000s/wal", dir);
-    if (wal_inspect(path, &log, why) == 0 && log.log.group_count > 0) {
+    rc = wal_inspect(path, &log, why);
+    int shortage = shortage_of(rc);
+    if (rc == 0 && log.log.group_count > 0) {
         const struct wal_group_recovery *group = &log.log.groups[0];
         note_position(holding, group->start_term, group->start_index);
         if (group->entry_count > 0)
@@ -148,20 +161,24 @@ read_position(const struct partition_host *host, const char *dir, struct holding
     }
     wal_inspect_deinit(&log);
     /* A checkpoint that was just received or recovered is ahead of the log. */
-    if (skein_file_list(dir, &names) < 0)
-        return;
+    if ((rc = skein_file_list(dir, &names)) < 0)
+        return shortage_of(rc);
     for (size_t i = 0; i < names.count; i++) {
         const char *suffix = strrchr(names.names[i], '.');
         struct checkpoint_reader *reader;
         struct checkpoint_info info;
         snprintf(path, sizeof path, "%.3700s/%.300s", dir, names.names[i]);
-        if (!suffix || strcmp(suffix, ".skc") != 0 ||
-            checkpoint_open(&reader, path, identity.map.cluster, &info, why) < 0)
+        if (!suffix || strcmp(suffix, ".skc") != 0)
+            continue;
+        rc = checkpoint_open(&reader, path, identity.map.cluster, &info, why);
+        shortage = shortage ? shortage : shortage_of(rc);
+        if (rc < 0)
             continue;
         note_position(holding, info.snapshot.term, info.snapshot.index);
         checkpoint_close(reader);
     }
     skein_names_deinit(&names);
+    return shortage;
 }
 
 static bool
@@ -191,7 +208,7 @@ cell_dirs_describe(struct partition_host *host, uint32_t partition, struct holdi
                          : cell_dir_is_unlisted(host, host->shards[0]->map, dir) ? HOLDING_UNLISTED
                                                                                  : HOLDING_CLOSED;
         if (partition != HOLDINGS_ALL)
-            read_position(host, dir->path, holding);
+            (void)read_position(host, dir->path, holding);
     }
     cell_dirs_deinit(&dirs);
 }
@@ -302,21 +319,22 @@ adopt_unlisted(struct cell *cell)
     struct holding own = {0}, best = {0};
     struct cell_dirs dirs;
     const char *path = NULL;
-    read_position(host, cell->dir, &own);
-    if (own.last_index > 0)
-        return 0;
+    /* A directory that could not be examined must not pass for an empty one. */
+    int rc = read_position(host, cell->dir, &own);
+    if (rc < 0 || own.last_index > 0)
+        return own.last_index > 0 ? 0 : rc;
     cell_dirs_list(host, &dirs);
-    for (size_t i = 0; i < dirs.count; i++) {
+    for (size_t i = 0; i < dirs.count && rc == 0; i++) {
         const struct cell_dir *dir = &dirs.list[i];
         struct holding other = {0};
         if (dir->id == cell->id && dir->kind <= CELL_DIR_QUARANTINED)
-            read_position(host, dir->path, &other);
+            rc = read_position(host, dir->path, &other);
         if (holdings_better(&other, path ? &best : NULL)) {
             best = other;
             path = dir->path;
         }
     }
-    int rc = 0;
+    path = rc == 0 ? path : NULL;
     if (path && cell_dir_content(host, cell->dir, &own.lineage) == CELL_NOTHING)
         cell_dir_remove(cell->dir);
     else if (path)
@@ -333,6 +351,8 @@ cell_dir_recover(struct cell *cell)
     struct rescue_report report = {0};
     char why[512] = "", quoted[600], log[PATH_BYTES];
     int rc = cell_partition(cell, cell->shard->map)->starts_empty ? 0 : adopt_unlisted(cell);
+    if (rc < 0)
+        (void)disk_explain(rc, "cannot choose among the copies of", cell->dir, why);
     /* On a full disk, the adopted directory may have left its log in the shard's. */
     snprintf(log, sizeof log, "%.4000s/wal", cell->dir);
     if (rc == 0)
