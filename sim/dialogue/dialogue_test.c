@@ -4,11 +4,12 @@
  *
  *     sim_dialogue_test [--show] [--log] NAME [FIRST_SEED [COUNT]]
  *
- * NAME is that of a file NAME.txt beside this one. --show prints each statement with its reply, and
- * goes on after a failure. --log prints the nodes' logs.
+ * NAME is that of a file NAME.txt in any folder below this one. --show prints each statement with
+ * its reply, and goes on after a failure. --log prints the nodes' logs.
  */
 #include "sim/dialogue/dialogue.h"
 
+#include <glob.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -42,7 +43,11 @@ main(int argc, char **argv)
     char path[4096];
     argv++;
     bool shows = take_flag(&argv, "--show"), shows_log = take_flag(&argv, "--log"), passed = true;
-    snprintf(path, sizeof path, "%s/%s.txt", DIALOGUE_DIR, argv[0] ? argv[0] : "NAME");
+    snprintf(path, sizeof path, "%s/*/%s.txt", DIALOGUE_DIR, argv[0] ? argv[0] : "NAME");
+    glob_t found = {0};
+    if (glob(path, 0, NULL, &found) == 0 && found.gl_pathc == 1)
+        snprintf(path, sizeof path, "%s", found.gl_pathv[0]);
+    globfree(&found);
     char *text = load(path);
     if (!text || !argv[0]) {
         fprintf(stderr, "sim_dialogue_test: cannot read %s\n", path);
