@@ -4,17 +4,15 @@
  * keeps exactly what lies before it (docs/design/0002, 0007). Frames and carries whose checksums
  * are right and whose content is not are refused with their reason.
  */
-#include "sim/cases/cases.h"
+#include "sim/cases/log_fixture.h"
 
 #include "base/crc32c.h"
 #include "disk/wal/wal_carry.h"
 #include "disk/wal/wal_frame.h"
 #include "disk/wal/wal_inspect.h"
-#include "disk/wal/wal_int.h"
 
-#define DIR "/test/wal"
 #define ENTRY_COUNT 10
-#define BLOCK_COUNT 16 /* of a segment */
+#define BLOCK_COUNT (LOG_SEGMENT_BYTES / WAL_BLOCK_BYTES)
 
 enum harm { FLIP, BLANK_SECTOR, BLANK_BLOCK, MISPLACE, CUT, HARM_COUNT };
 
@@ -32,15 +30,10 @@ on_damage(void *owner, const struct wal_damage *damage)
 static int
 use_log(uint32_t count)
 {
-    const struct wal_options options = {.dir = DIR,
-                                        .identity.node = 1,
-                                        .segment_bytes = BLOCK_COUNT * WAL_BLOCK_BYTES,
-                                        .on_damage = on_damage};
     struct wal_recovery recovery;
-    struct skein_scope scope;
-    struct wal *wal;
-    skein_scope_init(&scope);
-    int rc = wal_open(&wal, &options, &scope, &recovery, case_why);
+    log_begin(0);
+    log_case.options.on_damage = on_damage;
+    int rc = log_recover(&recovery);
     if (rc < 0)
         return rc;
     size_t found = recovery.group_count ? recovery.groups[0].entry_count : 0;
@@ -48,16 +41,22 @@ use_log(uint32_t count)
         const struct raft_hard_state hard_state = {5, 3, index - 1};
         const struct raft_entry entry = {
             .term = 4, .index = index, .data = bytes_borrow(zeros, 6000)};
-        skein_assert(wal_write_now(wal, (struct wal_write){.hard_state = &hard_state,
-                                                           .entries = &entry,
-                                                           .entry_count = 1}) == 0);
+        skein_assert(wal_write_now(log_case.wal, (struct wal_write){.hard_state = &hard_state,
+                                                                    .entries = &entry,
+                                                                    .entry_count = 1}) == 0);
     }
     case_sleep(5);
     wal_recovery_deinit(&recovery);
-    wal_close(wal);
-    skein_scope_join(&scope);
-    wal_free(wal);
+    log_close();
     return (int)found;
+}
+
+/* A copy is kept, from which the log is put back after each damage. */
+static void
+make_good_log(uint32_t count)
+{
+    skein_assert(use_log(count) == 0);
+    test_copy(LOG_DIR, "/test/good");
 }
 
 static void
@@ -66,7 +65,7 @@ do_harm(enum harm harm, struct wal_position at)
     uint8_t other[WAL_BLOCK_BYTES];
     uint64_t offset = (uint64_t)at.block * WAL_BLOCK_BYTES;
     uint64_t sector = offset + skein_random() % WAL_SECTORS * WAL_SECTOR_BYTES;
-    const char *path = at.segment == 1 ? DIR "/00000001.wal" : DIR "/00000002.wal";
+    const char *path = log_path(at.segment);
     int handle = skein_file_open(path, SKEIN_FILE_RDWR, 0), rc = 0;
     if (harm == FLIP)
         test_flip(path, sector + 100);
@@ -94,9 +93,9 @@ judge(enum harm harm, struct wal_position at)
     bool is_last = at.segment == 2 && at.block == 7;
     struct wal_inspect found;
     char place[64];
-    test_copy("/test/good", DIR);
+    test_copy("/test/good", LOG_DIR);
     do_harm(harm, at);
-    skein_assert(wal_inspect(DIR, &found, case_why) == 0);
+    skein_assert(wal_inspect(LOG_DIR, &found, case_why) == 0);
     CASE_IN(found.log.group_count ? found.log.groups[0].entry_count : 0, before, before);
     snprintf(place, sizeof place, "%u.wal is damaged at byte %u: ", at.segment,
              (is_blank ? first : at.block) * WAL_BLOCK_BYTES);
@@ -126,20 +125,19 @@ judge(enum harm harm, struct wal_position at)
     }
     skein_assert(use_log(1) == (int)before);
     skein_assert(test_log_count("dropped a torn end") == is_torn);
-    skein_assert((case_file_count(DIR, ".damaged") > 0) == !is_torn);
+    skein_assert((case_file_count(LOG_DIR, ".damaged") > 0) == !is_torn);
     skein_assert(is_torn ? promise.last_index == 0
                          : promise.last_index == ENTRY_COUNT && promise.last_term == 4 &&
                                promise.hard_state.term == 5 && promise.hard_state.vote == 3);
     promise = (struct wal_damage){0};
     skein_assert(use_log(0) == (int)before + 1 && promise.last_index == 0);
-    skein_assert(wal_forget_damaged(DIR) == 0 && case_file_count(DIR, ".damaged") == 0);
+    skein_assert(wal_forget_damaged(LOG_DIR) == 0 && case_file_count(LOG_DIR, ".damaged") == 0);
 }
 
 static void
 every_block(struct test_cluster *cluster)
 {
-    skein_assert(use_log(ENTRY_COUNT) == 0);
-    test_copy(DIR, "/test/good");
+    make_good_log(ENTRY_COUNT);
     for (uint32_t segment = 1; segment <= 2; segment++)
         for (uint32_t block = 1; block < (segment == 1 ? BLOCK_COUNT : 8); block++)
             for (int harm = 0; harm < HARM_COUNT - (segment == 2); harm++)
@@ -238,37 +236,13 @@ forged_frames(struct test_cluster *cluster)
 static void
 forged_block(struct test_cluster *cluster)
 {
-    uint8_t raw[WAL_BLOCK_BYTES], payload[WAL_BLOCK_BYTES];
-    const uint64_t offset = 4 * sizeof raw;
+    uint8_t raw[WAL_BLOCK_BYTES];
     skein_assert(use_log(3) == 0);
-    int handle = skein_file_open(DIR "/00000001.wal", SKEIN_FILE_RDWR, 0);
-    skein_assert(skein_file_pread(handle, raw, sizeof raw, offset) == sizeof raw);
-    struct wal_judged judged = wal_block_judge(raw, (struct wal_position){1, 4}, 1, true);
-    size_t count = wal_block_payload(raw, &judged.block, payload);
-    payload[0] ^= 1;
-    memcpy(raw + WAL_BLOCK_HEAD_BYTES, payload, count);
-    wal_block_seal(raw, &judged.block);
-    skein_assert(skein_file_pwrite(handle, raw, sizeof raw, offset, 0) == 0);
-    skein_close(handle);
+    const struct wal_block block = log_unseal((struct wal_position){1, 4}, raw);
+    raw[WAL_BLOCK_HEAD_BYTES] ^= 1;
+    log_seal(&block, raw);
     skein_assert(use_log(0) == -SKEIN_ECORRUPT);
     CASE_HAS(case_why, "1.wal is damaged at byte 16384: no frame begins where one should");
-}
-
-/* The head of block @number of the first segment is changed by @edit, and sealed again. */
-static void
-reseal(uint32_t number, void (*edit)(struct wal_block *block))
-{
-    uint8_t raw[WAL_BLOCK_BYTES], payload[WAL_BLOCK_BYTES];
-    const uint64_t offset = number * sizeof raw;
-    int handle = skein_file_open(DIR "/00000001.wal", SKEIN_FILE_RDWR, 0);
-    skein_assert(skein_file_pread(handle, raw, sizeof raw, offset) == sizeof raw);
-    struct wal_judged judged = wal_block_judge(raw, (struct wal_position){1, number}, 1, true);
-    skein_assert(judged.verdict == WAL_VERDICT_GOOD);
-    memcpy(raw + WAL_BLOCK_HEAD_BYTES, payload, wal_block_payload(raw, &judged.block, payload));
-    edit(&judged.block);
-    wal_block_seal(raw, &judged.block);
-    skein_assert(skein_file_pwrite(handle, raw, sizeof raw, offset, 0) == 0);
-    skein_close(handle);
 }
 
 /* Nothing is promised or quarantined. The good log is then put back. */
@@ -278,34 +252,26 @@ expect_refused(int code, const char *text)
     promise = (struct wal_damage){0};
     skein_assert(use_log(0) == code);
     CASE_HAS(case_why, text);
-    skein_assert(promise.last_index == 0 && case_file_count(DIR, ".damaged") == 0);
-    test_copy("/test/good", DIR);
-}
-
-static void
-make_carry(struct wal_block *block)
-{
-    block->kind = WAL_BLOCK_CARRY;
-}
-
-static void
-make_older(struct wal_block *block)
-{
-    block->batch--;
+    skein_assert(promise.last_index == 0 && case_file_count(LOG_DIR, ".damaged") == 0);
+    test_copy("/test/good", LOG_DIR);
 }
 
 static void
 forged_batches(struct test_cluster *cluster)
 {
+    uint8_t raw[WAL_BLOCK_BYTES];
     struct wal_inspect found;
-    skein_assert(use_log(3) == 0);
-    test_copy(DIR, "/test/good");
-    reseal(5, make_carry);
+    make_good_log(3);
+    struct wal_block block = log_unseal((struct wal_position){1, 5}, raw);
+    block.kind = WAL_BLOCK_CARRY;
+    log_seal(&block, raw);
     expect_refused(-SKEIN_ECORRUPT, "at byte 16384: a carry behind the frames of its batch");
     /* No crash leaves an old batch at the end, even if the rest of it is blank. */
-    reseal(6, make_older);
+    block = log_unseal((struct wal_position){1, 6}, raw);
+    block.batch--;
+    log_seal(&block, raw);
     do_harm(BLANK_BLOCK, (struct wal_position){1, 7});
-    skein_assert(wal_inspect(DIR, &found, case_why) == 0 && found.verdict != WAL_INSPECT_TORN);
+    skein_assert(wal_inspect(LOG_DIR, &found, case_why) == 0 && found.verdict != WAL_INSPECT_TORN);
     CASE_HAS(found.why, "at byte 24576: a batch that has no place here");
     wal_inspect_deinit(&found);
 }
@@ -314,11 +280,10 @@ forged_batches(struct test_cluster *cluster)
 static void
 damaged_and_cut(struct test_cluster *cluster)
 {
-    skein_assert(use_log(ENTRY_COUNT) == 0);
-    test_copy(DIR, "/test/good");
+    make_good_log(ENTRY_COUNT);
     do_harm(FLIP, (struct wal_position){1, 4});
-    test_remove(DIR "/00000002.wal");
-    test_remove(DIR "/00000003.wal");
+    test_remove(LOG_DIR "/00000002.wal");
+    test_remove(LOG_DIR "/00000003.wal");
     expect_refused(-SKEIN_ECORRUPT, "its last segments are missing");
 }
 
@@ -327,32 +292,29 @@ static void
 forge_header(uint32_t at, uint32_t value)
 {
     uint8_t raw[WAL_BLOCK_BYTES];
-    int handle = skein_file_open(DIR "/00000002.wal", SKEIN_FILE_RDWR, 0);
-    skein_assert(skein_file_pread(handle, raw, sizeof raw, 0) == sizeof raw);
+    log_read_block((struct wal_position){2, 0}, raw);
     wire_store(raw + at, value, 4);
     wire_store(raw, crc32c(0, raw + 4, sizeof raw - 4), 4);
-    skein_assert(skein_file_pwrite(handle, raw, sizeof raw, 0, 0) == 0);
-    skein_close(handle);
+    log_write_block((struct wal_position){2, 0}, raw);
 }
 
 static void
 expect_reason(const char *text)
 {
     struct wal_inspect found;
-    skein_assert(wal_inspect(DIR, &found, case_why) == 0);
+    skein_assert(wal_inspect(LOG_DIR, &found, case_why) == 0);
     CASE_HAS(found.why, text);
     wal_inspect_deinit(&found);
-    test_copy("/test/good", DIR);
+    test_copy("/test/good", LOG_DIR);
 }
 
 static void
 forged_headers(struct test_cluster *cluster)
 {
     struct wal_inspect found;
-    skein_assert(use_log(ENTRY_COUNT) == 0);
-    test_copy(DIR, "/test/good");
+    make_good_log(ENTRY_COUNT);
     forge_header(12, WAL_FORMAT_VERSION + 1);
-    skein_assert(wal_inspect(DIR, &found, case_why) == -SKEIN_EFORMAT);
+    skein_assert(wal_inspect(LOG_DIR, &found, case_why) == -SKEIN_EFORMAT);
     CASE_HAS(case_why, "00000002.wal has format version");
     expect_refused(-SKEIN_EFORMAT, "use the program that wrote it");
     forge_header(32, 2);
@@ -364,19 +326,19 @@ forged_headers(struct test_cluster *cluster)
     do_harm(CUT, (struct wal_position){2, 0});
     expect_reason("2.wal is damaged at byte 0: the segment's header is damaged");
 
-    test_copy(DIR "/00000001.wal", DIR "/00000004.wal.tmp");
+    test_copy(LOG_DIR "/00000001.wal", LOG_DIR "/00000004.wal.tmp");
     case_break(BACKEND_UNLINK, ".wal.tmp", -EIO);
     skein_assert(use_log(0) == -EIO);
-    CASE_HAS(case_why, "cannot remove the leftover " DIR "/00000004.wal.tmp");
+    CASE_HAS(case_why, "cannot remove the leftover " LOG_DIR "/00000004.wal.tmp");
     case_break(BACKEND_UNLINK, "", 0);
-    skein_assert(use_log(0) == ENTRY_COUNT && case_file_count(DIR, ".tmp") == 0);
+    skein_assert(use_log(0) == ENTRY_COUNT && case_file_count(LOG_DIR, ".tmp") == 0);
 }
 
 static uint64_t
 generation_of(uint32_t number)
 {
     struct wal_inspect found;
-    skein_assert(wal_inspect(DIR, &found, case_why) == 0 && found.segment_count >= number);
+    skein_assert(wal_inspect(LOG_DIR, &found, case_why) == 0 && found.segment_count >= number);
     uint64_t generation = found.segments[number - 1].generation;
     wal_inspect_deinit(&found);
     return generation;
@@ -388,8 +350,8 @@ lost_header(struct test_cluster *cluster)
 {
     skein_assert(use_log(ENTRY_COUNT) == 0);
     uint64_t generation = generation_of(2);
-    test_remove(DIR "/00000003.wal");
-    test_flip(DIR "/00000002.wal", 100);
+    test_remove(LOG_DIR "/00000003.wal");
+    test_flip(LOG_DIR "/00000002.wal", 100);
     promise = (struct wal_damage){0};
     skein_assert(use_log(1) == 7 && promise.last_index == ENTRY_COUNT);
     skein_assert(generation_of(2) > generation);

@@ -4,37 +4,13 @@
  * written, under random writes of many Raft groups. Scrubbing finds each kind of damage in time,
  * and a shared log survives an error at any step of a move (docs/design/0002, 0014, 0050).
  */
-#include "sim/cases/cases.h"
+#include "sim/cases/log_fixture.h"
 
 #include "disk/smallfile.h"
 #include "disk/wal/wal_frame.h"
 #include "disk/wal/wal_inspect.h"
-#include "disk/wal/wal_int.h"
 #include "disk/wal/wal_reference.h"
 #include "disk/wal/wal_shared.h"
-
-#define DIR "/test/wal"
-#define SEGMENT_BYTES (64 << 10)
-#define GROUP_COUNT 5
-#define INDEX_MAX 2048
-#define ENTRY_COUNT_MAX 3
-
-/* What has been written. An entry's bytes follow from its index and term. */
-struct model {
-    bool is_known;
-    struct raft_hard_state hard_state;
-    uint64_t start, last, held;
-    uint16_t terms[INDEX_MAX];
-};
-
-static struct {
-    struct wal *wal;
-    struct skein_scope scope;
-    struct wal_options options;
-    struct model groups[GROUP_COUNT];
-    uint64_t submit_count, rot_counts[GROUP_COUNT];
-    size_t entry_bytes; /* 0: of all sizes */
-} t;
 
 static uint64_t
 below(uint64_t limit)
@@ -42,176 +18,23 @@ below(uint64_t limit)
     return skein_random() % limit;
 }
 
-static struct raft_entry
-entry_of(uint64_t index, uint64_t term)
-{
-    static uint8_t pattern[1 << 21];
-    uint64_t hash = (index * 977 + term) * UINT64_C(0x9e3779b97f4a7c15) >> 40;
-    size_t bytes = hash % 41 == 0 ? hash % 90000 : hash % 3 == 0 ? hash % 5000 : hash % 50;
-    for (size_t i = pattern[1] ? sizeof pattern : 0; i < sizeof pattern; i++)
-        pattern[i] = (uint8_t)(i % 251);
-    return (struct raft_entry){
-        .index = index,
-        .term = term,
-        .data = bytes_borrow(pattern + hash % 251, t.entry_bytes ? t.entry_bytes : bytes)};
-}
-
-static void
-expect_entries(const struct model *model, const struct wal_group_recovery *found, uint64_t after)
-{
-    for (size_t i = 0; i < found->entry_count; i++) {
-        const struct raft_entry *entry = &found->entries[i];
-        if (entry->index <= after)
-            continue;
-        skein_assert(entry->index == ++after && after <= model->last);
-        struct raft_entry wanted = entry_of(after, model->terms[after]);
-        skein_assert(entry->term == wanted.term && entry->data.count == wanted.data.count);
-        skein_assert(!entry->data.count ||
-                     !memcmp(entry->data.data, wanted.data.data, entry->data.count));
-    }
-}
-
-static void
-expect_group(const struct model *model, struct wal_recovery *recovery, uint32_t group)
-{
-    struct wal_group_recovery found = wal_recovery_take(recovery, group);
-    skein_assert(memcmp(&found.hard_state, &model->hard_state, sizeof found.hard_state) == 0);
-    skein_assert(found.start_index == model->start &&
-                 found.start_term == model->terms[model->start]);
-    expect_entries(model, &found, model->start);
-    skein_assert(model->last == model->start ||
-                 found.entries[found.entry_count - 1].index == model->last);
-    wal_group_recovery_deinit(&found);
-}
-
-static uint32_t
-known_count(void)
-{
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < GROUP_COUNT; i++)
-        count += t.groups[i].is_known;
-    return count;
-}
-
-static void
-expect_all(struct wal_recovery *recovery)
-{
-    skein_assert(recovery->group_count == known_count() && recovery->torn_bytes == 0);
-    for (uint32_t i = 0; i < GROUP_COUNT; i++)
-        expect_group(&t.groups[i], recovery, i);
-}
-
-static void
-on_rot(void *owner, uint32_t group)
-{
-    t.rot_counts[group]++;
-}
-
-static void
-begin(void)
-{
-    memset(&t, 0, sizeof t);
-    t.options = (struct wal_options){.dir = DIR,
-                                     .identity = {{7}, 9},
-                                     .segment_bytes = SEGMENT_BYTES,
-                                     .queue_bytes_max = 1 << 20,
-                                     .on_rot = on_rot};
-}
-
-static int
-open_log(void)
-{
-    struct wal_recovery recovery;
-    skein_scope_init(&t.scope);
-    t.submit_count = 0;
-    int rc = wal_open(&t.wal, &t.options, &t.scope, &recovery, case_why);
-    if (rc < 0)
-        return rc;
-    expect_all(&recovery);
-    wal_recovery_deinit(&recovery);
-    return 0;
-}
-
-static void
-close_log(void)
-{
-    wal_close(t.wal);
-    skein_assert(wal_submit(t.wal, &(struct wal_write){0}) == -SKEIN_ECLOSED);
-    skein_scope_join(&t.scope);
-    wal_free(t.wal);
-}
-
-static struct wal_stats
-stats(void)
-{
-    struct wal_stats found;
-    wal_stats(t.wal, &found);
-    return found;
-}
-
-/* After the entry @after, which overwrites what follows it in a new term. */
-static int
-append_to(struct wal *wal, uint32_t group, struct model *model, uint64_t after, size_t count)
-{
-    struct raft_entry entries[ENTRY_COUNT_MAX];
-    model->hard_state.term += after < model->last || !model->is_known;
-    model->hard_state.vote = 1 + below(9);
-    model->is_known = true;
-    for (size_t i = 0; i < count; i++) {
-        entries[i] = entry_of(model->last = after + 1 + i, model->hard_state.term);
-        model->terms[model->last] = (uint16_t)model->hard_state.term;
-    }
-    t.submit_count++;
-    return wal_write_now(wal, (struct wal_write){.group = group,
-                                                 .hard_state = &model->hard_state,
-                                                 .entries = entries,
-                                                 .entry_count = count});
-}
-
-static void
-append(uint32_t group, uint32_t times)
-{
-    for (struct model *model = &t.groups[group]; times > 0; times--)
-        skein_assert(append_to(t.wal, group, model, model->last, 1) == 0);
-}
-
-static void
-compact(uint32_t group, uint64_t index)
-{
-    struct model *model = &t.groups[group];
-    wal_compact(t.wal, group, index, model->terms[index]);
-    wal_compact(t.wal, group, index / 2, model->terms[index / 2]); /* an older one is ignored */
-    model->start = index;
-    case_sleep(2);
-}
-
-static const char *
-segment_path(uint32_t number)
-{
-    static char path[64];
-    snprintf(path, sizeof path, DIR "/%08u.wal", number);
-    return path;
-}
-
 /* Repair trusts the last block: it must be exact for its group, and a bound for all others. */
 static void
 expect_mark(uint32_t group)
 {
     uint8_t raw[WAL_BLOCK_BYTES];
-    struct wal_position at = {t.wal->end.segment, t.wal->end.block - 1};
-    uint64_t generation = t.wal->segment_generation;
-    int handle = skein_file_open(segment_path(at.segment), SKEIN_FILE_RDONLY, 0);
-    skein_assert(skein_file_pread(handle, raw, sizeof raw, at.block * sizeof raw) == sizeof raw);
-    skein_close(handle);
+    struct wal_position at = {log_case.wal->end.segment, log_case.wal->end.block - 1};
+    uint64_t generation = log_case.wal->segment_generation;
+    log_read_block(at, raw);
     struct wal_judged judged = wal_block_judge(raw, at, generation, true);
     const struct wal_mark *mark = &judged.block.mark;
-    const struct model *model = &t.groups[mark->group];
-    skein_assert(judged.verdict == WAL_VERDICT_GOOD && mark->group_count == known_count());
-    skein_assert(group == GROUP_COUNT || mark->group == group || stats().moved_bytes > 0);
+    const struct log_model *model = &log_case.groups[mark->group];
+    skein_assert(judged.verdict == WAL_VERDICT_GOOD && mark->group_count == log_known_count());
+    skein_assert(group == LOG_GROUP_COUNT || mark->group == group || log_stats().moved_bytes > 0);
     skein_assert(!memcmp(&mark->state.hard_state, &model->hard_state, sizeof model->hard_state));
     skein_assert(mark->last_index == model->last && mark->last_term == model->terms[model->last]);
     skein_assert(mark->state.start_index == model->start);
-    for (model = t.groups; model < t.groups + GROUP_COUNT; model++)
+    for (model = log_case.groups; model < log_case.groups + LOG_GROUP_COUNT; model++)
         skein_assert(mark->term_max >= model->hard_state.term && mark->index_max >= model->last);
 }
 
@@ -220,21 +43,22 @@ static void
 expect_books(void)
 {
     case_sleep(30);
-    const struct wal_stats found = stats();
-    const struct wal *wal = t.wal;
-    skein_assert(found.submits == t.submit_count && found.group_count == known_count());
+    const struct wal_stats found = log_stats();
+    const struct wal *wal = log_case.wal;
+    skein_assert(found.submits == log_case.submit_count && found.group_count == log_known_count());
     skein_assert(found.queued_bytes == 0 && found.latched == 0 && found.scrub_findings == 0);
-    skein_assert(wal->groups.count == known_count() && found.write_bytes % WAL_BLOCK_BYTES == 0);
+    skein_assert(wal->groups.count == log_known_count() &&
+                 found.write_bytes % WAL_BLOCK_BYTES == 0);
     skein_assert(found.write_bytes / WAL_BLOCK_BYTES ==
-                 (wal->end.segment - wal->first_own) * (SEGMENT_BYTES / WAL_BLOCK_BYTES - 1) +
+                 (wal->end.segment - wal->first_own) * (LOG_SEGMENT_BYTES / WAL_BLOCK_BYTES - 1) +
                      wal->end.block - 1);
-    skein_assert(case_file_count(DIR, ".wal") == found.segment_count + 1); /* and the spare */
-    skein_assert(case_file_count(DIR, ".free") == wal->free_count &&
-                 case_file_count(DIR, ".tmp") == 0);
+    skein_assert(case_file_count(LOG_DIR, ".wal") == found.segment_count + 1); /* and the spare */
+    skein_assert(case_file_count(LOG_DIR, ".free") == wal->free_count &&
+                 case_file_count(LOG_DIR, ".tmp") == 0);
     uint64_t filled_bytes = found.fill_bytes - found.recycled_count * WAL_BLOCK_BYTES;
-    skein_assert(filled_bytes % SEGMENT_BYTES == 0);
-    CASE_IN(filled_bytes / SEGMENT_BYTES + found.recycled_count, wal->segment - wal->first_own + 1,
-            wal->segment - wal->first_own + 2);
+    skein_assert(filled_bytes % LOG_SEGMENT_BYTES == 0);
+    CASE_IN(filled_bytes / LOG_SEGMENT_BYTES + found.recycled_count,
+            wal->segment - wal->first_own + 1, wal->segment - wal->first_own + 2);
     for (size_t s = 0; s < wal->segments.count; s++) {
         uint64_t pin_count = 0;
         for (size_t g = 0; g < wal->groups.count; g++)
@@ -243,20 +67,20 @@ expect_books(void)
         skein_assert(wal->segments.items[s].pin_count == pin_count);
         skein_assert(s > 0 || pin_count > 0 || wal->segments.count == 1);
     }
-    CASE_DURABLE(DIR);
+    CASE_DURABLE(LOG_DIR);
 }
 
 static void
 expect_inspection(void)
 {
     struct wal_inspect found;
-    skein_assert(wal_inspect(DIR, &found, case_why) == 0 && found.verdict == WAL_INSPECT_WHOLE);
+    skein_assert(wal_inspect(LOG_DIR, &found, case_why) == 0 && found.verdict == WAL_INSPECT_WHOLE);
     skein_assert(found.identity.node == 9 && found.identity.cluster[0] == 7);
-    skein_assert(found.segment_count == case_file_count(DIR, ".wal"));
+    skein_assert(found.segment_count == case_file_count(LOG_DIR, ".wal"));
     for (size_t i = 0; i < found.segment_count; i++) {
         const struct wal_inspect_segment *segment = &found.segments[i];
         struct skein_stat stat;
-        skein_assert(skein_file_stat(segment_path(segment->number), &stat) == 0);
+        skein_assert(skein_file_stat(log_path(segment->number), &stat) == 0);
         skein_assert(segment->file_bytes == stat.size_bytes && segment->bad_blocks == 0);
         skein_assert(segment->version == WAL_FORMAT_VERSION);
         skein_assert(segment->generation > (i ? segment[-1].generation : 0));
@@ -264,50 +88,52 @@ expect_inspection(void)
             skein_assert(segment->good_blocks == stat.size_bytes / WAL_BLOCK_BYTES - 1);
     }
     const struct wal_inspect_segment *last = &found.segments[found.segment_count - 2];
-    const struct model *model = &t.groups[last->group];
+    const struct log_model *model = &log_case.groups[last->group];
     skein_assert(last->last_index == model->last && last->last_term == model->terms[model->last]);
-    expect_all(&found.log);
+    log_expect_all(&found.log);
     wal_inspect_deinit(&found);
 }
 
 static void
 read_held(uint32_t group)
 {
-    const struct model *model = &t.groups[group];
+    const struct log_model *model = &log_case.groups[group];
     struct wal_group_recovery run;
     for (uint64_t after = model->held; after && after < model->start;) {
-        skein_assert(wal_read(t.wal, group, after + 1, &run) == 0);
+        skein_assert(wal_read(log_case.wal, group, after + 1, &run) == 0);
         skein_assert(run.entries[0].index == after + 1);
         while (run.entries[run.entry_count - 1].index > model->start)
             bytes_unref(&run.entries[--run.entry_count].data);
-        expect_entries(model, &run, after);
+        log_expect_entries(model, &run, after);
         after += run.entry_count;
         wal_group_recovery_deinit(&run);
     }
-    skein_assert(model->held || wal_read(t.wal, group, model->last, &run) == -SKEIN_ENOTFOUND);
+    skein_assert(model->held ||
+                 wal_read(log_case.wal, group, model->last, &run) == -SKEIN_ENOTFOUND);
 }
 
 static void
 random_step(void)
 {
-    uint32_t group = (uint32_t)below(1 + below(GROUP_COUNT));
-    struct model *model = &t.groups[group];
+    uint32_t group = (uint32_t)below(1 + below(LOG_GROUP_COUNT));
+    struct log_model *model = &log_case.groups[group];
     uint64_t dice = below(100), index = model->start + below(model->last - model->start + 1);
     if (dice < 70 || !model->is_known) {
-        skein_assert(append_to(t.wal, group, model, dice < 8 ? index : model->last,
-                               1 + below(ENTRY_COUNT_MAX)) == 0);
-        if (!t.wal->move && t.wal->batch_blocks == 0 && t.wal->segments.count < 4)
+        skein_assert(log_append_after(log_case.wal, group, model, dice < 8 ? index : model->last,
+                                      1 + below(LOG_ENTRY_COUNT_MAX)) == 0);
+        if (!log_case.wal->move && log_case.wal->batch_blocks == 0 &&
+            log_case.wal->segments.count < 4)
             expect_mark(group);
     } else if (dice < 90) {
-        compact(group, dice % 2 ? model->last : index);
+        log_compact(group, dice % 2 ? model->last : index);
     } else if (dice < 94) {
         bool forgets = dice == 90;
         const struct raft_snapshot snapshot = {model->last + 5, model->hard_state.term};
-        t.submit_count++;
-        skein_assert(
-            wal_write_now(t.wal, (struct wal_write){.group = group,
-                                                    .forget = forgets,
-                                                    .snapshot = forgets ? NULL : &snapshot}) == 0);
+        log_case.submit_count++;
+        skein_assert(wal_write_now(log_case.wal, (struct wal_write){
+                                                     .group = group,
+                                                     .forget = forgets,
+                                                     .snapshot = forgets ? NULL : &snapshot}) == 0);
         model->terms[model->start = model->last = snapshot.index] = (uint16_t)snapshot.term;
         if (forgets)
             memset(model, 0, sizeof *model);
@@ -317,17 +143,17 @@ random_step(void)
 static void
 random_writes(struct test_cluster *cluster)
 {
-    begin();
+    log_begin(0);
     for (uint32_t life = 0; life < 8; life++) {
-        t.options.scrub_period_ns = life % 2 * 20 * SIM_MS;
-        skein_assert(open_log() == 0);
-        if (known_count() > 0 && stats().segment_count < 4)
-            expect_mark(GROUP_COUNT);
+        log_case.options.scrub_period_ns = life % 2 * 20 * SIM_MS;
+        log_open();
+        if (log_known_count() > 0 && log_stats().segment_count < 4)
+            expect_mark(LOG_GROUP_COUNT);
         for (uint32_t i = 0; i < 60; i++)
             random_step();
-        append(0, 1);
+        log_append(0, 1);
         expect_books();
-        close_log();
+        log_close();
         expect_inspection();
     }
     skein_assert(test_log_count(" warn ") + test_log_count(" error ") == 0);
@@ -337,64 +163,53 @@ random_writes(struct test_cluster *cluster)
 static void
 held_entries(struct test_cluster *cluster)
 {
-    begin();
-    skein_assert(open_log() == 0);
-    append(1, 3);
+    log_start(0);
+    log_append(1, 3);
     for (uint32_t round = 0; round < 4; round++) {
-        compact(1, t.groups[1].last);
-        wal_hold(t.wal, 1, t.groups[1].held = t.groups[1].last);
+        log_compact(1, log_case.groups[1].last);
+        wal_hold(log_case.wal, 1, log_case.groups[1].held = log_case.groups[1].last);
         for (uint32_t i = 0; i < 40; i++)
-            append(i % 4 == 0 ? 0 : 1, 1);
-        compact(0, t.groups[0].last);
-        compact(1, t.groups[1].last);
+            log_append(i % 4 == 0 ? 0 : 1, 1);
+        log_compact(0, log_case.groups[0].last);
+        log_compact(1, log_case.groups[1].last);
         read_held(1);
-        wal_hold(t.wal, 1, t.groups[1].held = 0);
+        wal_hold(log_case.wal, 1, log_case.groups[1].held = 0);
         expect_books();
-        skein_assert(stats().segment_count == 1);
+        skein_assert(log_stats().segment_count == 1);
         read_held(1);
-        t.entry_bytes = round == 2 ? 70000 : 0;
+        log_case.entry_bytes = round == 2 ? 70000 : 0;
     }
-    close_log();
+    log_close();
 }
 
 /* An idle group's few entries move on, and a busy group's many stay until its checkpoint. */
 static void
 idle_group(struct test_cluster *cluster)
 {
-    begin();
-    t.entry_bytes = 3000;
-    skein_assert(open_log() == 0);
-    append(1, 2);
+    log_start(3000);
+    log_append(1, 2);
     for (uint32_t round = 0; round < 20; round++) {
-        append(0, 14);
-        compact(0, t.groups[0].last);
-        CASE_IN(stats().segment_count, 1, 4);
+        log_append(0, 14);
+        log_compact(0, log_case.groups[0].last);
+        CASE_IN(log_stats().segment_count, 1, 4);
     }
     const uint64_t frame_bytes = WAL_FRAME_HEAD_BYTES + 2 * (WAL_ENTRY_HEAD_BYTES + 3000);
-    skein_assert(stats().moved_bytes % frame_bytes == 0);
-    CASE_IN(stats().moved_bytes / frame_bytes, 6, 11);
-    CASE_IN(stats().recycled_count, t.wal->segment / 2, t.wal->segment);
-    compact(1, 2);
-    uint64_t moved_bytes = stats().moved_bytes;
-    append(0, 120);
-    skein_assert(stats().moved_bytes == moved_bytes);
+    skein_assert(log_stats().moved_bytes % frame_bytes == 0);
+    CASE_IN(log_stats().moved_bytes / frame_bytes, 6, 11);
+    CASE_IN(log_stats().recycled_count, log_case.wal->segment / 2, log_case.wal->segment);
+    log_compact(1, 2);
+    uint64_t moved_bytes = log_stats().moved_bytes;
+    log_append(0, 120);
+    skein_assert(log_stats().moved_bytes == moved_bytes);
     expect_books();
-    close_log();
+    log_close();
     expect_inspection();
 }
 
 static bool
 has_found(struct test_cluster *cluster, uint64_t count)
 {
-    return stats().scrub_findings >= count;
-}
-
-static void
-overwrite(const char *path, uint64_t offset, const void *data, size_t count)
-{
-    int handle = skein_file_open(path, SKEIN_FILE_RDWR, 0);
-    skein_assert(skein_file_pwrite(handle, data, count, offset, SKEIN_FILE_DSYNC) == 0);
-    skein_close(handle);
+    return log_stats().scrub_findings >= count;
 }
 
 static void
@@ -405,40 +220,39 @@ scrubbing(struct test_cluster *cluster)
                                           "checksum does not match"};
     static const uint8_t zeros[WAL_BLOCK_BYTES];
     for (size_t kind = 0; kind < BASE_COUNT_OF(reasons); kind++) {
-        begin();
-        t.entry_bytes = 100;
-        t.options.scrub_period_ns = SIM_SECOND;
-        skein_assert(open_log() == 0);
-        append(0, 20);
-        append(1, 20);
+        log_begin(100);
+        log_case.options.scrub_period_ns = SIM_SECOND;
+        log_open();
+        log_append(0, 20);
+        log_append(1, 20);
         case_sleep(1000);
-        struct wal_stats before = stats();
+        struct wal_stats before = log_stats();
         case_sleep(10000);
-        CASE_IN(stats().scrub_passes - before.scrub_passes, 9, 11);
-        CASE_IN((stats().scrub_bytes - before.scrub_bytes) / SEGMENT_BYTES, 27, 33);
-        skein_assert(stats().segment_count == 3 && !has_found(cluster, 1));
-        const char *path = segment_path(kind == 4 ? 3 : 1);
+        CASE_IN(log_stats().scrub_passes - before.scrub_passes, 9, 11);
+        CASE_IN((log_stats().scrub_bytes - before.scrub_bytes) / LOG_SEGMENT_BYTES, 27, 33);
+        skein_assert(log_stats().segment_count == 3 && !has_found(cluster, 1));
+        const char *path = log_path(kind == 4 ? 3 : 1);
         if (kind == 2)
-            overwrite(path, 15 * sizeof zeros, zeros, sizeof zeros);
+            log_write_block((struct wal_position){1, 15}, zeros);
         else if (kind == 3)
             case_break(BACKEND_READ, "01.wal", -EIO);
         else
             test_flip(path, kind == 1 ? 100 : 11 * WAL_BLOCK_BYTES + 100);
         CASE_IN(case_await(cluster, has_found, 1), 0, 1100);
         case_sleep(3000);
-        skein_assert(stats().scrub_findings == 1 && test_log_count(reasons[kind]) == 1);
+        skein_assert(log_stats().scrub_findings == 1 && test_log_count(reasons[kind]) == 1);
         /* Only groups with entries up to there are asked, and again in each pass. */
-        skein_assert(t.rot_counts[0] >= 2 && (t.rot_counts[1] > 0) == (kind == 4));
-        skein_assert(t.wal->segment == 3 + (kind == 4));
-        compact(0, 20);
+        skein_assert(log_case.rot_counts[0] >= 2 && (log_case.rot_counts[1] > 0) == (kind == 4));
+        skein_assert(log_case.wal->segment == 3 + (kind == 4));
+        log_compact(0, 20);
         if (kind == 4)
-            compact(1, 20);
+            log_compact(1, 20);
         case_sleep(10);
         skein_assert(!test_exists(path) &&
-                     case_file_count(DIR, kind == 4 ? "03.wal.free" : ".free") == 0);
+                     case_file_count(LOG_DIR, kind == 4 ? "03.wal.free" : ".free") == 0);
         case_break(BACKEND_READ, "", 0);
-        close_log();
-        test_remove(DIR);
+        log_close();
+        test_remove(LOG_DIR);
         test_log_clear();
     }
 }
@@ -454,32 +268,26 @@ free_space_soon(void *ms)
 static void
 full_for_a_while(struct test_cluster *cluster)
 {
-    begin();
-    t.entry_bytes = 2 * SEGMENT_BYTES;
-    skein_assert(open_log() == 0);
+    log_start(2 * LOG_SEGMENT_BYTES);
     for (uint64_t ms = 1750; ms <= 2050; ms += 300) {
-        struct skein_scope scope;
         case_sleep(10);
         test_log_clear();
         case_break(BACKEND_ALLOCATE, ".tmp", -ENOSPC);
-        skein_scope_init(&scope);
-        skein_assert(skein_spawn(&scope, "free", free_space_soon, &ms, SKEIN_STACK_SMALL) == 0);
-        struct model model = t.groups[0];
-        int rc = append_to(t.wal, 0, &model, model.last, 1);
-        skein_assert(rc == (ms < 2000 ? 0 : -ENOSPC) && stats().latched == rc);
-        t.groups[0] = rc == 0 ? model : t.groups[0];
-        skein_scope_join(&scope);
+        log_spawn(free_space_soon, &ms);
+        struct log_model model = log_case.groups[0];
+        int rc = log_append_after(log_case.wal, 0, &model, model.last, 1);
+        skein_assert(rc == (ms < 2000 ? 0 : -ENOSPC) && log_stats().latched == rc);
+        log_case.groups[0] = rc == 0 ? model : log_case.groups[0];
+        log_join();
         case_sleep(10);
         skein_assert(test_log_count("cannot prepare the next segment") == 1);
-        skein_assert(case_file_count(DIR, ".tmp") == 0 && stats().queued_bytes == 0);
+        skein_assert(case_file_count(LOG_DIR, ".tmp") == 0 && log_stats().queued_bytes == 0);
     }
-    skein_assert(wal_submit(t.wal, &(struct wal_write){0}) == -SKEIN_ELATCHED);
-    wal_close(t.wal);
-    skein_scope_join(&t.scope);
-    wal_free(t.wal);
+    skein_assert(wal_submit(log_case.wal, &(struct wal_write){0}) == -SKEIN_ELATCHED);
+    log_close();
     struct wal_inspect found;
-    skein_assert(wal_inspect(DIR, &found, case_why) == 0 && found.verdict == WAL_INSPECT_TORN);
-    CASE_IN(found.log.torn_bytes, SEGMENT_BYTES / 2, 2 * SEGMENT_BYTES);
+    skein_assert(wal_inspect(LOG_DIR, &found, case_why) == 0 && found.verdict == WAL_INSPECT_TORN);
+    CASE_IN(found.log.torn_bytes, LOG_SEGMENT_BYTES / 2, 2 * LOG_SEGMENT_BYTES);
     wal_inspect_deinit(&found);
 }
 
@@ -498,7 +306,7 @@ fail_one(void *owner, const struct backend_op *op)
 static struct wal_options
 own_options(uint32_t member)
 {
-    struct wal_options own = t.options;
+    struct wal_options own = log_case.options;
     own.dir = case_path(member, "wal");
     own.identity.node = member;
     return own;
@@ -515,10 +323,11 @@ visit(struct wal_shared *shared, uint32_t member, bool appends)
     int rc = wal_shared_join(shared, &own, &wal, &group, &recovery, case_why);
     if (rc < 0)
         return rc;
-    expect_group(&t.groups[member], &recovery, group);
+    log_expect_group(&log_case.groups[member], &recovery, group);
     wal_recovery_deinit(&recovery);
     for (uint32_t i = 0; appends && i < 3; i++)
-        skein_assert(append_to(wal, group, &t.groups[member], t.groups[member].last, 2) == 0);
+        skein_assert(log_append_after(wal, group, &log_case.groups[member],
+                                      log_case.groups[member].last, 2) == 0);
     wal_shared_leave(shared, group, NULL);
     return 0;
 }
@@ -529,7 +338,7 @@ enum plan { APPEND, KEEP, LEAVE_BEHIND, EXPORT };
 static int
 live(enum plan plan)
 {
-    const struct wal_shared_options options = {"/test", 0, 2, SEGMENT_BYTES};
+    const struct wal_shared_options options = {"/test", 0, 2, LOG_SEGMENT_BYTES};
     struct wal_shared *shared;
     case_why[0] = '\0';
     int rc = wal_shared_open(&shared, &options, case_why);
@@ -550,8 +359,7 @@ live(enum plan plan)
 static void
 begin_shared(void)
 {
-    begin();
-    t.entry_bytes = 100;
+    log_begin(100);
     skein_assert(skein_file_mkdir("/test/1", 0700) == 0 && skein_file_mkdir("/test/2", 0700) == 0);
     skein_assert(skein_file_sync_directory("/test") == 0 && live(APPEND) == 0);
 }
@@ -564,7 +372,7 @@ expect_members_inspected(void)
         skein_assert(wal_inspect(case_path(member, "wal"), &found, case_why) == 0);
         skein_assert(found.verdict == WAL_INSPECT_WHOLE && found.identity.node == member);
         skein_assert(found.segment_count > 0 && found.segments[0].version == WAL_FORMAT_VERSION);
-        expect_group(&t.groups[member], &found.log, 0);
+        log_expect_group(&log_case.groups[member], &found.log, 0);
         wal_inspect_deinit(&found);
     }
 }
@@ -636,7 +444,7 @@ wrong_directories(struct test_cluster *cluster)
     skein_assert(live(KEEP) == 0);
 
     /* A corrupt log is quarantined once. */
-    const struct wal_shared_options options = {"/test", 0, 2, SEGMENT_BYTES,
+    const struct wal_shared_options options = {"/test", 0, 2, LOG_SEGMENT_BYTES,
                                                .may_quarantine = true};
     struct wal_shared *shared;
     test_copy("/test/old", "/test/log.0/00000099.wal");
@@ -663,7 +471,7 @@ wrong_directories(struct test_cluster *cluster)
 static void
 shared_scrubbing(struct test_cluster *cluster)
 {
-    const struct wal_shared_options options = {"/test", 0, 2, SEGMENT_BYTES,
+    const struct wal_shared_options options = {"/test", 0, 2, LOG_SEGMENT_BYTES,
                                                .scrub_period_ns = SIM_SECOND};
     struct wal_recovery recovery;
     struct wal_shared *shared;
@@ -672,12 +480,12 @@ shared_scrubbing(struct test_cluster *cluster)
     const struct wal_options own = own_options(2);
     skein_assert(wal_shared_open(&shared, &options, case_why) == 0);
     skein_assert(wal_shared_keep(shared, own.dir, true, case_why) == 0);
-    skein_assert(wal_shared_join(shared, &own, &t.wal, &group, &recovery, case_why) == 0);
+    skein_assert(wal_shared_join(shared, &own, &log_case.wal, &group, &recovery, case_why) == 0);
     wal_recovery_deinit(&recovery);
     test_flip("/test/log.0/00000001.wal", 2 * WAL_BLOCK_BYTES + 100);
     case_await(cluster, has_found, 1);
     case_sleep(1000);
-    skein_assert(group != 0 && t.rot_counts[0] > 0 && t.rot_counts[group] == 0);
+    skein_assert(group != 0 && log_case.rot_counts[0] > 0 && log_case.rot_counts[group] == 0);
     wal_shared_leave(shared, group, NULL);
     wal_shared_close(shared);
 }
@@ -692,15 +500,15 @@ odd_inspections(struct test_cluster *cluster)
     begin_shared();
     for (size_t i = 0; i < BASE_COUNT_OF(paths); i++) {
         skein_assert(wal_inspect(paths[i], &found, case_why) == 0);
-        expect_group(&t.groups[1], &found.log, 0);
+        log_expect_group(&log_case.groups[1], &found.log, 0);
         wal_inspect_deinit(&found);
     }
     skein_assert(wal_inspect("/test/1", &found, case_why) == -SKEIN_ENOTFOUND);
     CASE_HAS(case_why, "/test/1: there is no log here");
     memset(long_path, 'x', sizeof long_path - 1);
     long_path[sizeof long_path - 1] = '\0';
-    t.options.dir = long_path;
-    skein_assert(open_log() == -ENAMETOOLONG);
+    log_case.options.dir = long_path;
+    skein_assert(log_try_open() == -ENAMETOOLONG);
     for (size_t bytes = sizeof no_token - 1; bytes <= sizeof no_token; bytes++) {
         skein_assert(smallfile_write("/test/1/wal", "shared", "SKEINREF", 1, no_token, bytes) == 0);
         skein_assert(wal_inspect("/test/1/wal", &found, case_why) == 0);
@@ -734,8 +542,8 @@ export_on_full_disk(struct test_cluster *cluster)
     begin_shared();
     test_remove("/test/1/wal");
     test_remove("/test/2/wal");
-    t.groups[1] = t.groups[2] = (struct model){0};
-    t.entry_bytes = 30000; /* so that each needs several segments */
+    log_case.groups[1] = log_case.groups[2] = (struct log_model){0};
+    log_case.entry_bytes = 30000; /* so that each needs several segments */
     skein_assert(live(APPEND) == 0);
     case_break(BACKEND_WRITE, "/1/wal/00000002", -ENOSPC);
     skein_assert(live(EXPORT) == -ENOSPC && case_file_count("/test/1/wal", "") == 1);
@@ -748,7 +556,7 @@ static void
 two_shared_logs(struct test_cluster *cluster)
 {
     static const uint32_t members[] = {1, 3, 2};
-    const struct wal_shared_options options = {"/test", 1, 2, SEGMENT_BYTES};
+    const struct wal_shared_options options = {"/test", 1, 2, LOG_SEGMENT_BYTES};
     struct wal_inspect_cache cache = {0};
     struct wal_shared *shared;
     struct wal_inspect found;
@@ -758,7 +566,7 @@ two_shared_logs(struct test_cluster *cluster)
     wal_shared_close(shared);
     for (size_t i = 0; i < BASE_COUNT_OF(members); i++) {
         skein_assert(wal_inspect_with(&cache, case_path(members[i], "wal"), &found, case_why) == 0);
-        expect_group(&t.groups[members[i]], &found.log, 0);
+        log_expect_group(&log_case.groups[members[i]], &found.log, 0);
         wal_inspect_deinit(&found);
     }
     skein_assert(cache.count == 2);

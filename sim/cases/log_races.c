@@ -3,149 +3,62 @@
  * Goal: the write-ahead log keeps its entries when it lacks fibers or room in its queue, and when
  * a segment changes or is damaged while it is being read, moved from or removed.
  */
-#include "sim/cases/cases.h"
+#include "sim/cases/log_fixture.h"
 
 #include "disk/wal/wal_frame.h"
-#include "disk/wal/wal_int.h"
 #include "disk/wal/wal_reference.h"
 
-#define DIR "/test/wal"
-#define OLDEST DIR "/00000001.wal"
-#define SEGMENT_BYTES (64 << 10)
-#define GROUP_COUNT 2
-
-static struct {
-    struct wal *wal;
-    struct skein_scope scope;
-    struct wal_options options;
-    size_t entry_bytes;
-    uint64_t term, last[GROUP_COUNT], last_terms[GROUP_COUNT];
-} t;
-
-static void
-begin(void)
-{
-    memset(&t, 0, sizeof t);
-    t.options =
-        (struct wal_options){.dir = DIR, .identity.node = 1, .segment_bytes = SEGMENT_BYTES};
-    t.entry_bytes = 100;
-    t.term = 1;
-}
-
-/* Each group must end with what was written last. */
-static int
-open_log(void)
-{
-    struct wal_recovery recovery;
-    skein_scope_init(&t.scope);
-    int rc = wal_open(&t.wal, &t.options, &t.scope, &recovery, case_why);
-    if (rc < 0)
-        return rc;
-    for (uint32_t group = 0; group < GROUP_COUNT; group++) {
-        struct wal_group_recovery found = wal_recovery_take(&recovery, group);
-        struct raft_entry last = {.index = found.start_index, .term = found.start_term};
-        if (found.entry_count > 0)
-            last = found.entries[found.entry_count - 1];
-        skein_assert(last.index == t.last[group] && last.term == t.last_terms[group]);
-        wal_group_recovery_deinit(&found);
-    }
-    wal_recovery_deinit(&recovery);
-    return 0;
-}
-
-static void
-close_log(void)
-{
-    wal_close(t.wal);
-    skein_scope_join(&t.scope);
-    wal_free(t.wal);
-}
-
-static struct wal_stats
-stats(void)
-{
-    struct wal_stats found;
-    wal_stats(t.wal, &found);
-    return found;
-}
-
-static void
-append(uint32_t group, uint32_t times)
-{
-    static uint8_t zeros[1 << 20];
-    for (; times > 0; times--) {
-        const struct raft_hard_state hard_state = {.term = t.term};
-        const struct raft_entry entry = {
-            .term = t.term, .index = ++t.last[group], .data = bytes_borrow(zeros, t.entry_bytes)};
-        t.last_terms[group] = t.term;
-        skein_assert(wal_write_now(t.wal, (struct wal_write){.group = group,
-                                                             .hard_state = &hard_state,
-                                                             .entries = &entry,
-                                                             .entry_count = 1}) == 0);
-    }
-}
-
-static void
-compact(uint32_t group, uint64_t index)
-{
-    wal_compact(t.wal, group, index, t.term);
-    case_sleep(2);
-}
+#define OLDEST LOG_DIR "/00000001.wal"
 
 /* The log works without its optional fibers, and closes as usual. */
 static void
 few_fibers(struct test_cluster *cluster)
 {
-    begin();
-    t.options.dir = "/wal";
-    t.options.scrub_period_ns = SIM_SECOND;
+    log_begin(100);
+    log_case.options.dir = "/wal";
+    log_case.options.scrub_period_ns = SIM_SECOND;
     for (uint32_t count = 0; count < 5; count++) {
         case_limit_fibers(count);
-        int rc = open_log();
+        int rc = log_try_open();
         case_limit_fibers(CASE_ANY_COUNT);
         skein_assert(rc == (count < 2 ? -SKEIN_EAGAIN : 0));
         if (rc == 0) {
-            append(0, 20);
+            log_append(0, 20);
             CASE_DURABLE("/wal");
-            close_log();
+            log_close();
         }
-        skein_scope_join(&t.scope);
+        skein_scope_join(&log_case.scope);
     }
 }
 
 static void
 append_in_fiber(void *group)
 {
-    append(*(const uint32_t *)group, 3);
+    log_append(*(const uint32_t *)group, 3);
 }
 
 /* A write that finds the queue full waits for room. */
 static void
 full_queue(struct test_cluster *cluster)
 {
-    struct skein_scope scope;
     uint32_t other = 1;
-    begin();
-    t.entry_bytes = 3000;
-    t.options.queue_bytes_max = 4000;
-    skein_assert(open_log() == 0);
-    skein_scope_init(&scope);
-    skein_assert(skein_spawn(&scope, "append", append_in_fiber, &other, SKEIN_STACK_LARGE) == 0);
-    append(0, 3);
-    skein_scope_join(&scope);
-    close_log();
-    skein_assert(open_log() == 0);
-    close_log();
+    log_begin(3000);
+    log_case.options.queue_bytes_max = 4000;
+    log_open();
+    log_spawn(append_in_fiber, &other);
+    log_append(0, 3);
+    log_join();
+    log_close_and_verify();
 }
 
 /* Group 0 writes until the keeper has begun to read the oldest segment, or has given up. */
 static void
 provoke_move(void)
 {
-    for (uint32_t i = 0; !t.wal->move && !test_log_count("cannot read what pins"); i++) {
+    for (uint32_t i = 0; !log_case.wal->move && !test_log_count("cannot read what pins"); i++) {
         skein_assert(i < 200);
-        append(0, 1);
-        compact(0, t.last[0]);
+        log_append(0, 1);
+        log_compact(0, log_case.groups[0].last);
     }
 }
 
@@ -153,23 +66,19 @@ provoke_move(void)
 static void
 changes_during_a_move(struct test_cluster *cluster)
 {
-    begin();
-    skein_assert(open_log() == 0);
-    append(1, 4);
+    log_start(100);
+    log_append(1, 4);
     case_delay(BACKEND_READ, "01.wal", 100);
     provoke_move();
     case_sleep(50);
-    compact(1, 1);
-    t.last[1] = 3;
-    t.term++;
-    append(1, 1);
+    log_compact(1, 1);
+    skein_assert(log_append_after(log_case.wal, 1, &log_case.groups[1], 3, 1) == 0);
     case_delay(BACKEND_READ, "", 0);
     case_sleep(200);
-    skein_assert(stats().moved_bytes == WAL_FRAME_HEAD_BYTES + 2 * (WAL_ENTRY_HEAD_BYTES + 100));
-    append(0, 1);
-    close_log();
-    skein_assert(open_log() == 0);
-    close_log();
+    skein_assert(log_stats().moved_bytes ==
+                 WAL_FRAME_HEAD_BYTES + 2 * (WAL_ENTRY_HEAD_BYTES + 100));
+    log_append(0, 1);
+    log_close_and_verify();
 }
 
 /* A damaged segment is neither moved from nor read, and stays until nothing needs it. */
@@ -177,29 +86,28 @@ static void
 damage_stops_a_move(struct test_cluster *cluster)
 {
     struct wal_group_recovery run;
-    begin();
-    skein_assert(open_log() == 0);
-    append(1, 4);
+    log_start(100);
+    log_append(1, 4);
     test_flip(OLDEST, 4 * WAL_BLOCK_BYTES + 100);
     case_delay(BACKEND_READ, "01.wal", 10);
     provoke_move();
     case_sleep(100);
     skein_assert(test_log_count("cannot read what pins the oldest segment") == 1);
-    skein_assert(stats().moved_bytes == 0 && test_exists(OLDEST));
-    compact(1, 4);
-    append(0, 1);
+    skein_assert(log_stats().moved_bytes == 0 && test_exists(OLDEST));
+    log_compact(1, 4);
+    log_append(0, 1);
     case_sleep(10);
     skein_assert(!test_exists(OLDEST));
-    skein_assert(wal_read(t.wal, 1, 1, &run) == -SKEIN_ENOTFOUND);
+    skein_assert(wal_read(log_case.wal, 1, 1, &run) == -SKEIN_ENOTFOUND);
     case_delay(BACKEND_READ, "", 0);
-    close_log();
+    log_close();
 }
 
 static void
 release_soon(void *arg)
 {
     case_sleep(50);
-    wal_hold(t.wal, 1, 0);
+    wal_hold(log_case.wal, 1, 0);
 }
 
 /* Entries that are released during a read are not handed out: their file may have been reused. */
@@ -207,46 +115,42 @@ static void
 released_during_a_read(struct test_cluster *cluster)
 {
     struct wal_group_recovery run;
-    struct skein_scope scope;
-    begin();
-    skein_assert(open_log() == 0);
-    append(1, 1);
-    compact(1, 1);
-    wal_hold(t.wal, 1, 1);
-    append(1, 3);
-    compact(1, 4);
+    log_start(100);
+    log_append(1, 1);
+    log_compact(1, 1);
+    wal_hold(log_case.wal, 1, 1);
+    log_append(1, 3);
+    log_compact(1, 4);
     case_delay(BACKEND_READ, "01.wal", 100);
-    skein_scope_init(&scope);
-    skein_assert(skein_spawn(&scope, "release", release_soon, NULL, SKEIN_STACK_SMALL) == 0);
-    skein_assert(wal_read(t.wal, 1, 2, &run) == -SKEIN_ENOTFOUND);
-    skein_scope_join(&scope);
+    log_spawn(release_soon, NULL);
+    skein_assert(wal_read(log_case.wal, 1, 2, &run) == -SKEIN_ENOTFOUND);
+    log_join();
     case_delay(BACKEND_READ, "", 0);
-    close_log();
+    log_close();
 }
 
 /* A large segment is freed in steps. Neither a failed removal nor a stop leaves its file open. */
 static void
 large_segments(struct test_cluster *cluster)
 {
-    begin();
-    t.options.segment_bytes = 2 << 20;
-    t.entry_bytes = 1 << 20;
-    skein_assert(open_log() == 0);
-    append(0, 2);
-    t.wal->segments.items[0].unclean = true; /* so that its file is not reused */
-    append(0, 1);
+    log_begin(1 << 20);
+    log_case.options.segment_bytes = 2 << 20;
+    log_open();
+    log_append(0, 2);
+    log_case.wal->segments.items[0].unclean = true; /* so that its file is not reused */
+    log_append(0, 1);
     case_break(BACKEND_UNLINK, "01.wal", -EIO);
     case_delay(BACKEND_TRUNCATE, "", 100);
-    compact(0, 3);
-    append(0, 1);
+    log_compact(0, 3);
+    log_append(0, 1);
     case_sleep(1000);
     skein_assert(test_log_count("cannot remove a segment") > 0 && test_exists(OLDEST));
     case_break(BACKEND_UNLINK, "", 0);
-    compact(0, 4);
-    append(0, 1);
+    log_compact(0, 4);
+    log_append(0, 1);
     for (uint32_t ms = 0; test_exists(OLDEST); ms += 10, case_sleep(10))
         skein_assert(ms < 10000);
-    close_log();
+    log_close();
     case_delay(BACKEND_TRUNCATE, "", 0);
 }
 
@@ -254,31 +158,24 @@ large_segments(struct test_cluster *cluster)
 static void
 changes_before_the_copy(struct test_cluster *cluster)
 {
-    struct skein_scope scope;
     uint32_t busy = 0;
-    begin();
-    skein_assert(open_log() == 0);
-    append(1, 4);
+    log_start(100);
+    log_append(1, 4);
     case_delay(BACKEND_READ, "01.wal", 100);
     provoke_move();
     case_sleep(20);
     case_delay(BACKEND_WRITE, ".wal", 200);
-    skein_scope_init(&scope);
-    skein_assert(skein_spawn(&scope, "append", append_in_fiber, &busy, SKEIN_STACK_LARGE) == 0);
+    log_spawn(append_in_fiber, &busy);
     case_sleep(150);
-    skein_assert(t.wal->move && t.wal->move->ready);
+    skein_assert(log_case.wal->move && log_case.wal->move->ready);
     case_delay(BACKEND_WRITE, "", 0);
-    compact(1, 1);
-    t.last[1] = 3;
-    t.term++;
-    append(1, 1);
-    skein_scope_join(&scope);
+    log_compact(1, 1);
+    skein_assert(log_append_after(log_case.wal, 1, &log_case.groups[1], 3, 1) == 0);
+    log_join();
     case_sleep(10);
-    CASE_IN((stats().moved_bytes - WAL_FRAME_HEAD_BYTES) / (WAL_ENTRY_HEAD_BYTES + 100), 2, 4);
-    append(0, 1);
-    close_log();
-    skein_assert(open_log() == 0);
-    close_log();
+    CASE_IN((log_stats().moved_bytes - WAL_FRAME_HEAD_BYTES) / (WAL_ENTRY_HEAD_BYTES + 100), 2, 4);
+    log_append(0, 1);
+    log_close_and_verify();
 }
 
 /* A state that is written in several pieces arrives whole, and nothing before it can be read. */
@@ -296,13 +193,13 @@ state_in_pieces(struct test_cluster *cluster)
     for (size_t i = 0; i < BASE_COUNT_OF(entries); i++)
         entries[i] = (struct raft_entry){
             .term = 1, .index = 11 + i, .data = bytes_borrow(zeros, sizeof zeros)};
-    begin();
-    t.options.segment_bytes = 2 << 20;
-    skein_assert(open_log() == 0 && wal_state_put(t.wal, 0, &state) == 0);
-    wal_hold(t.wal, 0, 1);
-    skein_assert(wal_read(t.wal, 0, 5, &found) == -SKEIN_ENOTFOUND);
-    close_log();
-    skein_assert(wal_state_read(&t.options, &found, case_why) == 0);
+    log_begin(100);
+    log_case.options.segment_bytes = 2 << 20;
+    skein_assert(log_try_open() == 0 && wal_state_put(log_case.wal, 0, &state) == 0);
+    wal_hold(log_case.wal, 0, 1);
+    skein_assert(wal_read(log_case.wal, 0, 5, &found) == -SKEIN_ENOTFOUND);
+    log_close();
+    skein_assert(wal_state_read(&log_case.options, &found, case_why) == 0);
     skein_assert(found.start_index == 10 && found.entry_count == 3 && found.entries->index == 11);
     wal_group_recovery_deinit(&found);
 }
