@@ -141,13 +141,48 @@ test_copies(void **state)
     raft_log_deinit(&log);
 }
 
+static void
+test_edges(void **state)
+{
+    struct raft_log log = {0};
+    uint64_t term;
+    for (uint64_t i = 1; i <= 6; i++)
+        push(&log, 1 + i / 3, 1);
+    log.applied = log.commit = 4;
+    log.stable = log.taken = 6;
+    raft_log_compact(&log, 5);
+    assert_false(raft_log_denies(&log, 3, 2));
+    assert_true(raft_log_denies(&log, 3, 3) && raft_log_denies(&log, 4, 1));
+    assert_true(raft_log_hint(&log, 4, 2, &term) == 4 && term == 2);
+    assert_true(raft_log_hint(&log, 6, 2, &term) == 5 && term == 2);
+    raft_log_truncate(&log, 6);
+    assert_true(log.stable == 5 && log.taken == 5);
+    raft_log_deinit(&log);
+    assert_true(log.count == 0 && !log.entries);
+}
+
+/* A short log that moves on reuses the slots at its front. */
+static void
+test_slots_are_reused(void **state)
+{
+    struct raft_log log = {0};
+    for (uint64_t i = 1; i <= 1000; i++) {
+        push(&log, 1, 1);
+        log.applied = log.commit = i;
+        raft_log_compact(&log, i);
+        check(&log);
+    }
+    assert_in_range(log.capacity, 2, 64);
+    raft_log_deinit(&log);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_both_ends),
-        cmocka_unit_test(test_hints),
-        cmocka_unit_test(test_copies),
+        cmocka_unit_test(test_both_ends),        cmocka_unit_test(test_hints),
+        cmocka_unit_test(test_copies),           cmocka_unit_test(test_edges),
+        cmocka_unit_test(test_slots_are_reused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

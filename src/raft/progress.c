@@ -108,7 +108,8 @@ void
 raft_progress_sent(struct raft_progress *p, size_t count, uint64_t bytes,
                    const struct raft_options *options)
 {
-    skein_assert(p->state != RAFT_SNAPSHOTTING);
+    skein_assert(p->state != RAFT_SNAPSHOTTING && p->pending_snapshot == 0);
+    skein_assert(p->match < p->next && (p->inflights.count > 0 || p->inflights.bytes == 0));
     if (p->state == RAFT_PROBE) {
         p->paused = p->paused || count > 0;
         return;

@@ -108,14 +108,50 @@ test_commit(void **state)
     raft_progress_deinit(&p);
 }
 
+/* The window is a ring, which grows while its oldest message lies in the middle. */
+static void
+test_window_grows(void **state)
+{
+    struct raft_progress p = {.id = 2, .next = 7};
+    raft_progress_become_replicate(&p);
+    for (uint64_t index = 1; index <= 20; index++) {
+        raft_progress_sent(&p, 1, index, &limits);
+        raft_progress_sent(&p, 0, 0, &limits);
+        raft_inflights_free_to(&p.inflights, index < 3 ? index : 3);
+    }
+    for (uint64_t index = 3; index <= 20; index++) {
+        raft_inflights_free_to(&p.inflights, index);
+        assert_int_equal(p.inflights.count, 20 - index);
+        assert_int_equal(p.inflights.bytes, 210 - index * (index + 1) / 2);
+    }
+    raft_progress_deinit(&p);
+}
+
+/* A peer knows of no commit beyond the entries that it was sent. */
+static void
+test_next_and_commit(void **state)
+{
+    struct raft_progress p = {.id = 2, .next = 10, .sent_commit = 9};
+    raft_progress_sent(&p, 0, 0, &limits);
+    assert_false(raft_progress_is_paused(&p));
+    assert_true(raft_progress_rejected(&p, 9, 8));
+    assert_true(p.next == 9 && p.sent_commit == 8);
+    assert_true(raft_progress_update(&p, 9));
+    assert_int_equal(p.next, 10);
+    p.sent_commit = 10;
+    raft_progress_become_probe(&p);
+    assert_true(p.next == 10 && p.sent_commit == 9);
+    raft_progress_become_snapshot(&p, 30);
+    assert_true(p.next == 31 && p.sent_commit == 30);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_refusals),
-        cmocka_unit_test(test_window),
-        cmocka_unit_test(test_snapshot),
-        cmocka_unit_test(test_commit),
+        cmocka_unit_test(test_refusals),     cmocka_unit_test(test_window),
+        cmocka_unit_test(test_snapshot),     cmocka_unit_test(test_commit),
+        cmocka_unit_test(test_window_grows), cmocka_unit_test(test_next_and_commit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

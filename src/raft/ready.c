@@ -150,10 +150,38 @@ take_apply(struct raft *raft, struct raft_ready *out)
         log->applying_paused = log->applying_bytes >= max || log->applying < end;
 }
 
+static void
+assert_positions(const struct raft_log *log)
+{
+    skein_assert(log->applied <= log->applying && log->applying <= log->commit);
+    skein_assert(log->stable <= log->taken && log->taken <= raft_log_last(log));
+    skein_assert((log->applying_bytes == 0) == (log->applied == log->applying));
+    skein_assert(!log->applying_paused || log->applying_bytes > 0);
+}
+
+/* Nothing of a leadership outlasts it, and a leader charges exactly what it has not applied. */
+static void
+assert_role(const struct raft *raft)
+{
+    skein_assert((raft->role == RAFT_LEADER) == (raft->leader == raft->id));
+    skein_assert(raft->read_count > 0 || (!raft->read_round_wanted && raft->read_head == 0));
+    if (raft->role == RAFT_LEADER) {
+        skein_assert(raft->options.etcd_rules ||
+                     (raft->uncommitted_bytes == 0) ==
+                         (raft->log.applied == raft_log_last(&raft->log)));
+        return;
+    }
+    skein_assert(!raft->transferee && !raft->pending_config_index && !raft->leaving_index);
+    skein_assert(!raft->uncommitted_bytes && !raft->read_count && !raft->idle_ticks);
+    skein_assert(!raft->lease_void && !raft->flush_wanted);
+}
+
 void
 raft_take_ready(struct raft *raft, struct raft_ready *out)
 {
     skein_assert(raft->magic == RAFT_MAGIC);
+    assert_positions(&raft->log);
+    assert_role(raft);
     *out = (struct raft_ready){0};
     if (raft->read_round_wanted)
         raft_send_heartbeats(raft);
@@ -218,7 +246,8 @@ raft_applied(struct raft *raft, uint64_t index)
         size += raft_entry_size(log->etcd_sizes, entry);
     }
     raft->uncommitted_bytes -= charge < raft->uncommitted_bytes ? charge : raft->uncommitted_bytes;
-    log->applying_bytes -= size < log->applying_bytes ? size : log->applying_bytes;
+    skein_assert(size <= log->applying_bytes);
+    log->applying_bytes -= size;
     log->applying_paused = log->applying_bytes >= raft->options.apply_bytes_max;
     if (index > log->applied)
         log->applied = index;

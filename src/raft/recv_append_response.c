@@ -41,10 +41,8 @@ on_accepted(struct raft *raft, struct raft_progress *p, const struct raft_messag
         break;
     case RAFT_SNAPSHOTTING:
         /* Whatever brought it here, our log reaches it again. */
-        if (p->match >= raft->log.base_index) {
-            raft_progress_become_probe(p);
+        if (p->match >= raft->log.base_index)
             raft_progress_become_replicate(p);
-        }
         break;
     case RAFT_REPLICATE:
         raft_inflights_free_to(&p->inflights, m->index);

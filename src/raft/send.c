@@ -298,8 +298,7 @@ raft_flush(struct raft *raft)
     if (!raft->flush_wanted)
         return;
     raft->flush_wanted = false;
-    if (raft->role != RAFT_LEADER)
-        return;
+    skein_assert(raft->role == RAFT_LEADER);
     for (uint32_t i = 0; i < raft->config.count; i++) {
         struct raft_progress *p = &raft->peers[i];
         enum raft_send send = p->send;
