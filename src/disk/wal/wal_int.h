@@ -14,6 +14,8 @@
 
 #define WAL_MAGIC 0x77616c21u
 #define WAL_PATH_BYTES 512u
+/* The number after it still fits 32 bits, so no loop over segments wraps. */
+#define WAL_SEGMENT_NUMBER_MAX (UINT32_MAX - 1)
 /* Removed segments are kept for use again; more than so many are deleted. */
 #define WAL_FREE_MAX 2u
 /* Unsynced writes (only commit moved) wait for a synced one: at most so many, so long. */
@@ -193,7 +195,8 @@ int wal_newest_remove(const struct wal *wal) SKEIN_MUST_CHECK;
 int wal_free_note(struct wal *wal, uint32_t number) SKEIN_MUST_CHECK;
 /* wal_segment_prepare - make the spare for @number: a removed segment, or zeros; header, sync,
  * rename, directory sync.
- * **Returns** 0, -errno, -SKEIN_ECLOSED when the log closed meanwhile. */
+ * **Returns** 0, -errno, -SKEIN_ECLOSED when the log closed meanwhile, -EOVERFLOW beyond
+ * WAL_SEGMENT_NUMBER_MAX. */
 int wal_segment_prepare(struct wal *wal, uint32_t number) SKEIN_MUST_CHECK;
 /* wal_segment_advance - the spare becomes the active segment; waits for the keeper to make it. */
 int wal_segment_advance(struct wal *wal) SKEIN_MUST_CHECK;

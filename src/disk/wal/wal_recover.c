@@ -61,24 +61,34 @@ wal_recover(struct wal *wal, struct wal_scan *scan, struct wal_found *out_found,
     }
     if (rc == 0)
         rc = wal_reached_check(wal->dir, reached, scan->end, out_why);
-    if (rc == 0 && out_found->last_number == UINT32_MAX) {
+    if (rc == 0 && scan->end.segment == WAL_SEGMENT_NUMBER_MAX) {
         rc = -SKEIN_ECORRUPT;
         snprintf(out_why, 512, "the log in %.300s has used up its segment numbers", wal->dir);
     }
     return rc;
 }
 
-/* A segment's number from its name; 0: another file. */
+/* A segment's number from its name, as wal_path writes it; 0: another file. */
 static uint32_t
 name_number(const char *name, const char *suffix)
 {
     uint64_t number = 0;
-    for (int i = 0; i < 8; i++) {
-        if (name[i] < '0' || name[i] > '9')
-            return 0;
+    size_t digits = strspn(name, "0123456789");
+    bool is_padded_right = digits == 8 || ((digits == 9 || digits == 10) && name[0] != '0');
+    if (!is_padded_right || strcmp(name + digits, suffix) != 0)
+        return 0;
+    for (size_t i = 0; i < digits; i++)
         number = number * 10 + (uint64_t)(name[i] - '0');
-    }
-    return strcmp(name + 8, suffix) == 0 ? (uint32_t)number : 0;
+    return number <= WAL_SEGMENT_NUMBER_MAX ? (uint32_t)number : 0;
+}
+
+/* In byte order, 100000000.wal would come before 99999999.wal. */
+static int
+name_compare(const void *a, const void *b)
+{
+    const char *one = *(char *const *)a, *other = *(char *const *)b;
+    int longer = (int)strlen(one) - (int)strlen(other);
+    return longer ? longer : strcmp(one, other);
 }
 
 int
@@ -90,6 +100,8 @@ wal_segments_list(struct wal *wal, struct wal_found *found, char out_why[512])
     int rc = skein_file_list(wal->dir, &names);
     if (rc < 0)
         return disk_explain(rc, "cannot list the log's directory", wal->dir, out_why);
+    if (names.count)
+        qsort(names.names, names.count, sizeof *names.names, name_compare);
     for (size_t i = 0; i < names.count && (rc == 0 || rc == -SKEIN_ECORRUPT); i++) {
         uint32_t leftover = wal->reads_only ? 0 : name_number(names.names[i], ".wal.tmp");
         uint32_t unused = wal->reads_only ? 0 : name_number(names.names[i], ".wal.free");

@@ -77,6 +77,9 @@ segment_open(struct wal *wal, uint32_t number)
 int
 wal_segment_prepare(struct wal *wal, uint32_t number)
 {
+    skein_assert(wal->spare_handle < 0 && number > wal->end.segment);
+    if (number > WAL_SEGMENT_NUMBER_MAX)
+        return -EOVERFLOW;
     int handle = segment_open(wal, number);
     if (handle < 0)
         return handle;
