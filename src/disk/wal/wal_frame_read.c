@@ -43,9 +43,8 @@ wal_frames_deinit(struct wal_frames *frames)
 void
 wal_frames_end(struct wal_frames *frames)
 {
-    if (frames->in_frame)
-        frames->void_bytes += frames->frame_bytes - frames->left_bytes;
-    frames->void_bytes += frames->scratch_count;
+    frames->void_bytes +=
+        frames->in_frame ? frames->frame_bytes - frames->left_bytes : frames->scratch_count;
     pending_drop(frames);
     frames->in_frame = false;
     frames->skip_bytes = 0;
