@@ -77,8 +77,7 @@ checkpoint_create(struct checkpoint_writer **out_writer, const char *dir,
 static int
 buffer_flush(struct checkpoint_writer *writer)
 {
-    if (writer->block_at == 0)
-        return 0;
+    skein_assert(writer->block_at > 0);
     int rc = skein_file_pwrite(writer->handle, writer->buffer, writer->block_at, writer->offset, 0);
     writer->offset += writer->block_at;
     writer->block_at = 0;
@@ -135,9 +134,9 @@ checkpoint_commit(struct checkpoint_writer *writer)
     int rc = writer->failed;
     if (rc == 0)
         rc = block_end(writer);
-    if (rc == 0 && writer->block_at + CHECKPOINT_UNIT_BYTES > BUFFER_BYTES)
-        rc = buffer_flush(writer);
     if (rc == 0) {
+        /* block_end always leaves room for another block, and so for the footer. */
+        skein_assert(writer->block_at + CHECKPOINT_BLOCK_BYTES <= BUFFER_BYTES);
         checkpoint_footer_encode(writer->buffer + writer->block_at, &writer->sums);
         writer->block_at += CHECKPOINT_UNIT_BYTES;
         rc = buffer_flush(writer);

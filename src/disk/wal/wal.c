@@ -61,6 +61,14 @@ wal_recovery_take(struct wal_recovery *recovery, uint32_t group)
     return taken;
 }
 
+void
+wal_handle_close(int *handle)
+{
+    if (*handle >= 0)
+        (void)skein_close(*handle);
+    *handle = -1;
+}
+
 int
 wal_open(struct wal **out_wal, const struct wal_options *options, struct skein_scope *scope,
          struct wal_recovery *out_recovery, char out_why[512])
@@ -90,14 +98,10 @@ wal_open(struct wal **out_wal, const struct wal_options *options, struct skein_s
         *out_recovery = wal_scan_take(&scan, &wal->groups);
     wal_scan_deinit(&scan);
     if (rc < 0) {
-        if (wal->handle >= 0)
-            (void)skein_close(wal->handle);
-        if (wal->newest_handle >= 0)
-            (void)skein_close(wal->newest_handle);
-        if (wal->reached.handle >= 0)
-            (void)skein_close(wal->reached.handle);
-        if (wal->spare_handle >= 0)
-            (void)skein_close(wal->spare_handle);
+        wal_handle_close(&wal->handle);
+        wal_handle_close(&wal->newest_handle);
+        wal_handle_close(&wal->reached.handle);
+        wal_handle_close(&wal->spare_handle);
         wal->writer_done = wal->keeper_done = true;
         wal_free(wal);
         return rc;
@@ -127,10 +131,8 @@ fibers_start(struct wal *wal, struct skein_scope *scope)
         }
     }
     if (rc == 0 && wal->reached.handle >= 0 &&
-        skein_spawn(scope, "wal reached", wal_reached_main, wal, SKEIN_STACK_SMALL) < 0) {
-        (void)skein_close(wal->reached.handle); /* the record stays at this start */
-        wal->reached.handle = -1;
-    }
+        skein_spawn(scope, "wal reached", wal_reached_main, wal, SKEIN_STACK_SMALL) < 0)
+        wal_handle_close(&wal->reached.handle); /* the record stays at this start */
     while (rc < 0 && !wal->keeper_done)
         skein_yield();
     return rc;
@@ -324,6 +326,8 @@ log_resume(struct wal *wal, struct wal_scan *scan, const struct wal_found *found
         rc = wal_batch_flush(wal);
     if (rc < 0)
         return disk_explain(rc, "cannot write the log in", wal->dir, out_why);
+    skein_assert(wal->segment == end.segment + 1 && wal->carried == wal->segment);
+    skein_assert(list_is_empty(&wal->compacts));
     if (!wal->keeps_tail)
         tail_cut(wal, end);
     uint64_t torn_bytes = scan->torn_blocks * WAL_BLOCK_BYTES + scan->frames.void_bytes;
@@ -437,6 +441,11 @@ wal_free(struct wal *wal)
     skein_assert(wal->writer_done);
     skein_assert(wal->keeper_done);
     skein_assert(wal->scrubber_done);
+    skein_assert(wal->handle == -1 && wal->newest_handle == -1);
+    skein_assert(wal->spare_handle == -1 && wal->reached.handle == -1);
+    skein_assert(wal->queued_bytes == 0 && wal->urgent_count == 0 && wal->lazy_count == 0);
+    for (size_t i = 0; i < wal->groups.count; i++)
+        skein_assert(wal->groups.items[i]->queued_count == 0);
     wal_metrics_close(wal);
     wal_move_free(wal);
     wal_segments_deinit(&wal->segments);

@@ -154,6 +154,8 @@ struct wal_found {
 
 void wal_path(const struct wal *wal, uint32_t number, const char *suffix,
               char out_path[WAL_PATH_BYTES]);
+/* wal_handle_close - close *@handle if it is open, and set it to -1. */
+void wal_handle_close(int *handle);
 /* wal_segments_list - first and last number of the files there are. **Returns** 0, also when there
  * is none; -SKEIN_ECORRUPT: one is missing between them (@out_found is set); -errno. */
 int wal_segments_list(struct wal *wal, struct wal_found *out_found,

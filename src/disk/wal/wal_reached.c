@@ -144,7 +144,6 @@ wal_reached_main(void *arg)
             (void)!skein_wait(&wal->reached.ended, skein_deadline_in(PAUSE_NS));
     }
     (void)!write_record(wal, SKEIN_FILE_DSYNC);
-    (void)skein_close(wal->reached.handle);
-    wal->reached.handle = -1;
+    wal_handle_close(&wal->reached.handle);
     skein_shield(false);
 }

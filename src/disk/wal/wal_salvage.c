@@ -177,7 +177,6 @@ scan_reset(struct wal_scan *scan)
     wal_segments_deinit(&scan->segments);
     scan->lowest = 0;
     scan->end = (struct wal_position){0, 0};
-    scan->batch_next = 1;
 }
 
 int

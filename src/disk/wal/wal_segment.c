@@ -259,8 +259,7 @@ remains_shrink(struct wal *wal, struct remains *remains)
     remains->pace.step_begun_ns = skein_now_ns();
     remains->bytes -= remains->bytes < DISK_PACE_FREE_BYTES ? remains->bytes : DISK_PACE_FREE_BYTES;
     if (remains->bytes == 0 || skein_file_truncate(remains->handle, remains->bytes) < 0) {
-        (void)skein_close(remains->handle);
-        remains->handle = -1;
+        wal_handle_close(&remains->handle);
         wal->spare_error = 0;
         return;
     }
@@ -296,11 +295,8 @@ wal_keeper(void *arg)
             keeper_wait(wal);
         }
     }
-    if (remains.handle >= 0)
-        (void)skein_close(remains.handle);
-    if (wal->spare_handle >= 0)
-        (void)skein_close(wal->spare_handle);
-    wal->spare_handle = -1;
+    wal_handle_close(&remains.handle);
+    wal_handle_close(&wal->spare_handle);
     wal->keeper_done = true;
     skein_shield(false);
 }
@@ -354,8 +350,7 @@ oldest_remove(struct wal *wal, struct remains *remains)
     if (rc < 0) {
         obs_log(OBS_WARN, "wal", "cannot remove a segment", "path=%s cause=%s", path,
                 skein_error_name(rc));
-        if (handle >= 0)
-            (void)skein_close(handle);
+        wal_handle_close(&handle);
         return rc;
     }
     if (handle >= 0)

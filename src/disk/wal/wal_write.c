@@ -40,6 +40,11 @@ wal_writer(void *arg)
                 latch(wal, rc);
             continue;
         }
+        /* Between rounds, all that was encoded is durable and has taken effect. */
+        skein_assert(wal->batch_blocks == 0 && wal->frame_left_bytes == 0 && !wal->carry_ends);
+        skein_assert(list_is_empty(&wal->encoded) && wal->effect_count == 0 && !wal->lazy_due);
+        skein_assert(list_is_empty(&wal->queue) == (wal->urgent_count + wal->lazy_count == 0));
+        skein_assert(wal->lingering_count <= wal->urgent_count + wal->lazy_count);
         if (wal->closing)
             break;
         uint64_t until = wal->lazy_count ? skein_deadline_in(WAL_LAZY_NS_MAX) : SKEIN_NEVER;
@@ -52,10 +57,8 @@ wal_writer(void *arg)
         int rc = skein_wait(&wal->writer_q, SKEIN_NEVER);
         skein_assert(rc == 0);
     }
-    if (wal->handle >= 0)
-        (void)skein_close(wal->handle);
-    (void)skein_close(wal->newest_handle);
-    wal->handle = wal->newest_handle = -1;
+    wal_handle_close(&wal->handle);
+    wal_handle_close(&wal->newest_handle);
     wal->writer_done = true;
     skein_wake_all(&wal->reached.grown);
     skein_wake_all(&wal->reached.ended);
@@ -249,6 +252,7 @@ write_put(struct wal *wal, struct wal_write *write)
     struct wal_group *group = wal_groups_find(&wal->groups, write->group);
     uint64_t bytes = wal_frame_bytes(write);
     int rc = group->forgetting ? wal_batch_flush(wal) : 0;
+    skein_assert(rc < 0 || !group->forgetting);
     if (rc == 0)
         rc = frame_begin(wal, group, bytes);
     if (rc < 0)
