@@ -13,6 +13,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "core/internal.h"
 #include "sim/cases/cases.h"
 #include "sim/world/net.h"
 
@@ -48,6 +49,7 @@ machine_main(void *arg)
     skein_assert(skein_file_mkdir(ROOT, 0700) == 0);
     run.fn(&run.cluster);
     test_stop_all(&run.cluster);
+    skein_assert(case_state.host->shard->running->shield_depth == 0);
     return 0;
 }
 

@@ -92,6 +92,7 @@ judge(enum harm harm, struct wal_position at)
     bool is_torn = is_blank && before == ENTRY_COUNT - 1;
     bool is_last = at.segment == 2 && at.block == 7;
     struct wal_inspect found;
+    struct skein_stat stat;
     char place[64];
     test_copy("/test/good", LOG_DIR);
     do_harm(harm, at);
@@ -125,6 +126,11 @@ judge(enum harm harm, struct wal_position at)
     }
     skein_assert(use_log(1) == (int)before);
     skein_assert(test_log_count("dropped a torn end") == is_torn);
+    /* The damaged segment keeps its tail as evidence, unless all of it is quarantined. */
+    if (harm != CUT && first > 1 && before > 0)
+        skein_assert(skein_file_stat(log_path(at.segment), &stat) == 0 &&
+                     stat.size_bytes ==
+                         (is_torn ? first : BLOCK_COUNT) * (uint64_t)WAL_BLOCK_BYTES);
     skein_assert((case_file_count(LOG_DIR, ".damaged") > 0) == !is_torn);
     skein_assert(is_torn ? promise.last_index == 0
                          : promise.last_index == ENTRY_COUNT && promise.last_term == 4 &&
@@ -230,6 +236,57 @@ forged_frames(struct test_cluster *cluster)
         {ROW_AT + 56, 4, 2, "contradicts the segments before"}};
     for (size_t i = 0; i < BASE_COUNT_OF(forgeries); i++)
         read_forged(&forgeries[i]);
+}
+
+/* The oldest segment's carry is compared with nothing, so its own order must be checked. */
+static void
+forged_first_carry(struct test_cluster *cluster)
+{
+    static const uint32_t seconds[] = {2, 3, 4, WAL_GROUPS_MAX - 1, WAL_GROUPS_MAX};
+    uint8_t raw[CARRY_BYTES + WAL_CARRY_ROW_BYTES] = {0};
+    for (size_t i = 0; i < BASE_COUNT_OF(seconds); i++) {
+        struct wal_group first = {3, true}, second = {seconds[i], true};
+        struct wal_scan scan;
+        wal_carry_encode(raw, &(struct wal_carry){0},
+                         &(struct wal_groups){(struct wal_group *[]){&first, &second}, 2});
+        wal_scan_init(&scan, &(struct wal_identity){0});
+        skein_assert(wal_frames_carry(&scan.frames, raw, sizeof raw) ==
+                     (i == 2 || i == 3 ? 0 : -SKEIN_ECORRUPT));
+        wal_scan_deinit(&scan);
+    }
+}
+
+/* The sectors that a crash has left decide between a torn end and damage. */
+static void
+torn_and_damaged(struct test_cluster *cluster)
+{
+    /* A letter for each block from 6 on, where the last batch has two: f flipped, b blank. */
+    static const struct {
+        const char *blocks;
+        bool is_torn;
+    } ends[] = {{"bf", true}, {"fb", true}, {".b.f", true}, {".fb", false}, {"...f", true}};
+    struct wal_inspect found;
+    make_good_log(3);
+    for (size_t i = 0; i < BASE_COUNT_OF(ends); i++) {
+        for (uint32_t at = 0; ends[i].blocks[at]; at++)
+            if (ends[i].blocks[at] == 'f')
+                test_flip(log_path(1), (6 + at) * WAL_BLOCK_BYTES + 1000);
+            else if (ends[i].blocks[at] == 'b')
+                do_harm(BLANK_BLOCK, (struct wal_position){1, 6 + at});
+        skein_assert(wal_inspect(LOG_DIR, &found, case_why) == 0);
+        skein_assert((found.verdict <= WAL_INSPECT_TORN) == ends[i].is_torn);
+        wal_inspect_deinit(&found);
+        test_copy("/test/good", LOG_DIR);
+    }
+    /* Damage behind the end does no harm, but the file is not reused. */
+    test_flip(log_path(1), 9 * WAL_BLOCK_BYTES + 1000);
+    skein_assert(log_recover(&found.log) == 0);
+    wal_recovery_deinit(&found.log);
+    wal_compact(log_case.wal, 0, 3, 4);
+    case_sleep(10);
+    skein_assert(!test_exists(log_path(1)) && case_file_count(LOG_DIR, ".free") == 0);
+    skein_assert(log_stats().recycled_count == 0);
+    log_close();
 }
 
 /* Blocks that are intact and contradict each other are no damage that peers may repair. */
@@ -385,14 +442,17 @@ CASE(damaged_and_cut, 1)
 CASE(forged_headers, 1)
 CASE(lost_header, 1)
 CASE(reused_without_header, 1)
+CASE(forged_first_carry, 1)
+CASE(torn_and_damaged, 1)
 
 int
 cases_damage(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_every_block),     cmocka_unit_test(test_forged_frames),
-        cmocka_unit_test(test_forged_block),    cmocka_unit_test(test_forged_batches),
-        cmocka_unit_test(test_damaged_and_cut), cmocka_unit_test(test_forged_headers),
-        cmocka_unit_test(test_lost_header),     cmocka_unit_test(test_reused_without_header)};
+        cmocka_unit_test(test_every_block),        cmocka_unit_test(test_forged_frames),
+        cmocka_unit_test(test_forged_block),       cmocka_unit_test(test_forged_batches),
+        cmocka_unit_test(test_damaged_and_cut),    cmocka_unit_test(test_forged_headers),
+        cmocka_unit_test(test_lost_header),        cmocka_unit_test(test_reused_without_header),
+        cmocka_unit_test(test_forged_first_carry), cmocka_unit_test(test_torn_and_damaged)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -573,6 +573,67 @@ two_shared_logs(struct test_cluster *cluster)
     wal_inspect_cache_deinit(&cache);
 }
 
+static void
+remove_tree(void *path)
+{
+    test_remove(path);
+}
+
+/* A member that leaves takes the state that it returns with it. The log ends with its members. */
+static void
+leaving_and_discarding(struct test_cluster *cluster)
+{
+    const struct wal_shared_options options = {"/test", 0, 2, LOG_SEGMENT_BYTES};
+    struct wal_recovery recovery;
+    struct wal_shared *shared;
+    uint32_t group;
+    begin_shared();
+    const struct wal_options own = own_options(1);
+    skein_assert(wal_shared_open(&shared, &options, case_why) == 0);
+    skein_assert(wal_shared_keep(shared, own.dir, true, case_why) == 0);
+    skein_assert(wal_shared_join(shared, &own, &log_case.wal, &group, &recovery, case_why) == 0);
+    struct wal_group_recovery state = wal_recovery_take(&recovery, group);
+    wal_recovery_deinit(&recovery);
+    wal_shared_begin(shared, group);
+    wal_hold(log_case.wal, group, 1);
+    state.hard_state.commit = log_case.groups[1].hard_state.commit = 5;
+    wal_shared_leave(shared, group, &state);
+    skein_assert(wal_groups_find(&log_case.wal->groups, group)->held_index == 0);
+    test_copy("/test/log.0/00000001.wal", "/test/1/wal/00000007.wal"); /* left by a crash */
+    skein_assert(wal_shared_export(shared, "/test/1/wal", case_why) == 0);
+    skein_assert(log_stats().group_count == 2);
+    CASE_DURABLE("/test/1/");
+    expect_members_inspected();
+    skein_assert(!wal_shared_discard(shared, "/test/2/wal", remove_tree, (char[]){"/test/absent"}));
+    skein_assert(log_stats().group_count == 2);
+    test_copy("/test/1/wal", "/test/log.0.gone"); /* likewise */
+    skein_assert(wal_shared_discard(shared, "/test/2/wal", remove_tree, (char[]){"/test/2"}));
+    skein_assert(!test_exists("/test/log.0") && !test_exists("/test/log.0.gone"));
+    skein_assert(visit(shared, 1, true) == 0 && test_exists("/test/log.0"));
+    CASE_DURABLE("/test/1/");
+    skein_assert(wal_shared_export(shared, "/test/1/wal", case_why) == 0);
+    skein_assert(!test_exists("/test/log.0"));
+    wal_shared_close(shared);
+}
+
+/* Segments are doubled until their carry has room for two groups of each member. */
+static void
+room_for_members(struct test_cluster *cluster)
+{
+    struct wal_shared *shared;
+    struct skein_stat stat;
+    begin_shared();
+    for (uint32_t over = 0; over <= 1; over++) {
+        const uint32_t count = (uint32_t)wal_groups_max(LOG_SEGMENT_BYTES) / 2 + over;
+        const struct wal_shared_options options = {"/test", 0, count, LOG_SEGMENT_BYTES};
+        skein_assert(wal_shared_open(&shared, &options, case_why) == 0);
+        skein_assert(skein_file_stat(over ? "/test/log.0/00000003.wal" : "/test/log.0/00000002.wal",
+                                     &stat) == 0);
+        skein_assert(stat.size_bytes == (uint64_t)LOG_SEGMENT_BYTES << over);
+        wal_shared_close(shared);
+    }
+}
+
 CASE(random_writes, 1)
 CASE(held_entries, 1)
 CASE(idle_group, 1)
@@ -586,6 +647,8 @@ CASE(odd_inspections, 1)
 CASE(outdated_orphan, 1)
 CASE(export_on_full_disk, 1)
 CASE(two_shared_logs, 1)
+CASE(leaving_and_discarding, 1)
+CASE(room_for_members, 1)
 
 int
 cases_log(void)
@@ -597,6 +660,7 @@ cases_log(void)
         cmocka_unit_test(test_moves_with_errors), cmocka_unit_test(test_wrong_directories),
         cmocka_unit_test(test_shared_scrubbing),  cmocka_unit_test(test_odd_inspections),
         cmocka_unit_test(test_outdated_orphan),   cmocka_unit_test(test_export_on_full_disk),
-        cmocka_unit_test(test_two_shared_logs)};
+        cmocka_unit_test(test_two_shared_logs),   cmocka_unit_test(test_leaving_and_discarding),
+        cmocka_unit_test(test_room_for_members)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

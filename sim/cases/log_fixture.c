@@ -13,6 +13,7 @@ entry_of(uint64_t index, uint64_t term)
         pattern[i] = (uint8_t)(i % 251);
     return (struct raft_entry){.index = index,
                                .term = term,
+                               .type = (enum raft_entry_type)(hash % RAFT_ENTRY_TYPE_END),
                                .data = bytes_borrow(pattern + hash % 251, log_case.entry_bytes
                                                                               ? log_case.entry_bytes
                                                                               : bytes)};
@@ -28,7 +29,8 @@ log_expect_entries(const struct log_model *model, const struct wal_group_recover
             continue;
         skein_assert(entry->index == ++after && after <= model->last);
         struct raft_entry wanted = entry_of(after, model->terms[after]);
-        skein_assert(entry->term == wanted.term && entry->data.count == wanted.data.count);
+        skein_assert(entry->term == wanted.term && entry->type == wanted.type &&
+                     entry->data.count == wanted.data.count);
         skein_assert(!entry->data.count ||
                      !memcmp(entry->data.data, wanted.data.data, entry->data.count));
     }
@@ -45,6 +47,7 @@ log_expect_group(const struct log_model *model, struct wal_recovery *recovery, u
     skein_assert(model->last == model->start ||
                  found.entries[found.entry_count - 1].index == model->last);
     wal_group_recovery_deinit(&found);
+    skein_assert(found.entry_count == 0);
 }
 
 uint32_t
@@ -98,6 +101,7 @@ log_try_open(void)
         return rc;
     log_expect_all(&recovery);
     wal_recovery_deinit(&recovery);
+    skein_assert(recovery.group_count == 0);
     return 0;
 }
 

@@ -15,7 +15,7 @@ static void
 few_fibers(struct test_cluster *cluster)
 {
     log_begin(100);
-    log_case.options.dir = "/wal";
+    log_case.options.dir = "/log.0"; /* a shared log has one more fiber */
     log_case.options.scrub_period_ns = SIM_SECOND;
     for (uint32_t count = 0; count < 5; count++) {
         case_limit_fibers(count);
@@ -24,7 +24,7 @@ few_fibers(struct test_cluster *cluster)
         skein_assert(rc == (count < 2 ? -SKEIN_EAGAIN : 0));
         if (rc == 0) {
             log_append(0, 20);
-            CASE_DURABLE("/wal");
+            CASE_DURABLE("/log.0");
             log_close();
         }
         skein_scope_join(&log_case.scope);

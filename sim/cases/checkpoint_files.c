@@ -1,0 +1,285 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: checkpoint files, sets of them and small files are accepted up to their limits. Whatever is
+ * refused is refused with its reason, and leaves no open file behind.
+ */
+#include "sim/cases/cases.h"
+
+#include "disk/checkpoint/checkpoint_block.h"
+#include "disk/foreign.h"
+#include "disk/smallfile.h"
+
+#define UNIT CHECKPOINT_UNIT_BYTES
+#define MIB (1 << 20)
+
+static const struct checkpoint_info plain = {
+    .snapshot = {5, 1, {.ids = {1}, .roles = {RAFT_VOTER}, .count = 1}}};
+static uint8_t content[9 * MIB], file[10 * MIB];
+static char path[CHECKPOINT_PATH_BYTES];
+
+static void
+put_file(const char *name, const void *data, size_t count, uint64_t file_bytes)
+{
+    int handle =
+        skein_file_open(name, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
+    skein_assert(handle >= 0 && (!count || skein_file_pwrite(handle, data, count, 0, 0) == 0));
+    skein_assert(skein_file_truncate(handle, file_bytes) == 0);
+    skein_close(handle);
+}
+
+/* It writes @bytes of `content` to `path` in /test, and reads the whole file into `file`. */
+static struct checkpoint_identity
+make(size_t bytes)
+{
+    struct checkpoint_writer *writer;
+    struct checkpoint_identity identity;
+    skein_assert(checkpoint_create(&writer, "/test", &plain) == 0);
+    skein_assert(checkpoint_write(writer, content, bytes) == 0 && checkpoint_commit(writer) == 0);
+    checkpoint_path("/test", plain.snapshot.index, path, sizeof path);
+    int handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
+    skein_assert(checkpoint_identify(handle, &identity) == 0);
+    skein_assert(skein_file_pread(handle, file, identity.file_bytes, 0) > 0);
+    skein_close(handle);
+    return identity;
+}
+
+static void
+expect_newest(int code, const char *text)
+{
+    snprintf(case_why, sizeof case_why, "nothing");
+    skein_assert(checkpoint_verify_newest("/test", case_why) == code);
+    CASE_HAS(case_why, text);
+}
+
+static void
+reading(struct test_cluster *cluster)
+{
+    struct checkpoint_identity identity;
+    struct checkpoint_reader *reader;
+    struct checkpoint_info info;
+    skein_assert(checkpoint_verify_newest("/absent", case_why) == -ENOENT);
+    expect_newest(0, "nothing");
+    skein_assert(make(0).file_bytes == 2 * UNIT);
+    make(100);
+    expect_newest(0, "nothing");
+    skein_assert(checkpoint_open(&reader, path, (uint8_t[16]){1}, &info, case_why) ==
+                 -SKEIN_EIDENTITY);
+    CASE_HAS(case_why, "belongs to another cluster");
+    skein_assert(checkpoint_open(&reader, path, NULL, &info, case_why) == 0);
+    skein_assert(checkpoint_finish(reader) == -SKEIN_ECORRUPT);
+    CASE_HAS(checkpoint_reader_why(reader), "more content than was wanted");
+    checkpoint_close(reader);
+    case_break(BACKEND_READ, ".skc", -EIO);
+    expect_newest(-EIO, "cannot read the checkpoint /test/");
+    case_break(BACKEND_READ, "", 0);
+    for (size_t bytes = UNIT - 1; bytes <= UNIT; bytes++) {
+        put_file(path, file, bytes, bytes);
+        expect_newest(-SKEIN_ECORRUPT, bytes < UNIT ? "ends in its header" : "ends in the middle");
+        int handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
+        skein_assert(checkpoint_identify(handle, &identity) == -SKEIN_ECORRUPT);
+        skein_close(handle);
+    }
+}
+
+static void
+largest_header(struct test_cluster *cluster)
+{
+    struct checkpoint_info info = {.snapshot = {5,
+                                                1,
+                                                {.count = RAFT_MEMBERS_MAX, .auto_leave = true}},
+                                   .note_bytes = CHECKPOINT_NOTE_BYTES_MAX},
+                           found;
+    uint32_t seed, version;
+    for (uint32_t i = 0; i < RAFT_MEMBERS_MAX; i++) {
+        info.snapshot.config.ids[i] = i + 1;
+        info.snapshot.config.roles[i] = i ? RAFT_LEARNER : RAFT_VOTER | RAFT_OUTGOING;
+    }
+    checkpoint_header_encode(file, &info);
+    skein_assert(checkpoint_header_decode(file, &found, &seed, &version) == 0);
+    skein_assert(raft_config_equal(&found.snapshot.config, &info.snapshot.config));
+    skein_assert(version == CHECKPOINT_FORMAT_VERSION && found.note_bytes == info.note_bytes);
+}
+
+static int
+open_set(uint32_t count, uint64_t file_bytes)
+{
+    uint64_t *sizes = mem_alloc(count * sizeof *sizes);
+    struct checkpoint_set set = {0};
+    for (uint32_t i = 0; i < count; i++)
+        sizes[i] = UNIT;
+    memset(file, 0xff, UNIT);
+    checkpoint_set_head(file, sizes, count);
+    mem_free(sizes);
+    for (size_t i = 32 + 8 * (size_t)count; i < UNIT; i++)
+        skein_assert(file[i] == 0);
+    put_file("/test/set", file, UNIT, file_bytes);
+    int rc = checkpoint_set_open("/test/set", &set, case_why);
+    skein_assert(rc < 0 || (set.count == count && set.parts[count - 1].end == file_bytes));
+    return rc;
+}
+
+static void
+sets(struct test_cluster *cluster)
+{
+    struct checkpoint_set set;
+    skein_assert(open_set(1, 2 * UNIT) == 0);
+    skein_assert(open_set(CHECKPOINT_SET_MAX, (CHECKPOINT_SET_MAX + 1) * UNIT) == 0);
+    skein_assert(open_set(2, 2 * UNIT) == -SKEIN_ECORRUPT);
+    CASE_HAS(case_why, "the parts are not as long as the file");
+    put_file("/test/set", "REDIS0011", 9, 9);
+    skein_assert(checkpoint_set_open("/test/set", &set, case_why) == -SKEIN_EFORMAT);
+    CASE_HAS(case_why, "is not a Skein backup: it is a Redis RDB file");
+}
+
+static void
+foreign_files(struct test_cluster *cluster)
+{
+    static const struct {
+        const char *head;
+        size_t count;
+        const char *kind;
+    } files[] = {{"....SKEINCKP", 12, "unknown"},
+                 {"....SKEINCKP", 11, "another file of a data directory"},
+                 {"BZh", 3, "bzip2"},
+                 {"BZh", 2, "unknown"},
+                 {"two words\tand\r\n.\1", 16, "a text file"},
+                 {"two words\tand\r\n.\1", 15, "unknown"},
+                 {"two words\tand\r\n.\1", 17, "unknown"}};
+    for (size_t i = 0; i < BASE_COUNT_OF(files); i++) {
+        const char *kind = foreign_file_kind((const uint8_t *)files[i].head, files[i].count);
+        CASE_HAS(kind ? kind : "unknown", files[i].kind);
+    }
+}
+
+/* ---- receiving ---- */
+
+static struct checkpoint_receiver *
+begin_receiving(const struct checkpoint_identity *identity, uint64_t offset)
+{
+    struct checkpoint_receiver *receiver;
+    skein_assert(test_exists("/test/in") || skein_file_mkdir("/test/in", 0700) == 0);
+    skein_assert(checkpoint_receive_begin(&receiver, "/test/in", identity) == 0);
+    skein_assert(checkpoint_receive_offset(receiver) == offset);
+    return receiver;
+}
+
+static void
+receiving(struct test_cluster *cluster)
+{
+    char part[CHECKPOINT_PATH_BYTES];
+    struct checkpoint_identity identity = make(100);
+    struct raft_snapshot other = plain.snapshot;
+    /* The header is kept as soon as it is complete, and an empty piece may follow the last. */
+    struct checkpoint_receiver *receiver = begin_receiving(&identity, 0);
+    skein_assert(checkpoint_receive(receiver, 0, file, UNIT) == 0);
+    checkpoint_receive_close(receiver);
+    receiver = begin_receiving(&identity, UNIT);
+    skein_assert(checkpoint_receive(receiver, 0, file, identity.file_bytes) == 0);
+    skein_assert(checkpoint_receive(receiver, identity.file_bytes, file, 0) == 0);
+    checkpoint_receive_close(receiver);
+    other.term++;
+    receiver = begin_receiving(&identity, identity.file_bytes);
+    skein_assert(checkpoint_receive_commit(receiver, NULL, &other, case_why) == -SKEIN_ECORRUPT);
+    CASE_HAS(case_why, "is not the one that was announced");
+    skein_assert(case_file_count("/test/in", "") == 0);
+
+    /* A part with the right header and another content is not continued. */
+    skein_assert(checkpoint_part_path("/test/in", &identity, part) == 0);
+    content[0] ^= 1;
+    make(100);
+    test_copy(path, part);
+    content[0] ^= 1;
+    make(100);
+    receiver = begin_receiving(&identity, 0);
+    skein_assert(checkpoint_receive(receiver, 0, file, identity.file_bytes) == 0);
+    case_break(BACKEND_RENAME, "", -EIO);
+    skein_assert(checkpoint_receive_commit(receiver, NULL, &plain.snapshot, case_why) == -EIO);
+    CASE_HAS(case_why, "cannot install the checkpoint /test/in/");
+}
+
+/* A long transfer is synced every four mebibytes. */
+static void
+receiving_much(struct test_cluster *cluster)
+{
+    const struct sim_disk_stats *disk = sim_disk_stats(case_state.host->disk);
+    const struct checkpoint_identity identity = make(sizeof content);
+    struct checkpoint_receiver *receiver = begin_receiving(&identity, 0);
+    uint64_t sync_count = disk->syncs;
+    skein_assert(checkpoint_receive(receiver, 0, file, identity.file_bytes) == 0);
+    skein_assert(disk->syncs == sync_count + 2);
+    checkpoint_receive_discard(receiver);
+}
+
+/* ---- the directory ---- */
+
+static int
+count_pause(void *count)
+{
+    ++*(uint32_t *)count;
+    return 0;
+}
+
+/* A part goes once a file of its index is there. The largest spare has 256 MiB. */
+static void
+pruning(struct test_cluster *cluster)
+{
+    char other[CHECKPOINT_PATH_BYTES];
+    const struct checkpoint_identity identity = make(0);
+    skein_assert(checkpoint_part_path("/test", &identity, other) == 0);
+    test_copy(path, other);
+    for (uint32_t over = 2; over-- > 0;) {
+        uint32_t pause_count = 0;
+        checkpoint_path("/test", 4, other, sizeof other);
+        put_file(other, NULL, 0, (256 + over) * (uint64_t)MIB);
+        skein_assert(checkpoint_prune("/test", 1,
+                                      &(struct checkpoint_gently){count_pause, &pause_count}) == 0);
+        skein_assert(pause_count == 256 * over && case_file_count("/test", "") == 2 - over);
+    }
+}
+
+static void
+long_paths(struct test_cluster *cluster)
+{
+    const struct checkpoint_identity identity = {0};
+    char dir[600], name[300], cut[41];
+    struct bytes data = {0};
+    memset(cut, '#', sizeof cut);
+    checkpoint_path("/test", 5, cut, 41);
+    skein_assert(strlen(cut) == 40);
+    skein_assert(checkpoint_part_path("", &identity, path) == 0);
+    const int room = (int)(sizeof path - 1 - strlen(path));
+    for (int over = 0; over <= 1; over++) {
+        snprintf(dir, sizeof dir, "%0*d", room + over, 0);
+        skein_assert(checkpoint_part_path(dir, &identity, path) == (over ? -ENAMETOOLONG : 0));
+        /* A small file's path has at most 511 bytes, also with `.tmp`. */
+        snprintf(dir, sizeof dir, "/test/%0254d", 0);
+        skein_assert(over || skein_file_mkdir(dir, 0700) == 0);
+        snprintf(name, sizeof name, "%0*d", 246 + over, 0);
+        skein_assert(smallfile_write(dir, name, "SKEINXYZ", 1, "", 0) ==
+                     (over ? -ENAMETOOLONG : 0));
+        snprintf(name, sizeof name, "%0*d", 250 + over, 0);
+        skein_assert(smallfile_read(dir, name, "SKEINXYZ", 1, 0, &data, case_why) ==
+                     (over ? -ENAMETOOLONG : -ENOENT));
+    }
+}
+
+CASE(reading, 1)
+CASE(largest_header, 1)
+CASE(sets, 1)
+CASE(foreign_files, 1)
+CASE(receiving, 1)
+CASE(receiving_much, 1)
+CASE(pruning, 1)
+CASE(long_paths, 1)
+
+int
+cases_checkpoint_files(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_reading),   cmocka_unit_test(test_largest_header),
+        cmocka_unit_test(test_sets),      cmocka_unit_test(test_foreign_files),
+        cmocka_unit_test(test_receiving), cmocka_unit_test(test_receiving_much),
+        cmocka_unit_test(test_pruning),   cmocka_unit_test(test_long_paths),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
