@@ -2,8 +2,10 @@
 /* Queueing, hops between shards, and delivery. */
 #include <string.h>
 
+#include "base/copy.h"
 #include "cluster/partition/internal.h"
 #include "replica/wire/envelope.h"
+#include "skein/call.h"
 #include "skein/dns.h"
 #include "skein/group.h"
 #include "skein/tls.h"
@@ -12,6 +14,8 @@
 #define CONGESTED_BYTES ((size_t)128 << 10)
 #define SINCE_BYTES 4u
 #define KEPT_BYTES_MAX ((size_t)1 << 20)
+/* The mailbox's ring bounds the number of posts, and this bounds their bytes. */
+#define POST_BYTES_MAX ((size_t)256 << 10)
 
 static void
 queue_init(struct mesh_queue *queue, struct partition_shard *shard, uint32_t target)
@@ -39,12 +43,20 @@ mesh_init(struct partition_shard *shard)
     return rc < 0 || !tls.key ? rc : skein_tls_open(&mesh->previous_tls, &tls, NULL);
 }
 
+static int64_t
+do_nothing(void *arg)
+{
+    return 0;
+}
+
 void
 mesh_stop(struct mesh *mesh)
 {
     mesh->closed = true;
     skein_scope_cancel(&mesh->fibers);
     skein_scope_join(&mesh->fibers);
+    /* A call arrives after all earlier posts, which must not outlive the shards' state. */
+    partition_on_all(do_nothing, NULL);
 }
 
 void
@@ -139,12 +151,62 @@ carry_hops(void *arg)
         struct wire_writer spare = hop.frames;
         hop.frames = queue->frames;
         queue->frames = spare;
+        queue->writing_bytes = hop.frames.count;
         partition_on_shard(queue->target, arrive, &hop);
-        hop.frames.count = 0;
+        queue->writing_bytes = hop.frames.count = 0;
         if (hop.frames.capacity > KEPT_BYTES_MAX)
             wire_writer_deinit(&hop.frames);
     }
     wire_writer_deinit(&hop.frames);
+}
+
+static void
+store_head(uint8_t out[MESH_HEAD_BYTES], const struct mesh_head *head)
+{
+    out[0] = (uint8_t)head->type;
+    wire_store(out + 1, head->from, 2);
+    wire_store(out + 3, head->lane, 2);
+    wire_store(out + 5, head->partition, 4);
+}
+
+/* The buffer has the receiving shard's address, and then the message. */
+static void
+arrive_posted(void *arg)
+{
+    struct bytes_buf *buf = arg;
+    struct partition_shard *target;
+    memcpy(&target, buf->data, sizeof target);
+    struct bytes message = {buf, buf->data + sizeof target, buf->capacity_bytes - sizeof target};
+    if (!target->mesh.closed)
+        (void)deliver(target, 0, message);
+    bytes_unref(&message);
+}
+
+/*
+ * A batch needs a fiber on each side and waits for the previous batch, which adds several scheduler
+ * rounds in which the other shard may have nothing to do. So a message whose delivery never
+ * suspends is posted, unless it would overtake a batch. **Returns** false if it must be queued.
+ */
+static bool
+post_hop(const struct mesh_queue *queue, const struct mesh_head *head, struct bytes first,
+         struct bytes rest)
+{
+    struct partition_shard *target = queue->shard->host->shards[queue->target];
+    size_t bytes = sizeof target + MESH_HEAD_BYTES + first.count + rest.count;
+    if ((head->type != MESH_CALL && head->type != MESH_REPLY) || bytes > POST_BYTES_MAX ||
+        queue->frames.count || queue->writing_bytes || queue->shard->mesh.closed ||
+        queue->target == queue->shard->index)
+        return false;
+    struct bytes_buf *buf = bytes_new(bytes);
+    uint8_t *body = buf->data + sizeof target + MESH_HEAD_BYTES;
+    memcpy(buf->data, &target, sizeof target);
+    store_head(buf->data + sizeof target, head);
+    mem_copy(body, first.data, first.count);
+    mem_copy(body + first.count, rest.data, rest.count);
+    bool is_posted = skein_post(queue->target, arrive_posted, buf) == 0;
+    if (!is_posted)
+        mem_free(buf);
+    return is_posted;
 }
 
 /* ---- sending and receiving ---- */
@@ -160,10 +222,7 @@ put(struct mesh_queue *queue, bool is_hop, const struct mesh_head *head, struct 
     if (start > 0 && start + count > QUEUE_BYTES_MAX)
         return -SKEIN_EAGAIN;
     wire_put_space(out, LINK_FRAME_HEADER_BYTES);
-    wire_put_u8(out, (uint8_t)head->type);
-    wire_put_u16(out, (uint16_t)head->from);
-    wire_put_u16(out, (uint16_t)head->lane);
-    wire_put_u32(out, head->partition);
+    store_head(wire_put_space(out, MESH_HEAD_BYTES), head);
     wire_put_raw(out, first.data, first.count);
     wire_put_raw(out, rest.data, rest.count);
     if (is_hop)
@@ -180,6 +239,8 @@ mesh_send(struct partition_shard *shard, uint32_t node, const struct mesh_head *
 {
     if (node == shard->node) {
         struct mesh_queue *hop = &shard->mesh.hops[partition_shard_of(shard->host, head->lane)];
+        if (post_hop(hop, head, first, rest))
+            return 0;
         want(hop, carry_hops);
         return put(hop, true, head, first, rest);
     }
