@@ -14,6 +14,7 @@
 #include "testkit/load/load.h"
 
 #define KEY_DIGIT_COUNT 12
+#define OK_BYTES 5u
 #define KEY_COUNT_MAX UINT64_C(1000000000000)
 #define BATCH_BYTES_MAX ((size_t)64 << 20)
 #define REPLY_BYTES_MAX ((size_t)513 << 20)
@@ -26,6 +27,7 @@ struct resp_target {
     struct wire_writer login, batch;
     size_t *key_offsets, key_offset_count, key_offset_capacity; /* into the batch */
     uint64_t key_count;
+    unsigned digit_count; /* at the end of a key; those before are always 0 */
     struct prng prng;
 };
 
@@ -146,6 +148,11 @@ receive(struct connection *c, uint32_t count, uint64_t deadline_ns, char out_why
     for (input->count = 0; count > 0;) {
         const uint8_t *reply = input->data + begin;
         size_t have = input->count - begin;
+        if (have >= OK_BYTES && scan.scanned == 0 && memcmp(reply, "+OK\r\n", OK_BYTES) == 0) {
+            begin += OK_BYTES;
+            count--;
+            continue;
+        }
         int rc = have ? kv_reply_scan(&scan, reply, have, REPLY_BYTES_MAX) : 0;
         if (rc < 0)
             return rc;
@@ -178,9 +185,15 @@ resp_call(void *connection, uint64_t deadline_ns, char out_why[WHY_BYTES])
 {
     struct connection *c = connection;
     struct resp_target *target = c->target;
-    for (size_t i = 0; i < target->key_offset_count; i++)
-        decimal_put_padded(c->batch + target->key_offsets[i],
-                           prng_below(&target->prng, target->key_count), KEY_DIGIT_COUNT);
+    /* Copies, because the compiler must assume that each stored digit changes the target. */
+    struct prng prng = target->prng;
+    const size_t *offset = target->key_offsets;
+    uint64_t key_count = target->key_count;
+    unsigned digit_count = target->digit_count;
+    for (size_t left = target->key_offset_count; left > 0; left--)
+        decimal_put_padded(c->batch + *offset++ + KEY_DIGIT_COUNT - digit_count,
+                           prng_below(&prng, key_count), digit_count);
+    target->prng = prng;
     int rc = skein_socket_send(c->handle, c->batch, target->batch.count, deadline_ns);
     return rc < 0 ? rc : receive(c, target->base.batch_count, deadline_ns, out_why);
 }
@@ -242,6 +255,8 @@ load_open_resp(struct skein_load_target **out_target, const struct skein_load_re
         target->name,    resp_connect, resp_call,
         resp_disconnect, resp_close,   request->pipeline_count ? request->pipeline_count : 1};
     target->key_count = request->key_count ? request->key_count : 100000;
+    for (uint64_t highest = target->key_count - 1; highest > 0; highest /= 10)
+        target->digit_count++;
     prng_init(&target->prng, skein_random());
     int rc = parse_url(target, request->url, out_why);
     rc = rc < 0 ? rc : encode_batch(target, request, out_why);
