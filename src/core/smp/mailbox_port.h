@@ -17,7 +17,8 @@
  * looks whether the other sleeps; of the two at least one sees the other. That needs a full fence
  * on both sides between the write and the look. The sleeper's membarrier puts one into every
  * running thread of the process, so senders, who are many, pay a compiler barrier only. Where the
- * kernel has no membarrier both sides fence; on one thread (the simulator) none does.
+ * kernel has no membarrier, or the shards sleep without polling first, both sides fence; on one
+ * thread (the simulator) none does.
  *
  * The same handshake covers the way back: a shard that sleeps while messages of its own are out, or
  * while it has more to send than the ring takes, sets `wanted` in the ring, and the reader that

@@ -248,8 +248,10 @@ skein_runtime_run(const struct skein_runtime_options *options, int (*main_fn)(vo
     int met_rc = pthread_cond_init(&launch.met, NULL);
     skein_assert(lock_rc == 0);
     skein_assert(met_rc == 0);
+    /* A membarrier interrupts every running shard, which pays only if polling makes sleeps rare. */
+    bool sleeps_rarely = launch.count > 1 && launch.idle_poll_ns > 0;
     launch.runtime = group_open(launch.count, options->call_count_max,
-                                launch.count == 1 ? PORT_FENCE_BOTH : PORT_FENCE_MEMBARRIER);
+                                sleeps_rarely ? PORT_FENCE_MEMBARRIER : PORT_FENCE_BOTH);
     struct launch_affinity before;
     launch_affinity_save(&before);
     launch.unpinned = &before;
