@@ -65,6 +65,8 @@ put_record(struct wire_writer *out, const struct kv_feed_record *record)
 {
     uint8_t *head =
         wire_put_space(out, RECORD_HEAD_BYTES + record->name.count + record->text.count);
+    /* The chunk's memory was last used many megabytes ago. */
+    __builtin_prefetch(head + 512, 1);
     head[0] = record->kind;
     head[1] = record->db;
     wire_store(head + 2, record->name.count, 4);
@@ -105,8 +107,10 @@ add_chunk(struct kv_shard *shard, struct kv_feed *feed)
 {
     struct chunk *chunk = mem_zalloc(sizeof(*chunk));
     chunk->feed = feed;
-    if (newest_chunk(feed)) {
-        wire_put_space(&chunk->records, CHUNK_BYTES);
+    const struct chunk *previous = newest_chunk(feed);
+    if (previous) {
+        bool has_long_entries = previous->records.count > CHUNK_BYTES;
+        wire_put_space(&chunk->records, has_long_entries ? 2 * CHUNK_BYTES : CHUNK_BYTES);
         chunk->records.count = 0;
         shard->feed_bytes += chunk->records.capacity;
     }

@@ -11,6 +11,8 @@
 #include "skein/timer.h"
 
 #define SHORT_REPLY_BYTES 16u
+#define OK_REPLY "+OK\r\n"
+#define OK_BYTES (sizeof OK_REPLY - 1)
 /* Batches with so many commands on average gain nothing from kv/server/combine.h. */
 #define LONG_BATCH_COMMANDS 16u
 
@@ -197,6 +199,22 @@ put_short(struct wire_writer *out, struct bytes *replies)
     return true;
 }
 
+/* Equal replies need not be put in order. */
+static bool
+are_all_ok(const struct kv_turn *turn, const struct kv_call *calls)
+{
+    size_t bytes = 0;
+    for (const struct kv_call *one = calls; one < calls + turn->batch_count; one++) {
+        struct bytes reply = one->call.reply;
+        if (one->call.status < 0 || reply.count < OK_BYTES ||
+            memcmp(reply.data, OK_REPLY, OK_BYTES) != 0 ||
+            memcmp(reply.data, reply.data + OK_BYTES, reply.count - OK_BYTES) != 0)
+            return false;
+        bytes += reply.count;
+    }
+    return bytes == turn->count * OK_BYTES;
+}
+
 static int
 put_replies(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls)
 {
@@ -209,6 +227,12 @@ put_replies(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *ca
         return conn_buffer_send_if_long(conn);
     }
     struct wire_writer *out = conn_buffer_out(conn);
+    if (are_all_ok(turn, calls)) {
+        uint8_t *to = wire_put_space(out, turn->count * OK_BYTES);
+        for (size_t i = 0; i < turn->count; i++)
+            memcpy(to + i * OK_BYTES, OK_REPLY, OK_BYTES);
+        return conn_buffer_send_if_long(conn);
+    }
     for (uint32_t i = 0; i < turn->count && rc == 0; i++) {
         struct replica_call *call = &calls[turn->batch_of[i]].call;
         size_t mark = out->count;
