@@ -270,6 +270,8 @@ shared_driver(struct test_cluster *cluster)
     case_sleep(5000);
     CASE_IN(case_state.host->turns - turns, 0, 30);
     skein_assert(replica_driver_is_dormant(third) && replica_dormancy(third));
+    uint64_t seen_ns = skein_now_ns();
+    skein_assert(replica_driver_was_dormant(third, seen_ns));
     /* Two rounds that suspend hold up no third, and a stop waits for its host's round. */
     struct writer writers[] = {{case_replica(cluster, 1)}, {case_replica(cluster, 2)}};
     skein_scope_init(&scope);
@@ -294,8 +296,12 @@ shared_driver(struct test_cluster *cluster)
     skein_scope_join(&scope);
     case_sleep(2000);
     CASE_IN(driver->idle_count, 1, 2);
+    /* What was seen before a write, or before a host left, is outdated. */
+    skein_assert(!replica_driver_was_dormant(third, seen_ns));
+    seen_ns = skein_now_ns();
     test_stop(cluster, 2);
     skein_assert(replica_driver_is_dormant(third) && driver->group_count == 1);
+    skein_assert(!replica_driver_was_dormant(third, seen_ns));
     test_stop(cluster, 3);
     replica_driver_close(driver);
 }

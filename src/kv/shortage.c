@@ -106,7 +106,10 @@ stats_of(const struct kv_shortage *shortage)
 static void
 survey_cells(struct kv_shortage *shortage)
 {
-    struct kv_survey survey = {true, shortage->policy, shortage->cells_want_checkpoint};
+    struct kv_survey survey = {.tends = true,
+                               .policy = shortage->policy,
+                               .checkpoints = shortage->cells_want_checkpoint,
+                               .may_reuse = true};
     shortage->cells_want_checkpoint = false;
     kv_cells_survey(shortage->shards, &survey);
     shortage->cell_stats = survey.stats;

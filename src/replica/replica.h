@@ -127,6 +127,9 @@ void replica_driver_close(struct driver *driver);
 struct skein_waitq *replica_dormancy(struct replica *replica);
 /* replica_driver_is_dormant - whether all replicas that share its driver are. */
 bool replica_driver_is_dormant(const struct replica *replica);
+/* replica_driver_was_dormant - whether they have been all the time since @since_ns, and are still
+ * the same replicas. What was learned of them then need not be collected again. */
+bool replica_driver_was_dormant(const struct replica *replica, uint64_t since_ns);
 /* replica_wake - end its group's quiescence. */
 void replica_wake(struct replica *replica);
 

@@ -28,6 +28,8 @@
 #define HOLD_NS PARTITION_SECOND
 #define POLL_NS (3 * PARTITION_SECOND)
 #define RETRY_NS (50 * PARTITION_MS)
+/* The root keeps a measure for five seconds (load.c), and a poll leaves every second. */
+#define DORMANT_REPORT_NS (2500 * PARTITION_MS)
 #define TURN_NS (100 * PARTITION_MS)
 
 static const char magic[8] = {'S', 'K', 'E', 'I', 'N', 'M', 'A', 'P'};
@@ -186,6 +188,16 @@ struct measuring {
     struct partition_reports led;
 };
 
+static bool
+has_reported_lately(const struct partition_shard *shard)
+{
+    const struct replica *any = list_is_empty(&shard->cells)
+                                    ? NULL
+                                    : LIST_ENTRY(shard->cells.prev, struct cell, link)->replica;
+    return any && skein_now_ns() < shard->reported_ns + DORMANT_REPORT_NS &&
+           replica_driver_was_dormant(any, shard->reported_ns);
+}
+
 /* A partition that is still dropping the other half's keys would seem to need another split. */
 static int64_t
 measure_shard(void *arg)
@@ -193,6 +205,9 @@ measure_shard(void *arg)
     struct measuring *measuring = arg;
     struct partition_shard *shard = partition_host_shard(measuring->host);
     const struct partition_hooks *hooks = measuring->host->options.hooks;
+    if (has_reported_lately(shard))
+        return 0;
+    shard->reported_ns = skein_now_ns();
     list_for_each (link, &shard->cells) {
         const struct cell *cell = LIST_ENTRY(link, struct cell, link);
         struct replica *replica = cell->replica;

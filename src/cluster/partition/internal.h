@@ -87,6 +87,7 @@ struct partition_shard {
     struct partition_router router;
     struct skein_list calls[PARTITION_CALL_BUCKETS]; /* that await a reply, by id */
     uint64_t last_call_id;
+    uint64_t reported_ns; /* when its partitions were last measured for the root */
     struct {
         uint32_t partition, leader;
     } hints[PARTITION_HINT_COUNT];

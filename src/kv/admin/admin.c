@@ -78,7 +78,7 @@ report_usage(void *arg, struct skein_admin_usage *usage)
     if (!face)
         return;
     face->caller_count++;
-    kv_face_gather(face);
+    kv_face_gather_cheaply(face);
     face->caller_count--;
     skein_wake_all(&face->empty_q);
     if (!kv_node_face(admin->node) || face->stopping)

@@ -13,8 +13,7 @@
 
 /* A node's limits are for about this many cells together. */
 #define CELLS_EXPECTED 8u
-/* A cell that wakes stays awake for longer than the time between two surveys. */
-#define DORMANT_SURVEY_NS UINT64_C(2000000000)
+#define DORMANT_SURVEY_NS UINT64_C(10000000000)
 
 struct kv_slots
 kv_cell_slots(const struct kv_cell *cell)
@@ -213,24 +212,32 @@ struct visit {
     struct kv_survey *survey;
 };
 
+/* A replica that has just become dormant may still take a checkpoint, so a survey is reused only
+ * for as long as the shard had been dormant before it. */
+static bool
+has_fresh_stats(const struct kv_shard *shard)
+{
+    const struct kv_cell *last =
+        list_is_empty(&shard->cells) ? NULL : LIST_ENTRY(shard->cells.prev, struct kv_cell, link);
+    uint64_t age_ns = skein_now_ns() - shard->stats_ns;
+    return last && !last->is_home && age_ns < DORMANT_SURVEY_NS && age_ns < shard->stats_ns &&
+           replica_driver_was_dormant(last->replica, shard->stats_ns - age_ns);
+}
+
 static int64_t
 survey_shard(void *arg)
 {
     const struct visit *visit = arg;
     struct kv_survey *survey = visit->survey;
     struct kv_shard *shard = kv_shard_here(visit->shards);
-    const struct kv_cell *last =
-        list_is_empty(&shard->cells) ? NULL : LIST_ENTRY(shard->cells.prev, struct kv_cell, link);
-    bool is_dormant = last && !last->is_home && replica_driver_is_dormant(last->replica);
-    if (is_dormant && survey->tends && !survey->checkpoints &&
-        skein_now_ns() < shard->stats_until_ns) {
+    if (survey->may_reuse && !survey->checkpoints && has_fresh_stats(shard)) {
         kv_stats_add(&survey->stats, &shard->stats);
         return 0;
     }
     while (survey->tends && reclaim_some(shard))
         skein_yield();
     shard->stats = (struct kv_machine_stats){0};
-    shard->stats_until_ns = is_dormant ? skein_deadline_in(DORMANT_SURVEY_NS) : 0;
+    shard->stats_ns = survey->tends ? skein_now_ns() : shard->stats_ns;
     list_for_each (link, &shard->cells) {
         const struct kv_cell *cell = LIST_ENTRY(link, struct kv_cell, link);
         struct kv_machine_stats stats;

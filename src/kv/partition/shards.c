@@ -101,9 +101,9 @@ static const struct partition_hooks hooks = {.open = kv_cell_open,
                                              .read_long = read_long};
 
 void
-kv_shards_gather(void *shards, struct kv_machine_stats *out_stats)
+kv_shards_gather(void *shards, bool may_reuse, struct kv_machine_stats *out_stats)
 {
-    struct kv_survey survey = {0};
+    struct kv_survey survey = {.may_reuse = may_reuse};
     kv_cells_survey(shards, &survey);
     *out_stats = survey.stats;
 }

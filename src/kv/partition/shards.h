@@ -52,8 +52,8 @@ struct kv_shard {
     struct skein_list cells;
     struct skein_list chunks; /* of their feeds, the least recently written first */
     uint64_t feed_bytes;
-    struct kv_machine_stats stats; /* of its cells, by the last survey, */
-    uint64_t stats_until_ns;       /* which holds until then if they stay dormant */
+    struct kv_machine_stats stats; /* of its cells, by the last survey */
+    uint64_t stats_ns;             /* when they were last tended */
     struct kv_long_reads long_reads;
     struct transfer_sources sources;
 };
@@ -101,7 +101,7 @@ int kv_shards_start(struct kv_shards *shards, struct kv_face *face, struct node_
 void kv_shards_close(struct kv_shards *shards, struct node_replicas *replicas,
                      uint64_t deadline_ns);
 /* For kv_face_options. */
-void kv_shards_gather(void *shards, struct kv_machine_stats *out_stats);
+void kv_shards_gather(void *shards, bool may_reuse, struct kv_machine_stats *out_stats);
 void kv_shards_forget_face(void *shards);
 
 /* ---- cell.c ---- */
@@ -111,6 +111,7 @@ struct kv_survey {
     bool tends; /* free deleted data, and track the use of keys for `policy` */
     enum kv_evict_policy policy;
     bool checkpoints;
+    bool may_reuse;                /* the last result of a shard whose replicas are all dormant */
     struct kv_machine_stats stats; /* set: the sum */
 };
 /* kv_cells_survey - on shard 0. Suspends. */

@@ -74,7 +74,7 @@ struct kv_face_options {
     const char *cluster_name, *sentinel_names; /* kv/server/sentinel.h; borrowed, may be NULL */
     bool deferred;                             /* nobody is accepted before kv_face_accept */
     /* Sums the statistics of this node's cells. Suspends. It may be NULL. */
-    void (*gather_cells)(void *owner, struct kv_machine_stats *out_stats);
+    void (*gather_cells)(void *owner, bool may_reuse, struct kv_machine_stats *out_stats);
     /* Calls @visit for each of them in turn, on its own shard. Suspends. It may be NULL. */
     void (*visit_cells)(void *owner, kv_visit_cell_fn *visit, void *arg);
     void (*on_close)(void *owner); /* on the face's shard, also for each worker; may be NULL */
@@ -266,6 +266,9 @@ int kv_face_catch_up(const struct kv_face *face, uint64_t timeout_ns) SKEIN_MUST
 bool kv_face_is_partitioned(const struct kv_face *face);
 /* kv_face_gather - on shard 0: refresh what the face knows of the other shards. Suspends. */
 void kv_face_gather(struct kv_face *face);
+/* kv_face_gather_cheaply - the same, but it may reuse the statistics of dormant partitions. Their
+ * counts of keys are exact all the same. */
+void kv_face_gather_cheaply(struct kv_face *face);
 /* kv_face_transactions - those of all shards, as of kv_face_gather. */
 struct txn_stats kv_face_transactions(const struct kv_face *face);
 /* kv_face_answer_script - INFO, PUBSUB or WAIT, from what this shard knows. A flush is only

@@ -116,12 +116,12 @@ add_worker(void *arg)
     return 0;
 }
 
-void
-kv_face_gather(struct kv_face *face)
+static void
+gather(struct kv_face *face, bool may_reuse)
 {
     if (face->options.gather_cells && face->layout->epoch) {
         struct kv_machine_stats stats;
-        face->options.gather_cells(face->options.owner, &stats);
+        face->options.gather_cells(face->options.owner, may_reuse, &stats);
         face->cell_stats = stats;
     }
     if (face->worker_count == 0)
@@ -143,4 +143,16 @@ kv_face_gather(struct kv_face *face)
     face->others = gathering.sum;
     kv_slowlog_move(&face->slowlog, &gathering.slowlog);
     kv_slowlog_trim(&face->slowlog, face->options.slowlog.entries_max);
+}
+
+void
+kv_face_gather(struct kv_face *face)
+{
+    gather(face, false);
+}
+
+void
+kv_face_gather_cheaply(struct kv_face *face)
+{
+    gather(face, true);
 }

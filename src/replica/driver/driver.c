@@ -145,6 +145,7 @@ driver_detach(struct host *host)
     while (schedule->is_in_round)
         (void)!skein_wait(&schedule->left, SKEIN_NEVER);
     host->driver->dormant_count -= schedule->is_dormant;
+    host->driver->dormant_ns = skein_now_ns();
     schedule->is_dormant = false;
     host->driver->host_count--;
     host->driver->group_count -= host->group_count;

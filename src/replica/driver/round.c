@@ -271,6 +271,7 @@ note_dormancy(struct host *host)
         skein_wake_all(&schedule->awakened);
     } else {
         host->driver->dormant_count++;
+        host->driver->dormant_ns = skein_now_ns();
         checkpoint_signal(host->groups[0]); /* its share of the log has shrunk */
     }
 }
@@ -309,6 +310,12 @@ bool
 replica_driver_is_dormant(const struct replica *replica)
 {
     return replica->host->driver->dormant_count == replica->host->driver->host_count;
+}
+
+bool
+replica_driver_was_dormant(const struct replica *replica, uint64_t since_ns)
+{
+    return replica_driver_is_dormant(replica) && replica->host->driver->dormant_ns < since_ns;
 }
 
 struct skein_waitq *
