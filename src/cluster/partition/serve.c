@@ -3,6 +3,7 @@
 #include "cluster/partition/internal.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
+#include "skein/group.h"
 
 #define WORKING_NS (200 * PARTITION_MS)
 #define PIECE_BYTES ((size_t)4 << 20)
@@ -260,8 +261,8 @@ serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struc
     if (rc == 0 && served->call.op == PARTITION_SUBMIT && head->partition < PARTITION_INVENTORY &&
         !served->is_traced && !call_is_long(shard, call))
         rc = replica_start(call, served->deadline_ns, on_done, served);
-    else if (rc == 0 && skein_spawn(served->scope, "partition-call", serve_main, served,
-                                    SKEIN_STACK_LARGE) < 0)
+    else if (rc == 0 && skein_spawn_at(SKEIN_PRIORITY_CRITICAL, served->scope, "partition-call",
+                                       serve_main, served, SKEIN_STACK_LARGE) < 0)
         rc = -SKEIN_EBUSY;
     if (rc < 0) {
         reply(served, rc, (struct bytes){0});

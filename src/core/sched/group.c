@@ -346,9 +346,12 @@ skein_spawn_in(struct skein_group *group, struct skein_scope *scope, const char 
 {
     OBJECT_CHECK(group);
     USAGE_INITIALIZED(scope, fibers.next, "skein_scope_init");
-    struct skein_group *own = skein_group_switch(group);
+    OWNER_CHECK(group->shard);
+    USAGE_REQUIRE(group->child_count == 0,
+                  "the group has nested groups; run fibers in one of those");
+    group->shard->sched.spawn_in = group;
     int rc = skein_spawn(scope, name, fn, arg, stack);
-    (void)skein_group_switch(own);
+    group->shard->sched.spawn_in = NULL;
     return rc;
 }
 
@@ -358,7 +361,8 @@ skein_spawn_at(enum skein_priority priority, struct skein_scope *scope, const ch
 {
     USAGE_INITIALIZED(scope, fibers.next, "skein_scope_init");
     struct skein_group *group = skein_group_preset(priority);
-    return skein_spawn_in(group ? group : skein_group_self(), scope, name, fn, arg, stack);
+    return group ? skein_spawn_in(group, scope, name, fn, arg, stack)
+                 : skein_spawn(scope, name, fn, arg, stack);
 }
 
 void

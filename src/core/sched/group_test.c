@@ -17,6 +17,7 @@
 #include "tests/support/clock_world.h"
 #include "skein/group.h"
 #include "skein/metrics.h"
+#include "skein/timer.h"
 
 #define US UINT64_C(1000)
 #define MS (1000 * US)
@@ -300,6 +301,32 @@ note_group(void *arg)
 }
 
 static void
+spawn_from_timer(void *arg)
+{
+    struct fixture *f = arg;
+    assert_int_equal(
+        skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &f->scope, "one", note_group, f, SKEIN_STACK_SMALL),
+        0);
+}
+
+static void
+spawn_between_fibers(struct fixture *f)
+{
+    struct skein_timer timer;
+    skein_timer_init(&timer, spawn_from_timer, f);
+    skein_timer_arm(&timer, skein_now_ns());
+    assert_int_equal(skein_sleep(skein_deadline_in(1000000)), 0);
+    skein_scope_join(&f->scope);
+    assert_string_equal(f->order, "critical ");
+}
+
+static void
+a_timer_may_spawn_in_a_group(void **state)
+{
+    run(spawn_between_fibers);
+}
+
+static void
 spawn_more(void *arg)
 {
     struct fixture *f = arg;
@@ -423,6 +450,7 @@ main(void)
         cmocka_unit_test(a_pause_gives_no_credit),
         cmocka_unit_test(the_critical_run_first),
         cmocka_unit_test(a_group_is_carried_by_spawn),
+        cmocka_unit_test(a_timer_may_spawn_in_a_group),
         cmocka_unit_test(a_group_that_was_left_may_be_closed),
         cmocka_unit_test(within_a_group_first_come_first_served),
     };
