@@ -76,13 +76,22 @@ cell_dirs_of(const struct partition_host *host, const struct skein_names *names,
     }
 }
 
-void
+/* Keeps only the errors that say nothing about the files. */
+static int
+shortage_of(int rc)
+{
+    bool is_short = rc == -SKEIN_ENOMEM || rc == -ENOMEM || rc == -EMFILE || rc == -ENFILE;
+    return is_short || rc == -SKEIN_ECANCELED ? rc : 0;
+}
+
+int
 cell_dirs_list(const struct partition_host *host, struct cell_dirs *out_dirs)
 {
     struct skein_names names = {0};
-    (void)!skein_file_list(host->data_dir, &names);
+    int rc = skein_file_list(host->data_dir, &names);
     cell_dirs_of(host, &names, out_dirs);
     skein_names_deinit(&names);
+    return shortage_of(rc);
 }
 
 void
@@ -128,13 +137,6 @@ note_position(struct holding *holding, uint64_t term, uint64_t index)
     holding->last_index = index;
 }
 
-/* Keeps only the errors that say nothing about the files. */
-static int
-shortage_of(int rc)
-{
-    return rc == -SKEIN_ENOMEM || rc == -ENOMEM || rc == -EMFILE || rc == -ENFILE ? rc : 0;
-}
-
 /* How far a closed directory has come. It takes no lock, so its cell may open it meanwhile.
  * **Returns** 0, also for damaged files, or the shortage that may have left @holding too low. */
 static int
@@ -144,11 +146,12 @@ read_position(const struct partition_host *host, const char *dir, struct holding
     struct skein_names names = {0};
     struct identity identity;
     char path[PATH_BYTES], why[512];
-    if (cell_dir_content(host, dir, &holding->lineage) != CELL_DATA)
-        return 0;
     int rc = identity_read(dir, &identity, why);
     if (rc < 0)
         return shortage_of(rc);
+    if (identity.node != host->options.replica.node || identity.state == GENESIS_UNBORN)
+        return 0;
+    holding->lineage = wire_load(identity.map.cluster, 8);
     snprintf(path, sizeof path, "%.4000s/wal", dir);
     rc = wal_inspect(path, &log, why);
     int shortage = shortage_of(rc);
@@ -191,13 +194,12 @@ is_open(const struct holdings *found, const struct cell_dir *dir)
     return false;
 }
 
-void
+int
 cell_dirs_describe(struct partition_host *host, uint32_t partition, struct holdings *found)
 {
     struct cell_dirs dirs = {0};
-    if (host->shards[0]->map)
-        cell_dirs_list(host, &dirs);
-    for (size_t i = 0; i < dirs.count; i++) {
+    int rc = host->shards[0]->map ? cell_dirs_list(host, &dirs) : 0;
+    for (size_t i = 0; i < dirs.count && rc == 0; i++) {
         const struct cell_dir *dir = &dirs.list[i];
         if (dir->kind > CELL_DIR_QUARANTINED || is_open(found, dir) ||
             (partition != HOLDINGS_ALL && dir->id != partition))
@@ -208,9 +210,11 @@ cell_dirs_describe(struct partition_host *host, uint32_t partition, struct holdi
                          : cell_dir_is_unlisted(host, host->shards[0]->map, dir) ? HOLDING_UNLISTED
                                                                                  : HOLDING_CLOSED;
         if (partition != HOLDINGS_ALL)
-            (void)read_position(host, dir->path, holding);
+            rc = read_position(host, dir->path, holding);
     }
     cell_dirs_deinit(&dirs);
+    /* No recovery is decided from a report on all partitions, and its open replicas are right. */
+    return partition == HOLDINGS_ALL ? 0 : rc;
 }
 
 void
@@ -232,7 +236,7 @@ cells_sweep(struct partition_host *host, struct partition_map *map)
 {
     struct cell_dirs dirs;
     uint64_t lineage;
-    cell_dirs_list(host, &dirs);
+    (void)cell_dirs_list(host, &dirs);
     for (size_t i = 0; i < dirs.count; i++) {
         const struct cell_dir *dir = &dirs.list[i];
         if (dir->kind == CELL_DIR_COPY)
@@ -323,7 +327,7 @@ adopt_unlisted(struct cell *cell)
     int rc = read_position(host, cell->dir, &own);
     if (rc < 0 || own.last_index > 0)
         return own.last_index > 0 ? 0 : rc;
-    cell_dirs_list(host, &dirs);
+    rc = cell_dirs_list(host, &dirs);
     for (size_t i = 0; i < dirs.count && rc == 0; i++) {
         const struct cell_dir *dir = &dirs.list[i];
         struct holding other = {0};

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* An operator's changes to the map. */
 #include <inttypes.h>
+#include <stdarg.h>
 #include <stdio.h>
 
 #include "cluster/partition/internal.h"
@@ -165,19 +166,25 @@ apply(struct partition_map *map, void *arg)
     return edit->objection ? -SKEIN_EREFUSED : 1;
 }
 
+static int __attribute__((format(printf, 2, 3))) refuse(struct edit *edit, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    vsnprintf(edit->text, sizeof edit->text, format, args);
+    va_end(args);
+    edit->objection = edit->text;
+    return -SKEIN_EREFUSED;
+}
+
 static int
 refuse_source(struct edit *edit, const char *problem, const struct holding *best)
 {
-    int at = snprintf(edit->text, sizeof edit->text, "%s; ", problem);
-    if (best)
-        snprintf(edit->text + at, sizeof edit->text - (size_t)at,
-                 "node %u has the best replica (%s, up to entry %" PRIu64 "), so recover from that",
-                 best->node, holding_state_name(best->state), best->last_index);
-    else
-        snprintf(edit->text + at, sizeof edit->text - (size_t)at,
-                 "start a node that has its data, or recover it empty");
-    edit->objection = edit->text;
-    return -SKEIN_EREFUSED;
+    if (!best)
+        return refuse(edit, "%s; start a node that has its data, or recover it empty", problem);
+    return refuse(edit,
+                  "%s; node %u has the best replica (%s, up to entry %" PRIu64
+                  "), so recover from that",
+                  problem, best->node, holding_state_name(best->state), best->last_index);
 }
 
 /* Decides by what the replicas hold which node the partition continues on. */
@@ -194,19 +201,24 @@ choose_source(struct edit *edit, const struct holdings *holdings, uint32_t askin
         has_listed_data |= holding_is_listed(one) && one->last_index > 0;
     }
     edit->source = node ? node : asking;
+    if (holdings->failed_node &&
+        (node == 0 || node == PARTITION_BEST || node == holdings->failed_node))
+        return refuse(
+            edit,
+            "node %u could not read what it holds, probably for lack of memory or files; try "
+            "again, or name another node to recover from",
+            holdings->failed_node);
     /* An unlisted directory is out of date, and is kept in any case. */
     if (node == 0)
         return has_listed_data ? refuse_source(edit, "the partition is not lost", best) : 0;
     if (named && named->is_older)
         return 0;
-    if (node == PARTITION_BEST && older) {
-        snprintf(edit->text, sizeof edit->text,
-                 "node %u runs an older version, which does not report what it holds; name the "
-                 "node to recover from",
-                 older->node);
-        edit->objection = edit->text;
-        return -SKEIN_EREFUSED;
-    }
+    if (node == PARTITION_BEST && older)
+        return refuse(
+            edit,
+            "node %u runs an older version, which does not report what it holds; name the "
+            "node to recover from",
+            older->node);
     const struct holding *chosen = node == PARTITION_BEST ? best : holdings_best(holdings, node);
     if (!chosen)
         return refuse_source(edit,
@@ -215,14 +227,12 @@ choose_source(struct edit *edit, const struct holdings *holdings, uint32_t askin
                              : named->state == HOLDING_UNKNOWN ? "that node does not answer"
                                                                : "that node's replica is empty",
                              best);
-    if (chosen->has_other_map) {
-        snprintf(edit->text, sizeof edit->text,
-                 "node %u has not taken the root's map, whose epoch may be lower than its own; "
-                 "repeat skein cluster rebalance --no-wait until it has, or name another node",
-                 chosen->node);
-        edit->objection = edit->text;
-        return -SKEIN_EREFUSED;
-    }
+    if (chosen->has_other_map)
+        return refuse(
+            edit,
+            "node %u has not taken the root's map, whose epoch may be lower than its own; "
+            "repeat skein cluster rebalance --no-wait until it has, or name another node",
+            chosen->node);
     edit->source = chosen->node;
     return 0;
 }

@@ -150,6 +150,8 @@ ask(struct inquiry *inquiry, bool asks_all)
         if (call->status == 0 &&
             !inventory_decode(call->reply, inquiry->calls[i].node, &inquiry->reported))
             call->status = -SKEIN_EPROTO;
+        if (call->status < 0 && call->status != -SKEIN_ENOLEADER && call->status != -SKEIN_EFORMAT)
+            inquiry->reported.failed_node = inquiry->calls[i].node;
         bytes_unref(&call->reply);
     }
     wire_writer_deinit(&out);
@@ -255,8 +257,8 @@ gather(struct partition_shard *shard, struct partition_map *map, uint32_t partit
     inquiry->shard = shard;
     inquiry->map = map;
     inquiry->partition = partition;
-    *out = (struct holdings){0};
     ask(inquiry, asks_all);
+    *out = (struct holdings){.failed_node = inquiry->reported.failed_node};
     uint32_t member_count = list_members(inquiry, members);
     uint32_t group_count = map ? map->home_count : root ? replica_group_count(root) : 0;
     for (uint32_t group = 0; group < group_count; group++)

@@ -65,6 +65,8 @@ holding_is_listed(const struct holding *holding)
 struct holdings {
     struct holding *list;
     size_t count, capacity;
+    /* A node that is up but has failed to report, and so may have the best replica; 0: none. */
+    uint32_t failed_node;
 };
 void holdings_deinit(struct holdings *holdings);
 

@@ -237,13 +237,16 @@ struct cell_dirs {
 };
 /* cell_dir_parse - whether @name is that of such an entry. It sets no path. */
 bool cell_dir_parse(const char *name, struct cell_dir *out_dir);
-/* cell_dirs_list - empty if the folder cannot be read. **Ownership**: cell_dirs_deinit. */
-void cell_dirs_list(const struct partition_host *host, struct cell_dirs *out_dirs);
+/* cell_dirs_list - empty if the folder cannot be read. **Ownership**: cell_dirs_deinit.
+ * **Returns** 0, or the error if that was for a shortage of memory or files, or a cancellation. */
+int cell_dirs_list(const struct partition_host *host, struct cell_dirs *out_dirs);
 void cell_dirs_of(const struct partition_host *host, const struct skein_names *names,
                   struct cell_dirs *out_dirs);
 void cell_dirs_deinit(struct cell_dirs *dirs);
-/* cell_dirs_describe - add the directories of @partition, or of all, that @found lacks. */
-void cell_dirs_describe(struct partition_host *host, uint32_t partition, struct holdings *found);
+/* cell_dirs_describe - add the directories of @partition, or of all, that @found lacks.
+ * **Returns** as cell_dirs_list if one of a single partition may be missing or seem too short. */
+int cell_dirs_describe(struct partition_host *host, uint32_t partition,
+                       struct holdings *found) SKEIN_MUST_CHECK;
 /* cell_dir_is_unlisted - whether @map is late enough to know the directory, and does not list it.
  */
 bool cell_dir_is_unlisted(const struct partition_host *host, struct partition_map *map,

@@ -232,11 +232,11 @@ inventory_serve(struct partition_host *host, struct bytes request, struct wire_w
     if (in.failed || version != INVENTORY_VERSION)
         return -SKEIN_EPROTO;
     visit_shards(&visit);
-    cell_dirs_describe(host, visit.partition, &found);
+    int rc = cell_dirs_describe(host, visit.partition, &found);
     for (size_t i = 0; i < found.count; i++)
         put_holding(reply, &found.list[i]);
     holdings_deinit(&found);
-    return 0;
+    return rc;
 }
 
 /* Otherwise every rebalancing would take the traffic away from all nodes. */

@@ -122,8 +122,8 @@ judge_all(struct partition_host *host)
 {
     struct partition_map *map = partition_map_ref(host->shards[0]->map);
     struct cell_dirs dirs;
-    uint32_t left_count = 0;
-    cell_dirs_list(host, &dirs);
+    /* A folder that could not be listed is looked at again. */
+    uint32_t left_count = cell_dirs_list(host, &dirs) < 0;
     for (size_t i = 0; i < dirs.count && !skein_cancelled(); i++) {
         const struct cell_dir *dir = &dirs.list[i];
         enum verdict verdict = judge(host, map, dir, NULL);

@@ -237,7 +237,7 @@ partition_survey_fully(struct partition_shard *shard, uint32_t partition,
                 partition, out);
     const struct holding *best =
         partition == HOLDINGS_ALL ? NULL : holdings_best(&out->holdings, 0);
-    out->best_node = best && !best->is_root ? best->node : 0;
+    out->best_node = best && !best->is_root && !out->holdings.failed_node ? best->node : 0;
 }
 
 void
