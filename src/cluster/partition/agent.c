@@ -123,11 +123,18 @@ bool
 partition_node_is_up(const struct partition_shard *shard, uint32_t node)
 {
     const struct partition_host *host = shard->host;
+    bool is_silent = false;
     skein_assert(shard->index == 0);
+    if (node == shard->node)
+        return true;
     for (uint32_t i = 0; i < host->silent_count; i++)
-        if (host->silent[i] == node)
-            return node == shard->node;
-    return true;
+        is_silent |= host->silent[i] == node;
+    if (!shard->map || skein_now_ns() < host->silent_until_ns)
+        return !is_silent;
+    /* Partitions serve without the root, and their clients must not be sent to a dead node. */
+    const struct mesh_peer *peer = mesh_peer(host->shards[0], node);
+    return mesh_connected(host->shards[0], node) ? peer->suspect_until_ns <= skein_now_ns()
+                                                 : !is_silent && !peer->queues[0].has_failed;
 }
 
 static void
@@ -156,6 +163,7 @@ take_reply(struct partition_host *host, const struct partition_map *base, struct
         return false;
     if (leads) {
         host->silent_count = count;
+        host->silent_until_ns = skein_deadline_in(POLL_NS);
         standing_on_root(host);
     }
     for (size_t i = 0; leads && i < count; i++)

@@ -123,6 +123,7 @@ struct partition_host {
     /* The nodes that the root's leader does not hear, as of its last answer. */
     uint16_t silent[SKEIN_PARTITION_NODES_MAX];
     uint32_t silent_count;
+    uint64_t silent_until_ns; /* when that answer is too old to tell who is up */
     /* The maps that polls were last answered with, by epoch: the bases of the next deltas. */
     struct partition_map *sent_maps[8];
     struct replica_options update; /* reloaded options on their way to the shards */

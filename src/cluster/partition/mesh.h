@@ -60,6 +60,7 @@ struct mesh_queue {
     size_t writing_bytes;
     struct skein_waitq wake;
     bool running, up;
+    bool has_failed; /* the last attempt to connect */
     uint64_t wanted_ns;
     struct skein_stream *stream;
 };

@@ -272,6 +272,7 @@ mesh_dial(void *arg)
     do {
         int rc = open_stream(queue, failure_count);
         failure_count = rc < 0 ? failure_count + 1 : 0;
+        queue->has_failed = rc < 0;
         if (rc == 0)
             use_stream(queue);
         else if (rc != last_rc && backoff_ns == BACKOFF_NS_MAX && rc != -SKEIN_ECANCELED)

@@ -136,7 +136,8 @@ int partition_spawn(struct partition_shard *shard, uint32_t id, const char *name
 const struct partition_options *partition_shard_options(const struct partition_shard *shard);
 /* partition_leader - the node that leads @partition, as far as this shard knows; 0 if unknown. */
 uint32_t partition_leader(struct partition_shard *shard, const struct partition *partition);
-/* partition_node_is_up - whether the root's leader heard @node lately. Runs on shard 0 only. */
+/* partition_node_is_up - whether the root's leader heard @node lately, or without such a leader
+ * whether this node reaches it. Runs on shard 0 only. */
 bool partition_node_is_up(const struct partition_shard *shard, uint32_t node);
 uint64_t partition_sent_bytes(const struct partition_shard *shard);
 
