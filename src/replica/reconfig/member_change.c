@@ -52,7 +52,9 @@ end(struct replica *replica, int failure)
     char quoted[600];
     change->status.failure = failure;
     change->status.state = failure ? REPLICA_CHANGE_FAILED : REPLICA_CHANGE_DONE;
-    obs_log(failure ? OBS_WARN : OBS_INFO, "replica", "change of members ended",
+    /* A leader that leaves hands the rest of the change to its successor, which is no fault. */
+    bool is_handed_over = failure == -SKEIN_ENOTLEADER && replica_is_leader(replica);
+    obs_log(failure && !is_handed_over ? OBS_WARN : OBS_INFO, "replica", "change of members ended",
             "node=%u result=%s note=%s", replica->host->options.node,
             failure ? skein_error_name(failure) : "done",
             obs_quote(quoted, sizeof quoted, change->status.note, strlen(change->status.note)));
