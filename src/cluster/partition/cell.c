@@ -222,6 +222,7 @@ stop_replica(struct cell *cell)
     skein_scope_cancel(&cell->users);
     skein_scope_join(&cell->users);
     skein_scope_init(&cell->users);
+    skein_assert(cell->user_count == 0 && cell->currency.barrier_count == 0);
     if (!cell->is_home && options->hooks->close)
         options->hooks->close(options->owner, cell->id, replica);
     if (!cell->is_home)
@@ -426,6 +427,7 @@ cell_main(void *arg)
     }
     if (close_replica(cell) && !partition_map_find(shard->map, cell->id))
         cell_dir_drop_copy(cell);
+    skein_assert(!cell->replica && !cell->handler);
     list_remove(&cell->link);
     list_remove(&cell->bucket_link);
     wire_writer_deinit(&cell->prune_cursor);

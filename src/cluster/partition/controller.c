@@ -118,6 +118,7 @@ judge_nodes(struct partition_host *host, struct partition_map *map, uint8_t *out
         out_health[i] = health_of[verdict];
         if (out_health[i] != PARTITION_UP || (!has_data && verdict == DETECTOR_UNKNOWN))
             host->silent[host->silent_count++] = (uint16_t)node;
+        skein_assert(host->silent_count <= i + 1);
         sighting->counted &= out_health[i] == PARTITION_UP;
         *out_has_newcomer |= out_health[i] == PARTITION_UP && has_data && !sighting->counted;
     }

@@ -380,6 +380,9 @@ static int64_t
 free_shard(void *arg)
 {
     struct partition_shard *shard = partition_host_shard(arg);
+    skein_assert(shard->stopping && list_is_empty(&shard->cells));
+    for (uint32_t i = 0; i < PARTITION_CALL_BUCKETS; i++)
+        skein_assert(list_is_empty(&shard->cells_by_id[i]));
     mesh_deinit(&shard->mesh);
     partition_map_unref(shard->map);
     partition_map_unref(shard->fixed_map);
@@ -396,6 +399,7 @@ partition_host_stop(struct partition_host *host, uint64_t deadline_ns)
     struct replica *root = host->options.root;
     skein_scope_cancel(&host->agent);
     skein_scope_join(&host->agent);
+    skein_assert(!host->is_updating);
     if (root)
         fence_watch(root, NULL, NULL);
     partition_on_all(begin_stop, &(struct stop){host, deadline_ns});

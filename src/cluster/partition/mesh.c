@@ -62,11 +62,14 @@ mesh_stop(struct mesh *mesh)
 void
 mesh_deinit(struct mesh *mesh)
 {
+    skein_assert(mesh->closed && mesh->inbound_count == 0);
     for (uint32_t i = 0; i < MESH_BUCKETS; i++) {
         list_for_each_safe (link, &mesh->peers[i]) {
             struct mesh_peer *peer = LIST_ENTRY(link, struct mesh_peer, link);
-            wire_writer_deinit(&peer->queues[0].frames);
-            wire_writer_deinit(&peer->queues[1].frames);
+            for (struct mesh_queue *queue = peer->queues; queue < peer->queues + 2; queue++) {
+                skein_assert(!queue->running && !queue->up && queue->writing_bytes == 0);
+                wire_writer_deinit(&queue->frames);
+            }
             mem_free(peer);
         }
     }

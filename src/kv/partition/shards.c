@@ -183,8 +183,13 @@ kv_shards_close(struct kv_shards *shards, struct node_replicas *replicas, uint64
     skein_scope_join(&shards->scope);
     node_replicas_stop_partitions(replicas, deadline_ns);
     kv_cells_release_root(shards->of[0]);
-    for (unsigned i = 0; i < shards->count; i++)
-        mem_free(shards->of[i]);
+    for (unsigned i = 0; i < shards->count; i++) {
+        struct kv_shard *shard = shards->of[i];
+        skein_assert(list_is_empty(&shard->cells) && list_is_empty(&shard->sources.list));
+        skein_assert(list_is_empty(&shard->chunks) && shard->feed_bytes == 0);
+        skein_assert(shard->long_reads.running_count == 0);
+        mem_free(shard);
+    }
     mem_free(shards->of);
     mem_free(shards);
 }

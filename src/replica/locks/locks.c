@@ -23,6 +23,9 @@ txn_locks_clear(struct txn_locks *locks)
         while (locks->buckets[i])
             txn_record_remove(locks, locks->buckets[i]);
     skein_assert(locks->held_count == 0 && locks->stored_bytes == 0);
+    skein_assert(locks->slot_count == 0 && locks->exclusive_count == 0);
+    skein_assert(locks->record_count == 0 && list_is_empty(&locks->holding) &&
+                 list_is_empty(&locks->committed));
     mem_free(locks->slots);
     txn_locks_init(locks);
 }

@@ -422,6 +422,7 @@ kv_txn_init(struct kv_face *face)
 void
 kv_txn_deinit(struct kv_face *face)
 {
+    skein_assert(face->txn.paused_count == 0);
     while (face->txn.spare_count > 0) {
         kv_scripting_deinit(face->txn.spares[--face->txn.spare_count]);
         mem_free(face->txn.spares[face->txn.spare_count]);
