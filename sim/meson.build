@@ -67,9 +67,11 @@ if build_tests
         dependencies: [sim, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
   partitions_test = executable('sim_partitions_test', 'partitions/partitions_test.c', 'partitions/script.c',
-    'partitions/script_call.c', 'partitions/script_coordinator.c', 'partitions/script_directory.c',
+    'partitions/script_call.c', 'partitions/script_cell.c', 'partitions/script_round.c',
+    'partitions/script_coordinator.c', 'partitions/script_directory.c',
     'partitions/script_interface.c', 'partitions/script_operator.c', 'partitions/script_participant.c',
-    'partitions/script_planner.c', 'partitions/script_split.c', dependencies: sim)
+    'partitions/script_planner.c', 'partitions/script_shortage.c', 'partitions/script_split.c',
+    'partitions/script_standing.c', 'partitions/script_steps.c', 'partitions/script_transfer.c', dependencies: sim)
   test('sim/partitions', partitions_test, suite: ['unit', 'unsanitized'], timeout: 600)
   test('sim/partitions_soak', partitions_test, args: ['', '2', '40'], suite: 'soak', timeout: 1800)
   test('sim/serial', executable('sim_serial_test', 'transactions/serial_test.c',

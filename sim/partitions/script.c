@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/crc32c.h"
+#include "core/internal.h"
 #include "sim/world/disk.h"
 #include "sim/world/net.h"
 #include "skein/log.h"
@@ -309,6 +310,7 @@ static void
 script_main(void *arg)
 {
     run.script->run();
+    EXPECT(skein_fiber_self()->shield_depth == 0);
     heal();
     for (uint32_t number = 1; number <= NODE_COUNT; number++)
         t.nodes[number].wanted = false;
@@ -357,6 +359,7 @@ serve(struct script_node *own, struct skein_partitions *node)
     for (; own->wanted && (own->failure = skein_partitions_failure(node, own->why)) == 0;
          pause_ms(20)) {
         watch_map(partition_api_shard(node)->map, &epoch);
+        EXPECT(!partition_api_shard(node)->host->wants_whole_map); /* every delta fits */
         if (own->job)
             own->job(node);
         own->job = NULL;
@@ -379,6 +382,9 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
     while (!own->wanted)
         pause_ms(50);
     do_damage(own, sim->nodes[number - 1].host->disk);
+    own->why[0] = '\0';
+    if (own->spare_fiber_count)
+        shard_self()->fiber_count_max = shard_self()->fiber_count + own->spare_fiber_count;
     own->failure = sim_partitions_open_with(&node, number, ROOT_COUNT, options, NULL, own->why);
     if (own->failure == 0)
         serve(own, node);

@@ -19,6 +19,7 @@
 #define ROOT_COUNT 3u
 #define NODE_COUNT 6u
 #define PARTITIONS_MAX 32u
+#define FIBERS_PLENTY 10000u
 #define EXPECT(condition) script_expect(condition, #condition, __FILE__, __LINE__)
 /* The call returns @code, and its message in t.why contains @text. */
 #define EXPECT_ERROR(call, code, text) \
@@ -35,7 +36,8 @@ struct script {
 
 extern const struct script operator_scripts[], interface_scripts[], call_scripts[],
     directory_scripts[], coordinator_scripts[], participant_scripts[], planner_scripts[],
-    split_scripts[];
+    split_scripts[], transfer_scripts[], shortage_scripts[], standing_scripts[], round_scripts[],
+    cell_scripts[];
 
 enum damage { DAMAGE_NONE, DAMAGE_WIPE, DAMAGE_CORRUPT };
 
@@ -44,6 +46,7 @@ struct script_node {
     enum damage damage; /* before its next start */
     bool may_fail;      /* then it stays down, with `failure` and `why` set */
     int failure;
+    uint32_t spare_fiber_count; /* unless 0, how many fibers its first shard has left at a start */
     char why[512];
     struct skein_partitions *handle; /* while it runs */
     void (*job)(struct skein_partitions *node);
@@ -109,5 +112,35 @@ void await_leaders(void);
 uint32_t count_replicas(enum holding_state state);
 /* await_verdicts - until no unlisted directory is left. */
 void await_verdicts(void);
+
+/* ---- script_steps.c ---- */
+
+struct sim_host *host_of(uint32_t number);
+struct sim_disk *disk_of(uint32_t number);
+/* partitions_of - the insides of a running node. */
+struct partition_host *partitions_of(uint32_t number);
+/* own_hooks - a running node's hooks, which may then be changed. */
+struct partition_hooks *own_hooks(uint32_t number);
+/* leave_fibers - let each shard of a running node start @count fibers more than it has now. */
+void leave_fibers(uint32_t number, uint32_t count);
+/* is_ready - partition_is_ready of a running node, with the reason in t.why. */
+bool is_ready(uint32_t number);
+/* cut - drop everything between two nodes, until heal. */
+void cut(uint32_t from, uint32_t to);
+/* restart_failing - start a node, which must fail soon with @code and a reason with @text. */
+void restart_failing(uint32_t number, int code, const char *text);
+/* move_to_data_nodes - the only partition moves to the nodes from 4 to @last. **Returns** its id.
+ */
+uint32_t move_to_data_nodes(uint32_t last);
+/* move_away - the same, and node 1 connects to it. **Returns** its leader. */
+uint32_t move_away(uint32_t last);
+/* since_of - the epoch since which the node holds the partition of counter 0. */
+uint32_t since_of(uint32_t number);
+/* path_of - a replica's directory. It lasts for the next three calls. */
+const char *path_of(uint32_t id, uint32_t since, const char *suffix);
+bool exists(uint32_t number, const char *path);
+/* holding_of - what the node reports of its newest directory in @state, which it must have. */
+struct holding holding_of(uint32_t id, uint32_t number, enum holding_state state);
+int recover_from(uint32_t id, uint32_t number);
 
 #endif

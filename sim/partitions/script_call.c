@@ -10,28 +10,10 @@
 
 #define HOP_MS UINT64_C(10)
 
-/* One partition on the nodes from 4 on, so that node 1 has no replica. */
-static uint32_t
-move_away(uint32_t node_count)
-{
-    (void)settle(ROOT_COUNT);
-    for (uint32_t number = ROOT_COUNT + 1; number <= node_count; number++)
-        set_running(number, true);
-    (void)settle(node_count);
-    for (uint32_t number = 1; number <= ROOT_COUNT; number++)
-        drain(number);
-    (void)settle(node_count);
-    await_leaders();
-    await_verdicts();
-    increment_all();
-    EXPECT(t.status.partition_count == 1 && holds(1) == 0);
-    return t.all[0].nodes[0];
-}
-
 static uint64_t
 sent_by(uint32_t number)
 {
-    return t.sim->nodes[number - 1].host->sent_bytes;
+    return host_of(number)->sent_bytes;
 }
 
 /* The reply has @padding further bytes, and must have come whole. */
@@ -82,13 +64,6 @@ write_once(uint64_t session, uint64_t deadline_ns, uint64_t *out_ms)
     EXPECT(n < 0 || value == ++t.counts[1]);
     *out_ms = ms_since(begun_ns);
     return n;
-}
-
-static void
-cut(uint32_t from, uint32_t to)
-{
-    sim_net_block(t.sim->world.net, from, to, true);
-    sim_net_block(t.sim->world.net, to, from, true);
 }
 
 static void
@@ -210,17 +185,6 @@ read_long(void *owner, struct replica_call *call, uint64_t deadline_ns)
     slow.begun_count++;
     if ((call->status = skein_sleep(in_ms(slow.takes_ms))) == 0)
         replica_submit_any(call, 1, soon());
-}
-
-/* One node's hooks, which may then be changed. */
-static struct partition_hooks *
-own_hooks(uint32_t number)
-{
-    static struct partition_hooks hooks;
-    struct partition_options *options = &partition_api_shard(t.nodes[number].handle)->host->options;
-    hooks = *options->hooks;
-    options->hooks = &hooks;
-    return &hooks;
 }
 
 static void
@@ -378,6 +342,9 @@ put_pieces_together(void)
     EXPECT(!caller.is_done);
     give_piece(&caller, 2, 6, 8, "w.");
     EXPECT(caller.is_done && end_call(&caller, "the new.") == 0);
+    begin_call(&caller, call_for(holder, REPLICA_READ), 300);
+    give_piece(&caller, 1, 0, 0, "");
+    EXPECT(caller.is_done && end_call(&caller, "") == 0);
 
     /* Half a reply is none, and neither is one of an impossible length. */
     begin_call(&caller, call_for(holder, REPLICA_WRITE), 300);
@@ -510,6 +477,16 @@ admit_only_listed_nodes(void)
     EXPECT(skein_stream_read(stream, &byte, 1, in_ms(200)) == -SKEIN_ETIMEDOUT);
     expect_closed(stream, 1000);
     EXPECT(script_logged("from=9 why=\"the partition map does not list it\"") == 1);
+
+    /* Those that have not been admitted hold at most 256 of a shard's fibers. */
+    struct sim_net_options *net = sim_net_options(t.sim->world.net);
+    struct skein_stream *crowd[256];
+    net->latency_ns_min = net->latency_ns_max = 10000;
+    for (size_t i = 0; i < BASE_COUNT_OF(crowd); i++)
+        crowd[i] = greet(hello, unlisted, sizeof unlisted);
+    expect_closed(greet(hello, "", 0), 200);
+    for (size_t i = 0; i < BASE_COUNT_OF(crowd); i++)
+        expect_closed(crowd[i], 1000);
 
     /* A listed node may send types that are unknown, but only under its own number. */
     hello.from = 2;

@@ -234,7 +234,7 @@ open_tap(void)
         }
     }
     for (uint32_t number = 1; number <= ROOT_COUNT; number++) {
-        struct partition_host *host = partition_api_shard(t.nodes[number].handle)->host;
+        struct partition_host *host = partitions_of(number);
         for (unsigned i = 0; i < host->shard_count; i++)
             partition_coordinator(host->shards[i])->call_all = tap_call_all;
     }

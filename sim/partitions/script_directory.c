@@ -5,31 +5,6 @@
 #include "disk/smallfile.h"
 #include "sim/partitions/script.h"
 #include "sim/world/disk.h"
-#include "sim/world/net.h"
-
-static struct sim_disk *
-disk_of(uint32_t number)
-{
-    return t.sim->nodes[number - 1].host->disk;
-}
-
-/* It lasts for the next three calls. */
-static const char *
-path_of(uint32_t id, uint32_t since, const char *suffix)
-{
-    static char paths[4][96];
-    static unsigned turn;
-    char *path = paths[turn++ % BASE_COUNT_OF(paths)];
-    snprintf(path, sizeof paths[0], "data/partitions/%u-%u%s", id, since, suffix);
-    return path;
-}
-
-static bool
-exists(uint32_t number, const char *path)
-{
-    struct skein_stat stat;
-    return sim_disk_stat(disk_of(number), path, &stat) == 0;
-}
 
 /* Renames @from, or without that creates a folder or a file. */
 static void
@@ -45,53 +20,6 @@ put(uint32_t number, const char *from, const char *path, bool is_folder)
         sim_disk_release(disk_of(number), file, false);
     mem_arena_set_current(arena);
     EXPECT(rc == 0);
-}
-
-/* The only partition moves to the nodes from 4 to @last. **Returns** its id. */
-static uint32_t
-move_to_data_nodes(uint32_t last)
-{
-    (void)settle(ROOT_COUNT);
-    for (uint32_t number = ROOT_COUNT + 1; number <= last; number++)
-        set_running(number, true);
-    (void)settle(last);
-    for (uint32_t number = 1; number <= ROOT_COUNT; number++)
-        drain(number);
-    (void)settle(last);
-    await_leaders();
-    await_verdicts();
-    script_forget_log();
-    return t.all[0].id;
-}
-
-static uint32_t
-since_of(uint32_t number)
-{
-    return partition_holder(owner_of(0), number)->since;
-}
-
-static int
-recover_from(uint32_t id, uint32_t number)
-{
-    return skein_partitions_recover(t.node, id, number, soon(), t.why);
-}
-
-/* What the node reports of its newest directory in @state. */
-static struct holding
-holding_of(uint32_t id, uint32_t number, enum holding_state state)
-{
-    struct partition_shard *shard = partition_api_shard(t.node);
-    struct partition_map *map = partition_map_ref(shard->map);
-    struct holding found = {0};
-    struct holdings holdings;
-    holdings_gather(shard, map, id, &holdings);
-    for (size_t i = holdings.count; i-- > 0;)
-        if (holdings.list[i].node == number && holdings.list[i].state == state)
-            found = holdings.list[i];
-    holdings_deinit(&holdings);
-    partition_map_unref(map);
-    EXPECT(found.node == number && found.partition == id && !found.is_root);
-    return found;
 }
 
 static bool
@@ -166,10 +94,8 @@ recover_from_the_best(void)
     char why[256];
     EXPECT(can_stop(stale));
     (void)read_counter(0); /* so that node 1 knows the leader */
-    sim_net_block(t.sim->world.net, leader, stale, true);
-    sim_net_block(t.sim->world.net, stale, leader, true);
-    sim_net_block(t.sim->world.net, good, stale, true);
-    sim_net_block(t.sim->world.net, stale, good, true);
+    cut(leader, stale);
+    cut(good, stale);
     for (int i = 0; i < 4; i++)
         increment_all();
     pause_ms(3000);
@@ -195,18 +121,6 @@ recover_from_the_best(void)
     while (count_replicas(HOLDING_QUARANTINED) != 2 || count_replicas(HOLDING_CURRENT) != 3)
         pause_ms(100);
     EXPECT(exists(stale, path_of(id, stale_since, ".quarantined/identity")));
-}
-
-static void
-restart_failing(uint32_t number, int code, const char *text)
-{
-    t.nodes[number].may_fail = true;
-    set_running(number, true);
-    for (uint64_t begun_ns = skein_now_ns(); t.nodes[number].running; pause_ms(20))
-        EXPECT(ms_since(begun_ns) < 2000);
-    snprintf(t.why, sizeof t.why, "%s", t.nodes[number].why);
-    EXPECT(t.nodes[number].failure == code && strstr(t.why, text));
-    t.nodes[number].may_fail = false;
 }
 
 static void
@@ -259,6 +173,7 @@ sweep_leftovers(void)
     set_running(holder, false);
     set_running(holder, true);
     pause_ms(2500);
+    EXPECT(!is_ready(holder) && strstr(t.why, "waits for the partition map"));
     EXPECT(script_logged("serving by the saved map") == 0);
     pause_ms(2000);
     EXPECT(script_logged("serving by the saved map") == 1);
@@ -299,6 +214,57 @@ call_a_move_off(void)
     drain(target);
     (void)settle(5);
     EXPECT(holds(target) == 0 && since_of(holder) == since && t.all[0].node_count == 1);
+}
+
+/* ---- reports that a recovery cannot go by ---- */
+
+/* A node that is stopping answers a question about its replicas as version 0.2.0 does. */
+static void
+pass_for_older(uint32_t number, bool is_older)
+{
+    partitions_of(number)->shards[0]->stopping = is_older;
+}
+
+static void
+doubt_reports(void)
+{
+    uint32_t id = move_to_data_nodes(5);
+    pass_for_older(4, true);
+    struct holding older = holding_of(id, 4, HOLDING_CURRENT);
+    EXPECT(older.is_older && older.last_index == 0 && !holding_of(id, 5, HOLDING_CURRENT).is_older);
+    set_running(5, false);
+    pause_ms(2000);
+    EXPECT(holding_of(id, 4, HOLDING_UNKNOWN).is_older);
+    EXPECT_REFUSED(recover_from(id, PARTITION_BEST), "node 4 runs an older version");
+    pass_for_older(4, false);
+
+    /* The map of a root that was recovered may list an earlier stay of the node. */
+    partition_holder(owner_of(0), 4)->since--;
+    EXPECT(holding_of(id, 4, HOLDING_UNLISTED).has_other_map);
+    EXPECT(!holding_of(id, 4, HOLDING_EMPTY).has_other_map);
+    EXPECT_REFUSED(recover_from(id, PARTITION_BEST), "node 4 has not taken the root's map");
+    partition_holder(owner_of(0), 4)->since++;
+    EXPECT(recover_from(id, PARTITION_BEST) == 0);
+    increment_all();
+}
+
+/* One of two voters is no majority, and an older version does not prove its lineage. */
+static void
+keep_for_older_successors(void)
+{
+    uint32_t id = move_to_data_nodes(5), since = since_of(5);
+    set_running(6, true);
+    (void)settle(6);
+    pass_for_older(4, true);
+    EXPECT(skein_partitions_move(t.node, id, 5, 6, soon(), t.why) == 0);
+    (void)settle(6);
+    pause_ms(3000);
+    EXPECT(exists(5, path_of(id, since, "")));
+    pass_for_older(4, false);
+    await_verdicts();
+    pause_ms(200);
+    EXPECT(script_logged("replica removed") == 1 && script_logged("quarantined") == 0);
+    EXPECT(!exists(5, path_of(id, since, "")) && !exists(5, path_of(id, since, ".gone")));
 }
 
 /* ---- maps that a node must not follow ---- */
@@ -448,6 +414,7 @@ move_with_a_full_disk(void)
     pause_ms(5000);
     increment_all();
     EXPECT(script_logged("a replica waits for disk space") == 1 && leader_of(id) == holder);
+    EXPECT(is_ready(target)); /* a replica that is only arriving does not count */
     sim_disk_faults(disk_of(target))->intercept = NULL;
     fail_replicas_with(holder, -ENOSPC);
     (void)settle(5);
@@ -458,90 +425,13 @@ move_with_a_full_disk(void)
     increment_all();
 }
 
-/* ---- what a data node hears of other clusters ---- */
-
-static uint32_t speaker;
-
-static void
-hear_of_another_cluster(struct skein_partitions *node)
-{
-    standing_on_foreign(partition_api_shard(node), speaker);
-}
-
-static void
-hear_of_a_yield(struct skein_partitions *node)
-{
-    struct partition_shard *shard = partition_api_shard(node);
-    standing_on_yield(shard, speaker);
-    t.result = atomic_load(&shard->host->standing.state) == PARTITION_SERVING;
-}
-
-/* Until the node fails. **Returns** for how long. */
-static uint64_t
-keep_telling(uint32_t number, uint32_t from, uint64_t pause_between_ms, uint64_t ms_max)
-{
-    uint64_t begun_ns = skein_now_ns();
-    for (speaker = from; ms_since(begun_ns) < ms_max && !t.nodes[number].failure;
-         pause_ms(pause_between_ms))
-        (void)script_on(number, hear_of_another_cluster);
-    return ms_since(begun_ns);
-}
-
-/* It ends only if a member's address keeps answering for another cluster, and its root does not. */
-static void
-doubt_other_clusters(void)
-{
-    (void)move_to_data_nodes(5);
-    (void)keep_telling(4, 2, 500, 7000);
-    isolate(2);
-    isolate(4);
-    (void)keep_telling(2, 3, 500, 4500);
-    (void)keep_telling(4, 5, 500, 4500);
-    (void)keep_telling(4, 2, 3500, 7000);
-    t.nodes[4].may_fail = true;
-    EXPECT(keep_telling(4, 2, 500, 6000) / 1000 == 3);
-    EXPECT(t.nodes[4].failure == -SKEIN_EIDENTITY &&
-           strstr(t.nodes[4].why, "node 2 leads another cluster now"));
-    while (t.nodes[4].running)
-        pause_ms(20);
-    heal();
-    set_running(4, true);
-    (void)read_counter(0);
-}
-
-static void
-lose_files(struct skein_partitions *node)
-{
-    partition_host_note_lost_files(partition_api_shard(node)->host);
-}
-
-/* Only a member can say that the cluster yields, and then the data node serves no more. */
-static void
-yield_with_the_root(void)
-{
-    uint32_t id = move_to_data_nodes(5), holder = t.all[0].nodes[0];
-    speaker = 9 - holder;
-    EXPECT(script_on(holder, hear_of_a_yield));
-    speaker = 3;
-    EXPECT(script_on(2, hear_of_a_yield));
-    increment_all();
-    (void)script_on(holder, lose_files);
-    (void)holding_of(id, holder, HOLDING_EMPTY);
-    t.nodes[holder].may_fail = true;
-    EXPECT(!script_on(holder, hear_of_a_yield));
-    for (uint64_t begun_ns = skein_now_ns(); t.nodes[holder].running; pause_ms(20))
-        EXPECT(ms_since(begun_ns) < 2000);
-    EXPECT(t.nodes[holder].failure == -SKEIN_EIDENTITY);
-    restart_failing(holder, -SKEIN_EIDENTITY, "has met an older cluster");
-}
-
 const struct script directory_scripts[] = {
     {"dir-full", move_with_a_full_disk, {1, .manual = true}, SKEIN_PARTITION_RANGES},
-    {"dir-foreign", doubt_other_clusters, {1, .manual = true}, SKEIN_PARTITION_RANGES},
-    {"dir-yield", yield_with_the_root, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"dir-wrong-maps", keep_replicas_from_wrong_maps, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"dir-checks", check_a_directory, {0}, SKEIN_PARTITION_RANGES},
     {"dir-quarantine", recover_from_quarantine, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"dir-reports", doubt_reports, {2, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"dir-successors", keep_for_older_successors, {2, .manual = true}, SKEIN_PARTITION_RANGES},
     {"dir-best", recover_from_the_best, {3, .manual = true}, SKEIN_PARTITION_RANGES},
     {"dir-leftovers", sweep_leftovers, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"dir-corrupt", quarantine_once, {0}, SKEIN_PARTITION_RANGES},

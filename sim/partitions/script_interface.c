@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: the functions of skein/partition.h accept what lies at their limits, refuse what lies
  * beyond with the documented code and a reason, and describe the map as it is. */
+#include "cluster/partition/transfer.h"
 #include "replica/reconfig/steer.h"
 #include "sim/partitions/script.h"
 
@@ -111,6 +112,10 @@ open_with_mistakes(void)
     EXPECT(ms_since(begun_ns) >= 500 && ms_since(begun_ns) < 520);
     char why[256];
     EXPECT(!partition_is_ready(partition_api_shard(guest), why) && strstr(why, "waits for the"));
+    struct transfer_fetch fetch = {partition_api_shard(guest), .timeout_ns = SIM_MS, .why = t.why};
+    uint32_t slot;
+    EXPECT_ERROR(transfer_fetch_instant(&fetch, 1, 0), -SKEIN_ENOLEADER, "no partition map yet");
+    EXPECT_ERROR(transfer_fetch_one(&fetch, 1, 0, &slot), -SKEIN_ENOLEADER, "no partition map yet");
     skein_partitions_stop(guest, soon());
     skein_partitions_stop(NULL, soon());
     EXPECT(open_guest(&guest, NO_MISTAKE) == 0);
@@ -346,6 +351,8 @@ place_by_hand(void)
         EXPECT(holds(number) == 4);
 
     EXPECT_REFUSED(set_policy((struct skein_partition_policy){8}), "at most 7");
+    EXPECT(set_policy((struct skein_partition_policy){2, 0, SKEIN_PARTITION_COUNT_MAX,
+                                                      .manual = true}) == 0);
     EXPECT(set_policy((struct skein_partition_policy){2, 1}) == 0);
     (void)settle(4);
     expect_copies(2, 3);

@@ -606,7 +606,72 @@ place_by_load(void)
     }
 }
 
+/* ---- single rules ---- */
+
+/* Four partitions of three replicas each on six nodes. **Returns** the first. */
+static struct partition *
+open_settled(void)
+{
+    struct partition_map *map = c.map = partition_map_create(7, SKEIN_PARTITION_SLOTS, 1);
+    map->policy.replica_count = 3;
+    map->epoch = 1;
+    for (uint32_t number = 1; number <= 6; number++)
+        partition_map_add_node(map, number)->shard_count = 1;
+    map->count = map->next_id = 5;
+    map->partitions = mem_realloc(map->partitions, map->count * sizeof *map->partitions);
+    for (uint16_t i = 1; i <= 4; i++) {
+        uint16_t first = i % 2 ? 1 : 4;
+        map->partitions[i] = (struct partition){
+            i, .lane = i, .start = partition_bound_of_slot((i - 1) * UINT64_C(4096)),
+            .holder_count = 3,
+            .holders = {{first, .since = 1}, {first + 1, .since = 1}, {first + 2, .since = 1}}};
+    }
+    return &map->partitions[1];
+}
+
+static void
+follow_rules(void)
+{
+    uint8_t health[6] = {PARTITION_SILENT};
+    struct partition *first = open_settled();
+
+    /* A voter that is only being added may not vote yet, so the others are needed. */
+    EXPECT(!partition_plan_needs(c.map, health, 2));
+    first->moving = true;
+    EXPECT(partition_plan_needs(c.map, health, 2) == first);
+    first->moving = false;
+
+    /* A recovery calls off the split of its partition, and no other. */
+    EXPECT(!partition_plan_split(c.map, NULL, first, NULL));
+    EXPECT(!partition_plan_recover(c.map, first + 1, 4) && c.map->split.pending);
+    EXPECT(!partition_plan_recover(c.map, first, 2) && !c.map->split.pending);
+    partition_map_unref(c.map);
+
+    /* The partition that is furthest above its limit splits first, if it fits twice. */
+    health[0] = PARTITION_UP;
+    for (uint64_t lacking = 0; lacking <= 1; lacking++) {
+        struct partition_measure measures[5] = {{0},
+                                                {.bytes = 3000, .heard_ns = 1},
+                                                {.bytes = 2000, .heard_ns = 1},
+                                                {.bytes = 1500, .heard_ns = 1},
+                                                {.bytes = 1500, .heard_ns = 1}};
+        struct partition_load load = {{1000}, 6000 - lacking, true, measures};
+        (void)open_settled();
+        EXPECT(partition_plan(c.map, health, &load) && c.map->split.parent == 1 + lacking);
+
+        /* Bytes and requests count equally for a replica, and only requests for a leader. */
+        double held[5], led[5];
+        load.limits.requests_per_second = 100;
+        measures[0].heard_ns = 1;
+        measures[2].requests = 100;
+        EXPECT(partition_load_weigh(&load, c.map, held, led) && led[1] == 0 && led[2] > 0.99);
+        EXPECT(held[1] > 0.187 && held[1] < 0.188 && held[2] > 0.624 && held[2] < 0.626);
+        partition_map_unref(c.map);
+    }
+}
+
 const struct script planner_scripts[] = {
+    {"plan-rules", follow_rules, .needs_no_cluster = true},
     {"plan-trouble", place_through_trouble, .needs_no_cluster = true},
     {"plan-load", place_by_load, .needs_no_cluster = true},
     {0}};

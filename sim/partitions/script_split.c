@@ -6,12 +6,6 @@
 #include "sim/partitions/script.h"
 #include "sim/world/disk.h"
 
-static struct sim_host *
-host_of(uint32_t number)
-{
-    return t.sim->nodes[number - 1].host;
-}
-
 /* The node has the directories that the map lists for it. **Returns** how many are quarantined. */
 static uint32_t
 expect_tidy(uint32_t number)
@@ -19,7 +13,7 @@ expect_tidy(uint32_t number)
     struct partition_map *map = partition_api_shard(t.node)->map;
     struct skein_names names = {0};
     uint32_t listed_count = 0, quarantined_count = 0;
-    EXPECT(sim_disk_list(host_of(number)->disk, "data/partitions", &names, NULL) == 0);
+    EXPECT(sim_disk_list(disk_of(number), "data/partitions", &names, NULL) == 0);
     for (size_t i = 0; i < names.count; i++) {
         struct cell_dir dir;
         if (!cell_dir_parse(names.names[i], &dir))
@@ -147,8 +141,8 @@ static void
 break_disks(char *word)
 {
     for (uint32_t number = 1; number <= ROOT_COUNT; number++) {
-        sim_disk_faults(host_of(number)->disk)->intercept = word ? fail_at : NULL;
-        sim_disk_faults(host_of(number)->disk)->owner = word;
+        sim_disk_faults(disk_of(number))->intercept = word ? fail_at : NULL;
+        sim_disk_faults(disk_of(number))->owner = word;
     }
 }
 
@@ -174,7 +168,7 @@ static void
 limit_tails(uint64_t bytes)
 {
     for (uint32_t number = 1; number <= ROOT_COUNT; number++) {
-        struct partition_host *host = partition_api_shard(t.nodes[number].handle)->host;
+        struct partition_host *host = partitions_of(number);
         for (unsigned i = 0; i < host->shard_count; i++)
             host->shards[i]->cell_options.catchup_log_bytes = bytes;
     }
@@ -265,6 +259,7 @@ wait_for_a_lock(void)
     pause_ms(1000);
     list();
     EXPECT(t.all[0].splitting && read_counter(2) == t.counts[2]);
+    EXPECT(partition_api_shard(t.node)->map->split.begun);
     EXPECT(send_request(TXN_ABORT, 2, 0) == TXN_HELD);
     EXPECT(settle(ROOT_COUNT) < SIM_SECOND && t.status.partition_count == 2);
     EXPECT(send_request(TXN_LOCK, 3, generation) == TXN_MOVED);

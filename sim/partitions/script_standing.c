@@ -1,0 +1,175 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: a node serves by its map only while it belongs to the cluster, remembers a removal without
+ * a network, and ends when another cluster has taken the place of its own. */
+#include "sim/partitions/script.h"
+
+/* ---- removal ---- */
+
+#define REMOVED_PATH "data/partitions/removed"
+
+static void
+read_stale(struct skein_partitions *node)
+{
+    struct skein_partition_request request = {
+        "\1", "\1", 1, 1, .level = SKEIN_READ_STALE, .stale_ns = 60 * SIM_SECOND};
+    t.result = (int)skein_partitions_request(node, &request, NULL, 0, in_ms(300));
+}
+
+static void
+admit_strangers(bool admits)
+{
+    static bool (*admit)(void *owner, uint32_t node, const struct skein_public_key *key);
+    for (uint32_t number = 1; number <= ROOT_COUNT; number++) {
+        struct partition_hooks *hooks = own_hooks(number);
+        admit = hooks->admit ? hooks->admit : admit;
+        hooks->admit = admits ? admit : NULL;
+    }
+}
+
+/* Node 4 is forgotten while it is down. */
+static void
+return_after_removal(void)
+{
+    (void)settle(ROOT_COUNT);
+    set_running(4, true);
+    (void)settle(4);
+    pause_ms(200);
+    set_running(4, false);
+    admit_strangers(false);
+    EXPECT(skein_partitions_set_use(t.node, 4, SKEIN_PARTITION_FORGET, soon(), t.why) == 0);
+    (void)settle(ROOT_COUNT);
+    for (int turn = 0; turn < 2; turn++) {
+        restart_failing(4, -SKEIN_EREMOVED, "node 4 was removed from the cluster");
+        EXPECT(exists(4, REMOVED_PATH) && script_logged("no longer lists this node") == 1);
+    }
+    EXPECT(script_logged("cannot record the removal") == 0);
+
+    /* Without the root it does not fall back on its saved map. */
+    isolate(4);
+    set_running(4, true);
+    pause_ms(5000);
+    EXPECT(!is_ready(4) && strstr(t.why, "it was removed"));
+    EXPECT(script_logged("serving by the saved map") == 0);
+    admit_strangers(true);
+    heal();
+    (void)settle(4);
+    pause_ms(2000);
+    EXPECT(is_ready(4) && script_on(4, read_stale) == 8 && !exists(4, REMOVED_PATH));
+}
+
+static uint32_t refusing_epoch;
+
+static void
+hear_a_refusal(struct skein_partitions *node)
+{
+    standing_on_refusal(partition_api_shard(node), refusing_epoch);
+    t.result = partition_is_removed(partition_api_shard(node));
+}
+
+/* Only a newer map counts. A member stays up, and serves again when the root has answered it. */
+static void
+refuse_a_member(void)
+{
+    (void)settle(ROOT_COUNT);
+    await_leaders();
+    refusing_epoch = (uint32_t)t.status.epoch;
+    EXPECT(!script_on(2, hear_a_refusal));
+    refusing_epoch++;
+    for (uint32_t turn = 1; turn <= 2; turn++) {
+        isolate(2);
+        EXPECT(script_on(2, hear_a_refusal));
+        pause_ms(100);
+        EXPECT(exists(2, REMOVED_PATH) && script_on(2, read_stale) == -SKEIN_ENOLEADER);
+        EXPECT(script_on(2, hear_a_refusal));
+        pause_ms(1500);
+        EXPECT(script_logged("no longer lists this node") == turn);
+        heal();
+        for (uint64_t begun_ns = skein_now_ns(); !is_ready(2); pause_ms(100))
+            EXPECT(ms_since(begun_ns) < 8000);
+        EXPECT(!exists(2, REMOVED_PATH) && script_on(2, read_stale) == 8);
+    }
+}
+
+/* ---- what a data node hears of other clusters ---- */
+
+static uint32_t speaker;
+
+static void
+hear_of_another_cluster(struct skein_partitions *node)
+{
+    standing_on_foreign(partition_api_shard(node), speaker);
+}
+
+static void
+hear_of_a_yield(struct skein_partitions *node)
+{
+    struct partition_shard *shard = partition_api_shard(node);
+    standing_on_yield(shard, speaker);
+    t.result = atomic_load(&shard->host->standing.state) == PARTITION_SERVING;
+}
+
+/* Until the node fails. **Returns** for how long. */
+static uint64_t
+keep_telling(uint32_t number, uint32_t from, uint64_t pause_between_ms, uint64_t ms_max)
+{
+    uint64_t begun_ns = skein_now_ns();
+    for (speaker = from; ms_since(begun_ns) < ms_max && !t.nodes[number].failure;
+         pause_ms(pause_between_ms))
+        (void)script_on(number, hear_of_another_cluster);
+    return ms_since(begun_ns);
+}
+
+/* It ends only if a member's address keeps answering for another cluster, and its root does not. */
+static void
+doubt_other_clusters(void)
+{
+    (void)move_to_data_nodes(5);
+    (void)keep_telling(4, 2, 500, 7000);
+    isolate(2);
+    isolate(4);
+    (void)keep_telling(2, 3, 500, 4500);
+    (void)keep_telling(4, 5, 500, 4500);
+    (void)keep_telling(4, 2, 3500, 7000);
+    t.nodes[4].may_fail = true;
+    EXPECT(keep_telling(4, 2, 500, 6000) / 1000 == 3);
+    EXPECT(t.nodes[4].failure == -SKEIN_EIDENTITY &&
+           strstr(t.nodes[4].why, "node 2 leads another cluster now"));
+    while (t.nodes[4].running)
+        pause_ms(20);
+    heal();
+    set_running(4, true);
+    (void)read_counter(0);
+}
+
+static void
+lose_files(struct skein_partitions *node)
+{
+    partition_host_note_lost_files(partition_api_shard(node)->host);
+}
+
+/* Only a member can say that the cluster yields, and then the data node serves no more. */
+static void
+yield_with_the_root(void)
+{
+    uint32_t id = move_to_data_nodes(5), holder = t.all[0].nodes[0];
+    speaker = 9 - holder;
+    EXPECT(script_on(holder, hear_of_a_yield));
+    speaker = 3;
+    EXPECT(script_on(2, hear_of_a_yield));
+    increment_all();
+    (void)script_on(holder, lose_files);
+    (void)holding_of(id, holder, HOLDING_EMPTY);
+    t.nodes[holder].may_fail = true;
+    EXPECT(!script_on(holder, hear_of_a_yield));
+    for (uint64_t begun_ns = skein_now_ns(); t.nodes[holder].running; pause_ms(20))
+        EXPECT(ms_since(begun_ns) < 2000);
+    EXPECT(t.nodes[holder].failure == -SKEIN_EIDENTITY);
+    restart_failing(holder, -SKEIN_EIDENTITY, "has met an older cluster");
+}
+
+const struct script standing_scripts[] = {
+    {"standing-removed", return_after_removal, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"standing-member", refuse_a_member, {0}, SKEIN_PARTITION_RANGES},
+    {"standing-foreign", doubt_other_clusters, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"standing-yield", yield_with_the_root, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {0}};

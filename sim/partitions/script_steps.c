@@ -1,0 +1,146 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Steps of scripts that look into other nodes, or put a partition on data nodes. */
+#include "core/internal.h"
+#include "sim/partitions/script.h"
+#include "sim/world/disk.h"
+#include "sim/world/net.h"
+
+struct sim_host *
+host_of(uint32_t number)
+{
+    return t.sim->nodes[number - 1].host;
+}
+
+struct sim_disk *
+disk_of(uint32_t number)
+{
+    return host_of(number)->disk;
+}
+
+const char *
+path_of(uint32_t id, uint32_t since, const char *suffix)
+{
+    static char paths[4][96];
+    static unsigned turn;
+    char *path = paths[turn++ % BASE_COUNT_OF(paths)];
+    snprintf(path, sizeof paths[0], "data/partitions/%u-%u%s", id, since, suffix);
+    return path;
+}
+
+bool
+exists(uint32_t number, const char *path)
+{
+    struct skein_stat stat;
+    return sim_disk_stat(disk_of(number), path, &stat) == 0;
+}
+
+uint32_t
+since_of(uint32_t number)
+{
+    return partition_holder(owner_of(0), number)->since;
+}
+
+struct holding
+holding_of(uint32_t id, uint32_t number, enum holding_state state)
+{
+    struct partition_shard *shard = partition_api_shard(t.node);
+    struct partition_map *map = partition_map_ref(shard->map);
+    struct holding found = {0};
+    struct holdings holdings;
+    holdings_gather(shard, map, id, &holdings);
+    for (size_t i = holdings.count; i-- > 0;)
+        if (holdings.list[i].node == number && holdings.list[i].state == state)
+            found = holdings.list[i];
+    holdings_deinit(&holdings);
+    partition_map_unref(map);
+    EXPECT(found.node == number && found.partition == id && !found.is_root);
+    return found;
+}
+
+void
+restart_failing(uint32_t number, int code, const char *text)
+{
+    t.nodes[number].may_fail = true;
+    set_running(number, true);
+    for (uint64_t begun_ns = skein_now_ns(); t.nodes[number].running; pause_ms(20))
+        EXPECT(ms_since(begun_ns) < 2000);
+    snprintf(t.why, sizeof t.why, "%s", t.nodes[number].why);
+    EXPECT(t.nodes[number].failure == code && strstr(t.why, text));
+    t.nodes[number].may_fail = false;
+}
+
+void
+cut(uint32_t from, uint32_t to)
+{
+    sim_net_block(t.sim->world.net, from, to, true);
+    sim_net_block(t.sim->world.net, to, from, true);
+}
+
+int
+recover_from(uint32_t id, uint32_t number)
+{
+    return skein_partitions_recover(t.node, id, number, soon(), t.why);
+}
+
+void
+leave_fibers(uint32_t number, uint32_t count)
+{
+    struct sim_host *host = host_of(number);
+    for (unsigned i = 0; i < host->shard_count; i++) {
+        struct skein_shard *shard = i ? host->others[i - 1].shard : host->shard;
+        shard->fiber_count_max = count ? shard->fiber_count + count : 0;
+    }
+}
+
+struct partition_host *
+partitions_of(uint32_t number)
+{
+    return partition_api_shard(t.nodes[number].handle)->host;
+}
+
+struct partition_hooks *
+own_hooks(uint32_t number)
+{
+    static struct partition_hooks hooks[NODE_COUNT + 1];
+    struct partition_options *options = &partitions_of(number)->options;
+    hooks[number] = *options->hooks;
+    options->hooks = &hooks[number];
+    return &hooks[number];
+}
+
+uint32_t
+move_to_data_nodes(uint32_t last)
+{
+    (void)settle(ROOT_COUNT);
+    for (uint32_t number = ROOT_COUNT + 1; number <= last; number++)
+        set_running(number, true);
+    (void)settle(last);
+    for (uint32_t number = 1; number <= ROOT_COUNT; number++)
+        drain(number);
+    (void)settle(last);
+    await_leaders();
+    await_verdicts();
+    script_forget_log();
+    return t.all[0].id;
+}
+
+uint32_t
+move_away(uint32_t last)
+{
+    (void)move_to_data_nodes(last);
+    increment_all();
+    EXPECT(t.status.partition_count == 1 && holds(1) == 0);
+    return t.all[0].nodes[0];
+}
+
+static void
+check_ready(struct skein_partitions *node)
+{
+    t.result = partition_is_ready(partition_api_shard(node), t.why);
+}
+
+bool
+is_ready(uint32_t number)
+{
+    return script_on(number, check_ready);
+}
