@@ -147,16 +147,13 @@ log_spans(void *arg, const struct skein_span_data *const *spans, size_t count, u
     return 0;
 }
 
-struct skein_telemetry *
-dialogue_open_telemetry(void)
+int
+dialogue_open_exporter(void *arg, struct skein_telemetry **out_telemetry, char out_why[512])
 {
     struct skein_telemetry_options options = SKEIN_TELEMETRY_OPTIONS_INIT;
-    struct skein_telemetry *telemetry = NULL;
     options.exporter.export_spans = log_spans;
     options.span_delay_ns = 10 * SIM_MS;
-    int rc = items[TRACES] ? skein_telemetry_open(&telemetry, &options) : 0;
-    skein_assert(rc == 0);
-    return telemetry;
+    return items[TRACES] ? skein_telemetry_open(out_telemetry, &options) : 0;
 }
 
 bool

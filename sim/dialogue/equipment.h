@@ -17,8 +17,8 @@ unsigned dialogue_shard_count(unsigned drawn);
 void dialogue_find_resources(struct kv_node_options *options);
 /* dialogue_narrow_logs - the logs that are open now queue no more than this, or one write. */
 void dialogue_narrow_logs(struct kv_node *node, uint64_t queue_bytes_max);
-/* dialogue_open_telemetry - it writes this shard's spans to the log. NULL without `traces`. */
-struct skein_telemetry *dialogue_open_telemetry(void);
+/* dialogue_open_exporter - a node_exporter_fn. With `traces`, it writes the spans to the log. */
+int dialogue_open_exporter(void *arg, struct skein_telemetry **out_telemetry, char out_why[512]);
 /* dialogue_make_certificate - append a self-signed certificate for @name and its key, as PEM. */
 bool dialogue_make_certificate(const char *name, struct wire_writer *out);
 /* dialogue_multicast - the statement "mdns peer|client BYTES" (multicast.c). It sends a datagram to

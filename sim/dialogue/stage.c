@@ -17,6 +17,7 @@
 #include <string.h>
 
 #include "kv/daemon/daemon.h"
+#include "node/telemetry.h"
 #include "sim/dialogue/equipment.h"
 #include "sim/lmdb_files.h"
 #include "sim/oracle/oracle.h"
@@ -111,10 +112,12 @@ static int
 run_node(struct machine *machine, struct kv_daemon *service)
 {
     struct node *node = &service->node;
-    struct skein_telemetry *telemetry = dialogue_open_telemetry();
+    struct node_telemetry telemetry;
+    int rc = node_telemetry_open(&telemetry, dialogue_open_exporter, NULL, machine->why);
+    skein_assert(rc == 0);
     node_init(node);
     machine->service = service;
-    int rc = node_find_place(node, NULL, machine->why);
+    rc = node_find_place(node, NULL, machine->why);
     if (rc == 0 && !node->is_interrupted && (rc = node_start(node, machine->why)) == 0) {
         machine->is_serving = service->store != NULL;
         rc = node_wait(node, machine->why);
@@ -124,7 +127,7 @@ run_node(struct machine *machine, struct kv_daemon *service)
     int stopped = node_stop(node, NULL, NULL);
     skein_assert(stopped == 0);
     check_metrics_removed(machine);
-    skein_telemetry_close(telemetry, SKEIN_NEVER);
+    node_telemetry_close(&telemetry, SKEIN_NEVER);
     return rc;
 }
 

@@ -14,6 +14,7 @@
 #include "node/notify.h"
 #include "node/runtime.h"
 #include "node/scrape.h"
+#include "node/telemetry.h"
 #include "obs/log.h"
 #include "skein/call.h"
 #include "skein/file.h"
@@ -34,7 +35,7 @@ struct process {
     struct skein_signals *signals;
     struct obs_sink sink;
     struct skein_host_metrics *host_metrics;
-    struct skein_telemetry *telemetry;
+    struct node_telemetry telemetry;
     int signal; /* the one that came first; 0: none */
     bool has_failed;
     char why[512];
@@ -180,21 +181,34 @@ limit_disk(struct process *process)
     return skein_io_limit(&properties);
 }
 
-/* OTEL_* variables are often set for a whole machine, so bad ones do not stop the node. */
-static void
-open_telemetry(struct process *process)
+/* Every shard reads the same variables, so only the first warns about them. */
+static int
+open_exporter(void *arg, struct skein_telemetry **out_telemetry, char out_why[512])
 {
-    const struct replica_options *replica = &process->node->settings->replica;
-    char instance[96], why[512], quoted[600];
+    const struct node *node = arg;
+    const struct replica_options *replica = &node->settings->replica;
+    char instance[96];
     snprintf(instance, sizeof(instance), "%s-%" PRIu32, replica->cluster_name, replica->node);
     const struct skein_label resource[] = {{"service.version", SKEIN_VERSION_STRING},
                                            {"service.instance.id", instance},
                                            {"skein.cluster", replica->cluster_name}};
-    if (skein_telemetry_open_otlp(&process->telemetry, process->node->service->name, resource,
-                                  BASE_COUNT_OF(resource), why) < 0)
+    struct skein_log_sink *sink = skein_shard_index() > 0 ? skein_log_set_sink(NULL) : NULL;
+    int rc = skein_telemetry_open_otlp(out_telemetry, node->service->name, resource,
+                                       BASE_COUNT_OF(resource), out_why);
+    if (sink)
+        skein_log_set_sink(sink);
+    return rc;
+}
+
+/* OTEL_* variables are often set for a whole machine, so bad ones do not stop the node. */
+static void
+open_telemetry(struct process *process)
+{
+    char why[512], quoted[600];
+    if (node_telemetry_open(&process->telemetry, open_exporter, process->node, why) < 0)
         obs_log(OBS_ERROR, "telemetry", "nothing is exported", "why=%s",
                 obs_quote(quoted, sizeof(quoted), why, strlen(why)));
-    else if (process->telemetry)
+    else if (process->telemetry.of_shard)
         obs_log(OBS_INFO, "telemetry", "exporting by OTLP", NULL);
 }
 
@@ -203,8 +217,7 @@ static int
 stop_telemetry(void *arg, uint64_t deadline_ns)
 {
     struct process *process = arg;
-    skein_telemetry_close(process->telemetry, deadline_ns - NODE_STOP_NS / 2);
-    process->telemetry = NULL;
+    node_telemetry_close(&process->telemetry, deadline_ns - NODE_STOP_NS / 2);
     return 0;
 }
 
@@ -279,7 +292,7 @@ process_main(void *arg)
         obs_log(OBS_ERROR, "serve", "something does not end, ending at once", NULL);
         _exit(1);
     }
-    skein_telemetry_close(process->telemetry, 0);
+    node_telemetry_close(&process->telemetry, 0);
     skein_host_metrics_close(process->host_metrics);
     if (rc < 0)
         status = fail(process, rc);
