@@ -4,8 +4,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cluster/partition/node.h"
 #include "kv/server/local.h"
 #include "net/addr.h"
+#include "skein/call.h"
 #include "skein/shard.h"
 
 #define OBJECT_BYTES_MAX 128
@@ -40,11 +42,19 @@ is_repeated(const struct refusal *old, const struct refusal *new)
            new->last_ms - old->last_ms < LOG_GROUPING_MS;
 }
 
+/* The log is shard 0's, also for a connection that is lent. */
+static struct kv_access *
+access_of(const struct kv_conn *conn)
+{
+    skein_assert(skein_shard_index() == 0);
+    return &(conn->loan ? conn->face->home : conn->face)->access;
+}
+
 void
 kv_acl_log_add(struct kv_conn *conn, const struct kv_refused *refused)
 {
     static const char *const reasons[] = {"auth", "command", "key", "channel"};
-    struct kv_access *access = &conn->face->access;
+    struct kv_access *access = access_of(conn);
     struct kv_acl_log *log = access->log = access->log ? access->log : mem_zalloc(sizeof(*log));
     uint64_t now_ms = skein_wall_ns() / 1000000;
     struct refusal new = {reasons[refused->refusal],
@@ -74,6 +84,20 @@ kv_acl_log_add(struct kv_conn *conn, const struct kv_refused *refused)
     log->entries[0] = new;
 }
 
+struct script_refusal {
+    struct kv_conn *conn;
+    struct kv_refused refused;
+};
+
+static int64_t
+add_script_refusal(void *arg)
+{
+    const struct script_refusal *script = arg;
+    access_of(script->conn)->denied_count++;
+    kv_acl_log_add(script->conn, &script->refused);
+    return 0;
+}
+
 /* The script ran on its leader, which may be another node, so only its error tells. */
 void
 kv_acl_log_script(struct kv_conn *conn, struct bytes reply)
@@ -86,9 +110,10 @@ kv_acl_log_script(struct kv_conn *conn, struct bytes reply)
             continue;
         const uint8_t *object = reply.data + at, *end = memmem(object, reply.count - at, "')", 2);
         const struct kv_arg user = {(const uint8_t *)conn->user.name, strlen(conn->user.name)};
-        conn->face->access.denied_count++;
-        kv_acl_log_add(conn, &(struct kv_refused){
-                                 refusal, user, {object, end ? (size_t)(end - object) : 0}, true});
+        struct script_refusal script = {
+            conn, {refusal, user, {object, end ? (size_t)(end - object) : 0}, true}};
+        partition_on_shard(0, add_script_refusal, &script);
+        return;
     }
 }
 

@@ -127,6 +127,7 @@ struct kv_face_others {
     struct kv_face_stats stats;
     struct txn_stats transactions;
     uint64_t commands_per_second;
+    uint64_t overflow_count;                /* as in kv_pubsub */
     struct skein_histogram *latency;        /* of their batches and shard 0's; may be NULL */
     uint64_t *data, *local;                 /* as in kv_face_metrics */
     struct kv_command_stats *command_stats; /* may be NULL */

@@ -104,6 +104,7 @@ add_worker(void *arg)
     sum->stats.protocol_errors += face->stats.protocol_errors;
     sum->stats.input_bytes += face->stats.input_bytes;
     sum->stats.output_bytes += face->stats.output_bytes;
+    sum->overflow_count += face->pubsub.overflow_count;
     add_transactions(&sum->transactions, face);
     sum->commands_per_second += kv_face_commands_per_second(face, skein_now_ns());
     for (size_t i = 0; i < kv_data_command_count; i++)

@@ -110,7 +110,8 @@ struct kv_refused {
 };
 /* kv_acl_log_add - note it for ACL LOG. */
 void kv_acl_log_add(struct kv_conn *conn, const struct kv_refused *refused);
-/* kv_acl_log_script - the same if @reply is the error of a script that was refused something. */
+/* kv_acl_log_script - the same if @reply is the error of a script that was refused something. On
+ * another shard than 0, it then suspends. */
 void kv_acl_log_script(struct kv_conn *conn, struct bytes reply);
 /* kv_local_acl_log - the subcommand. */
 void kv_local_acl_log(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);

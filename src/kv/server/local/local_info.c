@@ -30,19 +30,6 @@
 
 #define SECOND_NS UINT64_C(1000000000)
 
-struct view {
-    struct kv_face *face;
-    struct replica_status status;
-    struct kv_machine_stats machine; /* of all groups and cells */
-    struct partition_survey survey;
-    struct kv_process process;
-    struct kv_command_stats *commands; /* since CONFIG RESETSTAT */
-    uint32_t led_count;
-    bool for_script;
-    bool plain; /* no section was named */
-    uint64_t now_ns;
-};
-
 /* The counters that CONFIG RESETSTAT sets back. */
 enum counter {
     CONNECTIONS,
@@ -57,7 +44,29 @@ enum counter {
     OVERFLOWS,
     AUTH_FAILURES,
     DENIED,
+    BATCHES, /* the first that is not in the section `stats` */
+    FAILED_BATCHES,
+    PROTOCOL_ERRORS,
+    TRANSACTIONS_STARTED,
+    TRANSACTIONS_COMMITTED,
+    TRANSACTIONS_ABORTED,
+    TRANSACTIONS_UNKNOWN,
+    TRANSACTION_CONFLICTS,
     COUNTER_COUNT
+};
+
+struct view {
+    struct kv_face *face;
+    struct replica_status status;
+    struct kv_machine_stats machine; /* of all groups and cells */
+    struct partition_survey survey;
+    struct kv_process process;
+    uint64_t counters[COUNTER_COUNT];  /* since CONFIG RESETSTAT */
+    struct kv_command_stats *commands; /* likewise */
+    uint32_t led_count;
+    bool for_script;
+    bool plain; /* no section was named */
+    uint64_t now_ns;
 };
 
 struct kv_info_base {
@@ -70,18 +79,28 @@ static void
 read_counters(const struct kv_face *face, uint64_t out[COUNTER_COUNT])
 {
     const struct kv_face_stats *stats = &face->stats, *others = &face->others.stats;
-    uint64_t counters[COUNTER_COUNT] = {[CONNECTIONS] = stats->connections,
-                                        [COMMANDS] = stats->commands + others->commands,
-                                        [INPUT_BYTES] = stats->input_bytes + others->input_bytes,
-                                        [OUTPUT_BYTES] = stats->output_bytes + others->output_bytes,
-                                        [REJECTED] = stats->rejected,
-                                        [EXPIRED] = face->cell_stats.expired_total,
-                                        [EVICTED] = face->cell_stats.evicted_total,
-                                        [HITS] = face->cell_stats.hit_total,
-                                        [MISSES] = face->cell_stats.miss_total,
-                                        [OVERFLOWS] = face->pubsub.overflow_count,
-                                        [AUTH_FAILURES] = face->access.auth_failure_count,
-                                        [DENIED] = face->access.denied_count};
+    const struct txn_stats txn = kv_face_transactions(face);
+    uint64_t counters[COUNTER_COUNT] = {
+        [CONNECTIONS] = stats->connections,
+        [COMMANDS] = stats->commands + others->commands,
+        [INPUT_BYTES] = stats->input_bytes + others->input_bytes,
+        [OUTPUT_BYTES] = stats->output_bytes + others->output_bytes,
+        [REJECTED] = stats->rejected,
+        [EXPIRED] = face->cell_stats.expired_total,
+        [EVICTED] = face->cell_stats.evicted_total,
+        [HITS] = face->cell_stats.hit_total,
+        [MISSES] = face->cell_stats.miss_total,
+        [OVERFLOWS] = face->pubsub.overflow_count + face->others.overflow_count,
+        [AUTH_FAILURES] = face->access.auth_failure_count,
+        [DENIED] = face->access.denied_count,
+        [BATCHES] = stats->batches + others->batches,
+        [FAILED_BATCHES] = stats->failed_batches + others->failed_batches,
+        [PROTOCOL_ERRORS] = stats->protocol_errors + others->protocol_errors,
+        [TRANSACTIONS_STARTED] = txn.started,
+        [TRANSACTIONS_COMMITTED] = txn.committed,
+        [TRANSACTIONS_ABORTED] = txn.aborted,
+        [TRANSACTIONS_UNKNOWN] = txn.unknown,
+        [TRANSACTION_CONFLICTS] = txn.conflicts};
     for (uint32_t i = 0; i < face->group_count; i++) {
         const struct keyspace *keys = kv_machine_keys(replica_machine(kv_face_group(face, i)));
         counters[EXPIRED] += keys->expired_total;
@@ -226,27 +245,22 @@ info_persistence(struct wire_writer *text, const struct view *view)
 static void
 info_stats(struct wire_writer *text, const struct view *view)
 {
-    static const char *const names[COUNTER_COUNT] = {
-        [CONNECTIONS] = "total_connections_received",
-        [COMMANDS] = "total_commands_processed",
-        [INPUT_BYTES] = "total_net_input_bytes",
-        [OUTPUT_BYTES] = "total_net_output_bytes",
-        [REJECTED] = "rejected_connections",
-        [EXPIRED] = "expired_keys",
-        [EVICTED] = "evicted_keys",
-        [HITS] = "keyspace_hits",
-        [MISSES] = "keyspace_misses",
-        [OVERFLOWS] = "client_output_buffer_limit_disconnections",
-        [AUTH_FAILURES] = "acl_access_denied_auth",
-        [DENIED] = "acl_access_denied_cmd"};
+    static const char *const names[BATCHES] = {[CONNECTIONS] = "total_connections_received",
+                                               [COMMANDS] = "total_commands_processed",
+                                               [INPUT_BYTES] = "total_net_input_bytes",
+                                               [OUTPUT_BYTES] = "total_net_output_bytes",
+                                               [REJECTED] = "rejected_connections",
+                                               [EXPIRED] = "expired_keys",
+                                               [EVICTED] = "evicted_keys",
+                                               [HITS] = "keyspace_hits",
+                                               [MISSES] = "keyspace_misses",
+                                               [OVERFLOWS] =
+                                                   "client_output_buffer_limit_disconnections",
+                                               [AUTH_FAILURES] = "acl_access_denied_auth",
+                                               [DENIED] = "acl_access_denied_cmd"};
     struct kv_face *face = view->face;
-    uint64_t counters[COUNTER_COUNT];
-    read_counters(face, counters);
-    for (size_t i = 0; i < COUNTER_COUNT; i++) {
-        uint64_t base = face->info_base ? face->info_base->counters[i] : 0;
-        kv_local_printf(text, "%s:%" PRIu64 "\r\n", names[i],
-                        counters[i] > base ? counters[i] - base : 0);
-    }
+    for (size_t i = 0; i < BASE_COUNT_OF(names); i++)
+        kv_local_printf(text, "%s:%" PRIu64 "\r\n", names[i], view->counters[i]);
     uint64_t error_count = 0;
     for (size_t i = 0; i < KV_STATS_ERROR_CODES; i++)
         error_count += view->commands->error_counts[i];
@@ -392,15 +406,12 @@ skein_traffic(struct wire_writer *text, const struct view *view)
 {
     const struct replica_status *status = &view->status;
     const struct replica_link_stats *link = &status->link;
-    const struct kv_face_stats *others = &view->face->others.stats;
     kv_local_printf(text,
                     "proposals:%" PRIu64 "\r\nreads:%" PRIu64 "\r\nforwarded:%" PRIu64
                     "\r\nbatches:%" PRIu64 "\r\nbatches_failed:%" PRIu64
                     "\r\nprotocol_errors:%" PRIu64 "\r\n",
-                    status->proposals, status->reads, status->forwarded,
-                    view->face->stats.batches + others->batches,
-                    view->face->stats.failed_batches + others->failed_batches,
-                    view->face->stats.protocol_errors + others->protocol_errors);
+                    status->proposals, status->reads, status->forwarded, view->counters[BATCHES],
+                    view->counters[FAILED_BATCHES], view->counters[PROTOCOL_ERRORS]);
     kv_local_printf(text,
                     "link_sent:%" PRIu64 "\r\nlink_received:%" PRIu64 "\r\nlink_sent_bytes:%" PRIu64
                     "\r\nlink_received_bytes:%" PRIu64 "\r\n",
@@ -516,7 +527,6 @@ add_locks(void *arg, uint32_t id, struct replica *replica)
 static void
 info_transactions(struct wire_writer *text, const struct view *view)
 {
-    const struct txn_stats stats = kv_face_transactions(view->face);
     struct txn_status locks = {0};
     for (uint32_t i = 0; i < view->face->group_count; i++)
         add_locks(&locks, i, kv_face_group(view->face, i));
@@ -524,11 +534,11 @@ info_transactions(struct wire_writer *text, const struct view *view)
     const struct {
         const char *name;
         uint64_t value;
-    } counts[] = {{"transactions_total", stats.started},
-                  {"transactions_committed", stats.committed},
-                  {"transactions_aborted", stats.aborted},
-                  {"transactions_unknown", stats.unknown},
-                  {"transaction_conflicts", stats.conflicts},
+    } counts[] = {{"transactions_total", view->counters[TRANSACTIONS_STARTED]},
+                  {"transactions_committed", view->counters[TRANSACTIONS_COMMITTED]},
+                  {"transactions_aborted", view->counters[TRANSACTIONS_ABORTED]},
+                  {"transactions_unknown", view->counters[TRANSACTIONS_UNKNOWN]},
+                  {"transaction_conflicts", view->counters[TRANSACTION_CONFLICTS]},
                   {"transactions_recovered", locks.recovered},
                   {"locks", locks.lock_count},
                   {"lock_waiters", locks.parked_count},
@@ -607,6 +617,22 @@ add_cell_counts(void *arg, uint32_t id, struct replica *replica)
     counts->sum->log_write_bytes += status.log_write_bytes;
 }
 
+/* A total can be below its base, because a replica that moves away takes its counts along. */
+static void
+count_since_reset(struct view *view)
+{
+    const struct kv_info_base *base = view->face->info_base;
+    view->commands = mem_alloc(sizeof(*view->commands));
+    read_command_stats(view->face, view->commands);
+    read_counters(view->face, view->counters);
+    if (!base)
+        return;
+    kv_stats_combine(view->commands, &base->commands, -1);
+    for (size_t i = 0; i < COUNTER_COUNT; i++)
+        view->counters[i] -=
+            view->counters[i] < base->counters[i] ? view->counters[i] : base->counters[i];
+}
+
 /* The first group's figures, with the counts of all. */
 static void
 look(struct view *view)
@@ -633,10 +659,7 @@ look(struct view *view)
     visit_cells(view, add_cell_counts, &(struct cell_counts){&view->status});
     kv_group_stats(view->face->options.replica, view->face->group_count, &view->machine);
     kv_stats_add(&view->machine, &view->face->cell_stats);
-    view->commands = mem_alloc(sizeof(*view->commands));
-    read_command_stats(view->face, view->commands);
-    if (view->face->info_base)
-        kv_stats_combine(view->commands, &view->face->info_base->commands, -1);
+    count_since_reset(view);
     struct kv_shortage *shortage = view->face->options.shortage;
     if (!shortage)
         return;
