@@ -190,6 +190,27 @@ def test_grpc_with_gzip(folder):
     check_export(folder, over_grpc, "gzip")
 
 
+def test_every_shard_exports(folder):
+    """Two shards share the partitions, and each makes the spans of its own writes."""
+    receiver = Receiver()
+    with over_http(receiver) as variables, cluster(
+            [SKEIN], folder, ["--shards", 2, "--partitions", 4, "--replicas", 1],
+            {**variables, **QUICKLY, "OTEL_BSP_MAX_QUEUE_SIZE": "many"}) as (node,):
+        client = node.client()
+        until("the partitions", lambda: "partition_3:" in str(client.call("INFO", "partitions")))
+        for key in range(20):
+            client.call("INCR", key)
+
+        def count_traced():
+            spans = [span for _, span in list(receiver.spans)]
+            applied = {span.trace_id for span in spans if span.name == "apply"}
+            return sum(span.name == "INCR" and span.trace_id in applied for span in spans)
+
+        until("the stages of every write", lambda: count_traced() == 20)
+        assert node.log.read_text().count("ignoring a variable") == 1
+        node.stop()
+
+
 def test_only_overload_is_retried(folder):
     receiver = Receiver()
     with over_http(receiver) as variables, cluster([SKEIN], folder, [], {
