@@ -9,7 +9,9 @@
 
 #include "cluster/admin/resources.h"
 #include "cluster/partition/internal.h"
+#include "core/internal.h"
 #include "disk/wal/wal_int.h"
+#include "node/node.h"
 #include "obs/log.h"
 #include "replica/white_box.h"
 #include "skein/file.h"
@@ -20,7 +22,19 @@
 #define FREE_BYTES (INT64_C(100) << 30)
 #define OLDER_LOG_EDITION 2
 
-enum item { FREE, MEMORY, FILES, EDITION, BUSY, DELETED, TRACES, LOG_EDITION, SHARDS, ITEM_COUNT };
+enum item {
+    FREE,
+    MEMORY,
+    FILES,
+    EDITION,
+    BUSY,
+    DELETED,
+    TRACES,
+    LOG_EDITION,
+    SHARDS,
+    FIBERS,
+    ITEM_COUNT
+};
 
 /* Of all machines, because the store's hooks take no argument. */
 static int64_t items[ITEM_COUNT];
@@ -45,8 +59,9 @@ dialogue_equipment_close(void)
 void
 dialogue_equip(struct dialogue *dialogue, const struct dialogue_words *words)
 {
-    static const char *const names[ITEM_COUNT] = {
-        "free", "memory", "files", "edition", "busy", "deleted", "traces", "log-edition", "shards"};
+    static const char *const names[ITEM_COUNT] = {"free",   "memory",  "files",  "edition",
+                                                  "busy",   "deleted", "traces", "log-edition",
+                                                  "shards", "fibers"};
     size_t item = 0;
     if (strcmp(words->at[1], "resident") == 0) { /* only reported, so it is no item */
         reported.memory_bytes = strtoll(words->at[2], NULL, 10);
@@ -66,6 +81,18 @@ unsigned
 dialogue_shard_count(unsigned drawn)
 {
     return items[SHARDS] ? (unsigned)items[SHARDS] : drawn;
+}
+
+int
+dialogue_start_node(struct node *node, char out_why[512])
+{
+    struct skein_shard *shard = skein_shard_current();
+    uint32_t fiber_count_max = shard->fiber_count_max;
+    if (items[FIBERS])
+        shard->fiber_count_max = shard->fiber_count + (uint32_t)items[FIBERS];
+    int rc = node_start(node, out_why);
+    shard->fiber_count_max = fiber_count_max;
+    return rc;
 }
 
 static int

@@ -13,6 +13,9 @@ void dialogue_equipment_close(void);
 void dialogue_equip(struct dialogue *dialogue, const struct dialogue_words *words);
 /* dialogue_shard_count - of a machine that starts: @drawn, unless the dialogue has set it. */
 unsigned dialogue_shard_count(unsigned drawn);
+struct node;
+/* dialogue_start_node - node_start, with no more fibers on this shard than `fibers` allows. */
+int dialogue_start_node(struct node *node, char out_why[512]);
 /* dialogue_find_resources - for kv_daemon_init. */
 void dialogue_find_resources(struct kv_node_options *options);
 /* dialogue_narrow_logs - the logs that are open now queue no more than this, or one write. */

@@ -118,7 +118,7 @@ run_node(struct machine *machine, struct kv_daemon *service)
     node_init(node);
     machine->service = service;
     rc = node_find_place(node, NULL, machine->why);
-    if (rc == 0 && !node->is_interrupted && (rc = node_start(node, machine->why)) == 0) {
+    if (rc == 0 && !node->is_interrupted && (rc = dialogue_start_node(node, machine->why)) == 0) {
         machine->is_serving = service->store != NULL;
         rc = node_wait(node, machine->why);
     }

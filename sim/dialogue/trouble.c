@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/internal.h"
 #include "sim/dialogue/dialogue.h"
 #include "sim/world/disk.h"
 #include "sim/world/net.h"
@@ -204,7 +205,41 @@ show_usage(struct dialogue *dialogue, const struct dialogue_words *words)
     last->syncs = disk->syncs;
 }
 
+static void
+leave_fibers(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    struct skein_shard *shard = host_of(dialogue, words, 1)->shard;
+    shard->fiber_count_max = shard->fiber_count + (uint32_t)strtoul(words->at[2], NULL, 10);
+}
+
+/* The words are NODE FLAG... It starts and stops the node, with room for one more fiber each time,
+ * until that succeeds. */
+static void
+cramp(struct dialogue *dialogue, const struct dialogue_words *words)
+{
+    char number[16];
+    const struct dialogue_words equip = {{"equip", "fibers", number}, .count = 3};
+    struct dialogue_words node = *words;
+    unsigned count = 0;
+    do {
+        snprintf(number, sizeof number, "%u", ++count);
+        dialogue_execute(dialogue, &equip);
+        node.at[0] = "start";
+        dialogue_execute(dialogue, &node);
+        (void)!skein_sleep(skein_deadline_in(dialogue->within_ns));
+        node.at[0] = "stop";
+        dialogue_execute(dialogue, &node);
+        if (dialogue->transcript)
+            fprintf(dialogue->transcript, "    fibers %u: %.*s\n", count,
+                    (int)dialogue->reply.count, (const char *)dialogue->reply.data);
+    } while (dialogue->is_error && !dialogue->why[0]);
+    snprintf(number, sizeof number, "0");
+    dialogue_execute(dialogue, &equip);
+}
+
 const struct dialogue_verb dialogue_trouble_verbs[] = {{"isolate", 2, isolate},
+                                                       {"fibers", 3, leave_fibers},
+                                                       {"cramp", 2, cramp},
                                                        {"cut", 3, cut},
                                                        {"heal", 1, heal},
                                                        {"freeze", 3, freeze},

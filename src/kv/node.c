@@ -44,14 +44,19 @@ struct kv_node {
     struct kv_long_reads long_reads;
 };
 
+static int
+explain_spawn(int rc, char out_why[512])
+{
+    if (rc < 0)
+        snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
+    return rc;
+}
+
 /* Before the first client, and on a data node after its partitions have started. */
 static int
 follow_users(struct kv_node *node, char out_why[512])
 {
-    int rc = kv_rulebook_start(node->rulebook, node->face);
-    if (rc < 0)
-        snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
-    return rc;
+    return explain_spawn(kv_rulebook_start(node->rulebook, node->face), out_why);
 }
 
 static int
@@ -88,7 +93,7 @@ open_face(struct kv_node *node, char out_why[512])
                  ? kv_shortage_start(face.shortage, node->replicas.root, node->shards,
                                      &options->replica, &options->resources, &node->expirer_scope)
                  : 0;
-    if (rc == 0)
+    if (explain_spawn(rc, out_why) == 0)
         rc = kv_face_open(&node->face, &face, out_why);
     if (rc == 0 && !node->shards)
         rc = follow_users(node, out_why);
@@ -107,9 +112,7 @@ open_face(struct kv_node *node, char out_why[512])
     if (rc == 0 && !node->shards)
         rc = txn_recovery_start_all(&node->router.coordinator, node->replicas.root,
                                     &node->expirer_scope);
-    if (rc < 0)
-        snprintf(out_why, 512, "cannot start a Raft group's fibers: %s", skein_error_text(rc));
-    return rc;
+    return explain_spawn(rc, out_why);
 }
 
 /* Where only the TLS port faces the network, that is the one that clients can use. */
@@ -140,9 +143,10 @@ start_shards(struct kv_node *node, char out_why[512])
     struct kv_face *face = node->face;
     kv_face_open_workers(face);
     int rc = kv_shards_start(node->shards, face, &node->replicas, out_why);
-    if (rc == 0 && face->options.shortage &&
-        (rc = skein_spawn(&face->scope, "evictor", evict_for_others, face, SKEIN_STACK_SMALL)) < 0)
-        snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
+    if (rc == 0 && face->options.shortage)
+        rc = explain_spawn(
+            skein_spawn(&face->scope, "evictor", evict_for_others, face, SKEIN_STACK_SMALL),
+            out_why);
     if (rc == 0)
         rc = follow_users(node, out_why);
     return rc < 0 ? rc : kv_face_accept(face, out_why);
@@ -328,7 +332,7 @@ kv_node_stop_replica(struct kv_node *node, uint64_t deadline_ns)
 void
 kv_node_close(struct kv_node *node)
 {
-    skein_assert(!node->face && !node->replicas.root);
+    skein_assert(!node->face && !node->shards && !node->replicas.root);
     skein_metrics_remove(skein_shard_metrics(), &node->shortage);
     kv_rulebook_close(node->rulebook);
     mem_free(node);
