@@ -281,10 +281,10 @@ kv_access_open(struct kv_face *face, char out_why[512])
 void
 kv_access_close(struct kv_face *face)
 {
-    mem_free(face->access.log);
-    face->access.log = NULL;
     struct kv_access *access = &face->access;
     struct skein_metrics *metrics = skein_shard_metrics();
+    skein_assert(list_is_empty(&access->guests));
+    mem_free(access->log);
     skein_metrics_remove(metrics, access);
     for (size_t f = SKEIN_TLS_TRANSPORT; access->tls && f < SKEIN_TLS_FAILURE_COUNT; f++)
         skein_metrics_remove(metrics, &access->tls_stats.failure_counts[f]);

@@ -104,6 +104,7 @@ dequeue(struct kv_waiter *waiter)
                 poke(queue);
             continue;
         }
+        skein_assert(list_is_empty(&queue->local_places));
         while (*link != queue)
             link = &(*link)->next;
         *link = queue->next;
@@ -164,6 +165,7 @@ kv_blocking_leave(struct kv_waiter *waiter)
 static void
 forget(struct kv_waiter *remote)
 {
+    skein_assert(!remote->is_local);
     kv_blocking_leave(remote);
     list_remove(&remote->link);
     mem_free(remote);
@@ -279,6 +281,7 @@ dispatch(struct kv_blocking *blocking, struct queue *queue, uint64_t now_ns)
 {
     uint64_t available = blocking->keys->loading ? 0 : count_available(blocking->keys, queue);
     const struct kv_waiter *ahead = NULL;
+    skein_assert(!list_is_empty(&queue->local_places));
     for (struct skein_list *link = queue->places.next; link != &queue->places;) {
         struct kv_waiter *waiter = LIST_ENTRY(link, struct kv_place, link)->waiter;
         link = link->next;
@@ -328,6 +331,7 @@ static void
 set_local(struct kv_waiter *waiter, bool is_local)
 {
     struct kv_blocking *blocking = waiter->blocking;
+    skein_assert(waiter->is_local != is_local);
     for (struct kv_place *place = waiter->places; place != waiter->places + waiter->place_count;
          place++) {
         if (is_local)
@@ -369,7 +373,9 @@ release(struct kv_blocking *blocking)
         return;
     list_for_each_safe (link, &blocking->remote)
         forget(LIST_ENTRY(link, struct kv_waiter, link));
-    skein_assert(blocking->local_place_count == 0);
+    skein_assert(blocking->local_place_count == 0 && blocking->remote_place_count == 0);
+    for (size_t i = 0; i < BUCKET_COUNT; i++)
+        skein_assert(!blocking->queues[i] && !blocking->waiters[i]);
     mem_free(blocking);
 }
 

@@ -205,6 +205,7 @@ open_combined(struct kv_face *face, struct kv_slots slots, uint64_t deadline_ns)
     struct skein_list *spare = list_pop_front(&combiner->spare);
     struct kv_combined *combined =
         spare ? LIST_ENTRY(spare, struct kv_combined, link) : mem_zalloc(sizeof(*combined));
+    skein_assert((spare != NULL) == (combiner->spare_count > 0));
     combiner->spare_count -= spare != NULL;
     combined->face = face;
     combined->slots = slots;

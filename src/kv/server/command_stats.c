@@ -33,7 +33,8 @@ void
 kv_stats_count_reply(struct kv_command_stats *stats, const struct kv_command *command,
                      struct bytes reply, bool rejected)
 {
-    if (reply.count == 0 || reply.data[0] != '-')
+    skein_assert(reply.count > 0);
+    if (reply.data[0] != '-')
         return;
     stats->error_counts[code_of(reply)]++;
     if (!command)

@@ -266,6 +266,12 @@ kv_face_create(const struct kv_face_options *options)
 void
 kv_face_free(struct kv_face *face)
 {
+    skein_assert(face->conn_count == 0 && list_is_empty(&face->conns) &&
+                 list_is_empty(&face->done));
+    skein_assert(face->query_bytes == 0 && face->reply_bytes == 0 &&
+                 face->pubsub.outbox_bytes == 0);
+    skein_assert(face->waiting_count == 0 && face->blocked_count == 0 && face->caller_count == 0);
+    skein_assert(!face->follower.is_running && !face->follower.streams && !face->tracking.table);
     kv_combiner_deinit(&face->combiner);
     if (face->options.on_close)
         face->options.on_close(face->options.owner);
@@ -276,6 +282,7 @@ kv_face_free(struct kv_face *face)
     mem_free(face->far.sessions);
     kv_scripts_clear(&face->scripts);
     kv_slowlog_trim(&face->slowlog, 0);
+    skein_assert(list_is_empty(&face->slowlog.entries));
     kv_txn_deinit(face);
     kv_layout_unref(face->layout);
     kv_face_metrics_close(face);

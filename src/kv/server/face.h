@@ -225,6 +225,13 @@ struct kv_face {
     struct bytes_buf *spares[1024];
 };
 
+/* kv_face_is_congested - whether slow readers hold so many replies that commands are refused. */
+static inline bool
+kv_face_is_congested(const struct kv_face *face)
+{
+    return face->reply_bytes > KV_FACE_REPLY_BYTES_MAX;
+}
+
 /* kv_face_open - listen and begin to serve. @out_why: one line on failure.
  * **Returns** 0, or as net_listen and skein_spawn. **Runs on** a fiber, suspends. */
 int kv_face_open(struct kv_face **out_face, const struct kv_face_options *options,

@@ -173,7 +173,6 @@ kv_face_metrics_close(struct kv_face *face)
     skein_histogram_close(own->write_latency);
     mem_free(own->data);
     mem_free(own->local);
-    *own = (struct kv_face_metrics){0};
 }
 
 void

@@ -320,6 +320,7 @@ static void
 poll_main(void *arg)
 {
     struct kv_stream *stream = arg;
+    skein_assert(stream->is_polled);
     while (!skein_cancelled() && !has_ended(stream)) {
         enum outcome outcome = awaits_parent(stream) ? HELD : poll_at(stream, 0, false);
         if (outcome == GAP && !search_replicas(stream))
@@ -437,6 +438,7 @@ follower_main(void *arg)
             if (!make_round(face) && !skein_cancelled())
                 kv_tracking_invalidate(face, NULL, 0);
             follower->ended_count++;
+            skein_assert(follower->ended_count == follower->begun_count);
             skein_wake_all(&follower->ended);
             tend_polls(face);
         }
@@ -454,8 +456,11 @@ follower_main(void *arg)
     }
     if (skein_cancelled())
         stop_polls(follower);
-    while (follower->stream_count > 0)
-        mem_free(follower->streams[--follower->stream_count]);
+    while (follower->stream_count > 0) {
+        struct kv_stream *stream = follower->streams[--follower->stream_count];
+        skein_assert(!stream || !stream->is_polled);
+        mem_free(stream);
+    }
     mem_free(follower->streams);
     follower->streams = NULL;
     follower->is_running = false;

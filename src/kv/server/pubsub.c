@@ -85,6 +85,7 @@ walk_conn(const struct walk *walk)
 void
 kv_pubsub_deinit(struct kv_pubsub *pubsub)
 {
+    skein_assert(pubsub->client_count == 0 && !pubsub->monitors);
     if (pubsub->table)
         pubsub->table->ops->close(pubsub->table);
     wire_writer_deinit(&pubsub->key);

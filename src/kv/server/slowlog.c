@@ -4,7 +4,6 @@
 #include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "kv/server/local.h"
 #include "net/addr.h"
@@ -363,16 +362,10 @@ static void
 get(struct kv_local *local, const struct kv_arg *argument)
 {
     const struct kv_slowlog *slowlog = &local->face->slowlog;
-    long long wanted = GET_COUNT_DEFAULT;
-    if (argument) {
-        char text[24] = "", *end;
-        if (argument->count < sizeof(text))
-            memcpy(text, argument->data, argument->count);
-        wanted = strtoll(text, &end, 10);
-        if (end == text || end != text + argument->count || wanted < -1) {
-            kv_reply_error(local->out, "ERR count should be greater than or equal to -1");
-            return;
-        }
+    int64_t wanted = GET_COUNT_DEFAULT;
+    if (argument && (!kv_resp_integer(argument->data, argument->count, &wanted) || wanted < -1)) {
+        kv_reply_error(local->out, "ERR count should be greater than or equal to -1");
+        return;
     }
     uint32_t count = wanted >= 0 && wanted < slowlog->count ? (uint32_t)wanted : slowlog->count;
     kv_reply_array(local->out, count);

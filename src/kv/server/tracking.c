@@ -241,9 +241,12 @@ fire_row(struct kv_tracking *tracking, uint64_t origin)
     if (tracker && tracker->mode.skips_own && id == origin)
         return;
     remove_row(tracking, row->data, row->count);
+    skein_assert(tracking->distinct_count > 0 && tracking->distinct_count <= tracking->key_count);
     tracking->key_count--;
     tracking->distinct_count -= !is_key_tracked(tracking);
     tracking->bytes -= row->count + ROW_BYTES;
+    skein_assert((tracking->key_count == 0) == (tracking->bytes == 0));
+    skein_assert((tracking->key_count == 0) == (tracking->distinct_count == 0));
     if (tracker)
         send_invalidation(tracker, &(struct kv_arg){row->data + KEY_HEAD_BYTES,
                                                     row->count - KEY_HEAD_BYTES - ID_BYTES});

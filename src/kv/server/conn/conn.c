@@ -382,6 +382,7 @@ handle_received(struct kv_conn *conn)
     kv_turn_begin(&turn);
     int rc = 0;
     int parsed = 1;
+    skein_assert(!conn->executing && !conn->receiving && !conn->is_lent);
     conn->executing = true;
     if (!conn->loan) {
         kv_access_follow(conn->face, false);
@@ -423,6 +424,7 @@ handle_received(struct kv_conn *conn)
         conn->tracker->has_written = false;
         kv_follower_catch_up(conn->face);
     }
+    skein_assert(conn->executing && !conn->receiving && !conn->block && !conn->replaying);
     conn->executing = false;
     kv_conn_push_flush(conn);
     return rc < 0 ? rc : send_pending(conn);
@@ -432,6 +434,7 @@ handle_received(struct kv_conn *conn)
 static ssize_t
 receive(struct kv_conn *conn)
 {
+    skein_assert(!conn->receiving && !conn->executing && !conn->sending);
     int rc = conn_buffer_room(conn);
     if (rc < 0) {
         kv_reply_error(conn_buffer_out(conn),
@@ -540,6 +543,8 @@ conn_main(void *arg)
     kv_conn_push_close(conn);
     if (rc == 0 && n > 0)
         linger(conn);
+    skein_assert(!conn->receiving && !conn->sending && !conn->is_lent && !conn->listener_loan);
+    skein_assert(!conn->subscriber && !conn->tracker);
     skein_stream_close(conn->stream);
     kv_conn_leave_guests(conn);
     face->access.leaving_count -= conn->dropped;

@@ -228,7 +228,7 @@ attempt(struct kv_block *block)
     struct bytes reply = {0};
     bool reads = block->command->kind == KV_READ;
     uint64_t begun_ns = skein_now_ns();
-    int rc = face->reply_bytes > KV_FACE_REPLY_BYTES_MAX ? -SKEIN_EBUSY : submit(block, &reply);
+    int rc = kv_face_is_congested(face) ? -SKEIN_EBUSY : submit(block, &reply);
     face->stats.batches++;
     face->stats.failed_batches += rc < 0;
     /* A session that was opened just as its partition split is in only one of the halves. */
@@ -343,6 +343,7 @@ ask_for_turn(void *arg)
     struct asking *asking = arg;
     struct kv_block *block = asking->block;
     uint64_t now_ns = skein_now_ns();
+    skein_assert(asking->wanted.key_count > 0 && !kv_slots_is_empty(asking->slots));
     asking->wanted.id = block->waiter.id;
     if (block->deadline_ns != SKEIN_NEVER)
         asking->wanted.timeout_ms =
@@ -491,6 +492,7 @@ serve(struct kv_block *block)
     }
     if (!block->is_far)
         kv_blocking_leave(&block->waiter);
+    skein_assert(block->conn->face->blocked_count >= block->has_waited);
     block->conn->face->blocked_count -= block->has_waited;
     block->has_waited = false;
     if (!answered && skein_now_ns() < block->full_deadline_ns && !skein_cancelled())

@@ -160,11 +160,12 @@ conn_buffer_count_reply(struct kv_conn *conn, const struct kv_command *command, 
 {
     const uint8_t *data = conn->reply.count ? conn->reply.data : conn->out.data;
     size_t count = conn_buffer_pending(conn);
-    if (mark < count && command && command->counts_keys)
-        kv_acl_log_script(conn, bytes_borrow(data + mark, count - mark));
-    if (mark < count)
-        kv_stats_count_reply(&conn->face->command_stats, command,
-                             bytes_borrow(data + mark, count - mark), rejected);
+    if (mark >= count)
+        return;
+    struct bytes reply = bytes_borrow(data + mark, count - mark);
+    if (command && command->counts_keys)
+        kv_acl_log_script(conn, reply);
+    kv_stats_count_reply(&conn->face->command_stats, command, reply, rejected);
 }
 
 static void
@@ -254,6 +255,7 @@ conn_buffer_send_if_long(struct kv_conn *conn)
 void
 conn_buffer_received(struct kv_conn *conn, size_t count)
 {
+    skein_assert(count > 0 && count <= conn->in_capacity - conn->in_end);
     conn->in_end += count;
     conn->face->stats.input_bytes += count;
     conn->active_ns = skein_coarse_now_ns();

@@ -103,6 +103,7 @@ kv_face_evict(struct kv_face *face)
         face->evicting = true;
         freed = evict_in_all(face);
         shortage->measure(shortage);
+        skein_assert(face->evicting);
         face->evicting = false;
         face->eviction_freed = freed;
         skein_wake_all(&face->evicted_q);

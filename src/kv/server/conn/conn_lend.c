@@ -147,32 +147,30 @@ adopt_stream(struct kv_conn *conn)
         tls_stream_transport(conn->stream)->shard = skein_shard_current();
 }
 
+#define MOVE(field) (to->field = from->field, from->field = (__typeof__(from->field)){0})
+
+/* What owns memory is moved. The rest is copied, because CLIENT LIST still shows it. */
 static void
 move_input(struct kv_conn *to, struct kv_conn *from)
 {
+    skein_assert(!to->in && !to->watch && !to->multi.open && !to->ahead.data && !to->out.data);
     to->stream = from->stream;
     to->parser = from->parser;
-    to->in = from->in;
-    to->in_begin = from->in_begin;
-    to->in_end = from->in_end;
-    to->in_capacity = from->in_capacity;
-    to->ahead = from->ahead;
-    to->out = from->out;
     to->is_parsed = from->is_parsed;
     to->plain_count = from->plain_count;
     to->was_busy = from->was_busy;
     to->commands = from->commands;
     to->last = from->last;
     to->active_ns = from->active_ns;
-    to->multi = from->multi;
-    to->watch = from->watch;
-    to->block_rest = from->block_rest;
-    from->multi = (struct kv_conn_multi){0};
-    from->watch = NULL;
-    from->block_rest = (struct kv_block_rest){0};
-    from->in = NULL;
-    from->in_begin = from->in_end = from->in_capacity = 0;
-    from->ahead = from->out = (struct wire_writer){0};
+    MOVE(in);
+    MOVE(in_begin);
+    MOVE(in_end);
+    MOVE(in_capacity);
+    MOVE(ahead);
+    MOVE(out);
+    MOVE(multi);
+    MOVE(watch);
+    MOVE(block_rest);
 }
 
 static size_t
@@ -206,10 +204,12 @@ borrower_main(void *arg)
     struct kv_loan *loan = arg;
     struct kv_conn *conn = &loan->copy;
     struct kv_face *face = conn->face;
+    skein_assert(skein_shard_index() == loan->shard && face->home);
     face->query_bytes += query_bytes_of(conn);
     list_push_back(&face->conns, &conn->link);
     adopt_stream(conn);
     loan->status = loan->listens ? kv_conn_serve_listener(conn) : kv_conn_serve_loan(conn);
+    skein_assert(!conn->subscriber && !loan->push.is_taking);
     list_remove(&conn->link);
     face->query_bytes -= query_bytes_of(conn);
     bytes_unref(&conn->reply);
@@ -344,6 +344,7 @@ kv_conn_lend(struct kv_conn *conn)
     struct kv_loan *loan = &lending->loan;
     face->query_bytes -= query_bytes_of(conn);
     move_input(&loan->copy, conn);
+    skein_assert(query_bytes_of(conn) == 0 && !conn->out.data && !conn->ahead.data);
     conn->is_lent = true;
     conn->receiving = listens;
     conn->listener_loan = listens ? loan : NULL;

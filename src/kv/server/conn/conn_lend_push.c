@@ -48,8 +48,8 @@ int
 kv_conn_serve_listener(struct kv_conn *conn)
 {
     struct kv_loan *loan = conn->loan;
-    int rc = kv_conn_push_open(conn);
-    if (rc < 0 || (rc = conn_buffer_room(conn)) < 0)
+    int rc = conn_buffer_room(conn);
+    if (rc < 0 || (rc = kv_conn_push_open(conn)) < 0)
         return rc;
     loan->push.is_taking = true;
     kv_conn_push_take(conn, &loan->push.arrived);
@@ -76,6 +76,8 @@ make_trip(struct kv_courier *courier)
     list_init(&trip.loans);
     while ((link = list_pop_front(&courier->loans))) {
         struct kv_loan *loan = LIST_ENTRY(link, struct kv_loan, push.link);
+        skein_assert(loan->push.is_queued && !loan->push.is_carried &&
+                     loan->shard == courier->shard);
         trip.outbox_bytes_max = loan->conn->face->pubsub.outbox_bytes_max;
         loan->push.is_carried = true;
         loan->push.in_transit = kv_conn_push_yield(loan->conn);
@@ -84,6 +86,7 @@ make_trip(struct kv_courier *courier)
     partition_on_shard(courier->shard, unload, &trip);
     while ((link = list_pop_front(&trip.loans))) {
         struct kv_loan *loan = LIST_ENTRY(link, struct kv_loan, push.link);
+        skein_assert(loan->push.is_carried);
         loan->push.is_carried = loan->push.is_queued = false;
         skein_wake_one(&loan->wake);
         kv_conn_push_wake(loan->conn);
@@ -115,6 +118,7 @@ void
 kv_loan_forward(struct kv_loan *loan)
 {
     struct kv_courier *courier = &loan->conn->face->couriers[loan->shard - 1];
+    skein_assert(loan->listens && courier->shard == loan->shard);
     if (loan->push.is_queued)
         return;
     loan->push.is_queued = true;

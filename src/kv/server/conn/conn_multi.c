@@ -330,7 +330,7 @@ submit(struct kv_conn *conn, const struct locals *locals)
     if (buf && conn->tracker)
         kv_tracking_note_batch(conn, batch);
     int rc = buf ? -SKEIN_EBUSY : -SKEIN_ENOMEM;
-    if (buf && face->reply_bytes <= KV_FACE_REPLY_BYTES_MAX)
+    if (buf && !kv_face_is_congested(face))
         rc = kv_conn_submit(conn, slots, write, batch, &reply);
     if (rc == -SKEIN_EMOVED && is_divisible)
         rc = kv_multi_divide(conn, batch, &reply);

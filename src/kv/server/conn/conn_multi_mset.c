@@ -95,6 +95,8 @@ take_replies(struct division *division, struct kv_call *call)
     for (uint32_t i = 0; i < division->mset_argc / 2 && !has_mset; i++)
         has_mset = kv_slots_cover(call->slots, division->slots[i]);
     struct bytes reply = has_mset ? take_reply(&call->call.reply) : (struct bytes){0};
+    if (has_mset && !reply.count) /* another node's mistake */
+        division->failure = -SKEIN_EUNKNOWN;
     if (reply.count && (!division->mset_reply.count || reply.data[0] == '-')) {
         bytes_unref(&division->mset_reply);
         division->mset_reply = bytes_ref(reply);

@@ -37,6 +37,7 @@ send_outbox(struct kv_conn *conn)
     struct kv_subscriber *subscriber = conn->subscriber;
     struct kv_face *face = conn->face;
     struct wire_writer taken = subscriber->outbox;
+    skein_assert(subscriber->sending_bytes == 0 && !subscriber->dropped);
     subscriber->outbox = (struct wire_writer){0};
     subscriber->sending_bytes = taken.count;
     int rc = skein_stream_write(conn->stream, taken.data, taken.count,
@@ -95,6 +96,7 @@ kv_conn_push_close(struct kv_conn *conn)
     kv_tracking_close(conn);
     skein_scope_cancel(&subscriber->scope);
     skein_scope_join(&subscriber->scope);
+    skein_assert(subscriber->sending_bytes == 0 && !subscriber->monitors);
     conn->face->pubsub.outbox_bytes -= subscriber->outbox.count;
     wire_writer_deinit(&subscriber->outbox);
     mem_free(subscriber);
@@ -209,6 +211,7 @@ kv_conn_push_pause(struct kv_conn *conn, uint64_t deadline_ns)
 void
 kv_conn_push_resume(struct kv_conn *conn)
 {
+    skein_assert(conn->sending > 0);
     conn->sending--;
     kv_conn_push_wake(conn);
 }

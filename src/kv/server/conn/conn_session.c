@@ -143,13 +143,15 @@ submit_once(struct kv_conn *conn, struct kv_slots slots, uint64_t id, uint64_t s
                                 .sequence = sequence,
                                 .command = bytes_copy(out.data, out.count)};
     wire_writer_deinit(&out);
-    if (face->reply_bytes <= KV_FACE_REPLY_BYTES_MAX)
+    face->waiting_count++;
+    if (!kv_face_is_congested(face))
         rc = kv_submit(face, slots, &call, deadline(conn));
     if ((rc == -SKEIN_EMOVED && (!conn->wants_redirects || is_spread)) ||
         (rc == 0 && kv_reply_is_elsewhere(call.reply))) {
         bytes_unref(&call.reply);
         rc = kv_txn_submit(conn, &call, deadline(conn));
     }
+    face->waiting_count--;
     bytes_unref(&call.command);
     if (rc == -SKEIN_EMOVED)
         return false;

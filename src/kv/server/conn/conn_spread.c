@@ -263,7 +263,7 @@ carry_out(struct kv_spreading *spread)
     struct kv_face *face = conn->face;
     uint64_t begun_ns = skein_now_ns(), timeout_ns = face->options.command_timeout_ns;
     bool read = spread->command->kind == KV_READ;
-    int rc = face->reply_bytes > KV_FACE_REPLY_BYTES_MAX ? -SKEIN_EBUSY : 0;
+    int rc = kv_face_is_congested(face) ? -SKEIN_EBUSY : 0;
     if (rc == 0) {
         struct kv_measure measure;
         kv_measure_begin(&measure, begun_ns);
@@ -313,12 +313,10 @@ transact(struct kv_conn *conn, const struct kv_command *command, const struct kv
     kv_conn_batch_add(conn, &out, kv_conn_context(conn), command, argv, argc);
     struct bytes batch = bytes_copy(out.data, out.count);
     wire_writer_deinit(&out);
-    face->waiting_count++;
-    int rc = face->reply_bytes > KV_FACE_REPLY_BYTES_MAX
+    int rc = kv_face_is_congested(face)
                  ? -SKEIN_EBUSY
                  : kv_conn_submit(conn, kv_slots_join(slots, kv_conn_watched_slots(conn)), writes,
                                   batch, &reply);
-    face->waiting_count--;
     bytes_unref(&batch);
     if (rc == -SKEIN_EMOVED)
         return false;

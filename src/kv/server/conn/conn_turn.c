@@ -257,7 +257,8 @@ kv_turn_end(struct kv_conn *conn, struct kv_turn *turn)
         return 0;
     struct kv_call one, *calls = count == 1 ? &one : mem_alloc(count * sizeof(*calls));
     bool is_guarded = face->batches[0].is_guarded;
-    int refusal = face->reply_bytes <= KV_FACE_REPLY_BYTES_MAX ? 0 : -SKEIN_EBUSY;
+    skein_assert(count <= turn->count && turn->brief_count <= turn->count);
+    int refusal = kv_face_is_congested(face) ? -SKEIN_EBUSY : 0;
     struct bytes commands = {.buf = take(conn, count, calls)};
     refusal = commands.buf ? refusal : -SKEIN_ENOMEM;
     if (refusal == 0)

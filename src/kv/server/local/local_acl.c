@@ -45,7 +45,6 @@ put_text(struct kv_local *local, struct wire_writer *text)
 {
     kv_reply_bulk(local->out, text->data, text->count);
     wire_writer_deinit(text);
-    *text = (struct wire_writer){0};
 }
 
 /* ---- describing ---- */
