@@ -80,10 +80,15 @@ if build_tests
   test('kv/tree', executable('kv_tree_test', 'machine/tree_test.c', kv_machine_fixture, dependencies: [kv, cmocka]),
     args: files('machine/tree_test_snapshot.bin'), suite: 'unit', protocol: 'exitcode', timeout: 120)
   # The face over sockets, with a fake in place of replica and machine.
-  foreach t : ['caller', 'server/client', 'server/combine', 'server/conn/conn_multi', 'server/face', 'server/groups', 'server/local/local', 'server/split']
+  foreach t : ['caller', 'server/client', 'server/combine', 'server/conn/conn_limits', 'server/conn/conn_multi', 'server/face',
+    'server/groups', 'server/local/local', 'server/split', 'server/submit']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', face_fake,
       dependencies: [kv, cmocka]), suite: ['unit'] + (t == 'server/face' ? ['threads'] : []),
       protocol: 'exitcode')
+  endforeach
+  foreach t : ['server/blocking', 'shortage']
+    test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', kv_machine_fixture,
+      dependencies: [kv, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
   test('kv/node', executable('kv_node_test', 'node_test.c', metric_check, dependencies: [kv, cmocka]),
     suite: ['unit', 'threads'], protocol: 'exitcode', timeout: 60)

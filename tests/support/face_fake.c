@@ -186,7 +186,8 @@ replica_submit(struct replica *replica, enum replica_kind kind, struct bytes com
     skein_assert(rc == 0);
     skein_assert(fake->batch_count < FAKE_BATCHES_MAX);
     fake->batches[fake->batch_count].kind = kind;
-    fake->batches[fake->batch_count].group = replica ? (uint32_t)((char *)replica - fake->tags) : 0;
+    uint32_t group = replica ? (uint32_t)((char *)replica - fake->tags) : 0;
+    fake->batches[fake->batch_count].group = group;
     fake->batches[fake->batch_count].session = 0;
     fake->batches[fake->batch_count].count = reader.left;
     fake->batches[fake->batch_count].limits = reader.limits;
@@ -202,7 +203,11 @@ replica_submit(struct replica *replica, enum replica_kind kind, struct bytes com
     fake->waiting--;
     if (fake->rc < 0)
         return fake->rc;
-    carry_out_batch(command, out_reply);
+    const char *forged = fake->reply_of[group];
+    if (forged)
+        *out_reply = bytes_copy(forged, strlen(forged));
+    else
+        carry_out_batch(command, out_reply);
     return 0;
 }
 

@@ -39,10 +39,11 @@ struct fake {
         uint64_t session;
     } batches[FAKE_BATCHES_MAX];
     uint32_t batch_count;
-    char tags[KV_GROUPS_MAX];           /* a group's replica is the address of one */
-    int rc_of[KV_GROUPS_MAX];           /* of replica_submit_all: an error of this group */
-    uint64_t session, sequence, ttl_ms; /* of the last write in a session, or opening */
-    enum replica_level level;           /* of the last read */
+    char tags[KV_GROUPS_MAX];            /* a group's replica is the address of one */
+    int rc_of[KV_GROUPS_MAX];            /* of replica_submit_all: an error of this group */
+    const char *reply_of[KV_GROUPS_MAX]; /* replaces every reply of this group */
+    uint64_t session, sequence, ttl_ms;  /* of the last write in a session, or opening */
+    enum replica_level level;            /* of the last read */
     uint64_t stale_ns;
     struct replica_edition edition;
     bool has_leases;

@@ -74,6 +74,45 @@ rules_have_a_limit(void **state)
     wire_writer_deinit(&record);
 }
 
+/* A record has 6 bytes beside its rules here, and a pattern takes 2 more than its modifier. */
+static void
+limit_is_exact(void **state)
+{
+    static uint8_t pattern[REGISTRY_SWAP_BYTES_MAX];
+    const struct kv_account account = {.name = {(const uint8_t *)"u", 1}};
+    char why[512];
+    memset(pattern, '~', sizeof(pattern));
+    for (size_t excess = 0; excess < 2; excess++) {
+        struct wire_writer record = {0};
+        const struct kv_arg modifier = {pattern, sizeof(pattern) - 8 + excess};
+        assert_int_equal(kv_account_edit(&account, &modifier, 1, &record, why), !excess);
+        wire_writer_deinit(&record);
+    }
+}
+
+/* A newer release may store categories and kinds of rules that this one lacks. */
+static void
+unknown_rules_allow_nothing(void **state)
+{
+    static const uint8_t rules[] = {KV_RULE_ALLOW_CATEGORY, 1, 0, KV_CATEGORY_COUNT,
+                                    KV_RULE_SELECTOR + 1,   1, 0, '*'};
+    const struct kv_arg selector = {rules, sizeof(rules)};
+    struct kv_request request = {kv_command_find((struct kv_arg){(const uint8_t *)"ping", 4}),
+                                 UINT32_MAX, NULL, 1};
+    struct wire_writer text = {0};
+    assert_int_equal(kv_rules_check(selector, &request).refusal, KV_REFUSED_COMMAND);
+    kv_selector_describe_commands(selector, &text);
+    kv_selector_describe_keys(selector, &text);
+    assert_null(memchr(text.data, '*', text.count));
+    wire_writer_deinit(&text);
+
+    /* A rule for a subcommand does not apply to the command without one. */
+    static const char by_argument[] = "\x03\x06\0ping|x";
+    assert_int_equal(
+        kv_rules_check((struct kv_arg){(const uint8_t *)by_argument, 9}, &request).refusal,
+        KV_REFUSED_COMMAND);
+}
+
 static void
 fewer_keys_give_no_more_rights(void **state)
 {
@@ -154,9 +193,12 @@ swap_needs_the_expected_value(void **state)
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(damage_allows_nothing), cmocka_unit_test(rules_have_a_limit),
-        cmocka_unit_test(fewer_keys_give_no_more_rights), cmocka_unit_test(stored_user_is_read),
-        cmocka_unit_test(swap_needs_the_expected_value)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(damage_allows_nothing),
+                                       cmocka_unit_test(rules_have_a_limit),
+                                       cmocka_unit_test(limit_is_exact),
+                                       cmocka_unit_test(unknown_rules_allow_nothing),
+                                       cmocka_unit_test(fewer_keys_give_no_more_rights),
+                                       cmocka_unit_test(stored_user_is_read),
+                                       cmocka_unit_test(swap_needs_the_expected_value)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,6 +9,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "core/internal.h"
 #include "kv/server/conn.h"
 #include "kv/server/submit.h"
 #include "skein/error.h"
@@ -114,6 +115,66 @@ replies_body(struct fake *fake)
     CHECK(&fake->check, fake->face->combiner.commit.number == waves + 1);
 }
 
+/* Whether one client's @repeats commands, of @number keys each, are combined. */
+static bool
+combines(struct fake *fake, uint32_t number, uint32_t repeats)
+{
+    struct client client = {fake, .number = number, .part_count = 1, .repeats = repeats,
+                            .deadline_ns = SKEIN_NEVER};
+    client_main(&client);
+    bytes_unref(&client.calls[0].call.reply);
+    return client.was_combined;
+}
+
+static void
+limits_body(struct fake *fake)
+{
+    struct kv_limits *limits = &fake->face->options.limits;
+    struct client clients[CLIENTS];
+    CHECK(&fake->check, combines(fake, 1, 256) && !combines(fake, 1, 257));
+    CHECK(&fake->check, combines(fake, 9, 145) && !combines(fake, 9, 147));
+    limits->value_bytes_max = 64 << 10;
+    limits->reply_bytes_max = 256 << 10;
+    CHECK(&fake->check, combines(fake, 1, 1));
+    limits->value_bytes_max--;
+    CHECK(&fake->check, !combines(fake, 1, 1));
+    limits->value_bytes_max++;
+    limits->reply_bytes_max--;
+    CHECK(&fake->check, !combines(fake, 1, 1));
+    limits->reply_bytes_max++;
+
+    /* Two clients fill a batch exactly. A reply that is missing fails its client and the next. */
+    start(fake, clients, 128, SKEIN_NEVER);
+    for (uint32_t i = 0; i < CLIENTS; i++)
+        expect(&clients[i], all_ok);
+    CHECK(&fake->check, fake->batches[0].count == 256);
+    fake->reply_of[1] = ":1\r\n:2";
+    start(fake, clients, 1, SKEIN_NEVER);
+    for (uint32_t i = 0; i < CLIENTS; i++)
+        expect(&clients[i], (int[GROUPS]){[1] = i ? -SKEIN_EUNKNOWN : 0});
+    fake->reply_of[1] = NULL;
+
+    /* A pipeline with 16 commands for each Raft group gains nothing from combining. */
+    for (uint32_t count = 31; count <= 32; count++) {
+        char request[32 * 9 + 1] = "", reply[32 * 4 + 1] = "";
+        uint64_t waves = fake->face->combiner.commit.number;
+        for (size_t i = 0; i < count; i++) {
+            memcpy(request + 9 * i, i % 2 ? "del foo\r\n" : "del bar\r\n", 10);
+            memcpy(reply + 4 * i, ":1\r\n", 5);
+        }
+        fake_exchange(fake, request, reply);
+        CHECK(&fake->check, fake->face->combiner.commit.number == waves + (count < 32));
+    }
+
+    /* Without fibers for its batches, a wave is refused. */
+    start(fake, clients, 1, SKEIN_NEVER);
+    uint32_t fiber_count_max = shard_self()->fiber_count_max;
+    shard_self()->fiber_count_max = 0;
+    for (uint32_t i = 0; i < CLIENTS; i++)
+        expect(&clients[i], (int[GROUPS]){-SKEIN_EBUSY, -SKEIN_EBUSY, -SKEIN_EBUSY, -SKEIN_EBUSY});
+    shard_self()->fiber_count_max = fiber_count_max;
+}
+
 static bool
 all_are_sent(struct fake *fake)
 {
@@ -173,6 +234,13 @@ replies(void **state)
 }
 
 static void
+limits_hold(void **state)
+{
+    (void)state;
+    assert_int_equal(fake_run(limits_body, configure), 0);
+}
+
+static void
 cancelled(void **state)
 {
     (void)state;
@@ -189,7 +257,8 @@ slow_batch_pauses(void **state)
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(replies), cmocka_unit_test(cancelled),
+    const struct CMUnitTest tests[] = {cmocka_unit_test(replies), cmocka_unit_test(limits_hold),
+                                       cmocka_unit_test(cancelled),
                                        cmocka_unit_test(slow_batch_pauses)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

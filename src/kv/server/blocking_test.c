@@ -1,0 +1,265 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: blocked clients get their turns in order and only when there is something to take, and a
+ * client of another node holds up the queue no longer than it may.
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "kv/server/blocking.h"
+#include "tests/support/check.h"
+#include "tests/support/clock_world.h"
+#include "tests/support/kv_machine_fixture.h"
+
+#define OWN_NODE 1u
+#define GRACE_NS KV_BLOCKING_GRACE_NS
+#define ID(node, number) ((uint64_t)(node) << 32 | (number))
+#define EXPECT(condition) CHECK(&scene.check, condition)
+
+static struct {
+    struct check check;
+    struct bench bench;
+    struct keyspace *keys;
+    struct kv_blocking *blocking;
+    void (*body)(void);
+} scene;
+
+/* The first key is "q", and the second "r". */
+static struct keyspace_waiter
+wanting(uint64_t id, enum kv_type type, uint32_t key_count, uint64_t timeout_ms)
+{
+    static const struct kv_arg keys[] = {{(const uint8_t *)"q", 1}, {(const uint8_t *)"r", 1}};
+    return (struct keyspace_waiter){id, timeout_ms, 0, type, keys, key_count};
+}
+
+static void
+apply_attempt(struct keyspace_waiter wanted)
+{
+    scene.keys->observer->blocked(scene.keys->observer, &wanted);
+}
+
+static void
+block(struct kv_waiter *waiter, enum kv_type type)
+{
+    kv_blocking_enter(scene.blocking, waiter);
+    EXPECT(waiter->pending);
+    apply_attempt(wanting(waiter->id, type, 1, 0));
+    EXPECT(!waiter->pending && !waiter->go && waiter->poked == (type != KV_NONE));
+    EXPECT(type == KV_NONE || kv_blocking_dispatch(waiter, 1) == SKEIN_NEVER);
+    EXPECT(!waiter->poked);
+}
+
+static void
+call(const char *line)
+{
+    EXPECT(bench_call(&scene.bench, line, false)[0] != '-');
+}
+
+static void
+own_clients(void)
+{
+    struct kv_waiter first, second, third;
+    block(&first, KV_LIST);
+    kv_blocking_enter(scene.blocking, &second);
+    kv_blocking_enter(scene.blocking, &third);
+    apply_attempt(wanting(second.id, KV_LIST, 1, 0));
+    apply_attempt(wanting(third.id, KV_LIST, 1, 0));
+    (void)kv_blocking_dispatch(&first, 1);
+    call("rpush other 1");
+    EXPECT(!first.poked);
+    call("rpush q 1 2");
+    EXPECT(first.poked && !second.poked && kv_blocking_dispatch(&first, 1) == SKEIN_NEVER);
+    EXPECT(first.go && second.go && !third.go);
+
+    /* An attempt that is in flight is not made twice. */
+    first.go = false;
+    (void)kv_blocking_dispatch(&first, 2);
+    EXPECT(!first.go);
+    scene.keys->observer->unblocked(scene.keys->observer, first.id);
+    EXPECT(second.poked && kv_blocking_dispatch(&second, 3) == SKEIN_NEVER && third.go);
+    kv_blocking_leave(&first);
+    kv_blocking_leave(&second);
+
+    /* The attempt of a client that has left already takes no place. */
+    kv_blocking_leave(&third);
+    call("del q");
+    apply_attempt(wanting(third.id, KV_LIST, 1, 0));
+    block(&first, KV_LIST);
+    call("rpush q 1");
+    EXPECT(kv_blocking_dispatch(&first, 4) == SKEIN_NEVER && first.go);
+    kv_blocking_leave(&first);
+}
+
+static void
+readers(void)
+{
+    struct kv_waiter first, second;
+    block(&first, KV_NONE);
+    block(&second, KV_NONE);
+    scene.keys->observer->changed(scene.keys->observer, 1, wanting(0, KV_NONE, 1, 0).keys);
+    EXPECT(!first.go && !second.go);
+    call("xadd q 1-1 f v");
+    EXPECT(first.go && second.go);
+    first.go = second.go = false;
+    kv_blocking_leave(&first);
+    EXPECT(!second.go);
+    call("flushall");
+    EXPECT(second.go);
+    kv_blocking_leave(&second);
+}
+
+static void
+turn_of_another_node(void)
+{
+    struct kv_waiter own;
+    apply_attempt(wanting(ID(2, 1), KV_LIST, 1, 0));
+    apply_attempt(wanting(ID(3, 1), KV_LIST, 2, 0));
+    apply_attempt(wanting(ID(2, 2), KV_LIST, 1, 0));
+    block(&own, KV_LIST);
+    call("rpush q 1");
+    EXPECT(kv_blocking_dispatch(&own, 100) == 100 + GRACE_NS);
+
+    /* A turn begins anew when the element was taken meanwhile, and after an attempt. */
+    call("lpop q");
+    EXPECT(kv_blocking_dispatch(&own, 200) == SKEIN_NEVER);
+    call("rpush q 1");
+    EXPECT(kv_blocking_dispatch(&own, 300) == 300 + GRACE_NS);
+    apply_attempt(wanting(ID(2, 1), KV_LIST, 1, 0));
+    EXPECT(kv_blocking_dispatch(&own, 400) == 400 + GRACE_NS);
+    EXPECT(kv_blocking_dispatch(&own, 399 + GRACE_NS) == 400 + GRACE_NS && !own.poked);
+    EXPECT(kv_blocking_dispatch(&own, 400 + GRACE_NS) == SKEIN_NEVER && own.poked);
+
+    /* With several keys it runs on, because it may be the waiter's turn in another queue. */
+    EXPECT(kv_blocking_dispatch(&own, 2 * GRACE_NS) == 3 * GRACE_NS);
+    call("lpop q");
+    (void)kv_blocking_dispatch(&own, 2 * GRACE_NS + 1);
+    call("rpush q 1");
+    EXPECT(kv_blocking_dispatch(&own, 2 * GRACE_NS + 2) == 3 * GRACE_NS && !own.go);
+
+    /* Node 2 has let a turn pass, so its second client has none. */
+    scene.keys->observer->unblocked(scene.keys->observer, ID(3, 1));
+    EXPECT(kv_blocking_dispatch(&own, 2 * GRACE_NS + 3) == SKEIN_NEVER && own.go);
+    kv_blocking_leave(&own);
+}
+
+static void
+timeouts_of_other_nodes(void)
+{
+    struct kv_waiter own;
+    call("del q");
+    apply_attempt(wanting(ID(2, 1), KV_LIST, 1, 10));
+    block(&own, KV_LIST);
+    scene.bench.time_ms += 9;
+    call("rpush q 1");
+    EXPECT(kv_blocking_dispatch(&own, 100) == 100 + GRACE_NS);
+    scene.bench.time_ms++;
+    call("rpush q 2");
+    EXPECT(kv_blocking_dispatch(&own, 101) == SKEIN_NEVER && own.go);
+    kv_blocking_leave(&own);
+
+    /* Where no client of this node looks, each new waiter checks two old ones, in rotation. A
+     * waiter that was forgotten comes back without its old deadline. */
+    call("del q");
+    for (uint32_t i = 1; i <= 5; i++)
+        apply_attempt(wanting(ID(3, i), KV_ZSET, 1, 0));
+    apply_attempt(wanting(ID(2, 2), KV_LIST, 1, 10));
+    scene.bench.time_ms += 10;
+    call("del q");
+    for (uint32_t i = 0; i < 2; i++)
+        apply_attempt(wanting(ID(3, 1), KV_ZSET, 1, 0));
+    apply_attempt(wanting(ID(2, 2), KV_LIST, 1, 0));
+    block(&own, KV_LIST);
+    call("rpush q 1");
+    EXPECT(kv_blocking_dispatch(&own, 200) == 200 + GRACE_NS);
+    kv_blocking_leave(&own);
+}
+
+static struct kv_waiter *
+adopt(uint64_t id, enum kv_type type)
+{
+    const struct keyspace_waiter wanted = wanting(id, type, 1, 0);
+    return kv_blocking_adopt(scene.blocking, &wanted);
+}
+
+static void
+adopted_clients(void)
+{
+    struct kv_waiter *first = adopt(ID(2, 1), KV_LIST), *second = adopt(ID(3, 1), KV_LIST);
+    EXPECT(!adopt(ID(2, 1), KV_LIST));
+    call("rpush q 1 2");
+
+    /* The attempts of two nodes would race for the first element. */
+    EXPECT(kv_blocking_dispatch(first, 100) == SKEIN_NEVER && first->go && !second->go);
+    second->poked = false;
+    kv_blocking_disown(first);
+    EXPECT(second->poked && kv_blocking_dispatch(second, 200) == 200 + GRACE_NS && !second->go);
+    first = adopt(ID(2, 1), KV_LIST);
+    first->poked = false;
+    kv_blocking_disown(second);
+    EXPECT(first->poked);
+    second = adopt(ID(3, 1), KV_LIST);
+    EXPECT(!first->go && kv_blocking_dispatch(first, 300) == SKEIN_NEVER && first->go);
+    scene.keys->observer->unblocked(scene.keys->observer, first->id);
+    kv_blocking_disown(first);
+    EXPECT(kv_blocking_dispatch(second, 400) == SKEIN_NEVER && second->go);
+
+    /* A request may outlast its replica. */
+    kv_blocking_close(scene.blocking);
+    scene.blocking = NULL;
+    EXPECT(!kv_blocking_of(scene.keys));
+    kv_blocking_disown(second);
+}
+
+/* There are more than buckets, and closing checks that all have gone. */
+static void
+many_clients(void)
+{
+    static struct kv_waiter waiters[3000];
+    for (uint32_t i = 0; i < BASE_COUNT_OF(waiters); i++) {
+        const struct kv_arg key = {(const uint8_t *)&i, sizeof(i)};
+        kv_blocking_enter(scene.blocking, &waiters[i]);
+        apply_attempt((struct keyspace_waiter){waiters[i].id, 0, 0, KV_LIST, &key, 1});
+        EXPECT(!waiters[i].pending);
+    }
+    for (uint32_t i = 0; i < BASE_COUNT_OF(waiters); i++)
+        kv_blocking_leave(&waiters[i * 7 % BASE_COUNT_OF(waiters)]);
+}
+
+static int
+scene_main(void *arg)
+{
+    scene.bench = bench_open(NULL);
+    scene.keys = kv_machine_keys(scene.bench.machine);
+    scene.blocking = kv_blocking_open(scene.keys, OWN_NODE);
+    scene.body();
+    kv_blocking_close(scene.blocking);
+    bench_close(&scene.bench);
+    return 0;
+}
+
+static void
+turns(void **state)
+{
+    static void (*const bodies[])(void) = {own_clients,          readers,
+                                           turn_of_another_node, timeouts_of_other_nodes,
+                                           adopted_clients,      many_clients};
+    struct clock_world world;
+    clock_world_open(&world);
+    for (size_t i = 0; i < BASE_COUNT_OF(bodies); i++) {
+        scene.body = bodies[i];
+        assert_int_equal(clock_world_run(&world, (struct skein_shard_options){0}, scene_main, NULL),
+                         0);
+    }
+    clock_world_close(&world);
+    assert_int_equal(scene.check.failed_count, 0);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(turns)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,259 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: every way to submit a command is counted, is refused while slow readers hold too much,
+ * stays within the memory for unfinished commands, and survives a malformed reply of another node.
+ */
+#include <errno.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "kv/server/conn.h"
+#include "kv/server/shortage.h"
+#include "skein/error.h"
+#include "tests/support/face_fake.h"
+
+#define EXPECT(condition) CHECK(&fake->check, condition)
+#define USED_UP "-ERR the memory of this node"
+
+/* Of the four Raft groups, bar is in the second and foo in the third. */
+#define GROUP_COUNT 4
+#define OF_FOO 2
+
+static bool
+answers(struct fake *fake, int handle, const char *request, const char *ending_part)
+{
+    char got[2048] = "";
+    size_t count = 0;
+    ssize_t n = skein_socket_send(handle, request, strlen(request), fake_soon()) == 0;
+    while (n > 0 && !(strstr(got, ending_part) && got[count - 1] == '\n'))
+        if ((n = skein_socket_recv(handle, got + count, sizeof(got) - 1 - count, fake_soon())) > 0)
+            count += (size_t)n;
+    if (n <= 0)
+        fprintf(stderr, "request: %.80s\nwanted: %s\ngot: %s\n", request, ending_part, got);
+    return n > 0;
+}
+
+static bool
+is_at_the_gate(struct fake *fake)
+{
+    return fake->waiting > 0;
+}
+
+static uint64_t
+latency_count(const struct kv_face *face, bool writes)
+{
+    return skein_histogram_count(writes ? face->metrics.write_latency : face->metrics.read_latency);
+}
+
+static void
+every_way(struct fake *fake)
+{
+    static const struct {
+        const char *request, *reply;
+        uint64_t batch_count;
+        bool writes;
+    } rows[] = {{"get foo\r\n", "foo", 1, false},
+                {"set foo 1\r\n", "+OK", 1, true},
+                {"multi\r\nset foo 1\r\nexec\r\n", "*1\r\n+OK", 1, true},
+                {"skein once 000000000000FEED 1 set foo 1\r\n", "+OK", 1, true},
+                {"del foo bar\r\n", ":2", 2, true},
+                {"mget foo bar\r\n", "bar", 2, false}};
+    struct kv_face *face = fake->face;
+    int handle = fake_connect(fake);
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        const char *request = rows[i].request;
+        uint64_t timed_count = latency_count(face, rows[i].writes);
+        face->stats = (struct kv_face_stats){0};
+        face->reply_bytes += KV_FACE_REPLY_BYTES_MAX;
+        fake->closed = true;
+        EXPECT(skein_socket_send(handle, request, strlen(request), fake_soon()) == 0);
+        EXPECT(fake_yield_until(is_at_the_gate, fake) && face->waiting_count == 1);
+        fake->closed = false;
+        skein_wake_all(&fake->gate_q);
+        EXPECT(answers(fake, handle, "", rows[i].reply));
+        EXPECT(face->stats.batches == rows[i].batch_count && face->stats.failed_batches == 0);
+        EXPECT(latency_count(face, rows[i].writes) == timed_count + 1);
+
+        fake->rc = -EFBIG;
+        EXPECT(answers(fake, handle, request, "-ERR the transaction reads or writes too much"));
+        EXPECT(face->stats.failed_batches == rows[i].batch_count);
+        fake->rc = 0;
+        fake->batch_count = 0;
+        face->reply_bytes++;
+        EXPECT(answers(fake, handle, request, "-BUSY") && fake->batch_count == 0);
+        face->reply_bytes -= KV_FACE_REPLY_BYTES_MAX + 1;
+    }
+    skein_close(handle);
+}
+
+static void
+unfinished_commands(struct fake *fake)
+{
+    static const struct {
+        const char *request, *reply;
+        uint64_t bytes, share;
+    } rows[] = {{"set foo 1\r\n", "+QUEUED", 4 + 3 * 4 + 7, 1},
+                {"watch foo\r\n", "+OK", 64 + 3, 1},
+                {"subscribe foo\r\n", ":1", 128 + 2 * 3, 2}};
+    struct kv_face *face = fake->face;
+    int handle = fake_connect(fake);
+    for (size_t i = 0; i < 2 * BASE_COUNT_OF(rows); i++) {
+        uint64_t excess = i % 2;
+        uint64_t all_max = face->options.query_bytes_max * KV_FACE_QUERY_COMMANDS_MAX;
+        EXPECT(i < 2 ? answers(fake, handle, "reset\r\nmulti\r\n", "+OK")
+                     : answers(fake, handle, "reset\r\n", "+RESET"));
+        uint64_t others =
+            all_max / rows[i / 2].share - face->query_bytes - rows[i / 2].bytes + excess;
+        face->query_bytes += others;
+        EXPECT(answers(fake, handle, rows[i / 2].request, excess ? USED_UP : rows[i / 2].reply));
+        face->query_bytes -= others;
+    }
+
+    /* One client may hold as much as one command may have. */
+    char request[1100];
+    face->options.query_bytes_max = 1000;
+    for (int excess = 0; excess < 2; excess++) {
+        snprintf(request, sizeof(request), "reset\r\nmulti\r\nget %0*d\r\n", 985 + excess, 0);
+        EXPECT(answers(fake, handle, request, excess ? "is larger than a command" : "+QUEUED"));
+        snprintf(request, sizeof(request), "reset\r\nwatch %0*d\r\n", 936 + excess, 0);
+        EXPECT(answers(fake, handle, request, excess ? "are larger than a command" : "+OK"));
+    }
+
+    /* A key that is watched again takes no more, also after the table has grown. */
+    EXPECT(answers(fake, handle, "watch {a}1 {a}2 {a}3 {a}4 {a}5\r\n", "+OK"));
+    uint64_t query_bytes = face->query_bytes;
+    EXPECT(answers(fake, handle, "watch {a}1 {a}2 {a}3 {a}4 {a}5\r\n", "+OK"));
+    EXPECT(face->query_bytes == query_bytes);
+    skein_close(handle);
+}
+
+#define UNKNOWN                                                                                   \
+    "-UNKNOWN the outcome of this write is unknown (no answer in time, or the leader or the way " \
+    "to it was lost); it may or may not have been applied\r\n"
+#define NO_ANSWER "-NOLEADER no answer from a leader within 5000 ms; try again\r\n"
+
+static void
+malformed_replies(struct fake *fake)
+{
+    static const char *const rows[][3] = {
+        {"del bar foo\r\n", ":0\r\n", ":1\r\n"},
+        {"del bar foo\r\n", "", UNKNOWN},
+        {"del bar foo\r\n", ":1\r", UNKNOWN},
+        {"del bar foo\r\n", ":-1\r\n", UNKNOWN},
+        {"del bar foo\r\n", "*1\r\n", UNKNOWN},
+        {"mget bar foo\r\n", "*1\r\n", NO_ANSWER},
+        {"keys k\r\n", "*1\r\n$1\r\nk\r", NO_ANSWER},
+        {"get foo\r\nset bar 1\r\n", "$3\r\nf", NO_ANSWER "+OK\r\n"},
+        {"set foo 1\r\nget bar\r\n", "+OK", UNKNOWN "$3\r\nbar\r\n"},
+        {"set foo 1\r\nget bar\r\n", "+123456789012345\r\n", "+123456789012345\r\n$3\r\nbar\r\n"},
+        {"multi\r\nmset bar 1 foo 2\r\nexec\r\n", "$3", "+OK\r\n+QUEUED\r\n" UNKNOWN},
+        {"watch foo\r\n", "$16\r\n0123456789abcdef\r\n", "+OK\r\n"},
+        {"watch foo\r\n", "$15\r\n0123456789abcde\r\n",
+         "-NOLEADER no leader within 5000 ms; the command was not applied, try again\r\n"}};
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        fake->reply_of[OF_FOO] = rows[i][1];
+        fake_exchange(fake, rows[i][0], rows[i][2]);
+    }
+
+    /* The replies of all groups together have the limit of one, which is 100 bytes. */
+    int handle = fake_connect(fake);
+    fake->reply_of[OF_FOO] = NULL;
+    EXPECT(answers(fake, handle, "keys 12345678901234\r\n", "*4"));
+    EXPECT(answers(fake, handle, "ping\r\n", "+PONG"));
+    EXPECT(answers(fake, handle, "keys 123456789012345\r\n", "-ERR reply is larger"));
+    skein_close(handle);
+}
+
+/* A leader cannot forward a long reply, so this node reads again by itself, unless it has already.
+ */
+static void
+long_replies(struct fake *fake)
+{
+    int handle = fake_connect(fake);
+    fake->rc = -SKEIN_ETOOBIG;
+    EXPECT(answers(fake, handle, "get foo\r\n", "-ERR") && fake->batch_count == 2);
+    EXPECT(fake->level == REPLICA_FOLLOWER);
+    EXPECT(answers(fake, handle, "set foo 1\r\n", "-ERR") && fake->batch_count == 3);
+    EXPECT(answers(fake, handle, "readonly\r\nget foo\r\n", "-ERR") && fake->batch_count == 4);
+    skein_close(handle);
+}
+
+/* The one transaction that is divided fails as its pieces do, and is in doubt if only some do. */
+static void
+divided_transaction(struct fake *fake)
+{
+    static const char request[] = "multi\r\nmset bar 12345 foo 12345\r\nexec\r\n";
+    int handle = fake_connect(fake);
+    EXPECT(answers(fake, handle, request, "*1\r\n:3") && fake->face->stats.batches == 3);
+    fake->reply_of[OF_FOO] = "-OOM\r\n";
+    EXPECT(answers(fake, handle, request, "*1\r\n-OOM"));
+    fake->rc_of[OF_FOO] = -SKEIN_EBUSY;
+    EXPECT(answers(fake, handle, request, "-UNKNOWN"));
+    fake->rc = -SKEIN_EBUSY;
+    EXPECT(answers(fake, handle, request, "-BUSY"));
+    skein_close(handle);
+}
+
+static uint32_t measure_count;
+
+static void
+free_one_byte(struct kv_shortage *shortage)
+{
+    measure_count++;
+    shortage->memory_bytes--;
+}
+
+/* Eviction begins at 15/16 of the limit. Below the limit, a client does only a few rounds of it. */
+static void
+eviction(struct fake *fake)
+{
+    static const struct {
+        uint64_t memory_bytes;
+        uint8_t lack;
+        const char *victims;
+        uint32_t round_count;
+        uint64_t allowance_bytes;
+    } rows[] = {{1500, 0, "\1\1", 0, 1 << 20},  {1502, 0, "\1\1", 2, 1 << 20},
+                {1510, 0, "\1\1", 4, 32 << 10}, {1510, KV_SHORT_OF_MEMORY, "\1\1", 10, 1 << 20},
+                {1510, 0, "\2\1", 1, 1 << 20},   /* no garbage, and no victim */
+                {1510, 0, "\1\20", 1, 1 << 20}}; /* no such database */
+    struct kv_face *face = fake->face;
+    face->options.is_member = true;
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        struct kv_shortage shortage = {1 << 20,
+                                       .own = rows[i].lack,
+                                       .memory_bytes = rows[i].memory_bytes,
+                                       .measure = free_one_byte,
+                                       .maxmemory_bytes = 1600,
+                                       .evicts = true};
+        fake->reply_of[OF_FOO] = rows[i].victims;
+        face->options.shortage = &shortage;
+        measure_count = 0;
+        kv_face_evict(face);
+        face->options.shortage = NULL;
+        EXPECT(measure_count == rows[i].round_count);
+        EXPECT(shortage.allowance_bytes == rows[i].allowance_bytes);
+    }
+}
+
+static void
+submitting(void **state)
+{
+    assert_int_equal(fake_run_groups(every_way, GROUP_COUNT), 0);
+    assert_int_equal(fake_run_groups(unfinished_commands, GROUP_COUNT), 0);
+    assert_int_equal(fake_run_groups(malformed_replies, GROUP_COUNT), 0);
+    assert_int_equal(fake_run_groups(long_replies, GROUP_COUNT), 0);
+    assert_int_equal(fake_run_groups(divided_transaction, GROUP_COUNT), 0);
+    assert_int_equal(fake_run_groups(eviction, GROUP_COUNT), 0);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(submitting)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
