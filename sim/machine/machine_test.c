@@ -4,7 +4,7 @@
  *
  *     sim_machine_test PART [SEED]
  *
- * PART is the name of another file in this folder.
+ * PART is the name of another file in this folder, without its extension.
  */
 #include <inttypes.h>
 #include <stdarg.h>
@@ -15,8 +15,6 @@
 #include "kv/command/edition.h"
 #include "sim/machine/rig.h"
 #include "sim/world/heap.h"
-
-#define WORD_COUNT_MAX 32
 
 static char replay[64];
 
@@ -62,24 +60,78 @@ sim_rig_add(struct sim_rig *rig, const struct kv_arg *argv, uint32_t argc)
     kv_batch_add_in(&rig->batch, rig->context, argv, argc);
 }
 
+/* Appends what the first character or abbreviation of @text stands for, and returns the rest. */
+static const char *
+expand(const char *text, bool decodes, struct wire_writer *out)
+{
+    char *end;
+    if (decodes && strncmp(text, "\\x", 2) == 0) {
+        wire_put_u8(out, (uint8_t)strtoul((char[]){text[2], text[3], 0}, NULL, 16));
+        return text + 4;
+    }
+    if (strncmp(text, "$[", 2) != 0) {
+        wire_put_u8(out, (uint8_t)*text);
+        return text + 1;
+    }
+    for (unsigned long left = strtoul(text + 2, &end, 10); left > 0; left--)
+        for (const char *at = *end == ':' ? end + 1 : "x]"; *at != ']';)
+            at = expand(at, decodes, out);
+    return strchr(end, ']') + 1;
+}
+
+void
+sim_split(const char *line, struct sim_request *request)
+{
+    struct wire_writer word = {0};
+    while (*(line += strspn(line, " "))) {
+        bool is_quoted = *line == '\'';
+        for (line += is_quoted, word.count = 0; *line && *line != (is_quoted ? '\'' : ' ');)
+            line = expand(line, true, &word);
+        line += is_quoted;
+        sim_request_add(request, word.count ? (const char *)word.data : "", word.count);
+    }
+    wire_writer_deinit(&word);
+}
+
+static bool
+fits(const char *text, const char *pattern)
+{
+    const char *gap = strstr(pattern, "...");
+    if (!gap)
+        return strcmp(text, pattern) == 0;
+    size_t count = (size_t)(gap - pattern);
+    if (strncmp(text, pattern, count) != 0)
+        return false;
+    for (text += count; !fits(text, gap + 3); text++)
+        if (!*text)
+            return false;
+    return true;
+}
+
+bool
+sim_fits(const char *text, const char *pattern)
+{
+    struct wire_writer expanded = {0};
+    while (*pattern)
+        pattern = expand(pattern, false, &expanded);
+    wire_put_u8(&expanded, 0);
+    bool is_fit = fits(text, (const char *)expanded.data);
+    wire_writer_deinit(&expanded);
+    return is_fit;
+}
+
 void
 sim_rig_write(struct sim_rig *rig, const char *format, ...)
 {
-    struct kv_arg argv[WORD_COUNT_MAX];
+    struct sim_request request = {0};
     char line[1024];
-    uint32_t argc = 0;
     va_list args;
     va_start(args, format);
     vsnprintf(line, sizeof line, format, args);
     va_end(args);
-    for (const char *at = line; *(at += strspn(at, " "));) {
-        bool is_quoted = *at == '\'';
-        size_t bytes = strcspn(at += is_quoted, is_quoted ? "'" : " ");
-        skein_assert(argc < WORD_COUNT_MAX);
-        argv[argc++] = (struct kv_arg){(const uint8_t *)at, bytes};
-        at += bytes + is_quoted;
-    }
-    sim_rig_add(rig, argv, argc);
+    sim_split(line, &request);
+    sim_rig_add(rig, request.argv, request.argc);
+    sim_request_deinit(&request);
 }
 
 struct replica_command
@@ -131,11 +183,15 @@ main(int argc, char **argv)
     static const struct {
         const char *name;
         void (*check)(uint64_t seed);
-    } parts[] = {{"estimates", sim_check_estimates}, {"eviction", sim_check_eviction},
-                 {"isolation", sim_check_isolation}, {"damage", sim_check_damage},
-                 {"growth", sim_check_growth},       {"patience", sim_check_patience},
-                 {"transfer", sim_check_transfer},   {"geometry", sim_check_geometry},
-                 {"payloads", sim_check_payloads},   {"shares", sim_check_shares}};
+    } parts[] = {{"answers", sim_check_answers},     {"batches", sim_check_batches},
+                 {"damage", sim_check_damage},       {"estimates", sim_check_estimates},
+                 {"eviction", sim_check_eviction},   {"fences", sim_check_fences},
+                 {"files", sim_check_files},         {"geometry", sim_check_geometry},
+                 {"growth", sim_check_growth},       {"isolation", sim_check_isolation},
+                 {"libraries", sim_check_libraries}, {"patience", sim_check_patience},
+                 {"payloads", sim_check_payloads},   {"shares", sim_check_shares},
+                 {"steps", sim_check_steps},         {"tables", sim_check_tables},
+                 {"transfer", sim_check_transfer}};
     uint64_t seed = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
     for (size_t i = 0; argc > 1 && i < BASE_COUNT_OF(parts); i++) {
         if (strcmp(argv[1], parts[i].name) != 0)

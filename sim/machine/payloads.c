@@ -7,7 +7,6 @@
 #include "kv/rdb/rdb.h"
 #include "sim/machine/rig.h"
 
-#define TEXT(literal) ((struct kv_arg){(const uint8_t *)(literal), sizeof(literal) - 1})
 /* The version and the checksum. */
 #define DUMP_TAIL_BYTES 10
 
@@ -20,9 +19,9 @@ read_value(struct sim_rig *rig, struct kv_arg value, uint64_t inflate_bytes, boo
     rdb_reader_init(&reader, value.data + 1, value.count - 1, &rig->limits);
     reader.inflate_bytes_left = inflate_bytes;
     reader.is_early_edition = is_early_edition;
-    bool is_read = rdb_read_value(&reader, value.data[0], rig->keys, TEXT("k"), 0, true);
+    bool is_read = rdb_read_value(&reader, value.data[0], rig->keys, SIM_TEXT("k"), 0, true);
     sim_rig_require(is_read == (reader.failure == 0) && (is_read || reader.why[0]) &&
-                        is_read == kv_keyspace_has(rig->keys, TEXT("k")),
+                        is_read == kv_keyspace_has(rig->keys, SIM_TEXT("k")),
                     "a value of type %u is taken in part", value.data[0]);
     return reader;
 }
@@ -72,10 +71,10 @@ check_dumps(struct sim_rig *rig)
         bytes_unref(&value);
     }
     /* A stream whose only entry repeats the names of its node. */
-    check_value(rig, TEXT("\x0f\1\x10\0\0\0\0\0\0\0\1\0\0\0\0\0\0\0\0\x20\x20\0\0\0\x0a\0"
-                          "\1\1\0\1\1\1\x84name\5\0\1\2\1\0\1\0\1\x81v\2\4\1\xff\1\1\0\0"));
+    check_value(rig, SIM_TEXT("\x0f\1\x10\0\0\0\0\0\0\0\1\0\0\0\0\0\0\0\0\x20\x20\0\0\0\x0a\0"
+                              "\1\1\0\1\1\1\x84name\5\0\1\2\1\0\1\0\1\x81v\2\4\1\xff\1\1\0\0"));
     /* One literal, and a match of 19 bytes. */
-    const struct kv_arg compressed = TEXT("\x00\xc3\x05\x14\x00z\xe0\x0a\x00");
+    const struct kv_arg compressed = SIM_TEXT("\x00\xc3\x05\x14\x00z\xe0\x0a\x00");
     check_value(rig, compressed);
     read_value(rig, compressed, 20, false);
     sim_rig_require(strcmp(SIM_RIG_CALL(rig, "GET k"), "$20\r\nzzzzzzzzzzzzzzzzzzzz\r\n") == 0,
@@ -89,20 +88,20 @@ check_ziplists(struct sim_rig *rig)
     const struct {
         struct kv_arg entry;
         const char *element; /* NULL: there is no such encoding */
-    } cases[] = {{TEXT("\x02xy"), "xy"},
-                 {TEXT("\x40\x02xy"), "xy"},
-                 {TEXT("\x80\0\0\0\x02xy"), "xy"},
-                 {TEXT("\xc0\x00\x80"), "-32768"},
-                 {TEXT("\xd0\xff\xff\xff\x7f"), "2147483647"},
-                 {TEXT("\xe0\0\0\0\0\0\0\0\x80"), "-9223372036854775808"},
-                 {TEXT("\xf0\x00\x00\x80"), "-8388608"},
-                 {TEXT("\xfe\x80"), "-128"},
-                 {TEXT("\xf1"), "0"},
-                 {TEXT("\xfd"), "12"},
-                 {TEXT("\xc1")},
-                 {TEXT("\xef")},
-                 {TEXT("\xff")},
-                 {TEXT("\x03xy")}};
+    } cases[] = {{SIM_TEXT("\x02xy"), "xy"},
+                 {SIM_TEXT("\x40\x02xy"), "xy"},
+                 {SIM_TEXT("\x80\0\0\0\x02xy"), "xy"},
+                 {SIM_TEXT("\xc0\x00\x80"), "-32768"},
+                 {SIM_TEXT("\xd0\xff\xff\xff\x7f"), "2147483647"},
+                 {SIM_TEXT("\xe0\0\0\0\0\0\0\0\x80"), "-9223372036854775808"},
+                 {SIM_TEXT("\xf0\x00\x00\x80"), "-8388608"},
+                 {SIM_TEXT("\xfe\x80"), "-128"},
+                 {SIM_TEXT("\xf1"), "0"},
+                 {SIM_TEXT("\xfd"), "12"},
+                 {SIM_TEXT("\xc1")},
+                 {SIM_TEXT("\xef")},
+                 {SIM_TEXT("\xff")},
+                 {SIM_TEXT("\x03xy")}};
     for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
         struct kv_arg entry = cases[i].entry;
         uint8_t bytes = (uint8_t)(12 + entry.count);
@@ -143,9 +142,9 @@ count_key(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_ar
 static void
 check_interruptions(void)
 {
-    const struct kv_arg file = TEXT("REDIS0010\xf5\x3d#!lua name=l\n"
-                                    "redis.register_function('f', function() end)    "
-                                    "\0\1j\1v\0\1k\1v\xff\0\0\0\0\0\0\0\0");
+    const struct kv_arg file = SIM_TEXT("REDIS0010\xf5\x3d#!lua name=l\n"
+                                        "redis.register_function('f', function() end)    "
+                                        "\0\1j\1v\0\1k\1v\xff\0\0\0\0\0\0\0\0");
     for (uint32_t stop_count = 0; stop_count <= 3; stop_count++) {
         struct counter counter = {{count_key, count_library}, .stop_count = stop_count};
         struct kv_import import;

@@ -10,12 +10,6 @@
 
 #define ARGUMENT_COUNT_MAX 52
 
-static struct kv_arg
-word(const char *text)
-{
-    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
-}
-
 static void
 add(struct sim_rig *rig, uint8_t name, uint8_t op, const struct kv_arg *rest, uint32_t count)
 {
@@ -58,7 +52,7 @@ check_stamps(bool is_extended)
     } steps[] = {{"SET k 1", true, true},     {"SET k 2", true},          {"PEXPIRE k 99", true},
                  {"APPEND k 3", true},        {"DEL k", false, true},     {"SET k 1", true, true},
                  {"RENAME k j", false, true}, {"RENAME j k", true, true}, {"FLUSHDB", false, true}};
-    const struct kv_arg key = word("k");
+    const struct kv_arg key = sim_word("k");
     struct sim_rig rig;
     sim_rig_open(&rig);
     if (is_extended)
@@ -88,7 +82,7 @@ check_size_limit(struct sim_rig *rig)
 {
     struct kv_arg keys[ARGUMENT_COUNT_MAX];
     for (size_t i = 0; i < ARGUMENT_COUNT_MAX; i++)
-        keys[i] = word("large");
+        keys[i] = sim_word("large");
     SIM_RIG_CALL(rig, "SETRANGE large %zu x", KV_SHARE_BYTES_MAX / (ARGUMENT_COUNT_MAX - 2));
     struct answer answer = ask(rig, KV_SHARE_KEYS, keys, 2);
     sim_rig_require(wire_get_u64(&answer.rest) == rig->time_ms, "the log time is misreported");
@@ -105,7 +99,8 @@ ask_for_pages(struct sim_rig *rig, uint64_t version, uint64_t from, size_t reque
     wire_store(request + 8, UINT32_MAX, 8); /* no page has this number */
     wire_store(request + 16, from, 8);
     wire_store(request + 24, 1, 8);
-    return ask(rig, KV_SHARE_PAGES, (struct kv_arg[]){word("pages"), {request, request_bytes}}, 2);
+    return ask(rig, KV_SHARE_PAGES, (struct kv_arg[]){sim_word("pages"), {request, request_bytes}},
+               2);
 }
 
 /* A sweep that asks for one byte at a time still advances, and brings each page once. */
@@ -117,7 +112,7 @@ check_pages(struct sim_rig *rig)
     for (int i = 0; i < 300; i++)
         sim_rig_write(rig, "RPUSH pages %0100d", i);
     sim_rig_apply(rig);
-    sim_rig_require(kv_keyspace_get(rig->keys, word("pages"), &entry), "the list is missing");
+    sim_rig_require(kv_keyspace_get(rig->keys, sim_word("pages"), &entry), "the list is missing");
     uint64_t version = entry.version;
     kv_keyspace_entry_deinit(&entry);
     do {
@@ -154,7 +149,7 @@ check_installing(struct sim_rig *rig)
     for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
         const uint8_t head[KV_INSTALL_HEAD_BYTES] = {cases[i].type};
         const struct kv_arg rest[] = {
-            word("k"), {head, cases[i].head_bytes}, word("new"), word("")};
+            sim_word("k"), {head, cases[i].head_bytes}, sim_word("new"), sim_word("")};
         add(rig, KV_INTERNAL_INSTALL, KV_INSTALL_PUT, rest, cases[i].argument_count);
         sim_rig_require(strcmp(SIM_RIG_CALL(rig, "GET k"), cases[i].reply) == 0,
                         "case %zu of installing gives %s", i, rig->reply.data);
@@ -221,8 +216,8 @@ check_locks(void)
         struct kv_arg argv[8];
         uint32_t argc = 0;
         for (; cases[i].words[argc]; argc++)
-            argv[argc] = word(cases[i].words[argc]);
-        (void)kv_command_each_lock(kv_data_command_find(word(cases[i].words[0])), argv, argc,
+            argv[argc] = sim_word(cases[i].words[argc]);
+        (void)kv_command_each_lock(kv_data_command_find(sim_word(cases[i].words[0])), argv, argc,
                                    note_lock, &text);
         wire_put_u8(&text, 0);
         sim_rig_require(strcmp((const char *)text.data, cases[i].locks) == 0, "%s needs %s",

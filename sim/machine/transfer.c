@@ -32,12 +32,6 @@ load(struct kv_command_sink *sink, const struct kv_arg *argv, uint32_t argc)
     return ++loader->count != loader->stop_count;
 }
 
-static struct kv_arg
-word(const char *text)
-{
-    return (struct kv_arg){(const uint8_t *)text, strlen(text)};
-}
-
 static void
 fill(struct sim_rig *rig, struct prng *random)
 {
@@ -50,9 +44,11 @@ fill(struct sim_rig *rig, struct prng *random)
         text[i] = (uint8_t)prng_below(random, 256);
     for (size_t i = 0; i < 4 * BASE_COUNT_OF(sizes); i++) {
         struct kv_arg value = {text, sizes[i % BASE_COUNT_OF(sizes)]};
-        sim_rig_add(rig, (struct kv_arg[]){word("RPUSH"), word("wide"), value}, 3);
-        sim_rig_add(rig, (struct kv_arg[]){word("XADD"), word("events"), word("1-*"), value, value},
-                    5);
+        sim_rig_add(rig, (struct kv_arg[]){sim_word("RPUSH"), sim_word("wide"), value}, 3);
+        sim_rig_add(
+            rig,
+            (struct kv_arg[]){sim_word("XADD"), sim_word("events"), sim_word("1-*"), value, value},
+            5);
     }
     for (int i = 0; i < 2200; i++) {
         sim_rig_write(rig, "RPUSH list %d", i - 1000);
@@ -122,8 +118,8 @@ restore(struct sim_rig *source, struct sim_rig *target, size_t at)
     const struct kv_arg payload = {source->reply.data + head_bytes,
                                    source->reply.count - head_bytes - 2};
     sim_rig_add(target,
-                (struct kv_arg[]){word("RESTORE"), word(keys[at].key), word(expiry), payload,
-                                  word("REPLACE"), word("ABSTTL")},
+                (struct kv_arg[]){sim_word("RESTORE"), sim_word(keys[at].key), sim_word(expiry),
+                                  payload, sim_word("REPLACE"), sim_word("ABSTTL")},
                 6);
     sim_rig_apply(target);
 }
@@ -139,7 +135,7 @@ sim_check_transfer(uint64_t seed)
     sim_rig_open(&loader.rig);
     fill(&source, &random);
     for (size_t i = 0; i < BASE_COUNT_OF(keys); i++) {
-        struct kv_arg key = word(keys[i].key);
+        struct kv_arg key = sim_word(keys[i].key);
         SIM_RIG_CALL(&loader.rig, "SADD %s old", keys[i].key);
         loader.count = loader.stop_count = 0;
         bool is_small = kv_commands_of_small(source.keys, key, &loader.sink);

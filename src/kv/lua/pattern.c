@@ -415,11 +415,13 @@ string_gsub(lua_State *state)
                   "string/function/table expected");
     bool anchored = *pattern == '^';
     size_t begin = vm_of(state)->text.count;
+    int top = lua_gettop(state);
     while (count < count_max && at <= (anchored ? 0 : m.length)) {
         ptrdiff_t end = try_at(&m, at, pattern + anchored);
         if (end != NO_MATCH) {
             vm_put(state, m.subject + copied, (size_t)(at - copied));
             put_replacement(&m, at, end);
+            skein_assert(lua_gettop(state) == top); /* nothing checks the stack's size here */
             copied = end;
             count++;
         }

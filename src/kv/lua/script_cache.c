@@ -97,4 +97,5 @@ kv_scripts_clear(struct kv_scripts *scripts)
 {
     while (scripts->count)
         drop_oldest(scripts);
+    skein_assert(scripts->bytes == 0);
 }

@@ -209,7 +209,9 @@ kv_lua_close(struct kv_lua *vm)
 {
     if (!vm)
         return;
+    skein_assert(!vm->run && !vm->entry);
     lua_close(vm->state);
+    skein_assert(vm->heap_bytes == 0);
     wire_writer_deinit(&vm->text);
     mem_free(vm->argv);
     mem_free(vm->stack);
@@ -235,6 +237,7 @@ static bool
 run_protected(struct kv_lua *vm, struct kv_lua_run *run, lua_CFunction body, void *arg)
 {
     size_t begin = run->out->count;
+    skein_assert(!vm->run && lua_gettop(vm->state) == 0);
     vm->run = run;
     vm->abort_reason = NULL;
     vm->begun_ns = run->now_ns ? run->now_ns() : 0;

@@ -278,7 +278,6 @@ rdb_read_stream(struct rdb_reader *reader, uint8_t type, struct keyspace *keys, 
     struct loading loading = {.reader = reader, .type = type};
     kv_stream_create(&loading.stream, keys, key);
     loading.stream.object.expiry_ms = expiry_ms;
-    loading.stream.object.changed = true;
     for (uint64_t left = rdb_get_length(reader); left > 0 && !reader->failure; left--)
         read_node(&loading);
     read_counters(&loading);

@@ -104,6 +104,12 @@ expressions(void **state)
         {"local t = {3, 4, 5} local x = table.remove(t, 1) return {x, #t, table.remove(t), #t}",
          "*4\r\n:3\r\n:2\r\n:5\r\n:1\r\n"},
         {"local t = {1, 2, 3} t[3] = nil t[2] = nil return #t", ":1\r\n"},
+        {"return '\\0651'", "$2\r\nA1\r\n"},
+        {"return tonumber('1\\t') + tonumber('\\r2')", ":3\r\n"},
+        {"return math.max(-0, 0) .. math.min(0, -0) .. math.abs(-0)", "$5\r\n-00-0\r\n"},
+        {"return redis.replicate_commands()", ":1\r\n"},
+        {"local t, n = {}, 0 t[2] = 2 t[1] = 1 for _, v in pairs(t) do n = n + v end return n",
+         ":3\r\n"},
         {"return {unpack({1, 2, 3})}", "*3\r\n:1\r\n:2\r\n:3\r\n"},
     };
     check_rows(rows, BASE_COUNT_OF(rows));
@@ -116,6 +122,10 @@ statements(void **state)
         {"local a, b = 1 return b == nil and a", ":1\r\n"},
         {"local a, b = 1, 2 a, b = b, a return a * 10 + b", ":21\r\n"},
         {"local a = 1 do local a = 2 end return a", ":1\r\n"},
+        {"local a, b, c = 1, 2, 3; a, b, c = c, a; return {a, b, c == nil}",
+         "*3\r\n:3\r\n:1\r\n:1\r\n"},
+        {"local a = 1 for a = 5, 6 do end return a", ":1\r\n"},
+        {"local a = 1 repeat local a = 2 until a == 2 return a", ":1\r\n"},
         {"local s = 0 for i = 1, 4 do s = s + i end return s", ":10\r\n"},
         {"local s = 0 for i = 10, 1, -3 do s = s + i end return s", ":22\r\n"},
         {"local s = '' for i, key in ipairs(KEYS) do s = s .. i .. key end return s",
@@ -157,6 +167,17 @@ errors(void **state)
         {"local function f() end", "-ERR user_script:1: functions cannot be defined in scripts "
                                    "here\r\n"},
         {"break", "-ERR user_script:1: no loop to break\r\n"},
+        {"for i = 1, 2 do end break", "-ERR user_script:1: no loop to break\r\n"},
+        {"while false do end break", "-ERR user_script:1: no loop to break\r\n"},
+        {"return ('a'):b()", "-ERR user_script:1: attempt to call method 'b' (a nil value)\r\n"},
+        /* An error has the line on which its expression or statement ends. */
+        {"local t = {KEYS\n} error(1\n) end",
+         "-ERR user_script:3: '<eof>' expected near 'end'\r\n"},
+        {"return {error(1\n),\n2}", "-ERR user_script:2: 1\r\n"},
+        {"return {(nil\n).x,\n2}", "-ERR user_script:2: attempt to index a nil value\r\n"},
+        {"return {nil +\n1,\n2}",
+         "-ERR user_script:2: attempt to perform arithmetic on a nil value\r\n"},
+        {"local a a.x = 1;\n\nreturn", "-ERR user_script:1: attempt to index a nil value\r\n"},
         {"while true do end", "-ERR user_script:1: the script takes more than 1000000 steps\r\n"},
         {"local s = 'x' while true do s = s .. s end",
          "-ERR user_script:1: the script uses more than 67108864 bytes of memory\r\n"},
@@ -278,6 +299,85 @@ costs(void **state)
     bench_close(&bench);
 }
 
+static bool
+reply_ok(struct script *script, const struct kv_arg *argv, uint32_t argc, struct kv_arg *out_reply)
+{
+    *out_reply = word("+OK\r\n");
+    return true;
+}
+
+/* Runs @head, @count times @piece, and @tail. The caller frees the result. */
+static struct script *
+run_repeated(const char *head, int count, const char *piece, const char *tail)
+{
+    struct script *script = mem_zalloc(sizeof(*script));
+    struct wire_writer text = {0};
+    struct script_value value;
+    wire_put_raw(&text, head, strlen(head));
+    while (count-- > 0)
+        wire_put_raw(&text, piece, strlen(piece));
+    wire_put_raw(&text, tail, strlen(tail));
+    script->host = reply_ok;
+    (void)script_run(script, (struct kv_arg){text.data, text.count}, NULL, 0, NULL, 0, &value);
+    wire_writer_deinit(&text);
+    return script;
+}
+
+static void
+free_script(struct script *script)
+{
+    script_deinit(script);
+    mem_free(script);
+}
+
+/* A log must replay as it ran, so each limit stays exactly where the first release had it. */
+static void
+limits_never_move(void **state)
+{
+    static const struct {
+        const char *head, *piece, *tail;
+        int count_max;
+    } rows[] = {{"return ", "not ", "1", 46},
+                {"return 1", " + 1", "", 46},
+                {"if nil then ", "elseif nil then ", "end", 46},
+                {"", "if nil then elseif nil then end ", "", 2048},
+                {"", "local a ", "", 198},
+                {"", "local a ", "for i = 1, 1 do end", 195},
+                {"for i = 1, 999900 do end ", "do end ", "", 97}};
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        for (int excess = 0; excess < 2; excess++) {
+            struct script *script =
+                run_repeated(rows[i].head, rows[i].count_max + excess, rows[i].piece, rows[i].tail);
+            if (script->failed != excess)
+                fail_msg("row %zu with %d more gives '%s'", i, excess, script->error);
+            free_script(script);
+        }
+    }
+}
+
+/* The same holds for the steps and the bytes that count against the limits. */
+static void
+prices_never_change(void **state)
+{
+    static const struct {
+        const char *text;
+        uint64_t steps, bytes; /* beyond those of an empty script */
+    } rows[] = {
+        {"local s = '16 bytes of text' s = s:upper() .. s", 8, 1296},
+        {"local s = 'x' for i = 1, 9 do s = s .. s end redis.call('set', s, s)", 143, 5328},
+        {"local t = {} for i = 1, 40 do t[i] = i t[-i] = i end table.concat(t, '-')", 810, 26080},
+        {"KEYS[1] = 1 ARGV[1] = 1 ARGV[2] = 2", 12, 1344}};
+    struct script *empty = run_repeated("", 0, "", "");
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        struct script *script = run_repeated(rows[i].text, 0, "", "");
+        assert_false(script->failed);
+        assert_int_equal(script->steps - empty->steps, rows[i].steps);
+        assert_int_equal(script->heap.used_bytes - empty->heap.used_bytes, rows[i].bytes);
+        free_script(script);
+    }
+    free_script(empty);
+}
+
 /* A read among writes is carried out only where somebody waits for it: what it returns must not
  * decide about the writes behind it. */
 static void
@@ -366,15 +466,40 @@ digests(void **state)
     mem_free(scripts);
 }
 
+/* Three scripts fill the cache exactly, and a fourth drives out the oldest until it fits. */
+static void
+the_cache_is_bounded(void **state)
+{
+    const size_t bytes[] = {1, KV_SCRIPTS_BYTES_MAX - 1, 0, 2};
+    struct kv_scripts scripts = {0};
+    uint8_t *text = mem_zalloc(KV_SCRIPTS_BYTES_MAX);
+    char digest[KV_SHA1_DIGITS + 1];
+    for (size_t i = 0; i < BASE_COUNT_OF(bytes); i++) {
+        kv_scripts_add(&scripts, (struct kv_arg){text, bytes[i]}, digest);
+        assert_int_equal(scripts.count, i < 3 ? i + 1 : 2);
+    }
+    kv_scripts_clear(&scripts);
+    assert_null(kv_scripts_find(&scripts, word(digest)).buf);
+    mem_free(text);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(expressions), cmocka_unit_test(statements),
-        cmocka_unit_test(errors),      cmocka_unit_test(commands),
-        cmocka_unit_test(read_only),   cmocka_unit_test(a_lock_and_a_rate),
-        cmocka_unit_test(any_text),    cmocka_unit_test(digests),
-        cmocka_unit_test(costs),       cmocka_unit_test(a_read_decides_nothing),
+        cmocka_unit_test(expressions),
+        cmocka_unit_test(statements),
+        cmocka_unit_test(errors),
+        cmocka_unit_test(commands),
+        cmocka_unit_test(read_only),
+        cmocka_unit_test(a_lock_and_a_rate),
+        cmocka_unit_test(any_text),
+        cmocka_unit_test(digests),
+        cmocka_unit_test(costs),
+        cmocka_unit_test(a_read_decides_nothing),
+        cmocka_unit_test(limits_never_move),
+        cmocka_unit_test(prices_never_change),
+        cmocka_unit_test(the_cache_is_bounded),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,308 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What the machine asks of its table, seen through one that counts its calls and can fail them:
+ * no error is lost, common writes are cheap, and keys are fetched before they are needed.
+ */
+#include <errno.h>
+#include <inttypes.h>
+
+#include "kv/machine/machine_internal.h"
+#include "sim/machine/rig.h"
+
+static const struct store_ops *real;
+static struct store_ops spy;
+static struct {
+    uint64_t all, gets, puts, fetches;
+    uint64_t failing;  /* the number of the call that fails; 0: none */
+    char fetched[128]; /* the last byte of each key that was prefetched or warmed */
+    int slow_down;     /* its result */
+    bool is_cold;
+    struct bytes note;
+} calls;
+
+static bool
+fails(void)
+{
+    return ++calls.all == calls.failing;
+}
+
+static int
+spy_get(struct store_table *table, const void *key, size_t key_bytes, struct bytes *out_value)
+{
+    calls.gets++;
+    return fails() ? -EIO : real->get(table, key, key_bytes, out_value);
+}
+
+static int
+spy_put(struct store_table *table, const void *key, size_t key_bytes, struct bytes value)
+{
+    calls.puts++;
+    return fails() ? -EIO : real->put(table, key, key_bytes, value);
+}
+
+static int
+spy_edit(struct store_table *table, const void *key, size_t key_bytes, size_t value_bytes,
+         uint8_t **out_data)
+{
+    return fails() ? -EIO : real->edit(table, key, key_bytes, value_bytes, out_data);
+}
+
+static int
+spy_remove(struct store_table *table, const void *key, size_t key_bytes)
+{
+    return fails() ? -EIO : real->remove(table, key, key_bytes);
+}
+
+static int
+spy_next(struct store_cursor *cursor, struct bytes *out_key, struct bytes *out_value)
+{
+    return fails() ? -EIO : real->cursor_next(cursor, out_key, out_value);
+}
+
+static void
+spy_fetch(struct store_table *table, const struct bytes *keys, size_t key_count)
+{
+    char *end = strchr(calls.fetched, '\0');
+    calls.fetches++;
+    for (size_t i = 0; i < key_count; i++) {
+        struct bytes value = {0};
+        bool exists = real->get(table, keys[i].data, keys[i].count, &value) == 0;
+        *end++ = exists ? (char)keys[i].data[keys[i].count - 1] : '?';
+        bytes_unref(&value);
+    }
+}
+
+static void
+watch(struct sim_rig *rig)
+{
+    real = rig->keys->table->ops;
+    spy = *real;
+    spy.get = spy_get;
+    spy.put = spy_put;
+    spy.edit = spy_edit;
+    spy.remove = spy_remove;
+    spy.cursor_next = spy_next;
+    spy.prefetch = spy_fetch;
+    rig->keys->table->ops = &spy;
+    memset(&calls, 0, sizeof calls);
+}
+
+static void
+close_rig(struct sim_rig *rig)
+{
+    rig->keys->table->ops = real;
+    sim_rig_close(rig);
+}
+
+/* The collections have several pages. */
+static void
+open_filled(struct sim_rig *rig, int count)
+{
+    sim_rig_open(rig);
+    for (int i = 0; i < count; i++) {
+        sim_rig_write(rig, "RPUSH l %d$[70]", i);
+        sim_rig_write(rig, "HSET h %d $[70]", i);
+        sim_rig_write(rig, "ZADD z %d %d$[70]", i, i);
+    }
+    sim_rig_write(rig, "\\x05 row value");
+    SIM_RIG_CALL(rig, "MSET k 1 long $[2000]");
+    watch(rig);
+}
+
+/* Each call of the table fails in turn, and then each allocation that may fail. */
+static void
+check_errors(void)
+{
+    static const char *const commands[] = {
+        "LPUSH l a",
+        "LSET l 9 $[900]",
+        "LTRIM l 3 20",
+        "HSET h new v",
+        "HDEL h 1 2 3",
+        "HEXPIRE h 9 FIELDS 1 1",
+        "ZPOPMIN z 3",
+        "ZUNION 1 z",
+        "COPY z y",
+        "ZUNIONSTORE y 1 z",
+        "DEL h",
+        "KEYS *",
+        "APPEND k 2",
+        "APPEND long y",
+        "EXPIRE long 9",
+        "\\x05 row",
+        "EVAL 'redis.pcall(\"del\", \"k\", \"l\") redis.pcall(\"keys\", \"*\")' 0"};
+    for (size_t i = 0; i < 2 * BASE_COUNT_OF(commands) - 1; i++) {
+        const bool starves = i >= BASE_COUNT_OF(commands);
+        const char *command = commands[i % BASE_COUNT_OF(commands)];
+        bool has_failed = true;
+        for (uint64_t nth = 1; has_failed; nth += 1 + nth / 8) {
+            struct sim_rig rig;
+            open_filled(&rig, 30);
+            sim_rig_write(&rig, "%s", command);
+            calls.failing = starves ? 0 : nth;
+            mem_fail_at(starves ? nth : 0);
+            sim_rig_apply(&rig);
+            uint64_t allocation_count = mem_fail_at(0);
+            has_failed = (starves ? allocation_count : calls.all) >= nth;
+            sim_rig_require(rig.keys->failure == (!has_failed ? 0
+                                                  : starves   ? -SKEIN_ENOMEM
+                                                              : -EIO),
+                            "%s with a fault at %s %" PRIu64 " leaves the code %d", command,
+                            starves ? "allocation" : "call", nth, rig.keys->failure);
+            close_rig(&rig);
+        }
+    }
+}
+
+/* A small change to a large value is made where the value lies. */
+static void
+check_economy(void)
+{
+    static const char *const commands[] = {"HSET h 7 y$[69]", "HSET h new v",    "HDEL h new",
+                                           "RPUSH l a",       "SETBIT long 9 1", "APPEND long y"};
+    struct sim_rig rig;
+    open_filled(&rig, 1000);
+    for (size_t i = 0; i < BASE_COUNT_OF(commands); i++) {
+        calls.puts = calls.gets = 0;
+        SIM_RIG_CALL(&rig, "%s", commands[i]);
+        sim_rig_require(calls.puts == 0 && calls.gets <= 2,
+                        "%s stores %" PRIu64 " rows, and gets %" PRIu64, commands[i], calls.puts,
+                        calls.gets);
+    }
+    SIM_RIG_CALL(&rig, "FLUSHALL");
+    calls.all = 0;
+    SIM_RIG_CALL(&rig, "SET k v");
+    sim_rig_require(calls.all == 1, "a plain SET makes %" PRIu64 " calls", calls.all);
+    close_rig(&rig);
+}
+
+static void
+require_fetched(const char *wanted, uint64_t fetch_count)
+{
+    sim_rig_require(sim_fits(calls.fetched, wanted) && calls.fetches == fetch_count,
+                    "%" PRIu64 " calls fetch '%s', not '%s'", calls.fetches, calls.fetched, wanted);
+    memset(calls.fetched, 0, sizeof calls.fetched);
+    calls.fetches = 0;
+}
+
+/* The rig keeps its batch. */
+static bool
+prepare(struct sim_rig *rig, const struct replica_machine_ops *ops)
+{
+    const struct bytes batches[] = {bytes_borrow("damaged", 7),
+                                    bytes_borrow(rig->batch.data, rig->batch.count)};
+    bool has_waited = ops->prepare(rig->machine, batches, BASE_COUNT_OF(batches));
+    sim_rig_require(rig->keys->db == 0, "another database stays selected");
+    return has_waited;
+}
+
+/* Short batches are prefetched together, and a long one just before it runs. */
+static void
+check_prefetching(struct sim_rig *rig)
+{
+    sim_rig_write(rig, "MGET a a b a");
+    sim_rig_write(rig, "GET too many");
+    rig->context.db = 1;
+    sim_rig_write(rig, "GET c");
+    rig->context.db = 0;
+    prepare(rig, &kv_machine_ops);
+    require_fetched("abac", 1);
+    sim_rig_apply(rig);
+    require_fetched("", 0);
+    for (int is_query = 0; is_query < 2; is_query++) {
+        for (int i = 0; i < 8; i++)
+            sim_rig_write(rig, "MGET a b a b a b a b a b");
+        prepare(rig, &kv_machine_ops);
+        require_fetched("", 0);
+        (void)(is_query ? sim_rig_query : sim_rig_apply)(rig);
+        require_fetched("$[40:ab]", 2);
+    }
+    for (int i = 0; i < 8; i++)
+        sim_rig_write(rig, "DBSIZE");
+    sim_rig_apply(rig);
+    require_fetched("", 0);
+}
+
+static int
+slow_down(struct store_table *table)
+{
+    return calls.slow_down;
+}
+
+static bool
+is_cold(const struct store_table *table)
+{
+    return calls.is_cold;
+}
+
+static int
+keep_note(struct store_table *table, struct bytes note)
+{
+    calls.note = bytes_copy(note.data, note.count);
+    return 0;
+}
+
+static int
+give_note(struct store_table *table, struct bytes *out_note)
+{
+    *out_note = bytes_ref(calls.note);
+    return 0;
+}
+
+static void
+check_notes(struct sim_rig *rig)
+{
+    struct bytes rest = {0};
+    sim_rig_require(kv_machine_persist(rig->machine, bytes_borrow("own", 3)) == 0, "no note");
+    const size_t whole_bytes = calls.note.count;
+    for (calls.note.count = 0; calls.note.count < whole_bytes - 3; calls.note.count++)
+        sim_rig_require(kv_machine_note(rig->machine, &rest) == -SKEIN_ECORRUPT,
+                        "%zu bytes of a note are accepted", calls.note.count);
+    calls.note.count = whole_bytes;
+    sim_rig_require(kv_machine_note(rig->machine, &rest) == 0 && rest.count == 3, "a note is lost");
+    bytes_unref(&rest);
+    calls.note.buf->data[0] = 3;
+    sim_rig_require(kv_machine_note(rig->machine, &rest) == -SKEIN_EFORMAT,
+                    "a note of a later version is accepted");
+    bytes_unref(&calls.note);
+}
+
+/* A table on disk may hold the log back, and reads ahead only while it is cold. */
+static void
+check_disk(struct sim_rig *rig)
+{
+    static const struct store_disk_ops disk = {.persist = keep_note,
+                                               .slow_down = slow_down,
+                                               .is_cold = is_cold,
+                                               .warm = spy_fetch,
+                                               .note = give_note};
+    spy.disk = &disk;
+    check_notes(rig);
+    sim_rig_write(rig, "MGET a b $[65536] $[65537]");
+    for (int i = 0; i < 4; i++) {
+        calls.is_cold = i % 2;
+        calls.slow_down = i / 2;
+        sim_rig_require(prepare(rig, &kv_machine_disk_ops) == i / 2 && !rig->keys->failure,
+                        "a wait for the disk is misreported");
+        require_fetched(calls.is_cold ? "ab?" : "", calls.is_cold);
+    }
+    calls.slow_down = -EIO;
+    prepare(rig, &kv_machine_disk_ops);
+    sim_rig_require(kv_machine_persist(rig->machine, (struct bytes){0}) == -EIO,
+                    "a machine goes on after its disk has failed");
+}
+
+void
+sim_check_tables(uint64_t seed)
+{
+    struct sim_rig rig;
+    check_economy();
+    sim_rig_open(&rig);
+    sim_rig_write(&rig, "MSET a 1 b 2 c 3");
+    SIM_RIG_CALL(&rig, "MOVE c 1");
+    watch(&rig);
+    check_prefetching(&rig);
+    check_disk(&rig);
+    close_rig(&rig);
+    check_errors();
+}
