@@ -110,6 +110,9 @@ check_chosen_calls(void)
 {
     static const char *const calls[] = {"XREADGROUP GROUP g c COUNT 99 BLOCK 1 NOACK STREAMS x >",
                                         "XREAD COUNT 99 BLOCK 1 STREAMS x 0",
+                                        "XREAD COUNT 1 COUNT 1 STREAMS x 0",
+                                        "XTRIM x NOMKSTREAM MAXLEN",
+                                        "HSETEX h FNX FNX FNX PX 9",
                                         "XPENDING x g - + 9 c",
                                         "XPENDING x g IDLE 0 - + 9 c",
                                         "XCLAIM x g c 0 1 1 IDLE 1 TIME 1 RETRYCOUNT 1 LASTID 1",

@@ -95,6 +95,9 @@ check_payloads(struct sim_rig *rig)
     restore_bytes(rig, "\\x02 \\x00", 10, bad);
     restore_bytes(rig, "\\x01 \\x02 \\x01a \\x82", 10, bad);
     restore_bytes(rig, "\\x16 \\x01 \\x01f \\x01v $[8:\\xff]", RDB_VALKEY_VERSION, ok);
+    restore_bytes(
+        rig, "\\x17 \\x0f \\x0f\\x00\\x00\\x00\\x03\\x00 \\x81f\\x02 \\x81v\\x02 \\x00\\x01 \\xff",
+        12, ok);
     /* A score in a listpack has at most 255 bytes. */
     restore_bytes(rig,
                   "\\x11 \\x41\\x0d \\x0d\\x01\\x00\\x00\\x02\\x00 \\x81m\\x02 "
@@ -188,7 +191,7 @@ check_streams(struct sim_rig *rig)
                     "a group is restored as %s", rig->reply.data);
 }
 
-/* Of three keys, one expires at the time of the import, and one a millisecond later. */
+/* Of its keys, one expires at the time of the import, and one a millisecond later. */
 static struct wire_writer
 write_backup(struct sim_rig *rig, size_t role_bytes)
 {
@@ -198,6 +201,9 @@ write_backup(struct sim_rig *rig, size_t role_bytes)
     rdb_write_aux(&writer, KV_BACKUP_AUX_VERSION, KV_BACKUP_VERSION, 1);
     rdb_write_aux(&writer, KV_BACKUP_AUX_REGISTRY, role, 1 + role_bytes + 8);
     rdb_write_aux(&writer, KV_BACKUP_AUX_PARTITIONS, "12", 2);
+    /* Redis writes small numbers as such: an auxiliary field, and a hash with its field and value.
+     */
+    wire_put_raw(&writer.out, "\xfa\xc0\1\xc0\2\4\xc0\3\1\xc0\4\xc0\5", 13);
     rdb_write_library(&writer,
                       SIM_TEXT("#!lua name=l\nredis.register_function('f', function() end)"));
     for (rig->keys->db = 0; rig->keys->db < 2; rig->keys->db++)
@@ -234,10 +240,10 @@ check_imports(struct sim_rig *rig)
     }
     struct kv_machine_stats stats;
     kv_machine_stats(import.machines[0], &stats);
-    sim_rig_require(import.key_count == 2 && import.expired_count == 1 &&
+    sim_rig_require(import.key_count == 3 && import.expired_count == 1 &&
                         import.library_count == 1 && import.partition_count == 12 &&
                         import.registry && kv_import_edition(&import) == KV_EDITION_FIELDS &&
-                        stats.dbs[0].key_count == 1 && stats.dbs[1].key_count == 1 &&
+                        stats.dbs[0].key_count == 2 && stats.dbs[1].key_count == 1 &&
                         stats.expiring_key_count == 1,
                     "an import miscounts");
     kv_import_close(&import);

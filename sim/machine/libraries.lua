@@ -98,6 +98,7 @@ gives('false,a!', xpcall(function() error('a', 0) end, function(why) return why 
 gives('false,MY own', pcall(error, {err = 'MY own'}))
 gives('1', select(2, pcall(error, {code = 1})).code)
 fails('function expected', load, 'return 1')
+gives('(load):1:', select(2, load(('+'):gmatch('.'))):sub(1, 9))
 local source = ('return 1 +'):gmatch('.')
 gives('named:1:', select(2, load(source, '=named', 'ignored')):sub(1, 8))
 

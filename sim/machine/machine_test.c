@@ -13,6 +13,8 @@
 #include <string.h>
 
 #include "kv/command/edition.h"
+#include "kv/machine/machine_internal.h"
+#include "kv/machine/scripting.h"
 #include "sim/machine/rig.h"
 #include "sim/world/heap.h"
 
@@ -146,6 +148,10 @@ sim_rig_take_batch(struct sim_rig *rig)
 static const char *
 finish(struct sim_rig *rig, struct replica_command *command)
 {
+    const struct keyspace *keys = rig->keys;
+    sim_rig_require(!keys->db && !keys->origin && !keys->query_ms && !keys->reading &&
+                        kv_machine_of(rig->machine)->scripting->mode == KV_SCRIPT_REPLAY,
+                    "the context of a batch outlasts it");
     bytes_unref(&command->data);
     wire_put_u8(&rig->reply, 0);
     rig->reply.count--;
@@ -191,7 +197,7 @@ main(int argc, char **argv)
                  {"libraries", sim_check_libraries}, {"patience", sim_check_patience},
                  {"payloads", sim_check_payloads},   {"shares", sim_check_shares},
                  {"steps", sim_check_steps},         {"tables", sim_check_tables},
-                 {"transfer", sim_check_transfer}};
+                 {"traces", sim_check_traces},       {"transfer", sim_check_transfer}};
     uint64_t seed = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
     for (size_t i = 0; argc > 1 && i < BASE_COUNT_OF(parts); i++) {
         if (strcmp(argv[1], parts[i].name) != 0)

@@ -71,6 +71,7 @@ void sim_check_payloads(uint64_t seed);
 void sim_check_shares(uint64_t seed);
 void sim_check_steps(uint64_t seed);
 void sim_check_tables(uint64_t seed);
+void sim_check_traces(uint64_t seed);
 void sim_check_transfer(uint64_t seed);
 
 #endif

@@ -199,30 +199,33 @@ note_lock(void *text, uint64_t hash, bool is_exclusive)
 static void
 check_locks(void)
 {
-    static const struct {
-        const char *words[8], *locks;
-    } cases[] = {{{"GET", "a"}, "ar"},
-                 {{"MSET", "a", "c", "b", "c"}, "awbw"},
-                 {{"FLUSHDB"}, "*w"},
-                 {{"KEYS", "a"}, "*r"},
-                 {{"SCAN", "0"}, "-r"},
-                 {{"FUNCTION", "FLUSH"}, ""},
-                 {{"EVAL", "", "1", "a", "b"}, "-raw"},
-                 {{"SORT_RO", "a", "ALPHA"}, "ar"},
-                 {{"SORT_RO", "a", "BY", "w*"}, "*rar"},
-                 {{"SORT", "a", "GET", "w*", "STORE", "b"}, "*rawbw"}};
+    static const char *const cases[][2] = {
+        {"GET a", "ar"},
+        {"MSET a c b c", "awbw"},
+        {"FLUSHDB", "*w"},
+        {"KEYS a", "*r"},
+        {"SCAN 0", "-r"},
+        {"FUNCTION FLUSH", ""},
+        {"EVAL '' 1 a b", "-raw"},
+        {"SORT_RO a ALPHA", "ar"},
+        {"SORT_RO a BY w*", "*rar"},
+        {"SORT a GET w* STORE b", "*rawbw"},
+        /* Internal commands: WATCH's digests and its guard, and a share's pages and other rows. */
+        {"\\x00 \\x01 a b", "arbr"},
+        {"\\x00 \\x03 a c b c", "arbr"},
+        {"\\x0a \\x03 a b", "ar"},
+        {"\\x0a \\x04 a", "-r"}};
     for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
         struct wire_writer text = {0};
-        struct kv_arg argv[8];
-        uint32_t argc = 0;
-        for (; cases[i].words[argc]; argc++)
-            argv[argc] = sim_word(cases[i].words[argc]);
-        (void)kv_command_each_lock(kv_data_command_find(sim_word(cases[i].words[0])), argv, argc,
+        struct sim_request call = {0};
+        sim_split(cases[i][0], &call);
+        (void)kv_command_each_lock(kv_data_command_find(call.argv[0]), call.argv, call.argc,
                                    note_lock, &text);
         wire_put_u8(&text, 0);
-        sim_rig_require(strcmp((const char *)text.data, cases[i].locks) == 0, "%s needs %s",
-                        cases[i].words[0], text.data);
+        sim_rig_require(strcmp((const char *)text.data, cases[i][1]) == 0, "%s needs %s",
+                        cases[i][0], text.data);
         wire_writer_deinit(&text);
+        sim_request_deinit(&call);
     }
 }
 

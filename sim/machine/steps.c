@@ -13,6 +13,7 @@
 
 #define LOOP_COUNT 20
 #define SECOND_NS UINT64_C(1000000000)
+#define TOO_DEEP "-ERR reached lua stack limit\r\n"
 #define STOPPED "-ERR the script was stopped and has written nothing: "
 
 static struct kv_lua *vm;
@@ -212,6 +213,7 @@ check_clock(void)
     eval("for j = 1, 3000 do end", "$-1\r\n");
     sim_rig_require(clock_count < 40, "the long string of an earlier script counts");
     clock_ns += 1000 * SECOND_NS;
+    reopen();
     eval("return os.clock()", ":0\r\n");
     sim_rig_require(pause_count == 0, "a short script pauses");
     eval("for i = 1, 12 do redis.call('work') end", "$-1\r\n");
@@ -266,6 +268,12 @@ check_cache(void)
             is_compiled(i, most, "$-1\r\n");
         }
     }
+    struct kv_lua_run run = new_run();
+    kv_lua_fcall(vm, &run,
+                 SIM_TEXT("#!lua name=l\nredis.register_function('f', function() "
+                          "return redis.call('get') end)"),
+                 SIM_TEXT("f"));
+    require_reply("a function whose library is not cached", ":0\r\n");
     eval("return #('x'):rep(2 ^ 21)", ":2097152\r\n");
     sim_rig_require(vm->text.capacity == 0, "a large buffer is kept");
     eval("return #('x'):rep(100)", ":100\r\n");
@@ -280,10 +288,9 @@ check_conversions(void)
     eval("return tostring(redis.call('store', '#f\\r\\n'))", "$5\r\nfalse\r\n");
     eval("return tostring(redis.call('store', '_\\r\\n'))", "$3\r\nnil\r\n");
     eval("return {7, verbatim_string = {format = 'txt'}}", "*1\r\n:7\r\n");
-    eval("local t = {} t[1] = t return t", "...-ERR reached lua stack limit\r\n");
-    eval("local t = {} t.map = {a = t} return t", "...-ERR reached lua stack limit\r\n");
-    eval("local t = {} t.set = {[t] = true} return t", "...-ERR reached lua stack limit\r\n");
-    sim_rig_require(out.count < 1000, "a result is nested too deep");
+    eval("local t = {} t[1] = t return t", "$[201:*1\r\n]" TOO_DEEP);
+    eval("local t = {} t.set = {[t] = true} return t", "$[201:*1\r\n]" TOO_DEEP);
+    eval("local t = {} t.map = {t} return t", "$[200:*2\r\n:1\r\n]*2\r\n" TOO_DEEP TOO_DEEP);
 }
 
 /* The text stays one quoted field of one line. */

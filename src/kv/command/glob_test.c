@@ -37,7 +37,8 @@ test_rows(void **state)
         {"\\*", "a", false},     {"a\\", "a\\", true},
         {"\\", "\\", true},      {"h[ae]llo*", "hallo!", true},
         {"A", "a", false},       {"[*]", "*", true},
-        {"[*]", "a", false},
+        {"[*]", "a", false},     {"[^a]", "^", true},
+        {"ab*b", "ab", false},   {"[a-]", "]", true},
     };
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         /* Copies of exactly the size: the sanitizer sees a read past the end. */

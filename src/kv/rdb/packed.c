@@ -56,7 +56,6 @@ take_integer(struct wire_reader *in, struct rdb_item *item, size_t bytes)
 static void
 take_text(struct wire_reader *in, struct rdb_item *item, size_t count)
 {
-    item->is_integer = false;
     item->text = (struct kv_arg){wire_get_raw(in, count), count};
 }
 

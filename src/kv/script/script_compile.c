@@ -430,12 +430,8 @@ condition(struct compiler *c)
     if (!expect(c, TOKEN_THEN, "'then'"))
         return 0;
     uint32_t then = inner(c, false);
-    if (c->depth >= SCRIPT_DEPTH_MAX) {
-        script_fail(c->script, "the script is nested too deep, or too long");
-        return 0;
-    }
     if (accept(c, TOKEN_ELSEIF)) {
-        c->depth++;
+        c->depth++; /* the next condition's expression checks it */
         otherwise = condition(c);
         c->depth--;
         return c->script->failed ? 0 : make(c, NODE_IF, asked, then, otherwise);
