@@ -208,6 +208,15 @@ test_a_smaller_quorum(void **state)
     /* The removed member gets all that it has not acknowledged, with the commit. */
     const struct raft_message *last = solo_sent(RAFT_APPEND, 4);
     assert_true(last && last->index == 1 && last->entry_count == 2 && last->commit == index - 1);
+
+    /* The read is answered also if nothing more is committed. */
+    solo_lead(solo_options("vvvv"));
+    assert_int_equal(solo_change(RAFT_CHANGE_REMOVE, 4), 0);
+    assert_int_equal(raft_read_index(solo.raft, 7), 0);
+    SOLO_HEAR(RAFT_HEARTBEAT_RESPONSE, 2, .context = 1);
+    solo_ack(2, 2);
+    solo_ack(3, 2);
+    assert_int_equal(solo.read_count, 1);
 }
 
 static void
@@ -280,6 +289,8 @@ test_a_leader_that_leaves(void **state)
     open_with_change("vvvvw", RAFT_CHANGE_REMOVE, 1);
     solo_elect();
     assert_int_equal(solo.raft->leaving_index, 1);
+    SOLO_HEAR(RAFT_HEARTBEAT, 2, .term = 9);
+    assert_int_equal(solo.raft->leaving_index, 0);
 }
 
 /* ---- snapshots ---- */
@@ -411,6 +422,69 @@ test_apply_budget(void **state)
     /* A checkpoint may cover what is still being applied, and those entries stay. */
     raft_compact(solo.raft, &(struct raft_snapshot){6, 1, solo.raft->config}, 7);
     assert_true(!raft_entry_at(solo.raft, 4) && raft_entry_at(solo.raft, 5));
+    /* A snapshot voids what was handed out, and gives the whole budget back. */
+    const struct raft_snapshot snapshot = {9, 2, solo_options("vv").snapshot.config};
+    SOLO_HEAR(RAFT_SNAPSHOT, 2, .term = 2, .snapshot = raft_snapshot_copy(&snapshot));
+    SOLO_HEAR(RAFT_APPEND, 2, .index = 9, .log_term = 2, .commit = 12,
+              .entries = entries_of(3, 10, 2), .entry_count = 3);
+    assert_int_equal(solo.raft->log.applying, 11);
+}
+
+/* With a write waiting, committed entries come in the next Ready; without one, at once. */
+static void
+test_write_before_apply(void **state)
+{
+    struct raft_options options = solo_options("vvv");
+    struct raft_ready ready;
+    options.write_before_apply = true;
+    for (uint64_t count = 0; count <= 1; count++) {
+        struct raft_message append = {
+            RAFT_APPEND,         2, 1, 1, 1, 1, .commit = 1, .entries = entries_of(1, 2, 1),
+            .entry_count = count};
+        solo_open(options);
+        SOLO_HEAR(RAFT_APPEND, 2, .term = 1, .entries = entries_of(1, 1, 1), .entry_count = 1);
+        assert_int_equal(raft_step(solo.raft, &append), 0);
+        raft_take_ready(solo.raft, &ready);
+        assert_true(ready.apply_deferred == count && ready.apply_count == 1 - count);
+        raft_ready_deinit(&ready);
+        assert_true(!ready.entries && !ready.apply);
+    }
+}
+
+/* ---- leases and pacing ---- */
+
+/* A member that has just started helps nobody, and later only the leader that it has heard. */
+static void
+test_promises(void **state)
+{
+    struct raft_options options = solo_options("vvv");
+    options.lease_ns = 1000;
+    solo_open(options);
+    SOLO_HEAR(RAFT_PRE_VOTE, 2, .term = 1);
+    assert_int_equal(solo.sent_count, 0);
+    SOLO_HEAR(RAFT_HEARTBEAT, 2, .term = 1);
+    for (uint64_t id = 2; id <= 3; id++) {
+        SOLO_HEAR(RAFT_PRE_VOTE, id, .term = 2);
+        assert_int_equal(solo_sent(RAFT_PRE_VOTE_RESPONSE, id) != NULL, id == 2);
+    }
+}
+
+/* A learner gets two entries at each tick, and after three ticks all the rest. */
+static void
+test_a_paced_learner(void **state)
+{
+    solo_open(solo_options("vl"));
+    solo_elect();
+    while (solo_propose() < 20)
+        continue;
+    raft_pace_learners(solo.raft, 2 * RAFT_ENTRY_OVERHEAD_BYTES, 6 * RAFT_ENTRY_OVERHEAD_BYTES);
+    solo_ack(2, 1);
+    assert_int_equal(peer(2)->next, 4);
+    for (uint64_t tick = 1; tick <= 3; tick++) {
+        solo_tick(1);
+        SOLO_HEAR(RAFT_HEARTBEAT_RESPONSE, 2);
+        assert_int_equal(peer(2)->next, tick < 3 ? 2 + 2 * tick : 21);
+    }
 }
 
 int
@@ -434,6 +508,9 @@ main(void)
         cmocka_unit_test(test_a_steady_stream_of_reads),
         cmocka_unit_test(test_a_read_ahead_of_its_follower),
         cmocka_unit_test(test_apply_budget),
+        cmocka_unit_test(test_write_before_apply),
+        cmocka_unit_test(test_promises),
+        cmocka_unit_test(test_a_paced_learner),
     };
     return cmocka_run_group_tests_name("raft leader", tests, NULL, solo_close);
 }

@@ -176,13 +176,24 @@ test_slots_are_reused(void **state)
     raft_log_deinit(&log);
 }
 
+/* With etcd's rules an entry counts as its protobuf: a tag and a varint for each field. */
+static void
+test_etcd_sizes(void **state)
+{
+    static const uint8_t add_voter_200[9] = {0, 200};
+    assert_int_equal(raft_entry_size(true, &(struct raft_entry){127, 127}), 2 + 2 + 2);
+    assert_int_equal(raft_entry_size(true, &(struct raft_entry){128, 1 << 14}), 2 + 3 + 4);
+    const struct raft_entry change = {1, 1, RAFT_ENTRY_CONFIG, bytes_borrow(add_voter_200, 9)};
+    assert_int_equal(raft_entry_size(true, &change), 6 + 2 + (2 + 2 + 3));
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_both_ends),        cmocka_unit_test(test_hints),
         cmocka_unit_test(test_copies),           cmocka_unit_test(test_edges),
-        cmocka_unit_test(test_slots_are_reused),
+        cmocka_unit_test(test_slots_are_reused), cmocka_unit_test(test_etcd_sizes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

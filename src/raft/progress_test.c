@@ -143,6 +143,9 @@ test_next_and_commit(void **state)
     assert_true(p.next == 10 && p.sent_commit == 9);
     raft_progress_become_snapshot(&p, 30);
     assert_true(p.next == 31 && p.sent_commit == 30);
+    raft_progress_become_probe(&p);
+    assert_true(raft_progress_rejected(&p, 30, 8)); /* a hint just below what is matched */
+    assert_int_equal(p.next, 10);
 }
 
 int
