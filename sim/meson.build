@@ -146,7 +146,7 @@ if build_tests
   endforeach
   cases_test = executable('sim_cases_test', 'cases/cases_test.c', 'cases/cases.c', 'cases/damage.c',
     'cases/driver.c', 'cases/log.c', 'cases/log_races.c', 'cases/opening.c', 'cases/peers.c', 'cases/tools.c', 'cases/transfers.c',
-    'cases/checkpoint_files.c', 'cases/log_fixture.c', 'cases/log_limits.c',
+    'cases/checkpoint_files.c', 'cases/driver_limits.c', 'cases/log_fixture.c', 'cases/log_limits.c',
     replica_cluster_common, link_whole: case_libs, dependencies: [sim_user, replica, cmocka])
   foreach line : fs.read('../tools/sim-runs').split('\n')
     if line.contains('sim_cases_test')

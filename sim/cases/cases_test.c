@@ -50,6 +50,7 @@ machine_main(void *arg)
     run.fn(&run.cluster);
     test_stop_all(&run.cluster);
     skein_assert(case_state.host->shard->running->shield_depth == 0);
+    skein_assert(skein_shard_backend()->hurry_count == 0);
     return 0;
 }
 

@@ -227,7 +227,7 @@ load_complete(struct replica *replica)
     }
     uint64_t index = load->snapshot.index;
     take_over(replica, &load->loaded.info, &load->loaded.roster);
-    skein_assert(replica->applied_index == index);
+    skein_assert(replica->applied_index == index && replica->backlog.count == 0);
     apply_forget_proposals(replica, index);
     raft_applied(replica->raft, index);
     replica->counters.snapshots_installed++;

@@ -248,6 +248,7 @@ run(void *arg)
     struct replica *replica = arg;
     struct snapshot_receive *receive = &replica->receive;
     while (!replica->host->ending) {
+        skein_assert(!receive->busy && (receive->transfer != 0) == (receive->receiver != NULL));
         if (load_wanted(replica)) {
             receive->busy = true;
             load_run(replica);
@@ -273,6 +274,7 @@ run(void *arg)
         struct inbox_message next = take_pending(receive, 0);
         bytes_unref(&next.data);
     }
+    skein_assert(receive->transfer == 0 && !receive->receiver);
     receive->running = false;
 }
 

@@ -26,9 +26,11 @@ void
 replica_driver_close(struct driver *driver)
 {
     skein_assert(driver->host_count == 0 && list_is_empty(&driver->held));
+    skein_assert(list_is_empty(&driver->due));
     driver->is_closing = true;
     skein_wake_all(&driver->wake);
     skein_scope_join(&driver->fibers);
+    skein_assert(driver->idle_count == 0 && driver->dormant_count == 0 && driver->group_count == 0);
     wave_deinit(&driver->wave);
     mem_free(driver);
 }

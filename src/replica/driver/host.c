@@ -95,7 +95,8 @@ host_create(const struct replica_options *options)
     for (uint32_t i = 0; i < REPLICA_FORWARD_BUCKETS; i++)
         list_init(&host->forwarding.buckets[i]);
     list_init(&host->forwarding.long_replies);
-    for (uint32_t i = 0; i < options->peer_count && i < REPLICA_NODES_MAX; i++) {
+    skein_assert(options->peer_count <= REPLICA_NODES_MAX);
+    for (uint32_t i = 0; i < options->peer_count; i++) {
         (void)roster_put(&host->configured, &options->peers[i]);
         if (options->peers[i].node != options->node)
             host->peers[host->peer_count++].node = options->peers[i].node;
@@ -261,7 +262,6 @@ load_identity(struct host *host, const char *name, uint32_t node, char out_why[5
         return rc;
     }
     struct replica_options wanted = host->options;
-    wanted.data_dir = host->data_dir;
     wanted.cluster_name = name;
     return rc < 0 ? rc : identity_check(identity, &wanted, out_why);
 }

@@ -260,6 +260,7 @@ inbox_process(struct host *host)
     /* membership_on_message may suspend: what comes meanwhile goes into the other array. */
     struct inbox_message *messages = host->inbox.messages;
     size_t count = host->inbox.count, capacity = host->inbox.capacity;
+    uint64_t bytes = host->inbox.bytes;
     host->inbox.messages = host->inbox.spare;
     host->inbox.capacity = host->inbox.spare_capacity;
     host->inbox.count = 0;
@@ -271,8 +272,10 @@ inbox_process(struct host *host)
             peer->heard_ns = now_ns;
         if (host->failure == 0)
             dispatch(host, messages[i].from, messages[i].data);
+        bytes -= messages[i].data.count + sizeof *messages;
         bytes_unref(&messages[i].data);
     }
+    skein_assert(bytes == 0);
     host->inbox.spare = messages;
     host->inbox.spare_capacity = capacity;
 }

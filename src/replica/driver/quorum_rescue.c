@@ -95,7 +95,7 @@ take_group(struct rescue *rescue, struct replica *replica, const struct wal_grou
     group->last_index = replica->applied_index;
     group->last_term = replica->applied_term;
     group->term = larger(group->term, group->last_term);
-    if (replica->repairing && replica->promise.last_index > group->promised_index)
+    if (replica->repairing)
         group->promised_index = replica->promise.last_index;
     if (group->commit_index > group->last_index)
         group->promised_index = larger(group->promised_index, group->commit_index);

@@ -59,6 +59,8 @@ replica_open_machine(struct replica *replica)
 void
 replica_destroy(struct replica *replica)
 {
+    /* The log holds pointers into a write until it has completed. */
+    skein_assert(replica->writes.pending_count == 0);
     driver_note_awaiting(replica);
     ready_drop_writes(replica);
     load_drop(replica);

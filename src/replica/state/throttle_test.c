@@ -24,7 +24,8 @@ test_none(void **state)
     for (int i = 0; i < 100; i++)
         assert_int_equal(throttle_take(&throttle, 1u << 30, 5), 0);
     throttle_init(&throttle, THROTTLE_RATE_MAX, 5);
-    assert_int_equal(throttle_take(&throttle, 1u << 30, 5), 0);
+    for (int i = 0; i < 200; i++)
+        assert_int_equal(throttle_take(&throttle, 1u << 30, 5), 0);
 }
 
 static void
