@@ -263,6 +263,48 @@ long_paths(struct test_cluster *cluster)
     }
 }
 
+/* ---- blocks ---- */
+
+/* A header, a block of one byte and a footer, in a buffer that held @junk. */
+static void
+encode_file(uint8_t *to, int junk)
+{
+    memset(to, junk, 3 * UNIT);
+    checkpoint_header_encode(to, &plain);
+    struct checkpoint_scan sums = {checkpoint_header_seed(to), 1, 1};
+    to[UNIT + CHECKPOINT_BLOCK_HEAD_BYTES] = 'x';
+    checkpoint_block_seal(to + UNIT, sums.seed, 0, 1);
+    sums.chain = checkpoint_chain(0, to + UNIT);
+    checkpoint_footer_encode(to + 2 * UNIT, &sums);
+}
+
+static void
+expect_damage(size_t bytes, const char *text)
+{
+    put_file(path, file, bytes, bytes);
+    expect_newest(-SKEIN_ECORRUPT, text);
+    encode_file(file, 0);
+}
+
+static void
+damaged_blocks(struct test_cluster *cluster)
+{
+    make(0);
+    encode_file(file, 0);
+    encode_file(file + 3 * UNIT, 1);
+    skein_assert(memcmp(file, file + 3 * UNIT, 3 * UNIT) == 0);
+    const uint32_t seed = checkpoint_header_seed(file);
+    expect_damage(4 * UNIT, "at byte 12288: there are bytes behind the footer");
+    file[UNIT + 100] ^= 1;
+    expect_damage(3 * UNIT, "at byte 4096: checksum does not match");
+    checkpoint_block_seal(file + UNIT, seed, 1, 1);
+    expect_damage(3 * UNIT, "at byte 4096: block out of order");
+    checkpoint_block_seal(file + UNIT, seed, 0, 2);
+    expect_damage(3 * UNIT, "at byte 8192: the footer contradicts the blocks");
+    checkpoint_block_seal(file + 2 * UNIT, seed, 1, 1); /* after one that is not full */
+    expect_damage(3 * UNIT, "at byte 8192: block out of order");
+}
+
 CASE(reading, 1)
 CASE(largest_header, 1)
 CASE(sets, 1)
@@ -271,15 +313,16 @@ CASE(receiving, 1)
 CASE(receiving_much, 1)
 CASE(pruning, 1)
 CASE(long_paths, 1)
+CASE(damaged_blocks, 1)
 
 int
 cases_checkpoint_files(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_reading),   cmocka_unit_test(test_largest_header),
-        cmocka_unit_test(test_sets),      cmocka_unit_test(test_foreign_files),
-        cmocka_unit_test(test_receiving), cmocka_unit_test(test_receiving_much),
-        cmocka_unit_test(test_pruning),   cmocka_unit_test(test_long_paths),
-    };
+        cmocka_unit_test(test_reading),       cmocka_unit_test(test_largest_header),
+        cmocka_unit_test(test_sets),          cmocka_unit_test(test_foreign_files),
+        cmocka_unit_test(test_receiving),     cmocka_unit_test(test_receiving_much),
+        cmocka_unit_test(test_pruning),       cmocka_unit_test(test_long_paths),
+        cmocka_unit_test(test_damaged_blocks)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

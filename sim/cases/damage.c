@@ -434,6 +434,64 @@ reused_without_header(struct test_cluster *cluster)
     }
 }
 
+/* Entries before a gap are dropped if the start covers the gap. */
+static void
+covered_gap(struct test_cluster *cluster)
+{
+    struct raft_entry entries[] = {{1, 1}, {1, 2}, {1, 5}, {1, 6}};
+    struct wal_group group = {.state.start_index = 3, .entries = entries, .entry_count = 4};
+    skein_assert(!wal_frames_contiguous(&group));
+    group.state.start_index = 4;
+    skein_assert(wal_frames_contiguous(&group) && group.entry_count == 2 && entries->index == 5);
+}
+
+/* What was promised is certain if the last intact block has a mark, and a blank one follows it. */
+static void
+surveys(struct test_cluster *cluster)
+{
+    /* A letter for each block: g good, u good without a mark, b blank, x damaged. */
+    static const char *const logs[] = {"+gb", "+gbx", "+xg", "-gx", "-gxb", "-ub", "-b"};
+    uint8_t raw[WAL_BLOCK_BYTES];
+    for (size_t i = 0; i < BASE_COUNT_OF(logs); i++) {
+        struct wal_survey survey = {0};
+        for (uint32_t at = 1; logs[i][at]; at++) {
+            const char kind = logs[i][at];
+            const struct wal_block block = {WAL_BLOCK_DATA,
+                                            0,
+                                            5,
+                                            {1, at + 1},
+                                            .batch = at,
+                                            .count = 1,
+                                            .layout =
+                                                kind == 'u' ? WAL_LAYOUT_BARE : WAL_LAYOUT_MARK};
+            memset(raw, kind == 'x', sizeof raw);
+            if (kind == 'g' || kind == 'u')
+                wal_block_seal(raw, &block);
+            wal_survey_block(&survey, raw, block.at, &(struct wal_header){.generation = 5});
+        }
+        skein_assert(wal_survey_certain(&survey) == (logs[i][0] == '+'));
+        skein_assert(survey.generation_max == 5);
+    }
+}
+
+/* No earlier content of a buffer reaches the disk. */
+static void
+unused_bytes(struct test_cluster *cluster)
+{
+    static struct {
+        uint8_t header[WAL_BLOCK_BYTES], block[WAL_BLOCK_BYTES];
+        uint8_t carry[WAL_CARRY_HEAD_BYTES], frame[WAL_FRAME_HEAD_BYTES];
+    } raw[2];
+    for (int i = 0; i < 2; i++) {
+        memset(&raw[i], i, sizeof raw[i]);
+        wal_header_encode(raw[i].header, &(struct wal_header){0});
+        wal_block_seal(raw[i].block, &(struct wal_block){.count = 1, .layout = WAL_LAYOUT_SECTORS});
+        wal_carry_encode(raw[i].carry, &(struct wal_carry){0}, &(struct wal_groups){0});
+        wal_frame_head(raw[i].frame, &(struct wal_write){0});
+    }
+    skein_assert(memcmp(raw, raw + 1, sizeof *raw) == 0);
+}
+
 CASE(every_block, 1)
 CASE(forged_frames, 1)
 CASE(forged_block, 1)
@@ -444,6 +502,9 @@ CASE(lost_header, 1)
 CASE(reused_without_header, 1)
 CASE(forged_first_carry, 1)
 CASE(torn_and_damaged, 1)
+CASE(covered_gap, 1)
+CASE(surveys, 1)
+CASE(unused_bytes, 1)
 
 int
 cases_damage(void)
@@ -453,6 +514,8 @@ cases_damage(void)
         cmocka_unit_test(test_forged_block),       cmocka_unit_test(test_forged_batches),
         cmocka_unit_test(test_damaged_and_cut),    cmocka_unit_test(test_forged_headers),
         cmocka_unit_test(test_lost_header),        cmocka_unit_test(test_reused_without_header),
-        cmocka_unit_test(test_forged_first_carry), cmocka_unit_test(test_torn_and_damaged)};
+        cmocka_unit_test(test_forged_first_carry), cmocka_unit_test(test_torn_and_damaged),
+        cmocka_unit_test(test_covered_gap),        cmocka_unit_test(test_surveys),
+        cmocka_unit_test(test_unused_bytes)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

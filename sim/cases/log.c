@@ -323,6 +323,7 @@ visit(struct wal_shared *shared, uint32_t member, bool appends)
     int rc = wal_shared_join(shared, &own, &wal, &group, &recovery, case_why);
     if (rc < 0)
         return rc;
+    skein_assert(case_why[0] == '\0');
     log_expect_group(&log_case.groups[member], &recovery, group);
     wal_recovery_deinit(&recovery);
     for (uint32_t i = 0; appends && i < 3; i++)
@@ -460,6 +461,7 @@ wrong_directories(struct test_cluster *cluster)
     wal_shared_close(shared);
     test_copy("/test/log.0.damaged", "/test/log.0");
     skein_assert(wal_shared_open(&shared, &options, case_why) == -SKEIN_ECORRUPT);
+    CASE_HAS(case_why, ".wal is missing");
     CASE_HAS(case_why, "it was corrupt before: check the disk, and remove /test/log.0.damaged");
     test_remove("/test/log.0");
     test_remove("/test/log.0.damaged");
@@ -505,6 +507,12 @@ odd_inspections(struct test_cluster *cluster)
     }
     skein_assert(wal_inspect("/test/1", &found, case_why) == -SKEIN_ENOTFOUND);
     CASE_HAS(case_why, "/test/1: there is no log here");
+    skein_assert(wal_inspect("/test/absent", &found, case_why) == -ENOENT);
+    CASE_HAS(case_why, "cannot list the log's directory /test/absent");
+    case_break(BACKEND_READ, ".wal", -EIO);
+    skein_assert(wal_inspect("/test/1/wal", &found, case_why) == -EIO);
+    CASE_HAS(case_why, "/test/log.0: no segment can be read (EIO)");
+    case_break(BACKEND_READ, "", 0);
     memset(long_path, 'x', sizeof long_path - 1);
     long_path[sizeof long_path - 1] = '\0';
     log_case.options.dir = long_path;
@@ -522,9 +530,12 @@ odd_inspections(struct test_cluster *cluster)
 static void
 outdated_orphan(struct test_cluster *cluster)
 {
+    struct wal_inspect found;
     begin_shared();
     test_copy("/test/log.0", "/test/old");
     skein_assert(live(LEAVE_BEHIND) == 0 && case_file_count("/test", ".orphan") == 1);
+    skein_assert(wal_inspect("/test/log.0", &found, case_why) == 0 && found.log.group_count == 2);
+    wal_inspect_deinit(&found);
     test_copy("/test/old", "/test/log.0");
     test_remove("/test/reached.0");
     case_break(BACKEND_UNLINK, ".orphan", -EIO);
@@ -604,6 +615,10 @@ leaving_and_discarding(struct test_cluster *cluster)
     skein_assert(log_stats().group_count == 2);
     CASE_DURABLE("/test/1/");
     expect_members_inspected();
+    /* An import that finds the disk full gives its groups back. */
+    case_break(BACKEND_WRITE, "shared.tmp", -ENOSPC);
+    skein_assert(visit(shared, 1, false) == -ENOSPC && log_stats().group_count == 2);
+    case_break(BACKEND_WRITE, "", 0);
     skein_assert(!wal_shared_discard(shared, "/test/2/wal", remove_tree, (char[]){"/test/absent"}));
     skein_assert(log_stats().group_count == 2);
     test_copy("/test/1/wal", "/test/log.0.gone"); /* likewise */

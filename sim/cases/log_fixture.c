@@ -70,6 +70,7 @@ log_expect_all(struct wal_recovery *recovery)
 static void
 on_rot(void *owner, uint32_t group)
 {
+    skein_assert(owner == &log_case);
     log_case.rot_counts[group]++;
 }
 
@@ -80,7 +81,8 @@ log_begin(size_t entry_bytes)
                                              .identity = {{7}, 9},
                                              .segment_bytes = LOG_SEGMENT_BYTES,
                                              .queue_bytes_max = 1 << 20,
-                                             .on_rot = on_rot},
+                                             .on_rot = on_rot,
+                                             .owner = &log_case},
                                  .entry_bytes = entry_bytes};
 }
 

@@ -289,17 +289,19 @@ void_entries(struct test_cluster *cluster)
             skein_assert(last_mark().last_index == 0);
             model->is_known = true;
         } else if (way == 1) {
-            write_now((struct wal_write){.group = 1, .snapshot = &(struct raft_snapshot){15, 1}});
-            model->start = model->last = 15;
+            write_now((struct wal_write){.group = 1, .snapshot = &(struct raft_snapshot){5, 1}});
+            model->start = model->last = 5;
         } else if (way == 2) {
             log_compact(1, 13); /* the last one in the first segment */
         } else {
             model->terms[model->last = 25] = 1;
             log_compact(1, 25);
         }
+        skein_assert(log_case.wal->segments.items[0].pin_count == 1);
         log_close();
         skein_assert(log_recover(&recovery) == 0);
         skein_assert(recovery.groups[1].entry_count == (way == 2 ? 7 : 0));
+        skein_assert(wal_group_mark(log_case.wal->groups.items[1]).last_index == model->last);
         log_expect_all(&recovery);
         wal_recovery_deinit(&recovery);
         log_compact(0, 1);
@@ -377,6 +379,16 @@ restarts(struct test_cluster *cluster)
     skein_assert(file_bytes(log_path(1)) == 5 * WAL_BLOCK_BYTES);
     case_sleep(10);
     CASE_DURABLE(LOG_DIR "/00000004");
+    /* It also reuses the segments that the last process has removed. */
+    log_compact(0, 3);
+    case_sleep(10);
+    log_append(0, 30);
+    log_compact(0, 33);
+    case_sleep(10);
+    log_close();
+    log_open();
+    case_sleep(10);
+    skein_assert(log_stats().recycled_count == 1);
     log_close_and_verify();
 }
 
@@ -485,6 +497,59 @@ pieces_of_a_state(struct test_cluster *cluster)
     wal_group_recovery_deinit(&found);
 }
 
+/* ---- when entries are moved out of the oldest segment ---- */
+
+/* A log of @count segments, in which group 0 has @bytes in the oldest one and last wrote in
+ * @last. Group 1 has @other_bytes in the newest. */
+static struct wal *
+fake_log(uint32_t count, uint64_t bytes, uint32_t last, uint64_t other_bytes)
+{
+    static struct wal wal;
+    wal_groups_deinit(&wal.groups);
+    wal_segments_deinit(&wal.segments);
+    wal = (struct wal){.options.segment_bytes = 8000, .carried = count, .moves_at = count - 1};
+    for (uint32_t number = 1; number <= count; number++)
+        wal_segments_add(&wal.segments, number);
+    if (count == 0)
+        return NULL;
+    wal_group_pin(wal_groups_get(&wal.groups, 0), &wal.segments, 1, 1, bytes);
+    wal_group_pin(wal_groups_get(&wal.groups, 0), &wal.segments, last, 2, 0);
+    wal_group_pin(wal_groups_get(&wal.groups, 1), &wal.segments, count, 1, other_bytes);
+    return &wal;
+}
+
+static void
+move_policy(struct test_cluster *cluster)
+{
+    for (uint32_t over = 0; over <= 1; over++) {
+        /* At most an eighth of the segment is live, or of the whole log. */
+        skein_assert(wal_move_due(fake_log(4, 1000 + over, 1, 9000)) == !over);
+        skein_assert(wal_move_due(fake_log(4, 3000, 1, 1000 + over)) == !over);
+        /* A group that still writes is waited for, until there are six segments. */
+        skein_assert(wal_move_due(fake_log(5, 10, 3 + over, 0)) == !over);
+        skein_assert(wal_move_due(fake_log(6 - over, 10, 5, 0)) == !over);
+        /* Neither the last carry nor a frame in progress may begin there. */
+        struct wal *wal = fake_log(4, 10, 1, 0);
+        wal->moves_at = (wal->carried = 2 - over) - 1;
+        wal_segments_add(&wal->segments, 5);
+        wal_segments_add(&wal->segments, 6);
+        skein_assert(wal_move_due(wal) == !over);
+        wal = fake_log(4, 10, 1, 0);
+        wal->frame_home = 1;
+        wal->frame_left_bytes = over;
+        skein_assert(wal_move_due(wal) == !over);
+    }
+    /* Each new segment earns two moves, and a refusal stands until the next one. */
+    struct wal *wal = fake_log(4, 10, 1, 0);
+    for (uint32_t i = 0; i < 3; i++)
+        skein_assert(wal_move_due(wal) == (i < 2));
+    wal = fake_log(4, 9000, 1, 0);
+    skein_assert(!wal_move_due(wal));
+    wal->groups.items[0]->pins[0].bytes = 10;
+    skein_assert(!wal_move_due(wal));
+    fake_log(0, 0, 0, 0);
+}
+
 CASE(segment_numbers, 1)
 CASE(most_groups, 1)
 CASE(queue_limits, 1)
@@ -499,25 +564,25 @@ CASE(scrubbing_after_a_restart, 1)
 CASE(prepared_and_removed, 1)
 CASE(reached_record, 1)
 CASE(pieces_of_a_state, 1)
+CASE(move_policy, 1)
 
 int
 cases_log_limits(void)
 {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_segment_numbers),
-        cmocka_unit_test(test_most_groups),
-        cmocka_unit_test(test_queue_limits),
-        cmocka_unit_test(test_longest_path),
-        cmocka_unit_test(test_frames_across_segments),
-        cmocka_unit_test(test_marks),
-        cmocka_unit_test(test_void_entries),
-        cmocka_unit_test(test_missing_parts),
-        cmocka_unit_test(test_older_formats),
-        cmocka_unit_test(test_restarts),
-        cmocka_unit_test(test_scrubbing_after_a_restart),
-        cmocka_unit_test(test_prepared_and_removed),
-        cmocka_unit_test(test_reached_record),
-        cmocka_unit_test(test_pieces_of_a_state),
-    };
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_segment_numbers),
+                                       cmocka_unit_test(test_most_groups),
+                                       cmocka_unit_test(test_queue_limits),
+                                       cmocka_unit_test(test_longest_path),
+                                       cmocka_unit_test(test_frames_across_segments),
+                                       cmocka_unit_test(test_marks),
+                                       cmocka_unit_test(test_void_entries),
+                                       cmocka_unit_test(test_missing_parts),
+                                       cmocka_unit_test(test_older_formats),
+                                       cmocka_unit_test(test_restarts),
+                                       cmocka_unit_test(test_scrubbing_after_a_restart),
+                                       cmocka_unit_test(test_prepared_and_removed),
+                                       cmocka_unit_test(test_reached_record),
+                                       cmocka_unit_test(test_pieces_of_a_state),
+                                       cmocka_unit_test(test_move_policy)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

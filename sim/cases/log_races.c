@@ -93,7 +93,7 @@ damage_stops_a_move(struct test_cluster *cluster)
     provoke_move();
     case_sleep(100);
     skein_assert(test_log_count("cannot read what pins the oldest segment") == 1);
-    skein_assert(log_stats().moved_bytes == 0 && test_exists(OLDEST));
+    skein_assert(log_stats().moved_bytes == 0 && test_exists(OLDEST) && !log_case.wal->move);
     log_compact(1, 4);
     log_append(0, 1);
     case_sleep(10);
@@ -204,6 +204,59 @@ state_in_pieces(struct test_cluster *cluster)
     wal_group_recovery_deinit(&found);
 }
 
+/* A read of held entries reports a disk error, and damage even in the last block. */
+static void
+unreadable_entries(struct test_cluster *cluster)
+{
+    struct wal_group_recovery run;
+    log_start(100);
+    log_append(1, 3);
+    wal_hold(log_case.wal, 1, 1);
+    case_break(BACKEND_READ, "01.wal", -EIO);
+    skein_assert(wal_read(log_case.wal, 1, 2, &run) == -EIO);
+    case_break(BACKEND_READ, "", 0);
+    test_flip(OLDEST, 4 * WAL_BLOCK_BYTES + 100);
+    skein_assert(wal_read(log_case.wal, 1, 2, &run) == -SKEIN_ECORRUPT);
+    log_close();
+}
+
+static void
+ignore_outcome(struct wal_write *write, int status)
+{
+}
+
+/* A group that is written to again before its end is durable keeps the new entries. */
+static void
+forgotten_and_reused(struct test_cluster *cluster)
+{
+    struct wal_write forget = {.group = 1, .forget = true, .on_durable = ignore_outcome};
+    log_start(100);
+    log_append(1, 3);
+    skein_assert(wal_submit(log_case.wal, &forget) == 0);
+    log_case.groups[1] = (struct log_model){0};
+    log_append(1, 2);
+    log_append(0, 20);
+    log_compact(0, 20);
+    case_sleep(10);
+    log_compact(1, 1);
+    log_close_and_verify();
+}
+
+/* Writes that need no sync fail too when the disk does. */
+static void
+failure_with_a_lazy_write(struct test_cluster *cluster)
+{
+    struct wal_write lazy = {.on_durable = ignore_outcome};
+    struct log_model lost = {0};
+    log_start(100);
+    log_append(0, 14);
+    case_break(BACKEND_WRITE, "newest", -EIO);
+    skein_assert(wal_submit(log_case.wal, &lazy) == 0);
+    skein_assert(log_append_after(log_case.wal, 1, &lost, 0, 1) == -EIO);
+    case_break(BACKEND_WRITE, "", 0);
+    log_close_and_verify();
+}
+
 CASE(few_fibers, 1)
 CASE(full_queue, 1)
 CASE(changes_during_a_move, 1)
@@ -212,6 +265,9 @@ CASE(released_during_a_read, 1)
 CASE(large_segments, 1)
 CASE(changes_before_the_copy, 1)
 CASE(state_in_pieces, 1)
+CASE(unreadable_entries, 1)
+CASE(forgotten_and_reused, 1)
+CASE(failure_with_a_lazy_write, 1)
 
 int
 cases_log_races(void)
@@ -223,6 +279,9 @@ cases_log_races(void)
                                        cmocka_unit_test(test_released_during_a_read),
                                        cmocka_unit_test(test_large_segments),
                                        cmocka_unit_test(test_changes_before_the_copy),
-                                       cmocka_unit_test(test_state_in_pieces)};
+                                       cmocka_unit_test(test_state_in_pieces),
+                                       cmocka_unit_test(test_unreadable_entries),
+                                       cmocka_unit_test(test_forgotten_and_reused),
+                                       cmocka_unit_test(test_failure_with_a_lazy_write)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
