@@ -24,6 +24,7 @@ static struct kv_shortage shortage;
 static struct kv_machine_stats *const data = &shortage.cell_stats;
 static struct {
     struct kv_disk_space space;
+    int status;
     uint64_t delay_ns;
     uint32_t look_count, trim_count;
 } machine;
@@ -41,7 +42,7 @@ measure_disk(const char *data_dir, struct kv_disk_space *out_space)
     if (machine.delay_ns)
         (void)!skein_sleep(skein_deadline_in(machine.delay_ns));
     *out_space = machine.space;
-    return 0;
+    return machine.status;
 }
 
 static void
@@ -138,6 +139,10 @@ looks_at_the_disk(void)
     (void)disk_room(RESERVE_BYTES + 512 * MIB - 1);
     EXPECT(count_looks(true) == 100 && count_looks(false) == 1);
 
+    before = machine.look_count;
+    pause_ms(20000);
+    EXPECT(machine.look_count == before + 20);
+
     /* Clients that find little room share one look, and all wait for it. */
     before = machine.look_count;
     machine.space.free_bytes = RESERVE_BYTES + MIB;
@@ -150,6 +155,11 @@ looks_at_the_disk(void)
     EXPECT(machine.look_count == before + 1);
     (void)disk_room(0);
     EXPECT(count_looks(false) == 10);
+
+    /* If the file system cannot tell, no write is refused. */
+    machine.status = -1;
+    pause_ms(100);
+    EXPECT(shortage.own == 0);
 }
 
 /* Whether a checkpoint is asked for within @ms. */
@@ -180,7 +190,8 @@ deleted_data(void)
     EXPECT(compacts_within(100) && machine.trim_count == 1);
     data->table.data_bytes = MIB;
     EXPECT(!compacts_within(400) && machine.trim_count == 1 && compacts_within(100));
-    EXPECT(!compacts_within(1000) && machine.trim_count == 2);
+    EXPECT(!compacts_within(400) && machine.trim_count == 1);
+    EXPECT(!compacts_within(100) && machine.trim_count == 2);
 
     /* A spare file that is far too long is shortened, and that is tried once. */
     machine.space.checkpoint_bytes = 34 * MIB;

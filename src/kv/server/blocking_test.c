@@ -111,6 +111,31 @@ readers(void)
     kv_blocking_leave(&second);
 }
 
+/* An entry is for one consumer of each group. Without its group, every consumer gets an error. */
+static void
+consumers(void)
+{
+    static const char groups[] = "aab";
+    struct kv_waiter waiters[3];
+    call("xgroup create q a $ mkstream");
+    call("xgroup create q b $");
+    for (size_t i = 0; i < BASE_COUNT_OF(waiters); i++) {
+        kv_blocking_enter(scene.blocking, &waiters[i]);
+        struct keyspace_waiter wanted = wanting(waiters[i].id, KV_STREAM, 1, 0);
+        wanted.group = (struct kv_arg){(const uint8_t *)&groups[i], 1};
+        apply_attempt(wanted);
+        EXPECT(kv_blocking_dispatch(&waiters[i], 1) == SKEIN_NEVER && !waiters[i].go);
+    }
+    call("xadd q 1-1 f v");
+    (void)kv_blocking_dispatch(&waiters[0], 2);
+    (void)kv_blocking_dispatch(&waiters[2], 2);
+    EXPECT(waiters[0].go && !waiters[1].go && waiters[2].go);
+    call("xgroup destroy q a");
+    EXPECT(kv_blocking_dispatch(&waiters[0], 3) == SKEIN_NEVER && waiters[1].go);
+    for (size_t i = 0; i < BASE_COUNT_OF(waiters); i++)
+        kv_blocking_leave(&waiters[i]);
+}
+
 static void
 turn_of_another_node(void)
 {
@@ -243,9 +268,9 @@ scene_main(void *arg)
 static void
 turns(void **state)
 {
-    static void (*const bodies[])(void) = {own_clients,          readers,
-                                           turn_of_another_node, timeouts_of_other_nodes,
-                                           adopted_clients,      many_clients};
+    static void (*const bodies[])(void) = {
+        own_clients,     consumers,   readers, turn_of_another_node, timeouts_of_other_nodes,
+        adopted_clients, many_clients};
     struct clock_world world;
     clock_world_open(&world);
     for (size_t i = 0; i < BASE_COUNT_OF(bodies); i++) {

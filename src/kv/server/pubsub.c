@@ -86,8 +86,12 @@ void
 kv_pubsub_deinit(struct kv_pubsub *pubsub)
 {
     skein_assert(pubsub->client_count == 0 && !pubsub->monitors);
-    if (pubsub->table)
+    if (pubsub->table) {
+        struct store_stats stats;
+        pubsub->table->ops->stats(pubsub->table, &stats);
+        skein_assert(stats.key_count == 0);
         pubsub->table->ops->close(pubsub->table);
+    }
     wire_writer_deinit(&pubsub->key);
 }
 

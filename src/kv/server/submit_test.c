@@ -26,7 +26,7 @@
 static bool
 answers(struct fake *fake, int handle, const char *request, const char *ending_part)
 {
-    char got[2048] = "";
+    char got[4096] = "";
     size_t count = 0;
     ssize_t n = skein_socket_send(handle, request, strlen(request), fake_soon()) == 0;
     while (n > 0 && !(strstr(got, ending_part) && got[count - 1] == '\n'))
@@ -198,6 +198,43 @@ divided_transaction(struct fake *fake)
     skein_close(handle);
 }
 
+/* The fake runs the calls to other shards on this one. */
+static void
+counts_of_other_shards(struct fake *fake)
+{
+    struct kv_face *face = fake->face, *worker = kv_face_create(&(struct kv_face_options){0});
+    int handle = fake_connect(fake);
+    face->workers = mem_alloc(sizeof(struct kv_face *));
+    face->workers[face->worker_count++] = worker;
+    for (int round = 0; round < 2; round++) {
+        struct txn_stats *transactions = &worker->txn.coordinator.stats;
+        transactions->started += 1;
+        transactions->committed += 2;
+        transactions->aborted += 3;
+        transactions->unknown += 4;
+        transactions->conflicts += 5;
+        worker->stats.batches += 6;
+        worker->stats.failed_batches += 7;
+        worker->stats.protocol_errors += 8;
+        EXPECT(answers(fake, handle, "info transactions\r\n",
+                       "_total:1\r\ntransactions_committed:2\r\ntransactions_aborted:3\r\n"
+                       "transactions_unknown:4\r\ntransaction_conflicts:5\r\n"));
+        EXPECT(answers(fake, handle, "info skein\r\n",
+                       "batches:6\r\nbatches_failed:7\r\nprotocol_errors:8\r\n"));
+        worker->stats.batches += 100; /* the reset must look at the other shards itself */
+        EXPECT(answers(fake, handle, "config resetstat\r\n", "+OK"));
+    }
+
+    /* The latencies of all shards and of both kinds make one histogram. */
+    kv_face_metrics_batch(face, false, 1000);
+    kv_face_metrics_batch(worker, false, 1000);
+    kv_face_metrics_batch(worker, true, 1000);
+    kv_latency_add(&worker->slowlog.latency, (struct kv_latency_sample){77, 88});
+    EXPECT(answers(fake, handle, "latency latest\r\n", ":77\r\n:88\r\n:88\r\n"));
+    EXPECT(skein_histogram_count(face->others.latency) == 3);
+    skein_close(handle);
+}
+
 static uint32_t measure_count;
 
 static void
@@ -248,6 +285,7 @@ submitting(void **state)
     assert_int_equal(fake_run_groups(malformed_replies, GROUP_COUNT), 0);
     assert_int_equal(fake_run_groups(long_replies, GROUP_COUNT), 0);
     assert_int_equal(fake_run_groups(divided_transaction, GROUP_COUNT), 0);
+    assert_int_equal(fake_run_groups(counts_of_other_shards, GROUP_COUNT), 0);
     assert_int_equal(fake_run_groups(eviction, GROUP_COUNT), 0);
 }
 
