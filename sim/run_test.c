@@ -19,6 +19,25 @@
 
 #define SECONDS 10
 
+/* @settings are those of --set, or NULL. */
+static struct sim_run_result
+run_passes(const char *settings, struct sim_run_options options)
+{
+    struct sim_run_result result;
+    char why[SIM_SETTINGS_WHY_BYTES];
+    if (settings)
+        assert_int_equal(sim_settings_list(&options.settings, settings, why), 0);
+    sim_run(&options, &result);
+    if (result.verdict != SIM_PASSED)
+        fail_msg("seed %d: %s", (int)options.seed, result.reason);
+    return result;
+}
+
+#define RUN(settings, ...) run_passes(settings, (struct sim_run_options){__VA_ARGS__})
+#define RUN_BRIEFLY(settings, number) \
+    RUN(settings, .seed = (number), .seconds = SECONDS, .client_count = 3)
+#define NO_FAULTS ((1u << (SIM_FAULT_COUNT + 1)) - 1)
+
 static char *
 trace_of(uint64_t seed, size_t *out_bytes, struct sim_run_result *out_result)
 {
@@ -111,15 +130,8 @@ seeds_pass_and_much_happens(void **state)
 static void
 all_sizes_of_a_cluster_serve(void **state)
 {
-    for (uint32_t i = 0; i < 25; i++) {
-        uint32_t nodes = 1 + i % 5;
-        struct sim_run_result result;
-        struct sim_run_options options = {.seed = i, .seconds = SECONDS, .node_count = nodes};
-        sim_run(&options, &result);
-        if (result.verdict != SIM_PASSED)
-            print_error("%u nodes: %s\n", nodes, result.reason);
-        assert_int_equal(result.verdict, SIM_PASSED);
-    }
+    for (uint32_t i = 0; i < 25; i++)
+        RUN(NULL, .seed = i, .seconds = SECONDS, .node_count = 1 + i % 5);
 }
 
 static void
@@ -155,18 +167,12 @@ change_members(uint32_t group_count)
 {
     uint64_t changes = 0;
     for (uint64_t seed = 1; seed <= 6; seed++) {
-        struct sim_run_result first, second;
-        struct sim_run_options options = {
+        const struct sim_run_options options = {
             .seed = seed, .seconds = SECONDS, .members = true, .group_count = group_count};
-        sim_run(&options, &first);
-        if (first.verdict != SIM_PASSED)
-            print_error("seed %d: %s\n", (int)seed, first.reason);
-        assert_int_equal(first.verdict, SIM_PASSED);
-        changes += first.member_changes;
-        if (seed > 1)
-            continue;
-        sim_run(&options, &second);
-        assert_int_equal(first.trace_hash, second.trace_hash);
+        const struct sim_run_result result = run_passes(NULL, options);
+        changes += result.member_changes;
+        if (seed == 1)
+            assert_int_equal(run_passes(NULL, options).trace_hash, result.trace_hash);
     }
     assert_true(changes >= 20);
 }
@@ -238,18 +244,14 @@ struct balance_seen {
 static void
 run_uneven(const char *balance, struct balance_seen *seen)
 {
-    char why[SIM_SETTINGS_WHY_BYTES];
-    struct sim_run_options options = {
-        .node_count = 3, .seconds = 60, .client_count = 8, .group_count = 8};
-    assert_int_equal(sim_faults_parse("none", &options.faults_off), 0);
-    assert_int_equal(sim_settings_take(&options.settings, balance, why), 0);
     /* Who needs a snapshot for every few entries has delays of its own, whoever leads. */
-    assert_int_equal(sim_settings_take(&options.settings, "keep-bytes=32768", why), 0);
+    char settings[64];
+    snprintf(settings, sizeof settings, "%s,keep-bytes=32768", balance);
     /* Without priorities, which decide first. */
-    for (options.seed = 2; options.seed <= 5; options.seed++) {
-        struct sim_run_result result;
-        sim_run(&options, &result);
-        assert_int_equal(result.verdict, SIM_PASSED);
+    for (uint64_t seed = 2; seed <= 5; seed++) {
+        const struct sim_run_result result =
+            RUN(settings, .seed = seed, .node_count = 3, .seconds = 60, .client_count = 8,
+                .group_count = 8, .faults_off = NO_FAULTS);
         seen->moved += result.leaders_moved;
         seen->busiest += result.busiest_per_mille;
         if (result.write_ns_max > seen->write_ns_max)
@@ -280,17 +282,11 @@ static void
 a_hundred_changes_of_members(void **state)
 {
     uint64_t changes = 0;
-    struct sim_run_options options = {
-        .seed = 2, .seconds = 120, .members = true, .client_count = 8};
-    assert_int_equal(sim_faults_parse("none", &options.faults_off), 0);
-    for (; changes < 100 && options.seed <= 4; options.seed++) {
-        struct sim_run_result result;
-        sim_run(&options, &result);
-        if (result.verdict != SIM_PASSED)
-            print_error("seed %d: %s\n", (int)options.seed, result.reason);
-        assert_int_equal(result.verdict, SIM_PASSED);
-        assert_true(result.write_gap_ns_max > 0);
-        assert_true(result.write_gap_ns_max <= SIM_SECOND);
+    for (uint64_t seed = 2; changes < 100 && seed <= 4; seed++) {
+        const struct sim_run_result result =
+            RUN(NULL, .seed = seed, .seconds = 120, .members = true, .client_count = 8,
+                .faults_off = NO_FAULTS);
+        assert_in_range(result.write_gap_ns_max, 1, SIM_SECOND);
         changes += result.member_changes;
     }
     assert_true(changes >= 100);
@@ -301,12 +297,7 @@ a_hundred_changes_of_members(void **state)
 static void
 a_crowd_of_clients(void **state)
 {
-    const struct sim_run_options options = {
-        .seed = 4, .seconds = 10, .client_count = SIM_CLIENTS_MAX};
-    struct sim_run_result result;
-    sim_run(&options, &result);
-    assert_string_equal(result.reason, "");
-    assert_int_equal(result.verdict, SIM_PASSED);
+    RUN(NULL, .seed = 4, .seconds = 10, .client_count = SIM_CLIENTS_MAX);
 }
 
 /* All of the page is in it, and the data is what the run did. */
@@ -372,7 +363,7 @@ faults_are_named(void **state)
 {
     uint32_t off = 0;
     assert_int_equal(sim_faults_parse("none", &off), 0);
-    assert_int_equal(off, (1u << (SIM_FAULT_COUNT + 1)) - 1);
+    assert_int_equal(off, NO_FAULTS);
     assert_int_equal(sim_faults_parse("crash,aimed", &off), 0);
     assert_int_equal(off, (1u << SIM_FAULT_COUNT) - 1 - (1u << SIM_FAULT_CRASH));
     assert_int_equal(sim_faults_parse("crash,flood", &off), -SKEIN_EINVALID);
@@ -383,11 +374,8 @@ faults_are_named(void **state)
 static void
 without_faults_nothing_happens(void **state)
 {
-    struct sim_run_options options = {.seed = 9, .seconds = SECONDS, .group_count = 1};
-    struct sim_run_result result;
-    assert_int_equal(sim_faults_parse("none", &options.faults_off), 0);
-    sim_run(&options, &result);
-    assert_int_equal(result.verdict, SIM_PASSED);
+    const struct sim_run_result result =
+        RUN(NULL, .seed = 9, .seconds = SECONDS, .group_count = 1, .faults_off = NO_FAULTS);
     assert_in_range(result.crashes, 0, 2); /* the minority that is not healed */
     assert_in_range(result.elections, 1, 4);
 }
@@ -412,13 +400,10 @@ a_failure_is_shrunk(void **state)
 static void
 members_have_keys(void **state)
 {
-    struct sim_run_options options = {.seconds = 20, .members = true, .client_count = 3};
-    struct sim_run_result result, sum = {0};
-    char why[SIM_SETTINGS_WHY_BYTES];
-    assert_int_equal(sim_settings_take(&options.settings, "keys=on", why), 0);
-    for (options.seed = 1; options.seed <= 6; options.seed++) {
-        sim_run(&options, &result);
-        assert_int_equal(result.verdict, SIM_PASSED);
+    struct sim_run_result sum = {0};
+    for (uint64_t seed = 1; seed <= 6; seed++) {
+        const struct sim_run_result result =
+            RUN("keys=on", .seed = seed, .seconds = 20, .members = true, .client_count = 3);
         sum.rotations += result.rotations;
         sum.tickets_redeemed += result.tickets_redeemed;
         sum.tickets_refused += result.tickets_refused;
@@ -432,18 +417,14 @@ members_have_keys(void **state)
 static void
 a_cluster_is_upgraded(void **state)
 {
-    struct sim_run_options options = {.node_count = 3, .seconds = SECONDS};
-    struct sim_run_result result;
-    char why[SIM_SETTINGS_WHY_BYTES];
     uint64_t upgrades = 0, cas = 0;
-    assert_int_equal(sim_settings_take(&options.settings, "upgrade=on", why), 0);
-    for (options.seed = 1; options.seed <= 4; options.seed++) {
-        sim_run(&options, &result);
-        assert_int_equal(result.verdict, SIM_PASSED);
+    for (uint64_t seed = 1; seed <= 4; seed++) {
+        const struct sim_run_result result =
+            RUN("upgrade=on", .seed = seed, .node_count = 3, .seconds = SECONDS);
         assert_in_range(result.upgrades, 1, 3);
         upgrades += result.upgrades;
         /* What only the newer build knows is carried out when nobody is of the older one. */
-        assert_true(result.upgrades == options.node_count || result.cas_ops == 0);
+        assert_true(result.upgrades == 3 || result.cas_ops == 0);
         cas += result.cas_ops;
     }
     assert_true(upgrades >= 8);
@@ -455,13 +436,7 @@ a_cluster_is_upgraded(void **state)
 static void
 a_log_is_not_cut_at_a_name_that_can_vanish(void **state)
 {
-    struct sim_run_options options = {.seed = 73, .seconds = 30};
-    struct sim_run_result result;
-    char why[SIM_SETTINGS_WHY_BYTES];
-    assert_int_equal(sim_settings_take(&options.settings, "loss=5%", why), 0);
-    sim_run(&options, &result);
-    assert_string_equal(result.reason, "");
-    assert_int_equal(result.verdict, SIM_PASSED);
+    RUN("loss=5%", .seed = 73, .seconds = 30);
 }
 
 struct everything_seen {
@@ -531,36 +506,21 @@ rare_schedules_are_common(void **state)
     assert_in_range(seen.stale_tail_seeds, 4, 10);
 }
 
-static void
-run_with(const char *settings, uint64_t seed, struct sim_run_result *out_result)
-{
-    struct sim_run_options options = {.seed = seed, .seconds = SECONDS, .client_count = 3};
-    char why[SIM_SETTINGS_WHY_BYTES];
-    assert_int_equal(sim_settings_list(&options.settings, settings, why), 0);
-    sim_run(&options, out_result);
-    assert_string_equal(out_result->reason, "");
-}
-
 /* GnuTLS has random numbers of its own, and LMDB its own files. Neither may show. */
 static void
 foreign_libraries_keep_a_run_deterministic(void **state)
 {
     static const char *const settings[] = {"partitions=on,upkeep=on,keys=on,lmdb=on",
                                            "partitions=on,discovery=on"};
-    for (size_t i = 0; i < BASE_COUNT_OF(settings); i++) {
-        struct sim_run_result first, second;
-        run_with(settings[i], 1, &first);
-        run_with(settings[i], 1, &second);
-        assert_int_equal(first.trace_hash, second.trace_hash);
-    }
+    for (size_t i = 0; i < BASE_COUNT_OF(settings); i++)
+        assert_int_equal(RUN_BRIEFLY(settings[i], 1).trace_hash,
+                         RUN_BRIEFLY(settings[i], 1).trace_hash);
 }
 
 static void
 a_healed_cluster_passes_its_inspection(void **state)
 {
-    struct sim_run_result result;
-    run_with("api=on,leaks=on,upkeep=on", 1, &result);
-    assert_true(result.compared_count > 0);
+    assert_true(RUN_BRIEFLY("api=on,leaks=on,upkeep=on", 1).compared_count > 0);
 }
 
 /* In these seeds a write in a session has an unknown outcome, and its next attempt reaches the
@@ -568,9 +528,8 @@ a_healed_cluster_passes_its_inspection(void **state)
 static void
 a_witness_speaks_only_of_its_own_attempt(void **state)
 {
-    struct sim_run_result result;
     for (uint64_t seed = 1; seed <= 4; seed++)
-        run_with("witness=on", seed, &result);
+        RUN_BRIEFLY("witness=on", seed);
 }
 
 /* The emptied founders saw the survivor before it had opened its replica, took founders' seats, and
@@ -578,13 +537,10 @@ a_witness_speaks_only_of_its_own_attempt(void **state)
 static void
 emptied_founders_rejoin_a_recovered_root(void **state)
 {
-    struct sim_run_result result;
-    uint64_t recoveries = 0;
-    for (uint64_t seed = 1; recoveries < 4; seed++) {
+    const char *settings = "discovery=on,upkeep=on,recover-root=on,empty-disk=off,wrong-flags=off";
+    for (uint64_t seed = 1, recoveries = 0; recoveries < 4; seed++) {
         assert_in_range(seed, 1, 30);
-        run_with("discovery=on,upkeep=on,recover-root=on,empty-disk=off,wrong-flags=off", seed,
-                 &result);
-        recoveries += result.tasks[SIM_TASK_RECOVER_ROOT];
+        recoveries += RUN_BRIEFLY(settings, seed).tasks[SIM_TASK_RECOVER_ROOT];
     }
 }
 
@@ -593,13 +549,7 @@ emptied_founders_rejoin_a_recovered_root(void **state)
 static void
 a_removed_member_closes_its_subscribers(void **state)
 {
-    struct sim_run_options options = {.seed = 520, .seconds = 12, .everything = true};
-    struct sim_run_result result;
-    char why[SIM_SETTINGS_WHY_BYTES];
-    assert_int_equal(sim_settings_list(&options.settings, "partitions=on,leaks=on,api=on", why), 0);
-    sim_run(&options, &result);
-    if (result.verdict != SIM_PASSED)
-        fail_msg("%s", result.reason);
+    RUN("partitions=on,leaks=on,api=on", .seed = 520, .seconds = 12, .everything = true);
 }
 
 /* Node 5 learns of its removal in the first group alone. Nobody refused it, because its number was
@@ -607,26 +557,14 @@ a_removed_member_closes_its_subscribers(void **state)
 static void
 a_member_removed_from_the_first_group_ends(void **state)
 {
-    struct sim_run_options options = {.seed = 256};
-    struct sim_run_result result;
-    char why[SIM_SETTINGS_WHY_BYTES];
-    assert_int_equal(sim_settings_list(&options.settings, "keys=on,members=on,leaks=on", why), 0);
-    sim_run(&options, &result);
-    if (result.verdict != SIM_PASSED)
-        fail_msg("%s", result.reason);
+    RUN("keys=on,members=on,leaks=on", .seed = 256);
 }
 
 /* Nodes 3 and 5 catch up by the log while a snapshot comes in. They never became ready. */
 static void
 an_overtaken_snapshot_is_given_up(void **state)
 {
-    struct sim_run_options options = {.seed = 2000, .everything = true};
-    struct sim_run_result result;
-    char why[SIM_SETTINGS_WHY_BYTES];
-    assert_int_equal(sim_settings_list(&options.settings, "api=on,lmdb=on,leaks=on", why), 0);
-    sim_run(&options, &result);
-    if (result.verdict != SIM_PASSED)
-        fail_msg("%s", result.reason);
+    RUN("api=on,lmdb=on,leaks=on", .seed = 2000, .everything = true);
 }
 
 /* Node 3 lacks the memory to read its replica of a partition that is being recovered. It took the
@@ -634,13 +572,7 @@ an_overtaken_snapshot_is_given_up(void **state)
 static void
 an_unread_replica_is_not_an_empty_one(void **state)
 {
-    struct sim_run_options options = {.seed = 8, .everything = true};
-    struct sim_run_result result;
-    char why[SIM_SETTINGS_WHY_BYTES];
-    assert_int_equal(sim_settings_list(&options.settings, "api=on,lmdb=on,leaks=on", why), 0);
-    sim_run(&options, &result);
-    if (result.verdict != SIM_PASSED)
-        fail_msg("%s", result.reason);
+    RUN("api=on,lmdb=on,leaks=on", .seed = 8, .everything = true);
 }
 
 /* Once partitioned, the root is idle. Asleep, it took an emptied member's old disk for alive, and
@@ -648,20 +580,11 @@ an_unread_replica_is_not_an_empty_one(void **state)
 static void
 a_sleeping_root_admits_an_emptied_member(void **state)
 {
-    struct sim_run_options options = {.seconds = 20, .client_count = 3, .quiesce = true};
-    struct sim_run_result result;
-    char why[SIM_SETTINGS_WHY_BYTES];
-    assert_int_equal(sim_faults_parse("none", &options.faults_off), 0);
-    assert_int_equal(
-        sim_settings_list(&options.settings,
-                          "partitions=on,upkeep=on,replicas=3,empty-disk=on,detach=off,"
-                          "wrong-flags=off,recover-root=off,recover-partition=off",
-                          why),
-        0);
-    for (options.seed = 1; options.seed <= 3; options.seed++) {
-        sim_run(&options, &result);
-        assert_string_equal(result.reason, "");
-    }
+    for (uint64_t seed = 1; seed <= 3; seed++)
+        RUN("partitions=on,upkeep=on,replicas=3,empty-disk=on,detach=off,wrong-flags=off,"
+            "recover-root=off,recover-partition=off",
+            .seed = seed, .seconds = 20, .client_count = 3, .quiesce = true,
+            .faults_off = NO_FAULTS);
 }
 
 int
