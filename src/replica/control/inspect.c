@@ -3,6 +3,7 @@
 
 #include "replica/control.h"
 #include "replica/link/link_secure.h"
+#include "replica/send/beat.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 
@@ -20,7 +21,7 @@ control_figures(const struct replica *replica)
                                         replica->counters.proposals + replica->counters.reads,
                                     .commit_index = raft ? raft_figures(raft).commit : 0,
                                     .applied_index = replica->applied_index,
-                                    .leader = raft ? replica_raft_node(raft_leader(raft)) : 0};
+                                    .leader = beat_leader(replica)};
 }
 
 const struct raft_entry *

@@ -3,6 +3,7 @@
 #include "replica/peer/balance.h"
 #include "replica/peer/card.h"
 #include "replica/recovery/lost_quorum.h"
+#include "replica/send/beat.h"
 #include "replica/state/replica.h"
 
 #include <stdio.h>
@@ -61,7 +62,7 @@ replica_status(struct replica *replica, struct replica_status *out_status)
     out_status->checkpoint_index = replica->checkpoint.index;
     if (replica->raft) {
         raft_status(replica->raft, &out_status->raft);
-        out_status->leader_node = replica_raft_node(out_status->raft.leader);
+        out_status->leader_node = beat_leader(replica);
         out_status->leader_client = card_client(replica->host, out_status->leader_node);
     }
     if (replica->host->wal) {

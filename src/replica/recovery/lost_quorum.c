@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "obs/log.h"
+#include "replica/send/beat.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 
@@ -33,7 +34,7 @@ lost_quorum_text(const struct replica *replica, char *out, size_t out_bytes)
 {
     uint64_t now_ns = skein_now_ns();
     out[0] = '\0';
-    if (replica->phase != REPLICA_RUNNING || raft_leader(replica->raft) != RAFT_NONE ||
+    if (replica->phase != REPLICA_RUNNING || beat_leader(replica) != 0 ||
         (!is_majority_lost(replica, RAFT_VOTER, now_ns) &&
          !is_majority_lost(replica, RAFT_OUTGOING, now_ns)))
         return;

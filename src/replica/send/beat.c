@@ -80,3 +80,24 @@ beat_heard(struct host *host, uint32_t node)
     if (peer)
         peer->heard_ns = skein_now_ns();
 }
+
+uint32_t
+beat_leader(const struct replica *replica)
+{
+    struct host *host = replica->host;
+    uint32_t leader = replica->raft ? replica_raft_node(raft_leader(replica->raft)) : 0;
+    const struct peer *peer = host_peer(host, leader);
+    bool campaigns = raft_config_is(&replica->config, host->raft_id, RAFT_VOTER | RAFT_OUTGOING) &&
+                     !witness_is_self(replica) && !replica->repairing;
+    if (!peer || campaigns || skein_now_ns() < peer->busy_until_ns)
+        return leader;
+    /* A leader that sleeps sends no heartbeats, so only its node can be watched. */
+    if (host->options.quiesce_ticks)
+        return peer->silent ? 0 : leader;
+    /* A voter has begun an election by then. The time is the driver's, which stands still while
+     * long work keeps it from reading the leader's messages. */
+    uint64_t patience_ns = 2 * host->options.election_ticks * host->options.tick_ns;
+    bool is_heard = host->schedule.next_tick_ns <= replica->leader_heard_ns + patience_ns ||
+                    host->schedule.next_tick_ns <= replica->leader_since_ns + patience_ns;
+    return is_heard ? leader : 0;
+}

@@ -16,5 +16,8 @@ void beat_tick_group(struct replica *replica);
 uint64_t beat_period_ns(const struct host *host);
 /* beat_heard - @node said something: it is there. */
 void beat_heard(struct host *host, uint32_t node);
+/* beat_leader - the leader to report, or 0. Raft forgets a silent leader by standing for election,
+ * which a witness, a learner and a node whose log is being repaired never do. */
+uint32_t beat_leader(const struct replica *replica);
 
 #endif
