@@ -215,11 +215,7 @@ wait_for_ack(struct snapshot_send *send, uint64_t *wait_ns)
     int rc = skein_wait(&send->wake, skein_deadline_in(*wait_ns));
     if (rc == -SKEIN_ECANCELED)
         return rc;
-    if (send->acked != acked || send->begun != begun) {
-        *wait_ns = ACK_NS_MIN;
-        return 0;
-    }
-    if (rc == 0)
+    if (rc == 0 || send->acked != acked || send->begun != begun)
         return 0;
     set_silent(send, true);
     send->lost = true;
@@ -238,6 +234,8 @@ stream(struct snapshot_send *send, int handle, uint8_t *buffer)
     while (send->state == ENVELOPE_ACK_MORE) {
         if (!still_wanted(send))
             return -SKEIN_ECANCELED;
+        uint64_t acked = send->acked;
+        bool begun = send->begun;
         bool asks = !send->begun || send->lost;
         bool room =
             !asks && send->sent < send->file.file_bytes && send->sent - send->acked < window;
@@ -248,6 +246,9 @@ stream(struct snapshot_send *send, int handle, uint8_t *buffer)
             sent = wait_for_ack(send, &wait_ns);
         if (sent < 0)
             return (int)sent;
+        /* At a limited rate the answers come while a chunk waits for its turn. */
+        if (send->acked > acked || send->begun != begun)
+            wait_ns = ACK_NS_MIN;
     }
     return send->state == ENVELOPE_ACK_WHOLE ? 0 : -SKEIN_ECORRUPT;
 }
