@@ -55,6 +55,7 @@ test_damage(void **state)
     for (size_t count = 0; count < sizeof sample - 1; count++)
         assert_true(parse(sample, count) < 0);
     assert_non_null(strstr(why, "cut short"));
+    assert_true(parse("skein-", 6) < 0 && strstr(why, "cut short or was changed"));
     /* The last character also has bits that belong to no byte. */
     for (size_t at = 0; at < sizeof sample - 2; at++) {
         memcpy(text, sample, sizeof sample);

@@ -68,6 +68,8 @@ test_forms_once(void **state)
     genesis_waiting_for(&a, text, sizeof text);
     assert_string_equal(text, "2,3");
     meet(all);
+    genesis_waiting_for(&b, text, sizeof text);
+    assert_string_equal(text, "node 1 to decide");
     assert_false(genesis_may_decide(&b));
     assert_false(genesis_may_decide(&c));
     struct genesis_map map = decide(&a);
@@ -77,7 +79,9 @@ test_forms_once(void **state)
     assert_false(outcome.join);
     genesis_born(&b, GENESIS_MEMBER, &outcome.map);
     /* The map may come from any member. */
-    say(&c, &b, false);
+    assert_true(say(&c, &b, false).reply);
+    genesis_waiting_for(&b, text, sizeof text);
+    assert_string_equal(text, "1");
     outcome = say(&b, &c, false);
     assert_true(outcome.adopt);
     assert_memory_equal(outcome.map.cluster, cluster_id, 16);
@@ -98,6 +102,10 @@ test_unheard_does_not_count(void **state)
     say(&a, &c, false);
     say(&c, &a, false);
     assert_true(genesis_may_decide(&a));
+    /* Nor does a new directory count for what its predecessor has heard. */
+    c = make(3, 34);
+    say(&c, &a, false);
+    assert_false(genesis_may_decide(&a));
 }
 
 /* Whoever was started to join founds nothing, and nobody founds anything with it. */
@@ -206,6 +214,10 @@ test_other_clusters_are_refused(void **state)
     genesis_step(&a, 1, &message, 1, &outcome);
     genesis_step(&a, 77, &message, 1, &outcome);
     assert_false(outcome.reply || outcome.adopt || outcome.join);
+    /* It is reported again if the node has agreed in between. */
+    const struct genesis agreeing = make(2, 22);
+    say(&agreeing, &a, false);
+    assert_true(say(&b, &a, false).refused);
 }
 
 static void

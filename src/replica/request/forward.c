@@ -108,7 +108,7 @@ find(struct host *host, uint64_t attempt, uint32_t from)
 static void
 hand_on_again(struct request *request)
 {
-    relay_refused(request->replica, request->target);
+    relay_refused(request->replica, request->target, skein_now_ns());
     request->refused_by = request->target;
     request->refused_until_ns = skein_deadline_in(request->replica->host->options.tick_ns / 2);
     request_requeue(request->replica, request);

@@ -56,6 +56,8 @@ static void
 test_few_stay_together(void **state)
 {
     struct load load = {0};
+    assert_int_equal(awaited(&load, 30, 32, 100, 300), 14);
+    assert_int_equal(awaited(&load, 30, 31, 100, 300), 24);
     assert_int_equal(awaited(&load, 30, 10, 100, 300), 8);
     assert_int_equal(awaited(&load, 1, 1, 100, 300), 0);
 }

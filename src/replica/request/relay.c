@@ -72,10 +72,10 @@ relay_asks(const struct replica *replica, uint32_t node)
 }
 
 void
-relay_refused(struct replica *replica, uint32_t node)
+relay_refused(struct replica *replica, uint32_t node, uint64_t now_ns)
 {
     if (!relay_asks(replica, node))
         return;
     replica->relay.active = false;
-    replica->relay.after_ns = skein_deadline_in(timeout_ns(replica));
+    replica->relay.after_ns = now_ns + timeout_ns(replica);
 }

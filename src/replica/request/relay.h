@@ -27,6 +27,6 @@ uint32_t relay_target(struct replica *replica, uint32_t leader, uint64_t now_ns)
 bool relay_asks(const struct replica *replica, uint32_t node);
 /* relay_refused - @node does not know a leader either, or no way to it: another one is asked, after
  * an election timeout. */
-void relay_refused(struct replica *replica, uint32_t node);
+void relay_refused(struct replica *replica, uint32_t node, uint64_t now_ns);
 
 #endif

@@ -206,6 +206,52 @@ expiry(void **state)
     sessions_close(s);
 }
 
+/* Every member must remove the same sessions at the same entry: sixteen of those that are due. */
+static void
+expiry_in_steps(void **state)
+{
+    const uint64_t end_ms = 1 + TTL_MS + TTL_MS / 8;
+    struct sessions *s;
+    assert_int_equal(sessions_open(&s), 0);
+    for (uint64_t id = 1; id <= 40; id++)
+        assert_int_equal(open_one(s, id, TTL_MS, 1), 0);
+    assert_int_equal(write_one(s, 99, 1, 2, end_ms - 1), -SKEIN_ESESSION);
+    for (uint64_t left = 40; left > 0; left = left > 16 ? left - 16 : 0) {
+        assert_int_equal(s->stats.count, left);
+        assert_int_equal(write_one(s, 40, 1, 2, end_ms), -SKEIN_ESESSION);
+    }
+    assert_true(s->stats.count == 0 && s->stats.opened == 40 && s->stats.expired == 40);
+
+    /* A use moves the end only when less than the ttl is left. */
+    for (uint64_t late = 0; late < 2; late++) {
+        uint64_t opened_ms = (late + 1) * 10 * TTL_MS;
+        assert_int_equal(open_one(s, 7, TTL_MS, opened_ms), 0);
+        assert_int_equal(write_one(s, 7, 1, 2, opened_ms + TTL_MS / 8 + late), 1);
+        assert_int_equal(write_one(s, 7, 1, 2, opened_ms + TTL_MS / 8 + TTL_MS),
+                         late ? 0 : -SKEIN_ESESSION);
+    }
+    sessions_close(s);
+}
+
+/* A write of which only the checksum is known is compared by it. */
+static void
+checked_writes(void **state)
+{
+    struct sessions *s;
+    struct bytes kept = bytes_borrow("junk", 4);
+    assert_int_equal(sessions_open(&s), 0);
+    assert_int_equal(open_one(s, 7, TTL_MS, 1), 0);
+    assert_int_equal(sessions_take_checked(s, 7, SESSIONS_CLOSE, 5, 1, &kept), -SKEIN_EINVALID);
+    assert_int_equal(sessions_take_checked(s, 7, 1, 0, 1, &kept), 1);
+    assert_int_equal(kept.count, 0);
+    sessions_keep(s, "r", 1);
+    assert_int_equal(sessions_take_checked(s, 7, 1, 5, 1, &kept), -SKEIN_EINVALID);
+    assert_int_equal(sessions_take_checked(s, 7, 1, 0, 1, &kept), 0);
+    assert_true(kept.count == 1 && s->stats.repeated == 1);
+    bytes_unref(&kept);
+    sessions_close(s);
+}
+
 /* Full of sessions in use: no other. As soon as one is idle it makes room. */
 static void
 full(void **state)
@@ -322,6 +368,34 @@ saved_and_loaded(void **state)
     sessions_close(t);
 }
 
+/* As many sessions and replies as there may be, and transactions that fill more than a row. */
+static void
+largest_state(void **state)
+{
+    static const uint8_t commands[300 << 10];
+    struct buffer buffer = {.sink.write = buffer_write, .source.read = buffer_read};
+    struct sessions *s;
+    uint8_t machine = 0;
+    assert_int_equal(sessions_open(&s), 0);
+    for (uint64_t id = 1; id <= SESSIONS_COUNT_MAX; id++) {
+        assert_int_equal(open_one(s, id, TTL_MS, 1), 0);
+        assert_int_equal(write_one(s, id, 1, SESSIONS_REPLY_BYTES_ALL_MAX / SESSIONS_COUNT_MAX, 1),
+                         1);
+    }
+    assert_int_equal(s->stats.reply_bytes, SESSIONS_REPLY_BYTES_ALL_MAX);
+    uint32_t plain_sum = sessions_checksum(s);
+    struct txn_record *record =
+        txn_record_add(&s->locks, (struct txn_id){1, 1}, ++s->locks.ticket_count);
+    txn_record_store(&s->locks, record, bytes_borrow(commands, sizeof commands));
+    uint32_t sum = sessions_checksum(s);
+    assert_int_equal(sessions_save(s, &byte_ops, &machine, &buffer.sink), 0);
+    assert_true(sum != plain_sum && sessions_checksum(s) == sum);
+    assert_int_equal(sessions_load(s, &byte_ops, &machine, &buffer.source), 0);
+    assert_int_equal(sessions_checksum(s), sum);
+    wire_writer_deinit(&buffer.out);
+    sessions_close(s);
+}
+
 /* A machine that writes nothing has sessions all the same. */
 static void
 machine_without_bytes(void **state)
@@ -386,7 +460,10 @@ main(void)
         cmocka_unit_test(window),
         cmocka_unit_test(replies_are_bounded),
         cmocka_unit_test(expiry),
+        cmocka_unit_test(expiry_in_steps),
+        cmocka_unit_test(checked_writes),
         cmocka_unit_test(full),
+        cmocka_unit_test(largest_state),
         cmocka_unit_test(saved_and_loaded),
         cmocka_unit_test(machine_without_bytes),
         cmocka_unit_test(damaged_streams),

@@ -308,6 +308,12 @@ test_hello(void **state)
     wire_put_u8(&out, 0); /* only a later version may add to it */
     out.data[1]++;
     expect_field(10, 2, 6, 5);
+
+    /* The same with a name that is one byte longer. */
+    out.count--;
+    memmove(out.data + 22, out.data + 21, out.count++ - 21);
+    out.data[20]++;
+    assert_false(is_taken());
 }
 
 static bool
@@ -392,6 +398,8 @@ test_rows(void **state)
         assert_int_equal(fence_owns(generation, bytes_borrow(zeros, FENCE_NUMBER_BYTES + over)),
                          !over);
     }
+    put_session(2, 0);
+    expect_field(40, 8, 2, 1);
     put_session(1, 1);
     expect_whole(0);
     expect_field(8, 8, SESSIONS_TTL_MS_MIN, SESSIONS_TTL_MS_MIN - 1);
