@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "core/internal.h"
+#include "raft/codec.h"
 #include "sim/world/backend.h"
 
 #define AWAIT_MS_MAX 120000
@@ -115,6 +116,36 @@ case_start_all(struct test_cluster *cluster)
     return test_leader(cluster);
 }
 
+void
+case_start_led_by(struct test_cluster *cluster, uint32_t node)
+{
+    uint32_t count = cluster->founder_count ? cluster->founder_count : cluster->count;
+    for (uint32_t founder = 1; founder <= count; founder++)
+        case_start(cluster, founder);
+    (void)test_leader(cluster);
+    case_sleep(1500);
+    uint32_t leader = test_leader(cluster);
+    skein_assert(leader == node ||
+                 replica_transfer(case_replica(cluster, leader), node, case_why) == 0);
+    case_sleep(3 * CASE_TICK_MS);
+    skein_assert(case_leads(cluster, node));
+}
+
+static uint32_t mute_node;
+
+static bool
+passes_unless_mute(uint32_t from, uint32_t to, struct bytes message)
+{
+    return from != mute_node;
+}
+
+void
+case_mute(uint32_t node)
+{
+    mute_node = node;
+    case_state.passes = passes_unless_mute;
+}
+
 struct replica *
 case_replica(struct test_cluster *cluster, uint32_t node)
 {
@@ -129,6 +160,23 @@ case_inject(struct test_cluster *cluster, uint32_t from, uint32_t to, struct wir
     handler->on_message(handler->owner, from, copy);
     bytes_unref(&copy);
     wire_writer_deinit(message);
+}
+
+uint32_t
+case_raft_count(struct bytes message, enum raft_message_type type)
+{
+    struct envelope_rafts items;
+    struct bytes body;
+    uint32_t group, count = 0;
+    if (message.data[0] != ENVELOPE_RAFT || envelope_open_raft(&items, message) < 0)
+        return 0;
+    while (envelope_next_raft(&items, &group, &body) == 0) {
+        struct raft_message one = {0};
+        skein_assert(raft_decode_message(body, &one) == 0);
+        count += one.type == type;
+        raft_message_deinit(&one);
+    }
+    return count;
 }
 
 int

@@ -32,7 +32,7 @@
     X(api_members) X(backlog) X(card) X(checkpoint) X(edition) X(groups) X(log_repair) \
     X(member_change) X(member_change_groups) X(quorum_rescue) X(reads) X(replica) X(scrub) \
     X(log_limits) X(checkpoint_files) X(driver_limits) \
-    X(session) X(snapshot)
+    X(session) X(snapshot) X(requests) X(changes) X(admission) X(control) X(leaders)
 /* clang-format on */
 #define CASE_DECLARE(name) int cases_##name(void);
 CASE_SUITES(CASE_DECLARE)
@@ -65,12 +65,18 @@ int case_try_start(struct test_cluster *cluster, uint32_t node);
 void case_start(struct test_cluster *cluster, uint32_t node);
 /* case_start_all - **Returns** the leader, once the nodes have exchanged status messages. */
 uint32_t case_start_all(struct test_cluster *cluster);
+/* case_start_led_by - the same for the founders, and @node leads their first Raft group. */
+void case_start_led_by(struct test_cluster *cluster, uint32_t node);
+/* case_mute - all that @node sends is lost; 0 ends that. It replaces case_state.passes. */
+void case_mute(uint32_t node);
 struct replica *case_replica(struct test_cluster *cluster, uint32_t node);
 extern char case_why[512];
 
 /* case_inject - @to receives @message, which is then emptied, as if @from had sent it. */
 void case_inject(struct test_cluster *cluster, uint32_t from, uint32_t to,
                  struct wire_writer *message);
+/* case_raft_count - how many Raft messages of @type are in @message, which may be of any kind. */
+uint32_t case_raft_count(struct bytes message, enum raft_message_type type);
 /* case_write - @bytes that count as @id. **Returns** as replica_submit. */
 int case_write(struct replica *replica, uint32_t id, size_t bytes);
 /* case_checkpoint - returns when the log has been cut behind all that @node has applied. */

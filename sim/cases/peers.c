@@ -1,30 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: what nodes tell each other beside Raft has its effect in time, and costs no more messages
- * than it needs: status, beats, notices of long work, load, and claims of another cluster.
+ * than it needs: status, beats, notices of long work, and claims of another cluster.
  */
 #include "sim/cases/cases.h"
 
+#include "replica/control.h"
 #include "replica/peer/claim.h"
 #include "replica/recovery/quorum_rescue.h"
 #include "replica/snapshot/backup.h"
-
-#define GROUP_COUNT 6
-
-static uint32_t mute_node;
-
-static bool
-passes_unless_mute(uint32_t from, uint32_t to, struct bytes message)
-{
-    return from != mute_node;
-}
-
-static void
-mute(uint32_t node)
-{
-    mute_node = node;
-    case_state.passes = passes_unless_mute;
-}
 
 static uint64_t
 term_of(struct test_cluster *cluster, uint32_t node)
@@ -173,8 +157,57 @@ beats(struct test_cluster *cluster)
     CASE_IN(case_state.sent[leader][ENVELOPE_BEAT].count, 0, 2);
     case_sleep(500);
     skein_assert(term_of(cluster, leader) == term);
-    mute(leader);
+    case_mute(leader);
     CASE_IN(case_await(cluster, another_leads, leader), CASE_TIMEOUT_MS, 8 * CASE_TIMEOUT_MS);
+}
+
+static void
+tune_third_is_witness(struct replica_options *options)
+{
+    options->witness = options->node == 3;
+}
+
+static bool
+names_no_leader(struct test_cluster *cluster, uint64_t node)
+{
+    uint32_t leader = test_status(cluster, (uint32_t)node).leader_node;
+    skein_assert(control_figures(case_replica(cluster, (uint32_t)node)).leader == leader);
+    return leader == 0;
+}
+
+static bool
+reaches_only_voters(uint32_t from, uint32_t to, struct bytes message)
+{
+    return to < 3;
+}
+
+/* A witness and a learner never stand for election, and still notice that they are cut off. */
+static void
+forget_silent_leader(struct test_cluster *cluster)
+{
+    case_state.tune = tune_third_is_witness;
+    case_start_led_by(cluster, 1);
+    test_change(cluster, REPLICA_DEMOTE, TEST_NODES(4));
+    for (uint32_t i = 0; i < 100; i++, case_sleep(10))
+        skein_assert(!names_no_leader(cluster, 3) && !names_no_leader(cluster, 4));
+    case_state.passes = reaches_only_voters;
+    CASE_IN(case_await(cluster, names_no_leader, 3), CASE_TIMEOUT_MS / 2, 2 * CASE_TIMEOUT_MS + 5);
+    CASE_IN(case_await(cluster, names_no_leader, 4), 0, CASE_TIMEOUT_MS / 2);
+    case_state.passes = NULL;
+    case_sleep(CASE_TIMEOUT_MS);
+    skein_assert(!names_no_leader(cluster, 3) && !names_no_leader(cluster, 4));
+    /* A leader that has announced long work is still the leader. */
+    replica_expect_work(case_replica(cluster, 1), 200);
+    case_mute(1);
+    case_sleep(2000);
+    skein_assert(test_status(cluster, 3).leader_node == 1);
+}
+
+static void
+forget_sleeping_leader(struct test_cluster *cluster)
+{
+    cluster->quiesce_ticks = 2;
+    forget_silent_leader(cluster);
 }
 
 /* The peers wait for ten times the estimate and an election timeout, and no longer. */
@@ -199,7 +232,7 @@ busy_leader(struct test_cluster *cluster)
     case_sleep(1000);
     skein_assert(notices->count == 4);
     replica_expect_work(replica, 200);
-    mute(leader);
+    case_mute(leader);
     CASE_IN(case_await(cluster, another_leads, leader), 2200, 2200 + 6 * CASE_TIMEOUT_MS);
 }
 
@@ -208,141 +241,21 @@ busy_follower(struct test_cluster *cluster)
 {
     uint32_t leader = case_start_all(cluster), follower = 3 - leader;
     replica_expect_work(case_replica(cluster, follower), 100);
-    mute(follower);
+    case_mute(follower);
     case_sleep(1200);
     skein_assert(case_leads(cluster, leader));
     case_sleep(2 * CASE_TIMEOUT_MS + CASE_TICK_MS);
     skein_assert(!case_leads(cluster, leader));
     /* No notice is longer than half a minute, and a broken connection ends it. */
-    mute(0);
+    case_mute(0);
     replica_expect_work(case_replica(cluster, follower), UINT64_MAX);
     const struct peer *known = host_peer(case_replica(cluster, leader)->host, follower);
     CASE_IN((known->busy_until_ns - skein_now_ns()) / SIM_MS, 29900, 30000);
-    mute(follower);
+    case_mute(follower);
     test_cut(cluster, follower);
     case_sleep(CASE_TICK_MS);
     skein_assert(known->busy_until_ns == 0 && known->edition.log == 0);
     skein_assert(!known->takes_timing && !known->takes_pieces && !known->lost);
-}
-
-static void
-priority_returns(struct test_cluster *cluster)
-{
-    cluster->ranks[0] = 1;
-    cluster->ranks[1] = 2;
-    cluster->ranks[2] = 3;
-    skein_assert(case_start_all(cluster) == 1);
-    test_stop(cluster, 1);
-    CASE_IN(case_await(cluster, case_leads, 2), 0, 4 * CASE_TIMEOUT_MS);
-    case_sleep(3000);
-    uint64_t term = term_of(cluster, 2);
-    test_log_clear();
-    case_start(cluster, 1);
-    CASE_IN(case_await(cluster, case_leads, 1), 0, 1500 + CASE_TIMEOUT_MS);
-    case_sleep(5000);
-    skein_assert(term_of(cluster, 1) == term + 1 && test_log_count("higher priority") == 1);
-}
-
-/* ---- load ---- */
-
-static void
-tune_balance(struct replica_options *options)
-{
-    options->group_count = GROUP_COUNT;
-    options->balance_load = 5;
-    options->tick_ns = 50 * SIM_MS;
-}
-
-static uint32_t
-led_count(struct test_cluster *cluster, uint32_t node)
-{
-    uint32_t count = 0;
-    for (uint32_t group = 0; group < GROUP_COUNT; group++)
-        count += replica_leads(replica_group(case_replica(cluster, node), group));
-    return count;
-}
-
-static bool
-first_leads_all(struct test_cluster *cluster, uint64_t arg)
-{
-    uint64_t first = case_replica(cluster, 1)->host->raft_id;
-    for (uint32_t i = 0; i < 2 * GROUP_COUNT; i++) {
-        struct replica *replica = replica_group(case_replica(cluster, 2 + i % 2), i / 2);
-        if (replica_leads(replica) && raft_transfer(replica->raft, first) == 0)
-            replica_signal(replica);
-    }
-    return led_count(cluster, 1) == GROUP_COUNT;
-}
-
-/* Ten requests a second for each group. */
-static void
-work(struct test_cluster *cluster, uint32_t node, enum replica_kind kind, uint32_t seconds)
-{
-    static const uint8_t command[4];
-    for (uint64_t i = 1, begun_ns = skein_now_ns(); i <= 10 * (uint64_t)seconds; i++) {
-        struct replica_call calls[GROUP_COUNT];
-        for (uint32_t group = 0; group < GROUP_COUNT; group++)
-            calls[group] =
-                (struct replica_call){replica_group(case_replica(cluster, node), group), kind,
-                                      .command = bytes_borrow(command, sizeof command)};
-        replica_submit_all(calls, GROUP_COUNT, skein_deadline_in(SIM_SECOND));
-        for (uint32_t group = 0; group < GROUP_COUNT; group++)
-            bytes_unref(&calls[group].reply);
-        skein_assert(skein_sleep(begun_ns + i * 100 * SIM_MS) == 0);
-    }
-}
-
-static void
-load_is_spread(struct test_cluster *cluster)
-{
-    case_state.tune = tune_balance;
-    case_start_all(cluster);
-    case_await(cluster, first_leads_all, 0);
-    /* Groups stay with the node of their writers. */
-    work(cluster, 1, REPLICA_WRITE, 8);
-    struct replica_status status = test_status(cluster, 1);
-    skein_assert(led_count(cluster, 1) == GROUP_COUNT && status.leaders_moved == 0);
-    CASE_IN(status.load, 9, 11);
-    CASE_IN(host_peer(case_replica(cluster, 2)->host, 1)->load, 54, 66);
-    skein_assert(test_status(cluster, 2).load == 0);
-    uint64_t moved_ms = 0;
-    for (uint32_t second = 0; second < 30; second++) {
-        work(cluster, 1, REPLICA_READ, 1);
-        uint64_t before = status.leaders_moved;
-        status = test_status(cluster, 1);
-        if (status.leaders_moved == before)
-            continue;
-        /* One at a time, with a pause in which the loads become known. */
-        skein_assert(status.leaders_moved == before + 1 && case_now_ms() - moved_ms >= 1900);
-        moved_ms = case_now_ms();
-    }
-    for (uint32_t node = 1; node <= 3; node++)
-        skein_assert(led_count(cluster, node) == GROUP_COUNT / 3);
-    skein_assert(status.leaders_moved == 4 && test_log_count("has less to do") == 4);
-    case_sleep(25000);
-    CASE_IN(case_replica(cluster, 1)->host->balance.load, 0, 2);
-}
-
-/* A silent node, and one of a lower priority, get no group. */
-static void
-tune_unequal(struct replica_options *options)
-{
-    tune_balance(options);
-    options->election_rank = options->node == 3;
-}
-
-static void
-load_stays(struct test_cluster *cluster)
-{
-    case_state.tune = tune_unequal;
-    case_start_all(cluster);
-    case_await(cluster, first_leads_all, 0);
-    mute(2);
-    work(cluster, 3, REPLICA_READ, 8);
-    skein_assert(led_count(cluster, 1) == GROUP_COUNT && test_log_count("has less to do") == 0);
-    mute(0);
-    work(cluster, 3, REPLICA_READ, 16);
-    skein_assert(led_count(cluster, 1) == 3 && led_count(cluster, 2) == 3);
 }
 
 /* ---- two clusters of one name ---- */
@@ -599,42 +512,44 @@ peers_are_harmless(struct test_cluster *cluster)
     skein_assert(!rival_holds_requests(host, skein_now_ns()));
 }
 
-#define LARGE_BYTES (600 << 10)
-
-static bool
-is_bounded(uint32_t from, uint32_t to, struct bytes message)
+/* Nodes on one shard are silent together, so each warns its own peers. */
+static void
+busy_shard(struct test_cluster *cluster)
 {
-    CASE_IN(message.count, 1, ENVELOPE_RAFT_BYTES_MAX + LARGE_BYTES + 1000);
-    return true;
+    struct wire_writer out = {0};
+    case_start_led_by(cluster, 1);
+    struct replica *first = case_replica(cluster, 1), *second = case_replica(cluster, 2);
+    struct host *third = case_replica(cluster, 3)->host;
+    replica_share_shard(first, first);
+    replica_share_shard(second, first);
+    replica_share_shard(second, case_replica(cluster, 3));
+    replica_expect_work(first, 100);
+    for (uint32_t node = 1; node <= 2; node++)
+        CASE_IN((host_peer(third, node)->busy_until_ns - skein_now_ns()) / SIM_MS, 1190, 1200);
+    skein_assert(case_state.sent[3][ENVELOPE_BEAT].count == 0);
+    /* The notice is renewed once a quarter of it has passed, and ends two ticks after the work. */
+    for (uint32_t ms = 0; ms < 480; ms += CASE_TICK_MS, case_sleep(CASE_TICK_MS))
+        replica_expect_work(first, 100);
+    skein_assert(case_state.sent[2][ENVELOPE_BEAT].count == 2 * 2);
+    case_sleep(4 * CASE_TICK_MS);
+    skein_assert(host_peer(third, 2)->busy_until_ns <= skein_now_ns());
+    wire_put_raw(&out, (const uint8_t[]){ENVELOPE_BEAT, 0xff, 0xff}, 3);
+    case_inject(cluster, 2, 3, &out);
+    case_sleep(1);
+    CASE_IN((host_peer(third, 2)->busy_until_ns - skein_now_ns()) / SIM_MS, 29990, 30000);
 }
 
+/* Only a voter's shortage counts, whichever place it has among the members. */
 static void
-tune_first_leads(struct replica_options *options)
+shortage_of_learners(struct test_cluster *cluster)
 {
-    options->group_count = GROUP_COUNT;
-    options->segment_bytes = 1 << 20;
-    options->election_rank = options->node == 1 ? 0 : REPLICA_RANK_MAX;
-}
-
-/* The appends of many groups share messages only up to a limit. */
-static void
-large_round(struct test_cluster *cluster)
-{
-    static uint8_t zeros[LARGE_BYTES];
-    struct replica_call calls[GROUP_COUNT];
-    case_state.tune = tune_first_leads;
-    case_start_all(cluster);
-    case_await(cluster, first_leads_all, 0);
-    case_sleep(CASE_TIMEOUT_MS);
-    case_state.passes = is_bounded;
-    for (uint32_t i = 0; i < GROUP_COUNT; i++)
-        calls[i] = (struct replica_call){replica_group(case_replica(cluster, 1), i), REPLICA_WRITE,
-                                         .command = bytes_borrow(zeros, sizeof zeros)};
-    replica_submit_all(calls, GROUP_COUNT, skein_deadline_in(5 * SIM_SECOND));
-    for (uint32_t i = 0; i < GROUP_COUNT; i++) {
-        skein_assert(calls[i].status == 0);
-        bytes_unref(&calls[i].reply);
-    }
+    uint32_t node = 0;
+    case_start_led_by(cluster, 2);
+    replica_report_shortage(case_replica(cluster, 1), 1);
+    case_sleep(CASE_TICK_MS + 1);
+    skein_assert(replica_peer_shortage(case_replica(cluster, 2), &node) == 1 && node == 1);
+    test_change(cluster, REPLICA_DEMOTE, TEST_NODES(1));
+    skein_assert(replica_peer_shortage(case_replica(cluster, 2), &node) == 0);
 }
 
 CASE(founding_and_joining, 3)
@@ -643,11 +558,10 @@ CASE(malformed_messages, 3)
 CASE(full_inbox, 2)
 CASE(status_messages, 3)
 CASE(beats, 3)
+CASE(forget_silent_leader, 4)
+CASE(forget_sleeping_leader, 4)
 CASE(busy_leader, 3)
 CASE(busy_follower, 2)
-CASE(priority_returns, 3)
-CASE(load_is_spread, 3)
-CASE(load_stays, 3)
 CASE(restored_asks_first, 3)
 CASE(restored_twice, 2)
 CASE(younger_yields, 2)
@@ -656,7 +570,8 @@ CASE(recovered_beside, 3)
 CASE(majority_lost, 3)
 CASE(rivals_without_age, 3)
 CASE(peers_are_harmless, 3)
-CASE(large_round, 3)
+CASE(busy_shard, 3)
+CASE(shortage_of_learners, 2)
 
 int
 cases_peers(void)
@@ -665,12 +580,12 @@ cases_peers(void)
         cmocka_unit_test(test_founding_and_joining), cmocka_unit_test(test_other_list),
         cmocka_unit_test(test_malformed_messages),   cmocka_unit_test(test_full_inbox),
         cmocka_unit_test(test_status_messages),      cmocka_unit_test(test_beats),
+        cmocka_unit_test(test_forget_silent_leader), cmocka_unit_test(test_forget_sleeping_leader),
         cmocka_unit_test(test_busy_leader),          cmocka_unit_test(test_busy_follower),
-        cmocka_unit_test(test_priority_returns),     cmocka_unit_test(test_load_is_spread),
-        cmocka_unit_test(test_load_stays),           cmocka_unit_test(test_restored_asks_first),
-        cmocka_unit_test(test_restored_twice),       cmocka_unit_test(test_younger_yields),
-        cmocka_unit_test(test_all_members_yield),    cmocka_unit_test(test_recovered_beside),
-        cmocka_unit_test(test_majority_lost),        cmocka_unit_test(test_rivals_without_age),
-        cmocka_unit_test(test_peers_are_harmless),   cmocka_unit_test(test_large_round)};
+        cmocka_unit_test(test_restored_asks_first),  cmocka_unit_test(test_restored_twice),
+        cmocka_unit_test(test_younger_yields),       cmocka_unit_test(test_all_members_yield),
+        cmocka_unit_test(test_recovered_beside),     cmocka_unit_test(test_majority_lost),
+        cmocka_unit_test(test_rivals_without_age),   cmocka_unit_test(test_peers_are_harmless),
+        cmocka_unit_test(test_busy_shard),           cmocka_unit_test(test_shortage_of_learners)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

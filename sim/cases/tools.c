@@ -8,6 +8,8 @@
 #include "base/crc32c.h"
 #include "disk/smallfile.h"
 #include "disk/wal/wal_int.h"
+#include "replica/control.h"
+#include "replica/membership/cluster_id.h"
 #include "replica/recovery/quorum_rescue.h"
 #include "replica/snapshot/backup.h"
 
@@ -322,6 +324,63 @@ from_a_state(struct test_cluster *cluster)
     CASE_HAS(case_why, "cannot write the identity in /test/other");
 }
 
+/* Only a node's own files make a directory unfit. */
+static void
+target_directories(struct test_cluster *cluster)
+{
+    static const char *const names[] = {
+        "identity",   "identity.damaged", "wal",        "groups",       "checkpoint-1",
+        "repair",     "machine",          "recovery",   "table",        "partitions",
+        "lost+found", "wallet",           "checkpoint", "identity-card"};
+    const struct backup_restore restore = {NULL, "/test/1", "test", 1};
+    for (size_t i = 0; i < BASE_COUNT_OF(names); i++) {
+        skein_assert(skein_file_make_path(case_path(1, names[i]), 0700) == 0);
+        skein_assert(backup_found_empty(&restore, 1, case_why) == (i < 10 ? -SKEIN_EEXIST : 0));
+        CASE_HAS(case_why, i < 10 ? names[i] : "");
+        test_remove("/test/1");
+    }
+}
+
+static void
+set_total(uint8_t *head, uint64_t time_ms)
+{
+    CASE_IN(skein_wall_ns() / SIM_MS - time_ms, 0, 100);
+    wire_store(head, 77, 8);
+}
+
+/* A backup on a follower has all that was acknowledged, or fails. The restored cluster has the
+ * registry but not the members, and its machine hears that the clock was set back. */
+static void
+backup_of_a_follower(struct test_cluster *cluster)
+{
+    const struct registry_update update = {REGISTRY_PUT, bytes_borrow("k", 1)};
+    const struct backup_restore restore = {BACKUP, "/test/1", "test", 1, NULL, true, set_total};
+    struct replica_member members[RAFT_MEMBERS_MAX];
+    struct checkpoint_info info;
+    struct bytes value;
+    uint32_t group_count;
+    case_start_led_by(cluster, 2);
+    test_change(cluster, REPLICA_DEMOTE, TEST_NODES(1));
+    skein_assert(control_update(case_replica(cluster, 2), &update, SKEIN_NEVER) == 0);
+    case_mute(2);
+    test_write_ids(cluster, 2, 0, 3);
+    skein_assert(save(cluster, skein_deadline_in(100 * SIM_MS)) == -SKEIN_ENOLEADER);
+    case_mute(0);
+    skein_assert(save(cluster, SKEIN_NEVER) == 0);
+    test_stop_all(cluster);
+    test_empty(cluster, 1);
+    case_state.host->wall_offset_ns -= (int64_t)(100 * SIM_SECOND);
+    skein_assert(backup_restore(&restore, &info, &group_count, case_why) == 0);
+    cluster->founder_count = 1;
+    case_start(cluster, 1);
+    const struct replica *restored = case_replica(cluster, 1);
+    skein_assert(test_machine(cluster, 1)->total == 77 && test_machine(cluster, 1)->seen[2] == 1);
+    skein_assert(replica_members(restored, members) == 1 && members->roles == RAFT_VOTER);
+    skein_assert(registry_get(control_registry(restored), "k", &value));
+    bytes_unref(&value);
+    skein_assert(cluster_id_is_set(test_status(cluster, 1).cluster_id));
+}
+
 /* ---- a lost quorum ---- */
 
 static struct rescue_report report;
@@ -377,6 +436,22 @@ recovery_reports(struct test_cluster *cluster)
                  test_exists(case_path(1, report.former_dir)));
     expect_groups(cluster);
     skein_assert(memcmp(test_status(cluster, 1).cluster_id, report.new_cluster, 16) == 0);
+    rescue_report_deinit(&report);
+}
+
+/* What an interrupted recovery had prepared is discarded, but no deeper tree than it makes. */
+static void
+recovery_begins_again(struct test_cluster *cluster)
+{
+    write_groups(cluster);
+    test_stop(cluster, 1);
+    skein_assert(skein_file_make_path("/test/1/recovery/groups/1/table/foreign", 0700) == 0);
+    skein_assert(skein_file_store("/test/1/recovery/groups/1/table/data", "", 0, 0600) == 0);
+    skein_assert(rescue(cluster, true, 0) < 0);
+    CASE_HAS(case_why, "cannot remove /test/1/recovery");
+    test_remove("/test/1/recovery/groups/1/table/foreign");
+    skein_assert(rescue(cluster, true, 0) == 0 && !test_exists("/test/1/groups/1/table"));
+    expect_groups(cluster);
     rescue_report_deinit(&report);
 }
 
@@ -562,6 +637,9 @@ CASE(recovery_of_damage, 3)
 CASE(nothing_to_recover, 3)
 CASE(commit_beyond_the_log, 1)
 CASE(restore_fails, 1)
+CASE(target_directories, 1)
+CASE(backup_of_a_follower, 2)
+CASE(recovery_begins_again, 1)
 
 int
 cases_tools(void)
@@ -577,6 +655,9 @@ cases_tools(void)
                                        cmocka_unit_test(test_recovery_of_damage),
                                        cmocka_unit_test(test_nothing_to_recover),
                                        cmocka_unit_test(test_commit_beyond_the_log),
-                                       cmocka_unit_test(test_restore_fails)};
+                                       cmocka_unit_test(test_restore_fails),
+                                       cmocka_unit_test(test_target_directories),
+                                       cmocka_unit_test(test_backup_of_a_follower),
+                                       cmocka_unit_test(test_recovery_begins_again)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

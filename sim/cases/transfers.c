@@ -27,13 +27,15 @@ static struct transfer {
     /* The faults. */
     uint64_t lost_chunk, lost_append, append_count; /* by their number, from 1 */
     uint64_t silent_from;                           /* the offset from which no chunk arrives */
-    bool loses_appends;
+    bool loses_appends, loses_notice;               /* the second: Raft's own message, once */
     struct wire_writer lost;
 } t;
 
 static bool
 passes_append(struct bytes message)
 {
+    if (t.loses_notice && case_raft_count(message, RAFT_SNAPSHOT) > 0)
+        return t.loses_notice = false;
     if (message.count < 10000)
         return true;
     t.append_bytes += message.count;
@@ -351,6 +353,30 @@ slow_rate(struct test_cluster *cluster)
     skein_assert(t.bytes == FILE_BYTES && t.question_count == 1);
 }
 
+/* Each answer shows that the receiver is alive, so a late loss costs no more than an early one. */
+static void
+losses_far_apart(struct test_cluster *cluster)
+{
+    cluster->snapshot_bytes_per_second = 10 * CHUNK_BYTES;
+    fall_behind(cluster);
+    start_follower(cluster);
+    const struct host_sends *sends = &case_replica(cluster, t.leader)->host->sends;
+    for (uint32_t loss = 1; loss <= 2; loss++) {
+        wire_writer_deinit(&t.lost);
+        t.lost_chunk = t.chunk_count + 2;
+        CASE_IN(case_await(cluster, has_asked, 1 + loss), 500, 1100);
+        case_sleep(5);
+        skein_assert(sends->active == 1 && sends->silent == 0);
+    }
+    /* A stop does not wait for the transfer. */
+    t.silent_from = 1;
+    case_await(cluster, has_asked, 5);
+    uint64_t begun_ms = case_now_ms();
+    test_cut(cluster, t.leader);
+    CASE_IN(case_now_ms() - begun_ms, 0, CASE_TICK_MS);
+    wire_writer_deinit(&t.lost);
+}
+
 /* ---- the entries behind a snapshot ---- */
 
 #define ENTRY_BYTES 20000
@@ -406,6 +432,16 @@ tail_with_loss(struct test_cluster *cluster)
 }
 
 static void
+tail_without_notice(struct test_cluster *cluster)
+{
+    write_meanwhile(cluster, 20);
+    t.loses_notice = true;
+    CASE_IN(case_await(cluster, has_installed, 1), 1000, 1600);
+    CASE_IN(case_await(cluster, case_has_caught_up, t.follower), 0, 100);
+    expect_tail_sent(cluster, 20);
+}
+
+static void
 tail_unanswered(struct test_cluster *cluster)
 {
     write_meanwhile(cluster, 20);
@@ -436,6 +472,8 @@ tail_from_memory(struct test_cluster *cluster)
 {
     cluster->catchup_log_bytes = 40 * ENTRY_BYTES;
     write_meanwhile(cluster, 30);
+    control_compact(case_replica(cluster, t.leader));
+    skein_assert(test_status(cluster, t.leader).raft.first_index == t.last.snapshot.index + 1);
     case_await(cluster, has_installed, 1);
     expect_installed_once(cluster, 40);
     skein_assert(test_log_count("behind a snapshot") == 0);
@@ -610,6 +648,8 @@ CASE(damaged_after_receipt, 3)
 CASE(overtaken_by_the_log, 3)
 CASE(load_waits_for_checkpoint, 3)
 CASE(no_fiber_to_send, 3)
+CASE(losses_far_apart, 3)
+CASE(tail_without_notice, 3)
 
 int
 cases_transfers(void)
@@ -635,6 +675,8 @@ cases_transfers(void)
                                        cmocka_unit_test(test_damaged_after_receipt),
                                        cmocka_unit_test(test_overtaken_by_the_log),
                                        cmocka_unit_test(test_load_waits_for_checkpoint),
-                                       cmocka_unit_test(test_no_fiber_to_send)};
+                                       cmocka_unit_test(test_no_fiber_to_send),
+                                       cmocka_unit_test(test_losses_far_apart),
+                                       cmocka_unit_test(test_tail_without_notice)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,295 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: a leader issues each ticket once, and admits just the keys that a ticket or an endorsement
+ * proves (docs/design/0034-keyed-members.md). The cases play the link, with checksums in the place
+ * of signatures.
+ */
+#include "sim/cases/cases.h"
+
+#include "base/crc32c.h"
+#include "replica/keys/join.h"
+#include "replica/membership/cluster_id.h"
+#include "replica/peer/claim.h"
+#include "replica/reconfig/invite.h"
+#include "skein/sim.h"
+
+#define KEY(number) ((struct skein_public_key){{number}})
+
+static void
+sign(const struct replica_keys *keys, bool with_previous, const void *data, size_t count,
+     uint8_t out_signature[SKEIN_SIGNATURE_BYTES])
+{
+    memset(out_signature, 0, SKEIN_SIGNATURE_BYTES);
+    wire_store(out_signature,
+               crc32c((with_previous ? keys->previous : keys->key).bytes[0], data, count), 4);
+}
+
+static bool
+verify(const struct skein_public_key *key, const void *data, size_t count,
+       const uint8_t signature[SKEIN_SIGNATURE_BYTES])
+{
+    return wire_load(signature, 4) == crc32c(key->bytes[0], data, count);
+}
+
+static struct replica_keys own;
+static struct replica *leader;
+static struct host *host;
+static struct ticket ticket;
+static struct wire_writer issued;
+
+/* Node 1 leads, and both members have their numbers as their keys. */
+static void
+start(struct test_cluster *cluster)
+{
+    case_start_led_by(cluster, 1);
+    leader = case_replica(cluster, 1);
+    host = leader->host;
+    own = (struct replica_keys){KEY(1), .sign = sign, .verify = verify};
+    host->keys.own = &own;
+    leader->roster = host->configured;
+    for (uint8_t i = 0; i < 2; i++)
+        leader->roster.peers[i].key = KEY(i + 1);
+    host->keys.given = leader->roster;
+    members_sync_peers(host);
+}
+
+static int
+invite(uint32_t node)
+{
+    const struct replica_invitation invitation = {.invited.node = node, .valid_s = 10};
+    issued.count = 0;
+    int rc = replica_invite(leader, &invitation, &issued, case_why);
+    skein_assert(rc < 0 || ticket_decode(bytes_borrow(issued.data, issued.count), &ticket) == 0);
+    return rc;
+}
+
+static bool
+is_five(struct fence_guard *guard, uint32_t node)
+{
+    return node == 5;
+}
+
+/* Numbers and ids rise above all that are in use, whatever the clock says. */
+static void
+issuing(struct test_cluster *cluster)
+{
+    struct fence_guard guard = {.is_taken = is_five};
+    start(cluster);
+    struct roster *roster = &leader->roster;
+    fence_watch(leader, &guard, NULL);
+    uint64_t id = skein_wall_ns();
+    uint64_t *const ids[] = {&roster->ticket_floor, &roster->peers[0].ticket,
+                             &roster->peers[1].ticket, &host->keys.last_ticket};
+    static const uint32_t nodes[] = {3, 4, 6, 7};
+    roster->peers[1].to_promote = true;
+    for (size_t i = 0; i < BASE_COUNT_OF(ids); i++) {
+        *ids[i] = id;
+        skein_assert(invite(0) == 0 && ticket.invited.node == nodes[i] && ticket.id > id);
+        skein_assert(ticket.members.count == 2 && ticket.members.ticket_floor == 0);
+        skein_assert(!ticket.members.peers[1].ticket && !ticket.members.peers[1].to_promote);
+        id += SIM_SECOND;
+    }
+    roster->peers[1].node = 20;
+    skein_assert(invite(0) == 0 && ticket.invited.node == 21);
+    roster->peers[1].node = 2;
+    host->keys.last_invited = UINT16_MAX - 1;
+    skein_assert(invite(0) == 0 && ticket.invited.node == UINT16_MAX);
+    skein_assert(invite(0) == 0 && ticket.invited.node == 3);
+    skein_assert(invite(5) == -SKEIN_EINVALID && strstr(case_why, "a data node has that number"));
+    skein_assert(invite(2) == -SKEIN_EINVALID && strstr(case_why, "a member has that number"));
+    own.key = KEY(9);
+    skein_assert(invite(3) == -SKEIN_EINVALID && strstr(case_why, "new key is not recorded yet"));
+    fence_watch(leader, NULL, NULL);
+    wire_writer_deinit(&issued);
+}
+
+/* The holder of key 9 dials as @node, with the last ticket. */
+static enum link_verdict
+show_ticket(uint32_t node, const char *place)
+{
+    struct wire_writer out = {0};
+    wire_put_u8(&out, 2);
+    wire_put_u8(&out, (uint8_t)strlen(place));
+    wire_put_raw(&out, place, strlen(place));
+    wire_put_raw(&out, issued.data, issued.count);
+    enum link_verdict verdict =
+        host->handler.admit(host, node, &KEY(9), bytes_borrow(out.data, out.count));
+    wire_writer_deinit(&out);
+    return verdict;
+}
+
+static void
+redeeming(struct test_cluster *cluster)
+{
+    const char *place = "127.0.0.1:7103";
+    start(cluster);
+    skein_assert(invite(3) == 0 && show_ticket(4, place) == LINK_TICKET_INVALID);
+    skein_assert(show_ticket(3, "nowhere") == LINK_TICKET_INVALID);
+    skein_assert(show_ticket(3, "127.0.0.1:7102") == LINK_TICKET_CONFLICT);
+    skein_assert(host->handler.admit(host, 3, &KEY(9), bytes_borrow("\2\5ab", 4)) ==
+                 LINK_TICKET_INVALID);
+    uint8_t *const proofs[] = {host->identity.map.cluster, leader->roster.peers->key.bytes};
+    for (size_t i = 0; i < BASE_COUNT_OF(proofs); i++) {
+        *proofs[i] ^= 2;
+        skein_assert(show_ticket(3, place) == LINK_TICKET_INVALID);
+        *proofs[i] ^= 2;
+    }
+    case_state.host->wall_offset_ns += (int64_t)(10 * SIM_SECOND);
+    skein_assert(show_ticket(3, place) == LINK_TICKET_EXPIRED);
+    case_state.host->wall_offset_ns -= (int64_t)SIM_SECOND;
+    skein_assert(show_ticket(3, place) == LINK_WELCOME && host_peer(host, 3));
+    const struct replica_peer *peer = roster_find(&leader->change.target, 3);
+    skein_assert(peer->ticket == ticket.id && peer->key.bytes[0] == 9 && peer->to_promote);
+    skein_assert(peer->addr.port == 7103 && show_ticket(3, place) == LINK_NOT_YET);
+    wire_writer_deinit(&issued);
+}
+
+static struct bytes
+credential(struct wire_writer *out)
+{
+    out->count = 0;
+    host->handler.credential(host, out);
+    return bytes_borrow(out->data, out->count);
+}
+
+/* An endorsement holds for one node and one successor. */
+static void
+endorsements(struct test_cluster *cluster)
+{
+    struct wire_writer out = {0};
+    start(cluster);
+    skein_assert(credential(&out).count == 0);
+    own.previous = own.key;
+    own.key = KEY(9);
+    struct bytes shown = credential(&out);
+    skein_assert(host->handler.admit(host, 1, &KEY(9), shown) == LINK_WELCOME);
+    skein_assert(host->handler.admit(host, 1, &KEY(8), shown) == LINK_WRONG_KEY);
+    skein_assert(host->handler.admit(host, 2, &KEY(9), shown) == LINK_WRONG_KEY);
+    skein_assert(host->handler.admit(host, 3, &KEY(9), shown) == LINK_WRONG_NODE);
+    shown.count--;
+    skein_assert(host->handler.admit(host, 1, &KEY(9), shown) == LINK_WRONG_KEY);
+    wire_writer_deinit(&out);
+}
+
+/* With keys, an unknown peer's claim stops this cluster only if a ticket shows that this node's key
+ * has led the older cluster. */
+static void
+used_ticket_proves_cluster(struct test_cluster *cluster)
+{
+    struct wire_writer out = {0};
+    struct link_claim claim;
+    start(cluster);
+    host->identity.map.cluster[12]--; /* a minute earlier */
+    replica_claim(leader, &claim);
+    skein_assert(invite(3) == 0 && claim.serves);
+    host->identity.map.cluster[12]++;
+    host->keys.ticket = bytes_copy(issued.data, issued.count);
+    const struct bytes shown = credential(&out);
+    skein_assert(host->handler.on_claim(host, 7, &claim, (struct bytes){0}));
+    skein_assert(replica_rival_node(leader) == 7);
+    uint8_t *const proofs[] = {out.data, claim.cluster, own.key.bytes};
+    for (size_t i = 0; i < BASE_COUNT_OF(proofs); i++) {
+        *proofs[i] ^= 2;
+        skein_assert(host->handler.on_claim(host, 3, &claim, shown) && !replica_yields(leader));
+        *proofs[i] ^= 2;
+    }
+    skein_assert(host->handler.on_claim(host, 3, &claim, shown) && replica_yields(leader));
+    wire_writer_deinit(&out);
+    wire_writer_deinit(&issued);
+}
+
+/* A restarted node ends when most peers refuse its key, unless it has heard any of them. */
+static void
+key_is_refused(struct test_cluster *cluster)
+{
+    case_start_all(cluster);
+    test_stop_all(cluster);
+    case_start(cluster, 1);
+    host = case_replica(cluster, 1)->host;
+    case_sleep(3100);
+    host->handler.on_key_refused(host, 9);
+    host->handler.on_key_refused(host, 2);
+    case_sleep(3100);
+    host->handler.on_key_refused(host, 3);
+    case_sleep(2000);
+    skein_assert(!case_has_failed(cluster, 1));
+    host->handler.on_key_refused(host, 2);
+    CASE_IN(case_await(cluster, case_has_failed, 1), 0, CASE_TICK_MS);
+    CASE_HAS(case_why, "the members list a key for node 1");
+}
+
+/* This machine is 10.0.0.1. Node 5 has issued the ticket, and the other member is node 6. */
+static void
+invited_chooses_address(struct test_cluster *cluster)
+{
+    static const char hosts[] = "10.0.0.1 here\n::ffff:10.0.0.1 six\n";
+    static const struct {
+        const char *places[2];
+        uint32_t node;
+        int port; /* or the error */
+    } rows[] = {{{"10.0.0.2:7105", "10.0.0.3:7200"}, 9, 7105},
+                {{"10.0.0.2:7105", "absent:7200"}, 9, 7105},
+                {{"absent:7105", "here:7200"}, 9, 7203},
+                {{"six:7105", "absent:7200"}, 9, 7109},
+                {{"10.0.0.1:65531", "10.0.0.2:1"}, 9, 65535},
+                {{"10.0.0.1:65532", "10.0.0.2:1"}, 9, -SKEIN_EINVALID},
+                {{"10.0.0.1:4", "10.0.0.2:1"}, 2, 1},
+                {{"10.0.0.1:3", "10.0.0.2:1"}, 2, -SKEIN_EINVALID}};
+    const struct skein_addr here = skein_sim_addr(1, 0);
+    struct replica_peers peers;
+    skein_assert(skein_file_mkdir("/etc", 0700) == 0);
+    skein_assert(skein_file_store("/etc/hosts", hosts, sizeof hosts - 1, 0600) == 0);
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        ticket = (struct ticket){.issuer = 5, .invited.node = rows[i].node, .members.count = 2};
+        for (uint32_t m = 0; m < 2; m++) {
+            struct replica_peer *member = &ticket.members.peers[m];
+            member->node = 5 + m;
+            skein_assert(replica_place_parse(rows[i].places[m], member, case_why) == 0);
+        }
+        int rc = join_peers(&ticket, &peers, case_why);
+        if (rows[i].port < 0) {
+            skein_assert(rc == rows[i].port && strstr(case_why, "cannot choose an address"));
+            continue;
+        }
+        skein_assert(rc == 0 && peers.count == 3 && peers.list[2].addr.port == rows[i].port);
+        skein_assert(memcmp(peers.list[2].addr.ip, here.ip, sizeof here.ip) == 0);
+    }
+}
+
+/* An id without a time is the oldest, and one from a clock that was never set is the youngest. */
+static void
+ages_of_clusters(struct test_cluster *cluster)
+{
+    uint8_t ids[5][CLUSTER_ID_BYTES] = {{1}};
+    cluster_id_draw(ids[1]);
+    cluster_id_draw(ids[2]);
+    skein_assert(memcmp(ids[1], ids[2], 8) != 0);
+    ids[1][0] = 0;
+    ids[2][0] = 1;
+    case_sleep(1);
+    cluster_id_draw(ids[3]);
+    case_state.host->wall_offset_ns -= (int64_t)skein_wall_ns() - (int64_t)SIM_SECOND;
+    cluster_id_draw(ids[4]);
+    for (uint32_t a = 0; a < 5; a++)
+        for (uint32_t b = 0; b < 5; b++)
+            skein_assert(cluster_id_is_older(ids[a], ids[b]) == (a < b));
+}
+
+CASE(issuing, 2)
+CASE(redeeming, 2)
+CASE(endorsements, 2)
+CASE(used_ticket_proves_cluster, 2)
+CASE(key_is_refused, 3)
+CASE(invited_chooses_address, 1)
+CASE(ages_of_clusters, 1)
+
+int
+cases_admission(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_issuing),         cmocka_unit_test(test_redeeming),
+        cmocka_unit_test(test_endorsements),    cmocka_unit_test(test_used_ticket_proves_cluster),
+        cmocka_unit_test(test_key_is_refused),  cmocka_unit_test(test_invited_chooses_address),
+        cmocka_unit_test(test_ages_of_clusters)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

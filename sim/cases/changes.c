@@ -1,0 +1,459 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: each step of a change of members waits for what it needs and says so, and a node remembers
+ * peers, hints and the state of a change just as long as they count
+ * (docs/design/0008-members-at-run-time.md).
+ */
+#include "sim/cases/cases.h"
+
+#include "replica/reconfig/steer.h"
+#include "replica/recovery/quorum_rescue.h"
+
+#define LONELY_MS (10 * CASE_TIMEOUT_MS)
+#define LINGER_MS (4 * CASE_TIMEOUT_MS)
+
+static struct replica_change_status
+status_of(struct test_cluster *cluster, uint32_t node)
+{
+    struct replica_change_status status;
+    replica_change_status(case_replica(cluster, node), &status);
+    return status;
+}
+
+static void
+expect_state(struct test_cluster *cluster, enum replica_change_state state, const char *note)
+{
+    const struct replica_change_status status = status_of(cluster, 1);
+    CASE_HAS(status.note, note);
+    skein_assert(status.state == state);
+}
+
+/* On node 1. A node that the cluster does not have gets a port at which nobody listens. */
+static int
+begin(struct test_cluster *cluster, enum replica_change_kind kind, uint32_t count,
+      const uint32_t *nodes)
+{
+    struct replica_change change = test_change_of(cluster, kind, count, nodes);
+    uint64_t id;
+    for (uint32_t i = 0; i < count; i++)
+        if (nodes[i] > cluster->count) {
+            change.peers[i].addr = cluster->peers->addr;
+            change.peers[i].addr.port = (uint16_t)(9000 + nodes[i] % 1000);
+        }
+    case_why[0] = '\0';
+    return replica_change_begin(case_replica(cluster, 1), &change, &id, case_why);
+}
+
+#define BEGIN(kind, ...) skein_assert(begin(cluster, REPLICA_##kind, TEST_NODES(__VA_ARGS__)) == 0)
+#define REFUSED(code, words, kind, ...)                                                \
+    do {                                                                               \
+        skein_assert(begin(cluster, REPLICA_##kind, TEST_NODES(__VA_ARGS__)) == code); \
+        CASE_HAS(case_why, words);                                                     \
+    } while (0)
+
+/* @wanted is like "1 2 L4", where L marks a learner. The change is forgotten before any step. */
+static void
+expect_target(struct test_cluster *cluster, const char *wanted)
+{
+    struct member_change *change = &case_replica(cluster, 1)->change;
+    char text[128] = "";
+    for (uint32_t i = 0, at = 0; i < change->target.count; i++)
+        at += (uint32_t)snprintf(text + at, sizeof text - at, "%s%s%u", i ? " " : "",
+                                 change->target_roles[i] == RAFT_LEARNER ? "L" : "",
+                                 change->target.peers[i].node);
+    CASE_HAS(text, wanted);
+    skein_assert(strlen(text) == strlen(wanted));
+    expect_state(cluster, REPLICA_CHANGE_RUNNING, "has begun");
+    change->status.state = REPLICA_CHANGE_NONE;
+}
+
+/* An heir takes the role of the node that it replaces, unless it votes already. */
+static void
+targets(struct test_cluster *cluster)
+{
+    struct replica_change none = {.kind = REPLICA_ADD}, all = {.kind = REPLICA_REMOVE};
+    uint64_t id;
+    case_start_led_by(cluster, 1);
+    struct replica *leader = case_replica(cluster, 1);
+    skein_assert(replica_change_begin(leader, &none, &id, case_why) == -SKEIN_EINVALID);
+    for (all.peer_count = 0; all.peer_count < REPLICA_NODES_MAX; all.peer_count++)
+        all.peers[all.peer_count].node = 20 + all.peer_count;
+    skein_assert(replica_change_begin(leader, &all, &id, case_why) == -SKEIN_ENOTFOUND);
+    REFUSED(-SKEIN_ENOTFOUND, "node 65535 is no member", REMOVE, 65535);
+    REFUSED(-SKEIN_EINVALID, "no node's number: 65536", REMOVE, 65536);
+    REFUSED(-SKEIN_EINVALID, "node 9 is named twice", ADD, 8, 9, 9);
+    REFUSED(-SKEIN_ENOTFOUND, "node 9 is no member", MOVE, 9);
+    REFUSED(-SKEIN_EINVALID, "node 2 is a voter already", REPLACE, 1, 2);
+    REFUSED(-SKEIN_EINVALID, "node 1 is a voter already", REPLACE, 2, 1);
+    REFUSED(-SKEIN_EINVALID, "no voter would be left", DEMOTE, 1, 2, 3);
+    BEGIN(ADD_LEARNER, 9, 5, 2);
+    expect_target(cluster, "1 L2 3 L5 L9");
+    BEGIN(SET, 3, 9, 1);
+    expect_target(cluster, "1 3 9");
+    BEGIN(ADD, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15);
+    expect_target(cluster, "1 2 3 4 5 6 7 8 9 10 11 12 13 14 15");
+    for (uint32_t node = 1; node <= 3; node += 2) {
+        uint8_t *role = &leader->config.roles[members_find(leader, node)];
+        *role = RAFT_LEARNER;
+        BEGIN(REPLACE, node, 9);
+        expect_target(cluster, node == 1 ? "2 3 L9" : "1 2 L9");
+        BEGIN(REPLACE, node, 4 - node);
+        expect_target(cluster, node == 1 ? "2 3" : "1 2");
+        *role = RAFT_VOTER | RAFT_OUTGOING;
+        REFUSED(-SKEIN_EBUSY, "a joint configuration is being left", ADD, 9);
+        *role = RAFT_VOTER;
+    }
+}
+
+static uint32_t starved_node;
+
+/* Heartbeats pass, so the node goes on answering. */
+static bool
+carries_no_entries(uint32_t from, uint32_t to, struct bytes message)
+{
+    return to != starved_node || message.data[0] != ENVELOPE_RAFT || message.count < 250;
+}
+
+static void
+starve(uint32_t node)
+{
+    starved_node = node;
+    case_state.passes = carries_no_entries;
+}
+
+/* It votes once it has got the leader's entries within an election timeout. Each entry that it gets
+ * renews the patience of a minute. */
+static void
+learner_catches_up(struct test_cluster *cluster)
+{
+    case_start_led_by(cluster, 1);
+    test_change(cluster, REPLICA_DEMOTE, TEST_NODES(3));
+    struct replica *leader = case_replica(cluster, 1);
+    starve(3);
+    test_write_ids(cluster, 1, 0, 2);
+    BEGIN(PROMOTE, 3);
+    case_sleep(4000);
+    expect_state(cluster, REPLICA_CHANGE_RUNNING, "node 3 catches up: ");
+    REFUSED(-SKEIN_EBUSY, "under way (node 3 catches up", REMOVE, 2);
+
+    /* It reaches the end of that round much too late, and lags again by then. */
+    struct member_change *change = &leader->change;
+    uint64_t first_round = change->round_index[2], moved_ns = change->moved_ns;
+    skein_assert(first_round == leader->applied_index);
+    case_state.passes = NULL;
+    while (case_replica(cluster, 3)->applied_index < first_round)
+        skein_assert(skein_sleep(skein_deadline_in(SIM_MS / 10)) == 0);
+    starve(3);
+    test_write_ids(cluster, 1, 2, 3);
+    case_sleep(2 * CASE_TICK_MS);
+    expect_state(cluster, REPLICA_CHANGE_RUNNING, "node 3 catches up: ");
+    skein_assert(change->round_index[2] == first_round + 1 && change->moved_ns > moved_ns);
+    starve(0);
+    case_sleep(CASE_TIMEOUT_MS);
+    expect_state(cluster, REPLICA_CHANGE_DONE, "the members are as wanted");
+}
+
+/* The heir is the voter with the longest log. One that must first be probed is waited for. */
+static void
+heirs(struct test_cluster *cluster)
+{
+    case_start_led_by(cluster, 1);
+    for (uint32_t behind = 2; behind <= 3; behind++) {
+        starve(behind);
+        test_write_ids(cluster, 1, 0, 1);
+        BEGIN(REMOVE, 1, 4, 5);
+        case_sleep(2 * CASE_TICK_MS);
+        expect_state(cluster, REPLICA_CHANGE_FAILED,
+                     behind == 2 ? "handed over to node 3" : "handed over to node 2");
+        starve(0);
+        case_sleep(CASE_TIMEOUT_MS);
+        skein_assert(replica_transfer(case_replica(cluster, 5 - behind), 1, case_why) == 0);
+        case_sleep(CASE_TIMEOUT_MS);
+    }
+    struct replica *leader = case_replica(cluster, 1);
+    starve(2);
+    test_write_ids(cluster, 1, 0, 1);
+    leader->host->handler.on_lost(leader->host, 2);
+    case_sleep(CASE_TICK_MS);
+    BEGIN(SET, 2);
+    case_sleep(CASE_TIMEOUT_MS);
+    expect_state(cluster, REPLICA_CHANGE_RUNNING, "waits for a voter that is up to date");
+    starve(0);
+    case_sleep(CASE_TIMEOUT_MS);
+    skein_assert(case_leads(cluster, 2));
+}
+
+static bool is_objecting;
+
+static bool
+objects(struct fence_guard *guard, const struct roster *wanted, char out_why[512])
+{
+    snprintf(out_why, 512, "it guards %u nodes", wanted->count);
+    return is_objecting;
+}
+
+/* The last step asks again what the beginning has asked, because it may come much later. */
+static void
+last_step(struct test_cluster *cluster)
+{
+    struct fence_guard guard = {objects};
+    case_start_led_by(cluster, 1);
+    struct replica *leader = case_replica(cluster, 1);
+    fence_watch(leader, &guard, NULL);
+    is_objecting = true;
+    REFUSED(-SKEIN_EREFUSED, "it guards 2 nodes", REMOVE, 3);
+    is_objecting = false;
+    BEGIN(REMOVE, 3);
+    is_objecting = true;
+    case_sleep(2 * CASE_TICK_MS);
+    expect_state(cluster, REPLICA_CHANGE_FAILED, "it guards 2 nodes");
+    fence_watch(leader, NULL, NULL);
+
+    starve(2);
+    test_write_ids(cluster, 1, 0, 1);
+    leader->host->handler.on_lost(leader->host, 2);
+    case_sleep(CASE_TICK_MS);
+    BEGIN(REMOVE, 3);
+    case_sleep(CASE_TIMEOUT_MS);
+    expect_state(cluster, REPLICA_CHANGE_RUNNING, "waits for node 2 to catch up");
+    skein_assert(replica_seat(leader, 3).is_leaving && !replica_seat(leader, 2).is_leaving);
+    case_mute(2);
+    case_sleep(2 * CASE_TIMEOUT_MS);
+    expect_state(cluster, REPLICA_CHANGE_RUNNING, "only 1 would answer (silent: node 2)");
+    case_mute(0);
+    case_sleep(CASE_TIMEOUT_MS);
+    expect_state(cluster, REPLICA_CHANGE_DONE, "as wanted");
+}
+
+static void
+goals(struct test_cluster *cluster)
+{
+    case_start_led_by(cluster, 1);
+    struct replica *leader = case_replica(cluster, 1);
+    struct replica_goal same = {*replica_roster(leader), {RAFT_VOTER, RAFT_VOTER, RAFT_VOTER}};
+    struct replica_goal other = same;
+    for (uint32_t i = 0; i < 3; i++) {
+        other = same;
+        other.roles[i] = RAFT_LEARNER;
+        skein_assert(replica_goal_state(leader, &other) == REPLICA_GOAL_OPEN);
+    }
+    skein_assert(replica_goal_state(leader, &same) == REPLICA_GOAL_REACHED);
+    replica_goal_begin(leader, &other);
+    skein_assert(replica_goal_state(leader, &other) == REPLICA_GOAL_PENDING);
+    skein_assert(replica_goal_state(leader, &same) == REPLICA_GOAL_OPEN);
+    case_sleep(CASE_TIMEOUT_MS);
+    skein_assert(replica_goal_state(leader, &other) == REPLICA_GOAL_REACHED);
+    const struct replica_seat seat = replica_seat(leader, 3);
+    skein_assert(seat.roles == RAFT_LEARNER && seat.answers && !seat.is_witness);
+    replica_pace(leader, (struct replica_pace){.snapshot_bytes_per_second = 1000});
+    skein_assert(leader->host->snapshot_throttle.bytes_per_second == 1000);
+}
+
+static void
+inject_state(struct test_cluster *cluster, uint64_t term, uint64_t id, bool is_foreign)
+{
+    struct envelope_wish wish = {
+        .term = term, .id = id, .state = REPLICA_CHANGE_RUNNING, .note = "busy"};
+    struct wire_writer out = {0};
+    memcpy(wish.cluster, test_status(cluster, 1).cluster_id, sizeof wish.cluster);
+    wish.cluster[0] ^= is_foreign;
+    envelope_put_wish(&out, &wish);
+    case_inject(cluster, 3, 1, &out);
+    case_sleep(1);
+}
+
+/* Peers hear of it at once, twice a second while it runs, and once at its end. The newest term
+ * counts. */
+static void
+state_is_reported(struct test_cluster *cluster)
+{
+    const uint64_t *sent_count = &case_state.sent[1][ENVELOPE_WISH].count;
+    case_start_led_by(cluster, 1);
+    BEGIN(ADD, 9);
+    case_sleep(2 * CASE_TICK_MS);
+    skein_assert(*sent_count == 3 && status_of(cluster, 3).id == status_of(cluster, 1).id);
+    case_sleep(5100);
+    CASE_IN(*sent_count, 3 * 10, 3 * 11);
+    BEGIN(PROMOTE, 2);
+    case_sleep(CASE_TIMEOUT_MS);
+    uint64_t count = *sent_count, term = raft_term(case_replica(cluster, 1)->raft);
+    case_sleep(2000);
+    skein_assert(*sent_count == count && status_of(cluster, 2).state == REPLICA_CHANGE_DONE);
+    skein_assert(!host_peer(case_replica(cluster, 1)->host, 9));
+
+    inject_state(cluster, term, 2, false);
+    inject_state(cluster, term + 1, 4, true);
+    expect_state(cluster, REPLICA_CHANGE_DONE, "as wanted");
+    inject_state(cluster, term + 1, 6, false);
+    inject_state(cluster, term, 8, false);
+    for (uint32_t leader = 1; leader <= 2; leader++) {
+        expect_state(cluster, REPLICA_CHANGE_RUNNING, "busy");
+        skein_assert(status_of(cluster, 1).id == 6);
+        skein_assert(replica_transfer(case_replica(cluster, leader), 3 - leader, case_why) == 0);
+        case_sleep(CASE_TIMEOUT_MS);
+    }
+    expect_state(cluster, REPLICA_CHANGE_FAILED, "node 3, which carried it out, lost leadership");
+    expect_state(cluster, REPLICA_CHANGE_FAILED, "to node 1 again");
+}
+
+/* ---- peers ---- */
+
+/* Node 1 hears from node 2 that @first to @last are members: as of @index, or as a hint. */
+static void
+inject_roster(struct test_cluster *cluster, uint64_t index, uint32_t first, uint32_t last)
+{
+    const struct replica_status status = test_status(cluster, 1);
+    struct roster roster = {0};
+    struct wire_writer out = {0};
+    for (uint32_t node = first; node <= last; node++) {
+        struct replica_peer *peer = &roster.peers[roster.count++];
+        *peer = (struct replica_peer){node, cluster->peers->addr};
+        peer->addr.port = (uint16_t)(7100 + node);
+    }
+    if (index)
+        envelope_put_roster_at(&out, status.cluster_id, index, &roster);
+    else
+        envelope_put_roster(&out, status.cluster_id, &roster);
+    case_inject(cluster, 2, 1, &out);
+    case_sleep(1);
+}
+
+static bool
+is_peer(struct test_cluster *cluster, uint64_t node)
+{
+    struct host *host = case_replica(cluster, 1)->host;
+    return host_peer(host, (uint32_t)node) != NULL;
+}
+
+static bool
+is_no_peer(struct test_cluster *cluster, uint64_t node)
+{
+    return !is_peer(cluster, node);
+}
+
+/* Only a node that has long had no leader takes them. They add up, and last ten seconds. */
+static void
+hints(struct test_cluster *cluster)
+{
+    case_start_led_by(cluster, 2);
+    inject_roster(cluster, 0, 10, 10);
+    test_cut(cluster, 2);
+    case_sleep(LONELY_MS - CASE_TIMEOUT_MS);
+    inject_roster(cluster, 0, 10, 10);
+    skein_assert(!is_peer(cluster, 10));
+    case_sleep(4 * CASE_TIMEOUT_MS);
+    /* The second round finds all places taken by nodes that have gone. */
+    for (uint32_t first = 10; first <= 30; first += 20) {
+        const struct roster one = {.count = 1, .peers = {{first, {{1}, 9}}}};
+        replica_introduce(case_replica(cluster, 1), &one);
+        case_sleep(3000);
+        inject_roster(cluster, 0, first + 1, first + 12);
+        for (uint32_t node = first; node <= first + 12; node++)
+            skein_assert(is_peer(cluster, node));
+        CASE_IN(case_await(cluster, is_no_peer, first), 10000 + LINGER_MS - 5, 10200 + LINGER_MS);
+        skein_assert(is_peer(cluster, 2) && !is_peer(cluster, first + 12));
+    }
+    skein_assert(test_log_count("no peer any more") == 26);
+}
+
+/* The newest list counts, and only while this node's log is behind it. A node that the list lacks
+ * has missed its removal. */
+static void
+newer_members(struct test_cluster *cluster)
+{
+    case_start_led_by(cluster, 2);
+    uint64_t applied = case_replica(cluster, 1)->applied_index;
+    inject_roster(cluster, applied, 1, 3);
+    skein_assert(!is_peer(cluster, 3));
+    inject_roster(cluster, applied + 2, 1, 3);
+    inject_roster(cluster, applied + 2, 1, 4);
+    skein_assert(is_peer(cluster, 3) && !is_peer(cluster, 4));
+    inject_roster(cluster, applied + 3, 2, 3);
+    test_write_ids(cluster, 2, 0, 3);
+    case_sleep(2 * CASE_TICK_MS);
+    test_cut(cluster, 2);
+    case_sleep(3 * LONELY_MS);
+    skein_assert(!case_has_failed(cluster, 1));
+    inject_roster(cluster, applied + 4, 2, 3);
+    CASE_IN(case_await(cluster, case_has_failed, 1), 0, CASE_TICK_MS);
+    CASE_HAS(case_why, "was removed from the cluster while it was away");
+}
+
+/* From node 3, to another replica of @node. */
+static void
+beat_for_successor(struct test_cluster *cluster, uint32_t node, uint64_t commit)
+{
+    const struct replica *replica = case_replica(cluster, node);
+    const struct raft_message beat = {.type = RAFT_HEARTBEAT,
+                                      .from = replica->config.ids[members_find(replica, 3)],
+                                      .to = replica->host->raft_id ^ 2,
+                                      .term = raft_term(replica->raft),
+                                      .commit = commit};
+    struct wire_writer out = {0};
+    envelope_begin_raft(&out, replica->host->identity.map.cluster);
+    envelope_add_raft(&out, 0, &beat);
+    case_inject(cluster, 3, node, &out);
+}
+
+/* Leaders speak of newer entries to another replica of this node, for four election timeouts. */
+static void
+replaced(struct test_cluster *cluster)
+{
+    case_start_led_by(cluster, 3);
+    test_cut(cluster, 3);
+    for (uint32_t node = 1; node <= 2; node++) {
+        struct replica *replica = case_replica(cluster, node);
+        replica->host->options.is_partition = node == 2;
+        case_mute(node);
+        case_sleep(3 * CASE_TIMEOUT_MS);
+        for (uint32_t i = 0; i < 2 * LINGER_MS / 100; i++, case_sleep(100))
+            beat_for_successor(cluster, node, replica->applied_index);
+        uint64_t begun_ms = case_now_ms();
+        for (; !case_has_failed(cluster, node); case_sleep(CASE_TICK_MS))
+            beat_for_successor(cluster, node, replica->applied_index + 1);
+        CASE_IN(case_now_ms() - begun_ms, LINGER_MS, LINGER_MS + 2 * CASE_TICK_MS);
+        CASE_HAS(case_why, node == 1 ? "goes on with another disk" : "a newer replica on node 2");
+    }
+}
+
+/* A recovered node warns its former peers until new members need their places. */
+static void
+former_peers_give_way(struct test_cluster *cluster)
+{
+    const struct rescue_options options = {"/test/1", &test_machine_ops, cluster, true};
+    struct rescue_report report;
+    case_start_all(cluster);
+    test_stop_all(cluster);
+    skein_assert(rescue_run(&options, &report, case_why) == 0);
+    rescue_report_deinit(&report);
+    case_start(cluster, 1);
+    (void)test_leader(cluster);
+    BEGIN(ADD_LEARNER, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21);
+    skein_assert(is_peer(cluster, 2) && is_peer(cluster, 3));
+    case_sleep(5100);
+    BEGIN(ADD_LEARNER, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22);
+    skein_assert(is_peer(cluster, 2) != is_peer(cluster, 3) && is_peer(cluster, 22));
+}
+
+CASE(targets, 3)
+CASE(learner_catches_up, 3)
+CASE(heirs, 5)
+CASE(last_step, 3)
+CASE(goals, 3)
+CASE(state_is_reported, 3)
+CASE(hints, 2)
+CASE(newer_members, 2)
+CASE(replaced, 3)
+CASE(former_peers_give_way, 3)
+
+int
+cases_changes(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_targets),  cmocka_unit_test(test_learner_catches_up),
+        cmocka_unit_test(test_heirs),    cmocka_unit_test(test_last_step),
+        cmocka_unit_test(test_goals),    cmocka_unit_test(test_state_is_reported),
+        cmocka_unit_test(test_hints),    cmocka_unit_test(test_newer_members),
+        cmocka_unit_test(test_replaced), cmocka_unit_test(test_former_peers_give_way)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
