@@ -275,6 +275,66 @@ ages_of_clusters(struct test_cluster *cluster)
             skein_assert(cluster_id_is_older(ids[a], ids[b]) == (a < b));
 }
 
+/* The link's key for node 3, which the options give as 3 and with a name. */
+static uint8_t
+key_of_third(bool is_unrecorded, const char *name)
+{
+    members_sync_peers(host);
+    const struct replica_peer *peer = roster_find(&host->known, 3);
+    skein_assert(peer->key_unrecorded == is_unrecorded && strcmp(peer->host, name) == 0);
+    return peer->key.bytes[0];
+}
+
+/* The log decides, and the options fill its gaps. A node that is behind believes a peer's newer
+ * list, and a new one its options, because its log still has old keys. */
+static void
+which_key_counts(struct test_cluster *cluster)
+{
+    start(cluster);
+    struct replica_peer *listed = &leader->roster.peers[2];
+    host->keys.given.peers[2].key = KEY(3);
+    snprintf(host->keys.given.peers[2].host, sizeof listed->host, "three");
+    skein_assert(key_of_third(true, "three") == 3);
+    listed->addr.port++;
+    skein_assert(key_of_third(true, "") == 3);
+    listed->key = KEY(4);
+    skein_assert(key_of_third(false, "") == 4);
+    leader->phase = REPLICA_JOINING;
+    skein_assert(key_of_third(false, "") == 3);
+    host->keys.newer = leader->roster;
+    host->keys.newer.peers[2].key = KEY(5);
+    host->keys.newer_index = leader->applied_index + 1;
+    skein_assert(key_of_third(false, "") == 5);
+    host->keys.newer_index--;
+    leader->roster.count = 2;
+    skein_assert(key_of_third(true, "three") == 3);
+    leader->roster.count = 3;
+    leader->phase = REPLICA_RUNNING;
+    case_sleep(2 * CASE_TICK_MS);
+    skein_assert(roster_find(&host->known, 3)->key.bytes[0] == 4);
+}
+
+/* Until there is a checkpoint, each restart would accept the key of a removed member again. */
+static void
+removal_is_checkpointed(struct test_cluster *cluster)
+{
+    case_start_led_by(cluster, 1);
+    own = (struct replica_keys){KEY(1), .migrating = true};
+    case_replica(cluster, 2)->host->keys.own = &own;
+    for (uint64_t step = 0; step <= 2; step++) {
+        if (step == 0)
+            test_change(cluster, REPLICA_DEMOTE, TEST_NODES(5));
+        else if (step == 1)
+            test_change(cluster, REPLICA_REMOVE, TEST_NODES(5));
+        else
+            test_change(cluster, REPLICA_REMOVE, TEST_NODES(3, 4));
+        case_sleep(CASE_TIMEOUT_MS);
+        const struct replica_status keyed = test_status(cluster, 2);
+        skein_assert(keyed.checkpoint_index == (step ? keyed.raft.applied : 0));
+        skein_assert(test_status(cluster, 1).checkpoints_taken == 0);
+    }
+}
+
 CASE(issuing, 2)
 CASE(redeeming, 2)
 CASE(endorsements, 2)
@@ -282,14 +342,20 @@ CASE(used_ticket_proves_cluster, 2)
 CASE(key_is_refused, 3)
 CASE(invited_chooses_address, 1)
 CASE(ages_of_clusters, 1)
+CASE(which_key_counts, 3)
+CASE(removal_is_checkpointed, 5)
 
 int
 cases_admission(void)
 {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_issuing),         cmocka_unit_test(test_redeeming),
-        cmocka_unit_test(test_endorsements),    cmocka_unit_test(test_used_ticket_proves_cluster),
-        cmocka_unit_test(test_key_is_refused),  cmocka_unit_test(test_invited_chooses_address),
-        cmocka_unit_test(test_ages_of_clusters)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_issuing),
+                                       cmocka_unit_test(test_redeeming),
+                                       cmocka_unit_test(test_endorsements),
+                                       cmocka_unit_test(test_used_ticket_proves_cluster),
+                                       cmocka_unit_test(test_key_is_refused),
+                                       cmocka_unit_test(test_invited_chooses_address),
+                                       cmocka_unit_test(test_ages_of_clusters),
+                                       cmocka_unit_test(test_which_key_counts),
+                                       cmocka_unit_test(test_removal_is_checkpointed)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -32,7 +32,8 @@
     X(api_members) X(backlog) X(card) X(checkpoint) X(edition) X(groups) X(log_repair) \
     X(member_change) X(member_change_groups) X(quorum_rescue) X(reads) X(replica) X(scrub) \
     X(log_limits) X(checkpoint_files) X(driver_limits) \
-    X(session) X(snapshot) X(requests) X(changes) X(admission) X(control) X(leaders)
+    X(session) X(snapshot) X(requests) X(changes) X(admission) X(control) X(leaders) \
+    X(abandoned)
 /* clang-format on */
 #define CASE_DECLARE(name) int cases_##name(void);
 CASE_SUITES(CASE_DECLARE)

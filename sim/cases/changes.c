@@ -85,6 +85,9 @@ targets(struct test_cluster *cluster)
     REFUSED(-SKEIN_ENOTFOUND, "node 9 is no member", MOVE, 9);
     REFUSED(-SKEIN_EINVALID, "node 2 is a voter already", REPLACE, 1, 2);
     REFUSED(-SKEIN_EINVALID, "node 1 is a voter already", REPLACE, 2, 1);
+    REFUSED(-SKEIN_EINVALID, "node 9 has that address already", ADD, 9, 1009);
+    REFUSED(-SKEIN_EINVALID, "together would be more than 15", SET, 1, 2, 4, 5, 6, 7, 8, 9, 10, 11,
+            12, 13, 14, 15, 16);
     REFUSED(-SKEIN_EINVALID, "no voter would be left", DEMOTE, 1, 2, 3);
     BEGIN(ADD_LEARNER, 9, 5, 2);
     expect_target(cluster, "1 L2 3 L5 L9");
@@ -148,6 +151,9 @@ learner_catches_up(struct test_cluster *cluster)
     case_sleep(2 * CASE_TICK_MS);
     expect_state(cluster, REPLICA_CHANGE_RUNNING, "node 3 catches up: ");
     skein_assert(change->round_index[2] == first_round + 1 && change->moved_ns > moved_ns);
+    moved_ns = change->moved_ns;
+    case_sleep(2 * CASE_TICK_MS);
+    skein_assert(change->moved_ns == moved_ns);
     starve(0);
     case_sleep(CASE_TIMEOUT_MS);
     expect_state(cluster, REPLICA_CHANGE_DONE, "the members are as wanted");
@@ -207,6 +213,9 @@ last_step(struct test_cluster *cluster)
     is_objecting = true;
     case_sleep(2 * CASE_TICK_MS);
     expect_state(cluster, REPLICA_CHANGE_FAILED, "it guards 2 nodes");
+    const struct replica_change_status heard = status_of(cluster, 2);
+    skein_assert(heard.state == REPLICA_CHANGE_FAILED && heard.failure == -SKEIN_EREFUSED);
+    CASE_HAS(heard.note, "it guards 2 nodes");
     fence_watch(leader, NULL, NULL);
 
     starve(2);
@@ -293,7 +302,9 @@ state_is_reported(struct test_cluster *cluster)
         case_sleep(CASE_TIMEOUT_MS);
     }
     expect_state(cluster, REPLICA_CHANGE_FAILED, "node 3, which carried it out, lost leadership");
-    expect_state(cluster, REPLICA_CHANGE_FAILED, "to node 1 again");
+    expect_state(cluster, REPLICA_CHANGE_FAILED,
+                 "node 1 again for what is left to do (when last heard: busy)");
+    skein_assert(status_of(cluster, 1).failure == -SKEIN_ENOTLEADER);
 }
 
 /* ---- peers ---- */
@@ -416,6 +427,63 @@ replaced(struct test_cluster *cluster)
     }
 }
 
+static void
+be_refused(struct replica *replica, uint32_t first, uint32_t last, uint64_t ms)
+{
+    for (uint64_t end_ms = case_now_ms() + ms; case_now_ms() < end_ms; case_sleep(100))
+        for (uint32_t node = first; node <= last; node++)
+            replica->host->handler.on_refused(replica->host, node);
+}
+
+/* A node believes that it was removed when most others refuse it, and it has long had no leader. */
+static void
+forgotten(struct test_cluster *cluster)
+{
+    case_start_all(cluster);
+    test_cut(cluster, 1);
+    test_cut(cluster, 2);
+    struct replica *third = case_replica(cluster, 3);
+    be_refused(third, 2, 9, 4 * LONELY_MS);
+    skein_assert(!case_has_failed(cluster, 3));
+    be_refused(third, 1, 2, 100);
+    skein_assert(case_has_failed(cluster, 3));
+    CASE_HAS(case_why, "most others do not know it any more");
+}
+
+static void
+on_closed(void *is_closed, int status, struct bytes reply, const struct trace_stages *stages)
+{
+    *(bool *)is_closed = status == -SKEIN_ECLOSED;
+}
+
+static bool
+is_dropped(struct test_cluster *cluster, uint64_t node)
+{
+    return !host_peer(case_replica(cluster, 1)->host, (uint32_t)node);
+}
+
+/* A removed node turns its clients away at once, and lingers for those that it has to inform. The
+ * others refuse it after that. */
+static void
+removed_node_ends(struct test_cluster *cluster)
+{
+    bool is_closed = false;
+    case_start_led_by(cluster, 1);
+    case_sleep(10000); /* until then the hints from the start keep node 3 a peer */
+    struct replica *third = case_replica(cluster, 3);
+    struct replica_link *link = case_replica(cluster, 1)->host->link;
+    const struct replica_call call = {third, REPLICA_WRITE, .command = bytes_borrow("1234", 4)};
+    skein_assert(replica_start(&call, SKEIN_NEVER, on_closed, &is_closed) == 0);
+    struct request *request = LIST_ENTRY(third->queue.next, struct request, link);
+    request->refused_by = 1;
+    request->refused_until_ns = SKEIN_NEVER;
+    BEGIN(REMOVE, 3);
+    case_sleep(3 * CASE_TICK_MS);
+    skein_assert(is_closed && link->ops->connected(link, 3));
+    CASE_IN(case_await(cluster, case_has_failed, 3), LINGER_MS - 3 * CASE_TICK_MS, LINGER_MS);
+    CASE_IN(case_await(cluster, is_dropped, 3), 0, 2 * CASE_TICK_MS);
+}
+
 /* A recovered node warns its former peers until new members need their places. */
 static void
 former_peers_give_way(struct test_cluster *cluster)
@@ -445,15 +513,18 @@ CASE(hints, 2)
 CASE(newer_members, 2)
 CASE(replaced, 3)
 CASE(former_peers_give_way, 3)
+CASE(forgotten, 3)
+CASE(removed_node_ends, 3)
 
 int
 cases_changes(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_targets),  cmocka_unit_test(test_learner_catches_up),
-        cmocka_unit_test(test_heirs),    cmocka_unit_test(test_last_step),
-        cmocka_unit_test(test_goals),    cmocka_unit_test(test_state_is_reported),
-        cmocka_unit_test(test_hints),    cmocka_unit_test(test_newer_members),
-        cmocka_unit_test(test_replaced), cmocka_unit_test(test_former_peers_give_way)};
+        cmocka_unit_test(test_targets),   cmocka_unit_test(test_learner_catches_up),
+        cmocka_unit_test(test_heirs),     cmocka_unit_test(test_last_step),
+        cmocka_unit_test(test_goals),     cmocka_unit_test(test_state_is_reported),
+        cmocka_unit_test(test_hints),     cmocka_unit_test(test_newer_members),
+        cmocka_unit_test(test_replaced),  cmocka_unit_test(test_former_peers_give_way),
+        cmocka_unit_test(test_forgotten), cmocka_unit_test(test_removed_node_ends)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -109,6 +109,9 @@ directory(struct test_cluster *cluster)
                 "identity is gone; put it back (not set aside: its members");
         test_remove(case_path(1, states[i]));
     }
+    skein_assert(identity_write(case_path(1, ""), &(struct identity){.name = "x"}) == 0);
+    REFUSES((void)o, -SKEIN_ECORRUPT, "identity: its content contradicts itself at byte 16");
+    test_remove(case_path(1, "identity"));
     REFUSES(cluster->machine_ops[0].open = open_nothing, -SKEIN_ENOMEM,
             "/test/1: the state machine cannot be opened");
     case_start(cluster, 1);

@@ -9,6 +9,8 @@
 #include "replica/link/link_tcp.h"
 #include "replica/wire/envelope.h"
 #include "sim/scenes/scene.h"
+#include "skein/quic.h"
+#include "skein/tls.h"
 
 #define SOON (20 * MS)
 #define FRAME_BYTES LINK_FRAME_HEADER_BYTES
@@ -644,6 +646,43 @@ wrong_keys(void)
     check_keys(QUIC);
 }
 
+static bool
+is_open(struct skein_quic_conn *conn)
+{
+    struct skein_stream *stream;
+    return skein_quic_stream_accept(conn, &stream, skein_deadline_in(MS)) == -SKEIN_ETIMEDOUT;
+}
+
+/* The newest 32 connections with unknown keys may stay, for five seconds. */
+static void
+unknown_keys(void)
+{
+    static const char *const protocols[] = {"skein-raft/1"};
+    struct skein_quic_conn *conns[33];
+    struct skein_tls *tls;
+    struct skein_quic *quic;
+    set_stage(QUIC);
+    start(options_of(1, QUIC));
+    const struct skein_tls_options options = {
+        .key = &keys[3], .protocols = protocols, .protocol_count = 1};
+    const struct skein_quic_peer peer = {&keys[1].public_key, NULL, &peers[0].addr, 1};
+    EXPECT_IS(skein_tls_open(&tls, &options, NULL), 0);
+    EXPECT_IS(skein_quic_open(&quic, &peers[1].addr, &(struct skein_quic_options){.tls = tls}), 0);
+    for (size_t i = 0; i < BASE_COUNT_OF(conns); i++) {
+        EXPECT_IS(skein_quic_connect(quic, &peer, protocols[0], &conns[i], NULL, SKEIN_NEVER), 0);
+        EXPECT_IS(is_open(conns[0]), i < 32);
+    }
+    scene_sleep(4 * SECOND);
+    for (size_t i = 1; i < BASE_COUNT_OF(conns); i++)
+        EXPECT(is_open(conns[i]));
+    AWAIT(!is_open(conns[32]), SECOND + SOON);
+    for (size_t i = 0; i < BASE_COUNT_OF(conns); i++)
+        skein_quic_conn_close(conns[i]);
+    skein_quic_close(quic, 0);
+    skein_tls_close(tls);
+    stop(1);
+}
+
 static void
 locate(void *arg, const struct skein_public_key *key, struct skein_addr *addr)
 {
@@ -732,7 +771,16 @@ migration(void)
     stop(2);
 }
 
-const struct scene link_scenes[] = {
-    SCENE(talk_plain), SCENE(talk_tls),           SCENE(talk_quic), SCENE(bad_options),
-    SCENE(hellos),     SCENE(bad_frames),         SCENE(answers),   SCENE(places),
-    SCENE(wrong_keys), SCENE(comings_and_goings), SCENE(migration), {0}};
+const struct scene link_scenes[] = {SCENE(talk_plain),
+                                    SCENE(talk_tls),
+                                    SCENE(talk_quic),
+                                    SCENE(bad_options),
+                                    SCENE(hellos),
+                                    SCENE(bad_frames),
+                                    SCENE(answers),
+                                    SCENE(places),
+                                    SCENE(wrong_keys),
+                                    SCENE(comings_and_goings),
+                                    SCENE(migration),
+                                    SCENE(unknown_keys),
+                                    {0}};

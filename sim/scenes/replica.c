@@ -5,6 +5,7 @@
  */
 #include <errno.h>
 
+#include "core/internal.h"
 #include "sim/library_tests.h"
 #include "sim/scenes/replicas.h"
 #include "skein/call.h"
@@ -88,7 +89,7 @@ replicas_open(uint32_t node, uint32_t count, unsigned shard, struct skein_replic
     }
     options.data_dir = dir;
     options.machine = options.machine ? options.machine : &counter;
-    options.segment_bytes = 64 << 10;
+    options.segment_bytes = options.segment_bytes ? options.segment_bytes : 64 << 10;
     why[0] = '\0';
     EXPECT_IS(skein_call(shard, open_with_large_stack, &opening, SKEIN_NEVER), 0);
     return opening.rc;
@@ -137,6 +138,7 @@ replicas_stop(uint32_t node)
 {
     skein_replica_stop(replicas[node], skein_deadline_in(SECOND));
     replicas[node] = NULL;
+    EXPECT_IS(fiber_self()->shield_depth, 0);
 }
 
 void
@@ -192,12 +194,15 @@ bad_options(void)
     }
     snprintf(text, sizeof text, "1=%s@a:1,2=%s@b:1", public, public);
     REFUSED(-SKEIN_EINVALID, "each key once", .peers = text, .key = &key);
+    snprintf(text, sizeof text, "1=%s@a/b:1", public);
+    REFUSED(-SKEIN_EINVALID, "at \"a/b:1\"", .peers = text, .key = &key);
     REFUSED(-SKEIN_EINVALID, "node 1 has a key, so", .peers = list_of(1, 1, true));
     REFUSED(-SKEIN_EINVALID, "node 2 has no key", .peers = list_of(1, 2, false), .key = &key);
     REFUSED(-SKEIN_EINVALID, "node 2 has no key", .peers = "1=127.0.0.1:1,2=127.0.0.1:2",
             .key = &key, .migrate_to_keys = true);
     REFUSED(-SKEIN_EINVALID, "peer_transport", .key = &key, .peer_transport = SKEIN_PEER_TLS + 1);
-    REFUSED(-SKEIN_EINVALID, "need a key", .previous_key = &key);
+    REFUSED(-SKEIN_EINVALID, "need a key", .previous_key = &key, .segment_bytes = 1 << 30);
+    REFUSED(-SKEIN_EINVALID, "a segment has", .segment_bytes = (1 << 30) + 4096);
     REFUSED(-SKEIN_EINVALID, "name has 1 to 64 bytes", .cluster_name = "");
     REFUSED(-SKEIN_EINVALID, "name has 1 to 64 bytes", .cluster_name = scene_text(65));
     REFUSED(-SKEIN_EINVALID, "peer_listen: ", .peer_listen = "x");
@@ -255,6 +260,41 @@ remote_calls(void)
         EXPECT_IS(result, stops ? -SKEIN_ECLOSED : -SKEIN_ECANCELED);
         EXPECT(skein_now_ns() - begun_ns < 2 * SECOND);
     }
+}
+
+static void
+stop_first(void *arg)
+{
+    replicas_stop(1);
+}
+
+/* While a replica stops, calls from other shards get what the header says of a stopped one. The
+ * caller's own deadline goes along with a call. */
+static void
+calls_during_stop(void)
+{
+    struct skein_member members[SKEIN_REPLICA_NODES_MAX];
+    struct skein_members_status change = {.id = 1};
+    struct skein_deadline deadline;
+    struct skein_scope scope;
+    int64_t result = 0;
+    EXPECT_IS(replicas_open(1, 3, 1, OPTIONS(0)), 0);
+    uint64_t begun_ns = skein_now_ns();
+    skein_deadline_push(&deadline, begun_ns + SOON);
+    EXPECT_IS(replicas_write(1, 20 * SECOND), -SKEIN_EUNKNOWN);
+    skein_deadline_pop(&deadline);
+    EXPECT_IN(skein_now_ns() - begun_ns, SOON, 2 * SOON);
+    skein_scope_init(&scope);
+    EXPECT_IS(skein_spawn(&scope, "write", write_in_vain, &result, SKEIN_STACK_LARGE), 0);
+    scene_sleep(SOON);
+    EXPECT_IS(skein_spawn(&scope, "stop", stop_first, NULL, SKEIN_STACK_LARGE), 0);
+    scene_sleep(SOON);
+    skein_members_status(replicas[1], &change);
+    EXPECT(strcmp(replicas_status(1).phase, "failed") == 0 && change.id == 0);
+    EXPECT(skein_members_list(replicas[1], members) == 0 &&
+           skein_replica_edition(replicas[1]) == 1);
+    EXPECT_IS(replicas_write(1, SOON), -SKEIN_ECLOSED);
+    skein_scope_join(&scope);
 }
 
 /* ---- members ---- */
@@ -607,7 +647,8 @@ rotation(void)
     replicas_stop_all();
 }
 
-const struct scene replica_scenes[] = {
-    SCENE(bad_options), SCENE(refusals),          SCENE(patience),
-    SCENE(changes),     SCENE(changes_of_groups), SCENE(tickets),
-    SCENE(rotation),    SCENE(remote_calls),      {0}};
+const struct scene replica_scenes[] = {SCENE(bad_options),       SCENE(refusals),
+                                       SCENE(patience),          SCENE(changes),
+                                       SCENE(changes_of_groups), SCENE(tickets),
+                                       SCENE(rotation),          SCENE(remote_calls),
+                                       SCENE(calls_during_stop), {0}};

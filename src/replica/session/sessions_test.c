@@ -4,6 +4,7 @@
  * reason; sessions end by log time and never sooner; memory is bounded; a checkpoint holds them as
  * they were when it began, and damaged bytes are refused.
  */
+#include <endian.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -450,6 +451,24 @@ damaged_streams(void **state)
     sessions_close(t);
 }
 
+/* A session that the index of expiries lacks would never end. */
+static void
+session_without_expiry(void **state)
+{
+    struct buffer buffer = {.sink.write = buffer_write, .source.read = buffer_read};
+    struct sessions *s;
+    uint8_t machine = 0, key[17] = {'x', [16] = 5};
+    const uint64_t expiry_ms = htobe64(1 + TTL_MS + TTL_MS / 8);
+    memcpy(key + 1, &expiry_ms, sizeof expiry_ms);
+    assert_int_equal(sessions_open(&s), 0);
+    assert_int_equal(open_one(s, 5, TTL_MS, 1), 0);
+    assert_true(s->table->ops->remove(s->table, key, sizeof key) >= 0);
+    assert_int_equal(sessions_save(s, &byte_ops, &machine, &buffer.sink), 0);
+    assert_int_equal(sessions_load(s, &byte_ops, &machine, &buffer.source), -SKEIN_ECORRUPT);
+    wire_writer_deinit(&buffer.out);
+    sessions_close(s);
+}
+
 int
 main(void)
 {
@@ -467,6 +486,7 @@ main(void)
         cmocka_unit_test(saved_and_loaded),
         cmocka_unit_test(machine_without_bytes),
         cmocka_unit_test(damaged_streams),
+        cmocka_unit_test(session_without_expiry),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
