@@ -76,9 +76,9 @@ if build_tests
   test('sim/partitions_soak', partitions_test, args: ['', '2', '40'], suite: 'soak', timeout: 1800)
   test('sim/serial', executable('sim_serial_test', 'transactions/serial_test.c',
     dependencies: [sim, cmocka]), suite: 'unit', protocol: 'exitcode')
+  mdns_link = declare_dependency(sources: 'mdns_link.c', link_args: '-Wl,--wrap=ioctl,--wrap=if_nametoindex')
   dialogue_test = executable('sim_dialogue_test', 'dialogue/dialogue_test.c', 'dialogue/equipment.c',
-    'dialogue/multicast.c', 'dialogue/offline.c', 'dialogue/stage.c', dependencies: [sim, gnutls],
-    link_args: '-Wl,--wrap=ioctl,--wrap=if_nametoindex',
+    'dialogue/multicast.c', 'dialogue/offline.c', 'dialogue/stage.c', dependencies: [sim, gnutls, mdns_link],
     c_args: ['-DDIALOGUE_DIR="@0@"'.format(meson.current_source_dir() / 'dialogue')] + (have_tls ? ['-DHAVE_TLS'] : []))
   # Seed 3 of partitions forwards a write to a replica that has been reopened.
   dialogue_seeds = {'partitions': '3', 'splits': '1', 'large': '1', 'options': '1', 'refusals': '1', 'imports': '1',
@@ -121,8 +121,8 @@ if build_tests
   if have_cluster
     scenes_test = executable('sim_scenes_test', 'scenes/scenes_test.c', 'scenes/cluster.c', 'scenes/formation.c',
       'scenes/gossip.c', 'scenes/link.c', 'scenes/mdns.c', 'scenes/messages.c', 'scenes/replica.c', 'scenes/requests.c',
-      'scenes/shortage.c', link_args: '-Wl,--wrap=ioctl,--wrap=if_nametoindex',
-      dependencies: [sim_user, replica, recovery, sodium])
+      'scenes/shortage.c',
+      dependencies: [sim_user, replica, recovery, sodium, mdns_link])
     foreach part : ['cluster', 'formation', 'gossip', 'link', 'mdns', 'messages', 'replica', 'requests', 'shortage']
       test('sim/scenes_' + part, scenes_test, args: [part, '1'], suite: ['unit', 'unsanitized'], timeout: 300)
       test('sim/scenes_soak_' + part, scenes_test, args: [part, '2', '100'], suite: 'soak', timeout: 1800)

@@ -19,7 +19,7 @@
  *   trouble.c   statements that disturb a machine, and one that tells what it has used
  *   offline.c   the tools that work on the files of a stopped node
  *   equipment.c what a node finds on its machine
- *   multicast.c its network interface, and a statement for multicast DNS
+ *   multicast.c a statement for multicast DNS
  *   stage.c     machines that run `skein serve`, and the statements that start and stop them
  */
 

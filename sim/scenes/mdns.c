@@ -1,78 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: multicast DNS picks its interfaces, paces its packets and remembers other nodes as RFC 6762
- * says. The scene plays the link, and the kernel's list of interfaces (--wrap).
+ * says. The scene plays the link, and the kernel's list of interfaces.
  */
 #include <errno.h>
 #include <fcntl.h>
 #include <net/if.h>
 #include <netinet/in.h>
-#include <stdarg.h>
 #include <sys/ioctl.h>
 
 #include "cluster/discovery/mdns.h"
 #include "cluster/discovery/mdns_wire.h"
+#include "sim/mdns_link.h"
 #include "sim/scenes/peer.h"
 
 #define USABLE (IFF_UP | IFF_MULTICAST)
 #define WAITS "mDNS waits for an interface"
 
-/* eth0, whose first address is its primary one. */
-static struct {
-    uint32_t addrs[2], count, mask;
-    short flags;
-    unsigned long failing_request;
-    int probe; /* the socket of the last request */
-} eth0;
-
-/* NOLINTBEGIN(bugprone-reserved-identifier, cert-dcl37-c, cert-dcl51-cpp) */
-int __real_ioctl(int fd, unsigned long request, ...);
-int __wrap_ioctl(int fd, unsigned long request, ...);
-unsigned __wrap_if_nametoindex(const char *name);
-
-static void
-set_address(struct ifreq *interface, uint32_t ip)
-{
-    const struct sockaddr_in addr = {.sin_family = AF_INET, .sin_addr = {htonl(ip)}};
-    memcpy(&interface->ifr_addr, &addr, sizeof addr);
-}
-
-int
-__wrap_ioctl(int fd, unsigned long request, ...)
-{
-    va_list args;
-    va_start(args, request);
-    void *arg = va_arg(args, void *);
-    va_end(args);
-    if (request == SIOCGIFCONF) {
-        struct ifconf *list = arg;
-        eth0.probe = fd;
-        for (uint32_t i = 0; i < eth0.count; i++) {
-            list->ifc_req[i] = (struct ifreq){.ifr_name = "eth0"};
-            set_address(&list->ifc_req[i], eth0.addrs[i]);
-        }
-        list->ifc_len = (int)(eth0.count * sizeof(struct ifreq));
-    } else if (request == SIOCGIFFLAGS) {
-        ((struct ifreq *)arg)->ifr_flags = eth0.flags;
-    } else if (request == SIOCGIFNETMASK) {
-        set_address(arg, eth0.mask);
-    } else {
-        return __real_ioctl(fd, request, arg);
-    }
-    return request == eth0.failing_request ? -1 : 0;
-}
-
-unsigned
-__wrap_if_nametoindex(const char *name)
-{
-    return strcmp(name, "eth0") == 0;
-}
-/* NOLINTEND(bugprone-reserved-identifier, cert-dcl37-c, cert-dcl51-cpp) */
-
-static const struct skein_addr group = {.ip = {[10] = 0xff, 0xff, 224, 0, 0, 251},
-                                        .port = MDNS_PORT};
 static const char query[] = "\0\0\0\0\0\1\0\0\0\0\0\0\6_skein\4_udp\5local\0\0\14\0\1";
 
+static struct sim_interface eth0;
 static struct peer node;
 static struct mdns *mdns;
 
@@ -108,7 +55,7 @@ listen_to_group(void *arg)
         if (packet.asked)
             EXPECT(datagram.bytes == sizeof query - 1 && !memcmp(data, query, datagram.bytes));
         lan.query_count += packet.asked != 0;
-        lan.goodbye_count += packet.gone.count && packet.gone.addrs[0].port == 7301;
+        lan.goodbye_count += packet.gone.count && packet.gone.addrs[0].ip[15] != 9;
         if (packet.found.count && packet.found.addrs[0].port == 7301) {
             lan.answer_count++;
             lan.answered_ns = skein_now_ns();
@@ -117,33 +64,17 @@ listen_to_group(void *arg)
     }
 }
 
-static int
-open_socket(uint16_t port)
-{
-    static const struct skein_socket_option shared[] = {{SKEIN_SOCKET_REUSEADDR, 1},
-                                                        {SKEIN_SOCKET_REUSEPORT, 1}};
-    const struct skein_endpoint own = {.addr = {.ip = {[10] = 0xff, 0xff}, .port = port}};
-    int handle = skein_datagram_open(&own, NULL, &(struct skein_net_options){shared, 2, 1});
-    EXPECT(handle >= 0);
-    return handle;
-}
-
 static void
 send_to(int handle, struct skein_addr to, const void *data, size_t count)
 {
-    struct iovec iov = {(void *)data, count};
-    struct skein_datagram datagram = {.iov = &iov, .iov_count = 1, .has_addr = true, .addr = to};
-    EXPECT(skein_datagram_send(handle, &datagram, 1, SKEIN_NEVER) >= 0);
+    EXPECT(sim_mdns_send(handle, to, data, count) >= 0);
 }
 
 static void
 open_node(const char *listen)
 {
-    eth0.addrs[0] = 0x0a000001;
-    eth0.count = 1;
-    eth0.mask = 0xffffff00;
-    eth0.flags = USABLE;
-    eth0.failing_request = 0;
+    eth0 = (struct sim_interface){{0x0a000001}, 1, 0xffffff00, USABLE};
+    sim_use_interface(&eth0);
     OPEN(&node, 1, .listen = listen);
     EXPECT_IS(mdns_open(&mdns, node.cluster, node.why), 0);
     scene_forget_log();
@@ -163,8 +94,7 @@ start(const char *listen)
 {
     open_node(listen);
     memset(&lan, 0, sizeof lan);
-    lan.handle = open_socket(MDNS_PORT);
-    EXPECT_IS(skein_datagram_join(lan.handle, &group, 1), 0);
+    lan.handle = sim_mdns_open(true);
     skein_scope_init(&lan.scope);
     EXPECT_IS(skein_spawn(&lan.scope, "lan", listen_to_group, NULL, SKEIN_STACK_LARGE), 0);
 }
@@ -209,7 +139,7 @@ announce(uint32_t number, uint32_t ttl_s)
     const struct mdns_self self = other(number);
     struct wire_writer out = {0};
     mdns_encode_response(&out, &self, MDNS_ALL, ttl_s, (struct bytes){0});
-    send_to(lan.handle, group, out.data, out.count);
+    send_to(lan.handle, sim_mdns_group, out.data, out.count);
     wire_writer_deinit(&out);
     scene_sleep(2 * MS);
 }
@@ -217,7 +147,7 @@ announce(uint32_t number, uint32_t ttl_s)
 static void
 ask(void)
 {
-    send_to(lan.handle, group, query, sizeof query - 1);
+    send_to(lan.handle, sim_mdns_group, query, sizeof query - 1);
 }
 
 static void
@@ -242,7 +172,7 @@ interfaces(void)
     /* A node on a wildcard announces the primary address, also when that changes. */
     start("0.0.0.0:7301");
     eth0.addrs[1] = 0x0a000008;
-    eth0.count = 2;
+    eth0.addr_count = 2;
     for (int turn = 0; turn < 2; turn++) {
         eth0.addrs[0] = turn ? 0x7f000001 : 0x0a000001;
         (void)find();
@@ -260,7 +190,7 @@ subnets(void)
     char reply[1500];
     struct iovec iov = {reply, sizeof reply};
     open_node("0.0.0.0:7301");
-    int handle = open_socket(0);
+    int handle = sim_mdns_open(false);
     eth0.addrs[0] = 0x0a000101; /* the question comes from 10.0.0.1 */
     for (int turn = 0; turn < 3; turn++) {
         struct skein_datagram datagram = {.iov = &iov, .iov_count = 1};
