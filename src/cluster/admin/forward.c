@@ -152,9 +152,10 @@ static int
 run_call(struct admin_call *call, const json_t *request)
 {
     const struct admin_operation *operation = call->operation;
-    if (!operation || (operation->flags & ADMIN_LOCAL))
-        return -SKEIN_EPROTO;
     call->is_command = admin_is_true(request, "command");
+    if (!operation || (operation->flags & ADMIN_LOCAL) ||
+        (call->is_command && !operation->syntax.words))
+        return -SKEIN_EPROTO;
     call->is_forwarded = call->is_command && strcmp(operation->method, "GET") != 0;
     call->caller.role = (enum skein_role)admin_integer(request, "role");
     call->status = operation->status;
@@ -162,11 +163,11 @@ run_call(struct admin_call *call, const json_t *request)
     json_object_update(call->args, json_object_get(request, "args"));
     if (needs_leader(call))
         return -SKEIN_ENOTLEADER;
-    /* A SKEIN command was judged by the rules of its user, and has its own checks of arguments. */
+    /* A SKEIN command was judged by the rules of its user, and not by a role. */
     if (!call->is_command && call->caller.role < operation->role)
         admin_fail(call, 403, "forbidden", "%s needs the role %s, which %s lacks", operation->name,
                    skein_role_name(operation->role), call->caller.name);
-    else if (call->is_command || admin_accept(call))
+    else if (admin_accept(call))
         operation->run(call);
     return 0;
 }

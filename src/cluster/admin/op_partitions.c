@@ -176,11 +176,13 @@ admin_attach(struct admin_call *call)
     const char *key = admin_text(call->args, "key");
     char reason[128];
     if (replica_place_parse(admin_text(call->args, "address"), &order.peer, reason) < 0 ||
-        order.peer.addr.port == 0)
+        order.peer.addr.port == 0) {
         admin_fail(call, 409, "refused", "\"address\" is one address, such as db-16:7101");
-    else if (key[0] && skein_public_key_parse(&order.peer.key, key, strlen(key)) < 0)
-        admin_fail(call, 409, "refused", "\"key\" is not a public key");
-    else if (admin_may_connect(call, &order.peer))
+        return;
+    }
+    int rc = key[0] ? skein_public_key_parse(&order.peer.key, key, strlen(key)) : 0;
+    skein_assert(rc == 0); /* any ADMIN_HEX of its length is a key */
+    if (admin_may_connect(call, &order.peer))
         give_order(call, &order);
 }
 
