@@ -25,4 +25,8 @@ endif
 if build_tests and jansson.found()
   test('cluster/admin', executable('admin_test', 'admin_test.c', dependencies: [admin, cmocka]),
     suite: 'unit', timeout: 180)
+  foreach name : ['access', 'command']
+    test('cluster/admin_' + name, executable('admin_' + name + '_test', name + '_test.c',
+      dependencies: [admin, cmocka]), suite: 'unit', protocol: 'exitcode')
+  endforeach
 endif

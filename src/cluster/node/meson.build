@@ -12,3 +12,8 @@ cluster_lib = static_library('skein_cluster',
   include_directories: inc, dependencies: msg_libraries)
 cluster = declare_dependency(link_with: cluster_lib, dependencies: [gossip, msg, tls])
 libskein_parts += cluster_lib
+
+if build_tests
+  test('cluster/mdns_wire', executable('cluster_mdns_wire_test', '../discovery/mdns_wire_test.c',
+    dependencies: [cluster, cmocka]), suite: 'unit', protocol: 'exitcode')
+endif

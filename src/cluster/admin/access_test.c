@@ -1,0 +1,110 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: a role follows from the registry's records as access.h says, and a record that cannot be
+ * read grants nothing. */
+#include "cluster/admin/access.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "base/wire.h"
+#include "store/table.h"
+
+static const struct skein_public_key key = {{1}};
+static struct access_view view;
+
+static void
+put(const char *name, const void *value, size_t count)
+{
+    const struct registry_update update = {REGISTRY_PUT, bytes_borrow(name, strlen(name)),
+                                           bytes_borrow(value, count)};
+    struct wire_writer out = {0};
+    assert_true(registry_encode(&out, &update));
+    assert_int_equal(registry_apply(view.registry, bytes_borrow(out.data, out.count), 0), 0);
+    wire_writer_deinit(&out);
+}
+
+/* A grant to `key` whose name is @name_bytes times "x". */
+static void
+grant(uint8_t version, uint8_t role, size_t name_bytes)
+{
+    char text[SKEIN_PUBLIC_KEY_TEXT_BYTES], name[ACCESS_RECORD_NAME_BYTES];
+    struct wire_writer out = {0};
+    access_record_encode(&out, &(struct access_record){role});
+    out.data[0] = version;
+    for (size_t i = 0; i < name_bytes; i++)
+        wire_put_u8(&out, 'x');
+    put(access_record_name(ACCESS_KEYS, skein_public_key_format(&key, text), name), out.data,
+        out.count);
+    wire_writer_deinit(&out);
+}
+
+static enum skein_role
+key_role(void)
+{
+    return access_key_role(view, &key, SKEIN_ROLE_OBSERVER);
+}
+
+static void
+a_malformed_grant_gives_no_role(void **state)
+{
+    assert_int_equal(key_role(), SKEIN_ROLE_OBSERVER);
+    grant(1, SKEIN_ROLE_ADMIN, ACCESS_NAME_BYTES - 1);
+    assert_int_equal(key_role(), SKEIN_ROLE_ADMIN);
+    grant(1, SKEIN_ROLE_ADMIN, ACCESS_NAME_BYTES);
+    assert_int_equal(key_role(), SKEIN_ROLE_NONE);
+    grant(2, SKEIN_ROLE_ADMIN, 1);
+    assert_int_equal(key_role(), SKEIN_ROLE_NONE);
+    grant(1, SKEIN_ROLE_ADMIN + 1, 1);
+    assert_int_equal(key_role(), SKEIN_ROLE_NONE);
+    assert_string_equal(skein_role_name(SKEIN_ROLE_ADMIN + 1), "none");
+}
+
+static void
+a_user_of_its_name_overrides_a_grant(void **state)
+{
+    static const struct {
+        uint8_t value[3];
+        size_t count;
+        enum skein_role role;
+    } users[] = {
+        {{ACCESS_USER_VERSION, SKEIN_ROLE_ADMIN, ACCESS_USER_ON}, 3, SKEIN_ROLE_ADMIN},
+        {{ACCESS_USER_VERSION, SKEIN_ROLE_ADMIN, ACCESS_USER_ON}, 2, SKEIN_ROLE_NONE},
+        {{ACCESS_USER_VERSION, SKEIN_ROLE_ADMIN, ACCESS_USER_NOPASS}, 3, SKEIN_ROLE_NONE},
+        {{ACCESS_USER_VERSION, SKEIN_ROLE_ADMIN + 1, ACCESS_USER_ON}, 3, SKEIN_ROLE_NONE},
+        {{ACCESS_USER_VERSION + 1, SKEIN_ROLE_ADMIN, ACCESS_USER_ON}, 3, SKEIN_ROLE_NONE},
+    };
+    char longest[ACCESS_RECORD_NAME_BYTES] = ACCESS_USERS ACCESS_OF_KEY;
+    const size_t name_bytes = sizeof longest - 1 - strlen(longest);
+    memset(longest + strlen(longest), 'x', name_bytes);
+    for (size_t i = 0; i < BASE_COUNT_OF(users); i++) {
+        put(longest, users[i].value, users[i].count);
+        grant(1, SKEIN_ROLE_MONITOR, name_bytes);
+        assert_int_equal(key_role(), users[i].role);
+        grant(1, SKEIN_ROLE_MONITOR, name_bytes + 1); /* it only begins like the user's name */
+        assert_int_equal(key_role(), SKEIN_ROLE_MONITOR);
+    }
+}
+
+static int
+open_registry(void **state)
+{
+    return store_memtable_open(&view.registry);
+}
+
+static int
+close_registry(void **state)
+{
+    view.registry->ops->close(view.registry);
+    return 0;
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(a_malformed_grant_gives_no_role),
+                                       cmocka_unit_test(a_user_of_its_name_overrides_a_grant)};
+    return cmocka_run_group_tests(tests, open_registry, close_registry);
+}
