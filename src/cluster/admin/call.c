@@ -341,6 +341,7 @@ admin_run(struct admin_call *call)
 void
 admin_seal_result(struct admin_call *call)
 {
+    skein_assert(call->status >= 200); /* every path has set a result */
     if (!call->json)
         return;
     call->content_type = "application/json";

@@ -33,6 +33,7 @@ static bool
 send_to(struct skein_admin *admin, uint32_t node, json_t *message)
 {
     struct wire_writer text = {0};
+    skein_assert(node <= UINT16_MAX);
     admin_json_put(&text, message);
     json_decref(message);
     bool sent = control_side_send(admin->replica, node, text.data, text.count);
@@ -242,8 +243,9 @@ admin_peers_main(void *arg)
 void
 admin_peers_deinit(struct admin_peers *peers)
 {
-    for (struct skein_list *link; (link = list_pop_front(&peers->inbox));)
+    for (struct skein_list *link; (link = list_pop_front(&peers->inbox)); peers->inbox_count--)
         free_message(LIST_ENTRY(link, struct message, link));
+    skein_assert(peers->inbox_count == 0 && list_is_empty(&peers->asks));
     for (size_t i = 0; i < BASE_COUNT_OF(peers->reports); i++)
         json_decref(peers->reports[i].value);
     json_decref(peers->news);

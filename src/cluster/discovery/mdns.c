@@ -35,12 +35,12 @@ struct mdns {
     int handle;
     struct interface interfaces[INTERFACES_MAX];
     uint32_t interface_count;
-    bool has_warned;
-    uint64_t next_query_ns, query_pause_ns;
     struct {
         struct skein_addr addr;
         uint64_t until_ns;
     } heard[SKEIN_CLUSTER_FOUND_MAX];
+    uint64_t next_query_ns, query_pause_ns;
+    bool has_warned;
 };
 
 static struct interface *
@@ -113,6 +113,7 @@ static void
 send_packet(struct mdns *mdns, const struct interface *interface, const struct skein_addr *to,
             struct wire_writer *packet)
 {
+    skein_assert(interface->index != 0); /* which would leave the choice to the kernel */
     struct iovec iov = {packet->data, packet->count};
     struct skein_datagram datagram = {.iov = &iov,
                                       .iov_count = 1,

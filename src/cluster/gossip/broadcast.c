@@ -147,6 +147,7 @@ void
 broadcast_deinit(struct gossip *gossip)
 {
     list_for_each_safe (link, &gossip->broadcasts)
-        mem_free(LIST_ENTRY(link, struct broadcast, link));
+        drop(gossip, LIST_ENTRY(link, struct broadcast, link));
+    skein_assert(gossip->broadcast_count == 0);
     mem_free(gossip->seen);
 }

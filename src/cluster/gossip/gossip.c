@@ -29,6 +29,7 @@ gossip_close(struct gossip *gossip)
 {
     if (!gossip)
         return;
+    member_table_check(gossip);
     broadcast_deinit(gossip);
     for (size_t i = 0; i < gossip->count; i++) {
         mem_free(gossip->members[i]->meta);

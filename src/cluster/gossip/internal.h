@@ -101,6 +101,9 @@ struct gossip_member *member_table_find(const struct gossip *gossip,
 /* member_table_add - a new member starts as FAILED with incarnation 0. NULL at the limit. */
 struct gossip_member *member_table_add(struct gossip *gossip, const struct skein_public_key *id);
 void member_table_forget(struct gossip *gossip, uint64_t before_ns);
+/* member_table_check - assert that the index, the counts and the lists agree. It takes linear time.
+ */
+void member_table_check(const struct gossip *gossip);
 /* member_table_pick - a random other member in @state, except @except; or NULL. */
 struct gossip_member *member_table_pick(struct gossip *gossip, enum gossip_state state,
                                         const struct gossip_member *except);

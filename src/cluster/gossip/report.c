@@ -207,7 +207,8 @@ suspicion_ns(const struct gossip *gossip, const struct gossip_member *member)
     uint64_t least_ns = least_suspicion_ns(gossip);
     /* This node and one other may be the only accusers; the first accuser confirms nothing. */
     uint64_t expected = gossip->stats.member_counts[GOSSIP_ALIVE];
-    expected = expected > GOSSIP_CONFIRMATIONS ? GOSSIP_CONFIRMATIONS : expected - (expected > 0);
+    skein_assert(expected > 0 && member->accuser_count > 0); /* this node is alive */
+    expected = expected > GOSSIP_CONFIRMATIONS ? GOSSIP_CONFIRMATIONS : expected - 1;
     uint32_t share = remaining[expected][member->accuser_count - 1];
     return least_ns + least_ns * (UNCONFIRMED_FACTOR - 1) / 1000 * share;
 }

@@ -79,6 +79,25 @@ member_table_forget(struct gossip *gossip, uint64_t before_ns)
         return;
     gossip->count = kept;
     rebuild(gossip);
+    member_table_check(gossip);
+}
+
+void
+member_table_check(const struct gossip *gossip)
+{
+    uint64_t counts[GOSSIP_STATE_COUNT] = {0};
+    size_t indexed_count = 0;
+    for (size_t i = 0; i < gossip->table_size; i++)
+        indexed_count += gossip->table[i] != NULL;
+    for (size_t i = 0; i < gossip->count; i++)
+        counts[gossip->members[i]->state]++;
+    skein_assert(indexed_count == gossip->count && 2 * indexed_count <= gossip->table_size);
+    skein_assert(memcmp(counts, gossip->stats.member_counts, sizeof counts) == 0);
+    skein_assert(gossip->suspect_count == counts[GOSSIP_SUSPECT]);
+    list_for_each (link, &gossip->updates) {
+        const struct gossip_member *member = LIST_ENTRY(link, struct gossip_member, update_link);
+        skein_assert(member->sends_left > 0 && member_table_find(gossip, &member->id) == member);
+    }
 }
 
 struct gossip_member *

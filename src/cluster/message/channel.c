@@ -181,6 +181,7 @@ close_channel(struct channel *channel)
         mem_free(LIST_ENTRY(link, struct letter, link));
     skein_msg_close(channel->socket, SKEIN_MSG_NOW, NULL);
     skein_shield(false);
+    skein_assert(channel->bytes == 0 && list_is_empty(&channel->letters));
     mem_free(channel);
 }
 

@@ -58,6 +58,7 @@ post_close(struct post *post)
     skein_scope_cancel(&post->scope);
     skein_scope_join(&post->scope);
     skein_msg_close(post->receiver, skein_deadline_in(CLUSTER_SECOND_NS / 4), NULL);
+    skein_assert(post->bytes == 0 && list_is_empty(&post->channels) && post->arrival_count == 0);
     skein_metrics_remove(skein_shard_metrics(), post);
     mem_free(post->marks);
     mem_free(post->outbox);

@@ -417,6 +417,8 @@ skein_cluster_close(struct skein_cluster *cluster)
     founding_close(cluster->founding);
     if (cluster->gossip)
         close_gossip(cluster);
+    skein_assert(cluster->outgoing_count == 0 && list_is_empty(&cluster->outgoing));
+    skein_assert(list_is_empty(&cluster->events));
     int handles[] = {cluster->udp, cluster->acceptor.listener, cluster->lock};
     for (size_t i = 0; i < BASE_COUNT_OF(handles); i++)
         if (handles[i] >= 0)

@@ -307,6 +307,7 @@ pilot_close(struct pilot *pilot)
 {
     if (!pilot)
         return;
+    skein_assert(!pilot->replica); /* pilot_run has returned */
     skein_cluster_close(pilot->cluster);
     mem_free(pilot);
 }
