@@ -6,6 +6,7 @@
 #include "base/crc32c.h"
 #include "cluster/discovery/discovery.h"
 #include "cluster/discovery/source.h"
+#include "cluster/gossip/internal.h"
 #include "sim/scenes/peer.h"
 #include "sim/world/disk.h"
 #include "skein/metrics.h"
@@ -431,7 +432,8 @@ divergence(void)
     skein_close(handle);
     EXPECT_IS(skein_socket_accept(listener, NULL, skein_deadline_in(5 * SECOND)), -SKEIN_ETIMEDOUT);
     skein_close(listener);
-    discovery_exchange_soon(peers[0].cluster->discovery, &peers[1].self.addr);
+    peers[0].cluster->gossip->options.handler.on_diverged(peers[0].cluster,
+                                                          gossip_at(peers[1].cluster->gossip, 0));
     AWAIT(sees(&peers[0], &peers[1], SKEIN_CLUSTER_ALIVE), 20 * MS);
     close_all(peers, 2);
 }

@@ -120,6 +120,11 @@ acceptor(void)
     }
     EXPECT_IS(tick(10 * SECOND), 0);
 
+    /* After the highest ballot it cannot propose, and must not use a lower one. */
+    start(3, 3, 0);
+    EXPECT_IS(HEAR(1, FORMATION_PREPARE, UINT64_MAX), FORMATION_PROMISE);
+    EXPECT(tick(10 * SECOND) == 0 && tick(500 * MS) == 0);
+
     /* A node that expects nothing only learns. */
     start(0, 3, 0);
     EXPECT(tick(0) == 0 && HEAR(1, FORMATION_PREPARE, 5) == 0);

@@ -470,7 +470,7 @@ suspicion(void)
     tell(GOSSIP_FAILED, 3, 5, 0);
     tell(GOSSIP_SUSPECT, 4, 5, 2);
     EXPECT_IS(member(3)->state, GOSSIP_SUSPECT);
-    run(INTERVAL);
+    run(INTERVAL / 2); /* half of the shortest suspicion is over */
     tell(GOSSIP_FAILED, 3, 5, 0);
     EXPECT_IS(member(3)->state, GOSSIP_FAILED);
 
@@ -496,6 +496,37 @@ ask_for(uint32_t asker, uint32_t sequence, uint32_t target)
     begin(PING_FOR, asker, sequence);
     wire_put_raw(&net.packet, id_of(target).bytes, 32);
     EXPECT(deliver());
+}
+
+static void
+blame(void)
+{
+    /* Half of the helpers are enough to clear this node. */
+    start(5, 5);
+    net.acking = ~UINT64_C(8);
+    (void)await(&net.seen.to[PING][3]);
+    for (int i = 0; i < 3; i++)
+        say(NACK, 2, net.seen.sequence[PING]);
+    (void)await(&net.seen.events[GOSSIP_ON_SUSPECTED]);
+    EXPECT(net.seen.packets[PING_FOR] == 6 && health() == 0);
+    stop();
+}
+
+static void
+pings(void)
+{
+    /* A ping carries news, and its number is unlike those of an earlier process. */
+    start(4, 4);
+    tell(GOSSIP_ALIVE, 4, 6, 0);
+    ask_for(2, 0, 3);
+    EXPECT(net.seen.records[4][GOSSIP_ALIVE] == 1 && net.seen.sequence[PING] > 1000);
+    stop();
+
+    /* A node that is alone has nobody to tell its news to, and wakes once in an interval. */
+    start(1, 4);
+    net.now_ns = gossip_tick(net.gossip, net.now_ns);
+    EXPECT_IS(gossip_tick(net.gossip, net.now_ns) - net.now_ns, INTERVAL);
+    stop();
 }
 
 static void
@@ -584,6 +615,13 @@ broadcasts(void)
     net.now_ns += 60 * MS;
     run(INTERVAL);
     EXPECT_IS(net.seen.broadcasts, 8);
+
+    /* They fill a packet to its last byte. */
+    forget();
+    for (uint64_t id = 4; id <= 6; id++)
+        EXPECT(broadcast(id, 100, 332));
+    say(PING, 2, 0);
+    EXPECT(net.seen.broadcasts == 3 && net.seen.bytes == GOSSIP_PACKET_BYTES_MAX);
 
     /* Past 64 they are not passed on. Past 2,048 they could come twice, and so are dropped. */
     run(40 * INTERVAL);
@@ -733,7 +771,10 @@ bad_packets(void)
     stop();
 }
 
-const struct scene gossip_scenes[] = {SCENE(precedence), SCENE(refutation),  SCENE(probes),
-                                      SCENE(suspicion),  SCENE(helping),     SCENE(rumors),
-                                      SCENE(broadcasts), SCENE(digests),     SCENE(the_dead),
-                                      SCENE(leaving),    SCENE(bad_packets), {0}};
+const struct scene gossip_scenes[] = {SCENE(precedence),  SCENE(refutation),
+                                      SCENE(probes),      SCENE(suspicion),
+                                      SCENE(blame),       SCENE(pings),
+                                      SCENE(helping),     SCENE(rumors),
+                                      SCENE(broadcasts),  SCENE(digests),
+                                      SCENE(the_dead),    SCENE(leaving),
+                                      SCENE(bad_packets), {0}};

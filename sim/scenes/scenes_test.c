@@ -7,6 +7,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "core/internal.h"
 #include "sim/scenes/scene.h"
 #include "sim/user/user.h"
 #include "sim/world/disk.h"
@@ -15,10 +16,22 @@
 static const struct {
     const char *name;
     const struct scene *scenes;
-} parts[] = {
-    {"gossip", gossip_scenes},    {"formation", formation_scenes}, {"cluster", cluster_scenes},
-    {"messages", message_scenes}, {"link", link_scenes},           {"replica", replica_scenes},
-    {"requests", request_scenes}, {"mdns", mdns_scenes},           {"shortage", shortage_scenes}};
+} parts[] = {{"admin", admin_scenes},
+             {"admin_peers", admin_peer_scenes},
+             {"admin_http", admin_http_scenes},
+             {"admin_status", admin_status_scenes},
+             {"data_node", data_node_scenes},
+             {"pilot", pilot_scenes},
+             {"cluster_limits", cluster_limit_scenes},
+             {"gossip", gossip_scenes},
+             {"formation", formation_scenes},
+             {"cluster", cluster_scenes},
+             {"messages", message_scenes},
+             {"link", link_scenes},
+             {"replica", replica_scenes},
+             {"requests", request_scenes},
+             {"mdns", mdns_scenes},
+             {"shortage", shortage_scenes}};
 
 static struct {
     const struct scene *scene;
@@ -117,6 +130,7 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
     sim_disk_faults(playing.host->disk)->is_steady = true;
     sim_net_options(sim->world.net)->tail_per_mille = 0;
     playing.scene->run();
+    EXPECT_IS(fiber_self()->shield_depth, 0);
     playing.has_ended = true;
     return 0;
 }

@@ -171,7 +171,7 @@ clusters(void)
     peer_join(&b, &a);
     refuse_fibers();
     EXPECT_IS(send_durably(), -SKEIN_EAGAIN);
-    for (int i = 0; i < 300; i++)
+    for (int i = 0; i < 1100; i++)
         expect_turned_away(7301);
     leave_fibers(PLENTY);
     peer_join(&b, &a);

@@ -1,0 +1,228 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: the management API of node 1 keeps the protocol of admin/peers.c with node 2, which leads,
+ * and which the scene plays. It judges that node's reports at their exact thresholds. */
+#include <inttypes.h>
+
+#include "replica/api/api.h"
+#include "sim/scenes/admins.h"
+
+static struct skein_admin *admin;
+
+static struct {
+    int status;    /* of its answers; 0: it gives none */
+    json_t *heard; /* the last message that was no report */
+    uint32_t heard_count;
+} peer;
+
+/* **Ownership**: takes @message. */
+static void
+tell(json_t *message)
+{
+    struct wire_writer text = {0};
+    admin_json_put(&text, message);
+    admin_on_peer_message(admin, 2, bytes_borrow(text.data, text.count));
+    wire_writer_deinit(&text);
+    json_decref(message);
+}
+
+static void
+on_message(void *owner, uint32_t from, struct bytes text)
+{
+    json_t *message = admin_json_parse(text.data, text.count, NULL);
+    if (json_object_get(message, "ask") && peer.status)
+        tell(admins_json("{'answer':%" PRId64 ",'status':%d,'result':{'error':'e','groups':7}}",
+                         admin_integer(message, "ask"), peer.status));
+    if (!json_object_get(message, "report")) {
+        json_decref(peer.heard);
+        peer.heard = json_incref(message);
+        peer.heard_count++;
+    }
+    json_decref(message);
+}
+
+static void
+start(void)
+{
+    replicas_found(2, OPTIONS(0));
+    replicas_lead(2);
+    admin = admins_open(1, NULL);
+    memset(&peer, 0, sizeof peer);
+    EXPECT(control_side_listen(api_replica(replicas[2]), on_message, NULL));
+    AWAIT(skein_admin_publish(admin, "up", "", NULL, skein_deadline_in(SECOND)) == 0, SECOND);
+}
+
+static void
+stop_peer(void)
+{
+    if (replicas[2])
+        control_side_listen(api_replica(replicas[2]), NULL, NULL);
+    replicas_stop(2);
+}
+
+static void
+stop(void)
+{
+    skein_admin_close(admin);
+    stop_peer();
+    replicas_stop_all();
+    json_decref(peer.heard);
+}
+
+/* The leader's error becomes the caller's, and an answer without a status of HTTP is none. Only a
+ * call that may have changed something is in the audit log. */
+static void
+asking(void)
+{
+    static const struct {
+        int status;
+        const char *reply, *logged;
+    } rows[] = {{400, "ERR 400 e: ", "result=e"},
+                {599, "ERR 599 e: ", "result=e"},
+                {200, "'groups':7", "change path=resp"},
+                {399, "'groups':7", "change path=resp"},
+                {199, "504 outcome_unknown: node 2 leads, and has not", "result=outcome_unknown"},
+                {600, "504 outcome_unknown", "result=outcome_unknown"}};
+    start();
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        const bool is_error = rows[i].status >= 400 && rows[i].status <= 599;
+        peer.status = rows[i].status;
+        peer.heard_count = 0;
+        scene_forget_log();
+        uint64_t begun_ns = skein_now_ns();
+        SAYS(admin, "step-down", rows[i].reply);
+        EXPECT(skein_now_ns() - begun_ns < SOON);
+        SAYS(admin, "remove-member node=2", rows[i].reply);
+        EXPECT(peer.heard_count == 2 && scene_logged(rows[i].logged) == 2);
+        scene_sleep(SECOND);
+        SAYS(admin, "list-audit last=1", is_error ? "'events':[]" : "remove-member");
+        /* Without the leader's view, it shows its own. */
+        SAYS(admin, "list-members", rows[i].reply[0] == '\'' ? "'groups':7" : "{'node':1,");
+    }
+    stop();
+}
+
+static void
+answering(void)
+{
+    static const struct {
+        const char *operation, *args;
+        int status;
+    } rows[] = {{"later", "{}", 409},
+                {"get-log", "{}", 409},
+                {"list-members", "{'a':1}", 400},
+                {"list-members", "{}", 200}};
+    start();
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        tell(admins_json("{'ask':%zu,'operation':'%s','args':%s}", i + 5, rows[i].operation,
+                         rows[i].args));
+        AWAIT(peer.heard_count == i + 1, SOON);
+        EXPECT_IS(admin_integer(peer.heard, "answer"), i + 5);
+        EXPECT_IS(admin_integer(peer.heard, "status"), rows[i].status);
+    }
+
+    tell(admins_json("{'ask':1,'operation':'step-down'}"));
+    AWAIT(admin_integer(peer.heard, "answer") == 1, SOON);
+    EXPECT_IS(admin_integer_or(json_object_get(peer.heard, "result"), "groups", -1), 0);
+
+    /* Up to 1,024 messages wait, also after many before them, and a close frees them. */
+    for (int turn = 0; turn < 2; turn++) {
+        uint64_t before = admin->events.last;
+        for (int i = 0; i < 1025; i++)
+            tell(admins_json("{'event':{'type':'t','data':{}}}"));
+        scene_sleep(MS);
+        EXPECT_IS(admin->events.last - before, 1024);
+    }
+    skein_scope_cancel(&admin->scope);
+    skein_scope_join(&admin->scope);
+    tell(admins_json("{}"));
+    stop();
+}
+
+static void
+thresholds(void)
+{
+    static const char *const rows[][2] = {
+        {"'disk_total_bytes':104857600,'disk_free_bytes':5242880", "'health':'ok'"},
+        {"'disk_total_bytes':104857600,'disk_free_bytes':5242879", "node 2 has only 4 MiB"},
+        {"'memory_total_bytes':1000,'memory_bytes':900", "'health':'ok'"},
+        {"'memory_total_bytes':1000,'memory_bytes':901", "node 2 uses over 90 %"},
+        {"'lag':{'1':0}", "'state':'follower','reachable':true,'lag_entries':0,"},
+        {"'lag':{'1':5000}", "'health':'ok'"},
+        {"'lag':{'1':5001}", "'node':1,'message':'node 1 is 5001 entries behind'"},
+        {"'troubles':[1,'t']",
+         "'problems':[{'severity':'warning','node':2,'message':'node 2: t'}]"},
+    };
+    start();
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        tell(admins_json("{'report':{%s}}", rows[i][0]));
+        scene_sleep(MS);
+        SAYS(admin, "get-cluster", rows[i][1]);
+    }
+    scene_sleep(DETECTOR_SILENT_NS);
+    SAYS(admin, "get-cluster", "'health':'ok'"); /* that report is out of date */
+    stop();
+}
+
+static void
+reports(void)
+{
+    start();
+    /* Version 0.2.0 reports fewer fields. Commands of one millisecond keep their order. */
+    tell(admins_json("{'report':{'slow_commands':[{'time_ms':5,'n':1},{'time_ms':5,'n':2}]}}"));
+    scene_sleep(MS);
+    SAYS(admin, "list-slow-commands",
+         "'n':1,'node':2,'partitions':0,'conflicts':0},{'time_ms':5,'n':2");
+
+    /* When every place is taken, the oldest report gives way. */
+    skein_scope_cancel(&admin->scope);
+    skein_scope_join(&admin->scope);
+    json_t *report = json_object();
+    for (uint32_t i = 0; i <= ADMIN_NODE_COUNT_MAX; i++, scene_sleep(MS)) {
+        admin_keep_report(admin, 100 + i, report);
+        admin_keep_report(admin, 100, report);
+    }
+    for (uint32_t i = 0; i <= ADMIN_NODE_COUNT_MAX; i++)
+        EXPECT_IS(admin_report_of(admin, 100 + i, false) != NULL, i != 1);
+    json_decref(report);
+    stop();
+}
+
+/* A follower has applied a change of roles when it answers. */
+static void
+own_changes(void)
+{
+    start();
+    for (int i = 0; i < 10; i++) {
+        OMITS(admin, i % 2 ? "set-anonymous role=admin" : "set-anonymous role=none", "ERR");
+        EXPECT_IS(admin_anonymous_role(admin), i % 2 ? SKEIN_ROLE_ADMIN : SKEIN_ROLE_NONE);
+    }
+    stop();
+}
+
+/* The leader may be lost after a call has been authorized. */
+static void
+without_a_leader(void)
+{
+    struct admin_call call;
+    start();
+    stop_peer();
+    AWAIT(replicas_status(1).leader_node == 0, 10 * SECOND);
+    for (int i = 0; i < 2; i++) {
+        uint64_t begun_ns = skein_now_ns();
+        admins_begin(admin, &call, i ? "invite" : "step-down");
+        admin_run(&call);
+        EXPECT(admin_failed_as(&call, "no_leader"));
+        /* What any leader can do waits for the next one. */
+        EXPECT_IN(skein_now_ns() - begun_ns, i ? 4800 * MS : 0, i ? 5 * SECOND : MS);
+        admin_call_deinit(&call);
+    }
+    stop();
+}
+
+const struct scene admin_peer_scenes[] = {SCENE(reports),
+                                          SCENE(own_changes),
+                                          SCENE(without_a_leader),
+                                          SCENE(asking),
+                                          SCENE(answering),
+                                          SCENE(thresholds),
+                                          {0}};

@@ -1,0 +1,267 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: the management API reports rates, latencies, tokens and events exactly. */
+#include <inttypes.h>
+
+#include "sim/scenes/admins.h"
+#include "skein/metrics.h"
+
+#define DAY_S 86400
+
+static struct skein_admin *admin;
+
+static void
+start(const struct skein_admin_options *options)
+{
+    replicas_found(1, OPTIONS(0));
+    admin = admins_open(1, options);
+    AWAIT(skein_admin_publish(admin, "up", "", NULL, skein_deadline_in(SECOND)) == 0, SECOND);
+}
+
+static void
+stop(void)
+{
+    skein_admin_close(admin);
+    replicas_stop_all();
+}
+
+static const json_t *
+next_report(void)
+{
+    const uint64_t count = admin->history.count;
+    AWAIT(admin->history.count > count, 1100 * MS);
+    return admin_report_of(admin, 1, true);
+}
+
+static struct skein_histogram *histograms[SKEIN_ADMIN_LATENCY_COUNT];
+static const char *warning;
+
+static void
+use(void *arg, struct skein_admin_usage *usage)
+{
+    EXPECT(usage->key_count == -1 && !usage->warning);
+    usage->warning = warning;
+    for (size_t i = 0; i < SKEIN_ADMIN_LATENCY_COUNT; i++)
+        usage->latencies[i] = histograms[i];
+}
+
+/* A report is of the last second. A percentile is off by at most a quarter of its power of two. */
+static void
+usage(void)
+{
+    struct skein_admin_options options = SKEIN_ADMIN_OPTIONS_INIT;
+    options.usage = use;
+    for (size_t i = 0; i < SKEIN_ADMIN_LATENCY_COUNT; i++)
+        EXPECT_IS(
+            skein_histogram_open(&histograms[i],
+                                 &(struct skein_histogram_options)SKEIN_HISTOGRAM_OPTIONS_INIT),
+            0);
+    scene_sleep(5 * SECOND);
+    start(&options);
+    const json_t *report = next_report();
+    EXPECT_IN(admin_integer(report, "uptime_seconds"), 0, 1);
+    for (int i = 0; i < 20; i++)
+        EXPECT(replicas_write(1, SECOND) > 0);
+    skein_histogram_record_n(histograms[0], 100000, 980);
+    skein_histogram_record_n(histograms[1], 10 * MS, 15);
+    skein_histogram_record_n(histograms[1], SECOND, 5);
+    report = next_report();
+    EXPECT_IN(admin_integer(report, "requests_per_second"), 19, 22);
+    EXPECT_IN(admin_integer(report, "p50_us"), 98, 115);
+    EXPECT_IN(admin_integer(report, "p99_us"), 8388, 10486);
+    EXPECT_IN(admin_integer(report, "p999_us"), 939524, 1073742);
+    report = next_report();
+    EXPECT(admin_integer(report, "requests_per_second") == 0 && !json_object_get(report, "p50_us"));
+    skein_histogram_record_n(histograms[0], 100, 1);
+    skein_histogram_record_n(histograms[0], 1000 * SECOND, 1); /* beyond the highest limit */
+    warning = "tired";
+    report = next_report();
+    warning = NULL;
+    EXPECT_IS(admin_integer(report, "p50_us"), 1);
+    EXPECT_IN(admin_integer(report, "p99_us"), 68000000, 69000000);
+    SAYS(admin, "get-cluster", "'node 1: tired'");
+    SAYS(admin, "get-cluster", "'keys':null,'memory_bytes':null,");
+    stop();
+    for (size_t i = 0; i < SKEIN_ADMIN_LATENCY_COUNT; i++)
+        skein_histogram_close(histograms[i]);
+}
+
+/* ---- tokens ---- */
+
+static void
+set_clock(int64_t second)
+{
+    scene_host()->wall_offset_ns += second * (int64_t)SECOND - (int64_t)skein_wall_ns();
+    scene_forget_log();
+}
+
+/* **Returns** the number of troubles at that @second. */
+static size_t
+judge_at(int64_t second)
+{
+    json_t *troubles = json_array();
+    set_clock(second);
+    admin_judge_credentials(admin, troubles);
+    size_t count = json_array_size(troubles);
+    json_decref(troubles);
+    return count;
+}
+
+/* The notice begins a week before the expiry, and the token ends with that second. */
+static void
+expiry(void)
+{
+    struct access_record token;
+    start(NULL);
+    json_t *made = admins_json("%s", admins_call(admin, "create-token name=t role=admin"));
+    const char *text = admin_text(made, "token");
+    const int64_t end_s = admin_integer(made, "expires"), notice_s = end_s - 7 * DAY_S;
+    EXPECT_IS(end_s - admin_integer(made, "created"), 30 * DAY_S);
+    OMITS(admin, "set-anonymous role=member-manager", "ERR");
+    EXPECT(judge_at(notice_s - 1) == 0 && scene_logged("expires soon") == 0);
+    EXPECT(judge_at(notice_s) == 1 && scene_logged("expires soon") == 1);
+    EXPECT(judge_at(notice_s + 1) == 1 && scene_logged("expires soon") == 0);
+    for (int64_t left_s = 1; left_s >= 0; left_s--) {
+        struct access_view view = root_access_view(admin->root);
+        const int rc = left_s ? 0 : -SKEIN_ETIMEDOUT;
+        EXPECT_IS(judge_at(end_s - left_s), left_s);
+        EXPECT_IS(access_token_check(view, text, strlen(text), &token), rc);
+        set_clock(notice_s);
+        view.log_time_ms = (uint64_t)(end_s - left_s) * 1000;
+        EXPECT_IS(access_token_check(view, text, strlen(text), &token), rc);
+    }
+    set_clock(end_s);
+    SAYS(admin, "get-access", "'tokens':[]");
+    snprintf(admin->credentials.tls.warning, sizeof admin->credentials.tls.warning, "renew it");
+    EXPECT(judge_at(end_s) == 1 && admin->credentials.token_expiry_s == 0);
+    json_decref(made);
+    stop();
+}
+
+/* ---- events ---- */
+
+static void
+emit(const char *type)
+{
+    admin_emit(admin, admin_event(type, 1, json_string(""), NULL));
+}
+
+static const char *
+after(const char *cursor, const char *types)
+{
+    static char line[160];
+    snprintf(line, sizeof line, "list-events after=%s types=%s", cursor, types);
+    return line;
+}
+
+/* Another process resumes its own events after the millisecond in the cursor. */
+static void
+cursors(void)
+{
+    const struct registry_update junk = {.journal = ADMIN_JOURNAL_APP,
+                                         .note = bytes_borrow("junk", 4)};
+    start(NULL);
+    emit("t.old");
+    json_t *first = admins_json("%s", admins_call(admin, "list-events types=t"));
+    const json_t *old = json_array_get(json_object_get(first, "events"), 0);
+    scene_sleep(2 * MS);
+    emit("t.new");
+    SAYS(admin, after(admin_text(old, "cursor"), "t"), "{'events':[{'type':'t.new'");
+    admin->events.process++;
+    SAYS(admin, after(admin_text(old, "cursor"), "t"), "{'events':[{'type':'events.lost'");
+    SAYS(admin, after(admin_text(old, "cursor"), "t"), "t.new");
+    OMITS(admin, after(admin_text(old, "cursor"), "t"), "t.old");
+    json_decref(first);
+    first = admins_json("%s", admins_call(admin, "list-events last=0"));
+    admin->events.process++;
+    OMITS(admin, after(admin_text(first, "cursor"), "t"), "t.new");
+    json_decref(first);
+
+    /* It begins at the oldest event that it still has, and claims no loss of its own. */
+    for (uint32_t i = 0; i < ADMIN_LOCAL_EVENT_COUNT; i++)
+        emit("flood");
+    OMITS(admin, after("0-0-0-0", "t"), "no longer kept");
+
+    EXPECT_IS(root_access_update(admin->root, &junk, skein_deadline_in(SECOND)), 0);
+    SAYS(admin, "list-events last=1", "'type':'unreadable'");
+    stop();
+}
+
+/* A cursor at the newest note that a journal has dropped has lost nothing. */
+static void
+full_journal(void)
+{
+    char cursor[64];
+    start(NULL);
+    for (uint32_t i = 0; i < REGISTRY_NOTE_COUNT_MAX; i++)
+        EXPECT_IS(skein_admin_publish(admin, "a", "", NULL, skein_deadline_in(SECOND)), 0);
+    for (int note = 0; note <= 1; note++) {
+        snprintf(cursor, sizeof cursor, "%" PRIx64 "-0-%d-0", admin->events.process, note);
+        SAYS(admin, after(cursor, "app.b"), note ? "'events':[]" : "no longer kept");
+    }
+    stop();
+}
+
+struct follower {
+    uint32_t sent_count, lost_count, turn_count;
+    bool is_done;
+};
+
+static int
+fall_behind(void *arg, const json_t *event)
+{
+    struct follower *follower = arg;
+    follower->lost_count += strcmp(admin_text(event, "type"), "events.lost") == 0;
+    for (uint32_t i = 0; !event && i <= ADMIN_LOCAL_EVENT_COUNT; i++)
+        emit("t");
+    follower->is_done = ++follower->sent_count == 2 + ADMIN_LOCAL_EVENT_COUNT;
+    return follower->is_done ? -SKEIN_ECLOSED : 0;
+}
+
+static void
+count_turns(void *arg)
+{
+    for (struct follower *follower = arg; !follower->is_done; skein_yield())
+        follower->turn_count++;
+}
+
+/* A stream that falls behind says so once. While it catches up, other fibers get their turns. */
+static void
+a_slow_follower(void)
+{
+    struct follower follower = {0};
+    struct skein_scope scope;
+    struct admin_call call;
+    start(NULL);
+    admins_begin(admin, &call, "list-events");
+    skein_scope_init(&scope);
+    EXPECT_IS(skein_spawn(&scope, "other", count_turns, &follower, SKEIN_STACK_SMALL), 0);
+    admin_follow(&call, fall_behind, &follower);
+    skein_scope_join(&scope);
+    EXPECT(follower.lost_count == 1 && follower.turn_count > 0);
+    admin_call_deinit(&call);
+    stop();
+}
+
+/* The audit log shows a value that is no text in full up to 159 bytes, or else not at all. */
+static void
+long_arguments(void)
+{
+    char line[256];
+    start(NULL);
+    for (size_t bytes = 159; bytes <= 160; bytes++) {
+        snprintf(line, sizeof line, "publish-event type=t data.a=%s",
+                 scene_text(bytes - strlen("{'a':''}")));
+        scene_forget_log();
+        OMITS(admin, line, "ERR");
+        EXPECT_IS(scene_logged(bytes == 159 ? "x\\\"}\"" : "data=..."), 1);
+    }
+    stop();
+}
+
+const struct scene admin_status_scenes[] = {SCENE(usage),
+                                            SCENE(expiry),
+                                            SCENE(cursors),
+                                            SCENE(full_journal),
+                                            SCENE(a_slow_follower),
+                                            SCENE(long_arguments),
+                                            {0}};

@@ -1,0 +1,297 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: automatic recovery (cluster/recovery/pilot.h) acts on exactly what the other nodes say. The
+ * pilot is node 1. The others only gossip, with the tags that the scene gives them.
+ */
+#include <errno.h>
+
+#include "cluster/formation/formation.h"
+#include "cluster/gossip/internal.h"
+#include "cluster/recovery/internal.h"
+#include "replica/api/api.h"
+#include "sim/scenes/peer.h"
+#include "sim/scenes/replicas.h"
+#include "sim/world/disk.h"
+
+#define why replicas_why
+#define GIVES_WAY "this directory begins a new cluster, but another cluster runs"
+
+static const struct replica_machine_ops no_files;
+static struct pilot *pilot;
+static struct peer peers[5];
+static struct seat offers[5]; /* the last that each has received */
+static uint32_t claim_counts[5];
+
+static int
+open_pilot(uint32_t voter_count)
+{
+    const struct skein_key key = scene_key(1);
+    const struct pilot_options options = {.cluster = {.secret = PEER_SECRET,
+                                                      .key = &key,
+                                                      .listen = "10.0.0.1:7301",
+                                                      .probe_ns = 60 * SECOND},
+                                          .data_dir = "/pilot",
+                                          .machine_ops = &no_files,
+                                          .peer_port = 7101,
+                                          .voter_count = voter_count};
+    return pilot_open(&pilot, &options, why);
+}
+
+static void
+on_topic(void *arg, enum cluster_topic topic, struct bytes data)
+{
+    const ptrdiff_t number = (struct peer *)arg - peers;
+    claim_counts[number] += topic == CLUSTER_TOPIC_CLAIM;
+    EXPECT(topic != CLUSTER_TOPIC_SEAT || seat_decode(data, &offers[number]));
+}
+
+/* Node @number joins with these tags, or changes to them. */
+static void
+meet(uint32_t number, const char *tags)
+{
+    const struct skein_key key = scene_key(number);
+    const struct skein_addr addr = skein_sim_addr(1, 7301);
+    struct peer *peer = &peers[number];
+    if (!peer->cluster)
+        OPEN(peer, number, .key = &key, .probe_ns = 60 * SECOND);
+    peer->cluster->on_topic = on_topic;
+    peer->cluster->topic_arg = peer;
+    EXPECT_IS(skein_cluster_set_tags(peer->cluster, tags), 0);
+    EXPECT_IS(skein_cluster_join(peer->cluster, &addr, SKEIN_NEVER), 0);
+}
+
+/* The pilot's gossip suspects node @number until that node hears of it. */
+static void
+suspect(uint32_t number)
+{
+    struct gossip *gossip = pilot->cluster->gossip;
+    const struct gossip_member *member = gossip_find(gossip, &peers[number].self.id);
+    report_apply(gossip, &(struct record){GOSSIP_SUSPECT, member->id, member->incarnation},
+                 skein_now_ns());
+}
+
+static void
+leave(uint32_t number)
+{
+    skein_cluster_close(peers[number].cluster);
+    peers[number].cluster = NULL;
+    scene_sleep(SOON);
+}
+
+static void
+stop(void)
+{
+    pilot->replica = NULL;
+    pilot_close(pilot);
+    for (uint32_t i = 2; i < BASE_COUNT_OF(peers); i++)
+        leave(i);
+    replicas_stop_all();
+    memset(offers, 0, sizeof offers);
+    memset(claim_counts, 0, sizeof claim_counts);
+}
+
+static void
+standbys(void)
+{
+    struct skein_cluster_member members[3];
+    EXPECT_IS(open_pilot(0), 0);
+    meet(2, "raft=standby,port=7102");
+    meet(3, "raft=member,port=7103");
+    meet(4, "port=7104");
+    suspect(2);
+    EXPECT_IS(pilot_standbys(pilot, members, 3), 2); /* with the pilot itself */
+    EXPECT_IS(members[1].state, SKEIN_CLUSTER_SUSPECT);
+    EXPECT_IS(pilot_standbys(pilot, members, 1), 1);
+    stop();
+}
+
+/* ---- seats ---- */
+
+static void
+offer(int kind, uint32_t node, uint32_t holder)
+{
+    struct seat seat = {kind, node};
+    struct wire_writer out = {0};
+    EXPECT(roster_put(&seat.roster, &(struct replica_peer){.node = node,
+                                                           .addr = skein_sim_addr(1, 7101),
+                                                           .key = scene_key(holder).public_key}));
+    seat_encode(&out, &seat);
+    pilot->cluster->on_topic(pilot, CLUSTER_TOPIC_SEAT, bytes_borrow(out.data, out.count));
+    wire_writer_deinit(&out);
+}
+
+static bool
+is_tagged(const char *tags)
+{
+    return strcmp(pilot->cluster->self.member.tags, tags) == 0;
+}
+
+static int
+fail_renames(void *owner, const struct backend_op *op)
+{
+    return op->kind == BACKEND_RENAME ? -EIO : 0;
+}
+
+/* Only an invitation for this node's key is a seat, and only once it is stored. */
+static void
+seats(void)
+{
+    struct sim_disk_faults *faults = sim_disk_faults(scene_host()->disk);
+    struct seat seat;
+    EXPECT_IS(open_pilot(0), 0);
+    offer(SEAT_FOUNDER, 7, 1);
+    offer(SEAT_INVITED, 7, 2);
+    EXPECT_IS(pilot_take_seat(pilot, &seat, why), -SKEIN_EAGAIN);
+    offer(SEAT_INVITED, 7, 1);
+    faults->intercept = fail_renames;
+    EXPECT(pilot_take_seat(pilot, &seat, why) == -EIO && strstr(why, "/pilot/cluster/seat: "));
+    faults->intercept = NULL;
+    EXPECT(is_tagged("raft=standby,port=7101,node=0"));
+    EXPECT(pilot_take_seat(pilot, &seat, why) == 0 && is_tagged("raft=seated,port=7101,node=7"));
+    pilot_close(pilot);
+    EXPECT(open_pilot(0) == 0 && is_tagged("raft=seated,port=7101,node=7"));
+
+    /* A retired node does not start until it has given up its seat, nor does one with a bad file.
+     */
+    EXPECT_IS(pilot_retire(pilot), 0);
+    pilot_close(pilot);
+    faults->intercept = fail_renames;
+    EXPECT(open_pilot(0) == -EIO && strstr(why, "/pilot/removed: "));
+    faults->intercept = NULL;
+    EXPECT_IS(cluster_file_store("/pilot/cluster", "seat", bytes_borrow("x", 1)), 0);
+    EXPECT(open_pilot(0) == -SKEIN_ECORRUPT && strstr(why, "/pilot/cluster/seat is malformed"));
+}
+
+/* ---- a restored node ---- */
+
+static const char *
+tags_of(const char *stage, const uint8_t id[CLUSTER_ID_BYTES])
+{
+    static char tags[128];
+    char text[CLUSTER_ID_TEXT_BYTES];
+    snprintf(tags, sizeof tags, "raft=%s,port=7102,cluster=%s", stage, cluster_id_format(id, text));
+    return tags;
+}
+
+/* It lets gossip settle, and gives way to a cluster that runs or that was restored earlier. */
+static void
+first_nodes(void)
+{
+    uint8_t older[CLUSTER_ID_BYTES], younger[CLUSTER_ID_BYTES];
+    struct seat seat;
+    EXPECT_IS(open_pilot(0), 0);
+    cluster_id_draw(older);
+    scene_sleep(SOON);
+    cluster_id_draw(pilot->cluster_id);
+    scene_sleep(SOON);
+    cluster_id_draw(younger);
+    pilot->first = (struct first_node){.node = 5, .opened_ns = skein_now_ns()};
+    founding_assume(pilot->cluster);
+    meet(2, tags_of("seated", younger));
+    scene_sleep(FORMATION_SETTLE_NS - 100 * MS);
+    EXPECT(!meeting_first_seat(pilot, &seat));
+    scene_sleep(100 * MS);
+    EXPECT(meeting_first_seat(pilot, &seat) && seat.kind == SEAT_FOUNDER && seat.node == 5);
+    meet(2, tags_of("member", younger));
+    for (int second = 0; second < 15; second++, scene_sleep(SECOND))
+        EXPECT(!meeting_first_seat(pilot, &seat));
+    EXPECT_IS(scene_logged(GIVES_WAY "\" addr=10.0.0.1:7302"), 2);
+    meet(2, tags_of("seated", older));
+    EXPECT(!meeting_first_seat(pilot, &seat));
+    suspect(2);
+    EXPECT(!meeting_first_seat(pilot, &seat));
+    leave(2);
+    EXPECT(meeting_first_seat(pilot, &seat));
+    stop();
+}
+
+/* ---- the leader ---- */
+
+static struct detector detector;
+
+static void
+lead(uint32_t voter_count)
+{
+    const struct skein_key key = scene_key(1);
+    replicas_found(1, OPTIONS(.key = &key));
+    EXPECT_IS(open_pilot(voter_count), 0);
+    EXPECT_IS(skein_cluster_set_tags(pilot->cluster, "raft=member,port=7101,node=1"), 0);
+    detector = (struct detector){0};
+    pilot->detector = &detector;
+    pilot->replica = api_replica(replicas[1]);
+    scene_sleep(2 * SECOND);
+}
+
+static void
+take_turns(uint64_t ns)
+{
+    for (uint64_t end_ns = skein_deadline_in(ns); skein_now_ns() < end_ns; scene_sleep(250 * MS))
+        lead_turn(pilot, pilot->replica);
+}
+
+/* Twice a second, and only to the nodes of another cluster. */
+static void
+claims(void)
+{
+    uint8_t other[CLUSTER_ID_BYTES];
+    lead(1);
+    cluster_id_draw(other);
+    cluster_id_draw(pilot->cluster_id);
+    meet(2, tags_of("member", other));
+    meet(3, tags_of("member", pilot->cluster_id));
+    meet(4, "raft=standby");
+    for (int i = 0; i < 20; i++, scene_sleep(110 * MS))
+        meeting_turn(pilot);
+    EXPECT(claim_counts[2] == 4 && claim_counts[3] + claim_counts[4] == 0);
+    stop();
+}
+
+/* A spare keeps the number in its tags unless a member has it. A new one is above all in use. */
+static void
+numbers(void)
+{
+    static const struct {
+        const char *spare, *other;
+        uint32_t node;
+    } rows[] = {{"raft=standby,port=7102,node=7", "raft=seated,node=9", 7},
+                {"raft=standby,port=7102,node=1", "raft=seated,node=9", 10},
+                {"raft=standby,port=7102,node=0", "raft=seated,node=65535", 2}};
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        lead(2);
+        meet(2, rows[i].spare);
+        meet(3, rows[i].other);
+        take_turns(SECOND);
+        EXPECT(offers[2].kind == SEAT_INVITED && offers[2].roster.count == 2 && !offers[3].kind);
+        EXPECT_IS(offers[2].node, rows[i].node);
+        stop();
+        EXPECT_IS(skein_file_remove_tree("/1"), 0);
+    }
+}
+
+/* A spare that never joins is passed over for two minutes, and then gets a new number. */
+static void
+stuck_spares(void)
+{
+    lead(2);
+    meet(2, "raft=standby,port=7101"); /* the leader's own address */
+    take_turns(2 * SECOND);
+    EXPECT_IS(scene_logged("\"recovery waits\" for=\"adding a voter\" why="), 1);
+    meet(2, "raft=joining,port=7102,node=7");
+    take_turns(SECOND);
+    EXPECT(scene_logged("\"adding a voter\" node=7") == 1 && !offers[2].kind); /* it has its seat */
+
+    /* A suspicion does not end its change in favor of another spare. */
+    meet(3, "raft=standby,port=7103");
+    suspect(2);
+    lead_turn(pilot, pilot->replica);
+    leave(3);
+    take_turns(170 * SECOND);
+    EXPECT_IS(scene_logged("\"adding a voter\" node="), 1);
+    take_turns(20 * SECOND);
+    EXPECT_IS(offers[2].node, 8);
+    stop();
+}
+
+const struct scene pilot_scenes[] = {
+    SCENE(standbys),     SCENE(seats), SCENE(first_nodes), SCENE(claims), SCENE(numbers),
+    SCENE(stuck_spares), {0}};
