@@ -14,6 +14,7 @@
 #include "skein/replica.h"
 
 #define UNKNOWN INT64_MIN
+#define INBOX_BYTES_MAX (128u << 20)
 
 /* Node 1 of a group that does not run. A letter for each node: v voter, l learner, w witness. */
 static struct replica *
@@ -338,6 +339,44 @@ rescue_with_a_gap(struct test_cluster *cluster)
     skein_assert(!report.groups);
 }
 
+/* A log that was cut for repair still reports how far it had come. */
+static void
+rescue_during_a_repair(struct test_cluster *cluster)
+{
+    const struct rescue_options options = {"/test/1", cluster->machine_ops, cluster};
+    struct rescue_report report;
+    test_write_ids(cluster, case_start_all(cluster), 0, 30);
+    case_await(cluster, case_has_caught_up, 1);
+    const uint64_t index = case_replica(cluster, 1)->applied_index;
+    test_stop_all(cluster);
+    test_flip("/test/1/wal/00000001.wal", 8 * WAL_BLOCK_BYTES + 100);
+    case_start(cluster, 1);
+    skein_assert(test_status(cluster, 1).repairing);
+    test_stop(cluster, 1);
+    skein_assert(rescue_run(&options, &report, case_why) == 0);
+    skein_assert(report.groups->last_index < index && report.groups->promised_index >= index);
+    rescue_report_deinit(&report);
+}
+
+/* The inbox takes messages up to its last byte, and a stop frees those that were not read. */
+static void
+full_inbox(struct test_cluster *cluster)
+{
+    const uint32_t leader = case_start_all(cluster), node = leader % 3 + 1;
+    struct host *host = case_replica(cluster, node)->host;
+    struct bytes_buf *buf = bytes_new(1 << 20);
+    struct bytes message = bytes_of(buf, 1 << 20);
+    buf->data[0] = ENVELOPE_RAFT;
+    while (host->inbox.bytes < INBOX_BYTES_MAX) {
+        uint64_t room = INBOX_BYTES_MAX - host->inbox.bytes;
+        message.count = room < message.count ? room : message.count;
+        host->handler.on_message(host, leader, message);
+        skein_assert(host->counters.inbox_dropped == 0);
+    }
+    bytes_unref(&message);
+    test_cut(cluster, node);
+}
+
 /* ---- options ---- */
 
 static int
@@ -374,6 +413,8 @@ CASE(entries_during_a_load, 3)
 CASE(first_interval, 1)
 CASE(rescue_with_a_gap, 1)
 CASE(public_options, 1)
+CASE(rescue_during_a_repair, 3)
+CASE(full_inbox, 3)
 
 int
 cases_driver_limits(void)
@@ -390,6 +431,8 @@ cases_driver_limits(void)
         cmocka_unit_test(test_first_interval),
         cmocka_unit_test(test_rescue_with_a_gap),
         cmocka_unit_test(test_public_options),
+        cmocka_unit_test(test_rescue_during_a_repair),
+        cmocka_unit_test(test_full_inbox),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
