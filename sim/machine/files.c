@@ -98,6 +98,8 @@ check_payloads(struct sim_rig *rig)
     restore_bytes(
         rig, "\\x17 \\x0f \\x0f\\x00\\x00\\x00\\x03\\x00 \\x81f\\x02 \\x81v\\x02 \\x00\\x01 \\xff",
         12, ok);
+    restore_bytes(rig, "\\x15 $[10:\\x00]", 11, ok);
+    sim_rig_require(sim_fits(SIM_RIG_CALL(rig, "TYPE k"), "+stream..."), "an empty stream is lost");
     /* A score in a listpack has at most 255 bytes. */
     restore_bytes(rig,
                   "\\x11 \\x41\\x0d \\x0d\\x01\\x00\\x00\\x02\\x00 \\x81m\\x02 "

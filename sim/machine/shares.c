@@ -9,6 +9,7 @@
 #include "sim/machine/rig.h"
 
 #define ARGUMENT_COUNT_MAX 52
+#define NO_PAGE UINT32_MAX
 
 static void
 add(struct sim_rig *rig, uint8_t name, uint8_t op, const struct kv_arg *rest, uint32_t count)
@@ -77,6 +78,39 @@ check_stamps(bool is_extended)
     sim_rig_close(&rig);
 }
 
+/* WATCH compares values until the keyspace is extended, and versions from then on. */
+static void
+check_watching(void)
+{
+    static const struct {
+        uint8_t edition;
+        const char *before, *between[2];
+        bool is_same;
+    } cases[] = {{2, "SET k 12345678same", {"SET k 87654321same"}},
+                 {2, "SET k v", {"SET other v"}, true},
+                 {2, "DEL k", {"RPUSH other v"}, true},
+                 {3, "SET other v", {"SET k v", "DEL k"}},
+                 {3, "SET k v", {"SET other v"}, true}};
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
+        uint8_t seen[KV_DIGEST_BYTES];
+        const struct kv_arg rest[] = {sim_word("k"), {seen, sizeof seen}};
+        struct sim_rig rig;
+        sim_rig_open(&rig);
+        rig.edition = cases[i].edition;
+        SIM_RIG_CALL(&rig, "%s", cases[i].before);
+        add(&rig, KV_INTERNAL_GUARD, KV_GUARD_DIGEST, rest, 1);
+        memcpy(seen, sim_rig_query(&rig) + strlen("*1\r\n$16\r\n"), sizeof seen);
+        for (size_t j = 0; j < 2 && cases[i].between[j]; j++)
+            SIM_RIG_CALL(&rig, "%s", cases[i].between[j]);
+        /* The key was watched in database 0, whichever is selected now. */
+        rig.context.db = rig.keys->extended;
+        add(&rig, KV_INTERNAL_GUARD, KV_GUARD_LOOK, rest, 2);
+        sim_rig_require(sim_rig_query(&rig)[1] == '0' + cases[i].is_same, "WATCH errs in case %zu",
+                        i);
+        sim_rig_close(&rig);
+    }
+}
+
 static void
 check_size_limit(struct sim_rig *rig)
 {
@@ -92,11 +126,12 @@ check_size_limit(struct sim_rig *rig)
 }
 
 static struct answer
-ask_for_pages(struct sim_rig *rig, uint64_t version, uint64_t from, size_t request_bytes)
+ask_for_pages(struct sim_rig *rig, uint64_t version, uint64_t wanted, uint64_t from,
+              size_t request_bytes)
 {
     uint8_t request[KV_SHARE_REQUEST_BYTES] = {0};
     wire_store(request, version, 8);
-    wire_store(request + 8, UINT32_MAX, 8); /* no page has this number */
+    wire_store(request + 8, wanted, 8);
     wire_store(request + 16, from, 8);
     wire_store(request + 24, 1, 8);
     return ask(rig, KV_SHARE_PAGES, (struct kv_arg[]){sim_word("pages"), {request, request_bytes}},
@@ -116,7 +151,8 @@ check_pages(struct sim_rig *rig)
     uint64_t version = entry.version;
     kv_keyspace_entry_deinit(&entry);
     do {
-        struct wire_reader in = ask_for_pages(rig, version, from, KV_SHARE_REQUEST_BYTES).rest;
+        struct wire_reader in =
+            ask_for_pages(rig, version, NO_PAGE, from, KV_SHARE_REQUEST_BYTES).rest;
         uint64_t next = wire_get_u64(&in);
         sim_rig_require(wire_get_u64(&in) >= from && (next == 0 || next > from),
                         "a sweep goes back");
@@ -127,10 +163,13 @@ check_pages(struct sim_rig *rig)
     } while (from > 0);
     sim_rig_require(step_count > 1 && bytes >= 300 * 100 && bytes < 300 * 110,
                     "a sweep brings %zu bytes", (size_t)bytes);
-    struct wire_reader in = ask_for_pages(rig, version + 1, 0, KV_SHARE_REQUEST_BYTES).rest;
+    struct wire_reader in = ask_for_pages(rig, version + 1, 1, 0, KV_SHARE_REQUEST_BYTES).rest;
     sim_rig_require(wire_done(&in), "pages of another version are served");
-    in = ask_for_pages(rig, version, 0, KV_SHARE_REQUEST_BYTES - 1).rest;
+    in = ask_for_pages(rig, version, 1, 0, KV_SHARE_REQUEST_BYTES - 1).rest;
     sim_rig_require(wire_done(&in), "a request for pages that is cut short is served");
+    in = ask_for_pages(rig, version, 7, 0, KV_SHARE_REQUEST_BYTES).rest;
+    wire_get_u64(&in);
+    sim_rig_require(wire_get_u64(&in) == 7, "the wanted page does not come first");
 }
 
 static void
@@ -234,6 +273,7 @@ sim_check_shares(uint64_t seed)
 {
     struct sim_rig rig;
     check_locks();
+    check_watching();
     check_stamps(false);
     check_stamps(true);
     sim_rig_open(&rig);

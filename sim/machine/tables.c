@@ -127,6 +127,7 @@ check_errors(void)
         "DEL h",
         "KEYS *",
         "APPEND k 2",
+        "SET k $[2000]",
         "APPEND long y",
         "EXPIRE long 9",
         "\\x05 row",

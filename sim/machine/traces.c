@@ -8,6 +8,7 @@
 #include "kv/machine/fields.h"
 #include "sim/commands/reference.h"
 #include "sim/machine/rig.h"
+#include "sim/oracle/oracle.h"
 
 static uint64_t change_count, event_count, load_count;
 
@@ -193,11 +194,30 @@ check_garbage(void)
     SIM_RIG_CALL(&rig, "COPY h copy");
     SIM_RIG_CALL(&rig, "COPY h copy REPLACE");
     sim_rig_require(rig.keys->garbage_count == 0, "copying outruns the removal of pages");
+    SIM_RIG_CALL(&rig, "HSET copy long $[2000]");
+    sim_rig_require(!oracle_store_fault(rig.keys), "a copy reuses the numbers of its pages");
     sim_rig_write(&rig, "DEL copy");
     fill(&rig, "copy", 4000);
     sim_rig_require(rig.keys->garbage_count == 0, "writing outruns the removal of pages");
     SIM_RIG_CALL(&rig, "SET copy v");
     sim_rig_require(rig.keys->garbage_count == 1, "one batch removes all pages");
+    sim_rig_close(&rig);
+}
+
+/* A write that leaves a large collection's row in place still counts as a change of its key. */
+static void
+check_writing_in_place(void)
+{
+    struct sim_rig rig;
+    struct keyspace_entry entry = {0};
+    open_watched(&rig);
+    fill(&rig, "h", 200);
+    change_count = 0;
+    SIM_RIG_CALL(&rig, "HSET h 7 y$[69]");
+    sim_rig_require(kv_keyspace_get(rig.keys, SIM_TEXT("h"), &entry) &&
+                        entry.version == rig.keys->command_count && change_count == 1,
+                    "a write in place goes unnoticed");
+    kv_keyspace_entry_deinit(&entry);
     sim_rig_close(&rig);
 }
 
@@ -239,6 +259,7 @@ sim_check_traces(uint64_t seed)
     check_snapshots();
     check_copies();
     check_garbage();
+    check_writing_in_place();
     sim_rig_open(&rig);
     check_selection(&rig);
     check_pauses(&rig);

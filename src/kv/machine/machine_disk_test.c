@@ -170,8 +170,15 @@ test_stored_record_2(void **state)
     assert_int_equal(note.count, 4);
     assert_memory_equal(note.data, "rest", 4);
     bytes_unref(&note);
-    wire_writer_deinit(&sample);
+
+    /* A later version is refused, and the message names the directory. */
+    sample.data[0] = 3;
+    table = kv_machine_keys(one.machine)->table;
+    assert_int_equal(table->ops->disk->persist(table, bytes_borrow(sample.data, sample.count)), 0);
     close_one(&one);
+    assert_int_equal(try_open(&one, dir, KV_STORE_LMDB), -SKEIN_EFORMAT);
+    assert_non_null(strstr(one.why, dir));
+    wire_writer_deinit(&sample);
 }
 
 static void
