@@ -40,16 +40,15 @@ static uint32_t
 tell(struct transfer_instant *instant, enum transfer_op op, uint32_t first, uint32_t end,
      uint64_t patience_ns, bool must_succeed)
 {
-    struct partition_call *calls = mem_alloc((instant->count * COPY_COUNT + 1) * sizeof *calls);
-    uint32_t *places = mem_alloc((instant->count * COPY_COUNT + 1) * sizeof *places);
+    struct partition_call *calls = mem_alloc((size_t)instant->count * COPY_COUNT * sizeof *calls);
+    uint32_t *places = mem_alloc((size_t)instant->count * COPY_COUNT * sizeof *places);
     uint32_t count = 0, refused_count = 0;
     for (uint32_t i = first * COPY_COUNT; i < end * COPY_COUNT; i++) {
         places[count] = i;
         if (instant->sources[i].node)
             calls[count++] = transfer_call(instant->fetch, &instant->sources[i], op);
     }
-    if (count > 0)
-        partition_call_all(instant->fetch->shard, calls, count, skein_deadline_in(patience_ns));
+    partition_call_all(instant->fetch->shard, calls, count, skein_deadline_in(patience_ns));
     for (uint32_t i = 0; i < count; i++) {
         struct replica_call *call = &calls[i].call;
         bool agrees = call->status == 0 && call->reply.count == 1 && call->reply.data[0] == 1;
@@ -145,8 +144,7 @@ prepare_copies(struct transfer_instant *instant, uint32_t copy, uint64_t patienc
         if (copy == 0 || part.node)
             calls[count++] = transfer_call(instant->fetch, &part, TRANSFER_PREPARE);
     }
-    if (count > 0)
-        partition_call_all(instant->fetch->shard, calls, count, skein_deadline_in(patience_ns));
+    partition_call_all(instant->fetch->shard, calls, count, skein_deadline_in(patience_ns));
     for (uint32_t i = 0; i < count; i++) {
         struct replica_call *call = &calls[i].call;
         if (call->status == 0)

@@ -73,6 +73,7 @@ kv_attempt_writes(const struct kv_attempt *attempt, struct kv_share *share)
 void
 kv_attempt_lock_whole(struct kv_attempt *attempt, struct kv_share *share)
 {
+    skein_assert(!share->is_marked || share->writes.count > 0); /* the mark is one of the writes */
     txn_want(share->txn, TXN_ALL, true);
     if (!share->is_marked)
         kv_attempt_add(attempt, kv_attempt_writes(attempt, share), 0, KV_INTERNAL_INSTALL,
