@@ -115,15 +115,38 @@ go_around_failures(void)
     await_leaders();
 }
 
+/* A long command takes longer to send, so it is given more time before it goes elsewhere. */
+static void
+wait_for_long_commands(void)
+{
+    uint32_t leader = move_away(NODE_COUNT);
+    uint8_t *query = mem_zalloc(1 << 20);
+    EXPECT(who_answers(SKEIN_READ_LINEARIZABLE) == leader);
+    cut(1, leader);
+    uint64_t begun_ns = skein_now_ns();
+    EXPECT(skein_partitions_read(t.node, query, 1, query, 1 << 20, NULL, 0, soon()) == 8);
+    EXPECT(ms_since(begun_ns) >= 750);
+    mem_free(query);
+}
+
 static void
 expect_hops(struct skein_partition_request request, uint64_t hop_count)
 {
     call_padded(request, 0);
     pause_ms(5 * HOP_MS);
     uint64_t begun_ns = skein_now_ns();
+    struct trace_stages stages = {0};
+    trace_watch_stages(&stages);
     call_padded(request, 0);
-    snprintf(t.why, sizeof t.why, "%u ms", (unsigned)ms_since(begun_ns));
+    trace_watch_stages(NULL);
+    snprintf(t.why, sizeof t.why, "%u ms, of which %u are accounted for, %u on the way",
+             (unsigned)ms_since(begun_ns), (unsigned)(stages.total_ns / SIM_MS),
+             (unsigned)(stages.ns[TRACE_FORWARD] / SIM_MS));
     EXPECT(ms_since(begun_ns) / HOP_MS == hop_count);
+    /* The slow log shows where the time went. Two hops are between this node and the replica. */
+    EXPECT(stages.total_ns / SIM_MS / HOP_MS == hop_count);
+    EXPECT(hop_count == 0 || request.level == SKEIN_READ_FOLLOWER ||
+           stages.ns[TRACE_FORWARD] / SIM_MS / HOP_MS == 2);
 }
 
 static void
@@ -509,6 +532,7 @@ const struct script call_scripts[] = {
     {"call-wrong", refuse_wrong_calls, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-hellos", admit_only_listed_nodes, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-failures", go_around_failures, {3, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"call-patience", wait_for_long_commands, {3, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-hops", take_the_shortest_way, {2, 1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"long-reply", carry_long_replies, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {0}};

@@ -2,6 +2,7 @@
 /* Goal: what an operator does to a partitioned cluster works, and without faults it is quick and
  * pauses no key for long. */
 #include "sim/partitions/script.h"
+#include "sim/world/net.h"
 
 static uint64_t
 grow(void)
@@ -187,7 +188,79 @@ lose_three_nodes(void)
     EXPECT(count_replicas(HOLDING_QUARANTINED) >= recovered);
 }
 
+static void
+replace_a_dead_node(void)
+{
+    (void)settle(ROOT_COUNT);
+    set_running(4, true);
+    (void)settle(4);
+    set_running(4, false);
+    pause_ms(t.policy.down_ns / SIM_MS - 1500);
+    EXPECT(holds(4) > 0);
+    for (uint64_t begun_ns = skein_now_ns(); holds(4) > 0; pause_ms(100))
+        EXPECT(ms_since(begun_ns) < 8000);
+
+    /* It gets its share back when it returns. */
+    set_running(4, true);
+    for (uint64_t begun_ns = skein_now_ns(); holds(4) == 0; pause_ms(100))
+        EXPECT(ms_since(begun_ns) < 5000);
+    (void)settle(4);
+}
+
+static uint64_t
+root_index(void)
+{
+    uint64_t index = 0;
+    for (uint32_t number = 1; number <= ROOT_COUNT; number++) {
+        struct replica_status status;
+        replica_status(partitions_of(number)->options.root, &status);
+        index = status.raft.last_index > index ? status.raft.last_index : index;
+    }
+    return index;
+}
+
+/* As soon as the root's leader has the next map in its log, node 1 loses all calls in flight. */
+static void
+lose_the_reply(void *arg)
+{
+    for (uint64_t index = root_index(); root_index() == index;)
+        pause_ms(1);
+    for (uint32_t number = 1; number <= ROOT_COUNT; number++)
+        call_on_lost(partition_api_shard(t.node), number);
+}
+
+/* An order whose outcome is unknown is neither executed twice nor refused for its own effect. */
+static void
+repeat_orders(void)
+{
+    struct sim_net_options *net = sim_net_options(t.sim->world.net);
+    struct skein_scope scope;
+    uint32_t id = move_to_data_nodes(5), holder = t.all[0].nodes[0];
+    net->latency_ns_min = net->latency_ns_max = 3 * SIM_MS;
+    for (int turn = 0; turn < 3; turn++) {
+        uint32_t generation = owner_of(0)->generation;
+        pause_ms(500);
+        if (turn == 2)
+            set_running(9 - holder, false);
+        skein_scope_init(&scope);
+        EXPECT(skein_spawn(&scope, "loser", lose_the_reply, NULL, SKEIN_STACK_LARGE) == 0);
+        EXPECT((turn == 0   ? skein_partitions_split(t.node, id, "\377", 1, soon(), t.why)
+                : turn == 1 ? skein_partitions_move(t.node, id, holder, 9 - holder, soon(), t.why)
+                            : recover_from(id, 0)) == 0);
+        skein_scope_join(&scope);
+        if (turn == 2) {
+            EXPECT(owner_of(0)->generation == generation + 2);
+            return;
+        }
+        (void)settle(5);
+        await_verdicts();
+        EXPECT(t.status.partition_count == 2);
+    }
+}
+
 const struct script operator_scripts[] = {
+    {"orders", repeat_orders, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"lose-node", replace_a_dead_node, {.replica_count = 3, .down_ns = 6 * SIM_SECOND}},
     {"grow", grow_and_shrink, {.replica_count = 3}},
     {"grow-single", grow_and_shrink, {.replica_count = 1}},
     {"transact-once", transact_while_growing, {.replica_count = 3, .partition_count = 3}},

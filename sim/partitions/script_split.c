@@ -164,6 +164,63 @@ back_off(void)
         EXPECT(expect_tidy(number) == 0);
 }
 
+static int
+fail_creating_in(void *dir, const struct backend_op *op)
+{
+    return op->kind == BACKEND_OPEN && op->flags & SKEIN_FILE_CREATE && strstr(op->path, dir) ? -EIO
+                                                                                              : 0;
+}
+
+/* The reason names the file, and the half-made directory goes. */
+static void
+fail_to_make_the_child(void)
+{
+    static char dir[96];
+    uint32_t id = move_to_data_nodes(4);
+    const struct partition_map *map = partition_api_shard(t.node)->map;
+    snprintf(dir, sizeof dir, "%s", path_of(map->next_id, map->epoch + 1, "/"));
+    sim_disk_faults(disk_of(4))->intercept = fail_creating_in;
+    sim_disk_faults(disk_of(4))->owner = dir;
+    EXPECT(skein_partitions_split(t.node, id, "\4", 1, soon(), t.why) == 0);
+    (void)settle(4);
+    pause_ms(500);
+    EXPECT(script_logged("state=copying") == 1 && script_logged("cannot copy the parent") == 0);
+    EXPECT(t.status.partition_count == 1 && expect_tidy(4) == 0);
+}
+
+static struct {
+    uint32_t id, generation, call_count;
+} pruning;
+
+/* For one partition, it counts its calls in the cursor, and finishes with the tenth. */
+static int
+prune_in_steps(void *owner, struct replica *replica, uint32_t generation,
+               const struct skein_partition_range *keep, struct wire_writer *cursor,
+               uint64_t deadline_ns)
+{
+    if (replica != replica_on(4, pruning.id))
+        return 1;
+    pruning.call_count = generation == pruning.generation ? pruning.call_count : 0;
+    pruning.generation = generation;
+    EXPECT(cursor->count == pruning.call_count++);
+    wire_put_u8(cursor, 0);
+    return cursor->count >= 10;
+}
+
+/* Dropping keys goes on where it was, without a pause, and begins anew after the next split. */
+static void
+keep_the_cursor(void)
+{
+    pruning.id = move_to_data_nodes(4);
+    pruning.generation = 0;
+    own_hooks(4)->prune = prune_in_steps;
+    for (uint8_t key = 200; key >= 100; key -= 100) {
+        EXPECT(skein_partitions_split(t.node, pruning.id, &key, 1, soon(), t.why) == 0);
+        (void)settle(4);
+        EXPECT(pruning.call_count >= 10 && pruning.generation == owner_of(0)->generation);
+    }
+}
+
 static void
 limit_tails(uint64_t bytes)
 {
@@ -231,6 +288,22 @@ waiter_main(void *arg)
 }
 
 static void
+expect_no_writes_to_the_child(void)
+{
+    struct partition_shard *shard = partition_api_shard(t.node);
+    const struct partition_split *split = &shard->map->split;
+    EXPECT(split->begun && leader_of(split->child.id) != 0);
+    struct partition_call call = {PARTITION_SUBMIT,
+                                  split->child.id,
+                                  0,
+                                  {.kind = REPLICA_WRITE,
+                                   .generation = split->child.generation,
+                                   .command = partition_api_wrap("\2", 1)}};
+    EXPECT(call_one(shard, &call, in_ms(200)) < 0);
+    bytes_unref(&call.call.command);
+}
+
+static void
 wait_for_a_lock(void)
 {
     struct waiter waiters[] = {{{.write = true}}, {{.write = true, .sequence = 1}}, {{0}}};
@@ -259,7 +332,7 @@ wait_for_a_lock(void)
     pause_ms(1000);
     list();
     EXPECT(t.all[0].splitting && read_counter(2) == t.counts[2]);
-    EXPECT(partition_api_shard(t.node)->map->split.begun);
+    expect_no_writes_to_the_child();
     EXPECT(send_request(TXN_ABORT, 2, 0) == TXN_HELD);
     EXPECT(settle(ROOT_COUNT) < SIM_SECOND && t.status.partition_count == 2);
     EXPECT(send_request(TXN_LOCK, 3, generation) == TXN_MOVED);
@@ -330,6 +403,8 @@ const struct script split_scripts[] = {
     {"split-crashes", crash_during_splits, {.manual = true}, SKEIN_PARTITION_RING},
     {"split-aborted", lose_a_holder_of_the_child, {.manual = true}},
     {"split-backoff", back_off},
+    {"split-unwritable", fail_to_make_the_child, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"split-cursor", keep_the_cursor, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"split-outrun", outrun_the_child, {.manual = true}},
     {"held-split", wait_for_a_lock},
     {"held-recovery", recover_with_a_lock, {.replica_count = 2, .manual = true}},
