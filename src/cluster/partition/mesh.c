@@ -55,8 +55,10 @@ mesh_stop(struct mesh *mesh)
     mesh->closed = true;
     skein_scope_cancel(&mesh->fibers);
     skein_scope_join(&mesh->fibers);
-    /* A call arrives after all earlier posts, which must not outlive the shards' state. */
-    partition_on_all(do_nothing, NULL);
+    /* A call arrives after all earlier posts, which must not outlive the shards' state. That also
+     * holds if it is refused for lack of a fiber, which the root may never give back. */
+    if (skein_shard_count() > 1)
+        (void)!skein_call_others(do_nothing, NULL, NULL, SKEIN_NEVER);
 }
 
 void
