@@ -73,7 +73,14 @@ class File:
                     yield self.site("dropped", at, last,
                                     self.around(at, last - 1, "mutant_on(@) ? (void)0 : (void)(", ")"))
                 yield from self.off_by_one(at, last)
+            elif is_header and self.is_known_bug(at, last):
+                last = self.partner[last + 1] if self.words[last + 1] == "{" else self.find(last + 1, ";", end)
             at = last + 1
+
+    def is_known_bug(self, first: int, last: int) -> bool:
+        """Whether the statement under this condition runs only with a known bug switched on."""
+        words = self.words[first:last]
+        return "||" not in words and any(a != "!" and b == "mutation_on" for a, b in zip(words, words[1:]))
 
     def find(self, at: int, word: str, end: int) -> int:
         while at < end and self.words[at] != word:
