@@ -415,6 +415,7 @@ script_perform(const struct script *script, uint64_t seed, bool shows_log)
                                         .shard_count = 2,
                                         .node_main = node_main,
                                         .workload_main = workload_main,
+                                        .faults_ns = 400 * SIM_SECOND, /* a script heals its own */
                                         .time_ns_max = 400 * SIM_SECOND};
     struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_INFO);
     struct skein_sim_result result;
