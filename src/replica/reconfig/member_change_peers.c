@@ -94,6 +94,7 @@ drop_left_behind(struct host *host)
 {
     uint32_t node = host->former.left_behind.peers[host->former.left_behind.count - 1].node;
     struct peer *peer = host_peer(host, node);
+    skein_assert(roster_find(&host->former.left_behind, node)); /* or the caller would loop */
     roster_drop(&host->former.left_behind, node);
     if (peer && !roster_find(&host->known, node))
         forget_peer(host, peer);

@@ -170,7 +170,6 @@ take_request(struct replica *replica, struct peer *peer, const struct envelope_i
         .origin_session = items->session,
         .origin_token = items->token,
         .origin_id = item->id};
-    skein_waitq_init(&request->done);
     timing_begin(request, item->trace);
     request->timing.is_reported = item->wants_stages;
     request_enqueue(replica, request);

@@ -25,6 +25,7 @@ void
 txn_park(struct replica *replica, struct request *request, uint64_t blocker)
 {
     struct txn_parking *parking = &replica->parking;
+    skein_assert(request->state != REQUEST_FORWARDED && request->state != REQUEST_DONE);
     if (request->wait.order == 0)
         request->wait.order = ++parking->order_count;
     request->wait.blocker = blocker;

@@ -28,6 +28,7 @@ read_round_on_answer(struct replica *replica, uint32_t node)
     struct peer_view *peer = replica_view(replica, node);
     if (!peer || peer->beat_answered)
         return;
+    skein_assert(replica->reads.beat_answer_count < replica->host->peer_count);
     peer->beat_answered = true;
     peer->beat_rank_next = replica->reads.beat_answer_count++;
 }

@@ -82,6 +82,7 @@ request_finish(struct replica *replica, struct request *request, int status, con
 void
 request_enqueue(struct replica *replica, struct request *request)
 {
+    skein_assert(request->replica == replica && request->state == REQUEST_QUEUED);
     list_push_back(&replica->queue, &request->link);
     replica->host->requests.pending_bytes += cost(request);
     if (request->kind == REPLICA_WRITE && !wave_is_on(replica->host))
@@ -91,9 +92,9 @@ request_enqueue(struct replica *replica, struct request *request)
 void
 request_requeue(struct replica *replica, struct request *request)
 {
+    skein_assert(request->state != REQUEST_DONE);
     unlink_request(replica, request);
     request->state = REQUEST_QUEUED;
-    request->target = 0;
     list_push_back(&replica->queue, &request->link);
     replica_signal(replica);
 }
@@ -208,7 +209,6 @@ begin(struct replica *replica, struct request *request)
         return rc;
     }
     request->replica = replica;
-    request->state = REQUEST_QUEUED;
     skein_waitq_init(&request->done);
     timing_begin(request, trace_may_be_on() && !request->on_done ? skein_trace_current() : NULL);
     request_enqueue(replica, request);

@@ -49,8 +49,8 @@ next_run(struct tail *tail, uint64_t first_index)
         tail->term = run->entries[run->entry_count - 1].term;
         wal_group_recovery_deinit(run);
     }
+    skein_assert(tail->way_bytes == 0);
     tail->accepted = tail->sent = 0;
-    tail->way_bytes = 0;
     int rc = wal_read(replica->host->wal, replica->log_group, tail->index + 1, run);
     while (rc == 0 && run->entry_count > 0 &&
            run->entries[run->entry_count - 1].index >= first_index)
@@ -92,6 +92,7 @@ note_accepted(struct tail *tail, uint64_t match, uint64_t now_ns)
     }
     while (tail->accepted < tail->sent && tail->run.entries[tail->accepted].index <= match)
         tail->way_bytes -= tail->run.entries[tail->accepted++].data.count;
+    skein_assert(tail->accepted < tail->sent || tail->way_bytes == 0);
 }
 
 static int
