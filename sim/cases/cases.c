@@ -162,6 +162,16 @@ case_inject(struct test_cluster *cluster, uint32_t from, uint32_t to, struct wir
     wire_writer_deinit(message);
 }
 
+bool
+case_take_signal(struct replica *replica)
+{
+    if (!replica->ready)
+        return false;
+    list_remove(&replica->ready_link);
+    replica->ready = false;
+    return true;
+}
+
 uint32_t
 case_raft_count(struct bytes message, enum raft_message_type type)
 {

@@ -28,6 +28,7 @@
 /* The files of this folder, and the tests of src/replica under the names of sim/meson.build. */
 /* clang-format off */
 #define CASE_SUITES(X) \
+    X(parking) X(upkeep) \
     X(opening) X(transfers) X(peers) X(tools) X(driver) X(log) X(log_races) X(damage) X(api) \
     X(api_members) X(backlog) X(card) X(checkpoint) X(edition) X(groups) X(log_repair) \
     X(member_change) X(member_change_groups) X(quorum_rescue) X(reads) X(replica) X(scrub) \
@@ -76,6 +77,8 @@ extern char case_why[512];
 /* case_inject - @to receives @message, which is then emptied, as if @from had sent it. */
 void case_inject(struct test_cluster *cluster, uint32_t from, uint32_t to,
                  struct wire_writer *message);
+/* case_take_signal - whether @replica has asked for a turn of the driver, which it then loses. */
+bool case_take_signal(struct replica *replica);
 /* case_raft_count - how many Raft messages of @type are in @message, which may be of any kind. */
 uint32_t case_raft_count(struct bytes message, enum raft_message_type type);
 /* case_write - @bytes that count as @id. **Returns** as replica_submit. */

@@ -151,6 +151,7 @@ learner_catches_up(struct test_cluster *cluster)
     case_sleep(2 * CASE_TICK_MS);
     expect_state(cluster, REPLICA_CHANGE_RUNNING, "node 3 catches up: ");
     skein_assert(change->round_index[2] == first_round + 1 && change->moved_ns > moved_ns);
+    skein_assert(change->round_begun_ns[2] > moved_ns);
     moved_ns = change->moved_ns;
     case_sleep(2 * CASE_TICK_MS);
     skein_assert(change->moved_ns == moved_ns);
@@ -187,6 +188,217 @@ heirs(struct test_cluster *cluster)
     starve(0);
     case_sleep(CASE_TIMEOUT_MS);
     skein_assert(case_leads(cluster, 2));
+}
+
+/* A member that is named again keeps its key and its used ticket. An explicit role ends the
+ * promotion that its ticket promised. */
+static void
+members_keep_details(struct test_cluster *cluster)
+{
+    struct replica_change move = test_change_of(cluster, REPLICA_MOVE, TEST_NODES(3));
+    uint64_t id;
+    case_start_led_by(cluster, 1);
+    struct replica *leader = case_replica(cluster, 1);
+    struct replica_peer *known = &leader->roster.peers[2];
+    const struct replica_peer *wanted = &leader->change.target.peers[2];
+    leader->roster = *members_roster(leader);
+    known->ticket = 5;
+    known->to_promote = true;
+    BEGIN(ADD, 3);
+    skein_assert(wanted->ticket == 5);
+    expect_target(cluster, "1 2 3");
+    BEGIN(DEMOTE, 3);
+    skein_assert(!wanted->to_promote);
+    expect_target(cluster, "1 2 L3");
+    move.peers->addr.port = 9003;
+    snprintf(move.peers->host, sizeof move.peers->host, "elsewhere");
+    skein_assert(replica_change_begin(leader, &move, &id, case_why) == 0);
+    skein_assert(wanted->addr.port == 9003 && strcmp(wanted->host, "elsewhere") == 0);
+    expect_target(cluster, "1 2 3");
+    memset(&known->key, 1, sizeof known->key);
+    REFUSED(-SKEIN_EINVALID, "node 3 has a key", ADD, 3);
+}
+
+/* It takes the step of a tick now. **Returns** whether that asked for a turn of the driver. */
+static bool
+step(struct test_cluster *cluster, const char *note)
+{
+    struct replica *leader = case_replica(cluster, 1);
+    (void)case_take_signal(leader);
+    members_turn(leader, skein_now_ns());
+    CASE_HAS(leader->change.status.note, note);
+    return leader->ready;
+}
+
+static void
+await_applied(const struct replica *replica, uint64_t index)
+{
+    for (uint32_t i = 0; replica->applied_index < index; i++)
+        skein_assert(i < 1000 && skein_sleep(skein_deadline_in(SIM_MS / 100)) == 0);
+}
+
+/* Those who leave stay in the member list until the joint configuration ends, and no longer. A
+ * checkpoint has the list. */
+static void
+joint_change(struct test_cluster *cluster)
+{
+    struct checkpoint_info info;
+    struct roster saved;
+    case_start_led_by(cluster, 1);
+    struct replica *leader = case_replica(cluster, 1);
+    struct member_change *change = &leader->change;
+    uint64_t index = leader->applied_index + 1;
+    (void)case_take_signal(leader);
+    BEGIN(REMOVE, 4, 5);
+    skein_assert(leader->ready);
+    uint64_t begun_ns = change->moved_ns;
+    change->moved_ns--;
+    change->term--;
+    change->waits_for_groups = true;
+    skein_assert(step(cluster, "changes 2 of the members") && change->awaited_index == index);
+    skein_assert(change->moved_ns >= begun_ns && change->term == raft_term(leader->raft));
+    skein_assert(!change->waits_for_groups);
+    await_applied(leader, index);
+    skein_assert(!step(cluster, "waits for the joint configuration") && leader->roster.count == 5);
+    replica_signal(leader);
+    await_applied(leader, index + 1);
+    checkpoint_describe(leader, &info);
+    skein_assert(roster_decode(bytes_borrow(info.note, info.note_bytes), &saved) == 0);
+    skein_assert(saved.count == 3);
+    /* A partition does not wait for the next tick. */
+    leader->host->options.is_partition = true;
+    members_hasten(leader);
+    leader->host->options.is_partition = false;
+    expect_state(cluster, REPLICA_CHANGE_DONE, "as wanted");
+    /* A node that finds itself listed again does not stop. */
+    leader->removal.stop_ns = SKEIN_NEVER;
+    members_note_removed(leader);
+    skein_assert(leader->removal.stop_ns == 0);
+}
+
+/* A change ends with the leadership, and the node that it awaited is forgotten. */
+static void
+steps_follow_events(struct test_cluster *cluster)
+{
+    case_start_led_by(cluster, 1);
+    struct replica *leader = case_replica(cluster, 1);
+    for (uint32_t round = 0; round < 2; round++) {
+        if (round == 0) {
+            BEGIN(ADD, 9);
+            skein_assert(replica_transfer(leader, 2, case_why) == 0);
+        } else {
+            BEGIN(REMOVE, 1);
+            skein_assert(step(cluster, "handed over to node"));
+        }
+        case_sleep(CASE_TIMEOUT_MS);
+        CASE_HAS(leader->change.status.note, round ? "handed over" : "leadership was lost");
+        skein_assert(!roster_find(&leader->host->known, 9));
+        skein_assert(replica_transfer(case_replica(cluster, test_leader(cluster)), 1, case_why) ==
+                     0);
+        case_sleep(CASE_TIMEOUT_MS);
+    }
+    BEGIN(ADD, 9);
+    (void)case_take_signal(leader);
+    skein_assert(members_on_applicant(leader, genesis_raft_id(9, 2)) && leader->ready);
+    skein_assert(step(cluster, "takes node 9 in as a learner"));
+}
+
+/* While a member knows neither keys nor host names, a change with keys waits, and one with names
+ * goes on without them. */
+static void
+older_member(struct test_cluster *cluster)
+{
+    case_start_led_by(cluster, 1);
+    struct replica *leader = case_replica(cluster, 1);
+    struct replica_peer *wanted = &leader->change.target.peers[1];
+    host_peer(leader->host, 2)->edition.log = REPLICA_EDITION_KEYS - 1;
+    BEGIN(REMOVE, 3);
+    memset(&wanted->key, 1, sizeof wanted->key);
+    skein_assert(!step(cluster, "runs a version that knows keys and host names"));
+    memset(&wanted->key, 0, sizeof wanted->key);
+    snprintf(wanted->host, sizeof wanted->host, "second");
+    skein_assert(step(cluster, "changes 1 of the members") && !wanted->host[0]);
+}
+
+static void
+tune_witness(struct replica_options *options)
+{
+    options->witness = options->node == 2;
+}
+
+/* A majority needs the new witness, which has no state to catch up with. It votes at once, also if
+ * it was invited as a learner to be promoted. */
+static void
+witness_joins(struct test_cluster *cluster)
+{
+    cluster->founder_count = 1;
+    case_state.tune = tune_witness;
+    case_start_led_by(cluster, 1);
+    struct replica *leader = case_replica(cluster, 1);
+    BEGIN(ADD_LEARNER, 2);
+    leader->change.target.peers[1].to_promote = true;
+    case_start(cluster, 2);
+    case_sleep(5000);
+    expect_state(cluster, REPLICA_CHANGE_DONE, "as wanted");
+    skein_assert(replica_seat(leader, 2).roles == (RAFT_VOTER | RAFT_WITNESS));
+}
+
+static void
+tune_two_groups(struct replica_options *options)
+{
+    options->group_count = 2;
+    options->quiesce_ticks = 5;
+    options->election_rank = options->node == 1 ? 0 : REPLICA_RANK_MAX;
+}
+
+/* The first group waits for the second, which wakes and follows once it has proof that it knows the
+ * first group's members. */
+static void
+second_group_follows(struct test_cluster *cluster)
+{
+    case_state.tune = tune_two_groups;
+    case_start_all(cluster);
+    case_sleep(3 * LONELY_MS);
+    struct replica *first = case_replica(cluster, 1), *second = replica_group(first, 1);
+    skein_assert(replica_leads(first) && replica_leads(second) && raft_asleep(second->raft));
+    skein_assert(!members_lonely(case_replica(cluster, 2), skein_now_ns()));
+    uint64_t begun_ns = skein_boot_ns();
+    BEGIN(REMOVE, 3);
+    first->change.settled_boot_ns = 1;
+    skein_assert(step(cluster, "changes 1 of the members"));
+    await_applied(first, first->change.awaited_index);
+    skein_assert(second->awake && !raft_asleep(second->raft));
+    (void)step(cluster, "waits for group 1");
+    skein_assert(first->change.waits_for_groups && first->change.settled_boot_ns >= begun_ns);
+
+    /* A new address and a new role need not wait, but a removal does. */
+    struct raft_change changes[] = {
+        {RAFT_CHANGE_ADD_LEARNER, first->config.ids[members_find(first, 2)]},
+        {RAFT_CHANGE_REMOVE, first->config.ids[members_find(first, 3)]}};
+    struct roster roster = first->roster;
+    uint32_t count = 0;
+    skein_assert(members_take_stage(first, changes, &count, &roster, skein_now_ns()) == 1);
+    roster.peers->addr.port++;
+    skein_assert(members_take_stage(first, changes, &count, &roster, skein_now_ns()) == 0);
+    count = 2;
+    skein_assert(members_take_stage(first, changes, &count, &roster, skein_now_ns()) == 0);
+    skein_assert(count == 1);
+
+    members_follow(second, skein_now_ns());
+    skein_assert(second->follow.led_boot_ns >= begun_ns && second->change.status.id == 0);
+    case_sleep(CASE_TIMEOUT_MS);
+    expect_state(cluster, REPLICA_CHANGE_DONE, "as wanted");
+    skein_assert(second->change.status.id != 0 && second->config.count == 2);
+
+    /* A change that runs is not begun again. */
+    first->config.roles[members_find(first, 2)] = RAFT_LEARNER;
+    first->follow.configured_count++;
+    members_follow(second, skein_now_ns());
+    uint64_t id = second->change.status.id;
+    members_follow(second, skein_now_ns());
+    skein_assert(second->change.status.state == REPLICA_CHANGE_RUNNING &&
+                 second->change.status.id == id);
+    first->config.roles[members_find(first, 2)] = RAFT_VOTER;
 }
 
 static bool is_objecting;
@@ -247,6 +459,7 @@ goals(struct test_cluster *cluster)
         skein_assert(replica_goal_state(leader, &other) == REPLICA_GOAL_OPEN);
     }
     skein_assert(replica_goal_state(leader, &same) == REPLICA_GOAL_REACHED);
+    test_log_clear();
     replica_goal_begin(leader, &other);
     skein_assert(replica_goal_state(leader, &other) == REPLICA_GOAL_PENDING);
     skein_assert(replica_goal_state(leader, &same) == REPLICA_GOAL_OPEN);
@@ -254,6 +467,7 @@ goals(struct test_cluster *cluster)
     skein_assert(replica_goal_state(leader, &other) == REPLICA_GOAL_REACHED);
     const struct replica_seat seat = replica_seat(leader, 3);
     skein_assert(seat.roles == RAFT_LEARNER && seat.answers && !seat.is_witness);
+    skein_assert(test_log_count("let in") == 0);
     replica_pace(leader, (struct replica_pace){.snapshot_bytes_per_second = 1000});
     skein_assert(leader->host->snapshot_throttle.bytes_per_second == 1000);
 }
@@ -356,11 +570,20 @@ hints(struct test_cluster *cluster)
     /* The second round finds all places taken by nodes that have gone. */
     for (uint32_t first = 10; first <= 30; first += 20) {
         const struct roster one = {.count = 1, .peers = {{first, {{1}, 9}}}};
-        replica_introduce(case_replica(cluster, 1), &one);
+        struct replica *replica = case_replica(cluster, 1);
+        for (uint32_t i = 0; i < REPLICA_NODES_MAX; i++)
+            replica->views[i].beat_rank = 0;
+        replica_introduce(replica, &one);
+        skein_assert(replica_view(replica, first)->beat_rank == REPLICA_NO_RANK);
         case_sleep(3000);
         inject_roster(cluster, 0, first + 1, first + 12);
         for (uint32_t node = first; node <= first + 12; node++)
             skein_assert(is_peer(cluster, node));
+        /* Its successor in that place must free this buffer. */
+        struct wire_writer *buffer =
+            &host_peer(case_replica(cluster, 1)->host, first + 12)->replies;
+        wire_put_u8(buffer, 0);
+        buffer->count = 0;
         CASE_IN(case_await(cluster, is_no_peer, first), 10000 + LINGER_MS - 5, 10200 + LINGER_MS);
         skein_assert(is_peer(cluster, 2) && !is_peer(cluster, first + 12));
     }
@@ -499,6 +722,8 @@ former_peers_give_way(struct test_cluster *cluster)
     BEGIN(ADD_LEARNER, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21);
     skein_assert(is_peer(cluster, 2) && is_peer(cluster, 3));
     case_sleep(5100);
+    skein_assert(case_replica(cluster, 1)->host->former.next_warning_ns + CASE_TICK_MS * SIM_MS >
+                 skein_now_ns());
     BEGIN(ADD_LEARNER, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22);
     skein_assert(is_peer(cluster, 2) != is_peer(cluster, 3) && is_peer(cluster, 22));
 }
@@ -515,16 +740,33 @@ CASE(replaced, 3)
 CASE(former_peers_give_way, 3)
 CASE(forgotten, 3)
 CASE(removed_node_ends, 3)
+CASE(members_keep_details, 3)
+CASE(joint_change, 5)
+CASE(steps_follow_events, 3)
+CASE(second_group_follows, 3)
+CASE(older_member, 3)
+CASE(witness_joins, 2)
 
 int
 cases_changes(void)
 {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_targets),   cmocka_unit_test(test_learner_catches_up),
-        cmocka_unit_test(test_heirs),     cmocka_unit_test(test_last_step),
-        cmocka_unit_test(test_goals),     cmocka_unit_test(test_state_is_reported),
-        cmocka_unit_test(test_hints),     cmocka_unit_test(test_newer_members),
-        cmocka_unit_test(test_replaced),  cmocka_unit_test(test_former_peers_give_way),
-        cmocka_unit_test(test_forgotten), cmocka_unit_test(test_removed_node_ends)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_targets),
+                                       cmocka_unit_test(test_learner_catches_up),
+                                       cmocka_unit_test(test_heirs),
+                                       cmocka_unit_test(test_last_step),
+                                       cmocka_unit_test(test_goals),
+                                       cmocka_unit_test(test_state_is_reported),
+                                       cmocka_unit_test(test_hints),
+                                       cmocka_unit_test(test_newer_members),
+                                       cmocka_unit_test(test_replaced),
+                                       cmocka_unit_test(test_former_peers_give_way),
+                                       cmocka_unit_test(test_forgotten),
+                                       cmocka_unit_test(test_removed_node_ends),
+                                       cmocka_unit_test(test_members_keep_details),
+                                       cmocka_unit_test(test_joint_change),
+                                       cmocka_unit_test(test_steps_follow_events),
+                                       cmocka_unit_test(test_second_group_follows),
+                                       cmocka_unit_test(test_older_member),
+                                       cmocka_unit_test(test_witness_joins)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

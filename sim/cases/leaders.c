@@ -186,6 +186,7 @@ choice_of_moves(struct test_cluster *cluster)
             uint64_t bytes = rows[i].groups[k] * BALANCE_REQUEST_BYTES;
             host_peer(host, 2 + k)->load = rows[i].peers[k];
             host->groups[k]->next_yield_ns = 0;
+            (void)case_take_signal(host->groups[k]);
             host->groups[k]->load_now =
                 (struct group_load){.faded_bytes = bytes,
                                     .span_ms = 1000,
@@ -201,7 +202,11 @@ choice_of_moves(struct test_cluster *cluster)
             balance_turn(host, now_ns);
         skein_assert(test_log_count("has less to do") == (rows[i].move != NULL));
         skein_assert(!rows[i].move || test_log_count(rows[i].move) == 1);
+        skein_assert((host->groups[0]->ready || host->groups[1]->ready) == (rows[i].move != NULL));
     }
+    /* A node that gains a group reports at once that its load is unknown. */
+    balance_led(host->groups[2], now_ns);
+    skein_assert(host->balance.load == BALANCE_UNKNOWN && host->card.next_ns <= now_ns);
 }
 
 #define LARGE_BYTES (600 << 10)

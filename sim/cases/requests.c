@@ -85,6 +85,7 @@ start(struct test_cluster *cluster)
     case_state.tune = tune;
     case_start_led_by(cluster, 1);
     skein_assert(test_write(cluster, 2, 1) == 0);
+    skein_assert(!case_replica(cluster, 2)->awaits);
     prepared.machine = case_replica(cluster, 1)->machine;
     return case_replica(cluster, 1);
 }
@@ -106,12 +107,19 @@ on_done(void *arg, int status, struct bytes reply, const struct trace_stages *st
                           reply.count ? reply.data[reply.count - 1] : 0};
 }
 
-static void
-begin(struct replica *replica, enum replica_kind kind, uint32_t id, struct call *out_call)
+static struct request *
+enqueue(struct replica *replica, enum replica_kind kind, uint32_t id, struct call *out_call)
 {
     *out_call = (struct call){id};
     const struct replica_call call = {replica, kind, .command = bytes_borrow(&out_call->id, 4)};
     skein_assert(replica_start(&call, skein_deadline_in(60 * SIM_SECOND), on_done, out_call) == 0);
+    return LIST_ENTRY(replica->queue.prev, struct request, link);
+}
+
+static void
+begin(struct replica *replica, enum replica_kind kind, uint32_t id, struct call *out_call)
+{
+    (void)enqueue(replica, kind, id, out_call);
     case_sleep(5);
 }
 
@@ -284,6 +292,27 @@ pieces_leave(struct test_cluster *cluster)
     skein_assert(list_is_empty(&host->forwarding.long_replies));
 }
 
+static void
+pieces_are_joined(struct test_cluster *cluster)
+{
+    static uint8_t reply[PIECE_BYTES + 1];
+    struct host *host = start(cluster)->host;
+    struct replica *origin = case_replica(cluster, 2);
+    struct call call;
+    case_state.passes = is_not_forwarded;
+    begin(origin, REPLICA_WRITE, 1, &call);
+    case_state.passes = NULL;
+    const struct request *sent = LIST_ENTRY(origin->forwarded.next, struct request, link);
+    const struct request request = {.origin = 2,
+                                    .origin_session = origin->host->forwarding.session,
+                                    .origin_token = sent->target_token,
+                                    .origin_id = sent->attempt};
+    reply[PIECE_BYTES] = 7;
+    skein_assert(forward_long_begin(host, &request, bytes_borrow(reply, sizeof reply)));
+    case_sleep(CASE_TIMEOUT_MS);
+    skein_assert(has_replied(&call, sizeof reply, 7));
+}
+
 /* Replies share a message only if they are for the same process, and fit. */
 static void
 replies_share_messages(struct test_cluster *cluster)
@@ -381,7 +410,133 @@ refusals_and_deadlines(struct test_cluster *cluster)
     skein_assert(follower->counters.proposals == 2 && follower->counters.reads == 1);
 }
 
+/* A reply that fits no message and cannot be sent in pieces is reported as such. */
+static void
+reply_is_too_long(struct test_cluster *cluster)
+{
+    static uint8_t reply[REPLICA_MESSAGE_BYTES_MAX];
+    struct replica *leader = start(cluster);
+    case_state.passes = notes_answer;
+    host_peer(leader->host, 2)->takes_pieces = false;
+    for (uint32_t reads = 0; reads < 2; reads++) {
+        struct request request = {leader, .kind = reads ? REPLICA_READ : REPLICA_WRITE, .origin = 2,
+                                  .origin_session = 5, .origin_id = 1};
+        forward_answer(leader->host, &request, 0, reply, sizeof reply);
+        case_sleep(1);
+        skein_assert(answer.outcome == (reads ? ENVELOPE_TOO_BIG : ENVELOPE_UNKNOWN));
+    }
+}
+
+/* A message has one token in its head, so it leaves before the token changes. */
+static void
+tokens_end_messages(struct test_cluster *cluster)
+{
+    struct replica *leader = start(cluster), *follower = case_replica(cluster, 2);
+    const uint64_t *reply_count = &case_state.sent[1][ENVELOPE_FORWARD_REPLY].count;
+    struct request request = {leader, .origin = 2, .origin_session = 5, .origin_id = 1};
+    struct wire_writer out = {0};
+    uint64_t before = *reply_count;
+    forward_answer(leader->host, &request, 0, "", 0);
+    envelope_begin_items(&out, ENVELOPE_FORWARD, 5, 0);
+    forward_on_request(leader->host, 2, bytes_borrow(out.data, out.count));
+    wire_writer_deinit(&out);
+    skein_assert(*reply_count == before + 2);
+
+    struct call call;
+    const struct peer *peer = host_peer(follower->host, 1);
+    skein_assert(forward_request(follower, enqueue(follower, REPLICA_READ, 8, &call), 1));
+    forward_retry_reads(follower, 1);
+    skein_assert(peer->token == 0 && peer->forwards.count == 0);
+    case_sleep(5);
+    skein_assert(has_replied(&call, 8, 0));
+}
+
+static void
+target_is_forgotten(struct test_cluster *cluster)
+{
+    struct call call;
+    start(cluster);
+    struct replica *follower = case_replica(cluster, 2);
+    struct request *request = enqueue(follower, REPLICA_READ, 8, &call);
+    skein_assert(forward_request(follower, request, 3));
+    forward_flush(follower->host);
+    host_peer(follower->host, 3)->leaving_ns = skein_now_ns();
+    members_tick(follower->host, skein_now_ns());
+    skein_assert(request->state == REQUEST_QUEUED);
+    case_sleep(5);
+    skein_assert(has_replied(&call, 8, 0));
+}
+
+/* A write in a session is repeated when its node leads no more. A refusal of the second attempt
+ * says nothing about the first. */
+static void
+repeated_write_is_doubtful(struct test_cluster *cluster)
+{
+    struct call call = {1};
+    start(cluster);
+    struct replica *follower = case_replica(cluster, 2);
+    const struct replica_call write = {follower, REPLICA_WRITE, .session = 9, .sequence = 1,
+                                       .command = bytes_borrow(&call.id, 4)};
+    case_mute(3);
+    skein_assert(replica_start(&write, SKEIN_NEVER, on_done, &call) == 0);
+    skein_assert(
+        forward_request(follower, LIST_ENTRY(follower->queue.next, struct request, link), 3));
+    case_sleep(CASE_TIMEOUT_MS + 2 * CASE_TICK_MS);
+    skein_assert(call.is_done && call.status == -SKEIN_EUNKNOWN);
+}
+
 /* ---- reads ---- */
+
+/* An unconfirmed read needs no round, and a proof needs one. */
+static void
+rounds_are_counted(struct test_cluster *cluster)
+{
+    struct replica *leader = start(cluster);
+    const uint32_t bytes = 8;
+    struct replica_call call = {leader, REPLICA_READ, .command = bytes_borrow(&bytes, 4),
+                                .is_unconfirmed = true};
+    uint64_t context = leader->reads.next_context, since_ns = skein_boot_ns();
+    replica_submit_any(&call, 1, skein_deadline_in(SIM_MS));
+    skein_assert(call.status == 0 && leader->reads.next_context == context);
+    bytes_unref(&call.reply);
+    (void)case_take_signal(leader);
+    skein_assert(!reads_prove(leader, since_ns, skein_now_ns()) && leader->ready);
+    skein_assert(!leader->reads.proof_wanted);
+    case_sleep(3 * CASE_TICK_MS);
+    skein_assert(reads_prove(leader, since_ns, skein_now_ns()));
+    skein_assert(leader->reads.next_context == context + 1);
+}
+
+static void
+confirm_round(struct replica *leader)
+{
+    LIST_ENTRY(leader->reads.batches.next, struct read_batch, link)->index = leader->applied_index;
+    (void)case_take_signal(leader);
+    apply_reads(leader);
+}
+
+/* However a round ends, its reads and those that wait for the next go on at once. A turn makes
+ * 16 MiB of replies. */
+static void
+rounds_end(struct test_cluster *cluster)
+{
+    struct replica *leader = start(cluster);
+    struct call first, large[3];
+    case_mute(1);
+    begin(leader, REPLICA_READ, 8, &first);
+    reads_drop(leader);
+    skein_assert(list_is_empty(&leader->reads.batches) && !list_is_empty(&leader->queue));
+    case_sleep(1);
+    for (size_t i = 0; i < BASE_COUNT_OF(large); i++)
+        (void)enqueue(leader, REPLICA_READ, 8 << 20, &large[i]);
+    confirm_round(leader);
+    skein_assert(has_replied(&first, 8, 0) && leader->ready);
+    case_sleep(5);
+    confirm_round(leader);
+    skein_assert(large[1].is_done && !large[2].is_done);
+    request_finish_all(leader, -SKEIN_ECLOSED);
+    skein_assert(large[2].status == -SKEIN_ECLOSED);
+}
 
 /* All at the same instant. **Returns** the microseconds until the last reply. */
 static uint64_t
@@ -436,6 +591,35 @@ reads_take_turns(struct test_cluster *cluster)
     query_ms = 0;
 }
 
+static void
+apply_slowly(void *machine, const struct replica_command *command, struct wire_writer *reply)
+{
+    case_compute(10);
+}
+
+/* The machine's time is reported as such, and writers that come back are timed for group commit. */
+static void
+times_are_kept(struct test_cluster *cluster)
+{
+    struct replica *leader = start(cluster);
+    struct call calls[5];
+    for (size_t i = 0; i < BASE_COUNT_OF(calls); i++)
+        (void)enqueue(leader, REPLICA_WRITE, 1, &calls[i]);
+    case_sleep(5);
+    begin(leader, REPLICA_WRITE, 1, calls);
+    skein_assert(leader->writers.pace_ns > 0);
+    cluster->machine_ops->apply = apply_slowly;
+    query_ms = 10;
+    for (uint32_t reads = 0; reads < 2; reads++) {
+        struct trace_stages stages = {0};
+        trace_watch_stages(&stages);
+        skein_assert(reads ? read_together(leader, 1, 8, 0) > 0 : case_write(leader, 1, 4) == 0);
+        trace_watch_stages(NULL);
+        CASE_IN(stages.ns[TRACE_APPLY], 10 * SIM_MS, 11 * SIM_MS);
+    }
+    query_ms = 0;
+}
+
 static uint64_t question_count;
 
 static bool
@@ -486,6 +670,12 @@ cancellation_ends_all(struct test_cluster *cluster)
     skein_scope_join(&scope);
 }
 
+static uint64_t
+expects_long_work(void *machine, const struct bytes *commands, size_t count)
+{
+    return LONG_MS;
+}
+
 /* The machine sees its own commands beforehand, without the heads of sessions and metadata. */
 static void
 machine_reads_ahead(struct test_cluster *cluster)
@@ -511,6 +701,12 @@ machine_reads_ahead(struct test_cluster *cluster)
     (void)read_together(leader, 1, 14, 0);
     case_sleep(10);
     skein_assert(prepared.id == 14 && cluster->persist_count == 1);
+    skein_assert(leader->host->ahead.count == 0);
+    /* What it expects to take long is announced. */
+    cluster->machine_ops->expected_ms = expects_long_work;
+    uint64_t before = case_state.sent[1][ENVELOPE_BEAT].count;
+    (void)read_together(leader, 1, 8, 0);
+    skein_assert(case_state.sent[1][ENVELOPE_BEAT].count > before);
 }
 
 CASE(long_read, 3)
@@ -527,6 +723,14 @@ CASE(reads_take_turns, 2)
 CASE(questions_are_repeated, 2)
 CASE(cancellation_ends_all, 2)
 CASE(machine_reads_ahead, 2)
+CASE(pieces_are_joined, 2)
+CASE(tokens_end_messages, 2)
+CASE(repeated_write_is_doubtful, 3)
+CASE(times_are_kept, 2)
+CASE(rounds_are_counted, 2)
+CASE(rounds_end, 2)
+CASE(reply_is_too_long, 2)
+CASE(target_is_forgotten, 3)
 
 int
 cases_requests(void)
@@ -544,6 +748,14 @@ cases_requests(void)
                                        cmocka_unit_test(test_reads_take_turns),
                                        cmocka_unit_test(test_questions_are_repeated),
                                        cmocka_unit_test(test_cancellation_ends_all),
-                                       cmocka_unit_test(test_machine_reads_ahead)};
+                                       cmocka_unit_test(test_machine_reads_ahead),
+                                       cmocka_unit_test(test_pieces_are_joined),
+                                       cmocka_unit_test(test_tokens_end_messages),
+                                       cmocka_unit_test(test_repeated_write_is_doubtful),
+                                       cmocka_unit_test(test_times_are_kept),
+                                       cmocka_unit_test(test_rounds_are_counted),
+                                       cmocka_unit_test(test_rounds_end),
+                                       cmocka_unit_test(test_reply_is_too_long),
+                                       cmocka_unit_test(test_target_is_forgotten)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

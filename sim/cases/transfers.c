@@ -9,6 +9,7 @@
 #include "disk/checkpoint/checkpoint_block.h"
 #include "replica/control.h"
 #include "replica/options.h"
+#include "replica/reconfig/steer.h"
 
 #define CHUNK_BYTES (16 << 10)
 #define WINDOW_BYTES (4 * CHUNK_BYTES)
@@ -87,7 +88,11 @@ fall_behind(struct test_cluster *cluster)
     test_stop(cluster, t.follower);
     test_write_ids(cluster, t.leader, 0, 10);
     case_checkpoint(cluster, t.leader);
-    control_compact(case_replica(cluster, t.leader));
+    struct replica *leader = case_replica(cluster, t.leader);
+    skein_assert(leader->checkpoint.mark_count == 0 ||
+                 leader->checkpoint.marks->index >=
+                     test_status(cluster, t.leader).raft.first_index);
+    control_compact(leader);
 }
 
 static bool
@@ -377,6 +382,41 @@ losses_far_apart(struct test_cluster *cluster)
     wire_writer_deinit(&t.lost);
 }
 
+/* Only twenty seconds of silence in a row end a transfer, and the wait for the rate is not part of
+ * them. */
+static void
+silences_do_not_add_up(struct test_cluster *cluster)
+{
+    cluster->snapshot_bytes_per_second = 100;
+    fall_behind(cluster);
+    case_sleep(20000);
+    t.silent_from = 1;
+    t.bytes = 2;
+    start_follower(cluster);
+    case_sleep(15000);
+    t.silent_from = 0;
+    case_sleep(30000);
+    t.silent_from = 1;
+    replica_pace(case_replica(cluster, t.leader), (struct replica_pace){0});
+    case_sleep(10000);
+    t.silent_from = t.bytes + WINDOW_BYTES;
+    case_sleep(15000);
+    t.silent_from = 0;
+    case_await(cluster, has_installed, 1);
+    skein_assert(!has_given_up(cluster, 0));
+}
+
+/* A machine that persists itself has no file until a follower needs one. */
+static void
+file_on_demand(struct test_cluster *cluster)
+{
+    cluster->persists = true;
+    fall_behind(cluster);
+    skein_assert(case_file_count(case_path(t.leader, ""), ".skc") == 0);
+    case_start(cluster, t.follower);
+    CASE_IN(case_await(cluster, has_installed, 1), 0, 1000);
+}
+
 /* ---- the entries behind a snapshot ---- */
 
 #define ENTRY_BYTES 20000
@@ -478,6 +518,10 @@ tail_from_memory(struct test_cluster *cluster)
     expect_installed_once(cluster, 40);
     skein_assert(test_log_count("behind a snapshot") == 0);
     CASE_IN(t.append_bytes, 30 * ENTRY_BYTES, 31 * ENTRY_BYTES);
+    /* The log is kept from the first entry that the follower has not acknowledged. */
+    case_sleep(CASE_TICK_MS);
+    const struct replica *leader = case_replica(cluster, t.leader);
+    skein_assert(snapshot_send_keeps(leader) == leader->applied_index + 1);
     case_checkpoint(cluster, t.leader);
     CASE_IN(test_status(cluster, t.leader).raft.log_bytes, 0, 2 * ENTRY_BYTES);
 }
@@ -534,6 +578,10 @@ to_a_witness(struct test_cluster *cluster)
     CASE_IN(case_await(cluster, has_installed, 1), 0, CASE_TICK_MS);
     expect_installed_once(cluster, 0);
     skein_assert(t.bytes == 8192 && !test_exists(case_path(t.leader, "for-witness-3")));
+    skein_assert(replica_seat(case_replica(cluster, t.leader), 3).is_witness);
+    test_write_ids(cluster, t.leader, 10, 11);
+    case_await(cluster, case_has_caught_up, 3);
+    case_checkpoint(cluster, 3);
 }
 
 /* What the disk gives back is checked again before the file counts. */
@@ -650,6 +698,8 @@ CASE(load_waits_for_checkpoint, 3)
 CASE(no_fiber_to_send, 3)
 CASE(losses_far_apart, 3)
 CASE(tail_without_notice, 3)
+CASE(silences_do_not_add_up, 3)
+CASE(file_on_demand, 3)
 
 int
 cases_transfers(void)
@@ -677,6 +727,8 @@ cases_transfers(void)
                                        cmocka_unit_test(test_load_waits_for_checkpoint),
                                        cmocka_unit_test(test_no_fiber_to_send),
                                        cmocka_unit_test(test_losses_far_apart),
-                                       cmocka_unit_test(test_tail_without_notice)};
+                                       cmocka_unit_test(test_tail_without_notice),
+                                       cmocka_unit_test(test_silences_do_not_add_up),
+                                       cmocka_unit_test(test_file_on_demand)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -353,12 +353,25 @@ test_save_meanwhile(void **state)
     test_run(1, save_meanwhile);
 }
 
+static void
+test_keys_are_wiped(void **state)
+{
+    const struct api_files empty = {0};
+    struct api_files files = {0};
+    memset(&files.key, 1, sizeof files.key);
+    files.previous_key = files.key;
+    api_files_deinit(&files);
+    assert_memory_equal(&files.key, &empty.key, sizeof files.key);
+    assert_memory_equal(&files.previous_key, &empty.key, sizeof files.key);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_save_meanwhile), cmocka_unit_test(test_fail_to_save),
-        cmocka_unit_test(test_refuse_options), cmocka_unit_test(test_back_up)};
+        cmocka_unit_test(test_keys_are_wiped), cmocka_unit_test(test_save_meanwhile),
+        cmocka_unit_test(test_fail_to_save), cmocka_unit_test(test_refuse_options),
+        cmocka_unit_test(test_back_up)};
     test_prepare();
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -254,10 +254,19 @@ test_codec(void **state)
     wire_writer_deinit(&out);
 }
 
+static void
+test_member_waits_for_nobody(void **state)
+{
+    char text[16] = "junk";
+    genesis_waiting_for(&(struct genesis){.state = GENESIS_MEMBER}, text, sizeof text);
+    assert_string_equal(text, "");
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_member_waits_for_nobody),
         cmocka_unit_test(test_codec),
         cmocka_unit_test(test_other_clusters_are_refused),
         cmocka_unit_test(test_unheard_does_not_count),

@@ -6,6 +6,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "replica/membership/peers.h"
 #include "replica/membership/roster.h"
 #include "skein/error.h"
 
@@ -119,13 +120,23 @@ test_a_ticket_stays_used(void **state)
     assert_false(roster_is_plain(&roster));
 }
 
+static void
+test_place_replaces_name(void **state)
+{
+    struct replica_peer peer = {.host = "a-longer-name"};
+    char reason[128];
+    assert_int_equal(replica_place_parse("short:1", &peer, reason), 0);
+    assert_string_equal(peer.host, "short");
+    assert_int_equal(replica_place_parse("127.0.0.1:1", &peer, reason), 0);
+    assert_string_equal(peer.host, "");
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_bad_bytes),
-        cmocka_unit_test(test_put_and_drop),
-        cmocka_unit_test(test_stored_version_2),
+        cmocka_unit_test(test_place_replaces_name), cmocka_unit_test(test_bad_bytes),
+        cmocka_unit_test(test_put_and_drop),        cmocka_unit_test(test_stored_version_2),
         cmocka_unit_test(test_a_ticket_stays_used),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

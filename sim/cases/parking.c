@@ -1,0 +1,257 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: requests that wait for a lock keep their order, go on as soon as it is released, and do not
+ * starve (docs/design/0049-transactions.md). A transaction's id is the letter of its LOCK.
+ */
+#include "sim/cases/cases.h"
+
+#define STARVED_MS 250
+
+static struct replica *replica;
+static bool query_saw_locks;
+
+/* By the letter that names the request. */
+static struct call {
+    struct request *request; /* NULL once it has ended */
+    uint32_t key;
+    enum txn_verdict verdict;
+} calls[128];
+
+static uint64_t
+blocker(void *machine, const struct txn_locks *locks, struct bytes command, bool writes)
+{
+    return txn_locks_blocker(locks, wire_load(command.data, 4), writes);
+}
+
+static void
+query(void *machine, const struct replica_command *command, struct wire_writer *reply)
+{
+    query_saw_locks = command->locks != NULL;
+}
+
+static void
+tune(struct replica_options *options)
+{
+    struct test_cluster *cluster = options->machine_config;
+    cluster->machine_ops->txn_edition = 1;
+    cluster->machine_ops->blocker = blocker;
+    cluster->machine_ops->query = query;
+}
+
+static void
+start(struct test_cluster *cluster)
+{
+    case_state.tune = tune;
+    replica = case_replica(cluster, case_start_all(cluster));
+}
+
+static void
+on_done(void *arg, int status, struct bytes data, const struct trace_stages *stages)
+{
+    struct call *call = arg;
+    struct txn_reply reply;
+    skein_assert(status == 0);
+    if (call->request->in_session) {
+        skein_assert(txn_reply_decode(data, &reply));
+        call->verdict = reply.verdict;
+    }
+    call->request = NULL;
+}
+
+static void
+enqueue(uint8_t name, const struct replica_call *call)
+{
+    skein_assert(replica_start(call, SKEIN_NEVER, on_done, &calls[name]) == 0);
+    calls[name].request = LIST_ENTRY(replica->queue.prev, struct request, link);
+}
+
+static void
+use_key(uint8_t name, enum replica_kind kind, uint32_t key)
+{
+    calls[name].key = key;
+    enqueue(name,
+            &(struct replica_call){replica, kind, .command = bytes_borrow(&calls[name].key, 4)});
+}
+
+static void
+enqueue_txn(uint8_t name, const struct txn_request *request)
+{
+    struct replica_call call = {replica, REPLICA_WRITE, .session = TXN_SESSION,
+                                .command = txn_request_encode(request)};
+    enqueue(name, &call);
+    bytes_unref(&call.command);
+}
+
+static void
+lock(uint8_t name, uint32_t key, uint8_t flags)
+{
+    struct wire_writer locks = {0};
+    wire_put_u64(&locks, key);
+    wire_put_u8(&locks, 1);
+    enqueue_txn(name, &(struct txn_request){TXN_LOCK,
+                                            {1, name},
+                                            flags,
+                                            .step = 1,
+                                            .patience_ms = 60000,
+                                            .locks = txn_view(&locks)});
+    wire_writer_deinit(&locks);
+}
+
+/* The ABORT is named by a dash. */
+static void
+release(uint8_t holder)
+{
+    enqueue_txn('-', &(struct txn_request){TXN_ABORT, {1, holder}});
+}
+
+static void
+expect_list(const struct skein_list *list, const char *names)
+{
+    char text[16] = "";
+    size_t count = 0;
+    list_for_each (link, list)
+        text[count++] =
+            (char)((struct call *)LIST_ENTRY(link, struct request, link)->done_arg - calls);
+    CASE_HAS(text, names);
+    skein_assert(count == strlen(names));
+}
+
+/* It gives the queued requests the time to end or to be parked. */
+static void
+expect_parked(const char *names)
+{
+    case_sleep(5);
+    expect_list(&replica->queue, "");
+    expect_list(&replica->parking.parked, names);
+}
+
+/* The writes that wait for a lock share the entry of its release, up to the first that locks the
+ * key again. */
+static void
+writes_follow_release(struct test_cluster *cluster)
+{
+    start(cluster);
+    lock('A', 1, 0);
+    lock('B', 2, 0);
+    use_key('a', REPLICA_WRITE, 1);
+    use_key('b', REPLICA_WRITE, 2);
+    use_key('c', REPLICA_WRITE, 1);
+    lock('C', 1, TXN_WAIT);
+    use_key('d', REPLICA_WRITE, 1);
+    expect_parked("abcCd");
+    release('A');
+    for (uint32_t turn = 0; turn < 2; turn++) {
+        txn_arrange_queue(replica);
+        expect_list(&replica->queue, "-acC");
+    }
+    expect_parked("bd");
+    txn_unpark(replica);
+    skein_assert(calls['C'].verdict == TXN_HELD && calls['d'].request->wait.blocker == 'C');
+    release('C');
+    expect_parked("b");
+    release('B');
+    expect_parked("");
+    skein_assert(test_machine(cluster, 1)->total == 4 && !replica->parking.has_released);
+}
+
+/* They need no second round, and the machine sees the locks that are left. */
+static void
+reads_follow_release(struct test_cluster *cluster)
+{
+    start(cluster);
+    lock('A', 1, 0);
+    lock('B', 2, 0);
+    expect_parked("");
+    use_key('a', REPLICA_READ, 1);
+    use_key('b', REPLICA_READ, 2);
+    use_key('c', REPLICA_READ, 1);
+    expect_parked("abc");
+    uint64_t context = replica->reads.next_context;
+    release('A');
+    expect_parked("b");
+    skein_assert(query_saw_locks);
+    release('B');
+    expect_parked("");
+    skein_assert(!query_saw_locks && replica->reads.next_context == context);
+
+    for (uint8_t name = 'a'; name <= (uint8_t)'b'; name++) {
+        use_key(name, REPLICA_READ, 1);
+        txn_park(replica, calls[name].request, 'A');
+    }
+    txn_unpark(replica);
+    skein_assert(!calls['a'].request && !calls['b'].request);
+
+    /* Long work must be announced first, so such a read begins again. */
+    use_key('a', REPLICA_READ, 1);
+    calls['a'].request->resolve_need = RESOLVE_LONG;
+    txn_park(replica, calls['a'].request, 'A');
+    txn_answer_parked(replica);
+    expect_list(&replica->queue, "a");
+    expect_parked("");
+}
+
+/* A request that is parked again keeps its place, and no wave waits for it. */
+static void
+order_is_kept(struct test_cluster *cluster)
+{
+    cluster->group_count = 2;
+    start(cluster);
+    use_key('a', REPLICA_WRITE, 1);
+    use_key('b', REPLICA_WRITE, 1);
+    skein_assert(wave_holds(calls['a'].request) && replica->host->schedule.is_signalled);
+    for (const char *name = "aba"; *name; name++) {
+        struct request *request = calls[(uint8_t)*name].request;
+        txn_park(replica, request, 'A');
+        skein_assert(request->wait.blocker == 'A' && !wave_holds(request));
+        skein_assert(case_take_signal(replica));
+    }
+    expect_list(&replica->parking.parked, "ab");
+    txn_unpark(replica);
+    expect_list(&replica->queue, "ab");
+    expect_parked("");
+}
+
+/* Once the oldest waiter has been overtaken four times, new transactions are held back, but only
+ * while the locks in its way keep changing. */
+static void
+starvation(struct test_cluster *cluster)
+{
+    start(cluster);
+    const struct txn_parking *parking = &replica->parking;
+    lock('A', 1, 0);
+    use_key('a', REPLICA_WRITE, 1);
+    use_key('b', REPLICA_WRITE, 1);
+    expect_parked("ab");
+    for (uint32_t count = 1; count <= 4; count++) {
+        calls['a'].request->wait.blocker = calls['b'].request->wait.blocker = 'Z';
+        txn_unpark(replica);
+        skein_assert(parking->starved_order == (count < 4 ? 0 : calls['a'].request->wait.order));
+    }
+    lock('B', 2, 0);
+    lock('C', 3, TXN_WAIT);
+    use_key('c', REPLICA_WRITE, 4);
+    expect_parked("abC");
+    skein_assert(!calls['B'].request && calls['B'].verdict == TXN_CONFLICT && !calls['c'].request);
+    case_sleep(STARVED_MS - CASE_TICK_MS);
+    expect_parked("abC");
+    case_sleep(2 * CASE_TICK_MS);
+    expect_parked("ab");
+    skein_assert(calls['C'].verdict == TXN_HELD);
+    release('A');
+    expect_parked("");
+    skein_assert(parking->starved_order == 0);
+}
+
+CASE(writes_follow_release, 1)
+CASE(reads_follow_release, 1)
+CASE(order_is_kept, 1)
+CASE(starvation, 1)
+
+int
+cases_parking(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_writes_follow_release), cmocka_unit_test(test_reads_follow_release),
+        cmocka_unit_test(test_order_is_kept), cmocka_unit_test(test_starvation)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
