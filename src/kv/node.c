@@ -66,6 +66,7 @@ open_face(struct kv_node *node, char out_why[512])
     uint32_t group_count =
         options->route_keys && node->replicas.root ? replica_group_count(node->replicas.root) : 1;
     struct kv_face_options face = options->server;
+    skein_assert(!options->replica.machine_config); /* it was on the stack of kv_node_open */
     face.replica = node->replicas.root;
     face.node = options->replica.node;
     face.is_member = node->replicas.root != NULL;
@@ -346,7 +347,6 @@ kv_node_stop(struct kv_node *node)
     uint64_t deadline_ns = skein_deadline_in(node->options.shutdown_timeout_ns);
     skein_shield(true);
     skein_scope_cancel(&node->expirer_scope);
-    kv_node_stop_accepting(node);
     (void)kv_node_drain(node, deadline_ns);
     kv_node_stop_timers(node);
     uint64_t least_ns = skein_deadline_in(REPLICA_STOP_NS_MIN);

@@ -272,6 +272,11 @@ kv_face_free(struct kv_face *face)
                  face->pubsub.outbox_bytes == 0);
     skein_assert(face->waiting_count == 0 && face->blocked_count == 0 && face->caller_count == 0);
     skein_assert(!face->follower.is_running && !face->follower.streams && !face->tracking.table);
+    skein_assert(face->acceptor.live_count == 0 && face->tls_acceptor.live_count == 0);
+    /* The keyspaces outlive the server, and must not call it any more. */
+    for (uint32_t i = 0; !face->layout->epoch && i < face->group_count; i++)
+        skein_assert(kv_machine_keys(replica_machine(kv_face_group(face, i)))->listener.owner !=
+                     face);
     kv_combiner_deinit(&face->combiner);
     if (face->options.on_close)
         face->options.on_close(face->options.owner);
@@ -327,6 +332,7 @@ kv_face_group(const struct kv_face *face, uint32_t group)
 static void
 cancel_conns(struct kv_face *face, bool all)
 {
+    skein_assert(face->stopping); /* or new clients would follow */
     list_for_each (link, &face->conns) {
         struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
         if (all || conn->receiving)
@@ -365,6 +371,7 @@ kv_face_stop(struct kv_face *face, uint64_t deadline_ns)
         obs_log(OBS_WARN, "kv", "clients cut off", "clients=%u", face->conn_count);
     cancel_conns(face, true);
     wait_empty(face, SKEIN_NEVER);
+    skein_assert(list_is_empty(&face->conns) && face->caller_count == 0);
     end_fibers(face);
     kv_face_close_workers(face);
     for (uint32_t i = 0; i < face->group_count; i++)

@@ -52,8 +52,10 @@ close_worker(void *face)
 void
 kv_face_close_workers(struct kv_face *face)
 {
-    for (uint32_t i = 0; i < face->worker_count; i++)
+    for (uint32_t i = 0; i < face->worker_count; i++) {
+        skein_assert(!face->couriers[i].is_running);
         partition_on_shard(i + 1, close_worker, face->workers[i]);
+    }
     mem_free(face->workers);
     mem_free(face->couriers);
     skein_histogram_close(face->others.latency);

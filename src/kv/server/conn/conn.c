@@ -383,6 +383,7 @@ handle_received(struct kv_conn *conn)
     int rc = 0;
     int parsed = 1;
     skein_assert(!conn->executing && !conn->receiving && !conn->is_lent);
+    skein_assert(!conn->tracker || !conn->tracker->has_written);
     conn->executing = true;
     if (!conn->loan) {
         kv_access_follow(conn->face, false);
@@ -544,7 +545,7 @@ conn_main(void *arg)
     if (rc == 0 && n > 0)
         linger(conn);
     skein_assert(!conn->receiving && !conn->sending && !conn->is_lent && !conn->listener_loan);
-    skein_assert(!conn->subscriber && !conn->tracker);
+    skein_assert(conn->closing && !conn->subscriber && !conn->tracker);
     skein_stream_close(conn->stream);
     kv_conn_leave_guests(conn);
     face->access.leaving_count -= conn->dropped;

@@ -47,6 +47,7 @@ grow(struct kv_conn *conn)
 int
 conn_buffer_room(struct kv_conn *conn)
 {
+    skein_assert(!conn->receiving); /* the buffer may move */
     bool filled = conn->in_end == conn->in_capacity;
     compact(conn);
     bool full = conn->in_end == conn->in_capacity;

@@ -352,6 +352,7 @@ kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
     batch->writes |= command->kind == KV_WRITE;
     turn->has_script |= command->script;
     turn->brief_count += face->layout->count > 1 && kv_command_replies_briefly(command, argv, argc);
+    skein_assert(!is_read(turn, turn->count));
     if (command->kind == KV_READ)
         turn->reads[turn->count / 64] |= UINT64_C(1) << (turn->count % 64);
     if (!conn->replaying)
