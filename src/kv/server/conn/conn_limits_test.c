@@ -3,6 +3,7 @@
  * Goal: a connection's buffers, outbox and allowance hold their limits to the byte, and it is lent
  * exactly when that pays. The connections have no socket, and the test sets their state.
  */
+#include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -275,6 +276,26 @@ commands_per_second(void)
     }
 }
 
+/* Clients decide by the first word of an error whether and where to try again. */
+static void
+error_codes(void)
+{
+    static const struct {
+        int rc;
+        const char *begin;
+    } cases[] = {{-EINPROGRESS, "-TRYAGAIN "},
+                 {-ETIME, "-ERR the transaction took longer than 3 ms"},
+                 {-SKEIN_ELATCHED, "-DISKFAILED "},
+                 {-SKEIN_ECLOSED, "-STOPPING "}};
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
+        struct wire_writer out = {0};
+        size_t bytes = strlen(cases[i].begin);
+        kv_conn_error(&out, cases[i].rc, false, 3000000);
+        EXPECT(out.count > bytes && memcmp(out.data, cases[i].begin, bytes) == 0);
+        wire_writer_deinit(&out);
+    }
+}
+
 static int
 face_main(void *body)
 {
@@ -292,8 +313,8 @@ static void
 limits(void **state)
 {
     static void (*bodies[])(void) = {
-        input_buffer, output_buffer, command_buffers, outbox,
-        guests,       allowance,     lending,         commands_per_second};
+        input_buffer, output_buffer, command_buffers,     outbox,     guests,
+        allowance,    lending,       commands_per_second, error_codes};
     struct clock_world world;
     clock_world_open(&world);
     for (size_t i = 0; i < BASE_COUNT_OF(bodies); i++)
