@@ -68,7 +68,17 @@ reading(struct test_cluster *cluster)
     skein_assert(checkpoint_open(&reader, path, NULL, &info, case_why) == 0);
     skein_assert(checkpoint_finish(reader) == -SKEIN_ECORRUPT);
     CASE_HAS(checkpoint_reader_why(reader), "more content than was wanted");
+    skein_assert(checkpoint_read(reader, content, 1) == -SKEIN_ECORRUPT);
     checkpoint_close(reader);
+    skein_assert(checkpoint_open(&reader, path, NULL, &info, case_why) == 0);
+    skein_assert(checkpoint_read(reader, content, 101) == -SKEIN_ECORRUPT);
+    CASE_HAS(checkpoint_reader_why(reader), "the content ends too early");
+    checkpoint_close(reader);
+    /* A spare that is overwritten loses its tail. */
+    checkpoint_spare_path("/test", path);
+    put_file(path, NULL, 0, MIB);
+    make(100);
+    expect_newest(0, "nothing");
     case_break(BACKEND_READ, ".skc", -EIO);
     expect_newest(-EIO, "cannot read the checkpoint /test/");
     case_break(BACKEND_READ, "", 0);
@@ -94,10 +104,19 @@ largest_header(struct test_cluster *cluster)
         info.snapshot.config.ids[i] = i + 1;
         info.snapshot.config.roles[i] = i ? RAFT_LEARNER : RAFT_VOTER | RAFT_OUTGOING;
     }
+    memset(info.note, 'n', sizeof info.note);
     checkpoint_header_encode(file, &info);
     skein_assert(checkpoint_header_decode(file, &found, &seed, &version) == 0);
     skein_assert(raft_config_equal(&found.snapshot.config, &info.snapshot.config));
     skein_assert(version == CHECKPOINT_FORMAT_VERSION && found.note_bytes == info.note_bytes);
+    skein_assert(memcmp(found.note, info.note, info.note_bytes) == 0);
+    /* A learner alone rules out the format without roles. */
+    info.snapshot.config.auto_leave = false;
+    info.snapshot.config.roles[0] = RAFT_VOTER;
+    info.note_bytes = 0;
+    checkpoint_header_encode(file, &info);
+    skein_assert(checkpoint_header_decode(file, &found, &seed, &version) == 0);
+    skein_assert(raft_config_equal(&found.snapshot.config, &info.snapshot.config));
 }
 
 static int

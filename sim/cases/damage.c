@@ -278,6 +278,20 @@ torn_and_damaged(struct test_cluster *cluster)
         wal_inspect_deinit(&found);
         test_copy("/test/good", LOG_DIR);
     }
+    /* The verdict on the last batch does not depend on a spare segment after it. */
+    test_remove(log_path(2));
+    test_flip(log_path(1), 7 * WAL_BLOCK_BYTES + 1000);
+    skein_assert(wal_inspect(LOG_DIR, &found, case_why) == 0);
+    CASE_HAS(found.why, "1.wal is damaged at byte 28672");
+    wal_inspect_deinit(&found);
+    test_copy("/test/good", LOG_DIR);
+    /* A segment whose torn end has a damaged block is never reused. */
+    do_harm(BLANK_BLOCK, (struct wal_position){1, 6});
+    test_flip(log_path(1), 7 * WAL_BLOCK_BYTES + 1000);
+    skein_assert(log_recover(&found.log) == 0 && log_case.wal->segments.items[0].unclean);
+    wal_recovery_deinit(&found.log);
+    log_close();
+    test_copy("/test/good", LOG_DIR);
     /* Damage behind the end does no harm, but the file is not reused. */
     test_flip(log_path(1), 9 * WAL_BLOCK_BYTES + 1000);
     skein_assert(log_recover(&found.log) == 0);

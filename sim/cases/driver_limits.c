@@ -10,6 +10,8 @@
 #include "replica/control.h"
 #include "replica/options.h"
 #include "replica/recovery/quorum_rescue.h"
+#include "replica/recovery/startup.h"
+#include "replica/send/outbox.h"
 #include "replica/wire/entry.h"
 #include "skein/replica.h"
 
@@ -198,6 +200,7 @@ time_after_a_restart(struct test_cluster *cluster)
         case_state.host->wall_offset_ns -= (int64_t)(100 * SIM_SECOND);
         struct replica *replica = case_replica(cluster, case_start_all(cluster));
         skein_assert(replica_log_time_ms(replica) == before.log_time_ms);
+        skein_assert(replica->checkpoint.file_index == replica->checkpoint.index);
         CASE_IN(replica_now_ms(replica) - before.log_time_ms, 1400, 2500);
         skein_assert(before.node == 1 && before.leader_node == 1);
         skein_assert(!memcmp(before.cluster_id, replica->host->identity.map.cluster, 16));
@@ -377,6 +380,113 @@ full_inbox(struct test_cluster *cluster)
     test_cut(cluster, node);
 }
 
+/* A dormant host hears its peers rarely, so it relies on the connection instead. */
+static void
+peers_of_a_dormant_host(struct test_cluster *cluster)
+{
+    case_start_led_by(cluster, 1);
+    struct replica *replica = case_replica(cluster, 1);
+    test_cut(cluster, 3);
+    case_sleep(5);
+    host_peer(replica->host, 2)->heard_ns = skein_now_ns() - (CASE_TIMEOUT_MS + 1) * SIM_MS;
+    skein_assert(!members_answers(replica, 2) && members_answers(replica, 3));
+    replica->host->schedule.is_dormant = true;
+    skein_assert(members_answers(replica, 2) && !members_answers(replica, 3));
+    replica->host->schedule.is_dormant = false;
+}
+
+/* The buffer of a message is kept for the next one, unless it is very large. */
+static void
+outbox_buffers(struct test_cluster *cluster)
+{
+    struct host *host = case_replica(cluster, case_start_all(cluster))->host;
+    struct wire_writer out = {0};
+    for (size_t is_large = 0; is_large <= 1; is_large++) {
+        (void)wire_put_space(&out, is_large ? 2 * ENVELOPE_FORWARD_BYTES_MAX + 1 : 100);
+        out.count = 0;
+        wire_put_u8(&out, ENVELOPE_BEAT);
+        (void)!outbox_send_writer(host, 99, &out);
+        skein_assert((out.capacity == 0) == is_large);
+    }
+}
+
+/* ---- starts ---- */
+
+/* A start that succeeds leaves no message, and keeps none of the caller's strings. */
+static void
+joining_node(struct test_cluster *cluster)
+{
+    uint64_t context = 0;
+    for (uint32_t life = 0; life < 2; life++) {
+        struct replica_options options = case_options(cluster, 1);
+        options.join = true;
+        skein_assert(case_open(cluster, &options) == 0 && case_why[0] == '\0');
+        const struct replica *replica = case_replica(cluster, 1);
+        const struct replica_options *kept = &replica->host->options;
+        skein_assert(!kept->peers && !kept->cluster_name && kept->data_dir != options.data_dir);
+        skein_assert(kept->group_count == 1 && replica->edition.log == REPLICA_EDITION_FIRST.log);
+        /* An answer to a read of the previous process must not fit a new read. */
+        skein_assert(replica->reads.next_context != context);
+        context = replica->reads.next_context;
+        /* It founds no cluster, even if its list names nobody else. */
+        case_sleep(2000);
+        skein_assert(replica->host->identity.state == GENESIS_UNBORN);
+        test_stop(cluster, 1);
+    }
+}
+
+/* The process has died after a snapshot was installed, and before the log was cut. */
+static void
+checkpoint_beyond_the_log(struct test_cluster *cluster)
+{
+    char path[512];
+    const struct raft_snapshot snapshot = {5, 2};
+    skein_assert(recover_continues(&(struct wal_group_recovery){.start_index = 5, .start_term = 2},
+                                   &snapshot));
+    skein_assert(!recover_continues(&(struct wal_group_recovery){.start_index = 4, .start_term = 2},
+                                    &snapshot));
+    case_start_led_by(cluster, 1);
+    test_stop(cluster, 1);
+    test_write_ids(cluster, 2, 0, 3);
+    test_stop_all(cluster);
+    case_start(cluster, 2);
+    case_start(cluster, 3);
+    const uint32_t leader = test_leader(cluster);
+    test_write_ids(cluster, leader, 3, 6);
+    case_checkpoint(cluster, leader);
+    const struct raft_status newest = test_status(cluster, leader).raft;
+    checkpoint_path("/test/1", newest.applied, path, sizeof path);
+    test_copy(case_checkpoint_path(cluster, leader), path);
+    test_stop_all(cluster);
+    case_start(cluster, 1);
+    const struct raft_status found = test_status(cluster, 1).raft;
+    skein_assert(found.hard_state.term == newest.hard_state.term && !found.hard_state.vote);
+    skein_assert(found.hard_state.commit == newest.applied && found.last_index == newest.applied);
+}
+
+/* The members that were added since the cluster was founded count, for a tool and for a start. */
+static void
+grown_cluster(struct test_cluster *cluster)
+{
+    const struct rescue_options options = {"/test/1", cluster->machine_ops, cluster};
+    struct rescue_report report;
+    cluster->founder_count = 1;
+    cluster->group_count = 2;
+    case_start_all(cluster);
+    test_change(cluster, REPLICA_ADD, TEST_NODES(2, 3));
+    case_sleep(1500);
+    test_stop(cluster, 1);
+    skein_assert(rescue_run(&options, &report, case_why) == 0 && report.config.count == 3);
+    rescue_report_deinit(&report);
+    case_start_all(cluster);
+    case_checkpoint(cluster, 1);
+    test_stop(cluster, 1);
+    test_remove("/test/1/wal");
+    case_start(cluster, 1);
+    const struct identity *identity = &case_replica(cluster, 1)->host->identity;
+    skein_assert(identity->rejoined && identity->group_count == 2);
+}
+
 /* ---- options ---- */
 
 static int
@@ -415,6 +525,11 @@ CASE(rescue_with_a_gap, 1)
 CASE(public_options, 1)
 CASE(rescue_during_a_repair, 3)
 CASE(full_inbox, 3)
+CASE(peers_of_a_dormant_host, 3)
+CASE(outbox_buffers, 1)
+CASE(joining_node, 1)
+CASE(checkpoint_beyond_the_log, 3)
+CASE(grown_cluster, 3)
 
 int
 cases_driver_limits(void)
@@ -433,6 +548,11 @@ cases_driver_limits(void)
         cmocka_unit_test(test_public_options),
         cmocka_unit_test(test_rescue_during_a_repair),
         cmocka_unit_test(test_full_inbox),
+        cmocka_unit_test(test_peers_of_a_dormant_host),
+        cmocka_unit_test(test_outbox_buffers),
+        cmocka_unit_test(test_joining_node),
+        cmocka_unit_test(test_checkpoint_beyond_the_log),
+        cmocka_unit_test(test_grown_cluster),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

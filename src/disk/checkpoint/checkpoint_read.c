@@ -151,8 +151,6 @@ block_next(struct checkpoint_reader *reader)
     if (rc < 0)
         return rc;
     size_t left = reader->buffer_bytes - reader->next_at;
-    if (left > CHECKPOINT_BLOCK_BYTES)
-        left = CHECKPOINT_BLOCK_BYTES;
     rc = checkpoint_scan_block(&reader->scan, reader->buffer + reader->next_at, left, &bytes,
                                &count, &reason);
     if (rc < 0)

@@ -101,7 +101,6 @@ wal_open(struct wal **out_wal, const struct wal_options *options, struct skein_s
         wal_handle_close(&wal->handle);
         wal_handle_close(&wal->newest_handle);
         wal_handle_close(&wal->reached.handle);
-        wal_handle_close(&wal->spare_handle);
         wal->writer_done = wal->keeper_done = true;
         wal_free(wal);
         return rc;
@@ -278,7 +277,6 @@ segments_of(struct wal_scan *scan, uint32_t first_number)
         wal_segments_add(&all, scan->segments.items[i].number);
         all.items[all.count - 1] = scan->segments.items[i];
     }
-    wal_segments_deinit(&scan->segments);
     for (size_t i = 0; i < all.count; i++)
         all.items[i].used_blocks = UINT32_MAX; /* as many as the file has */
     if (all.count > 0 && all.items[all.count - 1].number == scan->end.segment)
@@ -311,6 +309,7 @@ log_resume(struct wal *wal, struct wal_scan *scan, const struct wal_found *found
     wal->generation_next = scan->generation_max + 1;
     wal->segments = segments_of(scan, found->first_number);
     groups_take(wal, scan);
+    skein_assert(wal->handle == -1 && wal->spare_handle == -1 && wal->reached.handle == -1);
     int rc = wal_newest_open(wal);
     if (rc == 0)
         rc = tail_sync(wal);

@@ -132,6 +132,8 @@ wal_frames_carry(struct wal_frames *frames, const uint8_t *data, size_t count)
     struct wal_carry carry;
     if (frames->carry_complete)
         return fault(frames, "a carry that is longer than it says");
+    skein_assert(frames->carry_count <= frames->carry_capacity);
+    skein_assert((frames->carry != NULL) == (frames->carry_capacity > 0));
     if (frames->carry_count + count > frames->carry_capacity) {
         size_t capacity = 2 * (frames->carry_count + count);
         uint8_t *grown = mem_try_realloc(frames->carry, capacity);
@@ -259,6 +261,7 @@ head_parsed(struct wal_frames *frames)
         frames->after.start_index = wire_load(head + 48, 8);
         frames->after.start_term = wire_load(head + 56, 8);
     }
+    skein_assert(frames->pending_count == 0 && frames->skip_bytes == 0);
     frames->first_index = frames->last_index = frames->last_term = 0;
     frames->in_frame = true;
     return part_done(frames);
@@ -307,7 +310,6 @@ entry_head_parsed(struct wal_frames *frames)
     frames->entries_left--;
     if (bytes == 0)
         return part_done(frames);
-    frames->scratch_count = 0;
     frames->phase = WAL_PHASE_ENTRY_DATA;
     return 0;
 }

@@ -163,6 +163,7 @@ contradiction(struct wal_scan *scan, const struct wal_block *block, const char *
 static int
 batch_whole(struct wal_scan *scan, const struct wal_block *last)
 {
+    skein_assert(!scan->in_tail && !scan->last_blank);
     int rc = 0;
     if (scan->begins_segment)
         wal_frames_segment(&scan->frames, last->at.segment);

@@ -46,6 +46,7 @@ void
 wal_scrubber(void *arg)
 {
     struct wal *wal = arg;
+    skein_assert(!wal->scrubber_done);
     struct pass pass = {.wal = wal, .chunk = mem_alloc_aligned(WAL_BLOCK_BYTES, READ_BYTES)};
     skein_shield(true);
     while (!wal->closing && wal->latched == 0) {

@@ -57,9 +57,10 @@ serve(struct driver *driver, struct host *host)
         skein_timer_cancel(&schedule->timer);
     else if (due_ns != skein_timer_deadline_ns(&schedule->timer))
         skein_timer_arm(&schedule->timer, due_ns);
+    /* A group that is ready again has signalled its host during the round. */
     if (host->failure == 0 && !list_is_empty(&schedule->ready)) {
+        skein_assert(schedule->is_signalled || host->ending);
         schedule->yield_count = driver->yield_count + 1;
-        schedule->is_signalled = true;
     }
     if (schedule->is_signalled)
         list_push_back(&driver->due, &schedule->due_link);

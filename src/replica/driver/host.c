@@ -186,6 +186,7 @@ int
 host_lock(struct host *host, char out_why[512])
 {
     char path[4200], parent[4100];
+    skein_assert(host->lock < 0);
     int rc = skein_file_mkdir(host->data_dir, 0700);
     bool is_new = rc == 0;
     if (is_new || rc == -EEXIST) {

@@ -261,6 +261,7 @@ inbox_process(struct host *host)
     struct inbox_message *messages = host->inbox.messages;
     size_t count = host->inbox.count, capacity = host->inbox.capacity;
     uint64_t bytes = host->inbox.bytes;
+    skein_assert((host->inbox.spare != NULL) == (host->inbox.spare_capacity > 0));
     host->inbox.messages = host->inbox.spare;
     host->inbox.capacity = host->inbox.spare_capacity;
     host->inbox.count = 0;

@@ -61,6 +61,7 @@ replica_destroy(struct replica *replica)
 {
     /* The log holds pointers into a write until it has completed. */
     skein_assert(replica->writes.pending_count == 0);
+    skein_assert(replica->host->ending && !replica->host->wal);
     driver_note_awaiting(replica);
     ready_drop_writes(replica);
     load_drop(replica);
