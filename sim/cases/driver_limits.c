@@ -222,6 +222,7 @@ lost_peer(struct test_cluster *cluster)
     peer->busy_until_ns = SKEIN_NEVER;
     peer->pauses = true;
     replica->host->handler.on_lost(replica->host, node);
+    skein_assert(replica_view(replica, node)->beat_rank == REPLICA_NO_RANK);
     skein_assert(!peer->busy_until_ns && !peer->pauses && !peer->takes_pieces &&
                  !peer->edition.log);
     skein_assert(skein_sleep(skein_deadline_in(1000)) == 0);
@@ -481,10 +482,51 @@ grown_cluster(struct test_cluster *cluster)
     case_start_all(cluster);
     case_checkpoint(cluster, 1);
     test_stop(cluster, 1);
+    case_start(cluster, 1);
+    skein_assert(case_replica(cluster, 1)->roster.count == 3);
+    test_stop(cluster, 1);
     test_remove("/test/1/wal");
     case_start(cluster, 1);
     const struct identity *identity = &case_replica(cluster, 1)->host->identity;
     skein_assert(identity->rejoined && identity->group_count == 2);
+
+    /* A recovered cluster does not inherit the old one's addresses. */
+    test_stop_all(cluster);
+    const struct rescue_options confirmed = {"/test/2", cluster->machine_ops, cluster, true};
+    skein_assert(rescue_run(&confirmed, &report, case_why) == 0);
+    rescue_report_deinit(&report);
+    case_start(cluster, 2);
+    skein_assert(case_replica(cluster, 2)->roster.count == 0);
+}
+
+static bool
+is_born(struct test_cluster *cluster, uint64_t node)
+{
+    return case_replica(cluster, (uint32_t)node)->host->identity.state != GENESIS_UNBORN;
+}
+
+/* The founder that decides tells the others at once. */
+static void
+founding(struct test_cluster *cluster)
+{
+    for (uint32_t node = 1; node <= 3; node++)
+        case_start(cluster, node);
+    case_await(cluster, is_born, 1);
+    CASE_IN(case_await(cluster, is_born, 2) + case_await(cluster, is_born, 3), 0, 15);
+    skein_assert(case_replica(cluster, case_start_all(cluster))->host->wal->options.metrics ==
+                 WAL_METRICS_PLAIN);
+}
+
+/* Only a tick's heartbeats go to everybody, and any of them ends a suspicion of removal. */
+static void
+heartbeats(struct test_cluster *cluster)
+{
+    const uint32_t leader = case_start_all(cluster);
+    struct replica *follower = case_replica(cluster, leader % 3 + 1);
+    follower->removal.replaced_ns = skein_now_ns();
+    case_sleep(2 * CASE_TICK_MS);
+    skein_assert(!follower->removal.replaced_ns);
+    skein_assert(!case_replica(cluster, leader)->reads.beat_for_all);
 }
 
 /* ---- options ---- */
@@ -530,6 +572,8 @@ CASE(outbox_buffers, 1)
 CASE(joining_node, 1)
 CASE(checkpoint_beyond_the_log, 3)
 CASE(grown_cluster, 3)
+CASE(founding, 3)
+CASE(heartbeats, 3)
 
 int
 cases_driver_limits(void)
@@ -553,6 +597,8 @@ cases_driver_limits(void)
         cmocka_unit_test(test_joining_node),
         cmocka_unit_test(test_checkpoint_beyond_the_log),
         cmocka_unit_test(test_grown_cluster),
+        cmocka_unit_test(test_founding),
+        cmocka_unit_test(test_heartbeats),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -7,7 +7,10 @@
 
 #include "raft/inspect.h"
 #include "replica/control.h"
+#include "replica/driver/partner.h"
 #include "replica/send/thrift.h"
+#include "replica/txn/participant.h"
+#include "replica/wire/entry.h"
 
 /* A command is its number, and a resolved one is replaced by the number plus REPLACED. */
 enum { PLAIN = 1, NEEDED, LAST, LONG, REFUSED, REPLACED = 100 };
@@ -17,7 +20,7 @@ static struct skein_scope scope;
 
 static struct batch {
     uint32_t ids[10], count;
-    size_t bytes; /* of each command; 0: four */
+    size_t bytes; /* of each command, after its number */
     bool is_done;
     int status;
 } batches[3];
@@ -42,7 +45,7 @@ submit_batch(void *arg)
     batch->is_done = true;
 }
 
-/* It returns when the driver has seen the batch, and no time has passed to speak of. */
+/* It returns after 0.1 ms, when the driver has seen the batch. */
 static void
 begin_batch(uint32_t place, struct batch batch)
 {
@@ -123,6 +126,38 @@ failure_answers_at_once(struct test_cluster *cluster)
     skein_scope_join(&scope);
 }
 
+static bool machine_is_full;
+
+static bool
+is_full(void *machine)
+{
+    return machine_is_full;
+}
+
+/* A full machine is asked again every 5 ms, and a stop frees the entries that wait for it. */
+static void
+full_machine(struct test_cluster *cluster)
+{
+    start(cluster);
+    cluster->machine_ops->is_full = is_full;
+    for (uint32_t round = 0; round < 2; round++) {
+        machine_is_full = true;
+        begin_batch(0, (struct batch){.count = 1});
+        case_sleep(20);
+        skein_assert(LIST_ENTRY(leader->proposals.next, struct proposal, link)->committed_ns > 0);
+        begin_batch(1, (struct batch){.count = 1});
+        case_sleep(20);
+        skein_assert(leader->backlog.gathered_bytes > 0);
+        if (round == 1)
+            break;
+        machine_is_full = false;
+        end_batches(8);
+        skein_assert(case_write(leader, 1, 4) == 0 && leader->backlog.gathered_bytes == 0);
+    }
+    test_cut(cluster, 1);
+    skein_scope_join(&scope);
+}
+
 /* ---- commands that the leader resolves ---- */
 
 static bool
@@ -154,7 +189,8 @@ resolve(void *machine, const struct replica_command *command, unsigned flags,
     if (id == LONG && !is_long)
         return REPLICA_RESOLVED_TOO_LONG;
     if (is_long)
-        skein_assert(leader->host->busy.round_ms > 0 && leader->host->busy.until_ns > 0 && !command->pause(command->pause_owner));
+        skein_assert(leader->host->busy.round_ms > 0 && leader->host->busy.until_ns > 0 &&
+                     !command->pause(command->pause_owner));
     if (flags & REPLICA_RESOLVE_NEEDED)
         wire_put_u32(out, (uint32_t)id + REPLACED);
     return id == REFUSED ? REPLICA_RESOLVED_REFUSED
@@ -195,6 +231,8 @@ resolving(struct test_cluster *cluster)
     case_sleep(10);
     begin_batch(1, (struct batch){{NEEDED}, 1});
     end_batches(210);
+    case_sleep(15000);
+    skein_assert(leader->host->busy.until_ns == 0);
 }
 
 /* ---- a deposed leader ---- */
@@ -234,6 +272,67 @@ overtaken_by_a_snapshot(struct test_cluster *cluster)
     skein_assert(leader->checkpoint.mark_count == 0);
 }
 
+/* ---- followers ---- */
+
+/* Appends that the quorum does not need are deferred, but not until the next tick. */
+static void
+deferred_appends(struct test_cluster *cluster)
+{
+    uint32_t deferred_count = 0;
+    start(cluster);
+    const struct peer *peers = leader->host->peers;
+    for (uint32_t round = 0; round < 10; round++) {
+        for (uint32_t i = 0; i < 4; i++) {
+            skein_assert(case_write(leader, 1, 4) == 0);
+            deferred_count += peers[0].appends.count + peers[1].appends.count > 0;
+        }
+        case_sleep(THRIFT_NS_MAX / SIM_MS + 1);
+        skein_assert(peers[0].appends.count + peers[1].appends.count == 0);
+    }
+    skein_assert(deferred_count > 0);
+}
+
+/* **Returns** the partner for an entry that commits a transaction on partitions 1 and @other. */
+static uint32_t
+partner_for(struct replica *replica, uint8_t other)
+{
+    uint8_t members[2 * TXN_MEMBER_BYTES] = {1, [TXN_MEMBER_BYTES] = other};
+    struct wire_writer out = {0};
+    struct entry_writer writer;
+    wire_put_u64(&out, TXN_SESSION);
+    wire_put_u64(&out, 0);
+    wire_put_u8(&out, TXN_COMMIT);
+    memset(wire_put_space(&out, TXN_ID_BYTES), 1, TXN_ID_BYTES);
+    wire_put_u16(&out, 0); /* nothing is forgotten */
+    wire_put_u8(&out, 0);  /* flags */
+    wire_put_u64(&out, 0); /* ticket */
+    txn_put_list(&out, members, sizeof members);
+    entry_begin(&writer, ENTRY_HEADER_BYTES + ENTRY_COMMAND_HEADER_BYTES + out.count, 1, 1);
+    entry_add(&writer, bytes_borrow(out.data, out.count), true);
+    struct raft_entry entry = {.type = RAFT_ENTRY_NORMAL, .data = entry_end(&writer)};
+    const uint32_t partner = partner_on_entry(replica, &entry);
+    bytes_unref(&entry.data);
+    wire_writer_deinit(&out);
+    return partner;
+}
+
+/* A driver remembers for a second who led a transaction on the same partitions. */
+static void
+partners(struct test_cluster *cluster)
+{
+    start(cluster);
+    const uint32_t node = leader->host->options.node;
+    struct replica *follower = case_replica(cluster, node % 3 + 1);
+    for (uint32_t i = 0; i < cluster->count; i++)
+        cluster->machine_ops[i].txn_edition = 1;
+    skein_assert(partner_for(follower, 2) == 0 && partner_for(leader, 2) == 0);
+    memcpy(leader->host->driver->partners, follower->host->driver->partners,
+           sizeof leader->host->driver->partners);
+    skein_assert(partner_for(leader, 2) == node && partner_for(leader, 3) == 0);
+    case_sleep(1100);
+    skein_assert(partner_for(leader, 2) == 0);
+}
+
 /* The preferred follower belongs to the next quorum, so its appends are never deferred. */
 static void
 preferred_follower(struct test_cluster *cluster)
@@ -251,16 +350,18 @@ CASE(failure_answers_at_once, 1)
 CASE(resolving, 1)
 CASE(overtaken_by_a_snapshot, 3)
 CASE(preferred_follower, 3)
+CASE(full_machine, 1)
+CASE(deferred_appends, 3)
+CASE(partners, 3)
 
 int
 cases_proposals(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_gathering),
-        cmocka_unit_test(test_failure_answers_at_once),
-        cmocka_unit_test(test_resolving),
-        cmocka_unit_test(test_overtaken_by_a_snapshot),
-        cmocka_unit_test(test_preferred_follower),
+        cmocka_unit_test(test_gathering),          cmocka_unit_test(test_failure_answers_at_once),
+        cmocka_unit_test(test_resolving),          cmocka_unit_test(test_overtaken_by_a_snapshot),
+        cmocka_unit_test(test_preferred_follower), cmocka_unit_test(test_full_machine),
+        cmocka_unit_test(test_deferred_appends),   cmocka_unit_test(test_partners),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
