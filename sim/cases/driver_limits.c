@@ -10,8 +10,6 @@
 #include "replica/control.h"
 #include "replica/options.h"
 #include "replica/recovery/quorum_rescue.h"
-#include "replica/recovery/startup.h"
-#include "replica/send/outbox.h"
 #include "replica/wire/entry.h"
 #include "skein/replica.h"
 

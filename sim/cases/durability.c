@@ -10,7 +10,6 @@
 #include "disk/wal/wal_reference.h"
 #include "disk/wal/wal_shared.h"
 #include "replica/recovery/quorum_rescue.h"
-#include "replica/recovery/startup.h"
 #include "sim/world/disk_internal.h"
 
 /* Unlike CASE_DURABLE, this also sees names that were removed. */

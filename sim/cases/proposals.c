@@ -7,8 +7,6 @@
 
 #include "raft/inspect.h"
 #include "replica/control.h"
-#include "replica/driver/partner.h"
-#include "replica/send/thrift.h"
 #include "replica/txn/participant.h"
 #include "replica/wire/entry.h"
 

@@ -5,6 +5,7 @@
 /* The inside of a replica. Only the simulator and the fuzz targets may include this header
  * (src/replica/INTERFACE): oracles must see what no caller can, and faults aim at single steps. */
 #include "replica/control/edition_raise.h"
+#include "replica/driver/partner.h"
 #include "replica/fence.h"
 #include "replica/peer/balance.h"
 #include "replica/peer/card.h"
@@ -13,12 +14,15 @@
 #include "replica/reconfig/member_change_groups.h"
 #include "replica/reconfig/members.h"
 #include "replica/reconfig/removal.h"
+#include "replica/recovery/startup.h"
 #include "replica/request/answer.h"
 #include "replica/request/forward.h"
 #include "replica/request/parking.h"
 #include "replica/request/reads.h"
 #include "replica/request/request.h"
 #include "replica/request/wave.h"
+#include "replica/send/outbox.h"
+#include "replica/send/thrift.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/snapshot/checkpoint.h"
 #include "replica/snapshot/persist.h"
