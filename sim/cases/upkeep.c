@@ -30,6 +30,26 @@ edition_on_demand(struct test_cluster *cluster)
     skein_assert(leader->edition.log == REPLICA_EDITION_CONTROL);
 }
 
+/* A peer that has restarted learns of a dormant leader without an election. */
+static void
+restart_wakes_leader(struct test_cluster *cluster)
+{
+    struct wire_writer out = {0};
+    cluster->quiesce_ticks = 5;
+    case_start_led_by(cluster, 1);
+    struct replica *leader = case_replica(cluster, 1);
+    struct host *host = leader->host;
+    case_sleep(2000);
+    skein_assert(raft_asleep(leader->raft) && !host->schedule.is_dormant);
+    host_peer(host, 2)->has_card = false;
+    envelope_put_card(&out, &(struct envelope_card){.edition = edition_known(host)});
+    host->schedule.is_dormant = true;
+    card_on_message(host, 2, bytes_borrow(out.data, out.count));
+    host->schedule.is_dormant = false;
+    wire_writer_deinit(&out);
+    skein_assert(!raft_asleep(leader->raft));
+}
+
 /* Status messages carry the clock and a shortage. A leader looks for a node of higher priority once
  * in an election timeout. */
 static void
@@ -110,6 +130,33 @@ interval_begins(struct test_cluster *cluster)
     CASE_IN(case_await(cluster, has_checkpoint, replica->applied_index), 200, 350);
 }
 
+/* Neighbors on one driver take their checkpoints after half to three halves of the growth, and the
+ * pace of a file begins with the log's present count of writes. */
+static void
+checkpoints_are_spread(struct test_cluster *cluster)
+{
+    struct checkpoint_pace pace;
+    struct wal_stats stats;
+    struct replica *replica = case_replica(cluster, case_start_all(cluster));
+    struct host *host = replica->host;
+    const struct replica_checkpoint before = replica->checkpoint;
+    uint64_t raft_id = host->raft_id, due_counts[4] = {0};
+    host->driver->host_count++;
+    for (uint64_t i = 0; i < 4; i++) {
+        replica->checkpoint.log_bytes =
+            before.covered_log_bytes + host->options.checkpoint_log_bytes / 8 * (1 + i * 4);
+        for (host->raft_id = 1; host->raft_id <= 100; host->raft_id++)
+            due_counts[i] += checkpoint_is_time(replica);
+    }
+    host->raft_id = raft_id;
+    host->driver->host_count--;
+    replica->checkpoint.log_bytes = before.log_bytes;
+    skein_assert(due_counts[0] == 0 && due_counts[1] < due_counts[2] && due_counts[3] == 100);
+    checkpoint_pace_init(&pace, replica, skein_now_ns());
+    wal_stats(host->wal, &stats);
+    skein_assert(pace.disk.log_write_count == stats.writes);
+}
+
 /* It restarts the count of bytes and of time, and makes an older file useless. */
 static void
 machine_persists(struct test_cluster *cluster)
@@ -140,6 +187,18 @@ marks_are_dropped(struct test_cluster *cluster)
     skein_assert(replica->checkpoint.mark_count > 0);
     control_compact(replica);
     skein_assert(replica->checkpoint.mark_count == 0);
+}
+
+/* The identity remembers a shared log, and the usual absence of a mark leaves no message. */
+static void
+small_files(struct test_cluster *cluster)
+{
+    const struct host *host = case_replica(cluster, case_start_all(cluster))->host;
+    struct identity identity = host->identity, stored;
+    identity.shares_log = true;
+    skein_assert(identity_write("/test", &identity) == 0);
+    skein_assert(identity_read("/test", &stored, case_why) == 0 && stored.shares_log);
+    skein_assert(rival_check_yield("/test", identity.map.cluster, case_why) == 0 && !case_why[0]);
 }
 
 static void
@@ -223,6 +282,9 @@ CASE(marks_are_dropped, 1)
 CASE(backups_take_turns, 1)
 CASE(sessions_expire, 1)
 CASE(own_key_is_rotated, 1)
+CASE(checkpoints_are_spread, 1)
+CASE(small_files, 1)
+CASE(restart_wakes_leader, 2)
 
 int
 cases_upkeep(void)
@@ -232,6 +294,7 @@ cases_upkeep(void)
         cmocka_unit_test(test_key_is_missing),     cmocka_unit_test(test_interval_begins),
         cmocka_unit_test(test_machine_persists),   cmocka_unit_test(test_marks_are_dropped),
         cmocka_unit_test(test_backups_take_turns), cmocka_unit_test(test_sessions_expire),
-        cmocka_unit_test(test_own_key_is_rotated)};
+        cmocka_unit_test(test_own_key_is_rotated), cmocka_unit_test(test_checkpoints_are_spread),
+        cmocka_unit_test(test_small_files),        cmocka_unit_test(test_restart_wakes_leader)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -354,6 +354,15 @@ test_save_meanwhile(void **state)
 }
 
 static void
+test_name_is_kept(void **state)
+{
+    const struct skein_machine_ops named = {.name = "mine"};
+    struct skein_replica replica = {0};
+    api_adapt(&replica, &named, NULL);
+    assert_string_equal(replica.inner_ops.name, "mine");
+}
+
+static void
 test_keys_are_wiped(void **state)
 {
     const struct api_files empty = {0};
@@ -369,9 +378,9 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_keys_are_wiped), cmocka_unit_test(test_save_meanwhile),
-        cmocka_unit_test(test_fail_to_save), cmocka_unit_test(test_refuse_options),
-        cmocka_unit_test(test_back_up)};
+        cmocka_unit_test(test_name_is_kept),   cmocka_unit_test(test_keys_are_wiped),
+        cmocka_unit_test(test_save_meanwhile), cmocka_unit_test(test_fail_to_save),
+        cmocka_unit_test(test_refuse_options), cmocka_unit_test(test_back_up)};
     test_prepare();
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
