@@ -239,7 +239,7 @@ fail_writes(void *owner, const struct backend_op *op)
     return op->kind == BACKEND_WRITE && op->iov[0].iov_len == 10 ? -ENOSPC : 0;
 }
 
-/* Sources that have failed or were left wait for ten seconds. */
+/* Sources that were left wait for ten seconds. */
 static void
 abandon(void)
 {
@@ -282,9 +282,15 @@ fail_sources(void)
     begin((struct trial){10, .capture_status = -ENOMEM}, true);
     fetch.timeout_ns = 300 * SIM_MS;
     begun_ns = skein_now_ns();
-    EXPECT_ERROR(fetch_instant(), -SKEIN_ENOLEADER, "(slots 0-8191) is unavailable");
+    EXPECT_ERROR(fetch_instant(), -SKEIN_ENOLEADER, "(slots 0-8191) is unavailable (ENOMEM)");
     EXPECT(ms_since(begun_ns) / 300 == 3 && now.tick_count > 2);
-    abandon();
+    end();
+
+    /* A source that has reported its failure is released, so the attempts never use up all 32. */
+    begin((struct trial){10, .capture_status = -EIO}, false);
+    EXPECT_ERROR(fetch_instant(), -SKEIN_ENOLEADER, "(slots 0-8191) is unavailable (EIO)");
+    EXPECT(now.capture_count > 2 * 32);
+    end();
     begin((struct trial){10, .capture_status = -ENOMEM, .spares_first_half = true}, true);
     fetch.timeout_ns = 100 * SIM_MS;
     EXPECT_ERROR(fetch_instant(), -SKEIN_ENOLEADER, "(slots 8192-16383) is unavailable");

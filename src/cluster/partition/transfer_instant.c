@@ -53,6 +53,8 @@ tell(struct transfer_instant *instant, enum transfer_op op, uint32_t first, uint
         struct replica_call *call = &calls[i].call;
         bool agrees = call->status == 0 && call->reply.count == 1 && call->reply.data[0] == 1;
         refused_count += !agrees;
+        if (call->status < 0 && call->status != -SKEIN_ENOTFOUND)
+            instant->sources[places[i]].failure = call->status;
         if (op == TRANSFER_CLOSE || call->status == -SKEIN_ENOTFOUND ||
             call->status == -SKEIN_EMOVED || (must_succeed && !agrees))
             instant->sources[places[i]].node = 0;
@@ -252,8 +254,11 @@ transfer_fetch_instant(struct transfer_fetch *fetch, uint8_t parts, uint8_t firs
             wait_count++;
             until_ns = skein_deadline_in(TRANSFER_TIMEOUT_COUNT * fetch->timeout_ns);
         }
-        if (skein_now_ns() >= until_ns)
-            return transfer_give_up(fetch, &failed, rc);
+        if (skein_now_ns() >= until_ns) {
+            bool knows_cause = rc == -SKEIN_ENOLEADER && failed.failure;
+            (void)transfer_give_up(fetch, &failed, knows_cause ? failed.failure : rc);
+            return rc;
+        }
         if ((rc = transfer_tick(fetch)) < 0 ||
             (rc = partition_await_map(fetch->shard, epoch, SKEIN_NEVER)) < 0)
             return rc;

@@ -16,6 +16,7 @@ struct transfer_part {
     bool pruning;
     uint32_t node; /* that has the source; 0 lets the library choose */
     uint64_t source;
+    int failure; /* the last error of its source, for the message */
 };
 
 /* ---- transfer_fetch.c ---- */

@@ -190,6 +190,17 @@ read_piece(struct transfer_source *source, uint64_t offset, struct wire_writer *
     return source->failure == -SKEIN_ECANCELED ? -SKEIN_ENOTFOUND : source->failure;
 }
 
+/* The asking node sends no CLOSE after a failure, and its next attempts need the source's place. */
+static int
+report_failure(struct transfer_source *source)
+{
+    int rc = source->failure;
+    source->closed = true;
+    skein_wake_all(&source->sources->changed);
+    bool is_gone = rc == -SKEIN_ECANCELED || rc == -SKEIN_ETIMEDOUT || rc == -SKEIN_EAGAIN;
+    return is_gone ? -SKEIN_ENOTFOUND : rc;
+}
+
 /* One look at the source of a request. **Returns** -SKEIN_EAGAIN to wait for a change. */
 static int
 step(struct transfer_source *source, uint8_t op, uint64_t offset, struct wire_writer *reply)
@@ -205,7 +216,7 @@ step(struct transfer_source *source, uint8_t op, uint64_t offset, struct wire_wr
     if (op == TRANSFER_CLOSE)
         return 0;
     if (source->failure)
-        return source->failure == -SKEIN_EMOVED ? -SKEIN_EMOVED : -SKEIN_ENOTFOUND;
+        return report_failure(source);
     if (op == TRANSFER_CAPTURE ? !source->is_captured : !source->is_prepared)
         return -SKEIN_EAGAIN;
     wire_put_u8(reply, 1);
