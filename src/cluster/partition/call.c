@@ -415,6 +415,8 @@ judge(const struct partition_shard *shard, struct attempt *attempt, uint64_t dea
 {
     struct replica_call *call = &attempt->call->call;
     int status = call->status;
+    /* A late reply to anything but a read would be taken for the reply to the next attempt. */
+    skein_assert(!attempt->is_linked || takes_late_replies(attempt->call));
     if (status == 0 || attempt->call->home) {
         attempt->state = ATTEMPT_FINAL;
         return;
@@ -486,6 +488,7 @@ run_round(struct partition_shard *shard, struct attempt *attempts, uint32_t coun
     for (uint32_t i = 0; i < count; i++) {
         if (attempts[i].state == ATTEMPT_ANSWERED)
             judge(shard, &attempts[i], *deadline_ns);
+        skein_assert(attempts[i].state == ATTEMPT_NONE || attempts[i].state == ATTEMPT_FINAL);
         again |= attempts[i].state == ATTEMPT_NONE;
     }
     return again;

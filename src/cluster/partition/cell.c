@@ -125,6 +125,7 @@ open_replica(struct cell *cell, const struct partition *partition, bool is_found
     struct replica_options options = cell->shard->cell_options;
     struct replica_peer peers[PARTITION_HOLDERS_MAX] = {cell_peer(cell->shard->node)};
     char name[32];
+    skein_assert(!cell->replica && !cell->users.cancelled);
     snprintf(name, sizeof name, "partition-%u", cell->id);
     /* Until the first change of members, these peers are the member list. */
     options.peer_count = is_founder ? 1 : partition->holder_count;

@@ -37,6 +37,7 @@ mesh_init(struct partition_shard *shard)
         queue_init(&mesh->hops[i], shard, i);
     if (!host->options.key)
         return 0;
+    skein_assert(host->options.key == &host->key); /* the caller's was only borrowed */
     struct skein_tls_options tls = {.key = host->options.key};
     int rc = skein_tls_open(&mesh->tls, &tls, NULL);
     tls.key = shard->index == 0 ? host->options.previous_key : NULL;
@@ -158,6 +159,7 @@ carry_hops(void *arg)
         queue->frames = spare;
         queue->writing_bytes = hop.frames.count;
         partition_on_shard(queue->target, arrive, &hop);
+        skein_assert(queue->up && queue->writing_bytes == hop.frames.count);
         queue->writing_bytes = hop.frames.count = 0;
         if (hop.frames.capacity > KEPT_BYTES_MAX)
             wire_writer_deinit(&hop.frames);

@@ -189,6 +189,7 @@ open_stream(struct mesh_queue *queue, uint32_t failure_count)
 {
     struct partition_shard *shard = queue->shard;
     const struct replica_peer *listed = mesh_listed(shard, queue->target);
+    skein_assert(!queue->up && !queue->stream);
     if (!listed)
         return -SKEIN_ENOTFOUND;
     const struct replica_peer peer = failure_count % 2 ? place_of_seed(shard, *listed) : *listed;
@@ -241,6 +242,7 @@ write_frames(struct mesh_queue *queue)
                                     frames.count - at < PIECE_BYTES ? frames.count - at
                                                                     : PIECE_BYTES,
                                     skein_deadline_in(SILENCE_NS));
+        skein_assert(queue->writing_bytes == frames.count);
         frames.count = queue->writing_bytes = 0;
         if (frames.capacity > PIECE_BYTES)
             wire_writer_deinit(&frames);

@@ -104,6 +104,7 @@ drop_tail(struct split *split, size_t count)
     skein_assert((split->tail_count == 0) == (split->tail_bytes == 0));
     if (split->tail_count)
         memmove(split->tail, split->tail + count, split->tail_count * sizeof *split->tail);
+    skein_assert(split->tail_count == 0 || split->tail[0].data.count > 0);
 }
 
 static bool

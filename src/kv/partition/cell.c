@@ -76,8 +76,11 @@ void
 kv_cells_release_root(struct kv_shard *shard)
 {
     shard->partitions = NULL;
-    list_for_each_safe (link, &shard->cells)
-        remove_cell(LIST_ENTRY(link, struct kv_cell, link));
+    list_for_each_safe (link, &shard->cells) {
+        struct kv_cell *cell = LIST_ENTRY(link, struct kv_cell, link);
+        skein_assert(cell->is_home);
+        remove_cell(cell);
+    }
 }
 
 /* ---- cells ---- */
@@ -153,6 +156,7 @@ kv_cell_close(void *owner, uint32_t id, struct replica *replica)
     struct kv_cell *cell = kv_cell_of(kv_shard_here(owner), replica);
     skein_scope_cancel(&cell->scope);
     skein_scope_join(&cell->scope);
+    skein_assert(!cell->is_home && !kv_machine_keys(replica_machine(replica))->expires_soon);
     skein_metrics_remove(skein_shard_metrics(), replica);
     kv_blocking_close(cell->blocking);
     kv_machine_close_slowly(replica_machine(replica)); /* other partitions share this shard */
@@ -189,6 +193,7 @@ kv_cell_prune(void *owner, struct replica *replica, uint32_t generation,
         wire_put_raw(cursor, call.reply.data, 8);
         rc = wire_load(cursor->data, 8) == 0;
     }
+    skein_assert(cursor->count == 0 || cursor->count == 8);
     bytes_unref(&call.reply);
     bytes_unref(&call.command);
     return rc;
