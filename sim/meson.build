@@ -68,7 +68,7 @@ if build_tests
   endforeach
   partitions_test = executable('sim_partitions_test', 'partitions/partitions_test.c', 'partitions/script.c',
     'partitions/script_call.c', 'partitions/script_cell.c', 'partitions/script_round.c',
-    'partitions/script_coordinator.c', 'partitions/script_directory.c',
+    'partitions/script_controller.c', 'partitions/script_coordinator.c', 'partitions/script_directory.c',
     'partitions/script_interface.c', 'partitions/script_operator.c', 'partitions/script_participant.c',
     'partitions/script_planner.c', 'partitions/script_shortage.c', 'partitions/script_split.c',
     'partitions/script_standing.c', 'partitions/script_steps.c', 'partitions/script_transfer.c', dependencies: sim)

@@ -170,10 +170,30 @@ read_counter(uint8_t key)
     return value;
 }
 
+/* The voters come first, then the read replicas. All members vote on the root's keys. */
+static void
+check_listed(struct partition_map *map, const struct skein_partition_info *info)
+{
+    struct partition *partition = partition_map_find(map, info->id);
+    EXPECT(info->voter_count > 0 && info->voter_count <= info->node_count);
+    for (uint32_t i = 0; i < info->node_count; i++) {
+        const struct partition_holder *holder = partition_holder(partition, info->nodes[i]);
+        uint8_t role = i < info->voter_count ? PARTITION_VOTER : PARTITION_LEARNER;
+        EXPECT(partition_is_home(map, partition)
+                   ? role == PARTITION_VOTER && info->nodes[i] <= ROOT_COUNT
+                   : holder && holder->role == role);
+    }
+}
+
 void
 list(void)
 {
     EXPECT(skein_partitions_list(t.node, &t.status, t.all, PARTITIONS_MAX, soon()) == 0);
+    struct partition_map *map = partition_api_shard(t.node)->map;
+    EXPECT(map->epoch >= t.status.epoch); /* a node routes by the newest map that it has read */
+    for (uint32_t i = 0; i < t.status.partition_count && i < PARTITIONS_MAX; i++)
+        if (map->epoch == t.status.epoch)
+            check_listed(map, &t.all[i]);
 }
 
 struct partition *
@@ -304,6 +324,19 @@ watch_map(const struct partition_map *map, uint32_t *epoch)
     wire_writer_deinit(&out);
 }
 
+static void
+check_shard(struct partition_shard *shard)
+{
+    /* Ids begin at random, so that a reply to an earlier process matches no call. */
+    EXPECT(shard->last_call_id > UINT32_MAX);
+    list_for_each (link, &shard->cells) {
+        const struct cell *cell = LIST_ENTRY(link, struct cell, link);
+        const struct partition *child = &shard->map->split.child;
+        if (cell_partition(cell, shard->map) == child)
+            EXPECT(cell->fence_generation == child->generation + 1);
+    }
+}
+
 /* ---- the machines ---- */
 
 static void
@@ -349,6 +382,7 @@ serve(struct script_node *own, struct skein_partitions *node)
 {
     struct skein_scope scope;
     uint32_t epoch = 0;
+    EXPECT(skein_fiber_self()->shield_depth == 0);
     own->handle = node;
     own->running = true;
     skein_scope_init(&scope);
@@ -360,6 +394,7 @@ serve(struct script_node *own, struct skein_partitions *node)
          pause_ms(20)) {
         watch_map(partition_api_shard(node)->map, &epoch);
         EXPECT(!partition_api_shard(node)->host->wants_whole_map); /* every delta fits */
+        check_shard(partition_api_shard(node));
         if (own->job)
             own->job(node);
         own->job = NULL;

@@ -37,7 +37,7 @@ struct script {
 extern const struct script operator_scripts[], interface_scripts[], call_scripts[],
     directory_scripts[], coordinator_scripts[], participant_scripts[], planner_scripts[],
     split_scripts[], transfer_scripts[], shortage_scripts[], standing_scripts[], round_scripts[],
-    cell_scripts[];
+    cell_scripts[], controller_scripts[];
 
 enum damage { DAMAGE_NONE, DAMAGE_WIPE, DAMAGE_CORRUPT };
 

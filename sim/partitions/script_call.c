@@ -3,6 +3,7 @@
  * failed as soon as that is safe, and carries a reply of any length. A node takes nothing that is
  * malformed or comes from a stranger. */
 #include "sim/partitions/script.h"
+#include "core/internal.h"
 #include "replica/link_frame.h"
 #include "sim/world/net.h"
 #include "skein/dial.h"
@@ -416,12 +417,93 @@ refuse_wrong_calls(void)
     increment_all();
 }
 
+static uint64_t served_ms;
+
+static int
+note_deadline(void *owner, uint32_t id, struct replica *replica, struct bytes request,
+              struct wire_writer *reply, uint64_t deadline_ns)
+{
+    served_ms = (deadline_ns - skein_now_ns()) / SIM_MS;
+    return 0;
+}
+
+static void
+end_in_time(void)
+{
+    uint32_t holder = move_away(ROOT_COUNT + 1);
+    struct partition_call call = call_for(holder, REPLICA_READ);
+    struct caller caller, in_session;
+
+    /* The other side gives up an eighth earlier, so that its refusal still arrives. */
+    uint64_t sent_bytes = partition_sent_bytes(partition_api_shard(t.node));
+    own_hooks(holder)->serve = note_deadline;
+    call.op = PARTITION_SERVE;
+    begin_call(&caller, call, 800);
+    EXPECT(end_call(&caller, "") == 0 && served_ms > 650 && served_ms <= 700);
+    EXPECT(partition_sent_bytes(partition_api_shard(t.node)) > sent_bytes);
+
+    /* The shard hurries only while it waits for a reply. */
+    uint32_t hurry_count = shard_self()->backend->hurry_count;
+    increment_all();
+    EXPECT(shard_self()->backend->hurry_count <= hurry_count + 2);
+
+    /* A call that is too late is not sent, and keeps nothing of an earlier result. */
+    call = call_for(holder, REPLICA_WRITE);
+    call.call.reply = bytes_borrow("old", 3);
+    begin_call(&caller, call, 0);
+    EXPECT(caller.call.call.reply.count == 0 && end_call(&caller, NULL) == -SKEIN_ENOLEADER);
+    EXPECT(read_counter(1) == t.counts[1]);
+
+    /* A write with a read level gets no answer. It ends with its connection, and in a session it
+     * stays in doubt although no later attempt is sent. */
+    call = call_for(holder, REPLICA_WRITE);
+    call.call.level = REPLICA_STALE;
+    begin_call(&caller, call, 8000);
+    call.call.command = partition_api_wrap("\1", 1);
+    call.call.session = call.call.sequence = 7;
+    begin_call(&in_session, call, 4000);
+    set_running(holder, false);
+    EXPECT(end_call(&caller, NULL) == -SKEIN_EUNKNOWN && caller.took_ms < 3000);
+    EXPECT(end_call(&in_session, NULL) == -SKEIN_EUNKNOWN && in_session.took_ms >= 4000);
+}
+
+static void
+dial_while_wanted(void)
+{
+    struct partition_shard *shard = partition_api_shard(t.node);
+    uint32_t holder = move_away(ROOT_COUNT + 1);
+    const struct mesh_queue *queue = mesh_peer(shard, holder)->queues;
+    struct caller caller;
+    pause_ms(6000);
+    EXPECT(queue->up);
+    set_running(holder, false);
+    pause_ms(3000);
+
+    /* The node is dialled ever more slowly, with one warning on each shard. What was queued for
+     * it meanwhile is dropped. */
+    uint32_t warning_count = script_logged("node=1 peer=4 error=");
+    EXPECT(queue->running && queue->has_failed);
+    EXPECT(warning_count >= 1 && warning_count <= shard->host->shard_count);
+    partition_note(shard, holder, false, bytes_borrow("note", 4), (struct bytes){0});
+    pause_ms(600);
+    EXPECT(queue->frames.count == 0);
+
+    /* That ends five seconds after it was last wanted, and the next call begins it again. */
+    pause_ms(8000);
+    EXPECT(!queue->running);
+    begin_call(&caller, call_for(holder, REPLICA_READ), 10);
+    EXPECT(end_call(&caller, NULL) == -SKEIN_ENOLEADER);
+    pause_ms(3000);
+    EXPECT(queue->running);
+}
+
 struct hello {
     uint8_t version;
     uint16_t from, to;
     enum mesh_greeting greeting;
     uint64_t map_id;
     const char *name;
+    bool is_for_first_shard;
 };
 
 static void
@@ -434,11 +516,12 @@ send_frame(struct skein_stream *stream, struct wire_writer *body)
     wire_writer_deinit(body);
 }
 
-/* Greets the data node 4, which must answer exactly @answer. **Ownership**: skein_stream_close. */
+/* Greets node 1 or else the data node 4, which must answer exactly @answer. **Ownership**:
+ * skein_stream_close. */
 static struct skein_stream *
 greet(struct hello hello, const void *answer, size_t count)
 {
-    const struct skein_addr addr = skein_sim_addr(4, SIM_PEER_PORT);
+    const struct skein_addr addr = skein_sim_addr(hello.to == 1 ? 1 : 4, SIM_PEER_PORT);
     struct wire_writer out = {0};
     uint8_t got[8];
     int handle = skein_dial_any(&addr, 1, NULL, NULL, soon());
@@ -448,7 +531,7 @@ greet(struct hello hello, const void *answer, size_t count)
     wire_put_u8(&out, hello.version);
     wire_put_u16(&out, hello.from);
     wire_put_u16(&out, hello.to);
-    wire_put_u16(&out, 1);
+    wire_put_u16(&out, !hello.is_for_first_shard);
     wire_put_u8(&out, (uint8_t)hello.greeting);
     wire_put_u64(&out, hello.map_id);
     wire_put_raw(&out, hello.name, strlen(hello.name));
@@ -526,11 +609,43 @@ admit_only_listed_nodes(void)
     increment_all();
 }
 
+static void
+end_inbound_connections(void)
+{
+    uint32_t holder = move_away(ROOT_COUNT + 1);
+    const uint64_t id = partition_api_shard(t.node)->map->id;
+    struct key_history history;
+
+    /* The first shard tells the history of the node's key, which is empty here, and hangs up. */
+    struct hello hello = {MESH_VERSION, 2, 4, MESH_KEY_HISTORY, 0, "simulated", true};
+    struct skein_stream *stream = greet(hello, "\1", 1);
+    EXPECT(skein_stream_read_all(stream, &history, offsetof(struct key_history, list), soon()) ==
+           0);
+    EXPECT(history.count == 0);
+    expect_closed(stream, 200);
+
+    /* A connection that ends within a message may have lost the reply to a call. */
+    struct partition_call call = call_for(holder, REPLICA_WRITE);
+    struct caller caller;
+    uint8_t frame[LINK_FRAME_HEADER_BYTES + 100] = {0};
+    call.call.level = REPLICA_STALE; /* so that it gets no answer */
+    begin_call(&caller, call, 5000);
+    hello = (struct hello){MESH_VERSION, 4, 1, MESH_PLAINTEXT, id, "simulated", true};
+    stream = greet(hello, (uint8_t[]){1, MESH_ADMITTED}, 2);
+    link_frame_header(frame, frame + LINK_FRAME_HEADER_BYTES, 100);
+    EXPECT(skein_stream_write(stream, frame, sizeof frame - 1, soon()) == 0);
+    skein_stream_close(stream);
+    EXPECT(end_call(&caller, NULL) == -SKEIN_EUNKNOWN && caller.took_ms < 200);
+}
+
 const struct script call_scripts[] = {
     {"call-long-reads", wait_for_long_reads, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-pieces", put_pieces_together, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-wrong", refuse_wrong_calls, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"call-ends", end_in_time, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"call-dials", dial_while_wanted, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-hellos", admit_only_listed_nodes, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"call-inbound", end_inbound_connections, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-failures", go_around_failures, {3, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-patience", wait_for_long_commands, {3, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-hops", take_the_shortest_way, {2, 1, .manual = true}, SKEIN_PARTITION_RANGES},

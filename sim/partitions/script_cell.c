@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a partition's replica gets its shard's part of the node's limits, follows a reload and the
- * policy's rate, and counts for the node's readiness. A poll of the root brings only what is new.
- */
+ * policy's rate, is reported, and counts for the node's readiness. A poll of the root brings only
+ * what is new. */
 #include "cluster/partition/delta.h"
 #include "raft/internal.h"
 #include "replica/white_box.h"
@@ -59,6 +59,74 @@ follow_limits(void)
     }
 }
 
+static uint32_t open_count;
+static const struct partition_hooks *usual_hooks;
+
+static int
+check_options(void *owner, uint32_t id, struct replica_options *options,
+              struct replica **out_replica, char out_why[512])
+{
+    open_count++;
+    EXPECT(options->join && options->is_partition && options->no_metrics);
+    EXPECT(options->election_rank == 0 && options->balance_load == 0);
+    EXPECT(options->ticket.count == 0 && !options->refuse_damaged);
+    EXPECT(options->quiesce_ticks == 2 * options->election_ticks);
+    return usual_hooks->open ? usual_hooks->open(owner, id, options, out_replica, out_why)
+                             : replica_open(out_replica, options, out_why);
+}
+
+/* The root's rank, balancing and ticket are not a partition's, and its segments are shorter. */
+static void
+open_with_own_options(void)
+{
+    uint32_t id = move_to_data_nodes(5), holder = t.all[0].nodes[0], target = 9 - holder;
+    struct partition_host *host = partitions_of(target);
+    usual_hooks = host->options.hooks;
+    own_hooks(target)->open = check_options;
+    open_count = 0;
+    for (unsigned i = 0; i < host->shard_count; i++) {
+        struct replica_options *options = &host->shards[i]->cell_options;
+        options->election_rank = options->balance_load = 1;
+        options->ticket = bytes_borrow("ticket", 6);
+    }
+    struct partition_shard idle = {host, .cell_options.segment_bytes = 64 * MIB};
+    struct replica_options given = {.segment_bytes = 64 * MIB};
+    list_init(&idle.cells);
+    cells_update(&idle, &given);
+    EXPECT(idle.cell_options.segment_bytes * host->shard_count <= 32 * MIB);
+    EXPECT(idle.cell_options.checkpoint_log_bytes > 0); /* 0 would mean the default */
+
+    /* A replica that cannot join yet stays open for as long as its peers are the same. */
+    cut(holder, target);
+    EXPECT(skein_partitions_move(t.node, id, holder, target, soon(), t.why) == 0);
+    pause_ms(5000);
+    EXPECT(open_count == 1);
+    heal();
+    (void)settle(5);
+}
+
+/* A leader that was just elected probably replaces one that is failing, so it keeps the lead for a
+ * second. */
+static void
+hand_back_slowly(void)
+{
+    uint32_t leader = move_away(NODE_COUNT), id = t.all[0].id;
+    for (int i = 0; i < 6; i++, pause_ms(50))
+        increment_all();
+
+    /* Heartbeats have a connection of their own, in case the first is congested. */
+    struct partition_host *host = partitions_of(leader);
+    struct partition_shard *shard = host->shards[partition_shard_of(host, owner_of(0)->lane)];
+    EXPECT(mesh_peer(shard, t.all[0].nodes[1])->queues[1].up);
+    uint64_t begun_ns = skein_now_ns();
+    set_running(leader, false);
+    EXPECT(leader_of(id) != 0);
+    set_running(leader, true);
+    for (; leader_of(id) != leader; pause_ms(10))
+        EXPECT(ms_since(begun_ns) < 3000);
+    EXPECT(ms_since(begun_ns) > 700);
+}
+
 /* ---- readiness ---- */
 
 static void
@@ -92,6 +160,63 @@ become_ready(void)
     (void)settle(6);
     await_ready(4);
     await_ready(6);
+}
+
+/* ---- reports on replicas ---- */
+
+static void
+report_replicas(void)
+{
+    uint32_t leader = move_away(NODE_COUNT), id = t.all[0].id;
+    struct holding holding = holding_of(id, leader, HOLDING_CURRENT);
+    EXPECT(holding.applied_index > 0 && holding.commit_index >= holding.applied_index);
+    EXPECT(holding.member_count == 3 && !holding.has_other_map);
+
+    /* A recovery must not miss a node that has just returned, so its inquiry waits for a
+     * connection to each node, but no longer than it must. */
+    uint64_t begun_ns = skein_now_ns();
+    (void)holding_of(id, leader, HOLDING_CURRENT);
+    EXPECT(ms_since(begun_ns) < 200);
+    set_running(leader, false);
+    pause_ms(2000);
+    set_running(leader, true);
+    struct partition_shard *shard = partition_api_shard(t.node);
+    struct partition_map *map = partition_map_ref(shard->map);
+    struct holdings holdings;
+    holdings_gather(shard, map, id, &holdings);
+    EXPECT(holdings.count == 3);
+    for (size_t i = 0; i < holdings.count; i++)
+        EXPECT(holdings.list[i].last_index > 0);
+    holdings_deinit(&holdings);
+    EXPECT(!holdings.list && holdings.count == 0);
+
+    /* To a map that lists another directory, a node's open replica is an unlisted one. */
+    struct partition_holder *holder = partition_holder(partition_map_find(map, id), leader);
+    struct wire_writer out = {0};
+    holder->since--;
+    partition_map_encode(&out, map);
+    holder->since++;
+    partition_map_unref(map);
+    map = partition_map_decode(bytes_borrow(out.data, out.count));
+    holdings_gather(shard, map, id, &holdings);
+    EXPECT(holdings.count == 4);
+    for (const struct holding *one = holdings.list; one < holdings.list + 4; one++) {
+        EXPECT(one->has_other_map == (one->state == HOLDING_UNLISTED));
+        EXPECT(!one->has_other_map || (one[1].node == leader && one[1].state == HOLDING_EMPTY));
+    }
+    holdings_deinit(&holdings);
+    partition_map_unref(map);
+
+    /* A report with more members than a Raft group can have is malformed. */
+    for (size_t count = RAFT_MEMBERS_MAX; count <= RAFT_MEMBERS_MAX + 1; count++) {
+        out.count = 0;
+        memset(wire_put_space(&out, 58 + 3 * count), 0, 58 + 3 * count);
+        out.data[57] = (uint8_t)count;
+        EXPECT(inventory_decode(bytes_borrow(out.data, out.count), 1, &holdings) ==
+               (count == RAFT_MEMBERS_MAX));
+    }
+    holdings_deinit(&holdings);
+    wire_writer_deinit(&out);
 }
 
 /* ---- polls ---- */
@@ -140,6 +265,12 @@ poll_from(uint32_t epoch, bool takes_delta)
 }
 
 static void
+ask_about_node_5(struct skein_partitions *node)
+{
+    t.result = partition_node_is_up(partition_api_shard(node), 5);
+}
+
+static void
 answer_polls(void)
 {
     (void)settle(ROOT_COUNT);
@@ -159,8 +290,14 @@ answer_polls(void)
 
     /* The root's word counts, also for a node that this one has never needed to reach. */
     struct partition_shard *shard = partition_api_shard(t.node);
+    EXPECT(partitions_of(4)->owner_recorded);
+    cut(4, 5);
+    for (int i = 0; i < 2; i++, pause_ms(1500))
+        EXPECT(script_on(4, ask_about_node_5));
+    heal();
     set_running(5, false);
     pause_ms(6000);
+    EXPECT(!script_on(4, ask_about_node_5));
     poll_from(0, true);
     EXPECT(!poll.has_delta && poll.silent_count == 1 && poll.silent_node == 5);
     EXPECT(!partition_node_is_up(shard, 5) && partition_node_is_up(shard, 4));
@@ -171,6 +308,9 @@ answer_polls(void)
 
 const struct script cell_scripts[] = {
     {"cell-limits", follow_limits, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"cell-options", open_with_own_options, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"cell-leader", hand_back_slowly, {3, .manual = true}, SKEIN_PARTITION_RANGES},
     {"cell-ready", become_ready, {2, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"cell-reports", report_replicas, {3, .manual = true}, SKEIN_PARTITION_RANGES},
     {"cell-polls", answer_polls, {3, .partition_count = 4, .manual = true}},
     {0}};

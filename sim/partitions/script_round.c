@@ -20,6 +20,7 @@ static struct trial {
     char rounds[64];
     uint32_t call_count, patience_ms, lock_count, attempt_count;
     uint64_t left_ms;
+    bool is_exclusive; /* its first lock */
 } now;
 
 static void
@@ -31,6 +32,8 @@ answer(struct txn_call *call, const struct txn_request *request, char letter)
                               : letter == 'F'             ? TXN_FROZEN
                               : request->op == TXN_COMMIT ? TXN_COMMITTED
                                                           : TXN_HELD};
+    if (request->queries.count > 0) /* each query is its own reply */
+        reply.list = request->queries;
     txn_reply_encode(&out, &reply);
     call->call.status = letter == 'S' ? -SKEIN_ENOLEADER : letter == 'B' ? -SKEIN_EBUSY : 0;
     if (call->call.status == 0)
@@ -53,6 +56,7 @@ call_all(struct txn_coordinator *unused, struct txn_call *calls, uint32_t count,
         now.call_count = count;
         now.patience_ms = request.patience_ms;
         now.lock_count = (uint32_t)(request.locks.count / TXN_LOCK_BYTES);
+        now.is_exclusive = now.lock_count > 0 && request.locks.data[8];
         now.left_ms = (deadline_ns - skein_now_ns()) / SIM_MS;
     }
     pause_ms(*letter == 'T' ? 2000 : 0);
@@ -143,11 +147,81 @@ capture_nothing(void *arg, uint64_t patience_ns)
     return 0;
 }
 
+/* A key that is both read and written gets one exclusive lock, in either order. */
+static int
+want_both_ways(struct txn *txn, void *arg)
+{
+    txn_want(txn_part(txn, 1, 0), 10, now.only_reads);
+    txn_want(txn_part(txn, 1, 0), 10, !now.only_reads);
+    return txn_lock(txn);
+}
+
+/* A write in a session locks its sequence number against another copy of the write. */
+static int
+write_in_session(struct txn *txn, void *arg)
+{
+    txn_once(txn_part(txn, 1, 0), &(struct txn_once){.session = 7, .sequence = 1});
+    return txn_prepare(txn);
+}
+
+/* A plain read has one reply, and it ends the replies of the round before. */
+static int
+take_replies(struct txn *txn, void *arg)
+{
+    struct txn_part *part = txn_part(txn, 1, 0);
+    txn_ask(part, bytes_borrow("q", 1));
+    EXPECT(txn_lock(txn) == 0 && part->has_replies);
+    txn_ask(part, bytes_borrow("q", 1));
+    EXPECT(txn_read(txn) == 0);
+    EXPECT(txn_take_reply(part).count > 0);
+    EXPECT(txn_take_reply(part).count == 0);
+
+    /* This participant has not kept the replies of its commit. */
+    EXPECT(txn_prepare(txn) == 0 && txn_commit(txn) == 0 && !part->has_replies);
+    return 0;
+}
+
+/* It locks two keys, in descending order, and other ones in each attempt. */
+static int
+lock_new_keys(struct txn *txn, void *arg)
+{
+    txn_want(txn_part(txn, 1, 0), 100 + now.attempt_count, true);
+    txn_want(txn_part(txn, 1, 0), 50 + now.attempt_count++, true);
+    return txn_lock(txn);
+}
+
+static void
+choose_locks(void)
+{
+    for (int order = 0; order <= 1; order++) {
+        EXPECT(run((struct trial){"", .only_reads = order}, want_both_ways, 5000) == 0);
+        EXPECT(now.lock_count == 1 && now.is_exclusive);
+    }
+    EXPECT(run((struct trial){""}, write_in_session, 5000) == 0);
+    EXPECT(now.lock_count == 1 && now.is_exclusive);
+    EXPECT(run((struct trial){""}, take_replies, 5000) == 0);
+
+    /* After six conflicts, one lock on the whole partition replaces those on its keys. */
+    EXPECT(run((struct trial){"CCCCCC", TXN_LOCK}, lock_new_keys, 5000) == 0);
+    EXPECT(now.lock_count == 3 && now.is_exclusive);
+
+    /* A transaction that waits for a key with recent conflicts blames them for its timeout. */
+    now = (struct trial){"S", TXN_LOCK};
+    EXPECT(txn_run(&(struct txn){&coordinator, in_ms(0)}, lock_new_keys, NULL) == -SKEIN_EBUSY);
+    EXPECT(run((struct trial){"S", TXN_LOCK}, lock_new_keys, 0) == -SKEIN_ENOLEADER);
+
+    /* Every transaction is counted under one outcome. */
+    const struct txn_stats *stats = &coordinator.stats;
+    EXPECT(run((struct trial){"G", TXN_COMMIT}, lock_twice, 5000) == -SKEIN_EUNKNOWN);
+    EXPECT(stats->unknown == 1 && stats->started == stats->committed + stats->aborted + 1);
+}
+
 static void
 pace_rounds(void)
 {
     coordinator = (struct txn_coordinator){call_all};
     double_after_timeouts();
+    choose_locks();
     EXPECT(run((struct trial){""}, lock_in_two, 5000) == 0 && now.call_count == 1);
 
     /* It may wait long only while it holds nothing. */
@@ -171,7 +245,14 @@ pace_rounds(void)
         EXPECT(txn_hold_instant(&coordinator, &instant, soon()) == 0);
     }
     EXPECT(patience_ns[1] == 16 * patience_ns[0]);
+
+    /* A capture counts only if the lock on the whole partition was held until its end. */
+    struct txn_instant instant = {&(struct txn_target){1}, 1, 0, capture_nothing, patience_ns};
+    now = (struct trial){"A", TXN_ABORT};
+    EXPECT(txn_hold_instant(&coordinator, &instant, soon()) == -SKEIN_ESTALE);
+    EXPECT(now.lock_count == 1 && !now.is_exclusive);
     txn_coordinator_deinit(&coordinator);
+    EXPECT(!coordinator.finished && coordinator.finished_count == 0);
 }
 
 const struct script round_scripts[] = {{"rounds", pace_rounds}, {0}};

@@ -13,6 +13,8 @@ libskein_parts += partition_lib
 if build_tests
   test('partition/map', executable('partition_map_test', 'map_test.c',
     dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 300)
+  test('partition/map_fields', executable('partition_map_fields_test', 'map_fields_test.c',
+    dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode')
   test('partition/holdings', executable('partition_holdings_test', 'holdings_test.c',
     dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode')
 endif

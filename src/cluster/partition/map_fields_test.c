@@ -1,0 +1,146 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: every field of a map survives its encoding, and the questions that are asked of a map or of
+ * the reports on it get the right answers at their edges. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "base/mem.h"
+#include "cluster/partition/delta.h"
+#include "cluster/partition/plan.h"
+
+/* The root's group keeps the keys before @start, and a cell on node 1 gets the others. */
+static struct partition_map *
+split_at(enum skein_partition_scheme scheme, struct partition_bound start)
+{
+    struct partition_map *map = partition_map_create(7, scheme, 1);
+    char reason[128];
+    assert_int_equal(
+        replica_place_parse("db-1:7101", &partition_map_add_node(map, 1)->peer, reason), 0);
+    map->split.pending = true;
+    map->split.child =
+        (struct partition){map->next_id++, .start = start, .holder_count = 1, .holders = {{1}}};
+    partition_map_commit_split(map);
+    return map;
+}
+
+static void
+every_flag_and_key_is_stored(void **state)
+{
+    for (unsigned flags = 0; flags < 64; flags++) {
+        struct partition_map *map = split_at(SKEIN_PARTITION_SLOTS, partition_bound_of_slot(9));
+        struct partition *one = &map->partitions[1];
+        struct wire_writer out = {0}, again = {0};
+        one->moving = flags & 1;
+        one->pruning = flags & 2;
+        one->recovering = flags & 4;
+        one->starts_empty = flags & 8;
+        map->rebalancing = flags & 16;
+        map->policy.manual = flags & 32;
+        memset(map->nodes[0].peer.key.bytes, (int)flags, sizeof map->nodes[0].peer.key.bytes);
+        partition_map_encode(&out, map);
+        partition_map_unref(map);
+        assert_non_null(map = partition_map_decode(bytes_borrow(out.data, out.count)));
+        assert_int_equal(map->places[1], 1);
+        partition_map_encode(&again, map);
+        assert_int_equal(again.count, out.count);
+        assert_memory_equal(again.data, out.data, out.count);
+        wire_writer_deinit(&out);
+        wire_writer_deinit(&again);
+        partition_map_unref(map);
+    }
+}
+
+static void
+both_halves_of_a_split_drop_the_keys_of_the_other(void **state)
+{
+    for (uint64_t slot = 0; slot <= 4096; slot += 4096) {
+        struct partition_map *map = split_at(SKEIN_PARTITION_SLOTS, partition_bound_of_slot(slot));
+        assert_true(map->partitions[0].pruning);
+        assert_int_equal(map->partitions[1].pruning, slot > 0);
+        assert_int_equal(partition_is_empty(map, &map->partitions[0]), slot == 0);
+        assert_int_equal(4 * partition_share(map, &map->partitions[1]), slot ? 3 : 4);
+        partition_map_unref(map);
+    }
+}
+
+static void
+key_ranges_have_equal_shares(void **state)
+{
+    struct partition_map *map = split_at(SKEIN_PARTITION_RANGES, (struct partition_bound){1, "a"});
+    assert_true(partition_share(map, &map->partitions[0]) == 0.5);
+
+    /* The last partition has no successor, whatever lies after it in memory. */
+    map->partitions[1].start = map->partitions[0].start;
+    map->count = 1;
+    assert_false(partition_is_empty(map, &map->partitions[0]));
+    partition_map_unref(map);
+}
+
+static void
+a_range_of_the_ring_is_halved_exactly(void **state)
+{
+    const uint64_t end = UINT64_C(1) << 63;
+    struct partition_map *map = split_at(SKEIN_PARTITION_RING, partition_bound_of_number(end));
+    map->nodes[0].flags = PARTITION_NODE_ROOT;
+    map->partitions[0].pruning = false;
+    assert_null(partition_plan_split(map, NULL, &map->partitions[0], NULL));
+    assert_int_equal(partition_bound_number(&map->split.child.start), end / 2);
+    partition_map_unref(map);
+}
+
+static void
+only_another_voter_can_replace_a_replica(void **state)
+{
+    struct partition one = {.holder_count = 2, .holders = {{1}, {2}}};
+    for (int role = PARTITION_VOTER; role <= PARTITION_LEAVING; role++) {
+        one.holders[1].role = (uint8_t)role;
+        assert_int_equal(partition_has_other_voters(&one, 1), role != PARTITION_LEARNER);
+        assert_true(partition_has_other_voters(&one, 2));
+    }
+    one.recovering = true;
+    assert_false(partition_has_other_voters(&one, 2));
+}
+
+static void
+a_delta_needs_no_base(void **state)
+{
+    const struct bytes base = bytes_borrow("", 0), target = bytes_borrow("0123456789abcdefg", 17);
+    struct wire_writer delta = {0}, got = {0};
+    delta_encode(&delta, base, target);
+    assert_true(delta_apply(&got, base, bytes_borrow(delta.data, delta.count), target.count));
+    assert_memory_equal(got.data, target.data, target.count);
+    wire_writer_deinit(&delta);
+    wire_writer_deinit(&got);
+}
+
+static void
+reports_are_ordered_and_replaced(void **state)
+{
+    struct partition_reports reports = {0};
+    for (uint32_t i = 0; i < 14; i++)
+        partition_reports_put(&reports, &(struct partition_measure){i * 3 % 7, .bytes = i / 7});
+    assert_int_equal(reports.count, 7);
+    for (uint32_t id = 0; id < 7; id++)
+        assert_true(reports.list[id].id == id && reports.list[id].bytes == 1);
+    partition_reports_deinit(&reports);
+    assert_true(!reports.list && reports.count == 0);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(every_flag_and_key_is_stored),
+        cmocka_unit_test(both_halves_of_a_split_drop_the_keys_of_the_other),
+        cmocka_unit_test(key_ranges_have_equal_shares),
+        cmocka_unit_test(a_range_of_the_ring_is_halved_exactly),
+        cmocka_unit_test(only_another_voter_can_replace_a_replica),
+        cmocka_unit_test(a_delta_needs_no_base),
+        cmocka_unit_test(reports_are_ordered_and_replaced)};
+    return cmocka_run_group_tests_name("partition map fields", tests, NULL, NULL);
+}
