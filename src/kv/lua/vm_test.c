@@ -194,6 +194,25 @@ change(struct prng *prng, struct store_table *table, struct store_table *model)
                                        : model->ops->remove(model, &key, 1));
 }
 
+/* Changes of every kind, which are then undone. Now and then there are so many that the overlay
+ * stops recording each of them. */
+static void
+change_and_undo(struct prng *prng, struct store_table *overlay)
+{
+    kv_overlay_mark(overlay);
+    for (uint64_t n = prng_below(prng, prng_chance(prng, 1, 100) ? 900 : 6); n > 0; n--) {
+        uint8_t key = (uint8_t)prng_below(prng, 24), *data;
+        if (overlay->ops->edit(overlay, &key, 1, 1, &data) == 0) {
+            overlay->ops->preserve(overlay, data, 0, 1);
+            data[0]++;
+        }
+        change(prng, overlay, NULL);
+        if (prng_chance(prng, 1, 300))
+            overlay->ops->clear(overlay);
+    }
+    assert_int_equal(kv_overlay_undo(overlay), 0);
+}
+
 static void
 an_overlay_is_a_table(void **state)
 {
@@ -212,10 +231,14 @@ an_overlay_is_a_table(void **state)
                 overlay->ops->clear(overlay);
                 model->ops->clear(model);
             }
-            kv_overlay_mark(overlay);
-            for (uint64_t n = prng_below(&prng, 6); n > 0; n--)
-                change(&prng, overlay, NULL);
-            assert_int_equal(kv_overlay_undo(overlay), 0);
+            /* An edit of the base that precedes the mark remains. */
+            uint8_t key = (uint8_t)prng_below(&prng, 24), *data;
+            if (overlay->ops->edit(overlay, &key, 1, 1, &data) == 0) {
+                overlay->ops->preserve(overlay, data, 0, 1);
+                data[0]++;
+                assert_int_equal(model->ops->put(model, &key, 1, bytes_borrow(data, 1)), 0);
+            }
+            change_and_undo(&prng, overlay);
             assert_same_rows(overlay, model, (uint8_t)prng_below(&prng, 8));
         }
         overlay->ops->close(overlay);

@@ -57,6 +57,7 @@ static void
 begin(void *opaque)
 {
     struct machine *machine = kv_machine_of(opaque);
+    skein_assert(!machine->fork);
     struct kv_fork *fork = machine->fork = mem_alloc(sizeof(*fork));
     *fork = (struct kv_fork){.machine = *machine};
     struct keyspace *keys = &fork->machine.keys;

@@ -78,7 +78,6 @@ close_layer(struct layer *layer)
         layer->written->ops->close(layer->written);
     if (layer->removed)
         layer->removed->ops->close(layer->removed);
-    *layer = (struct layer){0};
 }
 
 static int
@@ -296,7 +295,6 @@ advance(struct side *side)
     if (!side->taken || side->ended)
         return 0;
     int rc = side->table->ops->cursor_next(side->cursor, &side->key, &side->value);
-    side->taken = false;
     side->ended = rc < 0;
     return rc == -SKEIN_ENOTFOUND ? 0 : rc;
 }
@@ -349,6 +347,7 @@ void
 kv_overlay_mark(struct store_table *table)
 {
     struct overlay *overlay = overlay_of(table);
+    skein_assert(!overlay->marked && overlay->of_layer.text.count == 0 && !overlay->kept);
     overlay->marked = true;
     overlay->marked_row_count = overlay->row_count;
     overlay->marked_base_count = overlay->of_base.count;
@@ -409,6 +408,7 @@ int
 kv_overlay_undo(struct store_table *table)
 {
     struct overlay *overlay = overlay_of(table);
+    skein_assert(overlay->marked);
     overlay->row_count = overlay->marked_row_count;
     int rc = roll_back(overlay, &overlay->of_layer, 0);
     if (rc == 0)

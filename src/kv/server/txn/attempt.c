@@ -254,8 +254,11 @@ check(struct kv_attempt *attempt, bool commits)
     bool checks = !attempt->txn->locks_first && (commits || attempt->read_count > 1 ||
                                                  attempt->guard_mode || attempt->is_unconfirmed);
     skein_assert(checks || !attempt->is_unconfirmed);
+    skein_assert(!attempt->txn->skips_confirmation); /* this round confirms the leaders */
     for (uint32_t i = 0; i < attempt->used_count; i++) {
         struct kv_share *share = attempt->used[i];
+        /* Stamps come with a mark, and a mark comes with a read. */
+        skein_assert(share->has_mark ? attempt->read_count > 0 : share->stamps.count == 0);
         if (share->guard.count > 0)
             kv_batch_append(kv_attempt_begin(attempt, &share->query), txn_view(&share->guard));
         if (attempt->is_unconfirmed && share->has_mark && share->checks.count == 0) /* the time */

@@ -170,9 +170,13 @@ run_reads(struct division *division)
     struct kv_attempt *attempt = division->attempt;
     bool has_stamps = !attempt->txn->locks_first;
     struct wire_reader rest = {0};
-    for (uint32_t i = 0; i < attempt->used_count && has_stamps; i++)
-        if (attempt->used[i]->checks.count > 0)
-            kv_batch_append(&attempt->used[i]->query, txn_view(&attempt->used[i]->checks));
+    for (uint32_t i = 0; i < attempt->used_count && has_stamps; i++) {
+        struct kv_share *share = attempt->used[i];
+        /* Each read has its check. */
+        skein_assert(kv_batch_count(&share->query) == kv_batch_count(&share->checks));
+        if (share->checks.count > 0)
+            kv_batch_append(&share->query, txn_view(&share->checks));
+    }
     int rc = kv_attempt_read(attempt);
     if (rc == 0 && !merge(division))
         rc = -SKEIN_EFORMAT;
