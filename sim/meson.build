@@ -103,9 +103,9 @@ if build_tests
   machine_test = executable('sim_machine_test', 'machine/damage.c', 'machine/estimates.c', 'machine/eviction.c',
     'machine/growth.c', 'machine/isolation.c', 'machine/machine_test.c', 'machine/patience.c', 'machine/transfer.c',
     'machine/geometry.c', 'machine/payloads.c', 'machine/shares.c', 'machine/answers.c', 'machine/fences.c',
-    'machine/steps.c', 'machine/batches.c', 'machine/files.c', 'machine/tables.c', 'machine/traces.c',
+    'machine/contracts.c', 'machine/steps.c', 'machine/batches.c', 'machine/files.c', 'machine/tables.c', 'machine/traces.c',
     c_args: '-DSOURCE_DIR="@0@"'.format(meson.project_source_root()), dependencies: sim)
-  foreach part : ['answers', 'batches', 'damage', 'estimates', 'eviction', 'fences', 'files', 'geometry', 'growth',
+  foreach part : ['answers', 'batches', 'contracts', 'damage', 'estimates', 'eviction', 'fences', 'files', 'geometry', 'growth',
     'isolation', 'libraries', 'patience', 'payloads', 'shares', 'steps', 'tables', 'traces', 'transfer']
     test('sim/machine_' + part, machine_test, args: part, timeout: 300,
       suite: part == 'isolation' ? ['unit', 'long', 'unsanitized'] : ['unit'])

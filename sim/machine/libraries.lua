@@ -143,6 +143,13 @@ gives('a', cmsgpack.unpack('\145\161a')[1])
 gives('1,7', cmsgpack.unpack_one('\7\8'))
 fails('needs input', cmsgpack.pack)
 
+-- Patterns that go back over a capture, many matches that are kept, and a chunk's default name
+gives('ab,b', ('abbc'):match('(.-)(b)c'))
+gives('20000', #('a'):rep(20000):gsub('a', {}))
+gives('32', select('#', ('a'):rep(32):match(('(a)'):rep(32))))
+local pieces = {'?'}
+gives('(load):1:', select(2, load(function() return table.remove(pieces) end, nil)):sub(1, 9))
+
 -- struct
 gives('\128\0\0\0\0\0\0\0', struct.pack('>L', 2 ^ 63))
 gives('1,2,9', struct.unpack('<!4bi', '\1\0\0\0\2\0\0\0'))

@@ -190,14 +190,15 @@ main(int argc, char **argv)
         const char *name;
         void (*check)(uint64_t seed);
     } parts[] = {{"answers", sim_check_answers},     {"batches", sim_check_batches},
-                 {"damage", sim_check_damage},       {"estimates", sim_check_estimates},
-                 {"eviction", sim_check_eviction},   {"fences", sim_check_fences},
-                 {"files", sim_check_files},         {"geometry", sim_check_geometry},
-                 {"growth", sim_check_growth},       {"isolation", sim_check_isolation},
-                 {"libraries", sim_check_libraries}, {"patience", sim_check_patience},
-                 {"payloads", sim_check_payloads},   {"shares", sim_check_shares},
-                 {"steps", sim_check_steps},         {"tables", sim_check_tables},
-                 {"traces", sim_check_traces},       {"transfer", sim_check_transfer}};
+                 {"contracts", sim_check_contracts}, {"damage", sim_check_damage},
+                 {"estimates", sim_check_estimates}, {"eviction", sim_check_eviction},
+                 {"fences", sim_check_fences},       {"files", sim_check_files},
+                 {"geometry", sim_check_geometry},   {"growth", sim_check_growth},
+                 {"isolation", sim_check_isolation}, {"libraries", sim_check_libraries},
+                 {"patience", sim_check_patience},   {"payloads", sim_check_payloads},
+                 {"shares", sim_check_shares},       {"steps", sim_check_steps},
+                 {"tables", sim_check_tables},       {"traces", sim_check_traces},
+                 {"transfer", sim_check_transfer}};
     uint64_t seed = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
     for (size_t i = 0; argc > 1 && i < BASE_COUNT_OF(parts); i++) {
         if (strcmp(argv[1], parts[i].name) != 0)

@@ -57,6 +57,7 @@ void sim_rig_require(bool holds, const char *format, ...) __attribute__((format(
 /* The parts of sim_machine_test. */
 void sim_check_answers(uint64_t seed);
 void sim_check_batches(uint64_t seed);
+void sim_check_contracts(uint64_t seed);
 void sim_check_damage(uint64_t seed);
 void sim_check_estimates(uint64_t seed);
 void sim_check_eviction(uint64_t seed);

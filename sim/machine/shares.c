@@ -78,6 +78,46 @@ check_stamps(bool is_extended)
     sim_rig_close(&rig);
 }
 
+/* A key that has expired counts as absent, and another that takes its place is noticed. */
+static void
+check_expired_stamps(void)
+{
+    const struct kv_arg key = sim_word("k");
+    struct sim_rig rig;
+    sim_rig_open(&rig);
+    SIM_RIG_CALL(&rig, "SET k v PX 1");
+    uint64_t all = ask(&rig, KV_SHARE_STAMP_ALL, NULL, 0).first_stamp;
+    kv_keyspace_advance(rig.keys, ++rig.time_ms);
+    sim_rig_require(ask(&rig, KV_SHARE_STAMPS, &key, 1).first_stamp % 2, "an expired key exists");
+    struct wire_reader in = ask(&rig, KV_SHARE_KEYS, &key, 1).rest;
+    wire_get_raw(&in, 16); /* the times */
+    sim_rig_require(txn_get_list(&in).count == 0 && wire_done(&in), "an expired key is served");
+    kv_keyspace_put(rig.keys, sim_word("other"), key, key, 0);
+    sim_rig_require(ask(&rig, KV_SHARE_STAMP_ALL, NULL, 0).first_stamp != all,
+                    "the database's stamp misses an expiry");
+    sim_rig_close(&rig);
+}
+
+/* A partition that has applied nothing yet can try any command, and its first command can move the
+ * mark. */
+static void
+check_new_partition(void)
+{
+    const uint8_t name = KV_INTERNAL_TRY;
+    struct sim_rig rig;
+    sim_rig_open(&rig);
+    sim_rig_write(&rig, "RPUSH list a b");
+    struct replica_command tried = sim_rig_take_batch(&rig);
+    sim_rig_add(&rig, (struct kv_arg[]){{&name, 1}, {tried.data.data, tried.data.count}}, 2);
+    sim_rig_require(strcmp(sim_rig_query(&rig), ":2\r\n") == 0, "a first trial fails");
+    bytes_unref(&tried.data);
+    uint64_t mark = ask(&rig, KV_SHARE_STAMPS, NULL, 0).mark;
+    add(&rig, KV_INTERNAL_INSTALL, KV_INSTALL_MARK, NULL, 0);
+    sim_rig_apply(&rig);
+    sim_rig_require(ask(&rig, KV_SHARE_STAMPS, NULL, 0).mark != mark, "the first mark stays");
+    sim_rig_close(&rig);
+}
+
 /* WATCH compares values until the keyspace is extended, and versions from then on. */
 static void
 check_watching(void)
@@ -201,6 +241,27 @@ check_installing(struct sim_rig *rig)
     }
 }
 
+/* A collection that keeps its pages loses those that the transaction has dropped. */
+static void
+check_dropping_a_page(struct sim_rig *rig)
+{
+    const uint8_t head[KV_INSTALL_HEAD_BYTES] = {KV_LIST, [9] = true}, first_page[13] = {1};
+    struct store_table *table = rig->keys->table;
+    struct store_stats before, after;
+    struct keyspace_entry entry;
+    sim_rig_require(kv_keyspace_get(rig->keys, sim_word("pages"), &entry), "the list is missing");
+    const struct kv_arg rest[] = {sim_word("pages"),
+                                  {head, sizeof head},
+                                  {entry.value, entry.value_bytes},
+                                  {first_page, sizeof first_page}};
+    add(rig, KV_INTERNAL_INSTALL, KV_INSTALL_PUT, rest, BASE_COUNT_OF(rest));
+    kv_keyspace_entry_deinit(&entry);
+    table->ops->stats(table, &before);
+    sim_rig_apply(rig);
+    table->ops->stats(table, &after);
+    sim_rig_require(after.key_count == before.key_count - 1, "a dropped page stays");
+}
+
 static void
 check_trying(struct sim_rig *rig)
 {
@@ -276,10 +337,13 @@ sim_check_shares(uint64_t seed)
     check_watching();
     check_stamps(false);
     check_stamps(true);
+    check_expired_stamps();
+    check_new_partition();
     sim_rig_open(&rig);
     check_pages(&rig);
     check_size_limit(&rig);
     check_installing(&rig);
     check_trying(&rig);
+    check_dropping_a_page(&rig);
     sim_rig_close(&rig);
 }

@@ -155,6 +155,23 @@ check_errors(void)
     }
 }
 
+/* A trial works on a copy of the keyspace, but an error of the table concerns the machine. */
+static void
+check_failing_trial(void)
+{
+    const uint8_t name = KV_INTERNAL_TRY;
+    struct sim_rig rig;
+    open_filled(&rig, 1);
+    sim_rig_write(&rig, "GET k");
+    struct replica_command tried = sim_rig_take_batch(&rig);
+    sim_rig_add(&rig, (struct kv_arg[]){{&name, 1}, {tried.data.data, tried.data.count}}, 2);
+    calls.failing = 1;
+    sim_rig_query(&rig);
+    sim_rig_require(rig.keys->failure == -EIO, "a trial loses an error");
+    bytes_unref(&tried.data);
+    close_rig(&rig);
+}
+
 /* A small change to a large value is made where the value lies. */
 static void
 check_economy(void)
@@ -306,4 +323,5 @@ sim_check_tables(uint64_t seed)
     check_disk(&rig);
     close_rig(&rig);
     check_errors();
+    check_failing_trial();
 }

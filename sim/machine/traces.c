@@ -6,6 +6,7 @@
 #include "kv/command/edition.h"
 #include "kv/machine/evict.h"
 #include "kv/machine/fields.h"
+#include "kv/machine/machine_internal.h"
 #include "sim/commands/reference.h"
 #include "sim/machine/rig.h"
 #include "sim/oracle/oracle.h"
@@ -72,6 +73,63 @@ fill(struct sim_rig *rig, const char *key, int count)
     for (int i = 0; i < count; i++)
         sim_rig_write(rig, "HSET %s %d $[70]", key, i);
     sim_rig_apply(rig);
+}
+
+static char tapped[16]; /* a letter for each call */
+
+static void
+tap_load(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t *mark)
+{
+    *strchr(tapped, '\0') = 'l';
+}
+
+static void
+tap_save(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t mark)
+{
+    *strchr(tapped, '\0') = 's';
+}
+
+static void
+tap_applied(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t *mark,
+            const struct replica_command *command, const struct bytes *reply)
+{
+    *strchr(tapped, '\0') = 'w';
+}
+
+static uint64_t
+tap_query(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t mark,
+          const struct replica_command *command)
+{
+    *strchr(tapped, '\0') = 'q';
+    return 0;
+}
+
+static void
+tap_answer(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t expected,
+           const struct replica_command *command, struct bytes reply)
+{
+    *strchr(tapped, '\0') = 'a';
+}
+
+/* The reference machines would check nothing, unnoticed, if the tap missed a kind of call. It must
+ * not see the trial of a script. */
+static void
+check_tap(void)
+{
+    struct kv_machine_tap tap = {tap_load, tap_save, tap_applied, tap_query, tap_answer};
+    struct sim_rig rig;
+    sim_rig_open(&rig);
+    kv_machine_of(rig.machine)->tap = &tap;
+    SIM_RIG_CALL(&rig, "EVAL 'return 1' 0");
+    sim_rig_write(&rig, "GET k");
+    sim_rig_query(&rig);
+    struct image image = {.sink.write = write_image, .source.read = read_image, .keys = rig.keys};
+    sim_rig_require(kv_machine_ops.snapshot_save(rig.machine, &image.sink) == 0, "no snapshot");
+    image.in = wire_reader_of(image.bytes.data, image.bytes.count);
+    sim_rig_require(kv_machine_ops.snapshot_load(rig.machine, &image.source) == 0, "no load");
+    sim_rig_require(strcmp(tapped, "wqasl") == 0, "the tap has seen %s", tapped);
+    wire_writer_deinit(&image.bytes);
+    sim_rig_close(&rig);
 }
 
 /* Loads the state of @from, without its last @missing_bytes, into a machine that has a past. */
@@ -264,4 +322,5 @@ sim_check_traces(uint64_t seed)
     check_selection(&rig);
     check_pauses(&rig);
     sim_rig_close(&rig);
+    check_tap();
 }
