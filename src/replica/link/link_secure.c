@@ -193,6 +193,7 @@ link_secure_close(struct link_secure *secure)
 {
     if (!secure)
         return;
+    skein_assert(list_is_empty(&secure->accepted)); /* link_secure_stop_accepting came first */
     if (secure->pool)
         skein_quic_pool_close(secure->pool);
     skein_quic_close(secure->quic, skein_deadline_in(LINGER_NS));

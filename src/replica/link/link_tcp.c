@@ -200,6 +200,7 @@ tcp_stats(struct replica_link *link, struct replica_link_stats *out_stats)
 static void
 free_lane(struct link_tcp_lane *lane)
 {
+    skein_assert(!lane->writing && (lane->count == 0) == (lane->bytes == 0));
     for (size_t i = 0; i < lane->count; i++)
         bytes_unref(&lane->queue[i].payload);
     lane->out->tcp->stats.dropped_unconnected += lane->count;
@@ -210,6 +211,7 @@ static void
 free_outbound(struct link_tcp_outbound *out)
 {
     skein_scope_join(&out->scope);
+    skein_assert(out->live_count == 0);
     free_lane(&out->main);
     free_lane(&out->ahead);
     list_remove(&out->link);
@@ -334,6 +336,7 @@ tcp_stop(struct replica_link *link)
         skein_scope_cancel(&LIST_ENTRY(out, struct link_tcp_outbound, link)->scope);
     skein_scope_join(&tcp->scope);
     link_tcp_end_inbounds(tcp);
+    skein_assert(tcp->inbound_count == 0 && tcp->acceptor.live_count == 0);
     while (!list_is_empty(&tcp->outbounds))
         free_outbound(LIST_ENTRY(tcp->outbounds.next, struct link_tcp_outbound, link));
     if (tcp->started)

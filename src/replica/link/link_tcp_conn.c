@@ -20,7 +20,6 @@ link_tcp_conn_deinit(struct link_tcp_conn *conn)
 {
     link_frame_parser_deinit(&conn->parser);
     mem_free(conn->buffer);
-    conn->buffer = NULL;
 }
 
 /* Who has lost its power, or is cut off, answers nothing and does not say that it is gone: without
@@ -49,7 +48,6 @@ link_tcp_conn_up(struct link_tcp_conn *conn, struct link_tcp_outbound *out, bool
         out->dialled = conn;
     else
         out->accepted = conn;
-    skein_wake_all(&out->main.wake);
     if (dialled && out->channel == LINK_CONTROL)
         list_for_each (link, &out->tcp->outbounds)
             skein_wake_all(&LIST_ENTRY(link, struct link_tcp_outbound, link)->control_up);

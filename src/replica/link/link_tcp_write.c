@@ -112,6 +112,7 @@ link_tcp_write(void *arg)
         batch = taken;
         batch_capacity = taken_capacity;
         rc = send_by(lane, batch, taken_count);
+        skein_assert(lane->bytes >= taken_bytes && taken_count <= batch_capacity);
         lane->bytes -= taken_bytes;
         for (size_t i = 0; i < taken_count; i++)
             bytes_unref(&batch[i].payload);
