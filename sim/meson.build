@@ -121,12 +121,12 @@ if build_tests
   if have_cluster
     scenes_test = executable('sim_scenes_test', 'scenes/scenes_test.c', 'scenes/cluster.c', 'scenes/formation.c',
       'scenes/gossip.c', 'scenes/link.c', 'scenes/mdns.c', 'scenes/messages.c', 'scenes/replica.c', 'scenes/requests.c',
-      'scenes/shortage.c',
+      'scenes/link_sockets.c', 'scenes/shortage.c',
       'scenes/admin.c', 'scenes/admin_http.c', 'scenes/admin_peers.c', 'scenes/admin_status.c',
       'scenes/cluster_limits.c', 'scenes/data_node.c', 'scenes/pilot.c', '../tests/support/dns_fake.c',
       dependencies: [sim_user, replica, recovery, node, sodium, mdns_link])
     foreach part : ['admin', 'admin_http', 'admin_peers', 'admin_status', 'cluster_limits', 'data_node', 'pilot',
-        'cluster', 'formation', 'gossip', 'link', 'mdns', 'messages', 'replica', 'requests', 'shortage']
+        'cluster', 'formation', 'gossip', 'link', 'link_sockets', 'mdns', 'messages', 'replica', 'requests', 'shortage']
       test('sim/scenes_' + part, scenes_test, args: [part, '1'], suite: ['unit', 'unsanitized'], timeout: 300)
       test('sim/scenes_soak_' + part, scenes_test, args: [part, '2', '100'], suite: 'soak', timeout: 1800)
     endforeach

@@ -117,6 +117,139 @@ addresses(void)
     replicas_stop_all();
 }
 
+static struct skein_admin *
+start_server(uint32_t node_count)
+{
+    struct skein_admin_options options = SKEIN_ADMIN_OPTIONS_INIT;
+    options.http_listen = "10.0.0.1:8080";
+    options.trust_network = true;
+    replicas_found(node_count, OPTIONS(0));
+    struct skein_admin *admin = admins_open(1, &options);
+    scene_sleep(SOON); /* for its first report */
+    return admin;
+}
+
+static bool
+is_closed(int handle)
+{
+    char rest[256];
+    ssize_t n;
+    while ((n = skein_socket_recv(handle, rest, sizeof rest, skein_deadline_in(SOON))) > 0)
+        continue;
+    return n != -SKEIN_ETIMEDOUT;
+}
+
+/* A connection ends with its 32nd failed login. Other requests do not count. */
+static void
+failed_logins(void)
+{
+    static const char good[] = "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n";
+    static const char bad[] =
+        "GET /api/v1/log HTTP/1.1\r\nHost: localhost\r\nAuthorization: Other\r\n\r\n";
+    struct skein_admin *admin = start_server(1);
+    int handle = SEND(good);
+    EXPECT(receives(handle, " 200 "));
+    for (uint32_t i = 1; i <= ACCESS_FAILED_LOGINS_MAX; i++) {
+        EXPECT_IS(skein_socket_send(handle, bad, strlen(bad), SKEIN_NEVER), 0);
+        EXPECT(receives(handle, "Bearer realm=\"skein\""));
+        EXPECT_IS(is_closed(handle), i == ACCESS_FAILED_LOGINS_MAX);
+    }
+    EXPECT(scene_logged("\"authentication failed\" client=10.0.0.1:") > 0);
+    skein_close(handle);
+    skein_admin_close(admin);
+    replicas_stop_all();
+}
+
+/* ---- streams of events ---- */
+
+#define FOLLOWER_COUNT_MAX 128
+#define FOLLOW "GET /api/v1/events?types=t,app HTTP/1.1\r\nHost: localhost\r\n"
+#define AS_EVENTS "Accept: text/event-stream\r\n\r\n"
+
+static void
+publish(struct skein_admin *admin, const char *type)
+{
+    AWAIT(skein_admin_publish(admin, type, "", NULL, skein_deadline_in(SECOND)) == 0, 3 * SECOND);
+}
+
+/* This node's events come at once, and another node's with the next look at the journal. */
+static void
+event_streams(void)
+{
+    struct skein_admin *admin = start_server(2), *other = admins_open(2, NULL);
+    int handles[FOLLOWER_COUNT_MAX + 1];
+    char text[256];
+    publish(admin, "up");
+    json_t *list = admins_json("%s", admins_call(admin, "list-events last=0"));
+    handles[0] = SEND(FOLLOW AS_EVENTS);
+    EXPECT(receives(handles[0], " 200 "));
+    for (int i = 0; i < 3; i++) {
+        admin_emit(admin, admin_event("t.local", 1, json_string(""), NULL));
+        EXPECT(receives(handles[0], "t.local"));
+        publish(admin, "own");
+        EXPECT(receives(handles[0], "app.own"));
+        scene_sleep(200 * MS);
+        publish(other, "far");
+        scene_sleep(200 * MS);
+        EXPECT(receives(handles[0], "app.far"));
+    }
+
+    /* A browser that connects again names the last event that it has seen. */
+    snprintf(text, sizeof text, FOLLOW "Last-Event-ID: %s\r\n" AS_EVENTS,
+             admin_text(list, "cursor"));
+    json_decref(list);
+    handles[1] = connect_and_send(text, strlen(text));
+    EXPECT(receives(handles[1], "app.own"));
+    for (size_t i = 2; i <= FOLLOWER_COUNT_MAX; i++) {
+        handles[i] = SEND(FOLLOW AS_EVENTS);
+        EXPECT(receives(handles[i], i < FOLLOWER_COUNT_MAX ? " 200 " : "128 clients follow"));
+    }
+    for (size_t i = 0; i <= FOLLOWER_COUNT_MAX; i++)
+        skein_close(handles[i]);
+    skein_admin_close(other);
+    skein_admin_close(admin);
+    replicas_stop_all();
+}
+
+/* The page is a member's dashboard under another name than the host's. It gets no compression. */
+static int
+open_websocket(void)
+{
+    char head[1024] = "";
+    int handle = SEND(FOLLOW "Origin: http://10.0.0.1:8080\r\nConnection: Upgrade\r\n"
+                             "Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
+                             "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n"
+                             "Sec-WebSocket-Extensions: permessage-deflate\r\n\r\n");
+    scene_sleep(SOON);
+    EXPECT(skein_socket_recv(handle, head, sizeof head - 1, skein_deadline_in(SOON)) > 0);
+    EXPECT(strstr(head, " 101 ") && !strstr(head, "deflate"));
+    return handle;
+}
+
+/* The close frames of RFC 6455 have the codes 1009 for too big, and 1001 for going away. */
+static void
+websockets(void)
+{
+    struct skein_admin *admin = start_server(1);
+    int handle = open_websocket();
+    for (size_t bytes = 1024; bytes <= 1025; bytes++) {
+        const uint8_t frame[8 + 1025] = {0x82, 0xfe, (uint8_t)(bytes >> 8), (uint8_t)bytes};
+        EXPECT_IS(skein_socket_send(handle, frame, 8 + bytes, SKEIN_NEVER), 0);
+        EXPECT_IS(receives(handle, "\x03\xf1"), bytes > 1024);
+    }
+    skein_close(handle);
+
+    /* The stream ends when its caller loses the role. */
+    publish(admin, "up");
+    handle = open_websocket();
+    OMITS(admin, "set-anonymous role=none", "ERR");
+    scene_sleep(200 * MS);
+    EXPECT(receives(handle, "\x88\x02\x03\xe9"));
+    skein_close(handle);
+    skein_admin_close(admin);
+    replicas_stop_all();
+}
+
 /* ---- the client ---- */
 
 static struct {
@@ -210,10 +343,21 @@ the_client(void)
     EXPECT_IS(skein_spawn(&scope, "server", play_server, NULL, SKEIN_STACK_LARGE), 0);
     client = admin_client_open(&(struct admin_client_options){0});
     responses();
-    admin_client_close(client);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     skein_close(played.listener);
+    const struct admin_request request = {admin_operation_find("get-log")};
+    int rc = admin_client_send(client, &(struct admin_target){addr, "db-1"}, &request, &response,
+                               replicas_why, skein_deadline_in(SECOND));
+    EXPECT(rc < 0 && strstr(replicas_why, skein_error_text(rc)));
+    admin_response_close(response);
+    admin_client_close(client);
 }
 
-const struct scene admin_http_scenes[] = {SCENE(server), SCENE(addresses), SCENE(the_client), {0}};
+const struct scene admin_http_scenes[] = {SCENE(server),
+                                          SCENE(addresses),
+                                          SCENE(failed_logins),
+                                          SCENE(event_streams),
+                                          SCENE(websockets),
+                                          SCENE(the_client),
+                                          {0}};

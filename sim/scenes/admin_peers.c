@@ -219,10 +219,71 @@ without_a_leader(void)
     stop();
 }
 
-const struct scene admin_peer_scenes[] = {SCENE(reports),
-                                          SCENE(own_changes),
-                                          SCENE(without_a_leader),
-                                          SCENE(asking),
-                                          SCENE(answering),
-                                          SCENE(thresholds),
-                                          {0}};
+/* Each change is an event once, and a member without a majority says what it lacks. */
+static void
+a_lost_peer(void)
+{
+    start();
+    scene_sleep(SECOND);
+    SAYS(admin, "list-events types=leader", "'node 2 leads in term ");
+    OMITS(admin, "list-events types=member", "member.");
+    const uint64_t before = admin->events.last;
+    stop_peer();
+    scene_sleep(DETECTOR_SILENT_NS + 5 * SECOND);
+    SAYS(admin, "list-events types=member", "{'events':[{'type':'member.unhealthy','node':2");
+    SAYS(admin, "list-events types=leader", " no longer leads in term ");
+    EXPECT_IN(admin->events.last - before, 2, 4);
+    const json_t *silent = json_object_get(admin_report_of(admin, 1, true), "silent");
+    EXPECT(json_array_size(silent) == 1 && json_integer_value(json_array_get(silent, 0)) == 2);
+    SAYS(admin, "get-cluster", "there is no leader");
+    SAYS(admin, "get-cluster", "1 of 2 voters");
+    stop();
+}
+
+/* ---- data nodes ---- */
+
+static char served[512];
+
+/* Node 9 sends @request, which has a second. **Returns** as admin_serve_data_node. */
+static int
+serve(json_t *request)
+{
+    struct wire_writer text = {0}, reply = {0};
+    admin_json_put(&text, request);
+    int rc = admin_serve_data_node(admin, 9, bytes_borrow(text.data, text.count), &reply,
+                                   skein_deadline_in(SECOND));
+    wire_put_u8(&reply, '\0');
+    snprintf(served, sizeof served, "%s", (const char *)reply.data);
+    wire_writer_deinit(&text);
+    wire_writer_deinit(&reply);
+    json_decref(request);
+    return rc;
+}
+
+static void
+data_nodes(void)
+{
+    start();
+    /* Their news reach every member, whichever has got them. */
+    EXPECT_IS(serve(admins_json("{'news':[{'event':{'type':'t.a','data':{}}}]}")), 0);
+    AWAIT(admin_integer(json_object_get(peer.heard, "relayed"), "node") == 9, SOON);
+    tell(admins_json("{'relayed':{'node':8,'message':{'event':{'type':'t.b','data':{}}}}}"));
+    scene_sleep(MS);
+    SAYS(admin, "list-events types=t", "{'type':'t.a','node':9");
+    SAYS(admin, "list-events types=t", "{'type':'t.b','node':8");
+
+    /* A call keeps its caller and its deadline, and a command for the leader is turned away. */
+    EXPECT_IS(serve(admins_json("{'operation':'step-down','caller':'bob'}")), 0);
+    EXPECT(strstr(served, "which bob lacks"));
+    EXPECT_IS(serve(admins_json("{'operation':'step-down','command':true}")), -SKEIN_ENOTLEADER);
+    const uint64_t begun_ns = skein_now_ns();
+    EXPECT_IS(serve(admins_json("{'operation':'step-down','role':%d}", SKEIN_ROLE_ADMIN)), 0);
+    EXPECT(strstr(served, "outcome_unknown"));
+    EXPECT_IN(skein_now_ns() - begun_ns, SECOND, SECOND + SOON);
+    stop();
+}
+
+const struct scene admin_peer_scenes[] = {
+    SCENE(reports),     SCENE(own_changes), SCENE(without_a_leader),
+    SCENE(asking),      SCENE(answering),   SCENE(thresholds),
+    SCENE(a_lost_peer), SCENE(data_nodes),  {0}};

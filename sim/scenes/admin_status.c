@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "sim/scenes/admins.h"
+#include "sim/world/disk.h"
 #include "skein/metrics.h"
 
 #define DAY_S 86400
@@ -66,7 +67,7 @@ usage(void)
     skein_histogram_record_n(histograms[1], SECOND, 5);
     report = next_report();
     EXPECT_IN(admin_integer(report, "requests_per_second"), 19, 22);
-    EXPECT_IN(admin_integer(report, "p50_us"), 98, 115);
+    EXPECT_IN(admin_integer(report, "p50_us"), 98, 110); /* interpolated */
     EXPECT_IN(admin_integer(report, "p99_us"), 8388, 10486);
     EXPECT_IN(admin_integer(report, "p999_us"), 939524, 1073742);
     report = next_report();
@@ -258,10 +259,75 @@ long_arguments(void)
     stop();
 }
 
+/* A report has the replica's progress, and only the certificates that are in use. */
+static void
+own_reports(void)
+{
+    start(NULL);
+    const json_t *report = next_report();
+    EXPECT(admin_integer(report, "applied_index") > 0);
+    EXPECT_IS(json_array_size(json_object_get(report, "certificates")), 0);
+    admin->credentials.tls.authority_expiry_s = 7;
+    json_t *wanted = admins_json("[{'port':'http','kind':'authority','expires':7}]");
+    EXPECT(json_equal(json_object_get(next_report(), "certificates"), wanted));
+    json_decref(wanted);
+    stop();
+}
+
+/* A burst of audit records is written in batches, with far fewer writes than records. */
+static void
+audit_bursts(void)
+{
+    start(NULL);
+    const uint64_t write_count = sim_disk_stats(scene_host()->disk)->writes;
+    for (int i = 0; i < 200; i++)
+        admin_audit_enqueue(admin, admin_event("audit", 1, json_string(""), json_object()));
+    AWAIT(json_array_size(admin->audit.queue) == 0, SECOND);
+    EXPECT_IN(sim_disk_stats(scene_host()->disk)->writes - write_count, 1, 100);
+    EXPECT_IS(admin->audit.dropped_count, 0);
+    stop();
+}
+
+/* An error replaces the part of a result that was already made. */
+static void
+late_errors(void)
+{
+    struct admin_call call;
+    start(NULL);
+    admins_begin(admin, &call, "scrape");
+    wire_put_raw(&call.bytes, "part", 4);
+    admin_fail_with(&call, -SKEIN_EBUSY, "");
+    admin_seal_result(&call);
+    EXPECT(call.status == 503 && call.error == -SKEIN_EBUSY && call.bytes.data[0] == '{');
+    admin_call_deinit(&call);
+    stop();
+}
+
+/* A copy of the records stands in until the member's own are current. Their versions never match.
+ */
+static void
+copies(void)
+{
+    struct root_access root;
+    start(NULL);
+    root_access_init(&root, admin->replica);
+    const struct store_table *own = root_access_view(&root).registry;
+    EXPECT(own && root_access_version(&root) % 2 == 0);
+    EXPECT(root_access_set_copy(&root, bytes_borrow("", 0)));
+    EXPECT(root_access_view(&root).registry != own && root_access_version(&root) % 2 == 1);
+    root_access_deinit(&root);
+    EXPECT(root_access_view(&root).registry == own);
+    stop();
+}
+
 const struct scene admin_status_scenes[] = {SCENE(usage),
                                             SCENE(expiry),
                                             SCENE(cursors),
                                             SCENE(full_journal),
                                             SCENE(a_slow_follower),
                                             SCENE(long_arguments),
+                                            SCENE(own_reports),
+                                            SCENE(audit_bursts),
+                                            SCENE(late_errors),
+                                            SCENE(copies),
                                             {0}};

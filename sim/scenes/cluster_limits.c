@@ -1,10 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Goal: the lists and queues within skein/cluster.h hold as much as they should, and no more. */
+/* Goal: the lists and queues within skein/cluster.h hold as much as they should, and no more.
+ * A node keeps exact accounts of its addresses, files and metrics. */
+#include <errno.h>
 
 #include "cluster/discovery/discovery.h"
 #include "cluster/discovery/source.h"
 #include "cluster/message/post.h"
 #include "sim/scenes/peer.h"
+#include "sim/world/disk.h"
+#include "skein/metrics.h"
 #include "tests/support/dns_fake.h"
 
 #define ADDR_BYTES 18 /* in the file "peers" */
@@ -40,7 +44,7 @@ hints(void)
     scene_forget_log();
     OPEN(&a, 1, .data_dir = "relative");
     scene_sleep(100 * MS);
-    EXPECT_IS(scene_logged("cannot join a node"), 16);
+    EXPECT_IS(scene_logged("\"cannot join a node\" addr=10.0.0.1:"), 16);
     skein_cluster_close(a.cluster);
 }
 
@@ -66,6 +70,11 @@ long_lists(void)
     EXPECT_IS(sources_find(&sources, dns, 7, &found, &name), 0);
     EXPECT(found.count == 64 && found.listed_count == 65);
     EXPECT(found.addrs[2].port == 3 && found.addrs[63].port == 7 && found.addrs[63].ip[15] == 61);
+    uint32_t listed_count;
+    OPEN(&a, 1, .discover = "srv:_svc._tcp.test", .dns = dns); /* the program's own resolver */
+    AWAIT(discovery_listed_count(a.cluster->discovery, &listed_count), SECOND);
+    EXPECT_IS(listed_count, 3);
+    skein_cluster_close(a.cluster);
     skein_dns_close(dns);
     dns_fake_close(&server);
     for (size_t count = SKEIN_DNS_NAME_BYTES + 15; count <= SKEIN_DNS_NAME_BYTES + 16; count++) {
@@ -126,5 +135,141 @@ arrivals(void)
     skein_close(listener);
 }
 
-const struct scene cluster_limit_scenes[] = {SCENE(hints),  SCENE(long_lists), SCENE(long_paths),
-                                             SCENE(queues), SCENE(arrivals),   {0}};
+static int
+find_node_2(void *listed_count, struct skein_cluster_found *out_found, uint64_t deadline_ns)
+{
+    out_found->addrs[out_found->count++] = skein_sim_addr(1, 7302);
+    out_found->listed_count = *(const uint32_t *)listed_count;
+    return 0;
+}
+
+/* A node counts for the listed address at which it has answered, whichever it advertises. */
+static void
+listed_addresses(void)
+{
+    struct peer b;
+    uint32_t listed_count = 3, count;
+    OPEN(&b, 2, .advertise = "10.0.0.1:7399", .probe_ns = 60 * SECOND);
+    OPEN(&a, 1, .find = find_node_2, .arg = &listed_count, .probe_ns = 60 * SECOND);
+    for (int i = 0; i < 3; i++) {
+        listed_count = i < 2 ? 3 : 0;
+        scene_sleep(i ? 100 * SECOND : 100 * MS);
+        EXPECT(discovery_listed_count(a.cluster->discovery, &count) && count == listed_count);
+        EXPECT_IS(discovery_count_for(a.cluster->discovery, &b.self.id), listed_count > 0);
+    }
+    skein_cluster_close(a.cluster);
+    skein_cluster_close(b.cluster);
+}
+
+/* A node on all addresses learns its own from a connection, unless it was given one. */
+static void
+own_addresses(void)
+{
+    const struct skein_addr addr = skein_sim_addr(1, 7301), given = skein_sim_addr(9, 7301);
+    struct peer b;
+    for (int is_given = 0; is_given < 2; is_given++) {
+        OPEN(&a, 1, .listen = "0.0.0.0:7301", .advertise = is_given ? "10.0.0.9:7301" : NULL);
+        OPEN(&b, 2, .probe_ns = 60 * SECOND);
+        peer_join(&a, &b);
+        EXPECT(cluster_same_addr(&a.cluster->self.member.addr, is_given ? &given : &addr));
+        skein_cluster_close(a.cluster);
+        skein_cluster_close(b.cluster);
+    }
+}
+
+/* Each packet is sealed with a nonce of its own. */
+static void
+nonces(void)
+{
+    const struct skein_addr addr = skein_sim_addr(1, 9);
+    uint8_t packets[2][64] = {{0}};
+    int handle = skein_datagram_open(&(struct skein_endpoint){.addr = addr}, NULL, NULL);
+    OPEN(&a, 1, .probe_ns = 60 * SECOND);
+    for (int i = 0; i < 2; i++) {
+        struct iovec iov = {packets[i], sizeof packets[i]};
+        struct skein_datagram datagram = {.iov = &iov, .iov_count = 1};
+        cluster_queue_packet(a.cluster, &addr, bytes_borrow("same", 4));
+        cluster_flush_packets(a.cluster);
+        EXPECT_IS(skein_datagram_recv(handle, &datagram, 1, skein_deadline_in(SECOND)), 1);
+    }
+    EXPECT(memcmp(packets[0], packets[1], sizeof packets[0]) != 0);
+    skein_cluster_close(a.cluster);
+    skein_close(handle);
+}
+
+static int
+refuse_root(void *code, const struct backend_op *op)
+{
+    return op->kind == BACKEND_OPEN && strcmp(op->path, "/") == 0 ? *(const int *)code : 0;
+}
+
+/* A directory becomes durable with its files and parents, even if an earlier process made them. */
+static void
+directories(void)
+{
+    static const char *const paths[][3] = {
+        {"/p", "/p/q", "/p/q/file"}, {"r", "r/s", "r/s/file"}, {"t", "t", "t/file"}};
+    struct sim_disk_faults *faults = sim_disk_faults(scene_host()->disk);
+    char unsynced[256];
+    for (size_t i = 0; i < BASE_COUNT_OF(paths); i++) {
+        EXPECT_IS(skein_file_mkdir(paths[i][0], 0700), 0);
+        EXPECT(!strcmp(paths[i][0], paths[i][1]) || skein_file_mkdir(paths[i][1], 0700) == 0);
+        skein_close(skein_file_open(paths[i][2], SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0600));
+        EXPECT(sim_disk_find_unsynced(scene_host()->disk, "", unsynced, sizeof unsynced));
+        EXPECT_IS(cluster_make_directory(paths[i][1]), 0);
+        EXPECT(!sim_disk_find_unsynced(scene_host()->disk, "", unsynced, sizeof unsynced));
+    }
+
+    /* A parent that may not be read is no error, because nothing was created in it. */
+    const struct sim_disk_faults before = *faults;
+    int code = -EACCES;
+    faults->intercept = refuse_root;
+    faults->owner = &code;
+    EXPECT_IS(cluster_make_directory("/p/q"), 0);
+    code = -EIO;
+    EXPECT_IS(cluster_make_directory("/p/q"), -EIO);
+    *faults = before;
+}
+
+static int
+append(void *out, const char *text, size_t bytes)
+{
+    wire_put_raw(out, text, bytes);
+    return 0;
+}
+
+static bool
+has_metric(const char *line)
+{
+    struct wire_writer out = {0};
+    struct skein_snapshot *snapshot = skein_snapshot_open();
+    EXPECT_IS(skein_metrics_gather(snapshot, SKEIN_NEVER), 0);
+    EXPECT_IS(skein_snapshot_write(snapshot, SKEIN_FORMAT_PROMETHEUS, 0, append, &out), 0);
+    skein_snapshot_close(snapshot);
+    bool has = out.count && memmem(out.data, out.count, line, strlen(line));
+    wire_writer_deinit(&out);
+    return has;
+}
+
+static void
+metrics(void)
+{
+    OPEN(&a, 1, .probe_ns = 60 * SECOND);
+    EXPECT(has_metric("\nskein_cluster_members{state=\"alive\"} 1\n"));
+    EXPECT(has_metric("\nskein_cluster_refuted_total 0\n"));
+    EXPECT(has_metric("\nskein_cluster_queue_bytes 0\n"));
+    skein_cluster_close(a.cluster);
+    EXPECT(!has_metric("\nskein_cluster_"));
+}
+
+const struct scene cluster_limit_scenes[] = {SCENE(hints),
+                                             SCENE(long_lists),
+                                             SCENE(long_paths),
+                                             SCENE(queues),
+                                             SCENE(arrivals),
+                                             SCENE(listed_addresses),
+                                             SCENE(own_addresses),
+                                             SCENE(nonces),
+                                             SCENE(directories),
+                                             SCENE(metrics),
+                                             {0}};

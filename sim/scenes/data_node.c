@@ -63,6 +63,7 @@ start(void)
     admins_prepare();
     for (uint32_t i = 1; i <= DATA_NODE; i++)
         open_node(i);
+    EXPECT_IS(admins[DATA_NODE]->node, DATA_NODE);
     /* Until it is attached, a data node has no records. */
     struct admin_call call;
     admins_begin(admins[DATA_NODE], &call, "get-access");

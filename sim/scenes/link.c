@@ -460,6 +460,16 @@ bad_frames(void)
     AWAIT(!CALL(1, connected, 2), 2 * SECOND);
     AWAIT(ends[1].lost == 2, SOON);
     skein_close(handle);
+
+    /* After a bad frame, the connection closes once such a send ends. The queue is dropped. */
+    handle = dial_as_peer();
+    AWAIT(CALL(1, connected, 2), SOON);
+    for (int i = 0; i < 2; i++, scene_sleep(SOON))
+        EXPECT_IS(SEND(send, 1, 0, i ? 1 : 3 << 20), 0);
+    EXPECT_IS(skein_socket_send(handle, (const uint8_t[FRAME_BYTES]){0}, FRAME_BYTES, SKEIN_NEVER),
+              0);
+    AWAIT(ends[1].lost == 3 && stats(1).dropped_unconnected == 1, 10 * SECOND);
+    skein_close(handle);
     stop(1);
 }
 
@@ -514,6 +524,10 @@ answers(void)
         expect_end(handle, SOON);
     }
     EXPECT(skein_now_ns() - begun_ns > 4 * SECOND && scene_logged("error=EPROTO") == 1);
+
+    handle = take_call(listener, &hello, SECOND + SOON); /* and a wrong checksum */
+    EXPECT_IS(skein_socket_send(handle, "\1\0\0\0sum?\0", FRAME_BYTES + 1, SKEIN_NEVER), 0);
+    expect_end(handle, SOON);
 
     /* A build that knows no ranges is asked again at once in its own way, but only once. */
     handle = take_call(listener, &hello, SECOND + SOON);

@@ -9,6 +9,7 @@
 #include "cluster/gossip/internal.h"
 #include "cluster/recovery/internal.h"
 #include "replica/api/api.h"
+#include "replica/membership/identity.h"
 #include "sim/scenes/peer.h"
 #include "sim/scenes/replicas.h"
 #include "sim/world/disk.h"
@@ -21,6 +22,7 @@ static struct pilot *pilot;
 static struct peer peers[5];
 static struct seat offers[5]; /* the last that each has received */
 static uint32_t claim_counts[5];
+static struct pilot_options extra; /* kept_node, expect_count and discover */
 
 static int
 open_pilot(uint32_t voter_count)
@@ -29,7 +31,10 @@ open_pilot(uint32_t voter_count)
     const struct pilot_options options = {.cluster = {.secret = PEER_SECRET,
                                                       .key = &key,
                                                       .listen = "10.0.0.1:7301",
-                                                      .probe_ns = 60 * SECOND},
+                                                      .probe_ns = 60 * SECOND,
+                                                      .expect_count = extra.cluster.expect_count,
+                                                      .discover = extra.cluster.discover},
+                                          .kept_node = extra.kept_node,
                                           .data_dir = "/pilot",
                                           .machine_ops = &no_files,
                                           .peer_port = 7101,
@@ -86,6 +91,7 @@ stop(void)
     for (uint32_t i = 2; i < BASE_COUNT_OF(peers); i++)
         leave(i);
     replicas_stop_all();
+    extra = (struct pilot_options){0};
     memset(offers, 0, sizeof offers);
     memset(claim_counts, 0, sizeof claim_counts);
 }
@@ -102,6 +108,15 @@ standbys(void)
     EXPECT_IS(pilot_standbys(pilot, members, 3), 2); /* with the pilot itself */
     EXPECT_IS(members[1].state, SKEIN_CLUSTER_SUSPECT);
     EXPECT_IS(pilot_standbys(pilot, members, 1), 1);
+
+    /* Gossip knows where the nodes of the store are. A standby logs whom it meets. */
+    for (uint32_t i = 3; i <= 4; i++) {
+        struct skein_addr addr = {.port = 9};
+        pilot_locate(pilot, &peers[i].self.id, &addr);
+        EXPECT_IS(addr.port, i == 3 ? 7103 : 9);
+    }
+    EXPECT_IS(pilot_take_seat(pilot, &(struct seat){0}, why), -SKEIN_EAGAIN);
+    EXPECT(scene_logged(" addr=10.0.0.1:7303 zone=") > 0);
     stop();
 }
 
@@ -162,7 +177,73 @@ seats(void)
     EXPECT(open_pilot(0) == -SKEIN_ECORRUPT && strstr(why, "/pilot/cluster/seat is malformed"));
 }
 
+/* A removed node starts as a standby without a number. Only its latest state is kept. */
+static void
+retirement(void)
+{
+    struct skein_stat stat;
+    struct seat seat;
+    extra.kept_node = 7;
+    EXPECT(open_pilot(0) == 0 && is_tagged("raft=standby,port=7101,node=7"));
+    offer(SEAT_INVITED, 7, 1);
+    EXPECT(pilot_take_seat(pilot, &seat, why) == 0 && pilot_retire(pilot) == 0);
+    EXPECT_IS(skein_file_make_path("/pilot/removed/earlier", 0700), 0);
+    for (int i = 0; i < 2; i++) {
+        pilot_close(pilot);
+        EXPECT(open_pilot(0) == 0 && is_tagged("raft=standby,port=7101,node=0"));
+        EXPECT_IS(scene_logged("moved the removed member's data away"), 1);
+        EXPECT_IS(skein_file_stat("/pilot/removed/earlier", &stat), -ENOENT);
+    }
+    stop();
+}
+
+/* A founder that finds Raft running has lost its directory, and takes no seat by itself. */
+static void
+late_founders(void)
+{
+    struct skein_cluster_founders founders;
+    struct seat seat;
+    extra.cluster.expect_count = 1;
+    extra.cluster.discover = "seeds:10.0.0.1:7301";
+    EXPECT_IS(open_pilot(0), 0);
+    EXPECT_IS(skein_cluster_founders(pilot->cluster, &founders, skein_deadline_in(10 * SECOND)), 0);
+    meet(2, "raft=member,port=7102");
+    EXPECT_IS(pilot_take_seat(pilot, &seat, why), -SKEIN_EAGAIN);
+    meet(2, "raft=standby,port=7102");
+    EXPECT(pilot_take_seat(pilot, &seat, why) == 0 && seat.kind == SEAT_FOUNDER);
+    stop();
+}
+
 /* ---- a restored node ---- */
+
+static bool
+names_cluster(const uint8_t id[CLUSTER_ID_BYTES])
+{
+    char text[CLUSTER_ID_TEXT_BYTES];
+    return strstr(pilot->cluster->self.member.tags, cluster_id_format(id, text));
+}
+
+/* The first tags name the directory's cluster. A member's directory needs its seat. */
+static void
+identities(void)
+{
+    struct identity identity;
+    struct seat seat;
+    replicas_found(1, OPTIONS(0));
+    replicas_stop_all();
+    EXPECT(identity_read("/1", &identity, why) == 0 && skein_file_mkdir("/pilot", 0700) == 0);
+    EXPECT_IS(identity_write("/pilot", &identity), 0);
+    EXPECT(open_pilot(0) == -SKEIN_EIDENTITY && strstr(why, "started with --peers"));
+    identity.log_begun = false; /* as after a restore */
+    EXPECT_IS(identity_write("/pilot", &identity), 0);
+    EXPECT(open_pilot(0) == 0 && names_cluster(identity.map.cluster));
+    AWAIT(pilot_take_seat(pilot, &seat, why) == 0, 2 * FORMATION_SETTLE_NS);
+    pilot_close(pilot);
+    identity.log_begun = true;
+    EXPECT_IS(identity_write("/pilot", &identity), 0);
+    EXPECT(open_pilot(0) == 0 && names_cluster(identity.map.cluster));
+    stop();
+}
 
 static const char *
 tags_of(const char *stage, const uint8_t id[CLUSTER_ID_BYTES])
@@ -210,16 +291,25 @@ first_nodes(void)
 static struct detector detector;
 
 static void
-lead(uint32_t voter_count)
+lead_members(uint32_t member_count, uint32_t voter_count)
 {
-    const struct skein_key key = scene_key(1);
-    replicas_found(1, OPTIONS(.key = &key));
+    for (uint32_t node = 1; node <= member_count; node++) {
+        const struct skein_key key = scene_key(node);
+        EXPECT_IS(replicas_open(node, member_count, 0, OPTIONS(.key = &key)), 0);
+    }
+    replicas_lead(1);
     EXPECT_IS(open_pilot(voter_count), 0);
     EXPECT_IS(skein_cluster_set_tags(pilot->cluster, "raft=member,port=7101,node=1"), 0);
     detector = (struct detector){0};
     pilot->detector = &detector;
     pilot->replica = api_replica(replicas[1]);
     scene_sleep(2 * SECOND);
+}
+
+static void
+lead(uint32_t voter_count)
+{
+    lead_members(1, voter_count);
 }
 
 static void
@@ -292,6 +382,69 @@ stuck_spares(void)
     stop();
 }
 
-const struct scene pilot_scenes[] = {
-    SCENE(standbys),     SCENE(seats), SCENE(first_nodes), SCENE(claims), SCENE(numbers),
-    SCENE(stuck_spares), {0}};
+/* A member that has lost its seat gets its number again, and is no spare. */
+static void
+lost_seats(void)
+{
+    lead_members(2, 3);
+    meet(2, "raft=standby,port=7102");
+    take_turns(SECOND);
+    EXPECT(offers[2].kind == SEAT_INVITED && offers[2].node == 2);
+    EXPECT_IS(scene_logged("adding a voter"), 0);
+    stop();
+}
+
+/* A spare at a silent member's address replaces that member, though no timeout is set. */
+static void
+inherited_addresses(void)
+{
+    lead_members(3, 3);
+    replicas_stop(3);
+    meet(4, "raft=standby,port=7104");
+    take_turns(DETECTOR_SILENT_NS + 2 * SECOND);
+    EXPECT_IS(scene_logged("replacing"), 0);
+    meet(4, "raft=standby,port=7103");
+    take_turns(SECOND);
+    EXPECT_IS(scene_logged("\"replacing a dead voter\" node=3 by=4"), 1);
+    stop();
+}
+
+static void
+run_pilot(void *replica)
+{
+    EXPECT_IS(pilot_run(pilot, replica, &detector, 6379), 0);
+}
+
+/* A running pilot names its cluster, advertises its clients' address, and records who has moved. */
+static void
+running(void)
+{
+    struct replica_status status;
+    struct skein_scope scope;
+    lead_members(3, 3);
+    skein_scope_init(&scope);
+    EXPECT_IS(skein_spawn(&scope, "pilot", run_pilot, pilot->replica, SKEIN_STACK_LARGE), 0);
+    scene_sleep(SECOND);
+    replica_status(api_replica(replicas[2]), &status);
+    EXPECT(names_cluster(status.cluster_id) && status.leader_client.port == 6379);
+    EXPECT_IS(scene_logged("recording new addresses"), 0);
+    meet(3, "raft=member,port=7109,node=3");
+    AWAIT(scene_logged("\"recording new addresses\" node=3") > 0, SECOND);
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    stop();
+}
+
+const struct scene pilot_scenes[] = {SCENE(standbys),
+                                     SCENE(seats),
+                                     SCENE(first_nodes),
+                                     SCENE(claims),
+                                     SCENE(numbers),
+                                     SCENE(stuck_spares),
+                                     SCENE(retirement),
+                                     SCENE(late_founders),
+                                     SCENE(identities),
+                                     SCENE(lost_seats),
+                                     SCENE(inherited_addresses),
+                                     SCENE(running),
+                                     {0}};

@@ -28,6 +28,7 @@ static const struct {
              {"cluster", cluster_scenes},
              {"messages", message_scenes},
              {"link", link_scenes},
+             {"link_sockets", link_socket_scenes},
              {"replica", replica_scenes},
              {"requests", request_scenes},
              {"mdns", mdns_scenes},

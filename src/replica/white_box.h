@@ -7,6 +7,7 @@
 #include "replica/control/edition_raise.h"
 #include "replica/driver/partner.h"
 #include "replica/fence.h"
+#include "replica/link/link_tcp_internal.h"
 #include "replica/peer/balance.h"
 #include "replica/peer/card.h"
 #include "replica/peer/rival.h"

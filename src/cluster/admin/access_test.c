@@ -88,6 +88,13 @@ a_user_of_its_name_overrides_a_grant(void **state)
     }
 }
 
+static void
+record_names_are_in_lower_case(void **state)
+{
+    char name[ACCESS_RECORD_NAME_BYTES];
+    assert_string_equal(access_record_name(ACCESS_TOKENS, "0aBC", name), ACCESS_TOKENS "0abc");
+}
+
 static int
 open_registry(void **state)
 {
@@ -105,6 +112,7 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(a_malformed_grant_gives_no_role),
-                                       cmocka_unit_test(a_user_of_its_name_overrides_a_grant)};
+                                       cmocka_unit_test(a_user_of_its_name_overrides_a_grant),
+                                       cmocka_unit_test(record_names_are_in_lower_case)};
     return cmocka_run_group_tests(tests, open_registry, close_registry);
 }

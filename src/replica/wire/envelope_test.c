@@ -393,7 +393,9 @@ feed(const uint8_t *data, size_t count)
     int rc = link_frame_feed(&parser, &data, &count, &payload);
     if (rc == 1)
         bytes_unref(&payload);
+    /* A parser that was given up in the middle of a frame is like a new one. */
     link_frame_parser_deinit(&parser);
+    assert_true(!parser.buf && parser.count == 0 && parser.header_count == 0);
     return rc;
 }
 

@@ -1,0 +1,184 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: a link sets up its sockets as it should, and keeps no fiber or record that it no longer
+ * needs. Node n listens on the port 7100 + n. */
+#include "core/internal.h"
+#include "replica/white_box.h"
+#include "sim/scenes/scene.h"
+
+#define SOON (20 * MS)
+
+static struct link_tcp *links[3];
+static struct replica_peer peers[2];
+
+#define CALL(node, op, ...) links[node]->base.ops->op(&links[node]->base, __VA_ARGS__)
+
+static void
+ignore(void *owner, uint32_t node)
+{
+}
+
+static bool
+is_leaderless(void *owner)
+{
+    return true;
+}
+
+static void
+put_nothing(void *owner, struct wire_writer *out)
+{
+}
+
+static void
+start(uint32_t node, bool has_keys)
+{
+    static const struct replica_link_handler handler = {.on_lost = ignore,
+                                                        .on_refused = ignore,
+                                                        .is_leaderless = is_leaderless,
+                                                        .credential = put_nothing};
+    const struct skein_key key = scene_key(node);
+    struct replica_link *link;
+    for (uint32_t i = 1; i <= 2; i++) {
+        peers[i - 1] =
+            (struct replica_peer){.node = i, .addr = skein_sim_addr(1, (uint16_t)(7100 + i))};
+        if (has_keys)
+            peers[i - 1].key = scene_key(i).public_key;
+    }
+    const struct link_tcp_options options = {.cluster_name = "c",
+                                             .node = node,
+                                             .peers = peers,
+                                             .peer_count = 2,
+                                             .queue_bytes_max = 1 << 20,
+                                             .key = has_keys ? &key : NULL,
+                                             .over_tcp = true,
+                                             .awaits_members = true};
+    EXPECT(link_tcp_open(&link, &options) == 0 && link->ops->start(link, &handler) == 0);
+    links[node] = BASE_CONTAINER_OF(link, struct link_tcp, base);
+}
+
+static void
+stop(uint32_t node)
+{
+    links[node]->base.ops->stop(&links[node]->base);
+}
+
+static int64_t
+option_of(const struct link_tcp_conn *conn, enum skein_socket_option_name name)
+{
+    int64_t value;
+    EXPECT_IS(skein_net_get(skein_stream_socket(conn->stream), name, &value), 0);
+    return value;
+}
+
+/* A dead peer is noticed within seconds, and only a peer with a key may claim memory in advance. */
+static void
+connections(void)
+{
+    for (int has_keys = 0; has_keys < 2; has_keys++) {
+        start(1, has_keys);
+        start(2, has_keys);
+        EXPECT_IS(links[1]->base.await_members_ns,
+                  has_keys ? LINK_TCP_REDIAL_KEYED_NS : LINK_TCP_REDIAL_NS);
+        const struct link_tcp_outbound *out =
+            link_tcp_find(links[1], 2, has_keys ? LINK_CONTROL : LINK_PLAIN);
+        AWAIT(out->dialled && out->accepted, SECOND);
+        scene_sleep(SOON);
+        for (int i = 0; i < 2; i++) {
+            const struct link_tcp_conn *conn = i ? out->dialled : out->accepted;
+            EXPECT(conn->parser.trusted == has_keys && conn->channel == out->channel);
+            EXPECT_IS(option_of(conn, SKEIN_SOCKET_KEEPALIVE), 1);
+            EXPECT_IS(option_of(conn, SKEIN_SOCKET_USER_TIMEOUT_MS), LINK_TCP_SEND_NS / MS);
+            EXPECT_IS(option_of(conn, SKEIN_SOCKET_UNSENT_BYTES), LINK_TCP_UNSENT_BYTES);
+        }
+        stop(1);
+        stop(2);
+    }
+}
+
+/* Connects to node 1 and hangs up. */
+static void
+visit(void)
+{
+    int handle = skein_socket_connect(&peers[0].addr, SKEIN_NEVER);
+    EXPECT(handle >= 0);
+    skein_close(handle);
+    scene_sleep(SOON);
+}
+
+/* A dropped peer's record is freed at the next drop or the next connection. */
+static void
+dropped_peers(void)
+{
+    start(1, false);
+    for (int i = 0; i < 3; i++) {
+        EXPECT_IS(CALL(1, set_peer, &peers[1]), 0);
+        CALL(1, drop_peer, 2);
+        scene_sleep(SOON);
+        EXPECT(links[1]->outbounds.next == links[1]->outbounds.prev);
+    }
+    visit();
+    EXPECT(list_is_empty(&links[1]->outbounds));
+    stop(1);
+}
+
+/* A peer or a connection that gets only some of its fibers leaves nothing behind. */
+static void
+few_fibers(void)
+{
+    struct skein_shard *shard = shard_self();
+    const uint32_t plenty = shard->fiber_count_max;
+    start(1, false);
+    CALL(1, drop_peer, 2);
+    scene_sleep(SOON);
+    const uint32_t fiber_count = shard->fiber_count;
+    for (uint32_t left = 0; left < 3; left++) {
+        shard->fiber_count_max = fiber_count + left;
+        EXPECT_IS(CALL(1, set_peer, &peers[1]), -SKEIN_EAGAIN);
+        scene_sleep(SOON);
+        EXPECT(shard->fiber_count == fiber_count && !link_tcp_find(links[1], 2, LINK_PLAIN));
+    }
+    shard->fiber_count_max = fiber_count;
+    for (int i = 0; i < 3; i++)
+        visit();
+    shard->fiber_count_max = plenty;
+    EXPECT(links[1]->inbound_count <= 1 && links[1]->acceptor.live_count <= 1);
+    stop(1);
+}
+
+/* When the control channel finds a peer at the address in the options, the others follow it. */
+static void
+moved_peers(void)
+{
+    start(1, true);
+    struct replica_peer moved = peers[1];
+    moved.addr.port++;
+    EXPECT_IS(CALL(1, set_peer, &moved), 0);
+    start(2, true);
+    for (enum link_channel channel = LINK_CONTROL; channel < LINK_CHANNEL_END; channel++)
+        AWAIT(link_tcp_find(links[1], 2, channel)->dialled, 5 * SECOND);
+    stop(1);
+    stop(2);
+}
+
+/* Silent connections give way at the limit. If none can, the new one is refused. */
+static void
+crowds(void)
+{
+    int handles[LINK_TCP_INBOUND_MAX + 1];
+    start(1, false);
+    links[1]->inbound_count = LINK_TCP_INBOUND_MAX; /* as if so many had said hello */
+    visit();
+    EXPECT(links[1]->stats.refused == 1 && links[1]->acceptor.live_count == 0);
+    links[1]->inbound_count = 0;
+    for (size_t i = 0; i < BASE_COUNT_OF(handles); i++) {
+        handles[i] = skein_socket_connect(&peers[0].addr, SKEIN_NEVER);
+        scene_sleep(MS);
+    }
+    EXPECT_IS(links[1]->inbound_count, LINK_TCP_INBOUND_MAX);
+    for (size_t i = 0; i < BASE_COUNT_OF(handles); i++)
+        skein_close(handles[i]);
+    stop(1);
+}
+
+const struct scene link_socket_scenes[] = {SCENE(connections), SCENE(dropped_peers),
+                                           SCENE(few_fibers),  SCENE(moved_peers),
+                                           SCENE(crowds),      {0}};
