@@ -497,6 +497,34 @@ dial_while_wanted(void)
     EXPECT(queue->running);
 }
 
+static int64_t
+dial_a_moved_member(void *arg)
+{
+    struct partition_shard *shard = partition_host_shard(arg);
+    partition_map_node(shard->map, 3)->peer.addr.port++;
+    EXPECT(!mesh_connected(shard, 3));
+    pause_ms(500);
+    EXPECT(mesh_connected(shard, 3));
+    return 0;
+}
+
+static void
+dial_from_second_shard(struct skein_partitions *node)
+{
+    partition_on_shard(1, dial_a_moved_member, partition_api_shard(node)->host);
+}
+
+/* A data node that does not find a member where its map says also tries its seed's address. */
+static void
+dial_the_seeds(void)
+{
+    (void)settle(ROOT_COUNT);
+    set_running(4, true);
+    (void)settle(4);
+    pause_ms(500);
+    (void)script_on(4, dial_from_second_shard);
+}
+
 struct hello {
     uint8_t version;
     uint16_t from, to;
@@ -644,6 +672,7 @@ const struct script call_scripts[] = {
     {"call-wrong", refuse_wrong_calls, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-ends", end_in_time, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-dials", dial_while_wanted, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"call-seeds", dial_the_seeds, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-hellos", admit_only_listed_nodes, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-inbound", end_inbound_connections, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-failures", go_around_failures, {3, .manual = true}, SKEIN_PARTITION_RANGES},

@@ -18,7 +18,7 @@ own_map(void)
 /* What the maps that reached node 1 have shown, however briefly. */
 static struct {
     void (*usual)(void *owner, struct partition_shard *shard);
-    bool has_newcomer, has_rebalanced, has_had_key, has_removed;
+    bool has_newcomer, has_rebalanced, has_had_key, has_removed, has_started_empty;
 } seen;
 
 static void
@@ -32,6 +32,7 @@ on_map(void *owner, struct partition_shard *shard)
         return;
     /* The map must not look settled before the newcomer has its share. */
     EXPECT(!node || seen.has_newcomer || shard->map->rebalancing);
+    seen.has_started_empty |= owner_of(0)->starts_empty && owner_of(0)->pruning;
     seen.has_newcomer |= node != NULL;
     seen.has_rebalanced |= shard->map->rebalancing;
     seen.has_had_key |= node && replica_key_is_set(&node->peer.key);
@@ -44,6 +45,7 @@ watch_maps(void)
     struct partition_hooks *hooks = own_hooks(1);
     memset(&seen, 0, sizeof seen);
     seen.usual = hooks->on_map;
+    seen.has_newcomer = partition_map_node(own_map(), 4) != NULL;
     hooks->on_map = on_map;
 }
 
@@ -138,6 +140,20 @@ follow_policy(void)
     EXPECT(partition_list_replicas("nowhere", &names) == 0 && names.count == 0);
 }
 
+/* While the root has the keys, a survey shows all members as their holders. */
+static void
+expect_members_as_holders(struct partition_map *first)
+{
+    struct partition_shard *shard = partition_api_shard(t.node);
+    struct partition_map *own = shard->map;
+    struct partition_survey survey;
+    shard->map = first;
+    partition_survey(shard, 0, &survey);
+    shard->map = own;
+    EXPECT(survey.count == 1 && survey.partitions[0].holder_count == ROOT_COUNT);
+    partition_survey_deinit(&survey);
+}
+
 /* A map that the root does not create by itself changes only by an operator's orders. */
 static void
 make_first_map(void)
@@ -150,6 +166,7 @@ make_first_map(void)
         struct partition_map *map = controller_first_map(&host);
         EXPECT(map->policy.manual == !creates_map && map->rebalancing == creates_map);
         EXPECT(map->count_max == 5 && map->node_count == ROOT_COUNT);
+        expect_members_as_holders(map);
         partition_map_unref(map);
     }
 
@@ -161,6 +178,18 @@ make_first_map(void)
     EXPECT(ms_since(begun_ns) / 100 == 50);
     EXPECT_ERROR(skein_partitions_rebalance(t.node, in_ms(300), t.why), -SKEIN_ENOLEADER,
                  "may not have been updated");
+}
+
+/* A recovery gets further time to wait for the partition, and the map says how it starts. */
+static void
+recover_empty(void)
+{
+    (void)move_away(ROOT_COUNT + 1);
+    struct partition_order recover = {PARTITION_ORDER_RECOVER, .partition = t.all[0].id};
+    set_running(4, false);
+    watch_maps();
+    EXPECT(partition_order(partition_api_shard(t.node), &recover, in_ms(1000), t.why) == 0);
+    EXPECT(seen.has_started_empty);
 }
 
 /* ---- load ---- */
@@ -242,5 +271,6 @@ const struct script controller_scripts[] = {
     {"controller-policy", follow_policy, {3, .partition_count = 2}},
     {"controller-first-map", make_first_map, {3, .partition_count = 1}},
     {"controller-backoff", back_off, {3, .partition_count = 2}},
+    {"controller-recovery", recover_empty, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"controller-load", split_by_size, {3, .partition_count = 2}},
     {0}};
