@@ -205,6 +205,7 @@ counts_of_other_shards(struct fake *fake)
     struct kv_face *face = fake->face, *worker = kv_face_create(&(struct kv_face_options){0});
     int handle = fake_connect(fake);
     face->workers = mem_alloc(sizeof(struct kv_face *));
+    face->couriers = mem_zalloc(sizeof(*face->couriers));
     face->workers[face->worker_count++] = worker;
     for (int round = 0; round < 2; round++) {
         struct txn_stats *transactions = &worker->txn.coordinator.stats;
