@@ -171,6 +171,7 @@ open_link(struct sim_node *node, struct kv_node_options *options, struct pilot *
     if (pilot)
         sim_discovery_locate(pilot, &link);
     options->partitions.key = link.key;
+    options->partitions.previous_key = link.previous_key;
     return link_tcp_open(&replica->link, &link);
 }
 
