@@ -93,7 +93,8 @@ is_leaving(const struct replica_change *change, uint32_t node)
 
 /*
  * The root's own guard knows which nodes are down (controller_objects), but not that a node which
- * is up has lost its replicas. A voter that merely lags will catch up, so it counts here.
+ * is up has lost its replicas, or has stopped a moment ago and may come back without them. A voter
+ * that merely lags will catch up, so it counts here.
  */
 static int
 check_replicas(struct partition_shard *shard, const struct replica_change *change,
@@ -102,18 +103,21 @@ check_replicas(struct partition_shard *shard, const struct replica_change *chang
     struct partition_map *map = partition_map_ref(shard->map);
     struct holdings holdings;
     size_t count = 0;
-    bool has_empty = false, ok = true;
+    bool has_doubt = false, ok = true;
     holdings_gather(shard, map, HOLDINGS_ALL, &holdings);
     for (size_t i = 0; i < holdings.count; i++) {
         struct holding one = holdings.list[i];
-        has_empty |= !one.is_root && one.state == HOLDING_EMPTY;
+        bool has_just_stopped = one.state == HOLDING_UNKNOWN && !one.is_older &&
+                                !is_leaving(change, one.node) &&
+                                partition_node_is_up(shard, one.node);
+        has_doubt |= !one.is_root && (one.state == HOLDING_EMPTY || has_just_stopped);
         if (one.state > HOLDING_EMPTY && one.state < HOLDING_CURRENT)
             one.state = HOLDING_CURRENT;
         if (!one.is_root)
             holdings.list[count++] = one;
     }
     holdings.count = count;
-    for (uint32_t i = 0; has_empty && ok && i < map->node_count; i++)
+    for (uint32_t i = 0; has_doubt && ok && i < map->node_count; i++)
         if ((map->nodes[i].flags & PARTITION_NODE_ROOT) &&
             is_leaving(change, map->nodes[i].peer.node))
             ok = holdings_can_stop(&holdings, map->nodes[i].peer.node, out_why);
