@@ -575,6 +575,22 @@ an_unread_replica_is_not_an_empty_one(void **state)
     RUN("api=on,lmdb=on,leaks=on", .seed = 8, .everything = true);
 }
 
+/* Node 4 is detached, and polls a member that has restarted with an old map. The poll attached it
+ * again. It got a vote, and then exited because of the earlier refusal. */
+static void
+a_detached_node_stays_detached(void **state)
+{
+    RUN(NULL, .seed = 546, .everything = true);
+}
+
+/* Node 3 comes back with an empty disk and stops again. A second later node 1 could be removed,
+ * which left two partitions with one replica of three. */
+static void
+a_node_that_has_just_stopped_is_no_replica(void **state)
+{
+    RUN(NULL, .seed = 476, .everything = true);
+}
+
 /* Once partitioned, the root is idle. Asleep, it took an emptied member's old disk for alive, and
  * never admitted the new one. */
 static void
@@ -613,6 +629,8 @@ main(void)
         cmocka_unit_test(an_unread_replica_is_not_an_empty_one),
         cmocka_unit_test(an_overtaken_snapshot_is_given_up),
         cmocka_unit_test(a_member_removed_from_the_first_group_ends),
+        cmocka_unit_test(a_detached_node_stays_detached),
+        cmocka_unit_test(a_node_that_has_just_stopped_is_no_replica),
         cmocka_unit_test(known_bugs_are_seen),
         cmocka_unit_test(a_crowd_of_clients),
         cmocka_unit_test(a_healed_cluster_passes_its_inspection),

@@ -66,6 +66,17 @@ hear_a_refusal(struct skein_partitions *node)
     t.result = partition_is_removed(partition_api_shard(node));
 }
 
+/* As if the refusal had come two maps ago, and the fiber that records it had been busy since. */
+static void
+hear_an_outdated_refusal(struct skein_partitions *node)
+{
+    struct partition_shard *shard = partition_api_shard(node);
+    shard->map->epoch -= 2;
+    standing_on_refusal(shard, shard->map->epoch + 1);
+    shard->map->epoch += 2;
+    t.result = partition_is_removed(shard);
+}
+
 /* Only a newer map counts. A member stays up, and serves again when the root has answered it. */
 static void
 refuse_a_member(void)
@@ -74,6 +85,9 @@ refuse_a_member(void)
     await_leaders();
     refusing_epoch = (uint32_t)t.status.epoch;
     EXPECT(!script_on(2, hear_a_refusal));
+    EXPECT(script_on(2, hear_an_outdated_refusal));
+    pause_ms(500);
+    EXPECT(is_ready(2) && script_logged("no longer lists this node") == 0);
     refusing_epoch++;
     for (uint32_t turn = 1; turn <= 2; turn++) {
         isolate(2);

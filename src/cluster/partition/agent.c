@@ -285,6 +285,7 @@ poll_main(void *arg)
 struct description {
     struct partition_node said;
     struct skein_public_key admitted_key; /* the listed one when the poll came */
+    bool may_join;
 };
 
 /* The root's member list decides the address and key of its members. A data node's listed key may
@@ -308,6 +309,8 @@ edit_described(struct partition_map *map, void *arg)
         return 0;
     if (map->epoch == 0 || (!node && (said->flags & PARTITION_NODE_ROOT)))
         return -SKEIN_ENOLEADER; /* the controller adds members */
+    if (!node && !description->may_join)
+        return -SKEIN_EIDENTITY;
     /* The controller would notice the newcomer, but the map must not look settled meanwhile. */
     if (!no_data && (!node || (node->flags & PARTITION_NODE_NO_DATA)))
         map->rebalancing |= !map->policy.manual;
@@ -331,7 +334,10 @@ record_description(struct partition_shard *shard, struct description *descriptio
         partition_map_node(shard->map, description->said.peer.node);
     struct partition_node copy = listed ? *listed : description->said;
     struct partition_map one = {.epoch = shard->map->epoch, .node_count = 1, .nodes = &copy};
+    const struct partition_options *options = &shard->host->options;
     description->admitted_key = copy.peer.key;
+    /* An outdated map admits a node that was detached since, and its poll must not attach it. */
+    description->may_join = !listed && options->hooks->admit;
     if (listed && edit_described(&one, description) == 0)
         return 0;
     return partition_update(shard, edit_described, description, deadline_ns);

@@ -39,6 +39,7 @@ struct standing {
     bool has_old_map; /* it was read from the file, and the root has not answered since */
     bool is_stored;   /* the removal is recorded on disk */
     uint32_t refusal_count;
+    uint32_t refusal_epoch; /* of the newest map that did not list this node */
     /* When another cluster first and last answered for a member, since the root last did. */
     uint64_t foreign_since_ns, foreign_ns;
     bool yields; /* a member has said that the cluster yields */

@@ -57,6 +57,8 @@ standing_on_refusal(struct partition_shard *shard, uint32_t epoch)
         !partition_map_node(shard->map, shard->node))
         return;
     standing->refusal_count++;
+    if (epoch > standing->refusal_epoch)
+        standing->refusal_epoch = epoch;
     atomic_store(&standing->state, PARTITION_REMOVED);
     skein_wake_all(&standing->refused);
 }
@@ -168,6 +170,15 @@ standing_check(struct partition_host *host, const struct partition_map *map, cha
 
 /* ---- removal and confirmation ---- */
 
+/* The node may have been attached again while this fiber waited for the root. */
+static bool
+is_listed_again(const struct partition_shard *shard)
+{
+    const struct partition_node *self = partition_map_node(shard->map, shard->node);
+    return shard->map->epoch > shard->host->standing.refusal_epoch && self &&
+           !(self->flags & PARTITION_NODE_GONE);
+}
+
 /* A member ends when the root removes it, and may instead be waiting to be added again. */
 static void
 record_removal(struct partition_host *host)
@@ -222,7 +233,8 @@ standing_main(void *arg)
         }
         if (standing->refusal_count != refusal_count) {
             refusal_count = standing->refusal_count;
-            record_removal(host);
+            if (!is_listed_again(shard))
+                record_removal(host);
         }
         if (atomic_load(&standing->state) == PARTITION_SERVING && !standing->has_old_map) {
             (void)!skein_wait(&standing->refused, SKEIN_NEVER);
