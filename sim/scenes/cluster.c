@@ -472,6 +472,7 @@ discovery(void)
     source.rc = 0;
     AWAIT(sees(a, &peers[1], SKEIN_CLUSTER_ALIVE), 2 * SECOND);
     scene_sleep(40 * SECOND);
+    EXPECT_IS(scene_logged("\"discovery has no answer\" name=\"the program's source\""), 1);
     source.call_count = 0;
     uint64_t writes = sim_disk_stats(scene_host()->disk)->writes;
     scene_sleep(60 * SECOND);
