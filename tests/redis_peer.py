@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
 """For tests: a small Redis client, and Skein nodes and a redis-server on ports of their own."""
-import fcntl
 import os
 import shutil
 import signal
@@ -9,6 +8,8 @@ import subprocess
 import sys
 import tempfile
 import time
+
+from support.ports import reserve_ports
 
 
 class Error(str):
@@ -80,24 +81,6 @@ def until(condition, what):
             pass
         time.sleep(0.01)
     raise AssertionError("timed out waiting until " + what)
-
-
-def reserve_ports():
-    """The protocol of tests/ports.bash. Returns the first of 250 ports, and the open lock."""
-    with open("/proc/net/tcp") as table:
-        rows = [line.split() for line in table][1:]
-    used = {int(row[1].split(":")[1], 16) for row in rows if row[3] == "0A"}
-    for attempt in range(40):
-        base = 10000 + (os.getpid() + attempt) % 40 * 250
-        lock = os.open(f"/tmp/skein-test-ports-{base}.lock", os.O_RDONLY | os.O_CREAT, 0o644)
-        try:
-            if not used.intersection(range(base, base + 250)):
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                return base, lock
-        except BlockingIOError:
-            pass
-        os.close(lock)
-    raise SystemExit("FAULT: no block of ports between 10000 and 19999 is free")
 
 
 class Servers:

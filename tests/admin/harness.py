@@ -2,7 +2,6 @@
 """Real nodes on loopback, and plain clients of their three ports."""
 import base64
 import collections
-import fcntl
 import http.client
 import json
 import os
@@ -11,8 +10,12 @@ import shutil
 import signal
 import socket
 import subprocess
+import sys
 import tempfile
 import time
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+from ports import reserve_ports  # noqa: E402
 
 PATIENCE = 60
 PIP_PACKAGES = ["schemathesis==4.32.5", "playwright==1.66.1"]
@@ -36,25 +39,6 @@ def until(condition, what):
             result = error
         assert time.monotonic() < deadline, f"gave up waiting until {what}: {result!r}"
         time.sleep(0.03)
-
-
-def reserve_ports():
-    """The protocol of tests/ports.bash. Returns the first port and the lock that holds the block."""
-    tables = [table.read_text().splitlines()[1:] for table in pathlib.Path("/proc/net").glob("tcp*")]
-    rows = [line.split() for table in tables for line in table]
-    used = {int(row[1].split(":")[1], 16) for row in rows if row[3] == "0A"}
-    for attempt in range(40):
-        base = 10000 + (os.getpid() + attempt) % 40 * 250
-        if any(base <= port < base + 250 for port in used):
-            continue
-        path = f"/tmp/skein-test-ports-{base}.lock"
-        lock = os.open(path, os.O_RDONLY | (0 if os.path.exists(path) else os.O_CREAT), 0o644)
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            return base, lock
-        except BlockingIOError:
-            os.close(lock)
-    raise RuntimeError("no block of ports between 10000 and 19999 is free")
 
 
 def bearer(token):

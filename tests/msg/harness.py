@@ -3,15 +3,17 @@
 
 import contextlib
 import os
-import random
+import pathlib
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
 import threading
 import traceback
 from concurrent.futures import ThreadPoolExecutor
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+from ports import free_port  # noqa: E402
 
 PATIENCE_SECONDS = int(os.environ.get("SKEIN_TEST_PATIENCE_SECONDS", "60"))
 SKIP = 77
@@ -78,14 +80,10 @@ class Case(contextlib.ExitStack):
         return program, line.split()[-1]
 
     def url(self, transport):
-        """A free address. On a loopback address of its own, nobody can take the port meanwhile."""
+        """An address that no other case or test uses."""
         if transport == "ipc":
             return f"ipc://{self.enter_context(tempfile.TemporaryDirectory())}/socket"
-        host = "127." + ".".join(str(random.randint(1, 254)) for _ in range(3))
-        kind = socket.SOCK_DGRAM if transport == "quic" else socket.SOCK_STREAM
-        with socket.socket(type=kind) as probe:
-            probe.bind((host, 0))
-            return f"{transport}://{host}:{probe.getsockname()[1]}"
+        return f"{transport}://127.0.0.1:{free_port()}"
 
 
 def run(cases, at_once=8):

@@ -3,12 +3,13 @@
 import contextlib
 import os
 import pathlib
-import random
 import re
 import socket
 import subprocess
 import tempfile
 import time
+
+from ports import free_port
 
 # No setting of the caller's may reach a node, least of all an OTLP endpoint.
 ENVIRONMENT = {k: v for k, v in os.environ.items() if not k.startswith(("SKEIN_", "OTEL_"))}
@@ -20,18 +21,6 @@ def until(what, condition, seconds=60):
         assert time.monotonic() < deadline, f"timed out waiting for {what}"
         time.sleep(0.02)
     return result
-
-
-def free_port():
-    """Below the ephemeral range, so that no outgoing connection takes it meanwhile."""
-    while True:
-        port = random.randrange(10000, 32000)
-        with socket.socket() as probe:
-            try:
-                probe.bind(("127.0.0.1", port))
-                return port
-            except OSError:
-                continue
 
 
 class Client:

@@ -13,6 +13,9 @@ import tempfile
 import time
 import urllib.request
 
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+from ports import free_port  # noqa: E402
+
 PATIENCE = 60
 
 
@@ -56,28 +59,19 @@ def workspace(make_certificates):
         yield
 
 
-def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
-
-
 class Node:
     """One node with a plaintext, a TLS and a metrics port."""
 
     def __init__(self, skein, *flags):
         self.log = pathlib.Path("node.log")
         shutil.rmtree("data", ignore_errors=True)
-        for _ in range(5):  # another program may take the peer port first
-            with self.log.open("w") as log:
-                self.process = subprocess.Popen(
-                    [skein, "serve", "--node=1", f"--peers=1=127.0.0.1:{free_port()}",
-                     "--data=data", "--tick-ms=10", "--segment-bytes=1M", "--listen=127.0.0.1:0",
-                     "--metrics=127.0.0.1:0", "--tls-listen=127.0.0.1:0", "--tls-cert=server.pem",
-                     "--tls-key=server.key", "--command-timeout-ms=60000", *flags], stderr=log)
-            until(lambda: self.port_of("metrics") or self.process.poll() is not None, "the node")
-            if self.process.poll() is None or "in use" not in self.log.read_text():
-                break
+        with self.log.open("w") as log:
+            self.process = subprocess.Popen(
+                [skein, "serve", "--node=1", f"--peers=1=127.0.0.1:{free_port()}",
+                 "--data=data", "--tick-ms=10", "--segment-bytes=1M", "--listen=127.0.0.1:0",
+                 "--metrics=127.0.0.1:0", "--tls-listen=127.0.0.1:0", "--tls-cert=server.pem",
+                 "--tls-key=server.key", "--command-timeout-ms=60000", *flags], stderr=log)
+        until(lambda: self.port_of("metrics") or self.process.poll() is not None, "the node")
         assert self.process.poll() is None, self.log.read_text()
         self.port, self.tls_port = self.port_of("listening"), self.port_of("TLS port")
 
