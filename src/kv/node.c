@@ -75,6 +75,7 @@ open_face(struct kv_node *node, char out_why[512])
     face.gather_cells = node->shards ? kv_shards_gather : NULL;
     face.visit_cells = node->shards ? kv_cells_visit : NULL;
     face.on_close = node->shards ? kv_shards_forget_face : NULL;
+    face.on_subscribe = node->shards ? kv_feed_expect_subscribers : NULL;
     face.owner = node->shards;
     face.group_count = group_count;
     face.listen = options->listen;

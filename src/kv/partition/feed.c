@@ -176,9 +176,35 @@ on_publish(void *owner, bool sharded, struct kv_arg channel, const struct kv_arg
     return 0;
 }
 
+void
+kv_feed_expect_subscribers(void *owner)
+{
+    struct kv_shards *shards = owner;
+    /* Every shard reads it for each event, so it is written only once. */
+    if (!atomic_load(&shards->has_had_subscribers))
+        atomic_store(&shards->has_had_subscribers, true);
+}
+
+/* A follower begins where the feed ends. So nobody can ask a node that is alone for the events
+ * before its first subscriber. They still count as lacking, so that no mistake here is silent. */
+static bool
+skips_event(struct kv_cell *cell)
+{
+    const struct kv_shard *shard = cell->shard;
+    if (!shard->is_alone || atomic_load(&shard->shards->has_had_subscribers))
+        return false;
+    struct kv_feed_position *lacked = &cell->feed.lacked[KV_FEED_OF_EVENTS];
+    uint64_t index = replica_applied_index(cell->replica) + 1;
+    if (lacked->index != index)
+        *lacked = (struct kv_feed_position){fence_generation(cell->replica), index};
+    return true;
+}
+
 static void
 on_event(void *cell, char kind, const char *name, uint8_t db, struct kv_arg key)
 {
+    if (skips_event(cell))
+        return;
     report(cell,
            &(struct kv_feed_record){(uint8_t)kind, db, {(const uint8_t *)name, strlen(name)}, key});
 }
@@ -336,6 +362,9 @@ kv_feed_serve(struct kv_cell *cell, struct wire_reader *in, struct wire_writer *
     bool is_barrier = request.flags & KV_FEED_BARRIER;
     if (in->failed)
         return -SKEIN_EINVALID;
+    /* It may come from a node that this shard's map does not have yet. */
+    if (request.flags & KV_FEED_SUBSCRIBED)
+        kv_feed_expect_subscribers(cell->shard->shards);
     /* Otherwise each replica that is asked in turn would begin its changed keys with a gap. */
     if (is_barrier && request.flags & KV_FEED_CHANGES && !replica_leads(cell->replica))
         return -SKEIN_ENOTLEADER;

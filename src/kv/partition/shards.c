@@ -33,6 +33,7 @@ on_map(void *owner, struct partition_shard *partitions)
 {
     struct kv_shard *shard = kv_shard_here(owner);
     shard->partitions = partitions;
+    shard->is_alone = partition_shard_map(partitions)->node_count == 1;
     if (!shard->face)
         return;
     /* A saved map arrives while the host is still opening, and the face then asks for editions. */

@@ -52,6 +52,7 @@ struct kv_shard {
     struct skein_list cells;
     struct skein_list chunks; /* of their feeds, the least recently written first */
     uint64_t feed_bytes;
+    bool is_alone; /* its map has one node */
     struct kv_machine_stats stats; /* of its cells, by the last survey */
     uint64_t stats_ns;             /* when they were last tended */
     struct kv_long_reads long_reads;
@@ -68,6 +69,7 @@ struct kv_shards {
     unsigned count;
     struct kv_shard **of;
     uint64_t feed_bytes_max; /* on each shard */
+    atomic_bool has_had_subscribers;
     /* For relay_old.c: this node's events, and a bit for each node that is known to be newer. */
     atomic_uint event_mask, followers[(UINT16_MAX + 1) / 32];
 
@@ -141,6 +143,8 @@ struct kv_slots kv_cell_slots(const struct kv_cell *cell);
 /* kv_feed_attach - record what the cell's machine reports from now on. */
 void kv_feed_attach(struct kv_cell *cell);
 void kv_feed_clear(struct kv_cell *cell);
+/* kv_feed_expect_subscribers - from now on, record events even if this is the only node. */
+void kv_feed_expect_subscribers(void *shards);
 /* kv_feed_serve - answer a KV_SERVE_FEED. @in is past the first byte. Suspends. */
 int kv_feed_serve(struct kv_cell *cell, struct wire_reader *in, struct wire_writer *reply,
                   uint64_t deadline_ns);

@@ -542,6 +542,8 @@ void
 kv_follower_join(struct kv_face *face)
 {
     uint64_t until_ns = skein_deadline_in(face->options.command_timeout_ns);
+    if (face->options.on_subscribe)
+        face->options.on_subscribe(face->options.owner);
     face->follower.joining_count++;
     if (!face->layout->epoch && kv_face_catch_up(face, ROUND_NS) < 0)
         (void)kv_follower_start(face); /* it watches whether this node is a member */
