@@ -5,6 +5,7 @@
 
 #include "replica/control/edition_raise.h"
 #include "replica/control/internal.h"
+#include "replica/membership/indexes.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
@@ -27,7 +28,7 @@ has_older_member(const struct replica *replica)
 {
     const struct roster *roster = members_roster(replica);
     for (uint32_t i = 0; i < roster->count; i++) {
-        const struct peer *peer = host_peer(replica->host, roster->peers[i].node);
+        const struct peer *peer = host_peer(replica->host, roster_at(roster, i)->node);
         if (peer && peer->edition.log && peer->edition.log < REPLICA_EDITION_CONTROL)
             return true;
     }

@@ -8,6 +8,7 @@
 #include "base/mutation.h"
 #include "obs/log.h"
 #include "replica/fence.h"
+#include "replica/membership/indexes.h"
 #include "replica/request/request.h"
 #include "replica/wire/entry.h"
 #include "replica/state/replica.h"
@@ -76,7 +77,7 @@ common(const struct replica *replica)
     struct replica_edition all = wanted(replica);
     const struct roster *roster = members_roster(replica);
     for (uint32_t i = 0; i < roster->count; i++) {
-        const struct replica_peer *member = &roster->peers[i];
+        const struct replica_peer *member = roster_at(roster, i);
         if (member->node == replica->host->options.node || mutation_on(MUTATION_EDITION_UNASKED))
             continue;
         struct replica_edition read = read_by(replica, member);
@@ -152,7 +153,7 @@ has_older_member(const struct replica *replica)
 {
     const struct roster *roster = members_roster(replica);
     for (uint32_t i = 0; i < roster->count; i++) {
-        const struct peer *peer = host_peer(replica->host, roster->peers[i].node);
+        const struct peer *peer = host_peer(replica->host, roster_at(roster, i)->node);
         if (peer && peer->edition.log && peer->edition.log < REPLICA_EDITION_COMPARES)
             return true;
     }
@@ -181,7 +182,7 @@ replica_edition_comes(const struct replica *replica, uint32_t machine)
 {
     const struct roster *roster = members_roster(replica);
     for (uint32_t i = 0; i < roster->count; i++) {
-        const struct peer *peer = host_peer(replica->host, roster->peers[i].node);
+        const struct peer *peer = host_peer(replica->host, roster_at(roster, i)->node);
         if (peer && peer->edition.machine && peer->edition.machine < machine)
             return false;
     }

@@ -3,6 +3,7 @@
 #include "core/backoff.h"
 #include "replica/control/edition_raise.h"
 #include "replica/driver/round.h"
+#include "replica/membership/indexes.h"
 #include "replica/peer/card.h"
 #include "replica/peer/rival.h"
 #include "replica/reconfig/members.h"
@@ -42,8 +43,8 @@ static void
 tell_all(struct host *host, bool join)
 {
     for (uint32_t i = 0; i < host->peer_count; i++)
-        if (!host->peers[i].gone)
-            tell(host, host->peers[i].node, join);
+        if (!peer_at(host, i)->gone)
+            tell(host, peer_at(host, i)->node, join);
 }
 
 /* Durable first: from then on this disk is what it says it is. */

@@ -3,6 +3,7 @@
 #include "replica/driver/driver.h"
 #include "replica/driver/host.h"
 #include "replica/driver/inbox.h"
+#include "replica/membership/indexes.h"
 #include "replica/peer/rival.h"
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/members.h"
@@ -97,9 +98,9 @@ host_create(const struct replica_options *options)
     list_init(&host->forwarding.long_replies);
     skein_assert(options->peer_count <= REPLICA_NODES_MAX);
     for (uint32_t i = 0; i < options->peer_count; i++) {
-        (void)roster_put(&host->configured, &options->peers[i]);
-        if (options->peers[i].node != options->node)
-            host->peers[host->peer_count++].node = options->peers[i].node;
+        (void)roster_put(&host->configured, peer_at(options, i));
+        if (peer_at(options, i)->node != options->node)
+            host->peers[host->peer_count++].node = peer_at(options, i)->node;
     }
     keys_init(host);
     host->options.peers = NULL;
@@ -140,7 +141,7 @@ check_options(const struct replica_options *options, uint32_t nodes[REPLICA_NODE
         return -SKEIN_EINVALID;
     }
     for (uint32_t i = 0; i < options->peer_count; i++) {
-        uint32_t at = i, node = options->peers[i].node;
+        uint32_t at = i, node = peer_at(options, i)->node;
         for (; at > 0 && nodes[at - 1] > node; at--)
             nodes[at] = nodes[at - 1];
         nodes[at] = node;
@@ -365,7 +366,7 @@ host_free(struct host *host)
         skein_close(host->lock);
     drop_inbox(host);
     for (uint32_t i = 0; i < host->peer_count; i++)
-        host_peer_deinit(&host->peers[i]);
+        host_peer_deinit(peer_at(host, i));
     wire_writer_deinit(&host->reply);
     keys_deinit(host);
     mem_free(host->ahead.list);

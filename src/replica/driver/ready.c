@@ -242,8 +242,11 @@ take_one(struct replica *replica)
         raft_ready_deinit(&rest);
         return false;
     }
-    if (rest.apply_count > 0)
-        timing_committed(replica, rest.apply[rest.apply_count - 1].index);
+    if (rest.apply_count > 0) {
+        uint64_t last_index = rest.apply[rest.apply_count - 1].index;
+        skein_assert(last_index + 1 == rest.apply->index + rest.apply_count);
+        timing_committed(replica, last_index);
+    }
     if (!load_holds(replica, rest.apply, rest.apply_count))
         apply_entries(replica, rest.apply, rest.apply_count);
     settle_reads(replica, &rest);

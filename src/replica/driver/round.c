@@ -8,6 +8,7 @@
 #include "replica/driver/inbox.h"
 #include "replica/driver/ready.h"
 #include "replica/driver/round.h"
+#include "replica/membership/indexes.h"
 #include "replica/propose/propose.h"
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/members.h"
@@ -170,8 +171,8 @@ report_lost_to(struct replica *replica, uint32_t node)
 {
     forward_lost(replica, node);
     for (uint32_t v = 0; replica->raft && v < replica->config.count; v++)
-        if (replica_raft_node(replica->config.ids[v]) == node)
-            raft_report_unreachable(replica->raft, replica->config.ids[v]);
+        if (replica_raft_node(id_at(&replica->config, v)) == node)
+            raft_report_unreachable(replica->raft, id_at(&replica->config, v));
     /* It may have been woken by that. */
     if (replica->raft && (raft_has_ready(replica->raft) || !raft_asleep(replica->raft)))
         replica_signal(replica);
@@ -181,7 +182,7 @@ static void
 report_lost(struct host *host)
 {
     for (uint32_t i = 0; i < host->peer_count; i++) {
-        struct peer *peer = &host->peers[i];
+        struct peer *peer = peer_at(host, i);
         if (!peer->lost)
             continue;
         forward_forget_token(host, peer);

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "replica/membership/indexes.h"
 #include "skein/dns.h"
 #include "skein/file.h"
 #include "skein/net.h"
@@ -57,7 +58,7 @@ choose_address(const struct ticket *ticket, struct skein_addr *out_addr)
     int rc = -SKEIN_ENOTFOUND;
     bool found = false;
     for (uint32_t i = 0; i < ticket->members.count; i++) {
-        const struct replica_peer *member = &ticket->members.peers[i];
+        const struct replica_peer *member = roster_at(&ticket->members, i);
         struct skein_addr addr, source;
         if ((rc = resolve(member, &addr)) < 0 || (rc = source_toward(&addr, &source)) < 0)
             continue;

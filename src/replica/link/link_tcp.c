@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "net/addr.h"
 #include "net/listen.h"
+#include "replica/membership/indexes.h"
 #include "replica/membership/roster.h"
 #include "replica/wire/envelope.h"
 #include "skein/fiber.h"
@@ -23,6 +24,7 @@ of_link(struct replica_link *link)
 struct link_tcp_outbound *
 link_tcp_find(struct link_tcp *tcp, uint32_t node, enum link_channel channel)
 {
+    skein_assert(channel < LINK_CHANNEL_END);
     list_for_each (link, &tcp->outbounds) {
         struct link_tcp_outbound *out = LIST_ENTRY(link, struct link_tcp_outbound, link);
         if (out->peer.node == node && out->channel == channel && !out->gone)
@@ -372,8 +374,8 @@ link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *opt
 {
     const struct replica_peer *self = NULL;
     for (uint32_t i = 0; i < options->peer_count; i++)
-        if (options->peers[i].node == options->node)
-            self = &options->peers[i];
+        if (peer_at(options, i)->node == options->node)
+            self = peer_at(options, i);
     size_t name_bytes = strlen(options->cluster_name);
     if (!self || options->peer_count > REPLICA_NODES_MAX || name_bytes == 0 || name_bytes > 64)
         return -SKEIN_EINVALID;
@@ -407,7 +409,7 @@ link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *opt
     list_init(&tcp->inbounds);
     list_init(&tcp->outbounds);
     for (uint32_t i = 0; i < options->peer_count; i++) {
-        struct replica_peer peer = options->peers[i];
+        struct replica_peer peer = *peer_at(options, i);
         (void)roster_put(&tcp->given, &peer);
         peer.key_unrecorded = true;
         (void)tcp_set_peer(&tcp->base, &peer); /* reported when the replica sets it again */

@@ -4,12 +4,14 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "replica/membership/indexes.h"
+
 static struct genesis_peer *
 find_peer(struct genesis *genesis, uint32_t node)
 {
     for (uint32_t i = 0; i < genesis->peer_count; i++)
-        if (genesis->peers[i].node == node)
-            return &genesis->peers[i];
+        if (peer_at(genesis, i)->node == node)
+            return peer_at(genesis, i);
     return NULL;
 }
 
@@ -52,7 +54,7 @@ bool
 genesis_map_has(const struct genesis_map *map, uint64_t raft_id)
 {
     for (uint32_t i = 0; i < map->count; i++)
-        if (map->ids[i] == raft_id)
+        if (id_at(map, i) == raft_id)
             return true;
     return false;
 }
@@ -69,7 +71,7 @@ same_cluster(const struct genesis *genesis, const struct genesis_message *messag
     if (message->node_count != genesis->peer_count)
         return false;
     for (uint32_t i = 0; i < genesis->peer_count; i++)
-        if (genesis->peers[i].node != message->nodes[i])
+        if (peer_at(genesis, i)->node != message->nodes[i])
             return false;
     return true;
 }
@@ -144,7 +146,7 @@ genesis_may_decide(const struct genesis *genesis)
         genesis->peers[0].node != genesis->node)
         return false;
     for (uint32_t i = 0; i < genesis->peer_count; i++)
-        if (!genesis->peers[i].unborn)
+        if (!peer_at(genesis, i)->unborn)
             return false;
     return true;
 }
@@ -157,7 +159,8 @@ genesis_draw_map(const struct genesis *genesis, const uint8_t cluster[16],
     *out_map = (struct genesis_map){.count = genesis->peer_count};
     memcpy(out_map->cluster, cluster, 16);
     for (uint32_t i = 0; i < genesis->peer_count; i++)
-        out_map->ids[i] = genesis_raft_id(genesis->peers[i].node, genesis->peers[i].incarnation);
+        out_map->ids[i] =
+            genesis_raft_id(peer_at(genesis, i)->node, peer_at(genesis, i)->incarnation);
 }
 
 void
@@ -193,7 +196,7 @@ genesis_compose(const struct genesis *genesis, uint32_t to, bool join,
     memcpy(out_message->name, genesis->name, sizeof out_message->name);
     out_message->group_count = genesis->group_count;
     for (uint32_t i = 0; i < genesis->peer_count; i++) {
-        const struct genesis_peer *peer = &genesis->peers[i];
+        const struct genesis_peer *peer = peer_at(genesis, i);
         out_message->nodes[i] = peer->node;
         if (peer->node != to)
             continue;
@@ -211,9 +214,10 @@ genesis_waiting_for(const struct genesis *genesis, char *out, size_t out_bytes)
     size_t at = 0;
     out[0] = '\0';
     for (uint32_t i = 0; i < genesis->peer_count; i++) {
-        if (genesis->peers[i].unborn)
+        if (peer_at(genesis, i)->unborn)
             continue;
-        int n = snprintf(out + at, out_bytes - at, "%s%u", at ? "," : "", genesis->peers[i].node);
+        int n =
+            snprintf(out + at, out_bytes - at, "%s%u", at ? "," : "", peer_at(genesis, i)->node);
         if (n < 0 || (size_t)n >= out_bytes - at)
             return;
         at += (size_t)n;

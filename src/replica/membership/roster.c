@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "net/addr.h"
+#include "replica/membership/indexes.h"
 #include "replica/membership/peers.h"
 #include "skein/error.h"
 
@@ -18,8 +19,8 @@ const struct replica_peer *
 roster_find(const struct roster *roster, uint32_t node)
 {
     for (uint32_t i = 0; i < roster->count; i++)
-        if (roster->peers[i].node == node)
-            return &roster->peers[i];
+        if (roster_at(roster, i)->node == node)
+            return roster_at(roster, i);
     return NULL;
 }
 
@@ -43,8 +44,8 @@ void
 roster_put_missing(struct roster *roster, const struct roster *more)
 {
     for (uint32_t i = 0; i < more->count; i++)
-        if (!roster_find(roster, more->peers[i].node))
-            (void)roster_put(roster, &more->peers[i]);
+        if (!roster_find(roster, roster_at(more, i)->node))
+            (void)roster_put(roster, roster_at(more, i));
 }
 
 void
@@ -52,10 +53,10 @@ roster_drop(struct roster *roster, uint32_t node)
 {
     uint32_t kept = 0;
     for (uint32_t i = 0; i < roster->count; i++)
-        if (roster->peers[i].node != node)
-            roster->peers[kept++] = roster->peers[i];
-        else if (roster->peers[i].ticket > roster->ticket_floor)
-            roster->ticket_floor = roster->peers[i].ticket;
+        if (roster_at(roster, i)->node != node)
+            roster->peers[kept++] = *roster_at(roster, i);
+        else if (roster_at(roster, i)->ticket > roster->ticket_floor)
+            roster->ticket_floor = roster_at(roster, i)->ticket;
     roster->count = kept;
 }
 
@@ -79,7 +80,7 @@ roster_equal(const struct roster *a, const struct roster *b)
     if (a->count != b->count)
         return false;
     for (uint32_t i = 0; i < a->count; i++) {
-        const struct replica_peer *x = &a->peers[i], *y = &b->peers[i];
+        const struct replica_peer *x = roster_at(a, i), *y = &b->peers[i];
         if (x->node != y->node || !same_address(&x->addr, &y->addr) ||
             strcmp(x->host, y->host) != 0 || !skein_public_key_equal(&x->key, &y->key) ||
             x->ticket != y->ticket || x->to_promote != y->to_promote)
@@ -92,7 +93,7 @@ bool
 roster_ticket_is_used(const struct roster *roster, uint64_t ticket)
 {
     for (uint32_t i = 0; i < roster->count; i++)
-        if (roster->peers[i].ticket == ticket)
+        if (roster_at(roster, i)->ticket == ticket)
             return true;
     return ticket <= roster->ticket_floor;
 }
@@ -103,9 +104,9 @@ roster_succeed(struct roster *roster, const struct roster *next)
     uint64_t floor =
         roster->ticket_floor > next->ticket_floor ? roster->ticket_floor : next->ticket_floor;
     for (uint32_t i = 0; i < roster->count; i++)
-        if (roster->peers[i].ticket > floor &&
-            !roster_ticket_is_used(next, roster->peers[i].ticket))
-            floor = roster->peers[i].ticket;
+        if (roster_at(roster, i)->ticket > floor &&
+            !roster_ticket_is_used(next, roster_at(roster, i)->ticket))
+            floor = roster_at(roster, i)->ticket;
     *roster = *next;
     roster->ticket_floor = floor;
 }
@@ -121,7 +122,7 @@ bool
 roster_is_plain(const struct roster *roster)
 {
     for (uint32_t i = 0; i < roster->count; i++)
-        if (flags_of(&roster->peers[i]) || roster->peers[i].host[0])
+        if (flags_of(roster_at(roster, i)) || roster_at(roster, i)->host[0])
             return false;
     return roster->ticket_floor == 0;
 }
@@ -130,12 +131,12 @@ bool
 roster_drop_names(struct roster *roster)
 {
     for (uint32_t i = 0; i < roster->count; i++) {
-        const struct replica_peer *peer = &roster->peers[i];
+        const struct replica_peer *peer = roster_at(roster, i);
         if (flags_of(peer) || (peer->host[0] && net_addr_is_unspecified(&peer->addr)))
             return false;
     }
     for (uint32_t i = 0; i < roster->count && roster->ticket_floor == 0; i++)
-        memset(roster->peers[i].host, 0, sizeof roster->peers[i].host);
+        memset(roster_at(roster, i)->host, 0, REPLICA_HOST_BYTES);
     return roster->ticket_floor == 0;
 }
 
@@ -160,11 +161,12 @@ roster_encode(struct wire_writer *out, const struct roster *roster)
     wire_put_u8(out, plain ? VERSION_PLAIN : VERSION_KEYS);
     wire_put_u8(out, (uint8_t)roster->count);
     for (uint32_t i = 0; i < roster->count; i++) {
-        wire_put_u32(out, roster->peers[i].node);
-        wire_put_raw(out, roster->peers[i].addr.ip, sizeof(roster->peers[i].addr.ip));
-        wire_put_u16(out, roster->peers[i].addr.port);
+        const struct replica_peer *peer = roster_at(roster, i);
+        wire_put_u32(out, peer->node);
+        wire_put_raw(out, peer->addr.ip, sizeof peer->addr.ip);
+        wire_put_u16(out, peer->addr.port);
         if (!plain)
-            encode_extension(out, &roster->peers[i]);
+            encode_extension(out, peer);
     }
     if (!plain)
         wire_put_u64(out, roster->ticket_floor);

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "obs/log.h"
+#include "replica/membership/indexes.h"
 #include "replica/peer/card.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
@@ -90,7 +91,7 @@ static bool
 has_most(const struct host *host, uint64_t now_ns)
 {
     for (uint32_t i = 0; i < host->peer_count; i++) {
-        const struct peer *peer = &host->peers[i];
+        const struct peer *peer = peer_at(host, i);
         if (has_load(peer, now_ns) &&
             (peer->load > host->balance.load ||
              (peer->load == host->balance.load && peer->node < host->options.node)))
@@ -145,7 +146,7 @@ balance_turn(struct host *host, uint64_t now_ns)
         now_ns < host->balance.next_ns || !has_most(host, now_ns))
         return;
     for (uint32_t i = 0; i < host->peer_count; i++) {
-        const struct peer *peer = &host->peers[i];
+        const struct peer *peer = peer_at(host, i);
         /* Three quarters of this node's load are near enough. */
         if (has_load(peer, now_ns) && peer->rank == host->options.election_rank &&
             peer->load < host->balance.load - host->balance.load / 4)

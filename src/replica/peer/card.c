@@ -6,6 +6,7 @@
 
 #include "obs/log.h"
 #include "replica/control/edition_raise.h"
+#include "replica/membership/indexes.h"
 #include "replica/membership/peers.h"
 #include "replica/peer/balance.h"
 #include "replica/peer/rival.h"
@@ -58,10 +59,10 @@ card_tick(struct host *host, uint64_t now_ns)
     balance_measure(host, now_ns);
     balance_turn(host, now_ns);
     for (uint32_t i = 0; i < host->peer_count; i++) {
-        uint32_t node = host->peers[i].node;
-        if (!host->peers[i].gone && roster_find(&host->known, node) &&
+        uint32_t node = peer_at(host, i)->node;
+        if (!peer_at(host, i)->gone && roster_find(&host->known, node) &&
             host->link->ops->connected(host->link, node))
-            tell(host, &host->peers[i]);
+            tell(host, peer_at(host, i));
     }
 }
 
@@ -159,7 +160,7 @@ replica_peer_shortage(struct replica *replica, uint32_t *out_node)
     const struct host *host = replica->host;
     uint64_t now_ns = skein_now_ns();
     for (uint32_t i = 0; i < host->peer_count; i++) {
-        const struct peer *peer = &host->peers[i];
+        const struct peer *peer = peer_at(host, i);
         if (!peer->shortage || peer->gone || now_ns - peer->card_ns >= SILENT_NS)
             continue;
         int at = members_find(host->groups[0], peer->node);
@@ -182,7 +183,7 @@ replica_nodes(struct replica *replica, struct replica_node out_nodes[REPLICA_NOD
                                                .is_witness = host->options.witness,
                                                .is_up = true};
     for (uint32_t i = 0; i < host->peer_count; i++) {
-        const struct peer *peer = &host->peers[i];
+        const struct peer *peer = peer_at(host, i);
         if (peer->gone || !peer->has_card || members_find(replica, peer->node) < 0)
             continue;
         out_nodes[count++] = (struct replica_node){
@@ -210,9 +211,9 @@ card_heir(const struct replica *replica, uint32_t node)
     struct raft_status status;
     raft_status(replica->raft, &status);
     for (uint32_t i = 0; i < status.peer_count; i++)
-        if (replica_raft_node(status.peers[i].id) == node && node != replica->host->options.node &&
-            may_lead(replica, &status, i))
-            return status.peers[i].id;
+        if (replica_raft_node(peer_at(&status, i)->id) == node &&
+            node != replica->host->options.node && may_lead(replica, &status, i))
+            return peer_at(&status, i)->id;
     return RAFT_NONE;
 }
 
@@ -225,11 +226,12 @@ find_better(const struct replica *replica)
     uint64_t best = RAFT_NONE;
     raft_status(replica->raft, &status);
     for (uint32_t i = 0; i < status.peer_count; i++) {
-        const struct peer *peer = host_peer(replica->host, replica_raft_node(status.peers[i].id));
+        const struct peer *peer =
+            host_peer(replica->host, replica_raft_node(peer_at(&status, i)->id));
         if (!peer || !peer->has_card || peer->rank >= best_rank || !may_lead(replica, &status, i))
             continue;
         best_rank = peer->rank;
-        best = status.peers[i].id;
+        best = peer_at(&status, i)->id;
     }
     return best;
 }

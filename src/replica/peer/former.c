@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "obs/log.h"
+#include "replica/membership/indexes.h"
 #include "replica/peer/rival.h"
 #include "replica/send/outbox.h"
 #include "replica/state/replica.h"
@@ -20,7 +21,7 @@ former_leave_behind(struct host *host)
     host->former.left_behind = host->configured;
     roster_drop(&host->former.left_behind, host->options.node);
     for (uint32_t i = 0; i < host->former.left_behind.count; i++)
-        roster_drop(&host->configured, host->former.left_behind.peers[i].node);
+        roster_drop(&host->configured, roster_at(&host->former.left_behind, i)->node);
 }
 
 void
@@ -30,7 +31,7 @@ former_tick(struct host *host, uint64_t now_ns)
         return;
     host->former.next_warning_ns = now_ns + WARNING_NS;
     for (uint32_t i = 0; i < host->former.left_behind.count; i++) {
-        uint32_t node = host->former.left_behind.peers[i].node;
+        uint32_t node = roster_at(&host->former.left_behind, i)->node;
         struct wire_writer out = {0};
         if (roster_find(&host->known, node) || !host->link->ops->connected(host->link, node))
             continue;

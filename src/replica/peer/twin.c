@@ -2,6 +2,7 @@
 #include "replica/peer/twin.h"
 
 #include "obs/log.h"
+#include "replica/membership/indexes.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 
@@ -23,7 +24,8 @@ is_member(const struct host *host, uint32_t node, uint64_t process)
 {
     const struct raft_config *config = &host->groups[0]->config;
     for (uint32_t i = 0; i < config->count; i++)
-        if (replica_raft_node(config->ids[i]) == node && same_disk(config->ids[i] << 32, process))
+        if (replica_raft_node(id_at(config, i)) == node &&
+            same_disk(id_at(config, i) << 32, process))
             return true;
     return false;
 }

@@ -8,6 +8,7 @@
 #include "obs/log.h"
 #include "replica/fence.h"
 #include "replica/keys/endorsement.h"
+#include "replica/membership/indexes.h"
 #include "replica/reconfig/keys.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
@@ -196,8 +197,8 @@ next_id(const struct host *host, const struct roster *roster)
     uint64_t id = host->keys.last_ticket > roster->ticket_floor ? host->keys.last_ticket
                                                                 : roster->ticket_floor;
     for (uint32_t i = 0; i < roster->count; i++)
-        if (roster->peers[i].ticket > id)
-            id = roster->peers[i].ticket;
+        if (roster_at(roster, i)->ticket > id)
+            id = roster_at(roster, i)->ticket;
     return skein_wall_ns() > id ? skein_wall_ns() : id + 1;
 }
 
@@ -219,8 +220,8 @@ object(const struct host *host, const struct replica_invitation *invitation)
     if (roster->count == REPLICA_NODES_MAX)
         return "the cluster is full: remove a member first";
     for (uint32_t i = 0; i < roster->count; i++)
-        if (roster->peers[i].node == invitation->invited.node ||
-            roster_same_place(&roster->peers[i], &invitation->invited))
+        if (roster_at(roster, i)->node == invitation->invited.node ||
+            roster_same_place(roster_at(roster, i), &invitation->invited))
             return "a member has that number or address already";
     return NULL;
 }
@@ -253,7 +254,7 @@ replica_invite(struct replica *replica, const struct replica_invitation *invitat
     memcpy(ticket.cluster, host->identity.map.cluster, sizeof ticket.cluster);
     memcpy(ticket.name, host->identity.name, sizeof ticket.name);
     for (uint32_t i = 0; i < roster->count; i++) {
-        ticket.members.peers[i] = roster->peers[i];
+        ticket.members.peers[i] = *roster_at(roster, i);
         ticket.members.peers[i].ticket = 0;
         ticket.members.peers[i].to_promote = false;
     }

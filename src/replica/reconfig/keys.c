@@ -5,6 +5,7 @@
 
 #include "net/addr.h"
 #include "obs/log.h"
+#include "replica/membership/indexes.h"
 #include "replica/reconfig/members.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
@@ -27,7 +28,8 @@ keys_init(struct host *host)
         return;
     keys->given = host->configured;
     for (uint32_t i = 0; i < keys->given.count; i++) {
-        struct replica_peer *given = &keys->given.peers[i], *listed = &host->configured.peers[i];
+        struct replica_peer *given = roster_at(&keys->given, i),
+                            *listed = &host->configured.peers[i];
         if (given->node == host->options.node) {
             given->key = keys->own->key;
             /* During a rotation the others know the previous key, until the log says otherwise. */
@@ -75,7 +77,7 @@ keys_complete(struct host *host, struct roster *peers)
     if (keys->catching_up)
         roster_put_missing(peers, &host->configured);
     for (uint32_t i = 0; i < peers->count; i++) {
-        struct replica_peer *peer = &peers->peers[i];
+        struct replica_peer *peer = roster_at(peers, i);
         const struct replica_peer *given = roster_find(&keys->given, peer->node);
         const struct replica_peer *newer = behind ? roster_find(&keys->newer, peer->node) : NULL;
         if (newer)
@@ -109,7 +111,7 @@ bool
 keys_revokes(const struct roster *before, const struct roster *after)
 {
     for (uint32_t i = 0; i < before->count; i++) {
-        const struct replica_peer *old = &before->peers[i], *now = roster_find(after, old->node);
+        const struct replica_peer *old = roster_at(before, i), *now = roster_find(after, old->node);
         if (!now || !skein_public_key_equal(&old->key, &now->key))
             return true;
     }
@@ -171,7 +173,7 @@ record_keys(struct host *host, struct roster *target)
     uint32_t count = 0;
     for (int pass = 0; pass < 2; pass++)
         for (uint32_t i = 0; i < target->count; i++) {
-            struct replica_peer *peer = &target->peers[i];
+            struct replica_peer *peer = roster_at(target, i);
             const struct replica_peer *given = roster_find(&host->keys.given, peer->node);
             if (replica_key_is_set(&peer->key) || !given || !replica_key_is_set(&given->key))
                 continue;
@@ -189,7 +191,7 @@ rotate_keys(struct host *host, struct roster *target)
 {
     bool changed = false;
     for (uint32_t i = 0; i < target->count; i++) {
-        struct replica_peer *peer = &target->peers[i];
+        struct replica_peer *peer = roster_at(target, i);
         struct skein_public_key proved;
         if (!replica_key_is_set(&peer->key) || !proved_key(host, peer, &proved) ||
             skein_public_key_equal(&peer->key, &proved))
@@ -205,7 +207,7 @@ promote_invited(const struct replica *first, struct roster *target,
                 uint8_t roles[REPLICA_NODES_MAX])
 {
     for (uint32_t i = 0; i < target->count; i++) {
-        struct replica_peer *peer = &target->peers[i];
+        struct replica_peer *peer = roster_at(target, i);
         if (!peer->to_promote || !members_answers(first, peer->node))
             continue;
         peer->to_promote = false;
@@ -220,7 +222,7 @@ static bool
 all_have_disks(const struct replica *first, const struct roster *roster)
 {
     for (uint32_t i = 0; i < roster->count; i++)
-        if (members_find(first, roster->peers[i].node) < 0)
+        if (members_find(first, roster_at(roster, i)->node) < 0)
             return false;
     return true;
 }
@@ -272,7 +274,8 @@ check_refusals(struct host *host, uint64_t now_ns)
     uint32_t other_count = 0, refused_count = 0;
     if (!first->raft || host->rival.is_first_start || now_ns - host->started_ns < REFUSED_NS)
         return;
-    for (const struct peer *peer = host->peers; peer < host->peers + host->peer_count; peer++) {
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        const struct peer *peer = peer_at(host, i);
         if (peer->heard_ns)
             return;
         other_count += !peer->gone;

@@ -2,6 +2,7 @@
 /* replica/membership/member_change.h: the steps of a change, on the leader's driver. */
 #include "replica/control/edition_raise.h"
 #include "replica/fence.h"
+#include "replica/membership/indexes.h"
 #include "replica/membership/member_change.h"
 
 #include <inttypes.h>
@@ -71,7 +72,7 @@ members_explain_silent(const struct replica *replica, const struct raft_config *
     int at = 0;
     char silent[128] = "";
     for (uint32_t i = 0; i < config->count; i++) {
-        uint32_t node = replica_raft_node(config->ids[i]);
+        uint32_t node = replica_raft_node(id_at(config, i));
         if (!(config->roles[i] & half))
             continue;
         voters++;
@@ -99,16 +100,16 @@ find_behind(const struct replica *replica, const struct raft_config *config)
     uint32_t voters = 0, ready = 0, behind = 0;
     raft_status(replica->raft, &status);
     for (uint32_t i = 0; i < config->count; i++) {
-        const struct raft_peer_status *peer = raft_status_peer(&status, config->ids[i]);
+        const struct raft_peer_status *peer = raft_status_peer(&status, id_at(config, i));
         bool follows =
-            config->ids[i] == replica->host->raft_id || (peer && peer->state == RAFT_REPLICATE);
+            id_at(config, i) == replica->host->raft_id || (peer && peer->state == RAFT_REPLICATE);
         if (!(config->roles[i] & RAFT_VOTER))
             continue;
         follows |= !peer && (config->roles[i] & RAFT_WITNESS); /* a new one needs no state */
         voters++;
         ready += follows;
         if (!follows)
-            behind = replica_raft_node(config->ids[i]);
+            behind = replica_raft_node(id_at(config, i));
     }
     return ready > voters / 2 ? 0 : behind;
 }
@@ -120,7 +121,7 @@ static void
 put_leaving(struct replica *replica, const struct raft_config *next, struct roster *roster)
 {
     for (uint32_t i = 0; raft_config_joint(next) && i < next->count; i++) {
-        uint32_t node = replica_raft_node(next->ids[i]);
+        uint32_t node = replica_raft_node(id_at(next, i));
         const struct replica_peer *known = roster_find(members_roster(replica), node);
         if (known && !roster_find(roster, node))
             (void)roster_put(roster, known); /* old and new ones together are within the limit */
@@ -202,7 +203,7 @@ take_in(struct replica *replica)
 {
     struct member_change *change = &replica->change;
     for (uint32_t i = 0; i < change->target.count; i++) {
-        const struct replica_peer *peer = &change->target.peers[i];
+        const struct replica_peer *peer = roster_at(&change->target, i);
         if (members_find(replica, peer->node) >= 0)
             continue;
         uint64_t candidate = find_candidate(replica, i);
@@ -267,13 +268,13 @@ wait_for_learners(struct replica *replica)
     struct raft_status status;
     raft_status(replica->raft, &status);
     for (uint32_t i = 0; i < change->target.count; i++) {
-        uint32_t node = change->target.peers[i].node;
+        uint32_t node = roster_at(&change->target, i)->node;
         int at = members_find(replica, node);
         if (change->target_roles[i] != RAFT_VOTER || at < 0 ||
             replica->config.roles[at] != RAFT_LEARNER)
             continue;
         for (uint32_t p = 0; p < status.peer_count; p++) {
-            const struct raft_peer_status *peer = &status.peers[p];
+            const struct raft_peer_status *peer = peer_at(&status, p);
             if (peer->id != replica->config.ids[at] ||
                 is_caught_up(replica, i, peer, status.last_index))
                 continue;
@@ -292,7 +293,7 @@ list_changes(const struct replica *replica, struct raft_change *out_changes)
     const struct member_change *change = &replica->change;
     uint32_t count = 0;
     for (uint32_t i = 0; i < replica->config.count; i++) {
-        uint64_t id = replica->config.ids[i];
+        uint64_t id = id_at(&replica->config, i);
         const struct replica_peer *wanted = roster_find(&change->target, replica_raft_node(id));
         if (!wanted) {
             out_changes[count++] = (struct raft_change){RAFT_CHANGE_REMOVE, id};
@@ -319,7 +320,7 @@ find_heir(struct replica *replica, bool *out_waits)
     *out_waits = false;
     raft_status(replica->raft, &status);
     for (uint32_t i = 0; i < status.peer_count; i++) {
-        const struct raft_peer_status *peer = &status.peers[i];
+        const struct raft_peer_status *peer = peer_at(&status, i);
         uint32_t node = replica_raft_node(peer->id);
         const struct replica_peer *wanted = roster_find(&change->target, node);
         if (!wanted || change->target_roles[wanted - change->target.peers] != RAFT_VOTER ||
@@ -453,7 +454,7 @@ members_on_applicant(struct replica *replica, uint64_t applicant)
     uint32_t node = replica_raft_node(applicant);
     if (change->status.state == REPLICA_CHANGE_RUNNING && members_find(replica, node) < 0)
         for (uint32_t i = 0; i < change->target.count; i++)
-            if (change->target.peers[i].node == node &&
+            if (roster_at(&change->target, i)->node == node &&
                 !roster_find(members_roster(replica), node)) {
                 change->candidates[i] = applicant;
                 replica_signal(replica);

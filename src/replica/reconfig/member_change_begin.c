@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* replica/membership/member_change.h: what a change is to lead to, and whether it may be begun. */
 #include "replica/fence.h"
+#include "replica/membership/indexes.h"
 #include "replica/membership/member_change.h"
 
 #include <stdio.h>
@@ -49,7 +50,7 @@ unwant(struct wanted *wanted, uint32_t node)
 {
     uint32_t kept = 0;
     for (uint32_t i = 0; i < wanted->roster.count; i++)
-        if (wanted->roster.peers[i].node != node)
+        if (roster_at(&wanted->roster, i)->node != node)
             wanted->roles[kept++] = wanted->roles[i];
     roster_drop(&wanted->roster, node);
 }
@@ -60,7 +61,7 @@ members_present(const struct replica *replica, struct roster *out_roster,
 {
     *out_roster = *members_roster(replica);
     for (uint32_t i = 0; i < out_roster->count; i++) {
-        int at = members_find(replica, out_roster->peers[i].node);
+        int at = members_find(replica, roster_at(out_roster, i)->node);
         bool learner = at >= 0 && (replica->config.roles[at] & RAFT_LEARNER);
         out_roles[i] = learner ? RAFT_LEARNER : RAFT_VOTER;
     }
@@ -81,7 +82,7 @@ want_added(struct wanted *wanted, const struct replica_peer *given, uint8_t role
         return complain(wanted, -SKEIN_EINVALID, "node %u needs an address to be added",
                         peer->node);
     for (uint32_t i = 0; i < wanted->roster.count; i++) {
-        const struct replica_peer *other = &wanted->roster.peers[i];
+        const struct replica_peer *other = roster_at(&wanted->roster, i);
         if (other->node != peer->node && replica_key_is_set(&peer->key) &&
             skein_public_key_equal(&other->key, &peer->key))
             return complain(wanted, -SKEIN_EINVALID, "node %u has that key already", other->node);
@@ -157,9 +158,9 @@ want_set(struct wanted *wanted, const struct replica_change *change)
     const struct roster present = wanted->roster;
     wanted->roster.count = 0;
     for (uint32_t i = 0; i < change->peer_count; i++) {
-        const struct replica_peer *known = roster_find(&present, change->peers[i].node);
-        bool as_it_is = known && change->peers[i].addr.port == 0;
-        int rc = want_added(wanted, as_it_is ? known : &change->peers[i], RAFT_VOTER);
+        const struct replica_peer *known = roster_find(&present, peer_at(change, i)->node);
+        bool as_it_is = known && peer_at(change, i)->addr.port == 0;
+        int rc = want_added(wanted, as_it_is ? known : peer_at(change, i), RAFT_VOTER);
         if (rc < 0)
             return rc;
     }
@@ -219,7 +220,7 @@ static int
 check_numbers(struct wanted *wanted, const struct replica_change *change)
 {
     for (uint32_t i = 0; i < change->peer_count; i++) {
-        uint32_t node = change->peers[i].node;
+        uint32_t node = peer_at(change, i)->node;
         if (node == 0 || node > UINT16_MAX)
             return complain(wanted, -SKEIN_EINVALID, "no node's number: %u", node);
         for (uint32_t before = 0; before < i; before++)
@@ -243,7 +244,7 @@ want_change(struct wanted *wanted, const struct replica_change *change)
     if (change->kind == REPLICA_REPLACE)
         return want_replaced(wanted, &change->peers[0], &change->peers[1]);
     for (uint32_t i = 0; i < change->peer_count && rc == 0; i++)
-        rc = want_one(wanted, change->kind, &change->peers[i]);
+        rc = want_one(wanted, change->kind, peer_at(change, i));
     return rc;
 }
 
@@ -255,9 +256,9 @@ check_places(struct wanted *wanted, const struct replica_change *change)
     for (uint32_t i = change->peer_count; change->kind != REPLICA_MOVE && i-- > 0;) {
         const struct replica_peer *peer = roster_find(roster, change->peers[i].node);
         for (uint32_t o = 0; peer && change->peers[i].addr.port && o < roster->count; o++)
-            if (&roster->peers[o] != peer && roster_same_place(&roster->peers[o], peer))
+            if (roster_at(roster, o) != peer && roster_same_place(roster_at(roster, o), peer))
                 return complain(wanted, -SKEIN_EINVALID, "node %u has that address already",
-                                roster->peers[o].node);
+                                roster_at(roster, o)->node);
     }
     return 0;
 }
@@ -273,14 +274,14 @@ check_wanted(struct wanted *wanted, bool force)
         if (wanted->roles[i] != RAFT_VOTER)
             continue;
         /* Who is not there yet counts as this node, which answers. */
-        uint32_t node = wanted->roster.peers[i].node;
+        uint32_t node = roster_at(&wanted->roster, i)->node;
         bool there = members_find(replica, node) >= 0;
         config.ids[config.count] =
             genesis_raft_id(there ? node : replica->host->options.node, config.count + 1);
         config.roles[config.count++] = RAFT_VOTER;
     }
     for (uint32_t i = 0; i < members_roster(replica)->count; i++)
-        together += !roster_find(&wanted->roster, members_roster(replica)->peers[i].node);
+        together += !roster_find(&wanted->roster, roster_at(members_roster(replica), i)->node);
     if (config.count == 0)
         return complain(wanted, -SKEIN_EINVALID, "no voter would be left%.0u", 0);
     if (together > REPLICA_NODES_MAX)
@@ -397,11 +398,11 @@ replica_members(const struct replica *replica, struct replica_member out_members
         raft_status(replica->raft, &status);
     for (uint32_t i = 0; i < roster->count; i++) {
         struct replica_member *member = &out_members[count++];
-        int at = members_find(replica, roster->peers[i].node);
-        *member = (struct replica_member){.node = roster->peers[i].node,
-                                          .addr = roster->peers[i].addr,
-                                          .key = roster->peers[i].key};
-        replica_place_format(&roster->peers[i], member->place);
+        int at = members_find(replica, roster_at(roster, i)->node);
+        *member = (struct replica_member){.node = roster_at(roster, i)->node,
+                                          .addr = roster_at(roster, i)->addr,
+                                          .key = roster_at(roster, i)->key};
+        replica_place_format(roster_at(roster, i), member->place);
         if (at < 0)
             continue;
         member->raft_id = replica->config.ids[at];

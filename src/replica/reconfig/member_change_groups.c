@@ -5,6 +5,7 @@
 
 #include "base/mutation.h"
 #include "obs/log.h"
+#include "replica/membership/indexes.h"
 #include "replica/reconfig/members.h"
 #include "replica/request/reads.h"
 #include "replica/state/replica.h"
@@ -31,7 +32,7 @@ is_as(const struct replica *first, const struct replica *other)
     members_present(first, &roster, roles);
     members_present(other, &others, others_roles);
     for (uint32_t i = 0; i < other->config.count; i++)
-        if (!roster_find(&roster, replica_raft_node(other->config.ids[i])))
+        if (!roster_find(&roster, replica_raft_node(id_at(&other->config, i))))
             return false;
     return memcmp(roles, others_roles, roster.count * sizeof roles[0]) == 0;
 }
@@ -170,7 +171,7 @@ members_take_stage(struct replica *first, struct raft_change *changes, uint32_t 
         return find_behind(first, changes, *count, now_ns);
     *count = kept;
     for (uint32_t i = 0; i < first->config.count; i++) {
-        uint32_t node = replica_raft_node(first->config.ids[i]);
+        uint32_t node = replica_raft_node(id_at(&first->config, i));
         const struct replica_peer *known = roster_find(members_roster(first), node);
         if (known && !roster_find(roster, node))
             (void)roster_put(roster, known); /* old and new ones together are within the limit */

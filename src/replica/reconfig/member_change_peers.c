@@ -3,6 +3,7 @@
 #include "base/mutation.h"
 #include "obs/log.h"
 #include "raft/codec.h"
+#include "replica/membership/indexes.h"
 #include "replica/membership/member_change.h"
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/member_change_groups.h"
@@ -56,10 +57,10 @@ slot_for(struct host *host, uint32_t node)
 {
     struct peer *free_slot = NULL;
     for (uint32_t i = 0; i < host->peer_count; i++) {
-        if (host->peers[i].node == node)
-            return &host->peers[i];
-        if (host->peers[i].gone && is_idle(host, i))
-            free_slot = &host->peers[i];
+        if (peer_at(host, i)->node == node)
+            return peer_at(host, i);
+        if (peer_at(host, i)->gone && is_idle(host, i))
+            free_slot = peer_at(host, i);
     }
     if (host->peer_count < REPLICA_NODES_MAX) {
         free_slot = &host->peers[host->peer_count++];
@@ -92,9 +93,8 @@ take_peer(struct host *host, const struct replica_peer *wanted)
 static void
 drop_left_behind(struct host *host)
 {
-    uint32_t node = host->former.left_behind.peers[host->former.left_behind.count - 1].node;
+    uint32_t node = roster_at(&host->former.left_behind, host->former.left_behind.count - 1)->node;
     struct peer *peer = host_peer(host, node);
-    skein_assert(roster_find(&host->former.left_behind, node)); /* or the caller would loop */
     roster_drop(&host->former.left_behind, node);
     if (peer && !roster_find(&host->known, node))
         forget_peer(host, peer);
@@ -119,13 +119,13 @@ members_sync_peers(struct host *host)
     while (all.count + host->former.left_behind.count > REPLICA_NODES_MAX)
         drop_left_behind(host);
     for (uint32_t i = 0; i < all.count; i++) {
-        nodes[i] = all.peers[i].node;
+        nodes[i] = roster_at(&all, i)->node;
         if (nodes[i] != host->options.node)
-            take_peer(host, &all.peers[i]);
+            take_peer(host, roster_at(&all, i));
     }
     genesis_set_nodes(&host->genesis, nodes, all.count);
     for (uint32_t i = 0; i < host->peer_count; i++) {
-        struct peer *peer = &host->peers[i];
+        struct peer *peer = peer_at(host, i);
         if (peer->gone || roster_find(&all, peer->node) || peer->leaving_ns ||
             roster_find(&host->former.left_behind, peer->node))
             continue;
@@ -144,7 +144,7 @@ drop_gone(struct replica *replica, const struct raft_config *before)
     if (!raft_config_joint(before) || raft_config_joint(&replica->config))
         return;
     for (uint32_t i = 0; i < before->count; i++) {
-        uint32_t node = replica_raft_node(before->ids[i]);
+        uint32_t node = replica_raft_node(id_at(before, i));
         if (members_find(replica, node) < 0) {
             roster_drop(&replica->roster, node);
             keys_on_revoked(replica);
@@ -270,7 +270,7 @@ is_forgotten(const struct replica *replica, uint64_t now_ns)
     if (is_unlisted(replica->host) && (replica->group == 0 || !witness_is_self(replica)))
         return true;
     for (uint32_t i = 0; i < replica->host->peer_count; i++) {
-        const struct peer *peer = &replica->host->peers[i];
+        const struct peer *peer = peer_at(replica->host, i);
         /* The configuration of a node that joins may be long outdated. */
         if (peer->gone ||
             (joins ? !peer->heard_ns && !peer->refused_ns : members_find(replica, peer->node) < 0))
@@ -317,7 +317,7 @@ members_tick(struct host *host, uint64_t now_ns)
 {
     const struct replica *replica = host->groups[0];
     for (uint32_t i = 0; i < host->peer_count; i++) {
-        struct peer *peer = &host->peers[i];
+        struct peer *peer = peer_at(host, i);
         if (!peer->gone && peer->leaving_ns && now_ns >= peer->leaving_ns)
             forget_peer(host, peer);
     }

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "replica/membership/indexes.h"
 #include "replica/membership/member_change.h"
 #include "replica/send/outbox.h"
 #include "replica/state/replica.h"
@@ -24,10 +25,10 @@ tell_all(struct replica *replica)
     snprintf(wish.note, sizeof wish.note, "%.200s", status->note);
     for (uint32_t i = 0; i < host->peer_count; i++) {
         struct wire_writer out = {0};
-        if (host->peers[i].gone)
+        if (peer_at(host, i)->gone)
             continue;
         envelope_put_wish(&out, &wish);
-        (void)!outbox_send_writer(host, host->peers[i].node, &out);
+        (void)!outbox_send_writer(host, peer_at(host, i)->node, &out);
         wire_writer_deinit(&out);
     }
 }

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "obs/log.h"
+#include "replica/membership/indexes.h"
 #include "replica/send/beat.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
@@ -14,7 +15,7 @@
 static bool
 is_lost(const struct replica *replica, uint32_t place, uint64_t now_ns)
 {
-    uint64_t id = replica->config.ids[place];
+    uint64_t id = id_at(&replica->config, place);
     const struct peer *peer = host_peer(replica->host, replica_raft_node(id));
     return peer && peer->applied_ns && now_ns - peer->applied_ns < FRESH_NS &&
            peer->applicant != id;
@@ -25,7 +26,7 @@ is_majority_lost(const struct replica *replica, unsigned role, uint64_t now_ns)
 {
     uint32_t lost = 0;
     for (uint32_t i = 0; i < replica->config.count; i++)
-        lost += (replica->config.roles[i] & role) && is_lost(replica, i, now_ns);
+        lost += is_lost(replica, i, now_ns) && (replica->config.roles[i] & role);
     return lost > 0 && lost >= (raft_config_count(&replica->config, role) + 1) / 2;
 }
 
@@ -42,7 +43,7 @@ lost_quorum_text(const struct replica *replica, char *out, size_t out_bytes)
     for (uint32_t i = 0; i < replica->config.count && at < out_bytes; i++)
         if (is_lost(replica, i, now_ns))
             at += (size_t)snprintf(out + at, out_bytes - at, " %u",
-                                   replica_raft_node(replica->config.ids[i]));
+                                   replica_raft_node(id_at(&replica->config, i)));
 }
 
 void

@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "replica/request/forward.h"
+#include "replica/membership/indexes.h"
 #include "replica/request/request.h"
 #include "replica/request/timing.h"
 #include "replica/send/outbox.h"
@@ -91,7 +92,7 @@ void
 forward_flush(struct host *host)
 {
     for (uint32_t i = 0; i < host->peer_count; i++)
-        flush_peer(host, &host->peers[i]);
+        flush_peer(host, peer_at(host, i));
 }
 
 static struct request *

@@ -8,6 +8,7 @@
  */
 #include "base/mem.h"
 #include "base/mutation.h"
+#include "replica/membership/indexes.h"
 #include "replica/request/forward.h"
 #include "replica/request/request.h"
 #include "replica/request/timing.h"
@@ -101,15 +102,15 @@ void
 forward_flush_replies(struct host *host)
 {
     for (uint32_t i = 0; i < host->peer_count; i++)
-        flush_peer(host, &host->peers[i]);
+        flush_peer(host, peer_at(host, i));
 }
 
 static struct session *
 find_session(struct peer *peer, uint64_t id)
 {
     for (uint32_t i = 0; i < REPLICA_SESSIONS; i++)
-        if (peer->sessions[i].session == id)
-            return &peer->sessions[i];
+        if (session_at(peer, i)->session == id)
+            return session_at(peer, i);
     return NULL;
 }
 
@@ -118,8 +119,8 @@ begin_session(struct peer *peer, uint64_t id)
 {
     struct session *oldest = &peer->sessions[0];
     for (uint32_t i = 1; i < REPLICA_SESSIONS; i++)
-        if (peer->sessions[i].used_ns < oldest->used_ns)
-            oldest = &peer->sessions[i];
+        if (session_at(peer, i)->used_ns < oldest->used_ns)
+            oldest = session_at(peer, i);
     if (!oldest->window)
         oldest->window = mem_alloc(sizeof *oldest->window);
     *oldest->window = (struct window){0};

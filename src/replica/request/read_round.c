@@ -7,6 +7,7 @@
  *
  * Heartbeats may be lost, so leaving some out cannot make a read stale (thesis section 6.4).
  */
+#include "replica/membership/indexes.h"
 #include "replica/request/reads.h"
 #include "replica/state/replica.h"
 
@@ -14,7 +15,7 @@ void
 read_round_on_tick(struct replica *replica)
 {
     for (uint32_t i = 0; i < replica->host->peer_count; i++) {
-        struct peer_view *peer = &replica->views[i];
+        struct peer_view *peer = view_at(replica, i);
         peer->beat_rank = peer->beat_answered ? peer->beat_rank_next : REPLICA_NO_RANK;
         peer->beat_answered = false;
     }
@@ -46,6 +47,6 @@ read_round_spares(struct replica *replica, const struct raft_message *message)
         return false;
     uint64_t ranks[REPLICA_NODES_MAX];
     for (uint32_t i = 0; i < replica->host->peer_count; i++)
-        ranks[i] = replica->views[i].beat_rank;
+        ranks[i] = view_at(replica, i)->beat_rank;
     return replica_has_quorum_before(replica, replica_raft_node(message->to), ranks);
 }

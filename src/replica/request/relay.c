@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/request/relay.h"
 
+#include "replica/membership/indexes.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 
@@ -35,7 +36,7 @@ choose(const struct replica *replica, uint32_t leader, uint64_t now_ns)
     const struct host *host = replica->host;
     uint32_t chosen = 0, first = 0;
     for (uint32_t i = 0; i < host->peer_count; i++) {
-        const struct peer *peer = &host->peers[i];
+        const struct peer *peer = peer_at(host, i);
         if (peer->node == leader || !is_there(replica, peer, now_ns))
             continue;
         if (first == 0 || peer->node < first)

@@ -7,6 +7,7 @@
  * breaks, when a request is not answered at once, or when status messages stay away.
  */
 #include "replica/send/beat.h"
+#include "replica/membership/indexes.h"
 #include "replica/send/outbox.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
@@ -53,7 +54,7 @@ beat_tick(struct host *host, uint64_t now_ns)
     if (host->options.quiesce_ticks == 0 || host->genesis.state == GENESIS_UNBORN)
         return;
     for (uint32_t i = 0; i < host->peer_count; i++) {
-        struct peer *peer = &host->peers[i];
+        struct peer *peer = peer_at(host, i);
         if (peer->gone)
             continue;
         if (beats)

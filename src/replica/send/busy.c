@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/send/busy.h"
 
+#include "replica/membership/indexes.h"
 #include "replica/send/outbox.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
@@ -25,11 +26,11 @@ send_notices(struct host *host, uint64_t ms)
     struct wire_writer out = {0};
     uint32_t sent_count = 0;
     for (uint32_t i = 0; i < host->peer_count && host->link_started; i++) {
-        if (host->peers[i].gone)
+        if (peer_at(host, i)->gone)
             continue;
         wire_put_u8(&out, ENVELOPE_BEAT);
         wire_put_u16(&out, (uint16_t)ms);
-        sent_count += outbox_send_ahead(host, host->peers[i].node, &out) == 0;
+        sent_count += outbox_send_ahead(host, peer_at(host, i)->node, &out) == 0;
     }
     wire_writer_deinit(&out);
     return sent_count;
@@ -134,14 +135,14 @@ busy_tick(struct replica *replica, uint64_t now_ns)
 {
     struct host *host = replica->host;
     for (uint32_t i = 0; i < host->peer_count; i++) {
-        const struct peer *peer = &host->peers[i];
+        const struct peer *peer = peer_at(host, i);
         if (now_ns >= peer->busy_until_ns)
             continue;
         if (peer->node == replica_raft_node(raft_leader(replica->raft)))
             return true;
         for (uint32_t m = 0; m < replica->config.count; m++)
-            if (replica_raft_node(replica->config.ids[m]) == peer->node)
-                raft_report_busy(replica->raft, replica->config.ids[m]);
+            if (replica_raft_node(id_at(&replica->config, m)) == peer->node)
+                raft_report_busy(replica->raft, id_at(&replica->config, m));
     }
     return false;
 }

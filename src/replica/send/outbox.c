@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/send/outbox.h"
 
+#include "replica/membership/indexes.h"
 #include "replica/send/thrift.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
@@ -47,7 +48,7 @@ void
 outbox_flush(struct host *host)
 {
     for (uint32_t i = 0; i < host->peer_count; i++) {
-        struct peer *peer = &host->peers[i];
+        struct peer *peer = peer_at(host, i);
         if (peer->appends.count == 0 || !thrift_holds(peer, skein_now_ns()))
             flush_peer(host, peer);
     }
@@ -58,8 +59,8 @@ outbox_due_ns(const struct host *host)
 {
     uint64_t due_ns = SKEIN_NEVER;
     for (uint32_t i = 0; i < host->peer_count; i++)
-        if (host->peers[i].appends.count > 0 && host->peers[i].appends_due_ns < due_ns)
-            due_ns = host->peers[i].appends_due_ns;
+        if (peer_at(host, i)->appends.count > 0 && peer_at(host, i)->appends_due_ns < due_ns)
+            due_ns = peer_at(host, i)->appends_due_ns;
     return due_ns;
 }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/send/pause.h"
 
+#include "replica/membership/indexes.h"
 #include "replica/send/outbox.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
@@ -28,7 +29,7 @@ set_active(struct host *host, bool is_active)
 {
     host->pause.is_active = is_active;
     for (uint32_t i = 0; i < host->peer_count; i++)
-        (void)send_notice(host, &host->peers[i], is_active ? NOTICE_BEGUN : NOTICE_ENDED);
+        (void)send_notice(host, peer_at(host, i), is_active ? NOTICE_BEGUN : NOTICE_ENDED);
 }
 
 bool
@@ -70,7 +71,7 @@ replica_interrupt(struct replica *replica)
     struct host *host = replica->host;
     bool found = host->pause.is_interrupted = host->pause.is_active;
     for (uint32_t i = 0; i < host->peer_count; i++) {
-        const struct peer *peer = &host->peers[i];
+        const struct peer *peer = peer_at(host, i);
         /* The notice of the end may have been lost. */
         if (peer->pauses && skein_now_ns() < peer->busy_until_ns)
             found |= send_notice(host, peer, NOTICE_INTERRUPT);

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/send/thrift.h"
 
+#include "replica/membership/indexes.h"
+
 void
 thrift_on_accepted(struct replica *replica, uint32_t node, uint64_t index)
 {
@@ -27,7 +29,7 @@ is_spare(struct replica *replica, const struct raft_message *message)
         return false;
     uint64_t ranks[REPLICA_NODES_MAX];
     for (uint32_t i = 0; i < replica->host->peer_count; i++) {
-        const struct peer_view *view = &replica->views[i];
+        const struct peer_view *view = view_at(replica, i);
         ranks[i] = view->accepted_index == message->index ? view->accepted_order : REPLICA_NO_RANK;
     }
     return replica_has_quorum_before(replica, replica_raft_node(message->to), ranks);

@@ -79,8 +79,10 @@ call_all(struct txn_coordinator *coordinator, struct txn_call *calls, uint32_t c
         own[i].replica = groups->replicas[calls[i].partition];
     }
     replica_submit_any(own, count, deadline_ns);
-    for (uint32_t i = 0; i < count; i++)
+    for (uint32_t i = 0; i < count; i++) {
+        skein_assert(own[i].command.data == calls[i].call.command.data);
         calls[i].call = own[i];
+    }
     mem_free(own);
 }
 

@@ -9,6 +9,7 @@
 #include "core/backoff.h"
 #include "obs/log.h"
 #include "raft/codec.h"
+#include "replica/membership/indexes.h"
 #include "replica/send/outbox.h"
 #include "replica/snapshot/transfer.h"
 #include "replica/state/replica.h"
@@ -114,7 +115,7 @@ snapshot_send_hold(struct replica *replica)
 {
     uint64_t held = 0, all_bytes = all_log_bytes(replica->host);
     for (uint32_t i = 0; i < replica->host->peer_count; i++) {
-        const struct snapshot_send *send = replica->views[i].send;
+        const struct snapshot_send *send = view_at(replica, i)->send;
         if (send && is_held(send, all_bytes) && (held == 0 || send->snapshot.index < held))
             held = send->snapshot.index;
     }
@@ -445,12 +446,12 @@ snapshot_send_keeps(const struct replica *replica)
 {
     uint64_t from = UINT64_MAX, now_ns = skein_now_ns();
     for (uint32_t i = 0; i < replica->host->peer_count; i++) {
-        const struct snapshot_send *send = replica->views[i].send;
+        const struct snapshot_send *send = view_at(replica, i)->send;
         if (!send || (send->done && (!send->whole_ns || now_ns - send->whole_ns > CATCHUP_NS)))
             continue;
         /* What the follower has acknowledged since would otherwise stay for all of CATCHUP_NS, in
          * every partition that has gained a replica. */
-        uint64_t has = send->snapshot.index, accepted = replica->views[i].accepted_index;
+        uint64_t has = send->snapshot.index, accepted = view_at(replica, i)->accepted_index;
         has = send->done && accepted > has ? accepted : has;
         if (grown_bytes(send) <= replica->host->options.catchup_log_bytes && has + 1 < from)
             from = has + 1;
@@ -512,7 +513,7 @@ void
 snapshot_send_end_all(struct replica *replica)
 {
     for (uint32_t i = 0; i < replica->host->peer_count; i++) {
-        struct peer_view *view = &replica->views[i];
+        struct peer_view *view = view_at(replica, i);
         if (!view->send)
             continue;
         skein_scope_cancel(&view->send->scope);

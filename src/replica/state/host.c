@@ -8,14 +8,15 @@
 
 #include "base/mem.h"
 #include "obs/log.h"
+#include "replica/membership/indexes.h"
 #include "replica/state/replica.h"
 
 struct peer *
 host_peer(struct host *host, uint32_t node)
 {
     for (uint32_t i = 0; i < host->peer_count; i++)
-        if (host->peers[i].node == node && !host->peers[i].gone)
-            return &host->peers[i];
+        if (peer_at(host, i)->node == node && !peer_at(host, i)->gone)
+            return peer_at(host, i);
     return NULL;
 }
 
@@ -33,7 +34,7 @@ host_peer_deinit(struct peer *peer)
     wire_writer_deinit(&peer->forwards);
     wire_writer_deinit(&peer->replies);
     for (uint32_t s = 0; s < REPLICA_SESSIONS; s++)
-        mem_free(peer->sessions[s].window);
+        mem_free(session_at(peer, s)->window);
 }
 
 void

@@ -4,6 +4,7 @@
 
 #include "replica/control.h"
 #include "replica/fence.h"
+#include "replica/membership/indexes.h"
 #include "replica/session/fence_record.h"
 #include "replica/session/sessions_internal.h"
 #include "skein/shard.h"
@@ -49,10 +50,10 @@ replica_has_quorum_before(struct replica *replica, uint32_t node, const uint64_t
             return false;
         if (!(config->roles[i] & RAFT_VOTER))
             continue;
-        const struct peer *other = host_peer(host, replica_raft_node(config->ids[i]));
+        const struct peer *other = host_peer(host, replica_raft_node(id_at(config, i)));
         voters++;
         before += other ? ranks[other - host->peers] < ranks[peer - host->peers]
-                        : config->ids[i] == host->raft_id;
+                        : id_at(config, i) == host->raft_id;
     }
     return before > voters / 2;
 }
@@ -73,7 +74,7 @@ int
 members_find(const struct replica *replica, uint32_t node)
 {
     for (uint32_t i = 0; i < replica->config.count; i++)
-        if (replica_raft_node(replica->config.ids[i]) == node)
+        if (replica_raft_node(id_at(&replica->config, i)) == node)
             return (int)i;
     return -1;
 }

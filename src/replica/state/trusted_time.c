@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/state/trusted_time.h"
 
+#include "replica/membership/indexes.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 
@@ -45,10 +46,10 @@ trusted_time_ms(struct replica *replica)
         if (!(config->roles[i] & RAFT_VOTER))
             continue;
         voter_count++;
-        const struct peer *peer = host_peer(host, replica_raft_node(config->ids[i]));
-        int64_t offset_ms = config->ids[i] == host->raft_id ? own_offset_ms
-                            : peer                          ? peer->clock_offset_ms
-                                                            : 0;
+        const struct peer *peer = host_peer(host, replica_raft_node(id_at(config, i)));
+        int64_t offset_ms = id_at(config, i) == host->raft_id ? own_offset_ms
+                            : peer                            ? peer->clock_offset_ms
+                                                              : 0;
         if (offset_ms == 0)
             continue;
         uint32_t at = known_count++; /* sorted, the latest clock first */

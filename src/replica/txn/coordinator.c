@@ -258,7 +258,7 @@ call_chosen(struct txn *txn, const struct round *round, size_t first, size_t cou
     txn->round_begun_ns = skein_now_ns();
     if (call_count > 0)
         txn->coordinator->call_all(txn->coordinator, calls, call_count, deadline_ns);
-    for (size_t i = 0, at = 0; i < count && at < call_count; i++) {
+    for (size_t i = 0, at = 0; at < call_count; i++) {
         if (!parts[i]->is_chosen)
             continue;
         take_answer(round, parts[i], &calls[at].call);
@@ -396,9 +396,10 @@ lock_for_reads(struct txn *txn)
         }
     }
     int rc = txn_lock(txn);
-    for (size_t i = 0; i < txn->part_count; i++) {
-        wire_put_raw(&txn->parts[i]->queries, deferred[i].data, deferred[i].count);
-        wire_writer_deinit(&deferred[i]);
+    struct wire_writer *next = deferred;
+    for_each_part (part, txn) {
+        wire_put_raw(&part->queries, next->data, next->count);
+        wire_writer_deinit(next++);
     }
     mem_free(deferred);
     return rc;
