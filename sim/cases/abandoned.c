@@ -19,6 +19,7 @@ static struct other {
     enum txn_verdict verdicts[TXN_FREEZE + 1];
     char ops[16];
     uint64_t delay_ms;
+    bool is_parent; /* of a split, whose record the replica has inherited without being a member */
     uint32_t waiting_count, waiting_count_max;
 } other;
 
@@ -39,7 +40,7 @@ answer(struct replica_call *call)
     struct wire_writer members = {0}, out = {0};
     size_t at = strlen(other.ops);
     skein_assert(txn_request_decode(call->command, &request));
-    skein_assert(request.op != TXN_COMMIT || request.ticket == 77);
+    skein_assert(request.op != TXN_COMMIT || request.ticket == 77 || other.is_parent);
     if (at < sizeof other.ops - 1)
         other.ops[at] = "GLCAF"[request.op];
     call->status = other.verdicts[request.op] == SILENT ? -SKEIN_ENOLEADER : 0;
@@ -61,7 +62,10 @@ call_all(struct txn_coordinator *self, struct txn_call *calls, uint32_t count, u
     (void)!skein_sleep(skein_deadline_in(other.delay_ms * SIM_MS));
     other.waiting_count--;
     calls[0].call.replica = replica;
-    replica_submit_any(&calls[0].call, 1, deadline_ns);
+    if (other.is_parent)
+        answer(&calls[0].call);
+    else
+        replica_submit_any(&calls[0].call, 1, deadline_ns);
     answer(&calls[1].call);
 }
 
@@ -249,18 +253,70 @@ outdated_reader(struct test_cluster *cluster)
     stop();
 }
 
+static void
+commit(uint32_t key, bool has_members)
+{
+    struct wire_writer members = {0};
+    const uint64_t ticket = replica->sessions->locks.ticket_count;
+    if (has_members)
+        put_members(&members, ticket);
+    const struct txn_request request = {
+        TXN_COMMIT, {key, 1000 + key}, .ticket = ticket, .members = txn_view(&members)};
+    struct replica_call call = {replica, REPLICA_WRITE, .session = TXN_SESSION,
+                                .command = txn_request_encode(&request)};
+    replica_submit_any(&call, 1, SKEIN_NEVER);
+    skein_assert(call.status == 0 && replica->sessions->locks.held_count == 0);
+    bytes_unref(&call.command);
+    bytes_unref(&call.reply);
+    wire_writer_deinit(&members);
+}
+
+/* A decision is forgotten after twice the patience, even if the replica is not among its members.
+ */
+static void
+foreign_decisions(struct test_cluster *cluster)
+{
+    start(cluster);
+    other.is_parent = true;
+    for (uint32_t key = 1; key <= 2; key++) {
+        abandon(key, true);
+        commit(key, key == 1);
+        CASE_IN(case_await(cluster, has_records, 0), 2 * PATIENCE_MS,
+                2 * PATIENCE_MS + 9 * LOOK_MS);
+    }
+    stop();
+}
+
+static void
+stop_ends_recovery(struct test_cluster *cluster)
+{
+    start(cluster);
+    other.delay_ms = 10000;
+    abandon(1, true);
+    case_sleep(2 * PATIENCE_MS);
+    const uint64_t begun_ms = case_now_ms();
+    skein_assert(other.waiting_count == 1);
+    stop();
+    CASE_IN(case_now_ms() - begun_ms, 0, 5);
+}
+
 CASE(outcomes, 1)
 CASE(silent_member, 1)
 CASE(crowd, 1)
 CASE(stop_ends_waiters, 1)
 CASE(outdated_reader, 1)
+CASE(foreign_decisions, 1)
+CASE(stop_ends_recovery, 1)
 
 int
 cases_abandoned(void)
 {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_outcomes), cmocka_unit_test(test_silent_member),
-        cmocka_unit_test(test_crowd), cmocka_unit_test(test_stop_ends_waiters),
-        cmocka_unit_test(test_outdated_reader)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_outcomes),
+                                       cmocka_unit_test(test_silent_member),
+                                       cmocka_unit_test(test_crowd),
+                                       cmocka_unit_test(test_stop_ends_waiters),
+                                       cmocka_unit_test(test_outdated_reader),
+                                       cmocka_unit_test(test_foreign_decisions),
+                                       cmocka_unit_test(test_stop_ends_recovery)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -335,6 +335,20 @@ removal_is_checkpointed(struct test_cluster *cluster)
     }
 }
 
+/* With keys, a removed member that the options still name gets no time to connect at a start. */
+static void
+removed_member_is_dropped(struct test_cluster *cluster)
+{
+    start(cluster);
+    roster_drop(&leader->roster, 2);
+    host->hint.nodes.count = 0;
+    const uint64_t started_ns = host->started_ns;
+    host->started_ns = 0;
+    members_sync_peers(host);
+    host->started_ns = started_ns;
+    skein_assert(!host_peer(host, 2));
+}
+
 CASE(issuing, 2)
 CASE(redeeming, 2)
 CASE(endorsements, 2)
@@ -344,6 +358,7 @@ CASE(invited_chooses_address, 1)
 CASE(ages_of_clusters, 1)
 CASE(which_key_counts, 3)
 CASE(removal_is_checkpointed, 5)
+CASE(removed_member_is_dropped, 2)
 
 int
 cases_admission(void)
@@ -356,6 +371,7 @@ cases_admission(void)
                                        cmocka_unit_test(test_invited_chooses_address),
                                        cmocka_unit_test(test_ages_of_clusters),
                                        cmocka_unit_test(test_which_key_counts),
-                                       cmocka_unit_test(test_removal_is_checkpointed)};
+                                       cmocka_unit_test(test_removal_is_checkpointed),
+                                       cmocka_unit_test(test_removed_member_is_dropped)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

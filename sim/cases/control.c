@@ -5,6 +5,7 @@
  */
 #include "sim/cases/cases.h"
 
+#include "raft/inspect.h"
 #include "replica/control.h"
 #include "replica/snapshot/backup.h"
 #include "replica/wire/entry.h"
@@ -202,12 +203,40 @@ no_backup_of_partitions(struct test_cluster *cluster)
     }
 }
 
+static void
+raise_to_two(void *replica)
+{
+    skein_assert(fence_raise(replica, 2, SKEIN_NEVER) == 0);
+}
+
+/* A write of the old generation must not enter the log after a fence that is not yet applied. */
+static void
+fence_in_flight(struct test_cluster *cluster)
+{
+    struct replica *replica = case_replica(cluster, case_start_all(cluster));
+    struct skein_scope scope;
+    skein_assert(fence_raise(replica, 1, SKEIN_NEVER) == 0);
+    case_delay(BACKEND_WRITE, ".wal", 100);
+    skein_scope_init(&scope);
+    skein_assert(skein_spawn(&scope, "raise", raise_to_two, replica, SKEIN_STACK_LARGE) == 0);
+    case_sleep(10);
+    skein_assert(submit_in(replica, REPLICA_WRITE, 1, 4) == -SKEIN_EMOVED);
+    skein_scope_join(&scope);
+    skein_assert(test_machine(cluster, 1)->total == 0);
+
+    /* Without locks, a fence has the form that members without transactions can read. */
+    const size_t bytes = raft_entry_at(replica->raft, replica->applied_index)->data.count;
+    skein_assert(fence_raise_past_locks(replica, 3, SKEIN_NEVER) == 0);
+    skein_assert(raft_entry_at(replica->raft, replica->applied_index)->data.count == bytes);
+}
+
 CASE(edition_is_awaited, 3)
 CASE(edition_rises_in_sleep, 3)
 CASE(side_messages, 2)
 CASE(fences, 2)
 CASE(maps, 1)
 CASE(no_backup_of_partitions, 1)
+CASE(fence_in_flight, 1)
 
 int
 cases_control(void)
@@ -217,6 +246,7 @@ cases_control(void)
                                        cmocka_unit_test(test_side_messages),
                                        cmocka_unit_test(test_fences),
                                        cmocka_unit_test(test_maps),
-                                       cmocka_unit_test(test_no_backup_of_partitions)};
+                                       cmocka_unit_test(test_no_backup_of_partitions),
+                                       cmocka_unit_test(test_fence_in_flight)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

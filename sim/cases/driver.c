@@ -296,6 +296,10 @@ shared_driver(struct test_cluster *cluster)
     skein_scope_join(&scope);
     case_sleep(2000);
     CASE_IN(driver->idle_count, 1, 2);
+    seen_ns = skein_now_ns();
+    skein_assert(case_write(third, 1, 4) == 0);
+    case_sleep(2000);
+    skein_assert(replica_driver_is_dormant(third));
     /* What was seen before a write, or before a host left, is outdated. */
     skein_assert(!replica_driver_was_dormant(third, seen_ns));
     seen_ns = skein_now_ns();
@@ -493,10 +497,14 @@ own_state(struct test_cluster *cluster)
     skein_assert(replica_backup(case_replica(cluster, 1), SKEIN_NEVER, &file) == 0);
     replica_backup_close(case_replica(cluster, 1), &file);
     skein_assert(case_file_count("/test/1", ".skc") == 1);
-    test_write_ids(cluster, 1, 3, 6);
+    test_stop(cluster, 1);
+    skein_assert(open_table(cluster, 2) == 0);
+    const struct replica_checkpoint *checkpoint = &case_replica(cluster, 1)->checkpoint;
+    skein_assert(checkpoint->file_index == file.index && checkpoint->file_bytes == 0); /* unread */
+    test_write_ids(cluster, case_start_all(cluster), 3, 6);
     case_checkpoint(cluster, 1);
     case_sleep(100);
-    skein_assert(case_file_count("/test/1", ".skc") == 0 && taken(cluster) == 2);
+    skein_assert(case_file_count("/test/1", ".skc") == 0 && taken(cluster) == 1);
     uint64_t index = last_index(cluster, 1);
     test_stop(cluster, 1);
 

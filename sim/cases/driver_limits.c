@@ -10,6 +10,7 @@
 #include "replica/control.h"
 #include "replica/options.h"
 #include "replica/recovery/quorum_rescue.h"
+#include "replica/snapshot/backup.h"
 #include "replica/wire/entry.h"
 #include "skein/replica.h"
 
@@ -550,6 +551,56 @@ public_options(struct test_cluster *cluster)
     skein_assert(options.peer_transport == SKEIN_PEER_TLS);
     skein_assert(parse(&options, "peer-transport", "udp") == -SKEIN_EINVALID);
     CASE_HAS(case_why, "one of quic, tls");
+    skein_assert(parse(&options, "segment-bytes", "1028K") == 0);
+    skein_assert(parse(&options, "segment-bytes", "1026K") == -SKEIN_EINVALID);
+    CASE_HAS(case_why, "a multiple of 4K");
+}
+
+static void
+back_up_in_vain(void *replica)
+{
+    struct replica_backup_file file;
+    skein_assert(replica_backup(replica, SKEIN_NEVER, &file) == -SKEIN_ECLOSED);
+}
+
+/* A backup does not go on waiting for the checkpoint of a replica that has failed. */
+static void
+failure_ends_a_backup(struct test_cluster *cluster)
+{
+    struct replica *replica = case_replica(cluster, case_start_all(cluster));
+    case_delay(BACKEND_RENAME, ".skc.tmp", 1000);
+    skein_scope_init(&writers);
+    skein_assert(skein_spawn(&writers, "backup", back_up_in_vain, replica, SKEIN_STACK_LARGE) == 0);
+    case_sleep(100);
+    const uint64_t begun_ms = case_now_ms();
+    host_fail(replica->host, -EIO, "a test");
+    skein_scope_join(&writers);
+    CASE_IN(case_now_ms() - begun_ms, 0, 1);
+}
+
+/* Without peers, nobody waits for a notice of long work. */
+static void
+long_work_alone(struct test_cluster *cluster)
+{
+    struct replica *replica = case_replica(cluster, case_start_all(cluster));
+    const uint64_t begun_ns = skein_now_ns();
+    replica_expect_work(replica, 1000);
+    skein_assert(skein_now_ns() - begun_ns < SIM_MS);
+}
+
+/* The identity of a node with one Raft group keeps the first format, which has no count. */
+static void
+identity_of_one_group(struct test_cluster *cluster)
+{
+    struct identity identity;
+    struct skein_stat stats[3];
+    identity_draw(&identity, "test", 1);
+    for (identity.group_count = 0; identity.group_count < 3; identity.group_count++) {
+        skein_assert(identity_write("/test", &identity) == 0);
+        skein_assert(skein_file_stat("/test/identity", &stats[identity.group_count]) == 0);
+    }
+    skein_assert(stats[1].size_bytes == stats[0].size_bytes);
+    skein_assert(stats[2].size_bytes > stats[1].size_bytes);
 }
 
 CASE(trusted_clocks, 1)
@@ -572,6 +623,9 @@ CASE(checkpoint_beyond_the_log, 3)
 CASE(grown_cluster, 3)
 CASE(founding, 3)
 CASE(heartbeats, 3)
+CASE(failure_ends_a_backup, 1)
+CASE(long_work_alone, 1)
+CASE(identity_of_one_group, 1)
 
 int
 cases_driver_limits(void)
@@ -597,6 +651,9 @@ cases_driver_limits(void)
         cmocka_unit_test(test_grown_cluster),
         cmocka_unit_test(test_founding),
         cmocka_unit_test(test_heartbeats),
+        cmocka_unit_test(test_failure_ends_a_backup),
+        cmocka_unit_test(test_long_work_alone),
+        cmocka_unit_test(test_identity_of_one_group),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -204,6 +204,12 @@ choice_of_moves(struct test_cluster *cluster)
         skein_assert(!rows[i].move || test_log_count(rows[i].move) == 1);
         skein_assert((host->groups[0]->ready || host->groups[1]->ready) == (rows[i].move != NULL));
     }
+    /* The option 0 turns it off. */
+    host->groups[0]->load_now.faded_own_bytes = 0;
+    host->options.balance_load = 0;
+    balance_turn(host, now_ns);
+    skein_assert(test_log_count("has less to do") == 0);
+    host->options.balance_load = 5;
     /* A node that gains a group reports at once that its load is unknown. */
     balance_led(host->groups[2], now_ns);
     skein_assert(host->balance.load == BALANCE_UNKNOWN && host->card.next_ns <= now_ns);

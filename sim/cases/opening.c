@@ -155,6 +155,7 @@ machine_names(struct test_cluster *cluster)
     REFUSES(*own = NULL, -SKEIN_EIDENTITY, "remove the file \"machine\"");
     test_flip(case_path(1, "machine"), 22);
     ADMITS(*own = "renamed");
+    ADMITS(*own = NULL);
 }
 
 /* Each file that a start needs is missed, and the only voter changes nothing. */

@@ -8,13 +8,16 @@
 #define STARVED_MS 250
 
 static struct replica *replica;
-static bool query_saw_locks;
+static struct replica_command last_query, last_apply; /* their data is gone */
+static size_t reply_bytes;                            /* that apply adds to its own 8 */
+static uint32_t resolved_count;
 
 /* By the letter that names the request. */
 static struct call {
     struct request *request; /* NULL once it has ended */
     uint32_t key;
     enum txn_verdict verdict;
+    uint64_t apply_ns;
 } calls[128];
 
 static uint64_t
@@ -26,7 +29,16 @@ blocker(void *machine, const struct txn_locks *locks, struct bytes command, bool
 static void
 query(void *machine, const struct replica_command *command, struct wire_writer *reply)
 {
-    query_saw_locks = command->locks != NULL;
+    last_query = *command;
+}
+
+static void
+apply(void *machine, const struct replica_command *command, struct wire_writer *reply)
+{
+    last_apply = *command;
+    test_machine_ops.apply(machine, command, reply);
+    if (reply && reply_bytes)
+        memset(wire_put_space(reply, reply_bytes), 0, reply_bytes);
 }
 
 static void
@@ -36,6 +48,7 @@ tune(struct replica_options *options)
     cluster->machine_ops->txn_edition = 1;
     cluster->machine_ops->blocker = blocker;
     cluster->machine_ops->query = query;
+    cluster->machine_ops->apply = apply;
 }
 
 static void
@@ -55,6 +68,7 @@ on_done(void *arg, int status, struct bytes data, const struct trace_stages *sta
         skein_assert(txn_reply_decode(data, &reply));
         call->verdict = reply.verdict;
     }
+    call->apply_ns = stages->ns[TRACE_APPLY];
     call->request = NULL;
 }
 
@@ -169,10 +183,10 @@ reads_follow_release(struct test_cluster *cluster)
     uint64_t context = replica->reads.next_context;
     release('A');
     expect_parked("b");
-    skein_assert(query_saw_locks);
+    skein_assert(last_query.locks);
     release('B');
     expect_parked("");
-    skein_assert(!query_saw_locks && replica->reads.next_context == context);
+    skein_assert(!last_query.locks && replica->reads.next_context == context);
 
     for (uint8_t name = 'a'; name <= (uint8_t)'b'; name++) {
         use_key(name, REPLICA_READ, 1);
@@ -242,16 +256,166 @@ starvation(struct test_cluster *cluster)
     skein_assert(parking->starved_order == 0);
 }
 
+static void
+start_without_ticks(struct test_cluster *cluster)
+{
+    start(cluster);
+    replica->host->options.tick_ns = 60 * SIM_SECOND;
+    case_sleep(2 * CASE_TICK_MS);
+}
+
+static void
+release_needs_no_tick(struct test_cluster *cluster)
+{
+    start_without_ticks(cluster);
+    /* A write goes with the release, or after it if it was parked for another holder. */
+    for (uint64_t entry_count = 1; entry_count <= 2; entry_count++) {
+        lock('A', 1, 0);
+        use_key('a', REPLICA_WRITE, 1);
+        expect_parked("a");
+        const uint64_t before = replica->applied_index;
+        calls['a'].request->wait.blocker = entry_count == 1 ? 'A' : 'Z';
+        release('A');
+        expect_parked("");
+        skein_assert(replica->applied_index == before + entry_count && !last_apply.locks);
+    }
+    /* A read is answered between a release and the next lock of the same entry. */
+    lock('A', 1, 0);
+    expect_parked("");
+    use_key('a', REPLICA_READ, 1);
+    expect_parked("a");
+    release('A');
+    lock('B', 1, 0);
+    expect_parked("");
+    /* The machine must not expire a key that is locked. */
+    use_key('a', REPLICA_WRITE, 2);
+    expect_parked("");
+    skein_assert(calls['B'].verdict == TXN_HELD && last_apply.locks);
+}
+
+/* A LOCK of key 1 with one query and one command. **Returns** the record, if there is one. */
+static struct txn_record *
+lock_step(uint8_t name, uint32_t step, enum txn_verdict verdict)
+{
+    static const uint8_t locks[TXN_LOCK_BYTES] = {1}, list[8] = {4, [4] = 1};
+    enqueue_txn(name, &(struct txn_request){TXN_LOCK,
+                                            {1, name},
+                                            .step = step,
+                                            .locks = bytes_borrow(locks, sizeof locks),
+                                            .queries = bytes_borrow(list, sizeof list),
+                                            .commands = bytes_borrow(list, step == 2 ? 8 : 0)});
+    expect_parked("");
+    skein_assert(calls[name].verdict == verdict);
+    return txn_record_find(&replica->sessions->locks, (struct txn_id){1, name});
+}
+
+/* Its queries see what a plain read sees, and each step renews the patience of recovery. A commit
+ * keeps replies of up to 16 KiB. */
+static void
+steps_of_a_participant(struct test_cluster *cluster)
+{
+    start(cluster);
+    for (uint8_t over = 0; over <= 1; over++) {
+        const uint8_t name = 'A' + over;
+        struct txn_record *record = lock_step(name, 1, TXN_HELD);
+        skein_assert(last_query.locks && last_query.edition == 1 && last_query.term > 0);
+        CASE_IN(last_query.now_ms, last_query.time_ms, last_query.time_ms + 5);
+        record->due_ns = 1;
+        skein_assert(lock_step(name, 2, TXN_HELD) == record && record->due_ns == 0);
+        record->due_ns = 1;
+        reply_bytes = (16 << 10) - 4 - 8 + over;
+        enqueue_txn(name, &(struct txn_request){TXN_COMMIT, {1, name}, .ticket = record->ticket});
+        expect_parked("");
+        reply_bytes = 0;
+        skein_assert(calls[name].verdict == TXN_COMMITTED && last_apply.locks);
+        skein_assert(record->due_ns == 0 && record->has_replies == !over);
+    }
+}
+
+static void
+stored_commands_are_bounded(struct test_cluster *cluster)
+{
+    start(cluster);
+    struct txn_locks *locks = &replica->sessions->locks;
+    for (uint8_t over = 0; over <= 1; over++) {
+        const uint64_t others_bytes = TXN_STORED_BYTES_MAX - 8 + over;
+        (void)lock_step('A', 1, TXN_HELD);
+        locks->stored_bytes += others_bytes;
+        (void)lock_step('A', 2, over ? TXN_CONFLICT : TXN_HELD);
+        locks->stored_bytes -= others_bytes;
+        release('A');
+        expect_parked("");
+    }
+}
+
+#define SCRIPT_KEY 7
+#define SCRIPT_MS 3
+
+static bool
+is_script(struct bytes command, uint16_t edition)
+{
+    return command.count == 4 && wire_load(command.data, 4) == SCRIPT_KEY;
+}
+
+static void
+do_nothing(void *machine)
+{
+}
+
+static enum replica_resolved
+resolve(void *machine, const struct replica_command *command, unsigned flags,
+        struct wire_writer *out)
+{
+    resolved_count++;
+    case_compute(SCRIPT_MS);
+    wire_put_u32(out, SCRIPT_KEY);
+    return REPLICA_RESOLVED;
+}
+
+/* The leader runs a script only when its keys are free, also of a LOCK just before it. The writes
+ * after it are not run, and its time counts as that of applying. */
+static void
+scripts_wait_for_locks(struct test_cluster *cluster)
+{
+    static const struct replica_resolver_ops resolver = {0, is_script, do_nothing, do_nothing,
+                                                         resolve};
+    start_without_ticks(cluster);
+    cluster->machine_ops->resolver = &resolver;
+    resolved_count = 0;
+    lock('A', SCRIPT_KEY, 0);
+    use_key('a', REPLICA_WRITE, SCRIPT_KEY);
+    expect_parked("a");
+    skein_assert(resolved_count == 0);
+    release('A');
+    case_sleep(2 * SCRIPT_MS);
+    expect_parked("");
+    use_key('a', REPLICA_WRITE, SCRIPT_KEY);
+    use_key('b', REPLICA_WRITE, 1);
+    case_sleep(2 * SCRIPT_MS);
+    expect_parked("");
+    skein_assert(resolved_count == 2 && test_machine(cluster, 1)->total == 3);
+    skein_assert(calls['a'].apply_ns >= SCRIPT_MS * SIM_MS);
+}
+
 CASE(writes_follow_release, 1)
 CASE(reads_follow_release, 1)
 CASE(order_is_kept, 1)
 CASE(starvation, 1)
+CASE(release_needs_no_tick, 1)
+CASE(steps_of_a_participant, 1)
+CASE(stored_commands_are_bounded, 1)
+CASE(scripts_wait_for_locks, 1)
 
 int
 cases_parking(void)
 {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_writes_follow_release), cmocka_unit_test(test_reads_follow_release),
-        cmocka_unit_test(test_order_is_kept), cmocka_unit_test(test_starvation)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_writes_follow_release),
+                                       cmocka_unit_test(test_reads_follow_release),
+                                       cmocka_unit_test(test_order_is_kept),
+                                       cmocka_unit_test(test_starvation),
+                                       cmocka_unit_test(test_release_needs_no_tick),
+                                       cmocka_unit_test(test_steps_of_a_participant),
+                                       cmocka_unit_test(test_stored_commands_are_bounded),
+                                       cmocka_unit_test(test_scripts_wait_for_locks)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -7,6 +7,7 @@
 
 #include "replica/control.h"
 #include "replica/peer/claim.h"
+#include "replica/reconfig/steer.h"
 #include "replica/recovery/quorum_rescue.h"
 #include "replica/snapshot/backup.h"
 
@@ -552,6 +553,59 @@ shortage_of_learners(struct test_cluster *cluster)
     skein_assert(replica_peer_shortage(case_replica(cluster, 2), &node) == 0);
 }
 
+static bool
+has_rejoined(struct test_cluster *cluster, uint64_t node)
+{
+    const struct replica *replica = case_replica(cluster, (uint32_t)node);
+    return replica->raft && raft_config_find(&replica->config, replica->host->raft_id) >= 0;
+}
+
+/* A learner that comes back with an empty disk stays a learner. */
+static void
+learner_is_emptied(struct test_cluster *cluster)
+{
+    case_start_led_by(cluster, 2);
+    test_change(cluster, REPLICA_DEMOTE, TEST_NODES(1));
+    test_stop(cluster, 1);
+    test_empty(cluster, 1);
+    case_start(cluster, 1);
+    CASE_IN(case_await(cluster, has_rejoined, 1), 0, 3000);
+    case_sleep(1000);
+    const struct replica *leader = case_replica(cluster, 2);
+    skein_assert(leader->config.count == 3 && replica_seat(leader, 1).roles == RAFT_LEARNER);
+}
+
+/* A removed node stays while a leader still counts on it. */
+static void
+removed_but_addressed(struct test_cluster *cluster)
+{
+    case_start_led_by(cluster, 1);
+    case_replica(cluster, 2)->removal.stop_ns = skein_deadline_in(CASE_TIMEOUT_MS * SIM_MS);
+    case_sleep(3 * CASE_TIMEOUT_MS);
+    skein_assert(!case_has_failed(cluster, 2));
+    case_mute(1);
+    CASE_IN(case_await(cluster, case_has_failed, 2), CASE_TIMEOUT_MS - CASE_TICK_MS,
+            CASE_TIMEOUT_MS + 2 * CASE_TICK_MS);
+}
+
+/* Members that ask to be admitted with the disks that are listed have lost nothing. */
+static void
+listed_disks_are_not_lost(struct test_cluster *cluster)
+{
+    char text[128];
+    case_start_led_by(cluster, 1);
+    test_cut(cluster, 2);
+    test_cut(cluster, 3);
+    case_sleep(5 * CASE_TIMEOUT_MS);
+    struct replica *replica = case_replica(cluster, 1);
+    for (uint64_t is_new = 0; is_new <= 1; is_new++) {
+        for (uint32_t i = 1; i < 3; i++)
+            lost_quorum_note(replica->host, replica->config.ids[i] + is_new);
+        lost_quorum_text(replica, text, sizeof text);
+        skein_assert(strcmp(text, is_new ? "the former disks of nodes 2 3" : "") == 0);
+    }
+}
+
 CASE(founding_and_joining, 3)
 CASE(other_list, 3)
 CASE(malformed_messages, 3)
@@ -572,20 +626,35 @@ CASE(rivals_without_age, 3)
 CASE(peers_are_harmless, 3)
 CASE(busy_shard, 3)
 CASE(shortage_of_learners, 2)
+CASE(learner_is_emptied, 3)
+CASE(removed_but_addressed, 2)
+CASE(listed_disks_are_not_lost, 3)
 
 int
 cases_peers(void)
 {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_founding_and_joining), cmocka_unit_test(test_other_list),
-        cmocka_unit_test(test_malformed_messages),   cmocka_unit_test(test_full_inbox),
-        cmocka_unit_test(test_status_messages),      cmocka_unit_test(test_beats),
-        cmocka_unit_test(test_forget_silent_leader), cmocka_unit_test(test_forget_sleeping_leader),
-        cmocka_unit_test(test_busy_leader),          cmocka_unit_test(test_busy_follower),
-        cmocka_unit_test(test_restored_asks_first),  cmocka_unit_test(test_restored_twice),
-        cmocka_unit_test(test_younger_yields),       cmocka_unit_test(test_all_members_yield),
-        cmocka_unit_test(test_recovered_beside),     cmocka_unit_test(test_majority_lost),
-        cmocka_unit_test(test_rivals_without_age),   cmocka_unit_test(test_peers_are_harmless),
-        cmocka_unit_test(test_busy_shard),           cmocka_unit_test(test_shortage_of_learners)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_founding_and_joining),
+                                       cmocka_unit_test(test_other_list),
+                                       cmocka_unit_test(test_malformed_messages),
+                                       cmocka_unit_test(test_full_inbox),
+                                       cmocka_unit_test(test_status_messages),
+                                       cmocka_unit_test(test_beats),
+                                       cmocka_unit_test(test_forget_silent_leader),
+                                       cmocka_unit_test(test_forget_sleeping_leader),
+                                       cmocka_unit_test(test_busy_leader),
+                                       cmocka_unit_test(test_busy_follower),
+                                       cmocka_unit_test(test_restored_asks_first),
+                                       cmocka_unit_test(test_restored_twice),
+                                       cmocka_unit_test(test_younger_yields),
+                                       cmocka_unit_test(test_all_members_yield),
+                                       cmocka_unit_test(test_recovered_beside),
+                                       cmocka_unit_test(test_majority_lost),
+                                       cmocka_unit_test(test_rivals_without_age),
+                                       cmocka_unit_test(test_peers_are_harmless),
+                                       cmocka_unit_test(test_busy_shard),
+                                       cmocka_unit_test(test_shortage_of_learners),
+                                       cmocka_unit_test(test_learner_is_emptied),
+                                       cmocka_unit_test(test_removed_but_addressed),
+                                       cmocka_unit_test(test_listed_disks_are_not_lost)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

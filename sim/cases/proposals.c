@@ -343,6 +343,78 @@ preferred_follower(struct test_cluster *cluster)
     skein_assert(replica_view(leader, node)->accepted_order == 0);
 }
 
+/* The snapshot may end with just the entry that was proposed. */
+static void
+snapshot_ends_at_a_proposal(struct test_cluster *cluster)
+{
+    start(cluster);
+    case_delay(BACKEND_WRITE, ".wal", 100);
+    begin_batch(0, (struct batch){.count = 1});
+    apply_forget_proposals(leader, last_index() - 1);
+    case_sleep(1);
+    skein_assert(!batches[0].is_done);
+    apply_forget_proposals(leader, last_index());
+    skein_scope_join(&scope);
+    skein_assert(batches[0].status == -SKEIN_EUNKNOWN);
+}
+
+static enum replica_resolved
+resolve_anew(void *machine, const struct replica_command *command, unsigned flags,
+             struct wire_writer *out)
+{
+    wire_put_u32(out, REPLACED);
+    wire_put_u64(out, command->index);
+    return REPLICA_RESOLVED;
+}
+
+static bool
+original_checksum(struct bytes command, uint32_t *out_checksum)
+{
+    *out_checksum = NEEDED;
+    return true;
+}
+
+/* A session recognizes a retry, although the leader has resolved it to other bytes. */
+static void
+retry_is_resolved_anew(struct test_cluster *cluster)
+{
+    static const struct replica_resolver_ops resolver = {
+        0, is_needed, do_nothing, do_nothing, resolve_anew, never, original_checksum};
+    uint64_t session, total;
+    start(cluster);
+    skein_assert(replica_session_open(leader, 60000, SKEIN_NEVER, &session) == 0);
+    cluster->machine_ops->resolver = &resolver;
+    for (uint32_t i = 0; i < 2; i++)
+        skein_assert(test_write_once(cluster, 1, session, 1, NEEDED, &total) == 0 && total == 1);
+    skein_assert(test_machine(cluster, 1)->seen[REPLACED] == 1);
+}
+
+static bool
+loses_confirmations(uint32_t from, uint32_t to, struct bytes message)
+{
+    return to != isolated || case_raft_count(message, RAFT_HEARTBEAT_RESPONSE) == 0;
+}
+
+static void
+read_once(void *cluster)
+{
+    uint64_t times;
+    skein_assert(test_read(cluster, isolated, 1, &times) == 0);
+}
+
+/* The reads that a leader has not confirmed when it steps down begin again at once. */
+static void
+reads_of_a_former_leader(struct test_cluster *cluster)
+{
+    start(cluster);
+    isolated = leader->host->options.node;
+    case_state.passes = loses_confirmations;
+    skein_assert(skein_spawn(&scope, "read", read_once, cluster, SKEIN_STACK_LARGE) == 0);
+    case_sleep(1);
+    skein_assert(replica_transfer(leader, isolated % 3 + 1, case_why) == 0);
+    end_batches(2 * CASE_TICK_MS);
+}
+
 CASE(gathering, 1)
 CASE(failure_answers_at_once, 1)
 CASE(resolving, 1)
@@ -351,15 +423,25 @@ CASE(preferred_follower, 3)
 CASE(full_machine, 1)
 CASE(deferred_appends, 3)
 CASE(partners, 3)
+CASE(snapshot_ends_at_a_proposal, 1)
+CASE(retry_is_resolved_anew, 1)
+CASE(reads_of_a_former_leader, 3)
 
 int
 cases_proposals(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_gathering),          cmocka_unit_test(test_failure_answers_at_once),
-        cmocka_unit_test(test_resolving),          cmocka_unit_test(test_overtaken_by_a_snapshot),
-        cmocka_unit_test(test_preferred_follower), cmocka_unit_test(test_full_machine),
-        cmocka_unit_test(test_deferred_appends),   cmocka_unit_test(test_partners),
+        cmocka_unit_test(test_gathering),
+        cmocka_unit_test(test_failure_answers_at_once),
+        cmocka_unit_test(test_resolving),
+        cmocka_unit_test(test_overtaken_by_a_snapshot),
+        cmocka_unit_test(test_preferred_follower),
+        cmocka_unit_test(test_full_machine),
+        cmocka_unit_test(test_deferred_appends),
+        cmocka_unit_test(test_partners),
+        cmocka_unit_test(test_snapshot_ends_at_a_proposal),
+        cmocka_unit_test(test_retry_is_resolved_anew),
+        cmocka_unit_test(test_reads_of_a_former_leader),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

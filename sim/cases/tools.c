@@ -79,7 +79,8 @@ save_and_restore(struct test_cluster *cluster)
     struct replica_status before = test_status(cluster, 1);
     test_stop(cluster, 1);
     test_empty(cluster, 1);
-    skein_assert(backup_restore(&restore, &info, &group_count, case_why) == 0);
+    case_why[0] = '\0';
+    skein_assert(backup_restore(&restore, &info, &group_count, case_why) == 0 && !case_why[0]);
     CASE_DURABLE("/test/1");
     skein_assert(group_count == GROUP_COUNT && info.snapshot.index == before.raft.applied);
     skein_assert(seen.all_bytes == CHECKPOINT_SET_HEAD_BYTES + GROUP_COUNT * FILE_BYTES);
@@ -105,6 +106,7 @@ restore_resets_clock(struct test_cluster *cluster)
         test_empty(cluster, 1);
         case_state.host->wall_offset_ns -= i == 1 ? (int64_t)(100 * SIM_SECOND) : 0;
         skein_assert(backup_restore(&restore, &info, &group_count, case_why) == 0);
+        skein_assert(!test_exists("/test/1/groups"));
         case_start(cluster, 1);
         CASE_IN(time_ms - test_status(cluster, 1).log_time_ms, i == 2 ? 99000 : 0,
                 i == 2 ? 100000 : 0);
@@ -289,7 +291,8 @@ from_a_state(struct test_cluster *cluster)
     struct backup_restore restore = {NULL, "/test/1", "test", 1};
     uint64_t total = 0;
     cluster->group_count = GROUP_COUNT;
-    skein_assert(backup_create(&restore, &state, case_why) == 0);
+    case_why[0] = '\0';
+    skein_assert(backup_create(&restore, &state, case_why) == 0 && !case_why[0]);
     CASE_DURABLE("/test/1");
     skein_assert(backup_create(&restore, &state, case_why) == -SKEIN_EEXIST);
     skein_assert(backup_found_empty(&restore, 1, case_why) == -SKEIN_EEXIST);
@@ -299,6 +302,7 @@ from_a_state(struct test_cluster *cluster)
     skein_assert(backup_write(BACKUP, &state, id, case_why) == 0 && !test_exists(BACKUP ".parts"));
     CASE_DURABLE(BACKUP);
     skein_assert(backup_read_state(BACKUP, read_total, &total, case_why) == 0 && total == 1);
+    skein_assert(!case_why[0]);
     skein_assert(backup_read_state(BACKUP, read_total, NULL, case_why) == -SKEIN_ENOMEM);
     CASE_HAS(case_why, BACKUP ": ");
     skein_assert(backup_write("/none/backup", &state, id, case_why) == -ENOENT);
@@ -335,8 +339,9 @@ target_directories(struct test_cluster *cluster)
     const struct backup_restore restore = {NULL, "/test/1", "test", 1};
     for (size_t i = 0; i < BASE_COUNT_OF(names); i++) {
         skein_assert(skein_file_make_path(case_path(1, names[i]), 0700) == 0);
+        case_why[0] = '\0';
         skein_assert(backup_found_empty(&restore, 1, case_why) == (i < 10 ? -SKEIN_EEXIST : 0));
-        CASE_HAS(case_why, i < 10 ? names[i] : "");
+        skein_assert(i < 10 ? strstr(case_why, names[i]) != NULL : !case_why[0]);
         test_remove("/test/1");
     }
 }
@@ -452,6 +457,7 @@ recovery_begins_again(struct test_cluster *cluster)
     test_remove("/test/1/recovery/groups/1/table/foreign");
     skein_assert(rescue(cluster, true, 0) == 0 && !test_exists("/test/1/groups/1/table"));
     expect_groups(cluster);
+    skein_assert(memcmp(test_status(cluster, 1).cluster_id, report.new_cluster, 16) == 0);
     rescue_report_deinit(&report);
 }
 
@@ -625,6 +631,97 @@ restore_fails(struct test_cluster *cluster)
     skein_assert(!test_exists("/test/new/identity") && !case_file_count("/test/new/groups/2", ""));
 }
 
+static void
+tune_transactions(struct replica_options *options)
+{
+    struct test_cluster *cluster = options->machine_config;
+    cluster->machine_ops[options->node - 1].txn_edition = 1;
+}
+
+static const struct txn_locks *
+locks_of(struct test_cluster *cluster, uint32_t node, uint32_t group)
+{
+    return &replica_group(case_replica(cluster, node), group)->sessions->locks;
+}
+
+/* A backup locks several groups for an instant, and the restored ones do not keep its locks. */
+static void
+backup_of_an_instant(struct test_cluster *cluster)
+{
+    const struct backup_restore restore = {BACKUP, "/test/1", "test", 1};
+    struct checkpoint_info info;
+    uint32_t group_count;
+    case_state.tune = tune_transactions;
+    test_write_ids(cluster, case_start_all(cluster), 0, 1);
+    skein_assert(save(cluster, SKEIN_NEVER) == 0 && locks_of(cluster, 1, 0)->ticket_count == 0);
+    test_stop(cluster, 1);
+    test_empty(cluster, 1);
+    write_groups(cluster);
+    struct host *host = case_replica(cluster, 1)->host;
+    case_break(BACKEND_STAT, "/2/", -EIO);
+    skein_assert(save(cluster, SKEIN_NEVER) == -EIO && host->checkpoints.backups_open == 0);
+    case_break(BACKEND_STAT, "", 0);
+    skein_assert(save(cluster, SKEIN_NEVER) == 0 && locks_of(cluster, 1, 0)->ticket_count == 2);
+    host->group_count = CHECKPOINT_SET_MAX + 1;
+    skein_assert(save(cluster, SKEIN_NEVER) == -SKEIN_ETOOBIG);
+    host->group_count = GROUP_COUNT;
+    CASE_HAS(case_why, " groups at most, and there are ");
+    test_stop(cluster, 1);
+    test_empty(cluster, 1);
+    skein_assert(backup_restore(&restore, &info, &group_count, case_why) == 0);
+    expect_groups(cluster);
+    for (uint32_t group = 0; group < GROUP_COUNT; group++)
+        skein_assert(locks_of(cluster, 1, group)->record_count == 0);
+}
+
+static bool
+loses_read_indexes(uint32_t from, uint32_t to, struct bytes message)
+{
+    return case_raft_count(message, RAFT_READ_INDEX) == 0;
+}
+
+/* A node that cannot catch up takes no locks, for which the writers would wait. */
+static void
+backup_of_a_laggard(struct test_cluster *cluster)
+{
+    case_state.tune = tune_transactions;
+    cluster->group_count = 2;
+    cluster->ranks[0] = REPLICA_RANK_MAX;
+    case_start_all(cluster);
+    case_sleep(3000);
+    case_state.passes = loses_read_indexes;
+    skein_assert(save(cluster, skein_deadline_in(SIM_SECOND)) == -SKEIN_ENOLEADER);
+    skein_assert(locks_of(cluster, 2, 0)->ticket_count == 0);
+}
+
+/* The recovery of a partition is told its map and generation. A new cluster that is made from its
+ * state gets the registry, and neither of those. */
+static void
+state_of_a_partition(struct test_cluster *cluster)
+{
+    struct replica *replica = case_replica(cluster, case_start_all(cluster));
+    const struct backup_restore restore = {NULL, "/test/new", "test", 1};
+    struct bytes value;
+    for (const char *name = "ab"; *name; name++) {
+        const struct registry_update update = {REGISTRY_PUT, bytes_borrow(name, 1)};
+        skein_assert(control_update(replica, &update, SKEIN_NEVER) == 0);
+    }
+    skein_assert(fence_store_map(replica, 1, bytes_borrow("map", 3), SKEIN_NEVER) == 0);
+    skein_assert(fence_raise(replica, 7, SKEIN_NEVER) == 0);
+    const struct backup_state state = {&test_machine_ops,        &replica->machine, 1, 1, 77,
+                                       control_registry(replica)};
+    skein_assert(backup_create(&restore, &state, case_why) == 0);
+    test_stop(cluster, 1);
+    skein_assert(rescue(cluster, false, 0) == 0 && report.map_epoch == 1 && report.generation == 7);
+    rescue_report_deinit(&report);
+
+    test_copy("/test/new", "/test/1");
+    replica = case_replica(cluster, case_start_all(cluster));
+    skein_assert(fence_generation(replica) == 0 && fence_map(replica, NULL) == 0);
+    skein_assert(registry_get(control_registry(replica), "b", &value));
+    bytes_unref(&value);
+}
+
 CASE(save_and_restore, 1)
 CASE(restore_resets_clock, 1)
 CASE(save_fails, 1)
@@ -640,6 +737,9 @@ CASE(restore_fails, 1)
 CASE(target_directories, 1)
 CASE(backup_of_a_follower, 2)
 CASE(recovery_begins_again, 1)
+CASE(backup_of_an_instant, 1)
+CASE(backup_of_a_laggard, 3)
+CASE(state_of_a_partition, 1)
 
 int
 cases_tools(void)
@@ -658,6 +758,9 @@ cases_tools(void)
                                        cmocka_unit_test(test_restore_fails),
                                        cmocka_unit_test(test_target_directories),
                                        cmocka_unit_test(test_backup_of_a_follower),
-                                       cmocka_unit_test(test_recovery_begins_again)};
+                                       cmocka_unit_test(test_recovery_begins_again),
+                                       cmocka_unit_test(test_backup_of_an_instant),
+                                       cmocka_unit_test(test_backup_of_a_laggard),
+                                       cmocka_unit_test(test_state_of_a_partition)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -582,6 +582,11 @@ to_a_witness(struct test_cluster *cluster)
     test_write_ids(cluster, t.leader, 10, 11);
     case_await(cluster, case_has_caught_up, 3);
     case_checkpoint(cluster, 3);
+    /* It reads its file to the end, although there is no state in it. */
+    test_flip(case_checkpoint_path(cluster, 3), 4096 + 10);
+    test_stop(cluster, 3);
+    case_start(cluster, 3);
+    skein_assert(case_replica(cluster, 3)->host->identity.rejoined);
 }
 
 /* What the disk gives back is checked again before the file counts. */
@@ -674,6 +679,24 @@ no_fiber_to_send(struct test_cluster *cluster)
     expect_installed_once(cluster, 10);
 }
 
+/* Only twenty seconds of silence in a row end the sending of the entries. */
+static void
+tail_with_silences(struct test_cluster *cluster)
+{
+    write_meanwhile(cluster, 20);
+    t.loses_appends = true;
+    case_await(cluster, has_installed, 1);
+    case_sleep(15000);
+    t.loses_appends = false;
+    for (uint64_t count = t.append_count; t.append_count == count;)
+        skein_assert(skein_sleep(skein_deadline_in(SIM_MS / 2)) == 0);
+    t.loses_appends = true;
+    case_sleep(15000);
+    t.loses_appends = false;
+    CASE_IN(case_await(cluster, case_has_caught_up, t.follower), 0, 1100);
+    expect_tail_sent(cluster, 20);
+}
+
 CASE(without_loss, 3)
 CASE(lost_chunk, 3)
 CASE(late_chunk, 3)
@@ -700,6 +723,7 @@ CASE(losses_far_apart, 3)
 CASE(tail_without_notice, 3)
 CASE(silences_do_not_add_up, 3)
 CASE(file_on_demand, 3)
+CASE(tail_with_silences, 3)
 
 int
 cases_transfers(void)
@@ -729,6 +753,7 @@ cases_transfers(void)
                                        cmocka_unit_test(test_losses_far_apart),
                                        cmocka_unit_test(test_tail_without_notice),
                                        cmocka_unit_test(test_silences_do_not_add_up),
-                                       cmocka_unit_test(test_file_on_demand)};
+                                       cmocka_unit_test(test_file_on_demand),
+                                       cmocka_unit_test(test_tail_with_silences)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

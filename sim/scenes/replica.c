@@ -245,6 +245,8 @@ static void
 remote_calls(void)
 {
     EXPECT_IS(replicas_open(1, 3, 1, OPTIONS(0)), 0);
+    EXPECT(skein_replica_backup(replicas[1], "/none/backup", SKEIN_NEVER, why) == -ENOENT &&
+           strstr(why, "/none/backup"));
     for (int stops = 0; stops < 2; stops++) {
         struct skein_scope scope;
         int64_t result = 0;
@@ -398,7 +400,8 @@ refusals(void)
     EXPECT_IS(replicas_write(2, SOON), 1);
     scene_sleep(SECOND);
     for (uint32_t node = 1; node <= 2; node++) {
-        EXPECT_IS(skein_members_list(replicas[node], members), 3);
+        members[3].node = 99;
+        EXPECT(skein_members_list(replicas[node], members) == 3 && members[3].node == 99);
         EXPECT(members[0].answers == (node == 1) && members[1].answers == (node == 1) &&
                !members[2].answers);
         EXPECT_IS(members[1].match_index, node == 1 ? replicas_status(1).last_index : 0);

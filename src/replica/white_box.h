@@ -4,6 +4,7 @@
 
 /* The inside of a replica. Only the simulator and the fuzz targets may include this header
  * (src/replica/INTERFACE): oracles must see what no caller can, and faults aim at single steps. */
+#include "replica/apply/apply.h"
 #include "replica/control/edition_raise.h"
 #include "replica/driver/partner.h"
 #include "replica/fence.h"
@@ -15,12 +16,14 @@
 #include "replica/reconfig/member_change_groups.h"
 #include "replica/reconfig/members.h"
 #include "replica/reconfig/removal.h"
+#include "replica/recovery/lost_quorum.h"
 #include "replica/recovery/startup.h"
 #include "replica/request/answer.h"
 #include "replica/request/forward.h"
 #include "replica/request/parking.h"
 #include "replica/request/reads.h"
 #include "replica/request/request.h"
+#include "replica/request/timing.h"
 #include "replica/request/wave.h"
 #include "replica/send/outbox.h"
 #include "replica/send/thrift.h"

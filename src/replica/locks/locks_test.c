@@ -16,7 +16,8 @@ static const uint8_t sample[] = {
     1, U64(3), U64(9),
     /* Frozen after its final LOCK, with key 5 shared and key 6 exclusive. */
     U64(4), U64(70), TXN_STATE_FROZEN, U64(8), U32(2), U32(200),
-    U32(18), U64(5), 0, U64(6), 1, U32(5), U32(1), 'c', U32(12), U32(7), U64(0), U32(0),
+    U32(18), U64(5), 0, U64(6), 1, U32(5), U32(1), 'c', U32(12), U32(7), U64(0),
+    U32(25), U64(11), U64(12), U32(13), U32(1), 'r',
     /* Committed. */
     U64(5), U64(71), TXN_STATE_COMMITTED, U64(9), U32(1), U32(200),
     U32(0), U32(0), U32(12), U32(7), U64(9), U32(0)};
@@ -43,6 +44,7 @@ requests_are_checked(void **state)
     const uint8_t twice[] = {U64(6), 0, U64(6), 1};
     assert_false(txn_locks_are_sorted(bytes_borrow(twice, sizeof twice)));
     assert_int_equal(txn_key_hash("a key of 17 bytes", 17), UINT64_C(0xf2c082540558e7c5));
+    assert_int_equal(txn_key_hash("a 16-byte length", 16), UINT64_C(0x713dc7ffb9c2acd8));
 }
 
 static void
@@ -65,6 +67,13 @@ a_stored_state_loads(void **state)
     assert_memory_equal(out.data, sample, sizeof sample);
     wire_writer_deinit(&out);
     txn_locks_clear(&locks);
+    /* The limit on records holds for a stored state too. */
+    for (uint32_t room = 1; room <= 2; room++) {
+        locks.record_count = TXN_RECORDS_MAX - room;
+        assert_int_equal(txn_locks_load(&locks, bytes_borrow(sample, sizeof sample)), room == 2);
+        locks.record_count -= TXN_RECORDS_MAX - room;
+        txn_locks_clear(&locks);
+    }
 }
 
 static uint64_t

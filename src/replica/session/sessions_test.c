@@ -469,6 +469,20 @@ session_without_expiry(void **state)
     sessions_close(s);
 }
 
+/* A record is replicated, so its bytes must not depend on what its memory held before. */
+static void
+unused_places_are_ignored(void **state)
+{
+    static struct sessions_record record = {.count = 1, .kept = {{.sequence = 1}}};
+    struct wire_writer clean = {0}, stale = {0};
+    sessions_record_encode(&clean, &record);
+    record.kept[1].print = 7;
+    sessions_record_encode(&stale, &record);
+    assert_int_equal(stale.count, clean.count);
+    wire_writer_deinit(&clean);
+    wire_writer_deinit(&stale);
+}
+
 int
 main(void)
 {
@@ -487,6 +501,7 @@ main(void)
         cmocka_unit_test(machine_without_bytes),
         cmocka_unit_test(damaged_streams),
         cmocka_unit_test(session_without_expiry),
+        cmocka_unit_test(unused_places_are_ignored),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

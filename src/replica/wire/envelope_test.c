@@ -226,6 +226,7 @@ test_card_sample(void **state)
     assert_int_equal(card.wall_ms, 1000000000000);
     assert_int_equal(card.shortage, 2);
     assert_string_equal(card.client_host, "db-1");
+    assert_true(card.takes_timing && !card.takes_pieces);
     out.data[out.count - 1] = '\n'; /* the name goes into replies */
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
     out.data[out.count - 1] = '1';
@@ -233,7 +234,15 @@ test_card_sample(void **state)
     wire_put_raw(&out, "0123456789abcdef\x01", 17);
     assert_int_equal(envelope_get_card(bytes_borrow(out.data, out.count), &card), 0);
     assert_memory_equal(card.claim.cluster, "0123456789abcdef", 16);
-    assert_true(card.claim.serves && !card.claim.yields);
+    assert_true(card.claim.serves && !card.claim.yields && card.takes_pieces);
+    out.data[1] = 5;
+    for (size_t bytes = REPLICA_HOST_BYTES - 1; bytes <= REPLICA_HOST_BYTES; bytes++) {
+        out.count = sizeof sample - sizeof "db-1";
+        wire_put_u8(&out, (uint8_t)bytes);
+        memset(wire_put_space(&out, bytes), 'x', bytes);
+        assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)),
+                         bytes < REPLICA_HOST_BYTES ? 0 : -SKEIN_EPROTO);
+    }
     wire_writer_deinit(&out);
 }
 
