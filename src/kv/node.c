@@ -350,6 +350,9 @@ kv_node_stop(struct kv_node *node)
     skein_scope_cancel(&node->expirer_scope);
     (void)kv_node_drain(node, deadline_ns);
     kv_node_stop_timers(node);
+    /* Whatever uses the replicas has ended, and they no longer know the server. */
+    skein_assert(node->expirer_scope.live_count == 0);
+    skein_assert(!node->shards || !node->shards->of[0]->face);
     uint64_t least_ns = skein_deadline_in(REPLICA_STOP_NS_MIN);
     kv_node_stop_replica(node, deadline_ns > least_ns ? deadline_ns : least_ns);
     skein_shield(false);

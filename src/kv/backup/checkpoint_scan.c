@@ -85,7 +85,6 @@ visit_group(struct scan *scan, struct keyspace *keys, bool is_first)
         kv_keyspace_meta_each(keys, KV_ROWS_OF(KV_ROW_LIBRARY), visit_library, scan);
     for (keys->db = 0; keys->db < KV_DB_COUNT; keys->db++)
         visit_database(scan, keys);
-    keys->db = 0;
     return scan->stopped ? -SKEIN_ECANCELED : keys->failure;
 }
 

@@ -143,8 +143,6 @@ guard_sort(lua_State *state)
 {
     luaL_checktype(state, 1, LUA_TTABLE);
     lua_settop(state, 2);
-    if (!lua_isnil(state, 2))
-        luaL_checktype(state, 2, LUA_TFUNCTION);
     /* The hook counts a comparison written in Lua. */
     if (lua_isnil(state, 2) || lua_iscfunction(state, 2))
         lua_pushcclosure(state, compare, 1);
@@ -268,7 +266,6 @@ safe_load(lua_State *state)
     luaL_checktype(state, 1, LUA_TFUNCTION);
     lua_pushstring(state, luaL_optstring(state, 2, "=(load)"));
     lua_insert(state, 2);
-    lua_settop(state, 2);
     lua_pushliteral(state, "");
     for (;;) {
         lua_pushvalue(state, 1);

@@ -29,7 +29,6 @@ decode(struct kv_object *object, const struct keyspace_entry *entry)
     object->encoding = (enum kv_encoding)encoding;
     object->height = value[1];
     object->count = wire_load(value, 8) >> 16;
-    object->id = object->page_count = 0;
     if (object->height) {
         object->id = wire_load(value + at - 2, 8) >> 16;
         object->page_count = wire_load(value + at + ROW_ID_BYTES - 2, 8) >> 16;

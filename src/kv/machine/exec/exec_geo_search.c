@@ -149,6 +149,7 @@ search_range(struct search *search, struct geo_range range)
     struct tree_cursor cursor;
     struct kv_element element;
     struct match match = {.rank = kv_zset_score_rank(&search->zset, range.first, false)};
+    skein_assert(range.first < range.end);
     kv_elements_open(&cursor, &search->zset, match.rank);
     for (; !(search->any && search->count == (size_t)search->count_max) &&
            kv_elements_next(&cursor, &element) && element.score < range.end;
