@@ -104,9 +104,11 @@ if build_tests
     'machine/growth.c', 'machine/isolation.c', 'machine/machine_test.c', 'machine/patience.c', 'machine/transfer.c',
     'machine/geometry.c', 'machine/payloads.c', 'machine/shares.c', 'machine/answers.c', 'machine/fences.c',
     'machine/contracts.c', 'machine/steps.c', 'machine/batches.c', 'machine/files.c', 'machine/tables.c', 'machine/traces.c',
+    'machine/formats.c', 'machine/overlays.c', 'machine/turns.c',
     c_args: '-DSOURCE_DIR="@0@"'.format(meson.project_source_root()), dependencies: sim)
   foreach part : ['answers', 'batches', 'contracts', 'damage', 'estimates', 'eviction', 'fences', 'files', 'geometry', 'growth',
-    'isolation', 'libraries', 'patience', 'payloads', 'shares', 'steps', 'tables', 'traces', 'transfer']
+    'formats', 'isolation', 'libraries', 'overlays', 'patience', 'payloads', 'shares', 'steps', 'tables', 'traces', 'transfer',
+    'turns']
     test('sim/machine_' + part, machine_test, args: part, timeout: 300,
       suite: part == 'isolation' ? ['unit', 'long', 'unsanitized'] : ['unit'])
   endforeach

@@ -71,6 +71,23 @@ check_editions(struct sim_rig *rig)
     require_reply(rig, "-ERR unknown command...");
 }
 
+/* A script runs by the rules of its Raft group, although its batch needs an older edition. */
+static void
+check_script_editions(struct sim_rig *rig)
+{
+    sim_rig_require(kv_script_edition(KV_EDITION_FIELDS, 1) == KV_EDITION_FIELDS &&
+                        kv_script_edition(1, KV_EDITION_FIELDS - 1) == KV_EDITION_TYPES,
+                    "a script has the rules of another edition");
+    sim_rig_write(rig, "EVAL 'return redis.call(\"hsetex\", \"h\", \"fields\", 1, \"f\", 1)' 0");
+    sim_rig_write(rig, "HGETDEL h FIELDS 1 f");
+    sim_rig_write(rig, "EVAL 'return redis.call(\"exists\", \"h\")' 0");
+    sim_rig_write(rig, "EVAL 'redis.call(\"incrbyfloat\", \"m\", \"1e30\")' 0");
+    sim_rig_write(rig, "EXISTS m");
+    kv_batch_set_edition(&rig->batch, KV_EDITION_TYPES);
+    sim_rig_apply(rig);
+    require_reply(rig, ":1\r\n*1\r\n$1\r\n1\r\n:0\r\n$-1\r\n:1\r\n");
+}
+
 /* A node that is held to an older edition stops at a newer batch, and does not apply it. */
 static void
 check_older_node(void)
@@ -149,6 +166,16 @@ resolve(struct sim_rig *rig, int count, const struct txn_locks *locks)
     resolver->end(rig->machine);
     bytes_unref(&command.data);
     return verdict;
+}
+
+/* The effects of a script that has written nothing end with an empty argument. */
+static void
+check_no_writes(struct sim_rig *rig)
+{
+    sim_rig_write(rig, "EVAL 'return 7' 0");
+    resolve(rig, 1, NULL);
+    sim_rig_require(memcmp(rig->reply.data + rig->reply.count - 8, ":7\r\n\0\0\0\0", 8) == 0,
+                    "a script without writes takes room for them");
 }
 
 static uint64_t
@@ -256,9 +283,11 @@ sim_check_batches(uint64_t seed)
     check_older_node();
     sim_rig_open(&rig);
     check_editions(&rig);
+    check_script_editions(&rig);
     check_foreign_keys(&rig);
     check_locked_keys(&rig);
     check_entry_size(&rig);
     check_steps(&rig);
+    check_no_writes(&rig);
     sim_rig_close(&rig);
 }

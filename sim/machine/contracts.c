@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "kv/command/edition.h"
 #include "kv/machine/evict.h"
+#include "kv/machine/fields.h"
 #include "kv/machine/long_work.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/object.h"
@@ -124,6 +125,12 @@ check_lost_pages(void)
     kv_tree_at(&cursor, &list, 0);
     REQUIRE(cursor.depth == 0);
     list.id--;
+    keys->failure = 0;
+    const size_t root_bytes = list.root.count;
+    list.root.count = 1; /* no link is intact */
+    kv_tree_at(&cursor, &list, 0);
+    REQUIRE(cursor.depth == 0 && keys->failure == -SKEIN_ECORRUPT);
+    list.root.count = root_bytes;
     keys->failure = 0;
     list.key = SIM_TEXT("gone");
     REQUIRE(!kv_object_writable_root(&list) && keys->failure == -SKEIN_ECORRUPT);
@@ -270,6 +277,7 @@ check_writes(void)
     }
     REQUIRE(kv_keyspace_remove(keys, key));
     REQUIRE(kv_keyspace_deleted_since(keys, key, keys->command_count));
+    REQUIRE(!kv_keyspace_deleted_since(keys, key, keys->command_count + 1));
 }
 
 static void
@@ -367,6 +375,89 @@ check_compressed_library(void)
     wire_writer_deinit(&payload);
 }
 
+/* A large value moves without a copy, and still gets a new version. */
+static void
+check_renaming(void)
+{
+    struct keyspace_entry entry;
+    SIM_RIG_CALL(&rig, "SET a $[100000]");
+    uint64_t touched_bytes = keys->worked_bytes - keys->spared_bytes;
+    SIM_RIG_CALL(&rig, "RENAME a b");
+    REQUIRE(keys->worked_bytes - keys->spared_bytes == touched_bytes);
+    REQUIRE(kv_keyspace_get(keys, SIM_TEXT("b"), &entry) && entry.version == keys->command_count);
+    kv_keyspace_entry_deinit(&entry);
+}
+
+static void
+check_sorted_set(void)
+{
+    struct kv_object zset;
+    struct tree_cursor cursor;
+    struct kv_element element;
+    for (uint32_t i = 0; i < ENTRY_COUNT; i++)
+        sim_rig_write(&rig, "ZADD z %u m%u", i, i);
+    sim_rig_apply(&rig);
+    REQUIRE(kv_object_open(&zset, keys, SIM_TEXT("z"), KV_ZSET));
+    kv_elements_open(&cursor, &zset, 1);
+    REQUIRE(kv_elements_previous(&cursor, &element) && !kv_elements_previous(&cursor, &element));
+    kv_tree_close(&cursor);
+    kv_object_close(&zset);
+}
+
+static void
+count_row(void *count, struct kv_arg name, struct kv_arg value)
+{
+    ++*(int *)count;
+}
+
+static void
+check_other_rows(void)
+{
+    int count = 0;
+    kv_keyspace_meta_put(keys, SIM_TEXT("a"), SIM_TEXT("v"));
+    kv_keyspace_meta_put(keys, SIM_TEXT("ab"), SIM_TEXT("v"));
+    kv_keyspace_meta_put(keys, SIM_TEXT("b"), SIM_TEXT("v"));
+    kv_keyspace_meta_each(keys, SIM_TEXT("a"), count_row, &count);
+    REQUIRE(count == 2);
+
+    /* The index of fields names a hash that does not exist. */
+    SIM_RIG_CALL(&rig, "SET other v");
+    kv_row_put(keys, keys->scratch, kv_row_fields_key(keys, 1, SIM_TEXT("h")), (struct bytes){0});
+    keys->field_expiry_ms = 0;
+    kv_fields_expire(keys, 1);
+    REQUIRE(keys->failure == -SKEIN_ECORRUPT);
+    keys->failure = 0;
+}
+
+/* What a keyspace remembers of its earlier rows ends when it gets others. */
+static void
+check_memos(void)
+{
+    const struct keyspace_tally tally = {.dbs = {{1, 1, 1}}};
+    struct wire_writer saved = {0};
+    kv_keyspace_save(keys, &saved);
+    struct wire_reader in = wire_reader_of(saved.data, saved.count);
+    keys->field_expiry_ms = UINT64_MAX;
+    REQUIRE(kv_keyspace_restore(keys, &in) && keys->field_expiry_ms == 0);
+    wire_writer_deinit(&saved);
+    kv_keyspace_put(keys, SIM_TEXT("k"), SIM_TEXT("v"), SIM_TEXT(""), keys->time_ms + 1);
+    keys->dbs[0].counted_ms = ++keys->time_ms;
+    REQUIRE(kv_keyspace_loaded(keys, &tally) == 0 && kv_keyspace_count(keys) == 0);
+}
+
+/* WATCH's guard looks into the database of each key, and leaves the selected one as it is. */
+static void
+check_guard(void)
+{
+    struct sim_request call = {0};
+    struct kv_exec exec = {.keys = keys, .limits = &rig.limits, .edition = KV_EDITION};
+    sim_split("\\x00 \\x03 k $[16]\\x02", &call);
+    keys->db = 1;
+    kv_exec_run(&exec, kv_data_command_find(call.argv[0]), call.argv, call.argc);
+    REQUIRE(keys->db == 1);
+    sim_request_deinit(&call);
+}
+
 void
 sim_check_contracts(uint64_t seed)
 {
@@ -387,7 +478,12 @@ sim_check_contracts(uint64_t seed)
                                            check_long_reads,
                                            check_pruning_all,
                                            check_appending,
-                                           check_usage};
+                                           check_usage,
+                                           check_renaming,
+                                           check_sorted_set,
+                                           check_other_rows,
+                                           check_memos,
+                                           check_guard};
     for (size_t i = 0; i < BASE_COUNT_OF(checks); i++) {
         sim_rig_open(&rig);
         keys = rig.keys;

@@ -195,6 +195,8 @@ check_roots(bool may_pause)
             kv_fields_expire(rig.keys, 10);
         }
         sim_rig_require(rig.keys->failure == -SKEIN_ECORRUPT, "flaw %zu goes unnoticed", i);
+        if (cases[i].flaw == LONG_STREAM)
+            sim_rig_require(memcmp(rig.reply.data, ":0", 2) == 0, "a damaged stream has entries");
         sim_rig_close(&rig);
     }
 }

@@ -18,54 +18,56 @@ struct row {
     uint64_t count; /* 0: few */
 };
 
-static const struct row reads[] = {{"HGETALL h", SIZE},
-                                   {"HGET h 1", 0},
-                                   {"HGETALL none", 0},
-                                   {"HGETALL", 0},
-                                   {"NONSENSE h", 0},
-                                   {"SUNION s small none s", 2 * SIZE},
-                                   {"LRANGE l 0 -1", SIZE},
-                                   {"LRANGE l 1000 1999", 1000},
-                                   {"LRANGE l -1000 -1", 1000},
-                                   {"LRANGE l -99999 999", 1000},
-                                   {"LRANGE l 0 99999", SIZE},
-                                   {"LRANGE l 2000 1000", 0},
-                                   {"LRANGE l 0 9", 0},
-                                   {"ZRANGE z 0 999 WITHSCORES", 1000},
-                                   {"ZRANGE z 0 -5001", 1000},
-                                   {"ZRANGE z -5000 6000", 5000},
-                                   {"ZRANGE z 1000 2000 BYSCORE", 2000},
-                                   {"ZRANGE z (2000 1000 REV BYSCORE", 2000},
-                                   {"ZRANGE z - + BYLEX LIMIT 0 1000", 1000},
-                                   {"ZRANGEBYSCORE z -inf +inf", SIZE},
-                                   {"ZRANGEBYSCORE z -inf +inf LIMIT 9 1000", 1000},
-                                   {"ZRANGEBYSCORE z -inf +inf LIMIT 9 -1", SIZE},
-                                   {"ZRANGEBYSCORE z -inf +inf LIMIT 9", SIZE},
-                                   {"ZRANGEBYSCORE z 5 6", 0},
-                                   {"XRANGE x - + COUNT 1000", 1000},
-                                   {"XRANGE x - + COUNT 10", 0},
-                                   {"SRANDMEMBER s", 0},
-                                   {"SRANDMEMBER s 1000", 1000},
-                                   {"SRANDMEMBER s 99999", SIZE},
-                                   {"SRANDMEMBER small -99999", 99999},
-                                   {"SSCAN s 0", 0},
-                                   {"SSCAN s 0 COUNT 1000", 1000},
-                                   {"SSCAN s 0 COUNT 99999", SIZE},
-                                   {"SSCAN s 0 MATCH count", 0},
-                                   {"SCAN 0 COUNT 1000", 1000},
-                                   {"KEYS *", SIZE},
-                                   {"XREAD STREAMS x 0", SIZE},
-                                   {"XREAD STREAMS x $", 0},
-                                   {"XREAD STREAMS none x x 0 5000 4000", 3000},
-                                   {"XREAD BLOCK 1 COUNT 1000 STREAMS x x 0 0", 2000},
-                                   {"XREAD COUNT 0 STREAMS x 0", SIZE},
-                                   {"XREAD COUNT 10 STREAMS x 0", 0},
-                                   {"XPENDING x g", 0},
-                                   {"XPENDING x g - + 1000", 1000},
-                                   {"XPENDING x g - + 10", 0},
-                                   {"XINFO STREAM x", 0},
-                                   {"XINFO HELP", 0},
-                                   {NULL}};
+static const struct row reads[] = {
+    {"HGETALL h", SIZE},
+    {"HGET h 1", 0},
+    {"HGETALL none", 0},
+    {"HGETALL", 0},
+    {"NONSENSE h", 0},
+    {"SUNION s small none s", 2 * SIZE},
+    {"LRANGE l 0 -1", SIZE},
+    {"LRANGE l 1000 1999", 1000},
+    {"LRANGE l -1000 -1", 1000},
+    {"LRANGE l -99999 999", 1000},
+    {"LRANGE l 0 99999", SIZE},
+    {"LRANGE l 2000 1000", 0},
+    {"LRANGE l 0 9", 0},
+    {"ZRANGE z 0 999 WITHSCORES", 1000},
+    {"ZRANGE z 0 -5001", 1000},
+    {"ZRANGE z -5000 6000", 5000},
+    {"ZRANGE z 1000 2000 BYSCORE", 2000},
+    {"ZRANGE z (2000 1000 REV BYSCORE", 2000},
+    {"ZRANGE z - + BYLEX LIMIT 0 1000", 1000},
+    {"ZRANGEBYSCORE z -inf +inf", SIZE},
+    {"ZRANGEBYSCORE z -inf +inf LIMIT 9 1000", 1000},
+    {"ZRANGEBYSCORE z -inf +inf LIMIT 9 -1", SIZE},
+    {"ZRANGEBYSCORE z -inf +inf LIMIT 9", SIZE},
+    {"ZRANGEBYSCORE z 5 6", 0},
+    {"XRANGE x - + COUNT 1000", 1000},
+    {"XRANGE x - + COUNT 10", 0},
+    {"SRANDMEMBER s", 0},
+    {"SRANDMEMBER s 1000", 1000},
+    {"SRANDMEMBER s 99999", SIZE},
+    {"SRANDMEMBER small -99999", 99999},
+    {"SSCAN s 0", 0},
+    {"SSCAN s 0 COUNT 1000", 1000},
+    {"SSCAN s 0 COUNT 99999", SIZE},
+    {"SSCAN s 0 MATCH count", 0},
+    {"SCAN 0 COUNT 1000", 1000},
+    {"KEYS *", SIZE},
+    {"XREAD STREAMS x 0", SIZE},
+    {"XREAD STREAMS x $", 0},
+    {"XREAD STREAMS none x x 0 5000 4000", 3000},
+    {"XREAD BLOCK 1 COUNT 1000 STREAMS x x 0 0", 2000},
+    {"XREAD COUNT 62 STREAMS x x x x x x x x x x 0 0 0 0 0 0 0 0 0 0", 620},
+    {"XREAD COUNT 0 STREAMS x 0", SIZE},
+    {"XREAD COUNT 10 STREAMS x 0", 0},
+    {"XPENDING x g", 0},
+    {"XPENDING x g - + 1000", 1000},
+    {"XPENDING x g - + 10", 0},
+    {"XINFO STREAM x", 0},
+    {"XINFO HELP", 0},
+    {NULL}};
 
 static const struct row writes[] = {{"LREM l 0 none", SIZE},
                                     {"LPOP l", 0},
@@ -194,6 +196,31 @@ check_arguments(struct sim_rig *rig)
     sim_rig_require(expected_us(rig) == step_us, "another argument counts as a pattern");
 }
 
+/* Work below each of these thresholds is not worth a look at the keys, a notice or a snapshot. */
+static void
+check_thresholds(struct sim_rig *rig)
+{
+    static struct kv_arg argv[1024];
+    for (uint32_t missing = 0; missing < 2; missing++) {
+        for (size_t i = 0; i < BASE_COUNT_OF(argv); i++)
+            argv[i] = SIM_TEXT("DEL");
+        sim_rig_add(rig, argv, 1024 - missing);
+        sim_rig_require((expected_us(rig) == 0) == missing,
+                        "1,024 arguments are not the threshold");
+        for (uint32_t i = missing; i <= 1024; i++)
+            sim_rig_write(rig, "SET k v");
+        sim_rig_require((expected_us(rig) == 0) == missing, "1,024 commands are not the threshold");
+        sim_rig_write(rig, "SRANDMEMBER small -%u", 500 - missing);
+        sim_rig_require((expected_us(rig) == 0) == missing, "500 elements are not the threshold");
+        sim_rig_write(rig, "SRANDMEMBER small -%u", 20000 - missing);
+        sim_rig_require(is_long_read(rig) != missing, "20,000 elements are not the threshold");
+    }
+    sim_rig_require(estimate(rig, "KEYS $[64]") == estimate(rig, "KEYS *"),
+                    "a pattern of 64 bytes counts as long");
+    SIM_RIG_CALL(rig, "RENAME h $[%u]", KV_KEY_BYTES_MAX);
+    sim_rig_require(estimate(rig, "HGETALL $[65536]") > 0, "the longest key counts as absent");
+}
+
 void
 sim_check_estimates(uint64_t seed)
 {
@@ -220,5 +247,6 @@ sim_check_estimates(uint64_t seed)
         sim_rig_require(estimate(&rig, slow[i]) > 0, "%s is expected to take no time", slow[i]);
     check_batches(&rig);
     check_arguments(&rig);
+    check_thresholds(&rig);
     sim_rig_close(&rig);
 }

@@ -167,6 +167,27 @@ check_few_keys(uint64_t seed)
     sim_rig_close(&rig);
 }
 
+/* Each database has its chance. A request for nothing, or with no policy, has no victim. */
+static void
+check_equal_databases(uint64_t seed)
+{
+    uint32_t first_count = 0;
+    struct sim_rig rig;
+    sim_rig_open(&rig);
+    rig.time_ms += seed;
+    for (rig.context.db = 0; rig.context.db < 2; rig.context.db++)
+        fill(&rig, 1);
+    for (int i = 0; i < 200; i++)
+        first_count += choose(&rig, KV_EVICT_ALLKEYS_RANDOM, 1).db == 0;
+    sim_rig_require(first_count > 50 && first_count < 150,
+                    "%u of 200 victims are from one of two equal databases", first_count);
+    sim_rig_require(choose(&rig, KV_EVICT_ALLKEYS_RANDOM, 0).count == 0, "a key goes for nothing");
+    sim_rig_write(&rig, "\\x%02x \\x%02x $[8]", KV_INTERNAL_VICTIMS, KV_EVICT_POLICY_COUNT);
+    sim_rig_query(&rig);
+    sim_rig_require(rig.reply.count == 0, "an unknown policy has victims");
+    sim_rig_close(&rig);
+}
+
 static void
 check_pruning(uint64_t seed)
 {
@@ -195,7 +216,10 @@ check_pruning(uint64_t seed)
             sim_rig_require(sim_rig_query(&rig)[1] == '0' + is_own, "pruning errs at key %s", key);
         }
     }
-    wire_store(request + 4, UINT64_MAX, 8);
+    wire_store(request + 4, KEYSPACE_HASH_MAX, 8);
+    sim_rig_add(&rig, argv, 2);
+    sim_rig_require(wire_load(sim_rig_apply(&rig), 8) == 0, "pruning refuses the last position");
+    wire_store(request + 4, KEYSPACE_HASH_MAX + 1, 8);
     sim_rig_add(&rig, argv, 2);
     sim_rig_require(sim_rig_apply(&rig)[0] == '-', "pruning takes a position that is none");
     sim_rig_close(&rig);
@@ -239,6 +263,27 @@ check_equal_hashes(void)
     sim_rig_close(&rig);
 }
 
+/* When a reply is full among equal hashes, all of their keys are left for the next step. */
+static void
+check_full_scan(void)
+{
+    uint8_t text[16];
+    uint32_t number = 0;
+    struct sim_rig rig;
+    sim_rig_open(&rig);
+    for (uint64_t i = 0; i < 50; i++)
+        sim_rig_add(&rig, (struct kv_arg[]){SIM_TEXT("SET"), colliding_key(i, text), {text, 1}}, 3);
+    const struct kv_arg lower = {(const uint8_t *)&number, 1};
+    while (kv_keyspace_hash(lower) >= kv_keyspace_hash(colliding_key(0, text)))
+        number++;
+    SIM_RIG_CALL(&rig, "SET \\x%02x v", number);
+    rig.limits.reply_bytes_max = 500;
+    SIM_RIG_CALL(&rig, "SCAN 0");
+    sim_rig_require(memcmp(rig.reply.data + rig.reply.count - 11, "*1\r\n$1\r\n", 8) == 0,
+                    "SCAN returns a part of the keys with one hash");
+    sim_rig_close(&rig);
+}
+
 static struct kv_arg
 numbered_key(const uint64_t *number)
 {
@@ -271,6 +316,13 @@ check_many_keys(void)
         invented_count += frequency_of(rig.keys, used_count + i) > 0;
     }
     sim_rig_require(invented_count < 700, "%u of 1000 unused keys seem used", invented_count);
+
+    /* A counter stops at its highest value. */
+    for (uint64_t i = 0, hot = 0, frequency = 0; i < 500000; i++) {
+        kv_usage_touch(rig.keys, numbered_key(&hot));
+        sim_rig_require(frequency_of(rig.keys, hot) >= frequency, "a use lowers the frequency");
+        frequency = frequency_of(rig.keys, hot);
+    }
     sim_rig_close(&rig);
 }
 
@@ -298,8 +350,10 @@ sim_check_eviction(uint64_t seed)
          policy++)
         check_policy(seed, policy);
     check_few_keys(seed);
+    check_equal_databases(seed);
     check_pruning(seed);
     check_equal_hashes();
+    check_full_scan();
     check_expired_hash();
     check_many_keys();
 }

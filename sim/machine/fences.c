@@ -8,15 +8,22 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "kv/acl/rules.h"
 #include "kv/command/edition.h"
 #include "kv/command/glob.h"
+#include "kv/lua/vm_internal.h"
 #include "kv/machine/long_work.h"
+#include "kv/machine/page.h"
 #include "kv/machine/share.h"
-#include "kv/script/script.h"
+#include "kv/script/script_internal.h"
 #include "sim/machine/rig.h"
 
 #define FENCE_COUNT 25
 #define CALL_COUNT 12
+
+/* Every command, but not every key. */
+static const uint8_t some_rules[] = {KV_RULE_ALLOW_CATEGORY, 1, 0, KV_RULE_ALL,
+                                     KV_RULE_KEYS,           1, 0, '?'};
 
 static uint8_t *pages;
 static size_t page_bytes;
@@ -46,6 +53,11 @@ handle(struct sim_rig *rig, const struct kv_arg *words, uint32_t argc)
         copies[i] = (struct kv_arg){at_fence(1 + i, words[i].data, words[i].count), words[i].count};
     const struct kv_arg *argv = at_fence(0, copies, argc * sizeof *copies);
     const struct kv_command *command = kv_data_command_find(argv[0]);
+    if (!command->internal) {
+        const struct kv_request request = kv_request_of(command, argv, argc);
+        (void)kv_request_name(&request, (char[KV_REQUEST_NAME_BYTES]){0});
+        (void)kv_rules_check((struct kv_arg){some_rules, sizeof some_rules}, &request);
+    }
     (void)kv_edition_of(argv, argc);
     (void)kv_command_expected_us(rig->keys, argv, argc);
     if (!kv_command_arity_ok(command, argc))
@@ -131,6 +143,7 @@ check_chosen_calls(void)
                                         "HGETEX h PX 9 FIELDS 1 f",
                                         "HEXPIRE h 9 NX FIELDS 1 f",
                                         "SORT z LIMIT 0 1 BY a*-> GET *- STORE b",
+                                        "SORT z BY a GET b",
                                         "BITFIELD b GET u8 0 OVERFLOW SAT",
                                         "SET k v PX 9 IFEQ v",
                                         "EVAL 'redis.call(\"get\", \"j\")' 1 k",
@@ -176,6 +189,64 @@ check_texts(void)
     }
 }
 
+static void
+check_words(void)
+{
+    struct kv_arg line = {at_fence(0, "a ", 2), 2};
+    const struct kv_arg first = vm_next_word(&line, " ");
+    sim_rig_require(first.count == 1 && vm_next_word(&line, " ").count == 0,
+                    "a line has other words");
+    /* A key at the start of a page, and a name of one byte that no internal command has. */
+    for (size_t count = 0; count <= 16; count++)
+        (void)kv_keyspace_hash((struct kv_arg){pages + 2 * page_bytes, count});
+    for (unsigned byte = 0; byte <= UINT8_MAX; byte++) {
+        const struct kv_command *command =
+            kv_data_command_find((struct kv_arg){(uint8_t[]){(uint8_t)byte}, 1});
+        sim_rig_require(!command || command->internal, "the name %u is taken for a command", byte);
+    }
+}
+
+/* The first release's interpreter reads a key where it lies, and has all of its heap. */
+static void
+check_first_interpreter(void)
+{
+    const struct kv_arg key = {at_fence(0, "key", 3), 3};
+    struct script *script = mem_zalloc(sizeof *script);
+    struct script_value value;
+    sim_rig_require(
+        script_run(script, SIM_TEXT("return KEYS[1]:upper()"), &key, 1, NULL, 0, &value), "%s",
+        script->error);
+    sim_rig_require(script_run(script, SIM_TEXT("local a"), NULL, 0, NULL, 0, &value) &&
+                        value.type == SCRIPT_NIL,
+                    "a script without a result has one");
+    script_deinit(script);
+    sim_rig_require(script_alloc(script, SCRIPT_HEAP_BYTES_MAX) && !script_alloc(script, 1),
+                    "the heap has another limit");
+    script_deinit(script);
+    mem_free(script);
+}
+
+/* Every beginning of the value of a small and of a large hash with expiring fields. */
+static void
+check_values(void)
+{
+    struct sim_rig rig;
+    sim_rig_open(&rig);
+    for (int i = 0; i < 2; i++) {
+        struct keyspace_entry entry, cut = {.type = KV_HASH};
+        SIM_RIG_CALL(&rig, "HSETEX h PX 9 FIELDS 2 f $[%d] g $[%d]", 600 * i, 600 * i);
+        sim_rig_require(kv_keyspace_get(rig.keys, SIM_TEXT("h"), &entry), "the hash is missing");
+        for (; cut.value_bytes < entry.value_bytes; cut.value_bytes++) {
+            cut.value = at_fence(0, entry.value, cut.value_bytes);
+            cut.field_expiry_ms =
+                kv_row_field_expiry(KV_HASH, (struct kv_arg){cut.value, cut.value_bytes});
+            (void)kv_tree_root_ok(&cut);
+        }
+        kv_keyspace_entry_deinit(&entry);
+    }
+    sim_rig_close(&rig);
+}
+
 void
 sim_check_fences(uint64_t seed)
 {
@@ -187,6 +258,9 @@ sim_check_fences(uint64_t seed)
         sim_rig_require(!mprotect(pages + 2 * i * page_bytes, page_bytes, PROT_READ | PROT_WRITE),
                         "no memory");
     check_texts();
+    check_words();
+    check_first_interpreter();
+    check_values();
     check_chosen_calls();
     sim_generator_init(&generator, seed);
     for (size_t i = 0; i < kv_data_command_count; i++)

@@ -115,6 +115,72 @@ check_payloads(struct sim_rig *rig)
     rig->limits.value_bytes_max = 1 << 20;
 }
 
+/* A string that is to expand to @bytes, from @packed_bytes of nonsense. */
+static struct rdb_writer
+compressed(uint8_t type, size_t packed_bytes, size_t bytes)
+{
+    struct rdb_writer writer = {0};
+    wire_put_raw(&writer.out, (uint8_t[]){type, 0xc3}, 2);
+    rdb_put_length(&writer, packed_bytes);
+    rdb_put_length(&writer, bytes);
+    memset(wire_put_space(&writer.out, packed_bytes), 0xff, packed_bytes);
+    return writer;
+}
+
+/* Restores the functions in @writer, and frees it. */
+static void
+restore_functions(struct sim_rig *rig, struct rdb_writer writer, uint16_t version,
+                  const char *wanted)
+{
+    struct wire_writer *out = &writer.out;
+    wire_put_u16(out, version);
+    wire_put_u64(out, rdb_crc64(0, out->data, out->count));
+    sim_rig_add(
+        rig, (struct kv_arg[]){SIM_TEXT("FUNCTION"), SIM_TEXT("RESTORE"), {out->data, out->count}},
+        3);
+    kv_batch_set_edition(&rig->batch, rig->edition);
+    const char *reply = sim_rig_apply(rig);
+    sim_rig_require(sim_fits(reply, wanted), "functions of version %u give %s", version, reply);
+    wire_writer_deinit(out);
+}
+
+/* A small payload cannot make a node allocate much. */
+static void
+check_expansion(struct sim_rig *rig)
+{
+    static const char too_many[] = "-ERR the compressed strings expand to too many bytes...";
+    struct rdb_writer writer = compressed(RDB_STRING, 3 << 20, 260 << 20);
+    restore(rig, &writer, 10, too_many);
+    restore_functions(rig, compressed(0xf5, 1 << 19, 32 << 20), 10, too_many);
+    restore_functions(rig, compressed(0xf5, 2, 2 * 88), 10, "-ERR ...is damaged...");
+    restore_functions(rig, compressed(0xf5, 2, 2 * 88 + 1), 10, "-ERR ...impossible length...");
+    rig->edition = KV_EDITION_TYPES;
+    restore_functions(rig, (struct rdb_writer){0}, 13, "-ERR DUMP payload...");
+    rig->edition = KV_EDITION_FIELDS;
+    restore_functions(rig, (struct rdb_writer){0}, 13, "+OK...");
+    rig->edition = KV_EDITION;
+}
+
+/* A reader that has failed gives nothing more, not even what it had read in part. */
+static void
+check_failed_readers(struct sim_rig *rig)
+{
+    const struct kv_arg blobs[] = {SIM_TEXT("\x06\0\0\0\0\xff"),
+                                   SIM_TEXT("\x09\0\0\0\1\0\xf1\1\xff")};
+    for (size_t i = 0; i < BASE_COUNT_OF(blobs); i++) {
+        struct rdb_item item = {.is_integer = true};
+        struct rdb_reader reader;
+        struct rdb_packed packed;
+        rdb_reader_init(&reader, "\1", 1, &rig->limits);
+        rdb_packed_open(&packed, &reader, RDB_LISTPACK, blobs[i]);
+        sim_rig_require((reader.failure < 0) == (i == 0), "the head of listpack %zu is misjudged",
+                        i);
+        sim_rig_require(!rdb_packed_next(&packed, &item) && !item.is_integer && !item.text.count &&
+                            wire_get_u8(&reader.in) == 0,
+                        "listpack %zu is read after its damage", i);
+    }
+}
+
 /* Of the words, @N is the id N-0, tN a time, and a number a length or an integer. */
 static void
 put_words(struct rdb_writer *writer, struct rdb_listpack *listpack, const char *words)
@@ -193,6 +259,32 @@ check_streams(struct sim_rig *rig)
                     "a group is restored as %s", rig->reply.data);
 }
 
+/* Each node has names of its own, a group's name may be a number, and times may be any. */
+static void
+check_unusual_stream(struct sim_rig *rig)
+{
+    struct rdb_writer writer = {0};
+    struct rdb_listpack node = {0};
+    put_words(&writer, NULL, "21 2");
+    for (int i = 0; i < 2; i++) {
+        rdb_listpack_begin(&node);
+        put_words(NULL, &node, i ? "1 0 1 g 0  2 0 0 w 4" : "1 0 1 f 0  2 0 0 v 4");
+        put_words(&writer, NULL, i ? "16 @2" : "16 @1");
+        rdb_put_string(&writer, rdb_listpack_end(&node));
+    }
+    put_words(&writer, NULL, COUNTERS " 1");
+    wire_put_raw(&writer.out, "\xc0\7", 2);
+    put_words(&writer, NULL, "2 0 2  1 @2 t9000000000000 1  1 c t0 t0 1 @2");
+    restore(rig, &writer, 11, "+OK...");
+    wire_writer_deinit(&node.out);
+    sim_rig_require(
+        sim_fits(SIM_RIG_CALL(rig, "XINFO CONSUMERS k 7"), "...inactive\r\n:1767225600000\r\n"),
+        "a consumer is restored as %s", rig->reply.data);
+    sim_rig_require(sim_fits(SIM_RIG_CALL(rig, "XCLAIM k 7 d 0 2"),
+                             "*1\r\n...2-0\r\n*2\r\n$1\r\ng\r\n$1\r\nw\r\n"),
+                    "an entry is claimed as %s", rig->reply.data);
+}
+
 /* Of its keys, one expires at the time of the import, and one a millisecond later. */
 static struct wire_writer
 write_backup(struct sim_rig *rig, size_t role_bytes)
@@ -232,6 +324,10 @@ check_imports(struct sim_rig *rig)
     wire_writer_deinit(&file);
 
     file = write_backup(rig, REGISTRY_KEY_BYTES_MAX);
+    const uint8_t *first = memmem(file.data, file.count, "\xfe\0", 2);
+    sim_rig_require(
+        first && !memmem(first + 1, file.count - (size_t)(first + 1 - file.data), "\xfe\0", 2),
+        "a database is not selected once");
     for (uint64_t nth = 1; rc < 0; nth++) {
         kv_import_close(&import);
         why[0] = '\0';
@@ -260,7 +356,10 @@ sim_check_files(uint64_t seed)
     sim_rig_open(&rig);
     check_sizes();
     check_payloads(&rig);
+    check_expansion(&rig);
+    check_failed_readers(&rig);
     check_streams(&rig);
+    check_unusual_stream(&rig);
     check_imports(&rig);
     sim_rig_close(&rig);
 }

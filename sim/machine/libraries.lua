@@ -150,6 +150,8 @@ gives('32', select('#', ('a'):rep(32):match(('(a)'):rep(32))))
 local pieces = {'?'}
 gives('(load):1:', select(2, load(function() return table.remove(pieces) end, nil)):sub(1, 9))
 
+fails('function expected', table.sort, {2, 1}, 5)
+
 -- struct
 gives('\128\0\0\0\0\0\0\0', struct.pack('>L', 2 ^ 63))
 gives('1,2,9', struct.unpack('<!4bi', '\1\0\0\0\2\0\0\0'))
@@ -170,6 +172,19 @@ if is_skein then
     gives('table', type(cmsgpack.unpack(('\145'):rep(1000) .. '\1')))
     fails('too deeply nested', cmsgpack.unpack, ('\145'):rep(1001) .. '\1')
     fails('too deeply nested', cmsgpack.unpack, ('\129'):rep(1001) .. ('\1'):rep(1002))
+    for _, name in ipairs({'dofile', 'loadfile', 'getfenv', 'setfenv', 'newproxy', 'print'}) do
+        fails('nonexistent global', function() return _G[name] end)
+    end
+    -- A function has at most 8,000 values on its stack.
+    local function most() return 1, 2, 3, 4, unpack({}, 1, 7995) end
+    fails('too many results', function() return pcall(most) end)
+    fails('too many results', function() return xpcall(most, type) end)
+    fails('too many captures', function()
+        return string.match(('a'):rep(32), ('(a)'):rep(32), 1, unpack({}, 1, 7990))
+    end)
+    fails('stack overflow', function()
+        return cmsgpack.pack(nest(15, function(value) return {value} end), unpack({}, 1, 7990))
+    end)
     fails('readonly', function() getmetatable('').__index = nil end)
     local before = collectgarbage('count')
     collectgarbage()

@@ -193,12 +193,13 @@ main(int argc, char **argv)
                  {"contracts", sim_check_contracts}, {"damage", sim_check_damage},
                  {"estimates", sim_check_estimates}, {"eviction", sim_check_eviction},
                  {"fences", sim_check_fences},       {"files", sim_check_files},
-                 {"geometry", sim_check_geometry},   {"growth", sim_check_growth},
-                 {"isolation", sim_check_isolation}, {"libraries", sim_check_libraries},
+                 {"formats", sim_check_formats},     {"geometry", sim_check_geometry},
+                 {"growth", sim_check_growth},       {"isolation", sim_check_isolation},
+                 {"libraries", sim_check_libraries}, {"overlays", sim_check_overlays},
                  {"patience", sim_check_patience},   {"payloads", sim_check_payloads},
                  {"shares", sim_check_shares},       {"steps", sim_check_steps},
                  {"tables", sim_check_tables},       {"traces", sim_check_traces},
-                 {"transfer", sim_check_transfer}};
+                 {"transfer", sim_check_transfer},   {"turns", sim_check_turns}};
     uint64_t seed = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
     for (size_t i = 0; argc > 1 && i < BASE_COUNT_OF(parts); i++) {
         if (strcmp(argv[1], parts[i].name) != 0)

@@ -2,6 +2,7 @@
 /* A value in the format of RDB is taken whole or not at all, and expands no further than it may. */
 #include <string.h>
 
+#include "kv/command/edition.h"
 #include "kv/rdb/format.h"
 #include "kv/rdb/import.h"
 #include "kv/rdb/rdb.h"
@@ -134,7 +135,8 @@ static bool
 count_key(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_arg key,
           size_t offset)
 {
-    sim_rig_require(kv_keyspace_count(keys) == 1, "a scan keeps keys that it has shown");
+    sim_rig_require(kv_keyspace_count(keys) == 1 && keys->garbage_count == 0,
+                    "a scan keeps keys that it has shown");
     return count_library(visitor, key);
 }
 
@@ -155,8 +157,27 @@ check_interruptions(void)
                                    : rc == 0 && counter.count == 3,
                         "a scan that is to stop at %u ends at %u: %s", stop_count, counter.count,
                         why);
+        sim_rig_require(kv_import_edition(&import) == KV_EDITION_TYPES, "strings need more");
         kv_import_close(&import);
     }
+}
+
+/* The pages of a large key are freed before the next key is read. */
+static void
+check_large_keys(void)
+{
+    struct counter counter = {{count_key}};
+    struct sim_request file = {0};
+    struct kv_import import;
+    char why[256] = "";
+    sim_split("REDIS0004\\x01\\x01a\\x3f$[63:\\x20xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx]"
+              "\\x00\\x01b\\x01v\\xff",
+              &file);
+    int rc =
+        kv_import_scan(&import, file.argv[0].data, file.argv[0].count, 1, 1, &counter.visitor, why);
+    sim_rig_require(rc == 0 && counter.count == 2, "a scan of a large key fails: %s", why);
+    kv_import_close(&import);
+    sim_request_deinit(&file);
 }
 
 void
@@ -168,4 +189,5 @@ sim_check_payloads(uint64_t seed)
     check_ziplists(&rig);
     sim_rig_close(&rig);
     check_interruptions();
+    check_large_keys();
 }

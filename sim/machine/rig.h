@@ -63,10 +63,12 @@ void sim_check_estimates(uint64_t seed);
 void sim_check_eviction(uint64_t seed);
 void sim_check_fences(uint64_t seed);
 void sim_check_files(uint64_t seed);
+void sim_check_formats(uint64_t seed);
 void sim_check_geometry(uint64_t seed);
 void sim_check_growth(uint64_t seed);
 void sim_check_isolation(uint64_t seed);
 void sim_check_libraries(uint64_t seed);
+void sim_check_overlays(uint64_t seed);
 void sim_check_patience(uint64_t seed);
 void sim_check_payloads(uint64_t seed);
 void sim_check_shares(uint64_t seed);
@@ -74,5 +76,6 @@ void sim_check_steps(uint64_t seed);
 void sim_check_tables(uint64_t seed);
 void sim_check_traces(uint64_t seed);
 void sim_check_transfer(uint64_t seed);
+void sim_check_turns(uint64_t seed);
 
 #endif

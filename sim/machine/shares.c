@@ -8,7 +8,7 @@
 #include "replica/locks/protocol.h"
 #include "sim/machine/rig.h"
 
-#define ARGUMENT_COUNT_MAX 52
+#define ARGUMENT_COUNT_MAX 4
 #define NO_PAGE UINT32_MAX
 
 static void
@@ -154,14 +154,13 @@ check_watching(void)
 static void
 check_size_limit(struct sim_rig *rig)
 {
-    struct kv_arg keys[ARGUMENT_COUNT_MAX];
-    for (size_t i = 0; i < ARGUMENT_COUNT_MAX; i++)
-        keys[i] = sim_word("large");
-    SIM_RIG_CALL(rig, "SETRANGE large %zu x", KV_SHARE_BYTES_MAX / (ARGUMENT_COUNT_MAX - 2));
-    struct answer answer = ask(rig, KV_SHARE_KEYS, keys, 2);
+    /* Beside the value there are two times, the length of its row, and the row's head. */
+    const struct kv_arg keys[] = {sim_word("large"), sim_word("none")};
+    SIM_RIG_CALL(rig, "SETRANGE large %zu x", KV_SHARE_BYTES_MAX - 16 - 4 - 16 - 1);
+    struct answer answer = ask(rig, KV_SHARE_KEYS, keys, 1);
     sim_rig_require(wire_get_u64(&answer.rest) == rig->time_ms, "the log time is misreported");
-    add(rig, KV_INTERNAL_SHARE, KV_SHARE_KEYS, keys, ARGUMENT_COUNT_MAX);
-    sim_rig_require(strcmp(sim_rig_query(rig), "-TOOBIG\r\n") == 0, "a share has no limit");
+    add(rig, KV_INTERNAL_SHARE, KV_SHARE_KEYS, keys, 2);
+    sim_rig_require(strcmp(sim_rig_query(rig), "-TOOBIG\r\n") == 0, "a share has another limit");
     SIM_RIG_CALL(rig, "DEL large");
 }
 
@@ -263,6 +262,47 @@ check_dropping_a_page(struct sim_rig *rig)
 }
 
 static void
+check_installing_a_stream(struct sim_rig *rig)
+{
+    const uint8_t head[KV_INSTALL_HEAD_BYTES] = {KV_STREAM};
+    struct keyspace_entry entry;
+    SIM_RIG_CALL(rig, "XADD stream 1 f v");
+    sim_rig_require(kv_keyspace_get(rig->keys, sim_word("stream"), &entry), "it is missing");
+    const struct kv_arg rest[] = {
+        sim_word("copy"), {head, sizeof head}, {entry.value, entry.value_bytes}, sim_word("")};
+    add(rig, KV_INTERNAL_INSTALL, KV_INSTALL_PUT, rest, BASE_COUNT_OF(rest));
+    kv_keyspace_entry_deinit(&entry);
+    sim_rig_require(strcmp(SIM_RIG_CALL(rig, "XLEN copy"), ":1\r\n") == 0, "a stream is refused");
+}
+
+/* A batch removes at least as many deleted pages as it installs. */
+static void
+check_installing_pages(struct sim_rig *rig)
+{
+    const uint8_t head[KV_INSTALL_HEAD_BYTES] = {KV_LIST};
+    struct wire_writer pages = {0};
+    struct keyspace_entry entry;
+    for (uint64_t number = 1; number <= 200; number++) {
+        sim_rig_write(rig, "RPUSH replaced $[1000]");
+        wire_put_u64(&pages, number);
+        wire_put_u8(&pages, true);
+        txn_put_list(&pages, "\0\1x", 3);
+    }
+    sim_rig_apply(rig);
+    sim_rig_require(kv_keyspace_get(rig->keys, sim_word("replaced"), &entry), "it is missing");
+    const struct kv_arg rest[] = {sim_word("other"),
+                                  {head, sizeof head},
+                                  {entry.value, entry.value_bytes},
+                                  {pages.data, pages.count}};
+    sim_rig_write(rig, "DEL replaced");
+    add(rig, KV_INTERNAL_INSTALL, KV_INSTALL_PUT, rest, BASE_COUNT_OF(rest));
+    kv_keyspace_entry_deinit(&entry);
+    sim_rig_apply(rig);
+    sim_rig_require(rig->keys->garbage_count == 0, "installing outruns the removal of pages");
+    wire_writer_deinit(&pages);
+}
+
+static void
 check_trying(struct sim_rig *rig)
 {
     const uint8_t name = KV_INTERNAL_TRY;
@@ -343,6 +383,8 @@ sim_check_shares(uint64_t seed)
     check_pages(&rig);
     check_size_limit(&rig);
     check_installing(&rig);
+    check_installing_a_stream(&rig);
+    check_installing_pages(&rig);
     check_trying(&rig);
     check_dropping_a_page(&rig);
     sim_rig_close(&rig);

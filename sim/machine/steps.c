@@ -18,13 +18,15 @@
 
 static struct kv_lua *vm;
 static struct wire_writer out, stored_reply;
-static uint64_t clock_ns, clock_count, call_count, pause_count;
+static uint64_t clock_ns, late_count, clock_count, call_count, pause_count;
+static int hook_count; /* at the last command */
 static char logged[1024];
 
 static uint64_t
 read_clock(void)
 {
-    clock_count++;
+    if (++clock_count == late_count)
+        clock_ns += 2 * SECOND_NS;
     return clock_ns;
 }
 
@@ -40,6 +42,9 @@ static struct kv_arg
 call(struct kv_lua_run *run, const struct kv_arg *argv, uint32_t argc, bool resp3)
 {
     call_count++;
+    hook_count = lua_gethookcount(vm->state);
+    if (vm_is(argv[0], "huge")) /* as if the script had made such a string */
+        vm->largest_bytes = KV_LUA_HEAP_BYTES_MAX / 2;
     if (vm_is(argv[0], "store")) {
         stored_reply.count = 0;
         wire_put_raw(&stored_reply, argv[1].data, argv[1].count);
@@ -244,6 +249,72 @@ check_limits(void)
     }
 }
 
+/* The hook runs more often from the moment that there is a large string, and never stops. */
+static void
+check_hook(void)
+{
+    eval("redis.call('get')", "$-1\r\n");
+    int usual_count = hook_count;
+    eval("local s = ('x'):rep(2 ^ 22) redis.call('get')", "$-1\r\n");
+    sim_rig_require(hook_count < usual_count, "a large string leaves the hook as it is");
+    uint64_t steps = eval("redis.call('huge') for i = 1, 9000 do end", "$-1\r\n");
+    sim_rig_require(steps > 9000, "beside a huge string a loop takes %" PRIu64 " steps", steps);
+}
+
+static void
+ignore_function(void *owner, const struct kv_lua_function *function)
+{
+}
+
+/* The time may be up at any look at the clock. What was compiled only in part is not kept. */
+static void
+check_late_compiling(void)
+{
+    char script[4096], library[4096];
+    snprintf(script, sizeof script, "%3000s", "return 1");
+    snprintf(library, sizeof library, "#!lua name=l\nredis.register_function('e', type) %3000s",
+             "redis.register_function('f', function() return 1 end)");
+    for (uint64_t i = 2; i < 24; i++) {
+        bool is_library = i % 2;
+        reopen();
+        struct kv_lua_run run = new_run();
+        late_count = i / 2;
+        if (is_library)
+            (void)kv_lua_library(vm, &run, sim_word(library), ignore_function, NULL);
+        else
+            kv_lua_eval(vm, &run, sim_word(script));
+        late_count = 0;
+        run = new_run();
+        if (is_library)
+            kv_lua_fcall(vm, &run, sim_word(library), SIM_TEXT("f"));
+        else
+            kv_lua_eval(vm, &run, sim_word(script));
+        require_reply("a text that was once compiled too late", ":1\r\n");
+    }
+}
+
+static int
+fill_heap(lua_State *state)
+{
+    void *owner;
+    lua_Alloc allocate = lua_getallocf(state, &owner);
+    const size_t pretended_bytes = KV_LUA_HEAP_BYTES_MAX - vm->heap_bytes - 16;
+    vm->heap_bytes += pretended_bytes;
+    void *last = allocate(owner, NULL, 0, 16);
+    sim_rig_require(last && !allocate(owner, NULL, 0, 1), "the heap has another limit");
+    allocate(owner, last, 16, 0);
+    vm->heap_bytes -= pretended_bytes;
+    return 0;
+}
+
+static void
+check_heap(void)
+{
+    struct kv_lua_run run = new_run();
+    (void)vm_enter(vm, &run, fill_heap, NULL);
+    require_reply("a full heap", STOPPED "it used too much memory\r\n");
+}
+
 /* **Returns** whether a comment of @bytes that has @number had to be compiled. */
 static bool
 is_compiled(int number, size_t bytes, const char *wanted)
@@ -288,6 +359,8 @@ check_conversions(void)
     eval("return tostring(redis.call('store', '#f\\r\\n'))", "$5\r\nfalse\r\n");
     eval("return tostring(redis.call('store', '_\\r\\n'))", "$3\r\nnil\r\n");
     eval("return {7, verbatim_string = {format = 'txt'}}", "*1\r\n:7\r\n");
+    reopen(); /* with a small stack */
+    eval("return redis.call('store', ('*1\\r\\n'):rep(99) .. ':1\\r\\n')", "$[99:*1\r\n]:1\r\n");
     eval("local t = {} t[1] = t return t", "$[201:*1\r\n]" TOO_DEEP);
     eval("local t = {} t.set = {[t] = true} return t", "$[201:*1\r\n]" TOO_DEEP);
     eval("local t = {} t.map = {t} return t", "$[200:*2\r\n:1\r\n]*2\r\n" TOO_DEEP TOO_DEEP);
@@ -317,6 +390,9 @@ sim_check_steps(uint64_t seed)
     check_prices();
     check_clock();
     check_limits();
+    check_hook();
+    check_late_compiling();
+    check_heap();
     check_cache();
     check_conversions();
     check_log();

@@ -12,10 +12,10 @@
 static const struct store_ops *real;
 static struct store_ops spy;
 static struct {
-    uint64_t all, gets, puts, fetches;
-    uint64_t failing;  /* the number of the call that fails; 0: none */
-    char fetched[128]; /* the last byte of each key that was prefetched or warmed */
-    int slow_down;     /* its result */
+    uint64_t all, gets, puts, fetches, reliefs, saves;
+    uint64_t failing;   /* the number of the call that fails; 0: none */
+    char fetched[5000]; /* the last byte of each key that was prefetched or warmed */
+    int slow_down;      /* its result */
     bool is_cold;
     struct bytes note;
 } calls;
@@ -172,6 +172,20 @@ check_failing_trial(void)
     close_rig(&rig);
 }
 
+/* The writes of a stopped script are taken back, but not an error that it has met. */
+static void
+check_stopped_script(void)
+{
+    struct sim_rig rig;
+    open_filled(&rig, 1);
+    rig.limits.reply_bytes_max = 100;
+    sim_rig_write(&rig, "EVAL 'redis.pcall(\"get\", \"k\") return ARGV[1]' 0 $[200]");
+    calls.failing = 1;
+    sim_rig_apply(&rig);
+    sim_rig_require(rig.keys->failure == -EIO, "a stopped script loses an error");
+    close_rig(&rig);
+}
+
 /* A small change to a large value is made where the value lies. */
 static void
 check_economy(void)
@@ -267,11 +281,63 @@ give_note(struct store_table *table, struct bytes *out_note)
     return 0;
 }
 
+static int
+relieve(struct store_table *table)
+{
+    calls.reliefs++;
+    return 0;
+}
+
+struct image {
+    struct replica_sink sink;
+    struct replica_source source;
+    struct wire_writer bytes;
+    size_t at;
+};
+
+static int
+write_image(struct replica_sink *sink, const void *data, size_t count)
+{
+    wire_put_raw(&BASE_CONTAINER_OF(sink, struct image, sink)->bytes, data, count);
+    return 0;
+}
+
+static int
+read_image(struct replica_source *source, void *data, size_t count)
+{
+    struct image *image = BASE_CONTAINER_OF(source, struct image, source);
+    memcpy(data, image->bytes.data + image->at, count);
+    image->at += count;
+    return 0;
+}
+
+/* A snapshot may be larger than the memory, so its rows move to the disk as they come. */
+static void
+check_loading(struct sim_rig *rig, const struct store_disk_ops *disk)
+{
+    struct image image = {.sink.write = write_image, .source.read = read_image};
+    sim_rig_require(kv_machine_ops.snapshot_save(rig->machine, &image.sink) == 0, "no snapshot");
+    spy.disk = disk;
+    sim_rig_require(kv_machine_ops.snapshot_load(rig->machine, &image.source) == 0 &&
+                        calls.reliefs > 0,
+                    "a snapshot is loaded into the memory alone");
+    wire_writer_deinit(&image.bytes);
+}
+
+static void
+count_save(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t mark)
+{
+    calls.saves++;
+}
+
 static void
 check_notes(struct sim_rig *rig)
 {
     struct bytes rest = {0};
+    kv_machine_of(rig->machine)->tap = &(struct kv_machine_tap){.on_save = count_save};
     sim_rig_require(kv_machine_persist(rig->machine, bytes_borrow("own", 3)) == 0, "no note");
+    sim_rig_require(calls.saves == 1, "the tap misses a checkpoint on disk");
+    kv_machine_of(rig->machine)->tap = NULL;
     const size_t whole_bytes = calls.note.count;
     for (calls.note.count = 0; calls.note.count < whole_bytes - 3; calls.note.count++)
         sim_rig_require(kv_machine_note(rig->machine, &rest) == -SKEIN_ECORRUPT,
@@ -290,11 +356,12 @@ static void
 check_disk(struct sim_rig *rig)
 {
     static const struct store_disk_ops disk = {.persist = keep_note,
+                                               .relieve = relieve,
                                                .slow_down = slow_down,
                                                .is_cold = is_cold,
                                                .warm = spy_fetch,
                                                .note = give_note};
-    spy.disk = &disk;
+    check_loading(rig, &disk);
     check_notes(rig);
     sim_rig_write(rig, "MGET a b $[65536] $[65537]");
     for (int i = 0; i < 4; i++) {
@@ -304,6 +371,10 @@ check_disk(struct sim_rig *rig)
                         "a wait for the disk is misreported");
         require_fetched(calls.is_cold ? "ab?" : "", calls.is_cold);
     }
+    for (int i = 0; i < 5000; i++)
+        sim_rig_write(rig, "GET c");
+    prepare(rig, &kv_machine_disk_ops);
+    require_fetched("ab$[4094:?]", 1);
     calls.slow_down = -EIO;
     prepare(rig, &kv_machine_disk_ops);
     sim_rig_require(kv_machine_persist(rig->machine, (struct bytes){0}) == -EIO,
@@ -324,4 +395,5 @@ sim_check_tables(uint64_t seed)
     close_rig(&rig);
     check_errors();
     check_failing_trial();
+    check_stopped_script();
 }

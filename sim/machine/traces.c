@@ -61,6 +61,7 @@ read_image(struct replica_source *source, void *data, size_t count)
 {
     struct image *image = BASE_CONTAINER_OF(source, struct image, source);
     sim_rig_require(image->keys->loading, "a half-loaded table may be read");
+    change_count = 0; /* observers must look again once it is complete */
     if (count > wire_left(&image->in))
         return -SKEIN_EEOF;
     memcpy(data, wire_get_raw(&image->in, count), count);

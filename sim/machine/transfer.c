@@ -11,7 +11,7 @@
 
 /* A server executes a command in one step, so none may be much larger than its largest element. */
 #define COMMAND_BYTES_MAX (300 << 10)
-#define COMMAND_ARGUMENTS_MAX 2100
+#define COMMAND_ARGUMENTS_MAX 2048
 #define LONG_STRING_BYTES (5 << 20)
 
 struct loader {
@@ -24,6 +24,7 @@ static bool
 load(struct kv_command_sink *sink, const struct kv_arg *argv, uint32_t argc)
 {
     struct loader *loader = BASE_CONTAINER_OF(sink, struct loader, sink);
+    sim_rig_require(argc > 0, "a command is empty");
     sim_rig_add(&loader->rig, argv, argc);
     sim_rig_require(loader->rig.batch.count <= COMMAND_BYTES_MAX && argc <= COMMAND_ARGUMENTS_MAX,
                     "a command of %u arguments has %zu bytes", argc, loader->rig.batch.count);
@@ -67,6 +68,9 @@ fill(struct sim_rig *rig, struct prng *random)
     sim_rig_write(rig, "XREADGROUP GROUP one a COUNT 3 STREAMS stream >");
     sim_rig_write(rig, "XREADGROUP GROUP one b COUNT 2 STREAMS stream >");
     sim_rig_write(rig, "XREADGROUP GROUP one a STREAMS stream 0");
+    sim_rig_write(rig, "XGROUP CREATECONSUMER stream two c");
+    for (int i = 2; i < COMMAND_ARGUMENTS_MAX; i++)
+        sim_rig_write(rig, "RPUSH even %d", i);
     sim_rig_write(rig, "HPEXPIRE hash 7000 FIELDS 2 f1 f2000");
     sim_rig_write(rig, "SETRANGE long %d end", LONG_STRING_BYTES);
     sim_rig_write(rig, "SETRANGE long 262143 middle");
@@ -84,6 +88,7 @@ static const struct {
     {"long", false, {"GET long"}},
     {"wide", false, {"LRANGE wide 0 -1"}},
     {"list", true, {"LRANGE list 0 -1"}},
+    {"even", true, {"LRANGE even 0 -1"}}, /* it fills one command exactly */
     {"set", true, {"SMEMBERS set"}},
     {"hash", true, {"HGETALL hash", "HPEXPIRETIME hash FIELDS 3 f1 f2 f2000"}},
     {"zset", true, {"ZRANGE zset 0 -1 WITHSCORES"}},
@@ -124,6 +129,26 @@ restore(struct sim_rig *source, struct sim_rig *target, size_t at)
     sim_rig_apply(target);
 }
 
+static bool
+count_command(struct kv_command_sink *sink, const struct kv_arg *argv, uint32_t argc)
+{
+    BASE_CONTAINER_OF(sink, struct loader, sink)->count++;
+    return true;
+}
+
+static void
+check_string_limit(struct sim_rig *source)
+{
+    struct loader loader = {.sink = {count_command}};
+    for (int excess = 0; excess < 2; excess++) {
+        SIM_RIG_CALL(source, "SETRANGE limit %d x", (4 << 20) - 1 + excess);
+        sim_rig_require(kv_commands_of_small(source->keys, SIM_TEXT("limit"), &loader.sink) ==
+                                !excess &&
+                            loader.count == 1,
+                        "a small string does not end at 4 MiB");
+    }
+}
+
 void
 sim_check_transfer(uint64_t seed)
 {
@@ -153,6 +178,7 @@ sim_check_transfer(uint64_t seed)
         restore(&source, &loader.rig, i);
         compare(&source, &loader.rig, i, "RESTORE");
     }
+    check_string_limit(&source);
     sim_rig_close(&source);
     sim_rig_close(&loader.rig);
 }
