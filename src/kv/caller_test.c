@@ -81,6 +81,25 @@ node_main(void *arg)
         serve(node, handle);
 }
 
+static void
+start_node(struct node *node, struct skein_scope *scope)
+{
+    struct fake *fake = node->fake;
+    node->listener = skein_socket_listen(&fake->options.listen, 8);
+    CHECK(&fake->check, node->listener >= 0);
+    CHECK(&fake->check, skein_socket_local_addr(node->listener, &node->addr) == 0);
+    skein_scope_init(scope);
+    CHECK(&fake->check, skein_spawn(scope, "node", node_main, node, SKEIN_STACK_LARGE) == 0);
+}
+
+static void
+stop_node(struct node *node, struct skein_scope *scope)
+{
+    skein_scope_cancel(scope);
+    skein_scope_join(scope);
+    skein_close(node->listener);
+}
+
 /* SET k v by way of @node: the code; *@out_reply is its reply's text. */
 static int
 set(struct fake *fake, struct node *node, uint64_t timeout_ns, char out_reply[64])
@@ -91,19 +110,13 @@ set(struct fake *fake, struct node *node, uint64_t timeout_ns, char out_reply[64
     struct kv_caller *caller;
     struct kv_reply reply = {0};
     node->fake = fake;
-    node->listener = skein_socket_listen(&fake->options.listen, 8);
-    CHECK(&fake->check, node->listener >= 0);
-    CHECK(&fake->check, skein_socket_local_addr(node->listener, &node->addr) == 0);
-    skein_scope_init(&scope);
-    CHECK(&fake->check, skein_spawn(&scope, "node", node_main, node, SKEIN_STACK_LARGE) == 0);
+    start_node(node, &scope);
     kv_caller_open(&caller, &node->addr, 1, 5000);
     int rc = kv_caller_call(caller, argv, 3, skein_deadline_in(timeout_ns), &reply);
     snprintf(out_reply, 64, "%.*s", (int)reply.text.count, (const char *)reply.text.data);
     kv_reply_deinit(&reply);
     kv_caller_close(caller);
-    skein_scope_cancel(&scope);
-    skein_scope_join(&scope);
-    skein_close(node->listener);
+    stop_node(node, &scope);
     return rc;
 }
 
@@ -229,12 +242,56 @@ deadlines(void **state)
     assert_int_equal(fake_run(deadlines_body, NULL), 0);
 }
 
+static struct {
+    int status;
+    uint32_t count;
+    uint64_t time_ns; /* that the last one was given */
+} handshakes;
+
+static int
+shake_hands(struct skein_stream **stream, const struct skein_addr *addr, uint64_t deadline_ns)
+{
+    handshakes.count++;
+    handshakes.time_ns = deadline_ns - skein_now_ns();
+    return handshakes.status;
+}
+
+/* One refusal by every node ends a call, and has no effect on the next. */
+static void
+refusals_body(struct fake *fake)
+{
+    const struct kv_arg ping = {(const uint8_t *)"PING", 4};
+    struct node node = {.fake = fake, .replies = {"+PONG\r\n"}};
+    struct skein_scope scope;
+    struct kv_caller *caller;
+    struct kv_reply reply = {0};
+    start_node(&node, &scope);
+    kv_caller_open(&caller, &node.addr, 1, 5000);
+    kv_caller_set_prepare(caller, shake_hands);
+    handshakes.status = -EACCES;
+    CHECK(&fake->check, kv_caller_call(caller, &ping, 1, SKEIN_NEVER, &reply) == -EACCES);
+    CHECK(&fake->check, handshakes.count == 1 && handshakes.time_ns <= 2400 * MS_NS);
+    CHECK(&fake->check, strstr(kv_caller_why(caller), skein_error_text(-EACCES)) != NULL);
+    handshakes.status = 0;
+    CHECK(&fake->check, kv_caller_call(caller, &ping, 1, fake_soon(), &reply) == 0);
+    kv_reply_deinit(&reply);
+    kv_caller_close(caller);
+    stop_node(&node, &scope);
+}
+
+static void
+refusals(void **state)
+{
+    assert_int_equal(fake_run(refusals_body, NULL), 0);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(outcomes),
         cmocka_unit_test(deadlines),
+        cmocka_unit_test(refusals),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

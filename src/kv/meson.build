@@ -90,8 +90,10 @@ if build_tests
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', kv_machine_fixture,
       dependencies: [kv, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
-  test('kv/node', executable('kv_node_test', 'node_test.c', metric_check, dependencies: [kv, cmocka]),
-    suite: ['unit', 'threads'], protocol: 'exitcode', timeout: 60)
+  foreach t : ['node', 'node_parts']
+    test('kv/' + t, executable('kv_' + t + '_test', t + '_test.c', metric_check, dependencies: [kv, cmocka]),
+      suite: ['unit', 'threads'], protocol: 'exitcode', timeout: 60)
+  endforeach
 endif
 if build_tests and have_tls
   test('kv/users', executable('kv_users_test', 'server/users_test.c', dependencies: [kv, cmocka]),

@@ -111,11 +111,21 @@ values_fit_memory(void **state)
     }
 }
 
+static void
+valid_store_has_no_complaint(void **state)
+{
+    enum kv_store store;
+    char why[256] = "";
+    assert_int_equal(kv_parse_store(NULL, "lmdb", &store, why), 0);
+    assert_true(store == KV_STORE_LMDB && !why[0]);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(open_ports), cmocka_unit_test(flags_reach_options),
-        cmocka_unit_test(limits_follow), cmocka_unit_test(values_fit_memory)};
+        cmocka_unit_test(open_ports), cmocka_unit_test(valid_store_has_no_complaint),
+        cmocka_unit_test(flags_reach_options), cmocka_unit_test(limits_follow),
+        cmocka_unit_test(values_fit_memory)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -190,6 +190,55 @@ swap_needs_the_expected_value(void **state)
     wire_writer_deinit(&encoded);
 }
 
+/* What lies after a modifier, after the last modifier, or after the last digest does not count. */
+static void
+nothing_is_read_past_its_end(void **state)
+{
+    static const struct {
+        const char *first, *second, *why;
+        uint32_t count;
+    } cases[] = {{"+@all", "+", "Unknown command", 2},
+                 {"%RWR~a", "%RW", "Syntax error", 2},
+                 {"(+get", "~a)", "Unmatched parenthesis", 1},
+                 {"(+get)", "", "", 2}};
+    struct kv_account account = {.name = {(const uint8_t *)"u", 1}, .is_on = true};
+    struct wire_writer record = {0};
+    char why[512];
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
+        const char *second = cases[i].second;
+        const struct kv_arg words[] = {{(const uint8_t *)cases[i].first, strlen(cases[i].first)},
+                                       {(const uint8_t *)(*second ? second : "("), strlen(second)}};
+        bool is_valid = kv_account_edit(&account, words, cases[i].count, &record, why);
+        assert_true(is_valid == !*cases[i].why && strstr(why, cases[i].why));
+    }
+    struct kv_arg words[WORDS_MAX];
+    record.count = 0;
+    if (kv_account_edit(&account, words, split(">a >b", words), &record, why)) {
+        assert_true(kv_account_decode(bytes_borrow(record.data, record.count), &account));
+        account.digests.count /= 2;
+        assert_true(kv_account_accepts(&account, (struct kv_arg){(const uint8_t *)"a", 1}) !=
+                    kv_account_accepts(&account, (struct kv_arg){(const uint8_t *)"b", 1}));
+    }
+    wire_writer_deinit(&record);
+}
+
+/* Of two selectors that refuse a key, a later one that gets less far does not decide the error. */
+static void
+refusal_names_a_key(void **state)
+{
+    struct kv_account account = {.name = {(const uint8_t *)"u", 1}};
+    struct wire_writer record = {0};
+    struct kv_arg words[WORDS_MAX];
+    char why[512];
+    assert_true(
+        kv_account_edit(&account, words, split("+mget ~a (+mget ~b)", words), &record, why));
+    assert_true(kv_account_decode(bytes_borrow(record.data, record.count), &account));
+    uint32_t argc = split("mget a b", words);
+    struct kv_request request = kv_request_of(kv_command_find(words[0]), words, argc);
+    assert_ptr_equal(kv_rules_check(account.rules, &request).object.data, words[2].data);
+    wire_writer_deinit(&record);
+}
+
 int
 main(void)
 {
@@ -198,6 +247,8 @@ main(void)
                                        cmocka_unit_test(limit_is_exact),
                                        cmocka_unit_test(unknown_rules_allow_nothing),
                                        cmocka_unit_test(fewer_keys_give_no_more_rights),
+                                       cmocka_unit_test(nothing_is_read_past_its_end),
+                                       cmocka_unit_test(refusal_names_a_key),
                                        cmocka_unit_test(stored_user_is_read),
                                        cmocka_unit_test(swap_needs_the_expected_value)};
     return cmocka_run_group_tests(tests, NULL, NULL);

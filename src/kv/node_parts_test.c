@@ -1,0 +1,300 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: a node gives each of its parts what it needs, and refuses wrong options with a reason. The
+ * parts are the machine, the server, the partitions, the management API and the backups.
+ */
+#include "tests/support/kv_node_fixture.h"
+
+#include <errno.h>
+#include <sys/stat.h>
+
+#include "cluster/admin/internal.h"
+#include "cluster/partition/internal.h"
+#include "disk/checkpoint/checkpoint.h"
+#include "kv/backup/checkpoint_scan.h"
+#include "kv/backup/export.h"
+#include "kv/machine/machine_internal.h"
+#include "kv/machine/scripting.h"
+#include "kv/partition/shards.h"
+#include "kv/server/face.h"
+#include "replica/snapshot/backup.h"
+#include "skein/log.h"
+
+static void
+exceed_limit(struct fixture *f, struct kv_node_options *options)
+{
+    options->server.limits.key_bytes_max = KV_KEY_BYTES_MAX + 1;
+}
+
+static void
+wrong_options_body(struct fixture *f)
+{
+    static const char *const folders[] = {"", "/partitions", "/partitions/1-1",
+                                          "/partitions/1-1/table"};
+    char why[512] = "", path[256];
+    for (size_t i = 0; i < BASE_COUNT_OF(folders); i++) {
+        snprintf(path, sizeof(path), "%s%s", f->data, folders[i]);
+        if (i == 1 && start(f))
+            stop(f);
+        CHECK(&f->check, mkdir(path, 0700) == 0);
+    }
+    CHECK(&f->check, open_node(f, "test", why) == -SKEIN_EIDENTITY);
+    CHECK(&f->check, strstr(why, "1-1: was begun with --store lmdb") != NULL);
+    f->adjust = exceed_limit;
+    CHECK(&f->check, open_node(f, "test", why) == -SKEIN_EINVALID);
+    CHECK(&f->check, strstr(why, "the limits of keys") != NULL);
+}
+
+static uint8_t expected_folders;
+static bool is_deleted;
+
+static int
+measure_disk(const char *data_dir, struct kv_disk_space *out_space)
+{
+    expected_folders = out_space->folders;
+    out_space->folders = is_deleted ? 0 : out_space->folders;
+    out_space->free_bytes = UINT64_C(1) << 28;
+    return 0;
+}
+
+static void
+note_load(struct kv_machine_tap *tap, struct keyspace *keys, uint64_t *mark)
+{
+    *mark = 1;
+}
+
+static void
+check_tap(struct fixture *f)
+{
+    struct kv_machine_tap tap = {.on_load = note_load};
+    struct kv_machine_config config = {.data_dir = f->data, .tap = &tap};
+    void *machine = NULL;
+    if (CHECK(&f->check, kv_machine_ops.open(&machine, f->data, &config) == 0))
+        CHECK(&f->check, kv_machine_of(machine)->tap_mark == 1);
+    kv_machine_ops.close(machine);
+}
+
+static void
+equip(struct fixture *f, struct kv_node_options *options)
+{
+    options->resources.measure_disk = measure_disk;
+    options->resources.process_bytes_max = UINT64_C(1) << 27;
+    options->resources.policy = KV_EVICT_ALLKEYS_LRU;
+    kv_admin_init(&f->admin, options);
+}
+
+/* The machine and the server get what they need of the node, also after a change of options. */
+static void
+parts_body(struct fixture *f)
+{
+    check_tap(f);
+    f->adjust = equip;
+    if (!start(f))
+        return;
+    struct kv_face *face = kv_node_face(f->node);
+    const struct machine *machine = kv_machine_of(replica_machine(kv_node_replica(f->node)));
+    CHECK(&f->check, machine->scripting->now_ns && machine->keys.usage && face->options.long_reads);
+    expect(f, "SET k v", "+OK");
+    face->options.shortage->measure(face->options.shortage);
+    CHECK(&f->check, expected_folders & KV_FOLDER_LOG);
+    f->options.command_timeout_ns++;
+    kv_node_update(f->node, &f->options);
+    CHECK(&f->check, face->options.command_timeout_ns == f->options.command_timeout_ns);
+
+    kv_node_stop_accepting(f->node);
+    CHECK(&f->check, strncmp(call(f, "PING", (char[128]){0}), "failed", 6) == 0);
+    stop(f);
+    /* The stop shields its fiber only while it lasts. */
+    struct skein_deadline deadline;
+    skein_deadline_push(&deadline, soon());
+    CHECK(&f->check, skein_deadline_ns() != SKEIN_NEVER);
+    skein_deadline_pop(&deadline);
+}
+
+static void
+enable_partitions(struct fixture *f, struct kv_node_options *options)
+{
+    equip(f, options);
+    options->partitions.enabled = true;
+}
+
+/* The partitions learn of the node's room, of new options, and of the loss of its directory. */
+static void
+partitions_body(struct fixture *f)
+{
+    f->adjust = enable_partitions;
+    if (!start(f))
+        return;
+    const struct kv_face *face = kv_node_face(f->node);
+    struct kv_shards *shards = face->options.owner;
+    struct kv_shortage *shortage = face->options.shortage;
+    expect(f, "SET k v", "+OK");
+    CHECK(&f->check, shards->room_bytes > 0);
+    f->options.server.event_mask = 1;
+    kv_node_update(f->node, &f->options);
+    CHECK(&f->check, atomic_load(&shards->event_mask) == 1);
+    CHECK(&f->check, shards->host->update.keep_log_bytes < f->options.replica.keep_log_bytes);
+    is_deleted = true;
+    shortage->measure(shortage);
+    is_deleted = false;
+    CHECK(&f->check, atomic_load(&shards->host->has_lost_files));
+    stop(f);
+}
+
+static char logged[512];
+
+static void
+keep_line(void *owner, const char *line, uint64_t line_bytes)
+{
+    snprintf(logged, sizeof(logged), "%.*s", (int)line_bytes, line);
+}
+
+static void
+audit_early(struct fixture *f)
+{
+    struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_INFO);
+    sink.write = keep_line;
+    struct skein_log_sink *outer = skein_log_set_sink(&sink);
+    f->admin.guard.audit(&f->admin.guard, "alice", "flushall", (struct bytes){0}, true);
+    skein_log_set_sink(outer);
+    CHECK(&f->check, strstr(logged, "alice: flushall") != NULL);
+}
+
+/* Puts a key by the API, with @allowance_bytes of room. Returns the least that is left of it in a
+ * few attempts, because a periodic measurement may renew the allowance meanwhile. */
+static uint64_t
+put_key(struct fixture *f, uint64_t allowance_bytes)
+{
+    struct kv_shortage *shortage = kv_node_face(f->node)->options.shortage;
+    uint64_t left_bytes = UINT64_MAX;
+    for (int i = 0; i < 20; i++) {
+        struct skein_admin_key_call call = {SKEIN_ADMIN_PUT, "k", "v", 1, .deadline_ns = 1};
+        shortage->allowance_bytes = allowance_bytes;
+        (void)f->admin.admin->options.keys(&f->admin, &call);
+        if (shortage->allowance_bytes < left_bytes)
+            left_bytes = shortage->allowance_bytes;
+    }
+    return left_bytes;
+}
+
+static void
+management_body(struct fixture *f)
+{
+    char why[512] = "";
+    f->adjust = equip;
+    if (!start(f))
+        return;
+    audit_early(f);
+    expect(f, "SET k v", "+OK");
+    struct kv_face *face = kv_node_face(f->node);
+    const struct skein_admin_options given = SKEIN_ADMIN_OPTIONS_INIT;
+    face->options.command_timeout_ns++;
+    CHECK(&f->check, kv_admin_open(&f->admin, f->node, given, why) == 0);
+    if (f->admin.admin) {
+        const struct skein_admin_options *options = &f->admin.admin->options;
+        CHECK(&f->check, options->loopback_peers_only &&
+                             options->timeout_ns == face->options.command_timeout_ns);
+        CHECK(&f->check, put_key(f, 130) == 0);
+        /* After a measurement, half of the new allowance is left. */
+        face->options.shortage->measure(face->options.shortage);
+        uint64_t allowance_bytes = face->options.shortage->allowance_bytes;
+        CHECK(&f->check, put_key(f, 0) <= allowance_bytes / 2);
+    }
+    kv_admin_close(&f->admin);
+    CHECK(&f->check, !face->admin && !f->admin.admin);
+    stop(f);
+}
+
+static size_t last_offset;
+
+static bool
+note_offset(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_arg key,
+            size_t offset)
+{
+    last_offset = offset;
+    return true;
+}
+
+/* Writes the next checkpoint, with the content of the one at @path and one more byte. */
+static void
+lengthen(struct fixture *f, char path[256])
+{
+    struct checkpoint_info info;
+    struct checkpoint_reader *reader;
+    struct checkpoint_writer *writer;
+    char why[512];
+    uint8_t piece[1024] = {0};
+    if (!CHECK(&f->check, checkpoint_open(&reader, path, NULL, &info, why) == 0))
+        return;
+    info.snapshot.index++;
+    if (CHECK(&f->check, checkpoint_create(&writer, f->data, &info) == 0)) {
+        for (size_t count; checkpoint_read_some(reader, piece, sizeof(piece), &count) == 0;)
+            CHECK(&f->check, checkpoint_write(writer, piece, count) == 0);
+        CHECK(&f->check, checkpoint_write(writer, piece, 1) == 0 && checkpoint_commit(writer) == 0);
+    }
+    checkpoint_close(reader);
+    checkpoint_path(f->data, info.snapshot.index, path, 256);
+}
+
+static void
+backups_body(struct fixture *f)
+{
+    const uint64_t expiry_ms = UINT64_C(9000000000000);
+    struct kv_import_visitor visitor = {note_offset};
+    struct replica_backup_file file;
+    struct kv_import counts;
+    char why[512] = "", path[4096];
+    if (!start(f))
+        return;
+    expect(f, "SET k v PXAT 9000000000000", "+OK");
+    CHECK(&f->check, replica_backup(kv_node_replica(f->node), soon(), &file) == 0);
+    replica_backup_close(kv_node_replica(f->node), &file);
+    stop(f);
+    checkpoint_path(f->data, file.index, path, sizeof(path));
+    for (uint64_t expired = 0; expired < 2; expired++) {
+        int rc = kv_checkpoint_scan(&counts, path, expiry_ms - 1 + expired, &visitor, why);
+        CHECK(&f->check, rc == 0 && !why[0] && counts.expired_count == expired);
+    }
+    CHECK(&f->check, last_offset > 0 && last_offset <= file.bytes);
+    lengthen(f, path);
+    CHECK(&f->check, kv_checkpoint_scan(&counts, path, 0, &visitor, why) < 0 && why[0]);
+
+    /* The name of the temporary file has 5 more bytes, and must not be cut short. */
+    snprintf(path, sizeof(path), "%s/none/%0*d", f->dir, 4091 - 6 - (int)strlen(f->dir), 0);
+    CHECK(&f->check, kv_export_save(NULL, 0, path, why) == -ENAMETOOLONG);
+    CHECK(&f->check, strstr(why, "cannot write") != NULL);
+}
+
+static void
+refuses_wrong_options(void **state)
+{
+    run(wrong_options_body);
+}
+
+static void
+connects_its_parts(void **state)
+{
+    run(parts_body);
+    run(partitions_body);
+}
+
+static void
+is_managed(void **state)
+{
+    run(management_body);
+}
+
+static void
+has_readable_backups(void **state)
+{
+    run(backups_body);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(refuses_wrong_options), cmocka_unit_test(connects_its_parts),
+        cmocka_unit_test(is_managed), cmocka_unit_test(has_readable_backups)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
