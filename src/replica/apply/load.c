@@ -157,7 +157,6 @@ load_drop(struct replica *replica)
     drop_entries(load);
     mem_free(load->entries);
     mem_free(load);
-    replica->load = NULL;
 }
 
 void

@@ -24,7 +24,7 @@ bool load_wanted(const struct replica *replica);
 void load_run(struct replica *replica);
 bool load_holds(struct replica *replica, const struct raft_entry *entries, size_t count);
 void load_complete(struct replica *replica);
-/* load_drop - nobody runs it any more. */
+/* load_drop - free a load that no fiber runs any more, just before @replica is freed. */
 void load_drop(struct replica *replica);
 
 #endif

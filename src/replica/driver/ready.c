@@ -136,7 +136,6 @@ ready_drop_writes(struct replica *replica)
             LIST_ENTRY(list_pop_front(&replica->writes.durable), struct durable_write, link));
     if (replica->writes.held)
         free_write(replica->writes.held);
-    replica->writes.held = NULL;
     list_remove(&replica->writes.held_link);
     /* They may have been all that other hosts of the log were waiting for. */
     signal_held(replica->host);

@@ -28,6 +28,7 @@ void ready_take(struct replica *replica);
 bool ready_send(struct replica *replica) SKEIN_MUST_CHECK;
 /* ready_complete - step what became durable. */
 void ready_complete(struct replica *replica);
+/* ready_drop_writes - free the writes that the log does not have, just before @replica is freed. */
 void ready_drop_writes(struct replica *replica);
 
 #endif

@@ -24,7 +24,6 @@ struct sessions_record {
     uint64_t expiry_ms, ttl_ms, floor;
     uint32_t count;
     struct sessions_kept kept[SESSIONS_WINDOW + 1];
-    struct bytes value; /* what the views lie in */
 };
 
 struct sessions {

@@ -17,7 +17,6 @@ sessions_record_decode(struct bytes value, struct sessions_record *out_record)
     uint32_t count_word = wire_get_u32(&in);
     bool prints = count_word & WITH_PRINTS;
     out_record->count = count_word & ~WITH_PRINTS;
-    out_record->value = value;
     if (in.failed || out_record->count > SESSIONS_WINDOW ||
         out_record->ttl_ms < SESSIONS_TTL_MS_MIN || out_record->ttl_ms > SESSIONS_TTL_MS_MAX)
         return -SKEIN_ECORRUPT;

@@ -36,9 +36,7 @@ entry_add(struct entry_writer *writer, struct bytes command, bool in_session)
 struct bytes
 entry_end(struct entry_writer *writer)
 {
-    struct bytes data = bytes_of(writer->buf, writer->count);
-    writer->buf = NULL;
-    return data;
+    return bytes_of(writer->buf, writer->count);
 }
 
 int
