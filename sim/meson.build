@@ -155,7 +155,7 @@ if build_tests
     'cases/checkpoint_files.c', 'cases/driver_limits.c', 'cases/log_fixture.c', 'cases/log_limits.c',
     'cases/abandoned.c', 'cases/admission.c', 'cases/changes.c', 'cases/control.c', 'cases/leaders.c', 'cases/requests.c',
     'cases/parking.c', 'cases/upkeep.c',
-    'cases/adapter.c', 'cases/coordinator.c', 'cases/loading.c',
+    'cases/adapter.c', 'cases/coordinator.c', 'cases/loading.c', 'cases/wakeups.c',
     replica_cluster_common, link_whole: case_libs, dependencies: [sim_user, replica, cmocka])
   foreach line : fs.read('../tools/sim-runs').split('\n')
     if line.contains('sim_cases_test')

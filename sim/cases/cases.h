@@ -28,7 +28,7 @@
 /* The files of this folder, and the tests of src/replica under the names of sim/meson.build. */
 /* clang-format off */
 #define CASE_SUITES(X) \
-    X(adapter) X(loading) X(coordinator) \
+    X(adapter) X(loading) X(coordinator) X(wakeups) \
     X(parking) X(upkeep) \
     X(opening) X(transfers) X(peers) X(tools) X(driver) X(log) X(log_races) X(damage) X(api) \
     X(api_members) X(backlog) X(card) X(checkpoint) X(edition) X(groups) X(log_repair) \

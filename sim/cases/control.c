@@ -230,6 +230,23 @@ fence_in_flight(struct test_cluster *cluster)
     skein_assert(raft_entry_at(replica->raft, replica->applied_index)->data.count == bytes);
 }
 
+static void
+tune_first_with_control(struct replica_options *options)
+{
+    options->edition_max = (struct replica_edition){REPLICA_EDITION_CONTROL, 1};
+}
+
+/* Once their edition is in force, control commands need no entry but their own. */
+static void
+edition_is_probed_once(struct test_cluster *cluster)
+{
+    case_state.tune = tune_first_with_control;
+    struct replica *replica = case_replica(cluster, case_start_all(cluster));
+    skein_assert(fence_raise(replica, 1, SKEIN_NEVER) == 0);
+    const uint64_t index = replica->applied_index;
+    skein_assert(fence_raise(replica, 2, SKEIN_NEVER) == 0 && replica->applied_index == index + 1);
+}
+
 CASE(edition_is_awaited, 3)
 CASE(edition_rises_in_sleep, 3)
 CASE(side_messages, 2)
@@ -237,6 +254,7 @@ CASE(fences, 2)
 CASE(maps, 1)
 CASE(no_backup_of_partitions, 1)
 CASE(fence_in_flight, 1)
+CASE(edition_is_probed_once, 1)
 
 int
 cases_control(void)
@@ -247,6 +265,7 @@ cases_control(void)
                                        cmocka_unit_test(test_fences),
                                        cmocka_unit_test(test_maps),
                                        cmocka_unit_test(test_no_backup_of_partitions),
-                                       cmocka_unit_test(test_fence_in_flight)};
+                                       cmocka_unit_test(test_fence_in_flight),
+                                       cmocka_unit_test(test_edition_is_probed_once)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

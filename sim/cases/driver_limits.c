@@ -67,6 +67,8 @@ trusted_clocks(struct test_cluster *cluster)
         CASE_IN(trusted_time_ms(replica), stamp_ms, stamp_ms + 2);
         skein_assert(members_find(replica, 99) == -1);
     }
+    /* A new log has no stamp to go on from while too few have reported. */
+    CASE_IN(trusted_time_ms(fake_group("vvv")), wall_ms, wall_ms + 2);
     /* A peer that reports no time, or an absurd one, limits nothing. */
     skein_assert(trusted_offset_ms(0) > (int64_t)wall_ms);
     skein_assert(trusted_offset_ms(UINT64_MAX) == trusted_offset_ms(0));
@@ -435,9 +437,10 @@ joining_node(struct test_cluster *cluster)
     }
 }
 
-/* The process has died after a snapshot was installed, and before the log was cut. */
+/* The process has died after a snapshot was installed, and before the log was cut. That log ends
+ * with @stale_count entries that were never committed. */
 static void
-checkpoint_beyond_the_log(struct test_cluster *cluster)
+start_with_newer_checkpoint(struct test_cluster *cluster, uint32_t stale_count)
 {
     char path[512];
     const struct raft_snapshot snapshot = {5, 2};
@@ -446,8 +449,14 @@ checkpoint_beyond_the_log(struct test_cluster *cluster)
     skein_assert(!recover_continues(&(struct wal_group_recovery){.start_index = 4, .start_term = 2},
                                     &snapshot));
     case_start_led_by(cluster, 1);
-    test_stop(cluster, 1);
-    test_write_ids(cluster, 2, 0, 3);
+    case_mute(1);
+    for (uint64_t index, term; stale_count > 0; stale_count--)
+        skein_assert(
+            raft_propose(case_replica(cluster, 1)->raft, (struct bytes){0}, &index, &term) == 0);
+    case_sleep(2 * CASE_TICK_MS);
+    test_cut(cluster, 1);
+    case_mute(0);
+    test_write_ids(cluster, test_leader(cluster), 0, 3);
     test_stop_all(cluster);
     case_start(cluster, 2);
     case_start(cluster, 3);
@@ -462,6 +471,18 @@ checkpoint_beyond_the_log(struct test_cluster *cluster)
     const struct raft_status found = test_status(cluster, 1).raft;
     skein_assert(found.hard_state.term == newest.hard_state.term && !found.hard_state.vote);
     skein_assert(found.hard_state.commit == newest.applied && found.last_index == newest.applied);
+}
+
+static void
+checkpoint_beyond_the_log(struct test_cluster *cluster)
+{
+    start_with_newer_checkpoint(cluster, 0);
+}
+
+static void
+checkpoint_against_the_log(struct test_cluster *cluster)
+{
+    start_with_newer_checkpoint(cluster, 30);
 }
 
 /* The members that were added since the cluster was founded count, for a tool and for a start. */
@@ -603,6 +624,58 @@ identity_of_one_group(struct test_cluster *cluster)
     skein_assert(stats[2].size_bytes > stats[1].size_bytes);
 }
 
+static void
+cut_checkpoint(void *cluster)
+{
+    case_sleep(50);
+    skein_close(
+        skein_file_open(case_checkpoint_path(cluster, 1), SKEIN_FILE_RDWR | SKEIN_FILE_TRUNC, 0));
+}
+
+/* A backup neither cuts a path that is too long, nor goes on reading a file that has shrunk. */
+static void
+odd_backups(struct test_cluster *cluster)
+{
+    static char path[4096];
+    struct replica *replica = case_replica(cluster, case_start_all(cluster));
+    memset(path, '/', sizeof path);
+    snprintf(path + sizeof path - sizeof "test/b.part" + 1, sizeof "test/b", "test/b");
+    skein_assert(replica_backup_save(replica, path, SKEIN_NEVER, case_why) == -ENAMETOOLONG);
+    case_checkpoint(cluster, 1);
+    case_delay(BACKEND_WRITE, "backup", 100);
+    skein_scope_init(&writers);
+    skein_assert(skein_spawn(&writers, "cut", cut_checkpoint, cluster, SKEIN_STACK_LARGE) == 0);
+    skein_assert(replica_backup_save(replica, "/test/backup", skein_deadline_in(SIM_SECOND),
+                                     case_why) == -SKEIN_EEOF);
+    skein_scope_join(&writers);
+}
+
+static void
+back_up(void *replica)
+{
+    struct replica_backup_file file;
+    skein_assert(replica_backup(replica, SKEIN_NEVER, &file) == 0);
+    replica_backup_close(replica, &file);
+}
+
+/* What a machine applies while a slow file is written must not gather in its memory. */
+static void
+persisted_during_a_file(struct test_cluster *cluster)
+{
+    cluster->persists = true;
+    cluster->checkpoint_entries = 10;
+    struct replica *replica = case_replica(cluster, case_start_all(cluster));
+    case_delay(BACKEND_WRITE, ".skc", 200);
+    skein_scope_init(&writers);
+    skein_assert(skein_spawn(&writers, "backup", back_up, replica, SKEIN_STACK_LARGE) == 0);
+    case_sleep(10);
+    const uint64_t count = cluster->persist_count;
+    test_write_ids(cluster, 1, 0, 10);
+    case_sleep(450);
+    skein_assert(replica->checkpoint.file_index == 0 && cluster->persist_count == count + 1);
+    skein_scope_join(&writers);
+}
+
 CASE(trusted_clocks, 1)
 CASE(quorums_before_a_peer, 1)
 CASE(sizes, 1)
@@ -626,6 +699,9 @@ CASE(heartbeats, 3)
 CASE(failure_ends_a_backup, 1)
 CASE(long_work_alone, 1)
 CASE(identity_of_one_group, 1)
+CASE(checkpoint_against_the_log, 3)
+CASE(odd_backups, 1)
+CASE(persisted_during_a_file, 1)
 
 int
 cases_driver_limits(void)
@@ -654,6 +730,9 @@ cases_driver_limits(void)
         cmocka_unit_test(test_failure_ends_a_backup),
         cmocka_unit_test(test_long_work_alone),
         cmocka_unit_test(test_identity_of_one_group),
+        cmocka_unit_test(test_checkpoint_against_the_log),
+        cmocka_unit_test(test_odd_backups),
+        cmocka_unit_test(test_persisted_during_a_file),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

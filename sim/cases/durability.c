@@ -287,6 +287,63 @@ steps_of_a_recovery(struct test_cluster *cluster)
     test_expect_once(cluster, case_start_all(cluster), 0, 3);
 }
 
+static bool
+is_repaired(struct test_cluster *cluster, uint64_t node)
+{
+    return !case_replica(cluster, (uint32_t)node)->repairing;
+}
+
+/* A promise that came back after a power loss would keep the node from voting. */
+static void
+end_of_a_repair(struct test_cluster *cluster)
+{
+    test_write_ids(cluster, case_start_all(cluster), 0, 30);
+    case_await(cluster, case_has_caught_up, 1);
+    test_stop(cluster, 1);
+    test_flip("/test/1/wal/00000001.wal", 8 * WAL_BLOCK_BYTES + 100);
+    case_start(cluster, 1);
+    skein_assert(!is_repaired(cluster, 1));
+    case_await(cluster, is_repaired, 1);
+    const struct sim_disk *disk = case_state.host->disk;
+    for (size_t i = 0; i < disk->change_count; i++)
+        skein_assert(strcmp(disk->changes[i].name, "repair") != 0);
+}
+
+static struct replica_options
+shared_options(struct test_cluster *cluster, struct wal_shared *log, struct driver *driver)
+{
+    struct replica_options options = case_options(cluster, 1);
+    options.log = log;
+    options.driver = driver;
+    return options;
+}
+
+/* A directory that is quarantined takes its entries along from the shared log. */
+static void
+quarantine_of_a_shared_log(struct test_cluster *cluster)
+{
+    const struct wal_shared_options shared = {"/test", 0, 2, LOG_SEGMENT_BYTES};
+    struct driver *driver = replica_driver_open();
+    struct wal_shared *log;
+    skein_assert(wal_shared_open(&log, &shared, case_why) == 0);
+    struct replica_options options = shared_options(cluster, log, driver);
+    skein_assert(case_open(cluster, &options) == 0);
+    test_write_ids(cluster, case_start_all(cluster), 0, 2);
+    case_await(cluster, case_has_caught_up, 1);
+    case_checkpoint(cluster, 1);
+    test_write_ids(cluster, 1, 2, 5);
+    case_await(cluster, case_has_caught_up, 1);
+    test_flip(case_checkpoint_path(cluster, 1), 5000);
+    test_stop(cluster, 1);
+    options = shared_options(cluster, log, driver);
+    skein_assert(case_open(cluster, &options) == 0);
+    skein_assert(case_replica(cluster, 1)->host->identity.rejoined);
+    skein_assert(case_file_count("/test/1/wal.damaged", ".wal") > 0);
+    test_cut(cluster, 1);
+    wal_shared_close(log);
+    replica_driver_close(driver);
+}
+
 CASE(removals, 1)
 CASE(opening_the_log, 1)
 CASE(blank_segments, 1)
@@ -297,6 +354,8 @@ CASE(failing_starts, 1)
 CASE(group_directories, 1)
 CASE(moving_into_a_shared_log, 1)
 CASE(steps_of_a_recovery, 1)
+CASE(end_of_a_repair, 3)
+CASE(quarantine_of_a_shared_log, 3)
 
 int
 cases_durability(void)
@@ -312,6 +371,8 @@ cases_durability(void)
         cmocka_unit_test(test_group_directories),
         cmocka_unit_test(test_moving_into_a_shared_log),
         cmocka_unit_test(test_steps_of_a_recovery),
+        cmocka_unit_test(test_end_of_a_repair),
+        cmocka_unit_test(test_quarantine_of_a_shared_log),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

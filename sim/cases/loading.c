@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: whatever has waited while a follower received and loaded a snapshot goes on afterwards,
- * without another entry to wake it. Node 1 leads, and node 2 gets the snapshot.
+ * without another entry to wake it, and the leader keeps only so much log for it. Node 1 leads, and
+ * node 2 gets the snapshot.
  */
 #include "sim/cases/cases.h"
 
+#include "disk/wal/wal_int.h"
 #include "replica/control.h"
 
 /* **Returns** node 2, which has just started, and needs a snapshot with the ids 0 to 4. */
@@ -110,16 +112,72 @@ slow_commit(struct test_cluster *cluster)
     wait_for_disk(cluster, BACKEND_RENAME);
 }
 
+static bool
+is_sending(struct test_cluster *cluster, uint64_t node)
+{
+    return case_replica(cluster, (uint32_t)node)->host->sends.active > 0;
+}
+
+static uint64_t
+held_index(struct test_cluster *cluster)
+{
+    return wal_groups_find(&case_replica(cluster, 1)->host->wal->groups, 0)->held_index;
+}
+
+static void
+tune_small_chunks(struct replica_options *options)
+{
+    options->snapshot_chunk_bytes = 16 << 10;
+}
+
+/* The leader keeps its log for a slow transfer until its groups have each logged, on average, more
+ * than the snapshot has. Here the last group does all the writing. */
+static void
+outgrow_snapshot(struct test_cluster *cluster, uint32_t group_count)
+{
+    case_state.tune = tune_small_chunks;
+    cluster->group_count = group_count;
+    cluster->snapshot_bytes_per_second = 50000;
+    (void)start_behind(cluster);
+    struct replica *leader = case_replica(cluster, 1);
+    case_await(cluster, is_sending, 1);
+    skein_assert(held_index(cluster) == leader->checkpoint.index);
+    case_sleep(CASE_TICK_MS); /* for the chunks that the rate allows at once */
+    for (uint32_t i = 0; i < 30 * group_count; i++)
+        skein_assert(case_write(replica_group(leader, group_count - 1), 1, 20000) == 0);
+}
+
+static void
+log_is_released_by_a_checkpoint(struct test_cluster *cluster)
+{
+    outgrow_snapshot(cluster, 1);
+    case_checkpoint(cluster, 1);
+    skein_assert(is_sending(cluster, 1) && held_index(cluster) == 0);
+}
+
+static void
+log_is_released_by_a_chunk(struct test_cluster *cluster)
+{
+    outgrow_snapshot(cluster, 2);
+    case_sleep(1000);
+    skein_assert(is_sending(cluster, 1) && held_index(cluster) == 0);
+}
+
 CASE(waiters_go_on, 3)
 CASE(snapshot_is_persisted, 3)
 CASE(slow_allocation, 3)
 CASE(slow_commit, 3)
+CASE(log_is_released_by_a_checkpoint, 3)
+CASE(log_is_released_by_a_chunk, 3)
 
 int
 cases_loading(void)
 {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_waiters_go_on), cmocka_unit_test(test_snapshot_is_persisted),
-        cmocka_unit_test(test_slow_allocation), cmocka_unit_test(test_slow_commit)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_waiters_go_on),
+                                       cmocka_unit_test(test_snapshot_is_persisted),
+                                       cmocka_unit_test(test_slow_allocation),
+                                       cmocka_unit_test(test_slow_commit),
+                                       cmocka_unit_test(test_log_is_released_by_a_checkpoint),
+                                       cmocka_unit_test(test_log_is_released_by_a_chunk)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -397,6 +397,25 @@ scripts_wait_for_locks(struct test_cluster *cluster)
     skein_assert(calls['a'].apply_ns >= SCRIPT_MS * SIM_MS);
 }
 
+/* A transaction that starves is not itself held back. */
+static void
+starving_lock(struct test_cluster *cluster)
+{
+    start(cluster);
+    lock('A', 1, 0);
+    lock('B', 1, TXN_WAIT);
+    expect_parked("B");
+    while (!replica->parking.starved_order) {
+        calls['B'].request->wait.blocker = 'Z';
+        txn_unpark(replica);
+    }
+    release('A');
+    txn_arrange_queue(replica);
+    expect_list(&replica->queue, "-B");
+    expect_parked("");
+    skein_assert(calls['B'].verdict == TXN_HELD);
+}
+
 CASE(writes_follow_release, 1)
 CASE(reads_follow_release, 1)
 CASE(order_is_kept, 1)
@@ -405,6 +424,7 @@ CASE(release_needs_no_tick, 1)
 CASE(steps_of_a_participant, 1)
 CASE(stored_commands_are_bounded, 1)
 CASE(scripts_wait_for_locks, 1)
+CASE(starving_lock, 1)
 
 int
 cases_parking(void)
@@ -416,6 +436,7 @@ cases_parking(void)
                                        cmocka_unit_test(test_release_needs_no_tick),
                                        cmocka_unit_test(test_steps_of_a_participant),
                                        cmocka_unit_test(test_stored_commands_are_bounded),
-                                       cmocka_unit_test(test_scripts_wait_for_locks)};
+                                       cmocka_unit_test(test_scripts_wait_for_locks),
+                                       cmocka_unit_test(test_starving_lock)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -538,6 +538,9 @@ busy_shard(struct test_cluster *cluster)
     case_inject(cluster, 2, 3, &out);
     case_sleep(1);
     CASE_IN((host_peer(third, 2)->busy_until_ns - skein_now_ns()) / SIM_MS, 29990, 30000);
+    /* A host that stops leaves the others on its shard. */
+    test_cut(cluster, 2);
+    skein_assert(list_is_empty(&first->host->busy.ring));
 }
 
 /* Only a voter's shortage counts, whichever place it has among the members. */
@@ -566,6 +569,14 @@ learner_is_emptied(struct test_cluster *cluster)
 {
     case_start_led_by(cluster, 2);
     test_change(cluster, REPLICA_DEMOTE, TEST_NODES(1));
+    test_stop(cluster, 1);
+    test_empty(cluster, 1);
+    /* A witness cannot take its place. */
+    struct replica_options options = case_options(cluster, 1);
+    options.witness = true;
+    skein_assert(case_open(cluster, &options) == 0);
+    case_sleep(3000);
+    skein_assert(test_log_count("old disk out") == 0);
     test_stop(cluster, 1);
     test_empty(cluster, 1);
     case_start(cluster, 1);
@@ -606,6 +617,60 @@ listed_disks_are_not_lost(struct test_cluster *cluster)
     }
 }
 
+static bool
+starves_the_first(uint32_t from, uint32_t to, struct bytes message)
+{
+    return to != 1 || case_raft_count(message, RAFT_APPEND) == 0;
+}
+
+/* The member with the lowest number must answer and catch up like any other. */
+static void
+first_member_counts(struct test_cluster *cluster)
+{
+    const struct replica_change demote = test_change_of(cluster, REPLICA_DEMOTE, TEST_NODES(3));
+    const struct replica_change promote = test_change_of(cluster, REPLICA_PROMOTE, TEST_NODES(1));
+    uint64_t id;
+    case_start_led_by(cluster, 2);
+    struct replica *leader = case_replica(cluster, 2);
+    case_mute(1);
+    case_sleep(2 * CASE_TIMEOUT_MS);
+    skein_assert(replica_change_begin(leader, &demote, &id, case_why) == -SKEIN_EREFUSED);
+    CASE_HAS(case_why, "(silent: node 1)");
+    case_state.passes = starves_the_first;
+    test_change(cluster, REPLICA_DEMOTE, TEST_NODES(1));
+    (void)test_begin(cluster, 2, &promote);
+    case_sleep(CASE_TIMEOUT_MS);
+    CASE_HAS(leader->change.status.note, "node 1 catches up");
+}
+
+static bool
+starves_the_second_group(uint32_t from, uint32_t to, struct bytes message)
+{
+    struct envelope_rafts items;
+    struct bytes body;
+    uint32_t group = 0;
+    if (case_raft_count(message, RAFT_APPEND) > 0 && envelope_open_raft(&items, message) == 0)
+        while (group == 0 && envelope_next_raft(&items, &group, &body) == 0)
+            continue;
+    return group == 0;
+}
+
+/* The first group keeps it for as long as it votes in another. */
+static void
+first_member_leaves_last(struct test_cluster *cluster)
+{
+    const struct replica_change remove = test_change_of(cluster, REPLICA_REMOVE, TEST_NODES(1));
+    cluster->group_count = 2;
+    cluster->ranks[0] = cluster->ranks[2] = REPLICA_RANK_MAX;
+    case_start_all(cluster);
+    case_sleep(3000);
+    case_state.passes = starves_the_second_group;
+    (void)test_begin(cluster, 2, &remove);
+    case_sleep(5 * CASE_TIMEOUT_MS);
+    skein_assert(replica_seat(case_replica(cluster, 2), 1).roles == RAFT_LEARNER);
+    CASE_HAS(case_replica(cluster, 2)->change.status.note, "waits for group 1");
+}
+
 CASE(founding_and_joining, 3)
 CASE(other_list, 3)
 CASE(malformed_messages, 3)
@@ -629,6 +694,8 @@ CASE(shortage_of_learners, 2)
 CASE(learner_is_emptied, 3)
 CASE(removed_but_addressed, 2)
 CASE(listed_disks_are_not_lost, 3)
+CASE(first_member_counts, 3)
+CASE(first_member_leaves_last, 3)
 
 int
 cases_peers(void)
@@ -655,6 +722,8 @@ cases_peers(void)
                                        cmocka_unit_test(test_shortage_of_learners),
                                        cmocka_unit_test(test_learner_is_emptied),
                                        cmocka_unit_test(test_removed_but_addressed),
-                                       cmocka_unit_test(test_listed_disks_are_not_lost)};
+                                       cmocka_unit_test(test_listed_disks_are_not_lost),
+                                       cmocka_unit_test(test_first_member_counts),
+                                       cmocka_unit_test(test_first_member_leaves_last)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

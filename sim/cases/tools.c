@@ -458,6 +458,10 @@ recovery_begins_again(struct test_cluster *cluster)
     skein_assert(rescue(cluster, true, 0) == 0 && !test_exists("/test/1/groups/1/table"));
     expect_groups(cluster);
     skein_assert(memcmp(test_status(cluster, 1).cluster_id, report.new_cluster, 16) == 0);
+    /* The start of a second recovery is not taken for the end of the first. */
+    test_stop(cluster, 1);
+    skein_assert(skein_file_make_path("/test/1/recovery/groups", 0700) == 0);
+    skein_assert(rescue(cluster, true, 0) == 0 && !report.finished);
     rescue_report_deinit(&report);
 }
 

@@ -159,6 +159,27 @@ moved_peers(void)
     stop(2);
 }
 
+/* A name in the member list that leads nowhere is reported, and the options are tried. */
+static void
+outdated_names(void)
+{
+    static const char hosts[] = "10.0.0.9 old\n";
+    EXPECT(skein_file_mkdir("/etc", 0700) == 0 &&
+           skein_file_store("/etc/hosts", hosts, sizeof hosts - 1, 0600) == 0);
+    for (int is_absent = 0; is_absent < 2; is_absent++) {
+        start(1, true);
+        struct replica_peer named = {2, .addr.port = 7102, .key = peers[1].key};
+        snprintf(named.host, sizeof named.host, is_absent ? "absent" : "old");
+        EXPECT_IS(CALL(1, set_peer, &named), 0);
+        scene_sleep(5 * SECOND);
+        EXPECT_IS(scene_logged("cannot use a peer's name") > 0, is_absent);
+        start(2, true);
+        AWAIT(link_tcp_find(links[1], 2, LINK_CONTROL)->dialled, 20 * SECOND);
+        stop(1);
+        stop(2);
+    }
+}
+
 /* Silent connections give way at the limit. If none can, the new one is refused. */
 static void
 crowds(void)
@@ -168,6 +189,10 @@ crowds(void)
     links[1]->inbound_count = LINK_TCP_INBOUND_MAX; /* as if so many had said hello */
     visit();
     EXPECT(links[1]->stats.refused == 1 && links[1]->acceptor.live_count == 0);
+    int handle = skein_socket_connect(&peers[0].addr, SKEIN_NEVER);
+    link_tcp_on_stream(links[1], skein_stream_from_socket(handle)); /* as one of QUIC */
+    scene_sleep(SOON);
+    EXPECT_IS(links[1]->stats.refused, 3);
     links[1]->inbound_count = 0;
     for (size_t i = 0; i < BASE_COUNT_OF(handles); i++) {
         handles[i] = skein_socket_connect(&peers[0].addr, SKEIN_NEVER);
@@ -179,6 +204,10 @@ crowds(void)
     stop(1);
 }
 
-const struct scene link_socket_scenes[] = {SCENE(connections), SCENE(dropped_peers),
-                                           SCENE(few_fibers),  SCENE(moved_peers),
-                                           SCENE(crowds),      {0}};
+const struct scene link_socket_scenes[] = {SCENE(connections),
+                                           SCENE(dropped_peers),
+                                           SCENE(few_fibers),
+                                           SCENE(moved_peers),
+                                           SCENE(crowds),
+                                           SCENE(outdated_names),
+                                           {0}};

@@ -231,13 +231,26 @@ test_it_falls_silent(void **state)
     }
 }
 
+/* A late card of the first process does not keep it in mind beyond the next two restarts. */
+static void
+test_late_card_is_forgotten(void **state)
+{
+    static const uint64_t senders[] = {11, 12, 11, 13, 14};
+    struct host host;
+    struct peer peer;
+    begin(&host, &peer, 2, 21);
+    for (size_t i = 0; i < BASE_COUNT_OF(senders); i++)
+        (void)twin_heard(&host, &peer, &(struct envelope_card){.process = senders[i]});
+    assert_true(peer.process == 14 && peer.process_before == 13);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_the_second_ends), cmocka_unit_test(test_a_disk_of_its_own),
         cmocka_unit_test(test_one_is_left),     cmocka_unit_test(test_a_restart_is_none),
-        cmocka_unit_test(test_it_falls_silent),
+        cmocka_unit_test(test_it_falls_silent), cmocka_unit_test(test_late_card_is_forgotten),
     };
     return cmocka_run_group_tests_name("replica twin", tests, NULL, NULL);
 }
