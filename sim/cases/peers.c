@@ -671,6 +671,49 @@ first_member_leaves_last(struct test_cluster *cluster)
     CASE_HAS(case_replica(cluster, 2)->change.status.note, "waits for group 1");
 }
 
+static bool
+is_no_genesis(uint32_t from, uint32_t to, struct bytes message)
+{
+    return message.data[0] != ENVELOPE_GENESIS;
+}
+
+/* A second disk of a node is not admitted while the first one answers. */
+static void
+listed_disk_answers(struct test_cluster *cluster)
+{
+    struct genesis_message message;
+    case_start_led_by(cluster, 2);
+    genesis_compose(&case_replica(cluster, 1)->host->genesis, 2, true, &message);
+    message.state = GENESIS_JOINING;
+    message.incarnation ^= 2;
+    case_state.passes = is_no_genesis;
+    /* The first message gets a challenge, and the second answers it. */
+    for (uint32_t i = 0; i < 2; i++, case_sleep(3)) {
+        struct wire_writer out = {0};
+        message.echo = case_replica(cluster, 2)->host->genesis.peers[0].challenge;
+        wire_put_u8(&out, ENVELOPE_GENESIS);
+        genesis_encode(&out, &message);
+        case_inject(cluster, 1, 2, &out);
+    }
+    case_sleep(CASE_TIMEOUT_MS);
+    skein_assert(host_peer(case_replica(cluster, 2)->host, 1)->applied_ns > 0);
+    skein_assert(test_log_count("old disk out") == 0);
+}
+
+/* A leader that is forced to leave does not wait for an heir that is silent. */
+static void
+no_heir_answers(struct test_cluster *cluster)
+{
+    struct replica_change change = test_change_of(cluster, REPLICA_SET, TEST_NODES(3));
+    change.force = true;
+    case_start_led_by(cluster, 1);
+    case_mute(3);
+    case_sleep(2 * CASE_TIMEOUT_MS);
+    (void)test_begin(cluster, 1, &change);
+    case_sleep(3 * CASE_TICK_MS);
+    skein_assert(raft_config_joint(&case_replica(cluster, 1)->config));
+}
+
 CASE(founding_and_joining, 3)
 CASE(other_list, 3)
 CASE(malformed_messages, 3)
@@ -696,6 +739,8 @@ CASE(removed_but_addressed, 2)
 CASE(listed_disks_are_not_lost, 3)
 CASE(first_member_counts, 3)
 CASE(first_member_leaves_last, 3)
+CASE(listed_disk_answers, 3)
+CASE(no_heir_answers, 3)
 
 int
 cases_peers(void)
@@ -724,6 +769,8 @@ cases_peers(void)
                                        cmocka_unit_test(test_removed_but_addressed),
                                        cmocka_unit_test(test_listed_disks_are_not_lost),
                                        cmocka_unit_test(test_first_member_counts),
-                                       cmocka_unit_test(test_first_member_leaves_last)};
+                                       cmocka_unit_test(test_first_member_leaves_last),
+                                       cmocka_unit_test(test_listed_disk_answers),
+                                       cmocka_unit_test(test_no_heir_answers)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

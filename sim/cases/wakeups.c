@@ -217,6 +217,32 @@ silence_wakes_followers(struct test_cluster *cluster)
     skein_assert(case_leads(cluster, 2) || case_leads(cluster, 3));
 }
 
+static int
+refuse_send(struct replica_link *link, uint32_t to, struct bytes message)
+{
+    return -SKEIN_EAGAIN;
+}
+
+/* Raft hears at once that the link has dropped an append, and does not send further ones. */
+static void
+dropped_append_is_reported(struct test_cluster *cluster)
+{
+    case_start_led_by(cluster, 1);
+    struct replica_link *link = case_replica(cluster, 1)->host->link;
+    struct replica_link_ops *ops = (struct replica_link_ops *)(uintptr_t)link->ops;
+    const struct replica_link_ops working = *ops;
+    ops->send = ops->send_ahead = refuse_send;
+    skein_scope_init(&scope);
+    skein_assert(
+        skein_spawn(&scope, "write", write_once, case_replica(cluster, 1), SKEIN_STACK_SMALL) == 0);
+    case_sleep(2 * CASE_TICK_MS);
+    const struct raft_status status = test_status(cluster, 1).raft;
+    const uint64_t follower = case_replica(cluster, 2)->host->raft_id;
+    skein_assert(raft_status_peer(&status, follower)->state == RAFT_PROBE);
+    *ops = working;
+    skein_scope_join(&scope);
+}
+
 CASE(waves, 1)
 CASE(stop_hands_over, 3)
 CASE(partition_changes_members, 3)
@@ -226,6 +252,7 @@ CASE(sleeping_host, 1)
 CASE(request_wakes_a_dormant_follower, 3)
 CASE(heartbeats_share_messages, 2)
 CASE(silence_wakes_followers, 3)
+CASE(dropped_append_is_reported, 2)
 
 int
 cases_wakeups(void)
@@ -238,6 +265,7 @@ cases_wakeups(void)
                                        cmocka_unit_test(test_sleeping_host),
                                        cmocka_unit_test(test_request_wakes_a_dormant_follower),
                                        cmocka_unit_test(test_heartbeats_share_messages),
-                                       cmocka_unit_test(test_silence_wakes_followers)};
+                                       cmocka_unit_test(test_silence_wakes_followers),
+                                       cmocka_unit_test(test_dropped_append_is_reported)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -406,6 +406,10 @@ machine_without_bytes(void **state)
     struct sessions *s;
     uint8_t machine = 0;
     assert_int_equal(sessions_open(&s), 0);
+    /* Without transactions there is no row for them, which older builds would refuse. */
+    assert_int_equal(sessions_save(s, &byte_ops, &machine, &buffer.sink), 0);
+    assert_int_equal(buffer.out.count, sizeof "SKEINSE1" - 1 + 12);
+    buffer.out.count = 0;
     assert_int_equal(open_one(s, 5, TTL_MS, 1), 0);
     assert_int_equal(sessions_save(s, &byte_ops, &machine, &buffer.sink), 0);
     assert_int_equal(sessions_load(s, &byte_ops, &machine, &buffer.source), 0);
