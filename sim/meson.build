@@ -151,7 +151,7 @@ if build_tests
   endforeach
   cases_test = executable('sim_cases_test', 'cases/cases_test.c', 'cases/cases.c', 'cases/damage.c',
     'cases/driver.c', 'cases/log.c', 'cases/log_races.c', 'cases/opening.c', 'cases/peers.c', 'cases/tools.c', 'cases/transfers.c',
-    'cases/durability.c', 'cases/proposals.c',
+    'cases/durability.c', 'cases/log_keeper.c', 'cases/proposals.c',
     'cases/checkpoint_files.c', 'cases/driver_limits.c', 'cases/log_fixture.c', 'cases/log_limits.c',
     'cases/abandoned.c', 'cases/admission.c', 'cases/changes.c', 'cases/control.c', 'cases/leaders.c', 'cases/requests.c',
     'cases/parking.c', 'cases/upkeep.c',

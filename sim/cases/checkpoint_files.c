@@ -224,8 +224,15 @@ receiving_much(struct test_cluster *cluster)
     const struct checkpoint_identity identity = make(sizeof content);
     struct checkpoint_receiver *receiver = begin_receiving(&identity, 0);
     uint64_t sync_count = disk->syncs;
-    skein_assert(checkpoint_receive(receiver, 0, file, identity.file_bytes) == 0);
+    skein_assert(checkpoint_receive(receiver, 0, file, UNIT) == 0);
+    skein_assert(checkpoint_receive(receiver, 0, file, UNIT + 8 * MIB) == 0);
     skein_assert(disk->syncs == sync_count + 2);
+    checkpoint_receive_close(receiver);
+    /* What it resumes from does not count again. */
+    receiver = begin_receiving(&identity, UNIT + 8 * MIB);
+    sync_count = disk->syncs;
+    skein_assert(checkpoint_receive(receiver, 0, file, identity.file_bytes) == 0);
+    skein_assert(disk->syncs == sync_count);
     checkpoint_receive_discard(receiver);
 }
 
@@ -245,6 +252,8 @@ pruning(struct test_cluster *cluster)
     char other[CHECKPOINT_PATH_BYTES];
     const struct checkpoint_identity identity = make(0);
     skein_assert(checkpoint_part_path("/test", &identity, other) == 0);
+    test_copy(path, other);
+    snprintf(other, sizeof other, "%.500s.part", path); /* a name without an identity */
     test_copy(path, other);
     for (uint32_t over = 2; over-- > 0;) {
         uint32_t pause_count = 0;
@@ -270,6 +279,11 @@ long_paths(struct test_cluster *cluster)
     for (int over = 0; over <= 1; over++) {
         snprintf(dir, sizeof dir, "%0*d", room + over, 0);
         skein_assert(checkpoint_part_path(dir, &identity, path) == (over ? -ENAMETOOLONG : 0));
+        /* A checkpoint's path has at most 502 bytes, which leaves room for a suffix. */
+        struct checkpoint_writer *writer;
+        checkpoint_path("", plain.snapshot.index, path, sizeof path);
+        snprintf(dir, sizeof dir, "/%0250d/%0*d", 0, 502 - 252 - (int)strlen(path) + over, 0);
+        skein_assert(checkpoint_create(&writer, dir, &plain) == (over ? -ENAMETOOLONG : -ENOENT));
         /* A small file's path has at most 511 bytes, also with `.tmp`. */
         snprintf(dir, sizeof dir, "/test/%0254d", 0);
         skein_assert(over || skein_file_mkdir(dir, 0700) == 0);
@@ -324,6 +338,53 @@ damaged_blocks(struct test_cluster *cluster)
     expect_damage(3 * UNIT, "at byte 8192: block out of order");
 }
 
+static int
+fail_after_rename(void *has_renamed, const struct backend_op *op)
+{
+    *(bool *)has_renamed |= op->kind == BACKEND_RENAME;
+    return *(bool *)has_renamed && op->kind == BACKEND_SYNC ? -EIO : 0;
+}
+
+/* A file whose name may not be durable is not reported as written. */
+static void
+unsynced_directories(struct test_cluster *cluster)
+{
+    struct sim_disk_faults *faults = sim_disk_faults(case_state.host->disk);
+    const struct checkpoint_identity identity = make(100);
+    struct checkpoint_writer *writer;
+    bool has_renamed = false;
+    faults->owner = &has_renamed;
+    for (int fails = 0; fails <= 1; fails++) {
+        struct checkpoint_receiver *receiver = begin_receiving(&identity, 0);
+        skein_assert(checkpoint_receive(receiver, 0, file, identity.file_bytes) == 0);
+        faults->intercept = fails ? fail_after_rename : NULL;
+        snprintf(case_why, sizeof case_why, "untouched");
+        skein_assert(checkpoint_receive_commit(receiver, NULL, &plain.snapshot, case_why) ==
+                     (fails ? -EIO : 0));
+        CASE_HAS(case_why, fails ? "cannot sync the directory of /test/in/" : "untouched");
+    }
+    skein_assert(checkpoint_create(&writer, "/test", &plain) == 0);
+    has_renamed = false;
+    skein_assert(checkpoint_commit(writer) == -EIO);
+    faults->intercept = NULL;
+}
+
+/* A byte after the longest content is noticed too. */
+static void
+small_file_with_a_tail(struct test_cluster *cluster)
+{
+    struct bytes data;
+    skein_assert(smallfile_write("/test", "small", "SKEINXYZ", 1, "abc", 3) == 0);
+    int handle = skein_file_open("/test/small", SKEIN_FILE_RDWR, 0);
+    uint64_t file_bytes;
+    skein_assert(skein_file_size(handle, &file_bytes) == 0);
+    skein_assert(skein_file_pwrite(handle, "d", 1, file_bytes, 0) == 0);
+    skein_close(handle);
+    skein_assert(smallfile_read("/test", "small", "SKEINXYZ", 1, 3, &data, case_why) ==
+                 -SKEIN_ECORRUPT);
+    CASE_HAS(case_why, "its length is wrong");
+}
+
 CASE(reading, 1)
 CASE(largest_header, 1)
 CASE(sets, 1)
@@ -333,15 +394,22 @@ CASE(receiving_much, 1)
 CASE(pruning, 1)
 CASE(long_paths, 1)
 CASE(damaged_blocks, 1)
+CASE(unsynced_directories, 1)
+CASE(small_file_with_a_tail, 1)
 
 int
 cases_checkpoint_files(void)
 {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_reading),       cmocka_unit_test(test_largest_header),
-        cmocka_unit_test(test_sets),          cmocka_unit_test(test_foreign_files),
-        cmocka_unit_test(test_receiving),     cmocka_unit_test(test_receiving_much),
-        cmocka_unit_test(test_pruning),       cmocka_unit_test(test_long_paths),
-        cmocka_unit_test(test_damaged_blocks)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_reading),
+                                       cmocka_unit_test(test_largest_header),
+                                       cmocka_unit_test(test_sets),
+                                       cmocka_unit_test(test_foreign_files),
+                                       cmocka_unit_test(test_receiving),
+                                       cmocka_unit_test(test_receiving_much),
+                                       cmocka_unit_test(test_pruning),
+                                       cmocka_unit_test(test_long_paths),
+                                       cmocka_unit_test(test_damaged_blocks),
+                                       cmocka_unit_test(test_unsynced_directories),
+                                       cmocka_unit_test(test_small_file_with_a_tail)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -397,6 +397,12 @@ forged_headers(struct test_cluster *cluster)
     do_harm(CUT, (struct wal_position){2, 0});
     expect_reason("2.wal is damaged at byte 0: the segment's header is damaged");
 
+    for (uint32_t number = 1; number <= 3; number++)
+        test_flip(log_path(number), 100);
+    skein_assert(wal_inspect(LOG_DIR, &found, case_why) == -SKEIN_ECORRUPT);
+    CASE_HAS(case_why, "no segment can be read");
+    test_copy("/test/good", LOG_DIR);
+
     test_copy(LOG_DIR "/00000001.wal", LOG_DIR "/00000004.wal.tmp");
     case_break(BACKEND_UNLINK, ".wal.tmp", -EIO);
     skein_assert(use_log(0) == -EIO);
@@ -506,6 +512,87 @@ unused_bytes(struct test_cluster *cluster)
     skein_assert(memcmp(raw, raw + 1, sizeof *raw) == 0);
 }
 
+/* Without a valid tag, no sector of the block tells whose it is. */
+static void
+write_noise(struct wal_position at)
+{
+    uint8_t noise[WAL_BLOCK_BYTES];
+    memset(noise, 0x5a, sizeof noise);
+    log_write_block(at, noise);
+}
+
+static void
+expect_verdict(bool is_torn, const char *text)
+{
+    struct wal_inspect found;
+    skein_assert(wal_inspect(LOG_DIR, &found, case_why) == 0);
+    skein_assert((found.verdict <= WAL_INSPECT_TORN) == is_torn);
+    CASE_HAS(found.why, text);
+    wal_inspect_deinit(&found);
+    test_copy("/test/good", LOG_DIR);
+}
+
+/* A blank block excuses damage only if it is known to belong to the last batch. */
+static void
+extent_of_the_last_batch(struct test_cluster *cluster)
+{
+    log_start(10000); /* three blocks each, from block 2 on */
+    log_append(0, 2);
+    log_close();
+    test_copy(LOG_DIR, "/test/good");
+    write_noise((struct wal_position){1, 6});
+    do_harm(BLANK_BLOCK, (struct wal_position){1, 7});
+    expect_verdict(true, "");
+    write_noise((struct wal_position){1, 8});
+    expect_verdict(false, "1.wal is damaged at byte 32768");
+    /* A block of this generation without its head may be of a later batch. */
+    do_harm(BLANK_BLOCK, (struct wal_position){1, 5});
+    test_flip(log_path(1), 6 * WAL_BLOCK_BYTES + 100);
+    expect_verdict(false, "1.wal is damaged at byte 24576");
+}
+
+/* A start need not succeed in cutting off a torn or damaged tail. That tail then has no part in
+ * the verdict on the next segment, which has its carry and four entries in the blocks 1 to 9. */
+static void
+earlier_tails(struct test_cluster *cluster)
+{
+    struct wal_inspect found;
+    case_break(BACKEND_TRUNCATE, ".wal", -EIO);
+    for (uint32_t is_repaired = 0; is_repaired <= 1; is_repaired++) {
+        skein_assert(use_log(2 + is_repaired) == 0);
+        do_harm(BLANK_BLOCK, (struct wal_position){1, 4 + !is_repaired});
+        if (is_repaired)
+            test_flip(log_path(1), 5 * WAL_BLOCK_BYTES + 100);
+        skein_assert(use_log(4) == 1);
+        test_copy(LOG_DIR, "/test/good");
+        skein_assert(wal_inspect(LOG_DIR, &found, case_why) == 0);
+        skein_assert(found.verdict == WAL_INSPECT_WHOLE && found.log.torn_bytes == 0);
+        wal_inspect_deinit(&found);
+        test_flip(log_path(2), 9 * WAL_BLOCK_BYTES + 1000);
+        expect_verdict(false, "2.wal is damaged at byte 36864");
+        do_harm(BLANK_BLOCK, (struct wal_position){2, 4});
+        expect_verdict(false, "2.wal is damaged at byte 16384: a batch is missing");
+        do_harm(BLANK_BLOCK, (struct wal_position){2, 8});
+        test_flip(log_path(2), 9 * WAL_BLOCK_BYTES + 1000);
+        expect_verdict(true, "");
+        test_remove(LOG_DIR);
+    }
+}
+
+/* The frame that continues behind a lost header is dropped. */
+static void
+lost_header_in_a_frame(struct test_cluster *cluster)
+{
+    log_start(10000);
+    log_append(0, 6);
+    log_close();
+    test_copy(LOG_DIR, "/test/good");
+    test_flip(log_path(2), 100);
+    expect_verdict(false, "2.wal is damaged at byte 0");
+    test_flip(log_path(2), 100);
+    skein_assert(use_log(0) == 4 && promise.last_index == 6);
+}
+
 CASE(every_block, 1)
 CASE(forged_frames, 1)
 CASE(forged_block, 1)
@@ -519,6 +606,9 @@ CASE(torn_and_damaged, 1)
 CASE(covered_gap, 1)
 CASE(surveys, 1)
 CASE(unused_bytes, 1)
+CASE(extent_of_the_last_batch, 1)
+CASE(earlier_tails, 1)
+CASE(lost_header_in_a_frame, 1)
 
 int
 cases_damage(void)
@@ -530,6 +620,7 @@ cases_damage(void)
         cmocka_unit_test(test_lost_header),        cmocka_unit_test(test_reused_without_header),
         cmocka_unit_test(test_forged_first_carry), cmocka_unit_test(test_torn_and_damaged),
         cmocka_unit_test(test_covered_gap),        cmocka_unit_test(test_surveys),
-        cmocka_unit_test(test_unused_bytes)};
+        cmocka_unit_test(test_unused_bytes),       cmocka_unit_test(test_extent_of_the_last_batch),
+        cmocka_unit_test(test_earlier_tails),      cmocka_unit_test(test_lost_header_in_a_frame)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -82,6 +82,28 @@ opening_the_log(struct test_cluster *cluster)
     log_close();
 }
 
+/* Segments go one at a time, so that no gap appears, and a batch follows only what is durable. */
+static int
+require_durable_names(void *owner, const struct backend_op *op)
+{
+    const bool removes = (op->kind == BACKEND_UNLINK || op->kind == BACKEND_RENAME) &&
+                         strcmp(op->path + strlen(op->path) - strlen(".wal"), ".wal") == 0;
+    if (removes || (op->kind == BACKEND_WRITE && (op->flags & SKEIN_FILE_DSYNC)))
+        skein_assert(are_names_durable());
+    return 0;
+}
+
+static void
+recover_in_order(void)
+{
+    struct wal_recovery recovery;
+    skein_assert(skein_file_sync_directory("/") == 0);
+    sim_disk_faults(case_state.host->disk)->intercept = require_durable_names;
+    skein_assert(log_recover(&recovery) == 0);
+    sim_disk_faults(case_state.host->disk)->intercept = NULL;
+    wal_recovery_deinit(&recovery);
+}
+
 /* All blank segments after the spare are removed. */
 static void
 blank_segments(struct test_cluster *cluster)
@@ -100,7 +122,7 @@ blank_segments(struct test_cluster *cluster)
         memset(raw, 0, sizeof raw);
         log_write_block((struct wal_position){number, LOG_SEGMENT_BYTES / sizeof raw - 1}, raw);
     }
-    log_open();
+    recover_in_order();
     skein_assert(!test_exists(log_path(4)) && !test_exists(log_path(6)));
     log_close_and_verify();
 }
@@ -165,6 +187,20 @@ repair_after_compaction(struct test_cluster *cluster)
         skein_assert(reopen_log() == start_index);
         test_remove(LOG_DIR);
     }
+}
+
+static void
+order_of_a_repair(struct test_cluster *cluster)
+{
+    log_start(6000);
+    log_append(0, 20);
+    case_sleep(10);
+    log_close();
+    test_flip(log_path(1), 6 * WAL_BLOCK_BYTES + 100);
+    log_case.options.on_damage = accept_damage;
+    recover_in_order();
+    skein_assert(case_file_count(LOG_DIR, ".damaged") == 3);
+    log_close();
 }
 
 /* A start that fails after it has quarantined the newest segments does not miss them later. */
@@ -349,6 +385,7 @@ CASE(opening_the_log, 1)
 CASE(blank_segments, 1)
 CASE(lingering, 1)
 CASE(repair_after_compaction, 1)
+CASE(order_of_a_repair, 1)
 CASE(interrupted_repair, 1)
 CASE(failing_starts, 1)
 CASE(group_directories, 1)
@@ -366,6 +403,7 @@ cases_durability(void)
         cmocka_unit_test(test_blank_segments),
         cmocka_unit_test(test_lingering),
         cmocka_unit_test(test_repair_after_compaction),
+        cmocka_unit_test(test_order_of_a_repair),
         cmocka_unit_test(test_interrupted_repair),
         cmocka_unit_test(test_failing_starts),
         cmocka_unit_test(test_group_directories),

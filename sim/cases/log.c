@@ -530,6 +530,8 @@ odd_inspections(struct test_cluster *cluster)
 static void
 outdated_orphan(struct test_cluster *cluster)
 {
+    const struct wal_shared_options options = {"/test", 0, 2, LOG_SEGMENT_BYTES};
+    struct wal_shared *shared;
     struct wal_inspect found;
     begin_shared();
     test_copy("/test/log.0", "/test/old");
@@ -542,6 +544,12 @@ outdated_orphan(struct test_cluster *cluster)
     skein_assert(live(KEEP) == -EIO);
     CASE_HAS(case_why, "cannot remove /test/");
     case_break(BACKEND_UNLINK, "", 0);
+    skein_assert(wal_shared_open(&shared, &options, case_why) == 0);
+    case_sleep(10);
+    case_break(BACKEND_SYNC, "/test", -EIO); /* the removal must be durable too */
+    skein_assert(wal_shared_keep(shared, "/test/2/wal", true, case_why) == -EIO);
+    case_break(BACKEND_SYNC, "", 0);
+    wal_shared_close(shared);
     skein_assert(live(APPEND) == 0 && case_file_count("/test", ".orphan") == 0);
     expect_members_inspected();
 }
@@ -649,6 +657,18 @@ room_for_members(struct test_cluster *cluster)
     }
 }
 
+/* A member whose frames all lie behind the damage gets the verdict, and nobody else's entries. */
+static void
+damage_before_a_member(struct test_cluster *cluster)
+{
+    struct wal_inspect found;
+    begin_shared();
+    test_flip("/test/log.0/00000001.wal", 5 * WAL_BLOCK_BYTES + 100);
+    skein_assert(wal_inspect("/test/2/wal", &found, case_why) == 0);
+    skein_assert(found.verdict == WAL_INSPECT_DAMAGED && found.log.group_count == 0);
+    wal_inspect_deinit(&found);
+}
+
 CASE(random_writes, 1)
 CASE(held_entries, 1)
 CASE(idle_group, 1)
@@ -664,6 +684,7 @@ CASE(export_on_full_disk, 1)
 CASE(two_shared_logs, 1)
 CASE(leaving_and_discarding, 1)
 CASE(room_for_members, 1)
+CASE(damage_before_a_member, 1)
 
 int
 cases_log(void)
@@ -676,6 +697,6 @@ cases_log(void)
         cmocka_unit_test(test_shared_scrubbing),  cmocka_unit_test(test_odd_inspections),
         cmocka_unit_test(test_outdated_orphan),   cmocka_unit_test(test_export_on_full_disk),
         cmocka_unit_test(test_two_shared_logs),   cmocka_unit_test(test_leaving_and_discarding),
-        cmocka_unit_test(test_room_for_members)};
+        cmocka_unit_test(test_room_for_members),  cmocka_unit_test(test_damage_before_a_member)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -267,6 +267,7 @@ marks(struct test_cluster *cluster)
     wal_compact(log_case.wal, 1, 20, 7);
     case_sleep(2);
     skein_assert(last_mark().group == 1 && last_mark().last_index == 20);
+    skein_assert(last_mark().index_max == 20 && last_mark().term_max == 7);
     write_now((struct wal_write){.group = 1, .forget = true});
     skein_assert(last_mark().last_index == 0 && last_mark().state.hard_state.term == 0);
     log_close();
@@ -329,6 +330,8 @@ missing_parts(struct test_cluster *cluster)
     expect_corrupt("3.wal is damaged at byte 0: entries between the log's start and this segment");
     log_write_block((struct wal_position){3, 1}, zeros);
     test_remove(LOG_DIR "/newest");
+    expect_corrupt("3.wal is damaged at byte 4096: the carry of the oldest segment");
+    test_flip(log_path(3), WAL_BLOCK_BYTES + 100);
     expect_corrupt("3.wal is damaged at byte 4096: the carry of the oldest segment");
 }
 
@@ -550,6 +553,30 @@ move_policy(struct test_cluster *cluster)
     fake_log(0, 0, 0, 0);
 }
 
+/* Before version 4 a sector does not name its generation, so such a file is zeroed for its reuse.
+ */
+static void
+reuse_of_an_older_format(struct test_cluster *cluster)
+{
+    log_begin(100);
+    skein_assert(skein_file_mkdir(LOG_DIR, 0700) == 0);
+    write_header(1, 3);
+    skein_assert(skein_file_rename(log_path(1), LOG_DIR "/00000009.wal.free") == 0);
+    log_open();
+    skein_assert(log_stats().recycled_count == 1 && log_stats().fill_bytes == LOG_SEGMENT_BYTES);
+    skein_assert(test_log_count(" warn ") == 0);
+    log_close();
+}
+
+static void
+carry_fills_its_batch(struct test_cluster *cluster)
+{
+    log_start(100);
+    log_case.wal->buffer_blocks = 1;
+    log_append(0, 2 * BLOCK_COUNT);
+    log_close_and_verify();
+}
+
 CASE(segment_numbers, 1)
 CASE(most_groups, 1)
 CASE(queue_limits, 1)
@@ -565,6 +592,8 @@ CASE(prepared_and_removed, 1)
 CASE(reached_record, 1)
 CASE(pieces_of_a_state, 1)
 CASE(move_policy, 1)
+CASE(reuse_of_an_older_format, 1)
+CASE(carry_fills_its_batch, 1)
 
 int
 cases_log_limits(void)
@@ -583,6 +612,8 @@ cases_log_limits(void)
                                        cmocka_unit_test(test_prepared_and_removed),
                                        cmocka_unit_test(test_reached_record),
                                        cmocka_unit_test(test_pieces_of_a_state),
-                                       cmocka_unit_test(test_move_policy)};
+                                       cmocka_unit_test(test_move_policy),
+                                       cmocka_unit_test(test_reuse_of_an_older_format),
+                                       cmocka_unit_test(test_carry_fills_its_batch)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

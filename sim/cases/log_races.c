@@ -234,11 +234,28 @@ forgotten_and_reused(struct test_cluster *cluster)
     log_append(1, 3);
     skein_assert(wal_submit(log_case.wal, &forget) == 0);
     log_case.groups[1] = (struct log_model){0};
-    log_append(1, 2);
+    log_append(1, 1);
     log_append(0, 20);
     log_compact(0, 20);
     case_sleep(10);
-    log_compact(1, 1);
+    log_close_and_verify();
+}
+
+/* A compaction that arrives while the group's end is being written goes with the group. */
+static void
+compaction_of_a_forgotten_group(struct test_cluster *cluster)
+{
+    struct wal_write forget = {
+        .group = 1, .sync = true, .forget = true, .on_durable = ignore_outcome};
+    log_start(100);
+    log_append(1, 3);
+    case_delay(BACKEND_WRITE, "01.wal", 20);
+    skein_assert(wal_submit(log_case.wal, &forget) == 0);
+    case_sleep(10);
+    log_compact(1, 2);
+    log_case.groups[1] = (struct log_model){0};
+    log_append(0, 2);
+    case_delay(BACKEND_WRITE, "", 0);
     log_close_and_verify();
 }
 
@@ -267,6 +284,7 @@ CASE(changes_before_the_copy, 1)
 CASE(state_in_pieces, 1)
 CASE(unreadable_entries, 1)
 CASE(forgotten_and_reused, 1)
+CASE(compaction_of_a_forgotten_group, 1)
 CASE(failure_with_a_lazy_write, 1)
 
 int
@@ -282,6 +300,7 @@ cases_log_races(void)
                                        cmocka_unit_test(test_state_in_pieces),
                                        cmocka_unit_test(test_unreadable_entries),
                                        cmocka_unit_test(test_forgotten_and_reused),
+                                       cmocka_unit_test(test_compaction_of_a_forgotten_group),
                                        cmocka_unit_test(test_failure_with_a_lazy_write)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

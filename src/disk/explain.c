@@ -44,6 +44,7 @@ int
 disk_explain(int code, const char *what, const char *path, char out_why[512])
 {
     const char *text = "see the cause named before";
+    skein_assert(code != 0);
     for (size_t i = 0; i < BASE_COUNT_OF(remedies); i++) {
         if (remedies[i].code == code) {
             text = remedies[i].text;

@@ -247,6 +247,5 @@ checkpoint_verify(struct checkpoint_reader *reader)
     int rc = 0;
     while (rc == 0)
         rc = block_next(reader);
-    reader->content_bytes = 0;
     return rc == -SKEIN_EEOF ? 0 : rc;
 }

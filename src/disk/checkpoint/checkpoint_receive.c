@@ -131,7 +131,7 @@ buffer_verify(struct checkpoint_receiver *receiver, size_t *out_bytes)
     size_t at = 0;
     int rc = 0;
     for (;;) {
-        size_t bytes = 0;
+        size_t bytes;
         rc = unit_verify(receiver, receiver->verified_bytes + at, receiver->buffer + at,
                          receiver->buffer_bytes - at, &bytes);
         if (rc < 0 || bytes == 0)

@@ -181,10 +181,8 @@ directory_make(struct wal *wal, char out_why[512])
         return disk_explain(rc, "cannot create the log's directory", wal->dir, out_why);
     char *parent = mem_strdup(wal->dir);
     char *slash = strrchr(parent, '/');
-    if (slash == parent)
-        slash[1] = '\0';
-    else if (slash)
-        *slash = '\0';
+    if (slash)
+        slash[slash == parent] = '\0'; /* the root keeps its slash */
     rc = skein_file_sync_directory(slash ? parent : ".");
     if (rc < 0)
         disk_explain(rc, "cannot sync the parent of the log's directory", wal->dir, out_why);
@@ -262,26 +260,18 @@ tail_cut(struct wal *wal, struct wal_position end)
     (void)skein_close(handle);
 }
 
-/* Files below the first segment in which anything was found hold nothing that counts, but they have
- * to go before it does: a run without gaps stays. */
-static struct wal_segments
-segments_of(struct wal_scan *scan, uint32_t first_number)
+/* The scan counts no batch before the oldest file's first, so its segments have no gap below them.
+ */
+static void
+segments_take(struct wal *wal, struct wal_scan *scan)
 {
-    struct wal_segments all = {0};
-    uint32_t found = scan->segments.count ? scan->segments.items[0].number : scan->end.segment + 1;
-    for (uint32_t number = first_number; number != 0 && number < found; number++)
-        wal_segments_add(&all, number);
-    for (size_t i = 0; i < all.count; i++)
-        all.items[i].unclean = true; /* nothing is known of it */
-    for (size_t i = 0; i < scan->segments.count; i++) {
-        wal_segments_add(&all, scan->segments.items[i].number);
-        all.items[all.count - 1] = scan->segments.items[i];
+    wal->segments = scan->segments;
+    scan->segments = (struct wal_segments){0};
+    for (size_t i = 0; i < wal->segments.count; i++) {
+        struct wal_segment *segment = &wal->segments.items[i];
+        /* An earlier segment has as many as its file. */
+        segment->used_blocks = segment->number == scan->end.segment ? scan->end.block : UINT32_MAX;
     }
-    for (size_t i = 0; i < all.count; i++)
-        all.items[i].used_blocks = UINT32_MAX; /* as many as the file has */
-    if (all.count > 0 && all.items[all.count - 1].number == scan->end.segment)
-        all.items[all.count - 1].used_blocks = scan->end.block;
-    return all;
 }
 
 /* What recovery found is what the writer goes on with. */
@@ -307,7 +297,7 @@ log_resume(struct wal *wal, struct wal_scan *scan, const struct wal_found *found
     wal->end = end;
     wal->batch_next = scan->lowest != 0 ? scan->batch_next : 1;
     wal->generation_next = scan->generation_max + 1;
-    wal->segments = segments_of(scan, found->first_number);
+    segments_take(wal, scan);
     groups_take(wal, scan);
     skein_assert(wal->handle == -1 && wal->spare_handle == -1 && wal->reached.handle == -1);
     int rc = wal_newest_open(wal);

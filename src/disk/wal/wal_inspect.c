@@ -166,7 +166,7 @@ take_part(struct wal_inspect *whole, const struct wal_reference *reference,
     if (!is_own && whole->verdict != WAL_INSPECT_DAMAGED)
         return -ENOENT;
     *out_part = *whole;
-    out_part->segments = mem_alloc((whole->segment_count + 1) * sizeof *whole->segments);
+    out_part->segments = mem_alloc(whole->segment_count * sizeof *whole->segments);
     for (size_t i = 0; i < whole->segment_count; i++)
         out_part->segments[i] = whole->segments[i];
     out_part->log = (struct wal_recovery){0};

@@ -30,7 +30,6 @@ wal_recover(struct wal *wal, struct wal_scan *scan, struct wal_found *out_found,
 {
     uint32_t newest = 0;
     struct wal_position reached;
-    *out_found = (struct wal_found){0};
     /* First, because the log may be growing while it is inspected. */
     int rc = wal_reached_read(wal->dir, &reached, out_why);
     if (rc == 0)

@@ -209,8 +209,6 @@ wal_salvage(struct wal *wal, struct wal_scan *scan, struct wal_found *found, cha
         scan->generation_max = survey.generation_max;
     scan->torn_blocks = 0;
     found->last_number = keep;
-    if (keep == 0)
-        found->first_number = 0;
     found->spare_usable = false;
     wal->keeps_tail = true;
     return 0;

@@ -325,7 +325,8 @@ wal_scan_take(const struct wal_scan *scan, struct wal_groups *groups)
 {
     struct wal_recovery taken = {.torn_bytes =
                                      scan->torn_blocks * WAL_BLOCK_BYTES + scan->frames.void_bytes};
-    taken.groups = mem_zalloc((groups->count + 1) * sizeof(*taken.groups));
+    skein_assert(!scan->frames.in_frame && scan->frames.scratch_count == 0);
+    taken.groups = mem_zalloc(groups->count * sizeof(*taken.groups));
     for (size_t i = 0; i < groups->count; i++)
         if (groups->items[i]->known)
             taken.groups[taken.group_count++] = group_take(groups->items[i]);

@@ -445,7 +445,7 @@ wal_shared_join(struct wal_shared *shared, const struct wal_options *own, struct
     struct wal_group_recovery *copy = mem_alloc(sizeof *copy);
     *copy = member->state;
     copy->group = reference.group;
-    copy->entries = mem_alloc((copy->entry_count + 1) * sizeof *copy->entries);
+    copy->entries = mem_alloc(copy->entry_count * sizeof *copy->entries);
     for (size_t i = 0; i < copy->entry_count; i++) {
         copy->entries[i] = member->state.entries[i];
         copy->entries[i].data = bytes_ref(copy->entries[i].data);

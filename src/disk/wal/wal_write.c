@@ -45,6 +45,8 @@ wal_writer(void *arg)
         skein_assert(list_is_empty(&wal->encoded) && wal->effect_count == 0 && !wal->lazy_due);
         skein_assert(list_is_empty(&wal->queue) == (wal->urgent_count + wal->lazy_count == 0));
         skein_assert(wal->lingering_count <= wal->urgent_count + wal->lazy_count);
+        skein_assert(!wal->frame_group ||
+                     wal_groups_find(&wal->groups, wal->frame_group->id) == wal->frame_group);
         if (wal->closing)
             break;
         uint64_t until = wal->lazy_count ? skein_deadline_in(WAL_LAZY_NS_MAX) : SKEIN_NEVER;
@@ -139,6 +141,8 @@ frame_begin(struct wal *wal, struct wal_group *group, uint64_t bytes)
     int rc = room(wal);
     if (rc < 0)
         return rc;
+    /* The first byte goes into this batch, so the frame's home is the active segment. */
+    skein_assert(wal->batch_blocks > 0 && wal->payload_bytes < WAL_PAYLOAD_BYTES);
     wal->frame_group = group;
     wal->after = wal_group_mark(group);
     wal->frame_left_bytes = bytes;
@@ -293,7 +297,9 @@ wal_starts_put(struct wal *wal)
             return rc;
         wal->after.state.start_index = group->compact_index;
         wal->after.state.start_term = group->compact_term;
-        wal_raise_bounds(wal, &wal->after);
+        /* A start may lie past the last entry, and the mark then names it as the last. */
+        wal_raise_bounds(wal, &(struct wal_mark){.last_index = group->compact_index,
+                                                 .last_term = group->compact_term});
         wal_frame_start_head(head, group->id, group->compact_index, group->compact_term);
         rc = put(wal, head, sizeof(head));
         if (rc == 0)
@@ -312,11 +318,11 @@ static void
 batch_start(struct wal *wal)
 {
     uint32_t left = wal->segment_blocks - wal->next_block;
+    skein_assert(!wal->carry_ends);
     wal->batch_blocks_max = left < wal->buffer_blocks ? left : wal->buffer_blocks;
     wal->batch_blocks = 1;
     wal->payload_bytes = 0;
     wal->carry_blocks = 0;
-    wal->carry_ends = false;
 }
 
 /* Into the first blocks of a segment, as many batches as it takes; a frame begins behind them. */
