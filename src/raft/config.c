@@ -108,8 +108,7 @@ lead_on(struct raft *raft)
         raft_send_appends(raft);
     } else {
         for (uint32_t i = 0; i < raft->config.count; i++)
-            if (raft->peers[i].id != raft->id)
-                raft_send_one(raft, &raft->peers[i]);
+            raft_send_one(raft, raft_peer_at(raft, i));
     }
     raft_reads_settle(raft);
     if (raft->transferee &&
@@ -140,7 +139,7 @@ static void
 say_goodbye(struct raft *raft, const struct raft_config *next)
 {
     for (uint32_t i = 0; i < raft->config.count && !raft->options.etcd_rules; i++) {
-        struct raft_progress *p = &raft->peers[i];
+        struct raft_progress *p = raft_peer_at(raft, i);
         if (p->state != RAFT_REPLICATE || p->match < raft->log.base_index ||
             raft_config_find(next, p->id) >= 0)
             continue;

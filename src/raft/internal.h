@@ -2,6 +2,7 @@
 #ifndef RAFT_INTERNAL_H
 #define RAFT_INTERNAL_H
 
+#include "base/assert.h"
 #include "base/prng.h"
 #include "raft/confchange.h"
 #include "raft/quorum.h"
@@ -244,6 +245,14 @@ struct raft {
 };
 
 #define RAFT_MAGIC 0x72616674u
+
+/* raft_peer_at - the progress of the member at @place in the configuration. */
+static inline struct raft_progress *
+raft_peer_at(struct raft *raft, uint32_t place)
+{
+    skein_assert(place < raft->config.count);
+    return &raft->peers[place];
+}
 
 /* config.c */
 /* raft_config_set - in force from @index on; peers that stay keep their progress. */

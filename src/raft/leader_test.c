@@ -105,6 +105,14 @@ test_a_change_during_an_election(void **state)
     SOLO_HEAR(RAFT_VOTE_RESPONSE, 5);
     assert_int_equal(raft_role(solo.raft), RAFT_LEADER);
 
+    /* A new voter does not inherit the ballot of the member whose place it takes. */
+    open_with_change("v-vvvv", RAFT_CHANGE_ADD_VOTER, 2);
+    raft_campaign(solo.raft);
+    SOLO_HEAR(RAFT_VOTE_RESPONSE, 3);
+    SOLO_HEAR(RAFT_VOTE_RESPONSE, 6, .reject = true, .index = 1, .log_term = 1);
+    SOLO_HEAR(RAFT_VOTE_RESPONSE, 4);
+    assert_true(peer(2) && !peer(RAFT_NONE) && raft_role(solo.raft) == RAFT_CANDIDATE);
+
     open_with_change("vvv", RAFT_CHANGE_REMOVE, 1);
     raft_campaign(solo.raft);
     SOLO_HEAR(RAFT_VOTE_RESPONSE, 3, .reject = true, .index = 1, .log_term = 1);
@@ -141,6 +149,34 @@ test_transfer(void **state)
     /* Naming the leader itself calls it off. */
     assert_int_equal(raft_transfer(solo.raft, 1), -SKEIN_EINVALID);
     solo_propose();
+}
+
+/* A deposed leader sends neither the appends nor the round of heartbeats that were due. */
+static void
+test_deposed_before_the_ready(void **state)
+{
+    uint64_t index, term;
+    solo_lead(solo_options("vvv"));
+    assert_int_equal(raft_propose(solo.raft, (struct bytes){0}, &index, &term), 0);
+    assert_int_equal(raft_read_index(solo.raft, 7), 0);
+    SOLO_HEAR(RAFT_HEARTBEAT_RESPONSE, 2, .term = 2);
+    assert_true(solo.sent_count == 0 && solo.reads_dropped);
+}
+
+/* A follower that has compacted its log may not know the term of the index that it suggests. */
+static void
+test_a_hint_without_a_term(void **state)
+{
+    solo_lead(solo_options("vvv"));
+    while (solo_propose() < 6)
+        continue;
+    SOLO_HEAR(RAFT_HEARTBEAT_RESPONSE, 2, .term = 2);
+    solo_elect();
+    SOLO_HEAR(RAFT_APPEND_RESPONSE, 2, .reject = true, .index = 6, .reject_hint = 4);
+    assert_int_equal(solo_sent(RAFT_APPEND, 2)->index, 4);
+    /* The refused index itself is never tried again. */
+    SOLO_HEAR(RAFT_APPEND_RESPONSE, 2, .reject = true, .index = 4, .reject_hint = 4);
+    assert_int_equal(solo_sent(RAFT_APPEND, 2)->index, 3);
 }
 
 /* ---- sleep ---- */
@@ -209,6 +245,15 @@ test_a_smaller_quorum(void **state)
     const struct raft_message *last = solo_sent(RAFT_APPEND, 4);
     assert_true(last && last->index == 1 && last->entry_count == 2 && last->commit == index - 1);
 
+    /* With eager sends, the others learn of that commit at once. */
+    struct raft_options options = solo_options("vvvv");
+    options.eager_sends = true;
+    solo_lead(options);
+    assert_int_equal(solo_change(RAFT_CHANGE_REMOVE, 4), 0);
+    solo_ack(2, index = solo_propose());
+    solo_ack(3, index - 1);
+    assert_int_equal(solo_sent(RAFT_APPEND, 2)->commit, index);
+
     /* The read is answered also if nothing more is committed. */
     solo_lead(solo_options("vvvv"));
     assert_int_equal(solo_change(RAFT_CHANGE_REMOVE, 4), 0);
@@ -275,6 +320,24 @@ test_a_lagging_voter(void **state)
     assert_false(witness_is_sent(3, solo_propose()));
 }
 
+/* The witness is sent an entry when the leader's own write ends, also if that commits it. */
+static void
+test_the_leaders_write_comes_last(void **state)
+{
+    struct raft_ready ready;
+    uint64_t index, term;
+    solo_lead(solo_options("vvw"));
+    assert_int_equal(raft_propose(solo.raft, (struct bytes){0}, &index, &term), 0);
+    raft_take_ready(solo.raft, &ready);
+    solo_ack(2, index);
+    assert_false(witness_is_sent(3, index));
+    for (size_t i = 0; i < ready.response_count; i++)
+        (void)raft_step(solo.raft, &ready.responses[i]);
+    raft_ready_deinit(&ready);
+    solo_settle();
+    assert_true(solo.raft->log.commit == index && witness_is_sent(3, index));
+}
+
 /* From the leader's own removal on, a witness learns only what a full voter that stays has. */
 static void
 test_a_leader_that_leaves(void **state)
@@ -327,6 +390,24 @@ test_snapshot_reports(void **state)
         options.applied = 5;
         solo_open(options);
     }
+}
+
+/* By etcd's rules, a node takes only a snapshot that lists it. It answers either way. */
+static void
+test_a_snapshot_for_others(void **state)
+{
+    struct raft_options options = solo_options("vvv");
+    options.etcd_rules = true;
+    solo_open(options);
+    for (uint64_t is_listed = 0; is_listed <= 1; is_listed++) {
+        const struct raft_snapshot snapshot = {
+            5, 1, solo_options(is_listed ? "vvv" : "-vv").snapshot.config};
+        SOLO_HEAR(RAFT_SNAPSHOT, 2, .term = 1, .snapshot = raft_snapshot_copy(&snapshot));
+        assert_int_equal(solo_sent(RAFT_APPEND_RESPONSE, 2)->index, 5 * is_listed);
+    }
+    /* A change that the snapshot covers is not applied again. */
+    assert_int_equal(raft_apply_config(solo.raft, &(struct raft_entry){1, 5, RAFT_ENTRY_CONFIG_V2}),
+                     0);
 }
 
 static void
@@ -497,12 +578,16 @@ main(void)
         cmocka_unit_test(test_a_change_during_an_election),
         cmocka_unit_test(test_a_refused_change),
         cmocka_unit_test(test_transfer),
+        cmocka_unit_test(test_deposed_before_the_ready),
+        cmocka_unit_test(test_a_hint_without_a_term),
         cmocka_unit_test(test_sleep),
         cmocka_unit_test(test_a_smaller_quorum),
         cmocka_unit_test(test_changes_without_room),
         cmocka_unit_test(test_a_lagging_voter),
+        cmocka_unit_test(test_the_leaders_write_comes_last),
         cmocka_unit_test(test_a_leader_that_leaves),
         cmocka_unit_test(test_snapshot_reports),
+        cmocka_unit_test(test_a_snapshot_for_others),
         cmocka_unit_test(test_wanted_checkpoint),
         cmocka_unit_test(test_a_follower_drops_what_all_have),
         cmocka_unit_test(test_a_steady_stream_of_reads),

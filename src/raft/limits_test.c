@@ -260,6 +260,31 @@ test_public_changes(void **state)
     skein_raft_close(raft);
 }
 
+/* No checkpoint counts beyond what is applied, and there is no member 0. */
+static void
+test_public_views(void **state)
+{
+    const struct skein_raft_entry entry = {.term = 1, .index = 1};
+    const struct skein_raft_options options = {.id = 1,
+                                               .hard_state.term = 1,
+                                               .snapshot.members = {{1}, {SKEIN_RAFT_VOTER}, 1},
+                                               .entries = &entry,
+                                               .entry_count = 1};
+    struct skein_raft_progress progress;
+    struct skein_raft_ready ready;
+    struct skein_raft *raft;
+    assert_int_equal(skein_raft_open(&raft, &options), 0);
+    skein_raft_compact(raft, &(struct skein_raft_snapshot){1, 1, options.snapshot.members}, 0);
+    while (skein_raft_progress(raft, 1, &progress) == -SKEIN_ENOTLEADER) {
+        skein_raft_tick(raft);
+        skein_raft_take(raft, &ready);
+        skein_raft_written(raft, ready.write);
+        skein_raft_release(&ready);
+    }
+    assert_int_equal(skein_raft_progress(raft, 0, &progress), -SKEIN_ENOTFOUND);
+    skein_raft_close(raft);
+}
+
 int
 main(void)
 {
@@ -267,7 +292,7 @@ main(void)
         cmocka_unit_test(test_the_largest_group), cmocka_unit_test(test_fresh_members),
         cmocka_unit_test(test_messages),          cmocka_unit_test(test_encodings),
         cmocka_unit_test(test_options),           cmocka_unit_test(test_overlapping_log),
-        cmocka_unit_test(test_public_changes),
+        cmocka_unit_test(test_public_changes),    cmocka_unit_test(test_public_views),
     };
     return cmocka_run_group_tests_name("raft limits", tests, NULL, solo_close);
 }

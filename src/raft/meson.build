@@ -11,7 +11,7 @@ raft_lib = static_library('skein_raft',
 raft = declare_dependency(link_with: raft_lib, dependencies: [base], include_directories: inc)
 
 if build_tests
-  foreach t : ['campaign', 'codec', 'confchange', 'config', 'hostile', 'leader', 'lease', 'limits', 'log', 'open', 'progress', 'quiesce',
+  foreach t : ['campaign', 'codec', 'confchange', 'config', 'hostile', 'leader', 'lease', 'limits', 'log', 'memory', 'open', 'progress', 'quiesce',
     'quorum',
     'random',
     'paper', 'propose', 'public', 'read_index', 'recv_append', 'recv_snapshot', 'repair', 'send', 'scenario',

@@ -177,8 +177,8 @@ raft_close(struct raft *raft)
         return;
     skein_assert(raft->magic == RAFT_MAGIC);
     raft_log_deinit(&raft->log);
-    for (uint32_t i = 0; i < RAFT_MEMBERS_MAX; i++)
-        raft_progress_deinit(&raft->peers[i]);
+    for (uint32_t i = 0; i < raft->config.count; i++)
+        raft_progress_deinit(raft_peer_at(raft, i));
     drop_messages(&raft->messages);
     drop_messages(&raft->after_append);
     mem_free(raft->reads);

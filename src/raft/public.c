@@ -46,7 +46,7 @@ public_hard_state_of(const struct raft_hard_state *hard_state)
 static int
 copy_entries(const struct skein_raft_options *options, struct raft_entry **out_entries)
 {
-    struct raft_entry *entries = mem_try_alloc((options->entry_count + 1) * sizeof *entries);
+    struct raft_entry *entries = mem_try_alloc(options->entry_count * sizeof *entries);
     if (!entries)
         return -SKEIN_ENOMEM;
     for (size_t i = 0; i < options->entry_count; i++) {

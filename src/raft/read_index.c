@@ -102,6 +102,8 @@ raft_reads_start(struct raft *raft)
         return;
     size_t end = raft->read_head + raft->read_count;
     for (size_t i = raft->read_head; i < end; i++) {
+        /* The rounds are numbered without gaps, so an answer confirms a prefix of the queue. */
+        skein_assert(raft->reads[i].seq + (end - i) == raft->read_seq_last + 1);
         if (raft->reads[i].index)
             continue;
         raft->reads[i].index = read_index_now(raft);

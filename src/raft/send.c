@@ -159,7 +159,8 @@ is_paced(const struct raft *raft, const struct raft_progress *p)
 void
 raft_pace_tick(struct raft *raft)
 {
-    for (struct raft_progress *p = raft->peers; p < raft->peers + raft->config.count; p++) {
+    for (uint32_t i = 0; i < raft->config.count; i++) {
+        struct raft_progress *p = raft_peer_at(raft, i);
         if (!is_paced(raft, p) || p->credit_bytes > 0)
             continue;
         p->credit_bytes += raft->pace_tick_bytes;
@@ -170,9 +171,9 @@ raft_pace_tick(struct raft *raft)
 void
 raft_pace_append(struct raft *raft, uint64_t bytes)
 {
-    for (struct raft_progress *p = raft->peers; p < raft->peers + raft->config.count; p++)
-        if (is_paced(raft, p))
-            p->credit_bytes += (int64_t)bytes;
+    for (uint32_t i = 0; i < raft->config.count; i++)
+        if (is_paced(raft, raft_peer_at(raft, i)))
+            raft->peers[i].credit_bytes += (int64_t)bytes;
 }
 
 /* How many bytes of entries the next append may carry. */
@@ -300,7 +301,7 @@ raft_flush(struct raft *raft)
     raft->flush_wanted = false;
     skein_assert(raft->role == RAFT_LEADER);
     for (uint32_t i = 0; i < raft->config.count; i++) {
-        struct raft_progress *p = &raft->peers[i];
+        struct raft_progress *p = raft_peer_at(raft, i);
         enum raft_send send = p->send;
         p->send = RAFT_SEND_NOTHING;
         if (p->id == raft->id || send == RAFT_SEND_NOTHING)

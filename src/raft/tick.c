@@ -29,7 +29,7 @@ static void
 watch_laggards(struct raft *raft)
 {
     for (uint32_t i = 0; i < raft->config.count; i++) {
-        struct raft_progress *p = &raft->peers[i];
+        struct raft_progress *p = raft_peer_at(raft, i);
         if (p->match >= p->round_index) {
             p->lags &= 2 * p->round_ticks >= raft->options.election_ticks;
             p->round_index = raft_log_last(&raft->log);

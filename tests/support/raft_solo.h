@@ -22,17 +22,19 @@ static struct {
     bool reads_dropped;
 } solo;
 
-/* A letter for each member: v a voter, l a learner, w a witness. */
+/* A letter for each id: v a voter, l a learner, w a witness, - no member. */
 static inline struct raft_options
 solo_options(const char *members)
 {
     struct raft_options options = {
         .id = 1, .pre_vote = true, .check_quorum = true, .step_down_on_removal = true};
     struct raft_config *config = &options.snapshot.config;
-    for (; members[config->count]; config->count++) {
-        char kind = members[config->count];
-        config->ids[config->count] = config->count + 1;
-        config->roles[config->count] =
+    for (uint64_t id = 1; members[id - 1]; id++) {
+        char kind = members[id - 1];
+        if (kind == '-')
+            continue;
+        config->ids[config->count] = id;
+        config->roles[config->count++] =
             kind == 'l' ? RAFT_LEARNER : RAFT_VOTER | (kind == 'w' ? RAFT_WITNESS : 0);
     }
     return options;
