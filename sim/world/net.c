@@ -371,7 +371,9 @@ try_connect(struct sim_net *net, struct sim_op *sop)
     conn->ends[1].unix_addr = listener->unix_addr;
     if (!listener->is_unix)
         conn->ends[0].addr = sim_host_addr(client->number, net_pick_port(net, client));
-    conn->ends[1].addr = listener->addr;
+    /* Behind a wildcard, the accepted end has the address that was dialed. */
+    bool is_wildcard = !listener->is_unix && memcmp(listener->addr.ip + 12, "\0\0\0", 4) == 0;
+    conn->ends[1].addr = is_wildcard ? op->addr : listener->addr;
     int handle = end_handle(&conn->ends[0]);
     if (handle < 0) {
         conn_free(conn);
