@@ -5,6 +5,7 @@
 
 #include "cluster/admin/resources.h"
 #include "core/internal.h"
+#include "replica/white_box.h"
 #include "sim/scenes/admins.h"
 #include "sim/world/disk.h"
 #include "skein/call.h"
@@ -138,7 +139,7 @@ opening(void)
         shard_self()->fiber_count_max = shard_self()->fiber_count + count;
         rc = skein_admin_open(&admin, replicas[1], &options, why);
         shard_self()->fiber_count_max = plenty;
-        EXPECT(count < 20 && (rc == 0 || (rc == -SKEIN_EAGAIN && strstr(why, "cannot "))));
+        EXPECT(count < 20 && (rc == 0 ? !why[0] : (rc == -SKEIN_EAGAIN && strstr(why, "cannot "))));
     }
     EXPECT(strcmp(skein_admin_url(admin), "http://0.0.0.0:8080") == 0);
     scene_sleep(SOON);
@@ -179,6 +180,7 @@ static int
 find_key(void *arg, struct skein_admin_key_call *call)
 {
     EXPECT(!call->metadata); /* the request has none */
+    EXPECT(call->deadline_ns > skein_deadline_in(4 * SECOND));
     call->found_bytes = 5;
     call->found = memcpy(skein_alloc(call->found_bytes), "value", call->found_bytes);
     return 0;
@@ -461,8 +463,10 @@ unfinished_transfers(void)
 {
     static const char download[] =
         "{\"operation\":\"download-backup\",\"args\":{\"name\":\"b\"}}\n";
+    struct skein_admin_options options = SKEIN_ADMIN_OPTIONS_INIT;
     char text[256];
-    start(NULL);
+    options.keys = find_key;
+    start(&options);
     (void)dial(1);
     EXPECT_IS(exchange("{\"operation\":\"put-key\",\"args\":{\"key\":\"k\"}}\nv", 0, text), 0);
     EXPECT(strstr(text, "\"status\":400") && strstr(text, "cannot read the value"));
@@ -470,6 +474,9 @@ unfinished_transfers(void)
     EXPECT_IS(skein_file_store("/1/backups/b.backup", "whole", 5, 0600), 0);
     /* The time that a request takes to arrive does not count against it. */
     EXPECT(exchange(download, 6 * SECOND, text) == 0 && strstr(text, "\nwhole"));
+    EXPECT_IS(exchange("{\"operation\":\"get-key\",\"args\":{\"key\":\"k\"}}\n", 6 * SECOND, text),
+              0);
+    EXPECT(strstr(text, "\nvalue"));
     sim_disk_faults(scene_host()->disk)->intercept = fail_reads;
     EXPECT(exchange(download, 0, text) < 0);
     sim_disk_faults(scene_host()->disk)->intercept = NULL;
@@ -513,6 +520,92 @@ errors_of_commands(void)
     }
 }
 
+/* A call that is refused does not earn an unknown key more than its ten seconds. */
+static void
+refused_keys(void)
+{
+    char text[256];
+    start(NULL);
+    struct skein_quic_conn *conn = dial(2);
+    EXPECT(exchange("{\"operation\":\"get-log\"}\n", 0, text) == 0 &&
+           strstr(text, "\"status\":40"));
+    EXPECT_IS(skein_quic_conn_wait(conn, skein_deadline_in(9 * SECOND)), -SKEIN_ETIMEDOUT);
+    EXPECT(skein_quic_conn_wait(conn, skein_deadline_in(2 * SECOND)) != -SKEIN_ETIMEDOUT);
+    hang_up();
+    stop();
+}
+
+static int
+fail_later_reads(void *owner, const struct backend_op *op)
+{
+    return op->kind == BACKEND_READ && op->offset > 0 ? -EIO : 0;
+}
+
+static int
+count_bytes(void *total, const void *data, size_t count)
+{
+    EXPECT(count > 0);
+    *(size_t *)total += count;
+    return 0;
+}
+
+/* A download keeps to the rate of snapshots, and a failure in its middle leaves only the error. */
+static void
+long_downloads(void)
+{
+    static const uint8_t zeros[300 << 10];
+    const char *words[] = {"download-backup", "name=b"};
+    const struct admin_api_command command = {&caller, words, 2, .answer_bytes_max = sizeof zeros};
+    struct admin_answer answer;
+    struct admin_call call;
+    size_t total = 0;
+    start(NULL);
+    EXPECT_IS(skein_file_mkdir("/1/backups", 0700), 0);
+    EXPECT_IS(skein_file_store("/1/backups/b.backup", zeros, sizeof zeros, 0600), 0);
+    admins_begin(admin, &call, "download-backup");
+    snprintf(why, sizeof why, "untouched");
+    EXPECT(admin_argument_add(call.operation, call.args, "name=b", why) && why[0] == 'u');
+    admin_run(&call);
+    call.file_bytes++; /* as if the file had been cut since */
+    EXPECT(admin_send_result(&call, count_bytes, &total) == -SKEIN_EEOF && total == sizeof zeros);
+    EXPECT_IS(admin->replica->host->counters.snapshot_bytes_sent, sizeof zeros);
+    admin_call_deinit(&call);
+    sim_disk_faults(scene_host()->disk)->intercept = fail_later_reads;
+    admin_command_call(admin, &command, &answer);
+    sim_disk_faults(scene_host()->disk)->intercept = NULL;
+    EXPECT(answer.type == ADMIN_ANSWER_ERROR && answer.text.count < 256);
+    wire_writer_deinit(&answer.text);
+    stop();
+}
+
+static int
+fail_checkpoints(void *owner, const struct backend_op *op)
+{
+    return op->kind == BACKEND_RENAME && strstr(op->path2, ".skc") ? -ENOSPC : 0;
+}
+
+static uint64_t
+delay_checkpoints(void *owner, const struct backend_op *op)
+{
+    return fail_checkpoints(owner, op) ? 2 * SECOND : 0;
+}
+
+/* The failure of an earlier checkpoint is not blamed on one that takes long. */
+static void
+slow_checkpoints(void)
+{
+    struct sim_disk_faults *faults = sim_disk_faults(scene_host()->disk);
+    start(NULL);
+    EXPECT_IS(replicas_write(1, SECOND), 1);
+    faults->intercept = fail_checkpoints;
+    SAYS(admin, "take-snapshot", "no checkpoint was written: No space");
+    faults->intercept = NULL;
+    faults->delay = delay_checkpoints;
+    SAYS(admin, "take-snapshot", "'error':null");
+    faults->delay = NULL;
+    stop();
+}
+
 const struct scene admin_scenes[] = {SCENE(errors_of_commands),
                                      SCENE(opening),
                                      SCENE(a_bare_service),
@@ -524,4 +617,7 @@ const struct scene admin_scenes[] = {SCENE(errors_of_commands),
                                      SCENE(a_burst_of_connections),
                                      SCENE(failing_downloads),
                                      SCENE(unfinished_transfers),
+                                     SCENE(refused_keys),
+                                     SCENE(long_downloads),
+                                     SCENE(slow_checkpoints),
                                      {0}};

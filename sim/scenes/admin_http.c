@@ -61,6 +61,12 @@ server(void)
     skein_close(handles[0]);
     SAYS(admin, "scrape", "{server='admin'");
 
+    /* A body that no operation could take is refused before it is sent. */
+    handles[0] =
+        SEND("PUT /api/v1/keys/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2000000\r\n\r\n");
+    EXPECT(receives(handles[0], " 413 "));
+    skein_close(handles[0]);
+
     /* A further connection waits until one has ended. */
     for (size_t i = 0; i <= CONNECTION_COUNT_MAX; i++) {
         handles[i] = SEND(probe);

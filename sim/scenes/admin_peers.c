@@ -144,6 +144,8 @@ thresholds(void)
     static const char *const rows[][2] = {
         {"'disk_total_bytes':104857600,'disk_free_bytes':5242880", "'health':'ok'"},
         {"'disk_total_bytes':104857600,'disk_free_bytes':5242879", "node 2 has only 4 MiB"},
+        {"'disk_total_bytes':1099511627776,'disk_free_bytes':10737418240", "'health':'ok'"},
+        {"'disk_total_bytes':1099511627776,'disk_free_bytes':10737418239", "only 10239 MiB"},
         {"'memory_total_bytes':1000,'memory_bytes':900", "'health':'ok'"},
         {"'memory_total_bytes':1000,'memory_bytes':901", "node 2 uses over 90 %"},
         {"'lag':{'1':0}", "'state':'follower','reachable':true,'lag_entries':0,"},
@@ -172,6 +174,9 @@ reports(void)
     scene_sleep(MS);
     SAYS(admin, "list-slow-commands",
          "'n':1,'node':2,'partitions':0,'conflicts':0},{'time_ms':5,'n':2");
+    tell(admins_json("{'report':{'slow_commands':[{'n':3}]}}")); /* without a time */
+    scene_sleep(MS);
+    SAYS(admin, "list-slow-commands", "'n':3");
 
     /* When every place is taken, the oldest report gives way. */
     skein_scope_cancel(&admin->scope);
@@ -283,7 +288,34 @@ data_nodes(void)
     stop();
 }
 
-const struct scene admin_peer_scenes[] = {
-    SCENE(reports),     SCENE(own_changes), SCENE(without_a_leader),
-    SCENE(asking),      SCENE(answering),   SCENE(thresholds),
-    SCENE(a_lost_peer), SCENE(data_nodes),  {0}};
+static enum skein_role
+check_password(void *arg, const char *user, const char *password)
+{
+    return SKEIN_ROLE_MONITOR;
+}
+
+/* Without a leader, a node cannot rule out that a role was revoked. It still lets monitors read. */
+static void
+exact_roles(void)
+{
+    struct admin_call call;
+    start();
+    stop_peer();
+    AWAIT(replicas_status(1).leader_node == 0, 10 * SECOND);
+    admins_begin(admin, &call, "set-anonymous");
+    EXPECT(call.operation->role == SKEIN_ROLE_ADMIN && admin_still_authorized(&call));
+    EXPECT(!admin_authorize(&call) && call.status >= 500);
+    admin_call_deinit(&call);
+    admin->options.check_password = check_password;
+    admins_begin(admin, &call, "get-cluster");
+    call.caller.kind = ADMIN_BY_PASSWORD;
+    EXPECT(admin_authorize(&call));
+    admin_call_deinit(&call);
+    stop();
+}
+
+const struct scene admin_peer_scenes[] = {SCENE(reports),          SCENE(own_changes),
+                                          SCENE(without_a_leader), SCENE(asking),
+                                          SCENE(answering),        SCENE(thresholds),
+                                          SCENE(a_lost_peer),      SCENE(data_nodes),
+                                          SCENE(exact_roles),      {0}};

@@ -2,6 +2,8 @@
 /* Goal: the management API reports rates, latencies, tokens and events exactly. */
 #include <inttypes.h>
 
+#include "raft/internal.h"
+#include "replica/white_box.h"
 #include "sim/scenes/admins.h"
 #include "sim/world/disk.h"
 #include "skein/metrics.h"
@@ -154,6 +156,15 @@ after(const char *cursor, const char *types)
     return line;
 }
 
+static uint32_t
+count_in(const char *line, const char *part)
+{
+    uint32_t count = 0;
+    for (const char *at = admins_call(admin, line); (at = strstr(at, part)); at++)
+        count++;
+    return count;
+}
+
 /* Another process resumes its own events after the millisecond in the cursor. */
 static void
 cursors(void)
@@ -181,6 +192,10 @@ cursors(void)
     for (uint32_t i = 0; i < ADMIN_LOCAL_EVENT_COUNT; i++)
         emit("flood");
     OMITS(admin, after("0-0-0-0", "t"), "no longer kept");
+    EXPECT_IS(count_in(after("0-0-0-0", "flood"), "'type'"), 1000); /* a full page */
+    first = admins_json("%s", admins_call(admin, "list-events last=0"));
+    SAYS(admin, after(admin_text(first, "cursor"), "flood"), "{'events':[]");
+    json_decref(first);
 
     EXPECT_IS(root_access_update(admin->root, &junk, skein_deadline_in(SECOND)), 0);
     SAYS(admin, "list-events last=1", "'type':'unreadable'");
@@ -198,6 +213,7 @@ full_journal(void)
     for (int note = 0; note <= 1; note++) {
         snprintf(cursor, sizeof cursor, "%" PRIx64 "-0-%d-0", admin->events.process, note);
         SAYS(admin, after(cursor, "app.b"), note ? "'events':[]" : "no longer kept");
+        EXPECT_IS(count_in(after(cursor, "app.b"), "events.lost"), !note);
     }
     stop();
 }
@@ -238,7 +254,8 @@ a_slow_follower(void)
     EXPECT_IS(skein_spawn(&scope, "other", count_turns, &follower, SKEIN_STACK_SMALL), 0);
     admin_follow(&call, fall_behind, &follower);
     skein_scope_join(&scope);
-    EXPECT(follower.lost_count == 1 && follower.turn_count > 0);
+    EXPECT(follower.lost_count == 1);
+    EXPECT_IN(follower.turn_count, 1, ADMIN_LOCAL_EVENT_COUNT / 8);
     admin_call_deinit(&call);
     stop();
 }
@@ -299,6 +316,8 @@ late_errors(void)
     admin_fail_with(&call, -SKEIN_EBUSY, "");
     admin_seal_result(&call);
     EXPECT(call.status == 503 && call.error == -SKEIN_EBUSY && call.bytes.data[0] == '{');
+    admin_fail(&call, 400, "invalid", "no");
+    EXPECT(admin_failed_as(&call, "invalid"));
     admin_call_deinit(&call);
     stop();
 }
@@ -320,14 +339,99 @@ copies(void)
     stop();
 }
 
-const struct scene admin_status_scenes[] = {SCENE(usage),
-                                            SCENE(expiry),
-                                            SCENE(cursors),
-                                            SCENE(full_journal),
-                                            SCENE(a_slow_follower),
-                                            SCENE(long_arguments),
-                                            SCENE(own_reports),
-                                            SCENE(audit_bursts),
-                                            SCENE(late_errors),
-                                            SCENE(copies),
-                                            {0}};
+/* Streams are woken for a new note, and not at each look. */
+static void
+quiet_journals(void)
+{
+    start(NULL);
+    scene_sleep(SECOND);
+    EXPECT_IS(skein_wait(&admin->events.changed, skein_deadline_in(SECOND)), -SKEIN_ETIMEDOUT);
+    stop();
+}
+
+/* States that last too briefly for a client to meet them at will. */
+static void
+passing_troubles(void)
+{
+    json_t *checks = json_array();
+    replicas_found(1, OPTIONS(.group_count = 2));
+    admin = admins_open(1, NULL);
+    scene_sleep(2 * SECOND);
+    struct replica *second = replica_group(admin->replica, 1);
+    const struct admin_subject one_port = {second, .group_count = 1};
+    EXPECT(admin_subject_group(&one_port, 0) == second);
+
+    second->load = (void *)checks; /* any pointer says that it loads */
+    EXPECT(!admin_health(admin, true, checks));
+    second->load = NULL;
+    EXPECT(strcmp(admin_text(json_array_get(checks, 1), "detail"), "it is loading a snapshot") ==
+           0);
+    json_decref(checks);
+
+    admin->replica->host->rival.met_node = 9;
+    admin->replica->host->rival.met_ns = skein_now_ns();
+    (void)next_report();
+    SAYS(admin, "get-cluster", "node 1: it hears a node 9 of another cluster");
+    raft_become_follower(second->raft, raft_term(second->raft), RAFT_NONE);
+    SAYS(admin, "get-cluster", "1 of 2 partitions have no leader");
+    stop();
+}
+
+/* A new leader claims no lag for a member that has not answered it. */
+static void
+unknown_lag(void)
+{
+    replicas_found(3, OPTIONS(0));
+    replicas_lead(2);
+    replicas_stop(3);
+    replicas_lead(1);
+    admin = admins_open(1, NULL);
+    scene_sleep(2 * SECOND);
+    const json_t *lag = json_object_get(next_report(), "lag");
+    EXPECT(json_object_get(lag, "2") && !json_object_get(lag, "3"));
+    stop();
+}
+
+static void
+propose_with_metadata(void *arg)
+{
+    const uint32_t reply_bytes = 8;
+    uint64_t reply;
+    for (int i = 0; i < 105; i++)
+        EXPECT_IS(skein_replica_propose(replicas[1], &(struct skein_proposal_metadata){"o"},
+                                        &reply_bytes, sizeof reply_bytes, &reply, sizeof reply,
+                                        SKEIN_NEVER),
+                  sizeof reply);
+}
+
+/* A list of entries ends with the one that brings it to 10,000 commands with metadata. */
+static void
+much_metadata(void)
+{
+    struct skein_scope scope;
+    struct admin_call call;
+    size_t count = 0;
+    start(NULL);
+    skein_scope_init(&scope);
+    for (int i = 0; i < 100; i++)
+        EXPECT_IS(skein_spawn(&scope, "client", propose_with_metadata, NULL, SKEIN_STACK_LARGE), 0);
+    skein_scope_join(&scope);
+    admins_begin(admin, &call, "list-entries");
+    json_object_set_new(call.args, "limit", json_integer(1000));
+    admin_run(&call);
+    const json_t *entries = json_object_get(call.json, "entries");
+    for (size_t i = 0; i < json_array_size(entries); i++) {
+        EXPECT(count < 10000);
+        count += json_array_size(json_object_get(json_array_get(entries, i), "metadata"));
+    }
+    EXPECT(count >= 10000);
+    admin_call_deinit(&call);
+    stop();
+}
+
+const struct scene admin_status_scenes[] = {
+    SCENE(usage),        SCENE(expiry),          SCENE(cursors),
+    SCENE(full_journal), SCENE(a_slow_follower), SCENE(long_arguments),
+    SCENE(own_reports),  SCENE(audit_bursts),    SCENE(late_errors),
+    SCENE(copies),       SCENE(quiet_journals),  SCENE(passing_troubles),
+    SCENE(unknown_lag),  SCENE(much_metadata),   {0}};

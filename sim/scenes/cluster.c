@@ -375,7 +375,7 @@ news(void)
 {
     static const char *const names[] = {"joined", "updated", "suspected", "cleared",
                                         "failed", "left",    "broadcast", "unknown"};
-    struct skein_cluster_member members[2] = {[1].name = "untouched"};
+    struct skein_cluster_member members[3] = {[1].name = "untouched", [2].name = "untouched"};
     struct skein_cluster_event event;
     struct peer a, b;
     for (size_t i = 0; i < BASE_COUNT_OF(names); i++)
@@ -387,6 +387,7 @@ news(void)
     EXPECT(strcmp(event.member.name, "b é") == 0 && strcmp(event.member.zone, "z") == 0);
     EXPECT(event.member.witness && !a.self.witness && strcmp(event.member.tags, "t") == 0);
     EXPECT(skein_cluster_members(a.cluster, members, 1) == 2 && members[1].name[0] == 'u');
+    EXPECT(skein_cluster_members(a.cluster, members, 3) == 2 && members[2].name[0] == 'u');
     scene_sleep(300 * SECOND);
     uint64_t incarnation = gossip_at(b.cluster->gossip, 0)->incarnation;
     EXPECT_IS(skein_cluster_set_tags(b.cluster, scene_text(256)), -SKEIN_EINVALID);
@@ -526,7 +527,7 @@ lists(void)
     expect_list("seeds:one,one:7302", &(struct source){2, 3, 5}, 6, 1);
     expect_list("seeds:one,one:7302", &(struct source){1, 3, 0}, 2, 1);
     expect_list(NULL, &(struct source){1, 64, 0}, 0, 0);
-    OPEN(&a, 1, .discover = "seeds:one;dns:absent", .expect_count = 1, .data_dir = "/a");
+    OPEN(&a, 1, .discover = "seeds:one;dns:absent;dns:one", .expect_count = 1, .data_dir = "/a");
     scene_sleep(30 * SECOND);
     EXPECT(scene_logged("no answer\" name=\"absent\"") == 1 && !a.cluster->self.formed);
     skein_cluster_close(a.cluster);
@@ -535,21 +536,15 @@ lists(void)
 static void
 source_texts(void)
 {
-    static const char *const bad[][2] = {{" ; ", "names no source"},
-                                         {"db-1:7301", "\"db-1:7301\": write"},
-                                         {"dns:", "write"},
-                                         {"mdns:x", "write"},
-                                         {"seeds:a:0", "\"a:0\": the port"},
-                                         {"seeds:a:65536", "port"},
-                                         {"seeds:a:+1", "port"},
-                                         {"seeds:a:1x", "port"},
-                                         {"seeds:::1", "brackets"},
-                                         {"seeds:[x]:1", "IPv6"},
-                                         {"seeds:[::1]1", "IPv6"},
-                                         {"seeds:a,,b", "host name"},
-                                         {"dns:a b;mdns", "host name"},
-                                         {"srv:_a._udp.b:1", "SRV"},
-                                         {"dns:_a._udp.b:1", "SRV"}};
+    static const char *const bad[][2] = {
+        {" ; ", "names no source"},  {"db-1:7301", "\"db-1:7301\": write"},
+        {"dns:", "write"},           {"dns:;mdns", "write"},
+        {"mdns:x", "write"},         {"seeds:a:0", "\"a:0\": the port"},
+        {"seeds:a:65536", "port"},   {"seeds:a:+1", "port"},
+        {"seeds:a:1x", "port"},      {"seeds:::1", "brackets"},
+        {"seeds:[x]:1", "IPv6"},     {"seeds:[::1]1", "IPv6"},
+        {"seeds:a,,b", "host name"}, {"dns:a b;mdns", "host name"},
+        {"srv:_a._udp.b:1", "SRV"},  {"dns:_a._udp.b:1", "SRV"}};
     static struct sources sources;
     char why[SKEIN_CLUSTER_WHY_BYTES], text[400] = "seeds:";
     for (size_t i = 0; i < BASE_COUNT_OF(bad); i++)

@@ -39,13 +39,16 @@ hints(void)
         wire_put_raw(&out, a.self.addr.ip, sizeof a.self.addr.ip);
         wire_put_u16(&out, port);
     }
-    EXPECT_IS(cluster_file_store("relative", "peers", bytes_borrow(out.data, out.count)), 0);
+    for (size_t count = 16; count <= 17; count++) {
+        const struct bytes list = bytes_borrow(out.data, count * ADDR_BYTES);
+        EXPECT_IS(cluster_file_store("relative", "peers", list), 0);
+        scene_forget_log();
+        OPEN(&a, 1, .data_dir = "relative");
+        scene_sleep(100 * MS);
+        EXPECT_IS(scene_logged("\"cannot join a node\" addr=10.0.0.1:"), 16);
+        skein_cluster_close(a.cluster);
+    }
     wire_writer_deinit(&out);
-    scene_forget_log();
-    OPEN(&a, 1, .data_dir = "relative");
-    scene_sleep(100 * MS);
-    EXPECT_IS(scene_logged("\"cannot join a node\" addr=10.0.0.1:"), 16);
-    skein_cluster_close(a.cluster);
 }
 
 /* Every entry counts as listed, but only 64 addresses are kept. */
@@ -70,6 +73,9 @@ long_lists(void)
     EXPECT_IS(sources_find(&sources, dns, 7, &found, &name), 0);
     EXPECT(found.count == 64 && found.listed_count == 65);
     EXPECT(found.addrs[2].port == 3 && found.addrs[63].port == 7 && found.addrs[63].ip[15] == 61);
+    /* The same array serves again, with its old addresses still in it. */
+    found.count = found.listed_count = 0;
+    EXPECT(sources_find(&sources, dns, 7, &found, &name) == 0 && found.listed_count == 65);
     uint32_t listed_count;
     OPEN(&a, 1, .discover = "srv:_svc._tcp.test", .dns = dns); /* the program's own resolver */
     AWAIT(discovery_listed_count(a.cluster->discovery, &listed_count), SECOND);
@@ -138,8 +144,9 @@ arrivals(void)
 static int
 find_node_2(void *listed_count, struct skein_cluster_found *out_found, uint64_t deadline_ns)
 {
-    out_found->addrs[out_found->count++] = skein_sim_addr(1, 7302);
     out_found->listed_count = *(const uint32_t *)listed_count;
+    if (out_found->listed_count != 1) /* that one has no address */
+        out_found->addrs[out_found->count++] = skein_sim_addr(1, 7302);
     return 0;
 }
 
@@ -147,15 +154,16 @@ find_node_2(void *listed_count, struct skein_cluster_found *out_found, uint64_t 
 static void
 listed_addresses(void)
 {
+    static const uint32_t listed_counts[] = {3, 3, 1, 3, 0};
     struct peer b;
     uint32_t listed_count = 3, count;
     OPEN(&b, 2, .advertise = "10.0.0.1:7399", .probe_ns = 60 * SECOND);
     OPEN(&a, 1, .find = find_node_2, .arg = &listed_count, .probe_ns = 60 * SECOND);
-    for (int i = 0; i < 3; i++) {
-        listed_count = i < 2 ? 3 : 0;
+    for (size_t i = 0; i < BASE_COUNT_OF(listed_counts); i++) {
+        listed_count = listed_counts[i];
         scene_sleep(i ? 100 * SECOND : 100 * MS);
         EXPECT(discovery_listed_count(a.cluster->discovery, &count) && count == listed_count);
-        EXPECT_IS(discovery_count_for(a.cluster->discovery, &b.self.id), listed_count > 0);
+        EXPECT_IS(discovery_count_for(a.cluster->discovery, &b.self.id), listed_count > 1);
     }
     skein_cluster_close(a.cluster);
     skein_cluster_close(b.cluster);
@@ -167,10 +175,12 @@ own_addresses(void)
 {
     const struct skein_addr addr = skein_sim_addr(1, 7301), given = skein_sim_addr(9, 7301);
     struct peer b;
-    for (int is_given = 0; is_given < 2; is_given++) {
+    for (int turn = 0; turn < 4; turn++) {
+        const bool is_given = turn % 2, dials = turn < 2;
         OPEN(&a, 1, .listen = "0.0.0.0:7301", .advertise = is_given ? "10.0.0.9:7301" : NULL);
         OPEN(&b, 2, .probe_ns = 60 * SECOND);
-        peer_join(&a, &b);
+        a.self.addr = addr;
+        peer_join(dials ? &a : &b, dials ? &b : &a);
         EXPECT(cluster_same_addr(&a.cluster->self.member.addr, is_given ? &given : &addr));
         skein_cluster_close(a.cluster);
         skein_cluster_close(b.cluster);
@@ -262,14 +272,25 @@ metrics(void)
     EXPECT(!has_metric("\nskein_cluster_"));
 }
 
-const struct scene cluster_limit_scenes[] = {SCENE(hints),
-                                             SCENE(long_lists),
-                                             SCENE(long_paths),
-                                             SCENE(queues),
-                                             SCENE(arrivals),
-                                             SCENE(listed_addresses),
-                                             SCENE(own_addresses),
-                                             SCENE(nonces),
-                                             SCENE(directories),
-                                             SCENE(metrics),
-                                             {0}};
+/* What an exchange of member lists has brought is passed on at once. */
+static void
+prompt_rumors(void)
+{
+    struct skein_cluster_member found;
+    struct peer b, c;
+    OPEN(&a, 1, .probe_ns = 60 * SECOND);
+    OPEN(&b, 2, .probe_ns = 60 * SECOND);
+    OPEN(&c, 3, .probe_ns = 60 * SECOND);
+    peer_join(&b, &a);
+    scene_sleep(300 * SECOND);
+    peer_join(&c, &a);
+    AWAIT(skein_cluster_find(b.cluster, &c.self.id, &found) == 0, 10 * MS);
+    skein_cluster_close(a.cluster);
+    skein_cluster_close(b.cluster);
+    skein_cluster_close(c.cluster);
+}
+
+const struct scene cluster_limit_scenes[] = {
+    SCENE(hints),       SCENE(long_lists),       SCENE(long_paths),    SCENE(queues),
+    SCENE(arrivals),    SCENE(listed_addresses), SCENE(own_addresses), SCENE(nonces),
+    SCENE(directories), SCENE(metrics),          SCENE(prompt_rumors), {0}};

@@ -3,6 +3,7 @@
  * also when a member is of an older release, or when its answer is malformed. */
 #include "cluster/partition/internal.h"
 #include "core/internal.h"
+#include "replica/edition.h"
 #include "sim/library_tests.h"
 #include "sim/scenes/admins.h"
 #include "skein/node.h"
@@ -232,6 +233,28 @@ bad_requests(void)
     shard_self()->fiber_count_max = plenty;
 }
 
+/* A swap is refused until all members know it. */
+static void
+swaps(void)
+{
+    const struct registry_update swap = {REGISTRY_SWAP, bytes_borrow("k", 1)};
+    for (uint16_t ahead = 0; ahead <= 1; ahead++) {
+        for (uint32_t i = 1; i < DATA_NODE; i++)
+            admins[i]->root->swap_edition = replica_edition(admins[i]->replica).machine + ahead;
+        int rc = root_access_update(admins[DATA_NODE]->root, &swap, skein_deadline_in(SECOND));
+        EXPECT_IS(rc == -SKEIN_EFORMAT, ahead);
+    }
+}
+
+static void
+first_partition(void)
+{
+    uint32_t holder_count = 0;
+    for (uint32_t i = 1; i <= DATA_NODE; i++)
+        holder_count += says(i, "list-entries partition=0", "{'entries':[{");
+    EXPECT(holder_count > 0);
+}
+
 /* The cluster takes long to form, so the parts share it. */
 static void
 with_the_root(void)
@@ -240,6 +263,8 @@ with_the_root(void)
     start();
     bad_requests();
     snapshots();
+    swaps();
+    first_partition();
     polls();
     malformed_answers();
     older_members();

@@ -14,7 +14,7 @@
 
 static struct {
     struct formation machine;
-    struct formation_candidate candidates[NODES_MAX];
+    struct formation_candidate candidates[NODES_MAX + 1];
     struct formation_view view;
     struct formation_message disk;
     struct formation_output out;
@@ -42,6 +42,8 @@ start(uint32_t expect_count, uint32_t count, uint32_t listed_count)
     memset(&node, 0, sizeof node);
     for (uint32_t i = 0; i < count; i++)
         node.candidates[i] = (struct formation_candidate){id_of(i), 0, i < listed_count};
+    /* What follows the view is left from a longer one, and must not count. */
+    node.candidates[count] = (struct formation_candidate){id_of(0), 0, NODES_MAX};
     node.view = (struct formation_view){node.candidates, count, listed_count};
     node.now_ns = 10 * SECOND;
     formation_init(&node.machine, &node.candidates[0].id, expect_count, NULL, skein_random());
@@ -406,10 +408,20 @@ silence(void)
         EXPECT(detector.sightings[i].node != 7);
 }
 
-const struct scene formation_scenes[] = {SCENE(acceptor),
-                                         SCENE(proposer),
-                                         SCENE(quorums),
-                                         SCENE(bad_messages),
-                                         SCENE(plans),
-                                         SCENE(silence),
-                                         {0}};
+/* The last element of each array lies past the count, and would change the choice. */
+static void
+surplus_elements(void)
+{
+    struct placement places[] = {{1, .eligible = true}, {2, .eligible = true}, {1, .votes = true}};
+    const struct plan_node nodes[] = {{{.votes = true}, true},
+                                      {{.eligible = true}, .wants_data = true}};
+    EXPECT_IS(placement_choose(places, 2, 3), 0);
+    places[2] = (struct placement){.eligible = true, .has_data = true};
+    EXPECT_IS(placement_choose(places, 2, 3), 0);
+    EXPECT(plan_next(nodes, 1, 1).action == PLAN_NOTHING &&
+           plan_next(nodes, 2, 1).action == PLAN_ADD_LEARNER);
+}
+
+const struct scene formation_scenes[] = {
+    SCENE(acceptor), SCENE(proposer), SCENE(quorums),          SCENE(bad_messages),
+    SCENE(plans),    SCENE(silence),  SCENE(surplus_elements), {0}};

@@ -290,7 +290,9 @@ start(uint32_t count, uint32_t count_max)
     for (uint32_t i = 2; i <= count; i++)
         tell(GOSSIP_ALIVE, i, 5, 0);
     EXPECT_IS(net.seen.events[GOSSIP_ON_JOINED], count - 1);
-    run(20 * INTERVAL);
+    run(1);
+    EXPECT_IS(net.seen.packets[PING], 0); /* nodes that start together do not probe together */
+    run(20 * INTERVAL - 1);
     forget();
 }
 
@@ -505,6 +507,7 @@ blame(void)
     start(5, 5);
     net.acking = ~UINT64_C(8);
     (void)await(&net.seen.to[PING][3]);
+    net.acking = 0; /* an answer to the next probe would hide a lower health */
     for (int i = 0; i < 3; i++)
         say(NACK, 2, net.seen.sequence[PING]);
     (void)await(&net.seen.events[GOSSIP_ON_SUSPECTED]);

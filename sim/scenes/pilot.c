@@ -10,6 +10,7 @@
 #include "cluster/recovery/internal.h"
 #include "replica/api/api.h"
 #include "replica/membership/identity.h"
+#include "replica/membership/member_change.h"
 #include "sim/scenes/peer.h"
 #include "sim/scenes/replicas.h"
 #include "sim/world/disk.h"
@@ -19,9 +20,9 @@
 
 static const struct replica_machine_ops no_files;
 static struct pilot *pilot;
-static struct peer peers[5];
-static struct seat offers[5]; /* the last that each has received */
-static uint32_t claim_counts[5];
+static struct peer peers[7];
+static struct seat offers[7]; /* the last that each has received */
+static uint32_t claim_counts[7];
 static struct pilot_options extra; /* kept_node, expect_count and discover */
 
 static int
@@ -435,16 +436,61 @@ running(void)
     stop();
 }
 
-const struct scene pilot_scenes[] = {SCENE(standbys),
-                                     SCENE(seats),
-                                     SCENE(first_nodes),
-                                     SCENE(claims),
-                                     SCENE(numbers),
-                                     SCENE(stuck_spares),
-                                     SCENE(retirement),
-                                     SCENE(late_founders),
-                                     SCENE(identities),
-                                     SCENE(lost_seats),
-                                     SCENE(inherited_addresses),
-                                     SCENE(running),
-                                     {0}};
+static void
+change_member(enum replica_change_kind kind, uint32_t node)
+{
+    const struct replica_change change = {.kind = kind, .peers = {{.node = node}}, .peer_count = 1};
+    uint64_t id;
+    EXPECT_IS(replica_change_begin(pilot->replica, &change, &id, why), 0);
+    scene_sleep(SECOND);
+}
+
+/* A new number is above those of the members that do not gossip, too. */
+static void
+unused_numbers(void)
+{
+    lead_members(3, 3);
+    change_member(REPLICA_REMOVE, 2);
+    meet(5, "raft=standby,port=7105");
+    take_turns(SECOND);
+    EXPECT_IS(offers[5].node, 4);
+    stop();
+}
+
+/* A spare at the address of one dead voter cannot replace another. */
+static void
+two_dead_voters(void)
+{
+    lead_members(5, 5);
+    detector.replace_after_ns = DETECTOR_SILENT_NS + SECOND;
+    replicas_stop(4);
+    replicas_stop(5);
+    take_turns(detector.replace_after_ns + 2 * SECOND);
+    meet(6, "raft=standby,port=7105");
+    take_turns(SECOND);
+    EXPECT_IS(scene_logged("\"replacing a dead voter\" node=5 by=6"), 1);
+    stop();
+}
+
+/* A learner's new address is not recorded while a silent member has it too. */
+static void
+moving_learners(void)
+{
+    lead_members(4, 3);
+    change_member(REPLICA_DEMOTE, 4);
+    replicas_stop(3);
+    scene_sleep(2 * SECOND);
+    meet(4, "raft=member,port=7103,node=4");
+    take_turns(500 * MS);
+    EXPECT_IS(scene_logged("recording new addresses"), 0);
+    meet(4, "raft=member,port=7109,node=4");
+    take_turns(250 * MS);
+    EXPECT_IS(scene_logged("\"recording new addresses\" node=4"), 1);
+    stop();
+}
+
+const struct scene pilot_scenes[] = {
+    SCENE(standbys),       SCENE(seats),           SCENE(first_nodes),         SCENE(claims),
+    SCENE(numbers),        SCENE(stuck_spares),    SCENE(retirement),          SCENE(late_founders),
+    SCENE(identities),     SCENE(lost_seats),      SCENE(inherited_addresses), SCENE(running),
+    SCENE(unused_numbers), SCENE(two_dead_voters), SCENE(moving_learners),     {0}};

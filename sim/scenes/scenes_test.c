@@ -11,6 +11,7 @@
 #include "sim/scenes/scene.h"
 #include "sim/user/user.h"
 #include "sim/world/disk.h"
+#include "skein/memory.h"
 #include "sim/world/net.h"
 
 static const struct {
@@ -130,7 +131,11 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
     playing.host->sink.write = on_log;
     sim_disk_faults(playing.host->disk)->is_steady = true;
     sim_net_options(sim->world.net)->tail_per_mille = 0;
+    struct skein_memory_stats before, after;
+    skein_memory_stats_read(&before);
     playing.scene->run();
+    skein_memory_stats_read(&after); /* of skein_alloc, whose pool is freed as a whole */
+    EXPECT_IS(after.used_bytes, before.used_bytes);
     EXPECT_IS(fiber_self()->shield_depth, 0);
     playing.has_ended = true;
     return 0;

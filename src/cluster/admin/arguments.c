@@ -11,10 +11,17 @@
 #define ALPHANUMERIC "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
 
 const struct admin_operation *
+admin_operation_at(size_t place)
+{
+    skein_assert(place < admin_operation_count);
+    return &admin_operations[place];
+}
+
+const struct admin_operation *
 admin_operation_find(const char *name)
 {
     for (size_t i = 0; i < admin_operation_count; i++)
-        if (strcmp(admin_operations[i].name, name) == 0)
+        if (strcmp(admin_operation_at(i)->name, name) == 0)
             return &admin_operations[i];
     return NULL;
 }

@@ -29,25 +29,26 @@ admin_subject_group(const struct admin_subject *subject, uint32_t group)
     return subject->group_count > 1 ? replica_group(subject->replica, group) : subject->replica;
 }
 
-uint32_t
-admin_members(const struct skein_admin *admin, struct replica_member *out_members)
+void
+admin_nodes(const struct skein_admin *admin, struct admin_nodes *out_nodes)
 {
-    return admin->replica ? replica_members(admin->replica, out_members) : 0;
+    const struct partition_map *map =
+        admin->partitions ? partition_shard_map(admin->partitions) : NULL;
+    struct member_list members;
+    member_list_read(admin->replica, &members);
+    out_nodes->count = 0;
+    for (uint32_t i = 0; i < members.count; i++)
+        out_nodes->numbers[out_nodes->count++] = member_list_at(&members, i)->node;
+    for (uint32_t i = 0; map && i < map->node_count; i++)
+        if (!(map->nodes[i].flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE)))
+            out_nodes->numbers[out_nodes->count++] = map->nodes[i].peer.node;
 }
 
 uint32_t
-admin_nodes(const struct skein_admin *admin, uint32_t out_nodes[ADMIN_NODE_COUNT_MAX])
+admin_nodes_at(const struct admin_nodes *nodes, uint32_t place)
 {
-    struct replica_member members[RAFT_MEMBERS_MAX];
-    const struct partition_map *map =
-        admin->partitions ? partition_shard_map(admin->partitions) : NULL;
-    uint32_t count = admin_members(admin, members);
-    for (uint32_t i = 0; i < count; i++)
-        out_nodes[i] = members[i].node;
-    for (uint32_t i = 0; map && i < map->node_count; i++)
-        if (!(map->nodes[i].flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE)))
-            out_nodes[count++] = map->nodes[i].peer.node;
-    return count;
+    skein_assert(place < nodes->count);
+    return nodes->numbers[place];
 }
 
 bool

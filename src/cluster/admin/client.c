@@ -62,6 +62,7 @@ connect_deadline(const struct admin_request *request, uint64_t deadline_ns)
 static int
 explain(int rc, const struct skein_tls_error *error, char out_why[512])
 {
+    skein_assert(rc < 0);
     bool by_tls = error && error->failure != SKEIN_TLS_OK &&
                   error->failure != SKEIN_TLS_TRANSPORT && error->failure != SKEIN_TLS_TIMEOUT;
     snprintf(out_why, 512, "%s", by_tls ? error->text : skein_error_text(rc));

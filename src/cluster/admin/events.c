@@ -104,6 +104,7 @@ matches(const struct reader *reader, const char *type)
 static bool
 reads_journal(const struct reader *reader, uint8_t journal)
 {
+    skein_assert(journal < REGISTRY_JOURNAL_COUNT);
     if (journal == ADMIN_JOURNAL_APP)
         return !reader->types[0] || strstr(reader->types, "app");
     return reader->call->caller.role == SKEIN_ROLE_ADMIN && matches(reader, "audit");

@@ -56,7 +56,7 @@ route(struct admin_call *call, struct skein_http_exchange *x)
     const char *method = skein_http_method(x);
     char allowed[64] = "";
     for (size_t i = 0; i < admin_operation_count; i++) {
-        const struct admin_operation *operation = &admin_operations[i];
+        const struct admin_operation *operation = admin_operation_at(i);
         if (!match(operation, skein_http_target(x)))
             continue;
         if (strcmp(operation->method, strcmp(method, "HEAD") == 0 ? "GET" : method) == 0) {
@@ -303,17 +303,17 @@ static void
 name_server(struct skein_admin *admin, struct skein_addr addr)
 {
     const char *scheme = admin->options.http_tls ? "https" : "http";
-    struct replica_member members[RAFT_MEMBERS_MAX];
-    uint32_t count = admin_members(admin, members);
+    struct member_list members;
     char text[NET_ADDR_TEXT_BYTES], place[REPLICA_PLACE_BYTES] = "";
     addr.port = skein_http_server_port(admin->http);
     snprintf(admin->url, sizeof(admin->url), "%s://%s", scheme, net_addr_format(&addr, text));
     memcpy(admin->public_url, admin->url, sizeof(admin->url));
     if (!admin->replica)
         replica_place_format(&partition_shard_options(admin->partitions)->self.peer, place);
-    for (uint32_t i = 0; i < count; i++)
-        if (members[i].node == admin->node)
-            snprintf(place, sizeof(place), "%s", members[i].place);
+    member_list_read(admin->replica, &members);
+    const struct replica_member *self = member_list_find(&members, admin->node);
+    if (self)
+        snprintf(place, sizeof(place), "%s", self->place);
     const char *colon = strrchr(place, ':');
     if (colon && net_addr_is_unspecified(&addr))
         snprintf(admin->public_url, sizeof(admin->public_url), "%s://%.*s:%u", scheme,

@@ -43,7 +43,7 @@ admin_origin_of(struct skein_admin *admin, struct skein_http_exchange *x)
 {
     const char *header = skein_http_header(x, "origin");
     const char *site = skein_http_header(x, "sec-fetch-site");
-    uint32_t nodes[ADMIN_NODE_COUNT_MAX];
+    struct admin_nodes nodes;
     struct http_url origin;
     /* Images, frames and links carry no Origin. */
     if (!header)
@@ -54,10 +54,12 @@ admin_origin_of(struct skein_admin *admin, struct skein_http_exchange *x)
         return ADMIN_ORIGIN_FOREIGN;
     if (http_same(origin.authority, skein_http_authority(x)))
         return ADMIN_ORIGIN_OWN;
-    uint32_t count = admin_nodes(admin, nodes);
-    for (uint32_t i = 0; i < count; i++)
-        if (is_dashboard_of(&origin, admin_text(admin_report_of(admin, nodes[i], false), "url")))
+    admin_nodes(admin, &nodes);
+    for (uint32_t i = 0; i < nodes.count; i++) {
+        const json_t *report = admin_report_of(admin, admin_nodes_at(&nodes, i), false);
+        if (is_dashboard_of(&origin, admin_text(report, "url")))
             return ADMIN_ORIGIN_MEMBER;
+    }
     return ADMIN_ORIGIN_FOREIGN;
 }
 

@@ -7,6 +7,7 @@
 #include "cluster/admin/command.h"
 #include "cluster/admin/insight.h"
 #include "cluster/failure/detector.h"
+#include "cluster/member_list.h"
 #include "net/tls/watch.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
@@ -162,11 +163,12 @@ struct admin_call {
 struct admin_subject admin_subject_of(const struct skein_admin *admin);
 /* admin_subject_group - one of its group_count Raft groups. */
 struct replica *admin_subject_group(const struct admin_subject *subject, uint32_t group);
-/* admin_members - as replica_members; none on a data node. */
-struct replica_member;
-uint32_t admin_members(const struct skein_admin *admin, struct replica_member *out_members);
 /* admin_nodes - the numbers of the members, and then of the data nodes. */
-uint32_t admin_nodes(const struct skein_admin *admin, uint32_t out_nodes[ADMIN_NODE_COUNT_MAX]);
+struct admin_nodes {
+    uint32_t count, numbers[ADMIN_NODE_COUNT_MAX];
+};
+void admin_nodes(const struct skein_admin *admin, struct admin_nodes *out_nodes);
+uint32_t admin_nodes_at(const struct admin_nodes *nodes, uint32_t place);
 bool admin_is_witness(const struct skein_admin *admin);
 void admin_call_init(struct admin_call *call, struct skein_admin *admin);
 void admin_call_deinit(struct admin_call *call);

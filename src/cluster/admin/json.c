@@ -43,12 +43,20 @@ admin_json_put(struct wire_writer *out, const json_t *value)
 }
 
 json_t *
+admin_json_at(const json_t *array, size_t place)
+{
+    json_t *element = json_array_get(array, place);
+    skein_assert(element);
+    return element;
+}
+
+json_t *
 admin_json_bytes(const void *data, size_t count)
 {
     json_t *text = count && memchr(data, 0, count) ? NULL : json_stringn(count ? data : "", count);
     if (text)
         return text;
-    uint8_t *copy = mem_alloc(count + 1);
+    uint8_t *copy = mem_alloc(count);
     for (size_t i = 0; i < count; i++) {
         uint8_t byte = ((const uint8_t *)data)[i];
         copy[i] = byte == 0 || byte > 127 ? '?' : byte;

@@ -60,18 +60,19 @@ admin_describe_standbys(struct skein_admin *admin)
 void
 admin_list_slow_commands(struct admin_call *call)
 {
-    uint32_t nodes[ADMIN_NODE_COUNT_MAX];
-    uint32_t count = admin_nodes(call->admin, nodes);
+    struct admin_nodes nodes;
     json_t *all = json_array();
-    for (uint32_t m = 0; m < count; m++) {
-        const json_t *report = admin_report_of(call->admin, nodes[m], false);
+    admin_nodes(call->admin, &nodes);
+    for (uint32_t m = 0; m < nodes.count; m++) {
+        const uint32_t node = admin_nodes_at(&nodes, m);
+        const json_t *report = admin_report_of(call->admin, node, false);
         const json_t *own = json_object_get(report, "slow_commands");
         for (size_t i = 0, at = 0; i < json_array_size(own); i++) {
-            json_t *entry = json_copy(json_array_get(own, i));
+            json_t *entry = json_copy(admin_json_at(own, i));
             while (at < json_array_size(all) && admin_integer(json_array_get(all, at), "time_ms") >=
                                                     admin_integer(entry, "time_ms"))
                 at++;
-            json_object_set_new(entry, "node", json_integer(nodes[m]));
+            json_object_set_new(entry, "node", json_integer(node));
             /* Version 0.2.0 does not report these. */
             json_object_update_missing_new(entry,
                                            json_pack("{s:i,s:i}", "partitions", 0, "conflicts", 0));

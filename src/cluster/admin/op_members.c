@@ -259,20 +259,18 @@ leads_any(const struct skein_admin *admin, uint32_t node)
 static void
 ask_leaders(struct admin_call *call, uint32_t node, bool only_node)
 {
-    struct replica_member members[RAFT_MEMBERS_MAX];
-    uint32_t count = replica_members(call->admin->replica, members);
-    bool is_member = false;
+    struct member_list members;
     json_int_t begun = 0;
-    for (uint32_t i = 0; i < count; i++)
-        is_member |= members[i].node == node;
-    if (!is_member) {
+    member_list_read(call->admin->replica, &members);
+    if (!member_list_find(&members, node)) {
         admin_fail(call, 404, "not_found", "node %u is no member", node);
         return;
     }
-    for (uint32_t i = 0; i < count; i++) {
-        if ((members[i].node == node) != only_node || !leads_any(call->admin, members[i].node))
+    for (uint32_t i = 0; i < members.count; i++) {
+        const uint32_t other = member_list_at(&members, i)->node;
+        if ((other == node) != only_node || !leads_any(call->admin, other))
             continue;
-        admin_ask(call, members[i].node, call->operation->name, call->args, call->deadline_ns);
+        admin_ask(call, other, call->operation->name, call->args, call->deadline_ns);
         if (call->status >= 400)
             return;
         begun += admin_integer(call->json, "groups");

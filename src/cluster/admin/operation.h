@@ -92,6 +92,7 @@ extern const size_t admin_operation_count;
 
 /* ---- arguments.c ---- */
 
+const struct admin_operation *admin_operation_at(size_t place);
 const struct admin_operation *admin_operation_find(const char *name);
 const struct admin_param *admin_param_find(const struct admin_operation *operation,
                                            const char *name);
@@ -119,6 +120,8 @@ json_t *admin_json_parse(const void *text, size_t count, json_error_t *out_error
 struct wire_writer;
 /* admin_json_put - append @value on one line, and a line feed. */
 void admin_json_put(struct wire_writer *out, const json_t *value);
+/* admin_json_at - an element that @array must have, borrowed. */
+json_t *admin_json_at(const json_t *array, size_t place);
 /* admin_json_bytes - a string of any bytes. What is not UTF-8, and NUL, become "?". */
 json_t *admin_json_bytes(const void *data, size_t count);
 /* admin_json_format - the same of formatted text, up to 1 KiB. */

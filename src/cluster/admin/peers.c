@@ -44,13 +44,15 @@ send_to(struct skein_admin *admin, uint32_t node, json_t *message)
 void
 admin_broadcast(struct skein_admin *admin, const char *kind, json_t *value)
 {
-    struct replica_member members[RAFT_MEMBERS_MAX];
-    uint32_t count = admin_members(admin, members);
+    struct member_list members;
+    member_list_read(admin->replica, &members);
     if (!admin->replica)
         json_array_append_new(admin->peers.news, json_pack("{s:O}", kind, value));
-    for (uint32_t i = 0; i < count; i++)
-        if (members[i].node != admin->node)
-            send_to(admin, members[i].node, json_pack("{s:O}", kind, value));
+    for (uint32_t i = 0; i < members.count; i++) {
+        const uint32_t node = member_list_at(&members, i)->node;
+        if (node != admin->node)
+            send_to(admin, node, json_pack("{s:O}", kind, value));
+    }
 }
 
 bool
@@ -64,10 +66,11 @@ admin_tell_leader(struct skein_admin *admin, const char *kind, json_t *value)
 void
 admin_keep_report(struct skein_admin *admin, uint32_t node, json_t *report)
 {
-    struct admin_report *reports = admin->peers.reports, *slot = &reports[0];
-    for (size_t i = 1; i < BASE_COUNT_OF(admin->peers.reports) && slot->node != node; i++)
-        if (reports[i].node == node || reports[i].received_ns < slot->received_ns)
-            slot = &reports[i];
+    struct admin_peers *peers = &admin->peers;
+    struct admin_report *slot = &peers->reports[0];
+    for (size_t i = 1; i < BASE_COUNT_OF(peers->reports) && slot->node != node; i++)
+        if (peers->reports[i].node == node || peers->reports[i].received_ns < slot->received_ns)
+            slot = &peers->reports[i];
     json_decref(slot->value);
     *slot = (struct admin_report){node, skein_now_ns(), json_incref(report)};
 }
@@ -76,11 +79,11 @@ json_t *
 admin_report_of(const struct skein_admin *admin, uint32_t node, bool fresh)
 {
     for (size_t i = 0; i < BASE_COUNT_OF(admin->peers.reports); i++) {
+        if (admin->peers.reports[i].node != node)
+            continue;
         const struct admin_report *report = &admin->peers.reports[i];
-        if (report->node == node)
-            return fresh && skein_now_ns() - report->received_ns > DETECTOR_SILENT_NS
-                       ? NULL
-                       : report->value;
+        bool is_old = skein_now_ns() - report->received_ns > DETECTOR_SILENT_NS;
+        return fresh && is_old ? NULL : report->value;
     }
     return NULL;
 }

@@ -42,6 +42,7 @@ admin_meter_open(void)
 static uint64_t
 limit_ns(size_t i)
 {
+    skein_assert(i < LIMIT_COUNT);
     return (uint64_t)(4 + i % 4) << (8 + i / 4);
 }
 
@@ -145,15 +146,18 @@ lag_of_followers(struct skein_admin *admin)
     json_t *lag = json_object();
     for (uint32_t g = 0; g < admin->group_count; g++) {
         struct replica *group = replica_group(admin->replica, g);
-        struct replica_member members[RAFT_MEMBERS_MAX];
+        struct member_list members;
         uint64_t commit = control_figures(group).commit_index;
-        uint32_t count = replica_leads(group) ? replica_members(group, members) : 0;
-        for (uint32_t i = 0; i < count; i++) {
+        if (!replica_leads(group))
+            continue;
+        member_list_read(group, &members);
+        for (uint32_t i = 0; i < members.count; i++) {
+            const struct replica_member *member = member_list_at(&members, i);
             char node[12];
-            uint64_t match = members[i].node == admin->node ? commit : members[i].match;
-            snprintf(node, sizeof(node), "%u", members[i].node);
+            uint64_t match = member->node == admin->node ? commit : member->match;
+            snprintf(node, sizeof(node), "%u", member->node);
             /* A new leader knows nothing of a follower until it has answered. */
-            if (match > 0 || members[i].answers)
+            if (match > 0 || member->answers)
                 json_object_set_new(lag, node,
                                     json_integer(admin_integer(lag, node) +
                                                  (int64_t)(commit > match ? commit - match : 0)));
@@ -165,12 +169,14 @@ lag_of_followers(struct skein_admin *admin)
 static json_t *
 silent_members(struct skein_admin *admin)
 {
-    struct replica_member members[RAFT_MEMBERS_MAX];
-    uint32_t count = admin_members(admin, members);
+    struct member_list members;
     json_t *silent = json_array();
-    for (uint32_t i = 0; i < count; i++)
-        if (control_silence_ns(admin->replica, members[i].node) > DETECTOR_SILENT_NS)
-            json_array_append_new(silent, json_integer(members[i].node));
+    member_list_read(admin->replica, &members);
+    for (uint32_t i = 0; i < members.count; i++) {
+        const uint32_t node = member_list_at(&members, i)->node;
+        if (control_silence_ns(admin->replica, node) > DETECTOR_SILENT_NS)
+            json_array_append_new(silent, json_integer(node));
+    }
     return silent;
 }
 
@@ -181,7 +187,7 @@ troubles(struct skein_admin *admin)
     json_t *checks = json_array(), *texts = json_array();
     (void)admin_health(admin, true, checks);
     for (size_t i = 0; i < json_array_size(checks); i++) {
-        const json_t *check = json_array_get(checks, i);
+        const json_t *check = admin_json_at(checks, i);
         if (!admin_is_true(check, "ok") && strcmp(admin_text(check, "name"), "leader") != 0)
             json_array_append(texts, json_object_get(check, "detail"));
     }

@@ -3,8 +3,8 @@
 
 #include <string.h>
 
+#include "cluster/member_list.h"
 #include "cluster/partition/node.h"
-#include "replica/membership/member_change.h"
 #include "skein/shard.h"
 #include "store/view.h"
 
@@ -80,13 +80,13 @@ root_access_set_copy(struct root_access *root, struct bytes records)
 static bool
 is_members_key(const struct root_access *root, const struct skein_public_key *key)
 {
-    struct replica_member members[RAFT_MEMBERS_MAX];
+    struct member_list members;
     const struct partition_map *map = root->replica ? NULL : partition_shard_map(root->partitions);
     const struct skein_public_key *own = root->replica ? control_own_key(root->replica) : NULL;
-    uint32_t count = root->replica ? replica_members(root->replica, members) : 0;
     bool found = own && skein_public_key_equal(own, key);
-    for (uint32_t i = 0; i < count; i++)
-        found |= skein_public_key_equal(&members[i].key, key);
+    member_list_read(root->replica, &members);
+    for (uint32_t i = 0; i < members.count; i++)
+        found |= skein_public_key_equal(&member_list_at(&members, i)->key, key);
     for (uint32_t i = 0; map && i < map->node_count; i++)
         found |= (map->nodes[i].flags & PARTITION_NODE_ROOT) &&
                  skein_public_key_equal(&map->nodes[i].peer.key, key);

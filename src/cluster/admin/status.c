@@ -14,8 +14,7 @@
 
 struct view {
     struct skein_admin *admin;
-    struct replica_member members[RAFT_MEMBERS_MAX];
-    uint32_t count;
+    struct member_list members;
     json_t *problems;
     bool critical;
 };
@@ -69,8 +68,9 @@ lag_of(const struct view *view, uint32_t node)
     int64_t total = -1;
     char name[12];
     snprintf(name, sizeof(name), "%u", node);
-    for (uint32_t i = 0; i < view->count; i++) {
-        const json_t *report = admin_report_of(view->admin, view->members[i].node, true);
+    for (uint32_t i = 0; i < view->members.count; i++) {
+        const uint32_t leader = member_list_at(&view->members, i)->node;
+        const json_t *report = admin_report_of(view->admin, leader, true);
         int64_t lag = admin_integer_or(json_object_get(report, "lag"), name, -1);
         if (lag >= 0)
             total = (total < 0 ? 0 : total) + lag;
@@ -84,7 +84,7 @@ judge_report(struct view *view, uint32_t node, const json_t *report)
     const json_t *troubles = json_object_get(report, "troubles");
     const json_t *silent = json_object_get(report, "silent");
     for (size_t i = 0; i < json_array_size(troubles); i++)
-        if (json_is_string(json_array_get(troubles, i)))
+        if (json_is_string(admin_json_at(troubles, i)))
             add_problem(view, false, node,
                         admin_json_format("node %u: %s", node,
                                           json_string_value(json_array_get(troubles, i))));
@@ -257,10 +257,11 @@ static void
 judge_majority(struct view *view, const struct replica_status *status)
 {
     uint32_t voters = 0, up = 0;
-    for (uint32_t i = 0; i < view->count; i++) {
-        bool votes = !(view->members[i].roles & RAFT_LEARNER);
+    for (uint32_t i = 0; i < view->members.count; i++) {
+        const struct replica_member *member = member_list_at(&view->members, i);
+        bool votes = !(member->roles & RAFT_LEARNER);
         voters += votes;
-        up += votes && is_reachable(view, view->members[i].node);
+        up += votes && is_reachable(view, member->node);
     }
     if (status->waiting_for[0])
         add_problem(view, status->leader_node == 0, status->node,
@@ -316,9 +317,9 @@ admin_get_cluster(struct admin_call *call)
     replica_status(admin->replica, &status);
     for (size_t i = 0; i < sizeof(status.cluster_id); i++)
         snprintf(id + 2 * i, 3, "%02x", status.cluster_id[i]);
-    view.count = replica_members(admin->replica, view.members);
-    for (uint32_t i = 0; i < view.count; i++)
-        json_array_append_new(nodes, describe_node(&view, &view.members[i]));
+    member_list_read(admin->replica, &view.members);
+    for (uint32_t i = 0; i < view.members.count; i++)
+        json_array_append_new(nodes, describe_node(&view, member_list_at(&view.members, i)));
     json_t *partitions = describe_partitions(&view);
     judge_majority(&view, &status);
     const char *health = view.critical                    ? "unavailable"

@@ -166,7 +166,7 @@ admin_watch_main(void *arg)
     struct admin_watch watch = {.settings = json_object()};
     struct admin_meter *meter = admin_meter_open();
     uint64_t report_ns = 0;
-    watch.groups = mem_zalloc((admin->group_count + 1) * sizeof(*watch.groups));
+    watch.groups = mem_zalloc(admin->group_count * sizeof(*watch.groups));
     admin->watch = &watch;
     do {
         if (admin->replica)

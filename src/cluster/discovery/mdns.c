@@ -44,10 +44,17 @@ struct mdns {
 };
 
 static struct interface *
+interface_at(struct mdns *mdns, uint32_t place)
+{
+    skein_assert(place < mdns->interface_count);
+    return &mdns->interfaces[place];
+}
+
+static struct interface *
 find_interface(struct mdns *mdns, uint32_t index)
 {
     for (uint32_t i = 0; i < mdns->interface_count; i++)
-        if (mdns->interfaces[i].index == index)
+        if (interface_at(mdns, i)->index == index)
             return &mdns->interfaces[i];
     return NULL;
 }
@@ -211,7 +218,7 @@ respond(void *arg)
     while (!skein_cancelled()) {
         uint64_t next_ns = SKEIN_NEVER;
         for (uint32_t i = 0; i < mdns->interface_count; i++) {
-            struct interface *interface = &mdns->interfaces[i];
+            struct interface *interface = interface_at(mdns, i);
             if (interface->asked && interface->answer_ns <= skein_now_ns())
                 multicast_records(mdns, interface, interface->asked, MDNS_TTL_S);
             if (interface->asked && interface->answer_ns < next_ns)

@@ -26,6 +26,18 @@ struct record {
     uint32_t ttl_s;
 };
 
+struct records {
+    size_t count;
+    struct record items[RECORDS_MAX];
+};
+
+static const struct record *
+record_at(const struct records *records, size_t place)
+{
+    skein_assert(place < records->count);
+    return &records->items[place];
+}
+
 static struct names
 names_of(const struct mdns_self *self)
 {
@@ -104,14 +116,15 @@ get_questions(struct bytes data, const struct names *own, unsigned *out_asked)
 }
 
 static const struct record *
-find_record(struct bytes data, const struct record *records, size_t count, uint16_t type,
-            const char *wanted)
+find_record(struct bytes data, const struct records *records, uint16_t type, const char *wanted)
 {
     char name[NAME_BYTES];
-    for (size_t i = 0; i < count; i++)
-        if (records[i].type == type && get_name(data, records[i].name_at, name) &&
+    for (size_t i = 0; i < records->count; i++) {
+        const struct record *record = record_at(records, i);
+        if (record->type == type && get_name(data, record->name_at, name) &&
             strcasecmp(name, wanted) == 0)
-            return &records[i];
+            return record;
+    }
     return NULL;
 }
 
@@ -127,11 +140,11 @@ has_string(struct bytes data, const struct record *text, const char *wanted)
 }
 
 static void
-find_nodes(struct bytes data, const struct record *records, size_t count, const struct names *own,
+find_nodes(struct bytes data, const struct records *records, const struct names *own,
            const struct skein_addr *from, struct mdns_packet *packet)
 {
-    for (size_t i = 0; i < count; i++) {
-        const struct record *service = &records[i];
+    for (size_t i = 0; i < records->count; i++) {
+        const struct record *service = record_at(records, i);
         struct skein_cluster_found *found = service->ttl_s ? &packet->found : &packet->gone;
         char name[NAME_BYTES], host[NAME_BYTES];
         if (service->type != TYPE_SRV || found->count == SKEIN_CLUSTER_FOUND_MAX ||
@@ -139,11 +152,11 @@ find_nodes(struct bytes data, const struct record *records, size_t count, const 
             !get_name(data, service->data_at + 6, host))
             continue;
         const char *dot = strchr(name, '.');
-        const struct record *text = find_record(data, records, count, TYPE_TXT, name);
+        const struct record *text = find_record(data, records, TYPE_TXT, name);
         if (!dot || strcasecmp(dot + 1, SERVICE) != 0 || !text ||
             !has_string(data, text, own->cluster))
             continue;
-        const struct record *address = find_record(data, records, count, TYPE_A, host);
+        const struct record *address = find_record(data, records, TYPE_A, host);
         struct skein_addr *addr = &found->addrs[found->count++];
         *addr = *from;
         addr->port = load_be16(data.data + service->data_at + 4);
@@ -155,14 +168,14 @@ find_nodes(struct bytes data, const struct record *records, size_t count, const 
 /* The shared records that the asker has for at least half their lifetime (RFC 6762, section 7.1).
  */
 static unsigned
-known_by(struct bytes data, const struct record *records, size_t count, const struct names *own)
+known_by(struct bytes data, const struct records *records, const struct names *own)
 {
     unsigned known = 0;
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = 0; i < records->count; i++) {
+        const struct record *record = record_at(records, i);
         char name[NAME_BYTES], target[NAME_BYTES];
-        if (records[i].type != TYPE_PTR || records[i].ttl_s < MDNS_TTL_S / 2 ||
-            !get_name(data, records[i].name_at, name) ||
-            !get_name(data, records[i].data_at, target))
+        if (record->type != TYPE_PTR || record->ttl_s < MDNS_TTL_S / 2 ||
+            !get_name(data, record->name_at, name) || !get_name(data, record->data_at, target))
             continue;
         unsigned which = asked_by(own, name, TYPE_PTR);
         if (strcasecmp(target, which == MDNS_PTR ? own->instance : SERVICE) == 0)
@@ -176,37 +189,38 @@ mdns_decode(struct bytes data, const struct mdns_self *self, const struct skein_
             struct mdns_packet *out_packet)
 {
     struct names own = names_of(self);
-    struct record records[RECORDS_MAX];
+    struct records records;
     char name[NAME_BYTES];
     out_packet->asked = out_packet->found.count = out_packet->found.listed_count = 0;
     out_packet->gone.count = out_packet->gone.listed_count = 0;
     /* The opcode and the response code must be 0. */
     if (data.count < HEADER_BYTES || (load_be16(data.data + 2) & 0x780fu))
         return false;
-    size_t at = get_questions(data, &own, &out_packet->asked), count = 0;
+    size_t at = get_questions(data, &own, &out_packet->asked);
     if (!at)
         return false;
     bool is_response = load_be16(data.data + 2) & FLAG_RESPONSE;
     size_t total = load_be16(data.data + 6);
     if (is_response)
         total += 0u + load_be16(data.data + 8) + load_be16(data.data + 10);
-    for (; count < total && count < RECORDS_MAX; count++) {
+    for (records.count = 0; records.count < total && records.count < RECORDS_MAX; records.count++) {
         size_t fixed = get_name(data, at, name);
         if (!fixed || fixed + 10 > data.count)
             return false;
-        records[count] = (struct record){
+        struct record *record = &records.items[records.count];
+        *record = (struct record){
             .name_at = at,
             .data_at = fixed + 10,
             .data_bytes = load_be16(data.data + fixed + 8),
             .type = load_be16(data.data + fixed),
             .ttl_s = __builtin_bswap32((uint32_t)wire_load(data.data + fixed + 4, 4))};
-        at = records[count].data_at + records[count].data_bytes;
+        at = record->data_at + record->data_bytes;
         if (at > data.count)
             return false;
     }
-    out_packet->asked &= is_response ? 0 : ~known_by(data, records, count, &own);
+    out_packet->asked &= is_response ? 0 : ~known_by(data, &records, &own);
     if (is_response)
-        find_nodes(data, records, count, &own, from, out_packet);
+        find_nodes(data, &records, &own, from, out_packet);
     return true;
 }
 

@@ -143,10 +143,9 @@ probe_on_ack(struct gossip *gossip, uint32_t sequence)
         return;
     }
     for (uint32_t i = 0; i < GOSSIP_RELAYS_MAX; i++) {
-        struct relay *relay = &gossip->relays[i];
-        if (relay->open && relay->sequence == sequence) {
-            answer_asker(gossip, relay, PACKET_ACK);
-            *relay = (struct relay){0};
+        if (gossip->relays[i].open && gossip->relays[i].sequence == sequence) {
+            answer_asker(gossip, &gossip->relays[i], PACKET_ACK);
+            gossip->relays[i] = (struct relay){0};
         }
     }
 }

@@ -22,6 +22,7 @@ int
 cluster_explain(char out_why[SKEIN_CLUSTER_WHY_BYTES], int code, const char *format, ...)
 {
     va_list args;
+    skein_assert(code < 0);
     va_start(args, format);
     vsnprintf(out_why, SKEIN_CLUSTER_WHY_BYTES, format, args);
     va_end(args);
@@ -419,6 +420,7 @@ skein_cluster_close(struct skein_cluster *cluster)
         close_gossip(cluster);
     skein_assert(cluster->outgoing_count == 0 && list_is_empty(&cluster->outgoing));
     skein_assert(list_is_empty(&cluster->events));
+    skein_assert(cluster->data_dir || cluster->lock == -1);
     int handles[] = {cluster->udp, cluster->acceptor.listener, cluster->lock};
     for (size_t i = 0; i < BASE_COUNT_OF(handles); i++)
         if (handles[i] >= 0)

@@ -74,9 +74,10 @@ cluster_ticket_redeem(struct skein_cluster *cluster, const uint8_t *token,
                       const struct skein_public_key *holder)
 {
     for (uint32_t i = 0; i < CLUSTER_TICKETS_MAX; i++) {
+        if (cluster->tickets[i].until_ns <= skein_now_ns())
+            continue;
         struct cluster_ticket *ticket = &cluster->tickets[i];
-        if (ticket->until_ns <= skein_now_ns() ||
-            !digest_equal(ticket->token, token, sizeof ticket->token))
+        if (!digest_equal(ticket->token, token, sizeof ticket->token))
             continue;
         if (!ticket->used)
             ticket->holder = *holder;

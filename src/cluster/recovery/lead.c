@@ -5,10 +5,10 @@
  */
 #include <stdio.h>
 
+#include "cluster/member_list.h"
 #include "cluster/recovery/internal.h"
 #include "cluster/recovery/plan.h"
 #include "obs/log.h"
-#include "replica/membership/member_change.h"
 #include "replica/membership/witness.h"
 
 #define SPARES_MAX 48u
@@ -18,18 +18,32 @@
 struct survey {
     struct plan_node nodes[RAFT_MEMBERS_MAX + SPARES_MAX];
     struct replica_peer peers[RAFT_MEMBERS_MAX + SPARES_MAX]; /* where gossip sees them now */
-    struct replica_member members[RAFT_MEMBERS_MAX];
+    struct member_list members;
     bool has_left_address[RAFT_MEMBERS_MAX]; /* it is silent, and gossip has no other for it */
-    uint32_t count, member_count;
+    uint32_t count;
     uint32_t highest_node;
 };
+
+static const struct replica_member *
+member_at(const struct survey *survey, uint32_t place)
+{
+    return member_list_at(&survey->members, place);
+}
+
+static const struct replica_peer *
+peer_at(const struct survey *survey, uint32_t place)
+{
+    skein_assert(place < survey->count);
+    return &survey->peers[place];
+}
 
 static void
 survey_members(struct pilot *pilot, struct replica *replica, struct survey *survey)
 {
-    survey->count = survey->member_count = replica_members(replica, survey->members);
+    member_list_read(replica, &survey->members);
+    survey->count = survey->members.count;
     for (uint32_t i = 0; i < survey->count; i++) {
-        const struct replica_member *member = &survey->members[i];
+        const struct replica_member *member = member_at(survey, i);
         struct profile profile = {0};
         bool known = profile_find(pilot, &member->key, &profile);
         bool alive = known && profile.member.state == SKEIN_CLUSTER_ALIVE;
@@ -63,9 +77,9 @@ survey_spares(const struct pilot *pilot, struct survey *survey)
             survey->highest_node = profile.node;
         bool is_spare = (profile.stage == STAGE_STANDBY || profile.stage == STAGE_JOINING) &&
                         profile.member.state == SKEIN_CLUSTER_ALIVE;
-        for (uint32_t m = 0; m < survey->member_count; m++) {
-            is_spare &= !skein_public_key_equal(&survey->members[m].key, &profile.member.id);
-            if (profile.node == survey->members[m].node)
+        for (uint32_t m = 0; m < survey->members.count; m++) {
+            is_spare &= !skein_public_key_equal(&member_at(survey, m)->key, &profile.member.id);
+            if (profile.node == member_at(survey, m)->node)
                 profile.node = 0;
         }
         if (!is_spare || survey->count == BASE_COUNT_OF(survey->nodes))
@@ -85,13 +99,13 @@ survey_spares(const struct pilot *pilot, struct survey *survey)
 static bool
 has_taken_place(const struct pilot *pilot, const struct survey *survey, uint32_t i, uint32_t other)
 {
-    const struct replica_member *member = &survey->members[i];
-    const struct skein_addr *addr = &survey->peers[other].addr;
+    const struct replica_member *member = member_at(survey, i);
+    const struct skein_addr *addr = &peer_at(survey, other)->addr;
     struct profile last;
     if (!survey->nodes[other].placement.eligible || survey->nodes[other].placement.votes)
         return false;
-    if (other < survey->member_count)
-        return cluster_same_addr(&survey->members[other].addr, &member->addr);
+    if (other < survey->members.count)
+        return cluster_same_addr(&member_at(survey, other)->addr, &member->addr);
     return cluster_same_addr(addr, &member->addr) ||
            (profile_find(pilot, &member->key, &last) && cluster_same_addr(addr, &last.peer_addr));
 }
@@ -100,7 +114,7 @@ has_taken_place(const struct pilot *pilot, const struct survey *survey, uint32_t
 static void
 mark_superseded(const struct pilot *pilot, struct survey *survey)
 {
-    for (uint32_t i = 0; i < survey->member_count; i++) {
+    for (uint32_t i = 0; i < survey->members.count; i++) {
         if (!survey->has_left_address[i])
             continue;
         for (uint32_t other = 0; other < survey->count; other++)
@@ -120,10 +134,10 @@ pass_over_stuck(struct pilot *pilot, const struct replica_change_status *status,
         pilot->change_id = 0;
     }
     for (uint32_t i = 0; i < survey->count; i++) {
-        if (!skein_public_key_equal(&survey->peers[i].key, &pilot->stuck.key))
+        if (!skein_public_key_equal(&peer_at(survey, i)->key, &pilot->stuck.key))
             continue;
         survey->nodes[i].placement.eligible &= skein_now_ns() >= pilot->stuck_until_ns;
-        if (i >= survey->member_count && survey->peers[i].node == pilot->stuck.node)
+        if (i >= survey->members.count && survey->peers[i].node == pilot->stuck.node)
             survey->peers[i].node = 0;
     }
 }
@@ -132,8 +146,8 @@ static uint32_t
 free_number(const struct survey *survey)
 {
     uint32_t node = survey->highest_node % UINT16_MAX + 1;
-    for (uint32_t i = 0; i < survey->member_count; i++) /* ascending */
-        node += survey->members[i].node == node;
+    for (uint32_t i = 0; i < survey->members.count; i++) /* ascending */
+        node += member_at(survey, i)->node == node;
     return node;
 }
 
@@ -149,7 +163,7 @@ offer_seat(struct pilot *pilot, const struct survey *survey, const struct replic
         profile.stage == STAGE_MEMBER || profile.member.state != SKEIN_CLUSTER_ALIVE)
         return;
     (void)roster_put(&seat.roster, peer);
-    for (uint32_t i = 0; i < survey->member_count; i++)
+    for (uint32_t i = 0; i < survey->members.count; i++)
         if (replica_key_is_set(&survey->peers[i].key))
             (void)roster_put(&seat.roster, &survey->peers[i]);
     seat_encode(&out, &seat);
@@ -201,7 +215,7 @@ follow_plan(struct pilot *pilot, struct replica *replica, const struct survey *s
     struct replica_peer added = survey->peers[plan.new];
     added.node = added.node ? added.node : free_number(survey);
     /* A node that has inherited a dead voter's address can only take that voter's place. */
-    for (uint32_t i = 0; plan.action == PLAN_REPLACE && i < survey->member_count; i++)
+    for (uint32_t i = 0; plan.action == PLAN_REPLACE && i < survey->members.count; i++)
         if (survey->nodes[i].is_dead && cluster_same_addr(&survey->peers[i].addr, &added.addr) &&
             !survey->nodes[plan.new].placement.witness)
             plan.old = i;
@@ -216,9 +230,9 @@ follow_plan(struct pilot *pilot, struct replica *replica, const struct survey *s
 static bool
 would_supersede(const struct survey *survey, uint32_t i)
 {
-    for (uint32_t m = 0; m < survey->member_count && !survey->nodes[i].placement.votes; m++)
-        if (!survey->members[m].answers &&
-            cluster_same_addr(&survey->members[m].addr, &survey->peers[i].addr))
+    for (uint32_t m = 0; m < survey->members.count && !survey->nodes[i].placement.votes; m++)
+        if (!member_at(survey, m)->answers &&
+            cluster_same_addr(&member_at(survey, m)->addr, &survey->peers[i].addr))
             return true;
     return false;
 }
@@ -229,9 +243,9 @@ static void
 record_addresses(struct pilot *pilot, struct replica *replica, const struct survey *survey)
 {
     struct replica_change change = {.kind = REPLICA_MOVE};
-    for (uint32_t i = 0; i < survey->member_count; i++)
-        if (survey->members[i].answers && !would_supersede(survey, i) &&
-            !cluster_same_addr(&survey->peers[i].addr, &survey->members[i].addr))
+    for (uint32_t i = 0; i < survey->members.count; i++)
+        if (member_at(survey, i)->answers && !would_supersede(survey, i) &&
+            !cluster_same_addr(&survey->peers[i].addr, &member_at(survey, i)->addr))
             change.peers[change.peer_count++] = survey->peers[i];
     if (change.peer_count)
         (void)begin(pilot, replica, "recording new addresses", &change);
@@ -247,7 +261,7 @@ lead_turn(struct pilot *pilot, struct replica *replica)
     survey_spares(pilot, &survey);
     mark_superseded(pilot, &survey);
     /* A member that kept its key and lost its directory gets its old number again. */
-    for (uint32_t i = 0; i < survey.member_count; i++)
+    for (uint32_t i = 0; i < survey.members.count; i++)
         offer_seat(pilot, &survey, &survey.peers[i]);
     replica_change_status(replica, &status);
     pass_over_stuck(pilot, &status, &survey);
