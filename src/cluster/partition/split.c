@@ -428,9 +428,11 @@ abort_split(struct split *split)
            partition_update(shard, edit_abort, split, skein_deadline_in(STEP_NS)) < 0 &&
            skein_sleep(skein_deadline_in(PAUSE_NS)) == 0)
         continue;
-    /* The child's cell may have ended before the copy did. */
-    if (!partition_map_find(shard->map, split->child.id) && !cell_find(shard, split->child.id) &&
-        split->state <= SPLIT_ELECTING)
+    /* The child's cell may have ended before the copy did. In CLAIMING the directory is that of an
+     * earlier process, and may have the fence. */
+    bool has_copied = split->state == SPLIT_COPYING || split->state == SPLIT_ELECTING;
+    if (has_copied && !partition_map_find(shard->map, split->child.id) &&
+        !cell_find(shard, split->child.id))
         cell_dir_remove(split->dir);
     if (is_pending(shard->map, split->child.id))
         split->parent->split_id = 0;
