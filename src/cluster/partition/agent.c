@@ -165,9 +165,11 @@ take_reply(struct partition_host *host, const struct partition_map *base, struct
         host->silent_count = count;
         host->silent_until_ns = skein_deadline_in(POLL_NS);
         standing_on_root(host);
+        struct wire_reader list = wire_reader_of(silent, 2 * (size_t)count);
+        for (uint32_t i = 0; i < count; i++)
+            host->silent[i] = wire_get_u16(&list);
+        skein_assert(wire_done(&list));
     }
-    for (size_t i = 0; leads && i < count; i++)
-        host->silent[i] = (uint16_t)wire_load(silent + 2 * i, 2);
     struct bytes rest = bytes_borrow(in.at, wire_left(&in));
     host->wants_whole_map &= rest.count == 0;
     if (delta_is(rest))

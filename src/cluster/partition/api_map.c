@@ -30,13 +30,13 @@ describe(const struct partition_map *map, const struct partition *partition,
                                           .dropping = partition->pruning};
     memcpy(info->start, partition->start.data, partition->start.count);
     for (uint32_t i = 0; partition_is_home(map, partition) && i < map->node_count; i++)
-        if ((map->nodes[i].flags & PARTITION_NODE_ROOT) &&
+        if ((partition_node_at(map, i)->flags & PARTITION_NODE_ROOT) &&
             info->node_count < SKEIN_REPLICA_NODES_MAX)
             info->nodes[info->node_count++] = map->nodes[i].peer.node;
     for (int role = PARTITION_VOTER; role <= PARTITION_LEARNER; role++) {
         info->voter_count = info->node_count;
         for (uint32_t i = 0; i < partition->holder_count; i++)
-            if (partition->holders[i].role == role)
+            if (partition_holder_at(partition, i)->role == role)
                 info->nodes[info->node_count++] = partition->holders[i].node;
     }
 }

@@ -91,7 +91,7 @@ holders_checksum(const struct partition *partition)
 {
     uint32_t sum = 0;
     for (uint32_t i = 0; i < partition->holder_count; i++)
-        sum += crc32c(0, &partition->holders[i].node, sizeof partition->holders[i].node);
+        sum += crc32c(0, &partition_holder_at(partition, i)->node, sizeof(uint16_t));
     return sum;
 }
 
@@ -130,7 +130,7 @@ open_replica(struct cell *cell, const struct partition *partition, bool is_found
     /* Until the first change of members, these peers are the member list. */
     options.peer_count = is_founder ? 1 : partition->holder_count;
     for (uint32_t i = 0; !is_founder && i < partition->holder_count; i++)
-        peers[i] = cell_peer(partition->holders[i].node);
+        peers[i] = cell_peer(partition_holder_at(partition, i)->node);
     cell->opened_with = is_founder ? 0 : holders_checksum(partition);
     options.peers = peers;
     options.cluster_name = name;
@@ -486,7 +486,7 @@ cells_follow_map(struct partition_shard *shard)
             skein_wake_all(replica_dormancy(replica));
     }
     for (uint32_t i = 0; i < map->count; i++)
-        start_if_missing(shard, &map->partitions[i]);
+        start_if_missing(shard, partition_at(map, i));
     if (map->split.pending)
         start_if_missing(shard, &map->split.child);
 }

@@ -17,7 +17,7 @@ static bool
 has_heir(const struct replica *replica, const struct partition *partition)
 {
     for (uint32_t i = 0; i < partition->holder_count; i++)
-        if (partition->holders[i].role == PARTITION_VOTER &&
+        if (partition_holder_at(partition, i)->role == PARTITION_VOTER &&
             (replica_seat(replica, partition->holders[i].node).roles & RAFT_VOTER))
             return true;
     return false;

@@ -89,7 +89,7 @@ attach(struct partition_map *map, const struct replica_peer *peer, bool has_keys
         return has_keys ? "the nodes have keys; write the new one as NODE=KEY@HOST:PORT"
                         : "the nodes have no keys, so the new one cannot have a key";
     for (uint32_t i = 0; i < map->node_count; i++)
-        if (&map->nodes[i] != node && roster_same_place(&map->nodes[i].peer, peer))
+        if (partition_node_at(map, i) != node && roster_same_place(&map->nodes[i].peer, peer))
             return "another node has this address";
     if (node && node->flags != PARTITION_NODE_NO_DATA) {
         if ((node->flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE)) ||

@@ -146,7 +146,7 @@ load_of(struct partition_host *host, const struct partition_map *map, const uint
                                   .room_bytes = UINT64_MAX,
                                   .is_complete = now_ns - controller->calm_since_ns >= CALM_NS};
     for (uint32_t i = 0; i < map->node_count; i++) {
-        const struct sighting *sighting = sighting_of(host, map->nodes[i].peer.node);
+        const struct sighting *sighting = sighting_of(host, partition_node_at(map, i)->peer.node);
         if ((map->nodes[i].flags & ~PARTITION_NODE_ROOT) || health[i] == PARTITION_DEAD)
             continue;
         load.is_complete &= health[i] == PARTITION_UP && sighting->has_reported;
@@ -163,7 +163,8 @@ static void
 bar_leaving_members(const struct replica *root, const struct partition_map *map, uint8_t *health)
 {
     for (uint32_t i = 0; i < map->node_count; i++)
-        if (health[i] == PARTITION_UP && replica_seat(root, map->nodes[i].peer.node).is_leaving)
+        if (replica_seat(root, partition_node_at(map, i)->peer.node).is_leaving &&
+            health[i] == PARTITION_UP)
             health[i] = PARTITION_SILENT;
 }
 
@@ -200,12 +201,13 @@ controller_objects(struct fence_guard *guard, const struct roster *wanted, char 
         return false;
     (void)judge_nodes(host, map, health, &has_newcomer);
     for (uint32_t i = 0; i < map->node_count; i++)
-        if ((map->nodes[i].flags & PARTITION_NODE_ROOT) &&
+        if ((partition_node_at(map, i)->flags & PARTITION_NODE_ROOT) &&
             !roster_find(wanted, map->nodes[i].peer.node))
             map->nodes[i].flags = PARTITION_NODE_GONE;
     const struct roster *present = replica_roster(host->options.root);
     for (uint32_t i = 0; i < present->count && !objects; i++) {
         uint32_t node = present->peers[i].node;
+        skein_assert(roster_find(present, node) != NULL);
         const struct partition *partition =
             roster_find(wanted, node) ? NULL : partition_plan_needs(map, health, node);
         if ((objects = partition != NULL))

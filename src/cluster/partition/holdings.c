@@ -50,7 +50,7 @@ list_members(const struct inquiry *inquiry, uint32_t out_nodes[REPLICA_NODES_MAX
     for (; root && count < replica_roster(root)->count; count++)
         out_nodes[count] = replica_roster(root)->peers[count].node;
     for (uint32_t i = 0; !root && map && i < map->node_count && count < REPLICA_NODES_MAX; i++)
-        if (map->nodes[i].flags & PARTITION_NODE_ROOT)
+        if (partition_node_at(map, i)->flags & PARTITION_NODE_ROOT)
             out_nodes[count++] = map->nodes[i].peer.node;
     return count;
 }
@@ -79,7 +79,8 @@ await_connections(const struct inquiry *inquiry)
     do {
         is_missing = false;
         for (uint32_t i = 0; map && i < map->node_count; i++)
-            is_missing |= !(map->nodes[i].flags & (PARTITION_NODE_GONE | PARTITION_NODE_NO_DATA)) &&
+            is_missing |= !(partition_node_at(map, i)->flags &
+                            (PARTITION_NODE_GONE | PARTITION_NODE_NO_DATA)) &&
                           !mesh_connected(inquiry->shard, map->nodes[i].peer.node);
     } while (is_missing && skein_now_ns() < until_ns &&
              skein_sleep(skein_deadline_in(10 * PARTITION_MS)) == 0);
@@ -88,9 +89,11 @@ await_connections(const struct inquiry *inquiry)
 static const struct partition_call *
 call_to(const struct inquiry *inquiry, uint32_t node)
 {
-    for (uint32_t i = 0; i < inquiry->call_count; i++)
+    for (uint32_t i = 0; i < inquiry->call_count; i++) {
+        skein_assert(inquiry->calls[i].partition == PARTITION_INVENTORY);
         if (inquiry->calls[i].node == node)
             return &inquiry->calls[i];
+    }
     return NULL;
 }
 
@@ -138,7 +141,7 @@ ask(struct inquiry *inquiry, bool asks_all)
     for (uint32_t i = 0, count = asks_all ? list_members(inquiry, members) : 0; i < count; i++)
         add_call(inquiry, members[i], request);
     for (uint32_t i = 0; map && i < map->node_count; i++) {
-        const struct partition_node *node = &map->nodes[i];
+        const struct partition_node *node = partition_node_at(map, i);
         if (!(node->flags & (PARTITION_NODE_GONE | PARTITION_NODE_NO_DATA)) &&
             (asks_all || (one && partition_holder(one, node->peer.node))))
             add_call(inquiry, node->peer.node, request);
@@ -147,6 +150,7 @@ ask(struct inquiry *inquiry, bool asks_all)
                        skein_deadline_in(is_patient ? ASK_ONE_NS : ASK_NS));
     for (uint32_t i = 0; i < inquiry->call_count; i++) {
         struct replica_call *call = &inquiry->calls[i].call;
+        skein_assert(call->command.data == request.data);
         if (call->status == 0 &&
             !inventory_decode(call->reply, inquiry->calls[i].node, &inquiry->reported))
             call->status = -SKEIN_EPROTO;
@@ -175,7 +179,7 @@ expect(struct inquiry *inquiry, uint32_t partition, uint32_t node, uint32_t sinc
         else
             high = middle;
     }
-    struct holding *found = low < reported->count ? &reported->list[low] : NULL;
+    struct holding *found = low < reported->count ? holdings_at(reported, low) : NULL;
     if (found && found->partition == partition && found->node == node && found->since == since &&
         found->state != HOLDING_QUARANTINED) {
         *holding = *found;
@@ -192,11 +196,11 @@ expect(struct inquiry *inquiry, uint32_t partition, uint32_t node, uint32_t sinc
 static void
 probe_older(const struct inquiry *inquiry, struct holdings *holdings)
 {
-    struct partition_call *calls = mem_alloc((holdings->count + 1) * sizeof *calls);
-    size_t *places = mem_alloc((holdings->count + 1) * sizeof *places);
+    struct partition_call *calls = mem_alloc(holdings->count * sizeof *calls);
+    size_t *places = mem_alloc(holdings->count * sizeof *places);
     uint32_t count = 0;
     for (size_t i = 0; i < holdings->count; i++) {
-        const struct holding *holding = &holdings->list[i];
+        const struct holding *holding = holdings_at(holdings, i);
         if (!holding->is_older || (!inquiry->map && holding->partition > 0))
             continue;
         places[count] = i;
@@ -216,25 +220,28 @@ probe_older(const struct inquiry *inquiry, struct holdings *holdings)
     mem_free(calls);
 }
 
-static size_t
-end_of_partition(const struct holdings *holdings, size_t first)
+/* The elements from @first on that are of one partition. They stay those of @all. */
+static struct holdings
+partition_from(const struct holdings *all, size_t first)
 {
     size_t end = first;
-    while (end < holdings->count &&
-           holdings->list[end].partition == holdings->list[first].partition)
+    while (end < all->count && holdings_at(all, end)->partition == all->list[first].partition)
         end++;
-    return end;
+    return (struct holdings){all->list + first, end - first};
 }
 
 /* The reports are not of one instant, so a current replica has no lag by definition. */
 static void
-measure_lag(struct holding *list, size_t count)
+measure_lag(const struct holdings *replicas)
 {
     uint64_t commit_index = 0;
-    for (size_t i = 0; i < count; i++)
-        if (holding_is_listed(&list[i]) && list[i].commit_index > commit_index)
-            commit_index = list[i].commit_index;
-    for (struct holding *one = list; one < list + count; one++) {
+    for (size_t i = 0; i < replicas->count; i++) {
+        const struct holding *one = holdings_at(replicas, i);
+        if (holding_is_listed(one) && one->commit_index > commit_index)
+            commit_index = one->commit_index;
+    }
+    for (size_t i = 0; i < replicas->count; i++) {
+        struct holding *one = holdings_at(replicas, i);
         if (one->state == HOLDING_CURRENT)
             one->lag_entries = 0;
         else if (one->state == HOLDING_EMPTY || one->state == HOLDING_BEHIND ||
@@ -281,9 +288,10 @@ gather(struct partition_shard *shard, struct partition_map *map, uint32_t partit
     }
     sort(out);
     probe_older(inquiry, out);
-    for (size_t first = 0, end; first < out->count; first = end) {
-        end = end_of_partition(out, first);
-        measure_lag(out->list + first, end - first);
+    for (size_t first = 0; first < out->count;) {
+        const struct holdings replicas = partition_from(out, first);
+        measure_lag(&replicas);
+        first += replicas.count;
     }
     holdings_deinit(&inquiry->reported);
     mem_free(inquiry);
@@ -367,39 +375,44 @@ holdings_best(const struct holdings *holdings, uint32_t node)
 }
 
 static const struct holding *
-listed_on(const struct holding *list, size_t count, uint32_t node)
+listed_on(const struct holdings *replicas, uint32_t node)
 {
-    for (size_t i = 0; i < count; i++)
-        if (list[i].node == node && holding_is_listed(&list[i]))
-            return &list[i];
+    for (size_t i = 0; i < replicas->count; i++) {
+        const struct holding *one = holdings_at(replicas, i);
+        if (one->node == node && holding_is_listed(one))
+            return one;
+    }
     return NULL;
 }
 
 /* The members as the most advanced replica knows them. If none has reported, all listed ones vote.
  */
 static struct holding
-reference_of(const struct holding *list, size_t count)
+reference_of(const struct holdings *replicas)
 {
     struct holding reference = {0};
-    for (size_t i = 0; i < count; i++)
-        if (list[i].member_count && list[i].applied_index > reference.applied_index)
-            reference = list[i];
-    for (size_t i = 0; !reference.applied_index && i < count; i++)
-        if (holding_is_listed(&list[i]) && reference.member_count < RAFT_MEMBERS_MAX)
+    for (size_t i = 0; i < replicas->count; i++) {
+        const struct holding *one = holdings_at(replicas, i);
+        if (one->member_count && one->applied_index > reference.applied_index)
+            reference = *one;
+    }
+    for (size_t i = 0; !reference.applied_index && i < replicas->count; i++) {
+        const struct holding *one = holdings_at(replicas, i);
+        if (holding_is_listed(one) && reference.member_count < RAFT_MEMBERS_MAX)
             reference.members[reference.member_count++] =
-                (struct holding_member){(uint16_t)list[i].node, RAFT_VOTER};
+                (struct holding_member){(uint16_t)one->node, RAFT_VOTER};
+    }
     return reference;
 }
 
 static void
-explain_lack(const struct holding *list, size_t count, uint32_t node, uint32_t lacking,
-             char out_why[512])
+explain_lack(const struct holdings *replicas, uint32_t node, uint32_t lacking, char out_why[512])
 {
-    const struct holding *other = listed_on(list, count, lacking);
-    const char *what = list->is_root ? "Raft group" : "partition";
+    const struct holding *other = listed_on(replicas, lacking);
+    const char *what = replicas->list->is_root ? "Raft group" : "partition";
     enum holding_state state = other ? other->state : HOLDING_UNKNOWN;
     int at = snprintf(out_why, 512, "without node %u, %s %u would lack a majority: ", node, what,
-                      list->partition);
+                      replicas->list->partition);
     if (!lacking)
         snprintf(out_why + at, 512 - (size_t)at, "it has too few voters; add replicas first");
     else if (other && other->is_older)
@@ -417,14 +430,14 @@ explain_lack(const struct holding *list, size_t count, uint32_t node, uint32_t l
 
 /* @half: RAFT_VOTER, or RAFT_OUTGOING for the other half of a joint configuration. */
 static bool
-survives(const struct holding *list, size_t count, uint32_t node, uint8_t half, char out_why[512])
+survives(const struct holdings *replicas, uint32_t node, uint8_t half, char out_why[512])
 {
-    struct holding reference = reference_of(list, count);
+    struct holding reference = reference_of(replicas);
     uint32_t voter_count = 0, current_count = 0, lacking = 0;
     bool votes = false, has_data = false;
     for (uint32_t i = 0; i < reference.member_count; i++) {
         const struct holding_member *member = &reference.members[i];
-        const struct holding *holding = listed_on(list, count, member->node);
+        const struct holding *holding = listed_on(replicas, member->node);
         bool is_current = holding && holding->state == HOLDING_CURRENT &&
                           count_disks(&reference, member->node) == 1;
         if (member->node != node && !is_current)
@@ -439,21 +452,24 @@ survives(const struct holding *list, size_t count, uint32_t node, uint8_t half, 
     if (!votes || (2 * current_count > voter_count && has_data))
         return true;
     /* An emptied replica is no member until it is admitted again. */
-    for (size_t i = 0; !lacking && i < count; i++)
-        if (list[i].node != node && list[i].state < HOLDING_CURRENT)
-            lacking = list[i].node;
-    explain_lack(list, count, node, lacking, out_why);
+    for (size_t i = 0; !lacking && i < replicas->count; i++) {
+        const struct holding *one = holdings_at(replicas, i);
+        if (one->node != node && one->state < HOLDING_CURRENT)
+            lacking = one->node;
+    }
+    explain_lack(replicas, node, lacking, out_why);
     return false;
 }
 
 bool
 holdings_can_stop(const struct holdings *holdings, uint32_t node, char out_why[512])
 {
-    for (size_t first = 0, end; first < holdings->count; first = end) {
-        end = end_of_partition(holdings, first);
-        if (!survives(holdings->list + first, end - first, node, RAFT_VOTER, out_why) ||
-            !survives(holdings->list + first, end - first, node, RAFT_OUTGOING, out_why))
+    for (size_t first = 0; first < holdings->count;) {
+        const struct holdings replicas = partition_from(holdings, first);
+        if (!survives(&replicas, node, RAFT_VOTER, out_why) ||
+            !survives(&replicas, node, RAFT_OUTGOING, out_why))
             return false;
+        first += replicas.count;
     }
     return true;
 }

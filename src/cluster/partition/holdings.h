@@ -68,6 +68,13 @@ struct holdings {
     /* A node that is up but has failed to report, and so may have the best replica; 0: none. */
     uint32_t failed_node;
 };
+static inline struct holding *
+holdings_at(const struct holdings *holdings, size_t place)
+{
+    skein_assert(place < holdings->count);
+    return &holdings->list[place];
+}
+
 void holdings_deinit(struct holdings *holdings);
 
 /*

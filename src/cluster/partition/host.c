@@ -363,6 +363,7 @@ await_cells(void *arg)
     for (uint32_t i = 0; root && i < replica_group_count(root); i++)
         replica_end_started(replica_group(root, i));
     skein_scope_join(&shard->serving);
+    skein_assert(shard->serving.cancelled && shard->serving.live_count == 0);
     replica_driver_close(shard->cell_options.driver);
     if (shard->cell_options.log)
         wal_shared_close(shard->cell_options.log);
@@ -399,7 +400,7 @@ partition_host_stop(struct partition_host *host, uint64_t deadline_ns)
     struct replica *root = host->options.root;
     skein_scope_cancel(&host->agent);
     skein_scope_join(&host->agent);
-    skein_assert(!host->is_updating);
+    skein_assert(host->agent.live_count == 0 && !host->is_updating);
     if (root)
         fence_watch(root, NULL, NULL);
     partition_on_all(begin_stop, &(struct stop){host, deadline_ns});

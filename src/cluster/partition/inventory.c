@@ -138,6 +138,7 @@ describe(const struct visit *visit, const struct subject *subject)
     for (uint32_t i = 0; i < config->count; i++)
         holding->members[holding->member_count++] =
             (struct holding_member){(uint16_t)replica_raft_node(config->ids[i]), config->roles[i]};
+    skein_assert(holding->member_count == config->count);
     return true;
 }
 
@@ -245,8 +246,9 @@ is_in_transit(const struct partition *partition, const struct partition_holder *
 {
     bool is_newest = true, has_elder = false;
     for (uint32_t i = 0; i < partition->holder_count; i++) {
-        is_newest &= partition->holders[i].since <= holder->since;
-        has_elder |= partition->holders[i].since < holder->since;
+        uint32_t since = partition_holder_at(partition, i)->since;
+        is_newest &= since <= holder->since;
+        has_elder |= since < holder->since;
     }
     return holder->role == PARTITION_LEAVING || (partition->moving && is_newest && has_elder);
 }

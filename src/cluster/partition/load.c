@@ -86,7 +86,7 @@ partition_load_fill(struct partition_load *load, const struct partition_map *map
 {
     load->measures = mem_zalloc(map->count * sizeof *load->measures);
     for (uint32_t i = 0; i < map->count; i++) {
-        const struct partition *one = &map->partitions[i];
+        const struct partition *one = partition_at(map, i);
         size_t at = place_in(reports, one->id);
         const struct partition_measure *found = at < reports->count ? &reports->list[at] : NULL;
         if (found && found->id == one->id && found->generation == one->generation &&
@@ -116,10 +116,12 @@ divide(const struct partition_load *load, const struct partition_map *map, bool 
     }
     if (least == 0 || sum < least)
         return false;
-    for (uint32_t i = 0; i < map->count; i++)
+    for (uint32_t i = 0; i < map->count; i++) {
+        const struct partition *one = partition_at(map, i);
         out_parts[i] = load->measures[i].heard_ns
                            ? measure_of(&load->measures[i], of_requests) / sum * known_share
-                           : partition_share(map, &map->partitions[i]);
+                           : partition_share(map, one);
+    }
     return true;
 }
 
@@ -149,7 +151,7 @@ is_indivisible(const struct partition_load *load, const struct partition_map *ma
 {
     double share = partition_share(map, &map->partitions[place]), widest = 0;
     for (uint32_t i = 0; i < map->count; i++) {
-        double other = partition_share(map, &map->partitions[i]);
+        double other = partition_share(map, partition_at(map, i));
         widest = other > widest ? other : widest;
         if ((i + 1 == place || i == place + 1) && other <= share &&
             LOPSIDED * measure_of(&load->measures[i], of_requests) >=

@@ -63,10 +63,10 @@ struct partition *
 partition_map_find(struct partition_map *map, uint32_t id)
 {
     uint32_t place = map->places[id % BASE_COUNT_OF(map->places)];
-    if (place < map->count && map->partitions[place].id == id)
+    if (place < map->count && partition_at(map, place)->id == id)
         return &map->partitions[place];
     for (uint32_t i = 0; i < map->count; i++)
-        if (map->partitions[i].id == id)
+        if (partition_at(map, i)->id == id)
             return &map->partitions[i];
     return map->split.pending && map->split.child.id == id ? &map->split.child : NULL;
 }
@@ -112,7 +112,7 @@ struct partition_holder *
 partition_holder(struct partition *partition, uint32_t node)
 {
     for (uint32_t i = 0; i < partition->holder_count; i++)
-        if (partition->holders[i].node == node)
+        if (partition_holder_at(partition, i)->node == node)
             return &partition->holders[i];
     return NULL;
 }

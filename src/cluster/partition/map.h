@@ -146,6 +146,29 @@ partition_is_home(const struct partition_map *map, const struct partition *parti
 {
     return partition->id < map->home_count;
 }
+/* Elements by their place, for loops. What lies past the last is stale, and would look valid. */
+
+static inline struct partition *
+partition_at(const struct partition_map *map, uint32_t place)
+{
+    skein_assert(place < map->count);
+    return &map->partitions[place];
+}
+
+static inline struct partition_node *
+partition_node_at(const struct partition_map *map, uint32_t place)
+{
+    skein_assert(place < map->node_count);
+    return &map->nodes[place];
+}
+
+static inline const struct partition_holder *
+partition_holder_at(const struct partition *partition, uint32_t place)
+{
+    skein_assert(place < partition->holder_count);
+    return &partition->holders[place];
+}
+
 /* partition_holder - NULL if @node is not listed. */
 struct partition_holder *partition_holder(struct partition *partition, uint32_t node);
 

@@ -97,7 +97,8 @@ static bool
 is_taken(struct partition_map *map, uint32_t id)
 {
     uint32_t slot = id % BASE_COUNT_OF(map->places), place = map->places[slot];
-    return place < map->count && map->partitions[place].id % BASE_COUNT_OF(map->places) == slot &&
+    return place < map->count &&
+           partition_at(map, place)->id % BASE_COUNT_OF(map->places) == slot &&
            partition_map_find(map, id);
 }
 
@@ -170,7 +171,7 @@ get_nodes(struct wire_reader *in, struct partition_map *map)
     uint32_t count = wire_get_u16(in);
     if (count > SKEIN_PARTITION_NODES_MAX)
         return false;
-    map->nodes = mem_alloc((count + 1) * sizeof *map->nodes);
+    map->nodes = mem_alloc(count * sizeof *map->nodes);
     for (struct partition_node *node = map->nodes; map->node_count < count; node++) {
         if (!partition_node_decode(in, node) ||
             (map->node_count++ > 0 && node->peer.node <= node[-1].peer.node))

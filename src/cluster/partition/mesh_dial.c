@@ -39,7 +39,7 @@ static const struct replica_peer *
 seed_of(const struct partition_shard *shard, uint32_t node)
 {
     const struct replica_peers *seeds = &shard->host->options.seeds;
-    for (uint32_t i = 0; mesh_uses_seeds(shard) && i < seeds->count; i++)
+    for (uint32_t i = 0; i < seeds->count; i++)
         if (seeds->list[i].node == node)
             return &seeds->list[i];
     return NULL;
@@ -54,7 +54,7 @@ mesh_listed(struct partition_shard *shard, uint32_t node)
         return listed->flags & PARTITION_NODE_GONE ? NULL : &listed->peer;
     if (!shard->map && root && replica_known_nodes(root)->count > 0)
         return roster_find(replica_known_nodes(root), node);
-    return seed_of(shard, node);
+    return mesh_uses_seeds(shard) ? seed_of(shard, node) : NULL;
 }
 
 /* While a cluster migrates to keys, a pair uses them once the map has recorded both. */
@@ -107,14 +107,12 @@ say_hello(struct mesh_queue *queue, enum mesh_greeting greeting, uint64_t map_id
 static struct replica_peer
 place_of_seed(const struct partition_shard *shard, struct replica_peer peer)
 {
-    const struct replica_peers *seeds = &shard->host->options.seeds;
-    for (uint32_t i = 0; !shard->host->options.root && i < seeds->count; i++) {
-        if (seeds->list[i].node != peer.node)
-            continue;
-        peer.addr = seeds->list[i].addr;
-        memcpy(peer.host, seeds->list[i].host, sizeof peer.host);
-    }
-    return peer;
+    const struct replica_peer *seed = shard->host->options.root ? NULL : seed_of(shard, peer.node);
+    if (!seed)
+        return peer;
+    struct replica_peer place = *seed;
+    place.key = peer.key;
+    return place;
 }
 
 static int

@@ -65,7 +65,7 @@ partition_can_stop(struct partition_shard *shard, uint32_t node, char out_why[51
     partition_survey(shard, PARTITION_ASK_ROOT | PARTITION_ASK_REPLICAS, &survey);
     bool is_known = partition_survey_node(&survey, node) != NULL;
     for (size_t i = 0; i < survey.holdings.count; i++)
-        is_known |= survey.holdings.list[i].node == node;
+        is_known |= holdings_at(&survey.holdings, i)->node == node;
     int rc = 0;
     if (!survey.current)
         rc = -SKEIN_ENOLEADER;
@@ -106,7 +106,7 @@ check_replicas(struct partition_shard *shard, const struct replica_change *chang
     bool has_doubt = false, ok = true;
     holdings_gather(shard, map, HOLDINGS_ALL, &holdings);
     for (size_t i = 0; i < holdings.count; i++) {
-        struct holding one = holdings.list[i];
+        struct holding one = *holdings_at(&holdings, i);
         bool has_just_stopped = one.state == HOLDING_UNKNOWN && !one.is_older &&
                                 !is_leaving(change, one.node) &&
                                 partition_node_is_up(shard, one.node);
@@ -118,7 +118,7 @@ check_replicas(struct partition_shard *shard, const struct replica_change *chang
     }
     holdings.count = count;
     for (uint32_t i = 0; has_doubt && ok && i < map->node_count; i++)
-        if ((map->nodes[i].flags & PARTITION_NODE_ROOT) &&
+        if ((partition_node_at(map, i)->flags & PARTITION_NODE_ROOT) &&
             is_leaving(change, map->nodes[i].peer.node))
             ok = holdings_can_stop(&holdings, map->nodes[i].peer.node, out_why);
     holdings_deinit(&holdings);

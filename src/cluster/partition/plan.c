@@ -89,7 +89,7 @@ static bool
 is_eligible(const struct planner *p, uint32_t place)
 {
     uint8_t barred = PARTITION_NODE_DRAINING | PARTITION_NODE_GONE | PARTITION_NODE_NO_DATA;
-    return !(p->map->nodes[place].flags & barred) &&
+    return !(partition_node_at(p->map, place)->flags & barred) &&
            (!p->health || p->health[place] != PARTITION_DEAD);
 }
 
@@ -175,7 +175,8 @@ partition_plan_needs(struct partition_map *map, const uint8_t *health, uint32_t 
     const struct partition *needy = NULL;
     /* The child of a split counts, because its commit may already be on the way. */
     for (uint32_t i = 0; i < map->count + map->split.pending && !needy; i++) {
-        struct partition *one = i < map->count ? &map->partitions[i] : &map->split.child;
+        struct partition *one = i < map->count ? partition_at(map, i) : &map->split.child;
+        skein_assert(i < map->count || (i == map->count && map->split.pending));
         const struct partition_holder *holder = partition_holder(one, node);
         if (holder && holder->role != PARTITION_LEARNER && !has_majority(p, one))
             needy = one;
@@ -289,9 +290,10 @@ void
 partition_plan_take_back(struct partition *partition, uint32_t node)
 {
     make_first(partition, partition_holder(partition, node));
-    for (uint32_t i = 0; i < partition->holder_count; i++)
-        if (i == 0 || partition->holders[i].role == PARTITION_VOTER)
-            partition->holders[i].role = i == 0 ? PARTITION_VOTER : PARTITION_LEAVING;
+    partition->holders[0].role = PARTITION_VOTER;
+    for (uint32_t i = 1; i < partition->holder_count; i++)
+        if (partition_holder_at(partition, i)->role == PARTITION_VOTER)
+            partition->holders[i].role = PARTITION_LEAVING;
 }
 
 const char *
@@ -313,7 +315,8 @@ partition_plan_recover(struct partition_map *map, struct partition *partition, u
     }
     make_first(partition, holder);
     for (uint32_t i = 0; i < partition->holder_count; i++)
-        partition->holders[i].role = i == 0 ? PARTITION_VOTER : PARTITION_LEAVING;
+        partition->holders[i].role =
+            partition_holder_at(partition, i)->node == node ? PARTITION_VOTER : PARTITION_LEAVING;
     /* If the old majority returns, it refuses everybody who has this map. */
     partition->generation += 2;
     partition->moving = partition->recovering = true;
@@ -327,7 +330,7 @@ static struct partition_holder *
 usable_holder(const struct planner *p, struct partition *partition, uint8_t role)
 {
     for (uint32_t i = 0; i < partition->holder_count; i++) {
-        uint32_t place = place_of(p, partition->holders[i].node);
+        uint32_t place = place_of(p, partition_holder_at(partition, i)->node);
         if (partition->holders[i].role == role && is_eligible(p, place) && is_up(p, place))
             return &partition->holders[i];
     }
@@ -383,7 +386,7 @@ choose_seed(const struct planner *p, struct partition *parent)
 {
     int best = -1;
     for (uint32_t i = 0; i < p->map->node_count; i++) {
-        const struct partition_node *node = &p->map->nodes[i];
+        const struct partition_node *node = partition_node_at(p->map, i);
         const struct partition_holder *holder = partition_holder(parent, node->peer.node);
         bool has_data = partition_is_home(p->map, parent)
                             ? (node->flags & ~PARTITION_NODE_DRAINING) == PARTITION_NODE_ROOT
@@ -417,7 +420,7 @@ choose_lane(const struct planner *p, const struct partition *child)
     uint32_t seed = place_of(p, child->holders[0].node), best = 0, best_cost = UINT32_MAX;
     bool used[LANE_COUNT] = {false};
     for (uint32_t i = 0; i < p->map->count; i++)
-        used[p->map->partitions[i].lane % LANE_COUNT] |= p->map->partitions[i].holder_count > 0;
+        used[partition_at(p->map, i)->lane % LANE_COUNT] |= p->map->partitions[i].holder_count > 0;
     for (uint32_t lane = 0; lane < LANE_COUNT; lane++) {
         uint32_t cost = p->shards[seed][shard_of(p, seed, lane)].led;
         for (uint32_t i = 0; i < child->holder_count; i++)

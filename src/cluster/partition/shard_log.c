@@ -36,7 +36,7 @@ is_replaceable(const struct opening *opening)
 {
     uint32_t node = opening->host->options.replica.node;
     for (uint32_t i = 0; opening->map && i < opening->map->count; i++) {
-        struct partition *partition = &opening->map->partitions[i];
+        struct partition *partition = partition_at(opening->map, i);
         if (partition_holder(partition, node) && !partition_has_other_voters(partition, node))
             return false;
     }

@@ -115,7 +115,8 @@ standing_spread_yield(struct partition_host *host)
     if (!shard->map || !replica_yields(host->options.root))
         return;
     for (uint32_t i = 0; i < shard->map->node_count; i++)
-        if (!(shard->map->nodes[i].flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE)))
+        if (!(partition_node_at(shard->map, i)->flags &
+              (PARTITION_NODE_ROOT | PARTITION_NODE_GONE)))
             (void)mesh_send(shard, shard->map->nodes[i].peer.node, &head, bytes_borrow("", 1),
                             (struct bytes){0}, false);
 }
@@ -144,7 +145,7 @@ yield(struct partition_host *host)
 {
     uint8_t id[CLUSTER_ID_BYTES];
     char why[512];
-    atomic_store(&host->standing.state, PARTITION_UNCONFIRMED);
+    skein_assert(atomic_load(&host->standing.state) != PARTITION_SERVING);
     id_of(host->shards[0]->map, id);
     rival_store_yield(host->root_dir, host->options.replica.node, id);
     rival_explain_yield(host->root_dir, why);
@@ -242,7 +243,7 @@ standing_main(void *arg)
         }
         /* A member would ask only itself at first. */
         for (uint32_t i = 0; i < shard->map->node_count; i++)
-            if (shard->map->nodes[i].flags & PARTITION_NODE_ROOT)
+            if (partition_node_at(shard->map, i)->flags & PARTITION_NODE_ROOT)
                 (void)mesh_connected(shard, shard->map->nodes[i].peer.node);
         if (partition_read_map(shard, skein_deadline_in(ASK_NS), &map) == 0) {
             partition_map_unref(map);

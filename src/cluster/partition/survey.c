@@ -67,7 +67,7 @@ describe_partition(struct partition_shard *shard, const struct partition_map *ma
         .holder_count = partition->holder_count};
     memcpy(out->holders, partition->holders, sizeof out->holders);
     for (uint32_t i = 0; is_home && i < map->node_count; i++)
-        if ((map->nodes[i].flags & ~PARTITION_NODE_DRAINING) == PARTITION_NODE_ROOT &&
+        if ((partition_node_at(map, i)->flags & ~PARTITION_NODE_DRAINING) == PARTITION_NODE_ROOT &&
             out->holder_count < PARTITION_HOLDERS_MAX)
             out->holders[out->holder_count++].node = (uint16_t)map->nodes[i].peer.node;
 }
