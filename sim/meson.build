@@ -71,7 +71,9 @@ if build_tests
     'partitions/script_controller.c', 'partitions/script_coordinator.c', 'partitions/script_directory.c',
     'partitions/script_interface.c', 'partitions/script_operator.c', 'partitions/script_participant.c',
     'partitions/script_planner.c', 'partitions/script_shortage.c', 'partitions/script_split.c',
-    'partitions/script_standing.c', 'partitions/script_steps.c', 'partitions/script_transfer.c', dependencies: sim)
+    'partitions/script_standing.c', 'partitions/script_steps.c', 'partitions/script_transfer.c',
+    'partitions/script_files.c', 'partitions/script_members.c', 'partitions/script_mesh.c',
+    have_tls ? ['partitions/script_keys.c'] : [], c_args: have_tls ? ['-DHAVE_TLS'] : [], dependencies: sim)
   test('sim/partitions', partitions_test, suite: ['unit', 'unsanitized'], timeout: 600)
   test('sim/partitions_soak', partitions_test, args: ['', '2', '40'], suite: 'soak', timeout: 1800)
   test('sim/serial', executable('sim_serial_test', 'transactions/serial_test.c',

@@ -18,7 +18,12 @@ main(int argc, char **argv)
         operator_scripts,    interface_scripts,   call_scripts,     directory_scripts,
         coordinator_scripts, participant_scripts, planner_scripts,  split_scripts,
         transfer_scripts,    shortage_scripts,    standing_scripts, round_scripts,
-        cell_scripts,        controller_scripts};
+        cell_scripts,        controller_scripts,  mesh_scripts,     file_scripts,
+        member_scripts,
+#ifdef HAVE_TLS
+        key_scripts,
+#endif
+    };
     bool shows_log = argc > 1 && strcmp(argv[1], "--log") == 0;
     argv += shows_log;
     argc -= shows_log;

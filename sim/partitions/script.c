@@ -2,6 +2,7 @@
 /* The machines on which scripts run, their oracles, and the steps that many scripts take. */
 #include "sim/partitions/script.h"
 
+#include <ctype.h>
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -20,6 +21,11 @@ static struct run {
     uint64_t seed;
     bool is_done, shows_log;
     uint32_t map_checksums[EPOCH_COUNT_MAX]; /* by epoch */
+    struct unsynced {
+        const struct skein_fiber *fiber; /* whose next operation must be the sync */
+        uint64_t since_ns;               /* 0: there is none */
+    } unsynced[NODE_COUNT + 1];     /* a change of the folder for cells whose sync has not begun */
+    char names[NODE_COUNT + 1][16]; /* of the cluster, as lent to each node while it opens */
     size_t log_bytes;
     char log[1 << 18];
 } run;
@@ -334,7 +340,49 @@ check_shard(struct partition_shard *shard)
         const struct partition *child = &shard->map->split.child;
         if (cell_partition(cell, shard->map) == child)
             EXPECT(cell->fence_generation == child->generation + 1);
+        /* A replica that was reopened has to show again that it has caught up. */
+        EXPECT(!cell->replica || !cell->currency.proven_ns ||
+               cell->currency.proven_ns >= cell->opened_ns);
     }
+    for (uint32_t i = 0; i < MESH_BUCKETS; i++)
+        list_for_each (link, &shard->mesh.peers[i]) {
+            uint32_t number = LIST_ENTRY(link, struct mesh_peer, link)->queues[0].target;
+            EXPECT(number >= 1 && number <= STRANGER);
+        }
+}
+
+/* ---- disks ---- */
+
+static uint32_t
+own_number(void)
+{
+    for (uint32_t number = 1;; number++) {
+        const struct sim_host *host = host_of(number);
+        for (unsigned i = 0; i < host->shard_count; i++)
+            if ((i ? host->others[i - 1].shard : host->shard) == shard_self())
+                return number;
+    }
+}
+
+/* A replica's directory or the record of a removal must not return after a power loss. */
+static uint64_t
+watch_syncs(void *owner, const struct backend_op *op)
+{
+    static const char folder[] = "data/partitions/";
+    uint32_t number = own_number();
+    struct unsynced *unsynced = &run.unsynced[number];
+    if (unsynced->fiber == skein_fiber_self() && op->kind != BACKEND_OPEN)
+        *unsynced =
+            (struct unsynced){.since_ns = op->kind == BACKEND_SYNC ? 0 : unsynced->since_ns};
+    if (!op->path || strncmp(op->path, folder, sizeof folder - 1) != 0)
+        return 0;
+    const char *name = op->path + sizeof folder - 1;
+    bool needs_sync = op->kind == BACKEND_RENAME
+                          ? isdigit((uint8_t)name[0]) && !strchr(name, '/')
+                          : op->kind == BACKEND_UNLINK && strcmp(name, "removed") == 0;
+    if (needs_sync && exists(number, op->path))
+        *unsynced = (struct unsynced){skein_fiber_self(), skein_now_ns()};
+    return 0;
 }
 
 /* ---- the machines ---- */
@@ -390,11 +438,18 @@ serve(struct script_node *own, struct skein_partitions *node)
         t.node = node;
         EXPECT(skein_spawn(&scope, "script", script_main, NULL, SKEIN_STACK_LARGE) == 0);
     }
+    EXPECT(!strstr(own->why, skein_error_text(0)));
+    snprintf(own->why, sizeof own->why, UNTOUCHED);
     for (; own->wanted && (own->failure = skein_partitions_failure(node, own->why)) == 0;
          pause_ms(20)) {
+        struct partition_host *host = partition_api_shard(node)->host;
+        uint32_t number = host->options.replica.node;
+        EXPECT(strcmp(own->why, UNTOUCHED) == 0);
+        EXPECT(!run.unsynced[number].since_ns || ms_since(run.unsynced[number].since_ns) < 100);
         watch_map(partition_api_shard(node)->map, &epoch);
-        EXPECT(!partition_api_shard(node)->host->wants_whole_map); /* every delta fits */
-        check_shard(partition_api_shard(node));
+        EXPECT(!host->wants_whole_map); /* every delta fits */
+        for (unsigned i = 0; i < host->shard_count; i++)
+            check_shard(host->shards[i]);
         if (own->job)
             own->job(node);
         own->job = NULL;
@@ -403,7 +458,19 @@ serve(struct script_node *own, struct skein_partitions *node)
     if (own->failure && !own->may_fail)
         return;
     skein_scope_join(&scope);
-    skein_partitions_stop(node, soon());
+    uint64_t begun_ns = skein_now_ns();
+    skein_partitions_stop(node, own->stops_at_once ? begun_ns : soon());
+    own->stop_ms = ms_since(begun_ns);
+}
+
+static void
+adjust(struct skein_partitions_options *options)
+{
+    char *name = run.names[options->replica.node];
+    snprintf(name, sizeof run.names[0], "%s", options->replica.cluster_name);
+    options->replica.cluster_name = name;
+    if (run.script->adjust)
+        run.script->adjust(options);
 }
 
 static int
@@ -417,10 +484,13 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
     while (!own->wanted)
         pause_ms(50);
     do_damage(own, sim->nodes[number - 1].host->disk);
+    sim_disk_faults(disk_of(number))->delay = watch_syncs;
+    run.unsynced[number] = (struct unsynced){0};
     own->why[0] = '\0';
     if (own->spare_fiber_count)
         shard_self()->fiber_count_max = shard_self()->fiber_count + own->spare_fiber_count;
-    own->failure = sim_partitions_open_with(&node, number, ROOT_COUNT, options, NULL, own->why);
+    own->failure = sim_partitions_open_with(&node, number, ROOT_COUNT, options, adjust, own->why);
+    run.names[number][0]++;
     if (own->failure == 0)
         serve(own, node);
     if (own->failure && !own->may_fail)

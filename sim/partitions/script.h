@@ -13,13 +13,16 @@
 /*
  * A script runs on node 1 of a simulated cluster of counters, without random faults. The first
  * ROOT_COUNT nodes run from the start. Every run also fails if a node fails unexpectedly, holds a
- * malformed map or another map of an epoch than its peers, or keeps memory or files when it stops.
+ * malformed map or another map of an epoch than its peers, renames a replica's directory without a
+ * sync, or keeps memory or files when it stops.
  */
 
 #define ROOT_COUNT 3u
 #define NODE_COUNT 6u
 #define PARTITIONS_MAX 32u
 #define FIBERS_PLENTY 10000u
+#define STRANGER 9u           /* the number of a node that has no machine */
+#define UNTOUCHED "untouched" /* a message that a call without an error must leave */
 #define EXPECT(condition) script_expect(condition, #condition, __FILE__, __LINE__)
 /* The call returns @code, and its message in t.why contains @text. */
 #define EXPECT_ERROR(call, code, text) \
@@ -32,12 +35,14 @@ struct script {
     struct skein_partition_policy policy;
     enum skein_partition_scheme scheme;
     bool needs_no_cluster; /* it runs outside the simulated world */
+    void (*adjust)(struct skein_partitions_options *options); /* at each start; may be NULL */
 };
 
 extern const struct script operator_scripts[], interface_scripts[], call_scripts[],
     directory_scripts[], coordinator_scripts[], participant_scripts[], planner_scripts[],
     split_scripts[], transfer_scripts[], shortage_scripts[], standing_scripts[], round_scripts[],
-    cell_scripts[], controller_scripts[];
+    cell_scripts[], controller_scripts[], mesh_scripts[], key_scripts[], file_scripts[],
+    member_scripts[];
 
 enum damage { DAMAGE_NONE, DAMAGE_WIPE, DAMAGE_CORRUPT };
 
@@ -47,6 +52,10 @@ struct script_node {
     bool may_fail;      /* then it stays down, with `failure` and `why` set */
     int failure;
     uint32_t spare_fiber_count; /* unless 0, how many fibers its first shard has left at a start */
+    uint8_t rotation_count;     /* for scripts with keys: how often it has got a new one */
+    bool has_previous_key;
+    bool stops_at_once; /* its stops have a deadline that has passed */
+    uint64_t stop_ms;   /* how long its last stop took */
     char why[512];
     struct skein_partitions *handle; /* while it runs */
     void (*job)(struct skein_partitions *node);
@@ -125,6 +134,8 @@ struct partition_hooks *own_hooks(uint32_t number);
 void leave_fibers(uint32_t number, uint32_t count);
 /* is_ready - partition_is_ready of a running node, with the reason in t.why. */
 bool is_ready(uint32_t number);
+/* crash_in - kill a node after this time. It starts again if it is still wanted. */
+void crash_in(uint32_t number, uint64_t delay_ns, bool loses_power);
 /* cut - drop everything between two nodes, until heal. */
 void cut(uint32_t from, uint32_t to);
 /* restart_failing - start a node, which must fail soon with @code and a reason with @text. */
@@ -139,6 +150,16 @@ uint32_t since_of(uint32_t number);
 /* path_of - a replica's directory. It lasts for the next three calls. */
 const char *path_of(uint32_t id, uint32_t since, const char *suffix);
 bool exists(uint32_t number, const char *path);
+/* put_path - on a node's disk, rename @from to @path, or without @from create a folder or a file.
+ */
+void put_path(uint32_t number, const char *from, const char *path, bool is_folder);
+/* copy_file - on the caller's own disk. */
+void copy_file(const char *from, const char *to);
+/* shard_of - the shard of a running node that has the partition of counter 0, if the node has it.
+ */
+struct partition_shard *shard_of(uint32_t number);
+/* await_failure - a node that `may_fail` ends soon with @code and a reason with @text. */
+void await_failure(uint32_t number, int code, const char *text);
 /* holding_of - what the node reports of its newest directory in @state, which it must have. */
 struct holding holding_of(uint32_t id, uint32_t number, enum holding_state state);
 int recover_from(uint32_t id, uint32_t number);

@@ -477,6 +477,7 @@ dial_while_wanted(void)
     pause_ms(6000);
     EXPECT(queue->up);
     set_running(holder, false);
+    EXPECT(t.nodes[holder].stop_ms < 500); /* it has no call to wait for */
     pause_ms(3000);
 
     /* The node is dialled ever more slowly, with one warning on each shard. What was queued for
@@ -666,7 +667,47 @@ end_inbound_connections(void)
     EXPECT(end_call(&caller, NULL) == -SKEIN_EUNKNOWN && caller.took_ms < 200);
 }
 
+/* A node that the map no longer lists loses its connection, and calls to it end at once. */
+static void
+end_outbound_connections(void)
+{
+    struct partition_shard *shard = partition_api_shard(t.node);
+    uint32_t holder = move_away(ROOT_COUNT + 1);
+    const struct mesh_queue *queue = mesh_peer(shard, holder)->queues;
+    struct partition_call call = call_for(holder, REPLICA_WRITE);
+    struct caller caller;
+    call.call.level = REPLICA_STALE; /* so that it gets no answer */
+    begin_call(&caller, call, 5000);
+    EXPECT(queue->up && !queue->has_failed);
+    partition_map_node(shard->map, holder)->flags = PARTITION_NODE_GONE;
+    partition_note(shard, holder, false, bytes_borrow("note", 4), (struct bytes){0});
+    pause_ms(5);
+    EXPECT(caller.is_done && end_call(&caller, NULL) == -SKEIN_EUNKNOWN && !queue->stream);
+    partition_map_node(shard->map, holder)->flags = 0;
+    increment_all();
+}
+
+/* A node's stop gives the calls that it serves a second, unless its deadline is earlier. */
+static void
+stop_while_serving(void)
+{
+    uint32_t holder = move_away(ROOT_COUNT + 1);
+    struct caller caller;
+    for (int at_once = 0; at_once <= 1; at_once++) {
+        t.nodes[holder].stops_at_once = at_once;
+        slow_down(holder, 60000);
+        begin_call(&caller, call_for(0, REPLICA_READ), 100);
+        pause_ms(50);
+        set_running(holder, false);
+        EXPECT(end_call(&caller, NULL) < 0 && t.nodes[holder].stop_ms / 500 == (at_once ? 0 : 2));
+        set_running(holder, true);
+        increment_all();
+    }
+}
+
 const struct script call_scripts[] = {
+    {"call-outbound", end_outbound_connections, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"call-stops", stop_while_serving, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-long-reads", wait_for_long_reads, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-pieces", put_pieces_together, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-wrong", refuse_wrong_calls, {1, .manual = true}, SKEIN_PARTITION_RANGES},

@@ -57,6 +57,8 @@ follow_limits(void)
         EXPECT(host->snapshot_throttle.bytes_per_second == rate);
         EXPECT(replayed / MIB == (rate < 10 * MIB ? rate : 10 * MIB) / MIB);
     }
+    set_move_rate(1);
+    EXPECT(replica->raft->pace_tick_bytes > 0); /* 0 would mean no limit */
 }
 
 static uint32_t open_count;
@@ -73,6 +75,17 @@ check_options(void *owner, uint32_t id, struct replica_options *options,
     EXPECT(options->quiesce_ticks == 2 * options->election_ticks);
     return usual_hooks->open ? usual_hooks->open(owner, id, options, out_replica, out_why)
                              : replica_open(out_replica, options, out_why);
+}
+
+static int
+add_leaving_holder(struct partition_map *map, void *number)
+{
+    struct partition *partition = partition_map_find(map, t.all[0].id);
+    if (partition_holder(partition, *(uint16_t *)number))
+        return 0;
+    partition->holders[partition->holder_count++] =
+        (struct partition_holder){*(uint16_t *)number, PARTITION_LEAVING, map->epoch + 1};
+    return 1;
 }
 
 /* The root's rank, balancing and ticket are not a partition's, and its segments are shorter. */
@@ -101,8 +114,24 @@ open_with_own_options(void)
     EXPECT(skein_partitions_move(t.node, id, holder, target, soon(), t.why) == 0);
     pause_ms(5000);
     EXPECT(open_count == 1);
+
+    /* It is reopened with other peers, but at most every two seconds. */
+    for (uint16_t number = 1; number <= 2; number++) {
+        EXPECT(partition_update(partition_api_shard(t.node), add_leaving_holder, &number, soon()) ==
+               0);
+        pause_ms(800);
+        EXPECT(open_count == 2);
+    }
+    pause_ms(1000);
+    EXPECT(open_count == 3);
     heal();
     (void)settle(5);
+
+    /* The only voter never gives its data up for lost. */
+    set_running(target, false);
+    set_running(target, true);
+    increment_all();
+    EXPECT(replica_on(target, id)->host->options.refuse_damaged);
 }
 
 /* A leader that was just elected probably replaces one that is failing, so it keeps the lead for a
@@ -115,9 +144,7 @@ hand_back_slowly(void)
         increment_all();
 
     /* Heartbeats have a connection of their own, in case the first is congested. */
-    struct partition_host *host = partitions_of(leader);
-    struct partition_shard *shard = host->shards[partition_shard_of(host, owner_of(0)->lane)];
-    EXPECT(mesh_peer(shard, t.all[0].nodes[1])->queues[1].up);
+    EXPECT(mesh_peer(shard_of(leader), t.all[0].nodes[1])->queues[1].up);
     uint64_t begun_ns = skein_now_ns();
     set_running(leader, false);
     EXPECT(leader_of(id) != 0);
@@ -160,6 +187,65 @@ become_ready(void)
     (void)settle(6);
     await_ready(4);
     await_ready(6);
+}
+
+/* Of a partition that moves, only the replicas that came last may be arriving. */
+static void
+try_ages(struct skein_partitions *node)
+{
+    static const struct {
+        int others[2]; /* how much later than this node's replica they came */
+        bool is_needed;
+    } cases[] = {{{-1, -1}, false}, {{-1, 0}, false}, {{0, 0}, true}, {{-1, 1}, true}};
+    struct partition_shard *shard = partition_api_shard(node);
+    struct partition *partition = partition_map_find(shard->map, t.all[0].id), kept = *partition;
+    uint32_t since = partition_holder(partition, shard->node)->since;
+    partition_host_note_lost_files(shard->host);
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
+        const int *later = cases[i].others;
+        partition->moving = true;
+        for (uint32_t k = 0; k < partition->holder_count; k++)
+            if (partition->holders[k].node != shard->node)
+                partition->holders[k].since = (uint32_t)((int)since + *later++);
+        EXPECT(partition_is_ready(shard, t.why) == !cases[i].is_needed);
+        *partition = kept;
+    }
+}
+
+static void
+time_readiness(struct skein_partitions *node)
+{
+    uint64_t begun_ns = skein_now_ns();
+    EXPECT(!partition_is_ready(partition_api_shard(node), t.why) && ms_since(begun_ns) < 50);
+}
+
+static void
+judge_readiness(void)
+{
+    (void)move_to_data_nodes(NODE_COUNT);
+    uint32_t follower = t.all[0].nodes[1];
+    (void)script_on(follower, try_ages);
+
+    /* A replica without a leader has no barrier that is worth waiting for. */
+    set_running(follower, false);
+    isolate(follower);
+    set_running(follower, true);
+    pause_ms(500);
+    (void)script_on(follower, time_readiness);
+}
+
+/* A replica that has lost its leader learns from the map which other nodes to ask. */
+static void
+introduce_a_holder(void)
+{
+    uint32_t id = move_to_data_nodes(5), leader = t.all[0].nodes[0], follower = 9 - leader;
+    const struct roster *hinted = &replica_on(follower, id)->host->hint.nodes;
+    set_running(6, true);
+    (void)settle(6);
+    isolate(leader);
+    EXPECT(skein_partitions_move(t.node, id, leader, 6, soon(), t.why) == 0);
+    for (uint64_t begun_ns = skein_now_ns(); !roster_find(hinted, 6); pause_ms(100))
+        EXPECT(ms_since(begun_ns) < 10000);
 }
 
 /* ---- reports on replicas ---- */
@@ -306,7 +392,47 @@ answer_polls(void)
     EXPECT(partition_node_is_up(shard, 5));
 }
 
+static void
+ask_for_a_whole_map(struct skein_partitions *node)
+{
+    struct partition_host *host = partition_api_shard(node)->host;
+    host->wants_whole_map = true;
+    pause_ms(3000);
+    EXPECT(!host->wants_whole_map);
+}
+
+static void
+install_map_of_node_1(struct skein_partitions *node)
+{
+    struct wire_writer out = {0};
+    partition_map_encode(&out, partitions_of(1)->shards[0]->map);
+    partition_install(partition_api_shard(node), bytes_borrow(out.data, out.count));
+    wire_writer_deinit(&out);
+}
+
+static void
+take_maps(void)
+{
+    (void)move_to_data_nodes(4);
+
+    /* A node whose delta did not fit asks for one whole map, and then for deltas again. */
+    t.nodes[4].job = ask_for_a_whole_map;
+    pause_ms(1500);
+    set_move_rate(MIB);
+    pause_ms(1500);
+
+    /* A map that the first shard has learnt from a call of its own reaches the others too. */
+    isolate(4);
+    EXPECT(skein_partitions_set_policy(t.node, &t.policy, soon(), t.why) == 0);
+    (void)script_on(4, install_map_of_node_1);
+    pause_ms(20);
+    EXPECT(partitions_of(4)->shards[1]->map->epoch == partition_api_shard(t.node)->map->epoch);
+}
+
 const struct script cell_scripts[] = {
+    {"cell-ages", judge_readiness, {3, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"cell-introduced", introduce_a_holder, {2, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"cell-maps", take_maps, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"cell-limits", follow_limits, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"cell-options", open_with_own_options, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"cell-leader", hand_back_slowly, {3, .manual = true}, SKEIN_PARTITION_RANGES},

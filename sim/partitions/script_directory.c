@@ -6,22 +6,6 @@
 #include "sim/partitions/script.h"
 #include "sim/world/disk.h"
 
-/* Renames @from, or without that creates a folder or a file. */
-static void
-put(uint32_t number, const char *from, const char *path, bool is_folder)
-{
-    struct mem_arena *arena = mem_arena_set_current(NULL);
-    struct sim_inode *file = NULL;
-    int rc = from        ? sim_disk_rename(disk_of(number), from, path)
-             : is_folder ? sim_disk_mkdir(disk_of(number), path)
-                         : sim_disk_lookup(disk_of(number), path,
-                                           SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, &file);
-    if (file)
-        sim_disk_release(disk_of(number), file, false);
-    mem_arena_set_current(arena);
-    EXPECT(rc == 0);
-}
-
 static bool
 can_stop(uint32_t number)
 {
@@ -129,14 +113,14 @@ sweep_leftovers(void)
     uint32_t id = move_to_data_nodes(5), holder = t.all[0].nodes[0], other = 9 - holder;
     uint32_t since = since_of(holder);
     set_running(holder, false);
-    put(holder, NULL, path_of(70, 2, ".copy"), false);
-    put(holder, NULL, path_of(71, 2, ".gone"), true);
-    put(holder, NULL, path_of(71, 2, ".gone/identity"), false);
-    put(holder, NULL, path_of(72, 2, ""), true); /* it never had data */
-    put(holder, NULL, path_of(73, 2, ""), true); /* it may have */
-    put(holder, NULL, path_of(73, 2, "/wal"), true);
-    put(holder, NULL, path_of(74, 9999, ""), true); /* a newer map may list it */
-    put(holder, NULL, path_of(75, 2, ".mine"), true);
+    put_path(holder, NULL, path_of(70, 2, ".copy"), false);
+    put_path(holder, NULL, path_of(71, 2, ".gone"), true);
+    put_path(holder, NULL, path_of(71, 2, ".gone/identity"), false);
+    put_path(holder, NULL, path_of(72, 2, ""), true); /* it never had data */
+    put_path(holder, NULL, path_of(73, 2, ""), true); /* it may have */
+    put_path(holder, NULL, path_of(73, 2, "/wal"), true);
+    put_path(holder, NULL, path_of(74, 9999, ""), true); /* a newer map may list it */
+    put_path(holder, NULL, path_of(75, 2, ".mine"), true);
     set_running(holder, true);
     EXPECT(!exists(holder, path_of(70, 2, ".copy")) && !exists(holder, path_of(71, 2, ".gone")));
     EXPECT(!exists(holder, path_of(72, 2, "")) && !exists(holder, path_of(72, 2, ".gone")));
@@ -148,10 +132,10 @@ sweep_leftovers(void)
 
     /* A saved map and a record of the owner that cannot be read are replaced. */
     set_running(holder, false);
-    put(holder, NULL, "data/blank", false);
-    put(holder, "data/blank", "data/partitions/map", false);
-    put(holder, NULL, "data/blank", false);
-    put(holder, "data/blank", "data/partitions/owner", false);
+    put_path(holder, NULL, "data/blank", false);
+    put_path(holder, "data/blank", "data/partitions/map", false);
+    put_path(holder, NULL, "data/blank", false);
+    put_path(holder, "data/blank", "data/partitions/owner", false);
     set_running(holder, true);
     increment_all();
     EXPECT(script_logged("ignoring the saved partition map") == 1);
@@ -159,9 +143,9 @@ sweep_leftovers(void)
 
     /* The only replica is never quarantined for its corruption. */
     set_running(holder, false);
-    put(holder, path_of(id, since, "/identity"), "data/identity.saved", false);
+    put_path(holder, path_of(id, since, "/identity"), "data/identity.saved", false);
     restart_failing(holder, -SKEIN_ECORRUPT, "no other node has it");
-    put(holder, "data/identity.saved", path_of(id, since, "/identity"), false);
+    put_path(holder, "data/identity.saved", path_of(id, since, "/identity"), false);
     set_running(holder, true);
     increment_all();
 
@@ -288,10 +272,7 @@ expect_refusal_of_map(const char *text)
 {
     t.nodes[4].may_fail = true;
     EXPECT(script_on(4, install_offered));
-    for (uint64_t begun_ns = skein_now_ns(); t.nodes[4].running; pause_ms(20))
-        EXPECT(ms_since(begun_ns) < 2000);
-    EXPECT(t.nodes[4].failure == -SKEIN_EIDENTITY && strstr(t.nodes[4].why, text));
-    t.nodes[4].may_fail = false;
+    await_failure(4, -SKEIN_EIDENTITY, text);
     set_running(4, true);
     increment_all();
 }
@@ -315,18 +296,6 @@ keep_replicas_from_wrong_maps(void)
 }
 
 /* ---- the directory of a data node, before it starts ---- */
-
-static void
-copy_file(const char *from, const char *to)
-{
-    uint8_t data[4096];
-    int source = skein_file_open(from, SKEIN_FILE_RDWR, 0);
-    int target = skein_file_open(to, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0600);
-    ssize_t n = skein_file_pread(source, data, sizeof data, 0);
-    EXPECT(n > 0 && skein_file_pwrite(target, data, (size_t)n, 0, 0) == 0);
-    skein_close(source);
-    skein_close(target);
-}
 
 static int
 fail_at_owner(void *owner, const struct backend_op *op)
@@ -352,14 +321,24 @@ check_a_directory(void)
     /* It is claimed and locked, also in a folder that may not be read. */
     sim_disk_faults(disk_of(1))->intercept = fail_at_owner;
     EXPECT_ERROR(partition_lock_directory(&options, t.why), -EIO, "cannot write to");
+    EXPECT(skein_file_remove_tree("spare/partitions") == 0);
     sim_disk_faults(disk_of(1))->intercept = hide_parent;
     int lock = partition_lock_directory(&options, t.why);
     sim_disk_faults(disk_of(1))->intercept = NULL;
     EXPECT(lock >= 0);
     EXPECT_ERROR(partition_lock_directory(&options, t.why), -SKEIN_EBUSY, "cannot be locked");
     skein_close(lock);
+
+    /* Only the cluster can confirm whose an existing folder without a record is. */
+    EXPECT(skein_file_unlink("spare/partitions/owner", 0) == 0);
+    EXPECT((lock = partition_lock_directory(&options, t.why)) >= 0);
+    skein_close(lock);
+    EXPECT(!exists(1, "spare/partitions/owner"));
     EXPECT(partition_owner_write("spare", &wanted) == 0);
     EXPECT(partition_owner_check("spare", &wanted, t.why) == 0);
+    sim_disk_faults(disk_of(1))->intercept = fail_at_owner;
+    EXPECT_ERROR(partition_owner_check("spare", &wanted, t.why), -EIO, "spare/partitions/owner");
+    sim_disk_faults(disk_of(1))->intercept = NULL;
 
     /* A replica that was copied in from another node is named. */
     EXPECT(skein_file_mkdir("spare/partitions/5-2", 0700) == 0);
@@ -425,7 +404,29 @@ move_with_a_full_disk(void)
     increment_all();
 }
 
+/* A replica that has left and cannot take its log with it waits until others have its data. */
+static void
+leave_a_full_disk(void)
+{
+    uint32_t id = move_to_data_nodes(5), holder = t.all[0].nodes[0], target = 9 - holder;
+    fail_replicas_with(holder, -ENOSPC);
+    EXPECT(skein_partitions_move(t.node, id, holder, target, soon(), t.why) == 0);
+    for (; !replica_on(target, id); pause_ms(1))
+        continue;
+    pass_for_older(target, true);
+    (void)settle(5);
+    pause_ms(3000);
+    EXPECT(script_logged("a replica waits for disk space") == 1 && cell_find(shard_of(holder), id));
+
+    /* Any other error of the disk ends the node. */
+    t.nodes[holder].may_fail = true;
+    fail_replicas_with(holder, -EIO);
+    await_failure(holder, -EIO, "data/partitions/");
+    pass_for_older(target, false);
+}
+
 const struct script directory_scripts[] = {
+    {"dir-full-leaving", leave_a_full_disk, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"dir-full", move_with_a_full_disk, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"dir-wrong-maps", keep_replicas_from_wrong_maps, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"dir-checks", check_a_directory, {0}, SKEIN_PARTITION_RANGES},

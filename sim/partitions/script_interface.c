@@ -23,6 +23,8 @@ enum mistake {
     PEERS,
     NO_ADDRESS,
     NUMBER,
+    NO_NUMBER,
+    NO_MACHINE,
     LOCKED,
     PORT,
     OTHER_NUMBER,
@@ -47,6 +49,8 @@ static const struct {
                           [PEERS] = {-SKEIN_EINVALID, "the peers are not"},
                           [NO_ADDRESS] = {-SKEIN_EINVALID, "`address`"},
                           [NUMBER] = {-SKEIN_EINVALID, "from 1 to 65535"},
+                          [NO_NUMBER] = {-SKEIN_EINVALID, "from 1 to 65535"},
+                          [NO_MACHINE] = {-EDOM, "machine"},
                           [LOCKED] = {-SKEIN_EBUSY, "guest: cannot be locked"},
                           [PORT] = {-EADDRINUSE, "cannot listen for peers on port"},
                           [OTHER_NUMBER] = {-SKEIN_EIDENTITY, "belongs to node 65535"},
@@ -54,6 +58,12 @@ static const struct {
                           [MEMBER] = {-SKEIN_EIDENTITY, "the directory of a member"}};
 
 static enum mistake mistake;
+
+static int
+refuse_to_open(void **out_machine, void *config)
+{
+    return -EDOM;
+}
 
 /* A data node of another cluster on node 1's machine, with each option at its limit or one past. */
 static void
@@ -78,6 +88,14 @@ adjust(struct skein_partitions_options *options)
         SKEIN_PARTITION_REPLICAS_MAX + (mistake == REPLICAS),
         SKEIN_PARTITION_READ_REPLICAS_MAX + (mistake == READ_REPLICAS),
         SKEIN_PARTITION_COUNT_MAX + (mistake == PARTITIONS)};
+    if (mistake == NO_NUMBER)
+        options->replica.node = 0;
+    if (mistake == NO_MACHINE) { /* only a member opens one at once */
+        ops.open = refuse_to_open;
+        options->replica.node = 1;
+        options->replica.peers = "1=10.0.0.1:10";
+        options->replica.data_dir = "member";
+    }
     if (mistake == NO_DROP)
         options->drop = NULL;
     if (mistake == NO_KEY_OF)
@@ -345,7 +363,8 @@ place_by_hand(void)
     (void)settle(4);
     expect_copies(2, 2);
     EXPECT(holds(4) == 1 && script_logged("replica removed") == 1);
-    EXPECT(skein_partitions_rebalance(t.node, soon(), t.why) == 0);
+    snprintf(t.why, sizeof t.why, UNTOUCHED);
+    EXPECT(skein_partitions_rebalance(t.node, soon(), t.why) == 0 && strcmp(t.why, UNTOUCHED) == 0);
     (void)settle(4);
     for (uint32_t number = 1; number <= 4; number++)
         EXPECT(holds(number) == 4);

@@ -670,7 +670,100 @@ follow_rules(void)
     }
 }
 
+/* The first node of the map is as good a choice as any other. */
+static void
+choose_the_first_node(void)
+{
+    uint8_t health[6] = {[3] = PARTITION_DEAD};
+    for (int role = PARTITION_LEARNER; role <= PARTITION_LEAVING; role++) {
+        /* It replaces a dead voter, so no other replica has to change its role for that. */
+        struct partition *one = open_settled() + 1;
+        one->holders[one->holder_count++] = (struct partition_holder){2, (uint8_t)role, 1};
+        one->moving = true;
+        EXPECT(partition_plan(c.map, health, NULL) && partition_holder(one, 1));
+        EXPECT(partition_holder(one, 2)->role == role);
+        partition_map_unref(c.map);
+    }
+
+    /* The seed is the holder that leads least, and it may be draining if all are. */
+    for (uint16_t seed = 1; seed <= 3; seed++) {
+        struct partition *first = open_settled();
+        for (uint16_t k = 0; k < 3; k++) {
+            first[0].holders[k].node = (seed + k) % 3 + 1;
+            first[2].holders[k].node = (seed + k + 1) % 3 + 1;
+        }
+        EXPECT(!partition_plan_split(c.map, NULL, first, NULL));
+        EXPECT(c.map->split.child.holders[0].node == seed);
+        /* The root's group has no lane. */
+        EXPECT(c.map->split.child.lane == 0);
+        partition_map_node(c.map, seed)->flags = PARTITION_NODE_DRAINING;
+        (void)partition_plan(c.map, NULL, NULL);
+        EXPECT(c.map->split.pending);
+        partition_map_unref(c.map);
+    }
+}
+
+/* A range is halved at a slot, and on the ring down to two positions. */
+static void
+find_middles(void)
+{
+    static const struct {
+        enum skein_partition_scheme scheme;
+        uint64_t end, middle;
+    } cases[] = {{SKEIN_PARTITION_SLOTS, UINT64_C(3) << PARTITION_SLOT_SHIFT,
+                  UINT64_C(1) << PARTITION_SLOT_SHIFT},
+                 {SKEIN_PARTITION_RING, 3, 2},
+                 {SKEIN_PARTITION_RING, 2, 1},
+                 {SKEIN_PARTITION_RING, 1, 0}};
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
+        struct partition *first = open_settled();
+        c.map->scheme = cases[i].scheme;
+        first[1].start = partition_bound_of_number(cases[i].end);
+        EXPECT(!partition_plan_split(c.map, NULL, first, NULL) == (cases[i].middle > 0));
+        EXPECT(partition_bound_number(&c.map->split.child.start) == cases[i].middle);
+        partition_map_unref(c.map);
+    }
+}
+
+/* Measures count from a quarter of the limit on, and for five seconds. */
+static void
+weigh_at_limits(void)
+{
+    struct partition_reports reports = {0};
+    double held[5], led[5];
+    (void)open_settled();
+    for (uint64_t less = 0; less <= 1; less++) {
+        struct partition_load load = {{1000}, .is_complete = true};
+        for (uint32_t id = 1; id <= 4; id++)
+            partition_reports_put(
+                &reports,
+                &(struct partition_measure){id, .bytes = id == 1 ? 250 - less : 0, .heard_ns = 1});
+        partition_load_fill(&load, c.map, &reports, 5 * SIM_SECOND);
+        EXPECT(load.is_complete && partition_load_weigh(&load, c.map, held, led) == !less);
+        mem_free(load.measures);
+    }
+    struct partition_load load = {.is_complete = true};
+    partition_load_fill(&load, c.map, &reports, 5 * SIM_SECOND + 1);
+    EXPECT(!load.is_complete);
+
+    /* A narrow partition is split again only if its neighbour has at least a seventh as much. */
+    c.map->partitions[2].start = partition_bound_of_slot(16);
+    c.map->partitions[3].start = partition_bound_of_slot(32);
+    load.limits.bytes = 1;
+    load.measures[2].bytes = 1000;
+    for (uint64_t more = 0; more <= 1; more++) {
+        load.measures[1].bytes = 7000 + more;
+        EXPECT((partition_load_excess(&load, c.map, 1, 1) > 0) == !more);
+    }
+    mem_free(load.measures);
+    partition_reports_deinit(&reports);
+    partition_map_unref(c.map);
+}
+
 const struct script planner_scripts[] = {
+    {"plan-first", choose_the_first_node, .needs_no_cluster = true},
+    {"plan-middles", find_middles, .needs_no_cluster = true},
+    {"plan-weights", weigh_at_limits, .needs_no_cluster = true},
     {"plan-rules", follow_rules, .needs_no_cluster = true},
     {"plan-trouble", place_through_trouble, .needs_no_cluster = true},
     {"plan-load", place_by_load, .needs_no_cluster = true},

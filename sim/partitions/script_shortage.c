@@ -19,7 +19,8 @@ start_with_few_fibers(uint32_t number)
         while (node->failure && node->running)
             pause_ms(20);
         snprintf(t.why, sizeof t.why, "%u fibers: %.200s", node->spare_fiber_count, node->why);
-        EXPECT(node->spare_fiber_count < 100 && (node->running || node->why[0]));
+        EXPECT(node->spare_fiber_count < 100 &&
+               (node->running || (node->why[0] && strcmp(node->why, UNTOUCHED) != 0)));
     }
     node->spare_fiber_count = 0;
     set_running(number, false);
@@ -125,13 +126,26 @@ reports(const struct holding *expected)
     return has_reported;
 }
 
+static void
+fail_each_operation(const struct holding *expected)
+{
+    uint32_t failure_count = 0;
+    sim_disk_faults(disk_of(4))->intercept = fail_one_operation;
+    for (uint32_t nth = 1; operations_left == 0; nth++) {
+        operations_left = nth;
+        failure_count += !reports(expected);
+    }
+    EXPECT(failure_count >= 3);
+    operations_left = 0;
+}
+
 /* The only replica that is left is a closed one on node 4, which has to read it for each report. */
 static void
 report_while_short(void)
 {
     uint64_t counts[SIM_COUNTER_COUNT];
     uint32_t id = move_to_data_nodes(4), failure_count = 0;
-    for (int turn = 0; turn < 8; turn++) /* so that it has a checkpoint too */
+    for (int turn = 0; turn < 20; turn++) /* so that it has a checkpoint too */
         increment_all();
     memcpy(counts, t.counts, sizeof counts);
     set_running(4, false);
@@ -145,13 +159,14 @@ report_while_short(void)
     pause_ms(3000);
     const struct holding closed = holding_of(id, 4, HOLDING_UNLISTED);
 
-    sim_disk_faults(disk_of(4))->intercept = fail_one_operation;
-    for (uint32_t nth = 1; operations_left == 0; nth++) {
-        operations_left = nth;
-        failure_count += !reports(&closed);
-    }
-    EXPECT(failure_count >= 3);
-    operations_left = failure_count = 0;
+    fail_each_operation(&closed);
+
+    /* Without its log, a directory has come as far as its checkpoint. */
+    put_path(4, path_of(id, closed.since, "/wal"), "data/wal.saved", true);
+    const struct holding older = holding_of(id, 4, HOLDING_UNLISTED);
+    EXPECT(older.last_index > 0 && older.last_index <= closed.last_index && older.last_term > 0);
+    fail_each_operation(&older);
+    put_path(4, "data/wal.saved", path_of(id, closed.since, "/wal"), true);
     host_of(4)->fails_once = true;
     for (uint32_t nth = 1; host_of(4)->failing_in == 0; nth++) {
         host_of(4)->failing_in = nth;
@@ -173,6 +188,7 @@ report_while_short(void)
     pause_ms(3000);
     EXPECT(partition_read_map(partition_api_shard(t.node), soon(), &map) == 0);
     EXPECT(partition_map_find(map, id)->recovering && script_logged("cannot choose among") > 0);
+    EXPECT(script_logged("cannot choose among") <= 3); /* it pauses between attempts */
     partition_map_unref(map);
     sim_disk_faults(disk_of(4))->intercept = NULL;
     memcpy(t.counts, counts, sizeof counts);

@@ -31,15 +31,6 @@ expect_tidy(uint32_t number)
 
 /* ---- interruptions ---- */
 
-static void
-on_crash(struct sim_event *event)
-{
-    struct user_node *node = event->owner;
-    t.nodes[node->number].handle = NULL;
-    t.nodes[node->number].running = false;
-    user_node_crash(node, prng_chance(&t.random, 1, 2), 0);
-}
-
 /* Splits the widest partition. **Returns** the pending split. */
 static struct partition_split
 begin_split(void)
@@ -47,7 +38,9 @@ begin_split(void)
     const struct skein_partition_info *widest = t.all;
     for (uint32_t i = 1; i < t.status.partition_count; i++)
         widest = t.all[i].share > widest->share ? &t.all[i] : widest;
-    EXPECT(skein_partitions_split(t.node, widest->id, NULL, 0, soon(), t.why) == 0);
+    bool has_middle = partition_api_shard(t.node)->map->scheme != SKEIN_PARTITION_RANGES;
+    EXPECT(skein_partitions_split(t.node, widest->id, has_middle ? NULL : "\10", has_middle ? 0 : 1,
+                                  soon(), t.why) == 0);
     EXPECT(partition_api_shard(t.node)->map->split.pending);
     return partition_api_shard(t.node)->map->split;
 }
@@ -79,7 +72,6 @@ increment_in_session(uint64_t session, uint64_t *sequence)
 static void
 crash_during_splits(void)
 {
-    static struct sim_event crash;
     uint32_t quarantined_count = 0, aborted_count = 0;
     uint64_t session, sequence = 0;
     (void)settle(ROOT_COUNT);
@@ -88,10 +80,7 @@ crash_during_splits(void)
         struct partition_split split = begin_split();
         uint32_t victim = split.child.holders[split.child.holders[0].node == 1].node;
         uint64_t delay_ns = prng_range(&t.random, delay_ms * SIM_MS, (delay_ms + 12) * SIM_MS);
-        crash = (struct sim_event){.fire = on_crash, .owner = &t.sim->nodes[victim - 1]};
-        struct mem_arena *arena = mem_arena_set_current(NULL);
-        sim_event_at(&t.sim->world, &crash, t.sim->world.now_ns + delay_ns);
-        mem_arena_set_current(arena);
+        crash_in(victim, delay_ns, prng_chance(&t.random, 1, 2));
         await_rest();
         increment_in_session(session, &sequence);
         aborted_count += !partition_map_find(partition_api_shard(t.node)->map, split.child.id);
@@ -250,6 +239,98 @@ outrun_the_child(void)
     increment_all();
 }
 
+static struct {
+    bool (*is_due)(struct partition_shard *shard);
+    bool has_struck;
+} trap;
+
+static void
+isolate_when_due(void *owner, struct partition_shard *shard)
+{
+    if (trap.has_struck || !shard->map->split.pending || !trap.is_due(shard))
+        return;
+    trap.has_struck = true;
+    isolate(shard->node);
+}
+
+/* Splits the only partition, and isolates the seed as soon as it gets a map that is due. */
+static struct partition_split
+isolate_the_seed(bool (*is_due)(struct partition_shard *shard))
+{
+    trap.is_due = is_due;
+    trap.has_struck = false;
+    for (uint32_t number = 2; number <= NODE_COUNT; number++)
+        if (t.nodes[number].running)
+            own_hooks(number)->on_map = isolate_when_due;
+    struct partition_split split = begin_split();
+    for (uint64_t begun_ns = skein_now_ns(); !trap.has_struck; pause_ms(1))
+        EXPECT(ms_since(begun_ns) < 2000);
+    return split;
+}
+
+static bool
+has_its_members(struct partition_shard *shard)
+{
+    const struct partition_split *split = &shard->map->split;
+    return split->begun && !split->child.moving && split->child.holders[0].node == shard->node &&
+           partition_local(shard, split->parent);
+}
+
+/* The seed lags behind the parent's leader, and what it lacked turns out to be too much. */
+static void
+outrun_the_seed(void)
+{
+    (void)settle(ROOT_COUNT);
+    await_leaders();
+    struct partition_split split = isolate_the_seed(has_its_members);
+    EXPECT(leader_of(split.parent) == 1);
+    pause_ms(30);
+    limit_tails(1);
+    for (uint8_t key = 0; key < 4; t.counts[key++]++)
+        EXPECT(skein_partitions_write(t.node, &key, 1, &key, 1, NULL, 0, soon()) == 8);
+    heal();
+    await_rest();
+    EXPECT(t.status.partition_count == 1 && script_logged("state=catching-up") == 1);
+    increment_all();
+}
+
+/* Without the root a seed gets as far as the fence. Its copy may then have served, and is kept. */
+static void
+lose_the_root(void)
+{
+    (void)move_to_data_nodes(4);
+    for (int stops = 0; stops <= 1; stops++) {
+        struct partition_split split = isolate_the_seed(has_its_members);
+        pause_ms(7000);
+        EXPECT(script_logged("state=committing") == 1);
+        set_running(4, !stops);
+        EXPECT(t.nodes[4].stop_ms < 2000);
+        heal();
+        set_running(4, true);
+        pause_ms(3000);
+        (void)settle(4);
+        EXPECT(exists(4, path_of(split.child.id, split.child.holders[0].since, ".quarantined")));
+        EXPECT(t.status.partition_count == 1 && script_logged("replica quarantined") == 1);
+        script_forget_log();
+    }
+}
+
+static int
+fail_reads(void *owner, const struct backend_op *op)
+{
+    return op->kind == BACKEND_READ ? -EIO : 0;
+}
+
+static void
+fail_to_read_the_parent(void)
+{
+    (void)move_to_data_nodes(4);
+    sim_disk_faults(disk_of(4))->intercept = fail_reads;
+    (void)begin_split();
+    (void)settle(4);
+    EXPECT(script_logged("state=copying why=\"cannot copy the parent (EIO)") == 1);
+}
+
 /* ---- locks ---- */
 
 /* A request of a transaction whose LOCK takes counter 1. */
@@ -400,7 +481,43 @@ sleep_and_wake(void)
     increment_all();
 }
 
+static uint32_t measured_count, listed_count;
+
+static uint64_t
+count_measures(struct replica *replica)
+{
+    return measured_count++;
+}
+
+static int
+count_listings(void *owner, const struct backend_op *op)
+{
+    listed_count += op->kind == BACKEND_LIST;
+    return 0;
+}
+
+/* A node whose partitions sleep does no chores for them, and still follows a new map at once. */
+static void
+sleep_until_split(void)
+{
+    (void)move_to_data_nodes(4);
+    pause_ms(5000);
+    measured_count = listed_count = 0;
+    own_hooks(4)->count_bytes = count_measures;
+    sim_disk_faults(disk_of(4))->intercept = count_listings;
+    pause_ms(12000);
+    EXPECT(measured_count >= 3 && measured_count <= 6 && listed_count == 0);
+    EXPECT(script_logged("keeping unlisted replicas") == 0);
+    (void)begin_split();
+    pause_ms(500);
+    EXPECT(!partition_api_shard(t.node)->map->split.pending);
+}
+
 const struct script split_scripts[] = {
+    {"split-lagging", outrun_the_seed, {.manual = true}},
+    {"split-rootless", lose_the_root, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"split-unreadable", fail_to_read_the_parent, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"sleep-split", sleep_until_split, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"split-crashes", crash_during_splits, {.manual = true}, SKEIN_PARTITION_RING},
     {"split-aborted", lose_a_holder_of_the_child, {.manual = true}},
     {"split-backoff", back_off},

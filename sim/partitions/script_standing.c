@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a node serves by its map only while it belongs to the cluster, remembers a removal without
  * a network, and ends when another cluster has taken the place of its own. */
+#include "replica/white_box.h"
 #include "sim/partitions/script.h"
 
 /* ---- removal ---- */
@@ -50,11 +51,13 @@ return_after_removal(void)
     pause_ms(5000);
     EXPECT(!is_ready(4) && strstr(t.why, "it was removed"));
     EXPECT(script_logged("serving by the saved map") == 0);
+    EXPECT(mesh_uses_seeds(partitions_of(4)->shards[0])); /* the members may all be others by now */
     admit_strangers(true);
     heal();
     (void)settle(4);
     pause_ms(2000);
     EXPECT(is_ready(4) && script_on(4, read_stale) == 8 && !exists(4, REMOVED_PATH));
+    EXPECT(!mesh_uses_seeds(partitions_of(4)->shards[0]));
 }
 
 static uint32_t refusing_epoch;
@@ -175,10 +178,18 @@ yield_with_the_root(void)
     (void)holding_of(id, holder, HOLDING_EMPTY);
     t.nodes[holder].may_fail = true;
     EXPECT(!script_on(holder, hear_of_a_yield));
-    for (uint64_t begun_ns = skein_now_ns(); t.nodes[holder].running; pause_ms(20))
-        EXPECT(ms_since(begun_ns) < 2000);
-    EXPECT(t.nodes[holder].failure == -SKEIN_EIDENTITY);
+    await_failure(holder, -SKEIN_EIDENTITY, "has met an older cluster");
     restart_failing(holder, -SKEIN_EIDENTITY, "has met an older cluster");
+
+    /* The record is the id of the map and eight zeros, and holds for no other map. */
+    const uint8_t stored[CLUSTER_ID_BYTES] = {1, 2, 3, 4, 5, 6, 7, 8};
+    struct partition_host host = {.root_dir = (char[]){"spare"}};
+    struct partition_map map = {.id = UINT64_C(0x0807060504030201)};
+    EXPECT(skein_file_mkdir(host.root_dir, 0700) == 0);
+    rival_store_yield(host.root_dir, STRANGER, stored);
+    EXPECT_ERROR(standing_check(&host, &map, t.why), -SKEIN_EIDENTITY, "has met an older cluster");
+    map.id++;
+    EXPECT(standing_check(&host, &map, t.why) == 0);
 }
 
 const struct script standing_scripts[] = {

@@ -34,6 +34,41 @@ exists(uint32_t number, const char *path)
     return sim_disk_stat(disk_of(number), path, &stat) == 0;
 }
 
+void
+put_path(uint32_t number, const char *from, const char *path, bool is_folder)
+{
+    struct mem_arena *arena = mem_arena_set_current(NULL);
+    struct sim_inode *file = NULL;
+    int rc = from        ? sim_disk_rename(disk_of(number), from, path)
+             : is_folder ? sim_disk_mkdir(disk_of(number), path)
+                         : sim_disk_lookup(disk_of(number), path,
+                                           SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, &file);
+    if (file)
+        sim_disk_release(disk_of(number), file, false);
+    mem_arena_set_current(arena);
+    EXPECT(rc == 0);
+}
+
+void
+copy_file(const char *from, const char *to)
+{
+    static uint8_t data[16 << 10];
+    int source = skein_file_open(from, SKEIN_FILE_RDWR, 0);
+    int target = skein_file_open(to, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0600);
+    ssize_t n = skein_file_pread(source, data, sizeof data, 0);
+    EXPECT(n > 0 && (size_t)n < sizeof data &&
+           skein_file_pwrite(target, data, (size_t)n, 0, 0) == 0);
+    skein_close(source);
+    skein_close(target);
+}
+
+struct partition_shard *
+shard_of(uint32_t number)
+{
+    struct partition_host *host = partitions_of(number);
+    return host->shards[partition_shard_of(host, owner_of(0)->lane)];
+}
+
 uint32_t
 since_of(uint32_t number)
 {
@@ -58,10 +93,8 @@ holding_of(uint32_t id, uint32_t number, enum holding_state state)
 }
 
 void
-restart_failing(uint32_t number, int code, const char *text)
+await_failure(uint32_t number, int code, const char *text)
 {
-    t.nodes[number].may_fail = true;
-    set_running(number, true);
     for (uint64_t begun_ns = skein_now_ns(); t.nodes[number].running; pause_ms(20))
         EXPECT(ms_since(begun_ns) < 2000);
     snprintf(t.why, sizeof t.why, "%s", t.nodes[number].why);
@@ -70,10 +103,42 @@ restart_failing(uint32_t number, int code, const char *text)
 }
 
 void
+restart_failing(uint32_t number, int code, const char *text)
+{
+    t.nodes[number].may_fail = true;
+    set_running(number, true);
+    await_failure(number, code, text);
+}
+
+void
 cut(uint32_t from, uint32_t to)
 {
     sim_net_block(t.sim->world.net, from, to, true);
     sim_net_block(t.sim->world.net, to, from, true);
+}
+
+static struct {
+    struct sim_event event;
+    bool loses_power;
+} crash;
+
+static void
+on_crash(struct sim_event *event)
+{
+    struct user_node *node = event->owner;
+    t.nodes[node->number].handle = NULL;
+    t.nodes[node->number].running = false;
+    user_node_crash(node, crash.loses_power, 0);
+}
+
+void
+crash_in(uint32_t number, uint64_t delay_ns, bool loses_power)
+{
+    struct mem_arena *arena = mem_arena_set_current(NULL);
+    crash.event = (struct sim_event){.fire = on_crash, .owner = &t.sim->nodes[number - 1]};
+    crash.loses_power = loses_power;
+    sim_event_at(&t.sim->world, &crash.event, t.sim->world.now_ns + delay_ns);
+    mem_arena_set_current(arena);
 }
 
 int

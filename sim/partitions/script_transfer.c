@@ -401,7 +401,70 @@ answer_requests(void)
     end();
 }
 
+static void
+read_at_own_rate(struct skein_partitions *node)
+{
+    static uint8_t data[TRANSFER_PIECE_BYTES];
+    struct partition_shard *shard = partition_api_shard(node);
+    struct transfer_fetch own = {shard, .why = t.why};
+    shard->host->options.replica.snapshot_bytes_per_second = sizeof data;
+    EXPECT(transfer_fetch_open(&own) == 0 &&
+           skein_file_pwrite(own.file, data, sizeof data, 0, 0) == 0);
+    uint64_t begun_ns = skein_now_ns();
+    for (int i = 0; i < 4; i++)
+        EXPECT(transfer_fetch_read(&own, data, sizeof data, 0) == 0);
+    EXPECT(ms_since(begun_ns) >= 2000);
+    transfer_fetch_close(&own, 0);
+}
+
+/* A source keeps to its replica's rate, and a data node passes the content on at its own. */
+static void
+keep_to_rates(void)
+{
+    open_sources();
+    t.policy.move_bytes_per_second = TRANSFER_PIECE_BYTES;
+    EXPECT(skein_partitions_set_policy(t.node, &t.policy, soon(), t.why) == 0);
+    pause_ms(300);
+    begin((struct trial){4 * TRANSFER_PIECE_BYTES}, false);
+    uint64_t begun_ns = skein_now_ns();
+    EXPECT(fetch_half(0) == 0 && ms_since(begun_ns) >= 2000);
+    end();
+    set_running(4, true);
+    (void)script_on(4, read_at_own_rate);
+}
+
+/* The sources of a node that was silent once are tried second. A replica that cannot catch up may
+ * lack writes, and gets no source. */
+static void
+avoid_lost_nodes(void)
+{
+    open_sources();
+    begin((struct trial){10}, false);
+    struct transfer_part part = transfer_part_at(fetch.shard->map, PARTS, 0);
+    part.node = 1;
+    isolate(1);
+    struct partition_call call = transfer_call(&fetch, &part, TRANSFER_OPEN);
+    EXPECT(call_one(fetch.shard, &call, in_ms(300)) < 0 && source_count() == 0);
+    bytes_unref(&call.call.command);
+    heal();
+    end();
+
+    pause_ms(3000);
+    await_leaders();
+    begin((struct trial){10}, true);
+    for (uint32_t i = 0; i < t.status.partition_count; i++) {
+        fetch.shard->hints[t.all[i].id].partition = t.all[i].id;
+        fetch.shard->hints[t.all[i].id].leader = 3;
+    }
+    EXPECT(fetch_instant() == 0);
+    cut(1, 3);
+    EXPECT(fetch_both() / 100 == 25);
+    abandon();
+}
+
 const struct script transfer_scripts[] = {
+    {"transfer-rates", keep_to_rates, {.partition_count = 2, .manual = true}},
+    {"transfer-lost", avoid_lost_nodes, {.partition_count = 2}},
     {"transfer-contents", transfer_contents, {.partition_count = 2}},
     {"transfer-sources", fail_sources, {.partition_count = 2}},
     {"transfer-fetch", fail_the_fetch, {.partition_count = 2}},

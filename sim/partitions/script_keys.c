@@ -1,0 +1,116 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: in a cluster with keys, a data node finds members that have rotated theirs while it was
+ * away, rotates its own, and returns with a new one after it has lost that. */
+#include "sim/partitions/script.h"
+#include "skein/key.h"
+
+static struct skein_key
+key_of(uint32_t number, uint32_t rotation_count)
+{
+    const uint8_t seed[SKEIN_KEY_SEED_BYTES] = {(uint8_t)number, (uint8_t)rotation_count};
+    struct skein_key key;
+    EXPECT(skein_key_from_seed(&key, seed) == 0);
+    return key;
+}
+
+static bool
+admit_any(void *arg, uint32_t node, const struct skein_public_key *key)
+{
+    return true;
+}
+
+/* A data node's list of peers keeps the members' first keys. */
+static void
+use_keys(struct skein_partitions_options *options)
+{
+    static struct {
+        struct skein_key key, previous;
+        char peers[512];
+    } lent[NODE_COUNT + 1];
+    uint32_t number = options->replica.node;
+    const struct script_node *node = &t.nodes[number];
+    char *at = lent[number].peers, text[SKEIN_PUBLIC_KEY_TEXT_BYTES];
+    for (uint32_t i = 1; i <= ROOT_COUNT; i++) {
+        struct skein_key key = key_of(i, number <= ROOT_COUNT ? t.nodes[i].rotation_count : 0);
+        at += sprintf(at, ",%u=%s@10.0.0.%u:%u", i, skein_public_key_format(&key.public_key, text),
+                      i, SIM_PEER_PORT);
+    }
+    lent[number].key = key_of(number, node->rotation_count);
+    lent[number].previous = key_of(number, node->rotation_count - 1u);
+    options->replica.peers = lent[number].peers + 1;
+    options->replica.key = &lent[number].key;
+    options->replica.previous_key = node->has_previous_key ? &lent[number].previous : NULL;
+    options->replica.peer_transport = SKEIN_PEER_TLS;
+    options->admit = admit_any;
+}
+
+static bool
+is_listed_with_its_key(uint32_t number)
+{
+    const struct partition_node *node =
+        partition_map_node(partition_api_shard(t.node)->map, number);
+    const struct skein_key key = key_of(number, t.nodes[number].rotation_count);
+    return node && skein_public_key_equal(&node->peer.key, &key.public_key);
+}
+
+static void
+restart(uint32_t number, bool has_new_key, bool has_previous_key)
+{
+    set_running(number, false);
+    t.nodes[number].rotation_count += has_new_key;
+    t.nodes[number].has_previous_key = has_previous_key;
+    set_running(number, true);
+}
+
+static void
+rotate(uint32_t number)
+{
+    restart(number, true, true);
+    for (uint64_t begun_ns = skein_now_ns(); !is_listed_with_its_key(number); pause_ms(100))
+        EXPECT(ms_since(begun_ns) < 8000);
+    pause_ms(300);
+}
+
+static void
+await_root(uint32_t number)
+{
+    for (uint64_t begun_ns = skein_now_ns(); partitions_of(number)->standing.has_old_map;
+         pause_ms(100))
+        EXPECT(ms_since(begun_ns) < 8000);
+}
+
+static void
+rotate_keys(void)
+{
+    (void)settle(ROOT_COUNT);
+    set_running(4, true);
+    (void)settle(4);
+    EXPECT(is_listed_with_its_key(4));
+    pause_ms(300);
+
+    /* The only member that it reaches shows the endorsements that it has kept in a file. */
+    set_running(4, false);
+    rotate(2);
+    restart(2, false, false);
+    cut(4, 1);
+    cut(4, 3);
+    set_running(4, true);
+    await_root(4);
+    heal();
+
+    rotate(4);
+    restart(4, false, false);
+    await_root(4);
+
+    /* Without the previous key, only an operator can make the map list the new one. */
+    restart(4, true, false);
+    pause_ms(1000);
+    EXPECT(!is_listed_with_its_key(4) && script_logged("its key is not the listed one") > 0);
+    struct partition_order attach = {PARTITION_ORDER_ATTACH,
+                                     .peer = partitions_of(4)->options.self.peer};
+    EXPECT(partition_order(partition_api_shard(t.node), &attach, soon(), t.why) == 0);
+    await_root(4);
+}
+
+const struct script key_scripts[] = {
+    {"keys", rotate_keys, {1, .manual = true}, SKEIN_PARTITION_RANGES, .adjust = use_keys}, {0}};
