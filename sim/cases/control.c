@@ -247,6 +247,20 @@ edition_is_probed_once(struct test_cluster *cluster)
     skein_assert(fence_raise(replica, 2, SKEIN_NEVER) == 0 && replica->applied_index == index + 1);
 }
 
+/* Whichever edition the log has reached, that of the machine can still rise. */
+static void
+machine_edition_rises(struct test_cluster *cluster)
+{
+    static const uint16_t editions[] = {REPLICA_EDITION_KEYS, REPLICA_EDITION_CONTROL};
+    struct replica *replica = case_replica(cluster, case_start_all(cluster));
+    for (size_t i = 0; i < BASE_COUNT_OF(editions); i++) {
+        replica->edition.log = editions[i];
+        cluster->machine_ops->edition = replica->edition.machine + 1;
+        case_sleep(2000);
+        skein_assert(replica->edition.machine == cluster->machine_ops->edition);
+    }
+}
+
 CASE(edition_is_awaited, 3)
 CASE(edition_rises_in_sleep, 3)
 CASE(side_messages, 2)
@@ -255,6 +269,7 @@ CASE(maps, 1)
 CASE(no_backup_of_partitions, 1)
 CASE(fence_in_flight, 1)
 CASE(edition_is_probed_once, 1)
+CASE(machine_edition_rises, 1)
 
 int
 cases_control(void)
@@ -266,6 +281,7 @@ cases_control(void)
                                        cmocka_unit_test(test_maps),
                                        cmocka_unit_test(test_no_backup_of_partitions),
                                        cmocka_unit_test(test_fence_in_flight),
-                                       cmocka_unit_test(test_edition_is_probed_once)};
+                                       cmocka_unit_test(test_edition_is_probed_once),
+                                       cmocka_unit_test(test_machine_edition_rises)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

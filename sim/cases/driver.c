@@ -650,6 +650,33 @@ fails_after_claim(struct test_cluster *cluster)
     skein_assert(rc < 0 && rc != -SKEIN_ETIMEDOUT && !replica->checkpoint.busy);
 }
 
+static void
+on_read(void *is_done, int status, struct bytes reply, const struct trace_stages *stages)
+{
+    *(bool *)is_done = true;
+}
+
+/* A round that suspends at once does not hold up a host that was signalled with it. */
+static void
+signalled_together(struct test_cluster *cluster)
+{
+    struct driver *driver = replica_driver_open();
+    bool is_done[2] = {false, false};
+    for (uint32_t node = 1; node <= 2; node++)
+        start_alone(cluster, node, driver);
+    case_sleep(2000);
+    cluster->machine_ops->prepare = prepare_slowly;
+    for (uint32_t i = 0; i < 2; i++) {
+        const struct replica_call call = {case_replica(cluster, 1 + i), REPLICA_READ,
+                                          .command = bytes_borrow("\1\0\0", 4)};
+        skein_assert(replica_start(&call, SKEIN_NEVER, on_read, &is_done[i]) == 0);
+    }
+    case_sleep(1);
+    skein_assert(!is_done[0] && is_done[1]);
+    test_stop_all(cluster);
+    replica_driver_close(driver);
+}
+
 CASE(batches, 1)
 CASE(group_commit, 1)
 CASE(long_log, 1)
@@ -667,6 +694,7 @@ CASE(majority_set_back, 3)
 CASE(follower_set_back, 3)
 CASE(freed_and_reused, 1)
 CASE(fails_after_claim, 1)
+CASE(signalled_together, 3)
 
 int
 cases_driver(void)
@@ -687,6 +715,7 @@ cases_driver(void)
                                        cmocka_unit_test(test_majority_set_back),
                                        cmocka_unit_test(test_follower_set_back),
                                        cmocka_unit_test(test_freed_and_reused),
-                                       cmocka_unit_test(test_fails_after_claim)};
+                                       cmocka_unit_test(test_fails_after_claim),
+                                       cmocka_unit_test(test_signalled_together)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -290,9 +290,9 @@ deferred_appends(struct test_cluster *cluster)
     skein_assert(deferred_count > 0);
 }
 
-/* **Returns** the partner for an entry that commits a transaction on partitions 1 and @other. */
-static uint32_t
-partner_for(struct replica *replica, uint8_t other)
+/* An entry that commits a transaction on partitions 1 and @other. */
+static struct bytes
+entry_of_commit(uint8_t other)
 {
     uint8_t members[2 * TXN_MEMBER_BYTES] = {1, [TXN_MEMBER_BYTES] = other};
     struct wire_writer out = {0};
@@ -307,10 +307,16 @@ partner_for(struct replica *replica, uint8_t other)
     txn_put_list(&out, members, sizeof members);
     entry_begin(&writer, ENTRY_HEADER_BYTES + ENTRY_COMMAND_HEADER_BYTES + out.count, 1, 1);
     entry_add(&writer, bytes_borrow(out.data, out.count), true);
-    struct raft_entry entry = {.type = RAFT_ENTRY_NORMAL, .data = entry_end(&writer)};
+    wire_writer_deinit(&out);
+    return entry_end(&writer);
+}
+
+static uint32_t
+partner_for(struct replica *replica, uint8_t other)
+{
+    struct raft_entry entry = {.type = RAFT_ENTRY_NORMAL, .data = entry_of_commit(other)};
     const uint32_t partner = partner_on_entry(replica, &entry);
     bytes_unref(&entry.data);
-    wire_writer_deinit(&out);
     return partner;
 }
 
@@ -327,6 +333,19 @@ partners(struct test_cluster *cluster)
     memcpy(leader->host->driver->partners, follower->host->driver->partners,
            sizeof leader->host->driver->partners);
     skein_assert(partner_for(leader, 2) == node && partner_for(leader, 3) == 0);
+    /* The leader prefers that node for the entry's quorum. */
+    const uint32_t partner = follower->host->options.node;
+    struct bytes entry = entry_of_commit(2);
+    uint64_t index;
+    for (size_t i = 0; i < PARTNER_COUNT; i++)
+        leader->host->driver->partners[i].node = partner;
+    case_mute(partner);
+    skein_assert(replica_view(leader, partner)->accepted_order > 0);
+    skein_assert(fence_feed(leader, raft_term(leader->raft), entry, &index) == 0);
+    bytes_unref(&entry);
+    case_sleep(1);
+    skein_assert(replica_view(leader, partner)->accepted_order == 0);
+    case_mute(0);
     case_sleep(1100);
     skein_assert(partner_for(leader, 2) == 0);
 }

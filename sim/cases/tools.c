@@ -503,10 +503,14 @@ recovery_of_damage(struct test_cluster *cluster)
     test_stop(cluster, 1);
     skein_assert(rescue(cluster, false, 0) == 0 && !report.damage[0]);
     skein_assert(report.groups->promised_index == known.raft.last_index);
+    test_copy("/test/1/repair", "/test/repair");
     case_start_all(cluster);
     skein_assert(test_status(cluster, 1).repairs == 1 && !test_exists("/test/1/repair"));
     skein_assert(case_file_count("/test/1/wal", ".damaged") == 0);
     test_stop_all(cluster);
+    /* A promise that the log has kept is not reported. */
+    test_copy("/test/repair", "/test/1/repair");
+    skein_assert(rescue(cluster, false, 0) == 0 && report.groups->promised_index == 0);
 
     test_copy("/test/good", "/test/1");
     test_remove("/test/1/wal");

@@ -6,6 +6,7 @@
 #include <errno.h>
 
 #include "core/internal.h"
+#include "core/trace/trace.h"
 #include "sim/library_tests.h"
 #include "sim/scenes/replicas.h"
 #include "skein/call.h"
@@ -297,6 +298,32 @@ calls_during_stop(void)
            skein_replica_edition(replicas[1]) == 1);
     EXPECT_IS(replicas_write(1, SOON), -SKEIN_ECLOSED);
     skein_scope_join(&scope);
+}
+
+static int64_t
+install_tracer(void *tracer)
+{
+    return trace_install(tracer);
+}
+
+/* A call from another shard stays in the caller's trace. */
+static void
+remote_traces(void)
+{
+    const struct skein_trace_context context = {{7}, {8}, SKEIN_TRACE_SAMPLED};
+    struct tracer tracer = {.follow_parent = true}; /* it only counts what it cannot keep */
+    struct skein_span span;
+    EXPECT_IS(replicas_open(1, 1, 1, OPTIONS(0)), 0);
+    replicas_lead(1);
+    prng_init(&tracer.ids, 1);
+    skein_waitq_init(&tracer.filled);
+    EXPECT_IS(skein_call(1, install_tracer, &tracer, SKEIN_NEVER), true);
+    trace_adopt(&span, &context);
+    EXPECT_IS(replicas_write(1, SOON), 1);
+    skein_span_end(&span, 0);
+    EXPECT(tracer.overflow_count > 0);
+    EXPECT_IS(skein_call(1, install_tracer, NULL, SKEIN_NEVER), true);
+    replicas_stop_all();
 }
 
 /* ---- members ---- */
@@ -650,8 +677,14 @@ rotation(void)
     replicas_stop_all();
 }
 
-const struct scene replica_scenes[] = {SCENE(bad_options),       SCENE(refusals),
-                                       SCENE(patience),          SCENE(changes),
-                                       SCENE(changes_of_groups), SCENE(tickets),
-                                       SCENE(rotation),          SCENE(remote_calls),
-                                       SCENE(calls_during_stop), {0}};
+const struct scene replica_scenes[] = {SCENE(bad_options),
+                                       SCENE(refusals),
+                                       SCENE(patience),
+                                       SCENE(changes),
+                                       SCENE(changes_of_groups),
+                                       SCENE(tickets),
+                                       SCENE(rotation),
+                                       SCENE(remote_calls),
+                                       SCENE(calls_during_stop),
+                                       SCENE(remote_traces),
+                                       {0}};
