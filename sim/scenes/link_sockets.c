@@ -28,10 +28,20 @@ put_nothing(void *owner, struct wire_writer *out)
 {
 }
 
+static uint32_t message_count;
+
+static void
+drop_sender(void *owner, uint32_t from, struct bytes message)
+{
+    message_count++;
+    CALL(3 - from, drop_peer, from);
+}
+
 static void
 start(uint32_t node, bool has_keys)
 {
-    static const struct replica_link_handler handler = {.on_lost = ignore,
+    static const struct replica_link_handler handler = {.on_message = drop_sender,
+                                                        .on_lost = ignore,
                                                         .on_refused = ignore,
                                                         .is_leaderless = is_leaderless,
                                                         .credential = put_nothing};
@@ -180,6 +190,24 @@ outdated_names(void)
     }
 }
 
+/* Once a peer's key is revoked, not even its buffered messages are delivered. */
+static void
+revoked_in_a_batch(void)
+{
+    for (uint32_t from = 1; from <= 2; from++) {
+        start(1, true);
+        start(2, true);
+        scene_sleep(3 * SECOND);
+        message_count = 0;
+        for (int i = 0; i < 5; i++)
+            EXPECT_IS(CALL(from, send, 3 - from, bytes_borrow("\1", 1)), 0);
+        scene_sleep(SOON);
+        EXPECT_IS(message_count, 1);
+        stop(1);
+        stop(2);
+    }
+}
+
 /* Silent connections give way at the limit. If none can, the new one is refused. */
 static void
 crowds(void)
@@ -204,10 +232,6 @@ crowds(void)
     stop(1);
 }
 
-const struct scene link_socket_scenes[] = {SCENE(connections),
-                                           SCENE(dropped_peers),
-                                           SCENE(few_fibers),
-                                           SCENE(moved_peers),
-                                           SCENE(crowds),
-                                           SCENE(outdated_names),
-                                           {0}};
+const struct scene link_socket_scenes[] = {
+    SCENE(connections), SCENE(dropped_peers),  SCENE(few_fibers),         SCENE(moved_peers),
+    SCENE(crowds),      SCENE(outdated_names), SCENE(revoked_in_a_batch), {0}};

@@ -253,6 +253,9 @@ drop_outbound(struct link_tcp_outbound *out)
     out->gone = true;
     out->accepted = NULL;
     skein_scope_cancel(&out->scope);
+    /* Its reader could deliver more before the dialler has passed the cancellation on. */
+    if (out->dialled)
+        skein_scope_cancel(out->dialled->scope);
     link_tcp_cancel_inbound(out, NULL);
     link_tcp_reap_outbounds(out->tcp);
 }
