@@ -163,12 +163,50 @@ log_is_released_by_a_chunk(struct test_cluster *cluster)
     skein_assert(is_sending(cluster, 1) && held_index(cluster) == 0);
 }
 
+static bool
+loses_acceptance(uint32_t from, uint32_t to, struct bytes message)
+{
+    return from != 2 || case_raft_count(message, RAFT_APPEND_RESPONSE) == 0;
+}
+
+/* What an earlier disk of the node has acknowledged does not shorten the log that is kept. */
+static void
+earlier_disk_does_not_count(struct test_cluster *cluster)
+{
+    cluster->catchup_log_bytes = 1 << 20;
+    (void)start_behind(cluster);
+    struct replica *leader = case_replica(cluster, 1);
+    case_delay(BACKEND_ALLOCATE, ".part", 50);
+    case_await(cluster, is_sending, 1);
+    case_state.passes = loses_acceptance;
+    replica_view(leader, 2)->accepted_index = leader->checkpoint.index + 100;
+    case_await(cluster, has_installed, 2);
+    case_sleep(CASE_TICK_MS);
+    skein_assert(snapshot_send_keeps(leader) == leader->checkpoint.index + 1);
+}
+
+/* A machine that keeps its own state needs the file no longer than the transfer lasts. */
+static void
+file_goes_after_the_transfer(struct test_cluster *cluster)
+{
+    cluster->persists = true;
+    cluster->catchup_log_bytes = 1 << 20;
+    (void)start_behind(cluster);
+    case_await(cluster, has_installed, 2);
+    test_write_ids(cluster, 1, 5, 6);
+    case_checkpoint(cluster, 1);
+    case_sleep(100);
+    skein_assert(case_file_count("/test/1", ".skc") == 0);
+}
+
 CASE(waiters_go_on, 3)
 CASE(snapshot_is_persisted, 3)
 CASE(slow_allocation, 3)
 CASE(slow_commit, 3)
 CASE(log_is_released_by_a_checkpoint, 3)
 CASE(log_is_released_by_a_chunk, 3)
+CASE(earlier_disk_does_not_count, 3)
+CASE(file_goes_after_the_transfer, 3)
 
 int
 cases_loading(void)
@@ -178,6 +216,8 @@ cases_loading(void)
                                        cmocka_unit_test(test_slow_allocation),
                                        cmocka_unit_test(test_slow_commit),
                                        cmocka_unit_test(test_log_is_released_by_a_checkpoint),
-                                       cmocka_unit_test(test_log_is_released_by_a_chunk)};
+                                       cmocka_unit_test(test_log_is_released_by_a_chunk),
+                                       cmocka_unit_test(test_earlier_disk_does_not_count),
+                                       cmocka_unit_test(test_file_goes_after_the_transfer)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -11,6 +11,7 @@
 #include "replica/reconfig/admission.h"
 #include "replica/membership/member_change.h"
 #include "replica/membership/peers.h"
+#include "replica/state/replica.h"
 
 _Static_assert(SKEIN_REPLICA_NODES_MAX == REPLICA_NODES_MAX, "nodes");
 _Static_assert((int)SKEIN_MEMBERS_ADD == (int)REPLICA_ADD &&
@@ -140,12 +141,10 @@ skein_members_key(struct skein_replica *replica, uint32_t node, struct skein_pub
     if (api_is_remote(replica))
         return (int)api_remote(&(struct api_call){
             .function = API_MEMBERS_KEY, .replica = replica, .number = node, .out = out_key});
-    struct replica_member members[RAFT_MEMBERS_MAX];
-    uint32_t count = replica_members(replica_group(api_replica(replica), 0), members);
-    for (uint32_t i = 0; i < count; i++)
-        if (members[i].node == node && replica_key_is_set(&members[i].key)) {
-            *out_key = members[i].key;
-            return 0;
-        }
-    return -SKEIN_ENOTFOUND;
+    const struct replica_peer *member =
+        roster_find(members_roster(replica_group(api_replica(replica), 0)), node);
+    if (!member || !replica_key_is_set(&member->key))
+        return -SKEIN_ENOTFOUND;
+    *out_key = member->key;
+    return 0;
 }

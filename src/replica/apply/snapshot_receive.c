@@ -201,6 +201,7 @@ static bool
 is_early(const struct snapshot_receive *receive, struct bytes data)
 {
     struct envelope_chunk chunk;
+    skein_assert(data.count > 0); /* the inbox takes no empty message */
     return receive->receiver && envelope_get_chunk(data, &chunk) == 0 &&
            chunk.transfer == receive->transfer &&
            chunk.offset > checkpoint_receive_offset(receive->receiver);
@@ -224,6 +225,7 @@ take_pending(struct snapshot_receive *receive, uint32_t place)
     receive->pending_count--;
     for (uint32_t i = place; i < receive->pending_count; i++)
         receive->pending[i] = receive->pending[i + 1];
+    receive->pending[receive->pending_count] = (struct inbox_message){0};
     return taken;
 }
 

@@ -344,8 +344,12 @@ hands_over(struct replica *replica, const struct raft_change *changes, uint32_t 
 {
     struct member_change *change = &replica->change;
     bool goes = false, waits;
-    for (uint32_t i = 0; i < count; i++)
-        goes |= changes[i].node == replica->host->raft_id && changes[i].type != RAFT_CHANGE_UPDATE;
+    for (uint32_t i = 0; i < count; i++) {
+        if (changes[i].type == RAFT_CHANGE_UPDATE)
+            continue;
+        skein_assert(raft_config_find(&replica->config, changes[i].node) >= 0);
+        goes |= changes[i].node == replica->host->raft_id;
+    }
     if (!goes)
         return false;
     uint64_t heir = find_heir(replica, &waits);

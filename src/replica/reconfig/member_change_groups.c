@@ -120,6 +120,7 @@ static bool
 lets_go(const struct replica *other, const struct raft_change *changes, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
+        skein_assert(changes[i].type == RAFT_CHANGE_REMOVE);
         int at = members_find(other, replica_raft_node(changes[i].node));
         /* A witness cannot become a learner first. It leads no group, and keeps running while one
          * counts on its vote. */
