@@ -349,6 +349,32 @@ removed_member_is_dropped(struct test_cluster *cluster)
     skein_assert(!host_peer(host, 2));
 }
 
+static bool
+keeps_raft_from_third(uint32_t from, uint32_t to, struct bytes message)
+{
+    return to != 3 || message.data[0] != ENVELOPE_RAFT;
+}
+
+/* A new disk that no leader has admitted yet cannot have been removed, whoever refuses it. */
+static void
+refused_before_admission(struct test_cluster *cluster)
+{
+    case_start_led_by(cluster, 1);
+    test_stop(cluster, 3);
+    test_empty(cluster, 3);
+    case_state.passes = keeps_raft_from_third;
+    case_start(cluster, 3);
+    case_sleep(30 * CASE_TIMEOUT_MS);
+    struct replica *joining = case_replica(cluster, 3);
+    skein_assert(joining->phase == REPLICA_JOINING && raft_term(joining->raft) == 0);
+    for (uint32_t node = 1; node <= 2; node++) {
+        host_peer(joining->host, node)->heard_ns = 1;
+        host_peer(joining->host, node)->refused_ns = skein_now_ns();
+    }
+    members_tick(joining->host, skein_now_ns());
+    skein_assert(!case_has_failed(cluster, 3));
+}
+
 CASE(issuing, 2)
 CASE(redeeming, 2)
 CASE(endorsements, 2)
@@ -359,6 +385,7 @@ CASE(ages_of_clusters, 1)
 CASE(which_key_counts, 3)
 CASE(removal_is_checkpointed, 5)
 CASE(removed_member_is_dropped, 2)
+CASE(refused_before_admission, 3)
 
 int
 cases_admission(void)
@@ -372,6 +399,7 @@ cases_admission(void)
                                        cmocka_unit_test(test_ages_of_clusters),
                                        cmocka_unit_test(test_which_key_counts),
                                        cmocka_unit_test(test_removal_is_checkpointed),
-                                       cmocka_unit_test(test_removed_member_is_dropped)};
+                                       cmocka_unit_test(test_removed_member_is_dropped),
+                                       cmocka_unit_test(test_refused_before_admission)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -676,6 +676,32 @@ persisted_during_a_file(struct test_cluster *cluster)
     skein_scope_join(&writers);
 }
 
+static void
+heal_soon(void *arg)
+{
+    case_sleep(5);
+    case_break(BACKEND_READ, "", 0);
+}
+
+/* A recovery that could not read the number of Raft groups at first does not take it for one. */
+static void
+rescue_after_a_read_error(struct test_cluster *cluster)
+{
+    const struct rescue_options options = {"/test/1", cluster->machine_ops, cluster};
+    struct rescue_report report;
+    cluster->group_count = 2;
+    case_start_all(cluster);
+    test_stop(cluster, 1);
+    case_break(BACKEND_READ, "identity", -EIO);
+    case_delay(BACKEND_OPEN, "LOCK", 10);
+    skein_scope_init(&writers);
+    skein_assert(skein_spawn(&writers, "heal", heal_soon, NULL, SKEIN_STACK_SMALL) == 0);
+    skein_assert(rescue_run(&options, &report, case_why) == -EIO);
+    CASE_HAS(case_why, "could not be read at first; try again");
+    rescue_report_deinit(&report);
+    skein_scope_join(&writers);
+}
+
 CASE(trusted_clocks, 1)
 CASE(quorums_before_a_peer, 1)
 CASE(sizes, 1)
@@ -702,6 +728,7 @@ CASE(identity_of_one_group, 1)
 CASE(checkpoint_against_the_log, 3)
 CASE(odd_backups, 1)
 CASE(persisted_during_a_file, 1)
+CASE(rescue_after_a_read_error, 1)
 
 int
 cases_driver_limits(void)
@@ -733,6 +760,7 @@ cases_driver_limits(void)
         cmocka_unit_test(test_checkpoint_against_the_log),
         cmocka_unit_test(test_odd_backups),
         cmocka_unit_test(test_persisted_during_a_file),
+        cmocka_unit_test(test_rescue_after_a_read_error),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -356,7 +356,7 @@ shared_options(struct test_cluster *cluster, struct wal_shared *log, struct driv
 
 /* A directory that is quarantined takes its entries along from the shared log. */
 static void
-quarantine_of_a_shared_log(struct test_cluster *cluster)
+quarantine_shared(struct test_cluster *cluster, bool is_checkpoint_gone)
 {
     const struct wal_shared_options shared = {"/test", 0, 2, LOG_SEGMENT_BYTES};
     struct driver *driver = replica_driver_open();
@@ -369,7 +369,10 @@ quarantine_of_a_shared_log(struct test_cluster *cluster)
     case_checkpoint(cluster, 1);
     test_write_ids(cluster, 1, 2, 5);
     case_await(cluster, case_has_caught_up, 1);
-    test_flip(case_checkpoint_path(cluster, 1), 5000);
+    if (is_checkpoint_gone)
+        test_remove(case_checkpoint_path(cluster, 1));
+    else
+        test_flip(case_checkpoint_path(cluster, 1), 5000);
     test_stop(cluster, 1);
     options = shared_options(cluster, log, driver);
     skein_assert(case_open(cluster, &options) == 0);
@@ -378,6 +381,19 @@ quarantine_of_a_shared_log(struct test_cluster *cluster)
     test_cut(cluster, 1);
     wal_shared_close(log);
     replica_driver_close(driver);
+}
+
+static void
+quarantine_of_a_shared_log(struct test_cluster *cluster)
+{
+    quarantine_shared(cluster, false);
+}
+
+/* That is noticed only once the replica has joined the log. */
+static void
+shared_log_without_checkpoint(struct test_cluster *cluster)
+{
+    quarantine_shared(cluster, true);
 }
 
 CASE(removals, 1)
@@ -393,6 +409,7 @@ CASE(moving_into_a_shared_log, 1)
 CASE(steps_of_a_recovery, 1)
 CASE(end_of_a_repair, 3)
 CASE(quarantine_of_a_shared_log, 3)
+CASE(shared_log_without_checkpoint, 3)
 
 int
 cases_durability(void)
@@ -411,6 +428,7 @@ cases_durability(void)
         cmocka_unit_test(test_steps_of_a_recovery),
         cmocka_unit_test(test_end_of_a_repair),
         cmocka_unit_test(test_quarantine_of_a_shared_log),
+        cmocka_unit_test(test_shared_log_without_checkpoint),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

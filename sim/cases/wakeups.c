@@ -200,7 +200,9 @@ heartbeats_share_messages(struct test_cluster *cluster)
     cluster->group_count = 6;
     case_start_all(cluster);
     const uint64_t count = sent->count;
+    case_state.host->sink.level = OBS_DEBUG;
     case_sleep(50 * CASE_TICK_MS);
+    skein_assert(test_log_count("message dropped") == 0);
     CASE_IN(sent->count - count, 49, 2 * 51);
 }
 
