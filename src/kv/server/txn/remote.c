@@ -159,9 +159,10 @@ take_key(struct kv_remote *remote, struct kv_share *share, uint8_t space, struct
     (void)wire_get_u64(in);
     struct bytes row = txn_get_list(in);
     size_t name_bytes = kv_remote_name_key(remote, space, key);
-    if (row.count == 0)
+    if (row.count == 0 && !in->failed)
         return;
-    if (!kv_row_decode(row, &entry) || (entry.type != KV_STRING && !kv_tree_root_ok(&entry))) {
+    if (in->failed || !kv_row_decode(row, &entry) ||
+        (entry.type != KV_STRING && !kv_tree_root_ok(&entry))) {
         kv_remote_fail(remote, -SKEIN_EPROTO);
         return;
     }
