@@ -60,7 +60,6 @@ add_metrics(struct kv_access *access, const struct kv_access_options *options)
     (void)!skein_metrics_add(metrics, access, rows, BASE_COUNT_OF(rows), NULL, 0);
     if (!access->tls)
         return;
-    skein_tls_stats_read(access->tls, &access->tls_stats);
     (void)!skein_metrics_add(metrics, access, tls_rows, BASE_COUNT_OF(tls_rows), NULL, 0);
     if (options->tls_client_ca_file)
         (void)!skein_metrics_add(metrics, access, &authority_row, 1, NULL, 0);
@@ -119,8 +118,6 @@ read_users(const struct kv_access_options *options, struct kv_users *users, char
                  options->users_file);
         rc = -SKEIN_EINVALID;
     }
-    if (rc < 0)
-        kv_users_deinit(users);
     return rc;
 }
 

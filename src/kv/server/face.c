@@ -326,6 +326,7 @@ struct replica *
 kv_face_group(const struct kv_face *face, uint32_t group)
 {
     struct replica *replica = face->options.replica;
+    skein_assert(group < face->group_count);
     return face->group_count > 1 ? replica_group(replica, group) : replica;
 }
 

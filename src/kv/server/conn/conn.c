@@ -490,6 +490,8 @@ kv_conn_serve_loan(struct kv_conn *conn)
     const struct kv_loan *loan = conn->loan;
     bool had_company = false;
     int rc = 0;
+    skein_assert(conn->plain_count > 0 && conn->active_ns > 0);
+    skein_assert(list_is_linked(&conn->link)); /* or a new map would not reach it while it blocks */
     while (rc == 0 && !loan->is_over && !conn->closing) {
         ssize_t n = receive_lent(conn);
         if (n <= 0 ||
@@ -516,7 +518,6 @@ linger(struct kv_conn *conn)
     size_t left = LINGER_BYTES_MAX;
     if (skein_stream_shutdown(conn->stream, deadline_ns) < 0)
         return;
-    conn->in_begin = conn->in_end = 0;
     conn->receiving = true;
     while (left && conn->in_capacity) {
         ssize_t n = skein_stream_read(conn->stream, conn->in, conn->in_capacity, deadline_ns);

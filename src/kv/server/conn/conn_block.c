@@ -47,7 +47,7 @@ struct kv_block {
     struct bytes batch;
     uint64_t deadline_ns;
     uint64_t full_deadline_ns; /* on another shard, where the other is cut short; else 0 */
-    bool has_waited, is_gone;
+    bool has_waited;
     enum { NOT_UNBLOCKED, UNBLOCKED_TIMEOUT, UNBLOCKED_ERROR, UNBLOCKED_BY_RULES } unblocked;
     struct skein_waitq waiting; /* the reading fiber waits here for has_waited */
 };
@@ -141,7 +141,6 @@ read_ahead(void *arg)
     if (n > 0 || skein_cancelled())
         return;
     /* This also withdraws an attempt that is still waiting for a leader. */
-    block->is_gone = true;
     skein_scope_cancel(&conn->scope);
 }
 
@@ -187,6 +186,7 @@ submit_once(struct kv_block *block, struct bytes *out_reply)
         return kv_conn_submit(block->conn, block->slots, true, block->batch, out_reply);
     if (rc < 0)
         return rc == -SKEIN_EUNKNOWN ? -SKEIN_ENOLEADER : rc;
+    skein_assert(session.id != 0);
     struct replica_call call = {.kind = REPLICA_WRITE,
                                 .session = session.id,
                                 .sequence = ++session.sequence,
@@ -348,6 +348,7 @@ ask_for_turn(void *arg)
     if (block->deadline_ns != SKEIN_NEVER)
         asking->wanted.timeout_ms =
             block->deadline_ns > now_ns ? (block->deadline_ns - now_ns) / MS_NS + 1 : 1;
+    skein_assert((asking->wanted.timeout_ms == 0) == (block->deadline_ns == SKEIN_NEVER));
     if (kv_wait_for_turn(block->conn->face, asking->slots, &asking->wanted, block->batch))
         attempt_again(block);
 }
@@ -527,7 +528,7 @@ kv_conn_block(struct kv_conn *conn, struct kv_slots slots, const struct kv_comma
     conn->block = NULL;
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
-    return block.is_gone || skein_cancelled() ? -SKEIN_ECLOSED : 0;
+    return skein_cancelled() ? -SKEIN_ECLOSED : 0;
 }
 
 bool

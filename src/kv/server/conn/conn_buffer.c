@@ -174,9 +174,8 @@ drop_muted(struct kv_conn *conn)
 {
     if (conn->replies == KV_REPLIES_ON)
         return;
+    skein_assert(conn->resp3_begin <= conn->muted_begin);
     conn_buffer_out(conn)->count = conn->muted_begin;
-    if (conn->resp3_begin > conn->muted_begin)
-        conn->resp3_begin = conn->muted_begin;
 }
 
 void

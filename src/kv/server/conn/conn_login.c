@@ -370,6 +370,7 @@ kv_conn_follow_rules(struct kv_conn *conn)
 {
     if (conn->user.generation != conn->face->access.generation)
         review(conn);
+    skein_assert(conn->closing || conn->user.generation == conn->face->access.generation);
 }
 
 uint32_t
@@ -377,8 +378,14 @@ kv_access_review(struct kv_face *face)
 {
     uint32_t closed_count = 0;
     face->access.generation++;
-    list_for_each (link, &face->conns)
-        closed_count += !review(LIST_ENTRY(link, struct kv_conn, link));
+    list_for_each (link, &face->conns) {
+        struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
+        skein_assert(conn->user.generation != face->access.generation);
+        closed_count += !review(conn);
+        /* A lent connection is reviewed when it has returned. */
+        skein_assert(conn->closing || conn->is_lent ||
+                     conn->user.generation == face->access.generation);
+    }
     return closed_count;
 }
 

@@ -202,8 +202,7 @@ info_memory(struct wire_writer *text, const struct view *view)
     const struct store_stats *table = &view->machine.table;
     const struct kv_shortage *shortage = view->face->options.shortage;
     uint64_t used = table->memory_bytes, resident = view->process.resident_bytes;
-    uint64_t peak = shortage ? shortage->highest_memory_bytes : 0;
-    peak = peak > used ? peak : used;
+    uint64_t peak = shortage ? shortage->highest_memory_bytes : used;
     put_size(text, "used_memory", used);
     put_size(text, "used_memory_rss", resident);
     put_size(text, "used_memory_peak", peak);

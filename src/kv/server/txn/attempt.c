@@ -19,6 +19,7 @@
 struct kv_share *
 kv_attempt_share(struct kv_attempt *attempt, const struct kv_part *part)
 {
+    skein_assert((size_t)(part - attempt->layout->parts) < attempt->layout->count);
     struct kv_share **share = &attempt->shares[part - attempt->layout->parts];
     if (!*share) {
         attempt->used[attempt->used_count++] = *share = mem_zalloc(sizeof(**share));
@@ -362,7 +363,7 @@ kv_txn_submit(struct kv_conn *conn, struct replica_call *call, uint64_t deadline
                       .level = call->level == REPLICA_STALE ? REPLICA_FOLLOWER : call->level};
     struct kv_attempt attempt = {conn, &txn, call, face->options.limits,
                                  .writes = call->kind == REPLICA_WRITE};
-    call->reply = (struct bytes){0};
+    skein_assert(!call->reply.buf && call->reply.count == 0);
     if (!kv_face_transacts(face))
         return call->status = -SKEIN_EMOVED;
     int rc = txn_run(&txn, run_attempt, &attempt);
@@ -432,6 +433,5 @@ kv_txn_deinit(struct kv_face *face)
         mem_free(face->txn.spares[face->txn.spare_count]);
     }
     mem_free(face->txn.scratch);
-    face->txn.scratch = NULL;
     txn_coordinator_deinit(&face->txn.coordinator);
 }
