@@ -80,11 +80,18 @@ if build_tests
   test('kv/tree', executable('kv_tree_test', 'machine/tree_test.c', kv_machine_fixture, dependencies: [kv, cmocka]),
     args: files('machine/tree_test_snapshot.bin'), suite: 'unit', protocol: 'exitcode', timeout: 120)
   # The face over sockets, with a fake in place of replica and machine.
-  foreach t : ['caller', 'server/client', 'server/combine', 'server/conn/conn_limits', 'server/conn/conn_multi', 'server/face',
-    'server/groups', 'server/local/local', 'server/split', 'server/submit']
+  foreach t : ['caller', 'server/client', 'server/combine', 'server/conn/conn_lend', 'server/conn/conn_multi', 'server/face',
+    'server/groups', 'server/local/local', 'server/local/local_fence', 'server/local/local_report', 'server/split', 'server/submit']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', face_fake,
       dependencies: [kv, cmocka]), suite: ['unit'] + (t == 'server/face' ? ['threads'] : []),
       protocol: 'exitcode')
+  endforeach
+  # In virtual time. A function that a test defines replaces the library's.
+  foreach t : ['conn/conn_block', 'conn/conn_limits', 'conn/conn_login', 'conn/conn_snapshot',
+    'face_edition', 'feed_follow', 'functions', 'rulebook', 'txn/attempt', 'wait']
+    test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', 'server' / t + '_test.c',
+      kv_machine_fixture, dependencies: [kv, cmocka], link_args: '-Wl,--allow-multiple-definition'),
+      suite: 'unit', protocol: 'exitcode')
   endforeach
   foreach t : ['server/blocking', 'shortage']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', kv_machine_fixture,

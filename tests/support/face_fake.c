@@ -6,7 +6,6 @@
 #include <string.h>
 #include <strings.h>
 
-#include "cluster/partition/operator.h"
 #include "core/backend/uring.h"
 #include "kv/server/wait.h"
 #include "kv/server/functions.h"
@@ -23,6 +22,8 @@
 #include "replica/reconfig/invite.h"
 #include "net/addr.h"
 #include "skein/error.h"
+#include "tests/support/checked_heap.h"
+#include "tests/support/fence.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 
@@ -190,6 +191,7 @@ replica_submit(struct replica *replica, enum replica_kind kind, struct bytes com
     fake->batches[fake->batch_count].group = group;
     fake->batches[fake->batch_count].session = 0;
     fake->batches[fake->batch_count].count = reader.left;
+    fake->batches[fake->batch_count].edition = reader.edition;
     fake->batches[fake->batch_count].limits = reader.limits;
     fake->batches[fake->batch_count++].bytes = command.count;
     fake->waiting++;
@@ -223,8 +225,7 @@ replica_read(struct replica *replica, enum replica_level level, uint64_t stale_n
 void
 replica_refuse_long_replies(struct replica *replica, bool refuse)
 {
-    (void)replica;
-    (void)refuse;
+    the_fake->refused_long_replies |= refuse;
 }
 
 bool
@@ -343,6 +344,9 @@ replica_status(struct replica *replica, struct replica_status *out_status)
     *out_status = (struct replica_status){.phase = REPLICA_RUNNING, .node = 3, .leader_node = 2};
     out_status->raft.id = (UINT64_C(3) << 48) + 5;
     out_status->raft.hard_state.term = 7;
+    out_status->log_writes = the_fake->event_count;
+    out_status->repairs = out_status->raft.dropped = the_fake->event_count;
+    out_status->repairing = the_fake->event_count && replica == replica_group(NULL, 1);
     out_status->checkpoint_index = out_status->raft.applied = 11;
 }
 
@@ -356,7 +360,7 @@ replica_nodes(struct replica *replica, struct replica_node out_nodes[REPLICA_NOD
 const char *
 replica_client_host(struct replica *replica, uint32_t node)
 {
-    return "";
+    return the_fake->client_host ? the_fake->client_host : "";
 }
 
 const char *
@@ -516,6 +520,9 @@ partition_leader(struct partition_shard *shard, const struct partition *partitio
 void
 partition_on_shard(unsigned shard, int64_t (*fn)(void *arg), void *arg)
 {
+    the_fake->called_shard = shard;
+    if (shard != 0)
+        skein_yield();
     (void)fn(arg);
 }
 
@@ -535,7 +542,8 @@ partition_session_close(struct partition_shard *shard, uint64_t session, uint64_
 void
 partition_survey(struct partition_shard *shard, unsigned flags, struct partition_survey *out)
 {
-    *out = (struct partition_survey){.current = true, .settled = true};
+    *out = the_fake->survey;
+    out->current = out->settled = true;
 }
 
 void
@@ -543,16 +551,30 @@ partition_survey_deinit(struct partition_survey *survey)
 {
 }
 
+/* No loop over the partitions may read past the last. The copy keeps a reference, so it is never
+ * freed. */
+static void
+fence_layout(struct kv_face *face)
+{
+    static struct fence fence;
+    struct kv_layout *layout = face->layout;
+    face->layout = kv_layout_ref(
+        fence_copy(&fence, layout, sizeof(*layout) + layout->count * sizeof(*layout->parts)));
+    kv_layout_unref(layout);
+}
+
 static int
 fake_main(void *arg)
 {
     struct fake *fake = arg;
-    char why[512];
+    char why[512] = "";
     skein_waitq_init(&fake->gate_q);
     int rc = kv_face_open(&fake->face, &fake->options, why);
     if (!CHECK(&fake->check, rc == 0))
         return rc;
+    CHECK(&fake->check, why[0] == '\0');
     fake->face->edition.lacks_txn = true;
+    fence_layout(fake->face);
     fake->body(fake);
     kv_face_stop(fake->face, fake_soon());
     return 0;
@@ -578,6 +600,7 @@ run(void (*body)(struct fake *fake), void (*configure)(struct kv_face_options *o
     the_fake = &fake;
     struct backend *backend;
     struct skein_shard *shard;
+    checked_heap_begin();
     int rc = uring_open(&backend, 1);
     skein_assert(rc == 0);
     struct skein_stack_pool *stacks = skein_stack_pool_open();
@@ -589,6 +612,7 @@ run(void (*body)(struct fake *fake), void (*configure)(struct kv_face_options *o
     skein_shard_close(shard);
     skein_stack_pool_close(stacks);
     uring_close(backend);
+    CHECK(&fake.check, checked_heap_end());
     the_fake = NULL;
     return fake.check.failed_count;
 }
@@ -611,69 +635,17 @@ fake_run_groups(void (*body)(struct fake *fake), uint32_t group_count)
     return run(body, room_for_replies, group_count);
 }
 
-uint64_t
-fake_soon(void)
+struct kv_face *
+fake_add_worker(struct fake *fake)
 {
-    return skein_deadline_in(2 * SECOND_NS);
-}
-
-int
-fake_connect(struct fake *fake)
-{
-    int handle = skein_socket_connect(&fake->face->addr, fake_soon());
-    CHECK(&fake->check, handle >= 0);
-    return handle;
-}
-
-struct kv_client *
-fake_client(struct fake *fake)
-{
-    struct kv_client *client = NULL;
-    CHECK(&fake->check, kv_client_connect(&client, &fake->face->addr, fake_soon()) == 0);
-    return client;
-}
-
-char *
-fake_read_all(int handle, size_t *out_count)
-{
-    struct wire_writer out = {0};
-    for (;;) {
-        uint8_t buffer[4096];
-        ssize_t n = skein_socket_recv(handle, buffer, sizeof(buffer), fake_soon());
-        if (n <= 0)
-            break;
-        wire_put_raw(&out, buffer, (size_t)n);
-    }
-    *out_count = out.count;
-    wire_put_u8(&out, 0);
-    return (char *)out.data;
-}
-
-bool
-fake_exchange(struct fake *fake, const char *request, const char *wanted)
-{
-    size_t count;
-    int handle = fake_connect(fake);
-    bool ok = skein_socket_send(handle, request, strlen(request), fake_soon()) == 0;
-    ok = ok && skein_socket_shutdown(handle) == 0;
-    char *got = fake_read_all(handle, &count);
-    skein_close(handle);
-    ok = ok && strcmp(got, wanted) == 0;
-    if (!ok)
-        fprintf(stderr, "request: %s\nwanted: %s\ngot: %s\n", request, wanted, got);
-    mem_free(got);
-    return CHECK(&fake->check, ok);
-}
-
-bool
-fake_yield_until(bool (*condition)(struct fake *fake), struct fake *fake)
-{
-    uint64_t deadline_ns = fake_soon();
-    while (!condition(fake)) {
-        if (skein_now_ns() > deadline_ns || skein_sleep(skein_deadline_in(SECOND_NS / 10000)) < 0)
-            return CHECK(&fake->check, !"the condition came true");
-    }
-    return true;
+    struct kv_face *face = fake->face;
+    struct kv_face *worker =
+        kv_face_create(&(struct kv_face_options){.group_count = face->group_count});
+    worker->home = face;
+    worker->recalls = &face->recall_count;
+    face->workers = mem_alloc(sizeof(struct kv_face *));
+    face->couriers = mem_zalloc(sizeof(*face->couriers));
+    return face->workers[face->worker_count++] = worker;
 }
 
 /* The operations need a real replica, so tests/admin tries them. */
@@ -706,12 +678,13 @@ kv_functions_save_spare(struct partition_shard *shard, const struct kv_limits *l
 void
 replica_want_checkpoint(struct replica *replica)
 {
+    CHECK(&the_fake->check, !"a checkpoint is needed");
 }
 
 bool
 replica_interrupt(struct replica *replica)
 {
-    return false;
+    return the_fake->runs_script;
 }
 
 uint32_t
@@ -730,7 +703,7 @@ control_figures(const struct replica *replica)
 void
 txn_status(const struct replica *replica, struct txn_status *out_status)
 {
-    *out_status = (struct txn_status){0};
+    *out_status = (struct txn_status){.recovered = the_fake->event_count};
 }
 
 void

@@ -4,6 +4,7 @@
 
 #include "tests/support/check.h"
 #include "skein/fiber.h"
+#include "cluster/partition/operator.h"
 #include "db/redis/client.h"
 #include "kv/server/face.h"
 #include "replica/membership/member_change.h"
@@ -33,6 +34,7 @@ struct fake {
     struct {
         enum replica_kind kind;
         uint32_t count;
+        uint8_t edition;
         uint64_t bytes;
         struct kv_limits limits;
         uint32_t group;
@@ -49,11 +51,18 @@ struct fake {
     bool has_leases;
     bool changed;     /* what the guards of WATCH say */
     uint32_t waiting; /* parked at the gate */
+    bool refused_long_replies;
+    bool runs_script;               /* which SCRIPT KILL finds */
+    uint32_t event_count;           /* each replica's log writes, repairs, drops and recoveries */
+    unsigned called_shard;          /* of the last partition_on_shard, which runs on this one */
+    const char *client_host;        /* by which clients know this node; may be NULL */
+    struct partition_survey survey; /* borrowed lists */
     void (*body)(struct fake *fake);
 };
 
 /* fake_run - open a shard, a face with @options applied (NULL: defaults), run @body in a fiber,
- * stop the face when the body has not. Returns the number of failed checks. */
+ * stop the face when the body has not. Returns the number of failed checks, of which a leak is one.
+ */
 unsigned fake_run(void (*body)(struct fake *fake),
                   void (*configure)(struct kv_face_options *options));
 /* fake_run_groups - the same with @group_count groups, and replies of up to 100 bytes. */
@@ -65,6 +74,12 @@ struct kv_client *fake_client(struct fake *fake);
 /* fake_exchange - send @request on a new connection, end it, read to the end; the result is
  * compared with @wanted. */
 bool fake_exchange(struct fake *fake, const char *request, const char *wanted);
+/* fake_answers - send @request, and read up to the end of a line after @ending_part. */
+bool fake_answers(int handle, const char *request, const char *ending_part);
+/* fake_newest_conn - the face's side of @handle, once it has answered a PING. */
+struct kv_conn *fake_newest_conn(struct fake *fake, int handle);
+/* fake_add_worker - give the face a worker, as that of shard 1, whose courier does not run. */
+struct kv_face *fake_add_worker(struct fake *fake);
 /* fake_read_all - everything up to the end of the stream, NUL-terminated, mem_free it. */
 char *fake_read_all(int handle, size_t *out_count);
 /* fake_yield_until - let others run until @condition holds; false after a while. */

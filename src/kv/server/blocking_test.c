@@ -183,6 +183,13 @@ timeouts_of_other_nodes(void)
     scene.bench.time_ms++;
     call("rpush q 2");
     EXPECT(kv_blocking_dispatch(&own, 101) == SKEIN_NEVER && own.go);
+
+    /* The waiter has lost its place, so it comes back behind this node's client. */
+    const struct keyspace_waiter again = wanting(ID(2, 1), KV_LIST, 1, 0);
+    struct kv_waiter *back = kv_blocking_adopt(scene.blocking, &again);
+    EXPECT(kv_blocking_dispatch(back, 102) == SKEIN_NEVER && !back->go);
+    scene.keys->observer->unblocked(scene.keys->observer, back->id);
+    kv_blocking_disown(back);
     kv_blocking_leave(&own);
 
     /* Where no client of this node looks, each new waiter checks two old ones, in rotation. A
@@ -238,6 +245,17 @@ adopted_clients(void)
     kv_blocking_disown(second);
 }
 
+/* A reader has no turn to keep, so it is forgotten with its request. */
+static void
+disowned_clients(void)
+{
+    kv_blocking_disown(adopt(ID(2, 1), KV_NONE));
+    struct kv_waiter *waiter = adopt(ID(2, 1), KV_LIST);
+    call("set q wrong");
+    EXPECT(kv_blocking_dispatch(waiter, 1) == SKEIN_NEVER && !waiter->go);
+    kv_blocking_disown(waiter);
+}
+
 /* There are more than buckets, and closing checks that all have gone. */
 static void
 many_clients(void)
@@ -268,9 +286,14 @@ scene_main(void *arg)
 static void
 turns(void **state)
 {
-    static void (*const bodies[])(void) = {
-        own_clients,     consumers,   readers, turn_of_another_node, timeouts_of_other_nodes,
-        adopted_clients, many_clients};
+    static void (*const bodies[])(void) = {own_clients,
+                                           consumers,
+                                           readers,
+                                           turn_of_another_node,
+                                           timeouts_of_other_nodes,
+                                           adopted_clients,
+                                           disowned_clients,
+                                           many_clients};
     struct clock_world world;
     clock_world_open(&world);
     for (size_t i = 0; i < BASE_COUNT_OF(bodies); i++) {

@@ -111,6 +111,7 @@ replies_body(struct fake *fake)
     fake_exchange(fake, "del foo {foo}2\r\nset bar 1\r\ndel foo\r\n", ":2\r\n+OK\r\n:1\r\n");
     CHECK(&fake->check, fake->face->combiner.commit.number == waves + 1);
     fake_exchange(fake, "set foo 1 get\r\nset bar 1\r\n", "+OK\r\n+OK\r\n");
+    fake_exchange(fake, "set foo 1\r\n", "+OK\r\n");
     fake_exchange(fake, "get foo\r\nset bar 1\r\n", "$3\r\nfoo\r\n+OK\r\n");
     CHECK(&fake->check, fake->face->combiner.commit.number == waves + 1);
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: every kind of command that meets a split is applied once, in the right partitions, or is
  * refused as a whole. The face learns of each split only when a call is refused. */
+#include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,11 +9,13 @@
 #include <cmocka.h>
 
 #include "cluster/partition/map.h"
+#include "kv/server/submit.h"
 #include "tests/support/face_fake.h"
+#include "tests/support/fence.h"
 
 #define CROSSSLOT "-" KV_REPLY_NO_TRANSACTIONS "\r\n"
 
-/* The slots of the keys: hello 866, bar 5061, foo 12182. */
+/* The slots of the keys: hello 866, bar 5061, foo 12182, p 16023. */
 static void
 split_at(struct fake *fake, uint64_t slot)
 {
@@ -55,6 +58,16 @@ pipeline(struct fake *fake)
         fake, "set bar 1\r\nget foo\r\nmget foo hello\r\nmsetnx foo 1 bar 1\r\nget bar\r\n",
         "+OK\r\n$3\r\nfoo\r\n*2\r\n$3\r\nfoo\r\n$5\r\nhello\r\n" CROSSSLOT "$3\r\nbar\r\n");
     CHECK(&fake->check, commands_in(fake, 0) == 3 && commands_in(fake, 2) == 2);
+}
+
+static void
+error_counts_once(struct fake *fake)
+{
+    uint64_t count = fake->face->command_stats.error_counts[0];
+    split_at(fake, 8000);
+    fake->reply_of[2] = "-ERR no\r\n";
+    fake_exchange(fake, "get foo\r\n", "-ERR no\r\n");
+    CHECK(&fake->check, fake->face->command_stats.error_counts[0] == count + 1);
 }
 
 static void
@@ -103,6 +116,83 @@ divided_mset(struct fake *fake)
 }
 
 static void
+divided_transaction(struct fake *fake)
+{
+    split_at(fake, 8000);
+    fake_exchange(fake, "multi\r\nmset foo 1 p 2 bar 3\r\nexec\r\n",
+                  "+OK\r\n+QUEUED\r\n*1\r\n:3\r\n");
+    for (uint32_t partition = 0; partition < 3; partition++)
+        CHECK(&fake->check, commands_in(fake, partition) == 1);
+}
+
+/* Every partition answers with the key "foo" or the cursor, and only the key's owner counts. */
+static void
+listings(struct fake *fake)
+{
+    fake_exchange(fake, "keys foo\r\n", "*1\r\n$3\r\nfoo\r\n");
+
+    /* A step begins anew after a split, so the partition that had answered does not count twice. */
+    split_at(fake, 8000);
+    fake->reply_of[0] = fake->reply_of[2] = "*2\r\n$1\r\n0\r\n*0\r\n";
+    fake->reply_of[1] = "*2\r\n$1\r\n0\r\n*1\r\n$1\r\np\r\n";
+    fake_exchange(fake, "scan 0\r\n", "*2\r\n$1\r\n0\r\n*1\r\n$1\r\np\r\n");
+
+    /* It ends at the lowest cursor, and the keys beyond that come with a later step. */
+    fake->reply_of[0] = "*2\r\n$1\r\n9\r\n*0\r\n";
+    fake->reply_of[2] = "*2\r\n$1\r\n8\r\n*0\r\n";
+    fake_exchange(fake, "scan 0\r\n", "*2\r\n$1\r\n8\r\n*0\r\n");
+}
+
+/* The root had two groups, and a cursor into the first is from before the map. Such a scan begins
+ * anew, and the fake follows only the cursor 0 by 7. */
+static void
+old_cursor(struct fake *fake)
+{
+    fake->face->layout->group_count = 2;
+    fake->reply_of[1] = "*2\r\n$1\r\n0\r\n*0\r\n";
+    fake_exchange(fake, "scan 5\r\n", "*2\r\n$15\r\n281474976710663\r\n*0\r\n");
+    fake_exchange(fake, "scan 281474976710661\r\n", "*2\r\n$1\r\n0\r\n*1\r\n$1\r\n5\r\n");
+}
+
+/* The private fields and the reply of a call may hold anything beforehand. */
+static int
+status_of(struct fake *fake, uint64_t session, bool awaits_pruning)
+{
+    static struct fence fence;
+    const struct kv_call junk = {{0, 0},
+                                 {.kind = REPLICA_WRITE, .session = session, .reply.count = 1},
+                                 awaits_pruning,
+                                 .is_doubtful = true};
+    struct kv_call *call = fence_copy(&fence, &junk, sizeof(junk));
+    kv_submit_all(fake->face, call, 1, fake_soon());
+    CHECK(&fake->check, call->call.reply.count == 0);
+    return call->call.status;
+}
+
+static void
+no_newer_map(struct fake *fake)
+{
+    fake->rc_of[0] = -SKEIN_EMOVED;
+    CHECK(&fake->check, status_of(fake, 0, false) == -SKEIN_ENOLEADER);
+    CHECK(&fake->check, status_of(fake, 0, true) == -EINPROGRESS);
+    fake->rc_of[0] = -SKEIN_EUNKNOWN;
+    CHECK(&fake->check, status_of(fake, 7, false) == -SKEIN_EUNKNOWN);
+}
+
+/* A data node calls nobody before its first map. */
+static void
+first_map(struct fake *fake)
+{
+    struct kv_face *face = fake->face;
+    kv_layout_unref(face->layout);
+    face->layout = kv_layout_of_groups(1);
+    face->group_count = 0;
+    fake_exchange(fake, "get foo\r\n", "$3\r\nfoo\r\n");
+    CHECK(&fake->check, fake->batch_count == 1 && face->layout->epoch > 0);
+    face->group_count = 1;
+}
+
+static void
 watch(struct fake *fake)
 {
     struct kv_client *client = fake_client(fake);
@@ -130,11 +220,13 @@ watch(struct fake *fake)
 static void
 body(struct fake *fake)
 {
-    static void (*const cases[])(struct fake * fake) = {pipeline, spread, transactions,
-                                                        divided_mset, watch};
+    static void (*const cases[])(struct fake * fake) = {
+        pipeline, error_counts_once, spread,       transactions, divided_mset, divided_transaction,
+        listings, old_cursor,        no_newer_map, first_map,    watch};
     for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
         fake->batch_count = 0;
         memset(fake->rc_of, 0, sizeof(fake->rc_of));
+        memset((void *)fake->reply_of, 0, sizeof(fake->reply_of));
         begin(fake);
         cases[i](fake);
         partition_map_unref(fake->map);

@@ -11,6 +11,8 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "kv/command/edition.h"
+#include "kv/machine/share.h"
 #include "kv/server/conn.h"
 #include "kv/server/shortage.h"
 #include "skein/error.h"
@@ -22,20 +24,6 @@
 /* Of the four Raft groups, bar is in the second and foo in the third. */
 #define GROUP_COUNT 4
 #define OF_FOO 2
-
-static bool
-answers(struct fake *fake, int handle, const char *request, const char *ending_part)
-{
-    char got[4096] = "";
-    size_t count = 0;
-    ssize_t n = skein_socket_send(handle, request, strlen(request), fake_soon()) == 0;
-    while (n > 0 && !(strstr(got, ending_part) && got[count - 1] == '\n'))
-        if ((n = skein_socket_recv(handle, got + count, sizeof(got) - 1 - count, fake_soon())) > 0)
-            count += (size_t)n;
-    if (n <= 0)
-        fprintf(stderr, "request: %.80s\nwanted: %s\ngot: %s\n", request, ending_part, got);
-    return n > 0;
-}
 
 static bool
 is_at_the_gate(struct fake *fake)
@@ -74,17 +62,17 @@ every_way(struct fake *fake)
         EXPECT(fake_yield_until(is_at_the_gate, fake) && face->waiting_count == 1);
         fake->closed = false;
         skein_wake_all(&fake->gate_q);
-        EXPECT(answers(fake, handle, "", rows[i].reply));
+        EXPECT(fake_answers(handle, "", rows[i].reply));
         EXPECT(face->stats.batches == rows[i].batch_count && face->stats.failed_batches == 0);
         EXPECT(latency_count(face, rows[i].writes) == timed_count + 1);
 
         fake->rc = -EFBIG;
-        EXPECT(answers(fake, handle, request, "-ERR the transaction reads or writes too much"));
+        EXPECT(fake_answers(handle, request, "-ERR the transaction reads or writes too much"));
         EXPECT(face->stats.failed_batches == rows[i].batch_count);
         fake->rc = 0;
         fake->batch_count = 0;
         face->reply_bytes++;
-        EXPECT(answers(fake, handle, request, "-BUSY") && fake->batch_count == 0);
+        EXPECT(fake_answers(handle, request, "-BUSY") && fake->batch_count == 0);
         face->reply_bytes -= KV_FACE_REPLY_BYTES_MAX + 1;
     }
     skein_close(handle);
@@ -104,29 +92,36 @@ unfinished_commands(struct fake *fake)
     for (size_t i = 0; i < 2 * BASE_COUNT_OF(rows); i++) {
         uint64_t excess = i % 2;
         uint64_t all_max = face->options.query_bytes_max * KV_FACE_QUERY_COMMANDS_MAX;
-        EXPECT(i < 2 ? answers(fake, handle, "reset\r\nmulti\r\n", "+OK")
-                     : answers(fake, handle, "reset\r\n", "+RESET"));
+        EXPECT(i < 2 ? fake_answers(handle, "reset\r\nmulti\r\n", "+OK")
+                     : fake_answers(handle, "reset\r\n", "+RESET"));
         uint64_t others =
             all_max / rows[i / 2].share - face->query_bytes - rows[i / 2].bytes + excess;
         face->query_bytes += others;
-        EXPECT(answers(fake, handle, rows[i / 2].request, excess ? USED_UP : rows[i / 2].reply));
+        EXPECT(fake_answers(handle, rows[i / 2].request, excess ? USED_UP : rows[i / 2].reply));
         face->query_bytes -= others;
     }
+
+    /* A client whose command outgrows an idle connection's buffer is told why it is closed. */
+    static char unfinished[KV_CONN_IDLE_BYTES + 1];
+    memset(unfinished, 'x', KV_CONN_IDLE_BYTES);
+    face->query_bytes += face->options.query_bytes_max * KV_FACE_QUERY_COMMANDS_MAX;
+    fake_exchange(fake, unfinished, USED_UP " for unfinished commands is used up\r\n");
+    face->query_bytes -= face->options.query_bytes_max * KV_FACE_QUERY_COMMANDS_MAX;
 
     /* One client may hold as much as one command may have. */
     char request[1100];
     face->options.query_bytes_max = 1000;
     for (int excess = 0; excess < 2; excess++) {
         snprintf(request, sizeof(request), "reset\r\nmulti\r\nget %0*d\r\n", 985 + excess, 0);
-        EXPECT(answers(fake, handle, request, excess ? "is larger than a command" : "+QUEUED"));
+        EXPECT(fake_answers(handle, request, excess ? "is larger than a command" : "+QUEUED"));
         snprintf(request, sizeof(request), "reset\r\nwatch %0*d\r\n", 936 + excess, 0);
-        EXPECT(answers(fake, handle, request, excess ? "are larger than a command" : "+OK"));
+        EXPECT(fake_answers(handle, request, excess ? "are larger than a command" : "+OK"));
     }
 
     /* A key that is watched again takes no more, also after the table has grown. */
-    EXPECT(answers(fake, handle, "watch {a}1 {a}2 {a}3 {a}4 {a}5\r\n", "+OK"));
+    EXPECT(fake_answers(handle, "watch {a}1 {a}2 {a}3 {a}4 {a}5\r\n", "+OK"));
     uint64_t query_bytes = face->query_bytes;
-    EXPECT(answers(fake, handle, "watch {a}1 {a}2 {a}3 {a}4 {a}5\r\n", "+OK"));
+    EXPECT(fake_answers(handle, "watch {a}1 {a}2 {a}3 {a}4 {a}5\r\n", "+OK"));
     EXPECT(face->query_bytes == query_bytes);
     skein_close(handle);
 }
@@ -151,6 +146,8 @@ malformed_replies(struct fake *fake)
         {"set foo 1\r\nget bar\r\n", "+OK", UNKNOWN "$3\r\nbar\r\n"},
         {"set foo 1\r\nget bar\r\n", "+123456789012345\r\n", "+123456789012345\r\n$3\r\nbar\r\n"},
         {"multi\r\nmset bar 1 foo 2\r\nexec\r\n", "$3", "+OK\r\n+QUEUED\r\n" UNKNOWN},
+        {"multi\r\nset foo 1\r\nexec\r\n", KV_REPLY_ELSEWHERE,
+         "+OK\r\n+QUEUED\r\n-" KV_REPLY_NO_TRANSACTIONS "\r\n"},
         {"watch foo\r\n", "$16\r\n0123456789abcdef\r\n", "+OK\r\n"},
         {"watch foo\r\n", "$15\r\n0123456789abcde\r\n",
          "-NOLEADER no leader within 5000 ms; the command was not applied, try again\r\n"}};
@@ -162,9 +159,9 @@ malformed_replies(struct fake *fake)
     /* The replies of all groups together have the limit of one, which is 100 bytes. */
     int handle = fake_connect(fake);
     fake->reply_of[OF_FOO] = NULL;
-    EXPECT(answers(fake, handle, "keys 12345678901234\r\n", "*4"));
-    EXPECT(answers(fake, handle, "ping\r\n", "+PONG"));
-    EXPECT(answers(fake, handle, "keys 123456789012345\r\n", "-ERR reply is larger"));
+    EXPECT(fake_answers(handle, "keys 12345678901234\r\n", "*4"));
+    EXPECT(fake_answers(handle, "ping\r\n", "+PONG"));
+    EXPECT(fake_answers(handle, "keys 123456789012345\r\n", "-ERR reply is larger"));
     skein_close(handle);
 }
 
@@ -175,10 +172,10 @@ long_replies(struct fake *fake)
 {
     int handle = fake_connect(fake);
     fake->rc = -SKEIN_ETOOBIG;
-    EXPECT(answers(fake, handle, "get foo\r\n", "-ERR") && fake->batch_count == 2);
+    EXPECT(fake_answers(handle, "get foo\r\n", "-ERR") && fake->batch_count == 2);
     EXPECT(fake->level == REPLICA_FOLLOWER);
-    EXPECT(answers(fake, handle, "set foo 1\r\n", "-ERR") && fake->batch_count == 3);
-    EXPECT(answers(fake, handle, "readonly\r\nget foo\r\n", "-ERR") && fake->batch_count == 4);
+    EXPECT(fake_answers(handle, "set foo 1\r\n", "-ERR") && fake->batch_count == 3);
+    EXPECT(fake_answers(handle, "readonly\r\nget foo\r\n", "-ERR") && fake->batch_count == 4);
     skein_close(handle);
 }
 
@@ -188,13 +185,13 @@ divided_transaction(struct fake *fake)
 {
     static const char request[] = "multi\r\nmset bar 12345 foo 12345\r\nexec\r\n";
     int handle = fake_connect(fake);
-    EXPECT(answers(fake, handle, request, "*1\r\n:3") && fake->face->stats.batches == 3);
+    EXPECT(fake_answers(handle, request, "*1\r\n:3") && fake->face->stats.batches == 3);
     fake->reply_of[OF_FOO] = "-OOM\r\n";
-    EXPECT(answers(fake, handle, request, "*1\r\n-OOM"));
+    EXPECT(fake_answers(handle, request, "*1\r\n-OOM"));
     fake->rc_of[OF_FOO] = -SKEIN_EBUSY;
-    EXPECT(answers(fake, handle, request, "-UNKNOWN"));
+    EXPECT(fake_answers(handle, request, "-UNKNOWN"));
     fake->rc = -SKEIN_EBUSY;
-    EXPECT(answers(fake, handle, request, "-BUSY"));
+    EXPECT(fake_answers(handle, request, "-BUSY"));
     skein_close(handle);
 }
 
@@ -202,11 +199,8 @@ divided_transaction(struct fake *fake)
 static void
 counts_of_other_shards(struct fake *fake)
 {
-    struct kv_face *face = fake->face, *worker = kv_face_create(&(struct kv_face_options){0});
+    struct kv_face *face = fake->face, *worker = fake_add_worker(fake);
     int handle = fake_connect(fake);
-    face->workers = mem_alloc(sizeof(struct kv_face *));
-    face->couriers = mem_zalloc(sizeof(*face->couriers));
-    face->workers[face->worker_count++] = worker;
     for (int round = 0; round < 2; round++) {
         struct txn_stats *transactions = &worker->txn.coordinator.stats;
         transactions->started += 1;
@@ -217,13 +211,13 @@ counts_of_other_shards(struct fake *fake)
         worker->stats.batches += 6;
         worker->stats.failed_batches += 7;
         worker->stats.protocol_errors += 8;
-        EXPECT(answers(fake, handle, "info transactions\r\n",
-                       "_total:1\r\ntransactions_committed:2\r\ntransactions_aborted:3\r\n"
-                       "transactions_unknown:4\r\ntransaction_conflicts:5\r\n"));
-        EXPECT(answers(fake, handle, "info skein\r\n",
-                       "batches:6\r\nbatches_failed:7\r\nprotocol_errors:8\r\n"));
+        EXPECT(fake_answers(handle, "info transactions\r\n",
+                            "_total:1\r\ntransactions_committed:2\r\ntransactions_aborted:3\r\n"
+                            "transactions_unknown:4\r\ntransaction_conflicts:5\r\n"));
+        EXPECT(fake_answers(handle, "info skein\r\n",
+                            "batches:6\r\nbatches_failed:7\r\nprotocol_errors:8\r\n"));
         worker->stats.batches += 100; /* the reset must look at the other shards itself */
-        EXPECT(answers(fake, handle, "config resetstat\r\n", "+OK"));
+        EXPECT(fake_answers(handle, "config resetstat\r\n", "+OK"));
     }
 
     /* The latencies of all shards and of both kinds make one histogram. */
@@ -231,9 +225,108 @@ counts_of_other_shards(struct fake *fake)
     kv_face_metrics_batch(worker, false, 1000);
     kv_face_metrics_batch(worker, true, 1000);
     kv_latency_add(&worker->slowlog.latency, (struct kv_latency_sample){77, 88});
-    EXPECT(answers(fake, handle, "latency latest\r\n", ":77\r\n:88\r\n:88\r\n"));
-    EXPECT(skein_histogram_count(face->others.latency) == 3);
+    EXPECT(fake_answers(handle, "latency latest\r\n", ":77\r\n:88\r\n:88\r\n"));
+    EXPECT(skein_histogram_count(face->others.latency) == 3 && fake->called_shard == 1);
+    EXPECT(face->others.local[0] == 0);
     skein_close(handle);
+}
+
+/* From half of the limit for unsent replies on, the replica refuses long ones. */
+static void
+half_congested(struct fake *fake)
+{
+    uint64_t others_bytes = KV_FACE_REPLY_BYTES_MAX / 2 - strlen("+PONG\r\n");
+    fake->face->reply_bytes += others_bytes;
+    fake_exchange(fake, "ping\r\n", "+PONG\r\n");
+    EXPECT(!fake->refused_long_replies);
+    fake_exchange(fake, "echo ab\r\n", "$2\r\nab\r\n");
+    EXPECT(fake->refused_long_replies);
+    fake->face->reply_bytes -= others_bytes;
+}
+
+/* A group that has been split does not count, and any other failure does. */
+static void
+catching_up(struct fake *fake)
+{
+    for (uint32_t group = 0; group < GROUP_COUNT; group++) {
+        fake->rc_of[group] = -SKEIN_ENOLEADER;
+        EXPECT(kv_face_catch_up(fake->face, 1000) == -SKEIN_ENOLEADER);
+        fake->rc_of[group] = -SKEIN_EMOVED;
+        EXPECT(kv_face_catch_up(fake->face, 1000) == 0);
+    }
+}
+
+/* Keys have versions only after a batch of KV_EDITION_TYPES, so until then WATCH is one. */
+static void
+first_watch(struct fake *fake)
+{
+    for (uint32_t is_extended = 0; is_extended < 2; is_extended++) {
+        kv_machine_keys(fake)->extended = is_extended;
+        fake_exchange(fake, "watch foo\r\n", "+OK\r\n");
+        EXPECT(fake->batches[is_extended].kind == (is_extended ? REPLICA_READ : REPLICA_WRITE));
+        EXPECT((fake->batches[is_extended].edition == KV_EDITION_TYPES) == !is_extended);
+    }
+}
+
+static void
+add_set(struct fake *fake, struct kv_conn *conn, struct kv_turn *turn, const char *key,
+        size_t value_bytes)
+{
+    static const uint8_t value[5 << 20];
+    const struct kv_arg argv[] = {
+        {(const uint8_t *)"set", 3}, {(const uint8_t *)key, strlen(key)}, {value, value_bytes}};
+    EXPECT(kv_turn_add(conn, turn, kv_command_find(argv[0]), argv, 3) == 0);
+}
+
+/* A batch has 1 MiB unless one command is larger, and the buffer of such a command is not kept. */
+static void
+bytes_of_a_turn(struct fake *fake)
+{
+    struct kv_conn conn = {.face = fake->face};
+    const struct wire_writer *batch = &fake->face->batches[0].data;
+    struct kv_turn turn;
+    kv_turn_begin(&turn);
+    for (uint32_t excess = 0; excess < 2; excess++) {
+        fake->batch_count = 0;
+        add_set(fake, &conn, &turn, "foo", 1000);
+        size_t room_bytes = KV_CONN_BATCH_BYTES - batch->count - (4 + 3 * 4 + strlen("setfoo"));
+        add_set(fake, &conn, &turn, "foo", room_bytes + excess);
+        EXPECT(kv_turn_end(&conn, &turn) == 0 && fake->batch_count == 1 + excess);
+        EXPECT(fake->batches[0].bytes <= KV_CONN_BATCH_BYTES && batch->capacity > 0);
+    }
+    add_set(fake, &conn, &turn, "foo", 5 << 20);
+    EXPECT(kv_turn_end(&conn, &turn) == 0 && batch->capacity == 0);
+
+    conn_buffer_out(&conn)->count = 0;
+    add_set(fake, &conn, &turn, "foo", 2000);
+    mem_fail_at(1);
+    EXPECT(kv_turn_end(&conn, &turn) == 0 && fake->batch_count == 3);
+    EXPECT(conn_buffer_out(&conn)->data[0] == '-');
+    mem_fail_at(0);
+    conn_buffer_deinit(&conn);
+}
+
+static void
+partitions_of_a_turn(struct fake *fake)
+{
+    struct kv_conn conn = {.face = fake->face};
+    struct kv_layout *groups = fake->face->layout;
+    struct kv_layout *many = fake->face->layout = kv_layout_of_groups(2 * KV_FACE_BATCHES_MAX);
+    struct kv_turn turn;
+    uint32_t batch_count = 0;
+    char key[16];
+    for (uint32_t i = 0; i < many->count; i++)
+        many->parts[i].id %= GROUP_COUNT;
+    kv_turn_begin(&turn);
+    for (uint32_t i = 0; fake->batch_count == 0; i++) {
+        batch_count = turn.batch_count;
+        snprintf(key, sizeof(key), "%u", i);
+        add_set(fake, &conn, &turn, key, 1);
+    }
+    EXPECT(batch_count == KV_FACE_BATCHES_MAX && kv_turn_end(&conn, &turn) == 0);
+    fake->face->layout = groups;
+    kv_layout_unref(many);
+    conn_buffer_deinit(&conn);
 }
 
 static uint32_t measure_count;
@@ -287,6 +380,11 @@ submitting(void **state)
     assert_int_equal(fake_run_groups(long_replies, GROUP_COUNT), 0);
     assert_int_equal(fake_run_groups(divided_transaction, GROUP_COUNT), 0);
     assert_int_equal(fake_run_groups(counts_of_other_shards, GROUP_COUNT), 0);
+    assert_int_equal(fake_run_groups(half_congested, GROUP_COUNT), 0);
+    assert_int_equal(fake_run_groups(catching_up, GROUP_COUNT), 0);
+    assert_int_equal(fake_run_groups(first_watch, GROUP_COUNT), 0);
+    assert_int_equal(fake_run_groups(bytes_of_a_turn, GROUP_COUNT), 0);
+    assert_int_equal(fake_run_groups(partitions_of_a_turn, GROUP_COUNT), 0);
     assert_int_equal(fake_run_groups(eviction, GROUP_COUNT), 0);
 }
 

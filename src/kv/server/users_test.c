@@ -27,6 +27,7 @@ bad_files(void **state)
         {"user admin on >hunter2 ~* +@all", "ACL SETUSER"},
         {"\xef\xbb\xbfuser\tadmin\tallkeys\ton\tnopass\r\n", "ACL SETUSER"},
         {"a admin x\nuser default off -@all", "line 2: this is a user in Redis'"},
+        {"user on >hunter2", "line 1: expected NAME"},
         {"a admin nopass", "nopass"},
         {"a admin sha256:hunter2", "64 hexadecimal"},
         {"a admin hunter2\na read-only hunter2", "line 2: the user a already has admin"},
@@ -64,6 +65,7 @@ good_files(void **state)
     assert_null(kv_users_find(&users, arg("B"), arg("x")));
     assert_int_equal(kv_users_parse(&users, arg("user admin on we go\nuser admin >#~"), why), 0);
     assert_non_null(kv_users_find(&users, arg("user"), arg("on we go")));
+    assert_int_equal(kv_users_parse(&users, arg("user admin on + -"), why), 0);
     assert_null(kv_users_find(&users, arg(""), arg("")));
     kv_users_deinit(&users);
 }

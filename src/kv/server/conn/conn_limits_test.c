@@ -1,28 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: a connection's buffers, outbox and allowance hold their limits to the byte, and it is lent
- * exactly when that pays. The connections have no socket, and the test sets their state.
+ * exactly when that pays. Most connections have no stream, and the test sets their state.
  */
 #include <errno.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <string.h>
-#include <cmocka.h>
 
+#include "kv/command/edition.h"
 #include "kv/server/local.h"
+#include "kv/server/rulebook.h"
 #include "kv/server/shortage.h"
 #include "skein/error.h"
-#include "tests/support/check.h"
-#include "tests/support/clock_world.h"
+#include "tests/support/clock_cases.h"
 
 #define KIB ((size_t)1 << 10)
 #define MIB ((uint64_t)1 << 20)
-#define MS_NS UINT64_C(1000000)
 #define ARG(literal) ((struct kv_arg){(const uint8_t *)(literal), sizeof(literal) - 1})
-#define EXPECT(condition) CHECK(&check, condition)
 
-static struct check check;
 static struct kv_face *face;
 static struct kv_conn conn;
 static struct kv_shortage shortage;
@@ -217,7 +211,7 @@ measure_idle_us(void)
 static bool
 is_lent_after(uint64_t ms, uint64_t more_used_us, uint64_t more_idle_us)
 {
-    (void)!skein_sleep(skein_deadline_in(ms * MS_NS));
+    sleep_ms(ms);
     used_us += more_used_us;
     idle_us += more_idle_us;
     return kv_conn_may_lend(&conn);
@@ -238,6 +232,12 @@ lending(void)
     face->worker_count = face->conn_count = 1;
     EXPECT(!is_lent_with(15, 2, 2 * MIB) && !is_lent_with(16, 1, 2 * MIB));
     EXPECT(!is_lent_with(16, 2, 2 * MIB - 1) && is_lent_with(16, 2, 2 * MIB));
+
+    /* With a map, shard 0 takes its share of the connections. */
+    face->layout->epoch = 1;
+    for (conn.id = 0; conn.id < 2; conn.id++)
+        EXPECT(kv_conn_may_lend(&conn) == conn.id);
+    face->layout->epoch = 0;
 
     /* The process must use 85 % of a core, and be able to get 150 %. It is measured every 200 ms.
      */
@@ -296,38 +296,317 @@ error_codes(void)
     }
 }
 
-static int
-face_main(void *body)
+/* What a long command or a blocking one needed is given back, also if it was never sent. */
+static void
+leftovers(void)
 {
-    shortage = (struct kv_shortage){0};
-    face = kv_face_create(&(struct kv_face_options){.shortage = &shortage});
-    conn = (struct kv_conn){.face = face};
-    skein_scope_init(&conn.scope);
-    (*(void (**)(void))body)();
-    conn_buffer_deinit(&conn);
-    kv_face_free(face);
-    return 0;
+    uint8_t bytes[4];
+    size_t consumed;
+    uint8_t line[8 * KIB];
+    memset(line, 'x', sizeof(line));
+    line[sizeof(line) - 1] = '\n';
+    kv_resp_init(&conn.parser, MIB);
+    EXPECT(kv_resp_next(&conn.parser, line, sizeof(line), &consumed) == 1);
+    conn_buffer_shrink(&conn);
+    EXPECT(conn.parser.scratch.capacity == 0);
+    kv_resp_deinit(&conn.parser);
+
+    wire_put_raw(&conn.ahead, "12345", 5);
+    EXPECT(kv_conn_take_ahead(&conn, bytes, 4) == 4);
+    EXPECT(kv_conn_take_ahead(&conn, bytes, 4) == 1);
+    EXPECT(bytes[0] == '5' && !conn.ahead.data);
+
+    conn_buffer_reply(&conn, bytes_copy("+OK\r\n", 5));
+    EXPECT(kv_conn_push_open(&conn) == 0);
+    kv_conn_push(&conn, &ARG("unsent"), 1);
+    kv_conn_push_close(&conn);
+}
+
+/* A timeout counts from the arrival of the commands, not from when the client fell idle. */
+static void
+arrival_time(void)
+{
+    EXPECT(conn_buffer_room(&conn) == 0 && sleep_ms(5000));
+    conn_buffer_received(&conn, 1);
+    EXPECT(conn.active_ns >= 5000 * MS_NS && conn.active_ns == skein_coarse_now_ns());
+}
+
+/* An outbox is sent as soon as the connection's own fiber has done with the stream. */
+static void
+pushes_after_replies(void)
+{
+    struct skein_stream *ends[2];
+    char got[64];
+    EXPECT(skein_stream_pipe(ends, 0) == 0 && kv_conn_push_open(&conn) == 0);
+    conn.stream = ends[0];
+    face->options.send_timeout_ns = 1000 * MS_NS;
+    for (int is_muted = 0; is_muted < 2; is_muted++) {
+        EXPECT(is_muted || kv_conn_push_pause(&conn, SKEIN_NEVER) == 0);
+        conn_buffer_set_replies(&conn, is_muted ? KV_REPLIES_OFF : KV_REPLIES_ON);
+        wire_put_raw(conn_buffer_out(&conn), "+OK\r\n", is_muted ? 5 : 0);
+        kv_conn_push(&conn, &ARG("news"), 1);
+        EXPECT(skein_stream_read(ends[1], got, 64, skein_deadline_in(MS_NS)) == -SKEIN_ETIMEDOUT);
+        if (is_muted)
+            EXPECT(conn_buffer_send(&conn, SKEIN_NEVER) == 0);
+        else
+            kv_conn_push_resume(&conn);
+        EXPECT(skein_stream_read(ends[1], got, 64, skein_deadline_in(MS_NS)) == 14);
+    }
+    kv_conn_push_close(&conn);
+    skein_stream_close(ends[0]);
+    skein_stream_close(ends[1]);
 }
 
 static void
-limits(void **state)
+stop_tracking(struct kv_conn *target)
 {
-    static void (*bodies[])(void) = {
-        input_buffer, output_buffer, command_buffers,     outbox,     guests,
-        allowance,    lending,       commands_per_second, error_codes};
-    struct clock_world world;
-    clock_world_open(&world);
-    for (size_t i = 0; i < BASE_COUNT_OF(bodies); i++)
-        assert_int_equal(
-            clock_world_run(&world, (struct skein_shard_options){0}, face_main, (void *)&bodies[i]),
-            0);
-    clock_world_close(&world);
-    assert_int_equal(check.failed_count, 0);
+    kv_conn_push_close(&conn);
+    kv_conn_push_close(target);
+    skein_scope_cancel(&face->scope);
+    skein_scope_join(&face->scope);
+}
+
+/* Only what concerns a lent connection ends the loans. */
+static void
+recalls(void)
+{
+    struct kv_conn other = {.face = face};
+    for (unsigned is_lent = 0; is_lent < 2; is_lent++) {
+        other.is_lent = is_lent;
+        EXPECT(kv_tracking_start(&conn, (struct kv_tracking_mode){0}, &other));
+        EXPECT(face->recall_count == is_lent);
+        kv_conn_end(&other);
+        EXPECT(face->recall_count == 2 * is_lent);
+    }
+    kv_face_stop_accepting(face);
+    EXPECT(face->recall_count == 3);
+    stop_tracking(&other);
+}
+
+/* Returns whether reading @key has invalidated the key @victim, or with NULL none. */
+static bool
+evicts(const char *key, const char *victim)
+{
+    const struct kv_arg argv[] = {ARG("get"), {(const uint8_t *)key, 1}};
+    kv_tracking_note(&conn, kv_command_find(argv[0]), argv, 2);
+    struct wire_writer sent = kv_conn_push_yield(&conn);
+    bool is_so = victim ? sent.count > 3 && sent.data[sent.count - 3] == (uint8_t)victim[0]
+                        : sent.count == 0;
+    wire_writer_deinit(&sent);
+    return is_so;
+}
+
+/* A row of these keys counts 78 bytes, and the table may have twice --query-bytes-max. */
+static void
+tracked_keys(void)
+{
+    struct kv_arg rules = kv_preset_rules(KV_PRESET_ADMIN);
+    struct kv_face *other_node = kv_face_create(&face->options);
+    EXPECT(other_node->tracking.last_id !=
+           face->tracking.last_id); /* or NOLOOP would mix them up */
+    kv_face_free(other_node);
+
+    conn.resp3 = true;
+    conn.user = (struct kv_login){.preset = KV_PRESET_ADMIN};
+    conn.user.rules = bytes_borrow(rules.data, rules.count);
+    face->options.query_bytes_max = 78;
+    face->tracking.last_id = 'k' - 1; /* the first byte of a key's row */
+    for (uint64_t nth = 1; !conn.tracker; nth++) {
+        mem_fail_at(nth);
+        EXPECT(kv_tracking_start(&conn, (struct kv_tracking_mode){0}, &conn) ==
+               (face->tracking.table != NULL));
+        face->tracking.last_id = 'k' - 1;
+    }
+    mem_fail_at(0);
+    EXPECT(evicts("a", NULL) && evicts("c", NULL) && evicts("b", "c") && evicts("d", "a"));
+    stop_tracking(&conn);
+}
+
+/* Without memory for its row, a key is invalidated at once, and a subscription leaves nothing. */
+static void
+rows_without_memory(void)
+{
+    struct kv_arg rules = kv_preset_rules(KV_PRESET_ADMIN);
+    struct wire_writer name = {0};
+    conn.resp3 = true;
+    conn.user.rules = bytes_borrow(rules.data, rules.count);
+    face->options.query_bytes_max = MIB;
+    EXPECT(kv_tracking_start(&conn, (struct kv_tracking_mode){0}, &conn));
+    mem_fail_at(1);
+    EXPECT(evicts("a", "a") && face->tracking.key_count == 0);
+    for (uint64_t nth = 1; !kv_conn_subscriptions(&conn); nth++) {
+        mem_fail_at(nth);
+        bool is_added = kv_pubsub_add(&conn, KV_CHANNEL, ARG("news"));
+        mem_fail_at(0);
+        EXPECT(kv_pubsub_first(&conn, KV_CHANNEL, &name) == is_added);
+    }
+    wire_writer_deinit(&name);
+    stop_tracking(&conn);
+    kv_pubsub_deinit(&face->pubsub);
+}
+
+static int
+settle_at_once(struct kv_rulebook *book, uint64_t deadline_ns)
+{
+    return 0;
+}
+
+static uint64_t
+no_version(struct kv_rulebook *book)
+{
+    return 0;
+}
+
+/* The first command after a start goes on unharmed. */
+static void
+settling(void)
+{
+    struct kv_rulebook book = {.version = no_version, .settle = settle_at_once};
+    struct kv_arg argv[] = {ARG("skein"), ARG("snapshot")};
+    face->options.rulebook = &book;
+    conn.parser = (struct kv_resp){argv, 2};
+    conn.multi.open = true;
+    EXPECT(kv_conn_settle(&conn, kv_command_find(argv[0])));
+    EXPECT(conn_buffer_pending(&conn) == 0 && !conn.multi.spoilt);
+    face->options.rulebook = NULL;
+    conn.parser = (struct kv_resp){0};
+}
+
+/* A script gets the newest interpreter that all nodes have, and an admin's may flush. */
+static void
+script_editions(void)
+{
+    static const uint8_t rows[][3] = {{KV_EDITION_TYPES - 1, true, KV_EDITION_SCRIPT},
+                                      {KV_EDITION_TYPES, true, KV_EDITION_TYPES},
+                                      {KV_EDITION_FIELDS, false, KV_EDITION_TYPES},
+                                      {KV_EDITION_FIELDS, true, KV_EDITION_FIELDS}};
+    const struct kv_arg argv[] = {ARG("eval"), ARG("return 1"), ARG("0")};
+    struct wire_writer batch = {0};
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        face->edition.known = rows[i][0];
+        conn.user.preset = rows[i][1] ? KV_PRESET_ADMIN : KV_PRESET_READ_WRITE;
+        kv_batch_begin(&batch, &face->options.limits);
+        kv_conn_batch_add(&conn, &batch, kv_conn_context(&conn), kv_command_find(argv[0]), argv, 3);
+        EXPECT(batch.data[0] == rows[i][2]);
+    }
+    wire_writer_deinit(&batch);
+}
+
+/* The stages of a measurement hold junk until one of them has been watched. */
+static void
+slow_stages(void)
+{
+    struct kv_arg name = ARG("get");
+    face->options.slowlog = (struct kv_slowlog_options){.entries_max = 1, .latency_ns = MS_NS};
+    conn.parser = (struct kv_resp){&name, 1};
+    for (int step = 0; step < 3; step++) {
+        struct kv_measure measure = {.stages.ns = {7}};
+        struct kv_slow_command newest;
+        kv_measure_begin(&measure, skein_now_ns());
+        measure.stages.total_ns = step == 2 ? MS_NS : 0;
+        if (step > 0)
+            kv_measure_note_transaction((struct kv_slow_transaction){2});
+        EXPECT(step == 0 || measure.stages.ns[0] == (step == 2 ? 7 : 0));
+        kv_measure_end_command(&measure, &conn);
+        EXPECT(kv_slowlog_newest(&face->slowlog, &newest, 1) == 1);
+        EXPECT(newest.stages.ns[0] == (step == 2 ? 7 : 0));
+        EXPECT(face->slowlog.latency.count == (step == 2));
+    }
+    conn.parser = (struct kv_resp){0};
+}
+
+static void
+count_turns(void *out_count)
+{
+    for (; !skein_cancelled(); ++*(uint32_t *)out_count)
+        skein_yield();
+}
+
+/* A transaction lets other fibers run after every 64 commands that the server answers itself. */
+static void
+long_transaction(void)
+{
+    const struct kv_arg ping = ARG("ping");
+    uint32_t turn_count = 0;
+    face->options.query_bytes_max = face->options.limits.reply_bytes_max = MIB;
+    conn.multi.open = true;
+    for (int i = 0; i < 640; i++)
+        EXPECT(kv_conn_multi_queue(&conn, kv_command_find(ping), true, &ping, 1));
+    EXPECT(skein_spawn(&conn.scope, "other", count_turns, &turn_count, SKEIN_STACK_SMALL) == 0);
+    kv_conn_exec(&conn);
+    EXPECT(turn_count >= 9 && turn_count <= 10);
+    skein_scope_cancel(&conn.scope);
+    skein_scope_join(&conn.scope);
+}
+
+/* After QUIT a client may send on for a second or 1 MiB, and a stop does not wait for that. */
+static void
+lingering(void)
+{
+    static const uint8_t junk[MIB];
+    face->options.query_bytes_max = MIB;
+    for (int stops = 0; stops < 2; stops++) {
+        struct skein_stream *ends[2];
+        EXPECT(skein_stream_pipe(ends, 0) == 0);
+        EXPECT(kv_conn_open(face, ends[0], false, &(struct skein_addr){0}) == 0);
+        struct kv_conn *client = LIST_ENTRY(face->conns.prev, struct kv_conn, link);
+        client->is_internal = true; /* it came through no acceptor */
+        EXPECT(skein_stream_write(ends[1], "quit\r\n", 6, SKEIN_NEVER) == 0 && sleep_ms(10));
+        EXPECT(skein_stream_write(ends[1], junk, sizeof(junk) - stops, SKEIN_NEVER) == 0);
+        EXPECT(sleep_ms(10) && face->conn_count == (uint32_t)stops);
+        if (stops)
+            kv_face_stop_accepting(face);
+        skein_scope_join(&client->scope);
+        EXPECT(lap_ms() == 20);
+        list_remove(&client->link);
+        mem_free(client);
+        skein_stream_close(ends[1]);
+    }
+}
+
+static void
+note_close(void *out_is_closed)
+{
+    *(bool *)out_is_closed = true;
+}
+
+static void
+with_face(clock_case_fn *body)
+{
+    bool is_closed = false;
+    shortage = (struct kv_shortage){0};
+    face = kv_face_create(
+        &(struct kv_face_options){.shortage = &shortage, .on_close = note_close, &is_closed});
+    conn = (struct kv_conn){.face = face};
+    skein_scope_init(&conn.scope);
+    body();
+    conn_buffer_deinit(&conn);
+    kv_face_free(face);
+    EXPECT(is_closed);
 }
 
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(limits)};
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    static clock_case_fn *cases[] = {input_buffer,
+                                     output_buffer,
+                                     command_buffers,
+                                     outbox,
+                                     guests,
+                                     allowance,
+                                     lending,
+                                     commands_per_second,
+                                     error_codes,
+                                     leftovers,
+                                     arrival_time,
+                                     pushes_after_replies,
+                                     recalls,
+                                     tracked_keys,
+                                     rows_without_memory,
+                                     settling,
+                                     script_editions,
+                                     slow_stages,
+                                     long_transaction,
+                                     lingering};
+    return CLOCK_CASES_RUN(cases, with_face);
 }

@@ -206,6 +206,9 @@ client(void **state)
 static void
 config_body(struct fake *fake)
 {
+    fake_exchange(fake, "config set notify-keyspace-events K$\r\n", "+OK\r\n");
+    CHECK(&fake->check, kv_events_include(fake->face->pubsub.event_mask, '$'));
+    fake_exchange(fake, "config set notify-keyspace-events ''\r\n", "+OK\r\n");
     fake_exchange(fake, "config get\r\nconfig set a\r\nconfig reset\r\n",
                   "-ERR wrong number of arguments for 'config|get' command\r\n"
                   "-ERR wrong number of arguments for 'config|set' command\r\n"

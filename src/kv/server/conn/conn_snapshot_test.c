@@ -1,0 +1,227 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: SKEIN SNAPSHOT and SYNC frame their files as clients expect, and no client takes a file
+ * that has failed for a complete one. The replicas, their files and the export are fakes.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "disk/checkpoint/checkpoint.h"
+#include "kv/backup/export.h"
+#include "kv/server/local.h"
+#include "replica/snapshot/backup.h"
+#include "skein/file.h"
+#include "tests/support/clock_cases.h"
+#include "tests/support/kv_machine_fixture.h"
+
+#define FILE_BYTES 3
+
+static struct {
+    struct kv_conn conn;
+    struct skein_stream *client;
+    struct bench bench;
+    int read_status, checkpoint_status, export_status;
+    ssize_t piece_bytes; /* that a read of a file returns, or its error */
+    uint64_t paced_bytes;
+    bool exports_nothing;
+    char got[2 * CHECKPOINT_SET_HEAD_BYTES];
+    size_t got_bytes;
+} fake;
+
+static struct kv_conn *const conn = &fake.conn;
+static struct kv_face *face;
+
+struct replica *
+replica_group(struct replica *any, uint32_t group)
+{
+    return any;
+}
+
+int
+replica_check_unpartitioned(const struct replica *replica)
+{
+    return 0;
+}
+
+void *
+replica_machine(struct replica *replica)
+{
+    return fake.bench.machine;
+}
+
+bool
+replica_machine_is_whole(const struct replica *replica)
+{
+    return true;
+}
+
+void
+replica_refuse_long_replies(struct replica *replica, bool refuse)
+{
+}
+
+void
+replica_submit_all(struct replica_call *calls, uint32_t count, uint64_t deadline_ns)
+{
+    calls->status = fake.read_status;
+}
+
+int
+replica_backup_groups(struct replica *const *replicas, uint32_t count, uint64_t deadline_ns,
+                      struct replica_backup_file *out_files)
+{
+    for (uint32_t i = 0; i < count; i++)
+        out_files[i] = (struct replica_backup_file){'a' + (int)i, FILE_BYTES};
+    return fake.checkpoint_status;
+}
+
+int
+replica_backup_pause(struct replica *replica, uint64_t count)
+{
+    fake.paced_bytes += count;
+    return 0;
+}
+
+void
+replica_backup_close(struct replica *replica, struct replica_backup_file *file)
+{
+}
+
+/* A file consists of its handle. */
+ssize_t
+skein_file_pread(int handle, void *data, size_t count, uint64_t offset)
+{
+    memset(data, handle, count);
+    return fake.piece_bytes;
+}
+
+int
+kv_export_run(struct kv_export *export, char out_why[512])
+{
+    snprintf(out_why, 512, "why");
+    EXPECT(export->write(export, NULL, 0) == 0);
+    EXPECT(fake.exports_nothing || export->write(export, "file", 4) == 0);
+    return fake.export_status;
+}
+
+static const char *
+receive(void)
+{
+    EXPECT(conn_buffer_send(conn, SKEIN_NEVER) == 0);
+    ssize_t n = skein_stream_read(fake.client, fake.got, sizeof(fake.got) - 1, skein_now_ns() + 1);
+    fake.got_bytes = n > 0 ? (size_t)n : 0;
+    fake.got[fake.got_bytes] = '\0';
+    return fake.got;
+}
+
+static bool
+sends(int status, const char *begin)
+{
+    return kv_conn_send_snapshot(conn) == status && strncmp(receive(), begin, strlen(begin)) == 0;
+}
+
+static bool
+ends_with(const char *end)
+{
+    return fake.got_bytes >= strlen(end) &&
+           strcmp(fake.got + fake.got_bytes - strlen(end), end) == 0;
+}
+
+static void
+checkpoints(void)
+{
+    uint8_t head[CHECKPOINT_SET_HEAD_BYTES];
+    EXPECT(sends(0, "$3\r\naaa\r\n") && fake.paced_bytes == FILE_BYTES && !conn->closing);
+    face->group_count = 2;
+    checkpoint_set_head(head, (const uint64_t[]){FILE_BYTES, FILE_BYTES}, 2);
+    EXPECT(sends(0, "$4102\r\n") && ends_with("aaabbb\r\n"));
+    EXPECT(memcmp(fake.got + strlen("$4102\r\n"), head, sizeof(head)) == 0);
+}
+
+/* Once the length has been sent, only the end of the connection can report a failure. */
+static void
+failures(void)
+{
+    fake.piece_bytes = 0;
+    EXPECT(sends(-SKEIN_EEOF, "") && strcmp(receive(), "") == 0);
+    fake.piece_bytes = -EIO;
+    EXPECT(sends(-EIO, "$3\r\n") && ends_with("$3\r\n"));
+    fake.checkpoint_status = -ENOSPC;
+    EXPECT(sends(0, "-ERR no checkpoint could be made (ENOSPC)"));
+    fake.read_status = -EOPNOTSUPP;
+    EXPECT(sends(0, "-WITNESS"));
+}
+
+static void
+partitions(void)
+{
+    face->layout->epoch = 1;
+    EXPECT(sends(0, "+") && ends_with("\r\n$0\r\n\r\n$4\r\nfile\r\n+OK\r\n") && conn->closing);
+    fake.export_status = -EIO;
+    EXPECT(sends(0, "+") && ends_with("file\r\n-ERR why\r\n"));
+}
+
+static const char *
+sync_reply(void)
+{
+    conn->sync.takes_mark = conn->sync.file_only = true;
+    kv_local_sync(&(struct kv_local){face, conn, &conn->out}, NULL, 1);
+    return receive();
+}
+
+/* The mark must be random, or a value that has it would end the file early. */
+static void
+rdb_file(void)
+{
+    char marks[2][41];
+    face->layout->epoch = 1;
+    for (size_t i = 0; i < 2; i++)
+        EXPECT(sscanf(sync_reply(), "\n$EOF:%40[0-9a-f]", marks[i]) == 1 && ends_with(marks[i]) &&
+               fake.got_bytes == strlen("\n$EOF:\r\nfile") + 80);
+    EXPECT(strcmp(marks[0], marks[1]) != 0);
+    fake.export_status = -EIO;
+    EXPECT(sync_reply() && ends_with("file"));
+    fake.exports_nothing = true;
+    EXPECT(strcmp(sync_reply(), "\n-ERR why\r\n") == 0);
+}
+
+/* Without a map, the file is sent in pieces as it is made, and no further once one has failed. */
+static void
+own_rdb_file(void)
+{
+    fake.bench = bench_open(NULL);
+    EXPECT(sync_reply() && fake.got[fake.got_bytes - 40 - 9] == '\xff'); /* and then a checksum */
+    for (char line[] = "setrange 0 200000 x"; line[9] < '3'; line[9]++)
+        bench_call(&fake.bench, line, false);
+    lap_ms();
+    sync_reply(); /* the client reads only when the node has given up */
+    EXPECT(lap_ms() == 1000 && face->stats.output_bytes < 400000);
+    bench_close(&fake.bench);
+}
+
+static void
+with_conn(clock_case_fn *body)
+{
+    struct skein_stream *ends[2];
+    EXPECT(skein_stream_pipe(ends, 0) == 0);
+    memset(&fake, 0, sizeof(fake));
+    face = kv_face_create(&(struct kv_face_options){.replica = (struct replica *)&fake,
+                                                    .send_timeout_ns = 1000 * MS_NS});
+    face->partitions = (struct partition_shard *)&fake;
+    *conn = (struct kv_conn){.face = face, .stream = ends[0]};
+    fake.client = ends[1];
+    fake.piece_bytes = 1;
+    body();
+    conn_buffer_deinit(conn);
+    skein_stream_close(ends[0]);
+    skein_stream_close(ends[1]);
+    face->group_count = 0;
+    kv_face_free(face);
+}
+
+int
+main(void)
+{
+    static clock_case_fn *cases[] = {checkpoints, failures, partitions, rdb_file, own_rdb_file};
+    return CLOCK_CASES_RUN(cases, with_conn);
+}

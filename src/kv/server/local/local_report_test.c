@@ -1,0 +1,131 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: INFO, CLUSTER and SENTINEL report rare states of the cluster as clients expect them. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "cluster/partition/map.h"
+#include "kv/server/local.h"
+#include "tests/support/face_fake.h"
+#include "tests/support/fence.h"
+
+#define EXPECT(condition) CHECK(&fake->check, condition)
+#define GROUP_COUNT 4
+#define ID_HEAD "$40\r\n000000000000000000000000000000000000000"
+#define PLACE(node) "*4\r\n$1\r\nh\r\n:700" #node "\r\n" ID_HEAD #node "\r\n*0\r\n"
+
+static void
+visit_two_cells(void *owner, kv_visit_cell_fn *visit, void *arg)
+{
+    visit(arg, 4, NULL);
+    visit(arg, 5, NULL);
+}
+
+static void
+sums_of_groups(struct fake *fake)
+{
+    int handle = fake_connect(fake);
+    fake->event_count = 2;
+    EXPECT(fake_answers(handle, "info skein\r\n", "log_repairing:1\r\nlog_repairs:8\r\n"));
+    EXPECT(fake_answers(handle, "info skein\r\n", "dropped_senseless:8\r\n"));
+    EXPECT(fake_answers(handle, "info transactions\r\n", "transactions_recovered:8\r\n"));
+
+    /* The root's groups share one log, and so do the partitions of a shard. */
+    fake->face->options.visit_cells = visit_two_cells;
+    fake->face->layout->epoch = 1;
+    EXPECT(fake_answers(handle, "info skein\r\n", "log_writes:4\r\n"));
+    fake->face->layout->epoch = 0;
+    skein_close(handle);
+}
+
+/* A sentinel names the host that the client has reached, unless the node has a name. */
+static void
+hosts(struct fake *fake)
+{
+    static const char request[] = "sentinel get-master-addr-by-name m\r\n";
+    int handle = fake_connect(fake);
+    memset(fake->face->addr.ip, 0, sizeof(fake->face->addr.ip));
+    EXPECT(fake_answers(handle, request, "*2\r\n$9\r\n127.0.0.1\r\n"));
+    fake->client_host = "db.example";
+    EXPECT(fake_answers(handle, request, "*2\r\n$10\r\ndb.example\r\n"));
+    skein_close(handle);
+}
+
+/* The names that are announced take 4,096 bytes at most, each with its comma. */
+static void
+sentinel_names(struct fake *fake)
+{
+    char request[200];
+    int handle = fake_connect(fake);
+    for (int i = 0; i <= 32; i++) {
+        snprintf(request, sizeof(request), "sentinel get-master-addr-by-name %0*d\r\n",
+                 i == 31 ? 128 : 127, i);
+        EXPECT(fake_answers(handle, request, "127.0.0.1"));
+    }
+    EXPECT(fake->face->sentinel.names.count == 4096);
+    skein_close(handle);
+}
+
+/* The nodes 1 and 2 each lead a partition, and all three have replicas of both. */
+static void
+slots(struct fake *fake)
+{
+    static const struct partition_summary two[] = {
+        {0, 0, 99, 1, "stable", 3, {{1}, {2}, {3}}},
+        {1, 100, 16383, 2, "stable", 3, {{1}, {2}, {3}}}};
+    static struct fence fences[2];
+    struct partition_summary *partitions = fence_copy(&fences[0], two, sizeof(two));
+    struct partition_node_summary *nodes =
+        fence_copy(&fences[1], (struct partition_node_summary[3]){0}, 3 * sizeof(*nodes));
+    for (uint16_t i = 0; i < 3; i++)
+        nodes[i] = (struct partition_node_summary){.node = i + 1u,
+                                                   .is_up = true,
+                                                   .client_host = "h",
+                                                   .client_port = 7001 + i,
+                                                   .leader_count = i < 2};
+    fake->face->layout->epoch = 1;
+    fake->survey =
+        (struct partition_survey){.epoch = 1, .partitions = partitions + 2, .nodes = nodes};
+    fake_exchange(fake, "skein slot foo\r\n", "*1\r\n*3\r\n:12182\r\n:0\r\n:0\r\n");
+    fake->survey.partitions = partitions;
+    fake->survey.count = 2;
+    fake->survey.node_count = 3;
+    fake_exchange(fake, "cluster slots\r\n",
+                  "*2\r\n*4\r\n:0\r\n:99\r\n" PLACE(1) PLACE(3) "*4\r\n:100\r\n:16383\r\n" PLACE(2)
+                      PLACE(3));
+
+    fake_exchange(fake, "wait 0 0\r\n", ":1\r\n"); /* of a majority, without the leader */
+
+    /* Until a node has reported where its clients connect, no range has a master. */
+    for (size_t i = 0; i < 3; i++)
+        nodes[i].client_port = 0;
+    fake_exchange(fake, "cluster slots\r\ncluster nodes\r\n", "*0\r\n$0\r\n\r\n");
+    fake->face->layout->epoch = 0;
+    fake->survey = (struct partition_survey){0};
+}
+
+/* The last hash of one Raft group comes just before the first of the next. */
+static void
+scan_cursors(struct fake *fake)
+{
+    fake_exchange(fake, "scan 281474976710655\r\n",
+                  "*2\r\n$15\r\n281474976710656\r\n*1\r\n$15\r\n281474976710655\r\n");
+}
+
+static void
+reports(void **state)
+{
+    static void (*const bodies[])(struct fake * fake) = {sums_of_groups, hosts, sentinel_names,
+                                                         slots, scan_cursors};
+    for (size_t i = 0; i < BASE_COUNT_OF(bodies); i++)
+        assert_int_equal(fake_run_groups(bodies[i], GROUP_COUNT), 0);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(reports)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
