@@ -205,9 +205,11 @@ replica_submit(struct replica *replica, enum replica_kind kind, struct bytes com
     fake->waiting--;
     if (fake->rc < 0)
         return fake->rc;
+    static struct fence fences[KV_GROUPS_MAX];
     const char *forged = fake->reply_of[group];
     if (forged)
-        *out_reply = bytes_copy(forged, strlen(forged));
+        *out_reply =
+            bytes_borrow(fence_copy(&fences[group], forged, strlen(forged)), strlen(forged));
     else
         carry_out_batch(command, out_reply);
     return 0;

@@ -148,6 +148,9 @@ malformed_replies(struct fake *fake)
         {"multi\r\nmset bar 1 foo 2\r\nexec\r\n", "$3", "+OK\r\n+QUEUED\r\n" UNKNOWN},
         {"multi\r\nset foo 1\r\nexec\r\n", KV_REPLY_ELSEWHERE,
          "+OK\r\n+QUEUED\r\n-" KV_REPLY_NO_TRANSACTIONS "\r\n"},
+        {"set foo 1\r\nset foo 1\r\nget bar\r\n", "+OK\r\n", "+OK\r\n" UNKNOWN "$3\r\nbar\r\n"},
+        {"get foo\r\nget foo\r\nset bar 1\r\n", "$1\r\nx\r\n", "$1\r\nx\r\n" NO_ANSWER "+OK\r\n"},
+        {"get foo\r\n", "$1\r\n-\r\n", "$1\r\n-\r\n"},
         {"watch foo\r\n", "$16\r\n0123456789abcdef\r\n", "+OK\r\n"},
         {"watch foo\r\n", "$15\r\n0123456789abcde\r\n",
          "-NOLEADER no leader within 5000 ms; the command was not applied, try again\r\n"}};

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "kv/command/edition.h"
+#include "kv/lua/vm.h"
 #include "kv/server/local.h"
 #include "kv/server/rulebook.h"
 #include "kv/server/shortage.h"
@@ -564,6 +565,29 @@ lingering(void)
     }
 }
 
+static uint64_t
+hasty_now(struct backend *backend)
+{
+    return clock_cases.world.now_ns += 300 * MS_NS;
+}
+
+/* A script that takes too long to compile is accepted, and is checked only when it runs. */
+static void
+slow_compilation(void)
+{
+    static uint8_t text[64 * KIB];
+    const struct kv_arg argv[] = {ARG("script"), ARG("load"), {text, sizeof(text)}};
+    struct backend_ops ops = clock_world_ops;
+    memset(text, ' ', sizeof(text));
+    text[sizeof(text) - 1] = '?';
+    ops.now_ns = hasty_now;
+    clock_cases.world.base.ops = &ops;
+    kv_local_script(&(struct kv_local){face, &conn, &conn.out}, argv, 3);
+    clock_cases.world.base.ops = &clock_world_ops;
+    EXPECT(conn.out.count == strlen("$40\r\n\r\n") + KV_SHA1_DIGITS);
+    kv_lua_close(face->compiler);
+}
+
 static void
 note_close(void *out_is_closed)
 {
@@ -575,8 +599,8 @@ with_face(clock_case_fn *body)
 {
     bool is_closed = false;
     shortage = (struct kv_shortage){0};
-    face = kv_face_create(
-        &(struct kv_face_options){.shortage = &shortage, .on_close = note_close, &is_closed});
+    face = kv_face_create(&(struct kv_face_options){
+        .shortage = &shortage, .on_close = note_close, .owner = &is_closed});
     conn = (struct kv_conn){.face = face};
     skein_scope_init(&conn.scope);
     body();
@@ -607,6 +631,7 @@ main(void)
                                      script_editions,
                                      slow_stages,
                                      long_transaction,
-                                     lingering};
+                                     lingering,
+                                     slow_compilation};
     return CLOCK_CASES_RUN(cases, with_face);
 }

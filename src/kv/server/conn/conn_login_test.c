@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "kv/command/edition.h"
+#include "kv/server/guard.h"
 #include "kv/server/local.h"
 #include "kv/server/rulebook.h"
 #include "tests/support/clock_cases.h"
@@ -262,6 +263,38 @@ full_registry(void)
     EXPECT(has_replied("users, tokens and grants; remove some"));
 }
 
+static size_t audited_bytes;
+
+static void
+audit(struct kv_guard *guard, const char *actor, const char *operation, struct bytes text,
+      bool done)
+{
+    audited_bytes = text.count;
+}
+
+/* An argument that would take an audit record to 2,048 bytes is left out. */
+static void
+long_audit_record(void)
+{
+    static const uint8_t word[2048];
+    struct kv_guard guard = {.audit = audit};
+    face->options.guard = &guard;
+    for (size_t bytes = 2047; bytes <= 2048; bytes++) {
+        const struct kv_arg argv[] = {ARG("flushall"), {word, bytes}};
+        kv_conn_audit_early(conn, kv_command_find(argv[0]), argv, 2);
+        EXPECT(audited_bytes == (bytes < 2048 ? bytes : 0));
+    }
+    face->options.guard = NULL;
+}
+
+static void
+closed_api(void)
+{
+    const struct kv_arg argv[] = {ARG("skein"), ARG("api"), ARG("who-am-i")};
+    EXPECT(kv_local_manage(&(struct kv_local){face, conn, &conn->out}, argv, 3));
+    EXPECT(has_replied("-BUSY 503"));
+}
+
 static void
 with_conn(clock_case_fn *body)
 {
@@ -296,6 +329,6 @@ main(void)
     static clock_case_fn *cases[] = {subjects,        unreadable_record, learns_by_settling,
                                      learns_by_login, learns_by_listing, learns_by_command,
                                      token,           lent_connection,   judging,
-                                     full_registry};
+                                     full_registry,   long_audit_record, closed_api};
     return CLOCK_CASES_RUN(cases, with_conn);
 }

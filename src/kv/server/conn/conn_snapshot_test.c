@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: SKEIN SNAPSHOT and SYNC frame their files as clients expect, and no client takes a file
- * that has failed for a complete one. The replicas, their files and the export are fakes.
+ * that has failed for a complete one. SAVE waits for the right checkpoint. The replicas, their
+ * files and the export are fakes.
  */
 #include <errno.h>
 #include <string.h>
@@ -22,7 +23,8 @@ static struct {
     struct bench bench;
     int read_status, checkpoint_status, export_status;
     ssize_t piece_bytes; /* that a read of a file returns, or its error */
-    uint64_t paced_bytes;
+    uint64_t paced_bytes, checkpoint_index, checkpoint_step;
+    bool wants_checkpoint;
     bool exports_nothing;
     char got[2 * CHECKPOINT_SET_HEAD_BYTES];
     size_t got_bytes;
@@ -85,6 +87,21 @@ replica_backup_pause(struct replica *replica, uint64_t count)
 void
 replica_backup_close(struct replica *replica, struct replica_backup_file *file)
 {
+}
+
+void
+replica_want_checkpoint(struct replica *replica)
+{
+    fake.wants_checkpoint = true;
+}
+
+void
+replica_status(struct replica *replica, struct replica_status *out_status)
+{
+    fake.checkpoint_index += fake.wants_checkpoint ? fake.checkpoint_step : 0;
+    fake.wants_checkpoint = false;
+    *out_status =
+        (struct replica_status){.raft.applied = 10, .checkpoint_index = fake.checkpoint_index};
 }
 
 /* A file consists of its handle. */
@@ -199,6 +216,17 @@ own_rdb_file(void)
     bench_close(&fake.bench);
 }
 
+/* SAVE asks again after a checkpoint that had begun earlier, and gives up after ten minutes. */
+static void
+save(void)
+{
+    for (fake.checkpoint_step = 0; fake.checkpoint_step <= 5; fake.checkpoint_step += 5) {
+        kv_local_save(&(struct kv_local){face, conn, &conn->out}, NULL, 1);
+        EXPECT(receive()[0] == (fake.checkpoint_step ? '+' : '-'));
+        EXPECT(lap_ms() == (fake.checkpoint_step ? 20 : 600000));
+    }
+}
+
 static void
 with_conn(clock_case_fn *body)
 {
@@ -222,6 +250,7 @@ with_conn(clock_case_fn *body)
 int
 main(void)
 {
-    static clock_case_fn *cases[] = {checkpoints, failures, partitions, rdb_file, own_rdb_file};
+    static clock_case_fn *cases[] = {checkpoints, failures,     partitions,
+                                     rdb_file,    own_rdb_file, save};
     return CLOCK_CASES_RUN(cases, with_conn);
 }
