@@ -13,6 +13,7 @@
 #include "disk/checkpoint/checkpoint.h"
 #include "kv/backup/checkpoint_scan.h"
 #include "kv/backup/export.h"
+#include "kv/directory.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/scripting.h"
 #include "kv/partition/shards.h"
@@ -34,8 +35,10 @@ wrong_options_body(struct fixture *f)
     char why[512] = "", path[256];
     for (size_t i = 0; i < BASE_COUNT_OF(folders); i++) {
         snprintf(path, sizeof(path), "%s%s", f->data, folders[i]);
-        if (i == 1 && start(f))
+        if (i == 1 && start(f)) {
             stop(f);
+            CHECK(&f->check, kv_directory_check(&f->options, why) == 0 && !why[0]);
+        }
         CHECK(&f->check, mkdir(path, 0700) == 0);
     }
     CHECK(&f->check, open_node(f, "test", why) == -SKEIN_EIDENTITY);
@@ -83,6 +86,16 @@ equip(struct fixture *f, struct kv_node_options *options)
     kv_admin_init(&f->admin, options);
 }
 
+/* A call shields its fiber only while it lasts. */
+static void
+check_unshielded(struct fixture *f)
+{
+    struct skein_deadline deadline;
+    skein_deadline_push(&deadline, soon());
+    CHECK(&f->check, skein_deadline_ns() != SKEIN_NEVER);
+    skein_deadline_pop(&deadline);
+}
+
 /* The machine and the server get what they need of the node, also after a change of options. */
 static void
 parts_body(struct fixture *f)
@@ -104,11 +117,7 @@ parts_body(struct fixture *f)
     kv_node_stop_accepting(f->node);
     CHECK(&f->check, strncmp(call(f, "PING", (char[128]){0}), "failed", 6) == 0);
     stop(f);
-    /* The stop shields its fiber only while it lasts. */
-    struct skein_deadline deadline;
-    skein_deadline_push(&deadline, soon());
-    CHECK(&f->check, skein_deadline_ns() != SKEIN_NEVER);
-    skein_deadline_pop(&deadline);
+    check_unshielded(f);
 }
 
 static void
@@ -207,6 +216,58 @@ management_body(struct fixture *f)
 
 static size_t last_offset;
 
+static struct replica_peer listed = {.node = 1};
+static size_t largest_bytes;
+
+static void
+ask_for_map(struct fixture *f, struct kv_node_options *options)
+{
+    enable_partitions(f, options);
+    options->partitions.policy.partition_count = 1;
+    options->replica.peers = &listed;
+}
+
+static int
+note_piece(struct kv_export *export, const void *data, size_t count)
+{
+    largest_bytes = count > largest_bytes ? count : largest_bytes;
+    return 0;
+}
+
+/* An export holds one piece at a time in memory, and says why it has failed. */
+static void
+exports_body(struct fixture *f)
+{
+    const struct skein_admin_options given = SKEIN_ADMIN_OPTIONS_INIT;
+    char why[512] = "";
+    /* A map needs a port for each node. The only node dials none, so a silent one does. */
+    int listener = skein_socket_listen(&f->peer.addr, 1);
+    CHECK(&f->check, listener >= 0 && skein_socket_local_addr(listener, &listed.addr) == 0);
+    f->adjust = ask_for_map;
+    if (!start(f))
+        return;
+    expect(f, "SETRANGE k 999999 x", ":1000000");
+    struct kv_export export = {kv_node_partitions(f->node), KV_EXPORT_KEYS, 10 * SECOND_NS,
+                               note_piece};
+    for (uint64_t deadline_ns = soon(); !partition_shard_map(export.shard);)
+        if (skein_now_ns() > deadline_ns || skein_sleep(skein_deadline_in(SECOND_NS / 1000)) < 0)
+            break;
+    CHECK(&f->check, kv_export_run(&export, why) == 0 && largest_bytes < 1000000);
+    CHECK(&f->check, kv_export_save(export.shard, export.timeout_ns, f->data, why) == -EISDIR);
+    CHECK(&f->check, strstr(why, "cannot write the backup") != NULL);
+    check_unshielded(f);
+
+    CHECK(&f->check, kv_admin_open(&f->admin, f->node, given, why) == 0);
+    (void)kv_node_drain(f->node, soon());
+    const struct skein_admin *admin = f->admin.admin;
+    CHECK(&f->check,
+          !admin || (admin->save_partitions(admin->save_arg, "", why) == -SKEIN_ECLOSED &&
+                     strstr(why, "stopping")));
+    kv_admin_close(&f->admin);
+    stop(f);
+    skein_close(listener);
+}
+
 static bool
 note_offset(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_arg key,
             size_t offset)
@@ -288,6 +349,7 @@ static void
 has_readable_backups(void **state)
 {
     run(backups_body);
+    run(exports_body);
 }
 
 int

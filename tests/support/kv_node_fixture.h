@@ -85,10 +85,11 @@ start(struct fixture *f)
 {
     char why[512] = "";
     int rc = open_node(f, "test", why);
-    if (!CHECK(&f->check, rc == 0 && !why[0])) {
+    if (!CHECK(&f->check, rc == 0)) {
         fprintf(stderr, "%s: %s\n", skein_error_name(rc), why);
         return false;
     }
+    CHECK(&f->check, !why[0]);
     struct skein_addr addr = kv_node_addr(f->node);
     return CHECK(&f->check, kv_client_connect(&f->client, &addr, soon()) == 0);
 }
