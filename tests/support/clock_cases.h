@@ -2,6 +2,7 @@
 #ifndef CLOCK_CASES_H
 #define CLOCK_CASES_H
 
+#include "skein/log.h"
 #include "skein/timer.h"
 #include "tests/support/check.h"
 #include "tests/support/checked_heap.h"
@@ -9,7 +10,7 @@
 
 /*
  * For tests of one file whose neighbours are fakes. Each case runs in a fiber, in virtual time, and
- * on a checked heap that it must leave empty.
+ * on a checked heap that it must leave empty. It may log no warning that it does not take.
  */
 
 #define MS_NS UINT64_C(1000000)
@@ -23,6 +24,7 @@ static struct {
     struct clock_world world;
     void (*around)(clock_case_fn *body);
     uint64_t lap_ns;
+    uint32_t warning_count;
 } clock_cases;
 
 /* False if the fiber is cancelled. */
@@ -41,11 +43,31 @@ lap_ms(void)
     return (clock_cases.lap_ns - begun_ns) / MS_NS;
 }
 
+/* The number of warnings and errors that were logged since the last call. */
+static inline uint32_t
+take_warnings(void)
+{
+    uint32_t count = clock_cases.warning_count;
+    clock_cases.warning_count = 0;
+    return count;
+}
+
+static inline void
+clock_case_log(void *owner, const char *line, uint64_t line_bytes)
+{
+    clock_cases.warning_count++;
+}
+
 static inline int
 clock_case_main(void *body)
 {
     clock_cases.lap_ns = skein_now_ns();
+    struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_WARN);
+    sink.write = clock_case_log;
+    struct skein_log_sink *outer = skein_log_set_sink(&sink);
     clock_cases.around(*(clock_case_fn **)body);
+    skein_log_set_sink(outer);
+    EXPECT(take_warnings() == 0);
     return 0;
 }
 

@@ -116,7 +116,7 @@ failures(void)
     recovered->restore_status = -SKEIN_ENOLEADER;
     EXPECT(replenish() == -SKEIN_ENOLEADER);
     recovered->restore_status = -SKEIN_ETOOBIG;
-    EXPECT(replenish() == 0);
+    EXPECT(replenish() == 0 && take_warnings() == 1);
     edition--;
     EXPECT(replenish() == -SKEIN_EAGAIN);
 }

@@ -129,6 +129,7 @@ outbox(void)
             kv_conn_push_raw(&conn, &(struct wire_writer){text, 1});
         EXPECT(conn.killed == !rows[i].fits);
         EXPECT(face->pubsub.overflow_count == overflow_count + !rows[i].fits);
+        EXPECT(take_warnings() == !rows[i].fits);
         struct wire_writer taken = kv_conn_push_yield(&conn);
         EXPECT(taken.count == (rows[i].fits ? rows[i].bytes : 0));
         EXPECT(face->pubsub.outbox_bytes == rows[i].others_bytes);
@@ -588,6 +589,35 @@ slow_compilation(void)
     kv_lua_close(face->compiler);
 }
 
+/* A gap closes no client that takes only invalidations, and is then not worth a warning. */
+static void
+harmless_gap(void)
+{
+    face->options.query_bytes_max = MIB;
+    list_push_back(&face->conns, &conn.link);
+    EXPECT(kv_conn_push_open(&conn) == 0);
+    EXPECT(kv_pubsub_add(&conn, KV_CHANNEL, ARG(KV_TRACKING_CHANNEL)));
+    kv_pubsub_report_gap(face);
+    EXPECT(!conn.killed && take_warnings() == 0);
+    list_remove(&conn.link);
+    kv_conn_push_close(&conn);
+    kv_pubsub_deinit(&face->pubsub);
+}
+
+/* The number of keys is checked before their bytes, for which this node has no room. */
+static void
+watched_keys(void)
+{
+    static const char too_many[] = "-ERR at most";
+    static struct kv_arg argv[2 + KV_ARGC_MAX / 4];
+    for (size_t i = 0; i < BASE_COUNT_OF(argv); i++)
+        argv[i] = ARG("k");
+    for (uint32_t excess = 0; excess < 2; excess++, conn.out.count = 0) {
+        kv_conn_watch(&conn, argv, 1 + KV_ARGC_MAX / 4 + excess);
+        EXPECT((memcmp(conn.out.data, too_many, strlen(too_many)) == 0) == excess);
+    }
+}
+
 static void
 note_close(void *out_is_closed)
 {
@@ -632,6 +662,8 @@ main(void)
                                      slow_stages,
                                      long_transaction,
                                      lingering,
-                                     slow_compilation};
+                                     slow_compilation,
+                                     harmless_gap,
+                                     watched_keys};
     return CLOCK_CASES_RUN(cases, with_face);
 }

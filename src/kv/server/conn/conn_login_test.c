@@ -152,6 +152,7 @@ static void
 learns_by_login(void)
 {
     EXPECT(!kv_conn_log_in(conn, &ARG("other"), ARG("password")) && conn->closing);
+    EXPECT(take_warnings() == 1);
 }
 
 static void

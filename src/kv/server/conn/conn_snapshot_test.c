@@ -197,7 +197,7 @@ rdb_file(void)
                fake.got_bytes == strlen("\n$EOF:\r\nfile") + 80);
     EXPECT(strcmp(marks[0], marks[1]) != 0);
     fake.export_status = -EIO;
-    EXPECT(sync_reply() && ends_with("file"));
+    EXPECT(sync_reply() && ends_with("file") && take_warnings() == 1);
     fake.exports_nothing = true;
     EXPECT(strcmp(sync_reply(), "\n-ERR why\r\n") == 0);
 }

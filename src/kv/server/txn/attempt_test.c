@@ -304,6 +304,7 @@ malformed_replies(void)
         {hget, 1, HEAD_BYTES + 24, TAIL("\1\0\0\0?"), -SKEIN_EPROTO},
         {hget, 1, HEAD_BYTES + 24, TAIL("\2\0\0\0?"), -SKEIN_EPROTO},
         {hget, 2, HEAD_BYTES + 16, TAIL("\2\0\0\0?"), -SKEIN_EPROTO},
+        {hget, 2, HEAD_BYTES, TAIL("\0\0\0\0\0\0\0\0"), -SKEIN_ECORRUPT}, /* no page at all */
         {"function|list", 2, HEAD_BYTES, TAIL("\1\0\0\0?"), -SKEIN_EPROTO},
         {"function|list", 2, HEAD_BYTES, TAIL("\0\0\0\0\0\0\0\0"), -SKEIN_EPROTO},
         {"function|list", 2, HEAD_BYTES, TAIL("\1\0\0\0?\0\0\0\0"), 0},
