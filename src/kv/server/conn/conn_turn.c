@@ -93,6 +93,7 @@ take(struct kv_conn *conn, uint32_t count, struct kv_call *out_calls)
     struct kv_open_batch *batches = conn->face->batches;
     size_t bytes = 0, at = 0;
     for (struct kv_open_batch *batch = batches; batch < batches + count; batch++) {
+        skein_assert(batch->data.count > 0 && conn->face->batch_of_part[batch->part] != 0);
         if (batch->is_guarded)
             kv_conn_guard(conn, &batch->data, batch->slots, KV_GUARD_LOOK);
         bytes += batch->data.count;
