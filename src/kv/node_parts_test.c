@@ -18,6 +18,8 @@
 #include "kv/machine/scripting.h"
 #include "kv/partition/shards.h"
 #include "kv/server/face.h"
+#include "replica/locks/locks.h"
+#include "replica/locks/protocol.h"
 #include "replica/snapshot/backup.h"
 #include "skein/log.h"
 
@@ -118,6 +120,29 @@ parts_body(struct fixture *f)
     CHECK(&f->check, strncmp(call(f, "PING", (char[128]){0}), "failed", 6) == 0);
     stop(f);
     check_unshielded(f);
+}
+
+/* A node without partitions itself ends a transaction whose coordinator has gone. */
+static void
+abandoned_body(struct fixture *f)
+{
+    uint8_t lock[TXN_LOCK_BYTES] = {[8] = true};
+    struct txn_reply reply;
+    if (!start(f))
+        return;
+    expect(f, "HSETEX h FIELDS 1 f v", ":1"); /* it needs the edition of transactions */
+    wire_store(lock, txn_key_hash("k", 1), 8);
+    const struct txn_request request = {
+        TXN_LOCK, {1, 1}, .step = 1, .patience_ms = 1, .locks = bytes_borrow(lock, sizeof(lock))};
+    struct replica_call locking = {kv_node_replica(f->node), REPLICA_WRITE, .session = TXN_SESSION,
+                                   .command = txn_request_encode(&request)};
+    replica_submit_any(&locking, 1, soon());
+    CHECK(&f->check, locking.status == 0 && txn_reply_decode(locking.reply, &reply) &&
+                         reply.verdict == TXN_HELD);
+    expect(f, "SET k v", "+OK");
+    bytes_unref(&locking.command);
+    bytes_unref(&locking.reply);
+    stop(f);
 }
 
 static void
@@ -336,6 +361,7 @@ static void
 connects_its_parts(void **state)
 {
     run(parts_body);
+    run(abandoned_body);
     run(partitions_body);
 }
 
