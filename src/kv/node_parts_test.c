@@ -122,24 +122,38 @@ parts_body(struct fixture *f)
     check_unshielded(f);
 }
 
-/* A node without partitions itself ends a transaction whose coordinator has gone. */
+/* A node without partitions itself aborts a prepared transaction whose coordinator has gone. */
 static void
 abandoned_body(struct fixture *f)
 {
     uint8_t lock[TXN_LOCK_BYTES] = {[8] = true};
+    const uint8_t only_member[12] = {0};
+    const struct kv_arg set[] = {
+        {(const uint8_t *)"SET", 3}, {(const uint8_t *)"k", 1}, {(const uint8_t *)"v", 1}};
+    struct wire_writer batch = {0}, commands = {0};
     struct txn_reply reply;
     if (!start(f))
         return;
     expect(f, "HSETEX h FIELDS 1 f v", ":1"); /* it needs the edition of transactions */
     wire_store(lock, txn_key_hash("k", 1), 8);
-    const struct txn_request request = {
-        TXN_LOCK, {1, 1}, .step = 1, .patience_ms = 1, .locks = bytes_borrow(lock, sizeof(lock))};
+    kv_batch_begin(&batch, &f->options.server.limits);
+    kv_batch_add(&batch, set, 3);
+    txn_put_list(&commands, batch.data, batch.count);
+    const struct txn_request request = {TXN_LOCK,
+                                        {1, 1},
+                                        .step = 1,
+                                        .patience_ms = 1,
+                                        .locks = bytes_borrow(lock, sizeof(lock)),
+                                        .commands = txn_view(&commands),
+                                        .members = bytes_borrow(only_member, sizeof(only_member))};
     struct replica_call locking = {kv_node_replica(f->node), REPLICA_WRITE, .session = TXN_SESSION,
                                    .command = txn_request_encode(&request)};
     replica_submit_any(&locking, 1, soon());
     CHECK(&f->check, locking.status == 0 && txn_reply_decode(locking.reply, &reply) &&
                          reply.verdict == TXN_HELD);
-    expect(f, "SET k v", "+OK");
+    expect(f, "APPEND k w", ":1");
+    wire_writer_deinit(&batch);
+    wire_writer_deinit(&commands);
     bytes_unref(&locking.command);
     bytes_unref(&locking.reply);
     stop(f);
