@@ -593,6 +593,56 @@ lost_header_in_a_frame(struct test_cluster *cluster)
     skein_assert(use_log(0) == 4 && promise.last_index == 6);
 }
 
+/* A torn block promises nothing, and one of an older generation is blank without a complaint. */
+static void
+partial_verdicts(struct test_cluster *cluster)
+{
+    struct wal_block block = {
+        WAL_BLOCK_DATA,      0, 5, {1, 2}, .batch = 2, .count = 1, .layout = WAL_LAYOUT_SECTORS,
+        .mark.last_index = 7};
+    uint8_t raw[WAL_BLOCK_BYTES];
+    wal_block_seal(raw, &block);
+    memset(raw + WAL_SECTOR_BYTES, 0, WAL_SECTOR_BYTES);
+    struct wal_judged judged = wal_block_judge(raw, block.at, 5, true);
+    skein_assert(judged.verdict == WAL_VERDICT_TORN && judged.head);
+    skein_assert(judged.block.mark.last_index == 0);
+    block.layout = WAL_LAYOUT_MARK;
+    wal_block_seal(raw, &block);
+    judged = wal_block_judge(raw, block.at, 6, false);
+    skein_assert(judged.verdict == WAL_VERDICT_BLANK && !judged.reason);
+}
+
+static void
+ignore_outcome(struct wal_write *write, int status)
+{
+}
+
+/* If the second batch of the oldest carry is damaged, the first does not count either. */
+static void
+damage_in_a_long_carry(struct test_cluster *cluster)
+{
+    static struct wal_write writes[100];
+    log_start(100);
+    log_case.wal->buffer_blocks = 1;
+    for (uint32_t forgets = 0; forgets <= 1; forgets++) {
+        for (uint32_t i = 0; i < BASE_COUNT_OF(writes); i++) {
+            writes[i] = (struct wal_write){
+                .group = 1 + i, .sync = true, .forget = forgets, .on_durable = ignore_outcome};
+            skein_assert(wal_submit(log_case.wal, &writes[i]) == 0);
+        }
+        case_sleep(20);
+        log_case.wal->rotate_due = !forgets;
+        skein_assert(wal_write_now(log_case.wal, (struct wal_write){0}) == 0);
+    }
+    log_append(0, 1);
+    log_close();
+    skein_assert(!test_exists(log_path(1)));
+    test_flip(log_path(2), 2 * WAL_BLOCK_BYTES + 100);
+    promise = (struct wal_damage){0};
+    skein_assert(use_log(1) == 0 && promise.last_index == 1 && test_exists(log_path(1)));
+    skein_assert(use_log(0) == 1);
+}
+
 CASE(every_block, 1)
 CASE(forged_frames, 1)
 CASE(forged_block, 1)
@@ -609,6 +659,8 @@ CASE(unused_bytes, 1)
 CASE(extent_of_the_last_batch, 1)
 CASE(earlier_tails, 1)
 CASE(lost_header_in_a_frame, 1)
+CASE(partial_verdicts, 1)
+CASE(damage_in_a_long_carry, 1)
 
 int
 cases_damage(void)
@@ -621,6 +673,7 @@ cases_damage(void)
         cmocka_unit_test(test_forged_first_carry), cmocka_unit_test(test_torn_and_damaged),
         cmocka_unit_test(test_covered_gap),        cmocka_unit_test(test_surveys),
         cmocka_unit_test(test_unused_bytes),       cmocka_unit_test(test_extent_of_the_last_batch),
-        cmocka_unit_test(test_earlier_tails),      cmocka_unit_test(test_lost_header_in_a_frame)};
+        cmocka_unit_test(test_earlier_tails),      cmocka_unit_test(test_lost_header_in_a_frame),
+        cmocka_unit_test(test_partial_verdicts),   cmocka_unit_test(test_damage_in_a_long_carry)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

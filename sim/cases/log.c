@@ -526,6 +526,14 @@ odd_inspections(struct test_cluster *cluster)
     }
 }
 
+static int
+fail_syncs_after_rmdir(void *owner, const struct backend_op *op)
+{
+    static bool has_removed;
+    has_removed |= op->kind == BACKEND_UNLINK && (op->flags & SKEIN_FILE_DIRECTORY);
+    return has_removed && op->kind == BACKEND_SYNC ? -EIO : 0;
+}
+
 /* After a crash during a sweep, the shared log counts and the orphan is outdated. */
 static void
 outdated_orphan(struct test_cluster *cluster)
@@ -546,9 +554,9 @@ outdated_orphan(struct test_cluster *cluster)
     case_break(BACKEND_UNLINK, "", 0);
     skein_assert(wal_shared_open(&shared, &options, case_why) == 0);
     case_sleep(10);
-    case_break(BACKEND_SYNC, "/test", -EIO); /* the removal must be durable too */
+    sim_disk_faults(case_state.host->disk)->intercept = fail_syncs_after_rmdir;
     skein_assert(wal_shared_keep(shared, "/test/2/wal", true, case_why) == -EIO);
-    case_break(BACKEND_SYNC, "", 0);
+    sim_disk_faults(case_state.host->disk)->intercept = NULL;
     wal_shared_close(shared);
     skein_assert(live(APPEND) == 0 && case_file_count("/test", ".orphan") == 0);
     expect_members_inspected();

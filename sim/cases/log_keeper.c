@@ -261,6 +261,50 @@ failure_during_a_move(struct test_cluster *cluster)
     log_close();
 }
 
+static struct {
+    struct wal_scan scan;
+    uint32_t turn_count, step_max;
+    bool is_done;
+} watched;
+
+static void
+watch_the_scan(void *unused)
+{
+    for (uint32_t block = 0; !watched.is_done; skein_yield()) {
+        const uint32_t step = watched.scan.at.block - block;
+        block += step;
+        watched.turn_count += step > 0;
+        watched.step_max = step > watched.step_max ? step : watched.step_max;
+    }
+}
+
+/* Other fibers get a turn after each 256 KiB that is scanned, and other writes after each 256 KiB
+ * that is moved. */
+static void
+turns_of_a_move(struct test_cluster *cluster)
+{
+    start_with(300 << 10, 2 * MIB);
+    log_append(1, 1);
+    log_append(2, 1);
+    log_append(0, 5);
+    log_compact(0, 5);
+    case_sleep(200);
+    const uint64_t write_count = log_stats().writes;
+    skein_assert(wal_move_read(log_case.wal) == 0);
+    case_sleep(200);
+    skein_assert(log_stats().writes == write_count + 2 && !test_exists(log_path(1)));
+
+    log_append(0, 5);
+    wal_scan_init(&watched.scan, &log_case.options.identity);
+    log_spawn(watch_the_scan, NULL);
+    skein_assert(feed(&watched.scan, 2) == 0);
+    watched.is_done = true;
+    log_join();
+    skein_assert(watched.turn_count == 8 && watched.step_max == 64);
+    wal_scan_deinit(&watched.scan);
+    log_close_and_verify();
+}
+
 /* ---- scrubbing ---- */
 
 static void
@@ -293,8 +337,7 @@ reads_of_a_pass(struct test_cluster *cluster)
     await_pass();
     before = read_count();
     await_pass();
-    CASE_IN(read_count() - before, 3 + 2 + 1 + 1, 3 + 3 + 1 + 1);
-    skein_assert(log_stats().scrub_findings == 0);
+    skein_assert(read_count() - before == 3 + 2 + 1 + 1 && log_stats().scrub_findings == 0);
 
     /* A pass that cannot open the last segment does not count. */
     const uint64_t pass_count = log_stats().scrub_passes;
@@ -330,6 +373,7 @@ CASE(pacing, 1)
 CASE(feeding, 1)
 CASE(entries_die_in_memory, 1)
 CASE(failure_during_a_move, 1)
+CASE(turns_of_a_move, 1)
 CASE(reads_of_a_pass, 1)
 CASE(growth_during_a_pass, 1)
 
@@ -343,6 +387,7 @@ cases_log_keeper(void)
                                        cmocka_unit_test(test_feeding),
                                        cmocka_unit_test(test_entries_die_in_memory),
                                        cmocka_unit_test(test_failure_during_a_move),
+                                       cmocka_unit_test(test_turns_of_a_move),
                                        cmocka_unit_test(test_reads_of_a_pass),
                                        cmocka_unit_test(test_growth_during_a_pass)};
     return cmocka_run_group_tests(tests, NULL, NULL);

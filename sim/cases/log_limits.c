@@ -317,6 +317,7 @@ static void
 missing_parts(struct test_cluster *cluster)
 {
     static const uint8_t zeros[WAL_BLOCK_BYTES];
+    uint8_t noise[WAL_BLOCK_BYTES];
     log_start(100);
     log_append(0, 35);
     log_close();
@@ -331,7 +332,8 @@ missing_parts(struct test_cluster *cluster)
     log_write_block((struct wal_position){3, 1}, zeros);
     test_remove(LOG_DIR "/newest");
     expect_corrupt("3.wal is damaged at byte 4096: the carry of the oldest segment");
-    test_flip(log_path(3), WAL_BLOCK_BYTES + 100);
+    memset(noise, 0x5a, sizeof noise);
+    log_write_block((struct wal_position){3, 1}, noise);
     expect_corrupt("3.wal is damaged at byte 4096: the carry of the oldest segment");
 }
 
@@ -461,6 +463,7 @@ reached_record(struct test_cluster *cluster)
     log_begin(100);
     log_case.options.dir = "/test/log.0";
     log_case.options.segment_bytes = 4 * LOG_SEGMENT_BYTES;
+    skein_assert(skein_file_store("/test/reached.0", "", 0, 0600) == 0); /* as after a crash */
     log_open();
     case_sleep(200);
     uint64_t write_count = disk->writes;

@@ -160,9 +160,7 @@ block_next(struct checkpoint_reader *reader)
     reader->next_at += bytes;
     if (count > 0)
         return 0;
-    rc = buffer_fill(reader);
-    if (rc < 0)
-        return rc;
+    /* The footer is shorter than a block, so the start of anything behind it has been read. */
     if (reader->buffer_bytes != reader->next_at)
         return reader_fail(reader, -SKEIN_ECORRUPT, "there are bytes behind the footer");
     return -SKEIN_EEOF;
