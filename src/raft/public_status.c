@@ -66,16 +66,13 @@ skein_raft_progress(const struct skein_raft *raft, uint64_t member,
     raft_status(raft->core, &status);
     if (status.role != RAFT_LEADER)
         return -SKEIN_ENOTLEADER;
-    for (uint32_t i = 0; i < status.peer_count; i++) {
-        const struct raft_peer_status *peer = &status.peers[i];
-        if (peer->id != member)
-            continue;
-        *out_progress = (struct skein_raft_progress){
-            .match = peer->match,
-            .active = peer->recent_active,
-            .takes_a_snapshot = peer->state == RAFT_SNAPSHOTTING,
-        };
-        return 0;
-    }
-    return -SKEIN_ENOTFOUND;
+    const struct raft_peer_status *peer = raft_status_peer(&status, member);
+    if (!peer)
+        return -SKEIN_ENOTFOUND;
+    *out_progress = (struct skein_raft_progress){
+        .match = peer->match,
+        .active = peer->recent_active,
+        .takes_a_snapshot = peer->state == RAFT_SNAPSHOTTING,
+    };
+    return 0;
 }
