@@ -429,9 +429,24 @@ much_metadata(void)
     stop();
 }
 
+/* The role that stands in while a snapshot loads follows another node's change at the next look. */
+static void
+remembered_role(void)
+{
+    replicas_found(2, OPTIONS(0));
+    struct skein_admin *other = admins_open(2, NULL);
+    admin = admins_open(1, NULL);
+    AWAIT(skein_admin_publish(other, "up", "", NULL, skein_deadline_in(SECOND)) == 0, 3 * SECOND);
+    for (int i = 0; i < 4; i++) {
+        OMITS(other, i % 2 ? "set-anonymous role=admin" : "set-anonymous role=none", "ERR");
+        AWAIT(admin->anonymous_role == (i % 2 ? SKEIN_ROLE_ADMIN : SKEIN_ROLE_NONE), 150 * MS);
+    }
+    skein_admin_close(other);
+    stop();
+}
+
 const struct scene admin_status_scenes[] = {
-    SCENE(usage),        SCENE(expiry),          SCENE(cursors),
-    SCENE(full_journal), SCENE(a_slow_follower), SCENE(long_arguments),
-    SCENE(own_reports),  SCENE(audit_bursts),    SCENE(late_errors),
-    SCENE(copies),       SCENE(quiet_journals),  SCENE(passing_troubles),
-    SCENE(unknown_lag),  SCENE(much_metadata),   {0}};
+    SCENE(usage),           SCENE(expiry),         SCENE(cursors),         SCENE(full_journal),
+    SCENE(a_slow_follower), SCENE(long_arguments), SCENE(own_reports),     SCENE(audit_bursts),
+    SCENE(late_errors),     SCENE(copies),         SCENE(quiet_journals),  SCENE(passing_troubles),
+    SCENE(unknown_lag),     SCENE(much_metadata),  SCENE(remembered_role), {0}};

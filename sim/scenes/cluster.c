@@ -186,6 +186,7 @@ admission(void)
     struct peer a, b, c;
     uint8_t junk[2000] = {1};
     OPEN(&a, 1, .name = "a");
+    EXPECT(list_is_linked(&a.cluster->hold.link)); /* a program that forgets the close is told */
     OPEN(&b, 2, .secret = PEER_SECRET "!", .secret_bytes = 16);
     peer_join(&a, &a);
     peer_join(&b, &a);

@@ -268,6 +268,8 @@ with_the_root(void)
     polls();
     malformed_answers();
     older_members();
+    root_access_stop(admins[DATA_NODE]->root); /* it ends the poll in flight, and waits for that */
+    EXPECT_IS(admins[DATA_NODE]->root->scope.live_count, 0);
     stop();
 }
 

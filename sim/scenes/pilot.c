@@ -429,6 +429,11 @@ running(void)
     replica_status(api_replica(replicas[2]), &status);
     EXPECT(names_cluster(status.cluster_id) && status.leader_client.port == 6379);
     EXPECT_IS(scene_logged("recording new addresses"), 0);
+    /* Each advertisement costs status messages, so an unchanged address is not set again. */
+    replica_advertise(pilot->replica, &(struct skein_addr){.ip = {[15] = 1}, .port = 1});
+    scene_sleep(2 * SECOND);
+    replica_status(api_replica(replicas[2]), &status);
+    EXPECT_IS(status.leader_client.port, 1);
     meet(3, "raft=member,port=7109,node=3");
     AWAIT(scene_logged("\"recording new addresses\" node=3") > 0, SECOND);
     skein_scope_cancel(&scope);

@@ -40,7 +40,7 @@ admin_nodes(const struct skein_admin *admin, struct admin_nodes *out_nodes)
     for (uint32_t i = 0; i < members.count; i++)
         out_nodes->numbers[out_nodes->count++] = member_list_at(&members, i)->node;
     for (uint32_t i = 0; map && i < map->node_count; i++)
-        if (!(map->nodes[i].flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE)))
+        if (!(partition_node_at(map, i)->flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE)))
             out_nodes->numbers[out_nodes->count++] = map->nodes[i].peer.node;
 }
 

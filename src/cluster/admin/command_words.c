@@ -25,6 +25,7 @@ param_of_word(const struct admin_operation *operation, const char *word, size_t 
     char name[NAME_BYTES] = "";
     for (size_t i = 0; i < count && i + 1 < sizeof(name); i++)
         name[i] = (char)(word[i] == '-' ? '_' : tolower((unsigned char)word[i]));
+    skein_assert(name[sizeof(name) - 1] == '\0'); /* a longer word is cut, and names nothing */
     return memchr(word, '_', count) && isupper((unsigned char)word[0])
                ? NULL
                : admin_param_find(operation, name);

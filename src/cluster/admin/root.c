@@ -88,7 +88,7 @@ is_members_key(const struct root_access *root, const struct skein_public_key *ke
     for (uint32_t i = 0; i < members.count; i++)
         found |= skein_public_key_equal(&member_list_at(&members, i)->key, key);
     for (uint32_t i = 0; map && i < map->node_count; i++)
-        found |= (map->nodes[i].flags & PARTITION_NODE_ROOT) &&
+        found |= (partition_node_at(map, i)->flags & PARTITION_NODE_ROOT) &&
                  skein_public_key_equal(&map->nodes[i].peer.key, key);
     return found && replica_key_is_set(key);
 }
@@ -108,7 +108,7 @@ next_member(struct partition_shard *shard, uint32_t node)
 {
     const struct partition_map *map = partition_shard_map(shard);
     for (uint32_t i = 0; map && i < map->node_count; i++) {
-        const struct partition_node *one = &map->nodes[i]; /* ascending */
+        const struct partition_node *one = partition_node_at(map, i); /* ascending */
         if (one->peer.node > node && (one->flags & PARTITION_NODE_ROOT) &&
             !(one->flags & PARTITION_NODE_NO_DATA) && partition_node_is_up(shard, one->peer.node))
             return one->peer.node;

@@ -202,8 +202,9 @@ judge_replicas(struct view *view, const struct holdings *holdings,
 {
     uint32_t lagging = 0, quarantined = 0;
     for (size_t i = 0; i < holdings->count; i++) {
-        enum holding_state state = holdings->list[i].state;
-        if (holdings->list[i].node != node->node)
+        const struct holding *holding = holdings_at(holdings, i);
+        enum holding_state state = holding->state;
+        if (holding->node != node->node)
             continue;
         lagging += state == HOLDING_EMPTY || state == HOLDING_BEHIND;
         quarantined += state == HOLDING_QUARANTINED;

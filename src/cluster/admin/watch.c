@@ -14,10 +14,14 @@ struct watched_member {
     bool votes, unhealthy;
 };
 
+struct watched_members {
+    uint32_t count;
+    struct watched_member items[RAFT_MEMBERS_MAX];
+};
+
 struct admin_watch {
     struct control_figures *groups;
-    struct watched_member members[RAFT_MEMBERS_MAX];
-    uint32_t member_count;
+    struct watched_members members;
     bool caught_up; /* before that, changes of members are the log being replayed */
     uint64_t last_note;
     json_t *settings;
@@ -79,25 +83,32 @@ emit_member(struct skein_admin *admin, const char *type, const struct watched_me
 }
 
 static const struct watched_member *
-find_member(const struct watched_member *members, uint32_t count, uint32_t node)
+watched_at(const struct watched_members *members, uint32_t place)
 {
-    for (uint32_t i = 0; i < count; i++)
-        if (members[i].node == node)
-            return &members[i];
+    skein_assert(place < members->count);
+    return &members->items[place];
+}
+
+static const struct watched_member *
+find_member(const struct watched_members *members, uint32_t node)
+{
+    for (uint32_t i = 0; i < members->count; i++)
+        if (watched_at(members, i)->node == node)
+            return &members->items[i];
     return NULL;
 }
 
 static void
 watch_members(struct skein_admin *admin, struct admin_watch *watch)
 {
-    struct replica_member members[RAFT_MEMBERS_MAX];
-    struct watched_member now[RAFT_MEMBERS_MAX];
-    uint32_t count = replica_members(admin->replica, members);
-    for (uint32_t i = 0; i < count; i++) {
-        const struct watched_member *before =
-            find_member(watch->members, watch->member_count, members[i].node);
-        struct watched_member *member = &now[i];
-        *member = (struct watched_member){members[i].node, !(members[i].roles & RAFT_LEARNER)};
+    struct member_list members;
+    member_list_read(admin->replica, &members);
+    struct watched_members now = {.count = members.count};
+    for (uint32_t i = 0; i < members.count; i++) {
+        const struct replica_member *listed = member_list_at(&members, i);
+        const struct watched_member *before = find_member(&watch->members, listed->node);
+        struct watched_member *member = &now.items[i];
+        *member = (struct watched_member){listed->node, !(listed->roles & RAFT_LEARNER)};
         member->unhealthy =
             before && control_silence_ns(admin->replica, member->node) > DETECTOR_SILENT_NS;
         if (watch->caught_up && !before)
@@ -109,11 +120,10 @@ watch_members(struct skein_admin *admin, struct admin_watch *watch)
             emit_member(admin, member->unhealthy ? "member.unhealthy" : "member.healthy", member,
                         member->unhealthy ? "does not answer" : "answers again");
     }
-    for (uint32_t i = 0; watch->caught_up && i < watch->member_count; i++)
-        if (!find_member(now, count, watch->members[i].node))
-            emit_member(admin, "member.removed", &watch->members[i], "was removed");
-    memcpy(watch->members, now, count * sizeof(now[0]));
-    watch->member_count = count;
+    for (uint32_t i = 0; watch->caught_up && i < watch->members.count; i++)
+        if (!find_member(&now, watched_at(&watch->members, i)->node))
+            emit_member(admin, "member.removed", &watch->members.items[i], "was removed");
+    watch->members = now;
     const struct control_figures *first = &watch->groups[0];
     watch->caught_up |=
         first->leader && first->applied_index && first->applied_index >= first->commit_index;

@@ -177,6 +177,13 @@ forget(struct mdns *mdns, const struct skein_addr *addr)
             mdns->heard[i].until_ns = until_ns;
 }
 
+static const struct skein_addr *
+addr_at(const struct skein_cluster_found *found, uint32_t place)
+{
+    skein_assert(place < found->count);
+    return &found->addrs[place];
+}
+
 static void
 take_packet(struct mdns *mdns, const struct skein_datagram *datagram, struct bytes data)
 {
@@ -205,9 +212,9 @@ take_packet(struct mdns *mdns, const struct skein_datagram *datagram, struct byt
         interface->answer_ns = due_ns;
     interface->asked |= packet.asked;
     for (uint32_t i = 0; i < packet.found.count; i++)
-        remember(mdns, &packet.found.addrs[i]);
+        remember(mdns, addr_at(&packet.found, i));
     for (uint32_t i = 0; i < packet.gone.count; i++)
-        forget(mdns, &packet.gone.addrs[i]);
+        forget(mdns, addr_at(&packet.gone, i));
 }
 
 static void

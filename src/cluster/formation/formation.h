@@ -2,6 +2,7 @@
 #ifndef CLUSTER_FORMATION_H
 #define CLUSTER_FORMATION_H
 
+#include "base/assert.h"
 #include "base/bytes.h"
 #include "base/prng.h"
 #include "base/wire.h"
@@ -51,6 +52,13 @@ struct formation_view {
     uint32_t listed_count; /* the length of the list that all nodes share; 0: there is none */
     uint64_t changed_ns;
 };
+
+static inline const struct formation_candidate *
+formation_candidate_at(const struct formation_view *view, size_t place)
+{
+    skein_assert(place < view->count);
+    return &view->candidates[place];
+}
 
 /* Make the machine's `state` durable if `persist` is set, and only then send `message`. */
 struct formation_output {

@@ -6,7 +6,6 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "cluster/message/post.h"
 #include "skein/file.h"
@@ -108,12 +107,6 @@ load_letter(struct post *post, const char *name, char out_why[SKEIN_CLUSTER_WHY_
                : 0;
 }
 
-static int
-compare_names(const void *a, const void *b)
-{
-    return strcmp(*(char *const *)a, *(char *const *)b);
-}
-
 int
 outbox_load(struct post *post, char out_why[SKEIN_CLUSTER_WHY_BYTES])
 {
@@ -126,8 +119,6 @@ outbox_load(struct post *post, char out_why[SKEIN_CLUSTER_WHY_BYTES])
         rc = skein_file_list(path, &names);
     if (rc < 0)
         return cluster_explain(out_why, rc, "%s: %s", path, skein_error_text(rc));
-    if (names.count > 1)
-        qsort(names.names, names.count, sizeof names.names[0], compare_names);
     for (size_t i = 0; rc == 0 && i < names.count; i++) {
         const char *name = names.names[i];
         if (strspn(name, "0123456789abcdef-") != NAME_LENGTH)

@@ -70,6 +70,7 @@ static bool
 has_room(struct post *post, const struct addressee *to, size_t count, size_t cost)
 {
     for (size_t i = 0; i < count; i++) {
+        skein_assert(!to[i].letter); /* nothing is queued until all have room */
         const struct channel *channel = channel_find(post, &to[i].id);
         if (channel && channel->bytes && channel->bytes + cost > post->bytes_max / 4)
             return false;

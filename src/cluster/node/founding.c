@@ -186,7 +186,7 @@ carry_out(struct skein_cluster *cluster, const struct formation_output *output,
         send_message(cluster, sender, &output->message);
     /* The first candidate is this node. */
     for (size_t i = 1; output->to == FORMATION_TO_ALL && i < founding->view.count; i++)
-        send_message(cluster, &founding->candidates[i].id, &output->message);
+        send_message(cluster, &formation_candidate_at(&founding->view, i)->id, &output->message);
     if (!cluster->self.formed && formation_is_decided(&founding->machine)) {
         obs_log(OBS_INFO, "cluster", "founders chosen", "id=%016" PRIx64 " count=%u",
                 founding->durable.founders.id, founding->durable.founders.count);
