@@ -24,20 +24,21 @@ has_heir(const struct replica *replica, const struct partition *partition)
 }
 
 /* A leader that leaves stays until a voter can take over, because an election would be slow. */
-static void
-goal_of(const struct cell *cell, struct partition *partition, struct replica_goal *out_goal)
+static struct replica_goal
+goal_of(const struct cell *cell, struct partition *partition)
 {
     uint32_t stays = has_heir(cell->replica, partition) ? 0 : cell->shard->node;
-    *out_goal = (struct replica_goal){0};
+    struct replica_goal goal = {0};
     for (uint32_t i = 0; i < partition->holder_count; i++) {
         struct replica_peer peer = cell_peer(partition->holders[i].node);
         if (partition->holders[i].role != PARTITION_LEAVING || peer.node == stays)
-            (void)roster_put(&out_goal->roster, &peer);
+            (void)roster_put(&goal.roster, &peer);
     }
-    for (uint32_t i = 0; i < out_goal->roster.count; i++) {
-        uint8_t role = partition_holder(partition, out_goal->roster.peers[i].node)->role;
-        out_goal->roles[i] = role == PARTITION_LEARNER ? RAFT_LEARNER : RAFT_VOTER;
+    for (uint32_t i = 0; i < goal.roster.count; i++) {
+        uint8_t role = partition_holder(partition, goal.roster.peers[i].node)->role;
+        goal.roles[i] = role == PARTITION_LEARNER ? RAFT_LEARNER : RAFT_VOTER;
     }
+    return goal;
 }
 
 static int
@@ -85,17 +86,16 @@ move_members(struct cell *cell, struct partition *known)
 {
     struct replica *replica = cell->replica;
     struct partition_map *map;
-    struct replica_goal goal;
+    const struct replica_goal known_goal = goal_of(cell, known);
     uint64_t term = replica_leading_term(replica), deadline_ns = skein_deadline_in(STEP_NS);
-    goal_of(cell, known, &goal);
     /* An outdated map would undo a move that an earlier leader has finished. */
-    if (!term || replica_goal_state(replica, &goal) == REPLICA_GOAL_PENDING ||
+    if (!term || replica_goal_state(replica, &known_goal) == REPLICA_GOAL_PENDING ||
         partition_read_map(cell->shard, deadline_ns, &map) < 0)
         return;
     struct partition *partition = cell_partition(cell, map);
     if (partition && partition->moving && partition->recovering == known->recovering &&
         replica_leading_term(replica) == term) {
-        goal_of(cell, partition, &goal);
+        const struct replica_goal goal = goal_of(cell, partition);
         enum replica_goal_state state = replica_goal_state(replica, &goal);
         if (state == REPLICA_GOAL_OPEN)
             replica_goal_begin(replica, &goal);
