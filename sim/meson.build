@@ -72,7 +72,8 @@ if build_tests
     'partitions/script_interface.c', 'partitions/script_operator.c', 'partitions/script_participant.c',
     'partitions/script_planner.c', 'partitions/script_shortage.c', 'partitions/script_split.c',
     'partitions/script_standing.c', 'partitions/script_steps.c', 'partitions/script_transfer.c',
-    'partitions/script_files.c', 'partitions/script_members.c', 'partitions/script_mesh.c',
+    'partitions/script_files.c', 'partitions/script_members.c', 'partitions/script_mesh.c', 'partitions/script_store.c',
+    'partitions/script_plan_rules.c',
     have_tls ? ['partitions/script_keys.c'] : [], c_args: have_tls ? ['-DHAVE_TLS'] : [], dependencies: sim)
   test('sim/partitions', partitions_test, suite: ['unit', 'unsanitized'], timeout: 600)
   test('sim/partitions_soak', partitions_test, args: ['', '2', '40'], suite: 'soak', timeout: 1800)

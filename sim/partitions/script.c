@@ -24,8 +24,8 @@ static struct run {
     struct unsynced {
         const struct skein_fiber *fiber; /* whose next operation must be the sync */
         uint64_t since_ns;               /* 0: there is none */
-    } unsynced[NODE_COUNT + 1];     /* a change of the folder for cells whose sync has not begun */
-    char names[NODE_COUNT + 1][16]; /* of the cluster, as lent to each node while it opens */
+    } unsynced[NODE_COUNT + 1];          /* a rename whose sync has not begun */
+    char names[NODE_COUNT + 1][16];      /* of the cluster, as lent to each node while it opens */
     size_t log_bytes;
     char log[1 << 18];
 } run;
@@ -334,7 +334,7 @@ static void
 check_shard(struct partition_shard *shard)
 {
     /* Ids begin at random, so that a reply to an earlier process matches no call. */
-    EXPECT(shard->last_call_id > UINT32_MAX);
+    EXPECT(shard->last_call_id > UINT32_MAX && shard->reported_ns <= skein_now_ns());
     list_for_each (link, &shard->cells) {
         const struct cell *cell = LIST_ENTRY(link, struct cell, link);
         const struct partition *child = &shard->map->split.child;
@@ -364,7 +364,7 @@ own_number(void)
     }
 }
 
-/* A replica's directory or the record of a removal must not return after a power loss. */
+/* A replica's directory must not get its former name back after a power loss. */
 static uint64_t
 watch_syncs(void *owner, const struct backend_op *op)
 {
@@ -377,10 +377,8 @@ watch_syncs(void *owner, const struct backend_op *op)
     if (!op->path || strncmp(op->path, folder, sizeof folder - 1) != 0)
         return 0;
     const char *name = op->path + sizeof folder - 1;
-    bool needs_sync = op->kind == BACKEND_RENAME
-                          ? isdigit((uint8_t)name[0]) && !strchr(name, '/')
-                          : op->kind == BACKEND_UNLINK && strcmp(name, "removed") == 0;
-    if (needs_sync && exists(number, op->path))
+    if (op->kind == BACKEND_RENAME && isdigit((uint8_t)name[0]) && !strchr(name, '/') &&
+        exists(number, op->path))
         *unsynced = (struct unsynced){skein_fiber_self(), skein_now_ns()};
     return 0;
 }

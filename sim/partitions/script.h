@@ -42,7 +42,7 @@ extern const struct script operator_scripts[], interface_scripts[], call_scripts
     directory_scripts[], coordinator_scripts[], participant_scripts[], planner_scripts[],
     split_scripts[], transfer_scripts[], shortage_scripts[], standing_scripts[], round_scripts[],
     cell_scripts[], controller_scripts[], mesh_scripts[], key_scripts[], file_scripts[],
-    member_scripts[];
+    member_scripts[], store_scripts[], plan_rule_scripts[];
 
 enum damage { DAMAGE_NONE, DAMAGE_WIPE, DAMAGE_CORRUPT };
 
@@ -163,5 +163,7 @@ void await_failure(uint32_t number, int code, const char *text);
 /* holding_of - what the node reports of its newest directory in @state, which it must have. */
 struct holding holding_of(uint32_t id, uint32_t number, enum holding_state state);
 int recover_from(uint32_t id, uint32_t number);
+/* change_nothing - a partition_edit that stores the same map as the next epoch. */
+int change_nothing(struct partition_map *map, void *arg);
 
 #endif

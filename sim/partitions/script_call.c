@@ -317,6 +317,16 @@ wait_for_long_reads(void)
     EXPECT(end_call(&caller, NULL) == -SKEIN_ENOLEADER && caller.took_ms < 3500);
 }
 
+/* The slow log also shows where the time of a call with a fiber of its own went. */
+static void
+time_long_reads(void)
+{
+    struct sim_net_options *net = sim_net_options(t.sim->world.net);
+    slow_down(move_away(ROOT_COUNT + 2), 1);
+    net->latency_ns_min = net->latency_ns_max = HOP_MS * SIM_MS;
+    expect_hops((struct skein_partition_request){0}, 4);
+}
+
 /* ---- the script as the other side ---- */
 
 static void
@@ -709,6 +719,7 @@ const struct script call_scripts[] = {
     {"call-outbound", end_outbound_connections, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-stops", stop_while_serving, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-long-reads", wait_for_long_reads, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"call-long-stages", time_long_reads, {2, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-pieces", put_pieces_together, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-wrong", refuse_wrong_calls, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"call-ends", end_in_time, {1, .manual = true}, SKEIN_PARTITION_RANGES},

@@ -106,7 +106,7 @@ open_with_own_options(void)
     struct replica_options given = {.segment_bytes = 64 * MIB};
     list_init(&idle.cells);
     cells_update(&idle, &given);
-    EXPECT(idle.cell_options.segment_bytes * host->shard_count <= 32 * MIB);
+    EXPECT(idle.cell_options.segment_bytes * host->shard_count == 32 * MIB);
     EXPECT(idle.cell_options.checkpoint_log_bytes > 0); /* 0 would mean the default */
 
     /* A replica that cannot join yet stays open for as long as its peers are the same. */
@@ -250,6 +250,26 @@ introduce_a_holder(void)
 
 /* ---- reports on replicas ---- */
 
+/* As if the root's last answer to node 1 were out of date. */
+static void
+take_for_silent(uint32_t number)
+{
+    partitions_of(1)->silent[0] = (uint16_t)number;
+    partitions_of(1)->silent_count = 1;
+}
+
+/* Status asks each node that it has a connection to, and waits for no member that is gone. */
+static void
+ask_whoever_is_up(void)
+{
+    take_for_silent(move_away(NODE_COUNT));
+    EXPECT(count_replicas(HOLDING_CURRENT) == 3);
+    set_running(3, false);
+    pause_ms(50);
+    uint64_t begun_ns = skein_now_ns();
+    EXPECT(count_replicas(HOLDING_CURRENT) == 3 && ms_since(begun_ns) < 700);
+}
+
 static void
 report_replicas(void)
 {
@@ -264,13 +284,15 @@ report_replicas(void)
     (void)holding_of(id, leader, HOLDING_CURRENT);
     EXPECT(ms_since(begun_ns) < 200);
     set_running(leader, false);
-    pause_ms(2000);
+    pause_ms(8000);
     set_running(leader, true);
     struct partition_shard *shard = partition_api_shard(t.node);
     struct partition_map *map = partition_map_ref(shard->map);
     struct holdings holdings;
+    take_for_silent(leader);
+    begun_ns = skein_now_ns();
     holdings_gather(shard, map, id, &holdings);
-    EXPECT(holdings.count == 3);
+    EXPECT(holdings.count == 3 && ms_since(begun_ns) < 590);
     for (size_t i = 0; i < holdings.count; i++)
         EXPECT(holdings.list[i].last_index > 0);
     holdings_deinit(&holdings);
@@ -410,10 +432,36 @@ install_map_of_node_1(struct skein_partitions *node)
     wire_writer_deinit(&out);
 }
 
+/* A shard routes by a map that it has stored or read without waiting for the next poll. */
+static int64_t
+store_and_read(void *host)
+{
+    struct partition_shard *shard = partition_host_shard(host);
+    struct partition_map *map;
+    uint32_t epoch = shard->map->epoch;
+    for (int turn = 0; turn < 8; turn++) {
+        EXPECT(partition_update(shard, change_nothing, NULL, soon()) == 0);
+        EXPECT(shard->map->epoch == ++epoch);
+    }
+    pause_ms(100);
+    shard->map->epoch--;
+    EXPECT(partition_read_map(shard, soon(), &map) == 0 && shard->map->epoch == epoch);
+    partition_map_unref(map);
+    return 0;
+}
+
+static void
+use_second_shard(struct skein_partitions *node)
+{
+    partition_on_shard(1, store_and_read, partition_api_shard(node)->host);
+}
+
 static void
 take_maps(void)
 {
     (void)move_to_data_nodes(4);
+
+    (void)script_on(4, use_second_shard);
 
     /* A node whose delta did not fit asks for one whole map, and then for deltas again. */
     t.nodes[4].job = ask_for_a_whole_map;
@@ -432,6 +480,7 @@ take_maps(void)
 const struct script cell_scripts[] = {
     {"cell-ages", judge_readiness, {3, .manual = true}, SKEIN_PARTITION_RANGES},
     {"cell-introduced", introduce_a_holder, {2, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"cell-status", ask_whoever_is_up, {3, .manual = true}, SKEIN_PARTITION_RANGES},
     {"cell-maps", take_maps, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"cell-limits", follow_limits, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"cell-options", open_with_own_options, {1, .manual = true}, SKEIN_PARTITION_RANGES},

@@ -78,6 +78,7 @@ follow_nodes(void)
         const struct partition_node *node = partition_map_node(own_map(), number);
         EXPECT(node->shard_count == partitions_of(number)->shard_count);
         EXPECT(node->zone[0] == "abc"[number % 3]);
+        EXPECT(node->flags == partitions_of(number)->options.self.flags);
     }
 
     /* A node that listens on every address is reached at the host of its peer address. */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a node deals with whatever it finds in its folder for replicas: a corrupt log of a shard,
  * directories that were moved while it was down, and several copies of one partition. */
+#include "cluster/partition/owner.h"
 #include "disk/wal/wal_shared.h"
 #include "sim/partitions/script.h"
 #include "sim/world/disk.h"
@@ -55,6 +56,13 @@ judge_directories(void)
         mem_free(dir);
     }
     partition_map_unref(map);
+
+    /* Replicas are listed by their numbers. */
+    struct skein_names names;
+    put_path(1, NULL, "spare/partitions/8-2", true);
+    EXPECT(partition_list_replicas("spare", &names) == 0 && names.count == 2);
+    EXPECT(strcmp(names.names[0], "8-2") == 0);
+    skein_names_deinit(&names);
 
     /* A log without an identity may have data. */
     put_path(1, NULL, "spare/a", true);
@@ -129,6 +137,12 @@ fail_permanently(void)
     t.nodes[4].may_fail = true;
     (void)script_on(4, fail_and_stay);
     await_failure(4, -EIO, "data/partitions/");
+
+    /* A member without any other replica reports the failure of its root. */
+    t.nodes[2].may_fail = true;
+    sim_disk_faults(disk_of(2))->intercept = fail_writes;
+    EXPECT(skein_partitions_set_policy(t.node, &t.policy, soon(), t.why) == 0);
+    await_failure(2, -EIO, "data/wal");
 }
 
 /* ---- the log of a shard ---- */
@@ -155,7 +169,9 @@ keep_the_only_log(void)
     (void)move_away(4);
     set_running(4, false);
     blank_the_log(4, log);
+    t.nodes[4].stop_ms = UINT64_MAX;
     restart_failing(4, -SKEIN_ECORRUPT, "nothing was changed; put missing files back");
+    EXPECT(t.nodes[4].stop_ms == UINT64_MAX); /* it has not even opened */
     EXPECT(find_names(4, "data/partitions", ".damaged", log) == 0);
 }
 
@@ -215,6 +231,12 @@ make_a_worse_copy(struct skein_partitions *node)
               path_of(kept.id, 99, ".quarantined/identity"));
 }
 
+static int
+fail_at_the_worse_copy(void *owner, const struct backend_op *op)
+{
+    return op->kind == BACKEND_OPEN && strstr(op->path, "-99.quarantined") ? -EMFILE : 0;
+}
+
 /* The directory that the new map names exists already, with @leftover in it. */
 static void
 recover_over(const char *leftover, bool is_quarantined)
@@ -238,6 +260,12 @@ recover_over(const char *leftover, bool is_quarantined)
     put_path(4, NULL, path_of(kept.id, since, ""), true);
     put_path(4, NULL, path_of(kept.id, since, leftover), true);
     EXPECT(recover_from(kept.id, 4) == 0 && since_of(4) == since);
+
+    /* No copy is chosen while one of them cannot be examined. */
+    sim_disk_faults(disk_of(4))->intercept = fail_at_the_worse_copy;
+    pause_ms(1000);
+    EXPECT(owner_of(0)->recovering && exists(4, path_of(kept.id, since, leftover)));
+    sim_disk_faults(disk_of(4))->intercept = NULL;
     memcpy(t.counts, counts, sizeof counts);
     increment_all();
     EXPECT(exists(4, path_of(kept.id, since, ".quarantined")) == is_quarantined);

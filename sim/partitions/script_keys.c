@@ -79,6 +79,24 @@ await_root(uint32_t number)
         EXPECT(ms_since(begun_ns) < 8000);
 }
 
+/* The list of peers gives a member's address, and never its key. */
+static int64_t
+dial_a_moved_member(void *host)
+{
+    struct partition_shard *shard = partition_host_shard(host);
+    partition_map_node(shard->map, 2)->peer.addr.port++;
+    EXPECT(!mesh_connected(shard, 2));
+    pause_ms(500);
+    EXPECT(mesh_connected(shard, 2));
+    return 0;
+}
+
+static void
+dial_from_second_shard(struct skein_partitions *node)
+{
+    partition_on_shard(1, dial_a_moved_member, partition_api_shard(node)->host);
+}
+
 static void
 rotate_keys(void)
 {
@@ -97,6 +115,7 @@ rotate_keys(void)
     set_running(4, true);
     await_root(4);
     heal();
+    (void)script_on(4, dial_from_second_shard);
 
     rotate(4);
     restart(4, false, false);

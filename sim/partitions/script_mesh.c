@@ -103,17 +103,31 @@ count_readers(void)
     return count;
 }
 
-/* Both ends of an idle connection notice a peer that has lost its power. */
+static int64_t
+dial_node_4(void *host)
+{
+    (void)mesh_connected(partition_host_shard(host), 4);
+    return 0;
+}
+
+/* Both ends of an idle connection notice a peer that has lost its power, and it is dialled again.
+ */
 static void
 lose_a_peer(void)
 {
     uint32_t holder = move_away(ROOT_COUNT + 1);
-    pause_ms(3000);
+    partition_on_shard(1, dial_node_4, partitions_of(1));
+    const struct mesh_queue *queue = mesh_peer(partitions_of(1)->shards[1], holder)->queues;
+    pause_ms(6000);
+    EXPECT(queue->up);
     uint32_t reader_count = count_readers();
     t.nodes[holder].wanted = false;
     crash_in(holder, 0, true);
+    for (uint64_t begun_ns = skein_now_ns(); queue->up; pause_ms(100))
+        EXPECT(ms_since(begun_ns) < 15000);
+    pause_ms(1000);
+    EXPECT(queue->running);
     pause_ms(15000);
-    EXPECT(!mesh_peer(partition_api_shard(t.node), holder)->queues[0].up);
     EXPECT(count_readers() < reader_count);
 }
 
@@ -180,22 +194,25 @@ find_a_way(void)
     bytes_unref(&probe.call.reply);
 }
 
-/* A follower's read that this node's own replica cannot answer goes to another. */
+/* Without a map, a transaction's calls go to the root's Raft groups, if it has all that they name.
+ */
 static void
-leave_the_own_replica(void)
+call_the_groups(void)
 {
+    struct partition_router router;
     (void)settle(ROOT_COUNT);
-    set_running(4, true);
-    (void)settle(4);
-    drain(1);
-    (void)settle(4);
-    EXPECT(skein_partitions_set_use(t.node, 1, SKEIN_PARTITION_USE, soon(), t.why) == 0);
-    EXPECT(skein_partitions_move(t.node, t.all[0].id, t.all[0].nodes[2], 1, soon(), t.why) == 0);
-    (void)settle(4);
-    await_leaders();
-    increment_all();
-    cut(1, t.all[0].nodes[0]);
-    EXPECT(request((struct skein_partition_request){.level = SKEIN_READ_FOLLOWER}, 4000) == 8);
+    struct replica *root = partitions_of(1)->options.root;
+    partition_router_init(&router, NULL, root);
+    for (uint32_t group = 0; group <= 1; group++) {
+        struct txn_call call = {group,
+                                {.kind = REPLICA_READ,
+                                 .generation = fence_generation(root),
+                                 .command = partition_api_wrap("\1", 1)}};
+        router.coordinator.call_all(&router.coordinator, &call, 1, soon());
+        EXPECT(group ? call.call.status == -SKEIN_EMOVED : call.call.reply.count == 8);
+        bytes_unref(&call.call.command);
+        bytes_unref(&call.call.reply);
+    }
 }
 
 /* A write that waits for a majority does not hold up its leader's stop for long. */
@@ -224,6 +241,6 @@ const struct script mesh_scripts[] = {
     {"mesh-vanished", lose_a_peer, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"mesh-older", refuse_an_older_directory, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"mesh-ways", find_a_way, {3, .manual = true}, SKEIN_PARTITION_RANGES},
-    {"mesh-follower", leave_the_own_replica, {3, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"mesh-groups", call_the_groups, {0}, SKEIN_PARTITION_RANGES},
     {"mesh-stop", stop_with_a_write, {2, .manual = true}, SKEIN_PARTITION_RANGES},
     {0}};

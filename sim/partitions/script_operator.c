@@ -258,7 +258,40 @@ repeat_orders(void)
     }
 }
 
+static void
+keep_changing(void *delay_ms)
+{
+    pause_ms(*(uint64_t *)delay_ms);
+    for (uint64_t until_ns = in_ms(200); skein_now_ns() < until_ns;)
+        EXPECT(partition_update(partition_api_shard(t.node), change_nothing, NULL, soon()) == 0);
+}
+
+/* An order that has lost the race for the next map is given again. */
+static void
+race_for_the_map(void)
+{
+    struct skein_scope scope;
+    uint32_t id = move_to_data_nodes(4);
+    for (int recovers = 0; recovers <= 1; recovers++) {
+        uint64_t delay_ms = recovers ? 2500 : 0; /* it first waits for the partition's nodes */
+        uint32_t generation = owner_of(0)->generation;
+        set_running(4, !recovers);
+        pause_ms(6000);
+        skein_scope_init(&scope);
+        for (int i = 0; i < 6; i++)
+            EXPECT(skein_spawn(&scope, "rival", keep_changing, &delay_ms, SKEIN_STACK_LARGE) == 0);
+        pause_ms(20);
+        EXPECT((recovers ? recover_from(id, 0)
+                         : skein_partitions_split(t.node, id, "\377", 1, soon(), t.why)) == 0);
+        skein_scope_join(&scope);
+        if (!recovers)
+            (void)settle(4);
+        EXPECT(owner_of(0)->generation > generation);
+    }
+}
+
 const struct script operator_scripts[] = {
+    {"orders-race", race_for_the_map, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"orders", repeat_orders, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"lose-node", replace_a_dead_node, {.replica_count = 3, .down_ns = 6 * SIM_SECOND}},
     {"grow", grow_and_shrink, {.replica_count = 3}},

@@ -299,20 +299,47 @@ static void
 lose_the_root(void)
 {
     (void)move_to_data_nodes(4);
-    for (int stops = 0; stops <= 1; stops++) {
+    for (int turn = 0; turn < 5; turn++) {
         struct partition_split split = isolate_the_seed(has_its_members);
         pause_ms(7000);
         EXPECT(script_logged("state=committing") == 1);
-        set_running(4, !stops);
+        set_running(4, turn == 0); /* later it restarts, each time with another number of shards */
         EXPECT(t.nodes[4].stop_ms < 2000);
         heal();
         set_running(4, true);
-        pause_ms(3000);
+        pause_ms(15000); /* until the connections to the old process have ended */
         (void)settle(4);
         EXPECT(exists(4, path_of(split.child.id, split.child.holders[0].since, ".quarantined")));
         EXPECT(t.status.partition_count == 1 && script_logged("replica quarantined") == 1);
         script_forget_log();
     }
+}
+
+static int
+open_slowly(void *owner, uint32_t id, struct replica_options *options, struct replica **out_replica,
+            char out_why[512])
+{
+    pause_ms(1000);
+    return replica_open(out_replica, options, out_why);
+}
+
+/* What is written while the child opens takes several feeds, and the first is one long entry. */
+static void
+feed_a_long_tail(void)
+{
+    const size_t bytes = 4 << 20;
+    (void)move_away(4);
+    own_hooks(4)->open = open_slowly;
+    (void)begin_split();
+    pause_ms(100);
+    uint8_t *command = mem_zalloc(bytes);
+    t.counts[command[0] = SIM_COUNTER_COUNT - 1]++;
+    EXPECT(skein_partitions_write(t.node, command, 1, command, bytes, NULL, 0, soon()) == 8);
+    mem_free(command);
+    increment_all();
+    EXPECT(partition_api_shard(t.node)->map->split.pending);
+    (void)settle(4);
+    EXPECT(t.status.partition_count == 2);
 }
 
 static int
@@ -516,6 +543,7 @@ sleep_until_split(void)
 const struct script split_scripts[] = {
     {"split-lagging", outrun_the_seed, {.manual = true}},
     {"split-rootless", lose_the_root, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"split-tail", feed_a_long_tail, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"split-unreadable", fail_to_read_the_parent, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"sleep-split", sleep_until_split, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"split-crashes", crash_during_splits, {.manual = true}, SKEIN_PARTITION_RING},

@@ -3,6 +3,7 @@
  * a network, and ends when another cluster has taken the place of its own. */
 #include "replica/white_box.h"
 #include "sim/partitions/script.h"
+#include "sim/world/disk.h"
 
 /* ---- removal ---- */
 
@@ -80,6 +81,18 @@ hear_an_outdated_refusal(struct skein_partitions *node)
     t.result = partition_is_removed(shard);
 }
 
+static bool is_unlink_unsynced;
+
+static int
+watch_the_record(void *owner, const struct backend_op *op)
+{
+    if (op->kind == BACKEND_UNLINK && strcmp(op->path, REMOVED_PATH) == 0)
+        is_unlink_unsynced = true;
+    if (op->kind == BACKEND_OPEN && strcmp(op->path, "data/partitions") == 0)
+        is_unlink_unsynced = false;
+    return 0;
+}
+
 /* Only a newer map counts. A member stays up, and serves again when the root has answered it. */
 static void
 refuse_a_member(void)
@@ -91,9 +104,10 @@ refuse_a_member(void)
     EXPECT(script_on(2, hear_an_outdated_refusal));
     pause_ms(500);
     EXPECT(is_ready(2) && script_logged("no longer lists this node") == 0);
-    refusing_epoch++;
+    sim_disk_faults(disk_of(2))->intercept = watch_the_record;
     for (uint32_t turn = 1; turn <= 2; turn++) {
         isolate(2);
+        refusing_epoch = partitions_of(2)->shards[0]->map->epoch + 1;
         EXPECT(script_on(2, hear_a_refusal));
         pause_ms(100);
         EXPECT(exists(2, REMOVED_PATH) && script_on(2, read_stale) == -SKEIN_ENOLEADER);
@@ -103,7 +117,7 @@ refuse_a_member(void)
         heal();
         for (uint64_t begun_ns = skein_now_ns(); !is_ready(2); pause_ms(100))
             EXPECT(ms_since(begun_ns) < 8000);
-        EXPECT(!exists(2, REMOVED_PATH) && script_on(2, read_stale) == 8);
+        EXPECT(!exists(2, REMOVED_PATH) && !is_unlink_unsynced && script_on(2, read_stale) == 8);
     }
 }
 

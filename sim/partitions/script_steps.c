@@ -142,6 +142,12 @@ crash_in(uint32_t number, uint64_t delay_ns, bool loses_power)
 }
 
 int
+change_nothing(struct partition_map *map, void *arg)
+{
+    return 1;
+}
+
+int
 recover_from(uint32_t id, uint32_t number)
 {
     return skein_partitions_recover(t.node, id, number, soon(), t.why);

@@ -209,7 +209,9 @@ transfer_contents(void)
     /* Sources wait for a slow client. The spare of a partition that was fetched is closed. */
     begin((struct trial){10}, true);
     EXPECT(fetch_instant() == 0 && fetch_half(0) == 0);
-    pause_ms(15000);
+    pause_ms(2500);
+    EXPECT(source_count() == 2);
+    pause_ms(12500);
     EXPECT(source_count() == 2 && fetch_half(HALF) == 0);
     /* A second instant replaces the first. */
     EXPECT(fetch_instant() == 0);

@@ -118,6 +118,22 @@ a_delta_needs_no_base(void **state)
     wire_writer_deinit(&got);
 }
 
+/* A block is found also at the ends of both, and a match ends with the target. */
+static void
+a_delta_copies_a_single_block(void **state)
+{
+    const struct bytes base = bytes_borrow("the first block,and then another", 32);
+    for (size_t offset = 0; offset <= 16; offset += 16) {
+        const struct bytes target = bytes_borrow(base.data + offset, 16);
+        struct wire_writer delta = {0}, got = {0};
+        delta_encode(&delta, base, target);
+        assert_int_equal(delta.count, 5 + 12);
+        assert_true(delta_apply(&got, base, bytes_borrow(delta.data, delta.count), target.count));
+        wire_writer_deinit(&delta);
+        wire_writer_deinit(&got);
+    }
+}
+
 static void
 reports_are_ordered_and_replaced(void **state)
 {
@@ -141,6 +157,7 @@ main(void)
         cmocka_unit_test(a_range_of_the_ring_is_halved_exactly),
         cmocka_unit_test(only_another_voter_can_replace_a_replica),
         cmocka_unit_test(a_delta_needs_no_base),
+        cmocka_unit_test(a_delta_copies_a_single_block),
         cmocka_unit_test(reports_are_ordered_and_replaced)};
     return cmocka_run_group_tests_name("partition map fields", tests, NULL, NULL);
 }
