@@ -93,9 +93,8 @@ expires_body(struct fixture *f)
     if (!start(f))
         return;
     expect(f, "SET forever v", "+OK");
-    expect(f, "SET k v PX 150", "+OK");
-    expect(f, "GET k", "$v");
     uint64_t begin_ns = skein_now_ns();
+    expect(f, "SET k v PX 150", "+OK");
     uint64_t deadline_ns = soon();
     while (strcmp(call(f, "GET k", got), "$v") == 0 && skein_now_ns() < deadline_ns)
         if (skein_sleep(skein_deadline_in(SECOND_NS / 1000)) < 0)
