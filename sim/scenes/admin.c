@@ -463,10 +463,8 @@ unfinished_transfers(void)
 {
     static const char download[] =
         "{\"operation\":\"download-backup\",\"args\":{\"name\":\"b\"}}\n";
-    struct skein_admin_options options = SKEIN_ADMIN_OPTIONS_INIT;
     char text[256];
-    options.keys = find_key;
-    start(&options);
+    start(NULL);
     (void)dial(1);
     EXPECT_IS(exchange("{\"operation\":\"put-key\",\"args\":{\"key\":\"k\"}}\nv", 0, text), 0);
     EXPECT(strstr(text, "\"status\":400") && strstr(text, "cannot read the value"));
@@ -474,9 +472,6 @@ unfinished_transfers(void)
     EXPECT_IS(skein_file_store("/1/backups/b.backup", "whole", 5, 0600), 0);
     /* The time that a request takes to arrive does not count against it. */
     EXPECT(exchange(download, 6 * SECOND, text) == 0 && strstr(text, "\nwhole"));
-    EXPECT_IS(exchange("{\"operation\":\"get-key\",\"args\":{\"key\":\"k\"}}\n", 6 * SECOND, text),
-              0);
-    EXPECT(strstr(text, "\nvalue"));
     sim_disk_faults(scene_host()->disk)->intercept = fail_reads;
     EXPECT(exchange(download, 0, text) < 0);
     sim_disk_faults(scene_host()->disk)->intercept = NULL;
@@ -606,6 +601,27 @@ slow_checkpoints(void)
     stop();
 }
 
+/* A follower asks the leader about the caller's role, and has its full time for that. */
+static void
+slow_requests(void)
+{
+    struct skein_admin_options options = SKEIN_ADMIN_OPTIONS_INIT;
+    char text[256];
+    options.keys = find_key;
+    for (uint32_t node = 1; node <= 2; node++) {
+        const struct skein_key key = scene_key(node);
+        EXPECT_IS(replicas_open(node, 2, 0, OPTIONS(.key = &key)), 0);
+    }
+    replicas_lead(2);
+    admin = admins_open(1, &options);
+    (void)dial(1);
+    EXPECT_IS(exchange("{\"operation\":\"get-key\",\"args\":{\"key\":\"k\"}}\n", 6 * SECOND, text),
+              0);
+    EXPECT(strstr(text, "\nvalue"));
+    hang_up();
+    stop();
+}
+
 const struct scene admin_scenes[] = {SCENE(errors_of_commands),
                                      SCENE(opening),
                                      SCENE(a_bare_service),
@@ -620,4 +636,5 @@ const struct scene admin_scenes[] = {SCENE(errors_of_commands),
                                      SCENE(refused_keys),
                                      SCENE(long_downloads),
                                      SCENE(slow_checkpoints),
+                                     SCENE(slow_requests),
                                      {0}};

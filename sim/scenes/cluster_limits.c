@@ -290,7 +290,35 @@ prompt_rumors(void)
     skein_cluster_close(c.cluster);
 }
 
-const struct scene cluster_limit_scenes[] = {
-    SCENE(hints),       SCENE(long_lists),       SCENE(long_paths),    SCENE(queues),
-    SCENE(arrivals),    SCENE(listed_addresses), SCENE(own_addresses), SCENE(nonces),
-    SCENE(directories), SCENE(metrics),          SCENE(prompt_rumors), {0}};
+static int
+find_too_many(void *arg, struct skein_cluster_found *out_found, uint64_t deadline_ns)
+{
+    for (uint16_t i = 0; i < SKEIN_CLUSTER_FOUND_MAX; i++)
+        out_found->addrs[i] = skein_sim_addr(1, (uint16_t)(1 + i));
+    out_found->count = SKEIN_CLUSTER_FOUND_MAX + 1;
+    return 0;
+}
+
+/* A program's source that claims more addresses than there is room for gives only those. */
+static void
+overstated_counts(void)
+{
+    OPEN(&a, 1, .find = find_too_many);
+    scene_sleep(30 * SECOND);
+    EXPECT_IS(scene_logged("\"cannot join a node\""), SKEIN_CLUSTER_FOUND_MAX);
+    skein_cluster_close(a.cluster);
+}
+
+const struct scene cluster_limit_scenes[] = {SCENE(hints),
+                                             SCENE(long_lists),
+                                             SCENE(long_paths),
+                                             SCENE(queues),
+                                             SCENE(arrivals),
+                                             SCENE(listed_addresses),
+                                             SCENE(own_addresses),
+                                             SCENE(nonces),
+                                             SCENE(directories),
+                                             SCENE(metrics),
+                                             SCENE(prompt_rumors),
+                                             SCENE(overstated_counts),
+                                             {0}};

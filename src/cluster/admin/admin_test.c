@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdarg.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "base/wire.h"
 #include "cluster/admin/access.h"
@@ -254,6 +255,22 @@ shows_its_resources(struct service *service)
     return used > 256 << 10 && used < total && has_disk;
 }
 
+/* Whether the file from which the memory is read is still open. */
+static bool
+has_statm_open(void)
+{
+    struct skein_names names;
+    bool found = false;
+    skein_assert(skein_file_list("/proc/self/fd", &names) == 0);
+    for (size_t i = 0; i < names.count; i++) {
+        char path[64], target[256] = "";
+        snprintf(path, sizeof(path), "/proc/self/fd/%.20s", names.names[i]);
+        found |= readlink(path, target, sizeof(target) - 1) > 0 && strstr(target, "/statm");
+    }
+    skein_names_deinit(&names);
+    return found;
+}
+
 #define AWAIT(...)                                                                 \
     for (uint64_t end_ns = skein_deadline_in(PATIENCE_NS); !answers(__VA_ARGS__);) \
     skein_assert(skein_now_ns() < end_ns && skein_sleep(skein_deadline_in(10000000)) == 0)
@@ -301,6 +318,7 @@ service_main(void *dir)
     AWAIT(&service, "list-events", 200, "\"data\":{\"rows\":[42]}");
     skein_assert(propose(&service, NULL, 8) == 6 && query_count == 0);
     service_close(&service);
+    skein_assert(!has_statm_open());
     return skein_file_remove_tree(dir);
 }
 

@@ -94,12 +94,12 @@ survey_spares(const struct pilot *pilot, struct survey *survey)
     }
 }
 
-/* Whether @other may be member @i after its directory was emptied, which gave it another key. Once
+/* Whether @other may be @member after its directory was emptied, which gave it another key. Once
  * it is a learner, the member list has the same address for both. */
 static bool
-has_taken_place(const struct pilot *pilot, const struct survey *survey, uint32_t i, uint32_t other)
+has_taken_place(const struct pilot *pilot, const struct survey *survey,
+                const struct replica_member *member, uint32_t other)
 {
-    const struct replica_member *member = member_at(survey, i);
     const struct skein_addr *addr = &peer_at(survey, other)->addr;
     struct profile last;
     if (!survey->nodes[other].placement.eligible || survey->nodes[other].placement.votes)
@@ -115,10 +115,11 @@ static void
 mark_superseded(const struct pilot *pilot, struct survey *survey)
 {
     for (uint32_t i = 0; i < survey->members.count; i++) {
+        const struct replica_member *member = member_at(survey, i);
         if (!survey->has_left_address[i])
             continue;
         for (uint32_t other = 0; other < survey->count; other++)
-            survey->nodes[i].is_dead |= has_taken_place(pilot, survey, i, other);
+            survey->nodes[i].is_dead |= has_taken_place(pilot, survey, member, other);
     }
 }
 
