@@ -10,6 +10,9 @@ libskein_parts += node_lib
 if build_tests
   test('node/names', executable('node_names_test', 'names_test.c', dependencies: [node, cmocka]),
     suite: 'unit', protocol: 'exitcode')
+  # A stuck stop never frees its plan, which a sanitizer would report.
+  test('node/node', executable('node_node_test', 'node_test.c', dependencies: [node, cmocka]),
+    suite: ['unit', 'unsanitized'], protocol: 'exitcode')
   test('node/scrape', executable('node_scrape_test', 'scrape_test.c', metric_check,
     dependencies: [node, cmocka]), suite: 'unit', protocol: 'exitcode')
 endif

@@ -279,17 +279,43 @@ log_shutdown(const struct skein_shutdown *shutdown)
     }
 }
 
+static uint64_t
+timeout_of(const struct node *node, enum skein_shutdown_phase phase)
+{
+    uint64_t timeout_ns = node->settings->shutdown_timeout_ns;
+    if (phase == SKEIN_SHUTDOWN_DRAIN ||
+        (phase == SKEIN_SHUTDOWN_SHARDS && timeout_ns > NODE_STOP_NS))
+        return timeout_ns;
+    /* The management API drains its requests and its audit records. */
+    return phase == SKEIN_SHUTDOWN_METRICS ? 2 * NODE_STOP_NS : NODE_STOP_NS;
+}
+
+struct planned_step {
+    const struct skein_shutdown *shutdown;
+    const struct node_stop *step;
+    struct node *node;
+};
+
+/* The last phases free what a stuck step of the service may use when it wakes up, so they are then
+ * left out. Nothing that was acknowledged depends on them. The service's steps begin the plan. */
+static int
+run_step(void *arg, uint64_t deadline_ns)
+{
+    const struct planned_step *planned = arg;
+    bool frees = planned->step->phase >= SKEIN_SHUTDOWN_SHARDS;
+    struct skein_shutdown_entry entry;
+    for (size_t i = 0; frees && i < planned->node->service->stop_count; i++)
+        if (skein_shutdown_entry(planned->shutdown, i, &entry) &&
+            entry.outcome == SKEIN_SHUTDOWN_STUCK)
+            return -SKEIN_EBUSY;
+    return planned->step->stop(planned->node, deadline_ns);
+}
+
 static void
-add_step(struct skein_shutdown *shutdown, const struct node *node, const struct node_stop *step,
+add_step(struct skein_shutdown *shutdown, const struct node_stop *step, uint64_t timeout_ns,
          void *arg)
 {
-    uint64_t timeout_ns = node->settings->shutdown_timeout_ns, ns = NODE_STOP_NS;
-    if (step->phase == SKEIN_SHUTDOWN_DRAIN ||
-        (step->phase == SKEIN_SHUTDOWN_SHARDS && timeout_ns > ns))
-        ns = timeout_ns;
-    else if (step->phase == SKEIN_SHUTDOWN_METRICS && arg == node)
-        ns = 2 * NODE_STOP_NS; /* the management API drains its requests and its audit records */
-    int rc = skein_shutdown_add(shutdown, step->phase, step->name, ns, step->stop, arg);
+    int rc = skein_shutdown_add(shutdown, step->phase, step->name, timeout_ns, step->stop, arg);
     skein_assert(rc == 0);
 }
 
@@ -298,11 +324,17 @@ stop_service(struct node *node, const struct node_stop *extra, void *extra_arg)
 {
     static const struct node_stop metrics = {SKEIN_SHUTDOWN_METRICS, "metrics", stop_metrics};
     struct skein_shutdown *shutdown = skein_shutdown_open();
-    add_step(shutdown, node, &metrics, node);
-    for (size_t i = 0; i < node->service->stop_count; i++)
-        add_step(shutdown, node, &node->service->stops[i], node);
+    struct planned_step planned[SKEIN_SHUTDOWN_PHASES];
+    skein_assert(node->service->stop_count <= SKEIN_SHUTDOWN_PHASES);
+    for (size_t i = 0; i < node->service->stop_count; i++) {
+        const struct node_stop *step = &node->service->stops[i];
+        planned[i] = (struct planned_step){shutdown, step, node};
+        add_step(shutdown, &(struct node_stop){step->phase, step->name, run_step},
+                 timeout_of(node, step->phase), &planned[i]);
+    }
+    add_step(shutdown, &metrics, timeout_of(node, metrics.phase), node);
     if (extra)
-        add_step(shutdown, node, extra, extra_arg);
+        add_step(shutdown, extra, NODE_STOP_NS, extra_arg);
     int rc = skein_shutdown_run(shutdown);
     log_shutdown(shutdown);
     if (rc == -SKEIN_EBUSY)

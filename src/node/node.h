@@ -43,7 +43,7 @@ struct node_service {
     int (*manage)(struct node *node, struct skein_admin_options *options, char out_why[512]);
     /* Live settings have changed. It must not suspend. */
     void (*update)(struct node *node);
-    /* What undoes `open` and `manage`. Each step gets the node. */
+    /* What undoes `open` and `manage`, at most one step for each phase. Each gets the node. */
     const struct node_stop *stops;
     size_t stop_count;
 };

@@ -1,0 +1,92 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: a stop frees nothing that a stuck step of the service may still use, and a step that is
+ * only late, or is not the service's, holds nothing back. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "node/node.h"
+#include "skein/timer.h"
+#include "tests/support/clock_world.h"
+
+#define SECOND_NS UINT64_C(1000000000)
+
+struct scene {
+    struct node node; /* first */
+    bool is_drain_stuck, is_extra_stuck;
+    unsigned freed_count;
+};
+
+static int
+hang(bool ignores_deadline)
+{
+    if (ignores_deadline)
+        skein_shield(true);
+    int rc = skein_sleep(skein_deadline_in(60 * SECOND_NS));
+    if (ignores_deadline)
+        skein_shield(false);
+    return rc;
+}
+
+static int
+drain(void *scene, uint64_t deadline_ns)
+{
+    return hang(((struct scene *)scene)->is_drain_stuck);
+}
+
+static int
+flush(void *scene, uint64_t deadline_ns)
+{
+    return hang(((struct scene *)scene)->is_extra_stuck);
+}
+
+static int
+free_part(void *scene, uint64_t deadline_ns)
+{
+    ((struct scene *)scene)->freed_count++;
+    return 0;
+}
+
+static int
+stop_main(void *arg)
+{
+    static const struct node_stop stops[] = {{SKEIN_SHUTDOWN_DRAIN, "clients", drain},
+                                             {SKEIN_SHUTDOWN_SHARDS, "replica", free_part},
+                                             {SKEIN_SHUTDOWN_CLEAN_UP, "node", free_part}};
+    static const struct node_stop extra = {SKEIN_SHUTDOWN_METRICS, "telemetry", flush};
+    static const struct node_service service = {.stops = stops, .stop_count = 3};
+    static struct node_settings settings = {.shutdown_timeout_ns = SECOND_NS};
+    struct scene *scene = arg;
+    scene->node = (struct node){.service = &service, .settings = &settings, .is_open = true};
+    node_init(&scene->node);
+    return node_stop(&scene->node, &extra, scene);
+}
+
+static void
+expect_stop(struct scene scene, int rc, unsigned freed_count)
+{
+    struct clock_world world;
+    clock_world_open(&world);
+    assert_int_equal(clock_world_run(&world, (struct skein_shard_options){0}, stop_main, &scene),
+                     rc);
+    clock_world_close(&world);
+    assert_int_equal(scene.freed_count, freed_count);
+}
+
+static void
+only_a_stuck_service_holds_the_rest_back(void **state)
+{
+    expect_stop((struct scene){0}, 0, 2);
+    expect_stop((struct scene){.is_extra_stuck = true}, -SKEIN_EBUSY, 2);
+    expect_stop((struct scene){.is_drain_stuck = true}, -SKEIN_EBUSY, 0);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(only_a_stuck_service_holds_the_rest_back)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
