@@ -50,6 +50,12 @@ recover_from_quarantine(void)
     struct holding closed = holding_of(id, 4, HOLDING_UNLISTED);
     EXPECT(closed.since == since && closed.lineage == open.lineage);
     EXPECT(closed.last_index >= open.last_index && closed.last_term >= open.last_term);
+
+    /* To a node whose map still lists it, it is merely closed. */
+    const struct partition_holder successor = owner_of(0)->holders[0];
+    owner_of(0)->holders[0] = (struct partition_holder){4, .since = since};
+    EXPECT(holding_of(id, 4, HOLDING_CLOSED).last_index == closed.last_index);
+    owner_of(0)->holders[0] = successor;
     set_running(5, true);
     await_verdicts();
     EXPECT(script_logged("replica quarantined") == 1 && !exists(4, path_of(id, since, "")));
@@ -251,6 +257,57 @@ keep_for_older_successors(void)
     EXPECT(!exists(5, path_of(id, since, "")) && !exists(5, path_of(id, since, ".gone")));
 }
 
+/* The same holds before a directory is quarantined. */
+static void
+keep_for_half_a_recovery(void)
+{
+    uint32_t id = move_to_data_nodes(4), since = since_of(4);
+    set_running(4, false);
+    set_running(5, true);
+    set_running(6, true);
+    EXPECT(recover_from(id, 0) == 0);
+    memset(t.counts, 0, sizeof t.counts);
+    t.policy.replica_count = 2;
+    EXPECT(skein_partitions_set_policy(t.node, &t.policy, soon(), t.why) == 0);
+    while (holds(5) + holds(6) < 2)
+        (void)settle(6);
+    (void)settle(6);
+    pass_for_older(6, true);
+    set_running(4, true);
+    pause_ms(3000);
+    EXPECT(exists(4, path_of(id, since, "")));
+    pass_for_older(6, false);
+    await_verdicts();
+    EXPECT(exists(4, path_of(id, since, ".quarantined")));
+}
+
+static void
+forge_reports(void *arg)
+{
+    struct partition_shard *shard = partition_api_shard(t.node);
+    uint8_t body[REPLY_HEAD_BYTES + 1] = {0};
+    pause_ms(100);
+    for (uint64_t age = 0; age < 10; age++) {
+        wire_store(body, shard->last_call_id - age, 8);
+        struct bytes reply = bytes_copy(body, sizeof body);
+        call_on_reply(shard, &(struct mesh_head){MESH_REPLY, 4}, reply);
+        bytes_unref(&reply);
+    }
+}
+
+/* A malformed report does not pass for that of a node without replicas. */
+static void
+doubt_a_malformed_report(void)
+{
+    struct skein_scope scope;
+    (void)move_away(4);
+    cut(1, 4);
+    skein_scope_init(&scope);
+    EXPECT(skein_spawn(&scope, "forger", forge_reports, NULL, SKEIN_STACK_LARGE) == 0);
+    EXPECT(count_replicas(HOLDING_UNKNOWN) == 1);
+    skein_scope_join(&scope);
+}
+
 /* ---- maps that a node must not follow ---- */
 
 static struct partition_map *offered;
@@ -433,6 +490,8 @@ const struct script directory_scripts[] = {
     {"dir-quarantine", recover_from_quarantine, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"dir-reports", doubt_reports, {2, .manual = true}, SKEIN_PARTITION_RANGES},
     {"dir-successors", keep_for_older_successors, {2, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"dir-half", keep_for_half_a_recovery, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"dir-malformed", doubt_a_malformed_report, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"dir-best", recover_from_the_best, {3, .manual = true}, SKEIN_PARTITION_RANGES},
     {"dir-leftovers", sweep_leftovers, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"dir-corrupt", quarantine_once, {0}, SKEIN_PARTITION_RANGES},

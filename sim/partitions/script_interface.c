@@ -304,6 +304,31 @@ split_ranges(void)
     EXPECT(script_logged("split aborted") == 0);
 }
 
+static bool
+drop_nothing(void *machine, const struct skein_partition_range *keep)
+{
+    t.result |= keep->start.count > SKEIN_PARTITION_BOUND_BYTES ||
+                keep->end.count > SKEIN_PARTITION_BOUND_BYTES;
+    return true;
+}
+
+static void
+watch_drops(struct skein_partitions_options *options)
+{
+    options->drop = drop_nothing;
+}
+
+/* Whatever an entry of the log says, `drop` gets no bound that is longer than its room. */
+static void
+drop_a_malformed_range(void)
+{
+    const struct skein_partition_range keep = {SKEIN_PARTITION_RANGES, {UINT8_MAX}, {UINT8_MAX}};
+    (void)settle(ROOT_COUNT);
+    struct replica *root = partitions_of(1)->options.root;
+    EXPECT(partition_api_prune(t.node, root, fence_generation(root), &keep, NULL, soon()) == 1);
+    EXPECT(!t.result);
+}
+
 /* ---- placement ---- */
 
 static int
@@ -403,5 +428,6 @@ const struct script interface_scripts[] = {
     {"api-open", open_with_mistakes},
     {"api-commands", use_commands, {.partition_count = 2}, SKEIN_PARTITION_RING},
     {"api-ranges", split_ranges, {0}, SKEIN_PARTITION_RANGES},
+    {"api-drop", drop_a_malformed_range, {0}, SKEIN_PARTITION_RANGES, .adjust = watch_drops},
     {"placement", place_by_hand, {.replica_count = 2, .manual = true}},
     {0}};

@@ -110,6 +110,8 @@ rotate_keys(void)
     set_running(4, false);
     rotate(2);
     restart(2, false, false);
+    pause_ms(200);
+    partitions_of(2)->key_history.count = SUCCESSION_COUNT_MAX; /* the others lead nowhere */
     cut(4, 1);
     cut(4, 3);
     set_running(4, true);

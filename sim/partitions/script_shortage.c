@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a node that is short of fibers, memory or files says so, reports nothing that is wrong,
  * leaves nothing behind, and works again afterwards. */
+#include "core/internal.h"
 #include "sim/partitions/script.h"
 #include "sim/world/disk.h"
 
@@ -89,6 +90,23 @@ serve_without_fibers(void)
     pause_ms(100);
     EXPECT(probe(id) == 0 && count_replicas(HOLDING_CURRENT) == 1);
     increment_all();
+}
+
+/* A split begins once the parent's shard has room for its fiber. */
+static void
+split_without_fibers(void)
+{
+    uint32_t id = move_to_data_nodes(4);
+    EXPECT(shard_of(4)->index == 0);
+    leave_fibers(4, 0);
+    host_of(4)->others[0].shard->fiber_count_max = FIBERS_PLENTY; /* for the child */
+    EXPECT(skein_partitions_split(t.node, id, "\4", 1, soon(), t.why) == 0);
+    pause_ms(600);
+    list();
+    EXPECT(t.all[0].splitting);
+    leave_fibers(4, FIBERS_PLENTY);
+    (void)settle(4);
+    EXPECT(t.status.partition_count == 2);
 }
 
 /* ---- memory and files ---- */
@@ -198,5 +216,6 @@ report_while_short(void)
 const struct script shortage_scripts[] = {
     {"short-start", start_short_of_fibers, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"short-calls", serve_without_fibers, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"short-split", split_without_fibers, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"short-reports", report_while_short, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {0}};

@@ -6,6 +6,7 @@
 #include "kv/server/feed.h"
 #include "kv/server/shortage.h"
 #include "node/replicas.h"
+#include "replica/white_box.h"
 #include "sim/partitions/script.h"
 
 #define MIB (UINT64_C(1) << 20)
@@ -345,6 +346,10 @@ look_after_keys(void)
         pause_ms(200);
         EXPECT(s.cell->expirer.effort == (round < 8 ? 8 - round : 0));
     }
+
+    /* Long work of the node is announced for each shard's replicas. */
+    kv_cells_expect_work(s.shards, 5000);
+    EXPECT(s.replica->host->busy.until_ns > skein_now_ns());
 
     /* Only a survey that tends changes the policy. Its result lasts while the replica sleeps. */
     EXPECT(survey_keys((struct kv_survey){.policy = KV_EVICT_ALLKEYS_LRU}) == 1 && !keys->usage);
