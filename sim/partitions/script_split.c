@@ -343,6 +343,38 @@ feed_a_long_tail(void)
 }
 
 static int
+open_and_linger(void *owner, uint32_t id, struct replica_options *options,
+                struct replica **out_replica, char out_why[512])
+{
+    int rc = replica_open(out_replica, options, out_why);
+    pause_ms(5000);
+    return rc;
+}
+
+/* The directory belongs to the child's cell until that has closed, on whichever shard it runs. */
+static void
+abort_while_the_child_opens(void)
+{
+    (void)move_away(4);
+    for (int turn = 0; turn < 3; turn++) {
+        struct partition_host *host = partitions_of(4);
+        own_hooks(4)->open = open_and_linger;
+        for (unsigned i = 0; i < host->shard_count; i++)
+            host->shards[i]->cell_options.catchup_log_bytes = 1;
+        (void)begin_split();
+        pause_ms(500);
+        (void)settle(4);
+        pause_ms(6000);
+        EXPECT(script_logged("state=electing") == 1 && expect_tidy(4) == 0);
+        set_running(4, false);
+        set_running(4, true); /* with another number of shards */
+        (void)settle(4);
+        EXPECT(script_logged("keeping the log of a replica that is not here") == 0);
+        script_forget_log();
+    }
+}
+
+static int
 fail_reads(void *owner, const struct backend_op *op)
 {
     return op->kind == BACKEND_READ ? -EIO : 0;
@@ -544,6 +576,7 @@ const struct script split_scripts[] = {
     {"split-lagging", outrun_the_seed, {.manual = true}},
     {"split-rootless", lose_the_root, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"split-tail", feed_a_long_tail, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"split-opening", abort_while_the_child_opens, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"split-unreadable", fail_to_read_the_parent, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"sleep-split", sleep_until_split, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"split-crashes", crash_during_splits, {.manual = true}, SKEIN_PARTITION_RING},

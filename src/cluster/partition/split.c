@@ -413,6 +413,17 @@ static const struct {
     [SPLIT_COMMITTING] = {commit, "committing", "cannot commit it"},
 };
 
+/* On the child's shard. The child's cell may have ended before the copy did. While it runs, the
+ * directory is its own to remove, because only it can take the replica out of the shard's log. */
+static int64_t
+remove_unclaimed_copy(void *arg)
+{
+    const struct split *split = arg;
+    if (!cell_find(partition_host_shard(split->shard->host), split->child.id))
+        cell_dir_remove(split->dir);
+    return 0;
+}
+
 /* If a crash or a cancellation comes first, the split stays pending, and the seed's next fiber gets
  * here from CLAIMING. A child that has the fence is quarantined, not deleted (cell_dir.c). */
 static void
@@ -428,12 +439,11 @@ abort_split(struct split *split)
            partition_update(shard, edit_abort, split, skein_deadline_in(STEP_NS)) < 0 &&
            skein_sleep(skein_deadline_in(PAUSE_NS)) == 0)
         continue;
-    /* The child's cell may have ended before the copy did. In CLAIMING the directory is that of an
-     * earlier process, and may have the fence. */
+    /* In CLAIMING the directory is that of an earlier process, and may have the fence. */
     bool has_copied = split->state == SPLIT_COPYING || split->state == SPLIT_ELECTING;
-    if (has_copied && !partition_map_find(shard->map, split->child.id) &&
-        !cell_find(shard, split->child.id))
-        cell_dir_remove(split->dir);
+    if (has_copied && !partition_map_find(shard->map, split->child.id))
+        partition_on_shard(partition_shard_of(shard->host, split->child.lane), remove_unclaimed_copy,
+                           split);
     if (is_pending(shard->map, split->child.id))
         split->parent->split_id = 0;
 }
