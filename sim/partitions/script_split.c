@@ -3,6 +3,8 @@
  * tried again ever later, and never divides a lock. Idle partitions sleep, and failures wake them.
  */
 #include "replica/txn/participant.h"
+#include "replica/white_box.h"
+#include "replica/wire/entry.h"
 #include "sim/partitions/script.h"
 #include "sim/world/disk.h"
 
@@ -342,6 +344,39 @@ feed_a_long_tail(void)
     EXPECT(t.status.partition_count == 2);
 }
 
+static int64_t
+propose_edition(void *arg)
+{
+    struct replica *replica = arg;
+    struct bytes entry = entry_of_edition(replica_edition(replica), replica_stamp(replica));
+    uint64_t index, term;
+    raft_wake(replica->raft);
+    EXPECT(raft_propose(replica->raft, entry, &index, &term) == 0);
+    replica_signal(replica);
+    bytes_unref(&entry);
+    return 0;
+}
+
+static void
+raise_edition(struct skein_partitions *node)
+{
+    const struct partition_shard *shard = shard_of(4);
+    partition_on_shard(shard->index, propose_edition, replica_on(4, shard->map->split.parent));
+}
+
+/* The child's members were not asked whether they can read a new edition of the parent's log. */
+static void
+raise_the_edition_of_the_parent(void)
+{
+    (void)move_away(4);
+    own_hooks(4)->open = open_slowly;
+    (void)begin_split();
+    pause_ms(500);
+    (void)script_on(4, raise_edition);
+    (void)settle(4);
+    EXPECT(t.status.partition_count == 1 && script_logged("has raised its edition") == 1);
+}
+
 static int
 open_and_linger(void *owner, uint32_t id, struct replica_options *options,
                 struct replica **out_replica, char out_why[512])
@@ -577,6 +612,7 @@ const struct script split_scripts[] = {
     {"split-rootless", lose_the_root, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"split-tail", feed_a_long_tail, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"split-opening", abort_while_the_child_opens, {1, .manual = true}, SKEIN_PARTITION_RANGES},
+    {"split-edition", raise_the_edition_of_the_parent, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"split-unreadable", fail_to_read_the_parent, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"sleep-split", sleep_until_split, {1, .manual = true}, SKEIN_PARTITION_RANGES},
     {"split-crashes", crash_during_splits, {.manual = true}, SKEIN_PARTITION_RING},

@@ -442,8 +442,8 @@ abort_split(struct split *split)
     /* In CLAIMING the directory is that of an earlier process, and may have the fence. */
     bool has_copied = split->state == SPLIT_COPYING || split->state == SPLIT_ELECTING;
     if (has_copied && !partition_map_find(shard->map, split->child.id))
-        partition_on_shard(partition_shard_of(shard->host, split->child.lane), remove_unclaimed_copy,
-                           split);
+        partition_on_shard(partition_shard_of(shard->host, split->child.lane),
+                           remove_unclaimed_copy, split);
     if (is_pending(shard->map, split->child.id))
         split->parent->split_id = 0;
 }
