@@ -52,7 +52,7 @@ struct kv_shard {
     struct skein_list cells;
     struct skein_list chunks; /* of their feeds, the least recently written first */
     uint64_t feed_bytes;
-    bool is_alone; /* its map has one node */
+    bool is_alone;                 /* its map has one node */
     struct kv_machine_stats stats; /* of its cells, by the last survey */
     uint64_t stats_ns;             /* when they were last tended */
     struct kv_long_reads long_reads;

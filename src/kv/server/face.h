@@ -77,7 +77,7 @@ struct kv_face_options {
     void (*gather_cells)(void *owner, bool may_reuse, struct kv_machine_stats *out_stats);
     /* Calls @visit for each of them in turn, on its own shard. Suspends. It may be NULL. */
     void (*visit_cells)(void *owner, kv_visit_cell_fn *visit, void *arg);
-    void (*on_close)(void *owner); /* on the face's shard, also for each worker; may be NULL */
+    void (*on_close)(void *owner);     /* on the face's shard, also for each worker; may be NULL */
     void (*on_subscribe)(void *owner); /* before each subscription; may be NULL */
     void *owner;
     /* 0, 1: all keys are @replica's; up to KV_GROUPS_MAX: they belong to so many groups of its
