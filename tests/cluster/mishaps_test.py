@@ -463,7 +463,8 @@ def case_deleted_directory():
             if flags:
                 store.settled()
             store.fill(KEYS)
-            shutil.rmtree(store.dir / "1")
+            while (store.dir / "1").exists():  # the node may be creating or renaming a file
+                shutil.rmtree(store.dir / "1", ignore_errors=True)
             until(lambda store=store: "was deleted" in call(store, 1, "SET", "key", "value"), "a refusal")
             assert "the data directory was deleted" in store.log(1)
             assert {one["state"] for one in store.map()["replicas"]} == {"empty"}
