@@ -413,6 +413,16 @@ heal_node(struct sim_cluster *cluster, struct sim_node *node)
         sim_event_at(&cluster->world, &node->host->turn_event, cluster->world.now_ns);
 }
 
+/* One very late segment stalls its whole stream past an election timeout, and a healed cluster is
+ * expected to serve. */
+static void
+heal_network(struct sim_cluster *cluster)
+{
+    sim_net_heal(cluster->world.net);
+    link_calm(cluster);
+    sim_net_options(cluster->world.net)->heavy_ns_max = 100 * MS;
+}
+
 /* What stays broken, in one of several ways. */
 static void
 keep_broken(struct sim_cluster *cluster, struct sim_node *node, uint32_t majority)
@@ -447,8 +457,7 @@ sim_faults_heal_majority(struct sim_cluster *cluster)
         majority |= bit;
         chosen++;
     }
-    sim_net_heal(world->net);
-    link_calm(cluster);
+    heal_network(cluster);
     sim_trace_text(&world->trace, 0, "heal", "majority %u", majority);
     for (uint32_t i = 0; i < count; i++) {
         if ((majority >> i) & 1)
@@ -462,8 +471,7 @@ sim_faults_heal_majority(struct sim_cluster *cluster)
 void
 sim_faults_heal_all(struct sim_cluster *cluster)
 {
-    sim_net_heal(cluster->world.net);
-    link_calm(cluster);
+    heal_network(cluster);
     sim_trace_text(&cluster->world.trace, 0, "heal", "all");
     sim_faults_mend(cluster, 1000);
     for (uint32_t i = 0; i < cluster->plan.node_count; i++)

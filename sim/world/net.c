@@ -109,7 +109,9 @@ draw_shaped(struct sim_net *net)
     case SIM_NET_HEAVY: {
         uint64_t heads = draw_heads(net);
         heads = heads < 12 ? heads : 12;
-        return low + sim_draw(net->world, 0, (wide / 8) << heads);
+        uint64_t drawn = low + sim_draw(net->world, 0, (wide / 8) << heads);
+        uint64_t most = high + options->heavy_ns_max;
+        return options->heavy_ns_max && drawn > most ? most : drawn;
     }
     case SIM_NET_TWO_PEAKS:
         if (sim_chance(net->world, 100))
