@@ -288,6 +288,8 @@ gather(struct partition_shard *shard, struct partition_map *map, uint32_t partit
     }
     sort(out);
     probe_older(inquiry, out);
+    if (map && all)
+        holdings_discount_removed(out, map);
     for (size_t first = 0; first < out->count;) {
         const struct holdings replicas = partition_from(out, first);
         measure_lag(&replicas);
@@ -403,6 +405,31 @@ reference_of(const struct holdings *replicas)
                 (struct holding_member){(uint16_t)one->node, RAFT_VOTER};
     }
     return reference;
+}
+
+static bool
+stays_member(const struct holding *root, uint32_t node)
+{
+    for (uint32_t i = 0; i < root->member_count; i++)
+        if (root->members[i].node == node && root->members[i].roles != RAFT_OUTGOING)
+            return true;
+    return false;
+}
+
+void
+holdings_discount_removed(struct holdings *holdings, const struct partition_map *map)
+{
+    if (holdings->count == 0 || !holdings->list[0].is_root)
+        return;
+    const struct holdings first_group = partition_from(holdings, 0);
+    const struct holding root = reference_of(&first_group);
+    for (size_t i = 0; i < holdings->count; i++) {
+        struct holding *one = holdings_at(holdings, i);
+        const struct partition_node *node = partition_map_node(map, one->node);
+        if (!one->is_root && holding_is_listed(one) && node &&
+            (node->flags & PARTITION_NODE_ROOT) && !stays_member(&root, one->node))
+            one->state = HOLDING_UNKNOWN;
+    }
 }
 
 static void

@@ -87,6 +87,10 @@ void holdings_deinit(struct holdings *holdings);
 void holdings_gather(struct partition_shard *shard, struct partition_map *map, uint32_t partition,
                      struct holdings *out);
 
+/* holdings_discount_removed - make the replicas of a member that the root has removed unknown. Such
+ * a node still answers, and @map still lists it, but it is about to exit. @holdings are of all. */
+void holdings_discount_removed(struct holdings *holdings, const struct partition_map *map);
+
 /* holding_awaits_vote - whether, by its own report, the replica is being admitted: its node's
  * former disk is still a member, the members are changing, or it @should_vote and does not yet. */
 bool holding_awaits_vote(const struct holding *holding, bool should_vote);

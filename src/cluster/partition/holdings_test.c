@@ -195,6 +195,40 @@ without_a_list_of_members_all_listed_replicas_vote(void **state)
     holdings_deinit(&holdings);
 }
 
+/* The map lists the members 1 and 2, and the data node 3. @roles: those of node 2 in the root. */
+static bool
+can_stop_beside(uint8_t roles)
+{
+    struct partition_map *map = partition_map_create(1, SKEIN_PARTITION_SLOTS, 1);
+    struct holdings holdings = {0};
+    char why[512];
+    struct holding *root = holdings_add(&holdings, 0, 1);
+    root->is_root = true;
+    root->applied_index = 1;
+    root->members[root->member_count++] = (struct holding_member){1, RAFT_LEARNER};
+    if (roles)
+        root->members[root->member_count++] = (struct holding_member){2, roles};
+    for (uint32_t node = 1; node <= 3; node++) {
+        partition_map_add_node(map, node)->flags = node < 3 ? PARTITION_NODE_ROOT : 0;
+        add(&holdings, node, HOLDING_CURRENT, 5, 1, 1);
+    }
+    holdings_discount_removed(&holdings, map);
+    bool yes = holdings_can_stop(&holdings, 1, why);
+    holdings_deinit(&holdings);
+    partition_map_unref(map);
+    return yes;
+}
+
+static void
+a_removed_member_does_not_count_while_it_still_answers(void **state)
+{
+    assert_true(can_stop_beside(RAFT_VOTER));
+    assert_true(can_stop_beside(RAFT_LEARNER));
+    assert_true(can_stop_beside(RAFT_VOTER | RAFT_OUTGOING));
+    assert_false(can_stop_beside(RAFT_OUTGOING));
+    assert_false(can_stop_beside(0));
+}
+
 static void
 an_empty_directory_does_not_hide_an_unlisted_one(void **state)
 {
@@ -217,6 +251,7 @@ main(void)
         cmocka_unit_test(a_malformed_report_adds_nothing),
         cmocka_unit_test(a_report_may_have_the_most_members_and_a_newer_state),
         cmocka_unit_test(without_a_list_of_members_all_listed_replicas_vote),
+        cmocka_unit_test(a_removed_member_does_not_count_while_it_still_answers),
         cmocka_unit_test(an_empty_directory_does_not_hide_an_unlisted_one),
         cmocka_unit_test(the_stored_sample_is_read),
         cmocka_unit_test(the_best_replica_has_the_latest_log),
