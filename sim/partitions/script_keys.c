@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: in a cluster with keys, a data node finds members that have rotated theirs while it was
- * away, rotates its own, and returns with a new one after it has lost that. */
+ * away, rotates its own, and returns with a new one after it has lost that. Partitions follow a
+ * member's rotation also before the root has recorded it. */
+#include "replica/membership/member_change.h"
 #include "sim/partitions/script.h"
 #include "skein/key.h"
 
@@ -133,5 +135,51 @@ rotate_keys(void)
     await_root(4);
 }
 
+/* The change waits for a minute, because that node never starts. */
+static void
+add_absent_member(struct skein_partitions *node)
+{
+    const struct replica_change change = {
+        REPLICA_ADD, .peer_count = 1,
+        .peers = {{.node = STRANGER,
+                   .addr = skein_sim_addr(STRANGER, SIM_PEER_PORT),
+                   .key = key_of(STRANGER, 0).public_key}}};
+    char why[512];
+    uint64_t id;
+    t.result =
+        replica_change_begin(partition_api_shard(node)->host->options.root, &change, &id, why);
+}
+
+static int64_t
+await_connection(void *number)
+{
+    struct partition_shard *shard = partitions_of(1)->shards[skein_shard_index()];
+    for (uint64_t begun_ns = skein_now_ns(); !mesh_connected(shard, *(uint32_t *)number);
+         pause_ms(50))
+        EXPECT(ms_since(begun_ns) < 4000);
+    return 0;
+}
+
+static void
+rotate_while_a_change_waits(void)
+{
+    (void)settle(ROOT_COUNT);
+    uint32_t leader = 1;
+    while (script_on(leader, add_absent_member) < 0)
+        EXPECT(++leader <= ROOT_COUNT);
+    uint32_t rotated = leader == 2 ? 3 : 2;
+    restart(rotated, true, true);
+    pause_ms(200);
+    partition_on_all(await_connection, &rotated);
+    increment_all();
+    EXPECT(!is_listed_with_its_key(rotated));
+}
+
 const struct script key_scripts[] = {
-    {"keys", rotate_keys, {1, .manual = true}, SKEIN_PARTITION_RANGES, .adjust = use_keys}, {0}};
+    {"keys", rotate_keys, {1, .manual = true}, SKEIN_PARTITION_RANGES, .adjust = use_keys},
+    {"keys-unrecorded",
+     rotate_while_a_change_waits,
+     {3, .manual = true},
+     SKEIN_PARTITION_RANGES,
+     .adjust = use_keys},
+    {0}};

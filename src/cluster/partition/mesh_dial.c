@@ -92,7 +92,8 @@ say_hello(struct mesh_queue *queue, enum mesh_greeting greeting, uint64_t map_id
     wire_put_u8(&out, MESH_VERSION);
     wire_put_u16(&out, (uint16_t)shard->node);
     wire_put_u16(&out, (uint16_t)queue->target);
-    wire_put_u16(&out, (uint16_t)shard->index);
+    /* Shard 0 keeps the history. */
+    wire_put_u16(&out, greeting == MESH_KEY_HISTORY ? 0 : (uint16_t)shard->index);
     wire_put_u8(&out, (uint8_t)greeting);
     wire_put_u64(&out, map_id);
     wire_put_raw(&out, shard->host->cluster_name, strlen(shard->host->cluster_name));
@@ -203,8 +204,8 @@ open_stream(struct mesh_queue *queue, uint32_t failure_count)
         rc = skein_tls_connect(as_before ? shard->mesh.previous_tls : shard->mesh.tls,
                                &queue->stream, &(struct skein_tls_peer){.key = &key}, NULL,
                                deadline_ns);
-    /* Members learn keys from the root's log, and the other shards from shard 0's map. */
-    if (rc == -SKEIN_EIDENTITY && !shard->host->options.root && shard->index == 0)
+    /* The map may lag for long: the root records no key while another change of members waits. */
+    if (rc == -SKEIN_EIDENTITY && keyed)
         ask_for_successor(shard, &peer, epoch);
     return rc < 0 ? rc : read_verdict(queue, deadline_ns);
 }
