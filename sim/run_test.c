@@ -591,6 +591,30 @@ a_node_that_has_just_stopped_is_no_replica(void **state)
     RUN(NULL, .seed = 476, .everything = true);
 }
 
+/* Member 1 is removed, and still answers. CAN-STOP counted its replicas and let node 5 be emptied,
+ * which left two partitions without a majority. */
+static void
+a_removed_member_is_no_replica(void **state)
+{
+    RUN(NULL, .seed = 856, .everything = true);
+}
+
+/* Node 2 rotates its key while the root waits for a new member, so the map keeps the old key. The
+ * other members refused the connections of its partitions. */
+static void
+partitions_follow_a_key_that_is_not_recorded(void **state)
+{
+    RUN(NULL, .seed = 511, .everything = true);
+}
+
+/* Node 3 takes a seat that lists only node 2. Node 1 joins first and leads, and node 3 refused it.
+ */
+static void
+a_spare_learns_of_a_later_leader(void **state)
+{
+    RUN(NULL, .seed = 410, .everything = true);
+}
+
 /* Once partitioned, the root is idle. Asleep, it took an emptied member's old disk for alive, and
  * never admitted the new one. */
 static void
@@ -631,6 +655,9 @@ main(void)
         cmocka_unit_test(a_member_removed_from_the_first_group_ends),
         cmocka_unit_test(a_detached_node_stays_detached),
         cmocka_unit_test(a_node_that_has_just_stopped_is_no_replica),
+        cmocka_unit_test(a_removed_member_is_no_replica),
+        cmocka_unit_test(partitions_follow_a_key_that_is_not_recorded),
+        cmocka_unit_test(a_spare_learns_of_a_later_leader),
         cmocka_unit_test(known_bugs_are_seen),
         cmocka_unit_test(a_crowd_of_clients),
         cmocka_unit_test(a_healed_cluster_passes_its_inspection),

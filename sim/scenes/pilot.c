@@ -11,6 +11,7 @@
 #include "replica/api/api.h"
 #include "replica/membership/identity.h"
 #include "replica/membership/member_change.h"
+#include "replica/reconfig/steer.h"
 #include "sim/scenes/peer.h"
 #include "sim/scenes/replicas.h"
 #include "sim/world/disk.h"
@@ -369,7 +370,8 @@ stuck_spares(void)
     EXPECT_IS(scene_logged("\"recovery waits\" for=\"adding a voter\" why="), 1);
     meet(2, "raft=joining,port=7102,node=7");
     take_turns(SECOND);
-    EXPECT(scene_logged("\"adding a voter\" node=7") == 1 && !offers[2].kind); /* it has its seat */
+    /* It has a seat, which may be older than this leader. */
+    EXPECT(scene_logged("\"adding a voter\" node=7") == 1 && offers[2].node == 7);
 
     /* A suspicion does not end its change in favor of another spare. */
     meet(3, "raft=standby,port=7103");
@@ -494,8 +496,50 @@ moving_learners(void)
     stop();
 }
 
-const struct scene pilot_scenes[] = {
-    SCENE(standbys),       SCENE(seats),           SCENE(first_nodes),         SCENE(claims),
-    SCENE(numbers),        SCENE(stuck_spares),    SCENE(retirement),          SCENE(late_founders),
-    SCENE(identities),     SCENE(lost_seats),      SCENE(inherited_addresses), SCENE(running),
-    SCENE(unused_numbers), SCENE(two_dead_voters), SCENE(moving_learners),     {0}};
+/* The pilot's seat lists only node 2, which has left since. Node 3 leads now, and adds it. */
+static void
+later_leaders(void)
+{
+    const struct skein_key own = scene_key(1), leader = scene_key(3);
+    char key[SKEIN_PUBLIC_KEY_TEXT_BYTES], peer[128];
+    struct skein_scope scope;
+    uint64_t id;
+    snprintf(peer, sizeof peer, "3=%s@10.0.0.1:7103",
+             skein_public_key_format(&leader.public_key, key));
+    EXPECT_IS(replicas_open(3, 1, 0, OPTIONS(.key = &leader, .peers = peer)), 0);
+    EXPECT_IS(replicas_open(1, 2, 0, OPTIONS(.key = &own, .join = true)), 0);
+    AWAIT(replicas_write(3, SECOND) > 0, 10 * SECOND);
+    snprintf(peer, sizeof peer, "1=%s@10.0.0.1:7101",
+             skein_public_key_format(&own.public_key, key));
+    EXPECT_IS(skein_members_change(replicas[3], SKEIN_MEMBERS_ADD, peer, false, &id, why), 0);
+    EXPECT_IS(open_pilot(0), 0);
+    pilot->seat = (struct seat){.kind = SEAT_INVITED, .node = 1};
+    skein_scope_init(&scope);
+    EXPECT_IS(skein_spawn(&scope, "pilot", run_pilot, api_replica(replicas[1]), SKEIN_STACK_LARGE),
+              0);
+    scene_sleep(3 * SECOND);
+    EXPECT(strcmp(replicas_status(1).phase, "forming") == 0);
+    pilot->offer = (struct seat){SEAT_INVITED, 1, *replica_known_nodes(api_replica(replicas[3]))};
+    AWAIT(strcmp(replicas_status(1).phase, "running") == 0, 5 * SECOND);
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    stop();
+}
+
+const struct scene pilot_scenes[] = {SCENE(standbys),
+                                     SCENE(seats),
+                                     SCENE(first_nodes),
+                                     SCENE(claims),
+                                     SCENE(numbers),
+                                     SCENE(stuck_spares),
+                                     SCENE(retirement),
+                                     SCENE(late_founders),
+                                     SCENE(identities),
+                                     SCENE(lost_seats),
+                                     SCENE(inherited_addresses),
+                                     SCENE(running),
+                                     SCENE(unused_numbers),
+                                     SCENE(two_dead_voters),
+                                     SCENE(moving_learners),
+                                     SCENE(later_leaders),
+                                     {0}};

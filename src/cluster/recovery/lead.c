@@ -123,8 +123,8 @@ mark_superseded(const struct pilot *pilot, struct survey *survey)
     }
 }
 
-/* A spare that gossips but never joins must not block the others. Its seat may be too old to list
- * this leader, so its next attempt is with a new one. */
+/* A spare that gossips but never joins must not block the others. Its next attempt is with a new
+ * seat, because one of version 0.2.0 keeps the member list of its first, however old. */
 static void
 pass_over_stuck(struct pilot *pilot, const struct replica_change_status *status,
                 struct survey *survey)
@@ -152,7 +152,8 @@ free_number(const struct survey *survey)
     return node;
 }
 
-/* Sent at every turn until the node's tags show the number, so a lost packet does no harm. */
+/* Sent at every turn until the node has received something, so a lost packet does no harm, and a
+ * node that took its seat under an earlier leader learns of this one. */
 static void
 offer_seat(struct pilot *pilot, const struct survey *survey, const struct replica_peer *peer)
 {
@@ -160,7 +161,7 @@ offer_seat(struct pilot *pilot, const struct survey *survey, const struct replic
     struct wire_writer out = {0};
     struct profile profile;
     if (!profile_find(pilot, &peer->key, &profile) ||
-        (profile.node == peer->node && profile.stage != STAGE_STANDBY) ||
+        (profile.node == peer->node && profile.stage == STAGE_SEATED) ||
         profile.stage == STAGE_MEMBER || profile.member.state != SKEIN_CLUSTER_ALIVE)
         return;
     (void)roster_put(&seat.roster, peer);

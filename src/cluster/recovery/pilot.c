@@ -9,6 +9,7 @@
 #include "obs/log.h"
 #include "replica/membership/identity.h"
 #include "replica/peer/claim.h"
+#include "replica/reconfig/steer.h"
 #include "replica/recovery/quorum_rescue.h"
 #include "skein/file.h"
 
@@ -408,6 +409,9 @@ run_turns(struct pilot *pilot, struct replica *replica, uint16_t client_port)
         /* Two leaders in a row can offer one number to two nodes. */
         if (is_blank && pilot->offer.kind && pilot->offer.node != pilot->seat.node)
             return -SKEIN_EREMOVED;
+        /* The leader may have joined after this node took its seat. */
+        if (is_blank && pilot->offer.kind && pilot->seat.kind == SEAT_INVITED)
+            replica_add_contacts(replica, &pilot->offer.roster);
         if (replica_leads(replica))
             lead_turn(pilot, replica);
     } while (skein_sleep(skein_deadline_in(TURN_NS)) == 0);

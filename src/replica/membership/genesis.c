@@ -174,7 +174,7 @@ genesis_born(struct genesis *genesis, enum genesis_state state, const struct gen
 void
 genesis_set_nodes(struct genesis *genesis, const uint32_t *nodes, uint32_t node_count)
 {
-    skein_assert(genesis->state != GENESIS_UNBORN);
+    skein_assert(genesis->state != GENESIS_UNBORN || genesis->join_only);
     skein_assert(node_count <= REPLICA_NODES_MAX);
     struct genesis old = *genesis;
     genesis->peer_count = node_count;

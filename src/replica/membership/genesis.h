@@ -115,8 +115,8 @@ bool genesis_may_decide(const struct genesis *genesis);
 void genesis_draw_map(const struct genesis *genesis, const uint8_t cluster[16],
                       struct genesis_map *out_map);
 void genesis_born(struct genesis *genesis, enum genesis_state state, const struct genesis_map *map);
-/* genesis_set_nodes - once born, the nodes to talk to are what the log says. @nodes: ascending,
- * this node among them while it is a member. */
+/* genesis_set_nodes - once born, the nodes to talk to are what the log says. Before, only a node
+ * with join_only may change them. @nodes: ascending, this node among them while it is a member. */
 void genesis_set_nodes(struct genesis *genesis, const uint32_t *nodes, uint32_t node_count);
 bool genesis_map_has(const struct genesis_map *map, uint64_t raft_id);
 

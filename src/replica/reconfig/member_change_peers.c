@@ -100,13 +100,11 @@ drop_left_behind(struct host *host)
         forget_peer(host, peer);
 }
 
-void
-members_sync_peers(struct host *host)
+static void
+sync_peers(struct host *host)
 {
     struct roster all = {0};
     uint32_t nodes[REPLICA_NODES_MAX];
-    if (!host->link_started || host->genesis.state == GENESIS_UNBORN)
-        return;
     for (uint32_t i = 0; i < host->group_count; i++) {
         const struct replica *replica = host->groups[i];
         roster_put_missing(&all, members_roster(replica));
@@ -135,6 +133,31 @@ members_sync_peers(struct host *host)
         else
             peer->leaving_ns = skein_deadline_in(timeouts_ns(host, LINGER_TIMEOUTS));
     }
+}
+
+void
+members_sync_peers(struct host *host)
+{
+    if (host->link_started && host->genesis.state != GENESIS_UNBORN)
+        sync_peers(host);
+}
+
+void
+members_add_contacts(struct host *host, const struct roster *nodes)
+{
+    bool has_changed = false;
+    /* Founders must agree on their lists, so only a node that founds nothing may change its own. */
+    skein_assert(host->link_started && host->genesis.join_only);
+    for (uint32_t i = 0; i < nodes->count; i++) {
+        const struct replica_peer *peer = roster_at(nodes, i);
+        const struct replica_peer *known = roster_find(&host->configured, peer->node);
+        if (peer->node != host->options.node &&
+            !(known && skein_public_key_equal(&known->key, &peer->key)))
+            has_changed |=
+                roster_put(&host->configured, peer) && roster_put(&host->keys.given, peer);
+    }
+    if (has_changed)
+        sync_peers(host);
 }
 
 /* The joint one's roster holds those who go, too: until it is left they decide with the others. */

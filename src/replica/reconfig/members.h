@@ -8,6 +8,8 @@
 
 /* members_sync_peers - talk to the nodes of the rosters and those that a change takes in. */
 void members_sync_peers(struct host *host);
+/* members_add_contacts - replica_add_contacts (steer.h). */
+void members_add_contacts(struct host *host, const struct roster *nodes);
 /* members_lonely - no leader for long: a learner, which asks nobody for votes, has to say something
  * to hear that nobody knows it any more; and who is still to be let in may have a snapshot of
  * before its leader was a member. */

@@ -80,6 +80,12 @@ replica_introduce(struct replica *replica, const struct roster *nodes)
 }
 
 void
+replica_add_contacts(struct replica *replica, const struct roster *nodes)
+{
+    members_add_contacts(replica->host, nodes);
+}
+
+void
 replica_pace(struct replica *replica, struct replica_pace pace)
 {
     struct throttle *throttle = &replica->host->snapshot_throttle;

@@ -48,6 +48,10 @@ void replica_goal_begin(struct replica *replica, const struct replica_goal *goal
 /* replica_introduce - if the replica has long been without a leader, talk to @nodes too. */
 void replica_introduce(struct replica *replica, const struct roster *nodes);
 
+/* replica_add_contacts - add @nodes to the peers that a replica was opened with, or give them their
+ * keys. Only for one that was opened to join, and whose list may be older than its leader. */
+void replica_add_contacts(struct replica *replica, const struct roster *nodes);
+
 /* How fast new members are brought up to date. A rate of 0 means no limit. */
 struct replica_pace {
     uint64_t snapshot_bytes_per_second;
