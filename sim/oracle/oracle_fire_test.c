@@ -211,6 +211,10 @@ a_forged_sender_is_believed(void **state)
     oracle_forgery(&scene->view);
     assert_int_equal(found(scene), SIM_PASSED);
     scene->replica_host.counters.forged_dropped = 0;
+    scene->replica_host.inbox.count = 1;
+    oracle_forgery(&scene->view);
+    assert_int_equal(found(scene), SIM_PASSED);
+    scene->replica_host.inbox.count = 0;
     oracle_forgery(&scene->view);
     assert_int_equal(found(scene), SIM_SAFETY);
     scene_close(scene);

@@ -38,9 +38,11 @@ void
 oracle_forgery(const struct oracle_view *view)
 {
     uint64_t forged = view->oracle->forged[view->number - 1];
-    /* What arrives while a snapshot is loaded waits to be looked at. */
-    if (!view->loading && forged >= FORGED_ENOUGH &&
-        view->replica->host->counters.forged_dropped == 0 && !sim_host_paused(view->node->host))
+    const struct host *host = view->replica->host;
+    /* One frame has the messages of many groups, and waits in the inbox while the driver is busy.
+     */
+    if (!view->loading && host->inbox.count == 0 && forged >= FORGED_ENOUGH &&
+        host->counters.forged_dropped == 0 && !sim_host_paused(view->node->host))
         oracle_violation(view,
                          "node %u got %" PRIu64 " messages of forged senders and counted none",
                          view->number, forged);
