@@ -672,8 +672,13 @@ backup_of_an_instant(struct test_cluster *cluster)
     skein_assert(save(cluster, SKEIN_NEVER) == 0 && locks_of(cluster, 1, 0)->ticket_count == 2);
     host->group_count = CHECKPOINT_SET_MAX + 1;
     skein_assert(save(cluster, SKEIN_NEVER) == -SKEIN_ETOOBIG);
-    host->group_count = GROUP_COUNT;
     CASE_HAS(case_why, " groups at most, and there are ");
+    /* The most groups pass that check, and get the next refusal. */
+    host->group_count = CHECKPOINT_SET_MAX;
+    host->stopping = true;
+    skein_assert(save(cluster, SKEIN_NEVER) == -SKEIN_ECLOSED);
+    host->stopping = false;
+    host->group_count = GROUP_COUNT;
     test_stop(cluster, 1);
     test_empty(cluster, 1);
     skein_assert(backup_restore(&restore, &info, &group_count, case_why) == 0);

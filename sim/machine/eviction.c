@@ -225,6 +225,23 @@ check_pruning(uint64_t seed)
     sim_rig_close(&rig);
 }
 
+/* Replicas of every release must drop the same keys for an entry, so a step has an exact size. */
+static void
+check_pruning_step(void)
+{
+    uint8_t name = KV_INTERNAL_PRUNE, request[KV_PRUNE_BYTES] = {0};
+    wire_store(request + 2, 16383, 2);
+    for (uint32_t excess = 0; excess < 2; excess++) {
+        struct sim_rig rig;
+        sim_rig_open(&rig);
+        fill(&rig, 1024 + excess);
+        sim_rig_add(&rig, (struct kv_arg[]){{&name, 1}, {request, sizeof request}}, 2);
+        sim_rig_require((wire_load(sim_rig_apply(&rig), 8) != 0) == excess,
+                        "a step of pruning does not look at exactly 1024 keys");
+        sim_rig_close(&rig);
+    }
+}
+
 /* The second word of the key undoes the first, so that all such keys have one hash. */
 static struct kv_arg
 colliding_key(uint64_t number, uint8_t out_key[16])
@@ -352,6 +369,7 @@ sim_check_eviction(uint64_t seed)
     check_few_keys(seed);
     check_equal_databases(seed);
     check_pruning(seed);
+    check_pruning_step();
     check_equal_hashes();
     check_full_scan();
     check_expired_hash();

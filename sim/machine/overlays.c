@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* An overlay shows its own rows in place of the base's, and can take its changes back. */
 #include <stdio.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
+#include "base/mem.h"
 #include "kv/machine/overlay.h"
 #include "sim/machine/rig.h"
 #include "store/memtable.h"
@@ -73,6 +76,43 @@ check_open_mark(struct store_table *overlay)
     require_rows(overlay, "");
 }
 
+#define EXIT_EXHAUSTED 42
+
+static void
+on_exhausted(void *owner)
+{
+    _exit(EXIT_EXHAUSTED);
+}
+
+static int
+fail_edit(struct store_table *table, const void *key, size_t key_bytes, size_t value_bytes,
+          uint8_t **out_data)
+{
+    return -SKEIN_ENOMEM;
+}
+
+/* A node that cannot take a trial back has a change that is in no log entry, so it must end. */
+static void
+check_failed_undo(struct store_table *base)
+{
+    struct store_ops failing = *base->ops;
+    struct store_table *overlay;
+    uint8_t *data;
+    int status;
+    failing.edit = fail_edit;
+    REQUIRE(kv_overlay_open(&overlay, base) == 0);
+    REQUIRE(overlay->ops->edit(overlay, "a", 1, 3, &data) == 0);
+    pid_t child = fork();
+    if (child == 0) {
+        base->ops = &failing;
+        mem_on_exhausted(on_exhausted, NULL);
+        overlay->ops->close(overlay);
+        _exit(0);
+    }
+    REQUIRE(waitpid(child, &status, 0) == child && WEXITSTATUS(status) == EXIT_EXHAUSTED);
+    overlay->ops->close(overlay);
+}
+
 void
 sim_check_overlays(uint64_t seed)
 {
@@ -89,5 +129,6 @@ sim_check_overlays(uint64_t seed)
         overlay->ops->close(overlay);
         require_rows(base, "a=old b=old cc=old ");
     }
+    check_failed_undo(base);
     base->ops->close(base);
 }

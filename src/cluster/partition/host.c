@@ -363,7 +363,8 @@ await_cells(void *arg)
     for (uint32_t i = 0; root && i < replica_group_count(root); i++)
         replica_end_started(replica_group(root, i));
     skein_scope_join(&shard->serving);
-    skein_assert(shard->serving.cancelled && shard->serving.live_count == 0);
+    /* The root outlives this shard's state, and would answer such a call into freed memory. */
+    skein_assert(shard->serving.cancelled && shard->served_count == 0);
     replica_driver_close(shard->cell_options.driver);
     if (shard->cell_options.log)
         wal_shared_close(shard->cell_options.log);

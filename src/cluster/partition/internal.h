@@ -84,6 +84,7 @@ struct partition_shard {
     struct skein_list cells, cells_by_id[PARTITION_CALL_BUCKETS];
     struct skein_scope cell_fibers;
     struct skein_scope serving; /* calls for the directory */
+    uint32_t served_count;      /* calls that have no reply yet, with or without a fiber */
     struct mesh mesh;
     struct partition_router router;
     struct skein_list calls[PARTITION_CALL_BUCKETS]; /* that await a reply, by id */

@@ -138,6 +138,8 @@ carry_out(struct served *served, struct wire_writer *out)
 static void
 finish(struct served *served)
 {
+    skein_assert(served->shard->served_count > 0);
+    served->shard->served_count--;
     if (served->cell)
         served->cell->user_count--;
     bytes_unref(&served->call.call.reply);
@@ -255,6 +257,7 @@ serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struc
     served->scope = find_replica(served);
     call->replica = served->replica;
     call->command = bytes_slice(body, head_bytes, body.count - head_bytes);
+    shard->served_count++;
     if (served->cell)
         served->cell->user_count++;
     int rc = served->scope ? 0 : -SKEIN_ENOTLEADER;

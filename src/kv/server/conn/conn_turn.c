@@ -24,6 +24,13 @@ kv_turn_begin(struct kv_turn *turn)
     memset(turn->reads, 0, sizeof(turn->reads));
 }
 
+static uint8_t
+row_of(const struct kv_turn *turn, uint32_t place)
+{
+    skein_assert(place < turn->count);
+    return turn->row_of[place];
+}
+
 static bool
 is_read(const struct kv_turn *turn, uint32_t command)
 {
@@ -151,7 +158,7 @@ submit(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls, 
             replay(conn, &calls[i].call);
     uint64_t ended_ns = skein_coarse_now_ns(), share_ns = (ended_ns - begun_ns) / turn->count;
     for (uint32_t i = 0; i < turn->count && !conn->replaying; i++)
-        face->command_stats.rows[turn->row_of[i]].took_ns += share_ns;
+        face->command_stats.rows[row_of(turn, i)].took_ns += share_ns;
     for (uint32_t i = 0; i < turn->batch_count; i++)
         kv_face_metrics_batch(face, calls[i].call.kind == REPLICA_WRITE, ended_ns - begun_ns);
     kv_measure_end_batch(&measure, conn, calls[0].call.command, other_count, calls[0].call.status,
@@ -243,7 +250,7 @@ put_replies(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *ca
             kv_conn_error(out, call->status < 0 ? call->status : -SKEIN_EUNKNOWN, is_read(turn, i),
                           timeout_ns);
         if (!conn->replaying)
-            conn_buffer_count_reply(conn, &kv_data_commands[turn->row_of[i]], mark, false);
+            conn_buffer_count_reply(conn, &kv_data_commands[row_of(turn, i)], mark, false);
         rc = conn_buffer_send_if_long(conn);
     }
     return rc;
