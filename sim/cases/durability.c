@@ -133,7 +133,7 @@ write_lingering(void *unused)
     skein_assert(wal_write_now(log_case.wal, (struct wal_write){.linger_ns = 50 * SIM_MS}) == 0);
 }
 
-/* A write waits for a second one to share its sync, but no longer than it has said. */
+/* Writes wait for another to share their sync, but none longer than it has said. */
 static void
 lingering(struct test_cluster *cluster)
 {
@@ -146,8 +146,13 @@ lingering(struct test_cluster *cluster)
     case_sleep(10);
     write_lingering(NULL);
     log_join();
-    CASE_IN(case_now_ms() - begun_ms, 60, 66);
-    skein_assert(log_stats().writes == write_count + 2);
+    CASE_IN(case_now_ms() - begun_ms, 100, 106);
+    log_spawn(write_lingering, NULL);
+    case_sleep(10);
+    skein_assert(wal_write_now(log_case.wal, (struct wal_write){.linger_ns = 5 * SIM_MS}) == 0);
+    log_join();
+    CASE_IN(case_now_ms() - begun_ms, 115, 124);
+    skein_assert(log_stats().writes == write_count + 3);
     log_close();
 }
 

@@ -57,6 +57,93 @@ waves(struct test_cluster *cluster)
     CASE_IN(case_now_ms() - begun_ms, 4, 8);
 }
 
+/* A wave of few but large writes takes long too, and the next one must not overtake it. */
+static void
+large_waves(struct test_cluster *cluster)
+{
+    struct group_commit commit;
+    struct group_commit_write large = {0}, late = {0};
+    group_commit_init(&commit);
+    (void)group_commit_hold(&commit, &large, 200000);
+    group_commit_release(&commit, 0, NULL);
+    (void)group_commit_hold(&commit, &late, 1);
+    CASE_IN(group_commit_due_ns(&commit), 6 * SIM_MS, 7 * SIM_MS);
+}
+
+/* One write to each of the three groups. **Returns** how often the log of @origin was synced. */
+static uint64_t
+syncs_of_wave(struct replica *origin, uint64_t patience_ms, struct replica_call calls[3])
+{
+    struct wal_stats before, after;
+    wal_stats(origin->host->wal, &before);
+    for (uint32_t i = 0; i < 3; i++)
+        calls[i] = (struct replica_call){replica_group(origin, i), REPLICA_WRITE,
+                                         .command = bytes_borrow("x", 1)};
+    replica_submit_any(calls, 3, skein_deadline_in(patience_ms * SIM_MS));
+    case_sleep(2);
+    wal_stats(origin->host->wal, &after);
+    for (uint32_t i = 0; i < 3; i++)
+        bytes_unref(&calls[i].reply);
+    return after.writes - before.writes;
+}
+
+static struct wire_writer late_append;
+static struct test_cluster *late_cluster;
+
+static void
+deliver_late(void *unused)
+{
+    skein_assert(skein_sleep(skein_deadline_in(SIM_MS / 2)) == 0);
+    case_inject(late_cluster, 3, 1, &late_append);
+}
+
+/* The next entry of node 3 reaches node 1 later than the others. */
+static bool
+delay_append(uint32_t from, uint32_t to, struct bytes message)
+{
+    if (from != 3 || to != 1 || case_raft_count(message, RAFT_APPEND) == 0)
+        return true;
+    wire_put_raw(&late_append, message.data, message.count);
+    skein_assert(skein_spawn(&scope, "late", deliver_late, NULL, SKEIN_STACK_LARGE) == 0);
+    case_state.passes = NULL;
+    return false;
+}
+
+/* The origin of a wave logs the entries of all leaders with one sync, but does not wait long. */
+static void
+wave_shares_a_sync(struct test_cluster *cluster)
+{
+    struct replica_call calls[3];
+    cluster->group_count = 3;
+    case_start_all(cluster);
+    struct replica *origin = case_replica(cluster, 1);
+    for (uint32_t group = 0; group < 3; group++) {
+        for (uint32_t leader; (leader = replica_leader(replica_group(origin, group))) != group + 1;
+             case_sleep(CASE_TICK_MS))
+            if (leader)
+                (void)!replica_transfer(replica_group(case_replica(cluster, leader), group),
+                                        group + 1, case_why);
+    }
+    (void)syncs_of_wave(origin, 100, calls); /* the first forwards only fetch a token */
+    late_cluster = cluster;
+    /* The simulated machine now and then delays an entry by more than the origin waits. */
+    uint32_t shared_count = 0;
+    for (uint32_t i = 0; i < 10; i++) {
+        case_sleep(3 * CASE_TICK_MS + i);
+        skein_scope_init(&scope);
+        case_state.passes = delay_append;
+        shared_count += syncs_of_wave(origin, 100, calls) == 1;
+        skein_scope_join(&scope);
+    }
+    CASE_IN(shared_count, 5, 10);
+    wire_writer_deinit(&late_append);
+    case_sleep(3 * CASE_TICK_MS);
+    case_mute(3);
+    (void)syncs_of_wave(origin, 5, calls);
+    skein_assert(calls[0].status == 0 && calls[1].status == 0 && calls[2].status < 0);
+    case_mute(0);
+}
+
 static void
 stop_first(void *cluster)
 {
@@ -246,6 +333,8 @@ dropped_append_is_reported(struct test_cluster *cluster)
 }
 
 CASE(waves, 1)
+CASE(large_waves, 1)
+CASE(wave_shares_a_sync, 3)
 CASE(stop_hands_over, 3)
 CASE(partition_changes_members, 3)
 CASE(partition_joins, 3)
@@ -260,6 +349,8 @@ int
 cases_wakeups(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_waves),
+                                       cmocka_unit_test(test_large_waves),
+                                       cmocka_unit_test(test_wave_shares_a_sync),
                                        cmocka_unit_test(test_stop_hands_over),
                                        cmocka_unit_test(test_partition_changes_members),
                                        cmocka_unit_test(test_partition_joins),

@@ -30,6 +30,7 @@ struct group_commit {
     uint64_t number; /* of the last wave that left */
     uint64_t begun_ns;
     uint32_t count, unanswered_count;
+    size_t bytes;
 
     uint32_t expected_count; /* the next wave leaves with so many, once the last is answered, */
     uint64_t end_ns;         /* or at this time */

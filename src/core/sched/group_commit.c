@@ -8,14 +8,17 @@
 #define WAVE_BYTES ((size_t)256 << 10)
 #define WAIT_NS_MIN UINT64_C(2000000)
 #define WAIT_NS_EACH UINT64_C(50000)
+#define WAIT_NS_PER_BYTE UINT64_C(20)
 #define WAIT_NS_MAX UINT64_C(10000000)
 
-/* A large wave takes long because the nodes are busy. Sending the next one early would add its
- * fixed costs, an entry in each group on each node, just when there is no time for them. */
+/* A wave of many writes or many bytes takes long because the nodes are busy. Sending the next one
+ * early would add its fixed costs, an entry in each group on each node, just when there is no time
+ * for them. */
 static uint64_t
 wait_ns_max(const struct group_commit *commit)
 {
-    uint64_t wait_ns = WAIT_NS_MIN + commit->count * WAIT_NS_EACH;
+    uint64_t wait_ns =
+        WAIT_NS_MIN + commit->count * WAIT_NS_EACH + commit->bytes * WAIT_NS_PER_BYTE;
     return wait_ns < WAIT_NS_MAX ? wait_ns : WAIT_NS_MAX;
 }
 
@@ -81,6 +84,7 @@ group_commit_release(struct group_commit *commit, uint64_t now_ns,
     commit->number++;
     commit->begun_ns = now_ns;
     commit->count = commit->unanswered_count = commit->held_count;
+    commit->bytes = commit->held_bytes;
     commit->end_ns = now_ns + wait_ns_max(commit);
     commit->held_count = 0;
     commit->held_bytes = 0;

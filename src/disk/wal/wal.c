@@ -353,8 +353,11 @@ wal_submit(struct wal *wal, struct wal_write *write)
         wal->urgent_count++;
     else
         wal->lazy_count++;
-    if (write->linger_ns && wal->lingering_count++ == 0)
-        wal->linger_end_ns = skein_deadline_in(write->linger_ns);
+    if (write->linger_ns) {
+        uint64_t end_ns = skein_deadline_in(write->linger_ns);
+        if (wal->lingering_count++ == 0 || end_ns < wal->linger_end_ns)
+            wal->linger_end_ns = end_ns;
+    }
     skein_wake_one(&wal->writer_q);
     return 0;
 }

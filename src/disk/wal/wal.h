@@ -132,7 +132,7 @@ struct wal_write {
                        int status); /* 0 or negative; on the shard, not in submit */
     void *owner;
     struct skein_list link; /* the log's */
-    uint32_t linger_ns;     /* with sync: how long it may wait to share the sync of another write */
+    uint32_t linger_ns;     /* with sync: how long it may wait for a write that does not linger */
 };
 
 /* wal_submit - queue @write. Writes of one group become durable in their order.

@@ -368,19 +368,21 @@ linger_main(void *arg)
     test_log_append(&log, 1, 1, 1, 10);
     wal_stats(log.wal, &before);
     log.linger_ns = UINT32_MAX;
-    test_log_submit(&log, 1, 2, 1, 10, true);
-    skein_yield();
-    skein_yield();
+    for (uint64_t index = 2; index <= 3; index++) {
+        test_log_submit(&log, 1, index, 1, 10, true);
+        skein_yield();
+        skein_yield();
+    }
     log.linger_ns = 0;
-    test_log_append(&log, 1, 3, 1, 10);
+    test_log_append(&log, 1, 4, 1, 10);
     wal_stats(log.wal, &after);
     assert_int_equal(after.writes, before.writes + 1);
     log.linger_ns = 100000; /* nothing follows this one */
-    test_log_append(&log, 1, 4, 1, 10);
+    test_log_append(&log, 1, 5, 1, 10);
     log.linger_ns = UINT32_MAX;
-    test_log_submit(&log, 1, 5, 1, 10, true);
+    test_log_submit(&log, 1, 6, 1, 10, true);
     test_log_close(&log);
-    assert_int_equal(log.durable_last, 5);
+    assert_int_equal(log.durable_last, 6);
     return 0;
 }
 

@@ -19,8 +19,7 @@ static int room(struct wal *wal);
 static bool
 round_due(const struct wal *wal)
 {
-    if (wal->lingering_count > 0 &&
-        (wal->lingering_count > 1 || wal->closing || skein_now_ns() >= wal->linger_end_ns))
+    if (wal->lingering_count > 0 && (wal->closing || skein_now_ns() >= wal->linger_end_ns))
         return true;
     return wal->urgent_count > wal->lingering_count || (wal->move && wal->move->ready) ||
            wal->rotate_due || !list_is_empty(&wal->compacts) ||

@@ -235,7 +235,8 @@ take_one(struct replica *replica)
         rest.entries = NULL;
         rest.responses = NULL;
         rest.entry_count = rest.response_count = 0;
-        begin_write(replica, &ready, partner ? PARTNER_LINGER_NS : 0);
+        uint32_t linger_ns = ready.entry_count > 0 ? wave_on_entries(replica) : 0;
+        begin_write(replica, &ready, partner && !linger_ns ? PARTNER_LINGER_NS : linger_ns);
     }
     if (replica->phase == REPLICA_FAILED) {
         raft_ready_deinit(&rest);

@@ -11,6 +11,7 @@
 #include "replica/request/reads.h"
 #include "replica/request/request.h"
 #include "replica/request/wave.h"
+#include "replica/send/thrift.h"
 #include "skein/shard.h"
 #include "replica/wire/entry.h"
 #include "replica/request/relay.h"
@@ -78,6 +79,8 @@ move_to_proposal(struct replica *replica, struct proposal *proposal, uint32_t co
         request->state = REQUEST_PROPOSED;
         request->ordinal = ordinal++;
         request->proposal = proposal;
+        if (request->origin && wave_is_on(replica->host))
+            thrift_hurry(replica, request->origin);
         if (fence_is_request(request)) {
             replica->fence.proposed_index = proposal->index;
             replica->fence.proposed_term = proposal->term;

@@ -64,10 +64,20 @@ wave_leave(struct wave *wave, struct request *request)
         reschedule(wave);
 }
 
+/* Two nodes with one bit only end a wait early. */
+static uint64_t
+bit_of_leader(const struct replica *replica)
+{
+    uint32_t leader = replica->raft ? replica_raft_node(raft_leader(replica->raft)) : 0;
+    return leader && leader != replica->host->options.node ? UINT64_C(1) << leader % 64 : 0;
+}
+
 static void
 on_release(struct group_commit_write *write)
 {
-    replica_signal(BASE_CONTAINER_OF(write, struct request, wave)->replica);
+    struct replica *replica = BASE_CONTAINER_OF(write, struct request, wave)->replica;
+    replica->host->driver->wave.asked |= bit_of_leader(replica);
+    replica_signal(replica);
 }
 
 void
@@ -76,5 +86,20 @@ wave_turn(struct wave *wave, uint64_t now_ns)
     if (now_ns < group_commit_due_ns(&wave->commit))
         return;
     skein_timer_cancel(&wave->timer);
+    wave->asked = 0;
     group_commit_release(&wave->commit, now_ns, on_release);
+    wave->awaited = wave->asked;
+    wave->linger_end_ns = now_ns + (wave->commit.end_ns - now_ns) / 3;
+}
+
+uint32_t
+wave_on_entries(struct replica *replica)
+{
+    struct wave *wave = &replica->host->driver->wave;
+    if (!wave->awaited)
+        return 0;
+    uint64_t bit = bit_of_leader(replica), now_ns = skein_now_ns();
+    wave->awaited = now_ns < wave->linger_end_ns ? wave->awaited & ~bit : 0;
+    bool is_of_wave = (wave->asked & bit) || replica_is_leader(replica);
+    return wave->awaited && is_of_wave ? (uint32_t)(wave->linger_end_ns - now_ns) : 0;
 }

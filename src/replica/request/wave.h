@@ -18,10 +18,14 @@
  * forwards them (core/group_commit.h). A leader proposes a forwarded write at once, because the
  * write has waited at its origin.
  *
+ * The entries of a wave come back to its origin from several leaders, one after another. The origin
+ * waits for the last of them, and logs all with one sync.
+ *
  * A driver with one group has no waves: its leader collects the writes (gather.c).
  */
 
 struct host;
+struct replica;
 struct request;
 struct wave;
 
@@ -37,5 +41,8 @@ bool wave_holds(const struct request *request);
 void wave_leave(struct wave *wave, struct request *request);
 /* wave_turn - release the next wave if it is due, and signal its groups. */
 void wave_turn(struct wave *wave, uint64_t now_ns);
+/* wave_on_entries - @replica is about to log entries. **Returns** how long that write may wait for
+ * other entries of the last wave. */
+uint32_t wave_on_entries(struct replica *replica);
 
 #endif

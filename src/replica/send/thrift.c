@@ -21,6 +21,14 @@ thrift_prefer(struct replica *replica, uint32_t node)
         view->accepted_order = 0;
 }
 
+void
+thrift_hurry(struct replica *replica, uint32_t node)
+{
+    struct peer_view *view = replica_view(replica, node);
+    if (view)
+        view->awaits_append = true;
+}
+
 /* A quorum has everything before @message, and had it sooner than its addressee. */
 static bool
 is_spare(struct replica *replica, const struct raft_message *message)
@@ -35,6 +43,15 @@ is_spare(struct replica *replica, const struct raft_message *message)
     return replica_has_quorum_before(replica, replica_raft_node(message->to), ranks);
 }
 
+/* A packet and a sync are saved only if the appends of all groups wait, and leave together. */
+static uint64_t
+due_ns(const struct host *host, uint64_t now_ns)
+{
+    if (host->driver->group_count == 1)
+        return now_ns + THRIFT_NS_MAX;
+    return now_ns + THRIFT_PERIOD_NS - now_ns % THRIFT_PERIOD_NS;
+}
+
 void
 thrift_on_append(struct replica *replica, struct peer *peer, const struct raft_message *message,
                  uint64_t now_ns)
@@ -42,10 +59,13 @@ thrift_on_append(struct replica *replica, struct peer *peer, const struct raft_m
     skein_assert(message->type == RAFT_APPEND);
     uint64_t next_expected_ns = now_ns + (now_ns - peer->appended_ns);
     peer->appended_ns = now_ns;
+    struct peer_view *view = view_at(replica, (uint32_t)(peer - replica->host->peers));
     if (peer->appends.count == 0)
-        peer->appends_due_ns = now_ns + THRIFT_NS_MAX;
-    if (next_expected_ns >= peer->appends_due_ns || !is_spare(replica, message))
+        peer->appends_due_ns = due_ns(replica->host, now_ns);
+    if (next_expected_ns >= peer->appends_due_ns || view->awaits_append ||
+        !is_spare(replica, message))
         peer->appends_due_ns = 0;
+    view->awaits_append = false;
 }
 
 bool

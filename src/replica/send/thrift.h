@@ -21,6 +21,9 @@
  */
 
 #define THRIFT_NS_MAX UINT64_C(5000000)
+/* Where a driver has several groups, their appends are due at the multiples of this instead. A
+ * longer period saves a little more, but subscribers on the deferred node wait for it too. */
+#define THRIFT_PERIOD_NS (2 * THRIFT_NS_MAX)
 /* So much is worth a message and a sync of its own. */
 #define THRIFT_BYTES_MAX ((size_t)128 << 10)
 
@@ -30,6 +33,9 @@ void thrift_on_accepted(struct replica *replica, uint32_t node, uint64_t index);
 /* thrift_prefer - count @node as the quickest for the next append, provided that it has caught up.
  */
 void thrift_prefer(struct replica *replica, uint32_t node);
+
+/* thrift_hurry - do not defer the next append to @node, which waits for it (request/wave.h). */
+void thrift_hurry(struct replica *replica, uint32_t node);
 
 /* thrift_on_append - @message is about to join @peer's appends: decides how long they may wait. */
 void thrift_on_append(struct replica *replica, struct peer *peer,

@@ -15,6 +15,7 @@
 #define MS_NS UINT64_C(1000000)
 #define ALL (1u << 2 | 1u << 3 | 1u << 4 | 1u << 5)
 
+static struct driver driver;
 static struct host host;
 static struct replica leader;
 static struct raft_message next;
@@ -53,7 +54,8 @@ static void
 begin(void)
 {
     uint64_t ids[5] = {genesis_raft_id(1, 7)};
-    host = (struct host){.raft_id = ids[0]};
+    driver.group_count = 1;
+    host = (struct host){.raft_id = ids[0], .driver = &driver};
     for (uint32_t node = 2; node <= 5; node++) {
         host.peers[host.peer_count++].node = node;
         ids[node - 1] = genesis_raft_id(node, 7);
@@ -125,6 +127,29 @@ test_only_voters_of_one_configuration_are_counted_on(void **state)
     assert_int_equal(append_after(MS_NS), ALL);
 }
 
+static void
+test_a_node_that_waits_for_an_append_gets_it(void **state)
+{
+    begin();
+    thrift_hurry(&leader, 3);
+    thrift_hurry(&leader, 99);
+    assert_int_equal(append_after(MS_NS), ALL & ~(1u << 5));
+    commit_by("423");
+    assert_int_equal(append_after(MS_NS), 1u << 2 | 1u << 4);
+}
+
+static void
+test_the_appends_of_several_groups_are_due_together(void **state)
+{
+    for (uint64_t offset_ns = MS_NS; offset_ns < THRIFT_PERIOD_NS - MS_NS; offset_ns += MS_NS) {
+        now_ns = offset_ns - MS_NS;
+        begin();
+        driver.group_count = 2;
+        assert_int_equal(append_after(MS_NS), 1u << 2 | 1u << 4);
+        assert_int_equal(outbox_due_ns(&host), 1000 * MS_NS + THRIFT_PERIOD_NS);
+    }
+}
+
 int
 main(void)
 {
@@ -134,6 +159,8 @@ main(void)
         cmocka_unit_test(test_another_message_takes_them_along),
         cmocka_unit_test(test_all_get_what_follows_an_uncommitted_entry_or_a_pause),
         cmocka_unit_test(test_only_voters_of_one_configuration_are_counted_on),
+        cmocka_unit_test(test_a_node_that_waits_for_an_append_gets_it),
+        cmocka_unit_test(test_the_appends_of_several_groups_are_due_together),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -46,6 +46,7 @@ struct member_change {
 /* What one group knows of another node; beside host.peers. */
 struct peer_view {
     bool beat_answered;      /* the last tick's beat, so far */
+    bool awaits_append;      /* thrift.h: its own log waits for the next one */
     uint32_t beat_rank_next; /* how many answered that one before it */
     uint64_t beat_rank;      /* the same of the beat before; REPLICA_NO_RANK: did not answer */
     uint64_t accepted_index; /* thrift.h: what it acknowledged last, */

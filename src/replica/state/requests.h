@@ -74,6 +74,10 @@ struct replica_relay {
 struct wave {
     struct group_commit commit; /* held requests are also in their groups' queues */
     struct skein_timer timer;
+    /* A bit for each node, modulo 64, to which the last wave forwarded a write; and those of them
+     * from which no entry has come since. */
+    uint64_t asked, awaited;
+    uint64_t linger_end_ns; /* when they are awaited no longer */
 };
 
 /* ---- peer/balance.h ---- */
