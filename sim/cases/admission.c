@@ -300,6 +300,8 @@ which_key_counts(struct test_cluster *cluster)
     listed->key = KEY(4);
     skein_assert(key_of_third(false, "") == 4);
     leader->phase = REPLICA_JOINING;
+    skein_assert(leader->removal.was_member && key_of_third(false, "") == 4); /* it was removed */
+    leader->removal.was_member = false;
     skein_assert(key_of_third(false, "") == 3);
     host->keys.newer = leader->roster;
     host->keys.newer.peers[2].key = KEY(5);
@@ -310,6 +312,7 @@ which_key_counts(struct test_cluster *cluster)
     skein_assert(key_of_third(true, "three") == 3);
     leader->roster.count = 3;
     leader->phase = REPLICA_RUNNING;
+    leader->removal.was_member = true;
     case_sleep(2 * CASE_TICK_MS);
     skein_assert(roster_find(&host->known, 3)->key.bytes[0] == 4);
 }

@@ -105,6 +105,7 @@ own_key_is_rotated(struct test_cluster *cluster)
     skein_assert(!keys_may_change(host));
     /* A node that is catching up keeps the peers of its options. */
     replica->phase = REPLICA_JOINING;
+    replica->removal.was_member = false;
     keys_complete(host, &peers);
     replica->phase = REPLICA_RUNNING;
     skein_assert(peers.count == 1);

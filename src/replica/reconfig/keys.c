@@ -59,10 +59,12 @@ fill_in(struct replica_peer *peer, const struct replica_peer *given)
         memcpy(peer->host, given->host, sizeof peer->host);
 }
 
+/* A removed member has that phase too, but its roster is newer than its options. */
 static bool
 is_catching_up(const struct host *host)
 {
-    return host->keys.own && host->groups[0]->phase == REPLICA_JOINING;
+    const struct replica *first = host->groups[0];
+    return host->keys.own && first->phase == REPLICA_JOINING && !first->removal.was_member;
 }
 
 void
