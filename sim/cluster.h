@@ -374,6 +374,8 @@ bool sim_operator_is_busy(const struct sim_cluster *cluster);
 bool sim_operator_may_change_map(const struct sim_cluster *cluster);
 /* sim_operator_recovers - it has asked for a new cluster in place of one that is lost. */
 bool sim_operator_recovers(const struct sim_cluster *cluster);
+/* sim_operator_needs_ns - how long the recoveries that it has begun take on a healthy cluster. */
+uint64_t sim_operator_needs_ns(const struct sim_cluster *cluster);
 void sim_operator_count(const struct sim_cluster *cluster, uint64_t out_counts[SIM_TASK_COUNT]);
 void sim_operator_close(struct sim_cluster *cluster);
 

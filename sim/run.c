@@ -313,7 +313,8 @@ run_until(struct sim_cluster *cluster, uint64_t until_ns)
 static void
 run_calm(struct sim_cluster *cluster)
 {
-    uint64_t end_ns = cluster->world.now_ns + cluster->plan.liveness_ns;
+    uint64_t end_ns =
+        cluster->world.now_ns + cluster->plan.liveness_ns + sim_operator_needs_ns(cluster);
     sim_faults_stop(cluster);
     sim_faults_heal_all(cluster);
     sim_workload_mark(cluster);

@@ -10,6 +10,8 @@
 #define ANSWER_NS (3 * SIM_SECOND)
 /* Longer than the command works, so that no recovery begins after it was given up. */
 #define RECOVERY_ANSWER_NS (12 * SIM_SECOND)
+/* A report on one partition, and a recovery that first waits for it to answer. */
+#define RECOVERY_NS (4 * SIM_SECOND)
 #define WORDS_MAX 40u
 
 const char *
@@ -188,6 +190,12 @@ bool
 sim_operator_recovers(const struct sim_cluster *cluster)
 {
     return cluster->admin && cluster->admin->recovers;
+}
+
+uint64_t
+sim_operator_needs_ns(const struct sim_cluster *cluster)
+{
+    return cluster->admin ? cluster->admin->lost_count * RECOVERY_NS : 0;
 }
 
 void

@@ -31,8 +31,9 @@ struct sim_operator {
     bool has_read_ledger; /* for the last time */
     const char *task;     /* of upkeep.c, as in "could not ..."; NULL: none */
     bool recovers;
-    bool holds_layout;  /* a disaster waits for the partitions to settle */
-    uint32_t detaching; /* the data node that is on its way out, or 0 */
+    uint32_t lost_count; /* partitions that it is recovering, one after another */
+    bool holds_layout;   /* a disaster waits for the partitions to settle */
+    uint32_t detaching;  /* the data node that is on its way out, or 0 */
     /* operator_act */
     struct sim_event event;
     void (*act)(void *arg);

@@ -315,8 +315,10 @@ operator_recover_partitions(struct sim_operator *admin)
     admin->holds_layout = false;
     if (!struck)
         return false;
+    admin->lost_count = disaster.lost_count;
     for (uint32_t i = 0; i < disaster.lost_count; i++)
         recover_partition(admin, disaster.lost[i], disaster.lineages[i]);
+    admin->lost_count = 0;
     await_rejoined(admin);
     admin->recovers = false;
     return true;
