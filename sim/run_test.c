@@ -599,10 +599,10 @@ a_removed_member_is_no_replica(void **state)
     RUN(NULL, .seed = 856, .everything = true);
 }
 
-/* Node 2 rotates its key while the root waits for a new member, so the map keeps the old key. The
- * other members refused the connections of its partitions. */
+/* Two faults of rotated keys. The members refused node 2's partitions while the map had its old
+ * key. And once removed, node 2 went back to the keys in its options, and so never ended. */
 static void
-partitions_follow_a_key_that_is_not_recorded(void **state)
+rotated_keys_survive_changes_of_members(void **state)
 {
     RUN(NULL, .seed = 511, .everything = true);
 }
@@ -613,6 +613,14 @@ static void
 a_spare_learns_of_a_later_leader(void **state)
 {
     RUN(NULL, .seed = 410, .everything = true);
+}
+
+/* A backup begins just before the edition has transactions, and took no locks. A transfer then
+ * committed between the checkpoints of its two Raft groups. */
+static void
+a_backup_notices_that_transactions_begin(void **state)
+{
+    RUN(NULL, .seed = 354, .everything = true);
 }
 
 /* Once partitioned, the root is idle. Asleep, it took an emptied member's old disk for alive, and
@@ -656,8 +664,9 @@ main(void)
         cmocka_unit_test(a_detached_node_stays_detached),
         cmocka_unit_test(a_node_that_has_just_stopped_is_no_replica),
         cmocka_unit_test(a_removed_member_is_no_replica),
-        cmocka_unit_test(partitions_follow_a_key_that_is_not_recorded),
+        cmocka_unit_test(rotated_keys_survive_changes_of_members),
         cmocka_unit_test(a_spare_learns_of_a_later_leader),
+        cmocka_unit_test(a_backup_notices_that_transactions_begin),
         cmocka_unit_test(known_bugs_are_seen),
         cmocka_unit_test(a_crowd_of_clients),
         cmocka_unit_test(a_healed_cluster_passes_its_inspection),

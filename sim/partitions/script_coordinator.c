@@ -649,9 +649,66 @@ hold_locks(void)
     close_tap();
 }
 
-const struct script coordinator_scripts[] = {{"txn-locks", lose_locks, {.partition_count = 4}},
-                                             {"txn-commits", lose_commits, {.partition_count = 4}},
-                                             {"txn-rounds", count_rounds, {.partition_count = 4}},
-                                             {"txn-many", abandon_many, {.partition_count = 4}},
-                                             {"txn-held", hold_locks, {.partition_count = 4}},
-                                             {0}};
+static struct {
+    uint32_t parts;  /* a bit for each whose edition has no transactions */
+    uint32_t rising; /* those of them that get transactions during the capture */
+    uint32_t capture_count;
+} older;
+
+static void
+call_older(struct txn_coordinator *coordinator, struct txn_call *calls, uint32_t count,
+           uint64_t deadline_ns)
+{
+    for (struct txn_call *call = calls; call < calls + count; call++) {
+        uint32_t part = 0;
+        while (tap.partitions[part] != call->partition)
+            part++;
+        if (older.parts >> part & 1)
+            call->call.status = -SKEIN_EINVALID;
+        else
+            tap.call_all(own_coordinator(), call, 1, deadline_ns);
+    }
+}
+
+static int
+capture_older(void *arg, uint64_t patience_ns)
+{
+    for (uint32_t i = 0; i < PART_COUNT; i++)
+        EXPECT(leader_locks(i) == !(older.parts >> i & 1));
+    older.parts &= ~older.rising;
+    older.capture_count++;
+    return 0;
+}
+
+/* The other partitions are locked all the same. One that gets transactions may have missed one. */
+static void
+hold_older_partitions(void)
+{
+    struct txn_coordinator coordinator = {.call_all = call_older};
+    struct txn_target targets[PART_COUNT];
+    const struct txn_instant instant = {targets, PART_COUNT, 0, capture_older};
+    open_tap();
+    for (uint32_t i = 0; i < PART_COUNT; i++)
+        targets[i] = (struct txn_target){tap.partitions[i], owner_of(tap.keys[i])->generation};
+    for (uint32_t parts = 0; parts < 1u << PART_COUNT; parts++) {
+        for (uint32_t rising = 0; rising <= PART_COUNT; rising++) {
+            older.parts = parts;
+            older.rising = parts & 1u << rising;
+            older.capture_count = 0;
+            EXPECT(txn_hold_instant(&coordinator, &instant, soon()) ==
+                   (older.rising ? -SKEIN_ESTALE : 0));
+            EXPECT(older.capture_count == 1 && !has_locks());
+        }
+    }
+    txn_coordinator_deinit(&coordinator);
+    close_tap();
+}
+
+const struct script coordinator_scripts[] = {
+    {"txn-locks", lose_locks, {.partition_count = 4}},
+    {"txn-commits", lose_commits, {.partition_count = 4}},
+    {"txn-rounds", count_rounds, {.partition_count = 4}},
+    {"txn-many", abandon_many, {.partition_count = 4}},
+    {"txn-held", hold_locks, {.partition_count = 4}},
+    {"txn-older", hold_older_partitions, {.partition_count = 4}},
+    {0}};

@@ -245,7 +245,7 @@ transfer_fetch_instant(struct transfer_fetch *fetch, uint8_t parts, uint8_t firs
             failed = instant->sources[(size_t)instant->failed * COPY_COUNT];
             transfer_instant_close(fetch);
         }
-        /* A node of an older version, or a machine without transactions. */
+        /* A node of an older version prepares no source. */
         if (rc == -SKEIN_EPROTO || rc == -SKEIN_EFORMAT)
             return 0;
         if (fetch->why[0] || skein_cancelled())

@@ -127,6 +127,18 @@ take_at_once(struct groups *groups, uint32_t attempt)
     return rc;
 }
 
+static int
+take_consistently(struct groups *groups)
+{
+    int rc = -SKEIN_ESTALE;
+    for (uint32_t i = 0; (rc == -SKEIN_ESTALE || rc == -SKEIN_EBUSY) && i < ATTEMPT_COUNT; i++) {
+        close_files(groups);
+        if ((rc = check_unpartitioned(groups)) == 0)
+            rc = take_at_once(groups, i);
+    }
+    return rc;
+}
+
 int
 replica_backup_groups(struct replica *const *replicas, uint32_t count, uint64_t deadline_ns,
                       struct replica_backup_file *out_files)
@@ -134,14 +146,7 @@ replica_backup_groups(struct replica *const *replicas, uint32_t count, uint64_t 
     struct groups *groups = mem_alloc(sizeof *groups);
     *groups = (struct groups){{.call_all = call_all}, replicas, count, deadline_ns, out_files};
     bool needs_locks = count > 1 && replicas[0]->host->options.machine_ops->txn_edition;
-    int rc = needs_locks ? -SKEIN_ESTALE : -SKEIN_EFORMAT;
-    for (uint32_t i = 0; (rc == -SKEIN_ESTALE || rc == -SKEIN_EBUSY) && i < ATTEMPT_COUNT; i++) {
-        close_files(groups);
-        if ((rc = check_unpartitioned(groups)) == 0)
-            rc = take_at_once(groups, i);
-    }
-    if (rc == -SKEIN_EFORMAT)
-        rc = take_one_by_one(groups);
+    int rc = needs_locks ? take_consistently(groups) : take_one_by_one(groups);
     /* The cluster may have been partitioned meanwhile. */
     if (rc == 0)
         rc = check_unpartitioned(groups);

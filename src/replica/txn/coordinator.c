@@ -268,11 +268,17 @@ call_chosen(struct txn *txn, const struct round *round, size_t first, size_t cou
         mem_free(calls);
 }
 
+bool
+txn_part_is_older(const struct txn_part *part)
+{
+    return part->status == -SKEIN_EINVALID;
+}
+
 /* What the body is told of a call that has failed before the commit. */
 static int
 judge_failure(struct txn *txn, struct txn_part *part)
 {
-    if (part->status == -SKEIN_EINVALID) /* the partition's edition has no transactions */
+    if (txn_part_is_older(part))
         return -SKEIN_EFORMAT;
     if (part->status != -SKEIN_ENOLEADER && part->status != -SKEIN_EUNKNOWN)
         return part->status;

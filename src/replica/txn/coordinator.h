@@ -115,6 +115,8 @@ void txn_allow(struct txn *txn, uint64_t took_ns);
 
 /* txn_part - find or add a participant. It is valid until the body returns. */
 struct txn_part *txn_part(struct txn *txn, uint32_t partition, uint32_t generation);
+/* txn_part_is_older - whether its last round failed because its edition has no transactions. */
+bool txn_part_is_older(const struct txn_part *part);
 /* txn_want - add a lock on txn_key_hash of a key, or on TXN_ALL, to the next round that locks. */
 void txn_want(struct txn_part *part, uint64_t hash, bool is_exclusive);
 /* txn_ask - add a query to the next round; for txn_read at most one. It is copied. */

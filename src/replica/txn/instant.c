@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/txn/instant.h"
 
+#include "base/mem.h"
 #include "skein/error.h"
 
 #define MS_NS UINT64_C(1000000)
@@ -13,14 +14,40 @@ capture_ms(const struct txn_instant *instant)
     return CAPTURE_MS << (instant->attempt < DOUBLINGS_MAX ? instant->attempt : DOUBLINGS_MAX);
 }
 
-static int
-hold(struct txn *txn, void *arg)
+struct hold {
+    const struct txn_instant *instant;
+    bool *is_older; /* for each target: its edition has no transactions, so it gets no lock */
+    uint32_t older_count;
+};
+
+static struct txn_part *
+part_of(struct txn *txn, const struct txn_target *target)
 {
-    const struct txn_instant *instant = arg;
-    for (const struct txn_target *at = instant->targets; at < instant->targets + instant->count;
-         at++)
-        txn_want(txn_part(txn, at->partition, at->generation), TXN_ALL, false);
+    return txn_part(txn, target->partition, target->generation);
+}
+
+static void
+note_older(struct txn *txn, struct hold *hold)
+{
+    for (uint32_t i = 0; i < hold->instant->count; i++) {
+        if (hold->is_older[i] || !txn_part_is_older(part_of(txn, &hold->instant->targets[i])))
+            continue;
+        hold->is_older[i] = true;
+        hold->older_count++;
+    }
+}
+
+static int
+lock_and_capture(struct txn *txn, void *arg)
+{
+    struct hold *hold = arg;
+    const struct txn_instant *instant = hold->instant;
+    for (uint32_t i = 0; i < instant->count; i++)
+        if (!hold->is_older[i])
+            txn_want(part_of(txn, &instant->targets[i]), TXN_ALL, false);
     int rc = txn_lock(txn);
+    if (rc == -SKEIN_EFORMAT)
+        note_older(txn, hold);
     if (rc < 0)
         return rc == -SKEIN_EMOVED ? -SKEIN_ESTALE : rc;
     rc = instant->capture(instant->arg, capture_ms(instant) * MS_NS);
@@ -30,13 +57,37 @@ hold(struct txn *txn, void *arg)
     return rc == -SKEIN_EAGAIN || rc == -SKEIN_EMOVED ? -SKEIN_ESTALE : rc;
 }
 
+/* The refusal comes from the log, so the captured state had no transactions either. */
+static int
+confirm_older(struct txn *txn, void *target)
+{
+    txn_want(part_of(txn, target), TXN_ALL, false);
+    int rc = txn_lock(txn);
+    return rc == -SKEIN_EFORMAT ? 0 : rc == 0 || rc == -SKEIN_EMOVED ? -SKEIN_ESTALE : rc;
+}
+
 int
 txn_hold_instant(struct txn_coordinator *coordinator, const struct txn_instant *instant,
                  uint64_t deadline_ns)
 {
-    struct txn_instant copy = *instant;
-    struct txn txn = {.coordinator = coordinator,
-                      .deadline_ns = deadline_ns,
-                      .patience_ms = 3 * capture_ms(instant)};
-    return txn_run(&txn, hold, &copy);
+    struct hold hold = {instant, mem_zalloc(instant->count * sizeof *hold.is_older)};
+    const struct txn fresh = {.coordinator = coordinator,
+                              .deadline_ns = deadline_ns,
+                              .patience_ms = 3 * capture_ms(instant)};
+    struct txn txn;
+    uint32_t older_count;
+    int rc;
+    do {
+        older_count = hold.older_count;
+        txn = fresh;
+        rc = txn_run(&txn, lock_and_capture, &hold);
+    } while (rc == -SKEIN_EFORMAT && hold.older_count > older_count);
+    for (uint32_t i = 0; rc == 0 && i < instant->count; i++) {
+        struct txn_target target = instant->targets[i];
+        txn = fresh;
+        if (hold.is_older[i])
+            rc = txn_run(&txn, confirm_older, &target);
+    }
+    mem_free(hold.is_older);
+    return rc;
 }

@@ -8,6 +8,9 @@
  * One instant in several partitions, for backups. While a transaction has a shared lock on each
  * whole partition, nothing is written, and every other transaction is applied everywhere or
  * nowhere. Reads go on.
+ *
+ * A partition whose edition has no transactions cannot be locked, and has no part of any. Its
+ * edition may rise at any time, so it is asked again after the capture.
  */
 
 struct txn_target {
@@ -26,8 +29,7 @@ struct txn_instant {
 
 /*
  * txn_hold_instant - **Returns** 0 if the captured states are of one instant; -SKEIN_ESTALE if they
- * may not be, or if a generation is outdated; -SKEIN_EFORMAT if a partition has no transactions;
- * the error of `capture`; as txn_run. Suspends.
+ * may not be, or if a generation is outdated; the error of `capture`; as txn_run. Suspends.
  */
 int txn_hold_instant(struct txn_coordinator *coordinator, const struct txn_instant *instant,
                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
