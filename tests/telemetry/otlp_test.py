@@ -310,6 +310,16 @@ def test_dead_and_silent_collectors(folder):
                 node.stop()
 
 
+def test_exports_while_a_node_starts_and_stops(folder):
+    """With this interval, exports fall between the steps of opening and closing the replicas."""
+    with over_http(Receiver()) as variables:
+        variables = {**variables, "OTEL_METRIC_EXPORT_INTERVAL": "1"}
+        for i, flags in enumerate([["--groups", 16], ["--store", "lmdb"], ["--partitions", 4]]):
+            (folder / str(i)).mkdir()
+            with cluster([SKEIN], folder / str(i), flags, variables) as (node,):
+                node.stop()
+
+
 def test_nothing_is_exported_unless_configured(folder):
     receiver = Receiver()
     with over_http(receiver) as variables:

@@ -113,8 +113,6 @@ host_create(const struct replica_options *options)
     host->groups = mem_alloc(host->group_count * sizeof(host->groups[0]));
     for (uint32_t i = 0; i < host->group_count; i++)
         host->groups[i] = replica_create(host, i);
-    if (!options->no_metrics)
-        host_metrics_open(host);
     return host;
 }
 
@@ -440,6 +438,9 @@ replica_open(struct replica **out_replica, const struct replica_options *options
         skein_shield(false);
         return rc;
     }
+    /* Not earlier: an exporter reads them at any time, and opening the groups suspends. */
+    if (!options->no_metrics)
+        host_metrics_open(host);
     *out_replica = host->groups[0];
     return 0;
 }
