@@ -698,6 +698,7 @@ const struct backend_suite_case backend_suite_cases[] = {
     {"waits_after_a_close", backend_suite_waits_after_a_close},
     {"waits_beside_receives", backend_suite_waits_beside_receives},
     {"released_handles", backend_suite_released_handles},
+    {"ends_after_backlogs", backend_suite_ends_after_backlogs},
     {"spliced_streams", backend_suite_spliced_streams},
     {"splices_that_end", backend_suite_splices_that_end},
     {"waits_for_input", waits_for_input},

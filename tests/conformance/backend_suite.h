@@ -47,6 +47,7 @@ void backend_suite_waits_after_a_close(struct backend_suite_run *run);
 void backend_suite_waits_beside_receives(struct backend_suite_run *run);
 void backend_suite_released_handles(struct backend_suite_run *run);
 /* Those of backend_suite_splice.c. */
+void backend_suite_ends_after_backlogs(struct backend_suite_run *run);
 void backend_suite_spliced_streams(struct backend_suite_run *run);
 void backend_suite_splices_that_end(struct backend_suite_run *run);
 /* Those of backend_suite_net.c. */

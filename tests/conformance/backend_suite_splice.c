@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The suite's cases about streams that are passed on from one socket to another. */
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/assert.h"
 #include "conformance/backend_suite.h"
@@ -25,6 +27,15 @@ static uint64_t
 shortly(void)
 {
     return skein_deadline_in(20 * MILLISECOND_NS);
+}
+
+/* The suites of several backends run at the same time. */
+static const char *
+unix_address(void)
+{
+    static char text[64];
+    snprintf(text, sizeof(text), "unix:@skein-splice-suite-%ld", (long)getpid());
+    return text;
 }
 
 /* client ==> in  (passed on)  out ==> server */
@@ -148,7 +159,7 @@ stream_through(struct route *route)
 void
 backend_suite_spliced_streams(struct backend_suite_run *run)
 {
-    static const char *const addresses[] = {"127.0.0.1:0", "unix:@skein-splice-suite"};
+    const char *const addresses[] = {"127.0.0.1:0", unix_address()};
     struct route route;
     for (size_t i = 0; i < BASE_COUNT_OF(addresses); i++) {
         for (size_t ahead_bytes = 0; ahead_bytes < 6; ahead_bytes += 3) {
@@ -157,6 +168,34 @@ backend_suite_spliced_streams(struct backend_suite_run *run)
             stream_through(&route);
             close_route(&route);
         }
+    }
+}
+
+/* The data and the end of the stream are both there before the first receive. */
+static void
+end_after_backlog(struct check *check, const char *address, size_t bytes)
+{
+    static char data[256 << 10];
+    struct route route;
+    size_t count = 0;
+    ssize_t n;
+    open_route(&route, check, address);
+    /* Where a socket holds less, the stream is only shorter. */
+    int rc = skein_socket_send(route.client, data, bytes, shortly());
+    CHECK(check, skein_socket_shutdown(route.client) == 0);
+    while ((n = skein_socket_recv(route.in, data, sizeof(data), soon())) > 0)
+        count += (size_t)n;
+    CHECK(check, n == 0);
+    CHECK(check, rc < 0 ? count <= bytes : count == bytes);
+    close_route(&route);
+}
+
+void
+backend_suite_ends_after_backlogs(struct backend_suite_run *run)
+{
+    for (size_t bytes = 100; bytes < 200000; bytes += 20000) {
+        end_after_backlog(&run->check, "127.0.0.1:0", bytes);
+        end_after_backlog(&run->check, unix_address(), bytes);
     }
 }
 

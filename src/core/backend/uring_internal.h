@@ -129,7 +129,7 @@ struct uring_stream {
     enum stream_state state;
     int fd;
     bool listens; /* a listener: what it receives are connections */
-    bool single;  /* the kernel refused the multishot request for this socket */
+    bool single;  /* the kernel refuses or mishandles multishot requests for this socket */
     uint8_t bulk; /* while not 0, it brings more than the buffers are for */
     bool ended;
     bool close_done;

@@ -226,6 +226,9 @@ find_or_open(struct uring *uring, const struct backend_op *op)
     if (!stream->listens) {
         check_no_reader(fd);
         set_reader(fd, uring);
+        /* A multishot receive can miss the end of a Unix stream that arrives together with data,
+         * and then waits forever (liburing issue 1549; Linux 7.3 does so after 33 buffers). */
+        stream->single = option_of(fd, SO_DOMAIN) == AF_UNIX;
     }
     return stream;
 }
