@@ -46,7 +46,8 @@ extern "C" {
 
 /*
  * Poll for up to 200 us on bare metal, or 2 ms on a virtual machine, where waking costs more.
- * Shards that share processors or are not pinned do not poll.
+ * Shards that are not pinned poll for up to 300 us, and only while they are busy for three quarters
+ * of the time and get messages from each other. More shards than processors do not poll.
  */
 #define SKEIN_IDLE_POLL_AUTO (UINT64_MAX - 1)
 /* Never sleep, so that each shard uses a whole core. */

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # Several shards: skein/call.h and skein/runtime.h.
 core_shards = files('smp/call.c', 'smp/call_post.c', 'smp/call_serve.c', 'smp/mailbox.c', 'smp/mailbox_group.c',
-  'smp/mailbox_idle.c', 'smp/mailbox_inbox.c', 'smp/mailbox_port.c', 'smp/placement.c', 'mem/heap.c',
+  'smp/mailbox_idle.c', 'smp/mailbox_inbox.c', 'smp/mailbox_port.c', 'smp/placement.c',
+  'smp/poll_budget.c', 'mem/heap.c',
   'mem/heap_budget.c', 'mem/heap_chunk.c', 'mem/heap_huge.c', 'smp/runtime.c',
   'smp/runtime_main.c', 'smp/runtime_thread.c', 'smp/group_all.c', 'smp/service.c',
   'mem/slice.c', 'mem/slice_chain.c', 'mem/slice_travel.c')
@@ -49,7 +50,8 @@ core = declare_dependency(link_with: core_lib, include_directories: inc,
   dependencies: [base, obs, threads, liburing])
 
 if build_tests
-  core_tests_shards = ['smp/call', 'smp/runtime', 'smp/mailbox', 'smp/placement', 'mem/heap', 'mem/slice']
+  core_tests_shards = ['smp/call', 'smp/runtime', 'smp/mailbox', 'smp/placement', 'smp/poll_budget',
+    'mem/heap', 'mem/slice']
   core_tests_sched = liburing.found() ? ['backend/uring_gather', 'backend/uring_prepare', 'backend/splice'] : []
   core_tests_sched += ['backend/io_helper', 'io/io_file_stream', 'sched/group', 'sched/group_shards', 'io/io_class', 'smp/metrics_gather', 'process/process', 'process/shutdown', 'sched/guest', 'sched/watch']
   core_tests_threads = ['sync/future_shards', 'sched/group_shards', 'mem/heap', 'fiber/fiber', 'sched/timer']

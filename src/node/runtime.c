@@ -62,8 +62,10 @@ node_run_shards(const char *program, unsigned shard_count, struct skein_backend_
     skein_backend_close(backend);
     /* Pinning hurts when other programs share the cores. It is worth that only on a NUMA machine,
      * where it keeps each shard beside its memory, and only if the node has all cores. */
+    bool pins = shard_count == 0 && spans_numa_nodes();
     struct skein_runtime_options options = {.shard_count = shard_count,
-                                            .pin = shard_count == 0 && spans_numa_nodes(),
+                                            .pin = pins,
+                                            .idle_poll_ns = pins ? 0 : SKEIN_IDLE_POLL_AUTO,
                                             .backend = wanted.kind,
                                             .gather_ns = wanted.gather_ns,
                                             .helper_count = HELPER_COUNT};

@@ -10,6 +10,9 @@
  * none. So a shard that is asked often stays awake, and an idle one uses no processor at all. When
  * somebody else had to wait for the processor while we polled, there is no polling until sleeps
  * have been short for a while: on a shared processor it only takes time from those we wait for.
+ *
+ * That suits a shard with a processor of its own. One that is not pinned polls only under heavy
+ * load (poll_budget.h), and yields its processor to any other thread meanwhile.
  */
 
 #define WINDOW_NS_MIN 10000u
@@ -37,7 +40,7 @@ poll_once(struct shard_port *port)
 
 /* Returns whether something came within the window. */
 static bool
-poll_for_a_while(struct shard_port *port, uint64_t deadline_ns)
+poll_for_a_while(struct shard_port *port, uint64_t window_ns, uint64_t deadline_ns)
 {
     struct backend *backend = port->shard->backend;
     uint64_t begin_ns = 0;
@@ -49,12 +52,14 @@ poll_for_a_while(struct shard_port *port, uint64_t deadline_ns)
             }
             relax();
         }
+        if (port->yield)
+            port->yield();
         uint64_t now_ns = backend->ops->now_ns(backend);
         if (begin_ns == 0)
             begin_ns = now_ns;
         if (now_ns >= deadline_ns)
             return true; /* a timer is due */
-        if (now_ns - begin_ns >= port->idle_poll_ns)
+        if (now_ns - begin_ns >= window_ns)
             return false;
     }
 }
@@ -70,10 +75,25 @@ was_preempted(struct shard_port *port)
     return more;
 }
 
+static bool
+poll_within_budget(struct shard_port *port, uint64_t deadline_ns)
+{
+    struct backend *backend = port->shard->backend;
+    uint64_t window_ns = poll_budget_begin_wait(&port->budget, port->stats.received_count,
+                                                backend->ops->now_ns(backend));
+    if (window_ns == 0)
+        return false;
+    bool has_work = poll_for_a_while(port, window_ns, deadline_ns);
+    poll_budget_charge(&port->budget, backend->ops->now_ns(backend));
+    return has_work;
+}
+
 bool
 port_idle(struct shard_port *port, uint64_t deadline_ns)
 {
-    if (port->idle_poll_ns > 0 && poll_for_a_while(port, deadline_ns))
+    if (port->yield && poll_within_budget(port, deadline_ns))
+        return false;
+    if (port->idle_poll_ns > 0 && poll_for_a_while(port, port->idle_poll_ns, deadline_ns))
         return false;
     return port_rest(port);
 }
@@ -81,7 +101,10 @@ port_idle(struct shard_port *port, uint64_t deadline_ns)
 void
 port_slept(struct shard_port *port, uint64_t slept_ns)
 {
+    struct backend *backend = port->shard->backend;
     port_awake(port);
+    if (port->yield)
+        poll_budget_charge(&port->budget, backend->ops->now_ns(backend));
     if (port->idle_poll_ns_max == 0 || port->idle_poll_ns_max == UINT64_MAX)
         return;
     if (was_preempted(port)) {

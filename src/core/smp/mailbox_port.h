@@ -4,6 +4,7 @@
 
 #include "core/smp/mailbox.h"
 #include "core/smp/mailbox_inbox.h"
+#include "core/smp/poll_budget.h"
 #include "skein/call.h"
 #include "skein/fiber.h"
 
@@ -76,6 +77,9 @@ struct shard_port {
     uint64_t idle_poll_ns;             /* the window now, see mailbox_idle.c */
     uint64_t (*preempted_count)(void); /* how often others wanted our processor; NULL: nobody can */
     uint64_t preempted_seen_count;
+    /* Set if the shard polls by `budget` instead: it lets other threads have the processor. */
+    void (*yield)(void);
+    struct poll_budget budget;
     struct inbox inbox;
     _Alignas(128) uint32_t sleeping;
     _Alignas(128) struct port_return *returned;

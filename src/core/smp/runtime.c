@@ -86,6 +86,7 @@ open_shard(struct launch_shard *mine)
     mine->port->idle_poll_ns_max = mine->launch->idle_poll_ns;
     mine->port->idle_poll_ns = mine->launch->idle_poll_ns;
     mine->port->preempted_count = launch_preempted_count;
+    mine->port->yield = mine->launch->polls_under_load ? launch_yield : NULL;
     return 0;
 }
 
@@ -181,10 +182,15 @@ place(struct launch *launch, char why[SKEIN_WHY_BYTES])
     for (unsigned i = 0; i < launch->count; i++)
         launch->shards[i].memory_node =
             launch->pin ? placement_memory_node(placement, launch->shards[i].cpu) : -1;
-    bool alone = launch->pin && launch->count <= placement->cpu_count;
+    bool fits = launch->count <= placement->cpu_count;
     launch->idle_poll_ns = options->idle_poll_ns;
-    if (options->idle_poll_ns == SKEIN_IDLE_POLL_AUTO)
-        launch->idle_poll_ns = alone ? launch_idle_poll_ns() : 0;
+    if (options->idle_poll_ns == SKEIN_IDLE_POLL_AUTO) {
+        launch->idle_poll_ns = fits && launch->pin ? launch_idle_poll_ns() : 0;
+        /* Polling would use up a quota that is too small for all shards. */
+        launch->polls_under_load =
+            fits && !launch->pin && launch->count > 1 &&
+            launch->count <= placement_quota(options->root ? options->root : "");
+    }
     mem_free(placement);
     return 0;
 }

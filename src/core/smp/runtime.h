@@ -50,8 +50,9 @@ struct launch {
     bool pin;
     const struct launch_affinity *unpinned; /* the calling thread's, before the run */
     uint64_t idle_poll_ns;
-    unsigned quiet_count; /* shard 0's */
-    pthread_mutex_t lock; /* of the rest */
+    bool polls_under_load; /* poll_budget.h */
+    unsigned quiet_count;  /* shard 0's */
+    pthread_mutex_t lock;  /* of the rest */
     pthread_cond_t met;
     unsigned meeting_count; /* threads that meet; 0: not known yet */
     unsigned arrived_count;
@@ -95,5 +96,7 @@ void launch_note_unpinned(const struct launch_affinity *affinity);
 uint64_t launch_idle_poll_ns(void);
 /* launch_preempted_count - how often the calling thread had to make way for another one. */
 uint64_t launch_preempted_count(void);
+/* launch_yield - let another thread that is ready have this processor. */
+void launch_yield(void);
 
 #endif

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <errno.h>
+#include <sched.h>
 #include <string.h>
 #include <sys/resource.h>
 #include <unistd.h>
@@ -148,4 +149,10 @@ launch_preempted_count(void)
     struct rusage usage;
     skein_assert(getrusage(RUSAGE_THREAD, &usage) == 0);
     return (uint64_t)usage.ru_nivcsw;
+}
+
+void
+launch_yield(void)
+{
+    (void)sched_yield();
 }
