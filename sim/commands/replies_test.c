@@ -153,7 +153,7 @@ note_query(struct series *series, const char *syntax, struct kv_arg key)
         argv[argc++] = *syntax == 'k' ? key : (struct kv_arg){(const uint8_t *)syntax, bytes};
     kv_batch_begin(&batch, &usual_limits);
     kv_batch_require(&batch, KV_EDITION);
-    kv_batch_add_in(&batch, (struct kv_context){.db = series->context.db}, argv, argc);
+    kv_batch_add_in(&batch, &(struct kv_context){.db = series->context.db}, argv, argc);
     const struct replica_command command = {.time_ms = series->generator.wall_ms,
                                             .now_ms = series->generator.wall_ms,
                                             .edition = KV_EDITION,
@@ -195,7 +195,7 @@ execute(struct series *series, const struct sim_request *request, struct wire_wr
     series->context.resp3 = series->edition >= KV_EDITION_TYPES && below(series, 3) == 0;
     kv_batch_begin(&batch, &series->limits);
     kv_batch_require(&batch, series->edition);
-    kv_batch_add_in(&batch, series->context, request->argv, request->argc);
+    kv_batch_add_in(&batch, &series->context, request->argv, request->argc);
     series->generator.wall_ms += series->holds_time ? 0 : below(series, 20);
     struct replica_command command = {.time_ms = series->generator.wall_ms,
                                       .edition = series->edition,

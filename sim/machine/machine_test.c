@@ -59,7 +59,7 @@ sim_rig_add(struct sim_rig *rig, const struct kv_arg *argv, uint32_t argc)
         kv_batch_begin(&rig->batch, &rig->limits);
         kv_batch_require(&rig->batch, rig->edition);
     }
-    kv_batch_add_in(&rig->batch, rig->context, argv, argc);
+    kv_batch_add_in(&rig->batch, &rig->context, argv, argc);
 }
 
 /* Appends what the first character or abbreviation of @text stands for, and returns the rest. */

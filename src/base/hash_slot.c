@@ -56,9 +56,31 @@ hash_slot_tag(const void *key, size_t count)
                                      : bytes_borrow(key, count);
 }
 
+/* Nonzero if one of the eight bytes at @data is an opening brace. */
+static inline uint64_t
+find_brace(const uint8_t *data)
+{
+    const uint64_t ones = UINT64_MAX / 255;
+    uint64_t word;
+    memcpy(&word, data, sizeof word);
+    word ^= ones * '{';
+    return (word - ones) & ~word & ones << 7;
+}
+
+/* For a key of the usual length, a call of memchr costs more than the search. */
+static inline bool
+may_have_tag(const uint8_t *key, size_t count)
+{
+    if (count < 8 || count > 32)
+        return true;
+    uint64_t found = find_brace(key) | find_brace(key + count - 8);
+    return found || (count > 16 && (find_brace(key + 8) | find_brace(key + count - 16)));
+}
+
 uint32_t
 hash_slot(const void *key, size_t count)
 {
-    struct bytes tag = hash_slot_tag(key, count);
+    struct bytes tag =
+        may_have_tag(key, count) ? hash_slot_tag(key, count) : bytes_borrow(key, count);
     return crc16(tag.data, tag.count) % HASH_SLOT_COUNT;
 }

@@ -50,7 +50,7 @@ kv_batch_set_edition(struct wire_writer *out, uint8_t edition)
 void
 kv_batch_add(struct wire_writer *out, const struct kv_arg *argv, uint32_t argc)
 {
-    kv_batch_add_in(out, (struct kv_context){0}, argv, argc);
+    kv_batch_add_in(out, &(struct kv_context){0}, argv, argc);
 }
 
 /* The server has judged the arguments, which name all that any other command touches. */
@@ -71,28 +71,28 @@ put_argument(struct wire_writer *out, struct kv_arg argument)
 }
 
 void
-kv_batch_add_in(struct wire_writer *out, struct kv_context context, const struct kv_arg *argv,
-                uint32_t argc)
+kv_batch_add_in(struct wire_writer *out, const struct kv_context *context,
+                const struct kv_arg *argv, uint32_t argc)
 {
     skein_assert(out->count >= HEADER_BYTES);
     skein_assert(argc > 0 && argc <= KV_ARGC_MAX);
-    skein_assert(context.db < KV_DB_COUNT);
+    skein_assert(context->db < KV_DB_COUNT);
     kv_batch_require(out, kv_edition_of(argv, argc));
-    if (context.db)
+    if (context->db)
         kv_batch_require(out, KV_EDITION_TYPES);
-    bool has_rules = context.rules.count > 0 && needs_rules(argv[0]);
+    bool has_rules = context->rules.count > 0 && needs_rules(argv[0]);
     if (has_rules)
         kv_batch_require(out, KV_EDITION_USERS);
     /* Older commands reply alike in both protocols, and older nodes must be able to read them. */
-    bool resp3 = context.resp3 && out->data[0] >= KV_EDITION_TYPES;
-    bool admin = context.admin && out->data[0] >= KV_EDITION_FIELDS;
-    uint32_t bits = context.db | (resp3 ? CONTEXT_RESP3 : 0) | (admin ? CONTEXT_ADMIN : 0) |
+    bool resp3 = context->resp3 && out->data[0] >= KV_EDITION_TYPES;
+    bool admin = context->admin && out->data[0] >= KV_EDITION_FIELDS;
+    uint32_t bits = context->db | (resp3 ? CONTEXT_RESP3 : 0) | (admin ? CONTEXT_ADMIN : 0) |
                     (has_rules ? CONTEXT_RULES : 0);
     wire_put_u32(out, (argc + has_rules) | bits << CONTEXT_SHIFT);
     for (uint32_t i = 0; i < argc; i++)
         put_argument(out, argv[i]);
     if (has_rules)
-        put_argument(out, context.rules);
+        put_argument(out, context->rules);
     wire_store(out->data + COUNT_OFFSET, wire_load(out->data + COUNT_OFFSET, 4) + 1, 4);
 }
 

@@ -59,8 +59,8 @@ struct kv_context {
     struct kv_arg rules; /* empty: no limit. Only scripts and listings of keys take them along */
 };
 /* kv_batch_add_in - add a client's command. A database other than 0 needs KV_EDITION_TYPES. */
-void kv_batch_add_in(struct wire_writer *out, struct kv_context context, const struct kv_arg *argv,
-                     uint32_t argc);
+void kv_batch_add_in(struct wire_writer *out, const struct kv_context *context,
+                     const struct kv_arg *argv, uint32_t argc);
 /* kv_batch_append - add the commands of @batch, which this node has made. */
 void kv_batch_append(struct wire_writer *out, struct bytes batch);
 /* kv_batch_require - raise the edition of a batch under construction. */

@@ -46,8 +46,7 @@ struct kv_slots
 kv_route(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
     struct kv_slots slots = KV_SLOTS_NONE;
-    if (command->first_key == 1 && command->last_key == 1 && !command->find_keys &&
-        !is_sort(command))
+    if (kv_routes_by_first_argument(command))
         return kv_slots_of(argv[1]);
     if (command->spread == KV_SPREAD_ANYWHERE || command->internal)
         return slots;

@@ -59,6 +59,15 @@ kv_slots_of(struct kv_arg key)
     return (struct kv_slots){slot, slot};
 }
 
+/* kv_routes_by_first_argument - true if that is the only key that @command touches. SORT_RO has one
+ * key too, but reads others through its patterns. */
+static inline bool
+kv_routes_by_first_argument(const struct kv_command *command)
+{
+    return command->first_key == 1 && command->last_key == 1 && !command->find_keys &&
+           !(command->name[0] == 's' && command->name[1] == 'o');
+}
+
 /* kv_route - the slots of a command of the machine: those of its keys; all if it is about every
  * key; none if any partition can run it. @argv, @argc: kv_command_arity_ok. */
 struct kv_slots kv_route(const struct kv_command *command, const struct kv_arg *argv,

@@ -39,6 +39,15 @@ test_tags(void **state)
     assert_int_equal(kv_slot(arg("{foo}.following")), kv_slot(arg("foo")));
     assert_int_equal(kv_slot(arg("a{foo}b{bar}")), kv_slot(arg("foo")));
     assert_int_equal(kv_slot(arg("x{{foo}}zap")), kv_slot(arg("{foo")));
+    for (size_t count = 3; count <= 40; count++) {
+        for (size_t at = 0; at + 3 <= count; at++) {
+            uint8_t key[40];
+            memset(key, 'x', sizeof(key));
+            key[at] = '{';
+            key[at + 2] = '}';
+            assert_int_equal(kv_slot((struct kv_arg){key, count}), kv_slot(arg("x")));
+        }
+    }
     /* No tag: nothing in it, not closed, not opened. */
     assert_int_not_equal(kv_slot(arg("foo{}{bar}")), kv_slot(arg("bar")));
     assert_int_not_equal(kv_slot(arg("foo{bar")), kv_slot(arg("bar")));

@@ -59,16 +59,6 @@ kv_layout_unref(struct kv_layout *layout)
 }
 
 const struct kv_part *
-kv_layout_owner(const struct kv_layout *layout, uint32_t slot)
-{
-    const struct kv_part *part = layout->parts;
-    for (uint32_t count = layout->count; count > 1; count -= count / 2)
-        part += part[count / 2].slots.first <= slot ? count / 2 : 0;
-    skein_assert(part->slots.first <= slot && slot <= part->slots.last);
-    return part;
-}
-
-const struct kv_part *
 kv_layout_find(const struct kv_layout *layout, struct kv_slots slots)
 {
     if (kv_slots_is_empty(slots))

@@ -41,7 +41,16 @@ kv_layout_ref(struct kv_layout *layout)
 /* kv_layout_unref - @layout may be NULL. */
 void kv_layout_unref(struct kv_layout *layout);
 
-const struct kv_part *kv_layout_owner(const struct kv_layout *layout, uint32_t slot);
+static inline const struct kv_part *
+kv_layout_owner(const struct kv_layout *layout, uint32_t slot)
+{
+    const struct kv_part *part = layout->parts;
+    for (uint32_t count = layout->count; count > 1; count -= count / 2)
+        part += part[count / 2].slots.first <= slot ? count / 2 : 0;
+    skein_assert(part->slots.first <= slot && slot <= part->slots.last);
+    return part;
+}
+
 /* kv_layout_find - the partition that has all of @slots, or NULL if they are in several. Commands
  * that need no slot go to the first. */
 const struct kv_part *kv_layout_find(const struct kv_layout *layout, struct kv_slots slots);

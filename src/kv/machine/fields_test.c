@@ -165,7 +165,7 @@ in_another_database(void **state)
     struct bench bench = bench_open(NULL);
     struct wire_writer batch = {0};
     kv_batch_begin(&batch, &bench.limits);
-    kv_batch_add_in(&batch, (struct kv_context){.db = 3}, argv, BASE_COUNT_OF(argv));
+    kv_batch_add_in(&batch, &(struct kv_context){.db = 3}, argv, BASE_COUNT_OF(argv));
     bench_run(&bench, &batch, true);
     assert_string_equal((const char *)bench.reply.data, "*1\r\n:-2\r\n");
     wire_writer_deinit(&batch);
@@ -343,7 +343,7 @@ write_sample(void)
     bench_add_line(&batch, "copy h g db 3");
     bench_add_line(&batch, "zadd z 1 a 2 b 3 c");
     const struct kv_arg argv[] = {word("zremrangebylex"), word("z"), word("[b"), word("[b")};
-    kv_batch_add_in(&batch, (struct kv_context){.admin = true}, argv, 4);
+    kv_batch_add_in(&batch, &(struct kv_context){.admin = true}, argv, 4);
     bench_run(&bench, &batch, false);
     wire_put_u32(&tape.out, (uint32_t)batch.count);
     wire_put_raw(&tape.out, batch.data, batch.count);

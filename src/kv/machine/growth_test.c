@@ -445,7 +445,7 @@ build(struct bench *bench, const char *line, enum way way, struct wire_writer *b
     kv_batch_begin(batch, &bench->limits);
     kv_batch_require(batch, KV_EDITION);
     if (way == IN_SCRIPT)
-        kv_batch_add_in(batch, (struct kv_context){0}, argv, 3 + argc);
+        kv_batch_add_in(batch, &(struct kv_context){0}, argv, 3 + argc);
     for (unsigned i = 0; i < (way == ALONE ? 1 : way == IN_MULTI ? REPEATS : 0); i++)
         kv_batch_add(batch, argv + 3, argc);
 }

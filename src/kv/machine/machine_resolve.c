@@ -135,7 +135,7 @@ kv_machine_replace(struct machine *machine, struct kv_exec *exec,
     const struct kv_command *command = kv_data_command_find(machine->argv[0]);
     if (!command || !command->script || !kv_command_arity_ok(command, argc) ||
         !is_script(machine->argv[0])) {
-        kv_batch_add_in(&fork->batch, reader->context, machine->argv, argc);
+        kv_batch_add_in(&fork->batch, &reader->context, machine->argv, argc);
         return false;
     }
     size_t taken =
@@ -152,7 +152,7 @@ kv_machine_replace(struct machine *machine, struct kv_exec *exec,
                                   {head, sizeof(head)},
                                   {fork->reply.data, fork->reply.count},
                                   {scripting->writes.data, wrote ? scripting->writes.count : 0}};
-    kv_batch_add_in(&fork->batch, reader->context, argv, BASE_COUNT_OF(argv));
+    kv_batch_add_in(&fork->batch, &reader->context, argv, BASE_COUNT_OF(argv));
     return true;
 }
 

@@ -172,6 +172,10 @@ struct kv_loan {
 
 /* An idle or blocked connection returns to shard 0 after this long, which also bounds a recall. */
 #define KV_LOAN_IDLE_NS UINT64_C(100000000)
+/* A move to another shard costs about as much as this many reads would save. */
+#define KV_LOAN_READS_MIN 16u
+/* This many commands of a pipeline cost as much as a read, and count as one. */
+#define KV_LOAN_COMMANDS_PER_READ 16u
 
 static inline struct kv_context
 kv_conn_context(const struct kv_conn *conn)
@@ -336,8 +340,9 @@ void kv_conn_follow_layout(struct kv_conn *conn, const struct kv_layout *old);
 /* kv_conn_take_ahead - move bytes out of conn->ahead, which is not empty. Returns how many. */
 size_t kv_conn_take_ahead(struct kv_conn *conn, uint8_t *to, size_t room_bytes);
 /* kv_conn_batch_add - add a client's command to a batch (local_script.c). */
-void kv_conn_batch_add(struct kv_conn *conn, struct wire_writer *batch, struct kv_context context,
-                       const struct kv_command *command, const struct kv_arg *argv, uint32_t argc);
+void kv_conn_batch_add(struct kv_conn *conn, struct wire_writer *batch,
+                       const struct kv_context *context, const struct kv_command *command,
+                       const struct kv_arg *argv, uint32_t argc);
 /* kv_conn_allowed_subscribed - whether a subscriber may send @command in RESP2. */
 bool kv_conn_allowed_subscribed(const struct kv_command *command);
 

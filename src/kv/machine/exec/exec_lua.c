@@ -116,7 +116,7 @@ execute(struct kv_script_host *host, const struct kv_command *command, const str
         host->run.aborted |= bytes > scripting->room_bytes;
         if (host->run.aborted)
             return;
-        kv_batch_add_in(&scripting->writes, (struct kv_context){keys->db, resp3}, argv, argc);
+        kv_batch_add_in(&scripting->writes, &(struct kv_context){keys->db, resp3}, argv, argc);
         if (host->run.out_bytes_max > scripting->room_bytes - bytes)
             host->run.out_bytes_max = scripting->room_bytes - bytes;
     }

@@ -374,6 +374,17 @@ count_skipped(struct kv_conn *conn, struct kv_turn *turn)
     return rc;
 }
 
+/* A read that needed shard 0 has reset the count, and counts once however long it was. Otherwise a
+ * client whose pipelines all have such a command would move back and forth for each. */
+static void
+count_plain_read(struct kv_conn *conn, uint64_t command_count)
+{
+    uint64_t count = conn->plain_count + 1;
+    if (conn->plain_count > 0)
+        count += command_count / KV_LOAN_COMMANDS_PER_READ;
+    conn->plain_count = count < KV_LOAN_READS_MIN ? (uint32_t)count : KV_LOAN_READS_MIN;
+}
+
 /* Everything that has been received: commands, then what is wrong with the stream, if anything. */
 static int
 handle_received(struct kv_conn *conn)
@@ -382,6 +393,7 @@ handle_received(struct kv_conn *conn)
     kv_turn_begin(&turn);
     int rc = 0;
     int parsed = 1;
+    uint64_t earlier_commands = conn->commands;
     skein_assert(!conn->executing && !conn->receiving && !conn->is_lent);
     skein_assert(!conn->tracker || !conn->tracker->has_written);
     conn->executing = true;
@@ -408,7 +420,7 @@ handle_received(struct kv_conn *conn)
         if (rc < 0 || conn->is_parsed)
             break;
     }
-    conn->plain_count += conn->plain_count < UINT32_MAX;
+    count_plain_read(conn, conn->commands - earlier_commands);
     /* The batches are shared: they are left empty whatever happened. */
     int flushed = kv_turn_end(conn, &turn);
     if (rc == 0)

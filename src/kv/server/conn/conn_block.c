@@ -99,8 +99,9 @@ build_batch(struct kv_block *block, const struct kv_arg *argv, uint32_t argc)
     struct wire_writer out = {0};
     kv_batch_begin(&out, &block->conn->face->options.limits);
     kv_batch_add(&out, head, argv ? 2 : 3);
+    struct kv_context context = kv_conn_context(block->conn);
     if (argv)
-        kv_batch_add_in(&out, kv_conn_context(block->conn), argv, argc);
+        kv_batch_add_in(&out, &context, argv, argc);
     bytes_unref(&block->batch);
     block->batch = bytes_copy(out.data, out.count);
     wire_writer_deinit(&out);

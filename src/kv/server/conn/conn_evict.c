@@ -22,7 +22,7 @@ call(struct kv_face *face, struct kv_slots slots, enum kv_command_kind kind, uin
     struct wire_writer out = {0};
     kv_batch_begin(&out, &face->options.limits);
     if (argv)
-        kv_batch_add_in(&out, (struct kv_context){.db = db}, argv, argc);
+        kv_batch_add_in(&out, &(struct kv_context){.db = db}, argv, argc);
     struct replica_call call = {.kind = kind == KV_WRITE ? REPLICA_WRITE : REPLICA_READ,
                                 .level = argv ? REPLICA_LINEARIZABLE : REPLICA_FOLLOWER,
                                 .command = bytes_copy(out.data, out.count)};

@@ -18,8 +18,6 @@
 #include "skein/socket.h"
 #include "skein/timer.h"
 
-/* A move costs about as much as this many reads would save. */
-#define PLAIN_COUNT_MIN 16u
 /* With fewer clients waiting, shard 0 has time, and a hop would only add latency. */
 #define WAITING_COUNT_MIN 2u
 /* With fewer subscribers, sending a message to all costs little. */
@@ -104,7 +102,7 @@ is_busy_with_data(const struct kv_conn *conn)
 {
     const struct kv_face *face = conn->face;
     const struct kv_rulebook *book = face->options.rulebook;
-    return conn->plain_count >= PLAIN_COUNT_MIN &&
+    return conn->plain_count >= KV_LOAN_READS_MIN &&
            (!book || book->is_settled || conn->user.proof != KV_BY_DEFAULT) &&
            (conn->was_busy || face->waiting_count >= WAITING_COUNT_MIN) && !conn->user.token_id &&
            !conn->asking && !face->pubsub.monitors && !face->pause.until_ns &&
@@ -335,7 +333,7 @@ kv_conn_lend(struct kv_conn *conn)
     conn->was_busy = true;
     bool leaves = rc == 0 && kv_conn_may_lend(conn), listens = conn->subscriber != NULL;
     conn->was_busy = false;
-    conn->plain_count = leaves && !listens ? PLAIN_COUNT_MIN : 0;
+    conn->plain_count = leaves && !listens ? KV_LOAN_READS_MIN : 0;
     if (!leaves) {
         kv_conn_push_resume(conn);
         return rc < 0 ? rc : 1;

@@ -43,6 +43,28 @@ refused_loan(struct fake *fake)
     skein_close(handle);
 }
 
+/* A long pipeline counts as several reads, unless it has a command that needs shard 0. */
+static void
+long_pipelines(struct fake *fake)
+{
+    int handle = fake_connect(fake);
+    struct kv_conn *conn = fake_newest_conn(fake, handle);
+    for (int needs_home = 0; needs_home < 2; needs_home++) {
+        struct wire_writer out = {0};
+        wire_put_raw(&out, needs_home ? "echo a\r\n" : "ping a\r\n", 8);
+        for (unsigned i = 1; i < 3 * KV_LOAN_COMMANDS_PER_READ; i++)
+            wire_put_raw(&out, "ping\r\n", 6);
+        uint64_t command_count = conn->commands + out.count / 6, deadline_ns = fake_soon();
+        conn->plain_count = 1;
+        EXPECT(skein_socket_send(handle, out.data, out.count, deadline_ns) == 0);
+        while ((conn->commands < command_count || conn->executing) && skein_now_ns() < deadline_ns)
+            skein_sleep(skein_deadline_in(100000));
+        EXPECT(conn->plain_count == (needs_home ? 1 : 5));
+        wire_writer_deinit(&out);
+    }
+    skein_close(handle);
+}
+
 /* Releasing the socket suspends. A connection leaves even if the others have stopped waiting
  * meanwhile, but not if it has to stay for another reason. */
 static void
@@ -254,8 +276,8 @@ script_kill(struct fake *fake)
 static void
 lending(void **state)
 {
-    static void (*const bodies[])(struct fake * fake) = {refused_loan, second_look, scripts,
-                                                         endings,      messages,    script_kill};
+    static void (*const bodies[])(struct fake * fake) = {
+        refused_loan, long_pipelines, second_look, scripts, endings, messages, script_kill};
     for (size_t i = 0; i < BASE_COUNT_OF(bodies); i++)
         assert_int_equal(fake_run(bodies[i], NULL), 0);
 }

@@ -488,7 +488,8 @@ script_editions(void)
         face->edition.known = rows[i][0];
         conn.user.preset = rows[i][1] ? KV_PRESET_ADMIN : KV_PRESET_READ_WRITE;
         kv_batch_begin(&batch, &face->options.limits);
-        kv_conn_batch_add(&conn, &batch, kv_conn_context(&conn), kv_command_find(argv[0]), argv, 3);
+        struct kv_context context = kv_conn_context(&conn);
+        kv_conn_batch_add(&conn, &batch, &context, kv_command_find(argv[0]), argv, 3);
         EXPECT(batch.data[0] == rows[i][2]);
     }
     wire_writer_deinit(&batch);

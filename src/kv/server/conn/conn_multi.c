@@ -133,7 +133,7 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
             kv_tracking_mark(conn, &multi->batch);
         struct kv_context context = kv_conn_context(conn);
         context.db = multi->db;
-        kv_conn_batch_add(conn, &multi->batch, context, command, argv, argc);
+        kv_conn_batch_add(conn, &multi->batch, &context, command, argv, argc);
         if (command->categories & KV_ACL_AUDITED)
             multi->audited = command;
         multi->write = multi->write || command->kind == KV_WRITE;

@@ -67,10 +67,10 @@ batch_for(const struct division *division, struct kv_slots slots)
     }
     kv_batch_begin(&out, &division->conn->face->options.limits);
     if (argc > 1)
-        kv_batch_add_in(&out, context, division->own, argc);
+        kv_batch_add_in(&out, &context, division->own, argc);
     for (uint32_t i = 0; i < division->expiry_count; i++)
         if (kv_slots_cover(slots, division->expiries[i].slots))
-            kv_batch_add_in(&out, context, division->expiries[i].argv, division->expiries[i].argc);
+            kv_batch_add_in(&out, &context, division->expiries[i].argv, division->expiries[i].argc);
     struct bytes batch = kv_batch_count(&out) ? bytes_copy(out.data, out.count) : (struct bytes){0};
     wire_writer_deinit(&out);
     return batch;

@@ -137,7 +137,8 @@ submit_once(struct kv_conn *conn, struct kv_slots slots, uint64_t id, uint64_t s
     int rc = -SKEIN_EBUSY;
     uint64_t begun_ns = skein_now_ns();
     kv_batch_begin(&out, &face->options.limits);
-    kv_batch_add_in(&out, kv_conn_context(conn), argv, argc);
+    struct kv_context context = kv_conn_context(conn);
+    kv_batch_add_in(&out, &context, argv, argc);
     struct replica_call call = {.kind = REPLICA_WRITE,
                                 .session = id,
                                 .sequence = sequence,

@@ -28,7 +28,7 @@ add_piece(struct kv_spreading *spread, struct kv_slots slots, const struct kv_ar
         kv_batch_require(&out, KV_EDITION_TXN);
     else if (command->kind == KV_WRITE && !spread->session)
         kv_tracking_mark(conn, &out);
-    kv_conn_batch_add(conn, &out, spread->context, spread->command, argv, argc);
+    kv_conn_batch_add(conn, &out, &spread->context, spread->command, argv, argc);
     mem_grow(&spread->calls, &spread->capacity, spread->count, sizeof(*spread->calls));
     struct kv_call *call = &spread->calls[spread->count++];
     *call = (struct kv_call){
@@ -310,7 +310,8 @@ transact(struct kv_conn *conn, const struct kv_command *command, const struct kv
         kv_conn_guard(conn, &out, KV_SLOTS_ALL, KV_GUARD_LOOK);
     if (writes)
         kv_tracking_mark(conn, &out);
-    kv_conn_batch_add(conn, &out, kv_conn_context(conn), command, argv, argc);
+    struct kv_context context = kv_conn_context(conn);
+    kv_conn_batch_add(conn, &out, &context, command, argv, argc);
     struct bytes batch = bytes_copy(out.data, out.count);
     wire_writer_deinit(&out);
     int rc = kv_face_is_congested(face)

@@ -319,13 +319,19 @@ open_batch(struct kv_conn *conn, struct kv_turn *turn, const struct kv_part *par
     return face->batch_of_part[batch->part] = (uint8_t)turn->batch_count;
 }
 
-/* An SPUBLISH that is routed again after a split has its internal form (kv/machine/publish.h). */
-static struct kv_slots
-slots_of(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+/* NULL if the command is for several partitions. */
+static const struct kv_part *
+part_of(const struct kv_layout *layout, const struct kv_command *command, const struct kv_arg *argv,
+        uint32_t argc)
 {
-    bool is_sharded =
-        command->internal && argv[0].data[0] == KV_INTERNAL_PUBLISH && argv[3].data[0];
-    return is_sharded ? kv_slots_of(argv[1]) : kv_route(command, argv, argc);
+    if (layout->count == 1)
+        return layout->parts;
+    /* An SPUBLISH that is routed again after a split has its internal form (kv/machine/publish.h).
+     */
+    if (kv_routes_by_first_argument(command) ||
+        (command->internal && argv[0].data[0] == KV_INTERNAL_PUBLISH && argv[3].data[0]))
+        return kv_layout_owner(layout, kv_slot(argv[1]));
+    return kv_layout_find(layout, kv_route(command, argv, argc));
 }
 
 int
@@ -341,8 +347,7 @@ kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
     /* The layout changes only while this fiber is suspended, and then the turn is empty. */
     for (;;) {
         const struct kv_layout *layout = face->layout;
-        part = layout->count == 1 ? layout->parts
-                                  : kv_layout_find(layout, slots_of(command, argv, argc));
+        part = part_of(layout, command, argv, argc);
         if (!part)
             return KV_TURN_SEVERAL;
         at = face->batch_of_part[part - layout->parts];
@@ -356,7 +361,8 @@ kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
     struct kv_open_batch *batch = &face->batches[at - 1];
     if (conn->tracker && command->kind == KV_WRITE && !batch->writes)
         kv_tracking_mark(conn, &batch->data);
-    kv_conn_batch_add(conn, &batch->data, kv_conn_context(conn), command, argv, argc);
+    struct kv_context context = kv_conn_context(conn);
+    kv_conn_batch_add(conn, &batch->data, &context, command, argv, argc);
     batch->writes |= command->kind == KV_WRITE;
     turn->has_script |= command->script;
     turn->brief_count += face->layout->count > 1 && kv_command_replies_briefly(command, argv, argc);

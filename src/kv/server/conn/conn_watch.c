@@ -212,7 +212,8 @@ call_for(struct kv_conn *conn, struct kv_slots slots, const struct kv_arg *keys,
     if (argc == 2)
         return (struct kv_call){slots};
     kv_batch_begin(&out, &conn->face->options.limits);
-    kv_batch_add_in(&out, kv_conn_context(conn), argv, argc);
+    struct kv_context context = kv_conn_context(conn);
+    kv_batch_add_in(&out, &context, argv, argc);
     /* Keys get versions once a batch of this edition has been applied, so the first WATCH is one.
      */
     bool extends =

@@ -119,7 +119,7 @@ kv_conn_fetch_script(struct kv_conn *conn, const struct kv_command *command)
 }
 
 void
-kv_conn_batch_add(struct kv_conn *conn, struct wire_writer *batch, struct kv_context context,
+kv_conn_batch_add(struct kv_conn *conn, struct wire_writer *batch, const struct kv_context *context,
                   const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
     if (command->publishes) {
@@ -130,13 +130,15 @@ kv_conn_batch_add(struct kv_conn *conn, struct wire_writer *batch, struct kv_con
         kv_batch_add_in(batch, context, publish.argv, BASE_COUNT_OF(publish.argv));
         return;
     }
-    context.admin = command->script && conn->user.preset == KV_PRESET_ADMIN;
-    if ((command->revised || context.admin) && kv_face_edition(conn->face) >= KV_EDITION_FIELDS)
+    struct kv_context own = {context->db, context->resp3,
+                             command->script && conn->user.preset == KV_PRESET_ADMIN,
+                             context->rules};
+    if ((command->revised || own.admin) && kv_face_edition(conn->face) >= KV_EDITION_FIELDS)
         kv_batch_require(batch, KV_EDITION_FIELDS);
     /* Until every node has real Lua, a script runs in the frozen interpreter. */
     if (command->script && kv_face_edition(conn->face) >= KV_EDITION_TYPES)
         kv_batch_require(batch, KV_EDITION_TYPES);
-    kv_batch_add_in(batch, context, argv, argc);
+    kv_batch_add_in(batch, &own, argv, argc);
 }
 
 void

@@ -56,7 +56,7 @@ kv_attempt_add(const struct kv_attempt *attempt, struct wire_writer *batch, uint
     own[1] = (struct kv_arg){&op, 1};
     if (argc > 0)
         memcpy(own + 2, argv, argc * sizeof(*own));
-    kv_batch_add_in(kv_attempt_begin(attempt, batch), (struct kv_context){db}, own, 2 + argc);
+    kv_batch_add_in(kv_attempt_begin(attempt, batch), &(struct kv_context){db}, own, 2 + argc);
     if (own != on_stack)
         mem_free(own);
 }

@@ -64,7 +64,7 @@ add_command(struct kv_attempt *attempt, struct kv_share *share, struct kv_contex
     kv_attempt_want(attempt, share, command, argv, argc);
     kv_batch_add_in(attempt->writes ? kv_attempt_writes(attempt, share)
                                     : kv_attempt_begin(attempt, &share->query),
-                    context, argv, argc);
+                    &context, argv, argc);
     if (!attempt->writes)
         add_check(attempt, share, context.db, command, argv, argc);
 }

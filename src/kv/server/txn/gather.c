@@ -53,7 +53,7 @@ change_databases(struct gathering *g, struct kv_exec *exec, const struct kv_comm
     for (uint32_t i = 0; i < g->attempt->layout->count; i++) {
         struct kv_share *share = kv_attempt_share(g->attempt, &g->attempt->layout->parts[i]);
         kv_attempt_lock_whole(g->attempt, share);
-        kv_batch_add_in(kv_attempt_writes(g->attempt, share), (struct kv_context){keys->db}, argv,
+        kv_batch_add_in(kv_attempt_writes(g->attempt, share), &(struct kv_context){keys->db}, argv,
                         argc);
     }
 }
