@@ -279,6 +279,33 @@ request_wakes_a_dormant_follower(struct test_cluster *cluster)
     replica_driver_close(driver);
 }
 
+/* Nodes that started at different times still have one exchange of status messages in a period,
+ * also after the clock was set back. */
+static void
+dormant_nodes_keep_one_rhythm(struct test_cluster *cluster)
+{
+    const struct case_traffic *sent = &case_state.sent[1][ENVELOPE_CARD];
+    struct driver *drivers[3];
+    case_state.tune = tune_shared_driver;
+    cluster->quiesce_ticks = 2;
+    for (uint32_t i = 0; i < 3; i++, case_sleep(3000)) {
+        driver = drivers[i] = replica_driver_open();
+        case_start(cluster, i + 1);
+    }
+    struct replica *leader = case_replica(cluster, case_start_all(cluster));
+    const uint64_t seen_ns = skein_now_ns();
+    for (uint32_t i = 0; i < 2; i++) {
+        const uint64_t count = sent->count;
+        case_sleep(10 * BEAT_DORMANT_NS / SIM_MS);
+        CASE_IN(sent->count - count, 2 * 9, 2 * 11);
+        case_state.host->wall_offset_ns -= (int64_t)(3604 * SIM_SECOND);
+    }
+    skein_assert(replica_driver_was_dormant(leader, seen_ns));
+    test_stop_all(cluster);
+    for (uint32_t i = 0; i < 3; i++)
+        replica_driver_close(drivers[i]);
+}
+
 /* In each tick, all groups share one message of heartbeats and one of answers. */
 static void
 heartbeats_share_messages(struct test_cluster *cluster)
@@ -341,6 +368,7 @@ CASE(partition_joins, 3)
 CASE(polling_ends, 3)
 CASE(sleeping_host, 1)
 CASE(request_wakes_a_dormant_follower, 3)
+CASE(dormant_nodes_keep_one_rhythm, 3)
 CASE(heartbeats_share_messages, 2)
 CASE(silence_wakes_followers, 3)
 CASE(dropped_append_is_reported, 2)
@@ -357,6 +385,7 @@ cases_wakeups(void)
                                        cmocka_unit_test(test_polling_ends),
                                        cmocka_unit_test(test_sleeping_host),
                                        cmocka_unit_test(test_request_wakes_a_dormant_follower),
+                                       cmocka_unit_test(test_dormant_nodes_keep_one_rhythm),
                                        cmocka_unit_test(test_heartbeats_share_messages),
                                        cmocka_unit_test(test_silence_wakes_followers),
                                        cmocka_unit_test(test_dropped_append_is_reported)};

@@ -136,6 +136,7 @@ struct skein_shard {
     struct skein_list fibers; /* every live one */
     struct timer_wheel timers;
     uint64_t coarse_now_ns; /* skein_coarse_now_ns; 0: this turn has not asked */
+    uint64_t phase_ns;      /* of core/housekeeping.h; 0: not drawn yet */
     struct skein_fiber *running;
     struct context scheduler;
     int *errno_at;                          /* the thread's errno */

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "cluster/partition/router.h"
+#include "core/housekeeping.h"
 #include "kv/server/rulebook.h"
 #include "kv/directory.h"
 #include "kv/group/expire.h"
@@ -134,7 +135,7 @@ evict_for_others(void *arg)
 {
     struct kv_face *face = arg;
     bool evicts = false;
-    while (skein_sleep(skein_deadline_in(evicts ? EVICT_NS : IDLE_EVICT_NS)) == 0)
+    while (skein_sleep(housekeeping_deadline(evicts ? EVICT_NS : IDLE_EVICT_NS)) == 0)
         if ((evicts = face->layout->epoch && face->options.shortage->evicts))
             kv_face_evict(face);
 }

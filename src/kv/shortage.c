@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "core/housekeeping.h"
 #include "kv/group/group_stats.h"
 #include "kv/partition/shards.h"
 #include "obs/log.h"
@@ -356,7 +357,7 @@ watch(void *arg)
 {
     struct kv_shortage *shortage = arg;
     uint64_t pause_ns = LOOK_NS, disk_ns = 0;
-    while (skein_sleep(skein_deadline_in(pause_ns)) == 0) {
+    while (skein_sleep(housekeeping_deadline(pause_ns)) == 0) {
         reclaim_all(shortage);
         struct kv_machine_stats stats = stats_of(shortage);
         uint64_t now_ns = skein_now_ns();

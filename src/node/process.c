@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "cluster/partition/node.h"
+#include "core/housekeeping.h"
 #include "net/addr.h"
 #include "node/notify.h"
 #include "node/runtime.h"
@@ -109,7 +110,7 @@ spread_levels(void *arg)
         memcpy(&known, &levels, sizeof(levels));
         for (unsigned i = 1; i < skein_shard_count(); i++)
             partition_on_shard(i, set_levels, &known);
-    } while (skein_sleep(skein_deadline_in(LEVELS_NS)) == 0);
+    } while (skein_sleep(housekeeping_deadline(LEVELS_NS)) == 0);
 }
 
 static void

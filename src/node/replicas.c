@@ -7,6 +7,7 @@
 
 #include "cluster/partition/node.h"
 #include "cluster/partition/owner.h"
+#include "core/housekeeping.h"
 #include "net/addr.h"
 #include "skein/shard.h"
 
@@ -128,7 +129,7 @@ node_replicas_wait(struct node_replicas *replicas, char out_why[512])
         if (rc == 0 && replicas->host)
             rc = partition_host_failure(replicas->host, out_why);
         if (rc == 0)
-            rc = skein_sleep(skein_deadline_in(FAILURE_CHECK_NS));
+            rc = skein_sleep(housekeeping_deadline(FAILURE_CHECK_NS));
     }
     return rc;
 }

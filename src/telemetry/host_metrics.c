@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "core/housekeeping.h"
 #include "core/owner.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
@@ -255,7 +256,7 @@ refresh(struct skein_host_metrics *metrics)
 static void
 run(void *arg)
 {
-    while (skein_sleep(skein_deadline_in(PERIOD_NS)) == 0)
+    while (skein_sleep(housekeeping_deadline(PERIOD_NS)) == 0)
         refresh(arg);
 }
 

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "cluster/admin/internal.h"
+#include "core/housekeeping.h"
 #include "obs/log.h"
 #include "skein/http.h"
 
@@ -32,7 +33,7 @@ admin_reload_main(void *arg)
 {
     struct skein_admin *admin = arg;
     struct admin_credentials *credentials = &admin->credentials;
-    while (skein_sleep(skein_deadline_in(ADMIN_SECOND_NS)) == 0) {
+    while (skein_sleep(housekeeping_deadline(ADMIN_SECOND_NS)) == 0) {
         if (!tls_watch_turn(&credentials->tls))
             continue;
         credentials->reload_failure_count++;

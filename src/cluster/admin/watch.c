@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "cluster/admin/internal.h"
+#include "core/housekeeping.h"
 #include "replica/membership/member_change.h"
 #include "skein/config.h"
 
@@ -191,7 +192,7 @@ admin_watch_main(void *arg)
         json_decref(report);
         admin_history_add(admin);
         admin_send_news(admin);
-    } while (skein_sleep(skein_deadline_in(LOOK_NS)) == 0);
+    } while (skein_sleep(housekeeping_deadline(LOOK_NS)) == 0);
     admin->watch = NULL;
     json_decref(watch.settings);
     mem_free(watch.groups);

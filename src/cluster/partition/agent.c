@@ -17,6 +17,7 @@
 #include "cluster/partition/delta.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/owner.h"
+#include "core/housekeeping.h"
 #include "disk/smallfile.h"
 #include "obs/log.h"
 #include "replica/inspect.h"
@@ -115,7 +116,8 @@ watch_main(void *arg)
         controller_turn(host);
         bool idle = shard->map ? partition_map_is_settled(shard->map) : !host->options.creates_map;
         if (fence_map(root, NULL) == epoch)
-            (void)!skein_wait(&host->root_changed, skein_deadline_in(idle ? 5 * TURN_NS : TURN_NS));
+            (void)!skein_wait(&host->root_changed,
+                              housekeeping_deadline(idle ? 5 * TURN_NS : TURN_NS));
     }
 }
 

@@ -13,6 +13,7 @@
 #include "base/crc32c.h"
 #include "cluster/partition/internal.h"
 #include "core/backoff.h"
+#include "core/housekeeping.h"
 #include "disk/explain.h"
 #include "disk/wal/wal_shared.h"
 #include "obs/log.h"
@@ -404,8 +405,8 @@ run(struct cell *cell, char out_why[512])
         else if (shard->map->epoch == epoch)
             (void)!skein_wait(
                 &shard->map_changed,
-                skein_deadline_in(busy ? backoff_since(cell->opened_ns, TURN_NS_MIN, TURN_NS)
-                                       : IDLE_TURN_NS));
+                busy ? skein_deadline_in(backoff_since(cell->opened_ns, TURN_NS_MIN, TURN_NS))
+                     : housekeeping_deadline(IDLE_TURN_NS));
     }
     return 0;
 }

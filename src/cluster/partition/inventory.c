@@ -81,11 +81,11 @@ each_open(const struct visit *visit, bool (*step)(const struct visit *, const st
 static bool
 is_proven(const struct visit *visit, const struct subject *subject)
 {
-    /* A witness has no state that could lag. */
-    if (control_is_witness(subject->replica))
-        return replica_phase(subject->replica) == REPLICA_RUNNING &&
-               replica_leader(subject->replica);
-    return subject->currency->proven_ns >= visit->since_ns && replica_is_intact(subject->replica);
+    if (subject->currency->proven_ns >= visit->since_ns)
+        return replica_is_intact(subject->replica);
+    /* A witness has no state that could lag, and runs no barrier. */
+    return control_is_witness(subject->replica) &&
+           replica_phase(subject->replica) == REPLICA_RUNNING && replica_leader(subject->replica);
 }
 
 static bool
@@ -93,8 +93,9 @@ begin_barrier(const struct visit *visit, const struct subject *subject)
 {
     if (!replica_is_intact(subject->replica))
         subject->currency->proven_ns = 0;
-    if (!replica_is_intact(subject->replica) || !replica_leader(subject->replica) ||
-        is_proven(visit, subject))
+    /* In this order, a proven replica's host and Raft state cost no cache miss. */
+    if (!replica_is_intact(subject->replica) || is_proven(visit, subject) ||
+        !replica_leader(subject->replica))
         return false;
     struct barrier *barrier = mem_alloc(sizeof *barrier);
     *barrier = (struct barrier){subject->replica, subject->currency};

@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "core/housekeeping.h"
 #include "core/internal.h"
+
+#define PHASE_NS_MAX UINT64_C(60000000000)
 
 static void
 fire(struct skein_timer_node *node)
@@ -83,4 +86,16 @@ skein_coarse_now_ns(void)
     if (shard->coarse_now_ns == 0)
         shard->coarse_now_ns = shard->backend->ops->now_ns(shard->backend);
     return shard->coarse_now_ns;
+}
+
+/* The phase is random, because Raft nodes that tick in step split their votes more often. */
+uint64_t
+housekeeping_deadline(uint64_t period_ns)
+{
+    struct skein_shard *shard = shard_self();
+    uint64_t now_ns = skein_now_ns();
+    skein_assert(period_ns > 0);
+    if (shard->phase_ns == 0)
+        shard->phase_ns = 1 + skein_random() % PHASE_NS_MAX;
+    return now_ns + period_ns - (now_ns + shard->phase_ns) % period_ns;
 }

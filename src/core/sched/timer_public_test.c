@@ -8,6 +8,7 @@
 #include <stddef.h>
 #include <cmocka.h>
 
+#include "core/housekeeping.h"
 #include "tests/support/check.h"
 #include "tests/support/clock_world.h"
 #include "skein/timer.h"
@@ -103,6 +104,25 @@ coarse_main(void *arg)
     return 42;
 }
 
+static int
+housekeeping_main(void *arg)
+{
+    struct fixture *f = arg;
+    uint64_t first_ns = housekeeping_deadline(900);
+    CHECK(&f->check, first_ns > skein_now_ns() && first_ns <= skein_deadline_in(900));
+    CHECK(&f->check, first_ns % 900 != 0); /* the phase is the shard's own */
+    f->world.now_ns = first_ns + 1;
+    CHECK(&f->check, housekeeping_deadline(300) == first_ns + 300);
+    f->world.now_ns = first_ns + 299;
+    CHECK(&f->check, housekeeping_deadline(300) == first_ns + 300);
+    f->world.now_ns = first_ns + 300; /* a loop that wakes on time does not spin */
+    CHECK(&f->check, housekeeping_deadline(300) == first_ns + 600);
+    f->world.now_ns = first_ns + 1570; /* nor does a late one make up for missed periods */
+    CHECK(&f->check, housekeeping_deadline(300) == first_ns + 1800);
+    CHECK(&f->check, housekeeping_deadline(900) == first_ns + 1800);
+    return 42;
+}
+
 static void
 run(int (*main_fn)(void *arg))
 {
@@ -131,6 +151,12 @@ the_coarse_clock_stands_still_in_a_turn(void **state)
     run(coarse_main);
 }
 
+static void
+housekeeping_loops_wake_together(void **state)
+{
+    run(housekeeping_main);
+}
+
 int
 main(void)
 {
@@ -138,6 +164,7 @@ main(void)
         cmocka_unit_test(once_is_once),
         cmocka_unit_test(periods_do_not_drift),
         cmocka_unit_test(the_coarse_clock_stands_still_in_a_turn),
+        cmocka_unit_test(housekeeping_loops_wake_together),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,6 +2,7 @@
 #include "kv/group/expire.h"
 
 #include "base/mem.h"
+#include "core/housekeeping.h"
 #include "kv/command/batch.h"
 #include "kv/machine/keyspace.h"
 #include "kv/machine/machine.h"
@@ -115,7 +116,8 @@ dormant_deadline_ns(struct replica *replica)
     if (!replica_leads(replica) || next_ms == UINT64_MAX)
         return SKEIN_NEVER;
     uint64_t log_ms = replica_now_ms(replica), left_ms = next_ms > log_ms ? next_ms - log_ms : 0;
-    left_ms = left_ms < DORMANT_CHECK_MS ? left_ms : DORMANT_CHECK_MS;
+    if (left_ms >= DORMANT_CHECK_MS)
+        return housekeeping_deadline(DORMANT_CHECK_MS * MS_NS);
     return skein_deadline_in(left_ms * MS_NS > EXPIRE_GAP_NS ? left_ms * MS_NS : EXPIRE_GAP_NS);
 }
 
@@ -127,12 +129,14 @@ expirer_main(void *arg)
     skein_waitq_init(&alarm);
     set_alarm(expirer, &alarm);
     for (int rc = 0; rc == 0 || rc == -SKEIN_ETIMEDOUT;) {
-        uint64_t wait_ns = expire_due(expirer), deadline_ns = skein_deadline_in(wait_ns);
+        uint64_t wait_ns = expire_due(expirer);
         struct skein_waitq *dormancy = replica_dormancy(expirer->replica);
         if (dormancy && wait_ns == EXPIRE_CHECK_NS) {
             rc = skein_wait(dormancy, dormant_deadline_ns(expirer->replica));
             continue;
         }
+        uint64_t deadline_ns = wait_ns == EXPIRE_CHECK_NS ? housekeeping_deadline(wait_ns)
+                                                          : skein_deadline_in(wait_ns);
         /* The gap between rounds is kept whatever is written meanwhile. */
         rc = wait_ns <= EXPIRE_GAP_NS ? skein_sleep(deadline_ns) : skein_wait(&alarm, deadline_ns);
     }

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "core/housekeeping.h"
 #include "kv/server/functions.h"
 #include "skein/file.h"
 #include "skein/shard.h"
@@ -23,7 +24,7 @@ keep_spare_functions(void *arg)
     struct partition_shard *partitions = shards->of[0]->partitions;
     const struct replica *root = partition_shard_options(partitions)->root;
     bool saved = false;
-    while (skein_sleep(skein_deadline_in(SPARE_NS)) == 0)
+    while (skein_sleep(housekeeping_deadline(SPARE_NS)) == 0)
         saved = replica_leads(root) &&
                 (saved || kv_functions_save_spare(partitions, &shards->options.server.limits));
 }

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/housekeeping.h"
 #include "kv/server/conn.h"
 #include "obs/log.h"
 #include "skein/file.h"
@@ -224,7 +225,7 @@ static void
 reload_main(void *arg)
 {
     struct kv_face *face = arg;
-    while (skein_sleep(skein_deadline_in(RELOAD_NS)) == 0) {
+    while (skein_sleep(housekeeping_deadline(RELOAD_NS)) == 0) {
         struct kv_access *access = &face->access;
         if (access->tls) {
             if (tls_watch_turn(&access->tls_watch))

@@ -6,6 +6,7 @@
 
 #include "base/crc32c.h"
 #include "cluster/partition/node.h"
+#include "core/housekeeping.h"
 #include "disk/smallfile.h"
 #include "kv/command/edition.h"
 #include "kv/command/service.h"
@@ -176,7 +177,7 @@ follow(void *arg)
             saved_version = version(&book->base);
             save(book, registry);
         }
-    } while (skein_wait(&root->changed, skein_deadline_in(LOOK_NS)) != -SKEIN_ECANCELED);
+    } while (skein_wait(&root->changed, housekeeping_deadline(LOOK_NS)) != -SKEIN_ECANCELED);
 }
 
 struct kv_rulebook *

@@ -17,7 +17,6 @@ replica_driver_open(void)
     skein_waitq_init(&driver->wake);
     list_init(&driver->due);
     list_init(&driver->held);
-    driver->epoch_ns = skein_now_ns();
     wave_init(&driver->wave);
     return driver;
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* One round of the driver for one host: ticks, messages, and a turn for each group with work. */
+#include "core/housekeeping.h"
 #include "replica/apply/backlog.h"
 #include "replica/apply/load.h"
 #include "replica/apply/snapshot_receive.h"
@@ -140,12 +141,6 @@ watch_clock(struct host *host, uint64_t now_ns)
             host->options.node, (log_ms - wall_ms) / 1000);
 }
 
-static uint64_t
-next_multiple_ns(const struct host *host, uint64_t period_ns, uint64_t now_ns)
-{
-    return now_ns + period_ns - (now_ns - host->driver->epoch_ns) % period_ns;
-}
-
 static void
 tick(struct host *host, uint64_t now_ns)
 {
@@ -153,7 +148,7 @@ tick(struct host *host, uint64_t now_ns)
         return;
     /* After a stall one tick, not all that were missed: a paused process does not depose anybody.
      */
-    host->schedule.next_tick_ns = next_multiple_ns(host, host->options.tick_ns, now_ns);
+    host->schedule.next_tick_ns = housekeeping_deadline(host->options.tick_ns);
     tick_awake(host, now_ns);
     members_tick(host, now_ns);
     forward_long_expire(host);
@@ -240,15 +235,24 @@ end_gathering(struct host *host, uint64_t now_ns)
     }
 }
 
+/* A dormant host answers a status message with its own, so each node that keeps a rhythm of its own
+ * causes one more exchange. The wall clock gives them a common one; if it is wrong, only that
+ * saving is lost. The extra millisecond keeps a timer that is a little fast from firing twice. */
+static uint64_t
+dormant_deadline_ns(void)
+{
+    return skein_deadline_in(BEAT_DORMANT_NS - skein_wall_ns() % BEAT_DORMANT_NS + MS_NS);
+}
+
 /* While all groups sleep the ticks are only for the beats; whoever wakes a group wakes the driver,
  * and the tick that is overdue then comes at once. */
 static uint64_t
-next_deadline_ns(const struct host *host, uint64_t now_ns)
+next_deadline_ns(const struct host *host)
 {
     const struct host_schedule *schedule = &host->schedule;
     uint64_t due_ns = schedule->next_tick_ns, appends_ns = outbox_due_ns(host);
     if (schedule->is_dormant)
-        due_ns = next_multiple_ns(host, BEAT_DORMANT_NS, now_ns);
+        due_ns = dormant_deadline_ns();
     else if (list_is_empty(&schedule->awake) && host->options.quiesce_ticks)
         due_ns += beat_period_ns(host) - host->options.tick_ns;
     if (schedule->gather_end_ns && schedule->gather_end_ns < due_ns)
@@ -304,7 +308,7 @@ round_run(struct host *host)
         driver_note_awaiting(host->groups[i]);
     }
     note_dormancy(host);
-    return host->failure < 0 ? SKEIN_NEVER : next_deadline_ns(host, now_ns);
+    return host->failure < 0 ? SKEIN_NEVER : next_deadline_ns(host);
 }
 
 bool

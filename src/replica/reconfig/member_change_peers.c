@@ -241,7 +241,7 @@ members_lonely(const struct replica *replica, uint64_t now_ns)
 {
     bool follows = replica->phase == REPLICA_RUNNING || replica->phase == REPLICA_JOINING;
     bool is_dormant = replica->host->schedule.is_dormant;
-    return replica->raft && follows && !replica_is_leader(replica) && !is_dormant &&
+    return replica->raft && follows && !is_dormant && !replica_is_leader(replica) &&
            now_ns - leader_heard_ns(replica) >= timeouts_ns(replica->host, LONELY_TIMEOUTS) / 2;
 }
 

@@ -31,7 +31,6 @@ struct driver {
     uint64_t dormant_ns;    /* when a host last became dormant or left */
     struct skein_list due;  /* signalled hosts */
     struct skein_list held; /* groups with a write that did not fit into the log's queue */
-    uint64_t epoch_ns;      /* ticks count from here, so that those of all hosts coincide */
     struct wave wave;
     struct partner partners[PARTNER_COUNT]; /* by the hash */
 };

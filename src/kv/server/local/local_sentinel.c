@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/housekeeping.h"
 #include "kv/command/glob.h"
 #include "kv/server/local.h"
 #include "net/addr.h"
@@ -85,7 +86,7 @@ follower_main(void *arg)
     struct kv_places *now = mem_alloc(sizeof(*now));
     kv_local_places(face, now);
     struct kv_place master = now->places[0];
-    while (skein_sleep(skein_deadline_in(LOOK_NS)) == 0) {
+    while (skein_sleep(housekeeping_deadline(LOOK_NS)) == 0) {
         const struct kv_place *leader = &now->places[0];
         kv_local_places(face, now);
         if (!now->has_leader || !leader->host[0] || strcmp(leader->id, master.id) == 0)
