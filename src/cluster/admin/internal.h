@@ -290,6 +290,9 @@ json_t *admin_describe_standbys(struct skein_admin *admin);
 
 /* admin_health - run the checks of a probe, appending each result to @checks. */
 bool admin_health(struct skein_admin *admin, bool ready, json_t *checks);
+/* admin_health_cheaply - the readiness checks, for a periodic report. While all pass, it visits the
+ * partitions' replicas less often the more there are. @next_walk_ns starts at 0. */
+void admin_health_cheaply(struct skein_admin *admin, uint64_t *next_walk_ns, json_t *checks);
 
 /* ---- http.c, http_origin.c, http_stream.c, quic.c ---- */
 

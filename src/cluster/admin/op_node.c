@@ -10,6 +10,8 @@
 #include "skein/memory.h"
 #include "skein/metrics.h"
 
+#define WALK_GAP_NS_PER_PARTITION (4 * ADMIN_MS_NS)
+
 /* ---- health ---- */
 
 static void
@@ -51,8 +53,8 @@ check_membership(struct skein_admin *admin, json_t *checks)
 }
 
 /* A data node is ready without the root, because its partitions serve without it. */
-bool
-admin_health(struct skein_admin *admin, bool ready, json_t *checks)
+static bool
+run_checks(struct skein_admin *admin, bool ready, bool walks_replicas, json_t *checks)
 {
     char why[512] = "";
     if (admin->replica) /* a node whose partition has failed exits by itself */
@@ -61,7 +63,8 @@ admin_health(struct skein_admin *admin, bool ready, json_t *checks)
     if (ready && admin->replica)
         ok &= check_membership(admin, checks);
     if (ready && admin->partitions && ok) {
-        (void)partition_is_ready(admin->partitions, why);
+        if (walks_replicas)
+            (void)partition_is_ready(admin->partitions, why);
         ok &=
             check(checks, "replicas", SKEIN_HEALTH_READY, admin->closing ? "it is stopping" : why);
     }
@@ -69,6 +72,25 @@ admin_health(struct skein_admin *admin, bool ready, json_t *checks)
         ok &= skein_health_run(admin->options.health,
                                ready ? SKEIN_HEALTH_READY : SKEIN_HEALTH_LIVE, add_check, checks);
     return ok;
+}
+
+bool
+admin_health(struct skein_admin *admin, bool ready, json_t *checks)
+{
+    return run_checks(admin, ready, true, checks);
+}
+
+void
+admin_health_cheaply(struct skein_admin *admin, uint64_t *next_walk_ns, json_t *checks)
+{
+    bool walks = skein_now_ns() >= *next_walk_ns;
+    bool ok = run_checks(admin, true, walks, checks);
+    const struct partition_map *map =
+        admin->partitions ? partition_shard_map(admin->partitions) : NULL;
+    if (!ok)
+        *next_walk_ns = 0;
+    else if (walks && map)
+        *next_walk_ns = skein_deadline_in(map->count * WALK_GAP_NS_PER_PARTITION);
 }
 
 void

@@ -44,15 +44,22 @@ send_to(struct skein_admin *admin, uint32_t node, json_t *message)
 void
 admin_broadcast(struct skein_admin *admin, const char *kind, json_t *value)
 {
+    json_t *message = json_pack("{s:O}", kind, value);
+    if (!admin->replica) {
+        json_array_append_new(admin->peers.news, message);
+        return;
+    }
     struct member_list members;
+    struct wire_writer text = {0};
     member_list_read(admin->replica, &members);
-    if (!admin->replica)
-        json_array_append_new(admin->peers.news, json_pack("{s:O}", kind, value));
+    admin_json_put(&text, message);
+    json_decref(message);
     for (uint32_t i = 0; i < members.count; i++) {
         const uint32_t node = member_list_at(&members, i)->node;
         if (node != admin->node)
-            send_to(admin, node, json_pack("{s:O}", kind, value));
+            (void)!control_side_send(admin->replica, node, text.data, text.count);
     }
+    wire_writer_deinit(&text);
 }
 
 bool

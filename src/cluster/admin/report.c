@@ -26,7 +26,7 @@ static _Thread_local const struct admin_resources *fixed_resources;
 struct admin_meter {
     uint64_t opened_ns, read_ns, request_count;
     uint64_t latency_count, below[LIMIT_COUNT];
-    uint64_t resources_ns;
+    uint64_t resources_ns, next_walk_ns;
     struct admin_resources resources;
 };
 
@@ -182,10 +182,10 @@ silent_members(struct skein_admin *admin)
 
 /* A missing leader is left out, because it is the cluster's problem and not this node's. */
 static json_t *
-troubles(struct skein_admin *admin)
+troubles(struct skein_admin *admin, struct admin_meter *meter)
 {
     json_t *checks = json_array(), *texts = json_array();
-    (void)admin_health(admin, true, checks);
+    admin_health_cheaply(admin, &meter->next_walk_ns, checks);
     for (size_t i = 0; i < json_array_size(checks); i++) {
         const json_t *check = admin_json_at(checks, i);
         if (!admin_is_true(check, "ok") && strcmp(admin_text(check, "name"), "leader") != 0)
@@ -228,7 +228,7 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
         admin_json_count(resources->memory_total_bytes), "disk_free_bytes",
         admin_json_count(resources->disk_free_bytes), "disk_total_bytes",
         admin_json_count(resources->disk_total_bytes), "lag", lag_of_followers(admin), "silent",
-        silent_members(admin), "troubles", troubles(admin));
+        silent_members(admin), "troubles", troubles(admin, meter));
     json_object_set_new(report, "anonymous",
                         json_string(skein_role_name(admin_anonymous_role(admin))));
     json_object_update_new(report, json_pack("{s:s,s:[],s:[]}", "version", skein_version(),

@@ -5,7 +5,7 @@
 
 #include "cluster/admin/internal.h"
 #include "core/housekeeping.h"
-#include "replica/membership/member_change.h"
+#include "replica/reconfig/steer.h"
 #include "skein/config.h"
 
 #define LOOK_NS (100 * ADMIN_MS_NS)
@@ -102,14 +102,14 @@ find_member(const struct watched_members *members, uint32_t node)
 static void
 watch_members(struct skein_admin *admin, struct admin_watch *watch)
 {
-    struct member_list members;
-    member_list_read(admin->replica, &members);
-    struct watched_members now = {.count = members.count};
-    for (uint32_t i = 0; i < members.count; i++) {
-        const struct replica_member *listed = member_list_at(&members, i);
+    const struct roster *roster = replica_roster(admin->replica);
+    struct watched_members now = {.count = roster->count};
+    for (uint32_t i = 0; i < roster->count; i++) {
+        const struct replica_peer *listed = &roster->peers[i];
         const struct watched_member *before = find_member(&watch->members, listed->node);
         struct watched_member *member = &now.items[i];
-        *member = (struct watched_member){listed->node, !(listed->roles & RAFT_LEARNER)};
+        *member = (struct watched_member){
+            listed->node, !(replica_seat(admin->replica, listed->node).roles & RAFT_LEARNER)};
         member->unhealthy =
             before && control_silence_ns(admin->replica, member->node) > DETECTOR_SILENT_NS;
         if (watch->caught_up && !before)
