@@ -88,6 +88,19 @@ check_script_editions(struct sim_rig *rig)
     require_reply(rig, ":1\r\n*1\r\n$1\r\n1\r\n:0\r\n$-1\r\n:1\r\n");
 }
 
+/* A follower can apply the entry that raises the edition first, and forward a script at once. */
+static void
+check_lagging_leader(void)
+{
+    struct sim_rig rig;
+    sim_rig_open(&rig);
+    sim_rig_write(&rig, "EVAL 'return redis.call(\"rpush\", KEYS[1], 1)' 1 l");
+    rig.edition = 1;
+    sim_rig_apply(&rig);
+    require_reply(&rig, ":1\r\n");
+    sim_rig_close(&rig);
+}
+
 /* A node that is held to an older edition stops at a newer batch, and does not apply it. */
 static void
 check_older_node(void)
@@ -281,6 +294,7 @@ sim_check_batches(uint64_t seed)
     struct sim_rig rig;
     check_keys();
     check_older_node();
+    check_lagging_leader();
     sim_rig_open(&rig);
     check_editions(&rig);
     check_script_editions(&rig);

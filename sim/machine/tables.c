@@ -131,7 +131,8 @@ check_errors(void)
         "APPEND long y",
         "EXPIRE long 9",
         "\\x05 row",
-        "EVAL 'redis.pcall(\"del\", \"k\", \"l\") redis.pcall(\"keys\", \"*\")' 0"};
+        ("EVAL 'redis.pcall(\"lrange\", \"l\", 0, -1) redis.pcall(\"hgetall\", \"h\") "
+         "redis.pcall(\"del\", \"k\", \"l\") redis.pcall(\"keys\", \"*\")' 0")};
     for (size_t i = 0; i < 2 * BASE_COUNT_OF(commands) - 1; i++) {
         const bool starves = i >= BASE_COUNT_OF(commands);
         const char *command = commands[i % BASE_COUNT_OF(commands)];

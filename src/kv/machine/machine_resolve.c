@@ -34,8 +34,8 @@ is_script(struct kv_arg name)
     return command && command->script;
 }
 
-/* A node that has not yet applied the entry that raised the edition still marks its scripts with
- * the old one, so the cluster's edition counts as well. */
+/* The node that marked the batch may apply the entry that raised the edition before the leader or
+ * after it, so the higher of their editions counts. */
 static bool
 is_needed(struct bytes batch, uint16_t edition)
 {
@@ -45,7 +45,8 @@ is_needed(struct bytes batch, uint16_t edition)
     uint32_t argc;
     bool found = false;
     int rc = kv_batch_open(&reader, batch);
-    if (rc < 0 || reader.edition < KV_EDITION_SCRIPT || edition < KV_EDITION_TYPES)
+    if (rc < 0 || reader.edition < KV_EDITION_SCRIPT ||
+        (reader.edition < KV_EDITION_TYPES && edition < KV_EDITION_TYPES))
         return false;
     while ((rc = kv_batch_next(&reader, &argv, &capacity, &argc)) == 0)
         found = found || is_script(argv[0]);

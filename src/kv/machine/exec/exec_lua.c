@@ -301,6 +301,8 @@ on_call(struct kv_lua_run *run, const struct kv_arg *argv, uint32_t argc, bool r
         publish(host, command, argv);
     else
         execute(host, command, argv, argc, resp3);
+    /* After an error of the table the reply is cut short, and no data can be trusted. */
+    host->run.aborted |= host->exec->keys->failure != 0;
     return (struct kv_arg){reply->data, reply->count};
 }
 
