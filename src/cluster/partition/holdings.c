@@ -273,8 +273,11 @@ gather(struct partition_shard *shard, struct partition_map *map, uint32_t partit
             expect(inquiry, group, members[i], 0, out);
     for (uint32_t at = 0; map && at < map->count; at++) {
         const struct partition *one = &map->partitions[at];
-        for (uint32_t i = 0; i < one->holder_count && (all || one->id == partition); i++)
+        for (uint32_t i = 0; i < one->holder_count && (all || one->id == partition); i++) {
             expect(inquiry, one->id, one->holders[i].node, one->holders[i].since, out);
+            holdings_at(out, out->count - 1)->will_vote =
+                one->moving && one->holders[i].role == PARTITION_VOTER;
+        }
     }
     for (size_t i = 0; i < inquiry->reported.count; i++) {
         struct holding *one = &inquiry->reported.list[i];
@@ -488,13 +491,50 @@ survives(const struct holdings *replicas, uint32_t node, uint8_t half, char out_
     return false;
 }
 
+static bool
+is_voter(const struct holding *reference, uint32_t node)
+{
+    for (uint32_t i = 0; i < reference->member_count; i++)
+        if (reference->members[i].node == node && (reference->members[i].roles & RAFT_VOTER))
+            return true;
+    return false;
+}
+
+/* A move may end between the answer and the stop, so its voters need a majority too. One that has
+ * yet to get its vote will have caught up by then. */
+static bool
+survives_move(const struct holdings *replicas, uint32_t node, char out_why[512])
+{
+    const struct holding *own = listed_on(replicas, node);
+    if (!own || !own->will_vote || own->state == HOLDING_UNKNOWN)
+        return true;
+    struct holding reference = reference_of(replicas);
+    uint32_t voter_count = 0, current_count = 0, lacking = 0;
+    for (size_t i = 0; i < replicas->count; i++) {
+        const struct holding *one = holdings_at(replicas, i);
+        voter_count += one->will_vote;
+        if (!one->will_vote || one == own)
+            continue;
+        if (!is_voter(&reference, one->node) ||
+            (one->state == HOLDING_CURRENT && count_disks(&reference, one->node) == 1))
+            current_count++;
+        else
+            lacking = one->node;
+    }
+    if (2 * current_count > voter_count)
+        return true;
+    explain_lack(replicas, node, lacking, out_why);
+    return false;
+}
+
 bool
 holdings_can_stop(const struct holdings *holdings, uint32_t node, char out_why[512])
 {
     for (size_t first = 0; first < holdings->count;) {
         const struct holdings replicas = partition_from(holdings, first);
         if (!survives(&replicas, node, RAFT_VOTER, out_why) ||
-            !survives(&replicas, node, RAFT_OUTGOING, out_why))
+            !survives(&replicas, node, RAFT_OUTGOING, out_why) ||
+            !survives_move(&replicas, node, out_why))
             return false;
         first += replicas.count;
     }

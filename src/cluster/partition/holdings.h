@@ -42,6 +42,7 @@ struct holding {
     bool is_root;       /* `partition` is a Raft group of the root */
     bool is_older;      /* the node runs a version that reports no figures */
     bool has_other_map; /* it is unlisted, but its node's own map still lists it */
+    bool will_vote;     /* the partition is moving, and this is one of its voters afterwards */
     uint64_t lineage;   /* from the Raft cluster's id, which a recovery changes; 0: unknown */
     uint64_t last_term, last_index, commit_index, applied_index; /* 0: unknown or none */
     int64_t key_count;                                           /* -1: unknown */
@@ -101,8 +102,8 @@ bool holdings_better(const struct holding *a, const struct holding *b);
  * NULL if none has data. @holdings are those of one partition. */
 const struct holding *holdings_best(const struct holdings *holdings, uint32_t node);
 
-/* holdings_can_stop - whether every Raft group in which @node votes has a majority of current
- * replicas without it. If not, @out_why names one that has none. */
+/* holdings_can_stop - whether every Raft group in which @node votes, now or after a move, has a
+ * majority of current replicas without it. If not, @out_why names one that has none. */
 bool holdings_can_stop(const struct holdings *holdings, uint32_t node, char out_why[512]);
 
 /* partition_is_ready - whether each of this node's replicas has caught up since it was opened.

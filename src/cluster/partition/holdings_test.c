@@ -176,6 +176,28 @@ expect_objection(const struct holdings *holdings, const char *text)
     assert_non_null(strstr(why, text));
 }
 
+/* The replica of node 4 moves to node 1, which is still a learner. */
+static void
+the_voters_after_a_move_need_a_majority_too(void **state)
+{
+    struct holdings holdings = {0};
+    char why[512];
+    for (uint16_t node = 1; node <= 4; node++) {
+        add(&holdings, node, node == 1 ? HOLDING_BEHIND : HOLDING_CURRENT, 5, 1, 1);
+        holdings.list[node - 1].will_vote = node != 4;
+        holdings.list->members[holdings.list->member_count++] =
+            (struct holding_member){node, node == 1 ? RAFT_LEARNER : RAFT_VOTER};
+    }
+    holdings.list->applied_index = 1;
+    for (uint32_t node = 1; node <= 4; node++)
+        assert_true(holdings_can_stop(&holdings, node, why));
+    holdings.list[2].state = HOLDING_EMPTY;
+    expect_objection(&holdings, "the replica on node 3 is empty");
+    holdings.list->state = HOLDING_UNKNOWN; /* a node that is down gets no vote */
+    assert_true(holdings_can_stop(&holdings, 1, why));
+    holdings_deinit(&holdings);
+}
+
 /* As when all of them run version 0.2.0. */
 static void
 without_a_list_of_members_all_listed_replicas_vote(void **state)
@@ -250,6 +272,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_malformed_report_adds_nothing),
         cmocka_unit_test(a_report_may_have_the_most_members_and_a_newer_state),
+        cmocka_unit_test(the_voters_after_a_move_need_a_majority_too),
         cmocka_unit_test(without_a_list_of_members_all_listed_replicas_vote),
         cmocka_unit_test(a_removed_member_does_not_count_while_it_still_answers),
         cmocka_unit_test(an_empty_directory_does_not_hide_an_unlisted_one),
