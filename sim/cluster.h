@@ -174,7 +174,8 @@ struct sim_node {
     int (*tool)(struct sim_node *node);
     struct skein_public_key key, previous_key;
     struct skein_key secret, previous_secret; /* of those, where the link is real */
-    bool rotates;                             /* at its next start */
+    uint64_t stranded_ns; /* for how long it has been removed without a way to learn that */
+    bool rotates;         /* at its next start */
     uint8_t ticket[SIM_CREDENTIAL_BYTES_MAX];
     size_t ticket_bytes;
 };

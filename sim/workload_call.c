@@ -81,6 +81,7 @@ workload_error_kind(struct bytes text)
         {"NOAUTH", WORKLOAD_SIDE_EFFECT},
         {"NOPERM", WORKLOAD_SIDE_EFFECT},
         {"ERR the memory of this node", WORKLOAD_SIDE_EFFECT},
+        {"ERR this node has no memory to track keys", WORKLOAD_SIDE_EFFECT},
         {"ERR the script was stopped and has written nothing: it used too much memory",
          WORKLOAD_SIDE_EFFECT},
     };
