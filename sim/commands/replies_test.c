@@ -200,7 +200,8 @@ execute(struct series *series, const struct sim_request *request, struct wire_wr
     struct replica_command command = {.time_ms = series->generator.wall_ms,
                                       .edition = series->edition,
                                       .data = bytes_copy(batch.data, batch.count)};
-    if (resolver->is_needed(command.data, series->edition)) {
+    /* Logs of the earlier editions may hold any script unresolved, and must apply as they did. */
+    if (series->edition >= KV_EDITION_TYPES && resolver->is_needed(command.data, series->edition)) {
         batch.count = 0;
         resolver->begin(series->machine);
         (void)resolver->resolve(series->machine, &command,
