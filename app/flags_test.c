@@ -265,7 +265,7 @@ limits_follow_each_other(void **state)
     serve_defaults(&config);
     kv_node_options_init(&layers);
     assert_int_equal(parse(serve_command(), SERVE_LEAST, &config, NULL), FLAGS_RUN);
-    const struct kv_face_options *server = &config.store.server;
+    const struct kv_server_options *server = &config.store.server;
     /* It is raised to hold the largest key and value. */
     uint64_t set_bytes =
         server->limits.value_bytes_max < 62 << 20 ? server->limits.value_bytes_max : 62 << 20;

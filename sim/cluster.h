@@ -144,7 +144,7 @@ sim_plan_member_count(const struct sim_plan *plan)
 
 struct partition;
 struct partition_map;
-struct pilot;
+struct reconciler;
 struct sim_cluster;
 struct sim_groups;
 
@@ -168,7 +168,7 @@ struct sim_node {
     uint64_t exits, crashes, refusals;
     char data_dir[16];
     struct replica_peer peers[REPLICA_NODES_MAX];
-    struct replica_peer seated_peers[REPLICA_NODES_MAX]; /* with discovery, instead of those */
+    struct replica_peer assigned_peers[REPLICA_NODES_MAX]; /* with discovery, instead of those */
     enum kv_store store;
     /* If set, its next process runs this instead of serving, until that returns 0. */
     int (*tool)(struct sim_node *node);
@@ -275,7 +275,7 @@ struct sim_cluster {
     struct sim_keys keys;
     struct sim_event upgrade_event;
     struct prng upgrade_random;
-    uint32_t born; /* nodes that have been members, a bit each */
+    uint32_t bootstrapped; /* nodes that have been members, a bit each */
     uint64_t upgrades;
     uint64_t cas_count; /* commands of the newer build that were answered */
     uint64_t slept;     /* groups that were seen asleep, at each look */
@@ -309,9 +309,10 @@ bool sim_node_is_witness(const struct sim_node *node);
 void sim_node_turn(struct sim_node *node);
 /* sim_node_options - what a process of @node is started with, except for its link. */
 void sim_node_options(struct sim_node *node, struct kv_node_options *out_options);
-/* sim_node_open - its link, and then the node. @pilot may be NULL. **Returns** as kv_node_open. */
-int sim_node_open(struct sim_node *node, struct kv_node_options *options, struct pilot *pilot,
-                  struct kv_node **out_kv) SKEIN_MUST_CHECK;
+/* sim_node_open - its link, and then the node. @reconciler may be NULL. **Returns** as
+ * kv_node_open. */
+int sim_node_open(struct sim_node *node, struct kv_node_options *options,
+                  struct reconciler *reconciler, struct kv_node **out_kv) SKEIN_MUST_CHECK;
 /* sim_node_lose_disk - crash it, and start it again soon with an empty disk. */
 void sim_node_lose_disk(struct sim_node *node);
 /* sim_node_retire - @node is down and belongs to the cluster no more: it is a spare machine. */
@@ -321,13 +322,15 @@ bool sim_node_repairing(const struct sim_node *node);
 
 /* ---- node_discovery.c; these run on the node, and suspend ---- */
 struct link_tcp_options;
-/* sim_discovery_seat - gossip until the node has a seat, and complete @options with it. */
-int sim_discovery_seat(struct sim_node *node, struct replica_options *options,
-                       struct pilot **out_pilot) SKEIN_MUST_CHECK;
-void sim_discovery_locate(struct pilot *pilot, struct link_tcp_options *link);
-/* sim_discovery_run - as pilot_run. */
-int sim_discovery_run(struct pilot *pilot, struct node_replicas *replicas) SKEIN_MUST_CHECK;
-void sim_discovery_close(struct pilot *pilot);
+/* sim_discovery_assignment - gossip until the node has a node assignment, and complete @options
+ * with it. */
+int sim_discovery_assignment(struct sim_node *node, struct replica_options *options,
+                             struct reconciler **out_reconciler) SKEIN_MUST_CHECK;
+void sim_discovery_locate(struct reconciler *reconciler, struct link_tcp_options *link);
+/* sim_discovery_run - as reconciler_run. */
+int sim_discovery_run(struct reconciler *reconciler,
+                      struct node_replicas *replicas) SKEIN_MUST_CHECK;
+void sim_discovery_close(struct reconciler *reconciler);
 /* sim_discovery_is_built - whether this build has gossip and TLS. */
 bool sim_discovery_is_built(void);
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/group/expire.h"
-#include "kv/server/face.h"
+#include "kv/server/server.h"
 #include "sim/cluster.h"
 
 #define SEND_TIMEOUT_NS (60 * SIM_SECOND)
@@ -8,7 +8,7 @@
 struct sim_groups {
     uint64_t shutdown_timeout_ns;
     uint32_t count; /* that serve, from group 1 on */
-    struct kv_face *faces[SIM_GROUPS_MAX];
+    struct kv_server *faces[SIM_GROUPS_MAX];
     struct kv_expirer expirers[SIM_GROUPS_MAX];
     struct skein_scope scope; /* the expirers */
 };
@@ -24,7 +24,7 @@ static int
 serve(struct sim_groups *groups, const struct kv_node_options *options, struct replica *replica,
       uint32_t group, char out_why[512])
 {
-    struct kv_face_options face = {
+    struct kv_server_options server = {
         .replica = replica_group(replica, group),
         .listen = sim_host_addr(options->replica.node, (uint16_t)(SIM_CLIENT_PORT + group)),
         .limits = options->server.limits,
@@ -34,12 +34,12 @@ serve(struct sim_groups *groups, const struct kv_node_options *options, struct r
         .query_bytes_max = options->server.query_bytes_max,
         .allow_plaintext = options->allow_plaintext,
     };
-    int rc = kv_face_open(&groups->faces[group], &face, out_why);
+    int rc = kv_server_open(&groups->faces[group], &server, out_why);
     if (rc < 0)
         return rc;
     groups->count++;
     groups->expirers[group] =
-        (struct kv_expirer){.replica = face.replica,
+        (struct kv_expirer){.replica = server.replica,
                             .group_count = 1,
                             .limits = options->server.limits,
                             .command_timeout_ns = options->command_timeout_ns};
@@ -68,9 +68,9 @@ sim_groups_stop(struct sim_groups *groups)
     skein_shield(true);
     skein_scope_cancel(&groups->scope);
     for (uint32_t group = 1; group <= groups->count; group++)
-        kv_face_stop_accepting(groups->faces[group]);
+        kv_server_stop_accepting(groups->faces[group]);
     for (uint32_t group = 1; group <= groups->count; group++)
-        kv_face_stop(groups->faces[group], deadline_ns);
+        kv_server_stop(groups->faces[group], deadline_ns);
     skein_scope_join(&groups->scope);
     skein_shield(false);
     mem_free(groups);

@@ -21,7 +21,7 @@ draw_page = custom_target('draw_page', input: 'draw_page.html', output: 'draw_pa
   command: [find_program('../tools/text-to-c'), 'sim_draw_page', '@INPUT@'], capture: true)
 commands_sources = files('commands/commands.c', 'commands/exchange.c', 'commands/generate.c', 'commands/reference.c',
   'commands/scripts.c', 'commands/turn_special.c', 'commands/turn_table.c', 'commands/values.c',
-  'commands/turn_api.c', 'commands/turn_export.c', 'commands/turn_spread.c', 'commands/payloads.c', 'commands/edges.c')
+  'commands/turn_api.c', 'commands/turn_export.c', 'commands/turn_scatter.c', 'commands/payloads.c', 'commands/edges.c')
 commands_sources += custom_target('model_script', input: 'commands/model.lua', output: 'model_script.c',
   command: [find_program('../tools/text-to-c'), 'sim_model_script', '@INPUT@'], capture: true)
 # Their replies are parsed as by the Redis client, also where that is not built.
@@ -67,11 +67,11 @@ if build_tests
         dependencies: [sim, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
   partitions_test = executable('sim_partitions_test', 'partitions/partitions_test.c', 'partitions/script.c',
-    'partitions/script_call.c', 'partitions/script_cell.c', 'partitions/script_round.c',
+    'partitions/script_call.c', 'partitions/script_part_replica.c', 'partitions/script_round.c',
     'partitions/script_controller.c', 'partitions/script_coordinator.c', 'partitions/script_directory.c',
     'partitions/script_interface.c', 'partitions/script_operator.c', 'partitions/script_participant.c',
     'partitions/script_planner.c', 'partitions/script_shortage.c', 'partitions/script_split.c',
-    'partitions/script_standing.c', 'partitions/script_steps.c', 'partitions/script_transfer.c',
+    'partitions/script_admission.c', 'partitions/script_steps.c', 'partitions/script_transfer.c',
     'partitions/script_files.c', 'partitions/script_members.c', 'partitions/script_mesh.c', 'partitions/script_store.c',
     'partitions/script_plan_rules.c',
     have_tls ? ['partitions/script_keys.c'] : [], c_args: have_tls ? ['-DHAVE_TLS'] : [], dependencies: sim)
@@ -128,9 +128,9 @@ if build_tests
       'scenes/gossip.c', 'scenes/link.c', 'scenes/mdns.c', 'scenes/messages.c', 'scenes/replica.c', 'scenes/requests.c',
       'scenes/link_sockets.c', 'scenes/shortage.c',
       'scenes/admin.c', 'scenes/admin_http.c', 'scenes/admin_peers.c', 'scenes/admin_status.c',
-      'scenes/cluster_limits.c', 'scenes/data_node.c', 'scenes/pilot.c', '../tests/support/dns_fake.c',
+      'scenes/cluster_limits.c', 'scenes/data_node.c', 'scenes/reconciler.c', '../tests/support/dns_fake.c',
       dependencies: [sim_user, replica, recovery, node, sodium, mdns_link])
-    foreach part : ['admin', 'admin_http', 'admin_peers', 'admin_status', 'cluster_limits', 'data_node', 'pilot',
+    foreach part : ['admin', 'admin_http', 'admin_peers', 'admin_status', 'cluster_limits', 'data_node', 'reconciler',
         'cluster', 'formation', 'gossip', 'link', 'link_sockets', 'mdns', 'messages', 'replica', 'requests', 'shortage']
       test('sim/scenes_' + part, scenes_test, args: [part, '1'], suite: ['unit', 'unsanitized'], timeout: 300)
       test('sim/scenes_soak_' + part, scenes_test, args: [part, '2', '100'], suite: 'soak', timeout: 1800)
@@ -141,7 +141,7 @@ if build_tests
   test('sim/disk_errors', errors_test, args: ['1'], suite: ['unit', 'long', 'unsanitized'], timeout: 600)
   test('sim/disk_errors_soak', errors_test, args: ['2', '60'], suite: 'soak', timeout: 1800)
   # The replica's own tests, on a simulated machine. Each file's main becomes cases_NAME.
-  case_files = {'api': 'api/api', 'api_members': 'api/api_members', 'backlog': 'apply/backlog', 'card': 'peer/card',
+  case_files = {'api': 'api/api', 'api_members': 'api/api_members', 'backlog': 'apply/backlog', 'status_msg': 'peer/status_msg',
     'checkpoint': 'snapshot/checkpoint', 'edition': 'control/edition', 'groups': 'groups',
     'log_repair': 'recovery/log_repair', 'member_change': 'reconfig/member_change',
     'member_change_groups': 'reconfig/member_change_groups', 'quorum_rescue': 'recovery/quorum_rescue',

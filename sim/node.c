@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cluster/partition/holdings.h"
+#include "cluster/partition/replica_reports.h"
 #include "replica/link/link_tcp.h"
 #include "replica/white_box.h"
 #include "sim/cluster.h"
@@ -146,7 +146,7 @@ sim_node_options(struct sim_node *node, struct kv_node_options *options)
 }
 
 static int
-open_link(struct sim_node *node, struct kv_node_options *options, struct pilot *pilot)
+open_link(struct sim_node *node, struct kv_node_options *options, struct reconciler *reconciler)
 {
     struct replica_options *replica = &options->replica;
     struct link_tcp_options link = {.cluster_name = replica->cluster_name,
@@ -154,7 +154,7 @@ open_link(struct sim_node *node, struct kv_node_options *options, struct pilot *
                                     .peers = replica->peers,
                                     .peer_count = replica->peer_count,
                                     .queue_bytes_max = 16u << 20,
-                                    .awaits_members = !pilot,
+                                    .awaits_members = !reconciler,
                                     .versions = sim_upgrade_versions(node)};
     if (!node->cluster->plan.link_tcp) {
         replica->link = sim_link_open(&node->cluster->links, node->host, replica->peer_count);
@@ -168,18 +168,18 @@ open_link(struct sim_node *node, struct kv_node_options *options, struct pilot *
         link.peer_count = 1;
     }
     sim_keys_on_link(node, &link);
-    if (pilot)
-        sim_discovery_locate(pilot, &link);
+    if (reconciler)
+        sim_discovery_locate(reconciler, &link);
     options->partitions.key = link.key;
     options->partitions.previous_key = link.previous_key;
     return link_tcp_open(&replica->link, &link);
 }
 
 int
-sim_node_open(struct sim_node *node, struct kv_node_options *options, struct pilot *pilot,
+sim_node_open(struct sim_node *node, struct kv_node_options *options, struct reconciler *reconciler,
               struct kv_node **out_kv)
 {
-    int rc = open_link(node, options, pilot);
+    int rc = open_link(node, options, reconciler);
     return rc < 0 ? rc : kv_node_open(out_kv, options, node->why);
 }
 
@@ -187,7 +187,7 @@ sim_node_open(struct sim_node *node, struct kv_node_options *options, struct pil
 struct process {
     struct sim_node *node;
     struct kv_node *kv;
-    struct pilot *pilot;
+    struct reconciler *reconciler;
     int failure;
 };
 
@@ -200,10 +200,10 @@ wait_for_failure(void *arg)
 }
 
 static void
-run_pilot(void *arg)
+run_reconciler(void *arg)
 {
     struct process *process = arg;
-    int rc = sim_discovery_run(process->pilot, kv_node_replicas(process->kv));
+    int rc = sim_discovery_run(process->reconciler, kv_node_replicas(process->kv));
     if (rc < 0 && !skein_cancelled()) {
         process->failure = rc;
         skein_wake_all(&process->node->stopping);
@@ -229,8 +229,8 @@ spawn_fibers(struct process *process, struct skein_scope *scope)
 {
     const struct sim_node *node = process->node;
     int rc = skein_spawn(scope, "supervisor", wait_for_failure, process, SKEIN_STACK_SMALL);
-    if (rc == 0 && process->pilot)
-        rc = skein_spawn(scope, "pilot", run_pilot, process, SKEIN_STACK_LARGE);
+    if (rc == 0 && process->reconciler)
+        rc = skein_spawn(scope, "pilot", run_reconciler, process, SKEIN_STACK_LARGE);
     if (rc == 0 && kv_node_partitions(process->kv) && !sim_node_is_witness(node))
         rc = skein_spawn(scope, "probe", probe_readiness, process, SKEIN_STACK_LARGE);
     return rc;
@@ -254,7 +254,7 @@ note_set_aside(struct sim_node *node)
     if (sim_node_is_data_node(node))
         return;
     const struct identity *identity = &sim_node_group(node, 0)->host->identity;
-    if (node->replaced || !identity->rejoined || identity->state != GENESIS_UNBORN)
+    if (node->replaced || !identity->rejoined || identity->state != BOOTSTRAP_UNINITIALIZED)
         return;
     if (!node->damaged) {
         sim_violation(node->cluster, SIM_SAFETY, "node %u gives up a directory nobody damaged",
@@ -290,10 +290,10 @@ node_main(void *arg)
     if (node->cluster->plan.api)
         kv_admin_init(&api, &options);
     int rc = node->cluster->plan.discovery
-                 ? sim_discovery_seat(node, &options.replica, &process.pilot)
+                 ? sim_discovery_assignment(node, &options.replica, &process.reconciler)
                  : 0;
     if (rc == 0)
-        rc = sim_node_open(node, &options, process.pilot, &process.kv);
+        rc = sim_node_open(node, &options, process.reconciler, &process.kv);
     if (rc == 0)
         rc = sim_groups_serve(&groups, &options, kv_node_replica(process.kv), node->why);
     if (rc == 0 && node->cluster->plan.api)
@@ -318,7 +318,7 @@ node_main(void *arg)
     sim_groups_stop(groups);
     kv_admin_close(&api);
     kv_node_stop(process.kv);
-    sim_discovery_close(process.pilot);
+    sim_discovery_close(process.reconciler);
     return code;
 }
 

@@ -9,10 +9,10 @@
 
 #ifdef SKEIN_HAVE_CLUSTER
 
-#include "cluster/recovery/pilot.h"
+#include "cluster/recovery/reconciler.h"
 
 #define GOSSIP_PORT 7301
-#define SEAT_NS (100 * SIM_MS)
+#define ASSIGNMENT_NS (100 * SIM_MS)
 
 bool
 sim_discovery_is_built(void)
@@ -21,7 +21,8 @@ sim_discovery_is_built(void)
 }
 
 static int
-open_pilot(struct sim_node *node, const struct replica_options *replica, struct pilot **out_pilot)
+open_reconciler(struct sim_node *node, const struct replica_options *replica,
+                struct reconciler **out_reconciler)
 {
     const struct sim_plan *plan = &node->cluster->plan;
     char listen[32], seeds[32 * REPLICA_NODES_MAX] = "seeds:";
@@ -29,7 +30,7 @@ open_pilot(struct sim_node *node, const struct replica_options *replica, struct 
     for (uint32_t i = 1; i <= plan->founder_count; i++)
         snprintf(seeds + strlen(seeds), sizeof seeds - strlen(seeds), "%s10.0.0.%u:%d",
                  i > 1 ? "," : "", i, GOSSIP_PORT);
-    const struct pilot_options options = {
+    const struct reconciler_options options = {
         .cluster = {.cluster_name = replica->cluster_name,
                     .secret = "a secret of the simulator",
                     .key = &node->secret,
@@ -43,51 +44,53 @@ open_pilot(struct sim_node *node, const struct replica_options *replica, struct 
         .kept_node = node->host->number,
         .voter_count = plan->founder_count,
         .wants_data = plan->replaces && node->host->number == plan->node_count};
-    return pilot_open(out_pilot, &options, node->why);
+    return reconciler_open(out_reconciler, &options, node->why);
 }
 
 int
-sim_discovery_seat(struct sim_node *node, struct replica_options *options, struct pilot **out_pilot)
+sim_discovery_assignment(struct sim_node *node, struct replica_options *options,
+                         struct reconciler **out_reconciler)
 {
-    struct seat seat;
-    int rc = open_pilot(node, options, out_pilot);
+    struct assignment assignment;
+    int rc = open_reconciler(node, options, out_reconciler);
     if (rc < 0)
         return rc;
-    while ((rc = pilot_take_seat(*out_pilot, &seat, node->why)) == -SKEIN_EAGAIN)
-        (void)!skein_sleep(skein_deadline_in(SEAT_NS));
+    while ((rc = reconciler_take_assignment(*out_reconciler, &assignment, node->why)) ==
+           -SKEIN_EAGAIN)
+        (void)!skein_sleep(skein_deadline_in(ASSIGNMENT_NS));
     if (rc < 0)
         return rc;
-    if (seat.node != node->host->number)
+    if (assignment.node != node->host->number)
         sim_violation(node->cluster, SIM_SAFETY, "machine %u was given the number %u",
-                      node->host->number, seat.node);
-    memcpy(node->seated_peers, seat.roster.peers, sizeof node->seated_peers);
-    options->peers = node->seated_peers;
-    options->peer_count = seat.roster.count;
-    options->join = seat.kind == SEAT_INVITED;
+                      node->host->number, assignment.node);
+    memcpy(node->assigned_peers, assignment.roster.peers, sizeof node->assigned_peers);
+    options->peers = node->assigned_peers;
+    options->peer_count = assignment.roster.count;
+    options->join = assignment.kind == ASSIGNMENT_INVITED;
     node->why[0] = '\0';
     return 0;
 }
 
 void
-sim_discovery_locate(struct pilot *pilot, struct link_tcp_options *link)
+sim_discovery_locate(struct reconciler *reconciler, struct link_tcp_options *link)
 {
-    link->locate = pilot_locate;
-    link->locate_arg = pilot;
+    link->locate = reconciler_locate;
+    link->locate_arg = reconciler;
 }
 
 int
-sim_discovery_run(struct pilot *pilot, struct node_replicas *replicas)
+sim_discovery_run(struct reconciler *reconciler, struct node_replicas *replicas)
 {
-    return pilot_run(pilot, replicas->root, &replicas->detector, 0);
+    return reconciler_run(reconciler, replicas->root, &replicas->detector, 0);
 }
 
 void
-sim_discovery_close(struct pilot *pilot)
+sim_discovery_close(struct reconciler *reconciler)
 {
-    pilot_close(pilot);
+    reconciler_close(reconciler);
 }
 
-#else /* No plan has discovery then, so there is never a pilot. */
+#else /* No plan has discovery then, so there is never a reconciler. */
 
 bool
 sim_discovery_is_built(void)
@@ -96,24 +99,25 @@ sim_discovery_is_built(void)
 }
 
 int
-sim_discovery_seat(struct sim_node *node, struct replica_options *options, struct pilot **out_pilot)
+sim_discovery_assignment(struct sim_node *node, struct replica_options *options,
+                         struct reconciler **out_reconciler)
 {
     return -EOPNOTSUPP;
 }
 
 void
-sim_discovery_locate(struct pilot *pilot, struct link_tcp_options *link)
+sim_discovery_locate(struct reconciler *reconciler, struct link_tcp_options *link)
 {
 }
 
 int
-sim_discovery_run(struct pilot *pilot, struct node_replicas *replicas)
+sim_discovery_run(struct reconciler *reconciler, struct node_replicas *replicas)
 {
     return -EOPNOTSUPP;
 }
 
 void
-sim_discovery_close(struct pilot *pilot)
+sim_discovery_close(struct reconciler *reconciler)
 {
 }
 

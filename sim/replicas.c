@@ -43,14 +43,16 @@ sim_node_replicas(const struct sim_node *node, struct sim_replica out_replicas[S
         out_replicas[count] =
             (struct sim_replica){sim_node_group(node, count), count, node->host->boot};
     for (unsigned i = 0; host && i < host->shard_count; i++) {
-        list_for_each (link, &host->shards[i]->cells) {
-            const struct cell *cell = LIST_ENTRY(link, struct cell, link);
+        list_for_each (link, &host->shards[i]->part_replicas) {
+            const struct part_replica *part_replica = LIST_ENTRY(link, struct part_replica, link);
             /* An earlier replica of the partition may still be closing. */
-            if (cell->is_home || !cell->replica || cell_find(host->shards[i], cell->id) != cell)
+            if (part_replica->is_home || !part_replica->replica ||
+                part_replica_find(host->shards[i], part_replica->id) != part_replica)
                 continue;
             skein_assert(count < SIM_NODE_GROUPS_MAX);
             out_replicas[count++] =
-                (struct sim_replica){cell->replica, cell->id, cell->opened_ns + node->host->boot};
+                (struct sim_replica){part_replica->replica, part_replica->id,
+                                     part_replica->opened_ns + node->host->boot};
         }
     }
     return count;

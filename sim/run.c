@@ -337,7 +337,7 @@ run_liveness(struct sim_cluster *cluster)
      * for a cluster to begin. */
     uint32_t founders = (1u << cluster->plan.founder_count) - 1;
     if (cluster->members || cluster->plan.replaces || cluster->plan.witness ||
-        (cluster->born & founders) != founders)
+        (cluster->bootstrapped & founders) != founders)
         sim_faults_heal_all(cluster);
     else
         majority = sim_faults_heal_majority(cluster);

@@ -532,8 +532,8 @@ a_witness_speaks_only_of_its_own_attempt(void **state)
         RUN_BRIEFLY("witness=on", seed);
 }
 
-/* The emptied founders saw the survivor before it had opened its replica, took founders' seats, and
- * waited for a bootstrap that never came. */
+/* The emptied founders saw the survivor before it had opened its replica, took founders' node
+ * assignments, and waited for a bootstrap that never came. */
 static void
 emptied_founders_rejoin_a_recovered_root(void **state)
 {
@@ -607,7 +607,8 @@ rotated_keys_survive_changes_of_members(void **state)
     RUN(NULL, .seed = 511, .everything = true);
 }
 
-/* Node 3 takes a seat that lists only node 2. Node 1 joins first and leads, and node 3 refused it.
+/* Node 3 takes a node assignment that lists only node 2. Node 1 joins first and leads, and node 3
+ * refused it.
  */
 static void
 a_spare_learns_of_a_later_leader(void **state)

@@ -37,7 +37,7 @@ print_voters(const struct raft_config *config, const char *between)
 }
 
 static void
-print_holding(const struct rescue_report *report)
+print_replica_report(const struct rescue_report *report)
 {
     char cluster[33];
     format_id(report->cluster, cluster);
@@ -276,7 +276,7 @@ cluster_recover(struct cluster *cluster)
         print_json(data_dir, &report, options.confirmed);
     if (rc == 0 && !cluster->options.json) {
         if (!report.finished)
-            print_holding(&report);
+            print_replica_report(&report);
         print_replicas(data_dir, false);
         if (options.confirmed)
             print_done(cluster, &report);

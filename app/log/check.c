@@ -115,7 +115,7 @@ log_check_replica(struct wal_inspect_cache *cache, const char *dir, struct wal_i
     else if (rc == 0 && identity.log_begun && !has_log)
         rc = missing(dir, "the log", out_why);
     if (!has_log)
-        out_log->identity.node = genesis_raft_id(identity.node, identity.incarnation);
+        out_log->identity.node = bootstrap_raft_id(identity.node, identity.incarnation);
     for (uint32_t group = 0; group < identity.group_count && rc == 0; group++)
         rc = check_state(dir, group, out_log, out_why);
     return judge(out_log, rc, WAL_INSPECT_DAMAGED, out_why);

@@ -277,7 +277,7 @@ check_root(const char *dir, struct wal_inspect *out_log, struct skein_names *out
         return rc;
     (void)!partition_owner_read(dir, &owner, out_why); /* log_check_map judges the record */
     if (!out_log->identity.node)
-        out_log->identity.node = genesis_raft_id(owner.node, 0);
+        out_log->identity.node = bootstrap_raft_id(owner.node, 0);
     if ((rc = partition_list_replicas(dir, out_replicas)) < 0)
         return disk_explain(rc, "cannot list the partitions in", dir, out_why);
     return log_check_map(dir, out_log, out_why);

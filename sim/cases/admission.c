@@ -186,7 +186,7 @@ used_ticket_proves_cluster(struct test_cluster *cluster)
     host->keys.ticket = bytes_copy(issued.data, issued.count);
     const struct bytes shown = credential(&out);
     skein_assert(host->handler.on_claim(host, 7, &claim, (struct bytes){0}));
-    skein_assert(replica_rival_node(leader) == 7);
+    skein_assert(replica_foreign_cluster_node(leader) == 7);
     uint8_t *const proofs[] = {out.data, claim.cluster, own.key.bytes};
     for (size_t i = 0; i < BASE_COUNT_OF(proofs); i++) {
         *proofs[i] ^= 2;

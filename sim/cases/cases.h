@@ -31,7 +31,7 @@
     X(adapter) X(loading) X(coordinator) X(wakeups) \
     X(parking) X(upkeep) \
     X(opening) X(transfers) X(peers) X(tools) X(driver) X(log) X(log_races) X(damage) X(api) \
-    X(api_members) X(backlog) X(card) X(checkpoint) X(edition) X(groups) X(log_repair) \
+    X(api_members) X(backlog) X(status_msg) X(checkpoint) X(edition) X(groups) X(log_repair) \
     X(member_change) X(member_change_groups) X(quorum_rescue) X(reads) X(replica) X(scrub) \
     X(log_keeper) X(log_limits) X(checkpoint_files) X(driver_limits) X(durability) X(proposals) \
     X(session) X(snapshot) X(requests) X(changes) X(admission) X(control) X(leaders) \

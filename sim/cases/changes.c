@@ -299,7 +299,7 @@ steps_follow_events(struct test_cluster *cluster)
     }
     BEGIN(ADD, 9);
     (void)case_take_signal(leader);
-    skein_assert(members_on_applicant(leader, genesis_raft_id(9, 2)) && leader->ready);
+    skein_assert(members_on_applicant(leader, bootstrap_raft_id(9, 2)) && leader->ready);
     skein_assert(step(cluster, "takes node 9 in as a learner"));
 }
 
@@ -340,7 +340,7 @@ witness_joins(struct test_cluster *cluster)
     case_start(cluster, 2);
     case_sleep(5000);
     expect_state(cluster, REPLICA_CHANGE_DONE, "as wanted");
-    skein_assert(replica_seat(leader, 2).roles == (RAFT_VOTER | RAFT_WITNESS));
+    skein_assert(replica_assignment(leader, 2).roles == (RAFT_VOTER | RAFT_WITNESS));
 }
 
 static void
@@ -437,7 +437,8 @@ last_step(struct test_cluster *cluster)
     BEGIN(REMOVE, 3);
     case_sleep(CASE_TIMEOUT_MS);
     expect_state(cluster, REPLICA_CHANGE_RUNNING, "waits for node 2 to catch up");
-    skein_assert(replica_seat(leader, 3).is_leaving && !replica_seat(leader, 2).is_leaving);
+    skein_assert(replica_assignment(leader, 3).is_leaving &&
+                 !replica_assignment(leader, 2).is_leaving);
     case_mute(2);
     case_sleep(2 * CASE_TIMEOUT_MS);
     expect_state(cluster, REPLICA_CHANGE_RUNNING, "only 1 would answer (silent: node 2)");
@@ -465,8 +466,8 @@ goals(struct test_cluster *cluster)
     skein_assert(replica_goal_state(leader, &same) == REPLICA_GOAL_OPEN);
     case_sleep(CASE_TIMEOUT_MS);
     skein_assert(replica_goal_state(leader, &other) == REPLICA_GOAL_REACHED);
-    const struct replica_seat seat = replica_seat(leader, 3);
-    skein_assert(seat.roles == RAFT_LEARNER && seat.answers && !seat.is_witness);
+    const struct replica_assignment assignment = replica_assignment(leader, 3);
+    skein_assert(assignment.roles == RAFT_LEARNER && assignment.answers && !assignment.is_witness);
     skein_assert(test_log_count("let in") == 0);
     replica_pace(leader, (struct replica_pace){.snapshot_bytes_per_second = 1000});
     skein_assert(leader->host->snapshot_throttle.bytes_per_second == 1000);
@@ -475,12 +476,13 @@ goals(struct test_cluster *cluster)
 static void
 inject_state(struct test_cluster *cluster, uint64_t term, uint64_t id, bool is_foreign)
 {
-    struct envelope_wish wish = {
+    struct envelope_pending_change pending_change = {
         .term = term, .id = id, .state = REPLICA_CHANGE_RUNNING, .note = "busy"};
     struct wire_writer out = {0};
-    memcpy(wish.cluster, test_status(cluster, 1).cluster_id, sizeof wish.cluster);
-    wish.cluster[0] ^= is_foreign;
-    envelope_put_wish(&out, &wish);
+    memcpy(pending_change.cluster, test_status(cluster, 1).cluster_id,
+           sizeof pending_change.cluster);
+    pending_change.cluster[0] ^= is_foreign;
+    envelope_put_pending_change(&out, &pending_change);
     case_inject(cluster, 3, 1, &out);
     case_sleep(1);
 }
@@ -490,7 +492,7 @@ inject_state(struct test_cluster *cluster, uint64_t term, uint64_t id, bool is_f
 static void
 state_is_reported(struct test_cluster *cluster)
 {
-    const uint64_t *sent_count = &case_state.sent[1][ENVELOPE_WISH].count;
+    const uint64_t *sent_count = &case_state.sent[1][ENVELOPE_PENDING_CHANGE].count;
     case_start_led_by(cluster, 1);
     BEGIN(ADD, 9);
     case_sleep(2 * CASE_TICK_MS);

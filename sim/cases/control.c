@@ -68,7 +68,8 @@ edition_rises_in_sleep(struct test_cluster *cluster)
     struct wire_writer out = {0};
     case_sleep(CASE_TIMEOUT_MS);
     skein_assert(!leader->awake && replica_edition(leader).machine == 1);
-    envelope_put_card(&out, &(struct envelope_card){.edition = {REPLICA_EDITION_CONTROL, 2}});
+    envelope_put_status_msg(&out,
+                            &(struct envelope_status_msg){.edition = {REPLICA_EDITION_CONTROL, 2}});
     case_inject(cluster, 3, 1, &out);
     case_sleep(2 * CASE_TICK_MS);
     skein_assert(replica_edition(leader).machine == 2);

@@ -26,9 +26,9 @@ fake_group(const char *members)
     memset(&replica, 0, sizeof replica);
     memset(&host, 0, sizeof host);
     replica.host = &host;
-    host.raft_id = genesis_raft_id(1, 1);
+    host.raft_id = bootstrap_raft_id(1, 1);
     for (uint32_t i = 0; members[i]; i++, replica.config.count++) {
-        replica.config.ids[i] = genesis_raft_id(i + 1, 1);
+        replica.config.ids[i] = bootstrap_raft_id(i + 1, 1);
         replica.config.roles[i] =
             members[i] == 'l' ? RAFT_LEARNER : RAFT_VOTER | (members[i] == 'w' ? RAFT_WITNESS : 0);
         if (i > 0 && members[i] != 'l')
@@ -432,7 +432,7 @@ joining_node(struct test_cluster *cluster)
         context = replica->reads.next_context;
         /* It founds no cluster, even if its list names nobody else. */
         case_sleep(2000);
-        skein_assert(replica->host->identity.state == GENESIS_UNBORN);
+        skein_assert(replica->host->identity.state == BOOTSTRAP_UNINITIALIZED);
         test_stop(cluster, 1);
     }
 }
@@ -520,9 +520,9 @@ grown_cluster(struct test_cluster *cluster)
 }
 
 static bool
-is_born(struct test_cluster *cluster, uint64_t node)
+is_bootstrapped(struct test_cluster *cluster, uint64_t node)
 {
-    return case_replica(cluster, (uint32_t)node)->host->identity.state != GENESIS_UNBORN;
+    return case_replica(cluster, (uint32_t)node)->host->identity.state != BOOTSTRAP_UNINITIALIZED;
 }
 
 /* The founder that decides tells the others at once. */
@@ -531,8 +531,9 @@ founding(struct test_cluster *cluster)
 {
     for (uint32_t node = 1; node <= 3; node++)
         case_start(cluster, node);
-    case_await(cluster, is_born, 1);
-    CASE_IN(case_await(cluster, is_born, 2) + case_await(cluster, is_born, 3), 0, 15);
+    case_await(cluster, is_bootstrapped, 1);
+    CASE_IN(case_await(cluster, is_bootstrapped, 2) + case_await(cluster, is_bootstrapped, 3), 0,
+            15);
     skein_assert(case_replica(cluster, case_start_all(cluster))->host->wal->options.metrics ==
                  WAL_METRICS_PLAIN);
 }

@@ -212,7 +212,7 @@ choice_of_moves(struct test_cluster *cluster)
     host->options.balance_load = 5;
     /* A node that gains a group reports at once that its load is unknown. */
     balance_led(host->groups[2], now_ns);
-    skein_assert(host->balance.load == BALANCE_UNKNOWN && host->card.next_ns <= now_ns);
+    skein_assert(host->balance.load == BALANCE_UNKNOWN && host->status_msg.next_ns <= now_ns);
 }
 
 #define LARGE_BYTES (600 << 10)

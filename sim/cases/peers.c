@@ -27,9 +27,9 @@ another_leads(struct test_cluster *cluster, uint64_t node)
 static void
 malformed_messages(struct test_cluster *cluster)
 {
-    static const uint8_t kinds[] = {ENVELOPE_RAFT,    ENVELOPE_SNAP_CHUNK, ENVELOPE_SNAP_ACK,
-                                    ENVELOPE_GENESIS, ENVELOPE_RECOVERED,  ENVELOPE_CARD,
-                                    ENVELOPE_FORWARD, CASE_KIND_COUNT,     0};
+    static const uint8_t kinds[] = {ENVELOPE_RAFT,      ENVELOPE_SNAP_CHUNK, ENVELOPE_SNAP_ACK,
+                                    ENVELOPE_BOOTSTRAP, ENVELOPE_RECOVERED,  ENVELOPE_STATUS_MSG,
+                                    ENVELOPE_FORWARD,   CASE_KIND_COUNT,     0};
     uint32_t leader = case_start_all(cluster), node = leader % 3 + 1, third = node % 3 + 1;
     struct host *host = case_replica(cluster, node)->host;
     struct raft_message beat = {.type = RAFT_HEARTBEAT,
@@ -105,11 +105,11 @@ status_messages(struct test_cluster *cluster)
     uint32_t node = 0;
     case_start_all(cluster);
     struct replica *first = case_replica(cluster, 1), *second = case_replica(cluster, 2);
-    uint64_t before = case_state.sent[2][ENVELOPE_CARD].count;
+    uint64_t before = case_state.sent[2][ENVELOPE_STATUS_MSG].count;
     case_sleep(5000);
-    CASE_IN(case_state.sent[2][ENVELOPE_CARD].count - before, 8, 10);
+    CASE_IN(case_state.sent[2][ENVELOPE_STATUS_MSG].count - before, 8, 10);
     skein_assert(case_state.sent[2][ENVELOPE_BEAT].count == 0);
-    before = case_state.sent[2][ENVELOPE_GENESIS].count;
+    before = case_state.sent[2][ENVELOPE_BOOTSTRAP].count;
     skein_assert(replica_client_format(first, 2, text)[0] == '\0');
     replica_advertise(second, &cluster->peers[1].addr);
     case_sleep(CASE_TICK_MS + 1);
@@ -124,7 +124,7 @@ status_messages(struct test_cluster *cluster)
         case_sleep(CASE_TICK_MS + 1);
         skein_assert(replica_peer_shortage(first, &node) == shortage && (node == 2 || !shortage));
     }
-    skein_assert(case_state.sent[2][ENVELOPE_GENESIS].count == before);
+    skein_assert(case_state.sent[2][ENVELOPE_BOOTSTRAP].count == before);
     test_cut(cluster, 2);
     CASE_IN(case_await(cluster, is_reported_down, 2), 4900, 5050);
     skein_assert(replica_peer_shortage(first, &node) == 0 && !is_reported_down(cluster, 3));
@@ -133,7 +133,7 @@ status_messages(struct test_cluster *cluster)
     while (is_reported_down(cluster, 2))
         case_sleep(1);
     case_sleep(2);
-    skein_assert(host_peer(case_replica(cluster, 2)->host, 1)->has_card);
+    skein_assert(host_peer(case_replica(cluster, 2)->host, 1)->has_status_msg);
 }
 
 /* Sleeping groups cost three beats in an election timeout, and elect when the beats stay away. */
@@ -296,7 +296,7 @@ restored_asks_first(struct test_cluster *cluster)
 static bool
 is_no_status(uint32_t from, uint32_t to, struct bytes message)
 {
-    return message.data[0] != ENVELOPE_CARD;
+    return message.data[0] != ENVELOPE_STATUS_MSG;
 }
 
 /* The one that is still asking ends, also if the other is too old to make claims. */
@@ -326,7 +326,7 @@ younger_yields(struct test_cluster *cluster)
     struct replica *younger = case_replica(cluster, 2);
     struct link_claim claim, own;
     replica_claim(younger, &own);
-    skein_assert(own.serves && !own.yields && replica_rival_node(younger) == 0);
+    skein_assert(own.serves && !own.yields && replica_foreign_cluster_node(younger) == 0);
     claim = own;
     claim.cluster[0] ^= 1;
     claim.cluster[12]--; /* a minute earlier */
@@ -334,10 +334,10 @@ younger_yields(struct test_cluster *cluster)
     replica_on_claim(younger, 1, &own);
     for (uint32_t second = 0; second < 12; second++, case_sleep(1000))
         replica_on_claim(younger, 1, &claim);
-    skein_assert(!replica_yields(younger) && replica_rival_node(younger) == 1);
+    skein_assert(!replica_yields(younger) && replica_foreign_cluster_node(younger) == 1);
     skein_assert(test_log_count("met another cluster") == 2);
     case_sleep(9100);
-    skein_assert(replica_rival_node(younger) == 0);
+    skein_assert(replica_foreign_cluster_node(younger) == 0);
 
     claim.serves = true;
     replica_on_claim(younger, 1, &claim);
@@ -412,10 +412,10 @@ majority_lost(struct test_cluster *cluster)
     skein_assert(test_log_count("a majority of the voters has lost its disks") == 1);
     skein_assert(test_status(cluster, 3).phase == REPLICA_JOINING);
     /* They ask twice a second. */
-    uint64_t before = case_state.sent[3][ENVELOPE_GENESIS].count;
+    uint64_t before = case_state.sent[3][ENVELOPE_BOOTSTRAP].count;
     test_cut(cluster, 2);
     case_sleep(3100);
-    CASE_IN(case_state.sent[3][ENVELOPE_GENESIS].count - before, 10, 24);
+    CASE_IN(case_state.sent[3][ENVELOPE_BOOTSTRAP].count - before, 10, 24);
     skein_assert(test_status(cluster, 1).waiting_for[0] == '\0');
 }
 
@@ -429,7 +429,7 @@ all_are_running(struct test_cluster *cluster, uint64_t arg)
 }
 
 static bool
-is_born(struct test_cluster *cluster, uint64_t node)
+is_bootstrapped(struct test_cluster *cluster, uint64_t node)
 {
     return case_replica(cluster, (uint32_t)node)->raft != NULL;
 }
@@ -442,7 +442,7 @@ founding_and_joining(struct test_cluster *cluster)
     struct identity identity;
     for (uint32_t node = 1; node <= 3; node++)
         case_start(cluster, node);
-    case_await(cluster, is_born, 1);
+    case_await(cluster, is_bootstrapped, 1);
     CASE_IN(case_await(cluster, all_are_running, 0), 0, 20);
     uint32_t leader = case_start_all(cluster), node = leader % 3 + 1;
     CASE_IN(case_replica(cluster, node)->leader_changes, 1, 12);
@@ -450,16 +450,16 @@ founding_and_joining(struct test_cluster *cluster)
     test_empty(cluster, node);
     case_sleep(1000);
     case_start(cluster, node);
-    case_await(cluster, is_born, node);
+    case_await(cluster, is_bootstrapped, node);
     CASE_IN(case_await(cluster, all_are_running, 0), 0, 2 * 500 + 4 * CASE_TICK_MS);
     case_sleep(100);
     skein_assert(test_log_count("old disk out") == 1 && test_log_count("new disk in") == 1);
     skein_assert(identity_read(case_path(node, ""), &identity, case_why) == 0);
     skein_assert(identity.let_in_index == case_replica(cluster, leader)->applied_index);
     case_break(BACKEND_WRITE, "identity", -EIO);
-    uint64_t asked_count = case_state.sent[node][ENVELOPE_GENESIS].count;
+    uint64_t asked_count = case_state.sent[node][ENVELOPE_BOOTSTRAP].count;
     case_sleep(2000);
-    skein_assert(case_state.sent[node][ENVELOPE_GENESIS].count == asked_count);
+    skein_assert(case_state.sent[node][ENVELOPE_BOOTSTRAP].count == asked_count);
     skein_assert(test_log_count("identity cannot be written") == 0);
 }
 
@@ -471,14 +471,14 @@ other_list(struct test_cluster *cluster)
     options.peer_count = 2;
     skein_assert(case_open(cluster, &options) == 0);
     case_sleep(1000);
-    skein_assert(test_log_count("configured differently") > 0 && !is_born(cluster, 1));
+    skein_assert(test_log_count("configured differently") > 0 && !is_bootstrapped(cluster, 1));
 }
 
 /* Of two that serve and whose ids have no time, the higher node ends, after six seconds. */
 static void
-rivals_without_age(struct test_cluster *cluster)
+foreign_clusters_without_age(struct test_cluster *cluster)
 {
-    struct genesis_message message = {.state = GENESIS_MEMBER, .map.cluster = {1}};
+    struct bootstrap_message message = {.state = BOOTSTRAP_MEMBER, .map.cluster = {1}};
     struct identity identity;
     found_alone(2);
     skein_assert(identity_read(case_path(2, ""), &identity, case_why) == 0);
@@ -488,12 +488,12 @@ rivals_without_age(struct test_cluster *cluster)
     case_sleep(10000);
     struct host *host = case_replica(cluster, 2)->host;
     for (uint32_t i = 0; i < 20; i++, case_sleep(500))
-        rival_on_message(host, 3, &message);
+        foreign_cluster_on_message(host, 3, &message);
     skein_assert(test_log_count("a peer belongs to another cluster") == 1);
     case_sleep(3000);
     uint64_t begun_ms = case_now_ms();
     for (; !case_has_failed(cluster, 2) && case_now_ms() - begun_ms < 10000; case_sleep(500))
-        rival_on_message(host, 1, &message);
+        foreign_cluster_on_message(host, 1, &message);
     CASE_IN(case_now_ms() - begun_ms, 6000, 7100);
     skein_assert(test_log_count("a peer belongs to another cluster") == 2);
 }
@@ -502,15 +502,15 @@ rivals_without_age(struct test_cluster *cluster)
 static void
 peers_are_harmless(struct test_cluster *cluster)
 {
-    const struct genesis_message unborn = {.state = GENESIS_UNBORN};
+    const struct bootstrap_message uninitialized = {.state = BOOTSTRAP_UNINITIALIZED};
     found_alone(1);
     case_start(cluster, 1);
     struct host *host = case_replica(cluster, 1)->host;
     for (uint32_t node = 2; node <= 3; node++) {
-        skein_assert(rival_holds_requests(host, skein_now_ns()));
-        rival_on_message(host, node, &unborn);
+        skein_assert(foreign_cluster_holds_requests(host, skein_now_ns()));
+        foreign_cluster_on_message(host, node, &uninitialized);
     }
-    skein_assert(!rival_holds_requests(host, skein_now_ns()));
+    skein_assert(!foreign_cluster_holds_requests(host, skein_now_ns()));
 }
 
 /* Nodes on one shard are silent together, so each warns its own peers. */
@@ -583,7 +583,7 @@ learner_is_emptied(struct test_cluster *cluster)
     CASE_IN(case_await(cluster, has_rejoined, 1), 0, 3000);
     case_sleep(1000);
     const struct replica *leader = case_replica(cluster, 2);
-    skein_assert(leader->config.count == 3 && replica_seat(leader, 1).roles == RAFT_LEARNER);
+    skein_assert(leader->config.count == 3 && replica_assignment(leader, 1).roles == RAFT_LEARNER);
 }
 
 /* A removed node stays while a leader still counts on it. */
@@ -667,32 +667,32 @@ first_member_leaves_last(struct test_cluster *cluster)
     case_state.passes = starves_the_second_group;
     (void)test_begin(cluster, 2, &remove);
     case_sleep(5 * CASE_TIMEOUT_MS);
-    skein_assert(replica_seat(case_replica(cluster, 2), 1).roles == RAFT_LEARNER);
+    skein_assert(replica_assignment(case_replica(cluster, 2), 1).roles == RAFT_LEARNER);
     CASE_HAS(case_replica(cluster, 2)->change.status.note, "waits for group 1");
 }
 
 static bool
-is_no_genesis(uint32_t from, uint32_t to, struct bytes message)
+is_no_bootstrap(uint32_t from, uint32_t to, struct bytes message)
 {
-    return message.data[0] != ENVELOPE_GENESIS;
+    return message.data[0] != ENVELOPE_BOOTSTRAP;
 }
 
 /* A second disk of a node is not admitted while the first one answers. */
 static void
 listed_disk_answers(struct test_cluster *cluster)
 {
-    struct genesis_message message;
+    struct bootstrap_message message;
     case_start_led_by(cluster, 2);
-    genesis_compose(&case_replica(cluster, 1)->host->genesis, 2, true, &message);
-    message.state = GENESIS_JOINING;
+    bootstrap_compose(&case_replica(cluster, 1)->host->bootstrap, 2, true, &message);
+    message.state = BOOTSTRAP_JOINING;
     message.incarnation ^= 2;
-    case_state.passes = is_no_genesis;
+    case_state.passes = is_no_bootstrap;
     /* The first message gets a challenge, and the second answers it. */
     for (uint32_t i = 0; i < 2; i++, case_sleep(3)) {
         struct wire_writer out = {0};
-        message.echo = case_replica(cluster, 2)->host->genesis.peers[0].challenge;
-        wire_put_u8(&out, ENVELOPE_GENESIS);
-        genesis_encode(&out, &message);
+        message.echo = case_replica(cluster, 2)->host->bootstrap.peers[0].challenge;
+        wire_put_u8(&out, ENVELOPE_BOOTSTRAP);
+        bootstrap_encode(&out, &message);
         case_inject(cluster, 1, 2, &out);
     }
     case_sleep(CASE_TIMEOUT_MS);
@@ -730,7 +730,7 @@ CASE(younger_yields, 2)
 CASE(all_members_yield, 3)
 CASE(recovered_beside, 3)
 CASE(majority_lost, 3)
-CASE(rivals_without_age, 3)
+CASE(foreign_clusters_without_age, 3)
 CASE(peers_are_harmless, 3)
 CASE(busy_shard, 3)
 CASE(shortage_of_learners, 2)
@@ -761,7 +761,7 @@ cases_peers(void)
                                        cmocka_unit_test(test_all_members_yield),
                                        cmocka_unit_test(test_recovered_beside),
                                        cmocka_unit_test(test_majority_lost),
-                                       cmocka_unit_test(test_rivals_without_age),
+                                       cmocka_unit_test(test_foreign_clusters_without_age),
                                        cmocka_unit_test(test_peers_are_harmless),
                                        cmocka_unit_test(test_busy_shard),
                                        cmocka_unit_test(test_shortage_of_learners),

@@ -284,7 +284,7 @@ deferred_appends(struct test_cluster *cluster)
             skein_assert(case_write(leader, 1, 4) == 0);
             deferred_count += peers[0].appends.count + peers[1].appends.count > 0;
         }
-        case_sleep(THRIFT_NS_MAX / SIM_MS + 1);
+        case_sleep(DEFERRED_APPEND_NS_MAX / SIM_MS + 1);
         skein_assert(peers[0].appends.count + peers[1].appends.count == 0);
     }
     skein_assert(deferred_count > 0);
@@ -357,8 +357,8 @@ preferred_follower(struct test_cluster *cluster)
     start(cluster);
     const uint32_t node = leader->host->options.node % 3 + 1;
     skein_assert(replica_view(leader, node)->accepted_order > 0);
-    thrift_prefer(leader, 99);
-    thrift_prefer(leader, node);
+    deferred_append_prefer(leader, 99);
+    deferred_append_prefer(leader, node);
     skein_assert(replica_view(leader, node)->accepted_order == 0);
 }
 

@@ -416,7 +416,7 @@ recovery_reports(struct test_cluster *cluster)
         replica_status(replica_group(case_replica(cluster, 1), group), &known[group]);
     test_cut(cluster, 1);
     skein_assert(rescue(cluster, false, 0) == 0 && !test_exists("/test/1/recovery"));
-    skein_assert(report.node == 1 && report.state == GENESIS_MEMBER && report.config.count == 3);
+    skein_assert(report.node == 1 && report.state == BOOTSTRAP_MEMBER && report.config.count == 3);
     skein_assert(report.group_count == GROUP_COUNT && !report.damage[0] && !report.finished);
     skein_assert(!strcmp(report.cluster_name, "test") &&
                  !memcmp(report.cluster, known->cluster_id, 16));

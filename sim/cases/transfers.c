@@ -578,7 +578,7 @@ to_a_witness(struct test_cluster *cluster)
     CASE_IN(case_await(cluster, has_installed, 1), 0, CASE_TICK_MS);
     expect_installed_once(cluster, 0);
     skein_assert(t.bytes == 8192 && !test_exists(case_path(t.leader, "for-witness-3")));
-    skein_assert(replica_seat(case_replica(cluster, t.leader), 3).is_witness);
+    skein_assert(replica_assignment(case_replica(cluster, t.leader), 3).is_witness);
     test_write_ids(cluster, t.leader, 10, 11);
     case_await(cluster, case_has_caught_up, 3);
     case_checkpoint(cluster, 3);

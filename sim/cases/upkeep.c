@@ -41,10 +41,10 @@ restart_wakes_leader(struct test_cluster *cluster)
     struct host *host = leader->host;
     case_sleep(2000);
     skein_assert(raft_asleep(leader->raft) && !host->schedule.is_dormant);
-    host_peer(host, 2)->has_card = false;
-    envelope_put_card(&out, &(struct envelope_card){.edition = edition_known(host)});
+    host_peer(host, 2)->has_status_msg = false;
+    envelope_put_status_msg(&out, &(struct envelope_status_msg){.edition = edition_known(host)});
     host->schedule.is_dormant = true;
-    card_on_message(host, 2, bytes_borrow(out.data, out.count));
+    status_msg_on_message(host, 2, bytes_borrow(out.data, out.count));
     host->schedule.is_dormant = false;
     wire_writer_deinit(&out);
     skein_assert(!raft_asleep(leader->raft));
@@ -64,12 +64,12 @@ status_messages(struct test_cluster *cluster)
     replica_report_shortage(leader, 1);
     skein_assert(host->schedule.is_signalled);
     uint64_t later_ns = skein_now_ns() + SIM_SECOND;
-    card_yield(leader, later_ns);
+    status_msg_yield(leader, later_ns);
     peer->rank = 1;
-    card_yield(leader, later_ns + (CASE_TIMEOUT_MS - 1) * SIM_MS);
+    status_msg_yield(leader, later_ns + (CASE_TIMEOUT_MS - 1) * SIM_MS);
     skein_assert(test_log_count("higher priority") == 0);
     (void)case_take_signal(leader);
-    card_yield(leader, later_ns + CASE_TIMEOUT_MS * SIM_MS);
+    status_msg_yield(leader, later_ns + CASE_TIMEOUT_MS * SIM_MS);
     skein_assert(test_log_count("higher priority") == 1 && leader->ready);
 }
 
@@ -199,7 +199,8 @@ small_files(struct test_cluster *cluster)
     identity.shares_log = true;
     skein_assert(identity_write("/test", &identity) == 0);
     skein_assert(identity_read("/test", &stored, case_why) == 0 && stored.shares_log);
-    skein_assert(rival_check_yield("/test", identity.map.cluster, case_why) == 0 && !case_why[0]);
+    skein_assert(foreign_cluster_check_yield("/test", identity.map.cluster, case_why) == 0 &&
+                 !case_why[0]);
 }
 
 static void

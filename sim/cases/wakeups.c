@@ -200,13 +200,15 @@ partition_joins(struct test_cluster *cluster)
     case_state.passes = loses_admission;
     case_start(cluster, 3);
     const struct host *host = case_replica(cluster, 3)->host;
-    while (host->identity.state != GENESIS_JOINING)
+    while (host->identity.state != BOOTSTRAP_JOINING)
         case_sleep(1);
     for (uint32_t round = 0; round < 2; round++) {
         case_sleep(1);
-        const uint64_t due_ns = host->next_gossip_ns, card_count = sent[ENVELOPE_CARD].count;
+        const uint64_t due_ns = host->next_gossip_ns,
+                       status_msg_count = sent[ENVELOPE_STATUS_MSG].count;
         skein_assert(due_ns < skein_deadline_in(250 * SIM_MS));
-        skein_assert(skein_sleep(due_ns + 1000) == 0 && sent[ENVELOPE_CARD].count > card_count);
+        skein_assert(skein_sleep(due_ns + 1000) == 0 &&
+                     sent[ENVELOPE_STATUS_MSG].count > status_msg_count);
     }
 }
 
@@ -284,7 +286,7 @@ request_wakes_a_dormant_follower(struct test_cluster *cluster)
 static void
 dormant_nodes_keep_one_rhythm(struct test_cluster *cluster)
 {
-    const struct case_traffic *sent = &case_state.sent[1][ENVELOPE_CARD];
+    const struct case_traffic *sent = &case_state.sent[1][ENVELOPE_STATUS_MSG];
     struct driver *drivers[3];
     case_state.tune = tune_shared_driver;
     cluster->quiesce_ticks = 2;

@@ -101,10 +101,10 @@ void turn_pubsub(struct command_client *client);
 void turn_blocking(struct command_client *client);
 void turn_model(struct command_client *client);
 
-/* ---- turn_api.c, turn_export.c, turn_spread.c ---- */
+/* ---- turn_api.c, turn_export.c, turn_scatter.c ---- */
 
 void turn_api(struct command_client *client);
 void turn_export(struct command_client *client);
-void turn_spread(struct command_client *client);
+void turn_scatter(struct command_client *client);
 
 #endif

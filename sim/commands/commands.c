@@ -26,7 +26,7 @@ static const struct {
 } turns[] = {{turn_pipeline, 160}, {turn_transaction, 40}, {turn_in_script, 30}, {turn_wild, 30},
              {turn_fill, 20},      {turn_script, 10},      {turn_pubsub, 6},     {turn_blocking, 6},
              {turn_shortage, 3},   {turn_long_read, 1},    {turn_model, 24},     {turn_export, 2},
-             {turn_spread, 10}};
+             {turn_scatter, 10}};
 
 /* Each connection has a database, a protocol and a level of reads of its own. */
 static void

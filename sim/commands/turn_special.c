@@ -112,15 +112,15 @@ turn_script(struct command_client *client)
 static uint64_t
 set_limits(struct sim_node *node, const struct kv_resources *resources)
 {
-    struct kv_face *face = sim_node_up(node) && node->kv ? kv_node_face(node->kv) : NULL;
-    if (!face || node->exited || node->host->dying)
+    struct kv_server *server = sim_node_up(node) && node->kv ? kv_node_server(node->kv) : NULL;
+    if (!server || node->exited || node->host->dying)
         return 0;
     if (resources) {
         struct mem_arena *arena = mem_arena_set_current(node->host->arena);
-        kv_shortage_set_limits(face->options.shortage, resources);
+        kv_shortage_set_limits(server->options.shortage, resources);
         mem_arena_set_current(arena);
     }
-    return face->options.shortage->memory_bytes;
+    return server->options.shortage->memory_bytes;
 }
 
 /* For a moment the client's node is short of memory or disk space, and evicts or refuses. */

@@ -139,8 +139,8 @@ dialogue_narrow_logs(struct kv_node *node, uint64_t queue_bytes_max)
     if (root && root->host->wal)
         root->host->wal->options.queue_bytes_max = queue_bytes_max;
     for (unsigned i = 0; first && i < first->host->shard_count; i++)
-        list_for_each (link, &first->host->shards[i]->cells) {
-            const struct replica *replica = LIST_ENTRY(link, struct cell, link)->replica;
+        list_for_each (link, &first->host->shards[i]->part_replicas) {
+            const struct replica *replica = LIST_ENTRY(link, struct part_replica, link)->replica;
             if (replica && replica->host->wal)
                 replica->host->wal->options.queue_bytes_max = queue_bytes_max;
         }

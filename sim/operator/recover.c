@@ -151,7 +151,7 @@ all_vote(const struct disaster *disaster)
                (uint32_t)__builtin_popcount(disaster->victims);
 }
 
-/* A recovered node looks for a rival first, so its cluster may grow before it serves. */
+/* A recovered node looks for a foreign cluster first, so its cluster may grow before it serves. */
 static bool
 oracles_know_the_root(struct sim_cluster *cluster)
 {

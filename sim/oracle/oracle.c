@@ -32,7 +32,7 @@ oracle_known(const struct sim_cluster *cluster, uint32_t group)
     struct sim_oracle *oracle = cluster->oracle;
     if (group < cluster->plan.group_count)
         return &oracle->groups[group];
-    return group < oracle->cell_count ? oracle->cells[group] : NULL;
+    return group < oracle->part_replica_count ? oracle->part_replicas[group] : NULL;
 }
 
 static struct oracle_group *
@@ -41,12 +41,12 @@ get_known(struct sim_cluster *cluster, uint32_t group)
     struct sim_oracle *oracle = cluster->oracle;
     if (oracle_known(cluster, group))
         return oracle_known(cluster, group);
-    while (oracle->cell_count <= group) {
-        mem_grow(&oracle->cells, &oracle->cell_capacity, oracle->cell_count,
+    while (oracle->part_replica_count <= group) {
+        mem_grow(&oracle->part_replicas, &oracle->part_replica_capacity, oracle->part_replica_count,
                  sizeof(struct oracle_group *));
-        oracle->cells[oracle->cell_count++] = NULL;
+        oracle->part_replicas[oracle->part_replica_count++] = NULL;
     }
-    return oracle->cells[group] = mem_zalloc(sizeof(struct oracle_group));
+    return oracle->part_replicas[group] = mem_zalloc(sizeof(struct oracle_group));
 }
 
 void
@@ -270,7 +270,7 @@ static bool
 serves(const struct sim_node *node, const struct replica *replica)
 {
     return replica_leads(replica) &&
-           !rival_holds_requests(replica->host, sim_host_mono_ns(node->host));
+           !foreign_cluster_holds_requests(replica->host, sim_host_mono_ns(node->host));
 }
 
 static void
@@ -346,7 +346,7 @@ look_at(struct sim_cluster *cluster, struct sim_node *node)
     const struct replica *root = sim_node_group(node, 0);
     if (!may_look(node) || (root && (!root->raft || root->phase == REPLICA_FAILED)))
         return;
-    cluster->born |= 1u << (node->host->number - 1);
+    cluster->bootstrapped |= 1u << (node->host->number - 1);
     note_repaired(cluster, node);
     note_joined(cluster, node);
 }
@@ -406,12 +406,12 @@ sim_oracle_close(struct sim_cluster *cluster)
     sim_event_cancel(&cluster->world, &cluster->sample_event);
     for (uint32_t group = 0; group < SIM_GROUPS_MAX; group++)
         oracle_group_deinit(&cluster->oracle->groups[group]);
-    for (size_t i = 0; i < cluster->oracle->cell_count; i++) {
-        if (cluster->oracle->cells[i])
-            oracle_group_deinit(cluster->oracle->cells[i]);
-        mem_free(cluster->oracle->cells[i]);
+    for (size_t i = 0; i < cluster->oracle->part_replica_count; i++) {
+        if (cluster->oracle->part_replicas[i])
+            oracle_group_deinit(cluster->oracle->part_replicas[i]);
+        mem_free(cluster->oracle->part_replicas[i]);
     }
-    mem_free(cluster->oracle->cells);
+    mem_free(cluster->oracle->part_replicas);
     mem_free(cluster->oracle);
     cluster->oracle = NULL;
 }
@@ -462,7 +462,7 @@ converged(struct sim_cluster *cluster, uint32_t group)
 }
 
 static bool
-cell_converged(struct sim_cluster *cluster, const struct partition *partition)
+part_replica_converged(struct sim_cluster *cluster, const struct partition *partition)
 {
     const struct replica *leader = leader_of(cluster, partition->id);
     bool all = leader && sim_partition_is_whole(cluster, partition);
@@ -483,7 +483,7 @@ partitions_converged(struct sim_cluster *cluster)
     bool all = !map || partition_map_is_settled(map);
     for (uint32_t i = 0; map && i < map->count && all; i++)
         all = partition_is_home(map, &map->partitions[i]) ||
-              cell_converged(cluster, &map->partitions[i]);
+              part_replica_converged(cluster, &map->partitions[i]);
     return all;
 }
 

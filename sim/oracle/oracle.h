@@ -115,8 +115,8 @@ struct oracle_group {
 
 struct sim_oracle {
     struct oracle_group groups[SIM_GROUPS_MAX];
-    struct oracle_group **cells; /* by partition; NULL: none of its replicas was seen */
-    size_t cell_count, cell_capacity;
+    struct oracle_group **part_replicas; /* by partition; NULL: none of its replicas was seen */
+    size_t part_replica_count, part_replica_capacity;
     uint64_t forged[REPLICA_NODES_MAX]; /* delivered to the present life, and for it */
     uint64_t turns[REPLICA_NODES_MAX];  /* of the host, at the last look */
     uint64_t slept[REPLICA_NODES_MAX];  /* its groups that slept then */

@@ -7,7 +7,7 @@
 
 #include "cluster/partition/internal.h"
 #include "disk/wal/wal_int.h"
-#include "kv/server/face.h"
+#include "kv/server/server.h"
 #include "raft/internal.h"
 
 /* The first total that is not zero. */
@@ -37,40 +37,40 @@ length_of(const struct skein_list *list)
 }
 
 static void
-look_at_server(struct finding *finding, const struct kv_face *face)
+look_at_server(struct finding *finding, const struct kv_server *server)
 {
-    EXPECT_ZERO(face->conn_count);
-    EXPECT_ZERO(face->caller_count);
-    EXPECT_ZERO(face->blocked_count);
-    EXPECT_ZERO(face->snapshot_count);
-    EXPECT_ZERO(face->query_bytes);
-    EXPECT_ZERO(face->reply_bytes);
-    EXPECT_ZERO(face->waiting_count);
-    EXPECT_ZERO(face->evicting);
-    EXPECT_ZERO(face->access.leaving_count);
-    EXPECT_ZERO(face->pause.held_count);
-    EXPECT_ZERO(face->follower.joining_count);
-    EXPECT_ZERO(face->txn.paused_count);
-    EXPECT_ZERO(face->pubsub.client_count);
-    EXPECT_ZERO(face->pubsub.outbox_bytes);
-    EXPECT_ZERO(face->tracking.tracker_count);
-    EXPECT_ZERO(face->tracking.key_count);
-    EXPECT_ZERO(face->tracking.distinct_count);
-    EXPECT_ZERO(face->tracking.bytes);
-    EXPECT_ZERO(face->pubsub.monitors != NULL);
-    EXPECT_ZERO(face->pubsub.event_key != NULL);
+    EXPECT_ZERO(server->conn_count);
+    EXPECT_ZERO(server->caller_count);
+    EXPECT_ZERO(server->blocked_count);
+    EXPECT_ZERO(server->snapshot_count);
+    EXPECT_ZERO(server->query_bytes);
+    EXPECT_ZERO(server->reply_bytes);
+    EXPECT_ZERO(server->waiting_count);
+    EXPECT_ZERO(server->evicting);
+    EXPECT_ZERO(server->access.leaving_count);
+    EXPECT_ZERO(server->pause.held_count);
+    EXPECT_ZERO(server->follower.joining_count);
+    EXPECT_ZERO(server->txn.paused_count);
+    EXPECT_ZERO(server->pubsub.client_count);
+    EXPECT_ZERO(server->pubsub.outbox_bytes);
+    EXPECT_ZERO(server->tracking.tracker_count);
+    EXPECT_ZERO(server->tracking.key_count);
+    EXPECT_ZERO(server->tracking.distinct_count);
+    EXPECT_ZERO(server->tracking.bytes);
+    EXPECT_ZERO(server->pubsub.monitors != NULL);
+    EXPECT_ZERO(server->pubsub.event_key != NULL);
     for (size_t kind = 0; kind < KV_TOPIC_KINDS; kind++)
-        EXPECT_ZERO(face->pubsub.counts[kind]);
-    EXPECT_EMPTY(face->conns);
-    EXPECT_EMPTY(face->done);
-    EXPECT_EMPTY(face->tracking.trackers);
-    EXPECT_EMPTY(face->combiner.open);
-    EXPECT_EMPTY(face->combiner.sent);
-    EXPECT_ZERO(face->combiner.spare_count - length_of(&face->combiner.spare));
+        EXPECT_ZERO(server->pubsub.counts[kind]);
+    EXPECT_EMPTY(server->conns);
+    EXPECT_EMPTY(server->done);
+    EXPECT_EMPTY(server->tracking.trackers);
+    EXPECT_EMPTY(server->combiner.open);
+    EXPECT_EMPTY(server->combiner.sent);
+    EXPECT_ZERO(server->combiner.spare_count - length_of(&server->combiner.spare));
     for (size_t i = 0; i < KV_COMBINE_OPEN_COUNT; i++)
-        EXPECT_ZERO(face->combiner.open_of_part[i] != NULL);
-    for (uint32_t i = 0; face->couriers && i < face->worker_count; i++)
-        EXPECT_EMPTY(face->couriers[i].loans);
+        EXPECT_ZERO(server->combiner.open_of_part[i] != NULL);
+    for (uint32_t i = 0; server->push_forwarders && i < server->worker_count; i++)
+        EXPECT_EMPTY(server->push_forwarders[i].migrations);
 }
 
 static void
@@ -186,25 +186,25 @@ static void
 look_at_shard(struct finding *finding, const struct partition_shard *shard)
 {
     EXPECT_ZERO(shard->mesh.inbound_count);
-    list_for_each (link, &shard->cells) {
-        const struct cell *cell = LIST_ENTRY(link, struct cell, link);
-        EXPECT_ZERO(cell->currency.barrier_count);
-        EXPECT_ZERO(cell->user_count);
-        if (cell->replica && !cell->is_home)
-            look_at_replica(finding, cell->replica);
+    list_for_each (link, &shard->part_replicas) {
+        const struct part_replica *part_replica = LIST_ENTRY(link, struct part_replica, link);
+        EXPECT_ZERO(part_replica->currency.barrier_count);
+        EXPECT_ZERO(part_replica->user_count);
+        if (part_replica->replica && !part_replica->is_home)
+            look_at_replica(finding, part_replica->replica);
     }
 }
 
 bool
 oracle_is_idle(struct kv_node *node, bool has_lacked_memory, char out_why[ORACLE_WHY_BYTES])
 {
-    const struct kv_face *face = kv_node_face(node);
+    const struct kv_server *server = kv_node_server(node);
     const struct partition_shard *first = kv_node_partitions(node);
     struct replica *root = kv_node_replica(node);
     struct finding finding = {.has_lacked_memory = has_lacked_memory};
-    look_at_server(&finding, face);
-    for (uint32_t i = 0; i < face->worker_count; i++)
-        look_at_server(&finding, face->workers[i]);
+    look_at_server(&finding, server);
+    for (uint32_t i = 0; i < server->worker_count; i++)
+        look_at_server(&finding, server->workers[i]);
     for (uint32_t i = 0; root && i < replica_group_count(root); i++)
         look_at_replica(&finding, replica_group(root, i));
     for (unsigned i = 0; first && i < first->host->shard_count; i++)

@@ -10,7 +10,8 @@ sim_oracle_on_start(struct sim_node *node)
     if (!cluster->oracle)
         return;
     for (uint32_t group = 0;
-         group < cluster->plan.group_count || group < cluster->oracle->cell_count; group++) {
+         group < cluster->plan.group_count || group < cluster->oracle->part_replica_count;
+         group++) {
         struct oracle_group *known = oracle_known(cluster, group);
         if (known && known->applied_count > 0)
             known->owed[node->host->number - 1] = known->applied_count - 1;

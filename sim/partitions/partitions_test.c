@@ -15,11 +15,11 @@ int
 main(int argc, char **argv)
 {
     const struct script *const tables[] = {
-        operator_scripts,    interface_scripts,   call_scripts,      directory_scripts,
-        coordinator_scripts, participant_scripts, planner_scripts,   split_scripts,
-        transfer_scripts,    shortage_scripts,    standing_scripts,  round_scripts,
-        cell_scripts,        controller_scripts,  mesh_scripts,      file_scripts,
-        member_scripts,      store_scripts,       plan_rule_scripts,
+        operator_scripts,     interface_scripts,   call_scripts,      directory_scripts,
+        coordinator_scripts,  participant_scripts, planner_scripts,   split_scripts,
+        transfer_scripts,     shortage_scripts,    admission_scripts, round_scripts,
+        part_replica_scripts, controller_scripts,  mesh_scripts,      file_scripts,
+        member_scripts,       store_scripts,       plan_rule_scripts,
 #ifdef HAVE_TLS
         key_scripts,
 #endif

@@ -109,16 +109,16 @@ drain(uint32_t number)
 }
 
 uint32_t
-count_replicas(enum holding_state state)
+count_replicas(enum replica_report_state state)
 {
     struct partition_shard *shard = partition_api_shard(t.node);
     struct partition_map *map = partition_map_ref(shard->map);
-    struct holdings holdings;
+    struct replica_reports replica_reports;
     uint32_t count = 0;
-    holdings_gather(shard, map, HOLDINGS_ALL, &holdings);
-    for (size_t i = 0; i < holdings.count; i++)
-        count += holdings.list[i].state == state && !holdings.list[i].is_root;
-    holdings_deinit(&holdings);
+    replica_reports_collect(shard, map, REPLICA_REPORTS_ALL, &replica_reports);
+    for (size_t i = 0; i < replica_reports.count; i++)
+        count += replica_reports.list[i].state == state && !replica_reports.list[i].is_root;
+    replica_reports_deinit(&replica_reports);
     partition_map_unref(map);
     return count;
 }
@@ -126,7 +126,7 @@ count_replicas(enum holding_state state)
 void
 await_verdicts(void)
 {
-    while (count_replicas(HOLDING_UNLISTED) > 0)
+    while (count_replicas(REPLICA_REPORT_UNLISTED) > 0)
         pause_ms(100);
 }
 
@@ -335,14 +335,14 @@ check_shard(struct partition_shard *shard)
 {
     /* Ids begin at random, so that a reply to an earlier process matches no call. */
     EXPECT(shard->last_call_id > UINT32_MAX && shard->reported_ns <= skein_now_ns());
-    list_for_each (link, &shard->cells) {
-        const struct cell *cell = LIST_ENTRY(link, struct cell, link);
+    list_for_each (link, &shard->part_replicas) {
+        const struct part_replica *part_replica = LIST_ENTRY(link, struct part_replica, link);
         const struct partition *child = &shard->map->split.child;
-        if (cell_partition(cell, shard->map) == child)
-            EXPECT(cell->fence_generation == child->generation + 1);
+        if (part_replica_partition(part_replica, shard->map) == child)
+            EXPECT(part_replica->fence_generation == child->generation + 1);
         /* A replica that was reopened has to show again that it has caught up. */
-        EXPECT(!cell->replica || !cell->currency.proven_ns ||
-               cell->currency.proven_ns >= cell->opened_ns);
+        EXPECT(!part_replica->replica || !part_replica->currency.proven_ns ||
+               part_replica->currency.proven_ns >= part_replica->opened_ns);
     }
     for (uint32_t i = 0; i < MESH_BUCKETS; i++)
         list_for_each (link, &shard->mesh.peers[i]) {

@@ -40,8 +40,8 @@ struct script {
 
 extern const struct script operator_scripts[], interface_scripts[], call_scripts[],
     directory_scripts[], coordinator_scripts[], participant_scripts[], planner_scripts[],
-    split_scripts[], transfer_scripts[], shortage_scripts[], standing_scripts[], round_scripts[],
-    cell_scripts[], controller_scripts[], mesh_scripts[], key_scripts[], file_scripts[],
+    split_scripts[], transfer_scripts[], shortage_scripts[], admission_scripts[], round_scripts[],
+    part_replica_scripts[], controller_scripts[], mesh_scripts[], key_scripts[], file_scripts[],
     member_scripts[], store_scripts[], plan_rule_scripts[];
 
 enum damage { DAMAGE_NONE, DAMAGE_WIPE, DAMAGE_CORRUPT };
@@ -117,8 +117,8 @@ struct replica *replica_on(uint32_t number, uint32_t partition);
 uint32_t leader_of(uint32_t partition);
 /* await_leaders - until each partition is led by its preferred node. */
 void await_leaders(void);
-/* count_replicas - the cells' replicas in @state, on all nodes that answer. */
-uint32_t count_replicas(enum holding_state state);
+/* count_replicas - the partition replicas' replicas in @state, on all nodes that answer. */
+uint32_t count_replicas(enum replica_report_state state);
 /* await_verdicts - until no unlisted directory is left. */
 void await_verdicts(void);
 
@@ -160,8 +160,10 @@ void copy_file(const char *from, const char *to);
 struct partition_shard *shard_of(uint32_t number);
 /* await_failure - a node that `may_fail` ends soon with @code and a reason with @text. */
 void await_failure(uint32_t number, int code, const char *text);
-/* holding_of - what the node reports of its newest directory in @state, which it must have. */
-struct holding holding_of(uint32_t id, uint32_t number, enum holding_state state);
+/* replica_report_of - what the node reports of its newest directory in @state, which it must have.
+ */
+struct replica_report replica_report_of(uint32_t id, uint32_t number,
+                                        enum replica_report_state state);
 int recover_from(uint32_t id, uint32_t number);
 /* change_nothing - a partition_edit that stores the same map as the next epoch. */
 int change_nothing(struct partition_map *map, void *arg);

@@ -58,13 +58,13 @@ order(struct partition_order given)
 static void
 expect_client(const char *said, const char *shown)
 {
-    struct partition_survey survey;
+    struct partition_map_status survey;
     snprintf(partitions_of(4)->options.self.client, REPLICA_PLACE_BYTES, "%s", said);
     pause_ms(1500);
-    partition_survey(partition_api_shard(t.node), PARTITION_ASK_ROOT, &survey);
-    const struct partition_node_summary *node = partition_survey_node(&survey, 4);
+    partition_map_status(partition_api_shard(t.node), PARTITION_ASK_ROOT, &survey);
+    const struct partition_node_summary *node = partition_map_status_node(&survey, 4);
     EXPECT(node && strcmp(node->client, shown) == 0);
-    partition_survey_deinit(&survey);
+    partition_map_status_deinit(&survey);
 }
 
 static void
@@ -100,7 +100,7 @@ follow_nodes(void)
     (void)settle(4);
 
     /* An attached node offers no storage before its first poll. */
-    struct partition_order attach = {PARTITION_ORDER_ATTACH, .peer = cell_peer(9)};
+    struct partition_order attach = {PARTITION_ORDER_ATTACH, .peer = part_replica_peer(9)};
     EXPECT(replica_place_parse("10.0.0.9:7100", &attach.peer, t.why) == 0 && order(attach) == 0);
     EXPECT(partition_map_node(own_map(), 9)->flags == PARTITION_NODE_NO_DATA);
     EXPECT(order((struct partition_order){PARTITION_ORDER_DETACH, .peer.node = 9}) == 0);
@@ -127,10 +127,10 @@ follow_policy(void)
     EXPECT(t.status.partition_count == 4 && own_map()->policy.manual);
 
     /* The survey of one partition names the node that a recovery would use. */
-    struct partition_survey survey;
-    partition_survey_fully(partition_api_shard(t.node), t.all[0].id, &survey);
+    struct partition_map_status survey;
+    partition_map_status_fully(partition_api_shard(t.node), t.all[0].id, &survey);
     EXPECT(survey.best_node != 0);
-    partition_survey_deinit(&survey);
+    partition_map_status_deinit(&survey);
 
     /* The offline tools list a node's replicas in order. */
     struct skein_names names;
@@ -147,12 +147,12 @@ expect_members_as_holders(struct partition_map *first)
 {
     struct partition_shard *shard = partition_api_shard(t.node);
     struct partition_map *own = shard->map;
-    struct partition_survey survey;
+    struct partition_map_status survey;
     shard->map = first;
-    partition_survey(shard, 0, &survey);
+    partition_map_status(shard, 0, &survey);
     shard->map = own;
     EXPECT(survey.count == 1 && survey.partitions[0].holder_count == ROOT_COUNT);
-    partition_survey_deinit(&survey);
+    partition_map_status_deinit(&survey);
 }
 
 /* A map that the root does not create by itself changes only by an operator's orders. */

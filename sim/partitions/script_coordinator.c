@@ -4,7 +4,7 @@
  * only what docs/design/0049-transactions.md lists. All coordinators call through a tap. */
 #include <fnmatch.h>
 
-#include "replica/txn/instant.h"
+#include "replica/txn/txn_snapshot.h"
 #include "replica/txn/participant.h"
 #include "sim/partitions/script.h"
 
@@ -582,8 +582,8 @@ hold(uint32_t attempt, uint32_t generation_error, struct capture *arg)
     for (uint32_t i = 0; i < PART_COUNT; i++)
         targets[i] = (struct txn_target){tap.partitions[i], owner_of(tap.keys[i])->generation};
     targets[1].generation -= generation_error;
-    struct txn_instant instant = {targets, PART_COUNT, attempt, capture, arg};
-    int rc = txn_hold_instant(own_coordinator(), &instant, soon());
+    struct txn_snapshot instant = {targets, PART_COUNT, attempt, capture, arg};
+    int rc = txn_hold_snapshot(own_coordinator(), &instant, soon());
     EXPECT(!has_locks());
     return rc;
 }
@@ -686,7 +686,7 @@ hold_older_partitions(void)
 {
     struct txn_coordinator coordinator = {.call_all = call_older};
     struct txn_target targets[PART_COUNT];
-    const struct txn_instant instant = {targets, PART_COUNT, 0, capture_older};
+    const struct txn_snapshot instant = {targets, PART_COUNT, 0, capture_older};
     open_tap();
     for (uint32_t i = 0; i < PART_COUNT; i++)
         targets[i] = (struct txn_target){tap.partitions[i], owner_of(tap.keys[i])->generation};
@@ -695,7 +695,7 @@ hold_older_partitions(void)
             older.parts = parts;
             older.rising = parts & 1u << rising;
             older.capture_count = 0;
-            EXPECT(txn_hold_instant(&coordinator, &instant, soon()) ==
+            EXPECT(txn_hold_snapshot(&coordinator, &instant, soon()) ==
                    (older.rising ? -SKEIN_ESTALE : 0));
             EXPECT(older.capture_count == 1 && !has_locks());
         }

@@ -11,10 +11,10 @@ can_stop(uint32_t number)
 {
     struct partition_shard *shard = partition_api_shard(t.node);
     struct partition_map *map = partition_map_ref(shard->map);
-    struct holdings holdings;
-    holdings_gather(shard, map, HOLDINGS_ALL, &holdings);
-    bool can = holdings_can_stop(&holdings, number, t.why);
-    holdings_deinit(&holdings);
+    struct replica_reports replica_reports;
+    replica_reports_collect(shard, map, REPLICA_REPORTS_ALL, &replica_reports);
+    bool can = replica_reports_can_stop(&replica_reports, number, t.why);
+    replica_reports_deinit(&replica_reports);
     partition_map_unref(map);
     return can;
 }
@@ -26,7 +26,7 @@ recover_from_quarantine(void)
 {
     uint64_t counts[SIM_COUNTER_COUNT];
     uint32_t id = move_to_data_nodes(4), since = since_of(4);
-    struct holding open = holding_of(id, 4, HOLDING_CURRENT);
+    struct replica_report open = replica_report_of(id, 4, REPLICA_REPORT_CURRENT);
     memcpy(counts, t.counts, sizeof counts);
     EXPECT_REFUSED(recover_from(id, 4), "needs no recovery");
     EXPECT_REFUSED(recover_from(77, 4), "no such partition");
@@ -47,21 +47,22 @@ recover_from_quarantine(void)
     pause_ms(20000);
     EXPECT(script_logged("have the data\" node=4 count=1") == 1 &&
            exists(4, path_of(id, since, "")));
-    struct holding closed = holding_of(id, 4, HOLDING_UNLISTED);
+    struct replica_report closed = replica_report_of(id, 4, REPLICA_REPORT_UNLISTED);
     EXPECT(closed.since == since && closed.lineage == open.lineage);
     EXPECT(closed.last_index >= open.last_index && closed.last_term >= open.last_term);
 
     /* To a node whose map still lists it, it is merely closed. */
     const struct partition_holder successor = owner_of(0)->holders[0];
     owner_of(0)->holders[0] = (struct partition_holder){4, .since = since};
-    EXPECT(holding_of(id, 4, HOLDING_CLOSED).last_index == closed.last_index);
+    EXPECT(replica_report_of(id, 4, REPLICA_REPORT_CLOSED).last_index == closed.last_index);
     owner_of(0)->holders[0] = successor;
     set_running(5, true);
     await_verdicts();
     EXPECT(script_logged("replica quarantined") == 1 && !exists(4, path_of(id, since, "")));
-    struct holding kept = holding_of(id, 4, HOLDING_QUARANTINED);
+    struct replica_report kept = replica_report_of(id, 4, REPLICA_REPORT_QUARANTINED);
     EXPECT(kept.last_index == closed.last_index && kept.last_term == closed.last_term);
-    EXPECT(kept.lineage != holding_of(id, 5, HOLDING_CURRENT).lineage && kept.lag_entries == -1);
+    EXPECT(kept.lineage != replica_report_of(id, 5, REPLICA_REPORT_CURRENT).lineage &&
+           kept.lag_entries == -1);
 
     set_running(4, false);
     set_running(4, true);
@@ -70,7 +71,7 @@ recover_from_quarantine(void)
     EXPECT(recover_from(id, PARTITION_BEST) == 0);
     memcpy(t.counts, counts, sizeof counts);
     (void)settle(5);
-    EXPECT(holds(4) == 1 && count_replicas(HOLDING_QUARANTINED) == 0);
+    EXPECT(holds(4) == 1 && count_replicas(REPLICA_REPORT_QUARANTINED) == 0);
     EXPECT(!exists(4, path_of(id, since, ".quarantined")) && script_logged("level=error") == 0);
 }
 
@@ -89,8 +90,8 @@ recover_from_the_best(void)
     for (int i = 0; i < 4; i++)
         increment_all();
     pause_ms(3000);
-    struct holding best = holding_of(id, leader, HOLDING_CURRENT);
-    struct holding behind = holding_of(id, stale, HOLDING_LEADERLESS);
+    struct replica_report best = replica_report_of(id, leader, REPLICA_REPORT_CURRENT);
+    struct replica_report behind = replica_report_of(id, stale, REPLICA_REPORT_LEADERLESS);
     EXPECT(best.lag_entries == 0 && best.member_count == 3 &&
            best.applied_index == best.commit_index);
     EXPECT(behind.lag_entries >= 4 * (int64_t)SIM_COUNTER_COUNT &&
@@ -108,7 +109,8 @@ recover_from_the_best(void)
     EXPECT(script_logged("recovered") >= 1 && script_logged("recovered without data") == 0);
     set_running(leader, true);
     (void)settle(NODE_COUNT);
-    while (count_replicas(HOLDING_QUARANTINED) != 2 || count_replicas(HOLDING_CURRENT) != 3)
+    while (count_replicas(REPLICA_REPORT_QUARANTINED) != 2 ||
+           count_replicas(REPLICA_REPORT_CURRENT) != 3)
         pause_ms(100);
     EXPECT(exists(stale, path_of(id, stale_since, ".quarantined/identity")));
 }
@@ -220,18 +222,19 @@ doubt_reports(void)
 {
     uint32_t id = move_to_data_nodes(5);
     pass_for_older(4, true);
-    struct holding older = holding_of(id, 4, HOLDING_CURRENT);
-    EXPECT(older.is_older && older.last_index == 0 && !holding_of(id, 5, HOLDING_CURRENT).is_older);
+    struct replica_report older = replica_report_of(id, 4, REPLICA_REPORT_CURRENT);
+    EXPECT(older.is_older && older.last_index == 0 &&
+           !replica_report_of(id, 5, REPLICA_REPORT_CURRENT).is_older);
     set_running(5, false);
     pause_ms(2000);
-    EXPECT(holding_of(id, 4, HOLDING_UNKNOWN).is_older);
+    EXPECT(replica_report_of(id, 4, REPLICA_REPORT_UNKNOWN).is_older);
     EXPECT_REFUSED(recover_from(id, PARTITION_BEST), "node 4 runs an older version");
     pass_for_older(4, false);
 
     /* The map of a root that was recovered may list an earlier stay of the node. */
     partition_holder(owner_of(0), 4)->since--;
-    EXPECT(holding_of(id, 4, HOLDING_UNLISTED).has_other_map);
-    EXPECT(!holding_of(id, 4, HOLDING_EMPTY).has_other_map);
+    EXPECT(replica_report_of(id, 4, REPLICA_REPORT_UNLISTED).has_other_map);
+    EXPECT(!replica_report_of(id, 4, REPLICA_REPORT_EMPTY).has_other_map);
     EXPECT_REFUSED(recover_from(id, PARTITION_BEST), "node 4 has not taken the root's map");
     partition_holder(owner_of(0), 4)->since++;
     EXPECT(recover_from(id, PARTITION_BEST) == 0);
@@ -304,7 +307,7 @@ doubt_a_malformed_report(void)
     cut(1, 4);
     skein_scope_init(&scope);
     EXPECT(skein_spawn(&scope, "forger", forge_reports, NULL, SKEIN_STACK_LARGE) == 0);
-    EXPECT(count_replicas(HOLDING_UNKNOWN) == 1);
+    EXPECT(count_replicas(REPLICA_REPORT_UNKNOWN) == 1);
     skein_scope_join(&scope);
 }
 
@@ -473,7 +476,8 @@ leave_a_full_disk(void)
     pass_for_older(target, true);
     (void)settle(5);
     pause_ms(3000);
-    EXPECT(script_logged("a replica waits for disk space") == 1 && cell_find(shard_of(holder), id));
+    EXPECT(script_logged("a replica waits for disk space") == 1 &&
+           part_replica_find(shard_of(holder), id));
 
     /* Any other error of the disk ends the node. */
     t.nodes[holder].may_fail = true;

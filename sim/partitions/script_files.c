@@ -47,11 +47,12 @@ judge_directories(void)
 
     /* A map knows the directories up to its own epoch. */
     for (uint32_t since = map->epoch; since <= map->epoch + 1; since++) {
-        char *dir = partition_cell_dir(host.root_dir, 70, since);
-        EXPECT(cell_dir_is_unlisted(&host, map, &(struct cell_dir){dir, 70, since}) ==
-               (since == map->epoch));
+        char *dir = partition_replica_dir(host.root_dir, 70, since);
+        EXPECT(
+            part_replica_dir_is_unlisted(&host, map, &(struct part_replica_dir){dir, 70, since}) ==
+            (since == map->epoch));
         put_path(1, NULL, dir, true);
-        cells_sweep(&host, map);
+        part_replicas_sweep(&host, map);
         EXPECT(exists(1, dir) == (since > map->epoch));
         mem_free(dir);
     }
@@ -66,14 +67,15 @@ judge_directories(void)
 
     /* A log without an identity may have data. */
     put_path(1, NULL, "spare/a", true);
-    EXPECT(cell_dir_content(&host, "spare/a", &lineage) == CELL_NOTHING);
+    EXPECT(part_replica_dir_content(&host, "spare/a", &lineage) == PART_REPLICA_NOTHING);
     put_path(1, NULL, "spare/a/wal", true);
-    EXPECT(cell_dir_content(&host, "spare/a", &lineage) == CELL_DATA && lineage == 0);
+    EXPECT(part_replica_dir_content(&host, "spare/a", &lineage) == PART_REPLICA_DATA &&
+           lineage == 0);
 
     /* The remains of an earlier removal do not hinder the next. */
     put_path(1, NULL, "spare/a.gone", true);
     put_path(1, NULL, "spare/a.gone/identity", false);
-    cell_dir_remove("spare/a");
+    part_replica_dir_remove("spare/a");
     EXPECT(!exists(1, "spare/a") && !exists(1, "spare/a.gone"));
 }
 
@@ -125,8 +127,8 @@ fail_and_stay(struct skein_partitions *node)
     sim_disk_faults(disk_of(4))->intercept = fail_writes;
     EXPECT(skein_partitions_write(node, "\1", 1, "\1", 1, NULL, 0, in_ms(1000)) < 0);
     pause_ms(2000);
-    const struct cell *cell = cell_find(shard_of(4), t.all[0].id);
-    EXPECT(cell && !cell->replica);
+    const struct part_replica *part_replica = part_replica_find(shard_of(4), t.all[0].id);
+    EXPECT(part_replica && !part_replica->replica);
 }
 
 /* A replica that has failed takes no more calls, and is not started again by the same process. */
@@ -178,7 +180,7 @@ keep_the_only_log(void)
 static void
 await_replicas(void)
 {
-    for (uint64_t begun_ns = skein_now_ns(); count_replicas(HOLDING_CURRENT) < ROOT_COUNT;
+    for (uint64_t begun_ns = skein_now_ns(); count_replicas(REPLICA_REPORT_CURRENT) < ROOT_COUNT;
          pause_ms(200))
         EXPECT(ms_since(begun_ns) < 10000);
     pause_ms(1000);

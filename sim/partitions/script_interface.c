@@ -132,7 +132,7 @@ open_with_mistakes(void)
     EXPECT(!partition_is_ready(partition_api_shard(guest), why) && strstr(why, "waits for the"));
     struct transfer_fetch fetch = {partition_api_shard(guest), .timeout_ns = SIM_MS, .why = t.why};
     uint32_t slot;
-    EXPECT_ERROR(transfer_fetch_instant(&fetch, 1, 0), -SKEIN_ENOLEADER, "no partition map yet");
+    EXPECT_ERROR(transfer_fetch_snapshot(&fetch, 1, 0), -SKEIN_ENOLEADER, "no partition map yet");
     EXPECT_ERROR(transfer_fetch_one(&fetch, 1, 0, &slot), -SKEIN_ENOLEADER, "no partition map yet");
     skein_partitions_stop(guest, soon());
     skein_partitions_stop(NULL, soon());
@@ -360,10 +360,11 @@ expect_copies(uint32_t voter_count, uint32_t node_count)
         EXPECT(one->voter_count == voter_count && one->node_count == node_count);
         EXPECT(replica_roster(leader)->count == node_count);
         for (uint32_t i = 0; i < node_count; i++)
-            EXPECT(!(replica_seat(leader, one->nodes[i]).roles & RAFT_VOTER) == (i >= voter_count));
+            EXPECT(!(replica_assignment(leader, one->nodes[i]).roles & RAFT_VOTER) ==
+                   (i >= voter_count));
     }
     await_verdicts();
-    EXPECT(count_replicas(HOLDING_CURRENT) == node_count * t.status.partition_count);
+    EXPECT(count_replicas(REPLICA_REPORT_CURRENT) == node_count * t.status.partition_count);
 }
 
 static void

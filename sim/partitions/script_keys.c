@@ -76,7 +76,7 @@ rotate(uint32_t number)
 static void
 await_root(uint32_t number)
 {
-    for (uint64_t begun_ns = skein_now_ns(); partitions_of(number)->standing.has_old_map;
+    for (uint64_t begun_ns = skein_now_ns(); partitions_of(number)->admission.has_old_map;
          pause_ms(100))
         EXPECT(ms_since(begun_ns) < 8000);
 }

@@ -111,11 +111,11 @@ remove_a_holder(void)
 static bool
 looks_settled(unsigned flags)
 {
-    struct partition_survey survey;
-    partition_survey(partition_api_shard(t.node),
-                     flags | PARTITION_ASK_LEADERS | PARTITION_ASK_REPLICAS, &survey);
+    struct partition_map_status survey;
+    partition_map_status(partition_api_shard(t.node),
+                         flags | PARTITION_ASK_LEADERS | PARTITION_ASK_REPLICAS, &survey);
     bool is_settled = survey.settled;
-    partition_survey_deinit(&survey);
+    partition_map_status_deinit(&survey);
     return is_settled;
 }
 

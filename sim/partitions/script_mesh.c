@@ -83,10 +83,10 @@ use_queues(void)
 
     /* Each replica hears that messages to a node may have been lost. */
     const struct replica_link_handler handler = {.owner = &loss_count, .on_lost = count_loss};
-    struct cell cell = {.handler = &handler};
-    list_push_back(&shard->cells, &cell.link);
+    struct part_replica part_replica = {.handler = &handler};
+    list_push_back(&shard->part_replicas, &part_replica.link);
     mesh_on_lost(shard, STRANGER);
-    list_remove(&cell.link);
+    list_remove(&part_replica.link);
     EXPECT(loss_count == 1);
     increment_all();
 }

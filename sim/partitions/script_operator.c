@@ -29,8 +29,9 @@ grow_and_shrink(void)
     snprintf(t.why, sizeof t.why, "a write took %u ms", (unsigned)(t.write_ns_max / SIM_MS));
     EXPECT(t.write_ns_max < 250 * SIM_MS);
     await_verdicts();
-    EXPECT(count_replicas(HOLDING_QUARANTINED) == 0);
-    EXPECT(count_replicas(HOLDING_CURRENT) == t.status.partition_count * t.policy.replica_count);
+    EXPECT(count_replicas(REPLICA_REPORT_QUARANTINED) == 0);
+    EXPECT(count_replicas(REPLICA_REPORT_CURRENT) ==
+           t.status.partition_count * t.policy.replica_count);
 }
 
 /* Increments every counter, and returns what the first was before. With @arg it gives up. */
@@ -185,7 +186,7 @@ lose_three_nodes(void)
         EXPECT(t.all[i].voter_count == t.policy.replica_count);
     /* Their replicas may have writes that the recoveries lack. */
     await_verdicts();
-    EXPECT(count_replicas(HOLDING_QUARANTINED) >= recovered);
+    EXPECT(count_replicas(REPLICA_REPORT_QUARANTINED) >= recovered);
 }
 
 static void

@@ -77,18 +77,18 @@ serve_without_fibers(void)
     uint64_t begun_ns = skein_now_ns();
     EXPECT(probe(id) == -SKEIN_EBUSY && ms_since(begun_ns) < 50);
     EXPECT(ask_for_much(false) == -SKEIN_EBUSY && ask_for_much(true) == -SKEIN_EUNKNOWN);
-    (void)holding_of(id, 4, HOLDING_UNKNOWN);
+    (void)replica_report_of(id, 4, REPLICA_REPORT_UNKNOWN);
 
     /* A replica that could not be examined is not taken for a current one. */
     leave_fibers(4, FIBERS_PLENTY);
     pause_ms(100);
     for (uint32_t count = 1; count <= 3; count++) {
         leave_fibers(4, count);
-        (void)count_replicas(HOLDING_CURRENT);
+        (void)count_replicas(REPLICA_REPORT_CURRENT);
     }
     leave_fibers(4, FIBERS_PLENTY);
     pause_ms(100);
-    EXPECT(probe(id) == 0 && count_replicas(HOLDING_CURRENT) == 1);
+    EXPECT(probe(id) == 0 && count_replicas(REPLICA_REPORT_CURRENT) == 1);
     increment_all();
 }
 
@@ -128,24 +128,24 @@ fail_listing(void *owner, const struct backend_op *op)
 
 /* **Returns** whether node 4 has reported its replica, which it must do in full or not at all. */
 static bool
-reports(const struct holding *expected)
+reports(const struct replica_report *expected)
 {
     struct partition_shard *shard = partition_api_shard(t.node);
     struct partition_map *map = partition_map_ref(shard->map);
-    struct holdings holdings;
-    holdings_gather(shard, map, expected->partition, &holdings);
-    const struct holding *best = holdings_best(&holdings, 0);
+    struct replica_reports replica_reports;
+    replica_reports_collect(shard, map, expected->partition, &replica_reports);
+    const struct replica_report *best = replica_reports_best(&replica_reports, 0);
     bool has_reported = best != NULL;
-    EXPECT(holdings.failed_node == (best ? 0 : 4));
+    EXPECT(replica_reports.failed_node == (best ? 0 : 4));
     EXPECT(!best || (best->last_index == expected->last_index &&
                      best->last_term == expected->last_term && best->lineage == expected->lineage));
-    holdings_deinit(&holdings);
+    replica_reports_deinit(&replica_reports);
     partition_map_unref(map);
     return has_reported;
 }
 
 static void
-fail_each_operation(const struct holding *expected)
+fail_each_operation(const struct replica_report *expected)
 {
     uint32_t failure_count = 0;
     sim_disk_faults(disk_of(4))->intercept = fail_one_operation;
@@ -175,13 +175,13 @@ report_while_short(void)
     set_running(5, false);
     set_running(4, true);
     pause_ms(3000);
-    const struct holding closed = holding_of(id, 4, HOLDING_UNLISTED);
+    const struct replica_report closed = replica_report_of(id, 4, REPLICA_REPORT_UNLISTED);
 
     fail_each_operation(&closed);
 
     /* Without its log, a directory has come as far as its checkpoint. */
     put_path(4, path_of(id, closed.since, "/wal"), "data/wal.saved", true);
-    const struct holding older = holding_of(id, 4, HOLDING_UNLISTED);
+    const struct replica_report older = replica_report_of(id, 4, REPLICA_REPORT_UNLISTED);
     EXPECT(older.last_index > 0 && older.last_index <= closed.last_index && older.last_term > 0);
     fail_each_operation(&older);
     put_path(4, "data/wal.saved", path_of(id, closed.since, "/wal"), true);

@@ -17,12 +17,12 @@ expect_tidy(uint32_t number)
     uint32_t listed_count = 0, quarantined_count = 0;
     EXPECT(sim_disk_list(disk_of(number), "data/partitions", &names, NULL) == 0);
     for (size_t i = 0; i < names.count; i++) {
-        struct cell_dir dir;
-        if (!cell_dir_parse(names.names[i], &dir))
+        struct part_replica_dir dir;
+        if (!part_replica_dir_parse(names.names[i], &dir))
             continue;
         snprintf(t.why, sizeof t.why, "%s on node %u", names.names[i], number);
         struct partition *partition = partition_map_find(map, dir.id);
-        EXPECT(dir.kind == (partition ? CELL_DIR_PLAIN : CELL_DIR_QUARANTINED));
+        EXPECT(dir.kind == (partition ? PART_REPLICA_DIR_PLAIN : PART_REPLICA_DIR_QUARANTINED));
         EXPECT(!partition || partition_holder(partition, number)->since == dir.since);
         *(partition ? &listed_count : &quarantined_count) += 1;
     }
@@ -54,7 +54,7 @@ await_rest(void)
         pause_ms(200);
         list();
     } while (!t.status.settled || !t.nodes[2].running || !t.nodes[3].running ||
-             count_replicas(HOLDING_CURRENT) < ROOT_COUNT * t.status.partition_count);
+             count_replicas(REPLICA_REPORT_CURRENT) < ROOT_COUNT * t.status.partition_count);
     await_leaders();
 }
 
@@ -219,7 +219,7 @@ limit_tails(uint64_t bytes)
     for (uint32_t number = 1; number <= ROOT_COUNT; number++) {
         struct partition_host *host = partitions_of(number);
         for (unsigned i = 0; i < host->shard_count; i++)
-            host->shards[i]->cell_options.catchup_log_bytes = bytes;
+            host->shards[i]->part_replica_options.catchup_log_bytes = bytes;
     }
 }
 
@@ -386,7 +386,8 @@ open_and_linger(void *owner, uint32_t id, struct replica_options *options,
     return rc;
 }
 
-/* The directory belongs to the child's cell until that has closed, on whichever shard it runs. */
+/* The directory belongs to the child's partition replica until that has closed, on whichever shard
+ * it runs. */
 static void
 abort_while_the_child_opens(void)
 {
@@ -395,7 +396,7 @@ abort_while_the_child_opens(void)
         struct partition_host *host = partitions_of(4);
         own_hooks(4)->open = open_and_linger;
         for (unsigned i = 0; i < host->shard_count; i++)
-            host->shards[i]->cell_options.catchup_log_bytes = 1;
+            host->shards[i]->part_replica_options.catchup_log_bytes = 1;
         (void)begin_split();
         pause_ms(500);
         (void)settle(4);

@@ -75,18 +75,18 @@ since_of(uint32_t number)
     return partition_holder(owner_of(0), number)->since;
 }
 
-struct holding
-holding_of(uint32_t id, uint32_t number, enum holding_state state)
+struct replica_report
+replica_report_of(uint32_t id, uint32_t number, enum replica_report_state state)
 {
     struct partition_shard *shard = partition_api_shard(t.node);
     struct partition_map *map = partition_map_ref(shard->map);
-    struct holding found = {0};
-    struct holdings holdings;
-    holdings_gather(shard, map, id, &holdings);
-    for (size_t i = holdings.count; i-- > 0;)
-        if (holdings.list[i].node == number && holdings.list[i].state == state)
-            found = holdings.list[i];
-    holdings_deinit(&holdings);
+    struct replica_report found = {0};
+    struct replica_reports replica_reports;
+    replica_reports_collect(shard, map, id, &replica_reports);
+    for (size_t i = replica_reports.count; i-- > 0;)
+        if (replica_reports.list[i].node == number && replica_reports.list[i].state == state)
+            found = replica_reports.list[i];
+    replica_reports_deinit(&replica_reports);
     partition_map_unref(map);
     EXPECT(found.node == number && found.partition == id && !found.is_root);
     return found;

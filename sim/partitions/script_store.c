@@ -19,7 +19,7 @@ static struct {
     struct replica_machine_ops ops;
     struct driver *driver;
     struct replica *replica;
-    struct kv_cell *cell;
+    struct kv_part_replica *part_replica;
     uint32_t event_mask; /* of the next requests for the feed */
 } s;
 
@@ -60,7 +60,7 @@ open_machine(void **out_machine, const char *dir, void *arg)
 
 /* With two peers it never gets a leader. */
 static int
-open_cell(uint32_t peer_count)
+open_part_replica(uint32_t peer_count)
 {
     static const struct replica_link_ops ops = {"none",
                                                 .start = start_link,
@@ -69,7 +69,7 @@ open_cell(uint32_t peer_count)
                                                 .connected = is_connected,
                                                 .stop = stop_link};
     static struct replica_link link;
-    const struct replica_peer peers[] = {cell_peer(1), cell_peer(2)};
+    const struct replica_peer peers[] = {part_replica_peer(1), part_replica_peer(2)};
     struct replica_options options = partitions_of(1)->options.replica;
     link = (struct replica_link){.ops = &ops};
     options.link = &link;
@@ -83,16 +83,16 @@ open_cell(uint32_t peer_count)
     options.quiesce_ticks = 20;
     options.is_partition = true;
     options.checkpoint_log_bytes = 64 * MIB;
-    int rc = kv_cell_open(s.shards, t.all[0].id, &options, &s.replica, t.why);
+    int rc = kv_part_replica_open(s.shards, t.all[0].id, &options, &s.replica, t.why);
     EXPECT(!options.machine_config); /* it was on the stack */
-    s.cell = rc == 0 ? kv_cell_of(s.shards->of[0], s.replica) : NULL;
+    s.part_replica = rc == 0 ? kv_part_replica_of(s.shards->of[0], s.replica) : NULL;
     return rc;
 }
 
 static void
-close_cell(void)
+close_part_replica(void)
 {
-    kv_cell_close(s.shards, t.all[0].id, s.replica);
+    kv_part_replica_close(s.shards, t.all[0].id, s.replica);
     replica_stop(s.replica, soon());
 }
 
@@ -125,7 +125,7 @@ static void
 open_store(void)
 {
     open_shards();
-    EXPECT(open_cell(1) == 0);
+    EXPECT(open_part_replica(1) == 0);
     while (replica_edition(s.replica).machine < KV_EDITION_FEEDS)
         pause_ms(50);
     EXPECT(fence_raise(s.replica, owner_of(0)->generation, soon()) == 0);
@@ -183,7 +183,7 @@ ask_feed(uint8_t flags, struct kv_feed_position from, uint64_t ms)
     wire_store(request + 1, s.event_mask, 4);
     kv_feed_store_position(request + 5, from);
     struct wire_reader in = wire_reader_of(request, sizeof request);
-    EXPECT(kv_feed_serve(s.cell, &in, &reply, in_ms(ms)) == 0);
+    EXPECT(kv_feed_serve(s.part_replica, &in, &reply, in_ms(ms)) == 0);
     in = wire_reader_of(reply.data, reply.count);
     struct news news = {.has_more = wire_get_u8(&in) & KV_FEED_MORE, .took_ms = ms_since(begun_ns)};
     news.position = kv_feed_get_position(&in);
@@ -245,7 +245,7 @@ follow_changes(void)
 static void
 take_checkpoint(void)
 {
-    kv_cells_survey(s.shards, &(struct kv_survey){.checkpoints = true});
+    kv_part_replicas_survey(s.shards, &(struct kv_survey){.checkpoints = true});
     pause_ms(200);
     EXPECT(control_figures(s.replica).checkpoint_index == control_figures(s.replica).applied_index);
 }
@@ -284,8 +284,8 @@ follow_the_feed(void)
     for (int turn = 0; turn < 2; turn++) {
         struct news later = ask_feed(KV_FEED_SUBSCRIBED, news.position, 100);
         EXPECT(later.has_gap && later.count == 0);
-        close_cell();
-        EXPECT(turn == 1 || open_cell(1) == 0);
+        close_part_replica();
+        EXPECT(turn == 1 || open_part_replica(1) == 0);
         pause_ms(1500);
     }
     close_shards();
@@ -326,7 +326,7 @@ static uint64_t
 survey_keys(struct kv_survey survey)
 {
     survey.stats.key_count = 1000;
-    kv_cells_survey(s.shards, &survey);
+    kv_part_replicas_survey(s.shards, &survey);
     return survey.stats.key_count;
 }
 
@@ -340,15 +340,15 @@ look_after_keys(void)
     write_line("EVAL|return redis.call('set', 'k', 1)|0");
 
     /* A round of the expirer has at most 256 batches, and half as many after one that sufficed. */
-    s.cell->expirer.effort = 9;
+    s.part_replica->expirer.effort = 9;
     for (uint32_t round = 1; round <= 10; round++) {
         write_line("SET|brief|1|PX|20");
         pause_ms(200);
-        EXPECT(s.cell->expirer.effort == (round < 8 ? 8 - round : 0));
+        EXPECT(s.part_replica->expirer.effort == (round < 8 ? 8 - round : 0));
     }
 
     /* Long work of the node is announced for each shard's replicas. */
-    kv_cells_expect_work(s.shards, 5000);
+    kv_part_replicas_expect_work(s.shards, 5000);
     EXPECT(s.replica->host->busy.until_ns > skein_now_ns());
 
     /* Only a survey that tends changes the policy. Its result lasts while the replica sleeps. */
@@ -362,17 +362,18 @@ look_after_keys(void)
     struct skein_partition_range nothing = {SKEIN_PARTITION_SLOTS, partition_bound_of_slot(0),
                                             partition_bound_of_slot(0)};
     struct wire_writer cursor = {0};
-    EXPECT(kv_cell_prune(s.shards, s.replica, fence_generation(s.replica), &nothing, &cursor,
-                         soon()) == 1);
+    EXPECT(kv_part_replica_prune(s.shards, s.replica, fence_generation(s.replica), &nothing,
+                                 &cursor, soon()) == 1);
     EXPECT(survey_keys((struct kv_survey){0}) == 0);
     wire_writer_deinit(&cursor);
 
     wait_for_a_turn();
-    close_cell();
+    close_part_replica();
 
     struct rescue_options options = {DIRECTORY, &s.ops};
     struct rescue_report report = {0};
-    EXPECT(kv_cell_rescue(s.shards, &options, &report, t.why) == 0 && !options.machine_config);
+    EXPECT(kv_part_replica_rescue(s.shards, &options, &report, t.why) == 0 &&
+           !options.machine_config);
     rescue_report_deinit(&report);
     close_shards();
 }
@@ -387,14 +388,14 @@ open_without_a_leader(void)
     pause_ms(3000);
     for (uint32_t count = 1; status != 0; count++) {
         leave_fibers(1, count);
-        status = open_cell(2);
+        status = open_part_replica(2);
         leave_fibers(1, FIBERS_PLENTY);
         has_lacked_expirer |= status < 0 && strstr(t.why, "cannot start the expirer");
     }
     EXPECT(has_lacked_expirer);
     read_long(&status);
     EXPECT(status == -SKEIN_ENOLEADER);
-    close_cell();
+    close_part_replica();
     close_shards();
 }
 
@@ -478,7 +479,7 @@ relays(void)
 {
     struct partition_map *map = partition_api_shard(t.node)->map;
     note_count = 0;
-    kv_relay_to_old(s.cell, &(struct kv_feed_record){KV_FEED_MESSAGE}, true);
+    kv_relay_to_old(s.part_replica, &(struct kv_feed_record){KV_FEED_MESSAGE}, true);
     map->split = (struct partition_split){0};
     pause_ms(100);
     return note_count > 0;
@@ -493,7 +494,7 @@ serve_older_nodes(void)
     /* The child of a split is silent until it has the fence. */
     for (uint32_t fenced = 0; fenced <= 1; fenced++) {
         partition_api_shard(t.node)->map->split = (struct partition_split){
-            true, .child = {s.cell->id, fence_generation(s.replica) - fenced}};
+            true, .child = {s.part_replica->id, fence_generation(s.replica) - fenced}};
         EXPECT(relays() == fenced);
     }
 
@@ -507,7 +508,7 @@ serve_older_nodes(void)
                     bytes_borrow(&(uint8_t){KV_SERVE_ROLE}, 1), &reply, soon()) == 0);
     EXPECT(reply.count == 1 && reply.data[0] == SKEIN_ROLE_ADMIN);
     wire_writer_deinit(&reply);
-    close_cell();
+    close_part_replica();
     close_shards();
 }
 

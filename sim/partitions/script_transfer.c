@@ -147,9 +147,9 @@ end(void)
 }
 
 static int
-fetch_instant(void)
+fetch_snapshot(void)
 {
-    return transfer_fetch_instant(&fetch, PARTS, FIRST_PARTS);
+    return transfer_fetch_snapshot(&fetch, PARTS, FIRST_PARTS);
 }
 
 /* Fetches one of the two partitions behind what the file has, and checks its content. */
@@ -190,7 +190,7 @@ transfer_contents(void)
         bool has_instant = i % 3 > 0, has_spares = i % 3 == 2;
         uint64_t begun_ns = skein_now_ns();
         begin((struct trial){sizes[i / 3]}, has_spares);
-        EXPECT(!has_instant || fetch_instant() == 0);
+        EXPECT(!has_instant || fetch_snapshot() == 0);
         /* A spare costs nothing but its capture. */
         EXPECT(!has_spares || (now.locked_count == 4 && now.write_count == 0));
         (void)fetch_both();
@@ -208,30 +208,30 @@ transfer_contents(void)
 
     /* Sources wait for a slow client. The spare of a partition that was fetched is closed. */
     begin((struct trial){10}, true);
-    EXPECT(fetch_instant() == 0 && fetch_half(0) == 0);
+    EXPECT(fetch_snapshot() == 0 && fetch_half(0) == 0);
     pause_ms(2500);
     EXPECT(source_count() == 2);
     pause_ms(12500);
     EXPECT(source_count() == 2 && fetch_half(HALF) == 0);
     /* A second instant replaces the first. */
-    EXPECT(fetch_instant() == 0);
+    EXPECT(fetch_snapshot() == 0);
     pause_ms(20);
     EXPECT(source_count() == 4);
     end();
 
     /* Nothing is locked while the sources prepare, however long that takes. */
     begin((struct trial){10, .prepare_ms = 17000}, false);
-    EXPECT(fetch_instant() == 0 && now.capture_count == 2 && now.tick_count > 10);
+    EXPECT(fetch_snapshot() == 0 && now.capture_count == 2 && now.tick_count > 10);
     EXPECT(fetch_both() < 100);
     end();
 
     begin((struct trial){10, .prepare_ms = 100}, false);
     uint64_t begun_ns = skein_now_ns();
-    EXPECT(fetch_instant() == 0 && ms_since(begun_ns) < 300);
+    EXPECT(fetch_snapshot() == 0 && ms_since(begun_ns) < 300);
     end();
 
     begin((struct trial){10, .is_older = true}, true);
-    EXPECT(fetch_instant() == 0 && !fetch.instant && fetch_both() < 100);
+    EXPECT(fetch_snapshot() == 0 && !fetch.instant && fetch_both() < 100);
     end();
 }
 
@@ -268,15 +268,15 @@ fail_sources(void)
 
     /* With an instant only the spare can help, and a silent source is not waited for long. */
     begin((struct trial){10, .failure_count = 1}, true);
-    EXPECT(fetch_instant() == 0 && fetch_half(0) == 0 && now.write_count == 2);
+    EXPECT(fetch_snapshot() == 0 && fetch_half(0) == 0 && now.write_count == 2);
     now.failure_count = 2;
     EXPECT_ERROR(fetch_half(HALF), -SKEIN_EAGAIN, "(slots 8192-16383) is unavailable (EIO)");
     now.silent_count = 1;
-    EXPECT(fetch_instant() == 0 && fetch_both() / 100 == 25);
+    EXPECT(fetch_snapshot() == 0 && fetch_both() / 100 == 25);
     abandon();
     begin((struct trial){10, .silent_count = 1}, false);
     uint64_t begun_ns = skein_now_ns();
-    EXPECT(fetch_instant() == 0 && fetch_half(0) == -SKEIN_EAGAIN);
+    EXPECT(fetch_snapshot() == 0 && fetch_half(0) == -SKEIN_EAGAIN);
     EXPECT(ms_since(begun_ns) >= TIMEOUT_MS);
     abandon();
 
@@ -284,23 +284,23 @@ fail_sources(void)
     begin((struct trial){10, .capture_status = -ENOMEM}, true);
     fetch.timeout_ns = 300 * SIM_MS;
     begun_ns = skein_now_ns();
-    EXPECT_ERROR(fetch_instant(), -SKEIN_ENOLEADER, "(slots 0-8191) is unavailable (ENOMEM)");
+    EXPECT_ERROR(fetch_snapshot(), -SKEIN_ENOLEADER, "(slots 0-8191) is unavailable (ENOMEM)");
     EXPECT(ms_since(begun_ns) / 300 == 3 && now.tick_count > 2);
     end();
 
     /* A source that has reported its failure is released, so the attempts never use up all 32. */
     begin((struct trial){10, .capture_status = -EIO}, false);
-    EXPECT_ERROR(fetch_instant(), -SKEIN_ENOLEADER, "(slots 0-8191) is unavailable (EIO)");
+    EXPECT_ERROR(fetch_snapshot(), -SKEIN_ENOLEADER, "(slots 0-8191) is unavailable (EIO)");
     EXPECT(now.capture_count > 2 * 32);
     end();
     begin((struct trial){10, .capture_status = -ENOMEM, .spares_first_half = true}, true);
     fetch.timeout_ns = 100 * SIM_MS;
-    EXPECT_ERROR(fetch_instant(), -SKEIN_ENOLEADER, "(slots 8192-16383) is unavailable");
+    EXPECT_ERROR(fetch_snapshot(), -SKEIN_ENOLEADER, "(slots 8192-16383) is unavailable");
 
     /* So is a partition whose replicas have another generation than the map shows. */
     now.capture_status = 0;
     fetch.shard->map->partitions[fetch.shard->map->count - 1].generation++;
-    EXPECT_ERROR(fetch_instant(), -SKEIN_EMOVED, "(slots 8192-16383) is unavailable");
+    EXPECT_ERROR(fetch_snapshot(), -SKEIN_EMOVED, "(slots 8192-16383) is unavailable");
     fetch.shard->map->partitions[fetch.shard->map->count - 1].generation--;
     abandon();
     increment_all();
@@ -314,19 +314,19 @@ fail_the_fetch(void)
     open_sources();
     for (int has_instant = 0; has_instant <= 1; has_instant++) {
         begin((struct trial){10}, true);
-        EXPECT(!has_instant || fetch_instant() == 0);
+        EXPECT(!has_instant || fetch_snapshot() == 0);
         sim_disk_faults(disk_of(1))->intercept = fail_writes;
         EXPECT_ERROR(fetch_half(0), -ENOSPC, "cannot use a temporary file");
         sim_disk_faults(disk_of(1))->intercept = NULL;
         EXPECT(now.write_count == 1);
         now = (struct trial){10, .tick_status = -EPIPE};
-        EXPECT(!has_instant || fetch_instant() == 0);
+        EXPECT(!has_instant || fetch_snapshot() == 0);
         EXPECT_ERROR(fetch_half(0), -EPIPE, "the client has gone");
         EXPECT(now.write_count == 1);
         abandon();
     }
     begin((struct trial){10, .prepare_ms = 700, .tick_status = -EPIPE}, false);
-    EXPECT_ERROR(fetch_instant(), -EPIPE, "the client has gone");
+    EXPECT_ERROR(fetch_snapshot(), -EPIPE, "the client has gone");
     EXPECT_ERROR(transfer_fetch_read(&fetch, &byte, 1, 0), -EIO, "cannot use a temporary file");
     transfer_fetch_close(&fetch, -EIO);
     EXPECT(strstr(t.why, "cannot use a temporary file") && now.tick_count == 1);
@@ -340,7 +340,7 @@ fail_the_fetch(void)
         begin((struct trial){10}, true);
         last->pruning = fetch.awaits_pruning = true;
         fetch.timeout_ns = 100 * SIM_MS;
-        EXPECT_ERROR(has_instant ? fetch_instant() : fetch_half(HALF), -SKEIN_EMOVED,
+        EXPECT_ERROR(has_instant ? fetch_snapshot() : fetch_half(HALF), -SKEIN_EMOVED,
                      "is still dropping the keys of a split");
         EXPECT(now.capture_count == 0);
         last->pruning = false;
@@ -458,7 +458,7 @@ avoid_lost_nodes(void)
         fetch.shard->hints[t.all[i].id].partition = t.all[i].id;
         fetch.shard->hints[t.all[i].id].leader = 3;
     }
-    EXPECT(fetch_instant() == 0);
+    EXPECT(fetch_snapshot() == 0);
     cut(1, 3);
     EXPECT(fetch_both() / 100 == 25);
     abandon();

@@ -368,8 +368,8 @@ passing_troubles(void)
            0);
     json_decref(checks);
 
-    admin->replica->host->rival.met_node = 9;
-    admin->replica->host->rival.met_ns = skein_now_ns();
+    admin->replica->host->foreign_cluster.met_node = 9;
+    admin->replica->host->foreign_cluster.met_ns = skein_now_ns();
     (void)next_report();
     SAYS(admin, "get-cluster", "node 1: it hears a node 9 of another cluster");
     raft_become_follower(second->raft, raft_term(second->raft), RAFT_NONE);

@@ -186,12 +186,12 @@ refusals(void)
 static void
 limits(void)
 {
-    const size_t quarter = 2 * letter_cost(1);
+    const size_t quarter = 2 * mailbox_msg_cost(1);
     open_sender(NULL, 4 * quarter);
     open_receiver();
     close_receiver();
-    EXPECT_IS(TRY_SEND(scene_text(4 * quarter - letter_cost(0) + 1), 0), -SKEIN_ETOOBIG);
-    SEND(scene_text(4 * quarter - letter_cost(0)), .timeout_ns = SECOND);
+    EXPECT_IS(TRY_SEND(scene_text(4 * quarter - mailbox_msg_cost(0) + 1), 0), -SKEIN_ETOOBIG);
+    SEND(scene_text(4 * quarter - mailbox_msg_cost(0)), .timeout_ns = SECOND);
     EXPECT_IS(skein_cluster_send(a.cluster, &a.self.id, "s", 1, NULL, NULL, 0), -SKEIN_ETIMEDOUT);
     FLUSH(1300 * MS);
 

@@ -718,22 +718,22 @@ bad_messages(void)
                                 replicas_why) == 0);
     scene_sleep(2 * SECOND);
     static const uint8_t kinds[] = {ENVELOPE_RAFT, ENVELOPE_FORWARD, ENVELOPE_FORWARD_REPLY,
-                                    ENVELOPE_CARD, ENVELOPE_WISH};
+                                    ENVELOPE_STATUS_MSG, ENVELOPE_PENDING_CHANGE};
     for (size_t i = 0; i < BASE_COUNT_OF(kinds); i++)
         check_cuts(&last[kinds[i]]);
     expect_field(&last[ENVELOPE_FORWARD], 25, 8, 1, 0);
     expect_field(&last[ENVELOPE_FORWARD], 33, 1, 0x40 | ENVELOPE_MORE, 0x40 | ENVELOPE_REQUEST_END);
     expect_field(&last[ENVELOPE_FORWARD_REPLY], 29, 1, 0x80 | ENVELOPE_PIECE,
                  0x80 | ENVELOPE_OUTCOME_END);
-    expect_field(&last[ENVELOPE_CARD], 1, 1, 7, 0);
-    expect_field(&last[ENVELOPE_CARD], 2, 1, RAFT_RANK_MAX, RAFT_RANK_MAX + 1);
-    expect_field(&last[ENVELOPE_WISH], 1, 1, 1, 2);
-    expect_field(&last[ENVELOPE_WISH], 26, 8, 1, 0);
-    expect_field(&last[ENVELOPE_WISH], 35, 4, INT32_MAX, 1u + INT32_MAX);
-    expect_field(&last[ENVELOPE_WISH], 40, 1, ' ', ' ' - 1);
-    static const size_t card_bytes[] = {21, 29, 33, 65, 75};
-    for (size_t version = 1; version <= BASE_COUNT_OF(card_bytes); version++) {
-        wire_put_raw(&out, last[ENVELOPE_CARD].data, card_bytes[version - 1]);
+    expect_field(&last[ENVELOPE_STATUS_MSG], 1, 1, 7, 0);
+    expect_field(&last[ENVELOPE_STATUS_MSG], 2, 1, RAFT_RANK_MAX, RAFT_RANK_MAX + 1);
+    expect_field(&last[ENVELOPE_PENDING_CHANGE], 1, 1, 1, 2);
+    expect_field(&last[ENVELOPE_PENDING_CHANGE], 26, 8, 1, 0);
+    expect_field(&last[ENVELOPE_PENDING_CHANGE], 35, 4, INT32_MAX, 1u + INT32_MAX);
+    expect_field(&last[ENVELOPE_PENDING_CHANGE], 40, 1, ' ', ' ' - 1);
+    static const size_t status_msg_bytes[] = {21, 29, 33, 65, 75};
+    for (size_t version = 1; version <= BASE_COUNT_OF(status_msg_bytes); version++) {
+        wire_put_raw(&out, last[ENVELOPE_STATUS_MSG].data, status_msg_bytes[version - 1]);
         out.data[1] = (uint8_t)version;
         check_cuts(&out);
         out.count = 0;

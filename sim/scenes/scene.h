@@ -34,7 +34,7 @@ struct scene {
 
 extern const struct scene admin_scenes[], admin_http_scenes[], admin_peer_scenes[],
     admin_status_scenes[], cluster_limit_scenes[], data_node_scenes[], link_socket_scenes[],
-    pilot_scenes[];
+    reconciler_scenes[];
 extern const struct scene gossip_scenes[], formation_scenes[], cluster_scenes[], message_scenes[],
     link_scenes[], replica_scenes[], request_scenes[], mdns_scenes[], shortage_scenes[];
 

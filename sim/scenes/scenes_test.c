@@ -22,7 +22,7 @@ static const struct {
              {"admin_http", admin_http_scenes},
              {"admin_status", admin_status_scenes},
              {"data_node", data_node_scenes},
-             {"pilot", pilot_scenes},
+             {"reconciler", reconciler_scenes},
              {"cluster_limits", cluster_limit_scenes},
              {"gossip", gossip_scenes},
              {"formation", formation_scenes},

@@ -14,7 +14,7 @@
 
 #include "kv/caller.h"
 #include "kv/command/command.h"
-#include "tests/support/face_fake.h"
+#include "tests/support/server_fake.h"
 #include "resp/resp.h"
 #include "skein/error.h"
 

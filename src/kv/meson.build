@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # The machine's side: what every member carries out alike.
 kv_machine_sources = files('command/batch.c', 'command/category.c', 'command/command.c', 'machine/exec/command_data.c', 'machine/exec/command_edition.c', 'machine/exec/exec.c', 'machine/exec/exec_bit.c',
-  'machine/exec/exec_expire.c', 'machine/exec/exec_float.c', 'machine/exec/exec_key.c', 'machine/exec/exec_look.c', 'machine/exec/exec_scan.c', 'machine/exec/exec_script.c', 'machine/exec/exec_set.c', 'machine/exec/exec_watch.c', 'machine/exec/exec_string.c', 'command/glob.c',
+  'machine/exec/exec_expire.c', 'machine/exec/exec_float.c', 'machine/exec/exec_key.c', 'machine/exec/exec_look.c', 'machine/exec/exec_scan.c', 'machine/exec/exec_script.c', 'machine/exec/exec_string_set.c', 'machine/exec/exec_watch.c', 'machine/exec/exec_string.c', 'command/glob.c',
   'machine/keyspace.c', 'machine/machine.c', 'machine/machine_disk.c', 'machine/machine_open.c', 'machine/machine_prepare.c', 'command/reply.c',
   'script/script_compile.c', 'script/script_lex.c', 'script/script_lib.c', 'script/script_run.c', 'script/script_value.c')
 kv_machine_sources += files('machine/exec/exec_stream.c', 'machine/exec/exec_stream_claim.c', 'machine/exec/exec_stream_group.c',
@@ -11,55 +11,55 @@ kv_machine_sources += files('machine/exec/exec_bitmap.c', 'machine/exec/exec_geo
   'machine/exec/exec_hyperloglog.c', 'machine/exec/exec_lcs.c', 'machine/exec/exec_sort.c', 'machine/geo.c', 'machine/keyspace_edit.c',
   'machine/exec/exec_evict.c', 'machine/usage.c')
 kv_machine_sources += files('command/command_keys.c', 'machine/exec/exec_args.c', 'machine/exec/exec_block.c',
-  'machine/exec/exec_hash.c', 'machine/exec/exec_list.c', 'machine/exec/exec_pop.c', 'machine/collection.c', 'machine/exec/exec_members.c',
+  'machine/exec/exec_hash.c', 'machine/exec/exec_list.c', 'machine/exec/exec_pop.c', 'machine/collection.c', 'machine/exec/exec_sets.c',
   'machine/exec/exec_combine.c', 'machine/exec/exec_random.c', 'machine/exec/exec_zset.c', 'machine/exec/exec_zset_range.c',
   'machine/keyspace_flush.c', 'machine/keyspace_state.c', 'machine/keyspace_walk.c', 'machine/object.c',
   'machine/tree_object.c', 'machine/tree_read.c', 'machine/tree_write.c')
-# The face's side: what clients see.
-kv_face_sources = files('caller.c', 'server/local/command_local.c', 'server/conn/conn.c', 'server/conn/conn_buffer.c', 'server/conn/conn_error.c',
-  'server/combine.c', 'server/conn/conn_turn.c', 'server/conn/conn_multi.c', 'server/conn/conn_session.c', 'server/conn/conn_snapshot.c', 'server/conn/conn_spread.c', 'server/conn/conn_watch.c',
-  'group/expire.c', 'server/face.c', 'server/face_metrics.c', 'group/group_stats.c', 'server/local/local_client.c', 'server/local/local_cluster.c', 'server/local/local_command.c', 'server/local/local_config.c', 'server/local/local_info.c',
+# The server's side: what clients see.
+kv_server_sources = files('caller.c', 'server/local/command_local.c', 'server/conn/conn.c', 'server/conn/conn_buffer.c', 'server/conn/conn_error.c',
+  'server/combine.c', 'server/conn/conn_turn.c', 'server/conn/conn_multi.c', 'server/conn/conn_session.c', 'server/conn/conn_snapshot.c', 'server/conn/conn_scatter.c', 'server/conn/conn_watch.c',
+  'group/expire.c', 'server/server.c', 'server/server_metrics.c', 'group/group_stats.c', 'server/local/local_client.c', 'server/local/local_cluster.c', 'server/local/local_command.c', 'server/local/local_config.c', 'server/local/local_info.c',
   'server/local/local_script.c', 'server/local/local_session.c', 'server/local/local_skein.c', 'daemon/daemon.c', 'directory.c', 'node.c', 'group/node_metrics.c',
   'command/route.c', 'settings.c', 'lua/script_cache.c')
-kv_face_sources += files('server/blocking.c', 'server/conn/conn_block.c', 'server/conn/conn_evict.c')
-kv_face_sources += files('server/access.c', 'server/conn/conn_access.c', 'server/users.c')
-kv_face_sources += files('server/conn/conn_shortage.c', 'shortage.c', 'group/long_read.c')
+kv_server_sources += files('server/blocking.c', 'server/conn/conn_block.c', 'server/conn/conn_evict.c')
+kv_server_sources += files('server/access.c', 'server/conn/conn_access.c', 'server/users.c')
+kv_server_sources += files('server/conn/conn_shortage.c', 'shortage.c', 'group/long_read.c')
 kv_machine_sources += files('machine/changes.c', 'machine/fields.c', 'machine/exec/exec_hash_expire.c', 'machine/long_work.c', 'machine/exec/exec_prune.c')
-kv_face_sources += files('partition/cell.c', 'server/functions.c', 'partition/feed.c', 'partition/relay.c', 'partition/relay_old.c', 'partition/serve.c', 'partition/shards.c',
-  'server/wait.c', 'server/wait_serve.c', 'server/conn/conn_lend.c', 'server/conn/conn_lend_push.c', 'server/conn/conn_multi_mset.c',
-  'server/conn/conn_redirect.c', 'server/conn/conn_spread_reply.c', 'server/face_workers.c', 'server/submit.c')
-kv_face_sources += files('server/slowlog.c', 'group/layout.c', 'server/command_stats.c', 'server/face_edition.c',
+kv_server_sources += files('partition/part_replica.c', 'server/functions.c', 'partition/feed.c', 'partition/relay.c', 'partition/relay_old.c', 'partition/serve.c', 'partition/shards.c',
+  'server/wait.c', 'server/wait_serve.c', 'server/conn/conn_migrate.c', 'server/conn/conn_migrate_push.c', 'server/conn/conn_multi_mset.c',
+  'server/conn/conn_redirect.c', 'server/conn/conn_scatter_reply.c', 'server/server_workers.c', 'server/submit.c')
+kv_server_sources += files('server/slowlog.c', 'group/layout.c', 'server/command_stats.c', 'server/server_edition.c',
   'server/local/local_monitor.c', 'server/local/local_sentinel.c',
   'server/local/local_tracking.c', 'server/tracking.c', 'server/feed_follow.c')
-kv_face_sources += files('server/conn/conn_pause.c', 'server/local/local_latency.c', 'server/local/local_save.c')
+kv_server_sources += files('server/conn/conn_pause.c', 'server/local/local_latency.c', 'server/local/local_save.c')
 if not have_redis # caller.c needs the client even if the library leaves it out
   foreach name : ['call', 'commands', 'link', 'node', 'open', 'reply', 'scripts', 'session', 'wait', 'wire']
-    kv_face_sources += files('../db/redis' / name + '.c')
+    kv_server_sources += files('../db/redis' / name + '.c')
   endforeach
 endif
-kv_face_sources += files('admin/browse.c', 'admin/report.c')
-kv_face_sources += files('admin/admin.c', 'server/local/local_manage.c', 'server/local/local_partitions.c', 'server/local/local_slots.c')
+kv_server_sources += files('admin/browse.c', 'admin/report.c')
+kv_server_sources += files('admin/admin.c', 'server/local/local_manage.c', 'server/local/local_partitions.c', 'server/local/local_slots.c')
 kv_machine_sources += files('machine/exec/exec_dump.c', 'machine/exec/exec_function.c', 'machine/exec/exec_lua.c',
   'machine/exec/exec_publish.c', 'machine/machine_resolve.c', 'machine/overlay.c',
   'lua/lib_bit.c', 'lua/lib_json.c', 'lua/lib_json_decode.c', 'lua/lib_msgpack.c', 'lua/lib_redis.c',
   'lua/lib_struct.c', 'lua/library.c', 'lua/pattern.c', 'lua/reply.c', 'lua/sandbox.c', 'lua/vm.c',
   'rdb/crc64.c', 'rdb/import.c', 'rdb/input.c', 'rdb/packed.c', 'rdb/read_file.c', 'rdb/read_value.c', 'rdb/stream_read.c',
   'rdb/stream_write.c', 'rdb/write.c')
-kv_face_sources += files('server/conn/conn_push.c', 'server/conn/conn_sync.c', 'server/local/local_acl.c',
+kv_server_sources += files('server/conn/conn_push.c', 'server/conn/conn_sync.c', 'server/local/local_acl.c',
   'server/local/local_dispatch.c', 'server/local/local_docs.c', 'server/local/local_pubsub.c', 'server/notify.c', 'server/pubsub.c')
-kv_face_sources += files('backup/checkpoint_scan.c', 'backup/commands.c', 'backup/export.c', 'backup/source.c')
+kv_server_sources += files('backup/checkpoint_scan.c', 'backup/commands.c', 'backup/export.c', 'backup/source.c')
 
 kv_machine_sources += files('acl/rules.c')
-kv_face_sources += files('acl/account.c', 'server/rulebook.c', 'server/acl_log.c', 'server/conn/conn_login.c', 'server/conn/conn_permit.c')
+kv_server_sources += files('acl/account.c', 'server/acl_cache.c', 'server/acl_log.c', 'server/conn/conn_login.c', 'server/conn/conn_permit.c')
 kv_machine_sources += files('machine/exec/exec_share.c', 'machine/locking.c')
-kv_face_sources += files('server/txn/attempt.c', 'server/txn/divide.c', 'server/txn/gather.c', 'server/txn/remote.c',
+kv_server_sources += files('server/txn/attempt.c', 'server/txn/divide.c', 'server/txn/execute.c', 'server/txn/remote.c',
   'server/txn/remote_emit.c')
 
 # As LMDB, these are for the program alone.
 lua = dependency('lua5.1', include_type: 'system')
 lzf = dependency('liblzf', include_type: 'system')
 # Fused multiply-adds would make scores and distances differ between processors.
-kv_lib = static_library('skein_kv', kv_machine_sources, kv_face_sources, include_directories: inc,
+kv_lib = static_library('skein_kv', kv_machine_sources, kv_server_sources, include_directories: inc,
   c_args: '-ffp-contract=off', dependencies: [lua, lzf, admin_json])
 kv = declare_dependency(link_with: kv_lib, include_directories: inc,
   dependencies: [base, raft, obs, core, net, store, store_lmdb, resp, http, redis, db, replica, admin, partition, node, lua, lzf, cc.find_library('m'), tls])
@@ -79,16 +79,16 @@ if build_tests
     args: files('machine/fields_test_sample.bin'), suite: 'unit', protocol: 'exitcode')
   test('kv/tree', executable('kv_tree_test', 'machine/tree_test.c', kv_machine_fixture, dependencies: [kv, cmocka]),
     args: files('machine/tree_test_snapshot.bin'), suite: 'unit', protocol: 'exitcode', timeout: 120)
-  # The face over sockets, with a fake in place of replica and machine.
-  foreach t : ['caller', 'server/client', 'server/combine', 'server/conn/conn_lend', 'server/conn/conn_multi', 'server/face',
+  # The server over sockets, with a fake in place of replica and machine.
+  foreach t : ['caller', 'server/client', 'server/combine', 'server/conn/conn_migrate', 'server/conn/conn_multi', 'server/server',
     'server/groups', 'server/local/local', 'server/local/local_fence', 'server/local/local_report', 'server/split', 'server/submit']
-    test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', face_fake,
-      dependencies: [kv, cmocka]), suite: ['unit'] + (t == 'server/face' ? ['threads'] : []),
+    test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', server_fake,
+      dependencies: [kv, cmocka]), suite: ['unit'] + (t == 'server/server' ? ['threads'] : []),
       protocol: 'exitcode')
   endforeach
   # In virtual time. A function that a test defines replaces the library's.
   foreach t : ['conn/conn_block', 'conn/conn_limits', 'conn/conn_login', 'conn/conn_snapshot',
-    'face_edition', 'feed_follow', 'functions', 'rulebook', 'txn/attempt', 'wait']
+    'server_edition', 'feed_follow', 'functions', 'acl_cache', 'txn/attempt', 'wait']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', 'server' / t + '_test.c',
       kv_machine_fixture, dependencies: [kv, cmocka], link_args: '-Wl,--allow-multiple-definition'),
       suite: 'unit', protocol: 'exitcode')

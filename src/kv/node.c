@@ -6,11 +6,11 @@
 
 #include "cluster/partition/router.h"
 #include "core/housekeeping.h"
-#include "kv/server/rulebook.h"
+#include "kv/server/acl_cache.h"
 #include "kv/directory.h"
 #include "kv/group/expire.h"
 #include "kv/group/long_read.h"
-#include "kv/server/face.h"
+#include "kv/server/server.h"
 #include "kv/group/node_metrics.h"
 #include "kv/partition/shards.h"
 #include "kv/settings.h"
@@ -37,8 +37,8 @@ struct kv_node {
     struct skein_scope expirer_scope;
     struct node_replicas replicas;
     struct kv_shards *shards;
-    struct kv_rulebook *rulebook;
-    struct kv_face *face;
+    struct kv_acl_cache *acl_cache;
+    struct kv_server *server;
     struct kv_expirer expirer;
     struct partition_router router; /* for the recovery of transactions, without shards */
     struct kv_shortage shortage;
@@ -57,54 +57,54 @@ explain_spawn(int rc, char out_why[512])
 static int
 follow_users(struct kv_node *node, char out_why[512])
 {
-    return explain_spawn(kv_rulebook_start(node->rulebook, node->face), out_why);
+    return explain_spawn(kv_acl_cache_start(node->acl_cache, node->server), out_why);
 }
 
 static int
-open_face(struct kv_node *node, char out_why[512])
+open_server(struct kv_node *node, char out_why[512])
 {
     const struct kv_node_options *options = &node->options;
     uint32_t group_count =
         options->route_keys && node->replicas.root ? replica_group_count(node->replicas.root) : 1;
-    struct kv_face_options face = options->server;
+    struct kv_server_options server = options->server;
     skein_assert(!options->replica.machine_config); /* it was on the stack of kv_node_open */
-    face.replica = node->replicas.root;
-    face.node = options->replica.node;
-    face.is_member = node->replicas.root != NULL;
-    face.cluster_name = options->replica.cluster_name;
-    face.deferred = node->shards != NULL;
-    face.gather_cells = node->shards ? kv_shards_gather : NULL;
-    face.visit_cells = node->shards ? kv_cells_visit : NULL;
-    face.on_close = node->shards ? kv_shards_forget_face : NULL;
-    face.on_subscribe = node->shards ? kv_feed_expect_subscribers : NULL;
-    face.owner = node->shards;
-    face.group_count = group_count;
-    face.listen = options->listen;
-    face.command_timeout_ns = options->command_timeout_ns;
-    face.send_timeout_ns = 60 * SECOND_NS;
-    face.command_bytes_max = options->replica.command_bytes_max;
-    face.advertised = !options->route_keys || options->replica.group_count <= 1;
-    face.allow_plaintext = options->allow_plaintext;
-    face.client_descriptors_max = kv_resources_clients_max(&options->resources, group_count);
+    server.replica = node->replicas.root;
+    server.node = options->replica.node;
+    server.is_member = node->replicas.root != NULL;
+    server.cluster_name = options->replica.cluster_name;
+    server.deferred = node->shards != NULL;
+    server.sum_part_replicas = node->shards ? kv_shards_collect_stats : NULL;
+    server.visit_part_replicas = node->shards ? kv_part_replicas_visit : NULL;
+    server.on_close = node->shards ? kv_shards_forget_server : NULL;
+    server.on_subscribe = node->shards ? kv_feed_expect_subscribers : NULL;
+    server.owner = node->shards;
+    server.group_count = group_count;
+    server.listen = options->listen;
+    server.command_timeout_ns = options->command_timeout_ns;
+    server.send_timeout_ns = 60 * SECOND_NS;
+    server.command_bytes_max = options->replica.command_bytes_max;
+    server.advertised = !options->route_keys || options->replica.group_count <= 1;
+    server.allow_plaintext = options->allow_plaintext;
+    server.client_descriptors_max = kv_resources_clients_max(&options->resources, group_count);
     kv_long_reads_init(&node->long_reads);
-    face.guard = options->guard;
-    face.rulebook = node->rulebook =
-        kv_rulebook_open(&node->replicas.access, options->replica.data_dir);
-    face.long_reads = &node->long_reads;
-    face.shortage = options->resources.measure_disk ? &node->shortage : NULL;
-    int rc = face.shortage
-                 ? kv_shortage_start(face.shortage, node->replicas.root, node->shards,
+    server.guard = options->guard;
+    server.acl_cache = node->acl_cache =
+        kv_acl_cache_open(&node->replicas.access, options->replica.data_dir);
+    server.long_reads = &node->long_reads;
+    server.shortage = options->resources.measure_disk ? &node->shortage : NULL;
+    int rc = server.shortage
+                 ? kv_shortage_start(server.shortage, node->replicas.root, node->shards,
                                      &options->replica, &options->resources, &node->expirer_scope)
                  : 0;
     if (explain_spawn(rc, out_why) == 0)
-        rc = kv_face_open(&node->face, &face, out_why);
+        rc = kv_server_open(&node->server, &server, out_why);
     if (rc == 0 && !node->shards)
         rc = follow_users(node, out_why);
     if (rc < 0 || !node->replicas.root)
         return rc;
     for (uint32_t i = 0; i < group_count; i++)
         kv_machine_place(replica_machine(replica_group(node->replicas.root, i)),
-                         node->face->layout->parts[i].slots, skein_now_ns);
+                         node->server->layout->parts[i].slots, skein_now_ns);
     node->expirer = (struct kv_expirer){.replica = node->replicas.root,
                                         .group_count = group_count,
                                         .limits = options->server.limits,
@@ -118,41 +118,41 @@ open_face(struct kv_node *node, char out_why[512])
     return explain_spawn(rc, out_why);
 }
 
-/* Where only the TLS port faces the network, that is the one that clients can use. */
+/* Where only the TLS port servers the network, that is the one that clients can use. */
 static void
 advertise(struct kv_node *node)
 {
-    const struct kv_face *face = node->face;
-    bool tls = face->access.tls && net_addr_is_loopback(&face->addr) &&
-               !net_addr_is_loopback(&face->tls_addr) && node->options.advertise.addr.port == 0;
+    const struct kv_server *server = node->server;
+    bool tls = server->access.tls && net_addr_is_loopback(&server->addr) &&
+               !net_addr_is_loopback(&server->tls_addr) && node->options.advertise.addr.port == 0;
     node_replicas_advertise(&node->replicas, &node->options.advertise,
-                            tls ? &face->tls_addr : &face->addr);
+                            tls ? &server->tls_addr : &server->addr);
 }
 
 /* With a map, this node also stores what the clients of other nodes write. */
 static void
 evict_for_others(void *arg)
 {
-    struct kv_face *face = arg;
+    struct kv_server *server = arg;
     bool evicts = false;
     while (skein_sleep(housekeeping_deadline(evicts ? EVICT_NS : IDLE_EVICT_NS)) == 0)
-        if ((evicts = face->layout->epoch && face->options.shortage->evicts))
-            kv_face_evict(face);
+        if ((evicts = server->layout->epoch && server->options.shortage->evicts))
+            kv_server_evict(server);
 }
 
 static int
 start_shards(struct kv_node *node, char out_why[512])
 {
-    struct kv_face *face = node->face;
-    kv_face_open_workers(face);
-    int rc = kv_shards_start(node->shards, face, &node->replicas, out_why);
-    if (rc == 0 && face->options.shortage)
+    struct kv_server *server = node->server;
+    kv_server_open_workers(server);
+    int rc = kv_shards_start(node->shards, server, &node->replicas, out_why);
+    if (rc == 0 && server->options.shortage)
         rc = explain_spawn(
-            skein_spawn(&face->scope, "evictor", evict_for_others, face, SKEIN_STACK_SMALL),
+            skein_spawn(&server->scope, "evictor", evict_for_others, server, SKEIN_STACK_SMALL),
             out_why);
     if (rc == 0)
         rc = follow_users(node, out_why);
-    return rc < 0 ? rc : kv_face_accept(face, out_why);
+    return rc < 0 ? rc : kv_server_accept(server, out_why);
 }
 
 static int
@@ -217,7 +217,7 @@ kv_node_open(struct kv_node **out_node, const struct kv_node_options *options, c
     if (node->replicas.root)
         kv_node_metrics_open(node->replicas.root);
     if (rc == 0)
-        rc = open_face(node, out_why);
+        rc = open_server(node, out_why);
     if (rc == 0)
         advertise(node);
     if (rc == 0 && node->shards)
@@ -233,15 +233,15 @@ kv_node_open(struct kv_node **out_node, const struct kv_node_options *options, c
 void
 kv_node_update(struct kv_node *node, const struct kv_node_options *options)
 {
-    if (!node->face) /* it is stopping */
+    if (!node->server) /* it is stopping */
         return;
-    struct kv_face_options *face = &node->face->options;
-    kv_settings_copy_live(face, &options->server);
-    face->command_timeout_ns = options->command_timeout_ns;
-    skein_wake_one(&node->face->reaper_q); /* it closes idle clients */
-    kv_slowlog_trim(&node->face->slowlog, face->slowlog.entries_max);
-    node->face->pubsub.event_mask = face->event_mask;
-    (void)kv_follower_start(node->face);
+    struct kv_server_options *server = &node->server->options;
+    kv_settings_copy_live(server, &options->server);
+    server->command_timeout_ns = options->command_timeout_ns;
+    skein_wake_one(&node->server->reaper_q); /* it closes idle clients */
+    kv_slowlog_trim(&node->server->slowlog, server->slowlog.entries_max);
+    node->server->pubsub.event_mask = server->event_mask;
+    (void)kv_follower_start(node->server);
     node->expirer.command_timeout_ns = options->command_timeout_ns;
     if (node->options.resources.measure_disk)
         kv_shortage_set_limits(&node->shortage, &options->resources);
@@ -252,8 +252,8 @@ kv_node_update(struct kv_node *node, const struct kv_node_options *options)
     if (node->replicas.host)
         partition_host_update(node->replicas.host, &fitted);
     if (node->shards)
-        atomic_store(&node->shards->event_mask, face->event_mask);
-    kv_face_recall(node->face);
+        atomic_store(&node->shards->event_mask, server->event_mask);
+    kv_server_recall(node->server);
 }
 
 struct replica *
@@ -268,22 +268,22 @@ kv_node_partitions(struct kv_node *node)
     return node->shards ? node->shards->of[0]->partitions : NULL;
 }
 
-struct kv_face *
-kv_node_face(struct kv_node *node)
+struct kv_server *
+kv_node_server(struct kv_node *node)
 {
-    return node->face;
+    return node->server;
 }
 
 struct skein_addr
 kv_node_addr(const struct kv_node *node)
 {
-    return node->face->addr;
+    return node->server->addr;
 }
 
 struct skein_addr
 kv_node_tls_addr(const struct kv_node *node)
 {
-    return node->face->tls_addr;
+    return node->server->tls_addr;
 }
 
 struct node_replicas *
@@ -301,16 +301,16 @@ kv_node_wait(struct kv_node *node, char out_why[512])
 void
 kv_node_stop_accepting(struct kv_node *node)
 {
-    if (node->face)
-        kv_face_stop_accepting(node->face);
+    if (node->server)
+        kv_server_stop_accepting(node->server);
 }
 
 int
 kv_node_drain(struct kv_node *node, uint64_t deadline_ns)
 {
-    struct kv_face *face = node->face;
-    node->face = NULL;
-    kv_face_stop(face, deadline_ns);
+    struct kv_server *server = node->server;
+    node->server = NULL;
+    kv_server_stop(server, deadline_ns);
     return skein_now_ns() < deadline_ns ? 0 : -SKEIN_ETIMEDOUT;
 }
 
@@ -335,9 +335,9 @@ kv_node_stop_replica(struct kv_node *node, uint64_t deadline_ns)
 void
 kv_node_close(struct kv_node *node)
 {
-    skein_assert(!node->face && !node->shards && !node->replicas.root);
+    skein_assert(!node->server && !node->shards && !node->replicas.root);
     skein_metrics_remove(skein_shard_metrics(), &node->shortage);
-    kv_rulebook_close(node->rulebook);
+    kv_acl_cache_close(node->acl_cache);
     mem_free(node);
 }
 
@@ -353,7 +353,7 @@ kv_node_stop(struct kv_node *node)
     kv_node_stop_timers(node);
     /* Whatever uses the replicas has ended, and they no longer know the server. */
     skein_assert(node->expirer_scope.live_count == 0);
-    skein_assert(!node->shards || !node->shards->of[0]->face);
+    skein_assert(!node->shards || !node->shards->of[0]->server);
     uint64_t least_ns = skein_deadline_in(REPLICA_STOP_NS_MIN);
     kv_node_stop_replica(node, deadline_ns > least_ns ? deadline_ns : least_ns);
     skein_shield(false);

@@ -10,8 +10,8 @@
 #include "skein/fiber.h"
 
 /*
- * A whole node of the store: replica + machine + the RESP face. `skein serve` and the simulator run
- * this same function.
+ * A whole node of the store: replica + machine + the RESP server. `skein serve` and the simulator
+ * run this same function.
  */
 
 /* kv_node_options_init - the defaults of `skein serve`, from the rows of its flags. */
@@ -29,8 +29,8 @@ int kv_node_open(struct kv_node **out_node, const struct kv_node_options *option
 void kv_node_update(struct kv_node *node, const struct kv_node_options *options);
 /* kv_node_replica - the root's; NULL on a data node. */
 struct replica *kv_node_replica(struct kv_node *node);
-/* kv_node_face - the RESP server; NULL from kv_node_drain on. */
-struct kv_face *kv_node_face(struct kv_node *node);
+/* kv_node_server - the RESP server; NULL from kv_node_drain on. */
+struct kv_server *kv_node_server(struct kv_node *node);
 /* kv_node_partitions - those of shard 0, until kv_node_stop_replica; NULL without partitions. */
 struct partition_shard *kv_node_partitions(struct kv_node *node);
 /* kv_node_addr - where clients connect. */

@@ -17,7 +17,7 @@
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/scripting.h"
 #include "kv/partition/shards.h"
-#include "kv/server/face.h"
+#include "kv/server/server.h"
 #include "replica/locks/locks.h"
 #include "replica/locks/protocol.h"
 #include "replica/snapshot/backup.h"
@@ -106,15 +106,16 @@ parts_body(struct fixture *f)
     f->adjust = equip;
     if (!start(f))
         return;
-    struct kv_face *face = kv_node_face(f->node);
+    struct kv_server *server = kv_node_server(f->node);
     const struct machine *machine = kv_machine_of(replica_machine(kv_node_replica(f->node)));
-    CHECK(&f->check, machine->scripting->now_ns && machine->keys.usage && face->options.long_reads);
+    CHECK(&f->check,
+          machine->scripting->now_ns && machine->keys.usage && server->options.long_reads);
     expect(f, "SET k v", "+OK");
-    face->options.shortage->measure(face->options.shortage);
+    server->options.shortage->measure(server->options.shortage);
     CHECK(&f->check, expected_folders & KV_FOLDER_LOG);
     f->options.command_timeout_ns++;
     kv_node_update(f->node, &f->options);
-    CHECK(&f->check, face->options.command_timeout_ns == f->options.command_timeout_ns);
+    CHECK(&f->check, server->options.command_timeout_ns == f->options.command_timeout_ns);
 
     kv_node_stop_accepting(f->node);
     CHECK(&f->check, strncmp(call(f, "PING", (char[128]){0}), "failed", 6) == 0);
@@ -173,9 +174,9 @@ partitions_body(struct fixture *f)
     f->adjust = enable_partitions;
     if (!start(f))
         return;
-    const struct kv_face *face = kv_node_face(f->node);
-    struct kv_shards *shards = face->options.owner;
-    struct kv_shortage *shortage = face->options.shortage;
+    const struct kv_server *server = kv_node_server(f->node);
+    struct kv_shards *shards = server->options.owner;
+    struct kv_shortage *shortage = server->options.shortage;
     expect(f, "SET k v", "+OK");
     CHECK(&f->check, shards->room_bytes > 0);
     f->options.server.event_mask = 1;
@@ -213,7 +214,7 @@ audit_early(struct fixture *f)
 static uint64_t
 put_key(struct fixture *f, uint64_t allowance_bytes)
 {
-    struct kv_shortage *shortage = kv_node_face(f->node)->options.shortage;
+    struct kv_shortage *shortage = kv_node_server(f->node)->options.shortage;
     uint64_t left_bytes = UINT64_MAX;
     for (int i = 0; i < 20; i++) {
         struct skein_admin_key_call call = {SKEIN_ADMIN_PUT, "k", "v", 1, .deadline_ns = 1};
@@ -234,22 +235,22 @@ management_body(struct fixture *f)
         return;
     audit_early(f);
     expect(f, "SET k v", "+OK");
-    struct kv_face *face = kv_node_face(f->node);
+    struct kv_server *server = kv_node_server(f->node);
     const struct skein_admin_options given = SKEIN_ADMIN_OPTIONS_INIT;
-    face->options.command_timeout_ns++;
+    server->options.command_timeout_ns++;
     CHECK(&f->check, kv_admin_open(&f->admin, f->node, given, why) == 0);
     if (f->admin.admin) {
         const struct skein_admin_options *options = &f->admin.admin->options;
         CHECK(&f->check, options->loopback_peers_only &&
-                             options->timeout_ns == face->options.command_timeout_ns);
+                             options->timeout_ns == server->options.command_timeout_ns);
         CHECK(&f->check, put_key(f, 130) == 0);
         /* After a measurement, half of the new allowance is left. */
-        face->options.shortage->measure(face->options.shortage);
-        uint64_t allowance_bytes = face->options.shortage->allowance_bytes;
+        server->options.shortage->measure(server->options.shortage);
+        uint64_t allowance_bytes = server->options.shortage->allowance_bytes;
         CHECK(&f->check, put_key(f, 0) <= allowance_bytes / 2);
     }
     kv_admin_close(&f->admin);
-    CHECK(&f->check, !face->admin && !f->admin.admin);
+    CHECK(&f->check, !server->admin && !f->admin.admin);
     stop(f);
 }
 

@@ -229,7 +229,7 @@ static const struct skein_option rows[] = {
 
 /* What one SET needs beside its key and its value is far below 1 KiB. */
 static uint64_t
-largest_set_bytes(const struct kv_face_options *server)
+largest_set_bytes(const struct kv_server_options *server)
 {
     uint64_t value_bytes = server->limits.value_bytes_max;
     return server->limits.key_bytes_max + KIB +
@@ -304,7 +304,7 @@ check_access(const struct kv_settings *settings, char out_why[256])
 static int
 check_redirects(const struct kv_settings *settings, char out_why[256])
 {
-    const struct kv_face_options *server = &settings->store.server;
+    const struct kv_server_options *server = &settings->store.server;
     if (!server->redirects || server->redis_mode != KV_REDIS_STANDALONE)
         return 0;
     snprintf(out_why, 256,
@@ -314,7 +314,7 @@ check_redirects(const struct kv_settings *settings, char out_why[256])
 
 /* Settings that had room for the earlier default of 1 MiB remain valid. */
 static void
-fit_value_limit(struct kv_face_options *server, uint64_t room_bytes)
+fit_value_limit(struct kv_server_options *server, uint64_t room_bytes)
 {
     uint64_t rest_bytes = server->limits.key_bytes_max + KIB;
     if (room_bytes < largest_set_bytes(server))
@@ -324,7 +324,7 @@ fit_value_limit(struct kv_face_options *server, uint64_t room_bytes)
 
 /* A node may hold several copies of a value for a moment. */
 static void
-fit_to_memory(struct kv_face_options *server)
+fit_to_memory(struct kv_server_options *server)
 {
     uint64_t share_bytes = limits_memory() / 16;
     if (share_bytes > 0 && share_bytes < server->limits.value_bytes_max)
@@ -335,7 +335,7 @@ fit_to_memory(struct kv_face_options *server)
 static void
 derive(struct kv_settings *settings)
 {
-    struct kv_face_options *server = &settings->store.server;
+    struct kv_server_options *server = &settings->store.server;
     uint64_t *command_bytes = &settings->node.replica.command_bytes_max;
     struct kv_node_options defaults;
     kv_node_options_init(&defaults);
@@ -399,7 +399,7 @@ kv_settings_options(const struct kv_settings *settings, struct kv_node_options *
 }
 
 void
-kv_settings_copy_live(struct kv_face_options *to, const struct kv_face_options *from)
+kv_settings_copy_live(struct kv_server_options *to, const struct kv_server_options *from)
 {
     option_copy_live(rows, BASE_COUNT_OF(rows), offsetof(struct kv_settings, store.server), to,
                      from, sizeof *to);

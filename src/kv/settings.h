@@ -7,7 +7,7 @@
 
 /*
  * The options of `skein serve`: those of every node, and the store's. A flag of the store is a row
- * in settings.c that fills the field where it is used, usually one of struct kv_face_options. Its
+ * in settings.c that fills the field where it is used, usually one of struct kv_server_options. Its
  * default and its changes at run time follow from the row.
  */
 
@@ -26,7 +26,7 @@ struct skein_config_schema kv_settings_schema(struct skein_option out_rows[KV_RO
 void kv_settings_options(const struct kv_settings *settings, struct kv_node_options *out_options);
 
 /* kv_settings_copy_live - copy the server's options that may change at run time. */
-void kv_settings_copy_live(struct kv_face_options *to, const struct kv_face_options *from);
+void kv_settings_copy_live(struct kv_server_options *to, const struct kv_server_options *from);
 
 /* kv_parse_store - "memory" or "lmdb", into an enum kv_store. */
 skein_option_parse_fn kv_parse_store;

@@ -99,21 +99,21 @@ stats_of(const struct kv_shortage *shortage)
 {
     struct kv_machine_stats stats;
     kv_group_stats(shortage->replica, group_count(shortage), &stats);
-    kv_stats_add(&stats, &shortage->cell_stats);
+    kv_stats_add(&stats, &shortage->part_replica_stats);
     return stats;
 }
 
 /* Also frees what their deleted data holds. Suspends. */
 static void
-survey_cells(struct kv_shortage *shortage)
+survey_part_replicas(struct kv_shortage *shortage)
 {
     struct kv_survey survey = {.tends = true,
                                .policy = shortage->policy,
-                               .checkpoints = shortage->cells_want_checkpoint,
+                               .checkpoints = shortage->part_replicas_want_checkpoint,
                                .may_reuse = true};
-    shortage->cells_want_checkpoint = false;
-    kv_cells_survey(shortage->shards, &survey);
-    shortage->cell_stats = survey.stats;
+    shortage->part_replicas_want_checkpoint = false;
+    kv_part_replicas_survey(shortage->shards, &survey);
+    shortage->part_replica_stats = survey.stats;
 }
 
 static void
@@ -126,9 +126,9 @@ exchange_with_peers(struct kv_shortage *shortage)
         replica_report_shortage(shortage->replica, shortage->own);
     if (shortage->replica && !shortage->peers)
         shortage->peers = replica_peer_shortage(shortage->replica, &shortage->peer_node);
-    /* Lent connections have allowances of their own. */
-    if (shards && shards->of[0]->face && (shortage->own || shortage->peers > before))
-        kv_face_recall(shards->of[0]->face);
+    /* Migrated connections have allowances of their own. */
+    if (shards && shards->of[0]->server && (shortage->own || shortage->peers > before))
+        kv_server_recall(shards->of[0]->server);
 }
 
 static uint64_t
@@ -271,7 +271,7 @@ reclaim_all(struct kv_shortage *shortage)
     while (reclaim_some(shortage) && !skein_cancelled())
         skein_yield();
     if (shortage->shards)
-        survey_cells(shortage);
+        survey_part_replicas(shortage);
 }
 
 /* For a client's write, which must not be refused because of what it has just deleted. */
@@ -318,7 +318,7 @@ compact(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint
     shortage->compacted_state = state;
     shortage->compacted_kept_bytes = kept_bytes;
     shortage->compacted_ns = now_ns;
-    shortage->cells_want_checkpoint = true;
+    shortage->part_replicas_want_checkpoint = true;
     shortage->peak_data_bytes = stats->table.data_bytes;
     for (uint32_t i = 0; i < group_count(shortage); i++)
         replica_want_checkpoint(replica_group(shortage->replica, i));
@@ -345,7 +345,7 @@ trim(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint64_
         return;
     uint64_t ms = shortage->peak_memory_bytes / TRIM_BYTES_PER_MS;
     if (shortage->shards)
-        kv_cells_expect_work(shortage->shards, ms);
+        kv_part_replicas_expect_work(shortage->shards, ms);
     if (shortage->replica)
         replica_expect_work(shortage->replica, ms);
     shortage->peak_memory_bytes = stats->table.memory_bytes;

@@ -21,7 +21,7 @@
 
 static struct check check;
 static struct kv_shortage shortage;
-static struct kv_machine_stats *const data = &shortage.cell_stats;
+static struct kv_machine_stats *const data = &shortage.part_replica_stats;
 static struct {
     struct kv_disk_space space;
     int status;
@@ -166,9 +166,9 @@ looks_at_the_disk(void)
 static bool
 compacts_within(uint64_t ms)
 {
-    shortage.cells_want_checkpoint = false;
+    shortage.part_replicas_want_checkpoint = false;
     pause_ms(ms);
-    return shortage.cells_want_checkpoint;
+    return shortage.part_replicas_want_checkpoint;
 }
 
 static bool

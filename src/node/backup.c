@@ -108,7 +108,7 @@ static int
 fetch_all(struct backup *backup)
 {
     struct transfer_fetch *fetch = &backup->fetch;
-    int rc = transfer_fetch_instant(fetch, PARTS_STATE, 0);
+    int rc = transfer_fetch_snapshot(fetch, PARTS_STATE, 0);
     if (rc < 0)
         return rc;
     fetch->begin = backup->count = 0;

@@ -20,8 +20,8 @@ object_to_discovery(const struct node_settings *settings)
                        cluster->learner
                    ? "--expect, --secret-file, --gossip and --spare-learner need --discover"
                    : NULL;
-    if (cluster->pilot)
-        return NULL; /* the number and the peers are from its seat */
+    if (cluster->reconciler)
+        return NULL; /* the number and the peers are from its node assignment */
     if (replica->node || settings->peers.count || node_keys_has_ticket(&settings->keys))
         return "--discover finds the node's number and peers: leave out --node, --peers and "
                "--ticket";

@@ -8,7 +8,7 @@
 #include "cluster/admin/insight.h"
 #include "node/node.h"
 #include "base/utf8.h"
-#include "cluster/recovery/pilot.h"
+#include "cluster/recovery/reconciler.h"
 #include "cluster/partition/owner.h"
 #include "net/addr.h"
 #include "obs/log.h"
@@ -77,7 +77,7 @@ node_discovery_open(struct node *node, char out_why[512])
     char listen[NET_ADDR_TEXT_BYTES];
     void *secret_file = NULL;
     fill_defaults(settings);
-    struct pilot_options options = {
+    struct reconciler_options options = {
         .cluster = {.cluster_name = replica->cluster_name,
                     .key = settings->keys.key_path ? &settings->keys.key : NULL,
                     .listen = net_addr_format(&cluster->gossip, listen),
@@ -97,7 +97,7 @@ node_discovery_open(struct node *node, char out_why[512])
     if (rc == 0)
         rc = read_secret(cluster->secret_path, &secret_file, &options.cluster, out_why);
     if (rc == 0)
-        rc = pilot_open(&cluster->pilot, &options, out_why);
+        rc = reconciler_open(&cluster->reconciler, &options, out_why);
     skein_free(secret_file);
     if (rc == 0)
         out_why[0] = '\0';
@@ -105,15 +105,15 @@ node_discovery_open(struct node *node, char out_why[512])
 }
 
 int
-node_discovery_take_seat(struct node_settings *settings, char out_why[512])
+node_discovery_take_assignment(struct node_settings *settings, char out_why[512])
 {
-    struct seat seat;
+    struct assignment assignment;
     char text[SKEIN_PUBLIC_KEY_TEXT_BYTES];
-    int rc = pilot_take_seat(settings->discovery.pilot, &seat, out_why);
+    int rc = reconciler_take_assignment(settings->discovery.reconciler, &assignment, out_why);
     if (rc < 0)
         return rc;
-    settings->keys.key = *pilot_key(settings->discovery.pilot);
-    if (!skein_public_key_equal(&roster_find(&seat.roster, seat.node)->key,
+    settings->keys.key = *reconciler_key(settings->discovery.reconciler);
+    if (!skein_public_key_equal(&roster_find(&assignment.roster, assignment.node)->key,
                                 &settings->keys.key.public_key)) {
         snprintf(out_why, 512,
                  "%.300s belongs to a node with another key; give the --key of its first start, or "
@@ -121,11 +121,11 @@ node_discovery_take_seat(struct node_settings *settings, char out_why[512])
                  settings->replica.data_dir);
         return -SKEIN_EIDENTITY;
     }
-    settings->replica.node = seat.node;
-    settings->replica.join = seat.kind == SEAT_INVITED;
-    settings->peers.count = seat.roster.count;
-    memcpy(settings->peers.list, seat.roster.peers, sizeof settings->peers.list);
-    obs_log(OBS_INFO, "serve", "identity", "node=%u key=%s data=%.200s", seat.node,
+    settings->replica.node = assignment.node;
+    settings->replica.join = assignment.kind == ASSIGNMENT_INVITED;
+    settings->peers.count = assignment.roster.count;
+    memcpy(settings->peers.list, assignment.roster.peers, sizeof settings->peers.list);
+    obs_log(OBS_INFO, "serve", "identity", "node=%u key=%s data=%.200s", assignment.node,
             skein_public_key_format(&settings->keys.key.public_key, text),
             settings->replica.data_dir);
     return node_settings_check(settings, out_why);
@@ -134,8 +134,8 @@ node_discovery_take_seat(struct node_settings *settings, char out_why[512])
 void
 node_discovery_apply(struct node_discovery *cluster, struct link_tcp_options *link)
 {
-    link->locate = cluster->pilot ? pilot_locate : NULL;
-    link->locate_arg = cluster->pilot;
+    link->locate = cluster->reconciler ? reconciler_locate : NULL;
+    link->locate_arg = cluster->reconciler;
 }
 
 int
@@ -148,9 +148,9 @@ node_discovery_run(struct node *node, char out_why[512])
         clients = node->tls_addr;
     bool is_unknown = net_addr_is_unspecified(&clients) && settings->advertise.addr.port == 0;
     if (node->admin)
-        admin_use_standbys(node->admin, pilot_standbys, cluster->pilot);
-    int rc = pilot_run(cluster->pilot, node->replicas->root, &node->replicas->detector,
-                       is_unknown ? clients.port : 0);
+        admin_use_standbys(node->admin, reconciler_standbys, cluster->reconciler);
+    int rc = reconciler_run(cluster->reconciler, node->replicas->root, &node->replicas->detector,
+                            is_unknown ? clients.port : 0);
     cluster->must_retire = rc < 0;
     if (rc < 0)
         snprintf(out_why, 512, "the leader has given this node's number to another node");
@@ -163,9 +163,9 @@ node_discovery_on_end(struct node_settings *settings, struct replica *replica, i
 {
     struct node_discovery *cluster = &settings->discovery;
     struct replica_member members[RAFT_MEMBERS_MAX];
-    if (failure != -SKEIN_EREMOVED || !cluster->pilot ||
+    if (failure != -SKEIN_EREMOVED || !cluster->reconciler ||
         !(settings->partitions.replace_after_ns || cluster->must_retire) ||
-        pilot_retire(cluster->pilot) < 0)
+        reconciler_retire(cluster->reconciler) < 0)
         return failure;
     /* A node that has not applied its removal was away, so no operator asked it to stop. It exits
      * with a failure, after which a supervisor starts it again. */
@@ -182,8 +182,8 @@ node_discovery_on_end(struct node_settings *settings, struct replica *replica, i
 void
 node_discovery_close(struct node_discovery *cluster)
 {
-    pilot_close(cluster->pilot);
-    cluster->pilot = NULL;
+    reconciler_close(cluster->reconciler);
+    cluster->reconciler = NULL;
 }
 
 #else /* Opening fails, so there is never anything to do. */
@@ -196,7 +196,7 @@ node_discovery_open(struct node *node, char out_why[512])
 }
 
 int
-node_discovery_take_seat(struct node_settings *settings, char out_why[512])
+node_discovery_take_assignment(struct node_settings *settings, char out_why[512])
 {
     return -EOPNOTSUPP;
 }

@@ -16,15 +16,16 @@ struct node_discovery {
     struct skein_addr gossip; /* port 0: the default */
     bool learner;
 
-    struct pilot *pilot; /* set by node_discovery_open */
+    struct reconciler *reconciler; /* set by node_discovery_open */
     bool must_retire;
 };
 
 /* These suspend, and need --discover. */
 int node_discovery_open(struct node *node, char out_why[512]) SKEIN_MUST_CHECK;
-/* node_discovery_take_seat - fill in the node's number, peers and key.
+/* node_discovery_take_assignment - fill in the node's number, peers and key.
  * **Returns** 0; -SKEIN_EAGAIN while it is a standby; another error with a line in @out_why. */
-int node_discovery_take_seat(struct node_settings *settings, char out_why[512]) SKEIN_MUST_CHECK;
+int node_discovery_take_assignment(struct node_settings *settings,
+                                   char out_why[512]) SKEIN_MUST_CHECK;
 /* node_discovery_run - until it is cancelled. **Returns** 0; -SKEIN_EREMOVED with @out_why. */
 int node_discovery_run(struct node *node, char out_why[512]);
 

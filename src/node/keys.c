@@ -73,7 +73,7 @@ check_cluster(const char *dir, const struct ticket *ticket, char out_why[512])
 {
     struct identity identity;
     char why[512];
-    if (identity_read(dir, &identity, why) < 0 || identity.state == GENESIS_UNBORN ||
+    if (identity_read(dir, &identity, why) < 0 || identity.state == BOOTSTRAP_UNINITIALIZED ||
         identity.recovered ||
         !memcmp(identity.map.cluster, ticket->cluster, sizeof ticket->cluster))
         return 0;

@@ -21,7 +21,7 @@ struct node_keys {
     /* Filled by node_keys_load. */
     struct skein_key key, previous;
     struct bytes ticket;
-    char cluster_name[GENESIS_NAME_BYTES_MAX + 1];
+    char cluster_name[BOOTSTRAP_NAME_BYTES_MAX + 1];
     char data_dir[32];
     struct skein_addr listen;
 };

@@ -12,9 +12,9 @@
 #include "skein/shard.h"
 #include "skein/tls.h"
 
-/* Between two looks for names that do not resolve yet, and for a seat. */
+/* Between two looks for names that do not resolve yet, and for a node assignment. */
 #define NAMES_NS UINT64_C(1000000000)
-#define SEAT_NS UINT64_C(100000000)
+#define ASSIGNMENT_NS UINT64_C(100000000)
 
 void
 node_init(struct node *node)
@@ -76,15 +76,15 @@ await_names(struct node *node, char out_why[512])
 
 /* Until this node is a founder or is invited. A standby stays here. */
 static int
-await_seat(struct node *node, void (*on_standby)(void), char out_why[512])
+await_assignment(struct node *node, void (*on_standby)(void), char out_why[512])
 {
     int rc = node_discovery_open(node, out_why);
     for (bool said = false; rc == 0 && !node->is_interrupted; said = true) {
-        if ((rc = node_discovery_take_seat(node->settings, out_why)) != -SKEIN_EAGAIN)
+        if ((rc = node_discovery_take_assignment(node->settings, out_why)) != -SKEIN_EAGAIN)
             return rc;
         if (!said && on_standby)
             on_standby();
-        rc = pause_for(node, SEAT_NS, out_why);
+        rc = pause_for(node, ASSIGNMENT_NS, out_why);
     }
     return rc;
 }
@@ -96,7 +96,7 @@ node_find_place(struct node *node, void (*on_standby)(void), char out_why[512])
     if (rc == 0 && node->settings->names.count > 0)
         rc = await_names(node, out_why);
     if (rc == 0 && node->settings->discovery.discover)
-        rc = await_seat(node, on_standby, out_why);
+        rc = await_assignment(node, on_standby, out_why);
     return rc;
 }
 

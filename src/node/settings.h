@@ -68,7 +68,7 @@ struct skein_config_schema node_schema(struct skein_option *out_rows, unsigned s
 /* node_settings_complain - a schema's `check`: the node is among its peers, the options fit each
  * other, and plaintext stays on loopback. */
 void node_settings_complain(struct skein_config *config, void *settings);
-/* node_settings_check - the same, after a ticket or a seat has changed the settings.
+/* node_settings_check - the same, after a ticket or a node assignment has changed the settings.
  * **Returns** 0; -SKEIN_EINVALID with the first problem in @out_why. */
 int node_settings_check(struct node_settings *settings, char out_why[256]) SKEIN_MUST_CHECK;
 

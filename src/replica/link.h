@@ -147,7 +147,7 @@ struct replica_link {
     const struct replica_keys *keys; /* NULL: the link is plaintext only */
     uint16_t listen_port;            /* for messages */
     /* A node that lists only itself listens this long for members of an earlier cluster before it
-     * serves a new one (replica/peer/rival.h). */
+     * serves a new one (replica/peer/foreign_cluster.h). */
     uint64_t await_members_ns;
 };
 

@@ -66,7 +66,8 @@ struct link_versions {
 /* link_versions_choose - the highest that is in both; 0: none. */
 uint16_t link_versions_choose(struct link_versions ours, struct link_versions theirs);
 
-/* What a node says about its cluster (replica/peer/rival.h). 16 bytes id | u8 flags (1, 2) */
+/* What a node says about its cluster (replica/peer/foreign_cluster.h). 16 bytes id | u8 flags (1,
+ * 2) */
 struct link_claim {
     uint8_t cluster[16]; /* all zero: it has none yet, or does not say */
     bool serves;         /* the cluster has a leader */

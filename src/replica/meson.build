@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 replica_lib = static_library('skein_replica',
-  'membership/cluster_id.c', 'membership/genesis.c', 'membership/genesis_codec.c',
+  'membership/cluster_id.c', 'membership/bootstrap.c', 'membership/bootstrap_codec.c',
   'membership/identity.c', 'membership/peers.c', 'membership/roster.c', 'membership/witness.c',
   'keys/join.c', 'keys/ticket.c',
   'wire/edition.c', 'wire/entry.c', 'wire/envelope.c', 'wire/link_frame.c',
@@ -11,17 +11,17 @@ replica_lib = static_library('skein_replica',
   'session/sessions_record.c', 'session/sessions_stream.c',
   'state/host.c', 'state/log_clock.c', 'state/replica.c', 'state/signal.c', 'state/throttle.c',
   'state/trusted_time.c',
-  'send/beat.c', 'send/busy.c', 'send/outbox.c', 'send/pause.c', 'send/thrift.c',
-  'txn/coordinator.c', 'txn/instant.c', 'txn/participant.c',
-  'request/answer.c', 'request/forward.c', 'request/forward_long.c', 'request/forward_serve.c', 'request/gather.c',
+  'send/beat.c', 'send/busy.c', 'send/outbox.c', 'send/pause.c', 'send/deferred_append.c',
+  'txn/coordinator.c', 'txn/txn_snapshot.c', 'txn/participant.c',
+  'request/answer.c', 'request/forward.c', 'request/forward_long.c', 'request/forward_serve.c', 'request/group_commit.c',
   'request/parking.c', 'request/prepare.c', 'request/read_round.c', 'request/reads.c',
   'request/relay.c', 'request/request.c', 'request/timing.c', 'request/wave.c', 'request/window.c',
   'control/control.c', 'control/edition_raise.c', 'control/fence.c', 'control/inspect.c',
   'control/side.c', 'control/txn_recovery.c',
   'reconfig/admission.c', 'reconfig/hint.c', 'reconfig/keys.c', 'reconfig/member_change.c',
   'reconfig/member_change_begin.c', 'reconfig/member_change_groups.c',
-  'reconfig/member_change_peers.c', 'reconfig/steer.c', 'reconfig/wish.c',
-  'peer/balance.c', 'peer/card.c', 'peer/former.c', 'peer/rival.c', 'peer/twin.c',
+  'reconfig/member_change_peers.c', 'reconfig/steer.c', 'reconfig/pending_change.c',
+  'peer/balance.c', 'peer/status_msg.c', 'peer/former.c', 'peer/foreign_cluster.c', 'peer/twin.c',
   'propose/propose.c', 'propose/resolve.c',
   'snapshot/backup.c', 'snapshot/backup_groups.c', 'snapshot/backup_partition.c', 'snapshot/backup_save.c',
   'snapshot/checkpoint.c', 'snapshot/checkpoint_policy.c', 'snapshot/persist.c',
@@ -29,7 +29,7 @@ replica_lib = static_library('skein_replica',
   'apply/apply.c', 'apply/backlog.c', 'apply/load.c', 'apply/snapshot_receive.c',
   'recovery/aside.c', 'recovery/log_repair.c', 'recovery/lost_quorum.c', 'recovery/machine_name.c',
   'recovery/quorum_rescue_switch.c', 'recovery/scrub.c', 'recovery/startup.c',
-  'driver/driver.c', 'driver/genesis_driver.c', 'driver/host.c', 'driver/inbox.c',
+  'driver/driver.c', 'driver/bootstrap_driver.c', 'driver/host.c', 'driver/inbox.c',
   'driver/metrics.c', 'driver/options.c', 'driver/partner.c', 'driver/quorum_rescue.c',
   'driver/ready.c', 'driver/replica.c', 'driver/round.c', 'driver/stall.c', 'driver/status.c',
   'api/api.c', 'api/api_files.c', 'api/api_members.c', 'api/api_remote.c',
@@ -38,12 +38,12 @@ replica = declare_dependency(link_with: replica_lib, include_directories: inc,
   dependencies: [quic, tls, config, net, store, disk, core, obs, raft, base])
 
 if build_tests
-  foreach t : ['control/exhaustion', 'locks/locks', 'wire/envelope', 'wire/formats', 'request/gather', 'membership/genesis', 'link/link_tcp', 'state/log_clock', 'request/read_round', 'request/relay', 'request/timing', 'membership/roster', 'session/registry', 'session/sessions', 'send/thrift', 'state/throttle', 'state/trusted_time', 'peer/twin']
+  foreach t : ['control/exhaustion', 'locks/locks', 'wire/envelope', 'wire/formats', 'request/group_commit', 'membership/bootstrap', 'link/link_tcp', 'state/log_clock', 'request/read_round', 'request/relay', 'request/timing', 'membership/roster', 'session/registry', 'session/sessions', 'send/deferred_append', 'state/throttle', 'state/trusted_time', 'peer/twin']
     test('replica/' + fs.name(t),
       executable('replica_' + fs.name(t) + '_test', t + '_test.c', dependencies: [replica, cmocka]),
       suite: 'unit', protocol: 'exitcode')
   endforeach
-  foreach t : ['api/api', 'api/api_members', 'apply/backlog', 'peer/card', 'snapshot/checkpoint', 'control/edition', 'groups', 'reconfig/member_change', 'reconfig/member_change_groups', 'recovery/log_repair', 'replica', 'request/replica_reads', 'session/replica_session', 'recovery/quorum_rescue', 'recovery/scrub', 'snapshot/snapshot']
+  foreach t : ['api/api', 'api/api_members', 'apply/backlog', 'peer/status_msg', 'snapshot/checkpoint', 'control/edition', 'groups', 'reconfig/member_change', 'reconfig/member_change_groups', 'recovery/log_repair', 'replica', 'request/replica_reads', 'session/replica_session', 'recovery/quorum_rescue', 'recovery/scrub', 'snapshot/snapshot']
     test('replica/' + fs.name(t), executable('replica_' + fs.name(t) + '_test', t + '_test.c',
         replica_cluster, dependencies: [replica, cmocka]),
       suite: ['unit', 'long', 'sanitized'], protocol: 'exitcode', timeout: 300)

@@ -26,12 +26,12 @@
  *
  * Who is a member (docs/design/0005-membership-of-disks.md). A raft id names a *disk*, not a
  * machine: node number in the top 16 bits, below it the 48-bit incarnation drawn when the directory
- * was made. A new directory is *unborn*: it does not vote. When every configured node is seen
- * unborn the lowest-numbered one decides the first membership, durably, and the others adopt it. An
- * unborn node that meets members which know another incarnation of it has lost its disk: it asks to
- * be let in, the leader replaces the old incarnation by the new one through the log (remove, then
- * add), and a snapshot brings it up to date. So an emptied directory never votes with a memory it
- * has lost.
+ * was made. A new directory is *uninitialized*: it does not vote. When every configured node is
+ * seen uninitialized the lowest-numbered one decides the first membership, durably, and the others
+ * adopt it. An uninitialized node that meets members which know another incarnation of it has lost
+ * its disk: it asks to be let in, the leader replaces the old incarnation by the new one through
+ * the log (remove, then add), and a snapshot brings it up to date. So an emptied directory never
+ * votes with a memory it has lost.
  */
 
 /* raft ids */
@@ -112,7 +112,8 @@ struct replica_options {
      * Empty: none. */
     struct bytes ticket;
     bool no_metrics;   /* the process has several hosts, and their metrics would collide */
-    bool is_partition; /* its owner decides which incarnation counts (replica/peer/rival.h) */
+    bool is_partition; /* its owner decides which incarnation counts
+                          (replica/peer/foreign_cluster.h) */
     /* Shared with other replicas of this shard; NULL: it has its own. A shared log needs a shared
      * driver and a single group. Both outlive the replica. */
     struct driver *driver;
@@ -289,7 +290,7 @@ int replica_start(const struct replica_call *call, uint64_t deadline_ns, replica
 void replica_end_started(struct replica *replica);
 
 enum replica_phase {
-    REPLICA_FORMING, /* unborn; waiting for the other nodes' first start */
+    REPLICA_FORMING, /* uninitialized; waiting for the other nodes' first start */
     REPLICA_JOINING, /* a new disk; waiting to be let in */
     REPLICA_RUNNING,
     REPLICA_FAILED /* the log is latched: votes, acknowledges and serves nothing */
@@ -359,7 +360,7 @@ void replica_report_shortage(struct replica *replica, uint8_t shortage);
  * and its number; 0 if there is none. */
 uint8_t replica_peer_shortage(struct replica *replica, uint32_t *out_node);
 
-/* A node as its status messages describe it (replica/peer/card.h). */
+/* A node as its status messages describe it (replica/peer/status_msg.h). */
 struct replica_node {
     uint32_t node;
     struct skein_addr client; /* port 0: it has not advertised one */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: automatic recovery picks the right change, and never one that weakens the cluster. */
 #include "cluster/formation/formation.h"
-#include "cluster/recovery/pilot.h"
+#include "cluster/recovery/reconciler.h"
 #include "cluster/recovery/plan.h"
 #include "replica/membership/cluster_id.h"
 #include "tests/cluster/cases.h"
@@ -57,16 +57,18 @@ test_plans(void **state)
 }
 
 static void
-test_the_stored_seat_keeps_its_format(void **state)
+test_the_stored_assignment_keeps_its_format(void **state)
 {
-    uint8_t sample[3 + 2 + 22 + 34 + 8] = {SEAT_INVITED, 4, 0, 2, 1, 4, [25] = 0xbd, 0x1b, 1, 0xaa};
-    struct seat seat;
-    assert_true(seat_decode(bytes_borrow(sample, sizeof sample), &seat));
-    assert_true(seat.kind == SEAT_INVITED && seat.node == 4 && seat.roster.count == 1);
-    assert_true(seat.roster.peers[0].addr.port == 7101 &&
-                seat.roster.peers[0].key.bytes[0] == 0xaa);
+    uint8_t sample[3 + 2 + 22 + 34 + 8] = {
+        ASSIGNMENT_INVITED, 4, 0, 2, 1, 4, [25] = 0xbd, 0x1b, 1, 0xaa};
+    struct assignment assignment;
+    assert_true(assignment_decode(bytes_borrow(sample, sizeof sample), &assignment));
+    assert_true(assignment.kind == ASSIGNMENT_INVITED && assignment.node == 4 &&
+                assignment.roster.count == 1);
+    assert_true(assignment.roster.peers[0].addr.port == 7101 &&
+                assignment.roster.peers[0].key.bytes[0] == 0xaa);
     sample[1] = 5; /* a node that is not in its own list */
-    assert_false(seat_decode(bytes_borrow(sample, sizeof sample), &seat));
+    assert_false(assignment_decode(bytes_borrow(sample, sizeof sample), &assignment));
 }
 
 static void
@@ -138,7 +140,7 @@ recovery_cases(void)
         cmocka_unit_test(test_a_node_is_gone_when_every_sign_of_life_is_old),
         cmocka_unit_test(test_a_grown_list_founds_nothing_by_itself),
         cmocka_unit_test(test_the_age_of_a_cluster),
-        cmocka_unit_test(test_the_stored_seat_keeps_its_format),
+        cmocka_unit_test(test_the_stored_assignment_keeps_its_format),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

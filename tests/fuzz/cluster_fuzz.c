@@ -7,7 +7,7 @@
 #include "cluster/discovery/source.h"
 #include "cluster/formation/formation.h"
 #include "cluster/message/post.h"
-#include "cluster/recovery/pilot.h"
+#include "cluster/recovery/reconciler.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count);
 
@@ -116,7 +116,7 @@ int
 LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
 {
     struct skein_cluster_message message;
-    struct seat seat;
+    struct assignment assignment;
     if (count == 0)
         return 0;
     struct bytes rest = bytes_borrow(data + 1, count - 1);
@@ -135,10 +135,10 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
         fuzz_texts(rest);
         break;
     case 4:
-        (void)!seat_decode(rest, &seat);
+        (void)!assignment_decode(rest, &assignment);
         break;
     default:
-        while (letter_decode(&in, &message))
+        while (mailbox_msg_decode(&in, &message))
             skein_assert(message.count <= rest.count);
     }
     return 0;

@@ -2,7 +2,7 @@
 # Fakes and fixtures that tests share. They are sources, not a library: a fake replaces the real
 # functions of the same names.
 disk_fixture = files('disk_fixture.c')
-face_fake = files('face_fake.c', 'face_fake_client.c')
+server_fake = files('server_fake.c', 'server_fake_client.c')
 kv_machine_fixture = files('kv_machine_fixture.c')
 raft_testnet = files('raft_testnet.c')
 replica_cluster_common = files('replica_cluster.c')

@@ -39,9 +39,9 @@ ask(struct partition_shard *shard, enum replica_kind kind, json_t *request, uint
 static void
 refer_to_members(struct admin_call *call)
 {
-    struct partition_survey survey;
+    struct partition_map_status survey;
     char list[NAMED_MEMBERS_BYTES_MAX + 2] = "";
-    partition_survey(call->subject.partitions, 0, &survey);
+    partition_map_status(call->subject.partitions, 0, &survey);
     for (uint32_t i = 0; i < survey.node_count; i++) {
         const struct partition_node_summary *node = &survey.nodes[i];
         size_t at = strlen(list);
@@ -49,7 +49,7 @@ refer_to_members(struct admin_call *call)
             at + strlen(node->client) < NAMED_MEMBERS_BYTES_MAX)
             snprintf(list + at, sizeof(list) - at, "%s%s", at ? "," : "", node->client);
     }
-    partition_survey_deinit(&survey);
+    partition_map_status_deinit(&survey);
     admin_fail(call, 503, "not_leader", ADMIN_ASK_A_MEMBER "%s", list);
 }
 

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "cluster/admin/internal.h"
-#include "cluster/partition/holdings.h"
+#include "cluster/partition/replica_reports.h"
 #include "skein/config.h"
 #include "skein/health.h"
 #include "skein/memory.h"

@@ -41,26 +41,26 @@ describe_node(const struct partition_node_summary *node)
 }
 
 static json_t *
-describe_replica(const struct holding *one)
+describe_replica(const struct replica_report *one)
 {
     return json_pack(
         "{s:I,s:i,s:b,s:s,s:o,s:o,s:I,s:I}", "partition", (json_int_t)one->partition, "node",
-        (int)one->node, "root", one->is_root, "state", holding_state_name(one->state),
+        (int)one->node, "root", one->is_root, "state", replica_report_state_name(one->state),
         "lag_entries", admin_json_count(one->lag_entries), "keys", admin_json_count(one->key_count),
         "last_term", (json_int_t)one->last_term, "last_index", (json_int_t)one->last_index);
 }
 
 /* Frees @survey. */
 static void
-reply_with_map(struct admin_call *call, struct partition_survey survey)
+reply_with_map(struct admin_call *call, struct partition_map_status survey)
 {
     json_t *partitions = json_array(), *nodes = json_array(), *replicas = json_array();
     for (uint32_t i = 0; i < survey.count; i++)
         json_array_append_new(partitions, describe_partition(&survey.partitions[i]));
     for (uint32_t i = 0; i < survey.node_count; i++)
         json_array_append_new(nodes, describe_node(&survey.nodes[i]));
-    for (size_t i = 0; i < survey.holdings.count; i++)
-        json_array_append_new(replicas, describe_replica(&survey.holdings.list[i]));
+    for (size_t i = 0; i < survey.replica_reports.count; i++)
+        json_array_append_new(replicas, describe_replica(&survey.replica_reports.list[i]));
     json_t *policy = json_pack(
         "{s:i,s:i,s:i,s:I,s:i}", "partitions", (int)survey.policy.partition_count, "replicas",
         (int)survey.policy.replica_count, "read_replicas", (int)survey.policy.read_replica_count,
@@ -74,16 +74,16 @@ reply_with_map(struct admin_call *call, struct partition_survey survey)
                           admin_json_count(survey.best_node ? (int64_t)survey.best_node : -1)));
     if (call->is_command) /* only its reply says who has answered */
         json_object_set_new(call->json, "node", json_integer(survey.node));
-    partition_survey_deinit(&survey);
+    partition_map_status_deinit(&survey);
 }
 
 void
 admin_list_partitions(struct admin_call *call)
 {
-    struct partition_survey survey;
-    partition_survey_fully(call->subject.partitions,
-                           (uint32_t)admin_integer_or(call->args, "partition", HOLDINGS_ALL),
-                           &survey);
+    struct partition_map_status survey;
+    partition_map_status_fully(
+        call->subject.partitions,
+        (uint32_t)admin_integer_or(call->args, "partition", REPLICA_REPORTS_ALL), &survey);
     reply_with_map(call, survey);
 }
 
@@ -105,7 +105,7 @@ give_order(struct admin_call *call, const struct partition_order *order)
 {
     char why[512];
     int rc = partition_order(call->subject.partitions, order, call->deadline_ns, why);
-    struct partition_survey survey;
+    struct partition_map_status survey;
     if (rc < 0) {
         admin_fail_with(call, rc == -SKEIN_EREFUSED || rc == -SKEIN_EFORMAT ? rc : -SKEIN_EUNKNOWN,
                         why);
@@ -113,7 +113,7 @@ give_order(struct admin_call *call, const struct partition_order *order)
     }
     if (call->is_command) /* its reply has no map */
         return;
-    partition_survey(call->subject.partitions, PARTITION_ASK_ROOT, &survey);
+    partition_map_status(call->subject.partitions, PARTITION_ASK_ROOT, &survey);
     reply_with_map(call, survey);
 }
 

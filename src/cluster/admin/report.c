@@ -192,10 +192,11 @@ troubles(struct skein_admin *admin, struct admin_meter *meter)
             json_array_append(texts, json_object_get(check, "detail"));
     }
     json_decref(checks);
-    uint32_t rival = admin->replica ? replica_rival_node(admin->replica) : 0;
-    if (rival)
+    uint32_t foreign_cluster = admin->replica ? replica_foreign_cluster_node(admin->replica) : 0;
+    if (foreign_cluster)
         json_array_append_new(
-            texts, admin_json_format("it hears a node %u of another cluster of this name", rival));
+            texts, admin_json_format("it hears a node %u of another cluster of this name",
+                                     foreign_cluster));
     for (uint32_t i = 0; i < admin->group_count; i++) {
         int rc = control_figures(replica_group(admin->replica, i)).checkpoint_failure;
         if (rc < 0) {

@@ -197,17 +197,17 @@ describe_partitions(struct view *view)
 /* A node's own report says that it has not caught up, but version 0.2.0 sends none from a data
  * node. */
 static void
-judge_replicas(struct view *view, const struct holdings *holdings,
+judge_replicas(struct view *view, const struct replica_reports *replica_reports,
                const struct partition_node_summary *node)
 {
     uint32_t lagging = 0, quarantined = 0;
-    for (size_t i = 0; i < holdings->count; i++) {
-        const struct holding *holding = holdings_at(holdings, i);
-        enum holding_state state = holding->state;
-        if (holding->node != node->node)
+    for (size_t i = 0; i < replica_reports->count; i++) {
+        const struct replica_report *replica_report = replica_reports_at(replica_reports, i);
+        enum replica_report_state state = replica_report->state;
+        if (replica_report->node != node->node)
             continue;
-        lagging += state == HOLDING_EMPTY || state == HOLDING_BEHIND;
-        quarantined += state == HOLDING_QUARANTINED;
+        lagging += state == REPLICA_REPORT_EMPTY || state == REPLICA_REPORT_BEHIND;
+        quarantined += state == REPLICA_REPORT_QUARANTINED;
     }
     if (lagging && !node->is_member && !admin_report_of(view->admin, node->node, true))
         add_problem(view, false, node->node,
@@ -225,12 +225,13 @@ judge_replicas(struct view *view, const struct holdings *holdings,
 static json_t *
 judge_map(struct view *view)
 {
-    struct partition_survey survey;
+    struct partition_map_status survey;
     uint32_t leaderless = 0;
     json_t *data_nodes = json_array();
     struct partition_shard *shard = view->admin->partitions;
     bool has_map = shard && partition_shard_map(shard);
-    partition_survey(shard, has_map ? PARTITION_ASK_LEADERS | PARTITION_ASK_REPLICAS : 0, &survey);
+    partition_map_status(shard, has_map ? PARTITION_ASK_LEADERS | PARTITION_ASK_REPLICAS : 0,
+                         &survey);
     for (uint32_t i = 0; i < survey.count; i++)
         leaderless += survey.partitions[i].leader == 0;
     if (leaderless)
@@ -242,7 +243,7 @@ judge_map(struct view *view)
         if (!node->is_member && !node->is_up && node->replica_count)
             add_problem(view, false, node->node,
                         admin_json_format("node %u has replicas and does not answer", node->node));
-        judge_replicas(view, &survey.holdings, node);
+        judge_replicas(view, &survey.replica_reports, node);
         if (node->is_member || strcmp(node->state, "removed") == 0)
             continue;
         json_t *described =
@@ -250,7 +251,7 @@ judge_map(struct view *view)
         add_reported(view, described, node->node, admin_report_of(view->admin, node->node, true));
         json_array_append_new(data_nodes, described);
     }
-    partition_survey_deinit(&survey);
+    partition_map_status_deinit(&survey);
     return data_nodes;
 }
 

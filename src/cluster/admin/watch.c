@@ -109,7 +109,7 @@ watch_members(struct skein_admin *admin, struct admin_watch *watch)
         const struct watched_member *before = find_member(&watch->members, listed->node);
         struct watched_member *member = &now.items[i];
         *member = (struct watched_member){
-            listed->node, !(replica_seat(admin->replica, listed->node).roles & RAFT_LEARNER)};
+            listed->node, !(replica_assignment(admin->replica, listed->node).roles & RAFT_LEARNER)};
         member->unhealthy =
             before && control_silence_ns(admin->replica, member->node) > DETECTOR_SILENT_NS;
         if (watch->caught_up && !before)

@@ -8,44 +8,44 @@
 #define RETRY_NS (CLUSTER_SECOND_NS / 10)
 #define IDLE_NS (60 * CLUSTER_SECOND_NS)
 
-struct letter *
-channel_add(struct channel *channel, const struct letter *model)
+struct mailbox_msg *
+channel_add(struct channel *channel, const struct mailbox_msg *model)
 {
-    struct letter *letter = mem_alloc(sizeof *letter);
-    *letter = *model;
-    letter->body = bytes_ref(model->body);
-    list_push_back(&channel->letters, &letter->link);
-    channel->bytes += letter_cost(letter->body.count);
-    channel->post->bytes += letter_cost(letter->body.count);
-    if (letter->expiry_ns < channel->expiry_ns)
-        channel->expiry_ns = letter->expiry_ns;
+    struct mailbox_msg *mailbox_msg = mem_alloc(sizeof *mailbox_msg);
+    *mailbox_msg = *model;
+    mailbox_msg->body = bytes_ref(model->body);
+    list_push_back(&channel->mailbox_msgs, &mailbox_msg->link);
+    channel->bytes += mailbox_msg_cost(mailbox_msg->body.count);
+    channel->post->bytes += mailbox_msg_cost(mailbox_msg->body.count);
+    if (mailbox_msg->expiry_ns < channel->expiry_ns)
+        channel->expiry_ns = mailbox_msg->expiry_ns;
     skein_wake_one(&channel->wake);
-    return letter;
+    return mailbox_msg;
 }
 
 void
-channel_drop(struct channel *channel, struct letter *letter)
+channel_drop(struct channel *channel, struct mailbox_msg *mailbox_msg)
 {
-    list_remove(&letter->link);
-    channel->bytes -= letter_cost(letter->body.count);
-    channel->post->bytes -= letter_cost(letter->body.count);
-    bytes_unref(&letter->body);
-    if (letter->durable)
-        list_push_back(&channel->spent, &letter->link);
+    list_remove(&mailbox_msg->link);
+    channel->bytes -= mailbox_msg_cost(mailbox_msg->body.count);
+    channel->post->bytes -= mailbox_msg_cost(mailbox_msg->body.count);
+    bytes_unref(&mailbox_msg->body);
+    if (mailbox_msg->durable)
+        list_push_back(&channel->spent, &mailbox_msg->link);
     else
-        mem_free(letter);
+        mem_free(mailbox_msg);
     skein_wake_all(&channel->post->room);
 }
 
 static void
-finish(struct channel *channel, struct letter *letter, int status)
+finish(struct channel *channel, struct mailbox_msg *mailbox_msg, int status)
 {
     struct post *post = channel->post;
     post->delivered_count += status == 0;
     post->undelivered_count += status != 0;
     if (post->on_outcome)
-        post->on_outcome(post->arg, letter->id, &channel->to, status);
-    channel_drop(channel, letter);
+        post->on_outcome(post->arg, mailbox_msg->id, &channel->to, status);
+    channel_drop(channel, mailbox_msg);
 }
 
 static void
@@ -55,14 +55,14 @@ expire(struct channel *channel)
     if (now_ns < channel->expiry_ns)
         return;
     channel->expiry_ns = SKEIN_NEVER;
-    list_for_each_safe (link, &channel->letters) {
-        struct letter *letter = LIST_ENTRY(link, struct letter, link);
-        if (!letter->held && letter->expiry_ns <= now_ns)
-            finish(channel, letter,
-                   letter->may_have_arrived || letter->position ? -SKEIN_EUNKNOWN
-                                                                : -SKEIN_ETIMEDOUT);
-        else if (letter->expiry_ns < channel->expiry_ns)
-            channel->expiry_ns = letter->expiry_ns;
+    list_for_each_safe (link, &channel->mailbox_msgs) {
+        struct mailbox_msg *mailbox_msg = LIST_ENTRY(link, struct mailbox_msg, link);
+        if (!mailbox_msg->held && mailbox_msg->expiry_ns <= now_ns)
+            finish(channel, mailbox_msg,
+                   mailbox_msg->may_have_arrived || mailbox_msg->position ? -SKEIN_EUNKNOWN
+                                                                          : -SKEIN_ETIMEDOUT);
+        else if (mailbox_msg->expiry_ns < channel->expiry_ns)
+            channel->expiry_ns = mailbox_msg->expiry_ns;
     }
 }
 
@@ -70,34 +70,34 @@ static uint32_t
 compose(struct channel *channel, struct wire_writer *out)
 {
     uint32_t count = 0;
-    list_for_each (link, &channel->letters) {
-        struct letter *letter = LIST_ENTRY(link, struct letter, link);
-        if (letter->held || out->count >= POST_BATCH_BYTES || count == POST_BATCH_COUNT_MAX)
+    list_for_each (link, &channel->mailbox_msgs) {
+        struct mailbox_msg *mailbox_msg = LIST_ENTRY(link, struct mailbox_msg, link);
+        if (mailbox_msg->held || out->count >= POST_BATCH_BYTES || count == POST_BATCH_COUNT_MAX)
             break;
-        letter_encode(out, letter);
-        letter->position = ++count;
+        mailbox_msg_encode(out, mailbox_msg);
+        mailbox_msg->position = ++count;
     }
     return count;
 }
 
-/* The first @handled letters of the request were accepted. @refused: none ever will be. */
+/* The first @handled mailbox messages of the request were accepted. @refused: none ever will be. */
 static void
 settle(struct channel *channel, uint32_t handled, bool refused)
 {
-    list_for_each_safe (link, &channel->letters) {
-        struct letter *letter = LIST_ENTRY(link, struct letter, link);
-        uint32_t position = letter->position;
+    list_for_each_safe (link, &channel->mailbox_msgs) {
+        struct mailbox_msg *mailbox_msg = LIST_ENTRY(link, struct mailbox_msg, link);
+        uint32_t position = mailbox_msg->position;
         if (position == 0)
             break;
-        letter->position = 0;
+        mailbox_msg->position = 0;
         if (position <= handled)
-            finish(channel, letter, 0);
-        else if (refused && !letter->may_have_arrived)
-            finish(channel, letter, -SKEIN_EREFUSED);
-        else if (refused || letter->guarantee == SKEIN_CLUSTER_AT_MOST_ONCE)
-            finish(channel, letter, -SKEIN_EUNKNOWN);
+            finish(channel, mailbox_msg, 0);
+        else if (refused && !mailbox_msg->may_have_arrived)
+            finish(channel, mailbox_msg, -SKEIN_EREFUSED);
+        else if (refused || mailbox_msg->guarantee == SKEIN_CLUSTER_AT_MOST_ONCE)
+            finish(channel, mailbox_msg, -SKEIN_EUNKNOWN);
         else
-            letter->may_have_arrived = true;
+            mailbox_msg->may_have_arrived = true;
     }
 }
 
@@ -147,8 +147,8 @@ open_socket(struct channel *channel)
 static bool
 has_work(const struct channel *channel)
 {
-    return !list_is_empty(&channel->letters) &&
-           !LIST_ENTRY(channel->letters.next, struct letter, link)->held;
+    return !list_is_empty(&channel->mailbox_msgs) &&
+           !LIST_ENTRY(channel->mailbox_msgs.next, struct mailbox_msg, link)->held;
 }
 
 static void
@@ -170,18 +170,19 @@ close_channel(struct channel *channel)
     list_remove(&channel->link);
     skein_shield(true);
     (void)!outbox_clean(channel); /* what stays is sent again, and recognized */
-    list_for_each_safe (link, &channel->letters) {
-        struct letter *letter = LIST_ENTRY(link, struct letter, link);
-        if (letter->durable)
-            channel_drop(channel, letter);
+    list_for_each_safe (link, &channel->mailbox_msgs) {
+        struct mailbox_msg *mailbox_msg = LIST_ENTRY(link, struct mailbox_msg, link);
+        if (mailbox_msg->durable)
+            channel_drop(channel, mailbox_msg);
         else
-            finish(channel, letter, letter->may_have_arrived ? -SKEIN_EUNKNOWN : -SKEIN_ECLOSED);
+            finish(channel, mailbox_msg,
+                   mailbox_msg->may_have_arrived ? -SKEIN_EUNKNOWN : -SKEIN_ECLOSED);
     }
     list_for_each_safe (link, &channel->spent)
-        mem_free(LIST_ENTRY(link, struct letter, link));
+        mem_free(LIST_ENTRY(link, struct mailbox_msg, link));
     skein_msg_close(channel->socket, SKEIN_MSG_NOW, NULL);
     skein_shield(false);
-    skein_assert(channel->bytes == 0 && list_is_empty(&channel->letters));
+    skein_assert(channel->bytes == 0 && list_is_empty(&channel->mailbox_msgs));
     mem_free(channel);
 }
 
@@ -190,10 +191,10 @@ run(void *arg)
 {
     struct channel *channel = arg;
     while (!skein_cancelled()) {
-        if (!list_is_empty(&channel->letters) || !list_is_empty(&channel->spent))
+        if (!list_is_empty(&channel->mailbox_msgs) || !list_is_empty(&channel->spent))
             take_turn(channel);
         else if (skein_wait(&channel->wake, skein_deadline_in(IDLE_NS)) < 0 &&
-                 list_is_empty(&channel->letters))
+                 list_is_empty(&channel->mailbox_msgs))
             break;
     }
     close_channel(channel);
@@ -216,7 +217,7 @@ channel_open(struct post *post, const struct skein_public_key *to, struct channe
         return 0;
     channel = mem_alloc(sizeof *channel);
     *channel = (struct channel){.post = post, .to = *to, .expiry_ns = SKEIN_NEVER};
-    list_init(&channel->letters);
+    list_init(&channel->mailbox_msgs);
     list_init(&channel->spent);
     skein_waitq_init(&channel->wake);
     int rc = skein_spawn(&post->scope, "cluster-send", run, channel, SKEIN_STACK_LARGE);

@@ -25,7 +25,7 @@ static const struct skein_metric metrics[] = {
 struct addressee {
     struct skein_public_key id;
     struct channel *channel;
-    struct letter *letter;
+    struct mailbox_msg *mailbox_msg;
 };
 
 int
@@ -70,7 +70,7 @@ static bool
 has_room(struct post *post, const struct addressee *to, size_t count, size_t cost)
 {
     for (size_t i = 0; i < count; i++) {
-        skein_assert(!to[i].letter); /* nothing is queued until all have room */
+        skein_assert(!to[i].mailbox_msg); /* nothing is queued until all have room */
         const struct channel *channel = channel_find(post, &to[i].id);
         if (channel && channel->bytes && channel->bytes + cost > post->bytes_max / 4)
             return false;
@@ -78,17 +78,18 @@ has_room(struct post *post, const struct addressee *to, size_t count, size_t cos
     return post->bytes + count * cost <= post->bytes_max;
 }
 
-/* The letters are in their queues already, which keeps their order among concurrent senders. */
+/* The mailbox messages are in their queues already, which keeps their order among concurrent
+ * senders. */
 static int
 make_durable(struct addressee *to, size_t count)
 {
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < count; i++)
-        rc = outbox_store(to[i].channel, to[i].letter);
+        rc = outbox_store(to[i].channel, to[i].mailbox_msg);
     for (size_t i = 0; i < count; i++) {
-        to[i].letter->held = false;
+        to[i].mailbox_msg->held = false;
         if (rc < 0)
-            channel_drop(to[i].channel, to[i].letter);
+            channel_drop(to[i].channel, to[i].mailbox_msg);
         skein_wake_one(&to[i].channel->wake);
     }
     return rc;
@@ -98,7 +99,7 @@ static int
 send_to(struct post *post, struct addressee *to, size_t count, struct bytes body,
         const struct skein_cluster_send_options *options, uint64_t *out_id, uint64_t deadline_ns)
 {
-    size_t cost = letter_cost(body.count);
+    size_t cost = mailbox_msg_cost(body.count);
     int rc = 0;
     if ((unsigned)options->guarantee > SKEIN_CLUSTER_ORDERED ||
         (options->durable && (!post->outbox || options->guarantee == SKEIN_CLUSTER_AT_MOST_ONCE)))
@@ -113,7 +114,7 @@ send_to(struct post *post, struct addressee *to, size_t count, struct bytes body
         rc = channel_open(post, &to[i].id, &to[i].channel);
     if (rc < 0)
         return rc;
-    struct letter model = {
+    struct mailbox_msg model = {
         .guarantee = options->guarantee,
         .stream = post->stream,
         .id = ++post->last_id,
@@ -124,7 +125,7 @@ send_to(struct post *post, struct addressee *to, size_t count, struct bytes body
         /* A crash between its report and the deletion of its file could still send it. */
         .may_have_arrived = options->durable};
     for (size_t i = 0; i < count; i++)
-        to[i].letter = channel_add(to[i].channel, &model);
+        to[i].mailbox_msg = channel_add(to[i].channel, &model);
     bytes_unref(&model.body);
     if (out_id)
         *out_id = model.id;

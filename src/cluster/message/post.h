@@ -17,7 +17,7 @@
 #define POST_ARRIVALS_MAX 1024u
 
 /* One message for one addressee. */
-struct letter {
+struct mailbox_msg {
     struct skein_list link;
     enum skein_cluster_guarantee guarantee;
     uint64_t stream, id;
@@ -33,10 +33,10 @@ struct channel {
     struct skein_list link;
     struct post *post;
     struct skein_public_key to;
-    struct skein_list letters;
-    struct skein_list spent; /* finished letters whose files are still in the outbox */
+    struct skein_list mailbox_msgs;
+    struct skein_list spent; /* finished mailbox messages whose files are still in the outbox */
     size_t bytes;
-    uint64_t expiry_ns; /* no letter expires earlier */
+    uint64_t expiry_ns; /* no mailbox message expires earlier */
     struct skein_msg_socket *socket;
     struct skein_waitq wake;
 };
@@ -76,7 +76,7 @@ void post_close(struct post *post);
 
 /* ---- channel.c ---- */
 static inline size_t
-letter_cost(size_t body_bytes)
+mailbox_msg_cost(size_t body_bytes)
 {
     return body_bytes + 128;
 }
@@ -85,9 +85,9 @@ struct channel *channel_find(struct post *post, const struct skein_public_key *t
 int channel_open(struct post *post, const struct skein_public_key *to,
                  struct channel **out_channel) SKEIN_MUST_CHECK;
 /* channel_add - append a copy of @model, which shares its body. */
-struct letter *channel_add(struct channel *channel, const struct letter *model);
-/* channel_drop - take a letter out without a report. */
-void channel_drop(struct channel *channel, struct letter *letter);
+struct mailbox_msg *channel_add(struct channel *channel, const struct mailbox_msg *model);
+/* channel_drop - take a mailbox message out without a report. */
+void channel_drop(struct channel *channel, struct mailbox_msg *mailbox_msg);
 
 /* ---- receive.c ---- */
 extern const struct skein_msg_transport post_transport;
@@ -95,13 +95,14 @@ extern const struct skein_msg_transport post_transport;
 void post_take_stream(struct post *post, struct skein_stream *stream);
 int post_listen(struct post *post, char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
 /* A request is any number of: u8 guarantee | u64 stream | u64 id | u32 bytes | body */
-void letter_encode(struct wire_writer *out, const struct letter *letter);
-bool letter_decode(struct wire_reader *in, struct skein_cluster_message *out_message);
+void mailbox_msg_encode(struct wire_writer *out, const struct mailbox_msg *mailbox_msg);
+bool mailbox_msg_decode(struct wire_reader *in, struct skein_cluster_message *out_message);
 
 /* ---- outbox.c ---- */
 int outbox_load(struct post *post, char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
-int outbox_store(const struct channel *channel, const struct letter *letter) SKEIN_MUST_CHECK;
-/* outbox_clean - delete the files of the channel's spent letters, durably. */
+int outbox_store(const struct channel *channel,
+                 const struct mailbox_msg *mailbox_msg) SKEIN_MUST_CHECK;
+/* outbox_clean - delete the files of the channel's spent mailbox messages, durably. */
 int outbox_clean(struct channel *channel) SKEIN_MUST_CHECK;
 
 #endif

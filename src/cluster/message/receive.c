@@ -77,17 +77,17 @@ post_take_stream(struct post *post, struct skein_stream *stream)
 /* ---- requests ---- */
 
 void
-letter_encode(struct wire_writer *out, const struct letter *letter)
+mailbox_msg_encode(struct wire_writer *out, const struct mailbox_msg *mailbox_msg)
 {
-    wire_put_u8(out, (uint8_t)letter->guarantee);
-    wire_put_u64(out, letter->stream);
-    wire_put_u64(out, letter->id);
-    wire_put_u32(out, (uint32_t)letter->body.count);
-    wire_put_raw(out, letter->body.data, letter->body.count);
+    wire_put_u8(out, (uint8_t)mailbox_msg->guarantee);
+    wire_put_u64(out, mailbox_msg->stream);
+    wire_put_u64(out, mailbox_msg->id);
+    wire_put_u32(out, (uint32_t)mailbox_msg->body.count);
+    wire_put_raw(out, mailbox_msg->body.data, mailbox_msg->body.count);
 }
 
 bool
-letter_decode(struct wire_reader *in, struct skein_cluster_message *out_message)
+mailbox_msg_decode(struct wire_reader *in, struct skein_cluster_message *out_message)
 {
     out_message->guarantee = wire_get_u8(in);
     out_message->stream = wire_get_u64(in);
@@ -127,7 +127,8 @@ deliver(struct post *post, const struct skein_msg *request)
     struct mark *mark = NULL;
     uint32_t handled = 0;
     memcpy(&message.from, request->identity->key, sizeof message.from);
-    for (; wire_left(&in) > 0 && !skein_cancelled() && letter_decode(&in, &message); handled++) {
+    for (; wire_left(&in) > 0 && !skein_cancelled() && mailbox_msg_decode(&in, &message);
+         handled++) {
         bool ordered = message.guarantee == SKEIN_CLUSTER_ORDERED;
         if (ordered && (!mark || mark->stream != message.stream)) {
             mark = find_mark(post, &message);

@@ -22,7 +22,7 @@
 #define CLUSTER_ALPN_MESSAGE "skein-message/1"
 
 /* The first byte of a direct gossip packet. */
-enum cluster_topic { CLUSTER_TOPIC_FORMATION = 1, CLUSTER_TOPIC_SEAT, CLUSTER_TOPIC_CLAIM };
+enum cluster_topic { CLUSTER_TOPIC_FORMATION = 1, CLUSTER_TOPIC_ASSIGNMENT, CLUSTER_TOPIC_CLAIM };
 
 /* What a node says about itself, besides the public fields. */
 struct cluster_meta {

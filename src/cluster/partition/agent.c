@@ -112,7 +112,7 @@ watch_main(void *arg)
         if (epoch > (shard->map ? shard->map->epoch : 0) && fence_map(root, &stored))
             spread(host, stored);
         bytes_unref(&stored);
-        standing_spread_yield(host);
+        admission_spread_yield(host);
         controller_turn(host);
         bool idle = shard->map ? partition_map_is_settled(shard->map) : !host->options.creates_map;
         if (fence_map(root, NULL) == epoch)
@@ -166,7 +166,7 @@ take_reply(struct partition_host *host, const struct partition_map *base, struct
     if (leads) {
         host->silent_count = count;
         host->silent_until_ns = skein_deadline_in(POLL_NS);
-        standing_on_root(host);
+        admission_on_root(host);
         struct wire_reader list = wire_reader_of(silent, 2 * (size_t)count);
         for (uint32_t i = 0; i < count; i++)
             host->silent[i] = wire_get_u16(&list);
@@ -203,9 +203,10 @@ struct measuring {
 static bool
 has_reported_lately(const struct partition_shard *shard)
 {
-    const struct replica *any = list_is_empty(&shard->cells)
-                                    ? NULL
-                                    : LIST_ENTRY(shard->cells.prev, struct cell, link)->replica;
+    const struct replica *any =
+        list_is_empty(&shard->part_replicas)
+            ? NULL
+            : LIST_ENTRY(shard->part_replicas.prev, struct part_replica, link)->replica;
     return any && skein_now_ns() < shard->reported_ns + DORMANT_REPORT_NS &&
            replica_driver_was_dormant(any, shard->reported_ns);
 }
@@ -220,16 +221,16 @@ measure_shard(void *arg)
     if (has_reported_lately(shard))
         return 0;
     shard->reported_ns = skein_now_ns();
-    list_for_each (link, &shard->cells) {
-        const struct cell *cell = LIST_ENTRY(link, struct cell, link);
-        struct replica *replica = cell->replica;
+    list_for_each (link, &shard->part_replicas) {
+        const struct part_replica *part_replica = LIST_ENTRY(link, struct part_replica, link);
+        struct replica *replica = part_replica->replica;
         if (!replica || !replica_leads(replica) || !replica_machine_is_whole(replica))
             continue;
-        const struct partition *partition = cell_partition(cell, shard->map);
+        const struct partition *partition = part_replica_partition(part_replica, shard->map);
         if (partition && !partition->pruning)
             partition_reports_put(&measuring->led,
                                   &(struct partition_measure){
-                                      .id = cell->id,
+                                      .id = part_replica->id,
                                       .generation = fence_generation(replica),
                                       .bytes = hooks->count_bytes ? hooks->count_bytes(replica) : 0,
                                       .requests = replica_load(replica)});
@@ -436,8 +437,8 @@ load(struct partition_host *host)
         obs_log(OBS_WARN, "partition", "ignoring the saved partition map", "node=%u why=%s",
                 host->options.replica.node, obs_quote(quoted, sizeof quoted, why, strlen(why)));
     if (map) {
-        standing_load(host);
-        cells_sweep(host, map);
+        admission_load(host);
+        part_replicas_sweep(host, map);
         agent_spread(host, map);
     }
     partition_map_unref(map);
@@ -460,8 +461,8 @@ agent_start(struct partition_host *host)
     if (rc == 0)
         rc = skein_spawn(&host->agent, "partition-poll", poll_main, host, SKEIN_STACK_LARGE);
     if (rc == 0)
-        rc =
-            skein_spawn(&host->agent, "partition-standing", standing_main, host, SKEIN_STACK_LARGE);
+        rc = skein_spawn(&host->agent, "partition-admission", admission_main, host,
+                         SKEIN_STACK_LARGE);
     if (rc == 0)
         rc = skein_spawn(&host->agent, "partition-retire", retire_main, host, SKEIN_STACK_LARGE);
     if (rc < 0 || !host->options.root)

@@ -172,15 +172,16 @@ static struct replica *
 local_replica(struct partition_shard *shard, const struct attempt *attempt)
 {
     const struct partition_call *call = attempt->call;
-    struct cell *cell = call->op == PARTITION_SUBMIT && !call->node && attempt->count % 2 == 0
-                            ? cell_find(shard, call->partition)
-                            : NULL;
-    struct replica *replica = cell ? cell->replica : NULL;
+    struct part_replica *part_replica =
+        call->op == PARTITION_SUBMIT && !call->node && attempt->count % 2 == 0
+            ? part_replica_find(shard, call->partition)
+            : NULL;
+    struct replica *replica = part_replica ? part_replica->replica : NULL;
     if (!replica || replica_phase(replica) != REPLICA_RUNNING || !replica_leader(replica) ||
         (call->call.level == REPLICA_LEASE && !replica_has_leases(replica)))
         return NULL;
-    struct partition *partition = cell_partition(cell, shard->map);
-    bool stays = cell->is_home ||
+    struct partition *partition = part_replica_partition(part_replica, shard->map);
+    bool stays = part_replica->is_home ||
                  (partition && partition_holder(partition, shard->node)->role != PARTITION_LEAVING);
     return stays ? replica : NULL;
 }
@@ -234,13 +235,13 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
     attempt->is_linked |= rc == 0;
 }
 
-/* Clients' calls wait while this node's map may be outdated (standing.c). */
+/* Clients' calls wait while this node's map may be outdated (admission.c). */
 static bool
 may_call(const struct partition_shard *shard, const struct partition_call *call)
 {
     return (call->op != PARTITION_SUBMIT && call->op != PARTITION_SERVE) ||
-           call->partition == PARTITION_INVENTORY ||
-           atomic_load(&shard->host->standing.state) == PARTITION_SERVING;
+           call->partition == PARTITION_LOCAL_REPORT ||
+           atomic_load(&shard->host->admission.state) == PARTITION_SERVING;
 }
 
 static void
@@ -336,7 +337,8 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
             bytes_slice(body, REPLY_HEAD_BYTES, body.count - REPLY_HEAD_BYTES);
     if (attempt->stages)
         note_stages(attempt, body.data + REPLY_STAGES_AT);
-    bool is_older = attempt->call->partition == PARTITION_INVENTORY && status == -SKEIN_ENOTLEADER;
+    bool is_older =
+        attempt->call->partition == PARTITION_LOCAL_REPORT && status == -SKEIN_ENOTLEADER;
     answer(attempt, is_older ? -SKEIN_EFORMAT : status);
 }
 

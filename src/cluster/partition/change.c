@@ -177,37 +177,38 @@ static int __attribute__((format(printf, 2, 3))) refuse(struct edit *edit, const
 }
 
 static int
-refuse_source(struct edit *edit, const char *problem, const struct holding *best)
+refuse_source(struct edit *edit, const char *problem, const struct replica_report *best)
 {
     if (!best)
         return refuse(edit, "%s; start a node that has its data, or recover it empty", problem);
     return refuse(edit,
                   "%s; node %u has the best replica (%s, up to entry %" PRIu64
                   "), so recover from that",
-                  problem, best->node, holding_state_name(best->state), best->last_index);
+                  problem, best->node, replica_report_state_name(best->state), best->last_index);
 }
 
 /* Decides by what the replicas hold which node the partition continues on. */
 static int
-choose_source(struct edit *edit, const struct holdings *holdings, uint32_t asking)
+choose_source(struct edit *edit, const struct replica_reports *replica_reports, uint32_t asking)
 {
     uint32_t node = edit->order->peer.node;
-    const struct holding *best = holdings_best(holdings, 0), *named = NULL, *older = NULL;
+    const struct replica_report *best = replica_reports_best(replica_reports, 0), *named = NULL,
+                                *older = NULL;
     bool has_listed_data = false;
-    for (size_t i = 0; i < holdings->count; i++) {
-        const struct holding *one = &holdings->list[i];
-        named = one->node == node && holding_is_listed(one) ? one : named;
+    for (size_t i = 0; i < replica_reports->count; i++) {
+        const struct replica_report *one = &replica_reports->list[i];
+        named = one->node == node && replica_report_is_listed(one) ? one : named;
         older = one->is_older ? one : older;
-        has_listed_data |= holding_is_listed(one) && one->last_index > 0;
+        has_listed_data |= replica_report_is_listed(one) && one->last_index > 0;
     }
     edit->source = node ? node : asking;
-    if (holdings->failed_node &&
-        (node == 0 || node == PARTITION_BEST || node == holdings->failed_node))
+    if (replica_reports->failed_node &&
+        (node == 0 || node == PARTITION_BEST || node == replica_reports->failed_node))
         return refuse(
             edit,
             "node %u could not read what it holds, probably for lack of memory or files; try "
             "again, or name another node to recover from",
-            holdings->failed_node);
+            replica_reports->failed_node);
     /* An unlisted directory is out of date, and is kept in any case. */
     if (node == 0)
         return has_listed_data ? refuse_source(edit, "the partition is not lost", best) : 0;
@@ -219,13 +220,15 @@ choose_source(struct edit *edit, const struct holdings *holdings, uint32_t askin
             "node %u runs an older version, which does not report what it holds; name the "
             "node to recover from",
             older->node);
-    const struct holding *chosen = node == PARTITION_BEST ? best : holdings_best(holdings, node);
+    const struct replica_report *chosen =
+        node == PARTITION_BEST ? best : replica_reports_best(replica_reports, node);
     if (!chosen)
         return refuse_source(edit,
                              node == PARTITION_BEST ? "no node that answers has any of its data"
                              : !named               ? "that node has no replica of this partition"
-                             : named->state == HOLDING_UNKNOWN ? "that node does not answer"
-                                                               : "that node's replica is empty",
+                             : named->state == REPLICA_REPORT_UNKNOWN
+                                 ? "that node does not answer"
+                                 : "that node's replica is empty",
                              best);
     if (chosen->has_other_map)
         return refuse(
@@ -242,14 +245,14 @@ prepare_recovery(struct partition_shard *shard, struct edit *edit)
 {
     struct partition_map *map = partition_map_ref(shard->map);
     const struct partition *partition = partition_map_find(map, edit->order->partition);
-    struct holdings holdings = {0};
+    struct replica_reports replica_reports = {0};
     int rc = 0;
     /* Otherwise the edit has the objection. */
     if (partition && !partition_is_home(map, partition) && partition != &map->split.child) {
-        holdings_gather(shard, map, partition->id, &holdings);
-        rc = choose_source(edit, &holdings, shard->node);
+        replica_reports_collect(shard, map, partition->id, &replica_reports);
+        rc = choose_source(edit, &replica_reports, shard->node);
     }
-    holdings_deinit(&holdings);
+    replica_reports_deinit(&replica_reports);
     partition_map_unref(map);
     return rc;
 }

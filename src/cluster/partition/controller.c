@@ -68,8 +68,9 @@ follow_roster(struct partition_map *map, const struct replica *root)
          peer++) {
         struct partition_node *node = partition_map_add_node(map, peer->node);
         /* A witness cannot read the map, so it never describes itself. */
-        uint8_t flags = PARTITION_NODE_ROOT |
-                        (replica_seat(root, peer->node).is_witness ? PARTITION_NODE_NO_DATA : 0);
+        uint8_t flags =
+            PARTITION_NODE_ROOT |
+            (replica_assignment(root, peer->node).is_witness ? PARTITION_NODE_NO_DATA : 0);
         if (!node || ((node->flags & flags) == flags && roster_same_place(&node->peer, peer) &&
                       skein_public_key_equal(&node->peer.key, &peer->key)))
             continue;
@@ -112,7 +113,7 @@ judge_nodes(struct partition_host *host, struct partition_map *map, uint8_t *out
         uint32_t node = map->nodes[i].peer.node;
         bool has_data = !(map->nodes[i].flags & PARTITION_NODE_NO_DATA);
         enum detector_verdict verdict = detector_judge(host->options.detector, root, node,
-                                                       !replica_seat(root, node).is_witness);
+                                                       !replica_assignment(root, node).is_witness);
         struct sighting *sighting = sighting_of(host, node);
         known &= verdict != DETECTOR_UNKNOWN || !has_data;
         out_health[i] = health_of[verdict];
@@ -163,7 +164,7 @@ static void
 bar_leaving_members(const struct replica *root, const struct partition_map *map, uint8_t *health)
 {
     for (uint32_t i = 0; i < map->node_count; i++)
-        if (replica_seat(root, partition_node_at(map, i)->peer.node).is_leaving &&
+        if (replica_assignment(root, partition_node_at(map, i)->peer.node).is_leaving &&
             health[i] == PARTITION_UP)
             health[i] = PARTITION_SILENT;
 }

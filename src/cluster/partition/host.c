@@ -96,7 +96,7 @@ partition_install(struct partition_shard *shard, struct bytes encoded)
     }
     partition_map_unref(shard->map);
     shard->map = map;
-    cells_follow_map(shard);
+    part_replicas_follow_map(shard);
     skein_wake_all(&shard->map_changed);
     if (options->hooks->on_map)
         options->hooks->on_map(options->owner, shard);
@@ -197,20 +197,20 @@ open_shard(void *arg)
     metric_reserve(skein_shard_metrics(), SKEIN_PARTITION_COUNT_MAX * SERIES_PER_REPLICA_MAX,
                    SKEIN_PARTITION_COUNT_MAX);
     skein_waitq_init(&shard->map_changed);
-    list_init(&shard->cells);
+    list_init(&shard->part_replicas);
     partition_router_init(&shard->router, shard, host->options.root);
-    skein_scope_init(&shard->cell_fibers);
+    skein_scope_init(&shard->part_replica_fibers);
     skein_scope_init(&shard->serving);
     for (uint32_t i = 0; i < PARTITION_CALL_BUCKETS; i++) {
         list_init(&shard->calls[i]);
-        list_init(&shard->cells_by_id[i]);
+        list_init(&shard->part_replicas_by_id[i]);
     }
     if (host->options.root && !host->options.creates_map)
         shard->fixed_map =
             partition_map_create(0, host->options.scheme, replica_group_count(host->options.root));
-    shard->cell_options = host->options.replica;
-    shard->cell_options.driver = replica_driver_open();
-    cells_update(shard, &host->options.replica);
+    shard->part_replica_options = host->options.replica;
+    shard->part_replica_options.driver = replica_driver_open();
+    part_replicas_update(shard, &host->options.replica);
     host->shards[shard->index] = shard;
     int rc = mesh_init(shard);
     if (rc < 0)
@@ -231,7 +231,7 @@ open_folder(struct partition_host *host, char out_why[512])
     struct partition_map *map = NULL;
     char why[512];
     bool has_map = partition_saved_map(host->root_dir, &map, why) == 0;
-    int rc = has_map && !host->options.root ? standing_check(host, map, out_why) : 0;
+    int rc = has_map && !host->options.root ? admission_check(host, map, out_why) : 0;
     if (rc == 0)
         rc = shard_logs_open(host, map, out_why);
     partition_map_unref(map);
@@ -277,7 +277,7 @@ partition_host_open(struct partition_host **out_host, const struct partition_opt
     }
     succession_init(host);
     if (options->root) {
-        host->options.self.peer = cell_peer(options->replica.node);
+        host->options.self.peer = part_replica_peer(options->replica.node);
         host->options.self.flags |= PARTITION_NODE_ROOT;
         host->root_currency =
             mem_zalloc(replica_group_count(options->root) * sizeof *host->root_currency);
@@ -287,7 +287,7 @@ partition_host_open(struct partition_host **out_host, const struct partition_opt
     host->shards = mem_zalloc(host->shard_count * sizeof(struct partition_shard *));
     skein_scope_init(&host->agent);
     skein_waitq_init(&host->root_changed);
-    skein_waitq_init(&host->standing.refused);
+    skein_waitq_init(&host->admission.refused);
     int rc = start(host, out_why);
     if (rc == 0 && options->root &&
         (rc = txn_recovery_start_all(partition_coordinator(host->shards[0]), options->root,
@@ -309,7 +309,7 @@ static int64_t
 update_shard(void *arg)
 {
     const struct update *update = arg;
-    cells_update(partition_host_shard(update->host), update->options);
+    part_replicas_update(partition_host_shard(update->host), update->options);
     return 0;
 }
 
@@ -349,25 +349,25 @@ begin_stop(void *arg)
     struct partition_shard *shard = partition_host_shard(stop->host);
     shard->stopping = true;
     shard->stop_deadline_ns = stop->deadline_ns;
-    skein_scope_cancel(&shard->cell_fibers);
+    skein_scope_cancel(&shard->part_replica_fibers);
     skein_scope_cancel(&shard->serving);
     return 0;
 }
 
 static int64_t
-await_cells(void *arg)
+await_part_replicas(void *arg)
 {
     struct partition_shard *shard = partition_host_shard(arg);
     struct replica *root = shard->index == 0 ? shard->host->options.root : NULL;
-    skein_scope_join(&shard->cell_fibers);
+    skein_scope_join(&shard->part_replica_fibers);
     for (uint32_t i = 0; root && i < replica_group_count(root); i++)
         replica_end_started(replica_group(root, i));
     skein_scope_join(&shard->serving);
     /* The root outlives this shard's state, and would answer such a call into freed memory. */
     skein_assert(shard->serving.cancelled && shard->served_count == 0);
-    replica_driver_close(shard->cell_options.driver);
-    if (shard->cell_options.log)
-        wal_shared_close(shard->cell_options.log);
+    replica_driver_close(shard->part_replica_options.driver);
+    if (shard->part_replica_options.log)
+        wal_shared_close(shard->part_replica_options.log);
     return 0;
 }
 
@@ -382,9 +382,9 @@ static int64_t
 free_shard(void *arg)
 {
     struct partition_shard *shard = partition_host_shard(arg);
-    skein_assert(shard->stopping && list_is_empty(&shard->cells));
+    skein_assert(shard->stopping && list_is_empty(&shard->part_replicas));
     for (uint32_t i = 0; i < PARTITION_CALL_BUCKETS; i++)
-        skein_assert(list_is_empty(&shard->cells_by_id[i]));
+        skein_assert(list_is_empty(&shard->part_replicas_by_id[i]));
     mesh_deinit(&shard->mesh);
     partition_map_unref(shard->map);
     partition_map_unref(shard->fixed_map);
@@ -396,8 +396,8 @@ free_shard(void *arg)
 void
 partition_host_stop(struct partition_host *host, uint64_t deadline_ns)
 {
-    /* Cells need the mesh of every shard to hand their leadership over. */
-    int64_t (*const phases[])(void *) = {await_cells, stop_mesh, free_shard};
+    /* Partition replicas need the mesh of every shard to hand their leadership over. */
+    int64_t (*const phases[])(void *) = {await_part_replicas, stop_mesh, free_shard};
     struct replica *root = host->options.root;
     skein_scope_cancel(&host->agent);
     skein_scope_join(&host->agent);

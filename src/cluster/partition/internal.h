@@ -6,7 +6,7 @@
 
 #include "base/list.h"
 #include "base/mem.h"
-#include "cluster/partition/holdings.h"
+#include "cluster/partition/replica_reports.h"
 #include "cluster/partition/mesh.h"
 #include "cluster/partition/node.h"
 #include "cluster/partition/router.h"
@@ -21,20 +21,20 @@
 #define PARTITION_MS UINT64_C(1000000)
 #define PARTITION_SECOND (1000 * PARTITION_MS)
 /* For calls for a node's report on its replicas. Version 0.2.0 has no such partition. */
-#define PARTITION_INVENTORY (UINT32_MAX - 1)
+#define PARTITION_LOCAL_REPORT (UINT32_MAX - 1)
 #define PARTITION_CALL_BUCKETS 256u
 #define PARTITION_HINT_COUNT 1024u
 
-/* The evidence that a replica has caught up (inventory.c). */
+/* The evidence that a replica has caught up (local_report.c). */
 struct currency {
     uint64_t proven_ns;     /* when the last read barrier that succeeded began; 0: none has */
     uint32_t barrier_count; /* in flight */
 };
 
-enum partition_standing { PARTITION_SERVING, PARTITION_UNCONFIRMED, PARTITION_REMOVED };
+enum partition_admission { PARTITION_SERVING, PARTITION_UNCONFIRMED, PARTITION_REMOVED };
 
-/* Whether this node may serve by its map (standing.c). Only `state` is read on other shards. */
-struct standing {
+/* Whether this node may serve by its map (admission.c). Only `state` is read on other shards. */
+struct admission {
     atomic_int state;
     bool has_old_map; /* it was read from the file, and the root has not answered since */
     bool is_stored;   /* the removal is recorded on disk */
@@ -47,7 +47,7 @@ struct standing {
 };
 
 /* This node's replica of one partition, with the fiber that looks after it. */
-struct cell {
+struct part_replica {
     struct skein_list link, bucket_link;
     struct partition_shard *shard;
     uint32_t id, since, lane;
@@ -74,15 +74,16 @@ struct partition_shard {
     struct partition_host *host;
     unsigned index;
     uint32_t node;
-    struct replica_options cell_options; /* as last reloaded, with the shard's driver and log */
+    struct replica_options
+        part_replica_options; /* as last reloaded, with the shard's driver and log */
     struct partition_map *map;
     /* Until there is one, the root's Raft groups own the keys, unless it creates one by itself. */
     struct partition_map *fixed_map;
     struct skein_waitq map_changed;
     bool stopping;
     uint64_t stop_deadline_ns;
-    struct skein_list cells, cells_by_id[PARTITION_CALL_BUCKETS];
-    struct skein_scope cell_fibers;
+    struct skein_list part_replicas, part_replicas_by_id[PARTITION_CALL_BUCKETS];
+    struct skein_scope part_replica_fibers;
     struct skein_scope serving; /* calls for the directory */
     uint32_t served_count;      /* calls that have no reply yet, with or without a fiber */
     struct mesh mesh;
@@ -101,11 +102,12 @@ struct controller;
 struct partition_host {
     struct partition_options options;
     char cluster_name[65];
-    char *root_dir, *data_dir; /* the node's directory, and the one for cells within it */
+    char *root_dir,
+        *data_dir; /* the node's directory, and the one for partition replicas within it */
     struct skein_key key;
     unsigned shard_count;
     struct partition_shard **shards;
-    /* The first cell to fail claims `why`, and then sets `failure`. */
+    /* The first partition replica to fail claims `why`, and then sets `failure`. */
     atomic_bool failing;
     atomic_int failure;
     char why[512];
@@ -117,7 +119,7 @@ struct partition_host {
     struct controller *controller;
     struct fence_guard guard;
     bool owner_recorded; /* cluster/partition/owner.h */
-    struct standing standing;
+    struct admission admission;
     struct key_history key_history;
     bool has_kept_key_history;
     atomic_bool has_lost_files;     /* the data directory was deleted under the running node */
@@ -149,7 +151,7 @@ partition_shard_of(const struct partition_host *host, uint32_t lane)
 /* ---- host.c ---- */
 /* partition_install - make @encoded this shard's map, if it is valid and newer. */
 void partition_install(struct partition_shard *shard, struct bytes encoded);
-/* partition_make_dir - create the directory for cells, durably. Suspends. */
+/* partition_make_dir - create the directory for partition replicas, durably. Suspends. */
 int partition_make_dir(struct partition_host *host) SKEIN_MUST_CHECK;
 void partition_fail(struct partition_host *host, int code, const char *why);
 
@@ -161,41 +163,44 @@ void agent_spread(struct partition_host *host, const struct partition_map *map);
 int agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes request,
                       struct wire_writer *reply, uint64_t deadline_ns);
 
-/* ---- standing.c ---- */
-/* standing_load - the node starts with a saved map. Suspends. */
-void standing_load(struct partition_host *host);
-/* standing_on_refusal - a node whose map has @epoch does not list this one. */
-void standing_on_refusal(struct partition_shard *shard, uint32_t epoch);
-/* standing_on_foreign - the leader of another cluster has the address and key of @node. */
-void standing_on_foreign(struct partition_shard *shard, uint32_t node);
-/* standing_on_root - the root's leader has answered a poll. */
-void standing_on_root(struct partition_host *host);
-/* standing_spread_yield - on a member whose cluster yields, tell the data nodes. */
-void standing_spread_yield(struct partition_host *host);
-/* standing_on_yield - a MESH_YIELD of @node. */
-void standing_on_yield(struct partition_shard *shard, uint32_t node);
-/* standing_check - whether a data node may start with its saved @map, before it listens. Suspends.
+/* ---- admission.c ---- */
+/* admission_load - the node starts with a saved map. Suspends. */
+void admission_load(struct partition_host *host);
+/* admission_on_refusal - a node whose map has @epoch does not list this one. */
+void admission_on_refusal(struct partition_shard *shard, uint32_t epoch);
+/* admission_on_foreign - the leader of another cluster has the address and key of @node. */
+void admission_on_foreign(struct partition_shard *shard, uint32_t node);
+/* admission_on_root - the root's leader has answered a poll. */
+void admission_on_root(struct partition_host *host);
+/* admission_spread_yield - on a member whose cluster yields, tell the data nodes. */
+void admission_spread_yield(struct partition_host *host);
+/* admission_on_yield - a MESH_YIELD of @node. */
+void admission_on_yield(struct partition_shard *shard, uint32_t node);
+/* admission_check - whether a data node may start with its saved @map, before it listens. Suspends.
  * **Returns** 0; -SKEIN_EIDENTITY if its cluster has yielded or the node runs elsewhere. */
-int standing_check(struct partition_host *host, const struct partition_map *map,
-                   char out_why[512]) SKEIN_MUST_CHECK;
-/* standing_main, retire_main - fibers of the host (arg) on shard 0. */
-void standing_main(void *arg);
+int admission_check(struct partition_host *host, const struct partition_map *map,
+                    char out_why[512]) SKEIN_MUST_CHECK;
+/* admission_main, retire_main - fibers of the host (arg) on shard 0. */
+void admission_main(void *arg);
 void retire_main(void *arg);
-/* retire_may_delete - whether other nodes have all data of the closed @cell. Suspends. */
-bool retire_may_delete(const struct cell *cell);
+/* retire_may_delete - whether other nodes have all data of the closed @part_replica. Suspends. */
+bool retire_may_delete(const struct part_replica *part_replica);
 
-/* ---- inventory.c, holdings.c ---- */
-void inventory_request(struct wire_writer *out, uint32_t partition);
-/* inventory_serve - answer a call for PARTITION_INVENTORY. Suspends. */
-int inventory_serve(struct partition_host *host, struct bytes request, struct wire_writer *reply);
-/* inventory_decode - append @node's report. **Returns** false, and appends nothing, if it is
+/* ---- local_report.c, replica_reports.c ---- */
+void local_report_request(struct wire_writer *out, uint32_t partition);
+/* local_report_serve - answer a call for PARTITION_LOCAL_REPORT. Suspends. */
+int local_report_serve(struct partition_host *host, struct bytes request,
+                       struct wire_writer *reply);
+/* local_report_decode - append @node's report. **Returns** false, and appends nothing, if it is
  * malformed. */
-bool inventory_decode(struct bytes reply, uint32_t node, struct holdings *out);
-/* holdings_add - a new element without figures. It is valid until the next one is added. */
-struct holding *holdings_add(struct holdings *holdings, uint32_t partition, uint32_t node);
-/* holdings_of_holders - like holdings_gather, but asks only the partition's listed nodes. */
-void holdings_of_holders(struct partition_shard *shard, struct partition_map *map,
-                         uint32_t partition, struct holdings *out);
+bool local_report_decode(struct bytes reply, uint32_t node, struct replica_reports *out);
+/* replica_reports_add - a new element without figures. It is valid until the next one is added. */
+struct replica_report *replica_reports_add(struct replica_reports *replica_reports,
+                                           uint32_t partition, uint32_t node);
+/* replica_reports_of_holders - like replica_reports_collect, but asks only the partition's listed
+ * nodes. */
+void replica_reports_of_holders(struct partition_shard *shard, struct partition_map *map,
+                                uint32_t partition, struct replica_reports *out);
 
 /* ---- controller.c ---- */
 /* controller_turn - if this node leads the root, bring the map one step forward. Suspends. */
@@ -215,81 +220,98 @@ int directory_store(struct partition_shard *shard, struct partition_map *map, ui
 int directory_serve(struct partition_host *host, uint32_t from, enum partition_op op,
                     struct bytes request, struct wire_writer *reply, uint64_t deadline_ns);
 
-/* ---- cell.c ---- */
-/* cells_follow_map - start a cell for each partition that the map puts on this shard. */
-void cells_follow_map(struct partition_shard *shard);
-/* cells_update - take @options as this shard's template, also for the cells that run. */
-void cells_update(struct partition_shard *shard, const struct replica_options *options);
-/* cell_find - the cell of partition @id that is running, or NULL. */
-struct cell *cell_find(struct partition_shard *shard, uint32_t id);
-/* cell_partition - its entry in @map, or NULL if that does not list this cell. */
-struct partition *cell_partition(const struct cell *cell, struct partition_map *map);
-/* cell_peer - how node @node appears in the member list of every cell. */
-struct replica_peer cell_peer(uint32_t node);
+/* ---- part_replica.c ---- */
+/* part_replicas_follow_map - start a partition replica for each partition that the map puts on this
+ * shard. */
+void part_replicas_follow_map(struct partition_shard *shard);
+/* part_replicas_update - take @options as this shard's template, also for the partition replicas
+ * that run. */
+void part_replicas_update(struct partition_shard *shard, const struct replica_options *options);
+/* part_replica_find - the partition replica of partition @id that is running, or NULL. */
+struct part_replica *part_replica_find(struct partition_shard *shard, uint32_t id);
+/* part_replica_partition - its entry in @map, or NULL if that does not list this partition replica.
+ */
+struct partition *part_replica_partition(const struct part_replica *part_replica,
+                                         struct partition_map *map);
+/* part_replica_peer - how node @node appears in the member list of every partition replica. */
+struct replica_peer part_replica_peer(uint32_t node);
 
-/* ---- cell_dir.c; all of these suspend ---- */
+/* ---- part_replica_dir.c; all of these suspend ---- */
 /* An entry of the folder `partitions`. */
-struct cell_dir {
+struct part_replica_dir {
     char *path;
     uint32_t id, since;
-    enum { CELL_DIR_PLAIN, CELL_DIR_QUARANTINED, CELL_DIR_COPY, CELL_DIR_GONE } kind;
+    enum {
+        PART_REPLICA_DIR_PLAIN,
+        PART_REPLICA_DIR_QUARANTINED,
+        PART_REPLICA_DIR_COPY,
+        PART_REPLICA_DIR_GONE
+    } kind;
 };
-struct cell_dirs {
-    struct cell_dir *list;
+struct part_replica_dirs {
+    struct part_replica_dir *list;
     size_t count, capacity;
 };
-/* cell_dir_parse - whether @name is that of such an entry. It sets no path. */
-bool cell_dir_parse(const char *name, struct cell_dir *out_dir);
-/* cell_dirs_list - empty if the folder cannot be read. **Ownership**: cell_dirs_deinit.
+/* part_replica_dir_parse - whether @name is that of such an entry. It sets no path. */
+bool part_replica_dir_parse(const char *name, struct part_replica_dir *out_dir);
+/* part_replica_dirs_list - empty if the folder cannot be read. **Ownership**:
+ * part_replica_dirs_deinit.
  * **Returns** 0, or the error if that was for a shortage of memory or files, or a cancellation. */
-int cell_dirs_list(const struct partition_host *host, struct cell_dirs *out_dirs);
-void cell_dirs_of(const struct partition_host *host, const struct skein_names *names,
-                  struct cell_dirs *out_dirs);
-void cell_dirs_deinit(struct cell_dirs *dirs);
-/* cell_dirs_describe - add the directories of @partition, or of all, that @found lacks.
- * **Returns** as cell_dirs_list if one of a single partition may be missing or seem too short. */
-int cell_dirs_describe(struct partition_host *host, uint32_t partition,
-                       struct holdings *found) SKEIN_MUST_CHECK;
-/* cell_dir_is_unlisted - whether @map is late enough to know the directory, and does not list it.
+int part_replica_dirs_list(const struct partition_host *host, struct part_replica_dirs *out_dirs);
+void part_replica_dirs_of(const struct partition_host *host, const struct skein_names *names,
+                          struct part_replica_dirs *out_dirs);
+void part_replica_dirs_deinit(struct part_replica_dirs *dirs);
+/* part_replica_dirs_describe - add the directories of @partition, or of all, that @found lacks.
+ * **Returns** as part_replica_dirs_list if one of a single partition may be missing or seem too
+ * short. */
+int part_replica_dirs_describe(struct partition_host *host, uint32_t partition,
+                               struct replica_reports *found) SKEIN_MUST_CHECK;
+/* part_replica_dir_is_unlisted - whether @map is late enough to know the directory, and does not
+ * list it.
  */
-bool cell_dir_is_unlisted(const struct partition_host *host, struct partition_map *map,
-                          const struct cell_dir *dir);
+bool part_replica_dir_is_unlisted(const struct partition_host *host, struct partition_map *map,
+                                  const struct part_replica_dir *dir);
 
-enum cell_content {
-    CELL_NOTHING, /* it never joined its Raft cluster */
-    CELL_FOREIGN, /* it is another node's */
-    CELL_DATA     /* or whatever cannot be read, which has the lineage 0 */
+enum part_replica_content {
+    PART_REPLICA_NOTHING, /* it never joined its Raft cluster */
+    PART_REPLICA_FOREIGN, /* it is another node's */
+    PART_REPLICA_DATA     /* or whatever cannot be read, which has the lineage 0 */
 };
-enum cell_content cell_dir_content(const struct partition_host *host, const char *dir,
-                                   uint64_t *out_lineage);
-/* cells_sweep - at the start, finish what a crash has interrupted. */
-void cells_sweep(struct partition_host *host, struct partition_map *map);
-/* cell_dir_set_aside - quarantine a directory that may have the only copy of some writes. */
-void cell_dir_set_aside(const struct partition_host *host, uint32_t id, const char *dir,
-                        const char *why);
-/* cell_dir_drop_copy - dispose of the closed copy of an aborted split. */
-void cell_dir_drop_copy(struct cell *cell);
-/* cell_dir_remove - if it fails, cells_sweep finishes the work at the next start. */
-void cell_dir_remove(const char *dir);
-/* cell_dir_quarantine - move a corrupt directory away if other nodes can replace it. **Returns** 0,
- * or an error with the fix appended to @why. */
-int cell_dir_quarantine(struct cell *cell, char why[512]) SKEIN_MUST_CHECK;
-/* cell_dir_recover - make the closed cell's directory a cluster of one. If it has no data, the
- * best unlisted directory of the partition takes its place, if there is one. */
-int cell_dir_recover(struct cell *cell) SKEIN_MUST_CHECK;
+enum part_replica_content part_replica_dir_content(const struct partition_host *host,
+                                                   const char *dir, uint64_t *out_lineage);
+/* part_replicas_sweep - at the start, finish what a crash has interrupted. */
+void part_replicas_sweep(struct partition_host *host, struct partition_map *map);
+/* part_replica_dir_set_aside - quarantine a directory that may have the only copy of some writes.
+ */
+void part_replica_dir_set_aside(const struct partition_host *host, uint32_t id, const char *dir,
+                                const char *why);
+/* part_replica_dir_drop_copy - dispose of the closed copy of an aborted split. */
+void part_replica_dir_drop_copy(struct part_replica *part_replica);
+/* part_replica_dir_remove - if it fails, part_replicas_sweep finishes the work at the next start.
+ */
+void part_replica_dir_remove(const char *dir);
+/* part_replica_dir_quarantine - move a corrupt directory away if other nodes can replace it.
+ * **Returns** 0, or an error with the fix appended to @why. */
+int part_replica_dir_quarantine(struct part_replica *part_replica, char why[512]) SKEIN_MUST_CHECK;
+/* part_replica_dir_recover - make the closed partition replica's directory a cluster of one. If it
+ * has no data, the best unlisted directory of the partition takes its place, if there is one. */
+int part_replica_dir_recover(struct part_replica *part_replica) SKEIN_MUST_CHECK;
 
 /* ---- shard_log.c ---- */
-/* shard_logs_open - on shard 0, before any cell. @map is the saved one, or NULL. Suspends. */
+/* shard_logs_open - on shard 0, before any partition replica. @map is the saved one, or NULL.
+ * Suspends. */
 int shard_logs_open(struct partition_host *host, struct partition_map *map,
                     char out_why[512]) SKEIN_MUST_CHECK;
 
-/* ---- cell_lead.c ---- */
-/* cell_lead - one step of a leader's duties. Suspends. **Returns** whether more can be done now. */
-bool cell_lead(struct cell *cell);
+/* ---- part_replica_lead.c ---- */
+/* part_replica_lead - one step of a leader's duties. Suspends. **Returns** whether more can be done
+ * now. */
+bool part_replica_lead(struct part_replica *part_replica);
 
 /* ---- split.c ---- */
-/* split_follow_map - begin the pending split, if this cell is its parent on its seed. */
-void split_follow_map(struct cell *cell);
+/* split_follow_map - begin the pending split, if this partition replica is its parent on its seed.
+ */
+void split_follow_map(struct part_replica *part_replica);
 /* split_serve_feed - on the child. */
 int split_serve_feed(struct replica *replica, struct bytes request, struct wire_writer *reply,
                      uint64_t deadline_ns);

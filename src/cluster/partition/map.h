@@ -12,7 +12,8 @@
  *
  * A scheme turns a key into a position, and a partition owns the positions from its start up to the
  * next partition's. Partitions below home_count are the Raft groups of the root, the cluster that
- * also stores the map. Every other partition is a cell: a Raft cluster with members of its own.
+ * also stores the map. Every other partition is a partition replica: a Raft cluster with members of
+ * its own.
  */
 
 #define PARTITION_HOLDERS_MAX REPLICA_NODES_MAX

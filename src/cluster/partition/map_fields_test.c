@@ -13,7 +13,8 @@
 #include "cluster/partition/delta.h"
 #include "cluster/partition/plan.h"
 
-/* The root's group keeps the keys before @start, and a cell on node 1 gets the others. */
+/* The root's group keeps the keys before @start, and a partition replica on node 1 gets the others.
+ */
 static struct partition_map *
 split_at(enum skein_partition_scheme scheme, struct partition_bound start)
 {

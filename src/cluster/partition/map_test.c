@@ -78,8 +78,8 @@ settle(struct partition_map *map)
 }
 
 static void
-expect_holdings(const struct partition_map *map, uint32_t first, uint32_t last, uint32_t least,
-                uint32_t most)
+expect_replica_reports(const struct partition_map *map, uint32_t first, uint32_t last,
+                       uint32_t least, uint32_t most)
 {
     for (uint32_t node = first; node <= last; node++)
         assert_in_range(partition_map_holds(map, node), least, most);
@@ -117,14 +117,14 @@ a_cluster_grows_and_shrinks(void **state)
     assert_int_equal(partition_map_owning_count(map), 1);
     add_nodes(map, 4, 6, 0);
     settle(map);
-    expect_holdings(map, 1, 6, 4, 4);
+    expect_replica_reports(map, 1, 6, 4, 4);
     add_nodes(map, 7, 8, 0);
     settle(map);
-    expect_holdings(map, 1, 8, 6, 6);
+    expect_replica_reports(map, 1, 8, 6, 6);
     for (uint32_t node = 4; node <= 8; node++)
         partition_map_node(map, node)->flags = PARTITION_NODE_DRAINING;
     assert_int_equal(settle(map), 30); /* only what has to move */
-    expect_holdings(map, 1, 3, 16, 16);
+    expect_replica_reports(map, 1, 3, 16, 16);
     partition_map_unref(map);
 }
 
@@ -134,7 +134,7 @@ a_hundred_nodes_in_three_zones(void **state)
     struct partition_map *map = cluster_of(4, 100, 3);
     settle(map);
     assert_int_equal(partition_map_owning_count(map), 256);
-    expect_holdings(map, 1, 100, 7, 8);
+    expect_replica_reports(map, 1, 100, 7, 8);
     for (struct partition *one = map->partitions; one < map->partitions + map->count; one++)
         if (one->holder_count)
             assert_int_equal(1 << one->holders[0].node % 3 | 1 << one->holders[1].node % 3 |
@@ -152,7 +152,7 @@ only_a_dead_node_is_replaced(void **state)
     assert_false(partition_plan(map, health, NULL));
     health[3] = PARTITION_DEAD;
     settle(map);
-    expect_holdings(map, 4, 4, 0, 0);
+    expect_replica_reports(map, 4, 4, 0, 0);
     health[2] = PARTITION_DEAD; /* nowhere to go */
     assert_false(partition_plan(map, health, NULL));
     partition_map_unref(map);
@@ -283,7 +283,8 @@ a_node_is_needed_while_a_majority_depends_on_it(void **state)
     partition_map_unref(map);
 }
 
-/* Version 1: three nodes, the root's emptied group, one cell, and a pending split of that. */
+/* Version 1: three nodes, the root's emptied group, one partition replica, and a pending split of
+ * that. */
 static const char stored[] =
     "01070000000000000002000000000403000000000000000000000000000000000000000000000000000000000000"
     "0000040000010000000300000003000100010964622d313a37313031000000000000000000000000000000000000"

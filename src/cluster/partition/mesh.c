@@ -268,52 +268,54 @@ partition_note(struct partition_shard *shard, uint32_t node, bool is_marked, str
     (void)mesh_send(shard, node, &head, first, rest, false);
 }
 
-static struct cell *
-cell_of(struct replica_link *link)
+static struct part_replica *
+part_replica_of(struct replica_link *link)
 {
-    return BASE_CONTAINER_OF(link, struct cell, peers);
+    return BASE_CONTAINER_OF(link, struct part_replica, peers);
 }
 
 static int
 link_start(struct replica_link *link, const struct replica_link_handler *handler)
 {
-    cell_of(link)->handler = handler;
+    part_replica_of(link)->handler = handler;
     return 0;
 }
 
 static void
 link_stop(struct replica_link *link)
 {
-    cell_of(link)->handler = NULL;
+    part_replica_of(link)->handler = NULL;
 }
 
 static bool
 link_connected(struct replica_link *link, uint32_t node)
 {
-    return mesh_connected(cell_of(link)->shard, node);
+    return mesh_connected(part_replica_of(link)->shard, node);
 }
 
 static int
-link_put(struct cell *cell, uint32_t node, struct bytes message, bool ahead)
+link_put(struct part_replica *part_replica, uint32_t node, struct bytes message, bool ahead)
 {
-    struct mesh_head head = {MESH_RAFT, cell->shard->node, cell->lane, cell->id};
+    struct mesh_head head = {MESH_RAFT, part_replica->shard->node, part_replica->lane,
+                             part_replica->id};
     uint8_t since[SINCE_BYTES];
-    wire_store(since, cell->since, sizeof since);
-    if (!mesh_connected(cell->shard, node))
+    wire_store(since, part_replica->since, sizeof since);
+    if (!mesh_connected(part_replica->shard, node))
         return -SKEIN_EAGAIN;
-    return mesh_send(cell->shard, node, &head, bytes_borrow(since, sizeof since), message, ahead);
+    return mesh_send(part_replica->shard, node, &head, bytes_borrow(since, sizeof since), message,
+                     ahead);
 }
 
 static int
 link_send(struct replica_link *link, uint32_t node, struct bytes message)
 {
-    return link_put(cell_of(link), node, message, false);
+    return link_put(part_replica_of(link), node, message, false);
 }
 
 static int
 link_send_ahead(struct replica_link *link, uint32_t node, struct bytes message)
 {
-    return link_put(cell_of(link), node, message, true);
+    return link_put(part_replica_of(link), node, message, true);
 }
 
 const struct replica_link_ops mesh_link_ops = {.name = "mesh",
@@ -325,9 +327,9 @@ const struct replica_link_ops mesh_link_ops = {.name = "mesh",
                                                .stop = link_stop};
 
 static void
-give_to_cell(struct cell *cell, uint32_t from, struct bytes message)
+give_to_part_replica(struct part_replica *part_replica, uint32_t from, struct bytes message)
 {
-    if (!cell || !cell->handler || message.count <= SINCE_BYTES)
+    if (!part_replica || !part_replica->handler || message.count <= SINCE_BYTES)
         return;
     uint32_t since = (uint32_t)wire_load(message.data, SINCE_BYTES);
     message.data += SINCE_BYTES;
@@ -335,10 +337,12 @@ give_to_cell(struct cell *cell, uint32_t from, struct bytes message)
     /* A node with a stale map may run a directory that it is going to delete. That must not be
      * admitted in place of the one that the map lists now. */
     struct partition *partition =
-        message.data[0] == ENVELOPE_GENESIS ? partition_map_find(cell->shard->map, cell->id) : NULL;
+        message.data[0] == ENVELOPE_BOOTSTRAP
+            ? partition_map_find(part_replica->shard->map, part_replica->id)
+            : NULL;
     const struct partition_holder *holder = partition ? partition_holder(partition, from) : NULL;
     if (!holder || holder->since <= since)
-        cell->handler->on_message(cell->handler->owner, from, message);
+        part_replica->handler->on_message(part_replica->handler->owner, from, message);
 }
 
 static int
@@ -369,9 +373,9 @@ deliver(struct partition_shard *shard, uint32_t node, struct bytes message)
             options->hooks->on_note(options->owner, head.from,
                                     head.partition != PARTITION_DIRECTORY, message);
     } else if (head.type == MESH_YIELD) {
-        standing_on_yield(shard, head.from);
+        admission_on_yield(shard, head.from);
     } else if (head.type == MESH_RAFT) {
-        give_to_cell(cell_find(shard, head.partition), head.from, message);
+        give_to_part_replica(part_replica_find(shard, head.partition), head.from, message);
     }
     return 0;
 }
@@ -395,9 +399,9 @@ void
 mesh_on_lost(struct partition_shard *shard, uint32_t node)
 {
     call_on_lost(shard, node);
-    list_for_each (link, &shard->cells) {
-        struct cell *cell = LIST_ENTRY(link, struct cell, link);
-        if (cell->handler)
-            cell->handler->on_lost(cell->handler->owner, node);
+    list_for_each (link, &shard->part_replicas) {
+        struct part_replica *part_replica = LIST_ENTRY(link, struct part_replica, link);
+        if (part_replica->handler)
+            part_replica->handler->on_lost(part_replica->handler->owner, node);
     }
 }

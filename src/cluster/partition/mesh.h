@@ -105,8 +105,8 @@ int mesh_receive(struct partition_shard *shard, struct link_frame_parser *parser
                  const uint8_t *data, size_t count);
 void mesh_on_lost(struct partition_shard *shard, uint32_t node);
 
-/* The link of every cell. A message is u32 the epoch at which the sender became a holder | the
- * replica's message. */
+/* The link of every partition replica. A message is u32 the epoch at which the sender became a
+ * holder | the replica's message. */
 extern const struct replica_link_ops mesh_link_ops;
 
 /* ---- mesh_dial.c ---- */

@@ -32,7 +32,7 @@ bool
 mesh_uses_seeds(const struct partition_shard *shard)
 {
     const struct partition_host *host = shard->host;
-    return !shard->map || (!host->options.root && shard->index == 0 && host->standing.has_old_map);
+    return !shard->map || (!host->options.root && shard->index == 0 && host->admission.has_old_map);
 }
 
 static const struct replica_peer *
@@ -122,13 +122,13 @@ read_verdict(struct mesh_queue *queue, uint64_t deadline_ns)
     uint8_t verdict, epoch[4];
     int rc = skein_stream_read_all(queue->stream, &verdict, 1, deadline_ns);
     if (rc == 0 && verdict == MESH_FOREIGN) {
-        standing_on_foreign(queue->shard, queue->target);
+        admission_on_foreign(queue->shard, queue->target);
         return -SKEIN_EIDENTITY;
     }
     if (rc < 0 || verdict != MESH_UNLISTED)
         return rc;
     if (skein_stream_read_all(queue->stream, epoch, sizeof epoch, deadline_ns) == 0)
-        standing_on_refusal(queue->shard, (uint32_t)wire_load(epoch, sizeof epoch));
+        admission_on_refusal(queue->shard, (uint32_t)wire_load(epoch, sizeof epoch));
     return -SKEIN_EIDENTITY;
 }
 

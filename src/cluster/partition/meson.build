@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 partition_lib = static_library('skein_partition',
-  'agent.c', 'api.c', 'api_map.c', 'api_transaction.c', 'call.c', 'cell.c', 'cell_dir.c', 'cell_lead.c', 'shard_log.c', 'change.c',
+  'agent.c', 'api.c', 'api_map.c', 'api_transaction.c', 'call.c', 'part_replica.c', 'part_replica_dir.c', 'part_replica_lead.c', 'shard_log.c', 'change.c',
   'controller.c', 'directory.c', 'host.c', 'map.c', 'map_codec.c', 'mesh.c', 'mesh_accept.c',
-  'mesh_dial.c', 'operator.c', 'owner.c', 'survey.c',
-  'holdings.c', 'inventory.c', 'retire.c', 'standing.c', 'succession.c',
+  'mesh_dial.c', 'operator.c', 'owner.c', 'map_status.c',
+  'replica_reports.c', 'local_report.c', 'retire.c', 'admission.c', 'succession.c',
   'delta.c', 'load.c', 'plan.c', 'route.c', 'router.c', 'scheme.c', 'serve.c', 'split.c',
-  'transfer_fetch.c', 'transfer_instant.c', 'transfer_source.c',
+  'transfer_fetch.c', 'transfer_snapshot.c', 'transfer_source.c',
   include_directories: inc)
 partition = declare_dependency(link_with: partition_lib, dependencies: [replica, failure])
 libskein_parts += partition_lib
@@ -15,7 +15,7 @@ if build_tests
     dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 300)
   test('partition/map_fields', executable('partition_map_fields_test', 'map_fields_test.c',
     dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode')
-  test('partition/holdings', executable('partition_holdings_test', 'holdings_test.c',
+  test('partition/replica_reports', executable('partition_replica_reports_test', 'replica_reports_test.c',
     dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode')
 endif
 if build_tests and have_tls

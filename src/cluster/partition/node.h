@@ -11,7 +11,8 @@
  * (docs/design/0045-partitions.md).
  *
  *   shard 0      root (optional) -- agent: fetches the map; on the root's leader, the controller
- *   every shard  its copy of the map, its cells, its connections to other nodes, its calls
+ *   every shard  its copy of the map, its partition replicas, its connections to other nodes, its
+ * calls
  *
  * While the root has no map, nothing runs but one fiber that waits for one.
  */
@@ -25,13 +26,16 @@ struct partition_shard; /* its part on one shard */
 
 /* Each hook runs on the shard concerned, so `owner` is shared between threads. */
 struct partition_hooks {
-    /* Open the replica of cell @id, after adjusting @options. NULL means replica_open. */
+    /* Open the replica of partition replica @id, after adjusting @options. NULL means replica_open.
+     */
     int (*open)(void *owner, uint32_t id, struct replica_options *options,
                 struct replica **out_replica, char out_why[512]);
-    /* Run rescue_run on a closed cell, after adjusting @options. NULL means rescue_run. */
+    /* Run rescue_run on a closed partition replica, after adjusting @options. NULL means
+     * rescue_run. */
     int (*rescue)(void *owner, struct rescue_options *options, struct rescue_report *out_report,
                   char out_why[512]);
-    /* The replica of a cell is about to be stopped. It may suspend, and may be NULL. */
+    /* The replica of a partition replica is about to be stopped. It may suspend, and may be NULL.
+     */
     void (*close)(void *owner, uint32_t id, struct replica *replica);
     /* On the leader: remove some of the data outside @keep, with writes of @generation. @cursor is
      * empty at first and is kept between calls. Returns 1 when done, 0 for more, or an error. */
@@ -70,7 +74,8 @@ struct partition_options {
     struct replica *root;
     /* The root's link, whose port is shared. Without a root, it is started and stopped here. */
     struct replica_link *link;
-    /* The template for cells, with cluster_name, node and data_dir; the first two are copied. */
+    /* The template for partition replicas, with cluster_name, node and data_dir; the first two are
+     * copied. */
     struct replica_options replica;
     struct replica_peers seeds; /* members of the root, for a node that has no map yet */
     /* This node. A member of the root needs only the zone, the client address and the flag NO_DATA.
@@ -99,10 +104,11 @@ struct partition_options {
 int partition_host_open(struct partition_host **out_host, const struct partition_options *options,
                         char out_why[512]) SKEIN_MUST_CHECK;
 void partition_host_stop(struct partition_host *host, uint64_t deadline_ns);
-/* partition_host_update - replica_update for all cells, soon. Runs on shard 0, and does not
- * suspend. */
+/* partition_host_update - replica_update for all partition replicas, soon. Runs on shard 0, and
+ * does not suspend. */
 void partition_host_update(struct partition_host *host, const struct replica_options *options);
-/* partition_host_failure - 0, or why one of its cells has failed. Runs on any shard. */
+/* partition_host_failure - 0, or why one of its partition replicas has failed. Runs on any shard.
+ */
 int partition_host_failure(struct partition_host *host, char out_why[512]);
 /* partition_host_note_lost_files - report all replicas as empty, as a restart would find them. */
 void partition_host_note_lost_files(struct partition_host *host);
@@ -215,9 +221,9 @@ typedef int partition_edit(struct partition_map *map, void *arg);
 int partition_update(struct partition_shard *shard, partition_edit *edit, void *arg,
                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* partition_cell_dir - where this node keeps its replica of cell @id, of which it has been a holder
- * since epoch @since. **Ownership**: mem_free. */
-char *partition_cell_dir(const char *data_dir, uint32_t id, uint32_t since);
+/* partition_replica_dir - where this node keeps its replica of partition replica @id, of which it
+ * has been a holder since epoch @since. **Ownership**: mem_free. */
+char *partition_replica_dir(const char *data_dir, uint32_t id, uint32_t since);
 /* partition_lock_directory - create, lock and claim the directory of a node without a root, after
  * partition_owner_check. **Returns** a handle to close at the end, or an error with @out_why. */
 int partition_lock_directory(const struct replica_options *options,

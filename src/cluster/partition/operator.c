@@ -59,26 +59,26 @@ partition_order(struct partition_shard *shard, const struct partition_order *ord
 int
 partition_can_stop(struct partition_shard *shard, uint32_t node, char out_why[512])
 {
-    struct partition_survey survey;
+    struct partition_map_status survey;
     if (!shard)
         return refuse(out_why, "this node runs without partitions");
-    partition_survey(shard, PARTITION_ASK_ROOT | PARTITION_ASK_REPLICAS, &survey);
-    bool is_known = partition_survey_node(&survey, node) != NULL;
-    for (size_t i = 0; i < survey.holdings.count; i++)
-        is_known |= holdings_at(&survey.holdings, i)->node == node;
+    partition_map_status(shard, PARTITION_ASK_ROOT | PARTITION_ASK_REPLICAS, &survey);
+    bool is_known = partition_map_status_node(&survey, node) != NULL;
+    for (size_t i = 0; i < survey.replica_reports.count; i++)
+        is_known |= replica_reports_at(&survey.replica_reports, i)->node == node;
     int rc = 0;
     if (!survey.current)
         rc = -SKEIN_ENOLEADER;
     else if (!is_known)
         rc = -SKEIN_ENOTFOUND;
-    else if (!holdings_can_stop(&survey.holdings, node, out_why))
+    else if (!replica_reports_can_stop(&survey.replica_reports, node, out_why))
         rc = -SKEIN_EREFUSED;
     if (rc == -SKEIN_ENOLEADER)
         snprintf(out_why, 512, "the members have no leader, or node %u does not reach it",
                  shard->node);
     if (rc == -SKEIN_ENOTFOUND)
         snprintf(out_why, 512, "the cluster has no node %u", node);
-    partition_survey_deinit(&survey);
+    partition_map_status_deinit(&survey);
     return rc;
 }
 
@@ -101,27 +101,27 @@ check_replicas(struct partition_shard *shard, const struct replica_change *chang
                char out_why[512])
 {
     struct partition_map *map = partition_map_ref(shard->map);
-    struct holdings holdings;
+    struct replica_reports replica_reports;
     size_t count = 0;
     bool has_doubt = false, ok = true;
-    holdings_gather(shard, map, HOLDINGS_ALL, &holdings);
-    for (size_t i = 0; i < holdings.count; i++) {
-        struct holding one = *holdings_at(&holdings, i);
-        bool has_just_stopped = one.state == HOLDING_UNKNOWN && !one.is_older &&
+    replica_reports_collect(shard, map, REPLICA_REPORTS_ALL, &replica_reports);
+    for (size_t i = 0; i < replica_reports.count; i++) {
+        struct replica_report one = *replica_reports_at(&replica_reports, i);
+        bool has_just_stopped = one.state == REPLICA_REPORT_UNKNOWN && !one.is_older &&
                                 !is_leaving(change, one.node) &&
                                 partition_node_is_up(shard, one.node);
-        has_doubt |= !one.is_root && (one.state == HOLDING_EMPTY || has_just_stopped);
-        if (one.state > HOLDING_EMPTY && one.state < HOLDING_CURRENT)
-            one.state = HOLDING_CURRENT;
+        has_doubt |= !one.is_root && (one.state == REPLICA_REPORT_EMPTY || has_just_stopped);
+        if (one.state > REPLICA_REPORT_EMPTY && one.state < REPLICA_REPORT_CURRENT)
+            one.state = REPLICA_REPORT_CURRENT;
         if (!one.is_root)
-            holdings.list[count++] = one;
+            replica_reports.list[count++] = one;
     }
-    holdings.count = count;
+    replica_reports.count = count;
     for (uint32_t i = 0; has_doubt && ok && i < map->node_count; i++)
         if ((partition_node_at(map, i)->flags & PARTITION_NODE_ROOT) &&
             is_leaving(change, map->nodes[i].peer.node))
-            ok = holdings_can_stop(&holdings, map->nodes[i].peer.node, out_why);
-    holdings_deinit(&holdings);
+            ok = replica_reports_can_stop(&replica_reports, map->nodes[i].peer.node, out_why);
+    replica_reports_deinit(&replica_reports);
     partition_map_unref(map);
     return ok ? 0 : -SKEIN_EREFUSED;
 }

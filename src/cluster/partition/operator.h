@@ -2,7 +2,7 @@
 #ifndef PARTITION_OPERATOR_H
 #define PARTITION_OPERATOR_H
 
-#include "cluster/partition/holdings.h"
+#include "cluster/partition/replica_reports.h"
 #include "replica/membership/member_change.h"
 
 /*
@@ -11,7 +11,7 @@
  * runs without partitions.
  */
 
-/* ---- survey.c ---- */
+/* ---- map_status.c ---- */
 
 /* A partition that owns keys. */
 struct partition_summary {
@@ -37,37 +37,39 @@ struct partition_node_summary {
     uint32_t slot_count, replica_count, leader_count;
 };
 
-struct partition_survey {
+struct partition_map_status {
     uint32_t node;  /* this one */
     uint32_t epoch; /* 0 if the cluster is not partitioned; the lists are then empty */
     bool current;   /* the root has confirmed that there is no newer map */
     bool settled;   /* nothing moves or splits, and no replica is catching up */
     struct skein_partition_policy policy;
     uint32_t count, node_count;
-    struct partition_summary *partitions; /* by slot */
-    struct partition_node_summary *nodes; /* by number */
-    struct holdings holdings;             /* with PARTITION_ASK_REPLICAS; also without a map */
+    struct partition_summary *partitions;   /* by slot */
+    struct partition_node_summary *nodes;   /* by number */
+    struct replica_reports replica_reports; /* with PARTITION_ASK_REPLICAS; also without a map */
     uint32_t best_node; /* of a single partition: whose replica a recovery would use; 0: none */
 };
 
-enum partition_survey_flag {
+enum partition_map_status_flag {
     PARTITION_ASK_ROOT = 1,    /* for the newest map; this node's copy is used if that fails */
     PARTITION_ASK_LEADERS = 2, /* otherwise the leaders are this node's best guesses */
     PARTITION_ASK_REPLICAS = 4
 };
 
-/* partition_survey - with any flag it suspends, for a second or two at most. **Ownership**:
- * partition_survey_deinit. */
-void partition_survey(struct partition_shard *shard, unsigned flags, struct partition_survey *out);
-/* partition_survey_fully - partition_survey with all flags. @partition is as for holdings_gather.
+/* partition_map_status - with any flag it suspends, for a second or two at most. **Ownership**:
+ * partition_map_status_deinit. */
+void partition_map_status(struct partition_shard *shard, unsigned flags,
+                          struct partition_map_status *out);
+/* partition_map_status_fully - partition_map_status with all flags. @partition is as for
+ * replica_reports_collect.
  */
-void partition_survey_fully(struct partition_shard *shard, uint32_t partition,
-                            struct partition_survey *out);
-void partition_survey_deinit(struct partition_survey *survey);
+void partition_map_status_fully(struct partition_shard *shard, uint32_t partition,
+                                struct partition_map_status *out);
+void partition_map_status_deinit(struct partition_map_status *survey);
 
-/* partition_survey_node - NULL if the map does not list @node. */
+/* partition_map_status_node - NULL if the map does not list @node. */
 static inline struct partition_node_summary *
-partition_survey_node(const struct partition_survey *survey, uint32_t node)
+partition_map_status_node(const struct partition_map_status *survey, uint32_t node)
 {
     for (uint32_t i = 0; i < survey->node_count; i++)
         if (survey->nodes[i].node == node)

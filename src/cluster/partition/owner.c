@@ -12,7 +12,7 @@
 
 #define FILE_NAME "owner"
 #define FILE_VERSION 1
-#define FILE_BYTES_MAX (3 + GENESIS_NAME_BYTES_MAX)
+#define FILE_BYTES_MAX (3 + BOOTSTRAP_NAME_BYTES_MAX)
 #define PATH_BYTES 4400
 
 static const char magic[8] = {'S', 'K', 'E', 'I', 'N', 'O', 'W', 'N'};
@@ -51,8 +51,9 @@ partition_list_replicas(const char *dir, struct skein_names *out_names)
     if (rc < 0)
         return rc == -ENOENT || rc == -ENOTDIR ? 0 : rc;
     for (size_t i = 0; i < out_names->count; i++) {
-        struct cell_dir found;
-        if (cell_dir_parse(out_names->names[i], &found) && found.kind == CELL_DIR_PLAIN)
+        struct part_replica_dir found;
+        if (part_replica_dir_parse(out_names->names[i], &found) &&
+            found.kind == PART_REPLICA_DIR_PLAIN)
             out_names->names[count++] = out_names->names[i];
         else
             mem_free(out_names->names[i]);

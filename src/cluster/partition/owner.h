@@ -29,8 +29,8 @@ enum partition_owner_kind {
 
 struct partition_owner {
     enum partition_owner_kind kind;
-    uint32_t node;                         /* 0: unknown */
-    char name[GENESIS_NAME_BYTES_MAX + 1]; /* "": unknown */
+    uint32_t node;                           /* 0: unknown */
+    char name[BOOTSTRAP_NAME_BYTES_MAX + 1]; /* "": unknown */
 };
 
 /* All of these suspend. @dir is the node's data directory, which need not exist. */

@@ -20,18 +20,19 @@ static enum verdict
 ask_successors(struct partition_shard *shard, struct partition_map *map,
                struct partition *partition, uint64_t lineage)
 {
-    struct holdings holdings;
+    struct replica_reports replica_reports;
     uint32_t voter_count = 0, same_count = 0, other_count = 0;
-    holdings_of_holders(shard, map, partition->id, &holdings);
-    for (const struct holding *one = holdings.list; one < holdings.list + holdings.count; one++) {
-        if (!holding_is_listed(one) ||
+    replica_reports_of_holders(shard, map, partition->id, &replica_reports);
+    for (const struct replica_report *one = replica_reports.list;
+         one < replica_reports.list + replica_reports.count; one++) {
+        if (!replica_report_is_listed(one) ||
             partition_holder(partition, one->node)->role != PARTITION_VOTER)
             continue;
         voter_count++;
-        if (one->state == HOLDING_CURRENT && !one->is_older)
+        if (one->state == REPLICA_REPORT_CURRENT && !one->is_older)
             *(one->lineage == lineage ? &same_count : &other_count) += 1;
     }
-    holdings_deinit(&holdings);
+    replica_reports_deinit(&replica_reports);
     return 2 * same_count > voter_count    ? VERDICT_SUCCEEDED
            : 2 * other_count > voter_count ? VERDICT_DIVERGED
                                            : VERDICT_NONE;
@@ -39,8 +40,8 @@ ask_successors(struct partition_shard *shard, struct partition_map *map,
 
 struct usage {
     struct partition_host *host;
-    const struct cell_dir *dir;
-    const struct cell *asking; /* has closed it; may be NULL */
+    const struct part_replica_dir *dir;
+    const struct part_replica *asking; /* has closed it; may be NULL */
     uint32_t epoch;
     bool is_used;
 };
@@ -52,35 +53,37 @@ look_for_user(void *arg)
     struct usage *usage = arg;
     struct partition_shard *shard = partition_host_shard(usage->host);
     usage->is_used |= !shard->map || shard->map->epoch < usage->epoch;
-    list_for_each (link, &shard->cells) {
-        const struct cell *cell = LIST_ENTRY(link, struct cell, link);
-        usage->is_used |=
-            cell != usage->asking && cell->id == usage->dir->id && cell->since == usage->dir->since;
+    list_for_each (link, &shard->part_replicas) {
+        const struct part_replica *part_replica = LIST_ENTRY(link, struct part_replica, link);
+        usage->is_used |= part_replica != usage->asking && part_replica->id == usage->dir->id &&
+                          part_replica->since == usage->dir->since;
     }
     return 0;
 }
 
 /* **Returns** VERDICT_NONE if the directory is to be judged again. */
 static enum verdict
-judge(struct partition_host *host, struct partition_map *map, const struct cell_dir *dir,
-      const struct cell *asking)
+judge(struct partition_host *host, struct partition_map *map, const struct part_replica_dir *dir,
+      const struct part_replica *asking)
 {
     struct partition_shard *shard = host->shards[0];
     struct partition *partition = partition_map_find(map, dir->id);
-    /* The copy of an aborted split is judged by its cell, or else by cells_sweep. */
-    if (dir->kind != CELL_DIR_PLAIN || !cell_dir_is_unlisted(host, map, dir) || !partition ||
-        partition == &map->split.child || partition_is_home(map, partition))
+    /* The copy of an aborted split is judged by its partition replica, or else by
+     * part_replicas_sweep. */
+    if (dir->kind != PART_REPLICA_DIR_PLAIN || !part_replica_dir_is_unlisted(host, map, dir) ||
+        !partition || partition == &map->split.child || partition_is_home(map, partition))
         return VERDICT_STAYS;
     struct usage usage = {host, dir, asking, map->epoch, partition->recovering};
     partition_on_all(look_for_user, &usage);
     if (usage.is_used)
         return VERDICT_NONE;
     uint64_t lineage = 0;
-    enum cell_content content = cell_dir_content(host, dir->path, &lineage);
-    if (content == CELL_FOREIGN)
+    enum part_replica_content content = part_replica_dir_content(host, dir->path, &lineage);
+    if (content == PART_REPLICA_FOREIGN)
         return VERDICT_STAYS;
-    enum verdict verdict = content == CELL_NOTHING ? VERDICT_SUCCEEDED
-                                                   : ask_successors(shard, map, partition, lineage);
+    enum verdict verdict = content == PART_REPLICA_NOTHING
+                               ? VERDICT_SUCCEEDED
+                               : ask_successors(shard, map, partition, lineage);
     /* A recovery that has begun meanwhile may have chosen this directory. */
     if (skein_cancelled() || partition_map_find(shard->map, dir->id)->recovering)
         return VERDICT_NONE;
@@ -91,29 +94,31 @@ judge(struct partition_host *host, struct partition_map *map, const struct cell_
 }
 
 struct question {
-    const struct cell *cell;
+    const struct part_replica *part_replica;
     enum verdict verdict;
 };
 
 static int64_t
-judge_cell(void *arg)
+judge_part_replica(void *arg)
 {
     struct question *question = arg;
-    const struct cell *cell = question->cell;
-    struct partition_host *host = cell->shard->host;
+    const struct part_replica *part_replica = question->part_replica;
+    struct partition_host *host = part_replica->shard->host;
     struct partition_map *map = host->shards[0]->map;
     if (map)
-        question->verdict = judge(host, partition_map_ref(map),
-                                  &(struct cell_dir){cell->dir, cell->id, cell->since}, cell);
+        question->verdict = judge(
+            host, partition_map_ref(map),
+            &(struct part_replica_dir){part_replica->dir, part_replica->id, part_replica->since},
+            part_replica);
     partition_map_unref(map);
     return 0;
 }
 
 bool
-retire_may_delete(const struct cell *cell)
+retire_may_delete(const struct part_replica *part_replica)
 {
-    struct question question = {cell};
-    partition_on_shard(0, judge_cell, &question);
+    struct question question = {part_replica};
+    partition_on_shard(0, judge_part_replica, &question);
     return question.verdict == VERDICT_SUCCEEDED;
 }
 
@@ -121,21 +126,21 @@ static uint32_t
 judge_all(struct partition_host *host)
 {
     struct partition_map *map = partition_map_ref(host->shards[0]->map);
-    struct cell_dirs dirs;
+    struct part_replica_dirs dirs;
     /* A folder that could not be listed is looked at again. */
-    uint32_t left_count = cell_dirs_list(host, &dirs) < 0;
+    uint32_t left_count = part_replica_dirs_list(host, &dirs) < 0;
     for (size_t i = 0; i < dirs.count && !skein_cancelled(); i++) {
-        const struct cell_dir *dir = &dirs.list[i];
+        const struct part_replica_dir *dir = &dirs.list[i];
         enum verdict verdict = judge(host, map, dir, NULL);
         left_count += verdict == VERDICT_NONE;
         if (verdict == VERDICT_SUCCEEDED)
-            cell_dir_remove(dir->path);
+            part_replica_dir_remove(dir->path);
         else if (verdict == VERDICT_DIVERGED)
-            cell_dir_set_aside(
+            part_replica_dir_set_aside(
                 host, dir->id, dir->path,
                 "the partition's replicas do not descend from it, as after a recovery");
     }
-    cell_dirs_deinit(&dirs);
+    part_replica_dirs_deinit(&dirs);
     partition_map_unref(map);
     return left_count;
 }

@@ -11,7 +11,8 @@
 
 struct served {
     struct partition_shard *shard;
-    struct cell *cell; /* NULL for the directory and the inventory, and without a map */
+    struct part_replica
+        *part_replica; /* NULL for the directory and the local report, and without a map */
     struct replica *replica;
     struct skein_scope *scope; /* for its fiber */
     uint32_t from, from_shard;
@@ -116,16 +117,16 @@ carry_out(struct served *served, struct wire_writer *out)
     const struct partition_options *options = &served->shard->host->options;
     struct replica *replica = served->replica;
     struct bytes request = served->call.call.command;
-    if (served->call.partition == PARTITION_INVENTORY)
-        return inventory_serve(served->shard->host, request, out);
+    if (served->call.partition == PARTITION_LOCAL_REPORT)
+        return local_report_serve(served->shard->host, request, out);
     if (served->call.partition == PARTITION_DIRECTORY)
         return directory_serve(served->shard->host, served->from, served->call.op, request, out,
                                served->deadline_ns);
     if (served->call.op == PARTITION_SUBMIT)
         return submit(served);
     if (served->call.op == PARTITION_SERVE && options->hooks->serve)
-        return options->hooks->serve(options->owner, served->cell->id, replica, request, out,
-                                     served->deadline_ns);
+        return options->hooks->serve(options->owner, served->part_replica->id, replica, request,
+                                     out, served->deadline_ns);
     if (served->call.op == PARTITION_FEED && served->from == served->shard->node)
         return split_serve_feed(replica, request, out, served->deadline_ns);
     if (served->call.op != PARTITION_GENERATION)
@@ -140,8 +141,8 @@ finish(struct served *served)
 {
     skein_assert(served->shard->served_count > 0);
     served->shard->served_count--;
-    if (served->cell)
-        served->cell->user_count--;
+    if (served->part_replica)
+        served->part_replica->user_count--;
     bytes_unref(&served->call.call.reply);
     bytes_unref(&served->call.call.command);
     mem_free(served);
@@ -223,7 +224,7 @@ static struct skein_scope *
 find_replica(struct served *served)
 {
     struct partition_shard *shard = served->shard;
-    if (served->call.partition == PARTITION_INVENTORY)
+    if (served->call.partition == PARTITION_LOCAL_REPORT)
         return shard->index == 0 && !shard->stopping ? &shard->serving : NULL;
     if (served->call.partition == PARTITION_DIRECTORY) {
         served->replica = shard->index == 0 && !shard->stopping ? shard->host->options.root : NULL;
@@ -234,12 +235,12 @@ find_replica(struct served *served)
         served->replica = root ? replica_group(root, served->call.partition) : NULL;
         return served->replica ? &shard->serving : NULL;
     }
-    served->cell = cell_find(shard, served->call.partition);
-    served->replica = served->cell ? served->cell->replica : NULL;
+    served->part_replica = part_replica_find(shard, served->call.partition);
+    served->replica = served->part_replica ? served->part_replica->replica : NULL;
     /* Without a leader it could only keep the call waiting, while another node may know one. */
     bool serves = served->replica && replica_phase(served->replica) == REPLICA_RUNNING &&
                   (replica_leader(served->replica) || served->call.call.level == REPLICA_STALE);
-    return serves ? &served->cell->users : NULL;
+    return serves ? &served->part_replica->users : NULL;
 }
 
 void
@@ -258,11 +259,12 @@ serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struc
     call->replica = served->replica;
     call->command = bytes_slice(body, head_bytes, body.count - head_bytes);
     shard->served_count++;
-    if (served->cell)
-        served->cell->user_count++;
+    if (served->part_replica)
+        served->part_replica->user_count++;
     int rc = served->scope ? 0 : -SKEIN_ENOTLEADER;
-    if (rc == 0 && served->call.op == PARTITION_SUBMIT && head->partition < PARTITION_INVENTORY &&
-        !served->is_traced && !call_is_long(shard, call))
+    if (rc == 0 && served->call.op == PARTITION_SUBMIT &&
+        head->partition < PARTITION_LOCAL_REPORT && !served->is_traced &&
+        !call_is_long(shard, call))
         rc = replica_start(call, served->deadline_ns, on_done, served);
     else if (rc == 0 && skein_spawn_at(SKEIN_PRIORITY_CRITICAL, served->scope, "partition-call",
                                        serve_main, served, SKEIN_STACK_LARGE) < 0)

@@ -2,7 +2,8 @@
 /*
  * The logs of a node's shards at its start (docs/design/0050-one-log-for-a-shard.md). A replica
  * stays in the log that has it only if the saved map puts it on that shard. All others get a log of
- * their own before any cell opens, which is also how a changed number of shards is followed.
+ * their own before any partition replica opens, which is also how a changed number of shards is
+ * followed.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -16,17 +17,17 @@
 struct opening {
     struct partition_host *host;
     struct partition_map *map; /* NULL if none is saved; only read */
-    struct cell_dirs dirs;
+    struct part_replica_dirs dirs;
     struct skein_names names;
 };
 
 static bool
-is_listed_on(const struct opening *opening, const struct cell_dir *dir, uint32_t number)
+is_listed_on(const struct opening *opening, const struct part_replica_dir *dir, uint32_t number)
 {
     struct partition *partition = opening->map ? partition_map_find(opening->map, dir->id) : NULL;
     const struct partition_holder *holder =
         partition ? partition_holder(partition, opening->host->options.replica.node) : NULL;
-    return dir->kind == CELL_DIR_PLAIN && holder && holder->since == dir->since &&
+    return dir->kind == PART_REPLICA_DIR_PLAIN && holder && holder->since == dir->since &&
            partition_shard_of(opening->host, partition->lane) == number;
 }
 
@@ -51,8 +52,8 @@ open_log(struct partition_shard *shard, const struct opening *opening, uint32_t 
         .number = number,
         /* A replica that leaves may overlap with one that arrives. */
         .member_count_max = SKEIN_PARTITION_COUNT_MAX + 64,
-        .segment_bytes = shard->cell_options.segment_bytes,
-        .scrub_period_ns = shard->cell_options.scrub_period_ns,
+        .segment_bytes = shard->part_replica_options.segment_bytes,
+        .scrub_period_ns = shard->part_replica_options.scrub_period_ns,
         .may_quarantine = is_replaceable(opening)};
     struct wal_shared *log = NULL;
     char why[512] = "", path[4096];
@@ -63,9 +64,9 @@ open_log(struct partition_shard *shard, const struct opening *opening, uint32_t 
                  "%u away: its replicas that no other node has are then lost",
                  number);
     for (size_t i = 0; rc == 0 && i < opening->dirs.count; i++) {
-        const struct cell_dir *dir = &opening->dirs.list[i];
+        const struct part_replica_dir *dir = &opening->dirs.list[i];
         snprintf(path, sizeof path, "%.4000s/wal", dir->path);
-        if (dir->kind <= CELL_DIR_QUARANTINED)
+        if (dir->kind <= PART_REPLICA_DIR_QUARANTINED)
             rc = wal_shared_keep(log, path, is_listed_on(opening, dir, number), why);
     }
     if (rc == 0)
@@ -94,7 +95,7 @@ open_here(void *arg)
         if (former)
             wal_shared_close(former);
     }
-    shard->cell_options.log = open_log(shard, opening, shard->index);
+    shard->part_replica_options.log = open_log(shard, opening, shard->index);
     skein_shield(false);
     return 0;
 }
@@ -108,7 +109,7 @@ shard_logs_open(struct partition_host *host, struct partition_map *map, char out
     int rc = skein_file_sync_directory(host->data_dir);
     if (rc == 0)
         rc = skein_file_list(host->data_dir, &opening.names);
-    cell_dirs_of(host, &opening.names, &opening.dirs);
+    part_replica_dirs_of(host, &opening.names, &opening.dirs);
     skein_shield(true);
     if (rc == 0 || rc == -ENOENT)
         rc = host->shard_count > 1 ? skein_call_all(open_here, &opening, NULL, SKEIN_NEVER)
@@ -117,7 +118,7 @@ shard_logs_open(struct partition_host *host, struct partition_map *map, char out
     if (rc < 0)
         snprintf(out_why, 512, "cannot open the logs in %.300s: %s", host->data_dir,
                  skein_error_text(rc));
-    cell_dirs_deinit(&opening.dirs);
+    part_replica_dirs_deinit(&opening.dirs);
     skein_names_deinit(&opening.names);
     return rc < 0 ? rc : partition_host_failure(host, out_why);
 }

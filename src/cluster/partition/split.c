@@ -45,7 +45,7 @@ enum split_state {
 struct split {
     enum split_state state;
     struct fence_tap tap;
-    struct cell *parent;
+    struct part_replica *parent;
     struct partition_shard *shard;
     struct replica *replica;
     struct partition child;  /* as the map had it when the split began */
@@ -77,7 +77,7 @@ on_entry(struct fence_tap *tap, const struct raft_entry *entry)
     struct split *split = BASE_CONTAINER_OF(tap, struct split, tap);
     if (entry->index != ++split->tapped_index)
         split->broken = give_up(split, -SKEIN_EAGAIN, "the seed has installed a snapshot");
-    if (split->tail_bytes > split->shard->cell_options.catchup_log_bytes)
+    if (split->tail_bytes > split->shard->part_replica_options.catchup_log_bytes)
         split->broken = give_up(split, -SKEIN_ETOOBIG, "more is written than --catchup-log-bytes");
     /* The child's members may not be able to read it. */
     if (entry->type == RAFT_ENTRY_NORMAL && entry_is_word(entry->data))
@@ -321,8 +321,8 @@ claim(struct split *split)
                : fence_raise(split->replica, split->child.generation, skein_deadline_in(STEP_NS));
 }
 
-/* A crash leaves the file *.copy, which cells_sweep deletes, and perhaps a directory. That gets its
- * identity last, and the seed's cell opens only a directory that has one. */
+/* A crash leaves the file *.copy, which part_replicas_sweep deletes, and perhaps a directory. That
+ * gets its identity last, and the seed's partition replica opens only a directory that has one. */
 static int
 copy(struct split *split)
 {
@@ -413,19 +413,21 @@ static const struct {
     [SPLIT_COMMITTING] = {commit, "committing", "cannot commit it"},
 };
 
-/* On the child's shard. The child's cell may have ended before the copy did. While it runs, the
- * directory is its own to remove, because only it can take the replica out of the shard's log. */
+/* On the child's shard. The child's partition replica may have ended before the copy did. While it
+ * runs, the directory is its own to remove, because only it can take the replica out of the shard's
+ * log. */
 static int64_t
 remove_unclaimed_copy(void *arg)
 {
     const struct split *split = arg;
-    if (!cell_find(partition_host_shard(split->shard->host), split->child.id))
-        cell_dir_remove(split->dir);
+    if (!part_replica_find(partition_host_shard(split->shard->host), split->child.id))
+        part_replica_dir_remove(split->dir);
     return 0;
 }
 
 /* If a crash or a cancellation comes first, the split stays pending, and the seed's next fiber gets
- * here from CLAIMING. A child that has the fence is quarantined, not deleted (cell_dir.c). */
+ * here from CLAIMING. A child that has the fence is quarantined, not deleted (part_replica_dir.c).
+ */
 static void
 abort_split(struct split *split)
 {
@@ -453,8 +455,8 @@ split_main(void *arg)
 {
     struct split *split = arg;
     int rc = 0;
-    split->dir = partition_cell_dir(split->shard->host->options.replica.data_dir, split->child.id,
-                                    split->child.holders[0].since);
+    split->dir = partition_replica_dir(split->shard->host->options.replica.data_dir,
+                                       split->child.id, split->child.holders[0].since);
     while (split->state != SPLIT_DONE && (rc = steps[split->state].run(split)) == 0) {
         split->state++;
         /* No entry of the parent may pass unseen between the checkpoint and the fence. */
@@ -476,21 +478,22 @@ split_main(void *arg)
 }
 
 void
-split_follow_map(struct cell *cell)
+split_follow_map(struct part_replica *part_replica)
 {
-    const struct partition_split *pending = &cell->shard->map->split;
-    if (!pending->pending || pending->parent != cell->id || cell->split_id == pending->child.id ||
-        pending->child.holders[0].node != cell->shard->node)
+    const struct partition_split *pending = &part_replica->shard->map->split;
+    if (!pending->pending || pending->parent != part_replica->id ||
+        part_replica->split_id == pending->child.id ||
+        pending->child.holders[0].node != part_replica->shard->node)
         return;
     struct split *split = mem_alloc(sizeof *split);
     *split = (struct split){.tap = {on_entry},
-                            .parent = cell,
-                            .shard = cell->shard,
-                            .replica = cell->replica,
+                            .parent = part_replica,
+                            .shard = part_replica->shard,
+                            .replica = part_replica->replica,
                             .child = pending->child};
     skein_waitq_init(&split->grown);
-    if (skein_spawn(&cell->users, "split", split_main, split, SKEIN_STACK_LARGE) == 0)
-        cell->split_id = pending->child.id;
+    if (skein_spawn(&part_replica->users, "split", split_main, split, SKEIN_STACK_LARGE) == 0)
+        part_replica->split_id = pending->child.id;
     else
         mem_free(split);
 }

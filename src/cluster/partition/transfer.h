@@ -12,7 +12,7 @@
  * (docs/design/0010-backups.md). The partitions must be ranges of hash slots.
  *
  *   a fiber beside a replica --PARTITION_SERVE--> a temporary file on the asking node
- *   (transfer_source.c)                           (transfer_instant.c, transfer_fetch.c)
+ *   (transfer_source.c)                           (transfer_snapshot.c, transfer_fetch.c)
  *
  * The requests begin with a byte of the owner's choice, and are safe to repeat:
  *
@@ -107,18 +107,19 @@ struct transfer_fetch {
     /* The temporary file. A partition is put at `begin`, and has `bytes`. */
     uint64_t begin, bytes;
     int file;
-    struct throttle throttle;         /* on a data node, which has no replica to share one with */
-    struct transfer_instant *instant; /* NULL: each partition is captured when it is fetched */
+    struct throttle throttle;          /* on a data node, which has no replica to share one with */
+    struct transfer_snapshot *instant; /* NULL: each partition is captured when it is fetched */
 };
 
 /* These suspend, and return 0 or an error. */
 
 /* transfer_fetch_open - create the temporary file. Close @fetch in either case. */
 int transfer_fetch_open(struct transfer_fetch *fetch) SKEIN_MUST_CHECK;
-/* transfer_fetch_instant - capture all partitions at one instant, for transfer_fetch_one. The first
- * also gets @first_parts. It succeeds without doing so if the partitions have no transactions. */
-int transfer_fetch_instant(struct transfer_fetch *fetch, uint8_t parts,
-                           uint8_t first_parts) SKEIN_MUST_CHECK;
+/* transfer_fetch_snapshot - capture all partitions at one instant, for transfer_fetch_one. The
+ * first also gets @first_parts. It succeeds without doing so if the partitions have no
+ * transactions. */
+int transfer_fetch_snapshot(struct transfer_fetch *fetch, uint8_t parts,
+                            uint8_t first_parts) SKEIN_MUST_CHECK;
 /* transfer_fetch_one - fetch the partition that begins at @slot, through splits, moves and
  * failures. -SKEIN_EAGAIN, with `why`, means that the instant is lost and all must begin again.
  * @out_next_slot: where the next one begins, or SKEIN_PARTITION_SLOT_COUNT. */

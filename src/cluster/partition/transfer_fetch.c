@@ -58,7 +58,7 @@ transfer_fetch_read(struct transfer_fetch *fetch, void *data, size_t count, uint
 void
 transfer_fetch_close(struct transfer_fetch *fetch, int rc)
 {
-    transfer_instant_close(fetch);
+    transfer_snapshot_close(fetch);
     if (rc < 0 && (skein_cancelled() || !fetch->why[0]))
         snprintf(fetch->why, 512, "the backup was interrupted (%s)", skein_error_name(rc));
     if (fetch->file >= 0)
@@ -207,7 +207,7 @@ transfer_fetch_one(struct transfer_fetch *fetch, uint8_t parts, uint32_t slot,
                    uint32_t *out_next_slot)
 {
     if (fetch->instant && parts != TRANSFER_ROOT)
-        return transfer_instant_fetch_next(fetch, slot, out_next_slot);
+        return transfer_snapshot_fetch_next(fetch, slot, out_next_slot);
     struct partition_shard *shard = fetch->shard;
     uint64_t patience_ns = TRANSFER_TIMEOUT_COUNT * fetch->timeout_ns;
     uint64_t until_ns = skein_deadline_in(patience_ns);

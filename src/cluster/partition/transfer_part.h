@@ -37,12 +37,12 @@ int transfer_tick(struct transfer_fetch *fetch) SKEIN_MUST_CHECK;
 /* transfer_give_up - explain that @part has failed with @rc, and return that. */
 int transfer_give_up(struct transfer_fetch *fetch, const struct transfer_part *part, int rc);
 
-/* ---- transfer_instant.c; both suspend ---- */
+/* ---- transfer_snapshot.c; both suspend ---- */
 
-/* transfer_instant_fetch_next - as transfer_fetch_one. */
-int transfer_instant_fetch_next(struct transfer_fetch *fetch, uint32_t slot,
-                                uint32_t *out_next_slot) SKEIN_MUST_CHECK;
-/* transfer_instant_close - release the sources of fetch->instant, if there is one. */
-void transfer_instant_close(struct transfer_fetch *fetch);
+/* transfer_snapshot_fetch_next - as transfer_fetch_one. */
+int transfer_snapshot_fetch_next(struct transfer_fetch *fetch, uint32_t slot,
+                                 uint32_t *out_next_slot) SKEIN_MUST_CHECK;
+/* transfer_snapshot_close - release the sources of fetch->instant, if there is one. */
+void transfer_snapshot_close(struct transfer_fetch *fetch);
 
 #endif

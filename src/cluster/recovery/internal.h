@@ -3,15 +3,15 @@
 #define CLUSTER_RECOVERY_INTERNAL_H
 
 #include "cluster/node/node.h"
-#include "cluster/recovery/pilot.h"
+#include "cluster/recovery/reconciler.h"
 #include "replica/membership/cluster_id.h"
 
 /* What a node's tags say: "raft=STAGE,port=P,node=N[,learner][,cluster=ID]" */
 enum stage {
-    STAGE_OTHER,   /* not a node of the store */
-    STAGE_STANDBY, /* it has no seat */
-    STAGE_SEATED,  /* its replica is starting */
-    STAGE_JOINING, /* it was invited, and has received nothing */
+    STAGE_OTHER,    /* not a node of the store */
+    STAGE_STANDBY,  /* it has no node assignment */
+    STAGE_ASSIGNED, /* its replica is starting */
+    STAGE_JOINING,  /* it was invited, and has received nothing */
     STAGE_MEMBER,
 };
 
@@ -31,15 +31,15 @@ struct first_node {
     uint64_t opened_ns, logged_ns;
 };
 
-struct pilot {
-    struct pilot_options options;
+struct reconciler {
+    struct reconciler_options options;
     struct skein_cluster *cluster;
-    struct seat seat;  /* kind 0: it never had one */
-    struct seat offer; /* the leader's latest */
+    struct assignment assignment; /* kind 0: it never had one */
+    struct assignment offer;      /* the leader's latest */
     bool said_standby;
     uint8_t cluster_id[CLUSTER_ID_BYTES];
     struct first_node first;
-    struct replica *replica; /* during pilot_run, as is the detector */
+    struct replica *replica; /* during reconciler_run, as is the detector */
     struct detector *detector;
     uint64_t next_claim_ns;
 
@@ -52,17 +52,18 @@ struct pilot {
 };
 
 void profile_read(const struct gossip_member *member, struct profile *out_profile);
-bool profile_find(const struct pilot *pilot, const struct skein_public_key *key,
+bool profile_find(const struct reconciler *reconciler, const struct skein_public_key *key,
                   struct profile *out_profile);
 
 /* ---- meeting.c: nodes of other clusters ---- */
-/* meeting_first_seat - the seat of pilot->first, once gossip shows no cluster to give way to. */
-bool meeting_first_seat(struct pilot *pilot, struct seat *out_seat);
+/* meeting_first_assignment - the node assignment of reconciler->first, once gossip shows no cluster
+ * to give way to. */
+bool meeting_first_assignment(struct reconciler *reconciler, struct assignment *out_assignment);
 /* meeting_turn - send this node's claim to the nodes of other clusters, when that is due. */
-void meeting_turn(struct pilot *pilot);
-void meeting_on_claim(struct pilot *pilot, struct bytes data);
+void meeting_turn(struct reconciler *reconciler);
+void meeting_on_claim(struct reconciler *reconciler, struct bytes data);
 
 /* lead_turn - one look at the members by the leader. */
-void lead_turn(struct pilot *pilot, struct replica *replica);
+void lead_turn(struct reconciler *reconciler, struct replica *replica);
 
 #endif

@@ -38,17 +38,17 @@ peer_at(const struct survey *survey, uint32_t place)
 }
 
 static void
-survey_members(struct pilot *pilot, struct replica *replica, struct survey *survey)
+survey_members(struct reconciler *reconciler, struct replica *replica, struct survey *survey)
 {
     member_list_read(replica, &survey->members);
     survey->count = survey->members.count;
     for (uint32_t i = 0; i < survey->count; i++) {
         const struct replica_member *member = member_at(survey, i);
         struct profile profile = {0};
-        bool known = profile_find(pilot, &member->key, &profile);
+        bool known = profile_find(reconciler, &member->key, &profile);
         bool alive = known && profile.member.state == SKEIN_CLUSTER_ALIVE;
         enum detector_verdict verdict =
-            detector_judge(pilot->detector, replica, member->node, false);
+            detector_judge(reconciler->detector, replica, member->node, false);
         survey->has_left_address[i] = verdict >= DETECTOR_SILENT && !alive;
         survey->peers[i] = (struct replica_peer){.node = member->node,
                                                  .addr = alive ? profile.peer_addr : member->addr,
@@ -60,18 +60,18 @@ survey_members(struct pilot *pilot, struct replica *replica, struct survey *surv
                           .eligible = alive && member->answers,
                           .has_data = true},
             .is_member = true,
-            .is_dead = verdict == DETECTOR_GONE && pilot->detector->replace_after_ns};
+            .is_dead = verdict == DETECTOR_GONE && reconciler->detector->replace_after_ns};
         survey->highest_node = member->node;
     }
 }
 
 static void
-survey_spares(const struct pilot *pilot, struct survey *survey)
+survey_spares(const struct reconciler *reconciler, struct survey *survey)
 {
-    const struct gossip *gossip = pilot->cluster->gossip;
+    const struct gossip *gossip = reconciler->cluster->gossip;
     for (uint32_t i = 0; i < gossip_count(gossip); i++) {
         struct profile profile;
-        if (!profile_find(pilot, &gossip_at(gossip, i)->id, &profile))
+        if (!profile_find(reconciler, &gossip_at(gossip, i)->id, &profile))
             continue;
         if (profile.node > survey->highest_node)
             survey->highest_node = profile.node;
@@ -97,7 +97,7 @@ survey_spares(const struct pilot *pilot, struct survey *survey)
 /* Whether @other may be @member after its directory was emptied, which gave it another key. Once
  * it is a learner, the member list has the same address for both. */
 static bool
-has_taken_place(const struct pilot *pilot, const struct survey *survey,
+has_taken_place(const struct reconciler *reconciler, const struct survey *survey,
                 const struct replica_member *member, uint32_t other)
 {
     const struct skein_addr *addr = &peer_at(survey, other)->addr;
@@ -107,38 +107,39 @@ has_taken_place(const struct pilot *pilot, const struct survey *survey,
     if (other < survey->members.count)
         return cluster_same_addr(&member_at(survey, other)->addr, &member->addr);
     return cluster_same_addr(addr, &member->addr) ||
-           (profile_find(pilot, &member->key, &last) && cluster_same_addr(addr, &last.peer_addr));
+           (profile_find(reconciler, &member->key, &last) &&
+            cluster_same_addr(addr, &last.peer_addr));
 }
 
 /* Such a member will not return, so it is replaced whatever replace_after_ns says. */
 static void
-mark_superseded(const struct pilot *pilot, struct survey *survey)
+mark_superseded(const struct reconciler *reconciler, struct survey *survey)
 {
     for (uint32_t i = 0; i < survey->members.count; i++) {
         const struct replica_member *member = member_at(survey, i);
         if (!survey->has_left_address[i])
             continue;
         for (uint32_t other = 0; other < survey->count; other++)
-            survey->nodes[i].is_dead |= has_taken_place(pilot, survey, member, other);
+            survey->nodes[i].is_dead |= has_taken_place(reconciler, survey, member, other);
     }
 }
 
 /* A spare that gossips but never joins must not block the others. Its next attempt is with a new
- * seat, because one of version 0.2.0 keeps the member list of its first, however old. */
+ * node assignment, because one of version 0.2.0 keeps the member list of its first, however old. */
 static void
-pass_over_stuck(struct pilot *pilot, const struct replica_change_status *status,
+pass_over_stuck(struct reconciler *reconciler, const struct replica_change_status *status,
                 struct survey *survey)
 {
-    if (status->id == pilot->change_id && status->failure == -SKEIN_ETIMEDOUT) {
-        pilot->stuck = pilot->subject;
-        pilot->stuck_until_ns = skein_deadline_in(STUCK_NS);
-        pilot->change_id = 0;
+    if (status->id == reconciler->change_id && status->failure == -SKEIN_ETIMEDOUT) {
+        reconciler->stuck = reconciler->subject;
+        reconciler->stuck_until_ns = skein_deadline_in(STUCK_NS);
+        reconciler->change_id = 0;
     }
     for (uint32_t i = 0; i < survey->count; i++) {
-        if (!skein_public_key_equal(&peer_at(survey, i)->key, &pilot->stuck.key))
+        if (!skein_public_key_equal(&peer_at(survey, i)->key, &reconciler->stuck.key))
             continue;
-        survey->nodes[i].placement.eligible &= skein_now_ns() >= pilot->stuck_until_ns;
-        if (i >= survey->members.count && survey->peers[i].node == pilot->stuck.node)
+        survey->nodes[i].placement.eligible &= skein_now_ns() >= reconciler->stuck_until_ns;
+        if (i >= survey->members.count && survey->peers[i].node == reconciler->stuck.node)
             survey->peers[i].node = 0;
     }
 }
@@ -153,41 +154,42 @@ free_number(const struct survey *survey)
 }
 
 /* Sent at every turn until the node has received something, so a lost packet does no harm, and a
- * node that took its seat under an earlier leader learns of this one. */
+ * node that took its node assignment under an earlier leader learns of this one. */
 static void
-offer_seat(struct pilot *pilot, const struct survey *survey, const struct replica_peer *peer)
+offer_assignment(struct reconciler *reconciler, const struct survey *survey,
+                 const struct replica_peer *peer)
 {
-    struct seat seat = {.kind = SEAT_INVITED, .node = peer->node};
+    struct assignment assignment = {.kind = ASSIGNMENT_INVITED, .node = peer->node};
     struct wire_writer out = {0};
     struct profile profile;
-    if (!profile_find(pilot, &peer->key, &profile) ||
-        (profile.node == peer->node && profile.stage == STAGE_SEATED) ||
+    if (!profile_find(reconciler, &peer->key, &profile) ||
+        (profile.node == peer->node && profile.stage == STAGE_ASSIGNED) ||
         profile.stage == STAGE_MEMBER || profile.member.state != SKEIN_CLUSTER_ALIVE)
         return;
-    (void)roster_put(&seat.roster, peer);
+    (void)roster_put(&assignment.roster, peer);
     for (uint32_t i = 0; i < survey->members.count; i++)
         if (replica_key_is_set(&survey->peers[i].key))
-            (void)roster_put(&seat.roster, &survey->peers[i]);
-    seat_encode(&out, &seat);
-    cluster_send_direct(pilot->cluster, &peer->key, CLUSTER_TOPIC_SEAT,
+            (void)roster_put(&assignment.roster, &survey->peers[i]);
+    assignment_encode(&out, &assignment);
+    cluster_send_direct(reconciler->cluster, &peer->key, CLUSTER_TOPIC_ASSIGNMENT,
                         bytes_borrow(out.data, out.count));
     wire_writer_deinit(&out);
 }
 
 static bool
-begin(struct pilot *pilot, struct replica *replica, const char *what,
+begin(struct reconciler *reconciler, struct replica *replica, const char *what,
       const struct replica_change *change)
 {
     const struct replica_peer *last = &change->peers[change->peer_count - 1];
     char why[512], quoted[600];
-    int rc = replica_change_begin(replica, change, &pilot->change_id, why);
+    int rc = replica_change_begin(replica, change, &reconciler->change_id, why);
     if (rc == 0) {
-        pilot->subject = *last;
+        reconciler->subject = *last;
         obs_log(OBS_INFO, "cluster", what,
                 change->kind == REPLICA_REPLACE ? "node=%u by=%u" : "node=%u",
                 change->peers[0].node, last->node);
-    } else if (rc != -SKEIN_EBUSY && strcmp(why, pilot->refusal) != 0) {
-        memcpy(pilot->refusal, why, sizeof why);
+    } else if (rc != -SKEIN_EBUSY && strcmp(why, reconciler->refusal) != 0) {
+        memcpy(reconciler->refusal, why, sizeof why);
         obs_log(OBS_WARN, "cluster", "recovery waits", "for=\"%s\" why=%s", what,
                 obs_quote(quoted, sizeof quoted, why, strlen(why)));
     }
@@ -195,7 +197,7 @@ begin(struct pilot *pilot, struct replica *replica, const char *what,
 }
 
 static bool
-follow_plan(struct pilot *pilot, struct replica *replica, const struct survey *survey)
+follow_plan(struct reconciler *reconciler, struct replica *replica, const struct survey *survey)
 {
     static const struct {
         enum replica_change_kind kind;
@@ -206,9 +208,9 @@ follow_plan(struct pilot *pilot, struct replica *replica, const struct survey *s
         [PLAN_ADD_VOTER] = {REPLICA_ADD, "adding a voter"},
         [PLAN_ADD_LEARNER] = {REPLICA_ADD_LEARNER, "adding a learner"},
     };
-    struct skein_cluster_founders founders = {.count = pilot->options.voter_count};
-    if (!founders.count &&
-        (!pilot->cluster->self.formed || skein_cluster_founders(pilot->cluster, &founders, 0) < 0))
+    struct skein_cluster_founders founders = {.count = reconciler->options.voter_count};
+    if (!founders.count && (!reconciler->cluster->self.formed ||
+                            skein_cluster_founders(reconciler->cluster, &founders, 0) < 0))
         return false;
     struct plan plan = plan_next(survey->nodes, survey->count, founders.count);
     if (plan.action == PLAN_NOTHING)
@@ -225,7 +227,7 @@ follow_plan(struct pilot *pilot, struct replica *replica, const struct survey *s
         change.peers[change.peer_count++] = survey->peers[plan.old];
     if (plan.action != PLAN_REMOVE)
         change.peers[change.peer_count++] = added;
-    return begin(pilot, replica, actions[plan.action].what, &change);
+    return begin(reconciler, replica, actions[plan.action].what, &change);
 }
 
 /* A learner that is recorded at a silent member's address would look like its replacement. */
@@ -242,7 +244,8 @@ would_supersede(const struct survey *survey, uint32_t i)
 /* Raft dials the address that gossip has, but partitions, tickets and operators use the member
  * list. One change has all who moved, because they may have taken each other's addresses. */
 static void
-record_addresses(struct pilot *pilot, struct replica *replica, const struct survey *survey)
+record_addresses(struct reconciler *reconciler, struct replica *replica,
+                 const struct survey *survey)
 {
     struct replica_change change = {.kind = REPLICA_MOVE};
     for (uint32_t i = 0; i < survey->members.count; i++)
@@ -250,45 +253,45 @@ record_addresses(struct pilot *pilot, struct replica *replica, const struct surv
             !cluster_same_addr(&survey->peers[i].addr, &member_at(survey, i)->addr))
             change.peers[change.peer_count++] = survey->peers[i];
     if (change.peer_count)
-        (void)begin(pilot, replica, "recording new addresses", &change);
+        (void)begin(reconciler, replica, "recording new addresses", &change);
 }
 
 void
-lead_turn(struct pilot *pilot, struct replica *replica)
+lead_turn(struct reconciler *reconciler, struct replica *replica)
 {
     struct survey survey = {.count = 0};
     struct replica_change_status status;
     struct profile subject;
-    survey_members(pilot, replica, &survey);
-    survey_spares(pilot, &survey);
-    mark_superseded(pilot, &survey);
+    survey_members(reconciler, replica, &survey);
+    survey_spares(reconciler, &survey);
+    mark_superseded(reconciler, &survey);
     /* A member that kept its key and lost its directory gets its old number again. */
     for (uint32_t i = 0; i < survey.members.count; i++)
-        offer_seat(pilot, &survey, &survey.peers[i]);
+        offer_assignment(reconciler, &survey, &survey.peers[i]);
     replica_change_status(replica, &status);
-    pass_over_stuck(pilot, &status, &survey);
+    pass_over_stuck(reconciler, &status, &survey);
     if (status.state == REPLICA_CHANGE_RUNNING) {
-        if (status.id != pilot->change_id)
+        if (status.id != reconciler->change_id)
             return; /* the operator's */
-        if (profile_find(pilot, &pilot->subject.key, &subject) &&
+        if (profile_find(reconciler, &reconciler->subject.key, &subject) &&
             subject.member.state <= SKEIN_CLUSTER_SUSPECT) {
-            offer_seat(pilot, &survey, &pilot->subject);
+            offer_assignment(reconciler, &survey, &reconciler->subject);
             return;
         }
     }
-    if (!follow_plan(pilot, replica, &survey) && status.state != REPLICA_CHANGE_RUNNING)
-        record_addresses(pilot, replica, &survey);
+    if (!follow_plan(reconciler, replica, &survey) && status.state != REPLICA_CHANGE_RUNNING)
+        record_addresses(reconciler, replica, &survey);
 }
 
 size_t
-pilot_standbys(void *arg, struct skein_cluster_member *out_members, size_t count_max)
+reconciler_standbys(void *arg, struct skein_cluster_member *out_members, size_t count_max)
 {
-    const struct pilot *pilot = arg;
-    const struct gossip *gossip = pilot->cluster->gossip;
+    const struct reconciler *reconciler = arg;
+    const struct gossip *gossip = reconciler->cluster->gossip;
     size_t count = 0;
     for (uint32_t i = 0; i < gossip_count(gossip) && count < count_max; i++) {
         struct profile profile;
-        if (profile_find(pilot, &gossip_at(gossip, i)->id, &profile) &&
+        if (profile_find(reconciler, &gossip_at(gossip, i)->id, &profile) &&
             profile.stage == STAGE_STANDBY && profile.member.state <= SKEIN_CLUSTER_SUSPECT)
             out_members[count++] = profile.member;
     }

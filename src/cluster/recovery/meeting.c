@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Nodes of two clusters that gossip with each other never dial each other's Raft ports, so the
- * claims of replica/peer/rival.h travel in direct packets: u16 node | claim. Tags only say whom to
- * send them to, because gossip passes a record on for some time after its node has died.
+ * claims of replica/peer/foreign_cluster.h travel in direct packets: u16 node | claim. Tags only
+ * say whom to send them to, because gossip passes a record on for some time after its node has
+ * died.
  */
 #include "cluster/discovery/discovery.h"
 #include "cluster/formation/formation.h"
@@ -15,41 +16,42 @@
 #define REMIND_NS (10 * CLUSTER_SECOND_NS)
 
 static bool
-is_foreign(const struct pilot *pilot, const struct profile *profile)
+is_foreign(const struct reconciler *reconciler, const struct profile *profile)
 {
     return profile->member.state <= SKEIN_CLUSTER_SUSPECT &&
            cluster_id_is_set(profile->cluster_id) &&
-           memcmp(profile->cluster_id, pilot->cluster_id, CLUSTER_ID_BYTES) != 0;
+           memcmp(profile->cluster_id, reconciler->cluster_id, CLUSTER_ID_BYTES) != 0;
 }
 
 /* Of several nodes that were restored at once, the first one starts. */
 static bool
-find_earlier(const struct pilot *pilot, struct profile *out_profile)
+find_earlier(const struct reconciler *reconciler, struct profile *out_profile)
 {
-    const struct gossip *gossip = pilot->cluster->gossip;
+    const struct gossip *gossip = reconciler->cluster->gossip;
     for (uint32_t i = 1; i < gossip_count(gossip); i++) {
         profile_read(gossip_at(gossip, i), out_profile);
         if (out_profile->stage == STAGE_MEMBER && gossip_is_live(gossip_at(gossip, i)))
             return true;
-        if (is_foreign(pilot, out_profile) &&
-            cluster_id_is_older(out_profile->cluster_id, pilot->cluster_id))
+        if (is_foreign(reconciler, out_profile) &&
+            cluster_id_is_older(out_profile->cluster_id, reconciler->cluster_id))
             return true;
     }
     return false;
 }
 
 bool
-meeting_first_seat(struct pilot *pilot, struct seat *out_seat)
+meeting_first_assignment(struct reconciler *reconciler, struct assignment *out_assignment)
 {
-    struct first_node *first = &pilot->first;
-    const struct skein_public_key *key = &pilot->cluster->key.public_key;
+    struct first_node *first = &reconciler->first;
+    const struct skein_public_key *key = &reconciler->cluster->key.public_key;
     struct profile profile;
     char addr[NET_ADDR_TEXT_BYTES];
     uint64_t now_ns = skein_now_ns();
-    if (!pilot->cluster->self.formed || !discovery_has_looked(pilot->cluster->discovery) ||
+    if (!reconciler->cluster->self.formed ||
+        !discovery_has_looked(reconciler->cluster->discovery) ||
         now_ns < first->opened_ns + FORMATION_SETTLE_NS)
         return false;
-    if (find_earlier(pilot, &profile)) {
+    if (find_earlier(reconciler, &profile)) {
         if (first->logged_ns && now_ns < first->logged_ns + REMIND_NS)
             return false;
         first->logged_ns = now_ns;
@@ -60,43 +62,43 @@ meeting_first_seat(struct pilot *pilot, struct seat *out_seat)
                 net_addr_format(&profile.member.addr, addr));
         return false;
     }
-    if (!profile_find(pilot, key, &profile))
+    if (!profile_find(reconciler, key, &profile))
         return false; /* it does not know its address yet */
-    *out_seat = (struct seat){.kind = SEAT_FOUNDER, .node = first->node};
+    *out_assignment = (struct assignment){.kind = ASSIGNMENT_FOUNDER, .node = first->node};
     return roster_put(
-        &out_seat->roster,
+        &out_assignment->roster,
         &(struct replica_peer){.node = first->node, .addr = profile.peer_addr, .key = *key});
 }
 
 void
-meeting_turn(struct pilot *pilot)
+meeting_turn(struct reconciler *reconciler)
 {
-    const struct gossip *gossip = pilot->cluster->gossip;
+    const struct gossip *gossip = reconciler->cluster->gossip;
     struct wire_writer out = {0};
     struct link_claim claim;
-    if (skein_now_ns() < pilot->next_claim_ns || !cluster_id_is_set(pilot->cluster_id))
+    if (skein_now_ns() < reconciler->next_claim_ns || !cluster_id_is_set(reconciler->cluster_id))
         return;
-    pilot->next_claim_ns = skein_deadline_in(CLAIM_NS);
-    replica_claim(pilot->replica, &claim);
-    wire_put_u16(&out, (uint16_t)pilot->seat.node);
+    reconciler->next_claim_ns = skein_deadline_in(CLAIM_NS);
+    replica_claim(reconciler->replica, &claim);
+    wire_put_u16(&out, (uint16_t)reconciler->assignment.node);
     link_claim_encode(&out, &claim);
     for (uint32_t i = 1; i < gossip_count(gossip); i++) {
         struct profile profile;
         profile_read(gossip_at(gossip, i), &profile);
-        if (is_foreign(pilot, &profile))
-            cluster_send_direct(pilot->cluster, &profile.member.id, CLUSTER_TOPIC_CLAIM,
+        if (is_foreign(reconciler, &profile))
+            cluster_send_direct(reconciler->cluster, &profile.member.id, CLUSTER_TOPIC_CLAIM,
                                 bytes_borrow(out.data, out.count));
     }
     wire_writer_deinit(&out);
 }
 
 void
-meeting_on_claim(struct pilot *pilot, struct bytes data)
+meeting_on_claim(struct reconciler *reconciler, struct bytes data)
 {
     struct wire_reader in = wire_reader_of(data.data, data.count);
     struct link_claim claim;
     uint32_t node = wire_get_u16(&in);
     link_claim_decode(&in, &claim);
-    if (!in.failed && node && pilot->replica)
-        replica_on_claim(pilot->replica, node, &claim);
+    if (!in.failed && node && reconciler->replica)
+        replica_on_claim(reconciler->replica, node, &claim);
 }

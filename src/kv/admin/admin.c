@@ -45,12 +45,12 @@ audit(struct kv_guard *guard, const char *actor, const char *operation, struct b
 static enum skein_role
 check_password(void *arg, const char *name, const char *password)
 {
-    const struct kv_face *face = kv_node_face(((struct kv_admin *)arg)->node);
+    const struct kv_server *server = kv_node_server(((struct kv_admin *)arg)->node);
     struct kv_login login;
     name = name[0] ? name : KV_USER_DEFAULT;
-    if (!face || !kv_access_check_password(
-                     face, (struct kv_arg){(const uint8_t *)name, strlen(name)},
-                     (struct kv_arg){(const uint8_t *)password, strlen(password)}, &login))
+    if (!server || !kv_access_check_password(
+                       server, (struct kv_arg){(const uint8_t *)name, strlen(name)},
+                       (struct kv_arg){(const uint8_t *)password, strlen(password)}, &login))
         return SKEIN_ROLE_NONE;
     /* Any password is right for an open node's "default", which therefore proves nothing. */
     enum skein_role role = login.proof == KV_BY_DEFAULT ? SKEIN_ROLE_NONE : kv_login_role(&login);
@@ -62,41 +62,42 @@ check_password(void *arg, const char *name, const char *password)
 static void
 count_failure(void *arg, enum admin_failure failure)
 {
-    struct kv_face *face = kv_node_face(((struct kv_admin *)arg)->node);
-    if (face && failure == ADMIN_LOGIN_FAILED)
-        face->access.auth_failure_count++;
-    else if (face)
-        face->access.reload_failure_count++;
+    struct kv_server *server = kv_node_server(((struct kv_admin *)arg)->node);
+    if (server && failure == ADMIN_LOGIN_FAILED)
+        server->access.auth_failure_count++;
+    else if (server)
+        server->access.reload_failure_count++;
 }
 
 static void
 report_usage(void *arg, struct skein_admin_usage *usage)
 {
     struct kv_admin *admin = arg;
-    struct kv_face *face = kv_node_face(admin->node);
+    struct kv_server *server = kv_node_server(admin->node);
     struct kv_machine_stats stats;
-    if (!face)
+    if (!server)
         return;
-    face->caller_count++;
-    kv_face_gather_cheaply(face);
-    face->caller_count--;
-    skein_wake_all(&face->empty_q);
-    if (!kv_node_face(admin->node) || face->stopping)
+    server->caller_count++;
+    kv_server_collect_stats_cheaply(server);
+    server->caller_count--;
+    skein_wake_all(&server->empty_q);
+    if (!kv_node_server(admin->node) || server->stopping)
         return;
-    kv_group_stats(face->options.replica, face->group_count, &stats);
-    kv_stats_add(&stats, &face->cell_stats);
+    kv_group_stats(server->options.replica, server->group_count, &stats);
+    kv_stats_add(&stats, &server->part_replica_stats);
     usage->request_count =
-        face->stats.commands + face->others.stats.commands + admin->key_call_count;
-    bool has_state = !face->options.replica || control_registry(face->options.replica);
+        server->stats.commands + server->others.stats.commands + admin->key_call_count;
+    bool has_state = !server->options.replica || control_registry(server->options.replica);
     usage->key_count = has_state ? (int64_t)stats.key_count : -1;
-    usage->latencies[0] = face->others.latency ? face->others.latency : face->metrics.read_latency;
-    usage->latencies[1] = face->others.latency ? NULL : face->metrics.write_latency;
-    uint8_t lack = face->options.shortage ? face->options.shortage->own : 0;
+    usage->latencies[0] =
+        server->others.latency ? server->others.latency : server->metrics.read_latency;
+    usage->latencies[1] = server->others.latency ? NULL : server->metrics.write_latency;
+    uint8_t lack = server->options.shortage ? server->options.shortage->own : 0;
     if (lack)
         usage->warning = lack & KV_SHORT_OF_MEMORY ? "writes are refused: --maxmemory is reached"
                                                    : "writes are refused: the disk is nearly full";
     snprintf(admin->warning, sizeof(admin->warning), "%s", usage->warning ? usage->warning : "");
-    kv_access_describe_troubles(&face->access, admin->warning, sizeof(admin->warning));
+    kv_access_describe_troubles(&server->access, admin->warning, sizeof(admin->warning));
     usage->warning = admin->warning[0] ? admin->warning : NULL;
 }
 
@@ -145,18 +146,18 @@ take_reply(struct skein_admin_key_call *call, struct bytes bytes)
 
 /* A replica of version 0.2.0 would take the metadata for a part of the command. */
 static bool
-partitions_keep_metadata(const struct kv_face *face, uint64_t deadline_ns)
+partitions_keep_metadata(const struct kv_server *server, uint64_t deadline_ns)
 {
-    while (kv_face_edition(face) < KV_EDITION_METADATA && skein_now_ns() < deadline_ns &&
-           kv_face_edition_comes(face, KV_EDITION_METADATA) &&
+    while (kv_server_edition(server) < KV_EDITION_METADATA && skein_now_ns() < deadline_ns &&
+           kv_server_edition_comes(server, KV_EDITION_METADATA) &&
            skein_sleep(skein_deadline_in(EDITION_LOOK_NS)) == 0)
         continue;
-    return kv_face_edition(face) >= KV_EDITION_METADATA;
+    return kv_server_edition(server) >= KV_EDITION_METADATA;
 }
 
 static int
-submit_tagged(struct kv_face *face, const struct skein_admin_key_call *call, struct kv_slots slots,
-              struct replica_call *inner)
+submit_tagged(struct kv_server *server, const struct skein_admin_key_call *call,
+              struct kv_slots slots, struct replica_call *inner)
 {
     struct wire_writer tagged = {0};
     if (!control_tag(&tagged, call->metadata, inner->command))
@@ -164,32 +165,32 @@ submit_tagged(struct kv_face *face, const struct skein_admin_key_call *call, str
     inner->sequence = CONTROL_TAGGED;
     inner->command = bytes_copy(tagged.data, tagged.count);
     wire_writer_deinit(&tagged);
-    int rc = kv_submit(face, slots, inner, call->deadline_ns);
+    int rc = kv_submit(server, slots, inner, call->deadline_ns);
     bytes_unref(&inner->command);
     return rc;
 }
 
-/* The face waits for this call before it closes. */
+/* The server waits for this call before it closes. */
 static int
-submit(struct kv_face *face, const struct skein_admin_key_call *call, struct kv_slots slots,
+submit(struct kv_server *server, const struct skein_admin_key_call *call, struct kv_slots slots,
        struct bytes command, struct bytes *out_reply)
 {
     struct replica_call inner = {
         .kind = call->action == SKEIN_ADMIN_GET ? REPLICA_READ : REPLICA_WRITE, .command = command};
     int rc = -SKEIN_EMOVED;
-    face->caller_count++;
+    server->caller_count++;
     bool is_tagged = inner.kind == REPLICA_WRITE && call->metadata;
-    const struct kv_part *part = kv_layout_find(face->layout, slots);
+    const struct kv_part *part = kv_layout_find(server->layout, slots);
     /* A group of the root that was never split may still need the edition, which this raises. */
-    if (is_tagged && part->id < face->group_count && part->generation == 0)
-        rc = control_write(kv_face_group(face, part->id), call->metadata, command,
+    if (is_tagged && part->id < server->group_count && part->generation == 0)
+        rc = control_write(kv_server_group(server, part->id), call->metadata, command,
                            call->deadline_ns, &inner.reply);
     if (rc == -SKEIN_EMOVED)
-        rc = is_tagged && partitions_keep_metadata(face, call->deadline_ns)
-                 ? submit_tagged(face, call, slots, &inner)
-                 : kv_submit(face, slots, &inner, call->deadline_ns);
-    face->caller_count--;
-    skein_wake_all(&face->empty_q);
+        rc = is_tagged && partitions_keep_metadata(server, call->deadline_ns)
+                 ? submit_tagged(server, call, slots, &inner)
+                 : kv_submit(server, slots, &inner, call->deadline_ns);
+    server->caller_count--;
+    skein_wake_all(&server->empty_q);
     *out_reply = inner.reply;
     return rc;
 }
@@ -200,25 +201,25 @@ call_keys(void *arg, struct skein_admin_key_call *call)
     static const char *const names[] = {
         [SKEIN_ADMIN_GET] = "get", [SKEIN_ADMIN_PUT] = "set", [SKEIN_ADMIN_DELETE] = "del"};
     struct kv_admin *admin = arg;
-    struct kv_face *face = kv_node_face(admin->node);
+    struct kv_server *server = kv_node_server(admin->node);
     const struct kv_arg argv[] = {{(const uint8_t *)names[call->action], 3},
                                   {(const uint8_t *)call->key, strlen(call->key)},
                                   {call->value, call->value_bytes}};
     struct wire_writer batch = {0};
     struct bytes reply = {0};
-    if (!face)
+    if (!server)
         return -SKEIN_ECLOSED;
-    kv_batch_begin(&batch, &face->options.limits);
+    kv_batch_begin(&batch, &server->options.limits);
     kv_batch_add(&batch, argv, call->action == SKEIN_ADMIN_PUT ? 3 : 2);
     struct bytes command = bytes_copy(batch.data, batch.count);
     wire_writer_deinit(&batch);
     admin->key_call_count++;
     uint64_t begun_ns = skein_now_ns();
-    int rc = !has_room(face->options.shortage, call)
+    int rc = !has_room(server->options.shortage, call)
                  ? -SKEIN_EREFUSED
-                 : submit(face, call, kv_slots_of(argv[1]), command, &reply);
-    if (rc == 0 && (face = kv_node_face(admin->node)))
-        kv_face_metrics_batch(face, call->action != SKEIN_ADMIN_GET, skein_now_ns() - begun_ns);
+                 : submit(server, call, kv_slots_of(argv[1]), command, &reply);
+    if (rc == 0 && (server = kv_node_server(admin->node)))
+        kv_server_metrics_batch(server, call->action != SKEIN_ADMIN_GET, skein_now_ns() - begun_ns);
     if (rc == 0)
         rc = take_reply(call, reply);
     bytes_unref(&reply);
@@ -230,9 +231,10 @@ static int
 save_partitions(void *arg, const char *path, char out_why[512])
 {
     const struct kv_admin *admin = arg;
-    const struct kv_face *face = kv_node_face(admin->node);
-    if (face)
-        return kv_export_save(face->partitions, face->options.command_timeout_ns, path, out_why);
+    const struct kv_server *server = kv_node_server(admin->node);
+    if (server)
+        return kv_export_save(server->partitions, server->options.command_timeout_ns, path,
+                              out_why);
     snprintf(out_why, 512, "this node is stopping");
     return -SKEIN_ECLOSED;
 }
@@ -250,15 +252,15 @@ int
 kv_admin_open(struct kv_admin *admin, struct kv_node *node, struct skein_admin_options options,
               char out_why[512])
 {
-    struct kv_face *face = kv_node_face(node);
-    const struct kv_face_options *server = &face->options;
+    struct kv_server *server = kv_node_server(node);
+    const struct kv_server_options *settings = &server->options;
     /* HTTP must not be a way around the passwords or certificates of the client port. */
-    if (face->access.has_passwords || server->access.tls_client_ca_file)
+    if (server->access.has_passwords || settings->access.tls_client_ca_file)
         options.anonymous_role = SKEIN_ROLE_NONE;
-    options.loopback_peers_only = !server->allow_plaintext;
-    options.timeout_ns = server->command_timeout_ns;
-    options.value_bytes_max = server->limits.value_bytes_max;
-    options.config = server->config;
+    options.loopback_peers_only = !settings->allow_plaintext;
+    options.timeout_ns = settings->command_timeout_ns;
+    options.value_bytes_max = settings->limits.value_bytes_max;
+    options.config = settings->config;
     options.arg = admin;
     options.keys = call_keys;
     options.usage = report_usage;
@@ -270,15 +272,15 @@ kv_admin_open(struct kv_admin *admin, struct kv_node *node, struct skein_admin_o
         admin_use_store(admin->admin, &kv_dashboard);
     if (admin->admin)
         admin_on_failure(admin->admin, count_failure);
-    face->admin = admin->admin;
+    server->admin = admin->admin;
     return rc;
 }
 
 void
 kv_admin_close(struct kv_admin *admin)
 {
-    if (admin->node && kv_node_face(admin->node))
-        kv_node_face(admin->node)->admin = NULL;
+    if (admin->node && kv_node_server(admin->node))
+        kv_node_server(admin->node)->admin = NULL;
     skein_admin_close(admin->admin);
     admin->admin = NULL;
 }

@@ -121,23 +121,23 @@ receive(struct reader *reader)
 }
 
 static int
-connect_pipe(struct reader *reader, struct kv_face *face)
+connect_pipe(struct reader *reader, struct kv_server *server)
 {
     struct skein_stream *ends[2];
-    if (!face || face->stopping)
+    if (!server || server->stopping)
         return -SKEIN_ECLOSED;
-    if (face->conn_count >= face->options.client_count_max)
+    if (server->conn_count >= server->options.client_count_max)
         return -SKEIN_EBUSY;
     int rc = skein_stream_pipe(ends, PIPE_BYTES);
     if (rc < 0)
         return rc;
     reader->client = kv_client_open(ends[0]);
-    if ((rc = kv_conn_open(face, ends[1], false, &reader->browse->client)) < 0) {
+    if ((rc = kv_conn_open(server, ends[1], false, &reader->browse->client)) < 0) {
         skein_stream_close(ends[1]);
         return rc;
     }
     /* Its fiber has not run yet. */
-    struct kv_conn *conn = LIST_ENTRY(face->conns.prev, struct kv_conn, link);
+    struct kv_conn *conn = LIST_ENTRY(server->conns.prev, struct kv_conn, link);
     conn->is_internal = true;
     conn->wants_redirects = false;
     snprintf(conn->name, sizeof(conn->name), "key-browser");
@@ -151,7 +151,7 @@ reader_init(struct reader *reader, struct kv_admin *admin, struct admin_browse *
 {
     char db[24];
     *reader = (struct reader){.browse = browse};
-    reader->rc = connect_pipe(reader, kv_node_face(admin->node));
+    reader->rc = connect_pipe(reader, kv_node_server(admin->node));
     if (browse->secret) {
         SEND(reader, word("AUTH"),
              word(browse->user && browse->user[0] ? browse->user : KV_USER_DEFAULT),

@@ -5,7 +5,7 @@
 #include "cluster/admin/operation.h"
 #include "kv/admin/admin.h"
 #include "kv/admin/dashboard.h"
-#include "kv/server/face.h"
+#include "kv/server/server.h"
 #include "skein/shard.h"
 
 /* Every member gets the report each second. */
@@ -35,9 +35,9 @@ per_second(uint64_t count, uint64_t elapsed_ns)
 }
 
 static void
-describe_transactions(struct kv_admin *admin, const struct kv_face *face, json_t *report)
+describe_transactions(struct kv_admin *admin, const struct kv_server *server, json_t *report)
 {
-    const struct txn_stats now = kv_face_transactions(face);
+    const struct txn_stats now = kv_server_transactions(server);
     uint64_t now_ns = skein_now_ns();
     uint64_t elapsed_ns = admin->reported.at_ns ? now_ns - admin->reported.at_ns : 0;
     json_object_update_new(
@@ -55,13 +55,13 @@ describe_transactions(struct kv_admin *admin, const struct kv_face *face, json_t
 static void
 describe(void *arg, json_t *report)
 {
-    const struct kv_face *face = kv_node_face(((struct kv_admin *)arg)->node);
+    const struct kv_server *server = kv_node_server(((struct kv_admin *)arg)->node);
     struct kv_slow_command slow[SLOW_COUNT_MAX];
-    if (!face)
+    if (!server)
         return;
-    admin_report_certificates(report, "client", &face->access.tls_watch);
-    describe_transactions(arg, face, report);
-    uint32_t count = kv_slowlog_newest(&face->slowlog, slow, SLOW_COUNT_MAX);
+    admin_report_certificates(report, "client", &server->access.tls_watch);
+    describe_transactions(arg, server, report);
+    uint32_t count = kv_slowlog_newest(&server->slowlog, slow, SLOW_COUNT_MAX);
     for (uint32_t i = 0; i < count; i++)
         json_array_append_new(json_object_get(report, "slow_commands"), describe_slow(&slow[i]));
 }

@@ -93,7 +93,7 @@ write_file(struct run *run)
 {
     int rc = 0;
     if (run->export->content != KV_EXPORT_FUNCTIONS)
-        rc = transfer_fetch_instant(&run->fetch, KV_SOURCE_KEYS, KV_SOURCE_FUNCTIONS);
+        rc = transfer_fetch_snapshot(&run->fetch, KV_SOURCE_KEYS, KV_SOURCE_FUNCTIONS);
     rdb_write_head(&run->writer);
     if (rc == 0 && run->export->content == KV_EXPORT_BACKUP) {
         rdb_write_aux(&run->writer, KV_BACKUP_AUX_VERSION, KV_BACKUP_VERSION,

@@ -12,24 +12,24 @@
 /*
  * The command table: every command the store knows, one row each, in data_rows.h and local_rows.h.
  *
- * LOCAL commands are answered by the face (kv/face, on the node the client is connected to), READ
+ * LOCAL commands are answered by the server (kv/face, on the node the client is connected to), READ
  * and WRITE by the machine (kv/machine, everywhere the same). COMMAND is answered from this table.
  */
 
 enum kv_command_kind { KV_LOCAL, KV_READ, KV_WRITE };
 
 /* What becomes of a command whose keys are in several groups, or which is for all of them
- * (kv/server/conn/conn_spread.c): its parts, one a group, are executed in parallel, and
+ * (kv/server/conn/conn_scatter.c): its parts, one a group, are executed in parallel, and
  * the replies made one. */
-enum kv_spread {
-    KV_SPREAD_REFUSED, /* it is one write, or none: CROSSSLOT */
-    KV_SPREAD_SUM,     /* a number of each part */
-    KV_SPREAD_GATHER,  /* an array with an element a key, in their order */
-    KV_SPREAD_CONCAT,  /* an array of each part */
-    KV_SPREAD_OK,      /* OK of each part */
-    KV_SPREAD_ANY,     /* one part's reply, a null only when all are */
-    KV_SPREAD_WALK,    /* a cursor: one group after the other */
-    KV_SPREAD_ANYWHERE /* not spread: any one group will do, and by default the first */
+enum kv_scatter {
+    KV_SCATTER_REFUSED, /* it is one write, or none: CROSSSLOT */
+    KV_SCATTER_SUM,     /* a number of each part */
+    KV_SCATTER_GATHER,  /* an array with an element a key, in their order */
+    KV_SCATTER_CONCAT,  /* an array of each part */
+    KV_SCATTER_OK,      /* OK of each part */
+    KV_SCATTER_ANY,     /* one part's reply, a null only when all are */
+    KV_SCATTER_WALK,    /* a cursor: one group after the other */
+    KV_SCATTER_ANYWHERE /* not spread: any one group will do, and by default the first */
 };
 
 /* How many elements a command visits, from which kv/machine/long_work.c estimates its time. */
@@ -72,7 +72,7 @@ enum kv_key_use {
 enum kv_channels { KV_CHANNELS_NONE, KV_CHANNELS_FIRST, KV_CHANNELS_EACH, KV_CHANNELS_PATTERNS };
 
 struct kv_exec;  /* machine side: state, log time, reply (kv/machine/exec.h) */
-struct kv_local; /* face side: connection (kv/server/local.h) */
+struct kv_local; /* server side: connection (kv/server/local.h) */
 
 /* Where a command's keys are: at `extra`, unless that is 0, and at first, first + step ... below
  * end. */
@@ -99,7 +99,7 @@ struct kv_command {
     enum kv_command_kind kind;
     const char *flags; /* Redis' flags for COMMAND, separated by a space: "write denyoom fast" */
     int first_key, last_key, key_step;
-    enum kv_spread spread;
+    enum kv_scatter scatter;
     void (*exec)(struct kv_exec *exec, const struct kv_arg *argv,
                  uint32_t argc); /* READ and WRITE */
     void (*local)(struct kv_local *local, const struct kv_arg *argv, uint32_t argc); /* LOCAL */
@@ -142,7 +142,7 @@ extern const size_t kv_local_command_count;
 /* kv_data_command_find - among the machine's own rows, in any case; NULL if there is none. */
 const struct kv_command *kv_data_command_find(struct kv_arg name);
 /* kv_command_find - by name, any case; NULL: unknown. The machine's rows
- * (kv/machine/exec/command_data.c) and the face's (kv/server/local/command_local.c). */
+ * (kv/machine/exec/command_data.c) and the server's (kv/server/local/command_local.c). */
 const struct kv_command *kv_command_find(struct kv_arg name);
 /* kv_command_at - the table in alphabetical order; NULL behind its end. */
 const struct kv_command *kv_command_at(size_t index);

@@ -52,12 +52,12 @@ ROW("bzpopmin", bzpopmin, -3, WRITE, "write blocking fast", ALL_BUT_LAST, SORTED
 ROW("copy", copy, -3, WRITE, "write denyoom", TWO, GENERIC, "source destination [DB db] [REPLACE]",
     "Copy a key.", .uses = {RO | ACCESS, OW | UPDATE}, .reach = KV_REACH_WHOLE)
 ROW("dbsize", dbsize, 1, READ, "readonly fast", NO_KEYS, SERVER, "",
-    "Count the keys of the database.", .spread = KV_SPREAD_SUM, .categories = KEYSPACE)
+    "Count the keys of the database.", .scatter = KV_SCATTER_SUM, .categories = KEYSPACE)
 ROW("decr", decr, 2, WRITE, "write denyoom fast", ONE, STRING, "key",
     "Subtract one from an integer.", .brief = true)
 ROW("decrby", decrby, 3, WRITE, "write denyoom fast", ONE, STRING, "key decrement",
     "Subtract from an integer.", .brief = true)
-ROW("del", del, -2, WRITE, "write", ALL, GENERIC, "key+", "Delete keys.", .spread = KV_SPREAD_SUM,
+ROW("del", del, -2, WRITE, "write", ALL, GENERIC, "key+", "Delete keys.", .scatter = KV_SCATTER_SUM,
     .uses = {RM | DELETE}, .brief = true)
 ROW("dump", dump, 2, READ, "readonly", ONE, GENERIC, "key", "Serialize a value for RESTORE.",
     .edition = 3, .reach = KV_REACH_WHOLE)
@@ -68,7 +68,7 @@ ROW("eval_ro", eval, -3, READ, "readonly noscript stale no_mandatory_keys movabl
     SCRIPTING, "script numkeys [key]+ [arg]+", "Run a Lua script that only reads.",
     .counts_keys = true, .script = true)
 ROW("exists", exists, -2, READ, "readonly fast", ALL, GENERIC, "key+", "Count the keys that exist.",
-    .spread = KV_SPREAD_SUM, .uses = {RO})
+    .scatter = KV_SCATTER_SUM, .uses = {RO})
 ROW("expire", expire, -3, WRITE, "write fast", ONE, GENERIC, "key seconds [NX|XX|GT|LT]",
     "Let a key expire after seconds.", .uses = {RW | UPDATE}, .reach = KV_REACH_EDIT, .brief = true)
 ROW("expireat", expireat, -3, WRITE, "write fast", ONE, GENERIC, "key unix-seconds [NX|XX|GT|LT]",
@@ -83,14 +83,14 @@ ROW("fcall_ro", fcall, -3, READ, "readonly noscript stale no_mandatory_keys mova
     SCRIPTING, "function numkeys [key]+ [arg]+", "Call a function that only reads.", .edition = 3,
     .counts_keys = true, .script = true)
 ROW("flushall", flushall, -1, WRITE, "write", NO_KEYS, SERVER, "[ASYNC|SYNC]",
-    "Delete the keys of all databases.", .spread = KV_SPREAD_OK,
+    "Delete the keys of all databases.", .scatter = KV_SCATTER_OK,
     .categories = DANGEROUS | WRITES_ALL | AUDITED | KEYSPACE)
 ROW("flushdb", flushdb, -1, WRITE, "write", NO_KEYS, SERVER, "[ASYNC|SYNC]",
-    "Delete the keys of the database.", .spread = KV_SPREAD_OK,
+    "Delete the keys of the database.", .scatter = KV_SCATTER_OK,
     .categories = DANGEROUS | WRITES_ALL | AUDITED | KEYSPACE)
 ROW("function", function, -2, WRITE, "write noscript", NO_KEYS, SCRIPTING,
     "<LOAD|LIST|DELETE|FLUSH|DUMP|RESTORE|STATS> [arg]+", "Manage libraries of functions.",
-    .spread = KV_SPREAD_ANY, .edition = 3, .script = true, .categories = EVERYTHING,
+    .scatter = KV_SCATTER_ANY, .edition = 3, .script = true, .categories = EVERYTHING,
     SUBCOMMANDS({"dump/2 help/2 list stats/2", READ_ONLY},
                 {"delete/3 flush load/-3 restore/-3", WRITE | EVERYTHING},
                 {"kill/2", ADMIN_ONLY}))
@@ -206,7 +206,7 @@ ROW("incrby", incrby, 3, WRITE, "write denyoom fast", ONE, STRING, "key incremen
 ROW("incrbyfloat", incrbyfloat, 3, WRITE, "write denyoom fast", ONE, STRING, "key increment",
     "Add to a decimal number.", .revised = true)
 ROW("keys", keys, 2, READ, "readonly", NO_KEYS, GENERIC, "pattern", "List the matching keys.",
-    .spread = KV_SPREAD_CONCAT, .reach = KV_REACH_KEYSPACE, .lists_keys = true,
+    .scatter = KV_SCATTER_CONCAT, .reach = KV_REACH_KEYSPACE, .lists_keys = true,
     .categories = DANGEROUS)
 ROW("lcs", lcs, -3, READ, "readonly", TWO, STRING,
     "key key [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]",
@@ -246,11 +246,11 @@ ROW("memory", memory, -3, READ, "readonly", SECOND, SERVER, "USAGE key [SAMPLES 
     "Estimate the memory of a key.", .uses = {RO},
     SUBCOMMANDS({"stats/2 usage/-3"}))
 ROW("mget", mget, -2, READ, "readonly fast", ALL, STRING, "key+", "Get several strings.",
-    .spread = KV_SPREAD_GATHER)
+    .scatter = KV_SCATTER_GATHER)
 ROW("move", move, 3, WRITE, "write fast", ONE, GENERIC, "key db", "Move a key to another database.",
     .edition = 3, .reach = KV_REACH_STRING)
 ROW("mset", mset, -3, WRITE, "write denyoom", PAIRS, STRING, "<key value>+", "Set several strings.",
-    .spread = KV_SPREAD_OK, .uses = {OW | UPDATE}, .brief = true)
+    .scatter = KV_SCATTER_OK, .uses = {OW | UPDATE}, .brief = true)
 ROW("msetnx", msetnx, -3, WRITE, "write denyoom", PAIRS, STRING, "<key value>+",
     "Set several strings if none exists.", .uses = {OW | INSERT})
 ROW("object", object, -3, READ, "readonly", SECOND, GENERIC,
@@ -278,10 +278,10 @@ ROW("psetex", psetex, 4, WRITE, "write denyoom", ONE, STRING, "key ms value",
 ROW("pttl", pttl, 2, READ, "readonly fast", ONE, GENERIC, "key",
     "Get the milliseconds until a key expires.")
 ROW("publish", publish, 3, WRITE, "pubsub loading stale fast", NO_KEYS, PUBSUB, "channel message",
-    "Send a message to the subscribers on all nodes.", .spread = KV_SPREAD_ANYWHERE, .edition = 3,
+    "Send a message to the subscribers on all nodes.", .scatter = KV_SCATTER_ANYWHERE, .edition = 3,
     .publishes = true, .channels = KV_CHANNELS_FIRST)
 ROW("randomkey", randomkey, 1, READ, "readonly", NO_KEYS, GENERIC, "", "Get a random key.",
-    .spread = KV_SPREAD_ANY, .lists_keys = true)
+    .scatter = KV_SCATTER_ANY, .lists_keys = true)
 ROW("rename", rename, 3, WRITE, "write", TWO, GENERIC, "key newkey", "Rename a key.",
     .uses = {RW | ACCESS | DELETE, OW | UPDATE}, .reach = KV_REACH_STRING)
 ROW("renamenx", renamenx, 3, WRITE, "write fast", TWO, GENERIC, "key newkey",
@@ -307,7 +307,7 @@ ROW("sadd", sadd, -3, WRITE, "write denyoom fast", ONE, SET, "key member+", "Add
     .edition = 3, .uses = {RW | INSERT}, .brief = true)
 ROW("scan", scan, -2, READ, "readonly", NO_KEYS, GENERIC,
     "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Iterate over the keys.",
-    .spread = KV_SPREAD_WALK, .revised = true, .reach = KV_REACH_CURSOR, .lists_keys = true)
+    .scatter = KV_SCATTER_WALK, .revised = true, .reach = KV_REACH_CURSOR, .lists_keys = true)
 ROW("scard", scard, 2, READ, "readonly fast", ONE, SET, "key", "Count the members.", .edition = 3,
     .uses = {RO})
 ROW("sdiff", sdiff, -2, READ, "readonly", ALL, SET, "key+", "Subtract sets.", .edition = 3,
@@ -371,15 +371,15 @@ ROW("sunionstore", sunion, -3, WRITE, "write denyoom", ALL, SET, "destination ke
     "Store the union of sets.", .edition = 3, .uses = {OW | UPDATE, RO | ACCESS},
     .reach = KV_REACH_WHOLE)
 ROW("swapdb", swapdb, 3, WRITE, "write fast", NO_KEYS, SERVER, "db db", "Exchange two databases.",
-    .edition = 3, .spread = KV_SPREAD_OK,
+    .edition = 3, .scatter = KV_SCATTER_OK,
     .categories = DANGEROUS | READS_ALL | WRITES_ALL | AUDITED | KEYSPACE)
 ROW("touch", exists, -2, READ, "readonly fast", ALL, GENERIC, "key+", "Mark keys as used.",
-    .spread = KV_SPREAD_SUM, .uses = {RO})
+    .scatter = KV_SCATTER_SUM, .uses = {RO})
 ROW("ttl", ttl, 2, READ, "readonly fast", ONE, GENERIC, "key",
     "Get the seconds until a key expires.")
 ROW("type", type, 2, READ, "readonly fast", ONE, GENERIC, "key", "Get a key's type.", .uses = {RO})
 ROW("unlink", del, -2, WRITE, "write fast", ALL, GENERIC, "key+", "Delete keys.",
-    .spread = KV_SPREAD_SUM, .uses = {RM | DELETE}, .brief = true)
+    .scatter = KV_SCATTER_SUM, .uses = {RM | DELETE}, .brief = true)
 ROW("xack", xack, -4, WRITE, "write fast", ONE, STREAM, "key group id+", "Acknowledge entries.",
     .edition = 3, .uses = {RW | UPDATE}, .brief = true)
 ROW("xadd", xadd, -5, WRITE, "write denyoom fast", ONE, STREAM,

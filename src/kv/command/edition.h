@@ -19,7 +19,7 @@
  *       the users of ACL SETUSER; transactions across partitions
  *
  * Whoever adds a command, an option of one, or another meaning adds an edition here, and a case to
- * kv_edition_of; the face then refuses it (NOTYET) until every node of the cluster reads it.
+ * kv_edition_of; the server then refuses it (NOTYET) until every node of the cluster reads it.
  */
 
 #define KV_EDITION 5u

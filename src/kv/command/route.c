@@ -48,7 +48,7 @@ kv_route(const struct kv_command *command, const struct kv_arg *argv, uint32_t a
     struct kv_slots slots = KV_SLOTS_NONE;
     if (kv_routes_by_first_argument(command))
         return kv_slots_of(argv[1]);
-    if (command->spread == KV_SPREAD_ANYWHERE || command->internal)
+    if (command->scatter == KV_SCATTER_ANYWHERE || command->internal)
         return slots;
     if (!kv_command_has_keys(command))
         return KV_SLOTS_ALL;

@@ -24,7 +24,7 @@ open_store(struct node *node, char out_why[512])
     struct kv_node_options options;
     kv_settings_options(&self->settings, &options);
     self->find_resources(&options);
-    options.server.lends_when_saturated = self->settings.node.shard_count == 0;
+    options.server.migrates_when_saturated = self->settings.node.shard_count == 0;
     kv_admin_init(&self->admin, &options);
     int rc = kv_node_open(&self->store, &options, out_why);
     if (rc < 0)

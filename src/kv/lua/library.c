@@ -104,7 +104,7 @@ take_flags(lua_State *state, int index)
 
 /* Turns the one table of named arguments into the fields of a record, on the stack. */
 static void
-spread_arguments(lua_State *state)
+scatter_arguments(lua_State *state)
 {
     static const char *const names[] = {"function_name", "callback", "description", "flags"};
     if (!lua_istable(state, 1))
@@ -135,7 +135,7 @@ vm_register_function(lua_State *state)
     if (lua_gettop(state) < 1 || lua_gettop(state) > 2)
         return vm_fail(state, "ERR wrong number of arguments to redis.register_function");
     if (lua_gettop(state) == 1)
-        spread_arguments(state);
+        scatter_arguments(state);
     lua_settop(state, FIELD_FLAGS);
     if (lua_type(state, FIELD_NAME) != LUA_TSTRING)
         return vm_fail(state, "ERR first argument to redis.register_function must be a string");

@@ -66,7 +66,7 @@ kv_command_each_lock(const struct kv_command *command, const struct kv_arg *argv
     if (command->script && strcmp(command->name, "function") == 0)
         return 0;
     /* A step of SCAN promises no instant. */
-    if (command->spread == KV_SPREAD_WALK)
+    if (command->scatter == KV_SCATTER_WALK)
         return visit(owner, KV_LOCK_NO_KEY, false);
     if (!kv_command_has_keys(command))
         return visit(owner, TXN_ALL, writes);

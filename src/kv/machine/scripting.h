@@ -19,7 +19,7 @@ enum kv_script_mode {
     KV_SCRIPT_REPLAY, /* applying the log: an EVAL there is for the frozen interpreter */
     KV_SCRIPT_QUERY,
     KV_SCRIPT_RESOLVE, /* on the fork */
-    KV_SCRIPT_GATHERED /* at a transaction's coordinator (kv/server/txn/gather.c) */
+    KV_SCRIPT_GATHERED /* at a transaction's coordinator (kv/server/txn/execute.c) */
 };
 
 /* What the scripts of a batch may take before the leader announces long work and starts again. */

@@ -119,11 +119,11 @@ add_chunk(struct kv_shard *shard, struct kv_feed *feed)
 }
 
 static void
-append(struct kv_cell *cell, const struct kv_feed_record *record)
+append(struct kv_part_replica *part_replica, const struct kv_feed_record *record)
 {
-    struct kv_shard *shard = cell->shard;
-    struct kv_feed *feed = &cell->feed;
-    uint64_t index = replica_applied_index(cell->replica) + 1;
+    struct kv_shard *shard = part_replica->shard;
+    struct kv_feed *feed = &part_replica->feed;
+    uint64_t index = replica_applied_index(part_replica->replica) + 1;
     struct chunk *chunk = newest_chunk(feed);
     bool begins_entry = !chunk || chunk->last.index != index;
     if (begins_entry && (!chunk || chunk->records.count >= CHUNK_FULL_BYTES))
@@ -133,7 +133,7 @@ append(struct kv_cell *cell, const struct kv_feed_record *record)
     shard->feed_bytes -= chunk->records.capacity;
     if (begins_entry) {
         list_push_back(&shard->chunks, &chunk->shard_link);
-        chunk->last = (struct kv_feed_position){fence_generation(cell->replica), index};
+        chunk->last = (struct kv_feed_position){fence_generation(part_replica->replica), index};
         put_entry(&chunk->records, chunk->last);
     }
     put_record(&chunk->records, record);
@@ -156,23 +156,23 @@ is_relayed(const struct replica *replica)
 }
 
 static void
-report(struct kv_cell *cell, const struct kv_feed_record *record)
+report(struct kv_part_replica *part_replica, const struct kv_feed_record *record)
 {
-    bool is_kept = !is_relayed(cell->replica);
+    bool is_kept = !is_relayed(part_replica->replica);
     if (is_kept)
-        append(cell, record);
-    kv_relay_to_old(cell, record, is_kept);
+        append(part_replica, record);
+    kv_relay_to_old(part_replica, record, is_kept);
 }
 
 static uint64_t
 on_publish(void *owner, bool sharded, struct kv_arg channel, const struct kv_arg *message)
 {
-    struct kv_cell *cell = owner;
-    struct kv_face *face = cell->shard->face;
+    struct kv_part_replica *part_replica = owner;
+    struct kv_server *server = part_replica->shard->server;
     if (!message)
-        return face ? kv_pubsub_publish(&face->pubsub, sharded, channel, NULL) : 0;
-    report(cell, &(struct kv_feed_record){sharded ? KV_FEED_SHARD_MESSAGE : KV_FEED_MESSAGE, 0,
-                                          channel, *message});
+        return server ? kv_pubsub_publish(&server->pubsub, sharded, channel, NULL) : 0;
+    report(part_replica, &(struct kv_feed_record){sharded ? KV_FEED_SHARD_MESSAGE : KV_FEED_MESSAGE,
+                                                  0, channel, *message});
     return 0;
 }
 
@@ -188,81 +188,84 @@ kv_feed_expect_subscribers(void *owner)
 /* A follower begins where the feed ends. So nobody can ask a node that is alone for the events
  * before its first subscriber. They still count as lacking, so that no mistake here is silent. */
 static bool
-skips_event(struct kv_cell *cell)
+skips_event(struct kv_part_replica *part_replica)
 {
-    const struct kv_shard *shard = cell->shard;
+    const struct kv_shard *shard = part_replica->shard;
     if (!shard->is_alone || atomic_load(&shard->shards->has_had_subscribers))
         return false;
-    struct kv_feed_position *lacked = &cell->feed.lacked[KV_FEED_OF_EVENTS];
-    uint64_t index = replica_applied_index(cell->replica) + 1;
+    struct kv_feed_position *lacked = &part_replica->feed.lacked[KV_FEED_OF_EVENTS];
+    uint64_t index = replica_applied_index(part_replica->replica) + 1;
     if (lacked->index != index)
-        *lacked = (struct kv_feed_position){fence_generation(cell->replica), index};
+        *lacked = (struct kv_feed_position){fence_generation(part_replica->replica), index};
     return true;
 }
 
 static void
-on_event(void *cell, char kind, const char *name, uint8_t db, struct kv_arg key)
+on_event(void *part_replica, char kind, const char *name, uint8_t db, struct kv_arg key)
 {
-    if (skips_event(cell))
+    if (skips_event(part_replica))
         return;
-    report(cell,
+    report(part_replica,
            &(struct kv_feed_record){(uint8_t)kind, db, {(const uint8_t *)name, strlen(name)}, key});
 }
 
 static void
 on_change(void *owner, const struct kv_arg *key, uint64_t origin)
 {
-    struct kv_cell *cell = owner;
+    struct kv_part_replica *part_replica = owner;
     uint8_t name[8];
-    if (cell->feed.asked_ns && skein_coarse_now_ns() > cell->feed.asked_ns + UNASKED_NS)
-        cell->feed.asked_ns = 0;
-    if (!cell->feed.asked_ns || !replica_machine_is_whole(cell->replica))
+    if (part_replica->feed.asked_ns &&
+        skein_coarse_now_ns() > part_replica->feed.asked_ns + UNASKED_NS)
+        part_replica->feed.asked_ns = 0;
+    if (!part_replica->feed.asked_ns || !replica_machine_is_whole(part_replica->replica))
         return;
     wire_store(name, origin, sizeof name);
-    append(cell, key ? &(struct kv_feed_record){KV_FEED_CHANGE, 0, {name, sizeof name}, *key}
-                     : &(struct kv_feed_record){KV_FEED_CHANGE_OF_ALL});
+    append(part_replica,
+           key ? &(struct kv_feed_record){KV_FEED_CHANGE, 0, {name, sizeof name}, *key}
+               : &(struct kv_feed_record){KV_FEED_CHANGE_OF_ALL});
 }
 
 void
-kv_feed_clear(struct kv_cell *cell)
+kv_feed_clear(struct kv_part_replica *part_replica)
 {
-    while (!list_is_empty(&cell->feed.chunks))
-        drop_chunk(cell->shard, newest_chunk(&cell->feed));
+    while (!list_is_empty(&part_replica->feed.chunks))
+        drop_chunk(part_replica->shard, newest_chunk(&part_replica->feed));
 }
 
 static void
-begin_at(struct kv_cell *cell, struct kv_feed_position position)
+begin_at(struct kv_part_replica *part_replica, struct kv_feed_position position)
 {
-    kv_feed_clear(cell);
+    kv_feed_clear(part_replica);
     for (unsigned i = 0; i < KV_FEED_CLASSES; i++)
-        cell->feed.lacked[i] = position;
+        part_replica->feed.lacked[i] = position;
 }
 
 /* The replica has read the snapshot's generation, but does not count it as applied yet. */
 static void
 on_load(void *owner)
 {
-    struct kv_cell *cell = owner;
-    begin_at(cell, (struct kv_feed_position){fence_offline_generation(cell->replica),
-                                             control_figures(cell->replica).checkpoint_index});
+    struct kv_part_replica *part_replica = owner;
+    begin_at(part_replica,
+             (struct kv_feed_position){fence_offline_generation(part_replica->replica),
+                                       control_figures(part_replica->replica).checkpoint_index});
 }
 
 static bool
 on_question(void *owner, const struct kv_arg *argv, uint32_t argc, struct wire_writer *out)
 {
-    struct kv_face *face = ((const struct kv_cell *)owner)->shard->face;
-    if (face)
-        kv_face_answer_script(face, argv, argc, out);
-    return face != NULL;
+    struct kv_server *server = ((const struct kv_part_replica *)owner)->shard->server;
+    if (server)
+        kv_server_answer_script(server, argv, argc, out);
+    return server != NULL;
 }
 
 void
-kv_feed_attach(struct kv_cell *cell)
+kv_feed_attach(struct kv_part_replica *part_replica)
 {
-    begin_at(cell, position_of(cell->replica));
-    cell->feed.is_attached = true;
-    kv_machine_keys(replica_machine(cell->replica))->listener =
-        (struct keyspace_listener){cell, on_event, on_publish, on_change, on_question, on_load};
+    begin_at(part_replica, position_of(part_replica->replica));
+    part_replica->feed.is_attached = true;
+    kv_machine_keys(replica_machine(part_replica->replica))->listener = (struct keyspace_listener){
+        part_replica, on_event, on_publish, on_change, on_question, on_load};
 }
 
 /* ---- serving ---- */
@@ -327,10 +330,10 @@ lacks_wanted(const struct kv_feed *feed, const struct request *request)
 
 /* Returns whether the reply is worth sending before the wait is over. */
 static bool
-make_reply(struct kv_cell *cell, struct request *request, struct wire_writer *reply)
+make_reply(struct kv_part_replica *part_replica, struct request *request, struct wire_writer *reply)
 {
-    struct kv_feed *feed = &cell->feed;
-    struct kv_feed_position end = position_of(cell->replica), asked = request->position;
+    struct kv_feed *feed = &part_replica->feed;
+    struct kv_feed_position end = position_of(part_replica->replica), asked = request->position;
     if (request->flags & KV_FEED_CHANGES) {
         if (!feed->asked_ns)
             feed->lacked[KV_FEED_OF_CHANGES] = end;
@@ -342,7 +345,7 @@ make_reply(struct kv_cell *cell, struct request *request, struct wire_writer *re
     wire_put_space(reply, head_bytes);
     bool is_whole = !kv_feed_precedes(asked, end) || collect(feed, request, end, reply);
     reply->data[0] =
-        (is_whole ? 0 : KV_FEED_MORE) | (is_relayed(cell->replica) ? KV_FEED_RELAYED : 0);
+        (is_whole ? 0 : KV_FEED_MORE) | (is_relayed(part_replica->replica) ? KV_FEED_RELAYED : 0);
     kv_feed_store_position(reply->data + 1, is_whole ? end : request->position);
     /* What an earlier turn of the wait has passed over is no loss. */
     for (size_t i = 0; i < KV_FEED_CLASSES; i++)
@@ -353,8 +356,8 @@ make_reply(struct kv_cell *cell, struct request *request, struct wire_writer *re
 }
 
 int
-kv_feed_serve(struct kv_cell *cell, struct wire_reader *in, struct wire_writer *reply,
-              uint64_t deadline_ns)
+kv_feed_serve(struct kv_part_replica *part_replica, struct wire_reader *in,
+              struct wire_writer *reply, uint64_t deadline_ns)
 {
     struct request request = {.flags = wire_get_u8(in)};
     request.event_mask = wire_get_u32(in);
@@ -364,20 +367,20 @@ kv_feed_serve(struct kv_cell *cell, struct wire_reader *in, struct wire_writer *
         return -SKEIN_EINVALID;
     /* It may come from a node that this shard's map does not have yet. */
     if (request.flags & KV_FEED_SUBSCRIBED)
-        kv_feed_expect_subscribers(cell->shard->shards);
+        kv_feed_expect_subscribers(part_replica->shard->shards);
     /* Otherwise each replica that is asked in turn would begin its changed keys with a gap. */
-    if (is_barrier && request.flags & KV_FEED_CHANGES && !replica_leads(cell->replica))
+    if (is_barrier && request.flags & KV_FEED_CHANGES && !replica_leads(part_replica->replica))
         return -SKEIN_ENOTLEADER;
-    int rc = is_barrier ? control_catch_up(cell->replica, deadline_ns) : 0;
+    int rc = is_barrier ? control_catch_up(part_replica->replica, deadline_ns) : 0;
     uint64_t until_ns = is_barrier ? 0 : skein_deadline_in(KV_FEED_WAIT_NS);
     until_ns = until_ns < deadline_ns ? until_ns : deadline_ns;
     bool wants_more = request.event_mask || request.flags & KV_FEED_CHANGES;
     while (rc == 0 || (rc == -SKEIN_ETIMEDOUT && !is_barrier)) {
-        if (!cell->feed.is_attached || !replica_machine_is_whole(cell->replica))
+        if (!part_replica->feed.is_attached || !replica_machine_is_whole(part_replica->replica))
             return -SKEIN_ENOTLEADER;
-        if (make_reply(cell, &request, reply) || skein_now_ns() >= until_ns)
+        if (make_reply(part_replica, &request, reply) || skein_now_ns() >= until_ns)
             return 0;
-        rc = skein_wait(&cell->feed.grown[wants_more], until_ns);
+        rc = skein_wait(&part_replica->feed.grown[wants_more], until_ns);
     }
     return rc;
 }

@@ -17,22 +17,23 @@
 
 /* Until its fence, the child of a split only repeats what its parent has reported. */
 static bool
-speaks(const struct kv_cell *cell)
+speaks(const struct kv_part_replica *part_replica)
 {
-    const struct partition_split *split = &partition_shard_map(cell->shard->partitions)->split;
-    return replica_leads(cell->replica) &&
-           !(split->pending && split->child.id == cell->id &&
-             fence_generation(cell->replica) <= split->child.generation);
+    const struct partition_split *split =
+        &partition_shard_map(part_replica->shard->partitions)->split;
+    return replica_leads(part_replica->replica) &&
+           !(split->pending && split->child.id == part_replica->id &&
+             fence_generation(part_replica->replica) <= split->child.generation);
 }
 
 /* After a split, a key of the other half may expire before it is pruned. */
 static bool
-is_foreign(const struct kv_cell *cell, struct kv_arg key)
+is_foreign(const struct kv_part_replica *part_replica, struct kv_arg key)
 {
-    struct partition_map *map = partition_shard_map(cell->shard->partitions);
-    const struct partition *partition = partition_map_find(map, cell->id);
+    struct partition_map *map = partition_shard_map(part_replica->shard->partitions);
+    const struct partition *partition = partition_map_find(map, part_replica->id);
     return partition && partition->pruning &&
-           !kv_slots_cover(kv_cell_slots(cell), kv_slots_of(key));
+           !kv_slots_cover(kv_part_replica_slots(part_replica), kv_slots_of(key));
 }
 
 static void
@@ -57,23 +58,24 @@ follows(struct kv_shards *shards, uint32_t node)
 }
 
 void
-kv_relay_to_old(const struct kv_cell *cell, const struct kv_feed_record *record, bool is_in_feed)
+kv_relay_to_old(const struct kv_part_replica *part_replica, const struct kv_feed_record *record,
+                bool is_in_feed)
 {
-    struct kv_shards *shards = cell->shard->shards;
+    struct kv_shards *shards = part_replica->shard->shards;
     uint32_t mask = atomic_load_explicit(&shards->event_mask, memory_order_relaxed);
     bool is_event = record->kind > KV_FEED_SHARD_MESSAGE;
     struct wire_writer head = {0};
-    if ((is_event && (!mask || !kv_events_include(mask, (char)record->kind))) || !speaks(cell) ||
-        (record->kind == 'x' && is_foreign(cell, record->text)))
+    if ((is_event && (!mask || !kv_events_include(mask, (char)record->kind))) ||
+        !speaks(part_replica) || (record->kind == 'x' && is_foreign(part_replica, record->text)))
         return;
-    const struct partition_map *map = partition_shard_map(cell->shard->partitions);
+    const struct partition_map *map = partition_shard_map(part_replica->shard->partitions);
     for (const struct partition_node *to = map->nodes; to < map->nodes + map->node_count; to++) {
         if (to->flags & (PARTITION_NODE_GONE | PARTITION_NODE_NO_DATA) ||
             (is_in_feed && follows(shards, to->peer.node)))
             continue;
         if (head.count == 0)
             put_head(&head, record, is_event);
-        partition_note(cell->shard->partitions, to->peer.node, is_in_feed,
+        partition_note(part_replica->shard->partitions, to->peer.node, is_in_feed,
                        bytes_borrow(head.data, head.count),
                        bytes_borrow(record->text.data, record->text.count));
     }
@@ -87,18 +89,18 @@ rest_of(struct wire_reader *in)
 }
 
 static void
-take_message(struct kv_face *face, struct wire_reader *in)
+take_message(struct kv_server *server, struct wire_reader *in)
 {
     bool sharded = wire_get_u8(in);
     struct kv_arg channel = {.count = wire_get_u32(in)};
     channel.data = wire_get_raw(in, channel.count);
     struct kv_arg message = rest_of(in);
     if (!in->failed)
-        kv_pubsub_publish(&face->pubsub, sharded, channel, &message);
+        kv_pubsub_publish(&server->pubsub, sharded, channel, &message);
 }
 
 static void
-take_event(struct kv_face *face, struct wire_reader *in)
+take_event(struct kv_server *server, struct wire_reader *in)
 {
     char name[UINT8_MAX + 1] = "", kind = (char)wire_get_u8(in);
     uint8_t db = wire_get_u8(in), bytes = wire_get_u8(in);
@@ -106,24 +108,25 @@ take_event(struct kv_face *face, struct wire_reader *in)
     if (in->failed)
         return;
     memcpy(name, text, bytes);
-    kv_notify_event(&face->pubsub, kind, name, db, rest_of(in));
+    kv_notify_event(&server->pubsub, kind, name, db, rest_of(in));
 }
 
 void
 kv_relay_on_old_note(struct kv_shards *shards, uint32_t from, bool is_marked, struct bytes note)
 {
     static const uint8_t answer = KV_NOTE_FOLLOWS;
-    struct kv_face *face = shards->of[0]->face;
+    struct kv_server *server = shards->of[0]->server;
     struct wire_reader in = wire_reader_of(note.data, note.count);
     uint8_t type = wire_get_u8(&in);
     /* A member that has no map yet still takes both from the root's log. */
-    bool listens = face && face->layout->epoch;
+    bool listens = server && server->layout->epoch;
     if (type == KV_NOTE_FOLLOWS)
         atomic_fetch_or(&shards->followers[from / 32], UINT32_C(1) << from % 32);
     else if (is_marked && listens)
-        partition_note(face->partitions, from, false, bytes_borrow(&answer, 1), (struct bytes){0});
+        partition_note(server->partitions, from, false, bytes_borrow(&answer, 1),
+                       (struct bytes){0});
     else if (type == KV_NOTE_MESSAGE && listens)
-        take_message(face, &in);
+        take_message(server, &in);
     else if (type == KV_NOTE_EVENT && listens)
-        take_event(face, &in);
+        take_event(server, &in);
 }

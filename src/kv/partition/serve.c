@@ -29,7 +29,7 @@ kv_serve(void *shards, uint32_t id, struct replica *replica, struct bytes reques
         return transfer_serve(&shard->sources, shard->partitions, id, replica,
                               bytes_borrow(in.at, wire_left(&in)), reply, deadline_ns);
     case KV_SERVE_FEED:
-        return kv_feed_serve(kv_cell_of(shard, replica), &in, reply, deadline_ns);
+        return kv_feed_serve(kv_part_replica_of(shard, replica), &in, reply, deadline_ns);
     default:
         return -SKEIN_EPROTO;
     }

@@ -35,19 +35,20 @@ on_map(void *owner, struct partition_shard *partitions)
     struct kv_shard *shard = kv_shard_here(owner);
     shard->partitions = partitions;
     shard->is_alone = partition_shard_map(partitions)->node_count == 1;
-    if (!shard->face)
+    if (!shard->server)
         return;
-    /* A saved map arrives while the host is still opening, and the face then asks for editions. */
-    shard->face->partitions = partitions;
-    if (shard->face->layout->epoch == 0) {
+    /* A saved map arrives while the host is still opening, and the server then asks for editions.
+     */
+    shard->server->partitions = partitions;
+    if (shard->server->layout->epoch == 0) {
         /* Data nodes do not see the root's log, so it has a feed too from now on. */
-        list_for_each (link, &shard->cells)
-            kv_feed_attach(LIST_ENTRY(link, struct kv_cell, link));
+        list_for_each (link, &shard->part_replicas)
+            kv_feed_attach(LIST_ENTRY(link, struct kv_part_replica, link));
         if (skein_shard_index() == 0 && partition_shard_options(partitions)->root)
             (void)!skein_spawn(&shard->shards->scope, "spare-functions", keep_spare_functions,
                                shard->shards, SKEIN_STACK_LARGE);
     }
-    kv_face_follow_map(shard->face, partition_shard_map(partitions));
+    kv_server_follow_map(shard->server, partition_shard_map(partitions));
 }
 
 static void
@@ -88,10 +89,10 @@ room_bytes(void *owner)
     return ((const struct kv_shards *)owner)->room_bytes;
 }
 
-static const struct partition_hooks hooks = {.open = kv_cell_open,
-                                             .rescue = kv_cell_rescue,
-                                             .close = kv_cell_close,
-                                             .prune = kv_cell_prune,
+static const struct partition_hooks hooks = {.open = kv_part_replica_open,
+                                             .rescue = kv_part_replica_rescue,
+                                             .close = kv_part_replica_close,
+                                             .prune = kv_part_replica_prune,
                                              .replenish = replenish,
                                              .count_keys = count_keys,
                                              .count_bytes = count_bytes,
@@ -103,17 +104,17 @@ static const struct partition_hooks hooks = {.open = kv_cell_open,
                                              .read_long = read_long};
 
 void
-kv_shards_gather(void *shards, bool may_reuse, struct kv_machine_stats *out_stats)
+kv_shards_collect_stats(void *shards, bool may_reuse, struct kv_machine_stats *out_stats)
 {
     struct kv_survey survey = {.may_reuse = may_reuse};
-    kv_cells_survey(shards, &survey);
+    kv_part_replicas_survey(shards, &survey);
     *out_stats = survey.stats;
 }
 
 void
-kv_shards_forget_face(void *shards)
+kv_shards_forget_server(void *shards)
 {
-    kv_shard_here(shards)->face = NULL;
+    kv_shard_here(shards)->server = NULL;
 }
 
 /* ---- opening and closing ---- */
@@ -124,7 +125,7 @@ open_shard(void *arg)
     struct kv_shards *shards = arg;
     struct kv_shard *shard = shards->of[skein_shard_index()] = mem_zalloc(sizeof(*shard));
     shard->shards = shards;
-    list_init(&shard->cells);
+    list_init(&shard->part_replicas);
     list_init(&shard->chunks);
     kv_long_reads_init(&shard->long_reads);
     transfer_sources_init(&shard->sources, &kv_source_ops);
@@ -155,18 +156,18 @@ connect_shard(void *arg)
 {
     struct kv_shards *shards = arg;
     struct kv_shard *shard = kv_shard_here(shards);
-    shard->face->partitions = shard->partitions = partition_host_shard(shards->host);
+    shard->server->partitions = shard->partitions = partition_host_shard(shards->host);
     return 0;
 }
 
 int
-kv_shards_start(struct kv_shards *shards, struct kv_face *face, struct node_replicas *replicas,
+kv_shards_start(struct kv_shards *shards, struct kv_server *server, struct node_replicas *replicas,
                 char out_why[512])
 {
     for (unsigned i = 0; i < shards->count; i++)
-        shards->of[i]->face = i ? face->workers[i - 1] : face;
+        shards->of[i]->server = i ? server->workers[i - 1] : server;
     if (replicas->root)
-        kv_cells_adopt_root(shards->of[0], replicas->root);
+        kv_part_replicas_adopt_root(shards->of[0], replicas->root);
     int rc = node_replicas_open_partitions(replicas, &shards->options.partitions, &hooks, shards,
                                            out_why);
     if (rc < 0)
@@ -184,10 +185,10 @@ kv_shards_close(struct kv_shards *shards, struct node_replicas *replicas, uint64
     skein_scope_cancel(&shards->scope);
     skein_scope_join(&shards->scope);
     node_replicas_stop_partitions(replicas, deadline_ns);
-    kv_cells_release_root(shards->of[0]);
+    kv_part_replicas_release_root(shards->of[0]);
     for (unsigned i = 0; i < shards->count; i++) {
         struct kv_shard *shard = shards->of[i];
-        skein_assert(list_is_empty(&shard->cells) && list_is_empty(&shard->sources.list));
+        skein_assert(list_is_empty(&shard->part_replicas) && list_is_empty(&shard->sources.list));
         skein_assert(list_is_empty(&shard->chunks) && shard->feed_bytes == 0);
         skein_assert(shard->long_reads.running_count == 0);
         mem_free(shard);

@@ -7,7 +7,7 @@
 #include "kv/command/service.h"
 #include "kv/group/expire.h"
 #include "kv/group/long_read.h"
-#include "kv/server/face.h"
+#include "kv/server/server.h"
 #include "kv/server/node_options.h"
 #include "skein/admin.h"
 #include "skein/call.h"
@@ -16,7 +16,7 @@
  * The store on the partition library (docs/design/0046-the-store-on-partitions.md).
  *
  *   shards.c   opening and stopping, and the library's hooks
- *   cell.c     the machine of one partition on this node
+ *   part_replica.c     the machine of one partition on this node
  *   feed.c     what its latest entries have caused, for subscribers and caches on any node
  *   relay.c    shortages, between nodes
  *   serve.c    requests that need a partition's replica, but are no commands
@@ -30,8 +30,8 @@ struct kv_feed {
     struct skein_waitq grown[2]; /* by a message, and by anything */
 };
 
-/* A replica on this shard: a cell, or one of the root's groups. */
-struct kv_cell {
+/* A replica on this shard: a partition replica, or one of the root's groups. */
+struct kv_part_replica {
     struct skein_list link;
     struct kv_shard *shard;
     uint32_t id;
@@ -48,12 +48,12 @@ struct kv_cell {
 struct kv_shard {
     struct kv_shards *shards;
     struct partition_shard *partitions;
-    struct kv_face *face; /* NULL once it is closed */
-    struct skein_list cells;
+    struct kv_server *server; /* NULL once it is closed */
+    struct skein_list part_replicas;
     struct skein_list chunks; /* of their feeds, the least recently written first */
     uint64_t feed_bytes;
     bool is_alone;                 /* its map has one node */
-    struct kv_machine_stats stats; /* of its cells, by the last survey */
+    struct kv_machine_stats stats; /* of its partition replicas, by the last survey */
     uint64_t stats_ns;             /* when they were last tended */
     struct kv_long_reads long_reads;
     struct transfer_sources sources;
@@ -64,7 +64,7 @@ struct kv_shard {
 struct kv_shards {
     /* Fixed while the shards run. */
     struct kv_node_options options;
-    struct kv_machine_config machine; /* for a cell, without its directory */
+    struct kv_machine_config machine; /* for a partition replica, without its directory */
     struct partition_host *host;
     unsigned count;
     struct kv_shard **of;
@@ -96,19 +96,19 @@ kv_shard_here(const struct kv_shards *shards)
 /* kv_shards_create - nothing runs yet. @options are copied. */
 struct kv_shards *kv_shards_create(const struct kv_node_options *options,
                                    const struct kv_machine_config *machine);
-/* kv_shards_start - open this node's partitions for @face and its workers. */
-int kv_shards_start(struct kv_shards *shards, struct kv_face *face, struct node_replicas *replicas,
-                    char out_why[512]) SKEIN_MUST_CHECK;
-/* kv_shards_close - after the faces, and before the root. @shards may be NULL. */
+/* kv_shards_start - open this node's partitions for @server and its workers. */
+int kv_shards_start(struct kv_shards *shards, struct kv_server *server,
+                    struct node_replicas *replicas, char out_why[512]) SKEIN_MUST_CHECK;
+/* kv_shards_close - after the servers, and before the root. @shards may be NULL. */
 void kv_shards_close(struct kv_shards *shards, struct node_replicas *replicas,
                      uint64_t deadline_ns);
-/* For kv_face_options. */
-void kv_shards_gather(void *shards, bool may_reuse, struct kv_machine_stats *out_stats);
-void kv_shards_forget_face(void *shards);
+/* For kv_server_options. */
+void kv_shards_collect_stats(void *shards, bool may_reuse, struct kv_machine_stats *out_stats);
+void kv_shards_forget_server(void *shards);
 
-/* ---- cell.c ---- */
+/* ---- part_replica.c ---- */
 
-/* What kv/server/shortage.h wants of every cell. */
+/* What kv/server/shortage.h wants of every partition replica. */
 struct kv_survey {
     bool tends; /* free deleted data, and track the use of keys for `policy` */
     enum kv_evict_policy policy;
@@ -116,46 +116,49 @@ struct kv_survey {
     bool may_reuse;                /* the last result of a shard whose replicas are all dormant */
     struct kv_machine_stats stats; /* set: the sum */
 };
-/* kv_cells_survey - on shard 0. Suspends. */
-void kv_cells_survey(struct kv_shards *shards, struct kv_survey *survey);
-/* kv_cells_visit - for kv_face_options. It omits the root's Raft groups. */
-void kv_cells_visit(void *shards, kv_visit_cell_fn *visit, void *arg);
-/* kv_cells_expect_work - replica_expect_work for all shards, which share the heap. Suspends. */
-void kv_cells_expect_work(struct kv_shards *shards, uint64_t ms);
-void kv_cells_adopt_root(struct kv_shard *shard, struct replica *root);
-void kv_cells_release_root(struct kv_shard *shard);
-/* kv_cell_of - @replica is open on this shard. */
-struct kv_cell *kv_cell_of(const struct kv_shard *shard, const struct replica *replica);
+/* kv_part_replicas_survey - on shard 0. Suspends. */
+void kv_part_replicas_survey(struct kv_shards *shards, struct kv_survey *survey);
+/* kv_part_replicas_visit - for kv_server_options. It omits the root's Raft groups. */
+void kv_part_replicas_visit(void *shards, kv_visit_part_replica_fn *visit, void *arg);
+/* kv_part_replicas_expect_work - replica_expect_work for all shards, which share the heap.
+ * Suspends. */
+void kv_part_replicas_expect_work(struct kv_shards *shards, uint64_t ms);
+void kv_part_replicas_adopt_root(struct kv_shard *shard, struct replica *root);
+void kv_part_replicas_release_root(struct kv_shard *shard);
+/* kv_part_replica_of - @replica is open on this shard. */
+struct kv_part_replica *kv_part_replica_of(const struct kv_shard *shard,
+                                           const struct replica *replica);
 /* The hooks of the same names. */
-int kv_cell_open(void *shards, uint32_t id, struct replica_options *options,
-                 struct replica **out_replica, char out_why[512]);
-int kv_cell_rescue(void *shards, struct rescue_options *options, struct rescue_report *out_report,
-                   char out_why[512]);
-void kv_cell_close(void *shards, uint32_t id, struct replica *replica);
-int kv_cell_prune(void *shards, struct replica *replica, uint32_t generation,
-                  const struct skein_partition_range *keep, struct wire_writer *cursor,
-                  uint64_t deadline_ns);
-/* kv_cell_slots - those that it certainly owns as of its last applied entry. */
-struct kv_slots kv_cell_slots(const struct kv_cell *cell);
+int kv_part_replica_open(void *shards, uint32_t id, struct replica_options *options,
+                         struct replica **out_replica, char out_why[512]);
+int kv_part_replica_rescue(void *shards, struct rescue_options *options,
+                           struct rescue_report *out_report, char out_why[512]);
+void kv_part_replica_close(void *shards, uint32_t id, struct replica *replica);
+int kv_part_replica_prune(void *shards, struct replica *replica, uint32_t generation,
+                          const struct skein_partition_range *keep, struct wire_writer *cursor,
+                          uint64_t deadline_ns);
+/* kv_part_replica_slots - those that it certainly owns as of its last applied entry. */
+struct kv_slots kv_part_replica_slots(const struct kv_part_replica *part_replica);
 
 /* ---- feed.c ---- */
 
-/* kv_feed_attach - record what the cell's machine reports from now on. */
-void kv_feed_attach(struct kv_cell *cell);
-void kv_feed_clear(struct kv_cell *cell);
+/* kv_feed_attach - record what the partition replica's machine reports from now on. */
+void kv_feed_attach(struct kv_part_replica *part_replica);
+void kv_feed_clear(struct kv_part_replica *part_replica);
 /* kv_feed_expect_subscribers - from now on, record events even if this is the only node. */
 void kv_feed_expect_subscribers(void *shards);
 /* kv_feed_serve - answer a KV_SERVE_FEED. @in is past the first byte. Suspends. */
-int kv_feed_serve(struct kv_cell *cell, struct wire_reader *in, struct wire_writer *reply,
-                  uint64_t deadline_ns);
+int kv_feed_serve(struct kv_part_replica *part_replica, struct wire_reader *in,
+                  struct wire_writer *reply, uint64_t deadline_ns);
 
 /* ---- relay.c, relay_old.c ---- */
 
 enum { KV_NOTE_MESSAGE, KV_NOTE_EVENT, KV_NOTE_SHORTAGE, KV_NOTE_FOLLOWS };
 
-/* kv_relay_to_old - if the cell leads, send a message or an event to the nodes that need it. */
-void kv_relay_to_old(const struct kv_cell *cell, const struct kv_feed_record *record,
-                     bool is_in_feed);
+/* kv_relay_to_old - if the partition replica leads, send a message or an event to the nodes that
+ * need it. */
+void kv_relay_to_old(const struct kv_part_replica *part_replica,
+                     const struct kv_feed_record *record, bool is_in_feed);
 void kv_relay_on_old_note(struct kv_shards *shards, uint32_t from, bool is_marked,
                           struct bytes note);
 void kv_relay_on_note(void *shards, uint32_t from, bool is_marked, struct bytes note);

@@ -24,7 +24,7 @@ static const struct skein_metric rows[] = {
      FIELD(denied_count)},
     {"skein_kv_unauthenticated_dropped_total",
      "Unauthenticated clients closed for exceeding a limit or to make room.", SKEIN_COUNTER,
-     FIELD(guest_drop_count)},
+     FIELD(unauthenticated_drop_count)},
     {"skein_kv_access_reload_failures_total",
      "Times that changed certificate or password files could not be used.", SKEIN_COUNTER,
      FIELD(reload_failure_count)},
@@ -168,10 +168,10 @@ reread(struct kv_access *access, struct kv_users *users, const char *path, bool 
 }
 
 static void
-reload_users(struct kv_face *face)
+reload_users(struct kv_server *server)
 {
-    const struct kv_access_options *options = &face->options.access;
-    struct kv_access *access = &face->access;
+    const struct kv_access_options *options = &server->options.access;
+    struct kv_access *access = &server->access;
     struct kv_users users = {0};
     size_t first_listed = options->password || options->password_file;
     if (!reread(access, &users, options->password_file, false, 0, first_listed) ||
@@ -191,7 +191,7 @@ reload_users(struct kv_face *face)
     kv_users_deinit(&access->users);
     access->users = users;
     access->has_seen_users = false;
-    unsigned ended_count = kv_access_review(face);
+    unsigned ended_count = kv_access_review(server);
     obs_log(OBS_INFO, "kv", "users reloaded", "passwords=%zu clients_closed=%u", users.count,
             ended_count);
     if (users.count == 0)
@@ -224,16 +224,16 @@ kv_access_describe_troubles(const struct kv_access *access, char *text, size_t c
 static void
 reload_main(void *arg)
 {
-    struct kv_face *face = arg;
+    struct kv_server *server = arg;
     while (skein_sleep(housekeeping_deadline(RELOAD_NS)) == 0) {
-        struct kv_access *access = &face->access;
+        struct kv_access *access = &server->access;
         if (access->tls) {
             if (tls_watch_turn(&access->tls_watch))
                 access->reload_failure_count++;
             skein_tls_stats_read(access->tls, &access->tls_stats);
         }
-        if (face->options.access.password_file || face->options.access.users_file)
-            reload_users(face);
+        if (server->options.access.password_file || server->options.access.users_file)
+            reload_users(server);
     }
 }
 
@@ -257,11 +257,11 @@ open_tls(struct kv_access *access, const struct kv_access_options *options, char
 }
 
 int
-kv_access_open(struct kv_face *face, char out_why[512])
+kv_access_open(struct kv_server *server, char out_why[512])
 {
-    const struct kv_access_options *options = &face->options.access;
-    struct kv_access *access = &face->access;
-    list_init(&access->guests);
+    const struct kv_access_options *options = &server->options.access;
+    struct kv_access *access = &server->access;
+    list_init(&access->unauthenticated_clients);
     access->has_passwords = options->password || options->password_file || options->users_file;
     int rc = read_users(options, &access->users, out_why);
     if (rc == 0 && options->tls_certificate_file)
@@ -270,18 +270,18 @@ kv_access_open(struct kv_face *face, char out_why[512])
         return rc;
     add_metrics(access, options);
     if (access->tls || options->password_file || options->users_file)
-        rc = skein_spawn(&face->scope, "access-reload", reload_main, face, SKEIN_STACK_LARGE);
+        rc = skein_spawn(&server->scope, "access-reload", reload_main, server, SKEIN_STACK_LARGE);
     if (rc < 0)
         snprintf(out_why, 512, "cannot watch the access files: %s", skein_error_text(rc));
     return rc;
 }
 
 void
-kv_access_close(struct kv_face *face)
+kv_access_close(struct kv_server *server)
 {
-    struct kv_access *access = &face->access;
+    struct kv_access *access = &server->access;
     struct skein_metrics *metrics = skein_shard_metrics();
-    skein_assert(list_is_empty(&access->guests));
+    skein_assert(list_is_empty(&access->unauthenticated_clients));
     mem_free(access->log);
     skein_metrics_remove(metrics, access);
     for (size_t f = SKEIN_TLS_TRANSPORT; access->tls && f < SKEIN_TLS_FAILURE_COUNT; f++)

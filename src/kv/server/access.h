@@ -12,13 +12,13 @@
  * Who may use a node's client ports: the TLS context and the users, both read from files that are
  * checked for changes once a second (access.c), and the limits of a connection (conn_access.c).
  *
- * A connection is a guest until it has finished its TLS handshake and, if there are users,
- * authenticated. A guest gets one small buffer, a limited time and a limited number of errors, and
- * gives up its place when the server is full.
+ * A connection is an unauthenticated client until it has finished its TLS handshake and, if there
+ * are users, authenticated. An unauthenticated client gets one small buffer, a limited time and a
+ * limited number of errors, and gives up its place when the server is full.
  */
 
-#define KV_GUEST_COMMAND_BYTES_MAX 4095
-#define KV_GUEST_NS UINT64_C(60000000000)
+#define KV_UNAUTHENTICATED_COMMAND_BYTES_MAX 4095
+#define KV_UNAUTHENTICATED_NS UINT64_C(60000000000)
 
 /* All texts are borrowed, and NULL if not given. */
 struct kv_access_options {
@@ -32,12 +32,13 @@ struct kv_access_options {
 };
 
 struct kv_access {
-    struct skein_tls *tls;    /* NULL without a TLS port */
-    bool has_passwords;       /* by its flags; if not, the user "default" decides */
-    struct kv_users users;    /* that of --requirepass first; empty once the last is removed */
-    struct skein_list guests; /* struct kv_conn, oldest first */
-    uint32_t leaving_count;   /* guests that were dropped to make room and have not ended yet */
-    uint64_t auth_failure_count, denied_count, guest_drop_count, reload_failure_count;
+    struct skein_tls *tls; /* NULL without a TLS port */
+    bool has_passwords;    /* by its flags; if not, the user "default" decides */
+    struct kv_users users; /* that of --requirepass first; empty once the last is removed */
+    struct skein_list unauthenticated_clients; /* struct kv_conn, oldest first */
+    uint32_t leaving_count; /* unauthenticated clients that were dropped to make room and have not
+                               ended yet */
+    uint64_t auth_failure_count, denied_count, unauthenticated_drop_count, reload_failure_count;
     struct skein_tls_stats tls_stats; /* a copy for the metrics */
 
     struct kv_users seen_users; /* the files as last read, if they were not applied */
@@ -51,31 +52,34 @@ struct kv_access {
 };
 
 struct kv_conn;
-struct kv_face;
+struct kv_server;
 
-/* kv_access_open - read the files of face->options.access, and start watching them in face->scope.
- * Suspends. **Returns** 0, or an error with a line in @out_why. Close it in either case. */
-int kv_access_open(struct kv_face *face, char out_why[512]) SKEIN_MUST_CHECK;
-/* kv_access_close - after face->scope was joined. */
-void kv_access_close(struct kv_face *face);
+/* kv_access_open - read the files of server->options.access, and start watching them in
+ * server->scope. Suspends. **Returns** 0, or an error with a line in @out_why. Close it in either
+ * case. */
+int kv_access_open(struct kv_server *server, char out_why[512]) SKEIN_MUST_CHECK;
+/* kv_access_close - after server->scope was joined. */
+void kv_access_close(struct kv_server *server);
 /* kv_access_describe_troubles - append what needs an operator to the string @text. */
 void kv_access_describe_troubles(const struct kv_access *access, char *text, size_t capacity);
-/* kv_access_drop_guest - close the oldest guest. False if there is none. */
-bool kv_access_drop_guest(struct kv_face *face);
+/* kv_access_drop_unauthenticated - close the oldest unauthenticated client. False if there is none.
+ */
+bool kv_access_drop_unauthenticated(struct kv_server *server);
 
 /* kv_conn_secure - run the TLS handshake, if the connection needs one. Suspends. */
 int kv_conn_secure(struct kv_conn *conn) SKEIN_MUST_CHECK;
 /* kv_conn_check_input - after the complete commands were handled: close a connection that sends TLS
- * to a plain port, or is a guest beyond its limits. */
+ * to a plain port, or is an unauthenticated client beyond its limits. */
 void kv_conn_check_input(struct kv_conn *conn);
 /* kv_conn_end - close the connection, at once if it is idle, else after its current command. */
 void kv_conn_end(struct kv_conn *conn);
 /* kv_conn_kill - close the connection at once, even if it is blocked. */
 void kv_conn_kill(struct kv_conn *conn);
-/* kv_conn_count_refusal - close a guest after too many. */
+/* kv_conn_count_refusal - close an unauthenticated client after too many. */
 void kv_conn_count_refusal(struct kv_conn *conn);
-/* kv_conn_join_guests, kv_conn_leave_guests - calling either twice does nothing. */
-void kv_conn_join_guests(struct kv_conn *conn);
-void kv_conn_leave_guests(struct kv_conn *conn);
+/* kv_conn_track_unauthenticated, kv_conn_untrack_unauthenticated - calling either twice does
+ * nothing. */
+void kv_conn_track_unauthenticated(struct kv_conn *conn);
+void kv_conn_untrack_unauthenticated(struct kv_conn *conn);
 
 #endif

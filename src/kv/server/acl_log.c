@@ -42,12 +42,12 @@ is_repeated(const struct refusal *old, const struct refusal *new)
            new->last_ms - old->last_ms < LOG_GROUPING_MS;
 }
 
-/* The log is shard 0's, also for a connection that is lent. */
+/* The log is shard 0's, also for a connection that is migrated. */
 static struct kv_access *
 access_of(const struct kv_conn *conn)
 {
     skein_assert(skein_shard_index() == 0);
-    return &(conn->loan ? conn->face->home : conn->face)->access;
+    return &(conn->migration ? conn->server->home : conn->server)->access;
 }
 
 void
@@ -151,7 +151,7 @@ put_refusal(struct kv_local *local, const struct refusal *refusal)
 void
 kv_local_acl_log(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    struct kv_acl_log *log = local->face->access.log;
+    struct kv_acl_log *log = local->server->access.log;
     int64_t wanted = LOG_COUNT_DEFAULT;
     if (argc > 3) {
         kv_local_wrong_arity(local, "acl", "log");

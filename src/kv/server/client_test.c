@@ -10,7 +10,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "tests/support/face_fake.h"
+#include "tests/support/server_fake.h"
 #include "skein/error.h"
 
 #define MS_NS UINT64_C(1000000)

@@ -37,7 +37,7 @@ struct share {
 
 struct kv_combined {
     struct skein_list link;
-    struct kv_face *face;
+    struct kv_server *server;
     struct kv_slots slots;
     uint64_t deadline_ns;
     struct wire_writer batch;
@@ -78,7 +78,7 @@ static void
 answer(struct kv_combined *combined, int status, struct bytes replies,
        const struct trace_stages *stages)
 {
-    struct kv_combiner *combiner = &combined->face->combiner;
+    struct kv_combiner *combiner = &combined->server->combiner;
     /* Each client's call has left the caches while it waited. */
     for (size_t i = 0; i < combined->share_count; i++) {
         __builtin_prefetch(&combined->shares[i].call->status, 1);
@@ -116,18 +116,18 @@ static void
 submit_main(void *arg)
 {
     struct kv_combined *combined = arg;
-    struct kv_face *face = combined->face;
+    struct kv_server *server = combined->server;
     struct trace_stages stages = {0};
     struct replica_call call = {.kind = REPLICA_WRITE,
                                 .command =
                                     bytes_borrow(combined->batch.data, combined->batch.count)};
     uint64_t begun_ns = skein_coarse_now_ns();
     trace_watch_stages(&stages);
-    int status = kv_submit(face, combined->slots, &call, combined->deadline_ns);
+    int status = kv_submit(server, combined->slots, &call, combined->deadline_ns);
     trace_watch_stages(NULL);
     uint64_t now_ns = skein_coarse_now_ns(), took_ns = now_ns - begun_ns;
     if (took_ns >= SLOW_NS)
-        face->combiner.paused_until_ns = now_ns + PAUSE_FACTOR * took_ns;
+        server->combiner.paused_until_ns = now_ns + PAUSE_FACTOR * took_ns;
     answer(combined, status, call.reply, &stages);
     bytes_unref(&call.reply);
 }
@@ -199,31 +199,31 @@ fits(const struct kv_combined *combined, const struct kv_call *call, uint32_t co
 }
 
 static struct kv_combined *
-open_combined(struct kv_face *face, struct kv_slots slots, uint64_t deadline_ns)
+open_combined(struct kv_server *server, struct kv_slots slots, uint64_t deadline_ns)
 {
-    struct kv_combiner *combiner = &face->combiner;
+    struct kv_combiner *combiner = &server->combiner;
     struct skein_list *spare = list_pop_front(&combiner->spare);
     struct kv_combined *combined =
         spare ? LIST_ENTRY(spare, struct kv_combined, link) : mem_zalloc(sizeof(*combined));
     skein_assert((spare != NULL) == (combiner->spare_count > 0));
     combiner->spare_count -= spare != NULL;
-    combined->face = face;
+    combined->server = server;
     combined->slots = slots;
     combined->deadline_ns = deadline_ns;
     combined->share_count = 0;
-    kv_batch_begin(&combined->batch, &face->options.limits);
+    kv_batch_begin(&combined->batch, &server->options.limits);
     list_push_back(&combiner->open, &combined->link);
     return combined;
 }
 
 static void
-join(struct kv_face *face, uint32_t part, struct waiter *waiter, struct kv_call *call,
+join(struct kv_server *server, uint32_t part, struct waiter *waiter, struct kv_call *call,
      uint64_t deadline_ns)
 {
-    struct kv_combined **open = &face->combiner.open_of_part[part % KV_COMBINE_OPEN_COUNT];
+    struct kv_combined **open = &server->combiner.open_of_part[part % KV_COMBINE_OPEN_COUNT];
     uint32_t command_count = kv_batch_count_of(call->call.command);
     if (!fits(*open, call, command_count))
-        *open = open_combined(face, call->slots, deadline_ns);
+        *open = open_combined(server, call->slots, deadline_ns);
     struct kv_combined *combined = *open;
     kv_batch_append(&combined->batch, call->call.command);
     mem_grow(&combined->shares, &combined->share_capacity, combined->share_count,
@@ -249,12 +249,12 @@ give_up(struct kv_combiner *combiner, const struct waiter *waiter)
 
 /* Returns 0 if the calls are not to be combined. */
 static size_t
-measure(const struct kv_face *face, const struct kv_call *calls, uint32_t count)
+measure(const struct kv_server *server, const struct kv_call *calls, uint32_t count)
 {
-    const struct kv_limits *limits = &face->options.limits;
+    const struct kv_limits *limits = &server->options.limits;
     size_t bytes = 0;
     /* A replica takes a command of the size of the largest value. */
-    if (skein_coarse_now_ns() < face->combiner.paused_until_ns ||
+    if (skein_coarse_now_ns() < server->combiner.paused_until_ns ||
         limits->value_bytes_max < COMBINED_BYTES_MAX ||
         limits->reply_bytes_max < REPLY_LIMIT_BYTES_MIN)
         return 0;
@@ -269,10 +269,11 @@ measure(const struct kv_face *face, const struct kv_call *calls, uint32_t count)
 }
 
 bool
-kv_combine_all(struct kv_face *face, struct kv_call *calls, uint32_t count, uint64_t deadline_ns)
+kv_combine_all(struct kv_server *server, struct kv_call *calls, uint32_t count,
+               uint64_t deadline_ns)
 {
-    struct kv_combiner *combiner = &face->combiner;
-    size_t bytes = measure(face, calls, count);
+    struct kv_combiner *combiner = &server->combiner;
+    size_t bytes = measure(server, calls, count);
     if (bytes && !combiner->is_running)
         combiner->is_running = skein_spawn(&combiner->fibers, "combiner", release_main, combiner,
                                            SKEIN_STACK_SMALL) == 0;
@@ -281,7 +282,7 @@ kv_combine_all(struct kv_face *face, struct kv_call *calls, uint32_t count, uint
     struct waiter waiter = {.pending_count = count, .stages = trace_watched_stages()};
     skein_waitq_init(&waiter.answered);
     for (uint32_t i = 0; i < count; i++)
-        join(face, face->batches[i].part, &waiter, &calls[i], deadline_ns);
+        join(server, server->batches[i].part, &waiter, &calls[i], deadline_ns);
     if (group_commit_hold(&combiner->commit, &waiter.write, bytes))
         skein_wake_all(&combiner->wake);
     /* Each combined batch ends by the deadline of its first client. */

@@ -18,7 +18,7 @@
 #define KV_COMBINE_OPEN_COUNT 256u
 
 struct kv_call;
-struct kv_face;
+struct kv_server;
 
 struct kv_combiner {
     struct group_commit commit;
@@ -36,11 +36,11 @@ void kv_combiner_init(struct kv_combiner *combiner);
 void kv_combiner_deinit(struct kv_combiner *combiner);
 
 /*
- * kv_combine_all - as kv_submit_all, for @calls that were just taken from face->batches. They must
- * have only commands for which kv_command_replies_briefly holds. **Returns** false, and has done
- * nothing, if they are better submitted by themselves.
+ * kv_combine_all - as kv_submit_all, for @calls that were just taken from server->batches. They
+ * must have only commands for which kv_command_replies_briefly holds. **Returns** false, and has
+ * done nothing, if they are better submitted by themselves.
  */
-bool kv_combine_all(struct kv_face *face, struct kv_call *calls, uint32_t count,
+bool kv_combine_all(struct kv_server *server, struct kv_call *calls, uint32_t count,
                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 #endif

@@ -13,7 +13,7 @@
 #include "kv/server/conn.h"
 #include "kv/server/submit.h"
 #include "skein/error.h"
-#include "tests/support/face_fake.h"
+#include "tests/support/server_fake.h"
 
 #define GROUPS 4u
 #define CLIENTS 9u
@@ -32,22 +32,22 @@ static void
 client_main(void *arg)
 {
     struct client *client = arg;
-    struct kv_face *face = client->fake->face;
+    struct kv_server *server = client->fake->server;
     struct kv_arg argv[1 + CLIENTS] = {{(const uint8_t *)"del", 3}};
     struct wire_writer batch = {0};
     for (uint32_t i = 1; i <= client->number; i++)
         argv[i] = (struct kv_arg){(const uint8_t *)"k", 1};
-    kv_batch_begin(&batch, &face->options.limits);
+    kv_batch_begin(&batch, &server->options.limits);
     for (uint32_t i = 0; i < client->repeats; i++)
         kv_batch_add(&batch, argv, 1 + client->number);
     for (uint32_t i = 0; i < client->part_count; i++) {
-        face->batches[i].part = (uint16_t)i;
+        server->batches[i].part = (uint16_t)i;
         client->calls[i] = (struct kv_call){
-            .slots = face->layout->parts[i].slots,
+            .slots = server->layout->parts[i].slots,
             .call = {.kind = REPLICA_WRITE, .command = bytes_borrow(batch.data, batch.count)}};
     }
     client->was_combined =
-        kv_combine_all(face, client->calls, client->part_count, client->deadline_ns);
+        kv_combine_all(server, client->calls, client->part_count, client->deadline_ns);
     wire_writer_deinit(&batch);
 }
 
@@ -106,14 +106,14 @@ replies_body(struct fake *fake)
         CHECK(&fake->check, fake->batches[i].count <= 200);
 
     /* Through a connection, where a reply that may be long keeps the pipeline to itself. */
-    uint64_t waves = fake->face->combiner.commit.number;
+    uint64_t waves = fake->server->combiner.commit.number;
     fake->rc_of[1] = 0;
     fake_exchange(fake, "del foo {foo}2\r\nset bar 1\r\ndel foo\r\n", ":2\r\n+OK\r\n:1\r\n");
-    CHECK(&fake->check, fake->face->combiner.commit.number == waves + 1);
+    CHECK(&fake->check, fake->server->combiner.commit.number == waves + 1);
     fake_exchange(fake, "set foo 1 get\r\nset bar 1\r\n", "+OK\r\n+OK\r\n");
     fake_exchange(fake, "set foo 1\r\n", "+OK\r\n");
     fake_exchange(fake, "get foo\r\nset bar 1\r\n", "$3\r\nfoo\r\n+OK\r\n");
-    CHECK(&fake->check, fake->face->combiner.commit.number == waves + 1);
+    CHECK(&fake->check, fake->server->combiner.commit.number == waves + 1);
 }
 
 /* Whether one client's @repeats commands, of @number keys each, are combined. */
@@ -130,7 +130,7 @@ combines(struct fake *fake, uint32_t number, uint32_t repeats)
 static void
 limits_body(struct fake *fake)
 {
-    struct kv_limits *limits = &fake->face->options.limits;
+    struct kv_limits *limits = &fake->server->options.limits;
     struct client clients[CLIENTS];
     CHECK(&fake->check, combines(fake, 1, 256) && !combines(fake, 1, 257));
     CHECK(&fake->check, combines(fake, 9, 145) && !combines(fake, 9, 147));
@@ -158,13 +158,13 @@ limits_body(struct fake *fake)
     /* A pipeline with 16 commands for each Raft group gains nothing from combining. */
     for (uint32_t count = 31; count <= 32; count++) {
         char request[32 * 9 + 1] = "", reply[32 * 4 + 1] = "";
-        uint64_t waves = fake->face->combiner.commit.number;
+        uint64_t waves = fake->server->combiner.commit.number;
         for (size_t i = 0; i < count; i++) {
             memcpy(request + 9 * i, i % 2 ? "del foo\r\n" : "del bar\r\n", 10);
             memcpy(reply + 4 * i, ":1\r\n", 5);
         }
         fake_exchange(fake, request, reply);
-        CHECK(&fake->check, fake->face->combiner.commit.number == waves + (count < 32));
+        CHECK(&fake->check, fake->server->combiner.commit.number == waves + (count < 32));
     }
 
     /* Without fibers for its batches, a wave is refused. */
@@ -221,7 +221,7 @@ slow_body(struct fake *fake)
 }
 
 static void
-configure(struct kv_face_options *options)
+configure(struct kv_server_options *options)
 {
     options->group_count = GROUPS;
     options->limits.value_bytes_max = options->limits.reply_bytes_max = 1 << 20;

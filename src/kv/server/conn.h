@@ -4,7 +4,7 @@
 
 #include "base/bytes.h"
 #include "kv/command/command.h"
-#include "kv/server/face.h"
+#include "kv/server/server.h"
 #include "resp/resp.h"
 #include "skein/stream.h"
 
@@ -19,7 +19,7 @@
  * With no WRITE in it a batch is submitted as REPLICA_READ, otherwise as REPLICA_WRITE: reads
  * inside a mixed batch go through the log with it and keep their place. The batches of a turn are
  * carried out beside each other; their replies are sent in the commands' order. LOCAL commands, and
- * commands for several partitions (conn_spread.c), are answered between turns.
+ * commands for several partitions (conn_scatter.c), are answered between turns.
  *
  * A client that does not read its replies is not read from: while they are being sent no further
  * command is looked at, and after send_timeout_ns the connection is closed.
@@ -53,7 +53,7 @@
  * between. LOCAL commands are kept beside the batch, and run after it at their places in the reply.
  * A command that cannot be kept (unknown, too much, for another partition than those
  * before it) spoils it, and EXEC refuses.
- * Its bytes count as query_bytes of the face.
+ * Its bytes count as query_bytes of the server.
  */
 #define KV_CONN_MULTI_COMMANDS (1u << 20)
 struct kv_conn_multi {
@@ -81,9 +81,9 @@ struct kv_block_rest {
 enum kv_replies { KV_REPLIES_ON, KV_REPLIES_OFF, KV_REPLIES_SKIP_NEXT, KV_REPLIES_SKIP };
 
 struct kv_conn {
-    struct skein_list link; /* face->conns, then face->done */
+    struct skein_list link; /* server->conns, then server->done */
     struct skein_scope scope;
-    struct kv_face *face;
+    struct kv_server *server;
     uint64_t id;
     uint64_t opened_ns, active_ns;
     uint64_t commands;
@@ -92,8 +92,8 @@ struct kv_conn {
     struct skein_stream *stream;
     /* Its access (kv/server/access.h). */
     struct kv_login user;
-    struct skein_list guest_link;
-    uint64_t guest_until_ns; /* 0: it is no guest */
+    struct skein_list unauthenticated_link;
+    uint64_t unauthenticated_until_ns; /* 0: it is no unauthenticated client */
     uint32_t refusal_count;
     bool tls, dropped;
     bool is_internal; /* its stream is a pipe to the key browser */
@@ -114,12 +114,12 @@ struct kv_conn {
     bool killed;
     bool wants_redirects, asking; /* conn_redirect.c */
     bool replaying; /* replies are being collected, and must not be sent (conn_turn.c) */
-    /* Lending (conn_lend.c). */
-    struct kv_loan *loan;          /* set in the copy on the other shard */
-    struct kv_loan *listener_loan; /* set while another shard sends its pushes */
+    /* Migrating (conn_migrate.c). */
+    struct kv_migration *migration;          /* set in the copy on the other shard */
+    struct kv_migration *listener_migration; /* set while another shard sends its pushes */
     struct kv_block_rest block_rest;
     uint32_t plain_count; /* reads in a row that brought only commands which may run there */
-    bool is_lent, was_busy;
+    bool is_migrated, was_busy;
     bool is_parsed; /* the parser holds a command that the other shard has left for shard 0 */
     enum kv_replies replies;
     size_t muted_begin; /* unless replies are on, `out` is dropped from here on */
@@ -141,15 +141,15 @@ struct kv_conn {
     size_t resp3_begin;  /* ... from this byte of `out` on */
 };
 
-/* A connection's stay on another shard (conn_lend.c). */
-struct kv_loan {
+/* A connection's stay on another shard (conn_migrate.c). */
+struct kv_migration {
     /* Fixed. */
     struct kv_conn *conn;
     unsigned shard;
-    bool listens; /* it is a subscriber, and the loan lasts until it sends something */
+    bool listens; /* it is a subscriber, and the migration lasts until it sends something */
     struct skein_identity identity; /* of a subscriber, whose login shard 0 still reviews */
     uint64_t until_ns;
-    uint32_t recall_count; /* of the home face, when the loan began */
+    uint32_t recall_count; /* of the home server, when the migration began */
 
     /* The other shard's. */
     struct kv_conn copy;
@@ -162,20 +162,20 @@ struct kv_loan {
     struct skein_waitq wake;
 
     struct {
-        struct skein_list link;        /* at the courier */
+        struct skein_list link;        /* at the push forwarder */
         bool is_queued, is_carried;    /* shard 0's */
-        struct wire_writer in_transit; /* the courier's */
+        struct wire_writer in_transit; /* the push forwarder's */
         bool is_taking;                /* the rest is the other shard's */
         struct wire_writer arrived, unsent;
-    } push; /* conn_lend_push.c */
+    } push; /* conn_migrate_push.c */
 };
 
 /* An idle or blocked connection returns to shard 0 after this long, which also bounds a recall. */
-#define KV_LOAN_IDLE_NS UINT64_C(100000000)
+#define KV_MIGRATION_IDLE_NS UINT64_C(100000000)
 /* A move to another shard costs about as much as this many reads would save. */
-#define KV_LOAN_READS_MIN 16u
+#define KV_MIGRATION_READS_MIN 16u
 /* This many commands of a pipeline cost as much as a read, and count as one. */
-#define KV_LOAN_COMMANDS_PER_READ 16u
+#define KV_MIGRATION_COMMANDS_PER_READ 16u
 
 static inline struct kv_context
 kv_conn_context(const struct kv_conn *conn)
@@ -215,7 +215,7 @@ int kv_conn_submit(struct kv_conn *conn, struct kv_slots slots, bool write, stru
 static inline bool
 kv_conn_may_span(struct kv_conn *conn)
 {
-    return !conn->wants_redirects && kv_face_transacts(conn->face);
+    return !conn->wants_redirects && kv_server_transacts(conn->server);
 }
 
 static inline const char *
@@ -226,11 +226,11 @@ kv_conn_crossslot(const struct kv_conn *conn)
 
 /* kv_conn_open - a connection on @stream, with its fiber. **Ownership**: takes @stream on success.
  * **Returns** as skein_spawn. */
-int kv_conn_open(struct kv_face *face, struct skein_stream *stream, bool tls,
+int kv_conn_open(struct kv_server *server, struct skein_stream *stream, bool tls,
                  const struct skein_addr *peer) SKEIN_MUST_CHECK;
 
-/* What is known of the batches under construction in face->batches (conn_turn.c). Connections share
- * those, so a turn that has commands is ended before its fiber suspends. */
+/* What is known of the batches under construction in server->batches (conn_turn.c). Connections
+ * share those, so a turn that has commands is ended before its fiber suspends. */
 struct kv_turn {
     uint32_t count, batch_count;
     bool has_script;
@@ -251,11 +251,11 @@ int kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_comm
 int kv_turn_end(struct kv_conn *conn, struct kv_turn *turn) SKEIN_MUST_CHECK;
 
 /*
- * kv_conn_spread - carry out a command whose keys are in several partitions, or which is for all,
+ * kv_conn_scatter - carry out a command whose keys are in several partitions, or which is for all,
  * and append one reply. @session: 0, or a write's, with @sequence. Suspends.
  */
-void kv_conn_spread(struct kv_conn *conn, uint64_t session, uint64_t sequence,
-                    const struct kv_command *command, const struct kv_arg *argv, uint32_t argc);
+void kv_conn_scatter(struct kv_conn *conn, uint64_t session, uint64_t sequence,
+                     const struct kv_command *command, const struct kv_arg *argv, uint32_t argc);
 
 /*
  * WATCH (conn_watch.c). The digest of each key is kept, and EXEC's entry begins with a guard: the
@@ -292,33 +292,33 @@ const struct kv_command *kv_conn_script(struct kv_conn *conn, const struct kv_co
 static inline bool
 kv_conn_wants_redirects(const struct kv_conn *conn)
 {
-    return conn->wants_redirects && conn->face->layout->epoch;
+    return conn->wants_redirects && conn->server->layout->epoch;
 }
 /* kv_conn_is_misplaced - as far as this shard knows, the client should go to another node. */
 bool kv_conn_is_misplaced(const struct kv_conn *conn, const struct kv_command *command);
 /* kv_conn_redirect - if the partition confirms that, reply so and return true. Suspends. */
 bool kv_conn_redirect(struct kv_conn *conn, const struct kv_command *command);
 
-/* Lending (conn_lend.c). kv_conn_lend - let another shard serve the connection for a while.
+/* Migrating (conn_migrate.c). kv_conn_migrate - let another shard serve the connection for a while.
  * Suspends. Negative: the connection is broken; 1: it never left. */
-bool kv_conn_may_lend(const struct kv_conn *conn);
-int kv_conn_lend(struct kv_conn *conn) SKEIN_MUST_CHECK;
-/* kv_load_wants_shards - whether lending pays, judged by the time between two measurements. */
-bool kv_load_wants_shards(const struct kv_face_load *before, const struct kv_face_load *now);
-/* kv_conn_serve_loan - the other shard's part (conn.c). */
-int kv_conn_serve_loan(struct kv_conn *conn) SKEIN_MUST_CHECK;
-/* kv_conn_serve_listener - the same for a subscriber (conn_lend_push.c). */
+bool kv_conn_may_migrate(const struct kv_conn *conn);
+int kv_conn_migrate(struct kv_conn *conn) SKEIN_MUST_CHECK;
+/* kv_load_wants_shards - whether migrating pays, judged by the time between two measurements. */
+bool kv_load_wants_shards(const struct kv_server_load *before, const struct kv_server_load *now);
+/* kv_conn_serve_migration - the other shard's part (conn.c). */
+int kv_conn_serve_migration(struct kv_conn *conn) SKEIN_MUST_CHECK;
+/* kv_conn_serve_listener - the same for a subscriber (conn_migrate_push.c). */
 int kv_conn_serve_listener(struct kv_conn *conn) SKEIN_MUST_CHECK;
-/* kv_loan_forward - the subscriber's outbox has something for the other shard. */
-void kv_loan_forward(struct kv_loan *loan);
-/* kv_loan_take_back_pushes - put what was not sent at the front of the outbox. Suspends. */
-void kv_loan_take_back_pushes(struct kv_loan *loan);
+/* kv_migration_forward - the subscriber's outbox has something for the other shard. */
+void kv_migration_forward(struct kv_migration *migration);
+/* kv_migration_take_back_pushes - put what was not sent at the front of the outbox. Suspends. */
+void kv_migration_take_back_pushes(struct kv_migration *migration);
 /* kv_conn_has_script - on another shard: whether its cache has the script of the EVAL or EVALSHA
  * just parsed. kv_conn_fetch_script - make it so, by way of shard 0's (local_script.c). Suspends.
  */
 bool kv_conn_has_script(struct kv_conn *conn, const struct kv_command *command);
 bool kv_conn_fetch_script(struct kv_conn *conn, const struct kv_command *command);
-/* kv_conn_multi_bytes, kv_conn_watch_bytes - their part of the face's query_bytes. */
+/* kv_conn_multi_bytes, kv_conn_watch_bytes - their part of the server's query_bytes. */
 size_t kv_conn_multi_bytes(const struct kv_conn *conn);
 size_t kv_conn_watch_bytes(const struct kv_conn *conn);
 

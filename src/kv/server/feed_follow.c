@@ -12,7 +12,7 @@
 
 #include "cluster/partition/node.h"
 #include "kv/command/service.h"
-#include "kv/server/face.h"
+#include "kv/server/server.h"
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "skein/shard.h"
@@ -31,7 +31,7 @@
 #define UNKNOWN UINT32_MAX /* as the generation of a position, which no record follows */
 
 struct kv_stream {
-    struct kv_face *face;
+    struct kv_server *server;
     uint32_t id, first_slot;
     uint32_t generation; /* by this shard's map */
     /* The stream that it was split from, and the generation of that fence. */
@@ -47,32 +47,32 @@ enum outcome { CURRENT, BEHIND, HELD, GAP, OLDER, FAILED };
 
 /* The bits of a request, with the event mask above them. */
 static uint64_t
-interest_of(const struct kv_face *face)
+interest_of(const struct kv_server *server)
 {
-    bool is_subscribed = face->pubsub.client_count || face->follower.joining_count;
-    return (face->tracking.tracker_count ? KV_FEED_CHANGES : 0) |
-           (is_subscribed ? KV_FEED_SUBSCRIBED | (uint64_t)face->pubsub.event_mask << 8 : 0);
+    bool is_subscribed = server->pubsub.client_count || server->follower.joining_count;
+    return (server->tracking.tracker_count ? KV_FEED_CHANGES : 0) |
+           (is_subscribed ? KV_FEED_SUBSCRIBED | (uint64_t)server->pubsub.event_mask << 8 : 0);
 }
 
 static void
-lose(struct kv_face *face)
+lose(struct kv_server *server)
 {
-    kv_pubsub_report_gap(face);
-    kv_tracking_invalidate(face, NULL, 0);
+    kv_pubsub_report_gap(server);
+    kv_tracking_invalidate(server, NULL, 0);
 }
 
 /* ---- streams and splits ---- */
 
 static struct kv_stream *
-add_stream(struct kv_face *face, uint32_t id, uint32_t first_slot)
+add_stream(struct kv_server *server, uint32_t id, uint32_t first_slot)
 {
-    struct kv_follower *follower = &face->follower;
+    struct kv_follower *follower = &server->follower;
     if (id >= follower->stream_count)
         follower->streams = mem_realloc(follower->streams, (id + 1) * sizeof(struct kv_stream *));
     while (id >= follower->stream_count)
         follower->streams[follower->stream_count++] = NULL;
     struct kv_stream *stream = follower->streams[id] = mem_alloc(sizeof(*stream));
-    *stream = (struct kv_stream){face, id, first_slot, .position.generation = UNKNOWN};
+    *stream = (struct kv_stream){server, id, first_slot, .position.generation = UNKNOWN};
     return stream;
 }
 
@@ -97,10 +97,10 @@ first_slot_of(const struct partition *partition)
 
 /* Repeats the splits that have led to the map, in their order, to find where each child begins. */
 static void
-adopt_map(struct kv_face *face)
+adopt_map(struct kv_server *server)
 {
-    struct kv_follower *follower = &face->follower;
-    struct partition_map *map = partition_shard_map(face->partitions);
+    struct kv_follower *follower = &server->follower;
+    struct partition_map *map = partition_shard_map(server->partitions);
     uint32_t known_count = follower->stream_count;
     for (uint32_t id = known_count; id < map->next_id; id++) {
         const struct partition *partition = partition_map_find(map, id);
@@ -108,12 +108,12 @@ adopt_map(struct kv_face *face)
             continue;
         uint32_t slot = first_slot_of(partition);
         struct kv_stream *parent = known_count ? owner_of(follower, slot) : NULL;
-        struct kv_stream *stream = add_stream(face, id, slot);
+        struct kv_stream *stream = add_stream(server, id, slot);
         if (!parent)
             continue;
         /* The child begins at the fence, and what its keys caused before that was never read. */
         if (parent->position.generation == UNKNOWN)
-            lose(face);
+            lose(server);
         stream->parent = parent;
         stream->generation = stream->birth = ++parent->generation;
         stream->position = (struct kv_feed_position){stream->birth, 0};
@@ -126,7 +126,7 @@ adopt_map(struct kv_face *face)
         if (known_count && one->id >= known_count && stream->generation != one->generation) {
             stream->parent = NULL;
             stream->position.generation = UNKNOWN;
-            lose(face);
+            lose(server);
         }
         stream->generation = one->generation;
         stream->is_empty = partition_is_empty(map, one);
@@ -155,9 +155,9 @@ awaits_parent(const struct kv_stream *stream)
 static bool
 owned(const struct kv_stream *stream, uint32_t generation, struct kv_arg key)
 {
-    const struct kv_face *face = stream->face;
+    const struct kv_server *server = stream->server;
     const struct kv_stream *owner =
-        face->follower.streams[kv_layout_owner(face->layout, kv_slot(key))->id];
+        server->follower.streams[kv_layout_owner(server->layout, kv_slot(key))->id];
     while (owner != stream && owner->parent && owner->birth > generation)
         owner = owner->parent;
     return owner == stream;
@@ -168,18 +168,18 @@ owned(const struct kv_stream *stream, uint32_t generation, struct kv_arg key)
 static void
 deliver(const struct kv_stream *stream, uint32_t generation, const struct kv_feed_record *record)
 {
-    struct kv_face *face = stream->face;
+    struct kv_server *server = stream->server;
     char name[64] = "";
     if (record->kind == KV_FEED_MESSAGE || record->kind == KV_FEED_SHARD_MESSAGE) {
-        kv_pubsub_publish(&face->pubsub, record->kind == KV_FEED_SHARD_MESSAGE, record->name,
+        kv_pubsub_publish(&server->pubsub, record->kind == KV_FEED_SHARD_MESSAGE, record->name,
                           &record->text);
     } else if (record->kind == KV_FEED_CHANGE && record->name.count == 8) {
-        kv_tracking_invalidate(face, &record->text, wire_load(record->name.data, 8));
+        kv_tracking_invalidate(server, &record->text, wire_load(record->name.data, 8));
     } else if (record->kind == KV_FEED_CHANGE_OF_ALL) {
-        kv_tracking_invalidate(face, NULL, 0);
+        kv_tracking_invalidate(server, NULL, 0);
     } else if (record->name.count < sizeof name && owned(stream, generation, record->text)) {
         memcpy(name, record->name.data, record->name.count);
-        kv_notify_event(&face->pubsub, (char)record->kind, name, record->db, record->text);
+        kv_notify_event(&server->pubsub, (char)record->kind, name, record->db, record->text);
     }
 }
 
@@ -220,7 +220,7 @@ take_refusal(struct kv_stream *stream)
 static enum outcome
 take_reply(struct kv_stream *stream, const struct replica_call *call, bool accepts_gap)
 {
-    struct kv_face *face = stream->face;
+    struct kv_server *server = stream->server;
     struct wire_reader in = wire_reader_of(call->reply.data, call->reply.count);
     uint8_t flags = wire_get_u8(&in);
     struct kv_feed_position end = kv_feed_get_position(&in);
@@ -234,25 +234,25 @@ take_reply(struct kv_stream *stream, const struct replica_call *call, bool accep
         return FAILED;
     if (stream->position.generation == UNKNOWN) {
         stream->position = end;
-        lose(face); /* for clients that could not wait for this */
+        lose(server); /* for clients that could not wait for this */
         return BEHIND;
     }
     if (awaits_parent(stream))
         return HELD;
     /* The request was made before the stream had a position, or before more was wanted. */
     if (kv_feed_precedes(stream->position, kv_feed_get_position(&request)) ||
-        interest_of(face) & ~wire_load(call->command.data + 1, 5))
+        interest_of(server) & ~wire_load(call->command.data + 1, 5))
         return BEHIND;
     stream->is_relayed |= flags & KV_FEED_RELAYED;
-    if (face->pubsub.client_count && !stream->is_relayed &&
-        (lacks[KV_FEED_OF_MESSAGES] || (lacks[KV_FEED_OF_EVENTS] && face->pubsub.event_mask))) {
+    if (server->pubsub.client_count && !stream->is_relayed &&
+        (lacks[KV_FEED_OF_MESSAGES] || (lacks[KV_FEED_OF_EVENTS] && server->pubsub.event_mask))) {
         if (!accepts_gap)
             return GAP;
-        kv_pubsub_report_gap(face);
+        kv_pubsub_report_gap(server);
     }
     stream->is_relayed = flags & KV_FEED_RELAYED;
     if (lacks[KV_FEED_OF_CHANGES])
-        kv_tracking_invalidate(face, NULL, 0);
+        kv_tracking_invalidate(server, NULL, 0);
     enum outcome outcome = take_records(stream, &in, end);
     return outcome == CURRENT && flags & KV_FEED_MORE ? BEHIND : outcome;
 }
@@ -281,11 +281,11 @@ static enum outcome
 poll_at(struct kv_stream *stream, uint32_t node, bool accepts_gap)
 {
     uint8_t request[REQUEST_BYTES];
-    uint64_t interest = interest_of(stream->face);
+    uint64_t interest = interest_of(stream->server);
     struct partition_call call = call_for(stream, interest, request);
     call.node = node;
-    stream->face->follower.polled_interest &= interest;
-    partition_call_all(stream->face->partitions, &call, 1, skein_deadline_in(POLL_NS));
+    stream->server->follower.polled_interest &= interest;
+    partition_call_all(stream->server->partitions, &call, 1, skein_deadline_in(POLL_NS));
     enum outcome outcome = take_reply(stream, &call.call, accepts_gap);
     bytes_unref(&call.call.reply);
     return outcome;
@@ -296,7 +296,7 @@ poll_at(struct kv_stream *stream, uint32_t node, bool accepts_gap)
 static bool
 search_replicas(struct kv_stream *stream)
 {
-    struct partition_map *map = partition_map_ref(partition_shard_map(stream->face->partitions));
+    struct partition_map *map = partition_map_ref(partition_shard_map(stream->server->partitions));
     struct partition *partition = partition_map_find(map, stream->id);
     const struct kv_feed_position begin = stream->position;
     uint64_t until_ns = skein_deadline_in(SEARCH_NS);
@@ -326,8 +326,8 @@ poll_main(void *arg)
         if (outcome == GAP && !search_replicas(stream))
             outcome = poll_at(stream, 0, true);
         /* A removed member keeps running, but no replica will answer it again. */
-        if (outcome > BEHIND && partition_is_removed(stream->face->partitions))
-            kv_pubsub_report_gap(stream->face);
+        if (outcome > BEHIND && partition_is_removed(stream->server->partitions))
+            kv_pubsub_report_gap(stream->server);
         if (outcome > BEHIND)
             (void)!skein_sleep(skein_deadline_in(outcome == OLDER ? OLDER_RETRY_NS : RETRY_NS));
     }
@@ -344,14 +344,14 @@ stop_polls(struct kv_follower *follower)
 }
 
 static void
-tend_polls(struct kv_face *face)
+tend_polls(struct kv_server *server)
 {
-    struct kv_follower *follower = &face->follower;
+    struct kv_follower *follower = &server->follower;
     /* A poll that asks for too little would hold up the rest until it is answered. */
-    if (interest_of(face) & ~follower->polled_interest)
+    if (interest_of(server) & ~follower->polled_interest)
         stop_polls(follower);
-    if (follower->stream_count == 0 && face->layout->epoch)
-        adopt_map(face);
+    if (follower->stream_count == 0 && server->layout->epoch)
+        adopt_map(server);
     for (uint32_t id = 0; id < follower->stream_count; id++) {
         struct kv_stream *stream = follower->streams[id];
         if (stream && !stream->is_polled && !has_ended(stream))
@@ -364,24 +364,24 @@ tend_polls(struct kv_face *face)
 
 /* Asks each stream that is not in @done yet. Returns the worst outcome. */
 static enum outcome
-ask_streams(struct kv_face *face, bool *done, uint32_t stream_count, uint64_t deadline_ns)
+ask_streams(struct kv_server *server, bool *done, uint32_t stream_count, uint64_t deadline_ns)
 {
-    struct kv_stream **const *streams = &face->follower.streams; /* a new map may move them */
+    struct kv_stream **const *streams = &server->follower.streams; /* a new map may move them */
     struct partition_call *calls = mem_alloc(stream_count * (sizeof(*calls) + REQUEST_BYTES));
     uint8_t(*requests)[REQUEST_BYTES] = (void *)(calls + stream_count);
-    uint64_t interest = interest_of(face) | KV_FEED_BARRIER;
+    uint64_t interest = interest_of(server) | KV_FEED_BARRIER;
     enum outcome worst = CURRENT;
     uint32_t count = 0;
     for (uint32_t id = 0; id < stream_count; id++)
         if ((*streams)[id] && !done[id] && !has_ended((*streams)[id]))
             calls[count++] = call_for((*streams)[id], interest, requests[id]);
-    partition_call_all(face->partitions, calls, count, deadline_ns);
+    partition_call_all(server->partitions, calls, count, deadline_ns);
     for (struct partition_call *call = calls; call < calls + count; call++) {
         struct kv_stream *stream = (*streams)[call->partition];
         enum outcome outcome = take_reply(stream, &call->call, false);
         bytes_unref(&call->call.reply);
         if (outcome == OLDER)
-            kv_tracking_invalidate(face, NULL, 0);
+            kv_tracking_invalidate(server, NULL, 0);
         /* Behind a fence, a child that this shard does not know may have taken writes. */
         if (outcome == CURRENT && stream->position.generation > stream->generation)
             outcome = HELD;
@@ -393,65 +393,65 @@ ask_streams(struct kv_face *face, bool *done, uint32_t stream_count, uint64_t de
 }
 
 static bool
-make_round(struct kv_face *face)
+make_round(struct kv_server *server)
 {
     uint64_t deadline_ns = skein_deadline_in(ROUND_NS);
     enum outcome outcome = BEHIND;
     uint32_t count = 0;
     bool *done = NULL;
     /* A node that lags still forwards reads, so each failure counts. */
-    if (!face->layout->epoch)
-        return kv_face_catch_up(face, ROUND_NS) == 0;
-    while (outcome != CURRENT || count < face->follower.stream_count) {
+    if (!server->layout->epoch)
+        return kv_server_catch_up(server, ROUND_NS) == 0;
+    while (outcome != CURRENT || count < server->follower.stream_count) {
         if (skein_now_ns() >= deadline_ns ||
             (outcome > BEHIND && skein_sleep(skein_deadline_in(RETRY_NS)) < 0))
             break;
-        done = mem_realloc(done, face->follower.stream_count);
-        while (count < face->follower.stream_count)
+        done = mem_realloc(done, server->follower.stream_count);
+        while (count < server->follower.stream_count)
             done[count++] = false;
-        outcome = ask_streams(face, done, count, deadline_ns);
+        outcome = ask_streams(server, done, count, deadline_ns);
     }
     mem_free(done);
-    return outcome == CURRENT && count == face->follower.stream_count;
+    return outcome == CURRENT && count == server->follower.stream_count;
 }
 
 /* It may never be admitted, and its subscribers should go to a node that is. */
 static bool
-awaits_admission(const struct kv_face *face)
+awaits_admission(const struct kv_server *server)
 {
     struct replica_status status;
-    if (face->layout->epoch || !face->options.replica)
+    if (server->layout->epoch || !server->options.replica)
         return false;
-    replica_status(face->options.replica, &status);
+    replica_status(server->options.replica, &status);
     return status.phase == REPLICA_JOINING || status.phase == REPLICA_FORMING;
 }
 
 static void
 follower_main(void *arg)
 {
-    struct kv_face *face = arg;
-    struct kv_follower *follower = &face->follower;
-    for (int rc = 0; !skein_cancelled() && (rc == 0 || interest_of(face));) {
-        tend_polls(face);
-        if (face->tracking.tracker_count || follower->wanted_count > follower->ended_count) {
+    struct kv_server *server = arg;
+    struct kv_follower *follower = &server->follower;
+    for (int rc = 0; !skein_cancelled() && (rc == 0 || interest_of(server));) {
+        tend_polls(server);
+        if (server->tracking.tracker_count || follower->wanted_count > follower->ended_count) {
             follower->begun_count++;
-            if (!make_round(face) && !skein_cancelled())
-                kv_tracking_invalidate(face, NULL, 0);
+            if (!make_round(server) && !skein_cancelled())
+                kv_tracking_invalidate(server, NULL, 0);
             follower->ended_count++;
             skein_assert(follower->ended_count == follower->begun_count);
             skein_wake_all(&follower->ended);
-            tend_polls(face);
+            tend_polls(server);
         }
-        uint64_t pause_ns = face->tracking.tracker_count
-                                ? CHECK_NS + face->layout->count * CHECK_NS_PER_PART
+        uint64_t pause_ns = server->tracking.tracker_count
+                                ? CHECK_NS + server->layout->count * CHECK_NS_PER_PART
                                 : IDLE_NS;
         rc = follower->wanted_count > follower->ended_count
                  ? 0
                  : skein_wait(&follower->wanted, skein_deadline_in(pause_ns));
-        if (rc == -SKEIN_ETIMEDOUT && face->pubsub.client_count && awaits_admission(face))
-            kv_pubsub_report_gap(face);
+        if (rc == -SKEIN_ETIMEDOUT && server->pubsub.client_count && awaits_admission(server))
+            kv_pubsub_report_gap(server);
         /* This suspends, so the loop looks again whether a client has come. */
-        if (rc < 0 && !interest_of(face))
+        if (rc < 0 && !interest_of(server))
             stop_polls(follower);
     }
     if (skein_cancelled())
@@ -468,57 +468,57 @@ follower_main(void *arg)
 }
 
 bool
-kv_follower_start(struct kv_face *face)
+kv_follower_start(struct kv_server *server)
 {
-    struct kv_follower *follower = &face->follower;
-    if (!follower->is_running && !face->stopping && interest_of(face))
+    struct kv_follower *follower = &server->follower;
+    if (!follower->is_running && !server->stopping && interest_of(server))
         follower->is_running =
-            skein_spawn(&face->scope, "follower", follower_main, face, SKEIN_STACK_SMALL) == 0;
+            skein_spawn(&server->scope, "follower", follower_main, server, SKEIN_STACK_SMALL) == 0;
     skein_wake_one(&follower->wanted);
     return follower->is_running;
 }
 
 void
-kv_follower_on_map(struct kv_face *face, uint32_t old_epoch)
+kv_follower_on_map(struct kv_server *server, uint32_t old_epoch)
 {
-    if (old_epoch == 0 && interest_of(face) && !kv_follower_start(face))
-        lose(face);
-    if (!face->follower.is_running)
+    if (old_epoch == 0 && interest_of(server) && !kv_follower_start(server))
+        lose(server);
+    if (!server->follower.is_running)
         return;
     /* Until this moment the root's own log was delivered, so its feeds go on from there. */
-    for (uint32_t id = 0; old_epoch == 0 && id < face->group_count; id++) {
-        const struct replica *group = kv_face_group(face, id);
-        const struct partition_map *map = partition_shard_map(face->partitions);
+    for (uint32_t id = 0; old_epoch == 0 && id < server->group_count; id++) {
+        const struct replica *group = kv_server_group(server, id);
+        const struct partition_map *map = partition_shard_map(server->partitions);
         for (uint32_t i = 0; i < map->count; i++)
             if (map->partitions[i].id == id)
-                add_stream(face, id, first_slot_of(&map->partitions[i]))->position =
+                add_stream(server, id, first_slot_of(&map->partitions[i]))->position =
                     (struct kv_feed_position){fence_generation(group),
                                               control_figures(group).applied_index};
     }
-    uint32_t known_count = face->follower.stream_count;
-    adopt_map(face);
+    uint32_t known_count = server->follower.stream_count;
+    adopt_map(server);
     /* A fence does not end a poll, and the child waits until its parent has reported it. */
-    if (face->follower.stream_count > known_count)
-        face->follower.wanted_count = face->follower.begun_count + 1;
-    skein_wake_one(&face->follower.wanted);
+    if (server->follower.stream_count > known_count)
+        server->follower.wanted_count = server->follower.begun_count + 1;
+    skein_wake_one(&server->follower.wanted);
 }
 
 /* Such a node has applied whatever it has acknowledged. */
 static bool
-leads_all(const struct kv_face *face)
+leads_all(const struct kv_server *server)
 {
-    for (uint32_t i = 0; i < face->group_count; i++)
-        if (!replica_leads(kv_face_group(face, i)))
+    for (uint32_t i = 0; i < server->group_count; i++)
+        if (!replica_leads(kv_server_group(server, i)))
             return false;
-    return face->group_count > 0 && !face->layout->epoch;
+    return server->group_count > 0 && !server->layout->epoch;
 }
 
 void
-kv_follower_catch_up(struct kv_face *face)
+kv_follower_catch_up(struct kv_server *server)
 {
-    struct kv_follower *follower = &face->follower;
+    struct kv_follower *follower = &server->follower;
     uint64_t round = follower->begun_count + 1, deadline_ns = skein_deadline_in(ROUND_NS);
-    if (leads_all(face) || !kv_follower_start(face))
+    if (leads_all(server) || !kv_follower_start(server))
         return;
     follower->wanted_count = round;
     while (follower->ended_count < round && follower->is_running &&
@@ -527,31 +527,31 @@ kv_follower_catch_up(struct kv_face *face)
 }
 
 static bool
-has_positions(const struct kv_face *face)
+has_positions(const struct kv_server *server)
 {
-    const struct kv_follower *follower = &face->follower;
+    const struct kv_follower *follower = &server->follower;
     for (uint32_t id = 0; id < follower->stream_count; id++) {
         const struct kv_stream *stream = follower->streams[id];
         if (stream && stream->position.generation == UNKNOWN && !stream->is_empty)
             return false;
     }
-    return follower->stream_count > 0 || (face->group_count > 0 && !face->layout->epoch);
+    return follower->stream_count > 0 || (server->group_count > 0 && !server->layout->epoch);
 }
 
 void
-kv_follower_join(struct kv_face *face)
+kv_follower_join(struct kv_server *server)
 {
-    uint64_t until_ns = skein_deadline_in(face->options.command_timeout_ns);
-    if (face->options.on_subscribe)
-        face->options.on_subscribe(face->options.owner);
-    face->follower.joining_count++;
-    if (!face->layout->epoch && kv_face_catch_up(face, ROUND_NS) < 0)
-        (void)kv_follower_start(face); /* it watches whether this node is a member */
-    if (face->layout->epoch)
-        kv_follower_catch_up(face);
+    uint64_t until_ns = skein_deadline_in(server->options.command_timeout_ns);
+    if (server->options.on_subscribe)
+        server->options.on_subscribe(server->options.owner);
+    server->follower.joining_count++;
+    if (!server->layout->epoch && kv_server_catch_up(server, ROUND_NS) < 0)
+        (void)kv_follower_start(server); /* it watches whether this node is a member */
+    if (server->layout->epoch)
+        kv_follower_catch_up(server);
     /* A position that came only later would close the subscriber. */
-    while (face->partitions && !has_positions(face) && skein_now_ns() < until_ns &&
-           skein_sleep(skein_deadline_in(RETRY_NS)) == 0 && !face->stopping)
-        (void)kv_follower_start(face);
-    face->follower.joining_count--;
+    while (server->partitions && !has_positions(server) && skein_now_ns() < until_ns &&
+           skein_sleep(skein_deadline_in(RETRY_NS)) == 0 && !server->stopping)
+        (void)kv_follower_start(server);
+    server->follower.joining_count--;
 }

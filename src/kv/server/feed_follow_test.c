@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "cluster/partition/node.h"
-#include "kv/server/face.h"
+#include "kv/server/server.h"
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "tests/support/clock_cases.h"
@@ -34,7 +34,7 @@ struct feed {
 };
 
 static struct {
-    struct kv_face face;
+    struct kv_server server;
     struct partition_map *map;
     struct feed feeds[2];
     char heard[256];
@@ -42,7 +42,7 @@ static struct {
     enum replica_phase phase; /* of the root, which serves only while it is running */
 } fake;
 
-static struct kv_face *const face = &fake.face;
+static struct kv_server *const server = &fake.server;
 static struct feed *const parent = &fake.feeds[0], *const child = &fake.feeds[1];
 
 /* ---- the clients ---- */
@@ -70,7 +70,7 @@ kv_notify_event(void *pubsub, char kind, const char *name, uint8_t db, struct kv
 }
 
 void
-kv_pubsub_report_gap(struct kv_face *own)
+kv_pubsub_report_gap(struct kv_server *own)
 {
     if (own->pubsub.client_count > 0)
         note("GAP", 3);
@@ -78,7 +78,7 @@ kv_pubsub_report_gap(struct kv_face *own)
 }
 
 void
-kv_tracking_invalidate(struct kv_face *own, const struct kv_arg *key, uint64_t origin)
+kv_tracking_invalidate(struct kv_server *own, const struct kv_arg *key, uint64_t origin)
 {
     if (own->tracking.tracker_count > 0 && !strstr(fake.heard, "FLUSH"))
         note("FLUSH", 5);
@@ -87,14 +87,14 @@ kv_tracking_invalidate(struct kv_face *own, const struct kv_arg *key, uint64_t o
 /* ---- the root ---- */
 
 struct replica *
-kv_face_group(const struct kv_face *own, uint32_t group)
+kv_server_group(const struct kv_server *own, uint32_t group)
 {
     EXPECT(group < own->group_count);
     return own->options.replica;
 }
 
 int
-kv_face_catch_up(const struct kv_face *own, uint64_t timeout_ns)
+kv_server_catch_up(const struct kv_server *own, uint64_t timeout_ns)
 {
     return sleep_ms(1) && fake.phase == REPLICA_RUNNING ? 0 : -SKEIN_ENOLEADER;
 }
@@ -259,11 +259,11 @@ hears(uint64_t within_ms, const char *wanted)
 static void
 learn_map(void)
 {
-    uint32_t old_epoch = face->layout->epoch;
+    uint32_t old_epoch = server->layout->epoch;
     fake.map->epoch++;
-    kv_layout_unref(face->layout);
-    face->layout = kv_layout_of_map(fake.map);
-    kv_follower_on_map(face, old_epoch);
+    kv_layout_unref(server->layout);
+    server->layout = kv_layout_of_map(fake.map);
+    kv_follower_on_map(server, old_epoch);
 }
 
 /* The partitions split, and the node does not know it yet. The key foo is in slot 12182. */
@@ -281,8 +281,8 @@ split_at(uint64_t slot)
 static void
 subscribe(void)
 {
-    kv_follower_join(face);
-    face->pubsub.client_count = 1;
+    kv_follower_join(server);
+    server->pubsub.client_count = 1;
 }
 
 static void
@@ -296,15 +296,15 @@ begin(void)
 static void
 track(void)
 {
-    face->tracking.tracker_count = 1;
-    EXPECT(kv_follower_start(face));
+    server->tracking.tracker_count = 1;
+    EXPECT(kv_follower_start(server));
 }
 
 static uint64_t
 catch_up_ms(void)
 {
     lap_ms();
-    kv_follower_catch_up(face);
+    kv_follower_catch_up(server);
     return lap_ms();
 }
 
@@ -324,12 +324,12 @@ idle_costs(void)
     EXPECT(hears(2000, "") && parent->poll_counts[0] <= 4);
 
     /* A poll asks for new events also if they became wanted during a round. */
-    face->tracking.tracker_count = 0;
-    face->follower.wanted_count = face->follower.begun_count + 1;
-    EXPECT(kv_follower_start(face));
+    server->tracking.tracker_count = 0;
+    server->follower.wanted_count = server->follower.begun_count + 1;
+    EXPECT(kv_follower_start(server));
     skein_yield();
-    face->pubsub.event_mask = 1;
-    EXPECT(kv_follower_start(face) && hears(10, "") && parent->polled_interest >> 8 == 1);
+    server->pubsub.event_mask = 1;
+    EXPECT(kv_follower_start(server) && hears(10, "") && parent->polled_interest >> 8 == 1);
 }
 
 /* Neither a poll nor a round pauses between the parts of a backlog. */
@@ -493,7 +493,7 @@ older_partition(void)
     parent->is_older = true;
     track();
     EXPECT(hears(10, "FLUSH"));
-    face->tracking.tracker_count = 0;
+    server->tracking.tracker_count = 0;
     parent->is_older = false;
     publish(parent, "b");
     EXPECT(hears(300, "b"));
@@ -557,7 +557,7 @@ static void
 first_map(void)
 {
     subscribe();
-    EXPECT(!face->follower.is_running);
+    EXPECT(!server->follower.is_running);
     publish(parent, "applied");
     publish(parent, "next");
     learn_map();
@@ -568,7 +568,7 @@ static void
 first_map_while_stopping(void)
 {
     subscribe();
-    face->stopping = true;
+    server->stopping = true;
     learn_map();
     EXPECT(hears(0, "GAP"));
 }
@@ -587,32 +587,32 @@ without_admission(void)
 static void
 data_node_without_map(void)
 {
-    face->group_count = 0;
-    face->options.replica = NULL;
+    server->group_count = 0;
+    server->options.replica = NULL;
     subscribe();
-    EXPECT(lap_ms() / 100 == TIMEOUT_MS / 100 && face->follower.is_running);
+    EXPECT(lap_ms() / 100 == TIMEOUT_MS / 100 && server->follower.is_running);
     EXPECT(catch_up_ms() > 0 && hears(6000, ""));
 }
 
 static void
-with_face(clock_case_fn *body)
+with_server(clock_case_fn *body)
 {
     memset(&fake, 0, sizeof(fake));
     fake.phase = REPLICA_RUNNING;
     fake.map = partition_map_create(1, SKEIN_PARTITION_SLOTS, 1);
-    face->options.replica = (struct replica *)&fake;
-    face->options.command_timeout_ns = TIMEOUT_MS * MS_NS;
-    face->partitions = (struct partition_shard *)&fake;
-    face->group_count = 1;
-    face->layout = kv_layout_of_groups(1);
-    skein_scope_init(&face->scope);
-    skein_scope_init(&face->follower.polls);
-    skein_waitq_init(&face->follower.wanted);
-    skein_waitq_init(&face->follower.ended);
+    server->options.replica = (struct replica *)&fake;
+    server->options.command_timeout_ns = TIMEOUT_MS * MS_NS;
+    server->partitions = (struct partition_shard *)&fake;
+    server->group_count = 1;
+    server->layout = kv_layout_of_groups(1);
+    skein_scope_init(&server->scope);
+    skein_scope_init(&server->follower.polls);
+    skein_waitq_init(&server->follower.wanted);
+    skein_waitq_init(&server->follower.ended);
     body();
-    skein_scope_cancel(&face->scope);
-    skein_scope_join(&face->scope);
-    kv_layout_unref(face->layout);
+    skein_scope_cancel(&server->scope);
+    skein_scope_join(&server->scope);
+    kv_layout_unref(server->layout);
     partition_map_unref(fake.map);
 }
 
@@ -638,5 +638,5 @@ main(void)
                                      first_map_while_stopping,
                                      without_admission,
                                      data_node_without_map};
-    return CLOCK_CASES_RUN(cases, with_face);
+    return CLOCK_CASES_RUN(cases, with_server);
 }

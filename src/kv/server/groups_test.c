@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Goal: the face over several groups: each command goes to its keys' group and nowhere else,
+ * Goal: the server over several groups: each command goes to its keys' group and nowhere else,
  * replies come in the order of the commands, what is for several groups is refused or made of their
  * parts, and "not applied" is said only when it is true of every part.
  */
@@ -12,7 +12,7 @@
 #include <cmocka.h>
 
 #include "kv/server/conn.h"
-#include "tests/support/face_fake.h"
+#include "tests/support/server_fake.h"
 #include "skein/error.h"
 
 /* With 4 groups: hello is in group 0, bar in 1, foo in 2, {a} in 3. */
@@ -102,7 +102,7 @@ long_pipeline(void **state)
 }
 
 static void
-spread_body(struct fake *fake)
+scatter_body(struct fake *fake)
 {
     fake_exchange(fake, "msetnx foo 1 bar 2\r\nmset foo 1 {foo}x 2\r\n", CROSSSLOT ":5\r\n");
     CHECK(&fake->check, fake->batch_count == 1);
@@ -120,10 +120,10 @@ spread_body(struct fake *fake)
 }
 
 static void
-spread(void **state)
+scatter(void **state)
 {
     (void)state;
-    assert_int_equal(fake_run_groups(spread_body, GROUPS), 0);
+    assert_int_equal(fake_run_groups(scatter_body, GROUPS), 0);
 }
 
 /* The fake's groups are walked in two steps, at 0 and at 7. */
@@ -240,7 +240,7 @@ cluster_body(struct fake *fake)
     char wanted[256];
     snprintf(wanted, sizeof(wanted),
              "*1\r\n*3\r\n:0\r\n:16383\r\n*4\r\n$9\r\n127.0.0.1\r\n:%u\r\n$40\r\n%040u\r\n*0\r\n",
-             fake->face->addr.port, 3);
+             fake->server->addr.port, 3);
     fake_exchange(fake, "cluster slots\r\n", wanted);
     fake_exchange(fake, "cluster keyslot foo\r\ncluster slots x\r\ncluster x\r\n",
                   ":12182\r\n-ERR wrong number of arguments for 'cluster|slots' command\r\n"
@@ -283,7 +283,7 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(turns),   cmocka_unit_test(long_pipeline), cmocka_unit_test(spread),
+        cmocka_unit_test(turns),   cmocka_unit_test(long_pipeline), cmocka_unit_test(scatter),
         cmocka_unit_test(walk),    cmocka_unit_test(outcomes),      cmocka_unit_test(refused),
         cmocka_unit_test(cluster), cmocka_unit_test(transactions),  cmocka_unit_test(watch),
     };

@@ -6,18 +6,18 @@
 
 #include "kv/command/command.h"
 #include "kv/server/conn.h"
-#include "kv/server/face.h"
+#include "kv/server/server.h"
 #include "kv/command/version.h"
 #include "skein/admin.h"
 
 /*
- * The commands that the face answers itself, on the node the client is connected to.
+ * The commands that the server answers itself, on the node the client is connected to.
  *
  * Each handler appends its reply to @local->out. Some suspend.
  */
 
 struct kv_local {
-    struct kv_face *face;
+    struct kv_server *server;
     struct kv_conn *conn; /* NULL for a script, and then nothing may suspend */
     struct wire_writer *out;
 };
@@ -35,7 +35,7 @@ void kv_local_trackinginfo(struct kv_local *local, const struct kv_arg *argv, ui
  */
 int64_t kv_local_redirection(const struct kv_conn *conn);
 /* kv_local_find_client - of this node; NULL if there is none. */
-struct kv_conn *kv_local_find_client(struct kv_face *face, int64_t id);
+struct kv_conn *kv_local_find_client(struct kv_server *server, int64_t id);
 
 struct kv_subcommand {
     const char *name; /* lower case */
@@ -59,7 +59,7 @@ void kv_local_command_names(struct kv_local *local, uint32_t categories,
 void kv_local_doc(struct kv_local *local, const struct kv_command *command);
 
 /* kv_local_is_partitioned - also true on a data node that has no map yet. */
-bool kv_local_is_partitioned(const struct kv_face *face);
+bool kv_local_is_partitioned(const struct kv_server *server);
 /* kv_local_slots - CLUSTER SLOTS, SHARDS, NODES, INFO or MYID of a partitioned cluster. */
 void kv_local_slots(struct kv_local *local, const struct kv_arg *subcommand);
 
@@ -77,7 +77,7 @@ void kv_manage_help(struct kv_local *local, size_t other_line_count, const char 
 uint32_t kv_public_argc(const struct kv_arg *argv, uint32_t argc);
 
 /* kv_local_mode - "standalone" or "cluster", for HELLO and INFO. */
-const char *kv_local_mode(const struct kv_face *face);
+const char *kv_local_mode(const struct kv_server *server);
 
 /* Where clients reach a member of the root. */
 #define KV_PLACE_ID_DIGITS 40
@@ -94,7 +94,7 @@ struct kv_places {
     bool has_leader; /* the first place is the leader's, and otherwise this node's */
 };
 /* kv_local_places - a data node knows only its own. */
-void kv_local_places(const struct kv_face *face, struct kv_places *out_places);
+void kv_local_places(const struct kv_server *server, struct kv_places *out_places);
 
 /* kv_local_memory_stats - the figures of INFO memory, under the names of MEMORY STATS. */
 void kv_local_memory_stats(struct kv_local *local);
@@ -105,7 +105,7 @@ bool kv_local_is_memory_stats(const struct kv_arg *argv, uint32_t argc);
 void kv_conn_await_messages(struct kv_conn *conn);
 
 /* kv_info_reset - INFO counts from here on. The metrics go on. */
-void kv_info_reset(struct kv_face *face);
+void kv_info_reset(struct kv_server *server);
 
 /* What the handlers share (local_session.c). */
 /* kv_local_is - whether @arg is @word, in any case. */

@@ -13,7 +13,7 @@
  */
 
 enum kv_proof {
-    KV_BY_NOTHING,  /* a guest, who has yet to log in */
+    KV_BY_NOTHING,  /* an unauthenticated client, who has yet to log in */
     KV_BY_DEFAULT,  /* anybody, because the user "default" needs no password */
     KV_BY_FILE,     /* a password of --requirepass or --users-file */
     KV_BY_PASSWORD, /* that of a user of ACL SETUSER */
@@ -40,29 +40,30 @@ kv_login_rules(const struct kv_login *login)
 }
 
 struct kv_conn;
-struct kv_face;
+struct kv_server;
 struct kv_local;
 
 /* ---- conn_login.c ---- */
 
 /* kv_access_find - a user of the node's files, or else of the cluster. **Ownership**: bytes_unref
  * the account's record, also after false. */
-bool kv_access_find(const struct kv_face *face, struct kv_arg name, struct kv_account *out_account);
+bool kv_access_find(const struct kv_server *server, struct kv_arg name,
+                    struct kv_account *out_account);
 /* kv_access_check_password - false if it is wrong. **Ownership**: bytes_unref the login's rules. */
-bool kv_access_check_password(const struct kv_face *face, struct kv_arg name,
+bool kv_access_check_password(const struct kv_server *server, struct kv_arg name,
                               struct kv_arg password, struct kv_login *out_login);
 /* kv_access_is_open - whether a client needs no password. */
-bool kv_access_is_open(const struct kv_face *face);
+bool kv_access_is_open(const struct kv_server *server);
 /* kv_login_role - of a user on the management ports. */
 enum skein_role kv_login_role(const struct kv_login *login);
 
 /* kv_access_follow - if the cluster's users or tokens have changed, apply that to every connection.
  * With @checks_tokens, also close those whose tokens have expired. */
-void kv_access_follow(struct kv_face *face, bool checks_tokens);
+void kv_access_follow(struct kv_server *server, bool checks_tokens);
 /* kv_access_review - apply a change of the users to every connection. Returns how many it closed.
  */
-uint32_t kv_access_review(struct kv_face *face);
-/* kv_conn_follow_rules - for a connection that was lent to another shard during a change. */
+uint32_t kv_access_review(struct kv_server *server);
+/* kv_conn_follow_rules - for a connection that was migrated to another shard during a change. */
 void kv_conn_follow_rules(struct kv_conn *conn);
 
 /* kv_conn_log_out - give the connection the identity of a new one. */
@@ -98,8 +99,8 @@ void kv_conn_run_local(struct kv_local *local, const struct kv_command *command,
 /* kv_conn_audit_early - audit a flush or a download, which is about to begin. */
 void kv_conn_audit_early(struct kv_conn *conn, const struct kv_command *command,
                          const struct kv_arg *argv, uint32_t argc);
-/* kv_face_audit_script - audit a flush that a script calls. */
-void kv_face_audit_script(struct kv_face *face, const struct kv_command *command);
+/* kv_server_audit_script - audit a flush that a script calls. */
+void kv_server_audit_script(struct kv_server *server, const struct kv_command *command);
 
 /* ---- acl_log.c ---- */
 

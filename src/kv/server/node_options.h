@@ -4,7 +4,7 @@
 
 #include "kv/machine/machine.h"
 #include "kv/server/access.h"
-#include "kv/server/face.h"
+#include "kv/server/server.h"
 #include "kv/server/shortage.h"
 #include "kv/server/slowlog.h"
 #include "node/replicas.h"
@@ -31,7 +31,7 @@ struct kv_node_options {
     struct node_partition_options partitions;
     struct kv_guard *guard; /* set by kv_admin_init; or NULL */
     /* What the rows of kv/settings.c fill. The node sets the server's other options. */
-    struct kv_face_options server;
+    struct kv_server_options server;
     struct kv_machine_tap *tap; /* for all its machines (kv/machine/tap.h); may be NULL */
 };
 

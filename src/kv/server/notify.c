@@ -7,7 +7,7 @@
 
 #include "kv/machine/keyspace.h"
 #include "kv/machine/machine.h"
-#include "kv/server/face.h"
+#include "kv/server/server.h"
 
 /* A letter's bit is its place here. "A" stands for the first ALL_COUNT. */
 static const char letters[] = "g$lshzxetdnKEm";
@@ -82,47 +82,47 @@ kv_notify_event(void *owner, char kind, const char *name, uint8_t db, struct kv_
 }
 
 static void
-on_event(void *face, char kind, const char *name, uint8_t db, struct kv_arg key)
+on_event(void *server, char kind, const char *name, uint8_t db, struct kv_arg key)
 {
-    kv_notify_event(&((struct kv_face *)face)->pubsub, kind, name, db, key);
+    kv_notify_event(&((struct kv_server *)server)->pubsub, kind, name, db, key);
 }
 
 static uint64_t
-on_publish(void *face, bool sharded, struct kv_arg channel, const struct kv_arg *message)
+on_publish(void *server, bool sharded, struct kv_arg channel, const struct kv_arg *message)
 {
-    return kv_pubsub_publish(&((struct kv_face *)face)->pubsub, sharded, channel, message);
+    return kv_pubsub_publish(&((struct kv_server *)server)->pubsub, sharded, channel, message);
 }
 
 static void
-on_change(void *face, const struct kv_arg *key, uint64_t origin)
+on_change(void *server, const struct kv_arg *key, uint64_t origin)
 {
-    kv_tracking_invalidate(face, key, origin);
+    kv_tracking_invalidate(server, key, origin);
 }
 
 static void
-on_load(void *face)
+on_load(void *server)
 {
-    kv_pubsub_report_gap(face);
+    kv_pubsub_report_gap(server);
 }
 
 static bool
-on_question(void *face, const struct kv_arg *argv, uint32_t argc, struct wire_writer *out)
+on_question(void *server, const struct kv_arg *argv, uint32_t argc, struct wire_writer *out)
 {
-    kv_face_answer_script(face, argv, argc, out);
+    kv_server_answer_script(server, argv, argc, out);
     return true;
 }
 
 static void
-set_listener(struct kv_face *face, struct keyspace_listener listener)
+set_listener(struct kv_server *server, struct keyspace_listener listener)
 {
-    for (uint32_t i = 0; i < face->group_count; i++)
-        kv_machine_keys(replica_machine(kv_face_group(face, i)))->listener = listener;
+    for (uint32_t i = 0; i < server->group_count; i++)
+        kv_machine_keys(replica_machine(kv_server_group(server, i)))->listener = listener;
 }
 
 struct keyspace_listener
-kv_notify_listener(struct kv_face *face)
+kv_notify_listener(struct kv_server *server)
 {
-    return (struct keyspace_listener){.owner = face,
+    return (struct keyspace_listener){.owner = server,
                                       .event = on_event,
                                       .publish = on_publish,
                                       .changed = on_change,
@@ -131,15 +131,15 @@ kv_notify_listener(struct kv_face *face)
 }
 
 void
-kv_notify_attach(struct kv_face *face)
+kv_notify_attach(struct kv_server *server)
 {
-    set_listener(face, kv_notify_listener(face));
+    set_listener(server, kv_notify_listener(server));
 }
 
 void
-kv_notify_detach(struct kv_face *face)
+kv_notify_detach(struct kv_server *server)
 {
     /* With a map the feeds listen instead, for as long as their replicas run. */
-    if (!face->layout->epoch)
-        set_listener(face, (struct keyspace_listener){0});
+    if (!server->layout->epoch)
+        set_listener(server, (struct keyspace_listener){0});
 }

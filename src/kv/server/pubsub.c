@@ -29,7 +29,7 @@ topic_key(struct kv_pubsub *pubsub, enum kv_topic_kind kind, const struct kv_arg
 static void
 client_key(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg name)
 {
-    struct wire_writer *key = &conn->face->pubsub.key;
+    struct wire_writer *key = &conn->server->pubsub.key;
     key->count = 0;
     wire_put_u8(key, 'c');
     wire_put_u64(key, conn->id);
@@ -106,7 +106,7 @@ remove_row(struct kv_pubsub *pubsub)
 static bool
 is_subscribed(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg name)
 {
-    struct kv_pubsub *pubsub = &conn->face->pubsub;
+    struct kv_pubsub *pubsub = &conn->server->pubsub;
     struct bytes value = {0};
     if (!conn->subscriber || !conn->subscriber->counts[kind] ||
         name.count > KV_PUBSUB_NAME_BYTES_MAX)
@@ -120,16 +120,16 @@ is_subscribed(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg name)
 bool
 kv_pubsub_add(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg name)
 {
-    struct kv_face *face = conn->face;
-    struct kv_pubsub *pubsub = &face->pubsub;
+    struct kv_server *server = conn->server;
+    struct kv_pubsub *pubsub = &server->pubsub;
     const struct wire_writer *key = &pubsub->key;
     uint64_t bytes = ROW_BYTES + 2 * name.count;
     void *pointer = conn;
     if (is_subscribed(conn, kind, name))
         return true;
     /* Half of the memory for input stays free for commands. */
-    if (face->query_bytes + bytes >
-            face->options.query_bytes_max * KV_FACE_QUERY_COMMANDS_MAX / 2 ||
+    if (server->query_bytes + bytes >
+            server->options.query_bytes_max * KV_SERVER_QUERY_COMMANDS_MAX / 2 ||
         (!pubsub->table && store_memtable_open(&pubsub->table) < 0))
         return false;
     const struct store_ops *ops = pubsub->table->ops;
@@ -144,7 +144,7 @@ kv_pubsub_add(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg name)
         remove_row(pubsub);
         return false;
     }
-    face->query_bytes += bytes;
+    server->query_bytes += bytes;
     pubsub->client_count += kv_conn_subscriptions(conn) == 0;
     pubsub->counts[kind]++;
     conn->subscriber->counts[kind]++;
@@ -154,7 +154,7 @@ kv_pubsub_add(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg name)
 void
 kv_pubsub_remove(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg name)
 {
-    struct kv_pubsub *pubsub = &conn->face->pubsub;
+    struct kv_pubsub *pubsub = &conn->server->pubsub;
     if (!is_subscribed(conn, kind, name))
         return;
     client_key(conn, kind, name);
@@ -162,7 +162,7 @@ kv_pubsub_remove(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg na
     topic_key(pubsub, kind, &name);
     wire_put_u64(&pubsub->key, conn->id);
     remove_row(pubsub);
-    conn->face->query_bytes -= ROW_BYTES + 2 * name.count;
+    conn->server->query_bytes -= ROW_BYTES + 2 * name.count;
     pubsub->counts[kind]--;
     conn->subscriber->counts[kind]--;
     pubsub->client_count -= kv_conn_subscriptions(conn) == 0;
@@ -174,7 +174,7 @@ kv_pubsub_first(struct kv_conn *conn, enum kv_topic_kind kind, struct wire_write
     if (!conn->subscriber || !conn->subscriber->counts[kind])
         return false;
     client_key(conn, kind, (struct kv_arg){0});
-    struct walk walk = walk_open(&conn->face->pubsub);
+    struct walk walk = walk_open(&conn->server->pubsub);
     bool found = walk_next(&walk);
     skein_assert(found);
     out_name->count = 0;
@@ -201,7 +201,7 @@ kv_pubsub_is_allowed(struct kv_conn *conn)
         if (!conn->subscriber->counts[kind])
             continue;
         client_key(conn, kind, (struct kv_arg){0});
-        struct walk walk = walk_open(&conn->face->pubsub);
+        struct walk walk = walk_open(&conn->server->pubsub);
         while (allowed && walk_next(&walk))
             allowed = kv_rules_allow_channel(kv_login_rules(&conn->user),
                                              (struct kv_arg){walk.key.data + CLIENT_HEAD_BYTES,
@@ -309,12 +309,12 @@ kv_pubsub_publish(struct kv_pubsub *pubsub, bool sharded, struct kv_arg channel,
 
 /* A client that only takes invalidations stays, because it is told to drop its whole cache. */
 void
-kv_pubsub_report_gap(struct kv_face *face)
+kv_pubsub_report_gap(struct kv_server *server)
 {
     uint32_t count = 0;
-    if (face->pubsub.client_count == 0)
+    if (server->pubsub.client_count == 0)
         return;
-    list_for_each (link, &face->conns) {
+    list_for_each (link, &server->conns) {
         struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
         bool takes_invalidations = is_subscribed(conn, KV_CHANNEL, text_arg(KV_TRACKING_CHANNEL));
         if (kv_conn_subscriptions(conn) > takes_invalidations && !conn->subscriber->dropped) {
@@ -322,7 +322,7 @@ kv_pubsub_report_gap(struct kv_face *face)
             count++;
         }
     }
-    face->pubsub.gap_count += count;
+    server->pubsub.gap_count += count;
     if (count > 0)
         obs_log(OBS_WARN, "kv", "closing subscribers because this node may have missed messages",
                 "clients=%u", count);

@@ -22,7 +22,7 @@
 enum kv_topic_kind { KV_CHANNEL, KV_PATTERN, KV_SHARD_CHANNEL, KV_TOPIC_KINDS };
 
 struct kv_conn;
-struct kv_face;
+struct kv_server;
 
 struct kv_pubsub {
     /* Two rows for each subscription, so that both a topic and a client find theirs:
@@ -76,7 +76,7 @@ uint64_t kv_pubsub_count(struct kv_pubsub *pubsub, enum kv_topic_kind kind, stru
 uint64_t kv_pubsub_publish(struct kv_pubsub *pubsub, bool sharded, struct kv_arg channel,
                            const struct kv_arg *message);
 /* kv_pubsub_report_gap - this node has missed messages, so close its subscribers. */
-void kv_pubsub_report_gap(struct kv_face *face);
+void kv_pubsub_report_gap(struct kv_server *server);
 
 /* ---- one connection (conn_push.c) ---- */
 
@@ -124,9 +124,9 @@ bool kv_events_include(uint32_t mask, char kind);
 /* kv_notify_event - deliver an event to the subscribers of a struct kv_pubsub. */
 void kv_notify_event(void *pubsub, char kind, const char *name, uint8_t db, struct kv_arg key);
 /* kv_notify_attach, kv_notify_detach - begin and end listening to the machines of all groups. */
-void kv_notify_attach(struct kv_face *face);
-void kv_notify_detach(struct kv_face *face);
+void kv_notify_attach(struct kv_server *server);
+void kv_notify_detach(struct kv_server *server);
 /* kv_notify_listener - the one that kv_notify_attach sets. */
-struct keyspace_listener kv_notify_listener(struct kv_face *face);
+struct keyspace_listener kv_notify_listener(struct kv_server *server);
 
 #endif

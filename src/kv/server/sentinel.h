@@ -17,7 +17,7 @@
  * configured or that a client has asked about.
  */
 
-struct kv_face;
+struct kv_server;
 
 /* Zeroed memory has not been used by any client. */
 struct kv_sentinel {
@@ -28,6 +28,6 @@ struct kv_sentinel {
 
 void kv_sentinel_deinit(struct kv_sentinel *sentinel);
 /* kv_sentinel_note_topic - a client has subscribed to a channel or a pattern. */
-void kv_sentinel_note_topic(struct kv_face *face, bool is_pattern, struct kv_arg topic);
+void kv_sentinel_note_topic(struct kv_server *server, bool is_pattern, struct kv_arg topic);
 
 #endif

@@ -77,8 +77,8 @@ struct kv_shortage {
     /* The rest is private. */
     struct replica *replica;  /* NULL on a data node */
     struct kv_shards *shards; /* NULL without the partition library */
-    struct kv_machine_stats cell_stats;
-    bool cells_want_checkpoint;
+    struct kv_machine_stats part_replica_stats;
+    bool part_replicas_want_checkpoint;
     const struct replica_options *options;
     struct kv_resources resources;
     bool has_lost_files; /* a folder was deleted under the running node; only a restart ends it */

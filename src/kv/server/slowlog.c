@@ -178,7 +178,7 @@ static void
 record(struct kv_conn *conn, const struct kv_measure *measure, const struct subject *subject,
        uint64_t took_ns)
 {
-    struct kv_slowlog *slowlog = &conn->face->slowlog;
+    struct kv_slowlog *slowlog = &conn->server->slowlog;
     struct entry *entry = mem_zalloc(sizeof(*entry));
     char address[NET_ADDR_TEXT_BYTES];
     struct kv_slow_command *summary = &entry->summary;
@@ -198,7 +198,7 @@ record(struct kv_conn *conn, const struct kv_measure *measure, const struct subj
     put_text(&entry->reply, conn->name);
     list_push_front(&slowlog->entries, &entry->link);
     slowlog->count++;
-    kv_slowlog_trim(slowlog, conn->face->options.slowlog.entries_max);
+    kv_slowlog_trim(slowlog, conn->server->options.slowlog.entries_max);
 }
 
 /* Keys and values stay out of traces. */
@@ -218,7 +218,7 @@ describe_span(struct skein_span *span, const struct kv_conn *conn, const struct 
 static bool
 is_slow(const struct kv_conn *conn, uint64_t took_ns)
 {
-    const struct kv_slowlog_options *options = &conn->face->options.slowlog;
+    const struct kv_slowlog_options *options = &conn->server->options.slowlog;
     return took_ns >= options->threshold_ns && options->entries_max > 0;
 }
 
@@ -253,14 +253,14 @@ kv_measure_note_transaction(struct kv_slow_transaction transaction)
 
 /* Returns how long it took. */
 static uint64_t
-stop(struct kv_measure *measure, struct kv_face *face, uint64_t now_ns)
+stop(struct kv_measure *measure, struct kv_server *server, uint64_t now_ns)
 {
     uint64_t took_ns = now_ns > measure->begun_ns ? now_ns - measure->begun_ns : 0;
     trace_watch_stages(NULL);
     took_ns = took_ns > measure->stages.total_ns ? took_ns : measure->stages.total_ns;
-    const struct kv_slowlog_options *options = &face->options.slowlog;
+    const struct kv_slowlog_options *options = &server->options.slowlog;
     if (options->latency_ns && took_ns >= options->latency_ns)
-        kv_latency_add(&face->slowlog.latency,
+        kv_latency_add(&server->slowlog.latency,
                        (struct kv_latency_sample){skein_wall_ns() / 1000000000, took_ns / 1000000});
     return took_ns;
 }
@@ -338,7 +338,7 @@ kv_measure_end_batch(struct kv_measure *measure, struct kv_conn *conn, struct by
 {
     if (!measure->begun_ns)
         return;
-    uint64_t took_ns = stop(measure, conn->face, now_ns);
+    uint64_t took_ns = stop(measure, conn->server, now_ns);
     if (measure->span.record || is_slow(conn, took_ns))
         report_batch(measure, conn, batch, other_count, took_ns);
     if (measure->span.is_current)
@@ -350,7 +350,7 @@ kv_measure_end_command(struct kv_measure *measure, struct kv_conn *conn)
 {
     if (!measure->begun_ns)
         return;
-    uint64_t took_ns = stop(measure, conn->face, skein_now_ns());
+    uint64_t took_ns = stop(measure, conn->server, skein_now_ns());
     if (measure->span.record || is_slow(conn, took_ns))
         report(measure, conn, &(struct subject){conn->parser.argv, conn->parser.argc}, took_ns);
     skein_span_end(&measure->span, 0);
@@ -361,7 +361,7 @@ kv_measure_end_command(struct kv_measure *measure, struct kv_conn *conn)
 static void
 get(struct kv_local *local, const struct kv_arg *argument)
 {
-    const struct kv_slowlog *slowlog = &local->face->slowlog;
+    const struct kv_slowlog *slowlog = &local->server->slowlog;
     int64_t wanted = GET_COUNT_DEFAULT;
     if (argument && (!kv_resp_integer(argument->data, argument->count, &wanted) || wanted < -1)) {
         kv_reply_error(local->out, "ERR count should be greater than or equal to -1");
@@ -394,13 +394,13 @@ kv_local_slowlog(struct kv_local *local, const struct kv_arg *argv, uint32_t arg
         "HELP",
         "    Print this help.",
     };
-    kv_face_gather(local->face);
+    kv_server_collect_stats(local->server);
     if (kv_local_is(&argv[1], "get") && argc <= 3) {
         get(local, argc == 3 ? &argv[2] : NULL);
     } else if (kv_local_is(&argv[1], "len") && argc == 2) {
-        kv_reply_integer(local->out, local->face->slowlog.count);
+        kv_reply_integer(local->out, local->server->slowlog.count);
     } else if (kv_local_is(&argv[1], "reset") && argc == 2) {
-        kv_slowlog_trim(&local->face->slowlog, 0);
+        kv_slowlog_trim(&local->server->slowlog, 0);
         kv_reply_simple(local->out, "OK");
     } else if (kv_local_is(&argv[1], "help") && argc == 2) {
         kv_local_help(local, help, BASE_COUNT_OF(help));

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: every kind of command that meets a split is applied once, in the right partitions, or is
- * refused as a whole. The face learns of each split only when a call is refused. */
+ * refused as a whole. The server learns of each split only when a call is refused. */
 #include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -10,7 +10,7 @@
 
 #include "cluster/partition/map.h"
 #include "kv/server/submit.h"
-#include "tests/support/face_fake.h"
+#include "tests/support/server_fake.h"
 #include "tests/support/fence.h"
 
 #define CROSSSLOT "-" KV_REPLY_NO_TRANSACTIONS "\r\n"
@@ -36,9 +36,9 @@ static void
 begin(struct fake *fake)
 {
     split_at(fake, 16000);
-    fake->face->partitions = (struct partition_shard *)fake;
-    kv_face_follow_map(fake->face, fake->map);
-    fake->face->edition.lacks_txn = true; /* as the fake's partitions will say when asked */
+    fake->server->partitions = (struct partition_shard *)fake;
+    kv_server_follow_map(fake->server, fake->map);
+    fake->server->edition.lacks_txn = true; /* as the fake's partitions will say when asked */
 }
 
 static uint32_t
@@ -63,15 +63,15 @@ pipeline(struct fake *fake)
 static void
 error_counts_once(struct fake *fake)
 {
-    uint64_t count = fake->face->command_stats.error_counts[0];
+    uint64_t count = fake->server->command_stats.error_counts[0];
     split_at(fake, 8000);
     fake->reply_of[2] = "-ERR no\r\n";
     fake_exchange(fake, "get foo\r\n", "-ERR no\r\n");
-    CHECK(&fake->check, fake->face->command_stats.error_counts[0] == count + 1);
+    CHECK(&fake->check, fake->server->command_stats.error_counts[0] == count + 1);
 }
 
 static void
-spread(struct fake *fake)
+scatter(struct fake *fake)
 {
     split_at(fake, 8000);
     fake_exchange(fake, "flushall\r\n", "+OK\r\n");
@@ -148,7 +148,7 @@ listings(struct fake *fake)
 static void
 old_cursor(struct fake *fake)
 {
-    fake->face->layout->group_count = 2;
+    fake->server->layout->group_count = 2;
     fake->reply_of[1] = "*2\r\n$1\r\n0\r\n*0\r\n";
     fake_exchange(fake, "scan 5\r\n", "*2\r\n$15\r\n281474976710663\r\n*0\r\n");
     fake_exchange(fake, "scan 281474976710661\r\n", "*2\r\n$1\r\n0\r\n*1\r\n$1\r\n5\r\n");
@@ -164,7 +164,7 @@ status_of(struct fake *fake, uint64_t session, bool awaits_pruning)
                                  awaits_pruning,
                                  .is_doubtful = true};
     struct kv_call *call = fence_copy(&fence, &junk, sizeof(junk));
-    kv_submit_all(fake->face, call, 1, fake_soon());
+    kv_submit_all(fake->server, call, 1, fake_soon());
     CHECK(&fake->check, call->call.reply.count == 0);
     return call->call.status;
 }
@@ -183,13 +183,13 @@ no_newer_map(struct fake *fake)
 static void
 first_map(struct fake *fake)
 {
-    struct kv_face *face = fake->face;
-    kv_layout_unref(face->layout);
-    face->layout = kv_layout_of_groups(1);
-    face->group_count = 0;
+    struct kv_server *server = fake->server;
+    kv_layout_unref(server->layout);
+    server->layout = kv_layout_of_groups(1);
+    server->group_count = 0;
     fake_exchange(fake, "get foo\r\n", "$3\r\nfoo\r\n");
-    CHECK(&fake->check, fake->batch_count == 1 && face->layout->epoch > 0);
-    face->group_count = 1;
+    CHECK(&fake->check, fake->batch_count == 1 && server->layout->epoch > 0);
+    server->group_count = 1;
 }
 
 static void
@@ -221,7 +221,7 @@ static void
 body(struct fake *fake)
 {
     static void (*const cases[])(struct fake * fake) = {
-        pipeline, error_counts_once, spread,       transactions, divided_mset, divided_transaction,
+        pipeline, error_counts_once, scatter,      transactions, divided_mset, divided_transaction,
         listings, old_cursor,        no_newer_map, first_map,    watch};
     for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
         fake->batch_count = 0;

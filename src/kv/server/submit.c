@@ -12,28 +12,28 @@
 #define STACK_CALL_COUNT 4u
 
 static void
-dispatch(struct kv_face *face, struct kv_call *calls, uint32_t count, uint64_t deadline_ns)
+dispatch(struct kv_server *server, struct kv_call *calls, uint32_t count, uint64_t deadline_ns)
 {
     struct partition_call on_stack[STACK_CALL_COUNT];
     struct partition_call *inner =
         count <= STACK_CALL_COUNT ? on_stack : mem_alloc(count * sizeof(*inner));
-    struct kv_long_reads *reads = face->options.long_reads;
-    bool is_home = !face->layout->epoch && face->group_count;
+    struct kv_long_reads *reads = server->options.long_reads;
+    bool is_home = !server->layout->epoch && server->group_count;
     uint32_t inner_count = 0;
     for (struct kv_call *one = calls; one < calls + count; one++) {
-        one->call.replica = is_home ? kv_face_group(face, one->part.id) : NULL;
+        one->call.replica = is_home ? kv_server_group(server, one->part.id) : NULL;
         if (one->is_pending)
             inner[inner_count++] = (struct partition_call){PARTITION_SUBMIT, one->part.id, 0,
                                                            one->call, one->call.replica};
     }
-    if (!face->layout->epoch && !face->group_count && !face->options.is_member) {
+    if (!server->layout->epoch && !server->group_count && !server->options.is_member) {
         for (uint32_t i = 0; i < inner_count; i++) /* a data node before its first map */
             inner[i].call.status = -SKEIN_EMOVED;
     } else if (is_home && count == 1 && inner_count && inner->call.kind == REPLICA_READ && reads &&
                reads->is_long(&inner->call)) {
         reads->read(reads, &inner->call, deadline_ns);
     } else {
-        partition_call_all(face->partitions, inner, inner_count, deadline_ns);
+        partition_call_all(server->partitions, inner, inner_count, deadline_ns);
     }
     for (uint32_t i = 0, at = 0; i < count && at < inner_count; i++) {
         if (calls[i].is_pending) {
@@ -48,14 +48,15 @@ dispatch(struct kv_face *face, struct kv_call *calls, uint32_t count, uint64_t d
 /* A leader cannot send a follower a reply of more than one message. The follower can answer the
  * read itself, and it stays linearizable. */
 static void
-repeat_long_reads(struct kv_face *face, struct kv_call *calls, uint32_t count, uint64_t deadline_ns)
+repeat_long_reads(struct kv_server *server, struct kv_call *calls, uint32_t count,
+                  uint64_t deadline_ns)
 {
     for (struct kv_call *one = calls; one < calls + count; one++) {
         if (!one->is_pending || one->call.status != -SKEIN_ETOOBIG ||
             one->call.kind != REPLICA_READ || one->call.level >= REPLICA_FOLLOWER)
             continue;
         one->call.level = REPLICA_FOLLOWER;
-        dispatch(face, one, 1, deadline_ns);
+        dispatch(server, one, 1, deadline_ns);
     }
 }
 
@@ -89,7 +90,7 @@ route(const struct kv_layout *layout, struct kv_call *calls, uint32_t count)
 
 /* **Returns** whether any call is to be made again. */
 static bool
-judge(const struct kv_face *face, struct kv_call *calls, uint32_t count)
+judge(const struct kv_server *server, struct kv_call *calls, uint32_t count)
 {
     bool again = false;
     for (struct kv_call *call = calls; call < calls + count; call++) {
@@ -98,7 +99,7 @@ judge(const struct kv_face *face, struct kv_call *calls, uint32_t count)
             continue;
         /* A write in a session reports a refusal after an attempt in doubt as unknown. */
         bool in_doubt = status == -SKEIN_EUNKNOWN && call->call.session;
-        if (face->partitions && (status == -SKEIN_EMOVED || in_doubt))
+        if (server->partitions && (status == -SKEIN_EMOVED || in_doubt))
             call->is_doubtful |= in_doubt;
         else
             finish(call, status);
@@ -108,7 +109,7 @@ judge(const struct kv_face *face, struct kv_call *calls, uint32_t count)
 }
 
 void
-kv_submit_all(struct kv_face *face, struct kv_call *calls, uint32_t count, uint64_t deadline_ns)
+kv_submit_all(struct kv_server *server, struct kv_call *calls, uint32_t count, uint64_t deadline_ns)
 {
     int rc = 0;
     for (uint32_t i = 0; i < count; i++) {
@@ -117,15 +118,15 @@ kv_submit_all(struct kv_face *face, struct kv_call *calls, uint32_t count, uint6
         calls[i].call.reply = (struct bytes){0};
     }
     while (rc == 0) {
-        uint32_t epoch = face->layout->epoch;
-        int routed = route(face->layout, calls, count);
+        uint32_t epoch = server->layout->epoch;
+        int routed = route(server->layout, calls, count);
         if (routed == 0) {
-            dispatch(face, calls, count, deadline_ns);
-            repeat_long_reads(face, calls, count, deadline_ns);
+            dispatch(server, calls, count, deadline_ns);
+            repeat_long_reads(server, calls, count, deadline_ns);
         }
-        if (routed != -EINPROGRESS && !judge(face, calls, count))
+        if (routed != -EINPROGRESS && !judge(server, calls, count))
             return;
-        rc = partition_await_map(face->partitions, epoch, deadline_ns);
+        rc = partition_await_map(server->partitions, epoch, deadline_ns);
         if (rc == -SKEIN_ENOLEADER && routed == -EINPROGRESS)
             rc = routed;
     }
@@ -135,17 +136,17 @@ kv_submit_all(struct kv_face *face, struct kv_call *calls, uint32_t count, uint6
 }
 
 int
-kv_submit(struct kv_face *face, struct kv_slots slots, struct replica_call *call,
+kv_submit(struct kv_server *server, struct kv_slots slots, struct replica_call *call,
           uint64_t deadline_ns)
 {
     struct kv_call outer = {.slots = slots, .call = *call};
-    kv_submit_all(face, &outer, 1, deadline_ns);
+    kv_submit_all(server, &outer, 1, deadline_ns);
     call->reply = outer.call.reply;
     return call->status = outer.call.status;
 }
 
 int
-kv_submit_session(struct kv_face *face, struct kv_slots slots, uint64_t ttl_ms,
+kv_submit_session(struct kv_server *server, struct kv_slots slots, uint64_t ttl_ms,
                   uint64_t deadline_ns, uint64_t *out_session)
 {
     uint8_t ttl[8] = {0};
@@ -156,7 +157,7 @@ kv_submit_session(struct kv_face *face, struct kv_slots slots, uint64_t ttl_ms,
     while (call.session == 0)
         skein_entropy(&call.session, sizeof(call.session));
     *out_session = call.session;
-    int rc = kv_submit(face, slots, &call, deadline_ns);
+    int rc = kv_submit(server, slots, &call, deadline_ns);
     bytes_unref(&call.reply);
     return rc;
 }

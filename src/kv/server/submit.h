@@ -2,7 +2,7 @@
 #ifndef KV_SUBMIT_H
 #define KV_SUBMIT_H
 
-#include "kv/server/face.h"
+#include "kv/server/server.h"
 
 /*
  * How a batch reaches the partition that has its keys, on whichever shard or node that is.
@@ -24,14 +24,14 @@ struct kv_call {
 
 /* kv_submit_all - make the calls concurrently and wait for all. Each status is as of
  * replica_submit_any, or -SKEIN_EMOVED, or -EINPROGRESS if pruning outlasts the deadline. */
-void kv_submit_all(struct kv_face *face, struct kv_call *calls, uint32_t count,
+void kv_submit_all(struct kv_server *server, struct kv_call *calls, uint32_t count,
                    uint64_t deadline_ns);
 /* kv_submit - one call. **Returns** its status. */
-int kv_submit(struct kv_face *face, struct kv_slots slots, struct replica_call *call,
+int kv_submit(struct kv_server *server, struct kv_slots slots, struct replica_call *call,
               uint64_t deadline_ns);
 
 /* kv_submit_session - open a session in the partition of @slots. **Returns** as kv_submit. */
-int kv_submit_session(struct kv_face *face, struct kv_slots slots, uint64_t ttl_ms,
+int kv_submit_session(struct kv_server *server, struct kv_slots slots, uint64_t ttl_ms,
                       uint64_t deadline_ns, uint64_t *out_session) SKEIN_MUST_CHECK;
 
 #endif

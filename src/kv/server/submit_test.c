@@ -16,7 +16,7 @@
 #include "kv/server/conn.h"
 #include "kv/server/shortage.h"
 #include "skein/error.h"
-#include "tests/support/face_fake.h"
+#include "tests/support/server_fake.h"
 
 #define EXPECT(condition) CHECK(&fake->check, condition)
 #define USED_UP "-ERR the memory of this node"
@@ -32,9 +32,10 @@ is_at_the_gate(struct fake *fake)
 }
 
 static uint64_t
-latency_count(const struct kv_face *face, bool writes)
+latency_count(const struct kv_server *server, bool writes)
 {
-    return skein_histogram_count(writes ? face->metrics.write_latency : face->metrics.read_latency);
+    return skein_histogram_count(writes ? server->metrics.write_latency
+                                        : server->metrics.read_latency);
 }
 
 static void
@@ -50,30 +51,30 @@ every_way(struct fake *fake)
                 {"skein once 000000000000FEED 1 set foo 1\r\n", "+OK", 1, true},
                 {"del foo bar\r\n", ":2", 2, true},
                 {"mget foo bar\r\n", "bar", 2, false}};
-    struct kv_face *face = fake->face;
+    struct kv_server *server = fake->server;
     int handle = fake_connect(fake);
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         const char *request = rows[i].request;
-        uint64_t timed_count = latency_count(face, rows[i].writes);
-        face->stats = (struct kv_face_stats){0};
-        face->reply_bytes += KV_FACE_REPLY_BYTES_MAX;
+        uint64_t timed_count = latency_count(server, rows[i].writes);
+        server->stats = (struct kv_server_stats){0};
+        server->reply_bytes += KV_SERVER_REPLY_BYTES_MAX;
         fake->closed = true;
         EXPECT(skein_socket_send(handle, request, strlen(request), fake_soon()) == 0);
-        EXPECT(fake_yield_until(is_at_the_gate, fake) && face->waiting_count == 1);
+        EXPECT(fake_yield_until(is_at_the_gate, fake) && server->waiting_count == 1);
         fake->closed = false;
         skein_wake_all(&fake->gate_q);
         EXPECT(fake_answers(handle, "", rows[i].reply));
-        EXPECT(face->stats.batches == rows[i].batch_count && face->stats.failed_batches == 0);
-        EXPECT(latency_count(face, rows[i].writes) == timed_count + 1);
+        EXPECT(server->stats.batches == rows[i].batch_count && server->stats.failed_batches == 0);
+        EXPECT(latency_count(server, rows[i].writes) == timed_count + 1);
 
         fake->rc = -EFBIG;
         EXPECT(fake_answers(handle, request, "-ERR the transaction reads or writes too much"));
-        EXPECT(face->stats.failed_batches == rows[i].batch_count);
+        EXPECT(server->stats.failed_batches == rows[i].batch_count);
         fake->rc = 0;
         fake->batch_count = 0;
-        face->reply_bytes++;
+        server->reply_bytes++;
         EXPECT(fake_answers(handle, request, "-BUSY") && fake->batch_count == 0);
-        face->reply_bytes -= KV_FACE_REPLY_BYTES_MAX + 1;
+        server->reply_bytes -= KV_SERVER_REPLY_BYTES_MAX + 1;
     }
     skein_close(handle);
 }
@@ -87,30 +88,30 @@ unfinished_commands(struct fake *fake)
     } rows[] = {{"set foo 1\r\n", "+QUEUED", 4 + 3 * 4 + 7, 1},
                 {"watch foo\r\n", "+OK", 64 + 3, 1},
                 {"subscribe foo\r\n", ":1", 128 + 2 * 3, 2}};
-    struct kv_face *face = fake->face;
+    struct kv_server *server = fake->server;
     int handle = fake_connect(fake);
     for (size_t i = 0; i < 2 * BASE_COUNT_OF(rows); i++) {
         uint64_t excess = i % 2;
-        uint64_t all_max = face->options.query_bytes_max * KV_FACE_QUERY_COMMANDS_MAX;
+        uint64_t all_max = server->options.query_bytes_max * KV_SERVER_QUERY_COMMANDS_MAX;
         EXPECT(i < 2 ? fake_answers(handle, "reset\r\nmulti\r\n", "+OK")
                      : fake_answers(handle, "reset\r\n", "+RESET"));
         uint64_t others =
-            all_max / rows[i / 2].share - face->query_bytes - rows[i / 2].bytes + excess;
-        face->query_bytes += others;
+            all_max / rows[i / 2].share - server->query_bytes - rows[i / 2].bytes + excess;
+        server->query_bytes += others;
         EXPECT(fake_answers(handle, rows[i / 2].request, excess ? USED_UP : rows[i / 2].reply));
-        face->query_bytes -= others;
+        server->query_bytes -= others;
     }
 
     /* A client whose command outgrows an idle connection's buffer is told why it is closed. */
     static char unfinished[KV_CONN_IDLE_BYTES + 1];
     memset(unfinished, 'x', KV_CONN_IDLE_BYTES);
-    face->query_bytes += face->options.query_bytes_max * KV_FACE_QUERY_COMMANDS_MAX;
+    server->query_bytes += server->options.query_bytes_max * KV_SERVER_QUERY_COMMANDS_MAX;
     fake_exchange(fake, unfinished, USED_UP " for unfinished commands is used up\r\n");
-    face->query_bytes -= face->options.query_bytes_max * KV_FACE_QUERY_COMMANDS_MAX;
+    server->query_bytes -= server->options.query_bytes_max * KV_SERVER_QUERY_COMMANDS_MAX;
 
     /* One client may hold as much as one command may have. */
     char request[1100];
-    face->options.query_bytes_max = 1000;
+    server->options.query_bytes_max = 1000;
     for (int excess = 0; excess < 2; excess++) {
         snprintf(request, sizeof(request), "reset\r\nmulti\r\nget %0*d\r\n", 985 + excess, 0);
         EXPECT(fake_answers(handle, request, excess ? "is larger than a command" : "+QUEUED"));
@@ -120,9 +121,9 @@ unfinished_commands(struct fake *fake)
 
     /* A key that is watched again takes no more, also after the table has grown. */
     EXPECT(fake_answers(handle, "watch {a}1 {a}2 {a}3 {a}4 {a}5\r\n", "+OK"));
-    uint64_t query_bytes = face->query_bytes;
+    uint64_t query_bytes = server->query_bytes;
     EXPECT(fake_answers(handle, "watch {a}1 {a}2 {a}3 {a}4 {a}5\r\n", "+OK"));
-    EXPECT(face->query_bytes == query_bytes);
+    EXPECT(server->query_bytes == query_bytes);
     skein_close(handle);
 }
 
@@ -188,7 +189,7 @@ divided_transaction(struct fake *fake)
 {
     static const char request[] = "multi\r\nmset bar 12345 foo 12345\r\nexec\r\n";
     int handle = fake_connect(fake);
-    EXPECT(fake_answers(handle, request, "*1\r\n:3") && fake->face->stats.batches == 3);
+    EXPECT(fake_answers(handle, request, "*1\r\n:3") && fake->server->stats.batches == 3);
     fake->reply_of[OF_FOO] = "-OOM\r\n";
     EXPECT(fake_answers(handle, request, "*1\r\n-OOM"));
     fake->rc_of[OF_FOO] = -SKEIN_EBUSY;
@@ -202,7 +203,7 @@ divided_transaction(struct fake *fake)
 static void
 counts_of_other_shards(struct fake *fake)
 {
-    struct kv_face *face = fake->face, *worker = fake_add_worker(fake);
+    struct kv_server *server = fake->server, *worker = fake_add_worker(fake);
     int handle = fake_connect(fake);
     for (int round = 0; round < 2; round++) {
         struct txn_stats *transactions = &worker->txn.coordinator.stats;
@@ -224,13 +225,13 @@ counts_of_other_shards(struct fake *fake)
     }
 
     /* The latencies of all shards and of both kinds make one histogram. */
-    kv_face_metrics_batch(face, false, 1000);
-    kv_face_metrics_batch(worker, false, 1000);
-    kv_face_metrics_batch(worker, true, 1000);
+    kv_server_metrics_batch(server, false, 1000);
+    kv_server_metrics_batch(worker, false, 1000);
+    kv_server_metrics_batch(worker, true, 1000);
     kv_latency_add(&worker->slowlog.latency, (struct kv_latency_sample){77, 88});
     EXPECT(fake_answers(handle, "latency latest\r\n", ":77\r\n:88\r\n:88\r\n"));
-    EXPECT(skein_histogram_count(face->others.latency) == 3 && fake->called_shard == 1);
-    EXPECT(face->others.local[0] == 0);
+    EXPECT(skein_histogram_count(server->others.latency) == 3 && fake->called_shard == 1);
+    EXPECT(server->others.local[0] == 0);
     skein_close(handle);
 }
 
@@ -238,13 +239,13 @@ counts_of_other_shards(struct fake *fake)
 static void
 half_congested(struct fake *fake)
 {
-    uint64_t others_bytes = KV_FACE_REPLY_BYTES_MAX / 2 - strlen("+PONG\r\n");
-    fake->face->reply_bytes += others_bytes;
+    uint64_t others_bytes = KV_SERVER_REPLY_BYTES_MAX / 2 - strlen("+PONG\r\n");
+    fake->server->reply_bytes += others_bytes;
     fake_exchange(fake, "ping\r\n", "+PONG\r\n");
     EXPECT(!fake->refused_long_replies);
     fake_exchange(fake, "echo ab\r\n", "$2\r\nab\r\n");
     EXPECT(fake->refused_long_replies);
-    fake->face->reply_bytes -= others_bytes;
+    fake->server->reply_bytes -= others_bytes;
 }
 
 /* A group that has been split does not count, and any other failure does. */
@@ -253,9 +254,9 @@ catching_up(struct fake *fake)
 {
     for (uint32_t group = 0; group < GROUP_COUNT; group++) {
         fake->rc_of[group] = -SKEIN_ENOLEADER;
-        EXPECT(kv_face_catch_up(fake->face, 1000) == -SKEIN_ENOLEADER);
+        EXPECT(kv_server_catch_up(fake->server, 1000) == -SKEIN_ENOLEADER);
         fake->rc_of[group] = -SKEIN_EMOVED;
-        EXPECT(kv_face_catch_up(fake->face, 1000) == 0);
+        EXPECT(kv_server_catch_up(fake->server, 1000) == 0);
     }
 }
 
@@ -285,8 +286,8 @@ add_set(struct fake *fake, struct kv_conn *conn, struct kv_turn *turn, const cha
 static void
 bytes_of_a_turn(struct fake *fake)
 {
-    struct kv_conn conn = {.face = fake->face};
-    const struct wire_writer *batch = &fake->face->batches[0].data;
+    struct kv_conn conn = {.server = fake->server};
+    const struct wire_writer *batch = &fake->server->batches[0].data;
     struct kv_turn turn;
     kv_turn_begin(&turn);
     for (uint32_t excess = 0; excess < 2; excess++) {
@@ -312,9 +313,9 @@ bytes_of_a_turn(struct fake *fake)
 static void
 partitions_of_a_turn(struct fake *fake)
 {
-    struct kv_conn conn = {.face = fake->face};
-    struct kv_layout *groups = fake->face->layout;
-    struct kv_layout *many = fake->face->layout = kv_layout_of_groups(2 * KV_FACE_BATCHES_MAX);
+    struct kv_conn conn = {.server = fake->server};
+    struct kv_layout *groups = fake->server->layout;
+    struct kv_layout *many = fake->server->layout = kv_layout_of_groups(2 * KV_SERVER_BATCHES_MAX);
     struct kv_turn turn;
     uint32_t batch_count = 0;
     char key[16];
@@ -326,8 +327,8 @@ partitions_of_a_turn(struct fake *fake)
         snprintf(key, sizeof(key), "%u", i);
         add_set(fake, &conn, &turn, key, 1);
     }
-    EXPECT(batch_count == KV_FACE_BATCHES_MAX && kv_turn_end(&conn, &turn) == 0);
-    fake->face->layout = groups;
+    EXPECT(batch_count == KV_SERVER_BATCHES_MAX && kv_turn_end(&conn, &turn) == 0);
+    fake->server->layout = groups;
     kv_layout_unref(many);
     conn_buffer_deinit(&conn);
 }
@@ -355,8 +356,8 @@ eviction(struct fake *fake)
                 {1510, 0, "\1\1", 4, 32 << 10}, {1510, KV_SHORT_OF_MEMORY, "\1\1", 10, 1 << 20},
                 {1510, 0, "\2\1", 1, 1 << 20},   /* no garbage, and no victim */
                 {1510, 0, "\1\20", 1, 1 << 20}}; /* no such database */
-    struct kv_face *face = fake->face;
-    face->options.is_member = true;
+    struct kv_server *server = fake->server;
+    server->options.is_member = true;
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         struct kv_shortage shortage = {1 << 20,
                                        .own = rows[i].lack,
@@ -365,10 +366,10 @@ eviction(struct fake *fake)
                                        .maxmemory_bytes = 1600,
                                        .evicts = true};
         fake->reply_of[OF_FOO] = rows[i].victims;
-        face->options.shortage = &shortage;
+        server->options.shortage = &shortage;
         measure_count = 0;
-        kv_face_evict(face);
-        face->options.shortage = NULL;
+        kv_server_evict(server);
+        server->options.shortage = NULL;
         EXPECT(measure_count == rows[i].round_count);
         EXPECT(shortage.allowance_bytes == rows[i].allowance_bytes);
     }

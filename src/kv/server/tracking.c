@@ -53,12 +53,12 @@ remove_row(struct kv_tracking *tracking, const void *row, size_t bytes)
 /* ---- trackers ---- */
 
 void
-kv_tracking_init(struct kv_face *face)
+kv_tracking_init(struct kv_server *server)
 {
-    struct kv_tracking *tracking = &face->tracking;
+    struct kv_tracking *tracking = &server->tracking;
     list_init(&tracking->trackers);
     tracking->last_id =
-        kv_keyspace_hash((struct kv_arg){(const uint8_t *)face->run_id, strlen(face->run_id)})
+        kv_keyspace_hash((struct kv_arg){(const uint8_t *)server->run_id, strlen(server->run_id)})
         << 16;
 }
 
@@ -77,7 +77,7 @@ release_if_unused(struct kv_tracking *tracking)
 static bool
 add_tracker(struct kv_conn *conn, bool broadcasts)
 {
-    struct kv_tracking *tracking = &conn->face->tracking;
+    struct kv_tracking *tracking = &conn->server->tracking;
     uint8_t row[1 + ID_BYTES];
     if (!tracking->table && store_memtable_open(&tracking->table) < 0)
         return false;
@@ -104,22 +104,22 @@ kv_tracking_start(struct kv_conn *conn, struct kv_tracking_mode mode, struct kv_
     if (kv_conn_push_open(conn) < 0 || kv_conn_push_open(target) < 0 ||
         (!conn->tracker && !add_tracker(conn, mode.broadcasts)))
         return false;
-    if (!kv_follower_start(conn->face)) {
+    if (!kv_follower_start(conn->server)) {
         kv_tracking_stop(conn);
         return false;
     }
     conn->tracker->mode = mode;
     conn->tracker->target = target;
     target->subscriber->is_target |= target != conn;
-    if (target->is_lent)
-        kv_face_recall(conn->face);
+    if (target->is_migrated)
+        kv_server_recall(conn->server);
     return true;
 }
 
 void
 kv_tracking_stop(struct kv_conn *conn)
 {
-    struct kv_tracking *tracking = &conn->face->tracking;
+    struct kv_tracking *tracking = &conn->server->tracking;
     struct kv_tracker *tracker = conn->tracker;
     uint8_t row[1 + ID_BYTES];
     if (!tracker)
@@ -140,7 +140,7 @@ kv_tracking_close(struct kv_conn *conn)
     kv_tracking_stop(conn);
     if (!conn->subscriber || !conn->subscriber->is_target)
         return;
-    list_for_each (link, &conn->face->tracking.trackers) {
+    list_for_each (link, &conn->server->tracking.trackers) {
         struct kv_tracker *tracker = LIST_ENTRY(link, struct kv_tracker, link);
         if (tracker->target == conn)
             tracker->target = NULL;
@@ -170,7 +170,7 @@ static void
 send_invalidation(struct kv_tracker *tracker, const struct kv_arg *key)
 {
     struct kv_conn *to = tracker->target ? tracker->target : tracker->conn;
-    struct wire_writer *message = &to->face->tracking.message;
+    struct wire_writer *message = &to->server->tracking.message;
     if (key && !(kv_conn_may_see_key(tracker->conn, *key) && kv_conn_may_see_key(to, *key)))
         return;
     if (!to->resp3 && (to == tracker->conn || !kv_conn_subscriptions(to)))
@@ -276,9 +276,9 @@ invalidate_all(struct kv_tracking *tracking)
 }
 
 void
-kv_tracking_invalidate(struct kv_face *face, const struct kv_arg *key, uint64_t origin)
+kv_tracking_invalidate(struct kv_server *server, const struct kv_arg *key, uint64_t origin)
 {
-    struct kv_tracking *tracking = &face->tracking;
+    struct kv_tracking *tracking = &server->tracking;
     if (!key)
         invalidate_all(tracking);
     if (!key || tracking->tracker_count == 0 || key->count > KV_KEY_BYTES_MAX)
@@ -302,9 +302,9 @@ kv_tracking_invalidate(struct kv_face *face, const struct kv_arg *key, uint64_t 
 
 /* Like the other memory for clients, it follows --query-bytes-max. */
 static uint64_t
-bytes_max(const struct kv_face *face)
+bytes_max(const struct kv_server *server)
 {
-    return 2 * face->options.query_bytes_max;
+    return 2 * server->options.query_bytes_max;
 }
 
 /* Evicts the row after a new one, which spreads evictions as the reads are spread. */
@@ -323,7 +323,7 @@ evict(struct kv_tracking *tracking)
 static void
 remember(struct kv_tracker *tracker, struct kv_arg key)
 {
-    struct kv_tracking *tracking = &tracker->conn->face->tracking;
+    struct kv_tracking *tracking = &tracker->conn->server->tracking;
     struct store_table *table = tracking->table;
     const struct wire_writer *row = &tracking->row;
     struct bytes value = {0};
@@ -343,7 +343,7 @@ remember(struct kv_tracker *tracker, struct kv_arg key)
     tracking->key_count++;
     tracking->distinct_count += is_first;
     tracking->bytes += row->count + ROW_BYTES;
-    while (tracking->bytes > bytes_max(tracker->conn->face))
+    while (tracking->bytes > bytes_max(tracker->conn->server))
         evict(tracking);
 }
 
@@ -386,7 +386,7 @@ kv_tracking_mark(const struct kv_conn *conn, struct wire_writer *batch)
     static const uint8_t name = KV_INTERNAL_ORIGIN;
     uint8_t id[ID_BYTES];
     if (!conn->tracker || !conn->tracker->mode.skips_own ||
-        kv_face_edition(conn->face) < KV_EDITION_FIELDS)
+        kv_server_edition(conn->server) < KV_EDITION_FIELDS)
         return;
     wire_store(id, conn->tracker->id, ID_BYTES);
     kv_batch_add(batch, (const struct kv_arg[]){{&name, 1}, {id, sizeof id}}, 2);

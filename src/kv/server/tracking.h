@@ -23,7 +23,7 @@
 #define KV_TRACKING_PREFIX_BYTES_MAX ((size_t)64 << 10) /* of all of those together */
 
 struct kv_conn;
-struct kv_face;
+struct kv_server;
 
 struct kv_tracking_mode {
     bool broadcasts, opts_in, opts_out, skips_own;
@@ -57,7 +57,7 @@ struct kv_tracking {
 
 /* ---- tracking.c; nothing suspends ---- */
 
-void kv_tracking_init(struct kv_face *face);
+void kv_tracking_init(struct kv_server *server);
 /* kv_tracking_start - give @conn a tracker, if it has none. False: there is no memory. */
 bool kv_tracking_start(struct kv_conn *conn, struct kv_tracking_mode mode, struct kv_conn *target);
 /* kv_tracking_stop - @conn may have no tracker. */
@@ -72,7 +72,7 @@ void kv_tracking_note_batch(struct kv_conn *conn, struct bytes batch);
 /* kv_tracking_mark - with NOLOOP, add the client's id to a batch that writes. */
 void kv_tracking_mark(const struct kv_conn *conn, struct wire_writer *batch);
 /* kv_tracking_invalidate - as keyspace_listener.changed. */
-void kv_tracking_invalidate(struct kv_face *face, const struct kv_arg *key, uint64_t origin);
+void kv_tracking_invalidate(struct kv_server *server, const struct kv_arg *key, uint64_t origin);
 /* kv_tracker_next_prefix - false at the end of @in, which reads a tracker's prefixes. */
 bool kv_tracker_next_prefix(struct wire_reader *in, struct kv_arg *out_prefix);
 

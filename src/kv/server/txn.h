@@ -9,10 +9,10 @@
 #define KV_TXN_SPARE_MAX 8u
 
 struct kv_conn;
-struct kv_face;
+struct kv_server;
 struct kv_scripting;
 
-struct kv_face_txn {
+struct kv_server_txn {
     struct txn_coordinator coordinator;
     /* A script may suspend in a transaction, so each that runs has an interpreter of its own. */
     struct kv_scripting *spares[KV_TXN_SPARE_MAX];
@@ -22,12 +22,12 @@ struct kv_face_txn {
     uint64_t kill_count;
 };
 
-void kv_txn_init(struct kv_face *face);
-void kv_txn_deinit(struct kv_face *face);
+void kv_txn_init(struct kv_server *server);
+void kv_txn_deinit(struct kv_server *server);
 
-/* kv_txn_kill - stop the long scripts in this face's transactions. False if there is none. */
+/* kv_txn_kill - stop the long scripts in this server's transactions. False if there is none. */
 static inline bool
-kv_txn_kill(struct kv_face_txn *txn)
+kv_txn_kill(struct kv_server_txn *txn)
 {
     txn->kill_count++;
     return txn->paused_count > 0;

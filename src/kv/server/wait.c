@@ -34,37 +34,37 @@ encode(struct wire_writer *out, const struct keyspace_waiter *wanted, struct byt
 
 /* Without a map, the partition is a Raft group of this shard. */
 static void
-call_group(struct kv_face *face, struct partition_call *call, uint64_t deadline_ns)
+call_group(struct kv_server *server, struct partition_call *call, uint64_t deadline_ns)
 {
     struct wire_reader in =
         wire_reader_of(call->call.command.data + 1, call->call.command.count - 1);
     struct wire_writer reply = {0};
     call->call.status =
-        kv_wait_serve(kv_face_group(face, call->partition), &in, &reply, deadline_ns);
+        kv_wait_serve(kv_server_group(server, call->partition), &in, &reply, deadline_ns);
     call->call.reply = bytes_copy(reply.data, reply.count);
     wire_writer_deinit(&reply);
 }
 
 bool
-kv_wait_for_turn(struct kv_face *face, struct kv_slots slots, const struct keyspace_waiter *wanted,
-                 struct bytes batch)
+kv_wait_for_turn(struct kv_server *server, struct kv_slots slots,
+                 const struct keyspace_waiter *wanted, struct bytes batch)
 {
     struct wire_writer out = {0};
     const struct kv_part *part;
     bool goes = false;
     encode(&out, wanted, batch);
     /* If a split has separated the keys, the caller divides them anew. */
-    while (!goes && !skein_cancelled() && (part = kv_layout_find(face->layout, slots))) {
+    while (!goes && !skein_cancelled() && (part = kv_layout_find(server->layout, slots))) {
         wire_store(out.data + GENERATION_AT, part->generation, 4);
         struct partition_call call = {
             PARTITION_SERVE,
             part->id,
             0,
             {.kind = REPLICA_READ, .command = bytes_borrow(out.data, out.count)}};
-        if (face->layout->epoch || !face->group_count)
-            partition_call_all(face->partitions, &call, 1, skein_deadline_in(2 * KV_WAIT_NS));
+        if (server->layout->epoch || !server->group_count)
+            partition_call_all(server->partitions, &call, 1, skein_deadline_in(2 * KV_WAIT_NS));
         else
-            call_group(face, &call, skein_deadline_in(2 * KV_WAIT_NS));
+            call_group(server, &call, skein_deadline_in(2 * KV_WAIT_NS));
         goes = call.call.reply.count == 1 && call.call.reply.data[0];
         bytes_unref(&call.call.reply);
         if (call.call.status < 0)

@@ -2,7 +2,7 @@
 #ifndef KV_WAIT_H
 #define KV_WAIT_H
 
-#include "kv/server/face.h"
+#include "kv/server/server.h"
 
 /*
  * A blocked client's node asks a replica of the partition for the client's turn, and asks again
@@ -18,7 +18,7 @@
 
 /* kv_wait_for_turn - suspends until the command in @batch should be attempted again. False if the
  * fiber is cancelled. */
-bool kv_wait_for_turn(struct kv_face *face, struct kv_slots slots,
+bool kv_wait_for_turn(struct kv_server *server, struct kv_slots slots,
                       const struct keyspace_waiter *wanted, struct bytes batch);
 /* kv_wait_serve - the replica's side (wait_serve.c). @in is past the first byte. */
 int kv_wait_serve(struct replica *replica, struct wire_reader *in, struct wire_writer *reply,

@@ -8,14 +8,14 @@
 #include "replica/fence.h"
 #include "tests/support/clock_cases.h"
 
-static struct kv_face face;
+static struct kv_server server;
 static struct keyspace keys = {.loading = true}; /* so that nobody reads its table */
 static const char *read_reply;
 static uint64_t patience_ms; /* of the caller */
 static int status;
 
 struct replica *
-kv_face_group(const struct kv_face *own, uint32_t group)
+kv_server_group(const struct kv_server *own, uint32_t group)
 {
     return NULL;
 }
@@ -64,7 +64,7 @@ wait_ms(uint8_t db, size_t key_bytes, uint64_t timeout_ms)
     static const uint8_t name[KV_KEY_BYTES_MAX + 1];
     const struct keyspace_waiter wanted = {
         7, timeout_ms, db, KV_NONE, &(struct kv_arg){name, key_bytes}, 1};
-    EXPECT(kv_wait_for_turn(&face, KV_SLOTS_ALL, &wanted, bytes_borrow("batch", 5)));
+    EXPECT(kv_wait_for_turn(&server, KV_SLOTS_ALL, &wanted, bytes_borrow("batch", 5)));
     return lap_ms();
 }
 
@@ -80,7 +80,7 @@ limits(void)
 static void
 own_group(void)
 {
-    face.group_count = 1;
+    server.group_count = 1;
     EXPECT(wait_ms(0, 1, 0) == 0);
 }
 
@@ -98,12 +98,12 @@ static void
 with_replica(clock_case_fn *body)
 {
     struct kv_blocking *blocking = kv_blocking_open(&keys, 1);
-    face.layout = kv_layout_of_groups(1);
-    face.group_count = 0;
+    server.layout = kv_layout_of_groups(1);
+    server.group_count = 0;
     read_reply = "*0\r\n";
     patience_ms = 5000;
     body();
-    kv_layout_unref(face.layout);
+    kv_layout_unref(server.layout);
     kv_blocking_close(blocking);
 }
 

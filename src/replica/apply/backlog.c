@@ -9,7 +9,7 @@
 #include "raft/raft.h"
 #include "replica/apply/apply.h"
 #include "replica/apply/backlog.h"
-#include "replica/request/gather.h"
+#include "replica/request/group_commit.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 
@@ -30,7 +30,7 @@ static void
 ask_again_soon(struct replica *replica)
 {
     uint64_t now_ns = skein_now_ns();
-    (void)gather_until(replica, now_ns + PAUSE_NS, now_ns);
+    (void)group_commit_until(replica, now_ns + PAUSE_NS, now_ns);
 }
 
 uint64_t

@@ -39,7 +39,7 @@ control_data_dir(const struct replica *replica)
 const char *
 control_cluster_name(const struct replica *replica)
 {
-    return replica->host->genesis.name;
+    return replica->host->bootstrap.name;
 }
 
 struct skein_quic *

@@ -4,7 +4,7 @@
 #include "replica/driver/host.h"
 #include "replica/driver/inbox.h"
 #include "replica/membership/indexes.h"
-#include "replica/peer/rival.h"
+#include "replica/peer/foreign_cluster.h"
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/members.h"
 #include "replica/recovery/scrub.h"
@@ -78,9 +78,9 @@ host_create(const struct replica_options *options)
                                                   .on_lost = inbox_on_lost,
                                                   .on_refused = members_on_refused,
                                                   .on_key_refused = keys_on_refused,
-                                                  .claim = rival_claim,
-                                                  .on_claim = rival_on_unknown_peer,
-                                                  .on_other_cluster = rival_on_refusal,
+                                                  .claim = foreign_cluster_claim,
+                                                  .on_claim = foreign_cluster_on_unknown_peer,
+                                                  .on_other_cluster = foreign_cluster_on_refusal,
                                                   .is_leaderless = is_leaderless,
                                                   .credential = admission_credential,
                                                   .admit = admission_judge,
@@ -122,12 +122,12 @@ check_options(const struct replica_options *options, uint32_t nodes[REPLICA_NODE
 {
     size_t name_bytes = strlen(options->cluster_name);
     bool found = false;
-    if (name_bytes < 1 || name_bytes > GENESIS_NAME_BYTES_MAX || options->peer_count < 1 ||
+    if (name_bytes < 1 || name_bytes > BOOTSTRAP_NAME_BYTES_MAX || options->peer_count < 1 ||
         options->peer_count > REPLICA_NODES_MAX) {
         snprintf(out_why, 512,
                  "a cluster has a name of 1 to %d bytes and 1 to %d nodes; this one has %zu bytes "
                  "and %u nodes",
-                 GENESIS_NAME_BYTES_MAX, REPLICA_NODES_MAX, name_bytes, options->peer_count);
+                 BOOTSTRAP_NAME_BYTES_MAX, REPLICA_NODES_MAX, name_bytes, options->peer_count);
         return -SKEIN_EINVALID;
     }
     if (options->group_count > REPLICA_GROUPS_MAX ||
@@ -279,7 +279,7 @@ open_directory(struct host *host, const char *name, const uint32_t *nodes, char 
     if (rc == 0)
         rc = load_identity(host, name, host->options.node, out_why);
     if (rc == 0)
-        rc = rival_open(host, out_why);
+        rc = foreign_cluster_open(host, out_why);
     if (rc == 0)
         rc = recover_make_directories(host, out_why);
     /* A machine may have its state in the directory: not before that is this process' own. */
@@ -291,11 +291,11 @@ open_directory(struct host *host, const char *name, const uint32_t *nodes, char 
     }
     if (rc < 0)
         return rc;
-    genesis_init(&host->genesis, name, host->options.node, host->identity.incarnation, nodes,
-                 host->options.peer_count);
-    host->genesis.join_only = host->options.join || host->identity.rejoined;
-    if (host->identity.state != GENESIS_UNBORN) {
-        genesis_born(&host->genesis, host->identity.state, &host->identity.map);
+    bootstrap_init(&host->bootstrap, name, host->options.node, host->identity.incarnation, nodes,
+                   host->options.peer_count);
+    host->bootstrap.join_only = host->options.join || host->identity.rejoined;
+    if (host->identity.state != BOOTSTRAP_UNINITIALIZED) {
+        bootstrap_done(&host->bootstrap, host->identity.state, &host->identity.map);
         former_leave_behind(host);
         rc = recover_start(host, out_why);
     }

@@ -10,7 +10,7 @@
 #include "replica/driver/inbox.h"
 #include "replica/driver/ready.h"
 #include "replica/driver/round.h"
-#include "replica/peer/card.h"
+#include "replica/peer/status_msg.h"
 #include "replica/peer/former.h"
 #include "replica/reconfig/hint.h"
 #include "replica/reconfig/keys.h"
@@ -25,8 +25,8 @@
 #include "replica/state/prefetch.h"
 #include "replica/recovery/log_repair.h"
 #include "replica/state/replica.h"
-#include "replica/send/thrift.h"
-#include "replica/reconfig/wish.h"
+#include "replica/send/deferred_append.h"
+#include "replica/reconfig/pending_change.h"
 #include "skein/error.h"
 
 #include <string.h>
@@ -159,7 +159,7 @@ step_raft(struct replica *replica, uint32_t from, struct bytes frame, struct byt
     if (genuine && message.type == RAFT_HEARTBEAT_RESPONSE)
         read_round_on_answer(replica, from);
     if (genuine && message.type == RAFT_APPEND_RESPONSE && !message.reject)
-        thrift_on_accepted(replica, from, message.index);
+        deferred_append_on_accepted(replica, from, message.index);
     if (genuine && may_step(replica, &message))
         rc = raft_step(replica->raft, &message);
     if (rc == -SKEIN_ECORRUPT)
@@ -229,17 +229,17 @@ dispatch(struct host *host, uint32_t from, struct bytes data)
     case ENVELOPE_SNAP_ACK:
         snapshot_send_on_ack(host, from, data);
         return;
-    case ENVELOPE_GENESIS:
+    case ENVELOPE_BOOTSTRAP:
         membership_on_message(host, from, data);
         return;
     case ENVELOPE_RECOVERED:
         former_on_message(host, from, data);
         return;
-    case ENVELOPE_CARD:
-        card_on_message(host, from, data);
+    case ENVELOPE_STATUS_MSG:
+        status_msg_on_message(host, from, data);
         return;
-    case ENVELOPE_WISH:
-        wish_on_message(host, from, data);
+    case ENVELOPE_PENDING_CHANGE:
+        pending_change_on_message(host, from, data);
         return;
     case ENVELOPE_ROSTER:
         hint_on_message(host, from, data);

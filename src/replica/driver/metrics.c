@@ -109,7 +109,7 @@ read_members(const void *object)
 static int64_t
 read_other_cluster(const void *object)
 {
-    return replica_rival_node(((const struct host *)object)->groups[0]) != 0;
+    return replica_foreign_cluster_node(((const struct host *)object)->groups[0]) != 0;
 }
 
 static struct replica_link_stats

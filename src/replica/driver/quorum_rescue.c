@@ -204,12 +204,12 @@ stage(struct rescue *rescue)
     struct identity next;
     char groups[RESCUE_PATH_BYTES + 8];
     identity_draw(&next, host->identity.name, host->identity.node);
-    next.state = GENESIS_MEMBER;
+    next.state = BOOTSTRAP_MEMBER;
     next.group_count = host->group_count;
     next.recovered = true;
     memcpy(next.former, left_behind(host), sizeof next.former);
     cluster_id_draw(next.map.cluster);
-    next.map.ids[0] = genesis_raft_id(next.node, next.incarnation);
+    next.map.ids[0] = bootstrap_raft_id(next.node, next.incarnation);
     next.map.count = 1;
     snprintf(groups, sizeof groups, "%s/groups", rescue->dir);
     int rc = skein_file_mkdir(rescue->dir, 0700);
@@ -236,7 +236,7 @@ look_and_make(struct rescue *rescue)
     struct host *host = rescue->host;
     struct rescue_report *report = rescue->report;
     int rc = identity_read(rescue->options->data_dir, &host->identity, rescue->why);
-    if (rc == -ENOENT || (rc == 0 && host->identity.state == GENESIS_UNBORN)) {
+    if (rc == -ENOENT || (rc == 0 && host->identity.state == BOOTSTRAP_UNINITIALIZED)) {
         snprintf(rescue->why, 512,
                  rc == 0 ? "%.400s: this disk never was in a cluster: it holds nothing"
                          : "%.400s: no data directory of a node: there is no identity in it",

@@ -16,7 +16,7 @@
 #include "replica/request/timing.h"
 #include "replica/request/wave.h"
 #include "replica/send/outbox.h"
-#include "replica/send/thrift.h"
+#include "replica/send/deferred_append.h"
 #include "replica/wire/entry.h"
 #include "replica/snapshot/transfer.h"
 #include "replica/state/replica.h"
@@ -212,7 +212,7 @@ take_one(struct replica *replica)
     raft_take_ready(replica->raft, &ready);
     uint32_t partner = ready.entry_count > 0 ? partner_on_entry(replica, ready.entries) : 0;
     if (partner)
-        thrift_prefer(replica, partner);
+        deferred_append_prefer(replica, partner);
     for (size_t i = 0; i < ready.message_count; i++)
         if (!read_round_spares(replica, &ready.messages[i]))
             send_message(replica, &ready.messages[i]);

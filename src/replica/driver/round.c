@@ -24,13 +24,13 @@
 #include "replica/send/outbox.h"
 #include "skein/shard.h"
 #include "obs/log.h"
-#include "replica/peer/card.h"
+#include "replica/peer/status_msg.h"
 #include "replica/peer/former.h"
 #include "replica/reconfig/hint.h"
 #include "replica/reconfig/member_change_groups.h"
 #include "replica/state/prefetch.h"
 #include "replica/recovery/log_repair.h"
-#include "replica/reconfig/wish.h"
+#include "replica/reconfig/pending_change.h"
 #include "skein/error.h"
 
 #include <inttypes.h>
@@ -81,7 +81,7 @@ tick_replica(struct replica *replica, uint64_t now_ns)
         forward_give_up(replica, now_ns);
         members_follow(replica, now_ns);
         members_turn(replica, now_ns);
-        card_yield(replica, now_ns);
+        status_msg_yield(replica, now_ns);
         stall_tick(replica, now_ns);
         edition_tick(replica, now_ns);
         txn_unpark(replica);
@@ -154,8 +154,8 @@ tick(struct host *host, uint64_t now_ns)
     forward_long_expire(host);
     beat_tick(host, now_ns);
     former_tick(host, now_ns);
-    card_tick(host, now_ns);
-    wish_tick(host, now_ns);
+    status_msg_tick(host, now_ns);
+    pending_change_tick(host, now_ns);
     hint_tick(host, now_ns);
     keys_tick(host, now_ns);
     watch_clock(host, now_ns);

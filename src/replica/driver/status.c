@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/mem.h"
 #include "replica/peer/balance.h"
-#include "replica/peer/card.h"
+#include "replica/peer/status_msg.h"
 #include "replica/recovery/lost_quorum.h"
 #include "replica/send/beat.h"
 #include "replica/state/replica.h"
@@ -63,7 +63,7 @@ replica_status(struct replica *replica, struct replica_status *out_status)
     if (replica->raft) {
         raft_status(replica->raft, &out_status->raft);
         out_status->leader_node = beat_leader(replica);
-        out_status->leader_client = card_client(replica->host, out_status->leader_node);
+        out_status->leader_client = status_msg_client(replica->host, out_status->leader_node);
     }
     if (replica->host->wal) {
         struct wal_stats stats;
@@ -74,8 +74,8 @@ replica_status(struct replica *replica, struct replica_status *out_status)
     if (replica->host->link->ops->stats)
         replica->host->link->ops->stats(replica->host->link, &out_status->link);
     if (replica->phase == REPLICA_FORMING)
-        genesis_waiting_for(&replica->host->genesis, out_status->waiting_for,
-                            sizeof out_status->waiting_for);
+        bootstrap_waiting_for(&replica->host->bootstrap, out_status->waiting_for,
+                              sizeof out_status->waiting_for);
     else if (replica->raft)
         lost_quorum_text(replica, out_status->waiting_for, sizeof out_status->waiting_for);
 }

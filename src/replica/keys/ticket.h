@@ -2,7 +2,7 @@
 #ifndef REPLICA_TICKET_H
 #define REPLICA_TICKET_H
 
-#include "replica/membership/genesis.h"
+#include "replica/membership/bootstrap.h"
 #include "replica/membership/roster.h"
 
 /*
@@ -16,12 +16,12 @@
  * Its text is "skein-" and those bytes in base64url without padding (RFC 4648).
  */
 
-#define TICKET_BYTES_MAX (42u + GENESIS_NAME_BYTES_MAX + 1u + 256u + ROSTER_BYTES_MAX + 64u)
+#define TICKET_BYTES_MAX (42u + BOOTSTRAP_NAME_BYTES_MAX + 1u + 256u + ROSTER_BYTES_MAX + 64u)
 #define TICKET_TEXT_BYTES (sizeof "skein-" + (TICKET_BYTES_MAX + 2) / 3 * 4)
 
 struct ticket {
     uint8_t cluster[16];
-    char name[GENESIS_NAME_BYTES_MAX + 1];
+    char name[BOOTSTRAP_NAME_BYTES_MAX + 1];
     uint32_t group_count;
     uint64_t id; /* not 0, and higher than that of any ticket that its issuer knew of */
     uint64_t expiry_s;

@@ -7,7 +7,7 @@
 
 /*
  * A cluster's id says when the cluster was founded, so two clusters that meet agree on which is the
- * younger (replica/peer/rival.h).
+ * younger (replica/peer/foreign_cluster.h).
  *
  *   8 random bytes | 2 bytes mark | u48 milliseconds since 1970
  *

@@ -29,8 +29,8 @@ write_as(const char *dir, const char *name, const struct identity *identity)
     wire_put_u64(&out, identity->incarnation);
     wire_put_u8(&out, (uint8_t)(identity->state | (identity->rejoined ? IDENTITY_REJOINED : 0)));
     wire_put_u8(&out, identity->log_begun);
-    if (identity->state != GENESIS_UNBORN)
-        genesis_encode_map(&out, &identity->map);
+    if (identity->state != BOOTSTRAP_UNINITIALIZED)
+        bootstrap_encode_map(&out, &identity->map);
     bool groups = identity->group_count > 1 || identity->recovered;
     if (identity->let_in_index || groups)
         wire_put_u64(&out, identity->let_in_index);
@@ -62,7 +62,7 @@ identity_decode(struct wire_reader *in, struct identity *out_identity)
     struct identity id = {0};
     uint8_t name_bytes = wire_get_u8(in);
     const uint8_t *name = wire_get_raw(in, name_bytes);
-    if (!name || name_bytes == 0 || name_bytes > GENESIS_NAME_BYTES_MAX)
+    if (!name || name_bytes == 0 || name_bytes > BOOTSTRAP_NAME_BYTES_MAX)
         return -SKEIN_ECORRUPT;
     memcpy(id.name, name, name_bytes);
     id.node = wire_get_u32(in);
@@ -71,11 +71,11 @@ identity_decode(struct wire_reader *in, struct identity *out_identity)
     id.rejoined = state & IDENTITY_REJOINED;
     state &= IDENTITY_REJOINED - 1;
     id.log_begun = wire_get_u8(in) != 0;
-    if (in->failed || state > GENESIS_JOINING || id.node == 0 || id.node > UINT16_MAX ||
+    if (in->failed || state > BOOTSTRAP_JOINING || id.node == 0 || id.node > UINT16_MAX ||
         id.incarnation == 0 || id.incarnation >> 48 != 0)
         return -SKEIN_ECORRUPT;
     id.state = state;
-    if (state != GENESIS_UNBORN && genesis_decode_map(in, &id.map) < 0)
+    if (state != BOOTSTRAP_UNINITIALIZED && bootstrap_decode_map(in, &id.map) < 0)
         return -SKEIN_ECORRUPT;
     if (wire_left(in) > 0)
         id.let_in_index = wire_get_u64(in);

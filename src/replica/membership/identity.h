@@ -5,13 +5,13 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "replica/membership/genesis.h"
+#include "replica/membership/bootstrap.h"
 
 /*
  * The file `identity` of a data directory (a smallfile): who this disk is.
  *
  *   u8 name bytes | name | u32 node | u64 incarnation | u8 state | u8 log_begun
- *   | [map, unless unborn] | [u64 let_in_index, unless 0 and one group]
+ *   | [map, unless uninitialized] | [u64 let_in_index, unless 0 and one group]
  *   | [u32 group_count, unless 1] | [16 former cluster, of one that was recovered]
  *
  * The state's bit 7: rejoined. log_begun is set once the log exists, before the first vote can
@@ -21,16 +21,16 @@
  * 0.2.0 refuses it. It would otherwise take the log for lost, and set the replica aside.
  */
 struct identity {
-    char name[GENESIS_NAME_BYTES_MAX + 1];
+    char name[BOOTSTRAP_NAME_BYTES_MAX + 1];
     uint32_t node;
     uint64_t incarnation;
-    enum genesis_state state;
+    enum bootstrap_state state;
     bool log_begun;
     bool shares_log;      /* the file has version 2 */
     bool rejoined;        /* made when the directory was damaged: founds no cluster
                              (replica/recovery/aside.h) */
     uint32_t group_count; /* 1 to REPLICA_GROUPS_MAX */
-    struct genesis_map map;
+    struct bootstrap_map map;
     uint64_t let_in_index; /* JOINING: at the latest here the log took this disk in; 0: not yet */
     /* This cluster was recovered out of that one, which had lost its quorum
      * (replica/recovery/quorum_rescue.h). */
@@ -52,7 +52,7 @@ int identity_decode(struct wire_reader *in, struct identity *out_identity) SKEIN
 struct replica_options;
 int identity_check(const struct identity *identity, const struct replica_options *options,
                    char out_why[512]) SKEIN_MUST_CHECK;
-/* identity_draw - a new unborn disk. Draws entropy. */
+/* identity_draw - a new uninitialized disk. Draws entropy. */
 void identity_draw(struct identity *identity, const char *name, uint32_t node);
 /* identity_make_witness - mark an identity that was just drawn. */
 void identity_make_witness(struct identity *identity);

@@ -5,7 +5,7 @@
 
 #include "obs/log.h"
 #include "replica/membership/indexes.h"
-#include "replica/peer/card.h"
+#include "replica/peer/status_msg.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
 
@@ -15,7 +15,7 @@
 /* Three measures, faded: a group that is led for less has no load yet, and its node neither gives
  * nor takes. */
 #define KNOWN_MS 2500u
-/* A card that is older says nothing of the load. */
+/* A status message that is older says nothing of the load. */
 #define FRESH_NS (3000 * MS_NS)
 
 struct move {
@@ -38,7 +38,7 @@ balance_led(struct replica *replica, uint64_t now_ns)
     /* Before others give it more: its load is not known for a while. */
     if (is_on(host) && replica_is_leader(replica)) {
         host->balance.load = BALANCE_UNKNOWN;
-        host->card.next_ns = 0;
+        host->status_msg.next_ns = 0;
     }
 }
 
@@ -82,8 +82,8 @@ balance_told(const struct host *host)
 static bool
 has_load(const struct peer *peer, uint64_t now_ns)
 {
-    return !peer->gone && peer->has_card && peer->load != BALANCE_UNKNOWN &&
-           now_ns - peer->card_ns < FRESH_NS;
+    return !peer->gone && peer->has_status_msg && peer->load != BALANCE_UNKNOWN &&
+           now_ns - peer->status_msg_ns < FRESH_NS;
 }
 
 /* One node gives at a time: that with most, of several the one with the lowest number. */
@@ -130,9 +130,9 @@ look_for(struct host *host, const struct peer *peer, uint64_t now_ns, struct mov
         struct replica *replica = LIST_ENTRY(link, struct replica, awake_link);
         uint64_t load = balance_of(replica), gain = gain_of(load, difference);
         if (gain < host->options.balance_load || gain <= best->gain || is_at_its_writers(replica) ||
-            now_ns < replica->next_yield_ns || !card_may_yield(replica))
+            now_ns < replica->next_yield_ns || !status_msg_may_yield(replica))
             continue;
-        uint64_t heir = card_heir(replica, peer->node);
+        uint64_t heir = status_msg_heir(replica, peer->node);
         if (heir != RAFT_NONE)
             *best = (struct move){replica, heir, load, gain};
     }
@@ -155,7 +155,7 @@ balance_turn(struct host *host, uint64_t now_ns)
     if (!best.replica)
         return;
     int rc = raft_transfer(best.replica->raft, best.heir);
-    card_has_yielded(best.replica, now_ns);
+    status_msg_has_yielded(best.replica, now_ns);
     host->balance.next_ns = now_ns + KNOWN_MS * MS_NS;
     host->balance.leaders_moved += rc == 0;
     replica_signal(best.replica);

@@ -8,8 +8,9 @@
 /*
  * The leaders of a host's groups go where there is least to do (docs/design/0024-leaders.md).
  *
- *   requests answered --> load of each group that is led here --> sum, on this node's card
- *   cards of the others --> the node with most hands one group to the one with least
+ *   requests answered --> load of each group that is led here --> sum, on this node's status
+ * message status messages of the others --> the node with most hands one group to the one with
+ * least
  *
  * A group's load is what its leader answers in a second, in requests; each KiB of a command and its
  * reply counts as one more. It fades over some eight seconds, and is known three seconds after the
@@ -28,7 +29,7 @@ void balance_led(struct replica *replica, uint64_t now_ns);
 void balance_measure(struct host *host, uint64_t now_ns);
 /* balance_of - what @replica does as its group's leader; 0: it does not lead. */
 uint64_t balance_of(const struct replica *replica);
-/* balance_told - all that this node leads, or BALANCE_UNKNOWN: for its card. */
+/* balance_told - all that this node leads, or BALANCE_UNKNOWN: for its status message. */
 uint64_t balance_told(const struct host *host);
 /* balance_turn - hand a group over, if that is worth it. */
 void balance_turn(struct host *host, uint64_t now_ns);

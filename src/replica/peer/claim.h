@@ -13,17 +13,19 @@ struct replica;
 /* Claims to and from nodes that the link does not meet. */
 void replica_claim(struct replica *replica, struct link_claim *out_claim);
 void replica_on_claim(struct replica *replica, uint32_t from, const struct link_claim *claim);
-/* replica_rival_node - a node of another cluster of this name that was heard lately, or 0. */
-uint32_t replica_rival_node(const struct replica *replica);
+/* replica_foreign_cluster_node - a node of another cluster of this name that was heard lately, or
+ * 0. */
+uint32_t replica_foreign_cluster_node(const struct replica *replica);
 /* replica_yields - whether this node's cluster is the younger of two, and is stopping. */
 bool replica_yields(const struct replica *replica);
 
 /* The file "yielded" in @dir, which data nodes have too. Storing and checking suspend.
- * rival_check_yield returns 0; -SKEIN_EIDENTITY if the cluster @id has yielded; an error of the
- * file. */
-void rival_store_yield(const char *dir, uint32_t node, const uint8_t id[CLUSTER_ID_BYTES]);
-int rival_check_yield(const char *dir, const uint8_t id[CLUSTER_ID_BYTES],
-                      char out_why[512]) SKEIN_MUST_CHECK;
-void rival_explain_yield(const char *dir, char out_why[512]);
+ * foreign_cluster_check_yield returns 0; -SKEIN_EIDENTITY if the cluster @id has yielded; an error
+ * of the file. */
+void foreign_cluster_store_yield(const char *dir, uint32_t node,
+                                 const uint8_t id[CLUSTER_ID_BYTES]);
+int foreign_cluster_check_yield(const char *dir, const uint8_t id[CLUSTER_ID_BYTES],
+                                char out_why[512]) SKEIN_MUST_CHECK;
+void foreign_cluster_explain_yield(const char *dir, char out_why[512]);
 
 #endif

@@ -5,7 +5,7 @@
 
 #include "obs/log.h"
 #include "replica/membership/indexes.h"
-#include "replica/peer/rival.h"
+#include "replica/peer/foreign_cluster.h"
 #include "replica/send/outbox.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
@@ -59,14 +59,14 @@ former_on_message(struct host *host, uint32_t from, struct bytes message)
         host->counters.undecodable_dropped++;
         return;
     }
-    if (host->identity.state == GENESIS_UNBORN)
+    if (host->identity.state == BOOTSTRAP_UNINITIALIZED)
         return;
     if (host->identity.recovered && memcmp(former, host->identity.former, sizeof former) == 0 &&
         memcmp(cluster, host->identity.map.cluster, sizeof cluster) != 0) {
         struct link_claim claim = {.serves = !host->options.is_partition};
         memcpy(claim.cluster, cluster, sizeof cluster);
         say_two(host, from, "one cluster was recovered on two nodes, as two clusters");
-        rival_on_claim(host, from, &claim);
+        foreign_cluster_on_claim(host, from, &claim);
     }
     if (memcmp(former, host->identity.map.cluster, sizeof former) != 0)
         return;

@@ -17,7 +17,7 @@
  * itself, unless it has had a leader
  *
  * Two that were both recovered out of one cluster hear it of each other, and the younger yields
- * (rival.h).
+ * (foreign_cluster.h).
  *
  * Their messages carry another cluster's id and are dropped as any stranger's; this is so that they
  * do not find each other and serve beside us.

@@ -31,15 +31,15 @@ is_member(const struct host *host, uint32_t node, uint64_t process)
 }
 
 void
-twin_tell(const struct host *host, const struct peer *peer, struct envelope_card *card)
+twin_tell(const struct host *host, const struct peer *peer, struct envelope_status_msg *status_msg)
 {
     uint64_t first = peer->process_before;
-    card->process = process_of(host);
-    card->named = peer->named;
-    card->addressee = peer->process;
+    status_msg->process = process_of(host);
+    status_msg->named = peer->named;
+    status_msg->addressee = peer->process;
     if (peer->has_twin && (same_disk(first, peer->process) || (replica_is_leader(host->groups[0]) &&
                                                                is_member(host, peer->node, first))))
-        card->first = first;
+        status_msg->first = first;
 }
 
 static void
@@ -54,22 +54,22 @@ end_as_second(struct host *host, uint32_t by)
 }
 
 bool
-twin_heard(struct host *host, struct peer *peer, const struct envelope_card *card)
+twin_heard(struct host *host, struct peer *peer, const struct envelope_status_msg *status_msg)
 {
-    if (card->process == 0)
+    if (status_msg->process == 0)
         return false;
     uint64_t self = process_of(host);
-    if (card->first && card->addressee == self &&
-        (same_disk(card->first, self) || !is_member(host, host->options.node, self)))
+    if (status_msg->first && status_msg->addressee == self &&
+        (same_disk(status_msg->first, self) || !is_member(host, host->options.node, self)))
         end_as_second(host, peer->node);
-    bool other_named =
-        card->addressee != 0 && card->addressee != self && card->addressee != peer->named;
-    peer->named = card->addressee;
-    bool is_before = card->process == peer->process_before;
-    if (card->process != peer->process && !is_before) {
+    bool other_named = status_msg->addressee != 0 && status_msg->addressee != self &&
+                       status_msg->addressee != peer->named;
+    peer->named = status_msg->addressee;
+    bool is_before = status_msg->process == peer->process_before;
+    if (status_msg->process != peer->process && !is_before) {
         if (!peer->before_spoke)
             peer->process_before = peer->process;
-        peer->process = card->process;
+        peer->process = status_msg->process;
         peer->before_spoke = false;
         peer->has_twin = false;
         return true;
@@ -79,7 +79,7 @@ twin_heard(struct host *host, struct peer *peer, const struct envelope_card *car
     peer->before_spoke = is_before;
     if (is_before) {
         bool was_known = peer->has_twin;
-        peer->has_twin |= card->named == peer->process;
+        peer->has_twin |= status_msg->named == peer->process;
         return !was_known; /* late, or it is to name the second, or the second is to be told */
     }
     if (peer->has_twin)

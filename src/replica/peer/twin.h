@@ -9,12 +9,13 @@
  * machine that was cloned, a node number given twice. Each would vote and acknowledge for both. A
  * directory's lock keeps two processes out of one directory, and sees no copy of it.
  *
- * Cards (card.h) find them, by cause and effect and not by time, whatever is late or comes twice:
+ * Status messages (status_msg.h) find them, by cause and effect and not by time, whatever is late
+ * or comes twice:
  *
- *   first -- card ----------------> peer        knows first
- *   second -- card ---------------> peer        knows second, and first before it: a restart?
- *   first <-- card for second ----- peer        not for it, but it can name second now
- *   first -- card, names second --> peer        so first is alive after second began
+ *   first -- status message ----------------> peer        knows first
+ *   second -- status message ---------------> peer        knows second, and first before it: a
+ * restart? first <-- status message for second ----- peer        not for it, but it can name second
+ * now first -- status message, names second --> peer        so first is alive after second began
  *   second <-- names first -------- peer        ends itself, and says why
  *
  * The second ends, for the first has what the others count on. If they have disks of their own the
@@ -22,9 +23,10 @@
  * does not end its successor. It ends itself (members_note_other_disk).
  */
 
-/* twin_tell - fill in the fields of @card that are for this, for @peer. */
-void twin_tell(const struct host *host, const struct peer *peer, struct envelope_card *card);
-/* twin_heard - a card of @peer. Returns whether it is to be told something at once. */
-bool twin_heard(struct host *host, struct peer *peer, const struct envelope_card *card);
+/* twin_tell - fill in the fields of @status_msg that are for this, for @peer. */
+void twin_tell(const struct host *host, const struct peer *peer,
+               struct envelope_status_msg *status_msg);
+/* twin_heard - a status message of @peer. Returns whether it is to be told something at once. */
+bool twin_heard(struct host *host, struct peer *peer, const struct envelope_status_msg *status_msg);
 
 #endif

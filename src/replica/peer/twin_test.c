@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: of two processes of one node number that live at the same time the second is told to end,
- * and nobody else ever is: not after restarts, whatever of their cards is late or comes again.
+ * and nobody else ever is: not after restarts, whatever of their status messages is late or comes
+ * again.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -16,7 +17,7 @@
 #include "skein/error.h"
 #include "skein/fiber.h"
 
-#define CARDS_MAX 4000
+#define STATUS_MSGS_MAX 4000
 
 #define DISK 7u
 
@@ -34,12 +35,12 @@ begin(struct host *host, struct peer *peer, uint32_t node, uint64_t process)
     *peer = (struct peer){.node = 3 - node};
 }
 
-static struct envelope_card
-card_of(const struct host *host, const struct peer *peer)
+static struct envelope_status_msg
+status_msg_of(const struct host *host, const struct peer *peer)
 {
-    struct envelope_card card = {0};
-    twin_tell(host, peer, &card);
-    return card;
+    struct envelope_status_msg status_msg = {0};
+    twin_tell(host, peer, &status_msg);
+    return status_msg;
 }
 
 static void
@@ -52,13 +53,13 @@ test_the_second_ends(void **state)
     begin(&second, &of_second, 1, 12);
     begin(&other, &of_other, 2, 21);
     for (int i = 0; i < 3; i++) {
-        struct envelope_card card = card_of(&first, &of_first);
-        (void)twin_heard(&other, &of_other, &card);
-        card = card_of(&second, &of_second);
-        (void)twin_heard(&other, &of_other, &card);
-        card = card_of(&other, &of_other);
-        (void)twin_heard(&first, &of_first, &card);
-        (void)twin_heard(&second, &of_second, &card);
+        struct envelope_status_msg status_msg = status_msg_of(&first, &of_first);
+        (void)twin_heard(&other, &of_other, &status_msg);
+        status_msg = status_msg_of(&second, &of_second);
+        (void)twin_heard(&other, &of_other, &status_msg);
+        status_msg = status_msg_of(&other, &of_other);
+        (void)twin_heard(&first, &of_first, &status_msg);
+        (void)twin_heard(&second, &of_second, &status_msg);
     }
     assert_int_equal(first.failure, 0);
     assert_int_equal(other.failure, 0);
@@ -77,13 +78,14 @@ test_a_disk_of_its_own(void **state)
     begin(&second, &of_second, 1, 12);
     second.groups = (struct replica *[]){&member};
     second.raft_id = member.config.ids[0];
-    struct envelope_card card = {.process = 21,
-                                 .addressee = card_of(&second, &of_second).process,
-                                 .first = (uint64_t)(DISK + 1) << 32 | 11};
-    (void)twin_heard(&second, &of_second, &card);
+    struct envelope_status_msg status_msg = {.process = 21,
+                                             .addressee =
+                                                 status_msg_of(&second, &of_second).process,
+                                             .first = (uint64_t)(DISK + 1) << 32 | 11};
+    (void)twin_heard(&second, &of_second, &status_msg);
     assert_int_equal(second.failure, 0);
     member.config.count = 0;
-    (void)twin_heard(&second, &of_second, &card);
+    (void)twin_heard(&second, &of_second, &status_msg);
     assert_int_equal(second.failure, -SKEIN_EIDENTITY);
 }
 
@@ -95,22 +97,23 @@ test_one_is_left(void **state)
     struct host other;
     struct peer of_other;
     begin(&other, &of_other, 2, 21);
-    struct envelope_card first = {.process = 11, .named = 12}, second = {.process = 12};
-    (void)twin_heard(&other, &of_other, &(struct envelope_card){.process = 11});
+    struct envelope_status_msg first = {.process = 11, .named = 12}, second = {.process = 12};
+    (void)twin_heard(&other, &of_other, &(struct envelope_status_msg){.process = 11});
     (void)twin_heard(&other, &of_other, &second);
     (void)twin_heard(&other, &of_other, &first);
-    assert_true(card_of(&other, &of_other).first);
+    assert_true(status_msg_of(&other, &of_other).first);
     assert_true(twin_heard(&other, &of_other, &second));
-    assert_true(card_of(&other, &of_other).first);
+    assert_true(status_msg_of(&other, &of_other).first);
     assert_false(twin_heard(&other, &of_other, &second));
-    assert_false(card_of(&other, &of_other).first);
+    assert_false(status_msg_of(&other, &of_other).first);
 }
 
-/* One process of node 1 after the other; every card may arrive at any later time, and again. */
+/* One process of node 1 after the other; every status message may arrive at any later time, and
+ * again. */
 static void
 restarts(uint64_t seed)
 {
-    static struct envelope_card from_1[CARDS_MAX], from_2[CARDS_MAX];
+    static struct envelope_status_msg from_1[STATUS_MSGS_MAX], from_2[STATUS_MSGS_MAX];
     size_t count_1 = 0, count_2 = 0;
     struct prng prng;
     struct host one, two;
@@ -118,7 +121,7 @@ restarts(uint64_t seed)
     prng_init(&prng, seed);
     begin(&one, &of_one, 1, 1);
     begin(&two, &of_two, 2, 1000000);
-    for (uint64_t step = 2; step < CARDS_MAX; step++) {
+    for (uint64_t step = 2; step < STATUS_MSGS_MAX; step++) {
         switch (prng_below(&prng, 12)) {
         case 0:
             begin(&one, &of_one, 1, step);
@@ -130,12 +133,12 @@ restarts(uint64_t seed)
         case 2:
         case 3:
         case 4:
-            from_1[count_1++] = card_of(&one, &of_one);
+            from_1[count_1++] = status_msg_of(&one, &of_one);
             break;
         case 5:
         case 6:
         case 7:
-            from_2[count_2++] = card_of(&two, &of_two);
+            from_2[count_2++] = status_msg_of(&two, &of_two);
             break;
         case 8:
         case 9:
@@ -161,18 +164,18 @@ test_a_restart_is_none(void **state)
 }
 
 struct post {
-    struct envelope_card cards[CARDS_MAX];
+    struct envelope_status_msg status_msgs[STATUS_MSGS_MAX];
     size_t count;
 };
 
 static void
 post(struct post *post, const struct host *host, const struct peer *peer)
 {
-    assert_true(post->count < CARDS_MAX);
-    post->cards[post->count++] = card_of(host, peer);
+    assert_true(post->count < STATUS_MSGS_MAX);
+    post->status_msgs[post->count++] = status_msg_of(host, peer);
 }
 
-/* Any of the cards under way arrives, and is answered. */
+/* Any of the status messages under way arrives, and is answered. */
 static void
 deliver(struct post *from, struct host *host, struct peer *peer, struct post *back,
         struct prng *prng)
@@ -180,13 +183,14 @@ deliver(struct post *from, struct host *host, struct peer *peer, struct post *ba
     if (from->count == 0)
         return;
     size_t chosen = prng_below(prng, from->count);
-    struct envelope_card card = from->cards[chosen];
-    from->cards[chosen] = from->cards[--from->count];
-    if (twin_heard(host, peer, &card))
+    struct envelope_status_msg status_msg = from->status_msgs[chosen];
+    from->status_msgs[chosen] = from->status_msgs[--from->count];
+    if (twin_heard(host, peer, &status_msg))
         post(back, host, peer);
 }
 
-/* Cards that go out every second, restarts, and then none: nothing is answered any more. */
+/* Status messages that go out every second, restarts, and then none: nothing is answered any more.
+ */
 static void
 test_it_falls_silent(void **state)
 {
@@ -220,7 +224,7 @@ test_it_falls_silent(void **state)
             post(&from_1, &one, &of_one);
             post(&from_2, &two, &of_two);
             for (; from_1.count + from_2.count > 0; heard++) {
-                assert_true(heard < CARDS_MAX);
+                assert_true(heard < STATUS_MSGS_MAX);
                 deliver(&from_1, &two, &of_two, &from_2, &prng);
                 deliver(&from_2, &one, &of_one, &from_1, &prng);
             }
@@ -231,16 +235,17 @@ test_it_falls_silent(void **state)
     }
 }
 
-/* A late card of the first process does not keep it in mind beyond the next two restarts. */
+/* A late status message of the first process does not keep it in mind beyond the next two restarts.
+ */
 static void
-test_late_card_is_forgotten(void **state)
+test_late_status_msg_is_forgotten(void **state)
 {
     static const uint64_t senders[] = {11, 12, 11, 13, 14};
     struct host host;
     struct peer peer;
     begin(&host, &peer, 2, 21);
     for (size_t i = 0; i < BASE_COUNT_OF(senders); i++)
-        (void)twin_heard(&host, &peer, &(struct envelope_card){.process = senders[i]});
+        (void)twin_heard(&host, &peer, &(struct envelope_status_msg){.process = senders[i]});
     assert_true(peer.process == 14 && peer.process_before == 13);
 }
 
@@ -250,7 +255,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_the_second_ends), cmocka_unit_test(test_a_disk_of_its_own),
         cmocka_unit_test(test_one_is_left),     cmocka_unit_test(test_a_restart_is_none),
-        cmocka_unit_test(test_it_falls_silent), cmocka_unit_test(test_late_card_is_forgotten),
+        cmocka_unit_test(test_it_falls_silent), cmocka_unit_test(test_late_status_msg_is_forgotten),
     };
     return cmocka_run_group_tests_name("replica twin", tests, NULL, NULL);
 }

@@ -3,15 +3,15 @@
 #include "base/mem.h"
 #include "replica/control/edition_raise.h"
 #include "replica/control/internal.h"
-#include "replica/peer/rival.h"
+#include "replica/peer/foreign_cluster.h"
 #include "replica/propose/propose.h"
 #include "replica/request/forward.h"
-#include "replica/request/gather.h"
+#include "replica/request/group_commit.h"
 #include "replica/request/parking.h"
 #include "replica/request/reads.h"
 #include "replica/request/request.h"
 #include "replica/request/wave.h"
-#include "replica/send/thrift.h"
+#include "replica/send/deferred_append.h"
 #include "skein/shard.h"
 #include "replica/wire/entry.h"
 #include "replica/request/relay.h"
@@ -80,7 +80,7 @@ move_to_proposal(struct replica *replica, struct proposal *proposal, uint32_t co
         request->ordinal = ordinal++;
         request->proposal = proposal;
         if (request->origin && wave_is_on(replica->host))
-            thrift_hurry(replica, request->origin);
+            deferred_append_hurry(replica, request->origin);
         if (fence_is_request(request)) {
             replica->fence.proposed_index = proposal->index;
             replica->fence.proposed_term = proposal->term;
@@ -112,12 +112,12 @@ is_early(struct replica *replica, uint32_t count, size_t bytes, uint64_t now_ns)
         return false;
     if (list_is_empty(&replica->proposals))
         return count < replica->writers.count &&
-               gather_until(replica, replica->writers.end_ns, now_ns);
+               group_commit_until(replica, replica->writers.end_ns, now_ns);
     const struct proposal *last = LIST_ENTRY(replica->proposals.prev, struct proposal, link);
     if (replica->writers.in_halves && count >= replica->writers.count &&
         raft_figures(replica->raft).commit >= last->index)
         return false;
-    return gather_until(replica, last->begun_ns + GATHER_NS_MAX, now_ns);
+    return group_commit_until(replica, last->begun_ns + GATHER_NS_MAX, now_ns);
 }
 
 void
@@ -129,8 +129,8 @@ propose_answered(struct replica *replica, const struct proposal *proposal)
     uint32_t waiting = measure(replica, &bytes);
     if (proposal->link.next != &replica->proposals)
         waiting += LIST_ENTRY(proposal->link.next, struct proposal, link)->write_count;
-    gather_expect(&replica->writers, waiting, proposal->write_count, proposal->begun_ns,
-                  skein_now_ns());
+    group_commit_expect(&replica->writers, waiting, proposal->write_count, proposal->begun_ns,
+                        skein_now_ns());
     if (replica->gathers)
         replica_signal(replica);
 }
@@ -194,7 +194,7 @@ propose_queue(struct replica *replica)
     if (!replica->raft || list_is_empty(&replica->queue))
         return;
     uint64_t now_ns = skein_now_ns();
-    if (rival_holds_requests(replica->host, now_ns))
+    if (foreign_cluster_holds_requests(replica->host, now_ns))
         return;
     reads_take(replica, now_ns);
     if (!replica_is_leader(replica)) {

@@ -142,8 +142,9 @@ admission_judge(void *owner, uint32_t node, const struct skein_public_key *key,
         return LINK_NOT_YET;
     if (kind == CREDENTIAL_TICKET)
         return redeem(host, node, key, in);
-    bool born = host->genesis.state != GENESIS_UNBORN;
-    const struct replica_peer *member = roster_find(born ? &host->known : &host->keys.given, node);
+    bool bootstrapped = host->bootstrap.state != BOOTSTRAP_UNINITIALIZED;
+    const struct replica_peer *member =
+        roster_find(bootstrapped ? &host->known : &host->keys.given, node);
     if (!member)
         return LINK_WRONG_NODE;
     bool endorsed = kind == CREDENTIAL_ENDORSEMENT && wire_left(&in) == SKEIN_SIGNATURE_BYTES &&

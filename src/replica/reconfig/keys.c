@@ -274,7 +274,8 @@ check_refusals(struct host *host, uint64_t now_ns)
 {
     const struct replica *first = host->groups[0];
     uint32_t other_count = 0, refused_count = 0;
-    if (!first->raft || host->rival.is_first_start || now_ns - host->started_ns < REFUSED_NS)
+    if (!first->raft || host->foreign_cluster.is_first_start ||
+        now_ns - host->started_ns < REFUSED_NS)
         return;
     for (uint32_t i = 0; i < host->peer_count; i++) {
         const struct peer *peer = peer_at(host, i);

@@ -277,7 +277,7 @@ check_wanted(struct wanted *wanted, bool force)
         uint32_t node = roster_at(&wanted->roster, i)->node;
         bool there = members_find(replica, node) >= 0;
         config.ids[config.count] =
-            genesis_raft_id(there ? node : replica->host->options.node, config.count + 1);
+            bootstrap_raft_id(there ? node : replica->host->options.node, config.count + 1);
         config.roles[config.count++] = RAFT_VOTER;
     }
     for (uint32_t i = 0; i < members_roster(replica)->count; i++)

@@ -179,7 +179,8 @@ first_has_learner(struct test_cluster *cluster, uint64_t node)
     return members_of(first).learners >> node & 1;
 }
 
-/* What the first group has begun the others finish, whoever gave the wish and wherever it went. */
+/* What the first group has begun the others finish, whoever gave the pending change and wherever it
+ * went. */
 static void
 nobody_asks_again(struct test_cluster *cluster)
 {

@@ -121,7 +121,7 @@ sync_peers(struct host *host)
         if (nodes[i] != host->options.node)
             take_peer(host, roster_at(&all, i));
     }
-    genesis_set_nodes(&host->genesis, nodes, all.count);
+    bootstrap_set_nodes(&host->bootstrap, nodes, all.count);
     for (uint32_t i = 0; i < host->peer_count; i++) {
         struct peer *peer = peer_at(host, i);
         if (peer->gone || roster_find(&all, peer->node) || peer->leaving_ns ||
@@ -138,7 +138,7 @@ sync_peers(struct host *host)
 void
 members_sync_peers(struct host *host)
 {
-    if (host->link_started && host->genesis.state != GENESIS_UNBORN)
+    if (host->link_started && host->bootstrap.state != BOOTSTRAP_UNINITIALIZED)
         sync_peers(host);
 }
 
@@ -147,7 +147,7 @@ members_add_contacts(struct host *host, const struct roster *nodes)
 {
     bool has_changed = false;
     /* Founders must agree on their lists, so only a node that founds nothing may change its own. */
-    skein_assert(host->link_started && host->genesis.join_only);
+    skein_assert(host->link_started && host->bootstrap.join_only);
     for (uint32_t i = 0; i < nodes->count; i++) {
         const struct replica_peer *peer = roster_at(nodes, i);
         const struct replica_peer *known = roster_find(&host->configured, peer->node);
@@ -204,7 +204,7 @@ members_note_removed(struct replica *replica)
     struct replica *first = host->groups[0];
     bool member = raft_config_find(&replica->config, host->raft_id) >= 0;
     uint64_t let_in_index = replica == first ? host->identity.let_in_index : 0;
-    replica->removal.was_member |= member || host->identity.state == GENESIS_MEMBER ||
+    replica->removal.was_member |= member || host->identity.state == BOOTSTRAP_MEMBER ||
                                    (let_in_index && replica->applied_index >= let_in_index);
     replica->removal.removed = !member && replica->removal.was_member && replica->roster.count &&
                                !roster_find(&replica->roster, host->options.node);

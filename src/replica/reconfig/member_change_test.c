@@ -19,7 +19,7 @@
 #include "replica/request/request.h"
 #include "tests/support/replica_cluster.h"
 #include "replica/state/replica.h"
-#include "replica/reconfig/wish.h"
+#include "replica/reconfig/pending_change.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
@@ -567,13 +567,14 @@ heard_late(struct test_cluster *cluster, uint32_t from)
     uint64_t id = replica->change.status.id, term = replica->change.term;
     for (uint64_t later = 0; later < 2; later++) {
         struct wire_writer out = {0};
-        struct envelope_wish wish = {.term = term - 1 + 2 * later,
-                                     .id = id + 2,
-                                     .state = REPLICA_CHANGE_FAILED,
-                                     .failure = -SKEIN_EINVALID};
-        memcpy(wish.cluster, replica->host->identity.map.cluster, sizeof wish.cluster);
-        envelope_put_wish(&out, &wish);
-        wish_on_message(replica->host, from, bytes_borrow(out.data, out.count));
+        struct envelope_pending_change pending_change = {.term = term - 1 + 2 * later,
+                                                         .id = id + 2,
+                                                         .state = REPLICA_CHANGE_FAILED,
+                                                         .failure = -SKEIN_EINVALID};
+        memcpy(pending_change.cluster, replica->host->identity.map.cluster,
+               sizeof pending_change.cluster);
+        envelope_put_pending_change(&out, &pending_change);
+        pending_change_on_message(replica->host, from, bytes_borrow(out.data, out.count));
         wire_writer_deinit(&out);
         replica_change_status(replica, &status);
         skein_assert(status.id == id + 2 * later);

@@ -32,18 +32,18 @@ is_changing(const struct replica *replica)
     return replica->change.status.state == REPLICA_CHANGE_RUNNING;
 }
 
-struct replica_seat
-replica_seat(const struct replica *replica, uint32_t node)
+struct replica_assignment
+replica_assignment(const struct replica *replica, uint32_t node)
 {
-    struct replica_seat seat = {.answers = members_answers(replica, node)};
+    struct replica_assignment assignment = {.answers = members_answers(replica, node)};
     int at = members_find(replica, node);
     if (at < 0)
-        return seat;
-    seat.roles = replica->config.roles[at];
-    seat.is_witness = witness_is(replica->config.ids[at]);
-    seat.is_leaving = seat.roles == RAFT_OUTGOING ||
-                      (is_changing(replica) && !roster_find(&replica->change.target, node));
-    return seat;
+        return assignment;
+    assignment.roles = replica->config.roles[at];
+    assignment.is_witness = witness_is(replica->config.ids[at]);
+    assignment.is_leaving = assignment.roles == RAFT_OUTGOING ||
+                            (is_changing(replica) && !roster_find(&replica->change.target, node));
+    return assignment;
 }
 
 enum replica_goal_state

@@ -21,13 +21,13 @@ const struct roster *replica_roster(const struct replica *replica);
 /* replica_known_nodes - all that this process talks to: the members, and those about to be. */
 const struct roster *replica_known_nodes(const struct replica *replica);
 
-struct replica_seat {
+struct replica_assignment {
     uint8_t roles; /* of enum raft_member; 0 if no replica of the node is a member */
     bool is_witness;
     bool is_leaving; /* the change in flight removes it */
     bool answers;    /* it was heard within an election timeout, or is this node */
 };
-struct replica_seat replica_seat(const struct replica *replica, uint32_t node);
+struct replica_assignment replica_assignment(const struct replica *replica, uint32_t node);
 
 /* The members that a Raft group is to have. */
 struct replica_goal {

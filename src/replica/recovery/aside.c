@@ -38,7 +38,7 @@ is_aside(const char *name)
 static bool
 has_other_voters(const struct host *host)
 {
-    bool others = host->identity.map.count > 1 || host->identity.state == GENESIS_JOINING;
+    bool others = host->identity.map.count > 1 || host->identity.state == BOOTSTRAP_JOINING;
     for (uint32_t i = 0; i < host->group_count; i++)
         others |= raft_config_count(&host->groups[i]->config, RAFT_VOTER | RAFT_OUTGOING) > 1;
     return others;
@@ -99,7 +99,7 @@ aside_take(struct host *host, char why[512])
 {
     struct skein_names names = {0};
     bool done_before = false;
-    if (host->identity.node == 0 || host->identity.state == GENESIS_UNBORN)
+    if (host->identity.node == 0 || host->identity.state == BOOTSTRAP_UNINITIALIZED)
         return refuse(host, why, "its members are not known", REMEDY_EITHER);
     if (!has_other_voters(host))
         return refuse(host, why, "no other voter is known to have the data", REMEDY_EITHER);
@@ -117,7 +117,7 @@ aside_take(struct host *host, char why[512])
     }
     obs_log(OBS_ERROR, "replica", "the damaged directory is set aside; this node joins anew",
             "node=%u raft_id=%" PRIx64 " why=\"%.400s\"", host->options.node,
-            genesis_raft_id(host->identity.node, host->identity.incarnation), why);
+            bootstrap_raft_id(host->identity.node, host->identity.incarnation), why);
     rc = become_new(host, &names);
     skein_names_deinit(&names);
     if (rc < 0)

@@ -10,8 +10,8 @@
  * known any more. The disk is given up and the node comes back as an emptied one does, by itself
  * (docs/design/0007-repair.md, "What cannot be repaired").
  *
- *   wal -> wal.damaged, checkpoint-... -> checkpoint-....damaged, ...; a new identity, unborn, that
- *   asks to be let in and founds no cluster, whoever else is new
+ *   wal -> wal.damaged, checkpoint-... -> checkpoint-....damaged, ...; a new identity,
+ * uninitialized, that asks to be let in and founds no cluster, whoever else is new
  *
  * Once: while the *.damaged of one such time are there, the next damage is refused.
  */

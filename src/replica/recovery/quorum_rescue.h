@@ -2,7 +2,7 @@
 #ifndef REPLICA_RESCUE_H
 #define REPLICA_RESCUE_H
 
-#include "replica/membership/genesis.h"
+#include "replica/membership/bootstrap.h"
 #include "replica/machine.h"
 
 /*
@@ -32,9 +32,9 @@ struct rescue_group {
 };
 
 struct rescue_report {
-    char cluster_name[GENESIS_NAME_BYTES_MAX + 1];
+    char cluster_name[BOOTSTRAP_NAME_BYTES_MAX + 1];
     uint32_t node;
-    enum genesis_state state;
+    enum bootstrap_state state;
     uint8_t cluster[16];
     struct rescue_group *groups;
     uint32_t group_count;

@@ -163,7 +163,7 @@ append_raw(struct test_cluster *cluster, uint32_t node, struct raft_entry entry)
     struct wal_options options = {.dir = path,
                                   .segment_bytes = 1u << 20,
                                   .queue_bytes_max = 1u << 20,
-                                  .identity.node = genesis_raft_id(node, identity.incarnation)};
+                                  .identity.node = bootstrap_raft_id(node, identity.incarnation)};
     memcpy(options.identity.cluster, identity.map.cluster, 16);
     skein_scope_init(&scope);
     skein_assert(wal_open(&wal, &options, &scope, &recovery, why) == 0);

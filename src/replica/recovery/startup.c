@@ -320,7 +320,7 @@ recover_start(struct host *host, char out_why[512])
 {
     struct wal_recovery recovery = {0};
     struct raft_snapshot *snapshots = mem_zalloc(host->group_count * sizeof *snapshots);
-    host->raft_id = genesis_raft_id(host->options.node, host->identity.incarnation);
+    host->raft_id = bootstrap_raft_id(host->options.node, host->identity.incarnation);
     int rc = 0;
     for (uint32_t i = 0; i < host->group_count && rc == 0; i++)
         rc = recover_checkpoint(host->groups[i], &snapshots[i], out_why);

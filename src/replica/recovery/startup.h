@@ -10,7 +10,7 @@
 void recover_close_log(struct host *host);
 /* recover_make_directories - of the groups behind the first. Suspends. */
 int recover_make_directories(struct host *host, char out_why[512]) SKEIN_MUST_CHECK;
-/* recover_start - open machine state, log and raft for a disk that is born. Suspends. */
+/* recover_start - open machine state, log and raft for a disk that is bootstrapped. Suspends. */
 int recover_start(struct host *host, char out_why[512]) SKEIN_MUST_CHECK;
 /* recover_checkpoint - the machine and the replica stand where its newest checkpoint does.
  * @out_snapshot: that; index 0 with the first configuration: there is none. Suspends. */

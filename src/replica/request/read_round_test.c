@@ -19,10 +19,10 @@ static void
 make(struct host *host, struct replica *replica)
 {
     uint64_t ids[VOTERS];
-    *host = (struct host){.peer_count = VOTERS - 1, .raft_id = genesis_raft_id(1, 7)};
+    *host = (struct host){.peer_count = VOTERS - 1, .raft_id = bootstrap_raft_id(1, 7)};
     *replica = (struct replica){.host = host};
     for (uint32_t node = 1; node <= VOTERS; node++) {
-        ids[node - 1] = genesis_raft_id(node, 7);
+        ids[node - 1] = bootstrap_raft_id(node, 7);
         if (node > 1)
             host->peers[node - 2].node = node;
     }
@@ -35,7 +35,7 @@ asked(struct replica *replica, uint64_t context)
     uint32_t mask = 0;
     for (uint32_t node = 2; node <= VOTERS; node++) {
         struct raft_message message = {
-            .type = RAFT_HEARTBEAT, .to = genesis_raft_id(node, 7), .context = context};
+            .type = RAFT_HEARTBEAT, .to = bootstrap_raft_id(node, 7), .context = context};
         if (!read_round_spares(replica, &message))
             mask |= 1u << node;
     }
@@ -101,10 +101,10 @@ test_only_a_reads_heartbeats_are_spared(void **state)
     tick(&replica, 4, 2, 5);
     tick(&replica, 4, 2, 5);
     assert_int_equal(asked(&replica, 0), 0x3c);
-    struct raft_message append = {.type = RAFT_APPEND, .to = genesis_raft_id(3, 7), .context = 9};
+    struct raft_message append = {.type = RAFT_APPEND, .to = bootstrap_raft_id(3, 7), .context = 9};
     assert_false(read_round_spares(&replica, &append));
     struct raft_message stranger = {
-        .type = RAFT_HEARTBEAT, .to = genesis_raft_id(77, 7), .context = 9};
+        .type = RAFT_HEARTBEAT, .to = bootstrap_raft_id(77, 7), .context = 9};
     assert_false(read_round_spares(&replica, &stranger));
 }
 

@@ -16,7 +16,7 @@
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "replica/request/answer.h"
-#include "replica/request/gather.h"
+#include "replica/request/group_commit.h"
 #include "replica/request/reads.h"
 #include "replica/request/request.h"
 #include "skein/shard.h"
@@ -94,8 +94,8 @@ void
 reads_answered(struct replica *replica, const struct read_batch *batch, uint32_t count)
 {
     if (batch->begun_ns)
-        gather_expect(&replica->reads.returning, count_waiting(replica), count, batch->begun_ns,
-                      skein_now_ns());
+        group_commit_expect(&replica->reads.returning, count_waiting(replica), count,
+                            batch->begun_ns, skein_now_ns());
 }
 
 /* One round for all reads that wait; a leader's for those of other nodes, too. */
@@ -110,7 +110,7 @@ begin_round(struct replica *replica, uint64_t now_ns)
     if (last && last->index == 0 && now_ns - last->begun_ns < replica->host->options.tick_ns)
         return;
     if (!replica->reads.proof_wanted && count_waiting(replica) < replica->reads.returning.count &&
-        gather_until(replica, replica->reads.returning.end_ns, now_ns))
+        group_commit_until(replica, replica->reads.returning.end_ns, now_ns))
         return;
     struct read_batch *batch = replica->reads.proof_wanted ? batch_new(replica) : NULL;
     list_for_each_safe (link, &replica->queue) {

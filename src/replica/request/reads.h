@@ -7,7 +7,7 @@
 
 #include "base/list.h"
 #include "raft/raft.h"
-#include "replica/request/gather.h"
+#include "replica/request/group_commit.h"
 
 struct replica;
 struct request;

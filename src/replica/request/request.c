@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "replica/request/answer.h"
 #include "replica/request/forward.h"
-#include "replica/request/gather.h"
+#include "replica/request/group_commit.h"
 #include "replica/request/reads.h"
 #include "replica/request/request.h"
 #include "replica/request/timing.h"
@@ -86,7 +86,7 @@ request_enqueue(struct replica *replica, struct request *request)
     list_push_back(&replica->queue, &request->link);
     replica->host->requests.pending_bytes += cost(request);
     if (request->kind == REPLICA_WRITE && !wave_is_on(replica->host))
-        gather_on_request(&replica->writers, skein_now_ns());
+        group_commit_on_request(&replica->writers, skein_now_ns());
 }
 
 void

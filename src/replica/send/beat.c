@@ -51,7 +51,7 @@ beat_tick(struct host *host, uint64_t now_ns)
     bool beats = !host->options.driver;
     uint64_t timeout_ns =
         beats ? host->options.election_ticks * host->options.tick_ns : BEAT_DORMANT_NS * 3 / 2;
-    if (host->options.quiesce_ticks == 0 || host->genesis.state == GENESIS_UNBORN)
+    if (host->options.quiesce_ticks == 0 || host->bootstrap.state == BOOTSTRAP_UNINITIALIZED)
         return;
     for (uint32_t i = 0; i < host->peer_count; i++) {
         struct peer *peer = peer_at(host, i);

@@ -2,7 +2,7 @@
 #include "replica/send/outbox.h"
 
 #include "replica/membership/indexes.h"
-#include "replica/send/thrift.h"
+#include "replica/send/deferred_append.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
@@ -49,7 +49,7 @@ outbox_flush(struct host *host)
 {
     for (uint32_t i = 0; i < host->peer_count; i++) {
         struct peer *peer = peer_at(host, i);
-        if (peer->appends.count == 0 || !thrift_holds(peer, skein_now_ns()))
+        if (peer->appends.count == 0 || !deferred_append_holds(peer, skein_now_ns()))
             flush_peer(host, peer);
     }
 }
@@ -77,7 +77,7 @@ outbox_send_raft(struct replica *replica, const struct raft_message *message)
     if (out->count > ENVELOPE_RAFT_BYTES_MAX)
         flush_peer(host, peer);
     if (message->type == RAFT_APPEND)
-        thrift_on_append(replica, peer, message, skein_now_ns());
+        deferred_append_on_append(replica, peer, message, skein_now_ns());
     if (out->count == 0)
         envelope_begin_raft(out, host->identity.map.cluster);
     envelope_add_raft(out, replica->group, message);

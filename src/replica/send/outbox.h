@@ -7,7 +7,8 @@
 /* Messages to the link. */
 
 /* outbox_flush - what the cores have to say leaves, each node's together; appends that wait for
- * more (thrift.h) with the first call at or after outbox_due_ns, which is SKEIN_NEVER when none do.
+ * more (deferred_append.h) with the first call at or after outbox_due_ns, which is SKEIN_NEVER when
+ * none do.
  */
 void outbox_flush(struct host *host);
 uint64_t outbox_due_ns(const struct host *host);

@@ -334,7 +334,7 @@ write_group(const struct backup_restore *restore, struct walk *walk, bool is_one
             struct checkpoint_reader *reader, struct checkpoint_info info, const char *dir,
             const struct identity *identity)
 {
-    uint64_t id = genesis_raft_id(identity->node, identity->incarnation);
+    uint64_t id = bootstrap_raft_id(identity->node, identity->incarnation);
     struct checkpoint_writer *writer;
     info.snapshot.config = raft_config_of(&id, 1);
     info.note_bytes = 0; /* the roster was the old cluster's */
@@ -413,10 +413,10 @@ draw_identity(const struct backup_restore *restore, uint32_t group_count,
               struct identity *out_identity)
 {
     identity_draw(out_identity, restore->cluster_name, restore->node);
-    out_identity->state = GENESIS_MEMBER;
+    out_identity->state = BOOTSTRAP_MEMBER;
     out_identity->group_count = group_count;
     cluster_id_draw(out_identity->map.cluster);
-    out_identity->map.ids[0] = genesis_raft_id(out_identity->node, out_identity->incarnation);
+    out_identity->map.ids[0] = bootstrap_raft_id(out_identity->node, out_identity->incarnation);
     out_identity->map.count = 1;
 }
 
@@ -541,7 +541,7 @@ int
 backup_write(const char *path, const struct backup_state *state, const uint8_t cluster[16],
              char out_why[512])
 {
-    struct identity identity = {.map = {.ids = {genesis_raft_id(1, 1)}, .count = 1}};
+    struct identity identity = {.map = {.ids = {bootstrap_raft_id(1, 1)}, .count = 1}};
     char dir[4096], file[4096 + 64];
     skein_assert(state->group_count == 1);
     memcpy(identity.map.cluster, cluster, sizeof identity.map.cluster);

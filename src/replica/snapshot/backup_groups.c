@@ -3,7 +3,7 @@
 #include "base/mem.h"
 #include "replica/snapshot/backup.h"
 #include "replica/state/replica.h"
-#include "replica/txn/instant.h"
+#include "replica/txn/txn_snapshot.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
@@ -102,7 +102,7 @@ static int
 take_at_once(struct groups *groups, uint32_t attempt)
 {
     struct txn_target *targets = mem_alloc(groups->count * sizeof *targets);
-    const struct txn_instant instant = {targets, groups->count, attempt, capture, groups};
+    const struct txn_snapshot instant = {targets, groups->count, attempt, capture, groups};
     uint32_t claimed_count = 0;
     int rc = 0;
     while (rc == 0 && claimed_count < groups->count) {
@@ -115,8 +115,8 @@ take_at_once(struct groups *groups, uint32_t attempt)
         rc = catch_up(groups, groups->deadline_ns);
     uint64_t until_ns = skein_deadline_in(LOCK_NS);
     if (rc == 0)
-        rc = txn_hold_instant(&groups->coordinator, &instant,
-                              until_ns < groups->deadline_ns ? until_ns : groups->deadline_ns);
+        rc = txn_hold_snapshot(&groups->coordinator, &instant,
+                               until_ns < groups->deadline_ns ? until_ns : groups->deadline_ns);
     for (uint32_t i = 0; i < claimed_count; i++) {
         if (rc == 0)
             rc = replica_backup_finish(groups->replicas[i], groups->deadline_ns, &groups->files[i]);

@@ -4,7 +4,7 @@
 
 #include "base/wire.h"
 #include "disk/wal/wal.h"
-#include "replica/membership/genesis.h"
+#include "replica/membership/bootstrap.h"
 #include "replica/membership/identity.h"
 #include "replica/membership/roster.h"
 #include "replica/replica.h"
@@ -38,7 +38,7 @@ struct session {
     struct window *window;
 };
 
-/* What is known of another node, beside genesis. */
+/* What is known of another node, beside bootstrap. */
 struct peer {
     uint32_t node;
     bool gone;               /* is none any more; the slot may be used again */
@@ -54,9 +54,9 @@ struct peer {
     int64_t clock_offset_ms; /* replica/state/trusted_time.h; 0: it has reported none */
     bool takes_timing;       /* as its last status message on this connection said */
     bool takes_pieces;       /* likewise */
-    bool has_card;           /* card.h */
+    bool has_status_msg;     /* status_msg.h */
     /* twin.h: of this node number the process heard of last, the one before it, and whom its last
-     * card was for; 0: none */
+     * status message was for; 0: none */
     uint64_t process, process_before, named;
     bool before_spoke;              /* last, of the two */
     bool has_twin;                  /* both are alive */
@@ -65,15 +65,16 @@ struct peer {
     uint8_t rank;
     struct skein_addr client_addr;
     char client_host[REPLICA_HOST_BYTES];
-    uint8_t shortage;            /* as it last reported: replica_report_shortage */
-    uint64_t load, card_ns;      /* balance.h: what it leads, and when it said so */
-    uint64_t token;              /* as an origin: what its process gave us; 0: none */
-    struct wire_writer appends;  /* the cores' appends to it, under construction */
-    struct wire_writer signs;    /* and whatever else they say: short, and urgent */
-    struct wire_writer forwards; /* a FORWARD under construction */
-    struct wire_writer replies;  /* a FORWARD_REPLY under construction */
+    uint8_t shortage;             /* as it last reported: replica_report_shortage */
+    uint64_t load, status_msg_ns; /* balance.h: what it leads, and when it said so */
+    uint64_t token;               /* as an origin: what its process gave us; 0: none */
+    struct wire_writer appends;   /* the cores' appends to it, under construction */
+    struct wire_writer signs;     /* and whatever else they say: short, and urgent */
+    struct wire_writer forwards;  /* a FORWARD under construction */
+    struct wire_writer replies;   /* a FORWARD_REPLY under construction */
     uint64_t replies_session;
-    uint64_t appended_ns, appends_due_ns; /* thrift.h: the last append; when they have to leave */
+    uint64_t appended_ns,
+        appends_due_ns; /* deferred_append.h: the last append; when they have to leave */
     struct session sessions[REPLICA_SESSIONS]; /* as a leader */
 };
 
@@ -106,7 +107,7 @@ struct host {
     bool ending;   /* the fibers end */
 
     struct identity identity;
-    struct genesis genesis;
+    struct bootstrap bootstrap;
     uint64_t next_gossip_ns;
     uint64_t raft_id; /* of this disk, in every group */
 
@@ -120,11 +121,11 @@ struct host {
     struct host_former former;
     struct host_hint hint;
     struct host_keys keys;
-    struct host_card card;
+    struct host_status_msg status_msg;
     struct host_balance balance;
     struct busy busy;
     struct pause pause;
-    struct rival_watch rival;
+    struct foreign_cluster_watch foreign_cluster;
     struct steady_clock steady_clock;
 
     struct replica **groups; /* by number */

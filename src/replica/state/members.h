@@ -52,10 +52,10 @@ struct replica_removal {
     uint64_t replaced_ns, replaced_until_ns;
 };
 
-/* ---- reconfig/wish.h ---- */
+/* ---- reconfig/pending_change.h ---- */
 
-struct replica_wish {
-    struct envelope_wish heard; /* id 0: none */
+struct replica_pending_change {
+    struct envelope_pending_change heard; /* id 0: none */
     uint32_t heard_from;
     uint64_t told_id, next_ns;
     enum replica_change_state told_state;

@@ -45,10 +45,10 @@ struct pause {
     struct skein_waitq ended;
 };
 
-/* ---- peer/card.h ---- */
+/* ---- peer/status_msg.h ---- */
 
 /* What this node reports of itself. */
-struct host_card {
+struct host_status_msg {
     struct skein_addr client_addr;        /* where this node's clients connect; port 0: not told */
     char client_host[REPLICA_HOST_BYTES]; /* clients use this instead of the address; or empty */
     uint8_t shortage;
@@ -71,11 +71,11 @@ struct host_former {
     bool two_clusters_said; /* logged once */
 };
 
-/* ---- peer/rival.h ---- */
+/* ---- peer/foreign_cluster.h ---- */
 
-struct rival_watch {
+struct foreign_cluster_watch {
     uint32_t harmless_mask;  /* by place in host->peers: it is new, or in our cluster */
-    uint64_t heard_since_ns; /* when a rival was first heard without interruption */
+    uint64_t heard_since_ns; /* when a foreign cluster was first heard without interruption */
     uint64_t heard_ns;
     bool is_first_start; /* the directory had no log */
 

@@ -46,10 +46,10 @@ struct member_change {
 /* What one group knows of another node; beside host.peers. */
 struct peer_view {
     bool beat_answered;      /* the last tick's beat, so far */
-    bool awaits_append;      /* thrift.h: its own log waits for the next one */
+    bool awaits_append;      /* deferred_append.h: its own log waits for the next one */
     uint32_t beat_rank_next; /* how many answered that one before it */
     uint64_t beat_rank;      /* the same of the beat before; REPLICA_NO_RANK: did not answer */
-    uint64_t accepted_index; /* thrift.h: what it acknowledged last, */
+    uint64_t accepted_index; /* deferred_append.h: what it acknowledged last, */
     uint64_t accepted_order; /* and replica.accepted_count then */
     struct snapshot_send *send;
     uint32_t send_refusals; /* transfers in a row that it did not take to their end */
@@ -82,7 +82,7 @@ struct replica {
     struct replica_writes writes;
     uint64_t leader_since_ns; /* who leads, as far as is known here, last changed */
     uint64_t leader_heard_ns; /* it spoke as the leader, which its node may do no more */
-    uint64_t next_yield_ns;   /* card.h */
+    uint64_t next_yield_ns;   /* status_msg.h */
 
     /* requests */
     struct skein_list queue;
@@ -110,7 +110,7 @@ struct replica {
     uint64_t accepted_count; /* acknowledgements by all of them */
     struct returning writers;
     struct member_change change;
-    struct replica_wish wish;
+    struct replica_pending_change pending_change;
     struct replica_removal removal;
     struct raft_config config; /* as of the last applied entry */
     struct roster roster;      /* as of the last applied entry */

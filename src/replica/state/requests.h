@@ -31,7 +31,7 @@ struct host_forwarding {
     uint64_t session; /* of this process */
 };
 
-/* ---- request/gather.h ---- */
+/* ---- request/group_commit.h ---- */
 
 /* Who is likely to ask again soon (gather.c). */
 struct returning {

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "raft/codec.h"
-#include "replica/membership/genesis.h"
+#include "replica/membership/bootstrap.h"
 #include "replica/membership/peers.h"
 #include "skein/error.h"
 
@@ -12,14 +12,14 @@
 #define FORWARD_WANTS_STAGES 0x40u
 #define FORWARD_HAS_TRACE 0x80u
 #define REPLY_HAS_STAGES 0x80u
-#define CARD_VERSION 6
-#define CARD_VERSION_PIECES 6
-#define CARD_VERSION_HOST 5
-#define CARD_VERSION_TIMING 5
-#define CARD_VERSION_PROCESS 4
-#define CARD_VERSION_EDITION 3
-#define CARD_VERSION_LOAD 2
-#define WISH_VERSION 1
+#define STATUS_MSG_VERSION 6
+#define STATUS_MSG_VERSION_PIECES 6
+#define STATUS_MSG_VERSION_HOST 5
+#define STATUS_MSG_VERSION_TIMING 5
+#define STATUS_MSG_VERSION_PROCESS 4
+#define STATUS_MSG_VERSION_EDITION 3
+#define STATUS_MSG_VERSION_LOAD 2
+#define PENDING_CHANGE_VERSION 1
 
 void
 envelope_begin_raft(struct wire_writer *out, const uint8_t cluster[16])
@@ -324,110 +324,111 @@ envelope_get_roster_at(struct bytes frame, uint8_t out_cluster[16], uint64_t *ou
 }
 
 void
-envelope_put_card(struct wire_writer *out, const struct envelope_card *card)
+envelope_put_status_msg(struct wire_writer *out, const struct envelope_status_msg *status_msg)
 {
-    wire_put_u8(out, ENVELOPE_CARD);
-    wire_put_u8(out, CARD_VERSION);
-    wire_put_u8(out, card->rank);
-    wire_put_raw(out, card->client.ip, sizeof card->client.ip);
-    wire_put_u16(out, card->client.port);
-    wire_put_u64(out, card->load);
-    wire_put_u16(out, card->edition.log);
-    wire_put_u16(out, card->edition.machine);
-    wire_put_u64(out, card->process);
-    wire_put_u64(out, card->named);
-    wire_put_u64(out, card->addressee);
-    wire_put_u64(out, card->first);
-    wire_put_u64(out, card->wall_ms);
-    wire_put_u8(out, card->shortage);
-    wire_put_u8(out, (uint8_t)strlen(card->client_host));
-    wire_put_raw(out, card->client_host, strlen(card->client_host));
-    link_claim_encode(out, &card->claim);
+    wire_put_u8(out, ENVELOPE_STATUS_MSG);
+    wire_put_u8(out, STATUS_MSG_VERSION);
+    wire_put_u8(out, status_msg->rank);
+    wire_put_raw(out, status_msg->client.ip, sizeof status_msg->client.ip);
+    wire_put_u16(out, status_msg->client.port);
+    wire_put_u64(out, status_msg->load);
+    wire_put_u16(out, status_msg->edition.log);
+    wire_put_u16(out, status_msg->edition.machine);
+    wire_put_u64(out, status_msg->process);
+    wire_put_u64(out, status_msg->named);
+    wire_put_u64(out, status_msg->addressee);
+    wire_put_u64(out, status_msg->first);
+    wire_put_u64(out, status_msg->wall_ms);
+    wire_put_u8(out, status_msg->shortage);
+    wire_put_u8(out, (uint8_t)strlen(status_msg->client_host));
+    wire_put_raw(out, status_msg->client_host, strlen(status_msg->client_host));
+    link_claim_encode(out, &status_msg->claim);
 }
 
 int
-envelope_get_card(struct bytes frame, struct envelope_card *out_card)
+envelope_get_status_msg(struct bytes frame, struct envelope_status_msg *out_status_msg)
 {
     struct wire_reader in = wire_reader_of(frame.data, frame.count);
-    struct envelope_card card = {.load = UINT64_MAX, .edition = REPLICA_EDITION_FIRST};
+    struct envelope_status_msg status_msg = {.load = UINT64_MAX, .edition = REPLICA_EDITION_FIRST};
     wire_get_u8(&in);
     uint8_t version = wire_get_u8(&in);
-    card.takes_timing = version >= CARD_VERSION_TIMING;
-    card.takes_pieces = version >= CARD_VERSION_PIECES;
-    card.rank = wire_get_u8(&in);
-    const uint8_t *ip = wire_get_raw(&in, sizeof card.client.ip);
-    card.client.port = wire_get_u16(&in);
-    if (version >= CARD_VERSION_LOAD)
-        card.load = wire_get_u64(&in);
-    if (version >= CARD_VERSION_EDITION) {
-        card.edition.log = wire_get_u16(&in);
-        card.edition.machine = wire_get_u16(&in);
+    status_msg.takes_timing = version >= STATUS_MSG_VERSION_TIMING;
+    status_msg.takes_pieces = version >= STATUS_MSG_VERSION_PIECES;
+    status_msg.rank = wire_get_u8(&in);
+    const uint8_t *ip = wire_get_raw(&in, sizeof status_msg.client.ip);
+    status_msg.client.port = wire_get_u16(&in);
+    if (version >= STATUS_MSG_VERSION_LOAD)
+        status_msg.load = wire_get_u64(&in);
+    if (version >= STATUS_MSG_VERSION_EDITION) {
+        status_msg.edition.log = wire_get_u16(&in);
+        status_msg.edition.machine = wire_get_u16(&in);
     }
-    if (version >= CARD_VERSION_PROCESS) {
-        card.process = wire_get_u64(&in);
-        card.named = wire_get_u64(&in);
-        card.addressee = wire_get_u64(&in);
-        card.first = wire_get_u64(&in);
+    if (version >= STATUS_MSG_VERSION_PROCESS) {
+        status_msg.process = wire_get_u64(&in);
+        status_msg.named = wire_get_u64(&in);
+        status_msg.addressee = wire_get_u64(&in);
+        status_msg.first = wire_get_u64(&in);
     }
-    if (version >= CARD_VERSION_HOST) {
-        card.wall_ms = wire_get_u64(&in);
-        card.shortage = wire_get_u8(&in);
+    if (version >= STATUS_MSG_VERSION_HOST) {
+        status_msg.wall_ms = wire_get_u64(&in);
+        status_msg.shortage = wire_get_u8(&in);
         uint8_t host_bytes = wire_get_u8(&in);
         const char *host = (const char *)wire_get_raw(&in, host_bytes);
         if (in.failed || (host_bytes && !replica_host_is_valid(host, host_bytes)))
             return -SKEIN_EPROTO;
-        memcpy(card.client_host, host, host_bytes);
+        memcpy(status_msg.client_host, host, host_bytes);
     }
-    if (version >= CARD_VERSION)
-        link_claim_decode(&in, &card.claim);
-    bool whole = version > CARD_VERSION ? !in.failed : wire_done(&in);
-    if (!whole || version == 0 || card.rank > RAFT_RANK_MAX || card.edition.log == 0 ||
-        card.edition.machine == 0)
+    if (version >= STATUS_MSG_VERSION)
+        link_claim_decode(&in, &status_msg.claim);
+    bool whole = version > STATUS_MSG_VERSION ? !in.failed : wire_done(&in);
+    if (!whole || version == 0 || status_msg.rank > RAFT_RANK_MAX || status_msg.edition.log == 0 ||
+        status_msg.edition.machine == 0)
         return -SKEIN_EPROTO;
-    memcpy(card.client.ip, ip, sizeof card.client.ip);
-    *out_card = card;
+    memcpy(status_msg.client.ip, ip, sizeof status_msg.client.ip);
+    *out_status_msg = status_msg;
     return 0;
 }
 
 void
-envelope_put_wish(struct wire_writer *out, const struct envelope_wish *wish)
+envelope_put_pending_change(struct wire_writer *out,
+                            const struct envelope_pending_change *pending_change)
 {
-    size_t bytes = strnlen(wish->note, sizeof wish->note - 1);
-    wire_put_u8(out, ENVELOPE_WISH);
-    wire_put_u8(out, WISH_VERSION);
-    wire_put_raw(out, wish->cluster, sizeof wish->cluster);
-    wire_put_u64(out, wish->term);
-    wire_put_u64(out, wish->id);
-    wire_put_u8(out, wish->state);
-    wire_put_u32(out, (uint32_t)-wish->failure);
+    size_t bytes = strnlen(pending_change->note, sizeof pending_change->note - 1);
+    wire_put_u8(out, ENVELOPE_PENDING_CHANGE);
+    wire_put_u8(out, PENDING_CHANGE_VERSION);
+    wire_put_raw(out, pending_change->cluster, sizeof pending_change->cluster);
+    wire_put_u64(out, pending_change->term);
+    wire_put_u64(out, pending_change->id);
+    wire_put_u8(out, pending_change->state);
+    wire_put_u32(out, (uint32_t)-pending_change->failure);
     wire_put_u8(out, (uint8_t)bytes);
-    wire_put_raw(out, wish->note, bytes);
+    wire_put_raw(out, pending_change->note, bytes);
 }
 
 int
-envelope_get_wish(struct bytes frame, struct envelope_wish *out_wish)
+envelope_get_pending_change(struct bytes frame, struct envelope_pending_change *out_pending_change)
 {
     struct wire_reader in = wire_reader_of(frame.data, frame.count);
-    struct envelope_wish wish = {0};
+    struct envelope_pending_change pending_change = {0};
     wire_get_u8(&in);
     uint8_t version = wire_get_u8(&in);
-    const uint8_t *cluster = wire_get_raw(&in, sizeof wish.cluster);
-    wish.term = wire_get_u64(&in);
-    wish.id = wire_get_u64(&in);
-    wish.state = wire_get_u8(&in);
+    const uint8_t *cluster = wire_get_raw(&in, sizeof pending_change.cluster);
+    pending_change.term = wire_get_u64(&in);
+    pending_change.id = wire_get_u64(&in);
+    pending_change.state = wire_get_u8(&in);
     uint32_t failure = wire_get_u32(&in);
     uint8_t bytes = wire_get_u8(&in);
     const uint8_t *note = wire_get_raw(&in, bytes);
-    if (!wire_done(&in) || version != WISH_VERSION || wish.id == 0 || failure > INT32_MAX ||
-        bytes >= sizeof wish.note)
+    if (!wire_done(&in) || version != PENDING_CHANGE_VERSION || pending_change.id == 0 ||
+        failure > INT32_MAX || bytes >= sizeof pending_change.note)
         return -SKEIN_EPROTO;
     for (uint8_t i = 0; i < bytes; i++)
         if (note[i] < ' ')
             return -SKEIN_EPROTO;
-    memcpy(wish.cluster, cluster, sizeof wish.cluster);
-    memcpy(wish.note, note, bytes);
-    wish.failure = -(int)failure;
-    *out_wish = wish;
+    memcpy(pending_change.cluster, cluster, sizeof pending_change.cluster);
+    memcpy(pending_change.note, note, bytes);
+    pending_change.failure = -(int)failure;
+    *out_pending_change = pending_change;
     return 0;
 }
 
@@ -468,10 +469,10 @@ envelope_check(struct bytes frame)
         return -SKEIN_EPROTO;
     struct envelope_chunk chunk;
     struct envelope_ack ack;
-    struct genesis_message genesis;
+    struct bootstrap_message bootstrap;
     uint8_t former[16], cluster[16];
-    struct envelope_card card;
-    struct envelope_wish wish;
+    struct envelope_status_msg status_msg;
+    struct envelope_pending_change pending_change;
     struct roster roster;
     struct wire_reader in = wire_reader_of(frame.data + 1, frame.count - 1);
     switch (frame.data[0]) {
@@ -484,16 +485,16 @@ envelope_check(struct bytes frame)
         return envelope_get_chunk(frame, &chunk);
     case ENVELOPE_SNAP_ACK:
         return envelope_get_ack(frame, &ack);
-    case ENVELOPE_GENESIS:
-        return genesis_decode(&in, &genesis);
+    case ENVELOPE_BOOTSTRAP:
+        return bootstrap_decode(&in, &bootstrap);
     case ENVELOPE_BEAT:
         return frame.count == 1 || frame.count == 3 ? 0 : -SKEIN_EPROTO;
     case ENVELOPE_RECOVERED:
         return envelope_get_recovered(frame, former, cluster);
-    case ENVELOPE_CARD:
-        return envelope_get_card(frame, &card);
-    case ENVELOPE_WISH:
-        return envelope_get_wish(frame, &wish);
+    case ENVELOPE_STATUS_MSG:
+        return envelope_get_status_msg(frame, &status_msg);
+    case ENVELOPE_PENDING_CHANGE:
+        return envelope_get_pending_change(frame, &pending_change);
     case ENVELOPE_ROSTER:
         return envelope_get_roster(frame, cluster, &roster);
     case ENVELOPE_ROSTER_AT:

@@ -26,14 +26,14 @@ enum envelope_kind {
     ENVELOPE_FORWARD_REPLY,
     ENVELOPE_SNAP_CHUNK,
     ENVELOPE_SNAP_ACK,
-    ENVELOPE_GENESIS,
-    ENVELOPE_BEAT,      /* when all groups sleep, and before long work (replica/send/busy.h) */
-    ENVELOPE_RECOVERED, /* to those who were left behind (replica/peer/former.h) */
-    ENVELOPE_CARD,      /* replica/peer/card.h */
-    ENVELOPE_WISH,      /* replica/reconfig/wish.h */
-    ENVELOPE_ROSTER,    /* replica/reconfig/hint.h */
-    ENVELOPE_ROSTER_AT, /* replica/reconfig/keys.h */
-    ENVELOPE_SIDE       /* replica/control/side.c */
+    ENVELOPE_BOOTSTRAP,
+    ENVELOPE_BEAT,           /* when all groups sleep, and before long work (replica/send/busy.h) */
+    ENVELOPE_RECOVERED,      /* to those who were left behind (replica/peer/former.h) */
+    ENVELOPE_STATUS_MSG,     /* replica/peer/status_msg.h */
+    ENVELOPE_PENDING_CHANGE, /* replica/reconfig/pending_change.h */
+    ENVELOPE_ROSTER,         /* replica/reconfig/hint.h */
+    ENVELOPE_ROSTER_AT,      /* replica/reconfig/keys.h */
+    ENVELOPE_SIDE            /* replica/control/side.c */
 };
 
 #define ENVELOPE_SIDE_HEADER_BYTES 17u
@@ -182,7 +182,7 @@ int envelope_get_recovered(struct bytes frame, uint8_t out_former[16],
  * load | u16 log | u16 machine | u64 process | u64 named | u64 addressee | u64 first. Version 1
  * ends with the port, version 2 with the load; both are of edition 1.1; version 3 ends with the
  * edition; what later ones have behind this is skipped. */
-struct envelope_card {
+struct envelope_status_msg {
     bool takes_timing; /* decoded only: from version 5 on, see struct envelope_forward */
     bool takes_pieces; /* decoded only: from version 6 on, see ENVELOPE_PIECE */
     uint8_t rank;      /* up to RAFT_RANK_MAX */
@@ -191,7 +191,7 @@ struct envelope_card {
     struct replica_edition edition; /* that the sender reads */
     /* twin.h; each 0: not told */
     uint64_t process;   /* the sender */
-    uint64_t named;     /* whom the addressee's last card was for */
+    uint64_t named;     /* whom the addressee's last status message was for */
     uint64_t addressee; /* the process that this is for */
     uint64_t first;     /* ... and that one was there before it and lives; 0: none */
     uint64_t wall_ms;   /* the sender's clock (trusted_time.h); 0: not reported */
@@ -199,12 +199,13 @@ struct envelope_card {
     char client_host[REPLICA_HOST_BYTES]; /* replaces the address of client; or empty */
     struct link_claim claim;              /* from version 6 on */
 };
-void envelope_put_card(struct wire_writer *out, const struct envelope_card *card);
-int envelope_get_card(struct bytes frame, struct envelope_card *out_card) SKEIN_MUST_CHECK;
+void envelope_put_status_msg(struct wire_writer *out, const struct envelope_status_msg *status_msg);
+int envelope_get_status_msg(struct bytes frame,
+                            struct envelope_status_msg *out_status_msg) SKEIN_MUST_CHECK;
 
 /* u8 kind | u8 version 1 | 16 cluster | u64 term | u64 id | u8 state | u32 failure | u8 bytes |
  * note, for a person */
-struct envelope_wish {
+struct envelope_pending_change {
     uint8_t cluster[16];
     uint64_t term; /* in which its sender led when it last came on */
     uint64_t id;   /* not 0 */
@@ -212,9 +213,12 @@ struct envelope_wish {
     int failure;   /* negative; 0: none. On the wire without its sign */
     char note[201];
 };
-void envelope_put_wish(struct wire_writer *out, const struct envelope_wish *wish);
-/* envelope_get_wish - the note has no byte below a blank. */
-int envelope_get_wish(struct bytes frame, struct envelope_wish *out_wish) SKEIN_MUST_CHECK;
+void envelope_put_pending_change(struct wire_writer *out,
+                                 const struct envelope_pending_change *pending_change);
+/* envelope_get_pending_change - the note has no byte below a blank. */
+int
+envelope_get_pending_change(struct bytes frame,
+                            struct envelope_pending_change *out_pending_change) SKEIN_MUST_CHECK;
 
 /* u8 kind | 16 cluster | a roster (replica/membership/roster.h) */
 void envelope_put_roster(struct wire_writer *out, const uint8_t cluster[16],

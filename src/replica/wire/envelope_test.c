@@ -169,24 +169,24 @@ check_whole(struct wire_writer *out)
 }
 
 static void
-test_card(void **state)
+test_status_msg(void **state)
 {
     (void)state;
     struct wire_writer out = {0};
-    const struct envelope_card card = {.rank = 3,
-                                       .client = {.ip = {[15] = 1}, .port = 7001},
-                                       .edition = {1, 5},
-                                       .process = 7,
-                                       .first = 78};
-    struct envelope_card back;
-    envelope_put_card(&out, &card);
-    assert_int_equal(envelope_get_card(bytes_borrow(out.data, out.count), &back), 0);
+    const struct envelope_status_msg status_msg = {.rank = 3,
+                                                   .client = {.ip = {[15] = 1}, .port = 7001},
+                                                   .edition = {1, 5},
+                                                   .process = 7,
+                                                   .first = 78};
+    struct envelope_status_msg back;
+    envelope_put_status_msg(&out, &status_msg);
+    assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &back), 0);
     assert_int_equal(back.rank, 3);
     assert_int_equal(back.client.port, 7001);
     assert_int_equal(back.edition.machine, 5);
     assert_int_equal(back.process, 7);
     assert_int_equal(back.first, 78);
-    assert_memory_equal(back.client.ip, card.client.ip, sizeof card.client.ip);
+    assert_memory_equal(back.client.ip, status_msg.client.ip, sizeof status_msg.client.ip);
     check_whole(&out);
     out.data[1] = 7; /* a later one has something behind it, which is skipped */
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), 0);
@@ -194,11 +194,11 @@ test_card(void **state)
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
     out.count -= 60; /* the third one with the edition */
     out.data[1] = 3;
-    assert_int_equal(envelope_get_card(bytes_borrow(out.data, out.count), &back), 0);
+    assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &back), 0);
     assert_int_equal(back.process, 0);
     out.data[1] = 1;
     out.count -= 12;
-    assert_int_equal(envelope_get_card(bytes_borrow(out.data, out.count), &back), 0);
+    assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &back), 0);
     assert_int_equal(back.edition.machine, 1);
     out.data[2] = RAFT_RANK_MAX + 1;
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
@@ -207,7 +207,7 @@ test_card(void **state)
 
 /* Version 5 as it is on the wire. It must be read for ever. */
 static void
-test_card_sample(void **state)
+test_status_msg_sample(void **state)
 {
     static const char sample[] = "\x05\x03"
                                  "\0\0\0\0\0\0\0\0\0\0\xff\xff\x0a\0\0\x01\x59\x1b"
@@ -217,24 +217,24 @@ test_card_sample(void **state)
                                  "\x00\x10\xa5\xd4\xe8\0\0\0\x02\x04"
                                  "db-1";
     struct wire_writer out = {0};
-    struct envelope_card card;
-    wire_put_u8(&out, ENVELOPE_CARD);
+    struct envelope_status_msg status_msg;
+    wire_put_u8(&out, ENVELOPE_STATUS_MSG);
     wire_put_raw(&out, sample, sizeof sample - 1);
-    assert_int_equal(envelope_get_card(bytes_borrow(out.data, out.count), &card), 0);
-    assert_int_equal(card.client.port, 7001);
-    assert_int_equal(card.first, 4);
-    assert_int_equal(card.wall_ms, 1000000000000);
-    assert_int_equal(card.shortage, 2);
-    assert_string_equal(card.client_host, "db-1");
-    assert_true(card.takes_timing && !card.takes_pieces);
+    assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
+    assert_int_equal(status_msg.client.port, 7001);
+    assert_int_equal(status_msg.first, 4);
+    assert_int_equal(status_msg.wall_ms, 1000000000000);
+    assert_int_equal(status_msg.shortage, 2);
+    assert_string_equal(status_msg.client_host, "db-1");
+    assert_true(status_msg.takes_timing && !status_msg.takes_pieces);
     out.data[out.count - 1] = '\n'; /* the name goes into replies */
     assert_int_equal(envelope_check(bytes_borrow(out.data, out.count)), -SKEIN_EPROTO);
     out.data[out.count - 1] = '1';
     out.data[1] = 6; /* version 6 adds the claim */
     wire_put_raw(&out, "0123456789abcdef\x01", 17);
-    assert_int_equal(envelope_get_card(bytes_borrow(out.data, out.count), &card), 0);
-    assert_memory_equal(card.claim.cluster, "0123456789abcdef", 16);
-    assert_true(card.claim.serves && !card.claim.yields && card.takes_pieces);
+    assert_int_equal(envelope_get_status_msg(bytes_borrow(out.data, out.count), &status_msg), 0);
+    assert_memory_equal(status_msg.claim.cluster, "0123456789abcdef", 16);
+    assert_true(status_msg.claim.serves && !status_msg.claim.yields && status_msg.takes_pieces);
     out.data[1] = 5;
     for (size_t bytes = REPLICA_HOST_BYTES - 1; bytes <= REPLICA_HOST_BYTES; bytes++) {
         out.count = sizeof sample - sizeof "db-1";
@@ -247,20 +247,20 @@ test_card_sample(void **state)
 }
 
 static void
-test_wish(void **state)
+test_pending_change(void **state)
 {
     (void)state;
     struct wire_writer out = {0};
-    const struct envelope_wish wish = {.cluster = {3, 4},
-                                       .term = 7,
-                                       .id = 9,
-                                       .state = 3,
-                                       .failure = -SKEIN_ENOTLEADER,
-                                       .note = "why not"};
-    struct envelope_wish back;
-    envelope_put_wish(&out, &wish);
-    assert_int_equal(envelope_get_wish(bytes_borrow(out.data, out.count), &back), 0);
-    assert_memory_equal(back.cluster, wish.cluster, sizeof wish.cluster);
+    const struct envelope_pending_change pending_change = {.cluster = {3, 4},
+                                                           .term = 7,
+                                                           .id = 9,
+                                                           .state = 3,
+                                                           .failure = -SKEIN_ENOTLEADER,
+                                                           .note = "why not"};
+    struct envelope_pending_change back;
+    envelope_put_pending_change(&out, &pending_change);
+    assert_int_equal(envelope_get_pending_change(bytes_borrow(out.data, out.count), &back), 0);
+    assert_memory_equal(back.cluster, pending_change.cluster, sizeof pending_change.cluster);
     assert_int_equal(back.term, 7);
     assert_int_equal(back.id, 9);
     assert_int_equal(back.state, 3);
@@ -429,9 +429,9 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_timing_samples),
-        cmocka_unit_test(test_card),
-        cmocka_unit_test(test_card_sample),
-        cmocka_unit_test(test_wish),
+        cmocka_unit_test(test_status_msg),
+        cmocka_unit_test(test_status_msg_sample),
+        cmocka_unit_test(test_pending_change),
         cmocka_unit_test(test_garbage),
         cmocka_unit_test(test_broken_frames),
         cmocka_unit_test(test_frames),

@@ -98,7 +98,7 @@ put_identity(size_t name_bytes, uint32_t member_count)
     put_name(name_bytes);
     wire_put_u32(&out, 1);
     wire_put_u64(&out, 1);
-    wire_put_u8(&out, GENESIS_JOINING | 0x80);
+    wire_put_u8(&out, BOOTSTRAP_JOINING | 0x80);
     wire_put_u8(&out, 1);
     put_map(member_count);
     wire_put_u64(&out, 7);
@@ -124,7 +124,7 @@ test_identity(void **state)
     expect_field(2, 4, 1, 0);
     expect_field(6, 8, ID_MAX, ID_MAX + 1);
     expect_field(6, 8, 1, 0);
-    expect_field(14, 1, GENESIS_JOINING, GENESIS_JOINING + 1);
+    expect_field(14, 1, BOOTSTRAP_JOINING, BOOTSTRAP_JOINING + 1);
     expect_field(33, 6, 1, 0);
     expect_field(39, 2, 1, 0);
     expect_field(39, 2, 1, 2);
@@ -139,10 +139,10 @@ takes_envelope(struct bytes data)
 }
 
 static void
-put_genesis(size_t name_bytes, uint32_t node_count)
+put_bootstrap(size_t name_bytes, uint32_t node_count)
 {
     begin(takes_envelope);
-    wire_put_raw(&out, (const uint8_t[]){ENVELOPE_GENESIS, 2, GENESIS_MEMBER, 0, 1}, 5);
+    wire_put_raw(&out, (const uint8_t[]){ENVELOPE_BOOTSTRAP, 2, BOOTSTRAP_MEMBER, 0, 1}, 5);
     wire_put_raw(&out, zeros, 31);
     put_name(name_bytes);
     wire_put_u8(&out, (uint8_t)node_count);
@@ -156,15 +156,15 @@ static void
 test_bootstrap_message(void **state)
 {
     for (uint32_t count = 0; count <= 65; count++) {
-        put_genesis(count, 1);
+        put_bootstrap(count, 1);
         assert_int_equal(is_taken(), count >= 1 && count <= 64);
-        put_genesis(1, count);
+        put_bootstrap(1, count);
         assert_int_equal(is_taken(), count >= 1 && count <= 15);
     }
-    put_genesis(1, 2);
+    put_bootstrap(1, 2);
     expect_whole(0);
     expect_field(1, 1, 2, 1);
-    expect_field(2, 1, GENESIS_JOINING, GENESIS_JOINING + 1);
+    expect_field(2, 1, BOOTSTRAP_JOINING, BOOTSTRAP_JOINING + 1);
     expect_field(3, 1, 1, 2);
     expect_field(4, 8, ID_MAX, ID_MAX + 1);
     expect_field(37, 1, 1, 0);
@@ -189,7 +189,7 @@ test_other_envelopes(void **state)
                                    .snapshot = {1, 1, raft_config_of((uint64_t[]){9}, 1)},
                                    .file = {.index = 1, .file_bytes = 2 * ENVELOPE_CHUNK_BYTES},
                                    .data = bytes_borrow(zeros, ENVELOPE_CHUNK_BYTES)};
-    struct envelope_wish wish = {.id = 1};
+    struct envelope_pending_change pending_change = {.id = 1};
     const struct roster roster = roster_of(REPLICA_NODES_MAX);
     begin(takes_envelope);
     envelope_put_chunk(&out, &chunk);
@@ -201,8 +201,8 @@ test_other_envelopes(void **state)
     assert_false(is_taken());
 
     begin(takes_envelope);
-    memset(wish.note, 'n', sizeof wish.note);
-    envelope_put_wish(&out, &wish);
+    memset(pending_change.note, 'n', sizeof pending_change.note);
+    envelope_put_pending_change(&out, &pending_change);
     expect_whole(0);
     assert_int_equal(out.data[39]++, 200);
     wire_put_u8(&out, 'n');

@@ -181,7 +181,7 @@ is_callable(const struct kv_script_host *host, const struct kv_command *command)
                strcmp(command->name, "ping") == 0 || strcmp(command->name, "echo") == 0 ||
                asks_the_server(command);
     return !command->script && (command->kind == KV_READ || kv_command_has_keys(command) ||
-                                command->spread == KV_SPREAD_ANYWHERE || host->exec->admin ||
+                                command->scatter == KV_SCATTER_ANYWHERE || host->exec->admin ||
                                 host->exec->rules.count > 0);
 }
 

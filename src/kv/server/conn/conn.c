@@ -24,28 +24,28 @@
 static int
 send_pending(struct kv_conn *conn)
 {
-    return conn_buffer_send(conn, skein_coarse_now_ns() + conn->face->options.send_timeout_ns);
+    return conn_buffer_send(conn, skein_coarse_now_ns() + conn->server->options.send_timeout_ns);
 }
 
 int
 kv_conn_submit(struct kv_conn *conn, struct kv_slots slots, bool write, struct bytes command,
                struct bytes *out_reply)
 {
-    struct kv_face *face = conn->face;
+    struct kv_server *server = conn->server;
     struct replica_call call = kv_conn_call(conn, write, command);
     uint64_t begun_ns = skein_coarse_now_ns();
     struct kv_measure measure;
-    face->waiting_count++;
+    server->waiting_count++;
     kv_measure_begin(&measure, begun_ns);
-    int rc = kv_submit(face, slots, &call, begun_ns + face->options.command_timeout_ns);
+    int rc = kv_submit(server, slots, &call, begun_ns + server->options.command_timeout_ns);
     if (rc == -SKEIN_EMOVED || (rc == 0 && kv_reply_is_elsewhere(call.reply))) {
         bytes_unref(&call.reply);
-        rc = kv_txn_submit(conn, &call, begun_ns + face->options.command_timeout_ns);
+        rc = kv_txn_submit(conn, &call, begun_ns + server->options.command_timeout_ns);
     }
     uint64_t ended_ns = skein_coarse_now_ns();
     *out_reply = call.reply;
-    face->waiting_count--;
-    kv_face_metrics_batch(face, write, ended_ns - begun_ns);
+    server->waiting_count--;
+    kv_server_metrics_batch(server, write, ended_ns - begun_ns);
     kv_measure_end_batch(&measure, conn, command, 0, rc, ended_ns);
     return rc;
 }
@@ -65,7 +65,7 @@ execute_measured(struct kv_local *local, const struct kv_command *command,
     else
         kv_conn_run_local(local, command, argv, argc);
     kv_measure_end_command(&measure, conn);
-    conn->face->command_stats.rows[kv_stats_row(command)].took_ns += skein_now_ns() - begun_ns;
+    conn->server->command_stats.rows[kv_stats_row(command)].took_ns += skein_now_ns() - begun_ns;
 }
 
 /* In RESP2 a subscriber could not tell a reply from a message. */
@@ -107,7 +107,7 @@ carry_out(struct kv_conn *conn, const struct kv_command *command, bool arity_ok)
         return 0;
     if (arity_ok && command->kind == KV_LOCAL)
         kv_conn_audit_early(conn, command, argv, argc);
-    struct kv_local local = {.face = conn->face, .conn = conn, .out = conn_buffer_out(conn)};
+    struct kv_local local = {.server = conn->server, .conn = conn, .out = conn_buffer_out(conn)};
     if (!command)
         kv_reply_unknown_command(local.out, argv, argc);
     else if (kv_local_is_memory_stats(argv, argc) && !only_listens(conn))
@@ -122,10 +122,10 @@ carry_out(struct kv_conn *conn, const struct kv_command *command, bool arity_ok)
 }
 
 static bool
-is_too_new(const struct kv_face *face, const struct kv_arg *argv, uint32_t argc)
+is_too_new(const struct kv_server *server, const struct kv_arg *argv, uint32_t argc)
 {
     uint8_t edition = kv_edition_of(argv, argc);
-    return edition > 1 && edition > kv_face_edition(face);
+    return edition > 1 && edition > kv_server_edition(server);
 }
 
 bool
@@ -137,14 +137,14 @@ kv_conn_too_new(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
 bool
 kv_conn_lacks_edition(struct kv_conn *conn, uint8_t edition)
 {
-    uint64_t deadline_ns = skein_deadline_in(conn->face->options.command_timeout_ns);
+    uint64_t deadline_ns = skein_deadline_in(conn->server->options.command_timeout_ns);
     if (edition <= 1)
         return false;
-    while (edition > kv_face_edition(conn->face) && skein_now_ns() < deadline_ns &&
-           kv_face_edition_comes(conn->face, edition))
+    while (edition > kv_server_edition(conn->server) && skein_now_ns() < deadline_ns &&
+           kv_server_edition_comes(conn->server, edition))
         if (skein_sleep(skein_deadline_in(EDITION_LOOK_NS)) < 0)
             break;
-    if (edition <= kv_face_edition(conn->face))
+    if (edition <= kv_server_edition(conn->server))
         return false;
     kv_reply_error(conn_buffer_out(conn), KV_REPLY_NOTYET);
     return true;
@@ -155,7 +155,7 @@ needs_own_turn(const struct kv_conn *conn, const struct kv_command *command)
 {
     const struct kv_resp *parser = &conn->parser;
     return (command->blocks && kv_conn_may_block(command, parser->argv, parser->argc)) ||
-           is_too_new(conn->face, parser->argv, parser->argc);
+           is_too_new(conn->server, parser->argv, parser->argc);
 }
 
 static bool
@@ -183,15 +183,15 @@ handle_data(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
         kv_conn_audit_early(conn, command, argv, argc);
     if (conn->tracker)
         kv_tracking_note(conn, command, argv, argc);
-    bool saves_spare = conn->face->layout->epoch && changes_functions(command, argv);
+    bool saves_spare = conn->server->layout->epoch && changes_functions(command, argv);
     rc = saves_spare ? KV_TURN_SEVERAL : kv_turn_add(conn, turn, command, argv, argc);
     if (rc != KV_TURN_SEVERAL || (rc = kv_turn_end(conn, turn)) < 0)
         return rc;
     size_t mark = conn_buffer_pending(conn);
-    kv_conn_spread(conn, 0, 0, command, argv, argc);
+    kv_conn_scatter(conn, 0, 0, command, argv, argc);
     conn_buffer_count_reply(conn, command, mark, false);
     if (saves_spare)
-        (void)kv_functions_save_spare(conn->face->partitions, &conn->face->options.limits);
+        (void)kv_functions_save_spare(conn->server->partitions, &conn->server->options.limits);
     return conn_buffer_send_if_long(conn);
 }
 
@@ -210,7 +210,7 @@ drop_http_client(struct kv_conn *conn)
     char text[NET_ADDR_TEXT_BYTES];
     obs_log(OBS_WARN, "kv", "closing a connection that sent an HTTP request", "client=%s",
             net_addr_format(&conn->peer, text));
-    conn->face->stats.protocol_errors++;
+    conn->server->stats.protocol_errors++;
     conn->closing = true;
 }
 
@@ -233,8 +233,8 @@ count_command(struct kv_conn *conn, const struct kv_command *command)
 {
     conn->commands++;
     conn->last = command ? command : conn->last;
-    kv_face_count_command(conn->face, conn->active_ns);
-    kv_face_metrics_command(conn->face, command);
+    kv_server_count_command(conn->server, conn->active_ns);
+    kv_server_metrics_command(conn->server, command);
 }
 
 /* Replies, and returns 1, if the command of the machine is not to run here and now. */
@@ -274,11 +274,11 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
         (conn->user.preset == KV_PRESET_ADMIN && command && command->kind != KV_LOCAL) ||
         kv_conn_permit(conn, &command);
     bool arity_ok = permitted && command && kv_command_arity_ok(command, parser->argc);
-    if (arity_ok && conn->face->pubsub.monitors && !strstr(command->flags, "admin"))
+    if (arity_ok && conn->server->pubsub.monitors && !strstr(command->flags, "admin"))
         kv_monitor_feed(conn);
     if (arity_ok)
         command = kv_conn_script(conn, command);
-    if (conn->face->pause.until_ns && arity_ok && kv_conn_is_paused(conn, command)) {
+    if (conn->server->pause.until_ns && arity_ok && kv_conn_is_paused(conn, command)) {
         int status = kv_turn_end(conn, turn);
         if (status < 0 || (status = kv_conn_await_unpause(conn, command)) < 0)
             return status;
@@ -297,7 +297,7 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
         return runs || rc < 0 ? rc : 0;
     rc = kv_turn_end(conn, turn);
     if (conn->tracker && arity_ok && command->local == kv_local_ping && !conn->multi.open)
-        kv_follower_catch_up(conn->face);
+        kv_follower_catch_up(conn->server);
     if (arity_ok && command->local == kv_local_unsubscribe && !conn->multi.open)
         kv_conn_await_messages(conn);
     kv_conn_push_flush(conn);
@@ -314,21 +314,21 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
 
 /* Whether another shard can run or queue @command, which has a valid arity. */
 static bool
-may_run_lent(struct kv_conn *conn, const struct kv_command *command)
+may_run_migrated(struct kv_conn *conn, const struct kv_command *command)
 {
     const struct kv_resp *parser = &conn->parser;
     if (command->kind == KV_LOCAL)
         return command->local != kv_local_evalsha &&
                (command->local != kv_local_exec ||
                 (!conn->multi.locals.count && !conn->multi.audited));
-    return !is_too_new(conn->face, parser->argv, parser->argc) &&
+    return !is_too_new(conn->server, parser->argv, parser->argc) &&
            !(kv_conn_wants_redirects(conn) && kv_conn_is_misplaced(conn, command)) &&
            kv_conn_has_room(conn, command, parser->argv, parser->argc);
 }
 
-/* On another shard, anything but the common case ends the loan and is left for shard 0. */
+/* On another shard, anything but the common case ends the migration and is left for shard 0. */
 static int
-handle_lent_command(struct kv_conn *conn, struct kv_turn *turn)
+handle_migrated_command(struct kv_conn *conn, struct kv_turn *turn)
 {
     struct kv_resp *parser = &conn->parser;
     const struct kv_command *command = kv_command_find(parser->argv[0]);
@@ -344,10 +344,10 @@ handle_lent_command(struct kv_conn *conn, struct kv_turn *turn)
     const struct kv_arg sent[] = {parser->argv[0], parser->argv[evaluates]};
     if (runs && command->local == kv_local_evalsha)
         command = kv_conn_script(conn, command);
-    if (!runs || !may_run_lent(conn, command)) {
+    if (!runs || !may_run_migrated(conn, command)) {
         parser->argv[0] = sent[0];
         parser->argv[evaluates] = sent[1];
-        conn->is_parsed = conn->loan->is_over = true;
+        conn->is_parsed = conn->migration->is_over = true;
         return 0;
     }
     count_command(conn, command);
@@ -381,8 +381,8 @@ count_plain_read(struct kv_conn *conn, uint64_t command_count)
 {
     uint64_t count = conn->plain_count + 1;
     if (conn->plain_count > 0)
-        count += command_count / KV_LOAN_COMMANDS_PER_READ;
-    conn->plain_count = count < KV_LOAN_READS_MIN ? (uint32_t)count : KV_LOAN_READS_MIN;
+        count += command_count / KV_MIGRATION_COMMANDS_PER_READ;
+    conn->plain_count = count < KV_MIGRATION_READS_MIN ? (uint32_t)count : KV_MIGRATION_READS_MIN;
 }
 
 /* Everything that has been received: commands, then what is wrong with the stream, if anything. */
@@ -394,14 +394,14 @@ handle_received(struct kv_conn *conn)
     int rc = 0;
     int parsed = 1;
     uint64_t earlier_commands = conn->commands;
-    skein_assert(!conn->executing && !conn->receiving && !conn->is_lent);
+    skein_assert(!conn->executing && !conn->receiving && !conn->is_migrated);
     skein_assert(!conn->tracker || !conn->tracker->has_written);
     conn->executing = true;
-    if (!conn->loan) {
-        kv_access_follow(conn->face, false);
+    if (!conn->migration) {
+        kv_access_follow(conn->server, false);
         kv_conn_follow_rules(conn);
     }
-    while (!conn->closing && (!conn->face->stopping || turn.count)) {
+    while (!conn->closing && (!conn->server->stopping || turn.count)) {
         size_t consumed = 0;
         if (!conn->is_parsed)
             parsed = kv_resp_next(&conn->parser, conn->in + conn->in_begin,
@@ -410,8 +410,8 @@ handle_received(struct kv_conn *conn)
         conn->in_begin += consumed;
         if (parsed <= 0)
             break;
-        rc = conn->loan ? handle_lent_command(conn, &turn) : handle_command(conn, &turn);
-        if (!conn->loan)
+        rc = conn->migration ? handle_migrated_command(conn, &turn) : handle_command(conn, &turn);
+        if (!conn->migration)
             bytes_unref(&conn->block_rest.batch);
         if (conn->tracker && !conn->multi.open && conn->last->local != kv_local_client)
             conn->tracker->has_chosen = false;
@@ -426,16 +426,16 @@ handle_received(struct kv_conn *conn)
     if (rc == 0)
         rc = flushed;
     if (rc == 0 && parsed < 0) {
-        conn->face->stats.protocol_errors++;
+        conn->server->stats.protocol_errors++;
         conn->closing = true;
         kv_reply_error(conn_buffer_out(conn), conn->parser.error);
     }
-    if (rc == 0 && !conn->closing && (conn->guest_until_ns || conn->commands == 0))
+    if (rc == 0 && !conn->closing && (conn->unauthenticated_until_ns || conn->commands == 0))
         kv_conn_check_input(conn);
     /* A client that has written must not find the old value in its cache afterwards. */
     if (conn->tracker && conn->tracker->has_written) {
         conn->tracker->has_written = false;
-        kv_follower_catch_up(conn->face);
+        kv_follower_catch_up(conn->server);
     }
     skein_assert(conn->executing && !conn->receiving && !conn->block && !conn->replaying);
     conn->executing = false;
@@ -456,7 +456,8 @@ receive(struct kv_conn *conn)
     }
     conn->active_ns = skein_coarse_now_ns(); /* the last command may have taken long */
     bool big = conn_buffer_is_big(conn);
-    uint64_t deadline_ns = conn->guest_until_ns ? conn->guest_until_ns : SKEIN_NEVER;
+    uint64_t deadline_ns =
+        conn->unauthenticated_until_ns ? conn->unauthenticated_until_ns : SKEIN_NEVER;
     conn->receiving = true;
     size_t room_bytes = conn->in_capacity - conn->in_end;
     ssize_t n = conn->ahead.count
@@ -474,7 +475,8 @@ receive(struct kv_conn *conn)
                               conn->in_capacity - conn->in_end, deadline_ns);
     }
     conn->receiving = false;
-    conn->face->access.guest_drop_count += n == -SKEIN_ETIMEDOUT && conn->guest_until_ns;
+    conn->server->access.unauthenticated_drop_count +=
+        n == -SKEIN_ETIMEDOUT && conn->unauthenticated_until_ns;
     if (n > 0)
         conn_buffer_received(conn, (size_t)n);
     return n;
@@ -482,7 +484,7 @@ receive(struct kv_conn *conn)
 
 /* The end of the stream and a full buffer are left for shard 0 to find again. */
 static ssize_t
-receive_lent(struct kv_conn *conn)
+receive_migrated(struct kv_conn *conn)
 {
     if (conn_buffer_room(conn) < 0)
         return 0;
@@ -490,32 +492,32 @@ receive_lent(struct kv_conn *conn)
     ssize_t n = conn->ahead.count
                     ? (ssize_t)kv_conn_take_ahead(conn, conn->in + conn->in_end, room_bytes)
                     : skein_stream_read(conn->stream, conn->in + conn->in_end, room_bytes,
-                                        skein_coarse_now_ns() + KV_LOAN_IDLE_NS);
+                                        skein_coarse_now_ns() + KV_MIGRATION_IDLE_NS);
     if (n > 0)
         conn_buffer_received(conn, (size_t)n);
     return n == -SKEIN_ETIMEDOUT ? 0 : n;
 }
 
 int
-kv_conn_serve_loan(struct kv_conn *conn)
+kv_conn_serve_migration(struct kv_conn *conn)
 {
-    const struct kv_loan *loan = conn->loan;
+    const struct kv_migration *migration = conn->migration;
     bool had_company = false;
     int rc = 0;
     skein_assert(conn->plain_count > 0 && conn->active_ns > 0);
     skein_assert(list_is_linked(&conn->link)); /* or a new map would not reach it while it blocks */
-    while (rc == 0 && !loan->is_over && !conn->closing) {
-        ssize_t n = receive_lent(conn);
-        if (n <= 0 ||
-            atomic_load_explicit(conn->face->recalls, memory_order_relaxed) != loan->recall_count) {
+    while (rc == 0 && !migration->is_over && !conn->closing) {
+        ssize_t n = receive_migrated(conn);
+        if (n <= 0 || atomic_load_explicit(conn->server->recalls, memory_order_relaxed) !=
+                          migration->recall_count) {
             conn->plain_count = 0;
             return n < 0 ? (int)n : 0;
         }
-        if (conn->active_ns >= loan->until_ns) {
+        if (conn->active_ns >= migration->until_ns) {
             conn->was_busy = had_company;
             break;
         }
-        had_company |= conn->face->waiting_count > 0;
+        had_company |= conn->server->waiting_count > 0;
         rc = handle_received(conn);
     }
     return rc;
@@ -544,12 +546,12 @@ static void
 conn_main(void *arg)
 {
     struct kv_conn *conn = arg;
-    struct kv_face *face = conn->face;
+    struct kv_server *server = conn->server;
     ssize_t n = 1;
     int rc = kv_conn_secure(conn);
-    while (!conn->closing && !face->stopping && rc == 0 && (n = receive(conn)) > 0) {
+    while (!conn->closing && !server->stopping && rc == 0 && (n = receive(conn)) > 0) {
         rc = handle_received(conn);
-        while (rc == 0 && kv_conn_may_lend(conn) && (rc = kv_conn_lend(conn)) == 0)
+        while (rc == 0 && kv_conn_may_migrate(conn) && (rc = kv_conn_migrate(conn)) == 0)
             rc = handle_received(conn);
         rc = rc > 0 ? 0 : rc;
     }
@@ -557,37 +559,38 @@ conn_main(void *arg)
     kv_conn_push_close(conn);
     if (rc == 0 && n > 0)
         linger(conn);
-    skein_assert(!conn->receiving && !conn->sending && !conn->is_lent && !conn->listener_loan);
+    skein_assert(!conn->receiving && !conn->sending && !conn->is_migrated &&
+                 !conn->listener_migration);
     skein_assert(conn->closing && !conn->subscriber && !conn->tracker);
     skein_stream_close(conn->stream);
-    kv_conn_leave_guests(conn);
-    face->access.leaving_count -= conn->dropped;
+    kv_conn_untrack_unauthenticated(conn);
+    server->access.leaving_count -= conn->dropped;
     kv_conn_multi_reset(conn);
     kv_conn_unwatch(conn);
     conn_buffer_deinit(conn);
     bytes_unref(&conn->user.rules);
     bytes_unref(&conn->block_rest.batch);
     kv_resp_deinit(&conn->parser);
-    face->conn_count--;
+    server->conn_count--;
     if (!conn->is_internal)
-        skein_acceptor_release(kv_face_acceptor(face, conn->tls));
+        skein_acceptor_release(kv_server_acceptor(server, conn->tls));
     list_remove(&conn->link);
-    list_push_back(&face->done, &conn->link);
-    skein_wake_one(&face->reaper_q);
+    list_push_back(&server->done, &conn->link);
+    skein_wake_one(&server->reaper_q);
 }
 
 int
-kv_conn_open(struct kv_face *face, struct skein_stream *stream, bool tls,
+kv_conn_open(struct kv_server *server, struct skein_stream *stream, bool tls,
              const struct skein_addr *peer)
 {
     struct kv_conn *conn = mem_zalloc(sizeof(*conn));
-    conn->face = face;
+    conn->server = server;
     conn->stream = stream;
     conn->tls = tls;
     conn->peer = *peer;
-    conn->wants_redirects = face->options.redirects;
+    conn->wants_redirects = server->options.redirects;
     conn->opened_ns = conn->active_ns = skein_coarse_now_ns();
-    kv_resp_init(&conn->parser, face->options.query_bytes_max);
+    kv_resp_init(&conn->parser, server->options.query_bytes_max);
     skein_scope_init(&conn->scope);
     int rc = skein_spawn(&conn->scope, "client", conn_main, conn, SKEIN_STACK_SMALL);
     if (rc < 0) {
@@ -595,8 +598,8 @@ kv_conn_open(struct kv_face *face, struct skein_stream *stream, bool tls,
         return rc;
     }
     kv_conn_log_out(conn);
-    conn->id = ++face->next_id;
-    face->conn_count++;
-    list_push_back(&face->conns, &conn->link);
+    conn->id = ++server->next_id;
+    server->conn_count++;
+    list_push_back(&server->conns, &conn->link);
     return 0;
 }

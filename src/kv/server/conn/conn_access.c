@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A connection's TLS handshake, and the limits of a guest (kv/server/access.h). */
+/* A connection's TLS handshake, and the limits of an unauthenticated client (kv/server/access.h).
+ */
 #include <string.h>
 
 #include "cluster/admin/access.h"
@@ -11,28 +12,28 @@
 #define HINT_NS UINT64_C(100000000)
 
 void
-kv_conn_join_guests(struct kv_conn *conn)
+kv_conn_track_unauthenticated(struct kv_conn *conn)
 {
-    if (conn->guest_until_ns)
+    if (conn->unauthenticated_until_ns)
         return;
-    conn->guest_until_ns = skein_deadline_in(KV_GUEST_NS);
-    list_push_back(&conn->face->access.guests, &conn->guest_link);
+    conn->unauthenticated_until_ns = skein_deadline_in(KV_UNAUTHENTICATED_NS);
+    list_push_back(&conn->server->access.unauthenticated_clients, &conn->unauthenticated_link);
 }
 
 void
-kv_conn_leave_guests(struct kv_conn *conn)
+kv_conn_untrack_unauthenticated(struct kv_conn *conn)
 {
-    if (conn->guest_until_ns)
-        list_remove(&conn->guest_link);
-    conn->guest_until_ns = 0;
+    if (conn->unauthenticated_until_ns)
+        list_remove(&conn->unauthenticated_link);
+    conn->unauthenticated_until_ns = 0;
 }
 
 void
 kv_conn_end(struct kv_conn *conn)
 {
     conn->closing = true;
-    if (conn->is_lent)
-        kv_face_recall(conn->face);
+    if (conn->is_migrated)
+        kv_server_recall(conn->server);
     if (conn->receiving)
         skein_scope_cancel(&conn->scope);
 }
@@ -45,16 +46,17 @@ kv_conn_kill(struct kv_conn *conn)
 }
 
 bool
-kv_access_drop_guest(struct kv_face *face)
+kv_access_drop_unauthenticated(struct kv_server *server)
 {
-    if (list_is_empty(&face->access.guests))
+    if (list_is_empty(&server->access.unauthenticated_clients))
         return false;
-    struct kv_conn *conn = LIST_ENTRY(face->access.guests.next, struct kv_conn, guest_link);
-    kv_conn_leave_guests(conn);
+    struct kv_conn *conn = LIST_ENTRY(server->access.unauthenticated_clients.next, struct kv_conn,
+                                      unauthenticated_link);
+    kv_conn_untrack_unauthenticated(conn);
     conn->closing = conn->dropped = true;
-    face->access.leaving_count++;
+    server->access.leaving_count++;
     skein_scope_cancel(&conn->scope); /* also if it is blocked in a send */
-    face->access.guest_drop_count++;
+    server->access.unauthenticated_drop_count++;
     return true;
 }
 
@@ -64,20 +66,20 @@ kv_conn_count_refusal(struct kv_conn *conn)
     if (++conn->refusal_count < ACCESS_FAILED_LOGINS_MAX)
         return;
     conn->closing = true;
-    conn->face->access.guest_drop_count++;
+    conn->server->access.unauthenticated_drop_count++;
 }
 
 int
 kv_conn_secure(struct kv_conn *conn)
 {
     static const char hint[] = "-NOTLS this port requires TLS; connect with --tls or rediss://\r\n";
-    struct kv_access *access = &conn->face->access;
+    struct kv_access *access = &conn->server->access;
     struct skein_tls_error error;
     if (!conn->tls)
         return 0;
-    if (conn->closing || conn->face->stopping)
+    if (conn->closing || conn->server->stopping)
         return -SKEIN_ECANCELED;
-    kv_conn_join_guests(conn);
+    kv_conn_track_unauthenticated(conn);
     conn->receiving = true;
     int rc = skein_tls_accept(access->tls, &conn->stream, &error, SKEIN_NEVER);
     conn->receiving = false;
@@ -85,7 +87,7 @@ kv_conn_secure(struct kv_conn *conn)
     if (rc == 0) /* its certificate may name a user */
         kv_conn_log_out(conn);
     if (rc == 0 && conn->user.proof != KV_BY_NOTHING)
-        kv_conn_leave_guests(conn);
+        kv_conn_untrack_unauthenticated(conn);
     if (rc == 0)
         return 0;
     /* A load balancer's health check connects and leaves, which is no cause for a warning. */
@@ -106,13 +108,14 @@ kv_conn_check_input(struct kv_conn *conn)
     size_t count = conn->in_end - conn->in_begin;
     if (conn->commands == 0 && count >= 2 && input[0] == 22 && input[1] == 3) {
         kv_reply_error(conn_buffer_out(conn), "ERR this port does not speak TLS");
-        conn->face->stats.protocol_errors++;
-    } else if (conn->user.proof == KV_BY_NOTHING && count > KV_GUEST_COMMAND_BYTES_MAX) {
+        conn->server->stats.protocol_errors++;
+    } else if (conn->user.proof == KV_BY_NOTHING && count > KV_UNAUTHENTICATED_COMMAND_BYTES_MAX) {
         kv_reply_error(conn_buffer_out(conn),
                        "NOAUTH Authentication required before a command of this size.");
-        conn->face->access.guest_drop_count++;
-    } else if (conn->guest_until_ns && conn->active_ns >= conn->guest_until_ns) {
-        conn->face->access.guest_drop_count++;
+        conn->server->access.unauthenticated_drop_count++;
+    } else if (conn->unauthenticated_until_ns &&
+               conn->active_ns >= conn->unauthenticated_until_ns) {
+        conn->server->access.unauthenticated_drop_count++;
     } else {
         return;
     }

@@ -97,7 +97,7 @@ build_batch(struct kv_block *block, const struct kv_arg *argv, uint32_t argc)
     static const uint8_t name = KV_INTERNAL_WAITER;
     const struct kv_arg head[] = {{&name, 1}, {(const uint8_t *)&block->waiter.id, 8}, {&name, 0}};
     struct wire_writer out = {0};
-    kv_batch_begin(&out, &block->conn->face->options.limits);
+    kv_batch_begin(&out, &block->conn->server->options.limits);
     kv_batch_add(&out, head, argv ? 2 : 3);
     struct kv_context context = kv_conn_context(block->conn);
     if (argv)
@@ -146,10 +146,10 @@ read_ahead(void *arg)
 }
 
 static bool
-borrow_session(struct kv_far_blocking *far, struct kv_lent_session *session, uint64_t now_ns)
+borrow_session(struct kv_far_blocking *far, struct kv_migrated_session *session, uint64_t now_ns)
 {
     for (size_t i = far->session_count; i-- > 0;) {
-        struct kv_lent_session spare = far->sessions[i];
+        struct kv_migrated_session spare = far->sessions[i];
         bool is_old = now_ns - spare.used_ns > SESSION_IDLE_NS;
         if (!is_old && spare.partition != session->partition)
             continue;
@@ -163,7 +163,7 @@ borrow_session(struct kv_far_blocking *far, struct kv_lent_session *session, uin
 }
 
 static void
-return_session(struct kv_far_blocking *far, const struct kv_lent_session *session)
+return_session(struct kv_far_blocking *far, const struct kv_migrated_session *session)
 {
     if (far->session_count == SPARE_SESSIONS_MAX)
         return;
@@ -176,13 +176,14 @@ return_session(struct kv_far_blocking *far, const struct kv_lent_session *sessio
 static int
 submit_once(struct kv_block *block, struct bytes *out_reply)
 {
-    struct kv_face *face = block->conn->face;
-    struct kv_lent_session session = {kv_layout_owner(face->layout, block->slots.first)->id};
+    struct kv_server *server = block->conn->server;
+    struct kv_migrated_session session = {kv_layout_owner(server->layout, block->slots.first)->id};
     uint64_t now_ns = skein_coarse_now_ns(),
-             deadline_ns = now_ns + face->options.command_timeout_ns;
-    int rc = borrow_session(&face->far, &session, now_ns)
-                 ? 0
-                 : kv_submit_session(face, block->slots, SESSION_TTL_MS, deadline_ns, &session.id);
+             deadline_ns = now_ns + server->options.command_timeout_ns;
+    int rc =
+        borrow_session(&server->far, &session, now_ns)
+            ? 0
+            : kv_submit_session(server, block->slots, SESSION_TTL_MS, deadline_ns, &session.id);
     if (rc == -SKEIN_EBUSY)
         return kv_conn_submit(block->conn, block->slots, true, block->batch, out_reply);
     if (rc < 0)
@@ -192,21 +193,21 @@ submit_once(struct kv_block *block, struct bytes *out_reply)
                                 .session = session.id,
                                 .sequence = ++session.sequence,
                                 .command = block->batch};
-    face->waiting_count++;
-    rc = kv_submit(face, block->slots, &call, deadline_ns);
-    face->waiting_count--;
+    server->waiting_count++;
+    rc = kv_submit(server, block->slots, &call, deadline_ns);
+    server->waiting_count--;
     *out_reply = call.reply;
-    kv_face_metrics_batch(face, true, skein_coarse_now_ns() - now_ns);
+    kv_server_metrics_batch(server, true, skein_coarse_now_ns() - now_ns);
     session.used_ns = now_ns;
     if (rc == 0)
-        return_session(&face->far, &session);
+        return_session(&server->far, &session);
     return rc == -SKEIN_EREPEATED ? -SKEIN_EUNKNOWN : rc;
 }
 
 static bool
 is_wide(const struct kv_block *block)
 {
-    return !kv_layout_find(block->conn->face->layout, block->slots);
+    return !kv_layout_find(block->conn->server->layout, block->slots);
 }
 
 /* A transaction has its reply before the commit, and needs no session for it. */
@@ -225,13 +226,13 @@ static bool
 attempt(struct kv_block *block)
 {
     struct kv_conn *conn = block->conn;
-    struct kv_face *face = conn->face;
+    struct kv_server *server = conn->server;
     struct bytes reply = {0};
     bool reads = block->command->kind == KV_READ;
     uint64_t begun_ns = skein_now_ns();
-    int rc = kv_face_is_congested(face) ? -SKEIN_EBUSY : submit(block, &reply);
-    face->stats.batches++;
-    face->stats.failed_batches += rc < 0;
+    int rc = kv_server_is_congested(server) ? -SKEIN_EBUSY : submit(block, &reply);
+    server->stats.batches++;
+    server->stats.failed_batches += rc < 0;
     /* A session that was opened just as its partition split is in only one of the halves. */
     if (rc == -SKEIN_ESESSION ||
         (block->has_waited && (rc == -SKEIN_ENOLEADER || rc == -SKEIN_EBUSY))) {
@@ -240,7 +241,7 @@ attempt(struct kv_block *block)
         return false;
     }
     if (rc < 0) {
-        kv_conn_error(conn_buffer_out(conn), rc, reads, face->options.command_timeout_ns);
+        kv_conn_error(conn_buffer_out(conn), rc, reads, server->options.command_timeout_ns);
         return true;
     }
     if (reply.count < KV_BLOCKED_BYTES || reply.data[0] != KV_BLOCKED) {
@@ -255,7 +256,7 @@ attempt(struct kv_block *block)
             reply.count == KV_BLOCKED_BYTES + (size_t)block->wanted.key_count * STREAM_ID_BYTES)
             pin_ids(block, reply.data + KV_BLOCKED_BYTES);
         block->has_waited = true;
-        face->blocked_count++;
+        server->blocked_count++;
         skein_wake_one(&block->waiting);
     }
     bytes_unref(&reply);
@@ -271,7 +272,7 @@ await_turn(struct kv_block *block)
     uint64_t look_ns = waiter->pending ? skein_deadline_in(PENDING_NS) : SKEIN_NEVER;
     for (;;) {
         uint64_t now_ns = skein_now_ns();
-        if (now_ns >= block->deadline_ns || block->unblocked || conn->face->stopping ||
+        if (now_ns >= block->deadline_ns || block->unblocked || conn->server->stopping ||
             skein_cancelled())
             return false;
         if (waiter->go) {
@@ -312,7 +313,7 @@ struct asking {
 static struct asking *
 divide_keys(struct kv_block *block, uint32_t *out_count)
 {
-    const struct kv_layout *layout = block->conn->face->layout;
+    const struct kv_layout *layout = block->conn->server->layout;
     const struct keyspace_waiter *all = &block->wanted;
     uint32_t count_max = layout->count < all->key_count ? layout->count : all->key_count;
     struct asking *askings =
@@ -350,7 +351,7 @@ ask_for_turn(void *arg)
         asking->wanted.timeout_ms =
             block->deadline_ns > now_ns ? (block->deadline_ns - now_ns) / MS_NS + 1 : 1;
     skein_assert((asking->wanted.timeout_ms == 0) == (block->deadline_ns == SKEIN_NEVER));
-    if (kv_wait_for_turn(block->conn->face, asking->slots, &asking->wanted, block->batch))
+    if (kv_wait_for_turn(block->conn->server, asking->slots, &asking->wanted, block->batch))
         attempt_again(block);
 }
 
@@ -382,7 +383,7 @@ leave_queues(struct kv_block *block)
         calls[i] =
             (struct kv_call){askings[i].slots, {.kind = REPLICA_WRITE, .command = block->batch}};
     skein_shield(true);
-    kv_submit_all(block->conn->face, calls, count, skein_deadline_in(CANCEL_NS));
+    kv_submit_all(block->conn->server, calls, count, skein_deadline_in(CANCEL_NS));
     skein_shield(false);
     for (uint32_t i = 0; i < count; i++)
         bytes_unref(&calls[i].call.reply);
@@ -396,7 +397,7 @@ static void
 give_up(struct kv_block *block)
 {
     struct kv_conn *conn = block->conn;
-    if (conn->face->stopping) {
+    if (conn->server->stopping) {
         kv_conn_error(conn_buffer_out(conn), -SKEIN_ECLOSED, true, 0);
         return;
     }
@@ -414,15 +415,15 @@ give_up(struct kv_block *block)
 static void
 enter(struct kv_block *block)
 {
-    struct kv_face *face = block->conn->face;
-    block->is_far = face->layout->epoch || !face->group_count || is_wide(block);
+    struct kv_server *server = block->conn->server;
+    block->is_far = server->layout->epoch || !server->group_count || is_wide(block);
     if (block->is_far) {
-        block->waiter =
-            (struct kv_waiter){.id = (uint64_t)face->far.node << 32 | ++face->far.entered_count};
+        block->waiter = (struct kv_waiter){.id = (uint64_t)server->far.node << 32 |
+                                                 ++server->far.entered_count};
         skein_waitq_init(&block->waiter.wake);
         return;
     }
-    kv_blocking_enter(face->blocking[kv_layout_owner(face->layout, block->slots.first)->id],
+    kv_blocking_enter(server->blocking[kv_layout_owner(server->layout, block->slots.first)->id],
                       &block->waiter);
     /* Reads do not pass through the log. Enqueued before the first, they miss no later write. */
     if (block->wanted.type == KV_NONE)
@@ -445,7 +446,8 @@ go_far(struct kv_block *block)
 static bool
 shorten_wait(struct kv_block *block)
 {
-    uint64_t until_ns = block->conn->face->layout->epoch ? skein_deadline_in(KV_LOAN_IDLE_NS) : 0;
+    uint64_t until_ns =
+        block->conn->server->layout->epoch ? skein_deadline_in(KV_MIGRATION_IDLE_NS) : 0;
     if (block->has_waited && !block->full_deadline_ns) {
         block->full_deadline_ns = block->deadline_ns;
         block->deadline_ns = until_ns < block->deadline_ns ? until_ns : block->deadline_ns;
@@ -460,7 +462,7 @@ hand_over(struct kv_block *block)
     struct kv_conn *conn = block->conn;
     conn->block_rest = (struct kv_block_rest){block->waiter.id, block->full_deadline_ns,
                                               bytes_copy(block->batch.data, block->batch.count)};
-    conn->is_parsed = conn->loan->is_over = true;
+    conn->is_parsed = conn->migration->is_over = true;
     conn->plain_count = 0;
 }
 
@@ -473,7 +475,7 @@ take_over(struct kv_block *block)
     skein_waitq_init(&block->waiter.wake);
     block->deadline_ns = rest->deadline_ns;
     block->batch = bytes_ref(rest->batch);
-    block->conn->face->blocked_count++;
+    block->conn->server->blocked_count++;
 }
 
 static void
@@ -486,16 +488,16 @@ serve(struct kv_block *block)
         enter(block);
         build_batch(block, block->conn->parser.argv, block->conn->parser.argc);
     }
-    while (!(answered = attempt(block)) && (!block->conn->loan || shorten_wait(block))) {
-        if (!block->is_far && block->conn->face->layout->epoch)
+    while (!(answered = attempt(block)) && (!block->conn->migration || shorten_wait(block))) {
+        if (!block->is_far && block->conn->server->layout->epoch)
             go_far(block);
         if (!(block->is_far ? await_far_turn(block) : await_turn(block)))
             break;
     }
     if (!block->is_far)
         kv_blocking_leave(&block->waiter);
-    skein_assert(block->conn->face->blocked_count >= block->has_waited);
-    block->conn->face->blocked_count -= block->has_waited;
+    skein_assert(block->conn->server->blocked_count >= block->has_waited);
+    block->conn->server->blocked_count -= block->has_waited;
     block->has_waited = false;
     if (!answered && skein_now_ns() < block->full_deadline_ns && !skein_cancelled())
         hand_over(block);
@@ -515,7 +517,7 @@ kv_conn_block(struct kv_conn *conn, struct kv_slots slots, const struct kv_comma
     struct skein_scope scope;
     if (kv_slots_is_empty(slots)) /* it is malformed, and any partition can say how */
         block.slots = (struct kv_slots){0, 0};
-    int rc = conn_buffer_send(conn, skein_deadline_in(conn->face->options.send_timeout_ns));
+    int rc = conn_buffer_send(conn, skein_deadline_in(conn->server->options.send_timeout_ns));
     if (rc < 0)
         return rc;
     skein_waitq_init(&block.waiting);
@@ -561,7 +563,7 @@ kv_conn_follow_layout(struct kv_conn *conn, const struct kv_layout *old)
     if (!conn->block)
         return;
     const struct kv_part *was = kv_layout_owner(old, conn->block->slots.first);
-    const struct kv_part *is = kv_layout_owner(conn->face->layout, conn->block->slots.first);
+    const struct kv_part *is = kv_layout_owner(conn->server->layout, conn->block->slots.first);
     if (old->epoch == 0 || was->generation != is->generation || was->moving > is->moving)
         attempt_again(conn->block);
 }

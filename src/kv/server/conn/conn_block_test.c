@@ -27,18 +27,18 @@ static struct {
 } fake;
 
 static struct kv_conn *const conn = &fake.conn;
-static struct kv_face *face;
+static struct kv_server *server;
 
 int
-kv_submit_session(struct kv_face *own, struct kv_slots slots, uint64_t ttl_ms, uint64_t deadline_ns,
-                  uint64_t *out_session)
+kv_submit_session(struct kv_server *own, struct kv_slots slots, uint64_t ttl_ms,
+                  uint64_t deadline_ns, uint64_t *out_session)
 {
     *out_session = ++fake.session_count;
     return 0;
 }
 
 int
-kv_submit(struct kv_face *own, struct kv_slots slots, struct replica_call *call,
+kv_submit(struct kv_server *own, struct kv_slots slots, struct replica_call *call,
           uint64_t deadline_ns)
 {
     uint8_t blocked[KV_BLOCKED_BYTES] = {KV_BLOCKED};
@@ -54,13 +54,13 @@ kv_submit(struct kv_face *own, struct kv_slots slots, struct replica_call *call,
 }
 
 void
-kv_submit_all(struct kv_face *own, struct kv_call *calls, uint32_t count, uint64_t deadline_ns)
+kv_submit_all(struct kv_server *own, struct kv_call *calls, uint32_t count, uint64_t deadline_ns)
 {
     fake.could_unblock = kv_conn_unblock(conn, false);
 }
 
 bool
-kv_wait_for_turn(struct kv_face *own, struct kv_slots slots, const struct keyspace_waiter *wanted,
+kv_wait_for_turn(struct kv_server *own, struct kv_slots slots, const struct keyspace_waiter *wanted,
                  struct bytes batch)
 {
     fake.wanted = *wanted;
@@ -110,7 +110,7 @@ wanted_turns(void)
     EXPECT(fake.wanted.timeout_ms == 300);
     fake.turn_ms = NEVER_MS;
     EXPECT(blocks("blpop a 0.3", "w", "*-1") && lap_ms() == 300);
-    EXPECT(face->stats.batches == 5 && face->stats.failed_batches == 0);
+    EXPECT(server->stats.batches == 5 && server->stats.failed_batches == 0);
 }
 
 static void
@@ -139,7 +139,7 @@ disconnect(void)
 static void
 stop(void)
 {
-    face->stopping = true;
+    server->stopping = true;
     skein_scope_cancel(&conn->scope);
 }
 
@@ -148,7 +148,7 @@ endings(void)
 {
     fake.meanwhile = stop;
     EXPECT(blocks("blpop a 0", "w", NULL) && memcmp(conn->out.data, "-STOPPING", 9) == 0);
-    face->stopping = false;
+    server->stopping = false;
     fake.meanwhile = disconnect;
     EXPECT(blocks("blpop a 0", "w", NULL) && lap_ms() == 10 && !fake.could_unblock);
 }
@@ -162,9 +162,9 @@ change_map(void)
     struct kv_layout *old = kv_layout_of_groups(1);
     old->epoch = old_epoch;
     old->parts[0].moving = old_part.moving;
-    face->layout->epoch = old_epoch + 1;
-    face->layout->parts[0].moving = new_part.moving;
-    face->layout->parts[0].generation = new_part.generation;
+    server->layout->epoch = old_epoch + 1;
+    server->layout->parts[0].moving = new_part.moving;
+    server->layout->parts[0].generation = new_part.generation;
     kv_conn_follow_layout(conn, old);
     kv_layout_unref(old);
 }
@@ -189,8 +189,8 @@ static void
 without_map(void)
 {
     struct bench bench = bench_open(NULL);
-    face->group_count = 1;
-    face->blocking[0] = kv_blocking_open(kv_machine_keys(bench.machine), 1);
+    server->group_count = 1;
+    server->blocking[0] = kv_blocking_open(kv_machine_keys(bench.machine), 1);
     bench_call(&bench, "rpush a 1", false);
     EXPECT(blocks("blpop a 0", "wr", "+R") && lap_ms() / 10 == 100);
 
@@ -198,23 +198,23 @@ without_map(void)
     fake.meanwhile = change_map;
     old_epoch = 0;
     EXPECT(blocks("blpop a 0", "wwr", "+R") && lap_ms() < 20);
-    kv_blocking_close(face->blocking[0]);
-    face->group_count = 0;
+    kv_blocking_close(server->blocking[0]);
+    server->group_count = 0;
     bench_close(&bench);
 }
 
-/* A lent connection returns to wait on shard 0, and is not lent again right afterwards. */
+/* A migrated connection returns to wait on shard 0, and is not migrated again right afterwards. */
 static void
-lent(void)
+migrated(void)
 {
-    struct kv_loan loan = {0};
-    conn->loan = &loan;
+    struct kv_migration migration = {0};
+    conn->migration = &migration;
     conn->plain_count = 16;
-    face->layout->epoch = 1;
-    EXPECT(blocks("blpop a 0", "w", "") && lap_ms() / 10 == KV_LOAN_IDLE_NS / MS_NS / 10);
-    EXPECT(loan.is_over && conn->plain_count == 0);
+    server->layout->epoch = 1;
+    EXPECT(blocks("blpop a 0", "w", "") && lap_ms() / 10 == KV_MIGRATION_IDLE_NS / MS_NS / 10);
+    EXPECT(migration.is_over && conn->plain_count == 0);
     bytes_unref(&conn->block_rest.batch);
-    conn->loan = NULL;
+    conn->migration = NULL;
 }
 
 static void
@@ -222,9 +222,9 @@ with_conn(clock_case_fn *body)
 {
     struct skein_stream *ends[2];
     EXPECT(skein_stream_pipe(ends, 0) == 0);
-    face = kv_face_create(&(struct kv_face_options){.limits = bench_limits});
+    server = kv_server_create(&(struct kv_server_options){.limits = bench_limits});
     memset(&fake, 0, sizeof(fake));
-    *conn = (struct kv_conn){.face = face, .stream = ends[0]};
+    *conn = (struct kv_conn){.server = server, .stream = ends[0]};
     fake.client = ends[1];
     fake.turn_ms = NEVER_MS;
     kv_resp_init(&conn->parser, 1000);
@@ -233,13 +233,13 @@ with_conn(clock_case_fn *body)
     conn_buffer_deinit(conn);
     skein_stream_close(ends[0]);
     skein_stream_close(ends[1]);
-    kv_face_free(face);
+    kv_server_free(server);
 }
 
 int
 main(void)
 {
     static clock_case_fn *cases[] = {wanted_turns, sessions,    lost_leader, endings,
-                                     new_maps,     without_map, lent};
+                                     new_maps,     without_map, migrated};
     return CLOCK_CASES_RUN(cases, with_conn);
 }

@@ -27,16 +27,16 @@ compact(struct kv_conn *conn)
 static int
 grow(struct kv_conn *conn)
 {
-    struct kv_face *face = conn->face;
+    struct kv_server *server = conn->server;
     size_t wanted = conn->in_capacity ? conn->in_capacity * 2 : IN_BYTES_MIN;
-    uint64_t total = face->query_bytes + wanted - conn->in_capacity;
+    uint64_t total = server->query_bytes + wanted - conn->in_capacity;
     if (wanted > KV_CONN_IDLE_BYTES &&
-        total > face->options.query_bytes_max * KV_FACE_QUERY_COMMANDS_MAX)
+        total > server->options.query_bytes_max * KV_SERVER_QUERY_COMMANDS_MAX)
         return -SKEIN_ENOMEM;
     uint8_t *grown = mem_try_realloc(conn->in, wanted);
     if (!grown)
         return -SKEIN_ENOMEM;
-    face->query_bytes = total;
+    server->query_bytes = total;
     conn->in = grown;
     conn->in_capacity = wanted;
     return 0;
@@ -51,7 +51,8 @@ conn_buffer_room(struct kv_conn *conn)
     bool filled = conn->in_end == conn->in_capacity;
     compact(conn);
     bool full = conn->in_end == conn->in_capacity;
-    if (!filled || (!full && (conn->in_capacity >= IN_BYTES_TOGETHER || conn->guest_until_ns)))
+    if (!filled ||
+        (!full && (conn->in_capacity >= IN_BYTES_TOGETHER || conn->unauthenticated_until_ns)))
         return 0;
     int rc = grow(conn);
     return full ? rc : 0;
@@ -66,8 +67,8 @@ conn_buffer_is_big(const struct kv_conn *conn)
 static void
 drop_in(struct kv_conn *conn)
 {
-    skein_assert(conn->face->query_bytes >= conn->in_capacity);
-    conn->face->query_bytes -= conn->in_capacity;
+    skein_assert(conn->server->query_bytes >= conn->in_capacity);
+    conn->server->query_bytes -= conn->in_capacity;
     mem_free(conn->in);
     conn->in = NULL;
     conn->in_begin = conn->in_end = conn->in_capacity = 0;
@@ -107,23 +108,23 @@ conn_buffer_deinit(struct kv_conn *conn)
 struct bytes_buf *
 conn_buffer_command(struct kv_conn *conn, size_t bytes)
 {
-    struct kv_face *face = conn->face;
-    if (face->spare_count == 0 || bytes > COMMAND_BYTES)
+    struct kv_server *server = conn->server;
+    if (server->spare_count == 0 || bytes > COMMAND_BYTES)
         return bytes_try_new(bytes > COMMAND_BYTES ? bytes : COMMAND_BYTES);
-    return face->spares[--face->spare_count];
+    return server->spares[--server->spare_count];
 }
 
 void
 conn_buffer_command_done(struct kv_conn *conn, struct bytes *command)
 {
     struct bytes_buf *buf = command->buf;
-    struct kv_face *face = conn->face;
-    if (face->spare_count == BASE_COUNT_OF(face->spares) || !buf || buf->refs > 1 ||
+    struct kv_server *server = conn->server;
+    if (server->spare_count == BASE_COUNT_OF(server->spares) || !buf || buf->refs > 1 ||
         buf->capacity_bytes > COMMAND_BYTES) {
         bytes_unref(command);
         return;
     }
-    face->spares[face->spare_count++] = buf;
+    server->spares[server->spare_count++] = buf;
     *command = (struct bytes){0};
 }
 
@@ -166,7 +167,7 @@ conn_buffer_count_reply(struct kv_conn *conn, const struct kv_command *command, 
     struct bytes reply = bytes_borrow(data + mark, count - mark);
     if (command && command->counts_keys)
         kv_acl_log_script(conn, reply);
-    kv_stats_count_reply(&conn->face->command_stats, command, reply, rejected);
+    kv_stats_count_reply(&conn->server->command_stats, command, reply, rejected);
 }
 
 static void
@@ -211,18 +212,18 @@ conn_buffer_speak(struct kv_conn *conn, bool resp3)
 }
 
 static void
-count_replies(struct kv_face *face, uint64_t more, uint64_t less)
+count_replies(struct kv_server *server, uint64_t more, uint64_t less)
 {
-    face->reply_bytes += more - less;
-    if (face->options.replica)
-        replica_refuse_long_replies(face->options.replica,
-                                    face->reply_bytes > KV_FACE_REPLY_BYTES_MAX / 2);
+    server->reply_bytes += more - less;
+    if (server->options.replica)
+        replica_refuse_long_replies(server->options.replica,
+                                    server->reply_bytes > KV_SERVER_REPLY_BYTES_MAX / 2);
 }
 
 int
 conn_buffer_send(struct kv_conn *conn, uint64_t deadline_ns)
 {
-    struct kv_face *face = conn->face;
+    struct kv_server *server = conn->server;
     drop_muted(conn);
     if (conn->resp3)
         convert(conn);
@@ -232,15 +233,15 @@ conn_buffer_send(struct kv_conn *conn, uint64_t deadline_ns)
         return 0;
     }
     const uint8_t *data = conn->reply.count ? conn->reply.data : conn->out.data;
-    count_replies(face, bytes, 0);
+    count_replies(server, bytes, 0);
     int rc = kv_conn_push_pause(conn, deadline_ns);
     if (rc == 0)
         rc = skein_stream_write(conn->stream, data, bytes, deadline_ns);
     kv_conn_push_resume(conn);
-    count_replies(face, 0, bytes);
+    count_replies(server, 0, bytes);
     drop_pending(conn);
     if (rc == 0)
-        face->stats.output_bytes += bytes;
+        server->stats.output_bytes += bytes;
     return rc;
 }
 
@@ -249,7 +250,7 @@ conn_buffer_send_if_long(struct kv_conn *conn)
 {
     if (conn_buffer_pending(conn) <= SEND_BYTES_SOON || conn->replaying)
         return 0;
-    return conn_buffer_send(conn, skein_coarse_now_ns() + conn->face->options.send_timeout_ns);
+    return conn_buffer_send(conn, skein_coarse_now_ns() + conn->server->options.send_timeout_ns);
 }
 
 void
@@ -257,6 +258,6 @@ conn_buffer_received(struct kv_conn *conn, size_t count)
 {
     skein_assert(count > 0 && count <= conn->in_capacity - conn->in_end);
     conn->in_end += count;
-    conn->face->stats.input_bytes += count;
+    conn->server->stats.input_bytes += count;
     conn->active_ns = skein_coarse_now_ns();
 }

@@ -15,12 +15,12 @@
 
 /* Without @argv the batch is empty. Read on this node, it waits until the node has caught up. */
 static int
-call(struct kv_face *face, struct kv_slots slots, enum kv_command_kind kind, uint8_t db,
+call(struct kv_server *server, struct kv_slots slots, enum kv_command_kind kind, uint8_t db,
      const struct kv_arg *argv, uint32_t argc, struct bytes *out_reply)
 {
-    uint64_t deadline_ns = skein_deadline_in(face->options.command_timeout_ns);
+    uint64_t deadline_ns = skein_deadline_in(server->options.command_timeout_ns);
     struct wire_writer out = {0};
-    kv_batch_begin(&out, &face->options.limits);
+    kv_batch_begin(&out, &server->options.limits);
     if (argv)
         kv_batch_add_in(&out, &(struct kv_context){.db = db}, argv, argc);
     struct replica_call call = {.kind = kind == KV_WRITE ? REPLICA_WRITE : REPLICA_READ,
@@ -28,7 +28,7 @@ call(struct kv_face *face, struct kv_slots slots, enum kv_command_kind kind, uin
                                 .command = bytes_copy(out.data, out.count)};
     wire_writer_deinit(&out);
     bytes_unref(out_reply);
-    int rc = kv_submit(face, slots, &call, deadline_ns);
+    int rc = kv_submit(server, slots, &call, deadline_ns);
     *out_reply = call.reply;
     bytes_unref(&call.command);
     return rc;
@@ -36,15 +36,15 @@ call(struct kv_face *face, struct kv_slots slots, enum kv_command_kind kind, uin
 
 /* Returns whether it freed anything. */
 static bool
-evict_in(struct kv_face *face, struct kv_slots slots, uint64_t wanted_bytes)
+evict_in(struct kv_server *server, struct kv_slots slots, uint64_t wanted_bytes)
 {
     static const uint8_t names[] = {KV_INTERNAL_VICTIMS, KV_INTERNAL_EVICT};
-    const uint8_t policy = (uint8_t)face->options.shortage->policy;
+    const uint8_t policy = (uint8_t)server->options.shortage->policy;
     struct kv_arg argv[2 + KV_VICTIMS_MAX] = {
         {&names[0], 1}, {&policy, 1}, {(const uint8_t *)&wanted_bytes, 8}};
     struct bytes victims = {0}, reply = {0};
     uint32_t argc = 2;
-    if (call(face, slots, KV_READ, 0, argv, 3, &victims) < 0)
+    if (call(server, slots, KV_READ, 0, argv, 3, &victims) < 0)
         return false;
     struct wire_reader in = wire_reader_of(victims.data, victims.count);
     bool has_garbage = wire_get_u8(&in) == 1;
@@ -55,8 +55,8 @@ evict_in(struct kv_face *face, struct kv_slots slots, uint64_t wanted_bytes)
     }
     argv[0].data = &names[1];
     bool freed = wire_done(&in) && db < KV_DB_COUNT && (has_garbage || argc > 2) &&
-                 call(face, slots, KV_WRITE, db, argv, argc, &reply) == 0 &&
-                 call(face, slots, KV_READ, 0, NULL, 0, &reply) == 0;
+                 call(server, slots, KV_WRITE, db, argv, argc, &reply) == 0 &&
+                 call(server, slots, KV_READ, 0, NULL, 0, &reply) == 0;
     bytes_unref(&victims);
     bytes_unref(&reply);
     return freed;
@@ -72,41 +72,41 @@ excess_bytes(const struct kv_shortage *shortage)
 
 /* Evicts an equal share from each partition of which this node has a replica. */
 static bool
-evict_in_all(struct kv_face *face)
+evict_in_all(struct kv_server *server)
 {
-    struct kv_layout *layout = kv_layout_ref(face->layout);
+    struct kv_layout *layout = kv_layout_ref(server->layout);
     uint32_t count = 0;
     bool freed = false;
     for (uint32_t i = 0; i < layout->count; i++)
-        count += kv_face_holds(face, &layout->parts[i]);
-    uint64_t share_bytes = count ? excess_bytes(face->options.shortage) / count + 1 : 0;
+        count += kv_server_holds(server, &layout->parts[i]);
+    uint64_t share_bytes = count ? excess_bytes(server->options.shortage) / count + 1 : 0;
     for (uint32_t i = 0; i < layout->count; i++)
-        if (kv_face_holds(face, &layout->parts[i]))
-            freed |= evict_in(face, layout->parts[i].slots, share_bytes);
+        if (kv_server_holds(server, &layout->parts[i]))
+            freed |= evict_in(server, layout->parts[i].slots, share_bytes);
     kv_layout_unref(layout);
     return freed;
 }
 
 void
-kv_face_evict(struct kv_face *face)
+kv_server_evict(struct kv_server *server)
 {
-    struct kv_shortage *shortage = face->options.shortage;
-    uint64_t deadline_ns = skein_deadline_in(face->options.command_timeout_ns);
-    bool freed = kv_face_edition(face) >= KV_EDITION_TYPES;
+    struct kv_shortage *shortage = server->options.shortage;
+    uint64_t deadline_ns = skein_deadline_in(server->options.command_timeout_ns);
+    bool freed = kv_server_edition(server) >= KV_EDITION_TYPES;
     for (int round = 0; freed && excess_bytes(shortage) && skein_now_ns() < deadline_ns; round++) {
         if (round >= ROUNDS_MAX && !(shortage->own & KV_SHORT_OF_MEMORY))
             break;
-        if (face->evicting) {
-            freed = skein_wait(&face->evicted_q, deadline_ns) == 0 && face->eviction_freed;
+        if (server->evicting) {
+            freed = skein_wait(&server->evicted_q, deadline_ns) == 0 && server->eviction_freed;
             continue;
         }
-        face->evicting = true;
-        freed = evict_in_all(face);
+        server->evicting = true;
+        freed = evict_in_all(server);
         shortage->measure(shortage);
-        skein_assert(face->evicting);
-        face->evicting = false;
-        face->eviction_freed = freed;
-        skein_wake_all(&face->evicted_q);
+        skein_assert(server->evicting);
+        server->evicting = false;
+        server->eviction_freed = freed;
+        skein_wake_all(&server->evicted_q);
     }
     if (freed && excess_bytes(shortage) && shortage->allowance_bytes > NEXT_AFTER_BYTES)
         shortage->allowance_bytes = NEXT_AFTER_BYTES;

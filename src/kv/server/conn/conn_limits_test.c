@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Goal: a connection's buffers, outbox and allowance hold their limits to the byte, and it is lent
- * exactly when that pays. Most connections have no stream, and the test sets their state.
+ * Goal: a connection's buffers, outbox and allowance hold their limits to the byte, and it is
+ * migrated exactly when that pays. Most connections have no stream, and the test sets their state.
  */
 #include <errno.h>
 #include <string.h>
@@ -9,7 +9,7 @@
 #include "kv/command/edition.h"
 #include "kv/lua/vm.h"
 #include "kv/server/local.h"
-#include "kv/server/rulebook.h"
+#include "kv/server/acl_cache.h"
 #include "kv/server/shortage.h"
 #include "skein/error.h"
 #include "tests/support/clock_cases.h"
@@ -18,7 +18,7 @@
 #define MIB ((uint64_t)1 << 20)
 #define ARG(literal) ((struct kv_arg){(const uint8_t *)(literal), sizeof(literal) - 1})
 
-static struct kv_face *face;
+static struct kv_server *server;
 static struct kv_conn conn;
 static struct kv_shortage shortage;
 
@@ -34,11 +34,11 @@ refill(size_t left_bytes)
 static void
 input_buffer(void)
 {
-    face->options.query_bytes_max = MIB;
+    server->options.query_bytes_max = MIB;
     EXPECT(refill(0) == 4 * KIB && conn_buffer_room(&conn) == 0 && conn.in_capacity == 4 * KIB);
-    conn.guest_until_ns = SKEIN_NEVER;
+    conn.unauthenticated_until_ns = SKEIN_NEVER;
     EXPECT(refill(0) == 4 * KIB);
-    conn.guest_until_ns = 0;
+    conn.unauthenticated_until_ns = 0;
     EXPECT(refill(0) == 8 * KIB);
     EXPECT(refill(0) == 16 * KIB && !conn_buffer_is_big(&conn));
     conn_buffer_shrink(&conn);
@@ -48,13 +48,13 @@ input_buffer(void)
     EXPECT(conn.in_capacity == 128 * KIB);
     conn.in_begin = conn.in_end;
     conn_buffer_shrink(&conn);
-    EXPECT(conn.in_capacity == 0 && face->query_bytes == 0);
+    EXPECT(conn.in_capacity == 0 && server->query_bytes == 0);
 
     /* When the node has no more memory for input, a client still gets what an idle one may keep. */
-    face->options.query_bytes_max = 0;
+    server->options.query_bytes_max = 0;
     EXPECT(refill(0) == 4 * KIB && refill(4 * KIB) == 8 * KIB && refill(8 * KIB) == 16 * KIB);
     EXPECT(refill(1) == 16 * KIB && refill(16 * KIB) == 0);
-    face->options.query_bytes_max = 32 * KIB / KV_FACE_QUERY_COMMANDS_MAX;
+    server->options.query_bytes_max = 32 * KIB / KV_SERVER_QUERY_COMMANDS_MAX;
     EXPECT(refill(16 * KIB) == 32 * KIB && refill(32 * KIB) == 0);
 }
 
@@ -85,11 +85,11 @@ use_command_buffer(size_t bytes, uint32_t spare_count_meanwhile, bool is_shared)
 {
     struct bytes command = bytes_of(conn_buffer_command(&conn, bytes), bytes);
     struct bytes other = is_shared ? bytes_ref(command) : (struct bytes){0};
-    EXPECT(face->spare_count == spare_count_meanwhile);
+    EXPECT(server->spare_count == spare_count_meanwhile);
     conn_buffer_command_done(&conn, &command);
     EXPECT(!command.buf);
     bytes_unref(&other);
-    return face->spare_count;
+    return server->spare_count;
 }
 
 static void
@@ -118,51 +118,51 @@ outbox(void)
     static uint8_t text[64 * KIB];
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         struct kv_subscriber subscriber = {.sending_bytes = rows[i].behind_bytes};
-        uint64_t overflow_count = face->pubsub.overflow_count;
+        uint64_t overflow_count = server->pubsub.overflow_count;
         skein_waitq_init(&subscriber.wake);
         conn.subscriber = &subscriber;
         conn.killed = false;
-        face->pubsub.outbox_bytes_max = rows[i].limit_bytes;
-        face->pubsub.outbox_bytes = rows[i].others_bytes;
+        server->pubsub.outbox_bytes_max = rows[i].limit_bytes;
+        server->pubsub.outbox_bytes = rows[i].others_bytes;
         kv_conn_push_raw(&conn, &(struct wire_writer){text, rows[i].bytes});
         if (!rows[i].fits) /* it gets nothing after the gap */
             kv_conn_push_raw(&conn, &(struct wire_writer){text, 1});
         EXPECT(conn.killed == !rows[i].fits);
-        EXPECT(face->pubsub.overflow_count == overflow_count + !rows[i].fits);
+        EXPECT(server->pubsub.overflow_count == overflow_count + !rows[i].fits);
         EXPECT(take_warnings() == !rows[i].fits);
         struct wire_writer taken = kv_conn_push_yield(&conn);
         EXPECT(taken.count == (rows[i].fits ? rows[i].bytes : 0));
-        EXPECT(face->pubsub.outbox_bytes == rows[i].others_bytes);
+        EXPECT(server->pubsub.outbox_bytes == rows[i].others_bytes);
         wire_writer_deinit(&taken);
     }
-    face->pubsub.outbox_bytes = 0;
+    server->pubsub.outbox_bytes = 0;
     conn.subscriber = NULL;
 }
 
 static bool
-closes_guest(const char *first, size_t count)
+closes_unauthenticated(const char *first, size_t count)
 {
-    static uint8_t input[2 * KV_GUEST_COMMAND_BYTES_MAX];
-    struct kv_conn guest = {.face = face, .in = input, .in_end = count};
-    guest.user.proof = KV_BY_NOTHING;
-    guest.active_ns = conn.active_ns;
-    guest.guest_until_ns = 100;
+    static uint8_t input[2 * KV_UNAUTHENTICATED_COMMAND_BYTES_MAX];
+    struct kv_conn unauthenticated = {.server = server, .in = input, .in_end = count};
+    unauthenticated.user.proof = KV_BY_NOTHING;
+    unauthenticated.active_ns = conn.active_ns;
+    unauthenticated.unauthenticated_until_ns = 100;
     memcpy(input, first, 2);
-    kv_conn_check_input(&guest);
-    wire_writer_deinit(&guest.out);
-    return guest.closing;
+    kv_conn_check_input(&unauthenticated);
+    wire_writer_deinit(&unauthenticated.out);
+    return unauthenticated.closing;
 }
 
 static void
-guests(void)
+unauthenticated_clients(void)
 {
     conn.active_ns = 99;
-    EXPECT(!closes_guest("\x16\x03", 1) && closes_guest("\x16\x03", 2));
-    EXPECT(face->stats.protocol_errors == 1);
-    EXPECT(!closes_guest("*1", KV_GUEST_COMMAND_BYTES_MAX));
-    EXPECT(closes_guest("*1", KV_GUEST_COMMAND_BYTES_MAX + 1));
+    EXPECT(!closes_unauthenticated("\x16\x03", 1) && closes_unauthenticated("\x16\x03", 2));
+    EXPECT(server->stats.protocol_errors == 1);
+    EXPECT(!closes_unauthenticated("*1", KV_UNAUTHENTICATED_COMMAND_BYTES_MAX));
+    EXPECT(closes_unauthenticated("*1", KV_UNAUTHENTICATED_COMMAND_BYTES_MAX + 1));
     conn.active_ns = 100;
-    EXPECT(closes_guest("*1", 2) && face->access.guest_drop_count == 2);
+    EXPECT(closes_unauthenticated("*1", 2) && server->access.unauthenticated_drop_count == 2);
 }
 
 static void
@@ -186,7 +186,7 @@ allowance(void)
         const struct kv_command command = {rows[i].name, -3, KV_WRITE, "write denyoom"};
         const struct kv_arg argv[] = {ARG("name"), ARG("k"), {(const uint8_t *)rows[i].offset, 3}};
         uint64_t bytes = 128 + 17 + 19 + rows[i].more_bytes;
-        face->options.limits.value_bytes_max = rows[i].value_bytes_max;
+        server->options.limits.value_bytes_max = rows[i].value_bytes_max;
         shortage.allowance_bytes = bytes - 1;
         EXPECT(!kv_conn_has_room(&conn, &command, argv, 3));
         shortage.allowance_bytes = bytes;
@@ -211,57 +211,57 @@ measure_idle_us(void)
 }
 
 static bool
-is_lent_after(uint64_t ms, uint64_t more_used_us, uint64_t more_idle_us)
+is_migrated_after(uint64_t ms, uint64_t more_used_us, uint64_t more_idle_us)
 {
     sleep_ms(ms);
     used_us += more_used_us;
     idle_us += more_idle_us;
-    return kv_conn_may_lend(&conn);
+    return kv_conn_may_migrate(&conn);
 }
 
 static bool
-is_lent_with(uint32_t plain_count, uint32_t waiting_count, uint64_t allowance_bytes)
+is_migrated_with(uint32_t plain_count, uint32_t waiting_count, uint64_t allowance_bytes)
 {
     conn.plain_count = plain_count;
-    face->waiting_count = waiting_count;
+    server->waiting_count = waiting_count;
     shortage.allowance_bytes = allowance_bytes;
-    return kv_conn_may_lend(&conn);
+    return kv_conn_may_migrate(&conn);
 }
 
 static void
-lending(void)
+migrating(void)
 {
-    face->worker_count = face->conn_count = 1;
-    EXPECT(!is_lent_with(15, 2, 2 * MIB) && !is_lent_with(16, 1, 2 * MIB));
-    EXPECT(!is_lent_with(16, 2, 2 * MIB - 1) && is_lent_with(16, 2, 2 * MIB));
+    server->worker_count = server->conn_count = 1;
+    EXPECT(!is_migrated_with(15, 2, 2 * MIB) && !is_migrated_with(16, 1, 2 * MIB));
+    EXPECT(!is_migrated_with(16, 2, 2 * MIB - 1) && is_migrated_with(16, 2, 2 * MIB));
 
     /* With a map, shard 0 takes its share of the connections. */
-    face->layout->epoch = 1;
+    server->layout->epoch = 1;
     for (conn.id = 0; conn.id < 2; conn.id++)
-        EXPECT(kv_conn_may_lend(&conn) == conn.id);
-    face->layout->epoch = 0;
+        EXPECT(kv_conn_may_migrate(&conn) == conn.id);
+    server->layout->epoch = 0;
 
     /* The process must use 85 % of a core, and be able to get 150 %. It is measured every 200 ms.
      */
-    face->options.lends_when_saturated = true;
+    server->options.migrates_when_saturated = true;
     shortage.resources.measure_process = measure_process;
     shortage.resources.measure_idle_us = measure_idle_us;
-    EXPECT(!is_lent_after(1000, 0, 1));
-    EXPECT(!is_lent_after(199, 170000, 130000) && is_lent_after(1, 0, 0));
-    EXPECT(!is_lent_after(200, 169999, 200000) && !is_lent_after(200, 170000, 129999));
+    EXPECT(!is_migrated_after(1000, 0, 1));
+    EXPECT(!is_migrated_after(199, 170000, 130000) && is_migrated_after(1, 0, 0));
+    EXPECT(!is_migrated_after(200, 169999, 200000) && !is_migrated_after(200, 170000, 129999));
 
     struct kv_subscriber subscriber = {.counts = {1}};
-    struct kv_courier courier = {.is_running = true};
+    struct kv_push_forwarder push_forwarder = {.is_running = true};
     conn.subscriber = &subscriber;
     conn.last = kv_command_find(ARG("subscribe"));
-    face->couriers = &courier;
-    face->pubsub.client_count = 15;
-    EXPECT(!kv_conn_may_lend(&conn));
-    face->pubsub.client_count = 16;
-    EXPECT(kv_conn_may_lend(&conn));
+    server->push_forwarders = &push_forwarder;
+    server->pubsub.client_count = 15;
+    EXPECT(!kv_conn_may_migrate(&conn));
+    server->pubsub.client_count = 16;
+    EXPECT(kv_conn_may_migrate(&conn));
     conn.subscriber = NULL;
-    face->couriers = NULL;
-    face->conn_count = face->waiting_count = 0;
+    server->push_forwarders = NULL;
+    server->conn_count = server->waiting_count = 0;
 }
 
 static void
@@ -271,9 +271,9 @@ commands_per_second(void)
     static const uint64_t rates[][3] = {{0, 1, 0}, {0, 2, 0}, {2, 1, 0},
                                         {2, 2, 0}, {2, 3, 0}, {0, 1, 0}};
     for (size_t i = 0; i < BASE_COUNT_OF(times_ms); i++) {
-        kv_face_count_command(face, times_ms[i] * MS_NS);
+        kv_server_count_command(server, times_ms[i] * MS_NS);
         for (uint64_t later_s = 0; later_s < 3; later_s++)
-            EXPECT(kv_face_commands_per_second(face, (times_ms[i] + 1000 * later_s) * MS_NS) ==
+            EXPECT(kv_server_commands_per_second(server, (times_ms[i] + 1000 * later_s) * MS_NS) ==
                    rates[i][later_s]);
     }
 }
@@ -341,7 +341,7 @@ pushes_after_replies(void)
     char got[64];
     EXPECT(skein_stream_pipe(ends, 0) == 0 && kv_conn_push_open(&conn) == 0);
     conn.stream = ends[0];
-    face->options.send_timeout_ns = 1000 * MS_NS;
+    server->options.send_timeout_ns = 1000 * MS_NS;
     for (int is_muted = 0; is_muted < 2; is_muted++) {
         EXPECT(is_muted || kv_conn_push_pause(&conn, SKEIN_NEVER) == 0);
         conn_buffer_set_replies(&conn, is_muted ? KV_REPLIES_OFF : KV_REPLIES_ON);
@@ -364,24 +364,24 @@ stop_tracking(struct kv_conn *target)
 {
     kv_conn_push_close(&conn);
     kv_conn_push_close(target);
-    skein_scope_cancel(&face->scope);
-    skein_scope_join(&face->scope);
+    skein_scope_cancel(&server->scope);
+    skein_scope_join(&server->scope);
 }
 
-/* Only what concerns a lent connection ends the loans. */
+/* Only what concerns a migrated connection ends the migrations. */
 static void
 recalls(void)
 {
-    struct kv_conn other = {.face = face};
-    for (unsigned is_lent = 0; is_lent < 2; is_lent++) {
-        other.is_lent = is_lent;
+    struct kv_conn other = {.server = server};
+    for (unsigned is_migrated = 0; is_migrated < 2; is_migrated++) {
+        other.is_migrated = is_migrated;
         EXPECT(kv_tracking_start(&conn, (struct kv_tracking_mode){0}, &other));
-        EXPECT(face->recall_count == is_lent);
+        EXPECT(server->recall_count == is_migrated);
         kv_conn_end(&other);
-        EXPECT(face->recall_count == 2 * is_lent);
+        EXPECT(server->recall_count == 2 * is_migrated);
     }
-    kv_face_stop_accepting(face);
-    EXPECT(face->recall_count == 3);
+    kv_server_stop_accepting(server);
+    EXPECT(server->recall_count == 3);
     stop_tracking(&other);
 }
 
@@ -403,21 +403,21 @@ static void
 tracked_keys(void)
 {
     struct kv_arg rules = kv_preset_rules(KV_PRESET_ADMIN);
-    struct kv_face *other_node = kv_face_create(&face->options);
+    struct kv_server *other_node = kv_server_create(&server->options);
     EXPECT(other_node->tracking.last_id !=
-           face->tracking.last_id); /* or NOLOOP would mix them up */
-    kv_face_free(other_node);
+           server->tracking.last_id); /* or NOLOOP would mix them up */
+    kv_server_free(other_node);
 
     conn.resp3 = true;
     conn.user = (struct kv_login){.preset = KV_PRESET_ADMIN};
     conn.user.rules = bytes_borrow(rules.data, rules.count);
-    face->options.query_bytes_max = 78;
-    face->tracking.last_id = 'k' - 1; /* the first byte of a key's row */
+    server->options.query_bytes_max = 78;
+    server->tracking.last_id = 'k' - 1; /* the first byte of a key's row */
     for (uint64_t nth = 1; !conn.tracker; nth++) {
         mem_fail_at(nth);
         EXPECT(kv_tracking_start(&conn, (struct kv_tracking_mode){0}, &conn) ==
-               (face->tracking.table != NULL));
-        face->tracking.last_id = 'k' - 1;
+               (server->tracking.table != NULL));
+        server->tracking.last_id = 'k' - 1;
     }
     mem_fail_at(0);
     EXPECT(evicts("a", NULL) && evicts("c", NULL) && evicts("b", "c") && evicts("d", "a"));
@@ -432,10 +432,10 @@ rows_without_memory(void)
     struct wire_writer name = {0};
     conn.resp3 = true;
     conn.user.rules = bytes_borrow(rules.data, rules.count);
-    face->options.query_bytes_max = MIB;
+    server->options.query_bytes_max = MIB;
     EXPECT(kv_tracking_start(&conn, (struct kv_tracking_mode){0}, &conn));
     mem_fail_at(1);
-    EXPECT(evicts("a", "a") && face->tracking.key_count == 0);
+    EXPECT(evicts("a", "a") && server->tracking.key_count == 0);
     for (uint64_t nth = 1; !kv_conn_subscriptions(&conn); nth++) {
         mem_fail_at(nth);
         bool is_added = kv_pubsub_add(&conn, KV_CHANNEL, ARG("news"));
@@ -444,17 +444,17 @@ rows_without_memory(void)
     }
     wire_writer_deinit(&name);
     stop_tracking(&conn);
-    kv_pubsub_deinit(&face->pubsub);
+    kv_pubsub_deinit(&server->pubsub);
 }
 
 static int
-settle_at_once(struct kv_rulebook *book, uint64_t deadline_ns)
+settle_at_once(struct kv_acl_cache *book, uint64_t deadline_ns)
 {
     return 0;
 }
 
 static uint64_t
-no_version(struct kv_rulebook *book)
+no_version(struct kv_acl_cache *book)
 {
     return 0;
 }
@@ -463,14 +463,14 @@ no_version(struct kv_rulebook *book)
 static void
 settling(void)
 {
-    struct kv_rulebook book = {.version = no_version, .settle = settle_at_once};
+    struct kv_acl_cache book = {.version = no_version, .settle = settle_at_once};
     struct kv_arg argv[] = {ARG("skein"), ARG("snapshot")};
-    face->options.rulebook = &book;
+    server->options.acl_cache = &book;
     conn.parser = (struct kv_resp){argv, 2};
     conn.multi.open = true;
     EXPECT(kv_conn_settle(&conn, kv_command_find(argv[0])));
     EXPECT(conn_buffer_pending(&conn) == 0 && !conn.multi.spoilt);
-    face->options.rulebook = NULL;
+    server->options.acl_cache = NULL;
     conn.parser = (struct kv_resp){0};
 }
 
@@ -485,9 +485,9 @@ script_editions(void)
     const struct kv_arg argv[] = {ARG("eval"), ARG("return 1"), ARG("0")};
     struct wire_writer batch = {0};
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
-        face->edition.known = rows[i][0];
+        server->edition.known = rows[i][0];
         conn.user.preset = rows[i][1] ? KV_PRESET_ADMIN : KV_PRESET_READ_WRITE;
-        kv_batch_begin(&batch, &face->options.limits);
+        kv_batch_begin(&batch, &server->options.limits);
         struct kv_context context = kv_conn_context(&conn);
         kv_conn_batch_add(&conn, &batch, &context, kv_command_find(argv[0]), argv, 3);
         EXPECT(batch.data[0] == rows[i][2]);
@@ -500,7 +500,7 @@ static void
 slow_stages(void)
 {
     struct kv_arg name = ARG("get");
-    face->options.slowlog = (struct kv_slowlog_options){.entries_max = 1, .latency_ns = MS_NS};
+    server->options.slowlog = (struct kv_slowlog_options){.entries_max = 1, .latency_ns = MS_NS};
     conn.parser = (struct kv_resp){&name, 1};
     for (int step = 0; step < 3; step++) {
         struct kv_measure measure = {.stages.ns = {7}};
@@ -511,9 +511,9 @@ slow_stages(void)
             kv_measure_note_transaction((struct kv_slow_transaction){2});
         EXPECT(step == 0 || measure.stages.ns[0] == (step == 2 ? 7 : 0));
         kv_measure_end_command(&measure, &conn);
-        EXPECT(kv_slowlog_newest(&face->slowlog, &newest, 1) == 1);
+        EXPECT(kv_slowlog_newest(&server->slowlog, &newest, 1) == 1);
         EXPECT(newest.stages.ns[0] == (step == 2 ? 7 : 0));
-        EXPECT(face->slowlog.latency.count == (step == 2));
+        EXPECT(server->slowlog.latency.count == (step == 2));
     }
     conn.parser = (struct kv_resp){0};
 }
@@ -531,7 +531,7 @@ long_transaction(void)
 {
     const struct kv_arg ping = ARG("ping");
     uint32_t turn_count = 0;
-    face->options.query_bytes_max = face->options.limits.reply_bytes_max = MIB;
+    server->options.query_bytes_max = server->options.limits.reply_bytes_max = MIB;
     conn.multi.open = true;
     for (int i = 0; i < 640; i++)
         EXPECT(kv_conn_multi_queue(&conn, kv_command_find(ping), true, &ping, 1));
@@ -547,18 +547,18 @@ static void
 lingering(void)
 {
     static const uint8_t junk[MIB];
-    face->options.query_bytes_max = MIB;
+    server->options.query_bytes_max = MIB;
     for (int stops = 0; stops < 2; stops++) {
         struct skein_stream *ends[2];
         EXPECT(skein_stream_pipe(ends, 0) == 0);
-        EXPECT(kv_conn_open(face, ends[0], false, &(struct skein_addr){0}) == 0);
-        struct kv_conn *client = LIST_ENTRY(face->conns.prev, struct kv_conn, link);
+        EXPECT(kv_conn_open(server, ends[0], false, &(struct skein_addr){0}) == 0);
+        struct kv_conn *client = LIST_ENTRY(server->conns.prev, struct kv_conn, link);
         client->is_internal = true; /* it came through no acceptor */
         EXPECT(skein_stream_write(ends[1], "quit\r\n", 6, SKEIN_NEVER) == 0 && sleep_ms(10));
         EXPECT(skein_stream_write(ends[1], junk, sizeof(junk) - stops, SKEIN_NEVER) == 0);
-        EXPECT(sleep_ms(10) && face->conn_count == (uint32_t)stops);
+        EXPECT(sleep_ms(10) && server->conn_count == (uint32_t)stops);
         if (stops)
-            kv_face_stop_accepting(face);
+            kv_server_stop_accepting(server);
         skein_scope_join(&client->scope);
         EXPECT(lap_ms() == 20);
         list_remove(&client->link);
@@ -584,25 +584,25 @@ slow_compilation(void)
     text[sizeof(text) - 1] = '?';
     ops.now_ns = hasty_now;
     clock_cases.world.base.ops = &ops;
-    kv_local_script(&(struct kv_local){face, &conn, &conn.out}, argv, 3);
+    kv_local_script(&(struct kv_local){server, &conn, &conn.out}, argv, 3);
     clock_cases.world.base.ops = &clock_world_ops;
     EXPECT(conn.out.count == strlen("$40\r\n\r\n") + KV_SHA1_DIGITS);
-    kv_lua_close(face->compiler);
+    kv_lua_close(server->compiler);
 }
 
 /* A gap closes no client that takes only invalidations, and is then not worth a warning. */
 static void
 harmless_gap(void)
 {
-    face->options.query_bytes_max = MIB;
-    list_push_back(&face->conns, &conn.link);
+    server->options.query_bytes_max = MIB;
+    list_push_back(&server->conns, &conn.link);
     EXPECT(kv_conn_push_open(&conn) == 0);
     EXPECT(kv_pubsub_add(&conn, KV_CHANNEL, ARG(KV_TRACKING_CHANNEL)));
-    kv_pubsub_report_gap(face);
+    kv_pubsub_report_gap(server);
     EXPECT(!conn.killed && take_warnings() == 0);
     list_remove(&conn.link);
     kv_conn_push_close(&conn);
-    kv_pubsub_deinit(&face->pubsub);
+    kv_pubsub_deinit(&server->pubsub);
 }
 
 /* The number of keys is checked before their bytes, for which this node has no room. */
@@ -626,17 +626,17 @@ note_close(void *out_is_closed)
 }
 
 static void
-with_face(clock_case_fn *body)
+with_server(clock_case_fn *body)
 {
     bool is_closed = false;
     shortage = (struct kv_shortage){0};
-    face = kv_face_create(&(struct kv_face_options){
+    server = kv_server_create(&(struct kv_server_options){
         .shortage = &shortage, .on_close = note_close, .owner = &is_closed});
-    conn = (struct kv_conn){.face = face};
+    conn = (struct kv_conn){.server = server};
     skein_scope_init(&conn.scope);
     body();
     conn_buffer_deinit(&conn);
-    kv_face_free(face);
+    kv_server_free(server);
     EXPECT(is_closed);
 }
 
@@ -647,9 +647,9 @@ main(void)
                                      output_buffer,
                                      command_buffers,
                                      outbox,
-                                     guests,
+                                     unauthenticated_clients,
                                      allowance,
-                                     lending,
+                                     migrating,
                                      commands_per_second,
                                      error_codes,
                                      leftovers,
@@ -666,5 +666,5 @@ main(void)
                                      slow_compilation,
                                      harmless_gap,
                                      watched_keys};
-    return CLOCK_CASES_RUN(cases, with_face);
+    return CLOCK_CASES_RUN(cases, with_server);
 }

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "kv/server/rulebook.h"
+#include "kv/server/acl_cache.h"
 #include "kv/server/conn.h"
 #include "skein/shard.h"
 
@@ -29,9 +29,9 @@ is_default(struct kv_arg name)
 }
 
 static struct access_view
-view_of(const struct kv_face *face)
+view_of(const struct kv_server *server)
 {
-    struct kv_rulebook *book = face->options.rulebook;
+    struct kv_acl_cache *book = server->options.acl_cache;
     return book ? book->view(book) : (struct access_view){0};
 }
 
@@ -45,10 +45,10 @@ preset_account(struct kv_arg name, enum kv_preset preset)
 }
 
 static bool
-find_record(const struct kv_face *face, const char *prefix, struct kv_arg name,
+find_record(const struct kv_server *server, const char *prefix, struct kv_arg name,
             struct kv_account *out_account)
 {
-    struct store_table *registry = view_of(face).registry;
+    struct store_table *registry = view_of(server).registry;
     char record_name[ACCESS_RECORD_NAME_BYTES];
     struct bytes record = {0};
     *out_account = (struct kv_account){0};
@@ -65,16 +65,16 @@ find_record(const struct kv_face *face, const char *prefix, struct kv_arg name,
 }
 
 bool
-kv_access_find(const struct kv_face *face, struct kv_arg name, struct kv_account *out_account)
+kv_access_find(const struct kv_server *server, struct kv_arg name, struct kv_account *out_account)
 {
-    const struct kv_user *listed = kv_users_named(&face->access.users, name);
+    const struct kv_user *listed = kv_users_named(&server->access.users, name);
     if (listed) {
         *out_account = preset_account(arg_of(listed->name), listed->preset);
         return true;
     }
     /* The flags only ever close a node, so no record opens one that has passwords. */
-    bool may_be_open = !face->access.has_passwords;
-    if (find_record(face, "", name, out_account)) {
+    bool may_be_open = !server->access.has_passwords;
+    if (find_record(server, "", name, out_account)) {
         out_account->needs_no_password &= may_be_open || !is_default(name);
         return true;
     }
@@ -86,10 +86,10 @@ kv_access_find(const struct kv_face *face, struct kv_arg name, struct kv_account
 }
 
 bool
-kv_access_is_open(const struct kv_face *face)
+kv_access_is_open(const struct kv_server *server)
 {
     struct kv_account account;
-    bool is_open = kv_access_find(face, arg_of(KV_USER_DEFAULT), &account) && account.is_on &&
+    bool is_open = kv_access_find(server, arg_of(KV_USER_DEFAULT), &account) && account.is_on &&
                    account.needs_no_password;
     bytes_unref(&account.record);
     return is_open;
@@ -116,17 +116,17 @@ login_of(enum kv_proof proof, struct kv_account *account)
 }
 
 bool
-kv_access_check_password(const struct kv_face *face, struct kv_arg name, struct kv_arg password,
+kv_access_check_password(const struct kv_server *server, struct kv_arg name, struct kv_arg password,
                          struct kv_login *out_login)
 {
-    const struct kv_users *users = &face->access.users;
+    const struct kv_users *users = &server->access.users;
     const struct kv_user *listed = users->count ? kv_users_find(users, name, password) : NULL;
     struct kv_account account = {0};
     /* These users hold the rules for other proofs, so their "nopass" must admit nobody. */
     bool takes_password =
         listed || !(begins(name, ACCESS_OF_TOKEN) || begins(name, ACCESS_OF_KEY) ||
                     begins(name, ACCESS_OF_CERTIFICATE));
-    if (!takes_password || !kv_access_find(face, name, &account) ||
+    if (!takes_password || !kv_access_find(server, name, &account) ||
         !(listed || kv_account_accepts(&account, password))) {
         bytes_unref(&account.record);
         return false;
@@ -152,28 +152,28 @@ kv_login_role(const struct kv_login *login)
 /* A token has the rules of the user "token:NAME", or else those of its role. False if it is no
  * longer valid. */
 static bool
-find_token_rules(const struct kv_face *face, struct kv_login *login)
+find_token_rules(const struct kv_server *server, struct kv_login *login)
 {
     struct kv_account account;
-    enum skein_role role = face->options.rulebook->token_role(view_of(face), login->token_id);
+    enum skein_role role = server->options.acl_cache->token_role(view_of(server), login->token_id);
     if (role == SKEIN_ROLE_NONE)
         return false;
-    if (!find_record(face, ACCESS_OF_TOKEN, arg_of(login->name), &account))
+    if (!find_record(server, ACCESS_OF_TOKEN, arg_of(login->name), &account))
         account = preset_account(arg_of(login->name), (enum kv_preset)role);
     take_rules(login, &account);
     return true;
 }
 
 static bool
-check_token(const struct kv_face *face, struct kv_arg token, struct kv_login *out_login)
+check_token(const struct kv_server *server, struct kv_arg token, struct kv_login *out_login)
 {
     struct access_record record;
-    if (face->options.rulebook->check_token(view_of(face), (const char *)token.data, token.count,
-                                            &record) < 0)
+    if (server->options.acl_cache->check_token(view_of(server), (const char *)token.data,
+                                               token.count, &record) < 0)
         return false;
     *out_login = (struct kv_login){.proof = KV_BY_TOKEN, .token_id = record.id};
     snprintf(out_login->name, sizeof(out_login->name), "%.*s", KV_USER_NAME_BYTES_MAX, record.name);
-    return find_token_rules(face, out_login);
+    return find_token_rules(server, out_login);
 }
 
 /* The first CN of a subject in the form of RFC 4514, where a backslash escapes a separator. */
@@ -191,20 +191,21 @@ common_name(const char *subject)
     return arg_of("");
 }
 
-/* What a connection is before any AUTH: its certificate's user, or "default", or a guest. */
+/* What a connection is before any AUTH: its certificate's user, or "default", or an unauthenticated
+ * client. */
 static struct kv_login
 implicit_login(const struct kv_conn *conn)
 {
     struct skein_identity peer = {0};
     struct kv_account account = {0};
-    if (conn->listener_loan)
-        peer = conn->listener_loan->identity;
+    if (conn->listener_migration)
+        peer = conn->listener_migration->identity;
     else if (conn->tls)
         skein_stream_identity(conn->stream, &peer);
-    if (find_record(conn->face, ACCESS_OF_CERTIFICATE, common_name(peer.name), &account)) {
+    if (find_record(conn->server, ACCESS_OF_CERTIFICATE, common_name(peer.name), &account)) {
         if (account.is_on)
             return login_of(KV_BY_CERTIFICATE, &account);
-    } else if (kv_access_find(conn->face, arg_of(KV_USER_DEFAULT), &account) && account.is_on &&
+    } else if (kv_access_find(conn->server, arg_of(KV_USER_DEFAULT), &account) && account.is_on &&
                account.needs_no_password) {
         return login_of(KV_BY_DEFAULT, &account);
     }
@@ -219,7 +220,7 @@ become(struct kv_conn *conn, struct kv_login login)
 {
     bytes_unref(&conn->user.rules);
     conn->user = login;
-    conn->user.generation = conn->face->access.generation;
+    conn->user.generation = conn->server->access.generation;
 }
 
 void
@@ -227,7 +228,7 @@ kv_conn_log_out(struct kv_conn *conn)
 {
     become(conn, implicit_login(conn));
     if (conn->user.proof == KV_BY_NOTHING)
-        kv_conn_join_guests(conn);
+        kv_conn_track_unauthenticated(conn);
 }
 
 void
@@ -235,7 +236,7 @@ kv_conn_log_in_for_api(struct kv_conn *conn)
 {
     struct kv_account account = preset_account(arg_of(KV_USER_DEFAULT), KV_PRESET_ADMIN);
     become(conn, login_of(KV_BY_API, &account));
-    kv_conn_leave_guests(conn);
+    kv_conn_untrack_unauthenticated(conn);
 }
 
 static void
@@ -243,10 +244,10 @@ refuse_login(struct kv_conn *conn, struct kv_arg name)
 {
     struct kv_account account;
     /* An unknown name may be a password in the wrong place. */
-    bool is_known = kv_access_find(conn->face, name, &account);
+    bool is_known = kv_access_find(conn->server, name, &account);
     bytes_unref(&account.record);
     access_log_failed_login("resp", &conn->peer);
-    conn->face->access.auth_failure_count++;
+    conn->server->access.auth_failure_count++;
     kv_acl_log_add(conn, &(struct kv_refused){KV_ALLOWED, is_known ? name : arg_of("(unknown)"),
                                               arg_of("AUTH")});
     kv_reply_error(conn_buffer_out(conn),
@@ -257,31 +258,32 @@ refuse_login(struct kv_conn *conn, struct kv_arg name)
 bool
 kv_conn_log_in(struct kv_conn *conn, const struct kv_arg *given_name, struct kv_arg password)
 {
-    struct kv_face *face = conn->face;
-    struct kv_rulebook *book = face->options.rulebook;
+    struct kv_server *server = conn->server;
+    struct kv_acl_cache *book = server->options.acl_cache;
     struct kv_arg name = given_name ? *given_name : arg_of(KV_USER_DEFAULT);
     struct kv_login login = {0};
     bool is_token = book && begins(password, ACCESS_TOKEN_PREFIX);
-    bool ok = is_token && check_token(face, password, &login);
+    bool ok = is_token && check_token(server, password, &login);
     /* Without a leader, what this node knows has to do. */
-    if (!ok && book && (is_token || !kv_users_named(&face->access.users, name))) {
+    if (!ok && book && (is_token || !kv_users_named(&server->access.users, name))) {
         (void)book->sync(book, skein_deadline_in(LEARN_NS));
-        kv_access_follow(face, false);
-        ok = is_token && check_token(face, password, &login);
+        kv_access_follow(server, false);
+        ok = is_token && check_token(server, password, &login);
     }
-    bool is_open = !ok && is_default(name) && kv_access_is_open(face);
+    bool is_open = !ok && is_default(name) && kv_access_is_open(server);
     if (is_open && !is_token && !given_name) {
         kv_reply_error(conn_buffer_out(conn),
                        "ERR AUTH <password> called without any password configured for the "
                        "default user. Are you sure your configuration is correct?");
         return false;
     }
-    if (!ok && ((is_open && is_token) || !kv_access_check_password(face, name, password, &login))) {
+    if (!ok &&
+        ((is_open && is_token) || !kv_access_check_password(server, name, password, &login))) {
         refuse_login(conn, name);
         return false;
     }
     become(conn, login);
-    kv_conn_leave_guests(conn);
+    kv_conn_untrack_unauthenticated(conn);
     return true;
 }
 
@@ -291,17 +293,17 @@ kv_conn_log_in(struct kv_conn *conn, const struct kv_arg *given_name, struct kv_
 static bool
 look_up_again(const struct kv_conn *conn, struct kv_login *login)
 {
-    const struct kv_face *face = conn->face;
+    const struct kv_server *server = conn->server;
     struct kv_account account;
     login->rules = (struct bytes){0};
     if (login->proof == KV_BY_TOKEN)
-        return find_token_rules(face, login);
+        return find_token_rules(server, login);
     if (login->proof == KV_BY_DEFAULT && !login->is_kept) {
         *login = implicit_login(conn);
         return login->proof != KV_BY_NOTHING;
     }
     /* A user of the files has taken the name if the account is predefined now. */
-    bool is_valid = kv_access_find(face, arg_of(login->name), &account) &&
+    bool is_valid = kv_access_find(server, arg_of(login->name), &account) &&
                     (account.is_on || login->is_kept) &&
                     (account.preset == KV_PRESET_CUSTOM || login->proof == KV_BY_DEFAULT);
     take_rules(login, &account);
@@ -333,7 +335,7 @@ has_file_password(const struct kv_conn *conn)
     struct kv_user user = {.preset = conn->user.preset};
     memcpy(user.name, conn->user.name, sizeof(user.name));
     memcpy(user.password_digest, conn->user.password_digest, DIGEST_BYTES);
-    return kv_users_has(&conn->face->access.users, &user);
+    return kv_users_has(&conn->server->access.users, &user);
 }
 
 /* Returns false if it has closed the connection. */
@@ -343,13 +345,13 @@ review(struct kv_conn *conn)
     struct kv_login login = conn->user;
     if (conn->closing)
         return true;
-    if (conn->is_lent && !conn->listener_loan) { /* the other shard is reading its rules */
-        kv_face_recall(conn->face);
+    if (conn->is_migrated && !conn->listener_migration) { /* the other shard is reading its rules */
+        kv_server_recall(conn->server);
         return login.proof != KV_BY_FILE || has_file_password(conn);
     }
-    conn->user.generation = conn->face->access.generation;
+    conn->user.generation = conn->server->access.generation;
     if (login.proof == KV_BY_NOTHING || login.proof == KV_BY_API ||
-        (login.proof == KV_BY_FILE ? has_file_password(conn) : !view_of(conn->face).registry))
+        (login.proof == KV_BY_FILE ? has_file_password(conn) : !view_of(conn->server).registry))
         return true;
     if (login.proof == KV_BY_FILE || !look_up_again(conn, &login)) {
         bytes_unref(&login.rules);
@@ -368,23 +370,23 @@ review(struct kv_conn *conn)
 void
 kv_conn_follow_rules(struct kv_conn *conn)
 {
-    if (conn->user.generation != conn->face->access.generation)
+    if (conn->user.generation != conn->server->access.generation)
         review(conn);
-    skein_assert(conn->closing || conn->user.generation == conn->face->access.generation);
+    skein_assert(conn->closing || conn->user.generation == conn->server->access.generation);
 }
 
 uint32_t
-kv_access_review(struct kv_face *face)
+kv_access_review(struct kv_server *server)
 {
     uint32_t closed_count = 0;
-    face->access.generation++;
-    list_for_each (link, &face->conns) {
+    server->access.generation++;
+    list_for_each (link, &server->conns) {
         struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
-        skein_assert(conn->user.generation != face->access.generation);
+        skein_assert(conn->user.generation != server->access.generation);
         closed_count += !review(conn);
-        /* A lent connection is reviewed when it has returned. */
-        skein_assert(conn->closing || conn->is_lent ||
-                     conn->user.generation == face->access.generation);
+        /* A migrated connection is reviewed when it has returned. */
+        skein_assert(conn->closing || conn->is_migrated ||
+                     conn->user.generation == server->access.generation);
     }
     return closed_count;
 }
@@ -392,16 +394,16 @@ kv_access_review(struct kv_face *face)
 /* Each audit record changes the registry's version too, which is no reason to visit every client.
  */
 static bool
-have_records_changed(struct kv_face *face)
+have_records_changed(struct kv_server *server)
 {
-    struct kv_rulebook *book = face->options.rulebook;
-    struct kv_access *access = &face->access;
+    struct kv_acl_cache *book = server->options.acl_cache;
+    struct kv_access *access = &server->access;
     struct wire_writer records = {0};
     uint64_t version = book ? book->version(book) : 0;
     if (version == 0 || version == access->records_version)
         return false;
     access->records_version = version;
-    registry_export(view_of(face).registry, &records);
+    registry_export(view_of(server).registry, &records);
     bool has_changed =
         records.count != access->records.count ||
         (records.count > 0 && memcmp(records.data, access->records.data, records.count) != 0);
@@ -411,12 +413,12 @@ have_records_changed(struct kv_face *face)
 }
 
 void
-kv_access_follow(struct kv_face *face, bool checks_tokens)
+kv_access_follow(struct kv_server *server, bool checks_tokens)
 {
-    if (have_records_changed(face)) {
-        kv_access_review(face);
-    } else if (checks_tokens && face->access.records.count > 0) {
-        list_for_each (link, &face->conns) {
+    if (have_records_changed(server)) {
+        kv_access_review(server);
+    } else if (checks_tokens && server->access.records.count > 0) {
+        list_for_each (link, &server->conns) {
             struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
             if (conn->user.proof == KV_BY_TOKEN)
                 review(conn);

@@ -8,7 +8,7 @@
 #include "kv/command/edition.h"
 #include "kv/server/guard.h"
 #include "kv/server/local.h"
-#include "kv/server/rulebook.h"
+#include "kv/server/acl_cache.h"
 #include "tests/support/clock_cases.h"
 
 #define ARG(literal) ((struct kv_arg){(const uint8_t *)(literal), sizeof(literal) - 1})
@@ -24,7 +24,7 @@ static struct {
 } fake;
 
 static struct kv_conn *const conn = &fake.conn;
-static struct kv_face *face;
+static struct kv_server *server;
 
 bool
 registry_get(struct store_table *table, const char *name, struct bytes *out_value)
@@ -64,13 +64,13 @@ set_user(const char *name, const char *rules)
 }
 
 static struct access_view
-view(struct kv_rulebook *book)
+view(struct kv_acl_cache *book)
 {
     return (struct access_view){(struct store_table *)&fake};
 }
 
 static uint64_t
-version(struct kv_rulebook *book)
+version(struct kv_acl_cache *book)
 {
     return fake.version;
 }
@@ -91,7 +91,7 @@ token_role(struct access_view unused, uint64_t id)
 
 /* What the node learns by catching up. */
 static int
-close_default(struct kv_rulebook *book, uint64_t deadline_ns)
+close_default(struct kv_acl_cache *book, uint64_t deadline_ns)
 {
     set_user("default", "off");
     return 0;
@@ -113,15 +113,15 @@ subjects(void)
         bool is_found;
     } rows[] = {{"CN=a", true},       {"O=x,OU=y+CN=a,C=z", true}, {"O=x\\,CN=a", false},
                 {"CN=b,CN=a", false}, {"O=x\\\0,CN=a", false},     {"", false}};
-    struct kv_loan loan = {0};
+    struct kv_migration migration = {0};
     set_user("cert:a", "on");
-    conn->listener_loan = &loan; /* which has the identity in place of a TLS stream */
+    conn->listener_migration = &migration; /* which has the identity in place of a TLS stream */
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
-        memcpy(loan.identity.name, rows[i].subject, sizeof(rows[i].subject));
+        memcpy(migration.identity.name, rows[i].subject, sizeof(rows[i].subject));
         kv_conn_log_out(conn);
         EXPECT(conn->user.proof == (rows[i].is_found ? KV_BY_CERTIFICATE : KV_BY_DEFAULT));
     }
-    conn->listener_loan = NULL;
+    conn->listener_migration = NULL;
 }
 
 /* A record of a later version closes its user rather than leaving it out. */
@@ -131,15 +131,15 @@ unreadable_record(void)
     struct kv_account account;
     fake.name = "default";
     wire_put_u8(&fake.record, 255);
-    EXPECT(kv_access_find(face, ARG("default"), &account) && !account.is_on);
+    EXPECT(kv_access_find(server, ARG("default"), &account) && !account.is_on);
     EXPECT(account.name.count == strlen("default"));
     bytes_unref(&account.record);
 
     /* The management API's own connection needs no user. */
     kv_conn_log_out(conn);
-    EXPECT(conn->guest_until_ns != 0);
+    EXPECT(conn->unauthenticated_until_ns != 0);
     kv_conn_log_in_for_api(conn);
-    EXPECT(conn->guest_until_ns == 0 && kv_access_review(face) == 0);
+    EXPECT(conn->unauthenticated_until_ns == 0 && kv_access_review(server) == 0);
 }
 
 static void
@@ -158,7 +158,7 @@ learns_by_login(void)
 static void
 learns_by_listing(void)
 {
-    kv_local_acl(&(struct kv_local){face, conn, &conn->out},
+    kv_local_acl(&(struct kv_local){server, conn, &conn->out},
                  (const struct kv_arg[]){ARG("acl"), ARG("users")}, 2);
     EXPECT(conn->closing);
 }
@@ -168,10 +168,10 @@ learns_by_command(void)
 {
     struct skein_stream *ends[2];
     char got[16];
-    face->options.query_bytes_max = 1000;
+    server->options.query_bytes_max = 1000;
     EXPECT(skein_stream_pipe(ends, 0) == 0);
-    EXPECT(kv_conn_open(face, ends[0], false, &(struct skein_addr){0}) == 0);
-    struct kv_conn *client = LIST_ENTRY(face->conns.prev, struct kv_conn, link);
+    EXPECT(kv_conn_open(server, ends[0], false, &(struct skein_addr){0}) == 0);
+    struct kv_conn *client = LIST_ENTRY(server->conns.prev, struct kv_conn, link);
     client->is_internal = true; /* it came through no acceptor */
     set_user("default", "off");
     EXPECT(skein_stream_write(ends[1], "ping\r\n", 6, SKEIN_NEVER) == 0);
@@ -189,25 +189,25 @@ token(void)
     set_user("token:t", "on +get");
     fake.token_role = SKEIN_ROLE_OBSERVER;
     EXPECT(kv_conn_log_in(conn, NULL, ARG(ACCESS_TOKEN_PREFIX "secret")));
-    kv_access_follow(face, true);
-    kv_access_follow(face, true);
+    kv_access_follow(server, true);
+    kv_access_follow(server, true);
     EXPECT(!conn->closing && fake.export_count == 1);
     fake.token_role = SKEIN_ROLE_NONE;
-    kv_access_follow(face, false);
+    kv_access_follow(server, false);
     EXPECT(!conn->closing);
-    kv_access_follow(face, true);
+    kv_access_follow(server, true);
     EXPECT(conn->closing && conn->user.rules.buf->refs == 1);
 }
 
 /* Its rules are being read on another shard, so they change when it has returned. */
 static void
-lent_connection(void)
+migrated_connection(void)
 {
-    conn->is_lent = true;
+    conn->is_migrated = true;
     set_user("default", "on nopass +get");
-    kv_access_follow(face, false);
-    EXPECT(face->recall_count == 1 && conn->user.preset == KV_PRESET_ADMIN);
-    conn->is_lent = false;
+    kv_access_follow(server, false);
+    EXPECT(server->recall_count == 1 && conn->user.preset == KV_PRESET_ADMIN);
+    conn->is_migrated = false;
     kv_conn_follow_rules(conn);
     EXPECT(conn->user.preset == KV_PRESET_CUSTOM);
 }
@@ -221,7 +221,7 @@ allows(const char *line)
 }
 
 static enum skein_role
-any_role(struct kv_rulebook *book)
+any_role(struct kv_acl_cache *book)
 {
     return SKEIN_ROLE_ADMIN;
 }
@@ -243,14 +243,14 @@ judging(void)
     for (uint64_t ms = 59999; ms <= 60000; ms++) {
         sleep_ms(ms);
         kv_conn_deny(conn, kv_command_find(ARG("ping")));
-        kv_local_acl_log(&(struct kv_local){face, conn, &conn->out},
+        kv_local_acl_log(&(struct kv_local){server, conn, &conn->out},
                          (const struct kv_arg[]){ARG("acl"), ARG("log")}, 2);
         EXPECT(has_replied(ms < 60000 ? "\r\n*1\r\n*20" : "\r\n*2\r\n*20"));
     }
 }
 
 static int
-refuse_update(struct kv_rulebook *book, const struct registry_update *update, uint64_t deadline_ns)
+refuse_update(struct kv_acl_cache *book, const struct registry_update *update, uint64_t deadline_ns)
 {
     return -SKEIN_EAGAIN;
 }
@@ -258,8 +258,8 @@ refuse_update(struct kv_rulebook *book, const struct registry_update *update, ui
 static void
 full_registry(void)
 {
-    face->edition.known = KV_EDITION_USERS;
-    kv_local_acl(&(struct kv_local){face, conn, &conn->out},
+    server->edition.known = KV_EDITION_USERS;
+    kv_local_acl(&(struct kv_local){server, conn, &conn->out},
                  (const struct kv_arg[]){ARG("acl"), ARG("setuser"), ARG("u")}, 3);
     EXPECT(has_replied("users, tokens and grants; remove some"));
 }
@@ -279,57 +279,57 @@ long_audit_record(void)
 {
     static const uint8_t word[2048];
     struct kv_guard guard = {.audit = audit};
-    face->options.guard = &guard;
+    server->options.guard = &guard;
     for (size_t bytes = 2047; bytes <= 2048; bytes++) {
         const struct kv_arg argv[] = {ARG("flushall"), {word, bytes}};
         kv_conn_audit_early(conn, kv_command_find(argv[0]), argv, 2);
         EXPECT(audited_bytes == (bytes < 2048 ? bytes : 0));
     }
-    face->options.guard = NULL;
+    server->options.guard = NULL;
 }
 
 static void
 closed_api(void)
 {
     const struct kv_arg argv[] = {ARG("skein"), ARG("api"), ARG("who-am-i")};
-    EXPECT(kv_local_manage(&(struct kv_local){face, conn, &conn->out}, argv, 3));
+    EXPECT(kv_local_manage(&(struct kv_local){server, conn, &conn->out}, argv, 3));
     EXPECT(has_replied("-BUSY 503"));
 }
 
 static void
 with_conn(clock_case_fn *body)
 {
-    static struct kv_rulebook book = {view,
-                                      version,
-                                      check_token,
-                                      token_role,
-                                      any_role,
-                                      .sync = close_default,
-                                      .update = refuse_update,
-                                      .settle = close_default};
+    static struct kv_acl_cache book = {view,
+                                       version,
+                                       check_token,
+                                       token_role,
+                                       any_role,
+                                       .sync = close_default,
+                                       .update = refuse_update,
+                                       .settle = close_default};
     char why[512];
     memset(&fake, 0, sizeof(fake));
-    face = conn->face = kv_face_create(&(struct kv_face_options){.rulebook = &book});
-    EXPECT(kv_access_open(face, why) == 0);
+    server = conn->server = kv_server_create(&(struct kv_server_options){.acl_cache = &book});
+    EXPECT(kv_access_open(server, why) == 0);
     kv_resp_init(&conn->parser, 1000);
     kv_conn_log_out(conn);
-    list_push_back(&face->conns, &conn->link);
+    list_push_back(&server->conns, &conn->link);
     body();
     list_remove(&conn->link);
     bytes_unref(&conn->user.rules);
     kv_resp_deinit(&conn->parser);
     conn_buffer_deinit(conn);
     wire_writer_deinit(&fake.record);
-    kv_access_close(face);
-    kv_face_free(face);
+    kv_access_close(server);
+    kv_server_free(server);
 }
 
 int
 main(void)
 {
-    static clock_case_fn *cases[] = {subjects,        unreadable_record, learns_by_settling,
-                                     learns_by_login, learns_by_listing, learns_by_command,
-                                     token,           lent_connection,   judging,
-                                     full_registry,   long_audit_record, closed_api};
+    static clock_case_fn *cases[] = {subjects,        unreadable_record,   learns_by_settling,
+                                     learns_by_login, learns_by_listing,   learns_by_command,
+                                     token,           migrated_connection, judging,
+                                     full_registry,   long_audit_record,   closed_api};
     return CLOCK_CASES_RUN(cases, with_conn);
 }

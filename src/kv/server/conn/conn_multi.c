@@ -26,8 +26,8 @@ void
 kv_conn_multi_reset(struct kv_conn *conn)
 {
     struct kv_conn_multi *multi = &conn->multi;
-    skein_assert(conn->face->query_bytes >= held_bytes(multi));
-    conn->face->query_bytes -= held_bytes(multi);
+    skein_assert(conn->server->query_bytes >= held_bytes(multi));
+    conn->server->query_bytes -= held_bytes(multi);
     wire_writer_deinit(&multi->batch);
     wire_writer_deinit(&multi->locals);
     wire_writer_deinit(&multi->places);
@@ -61,13 +61,13 @@ slots_so_far(const struct kv_conn *conn)
 static const char *
 refusal(const struct kv_conn *conn, size_t bytes)
 {
-    const struct kv_face *face = conn->face;
-    uint64_t bytes_max = face->options.query_bytes_max;
+    const struct kv_server *server = conn->server;
+    uint64_t bytes_max = server->options.query_bytes_max;
     if (conn->multi.count + kv_batch_count(&conn->multi.locals) == KV_CONN_MULTI_COMMANDS)
         return "ERR the transaction has too many commands";
     if (held_bytes(&conn->multi) + bytes > bytes_max)
         return "ERR the transaction is larger than a command may be (--query-bytes-max)";
-    if (face->query_bytes + bytes > bytes_max * KV_FACE_QUERY_COMMANDS_MAX)
+    if (server->query_bytes + bytes > bytes_max * KV_SERVER_QUERY_COMMANDS_MAX)
         return "ERR the memory of this node for unfinished commands is used up";
     return NULL;
 }
@@ -75,7 +75,7 @@ refusal(const struct kv_conn *conn, size_t bytes)
 static void
 begin(struct kv_conn *conn)
 {
-    kv_batch_begin(&conn->multi.batch, &conn->face->options.limits);
+    kv_batch_begin(&conn->multi.batch, &conn->server->options.limits);
     if (conn->watch)
         kv_conn_guard(conn, &conn->multi.batch, KV_SLOTS_ALL, KV_GUARD_STOP);
 }
@@ -87,7 +87,7 @@ keep_local(struct kv_conn *conn, const struct kv_command *command, const struct 
     struct kv_conn_multi *multi = &conn->multi;
     int64_t db;
     if (!multi->locals.count)
-        kv_batch_begin(&multi->locals, &conn->face->options.limits);
+        kv_batch_begin(&multi->locals, &conn->server->options.limits);
     kv_batch_add(&multi->locals, argv, argc);
     wire_put_u32(&multi->places, multi->count);
     if (command->local == kv_local_select && kv_resp_integer(argv[1].data, argv[1].count, &db) &&
@@ -110,7 +110,7 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
         kv_slots_join(slots_so_far(conn), is_local ? KV_SLOTS_NONE : kv_route(command, argv, argc));
     bool is_divisible = !is_local && kv_multi_stays_divisible(conn, command, argv, argc);
     const char *why =
-        is_divisible || kv_layout_find(conn->face->layout, slots) || kv_conn_may_span(conn)
+        is_divisible || kv_layout_find(conn->server->layout, slots) || kv_conn_may_span(conn)
             ? refusal(conn, batch_bytes(argv, argc))
             : kv_conn_crossslot(conn);
     if (why) {
@@ -138,7 +138,7 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
             multi->audited = command;
         multi->write = multi->write || command->kind == KV_WRITE;
     }
-    conn->face->query_bytes += held_bytes(multi) - before;
+    conn->server->query_bytes += held_bytes(multi) - before;
 }
 
 /* These would change how the reply of EXEC is sent, in the middle of it. */
@@ -169,7 +169,7 @@ check_subcommand(struct kv_conn *conn, const struct kv_command *command, const s
     struct kv_command own = {.arity = kv_subcommand_arity(command, argv[1])};
     if (own.arity != 0 && kv_command_arity_ok(&own, argc))
         return true;
-    struct kv_local local = {.face = conn->face, .conn = conn, .out = conn_buffer_out(conn)};
+    struct kv_local local = {.server = conn->server, .conn = conn, .out = conn_buffer_out(conn)};
     struct kv_arg name = kv_subcommand_find(command, argv[1]);
     char title[NAME_BYTES] = "";
     for (size_t i = 0; command->name[i] && i + 1 < sizeof(title); i++)
@@ -287,7 +287,7 @@ interleave(struct kv_conn *conn, const struct locals *locals, struct bytes repli
     struct kv_batch_reader reader;
     struct kv_arg *argv = NULL;
     size_t capacity = 0, end_max = conn_buffer_pending(conn) + replies.count +
-                                   conn->face->options.limits.reply_bytes_max;
+                                   conn->server->options.limits.reply_bytes_max;
     uint32_t argc, passed = 0;
     int rc = kv_batch_open(&reader, bytes_borrow(locals->batch.data, locals->batch.count));
     while (rc == 0 && (rc = kv_batch_next(&reader, &argv, &capacity, &argc)) == 0) {
@@ -295,9 +295,10 @@ interleave(struct kv_conn *conn, const struct locals *locals, struct bytes repli
             put_next_reply(conn, &rest);
         if (reader.left % LOCALS_PER_YIELD == LOCALS_PER_YIELD - 1)
             skein_yield();
-        struct kv_local local = {.face = conn->face, .conn = conn, .out = conn_buffer_out(conn)};
+        struct kv_local local = {
+            .server = conn->server, .conn = conn, .out = conn_buffer_out(conn)};
         if (local.out->count > end_max)
-            kv_reply_too_large(local.out, &conn->face->options.limits);
+            kv_reply_too_large(local.out, &conn->server->options.limits);
         else if (kv_local_is_memory_stats(argv, argc))
             kv_local_memory_stats(&local);
         else
@@ -310,7 +311,7 @@ interleave(struct kv_conn *conn, const struct locals *locals, struct bytes repli
 static void
 submit(struct kv_conn *conn, const struct locals *locals)
 {
-    struct kv_face *face = conn->face;
+    struct kv_server *server = conn->server;
     uint32_t count = conn->multi.count;
     struct kv_slots slots = slots_so_far(conn);
     bool write = conn->multi.write, is_divisible = conn->multi.is_divisible;
@@ -330,15 +331,15 @@ submit(struct kv_conn *conn, const struct locals *locals)
     if (buf && conn->tracker)
         kv_tracking_note_batch(conn, batch);
     int rc = buf ? -SKEIN_EBUSY : -SKEIN_ENOMEM;
-    if (buf && !kv_face_is_congested(face))
+    if (buf && !kv_server_is_congested(server))
         rc = kv_conn_submit(conn, slots, write, batch, &reply);
     if (rc == -SKEIN_EMOVED && is_divisible)
         rc = kv_multi_divide(conn, batch, &reply);
     bytes_unref(&batch);
-    face->stats.batches++;
+    server->stats.batches++;
     if (rc < 0) {
-        face->stats.failed_batches++;
-        kv_conn_error(conn_buffer_out(conn), rc, !write, face->options.command_timeout_ns);
+        server->stats.failed_batches++;
+        kv_conn_error(conn_buffer_out(conn), rc, !write, server->options.command_timeout_ns);
         return;
     }
     if (conn->watch && kv_conn_exec_stopped(conn, &reply)) {
@@ -359,12 +360,12 @@ kv_conn_exec(struct kv_conn *conn)
 {
     struct kv_conn_multi *multi = &conn->multi;
     struct locals locals = {multi->locals, multi->places};
-    conn->face->query_bytes -= held_bytes(multi);
+    conn->server->query_bytes -= held_bytes(multi);
     multi->locals = multi->places = (struct wire_writer){0};
     /* Without a command for the machine, the watched keys must still be checked. */
     if (!multi->count && conn->watch)
         begin(conn);
-    conn->face->query_bytes += held_bytes(multi);
+    conn->server->query_bytes += held_bytes(multi);
     if (conn->watch && kv_conn_exec_stopped(conn, NULL)) {
         kv_conn_multi_reset(conn);
     } else if (multi->batch.count) {

@@ -39,7 +39,7 @@ kv_multi_stays_divisible(const struct kv_conn *conn, const struct kv_command *co
                          const struct kv_arg *argv, uint32_t argc)
 {
     const struct kv_conn_multi *multi = &conn->multi;
-    const struct kv_limits *limits = &conn->face->options.limits;
+    const struct kv_limits *limits = &conn->server->options.limits;
     const char *name = command->name + (command->name[0] == 'p');
     if (multi->count > 0)
         return multi->is_divisible && argc <= EXPIRE_ARGC_MAX &&
@@ -65,7 +65,7 @@ batch_for(const struct division *division, struct kv_slots slots)
         division->own[argc++] = division->mset[i];
         division->own[argc++] = division->mset[i + 1];
     }
-    kv_batch_begin(&out, &division->conn->face->options.limits);
+    kv_batch_begin(&out, &division->conn->server->options.limits);
     if (argc > 1)
         kv_batch_add_in(&out, &context, division->own, argc);
     for (uint32_t i = 0; i < division->expiry_count; i++)
@@ -111,8 +111,8 @@ take_replies(struct division *division, struct kv_call *call)
 static void
 submit(struct division *division, struct kv_slots slots)
 {
-    struct kv_face *face = division->conn->face;
-    const struct kv_layout *layout = face->layout;
+    struct kv_server *server = division->conn->server;
+    const struct kv_layout *layout = server->layout;
     struct kv_call *calls = mem_alloc(layout->count * sizeof(*calls));
     uint32_t count = 0;
     for (const struct kv_part *part = layout->parts; part < layout->parts + layout->count; part++) {
@@ -122,8 +122,8 @@ submit(struct division *division, struct kv_slots slots)
             calls[count++] =
                 (struct kv_call){part->slots, kv_conn_call(division->conn, true, batch)};
     }
-    kv_submit_all(face, calls, count, division->deadline_ns);
-    face->stats.batches += count;
+    kv_submit_all(server, calls, count, division->deadline_ns);
+    server->stats.batches += count;
     for (struct kv_call *call = calls; call < calls + count; call++) {
         int status = call->call.status;
         division->touched |= status == 0 || status == -SKEIN_EUNKNOWN || status == -SKEIN_ECANCELED;
@@ -194,7 +194,7 @@ expires_only_own_keys(const struct division *division)
 int
 kv_multi_divide(struct kv_conn *conn, struct bytes batch, struct bytes *out_reply)
 {
-    struct division division = {conn, skein_deadline_in(conn->face->options.command_timeout_ns)};
+    struct division division = {conn, skein_deadline_in(conn->server->options.command_timeout_ns)};
     struct wire_writer out = {0};
     parse(&division, batch);
     if (expires_only_own_keys(&division))

@@ -11,7 +11,7 @@
 #include <cmocka.h>
 
 #include "kv/server/conn.h"
-#include "tests/support/face_fake.h"
+#include "tests/support/server_fake.h"
 #include "skein/error.h"
 
 #define OK "+OK\r\n"
@@ -46,7 +46,7 @@ misuse_body(struct fake *fake)
         OK "-ERR wrong number of arguments for 'config|get' command\r\n"
            "-ERR wrong number of arguments for 'cluster|keyslot' command\r\n" QUEUED ABORTED);
     CHECK(&fake->check, fake->batch_count == 0);
-    CHECK(&fake->check, fake->face->query_bytes == 0 || fake->face->conn_count > 0);
+    CHECK(&fake->check, fake->server->query_bytes == 0 || fake->server->conn_count > 0);
 }
 
 static void
@@ -98,7 +98,7 @@ errors_body(struct fake *fake)
     fake_exchange(fake, "multi\r\nget c\r\nexec\r\n",
                   OK QUEUED "-NOLEADER no leader within 5000 ms; the command was not applied, try "
                             "again\r\n");
-    CHECK(&fake->check, fake->face->stats.failed_batches == 2);
+    CHECK(&fake->check, fake->server->stats.failed_batches == 2);
 }
 
 static void
@@ -148,7 +148,7 @@ watch_limits_body(struct fake *fake)
     memset(line + bytes, 'k', KV_KEY_BYTES_MAX + 1);
     strcpy(line + bytes + KV_KEY_BYTES_MAX + 1, "\r\n");
     fake_exchange(fake, line, "-ERR a key has at most 65536 bytes\r\n");
-    fake->face->options.query_bytes_max = 0;
+    fake->server->options.query_bytes_max = 0;
     fake_exchange(fake, "watch a\r\n",
                   "-ERR the memory of this node for unfinished commands is used up\r\n");
     CHECK(&fake->check, fake->batch_count == 0);
@@ -188,10 +188,11 @@ editions(void **state)
 static bool
 no_clients(struct fake *fake)
 {
-    return fake->face->conn_count == 0;
+    return fake->server->conn_count == 0;
 }
 
-/* Values of a megabyte, of which four are more than query_bytes_max (tests/support/face_fake.c). */
+/* Values of a megabyte, of which four are more than query_bytes_max (tests/support/server_fake.c).
+ */
 static void
 limit_body(struct fake *fake)
 {
@@ -208,7 +209,7 @@ limit_body(struct fake *fake)
         CHECK(&fake->check, kv_client_receive(client, &reply, fake_soon()) == 0);
         CHECK(&fake->check, reply.type == (i == 3 ? KV_REPLY_ERROR : KV_REPLY_SIMPLE));
         kv_reply_deinit(&reply);
-        CHECK(&fake->check, fake->face->query_bytes < bytes * 6);
+        CHECK(&fake->check, fake->server->query_bytes < bytes * 6);
     }
     CHECK(&fake->check, kv_client_call(client, &reply, fake_soon(), 1, exec) == 0);
     CHECK(&fake->check,
@@ -218,7 +219,7 @@ limit_body(struct fake *fake)
     kv_client_close(client);
     mem_free(value);
     fake_yield_until(no_clients, fake);
-    CHECK(&fake->check, fake->face->query_bytes == 0);
+    CHECK(&fake->check, fake->server->query_bytes == 0);
 }
 
 static void
@@ -237,9 +238,10 @@ count_body(struct fake *fake)
     CHECK(&fake->check, skein_socket_send(handle, "multi\r\n", 7, fake_soon()) == 0);
     CHECK(&fake->check, skein_socket_recv(handle, ok, sizeof ok, fake_soon()) == sizeof ok);
     /* The replies to a million commands would not fit the socket. */
-    struct kv_conn_multi *multi = &LIST_ENTRY(fake->face->conns.prev, struct kv_conn, link)->multi;
-    kv_batch_begin(&multi->batch, &fake->face->options.limits);
-    fake->face->query_bytes += multi->batch.count;
+    struct kv_conn_multi *multi =
+        &LIST_ENTRY(fake->server->conns.prev, struct kv_conn, link)->multi;
+    kv_batch_begin(&multi->batch, &fake->server->options.limits);
+    fake->server->query_bytes += multi->batch.count;
     multi->count = KV_CONN_MULTI_COMMANDS - 1;
     wire_put_raw(&request, "get a\r\nget a\r\nexec\r\n", 20);
     CHECK(&fake->check, skein_socket_send(handle, request.data, request.count, fake_soon()) == 0);
@@ -303,7 +305,7 @@ flood_body(struct fake *fake)
             lines += buffer[i] == '\n';
     }
     skein_scope_join(&scope);
-    struct kv_conn *conn = LIST_ENTRY(fake->face->conns.next, struct kv_conn, link);
+    struct kv_conn *conn = LIST_ENTRY(fake->server->conns.next, struct kv_conn, link);
     CHECK(&fake->check, conn->out.capacity <= (size_t)1 << 20);
     skein_close(flood.handle);
 }

@@ -34,7 +34,7 @@ leads_to_unpause(const struct kv_conn *conn, const struct kv_command *command)
 bool
 kv_conn_is_paused(struct kv_conn *conn, const struct kv_command *command)
 {
-    struct kv_pause *pause = &conn->face->pause;
+    struct kv_pause *pause = &conn->server->pause;
     return is_in_force(pause) &&
            (pause->holds_reads ? !leads_to_unpause(conn, command) : may_write(conn, command));
 }
@@ -42,20 +42,20 @@ kv_conn_is_paused(struct kv_conn *conn, const struct kv_command *command)
 int
 kv_conn_await_unpause(struct kv_conn *conn, const struct kv_command *command)
 {
-    struct kv_face *face = conn->face;
-    skein_assert(!conn->loan);
+    struct kv_server *server = conn->server;
+    skein_assert(!conn->migration);
     /* Messages and invalidations still reach the client, as between two commands. */
     conn->executing = false;
     kv_conn_push_flush(conn);
-    int rc = conn_buffer_send(conn, skein_deadline_in(face->options.send_timeout_ns));
+    int rc = conn_buffer_send(conn, skein_deadline_in(server->options.send_timeout_ns));
     conn->receiving = true;
-    face->pause.held_count++;
+    server->pause.held_count++;
     while (rc == 0 && kv_conn_is_paused(conn, command)) {
-        bool ends = conn->closing || face->stopping;
-        rc = ends ? -SKEIN_ECANCELED : skein_wait(&face->pause.ended, face->pause.until_ns);
+        bool ends = conn->closing || server->stopping;
+        rc = ends ? -SKEIN_ECANCELED : skein_wait(&server->pause.ended, server->pause.until_ns);
         rc = rc == -SKEIN_ETIMEDOUT ? 0 : rc;
     }
-    face->pause.held_count--;
+    server->pause.held_count--;
     conn->receiving = false;
     conn->executing = true;
     return rc;
@@ -65,7 +65,7 @@ kv_conn_await_unpause(struct kv_conn *conn, const struct kv_command *command)
 void
 kv_local_pause(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    struct kv_pause *pause = &local->face->pause;
+    struct kv_pause *pause = &local->server->pause;
     bool all = argc == 3 || kv_local_is(&argv[3], "all");
     int64_t ms;
     if (argc > 4) {
@@ -80,7 +80,7 @@ kv_local_pause(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         uint64_t until_ns = skein_deadline_in((uint64_t)ms * MS_NS);
         pause->holds_reads = (is_in_force(pause) && pause->holds_reads) || all;
         pause->until_ns = until_ns > pause->until_ns ? until_ns : pause->until_ns;
-        kv_face_recall(local->face); /* only shard 0 knows of the pause */
+        kv_server_recall(local->server); /* only shard 0 knows of the pause */
         kv_reply_simple(local->out, "OK");
     }
 }
@@ -88,7 +88,7 @@ kv_local_pause(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 void
 kv_local_unpause(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    local->face->pause.until_ns = 0;
-    skein_wake_all(&local->face->pause.ended);
+    local->server->pause.until_ns = 0;
+    skein_wake_all(&local->server->pause.ended);
     kv_reply_simple(local->out, "OK");
 }

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "kv/server/rulebook.h"
+#include "kv/server/acl_cache.h"
 #include "kv/server/guard.h"
 #include "kv/server/local.h"
 #include "skein/shard.h"
@@ -70,13 +70,13 @@ kv_access_judge(struct kv_arg rules, const struct kv_command *command, const str
 }
 
 static enum kv_preset
-anonymous_role(const struct kv_face *face)
+anonymous_role(const struct kv_server *server)
 {
-    struct kv_rulebook *book = face->options.rulebook;
-    struct kv_guard *guard = face->options.guard;
+    struct kv_acl_cache *book = server->options.acl_cache;
+    struct kv_guard *guard = server->options.guard;
     if (!book)
         return KV_PRESET_ADMIN;
-    bool is_reported = guard && face->admin && !book->view(book).registry;
+    bool is_reported = guard && server->admin && !book->view(book).registry;
     return (enum kv_preset)(is_reported ? guard->reported_role(guard) : book->anonymous_role(book));
 }
 
@@ -92,7 +92,7 @@ judge(const struct kv_conn *conn, const struct kv_command *command, struct kv_re
     if (verdict.refusal != KV_ALLOWED || conn->user.proof != KV_BY_DEFAULT ||
         !(out_request->categories & KV_ACL_MANAGEMENT))
         return verdict;
-    *out_preset = anonymous_role(conn->face);
+    *out_preset = anonymous_role(conn->server);
     return kv_rules_check(kv_preset_rules(*out_preset), out_request);
 }
 
@@ -136,7 +136,7 @@ kv_conn_may_monitor(const struct kv_conn *conn)
 bool
 kv_conn_must_settle(const struct kv_conn *conn, const struct kv_command *command)
 {
-    const struct kv_rulebook *book = conn->face->options.rulebook;
+    const struct kv_acl_cache *book = conn->server->options.acl_cache;
     const struct kv_resp *parser = &conn->parser;
     if (!book || book->is_settled || conn->user.proof != KV_BY_DEFAULT || !command)
         return false;
@@ -150,12 +150,12 @@ kv_conn_must_settle(const struct kv_conn *conn, const struct kv_command *command
 bool
 kv_conn_settle(struct kv_conn *conn, const struct kv_command *command)
 {
-    struct kv_face *face = conn->face;
-    struct kv_rulebook *book = face->options.rulebook;
-    uint64_t timeout_ns = face->options.command_timeout_ns;
+    struct kv_server *server = conn->server;
+    struct kv_acl_cache *book = server->options.acl_cache;
+    uint64_t timeout_ns = server->options.command_timeout_ns;
     /* The commands that arrived together share one timeout. */
     int rc = book->settle(book, conn->active_ns + timeout_ns);
-    kv_access_follow(face, false);
+    kv_access_follow(server, false);
     if (conn->closing)
         kv_reply_error(conn_buffer_out(conn), "NOAUTH Authentication required.");
     else if (rc < 0 && kv_conn_is_snapshot(conn->parser.argv, conn->parser.argc))
@@ -192,9 +192,9 @@ is_secret(const struct kv_request *request, uint32_t index, bool done)
 }
 
 static void
-audit(struct kv_face *face, const char *actor, const struct kv_request *request, bool done)
+audit(struct kv_server *server, const char *actor, const struct kv_request *request, bool done)
 {
-    struct kv_guard *guard = face->options.guard;
+    struct kv_guard *guard = server->options.guard;
     const struct kv_arg *argv = request->argv;
     struct wire_writer text = {0};
     char operation[KV_REQUEST_NAME_BYTES] = "";
@@ -230,15 +230,15 @@ kv_conn_audit_early(struct kv_conn *conn, const struct kv_command *command,
         inner ? kv_request_of(inner, argv + ONCE_COMMAND_INDEX, argc - ONCE_COMMAND_INDEX)
               : kv_request_of(command, argv, argc);
     if (request.categories & KV_ACL_AUDITED && is_audited_early(&request))
-        audit(conn->face, actor_of(conn, actor), &request, true);
+        audit(conn->server, actor_of(conn, actor), &request, true);
 }
 
 void
-kv_face_audit_script(struct kv_face *face, const struct kv_command *command)
+kv_server_audit_script(struct kv_server *server, const struct kv_command *command)
 {
     const struct kv_arg name = arg_of(command->name);
     struct kv_request request = kv_request_of(command, &name, 1);
-    audit(face, "script", &request, true);
+    audit(server, "script", &request, true);
 }
 
 static bool
@@ -260,7 +260,7 @@ kv_conn_run_local(struct kv_local *local, const struct kv_command *command,
     const struct kv_arg reply = {local->out->data + at, local->out->count - at};
     /* Clients try each node until one leads, which is no attempt worth recording. */
     if (!begins(reply, "-NOTLEADER") && !begins(reply, "-BUSY"))
-        audit(local->face, actor_of(local->conn, actor), &request,
+        audit(local->server, actor_of(local->conn, actor), &request,
               !begins(reply, "-") || begins(reply, "-UNKNOWN"));
 }
 
@@ -310,7 +310,7 @@ kv_conn_deny(struct kv_conn *conn, const struct kv_command *command)
     char name[KV_REQUEST_NAME_BYTES], actor[ACTOR_BYTES];
     struct kv_request request;
     enum kv_preset preset;
-    conn->face->access.denied_count++;
+    conn->server->access.denied_count++;
     if (conn->user.proof == KV_BY_NOTHING) {
         kv_reply_error(conn_buffer_out(conn), "NOAUTH Authentication required.");
         kv_conn_count_refusal(conn);
@@ -324,7 +324,7 @@ kv_conn_deny(struct kv_conn *conn, const struct kv_command *command)
         verdict.object = arg_of(kv_request_name(&request, name));
     kv_acl_log_add(conn,
                    &(struct kv_refused){verdict.refusal, arg_of(conn->user.name), verdict.object});
-    audit(conn->face, actor_of(conn, actor), &request, false);
+    audit(conn->server, actor_of(conn, actor), &request, false);
     explain(conn, &request, verdict, preset);
     if (conn->multi.open)
         kv_conn_multi_spoil(conn);

@@ -25,7 +25,7 @@ void
 kv_conn_push_drop(struct kv_conn *conn)
 {
     struct kv_subscriber *subscriber = conn->subscriber;
-    conn->face->pubsub.outbox_bytes -= subscriber->outbox.count;
+    conn->server->pubsub.outbox_bytes -= subscriber->outbox.count;
     wire_writer_deinit(&subscriber->outbox);
     subscriber->dropped = true;
     kv_conn_kill(conn);
@@ -35,16 +35,16 @@ static int
 send_outbox(struct kv_conn *conn)
 {
     struct kv_subscriber *subscriber = conn->subscriber;
-    struct kv_face *face = conn->face;
+    struct kv_server *server = conn->server;
     struct wire_writer taken = subscriber->outbox;
     skein_assert(subscriber->sending_bytes == 0 && !subscriber->dropped);
     subscriber->outbox = (struct wire_writer){0};
     subscriber->sending_bytes = taken.count;
     int rc = skein_stream_write(conn->stream, taken.data, taken.count,
-                                skein_coarse_now_ns() + face->options.send_timeout_ns);
+                                skein_coarse_now_ns() + server->options.send_timeout_ns);
     subscriber->sending_bytes = 0;
-    face->pubsub.outbox_bytes -= taken.count;
-    face->stats.output_bytes += rc == 0 ? taken.count : 0;
+    server->pubsub.outbox_bytes -= taken.count;
+    server->stats.output_bytes += rc == 0 ? taken.count : 0;
     wire_writer_deinit(&taken);
     if (rc < 0)
         kv_conn_push_drop(conn);
@@ -61,7 +61,7 @@ push_main(void *arg)
         /* A pending reply may confirm the subscription that a message belongs to, and what a
          * command causes must follow its reply. */
         if (subscriber->outbox.count && !conn->sending && !conn_buffer_pending(conn) &&
-            (!conn->executing || conn->block) && !conn->is_lent)
+            (!conn->executing || conn->block) && !conn->is_migrated)
             rc = send_outbox(conn);
         else
             rc = skein_wait(&subscriber->wake, SKEIN_NEVER);
@@ -97,7 +97,7 @@ kv_conn_push_close(struct kv_conn *conn)
     skein_scope_cancel(&subscriber->scope);
     skein_scope_join(&subscriber->scope);
     skein_assert(subscriber->sending_bytes == 0 && !subscriber->monitors);
-    conn->face->pubsub.outbox_bytes -= subscriber->outbox.count;
+    conn->server->pubsub.outbox_bytes -= subscriber->outbox.count;
     wire_writer_deinit(&subscriber->outbox);
     mem_free(subscriber);
     conn->subscriber = NULL;
@@ -117,7 +117,7 @@ static bool
 admit(struct kv_conn *conn, size_t bytes)
 {
     struct kv_subscriber *subscriber = conn->subscriber;
-    struct kv_pubsub *pubsub = &conn->face->pubsub;
+    struct kv_pubsub *pubsub = &conn->server->pubsub;
     size_t behind = subscriber->outbox.count + subscriber->sending_bytes;
     if (subscriber->dropped)
         return false;
@@ -137,8 +137,8 @@ admit(struct kv_conn *conn, size_t bytes)
 static void
 note_queued(struct kv_conn *conn, size_t before)
 {
-    conn->face->pubsub.outbox_bytes += conn->subscriber->outbox.count - before;
-    conn->face->pubsub.delivered_count++;
+    conn->server->pubsub.outbox_bytes += conn->subscriber->outbox.count - before;
+    conn->server->pubsub.delivered_count++;
     if (before == 0)
         kv_conn_push_wake(conn);
 }
@@ -171,7 +171,7 @@ kv_conn_push_yield(struct kv_conn *conn)
 {
     struct wire_writer taken = conn->subscriber->outbox;
     conn->subscriber->outbox = (struct wire_writer){0};
-    conn->face->pubsub.outbox_bytes -= taken.count;
+    conn->server->pubsub.outbox_bytes -= taken.count;
     return taken;
 }
 
@@ -180,7 +180,7 @@ kv_conn_push_take(struct kv_conn *conn, struct wire_writer *pushes)
 {
     if (pushes->count > 0 && admit(conn, pushes->count)) {
         wire_put_raw(&conn->subscriber->outbox, pushes->data, pushes->count);
-        conn->face->pubsub.outbox_bytes += pushes->count;
+        conn->server->pubsub.outbox_bytes += pushes->count;
         kv_conn_push_wake(conn);
     }
     wire_writer_deinit(pushes);
@@ -193,7 +193,7 @@ kv_conn_push_flush(struct kv_conn *conn)
     if (!subscriber || !subscriber->outbox.count || conn->replies != KV_REPLIES_ON)
         return;
     wire_put_raw(conn_buffer_out(conn), subscriber->outbox.data, subscriber->outbox.count);
-    conn->face->pubsub.outbox_bytes -= subscriber->outbox.count;
+    conn->server->pubsub.outbox_bytes -= subscriber->outbox.count;
     wire_writer_deinit(&subscriber->outbox);
 }
 
@@ -221,8 +221,8 @@ kv_conn_push_wake(struct kv_conn *conn)
 {
     if (!conn->subscriber || !conn->subscriber->outbox.count)
         return;
-    if (conn->listener_loan)
-        kv_loan_forward(conn->listener_loan);
+    if (conn->listener_migration)
+        kv_migration_forward(conn->listener_migration);
     else
         skein_wake_one(&conn->subscriber->wake);
 }

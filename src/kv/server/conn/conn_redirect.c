@@ -10,31 +10,31 @@
 #define PROBE_NS UINT64_C(250000000)
 
 static struct partition *
-partition_of(const struct kv_face *face, const struct kv_part *part)
+partition_of(const struct kv_server *server, const struct kv_part *part)
 {
-    return partition_map_find(partition_shard_map(face->partitions), part->id);
+    return partition_map_find(partition_shard_map(server->partitions), part->id);
 }
 
 bool
-kv_face_holds(const struct kv_face *face, const struct kv_part *part)
+kv_server_holds(const struct kv_server *server, const struct kv_part *part)
 {
-    struct partition *partition = face->layout->epoch ? partition_of(face, part) : NULL;
+    struct partition *partition = server->layout->epoch ? partition_of(server, part) : NULL;
     if (!partition || partition->holder_count == 0)
-        return face->options.is_member;
-    return partition_holder(partition, face->options.node) != NULL;
+        return server->options.is_member;
+    return partition_holder(partition, server->options.node) != NULL;
 }
 
 static uint32_t
-leader_of(const struct kv_face *face, const struct kv_part *part)
+leader_of(const struct kv_server *server, const struct kv_part *part)
 {
-    const struct partition *partition = partition_of(face, part);
-    return partition ? partition_leader(face->partitions, partition) : 0;
+    const struct partition *partition = partition_of(server, part);
+    return partition ? partition_leader(server->partitions, partition) : 0;
 }
 
 bool
-kv_face_leads(const struct kv_face *face, const struct kv_part *part)
+kv_server_leads(const struct kv_server *server, const struct kv_part *part)
 {
-    return leader_of(face, part) == face->options.node;
+    return leader_of(server, part) == server->options.node;
 }
 
 /* NULL unless the keys are all in one partition. */
@@ -43,7 +43,7 @@ part_of(const struct kv_conn *conn, const struct kv_command *command)
 {
     struct kv_slots slots = kv_route(command, conn->parser.argv, conn->parser.argc);
     return kv_command_has_keys(command) && !kv_slots_is_empty(slots)
-               ? kv_layout_find(conn->face->layout, slots)
+               ? kv_layout_find(conn->server->layout, slots)
                : NULL;
 }
 
@@ -52,16 +52,16 @@ kv_conn_is_misplaced(const struct kv_conn *conn, const struct kv_command *comman
 {
     const struct kv_part *part = conn->asking ? NULL : part_of(conn, command);
     bool any_replica = command->kind == KV_READ && conn->level >= REPLICA_FOLLOWER;
-    return part && !kv_face_leads(conn->face, part) &&
-           !(any_replica && kv_face_holds(conn->face, part));
+    return part && !kv_server_leads(conn->server, part) &&
+           !(any_replica && kv_server_holds(conn->server, part));
 }
 
 /* Without this, two nodes with outdated knowledge would send a client back and forth. */
 static bool
-refresh_leader(struct kv_face *face, uint32_t id)
+refresh_leader(struct kv_server *server, uint32_t id)
 {
     struct partition_call probe = {PARTITION_GENERATION, id, 0, {.kind = REPLICA_READ}};
-    partition_call_all(face->partitions, &probe, 1, skein_deadline_in(PROBE_NS));
+    partition_call_all(server->partitions, &probe, 1, skein_deadline_in(PROBE_NS));
     bytes_unref(&probe.call.reply);
     return probe.call.status == 0;
 }
@@ -69,13 +69,13 @@ refresh_leader(struct kv_face *face, uint32_t id)
 bool
 kv_conn_redirect(struct kv_conn *conn, const struct kv_command *command)
 {
-    struct kv_face *face = conn->face;
+    struct kv_server *server = conn->server;
     const struct kv_part *part = part_of(conn, command);
-    if (!part || !refresh_leader(face, part->id) || !kv_conn_is_misplaced(conn, command))
+    if (!part || !refresh_leader(server, part->id) || !kv_conn_is_misplaced(conn, command))
         return false;
     part = part_of(conn, command);
     const struct partition_node *node =
-        partition_map_node(partition_shard_map(face->partitions), leader_of(face, part));
+        partition_map_node(partition_shard_map(server->partitions), leader_of(server, part));
     const char *port = node ? strrchr(node->client, ':') : NULL;
     if (!port)
         return false;

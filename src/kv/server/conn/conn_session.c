@@ -20,7 +20,7 @@
 static uint64_t
 deadline(const struct kv_conn *conn)
 {
-    return skein_deadline_in(conn->face->options.command_timeout_ns);
+    return skein_deadline_in(conn->server->options.command_timeout_ns);
 }
 
 static bool
@@ -39,23 +39,23 @@ parse_id(const struct kv_arg *arg, uint64_t *out_id)
 }
 
 static bool
-uses_map(const struct kv_face *face)
+uses_map(const struct kv_server *server)
 {
-    return face->layout->epoch || !face->options.replica;
+    return server->layout->epoch || !server->options.replica;
 }
 
 /* A cluster that gets its map meanwhile may have copied its groups before the session was in. */
 static int
 open_everywhere(struct kv_conn *conn, uint64_t ttl_ms, uint64_t *out_id)
 {
-    struct kv_face *face = conn->face;
-    struct replica *replica = face->options.replica;
-    int rc = uses_map(face) ? 0
-             : face->group_count > 1
+    struct kv_server *server = conn->server;
+    struct replica *replica = server->options.replica;
+    int rc = uses_map(server) ? 0
+             : server->group_count > 1
                  ? replica_session_open_all(replica, ttl_ms, deadline(conn), out_id)
                  : replica_session_open(replica, ttl_ms, deadline(conn), out_id);
-    return rc == 0 && uses_map(face)
-               ? partition_session_open(face->partitions, ttl_ms, deadline(conn), out_id)
+    return rc == 0 && uses_map(server)
+               ? partition_session_open(server->partitions, ttl_ms, deadline(conn), out_id)
                : rc;
 }
 
@@ -82,7 +82,7 @@ open_session(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
         return;
     }
     if (rc < 0) {
-        kv_conn_error(conn_buffer_out(conn), rc, false, conn->face->options.command_timeout_ns);
+        kv_conn_error(conn_buffer_out(conn), rc, false, conn->server->options.command_timeout_ns);
         return;
     }
     snprintf(text, sizeof(text), "%016" PRIx64, id);
@@ -97,13 +97,14 @@ close_session(struct kv_conn *conn, const struct kv_arg *argv)
         kv_reply_error(conn_buffer_out(conn), "ERR a session has 16 hexadecimal digits");
         return;
     }
-    struct replica *replica = conn->face->options.replica;
-    int rc = uses_map(conn->face)
-                 ? partition_session_close(conn->face->partitions, id, deadline(conn))
-             : conn->face->group_count > 1 ? replica_session_close_all(replica, id, deadline(conn))
-                                           : replica_session_close(replica, id, deadline(conn));
+    struct replica *replica = conn->server->options.replica;
+    int rc = uses_map(conn->server)
+                 ? partition_session_close(conn->server->partitions, id, deadline(conn))
+             : conn->server->group_count > 1
+                 ? replica_session_close_all(replica, id, deadline(conn))
+                 : replica_session_close(replica, id, deadline(conn));
     if (rc < 0)
-        kv_conn_error(conn_buffer_out(conn), rc, false, conn->face->options.command_timeout_ns);
+        kv_conn_error(conn_buffer_out(conn), rc, false, conn->server->options.command_timeout_ns);
     else
         kv_reply_simple(conn_buffer_out(conn), "OK");
 }
@@ -131,12 +132,12 @@ static bool
 submit_once(struct kv_conn *conn, struct kv_slots slots, uint64_t id, uint64_t sequence,
             const struct kv_arg *argv, uint32_t argc)
 {
-    struct kv_face *face = conn->face;
+    struct kv_server *server = conn->server;
     struct wire_writer out = {0};
-    bool is_spread = kv_data_command_find(argv[0])->spread != KV_SPREAD_REFUSED;
+    bool is_scatter = kv_data_command_find(argv[0])->scatter != KV_SCATTER_REFUSED;
     int rc = -SKEIN_EBUSY;
     uint64_t begun_ns = skein_now_ns();
-    kv_batch_begin(&out, &face->options.limits);
+    kv_batch_begin(&out, &server->options.limits);
     struct kv_context context = kv_conn_context(conn);
     kv_batch_add_in(&out, &context, argv, argc);
     struct replica_call call = {.kind = REPLICA_WRITE,
@@ -144,23 +145,23 @@ submit_once(struct kv_conn *conn, struct kv_slots slots, uint64_t id, uint64_t s
                                 .sequence = sequence,
                                 .command = bytes_copy(out.data, out.count)};
     wire_writer_deinit(&out);
-    face->waiting_count++;
-    if (!kv_face_is_congested(face))
-        rc = kv_submit(face, slots, &call, deadline(conn));
-    if ((rc == -SKEIN_EMOVED && (!conn->wants_redirects || is_spread)) ||
+    server->waiting_count++;
+    if (!kv_server_is_congested(server))
+        rc = kv_submit(server, slots, &call, deadline(conn));
+    if ((rc == -SKEIN_EMOVED && (!conn->wants_redirects || is_scatter)) ||
         (rc == 0 && kv_reply_is_elsewhere(call.reply))) {
         bytes_unref(&call.reply);
         rc = kv_txn_submit(conn, &call, deadline(conn));
     }
-    face->waiting_count--;
+    server->waiting_count--;
     bytes_unref(&call.command);
     if (rc == -SKEIN_EMOVED)
         return false;
-    kv_face_metrics_batch(face, true, skein_now_ns() - begun_ns);
-    face->stats.batches++;
-    face->stats.failed_batches += rc < 0;
+    kv_server_metrics_batch(server, true, skein_now_ns() - begun_ns);
+    server->stats.batches++;
+    server->stats.failed_batches += rc < 0;
     if (rc < 0)
-        kv_conn_error(conn_buffer_out(conn), rc, false, face->options.command_timeout_ns);
+        kv_conn_error(conn_buffer_out(conn), rc, false, server->options.command_timeout_ns);
     else
         conn_buffer_reply(conn, call.reply);
     return true;
@@ -182,9 +183,9 @@ once(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     const struct kv_command *command = find_write(conn, argv, argc);
     if (!command || (!kv_conn_has_room(conn, command, argv, argc) && kv_conn_refuse_growth(conn)))
         return;
-    kv_face_metrics_command(conn->face, command);
+    kv_server_metrics_command(conn->server, command);
     if (!submit_once(conn, kv_route(command, argv, argc), id, (uint64_t)sequence, argv, argc))
-        kv_conn_spread(conn, id, (uint64_t)sequence, command, argv, argc);
+        kv_conn_scatter(conn, id, (uint64_t)sequence, command, argv, argc);
 }
 
 bool
@@ -197,7 +198,7 @@ kv_conn_is_session(const struct kv_arg *argv, uint32_t argc)
 void
 kv_conn_session(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
 {
-    struct kv_local local = {.face = conn->face, .conn = conn, .out = conn_buffer_out(conn)};
+    struct kv_local local = {.server = conn->server, .conn = conn, .out = conn_buffer_out(conn)};
     if (kv_local_is(&argv[1], "once") && argc >= ONCE_ARGC_MIN)
         once(conn, argv + 2, argc - 2);
     else if (kv_local_is(&argv[1], "once"))

@@ -40,16 +40,16 @@ bool
 kv_conn_has_room(struct kv_conn *conn, const struct kv_command *command, const struct kv_arg *argv,
                  uint32_t argc)
 {
-    struct kv_shortage *shortage = conn->face->options.shortage;
-    if ((!shortage && !conn->loan) || command->kind != KV_WRITE)
+    struct kv_shortage *shortage = conn->server->options.shortage;
+    if ((!shortage && !conn->migration) || command->kind != KV_WRITE)
         return true;
     uint64_t *allowance_bytes =
-        conn->loan ? &conn->loan->allowance_bytes : &shortage->allowance_bytes;
+        conn->migration ? &conn->migration->allowance_bytes : &shortage->allowance_bytes;
     uint64_t bytes = OVERHEAD_BYTES;
     for (uint32_t i = 1; i < argc; i++)
         bytes += argv[i].count + 16;
     if (strlen(command->name) > 3) /* SET and DEL need no look */
-        bytes += amplified_bytes(command->name, argv, conn->face->options.limits.value_bytes_max);
+        bytes += amplified_bytes(command->name, argv, conn->server->options.limits.value_bytes_max);
     if (bytes > *allowance_bytes)
         return !may_grow(command);
     *allowance_bytes -= bytes;
@@ -59,9 +59,9 @@ kv_conn_has_room(struct kv_conn *conn, const struct kv_command *command, const s
 bool
 kv_conn_refuse_growth(struct kv_conn *conn)
 {
-    struct kv_shortage *shortage = conn->face->options.shortage;
+    struct kv_shortage *shortage = conn->server->options.shortage;
     shortage->measure(shortage);
-    kv_face_evict(conn->face);
+    kv_server_evict(conn->server);
     uint8_t lack = shortage->own ? shortage->own : shortage->peers;
     if (!lack) {
         /* This write was not counted. Without an allowance the next one measures again. */

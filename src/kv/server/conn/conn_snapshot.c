@@ -35,7 +35,7 @@ struct backup {
 static int
 send_file(struct kv_conn *conn, const struct replica_backup_file *file, uint8_t *piece)
 {
-    uint64_t timeout_ns = conn->face->options.send_timeout_ns;
+    uint64_t timeout_ns = conn->server->options.send_timeout_ns;
     int rc = 0;
     for (uint64_t at = 0; at < file->bytes && rc == 0;) {
         uint64_t left = file->bytes - at;
@@ -44,7 +44,7 @@ send_file(struct kv_conn *conn, const struct replica_backup_file *file, uint8_t 
         /* The length is said: a file that cannot be read any more ends the connection. */
         rc = got > 0 ? 0 : got < 0 ? (int)got : -SKEIN_EEOF;
         if (rc == 0)
-            rc = replica_backup_pause(conn->face->options.replica, (uint64_t)got);
+            rc = replica_backup_pause(conn->server->options.replica, (uint64_t)got);
         if (rc == 0)
             rc =
                 skein_stream_write(conn->stream, piece, (size_t)got, skein_deadline_in(timeout_ns));
@@ -57,7 +57,7 @@ static int
 send_all(struct kv_conn *conn, const struct backup *backup)
 {
     char length[32];
-    uint64_t timeout_ns = conn->face->options.send_timeout_ns, sizes[KV_GROUPS_MAX];
+    uint64_t timeout_ns = conn->server->options.send_timeout_ns, sizes[KV_GROUPS_MAX];
     uint64_t bytes = backup->count > 1 ? CHECKPOINT_SET_HEAD_BYTES : 0;
     uint8_t *piece = mem_alloc(PIECE_BYTES);
     for (uint32_t i = 0; i < backup->count; i++)
@@ -80,23 +80,23 @@ send_all(struct kv_conn *conn, const struct backup *backup)
 /* This node has what was acknowledged before when it can answer a read of its own. To lead is not
  * enough: it may have been elected, or deposed, a moment ago. */
 int
-kv_face_catch_up(const struct kv_face *face, uint64_t timeout_ns)
+kv_server_catch_up(const struct kv_server *server, uint64_t timeout_ns)
 {
     struct replica_call calls[KV_GROUPS_MAX] = {{NULL}};
     struct wire_writer out = {0};
     int rc = 0;
-    if (!face->options.replica)
+    if (!server->options.replica)
         return 0;
-    kv_batch_begin(&out, &face->options.limits);
+    kv_batch_begin(&out, &server->options.limits);
     struct bytes command = bytes_copy(out.data, out.count);
     wire_writer_deinit(&out);
-    for (uint32_t i = 0; i < face->group_count; i++)
-        calls[i] = (struct replica_call){.replica = kv_face_group(face, i),
+    for (uint32_t i = 0; i < server->group_count; i++)
+        calls[i] = (struct replica_call){.replica = kv_server_group(server, i),
                                          .kind = REPLICA_READ,
                                          .level = REPLICA_FOLLOWER,
                                          .command = command};
-    replica_submit_all(calls, face->group_count, skein_deadline_in(timeout_ns));
-    for (uint32_t i = 0; i < face->group_count; i++) {
+    replica_submit_all(calls, server->group_count, skein_deadline_in(timeout_ns));
+    for (uint32_t i = 0; i < server->group_count; i++) {
         bytes_unref(&calls[i].reply);
         /* A group that has been split says so only when it could have answered. */
         rc = rc < 0 || calls[i].status == -SKEIN_EMOVED ? rc : calls[i].status;
@@ -106,14 +106,14 @@ kv_face_catch_up(const struct kv_face *face, uint64_t timeout_ns)
 }
 
 bool
-kv_face_is_partitioned(const struct kv_face *face)
+kv_server_is_partitioned(const struct kv_server *server)
 {
-    if (!face->partitions)
+    if (!server->partitions)
         return false;
-    for (uint32_t i = 0; face->options.replica && i < face->group_count; i++)
-        if (replica_check_unpartitioned(kv_face_group(face, i)) == -SKEIN_EMOVED)
+    for (uint32_t i = 0; server->options.replica && i < server->group_count; i++)
+        if (replica_check_unpartitioned(kv_server_group(server, i)) == -SKEIN_EMOVED)
             return true;
-    return !face->options.replica || face->layout->epoch > 0;
+    return !server->options.replica || server->layout->epoch > 0;
 }
 
 struct relay {
@@ -125,7 +125,7 @@ static int
 relay_piece(struct kv_export *export, const void *data, size_t count)
 {
     struct kv_conn *conn = BASE_CONTAINER_OF(export, struct relay, export)->conn;
-    uint64_t deadline_ns = skein_deadline_in(conn->face->options.send_timeout_ns);
+    uint64_t deadline_ns = skein_deadline_in(conn->server->options.send_timeout_ns);
     char length[32];
     int rc =
         skein_stream_write(conn->stream, length,
@@ -140,14 +140,15 @@ relay_piece(struct kv_export *export, const void *data, size_t count)
 static int
 send_partitions(struct kv_conn *conn)
 {
-    struct kv_face *face = conn->face;
+    struct kv_server *server = conn->server;
     struct relay relay = {
-        {face->partitions, KV_EXPORT_BACKUP, face->options.command_timeout_ns, relay_piece}, conn};
+        {server->partitions, KV_EXPORT_BACKUP, server->options.command_timeout_ns, relay_piece},
+        conn};
     char why[512];
     kv_reply_simple(conn_buffer_out(conn), KV_BACKUP_ANNOUNCEMENT
                     " the cluster is partitioned; use skein snapshot save of this node's version");
     conn->closing = true;
-    int rc = conn_buffer_send(conn, skein_deadline_in(face->options.send_timeout_ns));
+    int rc = conn_buffer_send(conn, skein_deadline_in(server->options.send_timeout_ns));
     if (rc < 0)
         return rc;
     if ((rc = kv_export_run(&relay.export, why)) == 0)
@@ -162,7 +163,7 @@ static int
 send_snapshot(struct kv_conn *conn)
 {
     struct backup backup = {.count = 0};
-    int rc = kv_face_catch_up(conn->face, conn->face->options.command_timeout_ns);
+    int rc = kv_server_catch_up(conn->server, conn->server->options.command_timeout_ns);
     if (rc == -EOPNOTSUPP) {
         kv_reply_error(conn_buffer_out(conn), "WITNESS this node holds no data; use another node");
         return 0;
@@ -172,22 +173,23 @@ send_snapshot(struct kv_conn *conn)
         return 0;
     }
     struct replica *replicas[KV_GROUPS_MAX];
-    for (uint32_t i = 0; i < conn->face->group_count; i++)
-        replicas[i] = kv_face_group(conn->face, i);
-    rc = replica_backup_groups(replicas, conn->face->group_count, skein_deadline_in(CHECKPOINT_NS),
-                               backup.files);
-    backup.count = rc == 0 ? conn->face->group_count : 0;
+    for (uint32_t i = 0; i < conn->server->group_count; i++)
+        replicas[i] = kv_server_group(conn->server, i);
+    rc = replica_backup_groups(replicas, conn->server->group_count,
+                               skein_deadline_in(CHECKPOINT_NS), backup.files);
+    backup.count = rc == 0 ? conn->server->group_count : 0;
     if (rc == -SKEIN_ENOTFOUND)
         kv_reply_error(conn_buffer_out(conn), "ERR this node has applied nothing yet");
     else if (rc < 0 && rc != -SKEIN_EMOVED)
         kv_reply_errorf(conn_buffer_out(conn), "ERR no checkpoint could be made (%s)",
                         skein_error_name(rc));
     bool made = rc == 0, moved = rc == -SKEIN_EMOVED;
-    rc = made ? conn_buffer_send(conn, skein_deadline_in(conn->face->options.send_timeout_ns)) : 0;
+    rc =
+        made ? conn_buffer_send(conn, skein_deadline_in(conn->server->options.send_timeout_ns)) : 0;
     if (made && rc == 0)
         rc = send_all(conn, &backup);
     for (uint32_t i = 0; i < backup.count; i++)
-        replica_backup_close(conn->face->options.replica, &backup.files[i]);
+        replica_backup_close(conn->server->options.replica, &backup.files[i]);
     return moved ? send_partitions(conn) : rc;
 }
 
@@ -203,17 +205,17 @@ kv_conn_refuse_snapshot(struct kv_conn *conn, int rc)
 int
 kv_conn_send_snapshot(struct kv_conn *conn)
 {
-    struct kv_face *face = conn->face;
-    if (face->snapshot_count >= KV_FACE_SNAPSHOTS_MAX) {
+    struct kv_server *server = conn->server;
+    if (server->snapshot_count >= KV_SERVER_SNAPSHOTS_MAX) {
         kv_reply_errorf(conn_buffer_out(conn), "BUSY %u snapshots are being sent already",
-                        KV_FACE_SNAPSHOTS_MAX);
+                        KV_SERVER_SNAPSHOTS_MAX);
         return 0;
     }
-    face->snapshot_count++;
-    int rc = kv_conn_push_pause(conn, skein_deadline_in(face->options.send_timeout_ns));
+    server->snapshot_count++;
+    int rc = kv_conn_push_pause(conn, skein_deadline_in(server->options.send_timeout_ns));
     if (rc == 0)
-        rc = kv_face_is_partitioned(face) ? send_partitions(conn) : send_snapshot(conn);
+        rc = kv_server_is_partitioned(server) ? send_partitions(conn) : send_snapshot(conn);
     kv_conn_push_resume(conn);
-    face->snapshot_count--;
+    server->snapshot_count--;
     return rc;
 }

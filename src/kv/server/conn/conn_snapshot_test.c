@@ -31,7 +31,7 @@ static struct {
 } fake;
 
 static struct kv_conn *const conn = &fake.conn;
-static struct kv_face *face;
+static struct kv_server *server;
 
 struct replica *
 replica_group(struct replica *any, uint32_t group)
@@ -149,7 +149,7 @@ checkpoints(void)
 {
     uint8_t head[CHECKPOINT_SET_HEAD_BYTES];
     EXPECT(sends(0, "$3\r\naaa\r\n") && fake.paced_bytes == FILE_BYTES && !conn->closing);
-    face->group_count = 2;
+    server->group_count = 2;
     checkpoint_set_head(head, (const uint64_t[]){FILE_BYTES, FILE_BYTES}, 2);
     EXPECT(sends(0, "$4102\r\n") && ends_with("aaabbb\r\n"));
     EXPECT(memcmp(fake.got + strlen("$4102\r\n"), head, sizeof(head)) == 0);
@@ -172,7 +172,7 @@ failures(void)
 static void
 partitions(void)
 {
-    face->layout->epoch = 1;
+    server->layout->epoch = 1;
     EXPECT(sends(0, "+") && ends_with("\r\n$0\r\n\r\n$4\r\nfile\r\n+OK\r\n") && conn->closing);
     fake.export_status = -EIO;
     EXPECT(sends(0, "+") && ends_with("file\r\n-ERR why\r\n"));
@@ -182,7 +182,7 @@ static const char *
 sync_reply(void)
 {
     conn->sync.takes_mark = conn->sync.file_only = true;
-    kv_local_sync(&(struct kv_local){face, conn, &conn->out}, NULL, 1);
+    kv_local_sync(&(struct kv_local){server, conn, &conn->out}, NULL, 1);
     return receive();
 }
 
@@ -191,7 +191,7 @@ static void
 rdb_file(void)
 {
     char marks[2][41];
-    face->layout->epoch = 1;
+    server->layout->epoch = 1;
     for (size_t i = 0; i < 2; i++)
         EXPECT(sscanf(sync_reply(), "\n$EOF:%40[0-9a-f]", marks[i]) == 1 && ends_with(marks[i]) &&
                fake.got_bytes == strlen("\n$EOF:\r\nfile") + 80);
@@ -212,7 +212,7 @@ own_rdb_file(void)
         bench_call(&fake.bench, line, false);
     lap_ms();
     sync_reply(); /* the client reads only when the node has given up */
-    EXPECT(lap_ms() == 1000 && face->stats.output_bytes < 400000);
+    EXPECT(lap_ms() == 1000 && server->stats.output_bytes < 400000);
     bench_close(&fake.bench);
 }
 
@@ -221,7 +221,7 @@ static void
 save(void)
 {
     for (fake.checkpoint_step = 0; fake.checkpoint_step <= 5; fake.checkpoint_step += 5) {
-        kv_local_save(&(struct kv_local){face, conn, &conn->out}, NULL, 1);
+        kv_local_save(&(struct kv_local){server, conn, &conn->out}, NULL, 1);
         EXPECT(receive()[0] == (fake.checkpoint_step ? '+' : '-'));
         EXPECT(lap_ms() == (fake.checkpoint_step ? 20 : 600000));
     }
@@ -233,18 +233,18 @@ with_conn(clock_case_fn *body)
     struct skein_stream *ends[2];
     EXPECT(skein_stream_pipe(ends, 0) == 0);
     memset(&fake, 0, sizeof(fake));
-    face = kv_face_create(&(struct kv_face_options){.replica = (struct replica *)&fake,
-                                                    .send_timeout_ns = 1000 * MS_NS});
-    face->partitions = (struct partition_shard *)&fake;
-    *conn = (struct kv_conn){.face = face, .stream = ends[0]};
+    server = kv_server_create(&(struct kv_server_options){.replica = (struct replica *)&fake,
+                                                          .send_timeout_ns = 1000 * MS_NS});
+    server->partitions = (struct partition_shard *)&fake;
+    *conn = (struct kv_conn){.server = server, .stream = ends[0]};
     fake.client = ends[1];
     fake.piece_bytes = 1;
     body();
     conn_buffer_deinit(conn);
     skein_stream_close(ends[0]);
     skein_stream_close(ends[1]);
-    face->group_count = 0;
-    kv_face_free(face);
+    server->group_count = 0;
+    kv_server_free(server);
 }
 
 int

@@ -51,9 +51,9 @@ kv_local_replconf(struct kv_local *local, const struct kv_arg *argv, uint32_t ar
 static int
 send_bytes(struct kv_conn *conn, const void *data, size_t count)
 {
-    conn->face->stats.output_bytes += count;
+    conn->server->stats.output_bytes += count;
     return skein_stream_write(conn->stream, data, count,
-                              skein_deadline_in(conn->face->options.send_timeout_ns));
+                              skein_deadline_in(conn->server->options.send_timeout_ns));
 }
 
 static bool
@@ -94,7 +94,7 @@ send_file(struct export *export)
         return rc;
     rdb_write_head(writer);
     kv_keyspace_meta_each(&export->views[0], KV_ROWS_OF(KV_ROW_LIBRARY), put_library, writer);
-    for (uint32_t i = 0; i < conn->face->group_count && rc == 0; i++) {
+    for (uint32_t i = 0; i < conn->server->group_count && rc == 0; i++) {
         struct keyspace *keys = &export->views[i];
         for (keys->db = 0; keys->db < KV_DB_COUNT && !conn->sync.functions_only; keys->db++)
             rdb_write_database(writer, keys, KV_SLOTS_ALL);
@@ -110,17 +110,17 @@ send_file(struct export *export)
 static int
 export_all(struct kv_conn *conn)
 {
-    struct kv_face *face = conn->face;
+    struct kv_server *server = conn->server;
     struct export *export = mem_zalloc(sizeof(*export));
     export->writer = (struct rdb_writer){.flush = flush, .flush_bytes = PIECE_BYTES};
     export->conn = conn;
-    for (uint32_t i = 0; i < face->group_count; i++)
+    for (uint32_t i = 0; i < server->group_count; i++)
         kv_keyspace_open_view(&export->views[i],
-                              kv_machine_keys(replica_machine(kv_face_group(face, i))));
-    int rc = conn_buffer_send(conn, skein_deadline_in(face->options.send_timeout_ns));
+                              kv_machine_keys(replica_machine(kv_server_group(server, i))));
+    int rc = conn_buffer_send(conn, skein_deadline_in(server->options.send_timeout_ns));
     if (rc == 0)
         rc = send_file(export);
-    for (uint32_t i = 0; i < face->group_count; i++)
+    for (uint32_t i = 0; i < server->group_count; i++)
         kv_keyspace_deinit(&export->views[i]);
     wire_writer_deinit(&export->writer.out);
     mem_free(export);
@@ -149,13 +149,13 @@ relay_bytes(struct kv_export *export, const void *data, size_t count)
 static void
 export_partitions(struct kv_conn *conn)
 {
-    struct kv_face *face = conn->face;
-    struct relay relay = {{face->partitions,
+    struct kv_server *server = conn->server;
+    struct relay relay = {{server->partitions,
                            conn->sync.functions_only ? KV_EXPORT_FUNCTIONS : KV_EXPORT_KEYS,
-                           face->options.command_timeout_ns, relay_bytes},
+                           server->options.command_timeout_ns, relay_bytes},
                           conn};
     char why[512], quoted[600];
-    if (conn_buffer_send(conn, skein_deadline_in(face->options.send_timeout_ns)) < 0)
+    if (conn_buffer_send(conn, skein_deadline_in(server->options.send_timeout_ns)) < 0)
         return;
     if (kv_export_run(&relay.export, why) == 0)
         (void)!send_bytes(conn, relay.mark, MARK_BYTES);
@@ -167,10 +167,10 @@ export_partitions(struct kv_conn *conn)
 }
 
 static bool
-is_whole(const struct kv_face *face)
+is_whole(const struct kv_server *server)
 {
-    for (uint32_t i = 0; i < face->group_count; i++)
-        if (!replica_machine_is_whole(kv_face_group(face, i)))
+    for (uint32_t i = 0; i < server->group_count; i++)
+        if (!replica_machine_is_whole(kv_server_group(server, i)))
             return false;
     return true;
 }
@@ -179,30 +179,31 @@ void
 kv_local_sync(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     struct kv_conn *conn = local->conn;
-    struct kv_face *face = local->face;
+    struct kv_server *server = local->server;
     if (!conn->sync.takes_mark || !conn->sync.file_only || kv_conn_subscriptions(conn)) {
         kv_reply_error(local->out, "ERR this server takes no Redis replicas; SYNC only serves "
                                    "redis-cli --rdb of version 6.2 or later");
         return;
     }
-    int rc =
-        kv_face_is_partitioned(face) ? 0 : kv_face_catch_up(face, face->options.command_timeout_ns);
-    bool partitioned = kv_face_is_partitioned(face); /* also if it has only just become so */
-    if (!partitioned && (rc < 0 || !is_whole(face))) {
+    int rc = kv_server_is_partitioned(server)
+                 ? 0
+                 : kv_server_catch_up(server, server->options.command_timeout_ns);
+    bool partitioned = kv_server_is_partitioned(server); /* also if it has only just become so */
+    if (!partitioned && (rc < 0 || !is_whole(server))) {
         kv_conn_error(local->out, rc < 0 ? rc : -SKEIN_EBUSY, true,
-                      face->options.command_timeout_ns);
-    } else if (face->snapshot_count >= KV_FACE_SNAPSHOTS_MAX) {
+                      server->options.command_timeout_ns);
+    } else if (server->snapshot_count >= KV_SERVER_SNAPSHOTS_MAX) {
         kv_reply_errorf(local->out, "BUSY %u snapshots are being sent already",
-                        KV_FACE_SNAPSHOTS_MAX);
+                        KV_SERVER_SNAPSHOTS_MAX);
     } else {
         /* After a failure the file lacks its mark, so the client knows from the end of the stream.
          */
-        face->snapshot_count++;
+        server->snapshot_count++;
         conn->closing = true;
         if (partitioned)
             export_partitions(conn);
         else
             (void)!export_all(conn);
-        face->snapshot_count--;
+        server->snapshot_count--;
     }
 }

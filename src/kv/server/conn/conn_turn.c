@@ -59,7 +59,7 @@ replay_commands(struct kv_conn *conn, struct kv_turn *turn, struct bytes batch, 
         if (!command->script && kv_turn_add(conn, turn, command, argv, argc) != KV_TURN_SEVERAL)
             continue;
         (void)!kv_turn_end(conn, turn); /* only sending fails, and nothing is sent */
-        kv_conn_spread(conn, 0, 0, command, argv, argc);
+        kv_conn_scatter(conn, 0, 0, command, argv, argc);
     }
     (void)!kv_turn_end(conn, turn);
     mem_free(argv);
@@ -92,15 +92,15 @@ replay(struct kv_conn *conn, struct replica_call *call)
 
 /* ---- submitting ---- */
 
-/* Empties the face's batches, which other connections use once this one suspends. The calls borrow
- * their commands from the one buffer that is returned. It is NULL if there is no memory. */
+/* Empties the server's batches, which other connections use once this one suspends. The calls
+ * borrow their commands from the one buffer that is returned. It is NULL if there is no memory. */
 static struct bytes_buf *
 take(struct kv_conn *conn, uint32_t count, struct kv_call *out_calls)
 {
-    struct kv_open_batch *batches = conn->face->batches;
+    struct kv_open_batch *batches = conn->server->batches;
     size_t bytes = 0, at = 0;
     for (struct kv_open_batch *batch = batches; batch < batches + count; batch++) {
-        skein_assert(batch->data.count > 0 && conn->face->batch_of_part[batch->part] != 0);
+        skein_assert(batch->data.count > 0 && conn->server->batch_of_part[batch->part] != 0);
         if (batch->is_guarded)
             kv_conn_guard(conn, &batch->data, batch->slots, KV_GUARD_LOOK);
         bytes += batch->data.count;
@@ -115,7 +115,7 @@ take(struct kv_conn *conn, uint32_t count, struct kv_call *out_calls)
                                      .count = data->count};
         out_calls[i] = (struct kv_call){.slots = batches[i].slots,
                                         .call = kv_conn_call(conn, batches[i].writes, command)};
-        conn->face->batch_of_part[batches[i].part] = 0;
+        conn->server->batch_of_part[batches[i].part] = 0;
         at += data->count;
         data->count = 0;
         if (data->capacity > 4 * KV_CONN_BATCH_BYTES / (i == 0 ? 1 : 16))
@@ -137,19 +137,19 @@ may_combine(const struct kv_conn *conn, const struct kv_turn *turn,
 static void
 submit(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls, bool is_guarded)
 {
-    struct kv_face *face = conn->face;
+    struct kv_server *server = conn->server;
     struct kv_measure measure;
     uint64_t begun_ns = skein_coarse_now_ns();
     uint32_t other_count = 0;
     for (uint32_t i = 1; turn->batch_count > 1 && i < turn->count; i++)
         other_count += turn->batch_of[i] != 0;
     kv_measure_begin(&measure, begun_ns);
-    face->waiting_count++;
-    uint64_t deadline_ns = begun_ns + face->options.command_timeout_ns;
+    server->waiting_count++;
+    uint64_t deadline_ns = begun_ns + server->options.command_timeout_ns;
     if (!may_combine(conn, turn, &measure) ||
-        !kv_combine_all(face, calls, turn->batch_count, deadline_ns))
-        kv_submit_all(face, calls, turn->batch_count, deadline_ns);
-    face->waiting_count--;
+        !kv_combine_all(server, calls, turn->batch_count, deadline_ns))
+        kv_submit_all(server, calls, turn->batch_count, deadline_ns);
+    server->waiting_count--;
     bool is_elsewhere = turn->has_script && kv_reply_is_elsewhere(calls[0].call.reply);
     if (is_guarded && calls[0].call.status == 0 && !is_elsewhere)
         kv_conn_unguard(conn, &calls[0].call.reply);
@@ -158,9 +158,9 @@ submit(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls, 
             replay(conn, &calls[i].call);
     uint64_t ended_ns = skein_coarse_now_ns(), share_ns = (ended_ns - begun_ns) / turn->count;
     for (uint32_t i = 0; i < turn->count && !conn->replaying; i++)
-        face->command_stats.rows[row_of(turn, i)].took_ns += share_ns;
+        server->command_stats.rows[row_of(turn, i)].took_ns += share_ns;
     for (uint32_t i = 0; i < turn->batch_count; i++)
-        kv_face_metrics_batch(face, calls[i].call.kind == REPLICA_WRITE, ended_ns - begun_ns);
+        kv_server_metrics_batch(server, calls[i].call.kind == REPLICA_WRITE, ended_ns - begun_ns);
     kv_measure_end_batch(&measure, conn, calls[0].call.command, other_count, calls[0].call.status,
                          ended_ns);
 }
@@ -226,7 +226,7 @@ are_all_ok(const struct kv_turn *turn, const struct kv_call *calls)
 static int
 put_replies(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls)
 {
-    uint64_t timeout_ns = conn->face->options.command_timeout_ns;
+    uint64_t timeout_ns = conn->server->options.command_timeout_ns;
     int rc = 0;
     if (turn->batch_count == 1 && calls[0].call.status == 0 &&
         !may_hold_error(calls[0].call.reply)) {
@@ -259,14 +259,14 @@ put_replies(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *ca
 int
 kv_turn_end(struct kv_conn *conn, struct kv_turn *turn)
 {
-    struct kv_face *face = conn->face;
+    struct kv_server *server = conn->server;
     uint32_t count = turn->batch_count;
     if (count == 0)
         return 0;
     struct kv_call one, *calls = count == 1 ? &one : mem_alloc(count * sizeof(*calls));
-    bool is_guarded = face->batches[0].is_guarded;
+    bool is_guarded = server->batches[0].is_guarded;
     skein_assert(count <= turn->count && turn->brief_count <= turn->count);
-    int refusal = kv_face_is_congested(face) ? -SKEIN_EBUSY : 0;
+    int refusal = kv_server_is_congested(server) ? -SKEIN_EBUSY : 0;
     struct bytes commands = {.buf = take(conn, count, calls)};
     refusal = commands.buf ? refusal : -SKEIN_ENOMEM;
     if (refusal == 0)
@@ -274,9 +274,9 @@ kv_turn_end(struct kv_conn *conn, struct kv_turn *turn)
     conn_buffer_command_done(conn, &commands);
     for (uint32_t i = 0; i < count; i++) {
         calls[i].call.status = refusal ? refusal : calls[i].call.status;
-        face->stats.failed_batches += calls[i].call.status < 0;
+        server->stats.failed_batches += calls[i].call.status < 0;
     }
-    face->stats.batches += count;
+    server->stats.batches += count;
     int rc = put_replies(conn, turn, calls);
     for (uint32_t i = 0; i < count; i++)
         bytes_unref(&calls[i].call.reply);
@@ -299,24 +299,24 @@ has_room(const struct kv_conn *conn, const struct kv_turn *turn, const struct kv
                  command->internal;
     if (turn->count == KV_CONN_BATCH_COMMANDS || (alone && turn->batch_count > (at != 0)))
         return false;
-    return at ? conn->face->batches[at - 1].data.count + bytes <= KV_CONN_BATCH_BYTES
-              : turn->batch_count < KV_FACE_BATCHES_MAX;
+    return at ? conn->server->batches[at - 1].data.count + bytes <= KV_CONN_BATCH_BYTES
+              : turn->batch_count < KV_SERVER_BATCHES_MAX;
 }
 
 static uint32_t
 open_batch(struct kv_conn *conn, struct kv_turn *turn, const struct kv_part *part)
 {
-    struct kv_face *face = conn->face;
-    struct kv_open_batch *batch = &face->batches[turn->batch_count++];
+    struct kv_server *server = conn->server;
+    struct kv_open_batch *batch = &server->batches[turn->batch_count++];
     skein_assert(batch->data.count == 0);
-    batch->part = (uint16_t)(part - face->layout->parts);
+    batch->part = (uint16_t)(part - server->layout->parts);
     batch->slots = part->slots;
     batch->writes = false;
     batch->is_guarded = kv_conn_watches(conn, part);
-    kv_batch_begin(&batch->data, &face->options.limits);
+    kv_batch_begin(&batch->data, &server->options.limits);
     if (batch->is_guarded)
         kv_conn_guard(conn, &batch->data, part->slots, KV_GUARD_LOOK);
-    return face->batch_of_part[batch->part] = (uint8_t)turn->batch_count;
+    return server->batch_of_part[batch->part] = (uint8_t)turn->batch_count;
 }
 
 /* NULL if the command is for several partitions. */
@@ -338,7 +338,7 @@ int
 kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command,
             const struct kv_arg *argv, uint32_t argc)
 {
-    struct kv_face *face = conn->face;
+    struct kv_server *server = conn->server;
     const struct kv_part *part;
     size_t bytes = 4;
     uint32_t at;
@@ -346,11 +346,11 @@ kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
         bytes += 4 + argv[i].count;
     /* The layout changes only while this fiber is suspended, and then the turn is empty. */
     for (;;) {
-        const struct kv_layout *layout = face->layout;
+        const struct kv_layout *layout = server->layout;
         part = part_of(layout, command, argv, argc);
         if (!part)
             return KV_TURN_SEVERAL;
-        at = face->batch_of_part[part - layout->parts];
+        at = server->batch_of_part[part - layout->parts];
         if (has_room(conn, turn, command, at, bytes))
             break;
         int rc = kv_turn_end(conn, turn);
@@ -358,14 +358,15 @@ kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
             return rc;
     }
     at = at ? at : open_batch(conn, turn, part);
-    struct kv_open_batch *batch = &face->batches[at - 1];
+    struct kv_open_batch *batch = &server->batches[at - 1];
     if (conn->tracker && command->kind == KV_WRITE && !batch->writes)
         kv_tracking_mark(conn, &batch->data);
     struct kv_context context = kv_conn_context(conn);
     kv_conn_batch_add(conn, &batch->data, &context, command, argv, argc);
     batch->writes |= command->kind == KV_WRITE;
     turn->has_script |= command->script;
-    turn->brief_count += face->layout->count > 1 && kv_command_replies_briefly(command, argv, argc);
+    turn->brief_count +=
+        server->layout->count > 1 && kv_command_replies_briefly(command, argv, argc);
     skein_assert(!is_read(turn, turn->count));
     if (command->kind == KV_READ)
         turn->reads[turn->count / 64] |= UINT64_C(1) << (turn->count % 64);

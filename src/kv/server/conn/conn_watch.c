@@ -43,7 +43,7 @@ kv_conn_unwatch(struct kv_conn *conn)
     struct kv_conn_watch *watch = conn->watch;
     if (!watch)
         return;
-    conn->face->query_bytes -= watch->bytes;
+    conn->server->query_bytes -= watch->bytes;
     for (uint32_t i = 0; i < watch->count; i++)
         bytes_unref(&watch->keys[i].key);
     mem_free(watch->keys);
@@ -182,17 +182,17 @@ remember(struct kv_conn *conn, struct kv_arg key, const uint8_t *digest)
     memcpy(one->digest, digest, KV_DIGEST_BYTES);
     one->digest[KV_DIGEST_BYTES] = conn->db;
     watch->bytes += key.count + KEY_FRAME_BYTES;
-    conn->face->query_bytes += key.count + KEY_FRAME_BYTES;
+    conn->server->query_bytes += key.count + KEY_FRAME_BYTES;
 }
 
 /* Pruning has extended every partition that is no group of the root. */
 static bool
-is_extended(const struct kv_face *face, struct kv_slots slots)
+is_extended(const struct kv_server *server, struct kv_slots slots)
 {
-    uint32_t id = kv_layout_owner(face->layout, slots.first)->id;
-    if (id >= face->group_count)
-        return id >= face->layout->group_count || face->root_is_extended;
-    return kv_machine_keys(replica_machine(kv_face_group(face, id)))->extended;
+    uint32_t id = kv_layout_owner(server->layout, slots.first)->id;
+    if (id >= server->group_count)
+        return id >= server->layout->group_count || server->root_is_extended;
+    return kv_machine_keys(replica_machine(kv_server_group(server, id)))->extended;
 }
 
 /* The query for the digests of those of @keys that are in @slots. Its command is empty if none is.
@@ -211,13 +211,13 @@ call_for(struct kv_conn *conn, struct kv_slots slots, const struct kv_arg *keys,
             argv[argc++] = keys[i];
     if (argc == 2)
         return (struct kv_call){slots};
-    kv_batch_begin(&out, &conn->face->options.limits);
+    kv_batch_begin(&out, &conn->server->options.limits);
     struct kv_context context = kv_conn_context(conn);
     kv_batch_add_in(&out, &context, argv, argc);
     /* Keys get versions once a batch of this edition has been applied, so the first WATCH is one.
      */
     bool extends =
-        kv_face_edition(conn->face) >= KV_EDITION_TYPES && !is_extended(conn->face, slots);
+        kv_server_edition(conn->server) >= KV_EDITION_TYPES && !is_extended(conn->server, slots);
     if (extends)
         kv_batch_require(&out, KV_EDITION_TYPES);
     struct kv_call call = {slots, kv_conn_call(conn, extends, bytes_copy(out.data, out.count))};
@@ -249,7 +249,7 @@ static int
 ask(struct kv_conn *conn, const struct kv_arg *keys, uint32_t count, uint64_t deadline_ns,
     uint8_t (*out_digests)[KV_DIGEST_BYTES])
 {
-    const struct kv_layout *layout = conn->face->layout;
+    const struct kv_layout *layout = conn->server->layout;
     struct kv_arg *argv = mem_alloc((2 + (size_t)count) * sizeof(*argv));
     uint16_t *key_slots = mem_alloc(count * sizeof(*key_slots));
     struct kv_call *calls = mem_alloc(layout->count * sizeof(*calls));
@@ -261,7 +261,7 @@ ask(struct kv_conn *conn, const struct kv_arg *keys, uint32_t count, uint64_t de
         calls[call_count] = call_for(conn, layout->parts[i].slots, keys, key_slots, count, argv);
         call_count += calls[call_count].call.command.count > 0;
     }
-    kv_submit_all(conn->face, calls, call_count, deadline_ns);
+    kv_submit_all(conn->server, calls, call_count, deadline_ns);
     for (uint32_t i = 0; i < call_count; i++) {
         rc = rc < 0 ? rc : take_digests(&calls[i], key_slots, count, out_digests);
         bytes_unref(&calls[i].call.command);
@@ -277,7 +277,7 @@ ask(struct kv_conn *conn, const struct kv_arg *keys, uint32_t count, uint64_t de
 static bool
 has_room(struct kv_conn *conn, const struct kv_arg *keys, uint32_t count)
 {
-    const struct kv_face_options *options = &conn->face->options;
+    const struct kv_server_options *options = &conn->server->options;
     uint64_t bytes = 0, held_bytes = conn->watch ? conn->watch->bytes : 0;
     if (count > KEYS_MAX - (conn->watch ? conn->watch->count : 0)) {
         kv_reply_errorf(conn_buffer_out(conn), "ERR at most %u keys can be watched", KEYS_MAX);
@@ -291,7 +291,7 @@ has_room(struct kv_conn *conn, const struct kv_arg *keys, uint32_t count)
         return false;
     }
     const char *why = NULL;
-    if (conn->face->query_bytes + bytes > options->query_bytes_max * KV_FACE_QUERY_COMMANDS_MAX)
+    if (conn->server->query_bytes + bytes > options->query_bytes_max * KV_SERVER_QUERY_COMMANDS_MAX)
         why = "ERR the memory of this node for unfinished commands is used up";
     else if (held_bytes + bytes > options->query_bytes_max)
         why = "ERR the watched keys are larger than a command may be (--query-bytes-max)";
@@ -307,7 +307,7 @@ kv_conn_watch(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     struct kv_slots slots = kv_conn_watched_slots(conn);
     for (uint32_t i = 1; i < argc; i++)
         slots = kv_slots_join(slots, kv_slots_of(argv[i]));
-    bool apart = !kv_layout_find(conn->face->layout, slots) && !kv_conn_may_span(conn);
+    bool apart = !kv_layout_find(conn->server->layout, slots) && !kv_conn_may_span(conn);
     if (conn->multi.open || apart) {
         kv_reply_error(conn_buffer_out(conn), conn->multi.open
                                                   ? "ERR WATCH inside MULTI is not allowed"
@@ -318,13 +318,14 @@ kv_conn_watch(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     if (!has_room(conn, argv + 1, count) || kv_conn_too_new(conn, &guard, 1))
         return;
     uint8_t(*digests)[KV_DIGEST_BYTES] = mem_alloc((size_t)count * KV_DIGEST_BYTES);
-    uint64_t begun_ns = skein_coarse_now_ns(), timeout_ns = conn->face->options.command_timeout_ns;
+    uint64_t begun_ns = skein_coarse_now_ns(),
+             timeout_ns = conn->server->options.command_timeout_ns;
     int rc;
     /* After a split the layout is newer, so this ends. */
     while ((rc = ask(conn, argv + 1, count, begun_ns + timeout_ns, digests)) == -SKEIN_EMOVED &&
-           conn->face->partitions)
+           conn->server->partitions)
         continue;
-    kv_face_metrics_batch(conn->face, false, skein_coarse_now_ns() - begun_ns);
+    kv_server_metrics_batch(conn->server, false, skein_coarse_now_ns() - begun_ns);
     if (rc == 0 && !conn->watch) {
         conn->watch = mem_zalloc(sizeof(*conn->watch));
         conn->watch->slots = KV_SLOTS_NONE;

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "kv/server/rulebook.h"
+#include "kv/server/acl_cache.h"
 #include "kv/command/edition.h"
 #include "kv/server/local.h"
 #include "skein/shard.h"
@@ -31,12 +31,12 @@ is_named(struct kv_arg name, const char *text)
 
 /* Without a leader, what this node knows has to do. */
 static void
-learn(struct kv_face *face)
+learn(struct kv_server *server)
 {
-    struct kv_rulebook *book = face->options.rulebook;
+    struct kv_acl_cache *book = server->options.acl_cache;
     if (book)
         (void)book->sync(book, skein_deadline_in(LEARN_NS));
-    kv_access_follow(face, false);
+    kv_access_follow(server, false);
 }
 
 /* Replies with @text, and empties it. */
@@ -81,11 +81,11 @@ compare_names(const void *a, const void *b)
 static void
 acl_users(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    const struct kv_users *listed = &local->face->access.users;
-    struct kv_rulebook *book = local->face->options.rulebook;
+    const struct kv_users *listed = &local->server->access.users;
+    struct kv_acl_cache *book = local->server->options.acl_cache;
     struct wire_writer names = {0}, lines = {0}, line = {0};
     uint64_t count = 0;
-    learn(local->face);
+    learn(local->server);
     add_name(&names, arg_of(KV_USER_DEFAULT));
     for (size_t i = 0; i < listed->count; i++)
         add_name(&names, arg_of(listed->list[i].name));
@@ -96,7 +96,7 @@ acl_users(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         const char *name = (const char *)names.data + at;
         struct kv_account account;
         if ((at > 0 && strcmp(name, name - NAME_BYTES) == 0) ||
-            !kv_access_find(local->face, arg_of(name), &account))
+            !kv_access_find(local->server, arg_of(name), &account))
             continue;
         line.count = 0;
         if (kv_local_is(&argv[1], "users"))
@@ -136,8 +136,8 @@ acl_getuser(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     struct kv_account account;
     struct kv_arg selector;
     uint64_t other_count = 0;
-    learn(local->face);
-    if (!kv_access_find(local->face, argv[2], &account)) {
+    learn(local->server);
+    if (!kv_access_find(local->server, argv[2], &account)) {
         kv_reply_null(local->out);
         return;
     }
@@ -248,8 +248,8 @@ acl_dryrun(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     const struct kv_command *command = kv_command_find(argv[3]);
     struct kv_account account;
-    learn(local->face);
-    if (!kv_access_find(local->face, argv[2], &account))
+    learn(local->server);
+    if (!kv_access_find(local->server, argv[2], &account))
         kv_local_error_about(local, "ERR User '", &argv[2], "' not found");
     else if (!command)
         kv_local_error_about(local, "ERR Command '", &argv[3], "' not found");
@@ -290,17 +290,17 @@ acl_genpass(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
  * @rules it deletes the user. **Returns** 0; 1 if there was nothing to change; -SKEIN_ENOTFOUND
  * after a concurrent change; -SKEIN_EREFUSED with @out_why; an error of the replica. */
 static int
-try_change(struct kv_face *face, struct kv_arg name, const struct kv_arg *rules, uint32_t count,
+try_change(struct kv_server *server, struct kv_arg name, const struct kv_arg *rules, uint32_t count,
            uint64_t deadline_ns, char out_why[512])
 {
-    struct kv_rulebook *book = face->options.rulebook;
+    struct kv_acl_cache *book = server->options.acl_cache;
     struct kv_account account;
     struct wire_writer record = {0};
     char record_name[ACCESS_RECORD_NAME_BYTES];
     int rc = book->sync(book, deadline_ns);
     if (rc < 0 || !book->view(book).registry)
         return rc == 0 || rc == -SKEIN_ENOTFOUND || rc == -SKEIN_EUNKNOWN ? -SKEIN_ENOLEADER : rc;
-    if (!kv_access_find(face, name, &account))
+    if (!kv_access_find(server, name, &account))
         account = (struct kv_account){.name = name};
     if (rules && !kv_account_edit(&account, rules, count, &record, out_why))
         rc = -SKEIN_EREFUSED;
@@ -324,9 +324,9 @@ try_change(struct kv_face *face, struct kv_arg name, const struct kv_arg *rules,
 static int
 change(struct kv_local *local, struct kv_arg name, const struct kv_arg *rules, uint32_t count)
 {
-    struct kv_face *face = local->face;
-    struct kv_rulebook *book = face->options.rulebook;
-    uint64_t deadline_ns = skein_deadline_in(face->options.command_timeout_ns);
+    struct kv_server *server = local->server;
+    struct kv_acl_cache *book = server->options.acl_cache;
+    uint64_t deadline_ns = skein_deadline_in(server->options.command_timeout_ns);
     char why[512];
     int rc;
     if (!book) {
@@ -337,11 +337,11 @@ change(struct kv_local *local, struct kv_arg name, const struct kv_arg *rules, u
     if (kv_conn_lacks_edition(local->conn, KV_EDITION_USERS))
         return -SKEIN_EFORMAT;
     do
-        rc = try_change(face, name, rules, count, deadline_ns, why);
+        rc = try_change(server, name, rules, count, deadline_ns, why);
     while (rc == -SKEIN_ENOTFOUND && skein_now_ns() < deadline_ns);
     if (rc == 0) /* a follower hears the outcome before it has applied the entry */
         (void)book->sync(book, deadline_ns);
-    kv_access_follow(face, false);
+    kv_access_follow(server, false);
     if (rc == -SKEIN_EREFUSED)
         kv_reply_error(local->out, why);
     else if (rc == -SKEIN_EAGAIN)
@@ -351,7 +351,7 @@ change(struct kv_local *local, struct kv_arg name, const struct kv_arg *rules, u
         kv_reply_error(local->out, "NOTYET the first user needs every member to be up");
     else if (rc < 0)
         kv_conn_error(local->out, rc == -SKEIN_ENOTFOUND ? -SKEIN_EBUSY : rc, false,
-                      face->options.command_timeout_ns);
+                      server->options.command_timeout_ns);
     return rc;
 }
 
@@ -366,7 +366,7 @@ acl_setuser(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
                                        : "ERR Usernames can't contain spaces or null characters");
         return;
     }
-    if (kv_users_named(&local->face->access.users, argv[2])) {
+    if (kv_users_named(&local->server->access.users, argv[2])) {
         kv_reply_error(local->out, FROM_FILES);
         return;
     }
@@ -374,7 +374,7 @@ acl_setuser(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     own->is_kept |= own->proof != KV_BY_TOKEN && is_named(argv[2], own->name);
     int rc = change(local, argv[2], argv + 3, argc - 3);
     struct kv_account account;
-    bool has_access = kv_access_find(local->face, arg_of(own->name), &account) && account.is_on &&
+    bool has_access = kv_access_find(local->server, arg_of(own->name), &account) && account.is_on &&
                       (own->proof != KV_BY_DEFAULT || account.needs_no_password);
     bytes_unref(&account.record);
     own->is_kept = was_kept || (own->is_kept && !has_access);
@@ -387,7 +387,7 @@ acl_deluser(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     int64_t count = 0;
     for (uint32_t i = 2; i < argc; i++) {
-        bool is_listed = kv_users_named(&local->face->access.users, argv[i]);
+        bool is_listed = kv_users_named(&local->server->access.users, argv[i]);
         if (!is_listed && !is_named(argv[i], KV_USER_DEFAULT))
             continue;
         kv_reply_error(local->out,

@@ -31,7 +31,7 @@ flag_of(const struct kv_conn *conn)
 static const struct skein_addr *
 local_addr_of(const struct kv_conn *conn)
 {
-    return conn->tls ? &conn->face->tls_addr : &conn->face->addr;
+    return conn->tls ? &conn->server->tls_addr : &conn->server->addr;
 }
 
 /* Every field of Redis 7.0's line that clients parse, in its order. Arguments are views into the
@@ -108,9 +108,9 @@ check_type(struct kv_local *local, const struct kv_arg *type)
 }
 
 struct kv_conn *
-kv_local_find_client(struct kv_face *face, int64_t id)
+kv_local_find_client(struct kv_server *server, int64_t id)
 {
-    list_for_each (link, &face->conns) {
+    list_for_each (link, &server->conns) {
         struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
         if (conn->id == (uint64_t)id && !conn->killed)
             return conn;
@@ -126,7 +126,7 @@ list_by_id(struct kv_local *local, const struct kv_arg *ids, uint32_t count)
     for (uint32_t i = 0; i < count && valid; i++) {
         int64_t id;
         valid = kv_resp_integer(ids[i].data, ids[i].count, &id);
-        const struct kv_conn *conn = valid ? kv_local_find_client(local->face, id) : NULL;
+        const struct kv_conn *conn = valid ? kv_local_find_client(local->server, id) : NULL;
         if (conn)
             put_client(&text, conn, skein_now_ns());
     }
@@ -155,7 +155,7 @@ client_list(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         kv_reply_error(local->out, "ERR syntax error");
         return;
     }
-    list_for_each (link, &local->face->conns) {
+    list_for_each (link, &local->server->conns) {
         const struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
         if (left && matches(&filter, conn) && left--)
             put_client(&text, conn, skein_now_ns());
@@ -192,7 +192,7 @@ parse_filter(struct kv_local *local, const struct kv_arg *option, struct filter 
     } else if (kv_local_is(option, "user")) {
         filter->user = value;
         struct kv_account account;
-        bool exists = kv_access_find(local->face, *value, &account);
+        bool exists = kv_access_find(local->server, *value, &account);
         bytes_unref(&account.record);
         if (!exists) {
             kv_local_error_about(local, "ERR No such user '", value, "'");
@@ -226,7 +226,7 @@ client_kill(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     for (uint32_t i = 2; i + 1 < argc; i += 2)
         if (!parse_filter(local, &argv[i], &filter))
             return;
-    list_for_each (link, &local->face->conns) {
+    list_for_each (link, &local->server->conns) {
         struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
         if (!matches(&filter, conn))
             continue;
@@ -257,7 +257,7 @@ client_unblock(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     } else if (!kv_resp_integer(argv[2].data, argv[2].count, &id)) {
         kv_reply_error(local->out, "ERR value is not an integer or out of range");
     } else {
-        struct kv_conn *conn = kv_local_find_client(local->face, id);
+        struct kv_conn *conn = kv_local_find_client(local->server, id);
         kv_reply_integer(local->out, conn && kv_conn_unblock(conn, error));
     }
 }

@@ -46,42 +46,43 @@ put_host(char out[NET_ADDR_TEXT_BYTES], const struct skein_addr *addr)
 }
 
 static void
-add_place(const struct kv_face *face, struct kv_places *shard, const struct replica_node *node,
+add_place(const struct kv_server *server, struct kv_places *shard, const struct replica_node *node,
           bool is_self)
 {
     struct kv_place *place = &shard->places[shard->count++];
     *place = (struct kv_place){.port = node->client.port, .is_self = is_self, .is_up = node->is_up};
     put_id(place->id, node->node);
     snprintf(place->host, sizeof place->host, "%s",
-             face->options.replica ? replica_client_host(face->options.replica, node->node) : "");
+             server->options.replica ? replica_client_host(server->options.replica, node->node)
+                                     : "");
     if (!place->host[0])
         put_host(place->host, &node->client);
     shard->up_count += node->is_up;
 }
 
 void
-kv_local_places(const struct kv_face *face, struct kv_places *shard)
+kv_local_places(const struct kv_server *server, struct kv_places *shard)
 {
     struct replica_status status = {0};
     struct replica_node nodes[REPLICA_NODES_MAX + 1] = {
-        {.node = face->options.node, .is_up = true}};
+        {.node = server->options.node, .is_up = true}};
     uint32_t count = 1, master = 0;
-    if (face->options.replica) {
-        replica_status(face->options.replica, &status);
-        count = replica_nodes(face->options.replica, nodes);
+    if (server->options.replica) {
+        replica_status(server->options.replica, &status);
+        count = replica_nodes(server->options.replica, nodes);
     }
     if (nodes[0].client.port == 0)
-        nodes[0].client = face->addr;
+        nodes[0].client = server->addr;
     for (uint32_t i = 1; i < count; i++)
         if (nodes[i].node == status.leader_node && nodes[i].client.port && nodes[i].is_up)
             master = i;
     shard->count = shard->up_count = 0;
     shard->term = status.raft.hard_state.term;
     shard->has_leader = nodes[master].node == status.leader_node;
-    add_place(face, shard, &nodes[master], master == 0);
+    add_place(server, shard, &nodes[master], master == 0);
     for (uint32_t i = 0; i < count; i++)
         if (i != master && nodes[i].client.port && !nodes[i].is_witness)
-            add_place(face, shard, &nodes[i], i == 0);
+            add_place(server, shard, &nodes[i], i == 0);
 }
 
 static void
@@ -95,7 +96,7 @@ static void
 cluster_slots(struct kv_local *local)
 {
     struct kv_places shard;
-    kv_local_places(local->face, &shard);
+    kv_local_places(local->server, &shard);
     kv_reply_array(local->out, 1);
     kv_reply_array(local->out, 2 + shard.up_count);
     kv_reply_integer(local->out, 0);
@@ -116,7 +117,7 @@ static void
 cluster_shards(struct kv_local *local)
 {
     struct kv_places shard;
-    kv_local_places(local->face, &shard);
+    kv_local_places(local->server, &shard);
     kv_reply_array(local->out, 1);
     kv_local_map(local, 2);
     put_text(local, "slots");
@@ -150,7 +151,7 @@ cluster_nodes(struct kv_local *local)
 {
     struct wire_writer text = {0};
     struct kv_places shard;
-    kv_local_places(local->face, &shard);
+    kv_local_places(local->server, &shard);
     for (uint32_t i = 0; i < shard.count; i++) {
         const struct kv_place *place = &shard.places[i];
         kv_local_printf(&text, "%s %s:%u@%u %s%s%s %s 0 0 %" PRIu64 " %s", place->id, place->host,
@@ -171,7 +172,7 @@ cluster_info(struct kv_local *local)
 {
     struct wire_writer text = {0};
     struct replica_status status;
-    replica_status(local->face->options.replica, &status);
+    replica_status(local->server->options.replica, &status);
     uint32_t ok = status.leader_node ? KV_SLOT_COUNT : 0;
     kv_local_printf(&text,
                     "cluster_state:%s\r\ncluster_slots_assigned:%u\r\ncluster_slots_ok:%u\r\n"
@@ -188,7 +189,7 @@ cluster_myid(struct kv_local *local)
 {
     struct replica_status status;
     char id[KV_PLACE_ID_DIGITS + 1];
-    replica_status(local->face->options.replica, &status);
+    replica_status(local->server->options.replica, &status);
     put_id(id, status.node);
     put_text(local, id);
 }
@@ -223,14 +224,14 @@ kv_local_cluster(struct kv_local *local, const struct kv_arg *argv, uint32_t arg
                 {"info", cluster_info},
                 {"myid", cluster_myid}};
     bool keyslot = kv_local_is(&argv[1], "keyslot");
-    if (local->face->options.redis_mode == KV_REDIS_STANDALONE) {
+    if (local->server->options.redis_mode == KV_REDIS_STANDALONE) {
         kv_reply_error(local->out, "ERR This instance has cluster support disabled");
         return;
     }
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         if (!kv_local_is(&argv[1], rows[i].name))
             continue;
-        if (argc == 2 && kv_local_is_partitioned(local->face))
+        if (argc == 2 && kv_local_is_partitioned(local->server))
             kv_local_slots(local, &argv[1]);
         else if (argc == 2)
             rows[i].reply(local);
@@ -249,9 +250,9 @@ kv_local_cluster(struct kv_local *local, const struct kv_arg *argv, uint32_t arg
 }
 
 const char *
-kv_local_mode(const struct kv_face *face)
+kv_local_mode(const struct kv_server *server)
 {
-    return face->options.redis_mode == KV_REDIS_CLUSTER ? "cluster" : "standalone";
+    return server->options.redis_mode == KV_REDIS_CLUSTER ? "cluster" : "standalone";
 }
 
 /* Clients of a cluster say so to whom they take for a replica; any node may answer then. */
@@ -274,16 +275,16 @@ kv_local_readwrite(struct kv_local *local, const struct kv_arg *argv, uint32_t a
 static uint32_t
 voter_count(const struct kv_local *local)
 {
-    const struct kv_face *face = local->face;
-    struct partition_survey survey;
+    const struct kv_server *server = local->server;
+    struct partition_map_status survey;
     struct replica_status status;
-    if (!local->conn && !face->options.replica)
+    if (!local->conn && !server->options.replica)
         return 0;
-    if (!local->conn || !kv_local_is_partitioned(face)) {
-        replica_status(face->options.replica, &status);
+    if (!local->conn || !kv_local_is_partitioned(server)) {
+        replica_status(server->options.replica, &status);
         return raft_config_count(&status.raft.config, RAFT_VOTER);
     }
-    partition_survey(face->partitions, 0, &survey);
+    partition_map_status(server->partitions, 0, &survey);
     uint32_t fewest = survey.count ? UINT32_MAX : 0;
     for (uint32_t i = 0; i < survey.count; i++) {
         const struct partition_summary *partition = &survey.partitions[i];
@@ -292,7 +293,7 @@ voter_count(const struct kv_local *local)
             count += partition->holders[k].role == PARTITION_VOTER;
         fewest = count < fewest ? count : fewest;
     }
-    partition_survey_deinit(&survey);
+    partition_map_status_deinit(&survey);
     return fewest;
 }
 

@@ -40,11 +40,11 @@ static const char *
 tips_of(const struct kv_command *command)
 {
     bool has_keys = command->first_key != 0;
-    if (command->spread == KV_SPREAD_OK && has_keys)
+    if (command->scatter == KV_SCATTER_OK && has_keys)
         return "request_policy:multi_shard response_policy:all_succeeded";
-    if (command->spread == KV_SPREAD_SUM && has_keys)
+    if (command->scatter == KV_SCATTER_SUM && has_keys)
         return "request_policy:multi_shard response_policy:agg_sum";
-    if (command->spread == KV_SPREAD_GATHER)
+    if (command->scatter == KV_SCATTER_GATHER)
         return "request_policy:multi_shard";
     return strncmp(command->name, "flush", 5) == 0
                ? "request_policy:all_shards response_policy:all_succeeded"
@@ -166,7 +166,7 @@ command_docs(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     uint64_t asked = argc > 2 ? argc - 2 : command_count(), count = 0;
     struct wire_writer docs = {0};
-    struct kv_local inner = {.face = local->face, .conn = local->conn, .out = &docs};
+    struct kv_local inner = {.server = local->server, .conn = local->conn, .out = &docs};
     if (has_too_many_names(local, "DOCS", argc))
         return;
     for (size_t i = 0; i < asked; i++) {

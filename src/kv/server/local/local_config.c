@@ -37,30 +37,30 @@ struct setting {
     const char *value; /* a constant, or the value while there is no such option */
     bool ignored;      /* SET accepts any value, because that is harmless */
     const char *option;
-    void (*get)(const struct kv_face *face, char out[VALUE_BYTES]);
+    void (*get)(const struct kv_server *server, char out[VALUE_BYTES]);
     /* Checks @value, and may rewrite it for the option. On failure it sets changes->why. */
     bool (*set)(struct changes *changes, char value[VALUE_BYTES]);
 };
 
-#define NUMBER_GETTER(NAME, EXPRESSION)                                       \
-    static void get_##NAME(const struct kv_face *face, char out[VALUE_BYTES]) \
-    {                                                                         \
-        snprintf(out, VALUE_BYTES, "%" PRIu64, (uint64_t)(EXPRESSION));       \
+#define NUMBER_GETTER(NAME, EXPRESSION)                                           \
+    static void get_##NAME(const struct kv_server *server, char out[VALUE_BYTES]) \
+    {                                                                             \
+        snprintf(out, VALUE_BYTES, "%" PRIu64, (uint64_t)(EXPRESSION));           \
     }
-NUMBER_GETTER(query_bytes, face->options.query_bytes_max)
-NUMBER_GETTER(clients, face->options.client_count_max)
-NUMBER_GETTER(port, face->addr.port)
-NUMBER_GETTER(memory, face->options.shortage ? face->options.shortage->maxmemory_bytes : 0)
-NUMBER_GETTER(keepalive, face->options.keepalive_ns / 1000000000)
+NUMBER_GETTER(query_bytes, server->options.query_bytes_max)
+NUMBER_GETTER(clients, server->options.client_count_max)
+NUMBER_GETTER(port, server->addr.port)
+NUMBER_GETTER(memory, server->options.shortage ? server->options.shortage->maxmemory_bytes : 0)
+NUMBER_GETTER(keepalive, server->options.keepalive_ns / 1000000000)
 
 static void
-get_password(const struct kv_face *face, char out[VALUE_BYTES])
+get_password(const struct kv_server *server, char out[VALUE_BYTES])
 {
-    snprintf(out, VALUE_BYTES, "%s", kv_access_is_open(face) ? "" : SKEIN_CONFIG_MASK);
+    snprintf(out, VALUE_BYTES, "%s", kv_access_is_open(server) ? "" : SKEIN_CONFIG_MASK);
 }
 
 static void
-get_levels(const struct kv_face *face, char out[VALUE_BYTES])
+get_levels(const struct kv_server *server, char out[VALUE_BYTES])
 {
     struct skein_log_levels levels = {.fallback = SKEIN_LOG_OFF};
     (void)skein_log_get_levels(&levels);
@@ -86,9 +86,9 @@ set_levels(struct changes *changes, char value[VALUE_BYTES])
 }
 
 static void
-get_events(const struct kv_face *face, char out[VALUE_BYTES])
+get_events(const struct kv_server *server, char out[VALUE_BYTES])
 {
-    kv_events_format(face->pubsub.event_mask, out);
+    kv_events_format(server->pubsub.event_mask, out);
 }
 
 static bool
@@ -129,10 +129,10 @@ set_size(struct changes *changes, char value[VALUE_BYTES])
 }
 
 static void
-get_buffer_limit(const struct kv_face *face, char out[VALUE_BYTES])
+get_buffer_limit(const struct kv_server *server, char out[VALUE_BYTES])
 {
     snprintf(out, VALUE_BYTES, "normal 0 0 0 slave 0 0 0 pubsub %" PRIu64 " 0 0",
-             face->pubsub.outbox_bytes_max);
+             server->pubsub.outbox_bytes_max);
 }
 
 /* "class hard soft seconds ...", of which the hard limit of pubsub counts. */
@@ -225,21 +225,22 @@ find_setting(const char *name)
 }
 
 static bool
-find_option(const struct kv_face *face, const char *name, struct skein_config_entry *out_entry)
+find_option(const struct kv_server *server, const char *name, struct skein_config_entry *out_entry)
 {
-    return name && face->options.config &&
-           skein_config_get(face->options.config, name, out_entry) == 0;
+    return name && server->options.config &&
+           skein_config_get(server->options.config, name, out_entry) == 0;
 }
 
 static const char *
-value_of(const struct kv_face *face, const struct setting *setting, char out[VALUE_BYTES])
+value_of(const struct kv_server *server, const struct setting *setting, char out[VALUE_BYTES])
 {
     struct skein_config_entry entry;
     if (setting->get) {
-        setting->get(face, out);
+        setting->get(server, out);
         return out;
     }
-    return find_option(face, setting->option, &entry) && entry.value ? entry.value : setting->value;
+    return find_option(server, setting->option, &entry) && entry.value ? entry.value
+                                                                       : setting->value;
 }
 
 /* False if @arg does not fit or holds a zero byte. */
@@ -273,7 +274,7 @@ put_if_wanted(struct wire_writer *pairs, const struct kv_arg *argv, uint32_t arg
 static void
 config_get(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    const struct skein_config *config = local->face->options.config;
+    const struct skein_config *config = local->server->options.config;
     struct skein_config_entry entry;
     struct wire_writer pairs = {0};
     char value[VALUE_BYTES];
@@ -284,7 +285,7 @@ config_get(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     }
     for (size_t i = 0; i < BASE_COUNT_OF(settings); i++)
         count += put_if_wanted(&pairs, argv, argc, settings[i].name,
-                               value_of(local->face, &settings[i], value));
+                               value_of(local->server, &settings[i], value));
     bool sees_options = config && kv_login_role(&local->conn->user) >= SKEIN_ROLE_MONITOR;
     for (size_t i = 0; sees_options && skein_config_at(config, i, &entry); i++)
         if (!find_setting(entry.option->name))
@@ -311,7 +312,7 @@ add_change(struct kv_local *local, struct changes *changes, size_t index, const 
     struct skein_config_entry entry;
     bool named = copy_text(pair, name, sizeof(changes->names[index]), true);
     const struct setting *setting = named ? find_setting(name) : NULL;
-    bool is_option = named && find_option(local->face, setting ? setting->option : name, &entry);
+    bool is_option = named && find_option(local->server, setting ? setting->option : name, &entry);
     if (!setting && !is_option) {
         kv_local_error_about(local, "ERR Unknown option or number of arguments for CONFIG SET - '",
                              pair, "'");
@@ -330,7 +331,7 @@ add_change(struct kv_local *local, struct changes *changes, size_t index, const 
         return true;
     }
     /* A hidden password must not look as if it had been set. */
-    bool unchanged = strcasecmp(value, value_of(local->face, setting, now)) == 0 &&
+    bool unchanged = strcasecmp(value, value_of(local->server, setting, now)) == 0 &&
                      strcmp(value, SKEIN_CONFIG_MASK) != 0;
     if (setting->ignored || unchanged || (setting->set && setting->set != set_size))
         return true;
@@ -340,19 +341,19 @@ add_change(struct kv_local *local, struct changes *changes, size_t index, const 
 static void
 apply_changes(struct kv_local *local, struct changes *changes, const struct kv_arg *first_name)
 {
-    struct kv_face *face = local->face;
+    struct kv_server *server = local->server;
     char text[SKEIN_LOG_LEVELS_BYTES];
     /* Earlier writes send the events of the earlier setting. */
-    if (changes->event_mask != face->pubsub.event_mask && face->pubsub.client_count)
-        kv_follower_catch_up(face);
-    if (changes->option_count && skein_config_set(face->options.config, changes->options,
+    if (changes->event_mask != server->pubsub.event_mask && server->pubsub.client_count)
+        kv_follower_catch_up(server);
+    if (changes->option_count && skein_config_set(server->options.config, changes->options,
                                                   changes->option_count, changes->why) < 0) {
         refuse(local, first_name, changes->why);
         return;
     }
-    face->pubsub.event_mask = changes->event_mask;
-    (void)kv_follower_start(face);
-    face->pubsub.outbox_bytes_max = changes->outbox_bytes_max;
+    server->pubsub.event_mask = changes->event_mask;
+    (void)kv_follower_start(server);
+    server->pubsub.outbox_bytes_max = changes->outbox_bytes_max;
     if (changes->sets_levels && skein_log_set_levels(&changes->levels) == 0)
         obs_log(OBS_INFO, "kv", "log levels changed", "levels=%s",
                 skein_log_levels_text(&changes->levels, text));
@@ -372,8 +373,8 @@ config_set(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         return;
     }
     struct changes *changes = mem_zalloc(sizeof(*changes));
-    changes->event_mask = local->face->pubsub.event_mask;
-    changes->outbox_bytes_max = local->face->pubsub.outbox_bytes_max;
+    changes->event_mask = local->server->pubsub.event_mask;
+    changes->outbox_bytes_max = local->server->pubsub.outbox_bytes_max;
     bool ok = true;
     for (size_t i = 0; i < count && ok; i++)
         ok = add_change(local, changes, i, &argv[2 + 2 * i]);
@@ -385,7 +386,7 @@ config_set(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 static void
 config_resetstat(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    kv_info_reset(local->face);
+    kv_info_reset(local->server);
     kv_reply_simple(local->out, "OK");
 }
 

@@ -11,7 +11,7 @@
 #include <cmocka.h>
 
 #include "kv/server/local.h"
-#include "tests/support/face_fake.h"
+#include "tests/support/server_fake.h"
 #include "tests/support/fence.h"
 
 #define ARGC_MAX 7u
@@ -29,7 +29,7 @@ static void
 call(struct fake *fake, const struct kv_arg *words, uint32_t argc)
 {
     const struct kv_command *command = kv_command_find(words[0]);
-    struct kv_conn conn = {.face = fake->face, .is_internal = true};
+    struct kv_conn conn = {.server = fake->server, .is_internal = true};
     struct kv_request request;
     /* The fake's commands have no documentation to list. */
     if (!kv_command_arity_ok(command, argc) || (argc == 2 && kv_local_is(&words[1], "docs")))
@@ -38,12 +38,12 @@ call(struct fake *fake, const struct kv_arg *words, uint32_t argc)
     for (uint32_t i = 0; i < argc; i++)
         argv[i].data = fence_copy(&fences[i], words[i].data, words[i].count);
     kv_conn_log_out(&conn);
-    conn.stream = LIST_ENTRY(fake->face->conns.next, struct kv_conn, link)->stream;
+    conn.stream = LIST_ENTRY(fake->server->conns.next, struct kv_conn, link)->stream;
     conn.parser = (struct kv_resp){argv, argc};
     conn.sending = 1; /* which keeps pushes from the borrowed stream */
     skein_scope_init(&conn.scope);
     (void)kv_access_judge(kv_login_rules(&conn.user), command, argv, argc, &request);
-    kv_conn_run_local(&(struct kv_local){fake->face, &conn, &conn.out}, command, argv, argc);
+    kv_conn_run_local(&(struct kv_local){fake->server, &conn, &conn.out}, command, argv, argc);
     if (!CHECK(&fake->check, conn.out.count > 2 && conn.out.data[conn.out.count - 1] == '\n'))
         fprintf(stderr, "%s with %u arguments\n", command->name, argc);
     kv_conn_push_close(&conn);

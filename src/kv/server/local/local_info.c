@@ -56,10 +56,10 @@ enum counter {
 };
 
 struct view {
-    struct kv_face *face;
+    struct kv_server *server;
     struct replica_status status;
-    struct kv_machine_stats machine; /* of all groups and cells */
-    struct partition_survey survey;
+    struct kv_machine_stats machine; /* of all groups and partition replicas */
+    struct partition_map_status survey;
     struct kv_process process;
     uint64_t counters[COUNTER_COUNT];  /* since CONFIG RESETSTAT */
     struct kv_command_stats *commands; /* likewise */
@@ -76,23 +76,23 @@ struct kv_info_base {
 };
 
 static void
-read_counters(const struct kv_face *face, uint64_t out[COUNTER_COUNT])
+read_counters(const struct kv_server *server, uint64_t out[COUNTER_COUNT])
 {
-    const struct kv_face_stats *stats = &face->stats, *others = &face->others.stats;
-    const struct txn_stats txn = kv_face_transactions(face);
+    const struct kv_server_stats *stats = &server->stats, *others = &server->others.stats;
+    const struct txn_stats txn = kv_server_transactions(server);
     uint64_t counters[COUNTER_COUNT] = {
         [CONNECTIONS] = stats->connections,
         [COMMANDS] = stats->commands + others->commands,
         [INPUT_BYTES] = stats->input_bytes + others->input_bytes,
         [OUTPUT_BYTES] = stats->output_bytes + others->output_bytes,
         [REJECTED] = stats->rejected,
-        [EXPIRED] = face->cell_stats.expired_total,
-        [EVICTED] = face->cell_stats.evicted_total,
-        [HITS] = face->cell_stats.hit_total,
-        [MISSES] = face->cell_stats.miss_total,
-        [OVERFLOWS] = face->pubsub.overflow_count + face->others.overflow_count,
-        [AUTH_FAILURES] = face->access.auth_failure_count,
-        [DENIED] = face->access.denied_count,
+        [EXPIRED] = server->part_replica_stats.expired_total,
+        [EVICTED] = server->part_replica_stats.evicted_total,
+        [HITS] = server->part_replica_stats.hit_total,
+        [MISSES] = server->part_replica_stats.miss_total,
+        [OVERFLOWS] = server->pubsub.overflow_count + server->others.overflow_count,
+        [AUTH_FAILURES] = server->access.auth_failure_count,
+        [DENIED] = server->access.denied_count,
         [BATCHES] = stats->batches + others->batches,
         [FAILED_BATCHES] = stats->failed_batches + others->failed_batches,
         [PROTOCOL_ERRORS] = stats->protocol_errors + others->protocol_errors,
@@ -101,8 +101,8 @@ read_counters(const struct kv_face *face, uint64_t out[COUNTER_COUNT])
         [TRANSACTIONS_ABORTED] = txn.aborted,
         [TRANSACTIONS_UNKNOWN] = txn.unknown,
         [TRANSACTION_CONFLICTS] = txn.conflicts};
-    for (uint32_t i = 0; i < face->group_count; i++) {
-        const struct keyspace *keys = kv_machine_keys(replica_machine(kv_face_group(face, i)));
+    for (uint32_t i = 0; i < server->group_count; i++) {
+        const struct keyspace *keys = kv_machine_keys(replica_machine(kv_server_group(server, i)));
         counters[EXPIRED] += keys->expired_total;
         counters[EVICTED] += keys->evicted_total;
         counters[HITS] += keys->hit_count;
@@ -112,33 +112,34 @@ read_counters(const struct kv_face *face, uint64_t out[COUNTER_COUNT])
 }
 
 static uint64_t
-calls_of(const struct kv_face *face, const struct kv_command *command)
+calls_of(const struct kv_server *server, const struct kv_command *command)
 {
     bool is_local = command->kind == KV_LOCAL;
     size_t at = (size_t)(command - (is_local ? kv_local_commands : kv_data_commands));
-    const uint64_t *others = is_local ? face->others.local : face->others.data;
-    return (is_local ? face->metrics.local : face->metrics.data)[at] + (others ? others[at] : 0);
+    const uint64_t *others = is_local ? server->others.local : server->others.data;
+    return (is_local ? server->metrics.local : server->metrics.data)[at] +
+           (others ? others[at] : 0);
 }
 
 static void
-read_command_stats(const struct kv_face *face, struct kv_command_stats *out)
+read_command_stats(const struct kv_server *server, struct kv_command_stats *out)
 {
-    *out = face->command_stats;
-    if (face->others.command_stats)
-        kv_stats_combine(out, face->others.command_stats, 1);
+    *out = server->command_stats;
+    if (server->others.command_stats)
+        kv_stats_combine(out, server->others.command_stats, 1);
 }
 
 void
-kv_info_reset(struct kv_face *face)
+kv_info_reset(struct kv_server *server)
 {
     size_t count = kv_data_command_count + kv_local_command_count;
-    kv_face_gather(face);
-    if (!face->info_base)
-        face->info_base = mem_alloc(sizeof(*face->info_base) + count * sizeof(uint64_t));
-    read_counters(face, face->info_base->counters);
-    read_command_stats(face, &face->info_base->commands);
+    kv_server_collect_stats(server);
+    if (!server->info_base)
+        server->info_base = mem_alloc(sizeof(*server->info_base) + count * sizeof(uint64_t));
+    read_counters(server, server->info_base->counters);
+    read_command_stats(server, &server->info_base->commands);
     for (size_t i = 0; i < count; i++)
-        face->info_base->calls[i] = calls_of(face, kv_command_at(i));
+        server->info_base->calls[i] = calls_of(server, kv_command_at(i));
 }
 
 /* As Redis writes sizes: "1.50M". */
@@ -159,15 +160,15 @@ put_size(struct wire_writer *text, const char *name, uint64_t bytes)
 static void
 info_server(struct wire_writer *text, const struct view *view)
 {
-    uint64_t uptime = (view->now_ns - view->face->opened_ns) / SECOND_NS;
+    uint64_t uptime = (view->now_ns - view->server->opened_ns) / SECOND_NS;
     kv_local_printf(text, "redis_version:%s\r\nredis_mode:%s\r\nserver_name:skein\r\n",
-                    KV_REDIS_VERSION, kv_local_mode(view->face));
+                    KV_REDIS_VERSION, kv_local_mode(view->server));
     kv_local_printf(text, "arch_bits:%zu\r\nserver_time_usec:%" PRIu64 "\r\n", 8 * sizeof(void *),
                     skein_wall_ns() / 1000);
     kv_local_printf(text, "os:%s\r\nprocess_id:%" PRIu64 "\r\n", view->process.os,
                     view->process.id);
-    kv_local_printf(text, "run_id:%s\r\ntcp_port:%u\r\n", view->face->run_id,
-                    view->face->addr.port);
+    kv_local_printf(text, "run_id:%s\r\ntcp_port:%u\r\n", view->server->run_id,
+                    view->server->addr.port);
     kv_local_printf(text, "uptime_in_seconds:%" PRIu64 "\r\nuptime_in_days:%" PRIu64 "\r\n", uptime,
                     uptime / 86400);
 }
@@ -176,11 +177,11 @@ static void
 info_clients(struct wire_writer *text, const struct view *view)
 {
     kv_local_printf(text, "connected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:%u\r\n",
-                    view->face->conn_count, view->face->options.client_count_max,
-                    view->face->blocked_count);
+                    view->server->conn_count, view->server->options.client_count_max,
+                    view->server->blocked_count);
     uint32_t watching_count = 0;
     size_t input_bytes = 0, output_bytes = 0;
-    list_for_each (link, &view->face->conns) {
+    list_for_each (link, &view->server->conns) {
         const struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
         watching_count += conn->watch != NULL;
         input_bytes = conn->in_capacity > input_bytes ? conn->in_capacity : input_bytes;
@@ -190,23 +191,23 @@ info_clients(struct wire_writer *text, const struct view *view)
                     "client_recent_max_input_buffer:%zu\r\nclient_recent_max_output_buffer:%zu\r\n"
                     "watching_clients:%u\r\n",
                     input_bytes, output_bytes, watching_count);
-    kv_local_printf(text, "tracking_clients:%u\r\n", view->face->tracking.tracker_count);
-    kv_local_printf(text, "pubsub_clients:%u\r\n", view->face->pubsub.client_count);
+    kv_local_printf(text, "tracking_clients:%u\r\n", view->server->tracking.tracker_count);
+    kv_local_printf(text, "pubsub_clients:%u\r\n", view->server->pubsub.client_count);
     kv_local_printf(text, "query_buffer_bytes:%" PRIu64 "\r\nreply_buffer_bytes:%" PRIu64 "\r\n",
-                    view->face->query_bytes, view->face->reply_bytes);
+                    view->server->query_bytes, view->server->reply_bytes);
 }
 
 static void
 info_memory(struct wire_writer *text, const struct view *view)
 {
     const struct store_stats *table = &view->machine.table;
-    const struct kv_shortage *shortage = view->face->options.shortage;
+    const struct kv_shortage *shortage = view->server->options.shortage;
     uint64_t used = table->memory_bytes, resident = view->process.resident_bytes;
     uint64_t peak = shortage ? shortage->highest_memory_bytes : used;
     put_size(text, "used_memory", used);
     put_size(text, "used_memory_rss", resident);
     put_size(text, "used_memory_peak", peak);
-    put_size(text, "used_memory_scripts", view->face->scripts.bytes);
+    put_size(text, "used_memory_scripts", view->server->scripts.bytes);
     put_size(text, "total_system_memory", view->process.system_memory_bytes);
     kv_local_printf(text,
                     "used_memory_peak_perc:%.2f%%\r\nused_memory_overhead:%" PRIu64
@@ -215,7 +216,7 @@ info_memory(struct wire_writer *text, const struct view *view)
                     used > table->data_bytes ? used - table->data_bytes : 0,
                     used ? (double)resident / (double)used : 1.0);
     kv_local_printf(text, "used_memory_dataset:%" PRIu64 "\r\nnumber_of_cached_scripts:%u\r\n",
-                    table->data_bytes, view->face->scripts.count);
+                    table->data_bytes, view->server->scripts.count);
     uint8_t lack = shortage ? shortage->own | shortage->peers : 0;
     put_size(text, "maxmemory", shortage ? shortage->maxmemory_bytes : 0);
     kv_local_printf(text, "shortage:%s\r\n",
@@ -257,24 +258,24 @@ info_stats(struct wire_writer *text, const struct view *view)
                                                    "client_output_buffer_limit_disconnections",
                                                [AUTH_FAILURES] = "acl_access_denied_auth",
                                                [DENIED] = "acl_access_denied_cmd"};
-    struct kv_face *face = view->face;
+    struct kv_server *server = view->server;
     for (size_t i = 0; i < BASE_COUNT_OF(names); i++)
         kv_local_printf(text, "%s:%" PRIu64 "\r\n", names[i], view->counters[i]);
     uint64_t error_count = 0;
     for (size_t i = 0; i < KV_STATS_ERROR_CODES; i++)
         error_count += view->commands->error_counts[i];
-    kv_local_printf(text, "tracking_total_keys:%" PRIu64 "\r\n", face->tracking.distinct_count);
-    kv_local_printf(text, "tracking_total_items:%" PRIu64 "\r\n", face->tracking.key_count);
+    kv_local_printf(text, "tracking_total_keys:%" PRIu64 "\r\n", server->tracking.distinct_count);
+    kv_local_printf(text, "tracking_total_items:%" PRIu64 "\r\n", server->tracking.key_count);
     kv_local_printf(text, "total_error_replies:%" PRIu64 "\r\n", error_count);
     kv_local_printf(text, "instantaneous_ops_per_sec:%" PRIu64 "\r\n",
-                    kv_face_commands_per_second(face, view->now_ns) +
-                        face->others.commands_per_second);
+                    kv_server_commands_per_second(server, view->now_ns) +
+                        server->others.commands_per_second);
     kv_local_printf(text,
                     "pubsub_channels:%" PRIu64 "\r\npubsub_patterns:%" PRIu64
                     "\r\npubsubshard_channels:%" PRIu64 "\r\n",
-                    kv_pubsub_topic_count(&face->pubsub, KV_CHANNEL),
-                    kv_pubsub_topic_count(&face->pubsub, KV_PATTERN),
-                    kv_pubsub_topic_count(&face->pubsub, KV_SHARD_CHANNEL));
+                    kv_pubsub_topic_count(&server->pubsub, KV_CHANNEL),
+                    kv_pubsub_topic_count(&server->pubsub, KV_PATTERN),
+                    kv_pubsub_topic_count(&server->pubsub, KV_SHARD_CHANNEL));
 }
 
 static void
@@ -289,11 +290,11 @@ info_cpu(struct wire_writer *text, const struct view *view)
 static void
 info_commandstats(struct wire_writer *text, const struct view *view)
 {
-    const struct kv_info_base *base = view->face->info_base;
+    const struct kv_info_base *base = view->server->info_base;
     const struct kv_command *command;
     for (size_t i = 0; (command = kv_command_at(i)); i++) {
         const struct kv_command_stat *stat = &view->commands->rows[kv_stats_row(command)];
-        uint64_t received = calls_of(view->face, command) - (base ? base->calls[i] : 0);
+        uint64_t received = calls_of(view->server, command) - (base ? base->calls[i] : 0);
         uint64_t calls = received > stat->rejected_count ? received - stat->rejected_count : 0;
         if (received)
             kv_local_printf(text,
@@ -334,7 +335,7 @@ static void
 info_cluster(struct wire_writer *text, const struct view *view)
 {
     kv_local_printf(text, "cluster_enabled:%d\r\n",
-                    view->face->options.redis_mode != KV_REDIS_STANDALONE);
+                    view->server->options.redis_mode != KV_REDIS_STANDALONE);
 }
 
 static void
@@ -351,7 +352,7 @@ static void
 skein_identity(struct wire_writer *text, const struct view *view)
 {
     const struct replica_status *status = &view->status;
-    bool leads = view->face->group_count > 1 && view->led_count;
+    bool leads = view->server->group_count > 1 && view->led_count;
     kv_local_printf(text, "phase:%s\r\nwaiting_for:%.127s\r\nnode:%u\r\nraft_id:%016" PRIx64 "\r\n",
                     replica_phase_name(status->phase), status->waiting_for, status->node,
                     status->raft.id);
@@ -359,7 +360,7 @@ skein_identity(struct wire_writer *text, const struct view *view)
     for (size_t i = 0; i < sizeof(status->cluster_id); i++)
         kv_local_printf(text, "%02x", status->cluster_id[i]);
     char addr[REPLICA_HOST_BYTES + 8] = "";
-    struct replica *root = view->face->options.replica;
+    struct replica *root = view->server->options.replica;
     const char *role = root ? raft_role_name(leads ? RAFT_LEADER : status->raft.role) : "data";
     kv_local_printf(text, "\r\nraft_role:%s", role);
     if (!view->plain)
@@ -449,22 +450,22 @@ static void
 skein_groups(struct wire_writer *text, const struct view *view)
 {
     kv_local_printf(text, "groups:%u\r\ngroups_led:%u\r\nleaders_moved:%" PRIu64 "\r\n",
-                    view->face->group_count, view->led_count, view->status.leaders_moved);
-    for (uint32_t i = 0; i < view->face->group_count; i++)
-        put_replica(text, "group", i, kv_face_group(view->face, i));
+                    view->server->group_count, view->led_count, view->status.leaders_moved);
+    for (uint32_t i = 0; i < view->server->group_count; i++)
+        put_replica(text, "group", i, kv_server_group(view->server, i));
 }
 
 /* A script cannot suspend, so it sees only the root. */
 static void
-visit_cells(const struct view *view, kv_visit_cell_fn *visit, void *arg)
+visit_part_replicas(const struct view *view, kv_visit_part_replica_fn *visit, void *arg)
 {
-    const struct kv_face_options *options = &view->face->options;
-    if (!view->for_script && view->face->layout->epoch && options->visit_cells)
-        options->visit_cells(options->owner, visit, arg);
+    const struct kv_server_options *options = &view->server->options;
+    if (!view->for_script && view->server->layout->epoch && options->visit_part_replicas)
+        options->visit_part_replicas(options->owner, visit, arg);
 }
 
 static void
-put_cell(void *text, uint32_t id, struct replica *replica)
+put_part_replica(void *text, uint32_t id, struct replica *replica)
 {
     put_replica(text, "partition", id, replica);
 }
@@ -472,14 +473,14 @@ put_cell(void *text, uint32_t id, struct replica *replica)
 static void
 info_partitions(struct wire_writer *text, const struct view *view)
 {
-    visit_cells(view, put_cell, text);
+    visit_part_replicas(view, put_part_replica, text);
 }
 
 static void
 skein_partitions(struct wire_writer *text, const struct view *view)
 {
-    const struct partition_survey *survey = &view->survey;
-    const struct partition_node_summary *self = partition_survey_node(survey, survey->node);
+    const struct partition_map_status *survey = &view->survey;
+    const struct partition_node_summary *self = partition_map_status_node(survey, survey->node);
     uint32_t moving_count = 0;
     for (uint32_t i = 0; i < survey->count; i++)
         moving_count += strcmp(survey->partitions[i].state, "moving") == 0;
@@ -488,7 +489,8 @@ skein_partitions(struct wire_writer *text, const struct view *view)
                     "partitions_held:%u\r\nslots_held:%u\r\n",
                     skein_shard_count(), survey->epoch, survey->count, moving_count,
                     self ? self->replica_count : 0,
-                    self ? self->slot_count : KV_SLOT_COUNT * !kv_local_is_partitioned(view->face));
+                    self ? self->slot_count
+                         : KV_SLOT_COUNT * !kv_local_is_partitioned(view->server));
 }
 
 static void
@@ -497,10 +499,10 @@ info_skein(struct wire_writer *text, const struct view *view)
     skein_identity(text, view);
     skein_log(text, &view->status);
     skein_traffic(text, view);
-    if (view->face->group_count > 1)
+    if (view->server->group_count > 1)
         skein_groups(text, view);
     skein_partitions(text, view);
-    const struct kv_face_options *options = &view->face->options;
+    const struct kv_server_options *options = &view->server->options;
     kv_local_printf(text,
                     "key_bytes_max:%" PRIu64 "\r\nvalue_bytes_max:%" PRIu64
                     "\r\ncommand_bytes_max:%" PRIu64 "\r\nkeys_on_disk:%d\r\n",
@@ -527,9 +529,9 @@ static void
 info_transactions(struct wire_writer *text, const struct view *view)
 {
     struct txn_status locks = {0};
-    for (uint32_t i = 0; i < view->face->group_count; i++)
-        add_locks(&locks, i, kv_face_group(view->face, i));
-    visit_cells(view, add_locks, &locks);
+    for (uint32_t i = 0; i < view->server->group_count; i++)
+        add_locks(&locks, i, kv_server_group(view->server, i));
+    visit_part_replicas(view, add_locks, &locks);
     const struct {
         const char *name;
         uint64_t value;
@@ -596,16 +598,16 @@ add_counts(struct replica_status *to, const struct replica_status *from)
     to->raft.dropped += from->raft.dropped;
 }
 
-struct cell_counts {
+struct part_replica_counts {
     struct replica_status *sum;
     unsigned next_shard; /* the logs of those before it are counted */
 };
 
-/* The cells of a shard share a log, and the shards are visited in order. */
+/* The partition replicas of a shard share a log, and the shards are visited in order. */
 static void
-add_cell_counts(void *arg, uint32_t id, struct replica *replica)
+add_part_replica_counts(void *arg, uint32_t id, struct replica *replica)
 {
-    struct cell_counts *counts = arg;
+    struct part_replica_counts *counts = arg;
     struct replica_status status;
     replica_status(replica, &status);
     add_counts(counts->sum, &status);
@@ -620,10 +622,10 @@ add_cell_counts(void *arg, uint32_t id, struct replica *replica)
 static void
 count_since_reset(struct view *view)
 {
-    const struct kv_info_base *base = view->face->info_base;
+    const struct kv_info_base *base = view->server->info_base;
     view->commands = mem_alloc(sizeof(*view->commands));
-    read_command_stats(view->face, view->commands);
-    read_counters(view->face, view->counters);
+    read_command_stats(view->server, view->commands);
+    read_counters(view->server, view->counters);
     if (!base)
         return;
     kv_stats_combine(view->commands, &base->commands, -1);
@@ -638,16 +640,16 @@ look(struct view *view)
 {
     struct replica_status status;
     if (!view->for_script) {
-        kv_face_gather(view->face);
-        partition_survey(view->face->partitions, 0, &view->survey);
+        kv_server_collect_stats(view->server);
+        partition_map_status(view->server->partitions, 0, &view->survey);
     }
     view->status.node = view->survey.node;
     view->status.phase = REPLICA_RUNNING;
     if (view->survey.epoch == 0)
         snprintf(view->status.waiting_for, sizeof view->status.waiting_for,
                  "the partition map; see skein cluster attach");
-    for (uint32_t i = 0; i < view->face->group_count; i++) {
-        struct replica *replica = kv_face_group(view->face, i);
+    for (uint32_t i = 0; i < view->server->group_count; i++) {
+        struct replica *replica = kv_server_group(view->server, i);
         replica_status(replica, &status);
         view->led_count += status.raft.role == RAFT_LEADER;
         if (i == 0)
@@ -655,11 +657,12 @@ look(struct view *view)
         else
             add_counts(&view->status, &status);
     }
-    visit_cells(view, add_cell_counts, &(struct cell_counts){&view->status});
-    kv_group_stats(view->face->options.replica, view->face->group_count, &view->machine);
-    kv_stats_add(&view->machine, &view->face->cell_stats);
+    visit_part_replicas(view, add_part_replica_counts,
+                        &(struct part_replica_counts){&view->status});
+    kv_group_stats(view->server->options.replica, view->server->group_count, &view->machine);
+    kv_stats_add(&view->machine, &view->server->part_replica_stats);
     count_since_reset(view);
-    struct kv_shortage *shortage = view->face->options.shortage;
+    struct kv_shortage *shortage = view->server->options.shortage;
     if (!shortage)
         return;
     if (view->machine.table.memory_bytes > shortage->highest_memory_bytes)
@@ -689,9 +692,9 @@ kv_local_is_memory_stats(const struct kv_arg *argv, uint32_t argc)
 void
 kv_local_memory_stats(struct kv_local *local)
 {
-    struct view view = {.face = local->face};
+    struct view view = {.server = local->server};
     look(&view);
-    const struct kv_shortage *shortage = local->face->options.shortage;
+    const struct kv_shortage *shortage = local->server->options.shortage;
     uint64_t used = view.machine.table.memory_bytes, data = view.machine.table.data_bytes;
     uint64_t peak = shortage ? shortage->highest_memory_bytes : used;
     uint64_t key_count = view.machine.key_count;
@@ -700,7 +703,7 @@ kv_local_memory_stats(struct kv_local *local)
         uint64_t value;
     } counts[] = {{"peak.allocated", peak},
                   {"total.allocated", used},
-                  {"lua.caches", local->face->scripts.bytes},
+                  {"lua.caches", local->server->scripts.bytes},
                   {"overhead.total", used > data ? used - data : 0},
                   {"keys.count", key_count},
                   {"keys.bytes-per-key", key_count ? used / key_count : 0},
@@ -713,7 +716,7 @@ kv_local_memory_stats(struct kv_local *local)
     put_ratio(local, "dataset.percentage", 100.0 * (double)data, used);
     put_ratio(local, "peak.percentage", 100.0 * (double)used, peak);
     put_ratio(local, "fragmentation", (double)view.process.resident_bytes, used);
-    partition_survey_deinit(&view.survey);
+    partition_map_status_deinit(&view.survey);
     mem_free(view.commands);
 }
 
@@ -727,7 +730,7 @@ kv_local_lastsave(struct kv_local *local, const struct kv_arg *argv, uint32_t ar
 void
 kv_local_info(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    struct view view = {.face = local->face,
+    struct view view = {.server = local->server,
                         .plain = argc == 1,
                         .for_script = !local->conn,
                         .now_ns = skein_now_ns()};
@@ -741,7 +744,7 @@ kv_local_info(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         sections[i].put(&text, &view);
     }
     kv_local_text(local, &text);
-    partition_survey_deinit(&view.survey);
+    partition_map_status_deinit(&view.survey);
     mem_free(view.commands);
     wire_writer_deinit(&text);
 }

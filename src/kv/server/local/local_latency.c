@@ -47,7 +47,7 @@ put_sample(struct kv_local *local, struct kv_latency_sample sample)
 static void
 latency_latest(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    const struct kv_latency *latency = &local->face->slowlog.latency;
+    const struct kv_latency *latency = &local->server->slowlog.latency;
     kv_reply_array(local->out, latency->count > 0);
     if (latency->count == 0)
         return;
@@ -60,7 +60,7 @@ latency_latest(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 static void
 latency_history(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    const struct kv_latency *latency = &local->face->slowlog.latency;
+    const struct kv_latency *latency = &local->server->slowlog.latency;
     uint32_t count = kv_local_is(&argv[2], EVENT) ? latency->count : 0;
     kv_reply_array(local->out, count);
     for (uint32_t i = 0; i < count; i++) {
@@ -72,7 +72,7 @@ latency_history(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
 static void
 latency_reset(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    struct kv_latency *latency = &local->face->slowlog.latency;
+    struct kv_latency *latency = &local->server->slowlog.latency;
     bool named = argc == 2;
     for (uint32_t i = 2; i < argc; i++)
         named |= kv_local_is(&argv[i], EVENT);
@@ -89,6 +89,6 @@ kv_local_latency(struct kv_local *local, const struct kv_arg *argv, uint32_t arg
          "Return the time and milliseconds of each sample. The only event is \"" EVENT "\"."},
         {"latest", 2, latency_latest, "", "Return each event's newest sample and its maximum."},
         {"reset", -2, latency_reset, "[<event> ...]", "Remove the samples of events, or of all."}};
-    kv_face_gather(local->face);
+    kv_server_collect_stats(local->server);
     kv_local_dispatch(local, "LATENCY", rows, BASE_COUNT_OF(rows), argv, argc);
 }

@@ -119,10 +119,10 @@ reply(struct kv_local *local, struct admin_answer *answer)
 static void
 run_own_syntax(struct kv_local *local, const struct admin_operation *operation, struct words *words)
 {
-    const struct kv_face *face = local->face;
-    const struct admin_subject subject = {face->options.replica, face->partitions,
-                                          face->options.node, face->group_count,
-                                          !face->options.allow_plaintext};
+    const struct kv_server *server = local->server;
+    const struct admin_subject subject = {server->options.replica, server->partitions,
+                                          server->options.node, server->group_count,
+                                          !server->options.allow_plaintext};
     struct admin_answer answer;
     if (!operation->syntax.misuse && !admin_command_takes(operation, words->count - 1)) {
         for (char *c = words->list[0]; *c; c++)
@@ -132,7 +132,7 @@ run_own_syntax(struct kv_local *local, const struct admin_operation *operation, 
     }
     prepare_simulation();
     admin_command_run(&subject, operation, (const char *const *)words->list, words->count,
-                      skein_deadline_in(face->options.command_timeout_ns), &answer);
+                      skein_deadline_in(server->options.command_timeout_ns), &answer);
     reply(local, &answer);
 }
 
@@ -158,16 +158,16 @@ caller_of(const struct kv_conn *conn)
 static void
 run_api(struct kv_local *local, const struct words *words, struct kv_arg last)
 {
-    struct kv_face *face = local->face;
+    struct kv_server *server = local->server;
     const struct admin_caller caller = caller_of(local->conn);
     const struct admin_api_command command = {&caller, (const char *const *)words->list + 1,
                                               words->count - 1, bytes_borrow(last.data, last.count),
-                                              face->options.limits.reply_bytes_max};
+                                              server->options.limits.reply_bytes_max};
     struct admin_answer answer;
     if (words->count < 2 || words->count > ADMIN_WORD_COUNT_MAX) {
         kv_local_wrong_arity(local, "skein", "api");
-    } else if (face->admin) {
-        admin_command_call(face->admin, &command, &answer);
+    } else if (server->admin) {
+        admin_command_call(server->admin, &command, &answer);
         reply(local, &answer);
     } else {
         kv_reply_error(local->out, "BUSY 503 busy: this node's management API is not open");

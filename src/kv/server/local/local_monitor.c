@@ -42,7 +42,7 @@ kv_monitor_feed(struct kv_conn *conn)
     for (uint32_t i = 0; i < argc && line.count < LINE_BYTES_MAX; i++)
         put_quoted(&line, i < open_count ? argv[i] : redacted);
     wire_put_raw(&line, "\r\n", 2);
-    for (struct kv_conn *to = conn->face->pubsub.monitors; to; to = to->subscriber->next_monitor)
+    for (struct kv_conn *to = conn->server->pubsub.monitors; to; to = to->subscriber->next_monitor)
         if (kv_conn_may_monitor(to)) /* its user or its rules may have changed since */
             kv_conn_push_raw(to, &line);
     wire_writer_deinit(&line);
@@ -53,7 +53,7 @@ kv_monitor_stop(struct kv_conn *conn)
 {
     if (!conn->subscriber || !conn->subscriber->monitors)
         return;
-    struct kv_conn **link = &conn->face->pubsub.monitors;
+    struct kv_conn **link = &conn->server->pubsub.monitors;
     while (*link != conn)
         link = &(*link)->subscriber->next_monitor;
     *link = conn->subscriber->next_monitor;
@@ -70,9 +70,9 @@ kv_local_monitor(struct kv_local *local, const struct kv_arg *argv, uint32_t arg
     }
     if (!conn->subscriber->monitors) {
         conn->subscriber->monitors = true;
-        conn->subscriber->next_monitor = local->face->pubsub.monitors;
-        local->face->pubsub.monitors = conn;
+        conn->subscriber->next_monitor = local->server->pubsub.monitors;
+        local->server->pubsub.monitors = conn;
     }
-    kv_face_recall(local->face); /* only shard 0 feeds monitors */
+    kv_server_recall(local->server); /* only shard 0 feeds monitors */
     kv_reply_simple(local->out, "OK");
 }

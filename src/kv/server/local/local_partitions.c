@@ -4,7 +4,7 @@
 #include "kv/server/local.h"
 
 bool
-kv_local_is_partitioned(const struct kv_face *face)
+kv_local_is_partitioned(const struct kv_server *server)
 {
-    return face->layout->epoch > 0 || !face->options.replica;
+    return server->layout->epoch > 0 || !server->options.replica;
 }

@@ -44,12 +44,12 @@ kv_local_subscribe(struct kv_local *local, const struct kv_arg *argv, uint32_t a
         return;
     }
     /* A node that lags would deliver messages that were published before the subscription. */
-    kv_follower_join(local->face);
+    kv_follower_join(local->server);
     bool ok = kv_conn_push_open(local->conn) == 0;
     for (uint32_t i = 1; i < argc && ok; i++) {
         ok = kv_pubsub_add(local->conn, kind, argv[i]);
         if (ok && kind != KV_SHARD_CHANNEL)
-            kv_sentinel_note_topic(local->face, kind == KV_PATTERN, argv[i]);
+            kv_sentinel_note_topic(local->server, kind == KV_PATTERN, argv[i]);
         if (ok)
             confirm(local, command, kind, &argv[i]);
     }
@@ -61,7 +61,7 @@ void
 kv_conn_await_messages(struct kv_conn *conn)
 {
     if (conn->subscriber && kv_conn_subscriptions(conn))
-        kv_follower_catch_up(conn->face);
+        kv_follower_catch_up(conn->server);
 }
 
 void
@@ -148,7 +148,8 @@ pubsub_channels(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
                         (int)argv[1].count, (const char *)argv[1].data);
         return;
     }
-    kv_pubsub_each_topic(&local->face->pubsub, kind_of_subcommand(&argv[1]), list_topic, &listing);
+    kv_pubsub_each_topic(&local->server->pubsub, kind_of_subcommand(&argv[1]), list_topic,
+                         &listing);
     kv_reply_array(local->out, listing.count);
     wire_put_raw(local->out, listing.text.data, listing.text.count);
     wire_writer_deinit(&listing.text);
@@ -160,9 +161,9 @@ pubsub_numsub(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     kv_reply_array(local->out, 2 * (uint64_t)(argc - 2));
     for (uint32_t i = 2; i < argc; i++) {
         kv_reply_bulk(local->out, argv[i].data, argv[i].count);
-        kv_reply_integer(
-            local->out,
-            (int64_t)kv_pubsub_count(&local->face->pubsub, kind_of_subcommand(&argv[1]), argv[i]));
+        kv_reply_integer(local->out,
+                         (int64_t)kv_pubsub_count(&local->server->pubsub,
+                                                  kind_of_subcommand(&argv[1]), argv[i]));
     }
 }
 
@@ -177,7 +178,8 @@ kv_pubsub_topic_count(struct kv_pubsub *pubsub, enum kv_topic_kind kind)
 static void
 pubsub_numpat(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    kv_reply_integer(local->out, (int64_t)kv_pubsub_topic_count(&local->face->pubsub, KV_PATTERN));
+    kv_reply_integer(local->out,
+                     (int64_t)kv_pubsub_topic_count(&local->server->pubsub, KV_PATTERN));
 }
 
 void

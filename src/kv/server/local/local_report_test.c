@@ -8,7 +8,7 @@
 
 #include "cluster/partition/map.h"
 #include "kv/server/local.h"
-#include "tests/support/face_fake.h"
+#include "tests/support/server_fake.h"
 #include "tests/support/fence.h"
 
 #define EXPECT(condition) CHECK(&fake->check, condition)
@@ -17,7 +17,7 @@
 #define PLACE(node) "*4\r\n$1\r\nh\r\n:700" #node "\r\n" ID_HEAD #node "\r\n*0\r\n"
 
 static void
-visit_two_cells(void *owner, kv_visit_cell_fn *visit, void *arg)
+visit_two_part_replicas(void *owner, kv_visit_part_replica_fn *visit, void *arg)
 {
     visit(arg, 4, NULL);
     visit(arg, 5, NULL);
@@ -33,10 +33,10 @@ sums_of_groups(struct fake *fake)
     EXPECT(fake_answers(handle, "info transactions\r\n", "transactions_recovered:8\r\n"));
 
     /* The root's groups share one log, and so do the partitions of a shard. */
-    fake->face->options.visit_cells = visit_two_cells;
-    fake->face->layout->epoch = 1;
+    fake->server->options.visit_part_replicas = visit_two_part_replicas;
+    fake->server->layout->epoch = 1;
     EXPECT(fake_answers(handle, "info skein\r\n", "log_writes:4\r\n"));
-    fake->face->layout->epoch = 0;
+    fake->server->layout->epoch = 0;
     skein_close(handle);
 }
 
@@ -46,7 +46,7 @@ hosts(struct fake *fake)
 {
     static const char request[] = "sentinel get-master-addr-by-name m\r\n";
     int handle = fake_connect(fake);
-    memset(fake->face->addr.ip, 0, sizeof(fake->face->addr.ip));
+    memset(fake->server->addr.ip, 0, sizeof(fake->server->addr.ip));
     EXPECT(fake_answers(handle, request, "*2\r\n$9\r\n127.0.0.1\r\n"));
     fake->client_host = "db.example";
     EXPECT(fake_answers(handle, request, "*2\r\n$10\r\ndb.example\r\n"));
@@ -64,7 +64,7 @@ sentinel_names(struct fake *fake)
                  i == 31 ? 128 : 127, i);
         EXPECT(fake_answers(handle, request, "127.0.0.1"));
     }
-    EXPECT(fake->face->sentinel.names.count == 4096);
+    EXPECT(fake->server->sentinel.names.count == 4096);
     skein_close(handle);
 }
 
@@ -85,9 +85,9 @@ slots(struct fake *fake)
                                                    .client_host = "h",
                                                    .client_port = 7001 + i,
                                                    .leader_count = i < 2};
-    fake->face->layout->epoch = 1;
+    fake->server->layout->epoch = 1;
     fake->survey =
-        (struct partition_survey){.epoch = 1, .partitions = partitions + 2, .nodes = nodes};
+        (struct partition_map_status){.epoch = 1, .partitions = partitions + 2, .nodes = nodes};
     fake_exchange(fake, "skein slot foo\r\n", "*1\r\n*3\r\n:12182\r\n:0\r\n:0\r\n");
     fake->survey.partitions = partitions;
     fake->survey.count = 2;
@@ -102,8 +102,8 @@ slots(struct fake *fake)
     for (size_t i = 0; i < 3; i++)
         nodes[i].client_port = 0;
     fake_exchange(fake, "cluster slots\r\ncluster nodes\r\n", "*0\r\n$0\r\n\r\n");
-    fake->face->layout->epoch = 0;
-    fake->survey = (struct partition_survey){0};
+    fake->server->layout->epoch = 0;
+    fake->survey = (struct partition_map_status){0};
 }
 
 /* The last hash of one Raft group comes just before the first of the next. */

@@ -10,9 +10,9 @@
 
 /* Returns once a checkpoint has all that the group has applied. Suspends. */
 static int
-checkpoint_group(struct kv_face *face, uint32_t group, uint64_t deadline_ns)
+checkpoint_group(struct kv_server *server, uint32_t group, uint64_t deadline_ns)
 {
-    struct replica *replica = kv_face_group(face, group);
+    struct replica *replica = kv_server_group(server, group);
     struct replica_status status;
     replica_status(replica, &status);
     uint64_t applied = status.raft.applied;
@@ -20,7 +20,7 @@ checkpoint_group(struct kv_face *face, uint32_t group, uint64_t deadline_ns)
     if (status.checkpoint_index < applied)
         replica_want_checkpoint(replica);
     while (rc == 0 && status.checkpoint_index < applied) {
-        if (face->stopping || status.phase == REPLICA_FAILED)
+        if (server->stopping || status.phase == REPLICA_FAILED)
             return -SKEIN_ECANCELED;
         if (skein_now_ns() >= deadline_ns)
             return -SKEIN_ETIMEDOUT;
@@ -37,16 +37,16 @@ checkpoint_group(struct kv_face *face, uint32_t group, uint64_t deadline_ns)
 void
 kv_local_save(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    struct kv_face *face = local->face;
+    struct kv_server *server = local->server;
     uint64_t deadline_ns = skein_deadline_in(SAVE_NS);
-    if (kv_local_is_partitioned(face)) {
+    if (kv_local_is_partitioned(server)) {
         kv_reply_error(local->out, "ERR a partitioned cluster has no SAVE; for a backup use skein "
                                    "snapshot save");
         return;
     }
-    int rc = kv_face_catch_up(face, face->options.command_timeout_ns);
-    for (uint32_t i = 0; i < face->group_count && rc == 0; i++)
-        rc = checkpoint_group(face, i, deadline_ns);
+    int rc = kv_server_catch_up(server, server->options.command_timeout_ns);
+    for (uint32_t i = 0; i < server->group_count && rc == 0; i++)
+        rc = checkpoint_group(server, i, deadline_ns);
     if (rc < 0)
         kv_reply_errorf(local->out, "ERR no checkpoint was completed: %s; see this node's log",
                         skein_error_text(rc));

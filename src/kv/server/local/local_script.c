@@ -22,7 +22,7 @@ static void
 load_early(struct kv_conn *conn)
 {
     struct wire_writer reply = {0};
-    kv_face_answer_script(conn->face, conn->parser.argv, conn->parser.argc, &reply);
+    kv_server_answer_script(conn->server, conn->parser.argv, conn->parser.argc, &reply);
     wire_writer_deinit(&reply);
 }
 
@@ -31,7 +31,7 @@ kv_conn_script(struct kv_conn *conn, const struct kv_command *command)
 {
     static const struct kv_arg names[] = {{(const uint8_t *)"eval", 4},
                                           {(const uint8_t *)"eval_ro", 7}};
-    struct kv_scripts *scripts = &conn->face->scripts;
+    struct kv_scripts *scripts = &conn->server->scripts;
     struct kv_arg *argv = conn->parser.argv;
     char digest[KV_SHA1_DIGITS + 1];
     if (conn->multi.open && command->local == kv_local_script && kv_local_is(&argv[1], "load"))
@@ -71,14 +71,14 @@ kv_conn_has_script(struct kv_conn *conn, const struct kv_command *command)
         kv_sha1(name.data, name.count, digest);
         name = (struct kv_arg){(const uint8_t *)digest, KV_SHA1_DIGITS};
     }
-    struct bytes text = kv_scripts_find(&conn->face->scripts, name);
+    struct bytes text = kv_scripts_find(&conn->server->scripts, name);
     bool is_there = text.buf != NULL;
     bytes_unref(&text);
     return is_there;
 }
 
 struct fetch {
-    struct kv_face *home;
+    struct kv_server *home;
     struct kv_arg given;
     bool is_digest;
     struct bytes text;
@@ -105,15 +105,16 @@ fetch_at_home(void *arg)
 bool
 kv_conn_fetch_script(struct kv_conn *conn, const struct kv_command *command)
 {
-    struct kv_face *face = conn->face;
-    struct fetch fetch = {face->home, conn->parser.argv[1], command->local == kv_local_evalsha};
+    struct kv_server *server = conn->server;
+    struct fetch fetch = {server->home, conn->parser.argv[1], command->local == kv_local_evalsha};
     char digest[KV_SHA1_DIGITS + 1];
     /* After a recall, the script may have been flushed. */
     bool is_found = fetch.given.count <= KV_LUA_TEXT_BYTES_MAX &&
                     skein_call(0, fetch_at_home, &fetch, SKEIN_NEVER) == 0 && fetch.text.buf &&
-                    atomic_load(face->recalls) == conn->loan->recall_count;
+                    atomic_load(server->recalls) == conn->migration->recall_count;
     if (is_found)
-        kv_scripts_add(&face->scripts, (struct kv_arg){fetch.text.data, fetch.text.count}, digest);
+        kv_scripts_add(&server->scripts, (struct kv_arg){fetch.text.data, fetch.text.count},
+                       digest);
     bytes_unref(&fetch.text);
     return is_found;
 }
@@ -126,30 +127,30 @@ kv_conn_batch_add(struct kv_conn *conn, struct wire_writer *batch, const struct 
         struct kv_publish publish;
         bool sharded = command->first_key != 0;
         kv_publish_init(&publish, sharded, argv,
-                        kv_pubsub_publish(&conn->face->pubsub, sharded, argv[1], NULL));
+                        kv_pubsub_publish(&conn->server->pubsub, sharded, argv[1], NULL));
         kv_batch_add_in(batch, context, publish.argv, BASE_COUNT_OF(publish.argv));
         return;
     }
     struct kv_context own = {context->db, context->resp3,
                              command->script && conn->user.preset == KV_PRESET_ADMIN,
                              context->rules};
-    if ((command->revised || own.admin) && kv_face_edition(conn->face) >= KV_EDITION_FIELDS)
+    if ((command->revised || own.admin) && kv_server_edition(conn->server) >= KV_EDITION_FIELDS)
         kv_batch_require(batch, KV_EDITION_FIELDS);
     /* Until every node has real Lua, a script runs in the frozen interpreter. */
-    if (command->script && kv_face_edition(conn->face) >= KV_EDITION_TYPES)
+    if (command->script && kv_server_edition(conn->server) >= KV_EDITION_TYPES)
         kv_batch_require(batch, KV_EDITION_TYPES);
     kv_batch_add_in(batch, &own, argv, argc);
 }
 
 void
-kv_face_answer_script(struct kv_face *face, const struct kv_arg *argv, uint32_t argc,
-                      struct wire_writer *out)
+kv_server_answer_script(struct kv_server *server, const struct kv_arg *argv, uint32_t argc,
+                        struct wire_writer *out)
 {
     const struct kv_command *command = kv_command_find(argv[0]);
     if (command->kind == KV_LOCAL)
-        command->local(&(struct kv_local){.face = face, .out = out}, argv, argc);
+        command->local(&(struct kv_local){.server = server, .out = out}, argv, argc);
     else
-        kv_face_audit_script(face, command);
+        kv_server_audit_script(server, command);
 }
 
 void
@@ -161,19 +162,19 @@ kv_local_evalsha(struct kv_local *local, const struct kv_arg *argv, uint32_t arg
 static void
 script_load(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    struct kv_face *face = local->face;
+    struct kv_server *server = local->server;
     struct kv_lua_run run = {.now_ns = skein_now_ns,
                              .deadline_ns = skein_deadline_in(COMPILE_NS_MAX),
                              .out = local->out,
                              .steps_max = COMPILE_STEPS_MAX};
     size_t mark = local->out->count;
     char digest[KV_SHA1_DIGITS + 1];
-    if (!face->compiler)
-        face->compiler = kv_lua_open();
-    if (!kv_lua_compile(face->compiler, &run, argv[2]) && !run.late)
+    if (!server->compiler)
+        server->compiler = kv_lua_open();
+    if (!kv_lua_compile(server->compiler, &run, argv[2]) && !run.late)
         return;
     local->out->count = mark;
-    kv_scripts_add(&face->scripts, argv[2], digest);
+    kv_scripts_add(&server->scripts, argv[2], digest);
     kv_reply_bulk(local->out, digest, KV_SHA1_DIGITS);
 }
 
@@ -182,7 +183,7 @@ script_exists(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     kv_reply_array(local->out, argc - 2);
     for (uint32_t i = 2; i < argc; i++) {
-        struct bytes text = kv_scripts_find(&local->face->scripts, argv[i]);
+        struct bytes text = kv_scripts_find(&local->server->scripts, argv[i]);
         kv_reply_integer(local->out, text.buf != NULL);
         bytes_unref(&text);
     }
@@ -196,19 +197,19 @@ script_flush(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         kv_reply_error(local->out, "ERR SCRIPT FLUSH only support SYNC|ASYNC option");
         return;
     }
-    kv_scripts_clear(&local->face->scripts);
-    kv_face_recall(local->face); /* which also empties the caches of the other shards */
+    kv_scripts_clear(&local->server->scripts);
+    kv_server_recall(local->server); /* which also empties the caches of the other shards */
     kv_reply_simple(local->out, "OK");
 }
 
 static void
-interrupt_cell(void *out_found, uint32_t id, struct replica *replica)
+interrupt_part_replica(void *out_found, uint32_t id, struct replica *replica)
 {
     *(bool *)out_found |= replica_interrupt(replica);
 }
 
 struct killing {
-    struct kv_face *worker;
+    struct kv_server *worker;
     bool found;
 };
 
@@ -223,16 +224,16 @@ interrupt_worker(void *arg)
 static void
 script_kill(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    struct kv_face *face = local->face;
+    struct kv_server *server = local->server;
     bool found = false;
     /* Without a connection the command comes from a transaction's batch, and cannot suspend. */
-    if (local->conn && face->options.replica)
-        found = replica_interrupt(face->options.replica);
-    if (local->conn && face->layout->epoch)
-        face->options.visit_cells(face->options.owner, interrupt_cell, &found);
-    found |= local->conn && kv_txn_kill(&face->txn);
-    for (uint32_t i = 0; local->conn && i < face->worker_count; i++) {
-        struct killing killing = {face->workers[i]};
+    if (local->conn && server->options.replica)
+        found = replica_interrupt(server->options.replica);
+    if (local->conn && server->layout->epoch)
+        server->options.visit_part_replicas(server->options.owner, interrupt_part_replica, &found);
+    found |= local->conn && kv_txn_kill(&server->txn);
+    for (uint32_t i = 0; local->conn && i < server->worker_count; i++) {
+        struct killing killing = {server->workers[i]};
         partition_on_shard(i + 1, interrupt_worker, &killing);
         found |= killing.found;
     }

@@ -36,19 +36,19 @@ next_name(struct kv_arg *list)
 }
 
 static struct kv_arg
-names_of(const struct kv_face *face)
+names_of(const struct kv_server *server)
 {
-    return (struct kv_arg){face->sentinel.names.data, face->sentinel.names.count};
+    return (struct kv_arg){server->sentinel.names.data, server->sentinel.names.count};
 }
 
 static void
-add_name(struct kv_face *face, struct kv_arg name)
+add_name(struct kv_server *server, struct kv_arg name)
 {
-    struct wire_writer *names = &face->sentinel.names;
+    struct wire_writer *names = &server->sentinel.names;
     if (name.count == 0 || !kv_local_name_ok(&name) || memchr(name.data, ',', name.count) ||
         names->count + name.count >= NAMES_BYTES_MAX)
         return;
-    for (struct kv_arg list = names_of(face); list.count > 0;) {
+    for (struct kv_arg list = names_of(server); list.count > 0;) {
         struct kv_arg known = next_name(&list);
         if (known.count == name.count && memcmp(known.data, name.data, name.count) == 0)
             return;
@@ -66,14 +66,14 @@ kv_sentinel_deinit(struct kv_sentinel *sentinel)
 /* ---- following the leader ---- */
 
 static void
-publish_switch(struct kv_face *face, const struct kv_place *from, const struct kv_place *to)
+publish_switch(struct kv_server *server, const struct kv_place *from, const struct kv_place *to)
 {
     struct wire_writer text = {0};
-    for (struct kv_arg list = names_of(face); list.count > 0; text.count = 0) {
+    for (struct kv_arg list = names_of(server); list.count > 0; text.count = 0) {
         struct kv_arg name = next_name(&list);
         kv_local_printf(&text, "%.*s %s %u %s %u", (int)name.count, (const char *)name.data,
                         from->host[0] ? from->host : to->host, from->port, to->host, to->port);
-        kv_pubsub_publish(&face->pubsub, false, text_arg(SWITCH_CHANNEL),
+        kv_pubsub_publish(&server->pubsub, false, text_arg(SWITCH_CHANNEL),
                           &(struct kv_arg){text.data, text.count});
     }
     wire_writer_deinit(&text);
@@ -82,43 +82,43 @@ publish_switch(struct kv_face *face, const struct kv_place *from, const struct k
 static void
 follower_main(void *arg)
 {
-    struct kv_face *face = arg;
+    struct kv_server *server = arg;
     struct kv_places *now = mem_alloc(sizeof(*now));
-    kv_local_places(face, now);
+    kv_local_places(server, now);
     struct kv_place master = now->places[0];
     while (skein_sleep(housekeeping_deadline(LOOK_NS)) == 0) {
         const struct kv_place *leader = &now->places[0];
-        kv_local_places(face, now);
+        kv_local_places(server, now);
         if (!now->has_leader || !leader->host[0] || strcmp(leader->id, master.id) == 0)
             continue;
-        publish_switch(face, &master, leader);
+        publish_switch(server, &master, leader);
         master = *leader;
     }
     mem_free(now);
 }
 
 static void
-begin(struct kv_face *face)
+begin(struct kv_server *server)
 {
-    const struct kv_face_options *options = &face->options;
-    if (face->sentinel.is_following || face->stopping)
+    const struct kv_server_options *options = &server->options;
+    if (server->sentinel.is_following || server->stopping)
         return;
     for (struct kv_arg list = text_arg(options->sentinel_names ? options->sentinel_names : "");
          list.count > 0;)
-        add_name(face, next_name(&list));
+        add_name(server, next_name(&list));
     if (options->cluster_name)
-        add_name(face, text_arg(options->cluster_name));
-    face->sentinel.listed_bytes = face->sentinel.names.count;
-    face->sentinel.is_following =
-        skein_spawn(&face->scope, "sentinel", follower_main, face, SKEIN_STACK_SMALL) == 0;
+        add_name(server, text_arg(options->cluster_name));
+    server->sentinel.listed_bytes = server->sentinel.names.count;
+    server->sentinel.is_following =
+        skein_spawn(&server->scope, "sentinel", follower_main, server, SKEIN_STACK_SMALL) == 0;
 }
 
 void
-kv_sentinel_note_topic(struct kv_face *face, bool is_pattern, struct kv_arg topic)
+kv_sentinel_note_topic(struct kv_server *server, bool is_pattern, struct kv_arg topic)
 {
     if (is_pattern ? kv_glob_match(topic.data, topic.count, SWITCH_CHANNEL, strlen(SWITCH_CHANNEL))
                    : kv_local_is(&topic, SWITCH_CHANNEL))
-        begin(face);
+        begin(server);
 }
 
 /* ---- the command ---- */
@@ -129,9 +129,9 @@ static struct kv_places *
 look(struct kv_local *local)
 {
     struct kv_places *shard = mem_alloc(sizeof(*shard));
-    struct skein_addr addr = local->face->addr;
+    struct skein_addr addr = local->server->addr;
     char text[NET_ADDR_TEXT_BYTES];
-    kv_local_places(local->face, shard);
+    kv_local_places(local->server, shard);
     (void)!skein_socket_local_addr(skein_stream_socket(local->conn->stream), &addr);
     net_addr_format(&addr, text);
     int brackets = text[0] == '[';
@@ -141,7 +141,7 @@ look(struct kv_local *local)
                      (int)(strrchr(text, ':') - text) - 2 * brackets, text + brackets);
         if (!local->conn->tls || !place->is_self)
             continue;
-        place->port = local->face->tls_addr.port;
+        place->port = local->server->tls_addr.port;
         shard->places[0] = *place;
         shard->count = shard->up_count = 1;
     }
@@ -195,7 +195,8 @@ static void
 sentinel_masters(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     struct kv_places *shard = look(local);
-    struct kv_arg names = {local->face->sentinel.names.data, local->face->sentinel.listed_bytes};
+    struct kv_arg names = {local->server->sentinel.names.data,
+                           local->server->sentinel.listed_bytes};
     uint64_t count = 0;
     for (size_t i = 0; i < names.count; i++)
         count += names.data[i] == ',';
@@ -217,7 +218,7 @@ static void
 sentinel_address(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     struct kv_places *shard = look(local);
-    add_name(local->face, argv[2]);
+    add_name(local->server, argv[2]);
     kv_reply_array(local->out, 2);
     put_number(local, shard->places[0].host, shard->places[0].port);
     mem_free(shard);
@@ -279,7 +280,7 @@ static void
 sentinel_ckquorum(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     struct kv_places *shard = look(local);
-    struct replica *root = local->face->options.replica;
+    struct replica *root = local->server->options.replica;
     if (!root || has_quorum(root))
         kv_reply_simplef(local->out,
                          "OK %u usable Sentinels. Quorum and failover authorization can be reached",
@@ -294,7 +295,7 @@ static void
 sentinel_myid(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     char id[KV_PLACE_ID_DIGITS + 1];
-    snprintf(id, sizeof id, "%0*x", KV_PLACE_ID_DIGITS, local->face->options.node);
+    snprintf(id, sizeof id, "%0*x", KV_PLACE_ID_DIGITS, local->server->options.node);
     kv_local_bulk(local, id);
 }
 
@@ -302,7 +303,7 @@ sentinel_myid(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 static void
 sentinel_failover(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    struct replica *root = local->face->options.replica;
+    struct replica *root = local->server->options.replica;
     char why[512] = "this is a data node; ask a member of the root";
     int rc = root ? replica_transfer(root, 0, why) : -SKEIN_ENOTLEADER;
     if (rc < 0)
@@ -325,6 +326,6 @@ kv_local_sentinel(struct kv_local *local, const struct kv_arg *argv, uint32_t ar
         {"replicas", 3, sentinel_replicas, "<name>", "Describe the nodes that do not lead."},
         {"sentinels", 3, sentinel_sentinels, "<name>", "Describe the other nodes."},
         {"slaves", 3, sentinel_replicas, "<name>", "The same as REPLICAS."}};
-    begin(local->face);
+    begin(local->server);
     kv_local_dispatch(local, "SENTINEL", rows, BASE_COUNT_OF(rows), argv, argc);
 }

@@ -130,7 +130,7 @@ kv_local_reset(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     conn->db = 0;
     conn->level = REPLICA_LINEARIZABLE;
     conn->stale_ns = 0;
-    conn->wants_redirects = local->face->options.redirects;
+    conn->wants_redirects = local->server->options.redirects;
     kv_reply_simple(local->out, "RESET");
 }
 
@@ -139,8 +139,8 @@ void
 kv_local_role(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     struct replica_status status = {0};
-    if (local->face->options.replica)
-        replica_status(local->face->options.replica, &status);
+    if (local->server->options.replica)
+        replica_status(local->server->options.replica, &status);
     kv_reply_array(local->out, 3);
     kv_local_bulk(local, "master");
     kv_reply_integer(local->out, (int64_t)status.raft.applied);
@@ -255,7 +255,7 @@ hello_reply(struct kv_local *local)
     put_text(out, "id");
     kv_reply_integer(out, (int64_t)local->conn->id);
     put_text(out, "mode");
-    put_text(out, kv_local_mode(local->face));
+    put_text(out, kv_local_mode(local->server));
     put_text(out, "role");
     put_text(out, "master");
     put_text(out, "modules");

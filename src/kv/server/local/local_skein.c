@@ -50,16 +50,16 @@ kv_local_progress_name(enum raft_progress_state state)
 static void
 partition_leader_address(struct kv_local *local)
 {
-    struct partition_survey survey;
-    partition_survey(local->face->partitions,
-                     local->face->layout->count == 1 ? PARTITION_ASK_LEADERS : 0, &survey);
+    struct partition_map_status survey;
+    partition_map_status(local->server->partitions,
+                         local->server->layout->count == 1 ? PARTITION_ASK_LEADERS : 0, &survey);
     const struct partition_node_summary *leader =
-        survey.count == 1 ? partition_survey_node(&survey, survey.partitions[0].leader) : NULL;
-    if (leader && leader->client[0] && local->face->options.advertised)
+        survey.count == 1 ? partition_map_status_node(&survey, survey.partitions[0].leader) : NULL;
+    if (leader && leader->client[0] && local->server->options.advertised)
         kv_local_bulk(local, leader->client);
     else
         kv_reply_null(local->out);
-    partition_survey_deinit(&survey);
+    partition_map_status_deinit(&survey);
 }
 
 static void
@@ -67,16 +67,16 @@ skein_leader(struct kv_local *local)
 {
     struct replica_status status;
     char addr[REPLICA_PLACE_BYTES];
-    if (kv_local_is_partitioned(local->face)) {
+    if (kv_local_is_partitioned(local->server)) {
         partition_leader_address(local);
         return;
     }
-    replica_status(local->face->options.replica, &status);
-    if (status.leader_client.port == 0 || !local->face->options.advertised) {
+    replica_status(local->server->options.replica, &status);
+    if (status.leader_client.port == 0 || !local->server->options.advertised) {
         kv_reply_null(local->out);
         return;
     }
-    replica_client_format(local->face->options.replica, status.leader_node, addr);
+    replica_client_format(local->server->options.replica, status.leader_node, addr);
     kv_reply_bulk(local->out, addr, strlen(addr));
 }
 
@@ -105,7 +105,7 @@ skein_read(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         return;
     }
     /* A data node cannot tell; the partition then refuses the read itself. */
-    const struct replica *root = local->face->options.replica;
+    const struct replica *root = local->server->options.replica;
     if (level == REPLICA_LEASE && root && !replica_has_leases(root)) {
         kv_reply_error(local->out, "REFUSED this node was not told by how much clocks may differ: "
                                    "start every node with --lease-drift-ppm");
@@ -119,8 +119,8 @@ skein_read(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 static void
 partition_slots(struct kv_local *local, const struct kv_arg *keys, uint32_t count)
 {
-    struct partition_survey survey;
-    partition_survey(local->face->partitions, PARTITION_ASK_LEADERS, &survey);
+    struct partition_map_status survey;
+    partition_map_status(local->server->partitions, PARTITION_ASK_LEADERS, &survey);
     kv_reply_array(local->out, count);
     for (uint32_t i = 0; i < count; i++) {
         uint32_t slot = kv_slot(keys[i]), at = 0;
@@ -131,21 +131,21 @@ partition_slots(struct kv_local *local, const struct kv_arg *keys, uint32_t coun
         kv_reply_integer(local->out, at < survey.count ? survey.partitions[at].id : 0);
         kv_reply_integer(local->out, at < survey.count ? survey.partitions[at].leader : 0);
     }
-    partition_survey_deinit(&survey);
+    partition_map_status_deinit(&survey);
 }
 
 static void
 skein_slot(struct kv_local *local, const struct kv_arg *keys, uint32_t count)
 {
     struct replica_status status;
-    if (kv_local_is_partitioned(local->face)) {
+    if (kv_local_is_partitioned(local->server)) {
         partition_slots(local, keys, count);
         return;
     }
     kv_reply_array(local->out, count);
     for (uint32_t i = 0; i < count; i++) {
-        uint32_t slot = kv_slot(keys[i]), group = kv_slot_group(slot, local->face->group_count);
-        replica_status(kv_face_group(local->face, group), &status);
+        uint32_t slot = kv_slot(keys[i]), group = kv_slot_group(slot, local->server->group_count);
+        replica_status(kv_server_group(local->server, group), &status);
         kv_reply_array(local->out, 3);
         kv_reply_integer(local->out, slot);
         kv_reply_integer(local->out, group);

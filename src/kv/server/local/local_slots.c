@@ -29,13 +29,14 @@ takes_clients(const struct partition_node_summary *node)
 
 /* Every node forwards, so while the leader is unknown any other may stand in for it. */
 static const struct partition_node_summary *
-master_of(const struct partition_survey *survey, const struct partition_summary *partition)
+master_of(const struct partition_map_status *survey, const struct partition_summary *partition)
 {
-    const struct partition_node_summary *node = partition_survey_node(survey, partition->leader);
+    const struct partition_node_summary *node =
+        partition_map_status_node(survey, partition->leader);
     if (node && node->client_port)
         return node;
     for (uint32_t i = 0; !takes_clients(node) && i < partition->holder_count; i++)
-        node = partition_survey_node(survey, partition->holders[i].node);
+        node = partition_map_status_node(survey, partition->holders[i].node);
     for (uint32_t i = 0; !takes_clients(node) && i < survey->node_count; i++)
         node = &survey->nodes[i];
     return node && node->client_port ? node : NULL;
@@ -44,7 +45,7 @@ master_of(const struct partition_survey *survey, const struct partition_summary 
 /* The master comes first. Replicas that are leaving are left out, and with @only_up those that are
  * down. */
 static uint32_t
-list_nodes(const struct partition_survey *survey, const struct partition_summary *partition,
+list_nodes(const struct partition_map_status *survey, const struct partition_summary *partition,
            bool only_up, const struct partition_node_summary *out[PARTITION_HOLDERS_MAX + 1])
 {
     uint32_t count = 1;
@@ -52,7 +53,7 @@ list_nodes(const struct partition_survey *survey, const struct partition_summary
         return 0;
     for (uint32_t i = 0; i < partition->holder_count; i++) {
         const struct partition_holder *holder = &partition->holders[i];
-        const struct partition_node_summary *node = partition_survey_node(survey, holder->node);
+        const struct partition_node_summary *node = partition_map_status_node(survey, holder->node);
         if (node != out[0] && node->client_port && holder->role != PARTITION_LEAVING &&
             (node->is_up || !only_up))
             out[count++] = node;
@@ -62,7 +63,7 @@ list_nodes(const struct partition_survey *survey, const struct partition_summary
 
 /* Ranges have no master only until the first node has reported its client address. */
 static uint32_t
-range_count(const struct partition_survey *survey)
+range_count(const struct partition_map_status *survey)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < survey->count; i++)
@@ -84,7 +85,7 @@ drop_masters(const struct partition_node_summary **nodes, uint32_t count)
 }
 
 static void
-put_slots(struct kv_local *local, const struct partition_survey *survey)
+put_slots(struct kv_local *local, const struct partition_map_status *survey)
 {
     kv_reply_array(local->out, range_count(survey));
     for (uint32_t i = 0; i < survey->count; i++) {
@@ -127,7 +128,7 @@ put_shard_node(struct kv_local *local, const struct partition_node_summary *node
 }
 
 static void
-put_shards(struct kv_local *local, const struct partition_survey *survey)
+put_shards(struct kv_local *local, const struct partition_map_status *survey)
 {
     kv_reply_array(local->out, range_count(survey));
     for (uint32_t i = 0; i < survey->count; i++) {
@@ -155,7 +156,7 @@ struct role {
 
 /* **Returns** one role for each node of @survey. */
 static struct role *
-find_roles(const struct partition_survey *survey)
+find_roles(const struct partition_map_status *survey)
 {
     struct role *roles = mem_zalloc((survey->node_count + 1) * sizeof *roles);
     for (uint32_t i = 0; i < survey->count; i++) {
@@ -172,7 +173,7 @@ find_roles(const struct partition_survey *survey)
 }
 
 static void
-put_nodes(struct kv_local *local, const struct partition_survey *survey)
+put_nodes(struct kv_local *local, const struct partition_map_status *survey)
 {
     struct wire_writer text = {0};
     struct role *roles = find_roles(survey);
@@ -200,7 +201,7 @@ put_nodes(struct kv_local *local, const struct partition_survey *survey)
 }
 
 static void
-put_info(struct kv_local *local, const struct partition_survey *survey)
+put_info(struct kv_local *local, const struct partition_map_status *survey)
 {
     struct wire_writer text = {0};
     uint32_t assigned = survey->count ? KV_SLOT_COUNT : 0, ok = 0, master_count = 0;
@@ -222,9 +223,9 @@ put_info(struct kv_local *local, const struct partition_survey *survey)
 void
 kv_local_slots(struct kv_local *local, const struct kv_arg *subcommand)
 {
-    struct partition_survey survey;
+    struct partition_map_status survey;
     bool wants_id = kv_local_is(subcommand, "myid");
-    partition_survey(local->face->partitions, wants_id ? 0 : PARTITION_ASK_LEADERS, &survey);
+    partition_map_status(local->server->partitions, wants_id ? 0 : PARTITION_ASK_LEADERS, &survey);
     if (wants_id)
         put_id(local, survey.node);
     else if (kv_local_is(subcommand, "slots"))
@@ -235,5 +236,5 @@ kv_local_slots(struct kv_local *local, const struct kv_arg *subcommand)
         put_nodes(local, &survey);
     else
         put_info(local, &survey);
-    partition_survey_deinit(&survey);
+    partition_map_status_deinit(&survey);
 }

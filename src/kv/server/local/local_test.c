@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Goal: the commands the face answers itself give Redis' replies and error texts, with figures that
- * are true; what clients send when they connect works.
+ * Goal: the commands the server answers itself give Redis' replies and error texts, with figures
+ * that are true; what clients send when they connect works.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -11,7 +11,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "tests/support/face_fake.h"
+#include "tests/support/server_fake.h"
 #include "skein/error.h"
 
 static void
@@ -207,7 +207,7 @@ static void
 config_body(struct fake *fake)
 {
     fake_exchange(fake, "config set notify-keyspace-events K$\r\n", "+OK\r\n");
-    CHECK(&fake->check, kv_events_include(fake->face->pubsub.event_mask, '$'));
+    CHECK(&fake->check, kv_events_include(fake->server->pubsub.event_mask, '$'));
     fake_exchange(fake, "config set notify-keyspace-events ''\r\n", "+OK\r\n");
     fake_exchange(fake, "config get\r\nconfig set a\r\nconfig reset\r\n",
                   "-ERR wrong number of arguments for 'config|get' command\r\n"

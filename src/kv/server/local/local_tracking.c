@@ -42,14 +42,14 @@ add_prefix(struct request *request, struct kv_arg prefix)
 }
 
 static const char *
-set_target(struct kv_face *face, struct request *request, struct kv_arg text)
+set_target(struct kv_server *server, struct request *request, struct kv_arg text)
 {
     int64_t id;
     if (request->mode.redirect_id)
         return "ERR A client can only redirect to a single other client";
     if (!kv_resp_integer(text.data, text.count, &id))
         return "ERR value is not an integer or out of range";
-    request->target = kv_local_find_client(face, id);
+    request->target = kv_local_find_client(server, id);
     request->mode.redirect_id = (uint64_t)id;
     return request->target && !request->target->closing
                ? NULL
@@ -57,7 +57,7 @@ set_target(struct kv_face *face, struct request *request, struct kv_arg text)
 }
 
 static const char *
-parse(struct kv_face *face, struct request *request, const struct kv_arg *argv, uint32_t argc)
+parse(struct kv_server *server, struct request *request, const struct kv_arg *argv, uint32_t argc)
 {
     const char *why = NULL;
     for (uint32_t i = FIRST_OPTION; i < argc && !why; i++) {
@@ -70,7 +70,7 @@ parse(struct kv_face *face, struct request *request, const struct kv_arg *argv, 
         } else if (kv_local_is(&argv[i], "noloop")) {
             request->mode.skips_own = true;
         } else if (i + 1 < argc && kv_local_is(&argv[i], "redirect")) {
-            why = set_target(face, request, argv[++i]);
+            why = set_target(server, request, argv[++i]);
         } else if (i + 1 < argc && kv_local_is(&argv[i], "prefix")) {
             request->has_prefix = true;
             why = add_prefix(request, argv[++i]);
@@ -117,7 +117,7 @@ turn_on(struct kv_conn *conn, struct request *request)
     tracker->prefix_count = request->prefix_count;
     request->prefixes = old;
     /* Earlier writes, and the first look at each partition, invalidate nothing of this client's. */
-    kv_follower_catch_up(conn->face);
+    kv_follower_catch_up(conn->server);
     tracker->is_ready = true;
     return NULL;
 }
@@ -129,7 +129,7 @@ kv_local_tracking(struct kv_local *local, const struct kv_arg *argv, uint32_t ar
     struct request request = {.target = conn};
     bool on = kv_local_is(&argv[2], "on");
     /* Earlier releases have no feed of changed keys. */
-    if (on && kv_local_is_partitioned(local->face) &&
+    if (on && kv_local_is_partitioned(local->server) &&
         kv_conn_lacks_edition(conn, KV_EDITION_FIELDS))
         return;
     if (on && conn->tracker) {
@@ -137,7 +137,7 @@ kv_local_tracking(struct kv_local *local, const struct kv_arg *argv, uint32_t ar
                      conn->tracker->prefixes.count);
         request.prefix_count = conn->tracker->prefix_count;
     }
-    const char *why = parse(local->face, &request, argv, argc);
+    const char *why = parse(local->server, &request, argv, argc);
     if (!why && on)
         why = turn_on(conn, &request);
     else if (!why && kv_local_is(&argv[2], "off"))

@@ -149,7 +149,7 @@ may_skip_confirmation(const struct kv_attempt *attempt)
 {
     return !attempt->txn->locks_first && attempt->txn->level == REPLICA_LINEARIZABLE &&
            (attempt->writes || attempt->used_count > 1) &&
-           kv_face_edition(attempt->conn->face) >= KV_EDITION_TXN;
+           kv_server_edition(attempt->conn->server) >= KV_EDITION_TXN;
 }
 
 int
@@ -322,7 +322,7 @@ static int
 run_attempt(struct txn *txn, void *arg)
 {
     struct kv_attempt *attempt = arg;
-    attempt->layout = kv_layout_ref(attempt->conn->face->layout);
+    attempt->layout = kv_layout_ref(attempt->conn->server->layout);
     attempt->shares = mem_zalloc(2 * (size_t)attempt->layout->count * sizeof(struct kv_share *));
     attempt->used = attempt->shares + attempt->layout->count;
     attempt->used_count = attempt->read_count = 0;
@@ -330,7 +330,7 @@ run_attempt(struct txn *txn, void *arg)
     attempt->is_guard_broken = attempt->awaits_pruning = attempt->is_unconfirmed = false;
     attempt->reply.count = 0;
     int rc =
-        kv_attempt_is_divisible(attempt) ? kv_attempt_divide(attempt) : kv_attempt_gather(attempt);
+        kv_attempt_is_divisible(attempt) ? kv_attempt_divide(attempt) : kv_attempt_execute(attempt);
     if (rc == -SKEIN_EEXIST) {
         attempt->reply.count = 0;
         wire_put_raw(&attempt->reply, txn->repeated.data, txn->repeated.count);
@@ -357,14 +357,14 @@ reply_of(const struct kv_attempt *attempt)
 int
 kv_txn_submit(struct kv_conn *conn, struct replica_call *call, uint64_t deadline_ns)
 {
-    struct kv_face *face = conn->face;
-    struct txn txn = {.coordinator = &face->txn.coordinator,
+    struct kv_server *server = conn->server;
+    struct txn txn = {.coordinator = &server->txn.coordinator,
                       .deadline_ns = deadline_ns,
                       .level = call->level == REPLICA_STALE ? REPLICA_FOLLOWER : call->level};
-    struct kv_attempt attempt = {conn, &txn, call, face->options.limits,
+    struct kv_attempt attempt = {conn, &txn, call, server->options.limits,
                                  .writes = call->kind == REPLICA_WRITE};
     skein_assert(!call->reply.buf && call->reply.count == 0);
-    if (!kv_face_transacts(face))
+    if (!kv_server_transacts(server))
         return call->status = -SKEIN_EMOVED;
     int rc = txn_run(&txn, run_attempt, &attempt);
     kv_measure_note_transaction(
@@ -382,12 +382,12 @@ kv_txn_submit(struct kv_conn *conn, struct replica_call *call, uint64_t deadline
     return call->status = rc;
 }
 
-/* ---- the face's coordinator ---- */
+/* ---- the server's coordinator ---- */
 
-static struct kv_face *
-face_of(struct txn_coordinator *coordinator)
+static struct kv_server *
+server_of(struct txn_coordinator *coordinator)
 {
-    return BASE_CONTAINER_OF(coordinator, struct kv_face, txn.coordinator);
+    return BASE_CONTAINER_OF(coordinator, struct kv_server, txn.coordinator);
 }
 
 /* Without a map, a partition's id is its place in the layout. */
@@ -395,15 +395,15 @@ static void
 call_all(struct txn_coordinator *coordinator, struct txn_call *calls, uint32_t count,
          uint64_t deadline_ns)
 {
-    struct kv_face *face = face_of(coordinator);
-    if (face->layout->epoch) {
-        partition_call_each(face->partitions, calls, count, deadline_ns);
+    struct kv_server *server = server_of(coordinator);
+    if (server->layout->epoch) {
+        partition_call_each(server->partitions, calls, count, deadline_ns);
         return;
     }
     struct kv_call *own = mem_alloc(count * sizeof(*own));
     for (uint32_t i = 0; i < count; i++)
-        own[i] = (struct kv_call){face->layout->parts[calls[i].partition].slots, calls[i].call};
-    kv_submit_all(face, own, count, deadline_ns);
+        own[i] = (struct kv_call){server->layout->parts[calls[i].partition].slots, calls[i].call};
+    kv_submit_all(server, own, count, deadline_ns);
     for (uint32_t i = 0; i < count; i++)
         calls[i].call = own[i].call;
     mem_free(own);
@@ -412,26 +412,26 @@ call_all(struct txn_coordinator *coordinator, struct txn_call *calls, uint32_t c
 static int
 await_map(struct txn_coordinator *coordinator, uint64_t deadline_ns)
 {
-    struct kv_face *face = face_of(coordinator);
-    return face->partitions
-               ? partition_await_map(face->partitions, face->layout->epoch, deadline_ns)
+    struct kv_server *server = server_of(coordinator);
+    return server->partitions
+               ? partition_await_map(server->partitions, server->layout->epoch, deadline_ns)
                : -SKEIN_ENOLEADER;
 }
 
 void
-kv_txn_init(struct kv_face *face)
+kv_txn_init(struct kv_server *server)
 {
-    face->txn.coordinator = (struct txn_coordinator){call_all, await_map};
+    server->txn.coordinator = (struct txn_coordinator){call_all, await_map};
 }
 
 void
-kv_txn_deinit(struct kv_face *face)
+kv_txn_deinit(struct kv_server *server)
 {
-    skein_assert(face->txn.paused_count == 0);
-    while (face->txn.spare_count > 0) {
-        kv_scripting_deinit(face->txn.spares[--face->txn.spare_count]);
-        mem_free(face->txn.spares[face->txn.spare_count]);
+    skein_assert(server->txn.paused_count == 0);
+    while (server->txn.spare_count > 0) {
+        kv_scripting_deinit(server->txn.spares[--server->txn.spare_count]);
+        mem_free(server->txn.spares[server->txn.spare_count]);
     }
-    mem_free(face->txn.scratch);
-    txn_coordinator_deinit(&face->txn.coordinator);
+    mem_free(server->txn.scratch);
+    txn_coordinator_deinit(&server->txn.coordinator);
 }

@@ -93,6 +93,6 @@ kv_attempt_is_stopped(const struct kv_attempt *attempt)
 
 bool kv_attempt_is_divisible(const struct kv_attempt *attempt);
 int kv_attempt_divide(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
-int kv_attempt_gather(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
+int kv_attempt_execute(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
 
 #endif

@@ -30,7 +30,7 @@ static struct {
     char reply[256];
 } fake;
 
-static struct kv_face *face;
+static struct kv_server *server;
 
 /* ---- the partitions ---- */
 
@@ -327,7 +327,7 @@ malformed_replies(void)
 static void
 pruning(void)
 {
-    face->layout->parts[1].pruning = true;
+    server->layout->parts[1].pruning = true;
     EXPECT(submit("dbsize") == -EINPROGRESS);
     EXPECT(submit("eval|return redis.call('dbsize')|0") == -EINPROGRESS);
 }
@@ -353,7 +353,7 @@ hasty_now(struct backend *backend)
 static void
 kill_long_script(void *unused)
 {
-    while (!skein_cancelled() && !kv_txn_kill(&face->txn))
+    while (!skein_cancelled() && !kv_txn_kill(&server->txn))
         skein_yield();
 }
 
@@ -382,7 +382,7 @@ long_scripts(void)
     for (int steps = 50; steps < 2500; steps += 50) {
         snprintf(text, sizeof(text), "eval|for i = 1, %d do end redis.call('incr', 'x')|1|x",
                  steps);
-        EXPECT(answers(text, "$-1") && face->txn.paused_count == 0);
+        EXPECT(answers(text, "$-1") && server->txn.paused_count == 0);
     }
     EXPECT(fake.patience_ms > usual_ms);
     clock_cases.world.base.ops = &clock_world_ops;
@@ -450,11 +450,11 @@ static void
 with_partitions(clock_case_fn *body)
 {
     memset(&fake, 0, sizeof(fake));
-    face = kv_face_create(
-        &(struct kv_face_options){.group_count = PART_COUNT, .limits = bench_limits});
-    face->edition.known = KV_EDITION_TXN;
-    face->txn.coordinator = (struct txn_coordinator){call_all, await_map};
-    fake.conn.face = face;
+    server = kv_server_create(
+        &(struct kv_server_options){.group_count = PART_COUNT, .limits = bench_limits});
+    server->edition.known = KV_EDITION_TXN;
+    server->txn.coordinator = (struct txn_coordinator){call_all, await_map};
+    fake.conn.server = server;
     fake.timeout_ms = 5000;
     for (uint32_t i = 0; i < PART_COUNT; i++)
         fake.benches[i] = bench_open(NULL);
@@ -464,7 +464,7 @@ with_partitions(clock_case_fn *body)
         bench_close(&fake.benches[i]);
         wire_writer_deinit(&fake.commands[i]);
     }
-    kv_face_free(face);
+    kv_server_free(server);
 }
 
 int

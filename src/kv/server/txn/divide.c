@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A batch of which each partition executes its share (kv/server/txn/attempt.h). */
 #include "base/mem.h"
-#include "kv/server/conn/spread.h"
+#include "kv/server/conn/scatter.h"
 #include "kv/server/txn/attempt.h"
 
 /* Where a command's reply comes from. */
 struct source {
-    struct kv_share *share;      /* of a command for one partition */
-    struct kv_spreading *spread; /* of any other */
+    struct kv_share *share;       /* of a command for one partition */
+    struct kv_spreading *scatter; /* of any other */
 };
 
 struct division {
@@ -32,7 +32,7 @@ kv_attempt_is_divisible(const struct kv_attempt *attempt)
     while (is_divisible && kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
         const struct kv_command *command = kv_data_command_find(argv[0]);
         is_divisible = !command->script && command->exec != kv_exec_cmd_waiter &&
-                       (command->spread != KV_SPREAD_REFUSED ||
+                       (command->scatter != KV_SCATTER_REFUSED ||
                         kv_layout_find(attempt->layout, kv_route(command, argv, argc)));
     }
     mem_free(argv);
@@ -70,18 +70,18 @@ add_command(struct kv_attempt *attempt, struct kv_share *share, struct kv_contex
 }
 
 static int
-add_pieces(struct division *division, struct kv_spreading *spread)
+add_pieces(struct division *division, struct kv_spreading *scatter)
 {
     struct kv_attempt *attempt = division->attempt;
     struct kv_batch_reader reader;
     uint32_t argc;
-    int rc = kv_spread_divide(spread);
-    for (size_t i = 0; i < spread->count && rc == 0; i++) {
-        const struct kv_call *piece = &spread->calls[i];
+    int rc = kv_scatter_divide(scatter);
+    for (size_t i = 0; i < scatter->count && rc == 0; i++) {
+        const struct kv_call *piece = &scatter->calls[i];
         const struct kv_part *part = kv_layout_find(attempt->layout, piece->slots);
         if ((rc = kv_batch_open(&reader, piece->call.command)) == 0 &&
             (rc = kv_batch_next(&reader, &division->argv, &division->argv_capacity, &argc)) == 0)
-            add_command(attempt, kv_attempt_share(attempt, part), spread->context, division->argv,
+            add_command(attempt, kv_attempt_share(attempt, part), scatter->context, division->argv,
                         argc);
         attempt->awaits_pruning |= piece->awaits_pruning && part->pruning;
     }
@@ -97,7 +97,7 @@ part_for(const struct kv_attempt *attempt, const struct kv_command *command,
     struct kv_slots slots = is_sharded ? kv_slots_of(argv[1]) : kv_route(command, argv, argc);
     const struct kv_part *part = kv_layout_find(attempt->layout, slots);
     bool is_anywhere = kv_slots_is_empty(slots) ||
-                       (!part && kv_spread_is_refused(&attempt->limits, command, argv, argc));
+                       (!part && kv_scatter_is_refused(&attempt->limits, command, argv, argc));
     if (!is_anywhere)
         return part;
     return attempt->used_count > 0 ? attempt->used[0]->part : attempt->layout->parts;
@@ -124,15 +124,15 @@ divide(struct division *division)
             add_command(attempt, source->share, reader.context, argv, argc);
             continue;
         }
-        source->spread = mem_alloc(sizeof(*source->spread));
-        *source->spread = (struct kv_spreading){attempt->conn,
-                                                command,
-                                                argv,
-                                                argc,
-                                                .context = reader.context,
-                                                .layout = attempt->layout};
-        rc = add_pieces(division, source->spread);
-        source->spread->argv = NULL; /* the next command takes its place */
+        source->scatter = mem_alloc(sizeof(*source->scatter));
+        *source->scatter = (struct kv_spreading){attempt->conn,
+                                                 command,
+                                                 argv,
+                                                 argc,
+                                                 .context = reader.context,
+                                                 .layout = attempt->layout};
+        rc = add_pieces(division, source->scatter);
+        source->scatter->argv = NULL; /* the next command takes its place */
     }
     mem_free(argv);
     return rc;
@@ -145,20 +145,20 @@ merge(struct division *division)
     struct kv_attempt *attempt = division->attempt;
     for (const struct source *source = division->sources;
          division->count > 0 && source < division->sources + division->count; source++) {
-        struct kv_spreading *spread = source->spread;
-        struct bytes reply = spread ? (struct bytes){0} : kv_attempt_next_reply(source->share);
-        if (!spread && reply.count == 0)
+        struct kv_spreading *scatter = source->scatter;
+        struct bytes reply = scatter ? (struct bytes){0} : kv_attempt_next_reply(source->share);
+        if (!scatter && reply.count == 0)
             return false;
         wire_put_raw(&attempt->reply, reply.data, reply.count);
-        for (size_t i = 0; spread && i < spread->count; i++) {
-            struct kv_call *piece = &spread->calls[i];
+        for (size_t i = 0; scatter && i < scatter->count; i++) {
+            struct kv_call *piece = &scatter->calls[i];
             piece->call.reply = kv_attempt_next_reply(
                 kv_attempt_share(attempt, kv_layout_find(attempt->layout, piece->slots)));
             if (piece->call.reply.count == 0)
                 return false;
         }
-        if (spread)
-            kv_spread_reply(spread, &attempt->reply);
+        if (scatter)
+            kv_scatter_reply(scatter, &attempt->reply);
     }
     return true;
 }
@@ -196,9 +196,9 @@ kv_attempt_divide(struct kv_attempt *attempt)
     if (rc == 0 && attempt->writes && !kv_attempt_is_stopped(attempt) && !merge(&division))
         rc = -SKEIN_EUNKNOWN;
     for (size_t i = 0; i < division.count; i++) {
-        if (division.sources[i].spread)
-            kv_spread_deinit(division.sources[i].spread);
-        mem_free(division.sources[i].spread);
+        if (division.sources[i].scatter)
+            kv_scatter_deinit(division.sources[i].scatter);
+        mem_free(division.sources[i].scatter);
     }
     mem_free(division.sources);
     mem_free(division.argv);

@@ -227,7 +227,7 @@ take_keys(struct kv_remote *remote, struct kv_share *share, struct bytes asked)
 static void
 borrow_scratch(struct kv_remote *remote)
 {
-    struct kv_face_txn *own = &remote->attempt->conn->face->txn;
+    struct kv_server_txn *own = &remote->attempt->conn->server->txn;
     remote->keys.scratch = own->scratch ? own->scratch : mem_alloc(STORE_KEY_BYTES_MAX);
     own->scratch = NULL;
 }
@@ -496,7 +496,7 @@ kv_remote_open(struct kv_attempt *attempt, struct kv_share *home)
 void
 kv_remote_close(struct kv_remote *remote)
 {
-    struct kv_face_txn *own = &remote->attempt->conn->face->txn;
+    struct kv_server_txn *own = &remote->attempt->conn->server->txn;
     if (!own->scratch) {
         own->scratch = remote->keys.scratch;
         remote->keys.scratch = NULL;

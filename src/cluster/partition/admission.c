@@ -1,0 +1,265 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Whether this node may serve by its map. While it was away, its partitions may have been recovered
+ * on other nodes and it may have been removed, and its old replicas would then serve stale data.
+ *
+ *   starts with a saved map --> UNCONFIRMED --the root answers, or is silent for 3 s--> SERVING
+ *   a node with a newer map refuses it --> REMOVED --the root answers after all--> SERVING
+ *
+ * REMOVED is kept in a file, so that it also holds after a restart without a network.
+ *
+ * A data node has no Raft group that would meet another cluster (replica/peer/foreign_cluster.h),
+ * so it also fails when its members say that they yield, and when another cluster has taken their
+ * place.
+ */
+#include <stdio.h>
+
+#include "cluster/partition/internal.h"
+#include "disk/smallfile.h"
+#include "obs/log.h"
+#include "replica/membership/roster.h"
+#include "replica/peer/claim.h"
+#include "skein/file.h"
+
+#define FILE_NAME "removed"
+#define FILE_VERSION 1
+/* Partitions serve without the root, so a node cannot wait for it indefinitely. */
+#define CONFIRM_NS (3 * PARTITION_SECOND)
+#define ASK_NS PARTITION_SECOND
+#define PAUSE_NS (20 * PARTITION_MS)
+
+static const char magic[8] = {'S', 'K', 'E', 'I', 'N', 'O', 'U', 'T'};
+
+static const char *
+file_path(const struct partition_host *host, char out[4096])
+{
+    snprintf(out, 4096, "%.4000s/" FILE_NAME, host->data_dir);
+    return out;
+}
+
+void
+admission_load(struct partition_host *host)
+{
+    char path[4096];
+    struct skein_stat stat;
+    host->admission.is_stored = skein_file_stat(file_path(host, path), &stat) == 0;
+    host->admission.has_old_map = true;
+    atomic_store(&host->admission.state,
+                 host->admission.is_stored ? PARTITION_REMOVED : PARTITION_UNCONFIRMED);
+}
+
+void
+admission_on_refusal(struct partition_shard *shard, uint32_t epoch)
+{
+    struct admission *admission = &shard->host->admission;
+    /* Otherwise the other node is the one that lags, or this node has yet to be added. Shard 0 is
+     * enough, because it keeps dialling the root. */
+    if (shard->index != 0 || !shard->map || epoch <= shard->map->epoch ||
+        !partition_map_node(shard->map, shard->node))
+        return;
+    admission->refusal_count++;
+    if (epoch > admission->refusal_epoch)
+        admission->refusal_epoch = epoch;
+    atomic_store(&admission->state, PARTITION_REMOVED);
+    skein_wake_all(&admission->refused);
+}
+
+bool
+partition_is_removed(const struct partition_shard *shard)
+{
+    return atomic_load(&shard->host->admission.state) == PARTITION_REMOVED;
+}
+
+/* ---- other clusters, and other processes as this node ---- */
+
+static bool
+is_member(const struct partition_shard *shard, uint32_t node)
+{
+    const struct partition_node *listed = shard->map ? partition_map_node(shard->map, node) : NULL;
+    return listed && (listed->flags & PARTITION_NODE_ROOT);
+}
+
+void
+admission_on_foreign(struct partition_shard *shard, uint32_t node)
+{
+    struct partition_host *host = shard->host;
+    struct admission *admission = &host->admission;
+    uint64_t now_ns = skein_now_ns();
+    char why[512];
+    if (shard->index != 0 || host->options.root || !is_member(shard, node))
+        return;
+    if (!admission->foreign_since_ns || now_ns - admission->foreign_ns > CONFIRM_NS)
+        admission->foreign_since_ns = now_ns;
+    admission->foreign_ns = now_ns;
+    /* Another cluster may merely have the address of a lost member, while the root lives on. */
+    if (now_ns - admission->foreign_since_ns < CONFIRM_NS)
+        return;
+    snprintf(why, sizeof why,
+             "node %u leads another cluster now, as after a restore, and this data node's own root "
+             "does not answer; its replicas are untouched. To join the new cluster, empty %.200s "
+             "and attach this node",
+             node, host->root_dir);
+    partition_fail(host, -SKEIN_EIDENTITY, why);
+}
+
+void
+admission_on_root(struct partition_host *host)
+{
+    host->admission.foreign_since_ns = 0;
+}
+
+void
+admission_spread_yield(struct partition_host *host)
+{
+    struct partition_shard *shard = host->shards[0];
+    struct mesh_head head = {MESH_YIELD, shard->node, 0, PARTITION_DIRECTORY};
+    if (!shard->map || !replica_yields(host->options.root))
+        return;
+    for (uint32_t i = 0; i < shard->map->node_count; i++)
+        if (!(partition_node_at(shard->map, i)->flags &
+              (PARTITION_NODE_ROOT | PARTITION_NODE_GONE)))
+            (void)mesh_send(shard, shard->map->nodes[i].peer.node, &head, bytes_borrow("", 1),
+                            (struct bytes){0}, false);
+}
+
+void
+admission_on_yield(struct partition_shard *shard, uint32_t node)
+{
+    struct admission *admission = &shard->host->admission;
+    if (shard->index != 0 || shard->host->options.root || !is_member(shard, node))
+        return;
+    admission->yields = true;
+    atomic_store(&admission->state, PARTITION_UNCONFIRMED);
+    skein_wake_all(&admission->refused);
+}
+
+/* A data node knows its cluster only by the id of the map. */
+static void
+id_of(const struct partition_map *map, uint8_t out_id[CLUSTER_ID_BYTES])
+{
+    wire_store(out_id, map->id, 8);
+    wire_store(out_id + 8, 0, 8);
+}
+
+static void
+yield(struct partition_host *host)
+{
+    uint8_t id[CLUSTER_ID_BYTES];
+    char why[512];
+    skein_assert(atomic_load(&host->admission.state) != PARTITION_SERVING);
+    id_of(host->shards[0]->map, id);
+    foreign_cluster_store_yield(host->root_dir, host->options.replica.node, id);
+    foreign_cluster_explain_yield(host->root_dir, why);
+    partition_fail(host, -SKEIN_EIDENTITY, why);
+}
+
+int
+admission_check(struct partition_host *host, const struct partition_map *map, char out_why[512])
+{
+    const struct partition_node *self = partition_map_node(map, host->options.replica.node);
+    uint8_t id[CLUSTER_ID_BYTES];
+    id_of(map, id);
+    int rc = foreign_cluster_check_yield(host->root_dir, id, out_why);
+    if (rc < 0 || !self || roster_same_place(&self->peer, &host->options.self.peer) ||
+        !mesh_finds_twin(host->shards[0], &self->peer, map->id))
+        return rc;
+    snprintf(out_why, 512,
+             "%.200s is a copy: node %u is running at its former address. Stop that process to "
+             "move the node; to add a node, give it another number and an empty directory",
+             host->root_dir, self->peer.node);
+    return -SKEIN_EIDENTITY;
+}
+
+/* ---- removal and confirmation ---- */
+
+/* The node may have been attached again while this fiber waited for the root. */
+static bool
+is_listed_again(const struct partition_shard *shard)
+{
+    const struct partition_node *self = partition_map_node(shard->map, shard->node);
+    return shard->map->epoch > shard->host->admission.refusal_epoch && self &&
+           !(self->flags & PARTITION_NODE_GONE);
+}
+
+/* A member ends when the root removes it, and may instead be waiting to be added again. */
+static void
+record_removal(struct partition_host *host)
+{
+    struct admission *admission = &host->admission;
+    uint32_t node = host->options.replica.node;
+    char why[512];
+    if (!admission->is_stored) {
+        obs_log(OBS_WARN, "partition", "the partition map no longer lists this node", "node=%u",
+                node);
+        admission->is_stored = true;
+        int rc = smallfile_write(host->data_dir, FILE_NAME, magic, FILE_VERSION, "", 0);
+        if (rc < 0 && rc != -SKEIN_ECANCELED)
+            obs_log(OBS_WARN, "partition", "cannot record the removal", "node=%u error=%s", node,
+                    skein_error_name(rc));
+    }
+    snprintf(why, sizeof why,
+             "node %u was removed from the cluster, and its replicas are untouched; to use it "
+             "again, attach it and start it",
+             node);
+    if (!host->options.root)
+        partition_fail(host, -SKEIN_EREMOVED, why);
+}
+
+static void
+confirm(struct partition_host *host, uint32_t refusal_count)
+{
+    struct admission *admission = &host->admission;
+    char path[4096];
+    /* No shard may serve by the old map. */
+    agent_spread(host, host->shards[0]->map);
+    if (admission->is_stored && skein_file_unlink(file_path(host, path), 0) == 0)
+        (void)!skein_file_sync_directory(host->data_dir);
+    admission->is_stored = admission->has_old_map = false;
+    if (admission->refusal_count == refusal_count && !admission->yields)
+        atomic_store(&admission->state, PARTITION_SERVING);
+}
+
+void
+admission_main(void *arg)
+{
+    struct partition_host *host = arg;
+    struct partition_shard *shard = host->shards[0];
+    struct admission *admission = &host->admission;
+    uint64_t until_ns = skein_deadline_in(CONFIRM_NS);
+    uint32_t refusal_count = 0;
+    while (!skein_cancelled()) {
+        struct partition_map *map = NULL;
+        if (admission->yields) {
+            yield(host);
+            return;
+        }
+        if (admission->refusal_count != refusal_count) {
+            refusal_count = admission->refusal_count;
+            if (!is_listed_again(shard))
+                record_removal(host);
+        }
+        if (atomic_load(&admission->state) == PARTITION_SERVING && !admission->has_old_map) {
+            (void)!skein_wait(&admission->refused, SKEIN_NEVER);
+            continue;
+        }
+        /* A member would ask only itself at first. */
+        for (uint32_t i = 0; i < shard->map->node_count; i++)
+            if (partition_node_at(shard->map, i)->flags & PARTITION_NODE_ROOT)
+                (void)mesh_connected(shard, shard->map->nodes[i].peer.node);
+        if (partition_read_map(shard, skein_deadline_in(ASK_NS), &map) == 0) {
+            partition_map_unref(map);
+            confirm(host, refusal_count);
+        } else if (atomic_load(&admission->state) == PARTITION_UNCONFIRMED &&
+                   skein_now_ns() >= until_ns && !admission->yields &&
+                   (!admission->foreign_ns ||
+                    skein_now_ns() - admission->foreign_ns > CONFIRM_NS)) {
+            obs_log(OBS_WARN, "partition", "the root does not answer; serving by the saved map",
+                    "node=%u epoch=%u", shard->node, shard->map->epoch);
+            atomic_store(&admission->state, PARTITION_SERVING);
+        } else {
+            (void)!skein_wait(
+                &admission->refused,
+                skein_deadline_in(skein_now_ns() < until_ns ? PAUSE_NS : 10 * PAUSE_NS));
+        }
+    }
+}

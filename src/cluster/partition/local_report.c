@@ -1,0 +1,319 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A node's report on its own replicas. A follower cannot tell from its log whether it lags, so a
+ * replica counts as current only after a read barrier that began after the question.
+ *
+ *   request: u8 version | u32 partition, or REPLICA_REPORTS_ALL
+ *   reply:   for each replica, u32 partition | u32 since | u8 state | u64 lineage |
+ *            u64 last term | u64 last index | u64 commit | u64 applied |
+ *            u64 keys | u8 count x (u16 node | u8 roles)
+ */
+#include <stdio.h>
+
+#include "cluster/partition/internal.h"
+#include "replica/control.h"
+#include "replica/inspect.h"
+#include "replica/reconfig/steer.h"
+
+#define LOCAL_REPORT_VERSION 1
+#define BARRIER_NS (500 * PARTITION_MS)
+/* A probe does not wait for a slow barrier. The next probe sees its result. */
+#define READY_WAIT_NS (100 * PARTITION_MS)
+#define LOOK_NS (2 * PARTITION_MS)
+
+struct subject;
+
+struct visit {
+    struct partition_host *host;
+    uint32_t partition;
+    uint64_t since_ns; /* an earlier barrier proves nothing */
+    uint64_t until_ns;
+    struct replica_reports *found;
+    bool (*describe)(const struct visit *visit, const struct subject *subject);
+};
+
+struct barrier {
+    struct replica *replica;
+    struct currency *currency;
+};
+
+static void
+barrier_main(void *arg)
+{
+    struct barrier *barrier = arg;
+    uint64_t begun_ns = skein_now_ns();
+    if (control_catch_up(barrier->replica, begun_ns + BARRIER_NS) == 0 &&
+        begun_ns > barrier->currency->proven_ns)
+        barrier->currency->proven_ns = begun_ns;
+    barrier->currency->barrier_count--;
+    mem_free(barrier);
+}
+
+/* One open replica on the current shard. */
+struct subject {
+    uint32_t partition, since;
+    struct replica *replica;
+    struct currency *currency;
+    struct skein_scope *scope; /* is joined before the replica closes */
+};
+
+/* @step must not suspend. **Returns** whether it was true of any replica. */
+static bool
+each_open(const struct visit *visit, bool (*step)(const struct visit *, const struct subject *))
+{
+    struct partition_host *host = visit->host;
+    struct partition_shard *shard = partition_host_shard(host);
+    struct replica *root = shard->index == 0 ? host->options.root : NULL;
+    bool any = false, all = visit->partition == REPLICA_REPORTS_ALL;
+    for (uint32_t i = 0; root && !shard->stopping && i < replica_group_count(root); i++)
+        if (all || i == visit->partition)
+            any |= step(visit, &(struct subject){i, 0, replica_group(root, i),
+                                                 &host->root_currency[i], &shard->serving});
+    list_for_each (link, &shard->part_replicas) {
+        struct part_replica *part_replica = LIST_ENTRY(link, struct part_replica, link);
+        if (!part_replica->is_home && part_replica->replica &&
+            (all || part_replica->id == visit->partition))
+            any |= step(visit, &(struct subject){part_replica->id, part_replica->since,
+                                                 part_replica->replica, &part_replica->currency,
+                                                 &part_replica->users});
+    }
+    return any;
+}
+
+static bool
+is_proven(const struct visit *visit, const struct subject *subject)
+{
+    if (subject->currency->proven_ns >= visit->since_ns)
+        return replica_is_intact(subject->replica);
+    /* A witness has no state that could lag, and runs no barrier. */
+    return control_is_witness(subject->replica) &&
+           replica_phase(subject->replica) == REPLICA_RUNNING && replica_leader(subject->replica);
+}
+
+static bool
+begin_barrier(const struct visit *visit, const struct subject *subject)
+{
+    if (!replica_is_intact(subject->replica))
+        subject->currency->proven_ns = 0;
+    /* In this order, a proven replica's host and Raft state cost no cache miss. */
+    if (!replica_is_intact(subject->replica) || is_proven(visit, subject) ||
+        !replica_leader(subject->replica))
+        return false;
+    struct barrier *barrier = mem_alloc(sizeof *barrier);
+    *barrier = (struct barrier){subject->replica, subject->currency};
+    if (skein_spawn(subject->scope, "barrier", barrier_main, barrier, SKEIN_STACK_SMALL) == 0)
+        subject->currency->barrier_count++;
+    else
+        mem_free(barrier);
+    return true;
+}
+
+static bool
+awaits_barrier(const struct visit *visit, const struct subject *subject)
+{
+    return subject->currency->barrier_count > 0 && !is_proven(visit, subject);
+}
+
+static bool
+describe(const struct visit *visit, const struct subject *subject)
+{
+    const struct partition_options *options = &visit->host->options;
+    struct replica *replica = subject->replica;
+    const struct raft_config *config = replica_config(replica);
+    struct replica_status status;
+    replica_status(replica, &status);
+    struct replica_report *replica_report =
+        replica_reports_add(visit->found, subject->partition, options->replica.node);
+    replica_report->since = subject->since;
+    replica_report->state = is_proven(visit, subject)     ? REPLICA_REPORT_CURRENT
+                            : status.raft.last_index == 0 ? REPLICA_REPORT_EMPTY
+                            : replica_leader(replica)     ? REPLICA_REPORT_BEHIND
+                                                          : REPLICA_REPORT_LEADERLESS;
+    if (atomic_load(&visit->host->has_lost_files))
+        replica_report->state = REPLICA_REPORT_EMPTY;
+    replica_report->lineage = wire_load(status.cluster_id, 8);
+    replica_report->last_term = status.raft.last_term;
+    replica_report->last_index = status.raft.last_index;
+    replica_report->commit_index = status.raft.hard_state.commit;
+    replica_report->applied_index = control_figures(replica).applied_index;
+    if (options->hooks->count_keys && !control_is_witness(replica) &&
+        replica_machine_is_whole(replica))
+        replica_report->key_count = (int64_t)options->hooks->count_keys(replica);
+    for (uint32_t i = 0; i < config->count; i++)
+        replica_report->members[replica_report->member_count++] = (struct replica_report_member){
+            (uint16_t)replica_raft_node(config->ids[i]), config->roles[i]};
+    skein_assert(replica_report->member_count == config->count);
+    return true;
+}
+
+static int64_t
+begin_barriers(void *visit)
+{
+    (void)each_open(visit, begin_barrier);
+    return 0;
+}
+
+static int64_t
+describe_shard(void *arg)
+{
+    const struct visit *visit = arg;
+    while (each_open(visit, awaits_barrier) && skein_now_ns() < visit->until_ns &&
+           skein_sleep(skein_deadline_in(LOOK_NS)) == 0)
+        continue;
+    (void)each_open(visit, visit->describe);
+    return 0;
+}
+
+/* All barriers begin first, so that a slow one on one shard takes no time from the others. */
+static void
+visit_shards(struct visit *visit)
+{
+    partition_on_all(begin_barriers, visit);
+    partition_on_all(describe_shard, visit);
+}
+
+void
+local_report_request(struct wire_writer *out, uint32_t partition)
+{
+    wire_put_u8(out, LOCAL_REPORT_VERSION);
+    wire_put_u32(out, partition);
+}
+
+static void
+put_replica_report(struct wire_writer *out, const struct replica_report *replica_report)
+{
+    wire_put_u32(out, replica_report->partition);
+    wire_put_u32(out, replica_report->since);
+    wire_put_u8(out, (uint8_t)replica_report->state);
+    wire_put_u64(out, replica_report->lineage);
+    wire_put_u64(out, replica_report->last_term);
+    wire_put_u64(out, replica_report->last_index);
+    wire_put_u64(out, replica_report->commit_index);
+    wire_put_u64(out, replica_report->applied_index);
+    wire_put_u64(out, (uint64_t)replica_report->key_count);
+    wire_put_u8(out, replica_report->member_count);
+    for (uint32_t i = 0; i < replica_report->member_count; i++) {
+        wire_put_u16(out, replica_report->members[i].node);
+        wire_put_u8(out, replica_report->members[i].roles);
+    }
+}
+
+bool
+local_report_decode(struct bytes reply, uint32_t node, struct replica_reports *out)
+{
+    struct wire_reader in = wire_reader_of(reply.data, reply.count);
+    size_t count = out->count;
+    while (!in.failed && wire_left(&in) > 0) {
+        struct replica_report *replica_report = replica_reports_add(out, wire_get_u32(&in), node);
+        replica_report->since = wire_get_u32(&in);
+        uint8_t state = wire_get_u8(&in);
+        replica_report->state = state < REPLICA_REPORT_STATE_END ? state : REPLICA_REPORT_UNKNOWN;
+        replica_report->lineage = wire_get_u64(&in);
+        replica_report->last_term = wire_get_u64(&in);
+        replica_report->last_index = wire_get_u64(&in);
+        replica_report->commit_index = wire_get_u64(&in);
+        replica_report->applied_index = wire_get_u64(&in);
+        replica_report->key_count = (int64_t)wire_get_u64(&in);
+        replica_report->member_count = wire_get_u8(&in);
+        in.failed |= replica_report->member_count > RAFT_MEMBERS_MAX;
+        for (uint32_t i = 0; !in.failed && i < replica_report->member_count; i++) {
+            replica_report->members[i].node = wire_get_u16(&in);
+            replica_report->members[i].roles = wire_get_u8(&in);
+        }
+    }
+    if (in.failed)
+        out->count = count;
+    return !in.failed;
+}
+
+int
+local_report_serve(struct partition_host *host, struct bytes request, struct wire_writer *reply)
+{
+    struct wire_reader in = wire_reader_of(request.data, request.count);
+    struct replica_reports found = {0};
+    uint8_t version = wire_get_u8(&in);
+    struct visit visit = {host,   wire_get_u32(&in), skein_now_ns(), skein_deadline_in(BARRIER_NS),
+                          &found, describe};
+    if (in.failed || version != LOCAL_REPORT_VERSION)
+        return -SKEIN_EPROTO;
+    visit_shards(&visit);
+    int rc = part_replica_dirs_describe(host, visit.partition, &found);
+    for (size_t i = 0; i < found.count; i++)
+        put_replica_report(reply, &found.list[i]);
+    replica_reports_deinit(&found);
+    return rc;
+}
+
+/* Otherwise every rebalancing would take the traffic away from all nodes. */
+static bool
+is_in_transit(const struct partition *partition, const struct partition_holder *holder)
+{
+    bool is_newest = true, has_elder = false;
+    for (uint32_t i = 0; i < partition->holder_count; i++) {
+        uint32_t since = partition_holder_at(partition, i)->since;
+        is_newest &= since <= holder->since;
+        has_elder |= since < holder->since;
+    }
+    return holder->role == PARTITION_LEAVING || (partition->moving && is_newest && has_elder);
+}
+
+/* Readiness is checked every second, so it leaves out all that it does not need. */
+static bool
+list_if_current(const struct visit *visit, const struct subject *subject)
+{
+    if (!is_proven(visit, subject) || atomic_load(&visit->host->has_lost_files))
+        return false;
+    replica_reports_add(visit->found, subject->partition, visit->host->options.replica.node)
+        ->since = subject->since;
+    return true;
+}
+
+/* This node's place in @partition, if the node is not ready without that replica. */
+static const struct partition_holder *
+needed_holder(const struct partition_shard *shard, struct partition *partition)
+{
+    const struct partition_holder *holder =
+        partition ? partition_holder(partition, shard->node) : NULL;
+    return holder && !is_in_transit(partition, holder) ? holder : NULL;
+}
+
+static bool
+is_needed(const struct partition_shard *shard, const struct replica_report *replica_report)
+{
+    struct replica *root = shard->host->options.root;
+    if (root && replica_report->partition < replica_group_count(root) && replica_report->since == 0)
+        return true;
+    struct partition *partition =
+        shard->map ? partition_map_find(shard->map, replica_report->partition) : NULL;
+    const struct partition_holder *holder = needed_holder(shard, partition);
+    return holder && holder->since == replica_report->since &&
+           partition != &shard->map->split.child;
+}
+
+bool
+partition_is_ready(struct partition_shard *shard, char out_why[256])
+{
+    struct partition_host *host = shard->host;
+    struct replica *root = host->options.root;
+    struct replica_reports found = {0};
+    /* Any barrier will do: a partition that loses its leader must not make all its nodes unready.
+     */
+    visit_shards(&(struct visit){host, REPLICA_REPORTS_ALL, 1, skein_deadline_in(READY_WAIT_NS),
+                                 &found, list_if_current});
+    uint32_t count = root ? replica_group_count(root) : 0, current_count = 0;
+    for (uint32_t i = 0; shard->map && i < shard->map->count; i++)
+        count += needed_holder(shard, &shard->map->partitions[i]) != NULL;
+    for (size_t i = 0; i < found.count; i++)
+        current_count += is_needed(shard, &found.list[i]);
+    replica_reports_deinit(&found);
+    enum partition_admission admission = atomic_load(&host->admission.state);
+    out_why[0] = '\0';
+    if (admission == PARTITION_REMOVED)
+        snprintf(out_why, 256, "it was removed from the partition map");
+    else if (admission == PARTITION_UNCONFIRMED ||
+             (!shard->map && (!root || fence_map(root, NULL))))
+        snprintf(out_why, 256, "it waits for the partition map");
+    else if (current_count < count)
+        snprintf(out_why, 256, "only %u of its %u replicas have caught up", current_count, count);
+    return out_why[0] == '\0';
+}

@@ -1,0 +1,250 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The map with each partition's leader and each node's share, as plain data. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cluster/partition/internal.h"
+#include "cluster/partition/operator.h"
+
+#define ROOT_NS PARTITION_SECOND
+/* Long enough for a second attempt when the first replica is silent. */
+#define LEADERS_NS (750 * PARTITION_MS)
+
+static void
+split_place(const char *place, char out_host[REPLICA_HOST_BYTES], uint16_t *out_port)
+{
+    const char *colon = strrchr(place, ':');
+    int brackets = colon && colon - place >= 2 && place[0] == '[';
+    snprintf(out_host, REPLICA_HOST_BYTES, "%.*s", colon ? (int)(colon - place) - 2 * brackets : 0,
+             place + brackets);
+    *out_port = colon ? (uint16_t)strtoul(colon + 1, NULL, 10) : 0;
+}
+
+/* A node that listens on every address is reached at the host of its peer address. */
+static void
+describe_client(const struct partition_node *node, struct partition_node_summary *out)
+{
+    uint16_t peer_port;
+    split_place(node->client, out->client_host, &out->client_port);
+    if (strcmp(out->client_host, "0.0.0.0") == 0 || strcmp(out->client_host, "::") == 0)
+        split_place(out->address, out->client_host, &peer_port);
+    if (out->client_port)
+        snprintf(out->client, sizeof out->client,
+                 strchr(out->client_host, ':') ? "[%s]:%u" : "%s:%u", out->client_host,
+                 out->client_port);
+}
+
+static const char *
+node_state(const struct partition_map *map, const struct partition_node *node, uint32_t held_count)
+{
+    if (node->flags & PARTITION_NODE_GONE)
+        return "removed";
+    if (node->flags & PARTITION_NODE_NO_DATA)
+        return node->flags & PARTITION_NODE_ROOT ? "witness" : "attached";
+    if (!(node->flags & PARTITION_NODE_DRAINING))
+        return "active";
+    return held_count || partition_map_holds(map, node->peer.node) ? "draining" : "drained";
+}
+
+static void
+describe_partition(struct partition_shard *shard, const struct partition_map *map,
+                   const struct partition *partition, struct partition_summary *out)
+{
+    struct partition_slots slots = partition_range_slots(partition_range(map, partition));
+    bool is_home = partition_is_home(map, partition);
+    *out = (struct partition_summary){
+        .id = partition->id,
+        .first_slot = slots.first,
+        .last_slot = slots.end - 1u,
+        .leader = partition_leader(shard, partition),
+        .state = map->split.pending && map->split.parent == partition->id ? "splitting"
+                 : partition->recovering                                  ? "recovering"
+                 : partition->moving                                      ? "moving"
+                 : partition->pruning                                     ? "dropping"
+                 : is_home                                                ? "root"
+                                                                          : "stable",
+        .holder_count = partition->holder_count};
+    memcpy(out->holders, partition->holders, sizeof out->holders);
+    for (uint32_t i = 0; is_home && i < map->node_count; i++)
+        if ((partition_node_at(map, i)->flags & ~PARTITION_NODE_DRAINING) == PARTITION_NODE_ROOT &&
+            out->holder_count < PARTITION_HOLDERS_MAX)
+            out->holders[out->holder_count++].node = (uint16_t)map->nodes[i].peer.node;
+}
+
+/* Every reply names the leader. A replica on this shard knows it without a call. */
+static void
+ask_leaders(struct partition_shard *shard, struct partition_map *map,
+            struct partition_map_status *survey)
+{
+    struct partition_call *calls = mem_alloc(survey->count * sizeof *calls);
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < survey->count; i++)
+        if (!partition_local(shard, survey->partitions[i].id) || !survey->partitions[i].leader)
+            calls[count++] = (struct partition_call){.op = PARTITION_GENERATION,
+                                                     .partition = survey->partitions[i].id,
+                                                     .call.kind = REPLICA_READ};
+    partition_call_all(shard, calls, count, skein_deadline_in(LEADERS_NS));
+    for (uint32_t i = 0, at = 0; at < count; i++) {
+        struct partition_summary *summary = &survey->partitions[i];
+        if (summary->id != calls[at].partition)
+            continue;
+        summary->leader = calls[at].call.status == 0
+                              ? partition_leader(shard, partition_map_find(map, summary->id))
+                              : 0;
+        bytes_unref(&calls[at++].call.reply);
+    }
+    mem_free(calls);
+}
+
+static void
+describe_nodes(struct partition_shard *shard, const struct partition_map *map,
+               struct partition_map_status *survey)
+{
+    survey->node_count = map->node_count;
+    survey->nodes = mem_zalloc(map->node_count * sizeof *survey->nodes);
+    for (uint32_t i = 0; i < survey->count; i++) {
+        const struct partition_summary *summary = &survey->partitions[i];
+        for (uint32_t k = 0; k < summary->holder_count; k++) {
+            const struct partition_node *node = partition_map_node(map, summary->holders[k].node);
+            struct partition_node_summary *out = &survey->nodes[node - map->nodes];
+            out->slot_count += summary->last_slot - summary->first_slot + 1;
+            out->replica_count++;
+            out->leader_count += summary->leader == node->peer.node;
+        }
+    }
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        const struct partition_node *node = &map->nodes[i];
+        struct partition_node_summary *out = &survey->nodes[i];
+        out->node = node->peer.node;
+        out->is_member = node->flags & PARTITION_NODE_ROOT;
+        /* A node describes itself in its first poll. A witness never polls. */
+        out->is_up = partition_node_is_up(shard, out->node) &&
+                     (node->client[0] || (node->flags & PARTITION_NODE_NO_DATA));
+        out->state = node_state(map, node, out->replica_count);
+        replica_place_format(&node->peer, out->address);
+        memcpy(out->zone, node->zone, sizeof out->zone);
+        describe_client(node, out);
+    }
+}
+
+/* A node that is down shows by itself and may stay so. One that has just restarted is still up. */
+static bool
+is_catching_up(struct partition_map *map, const struct partition_map_status *survey,
+               const struct replica_report *replica_report)
+{
+    const struct partition_node *node = partition_map_node(map, replica_report->node);
+    if (!replica_report_is_listed(replica_report))
+        return false;
+    /* The map has yet to hear of a new member, which will get its share. */
+    if (!node)
+        return true;
+    if (replica_report->state == REPLICA_REPORT_UNKNOWN)
+        return !replica_report->is_older && !(node->flags & PARTITION_NODE_GONE) &&
+               survey->nodes[node - map->nodes].is_up;
+    if (replica_report->state != REPLICA_REPORT_CURRENT)
+        return true;
+    if (replica_report->is_root)
+        return replica_report_awaits_vote(replica_report, false) ||
+               !(node->client[0] || (node->flags & PARTITION_NODE_NO_DATA));
+    const struct partition_holder *holder =
+        partition_holder(partition_map_find(map, replica_report->partition), replica_report->node);
+    return replica_report_awaits_vote(replica_report, holder->role == PARTITION_VOTER);
+}
+
+/* The controller is about to give the partition a replica, as when a member was replaced. */
+static bool
+awaits_replica(struct partition_map *map, const struct partition_map_status *survey,
+               const struct partition_summary *summary)
+{
+    uint32_t wanted =
+        map->policy.replica_count ? map->policy.replica_count : SKEIN_PARTITION_REPLICAS_MAX;
+    uint32_t held_count = 0, active_count = 0;
+    for (uint32_t i = 0; i < summary->holder_count; i++)
+        held_count +=
+            !(partition_map_node(map, summary->holders[i].node)->flags & PARTITION_NODE_GONE);
+    for (uint32_t i = 0; i < survey->node_count; i++)
+        active_count += survey->nodes[i].is_up && strcmp(survey->nodes[i].state, "active") == 0;
+    return !map->policy.manual && held_count < wanted && held_count < active_count;
+}
+
+/* A partition without a leader shows by itself and may stay so. */
+static void
+note_catching_up(struct partition_map *map, struct partition_map_status *survey)
+{
+    for (uint32_t i = 0; survey->replica_reports.count && i < survey->count; i++)
+        if (survey->partitions[i].leader && awaits_replica(map, survey, &survey->partitions[i]))
+            survey->settled = false;
+    for (size_t at = 0; at < survey->replica_reports.count; at++) {
+        const struct replica_report *replica_report = &survey->replica_reports.list[at];
+        if (!is_catching_up(map, survey, replica_report))
+            continue;
+        survey->settled &= !(replica_report->is_root && survey->current);
+        for (uint32_t i = 0; i < survey->count; i++) {
+            struct partition_summary *summary = &survey->partitions[i];
+            if (summary->id != replica_report->partition || !summary->leader)
+                continue;
+            survey->settled = false;
+            if (strcmp(summary->state, "stable") == 0)
+                summary->state = "catching-up";
+        }
+    }
+}
+
+static void
+take_survey(struct partition_shard *shard, unsigned flags, uint32_t partition,
+            struct partition_map_status *out)
+{
+    struct partition_map *map = NULL;
+    *out = (struct partition_map_status){.node = shard ? shard->node : 0, .current = !shard};
+    if (shard && (flags & PARTITION_ASK_ROOT)) {
+        int rc = partition_read_map(shard, skein_deadline_in(ROOT_NS), &map);
+        out->current = rc == 0 || rc == -SKEIN_ENOTFOUND;
+        map = rc == 0 ? map : NULL;
+    }
+    if (!map && shard && shard->map)
+        map = partition_map_ref(shard->map);
+    out->settled = !map || partition_map_is_settled(map);
+    if (shard && (flags & PARTITION_ASK_REPLICAS))
+        replica_reports_collect(shard, map, partition, &out->replica_reports);
+    if (!map)
+        return;
+    skein_assert(map->scheme == SKEIN_PARTITION_SLOTS);
+    out->epoch = map->epoch;
+    out->policy = map->policy;
+    out->partitions = mem_alloc(map->count * sizeof *out->partitions);
+    for (const struct partition *one = map->partitions; one < map->partitions + map->count; one++)
+        if (!partition_is_empty(map, one))
+            describe_partition(shard, map, one, &out->partitions[out->count++]);
+    if (flags & PARTITION_ASK_LEADERS)
+        ask_leaders(shard, map, out);
+    describe_nodes(shard, map, out);
+    note_catching_up(map, out);
+    partition_map_unref(map);
+}
+
+void
+partition_map_status(struct partition_shard *shard, unsigned flags,
+                     struct partition_map_status *out)
+{
+    take_survey(shard, flags, REPLICA_REPORTS_ALL, out);
+}
+
+void
+partition_map_status_fully(struct partition_shard *shard, uint32_t partition,
+                           struct partition_map_status *out)
+{
+    take_survey(shard, PARTITION_ASK_ROOT | PARTITION_ASK_LEADERS | PARTITION_ASK_REPLICAS,
+                partition, out);
+    const struct replica_report *best =
+        partition == REPLICA_REPORTS_ALL ? NULL : replica_reports_best(&out->replica_reports, 0);
+    out->best_node = best && !best->is_root && !out->replica_reports.failed_node ? best->node : 0;
+}
+
+void
+partition_map_status_deinit(struct partition_map_status *survey)
+{
+    mem_free(survey->partitions);
+    mem_free(survey->nodes);
+    replica_reports_deinit(&survey->replica_reports);
+}

@@ -1,0 +1,393 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The directories of partition replicas: naming, removing, quarantining and recovering them. */
+#include <ctype.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cluster/partition/internal.h"
+#include "disk/checkpoint/checkpoint.h"
+#include "disk/explain.h"
+#include "disk/wal/wal_inspect.h"
+#include "disk/wal/wal_shared.h"
+#include "obs/log.h"
+#include "replica/membership/identity.h"
+#include "skein/file.h"
+
+#define PATH_BYTES 4096u
+#define QUARANTINED ".quarantined"
+
+char *
+partition_replica_dir(const char *data_dir, uint32_t id, uint32_t since)
+{
+    size_t bytes = strlen(data_dir) + 64;
+    char *dir = mem_alloc(bytes);
+    snprintf(dir, bytes, "%s/partitions/%u-%u", data_dir, id, since);
+    return dir;
+}
+
+/* Renamed first, because a stale map could otherwise reopen the remains after a crash. */
+void
+part_replica_dir_remove(const char *dir)
+{
+    char gone[PATH_BYTES], parent[PATH_BYTES];
+    snprintf(gone, sizeof gone, "%.4000s.gone", dir);
+    snprintf(parent, sizeof parent, "%.4000s.gone/..", dir);
+    (void)!skein_file_remove_tree(gone);
+    if (skein_file_rename(dir, gone) == 0 && skein_file_sync_directory(parent) == 0)
+        (void)!skein_file_remove_tree(gone);
+}
+
+bool
+part_replica_dir_parse(const char *name, struct part_replica_dir *out_dir)
+{
+    static const char *const suffixes[] = {[PART_REPLICA_DIR_PLAIN] = "",
+                                           [PART_REPLICA_DIR_QUARANTINED] = QUARANTINED,
+                                           [PART_REPLICA_DIR_COPY] = ".copy",
+                                           [PART_REPLICA_DIR_GONE] = ".gone"};
+    char *end;
+    out_dir->id = (uint32_t)strtoul(name, &end, 10);
+    if (!isdigit((uint8_t)name[0]) || *end != '-' || !isdigit((uint8_t)end[1]))
+        return false;
+    out_dir->since = (uint32_t)strtoul(end + 1, &end, 10);
+    for (size_t i = 0; i < BASE_COUNT_OF(suffixes); i++) {
+        out_dir->kind = i;
+        if (strcmp(end, suffixes[i]) == 0)
+            return true;
+    }
+    return false;
+}
+
+void
+part_replica_dirs_of(const struct partition_host *host, const struct skein_names *names,
+                     struct part_replica_dirs *out_dirs)
+{
+    *out_dirs = (struct part_replica_dirs){0};
+    for (size_t i = 0; i < names->count; i++) {
+        char path[PATH_BYTES];
+        struct part_replica_dir dir;
+        if (!part_replica_dir_parse(names->names[i], &dir))
+            continue;
+        snprintf(path, sizeof path, "%.3700s/%.300s", host->data_dir, names->names[i]);
+        dir.path = mem_strdup(path);
+        mem_grow(&out_dirs->list, &out_dirs->capacity, out_dirs->count, sizeof dir);
+        out_dirs->list[out_dirs->count++] = dir;
+    }
+}
+
+/* Keeps only the errors that say nothing about the files. */
+static int
+shortage_of(int rc)
+{
+    bool is_short = rc == -SKEIN_ENOMEM || rc == -ENOMEM || rc == -EMFILE || rc == -ENFILE;
+    return is_short || rc == -SKEIN_ECANCELED ? rc : 0;
+}
+
+int
+part_replica_dirs_list(const struct partition_host *host, struct part_replica_dirs *out_dirs)
+{
+    struct skein_names names = {0};
+    int rc = skein_file_list(host->data_dir, &names);
+    part_replica_dirs_of(host, &names, out_dirs);
+    skein_names_deinit(&names);
+    return shortage_of(rc);
+}
+
+void
+part_replica_dirs_deinit(struct part_replica_dirs *dirs)
+{
+    for (size_t i = 0; i < dirs->count; i++)
+        mem_free(dirs->list[i].path);
+    mem_free(dirs->list);
+}
+
+bool
+part_replica_dir_is_unlisted(const struct partition_host *host, struct partition_map *map,
+                             const struct part_replica_dir *dir)
+{
+    struct partition *partition = partition_map_find(map, dir->id);
+    const struct partition_holder *holder =
+        partition ? partition_holder(partition, host->options.replica.node) : NULL;
+    return dir->since <= map->epoch && !(holder && holder->since == dir->since);
+}
+
+enum part_replica_content
+part_replica_dir_content(const struct partition_host *host, const char *dir, uint64_t *out_lineage)
+{
+    struct identity identity;
+    struct skein_stat stat;
+    char why[512], log[PATH_BYTES];
+    int rc = identity_read(dir, &identity, why);
+    snprintf(log, sizeof log, "%.4000s/wal", dir);
+    *out_lineage = rc == 0 ? wire_load(identity.map.cluster, 8) : 0;
+    if (rc == 0 && identity.node != host->options.replica.node)
+        return PART_REPLICA_FOREIGN;
+    if (rc == 0)
+        return identity.state == BOOTSTRAP_UNINITIALIZED ? PART_REPLICA_NOTHING : PART_REPLICA_DATA;
+    return rc == -ENOENT && skein_file_stat(log, &stat) == -ENOENT ? PART_REPLICA_NOTHING
+                                                                   : PART_REPLICA_DATA;
+}
+
+static void
+note_position(struct replica_report *replica_report, uint64_t term, uint64_t index)
+{
+    if (index <= replica_report->last_index)
+        return;
+    replica_report->last_term = term;
+    replica_report->last_index = index;
+}
+
+/* How far a closed directory has come. It takes no lock, so its partition replica may open it
+ * meanwhile.
+ * **Returns** 0, also for damaged files, or the shortage that may have left @replica_report too
+ * low. */
+static int
+read_position(const struct partition_host *host, const char *dir,
+              struct replica_report *replica_report)
+{
+    struct wal_inspect log = {0};
+    struct skein_names names = {0};
+    struct identity identity;
+    char path[PATH_BYTES], why[512];
+    int rc = identity_read(dir, &identity, why);
+    if (rc < 0)
+        return shortage_of(rc);
+    if (identity.node != host->options.replica.node || identity.state == BOOTSTRAP_UNINITIALIZED)
+        return 0;
+    replica_report->lineage = wire_load(identity.map.cluster, 8);
+    snprintf(path, sizeof path, "%.4000s/wal", dir);
+    rc = wal_inspect(path, &log, why);
+    int shortage = shortage_of(rc);
+    if (rc == 0 && log.log.group_count > 0) {
+        const struct wal_group_recovery *group = &log.log.groups[0];
+        note_position(replica_report, group->start_term, group->start_index);
+        if (group->entry_count > 0)
+            note_position(replica_report, group->entries[group->entry_count - 1].term,
+                          group->entries[group->entry_count - 1].index);
+    }
+    wal_inspect_deinit(&log);
+    /* A checkpoint that was just received or recovered is ahead of the log. */
+    if ((rc = skein_file_list(dir, &names)) < 0)
+        return shortage_of(rc);
+    for (size_t i = 0; i < names.count; i++) {
+        const char *suffix = strrchr(names.names[i], '.');
+        struct checkpoint_reader *reader;
+        struct checkpoint_info info;
+        snprintf(path, sizeof path, "%.3700s/%.300s", dir, names.names[i]);
+        if (!suffix || strcmp(suffix, ".skc") != 0)
+            continue;
+        rc = checkpoint_open(&reader, path, identity.map.cluster, &info, why);
+        shortage = shortage ? shortage : shortage_of(rc);
+        if (rc < 0)
+            continue;
+        note_position(replica_report, info.snapshot.term, info.snapshot.index);
+        checkpoint_close(reader);
+    }
+    skein_names_deinit(&names);
+    return shortage;
+}
+
+static bool
+is_open(const struct replica_reports *found, const struct part_replica_dir *dir)
+{
+    for (size_t i = 0; dir->kind == PART_REPLICA_DIR_PLAIN && i < found->count; i++)
+        if (found->list[i].partition == dir->id && found->list[i].since == dir->since &&
+            found->list[i].state != REPLICA_REPORT_QUARANTINED)
+            return true;
+    return false;
+}
+
+int
+part_replica_dirs_describe(struct partition_host *host, uint32_t partition,
+                           struct replica_reports *found)
+{
+    struct part_replica_dirs dirs = {0};
+    int rc = host->shards[0]->map ? part_replica_dirs_list(host, &dirs) : 0;
+    for (size_t i = 0; i < dirs.count && rc == 0; i++) {
+        const struct part_replica_dir *dir = &dirs.list[i];
+        if (dir->kind > PART_REPLICA_DIR_QUARANTINED || is_open(found, dir) ||
+            (partition != REPLICA_REPORTS_ALL && dir->id != partition))
+            continue;
+        struct replica_report *replica_report =
+            replica_reports_add(found, dir->id, host->options.replica.node);
+        replica_report->since = dir->since;
+        replica_report->state = dir->kind == PART_REPLICA_DIR_QUARANTINED
+                                    ? REPLICA_REPORT_QUARANTINED
+                                : part_replica_dir_is_unlisted(host, host->shards[0]->map, dir)
+                                    ? REPLICA_REPORT_UNLISTED
+                                    : REPLICA_REPORT_CLOSED;
+        if (partition != REPLICA_REPORTS_ALL)
+            rc = read_position(host, dir->path, replica_report);
+    }
+    part_replica_dirs_deinit(&dirs);
+    /* No recovery is decided from a report on all partitions, and its open replicas are right. */
+    return partition == REPLICA_REPORTS_ALL ? 0 : rc;
+}
+
+void
+part_replica_dir_set_aside(const struct partition_host *host, uint32_t id, const char *dir,
+                           const char *why)
+{
+    char aside[PATH_BYTES], quoted[600];
+    snprintf(aside, sizeof aside, "%.4000s" QUARANTINED, dir);
+    int rc = skein_file_rename(dir, aside);
+    if (rc == 0)
+        rc = skein_file_sync_directory(host->data_dir);
+    obs_log(OBS_WARN, "partition", rc == 0 ? "replica quarantined" : "cannot quarantine a replica",
+            "node=%u partition=%u dir=%s why=\"%s\" fix=\"delete it when no key is missed\"",
+            host->options.replica.node, id, obs_quote(quoted, sizeof quoted, aside, strlen(aside)),
+            why);
+}
+
+void
+part_replicas_sweep(struct partition_host *host, struct partition_map *map)
+{
+    struct part_replica_dirs dirs;
+    uint64_t lineage;
+    (void)part_replica_dirs_list(host, &dirs);
+    for (size_t i = 0; i < dirs.count; i++) {
+        const struct part_replica_dir *dir = &dirs.list[i];
+        if (dir->kind == PART_REPLICA_DIR_COPY)
+            (void)!skein_file_unlink(dir->path, 0);
+        else if (dir->kind == PART_REPLICA_DIR_GONE)
+            (void)!skein_file_remove_tree(dir->path);
+        if (dir->kind != PART_REPLICA_DIR_PLAIN || dir->since > map->epoch ||
+            partition_map_find(map, dir->id))
+            continue;
+        enum part_replica_content content = part_replica_dir_content(host, dir->path, &lineage);
+        if (content == PART_REPLICA_NOTHING)
+            part_replica_dir_remove(dir->path);
+        else if (content == PART_REPLICA_DATA)
+            part_replica_dir_set_aside(host, dir->id, dir->path, "the map has no such partition");
+    }
+    part_replica_dirs_deinit(&dirs);
+}
+
+static int
+rescue(const struct part_replica *part_replica, bool confirmed, struct rescue_report *out_report,
+       char why[512])
+{
+    const struct partition_options *given = &part_replica->shard->host->options;
+    struct rescue_options options = {part_replica->dir, given->replica.machine_ops,
+                                     given->replica.machine_config, .confirmed = confirmed};
+    struct skein_stat stat;
+    int rc = skein_file_stat(part_replica->dir, &stat);
+    if (rc < 0)
+        return rc == -ENOENT ? -SKEIN_ENOTFOUND : rc;
+    return given->hooks->rescue ? given->hooks->rescue(given->owner, &options, out_report, why)
+                                : rescue_run(&options, out_report, why);
+}
+
+/*
+ * A copy takes no writes of its own before it has the fence. With the fence it may have served: a
+ * root that was recovered from an outdated member aborts a split whose commit it has missed.
+ */
+void
+part_replica_dir_drop_copy(struct part_replica *part_replica)
+{
+    struct rescue_report report = {0};
+    char why[512] = "";
+    int rc = part_replica->is_unfenced ? 0 : rescue(part_replica, false, &report, why);
+    if (rc == -SKEIN_ENOTFOUND || (rc == 0 && report.generation < part_replica->fence_generation))
+        part_replica_dir_remove(part_replica->dir);
+    else if (rc != -SKEIN_EBUSY && !skein_cancelled()) /* a seed that still copies removes it */
+        part_replica_dir_set_aside(part_replica->shard->host, part_replica->id, part_replica->dir,
+                                   "its split was aborted in the last step");
+    rescue_report_deinit(&report);
+}
+
+int
+part_replica_dir_quarantine(struct part_replica *part_replica, char why[512])
+{
+    const struct partition_host *host = part_replica->shard->host;
+    char aside[PATH_BYTES], quoted[600];
+    struct skein_stat stat;
+    snprintf(aside, sizeof aside, "%.4000s.damaged", part_replica->dir);
+    obs_quote(quoted, sizeof quoted, why, strlen(why));
+    const struct partition *partition =
+        part_replica_partition(part_replica, part_replica->shard->map);
+    const char *fix =
+        partition && !partition_has_other_voters(partition, part_replica->shard->node)
+            ? "no other node has it; put missing files back, or give up its keys: move the "
+              "directory away and recover it"
+        : host->options.replica.refuse_damaged ? "move the directory away to get a new copy"
+        : skein_file_stat(aside, &stat) == 0
+            ? "it was corrupt before; check the disk, and remove the copy named *.damaged"
+            : NULL;
+    if (fix) {
+        snprintf(why, 512, "%.150s: partition %u is corrupt (%.200s); %s", part_replica->dir,
+                 part_replica->id, quoted, fix);
+        return -SKEIN_ECORRUPT;
+    }
+    obs_log(OBS_ERROR, "partition", "corrupt replica quarantined; the others will replace it",
+            "node=%u partition=%u why=%s", part_replica->shard->node, part_replica->id, quoted);
+    int rc = skein_file_rename(part_replica->dir, aside);
+    return rc < 0 ? rc : skein_file_sync_directory(host->data_dir);
+}
+
+/* The choice is that of replica_reports_best, by which the operator has chosen this node. */
+static int
+adopt_unlisted(struct part_replica *part_replica)
+{
+    struct partition_host *host = part_replica->shard->host;
+    struct replica_report own = {0}, best = {0};
+    struct part_replica_dirs dirs;
+    const char *path = NULL;
+    /* A directory that could not be examined must not pass for an empty one. */
+    int rc = read_position(host, part_replica->dir, &own);
+    if (rc < 0 || own.last_index > 0)
+        return own.last_index > 0 ? 0 : rc;
+    rc = part_replica_dirs_list(host, &dirs);
+    for (size_t i = 0; i < dirs.count && rc == 0; i++) {
+        const struct part_replica_dir *dir = &dirs.list[i];
+        struct replica_report other = {0};
+        if (dir->id == part_replica->id && dir->kind <= PART_REPLICA_DIR_QUARANTINED)
+            rc = read_position(host, dir->path, &other);
+        if (replica_reports_better(&other, path ? &best : NULL)) {
+            best = other;
+            path = dir->path;
+        }
+    }
+    path = rc == 0 ? path : NULL;
+    if (path &&
+        part_replica_dir_content(host, part_replica->dir, &own.lineage) == PART_REPLICA_NOTHING)
+        part_replica_dir_remove(part_replica->dir);
+    else if (path)
+        part_replica_dir_set_aside(host, part_replica->id, part_replica->dir,
+                                   "no entry of it can be read");
+    if (path && (rc = skein_file_rename(path, part_replica->dir)) == 0)
+        rc = skein_file_sync_directory(host->data_dir);
+    part_replica_dirs_deinit(&dirs);
+    return rc;
+}
+
+int
+part_replica_dir_recover(struct part_replica *part_replica)
+{
+    struct rescue_report report = {0};
+    char why[512] = "", quoted[600], log[PATH_BYTES];
+    int rc = part_replica_partition(part_replica, part_replica->shard->map)->starts_empty
+                 ? 0
+                 : adopt_unlisted(part_replica);
+    if (rc < 0)
+        (void)disk_explain(rc, "cannot choose among the copies of", part_replica->dir, why);
+    /* On a full disk, the adopted directory may have left its log in the shard's. */
+    snprintf(log, sizeof log, "%.4000s/wal", part_replica->dir);
+    if (rc == 0)
+        rc = wal_shared_export(part_replica->shard->part_replica_options.log, log, why);
+    if (rc == 0)
+        rc = rescue(part_replica, true, &report, why);
+    rescue_report_deinit(&report);
+    /* A directory that never joined opens as it is, and founds an empty partition. */
+    bool is_empty = rc == -SKEIN_ENOTFOUND;
+    if (rc < 0 && !is_empty) {
+        obs_log(OBS_ERROR, "partition", "cannot recover from this replica",
+                "node=%u partition=%u error=%s why=%s", part_replica->shard->node, part_replica->id,
+                skein_error_name(rc), obs_quote(quoted, sizeof quoted, why, strlen(why)));
+        return rc;
+    }
+    obs_log(OBS_WARN, "partition", is_empty ? "recovered without data" : "recovered",
+            "node=%u partition=%u", part_replica->shard->node, part_replica->id);
+    return 0;
+}

@@ -1,0 +1,557 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The nodes' reports on their replicas, joined with what the map and the root expect of them. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "cluster/partition/internal.h"
+#include "replica/reconfig/steer.h"
+
+#define ASK_NS (900 * PARTITION_MS)
+/* A node may have to read logs, and a recovery must not overlook a node that is merely slow. */
+#define ASK_ONE_NS (2500 * PARTITION_MS)
+/* Longer than the pause between two attempts to connect. */
+#define DIAL_NS (600 * PARTITION_MS)
+#define PROBE_NS (500 * PARTITION_MS)
+
+void
+replica_reports_deinit(struct replica_reports *replica_reports)
+{
+    mem_free(replica_reports->list);
+    *replica_reports = (struct replica_reports){0};
+}
+
+struct replica_report *
+replica_reports_add(struct replica_reports *replica_reports, uint32_t partition, uint32_t node)
+{
+    mem_grow(&replica_reports->list, &replica_reports->capacity, replica_reports->count,
+             sizeof *replica_reports->list);
+    replica_reports->list[replica_reports->count] = (struct replica_report){
+        .partition = partition, .node = node, .key_count = -1, .lag_entries = -1};
+    return &replica_reports->list[replica_reports->count++];
+}
+
+/* ---- gathering ---- */
+
+struct inquiry {
+    struct partition_shard *shard;
+    struct partition_map *map;
+    uint32_t partition;
+    struct partition_call calls[SKEIN_PARTITION_NODES_MAX];
+    uint32_t call_count;
+    struct replica_reports reported;
+};
+
+/* The root's own list is right also where the map lags, or there is none. */
+static uint32_t
+list_members(const struct inquiry *inquiry, uint32_t out_nodes[REPLICA_NODES_MAX])
+{
+    const struct replica *root = inquiry->shard->host->options.root;
+    const struct partition_map *map = inquiry->map;
+    uint32_t count = 0;
+    for (; root && count < replica_roster(root)->count; count++)
+        out_nodes[count] = replica_roster(root)->peers[count].node;
+    for (uint32_t i = 0; !root && map && i < map->node_count && count < REPLICA_NODES_MAX; i++)
+        if (partition_node_at(map, i)->flags & PARTITION_NODE_ROOT)
+            out_nodes[count++] = map->nodes[i].peer.node;
+    return count;
+}
+
+/* Status would otherwise wait for each node that is known to be down. */
+static bool
+is_worth_asking(const struct inquiry *inquiry, uint32_t node)
+{
+    const struct partition_options *options = &inquiry->shard->host->options;
+    if (node == inquiry->shard->node)
+        return true;
+    if (inquiry->map && mesh_connected(inquiry->shard, node))
+        return true;
+    if (options->root && roster_find(replica_roster(options->root), node))
+        return options->link->ops->connected(options->link, node);
+    return partition_node_is_up(inquiry->shard, node);
+}
+
+/* A node that has just returned counts as down for a moment, and a recovery must not miss it. */
+static void
+await_connections(const struct inquiry *inquiry)
+{
+    const struct partition_map *map = inquiry->map;
+    uint64_t until_ns = skein_deadline_in(DIAL_NS);
+    bool is_missing;
+    do {
+        is_missing = false;
+        for (uint32_t i = 0; map && i < map->node_count; i++)
+            is_missing |= !(partition_node_at(map, i)->flags &
+                            (PARTITION_NODE_GONE | PARTITION_NODE_NO_DATA)) &&
+                          !mesh_connected(inquiry->shard, map->nodes[i].peer.node);
+    } while (is_missing && skein_now_ns() < until_ns &&
+             skein_sleep(skein_deadline_in(10 * PARTITION_MS)) == 0);
+}
+
+static const struct partition_call *
+call_to(const struct inquiry *inquiry, uint32_t node)
+{
+    for (uint32_t i = 0; i < inquiry->call_count; i++) {
+        skein_assert(inquiry->calls[i].partition == PARTITION_LOCAL_REPORT);
+        if (inquiry->calls[i].node == node)
+            return &inquiry->calls[i];
+    }
+    return NULL;
+}
+
+static void
+add_call(struct inquiry *inquiry, uint32_t node, struct bytes request)
+{
+    if (inquiry->call_count < SKEIN_PARTITION_NODES_MAX && !call_to(inquiry, node) &&
+        is_worth_asking(inquiry, node))
+        inquiry->calls[inquiry->call_count++] =
+            (struct partition_call){PARTITION_SERVE,
+                                    PARTITION_LOCAL_REPORT,
+                                    node,
+                                    {.kind = REPLICA_READ, .command = request}};
+}
+
+static int
+compare_replica_reports(const void *left, const void *right)
+{
+    const struct replica_report *a = left, *b = right;
+    if (a->partition != b->partition)
+        return a->partition < b->partition ? -1 : 1;
+    if (a->node != b->node)
+        return a->node < b->node ? -1 : 1;
+    if (a->since != b->since)
+        return a->since > b->since ? -1 : 1;
+    return (int)a->state - (int)b->state;
+}
+
+static void
+sort(struct replica_reports *replica_reports)
+{
+    if (replica_reports->count)
+        qsort(replica_reports->list, replica_reports->count, sizeof *replica_reports->list,
+              compare_replica_reports);
+}
+
+static void
+ask(struct inquiry *inquiry, bool asks_all)
+{
+    struct partition_map *map = inquiry->map;
+    struct partition *one = map ? partition_map_find(map, inquiry->partition) : NULL;
+    struct wire_writer out = {0};
+    uint32_t members[REPLICA_NODES_MAX];
+    bool is_patient = asks_all && inquiry->partition != REPLICA_REPORTS_ALL;
+    if (is_patient)
+        await_connections(inquiry);
+    local_report_request(&out, inquiry->partition);
+    struct bytes request = bytes_borrow(out.data, out.count);
+    for (uint32_t i = 0, count = asks_all ? list_members(inquiry, members) : 0; i < count; i++)
+        add_call(inquiry, members[i], request);
+    for (uint32_t i = 0; map && i < map->node_count; i++) {
+        const struct partition_node *node = partition_node_at(map, i);
+        if (!(node->flags & (PARTITION_NODE_GONE | PARTITION_NODE_NO_DATA)) &&
+            (asks_all || (one && partition_holder(one, node->peer.node))))
+            add_call(inquiry, node->peer.node, request);
+    }
+    partition_call_all(inquiry->shard, inquiry->calls, inquiry->call_count,
+                       skein_deadline_in(is_patient ? ASK_ONE_NS : ASK_NS));
+    for (uint32_t i = 0; i < inquiry->call_count; i++) {
+        struct replica_call *call = &inquiry->calls[i].call;
+        skein_assert(call->command.data == request.data);
+        if (call->status == 0 &&
+            !local_report_decode(call->reply, inquiry->calls[i].node, &inquiry->reported))
+            call->status = -SKEIN_EPROTO;
+        if (call->status < 0 && call->status != -SKEIN_ENOLEADER && call->status != -SKEIN_EFORMAT)
+            inquiry->reported.failed_node = inquiry->calls[i].node;
+        bytes_unref(&call->reply);
+    }
+    wire_writer_deinit(&out);
+    sort(&inquiry->reported);
+}
+
+/* Adds what the node has reported of an expected replica. A node's map may be another epoch. */
+static void
+expect(struct inquiry *inquiry, uint32_t partition, uint32_t node, uint32_t since,
+       struct replica_reports *out)
+{
+    const struct partition_call *call = call_to(inquiry, node);
+    struct replica_reports *reported = &inquiry->reported;
+    struct replica_report *replica_report = replica_reports_add(out, partition, node);
+    size_t low = 0;
+    replica_report->since = since;
+    for (size_t high = reported->count; low < high;) {
+        size_t middle = low + (high - low) / 2;
+        if (compare_replica_reports(&reported->list[middle], replica_report) < 0)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    struct replica_report *found = low < reported->count ? replica_reports_at(reported, low) : NULL;
+    if (found && found->partition == partition && found->node == node && found->since == since &&
+        found->state != REPLICA_REPORT_QUARANTINED) {
+        *replica_report = *found;
+        replica_report->state =
+            found->state == REPLICA_REPORT_UNLISTED ? REPLICA_REPORT_CLOSED : found->state;
+        found->state = REPLICA_REPORT_UNKNOWN;
+    } else if (call && call->call.status == 0) {
+        replica_report->state = REPLICA_REPORT_EMPTY;
+    }
+    replica_report->is_root = since == 0;
+    replica_report->is_older = call && call->call.status == -SKEIN_EFORMAT;
+}
+
+/* Version 0.2.0 sends no report, but two of its calls begin with a read barrier. */
+static void
+probe_older(const struct inquiry *inquiry, struct replica_reports *replica_reports)
+{
+    struct partition_call *calls = mem_alloc(replica_reports->count * sizeof *calls);
+    size_t *places = mem_alloc(replica_reports->count * sizeof *places);
+    uint32_t count = 0;
+    for (size_t i = 0; i < replica_reports->count; i++) {
+        const struct replica_report *replica_report = replica_reports_at(replica_reports, i);
+        if (!replica_report->is_older || (!inquiry->map && replica_report->partition > 0))
+            continue;
+        places[count] = i;
+        calls[count++] =
+            (struct partition_call){inquiry->map ? PARTITION_GENERATION : PARTITION_MAP_READ,
+                                    inquiry->map ? replica_report->partition : PARTITION_DIRECTORY,
+                                    replica_report->node,
+                                    {.kind = REPLICA_READ}};
+    }
+    partition_call_all(inquiry->shard, calls, count, skein_deadline_in(PROBE_NS));
+    for (uint32_t i = 0; i < count; i++) {
+        if (calls[i].call.status == 0)
+            replica_reports->list[places[i]].state = REPLICA_REPORT_CURRENT;
+        bytes_unref(&calls[i].call.reply);
+    }
+    mem_free(places);
+    mem_free(calls);
+}
+
+/* The elements from @first on that are of one partition. They stay those of @all. */
+static struct replica_reports
+partition_from(const struct replica_reports *all, size_t first)
+{
+    size_t end = first;
+    while (end < all->count &&
+           replica_reports_at(all, end)->partition == all->list[first].partition)
+        end++;
+    return (struct replica_reports){all->list + first, end - first};
+}
+
+/* The reports are not of one instant, so a current replica has no lag by definition. */
+static void
+measure_lag(const struct replica_reports *replicas)
+{
+    uint64_t commit_index = 0;
+    for (size_t i = 0; i < replicas->count; i++) {
+        const struct replica_report *one = replica_reports_at(replicas, i);
+        if (replica_report_is_listed(one) && one->commit_index > commit_index)
+            commit_index = one->commit_index;
+    }
+    for (size_t i = 0; i < replicas->count; i++) {
+        struct replica_report *one = replica_reports_at(replicas, i);
+        if (one->state == REPLICA_REPORT_CURRENT)
+            one->lag_entries = 0;
+        else if (one->state == REPLICA_REPORT_EMPTY || one->state == REPLICA_REPORT_BEHIND ||
+                 one->state == REPLICA_REPORT_LEADERLESS)
+            one->lag_entries = commit_index > one->applied_index
+                                   ? (int64_t)((commit_index - one->applied_index) & INT64_MAX)
+                                   : 0;
+    }
+}
+
+static void
+gather(struct partition_shard *shard, struct partition_map *map, uint32_t partition, bool asks_all,
+       struct replica_reports *out)
+{
+    const struct replica *root = shard->host->options.root;
+    struct inquiry *inquiry = mem_zalloc(sizeof *inquiry);
+    uint32_t members[REPLICA_NODES_MAX];
+    bool all = partition == REPLICA_REPORTS_ALL;
+    skein_assert(shard->index == 0);
+    inquiry->shard = shard;
+    inquiry->map = map;
+    inquiry->partition = partition;
+    ask(inquiry, asks_all);
+    *out = (struct replica_reports){.failed_node = inquiry->reported.failed_node};
+    uint32_t member_count = list_members(inquiry, members);
+    uint32_t group_count = map ? map->home_count : root ? replica_group_count(root) : 0;
+    for (uint32_t group = 0; group < group_count; group++)
+        for (uint32_t i = 0; i < member_count && (all || group == partition); i++)
+            expect(inquiry, group, members[i], 0, out);
+    for (uint32_t at = 0; map && at < map->count; at++) {
+        const struct partition *one = &map->partitions[at];
+        for (uint32_t i = 0; i < one->holder_count && (all || one->id == partition); i++) {
+            expect(inquiry, one->id, one->holders[i].node, one->holders[i].since, out);
+            replica_reports_at(out, out->count - 1)->will_vote =
+                one->moving && one->holders[i].role == PARTITION_VOTER;
+        }
+    }
+    for (size_t i = 0; i < inquiry->reported.count; i++) {
+        struct replica_report *one = &inquiry->reported.list[i];
+        /* That is brief and harmless, unless the root was recovered from an outdated member. */
+        one->has_other_map = !all && one->since && one->state != REPLICA_REPORT_UNKNOWN &&
+                             replica_report_is_listed(one);
+        if (one->has_other_map)
+            one->state = REPLICA_REPORT_UNLISTED;
+        if (!replica_report_is_listed(one))
+            *replica_reports_add(out, 0, 0) = *one;
+    }
+    sort(out);
+    probe_older(inquiry, out);
+    if (map && all)
+        replica_reports_discount_removed(out, map);
+    for (size_t first = 0; first < out->count;) {
+        const struct replica_reports replicas = partition_from(out, first);
+        measure_lag(&replicas);
+        first += replicas.count;
+    }
+    replica_reports_deinit(&inquiry->reported);
+    mem_free(inquiry);
+}
+
+void
+replica_reports_collect(struct partition_shard *shard, struct partition_map *map,
+                        uint32_t partition, struct replica_reports *out)
+{
+    gather(shard, map, partition, true, out);
+}
+
+void
+replica_reports_of_holders(struct partition_shard *shard, struct partition_map *map,
+                           uint32_t partition, struct replica_reports *out)
+{
+    gather(shard, map, partition, false, out);
+}
+
+/* ---- decisions ---- */
+
+/* A node is listed twice while its new disk takes the place of the former one. */
+static uint32_t
+count_disks(const struct replica_report *replica_report, uint32_t node)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < replica_report->member_count; i++)
+        count += replica_report->members[i].node == node;
+    return count;
+}
+
+bool
+replica_report_awaits_vote(const struct replica_report *replica_report, bool should_vote)
+{
+    bool awaits =
+        replica_report->member_count > 0 && count_disks(replica_report, replica_report->node) != 1;
+    for (uint32_t i = 0; i < replica_report->member_count; i++) {
+        const struct replica_report_member *member = &replica_report->members[i];
+        awaits |=
+            (member->roles & RAFT_OUTGOING) ||
+            (should_vote && member->node == replica_report->node && !(member->roles & RAFT_VOTER));
+    }
+    return awaits;
+}
+
+bool
+replica_reports_better(const struct replica_report *a, const struct replica_report *b)
+{
+    if (!b || a->last_index == 0)
+        return a->last_index > 0;
+    /* Positions in the logs of two lineages say little, and the listed one has served last. */
+    if (a->lineage != b->lineage && replica_report_is_listed(a) != replica_report_is_listed(b))
+        return replica_report_is_listed(a);
+    if (a->last_term != b->last_term)
+        return a->last_term > b->last_term;
+    if (a->last_index != b->last_index)
+        return a->last_index > b->last_index;
+    return replica_report_is_listed(a) && !replica_report_is_listed(b);
+}
+
+/* A node falls back on an unlisted directory only if its listed one is empty (part_replica_dir.c).
+ */
+static bool
+is_shadowed(const struct replica_reports *replica_reports,
+            const struct replica_report *replica_report)
+{
+    for (size_t i = 0; !replica_report_is_listed(replica_report) && i < replica_reports->count; i++)
+        if (replica_reports->list[i].node == replica_report->node &&
+            replica_report_is_listed(&replica_reports->list[i]) &&
+            replica_reports->list[i].last_index > 0)
+            return true;
+    return false;
+}
+
+const struct replica_report *
+replica_reports_best(const struct replica_reports *replica_reports, uint32_t node)
+{
+    const struct replica_report *best = NULL;
+    for (size_t i = 0; i < replica_reports->count; i++) {
+        const struct replica_report *one = &replica_reports->list[i];
+        if ((!node || one->node == node) && !is_shadowed(replica_reports, one) &&
+            replica_reports_better(one, best))
+            best = one;
+    }
+    return best;
+}
+
+static const struct replica_report *
+listed_on(const struct replica_reports *replicas, uint32_t node)
+{
+    for (size_t i = 0; i < replicas->count; i++) {
+        const struct replica_report *one = replica_reports_at(replicas, i);
+        if (one->node == node && replica_report_is_listed(one))
+            return one;
+    }
+    return NULL;
+}
+
+/* The members as the most advanced replica knows them. If none has reported, all listed ones vote.
+ */
+static struct replica_report
+reference_of(const struct replica_reports *replicas)
+{
+    struct replica_report reference = {0};
+    for (size_t i = 0; i < replicas->count; i++) {
+        const struct replica_report *one = replica_reports_at(replicas, i);
+        if (one->member_count && one->applied_index > reference.applied_index)
+            reference = *one;
+    }
+    for (size_t i = 0; !reference.applied_index && i < replicas->count; i++) {
+        const struct replica_report *one = replica_reports_at(replicas, i);
+        if (replica_report_is_listed(one) && reference.member_count < RAFT_MEMBERS_MAX)
+            reference.members[reference.member_count++] =
+                (struct replica_report_member){(uint16_t)one->node, RAFT_VOTER};
+    }
+    return reference;
+}
+
+static bool
+stays_member(const struct replica_report *root, uint32_t node)
+{
+    for (uint32_t i = 0; i < root->member_count; i++)
+        if (root->members[i].node == node && root->members[i].roles != RAFT_OUTGOING)
+            return true;
+    return false;
+}
+
+void
+replica_reports_discount_removed(struct replica_reports *replica_reports,
+                                 const struct partition_map *map)
+{
+    if (replica_reports->count == 0 || !replica_reports->list[0].is_root)
+        return;
+    const struct replica_reports first_group = partition_from(replica_reports, 0);
+    const struct replica_report root = reference_of(&first_group);
+    for (size_t i = 0; i < replica_reports->count; i++) {
+        struct replica_report *one = replica_reports_at(replica_reports, i);
+        const struct partition_node *node = partition_map_node(map, one->node);
+        if (!one->is_root && replica_report_is_listed(one) && node &&
+            (node->flags & PARTITION_NODE_ROOT) && !stays_member(&root, one->node))
+            one->state = REPLICA_REPORT_UNKNOWN;
+    }
+}
+
+static void
+explain_lack(const struct replica_reports *replicas, uint32_t node, uint32_t lacking,
+             char out_why[512])
+{
+    const struct replica_report *other = listed_on(replicas, lacking);
+    const char *what = replicas->list->is_root ? "Raft group" : "partition";
+    enum replica_report_state state = other ? other->state : REPLICA_REPORT_UNKNOWN;
+    int at = snprintf(out_why, 512, "without node %u, %s %u would lack a majority: ", node, what,
+                      replicas->list->partition);
+    if (!lacking)
+        snprintf(out_why + at, 512 - (size_t)at, "it has too few voters; add replicas first");
+    else if (other && other->is_older)
+        snprintf(out_why + at, 512 - (size_t)at,
+                 "node %u runs an older version, and has not shown that it has caught up", lacking);
+    else if (state == REPLICA_REPORT_UNKNOWN)
+        snprintf(out_why + at, 512 - (size_t)at, "node %u does not answer", lacking);
+    else if (state == REPLICA_REPORT_CURRENT)
+        snprintf(out_why + at, 512 - (size_t)at, "the replica on node %u does not vote yet",
+                 lacking);
+    else
+        snprintf(out_why + at, 512 - (size_t)at, "the replica on node %u is %s", lacking,
+                 replica_report_state_name(state));
+}
+
+/* @half: RAFT_VOTER, or RAFT_OUTGOING for the other half of a joint configuration. */
+static bool
+survives(const struct replica_reports *replicas, uint32_t node, uint8_t half, char out_why[512])
+{
+    struct replica_report reference = reference_of(replicas);
+    uint32_t voter_count = 0, current_count = 0, lacking = 0;
+    bool votes = false, has_data = false;
+    for (uint32_t i = 0; i < reference.member_count; i++) {
+        const struct replica_report_member *member = &reference.members[i];
+        const struct replica_report *replica_report = listed_on(replicas, member->node);
+        bool is_current = replica_report && replica_report->state == REPLICA_REPORT_CURRENT &&
+                          count_disks(&reference, member->node) == 1;
+        if (member->node != node && !is_current)
+            lacking = member->node;
+        if (!(member->roles & half))
+            continue;
+        voter_count++;
+        votes |= member->node == node;
+        current_count += is_current && member->node != node;
+        has_data |= is_current && member->node != node && !(member->roles & RAFT_WITNESS);
+    }
+    if (!votes || (2 * current_count > voter_count && has_data))
+        return true;
+    /* An emptied replica is no member until it is admitted again. */
+    for (size_t i = 0; !lacking && i < replicas->count; i++) {
+        const struct replica_report *one = replica_reports_at(replicas, i);
+        if (one->node != node && one->state < REPLICA_REPORT_CURRENT)
+            lacking = one->node;
+    }
+    explain_lack(replicas, node, lacking, out_why);
+    return false;
+}
+
+static bool
+is_voter(const struct replica_report *reference, uint32_t node)
+{
+    for (uint32_t i = 0; i < reference->member_count; i++)
+        if (reference->members[i].node == node && (reference->members[i].roles & RAFT_VOTER))
+            return true;
+    return false;
+}
+
+/* A move may end between the answer and the stop, so its voters need a majority too. One that has
+ * yet to get its vote will have caught up by then. */
+static bool
+survives_move(const struct replica_reports *replicas, uint32_t node, char out_why[512])
+{
+    const struct replica_report *own = listed_on(replicas, node);
+    if (!own || !own->will_vote || own->state == REPLICA_REPORT_UNKNOWN)
+        return true;
+    struct replica_report reference = reference_of(replicas);
+    uint32_t voter_count = 0, current_count = 0, lacking = 0;
+    for (size_t i = 0; i < replicas->count; i++) {
+        const struct replica_report *one = replica_reports_at(replicas, i);
+        voter_count += one->will_vote;
+        if (!one->will_vote || one == own)
+            continue;
+        if (!is_voter(&reference, one->node) ||
+            (one->state == REPLICA_REPORT_CURRENT && count_disks(&reference, one->node) == 1))
+            current_count++;
+        else
+            lacking = one->node;
+    }
+    if (2 * current_count > voter_count)
+        return true;
+    explain_lack(replicas, node, lacking, out_why);
+    return false;
+}
+
+bool
+replica_reports_can_stop(const struct replica_reports *replica_reports, uint32_t node,
+                         char out_why[512])
+{
+    for (size_t first = 0; first < replica_reports->count;) {
+        const struct replica_reports replicas = partition_from(replica_reports, first);
+        if (!survives(&replicas, node, RAFT_VOTER, out_why) ||
+            !survives(&replicas, node, RAFT_OUTGOING, out_why) ||
+            !survives_move(&replicas, node, out_why))
+            return false;
+        first += replicas.count;
+    }
+    return true;
+}

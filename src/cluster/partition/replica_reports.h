@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef PARTITION_REPLICA_REPORTS_H
+#define PARTITION_REPLICA_REPORTS_H
+
+#include "cluster/partition/node.h"
+
+/*
+ * What the replicas really hold, as their nodes report it. The map says only what they should hold,
+ * so status, recovery and deletion are decided from this (docs/design/0045-partitions.md). The
+ * root's Raft groups are included, also in a cluster without a map. Everything runs on shard 0.
+ *
+ *   local_report.c  a node's report on itself, and its readiness
+ *   replica_reports.c   asking all nodes, and the decisions that follow from their reports
+ */
+
+#define REPLICA_REPORTS_ALL UINT32_MAX
+
+/* The values are sent between nodes. */
+enum replica_report_state {
+    REPLICA_REPORT_UNKNOWN,    /* the node has not answered */
+    REPLICA_REPORT_EMPTY,      /* it has none of the partition's data yet */
+    REPLICA_REPORT_CLOSED,     /* its directory is listed, but is not open, as during a recovery */
+    REPLICA_REPORT_LEADERLESS, /* it knows no leader, so it cannot tell what it lacks */
+    REPLICA_REPORT_BEHIND,     /* it has a leader, and has not caught up */
+    REPLICA_REPORT_CURRENT,  /* it has applied every write that was acknowledged before it was asked
+                              */
+    REPLICA_REPORT_UNLISTED, /* the map no longer lists it; it is kept until others have its data */
+    REPLICA_REPORT_QUARANTINED,
+    REPLICA_REPORT_STATE_END
+};
+
+static inline const char *
+replica_report_state_name(enum replica_report_state state)
+{
+    static const char *const names[REPLICA_REPORT_STATE_END] = {
+        "unknown", "empty", "closed", "leaderless", "behind", "current", "unlisted", "quarantined"};
+    return names[state];
+}
+
+struct replica_report {
+    uint32_t partition, node, since;
+    enum replica_report_state state;
+    bool is_root;       /* `partition` is a Raft group of the root */
+    bool is_older;      /* the node runs a version that reports no figures */
+    bool has_other_map; /* it is unlisted, but its node's own map still lists it */
+    bool will_vote;     /* the partition is moving, and this is one of its voters afterwards */
+    uint64_t lineage;   /* from the Raft cluster's id, which a recovery changes; 0: unknown */
+    uint64_t last_term, last_index, commit_index, applied_index; /* 0: unknown or none */
+    int64_t key_count;                                           /* -1: unknown */
+    int64_t lag_entries;                                         /* -1: unknown */
+    /* The Raft members as of its last applied entry, with bits of enum raft_member. */
+    uint8_t member_count;
+    struct replica_report_member {
+        uint16_t node;
+        uint8_t roles;
+    } members[RAFT_MEMBERS_MAX];
+};
+
+/* Whether the map or the root's member list expects this replica. */
+static inline bool
+replica_report_is_listed(const struct replica_report *replica_report)
+{
+    return replica_report->state < REPLICA_REPORT_UNLISTED;
+}
+
+/* Ordered by partition, and then by node. */
+struct replica_reports {
+    struct replica_report *list;
+    size_t count, capacity;
+    /* A node that is up but has failed to report, and so may have the best replica; 0: none. */
+    uint32_t failed_node;
+};
+static inline struct replica_report *
+replica_reports_at(const struct replica_reports *replica_reports, size_t place)
+{
+    skein_assert(place < replica_reports->count);
+    return &replica_reports->list[place];
+}
+
+void replica_reports_deinit(struct replica_reports *replica_reports);
+
+/*
+ * replica_reports_collect - ask the nodes for their replicas of @partition, or for
+ * REPLICA_REPORTS_ALL. There is an element for every expected replica, and one for each directory
+ * that is kept unlisted. The logs of closed directories are read only for a single partition. @map
+ * is NULL if the cluster has none. Suspends for about a second at most, and for one partition for
+ * up to three.
+ * **Ownership**: replica_reports_deinit.
+ */
+void replica_reports_collect(struct partition_shard *shard, struct partition_map *map,
+                             uint32_t partition, struct replica_reports *out);
+
+/* replica_reports_discount_removed - make the replicas of a member that the root has removed
+ * unknown. Such a node still answers, and @map still lists it, but it is about to exit.
+ * @replica_reports are of all. */
+void replica_reports_discount_removed(struct replica_reports *replica_reports,
+                                      const struct partition_map *map);
+
+/* replica_report_awaits_vote - whether, by its own report, the replica is being admitted: its
+ * node's former disk is still a member, the members are changing, or it @should_vote and does not
+ * yet. */
+bool replica_report_awaits_vote(const struct replica_report *replica_report, bool should_vote);
+
+/* replica_reports_better - whether a recovery should prefer @a to @b, which may be NULL. */
+bool replica_reports_better(const struct replica_report *a, const struct replica_report *b);
+/* replica_reports_best - the replica that a recovery would use on @node, or with 0 the best on any
+ * node. NULL if none has data. @replica_reports are those of one partition. */
+const struct replica_report *replica_reports_best(const struct replica_reports *replica_reports,
+                                                  uint32_t node);
+
+/* replica_reports_can_stop - whether every Raft group in which @node votes, now or after a move,
+ * has a majority of current replicas without it. If not, @out_why names one that has none. */
+bool replica_reports_can_stop(const struct replica_reports *replica_reports, uint32_t node,
+                              char out_why[512]);
+
+/* partition_is_ready - whether each of this node's replicas has caught up since it was opened.
+ * Replicas that a move or split is still adding or removing do not count. Suspends briefly. */
+bool partition_is_ready(struct partition_shard *shard, char out_why[256]);
+
+#endif

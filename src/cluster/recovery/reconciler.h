@@ -1,0 +1,76 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CLUSTER_RECONCILER_H
+#define CLUSTER_RECONCILER_H
+
+#include "cluster/failure/detector.h"
+#include "replica/membership/roster.h"
+#include "replica/replica.h"
+#include "skein/cluster.h"
+
+/*
+ * Runs a replica on skein/cluster.h without node numbers or a peer list
+ * (docs/design/0040-formation.md).
+ *
+ * A node needs a node assignment before it can open its replica: a number, and the members to
+ * contact. Founders derive theirs from the agreed list. Every other node is a standby until the
+ * Raft leader sends it one, except that a restored node node assignments itself. A node assignment
+ * is stored before it is used, so a restart needs no other node.
+ */
+
+struct assignment {
+    enum {
+        ASSIGNMENT_FOUNDER = 1,
+        ASSIGNMENT_INVITED,
+        ASSIGNMENT_RETIRED, /* the node was removed; its next start moves the replica's files away
+                             */
+        ASSIGNMENT_VACATED,
+    } kind;
+    uint32_t node;
+    struct roster roster; /* with this node */
+};
+
+/* u8 kind | u16 node | roster */
+void assignment_encode(struct wire_writer *out, const struct assignment *assignment);
+bool assignment_decode(struct bytes data, struct assignment *out_assignment) SKEIN_MUST_CHECK;
+
+struct reconciler_options {
+    struct skein_cluster_options cluster; /* its data_dir and tags are set here */
+    const char *data_dir;                 /* the replica's; borrowed */
+    const struct replica_machine_ops *machine_ops;
+    uint16_t peer_port;
+    uint32_t kept_node;   /* the number that its replicas of partitions need; 0: any */
+    uint32_t voter_count; /* 0: as many as there were founders */
+    bool wants_data;      /* as a spare, become a learner */
+};
+
+struct reconciler;
+
+/* reconciler_open - start gossip. Suspends. **Returns** as skein_cluster_open. */
+int reconciler_open(struct reconciler **out_reconciler, const struct reconciler_options *options,
+                    char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
+void reconciler_close(struct reconciler *reconciler);
+const struct skein_key *reconciler_key(const struct reconciler *reconciler);
+
+/* reconciler_take_assignment - look once. Suspends. **Returns** 0; -SKEIN_EAGAIN if there is no
+ * node assignment yet; an error of storing it, with a line in @out_why. */
+int reconciler_take_assignment(struct reconciler *reconciler, struct assignment *out_assignment,
+                               char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
+/* reconciler_locate - link_tcp_options.locate; @arg is the reconciler. */
+void reconciler_locate(void *arg, const struct skein_public_key *key, struct skein_addr *addr);
+
+/*
+ * reconciler_run - whenever @replica leads, add members. If @detector has a replace_after_ns, also
+ * replace those that it finds gone. It runs until it is cancelled.
+ * With a @client_port, it advertises that at the address by which gossip knows this node.
+ * **Returns** 0; -SKEIN_EREMOVED if the node was never admitted and its number has gone to another.
+ */
+int reconciler_run(struct reconciler *reconciler, struct replica *replica,
+                   struct detector *detector, uint16_t client_port) SKEIN_MUST_CHECK;
+/* reconciler_standbys - an admin_standbys_fn; @arg is the reconciler. It also lists suspected
+ * nodes. */
+size_t reconciler_standbys(void *arg, struct skein_cluster_member *out_members, size_t count_max);
+
+/* reconciler_retire - make the next start a standby's. Suspends. */
+int reconciler_retire(struct reconciler *reconciler) SKEIN_MUST_CHECK;
+
+#endif

@@ -1,0 +1,49 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_ACL_CACHE_H
+#define KV_ACL_CACHE_H
+
+#include "cluster/admin/root.h"
+
+/*
+ * Where a node's server finds the cluster's users, tokens and anonymous role, which are records of
+ * the root's registry (cluster/admin/root.h, docs/design/0061-access.md).
+ *
+ * Once there are users, a node also keeps the records in a file. It goes by that file after a
+ * restart until it has caught up, so that a restart never opens a closed cluster.
+ *
+ * Everything runs on shard 0. The functions are pointers so that the server links without a
+ * replica.
+ */
+
+struct kv_server;
+
+struct kv_acl_cache {
+    /* Its registry is NULL if the node has no records now. Do not keep it across a suspension. */
+    struct access_view (*view)(struct kv_acl_cache *book);
+    /* Differs after every change of the view. */
+    uint64_t (*version)(struct kv_acl_cache *book);
+    int (*check_token)(struct access_view view, const char *token, size_t count,
+                       struct access_record *out_record);
+    enum skein_role (*token_role)(struct access_view view, uint64_t id);
+    enum skein_role (*anonymous_role)(struct kv_acl_cache *book);
+    /* These suspend. `sync` waits for every change that was acknowledged before the call, and
+     * returns as control_catch_up. `update` returns as control_update. */
+    int (*sync)(struct kv_acl_cache *book, uint64_t deadline_ns);
+    int (*update)(struct kv_acl_cache *book, const struct registry_update *update,
+                  uint64_t deadline_ns);
+    /* For a node that knows of no users, and has not caught up since it started: wait for that.
+     * **Returns** 0 if commands may go on, or why there is no leader to take them. */
+    int (*settle)(struct kv_acl_cache *book, uint64_t deadline_ns);
+    bool is_settled;
+};
+
+/* kv_acl_cache_open - read the file in @data_dir, if there is one. Both arguments are borrowed.
+ * Suspends. */
+struct kv_acl_cache *kv_acl_cache_open(struct root_access *root, const char *data_dir);
+/* kv_acl_cache_start - follow the root, and pass changes on to the connections of @server, in a
+ * fiber of its scope. **Returns** as skein_spawn. */
+int kv_acl_cache_start(struct kv_acl_cache *book, struct kv_server *server) SKEIN_MUST_CHECK;
+/* kv_acl_cache_close - after the server. @book may be NULL. */
+void kv_acl_cache_close(struct kv_acl_cache *book);
+
+#endif

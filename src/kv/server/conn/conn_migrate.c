@@ -1,0 +1,370 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Migrating a busy connection to another shard (docs/design/0046-the-store-on-partitions.md).
+ *
+ * A connection always belongs to shard 0, which has the users, subscriptions, scripts and the list
+ * of clients. While it sends only data commands, transactions and scripts, a copy of it on another
+ * shard takes over its socket, buffers and parser, and its own fiber waits for them to come back.
+ * The copy of a subscriber only sends its messages (conn_migrate_push.c).
+ */
+#include "cluster/partition/node.h"
+#include "kv/server/acl_cache.h"
+#include "kv/server/conn.h"
+#include "kv/server/local.h"
+#include "kv/server/shortage.h"
+#include "net/tls/transport.h"
+#include "skein/call.h"
+#include "skein/shard.h"
+#include "skein/socket.h"
+#include "skein/timer.h"
+
+/* With fewer clients waiting, shard 0 has time, and a hop would only add latency. */
+#define WAITING_COUNT_MIN 2u
+/* With fewer subscribers, sending a message to all costs little. */
+#define SUBSCRIBER_COUNT_MIN 16u
+/* A migration for commands is short, so that CLIENT LIST and the room for writes stay current. */
+#define MIGRATION_NS UINT64_C(1000000000)
+#define LOAD_SPAN_NS UINT64_C(200000000)
+/* Of one core: what the process uses, and what it could get with the idle time of its cores. */
+#define SATURATED_PERCENT 85u
+#define AVAILABLE_PERCENT_MIN 150u
+#define ALLOWANCE_BYTES_MIN (UINT64_C(1) << 20)
+#define AHEAD_BYTES ((size_t)64 << 10)
+
+static unsigned
+shard_for(const struct kv_conn *conn)
+{
+    unsigned count = conn->server->worker_count;
+    /* Without a map, shard 0 has all the Raft groups to run. */
+    return conn->server->layout->epoch ? (unsigned)(conn->id % (count + 1))
+                                       : 1 + (unsigned)(conn->id % count);
+}
+
+/* The migrations together take at most half of the room that the last measurement granted. */
+static uint64_t
+allowance_for(const struct kv_server *server)
+{
+    const struct kv_shortage *shortage = server->options.shortage;
+    return shortage ? shortage->allowance_bytes / 2 / server->conn_count : UINT64_MAX;
+}
+
+/* In RESP3 a subscriber may send any command, and one that does stays here. */
+static bool
+only_waits_for_messages(const struct kv_conn *conn)
+{
+    const struct kv_server *server = conn->server;
+    return server->pubsub.client_count >= SUBSCRIBER_COUNT_MIN && kv_conn_subscriptions(conn) &&
+           (conn->last->local == kv_local_subscribe || conn->last->local == kv_local_ping ||
+            conn->last->local == kv_local_unsubscribe) &&
+           !conn->multi.open && !conn->watch && conn->in_begin == conn->in_end &&
+           !conn_buffer_is_big(conn) && server->push_forwarders[shard_for(conn) - 1].is_running;
+}
+
+/* A process that uses less than a core waits for its disk, its peers or its share of the machine,
+ * and a hop between shards would only add work. So would it where other processes keep the other
+ * cores busy. The sum of used and idle time does not change when migrating begins. */
+bool
+kv_load_wants_shards(const struct kv_server_load *before, const struct kv_server_load *now)
+{
+    uint64_t span_us = (now->measured_ns - before->measured_ns) / 1000;
+    uint64_t used_us = now->cpu_us - before->cpu_us;
+    if (used_us * 100 < span_us * SATURATED_PERCENT)
+        return false;
+    if (before->idle_us == 0 || now->idle_us == 0)
+        return true;
+    /* The kernel's count of the time that waited for I/O can go back. */
+    uint64_t idle_us = now->idle_us > before->idle_us ? now->idle_us - before->idle_us : 0;
+    return (used_us + idle_us) * 100 >= span_us * AVAILABLE_PERCENT_MIN;
+}
+
+static bool
+is_saturated(struct kv_server *server)
+{
+    const struct kv_shortage *shortage = server->options.shortage;
+    if (!server->options.migrates_when_saturated || !shortage ||
+        !shortage->resources.measure_process)
+        return true;
+    struct kv_server_load *load = &server->load;
+    uint64_t now_ns = skein_coarse_now_ns(), span_ns = now_ns - load->measured_ns;
+    if (span_ns < LOAD_SPAN_NS)
+        return load->is_saturated;
+    struct kv_process process;
+    shortage->resources.measure_process(&process);
+    struct kv_server_load now = {now_ns, process.user_us + process.system_us};
+    if (shortage->resources.measure_idle_us)
+        now.idle_us = shortage->resources.measure_idle_us();
+    now.is_saturated = kv_load_wants_shards(load, &now);
+    *load = now;
+    return load->is_saturated;
+}
+
+static bool
+is_busy_with_data(const struct kv_conn *conn)
+{
+    const struct kv_server *server = conn->server;
+    const struct kv_acl_cache *book = server->options.acl_cache;
+    return conn->plain_count >= KV_MIGRATION_READS_MIN &&
+           (!book || book->is_settled || conn->user.proof != KV_BY_DEFAULT) &&
+           (conn->was_busy || server->waiting_count >= WAITING_COUNT_MIN) && !conn->user.token_id &&
+           !conn->asking && !server->pubsub.monitors && !server->pause.until_ns &&
+           allowance_for(server) >= ALLOWANCE_BYTES_MIN && is_saturated(conn->server);
+}
+
+bool
+kv_conn_may_migrate(const struct kv_conn *conn)
+{
+    const struct kv_server *server = conn->server;
+    return server->worker_count > 0 && shard_for(conn) != 0 && !conn->unauthenticated_until_ns &&
+           conn->replies == KV_REPLIES_ON && !conn->closing && !conn->is_internal &&
+           !server->stopping &&
+           (conn->subscriber ? only_waits_for_messages(conn) : is_busy_with_data(conn));
+}
+
+/* Detaches the socket from this shard, and keeps what the shard has received ahead. */
+static int
+release_stream(struct kv_conn *conn)
+{
+    struct wire_writer cipher = {0}, *to = conn->tls ? &cipher : &conn->ahead;
+    ssize_t n = -SKEIN_ETOOBIG;
+    int handle = skein_stream_socket(conn->stream);
+    for (size_t room = 1; n == -SKEIN_ETOOBIG; room = room == 1 ? AHEAD_BYTES : 4 * room) {
+        size_t count = to->count;
+        n = skein_socket_release(handle, wire_put_space(to, room), room);
+        to->count = count + (n > 0 ? (size_t)n : 0);
+    }
+    if (cipher.count > 0)
+        n = tls_stream_take_input(conn->stream, cipher.data, cipher.count);
+    wire_writer_deinit(&cipher);
+    return n < 0 ? (int)n : 0;
+}
+
+static void
+adopt_stream(struct kv_conn *conn)
+{
+    conn->stream->shard = skein_shard_current();
+    if (conn->tls)
+        tls_stream_transport(conn->stream)->shard = skein_shard_current();
+}
+
+#define MOVE(field) (to->field = from->field, from->field = (__typeof__(from->field)){0})
+
+/* What owns memory is moved. The rest is copied, because CLIENT LIST still shows it. */
+static void
+move_input(struct kv_conn *to, struct kv_conn *from)
+{
+    skein_assert(!to->in && !to->watch && !to->multi.open && !to->ahead.data && !to->out.data);
+    to->stream = from->stream;
+    to->parser = from->parser;
+    to->is_parsed = from->is_parsed;
+    to->plain_count = from->plain_count;
+    to->was_busy = from->was_busy;
+    to->commands = from->commands;
+    to->last = from->last;
+    to->active_ns = from->active_ns;
+    MOVE(in);
+    MOVE(in_begin);
+    MOVE(in_end);
+    MOVE(in_capacity);
+    MOVE(ahead);
+    MOVE(out);
+    MOVE(multi);
+    MOVE(watch);
+    MOVE(block_rest);
+}
+
+static size_t
+query_bytes_of(const struct kv_conn *conn)
+{
+    return conn->in_capacity + kv_conn_multi_bytes(conn) + kv_conn_watch_bytes(conn);
+}
+
+/* ---- the other shard ---- */
+
+/* The migration, and what a worker is told of its home. */
+struct migrating {
+    struct kv_migration migration;
+    struct kv_server_options options;
+    struct kv_server_edition edition;
+    bool root_is_extended;
+};
+
+static int64_t
+report_back(void *arg)
+{
+    struct kv_migration *migration = arg;
+    migration->is_back = true;
+    skein_wake_one(&migration->wake);
+    return 0;
+}
+
+static void
+borrower_main(void *arg)
+{
+    struct kv_migration *migration = arg;
+    struct kv_conn *conn = &migration->copy;
+    struct kv_server *server = conn->server;
+    skein_assert(skein_shard_index() == migration->shard && server->home);
+    server->query_bytes += query_bytes_of(conn);
+    list_push_back(&server->conns, &conn->link);
+    adopt_stream(conn);
+    migration->status =
+        migration->listens ? kv_conn_serve_listener(conn) : kv_conn_serve_migration(conn);
+    skein_assert(!conn->subscriber && !migration->push.is_taking);
+    list_remove(&conn->link);
+    server->query_bytes -= query_bytes_of(conn);
+    bytes_unref(&conn->reply);
+    bytes_unref(&conn->script);
+    int rc = release_stream(conn);
+    if (rc < 0) {
+        migration->status = rc;
+        skein_stream_close(conn->stream);
+        conn->stream = NULL;
+    }
+    partition_on_shard(0, report_back, migration);
+}
+
+/* The migration gets a fiber of its own, because only so many calls between two shards can be open.
+ */
+static int64_t
+begin(void *arg)
+{
+    struct migrating *migrating = arg;
+    struct kv_migration *migration = &migrating->migration;
+    struct kv_server *server = migration->copy.server;
+    server->options.limits = migrating->options.limits;
+    server->options.command_timeout_ns = migrating->options.command_timeout_ns;
+    server->options.slowlog = migrating->options.slowlog;
+    server->edition = migrating->edition;
+    server->root_is_extended = migrating->root_is_extended;
+    if (server->scripts_recall_count != migration->recall_count)
+        kv_scripts_clear(&server->scripts);
+    server->scripts_recall_count = migration->recall_count;
+    skein_scope_init(&migration->copy.scope);
+    migration->has_begun = skein_spawn(&migration->copy.scope, "client", borrower_main, migration,
+                                       SKEIN_STACK_SMALL) == 0;
+    return 0;
+}
+
+static int64_t
+cancel(void *migration)
+{
+    skein_scope_cancel(&((struct kv_migration *)migration)->copy.scope);
+    return 0;
+}
+
+static int64_t
+join(void *migration)
+{
+    skein_scope_join(&((struct kv_migration *)migration)->copy.scope);
+    return 0;
+}
+
+/* ---- shard 0 ---- */
+
+static bool
+is_root_extended(const struct kv_server *server)
+{
+    for (uint32_t i = 0; i < server->group_count; i++)
+        if (!kv_machine_keys(replica_machine(kv_server_group(server, i)))->extended)
+            return false;
+    return server->group_count > 0;
+}
+
+static struct migrating *
+prepare(struct kv_conn *conn, bool listens)
+{
+    struct kv_server *server = conn->server;
+    unsigned shard = shard_for(conn);
+    struct migrating *migrating = mem_alloc(sizeof(*migrating));
+    *migrating = (struct migrating){
+        .migration = {conn, shard, listens, .until_ns = skein_deadline_in(MIGRATION_NS),
+                      .recall_count = atomic_load(&server->recall_count),
+                      .copy = {.server = server->workers[shard - 1],
+                               .id = conn->id,
+                               .peer = conn->peer}},
+        .options = server->options,
+        .edition = server->edition,
+        .root_is_extended = is_root_extended(server)};
+    struct kv_migration *migration = &migrating->migration;
+    struct kv_conn *copy = &migration->copy;
+    migrating->edition.known = kv_server_edition(server);
+    skein_waitq_init(&migration->wake);
+    copy->migration = migration;
+    copy->tls = conn->tls;
+    if (listens && conn->tls)
+        skein_stream_identity(conn->stream, &migration->identity);
+    if (listens)
+        return migrating;
+    copy->user = conn->user;
+    copy->level = conn->level;
+    copy->stale_ns = conn->stale_ns;
+    copy->db = conn->db;
+    copy->resp3 = conn->resp3;
+    copy->wants_redirects = conn->wants_redirects;
+    memcpy(copy->name, conn->name, sizeof(copy->name));
+    migration->allowance_bytes = allowance_for(server);
+    if (server->options.shortage)
+        server->options.shortage->allowance_bytes -= migration->allowance_bytes;
+    return migrating;
+}
+
+static void
+await_return(struct migrating *migrating)
+{
+    struct kv_migration *migration = &migrating->migration;
+    partition_on_shard(migration->shard, begin, migrating);
+    kv_conn_push_wake(migration->conn);
+    while (migration->has_begun && !migration->is_back &&
+           skein_wait(&migration->wake, SKEIN_NEVER) == 0)
+        continue;
+    skein_shield(true);
+    if (migration->has_begun && !migration->is_back)
+        partition_on_shard(migration->shard, cancel, migration);
+    partition_on_shard(migration->shard, join, migration);
+    migration->conn->listener_migration = NULL;
+    if (migration->listens)
+        kv_migration_take_back_pushes(migration);
+    skein_shield(false);
+}
+
+int
+kv_conn_migrate(struct kv_conn *conn)
+{
+    struct kv_server *server = conn->server;
+    /* A push that is being sent ends first, and no other begins. */
+    int rc = kv_conn_push_pause(conn, skein_deadline_in(server->options.send_timeout_ns));
+    if (rc == 0)
+        rc = release_stream(conn);
+    /* That has suspended, and a recall meanwhile did not count for this migration. */
+    conn->was_busy = true;
+    bool leaves = rc == 0 && kv_conn_may_migrate(conn), listens = conn->subscriber != NULL;
+    conn->was_busy = false;
+    conn->plain_count = leaves && !listens ? KV_MIGRATION_READS_MIN : 0;
+    if (!leaves) {
+        kv_conn_push_resume(conn);
+        return rc < 0 ? rc : 1;
+    }
+    struct migrating *migrating = prepare(conn, listens);
+    struct kv_migration *migration = &migrating->migration;
+    server->query_bytes -= query_bytes_of(conn);
+    move_input(&migration->copy, conn);
+    skein_assert(query_bytes_of(conn) == 0 && !conn->out.data && !conn->ahead.data);
+    conn->is_migrated = true;
+    conn->receiving = listens;
+    conn->listener_migration = listens ? migration : NULL;
+    server->stats.migrations++;
+    await_return(migrating);
+    conn->is_migrated = conn->receiving = false;
+    move_input(conn, &migration->copy);
+    server->query_bytes += query_bytes_of(conn);
+    conn->closing |= migration->copy.closing;
+    if (conn->stream)
+        adopt_stream(conn);
+    kv_conn_push_resume(conn);
+    /* Without a fiber there it stays here until its next command. */
+    rc = migration->has_begun ? migration->status : 1;
+    conn->plain_count = migration->has_begun ? conn->plain_count : 0;
+    explicit_bzero(&migration->copy.user, sizeof(migration->copy.user));
+    mem_free(migrating);
+    return rc;
+}

@@ -1,0 +1,143 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A subscriber on another shard (conn_migrate.c). Its subscriptions and rules stay on shard 0,
+ * which fills its outbox as ever. A push forwarder takes all outboxes for one shard there in a
+ * single call, and that shard encrypts and sends them. Any input ends the migration, so the copy
+ * executes no command.
+ *
+ *   the connection's outbox --> in_transit --> arrived --> the copy's outbox --> socket
+ */
+#include "cluster/partition/node.h"
+#include "kv/server/conn.h"
+#include "skein/shard.h"
+
+struct trip {
+    struct skein_list migrations;
+    uint64_t outbox_bytes_max;
+};
+
+static void
+join_writers(struct wire_writer *first, struct wire_writer second)
+{
+    if (first->count == 0) {
+        wire_writer_deinit(first);
+        *first = second;
+        return;
+    }
+    wire_put_raw(first, second.data, second.count);
+    wire_writer_deinit(&second);
+}
+
+/* ---- the other shard ---- */
+
+static int64_t
+unload(void *arg)
+{
+    struct trip *trip = arg;
+    list_for_each (link, &trip->migrations) {
+        struct kv_migration *migration = LIST_ENTRY(link, struct kv_migration, push.link);
+        migration->copy.server->pubsub.outbox_bytes_max = trip->outbox_bytes_max;
+        join_writers(&migration->push.arrived, migration->push.in_transit);
+        /* The copy may not have begun yet, or have ended. */
+        if (migration->push.is_taking)
+            kv_conn_push_take(&migration->copy, &migration->push.arrived);
+    }
+    return 0;
+}
+
+int
+kv_conn_serve_listener(struct kv_conn *conn)
+{
+    struct kv_migration *migration = conn->migration;
+    int rc = conn_buffer_room(conn);
+    if (rc < 0 || (rc = kv_conn_push_open(conn)) < 0)
+        return rc;
+    migration->push.is_taking = true;
+    kv_conn_push_take(conn, &migration->push.arrived);
+    ssize_t n = conn->ahead.count
+                    ? (ssize_t)kv_conn_take_ahead(conn, conn->in, conn->in_capacity)
+                    : skein_stream_read(conn->stream, conn->in, conn->in_capacity, SKEIN_NEVER);
+    migration->push.is_taking = false;
+    if (n > 0) {
+        conn_buffer_received(conn, (size_t)n);
+        rc = kv_conn_push_pause(conn, skein_deadline_in(conn->server->options.send_timeout_ns));
+    }
+    migration->push.unsent = kv_conn_push_yield(conn);
+    kv_conn_push_close(conn);
+    return n > 0 ? rc : n < 0 ? (int)n : -SKEIN_EEOF;
+}
+
+/* ---- shard 0 ---- */
+
+static void
+make_trip(struct kv_push_forwarder *push_forwarder)
+{
+    struct trip trip;
+    struct skein_list *link;
+    list_init(&trip.migrations);
+    while ((link = list_pop_front(&push_forwarder->migrations))) {
+        struct kv_migration *migration = LIST_ENTRY(link, struct kv_migration, push.link);
+        skein_assert(migration->push.is_queued && !migration->push.is_carried &&
+                     migration->shard == push_forwarder->shard);
+        trip.outbox_bytes_max = migration->conn->server->pubsub.outbox_bytes_max;
+        migration->push.is_carried = true;
+        migration->push.in_transit = kv_conn_push_yield(migration->conn);
+        list_push_back(&trip.migrations, link);
+    }
+    partition_on_shard(push_forwarder->shard, unload, &trip);
+    while ((link = list_pop_front(&trip.migrations))) {
+        struct kv_migration *migration = LIST_ENTRY(link, struct kv_migration, push.link);
+        skein_assert(migration->push.is_carried);
+        migration->push.is_carried = migration->push.is_queued = false;
+        skein_wake_one(&migration->wake);
+        kv_conn_push_wake(migration->conn);
+    }
+}
+
+static void
+push_forwarder_main(void *arg)
+{
+    struct kv_push_forwarder *push_forwarder = arg;
+    while (!list_is_empty(&push_forwarder->migrations) ||
+           skein_wait(&push_forwarder->wake, SKEIN_NEVER) == 0)
+        if (!list_is_empty(&push_forwarder->migrations))
+            make_trip(push_forwarder);
+    push_forwarder->is_running = false;
+}
+
+void
+kv_push_forwarder_start(struct kv_server *server, unsigned shard)
+{
+    struct kv_push_forwarder *push_forwarder = &server->push_forwarders[shard - 1];
+    *push_forwarder = (struct kv_push_forwarder){.shard = shard};
+    list_init(&push_forwarder->migrations);
+    skein_waitq_init(&push_forwarder->wake);
+    push_forwarder->is_running = skein_spawn(&server->scope, "courier", push_forwarder_main,
+                                             push_forwarder, SKEIN_STACK_SMALL) == 0;
+}
+
+void
+kv_migration_forward(struct kv_migration *migration)
+{
+    struct kv_push_forwarder *push_forwarder =
+        &migration->conn->server->push_forwarders[migration->shard - 1];
+    skein_assert(migration->listens && push_forwarder->shard == migration->shard);
+    if (migration->push.is_queued)
+        return;
+    migration->push.is_queued = true;
+    list_push_back(&push_forwarder->migrations, &migration->push.link);
+    skein_wake_one(&push_forwarder->wake);
+}
+
+void
+kv_migration_take_back_pushes(struct kv_migration *migration)
+{
+    struct kv_conn *conn = migration->conn;
+    while (migration->push.is_carried)
+        (void)!skein_wait(&migration->wake, SKEIN_NEVER);
+    if (migration->push.is_queued)
+        list_remove(&migration->push.link);
+    join_writers(&migration->push.unsent, migration->push.arrived);
+    join_writers(&migration->push.unsent, kv_conn_push_yield(conn));
+    kv_conn_push_take(conn, &migration->push.unsent);
+}

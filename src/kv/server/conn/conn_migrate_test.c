@@ -1,0 +1,292 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: a migration tells the other shard what it must know, ends without losing a command, and
+ * brings a subscriber's messages back in order. The worker's side runs on this shard.
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "core/internal.h"
+#include "kv/server/conn.h"
+#include "kv/server/shortage.h"
+#include "tests/support/server_fake.h"
+
+#define EXPECT(condition) CHECK(&fake->check, condition)
+#define MIB (UINT64_C(1) << 20)
+#define SHA1_OF_RETURN_1 "e0e1f9fabfc9d4800c877a703b823ac0578ff8db"
+
+/* A connection whose copy gets no fiber stays where it is, and is not tried again at once. */
+static void
+refused_migration(struct fake *fake)
+{
+    struct kv_server *server = fake->server, *worker = fake_add_worker(fake);
+    struct kv_shortage shortage = {8 * MIB};
+    int handle = fake_connect(fake);
+    struct kv_conn *conn = fake_newest_conn(fake, handle);
+    uint32_t fiber_count_max = shard_self()->fiber_count_max;
+    server->options.shortage = &shortage;
+    kv_server_recall(server);
+    conn->plain_count = 100;
+    conn->was_busy = true;
+    shard_self()->fiber_count_max = 0;
+    EXPECT(fake_answers(handle, "get a\r\n", "$1\r\na"));
+    EXPECT(fake_answers(handle, "get b\r\n", "$1\r\nb"));
+    EXPECT(server->stats.migrations == 1 && conn->plain_count < 16);
+    EXPECT(shortage.allowance_bytes == 4 * MIB);
+    EXPECT(worker->edition.known == fake->edition.machine && worker->root_is_extended);
+    EXPECT(worker->scripts_recall_count == server->recall_count);
+    shard_self()->fiber_count_max = fiber_count_max;
+    server->options.shortage = NULL;
+    skein_close(handle);
+}
+
+/* A long pipeline counts as several reads, unless it has a command that needs shard 0. */
+static void
+long_pipelines(struct fake *fake)
+{
+    int handle = fake_connect(fake);
+    struct kv_conn *conn = fake_newest_conn(fake, handle);
+    for (int needs_home = 0; needs_home < 2; needs_home++) {
+        struct wire_writer out = {0};
+        wire_put_raw(&out, needs_home ? "echo a\r\n" : "ping a\r\n", 8);
+        for (unsigned i = 1; i < 3 * KV_MIGRATION_COMMANDS_PER_READ; i++)
+            wire_put_raw(&out, "ping\r\n", 6);
+        uint64_t command_count = conn->commands + out.count / 6, deadline_ns = fake_soon();
+        conn->plain_count = 1;
+        EXPECT(skein_socket_send(handle, out.data, out.count, deadline_ns) == 0);
+        while ((conn->commands < command_count || conn->executing) && skein_now_ns() < deadline_ns)
+            skein_sleep(skein_deadline_in(100000));
+        EXPECT(conn->plain_count == (needs_home ? 1 : 5));
+        wire_writer_deinit(&out);
+    }
+    skein_close(handle);
+}
+
+/* Releasing the socket suspends. A connection leaves even if the others have stopped waiting
+ * meanwhile, but not if it has to stay for another reason. */
+static void
+second_look(struct fake *fake)
+{
+    struct kv_conn conn = {.server = fake->server, .plain_count = 16, .asking = true};
+    uint32_t fiber_count_max = shard_self()->fiber_count_max;
+    fake_add_worker(fake);
+    conn.stream = skein_stream_from_socket(fake_connect(fake));
+    EXPECT(skein_stream_write(conn.stream, "ping\r\n", 6, fake_soon()) == 0);
+    EXPECT(skein_stream_read(conn.stream, (char[7]){0}, 7, fake_soon()) > 0);
+    EXPECT(kv_conn_migrate(&conn) == 1 && conn.plain_count == 0 && !conn.sending);
+    conn.asking = false;
+    conn.plain_count = 16;
+    shard_self()->fiber_count_max = 0;
+    EXPECT(kv_conn_migrate(&conn) == 1 && fake->server->stats.migrations == 1);
+    shard_self()->fiber_count_max = fiber_count_max;
+    skein_stream_close(conn.stream);
+    conn_buffer_deinit(&conn);
+}
+
+/* A migration whose copy has a pipe in place of a socket. */
+struct stay {
+    struct kv_migration migration;
+    struct kv_conn conn;
+    struct skein_stream *client;
+};
+
+static struct kv_conn *
+begin_stay(struct fake *fake, struct stay *stay, const char *input)
+{
+    struct kv_server *worker =
+        fake->server->worker_count ? fake->server->workers[0] : fake_add_worker(fake);
+    struct kv_conn *copy = &stay->migration.copy;
+    struct skein_stream *ends[2];
+    EXPECT(skein_stream_pipe(ends, 0) == 0);
+    worker->options = fake->server->options;
+    worker->options.is_member = true;
+    worker->edition.known = fake->edition.machine;
+    *stay =
+        (struct stay){{&stay->conn, 1, .until_ns = SKEIN_NEVER}, {.server = fake->server}, ends[1]};
+    *copy = (struct kv_conn){.server = worker, .stream = ends[0], .migration = &stay->migration};
+    copy->user.preset = KV_PRESET_ADMIN;
+    copy->plain_count = 16;
+    copy->active_ns = skein_now_ns();
+    kv_resp_init(&copy->parser, MIB);
+    skein_scope_init(&copy->scope);
+    skein_waitq_init(&stay->migration.wake);
+    list_push_back(&worker->conns, &copy->link);
+    EXPECT(!input[0] || skein_stream_write(stay->client, input, strlen(input), fake_soon()) == 0);
+    return copy;
+}
+
+static void
+end_stay(struct stay *stay)
+{
+    struct kv_conn *copy = &stay->migration.copy;
+    list_remove(&copy->link);
+    kv_conn_push_close(&stay->conn);
+    conn_buffer_deinit(copy);
+    kv_resp_deinit(&copy->parser);
+    skein_stream_close(copy->stream);
+    skein_stream_close(stay->client);
+}
+
+static bool
+is(struct kv_arg arg, const char *text)
+{
+    return arg.count == strlen(text) && memcmp(arg.data, text, arg.count) == 0;
+}
+
+/* A cached script needs no call to shard 0. If it lacks room, shard 0 gets it as it was sent. */
+static void
+scripts(struct fake *fake)
+{
+    struct stay stay;
+    struct kv_conn *copy = begin_stay(fake, &stay, "eval 'return 1' 0\r\n");
+    char digest[KV_SHA1_DIGITS + 1];
+    kv_scripts_add(&copy->server->scripts, (struct kv_arg){(const uint8_t *)"return 1", 8}, digest);
+    EXPECT(kv_conn_serve_migration(copy) == 0 && copy->is_parsed);
+    end_stay(&stay);
+    copy = begin_stay(fake, &stay, "evalsha " SHA1_OF_RETURN_1 " 0\r\n");
+    EXPECT(kv_conn_serve_migration(copy) == 0 && copy->is_parsed);
+    EXPECT(is(copy->parser.argv[0], "evalsha") && is(copy->parser.argv[1], SHA1_OF_RETURN_1));
+    end_stay(&stay);
+}
+
+static void
+expire_migration(void *arg)
+{
+    struct stay *stay = arg;
+    char reply[8];
+    skein_assert(skein_stream_read(stay->client, reply, sizeof(reply), fake_soon()) > 0);
+    stay->migration.until_ns = 0;
+    skein_assert(skein_stream_write(stay->client, "ping\r\n", 6, fake_soon()) == 0);
+}
+
+/* After its time a connection is migrated again only if it had company, and after a recall never.
+ */
+static void
+endings(struct fake *fake)
+{
+    struct stay stay;
+    struct skein_scope scope;
+    for (uint32_t other_count = 0; other_count < 2; other_count++) {
+        struct kv_conn *copy = begin_stay(fake, &stay, "ping\r\n");
+        copy->server->waiting_count = other_count;
+        skein_scope_init(&scope);
+        EXPECT(skein_spawn(&scope, "client", expire_migration, &stay, SKEIN_STACK_SMALL) == 0);
+        EXPECT(kv_conn_serve_migration(copy) == 0 && copy->was_busy == other_count);
+        skein_scope_join(&scope);
+        copy->server->waiting_count = 0;
+        end_stay(&stay);
+    }
+    struct kv_conn *copy = begin_stay(fake, &stay, "ping\r\n");
+    kv_server_recall(fake->server);
+    EXPECT(kv_conn_serve_migration(copy) == 0 && copy->plain_count == 0 && copy->commands == 0);
+    end_stay(&stay);
+}
+
+static struct wire_writer
+writer_of(const char *text)
+{
+    struct wire_writer out = {0};
+    wire_put_raw(&out, text, strlen(text));
+    return out;
+}
+
+static void
+push(struct stay *stay, const char *text)
+{
+    struct wire_writer message = writer_of(text);
+    kv_conn_push_take(&stay->conn, &message);
+}
+
+static void
+begin_listening(struct fake *fake, struct stay *stay, const char *input)
+{
+    begin_stay(fake, stay, input)->server->pubsub.outbox_bytes_max = MIB;
+    stay->migration.listens = stay->conn.is_migrated = true;
+    stay->conn.listener_migration = &stay->migration;
+    EXPECT(kv_conn_push_open(&stay->conn) == 0);
+}
+
+static bool
+comes_back_with(struct stay *stay, const char *wanted)
+{
+    stay->conn.listener_migration = NULL;
+    kv_migration_take_back_pushes(&stay->migration);
+    const struct wire_writer *outbox = &stay->conn.subscriber->outbox;
+    bool is_so = is((struct kv_arg){outbox->data, outbox->count}, wanted) &&
+                 list_is_empty(&stay->conn.server->push_forwarders[0].migrations);
+    end_stay(stay);
+    return is_so;
+}
+
+/* Messages may be at any stage of their way when the migration ends. */
+static void
+messages(struct fake *fake)
+{
+    struct stay stay;
+    char got[8];
+    begin_listening(fake, &stay, "");
+    kv_push_forwarder_start(fake->server, 1);
+    stay.migration.push.unsent = writer_of("1");
+    stay.migration.push.arrived = writer_of("2");
+    push(&stay, "3");
+    EXPECT(stay.migration.push.is_queued && comes_back_with(&stay, "123"));
+
+    for (int awaits_push_forwarder = 0; awaits_push_forwarder < 2; awaits_push_forwarder++) {
+        begin_listening(fake, &stay, "");
+        push(&stay, "1");
+        while (!stay.migration.push.is_carried)
+            skein_yield();
+        push(&stay, "2");
+        for (int i = 0; awaits_push_forwarder && i < 10; i++)
+            skein_yield();
+        EXPECT(stay.migration.push.arrived.count == (awaits_push_forwarder ? 2 : 0));
+        EXPECT(comes_back_with(&stay, "12"));
+    }
+
+    /* The copy sends what has arrived before it began. */
+    begin_listening(fake, &stay, "");
+    stay.migration.push.arrived = writer_of("1");
+    EXPECT(skein_stream_shutdown(stay.client, fake_soon()) == 0);
+    EXPECT(kv_conn_serve_listener(&stay.migration.copy) == -SKEIN_EEOF);
+    EXPECT(stay.migration.push.arrived.count == 0);
+    EXPECT(stay.migration.push.unsent.count == 1 ||
+           skein_stream_read(stay.client, got, sizeof(got), fake_soon()) == 1);
+    wire_writer_deinit(&stay.migration.push.unsent);
+    end_stay(&stay);
+}
+
+/* SCRIPT KILL looks at the replica, and at the transactions of every shard. */
+static void
+script_kill(struct fake *fake)
+{
+    struct kv_server *servers[] = {fake->server, fake_add_worker(fake)};
+    int handle = fake_connect(fake);
+    EXPECT(fake_answers(handle, "script kill\r\n", "-NOTBUSY") && fake->called_shard == 1);
+    for (size_t i = 0; i < BASE_COUNT_OF(servers); i++) {
+        servers[i]->txn.paused_count = 1;
+        EXPECT(fake_answers(handle, "script kill\r\n", "+OK"));
+        servers[i]->txn.paused_count = 0;
+    }
+    fake->runs_script = true;
+    EXPECT(fake_answers(handle, "script kill\r\n", "+OK"));
+    skein_close(handle);
+}
+
+static void
+migrating(void **state)
+{
+    static void (*const bodies[])(struct fake * fake) = {
+        refused_migration, long_pipelines, second_look, scripts, endings, messages, script_kill};
+    for (size_t i = 0; i < BASE_COUNT_OF(bodies); i++)
+        assert_int_equal(fake_run(bodies[i], NULL), 0);
+}
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(migrating)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

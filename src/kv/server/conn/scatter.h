@@ -1,0 +1,50 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_SCATTER_H
+#define KV_SCATTER_H
+
+#include "kv/server/conn.h"
+#include "kv/server/submit.h"
+
+/*
+ * A command for several partitions (enum kv_scatter, kv/command/command.h). conn_scatter.c divides
+ * it, and conn_scatter_reply.c makes one reply of those of its pieces.
+ *
+ * The pieces are a transaction's (kv/server/txn.h). Only SCAN's, and all while the cluster has no
+ * transactions, are submitted each for itself. Such a piece whose partition was split meanwhile
+ * keeps the status -SKEIN_EMOVED, and is replaced by further pieces.
+ *
+ * SCAN's cursor is a number of a root group, times 2^48, plus a hash. Without a map it visits one
+ * group after another. With a map it visits all partitions in step, in the order of the hash, so
+ * that no split disturbs it; its group is then the last.
+ */
+struct kv_spreading {
+    struct kv_conn *conn;
+    const struct kv_command *command;
+    const struct kv_arg *argv;
+    uint32_t argc;
+    uint64_t session, sequence;
+    struct kv_context context;
+    const struct kv_layout *layout; /* of a transaction; NULL: the server's, as it changes */
+    struct kv_call *calls;
+    size_t count, capacity;
+    uint32_t *call_of; /* for each argument that is a key: 1 + the number of its call */
+    bool is_partitioned;
+    uint32_t cursor_group, group_count;
+};
+
+static inline bool
+kv_scatter_counts(const struct kv_call *call)
+{
+    return call->call.status != -SKEIN_EMOVED;
+}
+
+/* kv_scatter_is_refused - whether it is an MSET that the machine refuses as a whole. */
+bool kv_scatter_is_refused(const struct kv_limits *limits, const struct kv_command *command,
+                           const struct kv_arg *argv, uint32_t argc);
+/* kv_scatter_divide - make the calls, each a batch of one command. 0 or -SKEIN_ENOMEM. */
+int kv_scatter_divide(struct kv_spreading *scatter) SKEIN_MUST_CHECK;
+/* kv_scatter_reply - append the reply. Every call that counts has succeeded. */
+void kv_scatter_reply(struct kv_spreading *scatter, struct wire_writer *out);
+void kv_scatter_deinit(struct kv_spreading *scatter);
+
+#endif

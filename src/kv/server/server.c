@@ -1,0 +1,428 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/server/server.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "skein/fiber.h"
+#include "skein/file.h"
+#include "skein/socket.h"
+#include "kv/command/edition.h"
+#include "kv/lua/vm.h"
+#include "kv/machine/machine.h"
+#include "kv/server/blocking.h"
+#include "kv/server/conn.h"
+#include "net/addr.h"
+#include "net/listen.h"
+#include "obs/log.h"
+#include "skein/error.h"
+
+#define BACKLOG 1024
+#define MS_NS UINT64_C(1000000)
+#define SECOND_NS UINT64_C(1000000000)
+#define REFUSE_NS (100 * MS_NS)
+
+static void
+refuse(struct kv_server *server, struct skein_stream *stream, bool tls, const char *text)
+{
+    server->stats.rejected++;
+    /* Telling a TLS client why would cost a handshake. */
+    int rc = tls ? 0 : skein_stream_write(stream, text, strlen(text), skein_deadline_in(REFUSE_NS));
+    if (rc < 0)
+        obs_log(OBS_DEBUG, "kv", "client refused unheard", "error=%s", skein_error_name(rc));
+    skein_stream_close(stream);
+    skein_acceptor_release(kv_server_acceptor(server, tls));
+}
+
+static void
+welcome(struct kv_server *server, struct skein_stream *stream, bool tls,
+        const struct skein_addr *peer)
+{
+    uint32_t count = server->conn_count - server->access.leaving_count;
+    bool full =
+        count >= server->options.client_count_max ||
+        (server->options.client_descriptors_max && count >= server->options.client_descriptors_max);
+    if (full && !kv_access_drop_unauthenticated(server)) {
+        refuse(server, stream, tls, "-ERR max number of clients reached\r\n");
+        return;
+    }
+    int rc = kv_conn_open(server, stream, tls, peer);
+    if (rc < 0) {
+        obs_log(OBS_WARN, "kv", "client refused", "error=%s", skein_error_name(rc));
+        refuse(server, stream, tls, "-ERR this node cannot serve more clients\r\n");
+        return;
+    }
+    server->stats.connections++;
+}
+
+static void
+accept_clients(struct kv_server *server, bool tls)
+{
+    struct skein_acceptor *acceptor = kv_server_acceptor(server, tls);
+    struct skein_addr peer;
+    int handle;
+    while ((handle = skein_acceptor_accept(acceptor, &peer, SKEIN_NEVER)) >= 0) {
+        if (!server->stopping) {
+            welcome(server, skein_stream_from_socket(handle), tls, &peer);
+            continue;
+        }
+        /* It came before the cancellation did. */
+        skein_acceptor_release(acceptor);
+        skein_close(handle);
+    }
+    if (handle != -SKEIN_ECANCELED)
+        obs_log(OBS_ERROR, "kv", "no more clients are accepted", "error=%s",
+                skein_error_name(handle));
+}
+
+static void
+listener_main(void *server)
+{
+    accept_clients(server, false);
+}
+
+static void
+tls_listener_main(void *server)
+{
+    accept_clients(server, true);
+}
+
+/* As in Redis, a client that waits for messages, a blocking command or a pause is not idle. */
+static void
+close_idle_conns(struct kv_server *server)
+{
+    uint64_t now_ns = skein_now_ns();
+    if (server->pause.held_count > 0)
+        return;
+    list_for_each (link, &server->conns) {
+        struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
+        bool listens =
+            conn->subscriber && (conn->subscriber->monitors || kv_conn_subscriptions(conn));
+        if (conn->receiving && !conn->block && !listens &&
+            now_ns > conn->active_ns + server->options.idle_ns)
+            kv_conn_end(conn);
+    }
+}
+
+/* TCP keepalive finds clients whose host has vanished. Accepted sockets inherit the options. */
+static void
+set_keepalive(int listener, uint64_t timeout_ns)
+{
+    int64_t timeout_s = (int64_t)(timeout_ns / SECOND_NS);
+    const struct skein_socket_option options[] = {
+        {SKEIN_SOCKET_KEEPALIVE_IDLE_S, timeout_s / 2 > 1 ? timeout_s / 2 : 1},
+        {SKEIN_SOCKET_KEEPALIVE_INTERVAL_S, timeout_s / 6 > 1 ? timeout_s / 6 : 1},
+        {SKEIN_SOCKET_USER_TIMEOUT_MS, (int64_t)(timeout_ns / MS_NS)},
+        {SKEIN_SOCKET_KEEPALIVE, timeout_ns > 0}};
+    for (size_t i = 0; i < BASE_COUNT_OF(options) && listener >= 0; i++) {
+        int rc = skein_net_set(listener, options[i].name, options[i].value);
+        if (rc < 0)
+            obs_log(OBS_WARN, "kv", "cannot set TCP keepalive", "error=%s", skein_error_name(rc));
+    }
+}
+
+/* It also applies the options that have changed, for which kv_node_update wakes it. */
+static void
+reaper_main(void *arg)
+{
+    struct kv_server *server = arg;
+    uint64_t sweep_ns = 0, keepalive_ns = server->options.keepalive_ns;
+    skein_shield(true);
+    for (;;) {
+        struct skein_list *link;
+        while ((link = list_pop_front(&server->done))) {
+            struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
+            skein_scope_join(&conn->scope);
+            mem_free(conn);
+        }
+        if (list_is_empty(&server->conns))
+            skein_wake_all(&server->empty_q);
+        if (server->reaper_ends)
+            return;
+        if (keepalive_ns != server->options.keepalive_ns) {
+            keepalive_ns = server->options.keepalive_ns;
+            set_keepalive(server->acceptor.listener, keepalive_ns);
+            set_keepalive(server->tls_acceptor.listener, keepalive_ns);
+            continue; /* that has suspended, and may have missed a wake-up */
+        }
+        if (server->options.idle_ns && skein_now_ns() >= sweep_ns) {
+            close_idle_conns(server);
+            sweep_ns = skein_deadline_in(SECOND_NS);
+        }
+        int rc = skein_wait(&server->reaper_q, server->options.idle_ns ? sweep_ns : SKEIN_NEVER);
+        skein_assert(rc == 0 || rc == -SKEIN_ETIMEDOUT);
+    }
+}
+
+static void
+draw_run_id(struct kv_server *server)
+{
+    uint8_t id[20];
+    skein_entropy(id, sizeof(id));
+    for (size_t i = 0; i < sizeof(id); i++)
+        snprintf(server->run_id + 2 * i, 3, "%02x", id[i]);
+}
+
+static int
+begin_listening(struct kv_server *server, bool tls, char out_why[512])
+{
+    const struct skein_addr *wanted =
+        tls ? &server->options.access.tls_listen : &server->options.listen;
+    char text[NET_ADDR_TEXT_BYTES], fix[80];
+    net_addr_format(wanted, text);
+    int handle = net_listen(wanted, BACKLOG);
+    if (handle < 0) {
+        snprintf(fix, sizeof(fix), "; stop the program that has it, or choose another %s",
+                 tls ? "--tls-listen" : "--listen");
+        snprintf(out_why, 512, "cannot listen for clients on %s: %s%s", text,
+                 skein_error_text(handle), handle == -EADDRINUSE ? fix : "");
+        return handle;
+    }
+    if (server->options.keepalive_ns)
+        set_keepalive(handle, server->options.keepalive_ns);
+    skein_acceptor_init(kv_server_acceptor(server, tls), handle, UINT32_MAX);
+    int rc = skein_socket_local_addr(handle, tls ? &server->tls_addr : &server->addr);
+    if (rc < 0)
+        snprintf(out_why, 512, "cannot read the address of the socket on %s: %s", text,
+                 skein_error_text(rc));
+    return rc;
+}
+
+static int
+start(struct kv_server *server, char out_why[512])
+{
+    bool plain = !server->options.access.tls_only;
+    server->acceptor.listener = server->tls_acceptor.listener = -1;
+    int rc = kv_access_open(server, out_why);
+    if (rc == 0 && plain)
+        rc = begin_listening(server, false, out_why);
+    if (rc == 0 && server->access.tls)
+        rc = begin_listening(server, true, out_why);
+    if (rc < 0)
+        return rc;
+    if (!plain)
+        server->addr = server->tls_addr;
+    return server->options.deferred ? 0 : kv_server_accept(server, out_why);
+}
+
+int
+kv_server_accept(struct kv_server *server, char out_why[512])
+{
+    int rc = skein_spawn(&server->scope, "reaper", reaper_main, server, SKEIN_STACK_SMALL);
+    if (rc == 0 && !server->options.access.tls_only)
+        rc = skein_spawn(&server->scope, "listener", listener_main, server, SKEIN_STACK_SMALL);
+    if (rc == 0 && server->access.tls)
+        rc = skein_spawn(&server->scope, "tls-listener", tls_listener_main, server,
+                         SKEIN_STACK_SMALL);
+    if (rc < 0)
+        snprintf(out_why, 512, "cannot start serving clients: %s", skein_error_text(rc));
+    return rc;
+}
+
+static void
+end_fibers(struct kv_server *server)
+{
+    server->reaper_ends = true;
+    skein_wake_all(&server->reaper_q);
+    skein_scope_cancel(&server->scope);
+    skein_scope_join(&server->scope);
+    if (server->acceptor.listener >= 0)
+        skein_close(server->acceptor.listener);
+    if (server->tls_acceptor.listener >= 0)
+        skein_close(server->tls_acceptor.listener);
+    kv_access_close(server);
+}
+
+struct kv_server *
+kv_server_create(const struct kv_server_options *options)
+{
+    struct kv_server *server = mem_zalloc(sizeof(*server));
+    server->options = *options;
+    server->group_count = options->group_count ? options->group_count : 1;
+    skein_assert(server->group_count <= KV_GROUPS_MAX);
+    server->layout = kv_layout_of_groups(server->group_count);
+    if (!options->replica)
+        server->group_count = 0;
+    server->edition.known = KV_EDITION_TYPES; /* a map needs it */
+    server->opened_ns = skein_now_ns();
+    skein_scope_init(&server->scope);
+    skein_waitq_init(&server->reaper_q);
+    skein_waitq_init(&server->empty_q);
+    skein_waitq_init(&server->evicted_q);
+    skein_waitq_init(&server->pause.ended);
+    skein_waitq_init(&server->follower.wanted);
+    skein_waitq_init(&server->follower.ended);
+    skein_scope_init(&server->follower.polls);
+    list_init(&server->conns);
+    list_init(&server->done);
+    list_init(&server->slowlog.entries);
+    draw_run_id(server);
+    kv_tracking_init(server);
+    kv_txn_init(server);
+    kv_combiner_init(&server->combiner);
+    kv_server_metrics_open(server);
+    return server;
+}
+
+void
+kv_server_free(struct kv_server *server)
+{
+    skein_assert(server->conn_count == 0 && list_is_empty(&server->conns) &&
+                 list_is_empty(&server->done));
+    skein_assert(server->query_bytes == 0 && server->reply_bytes == 0 &&
+                 server->pubsub.outbox_bytes == 0);
+    skein_assert(server->waiting_count == 0 && server->blocked_count == 0 &&
+                 server->caller_count == 0);
+    skein_assert(!server->follower.is_running && !server->follower.streams &&
+                 !server->tracking.table);
+    skein_assert(server->acceptor.live_count == 0 && server->tls_acceptor.live_count == 0);
+    /* The keyspaces outlive the server, and must not call it any more. */
+    for (uint32_t i = 0; !server->layout->epoch && i < server->group_count; i++)
+        skein_assert(kv_machine_keys(replica_machine(kv_server_group(server, i)))->listener.owner !=
+                     server);
+    kv_combiner_deinit(&server->combiner);
+    if (server->options.on_close)
+        server->options.on_close(server->options.owner);
+    for (uint32_t i = 0; i < KV_SERVER_BATCHES_MAX; i++)
+        wire_writer_deinit(&server->batches[i].data);
+    while (server->spare_count > 0)
+        mem_free(server->spares[--server->spare_count]);
+    mem_free(server->far.sessions);
+    kv_scripts_clear(&server->scripts);
+    kv_slowlog_trim(&server->slowlog, 0);
+    skein_assert(list_is_empty(&server->slowlog.entries));
+    kv_txn_deinit(server);
+    kv_layout_unref(server->layout);
+    kv_server_metrics_close(server);
+    mem_free(server);
+}
+
+int
+kv_server_open(struct kv_server **out_server, const struct kv_server_options *options,
+               char out_why[512])
+{
+    struct kv_server *server = kv_server_create(options);
+    int rc = start(server, out_why);
+    if (rc < 0) {
+        end_fibers(server);
+        kv_server_free(server);
+        return rc;
+    }
+    uint32_t node =
+        (uint32_t)kv_keyspace_hash((struct kv_arg){(const uint8_t *)server->run_id, 40});
+    for (uint32_t i = 0; i < server->group_count; i++)
+        server->blocking[i] =
+            kv_blocking_open(kv_machine_keys(replica_machine(kv_server_group(server, i))), node);
+    server->far.node = ~node;
+    server->pubsub.outbox_bytes_max = KV_PUBSUB_OUTBOX_BYTES;
+    server->pubsub.event_mask = options->event_mask;
+    kv_notify_attach(server);
+    *out_server = server;
+    return 0;
+}
+
+struct skein_acceptor *
+kv_server_acceptor(struct kv_server *server, bool tls)
+{
+    return tls ? &server->tls_acceptor : &server->acceptor;
+}
+
+struct replica *
+kv_server_group(const struct kv_server *server, uint32_t group)
+{
+    struct replica *replica = server->options.replica;
+    skein_assert(group < server->group_count);
+    return server->group_count > 1 ? replica_group(replica, group) : replica;
+}
+
+static void
+cancel_conns(struct kv_server *server, bool all)
+{
+    skein_assert(server->stopping); /* or new clients would follow */
+    list_for_each (link, &server->conns) {
+        struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
+        if (all || conn->receiving)
+            skein_scope_cancel(&conn->scope);
+    }
+}
+
+static void
+wait_empty(struct kv_server *server, uint64_t deadline_ns)
+{
+    while (!list_is_empty(&server->conns) || server->caller_count > 0)
+        if (skein_wait(&server->empty_q, deadline_ns) < 0)
+            return;
+}
+
+void
+kv_server_stop_accepting(struct kv_server *server)
+{
+    if (server->stopping)
+        return;
+    server->stopping = true;
+    kv_server_recall(server);
+    skein_scope_cancel(&server->scope);
+    cancel_conns(server, false);
+}
+
+void
+kv_server_stop(struct kv_server *server, uint64_t deadline_ns)
+{
+    if (!server)
+        return;
+    skein_shield(true);
+    kv_server_stop_accepting(server);
+    wait_empty(server, deadline_ns);
+    if (!list_is_empty(&server->conns))
+        obs_log(OBS_WARN, "kv", "clients cut off", "clients=%u", server->conn_count);
+    cancel_conns(server, true);
+    wait_empty(server, SKEIN_NEVER);
+    skein_assert(list_is_empty(&server->conns) && server->caller_count == 0);
+    end_fibers(server);
+    kv_server_close_workers(server);
+    for (uint32_t i = 0; i < server->group_count; i++)
+        kv_blocking_close(server->blocking[i]);
+    kv_lua_close(server->compiler);
+    kv_notify_detach(server);
+    kv_pubsub_deinit(&server->pubsub);
+    kv_sentinel_deinit(&server->sentinel);
+    mem_free(server->info_base);
+    kv_server_free(server);
+    skein_shield(false);
+}
+
+void
+kv_server_follow_map(struct kv_server *server, const struct partition_map *map)
+{
+    struct kv_layout *old = server->layout;
+    server->layout = kv_layout_of_map(map);
+    list_for_each (link, &server->conns)
+        kv_conn_follow_layout(LIST_ENTRY(link, struct kv_conn, link), old);
+    kv_follower_on_map(server, old->epoch);
+    kv_layout_unref(old);
+    kv_server_follow_editions(server);
+}
+
+void
+kv_server_count_command(struct kv_server *server, uint64_t now_ns)
+{
+    uint64_t second = now_ns / SECOND_NS;
+    if (second != server->second) {
+        server->stats.commands_last_second =
+            second == server->second + 1 ? server->second_commands : 0;
+        server->second = second;
+        server->second_commands = 0;
+    }
+    server->second_commands++;
+    server->stats.commands++;
+}
+
+uint64_t
+kv_server_commands_per_second(const struct kv_server *server, uint64_t now_ns)
+{
+    uint64_t second = now_ns / SECOND_NS;
+    if (second == server->second)
+        return server->stats.commands_last_second;
+    return second == server->second + 1 ? server->second_commands : 0;
+}

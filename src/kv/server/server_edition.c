@@ -1,0 +1,146 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The edition of commands that this node's clients may use (kv/command/edition.h). Each partition
+ * is a Raft group with its own edition, and may lie on data nodes that the root does not wait for.
+ * So a node with a partition map asks them all, until all have the newest edition. Editions never
+ * decrease, and a new partition inherits its parent's.
+ */
+#include "core/backoff.h"
+#include "kv/command/edition.h"
+#include "kv/machine/exec.h"
+#include "kv/server/server.h"
+#include "kv/server/submit.h"
+#include "resp/resp.h"
+#include "skein/shard.h"
+#include "skein/timer.h"
+
+#define ASK_NS UINT64_C(1000000000)
+/* A cluster that has just formed or been upgraded raises its edition within this time. */
+#define RAISED_NS UINT64_C(2500000000)
+#define PAUSE_NS_MIN UINT64_C(10000000)
+#define PAUSE_NS_MAX UINT64_C(1000000000)
+
+static uint32_t
+lowest_of_groups(const struct kv_server *server, uint32_t edition)
+{
+    for (uint32_t i = 0; i < server->group_count; i++) {
+        uint32_t one = replica_edition(kv_server_group(server, i)).machine;
+        edition = one < edition ? one : edition;
+    }
+    return edition;
+}
+
+uint32_t
+kv_server_edition(const struct kv_server *server)
+{
+    bool has_all = server->group_count && !server->layout->epoch;
+    return lowest_of_groups(server, has_all ? UINT32_MAX : server->edition.known);
+}
+
+bool
+kv_server_edition_comes(const struct kv_server *server, uint32_t edition)
+{
+    const struct replica *root = server->options.replica;
+    return !server->edition.has_older_leader && (!root || replica_edition_comes(root, edition));
+}
+
+/* Without a map, a node that has just started must first apply its log. */
+static bool
+lacks_txn(struct kv_server *server)
+{
+    if (!server->layout->epoch && server->group_count && !server->edition.lacks_txn)
+        server->edition.lacks_txn = kv_server_catch_up(server, ASK_NS) == 0;
+    return server->edition.lacks_txn && kv_server_edition(server) < KV_EDITION_TXN;
+}
+
+/* The wait may have run out while the root still missed a member. The partitions can raise their
+ * editions only from then on too, so it begins once more when the root has raised its own. */
+static void
+begin_wait(struct kv_server *server)
+{
+    const struct replica *root = server->options.replica;
+    bool is_raised = root && replica_edition(root).machine >= KV_EDITION_TXN;
+    if (server->edition.awaited_until_ns == 0 || is_raised != server->edition.is_root_raised)
+        server->edition.awaited_until_ns = skein_deadline_in(RAISED_NS);
+    server->edition.is_root_raised = is_raised;
+}
+
+/* In doubt it says yes: a partition refuses a transaction that it cannot read, but nothing would
+ * stop a command from running in pieces while other nodes promise that none does. */
+bool
+kv_server_transacts(struct kv_server *server)
+{
+    while (kv_server_edition(server) < KV_EDITION_TXN && lacks_txn(server)) {
+        begin_wait(server);
+        if (server->home || !kv_server_edition_comes(server, KV_EDITION_TXN) ||
+            skein_now_ns() >= server->edition.awaited_until_ns ||
+            skein_sleep(skein_deadline_in(PAUSE_NS_MIN)) < 0)
+            return false;
+    }
+    return true;
+}
+
+/* 0 if the partition has not answered. An older release replies with an error. */
+static uint32_t
+edition_in(const struct replica_call *call, bool *out_is_older)
+{
+    const struct bytes *reply = &call->reply;
+    int64_t edition = 0;
+    if (call->status < 0 || reply->count < 4)
+        return 0;
+    *out_is_older |= reply->data[0] != ':';
+    return kv_resp_integer(reply->data + 1, reply->count - 3, &edition) && edition > 0 &&
+                   edition <= UINT8_MAX
+               ? (uint32_t)edition
+               : 0;
+}
+
+static void
+ask_partitions(struct kv_server *server)
+{
+    static const uint8_t name = KV_INTERNAL_EDITION;
+    uint32_t count = server->layout->count, lowest = KV_EDITION;
+    struct kv_call *calls = mem_alloc(count * sizeof(*calls));
+    struct wire_writer out = {0};
+    kv_batch_begin(&out, &server->options.limits);
+    kv_batch_add(&out, &(struct kv_arg){&name, 1}, 1);
+    for (uint32_t i = 0; i < count; i++)
+        calls[i] = (struct kv_call){
+            .slots = server->layout->parts[i].slots,
+            .call = {.kind = REPLICA_READ, .command = bytes_copy(out.data, out.count)}};
+    wire_writer_deinit(&out);
+    kv_submit_all(server, calls, count, skein_deadline_in(ASK_NS));
+    server->edition.has_older_leader = server->edition.lacks_txn = false;
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t one = edition_in(&calls[i].call, &server->edition.has_older_leader);
+        lowest = one < lowest ? one : lowest;
+        /* The first edition is that of a partition which was recovered empty a moment ago. */
+        server->edition.lacks_txn |=
+            server->edition.has_older_leader || (one > 1 && one < KV_EDITION_TXN);
+        bytes_unref(&calls[i].call.command);
+        bytes_unref(&calls[i].call.reply);
+    }
+    mem_free(calls);
+    if (lowest > server->edition.known)
+        server->edition.known = lowest;
+}
+
+static void
+asker_main(void *arg)
+{
+    struct kv_server *server = arg;
+    struct backoff backoff = backoff_of(PAUSE_NS_MIN, PAUSE_NS_MAX);
+    while (server->edition.known < KV_EDITION && backoff_sleep(&backoff, SKEIN_NEVER) == 0)
+        ask_partitions(server);
+}
+
+void
+kv_server_follow_editions(struct kv_server *server)
+{
+    if (server->home || server->stopping || server->edition.is_followed)
+        return;
+    /* What the groups lacked when the cluster was new must not count until they are asked. */
+    server->edition.lacks_txn &= lowest_of_groups(server, UINT32_MAX) < KV_EDITION_TXN;
+    server->edition.is_followed =
+        skein_spawn(&server->scope, "editions", asker_main, server, SKEIN_STACK_SMALL) == 0;
+}

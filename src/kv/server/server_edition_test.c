@@ -1,0 +1,140 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: clients get the lowest edition of all partitions, and wait for transactions only once. */
+#include <string.h>
+
+#include "kv/command/edition.h"
+#include "kv/server/submit.h"
+#include "tests/support/clock_cases.h"
+
+static struct {
+    struct kv_server server;
+    uint16_t root_edition, caught_up_edition;
+    const char *replies[2]; /* NULL: the partition does not answer */
+    uint32_t call_count;
+} fake;
+
+static struct kv_server *const server = &fake.server;
+
+struct replica *
+kv_server_group(const struct kv_server *own, uint32_t group)
+{
+    return own->options.replica;
+}
+
+struct replica_edition
+replica_edition(const struct replica *replica)
+{
+    return (struct replica_edition){.machine = fake.root_edition};
+}
+
+bool
+replica_edition_comes(const struct replica *replica, uint32_t machine)
+{
+    return true;
+}
+
+int
+kv_server_catch_up(const struct kv_server *own, uint64_t timeout_ns)
+{
+    fake.call_count++;
+    fake.root_edition = fake.caught_up_edition;
+    return 0;
+}
+
+void
+kv_submit_all(struct kv_server *own, struct kv_call *calls, uint32_t count, uint64_t deadline_ns)
+{
+    fake.call_count++;
+    for (uint32_t i = 0; i < count; i++) {
+        const char *reply = fake.replies[i];
+        calls[i].call.status = reply ? 0 : -SKEIN_ENOLEADER;
+        calls[i].call.reply = bytes_borrow(reply, reply ? strlen(reply) : 0);
+    }
+}
+
+static void
+ask(const char *first, const char *second)
+{
+    fake.replies[0] = first;
+    fake.replies[1] = second;
+    server->layout->epoch = 1;
+    kv_server_follow_editions(server);
+    sleep_ms(2000);
+}
+
+static void
+answers(void)
+{
+    static const struct {
+        const char *reply;
+        uint32_t known;
+        bool has_older_leader, lacks_txn;
+    } rows[] = {{"-ERR unknown\r\n", 3, true, true},
+                {NULL, 3, false, false},
+                {":1\r\n", 3, false, false},
+                {":256\r\n", 3, false, false},
+                {":4\r\n", 4, false, true},
+                {NULL, 4, false, false},
+                {":255\r\n", KV_EDITION, false, false}};
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        ask(rows[i].reply, ":5\r\n");
+        EXPECT(kv_server_edition(server) == rows[i].known);
+        EXPECT(kv_server_edition_comes(server, KV_EDITION) == !rows[i].has_older_leader);
+        EXPECT(server->edition.lacks_txn == rows[i].lacks_txn);
+    }
+    fake.call_count = 0;
+    sleep_ms(5000);
+    EXPECT(fake.call_count == 0);
+}
+
+static void
+without_map(void)
+{
+    EXPECT(kv_server_transacts(server) && fake.call_count == 0);
+
+    /* The log of a node that has just started may raise the edition. */
+    fake.root_edition = KV_EDITION_TXN - 1;
+    fake.caught_up_edition = KV_EDITION_TXN;
+    EXPECT(kv_server_transacts(server) && fake.call_count == 1 && lap_ms() == 0);
+
+    /* What the root lacked at that time says nothing about the partitions of a later map. */
+    server->layout->epoch = 1;
+    kv_server_follow_editions(server);
+    EXPECT(kv_server_transacts(server) && lap_ms() == 0);
+}
+
+/* The wait begins once more when the root has raised its edition. */
+static void
+waiting(void)
+{
+    ask(":4\r\n", ":5\r\n");
+    lap_ms();
+    for (uint16_t edition = KV_EDITION_TXN - 1; edition <= KV_EDITION_TXN; edition++) {
+        fake.root_edition = edition;
+        EXPECT(!kv_server_transacts(server) && lap_ms() == 2500);
+        EXPECT(!kv_server_transacts(server) && lap_ms() == 0);
+    }
+}
+
+static void
+with_server(clock_case_fn *body)
+{
+    memset(&fake, 0, sizeof(fake));
+    fake.root_edition = KV_EDITION;
+    server->options.replica = (struct replica *)&fake;
+    server->group_count = 1;
+    server->edition.known = KV_EDITION_TYPES;
+    server->layout = kv_layout_of_groups(2);
+    skein_scope_init(&server->scope);
+    body();
+    skein_scope_cancel(&server->scope);
+    skein_scope_join(&server->scope);
+    kv_layout_unref(server->layout);
+}
+
+int
+main(void)
+{
+    static clock_case_fn *cases[] = {answers, without_map, waiting};
+    return CLOCK_CASES_RUN(cases, with_server);
+}

@@ -1,0 +1,161 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The servers on the other shards. They have no port, and serve the connections that shard 0
+ * migrates them (conn_migrate.c). Their metrics are their own, and a scrape sums them. */
+#include "cluster/partition/node.h"
+#include "kv/server/server.h"
+#include "skein/call.h"
+#include "skein/metrics.h"
+#include "skein/shard.h"
+
+static int64_t
+open_worker(void *arg)
+{
+    struct kv_server *home = arg;
+    const struct kv_server_options *given = &home->options;
+    struct kv_server *server = kv_server_create(
+        &(struct kv_server_options){.node = given->node,
+                                    .is_member = given->is_member,
+                                    .redis_mode = given->redis_mode,
+                                    .visit_part_replicas = given->visit_part_replicas,
+                                    .on_close = given->on_close,
+                                    .owner = given->owner,
+                                    .group_count = given->group_count,
+                                    .send_timeout_ns = given->send_timeout_ns,
+                                    .query_bytes_max = given->query_bytes_max});
+    server->home = home;
+    server->far.node = (uint32_t)skein_random();
+    server->recalls = &home->recall_count;
+    home->workers[skein_shard_index() - 1] = server;
+    return 0;
+}
+
+void
+kv_server_open_workers(struct kv_server *server)
+{
+    uint32_t count = skein_shard_count() - 1;
+    server->workers = mem_zalloc(count * sizeof(struct kv_server *));
+    server->push_forwarders = mem_zalloc(count * sizeof(*server->push_forwarders));
+    for (uint32_t i = 0; i < count; i++) {
+        partition_on_shard(i + 1, open_worker, server);
+        kv_push_forwarder_start(server, i + 1);
+    }
+    server->worker_count = count;
+}
+
+static int64_t
+close_worker(void *server)
+{
+    kv_server_free(server);
+    return 0;
+}
+
+void
+kv_server_close_workers(struct kv_server *server)
+{
+    for (uint32_t i = 0; i < server->worker_count; i++) {
+        skein_assert(!server->push_forwarders[i].is_running);
+        partition_on_shard(i + 1, close_worker, server->workers[i]);
+    }
+    mem_free(server->workers);
+    mem_free(server->push_forwarders);
+    skein_histogram_close(server->others.latency);
+    mem_free(server->others.data);
+    mem_free(server->others.command_stats);
+}
+
+void
+kv_server_recall(struct kv_server *server)
+{
+    atomic_fetch_add(&server->recall_count, 1);
+}
+
+struct gathering {
+    struct kv_server *worker;
+    struct kv_server_others sum;
+    struct kv_slowlog slowlog;
+};
+
+static void
+add_transactions(struct txn_stats *sum, const struct kv_server *server)
+{
+    const struct txn_stats *own = &server->txn.coordinator.stats;
+    sum->started += own->started;
+    sum->committed += own->committed;
+    sum->aborted += own->aborted;
+    sum->unknown += own->unknown;
+    sum->conflicts += own->conflicts;
+}
+
+struct txn_stats
+kv_server_transactions(const struct kv_server *server)
+{
+    struct txn_stats sum = server->others.transactions;
+    add_transactions(&sum, server);
+    return sum;
+}
+
+static int64_t
+add_worker(void *arg)
+{
+    struct gathering *gathering = arg;
+    struct kv_server *server = gathering->worker;
+    struct kv_server_others *sum = &gathering->sum;
+    sum->stats.commands += server->stats.commands;
+    sum->stats.batches += server->stats.batches;
+    sum->stats.failed_batches += server->stats.failed_batches;
+    sum->stats.protocol_errors += server->stats.protocol_errors;
+    sum->stats.input_bytes += server->stats.input_bytes;
+    sum->stats.output_bytes += server->stats.output_bytes;
+    sum->overflow_count += server->pubsub.overflow_count;
+    add_transactions(&sum->transactions, server);
+    sum->commands_per_second += kv_server_commands_per_second(server, skein_now_ns());
+    for (size_t i = 0; i < kv_data_command_count; i++)
+        sum->data[i] += server->metrics.data[i];
+    for (size_t i = 0; i < kv_local_command_count; i++)
+        sum->local[i] += server->metrics.local[i];
+    kv_stats_combine(sum->command_stats, &server->command_stats, 1);
+    kv_server_metrics_add_latencies(server, &sum->latency);
+    kv_slowlog_move(&gathering->slowlog, &server->slowlog);
+    return 0;
+}
+
+static void
+gather(struct kv_server *server, bool may_reuse)
+{
+    if (server->options.sum_part_replicas && server->layout->epoch) {
+        struct kv_machine_stats stats;
+        server->options.sum_part_replicas(server->options.owner, may_reuse, &stats);
+        server->part_replica_stats = stats;
+    }
+    if (server->worker_count == 0)
+        return;
+    struct gathering gathering = {
+        .sum.data =
+            mem_zalloc((kv_data_command_count + kv_local_command_count) * sizeof(uint64_t))};
+    gathering.sum.local = gathering.sum.data + kv_data_command_count;
+    gathering.sum.command_stats = mem_zalloc(sizeof(struct kv_command_stats));
+    list_init(&gathering.slowlog.entries);
+    kv_server_metrics_add_latencies(server, &gathering.sum.latency);
+    for (uint32_t i = 0; i < server->worker_count; i++) {
+        gathering.worker = server->workers[i];
+        partition_on_shard(i + 1, add_worker, &gathering);
+    }
+    skein_histogram_close(server->others.latency);
+    mem_free(server->others.data);
+    mem_free(server->others.command_stats);
+    server->others = gathering.sum;
+    kv_slowlog_move(&server->slowlog, &gathering.slowlog);
+    kv_slowlog_trim(&server->slowlog, server->options.slowlog.entries_max);
+}
+
+void
+kv_server_collect_stats(struct kv_server *server)
+{
+    gather(server, false);
+}
+
+void
+kv_server_collect_stats_cheaply(struct kv_server *server)
+{
+    gather(server, true);
+}

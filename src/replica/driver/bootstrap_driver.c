@@ -1,0 +1,228 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* bootstrap.h driven: gossip, the durable steps of a birth, and letting new disks in. */
+#include "core/backoff.h"
+#include "replica/control/edition_raise.h"
+#include "replica/driver/round.h"
+#include "replica/membership/indexes.h"
+#include "replica/peer/status_msg.h"
+#include "replica/peer/foreign_cluster.h"
+#include "replica/reconfig/members.h"
+#include "replica/recovery/startup.h"
+#include "replica/send/outbox.h"
+#include "skein/shard.h"
+#include "obs/log.h"
+#include "raft/confchange.h"
+#include "raft/quiesce.h"
+#include "replica/reconfig/hint.h"
+#include "replica/recovery/lost_quorum.h"
+#include "replica/membership/cluster_id.h"
+#include "replica/reconfig/member_change_groups.h"
+#include "replica/state/replica.h"
+#include "skein/error.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#define GOSSIP_NS_MIN (5 * UINT64_C(1000000))
+#define GOSSIP_UNINITIALIZED_NS (100 * UINT64_C(1000000))
+#define GOSSIP_JOINING_NS (500 * UINT64_C(1000000))
+
+static void
+tell(struct host *host, uint32_t node, bool join)
+{
+    struct bootstrap_message message;
+    struct wire_writer out = {0};
+    bootstrap_compose(&host->bootstrap, node, join, &message);
+    wire_put_u8(&out, ENVELOPE_BOOTSTRAP);
+    bootstrap_encode(&out, &message);
+    outbox_send_writer(host, node, &out);
+    wire_writer_deinit(&out);
+}
+
+static void
+tell_all(struct host *host, bool join)
+{
+    for (uint32_t i = 0; i < host->peer_count; i++)
+        if (!peer_at(host, i)->gone)
+            tell(host, peer_at(host, i)->node, join);
+}
+
+/* Durable first: from then on this disk is what it says it is. */
+static void
+finish_bootstrap(struct host *host, enum bootstrap_state state, const struct bootstrap_map *map)
+{
+    char why[512] = "";
+    struct identity next = host->identity;
+    next.state = state;
+    next.map = *map;
+    int rc = identity_write(host->data_dir, &next);
+    if (rc < 0) {
+        host_fail(host, rc, "%s/identity: cannot be written (%s)", host->data_dir,
+                  skein_error_name(rc));
+        return;
+    }
+    host->identity = next;
+    bootstrap_done(&host->bootstrap, state, map);
+    members_sync_peers(host);
+    obs_log(OBS_INFO, "replica", "born", "node=%u as=%s members=%u", host->options.node,
+            bootstrap_state_name(state), map->count);
+    rc = recover_start(host, why);
+    if (rc < 0)
+        host_fail(host, rc, "%s", why);
+}
+
+/*
+ * Where the log took this disk in is noted durably, so that one which was taken out again knows
+ * that, and one which only has to catch up so far does not take itself for removed.
+ */
+static void
+note_let_in(struct replica *replica)
+{
+    struct host *host = replica->host;
+    struct identity next = host->identity;
+    next.let_in_index = replica->applied_index;
+    int rc = identity_write(host->data_dir, &next);
+    if (rc < 0) /* the next process tries again */
+        obs_log(OBS_WARN, "replica", "identity cannot be written", "node=%u error=%s",
+                host->options.node, skein_error_name(rc));
+    host->identity.let_in_index = next.let_in_index;
+}
+
+static bool
+waits_for_a_group(const struct host *host)
+{
+    for (uint32_t i = 0; i < host->group_count; i++)
+        if (host->groups[i]->phase == REPLICA_JOINING)
+            return true;
+    return false;
+}
+
+void
+membership_turn(struct host *host, uint64_t now_ns)
+{
+    struct replica *replica = host->groups[0];
+    foreign_cluster_turn(host, now_ns);
+    if (bootstrap_may_decide(&host->bootstrap) && !foreign_cluster_awaits_members(host, now_ns) &&
+        host->failure == 0) {
+        uint8_t cluster[16];
+        struct bootstrap_map map;
+        cluster_id_draw(cluster);
+        bootstrap_draw_map(&host->bootstrap, cluster, &map);
+        finish_bootstrap(host, BOOTSTRAP_MEMBER, &map);
+        if (host->failure == 0)
+            tell_all(host, false);
+    }
+    if (host->identity.state == BOOTSTRAP_JOINING && replica->phase == REPLICA_RUNNING &&
+        !host->identity.let_in_index && replica->applied_index)
+        note_let_in(replica);
+    bool uninitialized = host->bootstrap.state == BOOTSTRAP_UNINITIALIZED;
+    bool joining = host->bootstrap.state == BOOTSTRAP_JOINING && waits_for_a_group(host) &&
+                   !replica->removal.stop_ns;
+    if (!uninitialized && !joining && !members_lonely(replica, now_ns) &&
+        !foreign_cluster_is_possible(host)) {
+        host->next_gossip_ns = SKEIN_NEVER;
+        return;
+    }
+    if (host->next_gossip_ns != SKEIN_NEVER && now_ns < host->next_gossip_ns)
+        return;
+    uint64_t pause_ns = uninitialized || foreign_cluster_holds_requests(host, now_ns)
+                            ? GOSSIP_UNINITIALIZED_NS
+                            : GOSSIP_JOINING_NS;
+    /* The replicas of a new partition start together, and its split waits until they have joined.
+     */
+    if (host->options.is_partition)
+        pause_ns = backoff_since(host->started_ns, GOSSIP_NS_MIN, pause_ns);
+    host->next_gossip_ns = now_ns + pause_ns;
+    /* The leader admits only a replica whose edition it has heard. */
+    if (joining && host->options.is_partition) {
+        host->status_msg.next_ns = 0;
+        status_msg_tick(host, now_ns);
+    }
+    tell_all(host, joining);
+}
+
+static bool
+answers(const struct replica *replica, uint64_t raft_id)
+{
+    struct raft_status status;
+    raft_status(replica->raft, &status);
+    const struct raft_peer_status *peer = raft_status_peer(&status, raft_id);
+    return peer && peer->recent_active;
+}
+
+/* The leader replaces a node's disk: the old one out, then the new one in, one change at a time. */
+static void
+let_in(struct replica *replica, uint64_t applicant)
+{
+    struct host *host = replica->host;
+    /* A group may sleep under the old disk, and takes the new one's beats for its leader's. */
+    uint64_t leader = replica->raft ? raft_leader(replica->raft) : RAFT_NONE;
+    if (leader != applicant && replica_raft_node(leader) == replica_raft_node(applicant))
+        replica_wake(replica);
+    if (!replica->raft || !replica_is_leader(replica) ||
+        raft_config_find(&replica->config, applicant) >= 0 ||
+        !edition_admits(replica, replica_raft_node(applicant)) ||
+        members_on_applicant(replica, applicant))
+        return;
+    int old = members_find(replica, replica_raft_node(applicant));
+    /* It was emptied just now, its number is given twice (twin.h), or the group has slept since. */
+    if (old >= 0 && answers(replica, replica->config.ids[old])) {
+        raft_wake_to_ask(replica->raft, replica->config.ids[old]);
+        replica_signal(replica);
+        return;
+    }
+    if (old >= 0 && replica->config.roles[old] == RAFT_LEARNER && witness_is(applicant))
+        return; /* the operator has to remove the learner first */
+    enum raft_change_type add =
+        witness_is(applicant) ? RAFT_CHANGE_ADD_WITNESS : RAFT_CHANGE_ADD_VOTER;
+    struct raft_conf_change change = {.v1 = true, .changes = {{add, applicant}}, .change_count = 1};
+    if (old >= 0)
+        change.changes[0] = (struct raft_change){RAFT_CHANGE_REMOVE, replica->config.ids[old]};
+    if (old >= 0 && replica->config.roles[old] == RAFT_LEARNER) {
+        /* Both at once, or it would be forgotten in between what it was. */
+        change.v1 = false;
+        change.changes[change.change_count++] =
+            (struct raft_change){RAFT_CHANGE_ADD_LEARNER, applicant};
+    }
+    uint64_t index, term;
+    int rc = raft_propose_config(replica->raft, &change, &index, &term);
+    replica_signal(replica);
+    obs_log(OBS_INFO, "replica", old >= 0 ? "old disk out" : "new disk in",
+            "node=%u of=%u result=%s", host->options.node, replica_raft_node(applicant),
+            rc < 0 ? skein_error_name(rc) : "proposed");
+}
+
+void
+membership_on_message(struct host *host, uint32_t from, struct bytes data)
+{
+    struct bootstrap_message message;
+    struct bootstrap_outcome outcome;
+    struct wire_reader in = wire_reader_of(data.data + 1, data.count - 1);
+    if (bootstrap_decode(&in, &message) < 0) {
+        host->counters.undecodable_dropped++;
+        return;
+    }
+    bootstrap_step(&host->bootstrap, from, &message, skein_random(), &outcome);
+    if (outcome.refused)
+        obs_log(OBS_ERROR, "replica", "peer is configured differently",
+                "node=%u from=%u why=\"its cluster name, its list of nodes or its number of groups "
+                "is another one\"",
+                host->options.node, from);
+    foreign_cluster_on_message(host, from, &message);
+    if (outcome.adopt)
+        finish_bootstrap(host, BOOTSTRAP_MEMBER, &outcome.map);
+    else if (outcome.join)
+        finish_bootstrap(host, BOOTSTRAP_JOINING, &outcome.map);
+    if (host->failure < 0)
+        return;
+    if (outcome.reply)
+        tell(host, from, false);
+    if (message.state != BOOTSTRAP_UNINITIALIZED)
+        hint_answer(host, from, message.join);
+    if (outcome.applicant)
+        lost_quorum_note(host, outcome.applicant);
+    for (uint32_t i = 0; outcome.applicant && i < host->group_count; i++)
+        let_in(host->groups[i], outcome.applicant);
+    if (bootstrap_may_decide(&host->bootstrap) || outcome.join)
+        driver_signal(host);
+}

@@ -1,0 +1,134 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_BOOTSTRAP_H
+#define REPLICA_BOOTSTRAP_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/bytes.h"
+#include "base/wire.h"
+#include "raft/raft.h"
+#include "replica/link.h"
+
+/*
+ * How a cluster is bootstrapped and how a new disk finds its place: a pure machine, messages in,
+ * decisions out. The argument for its safety is docs/design/0005-membership-of-disks.md.
+ *
+ *             every configured node heard uninitialized,            durable
+ *   UNINITIALIZED ---- and this is the lowest number ----> decide ----------> MEMBER
+ *      |  \---- a map that holds this incarnation -> adopt ----------> MEMBER
+ *      \------- a map that does not --------------> join  ----------> JOINING (stays so; the log's
+ *                                                                      configuration lets it in)
+ *
+ * Each message names its sender's incarnation and the incarnation of the addressee that the sender
+ * has heard last. Only a message that names ours counts, so whatever a former disk of this node
+ * provoked counts for nothing.
+ *
+ * Nodes with another number of groups do not listen to each other. Two nodes without a first
+ * membership have to be configured with the same nodes, or they do not listen to each other. A node
+ * that is to be added later names itself beside the members, who are bootstrapped: it hears of
+ * their membership from them and waits to be let in.
+ */
+
+enum bootstrap_state { BOOTSTRAP_UNINITIALIZED, BOOTSTRAP_MEMBER, BOOTSTRAP_JOINING };
+const char *bootstrap_state_name(enum bootstrap_state state);
+
+/* The first membership: raft ids in ascending order, so by node number. */
+struct bootstrap_map {
+    uint8_t cluster[16];
+    uint64_t ids[REPLICA_NODES_MAX];
+    uint32_t count;
+};
+
+#define BOOTSTRAP_NAME_BYTES_MAX 64
+
+struct bootstrap_message {
+    enum bootstrap_state state;
+    bool join;            /* let me in; uninitialized: some day, and do not count me as a founder */
+    uint64_t incarnation; /* the sender's, 48 bits, not 0 */
+    uint64_t heard;       /* the addressee's, as the sender heard it last; 0: not yet */
+    uint64_t challenge;   /* to be echoed with join */
+    uint64_t echo;        /* the addressee's last challenge */
+    char name[BOOTSTRAP_NAME_BYTES_MAX + 1];
+    uint32_t nodes[REPLICA_NODES_MAX]; /* as configured at the sender, ascending */
+    uint32_t node_count;
+    uint32_t group_count;
+    struct bootstrap_map map; /* unless uninitialized */
+};
+
+void bootstrap_encode(struct wire_writer *out, const struct bootstrap_message *message);
+/* bootstrap_decode - the body behind the envelope's kind. -SKEIN_EPROTO: not one. */
+int bootstrap_decode(struct wire_reader *in,
+                     struct bootstrap_message *out_message) SKEIN_MUST_CHECK;
+/* The map alone, for the identity file. */
+void bootstrap_encode_map(struct wire_writer *out, const struct bootstrap_map *map);
+int bootstrap_decode_map(struct wire_reader *in, struct bootstrap_map *out_map) SKEIN_MUST_CHECK;
+
+struct bootstrap_peer {
+    uint32_t node;
+    uint64_t incarnation; /* heard last; 0: not heard */
+    uint64_t challenge;   /* what this incarnation has to echo with join */
+    uint64_t echo;        /* what it wants echoed */
+    bool uninitialized;   /* said so to this incarnation of ours */
+    bool differs;         /* another cluster name or node list: logged once */
+};
+
+struct bootstrap {
+    enum bootstrap_state state;
+    uint32_t node;
+    bool join_only; /* founds no cluster: while uninitialized it says join, and counts for nobody */
+    uint64_t incarnation;
+    char name[BOOTSTRAP_NAME_BYTES_MAX + 1];
+    uint32_t group_count;     /* 1; another number may be set after bootstrap_init */
+    struct bootstrap_map map; /* unless uninitialized */
+    struct bootstrap_peer peers[REPLICA_NODES_MAX]; /* ascending, this node included */
+    uint32_t peer_count;
+};
+
+/* bootstrap_init - @nodes: ascending, without repetition, @node among them. */
+void bootstrap_init(struct bootstrap *bootstrap, const char *name, uint32_t node,
+                    uint64_t incarnation, const uint32_t *nodes, uint32_t node_count);
+
+static inline uint64_t
+bootstrap_raft_id(uint32_t node, uint64_t incarnation)
+{
+    return (uint64_t)node << 48 | incarnation;
+}
+
+/* What a message asks of the caller. */
+struct bootstrap_outcome {
+    bool reply;   /* send bootstrap_compose to the sender now */
+    bool refused; /* another cluster's or a different node list, seen for the first time */
+    bool adopt;   /* make @map durable as a member, then bootstrap_done(BOOTSTRAP_MEMBER) */
+    bool join;    /* make @map durable as joining, then bootstrap_done(BOOTSTRAP_JOINING) */
+    struct bootstrap_map map;
+    uint64_t applicant; /* a raft id that asks to be let in and is there now; 0: none */
+};
+
+/* bootstrap_step - @from: the link's authenticated number. @random: fresh, for a challenge. */
+void bootstrap_step(struct bootstrap *bootstrap, uint32_t from,
+                    const struct bootstrap_message *message, uint64_t random,
+                    struct bootstrap_outcome *out_outcome);
+/* bootstrap_may_decide - every configured node was heard uninitialized and this one has the lowest
+ * number.
+ */
+bool bootstrap_may_decide(const struct bootstrap *bootstrap);
+/* bootstrap_draw_map - the map to make durable as a member. @cluster: fresh random bytes. */
+void bootstrap_draw_map(const struct bootstrap *bootstrap, const uint8_t cluster[16],
+                        struct bootstrap_map *out_map);
+void bootstrap_done(struct bootstrap *bootstrap, enum bootstrap_state state,
+                    const struct bootstrap_map *map);
+/* bootstrap_set_nodes - once bootstrapped, the nodes to talk to are what the log says. Before, only
+ * a node with join_only may change them. @nodes: ascending, this node among them while it is a
+ * member. */
+void bootstrap_set_nodes(struct bootstrap *bootstrap, const uint32_t *nodes, uint32_t node_count);
+bool bootstrap_map_has(const struct bootstrap_map *map, uint64_t raft_id);
+
+/* bootstrap_compose - what to tell @to. @join: ask to be let in (when joining). */
+void bootstrap_compose(const struct bootstrap *bootstrap, uint32_t to, bool join,
+                       struct bootstrap_message *out_message);
+/* bootstrap_waiting_for - which nodes an uninitialized one has not heard, for a person. */
+void bootstrap_waiting_for(const struct bootstrap *bootstrap, char *out, size_t out_bytes);
+
+#endif

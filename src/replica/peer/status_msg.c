@@ -1,0 +1,281 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/peer/status_msg.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "obs/log.h"
+#include "replica/control/edition_raise.h"
+#include "replica/membership/indexes.h"
+#include "replica/membership/peers.h"
+#include "replica/peer/balance.h"
+#include "replica/peer/foreign_cluster.h"
+#include "replica/send/outbox.h"
+#include "replica/state/replica.h"
+#include "replica/peer/twin.h"
+#include "skein/error.h"
+#include "skein/shard.h"
+
+#define STATUS_MSG_NS UINT64_C(1000000000)
+/* Without a status message for this long, a node is reported as down. */
+#define SILENT_NS (5 * STATUS_MSG_NS)
+/* Election timeouts: of leading before it is yielded, and between two tries. */
+#define SETTLED_TIMEOUTS 2u
+#define YIELD_TIMEOUTS 10u
+/* Entries that may be on their way to an heir: in a busy group it never has all
+ * (deferred_append.h). */
+#define BEHIND_MAX 64u
+
+static void
+tell(struct host *host, const struct peer *peer)
+{
+    struct wire_writer out = {0};
+    struct envelope_status_msg status_msg = {.rank = (uint8_t)host->options.election_rank,
+                                             .client = host->status_msg.client_addr,
+                                             .load = balance_told(host),
+                                             .edition = edition_known(host),
+                                             .wall_ms = trusted_own_ms(&host->steady_clock)};
+    status_msg.shortage = host->status_msg.shortage;
+    memcpy(status_msg.client_host, host->status_msg.client_host, sizeof status_msg.client_host);
+    twin_tell(host, peer, &status_msg);
+    foreign_cluster_claim(host, &status_msg.claim);
+    envelope_put_status_msg(&out, &status_msg);
+    /* The second process has only the connection that it dialled, which may not be in use. */
+    if (status_msg.first && host->link->ops->send_aside) {
+        struct bytes message = bytes_copy(out.data, out.count);
+        (void)host->link->ops->send_aside(host->link, peer->node, message);
+        bytes_unref(&message);
+    }
+    (void)!outbox_send_writer(host, peer->node, &out);
+    wire_writer_deinit(&out);
+}
+
+void
+status_msg_tick(struct host *host, uint64_t now_ns)
+{
+    if (now_ns < host->status_msg.next_ns || host->bootstrap.state == BOOTSTRAP_UNINITIALIZED)
+        return;
+    host->status_msg.next_ns = now_ns + STATUS_MSG_NS;
+    (void)trusted_own_ms(&host->steady_clock); /* an idle node must notice jumps too */
+    balance_measure(host, now_ns);
+    balance_turn(host, now_ns);
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        uint32_t node = peer_at(host, i)->node;
+        if (!peer_at(host, i)->gone && roster_find(&host->known, node) &&
+            host->link->ops->connected(host->link, node))
+            tell(host, peer_at(host, i));
+    }
+}
+
+void
+status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
+{
+    struct envelope_status_msg status_msg;
+    struct peer *peer = host_peer(host, from);
+    if (envelope_get_status_msg(message, &status_msg) < 0) {
+        host->counters.undecodable_dropped++;
+        return;
+    }
+    if (!peer)
+        return;
+    foreign_cluster_on_claim(host, from, &status_msg.claim);
+    /* It may be new here, and not know ours. */
+    bool is_asked = twin_heard(host, peer, &status_msg) || !peer->has_status_msg;
+    if (is_asked && host->bootstrap.state != BOOTSTRAP_UNINITIALIZED)
+        tell(host, peer);
+    /* A node that has restarted would otherwise learn of its leader only by standing for election.
+     */
+    if (is_asked && host->schedule.is_dormant && replica_is_leader(host->groups[0]))
+        replica_wake(host->groups[0]);
+    peer->has_status_msg = true;
+    peer->clock_offset_ms = trusted_offset_ms(status_msg.wall_ms);
+    peer->rank = status_msg.rank;
+    peer->takes_timing = status_msg.takes_timing;
+    peer->takes_pieces = status_msg.takes_pieces;
+    bool news = !edition_covers(peer->edition, status_msg.edition);
+    peer->edition = status_msg.edition;
+    if (news)
+        edition_heard(host);
+    peer->client_addr = status_msg.client;
+    memcpy(peer->client_host, status_msg.client_host, sizeof peer->client_host);
+    peer->shortage = status_msg.shortage;
+    peer->load = status_msg.load;
+    peer->status_msg_ns = skein_now_ns();
+}
+
+struct skein_addr
+status_msg_client(struct host *host, uint32_t node)
+{
+    const struct peer *peer = host_peer(host, node);
+    if (node == host->options.node)
+        return host->status_msg.client_addr;
+    return peer ? peer->client_addr : (struct skein_addr){0};
+}
+
+void
+replica_advertise(struct replica *replica, const struct skein_addr *client_addr)
+{
+    replica->host->status_msg.client_addr = *client_addr;
+    replica->host->status_msg.next_ns = 0;
+}
+
+void
+replica_advertise_host(struct replica *replica, const char *name)
+{
+    snprintf(replica->host->status_msg.client_host, sizeof replica->host->status_msg.client_host,
+             "%s", name);
+    replica->host->status_msg.next_ns = 0;
+}
+
+const char *
+replica_client_host(struct replica *replica, uint32_t node)
+{
+    const struct peer *peer = host_peer(replica->host, node);
+    if (node == replica->host->options.node)
+        return replica->host->status_msg.client_host;
+    return peer ? peer->client_host : "";
+}
+
+const char *
+replica_client_format(struct replica *replica, uint32_t node, char out[REPLICA_PLACE_BYTES])
+{
+    struct replica_peer place = {.addr = status_msg_client(replica->host, node)};
+    snprintf(place.host, sizeof place.host, "%s", replica_client_host(replica, node));
+    out[0] = '\0';
+    return place.addr.port ? replica_place_format(&place, out) : out;
+}
+
+void
+replica_report_shortage(struct replica *replica, uint8_t shortage)
+{
+    struct host *host = replica->host;
+    if (host->status_msg.shortage == shortage)
+        return;
+    host->status_msg.shortage = shortage;
+    host->status_msg.next_ns = 0;
+    driver_signal(host);
+}
+
+uint8_t
+replica_peer_shortage(struct replica *replica, uint32_t *out_node)
+{
+    const struct host *host = replica->host;
+    uint64_t now_ns = skein_now_ns();
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        const struct peer *peer = peer_at(host, i);
+        if (!peer->shortage || peer->gone || now_ns - peer->status_msg_ns >= SILENT_NS)
+            continue;
+        int at = members_find(host->groups[0], peer->node);
+        if (at < 0 || (host->groups[0]->config.roles[at] & RAFT_LEARNER))
+            continue;
+        *out_node = peer->node;
+        return peer->shortage;
+    }
+    return 0;
+}
+
+uint32_t
+replica_nodes(struct replica *replica, struct replica_node out_nodes[REPLICA_NODES_MAX + 1])
+{
+    const struct host *host = replica->host;
+    uint64_t now_ns = skein_now_ns();
+    uint32_t count = 0;
+    out_nodes[count++] = (struct replica_node){.node = host->options.node,
+                                               .client = host->status_msg.client_addr,
+                                               .is_witness = host->options.witness,
+                                               .is_up = true};
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        const struct peer *peer = peer_at(host, i);
+        if (peer->gone || !peer->has_status_msg || members_find(replica, peer->node) < 0)
+            continue;
+        out_nodes[count++] = (struct replica_node){
+            .node = peer->node,
+            .client = peer->client_addr,
+            .is_witness = witness_is(replica->config.ids[members_find(replica, peer->node)]),
+            .is_up = now_ns - peer->status_msg_ns < SILENT_NS};
+    }
+    return count;
+}
+
+static bool
+may_lead(const struct replica *replica, const struct raft_status *status, uint32_t place)
+{
+    const struct raft_peer_status *peer = &status->peers[place];
+    return raft_config_is(&replica->config, peer->id, RAFT_VOTER) &&
+           !raft_config_is(&replica->config, peer->id, RAFT_WITNESS) &&
+           members_answers(replica, replica_raft_node(peer->id)) && peer->state == RAFT_REPLICATE &&
+           peer->match + BEHIND_MAX >= status->hard_state.commit;
+}
+
+uint64_t
+status_msg_heir(const struct replica *replica, uint32_t node)
+{
+    struct raft_status status;
+    raft_status(replica->raft, &status);
+    for (uint32_t i = 0; i < status.peer_count; i++)
+        if (replica_raft_node(peer_at(&status, i)->id) == node &&
+            node != replica->host->options.node && may_lead(replica, &status, i))
+            return peer_at(&status, i)->id;
+    return RAFT_NONE;
+}
+
+/* Of the voters that may lead, the one of the lowest rank below this node's. */
+static uint64_t
+find_better(const struct replica *replica)
+{
+    struct raft_status status;
+    uint32_t best_rank = replica->host->options.election_rank;
+    uint64_t best = RAFT_NONE;
+    raft_status(replica->raft, &status);
+    for (uint32_t i = 0; i < status.peer_count; i++) {
+        const struct peer *peer =
+            host_peer(replica->host, replica_raft_node(peer_at(&status, i)->id));
+        if (!peer || !peer->has_status_msg || peer->rank >= best_rank ||
+            !may_lead(replica, &status, i))
+            continue;
+        best_rank = peer->rank;
+        best = peer_at(&status, i)->id;
+    }
+    return best;
+}
+
+static uint64_t
+timeout_ns(const struct replica *replica)
+{
+    return replica->host->options.election_ticks * replica->host->options.tick_ns;
+}
+
+bool
+status_msg_may_yield(const struct replica *replica)
+{
+    return replica_is_leader(replica) && replica->applied_term == raft_term(replica->raft) &&
+           replica->change.status.state != REPLICA_CHANGE_RUNNING &&
+           !raft_config_joint(&replica->config);
+}
+
+void
+status_msg_has_yielded(struct replica *replica, uint64_t now_ns)
+{
+    replica->next_yield_ns = now_ns + YIELD_TIMEOUTS * timeout_ns(replica);
+}
+
+void
+status_msg_yield(struct replica *replica, uint64_t now_ns)
+{
+    const struct replica_options *options = &replica->host->options;
+    if (options->election_rank == 0 || now_ns < replica->next_yield_ns ||
+        !replica_is_leader(replica) ||
+        now_ns - replica->leader_since_ns < SETTLED_TIMEOUTS * timeout_ns(replica) ||
+        !status_msg_may_yield(replica))
+        return;
+    uint64_t heir = find_better(replica);
+    replica->next_yield_ns = now_ns + timeout_ns(replica);
+    if (heir == RAFT_NONE)
+        return;
+    status_msg_has_yielded(replica, now_ns);
+    int rc = raft_transfer(replica->raft, heir);
+    replica_signal(replica);
+    obs_log(OBS_INFO, "replica", "hands over to a node of higher priority",
+            "node=%u group=%u to=%u result=%s", options->node, replica->group,
+            replica_raft_node(heir), rc < 0 ? skein_error_name(rc) : "begun");
+}

@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_STATUS_MSG_H
+#define REPLICA_STATUS_MSG_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/bytes.h"
+#include "replica/replica.h"
+
+/*
+ * The node status message ("card"), which each node sends to the others once a second. It is not
+ * replicated state, but nodes do act on it:
+ *
+ * - The client address is reported to clients as the leader's (docs/design/0024-leaders.md).
+ * - The election rank and the load can cause a leadership transfer.
+ * - The edition tells the leader when it may raise the cluster's edition, which cannot be undone
+ *   (replica/edition.h).
+ * - The clock bounds log time (trusted_time.h), and a shortage makes nodes refuse growing writes.
+ * - The process ids reveal a duplicate node, which then exits (twin.h).
+ *
+ * A false message can therefore stop a node, so it needs the same trust in its sender as a Raft
+ * message.
+ */
+
+struct host;
+struct replica;
+
+/* status_msg_tick - tell the others when it is time. */
+void status_msg_tick(struct host *host, uint64_t now_ns);
+
+/* status_msg_on_message - an ENVELOPE_STATUS_MSG. */
+void status_msg_on_message(struct host *host, uint32_t from, struct bytes message);
+
+/* status_msg_client - where the clients of @node connect; port 0: it has not said. */
+struct skein_addr status_msg_client(struct host *host, uint32_t node);
+
+/* status_msg_may_yield - it leads, has committed in its term, and no change of members is under
+ * way. */
+bool status_msg_may_yield(const struct replica *replica);
+
+/* status_msg_heir - @node's disk, if it may lead: a voter that answers and has nearly everything;
+ * else RAFT_NONE. */
+uint64_t status_msg_heir(const struct replica *replica, uint32_t node);
+
+/* status_msg_has_yielded - it tried: not again for ten election timeouts. */
+void status_msg_has_yielded(struct replica *replica, uint64_t now_ns);
+
+/* status_msg_yield - a leader hands over to a voter of a lower rank that has what it has, and
+ * answers. It looks for one once an election timeout, and tries at most once in ten. */
+void status_msg_yield(struct replica *replica, uint64_t now_ns);
+
+#endif

@@ -1,0 +1,51 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef REPLICA_DEFERRED_APPEND_H
+#define REPLICA_DEFERRED_APPEND_H
+
+#include "replica/state/replica.h"
+
+/*
+ * Thrifty replication (docs/design/0027-thrifty-replication.md). An append costs a follower two
+ * wake-ups and a sync, whatever is in it, and a commit needs a bare quorum. So while entries follow
+ * each other closely, those who acknowledged first get each at once, and the others get several in
+ * one message:
+ *
+ *   entry       1   2   3   4     5   6 ...
+ *   quickest    1   2   3   4     5   6
+ *   the other               1234          <- a race for 4: who wins it is the quickest from then on
+ *
+ * Nothing is left out or reordered, and the core knows nothing of it: to it the network is slow, by
+ * DEFERRED_APPEND_NS_MAX at most. That is also the most that a commit loses when the quickest falls
+ * silent.
+ *
+ * Nothing here suspends.
+ */
+
+#define DEFERRED_APPEND_NS_MAX UINT64_C(5000000)
+/* Where a driver has several groups, their appends are due at the multiples of this instead. A
+ * longer period saves a little more, but subscribers on the deferred node wait for it too. */
+#define DEFERRED_APPEND_PERIOD_NS (2 * DEFERRED_APPEND_NS_MAX)
+/* So much is worth a message and a sync of its own. */
+#define DEFERRED_APPEND_BYTES_MAX ((size_t)128 << 10)
+
+/* deferred_append_on_accepted - @node says that its disk has this leader's log up to @index. */
+void deferred_append_on_accepted(struct replica *replica, uint32_t node, uint64_t index);
+
+/* deferred_append_prefer - count @node as the quickest for the next append, provided that it has
+ * caught up.
+ */
+void deferred_append_prefer(struct replica *replica, uint32_t node);
+
+/* deferred_append_hurry - do not defer the next append to @node, which waits for it
+ * (request/wave.h). */
+void deferred_append_hurry(struct replica *replica, uint32_t node);
+
+/* deferred_append_on_append - @message is about to join @peer's appends: decides how long they may
+ * wait. */
+void deferred_append_on_append(struct replica *replica, struct peer *peer,
+                               const struct raft_message *message, uint64_t now_ns);
+
+/* deferred_append_holds - whether @peer's appends wait for more: then until peer.appends_due_ns. */
+bool deferred_append_holds(const struct peer *peer, uint64_t now_ns);
+
+#endif

@@ -1,0 +1,93 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/txn/txn_snapshot.h"
+
+#include "base/mem.h"
+#include "skein/error.h"
+
+#define MS_NS UINT64_C(1000000)
+#define CAPTURE_MS 400u
+#define DOUBLINGS_MAX 4u
+
+static uint32_t
+capture_ms(const struct txn_snapshot *instant)
+{
+    return CAPTURE_MS << (instant->attempt < DOUBLINGS_MAX ? instant->attempt : DOUBLINGS_MAX);
+}
+
+struct hold {
+    const struct txn_snapshot *instant;
+    bool *is_older; /* for each target: its edition has no transactions, so it gets no lock */
+    uint32_t older_count;
+};
+
+static struct txn_part *
+part_of(struct txn *txn, const struct txn_target *target)
+{
+    return txn_part(txn, target->partition, target->generation);
+}
+
+static void
+note_older(struct txn *txn, struct hold *hold)
+{
+    for (uint32_t i = 0; i < hold->instant->count; i++) {
+        if (hold->is_older[i] || !txn_part_is_older(part_of(txn, &hold->instant->targets[i])))
+            continue;
+        hold->is_older[i] = true;
+        hold->older_count++;
+    }
+}
+
+static int
+lock_and_capture(struct txn *txn, void *arg)
+{
+    struct hold *hold = arg;
+    const struct txn_snapshot *instant = hold->instant;
+    for (uint32_t i = 0; i < instant->count; i++)
+        if (!hold->is_older[i])
+            txn_want(part_of(txn, &instant->targets[i]), TXN_ALL, false);
+    int rc = txn_lock(txn);
+    if (rc == -SKEIN_EFORMAT)
+        note_older(txn, hold);
+    if (rc < 0)
+        return rc == -SKEIN_EMOVED ? -SKEIN_ESTALE : rc;
+    rc = instant->capture(instant->arg, capture_ms(instant) * MS_NS);
+    /* Recovery may have taken a lock away meanwhile, and let writes in before the capture. */
+    if (rc == 0)
+        rc = txn_release(txn);
+    return rc == -SKEIN_EAGAIN || rc == -SKEIN_EMOVED ? -SKEIN_ESTALE : rc;
+}
+
+/* The refusal comes from the log, so the captured state had no transactions either. */
+static int
+confirm_older(struct txn *txn, void *target)
+{
+    txn_want(part_of(txn, target), TXN_ALL, false);
+    int rc = txn_lock(txn);
+    return rc == -SKEIN_EFORMAT ? 0 : rc == 0 || rc == -SKEIN_EMOVED ? -SKEIN_ESTALE : rc;
+}
+
+int
+txn_hold_snapshot(struct txn_coordinator *coordinator, const struct txn_snapshot *instant,
+                  uint64_t deadline_ns)
+{
+    struct hold hold = {instant, mem_zalloc(instant->count * sizeof *hold.is_older)};
+    const struct txn fresh = {.coordinator = coordinator,
+                              .deadline_ns = deadline_ns,
+                              .patience_ms = 3 * capture_ms(instant)};
+    struct txn txn;
+    uint32_t older_count;
+    int rc;
+    do {
+        older_count = hold.older_count;
+        txn = fresh;
+        rc = txn_run(&txn, lock_and_capture, &hold);
+    } while (rc == -SKEIN_EFORMAT && hold.older_count > older_count);
+    for (uint32_t i = 0; rc == 0 && i < instant->count; i++) {
+        struct txn_target target = instant->targets[i];
+        txn = fresh;
+        if (hold.is_older[i])
+            rc = txn_run(&txn, confirm_older, &target);
+    }
+    mem_free(hold.is_older);
+    return rc;
+}
