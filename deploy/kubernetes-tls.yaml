@@ -65,7 +65,7 @@ spec:
             seccompProfile: {type: RuntimeDefault}
           containers:
             - name: backup
-              image: skein:0.3.0
+              image: skein:0.4.0
               # Old backups are removed only after the new one has been saved and verified.
               command:
                 - sh
@@ -143,7 +143,7 @@ spec:
                 matchLabels: {app.kubernetes.io/name: skein}
       containers:
         - name: skein
-          image: skein:0.3.0
+          image: skein:0.4.0
           args:
             - serve
             # Only the first three pods can found a cluster, however many are added later.

@@ -72,7 +72,7 @@ spec:
                 matchLabels: {app.kubernetes.io/name: skein}
       containers:
         - name: skein
-          image: skein:0.3.0
+          image: skein:0.4.0
           args:
             - serve
             # Only the first three pods can found a cluster, however many are added later.
