@@ -409,7 +409,7 @@ static void
 enter_asleep(struct uring *uring, uint64_t deadline_ns)
 {
     uint64_t now_ns = on_now_ns(&uring->base);
-    unsigned wanted = group_commit_wanted(&uring->gather, now_ns);
+    unsigned wanted = gather_wanted(&uring->gather, now_ns);
     if (wanted > 1 && uring->base.hurry_count == 0 &&
         deadline_ns > now_ns + uring->gather.gather_ns) {
         sleep_for(uring, wanted, uring->gather.gather_ns);
@@ -582,7 +582,7 @@ uring_open(struct backend **out_backend, unsigned helper_count)
     list_init(&uring->filled_streams);
     /* Younger than multishot receives and the rings of buffers they need. */
     uring->multishot = ring.flags & IORING_SETUP_DEFER_TASKRUN;
-    group_commit_open(&uring->gather);
+    gather_open(&uring->gather);
     helper_init(&uring->helpers, helper_count, event_fd);
     uring->signal_stack = overflow_watch();
     arm_event(uring);

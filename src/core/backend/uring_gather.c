@@ -11,7 +11,7 @@
 #define COMPLETION_COUNT_MAX 32u
 
 void
-group_commit_open(struct uring_gather *gather)
+gather_open(struct uring_gather *gather)
 {
     *gather = (struct uring_gather){.gather_ns = SKEIN_GATHER_NS_DEFAULT, .window = 1};
     /* Else the kernel rounds each sleep up by 50 us. */
@@ -36,7 +36,7 @@ gather_count(struct uring_gather *gather, uint64_t *window)
 }
 
 unsigned
-group_commit_wanted(struct uring_gather *gather, uint64_t now_ns)
+gather_wanted(struct uring_gather *gather, uint64_t now_ns)
 {
     if (gather->gather_ns == SKEIN_GATHER_NEVER)
         return 0;

@@ -26,7 +26,7 @@ wanted_after(struct uring_gather *gather, uint64_t *now_ns, unsigned busy_count,
         for (unsigned i = 0; i < busy_count; i++)
             gather_count(gather, &windows[i]);
     *now_ns += passed_ns;
-    return group_commit_wanted(gather, *now_ns);
+    return gather_wanted(gather, *now_ns);
 }
 
 static void
@@ -34,8 +34,8 @@ test_few_busy_streams_are_not_waited_for(void **state)
 {
     struct uring_gather gather;
     uint64_t now_ns = 5 * MS;
-    group_commit_open(&gather);
-    group_commit_wanted(&gather, now_ns);
+    gather_open(&gather);
+    gather_wanted(&gather, now_ns);
     assert_int_equal(wanted_after(&gather, &now_ns, 0, MS), 0);
     assert_int_equal(wanted_after(&gather, &now_ns, 1, MS), 0);
     assert_int_equal(wanted_after(&gather, &now_ns, 7, MS), 1);
@@ -46,8 +46,8 @@ test_many_are_in_proportion_and_bounded(void **state)
 {
     struct uring_gather gather;
     uint64_t now_ns = 5 * MS;
-    group_commit_open(&gather);
-    group_commit_wanted(&gather, now_ns);
+    gather_open(&gather);
+    gather_wanted(&gather, now_ns);
     assert_int_equal(wanted_after(&gather, &now_ns, 8, MS), 2);
     assert_int_equal(wanted_after(&gather, &now_ns, 47, MS), 11);
     assert_int_equal(wanted_after(&gather, &now_ns, 52, MS), 26);
@@ -61,8 +61,8 @@ test_what_was_busy_long_ago_does_not_count(void **state)
 {
     struct uring_gather gather;
     uint64_t now_ns = 5 * MS;
-    group_commit_open(&gather);
-    group_commit_wanted(&gather, now_ns);
+    gather_open(&gather);
+    gather_wanted(&gather, now_ns);
     assert_int_equal(wanted_after(&gather, &now_ns, 100, 2 * MS), 0);
     assert_int_equal(wanted_after(&gather, &now_ns, 100, MS), 32);
     assert_int_equal(wanted_after(&gather, &now_ns, 0, 10 * MS), 0);
@@ -73,9 +73,9 @@ test_never_is_never(void **state)
 {
     struct uring_gather gather;
     uint64_t now_ns = 5 * MS;
-    group_commit_open(&gather);
+    gather_open(&gather);
     gather.gather_ns = SKEIN_GATHER_NEVER;
-    group_commit_wanted(&gather, now_ns);
+    gather_wanted(&gather, now_ns);
     assert_int_equal(wanted_after(&gather, &now_ns, 100, MS), 0);
 }
 

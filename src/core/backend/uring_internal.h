@@ -217,11 +217,11 @@ size_t buffers_take(struct uring_buffers *buffers, struct uring_queue *queue,
 void buffers_drop(struct uring_buffers *buffers, struct uring_queue *queue);
 
 /* ---- uring_gather.c ---- */
-void group_commit_open(struct uring_gather *gather);
+void gather_open(struct uring_gather *gather);
 /* gather_count - something came on the stream whose mark @window is. */
 void gather_count(struct uring_gather *gather, uint64_t *window);
-/* group_commit_wanted - before a sleep: completions to wait for, up to gather_ns; below 2: any. */
-unsigned group_commit_wanted(struct uring_gather *gather, uint64_t now_ns);
+/* gather_wanted - before a sleep: completions to wait for, up to gather_ns; below 2: any. */
+unsigned gather_wanted(struct uring_gather *gather, uint64_t now_ns);
 
 /* ---- uring_stream.c ---- */
 /* stream_submit - a receive, an accept, a wait for input. Returns false: not a stream's; it goes to
