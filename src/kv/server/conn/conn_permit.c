@@ -21,7 +21,7 @@ arg_of(const char *text)
     return (struct kv_arg){(const uint8_t *)text, strlen(text)};
 }
 
-/* A subcommand of SKEIN that is a management operation needs the role of that operation. */
+/* A management operation needs its role by every route. SENTINEL FAILOVER is SKEIN TRANSFER. */
 static struct kv_request
 request_of(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
@@ -34,7 +34,13 @@ request_of(const struct kv_command *command, const struct kv_arg *argv, uint32_t
     struct kv_request request = kv_request_of(command, argv, argc);
     enum skein_role role;
     bool changes;
-    if (command->local == kv_local_skein && kv_manage_rule(argv, argc, &role, &changes))
+    const struct kv_arg transfer[] = {arg_of("skein"), arg_of("transfer")};
+    bool is_operation = false;
+    if (command->local == kv_local_skein)
+        is_operation = kv_manage_rule(argv, argc, &role, &changes);
+    else if (command->local == kv_local_sentinel && argc > 1 && kv_local_is(&argv[1], "failover"))
+        is_operation = kv_manage_rule(transfer, BASE_COUNT_OF(transfer), &role, &changes);
+    if (is_operation)
         request.categories = by_role[role] | KV_ACL_SLOW | KV_ACL_MANAGEMENT |
                              (role > SKEIN_ROLE_OBSERVER ? KV_ACL_ADMIN | KV_ACL_DANGEROUS : 0) |
                              (changes ? KV_ACL_AUDITED : 0);
