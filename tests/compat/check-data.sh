@@ -3,7 +3,7 @@
 # Goal: what a release stored opens whole. Each archive of 0.1.0/data is unpacked, its three nodes are started, and each
 # node's own keys, values and expiries are compared with the listing (hex key, hex value, expiry in ms; valid until 2046).
 #   SKEIN=path/to/skein check-data.sh        ports: see nodes.py
-# 0.2.0/stored.py then does the same for its release.
+# The stored.py of each later release then does the same for its own.
 # Exit status: 0 when all open whole, else 1. The last line is the result.
 set -u
 export SKEIN=${1:-${SKEIN:?the program to check}}
@@ -61,6 +61,6 @@ signal.alarm(0)
 print(f"{good} of {len(SETS)}")
 sys.exit(good != len(SETS))
 PYTHON
-python3 -B "$here/0.2.0/stored.py" check || status=1
+for release in "$here"/*/stored.py; do python3 -B "$release" check || status=1; done
 [ $status = 0 ] && echo "ok: the data of every release opens whole" || echo "FAILED: see the lines that begin with FAULT"
 exit $status

@@ -136,7 +136,8 @@ def make(name, root):
 
 
 def make_listing():
-    redis = subprocess.Popen(["redis-server", "--bind", "127.0.0.1", "--port", str(PORT + 1), "--save", ""], stdout=subprocess.DEVNULL)
+    redis = subprocess.Popen([os.environ.get("REAL", "redis-server"), "--bind", "127.0.0.1",
+                              "--port", str(PORT + 1), "--save", ""], stdout=subprocess.DEVNULL)
     try:
         time.sleep(2)
         c = Client(1)
@@ -147,19 +148,24 @@ def make_listing():
         redis.kill(), redis.wait()
 
 
-if sys.argv[1:] == ["make"]:
-    make_listing()
-    for name in SETS:
-        with tempfile.TemporaryDirectory() as root:
-            make(name, root)
-else:
-    names, good = [*SETS, "backup-types", "backup-partitions"], 0
-    for name in names:
-        with tempfile.TemporaryDirectory() as root:
-            try:
-                print(f"ok    {name}: {check(name, root)} keys on each of 3 nodes")
-                good += 1
-            except (AssertionError, OSError, Refused) as e:
-                print(f"FAULT {name}: {e}")
-    print(f"{good} of {len(names)}")
-    sys.exit(good != len(names))
+def main():
+    if sys.argv[1:] == ["make"]:
+        make_listing()
+        for name in SETS:
+            with tempfile.TemporaryDirectory() as root:
+                make(name, root)
+    else:
+        names, good = [*SETS, "backup-types", "backup-partitions"], 0
+        for name in names:
+            with tempfile.TemporaryDirectory() as root:
+                try:
+                    print(f"ok    {name}: {check(name, root)} keys on each of 3 nodes")
+                    good += 1
+                except (AssertionError, OSError, Refused) as e:
+                    print(f"FAULT {name}: {e}")
+        print(f"{good} of {len(names)}")
+        sys.exit(good != len(names))
+
+
+if __name__ == "__main__":
+    main()
