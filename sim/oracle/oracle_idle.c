@@ -7,6 +7,7 @@
 
 #include "cluster/partition/internal.h"
 #include "disk/wal/wal_int.h"
+#include "kv/server/conn/evict.h"
 #include "kv/server/server.h"
 #include "raft/internal.h"
 
@@ -39,14 +40,14 @@ length_of(const struct skein_list *list)
 static void
 look_at_server(struct finding *finding, const struct kv_server *server)
 {
-    EXPECT_ZERO(server->conn_count);
-    EXPECT_ZERO(server->caller_count);
-    EXPECT_ZERO(server->blocked_count);
-    EXPECT_ZERO(server->snapshot_count);
-    EXPECT_ZERO(server->query_bytes);
-    EXPECT_ZERO(server->reply_bytes);
-    EXPECT_ZERO(server->waiting_count);
-    EXPECT_ZERO(server->evicting);
+    EXPECT_ZERO(server->clients.count);
+    EXPECT_ZERO(server->clients.api_call_count);
+    EXPECT_ZERO(server->blocked.count);
+    EXPECT_ZERO(server->downloads.count);
+    EXPECT_ZERO(server->buffers.query_bytes);
+    EXPECT_ZERO(server->buffers.reply_bytes);
+    EXPECT_ZERO(server->clients.waiting_count);
+    EXPECT_ZERO(kv_server_is_evicting(server));
     EXPECT_ZERO(server->access.leaving_count);
     EXPECT_ZERO(server->pause.held_count);
     EXPECT_ZERO(server->follower.joining_count);
@@ -61,16 +62,16 @@ look_at_server(struct finding *finding, const struct kv_server *server)
     EXPECT_ZERO(server->pubsub.event_key != NULL);
     for (size_t kind = 0; kind < KV_TOPIC_KINDS; kind++)
         EXPECT_ZERO(server->pubsub.counts[kind]);
-    EXPECT_EMPTY(server->conns);
-    EXPECT_EMPTY(server->done);
+    EXPECT_EMPTY(server->clients.open);
+    EXPECT_EMPTY(server->clients.done);
     EXPECT_EMPTY(server->tracking.trackers);
     EXPECT_EMPTY(server->combiner.open);
     EXPECT_EMPTY(server->combiner.sent);
     EXPECT_ZERO(server->combiner.spare_count - length_of(&server->combiner.spare));
     for (size_t i = 0; i < KV_COMBINE_OPEN_COUNT; i++)
         EXPECT_ZERO(server->combiner.open_of_part[i] != NULL);
-    for (uint32_t i = 0; server->push_forwarders && i < server->worker_count; i++)
-        EXPECT_EMPTY(server->push_forwarders[i].migrations);
+    for (uint32_t i = 0; server->workers.push_forwarders && i < server->workers.count; i++)
+        EXPECT_EMPTY(server->workers.push_forwarders[i].migrations);
 }
 
 static void
@@ -203,8 +204,8 @@ oracle_is_idle(struct kv_node *node, bool has_lacked_memory, char out_why[ORACLE
     struct replica *root = kv_node_replica(node);
     struct finding finding = {.has_lacked_memory = has_lacked_memory};
     look_at_server(&finding, server);
-    for (uint32_t i = 0; i < server->worker_count; i++)
-        look_at_server(&finding, server->workers[i]);
+    for (uint32_t i = 0; i < server->workers.count; i++)
+        look_at_server(&finding, server->workers.servers[i]);
     for (uint32_t i = 0; root && i < replica_group_count(root); i++)
         look_at_replica(&finding, replica_group(root, i));
     for (unsigned i = 0; first && i < first->host->shard_count; i++)

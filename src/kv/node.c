@@ -13,6 +13,7 @@
 #include "kv/server/server.h"
 #include "kv/group/node_metrics.h"
 #include "kv/partition/shards.h"
+#include "kv/server/conn/evict.h"
 #include "kv/settings.h"
 #include "net/addr.h"
 #include "obs/log.h"
@@ -123,10 +124,11 @@ static void
 advertise(struct kv_node *node)
 {
     const struct kv_server *server = node->server;
-    bool tls = server->access.tls && net_addr_is_loopback(&server->addr) &&
-               !net_addr_is_loopback(&server->tls_addr) && node->options.advertise.addr.port == 0;
+    bool tls = server->access.tls && net_addr_is_loopback(&server->ports.addr) &&
+               !net_addr_is_loopback(&server->ports.tls_addr) &&
+               node->options.advertise.addr.port == 0;
     node_replicas_advertise(&node->replicas, &node->options.advertise,
-                            tls ? &server->tls_addr : &server->addr);
+                            tls ? &server->ports.tls_addr : &server->ports.addr);
 }
 
 /* With a map, this node also stores what the clients of other nodes write. */
@@ -238,7 +240,7 @@ kv_node_update(struct kv_node *node, const struct kv_node_options *options)
     struct kv_server_options *server = &node->server->options;
     kv_settings_copy_live(server, &options->server);
     server->command_timeout_ns = options->command_timeout_ns;
-    skein_wake_one(&node->server->reaper_q); /* it closes idle clients */
+    skein_wake_one(&node->server->clients.reaper_q); /* it closes idle clients */
     kv_slowlog_trim(&node->server->slowlog, server->slowlog.entries_max);
     node->server->pubsub.event_mask = server->event_mask;
     (void)kv_follower_start(node->server);
@@ -277,13 +279,13 @@ kv_node_server(struct kv_node *node)
 struct skein_addr
 kv_node_addr(const struct kv_node *node)
 {
-    return node->server->addr;
+    return node->server->ports.addr;
 }
 
 struct skein_addr
 kv_node_tls_addr(const struct kv_node *node)
 {
-    return node->server->tls_addr;
+    return node->server->ports.tls_addr;
 }
 
 struct node_replicas *

@@ -644,11 +644,11 @@ fake_add_worker(struct fake *fake)
     struct kv_server *server = fake->server;
     struct kv_server *worker =
         kv_server_create(&(struct kv_server_options){.group_count = server->group_count});
-    worker->home = server;
-    worker->recalls = &server->recall_count;
-    server->workers = mem_alloc(sizeof(struct kv_server *));
-    server->push_forwarders = mem_zalloc(sizeof(*server->push_forwarders));
-    return server->workers[server->worker_count++] = worker;
+    worker->worker.main = server;
+    worker->worker.recalls = &server->workers.recall_count;
+    server->workers.servers = mem_alloc(sizeof(struct kv_server *));
+    server->workers.push_forwarders = mem_zalloc(sizeof(*server->workers.push_forwarders));
+    return server->workers.servers[server->workers.count++] = worker;
 }
 
 /* The operations need a real replica, so tests/admin tries them. */

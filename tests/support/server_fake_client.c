@@ -18,7 +18,7 @@ fake_soon(void)
 int
 fake_connect(struct fake *fake)
 {
-    int handle = skein_socket_connect(&fake->server->addr, fake_soon());
+    int handle = skein_socket_connect(&fake->server->ports.addr, fake_soon());
     CHECK(&fake->check, handle >= 0);
     return handle;
 }
@@ -27,7 +27,7 @@ struct kv_client *
 fake_client(struct fake *fake)
 {
     struct kv_client *client = NULL;
-    CHECK(&fake->check, kv_client_connect(&client, &fake->server->addr, fake_soon()) == 0);
+    CHECK(&fake->check, kv_client_connect(&client, &fake->server->ports.addr, fake_soon()) == 0);
     return client;
 }
 
@@ -81,7 +81,7 @@ struct kv_conn *
 fake_newest_conn(struct fake *fake, int handle)
 {
     CHECK(&fake->check, fake_answers(handle, "ping\r\n", "+PONG"));
-    return LIST_ENTRY(fake->server->conns.prev, struct kv_conn, link);
+    return LIST_ENTRY(fake->server->clients.open.prev, struct kv_conn, link);
 }
 
 bool

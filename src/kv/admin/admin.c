@@ -77,21 +77,21 @@ report_usage(void *arg, struct skein_admin_usage *usage)
     struct kv_machine_stats stats;
     if (!server)
         return;
-    server->caller_count++;
+    server->clients.api_call_count++;
     kv_server_collect_stats_cheaply(server);
-    server->caller_count--;
-    skein_wake_all(&server->empty_q);
+    server->clients.api_call_count--;
+    skein_wake_all(&server->clients.empty_q);
     if (!kv_node_server(admin->node) || server->stopping)
         return;
     kv_group_stats(server->options.replica, server->group_count, &stats);
-    kv_stats_add(&stats, &server->part_replica_stats);
+    kv_stats_add(&stats, &server->collected.part_replicas);
     usage->request_count =
-        server->stats.commands + server->others.stats.commands + admin->key_call_count;
+        server->stats.commands + server->collected.workers.stats.commands + admin->key_call_count;
     bool has_state = !server->options.replica || control_registry(server->options.replica);
     usage->key_count = has_state ? (int64_t)stats.key_count : -1;
-    usage->latencies[0] =
-        server->others.latency ? server->others.latency : server->metrics.read_latency;
-    usage->latencies[1] = server->others.latency ? NULL : server->metrics.write_latency;
+    usage->latencies[0] = server->collected.workers.latency ? server->collected.workers.latency
+                                                            : server->metrics.read_latency;
+    usage->latencies[1] = server->collected.workers.latency ? NULL : server->metrics.write_latency;
     uint8_t lack = server->options.shortage ? server->options.shortage->own : 0;
     if (lack)
         usage->warning = lack & KV_SHORT_OF_MEMORY ? "writes are refused: --maxmemory is reached"
@@ -178,7 +178,7 @@ submit(struct kv_server *server, const struct skein_admin_key_call *call, struct
     struct replica_call inner = {
         .kind = call->action == SKEIN_ADMIN_GET ? REPLICA_READ : REPLICA_WRITE, .command = command};
     int rc = -SKEIN_EMOVED;
-    server->caller_count++;
+    server->clients.api_call_count++;
     bool is_tagged = inner.kind == REPLICA_WRITE && call->metadata;
     const struct kv_part *part = kv_layout_find(server->layout, slots);
     /* A group of the root that was never split may still need the edition, which this raises. */
@@ -189,8 +189,8 @@ submit(struct kv_server *server, const struct skein_admin_key_call *call, struct
         rc = is_tagged && partitions_keep_metadata(server, call->deadline_ns)
                  ? submit_tagged(server, call, slots, &inner)
                  : kv_submit(server, slots, &inner, call->deadline_ns);
-    server->caller_count--;
-    skein_wake_all(&server->empty_q);
+    server->clients.api_call_count--;
+    skein_wake_all(&server->clients.empty_q);
     *out_reply = inner.reply;
     return rc;
 }

@@ -126,7 +126,7 @@ connect_pipe(struct reader *reader, struct kv_server *server)
     struct skein_stream *ends[2];
     if (!server || server->stopping)
         return -SKEIN_ECLOSED;
-    if (server->conn_count >= server->options.client_count_max)
+    if (server->clients.count >= server->options.client_count_max)
         return -SKEIN_EBUSY;
     int rc = skein_stream_pipe(ends, PIPE_BYTES);
     if (rc < 0)
@@ -137,10 +137,10 @@ connect_pipe(struct reader *reader, struct kv_server *server)
         return rc;
     }
     /* Its fiber has not run yet. */
-    struct kv_conn *conn = LIST_ENTRY(server->conns.prev, struct kv_conn, link);
+    struct kv_conn *conn = LIST_ENTRY(server->clients.open.prev, struct kv_conn, link);
     conn->is_internal = true;
-    conn->wants_redirects = false;
-    snprintf(conn->name, sizeof(conn->name), "key-browser");
+    conn->redirect.is_wanted = false;
+    snprintf(conn->info.name, sizeof(conn->info.name), "key-browser");
     if (!reader->browse->secret)
         kv_conn_log_in_for_api(conn);
     return 0;

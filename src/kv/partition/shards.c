@@ -165,7 +165,7 @@ kv_shards_start(struct kv_shards *shards, struct kv_server *server, struct node_
                 char out_why[512])
 {
     for (unsigned i = 0; i < shards->count; i++)
-        shards->of[i]->server = i ? server->workers[i - 1] : server;
+        shards->of[i]->server = i ? server->workers.servers[i - 1] : server;
     if (replicas->root)
         kv_part_replicas_adopt_root(shards->of[0], replicas->root);
     int rc = node_replicas_open_partitions(replicas, &shards->options.partitions, &hooks, shards,

@@ -51,6 +51,14 @@ struct kv_access {
     struct kv_acl_log *log; /* NULL until the first refusal; freed with mem_free */
 };
 
+/* The limits of a connection that has not authenticated (conn_access.c). */
+struct kv_conn_unauthenticated {
+    struct skein_list link; /* in unauthenticated_clients */
+    uint64_t until_ns;      /* 0: it has authenticated */
+    uint32_t refusal_count;
+    bool is_dropped; /* to make room for another client */
+};
+
 struct kv_conn;
 struct kv_server;
 

@@ -47,7 +47,7 @@ static struct kv_access *
 access_of(const struct kv_conn *conn)
 {
     skein_assert(skein_shard_index() == 0);
-    return &(conn->migration ? conn->server->home : conn->server)->access;
+    return &(conn->migration.current ? conn->server->worker.main : conn->server)->access;
 }
 
 void
@@ -66,7 +66,8 @@ kv_acl_log_add(struct kv_conn *conn, const struct kv_refused *refused)
     copy_text(new.object, sizeof(new.object), refused->object);
     copy_text(new.user, sizeof(new.user), refused->user);
     snprintf(new.client, sizeof(new.client), "id=%" PRIu64 " addr=%s name=%s db=%u user=%s",
-             conn->id, net_addr_format(&conn->peer, peer), conn->name, conn->db, conn->user.name);
+             conn->id, net_addr_format(&conn->peer, peer), conn->info.name, conn->db,
+             conn->user.name);
     uint32_t at = 0;
     while (at < log->count && !is_repeated(&log->entries[at], &new))
         at++;

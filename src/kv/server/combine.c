@@ -282,7 +282,7 @@ kv_combine_all(struct kv_server *server, struct kv_call *calls, uint32_t count,
     struct waiter waiter = {.pending_count = count, .stages = trace_watched_stages()};
     skein_waitq_init(&waiter.answered);
     for (uint32_t i = 0; i < count; i++)
-        join(server, server->batches[i].part, &waiter, &calls[i], deadline_ns);
+        join(server, server->turn.batches[i].part, &waiter, &calls[i], deadline_ns);
     if (group_commit_hold(&combiner->commit, &waiter.write, bytes))
         skein_wake_all(&combiner->wake);
     /* Each combined batch ends by the deadline of its first client. */

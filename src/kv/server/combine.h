@@ -36,9 +36,9 @@ void kv_combiner_init(struct kv_combiner *combiner);
 void kv_combiner_deinit(struct kv_combiner *combiner);
 
 /*
- * kv_combine_all - as kv_submit_all, for @calls that were just taken from server->batches. They
- * must have only commands for which kv_command_replies_briefly holds. **Returns** false, and has
- * done nothing, if they are better submitted by themselves.
+ * kv_combine_all - as kv_submit_all, for @calls that were just taken from server->turn.batches.
+ * They must have only commands for which kv_command_replies_briefly holds. **Returns** false, and
+ * has done nothing, if they are better submitted by themselves.
  */
 bool kv_combine_all(struct kv_server *server, struct kv_call *calls, uint32_t count,
                     uint64_t deadline_ns) SKEIN_MUST_CHECK;

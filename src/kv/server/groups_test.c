@@ -240,7 +240,7 @@ cluster_body(struct fake *fake)
     char wanted[256];
     snprintf(wanted, sizeof(wanted),
              "*1\r\n*3\r\n:0\r\n:16383\r\n*4\r\n$9\r\n127.0.0.1\r\n:%u\r\n$40\r\n%040u\r\n*0\r\n",
-             fake->server->addr.port, 3);
+             fake->server->ports.addr.port, 3);
     fake_exchange(fake, "cluster slots\r\n", wanted);
     fake_exchange(fake, "cluster keyslot foo\r\ncluster slots x\r\ncluster x\r\n",
                   ":12182\r\n-ERR wrong number of arguments for 'cluster|slots' command\r\n"

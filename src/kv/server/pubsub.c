@@ -128,7 +128,7 @@ kv_pubsub_add(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg name)
     if (is_subscribed(conn, kind, name))
         return true;
     /* Half of the memory for input stays free for commands. */
-    if (server->query_bytes + bytes >
+    if (server->buffers.query_bytes + bytes >
             server->options.query_bytes_max * KV_SERVER_QUERY_COMMANDS_MAX / 2 ||
         (!pubsub->table && store_memtable_open(&pubsub->table) < 0))
         return false;
@@ -144,7 +144,7 @@ kv_pubsub_add(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg name)
         remove_row(pubsub);
         return false;
     }
-    server->query_bytes += bytes;
+    server->buffers.query_bytes += bytes;
     pubsub->client_count += kv_conn_subscriptions(conn) == 0;
     pubsub->counts[kind]++;
     conn->subscriber->counts[kind]++;
@@ -162,7 +162,7 @@ kv_pubsub_remove(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg na
     topic_key(pubsub, kind, &name);
     wire_put_u64(&pubsub->key, conn->id);
     remove_row(pubsub);
-    conn->server->query_bytes -= ROW_BYTES + 2 * name.count;
+    conn->server->buffers.query_bytes -= ROW_BYTES + 2 * name.count;
     pubsub->counts[kind]--;
     conn->subscriber->counts[kind]--;
     pubsub->client_count -= kv_conn_subscriptions(conn) == 0;
@@ -314,7 +314,7 @@ kv_pubsub_report_gap(struct kv_server *server)
     uint32_t count = 0;
     if (server->pubsub.client_count == 0)
         return;
-    list_for_each (link, &server->conns) {
+    list_for_each (link, &server->clients.open) {
         struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
         bool takes_invalidations = is_subscribed(conn, KV_CHANNEL, text_arg(KV_TRACKING_CHANNEL));
         if (kv_conn_subscriptions(conn) > takes_invalidations && !conn->subscriber->dropped) {

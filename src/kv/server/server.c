@@ -39,7 +39,7 @@ static void
 welcome(struct kv_server *server, struct skein_stream *stream, bool tls,
         const struct skein_addr *peer)
 {
-    uint32_t count = server->conn_count - server->access.leaving_count;
+    uint32_t count = server->clients.count - server->access.leaving_count;
     bool full =
         count >= server->options.client_count_max ||
         (server->options.client_descriptors_max && count >= server->options.client_descriptors_max);
@@ -95,7 +95,7 @@ close_idle_conns(struct kv_server *server)
     uint64_t now_ns = skein_now_ns();
     if (server->pause.held_count > 0)
         return;
-    list_for_each (link, &server->conns) {
+    list_for_each (link, &server->clients.open) {
         struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
         bool listens =
             conn->subscriber && (conn->subscriber->monitors || kv_conn_subscriptions(conn));
@@ -131,26 +131,27 @@ reaper_main(void *arg)
     skein_shield(true);
     for (;;) {
         struct skein_list *link;
-        while ((link = list_pop_front(&server->done))) {
+        while ((link = list_pop_front(&server->clients.done))) {
             struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
             skein_scope_join(&conn->scope);
             mem_free(conn);
         }
-        if (list_is_empty(&server->conns))
-            skein_wake_all(&server->empty_q);
-        if (server->reaper_ends)
+        if (list_is_empty(&server->clients.open))
+            skein_wake_all(&server->clients.empty_q);
+        if (server->clients.reaper_ends)
             return;
         if (keepalive_ns != server->options.keepalive_ns) {
             keepalive_ns = server->options.keepalive_ns;
-            set_keepalive(server->acceptor.listener, keepalive_ns);
-            set_keepalive(server->tls_acceptor.listener, keepalive_ns);
+            set_keepalive(server->ports.acceptor.listener, keepalive_ns);
+            set_keepalive(server->ports.tls_acceptor.listener, keepalive_ns);
             continue; /* that has suspended, and may have missed a wake-up */
         }
         if (server->options.idle_ns && skein_now_ns() >= sweep_ns) {
             close_idle_conns(server);
             sweep_ns = skein_deadline_in(SECOND_NS);
         }
-        int rc = skein_wait(&server->reaper_q, server->options.idle_ns ? sweep_ns : SKEIN_NEVER);
+        int rc =
+            skein_wait(&server->clients.reaper_q, server->options.idle_ns ? sweep_ns : SKEIN_NEVER);
         skein_assert(rc == 0 || rc == -SKEIN_ETIMEDOUT);
     }
 }
@@ -182,7 +183,7 @@ begin_listening(struct kv_server *server, bool tls, char out_why[512])
     if (server->options.keepalive_ns)
         set_keepalive(handle, server->options.keepalive_ns);
     skein_acceptor_init(kv_server_acceptor(server, tls), handle, UINT32_MAX);
-    int rc = skein_socket_local_addr(handle, tls ? &server->tls_addr : &server->addr);
+    int rc = skein_socket_local_addr(handle, tls ? &server->ports.tls_addr : &server->ports.addr);
     if (rc < 0)
         snprintf(out_why, 512, "cannot read the address of the socket on %s: %s", text,
                  skein_error_text(rc));
@@ -193,7 +194,7 @@ static int
 start(struct kv_server *server, char out_why[512])
 {
     bool plain = !server->options.access.tls_only;
-    server->acceptor.listener = server->tls_acceptor.listener = -1;
+    server->ports.acceptor.listener = server->ports.tls_acceptor.listener = -1;
     int rc = kv_access_open(server, out_why);
     if (rc == 0 && plain)
         rc = begin_listening(server, false, out_why);
@@ -202,7 +203,7 @@ start(struct kv_server *server, char out_why[512])
     if (rc < 0)
         return rc;
     if (!plain)
-        server->addr = server->tls_addr;
+        server->ports.addr = server->ports.tls_addr;
     return server->options.deferred ? 0 : kv_server_accept(server, out_why);
 }
 
@@ -223,14 +224,14 @@ kv_server_accept(struct kv_server *server, char out_why[512])
 static void
 end_fibers(struct kv_server *server)
 {
-    server->reaper_ends = true;
-    skein_wake_all(&server->reaper_q);
+    server->clients.reaper_ends = true;
+    skein_wake_all(&server->clients.reaper_q);
     skein_scope_cancel(&server->scope);
     skein_scope_join(&server->scope);
-    if (server->acceptor.listener >= 0)
-        skein_close(server->acceptor.listener);
-    if (server->tls_acceptor.listener >= 0)
-        skein_close(server->tls_acceptor.listener);
+    if (server->ports.acceptor.listener >= 0)
+        skein_close(server->ports.acceptor.listener);
+    if (server->ports.tls_acceptor.listener >= 0)
+        skein_close(server->ports.tls_acceptor.listener);
     kv_access_close(server);
 }
 
@@ -247,15 +248,14 @@ kv_server_create(const struct kv_server_options *options)
     server->edition.known = KV_EDITION_TYPES; /* a map needs it */
     server->opened_ns = skein_now_ns();
     skein_scope_init(&server->scope);
-    skein_waitq_init(&server->reaper_q);
-    skein_waitq_init(&server->empty_q);
-    skein_waitq_init(&server->evicted_q);
+    skein_waitq_init(&server->clients.reaper_q);
+    skein_waitq_init(&server->clients.empty_q);
     skein_waitq_init(&server->pause.ended);
     skein_waitq_init(&server->follower.wanted);
     skein_waitq_init(&server->follower.ended);
     skein_scope_init(&server->follower.polls);
-    list_init(&server->conns);
-    list_init(&server->done);
+    list_init(&server->clients.open);
+    list_init(&server->clients.done);
     list_init(&server->slowlog.entries);
     draw_run_id(server);
     kv_tracking_init(server);
@@ -268,15 +268,16 @@ kv_server_create(const struct kv_server_options *options)
 void
 kv_server_free(struct kv_server *server)
 {
-    skein_assert(server->conn_count == 0 && list_is_empty(&server->conns) &&
-                 list_is_empty(&server->done));
-    skein_assert(server->query_bytes == 0 && server->reply_bytes == 0 &&
+    skein_assert(server->clients.count == 0 && list_is_empty(&server->clients.open) &&
+                 list_is_empty(&server->clients.done));
+    skein_assert(server->buffers.query_bytes == 0 && server->buffers.reply_bytes == 0 &&
                  server->pubsub.outbox_bytes == 0);
-    skein_assert(server->waiting_count == 0 && server->blocked_count == 0 &&
-                 server->caller_count == 0);
+    skein_assert(server->clients.waiting_count == 0 && server->blocked.count == 0 &&
+                 server->clients.api_call_count == 0);
     skein_assert(!server->follower.is_running && !server->follower.streams &&
                  !server->tracking.table);
-    skein_assert(server->acceptor.live_count == 0 && server->tls_acceptor.live_count == 0);
+    skein_assert(server->ports.acceptor.live_count == 0 &&
+                 server->ports.tls_acceptor.live_count == 0);
     /* The keyspaces outlive the server, and must not call it any more. */
     for (uint32_t i = 0; !server->layout->epoch && i < server->group_count; i++)
         skein_assert(kv_machine_keys(replica_machine(kv_server_group(server, i)))->listener.owner !=
@@ -285,11 +286,12 @@ kv_server_free(struct kv_server *server)
     if (server->options.on_close)
         server->options.on_close(server->options.owner);
     for (uint32_t i = 0; i < KV_SERVER_BATCHES_MAX; i++)
-        wire_writer_deinit(&server->batches[i].data);
-    while (server->spare_count > 0)
-        mem_free(server->spares[--server->spare_count]);
-    mem_free(server->far.sessions);
-    kv_scripts_clear(&server->scripts);
+        wire_writer_deinit(&server->turn.batches[i].data);
+    while (server->buffers.spare_count > 0)
+        mem_free(server->buffers.spares[--server->buffers.spare_count]);
+    mem_free(server->eviction);
+    mem_free(server->blocked.remote.sessions);
+    kv_scripts_clear(&server->scripts.cache);
     kv_slowlog_trim(&server->slowlog, 0);
     skein_assert(list_is_empty(&server->slowlog.entries));
     kv_txn_deinit(server);
@@ -312,9 +314,9 @@ kv_server_open(struct kv_server **out_server, const struct kv_server_options *op
     uint32_t node =
         (uint32_t)kv_keyspace_hash((struct kv_arg){(const uint8_t *)server->run_id, 40});
     for (uint32_t i = 0; i < server->group_count; i++)
-        server->blocking[i] =
+        server->blocked.groups[i] =
             kv_blocking_open(kv_machine_keys(replica_machine(kv_server_group(server, i))), node);
-    server->far.node = ~node;
+    server->blocked.remote.node = ~node;
     server->pubsub.outbox_bytes_max = KV_PUBSUB_OUTBOX_BYTES;
     server->pubsub.event_mask = options->event_mask;
     kv_notify_attach(server);
@@ -325,7 +327,7 @@ kv_server_open(struct kv_server **out_server, const struct kv_server_options *op
 struct skein_acceptor *
 kv_server_acceptor(struct kv_server *server, bool tls)
 {
-    return tls ? &server->tls_acceptor : &server->acceptor;
+    return tls ? &server->ports.tls_acceptor : &server->ports.acceptor;
 }
 
 struct replica *
@@ -340,7 +342,7 @@ static void
 cancel_conns(struct kv_server *server, bool all)
 {
     skein_assert(server->stopping); /* or new clients would follow */
-    list_for_each (link, &server->conns) {
+    list_for_each (link, &server->clients.open) {
         struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
         if (all || conn->receiving)
             skein_scope_cancel(&conn->scope);
@@ -350,8 +352,8 @@ cancel_conns(struct kv_server *server, bool all)
 static void
 wait_empty(struct kv_server *server, uint64_t deadline_ns)
 {
-    while (!list_is_empty(&server->conns) || server->caller_count > 0)
-        if (skein_wait(&server->empty_q, deadline_ns) < 0)
+    while (!list_is_empty(&server->clients.open) || server->clients.api_call_count > 0)
+        if (skein_wait(&server->clients.empty_q, deadline_ns) < 0)
             return;
 }
 
@@ -374,16 +376,16 @@ kv_server_stop(struct kv_server *server, uint64_t deadline_ns)
     skein_shield(true);
     kv_server_stop_accepting(server);
     wait_empty(server, deadline_ns);
-    if (!list_is_empty(&server->conns))
-        obs_log(OBS_WARN, "kv", "clients cut off", "clients=%u", server->conn_count);
+    if (!list_is_empty(&server->clients.open))
+        obs_log(OBS_WARN, "kv", "clients cut off", "clients=%u", server->clients.count);
     cancel_conns(server, true);
     wait_empty(server, SKEIN_NEVER);
-    skein_assert(list_is_empty(&server->conns) && server->caller_count == 0);
+    skein_assert(list_is_empty(&server->clients.open) && server->clients.api_call_count == 0);
     end_fibers(server);
     kv_server_close_workers(server);
     for (uint32_t i = 0; i < server->group_count; i++)
-        kv_blocking_close(server->blocking[i]);
-    kv_lua_close(server->compiler);
+        kv_blocking_close(server->blocked.groups[i]);
+    kv_lua_close(server->scripts.compiler);
     kv_notify_detach(server);
     kv_pubsub_deinit(&server->pubsub);
     kv_sentinel_deinit(&server->sentinel);
@@ -397,7 +399,7 @@ kv_server_follow_map(struct kv_server *server, const struct partition_map *map)
 {
     struct kv_layout *old = server->layout;
     server->layout = kv_layout_of_map(map);
-    list_for_each (link, &server->conns)
+    list_for_each (link, &server->clients.open)
         kv_conn_follow_layout(LIST_ENTRY(link, struct kv_conn, link), old);
     kv_follower_on_map(server, old->epoch);
     kv_layout_unref(old);
@@ -408,13 +410,13 @@ void
 kv_server_count_command(struct kv_server *server, uint64_t now_ns)
 {
     uint64_t second = now_ns / SECOND_NS;
-    if (second != server->second) {
+    if (second != server->rate.second) {
         server->stats.commands_last_second =
-            second == server->second + 1 ? server->second_commands : 0;
-        server->second = second;
-        server->second_commands = 0;
+            second == server->rate.second + 1 ? server->rate.commands : 0;
+        server->rate.second = second;
+        server->rate.commands = 0;
     }
-    server->second_commands++;
+    server->rate.commands++;
     server->stats.commands++;
 }
 
@@ -422,7 +424,7 @@ uint64_t
 kv_server_commands_per_second(const struct kv_server *server, uint64_t now_ns)
 {
     uint64_t second = now_ns / SECOND_NS;
-    if (second == server->second)
+    if (second == server->rate.second)
         return server->stats.commands_last_second;
-    return second == server->second + 1 ? server->second_commands : 0;
+    return second == server->rate.second + 1 ? server->rate.commands : 0;
 }

@@ -72,7 +72,7 @@ kv_server_transacts(struct kv_server *server)
 {
     while (kv_server_edition(server) < KV_EDITION_TXN && lacks_txn(server)) {
         begin_wait(server);
-        if (server->home || !kv_server_edition_comes(server, KV_EDITION_TXN) ||
+        if (server->worker.main || !kv_server_edition_comes(server, KV_EDITION_TXN) ||
             skein_now_ns() >= server->edition.awaited_until_ns ||
             skein_sleep(skein_deadline_in(PAUSE_NS_MIN)) < 0)
             return false;
@@ -137,7 +137,7 @@ asker_main(void *arg)
 void
 kv_server_follow_editions(struct kv_server *server)
 {
-    if (server->home || server->stopping || server->edition.is_followed)
+    if (server->worker.main || server->stopping || server->edition.is_followed)
         return;
     /* What the groups lacked when the cluster was new must not count until they are asked. */
     server->edition.lacks_txn &= lowest_of_groups(server, UINT32_MAX) < KV_EDITION_TXN;

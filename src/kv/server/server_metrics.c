@@ -11,14 +11,14 @@ static int64_t
 read_migrated_commands(const void *object)
 {
     const struct kv_server *server = object;
-    return server->home ? (int64_t)server->stats.commands : 0;
+    return server->worker.main ? (int64_t)server->stats.commands : 0;
 }
 
 static const struct skein_metric rows[] = {
     {"skein_kv_commands_lent_total", "Commands served by another shard than the first.",
      SKEIN_COUNTER, .read = read_migrated_commands},
     {"skein_kv_connections", "Clients connected.", SKEIN_GAUGE,
-     SKEIN_FIELD(struct kv_server, conn_count)},
+     SKEIN_FIELD(struct kv_server, clients.count)},
     {"skein_kv_connections_accepted_total", "Clients accepted.", SKEIN_COUNTER,
      SKEIN_FIELD(struct kv_server, stats.connections)},
     {"skein_kv_connections_refused_total", "Clients refused: too many, or no memory.",
@@ -26,7 +26,7 @@ static const struct skein_metric rows[] = {
     {"skein_kv_connections_lent_total", "Times that a busy client was lent to another shard.",
      SKEIN_COUNTER, SKEIN_FIELD(struct kv_server, stats.migrations)},
     {"skein_kv_accept_pauses_total", "Times there was no descriptor or memory for a client.",
-     SKEIN_COUNTER, SKEIN_FIELD(struct kv_server, acceptor.pause_count)},
+     SKEIN_COUNTER, SKEIN_FIELD(struct kv_server, ports.acceptor.pause_count)},
     {"skein_kv_received_bytes_total", "Bytes received from clients.", SKEIN_COUNTER,
      SKEIN_FIELD(struct kv_server, stats.input_bytes)},
     {"skein_kv_sent_bytes_total", "Bytes sent to clients.", SKEIN_COUNTER,
@@ -38,9 +38,9 @@ static const struct skein_metric rows[] = {
     {"skein_kv_protocol_errors_total", "Clients that broke the protocol.", SKEIN_COUNTER,
      SKEIN_FIELD(struct kv_server, stats.protocol_errors)},
     {"skein_kv_query_buffer_bytes", "Memory for commands being received.", SKEIN_GAUGE,
-     SKEIN_FIELD(struct kv_server, query_bytes)},
+     SKEIN_FIELD(struct kv_server, buffers.query_bytes)},
     {"skein_kv_reply_buffer_bytes", "Replies being sent.", SKEIN_GAUGE,
-     SKEIN_FIELD(struct kv_server, reply_bytes)},
+     SKEIN_FIELD(struct kv_server, buffers.reply_bytes)},
     {"skein_kv_subscribers", "Clients with a subscription.", SKEIN_GAUGE,
      SKEIN_FIELD(struct kv_server, pubsub.client_count)},
     {"skein_kv_subscriber_buffer_bytes", "Messages that subscribers have not yet been sent.",

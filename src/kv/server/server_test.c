@@ -11,6 +11,7 @@
 #include <cmocka.h>
 
 #include "kv/server/conn.h"
+#include "kv/server/conn/migrate.h"
 #include "tests/support/server_fake.h"
 #include "skein/error.h"
 
@@ -238,7 +239,7 @@ two_clients(struct kv_server_options *options)
 static bool
 no_clients(struct fake *fake)
 {
-    return fake->server->conn_count == 0;
+    return fake->server->clients.count == 0;
 }
 
 static void
@@ -280,7 +281,7 @@ slow_reader_body(struct fake *fake)
     CHECK(&fake->check, skein_socket_send(handle, request, sizeof(request) - 1, fake_soon()) == 0);
     fake_exchange(fake, "PING\r\n", "+PONG\r\n");
     fake_yield_until(no_clients, fake);
-    CHECK(&fake->check, fake->server->reply_bytes == 0);
+    CHECK(&fake->check, fake->server->buffers.reply_bytes == 0);
     skein_close(handle);
 }
 
@@ -312,7 +313,7 @@ one_waits(struct fake *fake)
 static bool
 two_clients_came(struct fake *fake)
 {
-    return fake->server->conn_count == 2;
+    return fake->server->clients.count == 2;
 }
 
 /* One client is idle, one has a batch under way and more commands behind it. */
@@ -372,7 +373,7 @@ port_in_use_body(struct fake *fake)
     struct kv_server_options options = fake->options;
     struct kv_server *second = NULL;
     char why[512] = "";
-    options.listen = fake->server->addr;
+    options.listen = fake->server->ports.addr;
     CHECK(&fake->check, kv_server_open(&second, &options, why) < 0);
     CHECK(&fake->check, strstr(why, "cannot listen for clients on 127.0.0.1:") == why);
     CHECK(&fake->check, strstr(why, "choose another") != NULL);

@@ -22,10 +22,10 @@ open_worker(void *arg)
                                     .group_count = given->group_count,
                                     .send_timeout_ns = given->send_timeout_ns,
                                     .query_bytes_max = given->query_bytes_max});
-    server->home = home;
-    server->far.node = (uint32_t)skein_random();
-    server->recalls = &home->recall_count;
-    home->workers[skein_shard_index() - 1] = server;
+    server->worker.main = home;
+    server->blocked.remote.node = (uint32_t)skein_random();
+    server->worker.recalls = &home->workers.recall_count;
+    home->workers.servers[skein_shard_index() - 1] = server;
     return 0;
 }
 
@@ -33,13 +33,13 @@ void
 kv_server_open_workers(struct kv_server *server)
 {
     uint32_t count = skein_shard_count() - 1;
-    server->workers = mem_zalloc(count * sizeof(struct kv_server *));
-    server->push_forwarders = mem_zalloc(count * sizeof(*server->push_forwarders));
+    server->workers.servers = mem_zalloc(count * sizeof(struct kv_server *));
+    server->workers.push_forwarders = mem_zalloc(count * sizeof(*server->workers.push_forwarders));
     for (uint32_t i = 0; i < count; i++) {
         partition_on_shard(i + 1, open_worker, server);
         kv_push_forwarder_start(server, i + 1);
     }
-    server->worker_count = count;
+    server->workers.count = count;
 }
 
 static int64_t
@@ -52,21 +52,21 @@ close_worker(void *server)
 void
 kv_server_close_workers(struct kv_server *server)
 {
-    for (uint32_t i = 0; i < server->worker_count; i++) {
-        skein_assert(!server->push_forwarders[i].is_running);
-        partition_on_shard(i + 1, close_worker, server->workers[i]);
+    for (uint32_t i = 0; i < server->workers.count; i++) {
+        skein_assert(!server->workers.push_forwarders[i].is_running);
+        partition_on_shard(i + 1, close_worker, server->workers.servers[i]);
     }
-    mem_free(server->workers);
-    mem_free(server->push_forwarders);
-    skein_histogram_close(server->others.latency);
-    mem_free(server->others.data);
-    mem_free(server->others.command_stats);
+    mem_free(server->workers.servers);
+    mem_free(server->workers.push_forwarders);
+    skein_histogram_close(server->collected.workers.latency);
+    mem_free(server->collected.workers.data);
+    mem_free(server->collected.workers.command_stats);
 }
 
 void
 kv_server_recall(struct kv_server *server)
 {
-    atomic_fetch_add(&server->recall_count, 1);
+    atomic_fetch_add(&server->workers.recall_count, 1);
 }
 
 struct gathering {
@@ -89,7 +89,7 @@ add_transactions(struct txn_stats *sum, const struct kv_server *server)
 struct txn_stats
 kv_server_transactions(const struct kv_server *server)
 {
-    struct txn_stats sum = server->others.transactions;
+    struct txn_stats sum = server->collected.workers.transactions;
     add_transactions(&sum, server);
     return sum;
 }
@@ -125,9 +125,9 @@ gather(struct kv_server *server, bool may_reuse)
     if (server->options.sum_part_replicas && server->layout->epoch) {
         struct kv_machine_stats stats;
         server->options.sum_part_replicas(server->options.owner, may_reuse, &stats);
-        server->part_replica_stats = stats;
+        server->collected.part_replicas = stats;
     }
-    if (server->worker_count == 0)
+    if (server->workers.count == 0)
         return;
     struct gathering gathering = {
         .sum.data =
@@ -136,14 +136,14 @@ gather(struct kv_server *server, bool may_reuse)
     gathering.sum.command_stats = mem_zalloc(sizeof(struct kv_command_stats));
     list_init(&gathering.slowlog.entries);
     kv_server_metrics_add_latencies(server, &gathering.sum.latency);
-    for (uint32_t i = 0; i < server->worker_count; i++) {
-        gathering.worker = server->workers[i];
+    for (uint32_t i = 0; i < server->workers.count; i++) {
+        gathering.worker = server->workers.servers[i];
         partition_on_shard(i + 1, add_worker, &gathering);
     }
-    skein_histogram_close(server->others.latency);
-    mem_free(server->others.data);
-    mem_free(server->others.command_stats);
-    server->others = gathering.sum;
+    skein_histogram_close(server->collected.workers.latency);
+    mem_free(server->collected.workers.data);
+    mem_free(server->collected.workers.command_stats);
+    server->collected.workers = gathering.sum;
     kv_slowlog_move(&server->slowlog, &gathering.slowlog);
     kv_slowlog_trim(&server->slowlog, server->options.slowlog.entries_max);
 }

@@ -195,7 +195,7 @@ record(struct kv_conn *conn, const struct kv_measure *measure, const struct subj
     kv_reply_integer(&entry->reply, (int64_t)(took_ns / 1000));
     put_arguments(&entry->reply, measure, subject, took_ns);
     put_text(&entry->reply, net_addr_format(&conn->peer, address));
-    put_text(&entry->reply, conn->name);
+    put_text(&entry->reply, conn->info.name);
     list_push_front(&slowlog->entries, &entry->link);
     slowlog->count++;
     kv_slowlog_trim(slowlog, conn->server->options.slowlog.entries_max);

@@ -14,6 +14,7 @@
 #include "kv/command/edition.h"
 #include "kv/machine/share.h"
 #include "kv/server/conn.h"
+#include "kv/server/conn/evict.h"
 #include "kv/server/shortage.h"
 #include "skein/error.h"
 #include "tests/support/server_fake.h"
@@ -57,10 +58,10 @@ every_way(struct fake *fake)
         const char *request = rows[i].request;
         uint64_t timed_count = latency_count(server, rows[i].writes);
         server->stats = (struct kv_server_stats){0};
-        server->reply_bytes += KV_SERVER_REPLY_BYTES_MAX;
+        server->buffers.reply_bytes += KV_SERVER_REPLY_BYTES_MAX;
         fake->closed = true;
         EXPECT(skein_socket_send(handle, request, strlen(request), fake_soon()) == 0);
-        EXPECT(fake_yield_until(is_at_the_gate, fake) && server->waiting_count == 1);
+        EXPECT(fake_yield_until(is_at_the_gate, fake) && server->clients.waiting_count == 1);
         fake->closed = false;
         skein_wake_all(&fake->gate_q);
         EXPECT(fake_answers(handle, "", rows[i].reply));
@@ -72,9 +73,9 @@ every_way(struct fake *fake)
         EXPECT(server->stats.failed_batches == rows[i].batch_count);
         fake->rc = 0;
         fake->batch_count = 0;
-        server->reply_bytes++;
+        server->buffers.reply_bytes++;
         EXPECT(fake_answers(handle, request, "-BUSY") && fake->batch_count == 0);
-        server->reply_bytes -= KV_SERVER_REPLY_BYTES_MAX + 1;
+        server->buffers.reply_bytes -= KV_SERVER_REPLY_BYTES_MAX + 1;
     }
     skein_close(handle);
 }
@@ -96,18 +97,18 @@ unfinished_commands(struct fake *fake)
         EXPECT(i < 2 ? fake_answers(handle, "reset\r\nmulti\r\n", "+OK")
                      : fake_answers(handle, "reset\r\n", "+RESET"));
         uint64_t others =
-            all_max / rows[i / 2].share - server->query_bytes - rows[i / 2].bytes + excess;
-        server->query_bytes += others;
+            all_max / rows[i / 2].share - server->buffers.query_bytes - rows[i / 2].bytes + excess;
+        server->buffers.query_bytes += others;
         EXPECT(fake_answers(handle, rows[i / 2].request, excess ? USED_UP : rows[i / 2].reply));
-        server->query_bytes -= others;
+        server->buffers.query_bytes -= others;
     }
 
     /* A client whose command outgrows an idle connection's buffer is told why it is closed. */
     static char unfinished[KV_CONN_IDLE_BYTES + 1];
     memset(unfinished, 'x', KV_CONN_IDLE_BYTES);
-    server->query_bytes += server->options.query_bytes_max * KV_SERVER_QUERY_COMMANDS_MAX;
+    server->buffers.query_bytes += server->options.query_bytes_max * KV_SERVER_QUERY_COMMANDS_MAX;
     fake_exchange(fake, unfinished, USED_UP " for unfinished commands is used up\r\n");
-    server->query_bytes -= server->options.query_bytes_max * KV_SERVER_QUERY_COMMANDS_MAX;
+    server->buffers.query_bytes -= server->options.query_bytes_max * KV_SERVER_QUERY_COMMANDS_MAX;
 
     /* One client may hold as much as one command may have. */
     char request[1100];
@@ -121,9 +122,9 @@ unfinished_commands(struct fake *fake)
 
     /* A key that is watched again takes no more, also after the table has grown. */
     EXPECT(fake_answers(handle, "watch {a}1 {a}2 {a}3 {a}4 {a}5\r\n", "+OK"));
-    uint64_t query_bytes = server->query_bytes;
+    uint64_t query_bytes = server->buffers.query_bytes;
     EXPECT(fake_answers(handle, "watch {a}1 {a}2 {a}3 {a}4 {a}5\r\n", "+OK"));
-    EXPECT(server->query_bytes == query_bytes);
+    EXPECT(server->buffers.query_bytes == query_bytes);
     skein_close(handle);
 }
 
@@ -230,8 +231,9 @@ counts_of_other_shards(struct fake *fake)
     kv_server_metrics_batch(worker, true, 1000);
     kv_latency_add(&worker->slowlog.latency, (struct kv_latency_sample){77, 88});
     EXPECT(fake_answers(handle, "latency latest\r\n", ":77\r\n:88\r\n:88\r\n"));
-    EXPECT(skein_histogram_count(server->others.latency) == 3 && fake->called_shard == 1);
-    EXPECT(server->others.local[0] == 0);
+    EXPECT(skein_histogram_count(server->collected.workers.latency) == 3 &&
+           fake->called_shard == 1);
+    EXPECT(server->collected.workers.local[0] == 0);
     skein_close(handle);
 }
 
@@ -240,12 +242,12 @@ static void
 half_congested(struct fake *fake)
 {
     uint64_t others_bytes = KV_SERVER_REPLY_BYTES_MAX / 2 - strlen("+PONG\r\n");
-    fake->server->reply_bytes += others_bytes;
+    fake->server->buffers.reply_bytes += others_bytes;
     fake_exchange(fake, "ping\r\n", "+PONG\r\n");
     EXPECT(!fake->refused_long_replies);
     fake_exchange(fake, "echo ab\r\n", "$2\r\nab\r\n");
     EXPECT(fake->refused_long_replies);
-    fake->server->reply_bytes -= others_bytes;
+    fake->server->buffers.reply_bytes -= others_bytes;
 }
 
 /* A group that has been split does not count, and any other failure does. */
@@ -287,7 +289,7 @@ static void
 bytes_of_a_turn(struct fake *fake)
 {
     struct kv_conn conn = {.server = fake->server};
-    const struct wire_writer *batch = &fake->server->batches[0].data;
+    const struct wire_writer *batch = &fake->server->turn.batches[0].data;
     struct kv_turn turn;
     kv_turn_begin(&turn);
     for (uint32_t excess = 0; excess < 2; excess++) {

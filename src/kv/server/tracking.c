@@ -111,7 +111,7 @@ kv_tracking_start(struct kv_conn *conn, struct kv_tracking_mode mode, struct kv_
     conn->tracker->mode = mode;
     conn->tracker->target = target;
     target->subscriber->is_target |= target != conn;
-    if (target->is_migrated)
+    if (target->migration.is_away)
         kv_server_recall(conn->server);
     return true;
 }

@@ -11,6 +11,10 @@
 #include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "kv/machine/share.h"
+#include "kv/server/conn/migrate.h"
+#include "kv/server/conn/scatter.h"
+#include "kv/server/conn/session.h"
+#include "kv/server/conn/watch.h"
 #include "kv/server/local.h"
 #include "kv/server/submit.h"
 #include "net/addr.h"
@@ -35,7 +39,7 @@ kv_conn_submit(struct kv_conn *conn, struct kv_slots slots, bool write, struct b
     struct replica_call call = kv_conn_call(conn, write, command);
     uint64_t begun_ns = skein_coarse_now_ns();
     struct kv_measure measure;
-    server->waiting_count++;
+    server->clients.waiting_count++;
     kv_measure_begin(&measure, begun_ns);
     int rc = kv_submit(server, slots, &call, begun_ns + server->options.command_timeout_ns);
     if (rc == -SKEIN_EMOVED || (rc == 0 && kv_reply_is_elsewhere(call.reply))) {
@@ -44,7 +48,7 @@ kv_conn_submit(struct kv_conn *conn, struct kv_slots slots, bool write, struct b
     }
     uint64_t ended_ns = skein_coarse_now_ns();
     *out_reply = call.reply;
-    server->waiting_count--;
+    server->clients.waiting_count--;
     kv_server_metrics_batch(server, write, ended_ns - begun_ns);
     kv_measure_end_batch(&measure, conn, command, 0, rc, ended_ns);
     return rc;
@@ -231,8 +235,8 @@ is_plain(const struct kv_command *command)
 static void
 count_command(struct kv_conn *conn, const struct kv_command *command)
 {
-    conn->commands++;
-    conn->last = command ? command : conn->last;
+    conn->info.command_count++;
+    conn->info.last_command = command ? command : conn->info.last_command;
     kv_server_count_command(conn->server, conn->active_ns);
     kv_server_metrics_command(conn->server, command);
 }
@@ -283,16 +287,16 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
         if (status < 0 || (status = kv_conn_await_unpause(conn, command)) < 0)
             return status;
     }
-    if (!conn->block_rest.batch.count) /* or the other shard has counted it */
+    if (!conn->migration.block_rest.batch.count) /* or the other shard has counted it */
         count_command(conn, command);
     if (!is_plain(command))
-        conn->plain_count = 0;
+        conn->migration.plain_count = 0;
     bool is_data = arity_ok && command->kind != KV_LOCAL;
     int rc = is_data ? turn_away(conn, turn, command) : 0;
     bool runs = rc == 0 && is_data && !conn->multi.open && !only_listens(conn);
     if (runs)
         rc = handle_data(conn, turn, command);
-    conn->asking &= conn->multi.open || (command && command->local == kv_local_multi);
+    conn->redirect.asking &= conn->multi.open || (command && command->local == kv_local_multi);
     if (runs || rc != 0)
         return runs || rc < 0 ? rc : 0;
     rc = kv_turn_end(conn, turn);
@@ -307,7 +311,7 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
         kv_conn_deny(conn, command);
     else if (rc == 0)
         rc = carry_out(conn, command, arity_ok);
-    conn->asking &= !was_in_multi || conn->multi.open; /* it ends with its transaction */
+    conn->redirect.asking &= !was_in_multi || conn->multi.open; /* it ends with its transaction */
     conn_buffer_count_reply(conn, command, mark, !arity_ok || is_data);
     return rc < 0 ? rc : conn_buffer_send_if_long(conn);
 }
@@ -347,7 +351,7 @@ handle_migrated_command(struct kv_conn *conn, struct kv_turn *turn)
     if (!runs || !may_run_migrated(conn, command)) {
         parser->argv[0] = sent[0];
         parser->argv[evaluates] = sent[1];
-        conn->is_parsed = conn->migration->is_over = true;
+        conn->migration.is_parsed = conn->migration.current->is_over = true;
         return 0;
     }
     count_command(conn, command);
@@ -365,8 +369,8 @@ handle_migrated_command(struct kv_conn *conn, struct kv_turn *turn)
 static int
 count_skipped(struct kv_conn *conn, struct kv_turn *turn)
 {
-    if (conn->replies == KV_REPLIES_SKIP_NEXT) {
-        conn->replies = KV_REPLIES_SKIP;
+    if (conn->output.mode == KV_REPLIES_SKIP_NEXT) {
+        conn->output.mode = KV_REPLIES_SKIP;
         return 0;
     }
     int rc = kv_turn_end(conn, turn);
@@ -379,10 +383,11 @@ count_skipped(struct kv_conn *conn, struct kv_turn *turn)
 static void
 count_plain_read(struct kv_conn *conn, uint64_t command_count)
 {
-    uint64_t count = conn->plain_count + 1;
-    if (conn->plain_count > 0)
+    uint64_t count = conn->migration.plain_count + 1;
+    if (conn->migration.plain_count > 0)
         count += command_count / KV_MIGRATION_COMMANDS_PER_READ;
-    conn->plain_count = count < KV_MIGRATION_READS_MIN ? (uint32_t)count : KV_MIGRATION_READS_MIN;
+    conn->migration.plain_count =
+        count < KV_MIGRATION_READS_MIN ? (uint32_t)count : KV_MIGRATION_READS_MIN;
 }
 
 /* Everything that has been received: commands, then what is wrong with the stream, if anything. */
@@ -393,34 +398,35 @@ handle_received(struct kv_conn *conn)
     kv_turn_begin(&turn);
     int rc = 0;
     int parsed = 1;
-    uint64_t earlier_commands = conn->commands;
-    skein_assert(!conn->executing && !conn->receiving && !conn->is_migrated);
+    uint64_t earlier_commands = conn->info.command_count;
+    skein_assert(!conn->executing && !conn->receiving && !conn->migration.is_away);
     skein_assert(!conn->tracker || !conn->tracker->has_written);
     conn->executing = true;
-    if (!conn->migration) {
+    if (!conn->migration.current) {
         kv_access_follow(conn->server, false);
         kv_conn_follow_rules(conn);
     }
     while (!conn->closing && (!conn->server->stopping || turn.count)) {
         size_t consumed = 0;
-        if (!conn->is_parsed)
-            parsed = kv_resp_next(&conn->parser, conn->in + conn->in_begin,
-                                  conn->in_end - conn->in_begin, &consumed);
-        conn->is_parsed = false;
-        conn->in_begin += consumed;
+        if (!conn->migration.is_parsed)
+            parsed = kv_resp_next(&conn->parser, conn->input.data + conn->input.begin,
+                                  conn->input.end - conn->input.begin, &consumed);
+        conn->migration.is_parsed = false;
+        conn->input.begin += consumed;
         if (parsed <= 0)
             break;
-        rc = conn->migration ? handle_migrated_command(conn, &turn) : handle_command(conn, &turn);
-        if (!conn->migration)
-            bytes_unref(&conn->block_rest.batch);
-        if (conn->tracker && !conn->multi.open && conn->last->local != kv_local_client)
+        rc = conn->migration.current ? handle_migrated_command(conn, &turn)
+                                     : handle_command(conn, &turn);
+        if (!conn->migration.current)
+            bytes_unref(&conn->migration.block_rest.batch);
+        if (conn->tracker && !conn->multi.open && conn->info.last_command->local != kv_local_client)
             conn->tracker->has_chosen = false;
-        if (rc == 0 && conn->replies >= KV_REPLIES_SKIP_NEXT)
+        if (rc == 0 && conn->output.mode >= KV_REPLIES_SKIP_NEXT)
             rc = count_skipped(conn, &turn);
-        if (rc < 0 || conn->is_parsed)
+        if (rc < 0 || conn->migration.is_parsed)
             break;
     }
-    count_plain_read(conn, conn->commands - earlier_commands);
+    count_plain_read(conn, conn->info.command_count - earlier_commands);
     /* The batches are shared: they are left empty whatever happened. */
     int flushed = kv_turn_end(conn, &turn);
     if (rc == 0)
@@ -430,14 +436,15 @@ handle_received(struct kv_conn *conn)
         conn->closing = true;
         kv_reply_error(conn_buffer_out(conn), conn->parser.error);
     }
-    if (rc == 0 && !conn->closing && (conn->unauthenticated_until_ns || conn->commands == 0))
+    if (rc == 0 && !conn->closing &&
+        (conn->unauthenticated.until_ns || conn->info.command_count == 0))
         kv_conn_check_input(conn);
     /* A client that has written must not find the old value in its cache afterwards. */
     if (conn->tracker && conn->tracker->has_written) {
         conn->tracker->has_written = false;
         kv_follower_catch_up(conn->server);
     }
-    skein_assert(conn->executing && !conn->receiving && !conn->block && !conn->replaying);
+    skein_assert(conn->executing && !conn->receiving && !conn->block && !conn->output.is_held);
     conn->executing = false;
     kv_conn_push_flush(conn);
     return rc < 0 ? rc : send_pending(conn);
@@ -457,13 +464,14 @@ receive(struct kv_conn *conn)
     conn->active_ns = skein_coarse_now_ns(); /* the last command may have taken long */
     bool big = conn_buffer_is_big(conn);
     uint64_t deadline_ns =
-        conn->unauthenticated_until_ns ? conn->unauthenticated_until_ns : SKEIN_NEVER;
+        conn->unauthenticated.until_ns ? conn->unauthenticated.until_ns : SKEIN_NEVER;
     conn->receiving = true;
-    size_t room_bytes = conn->in_capacity - conn->in_end;
-    ssize_t n = conn->ahead.count
-                    ? (ssize_t)kv_conn_take_ahead(conn, conn->in + conn->in_end, room_bytes)
-                    : skein_stream_read(conn->stream, conn->in + conn->in_end, room_bytes,
-                                        big ? skein_deadline_in(SECOND_NS) : deadline_ns);
+    size_t room_bytes = conn->input.capacity - conn->input.end;
+    ssize_t n =
+        conn->input.ahead.count
+            ? (ssize_t)kv_conn_take_ahead(conn, conn->input.data + conn->input.end, room_bytes)
+            : skein_stream_read(conn->stream, conn->input.data + conn->input.end, room_bytes,
+                                big ? skein_deadline_in(SECOND_NS) : deadline_ns);
     if (n == -SKEIN_ETIMEDOUT && big && !conn->closing) {
         conn->receiving = false;
         conn_buffer_shrink(conn);
@@ -471,12 +479,12 @@ receive(struct kv_conn *conn)
         if (rc < 0)
             return rc;
         conn->receiving = true;
-        n = skein_stream_read(conn->stream, conn->in + conn->in_end,
-                              conn->in_capacity - conn->in_end, deadline_ns);
+        n = skein_stream_read(conn->stream, conn->input.data + conn->input.end,
+                              conn->input.capacity - conn->input.end, deadline_ns);
     }
     conn->receiving = false;
     conn->server->access.unauthenticated_drop_count +=
-        n == -SKEIN_ETIMEDOUT && conn->unauthenticated_until_ns;
+        n == -SKEIN_ETIMEDOUT && conn->unauthenticated.until_ns;
     if (n > 0)
         conn_buffer_received(conn, (size_t)n);
     return n;
@@ -488,11 +496,12 @@ receive_migrated(struct kv_conn *conn)
 {
     if (conn_buffer_room(conn) < 0)
         return 0;
-    size_t room_bytes = conn->in_capacity - conn->in_end;
-    ssize_t n = conn->ahead.count
-                    ? (ssize_t)kv_conn_take_ahead(conn, conn->in + conn->in_end, room_bytes)
-                    : skein_stream_read(conn->stream, conn->in + conn->in_end, room_bytes,
-                                        skein_coarse_now_ns() + KV_MIGRATION_IDLE_NS);
+    size_t room_bytes = conn->input.capacity - conn->input.end;
+    ssize_t n =
+        conn->input.ahead.count
+            ? (ssize_t)kv_conn_take_ahead(conn, conn->input.data + conn->input.end, room_bytes)
+            : skein_stream_read(conn->stream, conn->input.data + conn->input.end, room_bytes,
+                                skein_coarse_now_ns() + KV_MIGRATION_IDLE_NS);
     if (n > 0)
         conn_buffer_received(conn, (size_t)n);
     return n == -SKEIN_ETIMEDOUT ? 0 : n;
@@ -501,23 +510,23 @@ receive_migrated(struct kv_conn *conn)
 int
 kv_conn_serve_migration(struct kv_conn *conn)
 {
-    const struct kv_migration *migration = conn->migration;
+    const struct kv_migration *migration = conn->migration.current;
     bool had_company = false;
     int rc = 0;
-    skein_assert(conn->plain_count > 0 && conn->active_ns > 0);
+    skein_assert(conn->migration.plain_count > 0 && conn->active_ns > 0);
     skein_assert(list_is_linked(&conn->link)); /* or a new map would not reach it while it blocks */
     while (rc == 0 && !migration->is_over && !conn->closing) {
         ssize_t n = receive_migrated(conn);
-        if (n <= 0 || atomic_load_explicit(conn->server->recalls, memory_order_relaxed) !=
+        if (n <= 0 || atomic_load_explicit(conn->server->worker.recalls, memory_order_relaxed) !=
                           migration->recall_count) {
-            conn->plain_count = 0;
+            conn->migration.plain_count = 0;
             return n < 0 ? (int)n : 0;
         }
         if (conn->active_ns >= migration->until_ns) {
-            conn->was_busy = had_company;
+            conn->migration.was_busy = had_company;
             break;
         }
-        had_company |= conn->server->waiting_count > 0;
+        had_company |= conn->server->clients.waiting_count > 0;
         rc = handle_received(conn);
     }
     return rc;
@@ -533,8 +542,9 @@ linger(struct kv_conn *conn)
     if (skein_stream_shutdown(conn->stream, deadline_ns) < 0)
         return;
     conn->receiving = true;
-    while (left && conn->in_capacity) {
-        ssize_t n = skein_stream_read(conn->stream, conn->in, conn->in_capacity, deadline_ns);
+    while (left && conn->input.capacity) {
+        ssize_t n =
+            skein_stream_read(conn->stream, conn->input.data, conn->input.capacity, deadline_ns);
         if (n <= 0)
             break;
         left -= (size_t)n < left ? (size_t)n : left;
@@ -559,24 +569,24 @@ conn_main(void *arg)
     kv_conn_push_close(conn);
     if (rc == 0 && n > 0)
         linger(conn);
-    skein_assert(!conn->receiving && !conn->sending && !conn->is_migrated &&
-                 !conn->listener_migration);
+    skein_assert(!conn->receiving && !conn->sending && !conn->migration.is_away &&
+                 !conn->migration.of_subscriber);
     skein_assert(conn->closing && !conn->subscriber && !conn->tracker);
     skein_stream_close(conn->stream);
     kv_conn_untrack_unauthenticated(conn);
-    server->access.leaving_count -= conn->dropped;
+    server->access.leaving_count -= conn->unauthenticated.is_dropped;
     kv_conn_multi_reset(conn);
     kv_conn_unwatch(conn);
     conn_buffer_deinit(conn);
     bytes_unref(&conn->user.rules);
-    bytes_unref(&conn->block_rest.batch);
+    bytes_unref(&conn->migration.block_rest.batch);
     kv_resp_deinit(&conn->parser);
-    server->conn_count--;
+    server->clients.count--;
     if (!conn->is_internal)
         skein_acceptor_release(kv_server_acceptor(server, conn->tls));
     list_remove(&conn->link);
-    list_push_back(&server->done, &conn->link);
-    skein_wake_one(&server->reaper_q);
+    list_push_back(&server->clients.done, &conn->link);
+    skein_wake_one(&server->clients.reaper_q);
 }
 
 int
@@ -588,8 +598,8 @@ kv_conn_open(struct kv_server *server, struct skein_stream *stream, bool tls,
     conn->stream = stream;
     conn->tls = tls;
     conn->peer = *peer;
-    conn->wants_redirects = server->options.redirects;
-    conn->opened_ns = conn->active_ns = skein_coarse_now_ns();
+    conn->redirect.is_wanted = server->options.redirects;
+    conn->info.opened_ns = conn->active_ns = skein_coarse_now_ns();
     kv_resp_init(&conn->parser, server->options.query_bytes_max);
     skein_scope_init(&conn->scope);
     int rc = skein_spawn(&conn->scope, "client", conn_main, conn, SKEIN_STACK_SMALL);
@@ -598,8 +608,8 @@ kv_conn_open(struct kv_server *server, struct skein_stream *stream, bool tls,
         return rc;
     }
     kv_conn_log_out(conn);
-    conn->id = ++server->next_id;
-    server->conn_count++;
-    list_push_back(&server->conns, &conn->link);
+    conn->id = ++server->clients.last_id;
+    server->clients.count++;
+    list_push_back(&server->clients.open, &conn->link);
     return 0;
 }

@@ -14,25 +14,25 @@
 void
 kv_conn_track_unauthenticated(struct kv_conn *conn)
 {
-    if (conn->unauthenticated_until_ns)
+    if (conn->unauthenticated.until_ns)
         return;
-    conn->unauthenticated_until_ns = skein_deadline_in(KV_UNAUTHENTICATED_NS);
-    list_push_back(&conn->server->access.unauthenticated_clients, &conn->unauthenticated_link);
+    conn->unauthenticated.until_ns = skein_deadline_in(KV_UNAUTHENTICATED_NS);
+    list_push_back(&conn->server->access.unauthenticated_clients, &conn->unauthenticated.link);
 }
 
 void
 kv_conn_untrack_unauthenticated(struct kv_conn *conn)
 {
-    if (conn->unauthenticated_until_ns)
-        list_remove(&conn->unauthenticated_link);
-    conn->unauthenticated_until_ns = 0;
+    if (conn->unauthenticated.until_ns)
+        list_remove(&conn->unauthenticated.link);
+    conn->unauthenticated.until_ns = 0;
 }
 
 void
 kv_conn_end(struct kv_conn *conn)
 {
     conn->closing = true;
-    if (conn->is_migrated)
+    if (conn->migration.is_away)
         kv_server_recall(conn->server);
     if (conn->receiving)
         skein_scope_cancel(&conn->scope);
@@ -51,9 +51,9 @@ kv_access_drop_unauthenticated(struct kv_server *server)
     if (list_is_empty(&server->access.unauthenticated_clients))
         return false;
     struct kv_conn *conn = LIST_ENTRY(server->access.unauthenticated_clients.next, struct kv_conn,
-                                      unauthenticated_link);
+                                      unauthenticated.link);
     kv_conn_untrack_unauthenticated(conn);
-    conn->closing = conn->dropped = true;
+    conn->closing = conn->unauthenticated.is_dropped = true;
     server->access.leaving_count++;
     skein_scope_cancel(&conn->scope); /* also if it is blocked in a send */
     server->access.unauthenticated_drop_count++;
@@ -63,7 +63,7 @@ kv_access_drop_unauthenticated(struct kv_server *server)
 void
 kv_conn_count_refusal(struct kv_conn *conn)
 {
-    if (++conn->refusal_count < ACCESS_FAILED_LOGINS_MAX)
+    if (++conn->unauthenticated.refusal_count < ACCESS_FAILED_LOGINS_MAX)
         return;
     conn->closing = true;
     conn->server->access.unauthenticated_drop_count++;
@@ -104,17 +104,17 @@ kv_conn_secure(struct kv_conn *conn)
 void
 kv_conn_check_input(struct kv_conn *conn)
 {
-    const uint8_t *input = conn->in + conn->in_begin;
-    size_t count = conn->in_end - conn->in_begin;
-    if (conn->commands == 0 && count >= 2 && input[0] == 22 && input[1] == 3) {
+    const uint8_t *input = conn->input.data + conn->input.begin;
+    size_t count = conn->input.end - conn->input.begin;
+    if (conn->info.command_count == 0 && count >= 2 && input[0] == 22 && input[1] == 3) {
         kv_reply_error(conn_buffer_out(conn), "ERR this port does not speak TLS");
         conn->server->stats.protocol_errors++;
     } else if (conn->user.proof == KV_BY_NOTHING && count > KV_UNAUTHENTICATED_COMMAND_BYTES_MAX) {
         kv_reply_error(conn_buffer_out(conn),
                        "NOAUTH Authentication required before a command of this size.");
         conn->server->access.unauthenticated_drop_count++;
-    } else if (conn->unauthenticated_until_ns &&
-               conn->active_ns >= conn->unauthenticated_until_ns) {
+    } else if (conn->unauthenticated.until_ns &&
+               conn->active_ns >= conn->unauthenticated.until_ns) {
         conn->server->access.unauthenticated_drop_count++;
     } else {
         return;

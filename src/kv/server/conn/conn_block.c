@@ -17,6 +17,7 @@
 #include "kv/server/wait.h"
 #include "kv/server/blocking.h"
 #include "kv/server/conn.h"
+#include "kv/server/conn/migrate.h"
 #include "kv/server/submit.h"
 #include "skein/error.h"
 #include "skein/timer.h"
@@ -136,9 +137,9 @@ read_ahead(void *arg)
     if (!block->has_waited &&
         skein_wait(&block->waiting, skein_deadline_in(WATCH_AFTER_NS)) == -SKEIN_ECANCELED)
         return;
-    while (conn->ahead.count < AHEAD_BYTES_MAX &&
+    while (conn->input.ahead.count < AHEAD_BYTES_MAX &&
            (n = skein_stream_read(conn->stream, piece, sizeof(piece), SKEIN_NEVER)) > 0)
-        wire_put_raw(&conn->ahead, piece, (size_t)n);
+        wire_put_raw(&conn->input.ahead, piece, (size_t)n);
     if (n > 0 || skein_cancelled())
         return;
     /* This also withdraws an attempt that is still waiting for a leader. */
@@ -181,7 +182,7 @@ submit_once(struct kv_block *block, struct bytes *out_reply)
     uint64_t now_ns = skein_coarse_now_ns(),
              deadline_ns = now_ns + server->options.command_timeout_ns;
     int rc =
-        borrow_session(&server->far, &session, now_ns)
+        borrow_session(&server->blocked.remote, &session, now_ns)
             ? 0
             : kv_submit_session(server, block->slots, SESSION_TTL_MS, deadline_ns, &session.id);
     if (rc == -SKEIN_EBUSY)
@@ -193,14 +194,14 @@ submit_once(struct kv_block *block, struct bytes *out_reply)
                                 .session = session.id,
                                 .sequence = ++session.sequence,
                                 .command = block->batch};
-    server->waiting_count++;
+    server->clients.waiting_count++;
     rc = kv_submit(server, block->slots, &call, deadline_ns);
-    server->waiting_count--;
+    server->clients.waiting_count--;
     *out_reply = call.reply;
     kv_server_metrics_batch(server, true, skein_coarse_now_ns() - now_ns);
     session.used_ns = now_ns;
     if (rc == 0)
-        return_session(&server->far, &session);
+        return_session(&server->blocked.remote, &session);
     return rc == -SKEIN_EREPEATED ? -SKEIN_EUNKNOWN : rc;
 }
 
@@ -216,7 +217,7 @@ submit(struct kv_block *block, struct bytes *out_reply)
 {
     bool writes = block->command->kind == KV_WRITE;
     int rc = writes && !is_wide(block) ? submit_once(block, out_reply) : -SKEIN_EMOVED;
-    if (rc != -SKEIN_EMOVED || (is_wide(block) && block->conn->wants_redirects))
+    if (rc != -SKEIN_EMOVED || (is_wide(block) && block->conn->redirect.is_wanted))
         return rc;
     return kv_conn_submit(block->conn, block->slots, writes, block->batch, out_reply);
 }
@@ -256,7 +257,7 @@ attempt(struct kv_block *block)
             reply.count == KV_BLOCKED_BYTES + (size_t)block->wanted.key_count * STREAM_ID_BYTES)
             pin_ids(block, reply.data + KV_BLOCKED_BYTES);
         block->has_waited = true;
-        server->blocked_count++;
+        server->blocked.count++;
         skein_wake_one(&block->waiting);
     }
     bytes_unref(&reply);
@@ -418,13 +419,14 @@ enter(struct kv_block *block)
     struct kv_server *server = block->conn->server;
     block->is_far = server->layout->epoch || !server->group_count || is_wide(block);
     if (block->is_far) {
-        block->waiter = (struct kv_waiter){.id = (uint64_t)server->far.node << 32 |
-                                                 ++server->far.entered_count};
+        block->waiter = (struct kv_waiter){.id = (uint64_t)server->blocked.remote.node << 32 |
+                                                 ++server->blocked.remote.entered_count};
         skein_waitq_init(&block->waiter.wake);
         return;
     }
-    kv_blocking_enter(server->blocking[kv_layout_owner(server->layout, block->slots.first)->id],
-                      &block->waiter);
+    kv_blocking_enter(
+        server->blocked.groups[kv_layout_owner(server->layout, block->slots.first)->id],
+        &block->waiter);
     /* Reads do not pass through the log. Enqueued before the first, they miss no later write. */
     if (block->wanted.type == KV_NONE)
         kv_blocking_enqueue(&block->waiter, &block->wanted);
@@ -460,35 +462,37 @@ static void
 hand_over(struct kv_block *block)
 {
     struct kv_conn *conn = block->conn;
-    conn->block_rest = (struct kv_block_rest){block->waiter.id, block->full_deadline_ns,
-                                              bytes_copy(block->batch.data, block->batch.count)};
-    conn->is_parsed = conn->migration->is_over = true;
-    conn->plain_count = 0;
+    conn->migration.block_rest =
+        (struct kv_block_rest){block->waiter.id, block->full_deadline_ns,
+                               bytes_copy(block->batch.data, block->batch.count)};
+    conn->migration.is_parsed = conn->migration.current->is_over = true;
+    conn->migration.plain_count = 0;
 }
 
 static void
 take_over(struct kv_block *block)
 {
-    const struct kv_block_rest *rest = &block->conn->block_rest;
+    const struct kv_block_rest *rest = &block->conn->migration.block_rest;
     block->is_far = block->has_waited = true;
     block->waiter = (struct kv_waiter){.id = rest->waiter_id};
     skein_waitq_init(&block->waiter.wake);
     block->deadline_ns = rest->deadline_ns;
     block->batch = bytes_ref(rest->batch);
-    block->conn->server->blocked_count++;
+    block->conn->server->blocked.count++;
 }
 
 static void
 serve(struct kv_block *block)
 {
     bool answered;
-    if (block->conn->block_rest.batch.count) {
+    if (block->conn->migration.block_rest.batch.count) {
         take_over(block);
     } else {
         enter(block);
         build_batch(block, block->conn->parser.argv, block->conn->parser.argc);
     }
-    while (!(answered = attempt(block)) && (!block->conn->migration || shorten_wait(block))) {
+    while (!(answered = attempt(block)) &&
+           (!block->conn->migration.current || shorten_wait(block))) {
         if (!block->is_far && block->conn->server->layout->epoch)
             go_far(block);
         if (!(block->is_far ? await_far_turn(block) : await_turn(block)))
@@ -496,8 +500,8 @@ serve(struct kv_block *block)
     }
     if (!block->is_far)
         kv_blocking_leave(&block->waiter);
-    skein_assert(block->conn->server->blocked_count >= block->has_waited);
-    block->conn->server->blocked_count -= block->has_waited;
+    skein_assert(block->conn->server->blocked.count >= block->has_waited);
+    block->conn->server->blocked.count -= block->has_waited;
     block->has_waited = false;
     if (!answered && skein_now_ns() < block->full_deadline_ns && !skein_cancelled())
         hand_over(block);
@@ -571,7 +575,7 @@ kv_conn_follow_layout(struct kv_conn *conn, const struct kv_layout *old)
 size_t
 kv_conn_take_ahead(struct kv_conn *conn, uint8_t *to, size_t room_bytes)
 {
-    struct wire_writer *ahead = &conn->ahead;
+    struct wire_writer *ahead = &conn->input.ahead;
     size_t count = ahead->count < room_bytes ? ahead->count : room_bytes;
     memcpy(to, ahead->data, count);
     ahead->count -= count;

@@ -7,6 +7,7 @@
 
 #include "kv/machine/exec.h"
 #include "kv/server/conn.h"
+#include "kv/server/conn/migrate.h"
 #include "kv/server/submit.h"
 #include "kv/server/wait.h"
 #include "tests/support/clock_cases.h"
@@ -92,7 +93,7 @@ blocks(const char *line, const char *script, const char *reply)
     bool is_so = reply ? status == 0 && out->count >= strlen(reply) &&
                              memcmp(out->data, reply, strlen(reply)) == 0
                        : status < 0;
-    conn->out.count = 0;
+    conn->output.joined.count = 0;
     return is_so && *fake.script == '\0';
 }
 
@@ -147,7 +148,7 @@ static void
 endings(void)
 {
     fake.meanwhile = stop;
-    EXPECT(blocks("blpop a 0", "w", NULL) && memcmp(conn->out.data, "-STOPPING", 9) == 0);
+    EXPECT(blocks("blpop a 0", "w", NULL) && memcmp(conn->output.joined.data, "-STOPPING", 9) == 0);
     server->stopping = false;
     fake.meanwhile = disconnect;
     EXPECT(blocks("blpop a 0", "w", NULL) && lap_ms() == 10 && !fake.could_unblock);
@@ -190,7 +191,7 @@ without_map(void)
 {
     struct bench bench = bench_open(NULL);
     server->group_count = 1;
-    server->blocking[0] = kv_blocking_open(kv_machine_keys(bench.machine), 1);
+    server->blocked.groups[0] = kv_blocking_open(kv_machine_keys(bench.machine), 1);
     bench_call(&bench, "rpush a 1", false);
     EXPECT(blocks("blpop a 0", "wr", "+R") && lap_ms() / 10 == 100);
 
@@ -198,7 +199,7 @@ without_map(void)
     fake.meanwhile = change_map;
     old_epoch = 0;
     EXPECT(blocks("blpop a 0", "wwr", "+R") && lap_ms() < 20);
-    kv_blocking_close(server->blocking[0]);
+    kv_blocking_close(server->blocked.groups[0]);
     server->group_count = 0;
     bench_close(&bench);
 }
@@ -208,13 +209,13 @@ static void
 migrated(void)
 {
     struct kv_migration migration = {0};
-    conn->migration = &migration;
-    conn->plain_count = 16;
+    conn->migration.current = &migration;
+    conn->migration.plain_count = 16;
     server->layout->epoch = 1;
     EXPECT(blocks("blpop a 0", "w", "") && lap_ms() / 10 == KV_MIGRATION_IDLE_NS / MS_NS / 10);
-    EXPECT(migration.is_over && conn->plain_count == 0);
-    bytes_unref(&conn->block_rest.batch);
-    conn->migration = NULL;
+    EXPECT(migration.is_over && conn->migration.plain_count == 0);
+    bytes_unref(&conn->migration.block_rest.batch);
+    conn->migration.current = NULL;
 }
 
 static void

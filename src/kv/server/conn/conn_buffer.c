@@ -17,28 +17,29 @@
 static void
 compact(struct kv_conn *conn)
 {
-    if (conn->in_begin == 0)
+    if (conn->input.begin == 0)
         return;
-    memmove(conn->in, conn->in + conn->in_begin, conn->in_end - conn->in_begin);
-    conn->in_end -= conn->in_begin;
-    conn->in_begin = 0;
+    memmove(conn->input.data, conn->input.data + conn->input.begin,
+            conn->input.end - conn->input.begin);
+    conn->input.end -= conn->input.begin;
+    conn->input.begin = 0;
 }
 
 static int
 grow(struct kv_conn *conn)
 {
     struct kv_server *server = conn->server;
-    size_t wanted = conn->in_capacity ? conn->in_capacity * 2 : IN_BYTES_MIN;
-    uint64_t total = server->query_bytes + wanted - conn->in_capacity;
+    size_t wanted = conn->input.capacity ? conn->input.capacity * 2 : IN_BYTES_MIN;
+    uint64_t total = server->buffers.query_bytes + wanted - conn->input.capacity;
     if (wanted > KV_CONN_IDLE_BYTES &&
         total > server->options.query_bytes_max * KV_SERVER_QUERY_COMMANDS_MAX)
         return -SKEIN_ENOMEM;
-    uint8_t *grown = mem_try_realloc(conn->in, wanted);
+    uint8_t *grown = mem_try_realloc(conn->input.data, wanted);
     if (!grown)
         return -SKEIN_ENOMEM;
-    server->query_bytes = total;
-    conn->in = grown;
-    conn->in_capacity = wanted;
+    server->buffers.query_bytes = total;
+    conn->input.data = grown;
+    conn->input.capacity = wanted;
     return 0;
 }
 
@@ -48,11 +49,11 @@ int
 conn_buffer_room(struct kv_conn *conn)
 {
     skein_assert(!conn->receiving); /* the buffer may move */
-    bool filled = conn->in_end == conn->in_capacity;
+    bool filled = conn->input.end == conn->input.capacity;
     compact(conn);
-    bool full = conn->in_end == conn->in_capacity;
+    bool full = conn->input.end == conn->input.capacity;
     if (!filled ||
-        (!full && (conn->in_capacity >= IN_BYTES_TOGETHER || conn->unauthenticated_until_ns)))
+        (!full && (conn->input.capacity >= IN_BYTES_TOGETHER || conn->unauthenticated.until_ns)))
         return 0;
     int rc = grow(conn);
     return full ? rc : 0;
@@ -61,36 +62,37 @@ conn_buffer_room(struct kv_conn *conn)
 bool
 conn_buffer_is_big(const struct kv_conn *conn)
 {
-    return conn->in_capacity > KV_CONN_IDLE_BYTES || conn->out.capacity > KV_CONN_IDLE_BYTES;
+    return conn->input.capacity > KV_CONN_IDLE_BYTES ||
+           conn->output.joined.capacity > KV_CONN_IDLE_BYTES;
 }
 
 static void
 drop_in(struct kv_conn *conn)
 {
-    skein_assert(conn->server->query_bytes >= conn->in_capacity);
-    conn->server->query_bytes -= conn->in_capacity;
-    mem_free(conn->in);
-    conn->in = NULL;
-    conn->in_begin = conn->in_end = conn->in_capacity = 0;
+    skein_assert(conn->server->buffers.query_bytes >= conn->input.capacity);
+    conn->server->buffers.query_bytes -= conn->input.capacity;
+    mem_free(conn->input.data);
+    conn->input.data = NULL;
+    conn->input.begin = conn->input.end = conn->input.capacity = 0;
 }
 
 static void
 drop_pending(struct kv_conn *conn)
 {
-    bytes_unref(&conn->reply);
-    conn->out.count = 0;
-    conn->resp3_begin = conn->muted_begin = 0;
+    bytes_unref(&conn->output.single);
+    conn->output.joined.count = 0;
+    conn->output.resp3_begin = conn->output.muted_begin = 0;
 }
 
 void
 conn_buffer_shrink(struct kv_conn *conn)
 {
     skein_assert(!conn_buffer_pending(conn));
-    if (conn->out.capacity > KV_CONN_IDLE_BYTES)
-        wire_writer_deinit(&conn->out);
-    if (conn->in_begin < conn->in_end)
+    if (conn->output.joined.capacity > KV_CONN_IDLE_BYTES)
+        wire_writer_deinit(&conn->output.joined);
+    if (conn->input.begin < conn->input.end)
         return;
-    if (conn->in_capacity > KV_CONN_IDLE_BYTES)
+    if (conn->input.capacity > KV_CONN_IDLE_BYTES)
         drop_in(conn);
     kv_resp_shrink(&conn->parser);
 }
@@ -99,8 +101,8 @@ void
 conn_buffer_deinit(struct kv_conn *conn)
 {
     drop_pending(conn);
-    wire_writer_deinit(&conn->out);
-    wire_writer_deinit(&conn->ahead);
+    wire_writer_deinit(&conn->output.joined);
+    wire_writer_deinit(&conn->input.ahead);
     drop_in(conn);
     bytes_unref(&conn->script);
 }
@@ -109,9 +111,9 @@ struct bytes_buf *
 conn_buffer_command(struct kv_conn *conn, size_t bytes)
 {
     struct kv_server *server = conn->server;
-    if (server->spare_count == 0 || bytes > COMMAND_BYTES)
+    if (server->buffers.spare_count == 0 || bytes > COMMAND_BYTES)
         return bytes_try_new(bytes > COMMAND_BYTES ? bytes : COMMAND_BYTES);
-    return server->spares[--server->spare_count];
+    return server->buffers.spares[--server->buffers.spare_count];
 }
 
 void
@@ -119,31 +121,31 @@ conn_buffer_command_done(struct kv_conn *conn, struct bytes *command)
 {
     struct bytes_buf *buf = command->buf;
     struct kv_server *server = conn->server;
-    if (server->spare_count == BASE_COUNT_OF(server->spares) || !buf || buf->refs > 1 ||
-        buf->capacity_bytes > COMMAND_BYTES) {
+    if (server->buffers.spare_count == BASE_COUNT_OF(server->buffers.spares) || !buf ||
+        buf->refs > 1 || buf->capacity_bytes > COMMAND_BYTES) {
         bytes_unref(command);
         return;
     }
-    server->spares[server->spare_count++] = buf;
+    server->buffers.spares[server->buffers.spare_count++] = buf;
     *command = (struct bytes){0};
 }
 
 struct wire_writer *
 conn_buffer_out(struct kv_conn *conn)
 {
-    if (conn->reply.count) {
-        skein_assert(!conn->out.count);
-        wire_put_raw(&conn->out, conn->reply.data, conn->reply.count);
-        bytes_unref(&conn->reply);
+    if (conn->output.single.count) {
+        skein_assert(!conn->output.joined.count);
+        wire_put_raw(&conn->output.joined, conn->output.single.data, conn->output.single.count);
+        bytes_unref(&conn->output.single);
     }
-    return &conn->out;
+    return &conn->output.joined;
 }
 
 void
 conn_buffer_reply(struct kv_conn *conn, struct bytes reply)
 {
     if (!conn_buffer_pending(conn)) {
-        conn->reply = reply;
+        conn->output.single = reply;
         return;
     }
     wire_put_raw(conn_buffer_out(conn), reply.data, reply.count);
@@ -153,14 +155,15 @@ conn_buffer_reply(struct kv_conn *conn, struct bytes reply)
 size_t
 conn_buffer_pending(const struct kv_conn *conn)
 {
-    return conn->reply.count + conn->out.count;
+    return conn->output.single.count + conn->output.joined.count;
 }
 
 void
 conn_buffer_count_reply(struct kv_conn *conn, const struct kv_command *command, size_t mark,
                         bool rejected)
 {
-    const uint8_t *data = conn->reply.count ? conn->reply.data : conn->out.data;
+    const uint8_t *data =
+        conn->output.single.count ? conn->output.single.data : conn->output.joined.data;
     size_t count = conn_buffer_pending(conn);
     if (mark >= count)
         return;
@@ -173,29 +176,29 @@ conn_buffer_count_reply(struct kv_conn *conn, const struct kv_command *command, 
 static void
 drop_muted(struct kv_conn *conn)
 {
-    if (conn->replies == KV_REPLIES_ON)
+    if (conn->output.mode == KV_REPLIES_ON)
         return;
-    skein_assert(conn->resp3_begin <= conn->muted_begin);
-    conn_buffer_out(conn)->count = conn->muted_begin;
+    skein_assert(conn->output.resp3_begin <= conn->output.muted_begin);
+    conn_buffer_out(conn)->count = conn->output.muted_begin;
 }
 
 void
 conn_buffer_set_replies(struct kv_conn *conn, enum kv_replies replies)
 {
     drop_muted(conn);
-    conn->replies = replies;
-    conn->muted_begin = conn_buffer_out(conn)->count;
+    conn->output.mode = replies;
+    conn->output.muted_begin = conn_buffer_out(conn)->count;
 }
 
 /* A reply without nulls goes out as it came: others may hold it, too. */
 static void
 convert(struct kv_conn *conn)
 {
-    const struct bytes *reply = &conn->reply;
+    const struct bytes *reply = &conn->output.single;
     if (reply->count && kv_resp3_null(reply->data, reply->count, 0) == reply->count)
         return;
     struct wire_writer *out = conn_buffer_out(conn);
-    out->count = kv_resp3_convert(out->data, out->count, conn->resp3_begin);
+    out->count = kv_resp3_convert(out->data, out->count, conn->output.resp3_begin);
 }
 
 void
@@ -207,17 +210,17 @@ conn_buffer_speak(struct kv_conn *conn, bool resp3)
     if (conn->resp3)
         convert(conn);
     conn->resp3 = resp3;
-    conn->muted_begin = conn_buffer_out(conn)->count;
-    conn->resp3_begin = conn_buffer_out(conn)->count;
+    conn->output.muted_begin = conn_buffer_out(conn)->count;
+    conn->output.resp3_begin = conn_buffer_out(conn)->count;
 }
 
 static void
 count_replies(struct kv_server *server, uint64_t more, uint64_t less)
 {
-    server->reply_bytes += more - less;
+    server->buffers.reply_bytes += more - less;
     if (server->options.replica)
         replica_refuse_long_replies(server->options.replica,
-                                    server->reply_bytes > KV_SERVER_REPLY_BYTES_MAX / 2);
+                                    server->buffers.reply_bytes > KV_SERVER_REPLY_BYTES_MAX / 2);
 }
 
 int
@@ -232,7 +235,8 @@ conn_buffer_send(struct kv_conn *conn, uint64_t deadline_ns)
         kv_conn_push_wake(conn);
         return 0;
     }
-    const uint8_t *data = conn->reply.count ? conn->reply.data : conn->out.data;
+    const uint8_t *data =
+        conn->output.single.count ? conn->output.single.data : conn->output.joined.data;
     count_replies(server, bytes, 0);
     int rc = kv_conn_push_pause(conn, deadline_ns);
     if (rc == 0)
@@ -248,7 +252,7 @@ conn_buffer_send(struct kv_conn *conn, uint64_t deadline_ns)
 int
 conn_buffer_send_if_long(struct kv_conn *conn)
 {
-    if (conn_buffer_pending(conn) <= SEND_BYTES_SOON || conn->replaying)
+    if (conn_buffer_pending(conn) <= SEND_BYTES_SOON || conn->output.is_held)
         return 0;
     return conn_buffer_send(conn, skein_coarse_now_ns() + conn->server->options.send_timeout_ns);
 }
@@ -256,8 +260,8 @@ conn_buffer_send_if_long(struct kv_conn *conn)
 void
 conn_buffer_received(struct kv_conn *conn, size_t count)
 {
-    skein_assert(count > 0 && count <= conn->in_capacity - conn->in_end);
-    conn->in_end += count;
+    skein_assert(count > 0 && count <= conn->input.capacity - conn->input.end);
+    conn->input.end += count;
     conn->server->stats.input_bytes += count;
     conn->active_ns = skein_coarse_now_ns();
 }

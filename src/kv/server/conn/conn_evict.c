@@ -4,6 +4,7 @@
 #include "kv/command/edition.h"
 #include "kv/machine/evict.h"
 #include "kv/machine/exec.h"
+#include "kv/server/conn/evict.h"
 #include "kv/server/submit.h"
 #include "kv/server/shortage.h"
 #include "skein/timer.h"
@@ -12,6 +13,28 @@
  */
 #define ROUNDS_MAX 4
 #define NEXT_AFTER_BYTES (UINT64_C(32) << 10)
+
+/* One client evicts, and the others wait for its result. */
+struct kv_eviction {
+    bool is_running, has_freed;
+    struct skein_waitq ended;
+};
+
+static struct kv_eviction *
+eviction_of(struct kv_server *server)
+{
+    if (!server->eviction) {
+        server->eviction = mem_zalloc(sizeof(*server->eviction));
+        skein_waitq_init(&server->eviction->ended);
+    }
+    return server->eviction;
+}
+
+bool
+kv_server_is_evicting(const struct kv_server *server)
+{
+    return server->eviction && server->eviction->is_running;
+}
 
 /* Without @argv the batch is empty. Read on this node, it waits until the node has caught up. */
 static int
@@ -96,17 +119,18 @@ kv_server_evict(struct kv_server *server)
     for (int round = 0; freed && excess_bytes(shortage) && skein_now_ns() < deadline_ns; round++) {
         if (round >= ROUNDS_MAX && !(shortage->own & KV_SHORT_OF_MEMORY))
             break;
-        if (server->evicting) {
-            freed = skein_wait(&server->evicted_q, deadline_ns) == 0 && server->eviction_freed;
+        struct kv_eviction *eviction = eviction_of(server);
+        if (eviction->is_running) {
+            freed = skein_wait(&eviction->ended, deadline_ns) == 0 && eviction->has_freed;
             continue;
         }
-        server->evicting = true;
+        eviction->is_running = true;
         freed = evict_in_all(server);
         shortage->measure(shortage);
-        skein_assert(server->evicting);
-        server->evicting = false;
-        server->eviction_freed = freed;
-        skein_wake_all(&server->evicted_q);
+        skein_assert(eviction->is_running);
+        eviction->is_running = false;
+        eviction->has_freed = freed;
+        skein_wake_all(&eviction->ended);
     }
     if (freed && excess_bytes(shortage) && shortage->allowance_bytes > NEXT_AFTER_BYTES)
         shortage->allowance_bytes = NEXT_AFTER_BYTES;

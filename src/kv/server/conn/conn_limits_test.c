@@ -10,6 +10,8 @@
 #include "kv/lua/vm.h"
 #include "kv/server/local.h"
 #include "kv/server/acl_cache.h"
+#include "kv/server/conn/migrate.h"
+#include "kv/server/conn/watch.h"
 #include "kv/server/shortage.h"
 #include "skein/error.h"
 #include "tests/support/clock_cases.h"
@@ -26,29 +28,29 @@ static struct kv_shortage shortage;
 static size_t
 refill(size_t left_bytes)
 {
-    conn.in_end = conn.in_capacity;
-    conn.in_begin = conn.in_end - left_bytes;
-    return conn_buffer_room(&conn) == 0 ? conn.in_capacity : 0;
+    conn.input.end = conn.input.capacity;
+    conn.input.begin = conn.input.end - left_bytes;
+    return conn_buffer_room(&conn) == 0 ? conn.input.capacity : 0;
 }
 
 static void
 input_buffer(void)
 {
     server->options.query_bytes_max = MIB;
-    EXPECT(refill(0) == 4 * KIB && conn_buffer_room(&conn) == 0 && conn.in_capacity == 4 * KIB);
-    conn.unauthenticated_until_ns = SKEIN_NEVER;
+    EXPECT(refill(0) == 4 * KIB && conn_buffer_room(&conn) == 0 && conn.input.capacity == 4 * KIB);
+    conn.unauthenticated.until_ns = SKEIN_NEVER;
     EXPECT(refill(0) == 4 * KIB);
-    conn.unauthenticated_until_ns = 0;
+    conn.unauthenticated.until_ns = 0;
     EXPECT(refill(0) == 8 * KIB);
     EXPECT(refill(0) == 16 * KIB && !conn_buffer_is_big(&conn));
     conn_buffer_shrink(&conn);
     EXPECT(refill(0) == 32 * KIB && conn_buffer_is_big(&conn));
     EXPECT(refill(0) == 64 * KIB && refill(1) == 64 * KIB && refill(64 * KIB) == 128 * KIB);
     conn_buffer_shrink(&conn);
-    EXPECT(conn.in_capacity == 128 * KIB);
-    conn.in_begin = conn.in_end;
+    EXPECT(conn.input.capacity == 128 * KIB);
+    conn.input.begin = conn.input.end;
     conn_buffer_shrink(&conn);
-    EXPECT(conn.in_capacity == 0 && server->query_bytes == 0);
+    EXPECT(conn.input.capacity == 0 && server->buffers.query_bytes == 0);
 
     /* When the node has no more memory for input, a client still gets what an idle one may keep. */
     server->options.query_bytes_max = 0;
@@ -62,20 +64,20 @@ static void
 output_buffer(void)
 {
     for (size_t more = 0; more < 2; more++) {
-        conn.out.capacity = KV_CONN_IDLE_BYTES + more;
-        conn.out.data = mem_realloc(conn.out.data, conn.out.capacity);
+        conn.output.joined.capacity = KV_CONN_IDLE_BYTES + more;
+        conn.output.joined.data = mem_realloc(conn.output.joined.data, conn.output.joined.capacity);
         EXPECT(conn_buffer_is_big(&conn) == more);
         conn_buffer_shrink(&conn);
-        EXPECT((conn.out.data == NULL) == more);
+        EXPECT((conn.output.joined.data == NULL) == more);
     }
-    memset(wire_put_space(&conn.out, 256 * KIB), '+', 256 * KIB);
+    memset(wire_put_space(&conn.output.joined, 256 * KIB), '+', 256 * KIB);
     EXPECT(conn_buffer_send_if_long(&conn) == 0 && conn_buffer_pending(&conn) == 256 * KIB);
 
     /* A long line of a local reply is cut. */
-    conn.out.count = 0;
-    for (int width = 1023; width <= 1025; width++, conn.out.count = 0) {
-        kv_local_printf(&conn.out, "%*s", width, "");
-        EXPECT(conn.out.count == 1023);
+    conn.output.joined.count = 0;
+    for (int width = 1023; width <= 1025; width++, conn.output.joined.count = 0) {
+        kv_local_printf(&conn.output.joined, "%*s", width, "");
+        EXPECT(conn.output.joined.count == 1023);
     }
 }
 
@@ -85,11 +87,11 @@ use_command_buffer(size_t bytes, uint32_t spare_count_meanwhile, bool is_shared)
 {
     struct bytes command = bytes_of(conn_buffer_command(&conn, bytes), bytes);
     struct bytes other = is_shared ? bytes_ref(command) : (struct bytes){0};
-    EXPECT(server->spare_count == spare_count_meanwhile);
+    EXPECT(server->buffers.spare_count == spare_count_meanwhile);
     conn_buffer_command_done(&conn, &command);
     EXPECT(!command.buf);
     bytes_unref(&other);
-    return server->spare_count;
+    return server->buffers.spare_count;
 }
 
 static void
@@ -143,13 +145,13 @@ static bool
 closes_unauthenticated(const char *first, size_t count)
 {
     static uint8_t input[2 * KV_UNAUTHENTICATED_COMMAND_BYTES_MAX];
-    struct kv_conn unauthenticated = {.server = server, .in = input, .in_end = count};
+    struct kv_conn unauthenticated = {.server = server, .input.data = input, .input.end = count};
     unauthenticated.user.proof = KV_BY_NOTHING;
     unauthenticated.active_ns = conn.active_ns;
-    unauthenticated.unauthenticated_until_ns = 100;
+    unauthenticated.unauthenticated.until_ns = 100;
     memcpy(input, first, 2);
     kv_conn_check_input(&unauthenticated);
-    wire_writer_deinit(&unauthenticated.out);
+    wire_writer_deinit(&unauthenticated.output.joined);
     return unauthenticated.closing;
 }
 
@@ -222,8 +224,8 @@ is_migrated_after(uint64_t ms, uint64_t more_used_us, uint64_t more_idle_us)
 static bool
 is_migrated_with(uint32_t plain_count, uint32_t waiting_count, uint64_t allowance_bytes)
 {
-    conn.plain_count = plain_count;
-    server->waiting_count = waiting_count;
+    conn.migration.plain_count = plain_count;
+    server->clients.waiting_count = waiting_count;
     shortage.allowance_bytes = allowance_bytes;
     return kv_conn_may_migrate(&conn);
 }
@@ -231,7 +233,7 @@ is_migrated_with(uint32_t plain_count, uint32_t waiting_count, uint64_t allowanc
 static void
 migrating(void)
 {
-    server->worker_count = server->conn_count = 1;
+    server->workers.count = server->clients.count = 1;
     EXPECT(!is_migrated_with(15, 2, 2 * MIB) && !is_migrated_with(16, 1, 2 * MIB));
     EXPECT(!is_migrated_with(16, 2, 2 * MIB - 1) && is_migrated_with(16, 2, 2 * MIB));
 
@@ -253,15 +255,15 @@ migrating(void)
     struct kv_subscriber subscriber = {.counts = {1}};
     struct kv_push_forwarder push_forwarder = {.is_running = true};
     conn.subscriber = &subscriber;
-    conn.last = kv_command_find(ARG("subscribe"));
-    server->push_forwarders = &push_forwarder;
+    conn.info.last_command = kv_command_find(ARG("subscribe"));
+    server->workers.push_forwarders = &push_forwarder;
     server->pubsub.client_count = 15;
     EXPECT(!kv_conn_may_migrate(&conn));
     server->pubsub.client_count = 16;
     EXPECT(kv_conn_may_migrate(&conn));
     conn.subscriber = NULL;
-    server->push_forwarders = NULL;
-    server->conn_count = server->waiting_count = 0;
+    server->workers.push_forwarders = NULL;
+    server->clients.count = server->clients.waiting_count = 0;
 }
 
 static void
@@ -313,10 +315,10 @@ leftovers(void)
     EXPECT(conn.parser.scratch.capacity == 0);
     kv_resp_deinit(&conn.parser);
 
-    wire_put_raw(&conn.ahead, "12345", 5);
+    wire_put_raw(&conn.input.ahead, "12345", 5);
     EXPECT(kv_conn_take_ahead(&conn, bytes, 4) == 4);
     EXPECT(kv_conn_take_ahead(&conn, bytes, 4) == 1);
-    EXPECT(bytes[0] == '5' && !conn.ahead.data);
+    EXPECT(bytes[0] == '5' && !conn.input.ahead.data);
 
     conn_buffer_reply(&conn, bytes_copy("+OK\r\n", 5));
     EXPECT(kv_conn_push_open(&conn) == 0);
@@ -374,14 +376,14 @@ recalls(void)
 {
     struct kv_conn other = {.server = server};
     for (unsigned is_migrated = 0; is_migrated < 2; is_migrated++) {
-        other.is_migrated = is_migrated;
+        other.migration.is_away = is_migrated;
         EXPECT(kv_tracking_start(&conn, (struct kv_tracking_mode){0}, &other));
-        EXPECT(server->recall_count == is_migrated);
+        EXPECT(server->workers.recall_count == is_migrated);
         kv_conn_end(&other);
-        EXPECT(server->recall_count == 2 * is_migrated);
+        EXPECT(server->workers.recall_count == 2 * is_migrated);
     }
     kv_server_stop_accepting(server);
-    EXPECT(server->recall_count == 3);
+    EXPECT(server->workers.recall_count == 3);
     stop_tracking(&other);
 }
 
@@ -552,11 +554,11 @@ lingering(void)
         struct skein_stream *ends[2];
         EXPECT(skein_stream_pipe(ends, 0) == 0);
         EXPECT(kv_conn_open(server, ends[0], false, &(struct skein_addr){0}) == 0);
-        struct kv_conn *client = LIST_ENTRY(server->conns.prev, struct kv_conn, link);
+        struct kv_conn *client = LIST_ENTRY(server->clients.open.prev, struct kv_conn, link);
         client->is_internal = true; /* it came through no acceptor */
         EXPECT(skein_stream_write(ends[1], "quit\r\n", 6, SKEIN_NEVER) == 0 && sleep_ms(10));
         EXPECT(skein_stream_write(ends[1], junk, sizeof(junk) - stops, SKEIN_NEVER) == 0);
-        EXPECT(sleep_ms(10) && server->conn_count == (uint32_t)stops);
+        EXPECT(sleep_ms(10) && server->clients.count == (uint32_t)stops);
         if (stops)
             kv_server_stop_accepting(server);
         skein_scope_join(&client->scope);
@@ -584,10 +586,10 @@ slow_compilation(void)
     text[sizeof(text) - 1] = '?';
     ops.now_ns = hasty_now;
     clock_cases.world.base.ops = &ops;
-    kv_local_script(&(struct kv_local){server, &conn, &conn.out}, argv, 3);
+    kv_local_script(&(struct kv_local){server, &conn, &conn.output.joined}, argv, 3);
     clock_cases.world.base.ops = &clock_world_ops;
-    EXPECT(conn.out.count == strlen("$40\r\n\r\n") + KV_SHA1_DIGITS);
-    kv_lua_close(server->compiler);
+    EXPECT(conn.output.joined.count == strlen("$40\r\n\r\n") + KV_SHA1_DIGITS);
+    kv_lua_close(server->scripts.compiler);
 }
 
 /* A gap closes no client that takes only invalidations, and is then not worth a warning. */
@@ -595,7 +597,7 @@ static void
 harmless_gap(void)
 {
     server->options.query_bytes_max = MIB;
-    list_push_back(&server->conns, &conn.link);
+    list_push_back(&server->clients.open, &conn.link);
     EXPECT(kv_conn_push_open(&conn) == 0);
     EXPECT(kv_pubsub_add(&conn, KV_CHANNEL, ARG(KV_TRACKING_CHANNEL)));
     kv_pubsub_report_gap(server);
@@ -613,9 +615,9 @@ watched_keys(void)
     static struct kv_arg argv[2 + KV_ARGC_MAX / 4];
     for (size_t i = 0; i < BASE_COUNT_OF(argv); i++)
         argv[i] = ARG("k");
-    for (uint32_t excess = 0; excess < 2; excess++, conn.out.count = 0) {
+    for (uint32_t excess = 0; excess < 2; excess++, conn.output.joined.count = 0) {
         kv_conn_watch(&conn, argv, 1 + KV_ARGC_MAX / 4 + excess);
-        EXPECT((memcmp(conn.out.data, too_many, strlen(too_many)) == 0) == excess);
+        EXPECT((memcmp(conn.output.joined.data, too_many, strlen(too_many)) == 0) == excess);
     }
 }
 

@@ -5,6 +5,8 @@
 
 #include "kv/server/acl_cache.h"
 #include "kv/server/conn.h"
+#include "kv/server/conn/migrate.h"
+#include "kv/server/conn/watch.h"
 #include "skein/shard.h"
 
 /* How long a login waits for this node to learn of a change that another has acknowledged. */
@@ -198,8 +200,8 @@ implicit_login(const struct kv_conn *conn)
 {
     struct skein_identity peer = {0};
     struct kv_account account = {0};
-    if (conn->listener_migration)
-        peer = conn->listener_migration->identity;
+    if (conn->migration.of_subscriber)
+        peer = conn->migration.of_subscriber->identity;
     else if (conn->tls)
         skein_stream_identity(conn->stream, &peer);
     if (find_record(conn->server, ACCESS_OF_CERTIFICATE, common_name(peer.name), &account)) {
@@ -345,7 +347,8 @@ review(struct kv_conn *conn)
     struct kv_login login = conn->user;
     if (conn->closing)
         return true;
-    if (conn->is_migrated && !conn->listener_migration) { /* the other shard is reading its rules */
+    if (conn->migration.is_away &&
+        !conn->migration.of_subscriber) { /* the other shard is reading its rules */
         kv_server_recall(conn->server);
         return login.proof != KV_BY_FILE || has_file_password(conn);
     }
@@ -380,12 +383,12 @@ kv_access_review(struct kv_server *server)
 {
     uint32_t closed_count = 0;
     server->access.generation++;
-    list_for_each (link, &server->conns) {
+    list_for_each (link, &server->clients.open) {
         struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
         skein_assert(conn->user.generation != server->access.generation);
         closed_count += !review(conn);
         /* A migrated connection is reviewed when it has returned. */
-        skein_assert(conn->closing || conn->is_migrated ||
+        skein_assert(conn->closing || conn->migration.is_away ||
                      conn->user.generation == server->access.generation);
     }
     return closed_count;
@@ -418,7 +421,7 @@ kv_access_follow(struct kv_server *server, bool checks_tokens)
     if (have_records_changed(server)) {
         kv_access_review(server);
     } else if (checks_tokens && server->access.records.count > 0) {
-        list_for_each (link, &server->conns) {
+        list_for_each (link, &server->clients.open) {
             struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
             if (conn->user.proof == KV_BY_TOKEN)
                 review(conn);

@@ -9,6 +9,7 @@
 #include "kv/server/guard.h"
 #include "kv/server/local.h"
 #include "kv/server/acl_cache.h"
+#include "kv/server/conn/migrate.h"
 #include "tests/support/clock_cases.h"
 
 #define ARG(literal) ((struct kv_arg){(const uint8_t *)(literal), sizeof(literal) - 1})
@@ -100,8 +101,9 @@ close_default(struct kv_acl_cache *book, uint64_t deadline_ns)
 static bool
 has_replied(const char *part)
 {
-    bool is_so = conn->out.count > 0 && memmem(conn->out.data, conn->out.count, part, strlen(part));
-    conn->out.count = 0;
+    bool is_so = conn->output.joined.count > 0 &&
+                 memmem(conn->output.joined.data, conn->output.joined.count, part, strlen(part));
+    conn->output.joined.count = 0;
     return is_so;
 }
 
@@ -115,13 +117,14 @@ subjects(void)
                 {"CN=b,CN=a", false}, {"O=x\\\0,CN=a", false},     {"", false}};
     struct kv_migration migration = {0};
     set_user("cert:a", "on");
-    conn->listener_migration = &migration; /* which has the identity in place of a TLS stream */
+    conn->migration.of_subscriber =
+        &migration; /* which has the identity in place of a TLS stream */
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         memcpy(migration.identity.name, rows[i].subject, sizeof(rows[i].subject));
         kv_conn_log_out(conn);
         EXPECT(conn->user.proof == (rows[i].is_found ? KV_BY_CERTIFICATE : KV_BY_DEFAULT));
     }
-    conn->listener_migration = NULL;
+    conn->migration.of_subscriber = NULL;
 }
 
 /* A record of a later version closes its user rather than leaving it out. */
@@ -137,9 +140,9 @@ unreadable_record(void)
 
     /* The management API's own connection needs no user. */
     kv_conn_log_out(conn);
-    EXPECT(conn->unauthenticated_until_ns != 0);
+    EXPECT(conn->unauthenticated.until_ns != 0);
     kv_conn_log_in_for_api(conn);
-    EXPECT(conn->unauthenticated_until_ns == 0 && kv_access_review(server) == 0);
+    EXPECT(conn->unauthenticated.until_ns == 0 && kv_access_review(server) == 0);
 }
 
 static void
@@ -158,7 +161,7 @@ learns_by_login(void)
 static void
 learns_by_listing(void)
 {
-    kv_local_acl(&(struct kv_local){server, conn, &conn->out},
+    kv_local_acl(&(struct kv_local){server, conn, &conn->output.joined},
                  (const struct kv_arg[]){ARG("acl"), ARG("users")}, 2);
     EXPECT(conn->closing);
 }
@@ -171,7 +174,7 @@ learns_by_command(void)
     server->options.query_bytes_max = 1000;
     EXPECT(skein_stream_pipe(ends, 0) == 0);
     EXPECT(kv_conn_open(server, ends[0], false, &(struct skein_addr){0}) == 0);
-    struct kv_conn *client = LIST_ENTRY(server->conns.prev, struct kv_conn, link);
+    struct kv_conn *client = LIST_ENTRY(server->clients.open.prev, struct kv_conn, link);
     client->is_internal = true; /* it came through no acceptor */
     set_user("default", "off");
     EXPECT(skein_stream_write(ends[1], "ping\r\n", 6, SKEIN_NEVER) == 0);
@@ -203,11 +206,11 @@ token(void)
 static void
 migrated_connection(void)
 {
-    conn->is_migrated = true;
+    conn->migration.is_away = true;
     set_user("default", "on nopass +get");
     kv_access_follow(server, false);
-    EXPECT(server->recall_count == 1 && conn->user.preset == KV_PRESET_ADMIN);
-    conn->is_migrated = false;
+    EXPECT(server->workers.recall_count == 1 && conn->user.preset == KV_PRESET_ADMIN);
+    conn->migration.is_away = false;
     kv_conn_follow_rules(conn);
     EXPECT(conn->user.preset == KV_PRESET_CUSTOM);
 }
@@ -243,7 +246,7 @@ judging(void)
     for (uint64_t ms = 59999; ms <= 60000; ms++) {
         sleep_ms(ms);
         kv_conn_deny(conn, kv_command_find(ARG("ping")));
-        kv_local_acl_log(&(struct kv_local){server, conn, &conn->out},
+        kv_local_acl_log(&(struct kv_local){server, conn, &conn->output.joined},
                          (const struct kv_arg[]){ARG("acl"), ARG("log")}, 2);
         EXPECT(has_replied(ms < 60000 ? "\r\n*1\r\n*20" : "\r\n*2\r\n*20"));
     }
@@ -259,7 +262,7 @@ static void
 full_registry(void)
 {
     server->edition.known = KV_EDITION_USERS;
-    kv_local_acl(&(struct kv_local){server, conn, &conn->out},
+    kv_local_acl(&(struct kv_local){server, conn, &conn->output.joined},
                  (const struct kv_arg[]){ARG("acl"), ARG("setuser"), ARG("u")}, 3);
     EXPECT(has_replied("users, tokens and grants; remove some"));
 }
@@ -292,7 +295,7 @@ static void
 closed_api(void)
 {
     const struct kv_arg argv[] = {ARG("skein"), ARG("api"), ARG("who-am-i")};
-    EXPECT(kv_local_manage(&(struct kv_local){server, conn, &conn->out}, argv, 3));
+    EXPECT(kv_local_manage(&(struct kv_local){server, conn, &conn->output.joined}, argv, 3));
     EXPECT(has_replied("-BUSY 503"));
 }
 
@@ -313,7 +316,7 @@ with_conn(clock_case_fn *body)
     EXPECT(kv_access_open(server, why) == 0);
     kv_resp_init(&conn->parser, 1000);
     kv_conn_log_out(conn);
-    list_push_back(&server->conns, &conn->link);
+    list_push_back(&server->clients.open, &conn->link);
     body();
     list_remove(&conn->link);
     bytes_unref(&conn->user.rules);

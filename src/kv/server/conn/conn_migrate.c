@@ -10,6 +10,8 @@
 #include "cluster/partition/node.h"
 #include "kv/server/acl_cache.h"
 #include "kv/server/conn.h"
+#include "kv/server/conn/migrate.h"
+#include "kv/server/conn/watch.h"
 #include "kv/server/local.h"
 #include "kv/server/shortage.h"
 #include "net/tls/transport.h"
@@ -34,7 +36,7 @@
 static unsigned
 shard_for(const struct kv_conn *conn)
 {
-    unsigned count = conn->server->worker_count;
+    unsigned count = conn->server->workers.count;
     /* Without a map, shard 0 has all the Raft groups to run. */
     return conn->server->layout->epoch ? (unsigned)(conn->id % (count + 1))
                                        : 1 + (unsigned)(conn->id % count);
@@ -45,7 +47,7 @@ static uint64_t
 allowance_for(const struct kv_server *server)
 {
     const struct kv_shortage *shortage = server->options.shortage;
-    return shortage ? shortage->allowance_bytes / 2 / server->conn_count : UINT64_MAX;
+    return shortage ? shortage->allowance_bytes / 2 / server->clients.count : UINT64_MAX;
 }
 
 /* In RESP3 a subscriber may send any command, and one that does stays here. */
@@ -54,10 +56,12 @@ only_waits_for_messages(const struct kv_conn *conn)
 {
     const struct kv_server *server = conn->server;
     return server->pubsub.client_count >= SUBSCRIBER_COUNT_MIN && kv_conn_subscriptions(conn) &&
-           (conn->last->local == kv_local_subscribe || conn->last->local == kv_local_ping ||
-            conn->last->local == kv_local_unsubscribe) &&
-           !conn->multi.open && !conn->watch && conn->in_begin == conn->in_end &&
-           !conn_buffer_is_big(conn) && server->push_forwarders[shard_for(conn) - 1].is_running;
+           (conn->info.last_command->local == kv_local_subscribe ||
+            conn->info.last_command->local == kv_local_ping ||
+            conn->info.last_command->local == kv_local_unsubscribe) &&
+           !conn->multi.open && !conn->watch && conn->input.begin == conn->input.end &&
+           !conn_buffer_is_big(conn) &&
+           server->workers.push_forwarders[shard_for(conn) - 1].is_running;
 }
 
 /* A process that uses less than a core waits for its disk, its peers or its share of the machine,
@@ -84,7 +88,7 @@ is_saturated(struct kv_server *server)
     if (!server->options.migrates_when_saturated || !shortage ||
         !shortage->resources.measure_process)
         return true;
-    struct kv_server_load *load = &server->load;
+    struct kv_server_load *load = &server->workers.load;
     uint64_t now_ns = skein_coarse_now_ns(), span_ns = now_ns - load->measured_ns;
     if (span_ns < LOAD_SPAN_NS)
         return load->is_saturated;
@@ -103,19 +107,20 @@ is_busy_with_data(const struct kv_conn *conn)
 {
     const struct kv_server *server = conn->server;
     const struct kv_acl_cache *book = server->options.acl_cache;
-    return conn->plain_count >= KV_MIGRATION_READS_MIN &&
+    return conn->migration.plain_count >= KV_MIGRATION_READS_MIN &&
            (!book || book->is_settled || conn->user.proof != KV_BY_DEFAULT) &&
-           (conn->was_busy || server->waiting_count >= WAITING_COUNT_MIN) && !conn->user.token_id &&
-           !conn->asking && !server->pubsub.monitors && !server->pause.until_ns &&
-           allowance_for(server) >= ALLOWANCE_BYTES_MIN && is_saturated(conn->server);
+           (conn->migration.was_busy || server->clients.waiting_count >= WAITING_COUNT_MIN) &&
+           !conn->user.token_id && !conn->redirect.asking && !server->pubsub.monitors &&
+           !server->pause.until_ns && allowance_for(server) >= ALLOWANCE_BYTES_MIN &&
+           is_saturated(conn->server);
 }
 
 bool
 kv_conn_may_migrate(const struct kv_conn *conn)
 {
     const struct kv_server *server = conn->server;
-    return server->worker_count > 0 && shard_for(conn) != 0 && !conn->unauthenticated_until_ns &&
-           conn->replies == KV_REPLIES_ON && !conn->closing && !conn->is_internal &&
+    return server->workers.count > 0 && shard_for(conn) != 0 && !conn->unauthenticated.until_ns &&
+           conn->output.mode == KV_REPLIES_ON && !conn->closing && !conn->is_internal &&
            !server->stopping &&
            (conn->subscriber ? only_waits_for_messages(conn) : is_busy_with_data(conn));
 }
@@ -124,7 +129,7 @@ kv_conn_may_migrate(const struct kv_conn *conn)
 static int
 release_stream(struct kv_conn *conn)
 {
-    struct wire_writer cipher = {0}, *to = conn->tls ? &cipher : &conn->ahead;
+    struct wire_writer cipher = {0}, *to = conn->tls ? &cipher : &conn->input.ahead;
     ssize_t n = -SKEIN_ETOOBIG;
     int handle = skein_stream_socket(conn->stream);
     for (size_t room = 1; n == -SKEIN_ETOOBIG; room = room == 1 ? AHEAD_BYTES : 4 * room) {
@@ -152,30 +157,27 @@ adopt_stream(struct kv_conn *conn)
 static void
 move_input(struct kv_conn *to, struct kv_conn *from)
 {
-    skein_assert(!to->in && !to->watch && !to->multi.open && !to->ahead.data && !to->out.data);
+    skein_assert(!to->input.data && !to->watch && !to->multi.open && !to->input.ahead.data &&
+                 !to->output.joined.data);
     to->stream = from->stream;
     to->parser = from->parser;
-    to->is_parsed = from->is_parsed;
-    to->plain_count = from->plain_count;
-    to->was_busy = from->was_busy;
-    to->commands = from->commands;
-    to->last = from->last;
+    to->migration.is_parsed = from->migration.is_parsed;
+    to->migration.plain_count = from->migration.plain_count;
+    to->migration.was_busy = from->migration.was_busy;
+    to->info.command_count = from->info.command_count;
+    to->info.last_command = from->info.last_command;
     to->active_ns = from->active_ns;
-    MOVE(in);
-    MOVE(in_begin);
-    MOVE(in_end);
-    MOVE(in_capacity);
-    MOVE(ahead);
-    MOVE(out);
+    MOVE(input);
+    MOVE(output.joined);
     MOVE(multi);
     MOVE(watch);
-    MOVE(block_rest);
+    MOVE(migration.block_rest);
 }
 
 static size_t
 query_bytes_of(const struct kv_conn *conn)
 {
-    return conn->in_capacity + kv_conn_multi_bytes(conn) + kv_conn_watch_bytes(conn);
+    return conn->input.capacity + kv_conn_multi_bytes(conn) + kv_conn_watch_bytes(conn);
 }
 
 /* ---- the other shard ---- */
@@ -203,16 +205,16 @@ borrower_main(void *arg)
     struct kv_migration *migration = arg;
     struct kv_conn *conn = &migration->copy;
     struct kv_server *server = conn->server;
-    skein_assert(skein_shard_index() == migration->shard && server->home);
-    server->query_bytes += query_bytes_of(conn);
-    list_push_back(&server->conns, &conn->link);
+    skein_assert(skein_shard_index() == migration->shard && server->worker.main);
+    server->buffers.query_bytes += query_bytes_of(conn);
+    list_push_back(&server->clients.open, &conn->link);
     adopt_stream(conn);
     migration->status =
         migration->listens ? kv_conn_serve_listener(conn) : kv_conn_serve_migration(conn);
     skein_assert(!conn->subscriber && !migration->push.is_taking);
     list_remove(&conn->link);
-    server->query_bytes -= query_bytes_of(conn);
-    bytes_unref(&conn->reply);
+    server->buffers.query_bytes -= query_bytes_of(conn);
+    bytes_unref(&conn->output.single);
     bytes_unref(&conn->script);
     int rc = release_stream(conn);
     if (rc < 0) {
@@ -235,10 +237,10 @@ begin(void *arg)
     server->options.command_timeout_ns = migrating->options.command_timeout_ns;
     server->options.slowlog = migrating->options.slowlog;
     server->edition = migrating->edition;
-    server->root_is_extended = migrating->root_is_extended;
-    if (server->scripts_recall_count != migration->recall_count)
-        kv_scripts_clear(&server->scripts);
-    server->scripts_recall_count = migration->recall_count;
+    server->worker.root_is_extended = migrating->root_is_extended;
+    if (server->worker.scripts_recall_count != migration->recall_count)
+        kv_scripts_clear(&server->scripts.cache);
+    server->worker.scripts_recall_count = migration->recall_count;
     skein_scope_init(&migration->copy.scope);
     migration->has_begun = skein_spawn(&migration->copy.scope, "client", borrower_main, migration,
                                        SKEIN_STACK_SMALL) == 0;
@@ -278,8 +280,8 @@ prepare(struct kv_conn *conn, bool listens)
     struct migrating *migrating = mem_alloc(sizeof(*migrating));
     *migrating = (struct migrating){
         .migration = {conn, shard, listens, .until_ns = skein_deadline_in(MIGRATION_NS),
-                      .recall_count = atomic_load(&server->recall_count),
-                      .copy = {.server = server->workers[shard - 1],
+                      .recall_count = atomic_load(&server->workers.recall_count),
+                      .copy = {.server = server->workers.servers[shard - 1],
                                .id = conn->id,
                                .peer = conn->peer}},
         .options = server->options,
@@ -289,19 +291,18 @@ prepare(struct kv_conn *conn, bool listens)
     struct kv_conn *copy = &migration->copy;
     migrating->edition.known = kv_server_edition(server);
     skein_waitq_init(&migration->wake);
-    copy->migration = migration;
+    copy->migration.current = migration;
     copy->tls = conn->tls;
     if (listens && conn->tls)
         skein_stream_identity(conn->stream, &migration->identity);
     if (listens)
         return migrating;
     copy->user = conn->user;
-    copy->level = conn->level;
-    copy->stale_ns = conn->stale_ns;
+    copy->reads = conn->reads;
     copy->db = conn->db;
     copy->resp3 = conn->resp3;
-    copy->wants_redirects = conn->wants_redirects;
-    memcpy(copy->name, conn->name, sizeof(copy->name));
+    copy->redirect.is_wanted = conn->redirect.is_wanted;
+    memcpy(copy->info.name, conn->info.name, sizeof(copy->info.name));
     migration->allowance_bytes = allowance_for(server);
     if (server->options.shortage)
         server->options.shortage->allowance_bytes -= migration->allowance_bytes;
@@ -321,7 +322,7 @@ await_return(struct migrating *migrating)
     if (migration->has_begun && !migration->is_back)
         partition_on_shard(migration->shard, cancel, migration);
     partition_on_shard(migration->shard, join, migration);
-    migration->conn->listener_migration = NULL;
+    migration->conn->migration.of_subscriber = NULL;
     if (migration->listens)
         kv_migration_take_back_pushes(migration);
     skein_shield(false);
@@ -336,34 +337,34 @@ kv_conn_migrate(struct kv_conn *conn)
     if (rc == 0)
         rc = release_stream(conn);
     /* That has suspended, and a recall meanwhile did not count for this migration. */
-    conn->was_busy = true;
+    conn->migration.was_busy = true;
     bool leaves = rc == 0 && kv_conn_may_migrate(conn), listens = conn->subscriber != NULL;
-    conn->was_busy = false;
-    conn->plain_count = leaves && !listens ? KV_MIGRATION_READS_MIN : 0;
+    conn->migration.was_busy = false;
+    conn->migration.plain_count = leaves && !listens ? KV_MIGRATION_READS_MIN : 0;
     if (!leaves) {
         kv_conn_push_resume(conn);
         return rc < 0 ? rc : 1;
     }
     struct migrating *migrating = prepare(conn, listens);
     struct kv_migration *migration = &migrating->migration;
-    server->query_bytes -= query_bytes_of(conn);
+    server->buffers.query_bytes -= query_bytes_of(conn);
     move_input(&migration->copy, conn);
-    skein_assert(query_bytes_of(conn) == 0 && !conn->out.data && !conn->ahead.data);
-    conn->is_migrated = true;
+    skein_assert(query_bytes_of(conn) == 0 && !conn->output.joined.data && !conn->input.ahead.data);
+    conn->migration.is_away = true;
     conn->receiving = listens;
-    conn->listener_migration = listens ? migration : NULL;
+    conn->migration.of_subscriber = listens ? migration : NULL;
     server->stats.migrations++;
     await_return(migrating);
-    conn->is_migrated = conn->receiving = false;
+    conn->migration.is_away = conn->receiving = false;
     move_input(conn, &migration->copy);
-    server->query_bytes += query_bytes_of(conn);
+    server->buffers.query_bytes += query_bytes_of(conn);
     conn->closing |= migration->copy.closing;
     if (conn->stream)
         adopt_stream(conn);
     kv_conn_push_resume(conn);
     /* Without a fiber there it stays here until its next command. */
     rc = migration->has_begun ? migration->status : 1;
-    conn->plain_count = migration->has_begun ? conn->plain_count : 0;
+    conn->migration.plain_count = migration->has_begun ? conn->migration.plain_count : 0;
     explicit_bzero(&migration->copy.user, sizeof(migration->copy.user));
     mem_free(migrating);
     return rc;

@@ -9,6 +9,7 @@
  */
 #include "cluster/partition/node.h"
 #include "kv/server/conn.h"
+#include "kv/server/conn/migrate.h"
 #include "skein/shard.h"
 
 struct trip {
@@ -48,15 +49,16 @@ unload(void *arg)
 int
 kv_conn_serve_listener(struct kv_conn *conn)
 {
-    struct kv_migration *migration = conn->migration;
+    struct kv_migration *migration = conn->migration.current;
     int rc = conn_buffer_room(conn);
     if (rc < 0 || (rc = kv_conn_push_open(conn)) < 0)
         return rc;
     migration->push.is_taking = true;
     kv_conn_push_take(conn, &migration->push.arrived);
-    ssize_t n = conn->ahead.count
-                    ? (ssize_t)kv_conn_take_ahead(conn, conn->in, conn->in_capacity)
-                    : skein_stream_read(conn->stream, conn->in, conn->in_capacity, SKEIN_NEVER);
+    ssize_t n =
+        conn->input.ahead.count
+            ? (ssize_t)kv_conn_take_ahead(conn, conn->input.data, conn->input.capacity)
+            : skein_stream_read(conn->stream, conn->input.data, conn->input.capacity, SKEIN_NEVER);
     migration->push.is_taking = false;
     if (n > 0) {
         conn_buffer_received(conn, (size_t)n);
@@ -108,7 +110,7 @@ push_forwarder_main(void *arg)
 void
 kv_push_forwarder_start(struct kv_server *server, unsigned shard)
 {
-    struct kv_push_forwarder *push_forwarder = &server->push_forwarders[shard - 1];
+    struct kv_push_forwarder *push_forwarder = &server->workers.push_forwarders[shard - 1];
     *push_forwarder = (struct kv_push_forwarder){.shard = shard};
     list_init(&push_forwarder->migrations);
     skein_waitq_init(&push_forwarder->wake);
@@ -120,7 +122,7 @@ void
 kv_migration_forward(struct kv_migration *migration)
 {
     struct kv_push_forwarder *push_forwarder =
-        &migration->conn->server->push_forwarders[migration->shard - 1];
+        &migration->conn->server->workers.push_forwarders[migration->shard - 1];
     skein_assert(migration->listens && push_forwarder->shard == migration->shard);
     if (migration->push.is_queued)
         return;

@@ -11,6 +11,7 @@
 
 #include "core/internal.h"
 #include "kv/server/conn.h"
+#include "kv/server/conn/migrate.h"
 #include "kv/server/shortage.h"
 #include "tests/support/server_fake.h"
 
@@ -29,15 +30,15 @@ refused_migration(struct fake *fake)
     uint32_t fiber_count_max = shard_self()->fiber_count_max;
     server->options.shortage = &shortage;
     kv_server_recall(server);
-    conn->plain_count = 100;
-    conn->was_busy = true;
+    conn->migration.plain_count = 100;
+    conn->migration.was_busy = true;
     shard_self()->fiber_count_max = 0;
     EXPECT(fake_answers(handle, "get a\r\n", "$1\r\na"));
     EXPECT(fake_answers(handle, "get b\r\n", "$1\r\nb"));
-    EXPECT(server->stats.migrations == 1 && conn->plain_count < 16);
+    EXPECT(server->stats.migrations == 1 && conn->migration.plain_count < 16);
     EXPECT(shortage.allowance_bytes == 4 * MIB);
-    EXPECT(worker->edition.known == fake->edition.machine && worker->root_is_extended);
-    EXPECT(worker->scripts_recall_count == server->recall_count);
+    EXPECT(worker->edition.known == fake->edition.machine && worker->worker.root_is_extended);
+    EXPECT(worker->worker.scripts_recall_count == server->workers.recall_count);
     shard_self()->fiber_count_max = fiber_count_max;
     server->options.shortage = NULL;
     skein_close(handle);
@@ -54,12 +55,14 @@ long_pipelines(struct fake *fake)
         wire_put_raw(&out, needs_home ? "echo a\r\n" : "ping a\r\n", 8);
         for (unsigned i = 1; i < 3 * KV_MIGRATION_COMMANDS_PER_READ; i++)
             wire_put_raw(&out, "ping\r\n", 6);
-        uint64_t command_count = conn->commands + out.count / 6, deadline_ns = fake_soon();
-        conn->plain_count = 1;
+        uint64_t command_count = conn->info.command_count + out.count / 6,
+                 deadline_ns = fake_soon();
+        conn->migration.plain_count = 1;
         EXPECT(skein_socket_send(handle, out.data, out.count, deadline_ns) == 0);
-        while ((conn->commands < command_count || conn->executing) && skein_now_ns() < deadline_ns)
+        while ((conn->info.command_count < command_count || conn->executing) &&
+               skein_now_ns() < deadline_ns)
             skein_sleep(skein_deadline_in(100000));
-        EXPECT(conn->plain_count == (needs_home ? 1 : 5));
+        EXPECT(conn->migration.plain_count == (needs_home ? 1 : 5));
         wire_writer_deinit(&out);
     }
     skein_close(handle);
@@ -70,15 +73,16 @@ long_pipelines(struct fake *fake)
 static void
 second_look(struct fake *fake)
 {
-    struct kv_conn conn = {.server = fake->server, .plain_count = 16, .asking = true};
+    struct kv_conn conn = {
+        .server = fake->server, .migration.plain_count = 16, .redirect.asking = true};
     uint32_t fiber_count_max = shard_self()->fiber_count_max;
     fake_add_worker(fake);
     conn.stream = skein_stream_from_socket(fake_connect(fake));
     EXPECT(skein_stream_write(conn.stream, "ping\r\n", 6, fake_soon()) == 0);
     EXPECT(skein_stream_read(conn.stream, (char[7]){0}, 7, fake_soon()) > 0);
-    EXPECT(kv_conn_migrate(&conn) == 1 && conn.plain_count == 0 && !conn.sending);
-    conn.asking = false;
-    conn.plain_count = 16;
+    EXPECT(kv_conn_migrate(&conn) == 1 && conn.migration.plain_count == 0 && !conn.sending);
+    conn.redirect.asking = false;
+    conn.migration.plain_count = 16;
     shard_self()->fiber_count_max = 0;
     EXPECT(kv_conn_migrate(&conn) == 1 && fake->server->stats.migrations == 1);
     shard_self()->fiber_count_max = fiber_count_max;
@@ -97,7 +101,7 @@ static struct kv_conn *
 begin_stay(struct fake *fake, struct stay *stay, const char *input)
 {
     struct kv_server *worker =
-        fake->server->worker_count ? fake->server->workers[0] : fake_add_worker(fake);
+        fake->server->workers.count ? fake->server->workers.servers[0] : fake_add_worker(fake);
     struct kv_conn *copy = &stay->migration.copy;
     struct skein_stream *ends[2];
     EXPECT(skein_stream_pipe(ends, 0) == 0);
@@ -106,14 +110,15 @@ begin_stay(struct fake *fake, struct stay *stay, const char *input)
     worker->edition.known = fake->edition.machine;
     *stay =
         (struct stay){{&stay->conn, 1, .until_ns = SKEIN_NEVER}, {.server = fake->server}, ends[1]};
-    *copy = (struct kv_conn){.server = worker, .stream = ends[0], .migration = &stay->migration};
+    *copy = (struct kv_conn){
+        .server = worker, .stream = ends[0], .migration.current = &stay->migration};
     copy->user.preset = KV_PRESET_ADMIN;
-    copy->plain_count = 16;
+    copy->migration.plain_count = 16;
     copy->active_ns = skein_now_ns();
     kv_resp_init(&copy->parser, MIB);
     skein_scope_init(&copy->scope);
     skein_waitq_init(&stay->migration.wake);
-    list_push_back(&worker->conns, &copy->link);
+    list_push_back(&worker->clients.open, &copy->link);
     EXPECT(!input[0] || skein_stream_write(stay->client, input, strlen(input), fake_soon()) == 0);
     return copy;
 }
@@ -143,11 +148,12 @@ scripts(struct fake *fake)
     struct stay stay;
     struct kv_conn *copy = begin_stay(fake, &stay, "eval 'return 1' 0\r\n");
     char digest[KV_SHA1_DIGITS + 1];
-    kv_scripts_add(&copy->server->scripts, (struct kv_arg){(const uint8_t *)"return 1", 8}, digest);
-    EXPECT(kv_conn_serve_migration(copy) == 0 && copy->is_parsed);
+    kv_scripts_add(&copy->server->scripts.cache, (struct kv_arg){(const uint8_t *)"return 1", 8},
+                   digest);
+    EXPECT(kv_conn_serve_migration(copy) == 0 && copy->migration.is_parsed);
     end_stay(&stay);
     copy = begin_stay(fake, &stay, "evalsha " SHA1_OF_RETURN_1 " 0\r\n");
-    EXPECT(kv_conn_serve_migration(copy) == 0 && copy->is_parsed);
+    EXPECT(kv_conn_serve_migration(copy) == 0 && copy->migration.is_parsed);
     EXPECT(is(copy->parser.argv[0], "evalsha") && is(copy->parser.argv[1], SHA1_OF_RETURN_1));
     end_stay(&stay);
 }
@@ -171,17 +177,18 @@ endings(struct fake *fake)
     struct skein_scope scope;
     for (uint32_t other_count = 0; other_count < 2; other_count++) {
         struct kv_conn *copy = begin_stay(fake, &stay, "ping\r\n");
-        copy->server->waiting_count = other_count;
+        copy->server->clients.waiting_count = other_count;
         skein_scope_init(&scope);
         EXPECT(skein_spawn(&scope, "client", expire_migration, &stay, SKEIN_STACK_SMALL) == 0);
-        EXPECT(kv_conn_serve_migration(copy) == 0 && copy->was_busy == other_count);
+        EXPECT(kv_conn_serve_migration(copy) == 0 && copy->migration.was_busy == other_count);
         skein_scope_join(&scope);
-        copy->server->waiting_count = 0;
+        copy->server->clients.waiting_count = 0;
         end_stay(&stay);
     }
     struct kv_conn *copy = begin_stay(fake, &stay, "ping\r\n");
     kv_server_recall(fake->server);
-    EXPECT(kv_conn_serve_migration(copy) == 0 && copy->plain_count == 0 && copy->commands == 0);
+    EXPECT(kv_conn_serve_migration(copy) == 0 && copy->migration.plain_count == 0 &&
+           copy->info.command_count == 0);
     end_stay(&stay);
 }
 
@@ -204,19 +211,19 @@ static void
 begin_listening(struct fake *fake, struct stay *stay, const char *input)
 {
     begin_stay(fake, stay, input)->server->pubsub.outbox_bytes_max = MIB;
-    stay->migration.listens = stay->conn.is_migrated = true;
-    stay->conn.listener_migration = &stay->migration;
+    stay->migration.listens = stay->conn.migration.is_away = true;
+    stay->conn.migration.of_subscriber = &stay->migration;
     EXPECT(kv_conn_push_open(&stay->conn) == 0);
 }
 
 static bool
 comes_back_with(struct stay *stay, const char *wanted)
 {
-    stay->conn.listener_migration = NULL;
+    stay->conn.migration.of_subscriber = NULL;
     kv_migration_take_back_pushes(&stay->migration);
     const struct wire_writer *outbox = &stay->conn.subscriber->outbox;
     bool is_so = is((struct kv_arg){outbox->data, outbox->count}, wanted) &&
-                 list_is_empty(&stay->conn.server->push_forwarders[0].migrations);
+                 list_is_empty(&stay->conn.server->workers.push_forwarders[0].migrations);
     end_stay(stay);
     return is_so;
 }

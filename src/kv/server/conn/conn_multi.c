@@ -7,6 +7,7 @@
 #include "kv/server/conn.h"
 #include "kv/command/edition.h"
 #include "kv/machine/exec.h"
+#include "kv/server/conn/watch.h"
 #include "kv/server/local.h"
 #include "resp/resp_reply.h"
 #include "skein/error.h"
@@ -26,8 +27,8 @@ void
 kv_conn_multi_reset(struct kv_conn *conn)
 {
     struct kv_conn_multi *multi = &conn->multi;
-    skein_assert(conn->server->query_bytes >= held_bytes(multi));
-    conn->server->query_bytes -= held_bytes(multi);
+    skein_assert(conn->server->buffers.query_bytes >= held_bytes(multi));
+    conn->server->buffers.query_bytes -= held_bytes(multi);
     wire_writer_deinit(&multi->batch);
     wire_writer_deinit(&multi->locals);
     wire_writer_deinit(&multi->places);
@@ -67,7 +68,7 @@ refusal(const struct kv_conn *conn, size_t bytes)
         return "ERR the transaction has too many commands";
     if (held_bytes(&conn->multi) + bytes > bytes_max)
         return "ERR the transaction is larger than a command may be (--query-bytes-max)";
-    if (server->query_bytes + bytes > bytes_max * KV_SERVER_QUERY_COMMANDS_MAX)
+    if (server->buffers.query_bytes + bytes > bytes_max * KV_SERVER_QUERY_COMMANDS_MAX)
         return "ERR the memory of this node for unfinished commands is used up";
     return NULL;
 }
@@ -138,7 +139,7 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
             multi->audited = command;
         multi->write = multi->write || command->kind == KV_WRITE;
     }
-    conn->server->query_bytes += held_bytes(multi) - before;
+    conn->server->buffers.query_bytes += held_bytes(multi) - before;
 }
 
 /* These would change how the reply of EXEC is sent, in the middle of it. */
@@ -360,12 +361,12 @@ kv_conn_exec(struct kv_conn *conn)
 {
     struct kv_conn_multi *multi = &conn->multi;
     struct locals locals = {multi->locals, multi->places};
-    conn->server->query_bytes -= held_bytes(multi);
+    conn->server->buffers.query_bytes -= held_bytes(multi);
     multi->locals = multi->places = (struct wire_writer){0};
     /* Without a command for the machine, the watched keys must still be checked. */
     if (!multi->count && conn->watch)
         begin(conn);
-    conn->server->query_bytes += held_bytes(multi);
+    conn->server->buffers.query_bytes += held_bytes(multi);
     if (conn->watch && kv_conn_exec_stopped(conn, NULL)) {
         kv_conn_multi_reset(conn);
     } else if (multi->batch.count) {

@@ -46,7 +46,7 @@ misuse_body(struct fake *fake)
         OK "-ERR wrong number of arguments for 'config|get' command\r\n"
            "-ERR wrong number of arguments for 'cluster|keyslot' command\r\n" QUEUED ABORTED);
     CHECK(&fake->check, fake->batch_count == 0);
-    CHECK(&fake->check, fake->server->query_bytes == 0 || fake->server->conn_count > 0);
+    CHECK(&fake->check, fake->server->buffers.query_bytes == 0 || fake->server->clients.count > 0);
 }
 
 static void
@@ -188,7 +188,7 @@ editions(void **state)
 static bool
 no_clients(struct fake *fake)
 {
-    return fake->server->conn_count == 0;
+    return fake->server->clients.count == 0;
 }
 
 /* Values of a megabyte, of which four are more than query_bytes_max (tests/support/server_fake.c).
@@ -209,7 +209,7 @@ limit_body(struct fake *fake)
         CHECK(&fake->check, kv_client_receive(client, &reply, fake_soon()) == 0);
         CHECK(&fake->check, reply.type == (i == 3 ? KV_REPLY_ERROR : KV_REPLY_SIMPLE));
         kv_reply_deinit(&reply);
-        CHECK(&fake->check, fake->server->query_bytes < bytes * 6);
+        CHECK(&fake->check, fake->server->buffers.query_bytes < bytes * 6);
     }
     CHECK(&fake->check, kv_client_call(client, &reply, fake_soon(), 1, exec) == 0);
     CHECK(&fake->check,
@@ -219,7 +219,7 @@ limit_body(struct fake *fake)
     kv_client_close(client);
     mem_free(value);
     fake_yield_until(no_clients, fake);
-    CHECK(&fake->check, fake->server->query_bytes == 0);
+    CHECK(&fake->check, fake->server->buffers.query_bytes == 0);
 }
 
 static void
@@ -239,9 +239,9 @@ count_body(struct fake *fake)
     CHECK(&fake->check, skein_socket_recv(handle, ok, sizeof ok, fake_soon()) == sizeof ok);
     /* The replies to a million commands would not fit the socket. */
     struct kv_conn_multi *multi =
-        &LIST_ENTRY(fake->server->conns.prev, struct kv_conn, link)->multi;
+        &LIST_ENTRY(fake->server->clients.open.prev, struct kv_conn, link)->multi;
     kv_batch_begin(&multi->batch, &fake->server->options.limits);
-    fake->server->query_bytes += multi->batch.count;
+    fake->server->buffers.query_bytes += multi->batch.count;
     multi->count = KV_CONN_MULTI_COMMANDS - 1;
     wire_put_raw(&request, "get a\r\nget a\r\nexec\r\n", 20);
     CHECK(&fake->check, skein_socket_send(handle, request.data, request.count, fake_soon()) == 0);
@@ -305,8 +305,8 @@ flood_body(struct fake *fake)
             lines += buffer[i] == '\n';
     }
     skein_scope_join(&scope);
-    struct kv_conn *conn = LIST_ENTRY(fake->server->conns.next, struct kv_conn, link);
-    CHECK(&fake->check, conn->out.capacity <= (size_t)1 << 20);
+    struct kv_conn *conn = LIST_ENTRY(fake->server->clients.open.next, struct kv_conn, link);
+    CHECK(&fake->check, conn->output.joined.capacity <= (size_t)1 << 20);
     skein_close(flood.handle);
 }
 

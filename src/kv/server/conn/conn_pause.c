@@ -3,6 +3,7 @@
 
 #include "kv/server/local.h"
 #include "skein/shard.h"
+#include "kv/server/conn/session.h"
 
 #define MS_NS UINT64_C(1000000)
 #define PAUSE_MS_MAX (INT64_MAX / (int64_t)MS_NS)
@@ -43,7 +44,7 @@ int
 kv_conn_await_unpause(struct kv_conn *conn, const struct kv_command *command)
 {
     struct kv_server *server = conn->server;
-    skein_assert(!conn->migration);
+    skein_assert(!conn->migration.current);
     /* Messages and invalidations still reach the client, as between two commands. */
     conn->executing = false;
     kv_conn_push_flush(conn);

@@ -147,7 +147,7 @@ kv_conn_must_settle(const struct kv_conn *conn, const struct kv_command *command
     if (!book || book->is_settled || conn->user.proof != KV_BY_DEFAULT || !command)
         return false;
     if (command->kind != KV_LOCAL)
-        return command->kind == KV_WRITE || conn->level != REPLICA_STALE;
+        return command->kind == KV_WRITE || conn->reads.level != REPLICA_STALE;
     return command->counts_keys || command->local == kv_local_sync ||
            kv_conn_is_snapshot(parser->argv, parser->argc) ||
            inner_write(command, parser->argv, parser->argc);

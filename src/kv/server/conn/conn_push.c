@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "kv/server/conn.h"
+#include "kv/server/conn/migrate.h"
 #include "net/addr.h"
 #include "obs/log.h"
 #include "skein/shard.h"
@@ -61,7 +62,7 @@ push_main(void *arg)
         /* A pending reply may confirm the subscription that a message belongs to, and what a
          * command causes must follow its reply. */
         if (subscriber->outbox.count && !conn->sending && !conn_buffer_pending(conn) &&
-            (!conn->executing || conn->block) && !conn->is_migrated)
+            (!conn->executing || conn->block) && !conn->migration.is_away)
             rc = send_outbox(conn);
         else
             rc = skein_wait(&subscriber->wake, SKEIN_NEVER);
@@ -190,7 +191,7 @@ void
 kv_conn_push_flush(struct kv_conn *conn)
 {
     struct kv_subscriber *subscriber = conn->subscriber;
-    if (!subscriber || !subscriber->outbox.count || conn->replies != KV_REPLIES_ON)
+    if (!subscriber || !subscriber->outbox.count || conn->output.mode != KV_REPLIES_ON)
         return;
     wire_put_raw(conn_buffer_out(conn), subscriber->outbox.data, subscriber->outbox.count);
     conn->server->pubsub.outbox_bytes -= subscriber->outbox.count;
@@ -221,8 +222,8 @@ kv_conn_push_wake(struct kv_conn *conn)
 {
     if (!conn->subscriber || !conn->subscriber->outbox.count)
         return;
-    if (conn->listener_migration)
-        kv_migration_forward(conn->listener_migration);
+    if (conn->migration.of_subscriber)
+        kv_migration_forward(conn->migration.of_subscriber);
     else
         skein_wake_one(&conn->subscriber->wake);
 }

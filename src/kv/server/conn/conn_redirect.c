@@ -50,8 +50,8 @@ part_of(const struct kv_conn *conn, const struct kv_command *command)
 bool
 kv_conn_is_misplaced(const struct kv_conn *conn, const struct kv_command *command)
 {
-    const struct kv_part *part = conn->asking ? NULL : part_of(conn, command);
-    bool any_replica = command->kind == KV_READ && conn->level >= REPLICA_FOLLOWER;
+    const struct kv_part *part = conn->redirect.asking ? NULL : part_of(conn, command);
+    bool any_replica = command->kind == KV_READ && conn->reads.level >= REPLICA_FOLLOWER;
     return part && !kv_server_leads(conn->server, part) &&
            !(any_replica && kv_server_holds(conn->server, part));
 }
@@ -94,6 +94,6 @@ kv_conn_redirect(struct kv_conn *conn, const struct kv_command *command)
 void
 kv_local_asking(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    local->conn->asking = true;
+    local->conn->redirect.asking = true;
     kv_reply_simple(local->out, "OK");
 }

@@ -8,6 +8,7 @@
 #include "kv/command/edition.h"
 #include "kv/machine/exec.h"
 #include "kv/server/conn/scatter.h"
+#include "kv/server/conn/watch.h"
 #include "skein/shard.h"
 
 static const struct kv_layout *
@@ -91,7 +92,7 @@ divide_slots(struct kv_spreading *scatter, struct kv_slots slots, const struct k
     struct kv_conn *conn = scatter->conn;
     const struct kv_layout *layout = layout_of(scatter);
     bool own_only = !scatter->layout && scatter->command->kind == KV_READ &&
-                    kv_conn_wants_redirects(conn) && !conn->asking;
+                    kv_conn_wants_redirects(conn) && !conn->redirect.asking;
     for (const struct kv_part *part = layout->parts; part < layout->parts + layout->count; part++)
         if (kv_slots_cover(slots, part->slots) &&
             (!own_only || kv_server_holds(conn->server, part)))
@@ -269,9 +270,9 @@ carry_out(struct kv_spreading *scatter)
     if (rc == 0) {
         struct kv_measure measure;
         kv_measure_begin(&measure, begun_ns);
-        server->waiting_count++;
+        server->clients.waiting_count++;
         rc = submit(scatter, begun_ns + timeout_ns);
-        server->waiting_count--;
+        server->clients.waiting_count--;
         kv_measure_end_command(&measure, conn);
     }
     kv_server_metrics_batch(server, !read, skein_now_ns() - begun_ns);
@@ -291,10 +292,10 @@ wants_transaction(const struct kv_conn *conn, const struct kv_command *command,
     if (command->scatter == KV_SCATTER_WALK)
         return false;
     if (command->scatter == KV_SCATTER_REFUSED)
-        return !conn->wants_redirects ||
+        return !conn->redirect.is_wanted ||
                kv_layout_find(conn->server->layout, kv_route(command, argv, argc));
     return command->kind == KV_WRITE || command->first_key || !kv_conn_wants_redirects(conn) ||
-           conn->asking;
+           conn->redirect.asking;
 }
 
 /* False, without a reply, while the cluster has no transactions. */

@@ -141,7 +141,7 @@ put_any(const struct kv_spreading *scatter, struct wire_writer *out)
 {
     for (size_t i = 0; i < scatter->count; i++) {
         const struct kv_call *call =
-            &scatter->calls[(scatter->conn->commands + i) % scatter->count];
+            &scatter->calls[(scatter->conn->info.command_count + i) % scatter->count];
         const struct bytes *reply = &call->call.reply;
         if (kv_scatter_counts(call) && reply->count > 1 && reply->data[1] != '-') {
             wire_put_raw(out, reply->data, reply->count);
@@ -202,7 +202,7 @@ kv_scatter_reply(struct kv_spreading *scatter, struct wire_writer *out)
         }
     }
     if (read && !scatter->layout && !scatter->call_of && kv_conn_wants_redirects(scatter->conn) &&
-        !scatter->conn->asking)
+        !scatter->conn->redirect.asking)
         leave_out_followers(scatter);
     if (bytes > options->limits.reply_bytes_max) {
         kv_reply_too_large(out, &options->limits);

@@ -7,6 +7,8 @@
 #include "kv/command/command.h"
 #include "kv/machine/share.h"
 #include "kv/server/conn.h"
+#include "kv/server/conn/scatter.h"
+#include "kv/server/conn/session.h"
 #include "kv/server/local.h"
 #include "kv/server/submit.h"
 #include "replica/session/sessions.h"
@@ -145,15 +147,15 @@ submit_once(struct kv_conn *conn, struct kv_slots slots, uint64_t id, uint64_t s
                                 .sequence = sequence,
                                 .command = bytes_copy(out.data, out.count)};
     wire_writer_deinit(&out);
-    server->waiting_count++;
+    server->clients.waiting_count++;
     if (!kv_server_is_congested(server))
         rc = kv_submit(server, slots, &call, deadline(conn));
-    if ((rc == -SKEIN_EMOVED && (!conn->wants_redirects || is_scatter)) ||
+    if ((rc == -SKEIN_EMOVED && (!conn->redirect.is_wanted || is_scatter)) ||
         (rc == 0 && kv_reply_is_elsewhere(call.reply))) {
         bytes_unref(&call.reply);
         rc = kv_txn_submit(conn, &call, deadline(conn));
     }
-    server->waiting_count--;
+    server->clients.waiting_count--;
     bytes_unref(&call.command);
     if (rc == -SKEIN_EMOVED)
         return false;

@@ -3,6 +3,8 @@
 #include <string.h>
 
 #include "kv/server/conn.h"
+#include "kv/server/conn/evict.h"
+#include "kv/server/conn/migrate.h"
 #include "kv/server/shortage.h"
 
 /* What the log and the table add to a command. */
@@ -41,10 +43,10 @@ kv_conn_has_room(struct kv_conn *conn, const struct kv_command *command, const s
                  uint32_t argc)
 {
     struct kv_shortage *shortage = conn->server->options.shortage;
-    if ((!shortage && !conn->migration) || command->kind != KV_WRITE)
+    if ((!shortage && !conn->migration.current) || command->kind != KV_WRITE)
         return true;
-    uint64_t *allowance_bytes =
-        conn->migration ? &conn->migration->allowance_bytes : &shortage->allowance_bytes;
+    uint64_t *allowance_bytes = conn->migration.current ? &conn->migration.current->allowance_bytes
+                                                        : &shortage->allowance_bytes;
     uint64_t bytes = OVERHEAD_BYTES;
     for (uint32_t i = 1; i < argc; i++)
         bytes += argv[i].count + 16;

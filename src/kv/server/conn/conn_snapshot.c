@@ -206,16 +206,16 @@ int
 kv_conn_send_snapshot(struct kv_conn *conn)
 {
     struct kv_server *server = conn->server;
-    if (server->snapshot_count >= KV_SERVER_SNAPSHOTS_MAX) {
+    if (server->downloads.count >= KV_SERVER_SNAPSHOTS_MAX) {
         kv_reply_errorf(conn_buffer_out(conn), "BUSY %u snapshots are being sent already",
                         KV_SERVER_SNAPSHOTS_MAX);
         return 0;
     }
-    server->snapshot_count++;
+    server->downloads.count++;
     int rc = kv_conn_push_pause(conn, skein_deadline_in(server->options.send_timeout_ns));
     if (rc == 0)
         rc = kv_server_is_partitioned(server) ? send_partitions(conn) : send_snapshot(conn);
     kv_conn_push_resume(conn);
-    server->snapshot_count--;
+    server->downloads.count--;
     return rc;
 }

@@ -182,7 +182,7 @@ static const char *
 sync_reply(void)
 {
     conn->sync.takes_mark = conn->sync.file_only = true;
-    kv_local_sync(&(struct kv_local){server, conn, &conn->out}, NULL, 1);
+    kv_local_sync(&(struct kv_local){server, conn, &conn->output.joined}, NULL, 1);
     return receive();
 }
 
@@ -221,7 +221,7 @@ static void
 save(void)
 {
     for (fake.checkpoint_step = 0; fake.checkpoint_step <= 5; fake.checkpoint_step += 5) {
-        kv_local_save(&(struct kv_local){server, conn, &conn->out}, NULL, 1);
+        kv_local_save(&(struct kv_local){server, conn, &conn->output.joined}, NULL, 1);
         EXPECT(receive()[0] == (fake.checkpoint_step ? '+' : '-'));
         EXPECT(lap_ms() == (fake.checkpoint_step ? 20 : 600000));
     }

@@ -192,18 +192,18 @@ kv_local_sync(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     if (!partitioned && (rc < 0 || !is_whole(server))) {
         kv_conn_error(local->out, rc < 0 ? rc : -SKEIN_EBUSY, true,
                       server->options.command_timeout_ns);
-    } else if (server->snapshot_count >= KV_SERVER_SNAPSHOTS_MAX) {
+    } else if (server->downloads.count >= KV_SERVER_SNAPSHOTS_MAX) {
         kv_reply_errorf(local->out, "BUSY %u snapshots are being sent already",
                         KV_SERVER_SNAPSHOTS_MAX);
     } else {
         /* After a failure the file lacks its mark, so the client knows from the end of the stream.
          */
-        server->snapshot_count++;
+        server->downloads.count++;
         conn->closing = true;
         if (partitioned)
             export_partitions(conn);
         else
             (void)!export_all(conn);
-        server->snapshot_count--;
+        server->downloads.count--;
     }
 }

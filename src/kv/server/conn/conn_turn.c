@@ -6,6 +6,8 @@
 #include "base/mem.h"
 #include "kv/machine/share.h"
 #include "kv/server/conn.h"
+#include "kv/server/conn/scatter.h"
+#include "kv/server/conn/watch.h"
 #include "kv/server/submit.h"
 #include "resp/resp_reply.h"
 #include "skein/timer.h"
@@ -71,22 +73,22 @@ static __attribute__((noinline)) void
 replay(struct kv_conn *conn, struct replica_call *call)
 {
     struct kv_turn *turn = mem_alloc(sizeof(*turn));
-    struct wire_writer out = conn->out;
-    struct bytes reply = conn->reply;
-    bool was_replaying = conn->replaying;
-    conn->out = (struct wire_writer){0};
-    conn->reply = (struct bytes){0};
-    conn->replaying = true;
+    struct wire_writer out = conn->output.joined;
+    struct bytes reply = conn->output.single;
+    bool was_replaying = conn->output.is_held;
+    conn->output.joined = (struct wire_writer){0};
+    conn->output.single = (struct bytes){0};
+    conn->output.is_held = true;
     kv_turn_begin(turn);
     replay_commands(conn, turn, call->command, call->status < 0);
     bytes_unref(&call->reply);
     const struct wire_writer *replies = conn_buffer_out(conn);
     call->reply = bytes_copy(replies->data, replies->count);
     call->status = 0;
-    wire_writer_deinit(&conn->out);
-    conn->out = out;
-    conn->reply = reply;
-    conn->replaying = was_replaying;
+    wire_writer_deinit(&conn->output.joined);
+    conn->output.joined = out;
+    conn->output.single = reply;
+    conn->output.is_held = was_replaying;
     mem_free(turn);
 }
 
@@ -97,10 +99,10 @@ replay(struct kv_conn *conn, struct replica_call *call)
 static struct bytes_buf *
 take(struct kv_conn *conn, uint32_t count, struct kv_call *out_calls)
 {
-    struct kv_open_batch *batches = conn->server->batches;
+    struct kv_open_batch *batches = conn->server->turn.batches;
     size_t bytes = 0, at = 0;
     for (struct kv_open_batch *batch = batches; batch < batches + count; batch++) {
-        skein_assert(batch->data.count > 0 && conn->server->batch_of_part[batch->part] != 0);
+        skein_assert(batch->data.count > 0 && conn->server->turn.batch_of_part[batch->part] != 0);
         if (batch->is_guarded)
             kv_conn_guard(conn, &batch->data, batch->slots, KV_GUARD_LOOK);
         bytes += batch->data.count;
@@ -115,7 +117,7 @@ take(struct kv_conn *conn, uint32_t count, struct kv_call *out_calls)
                                      .count = data->count};
         out_calls[i] = (struct kv_call){.slots = batches[i].slots,
                                         .call = kv_conn_call(conn, batches[i].writes, command)};
-        conn->server->batch_of_part[batches[i].part] = 0;
+        conn->server->turn.batch_of_part[batches[i].part] = 0;
         at += data->count;
         data->count = 0;
         if (data->capacity > 4 * KV_CONN_BATCH_BYTES / (i == 0 ? 1 : 16))
@@ -131,7 +133,7 @@ may_combine(const struct kv_conn *conn, const struct kv_turn *turn,
 {
     return turn->batch_count > 1 && turn->brief_count == turn->count &&
            turn->count < turn->batch_count * LONG_BATCH_COMMANDS && !conn->tracker &&
-           !conn->replaying && measure->begun_ns && !measure->span.record;
+           !conn->output.is_held && measure->begun_ns && !measure->span.record;
 }
 
 static void
@@ -144,12 +146,12 @@ submit(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls, 
     for (uint32_t i = 1; turn->batch_count > 1 && i < turn->count; i++)
         other_count += turn->batch_of[i] != 0;
     kv_measure_begin(&measure, begun_ns);
-    server->waiting_count++;
+    server->clients.waiting_count++;
     uint64_t deadline_ns = begun_ns + server->options.command_timeout_ns;
     if (!may_combine(conn, turn, &measure) ||
         !kv_combine_all(server, calls, turn->batch_count, deadline_ns))
         kv_submit_all(server, calls, turn->batch_count, deadline_ns);
-    server->waiting_count--;
+    server->clients.waiting_count--;
     bool is_elsewhere = turn->has_script && kv_reply_is_elsewhere(calls[0].call.reply);
     if (is_guarded && calls[0].call.status == 0 && !is_elsewhere)
         kv_conn_unguard(conn, &calls[0].call.reply);
@@ -157,7 +159,7 @@ submit(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls, 
         if (calls[i].call.status == -SKEIN_EMOVED || is_elsewhere)
             replay(conn, &calls[i].call);
     uint64_t ended_ns = skein_coarse_now_ns(), share_ns = (ended_ns - begun_ns) / turn->count;
-    for (uint32_t i = 0; i < turn->count && !conn->replaying; i++)
+    for (uint32_t i = 0; i < turn->count && !conn->output.is_held; i++)
         server->command_stats.rows[row_of(turn, i)].took_ns += share_ns;
     for (uint32_t i = 0; i < turn->batch_count; i++)
         kv_server_metrics_batch(server, calls[i].call.kind == REPLICA_WRITE, ended_ns - begun_ns);
@@ -249,7 +251,7 @@ put_replies(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *ca
         if (call->status < 0 || !put_next(out, &call->reply))
             kv_conn_error(out, call->status < 0 ? call->status : -SKEIN_EUNKNOWN, is_read(turn, i),
                           timeout_ns);
-        if (!conn->replaying)
+        if (!conn->output.is_held)
             conn_buffer_count_reply(conn, &kv_data_commands[row_of(turn, i)], mark, false);
         rc = conn_buffer_send_if_long(conn);
     }
@@ -264,7 +266,7 @@ kv_turn_end(struct kv_conn *conn, struct kv_turn *turn)
     if (count == 0)
         return 0;
     struct kv_call one, *calls = count == 1 ? &one : mem_alloc(count * sizeof(*calls));
-    bool is_guarded = server->batches[0].is_guarded;
+    bool is_guarded = server->turn.batches[0].is_guarded;
     skein_assert(count <= turn->count && turn->brief_count <= turn->count);
     int refusal = kv_server_is_congested(server) ? -SKEIN_EBUSY : 0;
     struct bytes commands = {.buf = take(conn, count, calls)};
@@ -299,7 +301,7 @@ has_room(const struct kv_conn *conn, const struct kv_turn *turn, const struct kv
                  command->internal;
     if (turn->count == KV_CONN_BATCH_COMMANDS || (alone && turn->batch_count > (at != 0)))
         return false;
-    return at ? conn->server->batches[at - 1].data.count + bytes <= KV_CONN_BATCH_BYTES
+    return at ? conn->server->turn.batches[at - 1].data.count + bytes <= KV_CONN_BATCH_BYTES
               : turn->batch_count < KV_SERVER_BATCHES_MAX;
 }
 
@@ -307,7 +309,7 @@ static uint32_t
 open_batch(struct kv_conn *conn, struct kv_turn *turn, const struct kv_part *part)
 {
     struct kv_server *server = conn->server;
-    struct kv_open_batch *batch = &server->batches[turn->batch_count++];
+    struct kv_open_batch *batch = &server->turn.batches[turn->batch_count++];
     skein_assert(batch->data.count == 0);
     batch->part = (uint16_t)(part - server->layout->parts);
     batch->slots = part->slots;
@@ -316,7 +318,7 @@ open_batch(struct kv_conn *conn, struct kv_turn *turn, const struct kv_part *par
     kv_batch_begin(&batch->data, &server->options.limits);
     if (batch->is_guarded)
         kv_conn_guard(conn, &batch->data, part->slots, KV_GUARD_LOOK);
-    return server->batch_of_part[batch->part] = (uint8_t)turn->batch_count;
+    return server->turn.batch_of_part[batch->part] = (uint8_t)turn->batch_count;
 }
 
 /* NULL if the command is for several partitions. */
@@ -350,7 +352,7 @@ kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
         part = part_of(layout, command, argv, argc);
         if (!part)
             return KV_TURN_SEVERAL;
-        at = server->batch_of_part[part - layout->parts];
+        at = server->turn.batch_of_part[part - layout->parts];
         if (has_room(conn, turn, command, at, bytes))
             break;
         int rc = kv_turn_end(conn, turn);
@@ -358,7 +360,7 @@ kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
             return rc;
     }
     at = at ? at : open_batch(conn, turn, part);
-    struct kv_open_batch *batch = &server->batches[at - 1];
+    struct kv_open_batch *batch = &server->turn.batches[at - 1];
     if (conn->tracker && command->kind == KV_WRITE && !batch->writes)
         kv_tracking_mark(conn, &batch->data);
     struct kv_context context = kv_conn_context(conn);
@@ -370,7 +372,7 @@ kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
     skein_assert(!is_read(turn, turn->count));
     if (command->kind == KV_READ)
         turn->reads[turn->count / 64] |= UINT64_C(1) << (turn->count % 64);
-    if (!conn->replaying)
+    if (!conn->output.is_held)
         turn->row_of[turn->count] = (uint8_t)kv_stats_row(command);
     turn->batch_of[turn->count++] = (uint8_t)(at - 1);
     return 0;

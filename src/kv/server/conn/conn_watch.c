@@ -6,6 +6,7 @@
 #include "kv/command/edition.h"
 #include "kv/server/conn.h"
 #include "kv/machine/exec.h"
+#include "kv/server/conn/watch.h"
 #include "kv/server/local.h"
 #include "kv/server/submit.h"
 #include "skein/error.h"
@@ -43,7 +44,7 @@ kv_conn_unwatch(struct kv_conn *conn)
     struct kv_conn_watch *watch = conn->watch;
     if (!watch)
         return;
-    conn->server->query_bytes -= watch->bytes;
+    conn->server->buffers.query_bytes -= watch->bytes;
     for (uint32_t i = 0; i < watch->count; i++)
         bytes_unref(&watch->keys[i].key);
     mem_free(watch->keys);
@@ -182,7 +183,7 @@ remember(struct kv_conn *conn, struct kv_arg key, const uint8_t *digest)
     memcpy(one->digest, digest, KV_DIGEST_BYTES);
     one->digest[KV_DIGEST_BYTES] = conn->db;
     watch->bytes += key.count + KEY_FRAME_BYTES;
-    conn->server->query_bytes += key.count + KEY_FRAME_BYTES;
+    conn->server->buffers.query_bytes += key.count + KEY_FRAME_BYTES;
 }
 
 /* Pruning has extended every partition that is no group of the root. */
@@ -191,7 +192,7 @@ is_extended(const struct kv_server *server, struct kv_slots slots)
 {
     uint32_t id = kv_layout_owner(server->layout, slots.first)->id;
     if (id >= server->group_count)
-        return id >= server->layout->group_count || server->root_is_extended;
+        return id >= server->layout->group_count || server->worker.root_is_extended;
     return kv_machine_keys(replica_machine(kv_server_group(server, id)))->extended;
 }
 
@@ -291,7 +292,8 @@ has_room(struct kv_conn *conn, const struct kv_arg *keys, uint32_t count)
         return false;
     }
     const char *why = NULL;
-    if (conn->server->query_bytes + bytes > options->query_bytes_max * KV_SERVER_QUERY_COMMANDS_MAX)
+    if (conn->server->buffers.query_bytes + bytes >
+        options->query_bytes_max * KV_SERVER_QUERY_COMMANDS_MAX)
         why = "ERR the memory of this node for unfinished commands is used up";
     else if (held_bytes + bytes > options->query_bytes_max)
         why = "ERR the watched keys are larger than a command may be (--query-bytes-max)";

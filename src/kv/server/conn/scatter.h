@@ -47,4 +47,11 @@ int kv_scatter_divide(struct kv_spreading *scatter) SKEIN_MUST_CHECK;
 void kv_scatter_reply(struct kv_spreading *scatter, struct wire_writer *out);
 void kv_scatter_deinit(struct kv_spreading *scatter);
 
+/*
+ * kv_conn_scatter - carry out a command whose keys are in several partitions, or which is for all,
+ * and append one reply. @session: 0, or a write's, with @sequence. Suspends.
+ */
+void kv_conn_scatter(struct kv_conn *conn, uint64_t session, uint64_t sequence,
+                     const struct kv_command *command, const struct kv_arg *argv, uint32_t argc);
+
 #endif

@@ -31,7 +31,7 @@ flag_of(const struct kv_conn *conn)
 static const struct skein_addr *
 local_addr_of(const struct kv_conn *conn)
 {
-    return conn->tls ? &conn->server->tls_addr : &conn->server->addr;
+    return conn->tls ? &conn->server->ports.tls_addr : &conn->server->ports.addr;
 }
 
 /* Every field of Redis 7.0's line that clients parse, in its order. Arguments are views into the
@@ -45,28 +45,31 @@ put_client(struct wire_writer *text, const struct kv_conn *conn, uint64_t now_ns
     const struct kv_subscriber *subscriber = conn->subscriber ? conn->subscriber : &nobody;
     const uint64_t *counts = subscriber->counts;
     size_t out_bytes = conn_buffer_pending(conn);
-    size_t out_held = conn->out.capacity + subscriber->outbox.capacity + subscriber->sending_bytes;
-    size_t held_bytes = conn->in_capacity + out_held + multi->batch.capacity;
+    size_t out_held =
+        conn->output.joined.capacity + subscriber->outbox.capacity + subscriber->sending_bytes;
+    size_t held_bytes = conn->input.capacity + out_held + multi->batch.capacity;
     net_addr_format(&conn->peer, peer);
     net_addr_format(local_addr_of(conn), local);
     kv_local_printf(text,
                     "id=%" PRIu64 " addr=%s laddr=%s name=%s age=%" PRIu64 " idle=%" PRIu64
                     " flags=%c db=%u sub=%" PRIu64 " psub=%" PRIu64 " ssub=%" PRIu64,
-                    conn->id, peer, local, conn->name, (now_ns - conn->opened_ns) / SECOND_NS,
+                    conn->id, peer, local, conn->info.name,
+                    (now_ns - conn->info.opened_ns) / SECOND_NS,
                     (now_ns - conn->active_ns) / SECOND_NS, flag_of(conn), conn->db,
                     counts[KV_CHANNEL], counts[KV_PATTERN], counts[KV_SHARD_CHANNEL]);
     kv_local_printf(text,
                     " multi=%" PRId64 " qbuf=%zu qbuf-free=%zu argv-mem=0 multi-mem=%zu obl=%zu"
                     " oll=0 omem=%zu tot-mem=%zu",
-                    multi->open ? (int64_t)multi->count : -1, conn->in_end - conn->in_begin,
-                    conn->in_capacity - conn->in_end, multi->batch.count, out_bytes, out_held,
+                    multi->open ? (int64_t)multi->count : -1, conn->input.end - conn->input.begin,
+                    conn->input.capacity - conn->input.end, multi->batch.count, out_bytes, out_held,
                     held_bytes);
     kv_local_printf(text,
                     " events=%s cmd=%s user=%s redir=%" PRId64 " resp=%d lib-name=%s lib-ver=%s"
                     " tot-cmds=%" PRIu64 "\n",
-                    conn->receiving ? "r" : "", conn->last ? conn->last->name : "NULL",
+                    conn->receiving ? "r" : "",
+                    conn->info.last_command ? conn->info.last_command->name : "NULL",
                     conn->user.name, kv_local_redirection(conn), conn->resp3 ? 3 : 2,
-                    conn->lib_name, conn->lib_version, conn->commands);
+                    conn->info.lib_name, conn->info.lib_version, conn->info.command_count);
 }
 
 static bool
@@ -85,7 +88,7 @@ is_addr(const struct kv_arg *arg, const struct skein_addr *addr)
 static bool
 matches(const struct filter *filter, const struct kv_conn *conn)
 {
-    uint64_t age_s = (skein_now_ns() - conn->opened_ns) / SECOND_NS;
+    uint64_t age_s = (skein_now_ns() - conn->info.opened_ns) / SECOND_NS;
     return conn != filter->skipped && !conn->killed &&
            (!filter->id || conn->id == (uint64_t)filter->id) && age_s >= (uint64_t)filter->age_s &&
            (!filter->addr || is_addr(filter->addr, &conn->peer)) &&
@@ -110,7 +113,7 @@ check_type(struct kv_local *local, const struct kv_arg *type)
 struct kv_conn *
 kv_local_find_client(struct kv_server *server, int64_t id)
 {
-    list_for_each (link, &server->conns) {
+    list_for_each (link, &server->clients.open) {
         struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
         if (conn->id == (uint64_t)id && !conn->killed)
             return conn;
@@ -155,7 +158,7 @@ client_list(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         kv_reply_error(local->out, "ERR syntax error");
         return;
     }
-    list_for_each (link, &local->server->conns) {
+    list_for_each (link, &local->server->clients.open) {
         const struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
         if (left && matches(&filter, conn) && left--)
             put_client(&text, conn, skein_now_ns());
@@ -226,7 +229,7 @@ client_kill(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     for (uint32_t i = 2; i + 1 < argc; i += 2)
         if (!parse_filter(local, &argv[i], &filter))
             return;
-    list_for_each (link, &local->server->conns) {
+    list_for_each (link, &local->server->clients.open) {
         struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
         if (!matches(&filter, conn))
             continue;
@@ -273,7 +276,7 @@ client_reply(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         conn_buffer_set_replies(conn, KV_REPLIES_OFF);
     } else if (!kv_local_is(&argv[2], "skip")) {
         kv_reply_error(local->out, "ERR syntax error");
-    } else if (conn->replies != KV_REPLIES_OFF) {
+    } else if (conn->output.mode != KV_REPLIES_OFF) {
         conn_buffer_set_replies(conn, KV_REPLIES_SKIP_NEXT);
     }
 }
@@ -287,7 +290,7 @@ client_id(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 static void
 client_getname(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    const char *name = local->conn->name;
+    const char *name = local->conn->info.name;
     if (*name)
         kv_local_bulk(local, name);
     else
@@ -302,7 +305,7 @@ client_setname(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
                                    "characters.");
         return;
     }
-    kv_local_set_name(local->conn->name, &argv[2]);
+    kv_local_set_name(local->conn->info.name, &argv[2]);
     kv_reply_simple(local->out, "OK");
 }
 
@@ -319,7 +322,8 @@ client_setinfo(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
                         is_name ? "lib-name" : "lib-ver");
         return;
     }
-    kv_local_set_name(is_name ? local->conn->lib_name : local->conn->lib_version, &argv[3]);
+    kv_local_set_name(is_name ? local->conn->info.lib_name : local->conn->info.lib_version,
+                      &argv[3]);
     kv_reply_simple(local->out, "OK");
 }
 
@@ -338,7 +342,7 @@ static void
 client_capa(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     for (uint32_t i = 2; i < argc; i++)
-        local->conn->wants_redirects |= kv_local_is(&argv[i], "redirect");
+        local->conn->redirect.is_wanted |= kv_local_is(&argv[i], "redirect");
     kv_reply_simple(local->out, "OK");
 }
 

@@ -72,7 +72,7 @@ kv_local_places(const struct kv_server *server, struct kv_places *shard)
         count = replica_nodes(server->options.replica, nodes);
     }
     if (nodes[0].client.port == 0)
-        nodes[0].client = server->addr;
+        nodes[0].client = server->ports.addr;
     for (uint32_t i = 1; i < count; i++)
         if (nodes[i].node == status.leader_node && nodes[i].client.port && nodes[i].is_up)
             master = i;
@@ -259,14 +259,14 @@ kv_local_mode(const struct kv_server *server)
 void
 kv_local_readonly(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    local->conn->level = REPLICA_FOLLOWER;
+    local->conn->reads.level = REPLICA_FOLLOWER;
     kv_reply_simple(local->out, "OK");
 }
 
 void
 kv_local_readwrite(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    local->conn->level = REPLICA_LINEARIZABLE;
+    local->conn->reads.level = REPLICA_LINEARIZABLE;
     kv_reply_simple(local->out, "OK");
 }
 

@@ -13,6 +13,7 @@
 #include "kv/server/local.h"
 #include "tests/support/server_fake.h"
 #include "tests/support/fence.h"
+#include "kv/server/conn/watch.h"
 
 #define ARGC_MAX 7u
 
@@ -38,13 +39,15 @@ call(struct fake *fake, const struct kv_arg *words, uint32_t argc)
     for (uint32_t i = 0; i < argc; i++)
         argv[i].data = fence_copy(&fences[i], words[i].data, words[i].count);
     kv_conn_log_out(&conn);
-    conn.stream = LIST_ENTRY(fake->server->conns.next, struct kv_conn, link)->stream;
+    conn.stream = LIST_ENTRY(fake->server->clients.open.next, struct kv_conn, link)->stream;
     conn.parser = (struct kv_resp){argv, argc};
     conn.sending = 1; /* which keeps pushes from the borrowed stream */
     skein_scope_init(&conn.scope);
     (void)kv_access_judge(kv_login_rules(&conn.user), command, argv, argc, &request);
-    kv_conn_run_local(&(struct kv_local){fake->server, &conn, &conn.out}, command, argv, argc);
-    if (!CHECK(&fake->check, conn.out.count > 2 && conn.out.data[conn.out.count - 1] == '\n'))
+    kv_conn_run_local(&(struct kv_local){fake->server, &conn, &conn.output.joined}, command, argv,
+                      argc);
+    if (!CHECK(&fake->check, conn.output.joined.count > 2 &&
+                                 conn.output.joined.data[conn.output.joined.count - 1] == '\n'))
         fprintf(stderr, "%s with %u arguments\n", command->name, argc);
     kv_conn_push_close(&conn);
     kv_conn_multi_reset(&conn);

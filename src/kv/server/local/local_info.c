@@ -78,7 +78,8 @@ struct kv_info_base {
 static void
 read_counters(const struct kv_server *server, uint64_t out[COUNTER_COUNT])
 {
-    const struct kv_server_stats *stats = &server->stats, *others = &server->others.stats;
+    const struct kv_server_stats *stats = &server->stats,
+                                 *others = &server->collected.workers.stats;
     const struct txn_stats txn = kv_server_transactions(server);
     uint64_t counters[COUNTER_COUNT] = {
         [CONNECTIONS] = stats->connections,
@@ -86,11 +87,11 @@ read_counters(const struct kv_server *server, uint64_t out[COUNTER_COUNT])
         [INPUT_BYTES] = stats->input_bytes + others->input_bytes,
         [OUTPUT_BYTES] = stats->output_bytes + others->output_bytes,
         [REJECTED] = stats->rejected,
-        [EXPIRED] = server->part_replica_stats.expired_total,
-        [EVICTED] = server->part_replica_stats.evicted_total,
-        [HITS] = server->part_replica_stats.hit_total,
-        [MISSES] = server->part_replica_stats.miss_total,
-        [OVERFLOWS] = server->pubsub.overflow_count + server->others.overflow_count,
+        [EXPIRED] = server->collected.part_replicas.expired_total,
+        [EVICTED] = server->collected.part_replicas.evicted_total,
+        [HITS] = server->collected.part_replicas.hit_total,
+        [MISSES] = server->collected.part_replicas.miss_total,
+        [OVERFLOWS] = server->pubsub.overflow_count + server->collected.workers.overflow_count,
         [AUTH_FAILURES] = server->access.auth_failure_count,
         [DENIED] = server->access.denied_count,
         [BATCHES] = stats->batches + others->batches,
@@ -116,7 +117,8 @@ calls_of(const struct kv_server *server, const struct kv_command *command)
 {
     bool is_local = command->kind == KV_LOCAL;
     size_t at = (size_t)(command - (is_local ? kv_local_commands : kv_data_commands));
-    const uint64_t *others = is_local ? server->others.local : server->others.data;
+    const uint64_t *others =
+        is_local ? server->collected.workers.local : server->collected.workers.data;
     return (is_local ? server->metrics.local : server->metrics.data)[at] +
            (others ? others[at] : 0);
 }
@@ -125,8 +127,8 @@ static void
 read_command_stats(const struct kv_server *server, struct kv_command_stats *out)
 {
     *out = server->command_stats;
-    if (server->others.command_stats)
-        kv_stats_combine(out, server->others.command_stats, 1);
+    if (server->collected.workers.command_stats)
+        kv_stats_combine(out, server->collected.workers.command_stats, 1);
 }
 
 void
@@ -168,7 +170,7 @@ info_server(struct wire_writer *text, const struct view *view)
     kv_local_printf(text, "os:%s\r\nprocess_id:%" PRIu64 "\r\n", view->process.os,
                     view->process.id);
     kv_local_printf(text, "run_id:%s\r\ntcp_port:%u\r\n", view->server->run_id,
-                    view->server->addr.port);
+                    view->server->ports.addr.port);
     kv_local_printf(text, "uptime_in_seconds:%" PRIu64 "\r\nuptime_in_days:%" PRIu64 "\r\n", uptime,
                     uptime / 86400);
 }
@@ -177,15 +179,16 @@ static void
 info_clients(struct wire_writer *text, const struct view *view)
 {
     kv_local_printf(text, "connected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:%u\r\n",
-                    view->server->conn_count, view->server->options.client_count_max,
-                    view->server->blocked_count);
+                    view->server->clients.count, view->server->options.client_count_max,
+                    view->server->blocked.count);
     uint32_t watching_count = 0;
     size_t input_bytes = 0, output_bytes = 0;
-    list_for_each (link, &view->server->conns) {
+    list_for_each (link, &view->server->clients.open) {
         const struct kv_conn *conn = LIST_ENTRY(link, struct kv_conn, link);
         watching_count += conn->watch != NULL;
-        input_bytes = conn->in_capacity > input_bytes ? conn->in_capacity : input_bytes;
-        output_bytes = conn->out.capacity > output_bytes ? conn->out.capacity : output_bytes;
+        input_bytes = conn->input.capacity > input_bytes ? conn->input.capacity : input_bytes;
+        output_bytes = conn->output.joined.capacity > output_bytes ? conn->output.joined.capacity
+                                                                   : output_bytes;
     }
     kv_local_printf(text,
                     "client_recent_max_input_buffer:%zu\r\nclient_recent_max_output_buffer:%zu\r\n"
@@ -194,7 +197,7 @@ info_clients(struct wire_writer *text, const struct view *view)
     kv_local_printf(text, "tracking_clients:%u\r\n", view->server->tracking.tracker_count);
     kv_local_printf(text, "pubsub_clients:%u\r\n", view->server->pubsub.client_count);
     kv_local_printf(text, "query_buffer_bytes:%" PRIu64 "\r\nreply_buffer_bytes:%" PRIu64 "\r\n",
-                    view->server->query_bytes, view->server->reply_bytes);
+                    view->server->buffers.query_bytes, view->server->buffers.reply_bytes);
 }
 
 static void
@@ -207,7 +210,7 @@ info_memory(struct wire_writer *text, const struct view *view)
     put_size(text, "used_memory", used);
     put_size(text, "used_memory_rss", resident);
     put_size(text, "used_memory_peak", peak);
-    put_size(text, "used_memory_scripts", view->server->scripts.bytes);
+    put_size(text, "used_memory_scripts", view->server->scripts.cache.bytes);
     put_size(text, "total_system_memory", view->process.system_memory_bytes);
     kv_local_printf(text,
                     "used_memory_peak_perc:%.2f%%\r\nused_memory_overhead:%" PRIu64
@@ -216,7 +219,7 @@ info_memory(struct wire_writer *text, const struct view *view)
                     used > table->data_bytes ? used - table->data_bytes : 0,
                     used ? (double)resident / (double)used : 1.0);
     kv_local_printf(text, "used_memory_dataset:%" PRIu64 "\r\nnumber_of_cached_scripts:%u\r\n",
-                    table->data_bytes, view->server->scripts.count);
+                    table->data_bytes, view->server->scripts.cache.count);
     uint8_t lack = shortage ? shortage->own | shortage->peers : 0;
     put_size(text, "maxmemory", shortage ? shortage->maxmemory_bytes : 0);
     kv_local_printf(text, "shortage:%s\r\n",
@@ -269,7 +272,7 @@ info_stats(struct wire_writer *text, const struct view *view)
     kv_local_printf(text, "total_error_replies:%" PRIu64 "\r\n", error_count);
     kv_local_printf(text, "instantaneous_ops_per_sec:%" PRIu64 "\r\n",
                     kv_server_commands_per_second(server, view->now_ns) +
-                        server->others.commands_per_second);
+                        server->collected.workers.commands_per_second);
     kv_local_printf(text,
                     "pubsub_channels:%" PRIu64 "\r\npubsub_patterns:%" PRIu64
                     "\r\npubsubshard_channels:%" PRIu64 "\r\n",
@@ -660,7 +663,7 @@ look(struct view *view)
     visit_part_replicas(view, add_part_replica_counts,
                         &(struct part_replica_counts){&view->status});
     kv_group_stats(view->server->options.replica, view->server->group_count, &view->machine);
-    kv_stats_add(&view->machine, &view->server->part_replica_stats);
+    kv_stats_add(&view->machine, &view->server->collected.part_replicas);
     count_since_reset(view);
     struct kv_shortage *shortage = view->server->options.shortage;
     if (!shortage)
@@ -703,7 +706,7 @@ kv_local_memory_stats(struct kv_local *local)
         uint64_t value;
     } counts[] = {{"peak.allocated", peak},
                   {"total.allocated", used},
-                  {"lua.caches", local->server->scripts.bytes},
+                  {"lua.caches", local->server->scripts.cache.bytes},
                   {"overhead.total", used > data ? used - data : 0},
                   {"keys.count", key_count},
                   {"keys.bytes-per-key", key_count ? used / key_count : 0},

@@ -46,7 +46,7 @@ hosts(struct fake *fake)
 {
     static const char request[] = "sentinel get-master-addr-by-name m\r\n";
     int handle = fake_connect(fake);
-    memset(fake->server->addr.ip, 0, sizeof(fake->server->addr.ip));
+    memset(fake->server->ports.addr.ip, 0, sizeof(fake->server->ports.addr.ip));
     EXPECT(fake_answers(handle, request, "*2\r\n$9\r\n127.0.0.1\r\n"));
     fake->client_host = "db.example";
     EXPECT(fake_answers(handle, request, "*2\r\n$10\r\ndb.example\r\n"));

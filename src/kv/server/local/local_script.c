@@ -7,6 +7,7 @@
 #include "kv/machine/publish.h"
 #include "kv/command/edition.h"
 #include "kv/lua/vm.h"
+#include "kv/server/conn/migrate.h"
 #include "kv/server/local.h"
 #include "skein/call.h"
 #include "skein/shard.h"
@@ -31,7 +32,7 @@ kv_conn_script(struct kv_conn *conn, const struct kv_command *command)
 {
     static const struct kv_arg names[] = {{(const uint8_t *)"eval", 4},
                                           {(const uint8_t *)"eval_ro", 7}};
-    struct kv_scripts *scripts = &conn->server->scripts;
+    struct kv_scripts *scripts = &conn->server->scripts.cache;
     struct kv_arg *argv = conn->parser.argv;
     char digest[KV_SHA1_DIGITS + 1];
     if (conn->multi.open && command->local == kv_local_script && kv_local_is(&argv[1], "load"))
@@ -71,7 +72,7 @@ kv_conn_has_script(struct kv_conn *conn, const struct kv_command *command)
         kv_sha1(name.data, name.count, digest);
         name = (struct kv_arg){(const uint8_t *)digest, KV_SHA1_DIGITS};
     }
-    struct bytes text = kv_scripts_find(&conn->server->scripts, name);
+    struct bytes text = kv_scripts_find(&conn->server->scripts.cache, name);
     bool is_there = text.buf != NULL;
     bytes_unref(&text);
     return is_there;
@@ -91,11 +92,11 @@ fetch_at_home(void *arg)
     struct fetch *fetch = arg;
     char digest[KV_SHA1_DIGITS + 1];
     if (!fetch->is_digest) {
-        kv_scripts_add(&fetch->home->scripts, fetch->given, digest);
+        kv_scripts_add(&fetch->home->scripts.cache, fetch->given, digest);
         fetch->text = bytes_copy(fetch->given.data, fetch->given.count);
         return 0;
     }
-    struct bytes text = kv_scripts_find(&fetch->home->scripts, fetch->given);
+    struct bytes text = kv_scripts_find(&fetch->home->scripts.cache, fetch->given);
     if (text.buf)
         fetch->text = bytes_copy(text.data, text.count);
     bytes_unref(&text);
@@ -106,14 +107,15 @@ bool
 kv_conn_fetch_script(struct kv_conn *conn, const struct kv_command *command)
 {
     struct kv_server *server = conn->server;
-    struct fetch fetch = {server->home, conn->parser.argv[1], command->local == kv_local_evalsha};
+    struct fetch fetch = {server->worker.main, conn->parser.argv[1],
+                          command->local == kv_local_evalsha};
     char digest[KV_SHA1_DIGITS + 1];
     /* After a recall, the script may have been flushed. */
     bool is_found = fetch.given.count <= KV_LUA_TEXT_BYTES_MAX &&
                     skein_call(0, fetch_at_home, &fetch, SKEIN_NEVER) == 0 && fetch.text.buf &&
-                    atomic_load(server->recalls) == conn->migration->recall_count;
+                    atomic_load(server->worker.recalls) == conn->migration.current->recall_count;
     if (is_found)
-        kv_scripts_add(&server->scripts, (struct kv_arg){fetch.text.data, fetch.text.count},
+        kv_scripts_add(&server->scripts.cache, (struct kv_arg){fetch.text.data, fetch.text.count},
                        digest);
     bytes_unref(&fetch.text);
     return is_found;
@@ -169,12 +171,12 @@ script_load(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
                              .steps_max = COMPILE_STEPS_MAX};
     size_t mark = local->out->count;
     char digest[KV_SHA1_DIGITS + 1];
-    if (!server->compiler)
-        server->compiler = kv_lua_open();
-    if (!kv_lua_compile(server->compiler, &run, argv[2]) && !run.late)
+    if (!server->scripts.compiler)
+        server->scripts.compiler = kv_lua_open();
+    if (!kv_lua_compile(server->scripts.compiler, &run, argv[2]) && !run.late)
         return;
     local->out->count = mark;
-    kv_scripts_add(&server->scripts, argv[2], digest);
+    kv_scripts_add(&server->scripts.cache, argv[2], digest);
     kv_reply_bulk(local->out, digest, KV_SHA1_DIGITS);
 }
 
@@ -183,7 +185,7 @@ script_exists(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     kv_reply_array(local->out, argc - 2);
     for (uint32_t i = 2; i < argc; i++) {
-        struct bytes text = kv_scripts_find(&local->server->scripts, argv[i]);
+        struct bytes text = kv_scripts_find(&local->server->scripts.cache, argv[i]);
         kv_reply_integer(local->out, text.buf != NULL);
         bytes_unref(&text);
     }
@@ -197,7 +199,7 @@ script_flush(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         kv_reply_error(local->out, "ERR SCRIPT FLUSH only support SYNC|ASYNC option");
         return;
     }
-    kv_scripts_clear(&local->server->scripts);
+    kv_scripts_clear(&local->server->scripts.cache);
     kv_server_recall(local->server); /* which also empties the caches of the other shards */
     kv_reply_simple(local->out, "OK");
 }
@@ -232,8 +234,8 @@ script_kill(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     if (local->conn && server->layout->epoch)
         server->options.visit_part_replicas(server->options.owner, interrupt_part_replica, &found);
     found |= local->conn && kv_txn_kill(&server->txn);
-    for (uint32_t i = 0; local->conn && i < server->worker_count; i++) {
-        struct killing killing = {server->workers[i]};
+    for (uint32_t i = 0; local->conn && i < server->workers.count; i++) {
+        struct killing killing = {server->workers.servers[i]};
         partition_on_shard(i + 1, interrupt_worker, &killing);
         found |= killing.found;
     }

@@ -129,7 +129,7 @@ static struct kv_places *
 look(struct kv_local *local)
 {
     struct kv_places *shard = mem_alloc(sizeof(*shard));
-    struct skein_addr addr = local->server->addr;
+    struct skein_addr addr = local->server->ports.addr;
     char text[NET_ADDR_TEXT_BYTES];
     kv_local_places(local->server, shard);
     (void)!skein_socket_local_addr(skein_stream_socket(local->conn->stream), &addr);
@@ -141,7 +141,7 @@ look(struct kv_local *local)
                      (int)(strrchr(text, ':') - text) - 2 * brackets, text + brackets);
         if (!local->conn->tls || !place->is_self)
             continue;
-        place->port = local->server->tls_addr.port;
+        place->port = local->server->ports.tls_addr.port;
         shard->places[0] = *place;
         shard->count = shard->up_count = 1;
     }

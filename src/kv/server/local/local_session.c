@@ -5,6 +5,7 @@
 #include <strings.h>
 
 #include "kv/command/edition.h"
+#include "kv/server/conn/watch.h"
 #include "kv/server/local.h"
 #include "skein/shard.h"
 
@@ -126,11 +127,11 @@ kv_local_reset(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     conn_buffer_set_replies(conn, KV_REPLIES_ON);
     conn_buffer_speak(conn, false);
     kv_conn_log_out(conn);
-    conn->name[0] = 0;
+    conn->info.name[0] = 0;
     conn->db = 0;
-    conn->level = REPLICA_LINEARIZABLE;
-    conn->stale_ns = 0;
-    conn->wants_redirects = local->server->options.redirects;
+    conn->reads.level = REPLICA_LINEARIZABLE;
+    conn->reads.stale_ns = 0;
+    conn->redirect.is_wanted = local->server->options.redirects;
     kv_reply_simple(local->out, "RESET");
 }
 
@@ -300,7 +301,7 @@ kv_local_hello(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         return;
     }
     if (name)
-        kv_local_set_name(local->conn->name, name);
+        kv_local_set_name(local->conn->info.name, name);
     conn_buffer_speak(local->conn, version == 3);
     hello_reply(local);
 }

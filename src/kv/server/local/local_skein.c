@@ -89,7 +89,7 @@ skein_read(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     enum replica_level level = REPLICA_LINEARIZABLE;
     int64_t ms = 0;
     if (argc == 0) {
-        kv_reply_simple(local->out, replica_level_name(conn->level));
+        kv_reply_simple(local->out, replica_level_name(conn->reads.level));
         return;
     }
     while (replica_level_name(level) && !kv_local_is(&argv[0], replica_level_name(level)))
@@ -111,8 +111,8 @@ skein_read(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
                                    "start every node with --lease-drift-ppm");
         return;
     }
-    conn->level = level;
-    conn->stale_ns = (uint64_t)ms * 1000000;
+    conn->reads.level = level;
+    conn->reads.stale_ns = (uint64_t)ms * 1000000;
     kv_reply_simple(local->out, "OK");
 }
 

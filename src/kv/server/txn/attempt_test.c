@@ -187,7 +187,7 @@ rounds(void)
         EXPECT(takes(rows[i][0], rows[i][1]));
 
     /* The partition that the libraries came from is locked and checked, and asked for all once. */
-    fake.conn.level = REPLICA_FOLLOWER;
+    fake.conn.reads.level = REPLICA_FOLLOWER;
     EXPECT(answers("function|load|" LIBRARY, "$1"));
     EXPECT(takes("fcall|f|0", "r0 r0 r0 r3 L0?L3?++ "));
     EXPECT(takes("function|list;function|list", "r0 r0 r0 "));

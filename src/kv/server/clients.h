@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_CLIENTS_H
+#define KV_CLIENTS_H
+
+#include "base/list.h"
+#include "skein/fiber.h"
+#include "skein/net.h"
+
+/* The listening sockets, and the connections that they have accepted (server.c). */
+
+struct kv_ports {
+    /* They have no limit, so that a client beyond client_count_max gets an error reply. */
+    struct skein_acceptor acceptor, tls_acceptor;
+    struct skein_addr addr; /* of the TLS port if there is no other */
+    struct skein_addr tls_addr;
+};
+
+struct kv_clients {
+    struct skein_list open;  /* struct kv_conn, oldest first */
+    struct skein_list done;  /* for the reaper fiber to join and free */
+    uint32_t count;          /* of `open`, on the main server */
+    uint32_t waiting_count;  /* those whose commands are submitted */
+    uint32_t api_call_count; /* fibers of the management API that are submitting a command */
+    uint64_t last_id;
+    struct skein_waitq reaper_q, empty_q;
+    bool reaper_ends;
+};
+
+#define KV_CONN_NAME_BYTES_MAX 128
+
+/* What CLIENT LIST shows of a connection, besides the state of its features. */
+struct kv_conn_info {
+    uint64_t opened_ns, command_count;
+    const struct kv_command *last_command; /* unknown commands do not count; NULL: none */
+    char name[KV_CONN_NAME_BYTES_MAX + 1];
+    char lib_name[KV_CONN_NAME_BYTES_MAX + 1];
+    char lib_version[KV_CONN_NAME_BYTES_MAX + 1];
+};
+
+#endif

@@ -1,0 +1,59 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_CONN_MULTI_H
+#define KV_CONN_MULTI_H
+
+#include "base/bytes.h"
+#include "kv/command/command.h"
+#include "kv/group/layout.h"
+
+struct kv_conn;
+
+/*
+ * A transaction: between MULTI and EXEC the commands are kept as a batch, which EXEC submits as
+ * one. So it is one entry of the log, and all of it is carried out, or nothing, with nothing in
+ * between. LOCAL commands are kept beside the batch, and run after it at their places in the reply.
+ * A command that cannot be kept (unknown, too much, for another partition than those
+ * before it) spoils it, and EXEC refuses.
+ * Its bytes count as query_bytes of the server.
+ */
+#define KV_CONN_MULTI_COMMANDS (1u << 20)
+struct kv_conn_multi {
+    bool open, spoilt;
+    bool is_outdated;                 /* the rules that judged its commands have changed since */
+    const struct kv_command *audited; /* the last flush among them; NULL: none */
+    bool write;                       /* there is a WRITE among the commands */
+    bool is_divisible;                /* conn_multi_mset.c */
+    uint8_t db;                       /* after the queued SELECTs */
+    uint32_t count;                   /* in the batch */
+    struct kv_slots slots;            /* of all of them, if there are any */
+    struct wire_writer batch;
+    /* The LOCAL commands as a batch, and for each a u32: how many commands of `batch` precede it.
+     */
+    struct wire_writer locals, places;
+};
+
+/* Transactions (conn_multi.c). kv_conn_multi_queue - take a command of an open transaction, and
+ * reply; false: there is none open, or the command is carried out at once. An EXEC that is wrong
+ * ends the transaction. @command: NULL: unknown. */
+bool kv_conn_multi_queue(struct kv_conn *conn, const struct kv_command *command, bool arity_ok,
+                         const struct kv_arg *argv, uint32_t argc);
+/* kv_conn_is_exec - EXEC of a transaction with commands or watched keys, for kv_conn_exec. */
+bool kv_conn_is_exec(const struct kv_conn *conn, const struct kv_command *command);
+/* kv_conn_exec - one reply into the buffer. Suspends. */
+void kv_conn_exec(struct kv_conn *conn);
+/* kv_conn_multi_spoil - make EXEC refuse the open transaction. */
+void kv_conn_multi_spoil(struct kv_conn *conn);
+/* kv_conn_multi_reset - no transaction. */
+void kv_conn_multi_reset(struct kv_conn *conn);
+
+/* kv_multi_stays_divisible - whether the transaction may span partitions once it has @command
+ * (conn_multi_mset.c). kv_multi_divide - run such a transaction. Returns as kv_conn_submit. */
+bool kv_multi_stays_divisible(const struct kv_conn *conn, const struct kv_command *command,
+                              const struct kv_arg *argv, uint32_t argc);
+int kv_multi_divide(struct kv_conn *conn, struct bytes batch,
+                    struct bytes *out_reply) SKEIN_MUST_CHECK;
+
+/* kv_conn_multi_bytes - the transaction's part of the server's query_bytes. */
+size_t kv_conn_multi_bytes(const struct kv_conn *conn);
+
+#endif

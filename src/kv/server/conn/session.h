@@ -1,0 +1,19 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_CONN_SESSION_H
+#define KV_CONN_SESSION_H
+
+#include "kv/server/conn.h"
+
+/*
+ * Sessions (conn_session.c; docs/design/0018-sessions-and-reads.md):
+ *
+ *   SKEIN SESSION OPEN [milliseconds]           -> 16 hexadecimal digits
+ *   SKEIN SESSION CLOSE <session>               -> OK
+ *   SKEIN ONCE <session> <sequence> <command> [<arg> ...]   -> the command's reply, the same to
+ *                                                  each copy
+ */
+bool kv_conn_is_session(const struct kv_arg *argv, uint32_t argc);
+/* kv_conn_session - one reply into the buffer. Suspends. */
+void kv_conn_session(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc);
+
+#endif
