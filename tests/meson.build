@@ -34,6 +34,7 @@ if build_tests
     subdir('tls')
   endif
   subdir('packaging')
+  subdir('shapes')
   subdir('telemetry')
   subdir('websocket')
   subdir('admin')
@@ -95,7 +96,6 @@ if build_tests
       ['redis_tracking', 'redis_tracking.py', [], ['long', 'sanitized']],
       ['redis_tracking_partitions', 'redis_tracking.py', ['--partitions', '4'], ['long', 'sanitized']],
       ['redis_operators', 'redis_operators.py', [], ['long', 'sanitized']],
-      ['redis_blocking', 'redis_blocking.py', [], ['long']],
       ['redis_eviction', 'redis_eviction.py', ['allkeys-lru', 'allkeys-random'], ['long']],
       ['redis_eviction_all', 'redis_eviction.py', [], ['soak']],
       ['redis_queue_drill', 'redis_queue_drill.py', ['20'], ['soak']],

@@ -1,21 +1,14 @@
-#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Goal: on three real nodes, blocked clients are woken from any node and in order, and nothing is
-popped for a client that has timed out or gone.
-
-    tests/redis_blocking.py SKEIN
-"""
-import sys
-
-sys.dont_write_bytecode = True
-from redis_peer import OK, Error, Servers, until  # noqa: E402
+"""Goal: blocked clients are woken from any node and in order, and nothing is popped for a client that
+has timed out or gone."""
+from shape import OK, Error, case, expect, until
 
 NOTHING = ("*", None)
 
 
-def block(servers, node, *words, db=0, resp3=False):
+def block(shape, node, *words, db=0, resp3=False):
     """A new client that is waiting in the command."""
-    client, watcher = servers.client(node, resp3), servers.client(node)
+    client, watcher = shape.client(node, resp3), shape.client(node)
     before = int(watcher.info("blocked_clients"))
     assert client.call("SELECT", db) == OK
     client.send(words)
@@ -23,11 +16,9 @@ def block(servers, node, *words, db=0, resp3=False):
     return client
 
 
-def expect(got, wanted):
-    assert got == wanted, f"got {got!r}, wanted {wanted!r}"
-
-
-def every_command_wakes(servers, other):
+@case(sampled=True)
+def every_command_wakes(shape):
+    other = shape.client(1)
     entry = [b"1-1", [b"f", b"v"]]
     expect(other.call("XGROUP", "CREATE", "s", "g", "$", "MKSTREAM"), OK)
     for n, (waiting, waking, reply) in enumerate([
@@ -42,21 +33,24 @@ def every_command_wakes(servers, other):
         ("XREAD BLOCK 0 STREAMS x t $ $", "XADD t 1-1 f v", [[b"t", [entry]]]),
         ("XREADGROUP GROUP g c BLOCK 0 STREAMS s >", "XADD s 1-1 f v", [[b"s", [entry]]]),
     ]):
-        client = block(servers, n % 3 + 1, *waiting.split())
+        client = block(shape, n % 3 + 1, *waiting.split())
         assert not isinstance(other.call(*waking.split()), Error)
         expect(client.reply(), reply)
-    client = block(servers, 2, "XREADGROUP", "GROUP", "g", "c", "BLOCK", 0, "STREAMS", "s", ">")
+    client = block(shape, 2, "XREADGROUP", "GROUP", "g", "c", "BLOCK", 0, "STREAMS", "s", ">")
     other.call("DEL", "s")
     assert client.reply().startswith("NOGROUP")
-    client = block(servers, 3, "XREAD", "BLOCK", 0, "STREAMS", "t", "$", resp3=True)
+    client = block(shape, 3, "XREAD", "BLOCK", 0, "STREAMS", "t", "$", resp3=True)
     other.call("XADD", "t", "2-1", "f", "v")
     expect(client.reply(), ("%", [b"t", [[b"2-1", [b"f", b"v"]]]]))
 
 
-def served_in_order(servers, other):
+@case(sampled=True)
+def served_in_order(shape):
     """A node that stalls for 250 ms loses its turn, so on a busy machine a round may be repeated."""
+    other = shape.client(1)
+
     def one_round():
-        clients = [block(servers, n, "BLPOP", "q", 0) for n in (2, 1, 3, 3, 1, 2)]
+        clients = [block(shape, n, "BLPOP", "q", 0) for n in (2, 1, 3, 3, 1, 2)]
         expect(other.call("RPUSH", "q", *range(6)), 6)
         got = [int(client.reply()[1]) for client in clients]
         expect(sorted(got), list(range(6)))
@@ -64,51 +58,42 @@ def served_in_order(servers, other):
     assert any(one_round() for _ in range(5)), "clients were never served in order"
 
 
-def nothing_for_the_absent(servers, other):
-    late = servers.client(2)
+@case(sampled=True)
+def nothing_for_the_absent(shape):
+    other = shape.client(1)
+    late = shape.client(2)
     expect(late.call("BLPOP", "w", "0.05"), NOTHING)
     expect(late.call("XREAD", "BLOCK", 20, "STREAMS", "w", "$"), NOTHING)
-    block(servers, 3, "BLPOP", "w", 0).close()
-    until(lambda: servers.client(3).info("blocked_clients") == "0", "the disconnect is noticed")
-    patient = block(servers, 1, "BLPOP", "w", 0)
+    block(shape, 3, "BLPOP", "w", 0).close()
+    until(lambda: shape.client(3).info("blocked_clients") == "0", "the disconnect is noticed")
+    patient = block(shape, 1, "BLPOP", "w", 0)
     patient.send(["ECHO", "sent while blocked"])
     expect(other.call("RPUSH", "w", "a", "b"), 2)
     expect([patient.reply(), patient.reply()], [[b"w", b"a"], b"sent while blocked"])
     expect(late.call("LRANGE", "w", 0, -1), [b"b"])
 
 
-def other_databases_and_types(servers, other):
-    client = block(servers, 2, "BLPOP", "k", 0, db=3)
+@case(sampled=True)
+def other_databases_and_types(shape):
+    other = shape.client(1)
+    client = block(shape, 2, "BLPOP", "k", 0, db=3)
     other.send(["RPUSH", "k", "a"], ["MULTI"], ["BLPOP", "none", 0], ["EXEC"])
     expect([other.reply() for _ in range(4)][3], [NOTHING])
     expect(other.call("SWAPDB", 0, 3), OK)
     expect(client.reply(), [b"k", b"a"])
-    client = block(servers, 3, "BLPOP", "k", 0)
+    client = block(shape, 3, "BLPOP", "k", 0)
     other.send(["SET", "k", "v"], ["DEL", "k"], ["RPUSH", "k", "b"])
     expect([other.reply() for _ in range(3)], [OK, 1, 1])
     expect(client.reply(), [b"k", b"b"])
 
 
-def dead_node_loses_its_turn(servers, _):
-    leader = servers.leader()
-    survivor = leader % 3 + 1
-    doomed = block(servers, leader, "BLPOP", "d", 0)
-    client = block(servers, survivor, "BLPOP", "d", 0)
-    servers.kill(leader)
-    servers.await_node(survivor)
-    expect(servers.client(survivor).call("RPUSH", "d", "a"), 1)
+@case(destructive=True, nodes_min=3, sampled=True)
+def dead_node_loses_its_turn(shape):
+    shape.ctl("transfer", 1, "--wait")
+    doomed = block(shape, 1, "BLPOP", "d", 0)
+    client = block(shape, 2, "BLPOP", "d", 0)
+    shape.stop(1)
+    shape.await_serving(shape.node_of(2))
+    expect(shape.client(2).call("RPUSH", "d", "a"), 1)
     expect(client.reply(), [b"d", b"a"])
     doomed.close()
-
-
-def main():
-    # A long election timeout keeps the leader in place on a busy machine.
-    with Servers(sys.argv[1], 3, ["--election-ticks", "30"]) as servers:
-        other = servers.client(1)
-        for case in (every_command_wakes, served_in_order, nothing_for_the_absent,
-                     other_databases_and_types, dead_node_loses_its_turn):
-            case(servers, other)
-            print("ok", case.__name__)
-
-
-main()
