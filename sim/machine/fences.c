@@ -15,7 +15,7 @@
 #include "kv/machine/long_work.h"
 #include "kv/machine/page.h"
 #include "kv/machine/share.h"
-#include "kv/script/script_internal.h"
+#include "kv/compat/script/script_internal.h"
 #include "sim/machine/rig.h"
 
 #define FENCE_COUNT 25

@@ -109,11 +109,12 @@ struct kv_command {
     uint8_t edition; /* of the command as a whole; 0: kv_edition_of decides */
     bool blocks;     /* its client may have to wait (kv/server/blocking.h) */
     bool brief;      /* kv_command_replies_briefly */
-    bool revised;    /* it behaves differently in a batch of KV_EDITION_FIELDS */
-    bool script;     /* it runs Lua, or stands for such a command (kv/machine/scripting.h) */
-    bool publishes;  /* kv/machine/publish.h */
-    bool internal;   /* only nodes use it, and it runs even where nobody waits for a reply */
-    bool lists_keys; /* its reply names keys that are not among its arguments */
+    uint8_t revised; /* the last edition that changed its behaviour (kv/compat/commands.h), or 0 */
+    bool has_new_options; /* later editions than its own have added syntax */
+    bool script;          /* it runs Lua, or stands for such a command (kv/machine/scripting.h) */
+    bool publishes;       /* kv/machine/publish.h */
+    bool internal;        /* only nodes use it, and it runs even where nobody waits for a reply */
+    bool lists_keys;      /* its reply names keys that are not among its arguments */
     enum kv_reach reach;
     enum kv_channels channels;
     /* Of its first key, and of the others if they differ. Without these, a command reads its keys,

@@ -12,7 +12,7 @@
 ROW("append", append, 3, WRITE, "write denyoom fast", ONE, STRING, "key value",
     "Append to a string.", .uses = {RW | INSERT}, .reach = KV_REACH_EDIT, .brief = true)
 ROW("bitcount", bitcount, -2, READ, "readonly", ONE, BITMAP, "key [start [end [BYTE|BIT]]]",
-    "Count the set bits.", .revised = true, .reach = KV_REACH_WHOLE)
+    "Count the set bits.", .revised = 5, .reach = KV_REACH_WHOLE)
 ROW("bitfield", bitfield, -2, WRITE, "write denyoom", ONE, BITMAP,
     "key [GET type offset|SET type offset value|INCRBY type offset increment|OVERFLOW mode]+",
     "Read and change integers of any width.", .edition = 3, .reach = KV_REACH_EDIT)
@@ -160,7 +160,7 @@ ROW("hgetex", hgetex, -5, WRITE, "write fast", ONE, HASH,
 ROW("hincrby", hincrby, 4, WRITE, "write denyoom fast", ONE, HASH, "key field increment",
     "Add to an integer field.", .edition = 3, .brief = true)
 ROW("hincrbyfloat", hincrbyfloat, 4, WRITE, "write denyoom fast", ONE, HASH, "key field increment",
-    "Add to a decimal field.", .edition = 3, .revised = true)
+    "Add to a decimal field.", .edition = 3, .revised = 5)
 ROW("hkeys", hkeys, 2, READ, "readonly", ONE, HASH, "key", "List the fields.", .edition = 3,
     .reach = KV_REACH_WHOLE)
 ROW("hlen", hlen, 2, READ, "readonly fast", ONE, HASH, "key", "Count the fields.", .edition = 3,
@@ -185,7 +185,7 @@ ROW("hrandfield", hrandfield, -2, READ, "readonly", ONE, HASH, "key [count [WITH
     "Get random fields.", .edition = 3, .reach = KV_REACH_DRAWS)
 ROW("hscan", hscan, -3, READ, "readonly", ONE, HASH,
     "key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "Iterate over the fields.", .edition = 3,
-    .revised = true, .reach = KV_REACH_CURSOR)
+    .revised = 5, .reach = KV_REACH_CURSOR)
 ROW("hset", hset, -4, WRITE, "write denyoom fast", ONE, HASH, "key <field value>+", "Set fields.",
     .edition = 3, .uses = {RW | UPDATE}, .brief = true)
 ROW("hsetex", hsetex, -6, WRITE, "write denyoom fast", ONE, HASH,
@@ -204,7 +204,7 @@ ROW("incr", incr, 2, WRITE, "write denyoom fast", ONE, STRING, "key", "Add one t
 ROW("incrby", incrby, 3, WRITE, "write denyoom fast", ONE, STRING, "key increment",
     "Add to an integer.", .brief = true)
 ROW("incrbyfloat", incrbyfloat, 3, WRITE, "write denyoom fast", ONE, STRING, "key increment",
-    "Add to a decimal number.", .revised = true)
+    "Add to a decimal number.", .revised = 5)
 ROW("keys", keys, 2, READ, "readonly", NO_KEYS, GENERIC, "pattern", "List the matching keys.",
     .scatter = KV_SCATTER_CONCAT, .reach = KV_REACH_KEYSPACE, .lists_keys = true,
     .categories = DANGEROUS)
@@ -289,11 +289,11 @@ ROW("renamenx", renamenx, 3, WRITE, "write fast", TWO, GENERIC, "key newkey",
     .reach = KV_REACH_STRING)
 ROW("restore", restore, -4, WRITE, "write denyoom", ONE, GENERIC,
     "key ttl-ms payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ count]",
-    "Create a key from what DUMP returned.", .edition = 3, .revised = true, .uses = {OW | UPDATE},
+    "Create a key from what DUMP returned.", .edition = 3, .revised = 5, .uses = {OW | UPDATE},
     .categories = DANGEROUS)
 ROW("restore-asking", restore, -4, WRITE, "write denyoom asking", ONE, GENERIC,
     "key ttl-ms payload [REPLACE] [ABSTTL]", "RESTORE, as a Redis Cluster node sends it.",
-    .edition = 3, .revised = true, .uses = {OW | UPDATE}, .categories = DANGEROUS)
+    .edition = 3, .revised = 5, .uses = {OW | UPDATE}, .categories = DANGEROUS)
 ROW("rpop", rpop, -2, WRITE, "write fast", ONE, LIST, "key [count]", "Pop the last elements.",
     .edition = 3, .uses = {RW | ACCESS | DELETE}, .reach = KV_REACH_NUMBER)
 ROW("rpoplpush", rpoplpush, 3, WRITE, "write denyoom", TWO, LIST, "source destination",
@@ -307,7 +307,7 @@ ROW("sadd", sadd, -3, WRITE, "write denyoom fast", ONE, SET, "key member+", "Add
     .edition = 3, .uses = {RW | INSERT}, .brief = true)
 ROW("scan", scan, -2, READ, "readonly", NO_KEYS, GENERIC,
     "cursor [MATCH pattern] [COUNT count] [TYPE type]", "Iterate over the keys.",
-    .scatter = KV_SCATTER_WALK, .revised = true, .reach = KV_REACH_CURSOR, .lists_keys = true)
+    .scatter = KV_SCATTER_WALK, .revised = 5, .reach = KV_REACH_CURSOR, .lists_keys = true)
 ROW("scard", scard, 2, READ, "readonly fast", ONE, SET, "key", "Count the members.", .edition = 3,
     .uses = {RO})
 ROW("sdiff", sdiff, -2, READ, "readonly", ALL, SET, "key+", "Subtract sets.", .edition = 3,
@@ -317,7 +317,7 @@ ROW("sdiffstore", sdiff, -3, WRITE, "write denyoom", ALL, SET, "destination key+
     .reach = KV_REACH_WHOLE)
 ROW("set", set, -3, WRITE, "write denyoom", ONE, STRING,
     "key value [NX|XX|IFEQ old] [GET] [EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|KEEPTTL]",
-    "Set a string.", .uses = {OW | UPDATE}, .brief = true)
+    "Set a string.", .uses = {OW | UPDATE}, .brief = true, .has_new_options = true)
 ROW("setbit", setbit, 4, WRITE, "write denyoom", ONE, BITMAP, "key offset value", "Set one bit.",
     .reach = KV_REACH_OFFSET, .brief = true)
 ROW("setex", setex, 4, WRITE, "write denyoom", ONE, STRING, "key seconds value",
@@ -361,7 +361,7 @@ ROW("srandmember", srandmember, -2, READ, "readonly", ONE, SET, "key [count]",
 ROW("srem", srem, -3, WRITE, "write fast", ONE, SET, "key member+", "Remove members.", .edition = 3,
     .uses = {RW | DELETE}, .brief = true)
 ROW("sscan", sscan, -3, READ, "readonly", ONE, SET, "key cursor [MATCH pattern] [COUNT count]",
-    "Iterate over the members.", .edition = 3, .revised = true, .reach = KV_REACH_CURSOR)
+    "Iterate over the members.", .edition = 3, .revised = 5, .reach = KV_REACH_CURSOR)
 ROW("strlen", strlen, 2, READ, "readonly fast", ONE, STRING, "key", "Get the length of a string.",
     .uses = {RO})
 ROW("substr", getrange, 4, READ, "readonly", ONE, STRING, "key start end", "Get part of a string.")
@@ -411,7 +411,7 @@ ROW("xrange", xrange, -4, READ, "readonly", ONE, STREAM, "key start end [COUNT c
     "Get a range of entries.", .edition = 3, .reach = KV_REACH_RANGE)
 ROW("xread", xread, -4, READ, "readonly blocking movablekeys", NO_KEYS, STREAM,
     "[COUNT count] [BLOCK ms] STREAMS key+ id+", "Read the entries after an ID.", .edition = 3,
-    .find_keys = kv_keys_streams, .blocks = true, .revised = true, .reach = KV_REACH_UNREAD)
+    .find_keys = kv_keys_streams, .blocks = true, .revised = 5, .reach = KV_REACH_UNREAD)
 ROW("xreadgroup", xread, -7, WRITE, "write blocking movablekeys", NO_KEYS, STREAM,
     "GROUP group consumer [COUNT count] [BLOCK ms] [NOACK] STREAMS key+ id+",
     "Read entries as a consumer of a group.", .edition = 3, .find_keys = kv_keys_streams,
@@ -450,7 +450,7 @@ ROW("zinterstore", zinter, -4, WRITE, "write denyoom movablekeys", ONE, SORTED_S
     "Store the intersection of sorted sets.", .edition = 3, .find_keys = kv_keys_counted_store,
     .uses = {OW | UPDATE, RO | ACCESS}, .reach = KV_REACH_WHOLE)
 ROW("zlexcount", zlexcount, 4, READ, "readonly fast", ONE, SORTED_SET, "key min max",
-    "Count the members in a range of names.", .edition = 3, .revised = true)
+    "Count the members in a range of names.", .edition = 3, .revised = 5)
 ROW("zmpop", zmpop, -4, WRITE, "write movablekeys", NO_KEYS, SORTED_SET,
     "numkeys key+ <MIN|MAX> [COUNT count]", "Pop from the first sorted set that has members.",
     .edition = 3, .find_keys = kv_keys_counted, .uses = {RW | ACCESS | DELETE},
@@ -467,23 +467,23 @@ ROW("zrandmember", zrandmember, -2, READ, "readonly", ONE, SORTED_SET, "key [cou
     "Get random members.", .edition = 3, .reach = KV_REACH_DRAWS)
 ROW("zrange", zrange, -4, READ, "readonly", ONE, SORTED_SET,
     "key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
-    "Get a range of members.", .edition = 3, .revised = true, .reach = KV_REACH_RANKS)
+    "Get a range of members.", .edition = 3, .revised = 5, .reach = KV_REACH_RANKS)
 ROW("zrangebylex", zrangebylex, -4, READ, "readonly", ONE, SORTED_SET,
-    "key min max [LIMIT offset count]", "Get a range by name.", .edition = 3, .revised = true,
+    "key min max [LIMIT offset count]", "Get a range by name.", .edition = 3, .revised = 5,
     .reach = KV_REACH_RANGE)
 ROW("zrangebyscore", zrangebyscore, -4, READ, "readonly", ONE, SORTED_SET,
     "key min max [WITHSCORES] [LIMIT offset count]", "Get a range by score.", .edition = 3,
     .reach = KV_REACH_RANGE)
 ROW("zrangestore", zrange, -5, WRITE, "write denyoom", TWO, SORTED_SET,
     "destination source min max [BYSCORE|BYLEX] [REV] [LIMIT offset count]",
-    "Store a range of members.", .edition = 3, .revised = true, .uses = {OW | UPDATE, RO | ACCESS},
+    "Store a range of members.", .edition = 3, .revised = 5, .uses = {OW | UPDATE, RO | ACCESS},
     .reach = KV_REACH_WHOLE)
 ROW("zrank", zrank, -3, READ, "readonly fast", ONE, SORTED_SET, "key member [WITHSCORE]",
     "Get a member's rank from the lowest.", .edition = 3)
 ROW("zrem", zrem, -3, WRITE, "write fast", ONE, SORTED_SET, "key member+", "Remove members.",
     .edition = 3, .uses = {RW | DELETE}, .brief = true)
 ROW("zremrangebylex", zlexcount, 4, WRITE, "write", ONE, SORTED_SET, "key min max",
-    "Remove a range by name.", .edition = 3, .revised = true, .uses = {RW | DELETE},
+    "Remove a range by name.", .edition = 3, .revised = 5, .uses = {RW | DELETE},
     .reach = KV_REACH_RANGE)
 ROW("zremrangebyrank", zremrangebyrank, 4, WRITE, "write", ONE, SORTED_SET, "key start stop",
     "Remove a range by rank.", .edition = 3, .uses = {RW | DELETE}, .reach = KV_REACH_RANKS)
@@ -493,7 +493,7 @@ ROW("zrevrange", zrevrange, -4, READ, "readonly", ONE, SORTED_SET, "key start st
     "Get a range by rank, highest first.", .edition = 3, .reach = KV_REACH_RANKS)
 ROW("zrevrangebylex", zrevrangebylex, -4, READ, "readonly", ONE, SORTED_SET,
     "key max min [LIMIT offset count]", "Get a range by name, highest first.", .edition = 3,
-    .revised = true, .reach = KV_REACH_RANGE)
+    .revised = 5, .reach = KV_REACH_RANGE)
 ROW("zrevrangebyscore", zrevrangebyscore, -4, READ, "readonly", ONE, SORTED_SET,
     "key max min [WITHSCORES] [LIMIT offset count]", "Get a range by score, highest first.",
     .edition = 3, .reach = KV_REACH_RANGE)
@@ -501,7 +501,7 @@ ROW("zrevrank", zrevrank, -3, READ, "readonly fast", ONE, SORTED_SET, "key membe
     "Get a member's rank from the highest.", .edition = 3)
 ROW("zscan", zscan, -3, READ, "readonly", ONE, SORTED_SET,
     "key cursor [MATCH pattern] [COUNT count] [NOSCORES]", "Iterate over the members.",
-    .edition = 3, .revised = true, .reach = KV_REACH_CURSOR)
+    .edition = 3, .revised = 5, .reach = KV_REACH_CURSOR)
 ROW("zscore", zscore, 3, READ, "readonly fast", ONE, SORTED_SET, "key member", "Get a score.",
     .edition = 3)
 ROW("zunion", zunion, -3, READ, "readonly movablekeys", NO_KEYS, SORTED_SET,

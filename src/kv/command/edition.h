@@ -12,17 +12,18 @@
  * of its commands needs, and is carried out by that edition's rules wherever it is read: a machine
  * that does not know it stops.
  *
- *   1   what there was before there were editions
- *   2   SET ... IFEQ; WATCH; EVAL, whose commands are carried out by this edition's rules
- *   3   the commands whose row says so: data types, databases, blocking, scripts in real Lua
- *   5   what Redis 7.4 adds, and the corrected behaviour of the rows that are marked `revised`;
- *       the users of ACL SETUSER; transactions across partitions
+ *   1          the first commands on strings
+ *   2  0.1.0   SET ... IFEQ; WATCH; EVAL in the frozen interpreter
+ *   3  0.2.0   data types, databases, blocking, scripts in real Lua
+ *   5  0.3.0   what Redis 7.4 adds; the users of ACL SETUSER; transactions across partitions
+ *   6  0.4.0   what Redis 8 and Valkey 9 add
  *
- * Whoever adds a command, an option of one, or another meaning adds an edition here, and a case to
- * kv_edition_of; the server then refuses it (NOTYET) until every node of the cluster reads it.
+ * A new command names the next edition in its row, and the server refuses it (NOTYET) until every
+ * node reads that edition. kv/compat/commands.h says how to change a released command.
  */
 
-#define KV_EDITION 5u
+#define KV_EDITION 6u
+#define KV_EDITION_REDIS_8 6u
 #define KV_EDITION_IFEQ 2u
 #define KV_EDITION_SCRIPT 2u
 #define KV_EDITION_WATCH 2u

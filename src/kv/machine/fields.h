@@ -5,7 +5,7 @@
 #include "kv/machine/object.h"
 
 /*
- * The expiry of hash fields (KV_EDITION_FIELDS). A hash that has any is laid out as a large one,
+ * The expiry of hash fields. A hash that has any is laid out as a large one,
  * with two more entries for each such field. They come before the fields, whose hash is never 0:
  *
  *   0(6) 'n' name -> expiry(8)        0(6) 't' expiry(8) name -> ""

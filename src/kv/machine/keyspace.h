@@ -115,10 +115,8 @@ struct keyspace {
     uint64_t command_count; /* applied so far; a write stamps its key with the next number */
     uint64_t expired_total; /* removed because of their expiry */
     uint64_t evicted_total;
-    /* A batch of KV_EDITION_TYPES was applied. Until then everything is stored in the formats that
-     * earlier releases read. */
-    bool extended;
-    uint8_t db; /* of the current command */
+    bool extended; /* it has left the plain layout (kv/compat/plain_layout.h) */
+    uint8_t db;    /* of the current command */
     struct keyspace_db dbs[KV_DB_COUNT];
     uint64_t space_count;   /* spaces used so far */
     uint64_t object_count;  /* collections that were given pages so far */

@@ -2,6 +2,7 @@
 /* The keyspace's fields in snapshots and notes, and the checks on a table that is loaded. */
 #include <string.h>
 
+#include "kv/compat/plain_layout.h"
 #include "kv/machine/rows.h"
 #include "kv/machine/tree.h"
 
@@ -120,7 +121,7 @@ check_key(struct keyspace *keys, struct bytes row, struct bytes value, struct ke
     if (!split(keys, row, row.data[0] != ROW_KEY, KEYSPACE_HASH_BYTES, &parts) ||
         parts.number != kv_keyspace_hash(parts.key) || !kv_row_decode(value, &entry))
         return false;
-    if (entry.type != KV_STRING && (!keys->extended || !kv_tree_root_ok(&entry)))
+    if (entry.type != KV_STRING && !kv_tree_root_ok(&entry))
         return false;
     if (parts.db < KV_DB_COUNT) {
         tally->dbs[parts.db].key_count++;
@@ -152,7 +153,7 @@ static bool
 check_row(struct keyspace *keys, struct bytes key, struct bytes value, struct keyspace_tally *tally)
 {
     uint8_t kind = key.count ? key.data[0] : 0;
-    if (!keys->extended && kind != ROW_KEY && kind != ROW_INDEX)
+    if (!kv_plain_admits_row(keys, key, value))
         return false;
     switch (kind) {
     case ROW_KEY:
@@ -184,13 +185,13 @@ kv_keyspace_check_entry(struct keyspace *keys, struct bytes key, struct bytes va
 int
 kv_keyspace_loaded(struct keyspace *keys, const struct keyspace_tally *tally)
 {
+    kv_plain_count_keys(keys, tally->dbs[0].index_count);
     for (size_t i = 0; i < KV_DB_COUNT; i++) {
         struct keyspace_db *db = &keys->dbs[i];
         if (tally->dbs[i].expiring_count != tally->dbs[i].index_count ||
             tally->dbs[i].hash_count != tally->dbs[i].hash_index_count ||
-            (keys->extended && db->key_count != tally->dbs[i].key_count))
+            db->key_count != tally->dbs[i].key_count)
             return -SKEIN_ECORRUPT;
-        db->key_count = tally->dbs[i].key_count;
         db->expiring_count = tally->dbs[i].expiring_count;
         db->counted = db->counted_ms = 0;
     }

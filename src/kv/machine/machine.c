@@ -4,6 +4,7 @@
 #include "base/crc32c.h"
 #include "base/mem.h"
 #include "kv/command/edition.h"
+#include "kv/compat/plain_layout.h"
 #include "kv/machine/changes.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/fields.h"
@@ -125,7 +126,8 @@ run_batch(struct machine *machine, const struct replica_command *command, struct
     if (machine->replaces)
         reader.edition = machine->replacement_edition;
     size_t start = reply ? reply->count : 0;
-    machine->keys.extended |= may_write && reader.edition >= KV_EDITION_TYPES;
+    if (may_write)
+        kv_plain_before_write(&machine->keys, reader.edition);
     struct kv_exec exec = {.keys = &machine->keys,
                            .limits = &reader.limits,
                            .edition = reader.edition,

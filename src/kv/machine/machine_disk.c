@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/mem.h"
 #include "base/wire.h"
+#include "kv/compat/plain_layout.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/machine_internal.h"
 #include "skein/error.h"
@@ -70,13 +71,11 @@ int
 kv_machine_restore(struct machine *machine)
 {
     struct keyspace *keys = &machine->keys;
-    struct store_stats stats;
     struct bytes rest = {0};
     int rc = read_note(keys->table, keys, &rest);
     bytes_unref(&rest);
-    keys->table->ops->stats(keys->table, &stats);
-    if (rc == 0 && !keys->extended)
-        keys->dbs[0].key_count = stats.key_count - keys->dbs[0].expiring_count;
+    if (rc == 0)
+        kv_plain_count_keys(keys, keys->dbs[0].expiring_count);
     return rc;
 }
 

@@ -34,8 +34,6 @@ is_script(struct kv_arg name)
     return command && command->script;
 }
 
-/* The node that marked the batch may apply the entry that raised the edition before the leader or
- * after it, so the higher of their editions counts. */
 static bool
 is_needed(struct bytes batch, uint16_t edition)
 {
@@ -45,8 +43,7 @@ is_needed(struct bytes batch, uint16_t edition)
     uint32_t argc;
     bool found = false;
     int rc = kv_batch_open(&reader, batch);
-    if (rc < 0 || reader.edition < KV_EDITION_SCRIPT ||
-        (reader.edition < KV_EDITION_TYPES && edition < KV_EDITION_TYPES))
+    if (rc < 0 || !kv_compat_resolves(reader.edition, edition))
         return false;
     while ((rc = kv_batch_next(&reader, &argv, &capacity, &argc)) == 0)
         found = found || is_script(argv[0]);

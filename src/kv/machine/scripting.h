@@ -2,6 +2,7 @@
 #ifndef KV_SCRIPTING_H
 #define KV_SCRIPTING_H
 
+#include "kv/compat/scripts.h"
 #include "kv/lua/vm.h"
 #include "kv/machine/exec.h"
 #include "kv/command/route.h"
@@ -16,7 +17,7 @@
  */
 
 enum kv_script_mode {
-    KV_SCRIPT_REPLAY, /* applying the log: an EVAL there is for the frozen interpreter */
+    KV_SCRIPT_REPLAY, /* applying the log, where no Lua runs */
     KV_SCRIPT_QUERY,
     KV_SCRIPT_RESOLVE, /* on the fork */
     KV_SCRIPT_GATHERED /* at a transaction's coordinator (kv/server/txn/execute.c) */
@@ -74,10 +75,6 @@ struct kv_script_host {
     struct wire_writer result;
 };
 
-/* kv_script_edition - by whose rules the commands of a script run, given the edition of its batch
- * and that of its Raft group. */
-uint8_t kv_script_edition(uint8_t batch_edition, uint16_t group_edition);
-
 void kv_scripting_deinit(struct kv_scripting *scripting);
 /* kv_scripting_begin - before a batch that may run scripts. */
 void kv_scripting_begin(struct kv_scripting *scripting, enum kv_script_mode mode,
@@ -95,9 +92,6 @@ bool kv_script_host_keys(struct kv_script_host *host, const struct kv_arg *argv,
                          const char *not_a_number);
 /* kv_script_host_write - execute a write, and record it for the other nodes. */
 void kv_script_host_write(struct kv_script_host *host, const struct kv_arg *argv, uint32_t argc);
-
-/* kv_exec_frozen_eval - EVAL in the interpreter of the first release (exec_script.c). */
-void kv_exec_frozen_eval(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc);
 
 /* kv_function_import - add a library to a keyspace that is not replicated yet. On failure, append
  * an error reply to @out_error and return false. */

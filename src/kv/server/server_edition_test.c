@@ -77,7 +77,7 @@ answers(void)
                 {NULL, 4, false, false},
                 {":255\r\n", KV_EDITION, false, false}};
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
-        ask(rows[i].reply, ":5\r\n");
+        ask(rows[i].reply, ":255\r\n");
         EXPECT(kv_server_edition(server) == rows[i].known);
         EXPECT(kv_server_edition_comes(server, KV_EDITION) == !rows[i].has_older_leader);
         EXPECT(server->edition.lacks_txn == rows[i].lacks_txn);

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "kv/acl/rules.h"
+#include "kv/compat/commands.h"
 
 /* What stands around a bulk string. */
 #define BULK_FRAME_BYTES 32
@@ -19,7 +20,7 @@ kv_exec_run(struct kv_exec *exec, const struct kv_command *command, const struct
     exec->command = command;
     exec->too_large = false;
     exec->keys->reading = command->kind == KV_READ && !command->internal;
-    command->exec(exec, argv, argc);
+    kv_compat_exec(exec, argv, argc);
     exec->keys->reading = false;
     if (exec->too_large && exec->out) {
         exec->out->count = start;

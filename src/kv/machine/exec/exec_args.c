@@ -9,7 +9,7 @@
 #include <stdlib.h>
 
 #include "base/decimal.h"
-#include "kv/command/edition.h"
+#include "kv/compat/commands.h"
 #include "kv/machine/exec.h"
 
 #define DOUBLE_TEXT_BYTES_MAX 1024
@@ -37,9 +37,7 @@ kv_exec_db_arg(struct kv_exec *exec, struct kv_arg arg, uint8_t *out_db)
     int64_t db;
     if (!kv_exec_range_arg(exec, arg, INT32_MIN, INT32_MAX, NULL, &db))
         return false;
-    /* Batches of earlier editions, and the scripts that they hold, know one database. */
-    bool has_all = exec->edition >= KV_EDITION_TYPES;
-    if (db < 0 || db >= (has_all ? KV_DB_COUNT : 1)) {
+    if (db < 0 || db >= KV_DB_COUNT || (db > 0 && kv_quirk(exec, KV_QUIRK_ONE_DATABASE))) {
         kv_exec_error(exec, "ERR DB index is out of range");
         return false;
     }

@@ -3,7 +3,6 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "kv/command/edition.h"
 #include "kv/machine/exec.h"
 
 /* As in Redis, whose values end at 512 MiB. */
@@ -97,7 +96,7 @@ parse_range(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, int6
             int64_t *out_first, int64_t *out_last)
 {
     int64_t start, end = -1;
-    if (argc > 5 || (argc == 3 && exec->edition < KV_EDITION_FIELDS)) {
+    if (argc > 5) {
         kv_exec_syntax_error(exec);
         return false;
     }

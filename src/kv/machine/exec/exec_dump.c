@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* DUMP and RESTORE (kv/rdb/rdb.h). */
-#include "kv/command/edition.h"
+#include "kv/compat/commands.h"
 #include "kv/machine/exec.h"
 #include "kv/rdb/rdb.h"
 #include "skein/error.h"
@@ -72,7 +72,7 @@ store(struct kv_exec *exec, struct kv_arg key, struct kv_arg payload, int64_t ex
     bool past = expiry_ms && kv_exec_is_past(exec, expiry_ms);
     rdb_reader_init(&reader, payload.data, payload.count, exec->limits);
     reader.inflate_bytes_left = INFLATE_BYTES_MAX + exec->limits->value_bytes_max;
-    reader.is_early_edition = exec->edition < KV_EDITION_FIELDS;
+    reader.is_early_edition = kv_quirk(exec, KV_QUIRK_EARLY_PAYLOADS);
     if (!rdb_payload_open(&reader)) {
         kv_exec_error(exec, "ERR DUMP payload version or checksum are wrong");
         return;

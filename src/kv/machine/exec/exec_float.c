@@ -3,12 +3,12 @@
  * INCRBYFLOAT, in decimal fixed point: 21 digits before the point and 17 behind it, which is what
  * Redis prints. A floating-point sum would hang on the processor (long double has 64 bits of
  * mantissa on x86-64 and 113 on aarch64), and members would differ. Sums here are exact.
- * From KV_EDITION_FIELDS on, larger numbers are added as doubles, which are the same everywhere.
+ * Larger numbers are added as doubles, which are the same everywhere.
  */
 #include <math.h>
 #include <string.h>
 
-#include "kv/command/edition.h"
+#include "kv/compat/commands.h"
 #include "kv/machine/exec.h"
 
 #define FRACTION_DIGITS 17
@@ -164,9 +164,8 @@ kv_exec_add_decimal(struct kv_exec *exec, const struct kv_arg *old, struct kv_ar
                     const char *invalid, uint8_t text[KV_DECIMAL_BYTES_MAX], struct kv_arg *out_sum)
 {
     fixed value = 0, step = 0;
-    bool has_doubles = exec->edition >= KV_EDITION_FIELDS;
+    bool has_doubles = !kv_quirk(exec, KV_QUIRK_FIXED_POINT_ONLY);
     enum parsed first = old ? parse(*old, &value) : PARSED, second = parse(by, &step);
-    /* Earlier editions report the first operand that is wrong. */
     if (first == NOT_A_NUMBER || (second == NOT_A_NUMBER && (first == PARSED || has_doubles))) {
         kv_exec_error(exec, first == NOT_A_NUMBER ? invalid : NOT_A_FLOAT);
         return false;

@@ -23,14 +23,6 @@
 #define WRITE_STEPS 200u
 #define WORKED_BYTES_PER_STEP 8u
 
-uint8_t
-kv_script_edition(uint8_t batch_edition, uint16_t group_edition)
-{
-    return batch_edition >= KV_EDITION_FIELDS || group_edition >= KV_EDITION_FIELDS
-               ? KV_EDITION_FIELDS
-               : KV_EDITION_TYPES;
-}
-
 void
 kv_scripting_deinit(struct kv_scripting *scripting)
 {
@@ -160,7 +152,7 @@ needs_transaction(const struct kv_script_host *host, const struct kv_command *co
                   const struct kv_arg *argv, uint32_t argc)
 {
     const struct replica_command *batch = host->scripting->command;
-    return command->kind != KV_LOCAL && batch->edition >= KV_EDITION_TXN &&
+    return command->kind != KV_LOCAL && kv_compat_script_may_span(host->exec) &&
            (!is_in_group(host, command, argv, argc) ||
             (batch->locks && kv_command_blocker(batch->locks, command, argv, argc)));
 }
@@ -227,7 +219,7 @@ refusal(const struct kv_script_host *host, const struct kv_command *command,
 {
     if (!command || command->internal)
         return "ERR Unknown Redis command called from script";
-    if (command->edition > kv_script_edition(host->exec->edition, host->exec->group_edition))
+    if (!kv_compat_script_may_call(host->exec, command))
         return KV_REPLY_NOTYET;
     if (!kv_command_arity_ok(command, argc))
         return "ERR Wrong number of args calling Redis command from script";
@@ -235,7 +227,7 @@ refusal(const struct kv_script_host *host, const struct kv_command *command,
         return "ERR This Redis command is not allowed from script";
     if (command->kind == KV_WRITE && host->run.read_only)
         return "ERR Write commands are not allowed from read-only scripts.";
-    if (command->kind != KV_LOCAL && host->scripting->command->edition < KV_EDITION_TXN &&
+    if (command->kind != KV_LOCAL && !kv_compat_script_may_span(host->exec) &&
         !is_in_group(host, command, argv, argc))
         return "ERR Script attempted to access a key of another Raft group than its KEYS";
     return NULL;
@@ -245,7 +237,7 @@ static void
 answer_local(struct kv_script_host *host, const struct kv_command *command,
              const struct kv_arg *argv, uint32_t argc)
 {
-    struct kv_exec inner = {.edition = KV_EDITION_TYPES, .out = &host->scripting->reply};
+    struct kv_exec inner = {.edition = KV_EDITION, .out = &host->scripting->reply};
     struct keyspace *keys = host->exec->keys;
     char text[24];
     if (strcmp(command->name, "time") == 0) {
@@ -409,14 +401,8 @@ kv_script_host_keys(struct kv_script_host *host, const struct kv_arg *argv, uint
 void
 kv_exec_cmd_eval(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {
-    enum kv_script_mode mode = exec->scripting ? exec->scripting->mode : KV_SCRIPT_REPLAY;
-    bool upgraded = exec->edition >= KV_EDITION_TYPES || exec->keys->extended;
     struct kv_script_host host;
-    if (mode == KV_SCRIPT_REPLAY || (mode == KV_SCRIPT_QUERY && !upgraded)) {
-        kv_exec_frozen_eval(exec, argv, argc);
-        return;
-    }
-    if (!kv_script_host_open(&host, exec))
+    if (kv_compat_eval(exec, argv, argc) || !kv_script_host_open(&host, exec))
         return;
     if (kv_script_host_keys(&host, argv, argc, "ERR value is not an integer or out of range"))
         kv_lua_eval(host.scripting->vm, &host.run, argv[1]);

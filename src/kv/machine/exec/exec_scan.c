@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "kv/command/edition.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/scan_cursor.h"
 #include "kv/command/glob.h"
@@ -257,7 +256,7 @@ scan_elements(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, en
 {
     struct element_scan walk = {exec, {.count = SCAN_COUNT}, found_begin(exec), type};
     struct kv_object object;
-    if (exec->edition >= KV_EDITION_FIELDS && type != KV_SET)
+    if (type != KV_SET)
         walk.scan.bare_option = type == KV_HASH ? "novalues" : "noscores";
     if (!parse_cursor(exec, argv[2], &walk.scan.cursor) ||
         !kv_exec_open(exec, &object, argv[1], type))

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* XREAD and XREADGROUP. */
-#include "kv/command/edition.h"
 #include "kv/machine/exec_stream.h"
 
 #define NOGROUP_HINT " in XREADGROUP with GROUP option"
@@ -95,8 +94,7 @@ check_stream(struct kv_exec *exec, const struct read *read, uint32_t i, struct s
             ? !kv_exec_open_group(exec, &stream, read->keys[i], *read->group, NOGROUP_HINT, &group)
             : !kv_exec_open_stream(exec, &stream, read->keys[i]))
         return false;
-    bool wants_last =
-        !read->group && exec->edition >= KV_EDITION_FIELDS && kv_exec_is(read->ids[i], "+");
+    bool wants_last = !read->group && kv_exec_is(read->ids[i], "+");
     *out_after = stream.last_id;
     if (wants_last && stream.length > 0) {
         *out_after = kv_stream_end_id(&stream, true);

@@ -2,7 +2,6 @@
 /* SET and its relatives: SETNX SETEX PSETEX GETSET GETEX GETDEL MSET MSETNX. */
 #include <string.h>
 
-#include "kv/command/edition.h"
 #include "kv/machine/exec.h"
 
 struct set_options {
@@ -80,7 +79,7 @@ parse_options(struct kv_exec *exec, struct set_options *options, const struct kv
 {
     while (at < argc) {
         uint32_t taken = parse_option(options, argv, argc, at, is_set);
-        if (taken == 0 || (options->ifeq && exec->edition < KV_EDITION_IFEQ)) {
+        if (taken == 0) {
             kv_exec_syntax_error(exec);
             return false;
         }

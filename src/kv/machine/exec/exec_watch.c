@@ -4,48 +4,22 @@
 #include <string.h>
 
 #include "base/mutation.h"
+#include "kv/compat/plain_layout.h"
 #include "kv/machine/exec.h"
 
-#define LANES 2
-_Static_assert(KV_DIGEST_BYTES == 8 * LANES, "a lane has 64 bits");
-
-/* The first half of the digest of an absent key in an extended keyspace. The second half is the
+/* The first half of the digest of an absent key. The second half is the
  * command count at which it was seen absent. */
 #define ABSENT UINT64_C(0x746e65736261ffff)
 
-/* Multiply and fold: all bits of both count in all of the result. */
-static uint64_t
-fold(uint64_t sum, uint64_t word)
-{
-    uint64_t x = (sum ^ word) * UINT64_C(0x9e3779b97f4a7c15);
-    x ^= x >> 32;
-    x *= UINT64_C(0xd6e8feb86659fd93);
-    return x ^ (x >> 29);
-}
-
-/* Not for secrets: who wants two values of one digest can find them. */
 static void
 digest(struct keyspace *keys, struct kv_arg key, uint8_t out[KV_DIGEST_BYTES])
 {
     struct keyspace_entry entry = {0};
     bool found = kv_keyspace_get(keys, key, &entry);
     /* A version stands for the value. It is unique within a space, which SWAPDB may replace. */
-    if (entry.version > 0 || (!found && keys->extended)) {
+    if (!kv_plain_digest(keys, &entry, out)) {
         wire_store(out, found ? keys->dbs[keys->db].space : ABSENT, 8);
         wire_store(out + 8, found ? entry.version : keys->command_count, 8);
-        kv_keyspace_entry_deinit(&entry);
-        return;
-    }
-    for (uint64_t lane = 0; lane < LANES; lane++) {
-        uint64_t sum = fold(lane + 1, found ? entry.expiry_ms + 1 : 0);
-        size_t at = 0;
-        for (; entry.value_bytes - at >= 8; at += 8)
-            sum = fold(sum, wire_load(entry.value + at, 8));
-        uint8_t rest[8] = {0};
-        if (entry.value_bytes > at)
-            memcpy(rest, entry.value + at, entry.value_bytes - at);
-        sum = fold(fold(sum, wire_load(rest, 8)), entry.value_bytes);
-        wire_store(out + 8 * lane, sum, 8);
     }
     kv_keyspace_entry_deinit(&entry);
 }
@@ -60,11 +34,10 @@ is_unchanged(struct keyspace *keys, struct kv_arg key, struct kv_arg seen)
     keys->db = seen.count > KV_DIGEST_BYTES ? seen.data[KV_DIGEST_BYTES] % KV_DB_COUNT : 0;
     digest(keys, key, now);
     bool same = memcmp(seen.data, now, sizeof(now)) == 0;
-    /* An absent key may also have been seen before the keyspace was extended. */
     if (keys->extended && wire_load(now, 8) == ABSENT)
         same = wire_load(seen.data, 8) == ABSENT
                    ? !kv_keyspace_deleted_since(keys, key, wire_load(seen.data + 8, 8))
-                   : wire_load(seen.data, 8) == fold(fold(fold(1, 0), 0), 0);
+                   : kv_plain_is_absent(seen.data);
     keys->db = selected;
     return same;
 }

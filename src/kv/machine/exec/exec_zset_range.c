@@ -4,7 +4,7 @@
 #include <math.h>
 #include <stdlib.h>
 
-#include "kv/command/edition.h"
+#include "kv/compat/commands.h"
 #include "kv/machine/collection.h"
 
 #define SCORE_TEXT_BYTES_MAX 1024
@@ -60,7 +60,7 @@ parse_name(struct kv_arg arg, struct bound *out)
 static bool
 parse_bounds(struct kv_exec *exec, struct kv_arg min, struct kv_arg max, struct range *range)
 {
-    range->any_scores = exec->edition >= KV_EDITION_FIELDS;
+    range->any_scores = !kv_quirk(exec, KV_QUIRK_NAMES_OF_ONE_SCORE);
     if (range->by == BY_RANK)
         return kv_exec_integer_arg(exec, min, &range->min.index) &&
                kv_exec_integer_arg(exec, max, &range->max.index);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/script/script_lex.h"
+#include "kv/compat/script/script_lex.h"
 
 #include <string.h>
 

@@ -2,9 +2,9 @@
 #ifndef KV_SCRIPT_INTERNAL_H
 #define KV_SCRIPT_INTERNAL_H
 
-#include "kv/script/script.h"
+#include "kv/compat/script/script.h"
 
-/* What the files of the scripts share (kv/script/script.h). */
+/* What the files of the scripts share (kv/compat/script/script.h). */
 
 /*
  * A node of a compiled script. 0 is no node: the first one is never used. Lists go by `next`.

@@ -2,7 +2,7 @@
 #ifndef KV_SCRIPT_LEX_H
 #define KV_SCRIPT_LEX_H
 
-#include "kv/script/script_internal.h"
+#include "kv/compat/script/script_internal.h"
 
 /*
  * The words of a script, one at a time (Lua 5.1 manual, section 2.1). Symbols of one character are

@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "kv/script/script_lex.h"
+#include "kv/compat/script/script_lex.h"
 
 /* Arguments of one call, values of one list: what unpack may give. */
 #define VALUES_MAX 8000u

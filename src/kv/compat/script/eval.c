@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* EVAL as the first release executed it, on every member (kv/script/script.h). It replays that
+/* EVAL as release 0.1.0 executed it, on every member (kv/compat/script/script.h). It replays that
  * release's logs and serves during an upgrade, so its behaviour must never change. */
 #include <inttypes.h>
 #include <math.h>
@@ -7,8 +7,10 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "kv/compat/commands.h"
+#include "kv/compat/scripts.h"
 #include "kv/machine/scripting.h"
-#include "kv/script/script_internal.h"
+#include "kv/compat/script/script_internal.h"
 
 /* Tables within tables in what a script returns. */
 #define RESULT_DEPTH_MAX 8
@@ -89,7 +91,7 @@ on_command(struct script *script, const struct kv_arg *argv, uint32_t argc,
         if (why)
             kv_reply_error(&host->reply, why);
         else
-            command->exec(&inner, argv, argc);
+            kv_compat_exec(&inner, argv, argc);
         if (inner.too_large) {
             host->reply.count = 0;
             kv_exec_reply_too_large(&inner);
@@ -218,8 +220,8 @@ run(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, uint32_t key
     mem_free(script);
 }
 
-void
-kv_exec_frozen_eval(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
+static void
+frozen_eval(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {
     int64_t key_count;
     if (!kv_exec_integer_arg(exec, argv[2], &key_count))
@@ -230,4 +232,16 @@ kv_exec_frozen_eval(struct kv_exec *exec, const struct kv_arg *argv, uint32_t ar
         kv_exec_error(exec, "ERR Number of keys can't be negative");
     else
         run(exec, argv, argc, (uint32_t)key_count);
+}
+
+/* Later releases log only the effects of a script, so an EVAL in the log is always of 0.1.0. */
+bool
+kv_compat_eval(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
+{
+    enum kv_script_mode mode = exec->scripting ? exec->scripting->mode : KV_SCRIPT_REPLAY;
+    bool upgraded = exec->edition >= KV_EDITION_TYPES || exec->keys->extended;
+    bool is_frozen = mode == KV_SCRIPT_REPLAY || (mode == KV_SCRIPT_QUERY && !upgraded);
+    if (is_frozen)
+        frozen_eval(exec, argv, argc);
+    return is_frozen;
 }

@@ -9,7 +9,7 @@
 #include "kv/command/batch.h"
 
 /*
- * FROZEN: the interpreter of the first release, kept to replay its logs and to serve until every
+ * FROZEN: the interpreter of release 0.1.0, kept to replay its logs and to serve until every
  * node is upgraded. Its results, faults included, must never change. Scripts now run in kv/lua.
  *
  * It is a part of Lua 5.1, the part that the scripts of locks, counters and rate limiters are

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "kv/script/script_internal.h"
+#include "kv/compat/script/script_internal.h"
 
 #define BLOCK_BYTES ((size_t)16 << 10)
 #define ALIGN 16u

@@ -7,7 +7,7 @@
 
 #include "base/mem.h"
 #include "kv/machine/exec.h"
-#include "kv/script/script_internal.h"
+#include "kv/compat/script/script_internal.h"
 
 static const struct {
     const char *library, *name;

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The text of a script becomes nodes (kv/script/script_internal.h), by recursive descent. */
+/* The text of a script becomes nodes (kv/compat/script/script_internal.h), by recursive descent. */
 #include <string.h>
 
 #include "base/mem.h"
-#include "kv/script/script_lex.h"
+#include "kv/compat/script/script_lex.h"
 
 #define NODES_MAX 65536u
 /* How tightly "not", "-" and "#" bind, between "*" and "^". */

@@ -15,7 +15,7 @@
 #include "base/mem.h"
 #include "base/prng.h"
 #include "tests/support/kv_machine_fixture.h"
-#include "kv/script/script.h"
+#include "kv/compat/script/script.h"
 #include "kv/lua/script_cache.h"
 
 static struct kv_arg

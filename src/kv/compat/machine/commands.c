@@ -1,0 +1,194 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The syntax that releases 0.1.0 to 0.3.0 lack, and their results where those have changed. */
+#include "kv/compat/commands.h"
+
+#include "kv/machine/exec.h"
+#include "kv/rdb/format.h"
+
+/* COPY source destination, and SET key value. */
+#define PLAIN_ARGC 3u
+
+typedef void exec_fn(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc);
+
+bool
+kv_quirk(const struct kv_exec *exec, enum kv_quirk quirk)
+{
+    return exec->edition < quirk;
+}
+
+/* ---- new options ---- */
+
+/* SET's options that are followed by a value. */
+static bool
+has_set_value(struct kv_arg arg)
+{
+    return kv_exec_is(arg, "ex") || kv_exec_is(arg, "px") || kv_exec_is(arg, "exat") ||
+           kv_exec_is(arg, "pxat") || kv_exec_is(arg, "ifeq");
+}
+
+static uint32_t
+find_ifeq(const struct kv_arg *argv, uint32_t argc)
+{
+    for (uint32_t i = 3; i + 1 < argc; i += has_set_value(argv[i]) ? 2 : 1)
+        if (kv_exec_is(argv[i], "ifeq"))
+            return i;
+    return 0;
+}
+
+static uint32_t
+find_last_entry(const struct kv_arg *argv, uint32_t argc)
+{
+    if (!kv_exec_is(argv[0], "xread"))
+        return 0;
+    for (uint32_t i = kv_keys_streams(argv, argc).end; i > 0 && i < argc; i++)
+        if (kv_exec_is(argv[i], "+"))
+            return i;
+    return 0;
+}
+
+static uint32_t
+find_names_only(const struct kv_arg *argv, uint32_t argc)
+{
+    for (uint32_t i = 3; i < argc; i += 2)
+        if (kv_exec_is(argv[i], "novalues") || kv_exec_is(argv[i], "noscores"))
+            return i;
+    return 0;
+}
+
+/* The newest comes first. */
+static const struct option {
+    exec_fn *exec;
+    uint8_t edition; /* that added it */
+    /* Returns its first position, or 0. It must not take a user's data for the option. */
+    uint32_t (*find)(const struct kv_arg *argv, uint32_t argc);
+} options[] = {
+    {kv_exec_cmd_xread, KV_EDITION_FIELDS, find_last_entry},
+    {kv_exec_cmd_hscan, KV_EDITION_FIELDS, find_names_only},
+    {kv_exec_cmd_zscan, KV_EDITION_FIELDS, find_names_only},
+    {kv_exec_cmd_set, KV_EDITION_IFEQ, find_ifeq},
+};
+
+/* The newest option in the call that @edition lacks, or NULL. */
+static const struct option *
+find_new_option(const struct kv_command *command, uint8_t edition, const struct kv_arg *argv,
+                uint32_t argc)
+{
+    for (size_t i = 0; i < BASE_COUNT_OF(options) && options[i].edition > edition; i++)
+        if (options[i].exec == command->exec && options[i].find(argv, argc))
+            return &options[i];
+    return NULL;
+}
+
+/* With an unknown word in the option's place, the command fails exactly as it used to. */
+static void
+refuse_option(struct kv_exec *exec, const struct option *option, const struct kv_arg *argv,
+              uint32_t argc)
+{
+    struct kv_arg *masked = mem_alloc(argc * sizeof(*masked));
+    memcpy(masked, argv, argc * sizeof(*masked));
+    masked[option->find(argv, argc)] = (struct kv_arg){(const uint8_t *)"?", 1};
+    exec->command->exec(exec, masked, argc);
+    mem_free(masked);
+}
+
+/* ---- changed results ---- */
+
+/* 0.2.0 wants an end after the start, but only if there is a string to count. */
+static bool
+bitcount_needs_end(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
+{
+    if (argc != 3)
+        return false;
+    const struct kv_arg too_many[] = {argv[0], argv[1], argv[2], argv[2], argv[2], argv[2]};
+    kv_compat_exec(exec, too_many, BASE_COUNT_OF(too_many));
+    return true;
+}
+
+/* The oldest comes first. */
+static const struct {
+    exec_fn *exec;
+    uint8_t edition; /* that changed it */
+    /* Returns false if the change does not concern this call, which it has then not executed. */
+    bool (*exec_earlier)(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc);
+} revisions[] = {
+    {kv_exec_cmd_bitcount, KV_EDITION_FIELDS, bitcount_needs_end},
+};
+
+static __attribute__((noinline)) void
+exec_earlier(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
+{
+    const struct option *option = find_new_option(exec->command, exec->edition, argv, argc);
+    if (option) {
+        refuse_option(exec, option, argv, argc);
+        return;
+    }
+    for (size_t i = 0; i < BASE_COUNT_OF(revisions); i++)
+        if (revisions[i].exec == exec->command->exec && exec->edition < revisions[i].edition &&
+            revisions[i].exec_earlier(exec, argv, argc))
+            return;
+    exec->command->exec(exec, argv, argc);
+}
+
+void
+kv_compat_exec(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
+{
+    const struct kv_command *command = exec->command;
+    if (exec->edition < command->revised || (command->has_new_options && argc > PLAIN_ARGC))
+        exec_earlier(exec, argv, argc);
+    else
+        command->exec(exec, argv, argc);
+}
+
+/* ---- the edition that a call needs ---- */
+
+static bool
+names_other_db(const struct kv_arg *argv, uint32_t argc)
+{
+    for (uint32_t i = PLAIN_ARGC; i + 1 < argc; i++)
+        if (kv_exec_is(argv[i], "db") && !kv_exec_is(argv[i + 1], "0"))
+            return true;
+    return false;
+}
+
+static bool
+is_refused_by_0_2(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+{
+    if (command->exec == kv_exec_cmd_restore)
+        return rdb_payload_is_recent(argv[3]) ||
+               (argv[3].count > 0 && rdb_has_expiring_fields(argv[3].data[0]));
+    if (command->exec == kv_exec_cmd_function)
+        return argc > 2 && kv_exec_is(argv[1], "restore") && rdb_payload_is_recent(argv[2]);
+    return command->exec == kv_exec_cmd_bitcount && argc == 3;
+}
+
+static __attribute__((noinline)) uint8_t
+edition_by_arguments(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+{
+    if (kv_command_arity_ok(command, argc)) {
+        const struct option *option = find_new_option(command, command->edition, argv, argc);
+        if (option)
+            return option->edition;
+        if (is_refused_by_0_2(command, argv, argc))
+            return KV_EDITION_FIELDS;
+    }
+    if (command->edition)
+        return command->edition;
+    if (command->exec == kv_exec_cmd_copy && names_other_db(argv, argc))
+        return KV_EDITION_TYPES;
+    if (command->exec == kv_exec_cmd_guard)
+        return KV_EDITION_WATCH;
+    return command->counts_keys ? KV_EDITION_SCRIPT : 1;
+}
+
+uint8_t
+kv_edition_of(const struct kv_arg *argv, uint32_t argc)
+{
+    const struct kv_command *command = kv_data_command_find(argv[0]);
+    if (!command)
+        return 1;
+    /* Most commands are decided by their row. */
+    bool is_plain = argc <= PLAIN_ARGC || (command->edition && !command->has_new_options);
+    if (is_plain && !command->revised && !command->script && !command->internal)
+        return command->edition ? command->edition : 1;
+    return edition_by_arguments(command, argv, argc);
+}

@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Which rules a script follows while a cluster has members of 0.1.0, 0.2.0 or 0.3.0. */
+#include "kv/compat/scripts.h"
+
+#include "kv/command/edition.h"
+#include "kv/machine/scripting.h"
+
+uint8_t
+kv_script_edition(uint8_t batch_edition, uint16_t group_edition)
+{
+    uint16_t edition = batch_edition > group_edition ? batch_edition : group_edition;
+    if (edition < KV_EDITION_FIELDS)
+        return KV_EDITION_TYPES;
+    return edition < KV_EDITION ? (uint8_t)edition : KV_EDITION;
+}
+
+/* The node that marked the batch may apply the entry that raised the edition before the leader or
+ * after it, so the higher of their editions counts. */
+bool
+kv_compat_resolves(uint8_t batch_edition, uint16_t group_edition)
+{
+    return batch_edition >= KV_EDITION_TYPES ||
+           (batch_edition >= KV_EDITION_SCRIPT && group_edition >= KV_EDITION_TYPES);
+}
+
+bool
+kv_compat_script_may_call(const struct kv_exec *exec, const struct kv_command *command)
+{
+    return command->edition <= kv_script_edition(exec->edition, exec->group_edition);
+}
+
+bool
+kv_compat_script_may_span(const struct kv_exec *exec)
+{
+    return exec->scripting->command->edition >= KV_EDITION_TXN;
+}

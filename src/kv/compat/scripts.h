@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_COMPAT_SCRIPTS_H
+#define KV_COMPAT_SCRIPTS_H
+
+#include "kv/command/command.h"
+
+/* Scripts in logs and clusters of earlier releases. 0.1.0 ran each script on every member, in its
+ * own interpreter. 0.2.0 has no transactions, so a script must keep to one Raft group there. */
+
+/* kv_script_edition - by whose rules the commands of a script run, given the edition of its batch
+ * and that of its Raft group. */
+uint8_t kv_script_edition(uint8_t batch_edition, uint16_t group_edition);
+/* kv_compat_resolves - whether the leader replaces the scripts of a batch by their effects. */
+bool kv_compat_resolves(uint8_t batch_edition, uint16_t group_edition);
+/* kv_compat_eval - run EVAL in the frozen interpreter if it belongs there; false if it does not. */
+bool kv_compat_eval(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc);
+/* kv_compat_script_may_call - whether all members know @command. */
+bool kv_compat_script_may_call(const struct kv_exec *exec, const struct kv_command *command);
+/* kv_compat_script_may_span - whether the running script may become a transaction. */
+bool kv_compat_script_may_span(const struct kv_exec *exec);
+
+#endif
