@@ -143,7 +143,7 @@ end(void)
     t.why[0] = '\0';
     transfer_fetch_close(&fetch, 0);
     pause_ms(20);
-    EXPECT(t.why[0] == '\0' && !fetch.instant && source_count() == 0);
+    EXPECT(t.why[0] == '\0' && !fetch.snapshot && source_count() == 0);
 }
 
 static int
@@ -156,7 +156,7 @@ fetch_snapshot(void)
 static int
 fetch_half(uint32_t slot)
 {
-    struct transfer_request request = {PARTS | (fetch.instant && !slot ? FIRST_PARTS : 0),
+    struct transfer_request request = {PARTS | (fetch.snapshot && !slot ? FIRST_PARTS : 0),
                                        .last_slot = (uint16_t)(slot + HALF - 1)};
     uint32_t next_slot = 0;
     fetch.begin += fetch.bytes;
@@ -231,7 +231,7 @@ transfer_contents(void)
     end();
 
     begin((struct trial){10, .is_older = true}, true);
-    EXPECT(fetch_snapshot() == 0 && !fetch.instant && fetch_both() < 100);
+    EXPECT(fetch_snapshot() == 0 && !fetch.snapshot && fetch_both() < 100);
     end();
 }
 

@@ -20,7 +20,7 @@
 
 #define PARTITION_MS UINT64_C(1000000)
 #define PARTITION_SECOND (1000 * PARTITION_MS)
-/* For calls for a node's report on its replicas. Version 0.2.0 has no such partition. */
+/* The pseudo-partition that serves a node's replica report. Version 0.2.0 lacks it. */
 #define PARTITION_LOCAL_REPORT (UINT32_MAX - 1)
 #define PARTITION_CALL_BUCKETS 256u
 #define PARTITION_HINT_COUNT 1024u
@@ -40,7 +40,8 @@ struct admission {
     bool is_stored;   /* the removal is recorded on disk */
     uint32_t refusal_count;
     uint32_t refusal_epoch; /* of the newest map that did not list this node */
-    /* When another cluster first and last answered for a member, since the root last did. */
+    /* When a foreign cluster first and last answered at a member's address. An answer from our own
+     * root resets the first. */
     uint64_t foreign_since_ns, foreign_ns;
     bool yields; /* a member has said that the cluster yields */
     struct skein_waitq refused;
@@ -64,7 +65,8 @@ struct part_replica {
     struct wire_writer prune_cursor;
     uint32_t prune_generation;
     uint32_t recovered_generation; /* of the last recovery that this process has prepared */
-    uint32_t fence_generation;     /* of the split whose copy it was when it started; else 0 */
+    /* If it started as the child of a split, the generation of that split's fence; else 0. */
+    uint32_t fence_generation;
     bool is_unfenced; /* its replica is known to have lacked that fence when it was closed */
     bool awaits_room; /* it has logged that the disk is full */
     struct currency currency;
@@ -74,10 +76,10 @@ struct partition_shard {
     struct partition_host *host;
     unsigned index;
     uint32_t node;
-    struct replica_options
-        part_replica_options; /* as last reloaded, with the shard's driver and log */
+    struct replica_options part_replica_options; /* the template for replicas */
     struct partition_map *map;
-    /* Until there is one, the root's Raft groups own the keys, unless it creates one by itself. */
+    /* Used while `map` is NULL: the root's Raft groups own all keys. NULL if the root is configured
+     * to create a map. */
     struct partition_map *fixed_map;
     struct skein_waitq map_changed;
     bool stopping;
@@ -132,10 +134,10 @@ struct partition_host {
     struct partition_map *sent_maps[8];
     struct replica_options update; /* reloaded options on their way to the shards */
     bool has_update, is_updating;
-    bool wants_whole_map; /* a delta did not fit this node's */
+    bool wants_whole_map; /* a delta could not be applied to this node's map */
 };
 
-/* Such a call goes to this node's member of the root, and to no other node. */
+/* Whether @call is served by this node's own member of the root, because no map exists yet. */
 static inline bool
 partition_call_is_fixed(const struct partition_shard *shard, const struct partition_call *call)
 {
@@ -221,19 +223,16 @@ int directory_serve(struct partition_host *host, uint32_t from, enum partition_o
                     struct bytes request, struct wire_writer *reply, uint64_t deadline_ns);
 
 /* ---- part_replica.c ---- */
-/* part_replicas_follow_map - start a partition replica for each partition that the map puts on this
- * shard. */
+/* part_replicas_follow_map - start the replicas that the map puts on this shard. */
 void part_replicas_follow_map(struct partition_shard *shard);
-/* part_replicas_update - take @options as this shard's template, also for the partition replicas
- * that run. */
+/* part_replicas_update - apply reloaded @options to this shard's running and future replicas. */
 void part_replicas_update(struct partition_shard *shard, const struct replica_options *options);
-/* part_replica_find - the partition replica of partition @id that is running, or NULL. */
+/* part_replica_find - this shard's replica of partition @id, or NULL. */
 struct part_replica *part_replica_find(struct partition_shard *shard, uint32_t id);
-/* part_replica_partition - its entry in @map, or NULL if that does not list this partition replica.
- */
+/* part_replica_partition - its partition in @map, or NULL if @map does not list this replica. */
 struct partition *part_replica_partition(const struct part_replica *part_replica,
                                          struct partition_map *map);
-/* part_replica_peer - how node @node appears in the member list of every partition replica. */
+/* part_replica_peer - how @node appears in the Raft member list of a partition. */
 struct replica_peer part_replica_peer(uint32_t node);
 
 /* ---- part_replica_dir.c; all of these suspend ---- */
@@ -261,38 +260,37 @@ int part_replica_dirs_list(const struct partition_host *host, struct part_replic
 void part_replica_dirs_of(const struct partition_host *host, const struct skein_names *names,
                           struct part_replica_dirs *out_dirs);
 void part_replica_dirs_deinit(struct part_replica_dirs *dirs);
-/* part_replica_dirs_describe - add the directories of @partition, or of all, that @found lacks.
- * **Returns** as part_replica_dirs_list if one of a single partition may be missing or seem too
- * short. */
+/* part_replica_dirs_describe - add reports on the directories of @partition (or of all) that @found
+ * lacks. **Returns** 0, or for a single partition the shortage of memory or files that may have
+ * made its report incomplete. */
 int part_replica_dirs_describe(struct partition_host *host, uint32_t partition,
                                struct replica_reports *found) SKEIN_MUST_CHECK;
-/* part_replica_dir_is_unlisted - whether @map is late enough to know the directory, and does not
- * list it.
- */
+/* part_replica_dir_is_unlisted - whether @map is at least as new as @dir and does not list it. */
 bool part_replica_dir_is_unlisted(const struct partition_host *host, struct partition_map *map,
                                   const struct part_replica_dir *dir);
 
 enum part_replica_content {
     PART_REPLICA_NOTHING, /* it never joined its Raft cluster */
     PART_REPLICA_FOREIGN, /* it is another node's */
-    PART_REPLICA_DATA     /* or whatever cannot be read, which has the lineage 0 */
+    PART_REPLICA_DATA     /* it has data, or is unreadable (then its lineage is 0) */
 };
 enum part_replica_content part_replica_dir_content(const struct partition_host *host,
                                                    const char *dir, uint64_t *out_lineage);
 /* part_replicas_sweep - at the start, finish what a crash has interrupted. */
 void part_replicas_sweep(struct partition_host *host, struct partition_map *map);
-/* part_replica_dir_set_aside - quarantine a directory that may have the only copy of some writes.
- */
-void part_replica_dir_set_aside(const struct partition_host *host, uint32_t id, const char *dir,
-                                const char *why);
+/* part_replica_dir_quarantine - rename a directory that may have the only copy of some writes. */
+void part_replica_dir_quarantine(const struct partition_host *host, uint32_t id, const char *dir,
+                                 const char *why);
 /* part_replica_dir_drop_copy - dispose of the closed copy of an aborted split. */
 void part_replica_dir_drop_copy(struct part_replica *part_replica);
-/* part_replica_dir_remove - if it fails, part_replicas_sweep finishes the work at the next start.
- */
+/* part_replica_dir_remove - delete @dir. After a failure, part_replicas_sweep finishes the work at
+ * the next start. */
 void part_replica_dir_remove(const char *dir);
-/* part_replica_dir_quarantine - move a corrupt directory away if other nodes can replace it.
+/* part_replica_dir_quarantine_corrupt - move a corrupt directory away if other nodes can replace
+ * it.
  * **Returns** 0, or an error with the fix appended to @why. */
-int part_replica_dir_quarantine(struct part_replica *part_replica, char why[512]) SKEIN_MUST_CHECK;
+int part_replica_dir_quarantine_corrupt(struct part_replica *part_replica,
+                                        char why[512]) SKEIN_MUST_CHECK;
 /* part_replica_dir_recover - make the closed partition replica's directory a cluster of one. If it
  * has no data, the best unlisted directory of the partition takes its place, if there is one. */
 int part_replica_dir_recover(struct part_replica *part_replica) SKEIN_MUST_CHECK;
@@ -307,10 +305,20 @@ int shard_logs_open(struct partition_host *host, struct partition_map *map,
 /* part_replica_lead - one step of a leader's duties. Suspends. **Returns** whether more can be done
  * now. */
 bool part_replica_lead(struct part_replica *part_replica);
+/* part_replica_transfer - transfer leadership to @node if it has caught up. **Returns** whether
+ * the transfer has begun. */
+bool part_replica_transfer(struct part_replica *part_replica, uint32_t node);
+
+/* ---- move.c; both run on the partition's leader, and suspend ---- */
+/* move_step - advance the move of @partition, an element of @map. */
+void move_step(struct part_replica *part_replica, const struct partition_map *map,
+               struct partition *partition);
+/* move_members - bring the Raft members one step closer to the holders. @known is the partition in
+ * this shard's map, which may be outdated. */
+void move_members(struct part_replica *part_replica, struct partition *known);
 
 /* ---- split.c ---- */
-/* split_follow_map - begin the pending split, if this partition replica is its parent on its seed.
- */
+/* split_follow_map - begin the pending split, if this is its source replica. */
 void split_follow_map(struct part_replica *part_replica);
 /* split_serve_feed - on the child. */
 int split_serve_feed(struct replica *replica, struct bytes request, struct wire_writer *reply,

@@ -12,8 +12,7 @@
  *
  * A scheme turns a key into a position, and a partition owns the positions from its start up to the
  * next partition's. Partitions below home_count are the Raft groups of the root, the cluster that
- * also stores the map. Every other partition is a partition replica: a Raft cluster with members of
- * its own.
+ * also stores the map. Every other partition is a Raft cluster with members of its own.
  */
 
 #define PARTITION_HOLDERS_MAX REPLICA_NODES_MAX
@@ -72,10 +71,10 @@ struct partition_node {
 /* At most one split is in progress. */
 struct partition_split {
     bool pending;
-    bool begun; /* the seed has claimed it; a seed that finds this set has lost its progress */
+    bool begun; /* claimed by the source replica, which aborts if it finds this set */
     uint32_t parent;
-    struct partition
-        child; /* its first holder, the seed, also holds the parent and does the work */
+    /* Its first holder also has the source replica of the parent, and performs the split. */
+    struct partition child;
 };
 
 struct partition_map {

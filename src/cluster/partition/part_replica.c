@@ -3,14 +3,15 @@
  * The life of a partition replica on one node: opened when the map lists it, and closed when it no
  * longer does. retire.c then decides what becomes of its directory.
  *
- * A new directory only ever joins. The founder of a partition replica is the copy that a split
- * makes, or the replica that an operator has chosen for a recovery.
+ * Invariant: an empty directory joins its partition's Raft cluster, and never founds a second one.
+ * Only the copy that a split makes, or the replica chosen for a recovery, founds a cluster.
  */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/crc32c.h"
+#include "base/sometimes.h"
 #include "cluster/partition/internal.h"
 #include "core/backoff.h"
 #include "core/housekeeping.h"
@@ -31,13 +32,14 @@
 #define RECOVER_RETRY_NS (2 * PARTITION_SECOND)
 #define ROOM_RETRY_NS (500 * PARTITION_MS)
 #define QUIESCE_TIMEOUTS 2u
-/* A node has many shards, and each preallocates segments. */
+/* Segments are kept small, because every shard of a node preallocates its own. */
 #define SEGMENT_BYTES_MAX (UINT64_C(32) << 20)
 #define SEGMENT_SHARES_MAX 4u
 #define REPLAY_BYTES_MAX (UINT64_C(32) << 20)
 #define REPLAY_BYTES_PER_SECOND_MAX (UINT64_C(10) << 20)
 
-/* Member lists need distinct addresses, and the real ones may change. */
+/* The address is a placeholder. Member lists need distinct addresses, but the real ones are in the
+ * map and may change. */
 struct replica_peer
 part_replica_peer(uint32_t node)
 {
@@ -139,7 +141,8 @@ open_replica(struct part_replica *part_replica, const struct partition *partitio
     options.cluster_name = name;
     options.data_dir = part_replica->dir;
     options.join = !(is_founder && partition->recovering);
-    /* A replica that has once joined believes that others have its data. The map knows better. */
+    /* Log repair drops corrupt entries and fetches them from peers. Forbid it if the map shows no
+     * other voter. */
     options.refuse_damaged |= !partition_has_other_voters(partition, part_replica->shard->node);
     options.no_metrics = true;
     options.is_partition = true;
@@ -191,18 +194,18 @@ try_to_open(struct part_replica *part_replica, char out_why[512])
     const struct partition *partition = part_replica_partition(part_replica, map);
     if (!partition || skein_cancelled() || awaits_recovery(part_replica))
         return 0;
-    bool is_seed =
+    bool is_split_source =
         partition == &map->split.child && partition->holders[0].node == part_replica->shard->node;
-    if (found == -ENOENT && (is_seed || !is_wanted(part_replica)))
+    if (found == -ENOENT && (is_split_source || !is_wanted(part_replica)))
         return 0;
     if (found < 0 && found != -ENOENT && found != -SKEIN_ECORRUPT)
         return found;
     bool is_founder = partition->recovering || (found == 0 && identity.state == BOOTSTRAP_MEMBER);
     int rc = open_replica(part_replica, partition, is_founder, out_why);
-    return rc == -SKEIN_ECORRUPT ? part_replica_dir_quarantine(part_replica, out_why) : rc;
+    return rc == -SKEIN_ECORRUPT ? part_replica_dir_quarantine_corrupt(part_replica, out_why) : rc;
 }
 
-/* The partition replica stays listed until the node stops, so that it is not started again. */
+/* Fails the node. The fiber sleeps until the node stops, so that the replica is not restarted. */
 static void
 give_up(struct part_replica *part_replica, int code, const char *why)
 {
@@ -237,8 +240,8 @@ stop_replica(struct part_replica *part_replica)
     skein_shield(false);
 }
 
-/* Draining is how an operator gets room, so a full disk must not end the node here. **Returns**
- * false if the node stops. */
+/* Waits for disk space. The node must keep running, because an operator frees space by draining it.
+ * **Returns** false if the node is stopping. */
 static bool
 await_room(struct part_replica *part_replica, const char *why)
 {
@@ -257,8 +260,10 @@ remove_dir(void *part_replica)
     part_replica_dir_remove(((struct part_replica *)part_replica)->dir);
 }
 
-/* A closed directory is complete by itself, so that it can be recovered, quarantined or deleted.
- * Only a node that stops leaves its replicas in the shard's log. **Returns** whether it is. */
+/* Closes the replica and exports its entries from the shard's log, so that the directory is
+ * self-contained and can be recovered, quarantined or deleted. A stopping node skips the export,
+ * and after a crash shard_logs_open repeats it. **Returns** whether the replica has left the
+ * log. */
 static bool
 close_replica(struct part_replica *part_replica)
 {
@@ -274,6 +279,7 @@ close_replica(struct part_replica *part_replica)
     snprintf(log, sizeof log, "%.4000s/wal", part_replica->dir);
     int rc;
     while (disk_is_full(rc = wal_shared_export(shard->part_replica_options.log, log, why))) {
+        sometimes("move.export_on_full_disk");
         bool is_spare = partition_map_find(shard->map, part_replica->id)
                             ? retire_may_delete(part_replica)
                             : part_replica->is_unfenced;
@@ -298,8 +304,8 @@ has_outdated_peers(const struct part_replica *part_replica)
                holders_checksum(part_replica_partition(part_replica, part_replica->shard->map));
 }
 
-/* A new replica also replays the log since the last checkpoint. In one burst, that would stall the
- * syncs of the other partitions on its disk. */
+/* Limits the rate at which a new replica receives the checkpoint and the log after it. A burst
+ * would stall the syncs of the other partitions on its disk. */
 static void
 follow_rate(struct part_replica *part_replica)
 {
@@ -319,8 +325,8 @@ follow_rate(struct part_replica *part_replica)
     replica_pace(part_replica->replica, pace);
 }
 
-/* A replica that has missed a move knows neither the new voter nor, it may be, any other that could
- * introduce the two. */
+/* Tells the replica about the holders in the map. If it was offline during a move, it may know none
+ * of the current members, and would reject their messages. */
 static void
 introduce_holders(struct part_replica *part_replica)
 {
@@ -343,8 +349,8 @@ recover(struct part_replica *part_replica)
     struct partition_map *map = NULL;
     if (!close_replica(part_replica))
         return;
-    /* A stale map may show a recovery that has long ended, and a second would fork the partition.
-     */
+    /* Read the current map first. A stale map may show a recovery that has ended, and repeating
+     * that recovery would fork the partition. */
     int rc = is_wanted(part_replica)
                  ? partition_read_map(shard, skein_deadline_in(RECOVER_RETRY_NS), &map)
                  : -SKEIN_EAGAIN;
@@ -371,8 +377,7 @@ is_settled(const struct part_replica *part_replica, bool busy)
             fence_generation(part_replica->replica) >= partition->generation);
 }
 
-/* **Returns** 0 when the partition replica is no longer listed or is cancelled, or else its
- * failure. */
+/* **Returns** 0 when the replica is unlisted or its fiber is cancelled, or else its failure. */
 static int
 run(struct part_replica *part_replica, char out_why[512])
 {
@@ -386,7 +391,7 @@ run(struct part_replica *part_replica, char out_why[512])
         int rc = part_replica->replica ? 0 : try_to_open(part_replica, out_why);
         if (rc == 0 && part_replica->replica && !part_replica->is_home)
             rc = replica_failure(part_replica->replica, out_why);
-        /* A replica that has not opened, or not joined, has left nothing half done. */
+        /* A replica that has not opened or joined has no data, so it can simply start again. */
         if (disk_is_full(rc) &&
             (!part_replica->replica ||
              part_replica_dir_content(shard->host, part_replica->dir, &(uint64_t){0}) ==
@@ -400,6 +405,8 @@ run(struct part_replica *part_replica, char out_why[512])
         /* A removed replica is reopened while it is listed. A member that has crashed may have
          * forgotten the removal, and needs its vote. */
         if (part_replica->replica && (rc == -SKEIN_EREMOVED || has_outdated_peers(part_replica))) {
+            sometimes_if(rc == -SKEIN_EREMOVED, "move.removed_replica_reopened");
+            sometimes_if(rc == 0, "move.joiner_had_outdated_peers");
             (void)close_replica(part_replica);
             continue;
         }

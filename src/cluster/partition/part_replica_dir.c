@@ -1,11 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The directories of partition replicas: naming, removing, quarantining and recovering them. */
+/*
+ * The directories of partition replicas, named partitions/ID-EPOCH after the partition and the map
+ * epoch that added the holder. A suffix gives the state:
+ *
+ *   (none)        in use, or waiting for retire.c
+ *   .copy         the temporary checkpoint file of a split
+ *   .gone         being deleted
+ *   .quarantined  may have writes that no other replica has; only an operator deletes it
+ *   .damaged      corrupt, and replaced from other nodes
+ *
+ * A directory changes its state by one rename, so a crash leaves it in the old state or the new
+ * one. part_replicas_sweep deletes *.copy and *.gone at the next start.
+ */
 #include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/sometimes.h"
 #include "cluster/partition/internal.h"
 #include "disk/checkpoint/checkpoint.h"
 #include "disk/explain.h"
@@ -27,7 +40,8 @@ partition_replica_dir(const char *data_dir, uint32_t id, uint32_t since)
     return dir;
 }
 
-/* Renamed first, because a stale map could otherwise reopen the remains after a crash. */
+/* Renames the directory first. Otherwise a node that crashes and restarts with a stale map could
+ * open a half-deleted replica. */
 void
 part_replica_dir_remove(const char *dir)
 {
@@ -76,7 +90,7 @@ part_replica_dirs_of(const struct partition_host *host, const struct skein_names
     }
 }
 
-/* Keeps only the errors that say nothing about the files. */
+/* **Returns** @rc if it is a cancellation or a lack of memory or file descriptors, else 0. */
 static int
 shortage_of(int rc)
 {
@@ -138,10 +152,8 @@ note_position(struct replica_report *replica_report, uint64_t term, uint64_t ind
     replica_report->last_index = index;
 }
 
-/* How far a closed directory has come. It takes no lock, so its partition replica may open it
- * meanwhile.
- * **Returns** 0, also for damaged files, or the shortage that may have left @replica_report too
- * low. */
+/* Reads the last index and term of a closed directory. It takes no lock, so the replica may open
+ * meanwhile. **Returns** 0, even for corrupt files, or the shortage that cut the reading short. */
 static int
 read_position(const struct partition_host *host, const char *dir,
               struct replica_report *replica_report)
@@ -212,32 +224,33 @@ part_replica_dirs_describe(struct partition_host *host, uint32_t partition,
         struct replica_report *replica_report =
             replica_reports_add(found, dir->id, host->options.replica.node);
         replica_report->since = dir->since;
-        replica_report->state = dir->kind == PART_REPLICA_DIR_QUARANTINED
-                                    ? REPLICA_REPORT_QUARANTINED
-                                : part_replica_dir_is_unlisted(host, host->shards[0]->map, dir)
-                                    ? REPLICA_REPORT_UNLISTED
-                                    : REPLICA_REPORT_CLOSED;
+        if (dir->kind == PART_REPLICA_DIR_QUARANTINED)
+            replica_report->state = REPLICA_REPORT_QUARANTINED;
+        else if (part_replica_dir_is_unlisted(host, host->shards[0]->map, dir))
+            replica_report->state = REPLICA_REPORT_UNLISTED;
+        else
+            replica_report->state = REPLICA_REPORT_CLOSED;
         if (partition != REPLICA_REPORTS_ALL)
             rc = read_position(host, dir->path, replica_report);
     }
     part_replica_dirs_deinit(&dirs);
-    /* No recovery is decided from a report on all partitions, and its open replicas are right. */
+    /* A report on all partitions may omit closed directories, because no recovery relies on it. */
     return partition == REPLICA_REPORTS_ALL ? 0 : rc;
 }
 
 void
-part_replica_dir_set_aside(const struct partition_host *host, uint32_t id, const char *dir,
-                           const char *why)
+part_replica_dir_quarantine(const struct partition_host *host, uint32_t id, const char *dir,
+                            const char *why)
 {
-    char aside[PATH_BYTES], quoted[600];
-    snprintf(aside, sizeof aside, "%.4000s" QUARANTINED, dir);
-    int rc = skein_file_rename(dir, aside);
+    char renamed[PATH_BYTES], quoted[600];
+    snprintf(renamed, sizeof renamed, "%.4000s" QUARANTINED, dir);
+    int rc = skein_file_rename(dir, renamed);
     if (rc == 0)
         rc = skein_file_sync_directory(host->data_dir);
     obs_log(OBS_WARN, "partition", rc == 0 ? "replica quarantined" : "cannot quarantine a replica",
             "node=%u partition=%u dir=%s why=\"%s\" fix=\"delete it when no key is missed\"",
-            host->options.replica.node, id, obs_quote(quoted, sizeof quoted, aside, strlen(aside)),
-            why);
+            host->options.replica.node, id,
+            obs_quote(quoted, sizeof quoted, renamed, strlen(renamed)), why);
 }
 
 void
@@ -248,6 +261,8 @@ part_replicas_sweep(struct partition_host *host, struct partition_map *map)
     (void)part_replica_dirs_list(host, &dirs);
     for (size_t i = 0; i < dirs.count; i++) {
         const struct part_replica_dir *dir = &dirs.list[i];
+        sometimes_if(dir->kind == PART_REPLICA_DIR_COPY, "split.copy_left_by_crash");
+        sometimes_if(dir->kind == PART_REPLICA_DIR_GONE, "move.deletion_interrupted");
         if (dir->kind == PART_REPLICA_DIR_COPY)
             (void)!skein_file_unlink(dir->path, 0);
         else if (dir->kind == PART_REPLICA_DIR_GONE)
@@ -259,7 +274,7 @@ part_replicas_sweep(struct partition_host *host, struct partition_map *map)
         if (content == PART_REPLICA_NOTHING)
             part_replica_dir_remove(dir->path);
         else if (content == PART_REPLICA_DATA)
-            part_replica_dir_set_aside(host, dir->id, dir->path, "the map has no such partition");
+            part_replica_dir_quarantine(host, dir->id, dir->path, "the map has no such partition");
     }
     part_replica_dirs_deinit(&dirs);
 }
@@ -279,10 +294,9 @@ rescue(const struct part_replica *part_replica, bool confirmed, struct rescue_re
                                 : rescue_run(&options, out_report, why);
 }
 
-/*
- * A copy takes no writes of its own before it has the fence. With the fence it may have served: a
- * root that was recovered from an outdated member aborts a split whose commit it has missed.
- */
+/* A child without the fence has accepted no writes, and is deleted. A child with the fence is
+ * quarantined, because it may have served: a root that was recovered from an outdated member can
+ * abort a split that had already committed. */
 void
 part_replica_dir_drop_copy(struct part_replica *part_replica)
 {
@@ -291,42 +305,44 @@ part_replica_dir_drop_copy(struct part_replica *part_replica)
     int rc = part_replica->is_unfenced ? 0 : rescue(part_replica, false, &report, why);
     if (rc == -SKEIN_ENOTFOUND || (rc == 0 && report.generation < part_replica->fence_generation))
         part_replica_dir_remove(part_replica->dir);
-    else if (rc != -SKEIN_EBUSY && !skein_cancelled()) /* a seed that still copies removes it */
-        part_replica_dir_set_aside(part_replica->shard->host, part_replica->id, part_replica->dir,
-                                   "its split was aborted in the last step");
+    else if (rc != -SKEIN_EBUSY && !skein_cancelled()) /* if busy, split.c removes it */
+        part_replica_dir_quarantine(part_replica->shard->host, part_replica->id, part_replica->dir,
+                                    "its split was aborted in the last step");
     rescue_report_deinit(&report);
 }
 
 int
-part_replica_dir_quarantine(struct part_replica *part_replica, char why[512])
+part_replica_dir_quarantine_corrupt(struct part_replica *part_replica, char why[512])
 {
     const struct partition_host *host = part_replica->shard->host;
-    char aside[PATH_BYTES], quoted[600];
+    char renamed[PATH_BYTES], quoted[600];
     struct skein_stat stat;
-    snprintf(aside, sizeof aside, "%.4000s.damaged", part_replica->dir);
+    snprintf(renamed, sizeof renamed, "%.4000s.damaged", part_replica->dir);
     obs_quote(quoted, sizeof quoted, why, strlen(why));
     const struct partition *partition =
         part_replica_partition(part_replica, part_replica->shard->map);
-    const char *fix =
-        partition && !partition_has_other_voters(partition, part_replica->shard->node)
-            ? "no other node has it; put missing files back, or give up its keys: move the "
-              "directory away and recover it"
-        : host->options.replica.refuse_damaged ? "move the directory away to get a new copy"
-        : skein_file_stat(aside, &stat) == 0
-            ? "it was corrupt before; check the disk, and remove the copy named *.damaged"
-            : NULL;
+    const char *fix = NULL;
+    if (partition && !partition_has_other_voters(partition, part_replica->shard->node))
+        fix = "no other node has it; put missing files back, or give up its keys: move the "
+              "directory away and recover it";
+    else if (host->options.replica.refuse_damaged)
+        fix = "move the directory away to get a new copy";
+    else if (skein_file_stat(renamed, &stat) == 0)
+        fix = "it was corrupt before; check the disk, and remove the copy named *.damaged";
     if (fix) {
         snprintf(why, 512, "%.150s: partition %u is corrupt (%.200s); %s", part_replica->dir,
                  part_replica->id, quoted, fix);
         return -SKEIN_ECORRUPT;
     }
+    sometimes("partition.corrupt_replica_replaced");
     obs_log(OBS_ERROR, "partition", "corrupt replica quarantined; the others will replace it",
             "node=%u partition=%u why=%s", part_replica->shard->node, part_replica->id, quoted);
-    int rc = skein_file_rename(part_replica->dir, aside);
+    int rc = skein_file_rename(part_replica->dir, renamed);
     return rc < 0 ? rc : skein_file_sync_directory(host->data_dir);
 }
 
-/* The choice is that of replica_reports_best, by which the operator has chosen this node. */
+/* If the replica's own directory is empty, renames the best unlisted or quarantined directory into
+ * its place. The ranking is that of replica_reports_best, which chose this node. */
 static int
 adopt_unlisted(struct part_replica *part_replica)
 {
@@ -350,12 +366,13 @@ adopt_unlisted(struct part_replica *part_replica)
         }
     }
     path = rc == 0 ? path : NULL;
+    sometimes_if(path != NULL, "partition.recovered_from_unlisted");
     if (path &&
         part_replica_dir_content(host, part_replica->dir, &own.lineage) == PART_REPLICA_NOTHING)
         part_replica_dir_remove(part_replica->dir);
     else if (path)
-        part_replica_dir_set_aside(host, part_replica->id, part_replica->dir,
-                                   "no entry of it can be read");
+        part_replica_dir_quarantine(host, part_replica->id, part_replica->dir,
+                                    "no entry of it can be read");
     if (path && (rc = skein_file_rename(path, part_replica->dir)) == 0)
         rc = skein_file_sync_directory(host->data_dir);
     part_replica_dirs_deinit(&dirs);
@@ -372,7 +389,8 @@ part_replica_dir_recover(struct part_replica *part_replica)
                  : adopt_unlisted(part_replica);
     if (rc < 0)
         (void)disk_explain(rc, "cannot choose among the copies of", part_replica->dir, why);
-    /* On a full disk, the adopted directory may have left its log in the shard's. */
+    /* If the disk was full when the directory was closed, its entries are still in the shard's
+     * log. */
     snprintf(log, sizeof log, "%.4000s/wal", part_replica->dir);
     if (rc == 0)
         rc = wal_shared_export(part_replica->shard->part_replica_options.log, log, why);

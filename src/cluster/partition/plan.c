@@ -382,7 +382,7 @@ repair(const struct planner *p, struct partition *partition, uint8_t role)
 
 /* A node that has the parent's data, is up, and if possible may keep the child. */
 static int
-choose_seed(const struct planner *p, struct partition *parent)
+choose_source(const struct planner *p, struct partition *parent)
 {
     int best = -1;
     for (uint32_t i = 0; i < p->map->node_count; i++) {
@@ -417,12 +417,12 @@ find_middle(const struct skein_partition_range *range, struct partition_bound *o
 static uint16_t
 choose_lane(const struct planner *p, const struct partition *child)
 {
-    uint32_t seed = place_of(p, child->holders[0].node), best = 0, best_cost = UINT32_MAX;
+    uint32_t source = place_of(p, child->holders[0].node), best = 0, best_cost = UINT32_MAX;
     bool used[LANE_COUNT] = {false};
     for (uint32_t i = 0; i < p->map->count; i++)
         used[partition_at(p->map, i)->lane % LANE_COUNT] |= p->map->partitions[i].holder_count > 0;
     for (uint32_t lane = 0; lane < LANE_COUNT; lane++) {
-        uint32_t cost = p->shards[seed][shard_of(p, seed, lane)].led;
+        uint32_t cost = p->shards[source][shard_of(p, source, lane)].led;
         for (uint32_t i = 0; i < child->holder_count; i++)
             cost += SKEIN_PARTITION_COUNT_MAX *
                     (uint32_t)held_beside(p, place_of(p, child->holders[i].node), lane);
@@ -440,14 +440,14 @@ begin_split(const struct planner *p, struct partition *parent, const struct part
     struct partition_map *map = p->map;
     struct partition child = {.id = map->next_id, .generation = parent->generation, .start = *at};
     bool whole = partition_bound_compare(at, &parent->start) == 0;
-    int seed = choose_seed(p, parent), place;
+    int source = choose_source(p, parent), place;
     if (partition_map_owner(map, at) != parent || (whole && !partition_is_home(map, parent)))
         return "that is not a point inside this partition";
     if (!whole && partition_map_owning_count(map) >= map->count_max)
         return "the cluster has as many partitions as it can have";
-    if (seed < 0 || !has_majority(p, parent))
+    if (source < 0 || !has_majority(p, parent))
         return "too few of the nodes that have this partition are up";
-    add_holder(map, &child, map->nodes[seed].peer.node, PARTITION_VOTER);
+    add_holder(map, &child, map->nodes[source].peer.node, PARTITION_VOTER);
     while (child.holder_count < p->wanted[PARTITION_VOTER] &&
            (place = best_node(p, &child, PARTITION_VOTER, 0)) >= 0)
         add_holder(map, &child, map->nodes[place].peer.node, PARTITION_VOTER);
@@ -723,7 +723,7 @@ plan(struct planner *p)
         /* A split whose nodes fail is begun again elsewhere; meanwhile its parent may be fenced. */
         for (uint32_t i = 0; i < map->split.child.holder_count; i++) {
             uint32_t place = place_of(p, map->split.child.holders[i].node);
-            /* The seed may be draining: that is how the root's keys leave it. */
+            /* The source may be draining: that is how the root's keys leave it. */
             uint8_t barred = PARTITION_NODE_GONE | (i > 0 ? PARTITION_NODE_DRAINING : 0);
             if (!is_up(p, place) || (map->nodes[place].flags & barred)) {
                 partition_map_abort_split(map);

@@ -30,7 +30,7 @@ replica_reports_add(struct replica_reports *replica_reports, uint32_t partition,
     return &replica_reports->list[replica_reports->count++];
 }
 
-/* ---- gathering ---- */
+/* ---- collecting ---- */
 
 struct inquiry {
     struct partition_shard *shard;
@@ -237,7 +237,7 @@ partition_from(const struct replica_reports *all, size_t first)
     return (struct replica_reports){all->list + first, end - first};
 }
 
-/* The reports are not of one instant, so a current replica has no lag by definition. */
+/* The reports are taken at different times, so a current replica counts as having no lag. */
 static void
 measure_lag(const struct replica_reports *replicas)
 {
@@ -260,8 +260,8 @@ measure_lag(const struct replica_reports *replicas)
 }
 
 static void
-gather(struct partition_shard *shard, struct partition_map *map, uint32_t partition, bool asks_all,
-       struct replica_reports *out)
+collect(struct partition_shard *shard, struct partition_map *map, uint32_t partition, bool asks_all,
+        struct replica_reports *out)
 {
     const struct replica *root = shard->host->options.root;
     struct inquiry *inquiry = mem_zalloc(sizeof *inquiry);
@@ -313,14 +313,14 @@ void
 replica_reports_collect(struct partition_shard *shard, struct partition_map *map,
                         uint32_t partition, struct replica_reports *out)
 {
-    gather(shard, map, partition, true, out);
+    collect(shard, map, partition, true, out);
 }
 
 void
 replica_reports_of_holders(struct partition_shard *shard, struct partition_map *map,
                            uint32_t partition, struct replica_reports *out)
 {
-    gather(shard, map, partition, false, out);
+    collect(shard, map, partition, false, out);
 }
 
 /* ---- decisions ---- */

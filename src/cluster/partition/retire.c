@@ -6,7 +6,11 @@
  *
  *   they continue its Raft cluster    deleted, since they have all that it had committed
  *   they were recovered from another  quarantined, since it may have writes that they lack
+ *
+ * No verdict is stored. After a crash, the directory is found and judged again.
  */
+#include "base/assert.h"
+#include "base/sometimes.h"
 #include "cluster/partition/internal.h"
 #include "core/backoff.h"
 #include "obs/log.h"
@@ -14,8 +18,9 @@
 #define RETRY_NS_MIN (100 * PARTITION_MS)
 #define RETRY_NS_MAX (5 * PARTITION_SECOND)
 
-enum verdict { VERDICT_NONE, VERDICT_STAYS, VERDICT_SUCCEEDED, VERDICT_DIVERGED };
+enum verdict { VERDICT_RETRY, VERDICT_KEEP, VERDICT_DELETE, VERDICT_QUARANTINE };
 
+/* @lineage identifies the Raft cluster of the directory. A recovery starts a new lineage. */
 static enum verdict
 ask_successors(struct partition_shard *shard, struct partition_map *map,
                struct partition *partition, uint64_t lineage)
@@ -29,19 +34,29 @@ ask_successors(struct partition_shard *shard, struct partition_map *map,
             partition_holder(partition, one->node)->role != PARTITION_VOTER)
             continue;
         voter_count++;
-        if (one->state == REPLICA_REPORT_CURRENT && !one->is_older)
-            *(one->lineage == lineage ? &same_count : &other_count) += 1;
+        if (one->state != REPLICA_REPORT_CURRENT || one->is_older)
+            continue;
+        if (one->lineage == lineage)
+            same_count++;
+        else
+            other_count++;
     }
     replica_reports_deinit(&replica_reports);
-    return 2 * same_count > voter_count    ? VERDICT_SUCCEEDED
-           : 2 * other_count > voter_count ? VERDICT_DIVERGED
-                                           : VERDICT_NONE;
+    skein_assert(same_count + other_count <= voter_count);
+    if (2 * same_count > voter_count)
+        return VERDICT_DELETE;
+    if (2 * other_count > voter_count) {
+        sometimes("move.old_replica_diverged");
+        return VERDICT_QUARANTINE;
+    }
+    sometimes("move.old_replica_kept_without_proof");
+    return VERDICT_RETRY;
 }
 
 struct usage {
     struct partition_host *host;
     const struct part_replica_dir *dir;
-    const struct part_replica *asking; /* has closed it; may be NULL */
+    const struct part_replica *asking; /* has closed the directory, so it is no user; may be NULL */
     uint32_t epoch;
     bool is_used;
 };
@@ -61,33 +76,33 @@ look_for_user(void *arg)
     return 0;
 }
 
-/* **Returns** VERDICT_NONE if the directory is to be judged again. */
+/* Decides what to do with @dir. Runs on shard 0, and suspends. */
 static enum verdict
 judge(struct partition_host *host, struct partition_map *map, const struct part_replica_dir *dir,
       const struct part_replica *asking)
 {
     struct partition_shard *shard = host->shards[0];
     struct partition *partition = partition_map_find(map, dir->id);
-    /* The copy of an aborted split is judged by its partition replica, or else by
-     * part_replicas_sweep. */
+    /* part_replica_dir_drop_copy and part_replicas_sweep handle the child of an aborted split. */
     if (dir->kind != PART_REPLICA_DIR_PLAIN || !part_replica_dir_is_unlisted(host, map, dir) ||
         !partition || partition == &map->split.child || partition_is_home(map, partition))
-        return VERDICT_STAYS;
+        return VERDICT_KEEP;
     struct usage usage = {host, dir, asking, map->epoch, partition->recovering};
     partition_on_all(look_for_user, &usage);
     if (usage.is_used)
-        return VERDICT_NONE;
+        return VERDICT_RETRY;
     uint64_t lineage = 0;
     enum part_replica_content content = part_replica_dir_content(host, dir->path, &lineage);
     if (content == PART_REPLICA_FOREIGN)
-        return VERDICT_STAYS;
+        return VERDICT_KEEP;
     enum verdict verdict = content == PART_REPLICA_NOTHING
-                               ? VERDICT_SUCCEEDED
+                               ? VERDICT_DELETE
                                : ask_successors(shard, map, partition, lineage);
+    skein_assert(shard->map->epoch >= map->epoch);
     /* A recovery that has begun meanwhile may have chosen this directory. */
     if (skein_cancelled() || partition_map_find(shard->map, dir->id)->recovering)
-        return VERDICT_NONE;
-    if (verdict == VERDICT_SUCCEEDED)
+        return VERDICT_RETRY;
+    if (verdict == VERDICT_DELETE)
         obs_log(OBS_INFO, "partition", "replica removed", "node=%u partition=%u", shard->node,
                 dir->id);
     return verdict;
@@ -119,7 +134,7 @@ retire_may_delete(const struct part_replica *part_replica)
 {
     struct question question = {part_replica};
     partition_on_shard(0, judge_part_replica, &question);
-    return question.verdict == VERDICT_SUCCEEDED;
+    return question.verdict == VERDICT_DELETE;
 }
 
 static uint32_t
@@ -132,11 +147,11 @@ judge_all(struct partition_host *host)
     for (size_t i = 0; i < dirs.count && !skein_cancelled(); i++) {
         const struct part_replica_dir *dir = &dirs.list[i];
         enum verdict verdict = judge(host, map, dir, NULL);
-        left_count += verdict == VERDICT_NONE;
-        if (verdict == VERDICT_SUCCEEDED)
+        left_count += verdict == VERDICT_RETRY;
+        if (verdict == VERDICT_DELETE)
             part_replica_dir_remove(dir->path);
-        else if (verdict == VERDICT_DIVERGED)
-            part_replica_dir_set_aside(
+        else if (verdict == VERDICT_QUARANTINE)
+            part_replica_dir_quarantine(
                 host, dir->id, dir->path,
                 "the partition's replicas do not descend from it, as after a recovery");
     }

@@ -1,10 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * The logs of a node's shards at its start (docs/design/0050-one-log-for-a-shard.md). A replica
- * stays in the log that has it only if the saved map puts it on that shard. All others get a log of
- * their own before any partition replica opens, which is also how a changed number of shards is
- * followed.
- */
+/* Opening the shards' logs when a node starts (docs/design/0050-one-log-for-a-shard.md). A replica
+ * stays in a shard's log only if the saved map puts it on that shard. Every other replica is
+ * exported to a log of its own before any replica opens. This also handles a changed shard
+ * count. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -104,8 +102,8 @@ int
 shard_logs_open(struct partition_host *host, struct partition_map *map, char out_why[512])
 {
     struct opening opening = {.host = host, .map = map};
-    /* What an earlier process has renamed there must not return after the logs have forgotten it.
-     */
+    /* Make the renames of an earlier process durable. Otherwise a power failure could bring a
+     * directory back after the logs have dropped its entries. */
     int rc = skein_file_sync_directory(host->data_dir);
     if (rc == 0)
         rc = skein_file_list(host->data_dir, &opening.names);

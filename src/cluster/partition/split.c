@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A split, as its seed carries it out (docs/design/0045-partitions.md). The seed is a node that
- * holds the parent, and the first holder of the child.
+ * A split, as its source replica performs it (docs/design/0045-partitions.md). The source is the
+ * replica of the parent on the node that is the first holder of the child.
  *
  *   CLAIMING -> COPYING -> ELECTING -> CATCHING_UP -> FENCING -> DRAINING -> COMMITTING -> DONE
  *
- * A failure in any state aborts the split. The state is not stored, so a seed that has crashed
+ * A failure in any state aborts the split. The state is not stored, so a source that has crashed
  * never resumes: it finds the split claimed and aborts it, unless the planner already has. Commit
  * and abort are both a compare-and-swap of the map, so exactly one of them happens. The comment on
  * each step says what a crash in it leaves behind.
@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "cluster/partition/internal.h"
 #include "core/backoff.h"
 #include "obs/log.h"
@@ -34,7 +35,7 @@
 enum split_state {
     SPLIT_CLAIMING,    /* the map records that this process does the work */
     SPLIT_COPYING,     /* a checkpoint of the parent becomes a Raft cluster of one member */
-    SPLIT_ELECTING,    /* the child is opened, and elects the seed */
+    SPLIT_ELECTING,    /* the child is opened, and elects the source */
     SPLIT_CATCHING_UP, /* it is fed what the parent applies, and adds its other members */
     SPLIT_FENCING,     /* the parent stops serving the old map; requests wait from here on */
     SPLIT_DRAINING,    /* the child is fed the rest, up to and including the fence */
@@ -57,8 +58,8 @@ struct split {
     bool broken; /* the tail lacks an entry */
     /* Of the parent's log: the last entries before the tap, seen by it, and in the checkpoint. */
     uint64_t tap_begin_index, tapped_index, copied_index;
-    uint64_t child_term;       /* in which the seed leads the child; set by ELECTING */
-    uint32_t child_generation; /* as of its answer to the last feed */
+    uint64_t child_term;       /* in which the source leads the child; set by ELECTING */
+    uint32_t child_generation; /* from the child's reply to the last feed */
     uint64_t fenced_until_ns;  /* set by FENCING: by then the child must have the fence */
     char why[512];
 };
@@ -75,11 +76,12 @@ static void
 on_entry(struct fence_tap *tap, const struct raft_entry *entry)
 {
     struct split *split = BASE_CONTAINER_OF(tap, struct split, tap);
+    sometimes_if(entry->index != split->tapped_index + 1, "split.source_installed_snapshot");
     if (entry->index != ++split->tapped_index)
-        split->broken = give_up(split, -SKEIN_EAGAIN, "the seed has installed a snapshot");
+        split->broken = give_up(split, -SKEIN_EAGAIN, "the source has installed a snapshot");
     if (split->tail_bytes > split->shard->part_replica_options.catchup_log_bytes)
         split->broken = give_up(split, -SKEIN_ETOOBIG, "more is written than --catchup-log-bytes");
-    /* The child's members may not be able to read it. */
+    /* The child's members may be too old for the edition that this entry announces. */
     if (entry->type == RAFT_ENTRY_NORMAL && entry_is_word(entry->data))
         split->broken = give_up(split, -SKEIN_EAGAIN, "the parent has raised its edition");
     if (split->broken || entry->type != RAFT_ENTRY_NORMAL || entry->data.count == 0)
@@ -178,15 +180,18 @@ split_serve_feed(struct replica *replica, struct bytes request, struct wire_writ
     while (rc == 0 && control_figures(replica).applied_index < index)
         rc = skein_now_ns() < deadline_ns ? skein_sleep(skein_deadline_in(PARTITION_MS))
                                           : -SKEIN_ETIMEDOUT;
-    if (rc < 0 || replica_leading_term(replica) != term)
+    if (rc < 0 || replica_leading_term(replica) != term) {
+        sometimes("split.child_deposed_during_feed");
         return -SKEIN_EUNKNOWN;
+    }
     skein_assert(control_figures(replica).applied_index >= index);
     wire_put_u64(reply, term);
     wire_put_u32(reply, fence_generation(replica));
     return 0;
 }
 
-/* The first feed carries no entries, so it can be repeated until the child has elected its seed. */
+/* The first feed carries no entries, so it can be repeated until the child has elected its source.
+ */
 static int
 feed(struct split *split)
 {
@@ -230,9 +235,11 @@ feed_until(struct split *split, bool (*is_done)(const struct split *split))
         uint64_t until_ns = skein_deadline_in(backoff_since(begun_ns, PARTITION_MS, PAUSE_NS));
         if (!goes_on(split))
             return give_up(split, -SKEIN_ECANCELED, "it was called off");
-        /* A seed that is cut off from the parent's leader would keep the keys unavailable. */
-        if (split->state == SPLIT_DRAINING && skein_now_ns() >= split->fenced_until_ns)
-            return give_up(split, -SKEIN_ETIMEDOUT, "the fence has not reached the seed");
+        /* A source that is cut off from the parent's leader would keep the keys unavailable. */
+        if (split->state == SPLIT_DRAINING && skein_now_ns() >= split->fenced_until_ns) {
+            sometimes("split.fence_late");
+            return give_up(split, -SKEIN_ETIMEDOUT, "the fence has not reached the source");
+        }
         if (split->state == SPLIT_ELECTING)
             rc = skein_sleep(until_ns);
         else if (split->tail_count == 0)
@@ -272,7 +279,7 @@ stop_tapping(struct split *split)
 }
 
 /* A second copy would be another cluster under the child's number, so only one attempt is made,
- * even if the seed has lost its disk since the first. */
+ * even if the source has lost its disk since the first. */
 static int
 edit_begin(struct partition_map *map, void *arg)
 {
@@ -287,8 +294,10 @@ static int
 edit_commit(struct partition_map *map, void *arg)
 {
     const struct split *split = arg;
-    if (!is_pending(map, split->child.id))
+    if (!is_pending(map, split->child.id)) {
+        sometimes("split.decided_before_commit");
         return partition_map_find(map, split->child.id) ? 0 : -SKEIN_ECANCELED;
+    }
     /* The child has all up to the fence, and the parent takes no more writes of the old map. */
     skein_assert(has_fence(split));
     partition_map_commit_split(map);
@@ -307,22 +316,24 @@ edit_abort(struct partition_map *map, void *arg)
 
 /* ---- the steps: each returns 0 to enter the next state, or an error to abort ---- */
 
-/* A crash before the claim is stored has changed nothing, and the restarted seed begins anew. After
- * it, the seed fails here with -SKEIN_EEXIST, whichever state it had reached. */
+/* A crash before the claim is stored has changed nothing, and the restarted source begins anew.
+ * After it, the source fails here with -SKEIN_EEXIST, whichever state it had reached. */
 static int
 claim(struct split *split)
 {
     int rc = partition_update(split->shard, edit_begin, split, skein_deadline_in(STEP_NS));
-    if (rc == -SKEIN_EEXIST)
-        return give_up(split, rc, "its seed has restarted");
+    if (rc == -SKEIN_EEXIST) {
+        sometimes("split.source_restarted");
+        return give_up(split, rc, "its source has restarted");
+    }
     /* This changes nothing, but it brings the parent's log to the edition that knows fences. */
     return rc < 0
                ? rc
                : fence_raise(split->replica, split->child.generation, skein_deadline_in(STEP_NS));
 }
 
-/* A crash leaves the file *.copy, which part_replicas_sweep deletes, and perhaps a directory. That
- * gets its identity last, and the seed's partition replica opens only a directory that has one. */
+/* A crash leaves the file *.copy, which part_replicas_sweep deletes, and perhaps an incomplete
+ * directory. The identity file is written last, and the child is not opened without it. */
 static int
 copy(struct split *split)
 {
@@ -362,7 +373,7 @@ static int
 catch_up(struct split *split)
 {
     int rc = feed_until(split, has_caught_up);
-    /* What the seed itself lags behind would add to the pause. */
+    /* Catch up with the parent's leader now, because any lag would lengthen the pause. */
     if (rc == 0 && (rc = control_catch_up(split->replica, skein_deadline_in(STEP_NS))) == 0)
         rc = feed(split);
     return rc < 0 ? rc : feed_until(split, has_caught_up);
@@ -382,8 +393,9 @@ fence(struct split *split)
     return rc;
 }
 
-/* A crash leaves the parent fenced, so its keys are unavailable until the abort. If the seed stays
- * down, the planner aborts once it is silent. The parent still has every acknowledged write. */
+/* A crash leaves the parent fenced, so its keys are unavailable until the abort. If the source
+ * stays down, the planner aborts once it is silent. The parent still has every acknowledged write.
+ */
 static int
 drain(struct split *split)
 {
@@ -392,11 +404,12 @@ drain(struct split *split)
 
 /* A crash before the map is stored is as in DRAINING. A store that is still in flight races with
  * the abort, and the loser finds the split no longer pending. After the store nothing depends on
- * the seed: a majority of the child has the fence, and the leaders of both halves prune. */
+ * the source: a majority of the child has the fence, and the leaders of both halves prune. */
 static int
 commit(struct split *split)
 {
     stop_tapping(split);
+    buggify_pause("split.before_commit");
     return partition_update(split->shard, edit_commit, split, skein_deadline_in(STEP_NS));
 }
 
@@ -413,9 +426,8 @@ static const struct {
     [SPLIT_COMMITTING] = {commit, "committing", "cannot commit it"},
 };
 
-/* On the child's shard. The child's partition replica may have ended before the copy did. While it
- * runs, the directory is its own to remove, because only it can take the replica out of the shard's
- * log. */
+/* Runs on the child's shard, and removes the copy if the child's fiber has already ended. A running
+ * child removes its directory itself, because it must first leave the shard's log. */
 static int64_t
 remove_unclaimed_copy(void *arg)
 {
@@ -425,14 +437,20 @@ remove_unclaimed_copy(void *arg)
     return 0;
 }
 
-/* If a crash or a cancellation comes first, the split stays pending, and the seed's next fiber gets
- * here from CLAIMING. A child that has the fence is quarantined, not deleted (part_replica_dir.c).
+/* If a crash or a cancellation comes first, the split stays pending, and the source's next fiber
+ * gets here from CLAIMING. A child that has the fence is quarantined, not deleted
+ * (part_replica_dir.c).
  */
 static void
 abort_split(struct split *split)
 {
     struct partition_shard *shard = split->shard;
     char quoted[600];
+    sometimes_if(split->state == SPLIT_COPYING, "split.aborted_copying");
+    sometimes_if(split->state == SPLIT_CATCHING_UP, "split.aborted_catching_up");
+    sometimes_if(split->state == SPLIT_FENCING, "split.aborted_fencing");
+    sometimes_if(split->state == SPLIT_DRAINING, "split.aborted_draining");
+    sometimes_if(split->state == SPLIT_COMMITTING, "split.aborted_committing");
     stop_tapping(split);
     obs_log(OBS_WARN, "partition", "split aborted", "node=%u parent=%u child=%u state=%s why=%s",
             shard->node, split->parent->id, split->child.id, steps[split->state].name,

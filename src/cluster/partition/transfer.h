@@ -8,13 +8,13 @@
 #include "skein/fiber.h"
 
 /*
- * The contents of all partitions at one instant, for the node that assembles a backup
+ * A consistent snapshot of all partitions, for the node that assembles a backup
  * (docs/design/0010-backups.md). The partitions must be ranges of hash slots.
  *
  *   a fiber beside a replica --PARTITION_SERVE--> a temporary file on the asking node
  *   (transfer_source.c)                           (transfer_snapshot.c, transfer_fetch.c)
  *
- * The requests begin with a byte of the owner's choice, and are safe to repeat:
+ * The requests begin with the byte transfer_fetch.service, and are safe to repeat:
  *
  *   OPEN     u8 1 | u8 parts | u32 generation | u16 first slot | u16 last slot -> u32 node | u64 id
  *   READ     u8 2 | u64 id | u64 offset                       -> u8 1 at the end | bytes, if any
@@ -34,7 +34,8 @@ enum transfer_op {
 };
 
 #define TRANSFER_PIECE_BYTES ((size_t)256 << 10)
-/* These `parts` come from the root's first group, whatever it owns. All others are the owner's. */
+/* `parts` selects the content of a transfer. This value asks for the cluster-wide data in the
+ * root's first Raft group. The service that uses transfers defines all other values. */
 #define TRANSFER_ROOT 4
 
 struct transfer_request {
@@ -61,7 +62,7 @@ struct transfer_source {
     struct skein_list link;
     struct transfer_sources *sources;
     uint64_t id, asked_ns;
-    struct bytes piece; /* on offer; it begins at `offset` */
+    struct bytes piece; /* the bytes that wait for a READ; they begin at `offset` */
     uint64_t offset;
     bool is_prepared, is_wanted, is_read, finished, closed;
     int failure;
@@ -72,12 +73,12 @@ struct transfer_source_ops {
     /* These three run in turn in one fiber, which is cancelled if the replica closes. */
     /* Do whatever may take long before `capture`. It may be NULL. */
     int (*prepare)(struct transfer_source *source);
-    /* The replica has the request's generation and every acknowledged write. Writers are waiting.
-     */
+    /* Capture the state quickly, because writers are waiting. The replica has the requested
+     * generation and every acknowledged write. */
     int (*capture)(struct transfer_source *source);
     /* Give all content to transfer_offer. */
     int (*write)(struct transfer_source *source);
-    /* At any step. It must not suspend. */
+    /* Free the source's resources, whichever step it has reached. It must not suspend. */
     void (*release)(struct transfer_source *source);
 };
 
@@ -104,24 +105,24 @@ struct transfer_fetch {
     int (*tick)(struct transfer_fetch *fetch);
     char *why; /* 512 bytes; set by the failures that no retry helps against */
 
-    /* The temporary file. A partition is put at `begin`, and has `bytes`. */
+    /* The offset and length of the current partition in the temporary file. */
     uint64_t begin, bytes;
     int file;
-    struct throttle throttle;          /* on a data node, which has no replica to share one with */
-    struct transfer_snapshot *instant; /* NULL: each partition is captured when it is fetched */
+    struct throttle throttle;           /* used only if this node is no root member */
+    struct transfer_snapshot *snapshot; /* NULL: each partition is captured when it is fetched */
 };
 
 /* These suspend, and return 0 or an error. */
 
 /* transfer_fetch_open - create the temporary file. Close @fetch in either case. */
 int transfer_fetch_open(struct transfer_fetch *fetch) SKEIN_MUST_CHECK;
-/* transfer_fetch_snapshot - capture all partitions at one instant, for transfer_fetch_one. The
- * first also gets @first_parts. It succeeds without doing so if the partitions have no
- * transactions. */
+/* transfer_fetch_snapshot - capture a consistent snapshot of all partitions, which
+ * transfer_fetch_one then reads. The first partition also sends @first_parts. If the cluster is too
+ * old for transactions, it returns 0 without a snapshot. */
 int transfer_fetch_snapshot(struct transfer_fetch *fetch, uint8_t parts,
                             uint8_t first_parts) SKEIN_MUST_CHECK;
 /* transfer_fetch_one - fetch the partition that begins at @slot, through splits, moves and
- * failures. -SKEIN_EAGAIN, with `why`, means that the instant is lost and all must begin again.
+ * failures. -SKEIN_EAGAIN, with `why`, means that the snapshot is lost and all must begin again.
  * @out_next_slot: where the next one begins, or SKEIN_PARTITION_SLOT_COUNT. */
 int transfer_fetch_one(struct transfer_fetch *fetch, uint8_t parts, uint32_t slot,
                        uint32_t *out_next_slot) SKEIN_MUST_CHECK;

@@ -24,7 +24,7 @@ spool_failed(struct transfer_fetch *fetch, int rc)
                         options->replica.data_dir, fetch->why);
 }
 
-/* It has no name, so it disappears with the process. */
+/* The file is unlinked at once, so it disappears with the process. */
 int
 transfer_fetch_open(struct transfer_fetch *fetch)
 {
@@ -206,7 +206,7 @@ int
 transfer_fetch_one(struct transfer_fetch *fetch, uint8_t parts, uint32_t slot,
                    uint32_t *out_next_slot)
 {
-    if (fetch->instant && parts != TRANSFER_ROOT)
+    if (fetch->snapshot && parts != TRANSFER_ROOT)
         return transfer_snapshot_fetch_next(fetch, slot, out_next_slot);
     struct partition_shard *shard = fetch->shard;
     uint64_t patience_ns = TRANSFER_TIMEOUT_COUNT * fetch->timeout_ns;

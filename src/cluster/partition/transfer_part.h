@@ -4,7 +4,7 @@
 
 #include "cluster/partition/transfer.h"
 
-/* Between the two files of the asking node (transfer.h). */
+/* What transfer_fetch.c and transfer_snapshot.c share. */
 
 /* A partition is given up if it does not answer for this many timeouts. */
 #define TRANSFER_TIMEOUT_COUNT 3u
@@ -24,10 +24,10 @@ struct transfer_part {
 /* transfer_part_at - the partition that begins at @slot, without a source. */
 struct transfer_part transfer_part_at(const struct partition_map *map, uint8_t parts,
                                       uint32_t slot);
-/* transfer_call - **Ownership**: bytes_unref of its command. */
+/* transfer_call - build the request @op. **Ownership**: bytes_unref its command. */
 struct partition_call transfer_call(const struct transfer_fetch *fetch,
                                     const struct transfer_part *part, enum transfer_op op);
-/* transfer_take_source - from the reply to OPEN or PREPARE. */
+/* transfer_take_source - record in @part the source that a reply to OPEN or PREPARE names. */
 int transfer_take_source(struct transfer_part *part, struct bytes reply) SKEIN_MUST_CHECK;
 /* transfer_read_all - copy the source's content into the temporary file. @timeout_ns is that of
  * each call. Suspends. */
@@ -42,7 +42,7 @@ int transfer_give_up(struct transfer_fetch *fetch, const struct transfer_part *p
 /* transfer_snapshot_fetch_next - as transfer_fetch_one. */
 int transfer_snapshot_fetch_next(struct transfer_fetch *fetch, uint32_t slot,
                                  uint32_t *out_next_slot) SKEIN_MUST_CHECK;
-/* transfer_snapshot_close - release the sources of fetch->instant, if there is one. */
+/* transfer_snapshot_close - release the sources of fetch->snapshot, if there is one. */
 void transfer_snapshot_close(struct transfer_fetch *fetch);
 
 #endif

@@ -1,5 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The sending side of a transfer. A fiber writes the content, one piece ahead of the reader. */
+/* The sending side of a transfer. One fiber for each source prepares it, waits for CAPTURE,
+ * captures the state, and writes it one piece ahead of the reader. A source exists only in memory:
+ * after a crash, requests for it get -SKEIN_ENOTFOUND, and the asking node uses a spare or starts
+ * again. */
+#include "base/assert.h"
 #include "base/mem.h"
 #include "cluster/partition/transfer.h"
 #include "replica/control.h"
@@ -7,7 +11,7 @@
 #include "replica/snapshot/backup.h"
 #include "skein/shard.h"
 
-/* Of one replica. */
+/* The limit on concurrent transfers from one replica. */
 #define SOURCE_COUNT_MAX 32u
 /* A READ that finds nothing new is answered after this long, which shows that the node is up. */
 #define READ_WAIT_NS UINT64_C(500000000)
@@ -38,6 +42,7 @@ int
 transfer_offer(struct transfer_source *source, const void *data, size_t count)
 {
     int rc = 0;
+    skein_assert(source->piece.count == 0 && !source->finished);
     for (size_t at = 0; at < count && rc == 0; at += TRANSFER_PIECE_BYTES) {
         size_t bytes = count - at < TRANSFER_PIECE_BYTES ? count - at : TRANSFER_PIECE_BYTES;
         rc = replica_backup_pause(source->replica, bytes);
@@ -83,7 +88,8 @@ produce(struct transfer_source *source)
         return rc;
     source->is_captured = true;
     skein_wake_all(&source->sources->changed);
-    /* A view costs nothing until its turn comes, and a spare's never does. */
+    /* A source without `prepare` captures a view in memory. Encode it only after the first READ,
+     * because a spare is usually never read. */
     while (rc == 0 && !ops->prepare && !source->is_read)
         rc = await_reader(source);
     return rc < 0 ? rc : ops->write(source);
@@ -190,7 +196,8 @@ read_piece(struct transfer_source *source, uint64_t offset, struct wire_writer *
     return source->failure == -SKEIN_ECANCELED ? -SKEIN_ENOTFOUND : source->failure;
 }
 
-/* The asking node sends no CLOSE after a failure, and its next attempts need the source's place. */
+/* Also closes the source. The asking node sends no CLOSE after a failure, and its retries would
+ * reach SOURCE_COUNT_MAX. */
 static int
 report_failure(struct transfer_source *source)
 {
@@ -201,7 +208,7 @@ report_failure(struct transfer_source *source)
     return is_gone ? -SKEIN_ENOTFOUND : rc;
 }
 
-/* One look at the source of a request. **Returns** -SKEIN_EAGAIN to wait for a change. */
+/* Tries once to answer a request. **Returns** -SKEIN_EAGAIN if the source is not ready yet. */
 static int
 step(struct transfer_source *source, uint8_t op, uint64_t offset, struct wire_writer *reply)
 {
@@ -242,7 +249,7 @@ transfer_serve(struct transfer_sources *sources, struct partition_shard *shard, 
         return rc;
     uint64_t until_ns = skein_deadline_in(READ_WAIT_NS);
     while (rc == 0) {
-        /* It may have ended during the wait. */
+        /* Look the source up each time, because it may have ended during the wait. */
         struct transfer_source *source = find_source(sources, source_id);
         rc = source ? step(source, op, offset, reply) : -SKEIN_ENOTFOUND;
         if (rc != -SKEIN_EAGAIN)
