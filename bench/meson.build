@@ -49,7 +49,7 @@ if have_msg
   endforeach
 endif
 executable('bench_http_bare', 'http_bare.c', build_by_default: false)
-executable('bench_gossip', 'gossip.c', gossip_net, dependencies: [gossip, cc.find_library('m')],
+executable('bench_gossip', 'gossip.c', dependencies: [gossip_net, gossip, cc.find_library('m')],
   build_by_default: false)
 if have_redis
   executable('bench_db', 'db.c', dependencies: db, build_by_default: false)

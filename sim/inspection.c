@@ -1,20 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What is asked of a cluster after its faults: the dialogue of inspection.txt, and tidy disks. */
+/* What is asked of a cluster after its faults: the transcript of inspection.txt, and tidy disks. */
 #include "sim/inspection.h"
 
 #include <string.h>
 
 #include "replica/white_box.h"
-#include "sim/dialogue/dialogue.h"
+#include "sim/transcript/transcript.h"
 
 #define INSPECTION_NS (300 * SIM_SECOND)
 
 extern const char sim_inspection_text[];
 
 static int
-inspector_main(void *dialogue)
+inspector_main(void *transcript)
 {
-    return !dialogue_run(dialogue);
+    return !transcript_run(transcript);
 }
 
 /* A member that serves and holds data, or NULL. */
@@ -38,7 +38,7 @@ draw_member(struct sim_cluster *cluster)
 }
 
 void
-sim_inspect(struct sim_cluster *cluster, FILE *transcript)
+sim_inspect(struct sim_cluster *cluster, FILE *output)
 {
     struct sim_world *world = &cluster->world;
     const struct sim_node *member = draw_member(cluster);
@@ -48,11 +48,11 @@ sim_inspect(struct sim_cluster *cluster, FILE *transcript)
     /* In place of the first line, which is a comment. */
     snprintf(text, bytes, "let member %u%s", member->host->number,
              strchr(sim_inspection_text, '\n'));
-    struct dialogue dialogue = {
-        .name = "sim/inspection.txt", .text = text, .world = world, .transcript = transcript};
+    struct transcript transcript = {
+        .name = "sim/inspection.txt", .text = text, .world = world, .output = output};
     struct sim_host *host = sim_host_add(world, NULL);
     host->main_fn = inspector_main;
-    host->main_arg = &dialogue;
+    host->main_arg = &transcript;
     sim_host_start(host);
     for (uint64_t end_ns = world->now_ns + INSPECTION_NS;
          host->state == SIM_HOST_UP && cluster->verdict == SIM_PASSED && world->now_ns < end_ns &&
@@ -60,11 +60,11 @@ sim_inspect(struct sim_cluster *cluster, FILE *transcript)
         continue;
     if (host->state == SIM_HOST_UP) {
         sim_host_crash(host, false);
-        dialogue_fail(&dialogue, "the inspection does not end");
+        transcript_fail(&transcript, "the inspection does not end");
     }
-    if (dialogue.why[0])
+    if (transcript.why[0])
         sim_violation(cluster, SIM_LIVENESS, "after all was healed, at node %u, %.700s",
-                      member->host->number, dialogue.why);
+                      member->host->number, transcript.why);
     mem_free(text);
 }
 
@@ -78,7 +78,7 @@ sim_inspect_disks(struct sim_cluster *cluster)
         wire_put_u8(&files, 0);
         /* That of index 0 is the spare, which the next checkpoint overwrites. */
         if (node->stop_asked &&
-            dialogue_match(NULL, "-%p.skc.tmp ", (const char *)files.data, true))
+            transcript_match(NULL, "-%p.skc.tmp ", (const char *)files.data, true))
             sim_violation(
                 cluster, SIM_SAFETY,
                 "node %u has ended in order, but leaves an unfinished checkpoint in %.600s",

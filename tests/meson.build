@@ -35,6 +35,7 @@ if build_tests
   endif
   subdir('packaging')
   subdir('shapes')
+  subdir('scenario')
   subdir('telemetry')
   subdir('websocket')
   subdir('admin')

@@ -21,10 +21,20 @@ def sources(folder: str) -> list[str]:
     return sorted(str(p.relative_to(ROOT)) for p in paths if not p.name.endswith("_test.c"))
 
 
+def scenarios() -> list[str]:
+    """The command of each scenario test, with the names that tests/scenario/meson.build gives."""
+    paths = [line.split()[0] for line in lines_of("../tests/scenario/TESTS")]
+    return [f"tests/scenario/transcript_test {shlex.quote(str(ROOT / 'tests/scenario' / path))} SEED"
+            if path.endswith(".txt")
+            else f"tests/scenario/{path.removeprefix('src/').removesuffix('.c').replace('/', '_')} SEED"
+            for path in paths]
+
+
 def kinds() -> list[tuple[float, str]]:
     """Each kind of run, after the number of its turns."""
     rows = [line.split(maxsplit=1) for line in lines_of("sim-runs")]
-    return [(math.inf if turns == "*" else int(turns), kind) for turns, kind in rows]
+    return [(math.inf if turns == "*" else int(turns), kind) for turns, row in rows
+            for kind in (scenarios() if row == "SCENARIOS" else [row])]
 
 
 def runs(count: int, only: str = "") -> list[tuple[str, list[str]]]:

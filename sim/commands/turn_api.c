@@ -8,7 +8,7 @@
 #include "cluster/admin/command.h"
 #include "cluster/admin/operation.h"
 #include "sim/commands/client.h"
-#include "sim/dialogue/schema.h"
+#include "sim/transcript/schema.h"
 
 #define EVENT_COUNT_MAX 3
 #define EVENT_NS (300 * SIM_MS)

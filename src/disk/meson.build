@@ -10,14 +10,14 @@ disk = declare_dependency(link_with: disk_lib, include_directories: inc, depende
 if build_tests
   foreach t : ['checkpoint/checkpoint', 'checkpoint/checkpoint_receive', 'pace', 'smallfile', 'wal/wal', 'wal/wal_block', 'wal/wal_group', 'wal/wal_read', 'wal/wal_salvage', 'wal/wal_segment', 'wal/wal_shared']
     test('disk/' + fs.name(t),
-      executable('disk_' + fs.name(t) + '_test', t + '_test.c', wal_fixture, disk_fixture,
-        dependencies: [disk, cmocka]),
+      executable('disk_' + fs.name(t) + '_test', t + '_test.c',
+        dependencies: [wal_fixture, disk_fixture, disk, cmocka]),
       suite: 'unit', protocol: 'exitcode', timeout: 120)
   endforeach
   foreach t : ['publish', 'wal/wal_crash']
     test('disk/' + fs.name(t),
-      executable('disk_' + fs.name(t) + '_test', t + '_test.c', wal_disk_model, wal_fixture,
-        disk_fixture, dependencies: [disk, cmocka]),
+      executable('disk_' + fs.name(t) + '_test', t + '_test.c',
+        dependencies: [wal_disk_model, wal_fixture, disk_fixture, disk, cmocka]),
       suite: ['unit'] + (t == 'wal/wal_crash' ? ['long'] : []), protocol: 'exitcode', timeout: 120)
   endforeach
 endif

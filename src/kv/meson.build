@@ -71,35 +71,35 @@ if build_tests
       suite: 'unit', protocol: 'exitcode')
   endforeach
   foreach t : ['lua/vm', 'machine/exec/exec', 'machine/machine', 'compat/script/script']
-    test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', kv_machine_fixture,
-      dependencies: [kv, cmocka]), suite: 'unit', protocol: 'exitcode')
+    test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c',
+      dependencies: [kv_machine_fixture, kv, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
-  test('kv/growth', executable('kv_growth_test', 'machine/growth_test.c', kv_machine_fixture, dependencies: [kv, cmocka]),
+  test('kv/growth', executable('kv_growth_test', 'machine/growth_test.c', dependencies: [kv_machine_fixture, kv, cmocka]),
     suite: ['unit', 'long'], protocol: 'exitcode', timeout: 300)
-  test('kv/fields', executable('kv_fields_test', 'machine/fields_test.c', kv_machine_fixture, dependencies: [kv, cmocka]),
+  test('kv/fields', executable('kv_fields_test', 'machine/fields_test.c', dependencies: [kv_machine_fixture, kv, cmocka]),
     args: files('machine/fields_test_sample.bin'), suite: 'unit', protocol: 'exitcode')
-  test('kv/tree', executable('kv_tree_test', 'machine/tree_test.c', kv_machine_fixture, dependencies: [kv, cmocka]),
+  test('kv/tree', executable('kv_tree_test', 'machine/tree_test.c', dependencies: [kv_machine_fixture, kv, cmocka]),
     args: files('machine/tree_test_snapshot.bin'), suite: 'unit', protocol: 'exitcode', timeout: 120)
   # The server over sockets, with a fake in place of replica and machine.
   foreach t : ['caller', 'server/client', 'server/combine', 'server/conn/conn_migrate', 'server/conn/conn_multi', 'server/server',
     'server/groups', 'server/local/local', 'server/local/local_fence', 'server/local/local_report', 'server/split', 'server/submit']
-    test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', server_fake,
-      dependencies: [kv, cmocka]), suite: ['unit'] + (t == 'server/server' ? ['threads'] : []),
+    test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c',
+      dependencies: [server_fake, kv, cmocka]), suite: ['unit'] + (t == 'server/server' ? ['threads'] : []),
       protocol: 'exitcode')
   endforeach
   # In virtual time. A function that a test defines replaces the library's.
   foreach t : ['conn/conn_block', 'conn/conn_limits', 'conn/conn_login', 'conn/conn_snapshot',
     'server_edition', 'feed_follow', 'functions', 'acl_cache', 'txn/attempt', 'wait']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', 'server' / t + '_test.c',
-      kv_machine_fixture, dependencies: [kv, cmocka], link_args: '-Wl,--allow-multiple-definition'),
+      dependencies: [kv_machine_fixture, kv, cmocka], link_args: '-Wl,--allow-multiple-definition'),
       suite: 'unit', protocol: 'exitcode')
   endforeach
   foreach t : ['server/blocking', 'shortage']
-    test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', kv_machine_fixture,
-      dependencies: [kv, cmocka]), suite: 'unit', protocol: 'exitcode')
+    test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c',
+      dependencies: [kv_machine_fixture, kv, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
   foreach t : ['node', 'node_parts']
-    test('kv/' + t, executable('kv_' + t + '_test', t + '_test.c', metric_check, dependencies: [kv, cmocka]),
+    test('kv/' + t, executable('kv_' + t + '_test', t + '_test.c', dependencies: [metric_check, kv, cmocka]),
       suite: ['unit', 'threads'], protocol: 'exitcode', timeout: 60)
   endforeach
 endif

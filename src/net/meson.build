@@ -15,8 +15,8 @@ if build_tests
       suite: 'unit', protocol: 'exitcode')
   endforeach
   foreach t : ['acceptor', 'dial', 'dns/dns', 'metrics', 'pool/pool', 'socket', 'socket_stream']
-    net_test = executable('net_' + fs.name(t) + '_test', t + '_test.c', net_case_sources,
-      dependencies: [net, core, cmocka])
+    net_test = executable('net_' + fs.name(t) + '_test', t + '_test.c',
+      dependencies: [net_cases, net, core, cmocka])
     foreach backend : ['io_uring', 'epoll']
       test('net/' + fs.name(t) + '_' + backend, net_test, env: {'SKEIN_TEST_BACKEND': backend},
         suite: 'unit', protocol: 'exitcode')

@@ -13,6 +13,6 @@ if build_tests
   # A stuck stop never frees its plan, which a sanitizer would report.
   test('node/node', executable('node_node_test', 'node_test.c', dependencies: [node, cmocka]),
     suite: ['unit', 'unsanitized'], protocol: 'exitcode')
-  test('node/scrape', executable('node_scrape_test', 'scrape_test.c', metric_check,
-    dependencies: [node, cmocka]), suite: 'unit', protocol: 'exitcode')
+  test('node/scrape', executable('node_scrape_test', 'scrape_test.c',
+    dependencies: [metric_check, node, cmocka]), suite: 'unit', protocol: 'exitcode')
 endif

@@ -10,6 +10,6 @@ if build_tests
       suite: 'unit', protocol: 'exitcode')
   endforeach
   test('obs/metric_text',
-    executable('obs_metric_text_test', 'metric_text_test.c', metric_check,
-      dependencies: [obs, cmocka]), suite: 'unit', protocol: 'exitcode')
+    executable('obs_metric_text_test', 'metric_text_test.c',
+      dependencies: [metric_check, obs, cmocka]), suite: 'unit', protocol: 'exitcode')
 endif

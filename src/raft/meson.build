@@ -16,10 +16,10 @@ if build_tests
     'random',
     'paper', 'propose', 'public', 'read_index', 'recv_append', 'recv_snapshot', 'repair', 'send', 'scenario',
     'transfer', 'witness']
-    test('raft/' + t, executable('raft_' + t + '_test', t + '_test.c', raft_testnet,
-      dependencies: [raft, cmocka]), suite: 'unit', protocol: 'exitcode')
+    test('raft/' + t, executable('raft_' + t + '_test', t + '_test.c',
+      dependencies: [raft_testnet, raft, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach
-  test('raft/trace', executable('raft_trace_test', 'trace_test.c', raft_testnet,
+  test('raft/trace', executable('raft_trace_test', 'trace_test.c',
     c_args: '-DRAFT_TRACE_DIR="' + meson.project_source_root() / 'tests/trace' + '"',
-    dependencies: [raft, cmocka]), suite: 'unit', protocol: 'exitcode')
+    dependencies: [raft_testnet, raft, cmocka]), suite: 'unit', protocol: 'exitcode')
 endif

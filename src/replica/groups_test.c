@@ -4,12 +4,7 @@
  * entries, leader, state and checkpoint, across restarts, the loss of a node and of a disk, awake
  * and asleep; a directory of another number of groups is refused.
  */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "base/mem.h"
 #include "base/wire.h"
@@ -49,7 +44,7 @@ write_ids(struct test_cluster *cluster, uint32_t from, uint32_t to, uint32_t wit
         if (node == without)
             node = node % cluster->count + 1;
         int rc = carry_out(cluster, node, id % GROUPS, REPLICA_WRITE, id, &total);
-        skein_assert(rc == 0);
+        EXPECT(rc == 0);
     }
 }
 
@@ -60,8 +55,8 @@ expect_ids(struct test_cluster *cluster, uint32_t node, uint32_t to)
         for (uint32_t group = 0; group < GROUPS; group++) {
             uint64_t times = 0;
             int rc = carry_out(cluster, node, group, REPLICA_READ, id, &times);
-            skein_assert(rc == 0);
-            skein_assert(times == (id % GROUPS == group));
+            EXPECT(rc == 0);
+            EXPECT(times == (id % GROUPS == group));
         }
 }
 
@@ -79,26 +74,25 @@ has_all(struct test_cluster *cluster, uint64_t node)
     return true;
 }
 
-static void
-one_node(struct test_cluster *cluster)
+REPLICA_SCENARIO(one_node, 1)
 {
     char why[512];
     cluster->group_count = GROUPS;
     test_start_all(cluster);
-    skein_assert(replica_group_count(cluster->nodes[0].replica) == GROUPS);
-    skein_assert(!replica_group(cluster->nodes[0].replica, GROUPS));
+    EXPECT(replica_group_count(cluster->nodes[0].replica) == GROUPS);
+    EXPECT(!replica_group(cluster->nodes[0].replica, GROUPS));
     write_ids(cluster, 0, 30, 0);
     test_cut(cluster, 1);
     test_start_all(cluster);
     expect_ids(cluster, 1, 30);
     test_stop(cluster, 1);
     cluster->group_count = GROUPS + 1;
-    skein_assert(test_start(cluster, 1, why) == -SKEIN_EIDENTITY);
-    skein_assert(strstr(why, "founded with 6 groups"));
+    EXPECT(test_start(cluster, 1, why) == -SKEIN_EIDENTITY);
+    EXPECT(strstr(why, "founded with 6 groups"));
     cluster->group_count = REPLICA_GROUPS_MAX + 1;
-    skein_assert(test_start(cluster, 1, why) == -SKEIN_EINVALID);
+    EXPECT(test_start(cluster, 1, why) == -SKEIN_EINVALID);
     cluster->group_count = UINT32_MAX; /* nothing is made of them */
-    skein_assert(test_start(cluster, 1, why) == -SKEIN_EINVALID);
+    EXPECT(test_start(cluster, 1, why) == -SKEIN_EINVALID);
     cluster->group_count = GROUPS;
     test_start_all(cluster);
     expect_ids(cluster, 1, 30);
@@ -118,14 +112,13 @@ write_some(void *arg)
     const struct writer *writer = arg;
     for (uint32_t id = writer->first_id; id < writer->first_id + WRITES_EACH; id++) {
         uint64_t total;
-        skein_assert(carry_out(writer->cluster, 1, id % GROUPS, REPLICA_WRITE, id, &total) == 0);
+        EXPECT(carry_out(writer->cluster, 1, id % GROUPS, REPLICA_WRITE, id, &total) == 0);
     }
 }
 
 /* Concurrent writes to different groups leave together, and one that gives up while it is held is
  * never applied. */
-static void
-waves(struct test_cluster *cluster)
+REPLICA_SCENARIO(waves, 1)
 {
     struct writer writers[WRITERS];
     struct skein_scope scope;
@@ -141,21 +134,20 @@ waves(struct test_cluster *cluster)
     skein_scope_init(&scope);
     for (uint32_t i = 0; i < WRITERS; i++) {
         writers[i] = (struct writer){cluster, GROUPS + i * WRITES_EACH};
-        skein_assert(skein_spawn(&scope, "writer", write_some, &writers[i], SKEIN_STACK_LARGE) ==
-                     0);
+        EXPECT(skein_spawn(&scope, "writer", write_some, &writers[i], SKEIN_STACK_LARGE) == 0);
     }
     skein_scope_join(&scope);
-    skein_assert(wave->number - before <= WRITERS * WRITES_EACH / 2);
+    EXPECT(wave->number - before <= WRITERS * WRITES_EACH / 2);
 
     uint32_t id = GROUPS + WRITERS * WRITES_EACH;
     wire_store(command, id, 4);
     wave->expected_count = 2;
     wave->end_ns = SKEIN_NEVER;
-    skein_assert(replica_submit(replica, REPLICA_WRITE, bytes_borrow(command, 4),
-                                skein_deadline_in(1000000), &reply) == -SKEIN_ENOLEADER);
-    skein_assert(wave->held_count == 0 && wave->held_bytes == 0 && list_is_empty(&wave->held));
+    EXPECT(replica_submit(replica, REPLICA_WRITE, bytes_borrow(command, 4),
+                          skein_deadline_in(1000000), &reply) == -SKEIN_ENOLEADER);
+    EXPECT(wave->held_count == 0 && wave->held_bytes == 0 && list_is_empty(&wave->held));
     wave->end_ns = 0;
-    skein_assert(carry_out(cluster, 1, 0, REPLICA_READ, id, &value) == 0 && value == 0);
+    EXPECT(carry_out(cluster, 1, 0, REPLICA_READ, id, &value) == 0 && value == 0);
     expect_ids(cluster, 1, id);
 }
 
@@ -172,8 +164,7 @@ none_led_by(struct test_cluster *cluster, uint64_t lost)
     return true;
 }
 
-static void
-three_nodes(struct test_cluster *cluster)
+REPLICA_SCENARIO(three_nodes, 3)
 {
     cluster->group_count = GROUPS;
     cluster->checkpoint_log_bytes = 1000; /* each group takes several */
@@ -186,7 +177,7 @@ three_nodes(struct test_cluster *cluster)
     test_start_all(cluster);
     test_wait(cluster, has_all, 3);
     for (uint32_t group = 0; group < GROUPS; group++)
-        skein_assert(replica_group(cluster->nodes[0].replica, group)->checkpoint.index > 0);
+        EXPECT(replica_group(cluster->nodes[0].replica, group)->checkpoint.index > 0);
     test_stop(cluster, 2);
     test_empty(cluster, 2);
     test_start_all(cluster);
@@ -209,8 +200,7 @@ all_asleep(struct test_cluster *cluster, uint64_t without)
     return true;
 }
 
-static void
-asleep(struct test_cluster *cluster)
+REPLICA_SCENARIO(asleep, 3)
 {
     cluster->group_count = GROUPS;
     cluster->quiesce_ticks = 5;
@@ -220,7 +210,7 @@ asleep(struct test_cluster *cluster)
      * machine that stands still for so long they do not, and rightly: then again. */
     int tries = 0;
     do {
-        skein_assert(tries++ < 20);
+        EXPECT(tries++ < 20);
         test_wait(cluster, all_asleep, 0);
         (void)!skein_sleep(skein_deadline_in(SECOND_NS));
     } while (!all_asleep(cluster, 0));
@@ -252,8 +242,7 @@ is_in_all(struct test_cluster *cluster, uint64_t node)
 }
 
 /* The node is back with an empty disk before it is missed, and no broken connection is noticed. */
-static void
-asleep_under_a_lost_disk(struct test_cluster *cluster)
+REPLICA_SCENARIO(asleep_under_a_lost_disk, 3)
 {
     cluster->group_count = GROUPS;
     cluster->quiesce_ticks = 5;
@@ -286,7 +275,7 @@ write_large(void *arg)
     int rc =
         replica_submit(large->replica, REPLICA_WRITE, bytes_borrow(large->command, LARGE_BYTES),
                        skein_deadline_in(20 * SECOND_NS), &reply);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
     bytes_unref(&reply);
 }
 
@@ -311,8 +300,7 @@ find_two(struct test_cluster *cluster, uint32_t out_groups[2])
 
 /* What a quiet group keeps in memory is its own, not what a busy one was sent in the same message.
  */
-static void
-sent_together(struct test_cluster *cluster)
+REPLICA_SCENARIO(sent_together, 3)
 {
     struct large *large = mem_zalloc(sizeof *large);
     uint32_t groups[2];
@@ -326,71 +314,17 @@ sent_together(struct test_cluster *cluster)
         struct skein_scope scope;
         uint64_t total;
         skein_scope_init(&scope);
-        skein_assert(skein_spawn(&scope, "large", write_large, large, SKEIN_STACK_SMALL) == 0);
-        skein_assert(carry_out(cluster, leader, groups[1], REPLICA_WRITE, id, &total) == 0);
+        EXPECT(skein_spawn(&scope, "large", write_large, large, SKEIN_STACK_SMALL) == 0);
+        EXPECT(carry_out(cluster, leader, groups[1], REPLICA_WRITE, id, &total) == 0);
         skein_scope_join(&scope);
     }
     test_wait(cluster, has_all, leader % 3 + 1);
     const struct replica *quiet = replica_group(cluster->nodes[leader % 3].replica, groups[1]);
     const struct raft_log *log = &quiet->raft->log;
-    skein_assert(log->count >= 20);
+    EXPECT(log->count >= 20);
     for (uint64_t index = log->base_index + 1; index <= log->base_index + log->count; index++) {
         const struct bytes_buf *kept = raft_log_at(log, index)->data.buf;
-        skein_assert(!kept || kept->capacity_bytes < LARGE_BYTES);
+        EXPECT(!kept || kept->capacity_bytes < LARGE_BYTES);
     }
     mem_free(large);
-}
-
-static void
-test_one_node(void **state)
-{
-    (void)state;
-    test_run(1, one_node);
-}
-
-static void
-test_waves(void **state)
-{
-    (void)state;
-    test_run(1, waves);
-}
-
-static void
-test_three_nodes(void **state)
-{
-    (void)state;
-    test_run(3, three_nodes);
-}
-
-static void
-test_sent_together(void **state)
-{
-    (void)state;
-    test_run(3, sent_together);
-}
-
-static void
-test_asleep(void **state)
-{
-    (void)state;
-    test_run(3, asleep);
-}
-
-static void
-test_asleep_under_a_lost_disk(void **state)
-{
-    (void)state;
-    test_run(3, asleep_under_a_lost_disk);
-}
-
-int
-main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_one_node),    cmocka_unit_test(test_waves),
-        cmocka_unit_test(test_three_nodes), cmocka_unit_test(test_sent_together),
-        cmocka_unit_test(test_asleep),      cmocka_unit_test(test_asleep_under_a_lost_disk),
-    };
-    test_prepare();
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -43,14 +43,17 @@ if build_tests
       executable('replica_' + fs.name(t) + '_test', t + '_test.c', dependencies: [replica, cmocka]),
       suite: 'unit', protocol: 'exitcode')
   endforeach
+  replica_cluster_tests = {} # tests/scenario links the same objects with the simulator
   foreach t : ['api/api', 'api/api_members', 'apply/backlog', 'peer/status_msg', 'snapshot/checkpoint', 'control/edition', 'groups', 'reconfig/member_change', 'reconfig/member_change_groups', 'recovery/log_repair', 'replica', 'request/replica_reads', 'session/replica_session', 'recovery/quorum_rescue', 'recovery/scrub', 'snapshot/snapshot']
-    test('replica/' + fs.name(t), executable('replica_' + fs.name(t) + '_test', t + '_test.c',
-        replica_cluster, dependencies: [replica, cmocka]),
+    objects = static_library(fs.name(t) + '_test', t + '_test.c', dependencies: replica)
+    replica_cluster_tests += {'src/replica' / t + '_test.c': objects}
+    test('replica/' + fs.name(t), executable('replica_' + fs.name(t) + '_test',
+        link_whole: objects, dependencies: [replica_cluster, replica]),
       suite: ['unit', 'long', 'sanitized'], protocol: 'exitcode', timeout: 300)
   endforeach
   foreach t : ['driver/stall', 'recovery/startup']
     test('replica/' + fs.name(t), executable('replica_' + fs.name(t) + '_test', t + '_test.c',
-        replica_cluster, disk_fixture, dependencies: [replica, cmocka]),
+        dependencies: [replica_cluster, disk_fixture, replica, cmocka]),
       suite: ['unit', 'long', 'sanitized'], protocol: 'exitcode', timeout: 300)
   endforeach
   if have_tls

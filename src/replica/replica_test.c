@@ -4,15 +4,10 @@
  * a leader and of a disk; reads by any node see them; a directory that cannot be trusted is
  * refused.
  */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include <cmocka.h>
 
 #include "base/mem.h"
 #include "skein/shard.h"
@@ -21,8 +16,7 @@
 #include "replica/state/replica.h"
 #include "skein/error.h"
 
-static void
-one_node(struct test_cluster *cluster)
+REPLICA_SCENARIO(one_node, 1)
 {
     test_start_all(cluster);
     test_write_ids(cluster, 1, 0, 50);
@@ -42,8 +36,7 @@ took_checkpoint(struct test_cluster *cluster, uint64_t node)
     return test_status(cluster, (uint32_t)node).checkpoints_taken > 0;
 }
 
-static void
-one_node_checkpoint(struct test_cluster *cluster)
+REPLICA_SCENARIO(one_node_checkpoint, 1)
 {
     cluster->checkpoint_log_bytes = 20000;
     test_start_all(cluster);
@@ -52,36 +45,35 @@ one_node_checkpoint(struct test_cluster *cluster)
     test_write_ids(cluster, 1, 300, 310);
     test_stop(cluster, 1);
     test_start_all(cluster);
-    skein_assert(test_status(cluster, 1).checkpoint_index > 0);
+    EXPECT(test_status(cluster, 1).checkpoint_index > 0);
     test_expect_once(cluster, 1, 0, 310);
 }
 
-static void
-refuses(struct test_cluster *cluster)
+REPLICA_SCENARIO(refuses, 1)
 {
     char why[512] = "", path[300];
     test_start_all(cluster);
     test_write_ids(cluster, 1, 0, 3);
     struct test_node first = cluster->nodes[0];
     int rc = test_start(cluster, 1, why);
-    skein_assert(rc == -SKEIN_EBUSY);
-    skein_assert(strstr(why, "another process") != NULL);
+    EXPECT(rc == -SKEIN_EBUSY);
+    EXPECT(strstr(why, "another process") != NULL);
     cluster->nodes[0] = first;
     test_stop(cluster, 1);
 
     snprintf(path, sizeof path, "%s/wal", cluster->nodes[0].dir);
     test_remove(path);
     rc = test_start(cluster, 1, why);
-    skein_assert(rc == -SKEIN_ECORRUPT);
-    skein_assert(strstr(why, "the log is gone") != NULL);
+    EXPECT(rc == -SKEIN_ECORRUPT);
+    EXPECT(strstr(why, "the log is gone") != NULL);
 
     snprintf(path, sizeof path, "%s/identity", cluster->nodes[0].dir);
     test_remove(path);
     snprintf(path, sizeof path, "%s/wal", cluster->nodes[0].dir);
-    skein_assert(skein_file_mkdir(path, 0700) == 0);
+    EXPECT(skein_file_mkdir(path, 0700) == 0);
     rc = test_start(cluster, 1, why);
-    skein_assert(rc == -SKEIN_ECORRUPT);
-    skein_assert(strstr(why, "identity is gone") != NULL);
+    EXPECT(rc == -SKEIN_ECORRUPT);
+    EXPECT(strstr(why, "identity is gone") != NULL);
 }
 
 struct writer {
@@ -98,7 +90,7 @@ writer_fiber(void *arg)
     struct writer *w = arg;
     for (uint32_t i = 0; i < w->count; i++) {
         int rc = test_write(w->cluster, w->node, w->from + i);
-        skein_assert(rc == 0 || rc == -SKEIN_EUNKNOWN || rc == -SKEIN_ENOLEADER);
+        EXPECT(rc == 0 || rc == -SKEIN_EUNKNOWN || rc == -SKEIN_ENOLEADER);
         w->outcome[i] = rc == 0 ? 1 : rc == -SKEIN_EUNKNOWN ? 2 : 0;
         w->acknowledged += rc == 0;
     }
@@ -111,13 +103,12 @@ check_writer(const struct writer *w, uint32_t node)
     for (uint32_t i = 0; i < w->count; i++) {
         uint64_t times = 0;
         int rc = test_read(w->cluster, node, w->from + i, &times);
-        skein_assert(rc == 0);
-        skein_assert(w->outcome[i] == 1 ? times == 1 : times <= w->outcome[i] / 2);
+        EXPECT(rc == 0);
+        EXPECT(w->outcome[i] == 1 ? times == 1 : times <= w->outcome[i] / 2);
     }
 }
 
-static void
-three_nodes(struct test_cluster *cluster)
+REPLICA_SCENARIO(three_nodes, 3)
 {
     test_start_all(cluster);
     uint32_t leader = test_leader(cluster), other = leader % 3 + 1;
@@ -131,8 +122,7 @@ three_nodes(struct test_cluster *cluster)
     test_write_ids(cluster, 3, 100, 110);
 }
 
-static void
-leader_goes(struct test_cluster *cluster)
+REPLICA_SCENARIO(leader_goes, 3)
 {
     static struct writer w;
     struct skein_scope scope;
@@ -141,15 +131,15 @@ leader_goes(struct test_cluster *cluster)
     w = (struct writer){.cluster = cluster, .node = other, .from = 1000, .count = 2000};
     skein_scope_init(&scope);
     int rc = skein_spawn(&scope, "writer", writer_fiber, &w, SKEIN_STACK_SMALL);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
     test_write_ids(cluster, leader % 3 + 1, 0, 20);
     test_cut(cluster, leader);
     uint32_t next = test_leader(cluster);
-    skein_assert(next != leader);
+    EXPECT(next != leader);
     skein_scope_join(&scope);
     check_writer(&w, next);
     test_expect_once(cluster, other, 0, 20);
-    skein_assert(w.acknowledged >= 1000);
+    EXPECT(w.acknowledged >= 1000);
     test_start_all(cluster);
     test_expect_once(cluster, leader, 0, 20);
 }
@@ -159,8 +149,7 @@ leader_goes(struct test_cluster *cluster)
 
 /* Both other nodes have writes under way with the leader all the time: when it is stopped in good
  * order each is answered, by it or by the next one. */
-static void
-leader_stops(struct test_cluster *cluster)
+REPLICA_SCENARIO(leader_stops, 3)
 {
     static struct writer w[STOP_WRITERS];
     test_start_all(cluster);
@@ -174,7 +163,7 @@ leader_stops(struct test_cluster *cluster)
                                    .from = (round * STOP_WRITERS + i) * STOP_WRITES_MAX,
                                    .count = STOP_WRITES_MAX};
             int rc = skein_spawn(&scope, "writer", writer_fiber, &w[i], SKEIN_STACK_SMALL);
-            skein_assert(rc == 0);
+            EXPECT(rc == 0);
         }
         while (w[0].acknowledged < 20)
             skein_yield();
@@ -184,7 +173,7 @@ leader_stops(struct test_cluster *cluster)
                 w[i].count = w[i].acknowledged + 20;
         skein_scope_join(&scope);
         for (uint32_t i = 0; i < STOP_WRITERS; i++) {
-            skein_assert(w[i].acknowledged == w[i].count);
+            EXPECT(w[i].acknowledged == w[i].count);
             check_writer(&w[i], w[i].node);
         }
         test_start_all(cluster);
@@ -220,8 +209,7 @@ has_proposed(struct test_cluster *cluster, uint64_t index)
 
 /* A write gathers behind an entry that is under way. One that cannot be committed holds up nothing:
  * the next is proposed all the same. */
-static void
-behind_what_is_stuck(struct test_cluster *cluster)
+REPLICA_SCENARIO(behind_what_is_stuck, 3)
 {
     static struct writer w[3];
     struct skein_scope scope;
@@ -236,10 +224,10 @@ behind_what_is_stuck(struct test_cluster *cluster)
         w[i] =
             (struct writer){.cluster = cluster, .node = leader, .from = 1000 + i * 10, .count = 1};
         int rc = skein_spawn(&scope, "writer", writer_fiber, &w[i], SKEIN_STACK_SMALL);
-        skein_assert(rc == 0);
+        EXPECT(rc == 0);
         test_wait(cluster, has_proposed, before + i + 1);
     }
-    skein_assert(!w[0].done);
+    EXPECT(!w[0].done);
     test_start_all(cluster);
     skein_scope_join(&scope);
     check_writer(&w[0], leader);
@@ -256,21 +244,20 @@ reader_fiber(void *arg)
 {
     struct reader *r = arg;
     int rc = test_read(r->cluster, 1, 0, &r->times);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
 }
 
 static void
 spawn_late(struct skein_scope *scope, void (*fiber)(void *arg), void *arg)
 {
     int rc = skein_spawn(scope, "late", fiber, arg, SKEIN_STACK_SMALL);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
     (void)skein_sleep(skein_now_ns() + 5000000);
 }
 
 /* Those whose requests went together are waited for, so that their next ones do so, too; but not
  * for ever, and nobody waits for himself. */
-static void
-until_most_are_back(struct test_cluster *cluster)
+REPLICA_SCENARIO(until_most_are_back, 1)
 {
     static struct writer w[3];
     struct reader r[2] = {{.cluster = cluster}, {.cluster = cluster}};
@@ -278,23 +265,23 @@ until_most_are_back(struct test_cluster *cluster)
     test_start_all(cluster);
     test_write_ids(cluster, 1, 0, 5);
     struct replica *replica = cluster->nodes[0].replica;
-    skein_assert(replica->writers.count == 0);
+    EXPECT(replica->writers.count == 0);
     replica->writers = (struct returning){3, SKEIN_NEVER};
     replica->reads.returning = (struct returning){2, SKEIN_NEVER};
     skein_scope_init(&scope);
     for (uint32_t i = 0; i < 3; i++) {
-        skein_assert(!w[0].done);
+        EXPECT(!w[0].done);
         w[i] = (struct writer){.cluster = cluster, .node = 1, .from = 1000 + i, .count = 1};
         spawn_late(&scope, writer_fiber, &w[i]);
     }
     spawn_late(&scope, reader_fiber, &r[0]);
-    skein_assert(r[0].times == 0);
+    EXPECT(r[0].times == 0);
     spawn_late(&scope, reader_fiber, &r[1]);
     skein_scope_join(&scope);
-    skein_assert(r[0].times == 1 && r[1].times == 1);
-    skein_assert(replica->writers.count == 2 && replica->reads.returning.count == 1);
+    EXPECT(r[0].times == 1 && r[1].times == 1);
+    EXPECT(replica->writers.count == 2 && replica->reads.returning.count == 1);
     test_write_ids(cluster, 1, 5, 6);
-    skein_assert(replica->writers.count == 0);
+    EXPECT(replica->writers.count == 0);
 }
 
 static void
@@ -313,13 +300,13 @@ emptied(struct test_cluster *cluster, bool by_snapshot)
     w = (struct writer){.cluster = cluster, .node = leader, .from = 1000, .count = 3000};
     skein_scope_init(&scope);
     int rc = skein_spawn(&scope, "writer", writer_fiber, &w, SKEIN_STACK_SMALL);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
     test_start_all(cluster);
     test_wait(cluster, is_running, lost);
     skein_scope_join(&scope);
     test_wait(cluster, has_caught_up, lost);
-    skein_assert(w.acknowledged == w.count);
-    skein_assert(!by_snapshot || test_status(cluster, lost).snapshots_installed > 0);
+    EXPECT(w.acknowledged == w.count);
+    EXPECT(!by_snapshot || test_status(cluster, lost).snapshots_installed > 0);
     test_expect_once(cluster, lost, 0, 400);
     check_writer(&w, lost);
     /* The new disk is a full member: it makes the quorum when another node is away. */
@@ -332,14 +319,12 @@ emptied(struct test_cluster *cluster, bool by_snapshot)
     test_expect_once(cluster, lost, 0, 400);
 }
 
-static void
-emptied_by_snapshot(struct test_cluster *cluster)
+REPLICA_SCENARIO(emptied_by_snapshot, 3)
 {
     emptied(cluster, true);
 }
 
-static void
-emptied_by_appends(struct test_cluster *cluster)
+REPLICA_SCENARIO(emptied_by_appends, 3)
 {
     emptied(cluster, false);
 }
@@ -390,7 +375,7 @@ read_too_much(struct test_cluster *cluster, uint32_t leader, uint32_t node)
     uint64_t times;
     struct replica_machine_ops *machine = &cluster->machine_ops[leader - 1];
     machine->query = huge_query;
-    skein_assert(test_read(cluster, node, 0, &times) == -SKEIN_ETOOBIG);
+    EXPECT(test_read(cluster, node, 0, &times) == -SKEIN_ETOOBIG);
     machine->query = test_machine_ops.query;
 }
 
@@ -418,14 +403,13 @@ start_with_one_cut_off(struct test_cluster *cluster)
 }
 
 /* By way of the third one its clients are served. */
-static void
-cut_off_from_the_leader(struct test_cluster *cluster)
+REPLICA_SCENARIO(cut_off_from_the_leader, 3)
 {
     uint32_t alone = start_with_one_cut_off(cluster), leader = test_leader(cluster);
     test_write_ids(cluster, alone, 10, 30);
     test_expect_once(cluster, alone, 0, 30);
     read_too_much(cluster, leader, alone);
-    skein_assert(knows_no_leader(cluster, alone) && test_leader(cluster) == leader);
+    EXPECT(knows_no_leader(cluster, alone) && test_leader(cluster) == leader);
     cut_links[0] = cut_links[1] = NULL;
     test_write_ids(cluster, alone, 30, 40);
     test_expect_once(cluster, leader, 0, 40);
@@ -450,12 +434,11 @@ has_backlog(struct test_cluster *cluster, uint64_t node)
 static void
 write_from_afar(void *cluster)
 {
-    skein_assert(test_write(cluster, cut_nodes[0], 10) == 0);
+    EXPECT(test_write(cluster, cut_nodes[0], 10) == 0);
 }
 
 /* What the third one has handed on for it is answered before that one ends. */
-static void
-relay_stops(struct test_cluster *cluster)
+REPLICA_SCENARIO(relay_stops, 3)
 {
     struct skein_scope scope;
     uint32_t alone = start_with_one_cut_off(cluster), leader = test_leader(cluster);
@@ -463,7 +446,7 @@ relay_stops(struct test_cluster *cluster)
     relay = cluster->nodes[third - 1].replica->host;
     cluster->machine_ops[leader - 1].is_full = full_until_relay_stops;
     skein_scope_init(&scope);
-    skein_assert(skein_spawn(&scope, "writer", write_from_afar, cluster, SKEIN_STACK_SMALL) == 0);
+    EXPECT(skein_spawn(&scope, "writer", write_from_afar, cluster, SKEIN_STACK_SMALL) == 0);
     test_wait(cluster, has_backlog, leader);
     test_stop(cluster, third);
     relay = NULL;
@@ -494,15 +477,14 @@ long_reader_fiber(void *arg)
     struct bytes reply = {0};
     int rc = replica_submit(cluster->nodes[0].replica, REPLICA_READ, (struct bytes){0},
                             skein_deadline_in(UINT64_C(10000000000)), &reply);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
     bytes_unref(&reply);
     if (!long_reads.asked_at_first_reply)
         long_reads.asked_at_first_reply = long_reads.asked;
 }
 
 /* Others run between long replies: a leader that copies for seconds would be deposed. */
-static void
-long_reads_take_turns(struct test_cluster *cluster)
+REPLICA_SCENARIO(long_reads_take_turns, 1)
 {
     struct skein_scope scope;
     test_start_all(cluster);
@@ -516,13 +498,13 @@ long_reads_take_turns(struct test_cluster *cluster)
     long_reads = (struct long_reads){0};
     for (uint32_t i = 0; i < LONG_READS; i++) {
         int rc = skein_spawn(&scope, "reader", long_reader_fiber, cluster, SKEIN_STACK_SMALL);
-        skein_assert(rc == 0);
+        EXPECT(rc == 0);
     }
     skein_scope_join(&scope);
     host->options.machine_ops = ops;
-    skein_assert(long_reads.asked == LONG_READS);
+    EXPECT(long_reads.asked == LONG_READS);
     /* The scheduler shares out processor time, of which a simulated fiber uses none. */
-    skein_assert(long_reads.asked_at_first_reply < LONG_READS || cluster->is_simulated);
+    EXPECT(long_reads.asked_at_first_reply < LONG_READS || cluster->is_simulated);
 }
 
 static int
@@ -537,8 +519,7 @@ read_long(struct test_cluster *cluster, uint32_t node)
 
 /* Where nobody takes the replies no long ones are made any more, here and for this node by others;
  * all else goes on. */
-static void
-refused_long_replies(struct test_cluster *cluster)
+REPLICA_SCENARIO(refused_long_replies, 2)
 {
     uint64_t times;
     test_start_all(cluster);
@@ -550,13 +531,13 @@ refused_long_replies(struct test_cluster *cluster)
     for (uint32_t node = 1; node <= 2; node++) {
         struct replica *replica = cluster->nodes[node - 1].replica;
         replica_refuse_long_replies(replica, true);
-        skein_assert(test_write(cluster, node, node) == 0);
-        skein_assert(test_read(cluster, node, node, &times) == 0 && times == 1);
+        EXPECT(test_write(cluster, node, node) == 0);
+        EXPECT(test_read(cluster, node, node, &times) == 0 && times == 1);
         hosts[0]->options.machine_ops = hosts[1]->options.machine_ops = &long_ops;
-        skein_assert(read_long(cluster, node) == -SKEIN_EBUSY);
-        skein_assert(read_long(cluster, 3 - node) == 0);
+        EXPECT(read_long(cluster, node) == -SKEIN_EBUSY);
+        EXPECT(read_long(cluster, 3 - node) == 0);
         replica_refuse_long_replies(replica, false);
-        skein_assert(read_long(cluster, node) == 0);
+        EXPECT(read_long(cluster, node) == 0);
         hosts[0]->options.machine_ops = hosts[1]->options.machine_ops = ops;
     }
 }
@@ -570,56 +551,15 @@ is_clock_ahead(struct test_cluster *cluster, uint64_t wanted)
 }
 
 /* After a leader whose clock was an hour ahead log time is, for days: that is said. */
-static void
-clock_was_ahead(struct test_cluster *cluster)
+REPLICA_SCENARIO(clock_was_ahead, 1)
 {
     test_start_all(cluster);
     test_write_ids(cluster, 1, 0, 5);
     struct replica *replica = cluster->nodes[0].replica;
     replica->host->next_clock_look_ns = 0;
     test_write_ids(cluster, 1, 5, 10);
-    skein_assert(is_clock_ahead(cluster, false));
+    EXPECT(is_clock_ahead(cluster, false));
     uint64_t now_ns = skein_now_ns();
     log_clock_see(&replica->clock, skein_wall_ns() / 1000000 + 3600000, now_ns);
     test_wait(cluster, is_clock_ahead, true);
-}
-
-CASE(refuses, 1)
-CASE(one_node, 1)
-CASE(one_node_checkpoint, 1)
-CASE(three_nodes, 3)
-CASE(leader_goes, 3)
-CASE(leader_stops, 3)
-CASE(relay_stops, 3)
-CASE(cut_off_from_the_leader, 3)
-CASE(behind_what_is_stuck, 3)
-CASE(until_most_are_back, 1)
-CASE(emptied_by_snapshot, 3)
-CASE(emptied_by_appends, 3)
-CASE(refused_long_replies, 2)
-CASE(long_reads_take_turns, 1)
-CASE(clock_was_ahead, 1)
-
-int
-main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_refuses),
-        cmocka_unit_test(test_one_node),
-        cmocka_unit_test(test_one_node_checkpoint),
-        cmocka_unit_test(test_three_nodes),
-        cmocka_unit_test(test_leader_goes),
-        cmocka_unit_test(test_leader_stops),
-        cmocka_unit_test(test_relay_stops),
-        cmocka_unit_test(test_cut_off_from_the_leader),
-        cmocka_unit_test(test_behind_what_is_stuck),
-        cmocka_unit_test(test_until_most_are_back),
-        cmocka_unit_test(test_emptied_by_snapshot),
-        cmocka_unit_test(test_emptied_by_appends),
-        cmocka_unit_test(test_refused_long_replies),
-        cmocka_unit_test(test_long_reads_take_turns),
-        cmocka_unit_test(test_clock_was_ahead),
-    };
-    test_prepare();
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -63,11 +63,11 @@ test('conformance/shards_sim', executable('conformance_shards_sim_test', 'shards
   suite: 'conformance', protocol: 'exitcode', timeout: 120)
 
 test('conformance/scrape_sim', executable('conformance_scrape_sim_test', 'scrape_sim_test.c',
-    metric_check, dependencies: [sim_world, kv, cmocka]),
+    dependencies: [metric_check, sim_world, kv, cmocka]),
   suite: 'conformance', protocol: 'exitcode', timeout: 120)
 
-stream_test = executable('conformance_stream_test', 'stream_test.c', 'stream_builtin.c', stream_suite,
-  dependencies: [net, cmocka])
+stream_test = executable('conformance_stream_test', 'stream_test.c', 'stream_builtin.c',
+  dependencies: [stream_suite, net, cmocka])
 foreach kind : ['io_uring', 'epoll']
   test('conformance/stream_' + kind, stream_test, env: {'SKEIN_TEST_BACKEND': kind},
     suite: 'conformance', timeout: 120)
@@ -75,7 +75,7 @@ endforeach
 
 if have_msg
   msg_transport_test = executable('conformance_msg_transport_test', 'msg_transport_test.c',
-    msg_transport_suite, dependencies: [msg, cmocka])
+    dependencies: [msg_transport_suite, msg, cmocka])
   foreach kind : ['io_uring', 'epoll']
     test('conformance/msg_transport_' + kind, msg_transport_test, env: {'SKEIN_TEST_BACKEND': kind},
       suite: 'conformance', timeout: 120)

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-http_fixture = static_library('http_fixture', 'fixture.c', have_tls ? tls_fixture : [],
-  c_args: have_tls ? ['-DHAVE_TLS'] : [], dependencies: [http, sim])
+http_fixture = static_library('http_fixture', 'fixture.c',
+  c_args: have_tls ? ['-DHAVE_TLS'] : [], dependencies: [have_tls ? tls_fixture : [], http, sim])
 foreach t : ['exchange', 'wire', 'middleware', 'form', 'client', 'failover', 'keepalive']
   test('http/' + t, executable('http_' + t + '_test', t + '_test.c', c_args: http_args,
     link_with: http_fixture, dependencies: [http, sim]), suite: 'unit', timeout: 300)

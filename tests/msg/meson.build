@@ -31,7 +31,6 @@ test('msg/jupyter', msg_python, args: files('jupyter_test.py'), env: msg_python_
   depends: libskein_files, suite: ['program', 'soak'], timeout: 300)
 test('msg/pip', find_program('pip_test.sh'), suite: ['program', 'soak'], timeout: 900)
 if have_tls
-  test('msg/tls', executable('msg_tls_test', 'tls_test.c', tls_fixture,
-    msg_transport_suite,
-    dependencies: [msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
+  test('msg/tls', executable('msg_tls_test', 'tls_test.c',
+    dependencies: [tls_fixture, msg_transport_suite, msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
 endif

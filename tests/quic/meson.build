@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 quic_test = executable('quic_test', 'main.c', 'connection_cases.c', 'limit_cases.c',
-  'network_cases.c', 'pool_cases.c', 'relay_cases.c', 'stream_cases.c', quic_fixture, tls_fixture,
-  stream_suite, include_directories: inc, dependencies: [sim_world, quic, cmocka])
+  'network_cases.c', 'pool_cases.c', 'relay_cases.c', 'stream_cases.c',
+  include_directories: inc, dependencies: [quic_fixture, tls_fixture, stream_suite, sim_world, quic, cmocka])
 test('quic/sim', quic_test, args: 'sim', suite: 'unit', timeout: 300)
 test('quic/io_uring', quic_test, args: 'kernel', suite: 'unit', timeout: 300)
 test('quic/epoll', quic_test, args: 'kernel', env: {'SKEIN_TEST_BACKEND': 'epoll'},
@@ -11,10 +11,10 @@ test('quic/seeds', quic_test, args: ['sim', 'loss_and_reordering', '2', '20'], s
 test('quic/stalled', quic_test, args: ['sim', 'ten_thousand_stalled_handshakes'], suite: 'long',
   timeout: 600)
 test('quic/soak', quic_test, args: ['sim', 'all', '2', '200'], suite: 'soak', timeout: 3600)
-test('quic/shards', executable('quic_shards_test', 'shards_test.c', quic_fixture,
-  dependencies: quic), suite: 'unit', timeout: 300)
+test('quic/shards', executable('quic_shards_test', 'shards_test.c',
+  dependencies: [quic_fixture, quic]), suite: 'unit', timeout: 300)
 
-quic_nat_peer = executable('quic_nat_peer', 'nat_peer.c', quic_fixture, dependencies: quic)
+quic_nat_peer = executable('quic_nat_peer', 'nat_peer.c', dependencies: [quic_fixture, quic])
 test('quic/programs', find_program('bash'), args: [files('programs_test.sh'), skein_exe,
   quic_nat_peer, example_quic_echo, example_quic_protocol], suite: 'program', timeout: 300)
 test('quic/nat', find_program('bash'), args: [files('nat_test.sh'), skein_exe, quic_nat_peer],
@@ -22,8 +22,8 @@ test('quic/nat', find_program('bash'), args: [files('nat_test.sh'), skein_exe, q
 test('quic/interop', find_program('bash'), args: [files('interop_test.sh'), example_quic_echo],
   suite: ['program', 'long'], timeout: 600)
 if have_msg
-  test('quic/msg', executable('quic_msg_test', 'msg_test.c', msg_transport_suite,
-    dependencies: [msg, cmocka]), suite: 'unit', timeout: 300)
+  test('quic/msg', executable('quic_msg_test', 'msg_test.c',
+    dependencies: [msg_transport_suite, msg, cmocka]), suite: 'unit', timeout: 300)
 endif
 test('quic/mtu', find_program('bash'), args: [files('mtu_test.sh'), quic_test],
   suite: ['program', 'long'], timeout: 300)

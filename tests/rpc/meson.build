@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 if have_quic
-  test('rpc/quic', executable('rpc_quic_test', 'quic_test.c', quic_fixture, tls_fixture,
-    dependencies: [rpc, cmocka]), suite: 'unit', timeout: 180)
+  test('rpc/quic', executable('rpc_quic_test', 'quic_test.c',
+    dependencies: [quic_fixture, tls_fixture, rpc, cmocka]), suite: 'unit', timeout: 180)
 endif
 if have_protobuf
   test('rpc/grpcio', find_program('grpcio_test.py'),

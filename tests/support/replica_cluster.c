@@ -33,7 +33,7 @@ static void
 machine_apply(void *machine, const struct replica_command *command, struct wire_writer *reply)
 {
     struct test_machine *m = machine;
-    skein_assert(command->time_ms >= m->time_ms);
+    EXPECT(command->time_ms >= m->time_ms);
     m->time_ms = command->time_ms;
     if (command->data.count >= 4) {
         m->seen[wire_load(command->data.data, 4) % TEST_IDS]++;
@@ -104,40 +104,10 @@ const struct replica_machine_ops test_machine_ops = {.name = "counter",
                                                      .snapshot_load = machine_load,
                                                      .close = mem_free};
 
-static char log_text[1 << 20];
-static size_t log_bytes;
-
-void
-test_log_add(const char *line, size_t bytes)
-{
-    if (log_bytes + bytes >= sizeof log_text)
-        return;
-    memcpy(log_text + log_bytes, line, bytes);
-    log_bytes += bytes;
-    log_text[log_bytes] = '\0';
-}
-
-uint32_t
-test_log_count(const char *text)
-{
-    uint32_t count = 0;
-    for (const char *at = log_text; (at = strstr(at, text)); at++)
-        count++;
-    return count;
-}
-
-void
-test_log_clear(void)
-{
-    log_bytes = 0;
-    log_text[0] = '\0';
-}
-
 void
 test_cluster_init(struct test_cluster *cluster, const char *root, uint32_t count)
 {
     *cluster = (struct test_cluster){.count = count};
-    test_log_clear();
     skein_waitq_init(&cluster->load_wake);
     snprintf(cluster->root, sizeof cluster->root, "%s", root);
     for (uint32_t i = 0; i < count; i++) {
@@ -160,7 +130,7 @@ void
 test_remove(const char *path)
 {
     int rc = skein_file_remove_tree(path);
-    skein_assert(rc == 0 || rc == -ENOENT);
+    EXPECT(rc == 0 || rc == -ENOENT);
 }
 
 void
@@ -171,12 +141,12 @@ test_copy(const char *from, const char *to) /* NOLINT(misc-no-recursion) */
     if (skein_file_list(from, &names) < 0) {
         void *data;
         size_t count;
-        skein_assert(skein_file_load(from, (size_t)1 << 30, &data, &count) == 0);
-        skein_assert(skein_file_store(to, data, count, 0600) == 0);
+        EXPECT(skein_file_load(from, (size_t)1 << 30, &data, &count) == 0);
+        EXPECT(skein_file_store(to, data, count, 0600) == 0);
         skein_free(data);
         return;
     }
-    skein_assert(skein_file_mkdir(to, 0700) == 0);
+    EXPECT(skein_file_mkdir(to, 0700) == 0);
     for (size_t i = 0; i < names.count; i++) {
         char inner_from[512], inner_to[512];
         snprintf(inner_from, sizeof inner_from, "%s/%s", from, names.names[i]);
@@ -191,9 +161,9 @@ test_flip(const char *path, uint64_t offset)
 {
     uint8_t byte;
     int handle = skein_file_open(path, SKEIN_FILE_RDWR, 0);
-    skein_assert(handle >= 0 && skein_file_pread(handle, &byte, 1, offset) == 1);
+    EXPECT(handle >= 0 && skein_file_pread(handle, &byte, 1, offset) == 1);
     byte ^= 4;
-    skein_assert(skein_file_pwrite(handle, &byte, 1, offset, SKEIN_FILE_DSYNC) == 0);
+    EXPECT(skein_file_pwrite(handle, &byte, 1, offset, SKEIN_FILE_DSYNC) == 0);
     skein_close(handle);
 }
 
@@ -210,7 +180,7 @@ test_options(struct test_cluster *cluster, uint32_t node)
                                             .peer_count = peer_count,
                                             .queue_bytes_max = 64u << 20};
     int rc = link_tcp_open(&link, &link_options);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
     struct replica_machine_ops *ops = &cluster->machine_ops[node - 1];
     *ops = test_machine_ops;
     ops->edition = cluster->editions[node - 1];
@@ -268,7 +238,7 @@ test_start_all(struct test_cluster *cluster)
         int rc = cluster->nodes[node - 1].replica ? 0 : test_start(cluster, node, why);
         if (rc < 0)
             fprintf(stderr, "node %u: %s\n", node, why);
-        skein_assert(rc == 0);
+        EXPECT(rc == 0);
     }
 }
 
@@ -304,7 +274,7 @@ test_stop_all(struct test_cluster *cluster)
 void
 test_empty(struct test_cluster *cluster, uint32_t node)
 {
-    skein_assert(cluster->nodes[node - 1].replica == NULL);
+    EXPECT(cluster->nodes[node - 1].replica == NULL);
     test_remove(cluster->nodes[node - 1].dir);
 }
 
@@ -328,9 +298,9 @@ test_wait(struct test_cluster *cluster, bool (*done)(struct test_cluster *cluste
 {
     /* Counted, not timed: a machine that does not run this process is no fault of it. */
     for (uint32_t looks = 0; !done(cluster, arg); looks++) {
-        skein_assert(looks < 4000);
+        EXPECT(looks < 4000);
         int rc = skein_sleep(skein_deadline_in(SECOND_NS / 200));
-        skein_assert(rc == 0);
+        EXPECT(rc == 0);
     }
 }
 
@@ -369,7 +339,7 @@ submit(struct test_cluster *cluster, uint32_t node, enum replica_kind kind, uint
                             data, skein_deadline_in(10 * SECOND_NS), &reply);
     bytes_unref(&data);
     if (rc == 0) {
-        skein_assert(reply.count == 8);
+        EXPECT(reply.count == 8);
         *out_value = wire_load(reply.data, 8);
         bytes_unref(&reply);
     }
@@ -394,7 +364,7 @@ test_write_once(struct test_cluster *cluster, uint32_t node, uint64_t session, u
                                  bytes_borrow(command, sizeof command),
                                  skein_deadline_in(10 * SECOND_NS), &reply);
     if (rc == 0) {
-        skein_assert(reply.count == 8);
+        EXPECT(reply.count == 8);
         *out_total = wire_load(reply.data, 8);
         bytes_unref(&reply);
     }
@@ -412,7 +382,7 @@ test_write_ids(struct test_cluster *cluster, uint32_t node, uint32_t from, uint3
 {
     for (uint32_t id = from; id < to; id++) {
         int rc = test_write(cluster, node, id);
-        skein_assert(rc == 0);
+        EXPECT(rc == 0);
     }
 }
 
@@ -422,8 +392,8 @@ test_expect_once(struct test_cluster *cluster, uint32_t node, uint32_t from, uin
     for (uint32_t id = from; id < to; id++) {
         uint64_t times = 0;
         int rc = test_read(cluster, node, id, &times);
-        skein_assert(rc == 0);
-        skein_assert(times == 1);
+        EXPECT(rc == 0);
+        EXPECT(times == 1);
     }
 }
 
@@ -449,9 +419,9 @@ test_begin(struct test_cluster *cluster, uint32_t leader, const struct replica_c
         rc = replica_change_begin(cluster->nodes[node - 1].replica, change, &id, why);
         if ((rc != -SKEIN_EBUSY && rc != -SKEIN_ENOTLEADER) || skein_now_ns() >= deadline_ns)
             break;
-        skein_assert(skein_sleep(skein_deadline_in(SECOND_NS / 200)) == 0);
+        EXPECT(skein_sleep(skein_deadline_in(SECOND_NS / 200)) == 0);
     }
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
     return id;
 }
 
@@ -464,14 +434,14 @@ await(struct replica *replica, uint64_t id)
     do {
         if (skein_now_ns() >= deadline_ns)
             fprintf(stderr, "change does not end: %s\n", status.note);
-        skein_assert(skein_now_ns() < deadline_ns);
-        skein_assert(skein_sleep(skein_deadline_in(SECOND_NS / 200)) == 0);
+        EXPECT(skein_now_ns() < deadline_ns);
+        EXPECT(skein_sleep(skein_deadline_in(SECOND_NS / 200)) == 0);
         replica_change_status(replica, &status);
-        skein_assert(status.id == id);
+        EXPECT(status.id == id);
     } while (status.state == REPLICA_CHANGE_RUNNING);
     if (status.state != REPLICA_CHANGE_DONE && status.failure != -SKEIN_ENOTLEADER)
         fprintf(stderr, "change failed: %s\n", status.note);
-    skein_assert(status.state == REPLICA_CHANGE_DONE || status.failure == -SKEIN_ENOTLEADER);
+    EXPECT(status.state == REPLICA_CHANGE_DONE || status.failure == -SKEIN_ENOTLEADER);
     return status.state == REPLICA_CHANGE_DONE;
 }
 
@@ -484,7 +454,7 @@ test_change(struct test_cluster *cluster, enum replica_change_kind kind, uint32_
     for (bool done = false, again = false; !done; again = true) {
         char why[512] = "";
         uint64_t id;
-        skein_assert(skein_now_ns() < deadline_ns);
+        EXPECT(skein_now_ns() < deadline_ns);
         struct replica *leader = cluster->nodes[test_leader(cluster) - 1].replica;
         int rc = replica_change_begin(leader, &change, &id, why);
         if (rc == -SKEIN_ENOTFOUND && again)
@@ -493,7 +463,7 @@ test_change(struct test_cluster *cluster, enum replica_change_kind kind, uint32_
             done = await(leader, id);
         else if (rc != -SKEIN_ENOTLEADER && rc != -SKEIN_EBUSY)
             fprintf(stderr, "refused: %s\n", why);
-        skein_assert(rc == 0 || rc == -SKEIN_ENOTLEADER || rc == -SKEIN_EBUSY);
-        skein_assert(skein_sleep(skein_deadline_in(SECOND_NS / 100)) == 0);
+        EXPECT(rc == 0 || rc == -SKEIN_ENOTLEADER || rc == -SKEIN_EBUSY);
+        EXPECT(skein_sleep(skein_deadline_in(SECOND_NS / 100)) == 0);
     }
 }

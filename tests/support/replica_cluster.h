@@ -7,14 +7,15 @@
 #include "replica/link/link_tcp.h"
 #include "replica/membership/member_change.h"
 #include "replica/replica.h"
+#include "tests/support/scenario.h"
 
 /*
  * What the replica's tests share: directories of their own, nodes on one shard over loopback, and a
  * machine that counts how often each number was applied (so that a lost and a repeated write are
- * both seen). Checks inside fibers are skein_assert: they name file and line.
+ * both seen).
  *
  * The same tests run on a real ring (replica_cluster_kernel.c) and on a simulated machine
- * (sim/cases). So they reach files only through skein/file.h.
+ * (tests/scenario/fixture/replicas.c). So they reach files only through skein/file.h.
  */
 
 #define TEST_IDS 65536u
@@ -63,27 +64,14 @@ struct test_cluster {
 /* test_cluster_init - @count nodes below the directory @root, on loopback but without ports. */
 void test_cluster_init(struct test_cluster *cluster, const char *root, uint32_t count);
 
-/* test_prepare - where the logs go (SKEIN_TEST_LOG: all of them), and which tests run
- * (SKEIN_TEST_FILTER). */
-void test_prepare(void);
-
 /* test_run - @fn(@cluster) as the main fiber of a shard, with @count nodes that are not started. */
 void test_run(uint32_t count, void (*fn)(struct test_cluster *cluster));
-/* CASE - test_@name, for cmocka: @name by test_run. */
-#define CASE(name, count)                 \
-    static void test_##name(void **state) \
-    {                                     \
-        test_run(count, name);            \
-    }
+/* The body gets `cluster`, with @count nodes. On a real ring only errors are logged. */
+#define REPLICA_SCENARIO(name, count) \
+    SCENARIO_IN(test_run(count, name), name, struct test_cluster *cluster)
 /* test_run_on - the same on a shard of @run_main's, which gives it @main to run. */
 void test_run_on(void (*run_main)(int (*main)(void *arg), void *arg), uint32_t count,
                  void (*fn)(struct test_cluster *cluster));
-
-/* test_log_count - how often @text was logged since the case began, or since test_log_clear. On a
- * real ring only errors are logged. */
-uint32_t test_log_count(const char *text);
-void test_log_clear(void);
-void test_log_add(const char *line, size_t bytes);
 
 /* For a file or a whole directory. test_copy replaces @to, and test_flip changes one bit. */
 bool test_exists(const char *path);

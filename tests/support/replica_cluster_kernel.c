@@ -1,17 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The cluster of replica_cluster.h on a real ring. sim/cases simulates it. */
+/* The cluster of replica_cluster.h on a real ring. */
 #include "tests/support/replica_cluster.h"
 
 #include <netinet/in.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
-#include <cmocka.h>
 
 #include "core/backend/uring.h"
 #include "obs/log.h"
@@ -23,7 +18,7 @@ remove_tree(const char *path)
     char command[512];
     snprintf(command, sizeof command, "rm -rf '%s'", path);
     int rc = system(command);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
 }
 
 /* Bound and not listening: connections are refused, a node can listen there, and the kernel gives
@@ -34,13 +29,13 @@ reserve_port(uint16_t *out_port)
     struct sockaddr_in addr = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     socklen_t addr_bytes = sizeof addr;
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    skein_assert(fd >= 0);
+    EXPECT(fd >= 0);
     int rc = setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int));
     if (rc == 0)
         rc = bind(fd, (struct sockaddr *)&addr, addr_bytes);
     if (rc == 0)
         rc = getsockname(fd, (struct sockaddr *)&addr, &addr_bytes);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
     *out_port = ntohs(addr.sin_port);
     return fd;
 }
@@ -79,27 +74,36 @@ run_shard(int (*main)(void *arg), void *arg)
     struct skein_shard *shard;
     struct skein_stack_pool *stacks = skein_stack_pool_open();
     int rc = uring_open(&backend, 2);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
     struct skein_shard_options options = {.backend = backend, .stacks = stacks};
     rc = skein_shard_open(&shard, &options);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
     rc = skein_shard_run(shard, main, arg);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
     skein_shard_close(shard);
     uring_close(backend);
     skein_stack_pool_close(stacks);
+}
+
+static uint64_t
+sink_now(void *owner)
+{
+    return skein_shard_current() ? skein_wall_ns() : 0;
 }
 
 void
 test_run_on(void (*run_main)(int (*main)(void *arg), void *arg), uint32_t count,
             void (*fn)(struct test_cluster *cluster))
 {
+    static struct obs_sink sink = {.wall_ns = sink_now, .write = scenario_log};
+    sink.level = scenario.shows_log ? OBS_DEBUG : OBS_ERROR;
+    obs_set_sink(&sink);
     struct test_cluster cluster;
     struct run run = {&cluster, fn};
     int reserved[REPLICA_NODES_MAX];
     char root[sizeof cluster.root];
     snprintf(root, sizeof root, "%.80s/skein-replica-XXXXXX", choose_base());
-    skein_assert(mkdtemp(root) != NULL);
+    EXPECT(mkdtemp(root) != NULL);
     test_cluster_init(&cluster, root, count);
     for (uint32_t i = 0; i < count; i++)
         reserved[i] = reserve_port(&cluster.peers[i].addr.port);
@@ -113,33 +117,4 @@ void
 test_run(uint32_t count, void (*fn)(struct test_cluster *cluster))
 {
     test_run_on(run_shard, count, fn);
-}
-
-static uint64_t
-sink_now(void *owner)
-{
-    (void)owner;
-    return skein_shard_current() ? skein_wall_ns() : 0;
-}
-
-static void
-sink_write(void *owner, const char *line, uint64_t line_bytes)
-{
-    (void)owner;
-    fwrite(line, 1, line_bytes, stderr);
-    test_log_add(line, line_bytes);
-}
-
-void
-test_prepare(void)
-{
-    /* The log keeps a pointer to it: it outlives this call. */
-    static struct obs_sink sink;
-    sink = (struct obs_sink){.level = getenv("SKEIN_TEST_LOG") ? OBS_DEBUG : OBS_ERROR,
-                             .wall_ns = sink_now,
-                             .write = sink_write};
-    const char *filter = getenv("SKEIN_TEST_FILTER");
-    obs_set_sink(&sink);
-    if (filter)
-        cmocka_set_test_filter(filter);
 }

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 foreach t, source : {'conn': 'conn_test.c', 'decoder': '../../src/http/ws/decoder_test.c'}
   test('websocket/' + t, executable('websocket_' + t + '_test', source,
-    stream_suite, dependencies: [http, cmocka]), suite: 'unit', timeout: 180)
+    dependencies: [stream_suite, http, cmocka]), suite: 'unit', timeout: 180)
 endforeach
 websocket_client = executable('websocket_client', 'client.c', dependencies: http)
 test('websocket/websockets', find_program('websockets_test.py'), suite: 'program', timeout: 180,

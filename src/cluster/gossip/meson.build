@@ -5,6 +5,6 @@ gossip = declare_dependency(link_with: gossip_lib, include_directories: inc, dep
 libskein_parts += gossip_lib
 
 if build_tests
-  test('cluster/gossip', executable('cluster_gossip_test', 'gossip_test.c', gossip_net,
-    dependencies: [gossip, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
+  test('cluster/gossip', executable('cluster_gossip_test', 'gossip_test.c',
+    dependencies: [gossip_net, gossip, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
 endif

@@ -20,6 +20,5 @@ if build_tests
 endif
 if build_tests and have_tls
   test('partition/succession', executable('partition_succession_test', 'succession_test.c',
-    disk_fixture,
-    dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode')
+    dependencies: [disk_fixture, partition, cmocka]), suite: 'unit', protocol: 'exitcode')
 endif

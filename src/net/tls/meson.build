@@ -16,8 +16,8 @@ libskein_parts += tls_lib
 
 if build_tests and have_tls
   make_certificates = executable('make_certificates',
-    meson.project_source_root() / 'tests/support/make_certificates.c', tls_fixture,
-    dependencies: tls)
-  test('tls/verify', executable('tls_verify_test', 'verify_test.c', tls_fixture, tls_pair,
-      dependencies: [tls, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
+    meson.project_source_root() / 'tests/support/make_certificates.c',
+    dependencies: [tls_fixture, tls])
+  test('tls/verify', executable('tls_verify_test', 'verify_test.c',
+      dependencies: [tls_fixture, tls_pair, tls, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
 endif

@@ -2,14 +2,9 @@
 /* Goal: whoever has nothing but include/skein can change the members of a cluster that serves, and
  * is told what is wrong. */
 #include <errno.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "replica/api/api.h"
 #include "tests/support/replica_cluster.h"
@@ -87,7 +82,7 @@ open_node(struct test_cluster *cluster, uint32_t node, bool join)
                                             .group_count = 2,
                                             .join = join};
     int rc = skein_replica_open(&nodes[node], &options, why);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
 }
 
 static struct skein_replica *
@@ -103,7 +98,7 @@ leader(void)
         }
         (void)skein_sleep(skein_deadline_in(SECOND_NS / 100));
     }
-    skein_assert(!"there is a leader");
+    EXPECT(!"there is a leader");
     return NULL;
 }
 
@@ -113,8 +108,8 @@ write_one(void)
     uint64_t sum;
     ssize_t rc =
         skein_replica_write(leader(), "1", 1, &sum, sizeof sum, skein_deadline_in(20 * SECOND_NS));
-    skein_assert(rc == sizeof sum);
-    skein_assert(sum == ++written);
+    EXPECT(rc == sizeof sum);
+    EXPECT(sum == ++written);
 }
 
 /* As the header says: given to one leader after the other until it is done. */
@@ -127,8 +122,7 @@ change(enum skein_members_kind kind, const char *who)
     do {
         struct skein_replica *at = leader();
         int rc = skein_members_change(at, kind, who, false, &id, why);
-        skein_assert(rc == 0 || rc == -SKEIN_ENOTLEADER || rc == -SKEIN_EBUSY ||
-                     rc == -SKEIN_EREFUSED);
+        EXPECT(rc == 0 || rc == -SKEIN_ENOTLEADER || rc == -SKEIN_EBUSY || rc == -SKEIN_EREFUSED);
         status.state = SKEIN_MEMBERS_FAILED;
         if (rc == 0)
             skein_members_status(at, &status);
@@ -137,7 +131,7 @@ change(enum skein_members_kind kind, const char *who)
             skein_members_status(at, &status);
         }
         (void)skein_sleep(skein_deadline_in(SECOND_NS / 100));
-        skein_assert(skein_now_ns() < until);
+        EXPECT(skein_now_ns() < until);
     } while (status.state != SKEIN_MEMBERS_DONE);
     write_one();
 }
@@ -152,7 +146,7 @@ expect(uint32_t node, int votes)
     for (uint32_t i = 0; i < count; i++)
         if (members[i].node == node)
             found = members[i].votes;
-    skein_assert(found == votes);
+    EXPECT(found == votes);
 }
 
 static void
@@ -180,13 +174,13 @@ expect_refusals(void)
         int rc = skein_members_change(at, rows[i].kind, rows[i].nodes, false, &id, why);
         if (rc != rows[i].code || !strstr(why, rows[i].word))
             fprintf(stderr, "row %zu: %s, \"%s\"\n", i, skein_error_name(rc), why);
-        skein_assert(rc == rows[i].code);
-        skein_assert(strstr(why, rows[i].word) != NULL);
+        EXPECT(rc == rows[i].code);
+        EXPECT(strstr(why, rows[i].word) != NULL);
     }
     for (uint32_t node = 1; node <= 3; node++)
         if (nodes[node] != at)
-            skein_assert(skein_members_transfer(nodes[node], 1, why) == -SKEIN_ENOTLEADER);
-    skein_assert(skein_members_transfer(at, 9, why) == -SKEIN_EINVALID);
+            EXPECT(skein_members_transfer(nodes[node], 1, why) == -SKEIN_ENOTLEADER);
+    EXPECT(skein_members_transfer(at, 9, why) == -SKEIN_EINVALID);
 }
 
 static bool
@@ -207,8 +201,7 @@ fourth_is_removed(struct test_cluster *cluster, uint64_t arg)
     return skein_replica_failure(nodes[4], why) == -SKEIN_EREMOVED;
 }
 
-static void
-members_by_the_api(struct test_cluster *cluster)
+REPLICA_SCENARIO(members_by_the_api, 4)
 {
     char fourth[64];
     snprintf(fourth, sizeof fourth, "4=127.0.0.1:%u", port_of(cluster, 4));
@@ -237,11 +230,9 @@ members_by_the_api(struct test_cluster *cluster)
         nodes[node] = NULL;
     }
 }
-CASE(members_by_the_api, 4)
 
 /* Two of three are gone: the third one's state goes on, and new ones join it. */
-static void
-lost_majority(struct test_cluster *cluster)
+REPLICA_SCENARIO(lost_majority, 3)
 {
     char why[SKEIN_REPLICA_WHY_BYTES];
     written = 0;
@@ -252,15 +243,15 @@ lost_majority(struct test_cluster *cluster)
     /* A recovery keeps only what node 1 has, and a majority does not need that node. */
     ssize_t count = skein_replica_read_at(nodes[1], SKEIN_READ_FOLLOWER, 0, "", 0, NULL, 0,
                                           skein_deadline_in(20 * SECOND_NS));
-    skein_assert(count >= 0);
+    EXPECT(count >= 0);
     struct skein_machine_ops partial = count_ops;
     partial.snapshot_load = NULL;
     int rc = skein_replica_recover(cluster->nodes[0].dir, &partial, NULL, why);
-    skein_assert(rc == -SKEIN_EINVALID && strstr(why, "callbacks"));
+    EXPECT(rc == -SKEIN_EINVALID && strstr(why, "callbacks"));
     rc = skein_replica_recover(cluster->nodes[0].dir, NULL, NULL, why);
-    skein_assert(rc == -SKEIN_EINVALID);
+    EXPECT(rc == -SKEIN_EINVALID);
     rc = skein_replica_recover(cluster->nodes[0].dir, &count_ops, NULL, why);
-    skein_assert(rc == -SKEIN_EBUSY);
+    EXPECT(rc == -SKEIN_EBUSY);
     for (uint32_t node = 1; node <= 3; node++) {
         skein_replica_stop(nodes[node], skein_deadline_in(SECOND_NS));
         nodes[node] = NULL;
@@ -268,15 +259,14 @@ lost_majority(struct test_cluster *cluster)
     test_empty(cluster, 2);
     test_empty(cluster, 3);
     rc = skein_replica_recover(cluster->nodes[1].dir, &count_ops, NULL, why);
-    skein_assert(rc < 0);
+    EXPECT(rc < 0);
     rc = skein_replica_recover(cluster->nodes[0].dir, &count_ops, NULL, why);
-    skein_assert(rc == 0 && !why[0]);
+    EXPECT(rc == 0 && !why[0]);
     open_node(cluster, 1, false);
     write_one();
     skein_replica_stop(nodes[1], skein_deadline_in(SECOND_NS));
     nodes[1] = NULL;
 }
-CASE(lost_majority, 3)
 
 static void
 open_keyed(struct test_cluster *cluster, uint32_t node, struct skein_replica_options options)
@@ -286,7 +276,7 @@ open_keyed(struct test_cluster *cluster, uint32_t node, struct skein_replica_opt
     options.machine = &count_ops;
     options.tick_ns = SECOND_NS / 50;
     int rc = skein_replica_open(&nodes[node], &options, why);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
 }
 
 static void
@@ -305,14 +295,13 @@ await_voter(uint32_t node, const struct skein_key *key)
     while (skein_members_list(leader(), members) < node || !members[node - 1].votes ||
            skein_members_key(leader(), node, &listed) < 0 ||
            !skein_public_key_equal(&listed, &key->public_key)) {
-        skein_assert(skein_now_ns() < until);
+        EXPECT(skein_now_ns() < until);
         (void)skein_sleep(skein_deadline_in(SECOND_NS / 100));
     }
 }
 
 /* One node founds a cluster, a second joins with a ticket over TLS, and the first rotates. */
-static void
-keys_by_the_api(struct test_cluster *cluster)
+REPLICA_SCENARIO(keys_by_the_api, 2)
 {
     struct skein_key keys[3];
     char peers[64], second[64], why[SKEIN_REPLICA_WHY_BYTES], ticket[SKEIN_TICKET_TEXT_BYTES];
@@ -328,11 +317,11 @@ keys_by_the_api(struct test_cluster *cluster)
     write_one();
     uint64_t id;
     int rc = skein_members_change(leader(), SKEIN_MEMBERS_ADD, "2=192.0.2.1:1", false, &id, why);
-    skein_assert(rc == -SKEIN_EINVALID && strstr(why, "needs a key"));
+    EXPECT(rc == -SKEIN_EINVALID && strstr(why, "needs a key"));
     rc = skein_members_invite(leader(), "1", false, 60, ticket, why);
-    skein_assert(rc == -SKEIN_EINVALID);
+    EXPECT(rc == -SKEIN_EINVALID);
     rc = skein_members_invite(leader(), second, false, 600, ticket, why);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
     open_keyed(cluster, 2,
                (struct skein_replica_options){
                    .ticket = ticket, .key = &keys[1], .peer_transport = SKEIN_PEER_TLS});
@@ -345,15 +334,4 @@ keys_by_the_api(struct test_cluster *cluster)
     write_one();
     stop_node(1);
     stop_node(2);
-}
-CASE(keys_by_the_api, 2)
-
-int
-main(void)
-{
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_members_by_the_api),
-                                       cmocka_unit_test(test_lost_majority),
-                                       cmocka_unit_test(test_keys_by_the_api)};
-    test_prepare();
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

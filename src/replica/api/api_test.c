@@ -1,15 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: what include/skein/replica.h promises to a machine beyond what the replica's tests show. */
 #include <errno.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include <cmocka.h>
 
 #include "replica/api/api.h"
 #include "replica/snapshot/backup.h"
@@ -57,7 +52,7 @@ sum_save(void *machine, struct skein_sink *sink)
     int rc = skein_sink_put(sink, machine, 4);
     if (rc == 0)
         rc = save_fails ? -SKEIN_ENOMEM : skein_sink_put(sink, (uint8_t *)machine + 4, 4);
-    skein_assert(turns == before);
+    EXPECT(turns == before);
     failure_count += save_fails;
     return rc < 0 ? rc : skein_sink_put(sink, filling, sizeof filling);
 }
@@ -69,7 +64,7 @@ sum_load(void *machine, struct skein_source *source)
     int rc = skein_source_get(source, machine, sizeof(uint64_t));
     if (rc == 0)
         rc = skein_source_get(source, found, sizeof found);
-    skein_assert(rc < 0 || memcmp(found, filling, sizeof found) == 0);
+    EXPECT(rc < 0 || memcmp(found, filling, sizeof found) == 0);
     return rc;
 }
 
@@ -94,7 +89,7 @@ open_one(struct test_cluster *cluster)
                                             .machine = &sum_ops,
                                             .checkpoint_entries = 100};
     int rc = skein_replica_open(&replica, &options, why);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
     return replica;
 }
 
@@ -105,7 +100,7 @@ write_ones(void *arg)
     for (uint32_t i = 0; i < WRITES; i++) {
         ssize_t rc =
             skein_replica_write(arg, "1", 1, &sum, sizeof sum, skein_deadline_in(20 * SECOND_NS));
-        skein_assert(rc == sizeof sum);
+        EXPECT(rc == sizeof sum);
     }
 }
 
@@ -117,8 +112,7 @@ take_turns(void *arg)
 }
 
 /* A checkpoint of a small state holds that of its moment, although writes go on. */
-static void
-save_meanwhile(struct test_cluster *cluster)
+REPLICA_SCENARIO(save_meanwhile, 1)
 {
     struct skein_replica *replica = open_one(cluster);
     struct skein_replica_status status;
@@ -127,21 +121,21 @@ save_meanwhile(struct test_cluster *cluster)
     bool done = false;
     skein_scope_init(&scope);
     skein_scope_init(&beside);
-    skein_assert(skein_spawn(&beside, "turns", take_turns, &done, SKEIN_STACK_SMALL) == 0);
+    EXPECT(skein_spawn(&beside, "turns", take_turns, &done, SKEIN_STACK_SMALL) == 0);
     for (uint32_t i = 0; i < WRITERS; i++) {
         int rc = skein_spawn(&scope, "writer", write_ones, replica, SKEIN_STACK_SMALL);
-        skein_assert(rc == 0);
+        EXPECT(rc == 0);
     }
     skein_scope_join(&scope);
     done = true;
     skein_scope_join(&beside);
     skein_replica_status(replica, &status);
-    skein_assert(status.checkpoint_index > 0);
+    EXPECT(status.checkpoint_index > 0);
     skein_replica_stop(replica, skein_deadline_in(SECOND_NS));
     replica = open_one(cluster);
     ssize_t rc =
         skein_replica_read(replica, "", 0, &sum, sizeof sum, skein_deadline_in(20 * SECOND_NS));
-    skein_assert(rc == sizeof sum && sum == WRITERS * WRITES);
+    EXPECT(rc == sizeof sum && sum == WRITERS * WRITES);
     skein_replica_stop(replica, skein_deadline_in(SECOND_NS));
 }
 
@@ -153,8 +147,7 @@ has_failed(struct test_cluster *cluster, uint64_t times)
 }
 
 /* What a machine has put before it fails is no checkpoint, and the log still has everything. */
-static void
-fail_to_save(struct test_cluster *cluster)
+REPLICA_SCENARIO(fail_to_save, 1)
 {
     struct skein_replica *replica = open_one(cluster);
     struct skein_replica_status status;
@@ -163,13 +156,13 @@ fail_to_save(struct test_cluster *cluster)
     write_ones(replica);
     test_wait(cluster, has_failed, 2); /* the first one is over */
     skein_replica_status(replica, &status);
-    skein_assert(status.checkpoint_index == 0);
+    EXPECT(status.checkpoint_index == 0);
     skein_replica_stop(replica, skein_deadline_in(SECOND_NS));
     save_fails = false;
     replica = open_one(cluster);
     ssize_t rc =
         skein_replica_read(replica, "", 0, &sum, sizeof sum, skein_deadline_in(20 * SECOND_NS));
-    skein_assert(rc == sizeof sum && sum == WRITES);
+    EXPECT(rc == sizeof sum && sum == WRITES);
     skein_replica_stop(replica, skein_deadline_in(SECOND_NS));
 }
 
@@ -179,7 +172,7 @@ sum_of(struct skein_replica *replica)
     uint64_t sum = 0;
     ssize_t rc =
         skein_replica_read(replica, "", 0, &sum, sizeof sum, skein_deadline_in(20 * SECOND_NS));
-    skein_assert(rc == sizeof sum);
+    EXPECT(rc == sizeof sum);
     return sum;
 }
 
@@ -195,7 +188,7 @@ open_groups(const char *peers, const char *dir, const char *name)
                                             .machine = &sum_ops,
                                             .group_count = 2};
     int rc = skein_replica_open(&replica, &options, why);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
     return replica;
 }
 
@@ -223,18 +216,17 @@ cancel_a_backup(struct skein_replica *replica, const char *path)
     snprintf(part, sizeof part, "%s.part", path);
     skein_scope_init(&scope);
     int rc = skein_spawn(&scope, "saver", save_one, &saver, SKEIN_STACK_LARGE);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
     while (!test_exists(part))
         skein_yield();
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
-    skein_assert(saver.rc == -SKEIN_ECANCELED);
-    skein_assert(!test_exists(path) && !test_exists(part));
+    EXPECT(saver.rc == -SKEIN_ECANCELED);
+    EXPECT(!test_exists(path) && !test_exists(part));
 }
 
 /* What a program saves, a new cluster of the same program begins with. */
-static void
-back_up(struct test_cluster *cluster)
+REPLICA_SCENARIO(back_up, 1)
 {
     char peers[64], path[300], other[300], why[SKEIN_REPLICA_WHY_BYTES];
     uint64_t by_ns = skein_deadline_in(30 * SECOND_NS);
@@ -248,25 +240,24 @@ back_up(struct test_cluster *cluster)
     write_ones(skein_replica_group(replica, 1));
     write_ones(skein_replica_group(replica, 1));
     int rc = skein_replica_backup(replica, "/absent/backup", by_ns, why);
-    skein_assert(rc == -ENOENT && strstr(why, "/absent/backup"));
+    EXPECT(rc == -ENOENT && strstr(why, "/absent/backup"));
     rc = skein_replica_backup(replica, path, 0, why);
-    skein_assert(rc < 0 && !test_exists(path));
+    EXPECT(rc < 0 && !test_exists(path));
     cancel_a_backup(replica, path);
     rc = skein_replica_backup(replica, path, by_ns, why);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
     write_ones(replica); /* not in it */
     skein_replica_stop(replica, skein_deadline_in(SECOND_NS));
     rc = backup_verify(path, NULL, &info, &groups, why);
-    skein_assert(rc == 0 && groups == 2);
+    EXPECT(rc == 0 && groups == 2);
     const struct backup_restore restore = {path, other, "another", 1, NULL};
     rc = backup_restore(&restore, &info, &groups, why);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
     replica = open_groups(peers, other, "another");
-    skein_assert(sum_of(replica) == WRITES);
-    skein_assert(sum_of(skein_replica_group(replica, 1)) == 2 * WRITES);
+    EXPECT(sum_of(replica) == WRITES);
+    EXPECT(sum_of(skein_replica_group(replica, 1)) == 2 * WRITES);
     skein_replica_stop(replica, skein_deadline_in(SECOND_NS));
 }
-CASE(back_up, 1)
 
 static int
 refuse_to_open(void **out_machine, void *config)
@@ -277,8 +268,7 @@ refuse_to_open(void **out_machine, void *config)
 }
 
 /* What cannot work is refused with a word about it, and not found out by a crash or in silence. */
-static void
-refuse_options(struct test_cluster *cluster)
+REPLICA_SCENARIO(refuse_options, 1)
 {
     char peers[64], why[SKEIN_REPLICA_WHY_BYTES];
     struct skein_replica *replica = NULL;
@@ -312,75 +302,41 @@ refuse_options(struct test_cluster *cluster)
         int rc = skein_replica_open(&replica, &options, why);
         if (rc != rows[i].code || !strstr(why, rows[i].word))
             fprintf(stderr, "row %zu: %s, \"%s\"\n", i, skein_error_name(rc), why);
-        skein_assert(rc == rows[i].code);
-        skein_assert(strstr(why, rows[i].word) != NULL);
+        EXPECT(rc == rows[i].code);
+        EXPECT(strstr(why, rows[i].word) != NULL);
     }
     /* Behind NAT, a node's entry among the peers is no address of its machine. */
     struct skein_replica_options behind = good;
     behind.peers = "1=192.0.2.1:7101";
     behind.peer_listen = "no-port";
-    skein_assert(skein_replica_open(&replica, &behind, why) == -SKEIN_EINVALID);
-    skein_assert(strstr(why, "peer_listen") != NULL);
+    EXPECT(skein_replica_open(&replica, &behind, why) == -SKEIN_EINVALID);
+    EXPECT(strstr(why, "peer_listen") != NULL);
     behind.peer_listen = peers + strlen("1=");
-    skein_assert(skein_replica_open(&replica, &behind, why) == 0);
+    EXPECT(skein_replica_open(&replica, &behind, why) == 0);
     skein_replica_stop(replica, skein_deadline_in(20 * SECOND_NS));
     replica = NULL;
     test_empty(cluster, 1);
     int rc = skein_replica_open(&replica, &good, why);
-    skein_assert(rc == 0);
-    skein_assert(why[0] == '\0'); /* nothing is wrong with a new directory */
+    EXPECT(rc == 0);
+    EXPECT(why[0] == '\0'); /* nothing is wrong with a new directory */
     skein_replica_stop(replica, skein_deadline_in(SECOND_NS));
 }
 
-static void
-test_refuse_options(void **state)
-{
-    (void)state;
-    test_run(1, refuse_options);
-}
-
-static void
-test_fail_to_save(void **state)
-{
-    (void)state;
-    test_run(1, fail_to_save);
-}
-
-static void
-test_save_meanwhile(void **state)
-{
-    (void)state;
-    test_run(1, save_meanwhile);
-}
-
-static void
-test_name_is_kept(void **state)
+SCENARIO(name_is_kept)
 {
     const struct skein_machine_ops named = {.name = "mine"};
     struct skein_replica replica = {0};
     api_adapt(&replica, &named, NULL);
-    assert_string_equal(replica.inner_ops.name, "mine");
+    EXPECT(strcmp(replica.inner_ops.name, "mine") == 0);
 }
 
-static void
-test_keys_are_wiped(void **state)
+SCENARIO(keys_are_wiped)
 {
     const struct api_files empty = {0};
     struct api_files files = {0};
     memset(&files.key, 1, sizeof files.key);
     files.previous_key = files.key;
     api_files_deinit(&files);
-    assert_memory_equal(&files.key, &empty.key, sizeof files.key);
-    assert_memory_equal(&files.previous_key, &empty.key, sizeof files.key);
-}
-
-int
-main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_name_is_kept),   cmocka_unit_test(test_keys_are_wiped),
-        cmocka_unit_test(test_save_meanwhile), cmocka_unit_test(test_fail_to_save),
-        cmocka_unit_test(test_refuse_options), cmocka_unit_test(test_back_up)};
-    test_prepare();
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    EXPECT(memcmp(&files.key, &empty.key, sizeof files.key) == 0);
+    EXPECT(memcmp(&files.previous_key, &empty.key, sizeof files.key) == 0);
 }

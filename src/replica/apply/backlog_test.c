@@ -3,11 +3,6 @@
  * Goal: a machine that takes nothing for a while, or is slow, holds up what is committed and
  * nothing else: its node goes on leading or following, and all is applied in the end, once.
  */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <cmocka.h>
 
 #include "tests/support/replica_cluster.h"
 #include "replica/state/replica.h"
@@ -28,7 +23,7 @@ slow(void *machine, const struct bytes *commands, size_t count)
     (void)machine;
     (void)commands;
     (void)count;
-    skein_assert(skein_sleep(skein_deadline_in(15 * MS_NS)) == 0);
+    EXPECT(skein_sleep(skein_deadline_in(15 * MS_NS)) == 0);
     return false;
 }
 
@@ -60,11 +55,10 @@ write_one(void *arg)
     uint32_t leader = 1;
     while (!replica_is_leader(cluster->nodes[leader - 1].replica))
         leader = leader % cluster->count + 1;
-    skein_assert(test_write(cluster, leader, 50) == 0);
+    EXPECT(test_write(cluster, leader, 50) == 0);
 }
 
-static void
-full_leader(struct test_cluster *cluster)
+REPLICA_SCENARIO(full_leader, 3)
 {
     struct skein_scope scope;
     cluster->persists = true;
@@ -74,22 +68,21 @@ full_leader(struct test_cluster *cluster)
     uint64_t term = raft_term(cluster->nodes[leader - 1].replica->raft);
     cluster->machine_ops[leader - 1].is_full = full;
     skein_scope_init(&scope);
-    skein_assert(skein_spawn(&scope, "writer", write_one, cluster, SKEIN_STACK_SMALL) == 0);
+    EXPECT(skein_spawn(&scope, "writer", write_one, cluster, SKEIN_STACK_SMALL) == 0);
     test_wait(cluster, waits, leader);
-    skein_assert(skein_sleep(skein_deadline_in(2000 * MS_NS)) == 0); /* some elections long */
-    skein_assert(waits(cluster, leader));
-    skein_assert(test_machine(cluster, leader)->total == 20);
-    skein_assert(test_machine(cluster, leader % 3 + 1)->total == 21);
+    EXPECT(skein_sleep(skein_deadline_in(2000 * MS_NS)) == 0); /* some elections long */
+    EXPECT(waits(cluster, leader));
+    EXPECT(test_machine(cluster, leader)->total == 20);
+    EXPECT(test_machine(cluster, leader % 3 + 1)->total == 21);
     cluster->machine_ops[leader - 1].is_full = NULL;
     skein_scope_join(&scope);
-    skein_assert(replica_leads(cluster->nodes[leader - 1].replica));
-    skein_assert(raft_term(cluster->nodes[leader - 1].replica->raft) == term);
+    EXPECT(replica_leads(cluster->nodes[leader - 1].replica));
+    EXPECT(raft_term(cluster->nodes[leader - 1].replica->raft) == term);
     test_expect_once(cluster, leader, 50, 51);
 }
 
 /* What goes into the log of who applies nothing is bounded. */
-static void
-full_follower(struct test_cluster *cluster)
+REPLICA_SCENARIO(full_follower, 3)
 {
     struct raft_status before, after;
     cluster->persists = true;
@@ -107,16 +100,15 @@ full_follower(struct test_cluster *cluster)
     raft_status(replica->raft, &before);
     test_write_ids(cluster, leader, 30, 50);
     raft_status(replica->raft, &after);
-    skein_assert(after.last_index == before.last_index);
+    EXPECT(after.last_index == before.last_index);
     cluster->machine_ops[other - 1].is_full = NULL;
     test_wait(cluster, has_total, 50);
     test_expect_once(cluster, other, 0, 50);
-    skein_assert(replica->backlog.gathered_bytes == 0);
+    EXPECT(replica->backlog.gathered_bytes == 0);
 }
 
 /* Much is committed before it takes anything again, and it is slow then: bit by bit. */
-static void
-slow_leader(struct test_cluster *cluster)
+REPLICA_SCENARIO(slow_leader, 3)
 {
     struct skein_scope scope;
     cluster->persists = true;
@@ -127,15 +119,15 @@ slow_leader(struct test_cluster *cluster)
     cluster->machine_ops[leader - 1].is_full = full;
     skein_scope_init(&scope);
     for (int i = 0; i < 100; i++) { /* each an entry of its own */
-        skein_assert(skein_spawn(&scope, "writer", write_one, cluster, SKEIN_STACK_SMALL) == 0);
-        skein_assert(skein_sleep(skein_deadline_in(5 * MS_NS)) == 0);
+        EXPECT(skein_spawn(&scope, "writer", write_one, cluster, SKEIN_STACK_SMALL) == 0);
+        EXPECT(skein_sleep(skein_deadline_in(5 * MS_NS)) == 0);
     }
     cluster->machine_ops[leader - 1].prepare = slow;
     cluster->machine_ops[leader - 1].is_full = NULL;
     skein_scope_join(&scope);
-    skein_assert(replica->applied_index > applied + 50);
-    skein_assert(replica_leads(replica));
-    skein_assert(raft_term(replica->raft) == term);
+    EXPECT(replica->applied_index > applied + 50);
+    EXPECT(replica_leads(replica));
+    EXPECT(raft_term(replica->raft) == term);
 }
 
 static struct replica *behind;
@@ -150,14 +142,13 @@ full_until_overtaken(void *machine)
 static bool
 expect_not_overtaken(void *machine, const struct bytes *commands, size_t count)
 {
-    skein_assert(raft_entry_term(behind->raft, behind->applied_index + 1) != 0);
+    EXPECT(raft_entry_term(behind->raft, behind->applied_index + 1) != 0);
     return false;
 }
 
 /* The core has the snapshot's members at once: a state from before it must not be saved with them.
  */
-static void
-overtaken_by_snapshot(struct test_cluster *cluster)
+REPLICA_SCENARIO(overtaken_by_snapshot, 3)
 {
     cluster->checkpoint_log_bytes = 20000;
     cluster->keep_log_bytes = 1000;
@@ -174,23 +165,5 @@ overtaken_by_snapshot(struct test_cluster *cluster)
     behind->backlog.gathered_bytes = UINT64_C(1) << 30;
     test_write_ids(cluster, leader, 10, 400);
     test_wait(cluster, has_total, 400);
-    skein_assert(test_status(cluster, other).snapshots_installed > 0);
-}
-
-CASE(overtaken_by_snapshot, 3)
-CASE(full_follower, 3)
-CASE(full_leader, 3)
-CASE(slow_leader, 3)
-
-int
-main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_full_follower),
-        cmocka_unit_test(test_full_leader),
-        cmocka_unit_test(test_overtaken_by_snapshot),
-        cmocka_unit_test(test_slow_leader),
-    };
-    test_prepare();
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    EXPECT(test_status(cluster, other).snapshots_installed > 0);
 }

@@ -4,12 +4,7 @@
  * node that does not, and meets them, stops and says which version it needs, from the log as well
  * as from a checkpoint.
  */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "replica/apply/apply.h"
 #include "replica/control.h"
@@ -52,12 +47,11 @@ restart(struct test_cluster *cluster, uint32_t node, uint16_t edition)
     char why[512];
     test_stop(cluster, node);
     cluster->editions[node - 1] = edition;
-    skein_assert(test_start(cluster, node, why) == 0);
+    EXPECT(test_start(cluster, node, why) == 0);
 }
 
 /* Two nodes of three are newer; then all; then one goes back, with its directory and without. */
-static void
-all_have_to_read_it(struct test_cluster *cluster)
+REPLICA_SCENARIO(all_have_to_read_it, 3)
 {
     char why[512];
     cluster->editions[0] = cluster->editions[1] = 2;
@@ -65,30 +59,29 @@ all_have_to_read_it(struct test_cluster *cluster)
     test_start_all(cluster);
     test_write_ids(cluster, test_leader(cluster), 1, 20);
     /* Longer than it takes a leader to look. */
-    skein_assert(skein_sleep(skein_deadline_in(UINT64_C(2500000000))) == 0);
-    skein_assert(is_edition(cluster, 1));
+    EXPECT(skein_sleep(skein_deadline_in(UINT64_C(2500000000))) == 0);
+    EXPECT(is_edition(cluster, 1));
     restart(cluster, 3, 2);
     test_wait(cluster, is_edition, 2);
     test_write_ids(cluster, 1, 20, 40);
     /* Without keys, names and control commands, the log stays readable by older builds. */
-    skein_assert(test_status(cluster, 1).edition.log == REPLICA_EDITION_COMPARES);
+    EXPECT(test_status(cluster, 1).edition.log == REPLICA_EDITION_COMPARES);
     restart(cluster, 3, 1);
     test_wait(cluster, has_failed, 3);
-    skein_assert(replica_failure(cluster->nodes[2].replica, why) == -SKEIN_EFORMAT);
-    skein_assert(strstr(why, ".2, which a newer version brought"));
+    EXPECT(replica_failure(cluster->nodes[2].replica, why) == -SKEIN_EFORMAT);
+    EXPECT(strstr(why, ".2, which a newer version brought"));
     test_stop(cluster, 3);
     test_empty(cluster, 3);
-    skein_assert(test_start(cluster, 3, why) == 0);
-    skein_assert(skein_sleep(skein_deadline_in(UINT64_C(2500000000))) == 0);
-    skein_assert(replica_failure(cluster->nodes[2].replica, why) == 0);
-    skein_assert(test_status(cluster, 3).phase == REPLICA_JOINING);
+    EXPECT(test_start(cluster, 3, why) == 0);
+    EXPECT(skein_sleep(skein_deadline_in(UINT64_C(2500000000))) == 0);
+    EXPECT(replica_failure(cluster->nodes[2].replica, why) == 0);
+    EXPECT(test_status(cluster, 3).phase == REPLICA_JOINING);
     restart(cluster, 3, 2);
     test_write_ids(cluster, 3, 40, 60);
     test_expect_once(cluster, 3, 1, 60);
 }
 
-static void
-stops_at_the_entry(struct test_cluster *cluster)
+REPLICA_SCENARIO(stops_at_the_entry, 1)
 {
     char why[512] = "";
     test_start_all(cluster);
@@ -97,13 +90,12 @@ stops_at_the_entry(struct test_cluster *cluster)
     const struct raft_entry entry = {.index = 1000, .data = data};
     edition_apply(cluster->nodes[0].replica, &entry);
     bytes_unref(&data);
-    skein_assert(replica_failure(cluster->nodes[0].replica, why) == -SKEIN_EFORMAT);
-    skein_assert(strstr(why, "1.9, which a newer version brought"));
+    EXPECT(replica_failure(cluster->nodes[0].replica, why) == -SKEIN_EFORMAT);
+    EXPECT(strstr(why, "1.9, which a newer version brought"));
 }
 
 /* The log no longer tells what edition it is: the checkpoint does. */
-static void
-checkpoints_carry_it(struct test_cluster *cluster)
+REPLICA_SCENARIO(checkpoints_carry_it, 1)
 {
     char why[512] = "";
     cluster->editions[0] = 3;
@@ -113,48 +105,44 @@ checkpoints_carry_it(struct test_cluster *cluster)
     test_write_ids(cluster, 1, 1, 60);
     test_wait(cluster, has_checkpoint, 1);
     restart(cluster, 1, 3);
-    skein_assert(is_edition(cluster, 3));
+    EXPECT(is_edition(cluster, 3));
     test_stop(cluster, 1);
     cluster->editions[0] = 2;
-    skein_assert(test_start(cluster, 1, why) == -SKEIN_EFORMAT);
-    skein_assert(strstr(why, ".3, which a newer version brought"));
+    EXPECT(test_start(cluster, 1, why) == -SKEIN_EFORMAT);
+    EXPECT(strstr(why, ".3, which a newer version brought"));
 }
 
-static void
-test_entry(void **state)
+SCENARIO(test_entry)
 {
-    (void)state;
     struct replica_edition back;
     struct entry_reader reader;
     struct bytes data = entry_of_edition((struct replica_edition){2, 7}, 99);
-    assert_true(entry_is_word(data));
-    assert_int_equal(entry_time_ms(data), 99);
-    assert_int_equal(entry_open(&reader, data), -SKEIN_EPROTO);
-    assert_int_equal(entry_edition(data, &back), 0);
-    assert_int_equal(back.log, 2);
-    assert_int_equal(back.machine, 7);
+    EXPECT(entry_is_word(data));
+    EXPECT_IS(entry_time_ms(data), 99);
+    EXPECT_IS(entry_open(&reader, data), -SKEIN_EPROTO);
+    EXPECT_IS(entry_edition(data, &back), 0);
+    EXPECT_IS(back.log, 2);
+    EXPECT_IS(back.machine, 7);
     for (size_t count = 0; count < data.count; count++)
-        assert_int_equal(entry_edition(bytes_borrow(data.data, count), &back), -SKEIN_EPROTO);
+        EXPECT_IS(entry_edition(bytes_borrow(data.data, count), &back), -SKEIN_EPROTO);
     data.buf->data[8] ^= 2; /* another word */
-    assert_true(entry_is_word(data));
-    assert_int_equal(entry_edition(data, &back), -SKEIN_EPROTO);
+    EXPECT(entry_is_word(data));
+    EXPECT_IS(entry_edition(data, &back), -SKEIN_EPROTO);
     data.buf->data[8] ^= 2;
     data.buf->data[12] = 0; /* no edition */
-    assert_int_equal(entry_edition(data, &back), -SKEIN_EPROTO);
+    EXPECT_IS(entry_edition(data, &back), -SKEIN_EPROTO);
     bytes_unref(&data);
 }
 
-static void
-test_pack(void **state)
+SCENARIO(test_pack)
 {
-    (void)state;
-    assert_int_equal(edition_pack(REPLICA_EDITION_FIRST), 0);
-    assert_true(edition_covers(edition_unpack(0), REPLICA_EDITION_FIRST));
+    EXPECT_IS(edition_pack(REPLICA_EDITION_FIRST), 0);
+    EXPECT(edition_covers(edition_unpack(0), REPLICA_EDITION_FIRST));
     struct replica_edition back = edition_unpack(edition_pack((struct replica_edition){1, 9}));
-    assert_int_equal(back.log, 1);
-    assert_int_equal(back.machine, 9);
-    assert_false(edition_covers((struct replica_edition){2, 1}, back));
-    assert_false(edition_covers(back, (struct replica_edition){2, 1}));
+    EXPECT_IS(back.log, 1);
+    EXPECT_IS(back.machine, 9);
+    EXPECT(!edition_covers((struct replica_edition){2, 1}, back));
+    EXPECT(!edition_covers(back, (struct replica_edition){2, 1}));
 }
 
 /* ---- decisions, on a replica that does not run ---- */
@@ -184,56 +172,52 @@ replica_at(struct replica_edition edition, struct replica_edition heard)
 
 #define EDITION(log, machine) ((struct replica_edition){log, machine})
 
-static void
-test_only_who_reads_the_log_is_admitted(void **state)
+SCENARIO(only_who_reads_the_log_is_admitted)
 {
-    assert_true(edition_admits(replica_at(EDITION(1, 1), EDITION(0, 0)), 2));
-    assert_true(edition_admits(replica_at(EDITION(1, 1), EDITION(0, 0)), 3));
-    assert_false(edition_admits(replica_at(EDITION(2, 1), EDITION(0, 0)), 2));
-    assert_false(edition_admits(replica_at(EDITION(2, 1), EDITION(2, 1)), 3));
-    assert_true(edition_admits(replica_at(EDITION(2, 2), EDITION(2, 2)), 2));
-    assert_false(edition_admits(replica_at(EDITION(2, 2), EDITION(1, 3)), 2));
+    EXPECT(edition_admits(replica_at(EDITION(1, 1), EDITION(0, 0)), 2));
+    EXPECT(edition_admits(replica_at(EDITION(1, 1), EDITION(0, 0)), 3));
+    EXPECT(!edition_admits(replica_at(EDITION(2, 1), EDITION(0, 0)), 2));
+    EXPECT(!edition_admits(replica_at(EDITION(2, 1), EDITION(2, 1)), 3));
+    EXPECT(edition_admits(replica_at(EDITION(2, 2), EDITION(2, 2)), 2));
+    EXPECT(!edition_admits(replica_at(EDITION(2, 2), EDITION(1, 3)), 2));
 }
 
-static void
-test_names_wait_for_every_member(void **state)
+SCENARIO(names_wait_for_every_member)
 {
     const uint16_t keys = REPLICA_EDITION_KEYS;
-    assert_false(edition_bars_names(replica_at(EDITION(keys, 1), EDITION(0, 0))));
+    EXPECT(!edition_bars_names(replica_at(EDITION(keys, 1), EDITION(0, 0))));
     for (uint16_t heard = 0; heard <= REPLICA_EDITION_LOG; heard++) {
         struct replica *replica = replica_at(EDITION(keys - 1, 1), EDITION(heard, 1));
-        assert_true(edition_bars_names(replica)); /* nobody has asked for one */
+        EXPECT(edition_bars_names(replica)); /* nobody has asked for one */
         replica->change.target.count = 1;
         strcpy(replica->change.target.peers[0].host, "db-3");
-        assert_true(edition_bars_names(replica));
+        EXPECT(edition_bars_names(replica));
         replica->change.status.state = REPLICA_CHANGE_RUNNING;
-        assert_int_equal(edition_bars_names(replica), heard < keys);
+        EXPECT_IS(edition_bars_names(replica), heard < keys);
     }
 }
 
 /* Otherwise a founder that was lost before it said anything could never be removed. */
-static void
-test_a_member_that_needs_its_key_knows_keys(void **state)
+SCENARIO(a_member_that_needs_its_key_knows_keys)
 {
     struct replica_keys keys = {0};
     struct replica *replica = replica_at(EDITION(1, 1), EDITION(0, 0));
     replica->host->keys.own = &keys;
     replica->roster.peers[1].key.bytes[0] = 1;
-    assert_true(edition_bars_names(replica));
+    EXPECT(edition_bars_names(replica));
     replica->change.status.state = REPLICA_CHANGE_RUNNING;
-    assert_false(edition_bars_names(replica));
+    EXPECT(!edition_bars_names(replica));
     keys.migrating = true;
-    assert_true(edition_bars_names(replica));
+    EXPECT(edition_bars_names(replica));
     replica->host->keys.own = NULL;
 }
 
-static void
-test_an_edition_comes_unless_a_member_is_older(void **state)
+SCENARIO(an_edition_comes_unless_a_member_is_older)
 {
-    assert_true(replica_edition_comes(replica_at(EDITION(1, 1), EDITION(0, 0)), 3));
-    assert_true(replica_edition_comes(replica_at(EDITION(1, 1), EDITION(2, 3)), 3));
-    assert_false(replica_edition_comes(replica_at(EDITION(1, 1), EDITION(2, 2)), 3));
-    assert_false(replica_edition_comes(replica_at(EDITION(1, 1), EDITION(2, 4)), 4));
+    EXPECT(replica_edition_comes(replica_at(EDITION(1, 1), EDITION(0, 0)), 3));
+    EXPECT(replica_edition_comes(replica_at(EDITION(1, 1), EDITION(2, 3)), 3));
+    EXPECT(!replica_edition_comes(replica_at(EDITION(1, 1), EDITION(2, 2)), 3));
+    EXPECT(!replica_edition_comes(replica_at(EDITION(1, 1), EDITION(2, 4)), 4));
 }
 
 static bool
@@ -246,22 +230,21 @@ holds_sessions(struct replica *replica, uint64_t now_ns, bool in_session)
     return holds;
 }
 
-static void
-test_sessions_wait_briefly_for_an_edition_that_can_come(void **state)
+SCENARIO(sessions_wait_briefly_for_an_edition_that_can_come)
 {
     const uint16_t compares = REPLICA_EDITION_COMPARES;
     struct replica *replica = replica_at(EDITION(1, 1), EDITION(0, 0));
-    assert_false(holds_sessions(replica, SECOND_NS, false));
-    assert_true(holds_sessions(replica, 10 * SECOND_NS, true));
-    assert_true(holds_sessions(replica, 12 * SECOND_NS, true));
-    assert_false(holds_sessions(replica, 13 * SECOND_NS, true));
-    assert_true(holds_sessions(replica_at(EDITION(1, 1), EDITION(compares, 1)), 1, true));
-    assert_false(holds_sessions(replica_at(EDITION(1, 1), EDITION(1, 1)), 1, true));
-    assert_false(holds_sessions(replica_at(EDITION(compares, 1), EDITION(0, 0)), 1, true));
+    EXPECT(!holds_sessions(replica, SECOND_NS, false));
+    EXPECT(holds_sessions(replica, 10 * SECOND_NS, true));
+    EXPECT(holds_sessions(replica, 12 * SECOND_NS, true));
+    EXPECT(!holds_sessions(replica, 13 * SECOND_NS, true));
+    EXPECT(holds_sessions(replica_at(EDITION(1, 1), EDITION(compares, 1)), 1, true));
+    EXPECT(!holds_sessions(replica_at(EDITION(1, 1), EDITION(1, 1)), 1, true));
+    EXPECT(!holds_sessions(replica_at(EDITION(compares, 1), EDITION(0, 0)), 1, true));
     for (uint16_t own = 1; own <= compares; own++) {
         replica = replica_at(EDITION(1, 1), EDITION(0, 0));
         replica->host->options.edition_max.log = own;
-        assert_int_equal(holds_sessions(replica, 1, true), own == compares);
+        EXPECT_IS(holds_sessions(replica, 1, true), own == compares);
     }
 }
 
@@ -271,61 +254,34 @@ add_up(void *sum, uint32_t from, struct bytes message)
     *(size_t *)sum += 1 + message.count;
 }
 
-static void
-test_side_messages_have_limits(void **state)
+SCENARIO(side_messages_have_limits)
 {
     static uint8_t data[ENVELOPE_SIDE_HEADER_BYTES + CONTROL_SIDE_BYTES_MAX + 1];
     struct replica *replica = replica_at(EDITION(1, 1), EDITION(REPLICA_EDITION_CONTROL, 1));
     struct host *host = replica->host;
     size_t sum = 0;
-    assert_true(control_side_listen(replica, add_up, &sum));
-    assert_false(control_side_listen(replica, add_up, NULL));
+    EXPECT(control_side_listen(replica, add_up, &sum));
+    EXPECT(!control_side_listen(replica, add_up, NULL));
     control_side_on_message(host, 2, bytes_borrow(data, ENVELOPE_SIDE_HEADER_BYTES - 1));
     control_side_on_message(host, 2, bytes_borrow(data, sizeof data));
-    assert_true(sum == 0 && host->counters.undecodable_dropped == 2);
+    EXPECT(sum == 0 && host->counters.undecodable_dropped == 2);
     control_side_on_message(host, 2, bytes_borrow(data, ENVELOPE_SIDE_HEADER_BYTES));
     control_side_on_message(host, 2, bytes_borrow(data, sizeof data - 1));
     host->identity.map.cluster[15] = 1;
     control_side_on_message(host, 2, bytes_borrow(data, sizeof data - 1));
-    assert_true(sum == 2 + CONTROL_SIDE_BYTES_MAX && host->counters.undecodable_dropped == 2);
-    assert_false(control_side_send(replica, 2, data, CONTROL_SIDE_BYTES_MAX + 1));
-    assert_true(control_side_listen(replica, NULL, NULL));
+    EXPECT(sum == 2 + CONTROL_SIDE_BYTES_MAX && host->counters.undecodable_dropped == 2);
+    EXPECT(!control_side_send(replica, 2, data, CONTROL_SIDE_BYTES_MAX + 1));
+    EXPECT(control_side_listen(replica, NULL, NULL));
 }
 
-static void
-test_a_refused_tag_leaves_nothing(void **state)
+SCENARIO(a_refused_tag_leaves_nothing)
 {
     char text[SKEIN_PROPOSAL_TEXT_BYTES_MAX + 2] = "";
     const struct skein_proposal_metadata metadata = {.correlation_id = text};
     struct wire_writer out = {0};
     memset(text, 'x', SKEIN_PROPOSAL_TEXT_BYTES_MAX);
-    assert_true(control_tag(&out, &metadata, bytes_borrow("c", 1)));
+    EXPECT(control_tag(&out, &metadata, bytes_borrow("c", 1)));
     text[SKEIN_PROPOSAL_TEXT_BYTES_MAX] = 'x';
-    assert_false(control_tag(&out, &metadata, bytes_borrow("c", 1)));
-    assert_null(out.data);
-}
-
-CASE(all_have_to_read_it, 3)
-CASE(stops_at_the_entry, 1)
-CASE(checkpoints_carry_it, 1)
-
-int
-main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_entry),
-        cmocka_unit_test(test_pack),
-        cmocka_unit_test(test_only_who_reads_the_log_is_admitted),
-        cmocka_unit_test(test_names_wait_for_every_member),
-        cmocka_unit_test(test_a_member_that_needs_its_key_knows_keys),
-        cmocka_unit_test(test_an_edition_comes_unless_a_member_is_older),
-        cmocka_unit_test(test_sessions_wait_briefly_for_an_edition_that_can_come),
-        cmocka_unit_test(test_side_messages_have_limits),
-        cmocka_unit_test(test_a_refused_tag_leaves_nothing),
-        cmocka_unit_test(test_all_have_to_read_it),
-        cmocka_unit_test(test_stops_at_the_entry),
-        cmocka_unit_test(test_checkpoints_carry_it),
-    };
-    test_prepare();
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    EXPECT(!(control_tag(&out, &metadata, bytes_borrow("c", 1))));
+    EXPECT(!out.data);
 }

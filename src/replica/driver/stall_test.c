@@ -33,7 +33,7 @@ write_one(void *arg)
 {
     struct test_cluster *cluster = arg;
     int rc = test_write(cluster, test_leader(cluster), 50);
-    skein_assert(rc == 0 || rc == -SKEIN_EUNKNOWN);
+    EXPECT(rc == 0 || rc == -SKEIN_EUNKNOWN);
 }
 
 /* The next durable write of the leader's stays under way. */
@@ -44,7 +44,7 @@ stall_leader(struct test_cluster *cluster, struct skein_scope *scope, char name[
     snprintf(name, 64, "/%u/wal/", leader);
     disk_test_hold(name);
     skein_scope_init(scope);
-    skein_assert(skein_spawn(scope, "writer", write_one, cluster, SKEIN_STACK_SMALL) == 0);
+    EXPECT(skein_spawn(scope, "writer", write_one, cluster, SKEIN_STACK_SMALL) == 0);
     test_wait(cluster, is_held, 0);
     return leader;
 }
@@ -75,33 +75,20 @@ nobody_goes_on(struct test_cluster *cluster)
     test_start_all(cluster);
     test_write_ids(cluster, test_leader(cluster), 1, 20);
     uint32_t old = stall_leader(cluster, &scope, name);
-    skein_assert(skein_sleep(skein_deadline_in(UINT64_C(1500000000))) == 0);
-    skein_assert(replica_leads(cluster->nodes[old - 1].replica));
+    EXPECT(skein_sleep(skein_deadline_in(UINT64_C(1500000000))) == 0);
+    EXPECT(replica_leads(cluster->nodes[old - 1].replica));
     test_expect_once(cluster, old, 1, 20);
     disk_test_release();
     skein_scope_join(&scope);
     test_expect_once(cluster, old, 50, 51);
 }
 
-static void
-test_nobody_goes_on(void **state)
+SCENARIO(test_nobody_goes_on)
 {
-    (void)state;
     test_run_on(disk_test_run, 2, nobody_goes_on);
 }
 
-static void
-test_others_go_on(void **state)
+SCENARIO(test_others_go_on)
 {
-    (void)state;
     test_run_on(disk_test_run, 3, others_go_on);
-}
-
-int
-main(void)
-{
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_nobody_goes_on),
-                                       cmocka_unit_test(test_others_go_on)};
-    test_prepare();
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -3,12 +3,7 @@
  * Goal: nodes with several groups come and go in all of them: none is left with other members, also
  * when a leader ends in the middle; nobody who is needed stops; nothing that was written is lost.
  */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "tests/support/replica_cluster.h"
 #include "replica/state/replica.h"
@@ -22,7 +17,7 @@ static void
 start(struct test_cluster *cluster, uint32_t node)
 {
     char why[512];
-    skein_assert(test_start(cluster, node, why) == 0);
+    EXPECT(test_start(cluster, node, why) == 0);
 }
 
 static void
@@ -89,7 +84,7 @@ is_removed(struct test_cluster *cluster, uint64_t node)
 {
     char why[512];
     int rc = replica_failure(cluster->nodes[node - 1].replica, why);
-    skein_assert(rc == 0 || rc == -SKEIN_EREMOVED);
+    EXPECT(rc == 0 || rc == -SKEIN_EREMOVED);
     return rc != 0;
 }
 
@@ -100,8 +95,7 @@ await_end(struct test_cluster *cluster, uint32_t node)
     test_cut(cluster, node);
 }
 
-static void
-come_and_go(struct test_cluster *cluster)
+REPLICA_SCENARIO(come_and_go, 5)
 {
     cluster->checkpoint_log_bytes = 20000;
     cluster->quiesce_ticks = 5; /* who has nothing to do is woken for it */
@@ -131,8 +125,7 @@ come_and_go(struct test_cluster *cluster)
     expect_all(cluster, test_leader(cluster), 70);
 }
 
-static void
-whole_set_at_once(struct test_cluster *cluster)
+REPLICA_SCENARIO(whole_set_at_once, 6)
 {
     start_founders(cluster);
     write_all(cluster, 1, 0, 30);
@@ -147,8 +140,7 @@ whole_set_at_once(struct test_cluster *cluster)
 }
 
 /* It is away when another one takes its place; emptied, it is let in like any other. */
-static void
-replaced_and_emptied(struct test_cluster *cluster)
+REPLICA_SCENARIO(replaced_and_emptied, 4)
 {
     start_founders(cluster);
     write_all(cluster, 1, 0, 20);
@@ -181,8 +173,7 @@ first_has_learner(struct test_cluster *cluster, uint64_t node)
 
 /* What the first group has begun the others finish, whoever gave the pending change and wherever it
  * went. */
-static void
-nobody_asks_again(struct test_cluster *cluster)
+REPLICA_SCENARIO(nobody_asks_again, 4)
 {
     start_founders(cluster);
     write_all(cluster, 1, 0, 20);
@@ -192,11 +183,11 @@ nobody_asks_again(struct test_cluster *cluster)
     struct replica_change change = test_change_of(cluster, REPLICA_REMOVE, TEST_NODES(other));
     char why[512];
     uint64_t id;
-    skein_assert(replica_change_begin(cluster->nodes[leader - 1].replica, &change, &id, why) == 0);
+    EXPECT(replica_change_begin(cluster->nodes[leader - 1].replica, &change, &id, why) == 0);
     test_wait(cluster, first_has_learner, other);
     test_cut(cluster, leader);
     test_wait(cluster, has_members, (0x1e & ~(1u << other)) | UINT64_C(1) << (32 + other));
-    skein_assert(!is_removed(cluster, other));
+    EXPECT(!is_removed(cluster, other));
     start(cluster, leader);
     test_change(cluster, REPLICA_REMOVE, TEST_NODES(other));
     await_end(cluster, other);
@@ -205,8 +196,7 @@ nobody_asks_again(struct test_cluster *cluster)
 }
 
 /* A new node that dies when only the first group has it keeps nobody from going on without it. */
-static void
-died_early(struct test_cluster *cluster)
+REPLICA_SCENARIO(died_early, 5)
 {
     start_founders(cluster);
     start(cluster, 4);
@@ -230,8 +220,7 @@ went_silent(struct test_cluster *cluster, uint64_t node)
 
 /* What would stop a group is refused. Forced, it stops the first one; the others serve, and follow
  * when they can. */
-static void
-silent_majority(struct test_cluster *cluster)
+REPLICA_SCENARIO(silent_majority, 3)
 {
     start_founders(cluster);
     write_all(cluster, 1, 0, 10);
@@ -242,37 +231,18 @@ silent_majority(struct test_cluster *cluster)
     struct replica_change change = test_change_of(cluster, REPLICA_REMOVE, TEST_NODES(other));
     char why[512];
     uint64_t id;
-    skein_assert(replica_change_begin(first, &change, &id, why) == -SKEIN_EREFUSED);
-    skein_assert(strstr(why, "silent: node "));
+    EXPECT(replica_change_begin(first, &change, &id, why) == -SKEIN_EREFUSED);
+    EXPECT(strstr(why, "silent: node "));
     change.force = true;
-    skein_assert(replica_change_begin(first, &change, &id, why) == 0);
+    EXPECT(replica_change_begin(first, &change, &id, why) == 0);
     test_wait(cluster, first_has_learner, other);
     for (cluster->group = 1; cluster->group < GROUPS; cluster->group++)
         test_write_ids(cluster, leader, 10, 20);
     cluster->group = 0;
-    skein_assert(!is_removed(cluster, other));
+    EXPECT(!is_removed(cluster, other));
     start(cluster, gone);
     test_change(cluster, REPLICA_REMOVE, TEST_NODES(other));
     await_end(cluster, other);
     test_write_ids(cluster, gone, 10, 20);
     expect_all(cluster, leader, 20);
-}
-
-CASE(come_and_go, 5)
-CASE(whole_set_at_once, 6)
-CASE(replaced_and_emptied, 4)
-CASE(nobody_asks_again, 4)
-CASE(died_early, 5)
-CASE(silent_majority, 3)
-
-int
-main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_come_and_go),          cmocka_unit_test(test_whole_set_at_once),
-        cmocka_unit_test(test_replaced_and_emptied), cmocka_unit_test(test_nobody_asks_again),
-        cmocka_unit_test(test_died_early),           cmocka_unit_test(test_silent_majority),
-    };
-    test_prepare();
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -3,14 +3,9 @@
  * Goal: what would stop the cluster is refused, members come and go without a write lost, whoever
  * is removed stops itself, and an emptied disk comes back safely.
  */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "base/mem.h"
 #include "obs/log.h"
@@ -42,7 +37,7 @@ refused(struct test_cluster *cluster, enum replica_change_kind kind, const char 
     int rc = replica_change_begin(leader, &change, &id, why);
     if (!strstr(why, why_part))
         fprintf(stderr, "\"%s\" lacks \"%s\"\n", why, why_part);
-    skein_assert(strstr(why, why_part) != NULL);
+    EXPECT(strstr(why, why_part) != NULL);
     return rc;
 }
 
@@ -50,7 +45,7 @@ static void
 write_some(struct test_cluster *cluster, uint32_t node, uint32_t from, uint32_t to)
 {
     for (uint32_t id = from; id < to; id++)
-        skein_assert(test_write(cluster, node, id) == 0);
+        EXPECT(test_write(cluster, node, id) == 0);
 }
 
 static bool
@@ -58,7 +53,7 @@ is_removed(struct test_cluster *cluster, uint64_t node)
 {
     char why[512];
     int rc = replica_failure(replica_of(cluster, (uint32_t)node), why);
-    skein_assert(rc == 0 || rc == -SKEIN_EREMOVED);
+    EXPECT(rc == 0 || rc == -SKEIN_EREMOVED);
     return rc != 0;
 }
 
@@ -66,7 +61,7 @@ static uint32_t
 voters_of(struct test_cluster *cluster, uint32_t node)
 {
     struct raft_config config = test_status(cluster, node).raft.config;
-    skein_assert(!raft_config_joint(&config));
+    EXPECT(!raft_config_joint(&config));
     uint32_t voters = 0;
     for (uint32_t i = 0; i < config.count; i++)
         if (config.roles[i] == RAFT_VOTER)
@@ -80,7 +75,7 @@ start_founders(struct test_cluster *cluster, uint32_t count)
     char why[512];
     cluster->founder_count = count;
     for (uint32_t node = 1; node <= count; node++)
-        skein_assert(test_start(cluster, node, why) == 0);
+        EXPECT(test_start(cluster, node, why) == 0);
     test_leader(cluster);
 }
 
@@ -91,47 +86,41 @@ start(struct test_cluster *cluster, uint32_t node)
     int rc = test_start(cluster, node, why);
     if (rc < 0)
         fprintf(stderr, "node %u: %s\n", node, why);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
 }
 
-static void
-refusals(struct test_cluster *cluster)
+REPLICA_SCENARIO(refusals, 4)
 {
     start_founders(cluster, 3);
     uint32_t leader = test_leader(cluster);
     struct replica_change add = test_change_of(cluster, REPLICA_ADD, TEST_NODES(4));
     char why[512];
     uint64_t id;
-    skein_assert(replica_change_begin(replica_of(cluster, leader % 3 + 1), &add, &id, why) ==
-                 -SKEIN_ENOTLEADER);
-    skein_assert(refused(cluster, REPLICA_REMOVE, "node 9 is no member", TEST_NODES(9)) ==
-                 -SKEIN_ENOTFOUND);
-    skein_assert(refused(cluster, REPLICA_PROMOTE, "no member", TEST_NODES(4)) == -SKEIN_ENOTFOUND);
-    skein_assert(refused(cluster, REPLICA_ADD, "needs an address", TEST_NODES(77)) ==
-                 -SKEIN_EINVALID);
-    skein_assert(refused(cluster, REPLICA_REMOVE, "no voter", TEST_NODES(1, 2, 3)) ==
-                 -SKEIN_EINVALID);
-    skein_assert(refused(cluster, REPLICA_REMOVE, "not that many", 0, NULL) == -SKEIN_EINVALID);
-    skein_assert(refused(cluster, REPLICA_REPLACE, "not that many", TEST_NODES(1)) ==
-                 -SKEIN_EINVALID);
-    skein_assert(refused(cluster, REPLICA_ADD, "no node's number", TEST_NODES(70000)) ==
-                 -SKEIN_EINVALID);
+    EXPECT(replica_change_begin(replica_of(cluster, leader % 3 + 1), &add, &id, why) ==
+           -SKEIN_ENOTLEADER);
+    EXPECT(refused(cluster, REPLICA_REMOVE, "node 9 is no member", TEST_NODES(9)) ==
+           -SKEIN_ENOTFOUND);
+    EXPECT(refused(cluster, REPLICA_PROMOTE, "no member", TEST_NODES(4)) == -SKEIN_ENOTFOUND);
+    EXPECT(refused(cluster, REPLICA_ADD, "needs an address", TEST_NODES(77)) == -SKEIN_EINVALID);
+    EXPECT(refused(cluster, REPLICA_REMOVE, "no voter", TEST_NODES(1, 2, 3)) == -SKEIN_EINVALID);
+    EXPECT(refused(cluster, REPLICA_REMOVE, "not that many", 0, NULL) == -SKEIN_EINVALID);
+    EXPECT(refused(cluster, REPLICA_REPLACE, "not that many", TEST_NODES(1)) == -SKEIN_EINVALID);
+    EXPECT(refused(cluster, REPLICA_ADD, "no node's number", TEST_NODES(70000)) == -SKEIN_EINVALID);
     /* A slip of the hand that would leave fewer voters than anybody asked for. */
-    skein_assert(refused(cluster, REPLICA_SET, "node 1 is named twice", TEST_NODES(1, 1, 2)) ==
-                 -SKEIN_EINVALID);
-    skein_assert(refused(cluster, REPLICA_REPLACE, "node 2 is a voter already", TEST_NODES(1, 2)) ==
-                 -SKEIN_EINVALID);
+    EXPECT(refused(cluster, REPLICA_SET, "node 1 is named twice", TEST_NODES(1, 1, 2)) ==
+           -SKEIN_EINVALID);
+    EXPECT(refused(cluster, REPLICA_REPLACE, "node 2 is a voter already", TEST_NODES(1, 2)) ==
+           -SKEIN_EINVALID);
     add.peers[0].addr = cluster->peers[0].addr;
-    skein_assert(replica_change_begin(replica_of(cluster, leader), &add, &id, why) ==
-                 -SKEIN_EINVALID);
-    skein_assert(replica_transfer(replica_of(cluster, leader), 9, why) == -SKEIN_EINVALID);
-    skein_assert(replica_transfer(replica_of(cluster, leader), leader, why) == -SKEIN_EINVALID);
+    EXPECT(replica_change_begin(replica_of(cluster, leader), &add, &id, why) == -SKEIN_EINVALID);
+    EXPECT(replica_transfer(replica_of(cluster, leader), 9, why) == -SKEIN_EINVALID);
+    EXPECT(replica_transfer(replica_of(cluster, leader), leader, why) == -SKEIN_EINVALID);
 
     /* Nobody will come: the one that waits keeps others out. */
     add = test_change_of(cluster, REPLICA_ADD, TEST_NODES(4));
-    skein_assert(replica_change_begin(replica_of(cluster, leader), &add, &id, why) == 0);
-    skein_assert(refused(cluster, REPLICA_REMOVE, "under way (has begun)", TEST_NODES(3)) ==
-                 -SKEIN_EBUSY);
+    EXPECT(replica_change_begin(replica_of(cluster, leader), &add, &id, why) == 0);
+    EXPECT(refused(cluster, REPLICA_REMOVE, "under way (has begun)", TEST_NODES(3)) ==
+           -SKEIN_EBUSY);
 }
 
 static bool
@@ -154,8 +143,7 @@ is_out(struct test_cluster *cluster, uint64_t node)
 }
 
 /* A majority of those who stay has to answer; forced, it stands still until it does. */
-static void
-silent_majority(struct test_cluster *cluster)
+REPLICA_SCENARIO(silent_majority, 3)
 {
     start_founders(cluster, 3);
     uint32_t leader = test_leader(cluster), gone = leader % 3 + 1, other = gone % 3 + 1;
@@ -164,26 +152,25 @@ silent_majority(struct test_cluster *cluster)
     test_wait(cluster, went_silent, gone);
     char part[64];
     snprintf(part, sizeof part, "silent: node %u", gone);
-    skein_assert(refused(cluster, REPLICA_REMOVE, part, TEST_NODES(other)) == -SKEIN_EREFUSED);
-    skein_assert(refused(cluster, REPLICA_DEMOTE, part, TEST_NODES(other)) == -SKEIN_EREFUSED);
+    EXPECT(refused(cluster, REPLICA_REMOVE, part, TEST_NODES(other)) == -SKEIN_EREFUSED);
+    EXPECT(refused(cluster, REPLICA_DEMOTE, part, TEST_NODES(other)) == -SKEIN_EREFUSED);
     struct replica_change change = test_change_of(cluster, REPLICA_REMOVE, TEST_NODES(other));
     char why[512];
     uint64_t id;
     change.force = true;
-    skein_assert(replica_change_begin(replica_of(cluster, leader), &change, &id, why) == 0);
+    EXPECT(replica_change_begin(replica_of(cluster, leader), &change, &id, why) == 0);
     test_wait(cluster, is_removed, other);
     test_cut(cluster, other);
     start(cluster, gone);
     write_some(cluster, gone, 5, 10);
     test_expect_once(cluster, leader, 0, 10);
-    skein_assert(voters_of(cluster, leader) == (1u << leader | 1u << gone));
+    EXPECT(voters_of(cluster, leader) == (1u << leader | 1u << gone));
     /* The silent one itself may go. */
     test_cut(cluster, gone);
-    skein_assert(replica_of(cluster, leader));
+    EXPECT(replica_of(cluster, leader));
 }
 
-static void
-grow_and_shrink(struct test_cluster *cluster)
+REPLICA_SCENARIO(grow_and_shrink, 5)
 {
     cluster->checkpoint_log_bytes = 20000;
     start_founders(cluster, 3);
@@ -196,7 +183,7 @@ grow_and_shrink(struct test_cluster *cluster)
     test_change(cluster, REPLICA_ADD_LEARNER, TEST_NODES(5));
     test_expect_once(cluster, 5, 0, 250);
     uint32_t leader = test_leader(cluster);
-    skein_assert(voters_of(cluster, leader) == (1 << 1 | 1 << 2 | 1 << 3 | 1 << 4));
+    EXPECT(voters_of(cluster, leader) == (1 << 1 | 1 << 2 | 1 << 3 | 1 << 4));
     test_change(cluster, REPLICA_PROMOTE, TEST_NODES(5));
     /* Whoever leads goes, twice, and then a third one. */
     for (uint32_t i = 0; i < 2; i++) {
@@ -204,15 +191,15 @@ grow_and_shrink(struct test_cluster *cluster)
         test_change(cluster, REPLICA_REMOVE, TEST_NODES(leader));
         test_wait(cluster, is_out, leader);
         /* Its clients are sent away at once, not left waiting until it stops. */
-        skein_assert(test_write(cluster, leader, 900) < 0);
+        EXPECT(test_write(cluster, leader, 900) < 0);
         test_wait(cluster, is_removed, leader);
-        skein_assert(test_write(cluster, leader, 901) == -SKEIN_ECLOSED); /* its disk is whole */
+        EXPECT(test_write(cluster, leader, 901) == -SKEIN_ECLOSED); /* its disk is whole */
         test_cut(cluster, leader);
         write_some(cluster, test_leader(cluster), 250 + 10 * i, 260 + 10 * i);
     }
     leader = test_leader(cluster);
     test_expect_once(cluster, leader, 0, 270);
-    skein_assert(__builtin_popcount(voters_of(cluster, leader)) == 3);
+    EXPECT(__builtin_popcount(voters_of(cluster, leader)) == 3);
     /* The lists that nodes were started with are old; the roster counts, also after a restart. */
     for (uint32_t node = 1; node <= 5; node++)
         if (replica_of(cluster, node))
@@ -229,11 +216,10 @@ grow_and_shrink(struct test_cluster *cluster)
         } else {
             test_expect_once(cluster, node, 0, 280);
         }
-    skein_assert(removed == 2);
+    EXPECT(removed == 2);
 }
 
-static void
-whole_set_at_once(struct test_cluster *cluster)
+REPLICA_SCENARIO(whole_set_at_once, 6)
 {
     start_founders(cluster, 3);
     write_some(cluster, 1, 0, 50);
@@ -245,11 +231,11 @@ whole_set_at_once(struct test_cluster *cluster)
         test_cut(cluster, node);
     }
     uint32_t leader = test_leader(cluster);
-    skein_assert(leader >= 4);
-    skein_assert(voters_of(cluster, leader) == (1 << 4 | 1 << 5 | 1 << 6));
+    EXPECT(leader >= 4);
+    EXPECT(voters_of(cluster, leader) == (1 << 4 | 1 << 5 | 1 << 6));
     test_expect_once(cluster, 5, 0, 50);
     test_change(cluster, REPLICA_DEMOTE, TEST_NODES(leader));
-    skein_assert(test_leader(cluster) != leader);
+    EXPECT(test_leader(cluster) != leader);
     write_some(cluster, leader, 50, 60); /* a learner hands on */
     test_change(cluster, REPLICA_PROMOTE, TEST_NODES(leader));
     test_expect_once(cluster, leader, 0, 60);
@@ -268,14 +254,13 @@ votes(struct test_cluster *cluster, uint64_t node)
     return raft_config_is(&config, replica_of(cluster, (uint32_t)node)->host->raft_id, RAFT_VOTER);
 }
 
-static void
-replaced_and_emptied(struct test_cluster *cluster)
+REPLICA_SCENARIO(replaced_and_emptied, 4)
 {
     start_founders(cluster, 3);
     write_some(cluster, 1, 0, 20);
     char why[512];
     uint32_t leader = test_leader(cluster), away = leader % 3 + 1, heir = away % 3 + 1;
-    skein_assert(replica_transfer(replica_of(cluster, leader), heir, why) == 0);
+    EXPECT(replica_transfer(replica_of(cluster, leader), heir, why) == 0);
     test_wait(cluster, rules, heir);
     /* It is away when it is replaced, and learns of it from the others' refusal. */
     test_stop(cluster, away);
@@ -296,7 +281,7 @@ replaced_and_emptied(struct test_cluster *cluster)
     start(cluster, 4);
     test_wait(cluster, votes, 4);
     test_expect_once(cluster, 4, 0, 40);
-    skein_assert(__builtin_popcount(voters_of(cluster, 4)) == 4);
+    EXPECT(__builtin_popcount(voters_of(cluster, 4)) == 4);
 }
 
 static uint64_t
@@ -307,8 +292,7 @@ begin_to_add(struct test_cluster *cluster, uint32_t leader, uint32_t node)
 }
 
 /* A removed disk stops although its node is spoken to again: another disk is waited for. */
-static void
-wanted_again_at_once(struct test_cluster *cluster)
+REPLICA_SCENARIO(wanted_again_at_once, 4)
 {
     cluster->quiesce_ticks = 5; /* nodes tell each other often that they are there */
     start_founders(cluster, 3);
@@ -325,8 +309,7 @@ wanted_again_at_once(struct test_cluster *cluster)
 }
 
 /* Those that are left have just come, and were told of it as a way to the leader: not for long. */
-static void
-missed_by_newcomers(struct test_cluster *cluster)
+REPLICA_SCENARIO(missed_by_newcomers, 5)
 {
     cluster->founder_count = 3;
     for (uint32_t node = 1; node <= 3; node++)
@@ -390,8 +373,7 @@ start_learner_4(struct test_cluster *cluster)
 }
 
 /* Who leads came while it was away: it does not know the way to its leader, others do. */
-static void
-led_by_a_stranger(struct test_cluster *cluster)
+REPLICA_SCENARIO(led_by_a_stranger, 4)
 {
     start_founders(cluster, 3);
     write_some(cluster, 1, 0, 20);
@@ -403,7 +385,7 @@ led_by_a_stranger(struct test_cluster *cluster)
     write_some(cluster, 4, 20, 40);
     start(cluster, away);
     test_expect_once(cluster, away, 0, 40);
-    skein_assert(test_leader(cluster) == 4);
+    EXPECT(test_leader(cluster) == 4);
 }
 
 static bool
@@ -413,8 +395,7 @@ leads_no_more(struct test_cluster *cluster, uint64_t node)
 }
 
 /* The votes of two are needed that do not know each other; a learner knows both. */
-static void
-needed_by_a_stranger(struct test_cluster *cluster)
+REPLICA_SCENARIO(needed_by_a_stranger, 4)
 {
     start_founders(cluster, 3);
     write_some(cluster, 1, 0, 20);
@@ -463,29 +444,26 @@ lead_by_a_stranger(struct test_cluster *cluster)
     struct host *host = replica_of(cluster, 4)->host;
     host->hint.nodes.count = 0; /* what it was told when it came is over */
     host->link->ops->drop_peer(host->link, heir);
-    skein_assert(replica_transfer(replica_of(cluster, leader), heir, why) == 0);
+    EXPECT(replica_transfer(replica_of(cluster, leader), heir, why) == 0);
     test_wait(cluster, rules, heir);
     write_some(cluster, heir, 20, 40);
     test_wait(cluster, has_all_beside, leader);
 }
 
-static void
-learner_led_by_a_stranger(struct test_cluster *cluster)
+REPLICA_SCENARIO(learner_led_by_a_stranger, 4)
 {
     lead_by_a_stranger(cluster);
 }
 
 /* It sleeps under its former leader, whose node is there and says so. */
-static void
-sleeper_led_by_a_stranger(struct test_cluster *cluster)
+REPLICA_SCENARIO(sleeper_led_by_a_stranger, 4)
 {
     cluster->quiesce_ticks = 5;
     lead_by_a_stranger(cluster);
 }
 
 /* It keeps the leader that it has no way to: what goes by way of another node is waited for. */
-static void
-learner_cut_off(struct test_cluster *cluster)
+REPLICA_SCENARIO(learner_cut_off, 4)
 {
     start_learner_4(cluster);
     uint32_t leader = test_leader(cluster);
@@ -497,7 +475,7 @@ learner_cut_off(struct test_cluster *cluster)
         write_some(cluster, 4, from, from + 10);
         wrote_without_link |= !host->link->ops->connected(host->link, leader);
     }
-    skein_assert(wrote_without_link);
+    EXPECT(wrote_without_link);
     test_expect_once(cluster, leader, 0, 220);
 }
 
@@ -509,8 +487,7 @@ sends(struct test_cluster *cluster, uint64_t leader)
 
 /* A new node has a snapshot of before its leader was a member, and needs a second one: it comes in
  * for longer than who is no member is spoken to. */
-static void
-taken_in_by_a_stranger(struct test_cluster *cluster)
+REPLICA_SCENARIO(taken_in_by_a_stranger, 5)
 {
     cluster->checkpoint_entries = 50;
     cluster->catchup_log_bytes = 1;
@@ -577,14 +554,13 @@ heard_late(struct test_cluster *cluster, uint32_t from)
         pending_change_on_message(replica->host, from, bytes_borrow(out.data, out.count));
         wire_writer_deinit(&out);
         replica_change_status(replica, &status);
-        skein_assert(status.id == id + 2 * later);
+        EXPECT(status.id == id + 2 * later);
     }
-    skein_assert(status.state == REPLICA_CHANGE_FAILED && status.failure == -SKEIN_EINVALID);
+    EXPECT(status.state == REPLICA_CHANGE_FAILED && status.failure == -SKEIN_EINVALID);
 }
 
 /* A change whose leader dies is not just gone: whoever is asked says so, until another is begun. */
-static void
-lost_with_its_leader(struct test_cluster *cluster)
+REPLICA_SCENARIO(lost_with_its_leader, 4)
 {
     struct replica_change_status status;
     cluster->founder_count = 3;
@@ -598,14 +574,13 @@ lost_with_its_leader(struct test_cluster *cluster)
     start(cluster, 4);
     test_change(cluster, REPLICA_ADD, TEST_NODES(4));
     replica_change_status(replica_of(cluster, test_leader(cluster)), &status);
-    skein_assert(status.id != id && status.state == REPLICA_CHANGE_DONE);
+    EXPECT(status.id != id && status.state == REPLICA_CHANGE_DONE);
     heard_late(cluster, first);
 }
 
 /* A leader that is removed gives a write that another node has handed to it back: the node hands it
  * to the next one. */
-static void
-gives_back(struct test_cluster *cluster)
+REPLICA_SCENARIO(gives_back, 2)
 {
     struct envelope_items items;
     struct envelope_reply reply;
@@ -623,10 +598,9 @@ gives_back(struct test_cluster *cluster)
     list_push_back(&replica->remotes, &request->remote_link);
     replica->host->requests.pending_bytes += REPLICA_REQUEST_BYTES;
     request_send_away(replica);
-    skein_assert(
-        envelope_open_items(&items, bytes_borrow(peer->replies.data, peer->replies.count)) == 0);
-    skein_assert(envelope_next_reply(&items, &reply) == 0);
-    skein_assert(reply.id == 77 && reply.outcome == ENVELOPE_NOT_LEADER);
+    EXPECT(envelope_open_items(&items, bytes_borrow(peer->replies.data, peer->replies.count)) == 0);
+    EXPECT(envelope_next_reply(&items, &reply) == 0);
+    EXPECT(reply.id == 77 && reply.outcome == ENVELOPE_NOT_LEADER);
 }
 
 static void
@@ -636,14 +610,13 @@ refuse_all(struct test_cluster *cluster, uint32_t node, uint64_t ns)
     for (uint64_t end_ns = skein_deadline_in(ns); skein_now_ns() < end_ns && !host->failure;) {
         for (uint32_t other = 1; other <= cluster->founder_count; other++)
             members_on_refused(host, other);
-        skein_assert(skein_sleep(skein_deadline_in(20 * MS_NS)) == 0);
+        EXPECT(skein_sleep(skein_deadline_in(20 * MS_NS)) == 0);
     }
 }
 
 /* Without a leader, who was let in is refused by those who have not applied that: they never spoke
  * to it. When they did, it was removed. */
-static void
-refused_without_a_leader(struct test_cluster *cluster)
+REPLICA_SCENARIO(refused_without_a_leader, 4)
 {
     start_founders(cluster, 3);
     start(cluster, 4);
@@ -654,51 +627,9 @@ refused_without_a_leader(struct test_cluster *cluster)
     for (uint32_t i = 0; i < host->peer_count; i++)
         host->peers[i].heard_ns = 0;
     refuse_all(cluster, 4, 6000 * MS_NS); /* 20 election timeouts are 4 s */
-    skein_assert(host->failure == 0);
+    EXPECT(host->failure == 0);
     for (uint32_t i = 0; i < host->peer_count; i++)
         host->peers[i].heard_ns = 1;
     refuse_all(cluster, 4, 6000 * MS_NS);
-    skein_assert(host->failure == -SKEIN_EREMOVED);
-}
-
-CASE(refusals, 4)
-CASE(refused_without_a_leader, 4)
-CASE(silent_majority, 3)
-CASE(grow_and_shrink, 5)
-CASE(whole_set_at_once, 6)
-CASE(replaced_and_emptied, 4)
-CASE(wanted_again_at_once, 4)
-CASE(missed_by_newcomers, 5)
-CASE(led_by_a_stranger, 4)
-CASE(needed_by_a_stranger, 4)
-CASE(learner_led_by_a_stranger, 4)
-CASE(sleeper_led_by_a_stranger, 4)
-CASE(learner_cut_off, 4)
-CASE(taken_in_by_a_stranger, 5)
-CASE(lost_with_its_leader, 4)
-CASE(gives_back, 2)
-
-int
-main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_refusals),
-        cmocka_unit_test(test_refused_without_a_leader),
-        cmocka_unit_test(test_silent_majority),
-        cmocka_unit_test(test_grow_and_shrink),
-        cmocka_unit_test(test_whole_set_at_once),
-        cmocka_unit_test(test_replaced_and_emptied),
-        cmocka_unit_test(test_wanted_again_at_once),
-        cmocka_unit_test(test_missed_by_newcomers),
-        cmocka_unit_test(test_led_by_a_stranger),
-        cmocka_unit_test(test_needed_by_a_stranger),
-        cmocka_unit_test(test_learner_led_by_a_stranger),
-        cmocka_unit_test(test_sleeper_led_by_a_stranger),
-        cmocka_unit_test(test_learner_cut_off),
-        cmocka_unit_test(test_taken_in_by_a_stranger),
-        cmocka_unit_test(test_lost_with_its_leader),
-        cmocka_unit_test(test_gives_back),
-    };
-    test_prepare();
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    EXPECT(host->failure == -SKEIN_EREMOVED);
 }

@@ -1,18 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: whatever is damaged, and however often, a disk keeps the term it was in and its vote. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <cmocka.h>
 
 #include "replica/recovery/log_repair.h"
 #include "tests/support/replica_cluster.h"
 
 /* The second damage is found before the vote has come back into the log: what lies before it knows
  * the term alone. */
-static void
-damaged_twice(struct test_cluster *cluster)
+REPLICA_SCENARIO(damaged_twice, 2)
 {
     test_start_all(cluster);
     test_leader(cluster);
@@ -20,12 +14,12 @@ damaged_twice(struct test_cluster *cluster)
     struct wal_damage damage = {
         .hard_state = {.term = 70, .vote = 2}, .last_index = 9, .last_term = 60, .why = "a test"};
     struct raft_hard_state left = {.term = 70};
-    skein_assert(repair_on_damage(replica->host, &damage) == 0);
+    EXPECT(repair_on_damage(replica->host, &damage) == 0);
     damage.hard_state = left;
-    skein_assert(repair_on_damage(replica->host, &damage) == 0);
-    skein_assert(repair_merge(replica, &left));
-    skein_assert(left.term == 70);
-    skein_assert(left.vote == 2);
+    EXPECT(repair_on_damage(replica->host, &damage) == 0);
+    EXPECT(repair_merge(replica, &left));
+    EXPECT(left.term == 70);
+    EXPECT(left.vote == 2);
 }
 
 static void
@@ -34,16 +28,15 @@ expect_promise(struct replica *replica, uint64_t term, uint64_t start_index, uin
 {
     char why[512];
     replica->promise = (struct wal_damage){0};
-    skein_assert(repair_load(replica, why) == 0);
+    EXPECT(repair_load(replica, why) == 0);
     const struct wal_damage *promise = &replica->promise;
-    skein_assert(promise->hard_state.term == term && promise->hard_state.commit == term - 60);
-    skein_assert(promise->start_index == start_index && promise->last_index == last_index &&
-                 promise->last_term == last_term);
+    EXPECT(promise->hard_state.term == term && promise->hard_state.commit == term - 60);
+    EXPECT(promise->start_index == start_index && promise->last_index == last_index &&
+           promise->last_term == last_term);
 }
 
 /* Of two promises, the file keeps the later state, the later start and the longer log. */
-static void
-promises_add_up(struct test_cluster *cluster)
+REPLICA_SCENARIO(promises_add_up, 1)
 {
     static const struct wal_damage damages[] = {{0, {70, 2, 10}, 5, 20, 60, "first"},
                                                 {0, {69, 3, 9}, 4, 30, 59, "less in all"},
@@ -57,31 +50,12 @@ promises_add_up(struct test_cluster *cluster)
     alone.host = &host;
     alone.dir = cluster->root;
     alone.config = raft_config_of((const uint64_t[]){1, 2}, 2);
-    skein_assert(repair_on_damage(&host, &(struct wal_damage){.group = 1}) < 0);
+    EXPECT(repair_on_damage(&host, &(struct wal_damage){.group = 1}) < 0);
     for (uint64_t i = 0; i < BASE_COUNT_OF(damages); i++) {
-        skein_assert(repair_on_damage(replica->host, &damages[i]) == 0);
+        EXPECT(repair_on_damage(replica->host, &damages[i]) == 0);
         expect_promise(replica, i < 2 ? 70 : 71, i < 2 ? 5 : 6, i < 3 ? 20 : 18, i < 3 ? 60 : 61);
     }
     struct raft_hard_state older = {.term = 70, .vote = 2}, newer = {.term = 72};
-    skein_assert(repair_merge(replica, &older) && older.term == 71 && older.vote == RAFT_NONE);
-    skein_assert(!repair_merge(replica, &older) && !repair_merge(replica, &newer));
-}
-CASE(promises_add_up, 1)
-
-static void
-test_damaged_twice(void **state)
-{
-    (void)state;
-    test_run(2, damaged_twice);
-}
-
-int
-main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_damaged_twice),
-        cmocka_unit_test(test_promises_add_up),
-    };
-    test_prepare();
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    EXPECT(repair_merge(replica, &older) && older.term == 71 && older.vote == RAFT_NONE);
+    EXPECT(!repair_merge(replica, &older) && !repair_merge(replica, &newer));
 }

@@ -3,15 +3,10 @@
  * Goal: a disk that is left becomes a cluster that holds all it held, wherever the recovery is cut
  * off; and who was left behind ends itself.
  */
-#include <setjmp.h>
 #include <errno.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "disk/wal/wal.h"
 #include "replica/membership/identity.h"
@@ -42,7 +37,7 @@ static void
 write_ids(struct test_cluster *cluster, uint32_t first, uint32_t count)
 {
     for (uint32_t id = first; id < first + count; id++)
-        skein_assert(test_write(cluster, test_leader(cluster), id) == 0);
+        EXPECT(test_write(cluster, test_leader(cluster), id) == 0);
 }
 
 static void
@@ -50,8 +45,8 @@ expect_ids(struct test_cluster *cluster, uint32_t node, uint32_t count)
 {
     for (uint32_t id = 1; id <= count; id++) {
         uint64_t times = 0;
-        skein_assert(test_read(cluster, node, id, &times) == 0);
-        skein_assert(times == 1);
+        EXPECT(test_read(cluster, node, id, &times) == 0);
+        EXPECT(times == 1);
     }
 }
 
@@ -65,25 +60,24 @@ all_have_applied(struct test_cluster *cluster, uint64_t count)
     return true;
 }
 
-static void
-holds_what_it_says(struct test_cluster *cluster)
+REPLICA_SCENARIO(holds_what_it_says, 3)
 {
     struct rescue_report report;
     char why[512] = "";
-    skein_assert(rescue(cluster, 1, false, 0, &report, why) == -ENOENT);
-    skein_assert(strstr(why, cluster->nodes[0].dir) != NULL);
+    EXPECT(rescue(cluster, 1, false, 0, &report, why) == -ENOENT);
+    EXPECT(strstr(why, cluster->nodes[0].dir) != NULL);
     test_start_all(cluster);
     write_ids(cluster, 1, IDS);
-    skein_assert(rescue(cluster, 1, false, 0, &report, why) == -SKEIN_EBUSY);
+    EXPECT(rescue(cluster, 1, false, 0, &report, why) == -SKEIN_EBUSY);
     test_wait(cluster, all_have_applied, IDS);
     uint64_t commit = test_status(cluster, 2).raft.hard_state.commit;
     test_stop_all(cluster);
 
-    skein_assert(rescue(cluster, 2, false, 0, &report, why) == 0);
-    skein_assert(report.node == 2 && report.group_count == 1 && report.damage[0] == '\0');
-    skein_assert(report.groups[0].last_index >= commit);
-    skein_assert(report.groups[0].last_term > 0 && report.groups[0].promised_index == 0);
-    skein_assert(raft_config_count(&report.config, RAFT_VOTER) == 3);
+    EXPECT(rescue(cluster, 2, false, 0, &report, why) == 0);
+    EXPECT(report.node == 2 && report.group_count == 1 && report.damage[0] == '\0');
+    EXPECT(report.groups[0].last_index >= commit);
+    EXPECT(report.groups[0].last_term > 0 && report.groups[0].promised_index == 0);
+    EXPECT(raft_config_count(&report.config, RAFT_VOTER) == 3);
     rescue_report_deinit(&report);
     /* Looking has changed nothing. */
     test_start_all(cluster);
@@ -92,8 +86,7 @@ holds_what_it_says(struct test_cluster *cluster)
 }
 
 /* Each cut is made on a copy of the same directory, and then once more on what that left. */
-static void
-cut_off_anywhere(struct test_cluster *cluster)
+REPLICA_SCENARIO(cut_off_anywhere, 3)
 {
     struct rescue_report report;
     char why[512], kept[300];
@@ -111,31 +104,31 @@ cut_off_anywhere(struct test_cluster *cluster)
         int rc = rescue(cluster, 3, true, steps, &report, why);
         rescue_report_deinit(&report);
         whole = rc == 0;
-        skein_assert(whole || rc == -SKEIN_ECANCELED);
+        EXPECT(whole || rc == -SKEIN_ECANCELED);
         if (!whole) {
             cuts++;
-            skein_assert(test_start(cluster, 3, why) == -SKEIN_EIDENTITY);
-            skein_assert(strstr(why, "skein cluster recover") != NULL);
+            EXPECT(test_start(cluster, 3, why) == -SKEIN_EIDENTITY);
+            EXPECT(strstr(why, "skein cluster recover") != NULL);
             rc = rescue(cluster, 3, true, 1, &report, why);
-            skein_assert(rc == 0 || rc == -SKEIN_ECANCELED);
+            EXPECT(rc == 0 || rc == -SKEIN_ECANCELED);
             if (rc < 0) {
-                skein_assert(rescue(cluster, 3, true, 0, &report, why) == 0);
-                skein_assert(report.finished);
+                EXPECT(rescue(cluster, 3, true, 0, &report, why) == 0);
+                EXPECT(report.finished);
             }
         }
-        skein_assert(test_start(cluster, 3, why) == 0);
-        skein_assert(test_leader(cluster) == 3);
+        EXPECT(test_start(cluster, 3, why) == 0);
+        EXPECT(test_leader(cluster) == 3);
         expect_ids(cluster, 3, IDS);
         write_ids(cluster, IDS + 1, 1);
         expect_ids(cluster, 3, IDS + 1);
         test_stop(cluster, 3);
     }
-    skein_assert(cuts >= 6);
+    EXPECT(cuts >= 6);
     /* A second disaster. */
-    skein_assert(rescue(cluster, 3, true, 0, &report, why) == 0);
-    skein_assert(raft_config_count(&report.config, RAFT_VOTER) == 1);
+    EXPECT(rescue(cluster, 3, true, 0, &report, why) == 0);
+    EXPECT(raft_config_count(&report.config, RAFT_VOTER) == 1);
     rescue_report_deinit(&report);
-    skein_assert(test_start(cluster, 3, why) == 0);
+    EXPECT(test_start(cluster, 3, why) == 0);
     expect_ids(cluster, 3, IDS + 1);
     test_stop(cluster, 3);
     test_copy(kept, cluster->nodes[2].dir); /* the directory beside goes with the root */
@@ -144,7 +137,7 @@ cut_off_anywhere(struct test_cluster *cluster)
 static void
 on_durable(struct wal_write *write, int status)
 {
-    skein_assert(status == 0);
+    EXPECT(status == 0);
     *(bool *)write->owner = true;
 }
 
@@ -158,7 +151,7 @@ append_raw(struct test_cluster *cluster, uint32_t node, struct raft_entry entry)
     struct wal_recovery recovery;
     struct wal *wal;
     bool done = false;
-    skein_assert(identity_read(cluster->nodes[node - 1].dir, &identity, why) == 0);
+    EXPECT(identity_read(cluster->nodes[node - 1].dir, &identity, why) == 0);
     snprintf(path, sizeof path, "%s/wal", cluster->nodes[node - 1].dir);
     struct wal_options options = {.dir = path,
                                   .segment_bytes = 1u << 20,
@@ -166,7 +159,7 @@ append_raw(struct test_cluster *cluster, uint32_t node, struct raft_entry entry)
                                   .identity.node = bootstrap_raft_id(node, identity.incarnation)};
     memcpy(options.identity.cluster, identity.map.cluster, 16);
     skein_scope_init(&scope);
-    skein_assert(wal_open(&wal, &options, &scope, &recovery, why) == 0);
+    EXPECT(wal_open(&wal, &options, &scope, &recovery, why) == 0);
     const struct wal_group_recovery *log = &recovery.groups[0];
     entry.index = log->entries[log->entry_count - 1].index + 1;
     entry.term = log->entries[log->entry_count - 1].term;
@@ -175,7 +168,7 @@ append_raw(struct test_cluster *cluster, uint32_t node, struct raft_entry entry)
                               .sync = true,
                               .on_durable = on_durable,
                               .owner = &done};
-    skein_assert(wal_submit(wal, &write) == 0);
+    EXPECT(wal_submit(wal, &write) == 0);
     while (!done)
         skein_yield();
     wal_recovery_deinit(&recovery);
@@ -185,8 +178,7 @@ append_raw(struct test_cluster *cluster, uint32_t node, struct raft_entry entry)
 }
 
 /* A newer version changed the members in a way that this one cannot read: it has to be asked. */
-static void
-unknown_change(struct test_cluster *cluster)
+REPLICA_SCENARIO(unknown_change, 1)
 {
     struct rescue_report report;
     char why[512] = "";
@@ -196,8 +188,8 @@ unknown_change(struct test_cluster *cluster)
     append_raw(cluster, 1,
                (struct raft_entry){.type = RAFT_ENTRY_CONFIG_V2, .data = bytes_borrow("\377", 1)});
     for (int confirmed = 0; confirmed < 2; confirmed++) {
-        skein_assert(rescue(cluster, 1, confirmed, 0, &report, why) == -SKEIN_EFORMAT);
-        skein_assert(strstr(why, "does not know") != NULL);
+        EXPECT(rescue(cluster, 1, confirmed, 0, &report, why) == -SKEIN_EFORMAT);
+        EXPECT(strstr(why, "does not know") != NULL);
         rescue_report_deinit(&report);
     }
 }
@@ -207,8 +199,8 @@ has_ended(struct test_cluster *cluster, uint64_t node)
 {
     char why[512];
     int rc = replica_failure(cluster->nodes[node - 1].replica, why);
-    skein_assert(rc == 0 || rc == -SKEIN_EREMOVED);
-    skein_assert(rc == 0 || strstr(why, "was left behind") != NULL);
+    EXPECT(rc == 0 || rc == -SKEIN_EREMOVED);
+    EXPECT(rc == 0 || strstr(why, "was left behind") != NULL);
     return rc < 0;
 }
 
@@ -223,8 +215,7 @@ is_voter(struct test_cluster *cluster, uint64_t node)
     return false;
 }
 
-static void
-left_behind(struct test_cluster *cluster)
+REPLICA_SCENARIO(left_behind, 3)
 {
     struct rescue_report report;
     char why[512];
@@ -235,30 +226,30 @@ left_behind(struct test_cluster *cluster)
     test_stop_all(cluster);
     /* Twice, by somebody who is not sure: those who are left behind are the same. */
     for (int i = 0; i < 2; i++) {
-        skein_assert(rescue(cluster, 1, true, 0, &report, why) == 0);
+        EXPECT(rescue(cluster, 1, true, 0, &report, why) == 0);
         rescue_report_deinit(&report);
     }
-    skein_assert(test_start(cluster, 1, why) == 0);
+    EXPECT(test_start(cluster, 1, why) == 0);
     expect_ids(cluster, 1, IDS);
     /* One alone is told; an emptied one is let in when it is added, and not before. */
-    skein_assert(test_start(cluster, 2, why) == 0);
+    EXPECT(test_start(cluster, 2, why) == 0);
     test_wait(cluster, has_ended, 2);
     test_stop(cluster, 2);
     test_empty(cluster, 2);
-    skein_assert(test_start(cluster, 2, why) == 0);
-    skein_assert(skein_sleep(skein_deadline_in(UINT64_C(1500000000))) == 0);
-    skein_assert(!is_voter(cluster, 2));
+    EXPECT(test_start(cluster, 2, why) == 0);
+    EXPECT(skein_sleep(skein_deadline_in(UINT64_C(1500000000))) == 0);
+    EXPECT(!is_voter(cluster, 2));
     struct replica_change change = {
         .kind = REPLICA_ADD, .peers = {cluster->peers[1]}, .peer_count = 1};
     int rc = replica_change_begin(cluster->nodes[0].replica, &change, &id, why);
     if (rc < 0)
         fprintf(stderr, "add: %s\n", why);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
     test_wait(cluster, is_voter, 2);
     expect_ids(cluster, 2, IDS);
     write_ids(cluster, IDS + 1, 1);
     /* The one that is still away has no part in it. */
-    skein_assert(test_start(cluster, 3, why) == 0);
+    EXPECT(test_start(cluster, 3, why) == 0);
     test_wait(cluster, has_ended, 3);
     test_stop(cluster, 3);
     expect_ids(cluster, 1, IDS + 1);
@@ -267,12 +258,11 @@ left_behind(struct test_cluster *cluster)
 static bool
 has_said(struct test_cluster *cluster, uint64_t count)
 {
-    return test_log_count("one cluster was recovered on two nodes") >= count;
+    return logged_count("one cluster was recovered on two nodes") >= count;
 }
 
 /* Each of them serves, as a cluster of its own: somebody has to be told. */
-static void
-recovered_on_two(struct test_cluster *cluster)
+REPLICA_SCENARIO(recovered_on_two, 3)
 {
     struct rescue_report report;
     char why[512];
@@ -280,28 +270,10 @@ recovered_on_two(struct test_cluster *cluster)
     write_ids(cluster, 1, 1);
     test_stop_all(cluster);
     for (uint32_t node = 1; node <= 2; node++) {
-        skein_assert(rescue(cluster, node, true, 0, &report, why) == 0);
+        EXPECT(rescue(cluster, node, true, 0, &report, why) == 0);
         rescue_report_deinit(&report);
     }
     for (uint32_t node = 1; node <= 2; node++)
-        skein_assert(test_start(cluster, node, why) == 0);
+        EXPECT(test_start(cluster, node, why) == 0);
     test_wait(cluster, has_said, 2);
-}
-
-CASE(holds_what_it_says, 3)
-CASE(cut_off_anywhere, 3)
-CASE(left_behind, 3)
-CASE(recovered_on_two, 3)
-CASE(unknown_change, 1)
-
-int
-main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_holds_what_it_says), cmocka_unit_test(test_cut_off_anywhere),
-        cmocka_unit_test(test_left_behind),        cmocka_unit_test(test_recovered_on_two),
-        cmocka_unit_test(test_unknown_change),
-    };
-    test_prepare();
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

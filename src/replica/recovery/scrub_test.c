@@ -3,14 +3,9 @@
  * Goal: damage that comes up while a node runs is found, in its checkpoint file and in its log, and
  * is gone before the node is started again: without peers, and with nothing lost.
  */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
-#include <cmocka.h>
 
 #include "disk/checkpoint/checkpoint.h"
 #include "tests/support/replica_cluster.h"
@@ -49,14 +44,13 @@ has_file(struct test_cluster *cluster, uint64_t arg)
            !cluster->nodes[0].replica->checkpoint.busy;
 }
 
-static void
-found_and_mended(struct test_cluster *cluster)
+REPLICA_SCENARIO(found_and_mended, 1)
 {
     char path[4096];
     cluster->checkpoint_log_bytes = 40000;
     cluster->scrub_period_ns = SECOND_NS / 5;
     test_start_all(cluster);
-    skein_assert(test_leader(cluster) == 1);
+    EXPECT(test_leader(cluster) == 1);
     test_write_ids(cluster, 1, 0, 300);
     test_wait(cluster, has_file, 0);
     const struct replica *replica = cluster->nodes[0].replica;
@@ -71,27 +65,12 @@ found_and_mended(struct test_cluster *cluster)
     } while (!test_exists(path));
     test_flip(path, 4096 + 50); /* in the carry of the segment that is written */
     test_wait(cluster, block_found, 1);
-    skein_assert(test_write(cluster, 1, 300) == 0);
+    EXPECT(test_write(cluster, 1, 300) == 0);
     test_wait(cluster, segments_at_most, 1);
     test_stop(cluster, 1);
     char why[512];
-    skein_assert(test_start(cluster, 1, why) == 0);
-    skein_assert(test_leader(cluster) == 1);
-    skein_assert(test_status(cluster, 1).repairs == 0);
+    EXPECT(test_start(cluster, 1, why) == 0);
+    EXPECT(test_leader(cluster) == 1);
+    EXPECT(test_status(cluster, 1).repairs == 0);
     test_expect_once(cluster, 1, 0, 301);
-}
-
-static void
-test_found_and_mended(void **state)
-{
-    (void)state;
-    test_run(1, found_and_mended);
-}
-
-int
-main(void)
-{
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_found_and_mended)};
-    test_prepare();
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -44,22 +44,12 @@ names_first(struct test_cluster *cluster)
                 strcmp(record->events[at].path, dir) == 0)
                 synced |= 1u << group;
         }
-    skein_assert(at < record->count);
-    skein_assert(synced == (1u << GROUPS) - 1);
+    EXPECT(at < record->count);
+    EXPECT(synced == (1u << GROUPS) - 1);
     disk_test_record_clear();
 }
 
-static void
-test_names_first(void **state)
+SCENARIO(test_names_first)
 {
-    (void)state;
     test_run_on(disk_test_run, 1, names_first);
-}
-
-int
-main(void)
-{
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_names_first)};
-    test_prepare();
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -4,11 +4,6 @@
  * stale read is answered, and only while its bound can be shown; leases are refused unless they are
  * configured.
  */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <cmocka.h>
 
 #include "base/wire.h"
 #include "core/backend.h"
@@ -33,7 +28,7 @@ read_at(struct test_cluster *cluster, uint32_t node, enum replica_level level, u
                           skein_deadline_in(timeout_ns), &reply);
     bytes_unref(&data);
     if (rc == 0) {
-        skein_assert(reply.count == 8);
+        EXPECT(reply.count == 8);
         *out_times = wire_load(reply.data, 8);
         bytes_unref(&reply);
     }
@@ -46,59 +41,53 @@ every_node(struct test_cluster *cluster, enum replica_level level)
     for (uint32_t id = 1; id <= 30; id++) {
         uint64_t times = 0;
         int rc = test_write(cluster, 1 + id % 3, id);
-        skein_assert(rc == 0);
+        EXPECT(rc == 0);
         for (uint32_t node = 1; node <= 3; node++) {
             rc = read_at(cluster, node, level, 0, 10 * SECOND_NS, id, &times);
-            skein_assert(rc == 0);
-            skein_assert(times == 1);
+            EXPECT(rc == 0);
+            EXPECT(times == 1);
         }
     }
 }
 
-static void
-followers(struct test_cluster *cluster)
+REPLICA_SCENARIO(followers, 3)
 {
     uint64_t times;
     test_start_all(cluster);
     test_leader(cluster);
     every_node(cluster, REPLICA_FOLLOWER);
     for (uint32_t node = 1; node <= 3; node++)
-        skein_assert(read_at(cluster, node, REPLICA_LEASE, 0, SECOND_NS, 1, &times) ==
-                     -SKEIN_EREFUSED);
+        EXPECT(read_at(cluster, node, REPLICA_LEASE, 0, SECOND_NS, 1, &times) == -SKEIN_EREFUSED);
 }
 
-static void
-leases(struct test_cluster *cluster)
+REPLICA_SCENARIO(leases, 3)
 {
     cluster->lease_drift_ppm = 1000;
     test_start_all(cluster);
     uint32_t leader = test_leader(cluster);
     every_node(cluster, REPLICA_LEASE);
-    skein_assert(test_status(cluster, leader).lease_reads > 0);
+    EXPECT(test_status(cluster, leader).lease_reads > 0);
 }
 
-static void
-without_majority(struct test_cluster *cluster)
+REPLICA_SCENARIO(without_majority, 3)
 {
     uint64_t times = 0;
     test_start_all(cluster);
     uint32_t leader = test_leader(cluster), left = leader % 3 + 1;
-    skein_assert(test_write(cluster, left, 7) == 0);
+    EXPECT(test_write(cluster, left, 7) == 0);
     /* Bound 0 has to ask, and what it learns counts for the reads behind it. */
-    skein_assert(read_at(cluster, left, REPLICA_STALE, 0, 10 * SECOND_NS, 7, &times) == 0);
-    skein_assert(times == 1);
+    EXPECT(read_at(cluster, left, REPLICA_STALE, 0, 10 * SECOND_NS, 7, &times) == 0);
+    EXPECT(times == 1);
     for (uint32_t node = 1; node <= 3; node++)
         if (node != left)
             test_cut(cluster, node);
-    skein_assert(read_at(cluster, left, REPLICA_FOLLOWER, 0, SECOND_NS / 2, 7, &times) ==
-                 -SKEIN_ENOLEADER);
-    skein_assert(read_at(cluster, left, REPLICA_STALE, 1, SECOND_NS / 2, 7, &times) ==
-                 -SKEIN_ESTALE);
+    EXPECT(read_at(cluster, left, REPLICA_FOLLOWER, 0, SECOND_NS / 2, 7, &times) ==
+           -SKEIN_ENOLEADER);
+    EXPECT(read_at(cluster, left, REPLICA_STALE, 1, SECOND_NS / 2, 7, &times) == -SKEIN_ESTALE);
     uint64_t before = test_status(cluster, left).stale_reads;
-    skein_assert(read_at(cluster, left, REPLICA_STALE, 3600 * SECOND_NS, SECOND_NS, 7, &times) ==
-                 0);
-    skein_assert(times == 1);
-    skein_assert(test_status(cluster, left).stale_reads == before + 1);
+    EXPECT(read_at(cluster, left, REPLICA_STALE, 3600 * SECOND_NS, SECOND_NS, 7, &times) == 0);
+    EXPECT(times == 1);
+    EXPECT(test_status(cluster, left).stale_reads == before + 1);
 }
 
 struct asking {
@@ -112,29 +101,28 @@ ask(void *arg)
 {
     struct asking *asking = arg;
     uint64_t times;
-    skein_assert(read_at(asking->cluster, asking->node, REPLICA_FOLLOWER, 0, 10 * SECOND_NS, 7,
-                         &times) == 0);
+    EXPECT(read_at(asking->cluster, asking->node, REPLICA_FOLLOWER, 0, 10 * SECOND_NS, 7, &times) ==
+           0);
     asking->answered = true;
 }
 
 /* An answer that took long says how things stood when it was asked for. */
-static void
-fresh_from_the_question(struct test_cluster *cluster)
+REPLICA_SCENARIO(fresh_from_the_question, 3)
 {
     struct skein_scope scope;
     test_start_all(cluster);
     struct asking asking = {cluster, test_leader(cluster) % 3 + 1};
     struct replica *replica = cluster->nodes[asking.node - 1].replica;
     skein_scope_init(&scope);
-    skein_assert(skein_spawn(&scope, "ask", ask, &asking, SKEIN_STACK_SMALL) == 0);
+    EXPECT(skein_spawn(&scope, "ask", ask, &asking, SKEIN_STACK_SMALL) == 0);
     while (list_is_empty(&replica->reads.batches))
         skein_yield();
     struct read_batch *batch = LIST_ENTRY(replica->reads.batches.next, struct read_batch, link);
-    skein_assert(batch->index == 0);
+    EXPECT(batch->index == 0);
     batch->begun_boot_ns = 1000;
     replica->reads.fresh_ns = 0;
     skein_scope_join(&scope);
-    skein_assert(replica->reads.fresh_ns == 1000);
+    EXPECT(replica->reads.fresh_ns == 1000);
 }
 
 static bool
@@ -144,46 +132,25 @@ hurries(struct test_cluster *cluster, uint64_t wanted)
 }
 
 /* Sleeps do not gather while an answer is awaited, and do again afterwards. */
-static void
-hurry_ends_with_the_answer(struct test_cluster *cluster)
+REPLICA_SCENARIO(hurry_ends_with_the_answer, 3)
 {
     uint64_t times;
     test_start_all(cluster);
     uint32_t leader = test_leader(cluster), follower = leader % 3 + 1;
-    skein_assert(test_write(cluster, follower, 7) == 0);
-    skein_assert(test_read(cluster, follower, 7, &times) == 0);
+    EXPECT(test_write(cluster, follower, 7) == 0);
+    EXPECT(test_read(cluster, follower, 7, &times) == 0);
     test_wait(cluster, hurries, false);
 
     struct skein_scope scope;
     struct asking asking = {cluster, leader};
     bool hurried = false;
     skein_scope_init(&scope);
-    skein_assert(skein_spawn(&scope, "ask", ask, &asking, SKEIN_STACK_SMALL) == 0);
+    EXPECT(skein_spawn(&scope, "ask", ask, &asking, SKEIN_STACK_SMALL) == 0);
     while (!asking.answered) {
         hurried |= hurries(cluster, true);
         skein_yield();
     }
     skein_scope_join(&scope);
-    skein_assert(hurried);
+    EXPECT(hurried);
     test_wait(cluster, hurries, false);
-}
-
-CASE(followers, 3)
-CASE(leases, 3)
-CASE(without_majority, 3)
-CASE(fresh_from_the_question, 3)
-CASE(hurry_ends_with_the_answer, 3)
-
-int
-main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_followers),
-        cmocka_unit_test(test_leases),
-        cmocka_unit_test(test_without_majority),
-        cmocka_unit_test(test_fresh_from_the_question),
-        cmocka_unit_test(test_hurry_ends_with_the_answer),
-    };
-    test_prepare();
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -5,16 +5,11 @@
  * permitted, to no more at a time; and while it is loaded the node answers, appends and expires
  * requests as always.
  */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include <cmocka.h>
 
 #include "disk/checkpoint/checkpoint.h"
 #include "disk/checkpoint/checkpoint_block.h"
@@ -84,7 +79,7 @@ start(struct test_cluster *cluster, uint32_t node)
 {
     char why[512];
     int rc = test_start(cluster, node, why);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
 }
 
 static bool
@@ -97,8 +92,7 @@ has_refused(struct test_cluster *cluster, uint64_t times)
 }
 
 /* Who cannot take a snapshot (its disk is full) is asked again, but less and less often. */
-static void
-receiver_refuses(struct test_cluster *cluster)
+REPLICA_SCENARIO(receiver_refuses, 3)
 {
     char path[CHECKPOINT_PATH_BYTES];
     struct checkpoint_identity file;
@@ -106,24 +100,23 @@ receiver_refuses(struct test_cluster *cluster)
     const struct replica *leader = cluster->nodes[test_leader(cluster) - 1].replica;
     checkpoint_path(leader->dir, leader->checkpoint.file_index, path, sizeof path);
     int handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
-    skein_assert(handle >= 0 && checkpoint_identify(handle, &file) == 0);
+    EXPECT(handle >= 0 && checkpoint_identify(handle, &file) == 0);
     skein_close(handle);
     /* A directory stands where the file is to come. */
     const char *dir = cluster->nodes[lost - 1].dir;
-    skein_assert(checkpoint_part_path(dir, &file, path) == 0);
+    EXPECT(checkpoint_part_path(dir, &file, path) == 0);
     start(cluster, lost);
-    skein_assert(skein_file_mkdir(path, 0755) == 0);
+    EXPECT(skein_file_mkdir(path, 0755) == 0);
     test_wait(cluster, has_refused, 3);
-    skein_assert(skein_sleep(skein_deadline_in(2 * SECOND_NS)) == 0);
-    skein_assert(!has_refused(cluster, 7)); /* the seventh comes after 6.3 s */
+    EXPECT(skein_sleep(skein_deadline_in(2 * SECOND_NS)) == 0);
+    EXPECT(!has_refused(cluster, 7)); /* the seventh comes after 6.3 s */
     test_remove(path);
     test_wait(cluster, has_installed, lost);
-    skein_assert(!has_refused(cluster, 1));
+    EXPECT(!has_refused(cluster, 1));
 }
 
 /* The receiver's process ends in the middle; the next one goes on there. */
-static void
-receiver_goes(struct test_cluster *cluster)
+REPLICA_SCENARIO(receiver_goes, 3)
 {
     cluster->snapshot_bytes_per_second = 400000;
     uint32_t lost = empty_one(cluster);
@@ -134,21 +127,20 @@ receiver_goes(struct test_cluster *cluster)
     start(cluster, lost);
     test_wait(cluster, has_installed, lost);
     struct replica_status status = test_status(cluster, lost);
-    skein_assert(status.snapshots_resumed == 1);
+    EXPECT(status.snapshots_resumed == 1);
     const struct snapshot_receive *receive = &cluster->nodes[lost - 1].replica->receive;
     /* What was verified was not sent twice: blocks have 64 KiB. */
     uint64_t sent = 0;
     for (uint32_t node = 1; node <= 3; node++)
         sent += test_status(cluster, node).snapshot_bytes_sent;
-    skein_assert(had > 2 * (64u << 10));
-    skein_assert(sent < receive->file.file_bytes + 6 * (256u << 10));
+    EXPECT(had > 2 * (64u << 10));
+    EXPECT(sent < receive->file.file_bytes + 6 * (256u << 10));
     test_wait(cluster, has_caught_up, lost);
     test_expect_once(cluster, lost, 0, 400);
 }
 
 /* No more than the rate leaves the node, and everybody else is served meanwhile. */
-static void
-throttled(struct test_cluster *cluster)
+REPLICA_SCENARIO(throttled, 3)
 {
     cluster->snapshot_bytes_per_second = 150000;
     uint32_t lost = empty_one(cluster);
@@ -157,19 +149,18 @@ throttled(struct test_cluster *cluster)
     uint32_t written = 0;
     for (; !has_installed(cluster, lost) && written < 100; written++)
         test_write_ids(cluster, test_leader(cluster), 1000 + written, 1001 + written);
-    skein_assert(written > 10);
+    EXPECT(written > 10);
     test_wait(cluster, has_installed, lost);
     /* The first burst has 256 KiB. */
     double took_s = (double)(skein_now_ns() - begun_ns) / 1e9;
-    skein_assert(took_s >= (double)(FILE_BYTES_MIN - (256u << 10)) / 150000);
+    EXPECT(took_s >= (double)(FILE_BYTES_MIN - (256u << 10)) / 150000);
     test_wait(cluster, has_caught_up, lost);
     test_expect_once(cluster, lost, 1000, 1000 + written);
 }
 
 /* While the machine is loaded the node takes part: it appends, and hands on what its clients want.
  */
-static void
-loads_beside(struct test_cluster *cluster)
+REPLICA_SCENARIO(loads_beside, 3)
 {
     uint32_t lost = empty_one(cluster), leader = test_leader(cluster), third = 6 - leader - lost;
     cluster->load_held = true;
@@ -177,26 +168,26 @@ loads_beside(struct test_cluster *cluster)
     struct replica *replica = cluster->nodes[lost - 1].replica;
     for (int i = 0; i < 2000 && !replica->load; i++) {
         int rc = skein_sleep(skein_deadline_in(SECOND_NS / 200));
-        skein_assert(rc == 0);
+        EXPECT(rc == 0);
     }
-    skein_assert(replica->load != NULL);
+    EXPECT(replica->load != NULL);
     /* A majority needs its log now, and its state does not matter yet. */
     test_stop(cluster, third);
     test_write_ids(cluster, leader, 2000, 2020);
     test_write_ids(cluster, lost, 2020, 2040);
     test_expect_once(cluster, lost, 2000, 2040);
-    skein_assert(replica->load != NULL);
-    skein_assert(test_status(cluster, lost).snapshots_installed == 0);
+    EXPECT(replica->load != NULL);
+    EXPECT(test_status(cluster, lost).snapshots_installed == 0);
     /* Nobody reads what is half there, and nobody writes it into a file. */
-    skein_assert(test_machine(cluster, lost)->total < 440);
+    EXPECT(test_machine(cluster, lost)->total < 440);
     replica->checkpoint.wanted = true;
     checkpoint_signal(replica);
     int rc = skein_sleep(skein_deadline_in(SECOND_NS / 10));
-    skein_assert(rc == 0 && test_status(cluster, lost).checkpoints_taken == 0);
+    EXPECT(rc == 0 && test_status(cluster, lost).checkpoints_taken == 0);
     cluster->load_held = false;
     skein_wake_all(&cluster->load_wake);
     test_wait(cluster, has_caught_up, lost);
-    skein_assert(test_status(cluster, lost).snapshots_installed == 1);
+    EXPECT(test_status(cluster, lost).snapshots_installed == 1);
     test_wait(cluster, took_checkpoint, lost);
     test_expect_once(cluster, lost, 0, 400);
     start(cluster, third);
@@ -204,8 +195,7 @@ loads_beside(struct test_cluster *cluster)
 }
 
 /* The process ends while it loads: the next one begins with the same file. */
-static void
-load_cut_off(struct test_cluster *cluster)
+REPLICA_SCENARIO(load_cut_off, 3)
 {
     uint32_t lost = empty_one(cluster);
     cluster->load_held = true;
@@ -213,14 +203,14 @@ load_cut_off(struct test_cluster *cluster)
     struct replica *replica = cluster->nodes[lost - 1].replica;
     for (int i = 0; i < 2000 && !replica->load; i++) {
         int rc = skein_sleep(skein_deadline_in(SECOND_NS / 200));
-        skein_assert(rc == 0);
+        EXPECT(rc == 0);
     }
     test_write_ids(cluster, test_leader(cluster), 3000, 3010);
     test_cut(cluster, lost);
     cluster->load_held = false;
     start(cluster, lost);
     test_wait(cluster, has_caught_up, lost);
-    skein_assert(test_status(cluster, lost).snapshots_installed == 0);
+    EXPECT(test_status(cluster, lost).snapshots_installed == 0);
     test_expect_once(cluster, lost, 3000, 3010);
 }
 
@@ -228,15 +218,14 @@ static bool
 both_installed(struct test_cluster *cluster, uint64_t leader)
 {
     uint32_t count = 0;
-    skein_assert(cluster->nodes[leader - 1].replica->host->sends.active <= 1);
+    EXPECT(cluster->nodes[leader - 1].replica->host->sends.active <= 1);
     for (uint32_t node = 1; node <= cluster->count; node++)
         count += has_installed(cluster, node);
     return count == 2;
 }
 
 /* Two need one, and one gets it at a time. */
-static void
-one_at_a_time(struct test_cluster *cluster)
+REPLICA_SCENARIO(one_at_a_time, 5)
 {
     cluster->snapshot_sends_max = 1;
     cluster->snapshot_bytes_per_second = 1000000;
@@ -259,8 +248,7 @@ is_sending(struct test_cluster *cluster, uint64_t leader)
 
 /* Who gets one dies meanwhile, and the next one's does not wait until that is given up, nor is the
  * rate spent on the dead one. */
-static void
-silence_gives_way(struct test_cluster *cluster)
+REPLICA_SCENARIO(silence_gives_way, 5)
 {
     cluster->snapshot_sends_max = 1;
     cluster->snapshot_bytes_per_second = 100000;
@@ -275,8 +263,8 @@ silence_gives_way(struct test_cluster *cluster)
     test_wait(cluster, has_installed, two);
     /* The file for each, at most: counted, for nobody knows who runs when. */
     uint64_t file_bytes = cluster->nodes[two - 1].replica->receive.file.file_bytes;
-    skein_assert(test_status(cluster, leader).snapshot_bytes_sent <=
-                 2 * file_bytes + ENVELOPE_CHUNK_BYTES);
+    EXPECT(test_status(cluster, leader).snapshot_bytes_sent <=
+           2 * file_bytes + ENVELOPE_CHUNK_BYTES);
 }
 
 static bool
@@ -301,10 +289,10 @@ refuses_old_chunks(struct replica *replica, uint64_t old_term)
     envelope_put_chunk(&out, &chunk);
     struct bytes frame = bytes_copy(out.data, out.count);
     wire_writer_deinit(&out);
-    skein_assert(envelope_get_chunk(frame, &chunk) == 0);
-    skein_assert(raft_term(replica->raft) > old_term && !replica->receive.busy);
+    EXPECT(envelope_get_chunk(frame, &chunk) == 0);
+    EXPECT(raft_term(replica->raft) > old_term && !replica->receive.busy);
     snapshot_receive_on_chunk(replica->host, 1, frame);
-    skein_assert(replica->receive.pending_count == 0);
+    EXPECT(replica->receive.pending_count == 0);
     bytes_unref(&frame);
 }
 
@@ -321,8 +309,7 @@ has_handed_over(struct test_cluster *cluster, uint64_t node)
 }
 
 /* Scenario 23: a transfer ends with the term it was begun in, at both ends. */
-static void
-old_leader_stops(struct test_cluster *cluster)
+REPLICA_SCENARIO(old_leader_stops, 3)
 {
     cluster->snapshot_bytes_per_second = 100000;
     uint32_t lost = empty_one(cluster), leader = test_leader(cluster);
@@ -337,7 +324,7 @@ old_leader_stops(struct test_cluster *cluster)
     refuses_old_chunks(old, term);
     test_wait(cluster, sends_nothing, leader);
     /* One chunk may have been on its way out. */
-    skein_assert(test_status(cluster, leader).snapshot_bytes_sent - sent <= ENVELOPE_CHUNK_BYTES);
+    EXPECT(test_status(cluster, leader).snapshot_bytes_sent - sent <= ENVELOPE_CHUNK_BYTES);
 }
 
 /* With more than the snapshot has, the log behind it would be let go. */
@@ -359,13 +346,12 @@ behind(struct test_cluster *cluster, uint64_t catchup_log_bytes)
         test_write_ids(cluster, leader, 4000 + written, 4001 + written);
     test_wait(cluster, has_installed, lost);
     test_wait(cluster, has_caught_up, lost);
-    skein_assert(test_status(cluster, leader).checkpoints_taken > before + 1);
-    skein_assert(test_status(cluster, leader).snapshots_sent == 1);
+    EXPECT(test_status(cluster, leader).checkpoints_taken > before + 1);
+    EXPECT(test_status(cluster, leader).snapshots_sent == 1);
     test_expect_once(cluster, lost, 4000, 4000 + written);
 }
 
-static void
-behind_from_memory(struct test_cluster *cluster)
+REPLICA_SCENARIO(behind_from_memory, 3)
 {
     behind(cluster, 64u << 20);
     /* Once the follower has caught up, the log is no longer kept for it. */
@@ -373,13 +359,12 @@ behind_from_memory(struct test_cluster *cluster)
     uint64_t caught_up = test_status(cluster, leader).raft.applied;
     uint64_t end_ns = skein_deadline_in(10 * SECOND_NS);
     for (uint32_t id = 7000; test_status(cluster, leader).raft.first_index <= caught_up; id++) {
-        skein_assert(skein_now_ns() < end_ns);
+        EXPECT(skein_now_ns() < end_ns);
         test_write_ids(cluster, leader, id, id + 1);
     }
 }
 
-static void
-behind_from_disk(struct test_cluster *cluster)
+REPLICA_SCENARIO(behind_from_disk, 3)
 {
     behind(cluster, 0);
 }
@@ -397,8 +382,7 @@ has_edition(struct test_cluster *cluster, uint64_t node)
     return test_status(cluster, (uint32_t)node).edition.log == REPLICA_EDITION_COMPARES;
 }
 
-static void
-by_entries(struct test_cluster *cluster)
+REPLICA_SCENARIO(by_entries, 1)
 {
     cluster->checkpoint_entries = 20;
     test_start_all(cluster);
@@ -406,15 +390,15 @@ by_entries(struct test_cluster *cluster)
     test_write_ids(cluster, 1, id, id + 1);
     test_wait(cluster, has_edition, 1);
     while (test_status(cluster, 1).raft.applied < 19) {
-        skein_assert(taken(cluster) == 0);
+        EXPECT(taken(cluster) == 0);
         id++;
         test_write_ids(cluster, 1, id, id + 1);
     }
     int rc = skein_sleep(skein_deadline_in(SECOND_NS / 10));
-    skein_assert(rc == 0 && taken(cluster) == 0);
+    EXPECT(rc == 0 && taken(cluster) == 0);
     test_write_ids(cluster, 1, id + 1, id + 2);
     test_wait(cluster, took_checkpoint, 1);
-    skein_assert(test_status(cluster, 1).checkpoint_index == 20);
+    EXPECT(test_status(cluster, 1).checkpoint_index == 20);
 }
 
 static bool
@@ -423,18 +407,17 @@ took_two(struct test_cluster *cluster, uint64_t node)
     return test_status(cluster, (uint32_t)node).checkpoints_taken == 2;
 }
 
-static void
-by_time(struct test_cluster *cluster)
+REPLICA_SCENARIO(by_time, 1)
 {
     cluster->checkpoint_interval_ns = SECOND_NS / 5;
     uint64_t begun_ns = skein_now_ns();
     test_start_all(cluster);
     test_write_ids(cluster, 1, 0, 1);
     test_wait(cluster, took_checkpoint, 1);
-    skein_assert(skein_now_ns() - begun_ns >= SECOND_NS / 5);
+    EXPECT(skein_now_ns() - begun_ns >= SECOND_NS / 5);
     /* Nothing new: none, however long. */
     int rc = skein_sleep(skein_deadline_in(SECOND_NS / 2));
-    skein_assert(rc == 0 && taken(cluster) == 1);
+    EXPECT(rc == 0 && taken(cluster) == 1);
     test_write_ids(cluster, 1, 1, 2);
     test_wait(cluster, took_two, 1);
 }
@@ -445,15 +428,14 @@ three_files(struct test_cluster *cluster, uint64_t node)
     struct skein_names names;
     uint32_t count = 0;
     int rc = skein_file_list(cluster->nodes[node - 1].dir, &names);
-    skein_assert(rc == 0);
+    EXPECT(rc == 0);
     for (size_t i = 0; i < names.count; i++)
         count += strncmp(names.names[i], "checkpoint-", 11) == 0;
     skein_names_deinit(&names);
     return count == 3;
 }
 
-static void
-kept(struct test_cluster *cluster)
+REPLICA_SCENARIO(kept, 1)
 {
     cluster->checkpoint_entries = 3;
     cluster->checkpoints_kept = 3;
@@ -461,45 +443,9 @@ kept(struct test_cluster *cluster)
     uint32_t id = 0;
     for (; taken(cluster) <= 3 && id < 10000; id += 20)
         test_write_ids(cluster, 1, id, id + 20);
-    skein_assert(taken(cluster) > 3);
+    EXPECT(taken(cluster) > 3);
     test_wait(cluster, three_files, 1);
     test_stop(cluster, 1);
     test_start_all(cluster);
     test_expect_once(cluster, 1, 0, id);
-}
-
-CASE(receiver_goes, 3)
-CASE(receiver_refuses, 3)
-CASE(throttled, 3)
-CASE(loads_beside, 3)
-CASE(load_cut_off, 3)
-CASE(one_at_a_time, 5)
-CASE(silence_gives_way, 5)
-CASE(old_leader_stops, 3)
-CASE(behind_from_memory, 3)
-CASE(behind_from_disk, 3)
-CASE(by_entries, 1)
-CASE(by_time, 1)
-CASE(kept, 1)
-
-int
-main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_receiver_goes),
-        cmocka_unit_test(test_receiver_refuses),
-        cmocka_unit_test(test_throttled),
-        cmocka_unit_test(test_loads_beside),
-        cmocka_unit_test(test_load_cut_off),
-        cmocka_unit_test(test_one_at_a_time),
-        cmocka_unit_test(test_silence_gives_way),
-        cmocka_unit_test(test_old_leader_stops),
-        cmocka_unit_test(test_behind_from_memory),
-        cmocka_unit_test(test_behind_from_disk),
-        cmocka_unit_test(test_by_entries),
-        cmocka_unit_test(test_by_time),
-        cmocka_unit_test(test_kept),
-    };
-    test_prepare();
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

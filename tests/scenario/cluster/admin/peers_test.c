@@ -1,0 +1,306 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: the management API of node 1 keeps the protocol of admin/peers.c with node 2, which leads,
+ * and which the scenario plays. It judges that node's reports at their exact thresholds. */
+#include <inttypes.h>
+
+#include "replica/api/api.h"
+#include "tests/scenario/fixture/admin.h"
+
+static struct skein_admin *admin;
+
+static struct {
+    int status;    /* of its answers; 0: it gives none */
+    json_t *heard; /* the last message that was no report */
+    uint32_t heard_count;
+} peer;
+
+/* **Ownership**: takes @message. */
+static void
+tell(json_t *message)
+{
+    struct wire_writer text = {0};
+    admin_json_put(&text, message);
+    admin_on_peer_message(admin, 2, bytes_borrow(text.data, text.count));
+    wire_writer_deinit(&text);
+    json_decref(message);
+}
+
+static void
+on_message(void *owner, uint32_t from, struct bytes text)
+{
+    json_t *message = admin_json_parse(text.data, text.count, NULL);
+    if (json_object_get(message, "ask") && peer.status)
+        tell(admins_json("{'answer':%" PRId64 ",'status':%d,'result':{'error':'e','groups':7}}",
+                         admin_integer(message, "ask"), peer.status));
+    if (!json_object_get(message, "report")) {
+        json_decref(peer.heard);
+        peer.heard = json_incref(message);
+        peer.heard_count++;
+    }
+    json_decref(message);
+}
+
+static void
+start(void)
+{
+    replicas_found(2, OPTIONS(0));
+    replicas_lead(2);
+    admin = admins_open(1, NULL);
+    memset(&peer, 0, sizeof peer);
+    EXPECT(control_side_listen(api_replica(replicas[2]), on_message, NULL));
+    AWAIT(skein_admin_publish(admin, "up", "", NULL, skein_deadline_in(SECOND)) == 0, SECOND);
+}
+
+static void
+stop_peer(void)
+{
+    if (replicas[2])
+        control_side_listen(api_replica(replicas[2]), NULL, NULL);
+    replicas_stop(2);
+}
+
+static void
+stop(void)
+{
+    skein_admin_close(admin);
+    stop_peer();
+    replicas_stop_all();
+    json_decref(peer.heard);
+}
+
+/* The leader's error becomes the caller's, and an answer without a status of HTTP is none. Only a
+ * call that may have changed something is in the audit log. */
+HOST_SCENARIO(asking)
+{
+    static const struct {
+        int status;
+        const char *reply, *logged;
+    } rows[] = {{400, "ERR 400 e: ", "result=e"},
+                {599, "ERR 599 e: ", "result=e"},
+                {200, "'groups':7", "change path=resp"},
+                {399, "'groups':7", "change path=resp"},
+                {199, "504 outcome_unknown: node 2 leads, and has not", "result=outcome_unknown"},
+                {600, "504 outcome_unknown", "result=outcome_unknown"}};
+    start();
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        const bool is_error = rows[i].status >= 400 && rows[i].status <= 599;
+        peer.status = rows[i].status;
+        peer.heard_count = 0;
+        forget_log();
+        uint64_t begun_ns = skein_now_ns();
+        SAYS(admin, "step-down", rows[i].reply);
+        EXPECT(skein_now_ns() - begun_ns < SOON);
+        SAYS(admin, "remove-member node=2", rows[i].reply);
+        EXPECT(peer.heard_count == 2 && logged_count(rows[i].logged) == 2);
+        sleep_ns(SECOND);
+        SAYS(admin, "list-audit last=1", is_error ? "'events':[]" : "remove-member");
+        /* Without the leader's view, it shows its own. */
+        SAYS(admin, "list-members", rows[i].reply[0] == '\'' ? "'groups':7" : "{'node':1,");
+    }
+    stop();
+}
+
+HOST_SCENARIO(answering)
+{
+    static const struct {
+        const char *operation, *args;
+        int status;
+    } rows[] = {{"later", "{}", 409},
+                {"get-log", "{}", 409},
+                {"list-members", "{'a':1}", 400},
+                {"list-members", "{}", 200}};
+    start();
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        tell(admins_json("{'ask':%zu,'operation':'%s','args':%s}", i + 5, rows[i].operation,
+                         rows[i].args));
+        AWAIT(peer.heard_count == i + 1, SOON);
+        EXPECT_IS(admin_integer(peer.heard, "answer"), i + 5);
+        EXPECT_IS(admin_integer(peer.heard, "status"), rows[i].status);
+    }
+
+    tell(admins_json("{'ask':1,'operation':'step-down'}"));
+    AWAIT(admin_integer(peer.heard, "answer") == 1, SOON);
+    EXPECT_IS(admin_integer_or(json_object_get(peer.heard, "result"), "groups", -1), 0);
+
+    /* Up to 1,024 messages wait, also after many before them, and a close frees them. */
+    for (int turn = 0; turn < 2; turn++) {
+        uint64_t before = admin->events.last;
+        for (int i = 0; i < 1025; i++)
+            tell(admins_json("{'event':{'type':'t','data':{}}}"));
+        sleep_ns(MS);
+        EXPECT_IS(admin->events.last - before, 1024);
+    }
+    skein_scope_cancel(&admin->scope);
+    skein_scope_join(&admin->scope);
+    tell(admins_json("{}"));
+    stop();
+}
+
+HOST_SCENARIO(thresholds)
+{
+    static const char *const rows[][2] = {
+        {"'disk_total_bytes':104857600,'disk_free_bytes':5242880", "'health':'ok'"},
+        {"'disk_total_bytes':104857600,'disk_free_bytes':5242879", "node 2 has only 4 MiB"},
+        {"'disk_total_bytes':1099511627776,'disk_free_bytes':10737418240", "'health':'ok'"},
+        {"'disk_total_bytes':1099511627776,'disk_free_bytes':10737418239", "only 10239 MiB"},
+        {"'memory_total_bytes':1000,'memory_bytes':900", "'health':'ok'"},
+        {"'memory_total_bytes':1000,'memory_bytes':901", "node 2 uses over 90 %"},
+        {"'lag':{'1':0}", "'state':'follower','reachable':true,'lag_entries':0,"},
+        {"'lag':{'1':5000}", "'health':'ok'"},
+        {"'lag':{'1':5001}", "'node':1,'message':'node 1 is 5001 entries behind'"},
+        {"'troubles':[1,'t']",
+         "'problems':[{'severity':'warning','node':2,'message':'node 2: t'}]"},
+    };
+    start();
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        tell(admins_json("{'report':{%s}}", rows[i][0]));
+        sleep_ns(MS);
+        SAYS(admin, "get-cluster", rows[i][1]);
+    }
+    sleep_ns(DETECTOR_SILENT_NS);
+    SAYS(admin, "get-cluster", "'health':'ok'"); /* that report is out of date */
+    stop();
+}
+
+HOST_SCENARIO(reports)
+{
+    start();
+    /* Version 0.2.0 reports fewer fields. Commands of one millisecond keep their order. */
+    tell(admins_json("{'report':{'slow_commands':[{'time_ms':5,'n':1},{'time_ms':5,'n':2}]}}"));
+    sleep_ns(MS);
+    SAYS(admin, "list-slow-commands",
+         "'n':1,'node':2,'partitions':0,'conflicts':0},{'time_ms':5,'n':2");
+    tell(admins_json("{'report':{'slow_commands':[{'n':3}]}}")); /* without a time */
+    sleep_ns(MS);
+    SAYS(admin, "list-slow-commands", "'n':3");
+
+    /* When every place is taken, the oldest report gives way. */
+    skein_scope_cancel(&admin->scope);
+    skein_scope_join(&admin->scope);
+    json_t *report = json_object();
+    for (uint32_t i = 0; i <= ADMIN_NODE_COUNT_MAX; i++, sleep_ns(MS)) {
+        admin_keep_report(admin, 100 + i, report);
+        admin_keep_report(admin, 100, report);
+    }
+    for (uint32_t i = 0; i <= ADMIN_NODE_COUNT_MAX; i++)
+        EXPECT_IS(admin_report_of(admin, 100 + i, false) != NULL, i != 1);
+    json_decref(report);
+    stop();
+}
+
+/* A follower has applied a change of roles when it answers. */
+HOST_SCENARIO(own_changes)
+{
+    start();
+    for (int i = 0; i < 10; i++) {
+        OMITS(admin, i % 2 ? "set-anonymous role=admin" : "set-anonymous role=none", "ERR");
+        EXPECT_IS(admin_anonymous_role(admin), i % 2 ? SKEIN_ROLE_ADMIN : SKEIN_ROLE_NONE);
+    }
+    stop();
+}
+
+/* The leader may be lost after a call has been authorized. */
+HOST_SCENARIO(without_a_leader)
+{
+    struct admin_call call;
+    start();
+    stop_peer();
+    AWAIT(replicas_status(1).leader_node == 0, 10 * SECOND);
+    for (int i = 0; i < 2; i++) {
+        uint64_t begun_ns = skein_now_ns();
+        admins_begin(admin, &call, i ? "invite" : "step-down");
+        admin_run(&call);
+        EXPECT(admin_failed_as(&call, "no_leader"));
+        /* What any leader can do waits for the next one. */
+        EXPECT_IN(skein_now_ns() - begun_ns, i ? 4800 * MS : 0, i ? 5 * SECOND : MS);
+        admin_call_deinit(&call);
+    }
+    stop();
+}
+
+/* Each change is an event once, and a member without a majority says what it lacks. */
+HOST_SCENARIO(a_lost_peer)
+{
+    start();
+    sleep_ns(SECOND);
+    SAYS(admin, "list-events types=leader", "'node 2 leads in term ");
+    OMITS(admin, "list-events types=member", "member.");
+    const uint64_t before = admin->events.last;
+    stop_peer();
+    sleep_ns(DETECTOR_SILENT_NS + 5 * SECOND);
+    SAYS(admin, "list-events types=member", "{'events':[{'type':'member.unhealthy','node':2");
+    SAYS(admin, "list-events types=leader", " no longer leads in term ");
+    EXPECT_IN(admin->events.last - before, 2, 4);
+    const json_t *silent = json_object_get(admin_report_of(admin, 1, true), "silent");
+    EXPECT(json_array_size(silent) == 1 && json_integer_value(json_array_get(silent, 0)) == 2);
+    SAYS(admin, "get-cluster", "there is no leader");
+    SAYS(admin, "get-cluster", "1 of 2 voters");
+    stop();
+}
+
+/* ---- data nodes ---- */
+
+static char served[512];
+
+/* Node 9 sends @request, which has a second. **Returns** as admin_serve_data_node. */
+static int
+serve(json_t *request)
+{
+    struct wire_writer text = {0}, reply = {0};
+    admin_json_put(&text, request);
+    int rc = admin_serve_data_node(admin, 9, bytes_borrow(text.data, text.count), &reply,
+                                   skein_deadline_in(SECOND));
+    wire_put_u8(&reply, '\0');
+    snprintf(served, sizeof served, "%s", (const char *)reply.data);
+    wire_writer_deinit(&text);
+    wire_writer_deinit(&reply);
+    json_decref(request);
+    return rc;
+}
+
+HOST_SCENARIO(data_nodes)
+{
+    start();
+    /* Their news reach every member, whichever has got them. */
+    EXPECT_IS(serve(admins_json("{'news':[{'event':{'type':'t.a','data':{}}}]}")), 0);
+    AWAIT(admin_integer(json_object_get(peer.heard, "relayed"), "node") == 9, SOON);
+    tell(admins_json("{'relayed':{'node':8,'message':{'event':{'type':'t.b','data':{}}}}}"));
+    sleep_ns(MS);
+    SAYS(admin, "list-events types=t", "{'type':'t.a','node':9");
+    SAYS(admin, "list-events types=t", "{'type':'t.b','node':8");
+
+    /* A call keeps its caller and its deadline, and a command for the leader is turned away. */
+    EXPECT_IS(serve(admins_json("{'operation':'step-down','caller':'bob'}")), 0);
+    EXPECT(strstr(served, "which bob lacks"));
+    EXPECT_IS(serve(admins_json("{'operation':'step-down','command':true}")), -SKEIN_ENOTLEADER);
+    const uint64_t begun_ns = skein_now_ns();
+    EXPECT_IS(serve(admins_json("{'operation':'step-down','role':%d}", SKEIN_ROLE_ADMIN)), 0);
+    EXPECT(strstr(served, "outcome_unknown"));
+    EXPECT_IN(skein_now_ns() - begun_ns, SECOND, SECOND + SOON);
+    stop();
+}
+
+static enum skein_role
+check_password(void *arg, const char *user, const char *password)
+{
+    return SKEIN_ROLE_MONITOR;
+}
+
+/* Without a leader, a node cannot rule out that a role was revoked. It still lets monitors read. */
+HOST_SCENARIO(exact_roles)
+{
+    struct admin_call call;
+    start();
+    stop_peer();
+    AWAIT(replicas_status(1).leader_node == 0, 10 * SECOND);
+    admins_begin(admin, &call, "set-anonymous");
+    EXPECT(call.operation->role == SKEIN_ROLE_ADMIN && admin_still_authorized(&call));
+    EXPECT(!admin_authorize(&call) && call.status >= 500);
+    admin_call_deinit(&call);
+    admin->options.check_password = check_password;
+    admins_begin(admin, &call, "get-cluster");
+    call.caller.kind = ADMIN_BY_PASSWORD;
+    EXPECT(admin_authorize(&call));
+    admin_call_deinit(&call);
+    stop();
+}

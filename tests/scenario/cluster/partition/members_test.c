@@ -1,0 +1,143 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: a member of the root is removed only if its partitions keep their majorities, and then
+ * leaves the map. A survey calls the cluster settled only if nothing is about to change. */
+#include "replica/reconfig/steer.h"
+#include "tests/scenario/fixture/partitions.h"
+
+/* What lies past the count of a change must not matter. */
+static const struct replica_change removal = {REPLICA_REMOVE, {{.node = 3}, {.node = 4}}, 1};
+static struct replica_change asked;
+
+static uint32_t
+root_leader(void)
+{
+    for (uint32_t turn = 0;; turn++, sleep_ms(10)) {
+        uint32_t number = 1 + turn % ROOT_COUNT;
+        if (t.nodes[number].handle && replica_leads(partitions_of(number)->options.root))
+            return number;
+    }
+}
+
+static void
+check_change(struct skein_partitions *node)
+{
+    t.result = partition_check_members(partition_api_shard(node), &asked, t.why);
+}
+
+static int
+check(struct replica_change change)
+{
+    asked = change;
+    return run_on(root_leader(), check_change);
+}
+
+static void
+set_empty(uint32_t number, bool is_empty)
+{
+    atomic_store(&partitions_of(number)->has_lost_files, is_empty);
+}
+
+/* Each of five nodes has a vote in the only partition. */
+PARTITION_SCENARIO(check_removals, {5, .partition_count = 1}, SKEIN_PARTITION_RANGES)
+{
+    set_running(4, true);
+    set_running(5, true);
+    (void)settle(5);
+    await_leaders();
+    EXPECT(t.all[0].voter_count == 5 && check(removal) == 0);
+    EXPECT_ERROR(check((struct replica_change){REPLICA_REMOVE, {{.node = 4}}, 1}), -SKEIN_EINVALID,
+                 "is a data node");
+
+    /* One empty replica leaves a majority, also with a voter that merely lags. */
+    set_empty(4, true);
+    EXPECT(check(removal) == 0);
+    leave_fibers(5, 1);
+    EXPECT(check(removal) == 0);
+    leave_fibers(5, FIBERS_PLENTY);
+
+    set_empty(5, true);
+    EXPECT_REFUSED(check(removal), "without node 3, partition 1 would lack a majority");
+    EXPECT(check((struct replica_change){
+               REPLICA_SET, {{.node = 1}, {.node = 2}, {.node = 3}}, 3}) == 0);
+    EXPECT_REFUSED(
+        check((struct replica_change){REPLICA_SET, {{.node = 1}, {.node = 2}, {.node = 3}}, 2}),
+        "without node 3");
+
+    /* A node that has stopped a moment ago may come back empty. */
+    set_empty(4, false);
+    set_empty(5, false);
+    t.nodes[4].wanted = false;
+    set_running(5, false);
+    set_running(4, false);
+    EXPECT_REFUSED(check(removal), "does not answer");
+}
+
+static void
+begin_removal(struct skein_partitions *node)
+{
+    uint64_t id;
+    t.result =
+        replica_change_begin(partition_api_shard(node)->host->options.root, &removal, &id, t.why);
+}
+
+static bool has_rebalanced;
+
+static void
+note_rebalancing(void *owner, struct partition_shard *shard)
+{
+    const struct partition_node *node = partition_map_node(shard->map, 3);
+    has_rebalanced |= node && node->flags == PARTITION_NODE_GONE && shard->map->rebalancing;
+}
+
+/* Two of three voters are a majority. A leader that is to be removed only hands over. */
+PARTITION_SCENARIO(remove_a_holder, {3}, SKEIN_PARTITION_RANGES)
+{
+    (void)settle(ROOT_COUNT);
+    has_rebalanced = false;
+    own_hooks(1)->on_map = note_rebalancing;
+    t.nodes[3].may_fail = true;
+    for (uint32_t leader = 3; leader == 3; sleep_ms(200))
+        EXPECT(run_on(leader = root_leader(), begin_removal) == 0);
+    for (uint64_t begun_ns = skein_now_ns();
+         partition_map_node(partition_api_shard(t.node)->map, 3); sleep_ms(100))
+        EXPECT(ms_since(begun_ns) < 10000);
+    EXPECT(has_rebalanced);
+}
+
+/* ---- surveys ---- */
+
+static bool
+looks_settled(unsigned flags)
+{
+    struct partition_map_status survey;
+    partition_map_status(partition_api_shard(t.node),
+                         flags | PARTITION_ASK_LEADERS | PARTITION_ASK_REPLICAS, &survey);
+    bool is_settled = survey.settled;
+    partition_map_status_deinit(&survey);
+    return is_settled;
+}
+
+PARTITION_SCENARIO(survey_the_future, {3})
+{
+    set_running(4, true);
+    (void)settle(4);
+    await_leaders();
+
+    /* A member that has not described itself yet will get its share. */
+    EXPECT(!looks_settled(PARTITION_ASK_ROOT));
+    for (uint32_t number = 1; number <= 4; number++)
+        snprintf(partitions_of(number)->options.self.client, REPLICA_PLACE_BYTES, "10.0.0.%u:6379",
+                 number);
+    sleep_ms(3000);
+    (void)settle(4);
+    EXPECT(looks_settled(PARTITION_ASK_ROOT));
+
+    /* A partition that lacks a replica is about to get one, if a node is there to take it. */
+    struct partition_map *map = partition_api_shard(t.node)->map;
+    map->policy.replica_count++;
+    EXPECT(!looks_settled(0));
+    partition_map_node(map, 4)->flags = PARTITION_NODE_DRAINING;
+    EXPECT(looks_settled(0));
+    partition_map_node(map, 4)->flags = 0;
+    map->policy.replica_count--;
+}

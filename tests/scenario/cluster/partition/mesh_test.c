@@ -1,0 +1,229 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Goal: the queues between nodes and shards keep their limits, give large buffers back, and let
+ * heartbeats overtake. A call finds the one replica that it can reach, and follows the map. */
+#include <stdlib.h>
+
+#include "tests/scenario/fixture/partitions.h"
+#include "replica/white_box.h"
+#include "core/internal.h"
+#include "sim/world/net.h"
+
+#define MIB ((size_t)1 << 20)
+
+/* ---- queues ---- */
+
+/* The message has @count bytes with its head, and no node does anything with it. */
+static int
+send_zeros(uint32_t number, enum mesh_type type, size_t count, bool ahead)
+{
+    const struct mesh_head head = {type, 1, .lane = 1};
+    uint8_t *body = calloc(count, 1);
+    int rc = mesh_send(partition_api_shard(t.node), number, &head,
+                       bytes_borrow(body, count - MESH_HEAD_BYTES), (struct bytes){0}, ahead);
+    free(body);
+    return rc;
+}
+
+/* A queue takes 64 MiB, and an empty one any single message. */
+PARTITION_SCENARIO(fill_a_queue, {1, .manual = true}, SKEIN_PARTITION_RANGES)
+{
+    const struct mesh_queue *queues = mesh_peer(partition_api_shard(t.node), STRANGER)->queues;
+    EXPECT(send_zeros(STRANGER, MESH_NOTE, MESH_MESSAGE_BYTES_MAX + 1, false) == -SKEIN_ETOOBIG);
+    EXPECT(send_zeros(STRANGER, MESH_NOTE, MESH_MESSAGE_BYTES_MAX, false) == 0);
+    EXPECT(queues[0].running && !queues[1].running);
+    sleep_ms(100);
+    EXPECT(send_zeros(STRANGER, MESH_NOTE, 100, true) == 0 && queues[1].running);
+    size_t left = 64 * MIB - queues->frames.count;
+    EXPECT(send_zeros(STRANGER, MESH_NOTE, left + 1, false) == -SKEIN_EAGAIN);
+    EXPECT(send_zeros(STRANGER, MESH_NOTE, left, false) == 0);
+}
+
+/* A queue and its fiber swap two buffers. They keep small ones, and give a large one back. */
+static void
+expect_small_buffers(uint32_t number, const struct mesh_queue *queue)
+{
+    EXPECT(send_zeros(number, MESH_NOTE, 2 * MIB, false) == 0);
+    for (int turn = 0; turn < 3; turn++) {
+        sleep_ms(300);
+        EXPECT(send_zeros(number, MESH_NOTE, 100, false) == 0);
+        sleep_ms(10);
+        EXPECT(queue->frames.count == 0 && queue->frames.capacity <= MIB);
+    }
+    EXPECT(queue->frames.capacity > 0);
+}
+
+static void
+count_loss(void *count, uint32_t node)
+{
+    *(uint32_t *)count += node == STRANGER;
+}
+
+PARTITION_SCENARIO(use_queues, {1, .manual = true}, SKEIN_PARTITION_RANGES)
+{
+    struct partition_shard *shard = partition_api_shard(t.node);
+    uint32_t holder = move_away(ROOT_COUNT + 1), loss_count = 0;
+    const struct mesh_queue *queues = mesh_peer(shard, holder)->queues, *hop = &shard->mesh.hops[1];
+    expect_small_buffers(holder, queues);
+    expect_small_buffers(1, hop);
+
+    /* A heartbeat takes the second connection only while the first has more than 128 KiB. */
+    EXPECT(send_zeros(holder, MESH_NOTE, 100, true) == 0);
+    sleep_ms(100);
+    EXPECT(send_zeros(holder, MESH_NOTE, (128 << 10) - LINK_FRAME_HEADER_BYTES, false) == 0);
+    EXPECT(send_zeros(holder, MESH_NOTE, 100, true) == 0 && queues[1].frames.count == 0);
+    EXPECT(send_zeros(holder, MESH_NOTE, 100, true) == 0 && queues[1].frames.count > 0);
+
+    /* Replies for another shard are posted, and queued only when its mailbox is full. */
+    uint32_t count = 0;
+    for (; hop->frames.count == 0; count++)
+        EXPECT(send_zeros(1, MESH_REPLY, 10, false) == 0 && count < 100000);
+    EXPECT(count > 1);
+
+    /* Each replica hears that messages to a node may have been lost. */
+    const struct replica_link_handler handler = {.owner = &loss_count, .on_lost = count_loss};
+    struct part_replica part_replica = {.handler = &handler};
+    list_push_back(&shard->part_replicas, &part_replica.link);
+    mesh_on_lost(shard, STRANGER);
+    list_remove(&part_replica.link);
+    EXPECT(loss_count == 1);
+    increment_all();
+}
+
+static uint32_t
+count_readers(void)
+{
+    const struct partition_host *host = partitions_of(1);
+    uint32_t count = 0;
+    for (unsigned i = 0; i < host->shard_count; i++)
+        list_for_each (link, &host->shards[i]->mesh.fibers.fibers)
+            count +=
+                strcmp(LIST_ENTRY(link, struct skein_fiber, scope_link)->name, "mesh-read") == 0;
+    return count;
+}
+
+static int64_t
+dial_node_4(void *host)
+{
+    (void)mesh_connected(partition_host_shard(host), 4);
+    return 0;
+}
+
+/* Both ends of an idle connection notice a peer that has lost its power, and it is dialled again.
+ */
+PARTITION_SCENARIO(lose_a_peer, {1, .manual = true}, SKEIN_PARTITION_RANGES)
+{
+    uint32_t holder = move_away(ROOT_COUNT + 1);
+    partition_on_shard(1, dial_node_4, partitions_of(1));
+    const struct mesh_queue *queue = mesh_peer(partitions_of(1)->shards[1], holder)->queues;
+    sleep_ms(6000);
+    EXPECT(queue->up);
+    uint32_t reader_count = count_readers();
+    t.nodes[holder].wanted = false;
+    crash_in(holder, 0, true);
+    for (uint64_t begun_ns = skein_now_ns(); queue->up; sleep_ms(100))
+        EXPECT(ms_since(begun_ns) < 15000);
+    sleep_ms(1000);
+    EXPECT(queue->running);
+    sleep_ms(15000);
+    EXPECT(count_readers() < reader_count);
+}
+
+/* A directory that is older than the one that the leader's map lists is not admitted. */
+PARTITION_SCENARIO(refuse_an_older_directory, {1, .manual = true}, SKEIN_PARTITION_RANGES)
+{
+    uint32_t id = move_to_data_nodes(5), holder = t.all[0].nodes[0], target = 9 - holder;
+    cut(holder, target);
+    EXPECT(skein_partitions_move(t.node, id, holder, target, soon(), t.why) == 0);
+    sleep_ms(300);
+    struct partition_holder *listed =
+        partition_holder(partition_map_find(shard_of(holder)->map, id), target);
+    listed->since++;
+    heal();
+    sleep_ms(4000);
+    EXPECT(leader_of(id) == holder && replica_phase(replica_on(target, id)) != REPLICA_RUNNING);
+    listed->since--;
+    (void)settle(5);
+}
+
+/* ---- calls ---- */
+
+static ssize_t
+request(struct skein_partition_request given, uint64_t ms)
+{
+    given.key = given.command = "\1";
+    given.key_bytes = given.command_bytes = 1;
+    return skein_partitions_request(t.node, &given, NULL, 0, in_ms(ms));
+}
+
+PARTITION_SCENARIO(find_a_way, {3, .manual = true}, SKEIN_PARTITION_RANGES)
+{
+    struct partition_shard *shard = partition_api_shard(t.node);
+    uint32_t leader = move_away(NODE_COUNT), id = t.all[0].id;
+    uint64_t session;
+
+    /* A session opens only by the partitions' current generations, or a new one could lack it. */
+    owner_of(0)->generation--;
+    EXPECT(skein_partitions_session_open(t.node, 60000, &session, in_ms(300)) == -SKEIN_ENOLEADER);
+    owner_of(0)->generation++;
+    EXPECT(skein_partitions_session_open(t.node, 60000, &session, soon()) == 0);
+
+    /* A wrong hint does not hide the only replica that can be reached. */
+    shard->hints[id].leader = t.all[0].nodes[1];
+    cut(1, t.all[0].nodes[1]);
+    cut(1, t.all[0].nodes[2]);
+    EXPECT(request((struct skein_partition_request){0}, 3000) == 8);
+
+    /* A write in a session stays in doubt when its deadline has come. */
+    cut(1, leader);
+    EXPECT(
+        request((struct skein_partition_request){.write = true, .session = session, .sequence = 1},
+                300) == -SKEIN_EUNKNOWN);
+    heal();
+    sleep_ms(5000);
+
+    /* Attempts get longer until a slow network fits. */
+    struct sim_net_options *net = sim_net_options(t.sim->world.net);
+    struct partition_call probe = {PARTITION_GENERATION, id, leader, {.kind = REPLICA_READ}};
+    net->latency_ns_min = net->latency_ns_max = 140 * SIM_MS;
+    EXPECT(call_one(shard, &probe, soon()) == 0);
+    bytes_unref(&probe.call.reply);
+}
+
+/* Without a map, a transaction's calls go to the root's Raft groups, if it has all that they name.
+ */
+PARTITION_SCENARIO(call_the_groups, {0}, SKEIN_PARTITION_RANGES)
+{
+    struct partition_router router;
+    (void)settle(ROOT_COUNT);
+    struct replica *root = partitions_of(1)->options.root;
+    partition_router_init(&router, NULL, root);
+    for (uint32_t group = 0; group <= 1; group++) {
+        struct txn_call call = {group,
+                                {.kind = REPLICA_READ,
+                                 .generation = fence_generation(root),
+                                 .command = partition_api_wrap("\1", 1)}};
+        router.coordinator.call_all(&router.coordinator, &call, 1, soon());
+        EXPECT(group ? call.call.status == -SKEIN_EMOVED : call.call.reply.count == 8);
+        bytes_unref(&call.call.command);
+        bytes_unref(&call.call.reply);
+    }
+}
+
+/* A write that waits for a majority does not hold up its leader's stop for long. */
+PARTITION_SCENARIO(stop_with_a_write, {2, .manual = true}, SKEIN_PARTITION_RANGES)
+{
+    uint32_t leader = move_away(5);
+    cut(4, 5);
+    struct partition_call call = {PARTITION_SUBMIT,
+                                  t.all[0].id,
+                                  leader,
+                                  {.kind = REPLICA_WRITE,
+                                   .generation = owner_of(0)->generation,
+                                   .command = partition_api_wrap("\1", 1)}};
+    t.nodes[leader].stops_at_once = true;
+    t.nodes[leader].wanted = false;
+    EXPECT(call_one(partition_api_shard(t.node), &call, in_ms(2000)) < 0);
+    bytes_unref(&call.call.command);
+    set_running(leader, false);
+    EXPECT(t.nodes[leader].stop_ms < 500);
+}

@@ -1,0 +1,249 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The time that a command is expected to take is in proportion to the elements that it visits
+ * (kv/machine/long_work.h). Too little causes elections, and too much delays a failover. The price
+ * of an element is a heuristic, so it is taken from the first row of each table.
+ */
+#include <inttypes.h>
+#include <string.h>
+
+#include "kv/machine/long_work.h"
+#include "tests/scenario/fixture/store.h"
+
+/* Of each collection; the stream's group has read the first quarter. */
+#define SIZE 6000
+
+struct row {
+    const char *command;
+    uint64_t count; /* 0: few */
+};
+
+static const struct row reads[] = {
+    {"HGETALL h", SIZE},
+    {"HGET h 1", 0},
+    {"HGETALL none", 0},
+    {"HGETALL", 0},
+    {"NONSENSE h", 0},
+    {"SUNION s small none s", 2 * SIZE},
+    {"LRANGE l 0 -1", SIZE},
+    {"LRANGE l 1000 1999", 1000},
+    {"LRANGE l -1000 -1", 1000},
+    {"LRANGE l -99999 999", 1000},
+    {"LRANGE l 0 99999", SIZE},
+    {"LRANGE l 2000 1000", 0},
+    {"LRANGE l 0 9", 0},
+    {"ZRANGE z 0 999 WITHSCORES", 1000},
+    {"ZRANGE z 0 -5001", 1000},
+    {"ZRANGE z -5000 6000", 5000},
+    {"ZRANGE z 1000 2000 BYSCORE", 2000},
+    {"ZRANGE z (2000 1000 REV BYSCORE", 2000},
+    {"ZRANGE z - + BYLEX LIMIT 0 1000", 1000},
+    {"ZRANGEBYSCORE z -inf +inf", SIZE},
+    {"ZRANGEBYSCORE z -inf +inf LIMIT 9 1000", 1000},
+    {"ZRANGEBYSCORE z -inf +inf LIMIT 9 -1", SIZE},
+    {"ZRANGEBYSCORE z -inf +inf LIMIT 9", SIZE},
+    {"ZRANGEBYSCORE z 5 6", 0},
+    {"XRANGE x - + COUNT 1000", 1000},
+    {"XRANGE x - + COUNT 10", 0},
+    {"SRANDMEMBER s", 0},
+    {"SRANDMEMBER s 1000", 1000},
+    {"SRANDMEMBER s 99999", SIZE},
+    {"SRANDMEMBER small -99999", 99999},
+    {"SSCAN s 0", 0},
+    {"SSCAN s 0 COUNT 1000", 1000},
+    {"SSCAN s 0 COUNT 99999", SIZE},
+    {"SSCAN s 0 MATCH count", 0},
+    {"SCAN 0 COUNT 1000", 1000},
+    {"KEYS *", SIZE},
+    {"XREAD STREAMS x 0", SIZE},
+    {"XREAD STREAMS x $", 0},
+    {"XREAD STREAMS none x x 0 5000 4000", 3000},
+    {"XREAD BLOCK 1 COUNT 1000 STREAMS x x 0 0", 2000},
+    {"XREAD COUNT 62 STREAMS x x x x x x x x x x 0 0 0 0 0 0 0 0 0 0", 620},
+    {"XREAD COUNT 0 STREAMS x 0", SIZE},
+    {"XREAD COUNT 10 STREAMS x 0", 0},
+    {"XPENDING x g", 0},
+    {"XPENDING x g - + 1000", 1000},
+    {"XPENDING x g - + 10", 0},
+    {"XINFO STREAM x", 0},
+    {"XINFO HELP", 0},
+    {NULL}};
+
+static const struct row writes[] = {{"LREM l 0 none", SIZE},
+                                    {"LPOP l", 0},
+                                    {"LPOP l 10", 0},
+                                    {"LPOP l 1000", 1000},
+                                    {"LPOP l 99999", SIZE},
+                                    {"LPOP small 99999", 0},
+                                    {"LMPOP 2 none l LEFT", 0},
+                                    {"LMPOP 2 none l LEFT COUNT 1000", 1000},
+                                    {"LMPOP 2 none l LEFT COUNT 99999", SIZE},
+                                    {"SUNIONSTORE none s s", 2 * SIZE},
+                                    {"ZREMRANGEBYRANK z 0 999", 1000},
+                                    {"ZREMRANGEBYSCORE z 0 500", 1000},
+                                    {"XREADGROUP GROUP g c STREAMS x >", SIZE - SIZE / 4},
+                                    {"XREADGROUP GROUP g c STREAMS x 500", SIZE / 4 - 500},
+                                    {"XREADGROUP COUNT 1000 GROUP g c STREAMS x >", 1000},
+                                    {"XREADGROUP GROUP none c STREAMS x >", 0},
+                                    {"XGROUP CREATE x other 0", 0},
+                                    {"RENAME l other", 0},
+                                    {"APPEND text y", 0},
+                                    {"SET text y", 0},
+                                    {"SETRANGE text 4000000 y", 0},
+                                    {NULL}};
+
+static const struct row trims[] = {{"LTRIM l 1 0", SIZE},
+                                   {"LTRIM l 0 1999", SIZE - 2000},
+                                   {"LTRIM l 1 -1", 0},
+                                   {"XTRIM x MAXLEN 0", SIZE},
+                                   {"XTRIM x MAXLEN ~ 2000", SIZE - 2000},
+                                   {"XTRIM x MAXLEN = 2000 LIMIT 0", SIZE - 2000},
+                                   {"XTRIM x MAXLEN 99999", 0},
+                                   {"XTRIM x MINID 2000", 2000},
+                                   {"XADD x NOMKSTREAM MINID ~ 2000 * f v", 2000},
+                                   {"XADD x 2000 maxlen 0", 0},
+                                   {"XTRIM none MAXLEN 0", 0},
+                                   {NULL}};
+
+/* These count the megabytes of a string that are copied or filled. */
+static const struct row copies[] = {{"RENAME text other", 4},        {"SETRANGE none 2000000 y", 2},
+                                    {"SETRANGE text 7000000 y", 3},  {"SETBIT text 48000000 1", 2},
+                                    {"BITOP AND none text text", 8}, {NULL}};
+
+/* These take long, in no simple proportion. */
+static const char *const slow[] = {
+    "LCS short short",     "XGROUP DESTROY x g",         "XGROUP DELCONSUMER x g c",
+    "XINFO STREAM x FULL", "XPENDING x g IDLE 5 - + 10", "PFCOUNT a b c d e f g h i j k l m n o p"};
+
+/* The result is in milliseconds, so many copies of the batch give the precision. */
+static uint64_t
+expected_us(struct rig *rig)
+{
+    struct bytes batches[100];
+    for (size_t i = 0; i < BASE_COUNT_OF(batches); i++)
+        batches[i] = bytes_borrow(rig->batch.data, rig->batch.count);
+    rig->batch.count = 0;
+    return kv_machine_expected_ms(rig->machine, batches, BASE_COUNT_OF(batches)) * 10;
+}
+
+static uint64_t
+estimate(struct rig *rig, const char *command)
+{
+    rig_write(rig, "%s", command);
+    return expected_us(rig);
+}
+
+static void
+check_table(struct rig *rig, const struct row *table)
+{
+    uint64_t unit_us = estimate(rig, table->command);
+    EXPECT_THAT(unit_us > 0, "%s is expected to take no time", table->command);
+    for (const struct row *row = table; row->command; row++) {
+        uint64_t us = estimate(rig, row->command), fair_us = unit_us * row->count / table->count;
+        EXPECT_THAT(us >= fair_us - fair_us / 10 && us <= fair_us + fair_us / 10,
+                    "%s is expected to take %" PRIu64 " us, and not about %" PRIu64, row->command,
+                    us, fair_us);
+    }
+}
+
+static bool
+is_long_read(struct rig *rig)
+{
+    struct bytes batch = bytes_borrow(rig->batch.data, rig->batch.count);
+    rig->batch.count = 0;
+    return kv_machine_is_long_read(rig->machine, batch);
+}
+
+static void
+check_batches(struct rig *rig)
+{
+    static const char *const beside[] = {"GET text", "EVAL_RO 'return 1' 0", "FCALL_RO f 0"};
+    for (size_t i = 0; i < BASE_COUNT_OF(beside); i++) {
+        rig_write(rig, "SUNION s s s s s s s s s s");
+        rig_write(rig, "%s", beside[i]);
+        EXPECT_THAT(is_long_read(rig) == (i == 0), "a snapshot is misjudged for %s", beside[i]);
+    }
+    rig_write(rig, "SRANDMEMBER s 1000");
+    EXPECT_THAT(!is_long_read(rig), "a short read would need a snapshot");
+    for (int i = 0; i < 2000; i++)
+        rig_write(rig, "SET k v");
+    EXPECT_THAT(expected_us(rig) > 0, "a long transaction is expected to take no time");
+    rig->context.db = 1;
+    EXPECT_THAT(estimate(rig, "HGETALL h") == 0 && rig->keys->db == 0, "databases are mixed up");
+    rig->context.db = 0;
+}
+
+static void
+check_arguments(struct rig *rig)
+{
+    static struct kv_arg argv[2001];
+    static const uint8_t filler[4000];
+    for (size_t i = 0; i < BASE_COUNT_OF(argv); i++)
+        argv[i] = (struct kv_arg){(const uint8_t *)"DEL", 3};
+    rig_add(rig, argv, BASE_COUNT_OF(argv));
+    EXPECT_THAT(expected_us(rig) > 0, "many arguments are expected to take no time");
+    argv[0] = (struct kv_arg){(const uint8_t *)"RESTORE", 7};
+    argv[3] = (struct kv_arg){filler, sizeof filler};
+    rig_add(rig, argv, 4);
+    EXPECT_THAT(expected_us(rig) > 0, "a large payload is expected to take no time");
+    uint64_t plain_us = estimate(rig, "KEYS *"), step_us = estimate(rig, "SCAN 0 COUNT 1000");
+    rig_write(rig, "KEYS %0200d", 0);
+    EXPECT_THAT(expected_us(rig) > 10 * plain_us, "a long pattern costs KEYS nothing");
+    rig_write(rig, "SCAN 0 COUNT 1000 MATCH %0200d", 0);
+    EXPECT_THAT(expected_us(rig) > 10 * step_us, "a long pattern costs SCAN nothing");
+    rig_write(rig, "SCAN 0 COUNT 1000 TYPE %0200d", 0);
+    EXPECT_THAT(expected_us(rig) == step_us, "another argument counts as a pattern");
+}
+
+/* Work below each of these thresholds is not worth a look at the keys, a notice or a snapshot. */
+static void
+check_thresholds(struct rig *rig)
+{
+    static struct kv_arg argv[1024];
+    for (uint32_t missing = 0; missing < 2; missing++) {
+        for (size_t i = 0; i < BASE_COUNT_OF(argv); i++)
+            argv[i] = RIG_TEXT("DEL");
+        rig_add(rig, argv, 1024 - missing);
+        EXPECT_THAT((expected_us(rig) == 0) == missing, "1,024 arguments are not the threshold");
+        for (uint32_t i = missing; i <= 1024; i++)
+            rig_write(rig, "SET k v");
+        EXPECT_THAT((expected_us(rig) == 0) == missing, "1,024 commands are not the threshold");
+        rig_write(rig, "SRANDMEMBER small -%u", 500 - missing);
+        EXPECT_THAT((expected_us(rig) == 0) == missing, "500 elements are not the threshold");
+        rig_write(rig, "SRANDMEMBER small -%u", 20000 - missing);
+        EXPECT_THAT(is_long_read(rig) != missing, "20,000 elements are not the threshold");
+    }
+    EXPECT_THAT(estimate(rig, "KEYS $[64]") == estimate(rig, "KEYS *"),
+                "a pattern of 64 bytes counts as long");
+    RIG_CALL(rig, "RENAME h $[%u]", KV_KEY_BYTES_MAX);
+    EXPECT_THAT(estimate(rig, "HGETALL $[65536]") > 0, "the longest key counts as absent");
+}
+
+STORE_SCENARIO(estimates)
+{
+    struct rig rig;
+    rig_open(&rig);
+    for (int i = 1; i <= SIZE; i++) {
+        rig_write(&rig, "SET k%d v", i);
+        rig_write(&rig, "RPUSH l %d", i);
+        rig_write(&rig, "HSET h %d v", i);
+        rig_write(&rig, "SADD s %d", i);
+        rig_write(&rig, "ZADD z %d %d", i / 2, i);
+        rig_write(&rig, "XADD x %d f v", i);
+    }
+    rig_write(&rig, "SADD small a");
+    rig_write(&rig, "SETRANGE text 3999999 y");
+    rig_write(&rig, "SETRANGE short 999 y");
+    rig_write(&rig, "XGROUP CREATE x g 0");
+    RIG_CALL(&rig, "XREADGROUP GROUP g c COUNT %d STREAMS x >", SIZE / 4);
+    check_table(&rig, reads);
+    check_table(&rig, writes);
+    check_table(&rig, trims);
+    check_table(&rig, copies);
+    for (size_t i = 0; i < BASE_COUNT_OF(slow); i++)
+        EXPECT_THAT(estimate(&rig, slow[i]) > 0, "%s is expected to take no time", slow[i]);
+    check_batches(&rig);
+    check_arguments(&rig);
+    check_thresholds(&rig);
+    rig_close(&rig);
+}

@@ -1,0 +1,57 @@
+# SPDX-License-Identifier: Apache-2.0
+# TESTS lists the tests. replica/txn/parking_test.c becomes the program replica_txn_parking_test and
+# the test scenario/replica/txn/parking. The program transcript_test runs the .txt files.
+if not have_cluster
+  subdir_done()
+endif
+
+scenario_args = ['-DSOURCE_DIR="@0@"'.format(meson.project_source_root())] + (have_tls ? ['-DHAVE_TLS'] : [])
+scenario_fixtures = static_library('scenario_fixtures', 'fixture/admin.c', 'fixture/cluster.c',
+  'fixture/counter.c', 'fixture/host.c', 'fixture/log.c', 'fixture/partitions.c',
+  'fixture/partitions_steps.c', 'fixture/replicas.c', 'fixture/store.c',
+  dependencies: sim.partial_dependency(compile_args: true, includes: true))
+mdns_link = declare_dependency(link_args: '-Wl,--wrap=ioctl,--wrap=if_nametoindex',
+  link_whole: static_library('mdns_link', 'fixture/mdns_link.c', include_directories: inc))
+transcript_test = executable('transcript_test', 'fixture/serve.c', 'fixture/serve_equipment.c',
+  'fixture/serve_main.c', 'fixture/serve_multicast.c', 'fixture/serve_offline.c',
+  c_args: scenario_args, dependencies: [sim, gnutls, mdns_link])
+
+# A test builds no more layers than its fixtures need.
+scenario_layers = {
+  'disk': [replica_cluster_common, sim_world, replica],
+  'replica': [replica_cluster_common, dns_fake, sim_counters],
+  'cluster': [dns_fake, mdns_link, sim_counters, recovery, node, sodium],
+  'kv': [sim],
+}
+
+foreach line : fs.read('TESTS').split('\n')
+  if line == '' or line.startswith('#')
+    continue
+  endif
+  words = line.split()
+  path = words[0]
+  counts = {'seeds': 1, 'soak': 40}
+  foreach word : words
+    if word.contains('=')
+      counts += {word.split('=')[0]: word.split('=')[1].to_int()}
+    endif
+  endforeach
+  name = path.replace('src/', '').replace('_test.c', '').replace('.txt', '')
+  if path.endswith('.txt')
+    program = transcript_test
+    args = files(path)
+  else
+    program = executable(name.underscorify() + '_test', path in replica_cluster_tests ? [] : path,
+      link_whole: replica_cluster_tests.get(path, []), link_with: scenario_fixtures,
+      c_args: scenario_args, dependencies: [scenario_runner, scenario_layers.get(name.split('/')[0], sim)])
+    args = []
+  endif
+  # A simulated crash cannot free what GnuTLS has allocated, which a sanitizer would report.
+  suites = ['unit'] + ('long' in words ? ['long'] : []) + ('sanitized' in words ? [] : ['unsanitized'])
+  test('scenario' / name, program, args: [args, '1', counts['seeds'].to_string()], suite: suites,
+    timeout: 300)
+  if counts['soak'] > 0
+    test('scenario' / name + '_soak', program, suite: 'soak', timeout: 1800,
+      args: [args, (counts['seeds'] + 1).to_string(), counts['soak'].to_string()])
+  endif
+endforeach

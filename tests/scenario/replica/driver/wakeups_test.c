@@ -1,0 +1,349 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: what an event can start does not wait for a timer, and a node with nothing to do wakes and
+ * sends no more than it must.
+ */
+#include "tests/scenario/fixture/replicas.h"
+
+static struct skein_scope scope;
+
+static void
+stop_ticking(struct replica *replica)
+{
+    replica->host->options.tick_ns = 60 * SIM_SECOND;
+    sleep_ms(FIXTURE_TICK_MS + 1);
+}
+
+static void
+write_once(void *replica)
+{
+    EXPECT(fixture_write(replica, 1, 4) == 0);
+}
+
+static void
+write_many(void *replica)
+{
+    struct replica_call calls[20];
+    for (size_t i = 0; i < BASE_COUNT_OF(calls); i++)
+        calls[i] = (struct replica_call){replica, REPLICA_WRITE, .command = bytes_borrow("x", 1)};
+    replica_submit_all(calls, BASE_COUNT_OF(calls), SKEIN_NEVER);
+    for (size_t i = 0; i < BASE_COUNT_OF(calls); i++)
+        bytes_unref(&calls[i].reply);
+}
+
+/* The writes to several Raft groups go in waves. */
+REPLICA_SCENARIO(waves, 1)
+{
+    cluster->group_count = 2;
+    struct replica *replica = fixture_replica(cluster, fixture_start_all(cluster));
+    stop_ticking(replica);
+    /* The next one leaves as soon as the writers of the last are back. */
+    fixture_delay(BACKEND_WRITE, ".wal", 10);
+    uint64_t begun_ms = clock_ms();
+    for (uint32_t i = 0; i < 20; i++)
+        write_once(replica);
+    EXPECT_IN(clock_ms() - begun_ms, 200, 220);
+
+    /* If they stay away, it waits as long as the last one took. */
+    fixture_delay(BACKEND_WRITE, ".wal", 2);
+    sleep_ms(1500);
+    begun_ms = clock_ms();
+    skein_scope_init(&scope);
+    EXPECT(skein_spawn(&scope, "many", write_many, replica, SKEIN_STACK_LARGE) == 0);
+    sleep_ms(1);
+    write_once(replica);
+    skein_scope_join(&scope);
+    EXPECT_IN(clock_ms() - begun_ms, 4, 8);
+}
+
+/* A wave of few but large writes takes long too, and the next one must not overtake it. */
+REPLICA_SCENARIO(large_waves, 1)
+{
+    struct group_commit commit;
+    struct group_commit_write large = {0}, late = {0};
+    group_commit_init(&commit);
+    (void)group_commit_hold(&commit, &large, 200000);
+    group_commit_release(&commit, 0, NULL);
+    (void)group_commit_hold(&commit, &late, 1);
+    EXPECT_IN(group_commit_due_ns(&commit), 6 * SIM_MS, 7 * SIM_MS);
+}
+
+/* One write to each of the three groups. **Returns** how often the log of @origin was synced. */
+static uint64_t
+syncs_of_wave(struct replica *origin, uint64_t patience_ms, struct replica_call calls[3])
+{
+    struct wal_stats before, after;
+    wal_stats(origin->host->wal, &before);
+    for (uint32_t i = 0; i < 3; i++)
+        calls[i] = (struct replica_call){replica_group(origin, i), REPLICA_WRITE,
+                                         .command = bytes_borrow("x", 1)};
+    replica_submit_any(calls, 3, skein_deadline_in(patience_ms * SIM_MS));
+    sleep_ms(2);
+    wal_stats(origin->host->wal, &after);
+    for (uint32_t i = 0; i < 3; i++)
+        bytes_unref(&calls[i].reply);
+    return after.writes - before.writes;
+}
+
+static struct wire_writer late_append;
+static struct test_cluster *late_cluster;
+
+static void
+deliver_late(void *unused)
+{
+    EXPECT(skein_sleep(skein_deadline_in(SIM_MS / 2)) == 0);
+    fixture_inject(late_cluster, 3, 1, &late_append);
+}
+
+/* The next entry of node 3 reaches node 1 later than the others. */
+static bool
+delay_append(uint32_t from, uint32_t to, struct bytes message)
+{
+    if (from != 3 || to != 1 || fixture_raft_count(message, RAFT_APPEND) == 0)
+        return true;
+    wire_put_raw(&late_append, message.data, message.count);
+    EXPECT(skein_spawn(&scope, "late", deliver_late, NULL, SKEIN_STACK_LARGE) == 0);
+    fixture.passes = NULL;
+    return false;
+}
+
+/* The origin of a wave logs the entries of all leaders with one sync, but does not wait long. */
+REPLICA_SCENARIO(wave_shares_a_sync, 3)
+{
+    struct replica_call calls[3];
+    cluster->group_count = 3;
+    fixture_start_all(cluster);
+    struct replica *origin = fixture_replica(cluster, 1);
+    for (uint32_t group = 0; group < 3; group++) {
+        for (uint32_t leader; (leader = replica_leader(replica_group(origin, group))) != group + 1;
+             sleep_ms(FIXTURE_TICK_MS))
+            if (leader)
+                (void)!replica_transfer(replica_group(fixture_replica(cluster, leader), group),
+                                        group + 1, fixture_why);
+    }
+    (void)syncs_of_wave(origin, 100, calls); /* the first forwards only fetch a token */
+    late_cluster = cluster;
+    /* The simulated machine now and then delays an entry by more than the origin waits. */
+    uint32_t shared_count = 0;
+    for (uint32_t i = 0; i < 10; i++) {
+        sleep_ms(3 * FIXTURE_TICK_MS + i);
+        skein_scope_init(&scope);
+        fixture.passes = delay_append;
+        shared_count += syncs_of_wave(origin, 100, calls) == 1;
+        skein_scope_join(&scope);
+    }
+    EXPECT_IN(shared_count, 5, 10);
+    wire_writer_deinit(&late_append);
+    sleep_ms(3 * FIXTURE_TICK_MS);
+    fixture_mute(3);
+    (void)syncs_of_wave(origin, 5, calls);
+    EXPECT(calls[0].status == 0 && calls[1].status == 0 && calls[2].status < 0);
+    fixture_mute(0);
+}
+
+static void
+stop_first(void *cluster)
+{
+    test_stop(cluster, 1);
+}
+
+REPLICA_SCENARIO(stop_hands_over, 3)
+{
+    fixture_start_led_by(cluster, 1);
+    stop_ticking(fixture_replica(cluster, 1));
+    skein_scope_init(&scope);
+    EXPECT(skein_spawn(&scope, "stop", stop_first, cluster, SKEIN_STACK_LARGE) == 0);
+    sleep_ms(5);
+    EXPECT(fixture_leads(cluster, 2) || fixture_leads(cluster, 3));
+    skein_scope_join(&scope);
+}
+
+/* A split or a move waits for it, so a partition takes each step when the last one is applied. */
+REPLICA_SCENARIO(partition_changes_members, 3)
+{
+    const struct replica_change change = test_change_of(cluster, REPLICA_DEMOTE, TEST_NODES(3));
+    fixture_start_led_by(cluster, 1);
+    struct replica *leader = fixture_replica(cluster, 1);
+    leader->host->options.is_partition = true;
+    stop_ticking(leader);
+    (void)test_begin(cluster, 1, &change);
+    sleep_ms(10);
+    EXPECT(leader->change.status.state == REPLICA_CHANGE_DONE);
+}
+
+static void
+tune_partition(struct replica_options *options)
+{
+    options->is_partition = options->node == 3;
+}
+
+static bool
+loses_admission(uint32_t from, uint32_t to, struct bytes message)
+{
+    return to != 3 || message.data[0] != ENVELOPE_RAFT;
+}
+
+/* A partition's new replica asks often at first, and reports its edition each time. */
+REPLICA_SCENARIO(partition_joins, 3)
+{
+    const struct fixture_traffic *sent = fixture.sent[3];
+    fixture.tune = tune_partition;
+    fixture_start_led_by(cluster, 1);
+    test_stop(cluster, 3);
+    test_empty(cluster, 3);
+    fixture.passes = loses_admission;
+    fixture_start(cluster, 3);
+    const struct host *host = fixture_replica(cluster, 3)->host;
+    while (host->identity.state != BOOTSTRAP_JOINING)
+        sleep_ms(1);
+    for (uint32_t round = 0; round < 2; round++) {
+        sleep_ms(1);
+        const uint64_t due_ns = host->next_gossip_ns,
+                       status_msg_count = sent[ENVELOPE_STATUS_MSG].count;
+        EXPECT(due_ns < skein_deadline_in(250 * SIM_MS));
+        EXPECT(skein_sleep(due_ns + 1000) == 0 &&
+               sent[ENVELOPE_STATUS_MSG].count > status_msg_count);
+    }
+}
+
+static bool
+loses_replies(uint32_t from, uint32_t to, struct bytes message)
+{
+    return message.data[0] != ENVELOPE_FORWARD_REPLY;
+}
+
+/* A shard polls while a request waits for a peer, and stops that once the caller has given up. */
+REPLICA_SCENARIO(polling_ends, 3)
+{
+    const uint32_t id = 1;
+    struct bytes reply;
+    fixture_start_led_by(cluster, 1);
+    struct replica *follower = fixture_replica(cluster, 2);
+    test_write_ids(cluster, 2, 0, 1);
+    fixture.passes = loses_replies;
+    EXPECT(replica_submit(follower, REPLICA_WRITE, bytes_borrow(&id, sizeof id),
+                          skein_deadline_in(100 * SIM_MS), &reply) == -SKEIN_EUNKNOWN);
+    sleep_ms(FIXTURE_TICK_MS + 1);
+    EXPECT(!follower->awaits);
+}
+
+static void
+tune_long_timeout(struct replica_options *options)
+{
+    options->election_ticks = 100;
+}
+
+/* While all its groups sleep, a host is ticked only for its beats. */
+REPLICA_SCENARIO(sleeping_host, 1)
+{
+    fixture.tune = tune_long_timeout;
+    cluster->quiesce_ticks = 2;
+    fixture_start_all(cluster);
+    sleep_ms(2000);
+    const uint64_t turns = fixture_host()->turns;
+    sleep_ms(100 * FIXTURE_TICK_MS);
+    EXPECT_IN(fixture_host()->turns - turns, 1, 30);
+}
+
+static struct driver *driver;
+
+static void
+tune_shared_driver(struct replica_options *options)
+{
+    options->driver = driver;
+    options->no_metrics = true;
+}
+
+/* Dormant hosts send no beats, so it is a waiting request that has a silent leader replaced. */
+REPLICA_SCENARIO(request_wakes_a_dormant_follower, 3)
+{
+    uint64_t times;
+    driver = replica_driver_open();
+    fixture.tune = tune_shared_driver;
+    cluster->quiesce_ticks = 2;
+    fixture_start_led_by(cluster, 1);
+    sleep_ms(2000);
+    EXPECT(replica_driver_is_dormant(fixture_replica(cluster, 2)));
+    fixture_mute(1);
+    const uint64_t begun_ms = clock_ms();
+    EXPECT(test_read(cluster, 2, 1, &times) == 0);
+    EXPECT_IN(clock_ms() - begun_ms, FIXTURE_TIMEOUT_MS, 10 * FIXTURE_TIMEOUT_MS);
+    test_stop_all(cluster);
+    replica_driver_close(driver);
+}
+
+/* Nodes that started at different times still have one exchange of status messages in a period,
+ * also after the clock was set back. */
+REPLICA_SCENARIO(dormant_nodes_keep_one_rhythm, 3)
+{
+    const struct fixture_traffic *sent = &fixture.sent[1][ENVELOPE_STATUS_MSG];
+    struct driver *drivers[3];
+    fixture.tune = tune_shared_driver;
+    cluster->quiesce_ticks = 2;
+    for (uint32_t i = 0; i < 3; i++, sleep_ms(3000)) {
+        driver = drivers[i] = replica_driver_open();
+        fixture_start(cluster, i + 1);
+    }
+    struct replica *leader = fixture_replica(cluster, fixture_start_all(cluster));
+    const uint64_t seen_ns = skein_now_ns();
+    for (uint32_t i = 0; i < 2; i++) {
+        const uint64_t count = sent->count;
+        sleep_ms(10 * BEAT_DORMANT_NS / SIM_MS);
+        EXPECT_IN(sent->count - count, 2 * 9, 2 * 11);
+        fixture_host()->wall_offset_ns -= (int64_t)(3604 * SIM_SECOND);
+    }
+    EXPECT(replica_driver_was_dormant(leader, seen_ns));
+    test_stop_all(cluster);
+    for (uint32_t i = 0; i < 3; i++)
+        replica_driver_close(drivers[i]);
+}
+
+/* In each tick, all groups share one message of heartbeats and one of answers. */
+REPLICA_SCENARIO(heartbeats_share_messages, 2)
+{
+    const struct fixture_traffic *sent = &fixture.sent[1][ENVELOPE_RAFT];
+    cluster->group_count = 6;
+    fixture_start_all(cluster);
+    const uint64_t count = sent->count;
+    fixture_host()->sink.level = OBS_DEBUG;
+    sleep_ms(50 * FIXTURE_TICK_MS);
+    EXPECT(logged_count("message dropped") == 0);
+    EXPECT_IN(sent->count - count, 49, 2 * 51);
+}
+
+/* The connections of a leader that falls silent may stay open. */
+REPLICA_SCENARIO(silence_wakes_followers, 3)
+{
+    cluster->quiesce_ticks = 2;
+    fixture_start_led_by(cluster, 1);
+    sleep_ms(2000);
+    EXPECT(!fixture_replica(cluster, 2)->awake && !fixture_replica(cluster, 3)->awake);
+    fixture_mute(1);
+    sleep_ms(8 * FIXTURE_TIMEOUT_MS);
+    EXPECT(fixture_leads(cluster, 2) || fixture_leads(cluster, 3));
+}
+
+static int
+refuse_send(struct replica_link *link, uint32_t to, struct bytes message)
+{
+    return -SKEIN_EAGAIN;
+}
+
+/* Raft hears at once that the link has dropped an append, and does not send further ones. */
+REPLICA_SCENARIO(dropped_append_is_reported, 2)
+{
+    fixture_start_led_by(cluster, 1);
+    struct replica_link *link = fixture_replica(cluster, 1)->host->link;
+    struct replica_link_ops *ops = (struct replica_link_ops *)(uintptr_t)link->ops;
+    const struct replica_link_ops working = *ops;
+    ops->send = ops->send_ahead = refuse_send;
+    skein_scope_init(&scope);
+    EXPECT(skein_spawn(&scope, "write", write_once, fixture_replica(cluster, 1),
+                       SKEIN_STACK_SMALL) == 0);
+    sleep_ms(2 * FIXTURE_TICK_MS);
+    const struct raft_status status = test_status(cluster, 1).raft;
+    const uint64_t follower = fixture_replica(cluster, 2)->host->raft_id;
+    EXPECT(raft_status_peer(&status, follower)->state == RAFT_PROBE);
+    *ops = working;
+    skein_scope_join(&scope);
+}

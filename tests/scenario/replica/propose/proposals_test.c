@@ -1,0 +1,423 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: a write goes into the log when it should, alone or with others, as it came or resolved by
+ * the leader. It is answered without waiting for a tick, whatever becomes of its entry.
+ */
+#include "tests/scenario/fixture/replicas.h"
+
+#include "raft/inspect.h"
+#include "replica/control.h"
+#include "replica/txn/participant.h"
+#include "replica/wire/entry.h"
+
+/* A command is its number, and a resolved one is replaced by the number plus REPLACED. */
+enum { PLAIN = 1, NEEDED, LAST, LONG, REFUSED, REPLACED = 100 };
+
+static struct replica *leader;
+static struct skein_scope scope;
+
+static struct batch {
+    uint32_t ids[10], count;
+    size_t bytes; /* of each command, after its number */
+    bool is_done;
+    int status;
+} batches[3];
+
+static void
+submit_batch(void *arg)
+{
+    static uint8_t commands[BASE_COUNT_OF(batches)][10][64 << 10];
+    struct batch *batch = arg;
+    struct replica_call calls[10];
+    for (uint32_t i = 0; i < batch->count; i++) {
+        uint8_t *command = commands[batch - batches][i];
+        wire_store(command, batch->ids[i], 4);
+        calls[i] = (struct replica_call){leader, REPLICA_WRITE,
+                                         .command = bytes_borrow(command, batch->bytes + 4)};
+    }
+    replica_submit_all(calls, batch->count, skein_deadline_in(60 * SIM_SECOND));
+    for (uint32_t i = 0; i < batch->count; i++) {
+        batch->status = calls[i].status < 0 ? calls[i].status : batch->status;
+        bytes_unref(&calls[i].reply);
+    }
+    batch->is_done = true;
+}
+
+/* It returns after 0.1 ms, when the driver has seen the batch. */
+static void
+begin_batch(uint32_t place, struct batch batch)
+{
+    batches[place] = batch;
+    EXPECT(skein_spawn(&scope, "batch", submit_batch, &batches[place], SKEIN_STACK_LARGE) == 0);
+    EXPECT(skein_sleep(skein_deadline_in(SIM_MS / 10)) == 0);
+}
+
+/* All batches must succeed within @ms_max. */
+static void
+end_batches(uint64_t ms_max)
+{
+    const uint64_t begun_ms = clock_ms();
+    skein_scope_join(&scope);
+    skein_scope_init(&scope);
+    EXPECT_IN(clock_ms() - begun_ms, 0, ms_max);
+    for (size_t i = 0; i < BASE_COUNT_OF(batches); i++)
+        EXPECT(batches[i].status == 0);
+}
+
+static void
+tune_slow_ticks(struct replica_options *options)
+{
+    options->tick_ns = 4 * SIM_SECOND;
+    options->segment_bytes = 1 << 20;
+}
+
+static void
+start(struct test_cluster *cluster)
+{
+    fixture.tune = cluster->count == 1 ? tune_slow_ticks : NULL;
+    leader = fixture_replica(cluster, fixture_start_all(cluster));
+    memset(batches, 0, sizeof batches);
+    skein_scope_init(&scope);
+}
+
+static uint64_t
+last_index(void)
+{
+    return raft_figures(leader->raft).last_index;
+}
+
+REPLICA_SCENARIO(gathering, 1)
+{
+    start(cluster);
+    fixture_delay(BACKEND_WRITE, ".wal", 100);
+    /* After an entry in flight, a small write waits for others and a large one does not. */
+    for (uint32_t is_large = 0; is_large <= 1; is_large++) {
+        const uint64_t before = last_index(), begun_ns = skein_now_ns();
+        begin_batch(0, (struct batch){.count = 1});
+        EXPECT(leader->writes.moved_ns >= begun_ns);
+        begin_batch(1, (struct batch){.count = 10, .bytes = is_large ? 7000 : 0});
+        EXPECT(last_index() == before + 1 + is_large);
+        sleep_ms(3);
+        EXPECT(last_index() == before + 2);
+        /* The next entry waits for the writers in flight, and for most of those just answered. */
+        sleep_ms(110);
+        EXPECT(batches[0].is_done && !batches[1].is_done);
+        EXPECT_IN(leader->writers.count, 10, 10);
+        end_batches(110);
+        EXPECT(leader->writers.count == 8);
+        sleep_ms(1500);
+    }
+}
+
+REPLICA_SCENARIO(failure_answers_at_once, 1)
+{
+    start(cluster);
+    fixture_delay(BACKEND_WRITE, ".wal", 300);
+    begin_batch(0, (struct batch){.count = 1});
+    sleep_ms(10);
+    host_fail(leader->host, -EIO, "a test");
+    sleep_ms(1);
+    EXPECT(batches[0].is_done && batches[0].status < 0 && !leader->awaits);
+    skein_scope_join(&scope);
+}
+
+static bool machine_is_full;
+
+static bool
+is_full(void *machine)
+{
+    return machine_is_full;
+}
+
+/* A full machine is asked again every 5 ms, and a stop frees the entries that wait for it. */
+REPLICA_SCENARIO(full_machine, 1)
+{
+    start(cluster);
+    cluster->machine_ops->is_full = is_full;
+    for (uint32_t round = 0; round < 2; round++) {
+        machine_is_full = true;
+        begin_batch(0, (struct batch){.count = 1});
+        sleep_ms(20);
+        EXPECT(LIST_ENTRY(leader->proposals.next, struct proposal, link)->committed_ns > 0);
+        begin_batch(1, (struct batch){.count = 1});
+        sleep_ms(20);
+        EXPECT(leader->backlog.gathered_bytes > 0);
+        if (round == 1)
+            break;
+        machine_is_full = false;
+        end_batches(8);
+        EXPECT(fixture_write(leader, 1, 4) == 0 && leader->backlog.gathered_bytes == 0);
+    }
+    test_cut(cluster, 1);
+    skein_scope_join(&scope);
+}
+
+/* ---- commands that the leader resolves ---- */
+
+static bool
+is_needed(struct bytes command, uint16_t edition)
+{
+    return wire_load(command.data, 4) != PLAIN;
+}
+
+static void
+do_nothing(void *machine)
+{
+}
+
+static bool
+never(void *machine)
+{
+    return false;
+}
+
+static enum replica_resolved
+resolve(void *machine, const struct replica_command *command, unsigned flags,
+        struct wire_writer *out)
+{
+    const uint64_t id = wire_load(command->data.data, 4);
+    const bool is_long = flags & REPLICA_RESOLVE_LONG;
+    /* It sees the state that the command will be applied to. */
+    EXPECT(leader->applied_index == last_index() && command->index == last_index() + 1);
+    EXPECT(command->time_ms >= leader->log_time_ms && is_long == (command->pause != NULL));
+    if (id == LONG && !is_long)
+        return REPLICA_RESOLVED_TOO_LONG;
+    if (is_long)
+        EXPECT(leader->host->busy.round_ms > 0 && leader->host->busy.until_ns > 0 &&
+               !command->pause(command->pause_owner));
+    if (flags & REPLICA_RESOLVE_NEEDED)
+        wire_put_u32(out, (uint32_t)id + REPLACED);
+    return id == REFUSED ? REPLICA_RESOLVED_REFUSED
+           : id == LAST  ? REPLICA_RESOLVED_LAST
+                         : REPLICA_RESOLVED;
+}
+
+REPLICA_SCENARIO(resolving, 1)
+{
+    static const struct replica_resolver_ops resolver = {30000,      is_needed, do_nothing,
+                                                         do_nothing, resolve,   never};
+    static const struct {
+        struct batch batch;
+        uint64_t entry_count;
+    } rows[] = {{{{REFUSED, PLAIN}, 2}, 1},
+                {{{PLAIN, NEEDED, PLAIN}, 3}, 1},
+                {{{LAST, NEEDED}, 2}, 2},
+                {{{NEEDED, LONG}, 2}, 2}};
+    start(cluster);
+    cluster->machine_ops->resolver = &resolver;
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        const uint64_t before = last_index();
+        /* Only the long command is announced to the peers. */
+        EXPECT(leader->host->busy.until_ns == 0);
+        begin_batch(0, rows[i].batch);
+        end_batches(50);
+        EXPECT_IN(last_index() - before, rows[i].entry_count, rows[i].entry_count);
+        EXPECT(!leader->host->pause.is_active && !leader->resolve_waits);
+    }
+    const struct test_machine *machine = test_machine(cluster, 1);
+    EXPECT(machine->total == 8 && machine->seen[PLAIN] == 3);
+    EXPECT(machine->seen[NEEDED + REPLACED] == 3 && machine->seen[LONG + REPLACED] == 1);
+
+    /* A command is resolved only when the entries before it are applied. */
+    fixture_delay(BACKEND_WRITE, ".wal", 100);
+    begin_batch(0, (struct batch){{PLAIN}, 1});
+    sleep_ms(10);
+    begin_batch(1, (struct batch){{NEEDED}, 1});
+    end_batches(210);
+    sleep_ms(15000);
+    EXPECT(leader->host->busy.until_ns == 0);
+}
+
+/* ---- a deposed leader ---- */
+
+static uint32_t isolated;
+
+static bool
+passes_unless_isolated(uint32_t from, uint32_t to, struct bytes message)
+{
+    return from != isolated && to != isolated;
+}
+
+/* A snapshot may or may not contain a write that was proposed here, so its outcome is unknown. */
+REPLICA_SCENARIO(overtaken_by_a_snapshot, 3)
+{
+    start(cluster);
+    isolated = leader->host->options.node;
+    test_write_ids(cluster, isolated, 10, 12);
+    fixture.passes = passes_unless_isolated;
+    begin_batch(0, (struct batch){.count = 1});
+    sleep_ms(10 * FIXTURE_TIMEOUT_MS);
+    const uint32_t next = test_leader(cluster);
+    test_write_ids(cluster, next, 1, 5);
+    fixture_checkpoint(cluster, next);
+    control_compact(fixture_replica(cluster, next));
+    fixture.passes = NULL;
+    fixture_await(cluster, fixture_has_caught_up, isolated);
+    sleep_ms(1);
+    EXPECT(batches[0].is_done && batches[0].status == -SKEIN_EUNKNOWN);
+    skein_scope_join(&scope);
+    const struct replica_status status = test_status(cluster, isolated);
+    EXPECT(status.snapshots_installed == 1 && status.raft.applied == leader->applied_index);
+    EXPECT(leader->receive.term == status.raft.hard_state.term);
+    /* The log before the snapshot no longer counts towards the next checkpoint. */
+    EXPECT(leader->checkpoint.covered_log_bytes == leader->checkpoint.log_bytes);
+    EXPECT(leader->checkpoint.mark_count == 0);
+}
+
+/* ---- followers ---- */
+
+/* Appends that the quorum does not need are deferred, but not until the next tick. */
+REPLICA_SCENARIO(deferred_appends, 3)
+{
+    uint32_t deferred_count = 0;
+    start(cluster);
+    const struct peer *peers = leader->host->peers;
+    for (uint32_t round = 0; round < 10; round++) {
+        for (uint32_t i = 0; i < 4; i++) {
+            EXPECT(fixture_write(leader, 1, 4) == 0);
+            deferred_count += peers[0].appends.count + peers[1].appends.count > 0;
+        }
+        sleep_ms(DEFERRED_APPEND_NS_MAX / SIM_MS + 1);
+        EXPECT(peers[0].appends.count + peers[1].appends.count == 0);
+    }
+    EXPECT(deferred_count > 0);
+}
+
+/* An entry that commits a transaction on partitions 1 and @other. */
+static struct bytes
+entry_of_commit(uint8_t other)
+{
+    uint8_t members[2 * TXN_MEMBER_BYTES] = {1, [TXN_MEMBER_BYTES] = other};
+    struct wire_writer out = {0};
+    struct entry_writer writer;
+    wire_put_u64(&out, TXN_SESSION);
+    wire_put_u64(&out, 0);
+    wire_put_u8(&out, TXN_COMMIT);
+    memset(wire_put_space(&out, TXN_ID_BYTES), 1, TXN_ID_BYTES);
+    wire_put_u16(&out, 0); /* nothing is forgotten */
+    wire_put_u8(&out, 0);  /* flags */
+    wire_put_u64(&out, 0); /* ticket */
+    txn_put_list(&out, members, sizeof members);
+    entry_begin(&writer, ENTRY_HEADER_BYTES + ENTRY_COMMAND_HEADER_BYTES + out.count, 1, 1);
+    entry_add(&writer, bytes_borrow(out.data, out.count), true);
+    wire_writer_deinit(&out);
+    return entry_end(&writer);
+}
+
+static uint32_t
+partner_for(struct replica *replica, uint8_t other)
+{
+    struct raft_entry entry = {.type = RAFT_ENTRY_NORMAL, .data = entry_of_commit(other)};
+    const uint32_t partner = partner_on_entry(replica, &entry);
+    bytes_unref(&entry.data);
+    return partner;
+}
+
+/* A driver remembers for a second who led a transaction on the same partitions. */
+REPLICA_SCENARIO(partners, 3)
+{
+    start(cluster);
+    const uint32_t node = leader->host->options.node;
+    struct replica *follower = fixture_replica(cluster, node % 3 + 1);
+    for (uint32_t i = 0; i < cluster->count; i++)
+        cluster->machine_ops[i].txn_edition = 1;
+    EXPECT(partner_for(follower, 2) == 0 && partner_for(leader, 2) == 0);
+    memcpy(leader->host->driver->partners, follower->host->driver->partners,
+           sizeof leader->host->driver->partners);
+    EXPECT(partner_for(leader, 2) == node && partner_for(leader, 3) == 0);
+    /* The leader prefers that node for the entry's quorum. */
+    const uint32_t partner = follower->host->options.node;
+    struct bytes entry = entry_of_commit(2);
+    uint64_t index;
+    for (size_t i = 0; i < PARTNER_COUNT; i++)
+        leader->host->driver->partners[i].node = partner;
+    fixture_mute(partner);
+    EXPECT(replica_view(leader, partner)->accepted_order > 0);
+    EXPECT(fence_feed(leader, raft_term(leader->raft), entry, &index) == 0);
+    bytes_unref(&entry);
+    sleep_ms(1);
+    EXPECT(replica_view(leader, partner)->accepted_order == 0);
+    fixture_mute(0);
+    sleep_ms(1100);
+    EXPECT(partner_for(leader, 2) == 0);
+}
+
+/* The preferred follower belongs to the next quorum, so its appends are never deferred. */
+REPLICA_SCENARIO(preferred_follower, 3)
+{
+    start(cluster);
+    const uint32_t node = leader->host->options.node % 3 + 1;
+    EXPECT(replica_view(leader, node)->accepted_order > 0);
+    deferred_append_prefer(leader, 99);
+    deferred_append_prefer(leader, node);
+    EXPECT(replica_view(leader, node)->accepted_order == 0);
+}
+
+/* The snapshot may end with just the entry that was proposed. */
+REPLICA_SCENARIO(snapshot_ends_at_a_proposal, 1)
+{
+    start(cluster);
+    fixture_delay(BACKEND_WRITE, ".wal", 100);
+    begin_batch(0, (struct batch){.count = 1});
+    apply_forget_proposals(leader, last_index() - 1);
+    sleep_ms(1);
+    EXPECT(!batches[0].is_done);
+    apply_forget_proposals(leader, last_index());
+    skein_scope_join(&scope);
+    EXPECT(batches[0].status == -SKEIN_EUNKNOWN);
+}
+
+static enum replica_resolved
+resolve_anew(void *machine, const struct replica_command *command, unsigned flags,
+             struct wire_writer *out)
+{
+    wire_put_u32(out, REPLACED);
+    wire_put_u64(out, command->index);
+    return REPLICA_RESOLVED;
+}
+
+static bool
+original_checksum(struct bytes command, uint32_t *out_checksum)
+{
+    *out_checksum = NEEDED;
+    return true;
+}
+
+/* A session recognizes a retry, although the leader has resolved it to other bytes. */
+REPLICA_SCENARIO(retry_is_resolved_anew, 1)
+{
+    static const struct replica_resolver_ops resolver = {
+        0, is_needed, do_nothing, do_nothing, resolve_anew, never, original_checksum};
+    uint64_t session, total;
+    start(cluster);
+    EXPECT(replica_session_open(leader, 60000, SKEIN_NEVER, &session) == 0);
+    cluster->machine_ops->resolver = &resolver;
+    for (uint32_t i = 0; i < 2; i++)
+        EXPECT(test_write_once(cluster, 1, session, 1, NEEDED, &total) == 0 && total == 1);
+    EXPECT(test_machine(cluster, 1)->seen[REPLACED] == 1);
+}
+
+static bool
+loses_confirmations(uint32_t from, uint32_t to, struct bytes message)
+{
+    return to != isolated || fixture_raft_count(message, RAFT_HEARTBEAT_RESPONSE) == 0;
+}
+
+static void
+read_once(void *cluster)
+{
+    uint64_t times;
+    EXPECT(test_read(cluster, isolated, 1, &times) == 0);
+}
+
+/* The reads that a leader has not confirmed when it steps down begin again at once. */
+REPLICA_SCENARIO(reads_of_a_former_leader, 3)
+{
+    start(cluster);
+    isolated = leader->host->options.node;
+    fixture.passes = loses_confirmations;
+    EXPECT(skein_spawn(&scope, "read", read_once, cluster, SKEIN_STACK_LARGE) == 0);
+    sleep_ms(1);
+    EXPECT(replica_transfer(leader, isolated % 3 + 1, fixture_why) == 0);
+    end_batches(2 * FIXTURE_TICK_MS);
+}

@@ -1,0 +1,97 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Goal: a transaction's coordinator sends just the requests that its participants' answers call for
+ * (docs/design/0049-transactions.md). The scenarios play the participants.
+ */
+#include "tests/scenario/fixture/replicas.h"
+
+static struct txn_coordinator coordinator;
+
+/* Each request as its op, its partition and its locks, where X is exclusive and S is shared. */
+static char requests[256];
+
+static void
+note_request(uint32_t partition, const struct txn_request *request)
+{
+    size_t at = strlen(requests);
+    at += (size_t)snprintf(requests + at, sizeof requests - at, " %c%u%s", "GLCAF"[request->op],
+                           partition, request -> flags &TXN_FORCED ? "!" : "");
+    for (size_t i = 0; i < request->locks.count; i += TXN_LOCK_BYTES)
+        at += (size_t)snprintf(requests + at, sizeof requests - at, "%c%u",
+                               request->locks.data[i + 8] ? 'X' : 'S', request->locks.data[i]);
+    EXPECT(at < sizeof requests);
+}
+
+/* All locks are granted. Recovery has frozen the record of partition 2. */
+static void
+call_all(struct txn_coordinator *self, struct txn_call *calls, uint32_t count, uint64_t deadline_ns)
+{
+    for (struct txn_call *at = calls; at < calls + count; at++) {
+        struct txn_request request;
+        struct txn_reply reply = {TXN_HELD, 1};
+        struct wire_writer out = {0};
+        EXPECT(txn_request_decode(at->call.command, &request));
+        note_request(at->partition, &request);
+        if (request.op == TXN_COMMIT)
+            reply.verdict =
+                at->partition == 2 && !(request.flags & TXN_FORCED) ? TXN_FROZEN : TXN_COMMITTED;
+        txn_reply_encode(&out, &reply);
+        at->call.reply = bytes_copy(out.data, out.count);
+        wire_writer_deinit(&out);
+    }
+}
+
+/* The body must succeed, with just these requests. */
+static void
+expect_run(int (*body)(struct txn *txn, void *arg), const char *wanted)
+{
+    struct txn txn = {&coordinator, skein_deadline_in(SIM_SECOND)};
+    coordinator = (struct txn_coordinator){call_all};
+    requests[0] = '\0';
+    EXPECT(txn_run(&txn, body, NULL) == 0);
+    EXPECT_HAS(wanted, requests + 1);
+    EXPECT(strlen(wanted) == strlen(requests + 1));
+    EXPECT(!txn.parts && txn.part_count == 0);
+    txn_coordinator_deinit(&coordinator);
+}
+
+static int
+write_two(struct txn *txn, void *arg)
+{
+    for (uint32_t partition = 1; partition <= 2; partition++) {
+        struct txn_part *part = txn_part(txn, partition, 0);
+        txn_want(part, 5, true);
+        txn_write(part, bytes_borrow("x", 1));
+    }
+    int rc = txn_prepare(txn);
+    return rc < 0 ? rc : txn_commit(txn);
+}
+
+/* Once one participant has committed, a frozen one is forced to. */
+REPLICA_SCENARIO(commit_is_forced, 1)
+{
+    expect_run(write_two, "L1X5 L2X5 C1 C2 C2!");
+}
+
+static int
+read_then_write(struct txn *txn, void *arg)
+{
+    struct txn_part *part = txn_part(txn, 1, 0);
+    txn_want(part, 5, false);
+    txn_want(part, 3, false);
+    txn_want(part, 5, false);
+    EXPECT(txn_lock(txn) == 0 && txn_read(txn) == 0);
+    EXPECT(txn->round_count == 1); /* nothing was to be read */
+    txn_want(part, 7, false);
+    txn_want(part, 5, true);
+    txn_want(part, 7, true);
+    txn_write(part, bytes_borrow("x", 1));
+    int rc = txn_prepare(txn);
+    return rc < 0 ? rc : txn_commit(txn);
+}
+
+/* A round names each key once, and a shared lock that is held is asked for again as exclusive. */
+REPLICA_SCENARIO(lock_is_upgraded, 1)
+{
+    expect_run(read_then_write, "L1S3S5 L1X5X7 C1");
+}

@@ -1,0 +1,172 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "tests/support/scenario.h"
+
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "skein/shard.h"
+
+#define MS_NS UINT64_C(1000000)
+#define SCENARIO_COUNT_MAX 128
+
+struct scenario scenario;
+
+static struct entry {
+    const char *name;
+    void (*run)(void);
+} entries[SCENARIO_COUNT_MAX];
+static size_t entry_count;
+
+/* Each line ends with a NUL. */
+static char log_lines[16 << 20];
+static size_t log_bytes;
+
+void
+scenario_add(const char *name, void (*run)(void))
+{
+    EXPECT(entry_count < SCENARIO_COUNT_MAX);
+    entries[entry_count++] = (struct entry){name, run};
+}
+
+void
+scenario_fail(const char *file, int line, const char *format, ...)
+{
+    va_list arguments;
+    printf("%s:%d: check failed: ", file, line);
+    va_start(arguments, format);
+    vprintf(format, arguments);
+    va_end(arguments);
+    if (scenario.detail && scenario.detail[0])
+        printf(" (%s)", scenario.detail);
+    printf("\n");
+    _Exit(1);
+}
+
+void
+scenario_expect_in(const char *file, int line, const char *what, int64_t value, int64_t least,
+                   int64_t most)
+{
+    if (value < least || value > most)
+        scenario_fail(file, line, "%s is %" PRId64 ", not %" PRId64 " to %" PRId64, what, value,
+                      least, most);
+}
+
+void
+scenario_expect_text(const char *file, int line, const char *text, const char *part, bool is_there)
+{
+    if ((strstr(text, part) != NULL) != is_there)
+        scenario_fail(file, line, "\"%s\" %s \"%s\"", text, is_there ? "lacks" : "contains", part);
+}
+
+void
+scenario_log(void *owner, const char *line, uint64_t bytes)
+{
+    if (scenario.shows_log)
+        fwrite(line, 1, bytes, stdout);
+    EXPECT(bytes < sizeof log_lines - log_bytes);
+    memcpy(log_lines + log_bytes, line, bytes);
+    log_bytes += bytes;
+    log_lines[log_bytes++] = '\0';
+}
+
+uint32_t
+logged_count(const char *text)
+{
+    uint32_t count = 0;
+    for (size_t at = 0; at < log_bytes; at += strlen(log_lines + at) + 1)
+        count += strstr(log_lines + at, text) != NULL;
+    return count;
+}
+
+void
+forget_log(void)
+{
+    log_bytes = 0;
+}
+
+void
+sleep_ns(uint64_t ns)
+{
+    (void)!skein_sleep(skein_deadline_in(ns));
+}
+
+void
+sleep_ms(uint64_t ms)
+{
+    sleep_ns(ms * MS_NS);
+}
+
+uint64_t
+clock_ms(void)
+{
+    return skein_now_ns() / MS_NS;
+}
+
+uint64_t
+in_ms(uint64_t ms)
+{
+    return skein_deadline_in(ms * MS_NS);
+}
+
+uint64_t
+ms_since(uint64_t begun_ns)
+{
+    return (skein_now_ns() - begun_ns) / MS_NS;
+}
+
+static _Noreturn void
+run_and_exit(const struct entry *entry, uint64_t seed)
+{
+    scenario.seed = seed;
+    prng_init(&scenario.random, seed);
+    entry->run();
+    exit(0);
+}
+
+static bool
+passes_in_child(const char *program, const struct entry *entry, uint64_t seed)
+{
+    int status = 0;
+    pid_t child = fork();
+    if (child == 0)
+        run_and_exit(entry, seed);
+    EXPECT(child > 0 && waitpid(child, &status, 0) == child);
+    if (WIFSIGNALED(status))
+        printf("%s: %s\n", entry->name, strsignal(WTERMSIG(status)));
+    if (status != 0)
+        printf("replay: %s --log %s %" PRIu64 "\n", program, entry->name, seed);
+    return status == 0;
+}
+
+int
+main(int argc, char **argv)
+{
+    const char *program = *argv++;
+    setvbuf(stdout, NULL, _IOLBF, 0); /* so that no output is lost in a crash, or forked */
+    scenario.shows_log = *argv && strcmp(*argv, "--log") == 0;
+    argv += scenario.shows_log;
+    const char *only = *argv && !isdigit((uint8_t)argv[0][0]) ? *argv++ : NULL;
+    uint64_t first = *argv ? strtoull(*argv++, NULL, 10) : 1;
+    uint64_t count = *argv ? strtoull(*argv, NULL, 10) : 1;
+    uint32_t run_count = 0, passed_count = 0;
+    for (size_t i = 0; i < entry_count; i++) {
+        if (only && strcmp(only, entries[i].name) != 0)
+            continue;
+        if (only && count == 1) /* a debugger then has no child to follow */
+            run_and_exit(&entries[i], first);
+        for (uint64_t seed = first; seed < first + count; seed++, run_count++)
+            passed_count += passes_in_child(program, &entries[i], seed);
+    }
+    if (run_count == 0) {
+        fprintf(stderr, "usage: %s [--log] [SCENARIO] [FIRST_SEED [COUNT]]\nscenarios:\n", program);
+        for (size_t i = 0; i < entry_count; i++)
+            fprintf(stderr, "  %s\n", entries[i].name);
+        return 64;
+    }
+    printf("%u of %u runs passed\n", passed_count, run_count);
+    return passed_count < run_count;
+}
