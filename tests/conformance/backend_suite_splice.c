@@ -171,31 +171,56 @@ backend_suite_spliced_streams(struct backend_suite_run *run)
     }
 }
 
-/* The data and the end of the stream are both there before the first receive. */
+enum ending { BY_SHUTDOWN, BY_CLOSE, BY_RESET, BY_CLOSE_WITH_UNREAD_DATA, ENDING_COUNT };
+
+/* The data and the end of the stream are both there before the receive. With @has_waited an earlier
+ * receive has timed out, which may have left a request in the kernel. */
 static void
-end_after_backlog(struct check *check, const char *address, size_t bytes)
+end_after_backlog(struct check *check, const char *address, size_t bytes, enum ending ending,
+                  bool has_waited)
 {
     static char data[256 << 10];
-    struct route route;
+    struct skein_endpoint at;
+    char why[256];
+    int ends[2];
     size_t count = 0;
     ssize_t n;
-    open_route(&route, check, address);
+    CHECK(check, skein_net_parse(address, &at, why) == 0);
+    connect_pair(check, &at, ends);
+    CHECK(check, skein_net_set(ends[1], SKEIN_SOCKET_RECV_BUFFER_BYTES, 1 << 20) == 0);
+    if (has_waited)
+        CHECK(check, skein_socket_recv(ends[1], data, 1, skein_deadline_in(MILLISECOND_NS)) ==
+                         -SKEIN_ETIMEDOUT);
+    if (ending == BY_RESET)
+        CHECK(check, skein_net_set(ends[0], SKEIN_SOCKET_LINGER_S, 0) == 0);
+    if (ending == BY_CLOSE_WITH_UNREAD_DATA)
+        CHECK(check, skein_socket_send(ends[1], "?", 1, soon()) == 0);
     /* Where a socket holds less, the stream is only shorter. */
-    int rc = skein_socket_send(route.client, data, bytes, shortly());
-    CHECK(check, skein_socket_shutdown(route.client) == 0);
-    while ((n = skein_socket_recv(route.in, data, sizeof(data), soon())) > 0)
+    int rc = bytes ? skein_socket_send(ends[0], data, bytes, shortly()) : 0;
+    if (ending == BY_SHUTDOWN)
+        CHECK(check, skein_socket_shutdown(ends[0]) == 0);
+    else
+        CHECK(check, skein_close(ends[0]) == 0);
+    while ((n = skein_socket_recv(ends[1], data, sizeof(data), soon())) > 0)
         count += (size_t)n;
-    CHECK(check, n == 0);
-    CHECK(check, rc < 0 ? count <= bytes : count == bytes);
-    close_route(&route);
+    bool is_orderly = ending == BY_SHUTDOWN || ending == BY_CLOSE;
+    CHECK(check, n == 0 || (n == -ECONNRESET && !is_orderly));
+    CHECK(check, rc == 0 && is_orderly ? count == bytes : count <= bytes);
+    CHECK(check, ending != BY_SHUTDOWN || skein_close(ends[0]) == 0);
+    CHECK(check, skein_close(ends[1]) == 0);
 }
 
 void
 backend_suite_ends_after_backlogs(struct backend_suite_run *run)
 {
-    for (size_t bytes = 100; bytes < 200000; bytes += 20000) {
-        end_after_backlog(&run->check, "127.0.0.1:0", bytes);
-        end_after_backlog(&run->check, unix_address(), bytes);
+    static const size_t amounts[] = {0, 1, 4096, 20000, 40000, 131072, 135168, 140000, 200000};
+    for (size_t i = 0; i < BASE_COUNT_OF(amounts); i++) {
+        for (enum ending ending = 0; ending < ENDING_COUNT; ending++) {
+            for (int has_waited = 0; has_waited < 2; has_waited++) {
+                end_after_backlog(&run->check, "127.0.0.1:0", amounts[i], ending, has_waited);
+                end_after_backlog(&run->check, unix_address(), amounts[i], ending, has_waited);
+            }
+        }
     }
 }
 

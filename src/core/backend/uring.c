@@ -306,6 +306,8 @@ on_completion(struct uring *uring, uint64_t data, int result, unsigned flags)
         helper_collect(&uring->helpers, &uring->done);
     } else if (tag == TAG_STREAM) {
         stream_on_completion(uring, address, result, flags);
+    } else if (tag == TAG_HANGUP) {
+        stream_on_hangup(uring, address);
     } else if (tag == TAG_OP) {
         struct backend_op *op = address;
         skein_assert(uring_op_of(op)->place == URING_RING);
@@ -600,9 +602,9 @@ uring_set_gather(struct backend *backend, uint64_t gather_ns)
 static void
 drain(struct uring *uring)
 {
-    stream_stop_all(uring);
     while (uring->armed_count > 0) {
         stream_flush_due(uring);
+        stream_stop_all(uring);
         int rc = io_uring_submit_and_wait(&uring->ring, 1);
         skein_assert(rc >= 0 || rc == -EINTR || rc == -EBUSY || rc == -EAGAIN);
         reap(uring);

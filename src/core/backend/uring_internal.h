@@ -26,6 +26,10 @@
  *     ^  \--bulk, or no buffer left: DIRECT (into the caller's memory) --------^
  *     +-- the kernel ended it: end of the stream, an error, no buffer
  *
+ * Linux can fail to report the end of a stream to a multishot receive, when a reset or the end of a
+ * Unix stream arrives together with data. So a poll waits for the hang-up beside the receive, and
+ * from then on the stream is received directly.
+ *
  * Accepts on listeners go the same way: one multishot accept, and the connections that nobody has
  * taken yet in a queue.
  *
@@ -48,6 +52,7 @@ enum uring_place {
 #define TAG_OP 1ull
 #define TAG_STREAM 2ull
 #define TAG_EVENT 3ull
+#define TAG_HANGUP 4ull
 #define TAG_MASK 7ull
 
 /* Lives in op->scratch. */
@@ -106,6 +111,8 @@ enum stream_state {
     STREAM_DIRECT
 };
 
+enum hangup_poll { HANGUP_UNWATCHED, HANGUP_WATCHED, HANGUP_CANCEL_DUE, HANGUP_CANCELLING };
+
 /*
  * Gathering. A shard that many connections keep busy would sleep and wake for every few of them: a
  * wake-up costs as much as a request. So while many streams are busy a sleep goes on until several
@@ -129,7 +136,7 @@ struct uring_stream {
     enum stream_state state;
     int fd;
     bool listens; /* a listener: what it receives are connections */
-    bool single;  /* the kernel refuses or mishandles multishot requests for this socket */
+    bool single;  /* no multishot requests: the kernel refuses them, or the peer has hung up */
     uint8_t bulk; /* while not 0, it brings more than the buffers are for */
     bool ended;
     bool close_done;
@@ -140,6 +147,7 @@ struct uring_stream {
     int *accepted;              /* connections nobody has taken yet: [first .. first + count) */
     size_t accepted_first, accepted_count, accepted_capacity;
     int end_result; /* 0: the peer's end; -errno */
+    enum hangup_poll hangup;
 };
 
 #define URING_LINE_BYTES 64
@@ -236,6 +244,8 @@ int64_t stream_take_of(struct uring *uring, struct backend_op *op);
 /* The completion of a multishot receive, of a direct one (its result stands), of a close. */
 void stream_on_completion(struct uring *uring, struct uring_stream *stream, int result,
                           unsigned flags);
+/* stream_on_hangup - the poll for the end of the stream has completed. */
+void stream_on_hangup(struct uring *uring, struct uring_stream *stream);
 /* stream_reaped - no completion is left: what came is given to who waits for it. */
 void stream_reaped(struct uring *uring);
 void stream_on_direct(struct uring *uring, struct uring_stream *stream, struct backend_op *op);

@@ -185,6 +185,9 @@ bool
 uring_finish(struct backend_op *op, int result)
 {
     struct uring_op *mine = uring_op_of(op);
+    /* Linux frees the descriptor even so, and its number may belong to another file by now. */
+    if (result == -EINTR && op->kind == BACKEND_CLOSE)
+        result = 0;
     if (result == -EINTR && !mine->cancel_asked)
         return false;
     /* The kernel cancels an operation, before it begins, if it cannot start a worker thread. On

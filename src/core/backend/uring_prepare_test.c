@@ -38,6 +38,14 @@ a_requested_cancellation_is_reported(void **state)
     assert_int_equal(op.result, -SKEIN_ECANCELED);
 }
 
+static void
+an_interrupted_close_is_not_repeated(void **state)
+{
+    struct backend_op op = {.kind = BACKEND_CLOSE};
+    assert_true(uring_finish(&op, -EINTR));
+    assert_int_equal(op.result, 0);
+}
+
 int
 main(void)
 {
@@ -45,6 +53,7 @@ main(void)
         cmocka_unit_test(an_unasked_cancellation_is_retried),
         cmocka_unit_test(a_lasting_lack_of_threads_is_an_error),
         cmocka_unit_test(a_requested_cancellation_is_reported),
+        cmocka_unit_test(an_interrupted_close_is_not_repeated),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

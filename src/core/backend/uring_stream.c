@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <errno.h>
+#include <poll.h>
 #include <stdatomic.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -46,6 +47,13 @@ request(struct uring *uring, struct uring_stream *stream, enum stream_state due,
         enum stream_state done)
 {
     struct io_uring_sqe *sqe = uring_entry(uring);
+    if (sqe && done == STREAM_ARMED && !stream->listens && stream->hangup == HANGUP_UNWATCHED) {
+        io_uring_prep_poll_add(sqe, stream->fd, POLLRDHUP);
+        io_uring_sqe_set_data64(sqe, uring_tag(stream, TAG_HANGUP));
+        stream->hangup = HANGUP_WATCHED;
+        uring->armed_count++;
+        sqe = uring_entry(uring);
+    }
     if (!sqe) {
         if (stream->state != due)
             list_push_back(&uring->due_streams, &stream->due_link);
@@ -76,6 +84,26 @@ stop(struct uring *uring, struct uring_stream *stream)
     request(uring, stream, STREAM_STOP_DUE, STREAM_STOPPING);
 }
 
+/* The poll keeps the socket open and points to the stream, so it must end before either does. It is
+ * cancelled after the receive has ended, because both would need due_link. */
+static void
+unwatch_when_idle(struct uring *uring, struct uring_stream *stream)
+{
+    if (stream->state != STREAM_IDLE ||
+        (stream->hangup != HANGUP_WATCHED && stream->hangup != HANGUP_CANCEL_DUE))
+        return;
+    struct io_uring_sqe *sqe = uring_entry(uring);
+    list_remove(&stream->due_link);
+    if (!sqe) {
+        stream->hangup = HANGUP_CANCEL_DUE;
+        list_push_back(&uring->due_streams, &stream->due_link);
+        return;
+    }
+    io_uring_prep_cancel64(sqe, uring_tag(stream, TAG_HANGUP), 0);
+    io_uring_sqe_set_data64(sqe, TAG_IGNORED);
+    stream->hangup = HANGUP_CANCELLING;
+}
+
 void
 stream_flush_due(struct uring *uring)
 {
@@ -85,8 +113,10 @@ stream_flush_due(struct uring *uring)
             LIST_ENTRY(uring->due_streams.next, struct uring_stream, due_link);
         if (stream->state == STREAM_ARM_DUE)
             arm(uring, stream);
-        else
+        else if (stream->state == STREAM_STOP_DUE)
             stop(uring, stream);
+        else
+            unwatch_when_idle(uring, stream);
     }
 }
 
@@ -125,11 +155,11 @@ pump(struct uring *uring, struct uring_stream *stream)
             LIST_ENTRY(list_pop_front(&stream->waiters), struct backend_op, link);
         finish(uring, op, stream_take(uring, stream, op));
     }
-    if (stream->state == STREAM_ARMED && is_full(stream)) {
+    if (stream->state == STREAM_ARMED && (is_full(stream) || stream->single)) {
         stream->bulk = 1;
         stop(uring, stream);
     }
-    if (stream->state != STREAM_IDLE || list_is_empty(&stream->waiters))
+    if (stream->state != STREAM_IDLE || list_is_empty(&stream->waiters) || stream->release)
         return;
     struct backend_op *op = LIST_ENTRY(stream->waiters.next, struct backend_op, link);
     if (!wants_direct(uring, stream, op)) {
@@ -226,9 +256,6 @@ find_or_open(struct uring *uring, const struct backend_op *op)
     if (!stream->listens) {
         check_no_reader(fd);
         set_reader(fd, uring);
-        /* A multishot receive can miss the end of a Unix stream that arrives together with data,
-         * and then waits forever (liburing issue 1549; Linux 7.3 does so after 33 buffers). */
-        stream->single = option_of(fd, SO_DOMAIN) == AF_UNIX;
     }
     return stream;
 }
@@ -246,7 +273,8 @@ drop_accepted(struct uring_stream *stream)
 static void
 close_when_idle(struct uring *uring, struct uring_stream *stream)
 {
-    if (stream->state != STREAM_IDLE || !stream->close_done)
+    unwatch_when_idle(uring, stream);
+    if (stream->state != STREAM_IDLE || stream->hangup != HANGUP_UNWATCHED || !stream->close_done)
         return;
     uring_set_done(uring, stream->close);
     drop_accepted(stream);
@@ -379,7 +407,8 @@ static void
 release_when_idle(struct uring *uring, struct uring_stream *stream)
 {
     struct backend_op *op = stream->release;
-    if (stream->state != STREAM_IDLE)
+    unwatch_when_idle(uring, stream);
+    if (stream->state != STREAM_IDLE || stream->hangup != HANGUP_UNWATCHED)
         return;
     stream->release = NULL;
     int64_t result = leave(uring, stream, op);
@@ -467,6 +496,24 @@ stream_on_completion(struct uring *uring, struct uring_stream *stream, int resul
 }
 
 void
+stream_on_hangup(struct uring *uring, struct uring_stream *stream)
+{
+    skein_assert(stream->hangup != HANGUP_UNWATCHED && uring->armed_count > 0);
+    uring->armed_count--;
+    if (stream->hangup == HANGUP_WATCHED)
+        stream->single = true;
+    else if (stream->hangup == HANGUP_CANCEL_DUE)
+        list_remove(&stream->due_link);
+    stream->hangup = HANGUP_UNWATCHED;
+    if (stream->close)
+        close_when_idle(uring, stream);
+    else if (stream->release)
+        release_when_idle(uring, stream);
+    else if (!stream->filled)
+        pump(uring, stream);
+}
+
+void
 stream_on_direct(struct uring *uring, struct uring_stream *stream, struct backend_op *op)
 {
     skein_assert(stream->direct == op);
@@ -529,6 +576,8 @@ stream_stop_all(struct uring *uring)
         struct uring_stream *stream = uring->streams[fd];
         if (stream && stream->state == STREAM_ARMED)
             stop(uring, stream);
+        else if (stream)
+            unwatch_when_idle(uring, stream);
     }
 }
 
