@@ -5,6 +5,16 @@
 
 #define PIECE_COUNT_MAX 16
 
+/* A packet under construction. Until it is complete, ngtcp2 allows no call but those that add to
+ * it, so the limits are read beforehand. */
+struct draft {
+    ngtcp2_path *path;
+    uint8_t *out;
+    size_t bytes_max;
+    uint64_t credit; /* what is left of the connection's flow control window */
+    size_t datagram_bytes_max;
+};
+
 size_t
 quic_conn_packet_bytes(struct skein_quic_conn *conn)
 {
@@ -36,9 +46,9 @@ quic_conn_has_sendable(const struct skein_quic_conn *conn)
 /* The last of the connection's credit is kept for urgent streams, so that data which the peer does
  * not read cannot block them. It is a small part, or the peer might never send more credit. */
 static size_t
-credit_for(const struct skein_quic_conn *conn, enum skein_quic_priority priority)
+credit_for(const struct skein_quic_conn *conn, uint64_t credit, enum skein_quic_priority priority)
 {
-    uint64_t credit = ngtcp2_conn_get_max_data_left(conn->ng), kept = 0;
+    uint64_t kept = 0;
     if (priority != SKEIN_QUIC_URGENT && conn->urgent_stream_count > 0)
         kept = MIN(QUIC_CREDIT_BYTES_FIRST, conn->largest_credit_bytes / 4);
     return credit > kept ? (size_t)MIN(credit - kept, QUIC_PACKET_BYTES_MAX) : 0;
@@ -53,7 +63,7 @@ quic_conn_check_credit(struct skein_quic_conn *conn)
         return;
     list_for_each_safe (link, &conn->starved) {
         struct quic_stream *stream = LIST_ENTRY(link, struct quic_stream, send_link);
-        if (credit_for(conn, stream->priority) > 0) {
+        if (credit_for(conn, credit, stream->priority) > 0) {
             list_remove(link);
             list_push_back(&conn->sendable[stream->priority], link);
         }
@@ -61,11 +71,11 @@ quic_conn_check_credit(struct skein_quic_conn *conn)
 }
 
 static struct quic_stream *
-next_stream(struct skein_quic_conn *conn, enum skein_quic_priority priority)
+next_stream(struct skein_quic_conn *conn, uint64_t credit, enum skein_quic_priority priority)
 {
     list_for_each_safe (link, &conn->sendable[priority]) {
         struct quic_stream *stream = LIST_ENTRY(link, struct quic_stream, send_link);
-        if (stream->out.unsent_bytes == 0 || credit_for(conn, priority) > 0)
+        if (stream->out.unsent_bytes == 0 || credit_for(conn, credit, priority) > 0)
             return stream;
         list_remove(link);
         list_push_back(&conn->starved, link);
@@ -88,14 +98,15 @@ note_sent(struct quic_stream *stream, size_t count, bool with_fin)
 }
 
 static ngtcp2_ssize
-add_stream(struct quic_stream *stream, ngtcp2_path *path, uint8_t *out, size_t bytes_max)
+add_stream(struct quic_stream *stream, struct draft *draft)
 {
     struct skein_quic_conn *conn = stream->conn;
     struct iovec pieces[PIECE_COUNT_MAX];
     ngtcp2_vec vec[PIECE_COUNT_MAX];
     size_t offered = 0;
     size_t count = quic_buffer_unsent(
-        &stream->out, MIN(bytes_max, credit_for(conn, stream->priority)), pieces, PIECE_COUNT_MAX);
+        &stream->out, MIN(draft->bytes_max, credit_for(conn, draft->credit, stream->priority)),
+        pieces, PIECE_COUNT_MAX);
     for (size_t i = 0; i < count; i++) {
         vec[i] = (ngtcp2_vec){pieces[i].iov_base, pieces[i].iov_len};
         offered += pieces[i].iov_len;
@@ -103,10 +114,13 @@ add_stream(struct quic_stream *stream, ngtcp2_path *path, uint8_t *out, size_t b
     bool fin = stream->fin_wanted && offered == stream->out.unsent_bytes;
     uint32_t flags = NGTCP2_WRITE_STREAM_FLAG_MORE | (fin ? NGTCP2_WRITE_STREAM_FLAG_FIN : 0);
     ngtcp2_ssize taken = -1;
-    ngtcp2_ssize rc = ngtcp2_conn_writev_stream(conn->ng, path, NULL, out, bytes_max, &taken, flags,
-                                                stream->id, vec, count, conn->quic->now_ns);
-    if (taken >= 0)
+    ngtcp2_ssize rc =
+        ngtcp2_conn_writev_stream(conn->ng, draft->path, NULL, draft->out, draft->bytes_max, &taken,
+                                  flags, stream->id, vec, count, conn->quic->now_ns);
+    if (taken >= 0) {
+        draft->credit -= (uint64_t)taken;
         note_sent(stream, (size_t)taken, fin);
+    }
     if (rc == NGTCP2_ERR_STREAM_DATA_BLOCKED)
         list_remove(&stream->send_link); /* until the peer extends the stream's credit */
     else if (rc == NGTCP2_ERR_STREAM_SHUT_WR || rc == NGTCP2_ERR_STREAM_NOT_FOUND)
@@ -117,17 +131,17 @@ add_stream(struct quic_stream *stream, ngtcp2_path *path, uint8_t *out, size_t b
 }
 
 static ngtcp2_ssize
-add_datagram(struct skein_quic_conn *conn, ngtcp2_path *path, uint8_t *out, size_t bytes_max)
+add_datagram(struct skein_quic_conn *conn, struct draft *draft)
 {
     struct quic_packet *datagram = quic_queue_first(&conn->datagrams_out);
     ngtcp2_vec vec = {datagram->data, datagram->bytes};
     ngtcp2_ssize rc = NGTCP2_ERR_WRITE_MORE;
-    int done = datagram->bytes > quic_datagram_bytes_max(conn); /* since the path changed */
+    int done = datagram->bytes > draft->datagram_bytes_max; /* since the path changed */
     if (done)
         conn->quic->stats.dropped_datagram_count++;
     else
-        rc = ngtcp2_conn_writev_datagram(conn->ng, path, NULL, out, bytes_max, &done,
-                                         NGTCP2_WRITE_DATAGRAM_FLAG_MORE, 0, &vec, 1,
+        rc = ngtcp2_conn_writev_datagram(conn->ng, draft->path, NULL, draft->out, draft->bytes_max,
+                                         &done, NGTCP2_WRITE_DATAGRAM_FLAG_MORE, 0, &vec, 1,
                                          conn->quic->now_ns);
     if (done)
         mem_free(quic_queue_pop(&conn->datagrams_out));
@@ -137,17 +151,20 @@ add_datagram(struct skein_quic_conn *conn, ngtcp2_path *path, uint8_t *out, size
 ngtcp2_ssize
 quic_conn_fill(struct skein_quic_conn *conn, ngtcp2_path *path, uint8_t *out, size_t bytes_max)
 {
+    struct draft draft = {path, out, bytes_max, ngtcp2_conn_get_max_data_left(conn->ng)};
+    if (conn->datagrams_out.count > 0)
+        draft.datagram_bytes_max = quic_datagram_bytes_max(conn);
     ngtcp2_ssize rc;
     do {
-        struct quic_stream *stream = next_stream(conn, SKEIN_QUIC_URGENT);
+        struct quic_stream *stream = next_stream(conn, draft.credit, SKEIN_QUIC_URGENT);
         if (!stream && conn->datagrams_out.count > 0) {
-            rc = add_datagram(conn, path, out, bytes_max);
+            rc = add_datagram(conn, &draft);
             continue;
         }
-        stream = stream ? stream : next_stream(conn, SKEIN_QUIC_NORMAL);
-        stream = stream ? stream : next_stream(conn, SKEIN_QUIC_BULK);
+        stream = stream ? stream : next_stream(conn, draft.credit, SKEIN_QUIC_NORMAL);
+        stream = stream ? stream : next_stream(conn, draft.credit, SKEIN_QUIC_BULK);
         rc = stream
-                 ? add_stream(stream, path, out, bytes_max)
+                 ? add_stream(stream, &draft)
                  : ngtcp2_conn_write_pkt(conn->ng, path, NULL, out, bytes_max, conn->quic->now_ns);
     } while (rc == NGTCP2_ERR_WRITE_MORE);
     return rc;

@@ -177,11 +177,13 @@ write_packets(struct batch *batch, struct skein_quic_conn *conn)
     bool probes = conn->established && !conn->fixed_packet_bytes && !conn->route.relayed &&
                   !conn->exceeded_mtu;
     size_t room = probes ? QUIC_PACKET_BYTES_DISCOVERED : path_bytes;
+    /* The congestion controller may allow a smaller burst, but never less than a packet. */
+    size_t burst_bytes = MIN(VISIT_BYTES_MAX, MAX(room, ngtcp2_conn_get_send_quantum(conn->ng)));
     struct quic_route route = conn->route;
     ngtcp2_path_storage path;
     ngtcp2_path_storage_zero(&path);
     for (;;) {
-        if (!batch_has_room(batch, room) || total + room > VISIT_BYTES_MAX) {
+        if (!batch_has_room(batch, room) || total + room > burst_bytes) {
             quic_conn_schedule(conn);
             break;
         }
