@@ -28,7 +28,8 @@ extern "C" {
  *     }
  *
  * A connection belongs to one shard. One fiber receives, and any number may send meanwhile. Pings
- * are answered and a silent peer is detected only while a fiber receives. A function that takes a
+ * are answered unless 256 KiB of messages wait to be received before them. A silent peer and a
+ * close frame are noticed only while a fiber receives. A function that takes a
  * deadline suspends, and may return -SKEIN_ETIMEDOUT or -SKEIN_ECANCELED; the connection is still
  * usable then. Once a connection has failed, every call returns the reason:
  *

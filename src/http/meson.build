@@ -13,7 +13,7 @@ http_sources = files('body.c', 'buffer.c', 'exchange.c', 'fields.c', 'gzip.c', '
   'server/reload.c', 'h1/repair.c', 'client/client.c', 'client/fetch.c', 'client/origin.c',
   'client/proxy.c', 'client/resend.c', 'client/resolve.c', 'client/sessions.c')
 http_sources += files('ws/conn.c', 'ws/decoder.c', 'ws/deflate.c', 'ws/extension.c', 'ws/frame.c',
-  'ws/group.c', 'ws/handshake.c', 'ws/leave.c', 'ws/send.c', 'ws/stream.c')
+  'ws/group.c', 'ws/handshake.c', 'ws/leave.c', 'ws/read_ahead.c', 'ws/send.c', 'ws/stream.c')
 http_sources += files('form/cookie.c', 'form/multipart.c', 'form/multipart_write.c',
   'form/remote.c', 'form/values.c')
 http_args = []

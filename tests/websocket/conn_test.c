@@ -104,9 +104,50 @@ silent_peer(void)
     CHECK(&check, p.server->failure == 0);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
+    ws_read_ahead_pause(p.client);
     uint64_t begun_ns = skein_now_ns();
     CHECK(&check,
           receive_all(p.server) == -ETIMEDOUT && skein_now_ns() - begun_ns <= 60 * SECOND_NS);
+    close_pair(p);
+}
+
+static void
+busy_user_answers_pings(void)
+{
+    struct pair p = open_pair();
+    struct skein_ws_message in_hand, m;
+    CHECK(&check, skein_ws_send(p.client, SKEIN_WS_TEXT, "one", 3, 0) == 0);
+    CHECK(&check, skein_ws_recv(p.server, &in_hand, SKEIN_NEVER) == 0);
+    CHECK(&check, skein_ws_send(p.client, SKEIN_WS_TEXT, "two", 3, 0) == 0);
+    CHECK(&check, skein_ws_send_fragment(p.client, SKEIN_WS_TEXT, "thr", 3, false, 0) == 0);
+    CHECK(&check,
+          skein_ws_recv(p.client, &m, skein_deadline_in(1000 * SECOND_NS)) == -SKEIN_ETIMEDOUT);
+    CHECK(&check, strcmp(in_hand.data, "one") == 0 && receives(p.server, "two"));
+    CHECK(&check, skein_ws_send_fragment(p.client, SKEIN_WS_TEXT, "ee", 2, true, 0) == 0);
+    CHECK(&check, skein_ws_shutdown(p.client, 4000, NULL) == 0);
+    (void)!skein_sleep(skein_deadline_in(10 * SECOND_NS));
+    /* The close frame takes effect in its turn, so the last message can still be answered. */
+    CHECK(&check, receives(p.server, "three"));
+    CHECK(&check, skein_ws_send(p.server, SKEIN_WS_TEXT, "done", 4, 0) == 0);
+    CHECK(&check, receive_all(p.server) == -SKEIN_ECLOSED && receives(p.client, "done"));
+    close_pair(p);
+}
+
+static void
+busy_user_slows_the_peer(void)
+{
+    static const char body[1000];
+    struct pair p = open_pair();
+    struct skein_ws_message m;
+    int count = 0;
+    p.client->window_bits = 0;
+    while (count < 1000 && skein_ws_send(p.client, SKEIN_WS_BINARY, body, sizeof(body),
+                                         skein_deadline_in(SECOND_NS)) == 0)
+        count++;
+    CHECK(&check, count < 1000);
+    while (skein_ws_recv(p.server, &m, skein_deadline_in(SECOND_NS)) == 0)
+        count--;
+    CHECK(&check, count == 0);
     close_pair(p);
 }
 
@@ -117,6 +158,7 @@ slow_reader_is_alive(void)
     static char large[200000];
     struct pair p = open_pair();
     struct skein_ws_message m;
+    ws_read_ahead_pause(p.client);
     p.server->window_bits = 0;
     p.server->options.write_ns = 1000 * SECOND_NS;
     CHECK(&check, skein_ws_send(p.server, SKEIN_WS_BINARY, large, sizeof(large), 0) == 0);
@@ -131,6 +173,7 @@ ping_flood_stays_bounded(void)
 {
     struct pair p = open_pair();
     struct skein_ws_message m;
+    ws_read_ahead_pause(p.client);
     for (int i = 0; i < 10000; i++) {
         CHECK(&check, skein_ws_ping(p.client) == 0);
         CHECK(&check, skein_ws_recv(p.server, &m, skein_deadline_in(1)) == -SKEIN_ETIMEDOUT);
@@ -209,6 +252,8 @@ all_cases(void *arg)
     messages_wait_behind_fragments();
     closing_handshake();
     silent_peer();
+    busy_user_answers_pings();
+    busy_user_slows_the_peer();
     slow_reader_is_alive();
     ping_flood_stays_bounded();
     broadcast_drops_the_slow_peer();

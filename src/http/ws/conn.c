@@ -39,6 +39,7 @@ ws_open(struct skein_stream *stream, const struct skein_ws_options *options,
     skein_scope_init(&ws->writer);
     skein_waitq_init(&ws->drained);
     ws_leaving_init(ws);
+    ws_read_ahead_init(ws);
     return ws;
 }
 
@@ -85,6 +86,15 @@ on_silence(struct skein_ws *ws)
     ws->silent_since_ns = skein_now_ns();
 }
 
+void
+ws_on_input(struct skein_ws *ws, size_t count)
+{
+    ws->input_at = ws->input;
+    ws->input_count = count;
+    ws->silent_since_ns = skein_now_ns();
+    ws->probed = false;
+}
+
 /* One read. Returns an error only if the caller's wait is over; the connection's is in `failure`.
  */
 static int
@@ -102,10 +112,7 @@ receive(struct skein_ws *ws, uint64_t deadline_ns)
     ws->reader = NULL;
     skein_deadline_pop(&own);
     if (n > 0) {
-        ws->input_at = ws->input;
-        ws->input_count = (size_t)n;
-        ws->silent_since_ns = skein_now_ns();
-        ws->probed = false;
+        ws_on_input(ws, (size_t)n);
     } else if (n == -SKEIN_ECANCELED) {
         return -SKEIN_ECANCELED;
     } else if (n != -SKEIN_ETIMEDOUT) {
@@ -118,8 +125,8 @@ receive(struct skein_ws *ws, uint64_t deadline_ns)
     return 0;
 }
 
-static void
-on_control(struct skein_ws *ws, const struct ws_event *event)
+void
+ws_on_control(struct skein_ws *ws, const struct ws_event *event)
 {
     uint64_t sent_ns;
     if (event->opcode == WS_PING) {
@@ -137,26 +144,24 @@ on_control(struct skein_ws *ws, const struct ws_event *event)
     }
 }
 
-int
-skein_ws_recv(struct skein_ws *ws, struct skein_ws_message *out_message, uint64_t deadline_ns)
+static int
+next_message(struct skein_ws *ws, struct skein_ws_message *out_message, uint64_t deadline_ns)
 {
-    OBJECT_CHECK(ws);
-    OWNER_CHECK(ws->shard);
-    USAGE_REQUIRE(
-        ws->reader == NULL,
-        "another fiber is receiving; let one fiber receive, and join it before skein_ws_close");
     while (ws->close_code == 0 && ws->failure == 0) {
         struct ws_event event;
-        int rc = ws_decoder_feed(&ws->decoder, &ws->input_at, &ws->input_count, &event);
+        int rc = ws_read_ahead_take(ws, &event);
+        if (rc == 0)
+            rc = ws_decoder_feed(&ws->decoder, &ws->input_at, &ws->input_count, &event);
         if (rc < 0) {
-            ws_queue_close(ws, ws->decoder.close_code, NULL);
+            if (ws->decoder.close_code != 0)
+                ws_queue_close(ws, ws->decoder.close_code, NULL);
             ws_fail(ws, rc);
         } else if (rc == 0) {
             ws_leave_if_due(ws);
             if (ws->failure == 0 && (rc = receive(ws, deadline_ns)) < 0)
                 return rc;
         } else if (event.opcode >= WS_CLOSE) {
-            on_control(ws, &event);
+            ws_on_control(ws, &event);
         } else {
             ws->leaving.has_received = true;
             *out_message = (struct skein_ws_message){(enum skein_ws_type)event.opcode,
@@ -165,6 +170,20 @@ skein_ws_recv(struct skein_ws *ws, struct skein_ws_message *out_message, uint64_
         }
     }
     return ws->close_code ? -SKEIN_ECLOSED : ws->failure;
+}
+
+int
+skein_ws_recv(struct skein_ws *ws, struct skein_ws_message *out_message, uint64_t deadline_ns)
+{
+    OBJECT_CHECK(ws);
+    OWNER_CHECK(ws->shard);
+    USAGE_REQUIRE(
+        ws->reader == NULL,
+        "another fiber is receiving; let one fiber receive, and join it before skein_ws_close");
+    ws_read_ahead_pause(ws);
+    int rc = next_message(ws, out_message, deadline_ns);
+    ws_read_ahead_resume(ws);
+    return rc;
 }
 
 /* Closing a socket with unread bytes resets it, and the peer may then miss our close frame. */
@@ -193,6 +212,7 @@ skein_ws_close(struct skein_ws *ws, uint64_t deadline_ns)
     skein_yield(); /* the writer gets one turn, also if the deadline has passed */
     while (skein_now_ns() < deadline_ns && skein_ws_recv(ws, &ignored, deadline_ns) == 0)
         continue;
+    ws_read_ahead_deinit(ws);
     bool peer_reads = ws->failure == 0 || ws->decoder.close_code != 0;
     if (peer_reads && ws_queue_drain(ws, deadline_ns) == 0 && ws->decoder.close_code != 0)
         linger(ws, deadline_ns);

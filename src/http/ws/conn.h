@@ -39,6 +39,18 @@ struct ws_leaving {
     bool has_received; /* so the user may be busy with a message */
 };
 
+/* Reading while the user does not (read_ahead.c). */
+struct ws_read_ahead {
+    struct skein_timer timer;
+    struct skein_scope scope;
+    bool is_allowed, is_timer_armed, has_fiber;
+    struct skein_list events; /* that the user has yet to receive */
+    size_t bytes;
+    bool has_close;
+    int failure;  /* comes after the events */
+    void *in_use; /* the memory of the user's message, unless the decoder owns it */
+};
+
 struct skein_ws {
     uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
@@ -52,6 +64,7 @@ struct skein_ws {
     struct ws_leaving leaving;
 
     struct ws_decoder decoder;
+    struct ws_read_ahead ahead;
     struct skein_fiber *reader; /* while it waits for the stream */
     uint8_t *input_at;
     size_t input_count;
@@ -78,6 +91,20 @@ struct skein_ws *ws_open(struct skein_stream *stream, const struct skein_ws_opti
                          const struct ws_agreement *agreement);
 /* ws_fail - record the first failure, and wake every fiber that waits in a call. */
 void ws_fail(struct skein_ws *ws, int rc);
+/* ws_on_input - @count bytes have been read into `input`. */
+void ws_on_input(struct skein_ws *ws, size_t count);
+/* ws_on_control - act on a ping, a pong or a close frame. */
+void ws_on_control(struct skein_ws *ws, const struct ws_event *event);
+
+void ws_read_ahead_init(struct skein_ws *ws);
+/* ws_read_ahead_pause - leave the stream and the decoder to the caller, and free the user's last
+ * message. It may suspend. */
+void ws_read_ahead_pause(struct skein_ws *ws);
+void ws_read_ahead_resume(struct skein_ws *ws);
+/* ws_read_ahead_take - the oldest event that was read ahead. Returns as ws_decoder_feed, or a
+ * failure of the stream. */
+int ws_read_ahead_take(struct skein_ws *ws, struct ws_event *out_event);
+void ws_read_ahead_deinit(struct skein_ws *ws);
 
 /* ws_message_valid - whether a user may send this as a complete message. */
 bool ws_message_valid(enum skein_ws_type type, const void *data, size_t count);

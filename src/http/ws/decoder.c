@@ -191,11 +191,8 @@ end_message(struct ws_decoder *d, struct ws_event *out_event)
 int
 ws_decoder_feed(struct ws_decoder *d, uint8_t **data, size_t *count, struct ws_event *out_event)
 {
-    if (d->message_opcode == 0 && d->message_capacity > KEPT_BYTES_MAX) {
-        mem_free(d->message);
-        d->message = NULL;
-        d->message_capacity = 0;
-    }
+    if (d->message_capacity > KEPT_BYTES_MAX)
+        mem_free(ws_decoder_detach(d));
     int rc = 0;
     while (rc == 0 && *count > 0) {
         size_t taken = 1;
@@ -220,6 +217,17 @@ ws_decoder_feed(struct ws_decoder *d, uint8_t **data, size_t *count, struct ws_e
             rc = end_message(d, out_event);
     }
     return rc;
+}
+
+void *
+ws_decoder_detach(struct ws_decoder *d)
+{
+    if (d->message_opcode != 0)
+        return NULL;
+    void *message = d->message;
+    d->message = NULL;
+    d->message_capacity = 0;
+    return message;
 }
 
 void

@@ -45,6 +45,10 @@ struct ws_event {
 int ws_decoder_feed(struct ws_decoder *decoder, uint8_t **data, size_t *count,
                     struct ws_event *out_event);
 
+/* ws_decoder_detach - take over the memory of the last message, for mem_free, so that later calls
+ * leave it alone. Returns NULL if there is none, or the next message has begun. */
+void *ws_decoder_detach(struct ws_decoder *decoder);
+
 void ws_decoder_deinit(struct ws_decoder *decoder);
 
 #endif
