@@ -145,6 +145,55 @@ expect_replaced_every_ten_seconds(void)
     EXPECT(rig.count >= 8 && rig.count <= 12);
 }
 
+static const char *announced;
+
+static void
+announce_timeout(void *stream)
+{
+    char request[1024], reply[200];
+    int bytes =
+        snprintf(reply, sizeof(reply),
+                 "HTTP/1.1 200 OK\r\nKeep-Alive: %s\r\nContent-Length: 0\r\n\r\n", announced);
+    rig.count++;
+    while (skein_stream_read(stream, request, sizeof(request), skein_deadline_in(60 * SECOND)) > 0)
+        EXPECT(skein_stream_write(stream, reply, (size_t)bytes, SKEIN_NEVER) == 0);
+    skein_stream_close(stream);
+}
+
+static int
+connect_announcer(void *arg, struct skein_stream **out_stream, uint64_t deadline_ns)
+{
+    struct skein_stream *ends[2];
+    REQUIRE(skein_stream_pipe(ends, 0) == 0);
+    rig_spawn(announce_timeout, ends[1]);
+    *out_stream = ends[0];
+    return 0;
+}
+
+static void
+announced_timeouts(void)
+{
+    static const struct {
+        const char *header;
+        uint64_t pause_ms;
+        bool is_reused;
+    } rows[] = {{"timeout=5", 3900, true},       {"timeout=5, max=100", 4100, false},
+                {"timeout=1", 400, true},        {"max=9, Timeout = \"1\"", 600, false},
+                {"timeout=0", 0, false},         {"timeout=-1", 9000, true},
+                {"timeout=, max=1", 9000, true}, {"timeout=99999999999999999999", 9000, true}};
+    rig.client_options.connect = connect_announcer;
+    rig_start();
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        announced = rows[i].header;
+        rig.count = 0;
+        FINISH(rig_fetch("GET", "/", NULL, NULL), 200, "");
+        (void)skein_sleep(skein_deadline_in(rows[i].pause_ms * SECOND / 1000));
+        FINISH(rig_fetch("GET", "/", NULL, NULL), 200, "");
+        EXPECT(rig.count == (rows[i].is_reused ? 1 : 2));
+        (void)skein_sleep(skein_deadline_in(100 * SECOND));
+    }
+}
+
 static void
 age_on_the_server(void)
 {
@@ -281,6 +330,7 @@ main(int argc, char **argv)
     static const struct rig_case cases[] = {
         {"vanished_peers", vanished_peers, ONLY_H2 | IN_SIMULATOR},
         {"quiet_peers", quiet_peers, ONLY_H2 | IN_SIMULATOR},
+        {"announced_timeouts", announced_timeouts, ONLY_H1 | IN_SIMULATOR},
         {"age_on_the_server", age_on_the_server, IN_SIMULATOR},
         {"age_on_the_client", age_on_the_client, IN_SIMULATOR},
         {"grace_after_the_age", grace_after_the_age, ONLY_H2 | IN_SIMULATOR},

@@ -70,6 +70,7 @@ struct http_origin {
     struct skein_retry_budget retry;
     struct skein_pool *pool;    /* NULL with the option `connect` */
     struct skein_stream *spare; /* with that option: an idle HTTP/1.1 connection */
+    uint64_t spare_expires_ns;
     struct http_target *targets;
     uint32_t target_count, last_id;
     uint64_t resolved_until_ns;
@@ -93,6 +94,7 @@ struct http_lease {
 struct http_call {
     struct http_origin *origin;
     struct skein_pool_conn pooled; /* `stream` is NULL on HTTP/2 */
+    uint64_t begun_ns;
 };
 
 /* ---- client.c ---- */

@@ -4,6 +4,8 @@
 #include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <strings.h>
 
 #include "core/owner.h"
 #include "http/client/client.h"
@@ -163,8 +165,10 @@ dial_callback(struct http_origin *origin, struct http_lease *lease, uint64_t dea
     const struct skein_http_client_options *options = &origin->client->options;
     struct skein_stream *spare = origin->spare;
     char byte;
+    bool is_fresh = origin->spare_expires_ns == 0 || skein_now_ns() < origin->spare_expires_ns;
     origin->spare = NULL;
-    lease->reused = spare && skein_stream_read(spare, &byte, 1, skein_now_ns()) == -SKEIN_ETIMEDOUT;
+    lease->reused =
+        spare && is_fresh && skein_stream_read(spare, &byte, 1, skein_now_ns()) == -SKEIN_ETIMEDOUT;
     if (lease->reused) {
         lease->conn.stream = spare;
         return 0;
@@ -234,10 +238,40 @@ http_origin_begin(struct http_origin *origin, bool verify,
         return -SKEIN_ENOMEM;
     /* The client's budget has no limit, and a new exchange has room for this. */
     x->call = skein_http_alloc(x, sizeof(*x->call));
-    *x->call = (struct http_call){.origin = origin, .pooled = lease.conn};
+    *x->call =
+        (struct http_call){.origin = origin, .pooled = lease.conn, .begun_ns = skein_now_ns()};
     origin->use_count++;
     *out_exchange = x;
     return 0;
+}
+
+/* **Returns** the seconds of "Keep-Alive: timeout=5, max=100", or -1. */
+static long
+keep_alive_seconds(const char *value)
+{
+    for (const char *at = value; at; at = strpbrk(at, ",;")) {
+        at += strspn(at, ",; \t");
+        if (strncasecmp(at, "timeout", 7) != 0)
+            continue;
+        at += 7 + strspn(at + 7, "=\" \t");
+        size_t digit_count = strspn(at, "0123456789");
+        if (digit_count > 0 && digit_count < 10)
+            return strtol(at, NULL, 10);
+    }
+    return -1;
+}
+
+/* A request that meets the server's idle timeout fails with an unknown outcome, so the connection
+ * is given up shortly before. The time counts from the request, because the server's timer starts
+ * when it has sent the response, however late that is read. */
+static uint64_t
+expiry_of(struct skein_http_exchange *x)
+{
+    long seconds = keep_alive_seconds(skein_http_header(x, "keep-alive"));
+    if (seconds < 0)
+        return SKEIN_NEVER;
+    uint64_t timeout_ns = (uint64_t)seconds * HTTP_SECOND_NS;
+    return x->call->begun_ns + (seconds > 1 ? timeout_ns - HTTP_SECOND_NS : timeout_ns / 2);
 }
 
 void
@@ -254,7 +288,12 @@ skein_http_close(struct skein_http_exchange *x)
         http_trace_close(x);
     struct http_call call = *x->call;
     bool upgraded = x->upgraded;
+    uint64_t expires_ns = expiry_of(x);
     enum skein_outcome outcome = x->ops->close(x);
+    if (call.pooled.stream && call.origin->pool)
+        pool_set_expiry(&call.pooled, expires_ns);
+    else if (!call.origin->spare)
+        call.origin->spare_expires_ns = expires_ns;
     if (upgraded && call.origin->pool)
         (void)pool_take(call.origin->pool, &call.pooled);
     else if (!upgraded && call.pooled.stream)

@@ -159,6 +159,11 @@ take_idle(struct skein_pool *pool, struct pool_target *target)
         struct pool_conn *conn = LIST_ENTRY(target->idle.next, struct pool_conn, link);
         uint64_t idle_ns = skein_now_ns() - conn->idle_since_ns;
         list_remove(&conn->link);
+        if (conn->expires_ns != 0 && skein_now_ns() >= conn->expires_ns) {
+            pool->stats.idle_closed_count++;
+            pool_conn_close(pool, conn);
+            continue;
+        }
         if (idle_ns < pool->options.trust_ns || pool_conn_lives(pool, conn, false))
             return conn;
         pool->stats.dead_count++;

@@ -37,6 +37,7 @@ struct pool_conn {
     int handle; /* owned by the stream */
     struct skein_stream *stream;
     uint64_t opened_ns, idle_since_ns, checked_ns;
+    uint64_t expires_ns;    /* pool_set_expiry; 0: never */
     struct skein_pick pick; /* while in use */
     struct skein_breaker_pass pass;
 };
@@ -93,6 +94,14 @@ static inline bool
 pool_was_idle(const struct skein_pool_conn *handed)
 {
     return ((const struct pool_conn *)handed->owned)->idle_since_ns != 0;
+}
+
+/* pool_set_expiry - do not reuse an acquired connection from @expires_ns on, because its peer may
+ * then be closing it. */
+static inline void
+pool_set_expiry(const struct skein_pool_conn *handed, uint64_t expires_ns)
+{
+    ((struct pool_conn *)handed->owned)->expires_ns = expires_ns;
 }
 
 /* pool_probe_open_targets - make every open circuit breaker half open now. */
