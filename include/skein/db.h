@@ -6,6 +6,7 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
+#include <sys/types.h>
 
 #include "skein/error.h"
 #include "skein/pool.h"
@@ -348,6 +349,100 @@ struct skein_db_pool_stats {
 /* skein_db_pool_stats_read - get the pool's statistics. Does not suspend. */
 void skein_db_pool_stats_read(const struct skein_db_pool *pool,
                               struct skein_db_pool_stats *out_stats);
+
+/*
+ * ---- PostgreSQL's COPY ----
+ *
+ * The data is streamed in the format that the statement names. A source or a sink may suspend
+ * until the deadline that it is given, and must not use the connection. If it returns a negative
+ * code, the COPY is stopped and the call returns that code.
+ */
+
+/* Writes up to @count bytes, cut anywhere, and returns their number, or 0 at the end. */
+typedef ssize_t skein_db_source_fn(void *arg, void *data, size_t count, uint64_t deadline_ns);
+/* Receives one row, borrowed for the call, and returns 0. */
+typedef int skein_db_sink_fn(void *arg, const void *data, size_t count, uint64_t deadline_ns);
+
+/*
+ * skein_db_copy_in - run one COPY ... FROM STDIN, which stores all rows of @source or none.
+ * **Returns** the number of rows; -SKEIN_EINVALID for another statement; -EOPNOTSUPP on another
+ * database.
+ */
+int64_t skein_db_copy_in(struct skein_db *db, const char *sql, skein_db_source_fn *source,
+                         void *arg, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_db_copy_out - run one COPY ... TO STDOUT. @sink has seen all rows only if the call
+ * succeeds. **Returns** as skein_db_copy_in.
+ */
+int64_t skein_db_copy_out(struct skein_db *db, const char *sql, skein_db_sink_fn *sink, void *arg,
+                          uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * ---- PostgreSQL's LISTEN ----
+ *
+ * A listener has a connection of its own, which it replaces when it is lost. It belongs to one
+ * shard. One fiber receives, and others may change the channels meanwhile.
+ */
+
+struct skein_db_listener;
+
+struct skein_db_listener_options {
+    uint64_t ping_ns;       /* silence until the connection is checked */
+    uint64_t timeout_ns;    /* for each answer of the server, and each attempt to reconnect */
+    size_t queue_bytes_max; /* of notifications that wait; further ones become a gap */
+};
+
+#define SKEIN_DB_LISTENER_OPTIONS_INIT           \
+    {                                            \
+        10000000000ull, 5000000000ull, 16777216, \
+    }
+
+/* The strings are borrowed until the next skein_db_listener_recv. */
+struct skein_db_notification {
+    /* This is no notification: some may have been lost here. Every channel is being listened to,
+     * so read the state that you follow from the database again now. */
+    bool gap;
+    const char *channel, *payload;
+    int sender_pid; /* the pg_backend_pid() of the session that sent it */
+};
+
+/*
+ * skein_db_listener_open - connect a listener to @url. @options and @out_why may be NULL.
+ * **Returns** 0; -EOPNOTSUPP on another database, or behind a pooler in transaction mode;
+ * -SKEIN_EREFUSED on a standby; an error of skein_db_open.
+ */
+int skein_db_listener_open(struct skein_db_listener **out_listener, const char *url,
+                           const struct skein_db_listener_options *options,
+                           char out_why[SKEIN_WHY_BYTES], uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_db_listener_close - free a listener on which no call is in progress, or NULL. */
+void skein_db_listener_close(struct skein_db_listener *listener);
+
+/*
+ * skein_db_listen - add a channel, and wait until the server listens on it. The name is taken
+ * literally, as by pg_notify. The channel stays added if only the wait fails.
+ * **Returns** 0; -SKEIN_EINVALID unless @channel is 1 to 63 bytes of UTF-8; an error of
+ * skein_db_listener_recv.
+ */
+int skein_db_listen(struct skein_db_listener *listener, const char *channel,
+                    uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_db_unlisten - remove a channel. What is on its way still arrives. Does not suspend. */
+void skein_db_unlisten(struct skein_db_listener *listener, const char *channel);
+
+/*
+ * skein_db_listener_recv - wait for the next notification or gap. A failure loses nothing, and the
+ * listener keeps reconnecting. **Returns** 0; -SKEIN_EIDENTITY or -SKEIN_EREFUSED if the server
+ * refuses the login or LISTEN during the wait; -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED.
+ */
+int skein_db_listener_recv(struct skein_db_listener *listener,
+                           struct skein_db_notification *out_notification,
+                           uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* skein_db_listener_error - why the listener is disconnected; the code is 0 if it is not. Does not
+ * suspend. */
+const struct skein_db_error *skein_db_listener_error(const struct skein_db_listener *listener);
 
 /* ---- migrations ---- */
 

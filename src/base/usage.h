@@ -55,6 +55,7 @@ __attribute__((cold)) _Noreturn void usage_not_initialized(const char *function,
     X(config, "skein_config_open", "skein_config_close")                                        \
     X(counter_set, "skein_counter_set_open", "skein_counter_set_close")                         \
     X(db, "skein_db_open or skein_db_acquire", "skein_db_close or skein_db_release")            \
+    X(db_listener, "skein_db_listener_open", "skein_db_listener_close")                         \
     X(db_pool, "skein_db_pool_open", "skein_db_pool_close")                                     \
     X(dns, "skein_dns_open", "skein_dns_close")                                                 \
     X(file_reader, "skein_file_reader_open", "skein_file_reader_close")                         \

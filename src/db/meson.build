@@ -6,14 +6,14 @@ redis = declare_dependency(link_with: redis_lib, dependencies: [net, resp])
 # skein/db.h always links; a URL of a database that is switched off fails with -EOPNOTSUPP.
 db_sources = files('number.c', 'url.c', 'sql/call.c', 'sql/connection.c', 'sql/migrate.c',
   'sql/migrate_lock.c', 'sql/migrate_session.c', 'sql/pool.c', 'sql/query.c', 'sql/text.c',
-  'sql/transaction.c')
+  'sql/listener.c', 'sql/transaction.c')
 db_args = []
 db_deps = []
 db_drivers = []
 db_clients = {}
 db_libs = []
 foreach name, driver : {
-    'postgres': ['libpq', '>=14', ['connect.c', 'driver.c', 'hosts.c', 'values.c']],
+    'postgres': ['libpq', '>=14', ['connect.c', 'copy.c', 'driver.c', 'hosts.c', 'values.c']],
     'mysql': ['libmariadb', '>=3.1',
       ['connect.c', 'delimiter.c', 'driver.c', 'placeholders.c', 'server.c', 'tls.c', 'values.c']],
     'sqlite': ['sqlite3', '>=3.37', ['driver.c']],

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 db_test = executable('db_test', 'main.c', 'sql.c', 'sql_failovers.c', 'sql_failures.c',
-  'sql_migrations.c', 'sql_pools.c', 'sql_statements.c', 'sql_verdicts.c',
+  'sql_migrations.c', 'sql_pools.c', 'sql_statements.c', 'sql_streams.c', 'sql_verdicts.c',
   have_redis ? ['redis.c', 'redis_cluster.c', 'redis_codec.c'] : [],
   c_args: (have_redis ? ['-DHAVE_REDIS'] : []) +
     (get_option('b_sanitize') == 'none' ? [] : ['-DSANITIZED']),

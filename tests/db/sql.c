@@ -170,6 +170,7 @@ test_sql(void)
         start_server();
     }
     test_statements();
+    test_streams();
     test_failures();
     test_pools();
     test_migrations();

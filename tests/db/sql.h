@@ -42,6 +42,7 @@ void run_sql(struct skein_db *db, const char *sql);
 int64_t endless_count(struct skein_db *db);
 
 void test_statements(void);
+void test_streams(void);
 void test_failures(void);
 void test_pools(void);
 void test_migrations(void);

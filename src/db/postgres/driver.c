@@ -12,8 +12,8 @@ statement_of(struct db_statement *statement)
     return BASE_CONTAINER_OF(statement, struct postgres_statement, base);
 }
 
-static int
-lose(struct postgres *pg)
+int
+postgres_lose(struct postgres *pg)
 {
     /* libpq may have closed the descriptor, and its number may be somebody else's by now. */
     pg->base.socket = PQsocket(pg->conn);
@@ -80,7 +80,8 @@ check_result(struct postgres *pg, PGresult *result)
         db_break(db);
         db->exposed = false;
         return db_fail(db, -SKEIN_EINVALID,
-                       "COPY with STDIN or STDOUT is not supported; the connection was closed");
+                       "COPY with STDIN needs skein_db_copy_in, and with STDOUT skein_db_copy_out; "
+                       "the connection was closed");
     }
     note_deallocation(pg, result);
     bool doomed_commit = pg->doomed_commit;
@@ -91,18 +92,22 @@ check_result(struct postgres *pg, PGresult *result)
                              : 0;
     const char *state = field(result, PG_DIAG_SQLSTATE);
     if (!state[0])
-        return lose(pg);
+        return postgres_lose(pg);
     int code = code_of_state(db, state);
     /* With these two states, the server or a proxy says that it does not know the outcome. */
     if (strcmp(field(result, PG_DIAG_SEVERITY_NONLOCALIZED), "ERROR") != 0 ||
         strcmp(state, "08007") == 0 || strcmp(state, "40003") == 0)
-        code = lose(pg);
+        code = postgres_lose(pg);
     db->misplaced = strcmp(state, "25006") == 0 && !db->read_only;
     note_outdated(db, result, state);
     char text[sizeof(db->error.text)];
     const char *detail = field(result, PG_DIAG_MESSAGE_DETAIL);
     snprintf(text, sizeof(text), "%s%s%s", field(result, PG_DIAG_MESSAGE_PRIMARY),
              detail[0] ? ": " : "", detail);
+    /* Only the context says which line of the data is wrong. */
+    const char *context = field(result, PG_DIAG_CONTEXT);
+    if (strncmp(context, "COPY ", 5) == 0)
+        snprintf(text + strlen(text), sizeof(text) - strlen(text), " (%s)", context);
     return db_fail_server(db, code, state, 0, text);
 }
 
@@ -112,6 +117,37 @@ has_decrypted_input(const struct postgres *pg)
 {
     const void *ssl = pg->ssl_pending ? PQsslStruct(pg->conn, "OpenSSL") : NULL;
     return ssl && pg->ssl_pending(ssl) > 0;
+}
+
+int
+postgres_receive(struct postgres *pg, uint32_t what)
+{
+    int rc = has_decrypted_input(pg) ? 0 : db_wait(&pg->base, what);
+    return rc < 0 || PQconsumeInput(pg->conn) ? rc : postgres_lose(pg);
+}
+
+/* Without a listener they are dropped, or they would pile up in libpq. */
+static void
+take_notifications(struct postgres *pg)
+{
+    PGnotify *next;
+    while ((next = PQnotifies(pg->conn))) {
+        if (pg->base.on_notification)
+            pg->base.on_notification(pg->base.listener, next->relname, next->extra, next->be_pid);
+        PQfreemem(next);
+    }
+}
+
+static int
+read_notifications(struct skein_db *db, uint64_t deadline_ns)
+{
+    struct postgres *pg = postgres_of(db);
+    int rc = has_decrypted_input(pg) ? 0 : skein_net_wait(db->socket, SKEIN_READABLE, deadline_ns);
+    if (rc < 0)
+        return db_fail(db, rc, "%s", skein_error_text(rc));
+    rc = PQconsumeInput(pg->conn) ? 0 : postgres_lose(pg);
+    take_notifications(pg);
+    return rc;
 }
 
 /* Sends what is queued and waits for the next result, which is NULL after a statement's last. It
@@ -124,7 +160,7 @@ next_result(struct postgres *pg, PGresult **out_result)
     while (PQisBusy(pg->conn)) {
         int unsent = PQflush(pg->conn);
         if (unsent < 0)
-            return lose(pg);
+            return postgres_lose(pg);
         /* A flush may have read input. */
         if (!PQisBusy(pg->conn))
             break;
@@ -133,7 +169,8 @@ next_result(struct postgres *pg, PGresult **out_result)
         if (rc < 0)
             return rc;
         if (!PQconsumeInput(pg->conn) && PQisBusy(pg->conn))
-            return lose(pg);
+            return postgres_lose(pg);
+        take_notifications(pg);
     }
     *out_result = PQgetResult(pg->conn);
     pg->base.socket = PQsocket(pg->conn);
@@ -146,15 +183,6 @@ changed_count(PGresult *result)
     const char *text = PQcmdTuples(result);
     int64_t count;
     return db_parse_int(text, strlen(text), &count) ? count : 0;
-}
-
-/* Notifications would pile up in libpq, since nothing delivers them. */
-static void
-drop_notifications(struct postgres *pg)
-{
-    PGnotify *notification;
-    while ((notification = PQnotifies(pg->conn)))
-        PQfreemem(notification);
 }
 
 /* Reads to the end of the statement or script, whose first failure so far is @rc. */
@@ -172,12 +200,12 @@ drain(struct postgres *pg, int rc)
             rc = check_result(pg, result);
         PQclear(result);
     }
-    drop_notifications(pg);
+    take_notifications(pg);
     return rc == 0 && pg->base.broken ? -SKEIN_ECLOSED : rc;
 }
 
-static int
-fetch(struct skein_db *db)
+int
+postgres_fetch(struct skein_db *db)
 {
     struct postgres *pg = postgres_of(db);
     PQclear(pg->row);
@@ -198,7 +226,7 @@ static int
 read_pipeline(struct postgres *pg, int (*take)(struct postgres *pg, PGresult *result, void *arg),
               void *arg)
 {
-    int rc = PQpipelineSync(pg->conn) ? 0 : lose(pg);
+    int rc = PQpipelineSync(pg->conn) ? 0 : postgres_lose(pg);
     for (bool synced = false; !synced;) {
         PGresult *result = NULL;
         if (pg->base.broken)
@@ -207,7 +235,7 @@ read_pipeline(struct postgres *pg, int (*take)(struct postgres *pg, PGresult *re
         if (lost < 0)
             return lost;
         if (!result && PQstatus(pg->conn) == CONNECTION_BAD)
-            return lose(pg);
+            return postgres_lose(pg);
         if (!result)
             continue;
         synced = PQresultStatus(result) == PGRES_PIPELINE_SYNC;
@@ -217,8 +245,8 @@ read_pipeline(struct postgres *pg, int (*take)(struct postgres *pg, PGresult *re
             rc = take(pg, result, arg);
         PQclear(result);
     }
-    drop_notifications(pg);
-    return PQexitPipelineMode(pg->conn) ? rc : lose(pg);
+    take_notifications(pg);
+    return PQexitPipelineMode(pg->conn) ? rc : postgres_lose(pg);
 }
 
 /* ---- statements ---- */
@@ -250,7 +278,7 @@ static int
 ask_number(struct postgres *pg, const char *sql, int64_t *out_number)
 {
     PGresult *result = NULL;
-    int rc = PQsendQuery(pg->conn, sql) ? next_result(pg, &result) : lose(pg);
+    int rc = PQsendQuery(pg->conn, sql) ? next_result(pg, &result) : postgres_lose(pg);
     if (rc < 0 || !result)
         return rc;
     if (PQntuples(result) == 1 && PQnfields(result) == 1)
@@ -275,7 +303,7 @@ run_script(struct postgres *pg, const char *sql)
 {
     note_doomed_commit(pg, sql);
     if (!PQsendQuery(pg->conn, sql))
-        return lose(pg);
+        return postgres_lose(pg);
     PQsetSingleRowMode(pg->conn);
     return drain(pg, 0);
 }
@@ -319,10 +347,37 @@ keep_house(struct postgres *pg)
     return 0;
 }
 
+int
+postgres_start_copy(struct postgres *pg, const char *sql, ExecStatusType direction)
+{
+    PGresult *result = NULL;
+    int rc = PQsendQuery(pg->conn, sql) ? next_result(pg, &result) : postgres_lose(pg);
+    if (rc == 0 && PQresultStatus(result) != direction) {
+        rc = drain(pg, check_result(pg, result));
+        if (rc == 0)
+            rc = db_fail(&pg->base, -SKEIN_EINVALID, "the COPY has run, but not with the client");
+    }
+    PQclear(result);
+    return rc;
+}
+
+/* The server would accept it, and the notifications would reach nobody. */
+static int
+refuse_listen(struct skein_db *db, const char *sql)
+{
+    for (const char *at = sql; *at && !db->on_notification; at = db_text_end(db, at))
+        if (db_text_begins(db, at, "LISTEN"))
+            return db_fail(db, -SKEIN_EINVALID,
+                           "LISTEN needs a connection of its own; use skein_db_listener_open");
+    return 0;
+}
+
 static int
 script(struct skein_db *db, const char *sql)
 {
-    int rc = keep_house(postgres_of(db));
+    int rc = refuse_listen(db, sql);
+    if (rc == 0)
+        rc = keep_house(postgres_of(db));
     return rc < 0 ? rc : run_script(postgres_of(db), sql);
 }
 
@@ -345,7 +400,9 @@ prepare(struct skein_db *db, struct db_statement *base)
 {
     struct postgres *pg = postgres_of(db);
     struct postgres_statement *statement = statement_of(base);
-    int rc = keep_house(pg);
+    int rc = refuse_listen(db, base->sql);
+    if (rc == 0)
+        rc = keep_house(pg);
     if (rc < 0)
         return rc;
     /* Should a pooler go unnoticed, the random prefix keeps other clients' statements apart. */
@@ -355,7 +412,7 @@ prepare(struct skein_db *db, struct db_statement *base)
     if (!PQenterPipelineMode(pg->conn) ||
         !PQsendPrepare(pg->conn, statement->name, base->sql, 0, NULL) ||
         !PQsendDescribePrepared(pg->conn, statement->name))
-        return lose(pg);
+        return postgres_lose(pg);
     return read_pipeline(pg, take_description, statement);
 }
 
@@ -380,7 +437,7 @@ start(struct skein_db *db, struct db_statement *statement, const struct skein_db
     statement_of(statement)->run_count++;
     note_doomed_commit(pg, statement->sql);
     if (!postgres_send(pg, statement_of(statement), params))
-        return lose(pg);
+        return postgres_lose(pg);
     PQsetSingleRowMode(pg->conn);
     return 0;
 }
@@ -421,10 +478,10 @@ pipeline(struct skein_db *db, struct db_statement **statements, struct skein_db_
             return rc;
     }
     if (!PQenterPipelineMode(pg->conn))
-        return lose(pg);
+        return postgres_lose(pg);
     for (size_t i = 0; i < count; i++)
         if (!postgres_send(pg, statement_of(statements[i]), steps[i].params))
-            return lose(pg);
+            return postgres_lose(pg);
     struct progress progress = {steps, 0, on_row, arg};
     int rc = read_pipeline(pg, take_step, &progress);
     /* The failure may come from the parameter types of an earlier schema. */
@@ -453,13 +510,15 @@ const struct db_driver db_postgres_driver = {
     .prepare = prepare,
     .unprepare = unprepare,
     .start = start,
-    .fetch = fetch,
+    .fetch = postgres_fetch,
     .script = script,
     .pipeline = pipeline,
     .in_transaction = in_transaction,
     .cancel = postgres_cancel,
     .escapes = escapes,
     .commits_wait = commits_wait,
+    .copy = postgres_copy,
+    .read_notifications = read_notifications,
     .begin_sql = {"BEGIN", "BEGIN READ ONLY", "BEGIN ISOLATION LEVEL SERIALIZABLE",
                   "BEGIN ISOLATION LEVEL SERIALIZABLE READ ONLY"},
 };

@@ -49,6 +49,19 @@ void postgres_hosts_deinit(struct postgres_hosts *hosts);
 int postgres_connect(struct skein_db *db);
 int postgres_cancel(struct skein_db *db);
 
+/* driver.c */
+/* postgres_lose - give up the connection, with libpq's message. **Returns** -SKEIN_ECLOSED. */
+int postgres_lose(struct postgres *pg);
+/* postgres_receive - wait like db_wait, and let libpq read what has come. */
+int postgres_receive(struct postgres *pg, uint32_t what) SKEIN_MUST_CHECK;
+/* postgres_start_copy - send @sql, and wait until the server copies in that @direction. */
+int postgres_start_copy(struct postgres *pg, const char *sql,
+                        ExecStatusType direction) SKEIN_MUST_CHECK;
+int postgres_fetch(struct skein_db *db);
+
+/* copy.c */
+int postgres_copy(struct skein_db *db, const struct db_copy *copy);
+
 /* values.c */
 /* postgres_check - refuse parameters that PostgreSQL cannot take. */
 int postgres_check(struct postgres *pg, const struct postgres_statement *statement,

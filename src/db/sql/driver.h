@@ -24,6 +24,14 @@ struct db_statement {
     bool outdated;      /* set by the driver: prepare it anew before its next use */
 };
 
+/* A COPY has a source or a sink. */
+struct db_copy {
+    const char *sql;
+    skein_db_source_fn *source;
+    skein_db_sink_fn *sink;
+    void *arg;
+};
+
 struct db_driver {
     enum skein_db_kind kind;
     size_t db_bytes, statement_bytes; /* of the driver's structs */
@@ -55,6 +63,10 @@ struct db_driver {
     /* Asks whether the failed statement or its transaction has made changes that no rollback
      * undoes. True if that cannot be learned. */
     bool (*keeps_changes)(struct skein_db *db);
+    /* Runs a COPY to its end, and sets db->changed_count. */
+    int (*copy)(struct skein_db *db, const struct db_copy *copy);
+    /* Waits for input on an idle connection, and passes what came to db->on_notification. */
+    int (*read_notifications)(struct skein_db *db, uint64_t deadline_ns);
     const char *begin_sql[4]; /* by the flags of skein_db_begin */
 };
 
@@ -107,6 +119,10 @@ struct skein_db {
     bool failed;    /* the innermost level can only be rolled back */
     bool read_only;
     struct skein_db_error failure; /* why it has failed */
+
+    /* Set only on a listener's connection. It does not suspend. */
+    void (*on_notification)(void *listener, const char *channel, const char *payload, int pid);
+    void *listener;
 
     struct skein_db_pool *pool; /* NULL: not pooled */
     uint64_t pool_generation;

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Statements, rows and batches. */
+#include <errno.h>
+
 #include "core/owner.h"
 #include "db/sql/driver.h"
 #include "skein/shard.h"
@@ -279,6 +281,60 @@ skein_db_script(struct skein_db *db, const char *sql, uint64_t deadline_ns)
     db->partial = db->partial || (db->depth > 0 && db_text_may_commit(db, sql, true));
     rc = db->driver->script(db, sql);
     return db_leave(db, rc < 0 ? rc : check_success(db));
+}
+
+/* ---- COPY ---- */
+
+static int
+check_copy(struct skein_db *db, const struct db_copy *copy)
+{
+    if (!db_text_begins(db, copy->sql, "COPY") ||
+        !db_text_has(db, copy->sql, copy->source ? "STDIN" : "STDOUT") ||
+        *db_text_skip(db, db_text_end(db, copy->sql)))
+        return db_fail(db, -SKEIN_EINVALID, "this call takes one statement, COPY ... %s",
+                       copy->source ? "FROM STDIN" : "TO STDOUT");
+    return 0;
+}
+
+static int64_t
+run_copy(struct skein_db *db, const struct db_copy *copy, uint64_t deadline_ns)
+{
+    int rc = db_enter(db, deadline_ns);
+    if (rc < 0)
+        return rc;
+    if (!db->driver->copy)
+        return db_leave(db,
+                        db_fail(db, -EOPNOTSUPP, "only PostgreSQL has COPY; use skein_db_batch"));
+    rc = check_copy(db, copy);
+    if (rc == 0) {
+        db->counts->statement_count++;
+        db->exposed = db->depth == 0;
+        rc = db->driver->copy(db, copy);
+    }
+    rc = db_leave(db, rc < 0 ? note_verdict(db, rc) : check_success(db));
+    return rc < 0 ? rc : db->changed_count;
+}
+
+int64_t
+skein_db_copy_in(struct skein_db *db, const char *sql, skein_db_source_fn *source, void *arg,
+                 uint64_t deadline_ns)
+{
+    OBJECT_CHECK(db);
+    DB_CHECK_HELD(db);
+    OWNER_CHECK(db->stream.shard);
+    USAGE_REQUIRE(source != NULL, "the source is NULL; pass a function");
+    return run_copy(db, &(struct db_copy){sql, .source = source, .arg = arg}, deadline_ns);
+}
+
+int64_t
+skein_db_copy_out(struct skein_db *db, const char *sql, skein_db_sink_fn *sink, void *arg,
+                  uint64_t deadline_ns)
+{
+    OBJECT_CHECK(db);
+    DB_CHECK_HELD(db);
+    OWNER_CHECK(db->stream.shard);
+    USAGE_REQUIRE(sink != NULL, "the sink is NULL; pass a function");
+    return run_copy(db, &(struct db_copy){sql, .sink = sink, .arg = arg}, deadline_ns);
 }
 
 /* ---- batches ---- */
