@@ -58,6 +58,12 @@ static const char *const names[MUTATION_COUNT] = {
     [MUTATION_LOCK_RELEASED_EARLY] = "lock-released-early",
     [MUTATION_DECISION_LOST] = "decision-lost",
     [MUTATION_SPLIT_DROPS_LOCKS] = "split-drops-locks",
+    [MUTATION_FREEZE_WITHOUT_FLOOR] = "freeze-without-floor",
+    [MUTATION_COMMIT_OF_LATE_LOCK] = "commit-of-late-lock",
+    [MUTATION_COMMIT_OF_FROZEN] = "commit-of-frozen",
+    [MUTATION_BACKUP_WITHOUT_LOCKS] = "backup-without-locks",
+    [MUTATION_DEPOSED_READ_BELIEVED] = "deposed-read-believed",
+    [MUTATION_ABSENT_KEY_UNCHECKED] = "absent-key-unchecked",
     [MUTATION_READ_IGNORES_LOCKS] = "read-ignores-locks",
 };
 

@@ -62,10 +62,16 @@ enum mutation {
     MUTATION_LOST_TAIL,          /* a split leaves the last entries before the fence behind */
     MUTATION_STALE_MAP,          /* a partition answers reads that were routed by an older map */
     MUTATION_SPOP_DIFFERS,       /* SPOP removes another member on each replica */
-    MUTATION_LOCK_RELEASED_EARLY, /* a transaction's locks are released before its commit */
-    MUTATION_DECISION_LOST,       /* a participant forgets a commit at once */
-    MUTATION_SPLIT_DROPS_LOCKS,   /* the fence of a split releases all locks */
-    MUTATION_READ_IGNORES_LOCKS,  /* a read does not wait for a pending commit */
+    MUTATION_LOCK_RELEASED_EARLY,   /* a transaction's locks are released before its commit */
+    MUTATION_DECISION_LOST,         /* a participant forgets a commit at once */
+    MUTATION_SPLIT_DROPS_LOCKS,     /* the fence of a split releases all locks */
+    MUTATION_FREEZE_WITHOUT_FLOOR,  /* FREEZE raises no floor */
+    MUTATION_COMMIT_OF_LATE_LOCK,   /* COMMIT applies a record that a late LOCK has made */
+    MUTATION_COMMIT_OF_FROZEN,      /* a coordinator commits a frozen record */
+    MUTATION_BACKUP_WITHOUT_LOCKS,  /* a backup counts although recovery took its locks */
+    MUTATION_DEPOSED_READ_BELIEVED, /* a transaction believes a deposed leader's read */
+    MUTATION_ABSENT_KEY_UNCHECKED,  /* a read without locks misses a key that came and went */
+    MUTATION_READ_IGNORES_LOCKS,    /* a read does not wait for a pending commit */
     MUTATION_COUNT
 };
 

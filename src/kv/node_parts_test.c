@@ -146,7 +146,8 @@ abandoned_body(struct fixture *f)
                                         .patience_ms = 1,
                                         .locks = bytes_borrow(lock, sizeof(lock)),
                                         .commands = txn_view(&commands),
-                                        .members = bytes_borrow(only_member, sizeof(only_member))};
+                                        .participants =
+                                            bytes_borrow(only_member, sizeof(only_member))};
     struct replica_call locking = {kv_node_replica(f->node), REPLICA_WRITE, .session = TXN_SESSION,
                                    .command = txn_request_encode(&request)};
     replica_submit_any(&locking, 1, soon());

@@ -1,5 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The transactions of skein/partition.h, on replica/txn/coordinator.h. */
+/*
+ * The transactions of skein/partition.h, on replica/txn/coordinator.h.
+ *
+ * A user's machine has no key versions, so a read without locks is validated by its value: the
+ * query is repeated under the locks, and must give the same reply. Writes are buffered until the
+ * body returns, so a crash before then applies nothing.
+ */
 #include <errno.h>
 #include <string.h>
 
@@ -27,7 +33,7 @@ struct skein_transaction {
     /* The current attempt. */
     struct txn *txn;
     struct partition_map *map; /* NULL: the root has all keys */
-    struct txn_part *first;    /* it has the session, because every attempt begins there */
+    struct txn_part *first;    /* of the first key; it holds the session */
     struct check *checks;
     size_t check_count, check_capacity;
     struct wire_writer writes; /* lists, kept back until the body has agreed */
@@ -35,6 +41,7 @@ struct skein_transaction {
     int status; /* why it cannot go on */
 };
 
+/* Keeps the attempt's first error, and returns it as the body is to see it. */
 static int
 fail(struct skein_transaction *transaction, int status)
 {
@@ -42,7 +49,7 @@ fail(struct skein_transaction *transaction, int status)
     return transaction->status == -SKEIN_EMOVED ? -SKEIN_EAGAIN : transaction->status;
 }
 
-/* The partition of a command's key, which is then wanted. NULL if the attempt has failed. */
+/* Adds the lock of a command's key, and returns its partition. NULL if the attempt has failed. */
 static struct txn_part *
 want(struct skein_transaction *transaction, struct bytes command, bool is_exclusive)
 {
@@ -117,7 +124,21 @@ add_writes(struct skein_transaction *transaction)
     }
 }
 
-/* A body that gives up has decided so by what it read, so that is checked too. */
+static int
+compare_replies(struct skein_transaction *transaction)
+{
+    skein_assert(!transaction->txn->locks_first);
+    for (size_t i = 0; i < transaction->check_count; i++) {
+        struct bytes now = txn_take_reply(transaction->checks[i].part);
+        struct bytes old = transaction->checks[i].reply;
+        if (now.count != old.count || (now.count && memcmp(now.data, old.data, now.count) != 0))
+            return -SKEIN_EAGAIN;
+    }
+    return 0;
+}
+
+/* Validates the reads and commits the writes. The reads of a body that has returned an error are
+ * validated too, because the error may rest on them. */
 static int
 finish(struct skein_transaction *transaction)
 {
@@ -135,15 +156,18 @@ finish(struct skein_transaction *transaction)
                                     .reply = bytes_borrow(result, sizeof result)});
     for (size_t i = 0; checks && i < transaction->check_count; i++)
         txn_ask(transaction->checks[i].part, transaction->checks[i].query);
-    int rc = commits ? txn_prepare(txn) : checks ? txn_lock(txn) : 0;
-    for (size_t i = 0; checks && rc == 0 && i < transaction->check_count; i++) {
-        struct bytes now = txn_take_reply(transaction->checks[i].part);
-        struct bytes old = transaction->checks[i].reply;
-        if (now.count != old.count || (now.count && memcmp(now.data, old.data, now.count) != 0))
-            rc = -SKEIN_EAGAIN;
-    }
+    int rc = 0;
+    if (commits)
+        rc = txn_prepare(txn);
+    else if (checks)
+        rc = txn_lock(txn);
+    if (rc == 0 && checks)
+        rc = compare_replies(transaction);
+    if (rc == 0)
+        return commits ? txn_commit(txn) : txn_release(txn);
     if (rc != -SKEIN_EEXIST)
-        return rc < 0 ? rc : commits ? txn_commit(txn) : txn_release(txn);
+        return rc;
+    /* The session has applied this transaction before, and has kept its result. */
     if (txn->repeated.count != sizeof result)
         return -SKEIN_EINVALID;
     transaction->result = (int32_t)wire_load(txn->repeated.data, sizeof result);

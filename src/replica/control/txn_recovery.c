@@ -1,7 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Ending the transactions whose coordinator has gone silent (docs/design/0049-transactions.md). Any
- * number of nodes may do so at once, and may crash at any step. */
+/*
+ * Recovery ends a transaction whose coordinator has gone silent (docs/design/0049-transactions.md).
+ * The leader of each participant starts a job for every record that has not changed for a while:
+ *
+ *   FREEZING_SELF -> FREEZING_ALL -> COMMITTING -> FORGETTING -> DONE
+ *                                 -> ABORTING -> DONE
+ *
+ * The coordinator stores nothing, so the participants' records alone hold the outcome:
+ *
+ * 1. A transaction is committed as soon as one participant has committed it. The coordinator sends
+ *    COMMIT only after all have prepared, so the others can always follow.
+ * 2. A frozen participant refuses the coordinator, which may be merely slow. Once all are frozen
+ *    and none has committed, none ever will, and it is safe to abort.
+ * 3. A commit is forgotten only after every participant has applied it.
+ *
+ * Time decides only when a job starts, never its outcome. A job stores nothing either, and any
+ * number may run at once. If one crashes or gets no answer, each record that is left starts
+ * another.
+ */
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "replica/fence.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/state/replica.h"
@@ -21,20 +39,29 @@ struct recovery {
     uint32_t running_count;
 };
 
+enum job_state {
+    JOB_FREEZING_SELF, /* the local record is frozen, and names the participants */
+    JOB_FREEZING_ALL,  /* their answers decide the outcome */
+    JOB_COMMITTING,    /* one has committed, so the others are forced to */
+    JOB_FORGETTING,    /* all have committed, so the records are dropped */
+    JOB_ABORTING,
+    JOB_DONE /* finished, or left to a later job */
+};
+
 struct job {
     struct recovery *recovery;
     struct txn_id id;
-    struct wire_writer members;
+    struct wire_writer participants; /* with record numbers once a commit is known */
 };
 
-/* What the members have answered. */
+/* What the participants have answered. */
 struct tally {
-    size_t counts[TXN_NO_SESSION + 1];
-    bool is_complete;
+    size_t counts[TXN_NO_SESSION + 1]; /* by verdict */
+    bool is_complete;                  /* all have answered */
 };
 
 static struct replica_call
-call_of(const struct job *job, enum txn_op op, uint64_t ticket)
+call_of(const struct job *job, enum txn_op op, uint64_t record_number)
 {
     uint8_t id[TXN_ID_BYTES];
     wire_store(id, job->id.timestamp, 8);
@@ -42,27 +69,28 @@ call_of(const struct job *job, enum txn_op op, uint64_t ticket)
     const struct txn_request request = {.op = op,
                                         .id = job->id,
                                         .flags = TXN_FORCED,
-                                        .ticket = ticket,
+                                        .record_number = record_number,
                                         .forgotten =
                                             bytes_borrow(id, op == TXN_FORGET ? sizeof id : 0),
-                                        .members = txn_view(&job->members)};
+                                        .participants = txn_view(&job->participants)};
     return (struct replica_call){.kind = REPLICA_WRITE,
                                  .session = TXN_SESSION,
                                  .sequence = SESSIONS_OPEN,
                                  .command = txn_request_encode(&request)};
 }
 
-/* Frees the call. A FREEZE learns the members, and from a committed record their tickets. */
+/* Counts the answer and frees the call. The answer to a FREEZE lists the participants, and that of
+ * a committed record adds the record numbers that a COMMIT needs. */
 static void
 count_answer(struct job *job, enum txn_op op, struct replica_call *call, struct tally *tally)
 {
     struct txn_reply reply;
     if (call->status == 0 && txn_reply_decode(call->reply, &reply) &&
-        (op != TXN_FREEZE || reply.list.count % TXN_MEMBER_BYTES == 0)) {
+        (op != TXN_FREEZE || reply.list.count % TXN_PARTICIPANT_BYTES == 0)) {
         tally->counts[reply.verdict]++;
-        if (op == TXN_FREEZE && (reply.verdict == TXN_COMMITTED || job->members.count == 0)) {
-            job->members.count = 0;
-            wire_put_raw(&job->members, reply.list.data, reply.list.count);
+        if (op == TXN_FREEZE && (reply.verdict == TXN_COMMITTED || job->participants.count == 0)) {
+            job->participants.count = 0;
+            wire_put_raw(&job->participants, reply.list.data, reply.list.count);
         }
     } else {
         tally->is_complete = false;
@@ -71,7 +99,8 @@ count_answer(struct job *job, enum txn_op op, struct replica_call *call, struct 
     bytes_unref(&call->reply);
 }
 
-/* This replica is not among the members if it has inherited the record in a split. */
+/* Sends a request to the local partition. The list of participants lacks that partition if it has
+ * inherited a committed record in a split. */
 static struct tally
 tell_self(struct job *job, enum txn_op op)
 {
@@ -84,18 +113,18 @@ tell_self(struct job *job, enum txn_op op)
 }
 
 static struct tally
-tell_members(struct job *job, enum txn_op op)
+tell_all(struct job *job, enum txn_op op)
 {
     struct txn_coordinator *coordinator = job->recovery->coordinator;
     struct tally tally = {.is_complete = true};
-    uint32_t count = (uint32_t)(job->members.count / TXN_MEMBER_BYTES);
+    uint32_t count = (uint32_t)(job->participants.count / TXN_PARTICIPANT_BYTES);
     if (count == 0)
         return tally;
     struct txn_call *calls = mem_alloc(count * sizeof(*calls));
     for (size_t i = 0; i < count; i++) {
-        const uint8_t *member = job->members.data + i * TXN_MEMBER_BYTES;
-        calls[i] = (struct txn_call){(uint32_t)wire_load(member, 4),
-                                     call_of(job, op, wire_load(member + 4, 8))};
+        struct txn_participant participant = txn_participant_at(txn_view(&job->participants), i);
+        calls[i] =
+            (struct txn_call){participant.partition, call_of(job, op, participant.record_number)};
     }
     coordinator->call_all(coordinator, calls, count, skein_deadline_in(STEP_NS));
     for (uint32_t i = 0; i < count; i++)
@@ -104,36 +133,105 @@ tell_members(struct job *job, enum txn_op op)
     return tally;
 }
 
-/* The decision may go only when nobody can ask for it any more. */
-static void
-finish_commit(struct job *job)
+static enum job_state
+decide(struct job *job, enum job_state outcome)
 {
-    if (!tell_members(job, TXN_COMMIT).is_complete)
-        return;
-    (void)tell_members(job, TXN_FORGET);
+    skein_assert(outcome == JOB_COMMITTING || outcome == JOB_ABORTING);
+    job->recovery->replica->parking.recovered_count++;
+    return outcome;
+}
+
+/* The FREEZE goes through the log, so it is ordered with the coordinator's last requests. A crash
+ * after it leaves a frozen record, which keeps its locks until the next leader's job. */
+static enum job_state
+freeze_self(struct job *job)
+{
+    struct tally tally = tell_self(job, TXN_FREEZE);
+    if (tally.counts[TXN_COMMITTED]) {
+        sometimes("txn.recovery_overtaken_by_commit");
+        return decide(job, JOB_COMMITTING);
+    }
+    if (!tally.counts[TXN_FROZEN]) /* the record is gone, or there was no answer */
+        return JOB_DONE;
+    if (job->participants.count > 0)
+        return JOB_FREEZING_ALL;
+    /* This partition has not prepared and now never will, so nobody can commit (invariant 1). */
+    sometimes("txn.recovery_aborts_unprepared");
+    return decide(job, JOB_ABORTING);
+}
+
+/* A crash here leaves some participants frozen. The coordinator may still commit at another, and
+ * the next job then finds that commit. */
+static enum job_state
+freeze_all(struct job *job)
+{
+    skein_assert(job->participants.count > 0);
+    struct tally tally = tell_all(job, TXN_FREEZE);
+    if (tally.counts[TXN_COMMITTED]) {
+        sometimes("txn.recovery_commits");
+        return decide(job, JOB_COMMITTING);
+    }
+    /* A participant without a record has never prepared or has aborted, so nobody can commit. Or it
+     * has forgotten the commit: then all have applied it (invariant 3), and an ABORT removes only
+     * records that late copies of a LOCK have created. */
+    if (tally.counts[TXN_ABSENT]) {
+        sometimes("txn.recovery_aborts_absent");
+        return decide(job, JOB_ABORTING);
+    }
+    if (tally.is_complete) { /* invariant 2 */
+        sometimes("txn.recovery_aborts_frozen");
+        return decide(job, JOB_ABORTING);
+    }
+    /* A silent participant may have committed, so the locks must stay until it answers. */
+    sometimes("txn.recovery_in_doubt");
+    return JOB_DONE;
+}
+
+/* A crash here leaves at least one committed record, from which the next job learns the outcome. */
+static enum job_state
+commit_all(struct job *job)
+{
+    if (tell_all(job, TXN_COMMIT).is_complete)
+        return JOB_FORGETTING;
+    sometimes("txn.recovery_commit_incomplete");
+    return JOB_DONE;
+}
+
+/* A crash here leaves committed records. They hold no locks, and their own jobs drop them. */
+static enum job_state
+forget_all(struct job *job)
+{
+    (void)tell_all(job, TXN_FORGET);
     (void)tell_self(job, TXN_FORGET);
+    return JOB_DONE;
+}
+
+/* After a crash between the two steps, the other participants' jobs find this record absent and
+ * abort too. */
+static enum job_state
+abort_all(struct job *job)
+{
+    if (tell_self(job, TXN_ABORT).is_complete) {
+        buggify_pause("txn.recovery_between_aborts");
+        (void)tell_all(job, TXN_ABORT);
+    }
+    return JOB_DONE;
 }
 
 static void
-recover(struct job *job)
+run_job(struct job *job, enum job_state state)
 {
-    struct tally tally = tell_self(job, TXN_FREEZE);
-    /* Without members the final LOCK was not granted here, and now never will be. */
-    if (tally.counts[TXN_FROZEN] && job->members.count > 0)
-        tally = tell_members(job, TXN_FREEZE);
-    else if (!tally.counts[TXN_FROZEN] && !tally.counts[TXN_COMMITTED])
-        return;
-    if (tally.counts[TXN_COMMITTED]) {
-        finish_commit(job);
-    } else if (tally.is_complete || tally.counts[TXN_ABSENT]) {
-        /* A member without a record either never prepared, or all members have committed. */
-        if (!tell_self(job, TXN_ABORT).is_complete)
-            return;
-        (void)tell_members(job, TXN_ABORT);
-    } else {
-        return;
+    static enum job_state (*const steps[])(struct job *) = {[JOB_FREEZING_SELF] = freeze_self,
+                                                            [JOB_FREEZING_ALL] = freeze_all,
+                                                            [JOB_COMMITTING] = commit_all,
+                                                            [JOB_FORGETTING] = forget_all,
+                                                            [JOB_ABORTING] = abort_all};
+    while (state != JOB_DONE) {
+        buggify_pause("txn.recovery_step");
+        enum job_state next = steps[state](job);
+        skein_assert(next > state);
+        state = next;
     }
-    job->recovery->replica->parking.recovered_count++;
 }
 
 static void
@@ -143,31 +241,35 @@ job_main(void *arg)
     struct recovery *recovery = job->recovery;
     struct txn_record *record = txn_record_find(&recovery->replica->sessions->locks, job->id);
     if (record && record->state == TXN_STATE_COMMITTED) {
-        wire_put_raw(&job->members, record->members.data, record->members.count);
-        finish_commit(job);
+        wire_put_raw(&job->participants, record->participants.data, record->participants.count);
+        run_job(job, JOB_COMMITTING);
     } else if (record) {
-        recover(job);
+        run_job(job, JOB_FREEZING_SELF);
     }
+    /* A record that is left gets another job, and at once if it holds locks. */
     record = txn_record_find(&recovery->replica->sessions->locks, job->id);
     if (record)
         record->due_ns = skein_deadline_in(record->state == TXN_STATE_COMMITTED ? STEP_NS : 0);
+    skein_assert(recovery->running_count > 0);
     recovery->running_count--;
-    wire_writer_deinit(&job->members);
+    wire_writer_deinit(&job->participants);
     mem_free(job);
 }
 
-/* A commit holds no locks, so it can wait. At random times, one member mostly does for all. */
+/* How long a record may stay unchanged. A committed record holds no locks and can wait longer. Its
+ * jitter usually lets one participant's job clean up for all. */
 static uint64_t
 patience_ns(const struct txn_record *record)
 {
     uint64_t patience_ns = record->patience_ms * MS_NS;
-    uint64_t spread_ns = (record->members.count / TXN_MEMBER_BYTES + 1) * 2 * LOOK_NS;
-    return record->state == TXN_STATE_COMMITTED ? 2 * patience_ns + skein_random() % spread_ns
-                                                : patience_ns;
+    uint64_t jitter_ns = (record->participants.count / TXN_PARTICIPANT_BYTES + 1) * 2 * LOOK_NS;
+    if (record->state == TXN_STATE_COMMITTED)
+        return 2 * patience_ns + skein_random() % jitter_ns;
+    return buggify("txn.recovery_impatient") ? 0 : patience_ns;
 }
 
 static void
-look(struct recovery *recovery, struct skein_list *records, bool may_act)
+start_due_jobs(struct recovery *recovery, struct skein_list *records, bool may_act)
 {
     uint64_t now_ns = skein_now_ns();
     list_for_each (link, records) {
@@ -197,11 +299,13 @@ recovery_main(void *arg)
     for (int rc = 0; rc != -SKEIN_ECANCELED;) {
         rc = locks->record_count ? skein_sleep(skein_deadline_in(LOOK_NS))
                                  : skein_wait(&replica->parking.begun, SKEIN_NEVER);
-        /* The copy in a split gets all its entries from the parent. */
+        /* The child of an unfinished split must propose nothing, because it copies its parent's
+         * log. */
         bool may_act = rc != -SKEIN_ECANCELED && !replica->load && replica_leads(replica) &&
                        fence_generation(replica) >= replica->fence.least_generation;
-        look(recovery, &locks->holding, may_act);
-        look(recovery, &locks->committed, may_act && recovery->running_count < RUNNING_MAX / 2);
+        start_due_jobs(recovery, &locks->holding, may_act);
+        start_due_jobs(recovery, &locks->committed,
+                       may_act && recovery->running_count < RUNNING_MAX / 2);
     }
     skein_scope_cancel(&recovery->scope);
     skein_scope_join(&recovery->scope);

@@ -26,8 +26,8 @@ hash_members(const struct replica *replica, const struct raft_entry *entry)
         entry_open(&reader, data) < 0 || reader.left == 0 ||
         !txn_decode(replica, entry_next(&reader, &in_session), &request))
         return 0;
-    for (size_t at = 0; at < request.members.count; at += TXN_MEMBER_BYTES)
-        hash = txn_once_hash(hash, wire_load(request.members.data + at, 4));
+    for (size_t at = 0; at < request.participants.count; at += TXN_PARTICIPANT_BYTES)
+        hash = txn_once_hash(hash, wire_load(request.participants.data + at, 4));
     return hash;
 }
 

@@ -78,7 +78,7 @@ grow(struct txn_locks *locks)
     mem_free(old);
 }
 
-/* The slots behind it are inserted again, because a search ends at a free one. */
+/* Linear probing stops at a free slot, so the slots that follow this one are inserted again. */
 static void
 free_slot(struct txn_locks *locks, struct txn_slot *slot)
 {
@@ -167,31 +167,36 @@ txn_record_find(const struct txn_locks *locks, struct txn_id id)
 }
 
 struct txn_record *
-txn_record_add(struct txn_locks *locks, struct txn_id id, uint64_t ticket)
+txn_record_add(struct txn_locks *locks, struct txn_id id, uint64_t record_number)
 {
     struct txn_record *record = mem_alloc(sizeof(*record));
     struct txn_record **bucket = &locks->buckets[id.random % TXN_BUCKET_COUNT];
-    *record = (struct txn_record){.next = *bucket, .id = id, .ticket = ticket};
+    *record = (struct txn_record){.next = *bucket, .id = id, .number = record_number};
     *bucket = record;
     list_push_back(&locks->holding, &record->link);
     locks->record_count++;
     return record;
 }
 
+/* Appends the union of two sorted lists of locks. A key in both gets the stronger lock. */
 static void
 merge(struct wire_writer *out, struct bytes a, struct bytes b)
 {
-    for (size_t i = 0, k = 0; i < a.count || k < b.count;) {
-        bool has_a = i < a.count, has_b = k < b.count;
-        uint64_t of_a = has_a ? wire_load(a.data + i, 8) : 0;
-        uint64_t of_b = has_b ? wire_load(b.data + k, 8) : 0;
-        bool takes_a = has_a && (!has_b || of_a <= of_b),
-             takes_b = has_b && (!has_a || of_b <= of_a);
-        wire_put_u64(out, takes_a ? of_a : of_b);
-        wire_put_u8(out, (takes_a && a.data[i + 8]) || (takes_b && b.data[k + 8]));
-        i += takes_a ? TXN_LOCK_BYTES : 0;
-        k += takes_b ? TXN_LOCK_BYTES : 0;
+    size_t at_a = 0, at_b = 0;
+    while (at_a < a.count && at_b < b.count) {
+        struct txn_lock of_a = txn_lock_at(a, at_a), of_b = txn_lock_at(b, at_b);
+        if (of_a.hash == of_b.hash)
+            of_a.is_exclusive |= of_b.is_exclusive;
+        txn_put_lock(out, of_a.hash <= of_b.hash ? of_a : of_b);
+        if (of_a.hash <= of_b.hash)
+            at_a += TXN_LOCK_BYTES;
+        if (of_b.hash <= of_a.hash)
+            at_b += TXN_LOCK_BYTES;
     }
+    for (; at_a < a.count; at_a += TXN_LOCK_BYTES)
+        txn_put_lock(out, txn_lock_at(a, at_a));
+    for (; at_b < b.count; at_b += TXN_LOCK_BYTES)
+        txn_put_lock(out, txn_lock_at(b, at_b));
 }
 
 uint64_t
@@ -200,7 +205,7 @@ txn_record_lock(struct txn_locks *locks, struct txn_record *record, struct bytes
     skein_assert(record->state != TXN_STATE_COMMITTED);
     if (list.count == 0)
         return 0;
-    /* Its own locks must not be in its way. */
+    /* The record's own locks are released for the test, so that it can upgrade a shared lock. */
     release(locks, record);
     uint64_t blocker = txn_locks_list_blocker(locks, list);
     if (!blocker) {
@@ -255,7 +260,7 @@ txn_record_remove(struct txn_locks *locks, struct txn_record *record)
     txn_record_commit(locks, record); /* only to release what it holds */
     list_remove(&record->link);
     locks->record_count--;
-    wire_writer_deinit(&record->members);
+    wire_writer_deinit(&record->participants);
     wire_writer_deinit(&record->replies);
     mem_free(record);
 }

@@ -11,11 +11,11 @@
  */
 
 #define TXN_BUCKET_COUNT 64u
-/* Beyond these, a new transaction is answered as in a conflict. */
+/* A LOCK that would exceed one of these limits gets TXN_CONFLICT. */
 #define TXN_RECORDS_MAX 65536u
 #define TXN_STORED_BYTES_MAX ((uint64_t)256 << 20)
 
-/* These numbers are stored. */
+/* The states of a record (txn/participant.c). These numbers are stored. */
 enum txn_state { TXN_STATE_OPEN, TXN_STATE_FROZEN, TXN_STATE_COMMITTED };
 
 struct txn_record {
@@ -23,12 +23,12 @@ struct txn_record {
     struct txn_record *next; /* in its bucket */
     struct txn_id id;
     enum txn_state state;
-    uint64_t ticket;
-    uint32_t step, patience_ms;
+    uint64_t number;            /* never reused, so it distinguishes two records with one id */
+    uint32_t step, patience_ms; /* of the last LOCK that was granted */
     struct wire_writer locks;
     struct wire_writer commands;
-    struct wire_writer members; /* empty until the final LOCK */
-    struct wire_writer once;    /* empty without a session */
+    struct wire_writer participants; /* empty until the final LOCK */
+    struct wire_writer once;         /* empty without a session */
 
     /* The rest is not replicated. */
     uint64_t due_ns; /* when recovery begins; 0 after each change */
@@ -45,10 +45,11 @@ struct txn_slot {
 
 struct txn_locks {
     uint64_t held_count, exclusive_count; /* of all locks */
-    struct txn_slot all;
-    struct txn_slot *slots; /* open addressing */
+    struct txn_slot all;                  /* the lock on the whole partition */
+    struct txn_slot *slots;               /* open addressing */
     size_t slot_count, slot_capacity;
-    uint64_t floor, ticket_count;
+    uint64_t floor; /* no record is created for an id with this timestamp or an earlier one */
+    uint64_t last_record_number;
     uint64_t stored_bytes; /* of the commands that await a commit */
     uint32_t record_count;
     struct skein_list holding, committed;
@@ -60,19 +61,21 @@ void txn_locks_init(struct txn_locks *locks);
 void txn_locks_clear(struct txn_locks *locks);
 
 /* txn_locks_blocker - 0 if a command may read the key with @hash, or with @writes change it.
- * Otherwise a number that stands for a transaction in its way. @hash may be TXN_ALL. */
+ * Otherwise the random part of the id of a transaction that blocks it. @hash may be TXN_ALL. */
 uint64_t txn_locks_blocker(const struct txn_locks *locks, uint64_t hash, bool writes);
 /* txn_locks_list_blocker - the same for a list of locks. */
 uint64_t txn_locks_list_blocker(const struct txn_locks *locks, struct bytes list);
 
-/* txn_key_hash - the lock of a key, which is never TXN_ALL. It is part of the log's meaning. */
+/* txn_key_hash - the lock of a key, which is never TXN_ALL. Logs store it, so it must never change.
+ */
 uint64_t txn_key_hash(const void *key, size_t count);
 /* txn_once_hash - the lock of a write in a session. */
 uint64_t txn_once_hash(uint64_t session, uint64_t sequence);
 
 struct txn_record *txn_record_find(const struct txn_locks *locks, struct txn_id id);
 /* txn_record_add - an open record without locks. */
-struct txn_record *txn_record_add(struct txn_locks *locks, struct txn_id id, uint64_t ticket);
+struct txn_record *txn_record_add(struct txn_locks *locks, struct txn_id id,
+                                  uint64_t record_number);
 void txn_record_remove(struct txn_locks *locks, struct txn_record *record);
 /* txn_record_lock - add a list of locks, or none if another record is in the way. **Returns** as
  * txn_locks_blocker. */

@@ -2,9 +2,9 @@
 /*
  * A participant's state in a checkpoint, in the terms of protocol.h:
  *
- *   u8 version | u64 floor | u64 tickets given out | records
- *   record: id | u8 state | u64 ticket | u32 step | u32 patience ms |
- *           list of locks | list of commands | list of members | list with its once
+ *   u8 version | u64 floor | u64 last record number | records
+ *   record: id | u8 state | u64 number | u32 step | u32 patience ms |
+ *           list of locks | list of commands | list of participants | list with its once
  */
 #include "replica/locks/locks.h"
 
@@ -17,12 +17,12 @@ save_records(const struct skein_list *head, struct wire_writer *out)
         const struct txn_record *record = LIST_ENTRY(link, struct txn_record, link);
         txn_put_id(out, record->id);
         wire_put_u8(out, (uint8_t)record->state);
-        wire_put_u64(out, record->ticket);
+        wire_put_u64(out, record->number);
         wire_put_u32(out, record->step);
         wire_put_u32(out, record->patience_ms);
         txn_put_list(out, record->locks.data, record->locks.count);
         txn_put_list(out, record->commands.data, record->commands.count);
-        txn_put_list(out, record->members.data, record->members.count);
+        txn_put_list(out, record->participants.data, record->participants.count);
         txn_put_list(out, record->once.data, record->once.count);
     }
 }
@@ -30,11 +30,11 @@ save_records(const struct skein_list *head, struct wire_writer *out)
 void
 txn_locks_save(const struct txn_locks *locks, struct wire_writer *out)
 {
-    if (locks->floor == 0 && locks->ticket_count == 0)
+    if (locks->floor == 0 && locks->last_record_number == 0)
         return;
     wire_put_u8(out, VERSION);
     wire_put_u64(out, locks->floor);
-    wire_put_u64(out, locks->ticket_count);
+    wire_put_u64(out, locks->last_record_number);
     save_records(&locks->holding, out);
     save_records(&locks->committed, out);
 }
@@ -56,10 +56,10 @@ load_record(struct txn_locks *locks, struct wire_reader *in)
         txn_record_commit(locks, record);
     record->state = state;
     txn_record_store(locks, record, txn_get_list(in));
-    struct bytes members = txn_get_list(in), once = txn_get_list(in);
-    wire_put_raw(&record->members, members.data, members.count);
+    struct bytes participants = txn_get_list(in), once = txn_get_list(in);
+    wire_put_raw(&record->participants, participants.data, participants.count);
     wire_put_raw(&record->once, once.data, once.count);
-    return !in->failed && members.count % TXN_MEMBER_BYTES == 0;
+    return !in->failed && participants.count % TXN_PARTICIPANT_BYTES == 0;
 }
 
 bool
@@ -70,7 +70,7 @@ txn_locks_load(struct txn_locks *locks, struct bytes data)
         return true;
     bool is_valid = wire_get_u8(&in) == VERSION;
     locks->floor = wire_get_u64(&in);
-    locks->ticket_count = wire_get_u64(&in);
+    locks->last_record_number = wire_get_u64(&in);
     while (is_valid && !in.failed && wire_left(&in) > 0)
         is_valid = locks->record_count < TXN_RECORDS_MAX && load_record(locks, &in);
     return is_valid && !in.failed;

@@ -2,8 +2,9 @@
 #include "replica/locks/protocol.h"
 
 #include "base/assert.h"
+#include "skein/error.h"
 
-/* A LOCK with a once, without the elements of its lists. */
+/* The size of the largest request, a LOCK in a session, when its lists are empty. */
 #define REQUEST_FIXED_BYTES_MAX (1 + TXN_ID_BYTES + 2 + 13 + 4 * 4 + 24)
 
 static void
@@ -35,8 +36,8 @@ struct bytes
 txn_request_encode(const struct txn_request *request)
 {
     size_t bytes_max = REQUEST_FIXED_BYTES_MAX + request->forgotten.count + request->locks.count +
-                       request->queries.count + request->commands.count + request->members.count +
-                       request->once.reply.count;
+                       request->queries.count + request->commands.count +
+                       request->participants.count + request->once.reply.count;
     struct bytes_buf *buf = bytes_new(bytes_max);
     struct wire_writer out = {buf->data, .capacity = bytes_max}; /* it never grows */
     skein_assert(request->forgotten.count / TXN_ID_BYTES <= UINT16_MAX);
@@ -52,13 +53,13 @@ txn_request_encode(const struct txn_request *request)
         put_view(&out, request->locks);
         put_view(&out, request->queries);
         put_view(&out, request->commands);
-        put_view(&out, request->members);
+        put_view(&out, request->participants);
         if (request->flags & TXN_ONCE)
             txn_put_once(&out, &request->once);
     } else if (request->op == TXN_COMMIT) {
         wire_put_u8(&out, request->flags);
-        wire_put_u64(&out, request->ticket);
-        put_view(&out, request->members);
+        wire_put_u64(&out, request->record_number);
+        put_view(&out, request->participants);
     }
     skein_assert(out.data == buf->data);
     return bytes_of(buf, out.count);
@@ -93,26 +94,67 @@ txn_request_decode(struct bytes data, struct txn_request *out_request)
         request->locks = txn_get_list(&in);
         request->queries = txn_get_list(&in);
         request->commands = txn_get_list(&in);
-        request->members = txn_get_list(&in);
+        request->participants = txn_get_list(&in);
         if (request->flags & TXN_ONCE)
             request->once = txn_get_once(&in);
     } else if (op == TXN_COMMIT) {
         request->flags = wire_get_u8(&in);
-        request->ticket = wire_get_u64(&in);
-        request->members = txn_get_list(&in);
+        request->record_number = wire_get_u64(&in);
+        request->participants = txn_get_list(&in);
     }
     if (!wire_done(&in) || op > TXN_FREEZE || request->id.random == 0 ||
-        !txn_locks_are_sorted(request->locks) || request->members.count % TXN_MEMBER_BYTES)
+        !txn_locks_are_sorted(request->locks) ||
+        request->participants.count % TXN_PARTICIPANT_BYTES)
         return false;
     request->op = op;
     return true;
+}
+
+static uint64_t
+field_of(const struct txn_reply *reply)
+{
+    switch (reply->verdict) {
+    case TXN_HELD:
+        return reply->record_number;
+    case TXN_COMMITTED:
+        return reply->has_replies;
+    case TXN_ABSENT:
+        return reply->floor;
+    case TXN_NO_SESSION:
+        return (uint64_t)-reply->session_error;
+    default:
+        return 0;
+    }
+}
+
+static void
+set_field(struct txn_reply *reply, uint64_t field)
+{
+    switch (reply->verdict) {
+    case TXN_HELD:
+        reply->record_number = field;
+        break;
+    case TXN_COMMITTED:
+        reply->has_replies = field != 0;
+        break;
+    case TXN_ABSENT:
+        reply->floor = field;
+        break;
+    case TXN_NO_SESSION:
+        reply->session_error = -SKEIN_ESESSION;
+        if (field == SKEIN_EREPEATED || field == SKEIN_EINVALID)
+            reply->session_error = -(int)field;
+        break;
+    default:
+        break;
+    }
 }
 
 void
 txn_reply_encode(struct wire_writer *out, const struct txn_reply *reply)
 {
     wire_put_u8(out, (uint8_t)reply->verdict);
-    wire_put_u64(out, reply->number);
+    wire_put_u64(out, field_of(reply));
     put_view(out, reply->list);
 }
 
@@ -121,8 +163,8 @@ txn_reply_decode(struct bytes data, struct txn_reply *out_reply)
 {
     struct wire_reader in = wire_reader_of(data.data, data.count);
     uint8_t verdict = wire_get_u8(&in);
-    out_reply->verdict = verdict <= TXN_NO_SESSION ? verdict : TXN_ABSENT;
-    out_reply->number = wire_get_u64(&in);
+    *out_reply = (struct txn_reply){verdict <= TXN_NO_SESSION ? verdict : TXN_ABSENT};
+    set_field(out_reply, wire_get_u64(&in));
     out_reply->list = txn_get_list(&in);
     return wire_done(&in) && verdict <= TXN_NO_SESSION;
 }

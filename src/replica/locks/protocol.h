@@ -10,22 +10,22 @@
  * (docs/design/0049-transactions.md). A request is a write in TXN_SESSION with the sequence
  * SESSIONS_OPEN, so it passes in any generation, and is repeated after a change of leader.
  *
- *   request   u8 op | id | u16 count x id of a commit to forget | what the op adds
- *   LOCK      u32 generation | u32 step | u8 flags | u32 patience ms | list of locks | list of
- *             queries | list of commands | list of members | with TXN_ONCE: once
- *   COMMIT    u8 flags | u64 ticket | list of members
- *   reply     u8 verdict | u64 number | list
+ *   request      u8 op | id | u16 count x id of a commit to forget | what the op adds
+ *   LOCK         u32 generation | u32 step | u8 flags | u32 patience ms | list of locks | list of
+ *                queries | list of commands | list of participants | with TXN_ONCE: once
+ *   COMMIT       u8 flags | u64 record number | list of participants
+ *   reply        u8 verdict | u64 the verdict's field in struct txn_reply | list
  *
- *   id        u64 timestamp | u64 random, which is not 0
- *   list      u32 bytes | its elements; a query, a command or a reply is a list of bytes
- *   lock      u64 hash | u8 exclusive, in ascending order of the hash
- *   member    u32 partition | u64 ticket, which is 0 in a LOCK
- *   once      u64 session | u64 sequence | u32 checksum of the command | its reply
+ *   id           u64 timestamp | u64 random, which is not 0
+ *   list         u32 bytes | its elements; a query, a command or a reply is a list of bytes
+ *   lock         u64 hash | u8 exclusive, in ascending order of the hash
+ *   participant  u32 partition | u64 record number, which is 0 in a LOCK
+ *   once         u64 session | u64 sequence | u32 checksum of the command | its reply
  */
 
 #define TXN_SESSION UINT64_MAX
 #define TXN_LOCK_BYTES 9u
-#define TXN_MEMBER_BYTES 12u
+#define TXN_PARTICIPANT_BYTES 12u
 #define TXN_ID_BYTES 16u
 /* The hash that stands for the whole partition. */
 #define TXN_ALL UINT64_C(0)
@@ -44,16 +44,27 @@ enum {
 };
 
 enum txn_verdict {
-    TXN_HELD,       /* the locks were held until now; the ticket, and the replies to the queries */
-    TXN_FROZEN,     /* the members, if the final LOCK was granted */
-    TXN_COMMITTED,  /* to COMMIT the replies, with number 1 if they are kept; else the members */
-    TXN_ABSENT,     /* there is no record; the floor */
+    TXN_HELD,       /* a LOCK is granted, or an ABORT has found the locks still held */
+    TXN_FROZEN,     /* recovery has taken the record over, and has not decided yet */
+    TXN_COMMITTED,  /* the commands are applied */
+    TXN_ABSENT,     /* there is no record that this request may use */
     TXN_CONFLICT,   /* another transaction has one of the locks */
     TXN_MOVED,      /* the partition has another generation */
-    TXN_REPEATED,   /* the session has the reply already */
-    TXN_NO_SESSION, /* the number is the code with which the session refuses the write */
+    TXN_REPEATED,   /* the session has applied this write before */
+    TXN_NO_SESSION, /* the session refuses the write */
 };
 
+struct txn_lock {
+    uint64_t hash;
+    bool is_exclusive;
+};
+
+struct txn_participant {
+    uint32_t partition;
+    uint64_t record_number;
+};
+
+/* The session entry that the commit records, so that a retried write is applied only once. */
 struct txn_once {
     uint64_t session, sequence;
     uint32_t checksum;
@@ -65,16 +76,23 @@ struct txn_request {
     enum txn_op op;
     struct txn_id id;
     uint8_t flags;
-    uint32_t generation, step, patience_ms;
-    uint64_t ticket;
-    struct bytes forgotten, locks, queries, commands, members;
+    uint32_t generation;
+    uint32_t step;        /* counts the LOCKs of this attempt at this participant, from 1 */
+    uint32_t patience_ms; /* recovery begins if the coordinator is silent for this long */
+    uint64_t record_number;
+    struct bytes forgotten, locks, queries, commands, participants;
     struct txn_once once;
 };
 
 struct txn_reply {
     enum txn_verdict verdict;
-    uint64_t number;
+    /* A LOCK gets the replies to its queries, or with TXN_REPEATED the session's reply. A COMMIT
+     * gets the replies to the commands, and a FREEZE gets the participants. */
     struct bytes list;
+    uint64_t record_number; /* with TXN_HELD */
+    uint64_t floor;         /* with TXN_ABSENT: a new transaction needs a later timestamp */
+    int session_error;      /* with TXN_NO_SESSION: a negative code */
+    bool has_replies;       /* with TXN_COMMITTED: false if they were lost with a leader */
 };
 
 /* **Ownership**: bytes_unref. */
@@ -136,6 +154,27 @@ txn_get_id(struct wire_reader *in)
     struct txn_id id = {.timestamp = wire_get_u64(in)};
     id.random = wire_get_u64(in);
     return id;
+}
+
+/* txn_lock_at - the lock that begins at byte @offset of a list of locks. */
+static inline struct txn_lock
+txn_lock_at(struct bytes locks, size_t offset)
+{
+    return (struct txn_lock){wire_load(locks.data + offset, 8), locks.data[offset + 8] != 0};
+}
+
+static inline void
+txn_put_lock(struct wire_writer *out, struct txn_lock lock)
+{
+    wire_put_u64(out, lock.hash);
+    wire_put_u8(out, lock.is_exclusive);
+}
+
+static inline struct txn_participant
+txn_participant_at(struct bytes participants, size_t index)
+{
+    const uint8_t *at = participants.data + index * TXN_PARTICIPANT_BYTES;
+    return (struct txn_participant){(uint32_t)wire_load(at, 4), wire_load(at + 4, 8)};
 }
 
 static inline struct bytes

@@ -386,7 +386,7 @@ largest_state(void **state)
     assert_int_equal(s->stats.reply_bytes, SESSIONS_REPLY_BYTES_ALL_MAX);
     uint32_t plain_sum = sessions_checksum(s);
     struct txn_record *record =
-        txn_record_add(&s->locks, (struct txn_id){1, 1}, ++s->locks.ticket_count);
+        txn_record_add(&s->locks, (struct txn_id){1, 1}, ++s->locks.last_record_number);
     txn_record_store(&s->locks, record, bytes_borrow(commands, sizeof commands));
     uint32_t sum = sessions_checksum(s);
     assert_int_equal(sessions_save(s, &byte_ops, &machine, &buffer.sink), 0);

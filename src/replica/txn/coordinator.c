@@ -1,26 +1,40 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The coordinator of two-phase locking and two-phase commit. Each attempt has a new id:
+ *
+ *   READING -> LOCKING -> PREPARED -> COMMITTING -> SUCCEEDED
+ *
+ * 1. COMMIT is sent only after every participant has granted its final LOCK.
+ * 2. The first participant that commits decides the transaction. After sending COMMIT, the
+ *    coordinator therefore aborts only if every participant has refused it.
+ * 3. A participant may forget a commit only after all participants have confirmed it.
+ * 4. Only an attempt's first round of locks waits, and it goes in the order of the partitions'
+ *    ids. There is thus no deadlock.
+ *
+ * The coordinator stores nothing. A crash while READING leaves nothing behind. A later crash leaves
+ * records, which control/txn_recovery.c commits if a COMMIT has arrived anywhere, and else aborts.
+ */
 #include "replica/txn/coordinator.h"
 
-#include <stdlib.h>
-#include <string.h>
-
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "replica/session/sessions.h"
 #include "replica/locks/locks.h"
+#include "replica/txn/parts.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
 #define MS_NS UINT64_C(1000000)
 /* How long a round may take while locks are held. Participants wait twice as long. */
 #define ROUND_MS 750u
-#define BYTES_PER_MS 4096u /* that a round may take longer for its commands */
+#define BYTES_PER_MS 4096u /* a round gets 1 ms more for so many bytes of commands */
 #define DOUBLINGS_MAX 6u
 #define WHOLE_AFTER_CONFLICTS 6u
 #define STACK_CALL_COUNT 4u
 #define MANY_ROUNDS 32u
 #define HOT_NS (100 * MS_NS)
 #define PAUSE_NS (5 * MS_NS)
-/* Recovery forgets those beyond. */
+/* Limits the commits that wait to be forgotten at one partition. Recovery drops any others. */
 #define FINISHED_BYTES_MAX (4096u * TXN_ID_BYTES)
 
 struct txn_finished {
@@ -48,114 +62,6 @@ finished_of(struct txn_coordinator *coordinator, uint32_t partition)
              sizeof(struct txn_finished));
     coordinator->finished[coordinator->finished_count] = (struct txn_finished){partition};
     return &coordinator->finished[coordinator->finished_count++].ids;
-}
-
-/* ---- parts ---- */
-
-#define for_each_part(part, txn)                      \
-    for (struct txn_part **at_ = (txn)->parts, *part; \
-         (txn)->part_count > 0 && at_ < (txn)->parts + (txn)->part_count && (part = *at_); at_++)
-
-struct txn_part *
-txn_part(struct txn *txn, uint32_t partition, uint32_t generation)
-{
-    size_t at = 0;
-    for (size_t end = txn->part_count; at < end;) {
-        size_t middle = (at + end) / 2;
-        if (txn->parts[middle]->partition < partition)
-            at = middle + 1;
-        else
-            end = middle;
-    }
-    if (at == txn->part_count || txn->parts[at]->partition != partition) {
-        mem_grow(&txn->parts, &txn->part_capacity, txn->part_count, sizeof(struct txn_part *));
-        memmove(txn->parts + at + 1, txn->parts + at,
-                (txn->part_count++ - at) * sizeof(struct txn_part *));
-        txn->parts[at] = mem_zalloc(sizeof(struct txn_part));
-        txn->parts[at]->partition = partition;
-    }
-    txn->parts[at]->generation = generation;
-    return txn->parts[at];
-}
-
-void
-txn_want(struct txn_part *part, uint64_t hash, bool is_exclusive)
-{
-    mem_grow(&part->locks, &part->lock_capacity, part->lock_count, sizeof(*part->locks));
-    part->locks[part->lock_count++] = (struct txn_lock){hash, is_exclusive};
-}
-
-void
-txn_ask(struct txn_part *part, struct bytes query)
-{
-    txn_put_list(&part->queries, query.data, query.count);
-}
-
-void
-txn_write(struct txn_part *part, struct bytes command)
-{
-    txn_put_list(&part->commands, command.data, command.count);
-}
-
-void
-txn_once(struct txn_part *part, const struct txn_once *once)
-{
-    part->once = *once;
-    txn_want(part, txn_once_hash(once->session, once->sequence), true);
-}
-
-struct bytes
-txn_take_reply(struct txn_part *part)
-{
-    struct bytes reply = part->reply.list;
-    part->reply.list = (struct bytes){0};
-    return reply.count ? reply : txn_get_list(&part->replies);
-}
-
-static int
-compare_locks(const void *a, const void *b)
-{
-    uint64_t first = ((const struct txn_lock *)a)->hash,
-             second = ((const struct txn_lock *)b)->hash;
-    return (first > second) - (first < second);
-}
-
-/* Sorts the locks that are not yet held, and joins those of one key. */
-static void
-sort_wanted(struct txn_part *part)
-{
-    size_t count = part->held_count;
-    if (part->lock_count == count)
-        return;
-    qsort(part->locks + count, part->lock_count - count, sizeof(*part->locks), compare_locks);
-    for (size_t i = count; i < part->lock_count; i++) {
-        if (count > part->held_count && part->locks[count - 1].hash == part->locks[i].hash)
-            part->locks[count - 1].is_exclusive |= part->locks[i].is_exclusive;
-        else
-            part->locks[count++] = part->locks[i];
-    }
-    part->lock_count = count;
-}
-
-static bool
-wants_exclusive(const struct txn_part *part)
-{
-    for (size_t i = part->held_count; i < part->lock_count; i++)
-        if (part->locks[i].is_exclusive)
-            return true;
-    return part->holds_exclusive;
-}
-
-static void
-free_parts(struct txn *txn)
-{
-    for_each_part (part, txn) {
-        mem_free(part->locks);
-        mem_free(part);
-    }
-    mem_free(txn->parts);
-    txn->parts = NULL;
-    txn->part_count = txn->part_capacity = 0;
 }
 
 /* ---- rounds ---- */
@@ -196,22 +102,23 @@ call_of(struct txn *txn, const struct round *round, struct txn_part *part)
     struct wire_writer locks = {0}, *finished = finished_of(txn->coordinator, part->partition);
     struct txn_request request = round->request;
     request.id = txn->id;
-    request.ticket = part->ticket;
+    request.record_number = part->record_number;
     request.forgotten = txn_view(finished);
     if (request.op == TXN_LOCK) {
-        sort_wanted(part);
+        txn_sort_wanted(part);
         txn_reserve(&locks, (part->lock_count - part->held_count) * TXN_LOCK_BYTES);
-        for (size_t i = part->held_count; i < part->lock_count; i++) {
-            wire_put_u64(&locks, part->locks[i].hash);
-            wire_put_u8(&locks, part->locks[i].is_exclusive);
-        }
+        for (size_t i = part->held_count; i < part->lock_count; i++)
+            txn_put_lock(&locks, part->locks[i]);
         request.generation = part->generation;
         request.step = ++part->step;
         request.patience_ms = 2 * round_ms(txn);
         request.locks = txn_view(&locks);
         request.queries = txn_view(&part->queries);
-        request.commands = request.members.count ? txn_view(&part->commands) : (struct bytes){0};
-        request.flags |= request.members.count && part->once.session ? TXN_ONCE : 0;
+        if (request.participants.count > 0) { /* the final LOCK */
+            request.commands = txn_view(&part->commands);
+            if (part->once.session)
+                request.flags |= TXN_ONCE;
+        }
         request.once = part->once;
     }
     struct replica_call call = {.kind = REPLICA_WRITE,
@@ -240,7 +147,7 @@ take_answer(const struct round *round, struct txn_part *part, const struct repli
     }
 }
 
-/* Calls those of @count parts from @first on that are chosen. */
+/* Runs one round: calls the chosen parts among the @count from index @first, in parallel. */
 static void
 call_chosen(struct txn *txn, const struct round *round, size_t first, size_t count,
             uint64_t deadline_ns)
@@ -274,7 +181,7 @@ txn_part_is_older(const struct txn_part *part)
     return part->status == -SKEIN_EINVALID;
 }
 
-/* What the body is told of a call that has failed before the commit. */
+/* Translates a failed read or LOCK into the code that the body returns. */
 static int
 judge_failure(struct txn *txn, struct txn_part *part)
 {
@@ -282,14 +189,17 @@ judge_failure(struct txn *txn, struct txn_part *part)
         return -SKEIN_EFORMAT;
     if (part->status != -SKEIN_ENOLEADER && part->status != -SKEIN_EUNKNOWN)
         return part->status;
-    /* After many rounds, the last is cut off by the deadline although its partition would answer.
+    /* The attempt has used its time up in many rounds, so this partition is not to blame.
      */
     if (txn->round_count > MANY_ROUNDS && txn->round_begun_ns + ROUND_MS * MS_NS > txn->deadline_ns)
         return -SKEIN_ETIMEDOUT;
+    sometimes("txn.participant_silent");
     part->is_silent = true;
     return -SKEIN_EAGAIN;
 }
 
+/* Remembers a conflict briefly, so that similar transactions wait at once instead of failing first.
+ * The lowest hash stands for all locks of the part. */
 static void
 note_hot(struct txn *txn, const struct txn_part *part)
 {
@@ -303,7 +213,7 @@ is_hot(const struct txn *txn)
 {
     uint64_t now_ns = skein_now_ns();
     for_each_part (part, txn) {
-        sort_wanted(part);
+        txn_sort_wanted(part);
         if (part->lock_count > 0 &&
             txn->coordinator->hot_until_ns[part->locks[0].hash % TXN_HOT_COUNT] > now_ns)
             return true;
@@ -314,16 +224,16 @@ is_hot(const struct txn *txn)
 static int
 judge_lock(struct txn *txn, struct txn_part *part)
 {
-    uint64_t number = part->reply.number;
+    /* A LOCK without an answer may have been granted. */
     part->may_hold |= part->status == -SKEIN_EUNKNOWN || part->status == -SKEIN_ECANCELED;
     if (part->status < 0)
         return judge_failure(txn, part);
     switch (part->reply.verdict) {
     case TXN_HELD:
-        part->holds_exclusive = wants_exclusive(part);
+        part->holds_exclusive = txn_wants_exclusive(part);
         part->held_count = part->lock_count;
         part->may_hold = part->has_replies = true;
-        part->ticket = number;
+        part->record_number = part->reply.record_number;
         return 0;
     case TXN_MOVED:
         return -SKEIN_EMOVED;
@@ -331,53 +241,90 @@ judge_lock(struct txn *txn, struct txn_part *part)
         txn->repeated = bytes_copy(part->replies.at, wire_left(&part->replies));
         return -SKEIN_EEXIST;
     case TXN_NO_SESSION:
-        return number == SKEIN_EREPEATED || number == SKEIN_EINVALID ? -(int)number
-                                                                     : -SKEIN_ESESSION;
+        return part->reply.session_error;
     case TXN_CONFLICT:
         txn->has_met_lock = true;
         note_hot(txn, part);
         return -SKEIN_EAGAIN;
     default: /* recovery has ended this transaction, or raised the floor for another */
-        if (number > txn->coordinator->timestamp)
-            txn->coordinator->timestamp = number;
+        if (part->reply.floor > txn->coordinator->timestamp)
+            txn->coordinator->timestamp = part->reply.floor;
         txn->timeout_count += part->step > 1;
         return -SKEIN_EAGAIN;
     }
 }
 
-/* An error outranks a newer map, and that another attempt. */
+/* What the result of a call asks for, from the mildest to the gravest. */
+enum remedy { REMEDY_NONE, REMEDY_RETRY, REMEDY_NEW_MAP, REMEDY_GIVE_UP };
+
+static enum remedy
+remedy_of(int rc)
+{
+    switch (rc) {
+    case 0:
+        return REMEDY_NONE;
+    case -SKEIN_EAGAIN:
+        return REMEDY_RETRY;
+    case -SKEIN_EMOVED:
+        return REMEDY_NEW_MAP;
+    default:
+        return REMEDY_GIVE_UP;
+    }
+}
+
 static int
 worse(int a, int b)
 {
-    return a == 0 || (b != 0 && (a == -SKEIN_EAGAIN || (a == -SKEIN_EMOVED && b != -SKEIN_EAGAIN)))
-               ? b
-               : a;
+    return remedy_of(b) > remedy_of(a) ? b : a;
 }
 
-/* Only a transaction that holds nothing may begin to wait, and it does so in the order of the ids.
- * That rules out deadlocks. */
+/* Asks all chosen parts at once. A lock that is taken fails the attempt. */
 static int
-lock_chosen(struct txn *txn, struct bytes members)
+lock_in_parallel(struct txn *txn, struct bytes participants)
 {
-    struct round round = {{TXN_LOCK, .members = members}};
-    bool waits = !txn->has_locked && (txn->locks_first || is_hot(txn));
-    uint64_t deadline_ns = waits ? txn->deadline_ns : round_deadline_ns(txn);
+    const struct round round = {{TXN_LOCK, .participants = participants}};
     int rc = 0;
-    round.request.flags = waits ? TXN_WAIT : 0;
-    txn->has_met_lock |= waits && !txn->locks_first;
-    if (!waits)
-        call_chosen(txn, &round, 0, txn->part_count, deadline_ns);
-    for (size_t i = 0; i < txn->part_count && !(waits && rc < 0); i++) {
-        if (!txn->parts[i]->is_chosen)
+    call_chosen(txn, &round, 0, txn->part_count, round_deadline_ns(txn));
+    for_each_part (part, txn) {
+        if (!part->is_chosen)
             continue;
-        if (waits)
-            call_chosen(txn, &round, i, 1, deadline_ns);
-        rc = worse(rc, judge_lock(txn, txn->parts[i]));
-        if (waits && !txn->has_locked)
-            deadline_ns = round_deadline_ns(txn);
-        txn->has_locked = true;
+        txn->phase = TXN_PHASE_LOCKING;
+        rc = worse(rc, judge_lock(txn, part));
     }
     return rc;
+}
+
+/* Waits at each chosen part in turn (invariant 4). The first wait blocks nobody and may last until
+ * the deadline. The others hold locks, and so share the time of one round. */
+static int
+lock_in_order(struct txn *txn, struct bytes participants)
+{
+    const struct round round = {{TXN_LOCK, .flags = TXN_WAIT, .participants = participants}};
+    uint64_t deadline_ns = txn->deadline_ns;
+    int rc = 0;
+    skein_assert(txn->phase == TXN_PHASE_READING);
+    for (size_t i = 0; i < txn->part_count && rc == 0; i++) {
+        if (!txn->parts[i]->is_chosen)
+            continue;
+        buggify_pause("txn.between_locks");
+        call_chosen(txn, &round, i, 1, deadline_ns);
+        rc = judge_lock(txn, txn->parts[i]);
+        if (txn->phase == TXN_PHASE_READING)
+            deadline_ns = round_deadline_ns(txn);
+        txn->phase = TXN_PHASE_LOCKING;
+    }
+    return rc;
+}
+
+/* @participants is empty except in the final LOCK. */
+static int
+lock_chosen(struct txn *txn, struct bytes participants)
+{
+    skein_assert(txn->phase <= TXN_PHASE_LOCKING);
+    if (txn->phase == TXN_PHASE_LOCKING || (!txn->locks_first && !is_hot(txn)))
+        return lock_in_parallel(txn, participants);
+    txn->has_met_lock |= !txn->locks_first;
+    return lock_in_order(txn, participants);
 }
 
 int
@@ -388,15 +335,16 @@ txn_lock(struct txn *txn)
     return lock_chosen(txn, (struct bytes){0});
 }
 
-/* Locks the parts that need it. Those with an exclusive lock also get their answers, because a
- * plain read would wait for it. A plain read may take long without holding the replica up. */
+/* Takes the wanted locks before a read. Under an exclusive lock the queries go with the LOCK,
+ * because a plain read would wait for that very lock. The other queries are kept for a plain read,
+ * which can run long without blocking the replica. */
 static int
 lock_for_reads(struct txn *txn)
 {
     struct wire_writer *deferred = mem_zalloc((txn->part_count + 1) * sizeof(*deferred));
     for (size_t i = 0; i < txn->part_count; i++) {
         struct txn_part *part = txn->parts[i];
-        if (!wants_exclusive(part)) {
+        if (!txn_wants_exclusive(part)) {
             deferred[i] = part->queries;
             part->queries = (struct wire_writer){0};
         }
@@ -440,13 +388,14 @@ txn_allow(struct txn *txn, uint64_t took_ns)
         txn->patience_ms = (uint32_t)patience_ms;
 }
 
+/* Chooses every part for the next round, and appends the list of participants to @out. */
 static void
-put_members(const struct txn *txn, bool with_tickets, struct wire_writer *out)
+choose_all(const struct txn *txn, bool with_record_numbers, struct wire_writer *out)
 {
-    txn_reserve(out, txn->part_count * TXN_MEMBER_BYTES);
+    txn_reserve(out, txn->part_count * TXN_PARTICIPANT_BYTES);
     for_each_part (part, txn) {
         wire_put_u32(out, part->partition);
-        wire_put_u64(out, with_tickets ? part->ticket : 0);
+        wire_put_u64(out, with_record_numbers ? part->record_number : 0);
         part->is_chosen = true;
     }
 }
@@ -454,13 +403,15 @@ put_members(const struct txn *txn, bool with_tickets, struct wire_writer *out)
 int
 txn_prepare(struct txn *txn)
 {
-    struct wire_writer members = {0};
+    struct wire_writer participants = {0};
     txn->command_bytes = 0;
     for_each_part (part, txn)
         txn->command_bytes += part->commands.count;
-    put_members(txn, false, &members);
-    int rc = lock_chosen(txn, txn_view(&members));
-    wire_writer_deinit(&members);
+    choose_all(txn, false, &participants);
+    int rc = lock_chosen(txn, txn_view(&participants));
+    if (rc == 0)
+        txn->phase = TXN_PHASE_PREPARED;
+    wire_writer_deinit(&participants);
     return rc;
 }
 
@@ -487,12 +438,18 @@ abort_all(struct txn *txn)
 int
 txn_release(struct txn *txn)
 {
-    txn->is_decided = abort_all(txn);
-    txn->timeout_count += !txn->is_decided;
-    return txn->is_decided ? 0 : -SKEIN_EAGAIN;
+    skein_assert(txn->phase <= TXN_PHASE_PREPARED);
+    if (!abort_all(txn)) {
+        sometimes("txn.reader_lost_locks");
+        txn->timeout_count++;
+        return -SKEIN_EAGAIN;
+    }
+    txn->phase = TXN_PHASE_SUCCEEDED;
+    return 0;
 }
 
-/* One round of COMMIT. Returns whether another is worth while. */
+/* Runs one round of COMMIT, and returns whether a part needs another. Once any participant has
+ * committed, a frozen one is forced to follow, as recovery would force it. */
 static bool
 commit_chosen(struct txn *txn, struct round *round, uint64_t deadline_ns)
 {
@@ -502,49 +459,60 @@ commit_chosen(struct txn *txn, struct round *round, uint64_t deadline_ns)
         if (!part->is_chosen)
             continue;
         part->is_committed = part->status == 0 && part->reply.verdict == TXN_COMMITTED;
-        part->has_replies = part->is_committed && part->reply.number;
-        txn->is_decided |= part->is_committed;
+        part->has_replies = part->is_committed && part->reply.has_replies;
+        if (part->is_committed)
+            txn->phase = TXN_PHASE_SUCCEEDED;
     }
     for_each_part (part, txn) {
         bool is_frozen = part->status == 0 && part->reply.verdict == TXN_FROZEN;
         part->is_chosen = part->status == -SKEIN_EBUSY || part->status == -SKEIN_EMOVED ||
-                          (is_frozen && txn->is_decided);
+                          (is_frozen && txn->phase == TXN_PHASE_SUCCEEDED);
+        sometimes_if(is_frozen && part->is_chosen, "txn.coordinator_forces_commit");
         again |= part->is_chosen;
     }
-    round->request.flags = txn->is_decided ? TXN_FORCED : 0;
+    round->request.flags = txn->phase == TXN_PHASE_SUCCEEDED ? TXN_FORCED : 0;
     return again;
 }
 
 int
 txn_commit(struct txn *txn)
 {
-    struct wire_writer members = {0};
+    skein_assert(txn->phase == TXN_PHASE_PREPARED); /* invariant 1 */
+    buggify_pause("txn.before_commit");
+    txn->phase = TXN_PHASE_COMMITTING;
+    struct wire_writer participants = {0};
     uint64_t deadline_ns =
         skein_deadline_in((ROUND_MS + txn->command_bytes / BYTES_PER_MS) * MS_NS);
     bool are_frozen = true, are_committed = true;
     deadline_ns = deadline_ns > txn->deadline_ns ? deadline_ns : txn->deadline_ns;
-    put_members(txn, true, &members);
-    struct round round = {{TXN_COMMIT, .members = txn_view(&members)}};
+    choose_all(txn, true, &participants);
+    struct round round = {{TXN_COMMIT, .participants = txn_view(&participants)}};
     skein_shield(true);
     while (commit_chosen(txn, &round, deadline_ns) && skein_now_ns() < deadline_ns)
         (void)skein_sleep(skein_deadline_in(PAUSE_NS));
     skein_shield(false);
-    wire_writer_deinit(&members);
+    wire_writer_deinit(&participants);
     for_each_part (part, txn) {
         are_frozen &= part->status == 0 && part->reply.verdict == TXN_FROZEN;
         are_committed &= part->is_committed;
     }
-    if (are_frozen) {
+    if (are_frozen) { /* nobody can commit any more (invariant 2) */
+        sometimes("txn.commit_refused_by_all");
         txn->timeout_count++;
         return -SKEIN_EAGAIN;
     }
     for_each_part (part, txn) {
         struct wire_writer *finished = finished_of(txn->coordinator, part->partition);
         part->may_hold = false; /* it may have been committed, so only recovery may abort it */
-        if (are_committed && finished->count < FINISHED_BYTES_MAX)
+        if (are_committed && finished->count < FINISHED_BYTES_MAX) /* invariant 3 */
             txn_put_id(finished, txn->id);
     }
-    return txn->is_decided ? 0 : -SKEIN_EUNKNOWN;
+    if (txn->phase != TXN_PHASE_SUCCEEDED) {
+        sometimes("txn.outcome_unknown");
+        return -SKEIN_EUNKNOWN;
+    }
+    sometimes_if(!are_committed, "txn.commit_left_to_recovery");
+    return 0;
 }
 
 /* ---- attempts ---- */
@@ -553,7 +521,7 @@ static void
 draw_id(struct txn *txn)
 {
     struct txn_coordinator *coordinator = txn->coordinator;
-    /* Wall time only makes it unlikely that another coordinator's id has raised a floor above. */
+    /* Wall time keeps the timestamp above most floors. A wrong clock only costs an attempt. */
     uint64_t wall_us = skein_wall_ns() / 1000;
     if (!coordinator->is_seeded)
         prng_init(&coordinator->prng, skein_random());
@@ -565,7 +533,7 @@ draw_id(struct txn *txn)
         txn->id.random = prng_next(&coordinator->prng);
 }
 
-/* Keeps only the locks that it wanted. */
+/* Aborts what the attempt still holds. The next attempt inherits the list of wanted locks. */
 static void
 end_attempt(struct txn *txn)
 {
@@ -583,10 +551,9 @@ end_attempt(struct txn *txn)
     }
     bytes_unref(&txn->repeated);
     txn->round_count = 0;
-    txn->has_locked = false;
 }
 
-/* Waits for silent partitions while it holds no lock, so that it holds nobody up. */
+/* Waits until the silent partitions answer an empty request. No lock is held meanwhile. */
 static int
 await_silent(struct txn *txn)
 {
@@ -612,15 +579,16 @@ static int
 prepare_retry(struct txn *txn, int why)
 {
     if (why == -SKEIN_EMOVED) {
-        free_parts(txn);
+        txn_free_parts(txn);
         return txn->coordinator->await_map(txn->coordinator, txn->deadline_ns);
     }
     txn->coordinator->stats.conflicts++;
     txn->locks_first = true;
-    /* A transaction may touch other keys each time. */
+    /* A transaction that touches other keys in each attempt might never get them all. */
     if (++txn->conflict_count >= WHOLE_AFTER_CONFLICTS) {
+        sometimes("txn.locks_whole_partitions");
         for_each_part (part, txn) {
-            bool is_exclusive = wants_exclusive(part);
+            bool is_exclusive = txn_wants_exclusive(part);
             part->lock_count = 0;
             txn_want(part, TXN_ALL, is_exclusive);
         }
@@ -635,16 +603,21 @@ txn_run(struct txn *txn, int (*body)(struct txn *txn, void *arg), void *arg)
     int rc;
     stats->started++;
     for (;;) {
+        txn->phase = TXN_PHASE_READING;
         draw_id(txn);
         rc = body(txn, arg);
         end_attempt(txn);
-        if (txn->is_decided || (rc != -SKEIN_EAGAIN && rc != -SKEIN_EMOVED) ||
-            (rc = prepare_retry(txn, rc)) < 0)
+        if (txn->phase == TXN_PHASE_SUCCEEDED || (rc != -SKEIN_EAGAIN && rc != -SKEIN_EMOVED))
+            break;
+        if ((rc = prepare_retry(txn, rc)) < 0)
             break;
     }
-    free_parts(txn);
-    stats->committed += txn->is_decided;
-    stats->unknown += !txn->is_decided && rc == -SKEIN_EUNKNOWN;
-    stats->aborted += !txn->is_decided && rc != -SKEIN_EUNKNOWN;
+    txn_free_parts(txn);
+    if (txn->phase == TXN_PHASE_SUCCEEDED)
+        stats->committed++;
+    else if (rc == -SKEIN_EUNKNOWN)
+        stats->unknown++;
+    else
+        stats->aborted++;
     return rc;
 }

@@ -55,14 +55,19 @@ struct txn_coordinator {
 
 void txn_coordinator_deinit(struct txn_coordinator *coordinator);
 
-struct txn_lock {
-    uint64_t hash;
-    bool is_exclusive;
+/* The states of an attempt (coordinator.c). */
+enum txn_phase {
+    TXN_PHASE_READING,    /* no lock has been asked for */
+    TXN_PHASE_LOCKING,    /* participants may hold locks */
+    TXN_PHASE_PREPARED,   /* all have granted their final LOCK */
+    TXN_PHASE_COMMITTING, /* COMMIT is sent, and the outcome is not known */
+    TXN_PHASE_SUCCEEDED   /* a participant has committed, or txn_release has succeeded */
 };
 
+/* The coordinator's view of one participant. */
 struct txn_part {
     uint32_t partition, generation;
-    /* Those of the last round. After txn_commit they may be lost with a leader. */
+    /* The last round's replies can be taken. Those of txn_commit may be lost with a leader. */
     bool has_replies;
 
     /* The rest is private. */
@@ -70,10 +75,13 @@ struct txn_part {
     size_t lock_count, lock_capacity, held_count;
     struct wire_writer queries, commands;
     struct txn_once once;
-    uint64_t ticket;
+    uint64_t record_number;
     uint32_t step;
-    bool may_hold, holds_exclusive, is_chosen, is_silent, is_committed;
-    struct bytes answer;
+    bool may_hold;  /* it may have a record, so an abort must go there */
+    bool is_chosen; /* the next round calls it */
+    bool is_silent; /* it did not answer, so the next attempt first waits for it */
+    bool holds_exclusive, is_committed;
+    struct bytes answer; /* of the last round; the next two fields point into it */
     struct txn_reply reply;
     struct wire_reader replies;
     int status;
@@ -96,9 +104,11 @@ struct txn {
     /* The rest is private. */
     size_t part_capacity;
     struct txn_id id;
-    uint32_t timeout_count, round_count;
+    enum txn_phase phase;
+    uint32_t timeout_count; /* each doubles the time that a round may take */
+    uint32_t round_count;   /* of this attempt */
     uint64_t round_begun_ns, command_bytes;
-    bool has_locked, has_met_lock, is_decided;
+    bool has_met_lock;
 };
 
 /*

@@ -1,7 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A participant of two-phase commit. Every request is a log entry, so all replicas of the partition
+ * hold the same records, and a crash loses none. A record has these states:
+ *
+ *   (none) --LOCK--> OPEN --COMMIT--------------------------> COMMITTED --FORGET--> (none)
+ *                    OPEN --FREEZE--> FROZEN --forced COMMIT--> COMMITTED
+ *                    OPEN or FROZEN --ABORT--> (none)
+ *
+ * An open record is *prepared* once the final LOCK has given it the list of participants.
+ * Requests may arrive late or twice, and these invariants hold nevertheless:
+ *
+ * 1. A record keeps its locks until it is committed or aborted.
+ * 2. After a FREEZE the coordinator can neither lock nor decide here, so the answer to the FREEZE
+ *    stays true. If there is no record, the floor prevents its creation.
+ * 3. The commands are applied at most once. A late copy of a LOCK can create the record again
+ *    after it was forgotten, but with a new record number, which no COMMIT names.
+ * 4. Only FORGET removes a committed record, which is the evidence that recovery looks for.
+ */
 #include "replica/txn/participant.h"
 
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/session/sessions_internal.h"
@@ -48,7 +67,7 @@ txn_decode(const struct replica *replica, struct bytes command, struct txn_reque
            txn_request_decode(body_of(command), out_request);
 }
 
-/* It saves decoding the other requests. */
+/* Tests the op without decoding the whole request. */
 static bool
 has_op(struct bytes command, enum txn_op op)
 {
@@ -78,8 +97,9 @@ txn_blocks_query(struct replica *replica, struct bytes query)
     return txn_read_blocker(replica, query) != 0;
 }
 
-/* A fence that raises the generation waits for all locks, so that no split divides them. That of
- * a recovery has another byte, and does not. */
+/* The fence of a split waits for all locks, so that the split divides no transaction. The fence
+ * that recovers a lost partition has a longer body and does not wait, because the other
+ * participants may be lost too. */
 static uint64_t
 control_blocker(struct replica *replica, struct bytes command)
 {
@@ -92,6 +112,7 @@ control_blocker(struct replica *replica, struct bytes command)
     if (mutation_on(MUTATION_SPLIT_DROPS_LOCKS))
         list_for_each (link, &locks_of(replica)->holding)
             txn_record_unlock(locks_of(replica), LIST_ENTRY(link, struct txn_record, link));
+    sometimes("txn.split_waits_for_locks");
     return txn_locks_blocker(locks_of(replica), TXN_ALL, true);
 }
 
@@ -127,7 +148,7 @@ struct applying {
     bool is_awaited;
     struct txn_record *record; /* NULL: there is none */
     struct wire_writer list;   /* of the reply */
-    uint64_t number;
+    struct txn_reply reply;
 };
 
 /* Runs each element of @list, and appends its reply to the reply's list. */
@@ -138,12 +159,12 @@ run_each(struct applying *a, struct bytes list,
     struct wire_reader in = wire_reader_of(list.data, list.count);
     a->command.locks = txn_held_locks(a->replica);
     while (wire_left(&in) > 0 && !in.failed) {
-        size_t mark = a->list.count;
+        size_t length_at = a->list.count;
         a->command.data = txn_get_list(&in);
         wire_put_u32(&a->list, 0);
         if (!in.failed)
             run(a->replica->machine, &a->command, &a->list);
-        wire_store(a->list.data + mark, a->list.count - mark - 4, 4);
+        wire_store(a->list.data + length_at, a->list.count - length_at - 4, 4);
     }
 }
 
@@ -156,26 +177,36 @@ check_session(struct applying *a)
                                    once->checksum, a->command.time_ms, &kept);
     wire_put_raw(&a->list, kept.data, kept.count);
     bytes_unref(&kept);
-    a->number = rc < 0 ? (uint64_t)-rc : 0;
-    return rc == 1 ? TXN_HELD : rc == 0 ? TXN_REPEATED : TXN_NO_SESSION;
+    if (rc < 0) {
+        a->reply.session_error = rc;
+        return TXN_NO_SESSION;
+    }
+    sometimes_if(rc == 0, "txn.session_repeated");
+    return rc == 0 ? TXN_REPEATED : TXN_HELD;
 }
 
+/* Grants all locks of a new LOCK, or none. */
 static enum txn_verdict
 take_step(struct applying *a)
 {
     const struct txn_request *request = a->request;
     struct txn_locks *locks = locks_of(a->replica);
-    if (request->generation != fence_offline_generation(a->replica))
+    skein_assert(!a->record || a->record->state == TXN_STATE_OPEN);
+    if (request->generation != fence_offline_generation(a->replica)) {
+        sometimes("txn.lock_after_split");
         return TXN_MOVED;
-    if (locks->stored_bytes + request->commands.count > TXN_STORED_BYTES_MAX ||
-        (!a->record &&
-         (locks->record_count == TXN_RECORDS_MAX || txn_locks_list_blocker(locks, request->locks))))
+    }
+    if (locks->stored_bytes + request->commands.count > TXN_STORED_BYTES_MAX)
+        return TXN_CONFLICT;
+    if (!a->record && locks->record_count == TXN_RECORDS_MAX)
+        return TXN_CONFLICT;
+    if (!a->record && txn_locks_list_blocker(locks, request->locks))
         return TXN_CONFLICT;
     enum txn_verdict verdict = request->flags & TXN_ONCE ? check_session(a) : TXN_HELD;
     if (verdict != TXN_HELD)
         return verdict;
     if (!a->record) {
-        a->record = txn_record_add(locks, request->id, ++locks->ticket_count);
+        a->record = txn_record_add(locks, request->id, ++locks->last_record_number);
         skein_wake_all(&a->replica->parking.begun);
     }
     if (txn_record_lock(locks, a->record, request->locks))
@@ -184,7 +215,7 @@ take_step(struct applying *a)
     a->record->patience_ms = request->patience_ms;
     a->record->due_ns = 0;
     txn_record_store(locks, a->record, request->commands);
-    txn_append(&a->record->members, request->members);
+    txn_append(&a->record->participants, request->participants);
     if (request->flags & TXN_ONCE)
         txn_put_once(&a->record->once, &request->once);
     return TXN_HELD;
@@ -195,28 +226,40 @@ apply_lock(struct applying *a)
 {
     const struct txn_request *request = a->request;
     struct replica *replica = a->replica;
-    a->number = locks_of(replica)->floor;
-    if (a->record ? a->record->state != TXN_STATE_OPEN
-                  : request->step != 1 || request->id.timestamp <= a->number)
+    a->reply.floor = locks_of(replica)->floor;
+    if (a->record && a->record->state != TXN_STATE_OPEN) {
+        sometimes_if(a->record->state == TXN_STATE_FROZEN, "txn.lock_after_freeze");
         return TXN_ABSENT;
+    }
+    if (!a->record && request->step != 1) { /* the locks of the earlier steps are lost */
+        sometimes("txn.lock_after_abort");
+        return TXN_ABSENT;
+    }
+    if (!a->record && request->id.timestamp <= a->reply.floor) { /* invariant 2 */
+        sometimes("txn.lock_below_floor");
+        return TXN_ABSENT;
+    }
     /* A copy of a step that was granted only gets its answer again. */
     bool is_copy = a->record && request->step <= a->record->step;
     enum txn_verdict verdict = is_copy ? TXN_HELD : take_step(a);
     if (verdict != TXN_HELD)
         return verdict;
-    a->number = a->record->ticket;
+    sometimes_if(is_copy, "txn.lock_repeated");
+    skein_assert(a->record && a->record->step >= request->step);
+    a->reply.record_number = a->record->number;
     if (a->is_awaited && request->queries.count > 0) {
         a->command.now_ms = replica_now_ms(replica);
         a->command.term = replica->applied_term;
         a->command.edition = replica->edition.machine;
         run_each(a, request->queries, replica->host->options.machine_ops->query);
     }
-    if (request->members.count > 0 && mutation_on(MUTATION_LOCK_RELEASED_EARLY))
+    if (request->participants.count > 0 && mutation_on(MUTATION_LOCK_RELEASED_EARLY))
         txn_record_unlock(locks_of(replica), a->record);
     return TXN_HELD;
 }
 
-/* If the session has expired since the LOCK, it refuses a retry anyway. */
+/* Records the reply in the client's session. A session that has expired since the LOCK needs none,
+ * because it refuses every retry. */
 static void
 keep_in_session(struct applying *a)
 {
@@ -234,54 +277,66 @@ apply_commit(struct applying *a)
 {
     struct txn_locks *locks = locks_of(a->replica);
     struct txn_record *record = a->record;
-    if (!record)
+    if (!record) {
+        sometimes("txn.commit_without_record");
         return TXN_ABSENT;
+    }
     if (record->state == TXN_STATE_COMMITTED) {
         wire_put_raw(&a->list, record->replies.data, record->replies.count);
-        a->number = record->has_replies;
+        a->reply.has_replies = record->has_replies;
+        sometimes("txn.commit_repeated");
         return TXN_COMMITTED;
     }
-    if (record->ticket != a->request->ticket) { /* a late copy of a LOCK has made it */
+    if (record->number != a->request->record_number && !mutation_on(MUTATION_COMMIT_OF_LATE_LOCK)) {
+        sometimes("txn.commit_meets_late_lock"); /* invariant 3 */
         txn_record_remove(locks, record);
         return TXN_ABSENT;
     }
-    if (record->state == TXN_STATE_FROZEN && !(a->request->flags & TXN_FORCED))
+    if (record->state == TXN_STATE_FROZEN && !(a->request->flags & TXN_FORCED) &&
+        !mutation_on(MUTATION_COMMIT_OF_FROZEN)) {
+        sometimes("txn.commit_after_freeze"); /* invariant 2 */
         return TXN_FROZEN;
-    /* Its locks are held meanwhile, so that its keys do not expire just before. */
+    }
+    /* The commands run before the locks are released, so that expiry cannot remove their keys. */
     run_each(a, txn_view(&record->commands), a->replica->host->options.machine_ops->apply);
     keep_in_session(a);
     txn_record_commit(locks, record);
+    skein_assert(record->locks.count == 0 && record->commands.count == 0);
     record->due_ns = 0;
-    record->members.count = 0;
-    wire_put_raw(&record->members, a->request->members.data, a->request->members.count);
+    record->participants.count = 0;
+    wire_put_raw(&record->participants, a->request->participants.data,
+                 a->request->participants.count);
     record->has_replies = a->list.count <= KEPT_BYTES_MAX;
     if (record->has_replies)
         txn_append(&record->replies, txn_view(&a->list));
     if (mutation_on(MUTATION_DECISION_LOST))
         txn_record_remove(locks, record);
-    a->number = 1;
+    a->reply.has_replies = true;
     return TXN_COMMITTED;
 }
 
 static enum txn_verdict
 apply_abort(struct applying *a)
 {
-    if (!a->record || a->record->state == TXN_STATE_COMMITTED)
-        return a->record ? TXN_COMMITTED : TXN_ABSENT;
+    if (!a->record)
+        return TXN_ABSENT;
+    if (a->record->state == TXN_STATE_COMMITTED) /* invariant 4 */
+        return TXN_COMMITTED;
     txn_record_remove(locks_of(a->replica), a->record);
     return TXN_HELD;
 }
 
-/* The floor keeps the transaction out after its record is gone, or before it has come. */
+/* A LOCK may still be on its way, and would create a record that is not frozen. The floor refuses
+ * it, at the price that other old transactions must try again with a new id. */
 static enum txn_verdict
 apply_freeze(struct applying *a)
 {
     struct txn_locks *locks = locks_of(a->replica);
-    if (a->request->id.timestamp > locks->floor)
+    if (a->request->id.timestamp > locks->floor && !mutation_on(MUTATION_FREEZE_WITHOUT_FLOOR))
         locks->floor = a->request->id.timestamp;
     if (!a->record)
         return TXN_ABSENT;
-    wire_put_raw(&a->list, a->record->members.data, a->record->members.count);
+    wire_put_raw(&a->list, a->record->participants.data, a->record->participants.count);
     if (a->record->state == TXN_STATE_COMMITTED)
         return TXN_COMMITTED;
     a->record->state = TXN_STATE_FROZEN;
@@ -298,6 +353,24 @@ forget(struct txn_locks *locks, struct bytes ids)
     }
 }
 
+static enum txn_verdict
+apply_op(struct applying *a)
+{
+    switch (a->request->op) {
+    case TXN_LOCK:
+        return apply_lock(a);
+    case TXN_COMMIT:
+        return apply_commit(a);
+    case TXN_ABORT:
+        return apply_abort(a);
+    case TXN_FREEZE:
+        return apply_freeze(a);
+    case TXN_FORGET: /* any request can list commits to forget, and this one does nothing else */
+        break;
+    }
+    return TXN_ABSENT;
+}
+
 void
 txn_apply(struct replica *replica, const struct txn_request *request,
           const struct replica_command *command, struct wire_writer *out)
@@ -307,13 +380,11 @@ txn_apply(struct replica *replica, const struct txn_request *request,
     forget(locks, request->forgotten);
     struct applying a = {replica, request, *command, out != NULL,
                          txn_record_find(locks, request->id)};
-    enum txn_verdict verdict = request->op == TXN_LOCK     ? apply_lock(&a)
-                               : request->op == TXN_COMMIT ? apply_commit(&a)
-                               : request->op == TXN_ABORT  ? apply_abort(&a)
-                               : request->op == TXN_FREEZE ? apply_freeze(&a)
-                                                           : TXN_ABSENT;
+    a.reply.verdict = apply_op(&a);
+    a.reply.list = txn_view(&a.list);
+    skein_assert(request->op == TXN_LOCK || locks->held_count <= held_count);
     if (out)
-        txn_reply_encode(out, &(struct txn_reply){verdict, a.number, txn_view(&a.list)});
+        txn_reply_encode(out, &a.reply);
     wire_writer_deinit(&a.list);
     replica->parking.has_released |= locks->held_count < held_count;
 }

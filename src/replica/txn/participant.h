@@ -26,14 +26,14 @@ bool txn_blocks_query(struct replica *replica, struct bytes query);
 
 struct request;
 
-/* Of a request that has been parked. */
+/* A parked request's place in the queue for locks. */
 struct txn_wait {
     uint64_t order; /* of its first parking, from 1 on */
     uint64_t blocker;
     uint32_t overtaken_count;
 };
 
-/* txn_is_request - of a command in a session. */
+/* txn_is_request - whether a command with a session's header is a request of a transaction. */
 static inline bool
 txn_is_request(struct bytes command)
 {
@@ -41,7 +41,7 @@ txn_is_request(struct bytes command)
            wire_load(command.data + 8, 8) == 0;
 }
 
-/* txn_decode - such a request, if the replica's edition has transactions and it is well formed. */
+/* txn_decode - false if @command is no valid request, or the replica's edition lacks it. */
 bool txn_decode(const struct replica *replica, struct bytes command,
                 struct txn_request *out_request);
 /* txn_held_locks - NULL while there are none. */
@@ -50,7 +50,7 @@ const struct txn_locks *txn_held_locks(const struct replica *replica);
  * member. */
 uint64_t txn_write_blocker(struct replica *replica, struct bytes command, bool in_session);
 uint64_t txn_read_blocker(struct replica *replica, struct bytes query);
-/* txn_apply - a committed request that has no blocker. @out is NULL where nobody waits. */
+/* txn_apply - apply a committed request that has no blocker. @out is NULL where nobody waits. */
 void txn_apply(struct replica *replica, const struct txn_request *request,
                const struct replica_command *command, struct wire_writer *out);
 /* txn_stored_commands - the list that @command applies if it is a COMMIT; otherwise empty. */

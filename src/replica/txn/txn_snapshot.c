@@ -2,6 +2,8 @@
 #include "replica/txn/txn_snapshot.h"
 
 #include "base/mem.h"
+#include "base/mutation.h"
+#include "base/sometimes.h"
 #include "skein/error.h"
 
 #define MS_NS UINT64_C(1000000)
@@ -9,13 +11,13 @@
 #define DOUBLINGS_MAX 4u
 
 static uint32_t
-capture_ms(const struct txn_snapshot *instant)
+capture_ms(const struct txn_snapshot *snapshot)
 {
-    return CAPTURE_MS << (instant->attempt < DOUBLINGS_MAX ? instant->attempt : DOUBLINGS_MAX);
+    return CAPTURE_MS << (snapshot->attempt < DOUBLINGS_MAX ? snapshot->attempt : DOUBLINGS_MAX);
 }
 
 struct hold {
-    const struct txn_snapshot *instant;
+    const struct txn_snapshot *snapshot;
     bool *is_older; /* for each target: its edition has no transactions, so it gets no lock */
     uint32_t older_count;
 };
@@ -29,51 +31,59 @@ part_of(struct txn *txn, const struct txn_target *target)
 static void
 note_older(struct txn *txn, struct hold *hold)
 {
-    for (uint32_t i = 0; i < hold->instant->count; i++) {
-        if (hold->is_older[i] || !txn_part_is_older(part_of(txn, &hold->instant->targets[i])))
+    for (uint32_t i = 0; i < hold->snapshot->count; i++) {
+        if (hold->is_older[i] || !txn_part_is_older(part_of(txn, &hold->snapshot->targets[i])))
             continue;
         hold->is_older[i] = true;
         hold->older_count++;
     }
 }
 
+/* A crash after the LOCK leaves records that are not prepared. Each partition aborts its own after
+ * the patience, and writes resume. */
 static int
 lock_and_capture(struct txn *txn, void *arg)
 {
     struct hold *hold = arg;
-    const struct txn_snapshot *instant = hold->instant;
-    for (uint32_t i = 0; i < instant->count; i++)
+    const struct txn_snapshot *snapshot = hold->snapshot;
+    for (uint32_t i = 0; i < snapshot->count; i++)
         if (!hold->is_older[i])
-            txn_want(part_of(txn, &instant->targets[i]), TXN_ALL, false);
+            txn_want(part_of(txn, &snapshot->targets[i]), TXN_ALL, false);
     int rc = txn_lock(txn);
     if (rc == -SKEIN_EFORMAT)
         note_older(txn, hold);
     if (rc < 0)
         return rc == -SKEIN_EMOVED ? -SKEIN_ESTALE : rc;
-    rc = instant->capture(instant->arg, capture_ms(instant) * MS_NS);
+    buggify_pause("txn.backup_before_capture");
+    rc = snapshot->capture(snapshot->arg, capture_ms(snapshot) * MS_NS);
     /* Recovery may have taken a lock away meanwhile, and let writes in before the capture. */
-    if (rc == 0)
-        rc = txn_release(txn);
+    if (rc == 0 && txn_release(txn) < 0 && !mutation_on(MUTATION_BACKUP_WITHOUT_LOCKS)) {
+        sometimes("txn.backup_lost_locks");
+        return -SKEIN_ESTALE;
+    }
     return rc == -SKEIN_EAGAIN || rc == -SKEIN_EMOVED ? -SKEIN_ESTALE : rc;
 }
 
-/* The refusal comes from the log, so the captured state had no transactions either. */
+/* Succeeds if the partition still refuses a LOCK. Editions only rise, so it then had no
+ * transactions during the capture either. */
 static int
 confirm_older(struct txn *txn, void *target)
 {
     txn_want(part_of(txn, target), TXN_ALL, false);
     int rc = txn_lock(txn);
-    return rc == -SKEIN_EFORMAT ? 0 : rc == 0 || rc == -SKEIN_EMOVED ? -SKEIN_ESTALE : rc;
+    if (rc == -SKEIN_EFORMAT)
+        return 0;
+    return rc == 0 || rc == -SKEIN_EMOVED ? -SKEIN_ESTALE : rc;
 }
 
 int
-txn_hold_snapshot(struct txn_coordinator *coordinator, const struct txn_snapshot *instant,
+txn_hold_snapshot(struct txn_coordinator *coordinator, const struct txn_snapshot *snapshot,
                   uint64_t deadline_ns)
 {
-    struct hold hold = {instant, mem_zalloc(instant->count * sizeof *hold.is_older)};
+    struct hold hold = {snapshot, mem_zalloc(snapshot->count * sizeof *hold.is_older)};
     const struct txn fresh = {.coordinator = coordinator,
                               .deadline_ns = deadline_ns,
-                              .patience_ms = 3 * capture_ms(instant)};
+                              .patience_ms = 3 * capture_ms(snapshot)};
     struct txn txn;
     uint32_t older_count;
     int rc;
@@ -82,8 +92,8 @@ txn_hold_snapshot(struct txn_coordinator *coordinator, const struct txn_snapshot
         txn = fresh;
         rc = txn_run(&txn, lock_and_capture, &hold);
     } while (rc == -SKEIN_EFORMAT && hold.older_count > older_count);
-    for (uint32_t i = 0; rc == 0 && i < instant->count; i++) {
-        struct txn_target target = instant->targets[i];
+    for (uint32_t i = 0; rc == 0 && i < snapshot->count; i++) {
+        struct txn_target target = snapshot->targets[i];
         txn = fresh;
         if (hold.is_older[i])
             rc = txn_run(&txn, confirm_older, &target);

@@ -5,11 +5,11 @@
 #include "replica/txn/coordinator.h"
 
 /*
- * One instant in several partitions, for backups. While a transaction has a shared lock on each
- * whole partition, nothing is written, and every other transaction is applied everywhere or
+ * A consistent snapshot of several partitions, for backups. While a transaction has a shared lock
+ * on each whole partition, nothing is written, and every other transaction is applied everywhere or
  * nowhere. Reads go on.
  *
- * A partition whose edition has no transactions cannot be locked, and has no part of any. Its
+ * A partition whose edition has no transactions cannot be locked, and takes part in none. Its
  * edition may rise at any time, so it is asked again after the capture.
  */
 
@@ -28,10 +28,10 @@ struct txn_snapshot {
 };
 
 /*
- * txn_hold_snapshot - **Returns** 0 if the captured states are of one instant; -SKEIN_ESTALE if
+ * txn_hold_snapshot - **Returns** 0 if the captured states are consistent; -SKEIN_ESTALE if
  * they may not be, or if a generation is outdated; the error of `capture`; as txn_run. Suspends.
  */
-int txn_hold_snapshot(struct txn_coordinator *coordinator, const struct txn_snapshot *instant,
+int txn_hold_snapshot(struct txn_coordinator *coordinator, const struct txn_snapshot *snapshot,
                       uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 #endif

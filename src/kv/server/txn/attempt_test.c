@@ -76,8 +76,9 @@ participate(uint32_t partition, struct bytes command)
         fake.written_bytes += commands->count;
         fake.patience_ms = request.patience_ms;
     }
-    txn_reply_encode(
-        &out, &(struct txn_reply){commits ? TXN_COMMITTED : TXN_HELD, 1, txn_view(&replies)});
+    txn_reply_encode(&out,
+                     &(struct txn_reply){commits ? TXN_COMMITTED : TXN_HELD, txn_view(&replies),
+                                         .record_number = 1, .has_replies = true});
     struct bytes answer = bytes_copy(out.data, out.count);
     wire_writer_deinit(&replies);
     wire_writer_deinit(&out);

@@ -257,7 +257,7 @@ REPLICA_SCENARIO(sessions_expire, 1)
     sessions_keep(other, "", 0);
     EXPECT(take(other, 2, 1, 6, 0) == 0);
     uint32_t sum = sessions_checksum(other);
-    (void)txn_record_add(&other->locks, (struct txn_id){1, 1}, ++other->locks.ticket_count);
+    (void)txn_record_add(&other->locks, (struct txn_id){1, 1}, ++other->locks.last_record_number);
     EXPECT(sessions_checksum(other) != sum);
     sessions_close(one);
     sessions_close(other);

@@ -287,7 +287,7 @@ REPLICA_SCENARIO(deferred_appends, 3)
 static struct bytes
 entry_of_commit(uint8_t other)
 {
-    uint8_t members[2 * TXN_MEMBER_BYTES] = {1, [TXN_MEMBER_BYTES] = other};
+    uint8_t members[2 * TXN_PARTICIPANT_BYTES] = {1, [TXN_PARTICIPANT_BYTES] = other};
     struct wire_writer out = {0};
     struct entry_writer writer;
     wire_put_u64(&out, TXN_SESSION);
@@ -296,7 +296,7 @@ entry_of_commit(uint8_t other)
     memset(wire_put_space(&out, TXN_ID_BYTES), 1, TXN_ID_BYTES);
     wire_put_u16(&out, 0); /* nothing is forgotten */
     wire_put_u8(&out, 0);  /* flags */
-    wire_put_u64(&out, 0); /* ticket */
+    wire_put_u64(&out, 0); /* record_number */
     txn_put_list(&out, members, sizeof members);
     entry_begin(&writer, ENTRY_HEADER_BYTES + ENTRY_COMMAND_HEADER_BYTES + out.count, 1, 1);
     entry_add(&writer, bytes_borrow(out.data, out.count), true);

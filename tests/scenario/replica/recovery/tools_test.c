@@ -642,7 +642,7 @@ REPLICA_SCENARIO(backup_of_an_instant, 1)
     uint32_t group_count;
     fixture.tune = tune_transactions;
     test_write_ids(cluster, fixture_start_all(cluster), 0, 1);
-    EXPECT(save(cluster, SKEIN_NEVER) == 0 && locks_of(cluster, 1, 0)->ticket_count == 0);
+    EXPECT(save(cluster, SKEIN_NEVER) == 0 && locks_of(cluster, 1, 0)->last_record_number == 0);
     test_stop(cluster, 1);
     test_empty(cluster, 1);
     write_groups(cluster);
@@ -650,7 +650,7 @@ REPLICA_SCENARIO(backup_of_an_instant, 1)
     fixture_break(BACKEND_STAT, "/2/", -EIO);
     EXPECT(save(cluster, SKEIN_NEVER) == -EIO && host->checkpoints.backups_open == 0);
     fixture_break(BACKEND_STAT, "", 0);
-    EXPECT(save(cluster, SKEIN_NEVER) == 0 && locks_of(cluster, 1, 0)->ticket_count == 2);
+    EXPECT(save(cluster, SKEIN_NEVER) == 0 && locks_of(cluster, 1, 0)->last_record_number == 2);
     host->group_count = CHECKPOINT_SET_MAX + 1;
     EXPECT(save(cluster, SKEIN_NEVER) == -SKEIN_ETOOBIG);
     EXPECT_HAS(fixture_why, " groups at most, and there are ");
@@ -684,7 +684,7 @@ REPLICA_SCENARIO(backup_of_a_laggard, 3)
     sleep_ms(3000);
     fixture.passes = loses_read_indexes;
     EXPECT(save(cluster, skein_deadline_in(SIM_SECOND)) == -SKEIN_ENOLEADER);
-    EXPECT(locks_of(cluster, 2, 0)->ticket_count == 0);
+    EXPECT(locks_of(cluster, 2, 0)->last_record_number == 0);
 }
 
 /* The recovery of a partition is told its map and generation. A new cluster that is made from its

@@ -23,13 +23,13 @@ static struct other {
     uint32_t waiting_count, waiting_count_max;
 } other;
 
-/* The second member's ticket is 77. */
+/* The second participant's record number is 77. */
 static void
-put_members(struct wire_writer *out, uint64_t own_ticket)
+put_members(struct wire_writer *out, uint64_t own_number)
 {
     for (uint32_t partition = 0; partition < 2; partition++) {
         wire_put_u32(out, partition);
-        wire_put_u64(out, partition && own_ticket ? 77 : own_ticket);
+        wire_put_u64(out, partition && own_number ? 77 : own_number);
     }
 }
 
@@ -40,14 +40,15 @@ answer(struct replica_call *call)
     struct wire_writer members = {0}, out = {0};
     size_t at = strlen(other.ops);
     EXPECT(txn_request_decode(call->command, &request));
-    EXPECT(request.op != TXN_COMMIT || request.ticket == 77 || other.is_parent);
+    EXPECT(request.op != TXN_COMMIT || request.record_number == 77 || other.is_parent);
     if (at < sizeof other.ops - 1)
         other.ops[at] = "GLCAF"[request.op];
     call->status = other.verdicts[request.op] == SILENT ? -SKEIN_ENOLEADER : 0;
     if (call->status < 0)
         return;
-    put_members(&members, replica->sessions->locks.ticket_count);
-    txn_reply_encode(&out, &(struct txn_reply){other.verdicts[request.op], 0, txn_view(&members)});
+    put_members(&members, replica->sessions->locks.last_record_number);
+    txn_reply_encode(&out,
+                     &(struct txn_reply){other.verdicts[request.op], .list = txn_view(&members)});
     call->reply = bytes_copy(out.data, out.count);
     wire_writer_deinit(&members);
     wire_writer_deinit(&out);
@@ -122,7 +123,7 @@ abandon(uint32_t key, bool is_prepared)
                                      .patience_ms = PATIENCE_MS,
                                      .locks = txn_view(&locks),
                                      .commands = txn_view(&commands),
-                                     .members = txn_view(&members)};
+                                     .participants = txn_view(&members)};
     struct replica_call call = {replica, REPLICA_WRITE, .session = TXN_SESSION,
                                 .command = txn_request_encode(&lock)};
     replica_submit_any(&call, 1, SKEIN_NEVER);
@@ -252,11 +253,13 @@ static void
 commit(uint32_t key, bool has_members)
 {
     struct wire_writer members = {0};
-    const uint64_t ticket = replica->sessions->locks.ticket_count;
+    const uint64_t record_number = replica->sessions->locks.last_record_number;
     if (has_members)
-        put_members(&members, ticket);
-    const struct txn_request request = {
-        TXN_COMMIT, {key, 1000 + key}, .ticket = ticket, .members = txn_view(&members)};
+        put_members(&members, record_number);
+    const struct txn_request request = {TXN_COMMIT,
+                                        {key, 1000 + key},
+                                        .record_number = record_number,
+                                        .participants = txn_view(&members)};
     struct replica_call call = {replica, REPLICA_WRITE, .session = TXN_SESSION,
                                 .command = txn_request_encode(&request)};
     replica_submit_any(&call, 1, SKEIN_NEVER);

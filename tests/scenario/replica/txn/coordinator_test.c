@@ -28,7 +28,7 @@ call_all(struct txn_coordinator *self, struct txn_call *calls, uint32_t count, u
 {
     for (struct txn_call *at = calls; at < calls + count; at++) {
         struct txn_request request;
-        struct txn_reply reply = {TXN_HELD, 1};
+        struct txn_reply reply = {TXN_HELD, .record_number = 1, .has_replies = true};
         struct wire_writer out = {0};
         EXPECT(txn_request_decode(at->call.command, &request));
         note_request(at->partition, &request);

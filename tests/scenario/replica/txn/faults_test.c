@@ -102,8 +102,8 @@ judge(const struct txn_call *call, bool is_recovery)
         tap.now.forgotten_count++;
         EXPECT(forgotten->members && forgotten->may_be_committed == forgotten->members);
     }
-    for (size_t at = 0; at < request.members.count; at += TXN_MEMBER_BYTES)
-        history->members |= bit_of((uint32_t)wire_load(request.members.data + at, 4));
+    for (size_t at = 0; at < request.participants.count; at += TXN_PARTICIPANT_BYTES)
+        history->members |= bit_of((uint32_t)wire_load(request.participants.data + at, 4));
     if (request.op == TXN_COMMIT)
         EXPECT(history->members && history->prepared == history->members &&
                (history->may_be_committed || !(request.flags & TXN_FORCED)));
@@ -112,7 +112,7 @@ judge(const struct txn_call *call, bool is_recovery)
     if (request.op != TXN_LOCK)
         return;
     EXPECT(history == &tap.histories[0] || history->id.timestamp > history[-1].id.timestamp);
-    EXPECT(request.members.count > 0 || request.commands.count == 0);
+    EXPECT(request.participants.count > 0 || request.commands.count == 0);
     tap.now.has_whole_lock = request.locks.count > 0 && wire_load(request.locks.data, 8) == TXN_ALL;
     EXPECT(!tap.now.has_whole_lock || request.locks.count <= 2 * TXN_LOCK_BYTES);
     tap.now.patience_ms = request.patience_ms;
@@ -127,7 +127,7 @@ deliver(struct txn_coordinator *coordinator, struct txn_call *call, uint64_t dea
     if (request.op == TXN_COMMIT)
         history_of(request.id)->may_be_committed |= bit;
     tap.call_all(coordinator, call, 1, deadline_ns);
-    if (request.op == TXN_LOCK && request.members.count > 0 && call->call.status == 0 &&
+    if (request.op == TXN_LOCK && request.participants.count > 0 && call->call.status == 0 &&
         txn_reply_decode(call->call.reply, &reply) && reply.verdict == TXN_HELD)
         history_of(request.id)->prepared |= bit;
 }
@@ -606,7 +606,7 @@ PARTITION_SCENARIO(abandon_many, {.partition_count = 4})
 {
     open_tap();
     for (uint64_t timestamp = 1; timestamp <= 100; timestamp++) {
-        uint8_t lock[TXN_LOCK_BYTES] = {(uint8_t)timestamp}, member[TXN_MEMBER_BYTES] = {0};
+        uint8_t lock[TXN_LOCK_BYTES] = {(uint8_t)timestamp}, member[TXN_PARTICIPANT_BYTES] = {0};
         wire_store(member, tap.partitions[0], 4);
         struct txn_request request = {TXN_LOCK,
                                       {timestamp, timestamp},
@@ -614,7 +614,7 @@ PARTITION_SCENARIO(abandon_many, {.partition_count = 4})
                                       .step = 1,
                                       .patience_ms = PATIENCE_MS,
                                       .locks = bytes_borrow(lock, sizeof lock),
-                                      .members = bytes_borrow(member, sizeof member)};
+                                      .participants = bytes_borrow(member, sizeof member)};
         struct txn_call call = {tap.partitions[0],
                                 {.kind = REPLICA_WRITE,
                                  .session = TXN_SESSION,

@@ -318,7 +318,8 @@ REPLICA_SCENARIO(steps_of_a_participant, 1)
         EXPECT(lock_step(name, 2, TXN_HELD) == record && record->due_ns == 0);
         record->due_ns = 1;
         reply_bytes = (16 << 10) - 4 - 8 + over;
-        enqueue_txn(name, &(struct txn_request){TXN_COMMIT, {1, name}, .ticket = record->ticket});
+        enqueue_txn(name,
+                    &(struct txn_request){TXN_COMMIT, {1, name}, .record_number = record->number});
         expect_parked("");
         reply_bytes = 0;
         EXPECT(calls[name].verdict == TXN_COMMITTED && last_apply.locks);

@@ -18,7 +18,7 @@ enum state { ABSENT, OPEN, FROZEN, COMMITTED };
 struct record {
     struct txn_id id;
     enum state state;
-    uint64_t ticket;
+    uint64_t record_number;
     uint32_t step, filler_count; /* exclusive locks that nobody else wants */
     enum mode modes[KEY_COUNT + 1];
     bool has_members;
@@ -28,7 +28,7 @@ struct record {
 
 static struct model {
     uint32_t partition, generation;
-    uint64_t floor, ticket_count, timestamp;
+    uint64_t floor, last_record_number, timestamp;
     struct record records[RECORD_COUNT];
 } model;
 
@@ -135,7 +135,7 @@ model_lock(struct record *record, const struct record *wanted, bool is_current)
     if (wanted->filler_count > 0 && is_locked(WHOLE + 1, EXCLUSIVE, record))
         return TXN_CONFLICT;
     if (record->state == ABSENT)
-        *record = (struct record){record->id, OPEN, ++model.ticket_count};
+        *record = (struct record){record->id, OPEN, ++model.last_record_number};
     for (uint8_t key = 0; key <= WHOLE; key++)
         if (wanted->modes[key] > record->modes[key])
             record->modes[key] = wanted->modes[key];
@@ -170,12 +170,12 @@ lock(struct record *record, const struct record *forgotten, struct bytes members
                              .step = wanted.step, .patience_ms = PATIENCE_MS,
                              .locks = txn_view(&locks), .queries = asks ? list : none,
                              .commands = wanted.has_members ? list : none,
-                             .members = wanted.has_members ? members : none},
+                             .participants = wanted.has_members ? members : none},
         forgotten);
     wire_writer_deinit(&locks);
     EXPECT(reply.verdict == model_lock(record, &wanted, is_current));
-    EXPECT(reply.verdict != TXN_ABSENT || reply.number == model.floor);
-    EXPECT(reply.verdict != TXN_HELD || reply.number == record->ticket);
+    EXPECT(reply.verdict != TXN_ABSENT || reply.floor == model.floor);
+    EXPECT(reply.verdict != TXN_HELD || reply.record_number == record->record_number);
     if (reply.verdict == TXN_HELD && asks)
         expect_value(reply, t.counts[wanted.written]);
     else
@@ -188,7 +188,8 @@ commit(struct record *record, const struct record *forgotten, struct bytes membe
     bool is_forced = below(2), is_own = below(8);
     struct txn_reply reply =
         send_request((struct txn_request){TXN_COMMIT, record->id, is_forced ? TXN_FORCED : 0,
-                                          .ticket = record->ticket + !is_own, .members = members},
+                                          .record_number = record->record_number + !is_own,
+                                          .participants = members},
                      forgotten);
     if (record->state != COMMITTED && (record->state == ABSENT || !is_own)) {
         EXPECT(reply.verdict == TXN_ABSENT);
@@ -196,13 +197,13 @@ commit(struct record *record, const struct record *forgotten, struct bytes membe
     } else if (record->state == FROZEN && !is_forced) {
         EXPECT(reply.verdict == TXN_FROZEN);
     } else if (record->state == COMMITTED) {
-        EXPECT(reply.verdict == TXN_COMMITTED && reply.number == (record->reply != 0));
+        EXPECT(reply.verdict == TXN_COMMITTED && reply.has_replies == (record->reply != 0));
         if (record->reply)
             expect_value(reply, record->reply);
     } else {
         *record = (struct record){record->id, COMMITTED, .has_members = true,
                                   .reply = ++t.counts[record->written]};
-        EXPECT(reply.verdict == TXN_COMMITTED && reply.number == 1);
+        EXPECT(reply.verdict == TXN_COMMITTED && reply.has_replies);
         expect_value(reply, record->reply);
     }
 }
@@ -228,8 +229,9 @@ end(struct record *record, const struct record *forgotten, enum txn_op op, struc
 static void
 take_step(void)
 {
-    /* Only the members of a COMMIT have tickets. */
-    static const uint8_t prepared[TXN_MEMBER_BYTES] = {9}, decided[TXN_MEMBER_BYTES] = {9, [4] = 1};
+    /* Only the participants of a COMMIT have record numbers. */
+    static const uint8_t prepared[TXN_PARTICIPANT_BYTES] = {9},
+                         decided[TXN_PARTICIPANT_BYTES] = {9, [4] = 1};
     struct record *record = &model.records[below(RECORD_COUNT)];
     struct record *other = &model.records[below(RECORD_COUNT)], copy = *other;
     const struct record *forgotten = below(3) ? NULL : &copy;
@@ -246,7 +248,7 @@ take_step(void)
         lock(record, forgotten, bytes_borrow(prepared, sizeof prepared));
     else
         end(record, forgotten, dice < 18 ? TXN_ABORT : TXN_FREEZE,
-            bytes_borrow(record->state == COMMITTED ? decided : prepared, TXN_MEMBER_BYTES));
+            bytes_borrow(record->state == COMMITTED ? decided : prepared, TXN_PARTICIPANT_BYTES));
 }
 
 static void

@@ -1,0 +1,110 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The locks, queries and commands that a transaction collects for each participant. */
+#include "replica/txn/parts.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "replica/locks/locks.h"
+
+struct txn_part *
+txn_part(struct txn *txn, uint32_t partition, uint32_t generation)
+{
+    size_t at = 0;
+    for (size_t end = txn->part_count; at < end;) {
+        size_t middle = (at + end) / 2;
+        if (txn->parts[middle]->partition < partition)
+            at = middle + 1;
+        else
+            end = middle;
+    }
+    if (at == txn->part_count || txn->parts[at]->partition != partition) {
+        mem_grow(&txn->parts, &txn->part_capacity, txn->part_count, sizeof(struct txn_part *));
+        memmove(txn->parts + at + 1, txn->parts + at,
+                (txn->part_count++ - at) * sizeof(struct txn_part *));
+        txn->parts[at] = mem_zalloc(sizeof(struct txn_part));
+        txn->parts[at]->partition = partition;
+    }
+    txn->parts[at]->generation = generation;
+    return txn->parts[at];
+}
+
+void
+txn_want(struct txn_part *part, uint64_t hash, bool is_exclusive)
+{
+    mem_grow(&part->locks, &part->lock_capacity, part->lock_count, sizeof(*part->locks));
+    part->locks[part->lock_count++] = (struct txn_lock){hash, is_exclusive};
+}
+
+void
+txn_ask(struct txn_part *part, struct bytes query)
+{
+    txn_put_list(&part->queries, query.data, query.count);
+}
+
+void
+txn_write(struct txn_part *part, struct bytes command)
+{
+    txn_put_list(&part->commands, command.data, command.count);
+}
+
+void
+txn_once(struct txn_part *part, const struct txn_once *once)
+{
+    part->once = *once;
+    txn_want(part, txn_once_hash(once->session, once->sequence), true);
+}
+
+struct bytes
+txn_take_reply(struct txn_part *part)
+{
+    struct bytes reply = part->reply.list;
+    part->reply.list = (struct bytes){0};
+    return reply.count ? reply : txn_get_list(&part->replies);
+}
+
+static int
+compare_locks(const void *a, const void *b)
+{
+    uint64_t first = ((const struct txn_lock *)a)->hash,
+             second = ((const struct txn_lock *)b)->hash;
+    return (first > second) - (first < second);
+}
+
+void
+txn_sort_wanted(struct txn_part *part)
+{
+    size_t count = part->held_count;
+    if (part->lock_count == count)
+        return;
+    qsort(part->locks + count, part->lock_count - count, sizeof(*part->locks), compare_locks);
+    for (size_t i = count; i < part->lock_count; i++) {
+        if (count > part->held_count && part->locks[count - 1].hash == part->locks[i].hash)
+            part->locks[count - 1].is_exclusive |= part->locks[i].is_exclusive;
+        else
+            part->locks[count++] = part->locks[i];
+    }
+    part->lock_count = count;
+}
+
+bool
+txn_wants_exclusive(const struct txn_part *part)
+{
+    for (size_t i = part->held_count; i < part->lock_count; i++)
+        if (part->locks[i].is_exclusive)
+            return true;
+    return part->holds_exclusive;
+}
+
+void
+txn_free_parts(struct txn *txn)
+{
+    for_each_part (part, txn) {
+        mem_free(part->locks);
+        mem_free(part);
+    }
+    mem_free(txn->parts);
+    txn->parts = NULL;
+    txn->part_count = txn->part_capacity = 0;
+}
