@@ -52,7 +52,7 @@ kv_server_sources += files('backup/checkpoint_scan.c', 'backup/commands.c', 'bac
 
 kv_machine_sources += files('acl/rules.c')
 kv_server_sources += files('acl/account.c', 'server/acl_cache.c', 'server/acl_log.c', 'server/conn/conn_login.c', 'server/conn/conn_permit.c')
-kv_machine_sources += files('machine/exec/exec_share.c', 'machine/locking.c')
+kv_machine_sources += files('machine/exec/exec_txn.c', 'machine/locking.c')
 kv_server_sources += files('server/txn/attempt.c', 'server/txn/divide.c', 'server/txn/execute.c', 'server/txn/remote.c',
   'server/txn/remote_emit.c')
 

@@ -172,7 +172,7 @@ enum {
     /* u64: the rest of the batch comes from this client, for NOLOOP (kv/server/tracking.h). There
      * is no reply. */
     KV_INTERNAL_ORIGIN,
-    KV_INTERNAL_SHARE, /* share.h, as are the next two */
+    KV_INTERNAL_FETCH, /* txn_commands.h, as are the next two */
     KV_INTERNAL_INSTALL,
     KV_INTERNAL_TRY,
 };

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Which locks of transactions hold a command up (kv/machine/share.h). This is part of the log's
- * meaning. A lock covers its key in all databases. */
+/* Which locks of transactions hold a command up (kv/machine/txn_commands.h). This is part of the
+ * log's meaning. A lock covers its key in all databases. */
 #include <string.h>
 
-#include "kv/machine/share.h"
+#include "kv/machine/txn_commands.h"
 #include "replica/locks/locks.h"
 
 static uint64_t
@@ -32,20 +32,21 @@ each_internal_lock(const struct kv_arg *argv, uint32_t argc, kv_lock_fn *visit, 
         return each_argument(argv, keys, true, visit, owner);
     case KV_INTERNAL_TRY:
         return visit(owner, TXN_ALL, false);
-    case KV_INTERNAL_SHARE:
-        keys.end = op == KV_SHARE_PAGES && argc > 3 ? 3 : argc;
-        if (op == KV_SHARE_META || argc == 2)
-            return visit(owner, op == KV_SHARE_STAMP_ALL ? TXN_ALL : KV_LOCK_NO_KEY, false);
+    case KV_INTERNAL_FETCH:
+        keys.end = op == KV_FETCH_PAGES && argc > 3 ? 3 : argc;
+        if (op == KV_FETCH_META || argc == 2)
+            return visit(owner, op == KV_FETCH_DB_VERSION ? TXN_ALL : KV_LOCK_NO_KEY, false);
         return each_argument(argv, keys, false, visit, owner);
     default:
         return 0;
     }
 }
 
-static bool
-sorts_by_other_keys(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+bool
+kv_command_reads_patterns(const struct kv_command *command, const struct kv_arg *argv,
+                          uint32_t argc)
 {
-    for (uint32_t i = 3; i < argc && strncmp(command->name, "sort", 4) == 0; i++)
+    for (uint32_t i = 3; i < argc && command->exec == kv_exec_cmd_sort; i++)
         if (argv[i].count && memchr(argv[i].data, '*', argv[i].count))
             return true;
     return false;
@@ -61,18 +62,18 @@ kv_command_each_lock(const struct kv_command *command, const struct kv_arg *argv
         return each_internal_lock(argv, argc, visit, owner);
     if (command->publishes)
         return 0;
-    /* Where there are several partitions, a client's FUNCTION is gathered and locks them all. One
-     * that comes here refills a recovered partition, whose locks may wait for that recovery. */
+    /* Where there are several partitions, a client's FUNCTION is a transaction that locks them all.
+     * One that comes here refills a recovered partition, whose locks may wait for that recovery. */
     if (command->script && strcmp(command->name, "function") == 0)
         return 0;
-    /* A step of SCAN promises no instant. */
+    /* A step of SCAN promises no consistent snapshot. */
     if (command->scatter == KV_SCATTER_WALK)
         return visit(owner, KV_LOCK_NO_KEY, false);
     if (!kv_command_has_keys(command))
         return visit(owner, TXN_ALL, writes);
     if (command->script)
         found = visit(owner, KV_LOCK_NO_KEY, false);
-    else if (sorts_by_other_keys(command, argv, argc))
+    else if (kv_command_reads_patterns(command, argv, argc))
         found = visit(owner, TXN_ALL, false);
     return found ? found
                  : each_argument(argv, kv_command_keys(command, argv, argc), writes, visit, owner);

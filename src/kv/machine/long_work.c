@@ -335,7 +335,7 @@ needs_the_driver(struct kv_arg name)
     struct kv_arg head = {name.data, name.count < 4 ? name.count : 4};
     return kv_exec_is(head, "eval") || kv_exec_is(head, "fcal") ||
            (name.count == 1 && name.data[0] != KV_INTERNAL_GUARD &&
-            name.data[0] != KV_INTERNAL_SHARE);
+            name.data[0] != KV_INTERNAL_FETCH);
 }
 
 static uint64_t

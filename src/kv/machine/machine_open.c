@@ -10,7 +10,7 @@
 #include "kv/machine/long_work.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/scripting.h"
-#include "kv/machine/share.h"
+#include "kv/machine/txn_commands.h"
 #include "skein/error.h"
 #include "skein/file.h"
 #include "store/lmdb/lmdb_table.h"

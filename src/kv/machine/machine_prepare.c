@@ -2,7 +2,7 @@
 /* Before commands are carried out: the keys they are about are looked at all together. */
 #include "kv/machine/exec.h"
 #include "kv/machine/machine_internal.h"
-#include "kv/machine/share.h"
+#include "kv/machine/txn_commands.h"
 #include "skein/error.h"
 
 /* Handed to the table at once, and what of a key counts. */

@@ -8,7 +8,7 @@
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/overlay.h"
 #include "kv/machine/scripting.h"
-#include "kv/machine/share.h"
+#include "kv/machine/txn_commands.h"
 #include "skein/error.h"
 
 /* The largest command that a replica accepts. */

@@ -19,8 +19,8 @@
 enum kv_script_mode {
     KV_SCRIPT_REPLAY, /* applying the log, where no Lua runs */
     KV_SCRIPT_QUERY,
-    KV_SCRIPT_RESOLVE, /* on the fork */
-    KV_SCRIPT_GATHERED /* at a transaction's coordinator (kv/server/txn/execute.c) */
+    KV_SCRIPT_RESOLVE,    /* on the fork */
+    KV_SCRIPT_COORDINATOR /* at a transaction's coordinator (kv/server/txn/execute.c) */
 };
 
 /* What the scripts of a batch may take before the leader announces long work and starts again. */
@@ -40,7 +40,7 @@ struct kv_scripting {
     /* The slots that the machine owns; find_slots, if it is set, knows better. */
     struct kv_slots slots;
     struct kv_slots (*find_slots)(void *owner);
-    /* In KV_SCRIPT_GATHERED, the commands that a script calls go here instead of kv_exec_run. */
+    /* In KV_SCRIPT_COORDINATOR, the commands that a script calls go here instead of kv_exec_run. */
     void (*run)(void *owner, struct kv_exec *exec, const struct kv_command *command,
                 const struct kv_arg *argv, uint32_t argc);
     void *owner;

@@ -12,7 +12,7 @@
 #include <cmocka.h>
 
 #include "kv/command/edition.h"
-#include "kv/machine/share.h"
+#include "kv/machine/txn_commands.h"
 #include "kv/server/conn.h"
 #include "kv/server/conn/evict.h"
 #include "kv/server/shortage.h"

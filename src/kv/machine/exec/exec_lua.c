@@ -11,7 +11,7 @@
 #include "kv/machine/long_work.h"
 #include "kv/machine/overlay.h"
 #include "kv/machine/scripting.h"
-#include "kv/machine/share.h"
+#include "kv/machine/txn_commands.h"
 #include "kv/command/route.h"
 #include "replica/machine.h"
 
@@ -80,7 +80,7 @@ run_inner(const struct kv_exec *exec, struct wire_writer *out, bool resp3,
                             .out_bytes_max = exec->limits->reply_bytes_max,
                             .resp3 = resp3,
                             .rules = exec->rules};
-    if (exec->scripting->mode == KV_SCRIPT_GATHERED)
+    if (exec->scripting->mode == KV_SCRIPT_COORDINATOR)
         exec->scripting->run(exec->scripting->owner, &inner, command, argv, argc);
     else
         kv_exec_run(&inner, command, argv, argc);
@@ -96,7 +96,7 @@ execute(struct kv_script_host *host, const struct kv_command *command, const str
     bool records = command->kind == KV_WRITE && scripting->mode == KV_SCRIPT_RESOLVE;
     /* Nothing can stop a command, so a long one must not begin before the peers wait. */
     uint64_t expected_us =
-        scripting->mode == KV_SCRIPT_GATHERED ? 0 : kv_command_expected_us(keys, argv, argc);
+        scripting->mode == KV_SCRIPT_COORDINATOR ? 0 : kv_command_expected_us(keys, argv, argc);
     if (!scripting->is_long && expected_us > KV_SCRIPT_QUICK_NS / 1000) {
         host->run.late = true;
         return;
@@ -116,7 +116,7 @@ execute(struct kv_script_host *host, const struct kv_command *command, const str
     uint64_t steps =
         (keys->worked_bytes - keys->spared_bytes - worked_bytes) / WORKED_BYTES_PER_STEP;
     host->run.steps += steps;
-    host->run.aborted |= scripting->mode == KV_SCRIPT_GATHERED && keys->failure;
+    host->run.aborted |= scripting->mode == KV_SCRIPT_COORDINATOR && keys->failure;
     if (records)
         scripting->write_steps +=
             steps + WRITE_STEPS * (uint64_t)argc + expected_us * KV_SCRIPT_STEPS_PER_US;

@@ -10,7 +10,7 @@
 #include "skein/socket.h"
 #include "kv/command/command.h"
 #include "kv/command/edition.h"
-#include "kv/machine/share.h"
+#include "kv/machine/txn_commands.h"
 #include "kv/server/conn/migrate.h"
 #include "kv/server/conn/scatter.h"
 #include "kv/server/conn/session.h"

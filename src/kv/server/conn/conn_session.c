@@ -5,7 +5,7 @@
 
 #include "cluster/partition/node.h"
 #include "kv/command/command.h"
-#include "kv/machine/share.h"
+#include "kv/machine/txn_commands.h"
 #include "kv/server/conn.h"
 #include "kv/server/conn/scatter.h"
 #include "kv/server/conn/session.h"

@@ -4,7 +4,7 @@
 
 #include "base/copy.h"
 #include "base/mem.h"
-#include "kv/machine/share.h"
+#include "kv/machine/txn_commands.h"
 #include "kv/server/conn.h"
 #include "kv/server/conn/scatter.h"
 #include "kv/server/conn/watch.h"

@@ -1,9 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * An attempt reads, validates its reads, and commits its writes. It is serializable because:
+ *
+ * 1. Every read is either made under a lock that is held to the end, or records the versions of
+ *    its keys and of their partition (kv/machine/txn_commands.h).
+ * 2. A writer compares those versions under its final locks, before it commits.
+ * 3. A reader compares them in a second round, which waits for exclusive locks. If none has
+ *    changed, all values were current between the two rounds.
+ * 4. A read that no majority has confirmed counts only if the validation finds the same Raft term.
+ *
+ * Nothing is applied before txn_commit, so a crash in this file loses only the client's reply.
+ */
 #include "kv/server/txn/attempt.h"
 
 #include <errno.h>
 
 #include "base/mem.h"
+#include "base/mutation.h"
+#include "base/sometimes.h"
 #include "cluster/partition/node.h"
 #include "cluster/partition/router.h"
 #include "kv/command/edition.h"
@@ -14,25 +28,25 @@
 
 #define STACK_ARG_COUNT 4u
 
-/* ---- shares ---- */
+/* ---- sub-batches ---- */
 
-struct kv_share *
-kv_attempt_share(struct kv_attempt *attempt, const struct kv_part *part)
+struct kv_sub_batch *
+kv_attempt_sub(struct kv_attempt *attempt, const struct kv_part *part)
 {
     skein_assert((size_t)(part - attempt->layout->parts) < attempt->layout->count);
-    struct kv_share **share = &attempt->shares[part - attempt->layout->parts];
-    if (!*share) {
-        attempt->used[attempt->used_count++] = *share = mem_zalloc(sizeof(**share));
-        (*share)->part = part;
-        (*share)->txn = txn_part(attempt->txn, part->id, part->generation);
+    struct kv_sub_batch **sub = &attempt->subs[part - attempt->layout->parts];
+    if (!*sub) {
+        attempt->used[attempt->used_count++] = *sub = mem_zalloc(sizeof(**sub));
+        (*sub)->part = part;
+        (*sub)->txn = txn_part(attempt->txn, part->id, part->generation);
     }
-    return *share;
+    return *sub;
 }
 
-struct kv_share *
-kv_attempt_share_of(struct kv_attempt *attempt, struct kv_arg key)
+struct kv_sub_batch *
+kv_attempt_sub_of(struct kv_attempt *attempt, struct kv_arg key)
 {
-    return kv_attempt_share(attempt, kv_layout_owner(attempt->layout, kv_slot(key)));
+    return kv_attempt_sub(attempt, kv_layout_owner(attempt->layout, kv_slot(key)));
 }
 
 struct wire_writer *
@@ -62,29 +76,29 @@ kv_attempt_add(const struct kv_attempt *attempt, struct wire_writer *batch, uint
 }
 
 struct wire_writer *
-kv_attempt_writes(const struct kv_attempt *attempt, struct kv_share *share)
+kv_attempt_writes(const struct kv_attempt *attempt, struct kv_sub_batch *sub)
 {
     static const uint8_t name = KV_INTERNAL_ORIGIN;
-    if (share->writes.count == 0 && attempt->origin.count > 0)
-        kv_batch_add(kv_attempt_begin(attempt, &share->writes),
+    if (sub->writes.count == 0 && attempt->origin.count > 0)
+        kv_batch_add(kv_attempt_begin(attempt, &sub->writes),
                      (const struct kv_arg[]){{&name, 1}, attempt->origin}, 2);
-    return kv_attempt_begin(attempt, &share->writes);
+    return kv_attempt_begin(attempt, &sub->writes);
 }
 
 void
-kv_attempt_lock_whole(struct kv_attempt *attempt, struct kv_share *share)
+kv_attempt_lock_whole(struct kv_attempt *attempt, struct kv_sub_batch *sub)
 {
-    skein_assert(!share->is_marked || share->writes.count > 0); /* the mark is one of the writes */
-    txn_want(share->txn, TXN_ALL, true);
-    if (!share->is_marked)
-        kv_attempt_add(attempt, kv_attempt_writes(attempt, share), 0, KV_INTERNAL_INSTALL,
-                       KV_INSTALL_MARK, NULL, 0);
-    share->is_marked = true;
+    skein_assert(!sub->changes_version || sub->writes.count > 0);
+    txn_want(sub->txn, TXN_ALL, true);
+    if (!sub->changes_version)
+        kv_attempt_add(attempt, kv_attempt_writes(attempt, sub), 0, KV_INTERNAL_INSTALL,
+                       KV_INSTALL_NEW_VERSION, NULL, 0);
+    sub->changes_version = true;
 }
 
 struct wanting {
     struct kv_attempt *attempt;
-    struct kv_share *share;
+    struct kv_sub_batch *sub;
 };
 
 static uint64_t
@@ -92,17 +106,17 @@ want(void *owner, uint64_t hash, bool is_exclusive)
 {
     const struct wanting *wanting = owner;
     if (hash == TXN_ALL && is_exclusive)
-        kv_attempt_lock_whole(wanting->attempt, wanting->share);
+        kv_attempt_lock_whole(wanting->attempt, wanting->sub);
     else
-        txn_want(wanting->share->txn, hash, is_exclusive);
+        txn_want(wanting->sub->txn, hash, is_exclusive);
     return 0;
 }
 
 void
-kv_attempt_want(struct kv_attempt *attempt, struct kv_share *share,
+kv_attempt_want(struct kv_attempt *attempt, struct kv_sub_batch *sub,
                 const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
-    (void)kv_command_each_lock(command, argv, argc, want, &(struct wanting){attempt, share});
+    (void)kv_command_each_lock(command, argv, argc, want, &(struct wanting){attempt, sub});
 }
 
 bool
@@ -115,9 +129,9 @@ kv_attempt_takes(struct kv_attempt *attempt, const struct kv_arg *argv, uint32_t
         return name == KV_INTERNAL_GUARD || name == KV_INTERNAL_ORIGIN;
     attempt->guard_mode = argv[1].data[0];
     for (uint32_t i = 2; i + 1 < argc; i += 2) {
-        struct kv_share *share = kv_attempt_share_of(attempt, argv[i]);
-        txn_want(share->txn, txn_key_hash(argv[i].data, argv[i].count), false);
-        kv_attempt_add(attempt, &share->guard, 0, KV_INTERNAL_GUARD, KV_GUARD_LOOK, &argv[i], 2);
+        struct kv_sub_batch *sub = kv_attempt_sub_of(attempt, argv[i]);
+        txn_want(sub->txn, txn_key_hash(argv[i].data, argv[i].count), false);
+        kv_attempt_add(attempt, &sub->guard, 0, KV_INTERNAL_GUARD, KV_GUARD_LOOK, &argv[i], 2);
     }
     return true;
 }
@@ -136,14 +150,14 @@ static void
 take_answers(struct kv_attempt *attempt)
 {
     for (uint32_t i = 0; i < attempt->used_count; i++) {
-        struct kv_share *share = attempt->used[i];
-        share->replies = share->query.count ? txn_take_reply(share->txn) : (struct bytes){0};
-        attempt->read_count += share->query.count > 0;
-        share->query.count = 0;
+        struct kv_sub_batch *sub = attempt->used[i];
+        sub->replies = sub->query.count ? txn_take_reply(sub->txn) : (struct bytes){0};
+        attempt->read_count += sub->query.count > 0;
+        sub->query.count = 0;
     }
 }
 
-/* Whether the check will most likely come anyway, and so can confirm the leaders too. */
+/* A read needs no heartbeat round if a validation is likely to follow anyway (invariant 4). */
 static bool
 may_skip_confirmation(const struct kv_attempt *attempt)
 {
@@ -168,87 +182,104 @@ kv_attempt_read(struct kv_attempt *attempt)
 }
 
 struct bytes
-kv_attempt_next_reply(struct kv_share *share)
+kv_attempt_next_reply(struct kv_sub_batch *sub)
 {
     struct kv_reply_scan scan = {.resp3 = true};
-    struct bytes rest = share->replies;
+    struct bytes rest = sub->replies;
     if (rest.count == 0 || kv_reply_scan(&scan, rest.data, rest.count, rest.count) != 1)
         return (struct bytes){0};
-    share->replies = bytes_borrow(rest.data + scan.position, rest.count - scan.position);
+    sub->replies = bytes_borrow(rest.data + scan.position, rest.count - scan.position);
     return bytes_borrow(rest.data, scan.position);
 }
 
-/* An older leader replies that it cannot read the batch. */
+/* Decodes the head of the next reply, and appends its key versions to @out_versions. */
 static int
-take_shared(struct kv_attempt *attempt, struct kv_share *share, struct wire_writer *out_stamps,
-            struct wire_reader *out_rest)
+take_fetched(struct kv_attempt *attempt, struct kv_sub_batch *sub, struct wire_writer *out_versions,
+             struct wire_reader *out_rest)
 {
-    struct bytes reply = kv_attempt_next_reply(share);
+    struct bytes reply = kv_attempt_next_reply(sub);
     const uint8_t *end = reply.count ? memchr(reply.data, '\n', reply.count) : NULL;
+    if (kv_fetch_is_too_big(reply))
+        return -EFBIG;
     if (!end || reply.data[0] != '$' || end + 3 > reply.data + reply.count)
-        return reply.count > 1 && reply.data[1] == 'T' ? -EFBIG : -SKEIN_EFORMAT;
+        return -SKEIN_EFORMAT; /* the leader runs a release without transactions */
     *out_rest = wire_reader_of(end + 1, (size_t)(reply.data + reply.count - end) - 3);
     attempt->extends |= !wire_get_u8(out_rest);
-    uint64_t mark = wire_get_u64(out_rest), term = wire_get_u64(out_rest);
-    size_t stamp_bytes = (size_t)wire_get_u32(out_rest) * 8;
-    const uint8_t *stamps = wire_get_raw(out_rest, stamp_bytes);
+    uint64_t partition_version = wire_get_u64(out_rest), term = wire_get_u64(out_rest);
+    size_t version_bytes = (size_t)wire_get_u32(out_rest) * 8;
+    const uint8_t *versions = wire_get_raw(out_rest, version_bytes);
     if (out_rest->failed)
         return -SKEIN_EPROTO;
-    /* After a change of term, the first answer may have come from a deposed leader. */
-    if (share->has_mark &&
-        (mark != share->mark || (attempt->is_unconfirmed && term != share->term)))
+    if (sub->has_answered && partition_version != sub->partition_version) {
+        sometimes("txn.partition_version_changed");
         return -SKEIN_EAGAIN;
-    share->term = term;
-    share->has_mark = true;
-    share->mark = mark;
-    txn_append(out_stamps, bytes_borrow(stamps, stamp_bytes));
+    }
+    /* After a change of term, the first answer may have come from a deposed leader. */
+    if (sub->has_answered && attempt->is_unconfirmed && term != sub->term &&
+        !mutation_on(MUTATION_DEPOSED_READ_BELIEVED)) {
+        sometimes("txn.term_changed_between_rounds");
+        return -SKEIN_EAGAIN;
+    }
+    sub->term = term;
+    sub->has_answered = true;
+    sub->partition_version = partition_version;
+    txn_append(out_versions, bytes_borrow(versions, version_bytes));
     return 0;
 }
 
 int
-kv_attempt_take_shared(struct kv_attempt *attempt, struct kv_share *share,
-                       struct wire_reader *out_rest)
+kv_attempt_take_fetched(struct kv_attempt *attempt, struct kv_sub_batch *sub,
+                        struct wire_reader *out_rest)
 {
-    return take_shared(attempt, share, &share->stamps, out_rest);
+    return take_fetched(attempt, sub, &sub->versions, out_rest);
 }
 
 /* ---- finishing ---- */
 
-/* Under locks it does not matter whether an absent key has come and gone. */
+/* A writer takes effect under its locks, so an absent key only has to be absent again. A reader
+ * takes effect between its rounds, so the key must not have come and gone meanwhile. */
 static bool
-are_stamps_equal(const struct wire_writer *old, const struct wire_writer *now, bool is_locked)
+are_versions_equal(const struct wire_writer *old, const struct wire_writer *now, bool is_locked)
 {
     if (old->count != now->count)
         return false;
     for (size_t at = 0; at < old->count; at += 8) {
         uint64_t a = wire_load(old->data + at, 8), b = wire_load(now->data + at, 8);
-        if (a != b && !(is_locked && a & b & 1))
+        if (a == b)
+            continue;
+        if (!kv_version_is_absent(a) || !kv_version_is_absent(b))
             return false;
+        if (!is_locked && !mutation_on(MUTATION_ABSENT_KEY_UNCHECKED)) {
+            sometimes("txn.key_came_and_went");
+            return false;
+        }
     }
     return true;
 }
 
 static int
-judge_share(struct kv_attempt *attempt, struct kv_share *share, bool checks, bool is_locked)
+validate_sub_batch(struct kv_attempt *attempt, struct kv_sub_batch *sub, bool checks,
+                   bool is_locked)
 {
-    struct wire_writer stamps = {0};
+    struct wire_writer versions = {0};
     struct wire_reader rest = {0};
     int rc = 0;
-    for (uint32_t left = kv_batch_count(&share->guard); left > 0; left--) {
-        struct bytes answer = kv_attempt_next_reply(share);
+    for (uint32_t left = kv_batch_count(&sub->guard); left > 0; left--) {
+        struct bytes answer = kv_attempt_next_reply(sub);
         if (answer.count < 2 || answer.data[0] != ':')
             return -SKEIN_EFORMAT;
         attempt->is_guard_broken |= answer.data[1] != '1';
     }
-    for (uint32_t left = checks ? kv_batch_count(&share->checks) : 0; left > 0 && rc == 0; left--)
-        rc = take_shared(attempt, share, &stamps, &rest);
-    if (rc == 0 && checks && !are_stamps_equal(&share->stamps, &stamps, is_locked))
+    for (uint32_t left = checks ? kv_batch_count(&sub->checks) : 0; left > 0 && rc == 0; left--)
+        rc = take_fetched(attempt, sub, &versions, &rest);
+    if (rc == 0 && checks && !are_versions_equal(&sub->versions, &versions, is_locked))
         rc = -SKEIN_EAGAIN;
-    wire_writer_deinit(&stamps);
+    wire_writer_deinit(&versions);
     return rc;
 }
 
-/* What was read under locks needs no check, and nor does a single confirmed read. */
+/* Runs the round of validation, which for a writer is the final LOCK. Reads under locks need no
+ * validation, and nor does a single confirmed read. */
 static int
 check(struct kv_attempt *attempt, bool commits)
 {
@@ -257,25 +288,26 @@ check(struct kv_attempt *attempt, bool commits)
     skein_assert(checks || !attempt->is_unconfirmed);
     skein_assert(!attempt->txn->skips_confirmation); /* this round confirms the leaders */
     for (uint32_t i = 0; i < attempt->used_count; i++) {
-        struct kv_share *share = attempt->used[i];
-        /* Stamps come with a mark, and a mark comes with a read. */
-        skein_assert(share->has_mark ? attempt->read_count > 0 : share->stamps.count == 0);
-        if (share->guard.count > 0)
-            kv_batch_append(kv_attempt_begin(attempt, &share->query), txn_view(&share->guard));
-        if (attempt->is_unconfirmed && share->has_mark && share->checks.count == 0) /* the time */
-            kv_attempt_add(attempt, &share->checks, 0, KV_INTERNAL_SHARE, KV_SHARE_STAMPS, NULL, 0);
-        if (checks && share->checks.count > 0)
-            kv_batch_append(kv_attempt_begin(attempt, &share->query), txn_view(&share->checks));
-        if (commits && (share->writes.count > 0 || attempt->extends))
-            txn_write(share->txn, txn_view(kv_attempt_writes(attempt, share)));
+        struct kv_sub_batch *sub = attempt->used[i];
+        skein_assert(sub->has_answered ? attempt->read_count > 0 : sub->versions.count == 0);
+        if (sub->guard.count > 0)
+            kv_batch_append(kv_attempt_begin(attempt, &sub->query), txn_view(&sub->guard));
+        if (attempt->is_unconfirmed && sub->has_answered &&
+            sub->checks.count == 0) /* only for the term */
+            kv_attempt_add(attempt, &sub->checks, 0, KV_INTERNAL_FETCH, KV_FETCH_VERSIONS, NULL, 0);
+        if (checks && sub->checks.count > 0)
+            kv_batch_append(kv_attempt_begin(attempt, &sub->query), txn_view(&sub->checks));
+        if (commits && (sub->writes.count > 0 || attempt->extends))
+            txn_write(sub->txn, txn_view(kv_attempt_writes(attempt, sub)));
     }
+    buggify_pause("txn.before_validation");
     ask(attempt);
     int rc = commits ? txn_prepare(attempt->txn) : txn_read(attempt->txn);
     if (rc < 0)
         return rc;
     take_answers(attempt);
     for (uint32_t i = 0; i < attempt->used_count; i++) {
-        int own = judge_share(attempt, attempt->used[i], checks, commits);
+        int own = validate_sub_batch(attempt, attempt->used[i], checks, commits);
         rc = rc < 0 ? rc : own;
     }
     return kv_attempt_is_stopped(attempt) ? 0 : rc;
@@ -292,9 +324,9 @@ kv_attempt_finish(struct kv_attempt *attempt)
         return rc;
     rc = commits ? txn_commit(attempt->txn) : txn_release(attempt->txn);
     for (uint32_t i = 0; i < attempt->used_count; i++) {
-        struct kv_share *share = attempt->used[i];
-        bool has_replies = rc == 0 && commits && share->txn->has_replies;
-        share->replies = has_replies ? txn_take_reply(share->txn) : (struct bytes){0};
+        struct kv_sub_batch *sub = attempt->used[i];
+        bool has_replies = rc == 0 && commits && sub->txn->has_replies;
+        sub->replies = has_replies ? txn_take_reply(sub->txn) : (struct bytes){0};
     }
     return rc;
 }
@@ -302,19 +334,19 @@ kv_attempt_finish(struct kv_attempt *attempt)
 /* ---- a batch ---- */
 
 static void
-close_shares(struct kv_attempt *attempt)
+close_sub_batches(struct kv_attempt *attempt)
 {
     for (uint32_t i = 0; i < attempt->used_count; i++) {
-        struct kv_share *share = attempt->used[i];
-        wire_writer_deinit(&share->query);
-        wire_writer_deinit(&share->writes);
-        wire_writer_deinit(&share->events);
-        wire_writer_deinit(&share->guard);
-        wire_writer_deinit(&share->checks);
-        wire_writer_deinit(&share->stamps);
-        mem_free(share);
+        struct kv_sub_batch *sub = attempt->used[i];
+        wire_writer_deinit(&sub->query);
+        wire_writer_deinit(&sub->writes);
+        wire_writer_deinit(&sub->events);
+        wire_writer_deinit(&sub->guard);
+        wire_writer_deinit(&sub->checks);
+        wire_writer_deinit(&sub->versions);
+        mem_free(sub);
     }
-    mem_free(attempt->shares);
+    mem_free(attempt->subs);
     kv_layout_unref(attempt->layout);
 }
 
@@ -323,8 +355,8 @@ run_attempt(struct txn *txn, void *arg)
 {
     struct kv_attempt *attempt = arg;
     attempt->layout = kv_layout_ref(attempt->conn->server->layout);
-    attempt->shares = mem_zalloc(2 * (size_t)attempt->layout->count * sizeof(struct kv_share *));
-    attempt->used = attempt->shares + attempt->layout->count;
+    attempt->subs = mem_zalloc(2 * (size_t)attempt->layout->count * sizeof(struct kv_sub_batch *));
+    attempt->used = attempt->subs + attempt->layout->count;
     attempt->used_count = attempt->read_count = 0;
     attempt->guard_mode = 0;
     attempt->is_guard_broken = attempt->awaits_pruning = attempt->is_unconfirmed = false;
@@ -336,7 +368,7 @@ run_attempt(struct txn *txn, void *arg)
         wire_put_raw(&attempt->reply, txn->repeated.data, txn->repeated.count);
         rc = 0;
     }
-    close_shares(attempt);
+    close_sub_batches(attempt);
     return rc;
 }
 
@@ -375,8 +407,10 @@ kv_txn_submit(struct kv_conn *conn, struct replica_call *call, uint64_t deadline
         rc = -EINPROGRESS;
     else if (rc == -SKEIN_ETIMEDOUT)
         rc = -ETIME;
-    else if (rc == -SKEIN_EFORMAT || rc == -SKEIN_ETOOBIG)
-        rc = rc == -SKEIN_EFORMAT ? -SKEIN_EMOVED : -EFBIG;
+    else if (rc == -SKEIN_EFORMAT)
+        rc = -SKEIN_EMOVED;
+    else if (rc == -SKEIN_ETOOBIG)
+        rc = -EFBIG;
     wire_writer_deinit(&attempt.reply);
     wire_writer_deinit(&attempt.stopped);
     return call->status = rc;

@@ -170,20 +170,21 @@ takes(const char *text, const char *rounds)
 static void
 rounds(void)
 {
-    static const char *const rows[][2] = {{"get|x", "r3 "},
-                                          {"mget|b|x", "u0u3 r0r3 "},
-                                          {"mset|b|1|x|2", "L0+L3+ "},
-                                          {"mset|b|1|x", "L0+ "}, /* any partition can refuse it */
-                                          {"sort_ro|c|alpha;get|y", "u1u2 r1r2 "},
-                                          {"sort_ro|c|by|{c}w*;get|y", "L1 L2 r1r2 "},
-                                          {"copy|x|y", "u2u3 L2?++L3? "},
-                                          {"eval_ro|return 1|0", "r0 "},
-                                          {"eval_ro|redis.call('get', 'y')|1|x", "r3 u2 r2r3 "},
-                                          {"eval|redis.call('get', 'y')|0", "u0 u2 r0r2 "},
-                                          {"eval|return 1|1|x", "u3 r3 "},
-                                          {"flushdb", "L0++L1++L2++L3++ "}, /* with one mark each */
-                                          {"flushdb;flushdb", "L0+++L1+++L2+++L3+++ "},
-                                          {"copy|x|y;flushdb", "u2u3 L0++L1++L2?++L3?++ "}};
+    static const char *const rows[][2] = {
+        {"get|x", "r3 "},
+        {"mget|b|x", "u0u3 r0r3 "},
+        {"mset|b|1|x|2", "L0+L3+ "},
+        {"mset|b|1|x", "L0+ "}, /* any partition can refuse it */
+        {"sort_ro|c|alpha;get|y", "u1u2 r1r2 "},
+        {"sort_ro|c|by|{c}w*;get|y", "L1 L2 r1r2 "},
+        {"copy|x|y", "u2u3 L2?++L3? "},
+        {"eval_ro|return 1|0", "r0 "},
+        {"eval_ro|redis.call('get', 'y')|1|x", "r3 u2 r2r3 "},
+        {"eval|redis.call('get', 'y')|0", "u0 u2 r0r2 "},
+        {"eval|return 1|1|x", "u3 r3 "},
+        {"flushdb", "L0++L1++L2++L3++ "}, /* with a new version each */
+        {"flushdb;flushdb", "L0+++L1+++L2+++L3+++ "},
+        {"copy|x|y;flushdb", "u2u3 L0++L1++L2?++L3?++ "}};
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++)
         EXPECT(takes(rows[i][0], rows[i][1]));
 
@@ -268,7 +269,7 @@ static const struct forgery {
 } * forgery;
 
 #define TAIL(literal) literal, sizeof(literal) - 1
-#define HEAD_BYTES 21 /* of a reply to KV_INTERNAL_SHARE without stamps */
+#define HEAD_BYTES 21 /* of a reply to KV_INTERNAL_FETCH without versions */
 
 static void
 forge(struct txn_call *last)

@@ -1,12 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A batch of which each partition executes its share (kv/server/txn/attempt.h). */
+/*
+ * Divided execution (kv/server/txn/attempt.h): each partition executes its sub-batch, and this node
+ * merges the replies. No command needs a value from another partition, and each sub-batch keeps the
+ * client's order. A batch that writes runs entirely in the commit, so it has no reads to validate.
+ */
 #include "base/mem.h"
 #include "kv/server/conn/scatter.h"
 #include "kv/server/txn/attempt.h"
 
 /* Where a command's reply comes from. */
 struct source {
-    struct kv_share *share;       /* of a command for one partition */
+    struct kv_sub_batch *sub;     /* of a command for one partition */
     struct kv_spreading *scatter; /* of any other */
 };
 
@@ -39,9 +43,9 @@ kv_attempt_is_divisible(const struct kv_attempt *attempt)
     return is_divisible;
 }
 
-/* SORT may read keys that it does not name, and has no stamps for them. */
+/* Adds the query that validates a read. */
 static void
-add_check(struct kv_attempt *attempt, struct kv_share *share, uint8_t db,
+add_check(struct kv_attempt *attempt, struct kv_sub_batch *sub, uint8_t db,
           const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
     struct kv_key_range keys = kv_command_keys(command, argv, argc);
@@ -49,24 +53,25 @@ add_check(struct kv_attempt *attempt, struct kv_share *share, uint8_t db,
     struct kv_arg *names = mem_alloc((count + (size_t)1) * sizeof(*names));
     for (uint32_t n = 0; n < count; n++)
         names[n] = argv[kv_key_at(keys, n)];
-    kv_attempt_add(attempt, &share->checks, db, KV_INTERNAL_SHARE,
-                   kv_command_has_keys(command) ? KV_SHARE_STAMPS : KV_SHARE_STAMP_ALL, names,
+    kv_attempt_add(attempt, &sub->checks, db, KV_INTERNAL_FETCH,
+                   kv_command_has_keys(command) ? KV_FETCH_VERSIONS : KV_FETCH_DB_VERSION, names,
                    count);
-    attempt->txn->locks_first |= argc > 3 && strncmp(command->name, "sort", 4) == 0;
+    /* SORT may read keys that it does not name, which no version covers. */
+    attempt->txn->locks_first |= kv_command_reads_patterns(command, argv, argc);
     mem_free(names);
 }
 
 static void
-add_command(struct kv_attempt *attempt, struct kv_share *share, struct kv_context context,
+add_command(struct kv_attempt *attempt, struct kv_sub_batch *sub, struct kv_context context,
             const struct kv_arg *argv, uint32_t argc)
 {
     const struct kv_command *command = kv_data_command_find(argv[0]);
-    kv_attempt_want(attempt, share, command, argv, argc);
-    kv_batch_add_in(attempt->writes ? kv_attempt_writes(attempt, share)
-                                    : kv_attempt_begin(attempt, &share->query),
+    kv_attempt_want(attempt, sub, command, argv, argc);
+    kv_batch_add_in(attempt->writes ? kv_attempt_writes(attempt, sub)
+                                    : kv_attempt_begin(attempt, &sub->query),
                     &context, argv, argc);
     if (!attempt->writes)
-        add_check(attempt, share, context.db, command, argv, argc);
+        add_check(attempt, sub, context.db, command, argv, argc);
 }
 
 static int
@@ -81,14 +86,15 @@ add_pieces(struct division *division, struct kv_spreading *scatter)
         const struct kv_part *part = kv_layout_find(attempt->layout, piece->slots);
         if ((rc = kv_batch_open(&reader, piece->call.command)) == 0 &&
             (rc = kv_batch_next(&reader, &division->argv, &division->argv_capacity, &argc)) == 0)
-            add_command(attempt, kv_attempt_share(attempt, part), scatter->context, division->argv,
+            add_command(attempt, kv_attempt_sub(attempt, part), scatter->context, division->argv,
                         argc);
         attempt->awaits_pruning |= piece->awaits_pruning && part->pruning;
     }
     return rc == 0 && attempt->awaits_pruning ? -SKEIN_EMOVED : rc;
 }
 
-/* The machine refuses a malformed or oversized MSET as a whole, so any one partition gets all. */
+/* The one partition that executes the command, or NULL if it must be divided. A malformed or
+ * oversized MSET goes undivided to any partition, which refuses all of it. */
 static const struct kv_part *
 part_for(const struct kv_attempt *attempt, const struct kv_command *command,
          const struct kv_arg *argv, uint32_t argc)
@@ -119,9 +125,9 @@ divide(struct division *division)
         const struct kv_part *part = part_for(attempt, command, argv, argc);
         mem_grow(&division->sources, &division->capacity, division->count, sizeof(struct source));
         struct source *source = &division->sources[division->count++];
-        *source = (struct source){part ? kv_attempt_share(attempt, part) : NULL};
+        *source = (struct source){part ? kv_attempt_sub(attempt, part) : NULL};
         if (part) {
-            add_command(attempt, source->share, reader.context, argv, argc);
+            add_command(attempt, source->sub, reader.context, argv, argc);
             continue;
         }
         source->scatter = mem_alloc(sizeof(*source->scatter));
@@ -138,7 +144,7 @@ divide(struct division *division)
     return rc;
 }
 
-/* False if replies were lost with a leader. */
+/* Builds the client's reply. False if a partition's replies were lost with its leader. */
 static bool
 merge(struct division *division)
 {
@@ -146,14 +152,14 @@ merge(struct division *division)
     for (const struct source *source = division->sources;
          division->count > 0 && source < division->sources + division->count; source++) {
         struct kv_spreading *scatter = source->scatter;
-        struct bytes reply = scatter ? (struct bytes){0} : kv_attempt_next_reply(source->share);
+        struct bytes reply = scatter ? (struct bytes){0} : kv_attempt_next_reply(source->sub);
         if (!scatter && reply.count == 0)
             return false;
         wire_put_raw(&attempt->reply, reply.data, reply.count);
         for (size_t i = 0; scatter && i < scatter->count; i++) {
             struct kv_call *piece = &scatter->calls[i];
             piece->call.reply = kv_attempt_next_reply(
-                kv_attempt_share(attempt, kv_layout_find(attempt->layout, piece->slots)));
+                kv_attempt_sub(attempt, kv_layout_find(attempt->layout, piece->slots)));
             if (piece->call.reply.count == 0)
                 return false;
         }
@@ -163,26 +169,26 @@ merge(struct division *division)
     return true;
 }
 
-/* The stamps are taken in the same query as the values. */
+/* The versions are taken in the same query as the values. */
 static int
 run_reads(struct division *division)
 {
     struct kv_attempt *attempt = division->attempt;
-    bool has_stamps = !attempt->txn->locks_first;
+    bool has_versions = !attempt->txn->locks_first;
     struct wire_reader rest = {0};
-    for (uint32_t i = 0; i < attempt->used_count && has_stamps; i++) {
-        struct kv_share *share = attempt->used[i];
+    for (uint32_t i = 0; i < attempt->used_count && has_versions; i++) {
+        struct kv_sub_batch *sub = attempt->used[i];
         /* Each read has its check. */
-        skein_assert(kv_batch_count(&share->query) == kv_batch_count(&share->checks));
-        if (share->checks.count > 0)
-            kv_batch_append(&share->query, txn_view(&share->checks));
+        skein_assert(kv_batch_count(&sub->query) == kv_batch_count(&sub->checks));
+        if (sub->checks.count > 0)
+            kv_batch_append(&sub->query, txn_view(&sub->checks));
     }
     int rc = kv_attempt_read(attempt);
     if (rc == 0 && !merge(division))
         rc = -SKEIN_EFORMAT;
-    for (uint32_t i = 0; i < attempt->used_count && has_stamps; i++)
+    for (uint32_t i = 0; i < attempt->used_count && has_versions; i++)
         for (uint32_t left = kv_batch_count(&attempt->used[i]->checks); left > 0 && rc == 0; left--)
-            rc = kv_attempt_take_shared(attempt, attempt->used[i], &rest);
+            rc = kv_attempt_take_fetched(attempt, attempt->used[i], &rest);
     return rc < 0 ? rc : kv_attempt_finish(attempt);
 }
 

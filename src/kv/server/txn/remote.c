@@ -56,7 +56,7 @@ count_bytes(struct kv_remote *remote)
     kv_remote_fail(remote, remote->bytes > KV_REMOTE_BYTES_MAX ? -EFBIG : 0);
 }
 
-/* A row that has been fetched, unless the transaction has changed it before. */
+/* Stores a fetched row, unless the transaction has already changed it. */
 static void
 learn(struct kv_remote *remote, const void *key, size_t key_bytes, struct bytes value)
 {
@@ -110,11 +110,10 @@ want_key(struct kv_remote *remote, uint64_t space, struct kv_arg key)
     if (has(remote->known, remote->name, name_bytes))
         return;
     add(remote, remote->known, remote->name, name_bytes, (struct bytes){0});
-    struct kv_share *share = kv_attempt_share_of(attempt, key);
-    txn_want(share->txn, txn_key_hash(key.data, key.count), false);
-    kv_attempt_add(attempt, &share->query, (uint8_t)space, KV_INTERNAL_SHARE, KV_SHARE_KEYS, &key,
-                   1);
-    kv_attempt_add(attempt, &share->checks, (uint8_t)space, KV_INTERNAL_SHARE, KV_SHARE_STAMPS,
+    struct kv_sub_batch *sub = kv_attempt_sub_of(attempt, key);
+    txn_want(sub->txn, txn_key_hash(key.data, key.count), false);
+    kv_attempt_add(attempt, &sub->query, (uint8_t)space, KV_INTERNAL_FETCH, KV_FETCH_KEYS, &key, 1);
+    kv_attempt_add(attempt, &sub->checks, (uint8_t)space, KV_INTERNAL_FETCH, KV_FETCH_VERSIONS,
                    &key, 1);
     remote->wanted_count++;
 }
@@ -151,7 +150,7 @@ is_expired_here(struct kv_remote *remote, uint64_t expiry_ms, uint64_t partition
 }
 
 static void
-take_key(struct kv_remote *remote, struct kv_share *share, uint8_t space, struct kv_arg key,
+take_key(struct kv_remote *remote, struct kv_sub_batch *sub, uint8_t space, struct kv_arg key,
          struct wire_reader *in)
 {
     struct keyspace_entry entry;
@@ -179,7 +178,7 @@ take_key(struct kv_remote *remote, struct kv_share *share, uint8_t space, struct
     if (kv_tree_id(entry.type, (struct kv_arg){entry.value, entry.value_bytes}))
         kv_tree_set_id(
             buf->data + (entry.value - row.data),
-            add_object(remote, &(struct kv_remote_object){share, bytes_copy(key.data, key.count),
+            add_object(remote, &(struct kv_remote_object){sub, bytes_copy(key.data, key.count),
                                                           space, entry.version, .sweep_from = 1}));
     add(remote, remote->rows, remote->name, name_bytes, copy);
     bytes_unref(&copy);
@@ -188,14 +187,14 @@ take_key(struct kv_remote *remote, struct kv_share *share, uint8_t space, struct
 /* The earliest time of the partitions of the first round, so that no key expires early. Log time
  * stands still between writes, so a write takes the time that an entry would get. */
 static void
-take_time(struct kv_remote *remote, struct kv_share *share)
+take_time(struct kv_remote *remote, struct kv_sub_batch *sub)
 {
     struct keyspace *keys = &remote->keys;
-    struct kv_share copy = *share;
+    struct kv_sub_batch copy = *sub;
     struct wire_reader in = {0};
-    copy.stamps = (struct wire_writer){0};
-    int rc = kv_attempt_take_shared(remote->attempt, &copy, &in);
-    wire_writer_deinit(&copy.stamps);
+    copy.versions = (struct wire_writer){0};
+    int rc = kv_attempt_take_fetched(remote->attempt, &copy, &in);
+    wire_writer_deinit(&copy.versions);
     if (rc < 0)
         return;
     uint64_t log_ms = wire_get_u64(&in), now_ms = wire_get_u64(&in);
@@ -205,9 +204,9 @@ take_time(struct kv_remote *remote, struct kv_share *share)
     remote->has_time = true;
 }
 
-/* @asked is the query that the share has answered. */
+/* @asked is the query that the sub-batch has answered. */
 static void
-take_keys(struct kv_remote *remote, struct kv_share *share, struct bytes asked)
+take_keys(struct kv_remote *remote, struct kv_sub_batch *sub, struct bytes asked)
 {
     struct kv_batch_reader reader;
     struct kv_arg *argv = NULL;
@@ -216,14 +215,14 @@ take_keys(struct kv_remote *remote, struct kv_share *share, struct bytes asked)
     uint32_t argc;
     int rc = kv_batch_open(&reader, asked);
     while (rc == 0 && kv_batch_next(&reader, &argv, &capacity, &argc) == 0)
-        if ((rc = kv_attempt_take_shared(remote->attempt, share, &in)) == 0 && argc > 2)
-            take_key(remote, share, reader.context.db, argv[2], &in);
+        if ((rc = kv_attempt_take_fetched(remote->attempt, sub, &in)) == 0 && argc > 2)
+            take_key(remote, sub, reader.context.db, argv[2], &in);
     kv_remote_fail(remote, rc);
     mem_free(argv);
 }
 
-/* It is large, and only commands need it. Most transactions do not suspend between their first
- * round and their last command, and so take turns with one. */
+/* The keyspace's scratch buffer is large. Most transactions do not suspend while they need it, so
+ * one spare buffer serves them in turn. */
 static void
 borrow_scratch(struct kv_remote *remote)
 {
@@ -240,7 +239,7 @@ kv_remote_fetch(struct kv_remote *remote)
     if (remote->status < 0 || (had_time && remote->wanted_count == 0))
         return;
     if (remote->wanted_count == 0)
-        kv_attempt_add(attempt, &remote->home->query, 0, KV_INTERNAL_SHARE, KV_SHARE_KEYS, NULL, 0);
+        kv_attempt_add(attempt, &remote->home->query, 0, KV_INTERNAL_FETCH, KV_FETCH_KEYS, NULL, 0);
     remote->wanted_count = 0;
     uint32_t count = attempt->used_count;
     size_t *asked_bytes = mem_alloc(count * sizeof(*asked_bytes));
@@ -265,15 +264,15 @@ kv_remote_fetch(struct kv_remote *remote)
 
 /* False if the attempt has failed. */
 static bool
-ask_one(struct kv_remote *remote, struct kv_share *share, uint8_t db, enum kv_share_op op,
+ask_one(struct kv_remote *remote, struct kv_sub_batch *sub, uint8_t db, enum kv_fetch_op op,
         const struct kv_arg *argv, uint32_t argc, struct wire_reader *out_rest)
 {
     skein_assert(remote->wanted_count == 0 || remote->status < 0);
     if (remote->status < 0)
         return false;
-    kv_attempt_add(remote->attempt, &share->query, db, KV_INTERNAL_SHARE, (uint8_t)op, argv, argc);
+    kv_attempt_add(remote->attempt, &sub->query, db, KV_INTERNAL_FETCH, (uint8_t)op, argv, argc);
     int rc = kv_attempt_read(remote->attempt);
-    kv_remote_fail(remote, rc < 0 ? rc : kv_attempt_take_shared(remote->attempt, share, out_rest));
+    kv_remote_fail(remote, rc < 0 ? rc : kv_attempt_take_fetched(remote->attempt, sub, out_rest));
     return remote->status == 0;
 }
 
@@ -281,7 +280,7 @@ static void
 fetch_pages(struct kv_remote *remote, uint64_t id, uint64_t wanted, uint64_t sweep_bytes)
 {
     struct kv_remote_object *object = &remote->objects[id];
-    uint8_t request[KV_SHARE_REQUEST_BYTES], name[ROW_PAGE_KEY_BYTES];
+    uint8_t request[KV_FETCH_REQUEST_BYTES], name[ROW_PAGE_KEY_BYTES];
     const struct kv_arg argv[] = {{object->key.data, object->key.count},
                                   {request, sizeof(request)}};
     struct wire_reader in = {0};
@@ -289,7 +288,7 @@ fetch_pages(struct kv_remote *remote, uint64_t id, uint64_t wanted, uint64_t swe
     wire_store(request + 8, wanted, 8);
     wire_store(request + 16, object->sweep_from == 1 ? 0 : object->sweep_from, 8);
     wire_store(request + 24, sweep_bytes < SWEEP_BYTES_MAX ? sweep_bytes : SWEEP_BYTES_MAX, 8);
-    if (!ask_one(remote, object->share, (uint8_t)object->space, KV_SHARE_PAGES, argv, 2, &in))
+    if (!ask_one(remote, object->sub, (uint8_t)object->space, KV_FETCH_PAGES, argv, 2, &in))
         return;
     object->sweep_from = wire_get_u64(&in);
     kv_remote_fail(remote, in.failed ? -SKEIN_EAGAIN : 0);
@@ -328,17 +327,18 @@ fetch_page(struct kv_remote *remote, const uint8_t *name)
                     : 0);
 }
 
-/* Libraries change only with the mark, which a check without keys compares. */
+/* Fetches one row of the function libraries, or all. A change of a library changes the partition
+ * version, so a validation without keys covers this read. */
 static void
 fetch_meta(struct kv_remote *remote, const struct kv_arg *name)
 {
-    struct kv_share *home = remote->home;
+    struct kv_sub_batch *home = remote->home;
     struct wire_reader in = {0};
     txn_want(home->txn, KV_LOCK_NO_KEY, false);
     if (home->checks.count == 0)
-        kv_attempt_add(remote->attempt, &home->checks, 0, KV_INTERNAL_SHARE, KV_SHARE_STAMPS, NULL,
-                       0);
-    if (remote->has_all_meta || !ask_one(remote, home, 0, KV_SHARE_META, name, name != NULL, &in))
+        kv_attempt_add(remote->attempt, &home->checks, 0, KV_INTERNAL_FETCH, KV_FETCH_VERSIONS,
+                       NULL, 0);
+    if (remote->has_all_meta || !ask_one(remote, home, 0, KV_FETCH_META, name, name != NULL, &in))
         return;
     remote->has_all_meta = !name;
     while (remote->status == 0 && wire_left(&in) > 0) {
@@ -444,7 +444,7 @@ remote_stats(struct store_table *table, struct store_stats *out_stats)
     remote_of(table)->rows->ops->stats(remote_of(table)->rows, out_stats);
 }
 
-/* Commands that walk over keys are executed by the partitions (gather.c). */
+/* Commands that walk over keys are executed by the partitions (execute.c). */
 static struct store_cursor *
 remote_cursor_open(struct store_table *table, struct store_snapshot *snapshot, const void *key,
                    size_t key_bytes)
@@ -465,7 +465,7 @@ remote_close(struct store_table *table)
 }
 
 struct kv_remote *
-kv_remote_open(struct kv_attempt *attempt, struct kv_share *home)
+kv_remote_open(struct kv_attempt *attempt, struct kv_sub_batch *home)
 {
     struct kv_remote *remote = mem_zalloc(sizeof(*remote));
     if (store_memtable_open(&remote->rows) < 0 || store_memtable_open(&remote->known) < 0 ||

@@ -7,7 +7,7 @@
 /*
  * A keyspace whose table fetches keys, pages and function libraries from their partitions when a
  * command first touches them, so that its calls suspend (remote.c). What the commands change
- * becomes the shares' writes (remote_emit.c).
+ * becomes the sub-batches' writes (remote_emit.c).
  *
  * Space n below KV_DB_COUNT shows what was database n when the transaction began; a later space is
  * empty. Collections get numbers of their own here, because those of two partitions collide. The
@@ -19,7 +19,7 @@
 
 /* A collection with pages, as it was fetched. */
 struct kv_remote_object {
-    struct kv_share *share; /* NULL: it was made here */
+    struct kv_sub_batch *sub; /* NULL: it was made here */
     struct bytes key;
     uint64_t space, version;
     uint64_t sweep_from; /* 0: all pages are here */
@@ -32,7 +32,7 @@ struct kv_remote {
     struct store_ops ops;
     struct keyspace keys;
     struct kv_attempt *attempt;
-    struct kv_share *home; /* for what any partition can do */
+    struct kv_sub_batch *home; /* for what any partition can do */
     struct store_table *rows;
     struct store_table *known;        /* keys of rows that are in `rows` or absent */
     struct store_table *dirty;        /* since the last kv_remote_emit */
@@ -47,7 +47,7 @@ struct kv_remote {
 };
 
 /* kv_remote_open - **Ownership**: kv_remote_close. */
-struct kv_remote *kv_remote_open(struct kv_attempt *attempt, struct kv_share *home);
+struct kv_remote *kv_remote_open(struct kv_attempt *attempt, struct kv_sub_batch *home);
 void kv_remote_close(struct kv_remote *remote);
 void kv_remote_fail(struct kv_remote *remote, int status);
 

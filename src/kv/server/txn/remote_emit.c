@@ -15,13 +15,13 @@ kv_remote_on_event(void *owner, char kind, const char *name, uint8_t db, struct 
     struct wire_writer text = {0};
     if (kind == 'n' || !remote->attempt->writes || remote->status < 0)
         return;
-    struct kv_share *share = kv_attempt_share_of(remote->attempt, key);
+    struct kv_sub_batch *sub = kv_attempt_sub_of(remote->attempt, key);
     wire_put_u8(&text, (uint8_t)kind);
     wire_put_raw(&text, name, strlen(name) + 1);
-    kv_attempt_add(remote->attempt, &share->events, db, KV_INTERNAL_INSTALL, KV_INSTALL_EVENT,
+    kv_attempt_add(remote->attempt, &sub->events, db, KV_INTERNAL_INSTALL, KV_INSTALL_EVENT,
                    (const struct kv_arg[]){key, {text.data, text.count}}, 2);
     wire_writer_deinit(&text);
-    kv_remote_fail(remote, share->events.count > KV_REMOTE_BYTES_MAX ? -EFBIG : 0);
+    kv_remote_fail(remote, sub->events.count > KV_REMOTE_BYTES_MAX ? -EFBIG : 0);
 }
 
 /* The pages of collection @id whose names are in @names. */
@@ -44,9 +44,9 @@ put_pages(struct kv_remote *remote, struct store_table *names, uint64_t id, stru
 }
 
 static bool
-is_at_home(const struct kv_remote_object *object, uint64_t space, struct kv_arg key)
+is_at_its_key(const struct kv_remote_object *object, uint64_t space, struct kv_arg key)
 {
-    return object->share && !object->has_left && object->space == space &&
+    return object->sub && !object->has_left && object->space == space &&
            kv_exec_same((struct kv_arg){object->key.data, object->key.count}, key);
 }
 
@@ -60,7 +60,7 @@ emit_value(struct kv_remote *remote, struct wire_writer *writes, uint8_t db, str
     uint8_t head[KV_INSTALL_HEAD_BYTES] = {(uint8_t)entry->type};
     uint64_t id = kv_tree_id(entry->type, value);
     bool keeps_pages = id && id < remote->object_count &&
-                       is_at_home(&remote->objects[id], remote->keys.dbs[db].space, key);
+                       is_at_its_key(&remote->objects[id], remote->keys.dbs[db].space, key);
     if (id && !keeps_pages)
         kv_remote_sweep(remote, id);
     if (id)
@@ -83,9 +83,9 @@ emit_key(struct kv_remote *remote, struct bytes name, uint64_t space, struct kv_
     while (db < KV_DB_COUNT && remote->keys.dbs[db].space != space)
         db++;
     skein_assert(db < KV_DB_COUNT);
-    struct kv_share *share = kv_attempt_share_of(remote->attempt, key);
-    struct wire_writer *writes = kv_attempt_writes(remote->attempt, share);
-    txn_want(share->txn, txn_key_hash(key.data, key.count), true);
+    struct kv_sub_batch *sub = kv_attempt_sub_of(remote->attempt, key);
+    struct wire_writer *writes = kv_attempt_writes(remote->attempt, sub);
+    txn_want(sub->txn, txn_key_hash(key.data, key.count), true);
     if (remote->rows->ops->get(remote->rows, name.data, name.count, &row) == 0 &&
         kv_row_decode(row, &entry))
         emit_value(remote, writes, db, key, &entry);
@@ -107,22 +107,23 @@ emit_meta(struct kv_remote *remote, struct bytes name)
     const struct kv_arg argv[] = {
         {&command, 1}, {name.data + 1, name.count - 1}, {value.data, value.count}};
     for (uint32_t i = 0; i < attempt->layout->count; i++) {
-        struct kv_share *share = kv_attempt_share(attempt, &attempt->layout->parts[i]);
-        kv_attempt_lock_whole(attempt, share);
-        kv_batch_add(kv_attempt_writes(attempt, share), argv, exists ? 3 : 2);
+        struct kv_sub_batch *sub = kv_attempt_sub(attempt, &attempt->layout->parts[i]);
+        kv_attempt_lock_whole(attempt, sub);
+        kv_batch_add(kv_attempt_writes(attempt, sub), argv, exists ? 3 : 2);
     }
     bytes_unref(&value);
 }
 
-/* If such a collection comes back to its key, all its pages must be sent. */
+/* The partition drops the pages of a collection that has left its key. If the collection returns
+ * there later in the transaction, all its pages must be sent again. */
 static void
-note_who_left(struct kv_remote *remote)
+note_moved_collections(struct kv_remote *remote)
 {
     for (size_t id = 0; id < remote->object_count; id++) {
         struct kv_remote_object *object = &remote->objects[id];
         struct keyspace_entry entry;
         struct bytes row = {0};
-        if (!object->share || object->has_left)
+        if (!object->sub || object->has_left)
             continue;
         size_t name_bytes = kv_remote_name_key(
             remote, object->space, (struct kv_arg){object->key.data, object->key.count});
@@ -151,11 +152,11 @@ kv_remote_emit(struct kv_remote *remote)
     }
     dirty->ops->cursor_close(cursor);
     dirty->ops->clear(dirty);
-    note_who_left(remote);
+    note_moved_collections(remote);
     for (uint32_t i = 0; i < attempt->used_count; i++) {
-        struct kv_share *share = attempt->used[i];
-        if (share->events.count > 0)
-            kv_batch_append(kv_attempt_writes(attempt, share), txn_view(&share->events));
-        share->events.count = 0;
+        struct kv_sub_batch *sub = attempt->used[i];
+        if (sub->events.count > 0)
+            kv_batch_append(kv_attempt_writes(attempt, sub), txn_view(&sub->events));
+        sub->events.count = 0;
     }
 }

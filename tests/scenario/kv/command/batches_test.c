@@ -9,7 +9,7 @@
 #include "kv/machine/long_work.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/scripting.h"
-#include "kv/machine/share.h"
+#include "kv/machine/txn_commands.h"
 #include "replica/locks/locks.h"
 #include "tests/scenario/fixture/store.h"
 

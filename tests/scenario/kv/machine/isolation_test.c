@@ -2,21 +2,22 @@
 /*
  * What transactions and scripts stand on, for generated calls of every command:
  *
- * - A change of a key shows in its digest for WATCH and in its stamp, and a read shows in neither.
+ * - A change of a key shows in its digest for WATCH and in its version, and a read shows in
+ * neither.
  * - Trying commands on a copy gives their real reply, and changes nothing.
  * - A script that is stopped leaves nothing, not even for the next script of its batch.
  */
 #include <string.h>
 
-#include "kv/machine/share.h"
+#include "kv/machine/txn_commands.h"
 #include "kv/rdb/rdb.h"
 #include "sim/commands/reference.h"
 #include "tests/scenario/fixture/store.h"
 
 #define ROUND_COUNT 12
 #define KEY_COUNT_MAX 8
-/* Where a stamp is in the bulk string of KV_INTERNAL_SHARE. */
-#define STAMP_AT 21
+/* Where a version is in the bulk string of KV_INTERNAL_FETCH. */
+#define VERSION_AT 21
 
 struct model {
     struct sim_generator generator;
@@ -27,15 +28,15 @@ struct model {
 struct sight {
     struct wire_writer value;
     uint8_t digest[KV_DIGEST_BYTES];
-    uint64_t stamp, stamp_of_all;
+    uint64_t version, version_of_all;
 };
 
 static uint64_t
-stamp_of(struct rig *rig, uint8_t op, struct kv_arg key)
+version_of(struct rig *rig, uint8_t op, struct kv_arg key)
 {
-    uint8_t name = KV_INTERNAL_SHARE;
-    rig_add(rig, (struct kv_arg[]){{&name, 1}, {&op, 1}, key}, op == KV_SHARE_STAMPS ? 3 : 2);
-    return wire_load((const uint8_t *)strchr(rig_query(rig), '\n') + 1 + STAMP_AT, 8);
+    uint8_t name = KV_INTERNAL_FETCH;
+    rig_add(rig, (struct kv_arg[]){{&name, 1}, {&op, 1}, key}, op == KV_FETCH_VERSIONS ? 3 : 2);
+    return wire_load((const uint8_t *)strchr(rig_query(rig), '\n') + 1 + VERSION_AT, 8);
 }
 
 static struct sight
@@ -49,11 +50,11 @@ look(struct rig *rig, struct kv_arg key)
         rdb_write_value(&writer, rig->keys, key, &entry);
         kv_keyspace_entry_deinit(&entry);
     }
-    struct sight sight = {.value = writer.out, .stamp = stamp_of(rig, KV_SHARE_STAMPS, key)};
-    sight.stamp_of_all = stamp_of(rig, KV_SHARE_STAMP_ALL, key);
+    struct sight sight = {.value = writer.out, .version = version_of(rig, KV_FETCH_VERSIONS, key)};
+    sight.version_of_all = version_of(rig, KV_FETCH_DB_VERSION, key);
     rig_add(rig, (struct kv_arg[]){{&name, 1}, {&mode, 1}, key}, 3);
     memcpy(sight.digest, rig_query(rig) + strlen("*1\r\n$16\r\n"), sizeof sight.digest);
-    EXPECT_THAT((sight.stamp & 1) == (sight.value.count == 0), "a stamp errs on existence");
+    EXPECT_THAT((sight.version & 1) == (sight.value.count == 0), "a version errs on existence");
     return sight;
 }
 
@@ -74,14 +75,14 @@ compare(struct rig *rig, struct kv_arg key, struct sight *before, enum since sin
     struct sight now = look(rig, key);
     rig_add(rig, (struct kv_arg[]){{&name, 1}, {&mode, 1}, key, {before->digest, KV_DIGEST_BYTES}},
             4);
-    bool is_guarded = rig_query(rig)[1] == '1', is_stamped = now.stamp == before->stamp;
+    bool is_guarded = rig_query(rig)[1] == '1', is_versioned = now.version == before->version;
     if (since == TOUCHED || !is_equal(&now.value, &before->value))
-        EXPECT_THAT(since != READ && !is_guarded && !is_stamped, "%s goes unnoticed", what);
+        EXPECT_THAT(since != READ && !is_guarded && !is_versioned, "%s goes unnoticed", what);
     if (since == READ)
-        EXPECT_THAT(is_guarded && is_stamped && now.stamp_of_all == before->stamp_of_all,
+        EXPECT_THAT(is_guarded && is_versioned && now.version_of_all == before->version_of_all,
                     "%s counts as a change", what);
-    if ((now.stamp ^ before->stamp) & 1)
-        EXPECT_THAT(now.stamp_of_all != before->stamp_of_all, "%s hides a key's life", what);
+    if ((now.version ^ before->version) & 1)
+        EXPECT_THAT(now.version_of_all != before->version_of_all, "%s hides a key's life", what);
     wire_writer_deinit(&now.value);
     wire_writer_deinit(&before->value);
 }

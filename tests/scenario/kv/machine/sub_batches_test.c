@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The commands by which a transaction's coordinator reads and writes a partition keep to
- * kv/machine/share.h, also when their arguments do not. */
+ * kv/machine/txn_commands.h, also when their arguments do not. */
 #include <string.h>
 
-#include "kv/machine/share.h"
+#include "kv/machine/txn_commands.h"
 #include "replica/locks/locks.h"
 #include "replica/locks/protocol.h"
 #include "tests/scenario/fixture/store.h"
@@ -21,15 +21,15 @@ add(struct rig *rig, uint8_t name, uint8_t op, const struct kv_arg *rest, uint32
 }
 
 struct answer {
-    uint64_t mark, first_stamp;
+    uint64_t mark, first_version;
     struct wire_reader rest; /* what the operation adds */
 };
 
 static struct answer
-ask(struct rig *rig, enum kv_share_op op, const struct kv_arg *rest, uint32_t count)
+ask(struct rig *rig, enum kv_fetch_op op, const struct kv_arg *rest, uint32_t count)
 {
     struct answer answer = {0};
-    add(rig, KV_INTERNAL_SHARE, (uint8_t)op, rest, count);
+    add(rig, KV_INTERNAL_FETCH, (uint8_t)op, rest, count);
     const char *reply = rig_query(rig);
     size_t head_bytes = strcspn(reply, "\n") + 1;
     EXPECT_THAT(reply[0] == '$', "operation %d fails: %s", op, reply);
@@ -37,15 +37,15 @@ ask(struct rig *rig, enum kv_share_op op, const struct kv_arg *rest, uint32_t co
     EXPECT_THAT(wire_get_u8(&answer.rest) == rig->keys->extended, "the layout is misreported");
     answer.mark = wire_get_u64(&answer.rest);
     wire_get_u64(&answer.rest);
-    for (uint32_t i = 0, stamp_count = wire_get_u32(&answer.rest); i < stamp_count; i++) {
-        uint64_t stamp = wire_get_u64(&answer.rest);
-        answer.first_stamp = i == 0 ? stamp : answer.first_stamp;
+    for (uint32_t i = 0, version_count = wire_get_u32(&answer.rest); i < version_count; i++) {
+        uint64_t version = wire_get_u64(&answer.rest);
+        answer.first_version = i == 0 ? version : answer.first_version;
     }
     return answer;
 }
 
 static void
-check_stamps(bool is_extended)
+check_versions(bool is_extended)
 {
     static const struct {
         const char *command;
@@ -59,41 +59,41 @@ check_stamps(bool is_extended)
     if (is_extended)
         RIG_CALL(&rig, "RPUSH list 1");
     for (size_t i = 0; i <= BASE_COUNT_OF(steps); i++) {
-        uint64_t own = ask(&rig, KV_SHARE_STAMPS, &key, 1).first_stamp;
-        uint64_t all = ask(&rig, KV_SHARE_STAMP_ALL, NULL, 0).first_stamp;
+        uint64_t own = ask(&rig, KV_FETCH_VERSIONS, &key, 1).first_version;
+        uint64_t all = ask(&rig, KV_FETCH_DB_VERSION, NULL, 0).first_version;
         EXPECT_THAT(own % 2 == !(i > 0 && steps[i - 1].exists) && all % 2 == 0 &&
-                        ask(&rig, KV_SHARE_KEYS, &key, 1).first_stamp == own,
-                    "a stamp is wrong before step %zu", i);
+                        ask(&rig, KV_FETCH_KEYS, &key, 1).first_version == own,
+                    "a version is wrong before step %zu", i);
         /* At last the key comes and goes between two looks. */
         bool is_last = i == BASE_COUNT_OF(steps);
         if (is_last)
             rig_write(&rig, "SET k 1");
         RIG_CALL(&rig, "%s", is_last ? "DEL k" : steps[i].command);
-        EXPECT_THAT(ask(&rig, KV_SHARE_STAMPS, &key, 1).first_stamp != own,
-                    "the key's stamp misses step %zu", i);
-        EXPECT_THAT(ask(&rig, KV_SHARE_STAMP_ALL, NULL, 0).first_stamp != all ||
+        EXPECT_THAT(ask(&rig, KV_FETCH_VERSIONS, &key, 1).first_version != own,
+                    "the key's version misses step %zu", i);
+        EXPECT_THAT(ask(&rig, KV_FETCH_DB_VERSION, NULL, 0).first_version != all ||
                         !(is_last || steps[i].comes_or_goes),
-                    "the database's stamp misses step %zu", i);
+                    "the database's version misses step %zu", i);
     }
     rig_close(&rig);
 }
 
 /* A key that has expired counts as absent, and another that takes its place is noticed. */
-STORE_SCENARIO(check_expired_stamps)
+STORE_SCENARIO(check_expired_versions)
 {
     const struct kv_arg key = rig_word("k");
     struct rig rig;
     rig_open(&rig);
     RIG_CALL(&rig, "SET k v PX 1");
-    uint64_t all = ask(&rig, KV_SHARE_STAMP_ALL, NULL, 0).first_stamp;
+    uint64_t all = ask(&rig, KV_FETCH_DB_VERSION, NULL, 0).first_version;
     kv_keyspace_advance(rig.keys, ++rig.time_ms);
-    EXPECT_THAT(ask(&rig, KV_SHARE_STAMPS, &key, 1).first_stamp % 2, "an expired key exists");
-    struct wire_reader in = ask(&rig, KV_SHARE_KEYS, &key, 1).rest;
+    EXPECT_THAT(ask(&rig, KV_FETCH_VERSIONS, &key, 1).first_version % 2, "an expired key exists");
+    struct wire_reader in = ask(&rig, KV_FETCH_KEYS, &key, 1).rest;
     wire_get_raw(&in, 16); /* the times */
     EXPECT_THAT(txn_get_list(&in).count == 0 && wire_done(&in), "an expired key is served");
     kv_keyspace_put(rig.keys, rig_word("other"), key, key, 0);
-    EXPECT_THAT(ask(&rig, KV_SHARE_STAMP_ALL, NULL, 0).first_stamp != all,
-                "the database's stamp misses an expiry");
+    EXPECT_THAT(ask(&rig, KV_FETCH_DB_VERSION, NULL, 0).first_version != all,
+                "the database's version misses an expiry");
     rig_close(&rig);
 }
 
@@ -109,10 +109,10 @@ STORE_SCENARIO(check_new_partition)
     rig_add(&rig, (struct kv_arg[]){{&name, 1}, {tried.data.data, tried.data.count}}, 2);
     EXPECT_THAT(strcmp(rig_query(&rig), ":2\r\n") == 0, "a first trial fails");
     bytes_unref(&tried.data);
-    uint64_t mark = ask(&rig, KV_SHARE_STAMPS, NULL, 0).mark;
-    add(&rig, KV_INTERNAL_INSTALL, KV_INSTALL_MARK, NULL, 0);
+    uint64_t mark = ask(&rig, KV_FETCH_VERSIONS, NULL, 0).mark;
+    add(&rig, KV_INTERNAL_INSTALL, KV_INSTALL_NEW_VERSION, NULL, 0);
     rig_apply(&rig);
-    EXPECT_THAT(ask(&rig, KV_SHARE_STAMPS, NULL, 0).mark != mark, "the first mark stays");
+    EXPECT_THAT(ask(&rig, KV_FETCH_VERSIONS, NULL, 0).mark != mark, "the first mark stays");
     rig_close(&rig);
 }
 
@@ -152,10 +152,10 @@ check_size_limit(struct rig *rig)
 {
     /* Beside the value there are two times, the length of its row, and the row's head. */
     const struct kv_arg keys[] = {rig_word("large"), rig_word("none")};
-    RIG_CALL(rig, "SETRANGE large %zu x", KV_SHARE_BYTES_MAX - 16 - 4 - 16 - 1);
-    struct answer answer = ask(rig, KV_SHARE_KEYS, keys, 1);
+    RIG_CALL(rig, "SETRANGE large %zu x", KV_FETCH_BYTES_MAX - 16 - 4 - 16 - 1);
+    struct answer answer = ask(rig, KV_FETCH_KEYS, keys, 1);
     EXPECT_THAT(wire_get_u64(&answer.rest) == rig->time_ms, "the log time is misreported");
-    add(rig, KV_INTERNAL_SHARE, KV_SHARE_KEYS, keys, 2);
+    add(rig, KV_INTERNAL_FETCH, KV_FETCH_KEYS, keys, 2);
     EXPECT_THAT(strcmp(rig_query(rig), "-TOOBIG\r\n") == 0, "a share has another limit");
     RIG_CALL(rig, "DEL large");
 }
@@ -164,12 +164,12 @@ static struct answer
 ask_for_pages(struct rig *rig, uint64_t version, uint64_t wanted, uint64_t from,
               size_t request_bytes)
 {
-    uint8_t request[KV_SHARE_REQUEST_BYTES] = {0};
+    uint8_t request[KV_FETCH_REQUEST_BYTES] = {0};
     wire_store(request, version, 8);
     wire_store(request + 8, wanted, 8);
     wire_store(request + 16, from, 8);
     wire_store(request + 24, 1, 8);
-    return ask(rig, KV_SHARE_PAGES, (struct kv_arg[]){rig_word("pages"), {request, request_bytes}},
+    return ask(rig, KV_FETCH_PAGES, (struct kv_arg[]){rig_word("pages"), {request, request_bytes}},
                2);
 }
 
@@ -187,7 +187,7 @@ check_pages(struct rig *rig)
     kv_keyspace_entry_deinit(&entry);
     do {
         struct wire_reader in =
-            ask_for_pages(rig, version, NO_PAGE, from, KV_SHARE_REQUEST_BYTES).rest;
+            ask_for_pages(rig, version, NO_PAGE, from, KV_FETCH_REQUEST_BYTES).rest;
         uint64_t next = wire_get_u64(&in);
         EXPECT_THAT(wire_get_u64(&in) >= from && (next == 0 || next > from), "a sweep goes back");
         bytes += txn_get_list(&in).count;
@@ -197,11 +197,11 @@ check_pages(struct rig *rig)
     } while (from > 0);
     EXPECT_THAT(step_count > 1 && bytes >= 300 * 100 && bytes < 300 * 110,
                 "a sweep brings %zu bytes", (size_t)bytes);
-    struct wire_reader in = ask_for_pages(rig, version + 1, 1, 0, KV_SHARE_REQUEST_BYTES).rest;
+    struct wire_reader in = ask_for_pages(rig, version + 1, 1, 0, KV_FETCH_REQUEST_BYTES).rest;
     EXPECT_THAT(wire_done(&in), "pages of another version are served");
-    in = ask_for_pages(rig, version, 1, 0, KV_SHARE_REQUEST_BYTES - 1).rest;
+    in = ask_for_pages(rig, version, 1, 0, KV_FETCH_REQUEST_BYTES - 1).rest;
     EXPECT_THAT(wire_done(&in), "a request for pages that is cut short is served");
-    in = ask_for_pages(rig, version, 7, 0, KV_SHARE_REQUEST_BYTES).rest;
+    in = ask_for_pages(rig, version, 7, 0, KV_FETCH_REQUEST_BYTES).rest;
     wire_get_u64(&in);
     EXPECT_THAT(wire_get_u64(&in) == 7, "the wanted page does not come first");
 }
@@ -228,10 +228,10 @@ check_installing(struct rig *rig)
                     "case %zu of installing gives %s", i, rig->reply.data);
     }
     for (int i = 0; i < 2; i++) {
-        uint64_t mark = ask(rig, KV_SHARE_STAMPS, NULL, 0).mark;
-        add(rig, KV_INTERNAL_INSTALL, KV_INSTALL_MARK, NULL, 0);
+        uint64_t mark = ask(rig, KV_FETCH_VERSIONS, NULL, 0).mark;
+        add(rig, KV_INTERNAL_INSTALL, KV_INSTALL_NEW_VERSION, NULL, 0);
         rig_apply(rig);
-        EXPECT_THAT(ask(rig, KV_SHARE_STAMPS, NULL, 0).mark != mark, "the mark stays");
+        EXPECT_THAT(ask(rig, KV_FETCH_VERSIONS, NULL, 0).mark != mark, "the mark stays");
     }
 }
 
@@ -366,8 +366,8 @@ STORE_SCENARIO(check_locks)
 STORE_SCENARIO(sub_batches)
 {
     struct rig rig;
-    check_stamps(false);
-    check_stamps(true);
+    check_versions(false);
+    check_versions(true);
     rig_open(&rig);
     check_pages(&rig);
     check_size_limit(&rig);

@@ -1,23 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef KV_SHARE_H
-#define KV_SHARE_H
+#ifndef KV_TXN_COMMANDS_H
+#define KV_TXN_COMMANDS_H
 
 #include "kv/machine/exec.h"
 
 /*
- * The machine's share in transactions across partitions (docs/design/0049-transactions.md). The
+ * The machine's part in transactions across partitions (docs/design/0049-transactions.md). The
  * first argument of two of these internal commands is one byte that selects the operation. Lists
  * are those of replica/locks/protocol.h.
  *
- * KV_INTERNAL_SHARE replies with one bulk string, or an error if that would be too long:
+ * KV_INTERNAL_FETCH replies with one bulk string, or an error if that would be too long:
  *
- *   u8 extended | u64 mark | u64 Raft term | u32 count x u64 stamp | what the operation adds
+ *   u8 extended | u64 partition version | u64 Raft term | u32 count x u64 key version |
+ *   what the operation adds
  *
- * A stamp changes whenever its key does, and is odd if the key is absent. The mark changes with
- * each transaction that locks the whole partition.
+ * A key version changes whenever its key is written, removed or expires. The partition version
+ * changes with FLUSHDB, FLUSHALL, SWAPDB and every change of the function libraries.
  *
- *   STAMPS key ...      adds nothing
- *   STAMP_ALL           one stamp, which changes when a key of the database comes or goes
+ *   VERSIONS key ...    adds nothing
+ *   DB_VERSION          one version, which changes when a key of the database comes or goes
  *   KEYS key ...        u64 log time | u64 the present | for each a list: its row, or nothing
  *   PAGES key request   u64 the number at which the sweep goes on, or 0 | (u64 number | list)*;
  *                       nothing if the key has changed
@@ -30,23 +31,42 @@
  *                              pages: (u64 number | u8 exists | list)*
  *   DELETE key
  *   EVENT key text             its letter, its name and a zero byte
- *   MARK
+ *   NEW_VERSION                changes the partition version
  *
  * KV_INTERNAL_TRY batch runs the batch on a copy of the keyspace, and replies as its last command.
  */
 
-enum kv_share_op {
-    KV_SHARE_STAMPS,
-    KV_SHARE_STAMP_ALL,
-    KV_SHARE_KEYS,
-    KV_SHARE_PAGES,
-    KV_SHARE_META
+enum kv_fetch_op {
+    KV_FETCH_VERSIONS,
+    KV_FETCH_DB_VERSION,
+    KV_FETCH_KEYS,
+    KV_FETCH_PAGES,
+    KV_FETCH_META
 };
-enum kv_install_op { KV_INSTALL_PUT, KV_INSTALL_DELETE, KV_INSTALL_EVENT, KV_INSTALL_MARK };
+enum kv_install_op { KV_INSTALL_PUT, KV_INSTALL_DELETE, KV_INSTALL_EVENT, KV_INSTALL_NEW_VERSION };
 
-#define KV_SHARE_REQUEST_BYTES 32u
+#define KV_FETCH_REQUEST_BYTES 32u
 #define KV_INSTALL_HEAD_BYTES 10u
-#define KV_SHARE_BYTES_MAX ((size_t)48 << 20)
+#define KV_FETCH_BYTES_MAX ((size_t)48 << 20)
+
+/* This bit of a key version says that the key does not exist. */
+#define KV_VERSION_ABSENT UINT64_C(1)
+
+static inline bool
+kv_version_is_absent(uint64_t version)
+{
+    return version & KV_VERSION_ABSENT;
+}
+
+/* The error of a reply above KV_FETCH_BYTES_MAX. */
+#define KV_FETCH_TOO_BIG "TOOBIG"
+
+static inline bool
+kv_fetch_is_too_big(struct bytes reply)
+{
+    static const char error[] = "-" KV_FETCH_TOO_BIG "\r\n";
+    return reply.count == sizeof(error) - 1 && memcmp(reply.data, error, reply.count) == 0;
+}
 
 /* A lock that no key has, so it conflicts only with a lock on the whole partition. */
 #define KV_LOCK_NO_KEY UINT64_C(2)
@@ -69,6 +89,9 @@ kv_reply_is_elsewhere(struct bytes reply)
 /* kv_reply_elsewhere - append that reply for all commands of @batch. */
 void kv_reply_elsewhere(struct wire_writer *out, struct bytes batch);
 
+/* kv_command_reads_patterns - whether this is a SORT that may read keys which it does not name. */
+bool kv_command_reads_patterns(const struct kv_command *command, const struct kv_arg *argv,
+                               uint32_t argc);
 /* kv_command_each_lock - the locks that a command of a valid arity needs, until @visit returns
  * something other than 0. Returns that. */
 typedef uint64_t kv_lock_fn(void *owner, uint64_t hash, bool is_exclusive);

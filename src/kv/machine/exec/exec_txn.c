@@ -1,14 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What a transaction's coordinator reads from a partition, and writes to it (kv/machine/share.h).
+/* What a transaction's coordinator reads from a partition, and writes to it
+ * (kv/machine/txn_commands.h).
  */
 #include "base/mem.h"
 #include "kv/machine/overlay.h"
 #include "kv/machine/page.h"
-#include "kv/machine/share.h"
+#include "kv/machine/txn_commands.h"
 #include "replica/locks/protocol.h"
 
 /* No function library has a row of this name (kv/machine/libraries.h). */
-static const struct kv_arg mark_name = {(const uint8_t *)"t", 1};
+static const struct kv_arg partition_version_row = {(const uint8_t *)"t", 1};
 
 static uint64_t
 fold(uint64_t sum, uint64_t value)
@@ -16,41 +17,43 @@ fold(uint64_t sum, uint64_t value)
     return kv_keyspace_mix(sum ^ value) + 1;
 }
 
-/* A key that was absent twice has been so throughout if nothing like it was removed in between.
- * A keyspace that is not extended has no versions, so there any write counts. */
+/* An absent key has no row to hold a version. Its version comes from the counts of expiries and
+ * deletions, so it changes if the key comes and goes, and sometimes without need. A keyspace that
+ * is not extended stores no versions, so there every write changes them all. */
 static uint64_t
-stamp_of(struct keyspace *keys, struct kv_arg key, struct keyspace_entry *out_entry)
+key_version(struct keyspace *keys, struct kv_arg key, struct keyspace_entry *out_entry)
 {
-    uint64_t stamp = fold(keys->dbs[keys->db].space, keys->extended ? 0 : keys->command_count);
+    uint64_t version = fold(keys->dbs[keys->db].space, keys->extended ? 0 : keys->command_count);
     *out_entry = (struct keyspace_entry){0};
     bool is_stored = kv_row_read_key(keys, key, out_entry);
-    stamp = fold(stamp, out_entry->version);
+    version = fold(version, out_entry->version);
     if (is_stored && !kv_row_is_expired(keys, out_entry->expiry_ms))
-        return stamp & ~UINT64_C(1);
+        return version & ~KV_VERSION_ABSENT;
     kv_keyspace_entry_deinit(out_entry);
-    return fold(fold(stamp, keys->expired_total), kv_keyspace_last_deletion(keys, key)) | 1;
+    return fold(fold(version, keys->expired_total), kv_keyspace_last_deletion(keys, key)) |
+           KV_VERSION_ABSENT;
 }
 
 static uint64_t
-stamp_of_all(struct keyspace *keys)
+db_version(struct keyspace *keys)
 {
-    uint64_t stamp = fold(kv_keyspace_count(keys), keys->extended ? 0 : keys->command_count);
-    stamp = fold(fold(stamp, keys->dbs[keys->db].key_count), keys->expired_total);
+    uint64_t version = fold(kv_keyspace_count(keys), keys->extended ? 0 : keys->command_count);
+    version = fold(fold(version, keys->dbs[keys->db].key_count), keys->expired_total);
     for (size_t i = 0; i < KEYSPACE_DELETIONS; i++)
-        stamp = fold(stamp, keys->deletions[i].version);
-    return stamp & ~UINT64_C(1);
+        version = fold(version, keys->deletions[i].version);
+    return version & ~KV_VERSION_ABSENT;
 }
 
 /* With @out_rows also their rows, as far as a reply can hold them. */
 static void
-put_stamps(struct keyspace *keys, const struct kv_arg *names, uint32_t count,
-           struct wire_writer *out, struct wire_writer *out_rows)
+put_versions(struct keyspace *keys, const struct kv_arg *names, uint32_t count,
+             struct wire_writer *out, struct wire_writer *out_rows)
 {
     struct keyspace_entry entry;
     wire_put_u32(out, count);
     for (uint32_t i = 0; i < count; i++) {
-        wire_put_u64(out, stamp_of(keys, names[i], &entry));
-        if (out_rows && out_rows->count <= KV_SHARE_BYTES_MAX)
+        wire_put_u64(out, key_version(keys, names[i], &entry));
+        if (out_rows && out_rows->count <= KV_FETCH_BYTES_MAX)
             txn_put_list(out_rows, entry.held.data, entry.held.count);
         kv_keyspace_entry_deinit(&entry);
     }
@@ -90,7 +93,7 @@ put_pages(struct keyspace *keys, struct kv_arg key, struct kv_arg request, struc
     for (size_t begun = out->count;
          kv_row_next(keys, cursor, (struct kv_arg){name, 1 + ROW_ID_BYTES}, &row, &page);) {
         uint64_t number = kv_load_big_endian(row.data + 1 + ROW_ID_BYTES, ROW_ID_BYTES);
-        if (number > 0 && (out->count - begun >= bytes_max || out->count > KV_SHARE_BYTES_MAX)) {
+        if (number > 0 && (out->count - begun >= bytes_max || out->count > KV_FETCH_BYTES_MAX)) {
             next = number;
             break;
         }
@@ -118,35 +121,35 @@ put_meta(struct keyspace *keys, const struct kv_arg *name, struct wire_writer *o
     bytes_unref(&value);
 }
 
-KV_EXEC_COMMAND(share)
+KV_EXEC_COMMAND(fetch)
 {
     struct keyspace *keys = exec->keys;
     struct wire_writer out = {0}, rest = {0};
-    struct bytes mark = {0};
+    struct bytes partition_version = {0};
     uint8_t op = argv[1].count == 1 ? argv[1].data[0] : UINT8_MAX;
     if (!exec->out)
         return;
-    (void)kv_keyspace_meta_get(keys, mark_name, &mark);
+    (void)kv_keyspace_meta_get(keys, partition_version_row, &partition_version);
     wire_put_u8(&out, keys->extended);
-    wire_put_u64(&out, mark.count == 8 ? wire_load(mark.data, 8) : 0);
+    wire_put_u64(&out, partition_version.count == 8 ? wire_load(partition_version.data, 8) : 0);
     wire_put_u64(&out, exec->term);
-    bytes_unref(&mark);
-    if (op == KV_SHARE_KEYS) {
+    bytes_unref(&partition_version);
+    if (op == KV_FETCH_KEYS) {
         wire_put_u64(&rest, keys->time_ms);
         wire_put_u64(&rest, kv_keyspace_now_ms(keys));
     }
-    if (op == KV_SHARE_KEYS || op == KV_SHARE_STAMPS)
-        put_stamps(keys, argv + 2, argc - 2, &out, op == KV_SHARE_KEYS ? &rest : NULL);
+    if (op == KV_FETCH_KEYS || op == KV_FETCH_VERSIONS)
+        put_versions(keys, argv + 2, argc - 2, &out, op == KV_FETCH_KEYS ? &rest : NULL);
     else
-        wire_put_u32(&out, op == KV_SHARE_STAMP_ALL);
-    if (op == KV_SHARE_STAMP_ALL)
-        wire_put_u64(&out, stamp_of_all(keys));
-    else if (op == KV_SHARE_PAGES && argc == 4)
+        wire_put_u32(&out, op == KV_FETCH_DB_VERSION);
+    if (op == KV_FETCH_DB_VERSION)
+        wire_put_u64(&out, db_version(keys));
+    else if (op == KV_FETCH_PAGES && argc == 4)
         put_pages(keys, argv[2], argv[3], &rest);
-    else if (op == KV_SHARE_META)
+    else if (op == KV_FETCH_META)
         put_meta(keys, argc > 2 ? &argv[2] : NULL, &rest);
-    if (rest.count > 0 && exec->out->count + rest.count > KV_SHARE_BYTES_MAX) {
-        kv_exec_error(exec, "TOOBIG");
+    if (rest.count > 0 && exec->out->count + rest.count > KV_FETCH_BYTES_MAX) {
+        kv_exec_error(exec, KV_FETCH_TOO_BIG);
     } else {
         wire_put_raw(&out, rest.data, rest.count);
         kv_reply_bulk(exec->out, out.data, out.count);
@@ -215,7 +218,7 @@ install_value(struct keyspace *keys, const struct kv_arg *argv)
 KV_EXEC_COMMAND(install)
 {
     struct keyspace *keys = exec->keys;
-    uint8_t op = argv[1].count == 1 ? argv[1].data[0] : UINT8_MAX, mark[8];
+    uint8_t op = argv[1].count == 1 ? argv[1].data[0] : UINT8_MAX, partition_version[8];
     if (argc > 2 && argv[2].count > KV_KEY_BYTES_MAX)
         return;
     if (op == KV_INSTALL_PUT && argc == 6) {
@@ -225,9 +228,10 @@ KV_EXEC_COMMAND(install)
     } else if (op == KV_INSTALL_EVENT && argc == 4) {
         if (argv[3].count > 1 && argv[3].data[argv[3].count - 1] == 0)
             kv_keyspace_event(keys, (char)argv[3].data[0], (const char *)argv[3].data + 1, argv[2]);
-    } else if (op == KV_INSTALL_MARK) {
-        wire_store(mark, keys->command_count + 1, sizeof(mark));
-        kv_keyspace_meta_put(keys, mark_name, (struct kv_arg){mark, sizeof(mark)});
+    } else if (op == KV_INSTALL_NEW_VERSION) {
+        wire_store(partition_version, keys->command_count + 1, sizeof(partition_version));
+        kv_keyspace_meta_put(keys, partition_version_row,
+                             (struct kv_arg){partition_version, sizeof(partition_version)});
     }
 }
 
