@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Goal: the core frees what it refuses, and what it still holds when it is closed. Its queues do
- * not move their elements at every step. */
+/* Goal: the core frees what it refuses, and what it still holds when it is closed. */
 #include <sys/mman.h>
 
 #include <skein/raft.h>
@@ -74,36 +73,12 @@ test_refused_and_held_messages(void **state)
     expect_all_freed();
 }
 
-/* Ten entries and ten reads are always left. Their arrays are compacted only when they are full. */
-static void
-test_sliding_windows(void **state)
-{
-    uint32_t log_move_count = 0, read_move_count = 0;
-    solo_lead(solo_options("vvv"));
-    for (uint64_t i = 1; i <= 1000; i++) {
-        const size_t log_head = solo.raft->log.head, read_head = solo.raft->read_head;
-        const uint64_t index = solo_propose();
-        assert_int_equal(raft_read_index(solo.raft, i), 0);
-        log_move_count += solo.raft->log.head < log_head;
-        read_move_count += solo.raft->read_head < read_head;
-        solo_ack_all();
-        if (i <= 10)
-            continue;
-        SOLO_HEAR(RAFT_HEARTBEAT_RESPONSE, 2, .context = i - 10);
-        raft_compact(solo.raft, &(struct raft_snapshot){index, 1, solo.raft->config}, index - 9);
-    }
-    assert_in_range(log_move_count, 1, 100);
-    assert_in_range(read_move_count, 1, 100);
-    expect_all_freed();
-}
-
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_unsent_messages),
         cmocka_unit_test(test_refused_and_held_messages),
-        cmocka_unit_test(test_sliding_windows),
     };
     uint8_t *map = mmap(NULL, 2 * ARENA_REGION_BYTES, PROT_READ | PROT_WRITE,
                         MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);

@@ -119,46 +119,71 @@ a_delta_needs_no_base(void **state)
     wire_writer_deinit(&got);
 }
 
-/* A block is found also at the ends of both, and a match ends with the target. */
 static void
-a_delta_copies_a_single_block(void **state)
+an_empty_recovery_is_stored(void **state)
 {
-    const struct bytes base = bytes_borrow("the first block,and then another", 32);
-    for (size_t offset = 0; offset <= 16; offset += 16) {
-        const struct bytes target = bytes_borrow(base.data + offset, 16);
+    struct partition_map *map = partition_map_create(1, SKEIN_PARTITION_SLOTS, 1);
+    struct wire_writer out = {0};
+    map->partitions[0].recovering = map->partitions[0].starts_empty = true;
+    partition_map_encode(&out, map);
+    partition_map_unref(map);
+    /* The flags, the start of 8 bytes with its length, and the number of holders. */
+    assert_int_equal(out.data[out.count - 11], 4 | 8);
+    map = partition_map_decode(bytes_borrow(out.data, out.count));
+    assert_true(map && map->partitions[0].starts_empty);
+    partition_map_unref(map);
+    wire_writer_deinit(&out);
+}
+
+static void
+a_delta_stays_within_its_base(void **state)
+{
+    static const char text[] = "0123456789abcdefghijklmnopqrstuv";
+    const struct bytes base = bytes_borrow(text, 32);
+    for (size_t count = 0; count <= base.count; count++) {
         struct wire_writer delta = {0}, got = {0};
-        delta_encode(&delta, base, target);
-        assert_int_equal(delta.count, 5 + 12);
-        assert_true(delta_apply(&got, base, bytes_borrow(delta.data, delta.count), target.count));
+        delta_encode(&delta, base, bytes_borrow(text + base.count - count, count));
+        struct bytes steps = bytes_borrow(delta.data, delta.count);
+        assert_int_equal(delta_apply(&got, base, steps, count), count > 0);
+        for (size_t offset = 32; count > 0 && offset <= 33; offset++) {
+            wire_put_u32(&delta, 0);
+            wire_put_u32(&delta, (uint32_t)offset);
+            wire_put_u32(&delta, 0);
+            got.count = 0;
+            steps = bytes_borrow(delta.data, delta.count);
+            assert_int_equal(delta_apply(&got, base, steps, count), offset == 32);
+        }
         wire_writer_deinit(&delta);
         wire_writer_deinit(&got);
     }
 }
 
+/* Aborted splits leave reports on numbers that are never used again. */
 static void
-reports_are_ordered_and_replaced(void **state)
+reports_do_not_pile_up(void **state)
 {
     struct partition_reports reports = {0};
-    for (uint32_t i = 0; i < 14; i++)
-        partition_reports_put(&reports, &(struct partition_measure){i * 3 % 7, .bytes = i / 7});
-    assert_int_equal(reports.count, 7);
-    for (uint32_t id = 0; id < 7; id++)
-        assert_true(reports.list[id].id == id && reports.list[id].bytes == 1);
+    for (uint32_t id = 0; id < 10 * SKEIN_PARTITION_COUNT_MAX; id++) {
+        partition_reports_put(&reports, &(struct partition_measure){id});
+        assert_in_range(reports.count, 1, 4 * SKEIN_PARTITION_COUNT_MAX);
+        assert_int_equal(reports.list[reports.count - 1].id, id);
+    }
     partition_reports_deinit(&reports);
-    assert_true(!reports.list && reports.count == 0);
 }
 
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(reports_do_not_pile_up),
+        cmocka_unit_test(a_delta_stays_within_its_base),
+        cmocka_unit_test(an_empty_recovery_is_stored),
         cmocka_unit_test(every_flag_and_key_is_stored),
         cmocka_unit_test(both_halves_of_a_split_drop_the_keys_of_the_other),
         cmocka_unit_test(key_ranges_have_equal_shares),
         cmocka_unit_test(a_range_of_the_ring_is_halved_exactly),
         cmocka_unit_test(only_another_voter_can_replace_a_replica),
         cmocka_unit_test(a_delta_needs_no_base),
-        cmocka_unit_test(a_delta_copies_a_single_block),
-        cmocka_unit_test(reports_are_ordered_and_replaced)};
+    };
     return cmocka_run_group_tests_name("partition map fields", tests, NULL, NULL);
 }

@@ -450,22 +450,6 @@ a_map_that_went_back_is_noticed(void **state)
     partition_map_unref(map);
 }
 
-static void
-an_empty_recovery_is_stored(void **state)
-{
-    struct partition_map *map = partition_map_create(1, SKEIN_PARTITION_SLOTS, 1);
-    struct wire_writer out = {0};
-    map->partitions[0].recovering = map->partitions[0].starts_empty = true;
-    partition_map_encode(&out, map);
-    partition_map_unref(map);
-    /* The flags, the start of 8 bytes with its length, and the number of holders. */
-    assert_int_equal(out.data[out.count - 11], 4 | 8);
-    map = partition_map_decode(bytes_borrow(out.data, out.count));
-    assert_true(map && map->partitions[0].starts_empty);
-    partition_map_unref(map);
-    wire_writer_deinit(&out);
-}
-
 /* Data and requests, spread evenly over a range of slots. */
 struct heap {
     uint32_t first_slot, slot_count;
@@ -652,29 +636,6 @@ a_change_of_a_large_map_is_small(void **state)
 }
 
 static void
-a_delta_stays_within_its_base(void **state)
-{
-    static const char text[] = "0123456789abcdefghijklmnopqrstuv";
-    const struct bytes base = bytes_borrow(text, 32);
-    for (size_t count = 0; count <= base.count; count++) {
-        struct wire_writer delta = {0}, got = {0};
-        delta_encode(&delta, base, bytes_borrow(text + base.count - count, count));
-        struct bytes steps = bytes_borrow(delta.data, delta.count);
-        assert_int_equal(delta_apply(&got, base, steps, count), count > 0);
-        for (size_t offset = 32; count > 0 && offset <= 33; offset++) {
-            wire_put_u32(&delta, 0);
-            wire_put_u32(&delta, (uint32_t)offset);
-            wire_put_u32(&delta, 0);
-            got.count = 0;
-            steps = bytes_borrow(delta.data, delta.count);
-            assert_int_equal(delta_apply(&got, base, steps, count), offset == 32);
-        }
-        wire_writer_deinit(&delta);
-        wire_writer_deinit(&got);
-    }
-}
-
-static void
 a_zone_must_fit_with_its_end(void **state)
 {
     struct partition_map *map = cluster_of(1, 1, 0);
@@ -692,19 +653,6 @@ a_zone_must_fit_with_its_end(void **state)
         wire_writer_deinit(&out);
     }
     partition_map_unref(map);
-}
-
-/* Aborted splits leave reports on numbers that are never used again. */
-static void
-reports_do_not_pile_up(void **state)
-{
-    struct partition_reports reports = {0};
-    for (uint32_t id = 0; id < 10 * SKEIN_PARTITION_COUNT_MAX; id++) {
-        partition_reports_put(&reports, &(struct partition_measure){id});
-        assert_in_range(reports.count, 1, 4 * SKEIN_PARTITION_COUNT_MAX);
-        assert_int_equal(reports.list[reports.count - 1].id, id);
-    }
-    partition_reports_deinit(&reports);
 }
 
 static void
@@ -769,10 +717,7 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(an_empty_recovery_is_stored),
-        cmocka_unit_test(a_delta_stays_within_its_base),
         cmocka_unit_test(a_zone_must_fit_with_its_end),
-        cmocka_unit_test(reports_do_not_pile_up),
         cmocka_unit_test(a_partition_splits_only_above_its_limit),
         cmocka_unit_test(positions_never_change),
         cmocka_unit_test(large_partitions_split_and_spread),

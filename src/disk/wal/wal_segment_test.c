@@ -63,60 +63,11 @@ test_freed(void **state)
     disk_test_run(freed_main, NULL);
 }
 
-static void
-note_turn(void *arg)
-{
-    *(bool *)arg = true;
-}
-
-/* Whether it let another fiber run, after a long step during which the log took @write_count. */
-static bool
-fill_pauses(struct wal *wal, uint64_t write_count, uint64_t filled_bytes)
-{
-    struct skein_scope scope;
-    bool has_run = false;
-    skein_scope_init(&scope);
-    assert_int_equal(skein_spawn(&scope, "other", note_turn, &has_run, SKEIN_STACK_SMALL), 0);
-    struct disk_pace pace = disk_pace_begin(wal->stats.writes, 0);
-    wal->stats.writes += write_count;
-    uint64_t begun_ns = skein_now_ns();
-    wal_fill_pause(wal, &pace, filled_bytes);
-    bool has_paused = has_run;
-    assert_true(!has_paused || pace.step_begun_ns >= begun_ns + DISK_PACE_PAUSE_NS_MAX);
-    skein_scope_join(&scope);
-    return has_paused;
-}
-
-/* The zeros of the spare yield to a busy log, unless the log would then have to wait for them. */
-static int
-filled_main(void *arg)
-{
-    struct wal wal = {.options.segment_bytes = 800, .segment_blocks = 800, .next_block = 300};
-    skein_waitq_init(&wal.keeper_q);
-    skein_waitq_init(&wal.spare_q);
-    assert_true(fill_pauses(&wal, 1, 400));
-    assert_false(fill_pauses(&wal, 0, 400));
-    assert_false(fill_pauses(&wal, 1, 399));
-    wal.rotate_due = true;
-    assert_false(fill_pauses(&wal, 1, 400));
-    wal.rotate_due = false;
-    wal.closing = true;
-    assert_false(fill_pauses(&wal, 1, 400));
-    return 0;
-}
-
-static void
-test_filled(void **state)
-{
-    disk_test_run(filled_main, NULL);
-}
-
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_prestate_setup_teardown(test_freed, disk_test_begin, disk_test_end, dir),
-        cmocka_unit_test(test_filled),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Goal: strangers, wrong clusters and broken frames are refused, counted and change nothing; a link
- * finds its peer again after the peer's restart; a peer that takes nothing costs a bounded queue.
+ * Goal: on the kernel's sockets, links of different versions agree on one, peers can be replaced,
+ * and a heartbeat overtakes long messages. tests/scenario/replica/link has the other tests.
  */
 #include <errno.h>
 #include <setjmp.h>
@@ -195,121 +195,6 @@ expect_end(int handle)
     skein_close(handle);
 }
 
-static void
-strangers(struct fixture *f)
-{
-    skein_assert(start(f, 1) == 0);
-    static const char garbage[] = "GET / HTTP/1.1\r\nHost: somewhere\r\n\r\n";
-    int handle = dial(f, 1);
-    skein_assert(skein_socket_send(handle, garbage, sizeof garbage, skein_deadline_in(SECOND_NS)) ==
-                 0);
-    expect_end(handle);
-    handle = dial(f, 1);
-    send_frame(handle, "not a hello at all", 18);
-    skein_assert(verdict(handle) == -1);
-    skein_close(handle);
-    skein_assert(stats(f, 1).refused == 2);
-
-    static const struct {
-        const char *name;
-        uint32_t from, to;
-        int verdict;
-    } cases[] = {{"prod", 2, 1, LINK_WRONG_CLUSTER},
-                 {"test", 2, 3, LINK_WRONG_NODE},
-                 {"test", 9, 1, LINK_WRONG_NODE},
-                 {"test", 1, 1, LINK_WRONG_NODE}};
-    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
-        handle = dial(f, 1);
-        send_hello(handle, cases[i].name, cases[i].from, cases[i].to);
-        skein_assert(verdict(handle) == cases[i].verdict);
-        expect_end(handle);
-    }
-    skein_assert(stats(f, 1).refused == 6);
-    skein_assert(f->ends[0].messages == 0);
-}
-
-static int
-dial_as_peer(struct fixture *f)
-{
-    int handle = dial(f, 1);
-    send_hello(handle, "test", 2, 1);
-    skein_assert(verdict(handle) == LINK_WELCOME);
-    return handle;
-}
-
-/* As many as are let in, who then say nothing. */
-static void
-silent_ones_give_way(struct fixture *f)
-{
-    int silent[64];
-    skein_assert(start(f, 1) == 0);
-    for (size_t i = 0; i < BASE_COUNT_OF(silent); i++)
-        silent[i] = dial(f, 1);
-    int peer = dial_as_peer(f); /* the oldest is not waited for */
-    expect_end(silent[0]);
-    int other = dial(f, 1);
-    expect_end(silent[1]);
-    send_frame(peer, "one", 3);
-    WAIT(f->ends[0].messages == 1);
-    skein_close(peer);
-    skein_close(other);
-    for (size_t i = 2; i < BASE_COUNT_OF(silent); i++)
-        skein_close(silent[i]);
-}
-
-static void
-broken_frames(struct fixture *f)
-{
-    skein_assert(start(f, 1) == 0);
-    int handle = dial_as_peer(f);
-    send_frame(handle, "one", 3);
-    WAIT(f->ends[0].messages == 1);
-    skein_assert(f->ends[0].last_from == 2);
-    uint8_t header[LINK_FRAME_HEADER_BYTES];
-    link_frame_header(header, "two", 3);
-    skein_assert(skein_socket_send(handle, header, sizeof header, skein_deadline_in(SECOND_NS)) ==
-                 0);
-    skein_assert(skein_socket_send(handle, "twO", 3, skein_deadline_in(SECOND_NS)) == 0);
-    expect_end(handle);
-
-    handle = dial_as_peer(f);
-    wire_store(header, (uint64_t)REPLICA_MESSAGE_BYTES_MAX + 1, 4);
-    skein_assert(skein_socket_send(handle, header, sizeof header, skein_deadline_in(SECOND_NS)) ==
-                 0);
-    expect_end(handle);
-    skein_assert(f->ends[0].messages == 1 && stats(f, 1).refused == 2);
-
-    /* A newer connection of the same peer ends the older one. */
-    int older = dial_as_peer(f), newer = dial_as_peer(f);
-    expect_end(older);
-    send_frame(newer, "three", 5);
-    WAIT(f->ends[0].messages == 2);
-    skein_close(newer);
-}
-
-static void
-finds_its_peer_again(struct fixture *f)
-{
-    skein_assert(start(f, 1) == 0);
-    skein_assert(send_bytes(f, 1, 10) == -SKEIN_EAGAIN);
-    skein_assert(stats(f, 1).dropped_unconnected == 1);
-    skein_assert(start(f, 2) == 0);
-    WAIT(joined(f));
-    for (int i = 0; i < 100; i++)
-        skein_assert(send_bytes(f, 1, 1 + (size_t)i * 97) == 0);
-    WAIT(f->ends[1].messages == 100);
-    skein_assert(f->ends[1].last_from == 1);
-    stop(f, 2);
-    WAIT(f->ends[0].lost == 1);
-    skein_assert(start(f, 2) == 0);
-    WAIT(joined(f));
-    skein_assert(send_bytes(f, 1, 800000) == 0);
-    WAIT(f->ends[1].bytes == 800000);
-    struct bytes message = bytes_copy("x", 1);
-    skein_assert(f->ends[0].link->ops->send(f->ends[0].link, 7, message) == -SKEIN_ENOTFOUND);
-    bytes_unref(&message);
-}
-
 /* After a power loss a peer dials again, and its first connection has not been closed. */
 static void
 replaced_carrier_is_lost(struct fixture *f)
@@ -327,24 +212,6 @@ replaced_carrier_is_lost(struct fixture *f)
     expect_end(handles[0]);
     skein_assert(f->ends[1].lost == 1);
     skein_close(handles[1]);
-}
-
-/* Whoever answers nothing any more, as without power, is given up, on both connections. */
-static void
-notices_silence(struct fixture *f)
-{
-    skein_assert(start(f, 1) == 0 && start(f, 2) == 0);
-    struct link_tcp *tcp = BASE_CONTAINER_OF(f->ends[0].link, struct link_tcp, base);
-    const struct link_tcp_outbound *out = link_tcp_find(tcp, 2, LINK_PLAIN);
-    WAIT(out->dialled && out->accepted);
-    const int handles[] = {skein_stream_socket(out->dialled->stream),
-                           skein_stream_socket(out->accepted->stream)};
-    for (size_t i = 0; i < BASE_COUNT_OF(handles); i++) {
-        int64_t timeout_ms = 0, probes = 0;
-        skein_assert(skein_net_get(handles[i], SKEIN_SOCKET_USER_TIMEOUT_MS, &timeout_ms) == 0);
-        skein_assert(skein_net_get(handles[i], SKEIN_SOCKET_KEEPALIVE, &probes) == 0);
-        skein_assert(timeout_ms == 10000 && probes);
-    }
 }
 
 /* The test plays the peer of @node: it takes the connection and then reads nothing, until the queue
@@ -371,16 +238,6 @@ get_stuck(struct fixture *f, uint32_t node, int *out_listener, int *out_handle)
     skein_assert(taken < 1000);
     *out_listener = listener;
     *out_handle = handle;
-}
-
-static void
-full_queue(struct fixture *f)
-{
-    int listener, handle;
-    get_stuck(f, 1, &listener, &handle);
-    skein_assert(stats(f, 1).dropped_queue_full == 1);
-    skein_close(handle);
-    skein_close(listener);
 }
 
 /* Long messages fill one connection: a heartbeat goes by the other one. */
@@ -420,27 +277,6 @@ static void
 goes_by_the_carrier(struct fixture *f)
 {
     go_past_long_ones(f, 2);
-}
-
-/* What is being sent when its peer is dropped is cut off before the connection goes. */
-static void
-dropped_while_sending(struct fixture *f)
-{
-    int listener, handle;
-    uint8_t piece[4096];
-    get_stuck(f, 1, &listener, &handle);
-    struct replica_link *one = f->ends[0].link;
-    one->ops->drop_peer(one, 2);
-    skein_assert(!one->ops->connected(one, 2));
-    skein_assert(one->ops->set_peer(one, &f->peers[1]) == 0);
-    ssize_t n = 1;
-    while (n > 0)
-        n = skein_socket_recv(handle, piece, sizeof piece, skein_deadline_in(5 * SECOND_NS));
-    skein_assert(n == 0 || n == -ECONNRESET); /* the connection has ended */
-    skein_close(handle);
-    skein_close(listener);
-    skein_assert(start(f, 2) == 0);
-    WAIT(joined(f));
 }
 
 /* Dropped: nothing goes either way, and the other side is told. Taken back: as before. */
@@ -543,16 +379,6 @@ rolling_upgrade(struct fixture *f)
     skein_assert(!f->ends[0].link->ops->connected(f->ends[0].link, 2));
 }
 
-static void
-port_in_use(struct fixture *f)
-{
-    skein_assert(start(f, 1) == 0);
-    struct end first = f->ends[0];
-    skein_assert(start(f, 1) == -EADDRINUSE);
-    stop(f, 1);
-    f->ends[0] = first;
-}
-
 struct run {
     void (*fn)(struct fixture *f);
 };
@@ -599,39 +425,20 @@ run_case(void (*fn)(struct fixture *f))
         (void)state;                      \
         run_case(name);                   \
     }
-CASE(strangers)
-CASE(silent_ones_give_way)
-CASE(broken_frames)
 CASE(versions_of_a_connection)
 CASE(rolling_upgrade)
-CASE(port_in_use)
-CASE(finds_its_peer_again)
 CASE(replaced_carrier_is_lost)
-CASE(notices_silence)
-CASE(full_queue)
 CASE(goes_past_long_ones)
 CASE(goes_by_the_carrier)
 CASE(peers_change)
-CASE(dropped_while_sending)
 
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_strangers),
-        cmocka_unit_test(test_silent_ones_give_way),
-        cmocka_unit_test(test_broken_frames),
-        cmocka_unit_test(test_versions_of_a_connection),
-        cmocka_unit_test(test_rolling_upgrade),
-        cmocka_unit_test(test_port_in_use),
-        cmocka_unit_test(test_finds_its_peer_again),
-        cmocka_unit_test(test_replaced_carrier_is_lost),
-        cmocka_unit_test(test_notices_silence),
-        cmocka_unit_test(test_full_queue),
-        cmocka_unit_test(test_goes_past_long_ones),
-        cmocka_unit_test(test_goes_by_the_carrier),
-        cmocka_unit_test(test_peers_change),
-        cmocka_unit_test(test_dropped_while_sending),
+        cmocka_unit_test(test_versions_of_a_connection), cmocka_unit_test(test_rolling_upgrade),
+        cmocka_unit_test(test_replaced_carrier_is_lost), cmocka_unit_test(test_goes_past_long_ones),
+        cmocka_unit_test(test_goes_by_the_carrier),      cmocka_unit_test(test_peers_change),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

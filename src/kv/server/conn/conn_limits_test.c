@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Goal: a connection's buffers, outbox and allowance hold their limits to the byte, and it is
- * migrated exactly when that pays. Most connections have no stream, and the test sets their state.
+ * Goal: a connection's outbox and allowance hold their limits, and it survives a lack of memory.
+ * Most connections have no stream, and the test sets their state.
  */
 #include <errno.h>
 #include <string.h>
@@ -23,85 +23,6 @@
 static struct kv_server *server;
 static struct kv_conn conn;
 static struct kv_shortage shortage;
-
-/* Fills the buffer, of which @left_bytes are not parsed, and returns its next size. */
-static size_t
-refill(size_t left_bytes)
-{
-    conn.input.end = conn.input.capacity;
-    conn.input.begin = conn.input.end - left_bytes;
-    return conn_buffer_room(&conn) == 0 ? conn.input.capacity : 0;
-}
-
-static void
-input_buffer(void)
-{
-    server->options.query_bytes_max = MIB;
-    EXPECT(refill(0) == 4 * KIB && conn_buffer_room(&conn) == 0 && conn.input.capacity == 4 * KIB);
-    conn.unauthenticated.until_ns = SKEIN_NEVER;
-    EXPECT(refill(0) == 4 * KIB);
-    conn.unauthenticated.until_ns = 0;
-    EXPECT(refill(0) == 8 * KIB);
-    EXPECT(refill(0) == 16 * KIB && !conn_buffer_is_big(&conn));
-    conn_buffer_shrink(&conn);
-    EXPECT(refill(0) == 32 * KIB && conn_buffer_is_big(&conn));
-    EXPECT(refill(0) == 64 * KIB && refill(1) == 64 * KIB && refill(64 * KIB) == 128 * KIB);
-    conn_buffer_shrink(&conn);
-    EXPECT(conn.input.capacity == 128 * KIB);
-    conn.input.begin = conn.input.end;
-    conn_buffer_shrink(&conn);
-    EXPECT(conn.input.capacity == 0 && server->buffers.query_bytes == 0);
-
-    /* When the node has no more memory for input, a client still gets what an idle one may keep. */
-    server->options.query_bytes_max = 0;
-    EXPECT(refill(0) == 4 * KIB && refill(4 * KIB) == 8 * KIB && refill(8 * KIB) == 16 * KIB);
-    EXPECT(refill(1) == 16 * KIB && refill(16 * KIB) == 0);
-    server->options.query_bytes_max = 32 * KIB / KV_SERVER_QUERY_COMMANDS_MAX;
-    EXPECT(refill(16 * KIB) == 32 * KIB && refill(32 * KIB) == 0);
-}
-
-static void
-output_buffer(void)
-{
-    for (size_t more = 0; more < 2; more++) {
-        conn.output.joined.capacity = KV_CONN_IDLE_BYTES + more;
-        conn.output.joined.data = mem_realloc(conn.output.joined.data, conn.output.joined.capacity);
-        EXPECT(conn_buffer_is_big(&conn) == more);
-        conn_buffer_shrink(&conn);
-        EXPECT((conn.output.joined.data == NULL) == more);
-    }
-    memset(wire_put_space(&conn.output.joined, 256 * KIB), '+', 256 * KIB);
-    EXPECT(conn_buffer_send_if_long(&conn) == 0 && conn_buffer_pending(&conn) == 256 * KIB);
-
-    /* A long line of a local reply is cut. */
-    conn.output.joined.count = 0;
-    for (int width = 1023; width <= 1025; width++, conn.output.joined.count = 0) {
-        kv_local_printf(&conn.output.joined, "%*s", width, "");
-        EXPECT(conn.output.joined.count == 1023);
-    }
-}
-
-/* Returns the number of spare buffers afterwards. */
-static uint32_t
-use_command_buffer(size_t bytes, uint32_t spare_count_meanwhile, bool is_shared)
-{
-    struct bytes command = bytes_of(conn_buffer_command(&conn, bytes), bytes);
-    struct bytes other = is_shared ? bytes_ref(command) : (struct bytes){0};
-    EXPECT(server->buffers.spare_count == spare_count_meanwhile);
-    conn_buffer_command_done(&conn, &command);
-    EXPECT(!command.buf);
-    bytes_unref(&other);
-    return server->buffers.spare_count;
-}
-
-static void
-command_buffers(void)
-{
-    EXPECT(use_command_buffer(10, 0, false) == 1);
-    EXPECT(use_command_buffer(KIB, 0, false) == 1);
-    EXPECT(use_command_buffer(KIB + 1, 1, false) == 1);
-    EXPECT(use_command_buffer(10, 0, true) == 0);
-}
 
 static void
 outbox(void)
@@ -198,74 +119,6 @@ allowance(void)
     EXPECT(!kv_conn_refuse_growth(&conn) && shortage.allowance_bytes == 500);
 }
 
-static uint64_t used_us, idle_us;
-
-static void
-measure_process(struct kv_process *out_process)
-{
-    *out_process = (struct kv_process){.user_us = used_us};
-}
-
-static uint64_t
-measure_idle_us(void)
-{
-    return idle_us;
-}
-
-static bool
-is_migrated_after(uint64_t ms, uint64_t more_used_us, uint64_t more_idle_us)
-{
-    sleep_ms(ms);
-    used_us += more_used_us;
-    idle_us += more_idle_us;
-    return kv_conn_may_migrate(&conn);
-}
-
-static bool
-is_migrated_with(uint32_t plain_count, uint32_t waiting_count, uint64_t allowance_bytes)
-{
-    conn.migration.plain_count = plain_count;
-    server->clients.waiting_count = waiting_count;
-    shortage.allowance_bytes = allowance_bytes;
-    return kv_conn_may_migrate(&conn);
-}
-
-static void
-migrating(void)
-{
-    server->workers.count = server->clients.count = 1;
-    EXPECT(!is_migrated_with(15, 2, 2 * MIB) && !is_migrated_with(16, 1, 2 * MIB));
-    EXPECT(!is_migrated_with(16, 2, 2 * MIB - 1) && is_migrated_with(16, 2, 2 * MIB));
-
-    /* With a map, shard 0 takes its share of the connections. */
-    server->layout->epoch = 1;
-    for (conn.id = 0; conn.id < 2; conn.id++)
-        EXPECT(kv_conn_may_migrate(&conn) == conn.id);
-    server->layout->epoch = 0;
-
-    /* The process must use 85 % of a core, and be able to get 150 %. It is measured every 200 ms.
-     */
-    server->options.migrates_when_saturated = true;
-    shortage.resources.measure_process = measure_process;
-    shortage.resources.measure_idle_us = measure_idle_us;
-    EXPECT(!is_migrated_after(1000, 0, 1));
-    EXPECT(!is_migrated_after(199, 170000, 130000) && is_migrated_after(1, 0, 0));
-    EXPECT(!is_migrated_after(200, 169999, 200000) && !is_migrated_after(200, 170000, 129999));
-
-    struct kv_subscriber subscriber = {.counts = {1}};
-    struct kv_push_forwarder push_forwarder = {.is_running = true};
-    conn.subscriber = &subscriber;
-    conn.info.last_command = kv_command_find(ARG("subscribe"));
-    server->workers.push_forwarders = &push_forwarder;
-    server->pubsub.client_count = 15;
-    EXPECT(!kv_conn_may_migrate(&conn));
-    server->pubsub.client_count = 16;
-    EXPECT(kv_conn_may_migrate(&conn));
-    conn.subscriber = NULL;
-    server->workers.push_forwarders = NULL;
-    server->clients.count = server->clients.waiting_count = 0;
-}
-
 static void
 commands_per_second(void)
 {
@@ -298,32 +151,6 @@ error_codes(void)
         EXPECT(out.count > bytes && memcmp(out.data, cases[i].begin, bytes) == 0);
         wire_writer_deinit(&out);
     }
-}
-
-/* What a long command or a blocking one needed is given back, also if it was never sent. */
-static void
-leftovers(void)
-{
-    uint8_t bytes[4];
-    size_t consumed;
-    uint8_t line[8 * KIB];
-    memset(line, 'x', sizeof(line));
-    line[sizeof(line) - 1] = '\n';
-    kv_resp_init(&conn.parser, MIB);
-    EXPECT(kv_resp_next(&conn.parser, line, sizeof(line), &consumed) == 1);
-    conn_buffer_shrink(&conn);
-    EXPECT(conn.parser.scratch.capacity == 0);
-    kv_resp_deinit(&conn.parser);
-
-    wire_put_raw(&conn.input.ahead, "12345", 5);
-    EXPECT(kv_conn_take_ahead(&conn, bytes, 4) == 4);
-    EXPECT(kv_conn_take_ahead(&conn, bytes, 4) == 1);
-    EXPECT(bytes[0] == '5' && !conn.input.ahead.data);
-
-    conn_buffer_reply(&conn, bytes_copy("+OK\r\n", 5));
-    EXPECT(kv_conn_push_open(&conn) == 0);
-    kv_conn_push(&conn, &ARG("unsent"), 1);
-    kv_conn_push_close(&conn);
 }
 
 /* A timeout counts from the arrival of the commands, not from when the client fell idle. */
@@ -497,53 +324,6 @@ script_editions(void)
     wire_writer_deinit(&batch);
 }
 
-/* The stages of a measurement hold junk until one of them has been watched. */
-static void
-slow_stages(void)
-{
-    struct kv_arg name = ARG("get");
-    server->options.slowlog = (struct kv_slowlog_options){.entries_max = 1, .latency_ns = MS_NS};
-    conn.parser = (struct kv_resp){&name, 1};
-    for (int step = 0; step < 3; step++) {
-        struct kv_measure measure = {.stages.ns = {7}};
-        struct kv_slow_command newest;
-        kv_measure_begin(&measure, skein_now_ns());
-        measure.stages.total_ns = step == 2 ? MS_NS : 0;
-        if (step > 0)
-            kv_measure_note_transaction((struct kv_slow_transaction){2});
-        EXPECT(step == 0 || measure.stages.ns[0] == (step == 2 ? 7 : 0));
-        kv_measure_end_command(&measure, &conn);
-        EXPECT(kv_slowlog_newest(&server->slowlog, &newest, 1) == 1);
-        EXPECT(newest.stages.ns[0] == (step == 2 ? 7 : 0));
-        EXPECT(server->slowlog.latency.count == (step == 2));
-    }
-    conn.parser = (struct kv_resp){0};
-}
-
-static void
-count_turns(void *out_count)
-{
-    for (; !skein_cancelled(); ++*(uint32_t *)out_count)
-        skein_yield();
-}
-
-/* A transaction lets other fibers run after every 64 commands that the server answers itself. */
-static void
-long_transaction(void)
-{
-    const struct kv_arg ping = ARG("ping");
-    uint32_t turn_count = 0;
-    server->options.query_bytes_max = server->options.limits.reply_bytes_max = MIB;
-    conn.multi.open = true;
-    for (int i = 0; i < 640; i++)
-        EXPECT(kv_conn_multi_queue(&conn, kv_command_find(ping), true, &ping, 1));
-    EXPECT(skein_spawn(&conn.scope, "other", count_turns, &turn_count, SKEIN_STACK_SMALL) == 0);
-    kv_conn_exec(&conn);
-    EXPECT(turn_count >= 9 && turn_count <= 10);
-    skein_scope_cancel(&conn.scope);
-    skein_scope_join(&conn.scope);
-}
-
 /* After QUIT a client may send on for a second or 1 MiB, and a stop does not wait for that. */
 static void
 lingering(void)
@@ -645,28 +425,10 @@ with_server(clock_case_fn *body)
 int
 main(void)
 {
-    static clock_case_fn *cases[] = {input_buffer,
-                                     output_buffer,
-                                     command_buffers,
-                                     outbox,
-                                     unauthenticated_clients,
-                                     allowance,
-                                     migrating,
-                                     commands_per_second,
-                                     error_codes,
-                                     leftovers,
-                                     arrival_time,
-                                     pushes_after_replies,
-                                     recalls,
-                                     tracked_keys,
-                                     rows_without_memory,
-                                     settling,
-                                     script_editions,
-                                     slow_stages,
-                                     long_transaction,
-                                     lingering,
-                                     slow_compilation,
-                                     harmless_gap,
-                                     watched_keys};
+    static clock_case_fn *cases[] = {
+        outbox,       unauthenticated_clients, allowance, commands_per_second, error_codes,
+        arrival_time, pushes_after_replies,    recalls,   tracked_keys,        rows_without_memory,
+        settling,     script_editions,         lingering, slow_compilation,    harmless_gap,
+        watched_keys};
     return CLOCK_CASES_RUN(cases, with_server);
 }

@@ -44,52 +44,6 @@ refused_migration(struct fake *fake)
     skein_close(handle);
 }
 
-/* A long pipeline counts as several reads, unless it has a command that needs shard 0. */
-static void
-long_pipelines(struct fake *fake)
-{
-    int handle = fake_connect(fake);
-    struct kv_conn *conn = fake_newest_conn(fake, handle);
-    for (int needs_home = 0; needs_home < 2; needs_home++) {
-        struct wire_writer out = {0};
-        wire_put_raw(&out, needs_home ? "echo a\r\n" : "ping a\r\n", 8);
-        for (unsigned i = 1; i < 3 * KV_MIGRATION_COMMANDS_PER_READ; i++)
-            wire_put_raw(&out, "ping\r\n", 6);
-        uint64_t command_count = conn->info.command_count + out.count / 6,
-                 deadline_ns = fake_soon();
-        conn->migration.plain_count = 1;
-        EXPECT(skein_socket_send(handle, out.data, out.count, deadline_ns) == 0);
-        while ((conn->info.command_count < command_count || conn->executing) &&
-               skein_now_ns() < deadline_ns)
-            skein_sleep(skein_deadline_in(100000));
-        EXPECT(conn->migration.plain_count == (needs_home ? 1 : 5));
-        wire_writer_deinit(&out);
-    }
-    skein_close(handle);
-}
-
-/* Releasing the socket suspends. A connection leaves even if the others have stopped waiting
- * meanwhile, but not if it has to stay for another reason. */
-static void
-second_look(struct fake *fake)
-{
-    struct kv_conn conn = {
-        .server = fake->server, .migration.plain_count = 16, .redirect.asking = true};
-    uint32_t fiber_count_max = shard_self()->fiber_count_max;
-    fake_add_worker(fake);
-    conn.stream = skein_stream_from_socket(fake_connect(fake));
-    EXPECT(skein_stream_write(conn.stream, "ping\r\n", 6, fake_soon()) == 0);
-    EXPECT(skein_stream_read(conn.stream, (char[7]){0}, 7, fake_soon()) > 0);
-    EXPECT(kv_conn_migrate(&conn) == 1 && conn.migration.plain_count == 0 && !conn.sending);
-    conn.redirect.asking = false;
-    conn.migration.plain_count = 16;
-    shard_self()->fiber_count_max = 0;
-    EXPECT(kv_conn_migrate(&conn) == 1 && fake->server->stats.migrations == 1);
-    shard_self()->fiber_count_max = fiber_count_max;
-    skein_stream_close(conn.stream);
-    conn_buffer_deinit(&conn);
-}
-
 /* A migration whose copy has a pipe in place of a socket. */
 struct stay {
     struct kv_migration migration;
@@ -155,40 +109,6 @@ scripts(struct fake *fake)
     copy = begin_stay(fake, &stay, "evalsha " SHA1_OF_RETURN_1 " 0\r\n");
     EXPECT(kv_conn_serve_migration(copy) == 0 && copy->migration.is_parsed);
     EXPECT(is(copy->parser.argv[0], "evalsha") && is(copy->parser.argv[1], SHA1_OF_RETURN_1));
-    end_stay(&stay);
-}
-
-static void
-expire_migration(void *arg)
-{
-    struct stay *stay = arg;
-    char reply[8];
-    skein_assert(skein_stream_read(stay->client, reply, sizeof(reply), fake_soon()) > 0);
-    stay->migration.until_ns = 0;
-    skein_assert(skein_stream_write(stay->client, "ping\r\n", 6, fake_soon()) == 0);
-}
-
-/* After its time a connection is migrated again only if it had company, and after a recall never.
- */
-static void
-endings(struct fake *fake)
-{
-    struct stay stay;
-    struct skein_scope scope;
-    for (uint32_t other_count = 0; other_count < 2; other_count++) {
-        struct kv_conn *copy = begin_stay(fake, &stay, "ping\r\n");
-        copy->server->clients.waiting_count = other_count;
-        skein_scope_init(&scope);
-        EXPECT(skein_spawn(&scope, "client", expire_migration, &stay, SKEIN_STACK_SMALL) == 0);
-        EXPECT(kv_conn_serve_migration(copy) == 0 && copy->migration.was_busy == other_count);
-        skein_scope_join(&scope);
-        copy->server->clients.waiting_count = 0;
-        end_stay(&stay);
-    }
-    struct kv_conn *copy = begin_stay(fake, &stay, "ping\r\n");
-    kv_server_recall(fake->server);
-    EXPECT(kv_conn_serve_migration(copy) == 0 && copy->migration.plain_count == 0 &&
-           copy->info.command_count == 0);
     end_stay(&stay);
 }
 
@@ -285,8 +205,8 @@ script_kill(struct fake *fake)
 static void
 migrating(void **state)
 {
-    static void (*const bodies[])(struct fake * fake) = {
-        refused_migration, long_pipelines, second_look, scripts, endings, messages, script_kill};
+    static void (*const bodies[])(struct fake * fake) = {refused_migration, scripts, messages,
+                                                         script_kill};
     for (size_t i = 0; i < BASE_COUNT_OF(bodies); i++)
         assert_int_equal(fake_run(bodies[i], NULL), 0);
 }

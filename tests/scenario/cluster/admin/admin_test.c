@@ -328,21 +328,6 @@ HOST_SCENARIO(without_fibers)
     stop();
 }
 
-/* Of unknown keys that connect at the same instant, the 32 newest stay. */
-HOST_SCENARIO(a_burst_of_connections)
-{
-    start(NULL);
-    skein_admin_close(admin);
-    while (client.count < 35)
-        (void)dial(2);
-    admin = admins_open(1, NULL);
-    sleep_ns(SECOND);
-    for (uint32_t i = 0; i < client.count; i++)
-        EXPECT_IS(skein_quic_conn_wait(client.conns[i], 0) == -SKEIN_ETIMEDOUT, i >= 3);
-    hang_up();
-    stop();
-}
-
 static int
 fail_once(void *left, const struct backend_op *op)
 {

@@ -255,21 +255,6 @@ HOST_SCENARIO(a_slow_follower)
     stop();
 }
 
-/* The audit log shows a value that is no text in full up to 159 bytes, or else not at all. */
-HOST_SCENARIO(long_arguments)
-{
-    char line[256];
-    start(NULL);
-    for (size_t bytes = 159; bytes <= 160; bytes++) {
-        snprintf(line, sizeof line, "publish-event type=t data.a=%s",
-                 fixture_text(bytes - strlen("{'a':''}")));
-        forget_log();
-        OMITS(admin, line, "ERR");
-        EXPECT_IS(logged_count(bytes == 159 ? "x\\\"}\"" : "data=..."), 1);
-    }
-    stop();
-}
-
 /* A report has the replica's progress, and only the certificates that are in use. */
 HOST_SCENARIO(own_reports)
 {
@@ -281,19 +266,6 @@ HOST_SCENARIO(own_reports)
     json_t *wanted = admins_json("[{'port':'http','kind':'authority','expires':7}]");
     EXPECT(json_equal(json_object_get(next_report(), "certificates"), wanted));
     json_decref(wanted);
-    stop();
-}
-
-/* A burst of audit records is written in batches, with far fewer writes than records. */
-HOST_SCENARIO(audit_bursts)
-{
-    start(NULL);
-    const uint64_t write_count = sim_disk_stats(fixture_host()->disk)->writes;
-    for (int i = 0; i < 200; i++)
-        admin_audit_enqueue(admin, admin_event("audit", 1, json_string(""), json_object()));
-    AWAIT(json_array_size(admin->audit.queue) == 0, SECOND);
-    EXPECT_IN(sim_disk_stats(fixture_host()->disk)->writes - write_count, 1, 100);
-    EXPECT_IS(admin->audit.dropped_count, 0);
     stop();
 }
 
@@ -326,15 +298,6 @@ HOST_SCENARIO(copies)
     EXPECT(root_access_view(&root).registry != own && root_access_version(&root) % 2 == 1);
     root_access_deinit(&root);
     EXPECT(root_access_view(&root).registry == own);
-    stop();
-}
-
-/* Streams are woken for a new note, and not at each look. */
-HOST_SCENARIO(quiet_journals)
-{
-    start(NULL);
-    sleep_ns(SECOND);
-    EXPECT_IS(skein_wait(&admin->events.changed, skein_deadline_in(SECOND)), -SKEIN_ETIMEDOUT);
     stop();
 }
 

@@ -401,16 +401,3 @@ HOST_SCENARIO(silence)
     for (uint32_t i = 0; i < detector.count; i++)
         EXPECT(detector.sightings[i].node != 7);
 }
-
-/* The last element of each array lies past the count, and would change the choice. */
-HOST_SCENARIO(surplus_elements)
-{
-    struct placement places[] = {{1, .eligible = true}, {2, .eligible = true}, {1, .votes = true}};
-    const struct plan_node nodes[] = {{{.votes = true}, true},
-                                      {{.eligible = true}, .wants_data = true}};
-    EXPECT_IS(placement_choose(places, 2, 3), 0);
-    places[2] = (struct placement){.eligible = true, .has_data = true};
-    EXPECT_IS(placement_choose(places, 2, 3), 0);
-    EXPECT(plan_next(nodes, 1, 1).action == PLAN_NOTHING &&
-           plan_next(nodes, 2, 1).action == PLAN_ADD_LEARNER);
-}

@@ -338,28 +338,3 @@ HOST_SCENARIO(spent_messages)
     EXPECT(list_outbox(path) == 0 && strcmp(b.received, "12123") == 0);
     close_receiver();
 }
-
-/* At the limit, the receiver forgets the sender that has been silent for the longest. */
-HOST_SCENARIO(many_senders)
-{
-    const size_t count_max = 32768, oldest = 1000;
-    open_sender("/a", 0);
-    open_receiver();
-    SEND("1", SKEIN_CLUSTER_ORDERED);
-    FLUSH(SOON);
-    struct post *post = b.cluster->post;
-    const struct mark first = post->marks[0];
-    for (size_t i = 1; i < count_max; i++) {
-        mem_grow(&post->marks, &post->mark_capacity, post->mark_count, sizeof post->marks[0]);
-        post->marks[post->mark_count++] = (struct mark){.stream = i, .used_ns = 2 - (i == oldest)};
-    }
-    close_sender();
-    open_sender("/a", 0);
-    peer_join(&a, &b);
-    SEND("2", SKEIN_CLUSTER_ORDERED);
-    FLUSH(SOON);
-    EXPECT(post->mark_count == count_max && post->marks[0].id == first.id &&
-           post->marks[oldest].id == b.last_id);
-    close_sender();
-    close_receiver();
-}

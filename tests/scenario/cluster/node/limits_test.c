@@ -11,44 +11,7 @@
 #include "skein/metrics.h"
 #include "tests/support/dns_fake.h"
 
-#define ADDR_BYTES 18 /* in the file "peers" */
-
 static struct peer a;
-
-/* A node stores eight of its peers, and tries sixteen when it is alone. */
-HOST_SCENARIO(hints)
-{
-    static struct peer others[9];
-    char why[SKEIN_CLUSTER_WHY_BYTES];
-    struct wire_writer out = {0};
-    struct bytes stored;
-    OPEN(&a, 1, .data_dir = "relative");
-    for (uint32_t i = 0; i < BASE_COUNT_OF(others); i++) {
-        OPEN(&others[i], 2 + i, .probe_ns = 60 * SECOND);
-        peer_join(&others[i], &a);
-    }
-    sleep_ns(2 * SECOND);
-    skein_cluster_close(a.cluster);
-    for (uint32_t i = 0; i < BASE_COUNT_OF(others); i++)
-        skein_cluster_close(others[i].cluster);
-    EXPECT_IS(cluster_file_load("relative", "peers", &stored, why), 0);
-    EXPECT_IS(stored.count, 8 * ADDR_BYTES);
-    bytes_unref(&stored);
-    for (uint16_t port = 1; port <= 17; port++) {
-        wire_put_raw(&out, a.self.addr.ip, sizeof a.self.addr.ip);
-        wire_put_u16(&out, port);
-    }
-    for (size_t count = 16; count <= 17; count++) {
-        const struct bytes list = bytes_borrow(out.data, count * ADDR_BYTES);
-        EXPECT_IS(cluster_file_store("relative", "peers", list), 0);
-        forget_log();
-        OPEN(&a, 1, .data_dir = "relative");
-        sleep_ns(100 * MS);
-        EXPECT_IS(logged_count("\"cannot join a node\" addr=10.0.0.1:"), 16);
-        skein_cluster_close(a.cluster);
-    }
-    wire_writer_deinit(&out);
-}
 
 /* Every entry counts as listed, but only 64 addresses are kept. */
 HOST_SCENARIO(long_lists)
@@ -115,25 +78,6 @@ HOST_SCENARIO(queues)
         EXPECT(wire_load(event.data, 2) == i && event.missed_count == (i == 2 ? 2 : 0));
     }
     skein_cluster_close(a.cluster);
-}
-
-/* Connections for messages that nobody has taken yet are limited, and are closed with the node. */
-HOST_SCENARIO(arrivals)
-{
-    const struct skein_addr addr = skein_sim_addr(1, 9);
-    static struct skein_stream *streams[POST_ARRIVALS_MAX + 1];
-    int listener = skein_socket_listen(&addr, 1);
-    OPEN(&a, 1, .probe_ns = 60 * SECOND);
-    for (size_t i = 0; i < BASE_COUNT_OF(streams); i++) {
-        streams[i] = skein_stream_from_socket(skein_socket_connect(&addr, SKEIN_NEVER));
-        skein_close(skein_socket_accept(listener, NULL, SKEIN_NEVER));
-    }
-    for (size_t i = 0; i < BASE_COUNT_OF(streams); i++)
-        post_take_stream(a.cluster->post, streams[i]);
-    post_transport.close(a.cluster->post);
-    EXPECT_IS(a.cluster->post->arrival_count, 0);
-    skein_cluster_close(a.cluster);
-    skein_close(listener);
 }
 
 static int

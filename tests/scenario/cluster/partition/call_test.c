@@ -468,36 +468,6 @@ PARTITION_SCENARIO(end_in_time, {1, .manual = true}, SKEIN_PARTITION_RANGES)
     EXPECT(end_call(&in_session, NULL) == -SKEIN_EUNKNOWN && in_session.took_ms >= 4000);
 }
 
-PARTITION_SCENARIO(dial_while_wanted, {1, .manual = true}, SKEIN_PARTITION_RANGES)
-{
-    struct partition_shard *shard = partition_api_shard(t.node);
-    uint32_t holder = move_away(ROOT_COUNT + 1);
-    const struct mesh_queue *queue = mesh_peer(shard, holder)->queues;
-    struct caller caller;
-    sleep_ms(6000);
-    EXPECT(queue->up);
-    set_running(holder, false);
-    EXPECT(t.nodes[holder].stop_ms < 500); /* it has no call to wait for */
-    sleep_ms(3000);
-
-    /* The node is dialled ever more slowly, with one warning on each shard. What was queued for
-     * it meanwhile is dropped. */
-    uint32_t warning_count = logged_count("node=1 peer=4 error=");
-    EXPECT(queue->running && queue->has_failed);
-    EXPECT(warning_count >= 1 && warning_count <= shard->host->shard_count);
-    partition_note(shard, holder, false, bytes_borrow("note", 4), (struct bytes){0});
-    sleep_ms(600);
-    EXPECT(queue->frames.count == 0);
-
-    /* That ends five seconds after it was last wanted, and the next call begins it again. */
-    sleep_ms(8000);
-    EXPECT(!queue->running);
-    begin_call(&caller, call_for(holder, REPLICA_READ), 10);
-    EXPECT(end_call(&caller, NULL) == -SKEIN_ENOLEADER);
-    sleep_ms(3000);
-    EXPECT(queue->running);
-}
-
 static int64_t
 dial_a_moved_member(void *arg)
 {

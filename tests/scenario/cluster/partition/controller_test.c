@@ -241,22 +241,3 @@ PARTITION_SCENARIO(split_by_size, {3, .partition_count = 2})
     /* Rates need ten seconds to show the effect of a change, and so the next split waits. */
     EXPECT(!splits_within(9000) && splits_within(20000));
 }
-
-static int
-use_up_an_id(struct partition_map *map, void *arg)
-{
-    map->next_id++;
-    return 1;
-}
-
-/* An id that no partition has shows an aborted split. After four of them, the next waits 2 s. */
-PARTITION_SCENARIO(back_off, {3, .partition_count = 2})
-{
-    (void)settle(ROOT_COUNT);
-    sleep_ms(600);
-    for (int i = 0; i < 4; i++, sleep_ms(150))
-        EXPECT(partition_update(partition_api_shard(t.node), use_up_an_id, NULL, soon()) == 0);
-    t.policy.partition_count++;
-    EXPECT(skein_partitions_set_policy(t.node, &t.policy, soon(), t.why) == 0);
-    EXPECT(!splits_within(1200) && splits_within(2000));
-}

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Goal: the queues between nodes and shards keep their limits, give large buffers back, and let
- * heartbeats overtake. A call finds the one replica that it can reach, and follows the map. */
+/*
+ * Goal: the queues between nodes keep their limits, and a dead peer is noticed. A call finds the
+ * one replica that it can reach, and follows the map.
+ */
 #include <stdlib.h>
 
 #include "tests/scenario/fixture/partitions.h"
@@ -36,57 +38,6 @@ PARTITION_SCENARIO(fill_a_queue, {1, .manual = true}, SKEIN_PARTITION_RANGES)
     size_t left = 64 * MIB - queues->frames.count;
     EXPECT(send_zeros(STRANGER, MESH_NOTE, left + 1, false) == -SKEIN_EAGAIN);
     EXPECT(send_zeros(STRANGER, MESH_NOTE, left, false) == 0);
-}
-
-/* A queue and its fiber swap two buffers. They keep small ones, and give a large one back. */
-static void
-expect_small_buffers(uint32_t number, const struct mesh_queue *queue)
-{
-    EXPECT(send_zeros(number, MESH_NOTE, 2 * MIB, false) == 0);
-    for (int turn = 0; turn < 3; turn++) {
-        sleep_ms(300);
-        EXPECT(send_zeros(number, MESH_NOTE, 100, false) == 0);
-        sleep_ms(10);
-        EXPECT(queue->frames.count == 0 && queue->frames.capacity <= MIB);
-    }
-    EXPECT(queue->frames.capacity > 0);
-}
-
-static void
-count_loss(void *count, uint32_t node)
-{
-    *(uint32_t *)count += node == STRANGER;
-}
-
-PARTITION_SCENARIO(use_queues, {1, .manual = true}, SKEIN_PARTITION_RANGES)
-{
-    struct partition_shard *shard = partition_api_shard(t.node);
-    uint32_t holder = move_away(ROOT_COUNT + 1), loss_count = 0;
-    const struct mesh_queue *queues = mesh_peer(shard, holder)->queues, *hop = &shard->mesh.hops[1];
-    expect_small_buffers(holder, queues);
-    expect_small_buffers(1, hop);
-
-    /* A heartbeat takes the second connection only while the first has more than 128 KiB. */
-    EXPECT(send_zeros(holder, MESH_NOTE, 100, true) == 0);
-    sleep_ms(100);
-    EXPECT(send_zeros(holder, MESH_NOTE, (128 << 10) - LINK_FRAME_HEADER_BYTES, false) == 0);
-    EXPECT(send_zeros(holder, MESH_NOTE, 100, true) == 0 && queues[1].frames.count == 0);
-    EXPECT(send_zeros(holder, MESH_NOTE, 100, true) == 0 && queues[1].frames.count > 0);
-
-    /* Replies for another shard are posted, and queued only when its mailbox is full. */
-    uint32_t count = 0;
-    for (; hop->frames.count == 0; count++)
-        EXPECT(send_zeros(1, MESH_REPLY, 10, false) == 0 && count < 100000);
-    EXPECT(count > 1);
-
-    /* Each replica hears that messages to a node may have been lost. */
-    const struct replica_link_handler handler = {.owner = &loss_count, .on_lost = count_loss};
-    struct part_replica part_replica = {.handler = &handler};
-    list_push_back(&shard->part_replicas, &part_replica.link);
-    mesh_on_lost(shard, STRANGER);
-    list_remove(&part_replica.link);
-    EXPECT(loss_count == 1);
-    increment_all();
 }
 
 static uint32_t

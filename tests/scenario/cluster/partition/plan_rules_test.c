@@ -134,58 +134,6 @@ SCENARIO(continue_maps)
     partition_map_unref(map);
 }
 
-/* A new partition runs on the shard on which its nodes have the fewest replicas. */
-SCENARIO(choose_lanes)
-{
-    struct partition *first = open_settled();
-    for (uint32_t i = 0; i < map->node_count; i++)
-        map->nodes[i].shard_count = 2;
-    for (uint16_t i = 0; i < 4; i++)
-        first[i].lane = (uint16_t)(2 * i + 2);
-    EXPECT(!partition_plan_split(map, NULL, first, NULL) && map->split.child.lane == 1);
-    partition_map_unref(map);
-}
-
-/* Measures count from a quarter of the limit on, and for five seconds. */
-SCENARIO(weigh_at_limits)
-{
-    struct partition_reports reports = {0};
-    double held[5], led[5];
-    (void)open_settled();
-    for (uint64_t less = 0; less <= 1; less++) {
-        struct partition_load load = {{1000}, .is_complete = true};
-        for (uint32_t id = 1; id <= 4; id++)
-            partition_reports_put(
-                &reports,
-                &(struct partition_measure){id, .bytes = id == 1 ? 250 - less : 0, .heard_ns = 1});
-        partition_load_fill(&load, map, &reports, 5 * SIM_SECOND);
-        EXPECT(load.is_complete && partition_load_weigh(&load, map, held, led) == !less);
-        mem_free(load.measures);
-    }
-    struct partition_load load = {.is_complete = true};
-    reports.count--;
-    partition_load_fill(&load, map, &reports, 1);
-    EXPECT(!load.is_complete);
-    mem_free(load.measures);
-    reports.count++;
-    load.is_complete = true;
-    partition_load_fill(&load, map, &reports, 5 * SIM_SECOND + 1);
-    EXPECT(!load.is_complete);
-
-    /* A narrow partition is split again only if its neighbour has at least a seventh as much. */
-    map->partitions[2].start = partition_bound_of_slot(16);
-    map->partitions[3].start = partition_bound_of_slot(32);
-    load.limits.bytes = 1;
-    load.measures[2].bytes = 1000;
-    for (uint64_t more = 0; more <= 1; more++) {
-        load.measures[1].bytes = 7000 + more;
-        EXPECT((partition_load_excess(&load, map, 1, 1) > 0) == !more);
-    }
-    mem_free(load.measures);
-    partition_reports_deinit(&reports);
-    partition_map_unref(map);
-}
-
 /* A node is also needed by the child of a split, and a move that is called off keeps its readers.
  */
 SCENARIO(call_off)

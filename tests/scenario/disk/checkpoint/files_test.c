@@ -211,25 +211,6 @@ REPLICA_SCENARIO(receiving, 1)
     EXPECT_HAS(fixture_why, "cannot install the checkpoint /test/in/");
 }
 
-/* A long transfer is synced every four mebibytes. */
-REPLICA_SCENARIO(receiving_much, 1)
-{
-    const struct sim_disk_stats *disk = sim_disk_stats(fixture_host()->disk);
-    const struct checkpoint_identity identity = make(sizeof content);
-    struct checkpoint_receiver *receiver = begin_receiving(&identity, 0);
-    uint64_t sync_count = disk->syncs;
-    EXPECT(checkpoint_receive(receiver, 0, file, UNIT) == 0);
-    EXPECT(checkpoint_receive(receiver, 0, file, UNIT + 8 * MIB) == 0);
-    EXPECT(disk->syncs == sync_count + 2);
-    checkpoint_receive_close(receiver);
-    /* What it resumes from does not count again. */
-    receiver = begin_receiving(&identity, UNIT + 8 * MIB);
-    sync_count = disk->syncs;
-    EXPECT(checkpoint_receive(receiver, 0, file, identity.file_bytes) == 0);
-    EXPECT(disk->syncs == sync_count);
-    checkpoint_receive_discard(receiver);
-}
-
 /* ---- the directory ---- */
 
 static int

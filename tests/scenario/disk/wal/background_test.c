@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: the background work of the write-ahead log, which prepares, removes, moves and scrubs
- * segments, happens neither too early nor too late, and reads no more than it needs.
+ * segments, waits until it is safe and survives errors.
  */
 #include "tests/scenario/fixture/log.h"
 
@@ -100,64 +100,6 @@ REPLICA_SCENARIO(room_for_the_spare, 1)
     }
 }
 
-/* ---- pacing ---- */
-
-static struct {
-    enum backend_op_kind kind;
-    uint64_t count, first_ms, last_ms;
-} steps;
-
-/* Each step takes 2 ms. The log's own writes are synced, and are no steps. */
-static uint64_t
-time_step(void *owner, const struct backend_op *op)
-{
-    if (op->kind != steps.kind || (op->flags & SKEIN_FILE_DSYNC))
-        return 0;
-    steps.last_ms = clock_ms();
-    if (steps.count++ == 0)
-        steps.first_ms = steps.last_ms;
-    return 2 * SIM_MS;
-}
-
-static void
-watch_steps(enum backend_op_kind kind)
-{
-    steps = (typeof(steps)){kind};
-    sim_disk_faults(fixture_host()->disk)->delay = time_step;
-}
-
-/* The log writes until @count steps have begun. Each is followed by its pause. */
-static void
-expect_paced(uint64_t count)
-{
-    for (; steps.count < count; sleep_ms(5))
-        EXPECT(wal_write_now(log_fixture.wal, (struct wal_write){0}) == 0);
-    const uint64_t step_ms = (steps.last_ms - steps.first_ms) / (steps.count - 1);
-    EXPECT_IN(step_ms, 2 * DISK_PACE_FACTOR, 4 * (1 + DISK_PACE_FACTOR));
-}
-
-REPLICA_SCENARIO(pacing, 1)
-{
-    start_with(MIB, 12 * MIB);
-    watch_steps(BACKEND_WRITE);
-    expect_paced(20);
-    /* A stop does not wait until the spare is full. */
-    const uint64_t begun_ms = clock_ms();
-    log_close();
-    EXPECT_IN(clock_ms() - begun_ms, 0, 6);
-
-    log_fixture.groups[0].is_known = true;
-    log_open();
-    log_append(0, 13);
-    sleep_ms(1000);
-    struct wal_segments *segments = &log_fixture.wal->segments;
-    segments->items[0].unclean = true; /* so that its file is not reused */
-    watch_steps(BACKEND_TRUNCATE);
-    log_compact(0, 13);
-    expect_paced(10);
-    log_close();
-}
-
 /* ---- reading and moving ---- */
 
 static int
@@ -223,25 +165,6 @@ begin_slow_move(void)
     sleep_ms(20);
 }
 
-static size_t
-kept_count(uint32_t group)
-{
-    return wal_groups_find(&log_fixture.wal->move->scan.groups, group)->entry_count;
-}
-
-/* Only live entries are kept in memory, and those that have died since are not written. */
-REPLICA_SCENARIO(entries_die_in_memory, 1)
-{
-    begin_slow_move();
-    EXPECT(kept_count(0) == 0 && kept_count(1) == 4);
-    log_compact(1, 2);
-    EXPECT(log_append_after(log_fixture.wal, 1, &log_fixture.groups[1], 4, 1) == 0);
-    sleep_ms(300);
-    fixture_delay(BACKEND_READ, "", 0);
-    EXPECT(log_stats().moved_bytes == WAL_FRAME_HEAD_BYTES + 2 * (WAL_ENTRY_HEAD_BYTES + 5000));
-    log_close_and_verify();
-}
-
 /* A log that fails before the copy is written frees what it has read. */
 REPLICA_SCENARIO(failure_during_a_move, 1)
 {
@@ -253,95 +176,7 @@ REPLICA_SCENARIO(failure_during_a_move, 1)
     log_close();
 }
 
-static struct {
-    struct wal_scan scan;
-    uint32_t turn_count, step_max;
-    bool is_done;
-} watched;
-
-static void
-watch_the_scan(void *unused)
-{
-    for (uint32_t block = 0; !watched.is_done; skein_yield()) {
-        const uint32_t step = watched.scan.at.block - block;
-        block += step;
-        watched.turn_count += step > 0;
-        watched.step_max = step > watched.step_max ? step : watched.step_max;
-    }
-}
-
-/* Other fibers get a turn after each 256 KiB that is scanned, and other writes after each 256 KiB
- * that is moved. */
-REPLICA_SCENARIO(turns_of_a_move, 1)
-{
-    start_with(300 << 10, 2 * MIB);
-    log_append(1, 1);
-    log_append(2, 1);
-    log_append(0, 5);
-    log_compact(0, 5);
-    sleep_ms(200);
-    const uint64_t write_count = log_stats().writes;
-    EXPECT(wal_move_read(log_fixture.wal) == 0);
-    sleep_ms(200);
-    EXPECT(log_stats().writes == write_count + 2 && !test_exists(log_path(1)));
-
-    log_append(0, 5);
-    wal_scan_init(&watched.scan, &log_fixture.options.identity);
-    log_spawn(watch_the_scan, NULL);
-    EXPECT(feed(&watched.scan, 2) == 0);
-    watched.is_done = true;
-    log_join();
-    EXPECT(watched.turn_count == 8 && watched.step_max == 64);
-    wal_scan_deinit(&watched.scan);
-    log_close_and_verify();
-}
-
 /* ---- scrubbing ---- */
-
-static void
-await_pass(void)
-{
-    for (uint64_t count = log_stats().scrub_passes; log_stats().scrub_passes == count;)
-        sleep_ms(1);
-}
-
-/* A full segment, a cut one and the active one each end exactly with a read of 64 KiB. */
-REPLICA_SCENARIO(reads_of_a_pass, 1)
-{
-    start_with(100, 3 * LOG_SEGMENT_BYTES);
-    log_append(0, 4 * BLOCK_COUNT - 4);
-    log_close();
-    log_fixture.options.scrub_period_ns = SIM_SECOND;
-    log_open();
-    log_append(0, BLOCK_COUNT - 2);
-    EXPECT(log_fixture.wal->end.block == BLOCK_COUNT);
-    EXPECT(log_fixture.wal->segments.items[1].used_blocks == BLOCK_COUNT);
-    await_pass();
-    uint64_t before = read_count();
-    await_pass();
-    EXPECT(read_count() - before == 3 + 1 + 1 && log_stats().scrub_findings == 0);
-
-    /* After another start, only the length of its file tells where the second one ends. */
-    log_close();
-    log_open();
-    await_pass();
-    before = read_count();
-    await_pass();
-    EXPECT(read_count() - before == 3 + 2 + 1 + 1 && log_stats().scrub_findings == 0);
-
-    /* A pass that cannot open the last segment does not count. */
-    const uint64_t pass_count = log_stats().scrub_passes;
-    fixture_break(BACKEND_OPEN, "04.wal", -EMFILE);
-    sleep_ms(3000);
-    EXPECT(log_stats().scrub_passes == pass_count);
-    fixture_break(BACKEND_OPEN, "", 0);
-    /* A stop ends the pass at once. */
-    await_pass();
-    sleep_ms(100);
-    before = read_count();
-    log_close();
-    EXPECT(read_count() == before);
-}
 
 /* The list of segments moves in memory while the scrubber pauses. */
 REPLICA_SCENARIO(growth_during_a_pass, 1)

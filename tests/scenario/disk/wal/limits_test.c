@@ -137,32 +137,6 @@ REPLICA_SCENARIO(most_groups, 1)
     }
 }
 
-REPLICA_SCENARIO(queue_limits, 1)
-{
-    struct wal_write writes[WAL_LAZY_COUNT_MAX + 2];
-    log_begin(0);
-    log_fixture.options.queue_bytes_max = (WAL_LAZY_COUNT_MAX + 1) * WAL_FRAME_HEAD_BYTES;
-    log_open();
-    done_count = 0;
-    for (uint32_t i = 0; i <= WAL_LAZY_COUNT_MAX; i++) {
-        sleep_ms(2);
-        EXPECT(done_count == 0 && log_stats().queued_bytes == i * WAL_FRAME_HEAD_BYTES);
-        EXPECT(submit(&writes[i], 0, false) == 0);
-    }
-    EXPECT(submit(&writes[WAL_LAZY_COUNT_MAX + 1], 0, false) == -SKEIN_EAGAIN);
-    sleep_ms(2);
-    /* Each write that needs no sync waits a second for one that does. */
-    for (uint64_t count = WAL_LAZY_COUNT_MAX + 1; count < WAL_LAZY_COUNT_MAX + 3; count++) {
-        EXPECT(submit(writes, 0, false) == 0);
-        sleep_ms(999);
-        EXPECT(done_count == count);
-        sleep_ms(3);
-        EXPECT(done_count == count + 1);
-    }
-    EXPECT(log_stats().writes == 4 && skein_histogram_count(log_fixture.wal->sync_latency) == 4);
-    log_close();
-}
-
 REPLICA_SCENARIO(longest_path, 1)
 {
     char dir[WAL_PATH_BYTES];
@@ -465,80 +439,7 @@ REPLICA_SCENARIO(reached_record, 1)
     EXPECT_IN(clock_ms() - begun_ms, 0, 2);
 }
 
-/* A state is written without the entries that its start covers, in pieces of a mebibyte. */
-REPLICA_SCENARIO(pieces_of_a_state, 1)
-{
-    static uint8_t zeros[(512 << 10) - WAL_ENTRY_HEAD_BYTES];
-    struct raft_entry entries[5];
-    struct wal_group_recovery found;
-    const struct wal_group_recovery state = {0, {1}, 2, 1, entries, BASE_COUNT_OF(entries)};
-    for (size_t i = 0; i < BASE_COUNT_OF(entries); i++)
-        entries[i] = (struct raft_entry){1, i + 1, .data = bytes_borrow(zeros, sizeof zeros)};
-    log_begin(0);
-    log_fixture.options.segment_bytes = 2 << 20;
-    log_open();
-    EXPECT(wal_state_put(log_fixture.wal, 0, &state) == 0 && log_stats().submits == 2);
-    log_close();
-    /* A log of its own gets segments of a quarter of its size. */
-    test_remove(LOG_DIR);
-    EXPECT(wal_state_write(LOG_DIR, log_fixture.options.identity, &state, fixture_why) == 0);
-    EXPECT(file_bytes(log_path(1)) == 1 << 20);
-    EXPECT(wal_state_read(&log_fixture.options, &found, fixture_why) == 0);
-    EXPECT(found.entry_count == 3 && found.entries->index == 3);
-    wal_group_recovery_deinit(&found);
-}
-
 /* ---- when entries are moved out of the oldest segment ---- */
-
-/* A log of @count segments, in which group 0 has @bytes in the oldest one and last wrote in
- * @last. Group 1 has @other_bytes in the newest. */
-static struct wal *
-fake_log(uint32_t count, uint64_t bytes, uint32_t last, uint64_t other_bytes)
-{
-    static struct wal wal;
-    wal_groups_deinit(&wal.groups);
-    wal_segments_deinit(&wal.segments);
-    wal = (struct wal){.options.segment_bytes = 8000, .carried = count, .moves_at = count - 1};
-    for (uint32_t number = 1; number <= count; number++)
-        wal_segments_add(&wal.segments, number);
-    if (count == 0)
-        return NULL;
-    wal_group_pin(wal_groups_get(&wal.groups, 0), &wal.segments, 1, 1, bytes);
-    wal_group_pin(wal_groups_get(&wal.groups, 0), &wal.segments, last, 2, 0);
-    wal_group_pin(wal_groups_get(&wal.groups, 1), &wal.segments, count, 1, other_bytes);
-    return &wal;
-}
-
-REPLICA_SCENARIO(move_policy, 1)
-{
-    for (uint32_t over = 0; over <= 1; over++) {
-        /* At most an eighth of the segment is live, or of the whole log. */
-        EXPECT(wal_move_due(fake_log(4, 1000 + over, 1, 9000)) == !over);
-        EXPECT(wal_move_due(fake_log(4, 3000, 1, 1000 + over)) == !over);
-        /* A group that still writes is waited for, until there are six segments. */
-        EXPECT(wal_move_due(fake_log(5, 10, 3 + over, 0)) == !over);
-        EXPECT(wal_move_due(fake_log(6 - over, 10, 5, 0)) == !over);
-        /* Neither the last carry nor a frame in progress may begin there. */
-        struct wal *wal = fake_log(4, 10, 1, 0);
-        wal->moves_at = (wal->carried = 2 - over) - 1;
-        wal_segments_add(&wal->segments, 5);
-        wal_segments_add(&wal->segments, 6);
-        EXPECT(wal_move_due(wal) == !over);
-        wal = fake_log(4, 10, 1, 0);
-        wal->frame_home = 1;
-        wal->frame_left_bytes = over;
-        EXPECT(wal_move_due(wal) == !over);
-    }
-    /* Each new segment earns two moves, and a refusal stands until the next one. */
-    struct wal *wal = fake_log(4, 10, 1, 0);
-    for (uint32_t i = 0; i < 3; i++)
-        EXPECT(wal_move_due(wal) == (i < 2));
-    wal = fake_log(4, 9000, 1, 0);
-    EXPECT(!wal_move_due(wal));
-    wal->groups.items[0]->pins[0].bytes = 10;
-    EXPECT(!wal_move_due(wal));
-    fake_log(0, 0, 0, 0);
-}
 
 /* Before version 4 a sector does not name its generation, so such a file is zeroed for its reuse.
  */

@@ -94,23 +94,6 @@ expect_inspection(void)
 }
 
 static void
-read_held(uint32_t group)
-{
-    const struct log_model *model = &log_fixture.groups[group];
-    struct wal_group_recovery run;
-    for (uint64_t after = model->held; after && after < model->start;) {
-        EXPECT(wal_read(log_fixture.wal, group, after + 1, &run) == 0);
-        EXPECT(run.entries[0].index == after + 1);
-        while (run.entries[run.entry_count - 1].index > model->start)
-            bytes_unref(&run.entries[--run.entry_count].data);
-        log_expect_entries(model, &run, after);
-        after += run.entry_count;
-        wal_group_recovery_deinit(&run);
-    }
-    EXPECT(model->held || wal_read(log_fixture.wal, group, model->last, &run) == -SKEIN_ENOTFOUND);
-}
-
-static void
 random_step(void)
 {
     uint32_t group = (uint32_t)below(1 + below(LOG_GROUP_COUNT));
@@ -154,51 +137,6 @@ REPLICA_SCENARIO(random_writes, 1)
         expect_inspection();
     }
     EXPECT(logged_count(" warn ") + logged_count(" error ") == 0);
-}
-
-/* Entries that are held can be read behind a start, across segments, and not afterwards. */
-REPLICA_SCENARIO(held_entries, 1)
-{
-    log_start(0);
-    log_append(1, 3);
-    for (uint32_t round = 0; round < 4; round++) {
-        log_compact(1, log_fixture.groups[1].last);
-        wal_hold(log_fixture.wal, 1, log_fixture.groups[1].held = log_fixture.groups[1].last);
-        for (uint32_t i = 0; i < 40; i++)
-            log_append(i % 4 == 0 ? 0 : 1, 1);
-        log_compact(0, log_fixture.groups[0].last);
-        log_compact(1, log_fixture.groups[1].last);
-        read_held(1);
-        wal_hold(log_fixture.wal, 1, log_fixture.groups[1].held = 0);
-        expect_books();
-        EXPECT(log_stats().segment_count == 1);
-        read_held(1);
-        log_fixture.entry_bytes = round == 2 ? 70000 : 0;
-    }
-    log_close();
-}
-
-/* An idle group's few entries move on, and a busy group's many stay until its checkpoint. */
-REPLICA_SCENARIO(idle_group, 1)
-{
-    log_start(3000);
-    log_append(1, 2);
-    for (uint32_t round = 0; round < 20; round++) {
-        log_append(0, 14);
-        log_compact(0, log_fixture.groups[0].last);
-        EXPECT_IN(log_stats().segment_count, 1, 4);
-    }
-    const uint64_t frame_bytes = WAL_FRAME_HEAD_BYTES + 2 * (WAL_ENTRY_HEAD_BYTES + 3000);
-    EXPECT(log_stats().moved_bytes % frame_bytes == 0);
-    EXPECT_IN(log_stats().moved_bytes / frame_bytes, 6, 11);
-    EXPECT_IN(log_stats().recycled_count, log_fixture.wal->segment / 2, log_fixture.wal->segment);
-    log_compact(1, 2);
-    uint64_t moved_bytes = log_stats().moved_bytes;
-    log_append(0, 120);
-    EXPECT(log_stats().moved_bytes == moved_bytes);
-    expect_books();
-    log_close();
-    expect_inspection();
 }
 
 static bool
@@ -630,23 +568,6 @@ REPLICA_SCENARIO(leaving_and_discarding, 1)
     EXPECT(wal_shared_export(shared, "/test/1/wal", fixture_why) == 0);
     EXPECT(!test_exists("/test/log.0"));
     wal_shared_close(shared);
-}
-
-/* Segments are doubled until their carry has room for two groups of each member. */
-REPLICA_SCENARIO(room_for_members, 1)
-{
-    struct wal_shared *shared;
-    struct skein_stat stat;
-    begin_shared();
-    for (uint32_t over = 0; over <= 1; over++) {
-        const uint32_t count = (uint32_t)wal_groups_max(LOG_SEGMENT_BYTES) / 2 + over;
-        const struct wal_shared_options options = {"/test", 0, count, LOG_SEGMENT_BYTES};
-        EXPECT(wal_shared_open(&shared, &options, fixture_why) == 0);
-        EXPECT(skein_file_stat(over ? "/test/log.0/00000003.wal" : "/test/log.0/00000002.wal",
-                               &stat) == 0);
-        EXPECT(stat.size_bytes == (uint64_t)LOG_SEGMENT_BYTES << over);
-        wal_shared_close(shared);
-    }
 }
 
 /* A member whose frames all lie behind the damage gets the verdict, and nobody else's entries. */

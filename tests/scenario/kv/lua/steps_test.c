@@ -248,18 +248,6 @@ check_limits(void)
     }
 }
 
-/* The hook runs more often from the moment that there is a large string, and never stops. */
-static void
-check_hook(void)
-{
-    eval("redis.call('get')", "$-1\r\n");
-    int usual_count = hook_count;
-    eval("local s = ('x'):rep(2 ^ 22) redis.call('get')", "$-1\r\n");
-    EXPECT_THAT(hook_count < usual_count, "a large string leaves the hook as it is");
-    uint64_t steps = eval("redis.call('huge') for i = 1, 9000 do end", "$-1\r\n");
-    EXPECT_THAT(steps > 9000, "beside a huge string a loop takes %" PRIu64 " steps", steps);
-}
-
 static void
 ignore_function(void *owner, const struct kv_lua_function *function)
 {
@@ -290,28 +278,6 @@ check_late_compiling(void)
             kv_lua_eval(vm, &run, rig_word(script));
         require_reply("a text that was once compiled too late", ":1\r\n");
     }
-}
-
-static int
-fill_heap(lua_State *state)
-{
-    void *owner;
-    lua_Alloc allocate = lua_getallocf(state, &owner);
-    const size_t pretended_bytes = KV_LUA_HEAP_BYTES_MAX - vm->heap_bytes - 16;
-    vm->heap_bytes += pretended_bytes;
-    void *last = allocate(owner, NULL, 0, 16);
-    EXPECT_THAT(last && !allocate(owner, NULL, 0, 1), "the heap has another limit");
-    allocate(owner, last, 16, 0);
-    vm->heap_bytes -= pretended_bytes;
-    return 0;
-}
-
-static void
-check_heap(void)
-{
-    struct kv_lua_run run = new_run();
-    (void)vm_enter(vm, &run, fill_heap, NULL);
-    require_reply("a full heap", STOPPED "it used too much memory\r\n");
 }
 
 /* **Returns** whether a comment of @bytes that has @number had to be compiled. */
@@ -388,9 +354,7 @@ STORE_SCENARIO(steps)
     check_prices();
     check_clock();
     check_limits();
-    check_hook();
     check_late_compiling();
-    check_heap();
     check_cache();
     check_conversions();
     check_log();

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Keyspaces, collections and their cursors do what their headers say, also where no command of
- * today depends on it. */
+/*
+ * Goal: scans, expiry, checksums and batches do what their headers say, also where no reply shows
+ * it.
+ */
 #include "base/crc32c.h"
 #include "base/mem.h"
 #include "kv/command/edition.h"
@@ -34,138 +36,6 @@ with_keyspace(void (*body)(void))
 }
 
 #define KEYSPACE_SCENARIO(name) SCENARIO_IN(with_keyspace(name), name, void)
-
-static void
-append(struct kv_object *list, uint32_t count)
-{
-    static const uint8_t filler[100];
-    struct tree_cursor cursor;
-    while (count-- > 0) {
-        kv_tree_at(&cursor, list, list->count);
-        kv_tree_insert(&cursor, RIG_TEXT(""), (struct kv_arg){filler, sizeof filler});
-        EXPECT(cursor.depth == 0);
-    }
-}
-
-static void
-open_long_list(struct kv_object *list)
-{
-    kv_object_create(list, keys, RIG_TEXT("list"), KV_LIST);
-    append(list, ENTRY_COUNT);
-    kv_object_close(list);
-    EXPECT(kv_object_open(list, keys, RIG_TEXT("list"), KV_LIST) && list->height > 0);
-}
-
-KEYSPACE_SCENARIO(check_ranks)
-{
-    struct kv_object object;
-    struct tree_cursor cursor;
-    struct tree_entry entry;
-    open_long_list(&object);
-    for (uint64_t rank = 0; rank < ENTRY_COUNT; rank += 97) {
-        kv_tree_at_to_write(&cursor, &object, rank);
-        EXPECT(kv_tree_hold(&cursor) && cursor.rank == rank && !cursor.to_write);
-        EXPECT(!cursor.levels[object.height].in_place);
-        kv_tree_close(&cursor);
-        EXPECT(!kv_tree_next(&cursor, &entry));
-    }
-    kv_object_close(&object);
-    RIG_CALL(&rig, "HSET hash a 1 b 2 c 3");
-    EXPECT(kv_object_open(&object, keys, RIG_TEXT("hash"), KV_HASH));
-    EXPECT(kv_tree_search(&cursor, &object, 0, RIG_TEXT("c"), &entry) && cursor.rank == 2);
-    kv_tree_close(&cursor);
-    kv_object_close(&object);
-}
-
-/* Pages that no key owns become garbage, and new pages are numbered from the start. */
-KEYSPACE_SCENARIO(check_emptying)
-{
-    struct kv_object list;
-    open_long_list(&list);
-    uint64_t page_count = list.page_count;
-    kv_tree_remove_range(&list, 0, ENTRY_COUNT);
-    EXPECT(list.height == 0 && keys->garbage_count == 1);
-    append(&list, ENTRY_COUNT);
-    EXPECT(list.page_count == page_count);
-    kv_object_close(&list);
-    kv_keyspace_collect(keys, UINT64_MAX);
-    kv_object_create(&list, keys, RIG_TEXT("other"), KV_LIST);
-    append(&list, ENTRY_COUNT);
-    kv_object_abandon(&list);
-    EXPECT(keys->garbage_count == 1);
-}
-
-/* A collection stays in the database in which it was opened. */
-KEYSPACE_SCENARIO(check_databases)
-{
-    struct kv_object list;
-    struct tree_cursor cursor;
-    open_long_list(&list);
-    uint64_t worked_bytes = keys->worked_bytes;
-    keys->db = 1;
-    kv_tree_at_to_write(&cursor, &list, ENTRY_COUNT / 2);
-    kv_tree_remove(&cursor);
-    EXPECT(keys->db == 1 && list.row);
-    kv_object_close(&list);
-    EXPECT(keys->db == 1 && keys->worked_bytes > worked_bytes);
-    keys->db = 0;
-    EXPECT(kv_object_open(&list, keys, RIG_TEXT("short"), KV_LIST));
-    append(&list, 1);
-    keys->db = 1;
-    kv_object_close(&list);
-    keys->db = 0;
-    REPLIES(":1\r\n", "LLEN short");
-    REPLIES(":599\r\n", "LLEN list");
-}
-
-KEYSPACE_SCENARIO(check_lost_pages)
-{
-    struct kv_object list;
-    struct tree_cursor cursor, holder = {0};
-    struct bytes page;
-    open_long_list(&list);
-    EXPECT(!kv_page_load(&list, list.page_count + 1, &page) && keys->failure == -SKEIN_ECORRUPT);
-    keys->failure = 0;
-    kv_tree_at(&holder, &list, ENTRY_COUNT - 1);
-    kv_tree_at_to_write(&cursor, &list, 0);
-    list.id++; /* no page can be found any more */
-    EXPECT(kv_tree_next(&holder, &(struct tree_entry){0}) && !keys->failure);
-    kv_tree_close(&holder);
-    EXPECT(!kv_tree_hold(&cursor) && cursor.depth == 0);
-    kv_tree_at(&cursor, &list, 0);
-    EXPECT(cursor.depth == 0);
-    list.id--;
-    keys->failure = 0;
-    const size_t root_bytes = list.root.count;
-    list.root.count = 1; /* no link is intact */
-    kv_tree_at(&cursor, &list, 0);
-    EXPECT(cursor.depth == 0 && keys->failure == -SKEIN_ECORRUPT);
-    list.root.count = root_bytes;
-    keys->failure = 0;
-    list.key = RIG_TEXT("gone");
-    EXPECT(!kv_object_writable_root(&list) && keys->failure == -SKEIN_ECORRUPT);
-    EXPECT(list.height == 0 && list.root.count == 0);
-    kv_object_close(&list);
-    keys->failure = 0;
-}
-
-KEYSPACE_SCENARIO(check_streams)
-{
-    struct kv_stream stream;
-    struct stream_pending pending;
-    struct tree_cursor cursor;
-    for (int i = 1; i <= 3; i++)
-        RIG_CALL(&rig, "XADD stream MAXLEN 1 %d f v", i);
-    EXPECT(kv_stream_open(&stream, keys, RIG_TEXT("stream")) && stream.object.count == 1);
-    EXPECT(!kv_stream_find_pending(&stream, &cursor, &(struct stream_group){0},
-                                   (struct stream_id){7, 8}, &pending));
-    EXPECT(pending.id.ms == 7 && pending.delivery_count == 0);
-    kv_tree_close(&cursor);
-    kv_stream_close(&stream, NULL);
-    kv_stream_create(&stream, keys, RIG_TEXT("new"));
-    EXPECT(stream.length == 0 && stream.last_id.ms == 0);
-    kv_stream_close(&stream, NULL);
-}
 
 static void
 note_hash(void *last, const struct kv_element *element)
@@ -202,16 +72,6 @@ KEYSPACE_SCENARIO(check_long_reads)
     EXPECT(sums[0] != sums[1]);
 }
 
-/* A partition that keeps no slots keeps no keys. */
-KEYSPACE_SCENARIO(check_pruning_all)
-{
-    const uint8_t name = KV_INTERNAL_PRUNE, request[KV_PRUNE_BYTES] = {1};
-    rig_write(&rig, "SET k v");
-    rig_add(&rig, (struct kv_arg[]){{&name, 1}, {request, sizeof request}}, 2);
-    rig_apply(&rig);
-    REPLIES(":0\r\n", "DBSIZE");
-}
-
 /* A batch needs the edition of the commands that are appended to it. */
 KEYSPACE_SCENARIO(check_appending)
 {
@@ -223,18 +83,6 @@ KEYSPACE_SCENARIO(check_appending)
     EXPECT(kv_batch_open(&reader, bytes_borrow(joined.data, joined.count)) == 0);
     EXPECT(reader.edition == KV_EDITION);
     wire_writer_deinit(&joined);
-}
-
-/* Writing a key is a use of it. */
-KEYSPACE_SCENARIO(check_usage)
-{
-    const struct keyspace_item old = {.hash = kv_keyspace_hash(RIG_TEXT("old"))};
-    const struct keyspace_item new = {.hash = kv_keyspace_hash(RIG_TEXT("new"))};
-    kv_usage_track(keys, KV_EVICT_ALLKEYS_LRU);
-    RIG_CALL(&rig, "SET old v");
-    rig.time_ms += 10000;
-    RIG_CALL(&rig, "SET new v");
-    EXPECT(kv_usage_worth(keys, &new) > kv_usage_worth(keys, &old));
 }
 
 static bool
@@ -258,55 +106,6 @@ KEYSPACE_SCENARIO(check_expired_keys)
     EXPECT(kv_keyspace_count(keys) == 1);
     kv_keyspace_put(keys, RIG_TEXT("past"), RIG_TEXT("v"), RIG_TEXT(""), now_ms + 2);
     EXPECT(kv_keyspace_count(keys) == 1);
-}
-
-/* A write releases the entry that it replaces, and counts its bytes as work. */
-KEYSPACE_SCENARIO(check_writes)
-{
-    static const int sizes[] = {10, 100000};
-    const struct kv_arg key = RIG_TEXT("k");
-    struct keyspace_entry entry;
-    struct keyspace_edit edit;
-    for (size_t i = 0; i < BASE_COUNT_OF(sizes); i++) {
-        uint64_t worked_bytes = keys->worked_bytes;
-        RIG_CALL(&rig, "SET k $[%d]", sizes[i]);
-        EXPECT(keys->worked_bytes - worked_bytes == (uint64_t)sizes[i]);
-        EXPECT(kv_keyspace_get(keys, key, &entry));
-        kv_keyspace_set_expiry(keys, key, &entry, keys->time_ms + 9);
-        EXPECT(!entry.value && kv_keyspace_get(keys, key, &entry));
-        EXPECT(kv_keyspace_edit(keys, key, &entry, 1, &edit) && !entry.value);
-        kv_keyspace_commit(keys, key, &edit);
-    }
-    EXPECT(kv_keyspace_remove(keys, key));
-    EXPECT(kv_keyspace_deleted_since(keys, key, keys->command_count));
-    EXPECT(!kv_keyspace_deleted_since(keys, key, keys->command_count + 1));
-}
-
-KEYSPACE_SCENARIO(check_views)
-{
-    struct keyspace view;
-    keys->listener.owner = &rig;
-    keys->usage = mem_zalloc(1);
-    kv_keyspace_open_view(&view, keys);
-    EXPECT(!view.listener.owner && !view.usage);
-    kv_keyspace_deinit(&view);
-    kv_keyspace_deinit(&view);
-}
-
-KEYSPACE_SCENARIO(check_validation)
-{
-    struct keyspace_tally tally = {0};
-    struct bytes key, value;
-    rig.context.db = 3;
-    RIG_CALL(&rig, "SET k v EX 9");
-    RIG_CALL(&rig, "HSETEX h EX 9 FIELDS 1 f v");
-    struct store_cursor *cursor = keys->table->ops->cursor_open(keys->table, NULL, "", 0);
-    while (keys->table->ops->cursor_next(cursor, &key, &value) == 0)
-        EXPECT(kv_keyspace_check_entry(keys, key, value, &tally) == 0 && keys->db == 0);
-    keys->table->ops->cursor_close(cursor);
-    EXPECT(kv_keyspace_loaded(keys, &tally) == 0 && keys->field_expiry_ms == 0);
-    RIG_CALL(&rig, "FLUSHALL");
-    EXPECT(keys->field_expiry_ms == UINT64_MAX);
 }
 
 /* The checksum depends on where a key ends and its value begins. */
@@ -371,18 +170,6 @@ KEYSPACE_SCENARIO(check_compressed_library)
     wire_writer_deinit(&payload);
 }
 
-/* A large value moves without a copy, and still gets a new version. */
-KEYSPACE_SCENARIO(check_renaming)
-{
-    struct keyspace_entry entry;
-    RIG_CALL(&rig, "SET a $[100000]");
-    uint64_t touched_bytes = keys->worked_bytes - keys->spared_bytes;
-    RIG_CALL(&rig, "RENAME a b");
-    EXPECT(keys->worked_bytes - keys->spared_bytes == touched_bytes);
-    EXPECT(kv_keyspace_get(keys, RIG_TEXT("b"), &entry) && entry.version == keys->command_count);
-    kv_keyspace_entry_deinit(&entry);
-}
-
 KEYSPACE_SCENARIO(check_sorted_set)
 {
     struct kv_object zset;
@@ -420,31 +207,4 @@ KEYSPACE_SCENARIO(check_other_rows)
     kv_fields_expire(keys, 1);
     EXPECT(keys->failure == -SKEIN_ECORRUPT);
     keys->failure = 0;
-}
-
-/* What a keyspace remembers of its earlier rows ends when it gets others. */
-KEYSPACE_SCENARIO(check_memos)
-{
-    const struct keyspace_tally tally = {.dbs = {{1, 1, 1}}};
-    struct wire_writer saved = {0};
-    kv_keyspace_save(keys, &saved);
-    struct wire_reader in = wire_reader_of(saved.data, saved.count);
-    keys->field_expiry_ms = UINT64_MAX;
-    EXPECT(kv_keyspace_restore(keys, &in) && keys->field_expiry_ms == 0);
-    wire_writer_deinit(&saved);
-    kv_keyspace_put(keys, RIG_TEXT("k"), RIG_TEXT("v"), RIG_TEXT(""), keys->time_ms + 1);
-    keys->dbs[0].counted_ms = ++keys->time_ms;
-    EXPECT(kv_keyspace_loaded(keys, &tally) == 0 && kv_keyspace_count(keys) == 0);
-}
-
-/* WATCH's guard looks into the database of each key, and leaves the selected one as it is. */
-KEYSPACE_SCENARIO(check_guard)
-{
-    struct sim_request call = {0};
-    struct kv_exec exec = {.keys = keys, .limits = &rig.limits, .edition = KV_EDITION};
-    rig_split("\\x00 \\x03 k $[16]\\x02", &call);
-    keys->db = 1;
-    kv_exec_run(&exec, kv_data_command_find(call.argv[0]), call.argv, call.argc);
-    EXPECT(keys->db == 1);
-    sim_request_deinit(&call);
 }

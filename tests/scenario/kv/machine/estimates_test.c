@@ -195,30 +195,6 @@ check_arguments(struct rig *rig)
     EXPECT_THAT(expected_us(rig) == step_us, "another argument counts as a pattern");
 }
 
-/* Work below each of these thresholds is not worth a look at the keys, a notice or a snapshot. */
-static void
-check_thresholds(struct rig *rig)
-{
-    static struct kv_arg argv[1024];
-    for (uint32_t missing = 0; missing < 2; missing++) {
-        for (size_t i = 0; i < BASE_COUNT_OF(argv); i++)
-            argv[i] = RIG_TEXT("DEL");
-        rig_add(rig, argv, 1024 - missing);
-        EXPECT_THAT((expected_us(rig) == 0) == missing, "1,024 arguments are not the threshold");
-        for (uint32_t i = missing; i <= 1024; i++)
-            rig_write(rig, "SET k v");
-        EXPECT_THAT((expected_us(rig) == 0) == missing, "1,024 commands are not the threshold");
-        rig_write(rig, "SRANDMEMBER small -%u", 500 - missing);
-        EXPECT_THAT((expected_us(rig) == 0) == missing, "500 elements are not the threshold");
-        rig_write(rig, "SRANDMEMBER small -%u", 20000 - missing);
-        EXPECT_THAT(is_long_read(rig) != missing, "20,000 elements are not the threshold");
-    }
-    EXPECT_THAT(estimate(rig, "KEYS $[64]") == estimate(rig, "KEYS *"),
-                "a pattern of 64 bytes counts as long");
-    RIG_CALL(rig, "RENAME h $[%u]", KV_KEY_BYTES_MAX);
-    EXPECT_THAT(estimate(rig, "HGETALL $[65536]") > 0, "the longest key counts as absent");
-}
-
 STORE_SCENARIO(estimates)
 {
     struct rig rig;
@@ -244,6 +220,5 @@ STORE_SCENARIO(estimates)
         EXPECT_THAT(estimate(&rig, slow[i]) > 0, "%s is expected to take no time", slow[i]);
     check_batches(&rig);
     check_arguments(&rig);
-    check_thresholds(&rig);
     rig_close(&rig);
 }

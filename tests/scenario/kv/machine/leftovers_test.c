@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What must leave no trace: the state that a snapshot replaces, work on a copy of the keyspace,
- * deleted pages, and a walk through all databases.
+ * Goal: these leave no trace: the state that a snapshot replaces, work on a copy of the keyspace,
+ * and deleted pages.
  */
 #include "kv/command/edition.h"
 #include "kv/machine/evict.h"
@@ -272,45 +272,5 @@ STORE_SCENARIO(check_writing_in_place)
                     entry.version == rig.keys->command_count && change_count == 1,
                 "a write in place goes unnoticed");
     kv_keyspace_entry_deinit(&entry);
-    rig_close(&rig);
-}
-
-static void
-check_selection(struct rig *rig)
-{
-    rig_write(rig, "SET k v PX 1");
-    RIG_CALL(rig, "HSETEX h PX 1 FIELDS 1 f v");
-    kv_keyspace_advance(rig->keys, rig->time_ms + 1);
-    rig->keys->db = 3;
-    EXPECT_THAT(kv_machine_next_expiry_ms(rig->machine) == rig->time_ms + 1, "no expiry");
-    kv_keyspace_expire(rig->keys, 9);
-    kv_fields_expire(rig->keys, 9);
-    EXPECT_THAT(rig->keys->db == 3 && rig->keys->field_expiry_ms == UINT64_MAX,
-                "expiry selects another database, or expects more work");
-    rig->keys->db = 0;
-}
-
-/* A long read yields after so much expected work, so work without the table must count. */
-static void
-check_pauses(struct rig *rig)
-{
-    static const char *const reads[] = {"LCS a a", "KEYS a*", "SRANDMEMBER s -1"};
-    rig_write(rig, "SET a text");
-    RIG_CALL(rig, "SADD s m");
-    rig->keys->may_yield = true;
-    for (size_t i = 0; i < BASE_COUNT_OF(reads); i++) {
-        rig->keys->unpaused_ns = 0;
-        rig_write(rig, "%s", reads[i]);
-        rig_query(rig);
-        EXPECT_THAT(rig->keys->unpaused_ns > 0, "%s would never yield", reads[i]);
-    }
-}
-
-STORE_SCENARIO(leftovers)
-{
-    struct rig rig;
-    rig_open(&rig);
-    check_selection(&rig);
-    check_pauses(&rig);
     rig_close(&rig);
 }

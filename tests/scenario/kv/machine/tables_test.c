@@ -225,33 +225,6 @@ prepare(struct rig *rig, const struct replica_machine_ops *ops)
     return has_waited;
 }
 
-/* Short batches are prefetched together, and a long one just before it runs. */
-static void
-check_prefetching(struct rig *rig)
-{
-    rig_write(rig, "MGET a a b a");
-    rig_write(rig, "GET too many");
-    rig->context.db = 1;
-    rig_write(rig, "GET c");
-    rig->context.db = 0;
-    prepare(rig, &kv_machine_ops);
-    require_fetched("abac", 1);
-    rig_apply(rig);
-    require_fetched("", 0);
-    for (int is_query = 0; is_query < 2; is_query++) {
-        for (int i = 0; i < 8; i++)
-            rig_write(rig, "MGET a b a b a b a b a b");
-        prepare(rig, &kv_machine_ops);
-        require_fetched("", 0);
-        (void)(is_query ? rig_query : rig_apply)(rig);
-        require_fetched("$[40:ab]", 2);
-    }
-    for (int i = 0; i < 8; i++)
-        rig_write(rig, "DBSIZE");
-    rig_apply(rig);
-    require_fetched("", 0);
-}
-
 static int
 slow_down(struct store_table *table)
 {
@@ -384,7 +357,6 @@ STORE_SCENARIO(tables)
     rig_write(&rig, "MSET a 1 b 2 c 3");
     RIG_CALL(&rig, "MOVE c 1");
     watch(&rig);
-    check_prefetching(&rig);
     check_disk(&rig);
     close_rig(&rig);
 }

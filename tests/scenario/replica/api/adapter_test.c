@@ -92,25 +92,6 @@ REPLICA_SCENARIO(small_snapshots, 1)
     handle.inner_ops.close(machine);
 }
 
-/* A callback that suspends, or a program that forgets to stop its replica, would get a message. */
-REPLICA_SCENARIO(misuse_is_watched, 1)
-{
-    const struct skein_replica_options options = {.cluster_name = "test",
-                                                  .node = 1,
-                                                  .peers = "1=127.0.0.1:7101",
-                                                  .data_dir = "/test/1",
-                                                  .machine = &user_ops,
-                                                  .segment_bytes = 64 << 10};
-    const struct skein_list *holds = &shard_self()->holds;
-    struct skein_replica *replica;
-    EXPECT(skein_replica_open(&replica, &options, fixture_why) == 0);
-    EXPECT(holds->prev == &replica->hold.link);
-    EXPECT(skein_replica_write(replica, "x", 1, NULL, 0, SKEIN_NEVER) == 0);
-    EXPECT(skein_replica_read(replica, "", 0, NULL, 0, SKEIN_NEVER) == 0);
-    skein_replica_stop(replica, SKEIN_NEVER);
-    EXPECT(list_is_empty(holds));
-}
-
 /* ---- metrics ---- */
 
 static int

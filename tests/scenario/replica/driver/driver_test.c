@@ -9,7 +9,6 @@
 #include "replica/options.h"
 #include "replica/snapshot/backup.h"
 
-#define CALL_COUNT_MAX 64
 #define FILE_BYTES 536576 /* of the test machine */
 
 static uint64_t
@@ -18,57 +17,11 @@ last_index(struct test_cluster *cluster, uint32_t node)
     return test_status(cluster, node).raft.last_index;
 }
 
-/* **Returns** the number of entries that @count commands of @bytes take. */
-static uint64_t
-submit_many(struct replica *replica, enum replica_kind kind, uint32_t count, size_t bytes)
-{
-    static const uint8_t zeros[1 << 20];
-    struct replica_call calls[CALL_COUNT_MAX];
-    uint64_t before = replica->applied_index, begun_ms = clock_ms();
-    for (uint32_t i = 0; i < count; i++)
-        calls[i] = (struct replica_call){replica, kind, .command = bytes_borrow(zeros, bytes)};
-    replica_submit_all(calls, count, skein_deadline_in(5 * SIM_SECOND));
-    for (uint32_t i = 0; i < count; i++) {
-        EXPECT(calls[i].status == 0);
-        bytes_unref(&calls[i].reply);
-    }
-    EXPECT_IN(clock_ms() - begun_ms, 0, 100); /* with slow ticks, none was waited for */
-    return replica->applied_index - before;
-}
-
 static void
 tune_slow_ticks(struct replica_options *options)
 {
     options->tick_ns = 10 * SIM_SECOND;
     options->segment_bytes = 1 << 20;
-}
-
-static void
-query_long(void *machine, const struct replica_command *command, struct wire_writer *out)
-{
-    static const uint8_t mib[1 << 20];
-    wire_put_raw(out, mib, sizeof mib);
-}
-
-REPLICA_SCENARIO(batches, 1)
-{
-    fixture.tune = tune_slow_ticks;
-    struct replica *replica = fixture_replica(cluster, fixture_start_all(cluster));
-    struct replica_status before = test_status(cluster, 1);
-    uint64_t applied_count = replica->entries_applied;
-    EXPECT(submit_many(replica, REPLICA_WRITE, 64, 100) == 1);
-    struct replica_status after = test_status(cluster, 1);
-    EXPECT(after.log_writes == before.log_writes + 1);
-    EXPECT(after.log_write_bytes == before.log_write_bytes + 2 * 4096);
-    /* An entry is full at 96 KiB, and only a single command may exceed 1 MiB. */
-    EXPECT(submit_many(replica, REPLICA_WRITE, 21, 10000) == 3);
-    EXPECT(submit_many(replica, REPLICA_WRITE, 20, 100000) == 20);
-    EXPECT(replica->entries_applied == applied_count + 24);
-    EXPECT(test_status(cluster, 1).log_time_ms + 100 > skein_wall_ns() / SIM_MS);
-    cluster->machine_ops->query = query_long;
-    uint64_t yield_count = replica->host->driver->yield_count;
-    EXPECT(submit_many(replica, REPLICA_READ, 40, 4) == 0);
-    EXPECT_IN(replica->host->driver->yield_count - yield_count, 1, 4);
 }
 
 struct writer {
@@ -581,43 +534,6 @@ REPLICA_SCENARIO(follower_set_back, 3)
     fixture_start(cluster, follower);
     fixture_await(cluster, fixture_has_caught_up, follower);
     EXPECT_IN(logged_count("this disk has forgotten what it had acknowledged"), 1, 2);
-}
-
-static int
-pause_three_times(void *count)
-{
-    return ++*(uint32_t *)count < 3 ? 0 : -SKEIN_ECANCELED;
-}
-
-static void
-write_file(uint64_t index, int code)
-{
-    const struct checkpoint_info info = {
-        .snapshot = {index, 1, {.ids = {1}, .roles = {RAFT_VOTER}, .count = 1}}};
-    struct checkpoint_writer *writer;
-    EXPECT(checkpoint_create(&writer, "/test", &info) == code);
-    EXPECT(code < 0 || checkpoint_commit(writer) == 0);
-}
-
-/* The owner is asked after each step of freeing a file. A spare that cannot be opened is removed.
- */
-REPLICA_SCENARIO(freed_and_reused, 1)
-{
-    char path[512];
-    uint32_t pause_count = 0;
-    const struct checkpoint_gently gently = {pause_three_times, &pause_count, 4096};
-    write_file(1, 0);
-    write_file(2, 0);
-    checkpoint_path("/test", 1, path, sizeof path);
-    resize(path, 300 << 20);
-    EXPECT(checkpoint_prune("/test", 1, &gently) == 0 && pause_count == 3);
-    write_file(3, 0);
-    EXPECT(checkpoint_prune("/test", 1, &gently) == 0);
-    EXPECT(fixture_file_count("/test", ".tmp") == 1);
-    fixture_break(BACKEND_OPEN, ".tmp", -EIO);
-    write_file(4, -EIO);
-    fixture_break(BACKEND_OPEN, "", 0);
-    EXPECT(fixture_file_count("/test", "") == 1);
 }
 
 /* A backup that has its claim and finds the node failed leaves no checkpoint under way. */

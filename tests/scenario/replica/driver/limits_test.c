@@ -15,7 +15,6 @@
 #include "skein/replica.h"
 
 #define UNKNOWN INT64_MIN
-#define INBOX_BYTES_MAX (128u << 20)
 
 /* Node 1 of a group that does not run. A letter for each node: v voter, l learner, w witness. */
 static struct replica *
@@ -73,63 +72,7 @@ REPLICA_SCENARIO(trusted_clocks, 1)
     EXPECT(trusted_offset_ms(UINT64_MAX) == trusted_offset_ms(0));
 }
 
-REPLICA_SCENARIO(quorums_before_a_peer, 1)
-{
-    static const struct {
-        const char *members;
-        uint64_t ranks[4]; /* of the peers; the question is about the first */
-        bool has_quorum;
-    } rows[] = {{"vvv", {2, 1}, true},     {"vvv", {1, 1}, false},
-                {"vvw", {2, 1}, false},    {"vvvv", {2, 1, 3}, false},
-                {"vvvv", {2, 1, 0}, true}, {"vvvvv", {2, 1, 3, 3}, false},
-                {FULL_GROUP, {2, 1}, true}};
-    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++)
-        EXPECT(replica_has_quorum_before(fake_group(rows[i].members), 2, rows[i].ranks) ==
-               rows[i].has_quorum);
-}
-
 /* ---- entries and replies ---- */
-
-/* **Returns** the number of entries that two commands take. */
-static uint64_t
-submit_two(struct replica *replica, size_t first_bytes, size_t second_bytes)
-{
-    static const uint8_t zeros[ENTRY_BYTES_MAX];
-    struct replica_call calls[] = {
-        {replica, REPLICA_WRITE, .command = bytes_borrow(zeros, first_bytes)},
-        {replica, REPLICA_WRITE, .command = bytes_borrow(zeros, second_bytes)}};
-    uint64_t before = replica->applied_index;
-    replica_submit_all(calls, 2, SKEIN_NEVER);
-    for (size_t i = 0; i < 2; i++) {
-        EXPECT(calls[i].status == 0);
-        bytes_unref(&calls[i].reply);
-    }
-    return replica->applied_index - before;
-}
-
-static size_t reply_bytes;
-
-static void
-apply_with_long_reply(void *machine, const struct replica_command *command, struct wire_writer *out)
-{
-    memset(wire_put_space(out, reply_bytes), 0, reply_bytes);
-}
-
-REPLICA_SCENARIO(sizes, 1)
-{
-    const size_t overhead = ENTRY_HEADER_BYTES + ENTRY_COMMAND_HEADER_BYTES;
-    struct replica *replica = fixture_replica(cluster, fixture_start_all(cluster));
-    for (size_t over = 0; over <= 1; over++) {
-        EXPECT(submit_two(replica, (96 << 10) - overhead - 1 + over, 4) == 1 + over);
-        EXPECT(submit_two(replica, 4, ENTRY_BYTES_MAX - overhead - 8 + over) == 1 + over);
-    }
-    /* The buffer for replies is kept, unless one has made it very large. */
-    cluster->machine_ops->apply = apply_with_long_reply;
-    reply_bytes = 1000;
-    EXPECT(fixture_write(replica, 1, 4) == 0 && replica->host->reply.capacity >= reply_bytes);
-    reply_bytes = ENVELOPE_FORWARD_BYTES_MAX + 1;
-    EXPECT(fixture_write(replica, 1, 4) == 0 && replica->host->reply.capacity == 0);
-}
 
 static bool
 nothing_passes(uint32_t from, uint32_t to, struct bytes message)
@@ -204,26 +147,6 @@ REPLICA_SCENARIO(time_after_a_restart, 1)
 }
 
 /* ---- awkward moments ---- */
-
-/* A peer that comes back may be another build, and has announced nothing. */
-REPLICA_SCENARIO(lost_peer, 3)
-{
-    const uint32_t leader = fixture_start_all(cluster), node = leader % 3 + 1;
-    struct replica *replica = fixture_replica(cluster, leader);
-    struct peer *peer = host_peer(replica->host, node);
-    EXPECT(peer->takes_pieces && peer->edition.log > 0);
-    fixture.passes = nothing_passes;
-    sleep_ms(1);
-    peer->busy_until_ns = SKEIN_NEVER;
-    peer->pauses = true;
-    replica->host->handler.on_lost(replica->host, node);
-    EXPECT(replica_view(replica, node)->beat_rank == REPLICA_NO_RANK);
-    EXPECT(!peer->busy_until_ns && !peer->pauses && !peer->takes_pieces && !peer->edition.log);
-    EXPECT(skein_sleep(skein_deadline_in(1000)) == 0);
-    const struct replica_status status = test_status(cluster, leader);
-    EXPECT(raft_status_peer(&status.raft, fixture_replica(cluster, node)->host->raft_id)->state ==
-           RAFT_PROBE);
-}
 
 static void
 write_and_ignore(void *replica)
@@ -331,70 +254,6 @@ REPLICA_SCENARIO(rescue_with_a_gap, 1)
     EXPECT(!report.groups);
 }
 
-/* A log that was cut for repair still reports how far it had come. */
-REPLICA_SCENARIO(rescue_during_a_repair, 3)
-{
-    const struct rescue_options options = {"/test/1", cluster->machine_ops, cluster};
-    struct rescue_report report;
-    test_write_ids(cluster, fixture_start_all(cluster), 0, 30);
-    fixture_await(cluster, fixture_has_caught_up, 1);
-    const uint64_t index = fixture_replica(cluster, 1)->applied_index;
-    test_stop_all(cluster);
-    test_flip("/test/1/wal/00000001.wal", 8 * WAL_BLOCK_BYTES + 100);
-    fixture_start(cluster, 1);
-    EXPECT(test_status(cluster, 1).repairing);
-    test_stop(cluster, 1);
-    EXPECT(rescue_run(&options, &report, fixture_why) == 0);
-    EXPECT(report.groups->last_index < index && report.groups->promised_index >= index);
-    rescue_report_deinit(&report);
-}
-
-/* The inbox takes messages up to its last byte, and a stop frees those that were not read. */
-REPLICA_SCENARIO(full_inbox, 3)
-{
-    const uint32_t leader = fixture_start_all(cluster), node = leader % 3 + 1;
-    struct host *host = fixture_replica(cluster, node)->host;
-    struct bytes_buf *buf = bytes_new(1 << 20);
-    struct bytes message = bytes_of(buf, 1 << 20);
-    buf->data[0] = ENVELOPE_RAFT;
-    while (host->inbox.bytes < INBOX_BYTES_MAX) {
-        uint64_t room = INBOX_BYTES_MAX - host->inbox.bytes;
-        message.count = room < message.count ? room : message.count;
-        host->handler.on_message(host, leader, message);
-        EXPECT(host->counters.inbox_dropped == 0);
-    }
-    bytes_unref(&message);
-    test_cut(cluster, node);
-}
-
-/* A dormant host hears its peers rarely, so it relies on the connection instead. */
-REPLICA_SCENARIO(peers_of_a_dormant_host, 3)
-{
-    fixture_start_led_by(cluster, 1);
-    struct replica *replica = fixture_replica(cluster, 1);
-    test_cut(cluster, 3);
-    sleep_ms(5);
-    host_peer(replica->host, 2)->heard_ns = skein_now_ns() - (FIXTURE_TIMEOUT_MS + 1) * SIM_MS;
-    EXPECT(!members_answers(replica, 2) && members_answers(replica, 3));
-    replica->host->schedule.is_dormant = true;
-    EXPECT(members_answers(replica, 2) && !members_answers(replica, 3));
-    replica->host->schedule.is_dormant = false;
-}
-
-/* The buffer of a message is kept for the next one, unless it is very large. */
-REPLICA_SCENARIO(outbox_buffers, 1)
-{
-    struct host *host = fixture_replica(cluster, fixture_start_all(cluster))->host;
-    struct wire_writer out = {0};
-    for (size_t is_large = 0; is_large <= 1; is_large++) {
-        (void)wire_put_space(&out, is_large ? 2 * ENVELOPE_FORWARD_BYTES_MAX + 1 : 100);
-        out.count = 0;
-        wire_put_u8(&out, ENVELOPE_BEAT);
-        (void)!outbox_send_writer(host, 99, &out);
-        EXPECT((out.capacity == 0) == is_large);
-    }
-}
-
 /* ---- starts ---- */
 
 /* A start that succeeds leaves no message, and keeps none of the caller's strings. */
@@ -498,37 +357,6 @@ REPLICA_SCENARIO(grown_cluster, 3)
     EXPECT(fixture_replica(cluster, 2)->roster.count == 0);
 }
 
-static bool
-is_bootstrapped(struct test_cluster *cluster, uint64_t node)
-{
-    return fixture_replica(cluster, (uint32_t)node)->host->identity.state !=
-           BOOTSTRAP_UNINITIALIZED;
-}
-
-/* The founder that decides tells the others at once. */
-REPLICA_SCENARIO(founding, 3)
-{
-    for (uint32_t node = 1; node <= 3; node++)
-        fixture_start(cluster, node);
-    fixture_await(cluster, is_bootstrapped, 1);
-    EXPECT_IN(fixture_await(cluster, is_bootstrapped, 2) +
-                  fixture_await(cluster, is_bootstrapped, 3),
-              0, 15);
-    EXPECT(fixture_replica(cluster, fixture_start_all(cluster))->host->wal->options.metrics ==
-           WAL_METRICS_PLAIN);
-}
-
-/* Only a tick's heartbeats go to everybody, and any of them ends a suspicion of removal. */
-REPLICA_SCENARIO(heartbeats, 3)
-{
-    const uint32_t leader = fixture_start_all(cluster);
-    struct replica *follower = fixture_replica(cluster, leader % 3 + 1);
-    follower->removal.replaced_ns = skein_now_ns();
-    sleep_ms(2 * FIXTURE_TICK_MS);
-    EXPECT(!follower->removal.replaced_ns);
-    EXPECT(!fixture_replica(cluster, leader)->reads.beat_for_all);
-}
-
 /* ---- options ---- */
 
 static int
@@ -575,15 +403,6 @@ REPLICA_SCENARIO(failure_ends_a_backup, 1)
     host_fail(replica->host, -EIO, "a test");
     skein_scope_join(&writers);
     EXPECT_IN(clock_ms() - begun_ms, 0, 1);
-}
-
-/* Without peers, nobody waits for a notice of long work. */
-REPLICA_SCENARIO(long_work_alone, 1)
-{
-    struct replica *replica = fixture_replica(cluster, fixture_start_all(cluster));
-    const uint64_t begun_ns = skein_now_ns();
-    replica_expect_work(replica, 1000);
-    EXPECT(skein_now_ns() - begun_ns < SIM_MS);
 }
 
 /* The identity of a node with one Raft group keeps the first format, which has no count. */

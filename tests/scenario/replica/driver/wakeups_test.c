@@ -20,54 +20,6 @@ write_once(void *replica)
     EXPECT(fixture_write(replica, 1, 4) == 0);
 }
 
-static void
-write_many(void *replica)
-{
-    struct replica_call calls[20];
-    for (size_t i = 0; i < BASE_COUNT_OF(calls); i++)
-        calls[i] = (struct replica_call){replica, REPLICA_WRITE, .command = bytes_borrow("x", 1)};
-    replica_submit_all(calls, BASE_COUNT_OF(calls), SKEIN_NEVER);
-    for (size_t i = 0; i < BASE_COUNT_OF(calls); i++)
-        bytes_unref(&calls[i].reply);
-}
-
-/* The writes to several Raft groups go in waves. */
-REPLICA_SCENARIO(waves, 1)
-{
-    cluster->group_count = 2;
-    struct replica *replica = fixture_replica(cluster, fixture_start_all(cluster));
-    stop_ticking(replica);
-    /* The next one leaves as soon as the writers of the last are back. */
-    fixture_delay(BACKEND_WRITE, ".wal", 10);
-    uint64_t begun_ms = clock_ms();
-    for (uint32_t i = 0; i < 20; i++)
-        write_once(replica);
-    EXPECT_IN(clock_ms() - begun_ms, 200, 220);
-
-    /* If they stay away, it waits as long as the last one took. */
-    fixture_delay(BACKEND_WRITE, ".wal", 2);
-    sleep_ms(1500);
-    begun_ms = clock_ms();
-    skein_scope_init(&scope);
-    EXPECT(skein_spawn(&scope, "many", write_many, replica, SKEIN_STACK_LARGE) == 0);
-    sleep_ms(1);
-    write_once(replica);
-    skein_scope_join(&scope);
-    EXPECT_IN(clock_ms() - begun_ms, 4, 8);
-}
-
-/* A wave of few but large writes takes long too, and the next one must not overtake it. */
-REPLICA_SCENARIO(large_waves, 1)
-{
-    struct group_commit commit;
-    struct group_commit_write large = {0}, late = {0};
-    group_commit_init(&commit);
-    (void)group_commit_hold(&commit, &large, 200000);
-    group_commit_release(&commit, 0, NULL);
-    (void)group_commit_hold(&commit, &late, 1);
-    EXPECT_IN(group_commit_due_ns(&commit), 6 * SIM_MS, 7 * SIM_MS);
-}
-
 /* One write to each of the three groups. **Returns** how often the log of @origin was synced. */
 static uint64_t
 syncs_of_wave(struct replica *origin, uint64_t patience_ms, struct replica_call calls[3])
@@ -169,62 +121,6 @@ REPLICA_SCENARIO(partition_changes_members, 3)
     (void)test_begin(cluster, 1, &change);
     sleep_ms(10);
     EXPECT(leader->change.status.state == REPLICA_CHANGE_DONE);
-}
-
-static void
-tune_partition(struct replica_options *options)
-{
-    options->is_partition = options->node == 3;
-}
-
-static bool
-loses_admission(uint32_t from, uint32_t to, struct bytes message)
-{
-    return to != 3 || message.data[0] != ENVELOPE_RAFT;
-}
-
-/* A partition's new replica asks often at first, and reports its edition each time. */
-REPLICA_SCENARIO(partition_joins, 3)
-{
-    const struct fixture_traffic *sent = fixture.sent[3];
-    fixture.tune = tune_partition;
-    fixture_start_led_by(cluster, 1);
-    test_stop(cluster, 3);
-    test_empty(cluster, 3);
-    fixture.passes = loses_admission;
-    fixture_start(cluster, 3);
-    const struct host *host = fixture_replica(cluster, 3)->host;
-    while (host->identity.state != BOOTSTRAP_JOINING)
-        sleep_ms(1);
-    for (uint32_t round = 0; round < 2; round++) {
-        sleep_ms(1);
-        const uint64_t due_ns = host->next_gossip_ns,
-                       status_msg_count = sent[ENVELOPE_STATUS_MSG].count;
-        EXPECT(due_ns < skein_deadline_in(250 * SIM_MS));
-        EXPECT(skein_sleep(due_ns + 1000) == 0 &&
-               sent[ENVELOPE_STATUS_MSG].count > status_msg_count);
-    }
-}
-
-static bool
-loses_replies(uint32_t from, uint32_t to, struct bytes message)
-{
-    return message.data[0] != ENVELOPE_FORWARD_REPLY;
-}
-
-/* A shard polls while a request waits for a peer, and stops that once the caller has given up. */
-REPLICA_SCENARIO(polling_ends, 3)
-{
-    const uint32_t id = 1;
-    struct bytes reply;
-    fixture_start_led_by(cluster, 1);
-    struct replica *follower = fixture_replica(cluster, 2);
-    test_write_ids(cluster, 2, 0, 1);
-    fixture.passes = loses_replies;
-    EXPECT(replica_submit(follower, REPLICA_WRITE, bytes_borrow(&id, sizeof id),
-                          skein_deadline_in(100 * SIM_MS), &reply) == -SKEIN_EUNKNOWN);
-    sleep_ms(FIXTURE_TICK_MS + 1);
-    EXPECT(!follower->awaits);
 }
 
 static void

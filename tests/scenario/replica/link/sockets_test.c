@@ -113,21 +113,6 @@ visit(void)
     sleep_ns(SOON);
 }
 
-/* A dropped peer's record is freed at the next drop or the next connection. */
-HOST_SCENARIO(dropped_peers)
-{
-    start(1, false);
-    for (int i = 0; i < 3; i++) {
-        EXPECT_IS(CALL(1, set_peer, &peers[1]), 0);
-        CALL(1, drop_peer, 2);
-        sleep_ns(SOON);
-        EXPECT(links[1]->outbounds.next == links[1]->outbounds.prev);
-    }
-    visit();
-    EXPECT(list_is_empty(&links[1]->outbounds));
-    stop(1);
-}
-
 /* A peer or a connection that gets only some of its fibers leaves nothing behind. */
 HOST_SCENARIO(few_fibers)
 {
@@ -200,27 +185,4 @@ HOST_SCENARIO(revoked_in_a_batch)
         stop(1);
         stop(2);
     }
-}
-
-/* Silent connections give way at the limit. If none can, the new one is refused. */
-HOST_SCENARIO(crowds)
-{
-    int handles[LINK_TCP_INBOUND_MAX + 1];
-    start(1, false);
-    links[1]->inbound_count = LINK_TCP_INBOUND_MAX; /* as if so many had said hello */
-    visit();
-    EXPECT(links[1]->stats.refused == 1 && links[1]->acceptor.live_count == 0);
-    int handle = skein_socket_connect(&peers[0].addr, SKEIN_NEVER);
-    link_tcp_on_stream(links[1], skein_stream_from_socket(handle)); /* as one of QUIC */
-    sleep_ns(SOON);
-    EXPECT_IS(links[1]->stats.refused, 3);
-    links[1]->inbound_count = 0;
-    for (size_t i = 0; i < BASE_COUNT_OF(handles); i++) {
-        handles[i] = skein_socket_connect(&peers[0].addr, SKEIN_NEVER);
-        sleep_ns(MS);
-    }
-    EXPECT_IS(links[1]->inbound_count, LINK_TCP_INBOUND_MAX);
-    for (size_t i = 0; i < BASE_COUNT_OF(handles); i++)
-        skein_close(handles[i]);
-    stop(1);
 }

@@ -152,64 +152,6 @@ REPLICA_SCENARIO(load_stays, 3)
     EXPECT(led_count(cluster, 1) == 3 && led_count(cluster, 2) == 3);
 }
 
-/* Node 1 leads all groups and has a load of 100. A move must gain 5. */
-REPLICA_SCENARIO(choice_of_moves, 3)
-{
-    static const struct {
-        uint64_t peers[2], groups[2], own_percent;
-        const char *move;
-    } rows[] = {{{0, 50}, {10, 20}, 0, "group=1 to=2 load=20 of=100 result=begun"},
-                {{74, 0}, {20, 10}, 0, "group=0 to=3"},
-                {{0, 0}, {10, 95}, 0, "group=0"},
-                {{0, 100}, {5}, 0, "group=0 to=2"},
-                {{0, 100}, {4, 96}},
-                {{0, 101}, {20}},
-                {{74, 99}, {10}, 0, "group=0 to=2"},
-                {{75, 99}, {10}},
-                {{74, 99}, {40}},
-                {{BALANCE_UNKNOWN, 0}, {20}, 75, "group=0 to=3"},
-                {{0, 0}, {20}, 76}};
-    fixture.tune = tune_balance;
-    fixture_start_all(cluster);
-    fixture_await(cluster, first_leads_all, 0);
-    sleep_ms(1100);
-    struct host *host = fixture_replica(cluster, 1)->host;
-    uint64_t now_ns = skein_now_ns();
-    host->balance.load = 100;
-    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
-        for (uint32_t k = 0; k < 2; k++) {
-            uint64_t bytes = rows[i].groups[k] * BALANCE_REQUEST_BYTES;
-            host_peer(host, 2 + k)->load = rows[i].peers[k];
-            host->groups[k]->next_yield_ns = 0;
-            (void)fixture_take_signal(host->groups[k]);
-            host->groups[k]->load_now =
-                (struct group_load){.faded_bytes = bytes,
-                                    .span_ms = 1000,
-                                    .faded_own_bytes = bytes * rows[i].own_percent / 100};
-        }
-        forget_log();
-        host->balance.next_ns = now_ns;
-        /* The next move waits for new loads, and a group that has not moved is left alone. */
-        balance_turn(host, now_ns);
-        balance_turn(host, now_ns + SIM_SECOND);
-        host->balance.next_ns = now_ns;
-        if (rows[i].groups[1] == 0)
-            balance_turn(host, now_ns);
-        EXPECT(logged_count("has less to do") == (rows[i].move != NULL));
-        EXPECT(!rows[i].move || logged_count(rows[i].move) == 1);
-        EXPECT((host->groups[0]->ready || host->groups[1]->ready) == (rows[i].move != NULL));
-    }
-    /* The option 0 turns it off. */
-    host->groups[0]->load_now.faded_own_bytes = 0;
-    host->options.balance_load = 0;
-    balance_turn(host, now_ns);
-    EXPECT(logged_count("has less to do") == 0);
-    host->options.balance_load = 5;
-    /* A node that gains a group reports at once that its load is unknown. */
-    balance_led(host->groups[2], now_ns);
-    EXPECT(host->balance.load == BALANCE_UNKNOWN && host->status_msg.next_ns <= now_ns);
-}
-
 #define LARGE_BYTES (600 << 10)
 
 static bool

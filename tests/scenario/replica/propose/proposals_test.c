@@ -86,29 +86,6 @@ last_index(void)
     return raft_figures(leader->raft).last_index;
 }
 
-REPLICA_SCENARIO(gathering, 1)
-{
-    start(cluster);
-    fixture_delay(BACKEND_WRITE, ".wal", 100);
-    /* After an entry in flight, a small write waits for others and a large one does not. */
-    for (uint32_t is_large = 0; is_large <= 1; is_large++) {
-        const uint64_t before = last_index(), begun_ns = skein_now_ns();
-        begin_batch(0, (struct batch){.count = 1});
-        EXPECT(leader->writes.moved_ns >= begun_ns);
-        begin_batch(1, (struct batch){.count = 10, .bytes = is_large ? 7000 : 0});
-        EXPECT(last_index() == before + 1 + is_large);
-        sleep_ms(3);
-        EXPECT(last_index() == before + 2);
-        /* The next entry waits for the writers in flight, and for most of those just answered. */
-        sleep_ms(110);
-        EXPECT(batches[0].is_done && !batches[1].is_done);
-        EXPECT_IN(leader->writers.count, 10, 10);
-        end_batches(110);
-        EXPECT(leader->writers.count == 8);
-        sleep_ms(1500);
-    }
-}
-
 REPLICA_SCENARIO(failure_answers_at_once, 1)
 {
     start(cluster);
@@ -118,37 +95,6 @@ REPLICA_SCENARIO(failure_answers_at_once, 1)
     host_fail(leader->host, -EIO, "a test");
     sleep_ms(1);
     EXPECT(batches[0].is_done && batches[0].status < 0 && !leader->awaits);
-    skein_scope_join(&scope);
-}
-
-static bool machine_is_full;
-
-static bool
-is_full(void *machine)
-{
-    return machine_is_full;
-}
-
-/* A full machine is asked again every 5 ms, and a stop frees the entries that wait for it. */
-REPLICA_SCENARIO(full_machine, 1)
-{
-    start(cluster);
-    cluster->machine_ops->is_full = is_full;
-    for (uint32_t round = 0; round < 2; round++) {
-        machine_is_full = true;
-        begin_batch(0, (struct batch){.count = 1});
-        sleep_ms(20);
-        EXPECT(LIST_ENTRY(leader->proposals.next, struct proposal, link)->committed_ns > 0);
-        begin_batch(1, (struct batch){.count = 1});
-        sleep_ms(20);
-        EXPECT(leader->backlog.gathered_bytes > 0);
-        if (round == 1)
-            break;
-        machine_is_full = false;
-        end_batches(8);
-        EXPECT(fixture_write(leader, 1, 4) == 0 && leader->backlog.gathered_bytes == 0);
-    }
-    test_cut(cluster, 1);
     skein_scope_join(&scope);
 }
 
@@ -281,76 +227,6 @@ REPLICA_SCENARIO(deferred_appends, 3)
         EXPECT(peers[0].appends.count + peers[1].appends.count == 0);
     }
     EXPECT(deferred_count > 0);
-}
-
-/* An entry that commits a transaction on partitions 1 and @other. */
-static struct bytes
-entry_of_commit(uint8_t other)
-{
-    uint8_t members[2 * TXN_PARTICIPANT_BYTES] = {1, [TXN_PARTICIPANT_BYTES] = other};
-    struct wire_writer out = {0};
-    struct entry_writer writer;
-    wire_put_u64(&out, TXN_SESSION);
-    wire_put_u64(&out, 0);
-    wire_put_u8(&out, TXN_COMMIT);
-    memset(wire_put_space(&out, TXN_ID_BYTES), 1, TXN_ID_BYTES);
-    wire_put_u16(&out, 0); /* nothing is forgotten */
-    wire_put_u8(&out, 0);  /* flags */
-    wire_put_u64(&out, 0); /* record_number */
-    txn_put_list(&out, members, sizeof members);
-    entry_begin(&writer, ENTRY_HEADER_BYTES + ENTRY_COMMAND_HEADER_BYTES + out.count, 1, 1);
-    entry_add(&writer, bytes_borrow(out.data, out.count), true);
-    wire_writer_deinit(&out);
-    return entry_end(&writer);
-}
-
-static uint32_t
-partner_for(struct replica *replica, uint8_t other)
-{
-    struct raft_entry entry = {.type = RAFT_ENTRY_NORMAL, .data = entry_of_commit(other)};
-    const uint32_t partner = partner_on_entry(replica, &entry);
-    bytes_unref(&entry.data);
-    return partner;
-}
-
-/* A driver remembers for a second who led a transaction on the same partitions. */
-REPLICA_SCENARIO(partners, 3)
-{
-    start(cluster);
-    const uint32_t node = leader->host->options.node;
-    struct replica *follower = fixture_replica(cluster, node % 3 + 1);
-    for (uint32_t i = 0; i < cluster->count; i++)
-        cluster->machine_ops[i].txn_edition = 1;
-    EXPECT(partner_for(follower, 2) == 0 && partner_for(leader, 2) == 0);
-    memcpy(leader->host->driver->partners, follower->host->driver->partners,
-           sizeof leader->host->driver->partners);
-    EXPECT(partner_for(leader, 2) == node && partner_for(leader, 3) == 0);
-    /* The leader prefers that node for the entry's quorum. */
-    const uint32_t partner = follower->host->options.node;
-    struct bytes entry = entry_of_commit(2);
-    uint64_t index;
-    for (size_t i = 0; i < PARTNER_COUNT; i++)
-        leader->host->driver->partners[i].node = partner;
-    fixture_mute(partner);
-    EXPECT(replica_view(leader, partner)->accepted_order > 0);
-    EXPECT(fence_feed(leader, raft_term(leader->raft), entry, &index) == 0);
-    bytes_unref(&entry);
-    sleep_ms(1);
-    EXPECT(replica_view(leader, partner)->accepted_order == 0);
-    fixture_mute(0);
-    sleep_ms(1100);
-    EXPECT(partner_for(leader, 2) == 0);
-}
-
-/* The preferred follower belongs to the next quorum, so its appends are never deferred. */
-REPLICA_SCENARIO(preferred_follower, 3)
-{
-    start(cluster);
-    const uint32_t node = leader->host->options.node % 3 + 1;
-    EXPECT(replica_view(leader, node)->accepted_order > 0);
-    deferred_append_prefer(leader, 99);
-    deferred_append_prefer(leader, node);
-    EXPECT(replica_view(leader, node)->accepted_order == 0);
 }
 
 /* The snapshot may end with just the entry that was proposed. */

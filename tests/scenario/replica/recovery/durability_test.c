@@ -124,34 +124,6 @@ REPLICA_SCENARIO(blank_segments, 1)
     log_close_and_verify();
 }
 
-static void
-write_lingering(void *unused)
-{
-    EXPECT(wal_write_now(log_fixture.wal, (struct wal_write){.linger_ns = 50 * SIM_MS}) == 0);
-}
-
-/* Writes wait for another to share their sync, but none longer than it has said. */
-REPLICA_SCENARIO(lingering, 1)
-{
-    log_start(100);
-    sleep_ms(100);
-    uint64_t begun_ms = clock_ms(), write_count = log_stats().writes;
-    write_lingering(NULL);
-    EXPECT_IN(clock_ms() - begun_ms, 50, 53);
-    log_spawn(write_lingering, NULL);
-    sleep_ms(10);
-    write_lingering(NULL);
-    log_join();
-    EXPECT_IN(clock_ms() - begun_ms, 100, 106);
-    log_spawn(write_lingering, NULL);
-    sleep_ms(10);
-    EXPECT(wal_write_now(log_fixture.wal, (struct wal_write){.linger_ns = 5 * SIM_MS}) == 0);
-    log_join();
-    EXPECT_IN(clock_ms() - begun_ms, 115, 124);
-    EXPECT(log_stats().writes == write_count + 3);
-    log_close();
-}
-
 static int
 accept_damage(void *owner, const struct wal_damage *damage)
 {

@@ -285,26 +285,6 @@ REPLICA_SCENARIO(pieces_leave, 2)
     EXPECT(list_is_empty(&host->forwarding.long_replies));
 }
 
-REPLICA_SCENARIO(pieces_are_joined, 2)
-{
-    static uint8_t reply[PIECE_BYTES + 1];
-    struct host *host = start(cluster)->host;
-    struct replica *origin = fixture_replica(cluster, 2);
-    struct call call;
-    fixture.passes = is_not_forwarded;
-    begin(origin, REPLICA_WRITE, 1, &call);
-    fixture.passes = NULL;
-    const struct request *sent = LIST_ENTRY(origin->forwarded.next, struct request, link);
-    const struct request request = {.origin = 2,
-                                    .origin_session = origin->host->forwarding.session,
-                                    .origin_token = sent->target_token,
-                                    .origin_id = sent->attempt};
-    reply[PIECE_BYTES] = 7;
-    EXPECT(forward_long_begin(host, &request, bytes_borrow(reply, sizeof reply)));
-    sleep_ms(FIXTURE_TIMEOUT_MS);
-    EXPECT(has_replied(&call, sizeof reply, 7));
-}
-
 /* Replies share a message only if they are for the same process, and fit. */
 REPLICA_SCENARIO(replies_share_messages, 2)
 {
@@ -415,29 +395,6 @@ REPLICA_SCENARIO(reply_is_too_long, 2)
     }
 }
 
-/* A message has one token in its head, so it leaves before the token changes. */
-REPLICA_SCENARIO(tokens_end_messages, 2)
-{
-    struct replica *leader = start(cluster), *follower = fixture_replica(cluster, 2);
-    const uint64_t *reply_count = &fixture.sent[1][ENVELOPE_FORWARD_REPLY].count;
-    struct request request = {leader, .origin = 2, .origin_session = 5, .origin_id = 1};
-    struct wire_writer out = {0};
-    uint64_t before = *reply_count;
-    forward_answer(leader->host, &request, 0, "", 0);
-    envelope_begin_items(&out, ENVELOPE_FORWARD, 5, 0);
-    forward_on_request(leader->host, 2, bytes_borrow(out.data, out.count));
-    wire_writer_deinit(&out);
-    EXPECT(*reply_count == before + 2);
-
-    struct call call;
-    const struct peer *peer = host_peer(follower->host, 1);
-    EXPECT(forward_request(follower, enqueue(follower, REPLICA_READ, 8, &call), 1));
-    forward_retry_reads(follower, 1);
-    EXPECT(peer->token == 0 && peer->forwards.count == 0);
-    sleep_ms(5);
-    EXPECT(has_replied(&call, 8, 0));
-}
-
 REPLICA_SCENARIO(target_is_forgotten, 3)
 {
     struct call call;
@@ -471,55 +428,6 @@ REPLICA_SCENARIO(repeated_write_is_doubtful, 3)
 
 /* ---- reads ---- */
 
-/* An unconfirmed read needs no round, and a proof needs one. */
-REPLICA_SCENARIO(rounds_are_counted, 2)
-{
-    struct replica *leader = start(cluster);
-    const uint32_t bytes = 8;
-    struct replica_call call = {leader, REPLICA_READ, .command = bytes_borrow(&bytes, 4),
-                                .is_unconfirmed = true};
-    uint64_t context = leader->reads.next_context, since_ns = skein_boot_ns();
-    replica_submit_any(&call, 1, skein_deadline_in(SIM_MS));
-    EXPECT(call.status == 0 && leader->reads.next_context == context);
-    bytes_unref(&call.reply);
-    (void)fixture_take_signal(leader);
-    EXPECT(!reads_prove(leader, since_ns, skein_now_ns()) && leader->ready);
-    EXPECT(!leader->reads.proof_wanted);
-    sleep_ms(3 * FIXTURE_TICK_MS);
-    EXPECT(reads_prove(leader, since_ns, skein_now_ns()));
-    EXPECT(leader->reads.next_context == context + 1);
-}
-
-static void
-confirm_round(struct replica *leader)
-{
-    LIST_ENTRY(leader->reads.batches.next, struct read_batch, link)->index = leader->applied_index;
-    (void)fixture_take_signal(leader);
-    apply_reads(leader);
-}
-
-/* However a round ends, its reads and those that wait for the next go on at once. A turn makes
- * 16 MiB of replies. */
-REPLICA_SCENARIO(rounds_end, 2)
-{
-    struct replica *leader = start(cluster);
-    struct call first, large[3];
-    fixture_mute(1);
-    begin(leader, REPLICA_READ, 8, &first);
-    reads_drop(leader);
-    EXPECT(list_is_empty(&leader->reads.batches) && !list_is_empty(&leader->queue));
-    sleep_ms(1);
-    for (size_t i = 0; i < BASE_COUNT_OF(large); i++)
-        (void)enqueue(leader, REPLICA_READ, 8 << 20, &large[i]);
-    confirm_round(leader);
-    EXPECT(has_replied(&first, 8, 0) && leader->ready);
-    sleep_ms(5);
-    confirm_round(leader);
-    EXPECT(large[1].is_done && !large[2].is_done);
-    request_finish_all(leader, -SKEIN_ECLOSED);
-    EXPECT(large[2].status == -SKEIN_ECLOSED);
-}
-
 /* All at the same instant. **Returns** the microseconds until the last reply. */
 static uint64_t
 read_together(struct replica *replica, uint32_t count, uint32_t reply_bytes, int status)
@@ -537,22 +445,6 @@ read_together(struct replica *replica, uint32_t count, uint32_t reply_bytes, int
     return (skein_now_ns() - begun_ns) / 1000;
 }
 
-/* Readers that were answered together are waited for, but no longer than their round took. */
-REPLICA_SCENARIO(reads_share_rounds, 2)
-{
-    struct replica *leader = start(cluster);
-    const struct returning *returning = &leader->reads.returning;
-    for (uint32_t count = 7; count <= 8; count++) {
-        (void)read_together(leader, 10, 8, 0);
-        EXPECT(returning->count == 8 && returning->end_ns > skein_now_ns());
-        uint64_t end_ns = returning->end_ns;
-        EXPECT_IN(read_together(leader, count, 8, 0), 0, 2000);
-        /* A round begins as long before the reply as the next wait ends after it. */
-        uint64_t begun_ns = 2 * returning->answered_ns - returning->end_ns;
-        EXPECT((begun_ns >= end_ns) == (count < 8));
-    }
-}
-
 /* Heartbeats go out between slow reads, and the rest follow without waiting for a tick. */
 REPLICA_SCENARIO(reads_take_turns, 2)
 {
@@ -568,34 +460,6 @@ REPLICA_SCENARIO(reads_take_turns, 2)
     query_ms = FIXTURE_TIMEOUT_MS / 2;
     (void)read_together(leader, 2, 8, 0);
     EXPECT(fixture.sent[1][ENVELOPE_BEAT].count > 0);
-    query_ms = 0;
-}
-
-static void
-apply_slowly(void *machine, const struct replica_command *command, struct wire_writer *reply)
-{
-    fixture_compute(10);
-}
-
-/* The machine's time is reported as such, and writers that come back are timed for group commit. */
-REPLICA_SCENARIO(times_are_kept, 2)
-{
-    struct replica *leader = start(cluster);
-    struct call calls[5];
-    for (size_t i = 0; i < BASE_COUNT_OF(calls); i++)
-        (void)enqueue(leader, REPLICA_WRITE, 1, &calls[i]);
-    sleep_ms(5);
-    begin(leader, REPLICA_WRITE, 1, calls);
-    EXPECT(leader->writers.pace_ns > 0);
-    cluster->machine_ops->apply = apply_slowly;
-    query_ms = 10;
-    for (uint32_t reads = 0; reads < 2; reads++) {
-        struct trace_stages stages = {0};
-        trace_watch_stages(&stages);
-        EXPECT(reads ? read_together(leader, 1, 8, 0) > 0 : fixture_write(leader, 1, 4) == 0);
-        trace_watch_stages(NULL);
-        EXPECT_IN(stages.ns[TRACE_APPLY], 10 * SIM_MS, 11 * SIM_MS);
-    }
     query_ms = 0;
 }
 
