@@ -34,3 +34,5 @@ endforeach
 net_cases = [net_cases, dns_fake]
 msg_transport_suite = [msg_transport_suite, stream_suite]
 replica_cluster = [replica_cluster_common, replica_cluster_kernel, scenario_runner]
+# The server may need other functions of a file in which the fake replaces some.
+server_fake = declare_dependency(dependencies: server_fake, link_args: '-Wl,--allow-multiple-definition')
