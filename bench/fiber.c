@@ -7,7 +7,7 @@
  *
  * Measured interleaved, one way each: ours, from fiber to fiber through the scheduler, with 64
  * fibers that are ready and with 2, between whose turns the shard looks for completions; the bare
- * register exchange of core/fiber/context.h between two stacks, which the processor has learnt by
+ * register exchange of core/stack/context.h between two stacks, which the processor has learnt by
  * heart; and swapcontext. Then spawn and join of one fiber whose stack comes from the pool. Then N
  * parked fibers (1,000,000): what the process grew by, resident pages and page tables, for each of
  * them, and how many mappings that took.
@@ -20,7 +20,7 @@
 
 #include "base/assert.h"
 #include "bench/series.h"
-#include "core/fiber/context.h"
+#include "core/stack/context.h"
 #include "core/backend/uring.h"
 #include "skein/fiber.h"
 

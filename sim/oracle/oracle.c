@@ -2,7 +2,7 @@
 #include "sim/oracle/oracle.h"
 
 #include "cluster/partition/map.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 
 #include <stdarg.h>
 #include <stdio.h>

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "sim/transcript/transcript.h"
 #include "sim/world/disk.h"
 #include "sim/world/net.h"

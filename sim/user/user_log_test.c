@@ -21,7 +21,7 @@
 #include "skein/http_client.h"
 #include "skein/sim.h"
 #include "skein/tls.h"
-#include "core/fiber/context.h"
+#include "core/stack/context.h"
 #include "skein/msg_thread.h"
 #include "skein/test/netem.h"
 #include "skein/test/rig.h"

@@ -5,14 +5,14 @@ core_shards = files('smp/call.c', 'smp/call_post.c', 'smp/call_serve.c', 'smp/ma
   'smp/poll_budget.c', 'mem/heap.c',
   'mem/heap_budget.c', 'mem/heap_chunk.c', 'mem/heap_huge.c', 'smp/runtime.c',
   'smp/runtime_main.c', 'smp/runtime_thread.c', 'smp/group_all.c', 'smp/service.c',
-  'mem/slice.c', 'mem/slice_chain.c', 'mem/slice_travel.c')
+  'mem/slice.c', 'mem/slice_chain.c', 'smp/slice_travel.c')
 
 # Backends and files.
 backend_sources = files('backend/descriptor.c', 'backend/io_storage.c', 'backend/kqueue.c', 'backend/io_backend.c', 'backend/io_helper.c', 'backend/io_plain.c', 'backend/io_plain_file.c', 'backend/io_plain_more.c',
   'io/io_file_map.c', 'io/io_file_reader.c', 'io/io_file_send.c', 'io/io_file_stream.c',
   features.get('HAVE_INOTIFY') == 1 ? 'io/io_file_watch.c' : 'io/io_file_poll.c',
   'io/io_file_whole.c', 'io/io_file_writer.c',
-  'backend/io_ready.c', 'backend/io_ready_try.c', 'backend/poll.c', 'backend/quiet.c', 'io/io_socket_splice.c', 'backend/splice.c', 'backend/socket_call.c', 'backend/socket_message.c', 'backend/socket_option.c')
+  'backend/io_ready.c', 'backend/io_ready_try.c', 'backend/poll.c', 'backend/quiet.c', 'backend/thread.c', 'io/io_socket_splice.c', 'backend/splice.c', 'backend/socket_call.c', 'backend/socket_message.c', 'backend/socket_option.c')
 if liburing.found()
   backend_sources += files('backend/uring.c', 'backend/uring_buffers.c', 'backend/uring_gather.c',
     'backend/uring_prepare.c', 'backend/uring_stream.c')
@@ -25,24 +25,24 @@ core_args = cc.has_header('valgrind/valgrind.h') ? ['-DSKEIN_VALGRIND=1'] : []
 # Waiting: skein/sync.h and skein/channel.h.
 core_sync = files('sync/abort.c', 'sync/barrier.c', 'sync/channel.c', 'sync/cond.c', 'sync/gate.c', 'sync/mutex.c', 'sync/once.c',
   'sync/rwlock.c', 'sync/select.c', 'sync/semaphore.c', 'sync/waitgroup.c')
-core_tests_fibers = ['sync/channel', 'sched/chaos', 'fiber/each', 'fiber/fiber', 'sync/future', 'sync/future_shards', 'fiber/overflow', 'fiber/stack',
+core_tests_fibers = ['sync/channel', 'sched/chaos', 'fiber/each', 'fiber/fiber', 'sync/future', 'sync/future_shards', 'fiber/overflow', 'stack/stack',
   'sync/sync', 'sync/sync_property', 'fiber/task', 'sched/timer', 'sched/timer_public', 'fiber/wait_metrics']
 core_future = files('sync/future.c', 'sync/future_derive.c', 'sync/future_shards.c', 'sync/promise.c')
 # Scheduling groups, the watch on a shard's thread. Backtraces have lines with libdw, functions or
 # offsets without.
-core_sched = files('sched/group.c', 'sched/group_commit.c', 'io/io_class.c', 'io/io_properties.c', 'smp/metrics_gather.c', 'process/process_backtrace.c',
+core_sched = files('sched/group.c', 'sched/group_commit.c', 'sched/io_class.c', 'io/io_properties.c', 'smp/metrics_gather.c', 'process/process_backtrace.c',
   'process/limits.c', 'process/plugin.c', 'process/process_child.c', 'process/process_shutdown.c',
-  'process/process_signals.c', 'sched/run_queue.c', 'sched/stall.c', 'process/symbol.c', 'sched/watch.c', 'sched/fork.c')
+  'process/process_signals.c', 'sched/run_queue.c', 'sched/stall.c', 'stack/symbol.c', 'sched/watch.c', 'sched/fork.c')
 # libdw is loaded at the first backtrace, so only its header is needed here.
 if cc.has_header('elfutils/libdwfl.h')
   core_args += ['-DSKEIN_LIBDW=1']
 endif
 core_lib = static_library('skein_core', core_sync, core_future, core_shards, core_sched,
-  'owner.c', 'why.c', 'fiber/exceptions.c', 'io/await.c', 'sched/chaos.c', 'fiber/context.c', 'fiber/each.c', 'fiber/fiber.c', 'io/io_file.c', 'io/io_socket.c', 'fiber/local.c',
-  'process/log_stderr.c', 'fiber/overflow.c', 'fiber/sanitizer.c', 'fiber/scope.c', 'sched/shard.c', 'sched/shard_metrics.c', 'fiber/stack.c',
-  'fiber/stack_metrics.c', 'fiber/stack_slab.c', 'fiber/task.c', 'sched/timer.c', 'sched/timer_public.c', 'fiber/wait.c',
+  'sched/owner.c', 'sched/why.c', 'stack/exceptions.c', 'io/await.c', 'sched/chaos.c', 'stack/context.c', 'fiber/each.c', 'fiber/fiber.c', 'io/io_file.c', 'io/io_socket.c', 'fiber/local.c',
+  'process/log_stderr.c', 'fiber/overflow.c', 'sched/sanitizer.c', 'fiber/scope.c', 'shard/shard.c', 'shard/shard_metrics.c', 'stack/stack.c',
+  'stack/stack_metrics.c', 'stack/stack_slab.c', 'fiber/task.c', 'sched/timer.c', 'sched/timer_public.c', 'fiber/wait.c',
   backend_sources, 'trace/span.c', 'trace/traceparent.c',
-  'fiber/switch_aarch64.S', 'fiber/switch_x86_64.S',
+  'stack/switch_aarch64.S', 'stack/switch_x86_64.S',
   # Files are named by their folder; a bare <sched.h> is the C library's.
   implicit_include_directories: false,
   c_args: core_args, include_directories: inc, dependencies: [obs, threads, liburing])
@@ -53,7 +53,7 @@ if build_tests
   core_tests_shards = ['smp/call', 'smp/runtime', 'smp/mailbox', 'smp/placement', 'smp/poll_budget',
     'mem/heap', 'mem/slice']
   core_tests_sched = liburing.found() ? ['backend/uring_gather', 'backend/uring_prepare', 'backend/splice'] : []
-  core_tests_sched += ['backend/io_helper', 'io/io_file_stream', 'sched/group', 'sched/group_shards', 'io/io_class', 'smp/metrics_gather', 'process/process', 'process/shutdown', 'sched/guest', 'sched/watch']
+  core_tests_sched += ['backend/io_helper', 'io/io_file_stream', 'sched/group', 'sched/group_shards', 'sched/io_class', 'smp/metrics_gather', 'process/process', 'process/shutdown', 'shard/guest', 'sched/watch']
   core_tests_threads = ['sync/future_shards', 'sched/group_shards', 'mem/heap', 'fiber/fiber', 'sched/timer']
   foreach t : core_tests_shards + core_tests_sched + core_tests_fibers
     test('core/' + fs.name(t),
@@ -61,6 +61,6 @@ if build_tests
         implicit_include_directories: false),
       suite: ['unit'] + (t in core_tests_threads ? ['threads'] : []), protocol: 'exitcode')
   endforeach
-  test('core/context', executable('core_context_test', 'fiber/context_test.c', dependencies: core,
+  test('core/context', executable('core_context_test', 'stack/context_test.c', dependencies: core,
       implicit_include_directories: false), suite: 'unit', protocol: 'exitcode')
 endif

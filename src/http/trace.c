@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "http/server/server.h"
 #include "http/text.h"
 
 /* What W3C Trace Context asks to be passed on at least. */
@@ -50,7 +49,7 @@ describe(struct skein_http_exchange *x, int failing_from)
 }
 
 void
-http_trace_serve(struct skein_http_exchange *x, void (*serve)(struct skein_http_exchange *x))
+http_trace_serve(struct skein_http_exchange *x, const char *(*serve)(struct skein_http_exchange *x))
 {
     struct skein_trace_context parent;
     struct skein_span span;
@@ -60,9 +59,8 @@ http_trace_serve(struct skein_http_exchange *x, void (*serve)(struct skein_http_
                      has_parent ? &parent : NULL);
     span.state = has_parent && state[0] ? state : NULL;
     x->span = &span;
-    serve(x);
+    const char *route = serve(x);
     if (skein_span_is_recording(&span)) {
-        const char *route = http_route_pattern(x);
         /* The RPC layer has given a call its own name. */
         if (route && strcmp(span.record->data.name, known_method(x->method)) == 0) {
             snprintf(name, sizeof(name), "%s %s", known_method(x->method), route);

@@ -7,8 +7,10 @@
 
 /* Spans of HTTP exchanges, and the W3C headers that link them. x->span is the exchange's span. */
 
-/* http_trace_serve - run @serve within a server span that continues the request's trace. */
-void http_trace_serve(struct skein_http_exchange *x, void (*serve)(struct skein_http_exchange *x));
+/* http_trace_serve - run @serve within a server span that continues the request's trace. @serve
+ * returns the pattern of the route that has matched, or NULL. */
+void http_trace_serve(struct skein_http_exchange *x,
+                      const char *(*serve)(struct skein_http_exchange *x));
 
 /* http_trace_request - if the fiber has a current span, begin a client span and add its headers,
  * unless the caller has set its own. **Returns** 0; -SKEIN_ENOMEM. */

@@ -11,7 +11,7 @@
 #include <sys/resource.h>
 #include <cmocka.h>
 
-#include "core/fiber/context.h"
+#include "core/stack/context.h"
 #include "core/process/limits.h"
 #include "kv/settings.h"
 

@@ -6,7 +6,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "obs/log.h"
 #include <sys/resource.h>
 

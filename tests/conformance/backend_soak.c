@@ -15,7 +15,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "core/fiber/context.h"
+#include "core/stack/context.h"
 #include "skein/backend.h"
 #include "skein/error.h"
 #include "skein/fiber.h"

@@ -33,6 +33,7 @@ post_open(struct skein_cluster *cluster, const struct skein_cluster_options *opt
           char out_why[SKEIN_CLUSTER_WHY_BYTES])
 {
     struct post *post = cluster->post = mem_zalloc(sizeof *post);
+    cluster->take_message_stream = post_take_stream;
     post->cluster = cluster;
     post->on_message = options->on_message;
     post->on_outcome = options->on_outcome;

@@ -7,7 +7,6 @@
  *   listener: u8 admitted     | proof, or after a ticket the cluster's key
  */
 #include "base/usage.h"
-#include "cluster/message/post.h"
 #include "cluster/node/node.h"
 #include "net/addr.h"
 #include "obs/log.h"
@@ -225,7 +224,7 @@ serve(void *arg)
     if (protocol)
         learn_address(cluster, &local);
     if (protocol && strcmp(protocol, CLUSTER_ALPN_MESSAGE) == 0) {
-        post_take_stream(cluster->post, stream);
+        cluster->take_message_stream(cluster->post, stream);
     } else {
         if (protocol && receive_state(cluster, stream, deadline_ns) == 0)
             (void)send_state(cluster, stream, deadline_ns); /* the dialer tries again */

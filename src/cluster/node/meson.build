@@ -5,7 +5,8 @@ if not have_cluster
   subdir_done()
 endif
 cluster_lib = static_library('skein_cluster',
-  'connection.c', 'datagram.c', 'file.c', 'founding.c', 'members.c', 'open.c', 'ticket.c',
+  'connection.c', 'datagram.c', 'file.c', 'members.c', 'ticket.c',
+  '../api/open.c', '../formation/founding.c',
   '../discovery/discovery.c', '../discovery/mdns.c', '../discovery/mdns_wire.c',
   '../discovery/source.c', '../formation/formation.c', '../formation/placement.c',
   '../message/channel.c', '../message/outbox.c', '../message/post.c', '../message/receive.c',

@@ -83,6 +83,8 @@ struct skein_cluster {
     struct discovery *discovery;
     struct founding *founding;
     struct post *post;
+    /* Takes over an admitted incoming connection for messages. It is set with `post`. */
+    void (*take_message_stream)(struct post *post, struct skein_stream *stream);
 };
 
 /* cluster_explain - write a message into @out_why. **Returns** @code. */
@@ -148,7 +150,7 @@ int cluster_file_store(const char *dir, const char *name, struct bytes data) SKE
 int cluster_file_load(const char *dir, const char *name, struct bytes *out_data,
                       char out_why[SKEIN_CLUSTER_WHY_BYTES]) SKEIN_MUST_CHECK;
 
-/* ---- founding.c ---- */
+/* ---- formation/founding.c ---- */
 int founding_open(struct skein_cluster *cluster, char out_why[SKEIN_CLUSTER_WHY_BYTES]);
 void founding_run(void *arg);
 void founding_on_message(struct skein_cluster *cluster, const struct skein_public_key *from,

@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "core/backend/io_plain.h"
-#include "core/smp/thread.h"
+#include "core/backend/thread.h"
 
 void
 helper_announce(int event_fd)

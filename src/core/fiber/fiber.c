@@ -5,7 +5,7 @@
 
 #include "core/fiber/expire.h"
 #include "core/fiber/reuse.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "core/sched/run_queue.h"
 #include "skein/error.h"
 

@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 
 #define SIGNAL_STACK_BYTES 65536
 

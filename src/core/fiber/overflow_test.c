@@ -9,7 +9,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
-#include "core/fiber/context.h"
+#include "core/stack/context.h"
 #include "skein/fiber.h"
 #include "skein/runtime.h"
 #include "core/backend/uring.h"

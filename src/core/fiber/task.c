@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/sched/chaos.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 
 static void
 check_intact(const struct skein_task *task)

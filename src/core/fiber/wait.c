@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "skein/error.h"
 
 void

@@ -4,7 +4,7 @@
 #include "core/backend/io_helper.h"
 #include "core/io/work.h"
 #include "core/sched/chaos.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "skein/error.h"
 
 struct await {

@@ -5,7 +5,7 @@
 
 #include "base/mem.h"
 #include "core/backend/descriptor.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 

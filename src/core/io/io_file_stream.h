@@ -3,7 +3,7 @@
 #define CORE_IO_FILE_STREAM_H
 
 #include "core/backend.h"
-#include "core/io/io_class.h"
+#include "core/sched/io_class.h"
 #include "skein/fiber.h"
 #include "skein/file_stream.h"
 

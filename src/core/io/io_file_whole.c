@@ -5,7 +5,7 @@
 
 #include "base/assert.h"
 #include "base/usage.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/memory.h"

@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "core/io/io_file_stream.h"
 #include "skein/file.h"
 #include "core/owner.h"

@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "core/fiber/context.h"
-#include "core/internal.h"
+#include "core/stack/context.h"
+#include "core/sched/internal.h"
 #include "skein/call.h"
 
 #ifdef CONTEXT_ASAN

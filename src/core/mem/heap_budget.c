@@ -2,7 +2,7 @@
 #include <errno.h>
 
 #include "base/assert.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "core/mem/heap.h"
 #include "skein/call.h"
 

@@ -3,7 +3,7 @@
 
 #include "base/assert.h"
 #include "base/have.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "core/mem/heap.h"
 
 int

@@ -16,7 +16,7 @@
 #include "base/prng.h"
 #include "tests/support/check.h"
 #include "tests/support/clock_world.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "core/mem/heap.h"
 
 #define LIVE_COUNT 400

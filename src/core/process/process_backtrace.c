@@ -2,9 +2,9 @@
 #include <pthread.h>
 
 #include "base/have.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "core/sched/stall.h"
-#include "core/process/symbol.h"
+#include "core/stack/symbol.h"
 #include "skein/process.h"
 
 /* Where the running code's stack lies: a fiber's, or the thread's. */

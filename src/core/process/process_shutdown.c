@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/mem.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "skein/process.h"
 
 /* What a resource gets, once cancelled, to return. */

@@ -8,7 +8,7 @@
 #include "base/have.h"
 #include "base/mem.h"
 #include "core/backend/descriptor.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "obs/log.h"
 #include "skein/file.h"
 #include "skein/process.h"

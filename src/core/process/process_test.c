@@ -21,7 +21,7 @@
 
 #include "base/have.h"
 #include "tests/support/check.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "tests/support/clock_world.h"
 #include "skein/backend.h"
 #include "skein/file.h"

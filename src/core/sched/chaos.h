@@ -3,7 +3,7 @@
 #define CORE_CHAOS_H
 
 #include "base/prng.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 
 /*
  * Schedules that are allowed and rare (struct skein_chaos), for tests. Off, which it is in every

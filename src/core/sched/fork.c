@@ -4,7 +4,7 @@
 #include <pthread.h>
 
 #include "base/usage.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 
 #define FORK_TEXT                                                                             \
     "a forked child went on using its parent's shard; call only exec or _exit in the child, " \

@@ -5,7 +5,7 @@
 
 #include "base/mem.h"
 #include "core/sched/run_queue.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "core/why.h"
 #include "skein/metrics.h"
 

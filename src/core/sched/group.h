@@ -4,7 +4,7 @@
 
 #include "base/list.h"
 #include "base/usage.h"
-#include "core/io/io_class.h"
+#include "core/sched/io_class.h"
 #include "skein/group.h"
 
 /*

@@ -4,7 +4,7 @@
 
 #include "core/sched/chaos.h"
 #include "core/sched/group.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 
 /*
  * Which ready fiber runs next. Whoever makes a fiber ready hands it to sched_push and looks at no

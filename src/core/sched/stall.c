@@ -7,8 +7,8 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "core/internal.h"
-#include "core/process/symbol.h"
+#include "core/sched/internal.h"
+#include "core/stack/symbol.h"
 #include "obs/log.h"
 
 #define MS_NS 1000000u

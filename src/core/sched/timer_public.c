@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "core/housekeeping.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 
 #define PHASE_NS_MAX UINT64_C(60000000000)
 

@@ -11,7 +11,7 @@
 
 #include "base/have.h"
 #include "base/mem.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "core/sched/stall.h"
 #include "skein/metrics.h"
 

@@ -15,8 +15,8 @@
 #include <cmocka.h>
 
 #include "tests/support/check.h"
-#include "core/internal.h"
-#include "core/process/symbol.h"
+#include "core/sched/internal.h"
+#include "core/stack/symbol.h"
 #include "core/backend/uring.h"
 #include "obs/log.h"
 #include "skein/group.h"

@@ -2,7 +2,7 @@
 #include "core/smp/call.h"
 
 #include "base/mem.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 
 static void
 finish(struct call *call, int64_t result)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Calls at the end of the shard that is called. */
 #include "base/mem.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "core/smp/mailbox_port.h"
 
 struct port_served {

@@ -6,7 +6,7 @@
 #include <stdint.h>
 
 #include "base/assert.h"
-#include "core/fiber/sanitizer.h"
+#include "core/sched/sanitizer.h"
 
 /*
  * One direction between two shards: a ring with one writer and one reader.

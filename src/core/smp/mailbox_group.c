@@ -4,7 +4,7 @@
 
 #include "base/have.h"
 #include "base/mem.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "core/smp/mailbox_port.h"
 #include "skein/metrics.h"
 

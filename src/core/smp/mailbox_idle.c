@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "core/smp/mailbox_port.h"
 #include "core/sched/run_queue.h"
 

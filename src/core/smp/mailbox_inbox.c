@@ -2,7 +2,7 @@
 #include "core/smp/mailbox_inbox.h"
 
 #include "base/mem.h"
-#include "core/fiber/sanitizer.h"
+#include "core/sched/sanitizer.h"
 
 void
 inbox_init(struct inbox *inbox, uint32_t count_max)

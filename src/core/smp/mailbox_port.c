@@ -5,7 +5,7 @@
 
 #include "base/have.h"
 #include "base/mem.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "core/mem/heap.h"
 
 #if HAVE_MEMBARRIER

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/mem.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "skein/call.h"
 #include "skein/metrics.h"
 

@@ -4,6 +4,7 @@
 
 #include <stdbool.h>
 
+#include "core/backend/thread.h"
 #include "skein/runtime.h"
 
 /*
@@ -18,7 +19,7 @@
  */
 
 #define PLACEMENT_CPU_MAX 1024u
-#define PLACEMENT_NODE_MAX 64u
+#define PLACEMENT_NODE_MAX THREAD_MEMORY_NODE_MAX
 
 struct placement_cpu {
     unsigned number;

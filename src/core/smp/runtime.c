@@ -9,7 +9,7 @@
 
 #include "base/mem.h"
 #include "core/fiber/overflow.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "core/mem/heap.h"
 
 #define HELPER_COUNT_DEFAULT 2
@@ -106,7 +106,7 @@ shard_thread(void *arg)
     struct launch *launch = mine->launch;
     if (mine->log.write)
         skein_log_set_sink(&mine->log);
-    launch_note_unpinned(launch->pin ? launch->unpinned : NULL);
+    thread_note_unpinned(launch->pin ? launch->unpinned : NULL);
     int rc = open_shard(mine);
     skein_assert(rc == 0 || launch->rc != 0);
     launch_meet(launch);
@@ -126,7 +126,7 @@ shard_thread(void *arg)
         launch_meet(launch);
     }
     close_shard(mine);
-    launch_note_unpinned(NULL);
+    thread_note_unpinned(NULL);
     return NULL;
 }
 
@@ -258,8 +258,8 @@ skein_runtime_run(const struct skein_runtime_options *options, int (*main_fn)(vo
     bool sleeps_rarely = launch.count > 1 && launch.idle_poll_ns > 0;
     launch.runtime = group_open(launch.count, options->call_count_max,
                                 sleeps_rarely ? PORT_FENCE_MEMBARRIER : PORT_FENCE_BOTH);
-    struct launch_affinity before;
-    launch_affinity_save(&before);
+    struct thread_affinity before;
+    thread_affinity_save(&before);
     launch.unpinned = &before;
     copy_sink(&launch);
     start_threads(&launch);
@@ -267,7 +267,7 @@ skein_runtime_run(const struct skein_runtime_options *options, int (*main_fn)(vo
     for (unsigned i = 1; i < launch.count; i++)
         if (launch.shards[i].has_thread)
             pthread_join(launch.shards[i].thread, NULL);
-    launch_affinity_restore(&before);
+    thread_affinity_restore(&before);
     group_close(launch.runtime);
     pthread_cond_destroy(&launch.met);
     pthread_mutex_destroy(&launch.lock);

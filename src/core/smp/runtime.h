@@ -6,7 +6,8 @@
 #include <sched.h>
 
 #include "base/have.h"
-#include "core/internal.h"
+#include "core/backend/thread.h"
+#include "core/sched/internal.h"
 #include "core/smp/mailbox_port.h"
 #include "core/smp/placement.h"
 #include "skein/log.h"
@@ -20,7 +21,6 @@
  */
 
 struct launch;
-struct launch_affinity;
 
 struct launch_shard {
     struct launch *launch;
@@ -48,7 +48,7 @@ struct launch {
     struct launch_shard *shards;
     struct skein_runtime *runtime;
     bool pin;
-    const struct launch_affinity *unpinned; /* the calling thread's, before the run */
+    const struct thread_affinity *unpinned; /* the calling thread's, before the run */
     uint64_t idle_poll_ns;
     bool polls_under_load; /* poll_budget.h */
     unsigned quiet_count;  /* shard 0's */
@@ -78,20 +78,6 @@ void launch_meet(struct launch *launch);
  * node first. **Returns** 0 or -errno. */
 int launch_pin(struct placement_cpu cpu, int memory_node) SKEIN_MUST_CHECK;
 
-struct launch_affinity {
-#if HAVE_AFFINITY
-    cpu_set_t cpus;
-#endif
-    bool known;
-    int memory_mode;
-    unsigned long memory_nodes[PLACEMENT_NODE_MAX / 64];
-    bool memory_known;
-};
-
-void launch_affinity_save(struct launch_affinity *affinity);
-void launch_affinity_restore(const struct launch_affinity *affinity);
-/* launch_note_unpinned - what thread_unpin restores on this thread; borrowed, or NULL. */
-void launch_note_unpinned(const struct launch_affinity *affinity);
 /* launch_idle_poll_ns - the longest window of idle polling that suits this machine. */
 uint64_t launch_idle_poll_ns(void);
 /* launch_preempted_count - how often the calling thread had to make way for another one. */

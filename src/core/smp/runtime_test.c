@@ -12,7 +12,7 @@
 #include <cmocka.h>
 
 #include "tests/support/check.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "skein/log.h"
 #include "skein/runtime.h"
 

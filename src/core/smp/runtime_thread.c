@@ -9,9 +9,7 @@
 #endif
 
 #include "base/have.h"
-#include "core/fiber/overflow.h"
 #include "core/smp/runtime.h"
-#include "core/smp/thread.h"
 
 #if HAVE_MEMPOLICY
 #include <linux/mempolicy.h>
@@ -62,65 +60,6 @@ launch_pin(struct placement_cpu cpu, int memory_node)
     }
 #endif
     return 0;
-}
-
-void
-launch_affinity_save(struct launch_affinity *affinity)
-{
-#if HAVE_AFFINITY
-    affinity->known = sched_getaffinity(0, sizeof(affinity->cpus), &affinity->cpus) == 0;
-#endif
-#if HAVE_MEMPOLICY
-    affinity->memory_known =
-        syscall(SYS_get_mempolicy, &affinity->memory_mode, affinity->memory_nodes,
-                sizeof(affinity->memory_nodes) * 8, NULL, 0) == 0;
-#endif
-}
-
-void
-launch_affinity_restore(const struct launch_affinity *affinity)
-{
-#if HAVE_AFFINITY
-    if (affinity->known)
-        (void)sched_setaffinity(0, sizeof(affinity->cpus), &affinity->cpus);
-#endif
-#if HAVE_MEMPOLICY
-    if (affinity->memory_known)
-        (void)!syscall(SYS_set_mempolicy, affinity->memory_mode, affinity->memory_nodes,
-                       sizeof(affinity->memory_nodes) * 8);
-#endif
-}
-
-/* What this thread had before it became a pinned shard; NULL on other threads. */
-static __thread const struct launch_affinity *unpinned;
-
-void
-launch_note_unpinned(const struct launch_affinity *affinity)
-{
-    unpinned = affinity;
-}
-
-void
-thread_unpin(void)
-{
-    if (unpinned)
-        launch_affinity_restore(unpinned);
-}
-
-int
-thread_start(pthread_t *out_thread, void *(*run)(void *arg), void *arg)
-{
-    struct launch_affinity own = {0};
-    sigset_t before;
-    /* A thread inherits both from its creator. */
-    if (unpinned)
-        launch_affinity_save(&own);
-    thread_unpin();
-    signals_block(&before);
-    int rc = pthread_create(out_thread, NULL, run, arg);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
-    launch_affinity_restore(&own);
-    return -rc;
 }
 
 static bool

@@ -2,7 +2,7 @@
 #ifndef CORE_CHANNEL_INTERNAL_H
 #define CORE_CHANNEL_INTERNAL_H
 
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "skein/channel.h"
 
 /*

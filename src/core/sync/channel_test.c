@@ -13,7 +13,7 @@
 #include "base/list.h"
 #include "tests/support/check.h"
 #include "tests/support/clock_world.h"
-#include "core/fiber/context.h"
+#include "core/stack/context.h"
 #include "skein/channel.h"
 
 struct fixture {

@@ -2,7 +2,7 @@
 #include "core/sched/chaos.h"
 #include "core/sync/future.h"
 
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "base/mem.h"
 
 #define FUTURE_MAGIC OBJECT_MAGIC(OBJECT_future)

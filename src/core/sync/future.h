@@ -2,7 +2,7 @@
 #ifndef CORE_FUTURE_H
 #define CORE_FUTURE_H
 
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "skein/future.h"
 
 /*

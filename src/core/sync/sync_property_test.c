@@ -19,7 +19,7 @@
 #include "base/prng.h"
 #include "tests/support/check.h"
 #include "tests/support/clock_world.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "skein/channel.h"
 #include "skein/sync.h"
 

@@ -2,7 +2,7 @@
 /* Spans: sampling, the fiber's current one, attributes, and the queue of finished ones. */
 #include "base/utf8.h"
 #include "base/wire.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "core/trace/trace.h"
 
 #define NAME_BYTES_MAX 128

@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "core/backend/descriptor.h"
-#include "core/smp/thread.h"
+#include "core/backend/thread.h"
 #include "core/io/work.h"
 #include "db/postgres/internal.h"
 #include "skein/file.h"

@@ -3,7 +3,7 @@
 #include "base/mem.h"
 #include "http/h1/h1.h"
 #include "http/h2/h2.h"
-#include "http/server/server.h"
+#include "http/front/front.h"
 #include "skein/timer.h"
 
 /* With the frames above it, this is all that an idle connection holds. */
@@ -289,7 +289,7 @@ serve_request(struct serving *serving, size_t bytes, int refusal)
     if (refusal == 0)
         refusal = parse(serving, bytes);
     x->out.close = refusal != 0 || skein_coarse_now_ns() >= serving->conn->aged_ns;
-    http_handle(x, refusal);
+    x->front->handle(x, refusal);
     enum next next = NEXT_REQUEST;
     if (x->upgraded || x->aborted || serving->wire.broken || skein_cancelled())
         next = NEXT_DROP;

@@ -5,7 +5,7 @@
 #include "base/assert.h"
 #include "base/list.h"
 #include "http/h2/session.h"
-#include "http/server/server.h"
+#include "http/front/front.h"
 #include "skein/timer.h"
 
 /* RFC 9113, section 6.5.2. */

@@ -6,7 +6,7 @@
 
 #include "base/list.h"
 #include "base/mem.h"
-#include "http/server/server.h"
+#include "http/front/front.h"
 #include "skein/timer.h"
 
 #define INPUT_BYTES 32768

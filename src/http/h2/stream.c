@@ -5,7 +5,7 @@
 #include "base/list.h"
 #include "core/fiber/reuse.h"
 #include "http/h2/session.h"
-#include "http/server/server.h"
+#include "http/front/front.h"
 #include "skein/memory.h"
 #include "skein/timer.h"
 
@@ -405,7 +405,7 @@ run_handler(struct h2_stream *stream)
     if (stream->failure == 0) {
         struct skein_abort_subscription subscription = {0};
         skein_abort_attach(&stream->reset, &subscription);
-        http_handle(&stream->x, refusal_of(stream));
+        stream->x.front->handle(&stream->x, refusal_of(stream));
         skein_abort_unsubscribe(&subscription);
     }
     release(stream);

@@ -129,6 +129,13 @@ run_handler(struct skein_http_exchange *x)
     skein_http_finish(x, x->front->options->handler(x, x->front->options->arg));
 }
 
+static const char *
+run_traced(struct skein_http_exchange *x)
+{
+    run_handler(x);
+    return http_route_pattern(x);
+}
+
 void
 http_handle(struct skein_http_exchange *x, int refusal)
 {
@@ -139,7 +146,7 @@ http_handle(struct skein_http_exchange *x, int refusal)
     if (refusal != 0)
         skein_http_finish(x, skein_http_reply_error(x, refusal));
     else if (trace_may_be_on())
-        http_trace_serve(x, run_handler);
+        http_trace_serve(x, run_traced);
     else
         run_handler(x);
     front->stats.request_count--;

@@ -22,28 +22,6 @@ http_front_of(const struct skein_http_server *server)
     return server->fronts[server->local ? 0 : skein_shard_index()];
 }
 
-void
-http_front_adopt(struct http_front *front, struct skein_http_exchange *x)
-{
-    x->front = front;
-    x->status = 200;
-    x->in.bytes_max = front->options->body_bytes_max;
-    x->in.credit_ns = x->in.credit_ns_max = front->options->body_ns;
-    x->out.piece_ns = front->options->write_ns;
-}
-
-const char *
-http_front_date(struct http_front *front)
-{
-    uint64_t now_ns = skein_coarse_now_ns();
-    if (now_ns >= front->date_until_ns) {
-        uint64_t wall_ns = skein_wall_ns();
-        http_format_date(front->date, wall_ns);
-        front->date_until_ns = now_ns + HTTP_SECOND_NS - wall_ns % HTTP_SECOND_NS;
-    }
-    return front->date;
-}
-
 /* Out of line, so that its error text is not on the stack of every connection. */
 static __attribute__((noinline)) int
 shake_hands(struct http_conn *conn)
@@ -105,6 +83,7 @@ front_open(void *arg)
     struct http_front *front = mem_zalloc(sizeof(*front));
     front->server = server;
     front->options = &server->options;
+    front->handle = http_handle;
     skein_budget_init(&front->budget, NULL, server->options.memory_bytes_max);
     list_init(&front->conns);
     skein_waitq_init(&front->conn_ended);

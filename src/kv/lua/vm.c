@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "core/fiber/context.h"
+#include "core/stack/context.h"
 #include "kv/command/command.h"
 #include "kv/lua/vm_internal.h"
 #include "kv/lua/script_cache.h"

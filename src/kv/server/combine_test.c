@@ -9,7 +9,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "kv/server/conn.h"
 #include "kv/server/submit.h"
 #include "skein/error.h"

@@ -8,7 +8,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "msg/pattern/pattern.h"
 #include "msg/peer/control.h"
 #include "msg/stats.h"

@@ -4,8 +4,8 @@
 #include <stdatomic.h>
 
 #include "base/mem.h"
-#include "core/fiber/context.h"
-#include "core/fiber/sanitizer.h"
+#include "core/stack/context.h"
+#include "core/sched/sanitizer.h"
 #include "msg/queue/spare.h"
 
 #define SHIFT_MIN 8u

@@ -6,7 +6,7 @@
 
 #include "base/mem.h"
 #include "core/backend.h"
-#include "core/fiber/context.h"
+#include "core/stack/context.h"
 
 /* A block has a power of two, and room for the headers that come with a body of that size. */
 #define SHIFT_MIN 15u

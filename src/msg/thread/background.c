@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "core/smp/thread.h"
+#include "core/backend/thread.h"
 #include "msg/queue/spare.h"
 #include "msg/transport/fork.h"
 #include "skein/fiber.h"

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "core/fiber/sanitizer.h"
+#include "core/sched/sanitizer.h"
 #include "msg/queue/buffer.h"
 #include "msg/queue/spare.h"
 #include "msg/trace.h"

@@ -3,7 +3,7 @@
 
 #include <errno.h>
 
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "msg/thread/socket.h"
 
 static void

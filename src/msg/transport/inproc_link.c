@@ -9,7 +9,7 @@
 
 #include "base/mem.h"
 #include "msg/transport/inproc.h"
-#include "core/fiber/sanitizer.h"
+#include "core/sched/sanitizer.h"
 #include "skein/call.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"

@@ -7,7 +7,7 @@
 #include <sys/prctl.h>
 #include <unistd.h>
 
-#include "core/fiber/context.h"
+#include "core/stack/context.h"
 #include "tests/support/msg_fixture.h"
 
 #define TCP "tcp://127.0.0.1:0"

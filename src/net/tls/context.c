@@ -6,7 +6,7 @@
 #include <sys/auxv.h>
 
 #include "base/list.h"
-#include "core/fiber/sanitizer.h"
+#include "core/sched/sanitizer.h"
 #include "base/mem.h"
 #include "base/usage.h"
 #include "core/why.h"

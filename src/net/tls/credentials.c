@@ -4,7 +4,7 @@
 
 #include "base/mem.h"
 #include "net/identity/key_der.h"
-#include "core/fiber/sanitizer.h"
+#include "core/sched/sanitizer.h"
 #include "net/tls/context.h"
 #include "net/tls/steady.h"
 #include "net/tls/secret.h"

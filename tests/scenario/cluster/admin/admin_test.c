@@ -4,7 +4,7 @@
 #include <stdarg.h>
 
 #include "cluster/admin/resources.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "replica/white_box.h"
 #include "tests/scenario/fixture/admin.h"
 #include "sim/world/disk.h"

@@ -2,7 +2,7 @@
 /* Goal: a data node and the root's members understand each other (admin/root.h, admin/forward.c),
  * also when a member is of an older release, or when its answer is malformed. */
 #include "cluster/partition/internal.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "replica/edition.h"
 #include "sim/library_tests.h"
 #include "tests/scenario/fixture/admin.h"

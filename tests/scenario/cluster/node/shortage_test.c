@@ -3,7 +3,7 @@
  * Goal: when a shard can start no more fibers, a call that needs one fails with a reason and leaves
  * nothing behind, callers from outside are turned away at once, and all works again afterwards.
  */
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "tests/scenario/fixture/cluster.h"
 #include "tests/scenario/fixture/counter.h"
 #include "skein/call.h"

@@ -3,7 +3,7 @@
  * failed as soon as that is safe, and carries a reply of any length. A node takes nothing that is
  * malformed or comes from a stranger. */
 #include "tests/scenario/fixture/partitions.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "replica/link_frame.h"
 #include "sim/world/net.h"
 #include "skein/dial.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a node that is short of fibers, memory or files says so, reports nothing that is wrong,
  * leaves nothing behind, and works again afterwards. */
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "tests/scenario/fixture/partitions.h"
 #include "sim/world/disk.h"
 

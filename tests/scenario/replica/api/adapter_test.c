@@ -5,7 +5,7 @@
  */
 #include "tests/scenario/fixture/replicas.h"
 
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "core/trace/trace.h"
 #include "replica/api/api.h"
 #include "skein/metrics.h"

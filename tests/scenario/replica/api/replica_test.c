@@ -5,7 +5,7 @@
  */
 #include <errno.h>
 
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "core/trace/trace.h"
 #include "sim/library_tests.h"
 #include "tests/scenario/fixture/counter.h"

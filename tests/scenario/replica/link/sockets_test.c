@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a link sets up its sockets as it should, and keeps no fiber or record that it no longer
  * needs. Node n listens on the port 7100 + n. */
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "replica/white_box.h"
 #include "tests/scenario/fixture/host.h"
 

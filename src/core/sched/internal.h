@@ -3,13 +3,13 @@
 #define CORE_INTERNAL_H
 
 #include "core/backend.h"
-#include "core/fiber/context.h"
-#include "core/fiber/exceptions.h"
+#include "core/stack/context.h"
+#include "core/stack/exceptions.h"
 #include "core/owner.h"
 #include "core/sched/group.h"
 #include "skein/fiber.h"
-#include "core/fiber/sanitizer.h"
-#include "core/fiber/stack.h"
+#include "core/sched/sanitizer.h"
+#include "core/stack/stack.h"
 #include "core/sched/timer.h"
 #include "core/sched/watch.h"
 
@@ -249,7 +249,7 @@ fiber_run(struct skein_shard *shard, struct skein_fiber *fiber)
 __attribute__((cold)) int fiber_suspend_slowly(struct skein_fiber *fiber, bool ends);
 
 /* fiber_suspend - the running fiber hands over to its scheduler; returns, when it runs again, what
- * fiber_ready was given. To be the last thing a function does (see core/fiber/context.h). */
+ * fiber_ready was given. To be the last thing a function does (see core/stack/context.h). */
 static inline __attribute__((always_inline)) int
 fiber_suspend(struct skein_fiber *fiber, bool ends)
 {

@@ -2,10 +2,10 @@
 #ifndef CORE_STACK_SLAB_H
 #define CORE_STACK_SLAB_H
 
-#include "core/fiber/stack.h"
+#include "core/stack/stack.h"
 
 /*
- * Slabs of stacks: core/fiber/stack_slab.c maps, guards and unmaps them; core/fiber/stack.c hands
+ * Slabs of stacks: core/stack/stack_slab.c maps, guards and unmaps them; core/stack/stack.c hands
  * stacks out.
  */
 

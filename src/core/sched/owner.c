@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "skein/stream.h"
 
 #define TEXT_BYTES 400

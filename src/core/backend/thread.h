@@ -3,10 +3,30 @@
 #define CORE_THREAD_H
 
 #include <pthread.h>
+#include <sched.h>
+#include <stdbool.h>
 
+#include "base/have.h"
 #include "skein/error.h"
 
 /* A shard's pinning is its own. What it starts may use all that the program was given. */
+
+#define THREAD_MEMORY_NODE_MAX 64u
+
+struct thread_affinity {
+#if HAVE_AFFINITY
+    cpu_set_t cpus;
+#endif
+    bool known;
+    int memory_mode;
+    unsigned long memory_nodes[THREAD_MEMORY_NODE_MAX / 64];
+    bool memory_known;
+};
+
+void thread_affinity_save(struct thread_affinity *affinity);
+void thread_affinity_restore(const struct thread_affinity *affinity);
+/* thread_note_unpinned - what thread_unpin restores on this thread; borrowed, or NULL. */
+void thread_note_unpinned(const struct thread_affinity *affinity);
 
 /* thread_start - start a thread that is not pinned and takes no signals but those of faults.
  * **Returns** 0 or -errno. */

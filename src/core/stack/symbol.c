@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "core/process/symbol.h"
+#include "core/stack/symbol.h"
 
 #include <dlfcn.h>
 #include <pthread.h>

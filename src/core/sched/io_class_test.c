@@ -13,7 +13,7 @@
 #include <cmocka.h>
 
 #include "tests/support/clock_world.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "skein/file.h"
 #include "skein/file_stream.h"
 #include "skein/group.h"

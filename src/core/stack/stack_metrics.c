@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "core/fiber/stack_slab.h"
+#include "core/stack/stack_slab.h"
 #include "skein/metrics.h"
 
 static int64_t

@@ -7,7 +7,7 @@
 /*
  * A program may be built with a sanitizer while the library is not. The sanitizer's functions are
  * then found through weak references, and told about stacks, switches and messages between shards.
- * A library that is itself built with one tells it in core/fiber/context.h instead.
+ * A library that is itself built with one tells it in core/stack/context.h instead.
  */
 
 struct skein_shard;

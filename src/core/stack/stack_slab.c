@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "core/fiber/stack_slab.h"
+#include "core/stack/stack_slab.h"
 
 #include <sys/mman.h>
 
 #include "base/have.h"
 #include "base/mem.h"
-#include "core/fiber/context.h"
+#include "core/stack/context.h"
 
 #ifdef SKEIN_VALGRIND
 #include <valgrind/valgrind.h>

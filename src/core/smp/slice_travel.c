@@ -2,7 +2,7 @@
 #include <errno.h>
 
 #include "base/bytes.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "core/smp/mailbox_port.h"
 #include "skein/bytes.h"
 #include "skein/memory.h"

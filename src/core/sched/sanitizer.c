@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "core/fiber/sanitizer.h"
+#include "core/sched/sanitizer.h"
 
-#include "core/internal.h"
+#include "core/sched/internal.h"
 
 /* A weak reference that nothing defines needs ELF. */
 #if defined(__ELF__) && !defined(CONTEXT_ASAN) && !defined(CONTEXT_TSAN)

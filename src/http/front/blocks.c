@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "http/h2/blocks.h"
+#include "http/front/blocks.h"
 
 #include <string.h>
 
 #include "base/mem.h"
-#include "core/fiber/context.h"
+#include "core/stack/context.h"
 
 #define CLASS_STEP_BYTES ((size_t)64)
 

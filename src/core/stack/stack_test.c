@@ -14,7 +14,7 @@
 
 #include "tests/support/check.h"
 #include "tests/support/clock_world.h"
-#include "core/fiber/stack.h"
+#include "core/stack/stack.h"
 #include "skein/metrics.h"
 
 #define LIMIT 30000

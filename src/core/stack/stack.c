@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "core/fiber/stack.h"
+#include "core/stack/stack.h"
 
 #include <string.h>
 #include <sys/mman.h>
 
 #include "base/mem.h"
 #include "base/usage.h"
-#include "core/fiber/context.h"
-#include "core/fiber/stack_slab.h"
+#include "core/stack/context.h"
+#include "core/stack/stack_slab.h"
 
 #ifdef SKEIN_VALGRIND
 #include <valgrind/valgrind.h>

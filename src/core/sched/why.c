@@ -4,7 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "core/internal.h"
+#include "core/sched/internal.h"
 
 /* Some objects can be opened outside a fiber, where nothing suspends. */
 static char **

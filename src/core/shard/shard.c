@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "core/sched/chaos.h"
 #include "core/sched/fork.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 #include "core/smp/mailbox_port.h"
 #include "core/mem/heap.h"
 #include "core/sched/run_queue.h"

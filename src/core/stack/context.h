@@ -20,7 +20,7 @@
  * -DSKEIN_UCONTEXT, it is swapcontext.
  *
  * Not saved: the processor's floating-point modes (no code of ours changes them), and errno, which
- * is the fiber's and saved by core/internal.h.
+ * is the fiber's and saved by core/sched/internal.h.
  */
 
 #if defined(__SANITIZE_ADDRESS__)

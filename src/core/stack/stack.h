@@ -8,7 +8,7 @@
 
 #include "base/list.h"
 #include "base/page.h"
-#include "core/fiber/context.h"
+#include "core/stack/context.h"
 #include "skein/shard.h"
 
 /*

@@ -4,7 +4,7 @@
  * switch, on both sides, and each resume hands over its value. Without cmocka, so that it can be
  * built for another processor and run in an emulator (tools/aarch64).
  */
-#include "core/fiber/context.h"
+#include "core/stack/context.h"
 
 #include <stdio.h>
 #include <stdlib.h>

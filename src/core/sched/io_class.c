@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "core/io/io_class.h"
+#include "core/sched/io_class.h"
 
 #include "base/mem.h"
-#include "core/internal.h"
+#include "core/sched/internal.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 

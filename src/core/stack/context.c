@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "core/fiber/context.h"
+#include "core/stack/context.h"
 
 #include "base/assert.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "core/fiber/exceptions.h"
+#include "core/stack/exceptions.h"
 
 #ifdef __APPLE__
 #include <dlfcn.h>

@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "http/front/front.h"
+
+#include "skein/timer.h"
+
+void
+http_front_adopt(struct http_front *front, struct skein_http_exchange *x)
+{
+    x->front = front;
+    x->status = 200;
+    x->in.bytes_max = front->options->body_bytes_max;
+    x->in.credit_ns = x->in.credit_ns_max = front->options->body_ns;
+    x->out.piece_ns = front->options->write_ns;
+}
+
+const char *
+http_front_date(struct http_front *front)
+{
+    uint64_t now_ns = skein_coarse_now_ns();
+    if (now_ns >= front->date_until_ns) {
+        uint64_t wall_ns = skein_wall_ns();
+        http_format_date(front->date, wall_ns);
+        front->date_until_ns = now_ns + HTTP_SECOND_NS - wall_ns % HTTP_SECOND_NS;
+    }
+    return front->date;
+}

@@ -1,0 +1,58 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef HTTP_FRONT_H
+#define HTTP_FRONT_H
+
+#include "http/exchange.h"
+#include "http/front/blocks.h"
+#include "skein/sync.h"
+
+/* What HTTP/1 and HTTP/2 know of the server whose connections they serve. */
+
+#define HTTP_SPARE_COUNT_MAX 256
+
+struct http_front_stats {
+    uint64_t response_counts[5]; /* by the first digit of the status */
+    uint64_t aborted_count, flood_count, handshake_failed_count;
+    uint32_t connection_count, request_count;
+};
+
+/* One shard's part of a server. */
+struct http_front {
+    struct skein_http_server *server;
+    const struct skein_http_server_options *options;
+    /* Answers a request, with the status @refusal unless that is 0. */
+    void (*handle)(struct skein_http_exchange *x, int refusal);
+    struct skein_budget budget;
+    struct skein_list conns;
+    struct skein_waitq conn_ended;
+    struct skein_abort leave;    /* tells WebSockets that the server is stopping */
+    struct skein_abort stop;     /* cancels the fibers of all connections */
+    struct skein_scope accepted; /* the fibers of connections that no skein_listener serves */
+    uint32_t accepted_count;
+    bool draining;
+    char date[HTTP_DATE_BYTES + 1];
+    uint64_t date_until_ns;
+    struct h1_exchange *spares[HTTP_SPARE_COUNT_MAX];
+    uint32_t spare_count;
+    struct h2_blocks h2_blocks;
+    struct http_front_stats stats;
+    struct http_route_stats *route_stats; /* of the metrics middleware */
+};
+
+struct http_conn {
+    struct skein_list link;
+    struct http_front *front;
+    struct skein_stream *stream; /* NULL after an upgrade */
+    uint64_t aged_ns;            /* when it reaches `age_ns_max` */
+    /* Makes the connection end once its requests are answered. Does not suspend; may be NULL. */
+    void (*drain)(void *arg);
+    void *drain_arg;
+    uint32_t failed_login_count;
+};
+
+/* http_front_adopt - make a new exchange a request to this server. */
+void http_front_adopt(struct http_front *front, struct skein_http_exchange *x);
+/* http_front_date - the value of the Date header. */
+const char *http_front_date(struct http_front *front);
+
+#endif
