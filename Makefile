@@ -11,6 +11,9 @@ SEED   ?=
 BENCH  ?=
 MUTANTS ?= 100
 SOAK_SEEDS ?= 10000
+# Only the command line sets these, so that a variable in the environment cannot skip tests.
+DIR    :=
+TEST   :=
 
 .DEFAULT_GOAL := help
 .PHONY: help run build test check sim soak bench fuzz fmt docs manual install uninstall deb dist clean
@@ -25,9 +28,13 @@ run: build  ## start a three-node cluster; installs what is missing and builds f
 build: deps-build $(BUILD)/build.ninja  ## build the libraries and build/skein (PROFILE=dev, bench or maxperf: build-PROFILE/skein)
 	@$(if $(filter maxperf,$(PROFILE)),tools/pgo $(BUILD),ninja -C $(BUILD) $(NINJA_QUIET) installable)
 
-test: configure-tests  ## build everything and run the quick tests (TEST=NAME: that test, of any tier)
+test: configure-tests  ## build and run the quick tests (DIR=src/raft: those of a folder; TEST=NAME: one, of any tier)
+ifeq ($(DIR)$(TEST),)
 	@ninja -C $(BUILD) $(NINJA_QUIET)
-	@$(MESON_TEST) $(or $(TEST),$(QUICK))
+	@$(MESON_TEST) $(QUICK)
+else
+	@set -f; tools/run-tests $(BUILD) --dir $(DIR) --test $(TEST)
+endif
 
 check: deps-check configure-tests  ## the quick gate: format, layers, lint, all but the long tests, 100 simulator seeds
 	@tools/check-format

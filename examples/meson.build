@@ -11,8 +11,9 @@ foreach e : ['01_echo_server', '02_chat']
     dependencies: [net, core])
 endforeach
 
+example_machines = []
 foreach e : ['07_counter', '08_bank', '09_lock']
-  executable(e, e + '.c', include_directories: example_inc, dependencies: [replica])
+  example_machines += executable(e, e + '.c', include_directories: example_inc, dependencies: [replica])
 endforeach
 
 example_shards = []
@@ -45,7 +46,7 @@ if build_tests
   test('examples/fibers', find_program('bash'), args: [files('fibers_test.sh'), meson.current_build_dir()],
     depends: example_fibers, suite: 'program', protocol: 'exitcode')
   test('examples/machines', find_program('bash'), args: [files('machines_test.sh'), meson.current_build_dir()],
-    suite: ['program', 'long'], protocol: 'exitcode')
+    depends: example_machines, suite: ['program', 'long'], protocol: 'exitcode')
   test('examples/load_balancer', executable('load_balancer_test', 'load_balancer_test.c',
       include_directories: inc, dependencies: [net, core, cmocka]),
     args: example_load_balancer, suite: 'program', protocol: 'exitcode')

@@ -10,7 +10,7 @@
 /*
  * A transcript is a text of statements and of the replies that they must get. It runs in a
  * simulated cluster without random faults, where nothing excuses a refusal or a delay.
- * docs/design/0012-simulator.md describes the language.
+ * tests/scenario/README.md describes the language.
  *
  *   transcript.c  the statements in order, their words, variables and expectations
  *   pattern.c   the patterns of expected replies
