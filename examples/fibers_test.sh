@@ -12,6 +12,7 @@ fail() {
 }
 
 start() { # PROGRAM: on a free port, which goes to $port
+    : >"$directory/out" # the child may do that too late, and the last server's port would be read
     "$1" 127.0.0.1:0 >"$directory/out" 2>"$directory/err" &
     server=$!
     for _ in $(seq 200); do

@@ -17,6 +17,7 @@
 #include "skein/sim.h"
 #include "tests/misuse/machine.h"
 #include "tests/support/check.h"
+#include "tests/support/ports.h"
 
 #define WRITER_COUNT 300 /* more than the calls that a shard may have in flight on another */
 
@@ -172,17 +173,14 @@ static int
 real_main(void *arg)
 {
     struct scene *s = arg;
-    char peers[32], why[128];
-    struct skein_endpoint free_port;
-    int handle = skein_net_parse("127.0.0.1:0", &free_port, why);
-    handle = handle < 0 ? handle : skein_net_listen(&free_port, NULL);
-    if (handle < 0 || skein_net_local(handle, &free_port) < 0)
-        return -1;
-    skein_close(handle);
-    snprintf(peers, sizeof(peers), "1=127.0.0.1:%u", free_port.addr.port);
+    char peers[32];
+    uint16_t port;
+    int reserved = reserve_port(&port);
+    snprintf(peers, sizeof(peers), "1=127.0.0.1:%u", port);
     s->peers = peers;
     from_another_shard(s, 1);
     s->peers = NULL;
+    close(reserved);
     return 0;
 }
 

@@ -6,6 +6,9 @@
 set -u
 # shellcheck source=tests/quic/common.bash
 . "$(dirname "$0")/common.bash"
+# shellcheck source=tests/ports.bash
+. "$(dirname "$0")/../ports.bash"
+reserve_ports
 skein=$(realpath "$1") peer=$(realpath "$2") echo=$(realpath "$3") protocol=$(realpath "$4")
 enter_scratch
 
@@ -17,9 +20,9 @@ enter_scratch
 # is taken (status 2), another pair is tried.
 echo_with()
 {
-    local status=2 port server
-    for _ in 1 2 3 4 5; do
-        port=$((10000 + RANDOM % 20000))
+    local status=2 port server try
+    for try in 1 2 3 4 5; do
+        port=$((base + 2 * try))
         rm -f server.log
         "$echo" server $port echo/1 >server.log &
         server=$!

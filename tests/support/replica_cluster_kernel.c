@@ -2,7 +2,6 @@
 /* The cluster of replica_cluster.h on a real ring. */
 #include "tests/support/replica_cluster.h"
 
-#include <netinet/in.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/statvfs.h>
@@ -11,6 +10,7 @@
 #include "core/backend/uring.h"
 #include "obs/log.h"
 #include "skein/shard.h"
+#include "tests/support/ports.h"
 
 static void
 remove_tree(const char *path)
@@ -19,25 +19,6 @@ remove_tree(const char *path)
     snprintf(command, sizeof command, "rm -rf '%s'", path);
     int rc = system(command);
     EXPECT(rc == 0);
-}
-
-/* Bound and not listening: connections are refused, a node can listen there, and the kernel gives
- * the port to nobody else while that node is down. */
-static int
-reserve_port(uint16_t *out_port)
-{
-    struct sockaddr_in addr = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-    socklen_t addr_bytes = sizeof addr;
-    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    EXPECT(fd >= 0);
-    int rc = setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int));
-    if (rc == 0)
-        rc = bind(fd, (struct sockaddr *)&addr, addr_bytes);
-    if (rc == 0)
-        rc = getsockname(fd, (struct sockaddr *)&addr, &addr_bytes);
-    EXPECT(rc == 0);
-    *out_port = ntohs(addr.sin_port);
-    return fd;
 }
 
 /* In memory where there is room: one sync of a busy disk outlasts these nodes' election timeout,

@@ -21,6 +21,7 @@
 #include "replica/link_frame.h"
 #include "replica/link/link_tcp_internal.h"
 #include "skein/error.h"
+#include "tests/support/ports.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 #define QUEUE_BYTES ((uint64_t)1 << 20)
@@ -391,15 +392,15 @@ main_fiber(void *arg)
     struct skein_addr any = {.ip = {[10] = 0xff, [11] = 0xff, [12] = 127, [15] = 1}};
     int held[2];
     for (uint32_t i = 0; i < 2; i++) {
-        held[i] = skein_socket_listen(&any, 4);
         f.peers[i].node = i + 1;
-        skein_assert(held[i] >= 0 && skein_socket_local_addr(held[i], &f.peers[i].addr) == 0);
+        f.peers[i].addr = any;
+        held[i] = reserve_port(&f.peers[i].addr.port);
     }
-    skein_close(held[0]);
-    skein_close(held[1]);
     run->fn(&f);
     stop(&f, 1);
     stop(&f, 2);
+    close(held[0]);
+    close(held[1]);
     return 0;
 }
 
