@@ -15,7 +15,7 @@
 #define INDEX 422
 #define ENTRY_TERM 20
 
-struct scene {
+struct fixture {
     struct sim_cluster cluster;
     struct oracle_group known;
     struct replica replica;
@@ -27,25 +27,25 @@ struct scene {
 static enum sim_verdict
 leads_without(uint64_t term, uint64_t seen_in)
 {
-    struct scene *scene = mem_zalloc(sizeof(*scene));
+    struct fixture *fixture = mem_zalloc(sizeof(*fixture));
     struct raft_options options = {.id = 1, .seed = 1};
-    struct oracle_view *view = &scene->view;
-    sim_trace_init(&scene->cluster.world.trace, &scene->cluster.world.now_ns, NULL);
-    assert_int_equal(raft_open(&scene->replica.raft, &options), 0);
-    *oracle_seen_at(&scene->known, INDEX) =
+    struct oracle_view *view = &fixture->view;
+    sim_trace_init(&fixture->cluster.world.trace, &fixture->cluster.world.now_ns, NULL);
+    assert_int_equal(raft_open(&fixture->replica.raft, &options), 0);
+    *oracle_seen_at(&fixture->known, INDEX) =
         (struct seen){.node = 2, .term = ENTRY_TERM, .within_term = seen_in};
-    view->cluster = &scene->cluster;
-    view->known = &scene->known;
+    view->cluster = &fixture->cluster;
+    view->known = &fixture->known;
     view->number = 1;
-    view->replica = &scene->replica;
-    raft_status(scene->replica.raft, &view->status);
+    view->replica = &fixture->replica;
+    raft_status(fixture->replica.raft, &view->status);
     view->status.role = RAFT_LEADER;
     view->status.hard_state.term = term;
     oracle_completeness(view);
-    enum sim_verdict verdict = scene->cluster.verdict;
-    raft_close(scene->replica.raft);
-    mem_free(scene->known.applied);
-    mem_free(scene);
+    enum sim_verdict verdict = fixture->cluster.verdict;
+    raft_close(fixture->replica.raft);
+    mem_free(fixture->known.applied);
+    mem_free(fixture);
     return verdict;
 }
 

@@ -21,7 +21,7 @@
 #define BULK_BYTES (4 << 20) /* many windows */
 
 /* What the two programs do, and what they saw; in the test's memory, outside the hosts' arenas. */
-struct scene {
+struct fixture {
     struct sim_world world;
     struct sim_host *server, *client;
     int connect_rc;
@@ -33,7 +33,7 @@ struct scene {
 static int
 server_main(void *arg)
 {
-    struct scene *scene = arg;
+    struct fixture *fixture = arg;
     struct skein_addr addr = sim_host_addr(1, PORT), peer;
     uint8_t data[8192];
     uint8_t next = 0;
@@ -42,92 +42,92 @@ server_main(void *arg)
     ssize_t n = handle;
     while (handle >= 0 && (n = skein_socket_recv(handle, data, sizeof(data), SKEIN_NEVER)) > 0) {
         for (ssize_t i = 0; i < n; i++)
-            scene->order_ok = scene->order_ok && data[i] == (next = (uint8_t)(next + 1));
-        scene->received_bytes += (uint64_t)n;
+            fixture->order_ok = fixture->order_ok && data[i] == (next = (uint8_t)(next + 1));
+        fixture->received_bytes += (uint64_t)n;
     }
-    scene->recv_rc = n;
+    fixture->recv_rc = n;
     return skein_sleep(SKEIN_NEVER);
 }
 
 static int
 client_main(void *arg)
 {
-    struct scene *scene = arg;
+    struct fixture *fixture = arg;
     struct skein_addr addr = sim_host_addr(1, PORT);
     static uint8_t data[BULK_BYTES];
     for (size_t i = 0; i < sizeof(data); i++)
         data[i] = (uint8_t)(i + 1);
-    scene->connect_rc = skein_socket_connect(&addr, skein_deadline_in(3 * SIM_SECOND));
-    int rc = scene->connect_rc;
+    fixture->connect_rc = skein_socket_connect(&addr, skein_deadline_in(3 * SIM_SECOND));
+    int rc = fixture->connect_rc;
     if (rc >= 0)
-        rc = skein_socket_send(scene->connect_rc, data, sizeof(data), SKEIN_NEVER);
+        rc = skein_socket_send(fixture->connect_rc, data, sizeof(data), SKEIN_NEVER);
     if (rc >= 0)
-        (void)!skein_socket_shutdown(scene->connect_rc);
+        (void)!skein_socket_shutdown(fixture->connect_rc);
     return skein_sleep(SKEIN_NEVER);
 }
 
 static void
-open_scene(struct scene *scene, uint64_t seed)
+open_fixture(struct fixture *fixture, uint64_t seed)
 {
-    *scene = (struct scene){.recv_rc = 1, .connect_rc = 1, .order_ok = true};
-    sim_world_open(&scene->world, seed, NULL);
-    scene->server = sim_host_add(&scene->world, NULL);
-    scene->client = sim_host_add(&scene->world, NULL);
-    scene->server->main_fn = server_main;
-    scene->client->main_fn = client_main;
-    scene->server->main_arg = scene->client->main_arg = scene;
+    *fixture = (struct fixture){.recv_rc = 1, .connect_rc = 1, .order_ok = true};
+    sim_world_open(&fixture->world, seed, NULL);
+    fixture->server = sim_host_add(&fixture->world, NULL);
+    fixture->client = sim_host_add(&fixture->world, NULL);
+    fixture->server->main_fn = server_main;
+    fixture->client->main_fn = client_main;
+    fixture->server->main_arg = fixture->client->main_arg = fixture;
 }
 
 static void
-run_for(struct scene *scene, uint64_t delay_ns)
+run_for(struct fixture *fixture, uint64_t delay_ns)
 {
-    assert_true(sim_world_run(&scene->world, scene->world.now_ns + delay_ns));
+    assert_true(sim_world_run(&fixture->world, fixture->world.now_ns + delay_ns));
 }
 
 static void
 nobody_listens(void **state)
 {
-    struct scene scene;
-    open_scene(&scene, 1);
-    sim_host_start(scene.client);
-    run_for(&scene, SIM_SECOND);
-    assert_int_equal(scene.connect_rc, -ECONNREFUSED);
-    sim_world_close(&scene.world);
+    struct fixture fixture;
+    open_fixture(&fixture, 1);
+    sim_host_start(fixture.client);
+    run_for(&fixture, SIM_SECOND);
+    assert_int_equal(fixture.connect_rc, -ECONNREFUSED);
+    sim_world_close(&fixture.world);
 }
 
 static void
 no_way_to_connect(void **state)
 {
-    struct scene scene;
-    open_scene(&scene, 1);
-    sim_host_start(scene.server);
-    run_for(&scene, SIM_SECOND);
-    sim_net_block(scene.world.net, 1, 2, true); /* only the way back */
-    sim_host_start(scene.client);
-    run_for(&scene, 10 * SIM_SECOND);
-    assert_int_equal(scene.connect_rc, -SKEIN_ETIMEDOUT);
-    sim_world_close(&scene.world);
+    struct fixture fixture;
+    open_fixture(&fixture, 1);
+    sim_host_start(fixture.server);
+    run_for(&fixture, SIM_SECOND);
+    sim_net_block(fixture.world.net, 1, 2, true); /* only the way back */
+    sim_host_start(fixture.client);
+    run_for(&fixture, 10 * SIM_SECOND);
+    assert_int_equal(fixture.connect_rc, -SKEIN_ETIMEDOUT);
+    sim_world_close(&fixture.world);
 }
 
 static uint64_t
 bulk_arrives(uint64_t seed, bool pause)
 {
-    struct scene scene;
-    open_scene(&scene, seed);
-    sim_host_start(scene.server);
-    run_for(&scene, SIM_SECOND);
-    sim_host_start(scene.client);
+    struct fixture fixture;
+    open_fixture(&fixture, seed);
+    sim_host_start(fixture.server);
+    run_for(&fixture, SIM_SECOND);
+    sim_host_start(fixture.client);
     if (pause) {
-        run_for(&scene, 2 * SIM_MS);
-        sim_host_pause(scene.server, 3 * SIM_SECOND);
-        sim_host_pause(scene.client, SIM_SECOND);
+        run_for(&fixture, 2 * SIM_MS);
+        sim_host_pause(fixture.server, 3 * SIM_SECOND);
+        sim_host_pause(fixture.client, SIM_SECOND);
     }
-    run_for(&scene, 10 * SIM_SECOND);
-    assert_int_equal(scene.recv_rc, 0);
-    assert_int_equal(scene.received_bytes, BULK_BYTES);
-    assert_true(scene.order_ok);
-    uint64_t hash = scene.world.trace.hash;
-    sim_world_close(&scene.world);
+    run_for(&fixture, 10 * SIM_SECOND);
+    assert_int_equal(fixture.recv_rc, 0);
+    assert_int_equal(fixture.received_bytes, BULK_BYTES);
+    assert_true(fixture.order_ok);
+    uint64_t hash = fixture.world.trace.hash;
+    sim_world_close(&fixture.world);
     return hash;
 }
 
@@ -142,41 +142,41 @@ bytes_arrive_in_order_and_a_seed_repeats(void **state)
 static void
 a_partition_stalls_and_then_breaks(void **state)
 {
-    struct scene scene;
-    open_scene(&scene, 3);
-    sim_host_start(scene.server);
-    run_for(&scene, SIM_SECOND);
-    sim_net_options(scene.world.net)->piece_bytes_max = 100;
-    sim_host_start(scene.client);
-    run_for(&scene, 2 * SIM_MS);
-    sim_net_block(scene.world.net, 2, 1, true);
-    run_for(&scene, SIM_SECOND);
-    uint64_t before_bytes = scene.received_bytes;
-    run_for(&scene, 3 * SIM_SECOND);
-    assert_int_equal(scene.received_bytes, before_bytes);
+    struct fixture fixture;
+    open_fixture(&fixture, 3);
+    sim_host_start(fixture.server);
+    run_for(&fixture, SIM_SECOND);
+    sim_net_options(fixture.world.net)->piece_bytes_max = 100;
+    sim_host_start(fixture.client);
+    run_for(&fixture, 2 * SIM_MS);
+    sim_net_block(fixture.world.net, 2, 1, true);
+    run_for(&fixture, SIM_SECOND);
+    uint64_t before_bytes = fixture.received_bytes;
+    run_for(&fixture, 3 * SIM_SECOND);
+    assert_int_equal(fixture.received_bytes, before_bytes);
     assert_true(before_bytes < BULK_BYTES);
-    run_for(&scene, 20 * SIM_SECOND);
-    assert_int_equal(scene.recv_rc, 1); /* the receiver has sent nothing and cannot know */
-    sim_world_close(&scene.world);
+    run_for(&fixture, 20 * SIM_SECOND);
+    assert_int_equal(fixture.recv_rc, 1); /* the receiver has sent nothing and cannot know */
+    sim_world_close(&fixture.world);
 }
 
 static void
 a_dead_process_resets_and_a_dead_machine_is_silent(void **state)
 {
     for (int power_loss = 0; power_loss < 2; power_loss++) {
-        struct scene scene;
-        open_scene(&scene, 4);
-        sim_host_start(scene.server);
-        run_for(&scene, SIM_SECOND);
-        sim_net_options(scene.world.net)->piece_bytes_max = 100;
-        sim_host_start(scene.client);
-        run_for(&scene, 2 * SIM_MS);
-        sim_host_crash(scene.client, power_loss);
-        run_for(&scene, 30 * SIM_SECOND);
-        assert_true(scene.order_ok);
-        assert_true(scene.received_bytes < BULK_BYTES);
-        assert_true(power_loss ? scene.recv_rc == 1 : scene.recv_rc <= 0);
-        sim_world_close(&scene.world);
+        struct fixture fixture;
+        open_fixture(&fixture, 4);
+        sim_host_start(fixture.server);
+        run_for(&fixture, SIM_SECOND);
+        sim_net_options(fixture.world.net)->piece_bytes_max = 100;
+        sim_host_start(fixture.client);
+        run_for(&fixture, 2 * SIM_MS);
+        sim_host_crash(fixture.client, power_loss);
+        run_for(&fixture, 30 * SIM_SECOND);
+        assert_true(fixture.order_ok);
+        assert_true(fixture.received_bytes < BULK_BYTES);
+        assert_true(power_loss ? fixture.recv_rc == 1 : fixture.recv_rc <= 0);
+        sim_world_close(&fixture.world);
     }
 }
 

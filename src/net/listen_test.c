@@ -18,7 +18,7 @@
 #include "net/listen.h"
 #include "skein/error.h"
 
-struct scene {
+struct fixture {
     struct check *check;
     struct skein_addr addr;
     int holder;
@@ -30,28 +30,28 @@ static const struct skein_addr any_loopback = {
 static void
 give_back(void *arg)
 {
-    struct scene *scene = arg;
-    CHECK(scene->check, skein_sleep(skein_deadline_in(50000000)) == 0);
-    CHECK(scene->check, skein_close(scene->holder) == 0);
+    struct fixture *fixture = arg;
+    CHECK(fixture->check, skein_sleep(skein_deadline_in(50000000)) == 0);
+    CHECK(fixture->check, skein_close(fixture->holder) == 0);
 }
 
 static void
-hold(struct scene *scene)
+hold(struct fixture *fixture)
 {
-    scene->holder = skein_socket_listen(&any_loopback, 4);
-    CHECK(scene->check, scene->holder >= 0);
-    CHECK(scene->check, skein_socket_local_addr(scene->holder, &scene->addr) == 0);
+    fixture->holder = skein_socket_listen(&any_loopback, 4);
+    CHECK(fixture->check, fixture->holder >= 0);
+    CHECK(fixture->check, skein_socket_local_addr(fixture->holder, &fixture->addr) == 0);
 }
 
 static int
 waits_for_the_port(void *arg)
 {
-    struct scene scene = {.check = arg};
+    struct fixture fixture = {.check = arg};
     struct skein_scope scope;
-    hold(&scene);
+    hold(&fixture);
     skein_scope_init(&scope);
-    CHECK(arg, skein_spawn(&scope, "holder", give_back, &scene, SKEIN_STACK_SMALL) == 0);
-    int handle = net_listen(&scene.addr, 4);
+    CHECK(arg, skein_spawn(&scope, "holder", give_back, &fixture, SKEIN_STACK_SMALL) == 0);
+    int handle = net_listen(&fixture.addr, 4);
     CHECK(arg, handle >= 0);
     skein_scope_join(&scope);
     CHECK(arg, skein_close(handle) == 0);
@@ -61,32 +61,32 @@ waits_for_the_port(void *arg)
 static int
 gives_up_on_a_port_in_use(void *arg)
 {
-    struct scene scene = {.check = arg};
-    hold(&scene);
-    CHECK(arg, net_listen(&scene.addr, 4) == -EADDRINUSE);
-    CHECK(arg, skein_close(scene.holder) == 0);
+    struct fixture fixture = {.check = arg};
+    hold(&fixture);
+    CHECK(arg, net_listen(&fixture.addr, 4) == -EADDRINUSE);
+    CHECK(arg, skein_close(fixture.holder) == 0);
     return 0;
 }
 
 static void
 listen_cancelled(void *arg)
 {
-    struct scene *scene = arg;
-    CHECK(scene->check, net_listen(&scene->addr, 4) == -SKEIN_ECANCELED);
+    struct fixture *fixture = arg;
+    CHECK(fixture->check, net_listen(&fixture->addr, 4) == -SKEIN_ECANCELED);
 }
 
 static int
 ends_when_cancelled(void *arg)
 {
-    struct scene scene = {.check = arg};
+    struct fixture fixture = {.check = arg};
     struct skein_scope scope;
-    hold(&scene);
+    hold(&fixture);
     skein_scope_init(&scope);
-    CHECK(arg, skein_spawn(&scope, "listener", listen_cancelled, &scene, SKEIN_STACK_SMALL) == 0);
+    CHECK(arg, skein_spawn(&scope, "listener", listen_cancelled, &fixture, SKEIN_STACK_SMALL) == 0);
     skein_yield();
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
-    CHECK(arg, skein_close(scene.holder) == 0);
+    CHECK(arg, skein_close(fixture.holder) == 0);
     return 0;
 }
 

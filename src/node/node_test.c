@@ -14,7 +14,7 @@
 
 #define SECOND_NS UINT64_C(1000000000)
 
-struct scene {
+struct fixture {
     struct node node; /* first */
     bool is_drain_stuck, is_extra_stuck;
     unsigned freed_count;
@@ -32,21 +32,21 @@ hang(bool ignores_deadline)
 }
 
 static int
-drain(void *scene, uint64_t deadline_ns)
+drain(void *fixture, uint64_t deadline_ns)
 {
-    return hang(((struct scene *)scene)->is_drain_stuck);
+    return hang(((struct fixture *)fixture)->is_drain_stuck);
 }
 
 static int
-flush(void *scene, uint64_t deadline_ns)
+flush(void *fixture, uint64_t deadline_ns)
 {
-    return hang(((struct scene *)scene)->is_extra_stuck);
+    return hang(((struct fixture *)fixture)->is_extra_stuck);
 }
 
 static int
-free_part(void *scene, uint64_t deadline_ns)
+free_part(void *fixture, uint64_t deadline_ns)
 {
-    ((struct scene *)scene)->freed_count++;
+    ((struct fixture *)fixture)->freed_count++;
     return 0;
 }
 
@@ -59,29 +59,29 @@ stop_main(void *arg)
     static const struct node_stop extra = {SKEIN_SHUTDOWN_METRICS, "telemetry", flush};
     static const struct node_service service = {.stops = stops, .stop_count = 3};
     static struct node_settings settings = {.shutdown_timeout_ns = SECOND_NS};
-    struct scene *scene = arg;
-    scene->node = (struct node){.service = &service, .settings = &settings, .is_open = true};
-    node_init(&scene->node);
-    return node_stop(&scene->node, &extra, scene);
+    struct fixture *fixture = arg;
+    fixture->node = (struct node){.service = &service, .settings = &settings, .is_open = true};
+    node_init(&fixture->node);
+    return node_stop(&fixture->node, &extra, fixture);
 }
 
 static void
-expect_stop(struct scene scene, int rc, unsigned freed_count)
+expect_stop(struct fixture fixture, int rc, unsigned freed_count)
 {
     struct clock_world world;
     clock_world_open(&world);
-    assert_int_equal(clock_world_run(&world, (struct skein_shard_options){0}, stop_main, &scene),
+    assert_int_equal(clock_world_run(&world, (struct skein_shard_options){0}, stop_main, &fixture),
                      rc);
     clock_world_close(&world);
-    assert_int_equal(scene.freed_count, freed_count);
+    assert_int_equal(fixture.freed_count, freed_count);
 }
 
 static void
 only_a_stuck_service_holds_the_rest_back(void **state)
 {
-    expect_stop((struct scene){0}, 0, 2);
-    expect_stop((struct scene){.is_extra_stuck = true}, -SKEIN_EBUSY, 2);
-    expect_stop((struct scene){.is_drain_stuck = true}, -SKEIN_EBUSY, 0);
+    expect_stop((struct fixture){0}, 0, 2);
+    expect_stop((struct fixture){.is_extra_stuck = true}, -SKEIN_EBUSY, 2);
+    expect_stop((struct fixture){.is_drain_stuck = true}, -SKEIN_EBUSY, 0);
 }
 
 int

@@ -26,7 +26,7 @@
 
 static struct check check;
 
-static struct scene {
+static struct fixture {
     struct skein_rpc_server *server;
     struct skein_http_server *http;
     struct skein_rpc_channel *channel;
@@ -447,7 +447,7 @@ all_cases(void *compress)
     struct skein_rpc_server_options server = {LIMIT_BYTES, *(bool *)compress, true, true};
     struct skein_http_server_options http = SKEIN_HTTP_SERVER_OPTIONS_INIT;
     struct skein_rpc_channel_options channel = SKEIN_RPC_CHANNEL_OPTIONS_INIT;
-    s = (struct scene){.server = skein_rpc_server_open(&server)};
+    s = (struct fixture){.server = skein_rpc_server_open(&server)};
     skein_scope_init(&s.serving);
     skein_rpc_server_intercept(s.server, authorize, NULL);
     CHECK(&check, skein_rpc_server_add(s.server, &echo_method, echo, NULL) == 0);

@@ -21,11 +21,11 @@
 
 #define WRITER_COUNT 300 /* more than the calls that a shard may have in flight on another */
 
-struct scene {
+struct fixture {
     struct check check;
     const char *peers;
     char dir[64];
-    void (*body)(struct scene *scene, uint32_t node);
+    void (*body)(struct fixture *fixture, uint32_t node);
     struct skein_replica *replica;
     uint64_t counts[4];
     bool done;
@@ -38,7 +38,7 @@ patient(void)
 }
 
 static int
-open_as(struct scene *s, uint32_t node, const struct skein_machine_ops *ops,
+open_as(struct fixture *s, uint32_t node, const struct skein_machine_ops *ops,
         struct skein_replica **out_replica, char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
     const struct skein_replica_options options = {.cluster_name = "test",
@@ -54,7 +54,7 @@ open_as(struct scene *s, uint32_t node, const struct skein_machine_ops *ops,
 static int
 node_main(struct skein_sim *sim, uint32_t node, void *arg)
 {
-    struct scene *s = arg;
+    struct fixture *s = arg;
     s->body(s, node);
     s->done = true;
     return skein_sleep(SKEIN_NEVER);
@@ -63,16 +63,16 @@ node_main(struct skein_sim *sim, uint32_t node, void *arg)
 static int
 workload_main(struct skein_sim *sim, void *arg)
 {
-    while (!((struct scene *)arg)->done)
+    while (!((struct fixture *)arg)->done)
         skein_sleep(skein_deadline_in(SECOND_NS / 10));
     return 0;
 }
 
 static struct skein_sim_result
-simulate(void (*body)(struct scene *, uint32_t), uint32_t node_count, const char *peers,
+simulate(void (*body)(struct fixture *, uint32_t), uint32_t node_count, const char *peers,
          uint64_t seed)
 {
-    struct scene s = {.peers = peers, .dir = "/data", .body = body};
+    struct fixture s = {.peers = peers, .dir = "/data", .body = body};
     struct skein_sim_result result;
     const struct skein_sim_options options = {.seed = seed,
                                               .node_count = node_count,
@@ -90,14 +90,14 @@ simulate(void (*body)(struct scene *, uint32_t), uint32_t node_count, const char
 static int
 write_one(void *arg, size_t index)
 {
-    struct scene *s = arg;
+    struct fixture *s = arg;
     return (int)skein_replica_write(s->replica, "+", 1, NULL, 0, patient());
 }
 
 static int64_t
 use_everything(void *arg)
 {
-    struct scene *s = arg;
+    struct fixture *s = arg;
     struct skein_replica *r = skein_replica_group(s->replica, 0);
     struct skein_replica_status status;
     struct skein_members_status change;
@@ -130,7 +130,7 @@ use_everything(void *arg)
 static void
 write_while_stopping(void *arg)
 {
-    struct scene *s = arg;
+    struct fixture *s = arg;
     ssize_t rc = skein_replica_write(s->replica, "+", 1, NULL, 0, patient());
     CHECK(&s->check, rc == 8 || rc == -SKEIN_ECLOSED);
 }
@@ -139,7 +139,7 @@ write_while_stopping(void *arg)
 static int64_t
 stop_under_writes(void *arg)
 {
-    struct scene *s = arg;
+    struct fixture *s = arg;
     struct skein_scope scope;
     skein_scope_init(&scope);
     for (int i = 0; i < WRITER_COUNT; i++)
@@ -152,7 +152,7 @@ stop_under_writes(void *arg)
 }
 
 static void
-from_another_shard(struct scene *s, uint32_t node)
+from_another_shard(struct fixture *s, uint32_t node)
 {
     char why[SKEIN_REPLICA_WHY_BYTES];
     if (!CHECK(&s->check, open_as(s, node, &counter_ops, &s->replica, why) == 0))
@@ -172,7 +172,7 @@ any_shard_simulated(void **state)
 static int
 real_main(void *arg)
 {
-    struct scene *s = arg;
+    struct fixture *s = arg;
     char peers[32];
     uint16_t port;
     int reserved = reserve_port(&port);
@@ -187,7 +187,7 @@ real_main(void *arg)
 static void
 any_shard_on_threads(void **state)
 {
-    struct scene s = {.dir = "/tmp/skein-shards-XXXXXX"};
+    struct fixture s = {.dir = "/tmp/skein-shards-XXXXXX"};
     char why[SKEIN_WHY_BYTES], command[96];
     int result = -1;
     assert_non_null(mkdtemp(s.dir));
@@ -199,7 +199,7 @@ any_shard_on_threads(void **state)
 }
 
 static void
-open_with_two_machines(struct scene *s, uint32_t node)
+open_with_two_machines(struct fixture *s, uint32_t node)
 {
     char why[SKEIN_REPLICA_WHY_BYTES];
     struct skein_machine_ops bank_ops = counter_ops;
@@ -227,7 +227,7 @@ another_machine(void **state)
 }
 
 static void
-reuse_a_sequence(struct scene *s, uint32_t node)
+reuse_a_sequence(struct fixture *s, uint32_t node)
 {
     char why[SKEIN_REPLICA_WHY_BYTES];
     struct skein_replica *r;

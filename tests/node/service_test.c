@@ -98,7 +98,7 @@ static const struct skein_machine_ops counters_ops = {"counters",     counters_o
                                                       counters_query, counters_save, counters_load,
                                                       skein_free};
 
-/* ---- the scene ---- */
+/* ---- the fixture ---- */
 
 struct own_settings {
     uint32_t workers, limit;

@@ -100,7 +100,7 @@ stop(struct server *server)
     skein_close(server->listener);
 }
 
-struct scene {
+struct fixture {
     struct check *check;
     struct server servers[SERVERS];
     struct skein_pool *pool;
@@ -130,23 +130,23 @@ usual(void)
 }
 
 static void
-set_up(struct scene *scene, struct check *check, const struct skein_pool_options *options)
+set_up(struct fixture *fixture, struct check *check, const struct skein_pool_options *options)
 {
-    *scene = (struct scene){.check = check};
-    CHECK(check, skein_pool_open(&scene->pool, options) == 0);
+    *fixture = (struct fixture){.check = check};
+    CHECK(check, skein_pool_open(&fixture->pool, options) == 0);
     for (uint32_t i = 0; i < SERVERS; i++) {
-        start(&scene->servers[i], check, i);
-        CHECK(check, skein_pool_add(scene->pool, (struct skein_target_id){i}, &scene->servers[i].at,
-                                    1) == 0);
+        start(&fixture->servers[i], check, i);
+        CHECK(check, skein_pool_add(fixture->pool, (struct skein_target_id){i},
+                                    &fixture->servers[i].at, 1) == 0);
     }
 }
 
 static void
-tear_down(struct scene *scene)
+tear_down(struct fixture *fixture)
 {
-    skein_pool_close(scene->pool);
+    skein_pool_close(fixture->pool);
     for (int i = 0; i < SERVERS; i++)
-        stop(&scene->servers[i]);
+        stop(&fixture->servers[i]);
 }
 
 static uint64_t
@@ -156,27 +156,27 @@ soon(void)
 }
 
 static struct skein_pool_stats
-stats_of(const struct scene *scene)
+stats_of(const struct fixture *fixture)
 {
     struct skein_pool_stats stats;
-    skein_pool_stats_read(scene->pool, &stats);
+    skein_pool_stats_read(fixture->pool, &stats);
     return stats;
 }
 
 /* One request. **Returns** the number of the server that answered; -errno. */
 static int
-request(struct scene *scene, uint64_t deadline_ns)
+request(struct fixture *fixture, uint64_t deadline_ns)
 {
     struct skein_pool_conn conn;
     char byte = 'x';
-    int rc = skein_pool_acquire(scene->pool, NULL, &conn, deadline_ns);
+    int rc = skein_pool_acquire(fixture->pool, NULL, &conn, deadline_ns);
     if (rc < 0)
         return rc;
     rc = skein_socket_send(conn.handle, "r", 1, deadline_ns);
     if (rc == 0)
         rc = (int)skein_socket_recv(conn.handle, &byte, 1, deadline_ns);
     bool ok = rc == 1 && byte == (char)('0' + conn.target.value);
-    skein_pool_release(scene->pool, &conn, ok ? SKEIN_OUTCOME_OK : SKEIN_OUTCOME_FAILED);
+    skein_pool_release(fixture->pool, &conn, ok ? SKEIN_OUTCOME_OK : SKEIN_OUTCOME_FAILED);
     return ok ? byte - '0' : rc < 0 ? rc : -SKEIN_EPROTO;
 }
 
@@ -207,19 +207,19 @@ static void
 connections_are_reused(struct check *check)
 {
     struct skein_pool_options options = usual();
-    struct scene scene;
-    set_up(&scene, check, &options);
+    struct fixture fixture;
+    set_up(&fixture, check, &options);
     for (int i = 0; i < 30; i++)
-        CHECK(check, request(&scene, soon()) == i % SERVERS);
-    struct skein_pool_stats stats = stats_of(&scene);
+        CHECK(check, request(&fixture, soon()) == i % SERVERS);
+    struct skein_pool_stats stats = stats_of(&fixture);
     CHECK(check, stats.connect_count == SERVERS && stats.reused_count == 30 - SERVERS);
     CHECK(check, stats.open_count == SERVERS && stats.idle_count == SERVERS);
-    CHECK(check, scene.servers[1].accepted_count == 1);
-    tear_down(&scene);
+    CHECK(check, fixture.servers[1].accepted_count == 1);
+    tear_down(&fixture);
 }
 
 struct client {
-    struct scene *scene;
+    struct fixture *fixture;
     struct skein_pool_conn conn;
     uint64_t deadline_ns;
     unsigned *order, my_order;
@@ -231,7 +231,7 @@ hold_one(void *arg)
 {
     struct client *client = arg;
     client->result =
-        skein_pool_acquire(client->scene->pool, NULL, &client->conn, client->deadline_ns);
+        skein_pool_acquire(client->fixture->pool, NULL, &client->conn, client->deadline_ns);
     client->my_order = (*client->order)++;
 }
 
@@ -240,16 +240,16 @@ static void
 waiters_are_served_in_order(struct check *check)
 {
     struct skein_pool_options options = usual();
-    struct scene scene;
+    struct fixture fixture;
     struct skein_scope scope;
     struct client clients[14];
     unsigned order = 0;
     options.waiter_count_max = 5;
-    set_up(&scene, check, &options);
+    set_up(&fixture, check, &options);
     skein_scope_init(&scope);
     for (int i = 0; i < 14; i++) {
-        clients[i] =
-            (struct client){.scene = &scene, .order = &order, .deadline_ns = soon(), .result = 1};
+        clients[i] = (struct client){
+            .fixture = &fixture, .order = &order, .deadline_ns = soon(), .result = 1};
         if (i == 9)
             clients[i].deadline_ns = skein_deadline_in(20 * MS);
         CHECK(check, skein_spawn(&scope, "client", hold_one, &clients[i], SKEIN_STACK_SMALL) == 0);
@@ -260,19 +260,19 @@ waiters_are_served_in_order(struct check *check)
     CHECK(check, clients[9].result == -SKEIN_ETIMEDOUT);
     CHECK(check, clients[13].result == -SKEIN_EAGAIN); /* five wait already */
     CHECK(check, clients[8].result == 1 && clients[10].result == 1);
-    CHECK(check, stats_of(&scene).open_count == 8 && stats_of(&scene).waiting_count == 4);
+    CHECK(check, stats_of(&fixture).open_count == 8 && stats_of(&fixture).waiting_count == 4);
     for (int i = 0; i < 8; i++)
-        skein_pool_release(scene.pool, &clients[i].conn, SKEIN_OUTCOME_OK);
+        skein_pool_release(fixture.pool, &clients[i].conn, SKEIN_OUTCOME_OK);
     skein_scope_join(&scope);
     static const int waited[] = {8, 10, 11, 12};
     for (int i = 0; i < 4; i++) {
         struct client *client = &clients[waited[i]];
         CHECK(check, client->result == 0);
         CHECK(check, i == 0 || client->my_order > clients[waited[i - 1]].my_order);
-        skein_pool_release(scene.pool, &client->conn, SKEIN_OUTCOME_OK);
+        skein_pool_release(fixture.pool, &client->conn, SKEIN_OUTCOME_OK);
     }
-    CHECK(check, stats_of(&scene).open_count <= 8 && stats_of(&scene).refused_count == 1);
-    tear_down(&scene);
+    CHECK(check, stats_of(&fixture).open_count <= 8 && stats_of(&fixture).refused_count == 1);
+    tear_down(&fixture);
 }
 
 /* A server that is gone: requests go to the others, its breaker opens, it is asked no more; when it
@@ -281,32 +281,32 @@ static void
 dead_servers_are_failed_over(struct check *check)
 {
     struct skein_pool_options options = usual();
-    struct scene scene;
+    struct fixture fixture;
     options.breaker.call_count_min = 3;
     options.breaker.open_ns = options.breaker.open_ns_max = 50 * MS;
-    set_up(&scene, check, &options);
-    stop(&scene.servers[1]);
+    set_up(&fixture, check, &options);
+    stop(&fixture.servers[1]);
     for (int i = 0; i < 40; i++) {
-        int rc = request(&scene, soon());
+        int rc = request(&fixture, soon());
         CHECK(check, rc == 0 || rc == 2);
     }
-    struct skein_pool_stats stats = stats_of(&scene);
+    struct skein_pool_stats stats = stats_of(&fixture);
     CHECK(check, stats.connect_failed_count >= 3 && stats.connect_failed_count <= 8);
-    start(&scene.servers[1], check, 1);
+    start(&fixture.servers[1], check, 1);
     CHECK(check, skein_sleep(skein_deadline_in(60 * MS)) == 0);
     for (int i = 0; i < 9; i++)
-        CHECK(check, request(&scene, soon()) >= 0);
-    CHECK(check, scene.servers[1].served_count >= 2);
+        CHECK(check, request(&fixture, soon()) >= 0);
+    CHECK(check, fixture.servers[1].served_count >= 2);
     /* All gone: the error says so, after the rounds that the budget gives. */
     for (int i = 0; i < SERVERS; i++)
-        stop(&scene.servers[i]);
+        stop(&fixture.servers[i]);
     CHECK(check, skein_sleep(skein_deadline_in(150 * MS)) == 0);
-    int rc = request(&scene, soon());
+    int rc = request(&fixture, soon());
     CHECK(check, rc == -ECONNREFUSED || rc == -SKEIN_EBUSY);
-    CHECK(check, stats_of(&scene).retry_count >= 1);
+    CHECK(check, stats_of(&fixture).retry_count >= 1);
     for (int i = 0; i < SERVERS; i++)
-        start(&scene.servers[i], check, (unsigned)i);
-    tear_down(&scene);
+        start(&fixture.servers[i], check, (unsigned)i);
+    tear_down(&fixture);
 }
 
 /* One breaker is open, the other servers refuse: that is an error that may pass, and is tried
@@ -316,26 +316,26 @@ one_open_breaker_is_not_all(struct check *check)
 {
     struct skein_pool_options options = usual();
     struct skein_pool_conn conns[SERVERS];
-    struct scene scene;
+    struct fixture fixture;
     options.breaker.call_count_min = 2;
     options.check = NULL;
-    set_up(&scene, check, &options);
+    set_up(&fixture, check, &options);
     for (int i = 0; i < 2 * SERVERS; i++) {
         struct skein_pool_conn *conn = &conns[i % SERVERS];
-        CHECK(check, skein_pool_acquire(scene.pool, NULL, conn, soon()) == 0);
+        CHECK(check, skein_pool_acquire(fixture.pool, NULL, conn, soon()) == 0);
         bool fails = conn->target.value == SERVERS - 1;
-        skein_pool_release(scene.pool, conn, fails ? SKEIN_OUTCOME_FAILED : SKEIN_OUTCOME_NONE);
+        skein_pool_release(fixture.pool, conn, fails ? SKEIN_OUTCOME_FAILED : SKEIN_OUTCOME_NONE);
     }
     for (int i = 0; i < SERVERS; i++)
-        stop(&scene.servers[i]);
-    uint64_t retry_count = stats_of(&scene).retry_count;
-    CHECK(check, skein_pool_acquire(scene.pool, NULL, &conns[0], soon()) == -SKEIN_EBUSY);
-    CHECK(check, stats_of(&scene).retry_count == retry_count + 2);
-    CHECK(check, skein_pool_acquire(scene.pool, NULL, &conns[0], soon()) == -SKEIN_EBUSY);
-    CHECK(check, stats_of(&scene).retry_count == retry_count + 2);
+        stop(&fixture.servers[i]);
+    uint64_t retry_count = stats_of(&fixture).retry_count;
+    CHECK(check, skein_pool_acquire(fixture.pool, NULL, &conns[0], soon()) == -SKEIN_EBUSY);
+    CHECK(check, stats_of(&fixture).retry_count == retry_count + 2);
+    CHECK(check, skein_pool_acquire(fixture.pool, NULL, &conns[0], soon()) == -SKEIN_EBUSY);
+    CHECK(check, stats_of(&fixture).retry_count == retry_count + 2);
     for (int i = 0; i < SERVERS; i++)
-        start(&scene.servers[i], check, (unsigned)i);
-    tear_down(&scene);
+        start(&fixture.servers[i], check, (unsigned)i);
+    tear_down(&fixture);
 }
 
 /* What the server closed while it was idle is not handed out. */
@@ -343,20 +343,20 @@ static void
 closed_ones_are_not_handed_out(struct check *check)
 {
     struct skein_pool_options options = usual();
-    struct scene scene;
+    struct fixture fixture;
     options.trust_ns = 0;
-    set_up(&scene, check, &options);
+    set_up(&fixture, check, &options);
     for (int i = 0; i < SERVERS; i++)
-        CHECK(check, request(&scene, soon()) == i);
+        CHECK(check, request(&fixture, soon()) == i);
     for (int i = 0; i < SERVERS; i++) {
-        stop(&scene.servers[i]);
-        start(&scene.servers[i], check, (unsigned)i);
+        stop(&fixture.servers[i]);
+        start(&fixture.servers[i], check, (unsigned)i);
     }
     CHECK(check, skein_sleep(skein_deadline_in(5 * MS)) == 0);
     for (int i = 0; i < SERVERS; i++)
-        CHECK(check, request(&scene, soon()) == i);
-    CHECK(check, stats_of(&scene).dead_count == SERVERS);
-    tear_down(&scene);
+        CHECK(check, request(&fixture, soon()) == i);
+    CHECK(check, stats_of(&fixture).dead_count == SERVERS);
+    tear_down(&fixture);
 }
 
 static void
@@ -364,29 +364,29 @@ targets_come_and_go(struct check *check)
 {
     struct skein_pool_options options = usual();
     struct skein_pool_conn conn;
-    struct scene scene;
-    set_up(&scene, check, &options);
+    struct fixture fixture;
+    set_up(&fixture, check, &options);
     CHECK(check,
-          skein_pool_add(scene.pool, (struct skein_target_id){1}, &loopback, 1) == -SKEIN_EEXIST);
+          skein_pool_add(fixture.pool, (struct skein_target_id){1}, &loopback, 1) == -SKEIN_EEXIST);
     for (int i = 0; i < SERVERS; i++)
-        CHECK(check, request(&scene, soon()) == i);
-    CHECK(check, skein_pool_acquire(scene.pool, NULL, &conn, soon()) == 0);
+        CHECK(check, request(&fixture, soon()) == i);
+    CHECK(check, skein_pool_acquire(fixture.pool, NULL, &conn, soon()) == 0);
     CHECK(check, conn.target.value == 0);
-    CHECK(check, skein_pool_remove(scene.pool, conn.target) == 0);
-    CHECK(check, stats_of(&scene).open_count == SERVERS);
+    CHECK(check, skein_pool_remove(fixture.pool, conn.target) == 0);
+    CHECK(check, stats_of(&fixture).open_count == SERVERS);
     for (int i = 0; i < 6; i++)
-        CHECK(check, request(&scene, soon()) == 1 + i % 2);
-    skein_pool_release(scene.pool, &conn, SKEIN_OUTCOME_OK);
-    CHECK(check, conn.handle == -1 && stats_of(&scene).open_count == SERVERS - 1);
-    CHECK(check,
-          skein_pool_add(scene.pool, (struct skein_target_id){0}, &scene.servers[0].at, 1) == 0);
+        CHECK(check, request(&fixture, soon()) == 1 + i % 2);
+    skein_pool_release(fixture.pool, &conn, SKEIN_OUTCOME_OK);
+    CHECK(check, conn.handle == -1 && stats_of(&fixture).open_count == SERVERS - 1);
+    CHECK(check, skein_pool_add(fixture.pool, (struct skein_target_id){0}, &fixture.servers[0].at,
+                                1) == 0);
     struct skein_target_id tried[] = {{1}, {2}};
     struct skein_ask ask = {.avoid = tried, .avoid_count = 2};
-    CHECK(check, skein_pool_acquire(scene.pool, &ask, &conn, soon()) == 0);
+    CHECK(check, skein_pool_acquire(fixture.pool, &ask, &conn, soon()) == 0);
     CHECK(check, conn.target.value == 0);
-    skein_pool_release(scene.pool, &conn, SKEIN_OUTCOME_NONE);
-    CHECK(check, stats_of(&scene).open_count == SERVERS - 1);
-    tear_down(&scene);
+    skein_pool_release(fixture.pool, &conn, SKEIN_OUTCOME_NONE);
+    CHECK(check, stats_of(&fixture).open_count == SERVERS - 1);
+    tear_down(&fixture);
 }
 
 static void
@@ -395,23 +395,24 @@ drained_pools_give_nothing(struct check *check)
     struct skein_pool_options options = usual();
     struct skein_pool_conn conn, other;
     struct skein_scope scope;
-    struct scene scene;
+    struct fixture fixture;
     unsigned order = 0;
     options.conn_count_max = 1;
-    set_up(&scene, check, &options);
-    CHECK(check, skein_pool_acquire(scene.pool, NULL, &conn, soon()) == 0);
-    struct client waiting = {.scene = &scene, .order = &order, .deadline_ns = soon(), .result = 1};
+    set_up(&fixture, check, &options);
+    CHECK(check, skein_pool_acquire(fixture.pool, NULL, &conn, soon()) == 0);
+    struct client waiting = {
+        .fixture = &fixture, .order = &order, .deadline_ns = soon(), .result = 1};
     skein_scope_init(&scope);
     CHECK(check, skein_spawn(&scope, "client", hold_one, &waiting, SKEIN_STACK_SMALL) == 0);
     skein_yield();
-    CHECK(check, skein_pool_drain(scene.pool, skein_deadline_in(5 * MS)) == -SKEIN_ETIMEDOUT);
+    CHECK(check, skein_pool_drain(fixture.pool, skein_deadline_in(5 * MS)) == -SKEIN_ETIMEDOUT);
     skein_scope_join(&scope);
     CHECK(check, waiting.result == -SKEIN_ECLOSED);
-    CHECK(check, skein_pool_acquire(scene.pool, NULL, &other, soon()) == -SKEIN_ECLOSED);
-    skein_pool_release(scene.pool, &conn, SKEIN_OUTCOME_OK);
-    CHECK(check, skein_pool_drain(scene.pool, soon()) == 0);
-    CHECK(check, stats_of(&scene).open_count == 0);
-    tear_down(&scene);
+    CHECK(check, skein_pool_acquire(fixture.pool, NULL, &other, soon()) == -SKEIN_ECLOSED);
+    skein_pool_release(fixture.pool, &conn, SKEIN_OUTCOME_OK);
+    CHECK(check, skein_pool_drain(fixture.pool, soon()) == 0);
+    CHECK(check, stats_of(&fixture).open_count == 0);
+    tear_down(&fixture);
 }
 
 static int
@@ -427,22 +428,22 @@ static void
 hurried_callers_blame_nobody(struct check *check)
 {
     struct skein_pool_options options = usual();
-    struct scene scene;
+    struct fixture fixture;
     struct skein_deadline near;
     bool silent = true;
     options.greet = greet_until;
     options.check = NULL;
     options.arg = &silent;
     options.breaker.call_count_min = 1;
-    set_up(&scene, check, &options);
+    set_up(&fixture, check, &options);
     skein_deadline_push(&near, skein_deadline_in(20 * MS));
-    CHECK(check, request(&scene, SKEIN_NEVER) == -SKEIN_ETIMEDOUT);
+    CHECK(check, request(&fixture, SKEIN_NEVER) == -SKEIN_ETIMEDOUT);
     skein_deadline_pop(&near);
-    CHECK(check, stats_of(&scene).connect_count == 1);
+    CHECK(check, stats_of(&fixture).connect_count == 1);
     silent = false;
     for (int i = 0; i < SERVERS; i++)
-        CHECK(check, request(&scene, soon()) >= 0);
-    tear_down(&scene);
+        CHECK(check, request(&fixture, soon()) >= 0);
+    tear_down(&fixture);
 }
 
 int
@@ -466,54 +467,54 @@ static void
 the_least_is_kept(struct check *check)
 {
     struct skein_pool_options options = usual();
-    struct scene scene;
+    struct fixture fixture;
     options.conn_count_min = 4;
     options.idle_ns_max = 3000 * MS;
     options.lifetime_ns_max = 60000 * MS;
-    set_up(&scene, check, &options);
+    set_up(&fixture, check, &options);
     CHECK(check, skein_sleep(skein_deadline_in(2000 * MS)) == 0);
-    CHECK(check, stats_of(&scene).idle_count == 4);
+    CHECK(check, stats_of(&fixture).idle_count == 4);
     struct skein_pool_conn conns[7];
     for (int i = 0; i < 7; i++)
-        CHECK(check, skein_pool_acquire(scene.pool, NULL, &conns[i], soon()) == 0);
-    CHECK(check, stats_of(&scene).open_count >= 7);
+        CHECK(check, skein_pool_acquire(fixture.pool, NULL, &conns[i], soon()) == 0);
+    CHECK(check, stats_of(&fixture).open_count >= 7);
     for (int i = 0; i < 7; i++)
-        skein_pool_release(scene.pool, &conns[i], SKEIN_OUTCOME_OK);
+        skein_pool_release(fixture.pool, &conns[i], SKEIN_OUTCOME_OK);
     CHECK(check, skein_sleep(skein_deadline_in(5000 * MS)) == 0);
-    CHECK(check, stats_of(&scene).open_count == 4 && stats_of(&scene).idle_closed_count >= 3);
+    CHECK(check, stats_of(&fixture).open_count == 4 && stats_of(&fixture).idle_closed_count >= 3);
     CHECK(check, skein_sleep(skein_deadline_in(120000 * MS)) == 0);
-    CHECK(check, stats_of(&scene).aged_count >= 4 && stats_of(&scene).open_count == 4);
-    tear_down(&scene);
+    CHECK(check, stats_of(&fixture).aged_count >= 4 && stats_of(&fixture).open_count == 4);
+    tear_down(&fixture);
 }
 
 static void
 sick_servers_are_left_alone(struct check *check)
 {
     struct skein_pool_options options = usual();
-    struct scene scene;
+    struct fixture fixture;
     options.conn_count_min = 3;
     options.check_ns = 1000 * MS;
-    set_up(&scene, check, &options);
+    set_up(&fixture, check, &options);
     CHECK(check, skein_sleep(skein_deadline_in(3000 * MS)) == 0);
-    scene.servers[2].sick = true;
+    fixture.servers[2].sick = true;
     CHECK(check, skein_sleep(skein_deadline_in(4000 * MS)) == 0);
     for (int i = 0; i < 10; i++) {
-        int rc = request(&scene, soon());
+        int rc = request(&fixture, soon());
         CHECK(check, rc == 0 || rc == 1);
     }
-    CHECK(check, stats_of(&scene).dead_count >= 1);
-    scene.servers[2].sick = false;
+    CHECK(check, stats_of(&fixture).dead_count >= 1);
+    fixture.servers[2].sick = false;
     CHECK(check, skein_sleep(skein_deadline_in(4000 * MS)) == 0);
     bool used = false;
     for (int i = 0; i < 10; i++)
-        used |= request(&scene, soon()) == 2;
+        used |= request(&fixture, soon()) == 2;
     CHECK(check, used);
-    tear_down(&scene);
+    tear_down(&fixture);
 }
 
 /* Whoever holds a connection for a while, again and again. */
 struct user {
-    struct scene *scene;
+    struct fixture *fixture;
     bool used[SERVERS];
 };
 
@@ -522,10 +523,10 @@ use_for_ever(void *arg)
 {
     struct user *user = arg;
     struct skein_pool_conn conn;
-    while (skein_pool_acquire(user->scene->pool, NULL, &conn, SKEIN_NEVER) == 0) {
+    while (skein_pool_acquire(user->fixture->pool, NULL, &conn, SKEIN_NEVER) == 0) {
         user->used[conn.target.value] = true;
         int rc = skein_sleep(skein_deadline_in(700 * MS));
-        skein_pool_release(user->scene->pool, &conn, SKEIN_OUTCOME_OK);
+        skein_pool_release(user->fixture->pool, &conn, SKEIN_OUTCOME_OK);
         if (rc < 0)
             return;
     }
@@ -537,16 +538,16 @@ the_cured_find_room(struct check *check, int user_count)
 {
     struct skein_pool_options options = usual();
     struct skein_scope scope;
-    struct scene scene;
+    struct fixture fixture;
     options.conn_count_min = options.conn_count_max = 3;
     options.check_ns = 1000 * MS;
-    set_up(&scene, check, &options);
+    set_up(&fixture, check, &options);
     CHECK(check, skein_sleep(skein_deadline_in(3000 * MS)) == 0);
-    scene.servers[2].sick = true;
+    fixture.servers[2].sick = true;
     CHECK(check, skein_sleep(skein_deadline_in(4000 * MS)) == 0);
-    CHECK(check, stats_of(&scene).open_count == 3);
-    scene.servers[2].sick = false;
-    struct user user = {.scene = &scene};
+    CHECK(check, stats_of(&fixture).open_count == 3);
+    fixture.servers[2].sick = false;
+    struct user user = {.fixture = &fixture};
     skein_scope_init(&scope);
     for (int i = 0; i < user_count; i++)
         CHECK(check, skein_spawn(&scope, "user", use_for_ever, &user, SKEIN_STACK_SMALL) == 0);
@@ -554,13 +555,13 @@ the_cured_find_room(struct check *check, int user_count)
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     for (int i = 0; i < 10; i++) {
-        int rc = request(&scene, soon());
+        int rc = request(&fixture, soon());
         CHECK(check, rc >= 0);
         user.used[rc < 0 ? 0 : rc] = true;
     }
     CHECK(check, user.used[2]);
-    CHECK(check, stats_of(&scene).open_count <= 3);
-    tear_down(&scene);
+    CHECK(check, stats_of(&fixture).open_count <= 3);
+    tear_down(&fixture);
 }
 
 /* Each try of a mute server takes so long that the first two would be due for ever. */
@@ -568,20 +569,20 @@ static void
 mute_servers_keep_nobody_waiting(struct check *check)
 {
     struct skein_pool_options options = usual();
-    struct scene scene;
+    struct fixture fixture;
     options.conn_count_min = 3;
     options.check_ns = 1000 * MS;
     options.connect_ns_max = 600 * MS;
-    set_up(&scene, check, &options);
+    set_up(&fixture, check, &options);
     CHECK(check, skein_sleep(skein_deadline_in(3000 * MS)) == 0);
     for (int i = 0; i < SERVERS; i++)
-        scene.servers[i].mute = true;
+        fixture.servers[i].mute = true;
     CHECK(check, skein_sleep(skein_deadline_in(10000 * MS)) == 0);
-    CHECK(check, request(&scene, soon()) == -SKEIN_ENOTFOUND);
-    scene.servers[SERVERS - 1].mute = false;
+    CHECK(check, request(&fixture, soon()) == -SKEIN_ENOTFOUND);
+    fixture.servers[SERVERS - 1].mute = false;
     CHECK(check, skein_sleep(skein_deadline_in(10000 * MS)) == 0);
-    CHECK(check, request(&scene, soon()) == SERVERS - 1);
-    tear_down(&scene);
+    CHECK(check, request(&fixture, soon()) == SERVERS - 1);
+    tear_down(&fixture);
 }
 
 /* Callers who have less time than an attempt may take blame nobody; the keeper finds out. */
@@ -589,26 +590,26 @@ static void
 dead_servers_are_found_out(struct check *check, uint32_t conn_count_max)
 {
     struct skein_pool_options options = usual();
-    struct scene scene;
+    struct fixture fixture;
     int failed_count = 0;
     options.conn_count_max = conn_count_max;
     options.check = NULL;
     options.greet = check_session;
-    set_up(&scene, check, &options);
-    scene.servers[1].mute = true;
+    set_up(&fixture, check, &options);
+    fixture.servers[1].mute = true;
     for (int i = 0; i < 60; i++) {
-        int rc = request(&scene, skein_deadline_in(1000 * MS));
+        int rc = request(&fixture, skein_deadline_in(1000 * MS));
         failed_count += i >= 30 && rc < 0;
         CHECK(check, skein_sleep(skein_deadline_in(1000 * MS)) == 0);
     }
     CHECK(check, failed_count == 0);
-    scene.servers[1].mute = false;
+    fixture.servers[1].mute = false;
     CHECK(check, skein_sleep(skein_deadline_in(20000 * MS)) == 0);
     bool used = false;
     for (int i = 0; i < 10; i++)
-        used |= request(&scene, soon()) == 1;
+        used |= request(&fixture, soon()) == 1;
     CHECK(check, used || conn_count_max == 1); /* the only place is one that works */
-    tear_down(&scene);
+    tear_down(&fixture);
 }
 
 int

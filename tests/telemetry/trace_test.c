@@ -11,7 +11,7 @@
 #define PARENT "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 #define KEPT_MAX 16
 
-static struct scene {
+static struct fixture {
     struct skein_telemetry *telemetry;
     struct {
         struct skein_span_data data;
@@ -71,7 +71,7 @@ static void
 start(double ratio, uint32_t queue_spans_max)
 {
     struct skein_telemetry_options options = SKEIN_TELEMETRY_OPTIONS_INIT;
-    s = (struct scene){0};
+    s = (struct fixture){0};
     options.exporter = (struct skein_exporter){keep_spans, keep_metrics, note_closed};
     options.sample_ratio = ratio;
     options.queue_spans_max = queue_spans_max;

@@ -17,7 +17,7 @@
 #define OWN_NODE 1u
 #define GRACE_NS KV_BLOCKING_GRACE_NS
 #define ID(node, number) ((uint64_t)(node) << 32 | (number))
-#define EXPECT(condition) CHECK(&scene.check, condition)
+#define EXPECT(condition) CHECK(&fixture.check, condition)
 
 static struct {
     struct check check;
@@ -25,7 +25,7 @@ static struct {
     struct keyspace *keys;
     struct kv_blocking *blocking;
     void (*body)(void);
-} scene;
+} fixture;
 
 /* The first key is "q", and the second "r". */
 static struct keyspace_waiter
@@ -38,13 +38,13 @@ wanting(uint64_t id, enum kv_type type, uint32_t key_count, uint64_t timeout_ms)
 static void
 apply_attempt(struct keyspace_waiter wanted)
 {
-    scene.keys->observer->blocked(scene.keys->observer, &wanted);
+    fixture.keys->observer->blocked(fixture.keys->observer, &wanted);
 }
 
 static void
 block(struct kv_waiter *waiter, enum kv_type type)
 {
-    kv_blocking_enter(scene.blocking, waiter);
+    kv_blocking_enter(fixture.blocking, waiter);
     EXPECT(waiter->pending);
     apply_attempt(wanting(waiter->id, type, 1, 0));
     EXPECT(!waiter->pending && !waiter->go && waiter->poked == (type != KV_NONE));
@@ -55,7 +55,7 @@ block(struct kv_waiter *waiter, enum kv_type type)
 static void
 call(const char *line)
 {
-    EXPECT(bench_call(&scene.bench, line, false)[0] != '-');
+    EXPECT(bench_call(&fixture.bench, line, false)[0] != '-');
 }
 
 static void
@@ -63,8 +63,8 @@ own_clients(void)
 {
     struct kv_waiter first, second, third;
     block(&first, KV_LIST);
-    kv_blocking_enter(scene.blocking, &second);
-    kv_blocking_enter(scene.blocking, &third);
+    kv_blocking_enter(fixture.blocking, &second);
+    kv_blocking_enter(fixture.blocking, &third);
     apply_attempt(wanting(second.id, KV_LIST, 1, 0));
     apply_attempt(wanting(third.id, KV_LIST, 1, 0));
     (void)kv_blocking_dispatch(&first, 1);
@@ -78,7 +78,7 @@ own_clients(void)
     first.go = false;
     (void)kv_blocking_dispatch(&first, 2);
     EXPECT(!first.go);
-    scene.keys->observer->unblocked(scene.keys->observer, first.id);
+    fixture.keys->observer->unblocked(fixture.keys->observer, first.id);
     EXPECT(second.poked && kv_blocking_dispatch(&second, 3) == SKEIN_NEVER && third.go);
     kv_blocking_leave(&first);
     kv_blocking_leave(&second);
@@ -99,7 +99,7 @@ readers(void)
     struct kv_waiter first, second;
     block(&first, KV_NONE);
     block(&second, KV_NONE);
-    scene.keys->observer->changed(scene.keys->observer, 1, wanting(0, KV_NONE, 1, 0).keys);
+    fixture.keys->observer->changed(fixture.keys->observer, 1, wanting(0, KV_NONE, 1, 0).keys);
     EXPECT(!first.go && !second.go);
     call("xadd q 1-1 f v");
     EXPECT(first.go && second.go);
@@ -120,7 +120,7 @@ consumers(void)
     call("xgroup create q a $ mkstream");
     call("xgroup create q b $");
     for (size_t i = 0; i < BASE_COUNT_OF(waiters); i++) {
-        kv_blocking_enter(scene.blocking, &waiters[i]);
+        kv_blocking_enter(fixture.blocking, &waiters[i]);
         struct keyspace_waiter wanted = wanting(waiters[i].id, KV_STREAM, 1, 0);
         wanted.group = (struct kv_arg){(const uint8_t *)&groups[i], 1};
         apply_attempt(wanted);
@@ -165,7 +165,7 @@ turn_of_another_node(void)
     EXPECT(kv_blocking_dispatch(&own, 2 * GRACE_NS + 2) == 3 * GRACE_NS && !own.go);
 
     /* Node 2 has let a turn pass, so its second client has none. */
-    scene.keys->observer->unblocked(scene.keys->observer, ID(3, 1));
+    fixture.keys->observer->unblocked(fixture.keys->observer, ID(3, 1));
     EXPECT(kv_blocking_dispatch(&own, 2 * GRACE_NS + 3) == SKEIN_NEVER && own.go);
     kv_blocking_leave(&own);
 }
@@ -177,18 +177,18 @@ timeouts_of_other_nodes(void)
     call("del q");
     apply_attempt(wanting(ID(2, 1), KV_LIST, 1, 10));
     block(&own, KV_LIST);
-    scene.bench.time_ms += 9;
+    fixture.bench.time_ms += 9;
     call("rpush q 1");
     EXPECT(kv_blocking_dispatch(&own, 100) == 100 + GRACE_NS);
-    scene.bench.time_ms++;
+    fixture.bench.time_ms++;
     call("rpush q 2");
     EXPECT(kv_blocking_dispatch(&own, 101) == SKEIN_NEVER && own.go);
 
     /* The waiter has lost its place, so it comes back behind this node's client. */
     const struct keyspace_waiter again = wanting(ID(2, 1), KV_LIST, 1, 0);
-    struct kv_waiter *back = kv_blocking_adopt(scene.blocking, &again);
+    struct kv_waiter *back = kv_blocking_adopt(fixture.blocking, &again);
     EXPECT(kv_blocking_dispatch(back, 102) == SKEIN_NEVER && !back->go);
-    scene.keys->observer->unblocked(scene.keys->observer, back->id);
+    fixture.keys->observer->unblocked(fixture.keys->observer, back->id);
     kv_blocking_disown(back);
     kv_blocking_leave(&own);
 
@@ -198,7 +198,7 @@ timeouts_of_other_nodes(void)
     for (uint32_t i = 1; i <= 5; i++)
         apply_attempt(wanting(ID(3, i), KV_ZSET, 1, 0));
     apply_attempt(wanting(ID(2, 2), KV_LIST, 1, 10));
-    scene.bench.time_ms += 10;
+    fixture.bench.time_ms += 10;
     call("del q");
     for (uint32_t i = 0; i < 2; i++)
         apply_attempt(wanting(ID(3, 1), KV_ZSET, 1, 0));
@@ -213,7 +213,7 @@ static struct kv_waiter *
 adopt(uint64_t id, enum kv_type type)
 {
     const struct keyspace_waiter wanted = wanting(id, type, 1, 0);
-    return kv_blocking_adopt(scene.blocking, &wanted);
+    return kv_blocking_adopt(fixture.blocking, &wanted);
 }
 
 static void
@@ -234,14 +234,14 @@ adopted_clients(void)
     EXPECT(first->poked);
     second = adopt(ID(3, 1), KV_LIST);
     EXPECT(!first->go && kv_blocking_dispatch(first, 300) == SKEIN_NEVER && first->go);
-    scene.keys->observer->unblocked(scene.keys->observer, first->id);
+    fixture.keys->observer->unblocked(fixture.keys->observer, first->id);
     kv_blocking_disown(first);
     EXPECT(kv_blocking_dispatch(second, 400) == SKEIN_NEVER && second->go);
 
     /* A request may outlast its replica. */
-    kv_blocking_close(scene.blocking);
-    scene.blocking = NULL;
-    EXPECT(!kv_blocking_of(scene.keys));
+    kv_blocking_close(fixture.blocking);
+    fixture.blocking = NULL;
+    EXPECT(!kv_blocking_of(fixture.keys));
     kv_blocking_disown(second);
 }
 
@@ -263,7 +263,7 @@ many_clients(void)
     static struct kv_waiter waiters[3000];
     for (uint32_t i = 0; i < BASE_COUNT_OF(waiters); i++) {
         const struct kv_arg key = {(const uint8_t *)&i, sizeof(i)};
-        kv_blocking_enter(scene.blocking, &waiters[i]);
+        kv_blocking_enter(fixture.blocking, &waiters[i]);
         apply_attempt((struct keyspace_waiter){waiters[i].id, 0, 0, KV_LIST, &key, 1});
         EXPECT(!waiters[i].pending);
     }
@@ -272,14 +272,14 @@ many_clients(void)
 }
 
 static int
-scene_main(void *arg)
+fixture_main(void *arg)
 {
-    scene.bench = bench_open(NULL);
-    scene.keys = kv_machine_keys(scene.bench.machine);
-    scene.blocking = kv_blocking_open(scene.keys, OWN_NODE);
-    scene.body();
-    kv_blocking_close(scene.blocking);
-    bench_close(&scene.bench);
+    fixture.bench = bench_open(NULL);
+    fixture.keys = kv_machine_keys(fixture.bench.machine);
+    fixture.blocking = kv_blocking_open(fixture.keys, OWN_NODE);
+    fixture.body();
+    kv_blocking_close(fixture.blocking);
+    bench_close(&fixture.bench);
     return 0;
 }
 
@@ -297,12 +297,12 @@ turns(void **state)
     struct clock_world world;
     clock_world_open(&world);
     for (size_t i = 0; i < BASE_COUNT_OF(bodies); i++) {
-        scene.body = bodies[i];
-        assert_int_equal(clock_world_run(&world, (struct skein_shard_options){0}, scene_main, NULL),
-                         0);
+        fixture.body = bodies[i];
+        assert_int_equal(
+            clock_world_run(&world, (struct skein_shard_options){0}, fixture_main, NULL), 0);
     }
     clock_world_close(&world);
-    assert_int_equal(scene.check.failed_count, 0);
+    assert_int_equal(fixture.check.failed_count, 0);
 }
 
 int

@@ -12,7 +12,7 @@
 #define MESSAGE_COUNT 10000
 #define TOPIC_COUNT 10
 
-struct scene {
+struct fixture {
     struct skein_msg_socket *pub, *slow, *fast;
     struct skein_scope scope;
 };
@@ -61,87 +61,87 @@ check_budget(void *arg, const struct skein_msg_peer_info *info)
 
 /* Publishes everything while one subscriber reads nothing and another misses nothing. */
 static void
-overflow(struct scene *scene, enum skein_msg_overflow policy)
+overflow(struct fixture *fixture, enum skein_msg_overflow policy)
 {
     struct skein_msg_options options = {.overflow = policy, .peer_send_bytes_max = BUDGET_BYTES};
     struct skein_msg_options slow = {.peer_recv_bytes_max = 4096,
                                      .reconnect_ns_min = SKEIN_NEVER,
                                      .reconnect_ns_max = SKEIN_NEVER};
-    scene->pub = msg_test_open(SKEIN_MSG_PUB, &options);
-    msg_test_listen(scene->pub, URL, NULL);
-    scene->slow = subscriber(&slow, "t.>", 0);
-    scene->fast = subscriber(NULL, "", 0);
-    skein_scope_init(&scene->scope);
-    MUST_BE(skein_spawn(&scene->scope, "fast", read_all, scene->fast, SKEIN_STACK_SMALL), 0);
+    fixture->pub = msg_test_open(SKEIN_MSG_PUB, &options);
+    msg_test_listen(fixture->pub, URL, NULL);
+    fixture->slow = subscriber(&slow, "t.>", 0);
+    fixture->fast = subscriber(NULL, "", 0);
+    skein_scope_init(&fixture->scope);
+    MUST_BE(skein_spawn(&fixture->scope, "fast", read_all, fixture->fast, SKEIN_STACK_SMALL), 0);
     if (policy == SKEIN_MSG_OVERFLOW_BLOCK)
         return;
     for (uint32_t i = 0; i < MESSAGE_COUNT; i++) {
-        MUST_BE(publish(scene->pub, i, msg_test_soon()), 0);
+        MUST_BE(publish(fixture->pub, i, msg_test_soon()), 0);
         if (i % 16 == 0)
-            skein_msg_peers_visit(scene->pub, check_budget, NULL);
+            skein_msg_peers_visit(fixture->pub, check_budget, NULL);
     }
-    skein_scope_join(&scene->scope);
+    skein_scope_join(&fixture->scope);
 }
 
 static void
-scene_close(struct scene *scene)
+fixture_close(struct fixture *fixture)
 {
-    skein_scope_join(&scene->scope);
-    msg_test_close(scene->slow);
-    msg_test_close(scene->fast);
-    msg_test_close(scene->pub);
+    skein_scope_join(&fixture->scope);
+    msg_test_close(fixture->slow);
+    msg_test_close(fixture->fast);
+    msg_test_close(fixture->pub);
 }
 
 /* **Returns** the number of the last message that arrived. */
 static uint32_t
-drain(struct scene *scene, enum skein_msg_drop reason)
+drain(struct fixture *fixture, enum skein_msg_drop reason)
 {
-    uint64_t dropped_count = msg_test_drops(scene->pub, reason);
+    uint64_t dropped_count = msg_test_drops(fixture->pub, reason);
     uint32_t next = 0;
     MUST(dropped_count > MESSAGE_COUNT / 4);
-    MUST_BE(msg_test_stats(scene->pub).traffic.sent_count, 2 * MESSAGE_COUNT);
+    MUST_BE(msg_test_stats(fixture->pub).traffic.sent_count, 2 * MESSAGE_COUNT);
     for (uint64_t i = 0; i < MESSAGE_COUNT - dropped_count; i++) {
-        struct skein_msg message = msg_test_recv(scene->slow);
+        struct skein_msg message = msg_test_recv(fixture->slow);
         MUST_BE(number_of(&message), next + message.gap_count);
         next = number_of(&message) + 1;
         skein_msg_release(&message, 1);
     }
-    EVENTUALLY(msg_test_stats(scene->slow).traffic.gap_count == dropped_count);
+    EVENTUALLY(msg_test_stats(fixture->slow).traffic.gap_count == dropped_count);
     return next - 1;
 }
 
 static int
 policies(void *arg)
 {
-    struct scene scene;
-    overflow(&scene, SKEIN_MSG_OVERFLOW_DROP_OLDEST);
-    MUST_BE(drain(&scene, SKEIN_MSG_DROP_OLDEST), MESSAGE_COUNT - 1);
-    scene_close(&scene);
+    struct fixture fixture;
+    overflow(&fixture, SKEIN_MSG_OVERFLOW_DROP_OLDEST);
+    MUST_BE(drain(&fixture, SKEIN_MSG_DROP_OLDEST), MESSAGE_COUNT - 1);
+    fixture_close(&fixture);
 
-    overflow(&scene, SKEIN_MSG_OVERFLOW_DROP_NEWEST);
-    MUST(drain(&scene, SKEIN_MSG_DROP_NEWEST) < MESSAGE_COUNT - 1);
-    scene_close(&scene);
+    overflow(&fixture, SKEIN_MSG_OVERFLOW_DROP_NEWEST);
+    MUST(drain(&fixture, SKEIN_MSG_DROP_NEWEST) < MESSAGE_COUNT - 1);
+    fixture_close(&fixture);
 
-    overflow(&scene, SKEIN_MSG_OVERFLOW_CONFLATE);
-    MUST_BE(drain(&scene, SKEIN_MSG_DROP_REPLACED), MESSAGE_COUNT - 1);
-    MUST_BE(msg_test_drops(scene.pub, SKEIN_MSG_DROP_OLDEST), 0);
-    scene_close(&scene);
+    overflow(&fixture, SKEIN_MSG_OVERFLOW_CONFLATE);
+    MUST_BE(drain(&fixture, SKEIN_MSG_DROP_REPLACED), MESSAGE_COUNT - 1);
+    MUST_BE(msg_test_drops(fixture.pub, SKEIN_MSG_DROP_OLDEST), 0);
+    fixture_close(&fixture);
 
-    overflow(&scene, SKEIN_MSG_OVERFLOW_DISCONNECT);
-    MUST_BE(msg_test_stats(scene.pub).peer_count, 1);
-    MUST(msg_test_drops(scene.pub, SKEIN_MSG_DROP_DISCONNECTED) > 0);
-    EVENTUALLY(strstr(skein_msg_last_error(scene.pub), "too slow"));
-    scene_close(&scene);
+    overflow(&fixture, SKEIN_MSG_OVERFLOW_DISCONNECT);
+    MUST_BE(msg_test_stats(fixture.pub).peer_count, 1);
+    MUST(msg_test_drops(fixture.pub, SKEIN_MSG_DROP_DISCONNECTED) > 0);
+    EVENTUALLY(strstr(skein_msg_last_error(fixture.pub), "too slow"));
+    fixture_close(&fixture);
 
-    overflow(&scene, SKEIN_MSG_OVERFLOW_BLOCK);
+    overflow(&fixture, SKEIN_MSG_OVERFLOW_BLOCK);
     uint32_t count = 0;
-    while (publish(scene.pub, count, skein_deadline_in(5 * MSG_TEST_MS)) == 0)
+    while (publish(fixture.pub, count, skein_deadline_in(5 * MSG_TEST_MS)) == 0)
         MUST(++count < MESSAGE_COUNT);
-    MUST_BE(publish(scene.pub, count, SKEIN_MSG_NOW), -SKEIN_EAGAIN);
-    MUST_BE(skein_spawn(&scene.scope, "slow", read_all, scene.slow, SKEIN_STACK_SMALL), 0);
+    MUST_BE(publish(fixture.pub, count, SKEIN_MSG_NOW), -SKEIN_EAGAIN);
+    MUST_BE(skein_spawn(&fixture.scope, "slow", read_all, fixture.slow, SKEIN_STACK_SMALL), 0);
     for (; count < MESSAGE_COUNT; count++)
-        MUST_BE(publish(scene.pub, count, msg_test_soon()), 0);
-    scene_close(&scene);
+        MUST_BE(publish(fixture.pub, count, msg_test_soon()), 0);
+    fixture_close(&fixture);
     return 0;
 }
 
