@@ -122,7 +122,7 @@ expect(struct skein_db_listener *listener, const char *channel, const char *payl
     /* Calls that never wait must be enough for a listener to reconnect. */
     EVENTUALLY(skein_db_listener_recv(listener, &got, 0) == 0);
     EQUAL(got.gap, payload == NULL);
-    MUST(got.gap || (strcmp(got.channel, channel) == 0 && strcmp(got.payload, payload) == 0));
+    MUST(!payload || (strcmp(got.channel, channel) == 0 && strcmp(got.payload, payload) == 0));
 }
 
 static void
