@@ -235,7 +235,7 @@ make_word(struct making *making, struct text word)
     snprintf(name, sizeof(name), "%.*s", (int)(word.end - word.at), word.at);
     if (!islower((unsigned char)name[0])) {
         sim_request_word(request, name + (name[0] == '\''));
-    } else if (strcmp(name, "numkeys") == 0 ||
+    } else if (strcmp(name, "numkeys") == 0 || strcmp(name, "numids") == 0 ||
                (strcmp(name, "count") == 0 &&
                 sim_request_is(request, request->argc - 1, "FIELDS"))) {
         making->announced = 1 + (uint32_t)below(making->generator, 3);

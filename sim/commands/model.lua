@@ -111,12 +111,23 @@ local function may_expire(how, old, x)
               how == 'GT' and (not old or x <= old) or how == 'LT' and old and x >= old)
 end
 function M.get(a) return get(a[1]) end
+local COMPARISON, EMPTY_DIGEST = {IFEQ = 1, IFNE = 1, IFDEQ = 1, IFDNE = 1}, '2d06800538d394c2'
+-- The generator knows no other digest than that of the empty string.
+local function compares(o, key)
+  local value, digest = o.IFEQ or o.IFNE, o.IFDEQ or o.IFDNE
+  if not value and not digest then return true end
+  local is_equal = get(key) == (value and value[1] or digest[1]:lower() == EMPTY_DIGEST and '' or {})
+  return is_equal == ((o.IFEQ or o.IFDEQ) ~= nil)
+end
+function M.digest(a) return get(a[1]) and (get(a[1]) == '' and EMPTY_DIGEST or real) end
+function M.delex(a) return compares(options(a, 2, COMPARISON), a[1]) and M.del({a[1]}) or 0 end
+function M.delifeq(a) return M.delex({a[1], 'IFEQ', a[2]}) end
 function M.set(a)
-  local o = options(a, 3, with(EXPIRY, {NX = 0, XX = 0, GET = 0, KEEPTTL = 0, IFEQ = 1}))
+  local o = options(a, 3, with(EXPIRY, with(COMPARISON, {NX = 0, XX = 0, GET = 0, KEEPTTL = 0})))
   local x, n = expiry(o)
   need(n ~= 0)
-  local key, old = db[a[1]], (o.GET or o.IFEQ) and get(a[1])
-  local sets = not (o.NX and key or o.XX and not key or o.IFEQ and old ~= o.IFEQ[1])
+  local key, old = db[a[1]], o.GET and get(a[1])
+  local sets = not (o.NX and key or o.XX and not key) and compares(o, a[1])
   if sets then put(a[1], 'string', a[2], o.KEEPTTL and key and key.x or x) end
   if o.GET then return old end
   return sets and OK
@@ -135,6 +146,14 @@ end
 function M.mget(a) return map(a, function(k) return db[k] ~= nil and db[k].t == 'string' and db[k].v end) end
 function M.mset(a) for i = 1, #a, 2 do put(a[i], 'string', a[i + 1]) end return OK end
 function M.msetnx(a) return bool(M.exists(slice(a, 1, #a, 2)) == 0 and M.mset(a)) end
+function M.msetex(a)
+  local o, from = options(a, 2 * a[1] + 2, {NX = 0, XX = 0})
+  local found = M.exists(slice(a, 2, 2 * a[1], 2))
+  need(a[from + 1] ~= '0')
+  if o.NX and found > 0 or o.XX and found < int(a[1]) then return 0 end
+  for i = 2, 2 * a[1], 2 do M.set({a[i], a[i + 1], unpack(a, from)}) end
+  return 1
+end
 function M.append(a) return edit(a[1], (get(a[1]) or '') .. a[2]) end
 function M.strlen(a) return #(get(a[1]) or '') end
 local function bytes(i, j, n)
@@ -189,12 +208,21 @@ function M.bitpos(a)
   for at = i, j do if bit_at(v, at) == int(a[2]) then return at end end
   return a[2] == '0' and not a[4] and i <= j and j + 1 or -1
 end
+local BITOPS = {DIFF = function(x, ...) return bit.band(x, bit.bnot(bit.bor(...))) end,
+                DIFF1 = function(x, ...) return bit.band(bit.bnot(x), bit.bor(...)) end,
+                ANDOR = function(x, ...) return bit.band(x, bit.bor(...)) end}
+function BITOPS.ONE(...)
+  local r = 0
+  for n = 0, 7 do r = r + 2 ^ n * bool(#filter({...}, function(x) return bit.band(x, 2 ^ n) > 0 end) == 1) end
+  return r
+end
 function M.bitop(a)
   local vs, r = map(slice(a, 3), function(k) return get(k) or '' end), {}
   need(a[1] ~= 'NOT' or #vs == 1)
+  need(#vs > 1 or a[1] == 'ONE' or not BITOPS[a[1]])
   for i = 1, max(unpack(map(vs, string.len))) do
     local column = map(vs, function(v) return v:byte(i) or 0 end)
-    r[i] = string.char(bit['b' .. a[1]:lower()](unpack(column)) % 256)
+    r[i] = string.char((BITOPS[a[1]] or bit['b' .. a[1]:lower()])(unpack(column)) % 256)
   end
   put(a[2], 'string', table.concat(r))
   db[a[2]] = r[1] and db[a[2]]
@@ -267,7 +295,8 @@ function M.hgetex(a)
 end
 function M.hsetex(a)
   local h, list = open(a[1], 'hash'), fields(a)
-  local o = options(a, 2, with(EXPIRY, {FNX = 0, FXX = 0, KEEPTTL = 0}))
+  local o = options(a, 2, with(EXPIRY, {NX = 0, XX = 0, FNX = 0, FXX = 0, KEEPTTL = 0}))
+  if o.NX and next(h) or o.XX and not next(h) then return 0 end
   for i = 1, #list, 2 do if o.FNX and h[list[i]] or o.FXX and not h[list[i]] then return 0 end end
   for i = 1, #list, 2 do
     h[list[i]] = list[i + 1]
@@ -446,6 +475,9 @@ for _, how in ipairs({'union', 'inter', 'diff'}) do
   local function of_zsets(a)
     local o = options(a, a[1] + 2, {WEIGHTS = a[1], AGGREGATE = 1})
     local sets = map(slice(a, 2, a[1] + 1), function(k) return open(k, db[k] and db[k].t == 'set' and 'set' or 'zset') end)
+    for i, set in ipairs(o.AGGREGATE and o.AGGREGATE[1] == 'COUNT' and sets or {}) do
+      sets[i] = {} for m in pairs(set) do sets[i][m] = 1 end
+    end
     -- The order of a sum decides its last digit, and what becomes of infinities.
     if #sets > 2 and how ~= 'diff' and not (o.AGGREGATE and o.AGGREGATE[1] ~= 'SUM') then error(SKIP) end
     if o.WEIGHTS and (table.concat(o.WEIGHTS, ' ') .. ' '):find('[0f] ') then error(SKIP) end
@@ -571,10 +603,19 @@ local function trim(key, a, from)
               filter(list, function(entry) return id_of(entry[1]) >= id_of(bound, '0') end)
   return #list - #db[key].v
 end
-function M.xtrim(a) open(a[1], 'stream') return trim(a[1], a, 2) end
+local REFERENCES = {KEEPREF = 0, DELREF = 0, ACKED = 0}
+local function is_referenced(key, id, only_pending)
+  for _, group in ipairs(call('xinfo', 'groups', key)) do
+    if not only_pending and id_of(id) > id_of(group[8]) or call('xpending', key, group[2], id, id, 1)[1] then
+      return true
+    end
+  end
+end
+function M.xtrim(a) if a[#a] == 'ACKED' then error(SKIP) end open(a[1], 'stream') return trim(a[1], a, 2) end
 function M.xadd(a)
   if type(real) ~= 'string' then error(SKIP) end
-  local list, from = open(a[1], 'stream'), a[2] == 'NOMKSTREAM' and 3 or 2
+  local list, o, from = open(a[1], 'stream'), options(a, 2, with(REFERENCES, {NOMKSTREAM = 0}))
+  if o.ACKED then error(SKIP) end
   local trims = a[from] == 'MAXLEN' or a[from] == 'MINID'
   local at = trims and from + (a[from + 1] == '=' and 3 or 2) or from
   assert(not list[1] or id_of(real) > id_of(list[#list][1]), 'an id goes back')
@@ -600,6 +641,22 @@ function M.xdel(a)
   db[a[1]].v = filter(list, function(entry) return not gone[id_of(entry[1])] end)
   return #list - #db[a[1]].v
 end
+-- The groups are read after the command, so for XACKDEL only the reply says what was pending.
+function M.xdelex(a, acknowledges)
+  local r, o, from = {}, options(a, acknowledges and 3 or 2, REFERENCES)
+  local exists = db[a[1]] and open(a[1], 'stream')
+  for i, id in ipairs(slice(a, from + 2)) do
+    id = id:find('-') and id or id .. '-0'
+    if not exists or acknowledges and real[i] == -1 then r[i] = -1
+    elseif o.ACKED and is_referenced(a[1], id) then r[i] = 2
+    else
+      r[i] = (M.xdel({a[1], id}) == 1 or acknowledges) and 1 or -1
+      assert(not (o.DELREF and is_referenced(a[1], id, true)), 'a reference remains')
+    end
+  end
+  return r
+end
+function M.xackdel(a) return M.xdelex(a, true) end
 
 local function read_all(keys) local r = {} for _, k in ipairs(keys) do r[k] = read(k) end return r end
 

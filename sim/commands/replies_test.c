@@ -662,6 +662,8 @@ digest_usual(struct report *report)
         digest(report, command->name, KV_EDITION, call_command);
         if (command->revised)
             digest(report, command->name, KV_EDITION_TYPES, call_command);
+        if (command->revised > KV_EDITION_FIELDS)
+            digest(report, command->name, KV_EDITION_FIELDS, call_command);
     }
     digest(report, "eval", KV_EDITION_SCRIPT, call_command);
     digest(report, "checking-scripts", KV_EDITION, call_checking_scripts);

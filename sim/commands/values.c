@@ -16,6 +16,7 @@ static const struct {
     {"", " key source destination newkey ", "%k"},
     {"hyperloglog", " element ", "%100000"},
     {"", " member field element pivot old ", NAMES},
+    {"", " digest ", "2d06800538d394c2,2D06800538D394C2,0123456789abcdef"}, /* of "", and of none */
     {"", " many ", "m%400,m%400,m%100000,m%1000-%w"},
     {"", " number ", "%100000"},
     {"bitfield", " value increment ", "%100,-%100,%10000000000"},

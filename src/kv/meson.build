@@ -3,9 +3,9 @@
 kv_machine_sources = files('command/batch.c', 'command/category.c', 'command/command.c', 'machine/exec/command_data.c', 'machine/exec/exec.c', 'machine/exec/exec_bit.c',
   'machine/exec/exec_expire.c', 'machine/exec/exec_float.c', 'machine/exec/exec_key.c', 'machine/exec/exec_look.c', 'machine/exec/exec_scan.c', 'machine/exec/exec_string_set.c', 'machine/exec/exec_watch.c', 'machine/exec/exec_string.c', 'command/glob.c',
   'machine/keyspace.c', 'machine/machine.c', 'machine/machine_disk.c', 'machine/machine_open.c', 'machine/machine_prepare.c', 'command/reply.c')
-kv_machine_sources += files('compat/machine/commands.c', 'compat/machine/plain_layout.c', 'compat/machine/scripts.c', 'compat/script/eval.c',
+kv_machine_sources += files('compat/batch.c', 'compat/machine/commands.c', 'compat/machine/plain_layout.c', 'compat/machine/scripts.c', 'compat/script/eval.c',
   'compat/script/script_compile.c', 'compat/script/script_lex.c', 'compat/script/script_lib.c', 'compat/script/script_run.c', 'compat/script/script_value.c')
-kv_machine_sources += files('machine/exec/exec_stream.c', 'machine/exec/exec_stream_claim.c', 'machine/exec/exec_stream_group.c',
+kv_machine_sources += files('machine/exec/exec_stream.c', 'machine/exec/exec_stream_claim.c', 'machine/exec/exec_stream_delete.c', 'machine/exec/exec_stream_group.c',
   'machine/exec/exec_stream_info.c', 'machine/exec/exec_stream_read.c', 'machine/exec/exec_stream_shared.c', 'machine/stream.c',
   'machine/stream_group.c')
 kv_machine_sources += files('machine/exec/exec_bitmap.c', 'machine/exec/exec_geo.c', 'machine/exec/exec_geo_search.c',
@@ -59,18 +59,19 @@ kv_server_sources += files('server/txn/attempt.c', 'server/txn/divide.c', 'serve
 # As LMDB, these are for the program alone.
 lua = dependency('lua5.1', include_type: 'system')
 lzf = dependency('liblzf', include_type: 'system')
+xxhash = dependency('libxxhash', include_type: 'system')
 # Fused multiply-adds would make scores and distances differ between processors.
 kv_lib = static_library('skein_kv', kv_machine_sources, kv_server_sources, include_directories: inc,
-  c_args: '-ffp-contract=off', dependencies: [lua, lzf, admin_json])
+  c_args: '-ffp-contract=off', dependencies: [lua, lzf, xxhash, admin_json])
 kv = declare_dependency(link_with: kv_lib, include_directories: inc,
-  dependencies: [base, raft, obs, core, net, store, store_lmdb, resp, http, redis, db, replica, admin, partition, node, lua, lzf, cc.find_library('m'), tls])
+  dependencies: [base, raft, obs, core, net, store, store_lmdb, resp, http, redis, db, replica, admin, partition, node, lua, lzf, xxhash, cc.find_library('m'), tls])
 
 if build_tests
   foreach t : ['acl/account', 'command/category', 'command/glob', 'command/route', 'group/group_stats', 'machine/machine_disk', 'settings']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c', dependencies: [kv, cmocka]),
       suite: 'unit', protocol: 'exitcode')
   endforeach
-  foreach t : ['lua/vm', 'machine/exec/exec', 'machine/machine', 'compat/script/script']
+  foreach t : ['compat/machine/commands', 'lua/vm', 'machine/exec/exec', 'machine/machine', 'compat/script/script']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', t + '_test.c',
       dependencies: [kv_machine_fixture, kv, cmocka]), suite: 'unit', protocol: 'exitcode')
   endforeach

@@ -206,7 +206,7 @@ static bool
 is_only_in_redis(struct kv_arg name)
 {
     const char *names =
-        "bgrewriteaof bgsave debug failover lolwut migrate pfdebug pfselftest psync replicaof "
+        "bgrewriteaof debug failover lolwut migrate pfdebug pfselftest psync replicaof "
         "shutdown slaveof waitaof client|no-touch cluster|addslots cluster|addslotsrange "
         "cluster|bumpepoch cluster|count-failure-reports cluster|countkeysinslot cluster|delslots "
         "cluster|delslotsrange cluster|failover cluster|flushslots cluster|forget "

@@ -51,6 +51,7 @@ enum kv_reach {
     KV_REACH_SKETCHES, /* the registers of each key */
     KV_REACH_UNREAD,   /* the entries of streams after the given ids */
     KV_REACH_TRIMMED,  /* the entries that MAXLEN or MINID removes */
+    KV_REACH_SORTED,   /* all, or only those within LIMIT if BY asks for no sorting */
     KV_REACH_PENDING,  /* a stream's pending entries and consumers */
 };
 
@@ -165,6 +166,7 @@ bool kv_command_replies_briefly(const struct kv_command *command, const struct k
 struct kv_key_range kv_keys_counted(const struct kv_arg *argv, uint32_t argc);
 struct kv_key_range kv_keys_counted_second(const struct kv_arg *argv, uint32_t argc);
 struct kv_key_range kv_keys_counted_store(const struct kv_arg *argv, uint32_t argc);
+struct kv_key_range kv_keys_counted_pairs(const struct kv_arg *argv, uint32_t argc);
 struct kv_key_range kv_keys_streams(const struct kv_arg *argv, uint32_t argc);
 struct kv_key_range kv_keys_sort(const struct kv_arg *argv, uint32_t argc);
 struct kv_key_range kv_keys_georadius(const struct kv_arg *argv, uint32_t argc);

@@ -42,6 +42,13 @@ kv_keys_counted_store(const struct kv_arg *argv, uint32_t argc)
     return keys;
 }
 
+struct kv_key_range
+kv_keys_counted_pairs(const struct kv_arg *argv, uint32_t argc)
+{
+    uint32_t end = 2 + 2 * kv_key_count(counted(argv, argc, 1));
+    return (struct kv_key_range){.first = 2, .end = end <= argc ? end : 2, .step = 2};
+}
+
 /* XREAD and XREADGROUP: the first half of what follows STREAMS. */
 struct kv_key_range
 kv_keys_streams(const struct kv_arg *argv, uint32_t argc)
@@ -89,7 +96,8 @@ static bool
 is_set_that_reads(const struct kv_arg *argv, uint32_t argc)
 {
     for (uint32_t i = 3; i < argc && is(argv[0], "set"); i++)
-        if (is(argv[i], "get") || is(argv[i], "ifeq"))
+        if (is(argv[i], "get") || is(argv[i], "ifeq") || is(argv[i], "ifne") ||
+            is(argv[i], "ifdeq") || is(argv[i], "ifdne"))
             return true;
     return false;
 }

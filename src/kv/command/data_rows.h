@@ -12,17 +12,18 @@
 ROW("append", append, 3, WRITE, "write denyoom fast", ONE, STRING, "key value",
     "Append to a string.", .uses = {RW | INSERT}, .reach = KV_REACH_EDIT, .brief = true)
 ROW("bitcount", bitcount, -2, READ, "readonly", ONE, BITMAP, "key [start [end [BYTE|BIT]]]",
-    "Count the set bits.", .revised = 5, .reach = KV_REACH_WHOLE)
+    "Count the set bits.", .revised = 6, .reach = KV_REACH_WHOLE)
 ROW("bitfield", bitfield, -2, WRITE, "write denyoom", ONE, BITMAP,
     "key [GET type offset|SET type offset value|INCRBY type offset increment|OVERFLOW mode]+",
-    "Read and change integers of any width.", .edition = 3, .reach = KV_REACH_EDIT)
+    "Read and change integers of any width.", .edition = 3, .reach = KV_REACH_EDIT, .revised = 6)
 ROW("bitfield_ro", bitfield, -2, READ, "readonly fast", ONE, BITMAP, "key [GET type offset]+",
     "Read integers of any width.", .edition = 3)
 ROW("bitop", bitop, -4, WRITE, "write denyoom", FROM_SECOND, BITMAP,
-    "<AND|OR|XOR|NOT> destination key+", "Combine strings bit by bit.", .edition = 3,
-    .uses = {OW | UPDATE, RO | ACCESS}, .reach = KV_REACH_WHOLE)
+    "<AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE> destination key+", "Combine strings bit by bit.",
+    .edition = 3,
+    .uses = {OW | UPDATE, RO | ACCESS}, .reach = KV_REACH_WHOLE, .has_new_options = true)
 ROW("bitpos", bitpos, -3, READ, "readonly", ONE, BITMAP, "key bit [start [end [BYTE|BIT]]]",
-    "Find the first set or clear bit.", .edition = 3, .reach = KV_REACH_WHOLE)
+    "Find the first set or clear bit.", .edition = 3, .reach = KV_REACH_WHOLE, .revised = 6)
 ROW("blmove", lmove, 6, WRITE, "write denyoom blocking", TWO, LIST,
     "source destination <LEFT|RIGHT> <LEFT|RIGHT> timeout", "LMOVE, waiting for an element.",
     .edition = 3, .blocks = true, .uses = {RW | ACCESS | DELETE, RW | INSERT})
@@ -59,6 +60,14 @@ ROW("decrby", decrby, 3, WRITE, "write denyoom fast", ONE, STRING, "key decremen
     "Subtract from an integer.", .brief = true)
 ROW("del", del, -2, WRITE, "write", ALL, GENERIC, "key+", "Delete keys.", .scatter = KV_SCATTER_SUM,
     .uses = {RM | DELETE}, .brief = true)
+ROW("delex", delex, -2, WRITE, "write fast", ONE, STRING,
+    "key [IFEQ old|IFNE old|IFDEQ digest|IFDNE digest]", "Delete a key, depending on its value.",
+    .edition = 6, .uses = {RW | ACCESS | DELETE}, .reach = KV_REACH_STRING, .brief = true)
+ROW("delifeq", delifeq, 3, WRITE, "write fast", ONE, STRING, "key old",
+    "Delete a key if it has this value.", .edition = 6, .uses = {RW | ACCESS | DELETE},
+    .brief = true)
+ROW("digest", digest, 2, READ, "readonly fast", ONE, STRING, "key",
+    "Get the hash of a string, for IFDEQ and IFDNE.", .edition = 6, .reach = KV_REACH_STRING)
 ROW("dump", dump, 2, READ, "readonly", ONE, GENERIC, "key", "Serialize a value for RESTORE.",
     .edition = 3, .reach = KV_REACH_WHOLE)
 ROW("eval", eval, -3, WRITE, "noscript stale no_mandatory_keys movablekeys", NO_KEYS, SCRIPTING,
@@ -142,10 +151,11 @@ ROW("hexists", hexists, 3, READ, "readonly fast", ONE, HASH, "key field",
     "Check whether a field exists.", .edition = 3, .uses = {RO})
 ROW("hexpire", hexpire, -6, WRITE, "write denyoom fast", ONE, HASH,
     "key seconds [NX|XX|GT|LT] FIELDS count field+", "Make fields expire after seconds.",
-    .edition = 5, .uses = {RW | UPDATE})
+    .edition = 5, .uses = {RW | UPDATE}, .has_new_options = true)
 ROW("hexpireat", hexpireat, -6, WRITE, "write denyoom fast", ONE, HASH,
     "key unix-seconds [NX|XX|GT|LT] FIELDS count field+",
-    "Make fields expire at a time in seconds.", .edition = 5, .uses = {RW | UPDATE})
+    "Make fields expire at a time in seconds.", .edition = 5, .uses = {RW | UPDATE},
+    .has_new_options = true)
 ROW("hexpiretime", hexpiretime, -5, READ, "readonly fast", ONE, HASH, "key FIELDS count field+",
     "Get the expiry of fields in seconds.", .edition = 5)
 ROW("hget", hget, 3, READ, "readonly fast", ONE, HASH, "key field", "Get a field's value.",
@@ -156,7 +166,7 @@ ROW("hgetdel", hgetdel, -5, WRITE, "write fast", ONE, HASH, "key FIELDS count fi
     "Get fields and delete them.", .edition = 5)
 ROW("hgetex", hgetex, -5, WRITE, "write fast", ONE, HASH,
     "key [EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|PERSIST] FIELDS count field+",
-    "Get fields and change their expiry.", .edition = 5)
+    "Get fields and change their expiry.", .edition = 5, .has_new_options = true)
 ROW("hincrby", hincrby, 4, WRITE, "write denyoom fast", ONE, HASH, "key field increment",
     "Add to an integer field.", .edition = 3, .brief = true)
 ROW("hincrbyfloat", hincrbyfloat, 4, WRITE, "write denyoom fast", ONE, HASH, "key field increment",
@@ -173,10 +183,11 @@ ROW("hpersist", hpersist, -5, WRITE, "write fast", ONE, HASH, "key FIELDS count 
     "Remove the expiry of fields.", .edition = 5, .uses = {RW | UPDATE})
 ROW("hpexpire", hpexpire, -6, WRITE, "write denyoom fast", ONE, HASH,
     "key ms [NX|XX|GT|LT] FIELDS count field+", "Make fields expire after milliseconds.",
-    .edition = 5, .uses = {RW | UPDATE})
+    .edition = 5, .uses = {RW | UPDATE}, .has_new_options = true)
 ROW("hpexpireat", hpexpireat, -6, WRITE, "write denyoom fast", ONE, HASH,
     "key unix-ms [NX|XX|GT|LT] FIELDS count field+",
-    "Make fields expire at a time in milliseconds.", .edition = 5, .uses = {RW | UPDATE})
+    "Make fields expire at a time in milliseconds.", .edition = 5, .uses = {RW | UPDATE},
+    .has_new_options = true)
 ROW("hpexpiretime", hpexpiretime, -5, READ, "readonly fast", ONE, HASH, "key FIELDS count field+",
     "Get the expiry of fields in milliseconds.", .edition = 5)
 ROW("hpttl", hpttl, -5, READ, "readonly fast", ONE, HASH, "key FIELDS count field+",
@@ -189,8 +200,9 @@ ROW("hscan", hscan, -3, READ, "readonly", ONE, HASH,
 ROW("hset", hset, -4, WRITE, "write denyoom fast", ONE, HASH, "key <field value>+", "Set fields.",
     .edition = 3, .uses = {RW | UPDATE}, .brief = true)
 ROW("hsetex", hsetex, -6, WRITE, "write denyoom fast", ONE, HASH,
-    "key [FNX|FXX] [EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|KEEPTTL] FIELDS count <field "
-    "value>+", "Set fields and their expiry.", .edition = 5)
+    "key [NX|XX] [FNX|FXX] [EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|KEEPTTL] "
+    "FIELDS count <field value>+",
+    "Set fields and their expiry.", .edition = 5, .has_new_options = true)
 ROW("hsetnx", hsetnx, 4, WRITE, "write denyoom fast", ONE, HASH, "key field value",
     "Set a field unless it exists.", .edition = 3, .uses = {RW | INSERT}, .brief = true)
 ROW("hstrlen", hstrlen, 3, READ, "readonly fast", ONE, HASH, "key field",
@@ -251,6 +263,10 @@ ROW("move", move, 3, WRITE, "write fast", ONE, GENERIC, "key db", "Move a key to
     .edition = 3, .reach = KV_REACH_STRING)
 ROW("mset", mset, -3, WRITE, "write denyoom", PAIRS, STRING, "<key value>+", "Set several strings.",
     .scatter = KV_SCATTER_OK, .uses = {OW | UPDATE}, .brief = true)
+ROW("msetex", msetex, -4, WRITE, "write denyoom movablekeys", NO_KEYS, STRING,
+    "numkeys <key value>+ [NX|XX] [EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|KEEPTTL]",
+    "Set several strings and their expiry.", .edition = 6, .find_keys = kv_keys_counted_pairs,
+    .uses = {OW | UPDATE}, .brief = true)
 ROW("msetnx", msetnx, -3, WRITE, "write denyoom", PAIRS, STRING, "<key value>+",
     "Set several strings if none exists.", .uses = {OW | INSERT})
 ROW("object", object, -3, READ, "readonly", SECOND, GENERIC,
@@ -316,10 +332,11 @@ ROW("sdiffstore", sdiff, -3, WRITE, "write denyoom", ALL, SET, "destination key+
     "Store the difference of sets.", .edition = 3, .uses = {OW | UPDATE, RO | ACCESS},
     .reach = KV_REACH_WHOLE)
 ROW("set", set, -3, WRITE, "write denyoom", ONE, STRING,
-    "key value [NX|XX|IFEQ old] [GET] [EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|KEEPTTL]",
+    "key value [NX|XX|IFEQ old|IFNE old|IFDEQ digest|IFDNE digest] [GET] "
+    "[EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|KEEPTTL]",
     "Set a string.", .uses = {OW | UPDATE}, .brief = true, .has_new_options = true)
 ROW("setbit", setbit, 4, WRITE, "write denyoom", ONE, BITMAP, "key offset value", "Set one bit.",
-    .reach = KV_REACH_OFFSET, .brief = true)
+    .reach = KV_REACH_OFFSET, .brief = true, .revised = 6)
 ROW("setex", setex, 4, WRITE, "write denyoom", ONE, STRING, "key seconds value",
     "Set a string that expires after seconds.", .uses = {OW | UPDATE}, .brief = true)
 ROW("setnx", setnx, 3, WRITE, "write denyoom fast", ONE, STRING, "key value",
@@ -345,12 +362,12 @@ ROW("smove", smove, 4, WRITE, "write fast", TWO, SET, "source destination member
 ROW("sort", sort, -2, WRITE, "write denyoom movablekeys", ONE, GENERIC,
     "key [BY pattern] [LIMIT offset count] [GET pattern]+ [ASC|DESC] [ALPHA] [STORE destination]",
     "Sort a collection.", .edition = 3, .find_keys = kv_keys_sort,
-    .uses = {RO | ACCESS, OW | UPDATE}, .reach = KV_REACH_WHOLE,
-    .categories = COLLECTIONS | DANGEROUS)
+    .uses = {RO | ACCESS, OW | UPDATE}, .reach = KV_REACH_SORTED,
+    .categories = COLLECTIONS | DANGEROUS, .revised = 6)
 ROW("sort_ro", sort, -2, READ, "readonly movablekeys", ONE, GENERIC,
     "key [BY pattern] [LIMIT offset count] [GET pattern]+ [ASC|DESC] [ALPHA]",
-    "Sort a collection without storing.", .edition = 3, .reach = KV_REACH_WHOLE,
-    .categories = COLLECTIONS | DANGEROUS)
+    "Sort a collection without storing.", .edition = 3, .reach = KV_REACH_SORTED,
+    .categories = COLLECTIONS | DANGEROUS, .revised = 6)
 ROW("spop", spop, -2, WRITE, "write fast", ONE, SET, "key [count]", "Remove random members.",
     .edition = 3, .uses = {RW | ACCESS | DELETE}, .reach = KV_REACH_NUMBER)
 ROW("spublish", publish, 3, WRITE, "pubsub loading stale fast", ONE, PUBSUB, "shardchannel message",
@@ -382,10 +399,14 @@ ROW("unlink", del, -2, WRITE, "write fast", ALL, GENERIC, "key+", "Delete keys."
     .scatter = KV_SCATTER_SUM, .uses = {RM | DELETE}, .brief = true)
 ROW("xack", xack, -4, WRITE, "write fast", ONE, STREAM, "key group id+", "Acknowledge entries.",
     .edition = 3, .uses = {RW | UPDATE}, .brief = true)
+ROW("xackdel", xackdel, -6, WRITE, "write fast", ONE, STREAM,
+    "key group [KEEPREF|DELREF|ACKED] IDS numids id+", "Acknowledge entries and delete them.",
+    .edition = 6, .uses = {RW | UPDATE | DELETE})
 ROW("xadd", xadd, -5, WRITE, "write denyoom fast", ONE, STREAM,
-    "key [NOMKSTREAM] [<MAXLEN|MINID> [=|~] threshold [LIMIT count]] <*|id> <field value>+",
+    "key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [<MAXLEN|MINID> [=|~] threshold [LIMIT count]] "
+    "<*|id> <field value>+",
     "Append an entry.", .edition = 3, .uses = {RW | UPDATE}, .reach = KV_REACH_TRIMMED,
-    .brief = true)
+    .brief = true, .has_new_options = true)
 ROW("xautoclaim", xautoclaim, -6, WRITE, "write fast", ONE, STREAM,
     "key group consumer min-idle-ms start [COUNT count] [JUSTID]",
     "Take over idle pending entries.", .edition = 3, .uses = {RW | DELETE},
@@ -395,6 +416,9 @@ ROW("xclaim", xclaim, -6, WRITE, "write fast", ONE, STREAM,
     "[JUSTID] [LASTID id]", "Take over pending entries by ID.", .edition = 3, .uses = {RW | UPDATE})
 ROW("xdel", xdel, -3, WRITE, "write fast", ONE, STREAM, "key id+", "Delete entries.", .edition = 3,
     .uses = {RW | DELETE})
+ROW("xdelex", xdelex, -5, WRITE, "write fast", ONE, STREAM,
+    "key [KEEPREF|DELREF|ACKED] IDS numids id+", "Delete entries, with regard to their groups.",
+    .edition = 6, .uses = {RW | DELETE})
 ROW("xgroup", xgroup, -2, WRITE, "write denyoom", SECOND, STREAM,
     "<CREATE|SETID|DESTROY|CREATECONSUMER|DELCONSUMER> key group [arg]+", "Manage consumer groups.",
     .edition = 3, .reach = KV_REACH_PENDING,
@@ -411,19 +435,21 @@ ROW("xrange", xrange, -4, READ, "readonly", ONE, STREAM, "key start end [COUNT c
     "Get a range of entries.", .edition = 3, .reach = KV_REACH_RANGE)
 ROW("xread", xread, -4, READ, "readonly blocking movablekeys", NO_KEYS, STREAM,
     "[COUNT count] [BLOCK ms] STREAMS key+ id+", "Read the entries after an ID.", .edition = 3,
-    .find_keys = kv_keys_streams, .blocks = true, .revised = 5, .reach = KV_REACH_UNREAD)
+    .find_keys = kv_keys_streams, .blocks = true, .revised = 5, .reach = KV_REACH_UNREAD,
+    .has_new_options = true)
 ROW("xreadgroup", xread, -7, WRITE, "write blocking movablekeys", NO_KEYS, STREAM,
-    "GROUP group consumer [COUNT count] [BLOCK ms] [NOACK] STREAMS key+ id+",
+    "GROUP group consumer [COUNT count] [BLOCK ms] [CLAIM min-idle-ms] [NOACK] STREAMS key+ id+",
     "Read entries as a consumer of a group.", .edition = 3, .find_keys = kv_keys_streams,
-    .blocks = true, .reach = KV_REACH_UNREAD)
+    .blocks = true, .reach = KV_REACH_UNREAD, .has_new_options = true)
 ROW("xrevrange", xrevrange, -4, READ, "readonly", ONE, STREAM, "key end start [COUNT count]",
     "Get a range of entries, newest first.", .edition = 3, .reach = KV_REACH_RANGE)
 ROW("xsetid", xsetid, -3, WRITE, "write denyoom fast", ONE, STREAM,
     "key id [ENTRIESADDED count] [MAXDELETEDID id]", "Set the last ID.", .edition = 3,
     .uses = {RW | UPDATE})
 ROW("xtrim", xtrim, -4, WRITE, "write", ONE, STREAM,
-    "key <MAXLEN|MINID> [=|~] threshold [LIMIT count]", "Delete the oldest entries.", .edition = 3,
-    .uses = {RW | DELETE}, .reach = KV_REACH_TRIMMED)
+    "key <MAXLEN|MINID> [=|~] threshold [LIMIT count] [KEEPREF|DELREF|ACKED]",
+    "Delete the oldest entries.", .edition = 3,
+    .uses = {RW | DELETE}, .reach = KV_REACH_TRIMMED, .has_new_options = true)
 ROW("zadd", zadd, -4, WRITE, "write denyoom fast", ONE, SORTED_SET,
     "key [NX|XX] [GT|LT] [CH] [INCR] <score member>+", "Add members or change their scores.",
     .edition = 3, .uses = {RW | UPDATE}, .brief = true)
@@ -440,15 +466,16 @@ ROW("zdiffstore", zdiff, -4, WRITE, "write denyoom movablekeys", ONE, SORTED_SET
 ROW("zincrby", zincrby, 4, WRITE, "write denyoom fast", ONE, SORTED_SET, "key increment member",
     "Add to a score.", .edition = 3, .brief = true)
 ROW("zinter", zinter, -3, READ, "readonly movablekeys", NO_KEYS, SORTED_SET,
-    "numkeys key+ [WEIGHTS weight+] [AGGREGATE <SUM|MIN|MAX>] [WITHSCORES]",
-    "Intersect sorted sets.", .edition = 3, .find_keys = kv_keys_counted, .reach = KV_REACH_WHOLE)
+    "numkeys key+ [WEIGHTS weight+] [AGGREGATE <SUM|MIN|MAX|COUNT>] [WITHSCORES]",
+    "Intersect sorted sets.", .edition = 3, .find_keys = kv_keys_counted, .reach = KV_REACH_WHOLE,
+    .has_new_options = true)
 ROW("zintercard", zintercard, -3, READ, "readonly movablekeys", NO_KEYS, SORTED_SET,
     "numkeys key+ [LIMIT limit]", "Count the intersection of sorted sets.", .edition = 3,
     .find_keys = kv_keys_counted, .reach = KV_REACH_WHOLE)
 ROW("zinterstore", zinter, -4, WRITE, "write denyoom movablekeys", ONE, SORTED_SET,
-    "destination numkeys key+ [WEIGHTS weight+] [AGGREGATE <SUM|MIN|MAX>]",
+    "destination numkeys key+ [WEIGHTS weight+] [AGGREGATE <SUM|MIN|MAX|COUNT>]",
     "Store the intersection of sorted sets.", .edition = 3, .find_keys = kv_keys_counted_store,
-    .uses = {OW | UPDATE, RO | ACCESS}, .reach = KV_REACH_WHOLE)
+    .uses = {OW | UPDATE, RO | ACCESS}, .reach = KV_REACH_WHOLE, .has_new_options = true)
 ROW("zlexcount", zlexcount, 4, READ, "readonly fast", ONE, SORTED_SET, "key min max",
     "Count the members in a range of names.", .edition = 3, .revised = 5)
 ROW("zmpop", zmpop, -4, WRITE, "write movablekeys", NO_KEYS, SORTED_SET,
@@ -505,10 +532,11 @@ ROW("zscan", zscan, -3, READ, "readonly", ONE, SORTED_SET,
 ROW("zscore", zscore, 3, READ, "readonly fast", ONE, SORTED_SET, "key member", "Get a score.",
     .edition = 3)
 ROW("zunion", zunion, -3, READ, "readonly movablekeys", NO_KEYS, SORTED_SET,
-    "numkeys key+ [WEIGHTS weight+] [AGGREGATE <SUM|MIN|MAX>] [WITHSCORES]", "Unite sorted sets.",
-    .edition = 3, .find_keys = kv_keys_counted, .reach = KV_REACH_WHOLE)
+    "numkeys key+ [WEIGHTS weight+] [AGGREGATE <SUM|MIN|MAX|COUNT>] [WITHSCORES]",
+    "Unite sorted sets.",
+    .edition = 3, .find_keys = kv_keys_counted, .reach = KV_REACH_WHOLE, .has_new_options = true)
 ROW("zunionstore", zunion, -4, WRITE, "write denyoom movablekeys", ONE, SORTED_SET,
-    "destination numkeys key+ [WEIGHTS weight+] [AGGREGATE <SUM|MIN|MAX>]",
+    "destination numkeys key+ [WEIGHTS weight+] [AGGREGATE <SUM|MIN|MAX|COUNT>]",
     "Store the union of sorted sets.", .edition = 3, .find_keys = kv_keys_counted_store,
-    .uses = {OW | UPDATE, RO | ACCESS}, .reach = KV_REACH_WHOLE)
+    .uses = {OW | UPDATE, RO | ACCESS}, .reach = KV_REACH_WHOLE, .has_new_options = true)
 /* clang-format on */

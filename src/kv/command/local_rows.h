@@ -21,6 +21,8 @@ ROW("asking", asking, 1, "fast", NO_KEYS, CLUSTER, "",
     .categories = KV_ACL_CONNECTION | READ_ONLY)
 ROW("auth", auth, -2, "noscript loading stale fast no_auth allow_busy", NO_KEYS, CONNECTION,
     "[username] password", "Authenticate.")
+ROW("bgsave", bgsave, -1, "admin noscript", NO_KEYS, SERVER, "[SCHEDULE]",
+    "Fail, and name the commands that make a backup.")
 ROW("client", client, -2, "noscript loading stale", NO_KEYS, CONNECTION,
     "<ID|INFO|LIST|KILL|REPLY|UNBLOCK|PAUSE|UNPAUSE|GETNAME|SETNAME|SETINFO|TRACKING|CACHING> "
     "[arg]+", "Manage connections.",

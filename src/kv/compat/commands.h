@@ -20,6 +20,11 @@
 /* kv_compat_exec - execute exec->command by the rules of its batch's edition. */
 void kv_compat_exec(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc);
 
+/* kv_compat_raise - raise @batch, to which @command is about to be added, to the newest behaviour
+ * of that command which the edition @in_force allows. */
+void kv_compat_raise(struct wire_writer *batch, const struct kv_command *command,
+                     uint32_t in_force);
+
 /* The value of a quirk is the first edition without it. */
 enum kv_quirk {
     /* 0.1.0 has database 0 alone. */
@@ -30,6 +35,10 @@ enum kv_quirk {
     KV_QUIRK_NAMES_OF_ONE_SCORE = KV_EDITION_FIELDS,
     /* 0.2.0 refuses the payloads of Redis 7.4 and later. */
     KV_QUIRK_EARLY_PAYLOADS = KV_EDITION_FIELDS,
+    /* 0.3.0 gives a string a new version even if SETBIT or BITFIELD changes no bit. */
+    KV_QUIRK_REWRITES_SAME_BITS = KV_EDITION_REDIS_8,
+    /* 0.3.0 reads a whole collection for SORT BY nosort, and so refuses one above 1 GiB. */
+    KV_QUIRK_SORT_READS_ALL = KV_EDITION_REDIS_8,
 };
 
 bool kv_quirk(const struct kv_exec *exec, enum kv_quirk quirk);

@@ -297,10 +297,18 @@ safe_collectgarbage(lua_State *state)
     return 1;
 }
 
+/* POSIX's lrand48, as in Redis, because scripts count on the numbers that follow from a seed. */
+static double
+draw_fraction(struct kv_lua *vm)
+{
+    vm->random = (vm->random * UINT64_C(0x5deece66d) + 11) % (UINT64_C(1) << 48);
+    return (double)((vm->random >> 17) % INT32_MAX) / INT32_MAX;
+}
+
 static int
 safe_random(lua_State *state)
 {
-    double fraction = (double)(prng_next(&vm_of(state)->random) >> 11) * 0x1p-53;
+    double fraction = draw_fraction(vm_of(state));
     int count = lua_gettop(state);
     if (count > 2)
         return luaL_error(state, "wrong number of arguments");
@@ -316,7 +324,7 @@ safe_random(lua_State *state)
 static int
 safe_randomseed(lua_State *state)
 {
-    prng_init(&vm_of(state)->random, (uint64_t)vm_to_int64(luaL_checknumber(state, 1)));
+    vm_of(state)->random = (uint64_t)vm_to_int64(luaL_checknumber(state, 1)) << 16 | 0x330e;
     return 0;
 }
 

@@ -247,7 +247,9 @@ run_protected(struct kv_lua *vm, struct kv_lua_run *run, lua_CFunction body, voi
     vm->calls_resp3 = vm->loading = false;
     vm->name = (struct kv_arg){0};
     vm->json = vm_json_defaults;
-    prng_init(&vm->random, run->seed);
+    struct prng mixer; /* consecutive runs have consecutive seeds */
+    prng_init(&mixer, run->seed);
+    vm->random = prng_next(&mixer);
     set_hook(vm, vm->state);
     bool failed = lua_cpcall(vm->state, body, arg) != 0;
     vm->run = NULL;

@@ -51,7 +51,7 @@ struct kv_lua {
     size_t largest_bytes; /* of one string or table, which bounds the work of one instruction */
     bool calls_resp3;     /* redis.setresp(3) */
     bool loading;         /* a library's top level is running */
-    struct prng random;
+    uint64_t random;      /* the state of math.random */
     struct vm_json_settings json;
     struct kv_arg name; /* for error messages: the function, or empty for a script */
     char error_source[LUA_IDSIZE + 1];

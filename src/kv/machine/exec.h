@@ -124,7 +124,8 @@ bool kv_exec_elements_ok(struct kv_exec *exec, const struct kv_arg *argv, uint32
 /*
  * Blocking (exec_block.c). A command that finds nothing calls kv_exec_block. If its client can
  * wait, that returns true and replies KV_BLOCKED | u64 timeout in ms, which never reaches the
- * client. XREAD appends the id that each of its streams was read from, in 16 bytes.
+ * client. XREAD appends the id that each of its streams was read from, in 16 bytes. XREADGROUP with
+ * CLAIM appends the u64 ms after which to try again even if nothing has changed.
  */
 #define KV_BLOCKED '!'
 #define KV_BLOCKED_BYTES 9u

@@ -12,6 +12,8 @@
 
 /* kv_stream_parse_id - "ms-seq", or "ms" with @missing_seq. It replies nothing. */
 bool kv_stream_parse_id(struct kv_arg arg, uint64_t missing_seq, struct stream_id *out_id);
+/* kv_stream_parse_references - whether @word is KEEPREF, DELREF or ACKED. It replies nothing. */
+bool kv_stream_parse_references(struct kv_arg word, enum kv_stream_references *out);
 bool kv_exec_id_arg(struct kv_exec *exec, struct kv_arg arg, struct stream_id *out_id);
 /* kv_exec_bound_arg - an inclusive bound from an id, "-", "+" or an exclusive "(id". */
 bool kv_exec_bound_arg(struct kv_exec *exec, struct kv_arg arg, bool is_max,

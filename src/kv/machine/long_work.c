@@ -171,13 +171,16 @@ unread_entries(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc,
     uint64_t bound = UINT64_MAX, total = 0;
     uint32_t key_count = kv_key_count(range);
     struct kv_arg name = {0};
+    bool claims = false;
     for (uint32_t i = 1; i + 1 < range.first; i++) {
         if (kv_exec_is(argv[i], "count") && magnitude(argv[i + 1]) > 0)
             bound = magnitude(argv[i + 1]);
+        claims |= kv_exec_is(argv[i], "claim");
         if (kv_exec_is(argv[i], "group"))
             name = argv[++i];
     }
-    for (uint32_t i = range.first; i < range.end && bound >= COMMAND_US_MIN / WRITE_US; i++) {
+    for (uint32_t i = range.first; i < range.end && (claims || bound >= COMMAND_US_MIN / WRITE_US);
+         i++) {
         struct kv_stream stream;
         struct stream_group group;
         struct stream_id after;
@@ -191,6 +194,8 @@ unread_entries(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc,
         else if (has_id)
             unread = kv_stream_entries(&stream, after, STREAM_ID_MAX);
         total += smaller(unread.count, bound);
+        if (claims) /* it looks at every pending entry */
+            total += (stream.object.count - stream.length) / PAGE_ELEMENTS;
         kv_stream_close(&stream, NULL);
     }
     return total;
@@ -200,7 +205,11 @@ unread_entries(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc,
 static uint64_t
 trimmed_entries(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc)
 {
-    uint32_t at = 2 + kv_exec_is(argv[2], "nomkstream");
+    enum kv_stream_references references = KV_KEEP_REFERENCES;
+    uint32_t at = 2;
+    while (at + 1 < argc && (kv_exec_is(argv[at], "nomkstream") ||
+                             kv_stream_parse_references(argv[at], &references)))
+        at++;
     bool by_length = kv_exec_is(argv[at], "maxlen");
     struct kv_stream stream;
     struct stream_id id;
@@ -215,7 +224,9 @@ trimmed_entries(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc)
     else if (kv_stream_parse_id(argv[at], 0, &id))
         count = kv_stream_entries(&stream, STREAM_ID_MIN, id).count;
     kv_stream_close(&stream, NULL);
-    return count;
+    while (++at < argc && references == KV_KEEP_REFERENCES && count > 1)
+        (void)kv_stream_parse_references(argv[at], &references);
+    return references == KV_KEEP_REFERENCES ? count / PAGE_ELEMENTS : count;
 }
 
 /* The rows of a stream beside its entries, for the subcommands that can visit them all. */
@@ -235,6 +246,17 @@ pending_rows(struct keyspace *keys, const struct kv_arg *argv, uint32_t argc,
     kv_stream_close(&stream, NULL);
     return lists && argc > 5 && !kv_exec_is(argv[3], "idle") ? smaller(count, magnitude(argv[5]))
                                                              : count;
+}
+
+/* SORT. With STORE a set is sorted in any case. */
+static uint64_t
+sorted_elements(const struct kv_arg *argv, uint32_t argc, struct kv_key_range range, uint64_t size)
+{
+    for (uint32_t i = 3; i < argc && kv_key_count(range) == 1; i++)
+        if (kv_exec_is(argv[i - 1], "by") && argv[i].count &&
+            !memchr(argv[i].data, '*', argv[i].count))
+            return smaller(size, bound_of(argv, argc, size));
+    return size;
 }
 
 /* SETBIT and SETRANGE. */
@@ -294,7 +316,9 @@ elements_of(struct keyspace *keys, const struct kv_command *command, enum kv_rea
     case KV_REACH_UNREAD:
         return unread_entries(keys, argv, argc, range);
     case KV_REACH_TRIMMED:
-        return trimmed_entries(keys, argv, argc) / PAGE_ELEMENTS;
+        return trimmed_entries(keys, argv, argc);
+    case KV_REACH_SORTED:
+        return sorted_elements(argv, argc, range, size_of_all(keys, argv, range));
     case KV_REACH_PENDING:
         return pending_rows(keys, argv, argc, range);
     case KV_REACH_FEW:

@@ -223,16 +223,22 @@ kv_stream_field(struct stream_entry *entry, struct kv_arg *out_name, struct kv_a
 }
 
 struct stream_id
-kv_stream_end_id(struct kv_stream *stream, bool last)
+kv_stream_id_at(struct kv_stream *stream, uint64_t rank)
 {
     struct tree_cursor cursor;
     struct stream_entry entry = {0};
-    if (stream->length == 0)
-        return STREAM_ID_MIN;
-    kv_tree_at(&cursor, &stream->object, stream->object.count - (last ? 1 : stream->length));
+    kv_tree_at(&cursor, &stream->object, rank);
     (void)kv_stream_step(stream, &cursor, false, &entry);
     kv_tree_close(&cursor);
     return entry.id;
+}
+
+struct stream_id
+kv_stream_end_id(struct kv_stream *stream, bool last)
+{
+    if (stream->length == 0)
+        return STREAM_ID_MIN;
+    return kv_stream_id_at(stream, stream->object.count - (last ? 1 : stream->length));
 }
 
 bool

@@ -107,6 +107,8 @@ bool kv_stream_step(struct kv_stream *stream, struct tree_cursor *cursor, bool b
                     struct stream_entry *out_entry);
 /* kv_stream_field - take the entry's next field. */
 bool kv_stream_field(struct stream_entry *entry, struct kv_arg *out_name, struct kv_arg *out_value);
+/* kv_stream_id_at - of the entry in the row @rank of such a range. */
+struct stream_id kv_stream_id_at(struct kv_stream *stream, uint64_t rank);
 /* kv_stream_end_id - of the first or the last entry; 0-0 if there is none. */
 struct stream_id kv_stream_end_id(struct kv_stream *stream, bool last);
 
@@ -137,6 +139,8 @@ struct stream_range kv_stream_pending(struct kv_stream *stream, const struct str
                                       struct stream_id max);
 /* kv_stream_pending_id - the id in the row @rank of such a range. */
 struct stream_id kv_stream_pending_id(struct kv_stream *stream, uint64_t rank);
+/* kv_stream_step_pending - the next of a whole group's pending entries. */
+bool kv_stream_step_pending(struct tree_cursor *cursor, struct stream_pending *out_pending);
 /* kv_stream_find_pending - opens @cursor, which holds the consumer's name until it is closed. */
 bool kv_stream_find_pending(struct kv_stream *stream, struct tree_cursor *cursor,
                             const struct stream_group *group, struct stream_id id,
@@ -146,6 +150,13 @@ void kv_stream_put_pending(struct kv_stream *stream, const struct stream_group *
                            const struct stream_pending *pending);
 bool kv_stream_remove_pending(struct kv_stream *stream, const struct stream_group *group,
                               struct stream_id id);
+
+/* What deleting an entry does about the groups that refer to it: KEEPREF, DELREF and ACKED. */
+enum kv_stream_references { KV_KEEP_REFERENCES, KV_DELETE_REFERENCES, KV_ONLY_UNREFERENCED };
+/* kv_stream_release - prepare for deleting the entry @id. Returns what still holds it. */
+enum kv_stream_hold { KV_STREAM_RELEASED, KV_STREAM_PENDING, KV_STREAM_UNREAD };
+enum kv_stream_hold kv_stream_release(struct kv_stream *stream, struct stream_id id,
+                                      enum kv_stream_references references);
 
 /* kv_stream_read_count_at - how many entries were ever added up to @id; -1 if deletions hide it. */
 int64_t kv_stream_read_count_at(struct kv_stream *stream, struct stream_id id);

@@ -315,3 +315,43 @@ kv_stream_remove_pending(struct kv_stream *stream, const struct stream_group *gr
     kv_tree_close(&cursor);
     return found;
 }
+
+bool
+kv_stream_step_pending(struct tree_cursor *cursor, struct stream_pending *out_pending)
+{
+    uint64_t fields[3];
+    struct kv_arg id;
+    if (!step_named(cursor, 1 + STREAM_NUMBER_BYTES, &id, fields, 3) || id.count != STREAM_ID_BYTES)
+        return false;
+    *out_pending = (struct stream_pending){
+        {kv_load_big_endian(id.data, 8), kv_load_big_endian(id.data + 8, 8)},
+        (int64_t)fields[0],
+        fields[1],
+        fields[2]};
+    return true;
+}
+
+enum kv_stream_hold
+kv_stream_release(struct kv_stream *stream, struct stream_id id,
+                  enum kv_stream_references references)
+{
+    enum kv_stream_hold hold = KV_STREAM_RELEASED;
+    if (references == KV_KEEP_REFERENCES)
+        return hold;
+    /* Pending entries come later in the tree, so removing one moves no group. */
+    struct stream_range groups = kv_stream_groups(stream);
+    for (uint64_t i = 0; i < groups.count; i++) {
+        struct tree_cursor cursor;
+        struct stream_group group;
+        kv_tree_at(&cursor, &stream->object, groups.first + i);
+        (void)kv_stream_step_group(&cursor, &group);
+        kv_tree_close(&cursor);
+        if (references == KV_DELETE_REFERENCES)
+            (void)kv_stream_remove_pending(stream, &group, id);
+        else if (kv_stream_id_compare(id, group.last_id) > 0)
+            return KV_STREAM_UNREAD;
+        else if (kv_stream_pending(stream, &group, NULL, id, id).count > 0)
+            hold = KV_STREAM_PENDING;
+    }
+    return hold;
+}

@@ -2,7 +2,7 @@
 /* The syntax that releases 0.1.0 to 0.3.0 lack, and their results where those have changed. */
 #include "kv/compat/commands.h"
 
-#include "kv/machine/exec.h"
+#include "kv/machine/exec_stream.h"
 #include "kv/rdb/format.h"
 
 /* COPY source destination, and SET key value. */
@@ -18,20 +18,93 @@ kv_quirk(const struct kv_exec *exec, enum kv_quirk quirk)
 
 /* ---- new options ---- */
 
-/* SET's options that are followed by a value. */
+#define IS_ANY(arg, ...) is_any(arg, (const char *const[]){__VA_ARGS__, NULL})
+#define EXPIRY_WORDS "ex", "px", "exat", "pxat"
+#define CONDITION_WORDS "nx", "xx", "gt", "lt"
+
 static bool
-has_set_value(struct kv_arg arg)
+is_any(struct kv_arg arg, const char *const *words)
 {
-    return kv_exec_is(arg, "ex") || kv_exec_is(arg, "px") || kv_exec_is(arg, "exat") ||
-           kv_exec_is(arg, "pxat") || kv_exec_is(arg, "ifeq");
+    while (*words && !kv_exec_is(arg, *words))
+        words++;
+    return *words != NULL;
+}
+
+/* SET fails at a second comparison, so only the first matters. */
+static uint32_t
+find_comparison(const struct kv_arg *argv, uint32_t argc)
+{
+    for (uint32_t i = 3; i + 1 < argc; i += IS_ANY(argv[i], EXPIRY_WORDS) ? 2 : 1)
+        if (argv[i].count >= 4 && IS_ANY(argv[i], "ifeq", "ifne", "ifdeq", "ifdne"))
+            return i;
+    return 0;
 }
 
 static uint32_t
-find_ifeq(const struct kv_arg *argv, uint32_t argc)
+find_other_than_ifeq(const struct kv_arg *argv, uint32_t argc)
 {
-    for (uint32_t i = 3; i + 1 < argc; i += has_set_value(argv[i]) ? 2 : 1)
-        if (kv_exec_is(argv[i], "ifeq"))
+    uint32_t at = find_comparison(argv, argc);
+    return kv_exec_is(argv[at], "ifeq") ? 0 : at;
+}
+
+static uint32_t
+find_bit_operation(const struct kv_arg *argv, uint32_t argc)
+{
+    return IS_ANY(argv[1], "one", "diff", "diff1", "andor");
+}
+
+static uint32_t
+find_aggregate_count(const struct kv_arg *argv, uint32_t argc)
+{
+    for (uint32_t i = kv_data_command_find(argv[0])->find_keys(argv, argc).end;
+         i > 0 && i + 1 < argc; i++)
+        if (kv_exec_is(argv[i], "aggregate") && kv_exec_is(argv[i + 1], "count"))
+            return i + 1;
+    return 0;
+}
+
+/* XADD and XTRIM. The options end at XADD's id. */
+static uint32_t
+find_references(const struct kv_arg *argv, uint32_t argc)
+{
+    enum kv_stream_references references;
+    for (uint32_t i = 2; i < argc; i++) {
+        if (i + 1 < argc && IS_ANY(argv[i], "maxlen", "minid", "limit"))
+            i += IS_ANY(argv[i + 1], "~", "=") ? 2 : 1;
+        else if (!kv_exec_is(argv[i], "nomkstream"))
+            return kv_stream_parse_references(argv[i], &references) ? i : 0;
+    }
+    return 0;
+}
+
+static uint32_t
+find_claim(const struct kv_arg *argv, uint32_t argc)
+{
+    for (uint32_t i = 1; i < argc && !kv_exec_is(argv[i], "streams"); i++) {
+        if (kv_exec_is(argv[i], "claim"))
             return i;
+        if (!kv_exec_is(argv[i], "noack"))
+            i += kv_exec_is(argv[i], "group") ? 2 : 1;
+    }
+    return 0;
+}
+
+/* HSETEX's NX and XX, a repeated condition of HEXPIRE, or any option after the fields. */
+static uint32_t
+find_field_option(const struct kv_arg *argv, uint32_t argc)
+{
+    bool sets = kv_exec_is(argv[0], "hsetex");
+    uint32_t at = 2;
+    int64_t count;
+    for (; at + 1 < argc && !kv_exec_is(argv[at], "fields"); at++)
+        if ((sets || at > 3) && IS_ANY(argv[at], CONDITION_WORDS))
+            return at;
+    if (at + 1 == argc || !kv_exec_parse_integer(argv[at + 1], &count) || count < 1 || count > argc)
+        return 0;
+    at += 2 + (uint32_t)count * (sets ? 2 : 1);
+    if (at < argc &&
+        IS_ANY(argv[at], CONDITION_WORDS, EXPIRY_WORDS, "fnx", "fxx", "keepttl", "persist"))
+        return at;
     return 0;
 }
 
@@ -62,10 +135,23 @@ static const struct option {
     /* Returns its first position, or 0. It must not take a user's data for the option. */
     uint32_t (*find)(const struct kv_arg *argv, uint32_t argc);
 } options[] = {
+    {kv_exec_cmd_set, KV_EDITION_REDIS_8, find_other_than_ifeq},
+    {kv_exec_cmd_bitop, KV_EDITION_REDIS_8, find_bit_operation},
+    {kv_exec_cmd_zunion, KV_EDITION_REDIS_8, find_aggregate_count},
+    {kv_exec_cmd_zinter, KV_EDITION_REDIS_8, find_aggregate_count},
+    {kv_exec_cmd_xadd, KV_EDITION_REDIS_8, find_references},
+    {kv_exec_cmd_xtrim, KV_EDITION_REDIS_8, find_references},
+    {kv_exec_cmd_xread, KV_EDITION_REDIS_8, find_claim},
+    {kv_exec_cmd_hexpire, KV_EDITION_REDIS_8, find_field_option},
+    {kv_exec_cmd_hexpireat, KV_EDITION_REDIS_8, find_field_option},
+    {kv_exec_cmd_hpexpire, KV_EDITION_REDIS_8, find_field_option},
+    {kv_exec_cmd_hpexpireat, KV_EDITION_REDIS_8, find_field_option},
+    {kv_exec_cmd_hgetex, KV_EDITION_REDIS_8, find_field_option},
+    {kv_exec_cmd_hsetex, KV_EDITION_REDIS_8, find_field_option},
     {kv_exec_cmd_xread, KV_EDITION_FIELDS, find_last_entry},
     {kv_exec_cmd_hscan, KV_EDITION_FIELDS, find_names_only},
     {kv_exec_cmd_zscan, KV_EDITION_FIELDS, find_names_only},
-    {kv_exec_cmd_set, KV_EDITION_IFEQ, find_ifeq},
+    {kv_exec_cmd_set, KV_EDITION_IFEQ, find_comparison},
 };
 
 /* The newest option in the call that @edition lacks, or NULL. */
@@ -104,6 +190,42 @@ bitcount_needs_end(struct kv_exec *exec, const struct kv_arg *argv, uint32_t arg
     return true;
 }
 
+/* 0.3.0 ignores the range of BITCOUNT for a missing key, and the unit of a reversed range. The
+ * frozen interpreter pays for the string even if the range is wrong. */
+static bool
+bitcount_finds_key_first(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
+{
+    struct keyspace_entry entry;
+    int64_t start, end;
+    if (argc == 2)
+        return false;
+    if (!kv_exec_get_string(exec, argv[1], &entry))
+        return true;
+    bool is_reversed = argc == 5 && kv_exec_parse_integer(argv[2], &start) &&
+                       kv_exec_parse_integer(argv[3], &end) && start < 0 && start > end;
+    uint64_t worked_bytes = exec->keys->worked_bytes + entry.value_bytes;
+    exec->keys->reading = false; /* the lookup has been counted */
+    if (entry.type == KV_NONE || is_reversed)
+        kv_exec_integer(exec, 0);
+    else
+        kv_exec_cmd_bitcount(exec, argv, argc);
+    exec->keys->worked_bytes = worked_bytes;
+    kv_keyspace_entry_deinit(&entry);
+    return true;
+}
+
+/* 0.3.0 ignores the range of BITPOS unless the key holds a string. */
+static bool
+bitpos_finds_key_first(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
+{
+    struct keyspace_entry entry = {0};
+    bool has_string = kv_keyspace_get(exec->keys, argv[1], &entry) && entry.type == KV_STRING;
+    kv_keyspace_entry_deinit(&entry);
+    exec->keys->reading = false; /* the lookup has been counted */
+    kv_exec_cmd_bitpos(exec, argv, has_string ? argc : 3);
+    return true;
+}
+
 /* The oldest comes first. */
 static const struct {
     exec_fn *exec;
@@ -112,6 +234,8 @@ static const struct {
     bool (*exec_earlier)(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc);
 } revisions[] = {
     {kv_exec_cmd_bitcount, KV_EDITION_FIELDS, bitcount_needs_end},
+    {kv_exec_cmd_bitcount, KV_EDITION_REDIS_8, bitcount_finds_key_first},
+    {kv_exec_cmd_bitpos, KV_EDITION_REDIS_8, bitpos_finds_key_first},
 };
 
 static __attribute__((noinline)) void

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "kv/compat/commands.h"
 #include "kv/machine/exec.h"
 
 /* As in Redis, whose values end at 512 MiB. */
@@ -67,7 +68,9 @@ kv_exec_cmd_setbit(struct kv_exec *exec, const struct kv_arg *argv, uint32_t arg
         return;
     if (kv_exec_sizes_ok(exec, argv[1], (uint64_t)(offset >> 3) + 1)) {
         unsigned before = bit_at(&old, offset);
-        put_bit(exec, argv[1], &old, offset, value != 0);
+        if (before != value || (size_t)(offset >> 3) >= old.value_bytes ||
+            kv_quirk(exec, KV_QUIRK_REWRITES_SAME_BITS))
+            put_bit(exec, argv[1], &old, offset, value != 0);
         kv_exec_integer(exec, before);
     }
     kv_keyspace_entry_deinit(&old);
@@ -89,59 +92,96 @@ count_bits(const uint8_t *value, int64_t first, int64_t last)
     return count;
 }
 
-/* BITCOUNT's range as bits of a value of @total_bits; an empty one has its end before its start.
- * false: the error has been replied. */
+struct range {
+    int64_t start, end; /* inclusive; negative from the end */
+    int64_t unit_bits;
+};
+
+/* [start [end [BYTE|BIT]]], in @count arguments. */
 static bool
-parse_range(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, int64_t total_bits,
-            int64_t *out_first, int64_t *out_last)
+parse_range(struct kv_exec *exec, const struct kv_arg *args, uint32_t count, struct range *out)
 {
-    int64_t start, end = -1;
-    if (argc > 5) {
-        kv_exec_syntax_error(exec);
-        return false;
-    }
-    if (!kv_exec_integer_arg(exec, argv[2], &start) ||
-        (argc > 3 && !kv_exec_integer_arg(exec, argv[3], &end)))
-        return false;
-    *out_first = 1;
-    *out_last = 0;
-    if (start < 0 && end < 0 && start > end)
+    *out = (struct range){0, -1, count == 3 && kv_exec_is(args[2], "bit") ? 1 : 8};
+    for (uint32_t i = 0; i < count && i < 2 && count <= 3; i++)
+        if (!kv_exec_integer_arg(exec, args[i], i == 0 ? &out->start : &out->end))
+            return false;
+    if (count < 3 || out->unit_bits == 1 || (count == 3 && kv_exec_is(args[2], "byte")))
         return true;
-    bool in_bits = argc == 5 && kv_exec_is(argv[4], "bit");
-    if (argc == 5 && !in_bits && !kv_exec_is(argv[4], "byte")) {
-        kv_exec_syntax_error(exec);
+    kv_exec_syntax_error(exec);
+    return false;
+}
+
+/* The range as bits of a value of @bytes. False if it is empty. */
+static bool
+find_bits(struct range range, size_t bytes, int64_t *out_first, int64_t *out_last)
+{
+    int64_t total = (int64_t)bytes * 8 / range.unit_bits;
+    if (range.start < 0)
+        range.start = range.start < -total ? 0 : range.start + total;
+    if (range.end < 0)
+        range.end = range.end < -total ? 0 : range.end + total;
+    if (range.end >= total)
+        range.end = total - 1;
+    if (range.start > range.end)
         return false;
-    }
-    int64_t unit_bits = in_bits ? 1 : 8, total = total_bits / unit_bits;
-    if (start < 0)
-        start = start < -total ? 0 : start + total;
-    if (end < 0)
-        end = end < -total ? 0 : end + total;
-    if (end >= total)
-        end = total - 1;
-    if (start <= end) {
-        *out_first = start * unit_bits;
-        *out_last = end * unit_bits + unit_bits - 1;
-    }
+    *out_first = range.start * range.unit_bits;
+    *out_last = (range.end + 1) * range.unit_bits - 1;
     return true;
 }
 
-void
-kv_exec_cmd_bitcount(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
+KV_EXEC_COMMAND(bitcount)
 {
     struct keyspace_entry entry;
-    if (!kv_exec_get_string(exec, argv[1], &entry))
+    struct range range;
+    int64_t first = 0, last = 0;
+    if (!parse_range(exec, argv + 2, argc - 2, &range) ||
+        !kv_exec_get_string(exec, argv[1], &entry))
         return;
-    if (entry.type == KV_NONE) {
+    bool is_reversed = range.start < 0 && range.start > range.end;
+    if (!is_reversed && find_bits(range, entry.value_bytes, &first, &last))
+        kv_exec_integer(exec, count_bits(entry.value, first, last));
+    else
         kv_exec_integer(exec, 0);
+    exec->keys->worked_bytes += entry.value_bytes;
+    exec->keys->spared_bytes += entry.value_bytes - (size_t)(last - first) / 8;
+    kv_keyspace_entry_deinit(&entry);
+}
+
+/* The first @bit from @first to @last, or @otherwise. */
+static int64_t
+find_bit(const struct keyspace_entry *entry, unsigned bit, int64_t first, int64_t last,
+         int64_t otherwise)
+{
+    for (int64_t at = first; at <= last; at++) {
+        while (at % 8 == 0 && at + 64 <= last &&
+               wire_load(entry->value + at / 8, 8) == (bit ? 0 : UINT64_MAX))
+            at += 64;
+        if (bit_at(entry, at) == bit)
+            return at;
+    }
+    return otherwise;
+}
+
+KV_EXEC_COMMAND(bitpos)
+{
+    struct keyspace_entry entry;
+    struct range range;
+    int64_t bit, first, last;
+    if (!kv_exec_integer_arg(exec, argv[2], &bit))
+        return;
+    if (bit != 0 && bit != 1) {
+        kv_exec_error(exec, "ERR The bit argument must be 1 or 0.");
         return;
     }
-    int64_t total_bits = (int64_t)entry.value_bytes * 8;
-    int64_t first = 0, last = total_bits - 1;
-    if (argc == 2 || parse_range(exec, argv, argc, total_bits, &first, &last))
-        kv_exec_integer(exec, first <= last ? count_bits(entry.value, first, last) : 0);
-    exec->keys->worked_bytes += entry.value_bytes;
-    exec->keys->spared_bytes +=
-        entry.value_bytes - (size_t)(first <= last ? (last - first) / 8 : 0);
+    if (!parse_range(exec, argv + 3, argc - 3, &range) ||
+        !kv_exec_get_string(exec, argv[1], &entry))
+        return;
+    /* Without an end, the value counts as followed by zeros. */
+    bool finds_padding = bit == 0 && argc < 5;
+    if (find_bits(range, entry.value_bytes, &first, &last))
+        kv_exec_integer(
+            exec, find_bit(&entry, (unsigned)bit, first, last, finds_padding ? last + 1 : -1));
+    else
+        kv_exec_integer(exec, entry.type == KV_NONE ? -bit : -1);
     kv_keyspace_entry_deinit(&entry);
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* BITPOS, BITOP and BITFIELD. Bit 0 is the highest of the first byte, as in exec_bit.c. */
+/* BITOP and BITFIELD. Bit 0 is the highest of the first byte, as in exec_bit.c. */
+#include "kv/compat/commands.h"
 #include "kv/machine/exec.h"
 
 #define BIT_OFFSET_MAX ((INT64_C(1) << 32) - 1)
@@ -10,103 +11,101 @@ bit_at(struct kv_arg value, uint64_t offset)
     return offset / 8 < value.count ? value.data[offset / 8] >> (7 - offset % 8) & 1u : 0;
 }
 
-/* The first @bit from @first to @last, or -1. */
-static int64_t
-find_bit(struct kv_arg value, unsigned bit, int64_t first, int64_t last)
-{
-    for (int64_t at = first; at <= last; at++) {
-        while (at % 8 == 0 && at + 64 <= last &&
-               wire_load(value.data + at / 8, 8) == (bit ? 0 : UINT64_MAX))
-            at += 64;
-        if (bit_at(value, (uint64_t)at) == bit)
-            return at;
-    }
-    return -1;
-}
+enum operation { AND, OR, XOR, NOT, ONE, DIFF, DIFF1, ANDOR };
 
 static void
-reply_position(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, struct kv_arg value,
-               unsigned bit)
+pad(struct wire_writer *bits, size_t bytes)
 {
-    int64_t start = 0, end = -1;
-    bool in_bits = argc == 6 && kv_exec_is(argv[5], "bit");
-    if (argc > 3 && argc <= 6 && !kv_exec_integer_arg(exec, argv[3], &start))
-        return;
-    if (argc > 6 || (argc == 6 && !in_bits && !kv_exec_is(argv[5], "byte"))) {
-        kv_exec_syntax_error(exec);
-        return;
+    if (bytes > bits->count) {
+        size_t more = bytes - bits->count;
+        memset(wire_put_space(bits, more), 0, more);
     }
-    if (argc > 4 && !kv_exec_integer_arg(exec, argv[4], &end))
-        return;
-    int64_t unit = in_bits ? 1 : 8, total = (int64_t)value.count * 8 / unit;
-    start = start >= 0 ? start : start < -total ? 0 : start + total;
-    end = end >= 0 ? end : end < -total ? 0 : end + total;
-    end = end < total ? end : total - 1;
-    int64_t found = start <= end ? find_bit(value, bit, start * unit, end * unit + unit - 1) : -1;
-    /* Without an end, the value counts as followed by zeros. */
-    kv_exec_integer(exec, found < 0 && start <= end && !bit && argc < 5 ? total * unit : found);
 }
 
-KV_EXEC_COMMAND(bitpos)
+static uint8_t
+combine_byte(enum operation operation, uint8_t a, uint8_t b)
 {
-    struct keyspace_entry entry;
-    int64_t bit;
-    if (!kv_exec_integer_arg(exec, argv[2], &bit))
-        return;
-    if (bit != 0 && bit != 1) {
-        kv_exec_error(exec, "ERR The bit argument must be 1 or 0.");
-        return;
+    switch (operation) {
+    case AND:
+    case ANDOR:
+        return a & b;
+    case OR:
+        return a | b;
+    case XOR:
+        return a ^ b;
+    case NOT:
+        return (uint8_t)~b;
+    case DIFF1:
+        return (uint8_t)(~a & b);
+    case ONE:
+    case DIFF:
+        break;
     }
-    if (!kv_exec_get_string(exec, argv[1], &entry))
-        return;
-    if (entry.type == KV_NONE)
-        kv_exec_integer(exec, -bit);
-    else
-        reply_position(exec, argv, argc, (struct kv_arg){entry.value, entry.value_bytes},
-                       (unsigned)bit);
-    kv_keyspace_entry_deinit(&entry);
+    return (uint8_t)(a & ~b);
 }
-
-enum operation { AND, OR, XOR, NOT };
 
 /* The shorter operand counts as padded with zeros. */
 static void
 combine(struct wire_writer *result, enum operation operation, struct kv_arg operand)
 {
-    if (operand.count > result->count) {
-        size_t more = operand.count - result->count;
-        memset(wire_put_space(result, more), 0, more);
-    }
+    pad(result, operand.count);
     uint8_t *to = result->data;
     for (size_t i = 0; i < operand.count; i++)
-        to[i] = operation == AND   ? to[i] & operand.data[i]
-                : operation == OR  ? to[i] | operand.data[i]
-                : operation == XOR ? to[i] ^ operand.data[i]
-                                   : (uint8_t)~operand.data[i];
-    if (operation == AND && result->count > operand.count)
+        to[i] = combine_byte(operation, to[i], operand.data[i]);
+    if (result->count > operand.count && combine_byte(operation, 1, 0) == 0)
         memset(to + operand.count, 0, result->count - operand.count);
+}
+
+/* From ONE on, an operation combines @result with @others only at the end. For ONE they hold the
+ * bits that were seen at least once and twice, and otherwise the first source and all the rest. */
+static void
+add_source(struct wire_writer *result, struct wire_writer *others, enum operation operation,
+           struct kv_arg source)
+{
+    if (operation == ONE) {
+        pad(others, source.count);
+        for (size_t i = 0; i < source.count && i < result->count; i++)
+            others->data[i] |= result->data[i] & source.data[i];
+    }
+    combine(operation > ONE ? others : result, operation >= ONE ? OR : operation, source);
+}
+
+static bool
+parse_operation(struct kv_exec *exec, struct kv_arg word, uint32_t source_count,
+                enum operation *out)
+{
+    static const char *const names[] = {"and", "or", "xor", "not", "one", "diff", "diff1", "andor"};
+    static const char *const titles[] = {[DIFF] = "DIFF", [DIFF1] = "DIFF1", [ANDOR] = "ANDOR"};
+    for (*out = AND; *out < ANDOR && !kv_exec_is(word, names[*out]);)
+        ++*out;
+    if (!kv_exec_is(word, names[*out]))
+        kv_exec_syntax_error(exec);
+    else if (*out == NOT && source_count != 1)
+        kv_exec_error(exec, "ERR BITOP NOT must be called with a single source key.");
+    else if (*out > ONE && source_count < 2)
+        kv_exec_errorf(exec, "ERR BITOP %s must be called with at least two source keys.",
+                       titles[*out]);
+    else
+        return true;
+    return false;
 }
 
 KV_EXEC_COMMAND(bitop)
 {
-    static const char *const names[] = {"and", "or", "xor", "not"};
-    struct wire_writer result = {0};
+    struct wire_writer result = {0}, others = {0};
     struct keyspace_entry entry;
-    size_t operation = 0;
+    enum operation operation;
     uint32_t at = 3;
-    while (operation <= NOT && !kv_exec_is(argv[1], names[operation]))
-        operation++;
-    if (operation > NOT || (operation == NOT && argc != 4)) {
-        kv_exec_error(exec, operation > NOT
-                                ? "ERR syntax error"
-                                : "ERR BITOP NOT must be called with a single source key.");
+    if (!parse_operation(exec, argv[1], argc - at, &operation))
         return;
-    }
     for (; at < argc && kv_exec_get_string(exec, argv[at], &entry); at++) {
-        combine(&result, at == 3 && operation == AND ? OR : (enum operation)operation,
-                (struct kv_arg){entry.value, entry.value_bytes});
+        add_source(&result, &others, at == 3 && operation != NOT ? OR : operation,
+                   (struct kv_arg){entry.value, entry.value_bytes});
         kv_keyspace_entry_deinit(&entry);
     }
+    if (operation >= ONE)
+        combine(&result, operation, (struct kv_arg){others.data, others.count});
+    wire_writer_deinit(&others);
     if (at == argc && kv_exec_sizes_ok(exec, argv[2], result.count)) {
         if (result.count == 0) {
             kv_exec_delete(exec, argv[2]);
@@ -208,23 +207,46 @@ read_field(struct kv_arg value, const struct field *field)
     return narrow(field, raw);
 }
 
-/* Replies, and returns whether the bits changed. */
+/* What a SET or INCRBY makes of @old. False if it fails by overflow. */
 static bool
-write_field(struct kv_exec *exec, const struct keyspace_edit *edit, const struct field *field)
+compute_field(const struct field *field, int64_t old, int64_t *out_stored)
 {
-    int64_t old = read_field((struct kv_arg){edit->data, edit->count}, field);
     __int128 max = ((__int128)1 << (field->bits - field->is_signed)) - 1;
     __int128 min = field->is_signed ? -max - 1 : 0;
     __int128 wanted = field->action == INCRBY ? (__int128)old + field->operand
                       : field->is_signed      ? (__int128)field->operand
                                               : (__int128)(uint64_t)field->operand;
-    if ((wanted < min || wanted > max) && field->overflow == FAIL) {
-        kv_exec_null(exec);
+    if ((wanted < min || wanted > max) && field->overflow == FAIL)
         return false;
-    }
     if (field->overflow == SATURATE)
         wanted = wanted < min ? min : wanted > max ? max : wanted;
-    int64_t stored = narrow(field, (uint64_t)wanted);
+    *out_stored = narrow(field, (uint64_t)wanted);
+    return true;
+}
+
+static bool
+changes_bits(struct kv_arg value, const struct field *fields, int64_t count)
+{
+    for (int64_t i = 0; i < count; i++) {
+        int64_t old = read_field(value, &fields[i]), stored;
+        if (fields[i].action != GET && compute_field(&fields[i], old, &stored) && stored != old)
+            return true;
+    }
+    return false;
+}
+
+/* @edit has the bytes of @value, unless no field changes any. */
+static void
+run_field(struct kv_exec *exec, struct kv_arg value, const struct keyspace_edit *edit,
+          const struct field *field)
+{
+    int64_t old = read_field(value, field), stored = old;
+    if (field->action == GET || compute_field(field, old, &stored))
+        kv_exec_integer(exec, field->action == SET ? old : stored);
+    else
+        kv_exec_null(exec);
+    if (stored == old)
+        return;
     uint8_t *data = kv_keyspace_write(exec->keys, edit, (size_t)field->offset / 8,
                                       (size_t)(field->offset % 8 + field->bits + 7) / 8);
     for (int64_t i = 0; i < field->bits; i++) {
@@ -232,8 +254,6 @@ write_field(struct kv_exec *exec, const struct keyspace_edit *edit, const struct
         unsigned mask = 0x80u >> at % 8, bit = (uint64_t)stored >> (field->bits - 1 - i) & 1;
         data[at / 8] = (uint8_t)(bit ? data[at / 8] | mask : data[at / 8] & ~mask);
     }
-    kv_exec_integer(exec, field->action == SET ? old : stored);
-    return stored != old;
 }
 
 /* @end_bytes: where the last written field ends; 0 if nothing is written. */
@@ -246,17 +266,14 @@ run_fields(struct kv_exec *exec, struct kv_arg key, const struct field *fields, 
     if (!kv_exec_get_string(exec, key, &old))
         return;
     struct kv_arg value = {old.value, old.value_bytes};
-    bool changed = end_bytes > old.value_bytes;
-    if (end_bytes == 0 || (kv_exec_sizes_ok(exec, key, end_bytes) &&
-                           kv_keyspace_edit(exec->keys, key, &old, end_bytes, &edit))) {
+    bool changed = end_bytes > old.value_bytes || changes_bits(value, fields, count);
+    bool writes = changed || (end_bytes > 0 && kv_quirk(exec, KV_QUIRK_REWRITES_SAME_BITS));
+    if (!writes || (kv_exec_sizes_ok(exec, key, end_bytes) &&
+                    kv_keyspace_edit(exec->keys, key, &old, end_bytes, &edit))) {
         value = edit.data ? (struct kv_arg){edit.data, edit.count} : value;
         kv_exec_array(exec, (uint64_t)count);
-        for (int64_t i = 0; i < count; i++) {
-            if (fields[i].action == GET || !edit.data)
-                kv_exec_integer(exec, read_field(value, &fields[i]));
-            else
-                changed |= write_field(exec, &edit, &fields[i]);
-        }
+        for (int64_t i = 0; i < count; i++)
+            run_field(exec, value, &edit, &fields[i]);
     }
     if (edit.data)
         kv_keyspace_commit(exec->keys, key, &edit);

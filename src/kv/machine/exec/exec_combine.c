@@ -10,7 +10,7 @@
 #include "kv/machine/collection.h"
 
 enum operation { UNION, INTERSECTION, DIFFERENCE };
-enum aggregate { SUM, MIN, MAX };
+enum aggregate { SUM, MIN, MAX, COUNT };
 
 struct source {
     struct kv_arg key;
@@ -88,7 +88,7 @@ without_nan(double score)
 static double
 aggregate(enum aggregate how, double a, double b)
 {
-    if (how == SUM)
+    if (how == SUM || how == COUNT)
         return without_nan(a + b);
     return (how == MIN ? b < a : b > a) ? b : a;
 }
@@ -109,16 +109,22 @@ add(struct combination *job, struct kv_arg member, double score)
     (void)kv_zset_put(job->result, member, score);
 }
 
+static double
+weigh(const struct combination *job, const struct source *source, double score)
+{
+    return job->aggregate == COUNT ? source->weight : score * source->weight;
+}
+
 static void
 consider(struct combination *job, const struct source *source, const struct kv_element *element)
 {
-    double score = without_nan(element->score * source->weight), other = 0;
+    double score = without_nan(weigh(job, source, element->score)), other = 0;
     for (uint32_t i = 1; i < job->source_count && job->operation != UNION; i++) {
         bool found = score_in(job->exec->keys, &job->sources[i], element->name, &other);
         if (found != (job->operation == INTERSECTION))
             return;
         if (found)
-            score = aggregate(job->aggregate, score, other * job->sources[i].weight);
+            score = aggregate(job->aggregate, score, weigh(job, &job->sources[i], other));
     }
     add(job, element->name, score);
 }
@@ -226,8 +232,10 @@ parse_weights(struct combination *job, const struct kv_arg *weights)
 static bool
 parse_aggregate(struct kv_arg arg, enum aggregate *out)
 {
-    *out = kv_exec_is(arg, "min") ? MIN : kv_exec_is(arg, "max") ? MAX : SUM;
-    return *out != SUM || kv_exec_is(arg, "sum");
+    static const char *const names[] = {"sum", "min", "max", "count"};
+    for (*out = SUM; *out < COUNT && !kv_exec_is(arg, names[*out]);)
+        ++*out;
+    return kv_exec_is(arg, names[*out]);
 }
 
 static bool

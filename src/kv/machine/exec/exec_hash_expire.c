@@ -9,10 +9,18 @@
 enum { NO_FIELD = -2, NO_EXPIRY = -1, UNCHANGED = 0, CHANGED = 1, DELETED = 2 };
 enum condition { ALWAYS, NX, XX, GT, LT };
 
-/* FIELDS count field ..., from argument @at to the end. Each field has @width arguments. */
+static bool
+refuse_count(struct kv_exec *exec)
+{
+    kv_exec_error(exec, "ERR The `numfields` parameter must match the number of arguments");
+    return false;
+}
+
+/* FIELDS count field ..., from argument @at on. Each field has @width arguments. Options may follow
+ * at *@out_end. If that is NULL, nothing may. */
 static bool
 fields_ok(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, uint32_t at,
-          uint32_t width, const char *not_positive)
+          uint32_t width, const char *not_positive, uint32_t *out_end)
 {
     int64_t count;
     if (at + 1 >= argc || !kv_exec_is(argv[at], "fields")) {
@@ -22,10 +30,12 @@ fields_ok(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, uint32
     }
     if (!kv_exec_range_arg(exec, argv[at + 1], 1, INT64_MAX, not_positive, &count))
         return false;
-    if ((argc - at - 2) % width == 0 && count == (argc - at - 2) / width)
-        return true;
-    kv_exec_error(exec, "ERR The `numfields` parameter must match the number of arguments");
-    return false;
+    if (count > (argc - at - 2) / width)
+        return refuse_count(exec);
+    uint32_t end = at + 2 + (uint32_t)count * width;
+    if (out_end)
+        *out_end = end;
+    return out_end || end == argc || refuse_count(exec);
 }
 
 static bool
@@ -81,23 +91,35 @@ expire_field(struct kv_object *hash, struct kv_arg name, enum condition conditio
     return DELETED;
 }
 
+/* Returns the first argument from @at on that is no condition, or another one than before. */
+static uint32_t
+take_condition(const struct kv_arg *argv, uint32_t argc, uint32_t at, enum condition *condition)
+{
+    static const char *const names[] = {[NX] = "nx", [XX] = "xx", [GT] = "gt", [LT] = "lt"};
+    for (enum condition one = NX; one <= LT && at < argc && *condition == ALWAYS; one++)
+        if (kv_exec_is(argv[at], names[one]))
+            *condition = one;
+    while (*condition != ALWAYS && at < argc && kv_exec_is(argv[at], names[*condition]))
+        at++;
+    return at;
+}
+
 static void
 expire(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, int64_t unit_ms,
        bool is_absolute)
 {
-    static const char *const names[] = {[NX] = "nx", [XX] = "xx", [GT] = "gt", [LT] = "lt"};
     enum condition condition = ALWAYS;
     struct kv_object hash;
     uint64_t when_ms = 0;
-    for (enum condition one = NX; one <= LT; one++)
-        condition = kv_exec_is(argv[3], names[one]) ? one : condition;
-    uint32_t at = condition == ALWAYS ? 3 : 4;
+    uint32_t at = take_condition(argv, argc, 3, &condition), end = 0;
     if (!kv_exec_open(exec, &hash, argv[1], KV_HASH))
         return;
     if (parse_when(exec, argv[2], unit_ms, is_absolute, &when_ms) &&
-        fields_ok(exec, argv, argc, at, 1, "ERR Parameter `numFields` should be greater than 0")) {
-        kv_exec_array(exec, argc - at - 2);
-        for (uint32_t i = at + 2; i < argc; i++)
+        fields_ok(exec, argv, argc, at, 1, "ERR Parameter `numFields` should be greater than 0",
+                  &end) &&
+        (take_condition(argv, argc, end, &condition) == argc || refuse_count(exec))) {
+        kv_exec_array(exec, end - at - 2);
+        for (uint32_t i = at + 2; i < end; i++)
             kv_exec_integer(exec, expire_field(&hash, argv[i], condition, when_ms));
     }
     kv_object_close_with(&hash, 'h', when_ms > exec->keys->time_ms ? "hexpire" : "hdel");
@@ -132,7 +154,7 @@ visit_fields(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, uin
     if (!kv_exec_open(exec, &hash, argv[1], KV_HASH))
         return;
     bool valid =
-        fields_ok(exec, argv, argc, 2, 1, "ERR Number of fields must be a positive integer");
+        fields_ok(exec, argv, argc, 2, 1, "ERR Number of fields must be a positive integer", NULL);
     if (valid)
         kv_exec_array(exec, argc - 4);
     for (uint32_t i = 4; i < argc && valid; i++) {
@@ -182,15 +204,16 @@ enum field_expiry { PLAIN, KEEP, PERSIST, EXPIRE };
 
 struct field_options {
     enum condition condition; /* NX: no field may exist; XX: all must */
+    enum condition key_condition;
     enum field_expiry expiry;
     uint64_t when_ms;
-    uint32_t first; /* the argument that names the first field */
+    uint32_t first, end; /* the arguments that are fields and values */
 };
 
 /* Takes the option at *@at, and leaves *@at at its last argument. */
 static bool
-parse_option(struct kv_exec *exec, const struct kv_arg *argv, uint32_t *at, bool sets,
-             struct field_options *options)
+parse_option(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, uint32_t *at,
+             bool sets, struct field_options *options)
 {
     struct kv_arg word = argv[*at];
     bool in_seconds = kv_exec_is(word, "ex") || kv_exec_is(word, "exat");
@@ -203,7 +226,12 @@ parse_option(struct kv_exec *exec, const struct kv_arg *argv, uint32_t *at, bool
         options->condition = kv_exec_is(word, "fnx") ? NX : XX;
         return is_first;
     }
-    if (!has_time && !kv_exec_is(word, sets ? "keepttl" : "persist")) {
+    if (sets && (kv_exec_is(word, "nx") || kv_exec_is(word, "xx")) &&
+        take_condition(&word, 1, 0, &options->key_condition) == 1)
+        return true;
+    if (has_time ? *at + 1 == argc : !kv_exec_is(word, sets ? "keepttl" : "persist")) {
+        if (options->end) /* after the fields it is more likely one field too many */
+            return refuse_count(exec);
         kv_exec_syntax_error(exec);
         return false;
     }
@@ -224,10 +252,14 @@ parse_options(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, bo
     uint32_t at = 2;
     *out = (struct field_options){0};
     for (; at + 1 < argc && !kv_exec_is(argv[at], "fields"); at++)
-        if (!parse_option(exec, argv, &at, sets, out))
+        if (!parse_option(exec, argv, argc, &at, sets, out))
             return false;
     out->first = at + 2;
-    return fields_ok(exec, argv, argc, at, sets ? 2 : 1, "ERR invalid number of fields");
+    bool valid =
+        fields_ok(exec, argv, argc, at, sets ? 2 : 1, "ERR invalid number of fields", &out->end);
+    for (at = out->end; at < argc && valid; at++)
+        valid = parse_option(exec, argv, argc, &at, sets, out);
+    return valid;
 }
 
 KV_EXEC_COMMAND(hsetex)
@@ -235,14 +267,16 @@ KV_EXEC_COMMAND(hsetex)
     struct field_options options;
     struct kv_object hash;
     if (!parse_options(exec, argv, argc, true, &options) ||
-        !kv_exec_elements_ok(exec, argv, options.first, argc) ||
+        !kv_exec_elements_ok(exec, argv, options.first, options.end) ||
         !kv_exec_open(exec, &hash, argv[1], KV_HASH))
         return;
-    bool allowed = true;
+    bool allowed = options.key_condition == ALWAYS ||
+                   (hash.stored.type != KV_NONE) == (options.key_condition == XX);
     bool is_past = options.expiry == EXPIRE && options.when_ms <= exec->keys->time_ms;
-    for (uint32_t i = options.first; i < argc && allowed && options.condition != ALWAYS; i += 2)
+    for (uint32_t i = options.first; i < options.end && allowed && options.condition != ALWAYS;
+         i += 2)
         allowed = kv_map_has(&hash, argv[i]) == (options.condition == XX);
-    for (uint32_t i = options.first; i < argc && allowed; i += 2) {
+    for (uint32_t i = options.first; i < options.end && allowed; i += 2) {
         if (is_past) {
             (void)kv_field_remove(&hash, argv[i]);
             continue;
@@ -273,16 +307,15 @@ values_fit(struct kv_exec *exec, struct kv_object *hash, const struct kv_arg *na
 }
 
 static void
-get_and_change(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc,
-               const struct field_options *options)
+get_and_change(struct kv_exec *exec, const struct kv_arg *argv, const struct field_options *options)
 {
     struct kv_object hash;
     if (!kv_exec_open(exec, &hash, argv[1], KV_HASH))
         return;
-    bool fits = values_fit(exec, &hash, argv + options->first, argc - options->first);
+    bool fits = values_fit(exec, &hash, argv + options->first, options->end - options->first);
     if (fits)
-        kv_exec_array(exec, argc - options->first);
-    for (uint32_t i = options->first; i < argc && fits; i++) {
+        kv_exec_array(exec, options->end - options->first);
+    for (uint32_t i = options->first; i < options->end && fits; i++) {
         struct tree_cursor cursor;
         struct kv_arg value;
         bool found = kv_map_find(&cursor, &hash, argv[i], &value);
@@ -304,11 +337,12 @@ KV_EXEC_COMMAND(hgetex)
 {
     struct field_options options;
     if (parse_options(exec, argv, argc, false, &options))
-        get_and_change(exec, argv, argc, &options);
+        get_and_change(exec, argv, &options);
 }
 
 KV_EXEC_COMMAND(hgetdel)
 {
-    if (fields_ok(exec, argv, argc, 2, 1, "ERR Number of fields must be a positive integer"))
-        get_and_change(exec, argv, argc, &(struct field_options){.expiry = EXPIRE, .first = 4});
+    if (fields_ok(exec, argv, argc, 2, 1, "ERR Number of fields must be a positive integer", NULL))
+        get_and_change(exec, argv,
+                       &(struct field_options){.expiry = EXPIRE, .first = 4, .end = argc});
 }

@@ -3,6 +3,7 @@
  * members store the same list. */
 #include <stdlib.h>
 
+#include "kv/compat/commands.h"
 #include "kv/machine/collection.h"
 
 /* With GET, a short command can copy one long value for every element. */
@@ -121,16 +122,16 @@ add_item(struct sort *sort, struct kv_arg name)
 }
 
 static bool
-load_items(struct sort *sort, struct kv_object *object)
+load_items(struct sort *sort, struct kv_object *object, size_t first, size_t count)
 {
     struct tree_cursor cursor;
     struct kv_element element;
     const char *error = NULL;
     uint64_t size = kv_object_size(object);
     bool backward = sort->unsorted && sort->descending && object->type != KV_SET;
-    sort->items = mem_alloc(size * sizeof(*sort->items));
-    kv_elements_open(&cursor, object, backward ? size : 0);
-    while (!error && sort->item_count < size &&
+    sort->items = mem_alloc(count * sizeof(*sort->items));
+    kv_elements_open(&cursor, object, backward ? size - first : first);
+    while (!error && sort->item_count < count &&
            (backward ? kv_elements_previous : kv_elements_next)(&cursor, &element))
         error = add_item(sort, element.name);
     kv_tree_close(&cursor);
@@ -186,14 +187,22 @@ run(struct sort *sort, struct kv_object *object)
         sort->alpha = true;
         sort->by = NULL;
     }
-    if (!load_items(sort, object))
-        return;
-    if (!sort->unsorted)
-        qsort(sort->items, sort->item_count, sizeof(*sort->items), compare_items);
-    size_t first = sort->offset > 0 ? (size_t)sort->offset : 0;
-    size_t count = first < sort->item_count ? sort->item_count - first : 0;
+    size_t size = kv_object_size(object), first = sort->offset > 0 ? (size_t)sort->offset : 0;
+    if (first > size)
+        first = size;
+    size_t count = size - first;
     if (sort->limit >= 0 && (size_t)sort->limit < count)
         count = (size_t)sort->limit;
+    /* Without sorting, only the elements within LIMIT are read. */
+    bool reads_all = !sort->unsorted || kv_quirk(sort->exec, KV_QUIRK_SORT_READS_ALL);
+    size_t skipped = reads_all ? 0 : first;
+    first -= skipped;
+    if (!load_items(sort, object, skipped, reads_all ? size : count))
+        return;
+    if (sort->item_count < first + count) /* the table has failed */
+        count = 0;
+    if (!sort->unsorted)
+        qsort(sort->items, sort->item_count, sizeof(*sort->items), compare_items);
     if (!sort->store) {
         emit(sort, first, count, NULL);
     } else if (kv_exec_sizes_ok(sort->exec, *sort->store, 0)) {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A stream's entries: XADD, XTRIM, XDEL, XLEN, XRANGE and XSETID. */
+/* A stream's entries: XADD, XTRIM, XLEN, XRANGE and XSETID. */
 #include "kv/machine/exec_stream.h"
 
 /* Approximate trimming removes entries in the blocks that Redis uses by default. */
@@ -8,7 +8,8 @@
 
 struct options {
     enum { TRIM_NONE, TRIM_LENGTH, TRIM_ID } trim;
-    bool approximate, only_existing;
+    bool approximate, only_existing, has_references;
+    enum kv_stream_references references;
     int64_t length_max;
     struct stream_id min_id;
     int64_t limit; /* -1: not given; 0: none */
@@ -69,6 +70,9 @@ parse_options(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, bo
                 return fail(exec, "ERR The LIMIT argument must be >= 0.");
         } else if (adds && kv_exec_is(argv[*at], "nomkstream")) {
             out->only_existing = true;
+        } else if (!out->has_references &&
+                   kv_stream_parse_references(argv[*at], &out->references)) {
+            out->has_references = true;
         } else if (!adds) {
             return fail(exec, "ERR syntax error");
         } else if (parse_new_id(exec, argv[*at], out)) {
@@ -87,6 +91,30 @@ parse_options(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, bo
     return true;
 }
 
+/* Removes at most @count_max entries one by one, and passes over those that a group holds. */
+static uint64_t
+trim_each(struct kv_stream *stream, const struct options *options, uint64_t count_max)
+{
+    struct kv_object *object = &stream->object;
+    uint64_t count = 0;
+    /* Pending entries come earlier in the tree, so ranks are stable only from its end. */
+    for (uint64_t left = stream->length; left > 0 && count < count_max && !object->keys->failure;
+         left--) {
+        struct stream_id id = kv_stream_id_at(stream, object->count - left);
+        if (options->trim == TRIM_ID && kv_stream_id_compare(id, options->min_id) >= 0)
+            break;
+        enum kv_stream_hold hold = kv_stream_release(stream, id, options->references);
+        if (hold == KV_STREAM_UNREAD) /* as are all later entries */
+            break;
+        if (hold == KV_STREAM_PENDING)
+            continue;
+        kv_tree_remove_range(object, object->count - left, 1);
+        stream->length--;
+        count++;
+    }
+    return count;
+}
+
 static uint64_t
 trim(struct kv_stream *stream, const struct options *options)
 {
@@ -97,6 +125,8 @@ trim(struct kv_stream *stream, const struct options *options)
         count = stream->length - kv_stream_entries(stream, options->min_id, STREAM_ID_MAX).count;
     if (options->approximate && limit > 0 && count > limit)
         count = limit;
+    if (options->references != KV_KEEP_REFERENCES)
+        return trim_each(stream, options, count);
     if (options->approximate && count < stream->length)
         count -= count % TRIM_BLOCK;
     kv_stream_trim(stream, count);
@@ -160,23 +190,6 @@ KV_EXEC_COMMAND(xtrim)
         return;
     kv_exec_integer(exec, (int64_t)trim(&stream, &options));
     kv_stream_close(&stream, "xtrim");
-}
-
-KV_EXEC_COMMAND(xdel)
-{
-    struct kv_stream stream;
-    struct stream_id id;
-    int64_t deleted = 0;
-    bool valid = true;
-    if (!kv_exec_open_stream(exec, &stream, argv[1]))
-        return;
-    for (uint32_t i = 2; i < argc && valid && kv_stream_exists(&stream); i++)
-        valid = kv_exec_id_arg(exec, argv[i], &id);
-    for (uint32_t i = 2; i < argc && valid; i++)
-        deleted += kv_stream_parse_id(argv[i], 0, &id) && kv_stream_delete(&stream, id);
-    if (valid)
-        kv_exec_integer(exec, deleted);
-    kv_stream_close(&stream, "xdel");
 }
 
 KV_EXEC_COMMAND(xlen)

@@ -1,12 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* XREAD and XREADGROUP. */
+#include <stdlib.h>
+
 #include "kv/machine/exec_stream.h"
 
 #define NOGROUP_HINT " in XREADGROUP with GROUP option"
+/* How often, at most, a blocked CLAIM looks for entries that were delivered while it waited. */
+#define CLAIM_LOOK_MS_MIN 250
 
 struct read {
     bool in_group, no_ack;
-    int64_t timeout_ms; /* -1: it does not block */
+    int64_t timeout_ms;  /* -1: it does not block */
+    int64_t idle_ms_min; /* of CLAIM; -1: not given */
     uint64_t count;
     const struct kv_arg *group; /* followed by the consumer */
     const struct kv_arg *keys, *ids;
@@ -25,6 +30,29 @@ parse_timeout(struct kv_exec *exec, struct kv_arg arg, int64_t *out_ms)
     return false;
 }
 
+static bool
+is_in_group(struct kv_exec *exec, const struct read *read, const char *option)
+{
+    if (!read->in_group)
+        kv_exec_errorf(
+            exec, "ERR The %s option is only supported by XREADGROUP. You called XREAD instead.",
+            option);
+    return read->in_group;
+}
+
+static bool
+parse_claim(struct kv_exec *exec, struct kv_arg arg, struct read *out)
+{
+    if (!is_in_group(exec, out, "CLAIM") ||
+        !kv_exec_range_arg(exec, arg, INT64_MIN, INT64_MAX,
+                           "ERR min-idle-time is not an integer or out of range",
+                           &out->idle_ms_min))
+        return false;
+    if (out->idle_ms_min < 0)
+        kv_exec_error(exec, "ERR min-idle-time must be a positive integer");
+    return out->idle_ms_min >= 0;
+}
+
 /* Returns the number of arguments that the option at @at takes, or 0 after an error. */
 static uint32_t
 parse_option(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, uint32_t at,
@@ -40,16 +68,14 @@ parse_option(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, uin
         out->count = count > 0 ? (uint64_t)count : UINT64_MAX;
         return 2;
     }
+    if (at + 1 < argc && kv_exec_is(argv[at], "claim"))
+        return parse_claim(exec, argv[at + 1], out) ? 2 : 0;
     if (!is_group && !kv_exec_is(argv[at], "noack")) {
         kv_exec_syntax_error(exec);
         return 0;
     }
-    if (!out->in_group) {
-        kv_exec_errorf(
-            exec, "ERR The %s option is only supported by XREADGROUP. You called XREAD instead.",
-            is_group ? "GROUP" : "NOACK");
+    if (!is_in_group(exec, out, is_group ? "GROUP" : "NOACK"))
         return 0;
-    }
     out->group = is_group ? &argv[at + 1] : out->group;
     out->no_ack |= !is_group;
     return is_group ? 3 : 1;
@@ -134,33 +160,109 @@ reply_key(struct kv_exec *exec, struct kv_arg key)
     kv_exec_arg(exec, key);
 }
 
-static struct stream_id
-id_at(struct kv_stream *stream, uint64_t rank)
+/* With CLAIM, an entry also says how long it was idle and how often it was delivered before. */
+static void
+reply_delivery(struct kv_exec *exec, const struct read *read, struct kv_stream *stream,
+               uint64_t rank, uint64_t idle_ms, uint64_t delivery_count)
 {
-    struct tree_cursor cursor;
-    struct stream_entry entry = {0};
-    kv_tree_at(&cursor, &stream->object, rank);
-    (void)kv_stream_step(stream, &cursor, false, &entry);
-    kv_tree_close(&cursor);
-    return entry.id;
+    size_t mark = kv_exec_mark(exec);
+    kv_exec_entries(exec, stream, (struct stream_range){rank, 1}, false);
+    if (read->idle_ms_min < 0 || kv_exec_mark(exec) == mark)
+        return;
+    skein_assert(exec->out->data[mark + 1] == '2'); /* the length of the entry's array */
+    exec->out->data[mark + 1] = '4';
+    kv_exec_integer(exec, (int64_t)idle_ms);
+    kv_exec_integer(exec, (int64_t)delivery_count);
 }
 
-/* Delivers the last @left entries of the stream, or some of them. Returns how many. */
+/* The pending entries that CLAIM takes from one stream. */
+struct idle {
+    struct stream_pending *entries;
+    size_t count, capacity;
+    uint64_t
+        next_ms; /* until another entry, of any stream so far, may have been idle long enough */
+};
+
+static int
+compare_deliveries(const void *a, const void *b)
+{
+    const struct stream_pending *x = a, *y = b;
+    if (x->delivered_ms != y->delivered_ms)
+        return x->delivered_ms < y->delivered_ms ? -1 : 1;
+    return kv_stream_id_compare(x->id, y->id);
+}
+
+static uint64_t
+idle_ms_of(const struct kv_stream *stream, const struct stream_pending *pending)
+{
+    uint64_t now_ms = stream->object.keys->time_ms, then_ms = (uint64_t)pending->delivered_ms;
+    return now_ms > then_ms ? now_ms - then_ms : 0;
+}
+
+/* The longest idle comes first. An entry that was deleted from the stream stays where it is. */
+static void
+find_idle(const struct read *read, struct kv_stream *stream, const struct stream_group *group,
+          struct idle *idle)
+{
+    struct stream_range rows = kv_stream_pending(stream, group, NULL, STREAM_ID_MIN, STREAM_ID_MAX);
+    struct stream_pending pending;
+    struct tree_cursor cursor;
+    size_t found = 0;
+    kv_tree_at(&cursor, &stream->object, rows.first);
+    for (; rows.count > 0 && kv_stream_step_pending(&cursor, &pending); rows.count--) {
+        uint64_t idle_ms = idle_ms_of(stream, &pending), wanted_ms = (uint64_t)read->idle_ms_min;
+        if (idle_ms >= wanted_ms) {
+            mem_grow(&idle->entries, &idle->capacity, found, sizeof(pending));
+            idle->entries[found++] = pending;
+        } else if (wanted_ms - idle_ms < idle->next_ms) {
+            idle->next_ms = wanted_ms - idle_ms;
+        }
+    }
+    kv_tree_close(&cursor);
+    if (found > 1)
+        qsort(idle->entries, found, sizeof(pending), compare_deliveries);
+    for (size_t i = 0; i < found && idle->count < read->count; i++)
+        if (kv_stream_entries(stream, idle->entries[i].id, idle->entries[i].id).count > 0)
+            idle->entries[idle->count++] = idle->entries[i];
+}
+
+/* Returns how many it has delivered. */
+static uint64_t
+deliver_idle(struct kv_exec *exec, const struct read *read, struct kv_stream *stream,
+             const struct stream_group *group, const struct stream_consumer *consumer,
+             const struct idle *idle)
+{
+    uint64_t count = 0;
+    for (; count < idle->count && kv_exec_may_deliver(exec); count++) {
+        const struct stream_pending *old = &idle->entries[count];
+        const struct stream_pending claimed = {old->id, (int64_t)exec->keys->time_ms,
+                                               old->delivery_count + 1, consumer->number,
+                                               consumer->name};
+        reply_delivery(exec, read, stream, kv_stream_entries(stream, old->id, old->id).first,
+                       idle_ms_of(stream, old), old->delivery_count);
+        kv_stream_put_pending(stream, group, &claimed);
+    }
+    return count;
+}
+
+/* Delivers the @idle entries and the last @left of the stream, or some of them. Returns how many.
+ */
 static uint64_t
 deliver_new(struct kv_exec *exec, const struct read *read, struct kv_stream *stream,
-            struct stream_group *group, struct stream_consumer *consumer, uint64_t left)
+            struct stream_group *group, struct stream_consumer *consumer, const struct idle *idle,
+            uint64_t left)
 {
     struct stream_pending pending = {.delivered_ms = (int64_t)exec->keys->time_ms,
                                      .delivery_count = 1,
                                      .consumer_number = consumer->number,
                                      .consumer_name = consumer->name};
     struct stream_id first_id = kv_stream_end_id(stream, false);
-    uint64_t count = 0;
+    uint64_t count = deliver_idle(exec, read, stream, group, consumer, idle);
     for (; left > 0 && count < read->count && kv_exec_may_deliver(exec); count++, left--) {
         /* Pending entries come earlier in the tree, so ranks are stable only from its end. */
         uint64_t rank = stream->object.count - left;
-        pending.id = id_at(stream, rank);
-        kv_exec_entries(exec, stream, (struct stream_range){rank, 1}, false);
+        pending.id = kv_stream_id_at(stream, rank);
+        reply_delivery(exec, read, stream, rank, 0, 0);
         if (group->read_count >= 0 && kv_stream_id_compare(group->last_id, first_id) >= 0 &&
             !kv_stream_has_holes(stream, group->last_id))
             group->read_count += group->read_count < INT64_MAX;
@@ -171,7 +273,7 @@ deliver_new(struct kv_exec *exec, const struct read *read, struct kv_stream *str
             kv_stream_put_pending(stream, group, &pending);
     }
     kv_stream_put_group(stream, group);
-    if (!read->no_ack) {
+    if (!read->no_ack || idle->count > 0) {
         consumer->active_ms = pending.delivered_ms;
         kv_stream_put_consumer(stream, group, consumer);
     }
@@ -214,7 +316,7 @@ deliver_again(struct kv_exec *exec, const struct read *read, struct kv_stream *s
 /* Both return whether the stream is part of the reply. */
 static bool
 read_in_group(struct kv_exec *exec, const struct read *read, struct kv_stream *stream,
-              const struct stream_id *after)
+              const struct stream_id *after, struct idle *idle)
 {
     struct stream_group group;
     struct stream_consumer consumer;
@@ -222,13 +324,16 @@ read_in_group(struct kv_exec *exec, const struct read *read, struct kv_stream *s
         return false;
     kv_exec_see_consumer(exec, stream, &group, read->group[1], &consumer);
     uint64_t left = after ? 0 : entries_after(stream, group.last_id, UINT64_MAX).count;
-    if (!after && (left == 0 || !kv_exec_may_deliver(exec)))
+    idle->count = 0;
+    if (!after && read->idle_ms_min >= 0)
+        find_idle(read, stream, &group, idle);
+    if (!after && (left + idle->count == 0 || !kv_exec_may_deliver(exec)))
         return false;
     reply_key(exec, stream->object.key);
     size_t mark = kv_exec_mark(exec);
     kv_exec_array_at(exec, mark,
                      after ? deliver_again(exec, read, stream, &group, &consumer, *after)
-                           : deliver_new(exec, read, stream, &group, &consumer, left));
+                           : deliver_new(exec, read, stream, &group, &consumer, idle, left));
     return true;
 }
 
@@ -251,15 +356,19 @@ serve(struct kv_exec *exec, const struct read *read, const struct stream_id *aft
     struct kv_stream stream;
     size_t mark = kv_exec_mark(exec);
     uint64_t served = 0;
+    struct idle idle = {.next_ms = read->idle_ms_min > CLAIM_LOOK_MS_MIN
+                                       ? (uint64_t)read->idle_ms_min
+                                       : CLAIM_LOOK_MS_MIN};
     for (uint32_t i = 0; i < read->key_count && kv_stream_open(&stream, exec->keys, read->keys[i]);
          i++) {
         if (read->group)
             served += read_in_group(exec, read, &stream,
-                                    kv_exec_is(read->ids[i], ">") ? NULL : &after[i]);
+                                    kv_exec_is(read->ids[i], ">") ? NULL : &after[i], &idle);
         else
             served += read_alone(exec, read, &stream, after[i]);
         kv_stream_close(&stream, NULL);
     }
+    mem_free(idle.entries);
     if (served > 0) {
         kv_exec_array_at(exec, mark, served);
         if (exec->out && exec->resp3)
@@ -271,13 +380,17 @@ serve(struct kv_exec *exec, const struct read *read, const struct stream_id *aft
         kv_exec_null_array(exec);
     } else if (exec->out && !read->group) {
         wire_put_raw(exec->out, after, read->key_count * sizeof(*after));
+    } else if (exec->out && read->idle_ms_min >= 0) {
+        wire_put_u64(exec->out, idle.next_ms);
     }
 }
 
 KV_EXEC_COMMAND(xread)
 {
-    struct read read = {
-        .in_group = exec->command->kind == KV_WRITE, .timeout_ms = -1, .count = UINT64_MAX};
+    struct read read = {.in_group = exec->command->kind == KV_WRITE,
+                        .timeout_ms = -1,
+                        .idle_ms_min = -1,
+                        .count = UINT64_MAX};
     if (!parse_read(exec, argv, argc, &read))
         return;
     struct stream_id *after = mem_alloc(read.key_count * sizeof(*after));

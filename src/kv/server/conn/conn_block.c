@@ -48,6 +48,7 @@ struct kv_block {
     struct bytes batch;
     uint64_t deadline_ns;
     uint64_t full_deadline_ns; /* on another shard, where the other is cut short; else 0 */
+    uint64_t claim_ns;         /* when pending entries may have become idle enough for CLAIM */
     bool has_waited;
     enum { NOT_UNBLOCKED, UNBLOCKED_TIMEOUT, UNBLOCKED_ERROR, UNBLOCKED_BY_RULES } unblocked;
     struct skein_waitq waiting; /* the reading fiber waits here for has_waited */
@@ -249,6 +250,11 @@ attempt(struct kv_block *block)
         conn_buffer_reply(conn, reply);
         return true;
     }
+    if (!reads && reply.count == KV_BLOCKED_BYTES + 8) {
+        uint64_t after_ms = wire_load(reply.data + KV_BLOCKED_BYTES, 8);
+        block->claim_ns =
+            skein_deadline_in((after_ms < UINT32_MAX ? after_ms + 1 : UINT32_MAX) * MS_NS);
+    }
     if (!block->has_waited) {
         uint64_t timeout_ms = wire_load(reply.data + 1, 8);
         if (timeout_ms > 0 && timeout_ms < (SKEIN_NEVER - begun_ns) / MS_NS)
@@ -271,12 +277,13 @@ await_turn(struct kv_block *block)
     struct kv_waiter *waiter = &block->waiter;
     struct kv_conn *conn = block->conn;
     uint64_t look_ns = waiter->pending ? skein_deadline_in(PENDING_NS) : SKEIN_NEVER;
+    uint64_t until_ns = block->claim_ns < block->deadline_ns ? block->claim_ns : block->deadline_ns;
     for (;;) {
         uint64_t now_ns = skein_now_ns();
         if (now_ns >= block->deadline_ns || block->unblocked || conn->server->stopping ||
             skein_cancelled())
             return false;
-        if (waiter->go) {
+        if (waiter->go || now_ns >= block->claim_ns) {
             waiter->go = false;
             return true;
         }
@@ -288,8 +295,7 @@ await_turn(struct kv_block *block)
             continue;
         }
         conn->receiving = true;
-        int rc =
-            skein_wait(&waiter->wake, look_ns < block->deadline_ns ? look_ns : block->deadline_ns);
+        int rc = skein_wait(&waiter->wake, look_ns < until_ns ? look_ns : until_ns);
         conn->receiving = false;
         if (rc == -SKEIN_ECANCELED)
             return false;
@@ -517,7 +523,8 @@ kv_conn_block(struct kv_conn *conn, struct kv_slots slots, const struct kv_comma
                              .command = command,
                              .slots = slots,
                              .wanted = wanted_by(conn, command),
-                             .deadline_ns = SKEIN_NEVER};
+                             .deadline_ns = SKEIN_NEVER,
+                             .claim_ns = SKEIN_NEVER};
     struct skein_scope scope;
     if (kv_slots_is_empty(slots)) /* it is malformed, and any partition can say how */
         block.slots = (struct kv_slots){0, 0};

@@ -53,3 +53,12 @@ kv_local_save(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     else
         kv_reply_simple(local->out, "OK");
 }
+
+/* Success would let a backup job copy a dump.rdb that is old or absent. */
+void
+kv_local_bgsave(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    kv_reply_error(local->out,
+                   "ERR Skein writes no dump.rdb, and every acknowledged write is on disk already; "
+                   "for a backup use skein snapshot save, or for an RDB file redis-cli --rdb");
+}

@@ -5,7 +5,7 @@
 
 #include "cluster/partition/node.h"
 #include "kv/machine/publish.h"
-#include "kv/command/edition.h"
+#include "kv/compat/commands.h"
 #include "kv/lua/vm.h"
 #include "kv/server/conn/migrate.h"
 #include "kv/server/local.h"
@@ -136,11 +136,8 @@ kv_conn_batch_add(struct kv_conn *conn, struct wire_writer *batch, const struct 
     struct kv_context own = {context->db, context->resp3,
                              command->script && conn->user.preset == KV_PRESET_ADMIN,
                              context->rules};
-    if ((command->revised || own.admin) && kv_server_edition(conn->server) >= KV_EDITION_FIELDS)
-        kv_batch_require(batch, KV_EDITION_FIELDS);
-    /* Until every node has real Lua, a script runs in the frozen interpreter. */
-    if (command->script && kv_server_edition(conn->server) >= KV_EDITION_TYPES)
-        kv_batch_require(batch, KV_EDITION_TYPES);
+    if (command->revised || command->script)
+        kv_compat_raise(batch, command, kv_server_edition(conn->server));
     kv_batch_add_in(batch, &own, argv, argc);
 }
 

@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The edition of a new batch while the cluster has members of 0.1.0, 0.2.0 or 0.3.0. */
+#include "kv/compat/commands.h"
+
+void
+kv_compat_raise(struct wire_writer *batch, const struct kv_command *command, uint32_t in_force)
+{
+    /* A script may call any command. Until every node has real Lua, it stays in the frozen
+     * interpreter. */
+    uint32_t wanted = command->script ? KV_EDITION : command->revised;
+    if (in_force >= KV_EDITION_FIELDS)
+        kv_batch_require(batch, (uint8_t)(wanted < in_force ? wanted : in_force));
+    else if (command->script && in_force >= KV_EDITION_TYPES)
+        kv_batch_require(batch, KV_EDITION_TYPES);
+}
