@@ -30,7 +30,7 @@ foreach line : fs.read('TESTS').split('\n')
   endif
   words = line.split()
   path = words[0]
-  counts = {'seeds': 1, 'soak': 40}
+  counts = {'seeds': 1, 'soak': 50}
   foreach word : words
     if word.contains('=')
       counts += {word.split('=')[0]: word.split('=')[1].to_int()}

@@ -12,6 +12,7 @@
 
 #define MS_NS UINT64_C(1000000)
 #define SCENARIO_COUNT_MAX 128
+#define REPORTED_LOG_BYTES 1024
 
 struct scenario scenario;
 
@@ -32,10 +33,21 @@ scenario_add(const char *name, void (*run)(void))
     entries[entry_count++] = (struct entry){name, run};
 }
 
+/* A failure on the real kernel cannot be replayed, so its report must be enough. */
+static void
+print_end_of_log(void)
+{
+    for (size_t at = 0; at < log_bytes; at += strlen(log_lines + at) + 1)
+        if (log_bytes - at <= REPORTED_LOG_BYTES)
+            fputs(log_lines + at, stdout);
+}
+
 void
 scenario_fail(const char *file, int line, const char *format, ...)
 {
     va_list arguments;
+    if (!scenario.shows_log)
+        print_end_of_log();
     printf("%s:%d: check failed: ", file, line);
     va_start(arguments, format);
     vprintf(format, arguments);

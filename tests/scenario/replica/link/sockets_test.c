@@ -186,3 +186,26 @@ HOST_SCENARIO(revoked_in_a_batch)
         stop(2);
     }
 }
+
+/* Silent connections give way at the limit. If none can, the new one is refused. */
+HOST_SCENARIO(crowds)
+{
+    int handles[LINK_TCP_INBOUND_MAX + 1];
+    start(1, false);
+    links[1]->inbound_count = LINK_TCP_INBOUND_MAX; /* as if so many had said hello */
+    visit();
+    EXPECT(links[1]->stats.refused == 1 && links[1]->acceptor.live_count == 0);
+    int handle = skein_socket_connect(&peers[0].addr, SKEIN_NEVER);
+    link_tcp_on_stream(links[1], skein_stream_from_socket(handle)); /* as one of QUIC */
+    sleep_ns(SOON);
+    EXPECT_IS(links[1]->stats.refused, 3);
+    links[1]->inbound_count = 0;
+    for (size_t i = 0; i < BASE_COUNT_OF(handles); i++) {
+        handles[i] = skein_socket_connect(&peers[0].addr, SKEIN_NEVER);
+        sleep_ns(MS);
+    }
+    EXPECT_IS(links[1]->inbound_count, LINK_TCP_INBOUND_MAX);
+    for (size_t i = 0; i < BASE_COUNT_OF(handles); i++)
+        skein_close(handles[i]);
+    stop(1);
+}

@@ -546,3 +546,26 @@ REPLICA_SCENARIO(machine_reads_ahead, 2)
     (void)read_together(leader, 1, 8, 0);
     EXPECT(fixture.sent[1][ENVELOPE_BEAT].count > before);
 }
+
+/* A message has one token in its head, so it leaves before the token changes. */
+REPLICA_SCENARIO(tokens_end_messages, 2)
+{
+    struct replica *leader = start(cluster), *follower = fixture_replica(cluster, 2);
+    const uint64_t *reply_count = &fixture.sent[1][ENVELOPE_FORWARD_REPLY].count;
+    struct request request = {leader, .origin = 2, .origin_session = 5, .origin_id = 1};
+    struct wire_writer out = {0};
+    uint64_t before = *reply_count;
+    forward_answer(leader->host, &request, 0, "", 0);
+    envelope_begin_items(&out, ENVELOPE_FORWARD, 5, 0);
+    forward_on_request(leader->host, 2, bytes_borrow(out.data, out.count));
+    wire_writer_deinit(&out);
+    EXPECT(*reply_count == before + 2);
+
+    struct call call;
+    const struct peer *peer = host_peer(follower->host, 1);
+    EXPECT(forward_request(follower, enqueue(follower, REPLICA_READ, 8, &call), 1));
+    forward_retry_reads(follower, 1);
+    EXPECT(peer->token == 0 && peer->forwards.count == 0);
+    sleep_ms(5);
+    EXPECT(has_replied(&call, 8, 0));
+}
