@@ -10,28 +10,25 @@
 #include "raft/raft.h"
 
 /*
- * The write-ahead log: docs/design/0002-log-format.md fixes its bytes and argues each crash point.
+ * The write-ahead log. docs/design/0002-log-format.md specifies its bytes.
  *
- *   wal_submit --> queue --> [writer fiber: everything queued -> one batch, padded to 4 KiB blocks,
- *                             one durable write] --> on_durable of each, in order
+ *   wal_submit -> queue -> writer fiber: one batch, one durable write -> on_durable, in order
  *
- *   <dir>/00000001.wal 00000002.wal ...    segments, zero-filled or used before; synced before use
- *   <dir>/00000001.wal.free                removed ones, at most two, to be used again
+ *   segment  a preallocated file, <dir>/00000001.wal and so on, made of 4 KiB blocks
+ *   batch    the blocks of one durable write
+ *   frame    the encoding of one wal_write, which recovery applies atomically
+ *   group    a Raft group; each has its own hard state, log start and entries in the same log
+ *   start    the index up to which a checkpoint has replaced a group's entries
+ *   carry    the state of all groups, repeated at the beginning of each segment
+ *   pin      a group's claim on a segment that still has entries which it needs
  *
- * - A synced block is never rewritten; a batch starts in a new block.
- * - Each block: CRC32C, the segment's generation, its own position; each batch: the offset that was
- *   synced before it.
- * - One log, many *groups*: each write is of one raft group and has its own hard state, start and
- *   entries; what the groups write meanwhile becomes one batch, one durable write. Group 0 is the
- *   one of a process that has a single group.
- * - Hard state, log start and last entry of every group are carried into each new segment before
- *   anything else.
- * - After a failed write or sync the log is *latched*: everything queued and everything later
- * completes with -SKEIN_ELATCHED (the first one with the cause), for good.
- *
- * Recovery tells torn from suspect, by sectors of 512 bytes: what lies behind the last whole batch
- * is torn, and was never acknowledged, when a sector of it that had to be written is zero or of an
- * older generation. Anything else is suspect and refuses to open, naming segment and offset.
+ * Invariants:
+ * - A synced block is never rewritten.
+ * - A failed write or sync *latches* the log: it fails permanently. Queued writes complete with the
+ *   cause, and later ones are refused with -SKEIN_ELATCHED.
+ * - Recovery drops the final batch only if it is torn: one of its 512-byte sectors is still zero or
+ *   holds the file's previous contents, so it was never acknowledged. Any other damage is reported
+ *   as corruption, with its segment and offset.
  */
 
 struct wal;
@@ -42,15 +39,13 @@ struct wal_identity {
     uint64_t node; /* the raft id */
 };
 
-/*
- * Damage that leaves no doubt about what this disk has promised to one group (0007). What can be
- * read before the damage is what the log goes back to; what was behind it is to come from peers.
- */
+/* Corruption after which the log still knows what it had acknowledged for one group
+ * (docs/design/0007-repair.md). The log is truncated at the damage, and peers supply the rest. */
 struct wal_damage {
     uint32_t group;
-    struct raft_hard_state hard_state; /* to be kept: term and vote */
+    struct raft_hard_state hard_state; /* the term and vote, which must not be forgotten */
     uint64_t start_index;              /* a checkpoint at least as new existed */
-    uint64_t last_index;               /* the log's last entry was this one */
+    uint64_t last_index;               /* the last entry before the log was damaged */
     uint64_t last_term;
     const char *why; /* a line for a person: file, offset, what is wrong */
 };
@@ -62,33 +57,31 @@ struct wal_options {
     const char *dir; /* exists or is created */
     struct wal_identity identity;
     uint64_t segment_bytes; /* 64 MiB; a multiple of 4096, 64 KiB to 1 GiB */
-    /* NULL: a damaged log is refused. Else called before anything is given up, once for each group
-     * that was promised more than can be read; makes durable what @damage says and returns 0, or
-     * refuses with a negative code. On the opening fiber. */
+    /* Called by wal_open before it truncates a corrupt log. It must store @damage durably and
+     * return 0, or refuse with a negative code. If it is NULL, a corrupt log is refused. */
     int (*on_damage)(void *owner, const struct wal_damage *damage);
     void *owner;
-    /* 0: nothing is read again. Else all segments once in so long, evenly. */
+    /* The scrubber reads all segments once in this period, at an even rate. 0 disables it. */
     uint64_t scrub_period_ns;
-    /* NULL, or called when a block was found damaged, for each group that has entries in its
-     * segment or in older ones: when they are covered by checkpoints (wal_compact), the segment
-     * goes. On the scrubber's fiber; must not suspend. */
+    /* Optional. The scrubber calls it for each group that pins a corrupt segment or an older one.
+     * The group should write a checkpoint, so that the segment can be removed. It must not
+     * suspend. */
     void (*on_rot)(void *owner, uint32_t group);
-    uint64_t queue_bytes_max; /* 256 MiB queued and not durable: wal_submit refuses beyond */
+    uint64_t queue_bytes_max; /* wal_submit refuses to queue more than this */
     enum wal_metrics metrics;
 };
 
-/* Groups have the ids 0 to WAL_GROUPS_MAX - 1. A log with small segments has room for fewer: what
- * is carried takes up half a segment at most (wal_groups_max in wal_group.h: 65,536 from 8 MiB on).
- */
+/* Group ids are below this limit. Segments smaller than 8 MiB allow fewer groups, because the carry
+ * may fill at most half a segment (wal_groups_max). */
 #define WAL_GROUPS_MAX 65536u
 
 /* What a log holds of one group. */
 struct wal_group_recovery {
     uint32_t group;
     struct raft_hard_state hard_state;
-    uint64_t start_index; /* the log begins behind this (a checkpoint's index); 0: at 1 */
+    uint64_t start_index; /* the log begins after this index, which a checkpoint covers */
     uint64_t start_term;
-    struct raft_entry *entries; /* contiguous from some index <= start_index + 1 on... last */
+    struct raft_entry *entries; /* contiguous; the first index is at most start_index + 1 */
     size_t entry_count;
 };
 
@@ -100,8 +93,8 @@ struct wal_recovery {
 };
 
 void wal_recovery_deinit(struct wal_recovery *recovery);
-/* wal_recovery_take - @group's part; all zero but the id when the log knows nothing of it.
- * **Ownership**: the entries are the caller's from now on (wal_group_recovery_deinit). */
+/* wal_recovery_take - take @group's state out of @recovery. An unknown group has an empty state.
+ * **Ownership**: the caller frees it with wal_group_recovery_deinit. */
 struct wal_group_recovery wal_recovery_take(struct wal_recovery *recovery, uint32_t group);
 void wal_group_recovery_deinit(struct wal_group_recovery *recovery);
 
@@ -110,7 +103,7 @@ void wal_group_recovery_deinit(struct wal_group_recovery *recovery);
  * after wal_close).
  * @out_why: 512 bytes; on failure one line for a person: what, which file and offset, and the
  * remedy.
- * **Returns** 0; -SKEIN_ECORRUPT: suspect; -SKEIN_EIDENTITY; -SKEIN_EFORMAT: an older or newer
+ * **Returns** 0; -SKEIN_ECORRUPT; -SKEIN_EIDENTITY; -SKEIN_EFORMAT: an older or newer
  * format; -errno: the disk's. **Runs on** a fiber, suspends.
  */
 struct skein_scope;
@@ -122,35 +115,33 @@ int wal_open(struct wal **out_wal, const struct wal_options *options, struct ske
 struct wal_write {
     uint32_t group;                           /* below WAL_GROUPS_MAX */
     const struct raft_hard_state *hard_state; /* NULL: unchanged */
-    const struct raft_snapshot *snapshot;     /* NULL, or the log restarts behind it */
+    const struct raft_snapshot *snapshot;     /* NULL, or it replaces all earlier entries */
     const struct raft_entry *entries;
     size_t entry_count;
     bool sync;   /* false: may wait for the next synced write (commit only) */
-    bool forget; /* the group leaves this log: nothing of it, no vote either, is left when it is
-                  * durable; without state and entries */
-    void (*on_durable)(struct wal_write *write,
-                       int status); /* 0 or negative; on the shard, not in submit */
+    bool forget; /* delete the group, including its vote; excludes state and entries */
+    /* Called by the writer fiber, never from wal_submit. @status is 0 or an error. */
+    void (*on_durable)(struct wal_write *write, int status);
     void *owner;
-    struct skein_list link; /* the log's */
-    uint32_t linger_ns;     /* with sync: how long it may wait for a write that does not linger */
+    struct skein_list link; /* private to the log */
+    uint32_t linger_ns;     /* how long a synced write may wait to share another's sync */
 };
 
-/* wal_submit - queue @write. Writes of one group become durable in their order.
- * **Returns** 0; on_durable is not called after -SKEIN_EAGAIN: queue_bytes_max; -SKEIN_ETOOBIG: a
- * new group and the log has as many as it can carry; -SKEIN_ELATCHED; -SKEIN_ECLOSED. */
+/* wal_submit - queue @write. Writes become durable in the order of submission.
+ * **Returns** 0; -SKEIN_EAGAIN if the queue is full; -SKEIN_ETOOBIG if there would be too many
+ * groups; -SKEIN_ELATCHED; -SKEIN_ECLOSED. After an error on_durable is not called. */
 int wal_submit(struct wal *wal, struct wal_write *write) SKEIN_MUST_CHECK;
 
 /* wal_write_now - submit @write with a sync, waiting for room if need be, and wait until it is
  * durable. It cannot be cancelled. **Returns** 0, or as wal_submit and on_durable. */
 int wal_write_now(struct wal *wal, struct wal_write write) SKEIN_MUST_CHECK;
 
-/* wal_compact - @group's entries up to @index are covered by a durable checkpoint (@index, @term):
- * segments that hold nothing newer are removed, after a segment that carries hard state and start
- * is durable. Does not wait. */
+/* wal_compact - report that a durable checkpoint covers @group's entries up to @index. Segments
+ * that no group needs are then removed in the background. */
 void wal_compact(struct wal *wal, uint32_t group, uint64_t index, uint64_t term);
 
-/* wal_hold - @group's entries above @index can be read, whatever covers them, until the next call
- * or the end of the process; 0: none any more. They take up their segments' space. */
+/* wal_hold - keep @group's entries above @index available to wal_read, even if a checkpoint covers
+ * them. An @index of 0 ends the hold, and so does a restart. */
 void wal_hold(struct wal *wal, uint32_t group, uint64_t index);
 /* wal_read - durable entries of @group from @from on: at least one, at most those of a segment.
  * **Ownership**: wal_group_recovery_deinit @out_run; only its entries are set. **Runs on** a fiber,
@@ -167,11 +158,11 @@ struct wal_stats {
     uint64_t write_bytes; /* with padding */
     uint64_t submits;
     uint64_t scrub_bytes;    /* read again, and checked */
-    uint64_t scrub_passes;   /* times that all of it was */
+    uint64_t scrub_passes;   /* completed scrubs of the entire log */
     uint64_t scrub_findings; /* damaged blocks */
     uint64_t fill_bytes;     /* zeros and headers of new segments */
-    uint64_t recycled_count; /* new segments that were old ones */
-    uint64_t moved_bytes;    /* of groups that write little, out of old segments into the newest */
+    uint64_t recycled_count; /* segments created by recycling a file */
+    uint64_t moved_bytes;    /* copied out of old segments (wal_move.c) */
     uint64_t segment_count;
     uint64_t group_count;
     uint64_t queued_bytes;
@@ -179,8 +170,7 @@ struct wal_stats {
 };
 void wal_stats(const struct wal *wal, struct wal_stats *out_stats);
 
-/* wal_close - write what is queued, stop the writer. The scope's join waits for it. Then wal_free.
- */
+/* wal_close - tell the writer to flush the queue and stop. Join the scope, then call wal_free. */
 void wal_close(struct wal *wal);
 void wal_free(struct wal *wal);
 

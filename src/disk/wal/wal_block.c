@@ -33,7 +33,7 @@ mark_bytes(enum wal_block_layout layout)
     return 0;
 }
 
-/* The mark names its group, and a carry may take several blocks. */
+/* Whether the layout supports several groups, and so a carry of several blocks. */
 static bool
 has_groups(enum wal_block_layout layout)
 {
@@ -68,7 +68,7 @@ wal_state_decode(const uint8_t from[WAL_STATE_BYTES])
     };
 }
 
-/* The marks of both layouts begin alike. */
+/* The mark of format 2 is a prefix of the later mark. */
 static void
 mark_encode(uint8_t *raw, const struct wal_block *block)
 {
@@ -109,7 +109,7 @@ saved_at(uint8_t *raw)
     return raw + WAL_BLOCK_BYTES - WAL_MARK_BYTES - WAL_SAVED_BYTES;
 }
 
-/* The place is under it: a sector of another block, or of another file's, does not match. */
+/* The position seeds the checksum, so that a misplaced sector fails it. */
 static uint32_t
 sector_sum(const uint8_t *raw, uint32_t block, uint32_t sector)
 {
@@ -117,7 +117,8 @@ sector_sum(const uint8_t *raw, uint32_t block, uint32_t sector)
                   WAL_SECTOR_BYTES - 4);
 }
 
-/* The last sector holds what the tags displace, its own too: all tags first, then the sums. */
+/* The displaced bytes are saved in the last sector, so all tags are placed before any checksum is
+ * computed. */
 static void
 sectors_seal(uint8_t *raw, const struct wal_block *block)
 {
@@ -176,7 +177,7 @@ block_decode(const uint8_t *raw, struct wal_block *block)
         block->mark = mark_decode(raw, block->layout);
 }
 
-/* The rules a block keeps whatever its neighbours are; NULL when it keeps them. */
+/* Checks the fields of one block against each other. **Returns** the fault, or NULL. */
 static const char *
 block_fault(const uint8_t *raw, const struct wal_block *block)
 {
@@ -200,7 +201,7 @@ block_fault(const uint8_t *raw, const struct wal_block *block)
     return NULL;
 }
 
-/* Whether what a whole block, or its first sector, says can stand at @at. */
+/* Also checks that the block belongs at @at in this generation. **Returns** the fault, or NULL. */
 static const char *
 place_fault(const uint8_t *raw, const struct wal_block *block, struct wal_position at,
             uint64_t generation)
@@ -212,10 +213,10 @@ place_fault(const uint8_t *raw, const struct wal_block *block, struct wal_positi
     return block_fault(raw, block);
 }
 
-/* Versions 1 to 3: one checksum for all of it. */
+/* Formats 1 to 3 have one checksum for the entire block. */
 static void
-judge_whole(struct wal_judged *judged, const uint8_t *raw, struct wal_position at,
-            uint64_t generation)
+judge_unsectored(struct wal_judged *judged, const uint8_t *raw, struct wal_position at,
+                 uint64_t generation)
 {
     judged->verdict = WAL_VERDICT_BAD;
     judged->reason = "checksum does not match";
@@ -248,7 +249,9 @@ sector_judge(const uint8_t *raw, uint32_t block, uint32_t sector, uint64_t gener
     if (wire_load(data, 4) != sector_sum(raw, block, sector))
         return SECTOR_BAD;
     uint64_t own = wire_load(data + (sector == 0 ? 8 : 4), 8);
-    return own == generation ? SECTOR_FRESH : own < generation ? SECTOR_BLANK : SECTOR_BAD;
+    if (own == generation)
+        return SECTOR_FRESH;
+    return own < generation ? SECTOR_BLANK : SECTOR_BAD;
 }
 
 static void
@@ -293,7 +296,7 @@ wal_block_judge(const uint8_t raw[WAL_BLOCK_BYTES], struct wal_position at, uint
     if (sectored)
         judge_sectors(&judged, raw, at, generation);
     else
-        judge_whole(&judged, raw, at, generation);
+        judge_unsectored(&judged, raw, at, generation);
     return judged;
 }
 

@@ -13,17 +13,17 @@
  *
  *   segment:  | header | batch: carry, data ... | batch: data ... | ... | zeros |
  *
- * A batch is what one durable write wrote. Its blocks are numbered; each names its own place, the
- * batch, and the place behind the batch that was durable before it. The first blocks of a segment
- * are the *carry* (wal_carry.h): what recovery has to know when the segments before are gone. The
- * payloads of the data blocks, one after the other, are the stream of frames (wal_frame.h).
+ * Each block records its own position, its batch, and the end of the previous durable batch. The
+ * first blocks of a segment hold the carry (wal_carry.h). The concatenated payloads of the data
+ * blocks form the stream of frames (wal_frame.h).
  */
 
 #define WAL_BLOCK_BYTES 4096u
 #define WAL_BLOCK_HEAD_BYTES 48u
 #define WAL_MARK_BYTES 80u
-/* What a disk writes as a whole or not at all. Each sector of a block but the first begins with a
- * tag; what it displaces lies before the mark. */
+/* A disk writes a sector atomically. Every sector of a block except the first begins with a tag: a
+ * checksum and the generation. The payload bytes that the tags displace are saved near the end of
+ * the block. */
 #define WAL_SECTOR_BYTES 512u
 #define WAL_SECTORS (WAL_BLOCK_BYTES / WAL_SECTOR_BYTES)
 #define WAL_TAG_BYTES 12u
@@ -43,27 +43,25 @@ struct wal_position {
     uint32_t block;
 };
 
-/* What a group's log says besides its entries, as of some frame. */
+/* A group's persistent state other than its entries. */
 struct wal_state {
     struct raft_hard_state hard_state;
     uint64_t start_index;
     uint64_t start_term;
 };
 
-/*
- * What a whole batch makes of the log: in every block of it, so that one that can be read tells how
- * far the log went, whatever became of the others. It is exact for the group of the batch's last
- * frame, and for all others a bound. Entries behind `last` are void.
- */
+/* A summary of the log as of the end of a batch. Every block of the batch repeats it, so any one
+ * intact block shows how far the log had come. It has the exact state of the group that wrote the
+ * batch's last frame, and upper bounds for all other groups. */
 struct wal_mark {
     uint32_t group;
-    uint32_t group_count; /* in the log; 0: it is of a version that has one group, 0 */
+    uint32_t group_count; /* groups in the log; 0 in formats 1 and 2, which have only group 0 */
     bool alone;           /* no other group wrote since this segment's carry */
     struct wal_state state;
     uint64_t last_index; /* 0: no entry and no start */
     uint64_t last_term;
-    uint64_t term_max;  /* over all groups: no term above */
-    uint64_t index_max; /* over all groups: no entry behind */
+    uint64_t term_max;  /* no group has a higher term */
+    uint64_t index_max; /* no group has a higher index */
 };
 
 /* How a block is laid out: version 1 has no mark, 2 a mark of 56 bytes without groups, 3 one
@@ -82,7 +80,7 @@ struct wal_block {
     uint16_t payload_bytes;
     uint64_t generation;
     struct wal_position at;     /* this block */
-    struct wal_position synced; /* behind the last batch that was durable when this was written */
+    struct wal_position synced; /* the end of the previous durable batch */
     uint64_t batch;             /* 1, 2, 3 ... over all segments */
     uint16_t number;            /* in the batch, from 0 */
     uint16_t count;             /* blocks in the batch */
@@ -90,36 +88,33 @@ struct wal_block {
     struct wal_mark mark;
 };
 
-/* wal_block_seal - write the head, zero what lies behind the payload, add the checksums (and the
- * tags, which displace payload). The payload is already in its place in @raw. */
+/* wal_block_seal - complete a block whose payload is already in @raw: write the head, the padding,
+ * the sector tags and the checksums. */
 void wal_block_seal(uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *block);
 
 enum wal_block_verdict {
     WAL_VERDICT_GOOD,
-    WAL_VERDICT_BLANK, /* zeros, or whole and of an older generation: never written */
-    WAL_VERDICT_TORN,  /* some sectors are blank, others are not: it was never written whole */
-    WAL_VERDICT_BAD    /* anything else: not what a write that was cut short leaves behind */
+    WAL_VERDICT_BLANK, /* not written yet: zeros, or left from an older generation */
+    WAL_VERDICT_TORN,  /* only some sectors were written */
+    WAL_VERDICT_BAD    /* corrupt in a way that a torn write cannot explain */
 };
 
-/* What is in a block, and what its sectors say when not all of them can be read. */
+/* The result of checking one block. */
 struct wal_judged {
     enum wal_block_verdict verdict;
-    bool head;              /* @block is what its first sector says: of this place and generation */
+    bool head;              /* the first sector is valid, so the head fields of `block` are set */
     bool fresh;             /* some sector is of this generation */
-    struct wal_block block; /* GOOD: all of it; else without payload and mark, if @head */
-    const char *reason;     /* BAD: a static phrase */
+    struct wal_block block; /* its mark is set only if the verdict is GOOD */
+    const char *reason;     /* a static explanation of the verdict BAD */
 };
 
-/*
- * wal_block_judge - what is in @raw, which lies at @at in a segment of @generation. @sectored: of a
- * segment of version 4 or later, of which each sector has a checksum; in older ones a block is
- * whole or BAD, and never TORN. A sector that was damaged is never blank.
- */
+/* wal_block_judge - check the block @raw, read from @at in a segment of @generation. @sectored says
+ * that each sector has a checksum (format 4). Older formats cannot detect a torn block, and report
+ * it as BAD. A corrupt sector never counts as blank. */
 struct wal_judged wal_block_judge(const uint8_t raw[WAL_BLOCK_BYTES], struct wal_position at,
                                   uint64_t generation, bool sectored);
 
-/* wal_block_payload - what a GOOD block carries, to @to; @block is what it says of itself. Returns
- * how many bytes that are. */
+/* wal_block_payload - copy the payload of a GOOD block to @to. **Returns** its length. */
 size_t wal_block_payload(const uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *block,
                          uint8_t to[WAL_BLOCK_BYTES]);
 
@@ -133,7 +128,7 @@ struct wal_header {
 };
 
 void wal_header_encode(uint8_t raw[WAL_BLOCK_BYTES], const struct wal_header *header);
-/* wal_header_decode - **Returns** 0, -SKEIN_ECORRUPT, -SKEIN_EFORMAT (a whole header of another
+/* wal_header_decode - **Returns** 0, -SKEIN_ECORRUPT, -SKEIN_EFORMAT (an intact header of another
  * version, in *@out_version). */
 int wal_header_decode(const uint8_t raw[WAL_BLOCK_BYTES], struct wal_header *out_header,
                       uint32_t *out_version) SKEIN_MUST_CHECK;

@@ -5,12 +5,12 @@
 #include "disk/wal/wal_group.h"
 
 /*
- * The carry: the state of all groups, written at the start of each segment, so that the log can be
- * read from there. A stream of bytes of its own, over as many blocks (and batches) as it takes:
+ * The carry is the state of all groups, written at the start of each segment so that recovery does
+ * not need the earlier segments. It may span several blocks and batches.
  *
- *   head: bytes still to come of the frame that began before and goes on here, its group, and that
- *         group's state and last entry when the frame is whole; how many rows
- *   row:  group, its state and last entry after all frames that ended before
+ *   head  the number of rows; and if a frame continues from the previous segment, its remaining
+ *         bytes and the state of its group after it
+ *   row   a group's id, state and last entry, as of the last complete frame
  */
 
 #define WAL_CARRY_HEAD_BYTES 80u
@@ -18,24 +18,24 @@
 #define WAL_CARRY_OLD_BYTES 88u /* of versions 1 and 2: one group, and no last entry */
 
 struct wal_carry {
-    uint64_t continuing_bytes; /* 0: a frame begins here; one that was left unfinished is void */
-    struct wal_mark after;     /* of the group of that frame */
+    uint64_t continuing_bytes; /* 0: no frame continues, and any incomplete frame is dropped */
+    struct wal_mark after;     /* the state of the continuing frame's group after that frame */
     uint32_t row_count;
-    bool lasts; /* false: of an older version, the last entries are not said */
+    bool lasts; /* the rows include each last entry, as they do since format 3 */
 };
 
-/* wal_carry_bytes - of a carry of @groups. O(groups). */
+/* wal_carry_bytes - the encoded size of the carry of @groups. O(groups). */
 size_t wal_carry_bytes(const struct wal_groups *groups);
-/* wal_carry_encode - @to has wal_carry_bytes; row_count and lasts are set here. */
+/* wal_carry_encode - write wal_carry_bytes to @to. It ignores @carry's row_count and lasts. */
 void wal_carry_encode(uint8_t *to, const struct wal_carry *carry, const struct wal_groups *groups);
-/* wal_carry_convert - the payload of an older version's carry as one of today's (one row). */
+/* wal_carry_convert - convert a carry of format 1 or 2 to the current format. */
 void wal_carry_convert(const uint8_t from[WAL_CARRY_OLD_BYTES],
                        uint8_t to[WAL_CARRY_HEAD_BYTES + WAL_CARRY_ROW_BYTES]);
 
-/* wal_carry_decode - the head. **Returns** 0 or -SKEIN_ECORRUPT. */
+/* wal_carry_decode - decode the head. **Returns** 0 or -SKEIN_ECORRUPT. */
 int wal_carry_decode(const uint8_t head[WAL_CARRY_HEAD_BYTES],
                      struct wal_carry *out_carry) SKEIN_MUST_CHECK;
-/* wal_carry_row - one row; group, state and last are set. */
+/* wal_carry_row - decode the group, state and last entry of one row. */
 struct wal_mark wal_carry_row(const uint8_t row[WAL_CARRY_ROW_BYTES]);
 
 #endif

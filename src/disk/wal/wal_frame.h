@@ -5,12 +5,12 @@
 #include "disk/wal/wal_carry.h"
 
 /*
- * Frames: one wal_write each, all of it or nothing. Pure.
+ * A frame encodes one wal_write, and is recovered atomically. This codec does no I/O.
  *
  *   head (64 bytes): magic, flags, group, bytes of the frame, entries, hard state, position
  *   each entry: index, term, bytes, type (24 bytes), data
  *
- * A frame may reach over blocks, batches and segments; it belongs to the segment of its first byte.
+ * A frame may span blocks, batches and segments; it belongs to the segment of its first byte.
  */
 
 #define WAL_FRAME_MAGIC 0x4d415246u /* "FRAM" */
@@ -19,17 +19,17 @@
 #define WAL_ENTRY_BYTES_MAX (64u << 20)
 
 #define WAL_FRAME_HARD_STATE 1u
-#define WAL_FRAME_SNAPSHOT 2u /* position: the log restarts behind it */
-#define WAL_FRAME_START 4u    /* position: a checkpoint covers everything up to it */
-#define WAL_FRAME_FORGET 8u   /* nothing of the group is left */
-#define WAL_FRAME_MOVED 16u   /* its entries are old: they replace none and cut nothing off */
+#define WAL_FRAME_SNAPSHOT 2u /* a snapshot at the position replaces all entries */
+#define WAL_FRAME_START 4u    /* a checkpoint covers the entries up to the position */
+#define WAL_FRAME_FORGET 8u   /* the group is deleted */
+#define WAL_FRAME_MOVED 16u   /* copies of existing entries, which truncate nothing */
 
 /* ---- writing ---- */
 /* wal_frame_bytes - the length of @write's frame. O(entries). */
 uint64_t wal_frame_bytes(const struct wal_write *write);
-/* wal_frame_head - the head of @write's frame. wal_frame_start_head - of a WAL_FRAME_START. */
+/* wal_frame_head - encode the head of @write's frame. */
 void wal_frame_head(uint8_t head[WAL_FRAME_HEAD_BYTES], const struct wal_write *write);
-/* wal_frame_moved_head - of a WAL_FRAME_MOVED. */
+/* These encode the heads of a WAL_FRAME_MOVED, of a WAL_FRAME_START, and of one entry. */
 void wal_frame_moved_head(uint8_t head[WAL_FRAME_HEAD_BYTES], const struct wal_write *write);
 void wal_frame_start_head(uint8_t head[WAL_FRAME_HEAD_BYTES], uint32_t group, uint64_t index,
                           uint64_t term);
@@ -39,16 +39,16 @@ void wal_entry_head(uint8_t head[WAL_ENTRY_HEAD_BYTES], const struct raft_entry 
 enum wal_frame_phase { WAL_PHASE_HEAD, WAL_PHASE_ENTRY_HEAD, WAL_PHASE_ENTRY_DATA };
 
 struct wal_frames {
-    struct wal_groups *groups;     /* borrowed: after the complete frames */
+    struct wal_groups *groups;     /* borrowed; each complete frame updates it */
     struct wal_segments *segments; /* borrowed */
 
-    /* NULL, or which entries are kept in memory; of a group, those of one range of indices. */
+    /* Selects the entries to load, which must be one index range per group. NULL loads all. */
     bool (*keep)(void *owner, uint32_t group, uint64_t index);
     void *keep_owner;
 
     /* The carry of the segment that is read. */
-    bool carried;        /* one was complete: the state is known */
-    bool carry_complete; /* this segment's */
+    bool carried;        /* some carry was complete, so the groups' state is known */
+    bool carry_complete; /* the current segment's carry is complete */
     uint8_t *carry;
     size_t carry_count;
     size_t carry_capacity;
@@ -74,7 +74,7 @@ struct wal_frames {
 
     /* The tail of a frame whose beginning was removed with its segment. */
     uint64_t skip_bytes;
-    struct wal_mark skip_after; /* of its group, when it is over */
+    struct wal_mark skip_after; /* its group's state after that frame */
     uint64_t void_bytes;        /* of frames that were never completed */
 
     const char *error; /* a static phrase after -SKEIN_ECORRUPT */
@@ -83,20 +83,19 @@ struct wal_frames {
 void wal_frames_init(struct wal_frames *frames, struct wal_groups *groups,
                      struct wal_segments *segments);
 void wal_frames_deinit(struct wal_frames *frames);
-/* wal_frames_segment - a segment begins, @number, with a carry. */
+/* wal_frames_segment - begin segment @number, whose carry comes next. */
 void wal_frames_segment(struct wal_frames *frames, uint32_t number);
-/* wal_frames_carry - the next bytes of its carry.
- * **Returns** 0; -SKEIN_ECORRUPT: none looks like this, or it contradicts what came before;
- * -SKEIN_ENOMEM. */
+/* wal_frames_carry - consume the next bytes of the carry. **Returns** 0; -SKEIN_ECORRUPT if it is
+ * malformed or contradicts the earlier segments; -SKEIN_ENOMEM. */
 int wal_frames_carry(struct wal_frames *frames, const uint8_t *data, size_t count) SKEIN_MUST_CHECK;
 /* wal_frames_push - the next bytes of the stream, from @segment.
- * **Returns** 0, -SKEIN_ECORRUPT: no frame looks like this, -SKEIN_ENOMEM. */
+ * **Returns** 0, -SKEIN_ECORRUPT: a malformed frame, -SKEIN_ENOMEM. */
 int wal_frames_push(struct wal_frames *frames, uint32_t segment, const uint8_t *data,
                     size_t count) SKEIN_MUST_CHECK;
-/* wal_frames_end - the stream ended; a frame in progress is void. */
+/* wal_frames_end - end the stream, and drop an incomplete frame. */
 void wal_frames_end(struct wal_frames *frames);
-/* wal_frames_contiguous - @group's entries reach down to its start; what is covered by the start
- * and does not is dropped. False: entries are missing. */
+/* wal_frames_contiguous - whether @group has every entry after its log start. A gap before the
+ * start is harmless, and the entries before such a gap are dropped. */
 bool wal_frames_contiguous(struct wal_group *group);
 
 #endif

@@ -1,7 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Replays the stream of frames into the groups' state and entries.
+ *
+ *   WAL_PHASE_HEAD -> (WAL_PHASE_ENTRY_HEAD -> WAL_PHASE_ENTRY_DATA for each entry) -> frame_commit
+ *
+ * Invariant: a frame changes its group only after its last byte, so a frame that a crash has cut
+ * short has no effect. The first carry sets the state, and each later carry must agree with it.
+ */
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "base/wire.h"
 #include "disk/wal/wal_frame.h"
 #include "skein/error.h"
@@ -70,7 +79,7 @@ group_restore(struct wal_frames *frames, const struct wal_mark *mark)
     group->last_term = mark->last_term;
 }
 
-/* The lowest segment's carry: what is known begins with it. */
+/* Initializes the groups from the carry of the oldest segment. */
 static int
 carry_adopt(struct wal_frames *frames, const struct wal_carry *carry)
 {
@@ -84,6 +93,7 @@ carry_adopt(struct wal_frames *frames, const struct wal_carry *carry)
         group_restore(frames, &mark);
     }
     frames->skip_bytes = carry->continuing_bytes;
+    sometimes_if(frames->skip_bytes > 0, "wal.oldest_segment_begins_mid_frame");
     frames->skip_after = carry->after;
     frames->carried = true;
     return 0;
@@ -146,10 +156,10 @@ wal_frames_carry(struct wal_frames *frames, const uint8_t *data, size_t count)
     frames->carry_count += count;
     if (frames->carry_count < WAL_CARRY_HEAD_BYTES || wal_carry_decode(frames->carry, &carry) < 0)
         return fault(frames, "no carry looks like this");
-    size_t whole = WAL_CARRY_HEAD_BYTES + (size_t)carry.row_count * WAL_CARRY_ROW_BYTES;
-    if (frames->carry_count > whole)
+    size_t total_bytes = WAL_CARRY_HEAD_BYTES + (size_t)carry.row_count * WAL_CARRY_ROW_BYTES;
+    if (frames->carry_count > total_bytes)
         return fault(frames, "a carry that is longer than it says");
-    frames->carry_complete = frames->carry_count == whole;
+    frames->carry_complete = frames->carry_count == total_bytes;
     return frames->carry_complete ? carry_check(frames, &carry) : 0;
 }
 
@@ -194,7 +204,7 @@ data_fill(struct wal_frames *frames, const uint8_t **data, size_t *count)
     *count -= take;
 }
 
-/* After a part: the next one, or the end of the frame. */
+/* After the frame's head or an entry: expects the next entry, or commits the frame. */
 static int
 part_done(struct wal_frames *frames)
 {
@@ -267,7 +277,7 @@ head_parsed(struct wal_frames *frames)
     return part_done(frames);
 }
 
-/* Memory for its data, if it is to be kept. */
+/* Notes the entry, and allocates memory for its data unless `keep` rejects it. */
 static int
 entry_begin(struct wal_frames *frames, struct raft_entry *entry, uint64_t bytes)
 {
@@ -367,22 +377,26 @@ entries_append(struct wal_frames *frames, struct wal_group *group)
     group->last_term = frames->last_term;
 }
 
-/* Those that are not known: the segment in which they were written first is gone. */
+/* Inserts the moved entries that the group lacks. It already has them if their original segment was
+ * not removed before the restart. */
 static void
 entries_merge(struct wal_frames *frames, struct wal_group *group)
 {
     for (size_t i = 0; i < frames->pending_count; i++) {
         struct raft_entry *entry = &frames->pending[i];
         size_t place = entry_place(group, entry->index);
-        if (place < group->entry_count && group->entries[place].index == entry->index)
+        if (place < group->entry_count && group->entries[place].index == entry->index) {
+            sometimes("wal.moved_entry_found_twice");
             bytes_unref(&entry->data);
-        else
+        } else {
+            sometimes("wal.moved_entry_recovered");
             entry_insert(group, place, entry);
+        }
     }
 }
 
-/* Whole segments that a start covers were kept for others (wal_hold) or could not be removed yet:
- * nobody waits for what is in them after a start of the process, and it may be much. */
+/* Frees the entries of segments that lie entirely before the log start. Such segments remain after
+ * a wal_hold or a crash, and could take much memory although nothing needs them. */
 static void
 covered_drop(struct wal_group *group)
 {

@@ -120,7 +120,7 @@ wal_group_mark(const struct wal_group *group)
                              .last_term = by_start ? state->start_term : group->last_term};
 }
 
-/* Segments without gaps: a number's place follows from it. */
+/* Segment numbers are consecutive, so a number gives the position in the array. */
 static struct wal_segment *
 segment_of(struct wal_segments *segments, uint32_t number)
 {
@@ -157,6 +157,7 @@ wal_group_overwrite(struct wal_group *group, uint32_t segment, uint64_t index)
             group->pins[i].index_max = index - 1;
 }
 
+/* Releases the pins that have no entry above @index, and those on segments below @segment. */
 static void
 unpin(struct wal_group *group, struct wal_segments *segments, uint64_t index, uint32_t segment)
 {
@@ -166,8 +167,10 @@ unpin(struct wal_group *group, struct wal_segments *segments, uint64_t index, ui
         struct wal_segment *pinned = segment_of(segments, pin->segment);
         if (pin->index_max > index && pin->segment >= segment)
             group->pins[kept++] = *pin;
-        else if (pinned)
+        else if (pinned) {
+            skein_assert(pinned->pin_count > 0);
             pinned->pin_count--;
+        }
     }
     group->pin_count = kept;
 }

@@ -64,7 +64,7 @@ judge(struct wal_inspect *inspect, struct wal_scan *scan, const struct wal_surve
     wal_frames_end(&scan->frames);
     inspect->log = wal_scan_take(scan, &scan->groups);
     if (rc == 0) {
-        inspect->verdict = inspect->log.torn_bytes ? WAL_INSPECT_TORN : WAL_INSPECT_WHOLE;
+        inspect->verdict = inspect->log.torn_bytes ? WAL_INSPECT_TORN : WAL_INSPECT_INTACT;
     } else if (wal_scan_damaged(scan) && wal_survey_certain(survey)) {
         inspect->verdict = WAL_INSPECT_REPAIRABLE;
         inspect->mark = survey->mark;
@@ -132,55 +132,55 @@ inspect_own(const char *dir, struct wal_inspect *out_inspect, char out_why[512])
 
 struct wal_inspect_cached {
     char *path;
-    struct wal_inspect whole;
+    struct wal_inspect shared;
 };
 
-/* @out_whole: borrowed until the next call. */
+/* @out_shared: borrowed until the next call. */
 static int
-inspect_once(struct wal_inspect_cache *cache, const char *path, struct wal_inspect **out_whole,
+inspect_once(struct wal_inspect_cache *cache, const char *path, struct wal_inspect **out_shared,
              char out_why[512])
 {
     size_t at = 0;
     while (at < cache->count && strcmp(cache->logs[at].path, path) != 0)
         at++;
     if (at == cache->count) {
-        struct wal_inspect whole;
-        int rc = inspect_own(path, &whole, out_why);
+        struct wal_inspect shared;
+        int rc = inspect_own(path, &shared, out_why);
         if (rc < 0)
             return rc;
         mem_grow(&cache->logs, &cache->capacity, cache->count, sizeof *cache->logs);
-        cache->logs[cache->count++] = (struct wal_inspect_cached){mem_strdup(path), whole};
+        cache->logs[cache->count++] = (struct wal_inspect_cached){mem_strdup(path), shared};
     }
-    *out_whole = &cache->logs[at].whole;
+    *out_shared = &cache->logs[at].shared;
     return 0;
 }
 
-/* Takes the part of @reference out of @whole, as group 0. -ENOENT if it certainly has none. */
+/* Takes the part of @reference out of @shared, as group 0. -ENOENT if it certainly has none. */
 static int
-take_part(struct wal_inspect *whole, const struct wal_reference *reference,
+take_part(struct wal_inspect *shared, const struct wal_reference *reference,
           struct wal_inspect *out_part)
 {
-    struct wal_group_recovery token = wal_recovery_take(&whole->log, reference->group + 1);
+    struct wal_group_recovery token = wal_recovery_take(&shared->log, reference->group + 1);
     bool is_own = token.hard_state.vote == reference->token;
     wal_group_recovery_deinit(&token);
-    if (!is_own && whole->verdict != WAL_INSPECT_DAMAGED)
+    if (!is_own && shared->verdict != WAL_INSPECT_DAMAGED)
         return -ENOENT;
-    *out_part = *whole;
-    out_part->segments = mem_alloc(whole->segment_count * sizeof *whole->segments);
-    for (size_t i = 0; i < whole->segment_count; i++)
-        out_part->segments[i] = whole->segments[i];
+    *out_part = *shared;
+    out_part->segments = mem_alloc(shared->segment_count * sizeof *shared->segments);
+    for (size_t i = 0; i < shared->segment_count; i++)
+        out_part->segments[i] = shared->segments[i];
     out_part->log = (struct wal_recovery){0};
     if (is_own) {
         struct wal_group_recovery *own = mem_alloc(sizeof *own);
-        *own = wal_recovery_take(&whole->log, reference->group);
+        *own = wal_recovery_take(&shared->log, reference->group);
         own->group = 0;
-        out_part->log = (struct wal_recovery){own, 1, whole->log.torn_bytes};
+        out_part->log = (struct wal_recovery){own, 1, shared->log.torn_bytes};
     }
     return 0;
 }
 
-/* The folder two above @dir. Where the path has their names, it is cut, as messages then name the
- * shared log plainly, and the replica's directory may be a symbolic link. */
+/* The folder two levels above @dir. Removing two path components is preferred to "/../..", which is
+ * wrong if the replica's directory is a symbolic link, and clutters messages. */
 static void
 folder_of(const char *dir, char out_folder[WAL_LONG_PATH_BYTES])
 {
@@ -206,11 +206,11 @@ inspect_shared(struct wal_inspect_cache *cache, const char *dir,
     wal_orphan_path(folder, reference->token, path);
     int rc = inspect_own(path, out_inspect, out_why);
     for (size_t i = 0; i < BASE_COUNT_OF(suffixes) && rc == -ENOENT; i++) {
-        struct wal_inspect *whole = NULL;
+        struct wal_inspect *shared = NULL;
         wal_shared_path(folder, reference->number, suffixes[i], path);
-        rc = inspect_once(cache, path, &whole, out_why);
+        rc = inspect_once(cache, path, &shared, out_why);
         if (rc == 0)
-            rc = take_part(whole, reference, out_inspect);
+            rc = take_part(shared, reference, out_inspect);
     }
     if (rc == 0)
         out_inspect->identity = reference->identity;
@@ -243,7 +243,7 @@ wal_inspect(const char *dir, struct wal_inspect *out_inspect, char out_why[512])
     int rc = wal_inspect_with(&cache, dir, out_inspect, out_why);
     wal_inspect_cache_deinit(&cache);
     if (rc == 0)
-        out_why[0] = '\0'; /* it names a place where the log was looked for in vain */
+        out_why[0] = '\0'; /* discard the error from a location that was tried first */
     return rc;
 }
 
@@ -252,7 +252,7 @@ wal_inspect_cache_deinit(struct wal_inspect_cache *cache)
 {
     for (size_t i = 0; i < cache->count; i++) {
         mem_free(cache->logs[i].path);
-        wal_inspect_deinit(&cache->logs[i].whole);
+        wal_inspect_deinit(&cache->logs[i].shared);
     }
     mem_free(cache->logs);
     *cache = (struct wal_inspect_cache){0};

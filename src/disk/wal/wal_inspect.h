@@ -4,10 +4,8 @@
 
 #include "disk/wal/wal_salvage.h"
 
-/*
- * A log, looked at: everything an opening would find out, without changing a byte, and without the
- * lock of the directory (what a running node writes meanwhile may or may not be seen).
- */
+/* Read-only inspection of a log. It reports what wal_open would find. It takes no lock, so it may
+ * miss what a running node writes meanwhile. */
 
 struct wal_inspect_segment {
     uint32_t number;
@@ -15,15 +13,15 @@ struct wal_inspect_segment {
     uint32_t version; /* 0: its header cannot be read */
     uint64_t generation;
     uint64_t good_blocks, bad_blocks;
-    uint32_t group;                 /* that wrote last, as its last readable block says, */
-    uint64_t last_index, last_term; /* and that group's last entry; 0: none */
+    uint32_t group;                 /* the group that wrote the last intact block */
+    uint64_t last_index, last_term; /* that group's last entry; 0: none */
 };
 
 enum wal_inspect_verdict {
-    WAL_INSPECT_WHOLE,
+    WAL_INSPECT_INTACT,
     WAL_INSPECT_TORN,       /* an end that was never acknowledged is dropped at the next start */
-    WAL_INSPECT_REPAIRABLE, /* damaged; what it promised is known: peers make it whole (0007) */
-    WAL_INSPECT_DAMAGED     /* damaged; refused */
+    WAL_INSPECT_REPAIRABLE, /* corrupt, but peers can repair it (wal_salvage.h) */
+    WAL_INSPECT_DAMAGED     /* corrupt, and wal_open refuses it */
 };
 
 struct wal_inspect {
@@ -32,7 +30,7 @@ struct wal_inspect {
     size_t segment_count;
     enum wal_inspect_verdict verdict;
     char why[512];           /* damaged: file, offset, what is wrong */
-    struct wal_mark mark;    /* REPAIRABLE: what it promised */
+    struct wal_mark mark;    /* if REPAIRABLE, the state that the log had acknowledged */
     struct wal_recovery log; /* what can be read, up to the damage */
 };
 

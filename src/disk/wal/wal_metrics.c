@@ -36,7 +36,7 @@ static const struct skein_metric rows[] = {
     {"skein_wal_submits_total", "Writes handed to the log; several share a sync.", SKEIN_COUNTER,
      SKEIN_FIELD(struct wal, stats.submits)},
     {"skein_wal_queued_bytes", "Bytes that wait to become durable.", SKEIN_GAUGE,
-     SKEIN_FIELD(struct wal, queued_bytes)},
+     SKEIN_FIELD(struct wal, queue.bytes)},
     {"skein_wal_segments", "Files of the log.", SKEIN_GAUGE, .read = read_segments},
     {"skein_wal_latched", "1: a failure of the disk closed the log for good.", SKEIN_GAUGE,
      .read = read_latched},
@@ -52,7 +52,7 @@ wal_metrics_open(struct wal *wal)
     static const struct skein_label shared = {"log", "partitions"};
     struct skein_metrics *metrics = skein_shard_metrics();
     (void)!skein_histogram_open(&wal->sync_latency, &latency);
-    /* A registry that is full has counted it: a log without figures is a log all the same. */
+    /* The log works without metrics, and a full registry counts the failure itself. */
     if (wal->options.metrics != WAL_METRICS_NONE)
         (void)!skein_metrics_add(metrics, wal, rows, BASE_COUNT_OF(rows), &shared,
                                  wal->options.metrics == WAL_METRICS_SHARED);

@@ -1,55 +1,67 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The live entries of groups that write little leave the oldest segment, so that it can go (0014).
+/*
+ * Copies the live entries of quiet groups out of the oldest segment, so that one idle group cannot
+ * keep the entire log on disk (docs/design/0014-one-log-many-groups.md).
+ *
+ *   wal_move_due -> WAL_MOVE_READING (keeper) -> WAL_MOVE_WRITING (writer) -> pins released
+ *
+ * Invariants:
+ * - At most one move runs, and the writer has finished with its segment.
+ * - A move changes no group's state. It copies only entries that are still live when they are
+ *   written, so it cannot revive an entry that was overwritten during the read.
+ * - A group's pin on the old segment is released only after its copies are durable.
+ *
+ * A crash before the copies are durable leaves the originals. A crash after that, but before the
+ * segment is removed, leaves both, and recovery ignores the duplicates.
  */
+#include "base/assert.h"
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "disk/wal/wal_int.h"
 #include "obs/log.h"
 #include "skein/error.h"
 #include "skein/file.h"
 
-/* Fewer segments than this are kept without a look at who pins them. */
+/* A log with fewer segments is too short to be worth a move. */
 #define MOVE_SEGMENTS_MIN 4u
 /* Groups that still write will reach a checkpoint, which frees the oldest segment without reading
  * it. The log waits for that until it has so many segments. */
 #define MOVE_SEGMENTS_BUSY_MIN 6u
 /* The oldest segment is emptied when at most this part of it, or of the whole log, is live. */
 #define MOVE_SHARE 8u
-/* For each new segment so many may be moved from: one more than keeps the log as long as it is, so
- * that it gets shorter again after the keeper had no time, or a group no checkpoint. */
+/* Each new segment allows this many moves. One would only keep the log's length constant, and the
+ * second lets a log that has grown shrink again. */
 #define MOVES_PER_SEGMENT 2u
-/* So much of it between two turns of the queue. */
+/* The writer serves the queue again after moving about this many bytes. */
 #define MOVE_ROUND_BYTES (256u << 10)
-/* Others have their turn after each of these. */
-#define TURN_BYTES (256u << 10)
-
-/* What was not used stays, for as many segments as there are. */
+/* Adds the budget for new segments. Unused budget accumulates up to the number of segments. */
 static void
 moves_earn(struct wal *wal)
 {
-    if (wal->carried == wal->moves_at)
+    if (wal->carried == wal->mover.budget_segment)
         return;
-    uint64_t left = wal->moves_left + MOVES_PER_SEGMENT * (uint64_t)(wal->carried - wal->moves_at);
-    wal->moves_left = left < wal->segments.count ? (uint32_t)left : (uint32_t)wal->segments.count;
-    wal->moves_at = wal->carried;
+    uint64_t left = wal->mover.budget +
+                    MOVES_PER_SEGMENT * (uint64_t)(wal->carried - wal->mover.budget_segment);
+    wal->mover.budget = left < wal->segments.count ? (uint32_t)left : (uint32_t)wal->segments.count;
+    wal->mover.budget_segment = wal->carried;
 }
 
 bool
 wal_move_due(struct wal *wal)
 {
     moves_earn(wal);
-    if (wal->move || wal->moves_left == 0 || wal->move_refused == wal->carried ||
+    if (wal->mover.move || wal->mover.budget == 0 || wal->mover.refused_segment == wal->carried ||
         wal->segments.count < MOVE_SEGMENTS_MIN)
         return false;
-    /* One alone pins only itself, and its checkpoint comes; a log in order can be repaired (0007).
-     */
+    /* A single group frees its segments by its own checkpoints. Its entries also must stay in
+     * order, because log repair relies on that (wal_salvage.h). */
     if (wal->groups.count < 2)
         return false;
     const struct wal_segment *oldest = &wal->segments.items[0];
-    if (oldest->pin_count == 0 || wal->carried <= oldest->number ||
-        (wal->frame_left_bytes > 0 && wal->frame_home <= oldest->number))
+    if (oldest->pin_count == 0 || !wal_write_has_left(wal, oldest->number))
         return false;
     uint64_t bytes = 0, all_bytes = 0;
-    bool is_held = false; /* what a checkpoint covers is not moved, and would be lost */
+    bool is_held = false; /* a move skips entries before the log start, which a hold needs */
     bool are_busy = wal->segments.count < MOVE_SEGMENTS_BUSY_MIN;
     for (size_t i = 0; i < wal->groups.count; i++) {
         const struct wal_group *group = wal->groups.items[i];
@@ -61,39 +73,34 @@ wal_move_due(struct wal *wal)
         is_held |= group->held_index > 0;
         are_busy &= group->pins[group->pin_count - 1].segment + 1 >= wal->carried;
     }
-    /* Groups that wrote much and then stopped would otherwise keep all that others write later. */
+    /* If most of the log is obsolete, move even a full segment. Otherwise a group that wrote much
+     * and then went idle would pin everything that the others write later. */
     bool is_sparse = all_bytes <= wal->segments.count * wal->options.segment_bytes / MOVE_SHARE;
     bool is_little =
         !is_held && !are_busy && (is_sparse || bytes <= wal->options.segment_bytes / MOVE_SHARE);
     if (is_little)
-        wal->moves_left--;
+        wal->mover.budget--;
     else
-        wal->move_refused = wal->carried;
+        wal->mover.refused_segment = wal->carried;
     return is_little;
 }
 
-/* Only what still counts is taken into memory: it is bounded by wal_move_due. */
+/* Loads only live entries, whose size wal_move_due has bounded. */
 static bool
 is_wanted(void *owner, uint32_t id, uint64_t index)
 {
     const struct wal *wal = owner;
     const struct wal_group *group = wal_groups_find(&wal->groups, id);
-    return group && group->pin_count > 0 && group->pins[0].segment == wal->move->segment &&
+    return group && group->pin_count > 0 && group->pins[0].segment == wal->mover.move->segment &&
            index > group->state.start_index && index <= group->pins[0].index_max;
-}
-
-bool
-wal_frame_unfinished(const struct wal_scan *scan, uint32_t home)
-{
-    const struct wal_frames *frames = &scan->frames;
-    return frames->home == home && (frames->in_frame || frames->scratch_count > 0);
 }
 
 int
 wal_move_read(struct wal *wal)
 {
+    skein_assert(!wal->mover.move && wal_write_has_left(wal, wal->segments.items[0].number));
     struct wal_move *move = mem_zalloc(sizeof(*move));
-    wal->move = move;
+    wal->mover.move = move;
     move->segment = wal->segments.items[0].number;
     wal_scan_init(&move->scan, &wal->options.identity);
     move->scan.frames.keep = is_wanted;
@@ -102,69 +109,27 @@ wal_move_read(struct wal *wal)
     int rc = wal_segment_feed(wal, &move->scan, move->segment, chunk);
     for (uint32_t number = move->segment + 1;
          rc == 0 && wal_frame_unfinished(&move->scan, move->segment); number++)
-        rc = number <= wal->segment ? wal_segment_feed(wal, &move->scan, number, chunk)
-                                    : -SKEIN_ECORRUPT;
+        rc = number <= wal->active.number ? wal_segment_feed(wal, &move->scan, number, chunk)
+                                          : -SKEIN_ECORRUPT;
     mem_free(chunk);
     if (rc == 0) {
-        move->ready = true;
-        skein_wake_one(&wal->writer_q);
+        /* Only the keeper removes segments, so the file was not recycled during the read. */
+        skein_assert(move->segment == wal->segments.items[0].number);
+        move->state = WAL_MOVE_WRITING;
+        skein_wake_one(&wal->writer.wake);
         return 0;
     }
+    sometimes("wal.move_read_failed");
     if (rc != -SKEIN_ECLOSED)
         obs_log(OBS_WARN, "wal", "cannot read what pins the oldest segment",
                 "segment=%u block=%u cause=%s", move->scan.at.segment, move->scan.at.block,
                 skein_error_name(rc));
-    wal->move_refused = wal->carried;
+    wal->mover.refused_segment = wal->carried;
     wal_move_free(wal);
     return rc;
 }
 
-int
-wal_segment_feed(struct wal *wal, struct wal_scan *scan, uint32_t number, uint8_t *chunk)
-{
-    char path[WAL_PATH_BYTES];
-    struct skein_stat stat;
-    uint32_t version;
-    wal_path(wal, number, "", path);
-    int rc = skein_file_stat(path, &stat);
-    if (rc < 0)
-        return rc;
-    int handle = skein_file_open(path, SKEIN_FILE_RDONLY | SKEIN_FILE_DIRECT, 0);
-    if (handle < 0)
-        return handle;
-    uint64_t offset = 0;
-    bool over = false;
-    bool is_last = number == wal->end.segment;
-    uint64_t end = is_last ? (uint64_t)wal->end.block * WAL_BLOCK_BYTES : stat.size_bytes;
-    while (rc == 0 && !over && offset < end) {
-        ssize_t got = skein_file_pread(handle, chunk, WAL_READ_BYTES, offset);
-        size_t count = got < 0 ? 0 : (size_t)got - (size_t)got % WAL_BLOCK_BYTES;
-        if (count > end - offset)
-            count = (size_t)(end - offset);
-        rc = got < 0 ? (int)got : wal->writer_done ? -SKEIN_ECLOSED : 0;
-        over = count == 0;
-        for (size_t at = 0; at < count && rc == 0 && !over; at += WAL_BLOCK_BYTES) {
-            if (at > 0 && at % TURN_BYTES == 0)
-                skein_yield();
-            if (offset + at == 0)
-                rc = wal_scan_segment(scan, number, stat.size_bytes, chunk, &version);
-            else
-                rc = wal_scan_block(scan, chunk + at);
-            /* The rest of a frame of the segment before is all that was asked for. */
-            over = scan->frames.carry_complete && scan->lowest != number && scan->batch_have == 0 &&
-                   !wal_frame_unfinished(scan, scan->lowest);
-        }
-        offset += count;
-        skein_yield();
-    }
-    (void)skein_close(handle);
-    wal_scan_settle(scan);
-    if (rc == 0 && (scan->suspect == WAL_SUSPECT_BLOCK || scan->proof))
-        rc = -SKEIN_ECORRUPT;
-    return rc;
-}
-
-/* What of the found entries counts now. */
+/* The entries of @found that have been neither compacted nor overwritten since they were read. */
 static struct raft_entry *
 live_of(const struct wal_group *group, const struct wal_group *found, size_t *out_count)
 {
@@ -173,12 +138,13 @@ live_of(const struct wal_group *group, const struct wal_group *found, size_t *ou
         from++;
     while (to > from && found->entries[to - 1].index > group->pins[0].index_max)
         to--;
+    sometimes_if(to - from < found->entry_count, "wal.move_overtaken");
     *out_count = to - from;
     return found->entries + from;
 }
 
-/* Entries that follow each other make a frame; where some are missing (they were moved before, or
- * lie in later segments) another begins. */
+/* The length of the first run of consecutive indexes. A frame cannot have a gap, and earlier moves
+ * may have left gaps in this segment. */
 static size_t
 run_of(const struct raft_entry *entries, size_t count)
 {
@@ -188,12 +154,21 @@ run_of(const struct raft_entry *entries, size_t count)
     return run;
 }
 
+bool
+wal_move_is_writing(const struct wal_mover *mover)
+{
+    return mover->move && mover->move->state == WAL_MOVE_WRITING;
+}
+
 int
 wal_move_put(struct wal *wal)
 {
-    struct wal_move *move = wal->move;
+    struct wal_move *move = wal->mover.move;
     uint64_t budget = MOVE_ROUND_BYTES;
     int rc = 0;
+    skein_assert(wal_move_is_writing(&wal->mover) && move->segment < wal->active.number);
+    /* The pins must reflect every encoded frame, or live_of could miss an overwrite. */
+    skein_assert(wal->batch.effect_count == 0);
     while (rc == 0 && budget > 0 && move->next < move->scan.groups.count) {
         const struct wal_group *found = move->scan.groups.items[move->next++];
         struct wal_group *group = wal_groups_find(&wal->groups, found->id);
@@ -205,6 +180,7 @@ wal_move_put(struct wal *wal)
         while (rc == 0 && count > 0) {
             size_t run = run_of(entries, count);
             uint64_t bytes = 0;
+            sometimes("wal.entries_moved");
             rc = wal_moved_put(wal, group, entries, run, &bytes);
             budget -= bytes < budget ? bytes : budget;
             wal->stats.moved_bytes += bytes;
@@ -222,9 +198,9 @@ wal_move_put(struct wal *wal)
 void
 wal_move_free(struct wal *wal)
 {
-    if (!wal->move)
+    if (!wal->mover.move)
         return;
-    wal_scan_deinit(&wal->move->scan);
-    mem_free(wal->move);
-    wal->move = NULL;
+    wal_scan_deinit(&wal->mover.move->scan);
+    mem_free(wal->mover.move);
+    wal->mover.move = NULL;
 }

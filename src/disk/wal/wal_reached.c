@@ -98,7 +98,7 @@ wal_reached_remove(const char *dir)
     char path[WAL_PATH_BYTES];
     int folder_bytes = record_path(dir, path);
     int rc = folder_bytes ? skein_file_unlink(path, 0) : 0;
-    /* Also if it is absent: an earlier process may have died before its sync. */
+    /* Sync even if the file is absent: an earlier process may have deleted it without a sync. */
     return folder_bytes && (rc == 0 || rc == -ENOENT) ? sync_folder(path, folder_bytes) : rc;
 }
 
@@ -134,13 +134,13 @@ wal_reached_main(void *arg)
 {
     struct wal *wal = arg;
     skein_shield(true);
-    while (!wal->writer_done) {
+    while (!wal->writer.done) {
         if (!precedes(wal->reached.written, wal->end)) {
             (void)!skein_wait(&wal->reached.grown, SKEIN_NEVER);
             continue;
         }
         (void)!write_record(wal, 0);
-        if (!wal->writer_done)
+        if (!wal->writer.done)
             (void)!skein_wait(&wal->reached.ended, skein_deadline_in(PAUSE_NS));
     }
     (void)!write_record(wal, SKEIN_FILE_DSYNC);

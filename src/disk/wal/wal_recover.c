@@ -1,4 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Reads a log's directory, and feeds its segments to wal_scan.c. A log that has lost its last
+ * segments looks intact, so its end is also compared with the files `newest` and `reached.N`.
+ * Recovery changes no segment, so a crash during it is harmless. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -6,6 +9,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "disk/explain.h"
@@ -30,7 +34,8 @@ wal_recover(struct wal *wal, struct wal_scan *scan, struct wal_found *out_found,
 {
     uint32_t newest = 0;
     struct wal_position reached;
-    /* First, because the log may be growing while it is inspected. */
+    /* Read the record before the segments, or a log that grows during inspection seems too
+     * short. */
     int rc = wal_reached_read(wal->dir, &reached, out_why);
     if (rc == 0)
         rc = wal_segments_list(wal, out_found, out_why);
@@ -52,10 +57,11 @@ wal_recover(struct wal *wal, struct wal_scan *scan, struct wal_found *out_found,
     mem_free(chunk);
     if (rc == 0 && wal_scan_finish(scan) < 0)
         rc = explain_suspect(wal, scan, out_why);
+    sometimes_if(rc == 0 && newest == scan->end.segment + 1, "wal.crash_before_first_batch");
     /* The newest segment itself may be blank, since a crash can precede its first batch. */
     bool is_cut = newest > out_found->last_number || (rc == 0 && newest > scan->end.segment + 1);
     if (is_cut && (rc == 0 || rc == -SKEIN_ECORRUPT)) {
-        scan->suspect = WAL_SUSPECT_NONE; /* what remains cannot tell what was promised */
+        scan->suspect = WAL_SUSPECT_NONE; /* forbid repair: the last votes are unknown */
         return wal_newest_explain(wal, newest, out_why);
     }
     if (rc == 0)
@@ -106,6 +112,7 @@ wal_segments_list(struct wal *wal, struct wal_found *found, char out_why[512])
         uint32_t unused = wal->reads_only ? 0 : name_number(names.names[i], ".wal.free");
         uint32_t number = name_number(names.names[i], ".wal");
         if (leftover != 0) {
+            sometimes("wal.crash_while_preparing_spare");
             wal_path(wal, leftover, ".tmp", path);
             int removed = skein_file_unlink(path, 0);
             if (removed < 0)

@@ -15,7 +15,7 @@
 
 #define VERSION 1
 #define REFERENCE_BYTES 40u
-/* Of entries in one write, so that other groups' writes get their turn during an import. */
+/* An import writes this many bytes at a time, so that it does not delay other groups for long. */
 #define PIECE_BYTES ((uint64_t)1 << 20)
 #define OWN_SEGMENT_BYTES_MAX ((uint64_t)4 << 20)
 
@@ -130,7 +130,7 @@ wal_state_read(const struct wal_options *options, struct wal_group_recovery *out
     if (skein_file_stat(options->dir, &stat) == -ENOENT)
         return 0;
     own.scrub_period_ns = 0;
-    own.segment_bytes = WAL_SEGMENT_BYTES_MIN; /* of the one that opening adds */
+    own.segment_bytes = WAL_SEGMENT_BYTES_MIN; /* opening adds a segment; keep it small */
     own.metrics = WAL_METRICS_NONE;
     skein_scope_init(&scope);
     int rc = wal_open(&wal, &own, &scope, &recovery, out_why);

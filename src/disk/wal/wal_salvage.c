@@ -1,4 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Truncates a corrupt log so that peers can repair it. Invariant: what the log had acknowledged is
+ * durable elsewhere before any segment is touched.
+ *
+ *   step                 a crash after it leaves
+ *   survey_all           the log unchanged
+ *   group_give_up        the same, and the owner's record of the damage
+ *   wal_newest_remove    the same, and the log may now legally become shorter
+ *   quarantine_segments  a shorter log without gaps; the owner's record shows what it lacks
+ */
 #include "disk/wal/wal_salvage.h"
 
 #include <inttypes.h>
@@ -6,6 +16,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "base/wire.h"
 #include "disk/explain.h"
 #include "obs/log.h"
@@ -22,7 +33,8 @@ wal_survey_block(struct wal_survey *survey, const uint8_t raw[WAL_BLOCK_BYTES],
     uint64_t generation = header->generation;
     bool sectored = header->sectored;
     if (generation == 0) {
-        /* What an earlier segment in the same file left behind names a lower number. */
+        /* The header is unreadable, so use the block's own generation. A block left over in a
+         * recycled file has a lower segment number, and is skipped. */
         struct wal_position own = {(uint32_t)wire_load(raw + 16, 4),
                                    (uint32_t)wire_load(raw + 20, 4)};
         generation = wire_load(raw + 8, 8);
@@ -123,15 +135,15 @@ survey_all(struct wal *wal, const struct wal_found *found, struct wal_survey *su
     return rc;
 }
 
-/* The highest goes first, so that no gap can appear. */
+/* Renames the highest segment first, so that a crash leaves no gap. */
 static int
-set_aside(struct wal *wal, uint32_t first, uint32_t last)
+quarantine_segments(struct wal *wal, uint32_t first, uint32_t last)
 {
-    char path[WAL_PATH_BYTES], aside[WAL_PATH_BYTES];
+    char path[WAL_PATH_BYTES], renamed[WAL_PATH_BYTES];
     for (uint32_t number = last; number >= first; number--) {
         wal_path(wal, number, "", path);
-        wal_path(wal, number, ".damaged", aside);
-        int rc = skein_file_rename(path, aside);
+        wal_path(wal, number, ".damaged", renamed);
+        int rc = skein_file_rename(path, renamed);
         if (rc == 0)
             rc = skein_file_sync_directory(wal->dir);
         if (rc < 0)
@@ -140,7 +152,7 @@ set_aside(struct wal *wal, uint32_t first, uint32_t last)
     return 0;
 }
 
-/* The one group there is lost what lies behind the damage; its mark says what that was. */
+/* Reports to the owner what the log's only group had acknowledged, according to @mark. */
 static int
 group_give_up(struct wal *wal, struct wal_scan *scan, const struct wal_mark *mark, const char *why)
 {
@@ -151,9 +163,9 @@ group_give_up(struct wal *wal, struct wal_scan *scan, const struct wal_mark *mar
     struct wal_state before = group->state;
     if (later_start)
         group->state.start_index = state->start_index;
-    bool prefix_whole = wal_frames_contiguous(group);
+    bool is_prefix_intact = wal_frames_contiguous(group);
     group->state = before;
-    if (!prefix_whole)
+    if (!is_prefix_intact)
         return -SKEIN_ECORRUPT;
     struct wal_damage damage = {
         .group = mark->group,
@@ -164,13 +176,16 @@ group_give_up(struct wal *wal, struct wal_scan *scan, const struct wal_mark *mar
         .why = why,
     };
     int rc = wal->options.on_damage(wal->options.owner, &damage);
-    /* Older segments went because of it: without it the log would seem to have a gap. */
-    if (rc == 0 && later_start)
+    /* The lost part had advanced the log start, and older segments may be gone already. Write that
+     * start again, or the log would seem to have a gap. */
+    if (rc == 0 && later_start) {
+        sometimes("wal.salvage_rewrites_start");
         wal_compact_queue(wal, group, state->start_index, state->start_term);
+    }
     return rc < 0 ? -SKEIN_ECORRUPT : 0;
 }
 
-/* Nothing that can be read: the log begins anew. */
+/* Starts an empty log, because not even the first carry is readable. */
 static void
 scan_reset(struct wal_scan *scan)
 {
@@ -186,8 +201,10 @@ wal_salvage(struct wal *wal, struct wal_scan *scan, struct wal_found *found, cha
     int rc = survey_all(wal, found, &survey);
     if (rc < 0)
         return disk_explain(rc, "cannot read the damaged log in", wal->dir, out_why);
-    if (!wal_survey_certain(&survey))
+    if (!wal_survey_certain(&survey)) {
+        sometimes("wal.corrupt_beyond_repair");
         return -SKEIN_ECORRUPT;
+    }
     wal_frames_end(&scan->frames);
     rc = group_give_up(wal, scan, &survey.mark, out_why);
     if (rc < 0)
@@ -196,13 +213,16 @@ wal_salvage(struct wal *wal, struct wal_scan *scan, struct wal_found *found, cha
             "segment=%u offset=%" PRIu64 " bad_blocks=%" PRIu64 " last_index=%" PRIu64,
             scan->suspect_at.segment, (uint64_t)scan->suspect_at.block * WAL_BLOCK_BYTES,
             survey.bad_blocks, survey.mark.last_index);
-    if (!scan->frames.carried)
+    if (!scan->frames.carried) {
+        sometimes("wal.salvaged_nothing");
         scan_reset(scan);
+    }
+    sometimes("wal.salvaged");
     uint32_t keep = scan->end.segment;
     rc = wal_newest_remove(wal);
     if (rc == 0)
-        rc = set_aside(wal, keep < found->first_number ? found->first_number : keep + 1,
-                       found->last_number);
+        rc = quarantine_segments(wal, keep < found->first_number ? found->first_number : keep + 1,
+                                 found->last_number);
     if (rc < 0)
         return disk_explain(rc, "cannot set the damaged part aside in", wal->dir, out_why);
     if (scan->generation_max < survey.generation_max)
@@ -210,7 +230,7 @@ wal_salvage(struct wal *wal, struct wal_scan *scan, struct wal_found *found, cha
     scan->torn_blocks = 0;
     found->last_number = keep;
     found->spare_usable = false;
-    wal->keeps_tail = true;
+    found->keeps_tail = true;
     return 0;
 }
 

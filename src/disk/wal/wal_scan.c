@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "skein/error.h"
 
 static bool continues(const struct wal_scan *scan, const struct wal_block *block);
@@ -34,7 +35,8 @@ static void
 suspect(struct wal_scan *scan, enum wal_suspect_kind kind, struct wal_position at,
         const char *reason)
 {
-    /* A file that is too short may yet be one that a start has cut; a block says more. */
+    /* Keep the first finding, except that a bad block outranks a short file. An earlier recovery
+     * may have truncated the file on purpose. */
     bool short_file = scan->suspect == WAL_SUSPECT_SHORT && kind == WAL_SUSPECT_BLOCK;
     if (scan->suspect != WAL_SUSPECT_NONE && !short_file)
         return;
@@ -62,12 +64,13 @@ header_fault(struct wal_scan *scan, uint32_t number, const char *reason)
 void
 wal_scan_settle(struct wal_scan *scan)
 {
-    if (scan->batch_have > 0) /* it is not going on */
+    if (scan->batch_have > 0) /* the segment ends within a batch */
         tail_begin(scan);
     if (!scan->in_tail || scan->tail_bad == 0)
         return;
-    uint32_t behind = scan->tail_block + (scan->tail_count ? scan->tail_count : 1);
-    bool torn = scan->header.sectored && scan->tail_blank > 0 && scan->tail_blank < behind;
+    uint32_t batch_end = scan->tail_block + (scan->tail_count ? scan->tail_count : 1);
+    bool torn = scan->header.sectored && scan->tail_blank > 0 && scan->tail_blank < batch_end;
+    sometimes_if(torn && !scan->tail_certain, "wal.bad_block_in_torn_tail");
     if (!torn || scan->tail_certain)
         suspect(scan, WAL_SUSPECT_BLOCK, (struct wal_position){scan->at.segment, scan->tail_bad},
                 scan->tail_reason);
@@ -148,7 +151,7 @@ continues(const struct wal_scan *scan, const struct wal_block *block)
            block->synced.block == scan->end.block;
 }
 
-/* Blocks that are whole and cannot be: in the batch of @block. */
+/* Reports that the batch of @block has valid checksums but impossible contents. */
 static int
 contradiction(struct wal_scan *scan, const struct wal_block *block, const char *reason)
 {
@@ -159,9 +162,10 @@ contradiction(struct wal_scan *scan, const struct wal_block *block, const char *
     return -SKEIN_ECORRUPT;
 }
 
-/* A batch is whole: it counts, and what the tails before it said is settled. */
+/* Applies a complete batch. It continues the log, so the findings in earlier tails are
+ * discarded. */
 static int
-batch_whole(struct wal_scan *scan, const struct wal_block *last)
+batch_accept(struct wal_scan *scan, const struct wal_block *last)
 {
     skein_assert(!scan->in_tail && !scan->last_blank);
     int rc = 0;
@@ -182,6 +186,7 @@ batch_whole(struct wal_scan *scan, const struct wal_block *last)
     scan->started = true;
     scan->proof = false;
     scan->missing_known = false;
+    sometimes_if(scan->torn_blocks > 0, "wal.old_torn_tail_skipped");
     scan->torn_blocks = 0;
     scan->batch_next = last->batch + 1;
     scan->end = (struct wal_position){last->at.segment, last->at.block + 1};
@@ -212,7 +217,7 @@ collect(struct wal_scan *scan, const struct wal_block *block, const uint8_t *raw
     if (carries)
         scan->carry_bytes = scan->payload_bytes;
     scan->batch_have++;
-    return scan->batch_have == scan->batch_count ? batch_whole(scan, block) : 0;
+    return scan->batch_have == scan->batch_count ? batch_accept(scan, block) : 0;
 }
 
 static void
@@ -231,7 +236,7 @@ tail_begin(struct wal_scan *scan)
     scan->missing_at = (struct wal_position){scan->at.segment, scan->tail_block};
 }
 
-/* @certain: whether or not what is missing turns out to be torn. */
+/* Notes a bad block in the tail. @certain: a torn write cannot explain it. */
 static void
 tail_suspect(struct wal_scan *scan, const char *reason, bool certain)
 {
@@ -260,11 +265,13 @@ tail_block(struct wal_scan *scan, const struct wal_judged *judged)
         scan->tail_blank = scan->at.block;
     if (bad)
         tail_unclean(scan);
-    /* A batch is not longer: what is written behind it is of a later one. */
+    /* A block without a readable head belongs to a later batch if it lies further from the tail's
+     * start than the longest batch reaches. */
     bool later = judged->head
                      ? block->batch > scan->batch_next
                      : judged->fresh && scan->at.block >= scan->tail_block + WAL_BATCH_BLOCKS_MAX;
     if (later) {
+        sometimes("wal.later_batch_proves_loss");
         scan->proof = true;
         return;
     }

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The segments are read and checked while the log is in use (docs/design/0014). */
+/* Verifies the durable blocks of an open log in the background, so that corruption is found while
+ * the groups still have their state in memory. They then write checkpoints, and the corrupt segment
+ * is removed. A crash before that leaves the corruption to recovery. */
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "disk/wal/wal_int.h"
 #include "obs/log.h"
 #include "skein/error.h"
@@ -31,13 +34,13 @@ segment_find(struct wal *wal, uint32_t number)
     return place < wal->segments.count ? &wal->segments.items[place] : NULL;
 }
 
-/* Whoever waits on scrub_q is woken when the log closes. */
+/* Sleeps for @ns. **Returns** false if the log has closed or failed. */
 static bool
 pause_for(struct wal *wal, uint64_t ns)
 {
     uint64_t until = skein_deadline_in(ns);
     while (!wal->closing && wal->latched == 0)
-        if (skein_wait(&wal->scrub_q, until) == -SKEIN_ETIMEDOUT)
+        if (skein_wait(&wal->scrubber.wake, until) == -SKEIN_ETIMEDOUT)
             return true;
     return false;
 }
@@ -46,45 +49,47 @@ void
 wal_scrubber(void *arg)
 {
     struct wal *wal = arg;
-    skein_assert(!wal->scrubber_done);
+    skein_assert(!wal->scrubber.done);
     struct pass pass = {.wal = wal, .chunk = mem_alloc_aligned(WAL_BLOCK_BYTES, READ_BYTES)};
     skein_shield(true);
     while (!wal->closing && wal->latched == 0) {
         uint32_t first = wal->segments.items[0].number;
-        for (pass.number = first; pass.number <= wal->segment; pass.number++) {
+        for (pass.number = first; pass.number <= wal->active.number; pass.number++) {
             /* The log may have grown since the pass began. */
             uint64_t reads = wal->segments.count * (wal->options.segment_bytes / READ_BYTES);
             pass.pause_ns = wal->options.scrub_period_ns / (reads + 1) + 1;
             if (segment_scrub(&pass) < 0)
                 break;
         }
-        wal->stats.scrub_passes += pass.number > wal->segment;
+        wal->stats.scrub_passes += pass.number > wal->active.number;
         (void)!pause_for(wal, pass.pause_ns);
     }
     mem_free(pass.chunk);
-    wal->scrubber_done = true;
+    wal->scrubber.done = true;
     skein_shield(false);
 }
 
-/* One block cannot be read, or is not what was written. */
+/* Records a corrupt block. If it is in the active segment, the writer starts a new segment. */
 static void
 found(struct wal *wal, uint32_t number, uint64_t block, const char *reason)
 {
     struct wal_segment *segment = segment_find(wal, number);
     wal->stats.scrub_findings++;
+    skein_assert(segment);
+    sometimes("wal.scrub_found_corruption");
     obs_log(
         OBS_ERROR, "wal", "a block of the log is damaged; checkpoints are to make it superfluous",
         "segment=%08u.wal offset=%" PRIu64 " why=\"%s\"", number, block * WAL_BLOCK_BYTES, reason);
-    if (number == wal->segment && !segment->unclean) {
-        wal->rotate_due = true;
-        skein_wake_one(&wal->writer_q);
+    if (number == wal->active.number && !segment->unclean) {
+        wal->active.rotate_due = true;
+        skein_wake_one(&wal->writer.wake);
     }
     segment->unclean = true;
 }
 
-/* What the log still needs of the segment and of older ones is in the memory of its users. */
+/* Asks for a checkpoint from every group that keeps segment @number from being removed. */
 static void
-ask(struct wal *wal, uint32_t number)
+request_checkpoints(struct wal *wal, uint32_t number)
 {
     for (size_t i = 0; i < wal->groups.count && wal->options.on_rot; i++) {
         const struct wal_group *group = wal->groups.items[i];
@@ -116,11 +121,12 @@ chunk_check(struct pass *pass, uint64_t offset, size_t count, uint64_t durable)
             pass->chunk + at, (struct wal_position){pass->number, (uint32_t)number},
             pass->generation ? pass->generation : UINT64_MAX,
             pass->generation ? pass->sectored : pass->chunk[at + 5] == WAL_LAYOUT_SECTORS);
-        /* What this process wrote is there, whole; a start has cut the ends of older segments. */
-        bool must_be = pass->number >= pass->wal->first_own && pass->generation;
+        /* A blank block is an error only in segments that this process wrote. Older segments may
+         * end in an unused tail. */
+        bool must_exist = pass->number >= pass->wal->active.first_number && pass->generation;
         if (judged.verdict == WAL_VERDICT_BAD)
             found(pass->wal, pass->number, number, judged.reason);
-        else if (judged.verdict != WAL_VERDICT_GOOD && must_be)
+        else if (judged.verdict != WAL_VERDICT_GOOD && must_exist)
             found(pass->wal, pass->number, number, "a block that was synced is not there");
     }
 }
@@ -133,7 +139,7 @@ segment_scrub(struct pass *pass)
     int rc = segment && !segment->unclean ? segment_read(pass) : 0;
     segment = segment_find(wal, pass->number);
     if (segment && segment->unclean)
-        ask(wal, pass->number);
+        request_checkpoints(wal, pass->number);
     return rc;
 }
 
@@ -159,7 +165,7 @@ segment_read(struct pass *pass)
             break;
         ssize_t got = skein_file_pread(handle, pass->chunk, READ_BYTES, offset);
         if (!segment_find(wal, pass->number))
-            break; /* its file may be another segment's now */
+            break; /* it was removed during the read, and may be recycled */
         if (got < 0)
             found(wal, pass->number, offset / WAL_BLOCK_BYTES, skein_error_name((int)got));
         size_t count = got < 0 ? 0 : (size_t)got - (size_t)got % WAL_BLOCK_BYTES;

@@ -1,8 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The life of a segment file, and the keeper fiber that prepares and removes segments.
+ *
+ *   N.wal.tmp or M.wal.free -> N.wal (spare) -> active -> full -> N.wal.free or deleted
+ *
+ * Invariants:
+ * - Segment numbers are consecutive, also after a crash.
+ * - A file gets its name N.wal only after its header is durable. A crash before the rename leaves a
+ *   .tmp file, which recovery deletes, or a .free file. A crash after it leaves a blank spare.
+ * - Each segment has a higher generation than all before it, so the old blocks of a recycled file
+ *   read as blank.
+ * - Only the oldest segment is removed, when no group pins it and a later carry is durable.
+ */
 #include <errno.h>
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "disk/pace.h"
@@ -25,7 +39,7 @@ static int segment_fill(struct wal *wal, int handle, uint32_t number);
 static int oldest_remove(struct wal *wal, struct remains *remains);
 static bool oldest_unneeded(const struct wal *wal);
 
-/* Under its final name, durably: what @handle, known as @name, is now. */
+/* Syncs the file @name, and durably renames it to segment @number. */
 static int
 segment_publish(struct wal *wal, int handle, const char *name, uint32_t number)
 {
@@ -52,17 +66,17 @@ static int
 segment_open(struct wal *wal, uint32_t number)
 {
     char name[WAL_PATH_BYTES];
-    bool again = wal->free_count > 0;
+    bool recycles = wal->spare.free_count > 0;
     uint32_t flags = SKEIN_FILE_RDWR | SKEIN_FILE_DIRECT;
-    if (again)
-        wal_path(wal, wal->free_numbers[--wal->free_count], ".free", name);
+    if (recycles)
+        wal_path(wal, wal->spare.free_numbers[--wal->spare.free_count], ".free", name);
     else
         wal_path(wal, number, ".tmp", name);
-    int handle =
-        skein_file_open(name, again ? flags : flags | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
+    int handle = skein_file_open(
+        name, recycles ? flags : flags | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
     if (handle < 0)
         return handle;
-    int rc = again ? segment_renew(wal, handle, number) : segment_fill(wal, handle, number);
+    int rc = recycles ? segment_renew(wal, handle, number) : segment_fill(wal, handle, number);
     if (rc == 0)
         rc = segment_publish(wal, handle, name, number);
     if (rc < 0) {
@@ -70,22 +84,39 @@ segment_open(struct wal *wal, uint32_t number)
         leftover_remove(name);
         return rc;
     }
-    wal->stats.recycled_count += again;
+    wal->stats.recycled_count += recycles;
     return handle;
 }
 
 int
 wal_segment_prepare(struct wal *wal, uint32_t number)
 {
-    skein_assert(wal->spare_handle < 0 && number > wal->end.segment);
+    skein_assert(wal->spare.handle < 0 && number > wal->end.segment);
     if (number > WAL_SEGMENT_NUMBER_MAX)
         return -EOVERFLOW;
     int handle = segment_open(wal, number);
     if (handle < 0)
         return handle;
-    wal->spare_handle = handle;
-    wal->spare_generation = wal->generation_next++;
-    wal->spare_blocks = (uint32_t)(wal->options.segment_bytes / WAL_BLOCK_BYTES);
+    wal->spare.handle = handle;
+    wal->spare.generation = wal->spare.next_generation++;
+    wal->spare.block_count = (uint32_t)(wal->options.segment_bytes / WAL_BLOCK_BYTES);
+    return 0;
+}
+
+int
+wal_segment_resume(struct wal *wal, const struct wal_found *found)
+{
+    char path[WAL_PATH_BYTES];
+    uint32_t number = wal->end.segment + 1;
+    if (!found->spare_usable || found->spare_bytes != wal->options.segment_bytes)
+        return wal_segment_prepare(wal, number);
+    wal_path(wal, number, "", path);
+    int handle = skein_file_open(path, SKEIN_FILE_RDWR | SKEIN_FILE_DIRECT, 0);
+    if (handle < 0)
+        return handle;
+    wal->spare.handle = handle;
+    wal->spare.generation = found->spare_generation;
+    wal->spare.block_count = (uint32_t)(found->spare_bytes / WAL_BLOCK_BYTES);
     return 0;
 }
 
@@ -94,12 +125,12 @@ header_make(const struct wal *wal, uint8_t block[WAL_BLOCK_BYTES], uint32_t numb
 {
     struct wal_header header = {.identity = wal->options.identity,
                                 .segment = number,
-                                .generation = wal->generation_next,
+                                .generation = wal->spare.next_generation,
                                 .segment_bytes = wal->options.segment_bytes};
     wal_header_encode(block, &header);
 }
 
-/* Whether what is in it says of each sector that it is old: not so before version 4. */
+/* **Returns** 1 if every sector of the file has a generation (format 4), 0 if not, or an error. */
 static int
 segment_sectored(int handle, uint8_t *block)
 {
@@ -113,14 +144,15 @@ segment_sectored(int handle, uint8_t *block)
     return header.sectored;
 }
 
-/* A removed segment: what is in it is of older generations, or damaged, which says as little as
- * zeros. */
+/* Recycles a file by rewriting only its header. The file is zeroed instead if its format is too old
+ * to tell stale sectors from new ones, or if its header is unreadable. */
 static int
 segment_renew(struct wal *wal, int handle, uint32_t number)
 {
     uint8_t *block = mem_alloc_aligned(WAL_BLOCK_BYTES, WAL_BLOCK_BYTES);
     int rc = segment_sectored(handle, block);
     if (rc > 0) {
+        sometimes("wal.segment_recycled");
         header_make(wal, block, number);
         rc = skein_file_pwrite(handle, block, WAL_BLOCK_BYTES, 0, 0);
         wal->stats.fill_bytes += WAL_BLOCK_BYTES;
@@ -138,8 +170,9 @@ segment_renew(struct wal *wal, int handle, uint32_t number)
 static bool
 fill_is_behind(const struct wal *wal, uint64_t filled_bytes)
 {
-    double used = wal->segment_blocks ? (double)wal->next_block / wal->segment_blocks : 1;
-    return wal->rotate_due || wal->closing || !list_is_empty(&wal->spare_q.waiters) ||
+    double used =
+        wal->active.block_count ? (double)wal->active.next_block / wal->active.block_count : 1;
+    return wal->active.rotate_due || wal->closing || !list_is_empty(&wal->spare.prepared.waiters) ||
            0.75 * (double)filled_bytes < used * (double)wal->options.segment_bytes;
 }
 
@@ -149,12 +182,13 @@ wal_fill_pause(struct wal *wal, struct disk_pace *pace, uint64_t filled_bytes)
     uint64_t now_ns = skein_now_ns();
     uint64_t until_ns = now_ns + disk_pace_pause_ns(pace, wal->stats.writes, now_ns);
     while (until_ns > now_ns && !fill_is_behind(wal, filled_bytes) &&
-           skein_wait(&wal->keeper_q, until_ns) == 0)
+           skein_wait(&wal->keeper.wake, until_ns) == 0)
         continue;
     pace->step_begun_ns = skein_now_ns();
 }
 
-/* Space first (one extent), then zeros: a write into zeroed space changes no metadata. */
+/* Allocates the file in one piece and then zeroes it, so that later syncs need no metadata
+ * update. */
 static int
 segment_fill(struct wal *wal, int handle, uint32_t number)
 {
@@ -173,7 +207,7 @@ segment_fill(struct wal *wal, int handle, uint32_t number)
         rc = skein_file_pwrite(handle, chunk, count, offset, 0);
         if (offset == 0)
             memset(chunk, 0, WAL_BLOCK_BYTES);
-        if (rc == 0 && wal->writer_done)
+        if (rc == 0 && wal->writer.done)
             rc = -SKEIN_ECLOSED;
         offset += count;
         wal->stats.fill_bytes += count;
@@ -184,24 +218,25 @@ segment_fill(struct wal *wal, int handle, uint32_t number)
     return rc;
 }
 
-/* Until the keeper has made the spare. Nothing is written meanwhile, so trying again says nothing
- * false. */
+/* Waits until the keeper has prepared the spare. Unlike a failed write, a failed preparation is
+ * safe to retry, because it involves no log data. */
 static int
 spare_await(struct wal *wal)
 {
-    for (uint32_t tries = 1; wal->spare_handle < 0; tries++) {
-        wal->spare_error = 0;
-        skein_wake_all(&wal->keeper_q);
-        int rc = skein_wait(&wal->spare_q, SKEIN_NEVER);
+    for (uint32_t tries = 1; wal->spare.handle < 0; tries++) {
+        wal->spare.error = 0;
+        skein_wake_all(&wal->keeper.wake);
+        int rc = skein_wait(&wal->spare.prepared, SKEIN_NEVER);
         if (rc < 0)
             return rc;
-        if (wal->spare_handle >= 0 || wal->spare_error == 0)
+        if (wal->spare.handle >= 0 || wal->spare.error == 0)
             continue;
         /* A burst of connections holds descriptors until each of them has been refused. */
-        bool full = wal->spare_error == -ENOSPC || wal->spare_error == -EDQUOT ||
-                    wal->spare_error == -EMFILE || wal->spare_error == -ENFILE;
+        bool full = wal->spare.error == -ENOSPC || wal->spare.error == -EDQUOT ||
+                    wal->spare.error == -EMFILE || wal->spare.error == -ENFILE;
         if (!full || wal->closing || tries == WAL_SPACE_TRIES)
-            return wal->spare_error;
+            return wal->spare.error;
+        sometimes("wal.spare_retried");
         rc = skein_sleep(skein_deadline_in(WAL_SPACE_WAIT_NS));
         if (rc < 0)
             return rc;
@@ -215,44 +250,43 @@ wal_segment_advance(struct wal *wal)
     int rc = spare_await(wal);
     if (rc < 0)
         return rc;
-    if (wal->handle >= 0) {
-        (void)skein_close(wal->handle);
-        wal->segments.items[wal->segments.count - 1].used_blocks = wal->next_block;
+    if (wal->active.handle >= 0) {
+        (void)skein_close(wal->active.handle);
+        wal->segments.items[wal->segments.count - 1].used_blocks = wal->active.next_block;
     }
-    wal->handle = wal->spare_handle;
-    wal->segment_generation = wal->spare_generation;
-    wal->segment_blocks = wal->spare_blocks;
-    wal->segment =
+    wal->active.handle = wal->spare.handle;
+    wal->active.generation = wal->spare.generation;
+    wal->active.block_count = wal->spare.block_count;
+    wal->active.number =
         wal->segments.count ? wal->segments.items[wal->segments.count - 1].number + 1 : 1;
-    wal->next_block = 1;
-    wal->rotate_due = false;
-    if (wal->first_own == 0)
-        wal->first_own = wal->segment;
-    wal->spare_handle = -1;
-    wal_segments_add(&wal->segments, wal->segment);
-    skein_wake_all(&wal->keeper_q);
+    wal->active.next_block = 1;
+    wal->active.rotate_due = false;
+    if (wal->active.first_number == 0)
+        wal->active.first_number = wal->active.number;
+    wal->spare.handle = -1;
+    wal_segments_add(&wal->segments, wal->active.number);
+    skein_wake_all(&wal->keeper.wake);
     return wal_newest_write(wal);
 }
 
 static bool
 spare_due(const struct wal *wal)
 {
-    return wal->latched == 0 && wal->spare_handle < 0 && wal->spare_error == 0;
+    return wal->latched == 0 && wal->spare.handle < 0 && wal->spare.error == 0;
 }
 
-/* Unless there is something to do already: whoever woke the keeper while it tried in vain to remove
- * a segment will not do it again. */
+/* Checks for work before it waits, because a wake-up is lost while the keeper does I/O. */
 static void
 keeper_wait(struct wal *wal)
 {
-    if (spare_due(wal) || wal->writer_done)
+    if (spare_due(wal) || wal->writer.done)
         return;
-    int rc = skein_wait(&wal->keeper_q, SKEIN_NEVER);
+    int rc = skein_wait(&wal->keeper.wake, SKEIN_NEVER);
     skein_assert(rc == 0);
 }
 
-/* Frees one step, and then pauses unless a spare is needed, for which the disk may lack the room.
- */
+/* Frees part of a deleted file and then pauses. It skips the pause while there is no spare, which
+ * may need the space. */
 static void
 remains_shrink(struct wal *wal, struct remains *remains)
 {
@@ -260,13 +294,13 @@ remains_shrink(struct wal *wal, struct remains *remains)
     remains->bytes -= remains->bytes < DISK_PACE_FREE_BYTES ? remains->bytes : DISK_PACE_FREE_BYTES;
     if (remains->bytes == 0 || skein_file_truncate(remains->handle, remains->bytes) < 0) {
         wal_handle_close(&remains->handle);
-        wal->spare_error = 0;
+        wal->spare.error = 0;
         return;
     }
     uint64_t now_ns = skein_now_ns();
     uint64_t until_ns = now_ns + disk_pace_pause_ns(&remains->pace, wal->stats.writes, now_ns);
-    while (until_ns > now_ns && wal->spare_handle >= 0 && !wal->writer_done &&
-           skein_wait(&wal->keeper_q, until_ns) == 0)
+    while (until_ns > now_ns && wal->spare.handle >= 0 && !wal->writer.done &&
+           skein_wait(&wal->keeper.wake, until_ns) == 0)
         continue;
 }
 
@@ -276,19 +310,19 @@ wal_keeper(void *arg)
     struct wal *wal = arg;
     struct remains remains = {.handle = -1};
     skein_shield(true);
-    while (!wal->writer_done) {
+    while (!wal->writer.done) {
         if (spare_due(wal)) {
-            wal->spare_error = wal_segment_prepare(wal, wal->segment + 1);
-            if (wal->spare_error < 0 && wal->spare_error != -SKEIN_ECLOSED &&
-                wal->spare_error != wal->spare_warned)
+            wal->spare.error = wal_segment_prepare(wal, wal->active.number + 1);
+            if (wal->spare.error < 0 && wal->spare.error != -SKEIN_ECLOSED &&
+                wal->spare.error != wal->spare.logged_error)
                 obs_log(OBS_WARN, "wal", "cannot prepare the next segment", "cause=%s",
-                        skein_error_name(wal->spare_error));
-            wal->spare_warned = wal->spare_error;
-            skein_wake_all(&wal->spare_q);
+                        skein_error_name(wal->spare.error));
+            wal->spare.logged_error = wal->spare.error;
+            skein_wake_all(&wal->spare.prepared);
         } else if (remains.handle >= 0) {
             remains_shrink(wal, &remains);
         } else if (wal->latched == 0 && oldest_unneeded(wal) && oldest_remove(wal, &remains) == 0) {
-            wal->spare_error = 0;
+            wal->spare.error = 0;
         } else if (wal->latched == 0 && wal_move_due(wal)) {
             (void)!wal_move_read(wal);
         } else {
@@ -296,23 +330,18 @@ wal_keeper(void *arg)
         }
     }
     wal_handle_close(&remains.handle);
-    wal_handle_close(&wal->spare_handle);
-    wal->keeper_done = true;
+    wal_handle_close(&wal->spare.handle);
+    wal->keeper.done = true;
     skein_shield(false);
 }
 
-/* Nothing that may still be read begins in it, and what is carried is durable in a later one. */
 static bool
 oldest_unneeded(const struct wal *wal)
 {
     if (wal->segments.count < 2)
         return false;
     const struct wal_segment *oldest = &wal->segments.items[0];
-    if (wal->carried <= oldest->number)
-        return false;
-    if (wal->frame_left_bytes > 0 && wal->frame_home <= oldest->number)
-        return false;
-    return oldest->pin_count == 0;
+    return oldest->pin_count == 0 && wal_write_has_left(wal, oldest->number);
 }
 
 int
@@ -324,28 +353,28 @@ wal_free_note(struct wal *wal, uint32_t number)
     int rc = skein_file_stat(path, &stat);
     if (rc < 0)
         return rc;
-    if (wal->free_count == WAL_FREE_MAX || stat.size_bytes != wal->options.segment_bytes)
+    if (wal->spare.free_count == WAL_FREE_MAX || stat.size_bytes != wal->options.segment_bytes)
         return skein_file_unlink(path, 0);
-    wal->free_numbers[wal->free_count++] = number;
+    wal->spare.free_numbers[wal->spare.free_count++] = number;
     return 0;
 }
 
-/* One at a time and the directory synced after each: a crash leaves a run without gaps. A deleted
- * file is truncated only after that, so that its name cannot return with a part of it missing. */
+/* Syncs the directory after each removal, so that a crash leaves no gap in the numbers. A deleted
+ * file is truncated only after that sync, or a crash could bring it back incomplete. */
 static int
 oldest_remove(struct wal *wal, struct remains *remains)
 {
-    char path[WAL_PATH_BYTES], aside[WAL_PATH_BYTES];
+    char path[WAL_PATH_BYTES], free_path[WAL_PATH_BYTES];
     uint32_t number = wal->segments.items[0].number;
-    bool again = wal->free_count < WAL_FREE_MAX && !wal->segments.items[0].unclean;
+    bool recycles = wal->spare.free_count < WAL_FREE_MAX && !wal->segments.items[0].unclean;
     wal_path(wal, number, "", path);
-    wal_path(wal, number, ".free", aside);
+    wal_path(wal, number, ".free", free_path);
     bool is_large = wal->options.segment_bytes > DISK_PACE_FREE_BYTES;
-    int handle = is_large && !again ? skein_file_open(path, SKEIN_FILE_RDWR, 0) : -1;
-    int rc = again ? skein_file_rename(path, aside) : skein_file_unlink(path, 0);
+    int handle = is_large && !recycles ? skein_file_open(path, SKEIN_FILE_RDWR, 0) : -1;
+    int rc = recycles ? skein_file_rename(path, free_path) : skein_file_unlink(path, 0);
     if (rc == 0 || rc == -ENOENT)
         rc = skein_file_sync_directory(wal->dir);
-    if (rc == 0 && again)
+    if (rc == 0 && recycles)
         rc = wal_free_note(wal, number);
     if (rc < 0) {
         obs_log(OBS_WARN, "wal", "cannot remove a segment", "path=%s cause=%s", path,
@@ -356,6 +385,7 @@ oldest_remove(struct wal *wal, struct remains *remains)
     if (handle >= 0)
         *remains = (struct remains){handle, wal->options.segment_bytes,
                                     disk_pace_begin(wal->stats.writes, skein_now_ns())};
+    skein_assert(wal->segments.items[0].number == number && oldest_unneeded(wal));
     wal->segments.count--;
     memmove(wal->segments.items, wal->segments.items + 1,
             wal->segments.count * sizeof(*wal->segments.items));

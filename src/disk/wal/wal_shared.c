@@ -1,4 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The members of a shared log.
+ *
+ *   FREE --import--> KEPT --join--> BUSY --leave--> LEFT --export--> FREE
+ *   FOUND (at opening) --wal_shared_keep--> KEPT, or --wal_shared_sweep--> FREE
+ *
+ * Invariant: the reference file alone decides which copy of a replica's log is valid. It is written
+ * after the shared copy is durable, and removed after the replica's own copy is durable.
+ */
 #include "disk/wal/wal_shared.h"
 
 #include <errno.h>
@@ -6,6 +15,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "disk/explain.h"
 #include "disk/wal/wal_reference.h"
 #include "obs/log.h"
@@ -106,18 +116,19 @@ open_log(struct wal_shared *shared, char out_why[512])
 static int
 quarantine(struct wal_shared *shared, char why[512])
 {
-    char aside[WAL_LONG_PATH_BYTES], quoted[600];
+    char renamed[WAL_LONG_PATH_BYTES], quoted[600];
     struct skein_stat stat;
-    wal_shared_path(shared->folder, shared->options.number, ".damaged", aside);
+    wal_shared_path(shared->folder, shared->options.number, ".damaged", renamed);
     obs_quote(quoted, sizeof quoted, why, strlen(why));
-    if (skein_file_stat(aside, &stat) == 0) {
+    if (skein_file_stat(renamed, &stat) == 0) {
         snprintf(why, 512, "%.300s; it was corrupt before: check the disk, and remove %.130s",
-                 quoted, aside);
+                 quoted, renamed);
         return -SKEIN_ECORRUPT;
     }
+    sometimes("wal.shared_log_quarantined");
     obs_log(OBS_ERROR, "wal", "corrupt log quarantined; other nodes will replace its replicas",
             "why=%s", quoted);
-    int rc = skein_file_rename(shared->dir, aside);
+    int rc = skein_file_rename(shared->dir, renamed);
     if (rc == 0)
         rc = skein_file_sync_directory(shared->folder);
     return rc < 0 ? disk_explain(rc, "cannot quarantine", shared->dir, why) : 0;
@@ -198,7 +209,8 @@ wal_shared_close(struct wal_shared *shared)
     mem_free(shared);
 }
 
-/* The token goes first, so that it never vouches for a group without its entries. */
+/* Deletes a member. The token is deleted first, so that a crash cannot leave a valid token for a
+ * group that has lost its entries. */
 static int
 forget(struct wal_shared *shared, uint32_t group, char out_why[512])
 {
@@ -222,10 +234,8 @@ read_reference(const char *dir, struct wal_reference *out_reference, char out_wh
     return wal_reference_read(dir, out_reference, out_why);
 }
 
-/*
- * Until the reference is removed, it counts, and a crash leaves only segments that the next attempt
- * clears. After that, a crash leaves a member that no directory claims.
- */
+/* A crash before the reference is removed leaves partial segments, which the next attempt deletes.
+ * A crash after it leaves an unclaimed member, which wal_shared_sweep removes. */
 static int export(struct wal_shared *shared, const char *dir, const struct wal_reference *reference,
                   char out_why[512])
 {
@@ -248,7 +258,7 @@ static int export(struct wal_shared *shared, const char *dir, const struct wal_r
         rc = wal_reference_clear(dir, out_why);
     if (rc == 0)
         rc = wal_state_write(dir, reference->identity, &state, out_why);
-    /* The shared log may need that room. */
+    /* Delete the partial copy, because the shared log may need the space. */
     if (disk_is_full(rc))
         (void)!wal_reference_clear(dir, (char[512]){0});
     if (!is_here)
@@ -300,8 +310,10 @@ wal_shared_keep(struct wal_shared *shared, const char *dir, bool stays, char out
     int rc = shared->count ? read_reference(dir, &reference, out_why) : -ENOENT;
     if (rc < 0 || !has(shared, &reference))
         return rc == -ENOENT || rc == -SKEIN_ECORRUPT ? 0 : rc;
-    if (!stays)
+    if (!stays) {
+        sometimes("wal.exported_at_start");
         return export(shared, dir, &reference, out_why);
+    }
     member_of(shared, reference.group)->status = MEMBER_KEPT;
     /* After a crash during a sweep there is an orphan too, which is outdated from now on. */
     char orphan[WAL_LONG_PATH_BYTES];
@@ -346,7 +358,9 @@ wal_shared_sweep(struct wal_shared *shared, char out_why[512])
         const struct member *member = &shared->members[i];
         if (member->status != MEMBER_FOUND)
             continue;
-        /* Without a token it was never referred to, or is no longer. */
+        sometimes_if(member->token, "wal.member_orphaned");
+        sometimes_if(!member->token, "wal.member_without_token");
+        /* A member without a token is left from an interrupted import or deletion. */
         if (member->token)
             rc = write_orphan(shared, member, out_why);
         if (rc == 0)
@@ -359,8 +373,8 @@ wal_shared_sweep(struct wal_shared *shared, char out_why[512])
 }
 
 /*
- * Until the reference is written, the replica's own log counts, and a crash leaves a member that no
- * directory claims. After that, a crash leaves segments that the next start clears.
+ * Until the reference is written, the replica's own log is valid and a crash leaves a member that
+ * no directory claims. After that, a crash leaves segments that the next start clears.
  */
 static int
 import(struct wal_shared *shared, const struct wal_options *own,
@@ -389,7 +403,7 @@ import(struct wal_shared *shared, const struct wal_options *own,
                            (struct wal_write){.group = group + 1, .hard_state = &token});
     rc = rc < 0 ? disk_explain(rc, "cannot write the log in", shared->dir, out_why)
                 : wal_reference_write(own->dir, out_reference, out_why);
-    /* Also after a failure, which may have left the reference in place. */
+    /* Keep the member even after a failure, because the reference may have been written. */
     member_of(shared, group)->status = MEMBER_KEPT;
     /* On a full disk the import is repeated, and must not take another group each time. */
     char why[512];

@@ -12,9 +12,9 @@
  *   <folder>/reached.<number>       how far it has come, so that an older copy is refused
  *   <folder>/<replica>/wal/shared   the reference: which log, which group, and a random token
  *
- * A replica's log is in exactly one place. While its `wal` has a reference, that counts, and
- * segments beside it are leftovers. Otherwise `wal` is an ordinary log of one group. Joining
- * imports such a log, and exporting writes one, so a directory can be made complete by itself.
+ * A replica's log is in exactly one place. If its folder `wal` has a reference, the log is in the
+ * shared log, and any segments in the folder are leftovers. Otherwise `wal` is an ordinary log of
+ * one group. Joining imports such a log. Exporting writes one, to make a directory self-contained.
  *
  * Calls for one directory must not overlap. All suspend, except wal_shared_begin and
  * wal_shared_leave. Each @dir is a replica's `wal`.
@@ -39,12 +39,12 @@ struct wal_shared_options {
  * **Returns** as wal_open. */
 int wal_shared_open(struct wal_shared **out_shared, const struct wal_shared_options *options,
                     char out_why[512]) SKEIN_MUST_CHECK;
-/* wal_shared_keep - after opening: the log of @dir, if it is here, stays for its replica to join
- * if @stays, and is otherwise exported. */
+/* wal_shared_keep - after opening, claim the entries that @dir refers to, if this log has them.
+ * With @stays they remain until the replica joins; otherwise they are exported. */
 int wal_shared_keep(struct wal_shared *shared, const char *dir, bool stays,
                     char out_why[512]) SKEIN_MUST_CHECK;
-/* wal_shared_sweep - move the logs that nobody has kept to <folder>/log.<token>.orphan, where a
- * directory that returns finds its own. */
+/* wal_shared_sweep - move each unclaimed member to <folder>/log.<token>.orphan. If its directory is
+ * put back later, the replica finds its entries there. */
 int wal_shared_sweep(struct wal_shared *shared, char out_why[512]) SKEIN_MUST_CHECK;
 /* wal_shared_close - after all members have left. */
 void wal_shared_close(struct wal_shared *shared);
@@ -58,7 +58,8 @@ void wal_shared_close(struct wal_shared *shared);
 int wal_shared_join(struct wal_shared *shared, const struct wal_options *own, struct wal **out_wal,
                     uint32_t *out_group, struct wal_recovery *out_recovery,
                     char out_why[512]) SKEIN_MUST_CHECK;
-/* wal_shared_begin - the member has its state in memory, and will return it on leaving. */
+/* wal_shared_begin - free the recovered copy of a member's state. The running replica now has the
+ * state, and passes it to wal_shared_leave. */
 void wal_shared_begin(struct wal_shared *shared, uint32_t group);
 /* wal_shared_leave - after the member's writes have completed. @state is taken, and may be ahead of
  * the log; it is NULL before wal_shared_begin. */

@@ -1,197 +1,143 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Encodes frames into batches of blocks, and writes each batch with one durable write.
+ *
+ * Invariants:
+ * - A batch is written only after the previous batch is durable, and it begins in a new block. So a
+ *   crash can tear only the last batch, and a later batch proves that all earlier ones were
+ *   durable.
+ * - Every segment begins with a carry, so recovery can start from any segment.
+ * - A frame pins its segment when it is encoded, but releases older pins only when it is durable.
+ *   So the keeper never removes entries that recovery would need.
+ *
+ * A crash during a batch leaves a torn tail. A crash between two batches of a long frame leaves an
+ * incomplete frame. Recovery drops both, and neither was acknowledged.
+ */
 #include <string.h>
 
 #include "base/mem.h"
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "disk/wal/wal_int.h"
-#include "obs/log.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
-static int round_write(struct wal *wal);
-static void latch(struct wal *wal, int code);
-static int write_put(struct wal *wal, struct wal_write *write);
+/* How a frame changes its group's pins once it is durable. */
+struct wal_effect {
+    struct wal_group *group;
+    uint32_t home;        /* the segment in which the frame begins */
+    uint64_t first;       /* it overwrites the entries from this index on; 0: it has no entries */
+    uint64_t start_index; /* the new log start; 0: unchanged */
+    uint32_t emptied;     /* the segment out of which the group's entries were moved; 0: none */
+    bool restart;         /* a snapshot replaces all entries in earlier segments */
+    bool forget;
+};
+
 static int put(struct wal *wal, const void *data, size_t count);
 static int room(struct wal *wal);
 
-static bool
-round_due(const struct wal *wal)
+void
+wal_batch_init(struct wal_batch *batch, uint64_t segment_bytes)
 {
-    if (wal->lingering_count > 0 && (wal->closing || skein_now_ns() >= wal->linger_end_ns))
-        return true;
-    return wal->urgent_count > wal->lingering_count || (wal->move && wal->move->ready) ||
-           wal->rotate_due || !list_is_empty(&wal->compacts) ||
-           wal->lazy_count > WAL_LAZY_COUNT_MAX ||
-           (wal->lazy_count > 0 && (wal->lazy_due || wal->closing));
+    *batch = (struct wal_batch){.buffer_blocks = (uint32_t)(segment_bytes / WAL_BLOCK_BYTES)};
+    if (batch->buffer_blocks > WAL_BATCH_BLOCKS_MAX)
+        batch->buffer_blocks = WAL_BATCH_BLOCKS_MAX;
+    batch->buffer = mem_alloc_contiguous((size_t)batch->buffer_blocks * WAL_BLOCK_BYTES);
 }
 
 void
-wal_writer(void *arg)
+wal_batch_deinit(struct wal_batch *batch)
 {
-    struct wal *wal = arg;
-    skein_shield(true);
-    while (wal->latched == 0) {
-        if (round_due(wal)) {
-            int rc = round_write(wal);
-            if (rc < 0)
-                latch(wal, rc);
-            continue;
-        }
-        /* Between rounds, all that was encoded is durable and has taken effect. */
-        skein_assert(wal->batch_blocks == 0 && wal->frame_left_bytes == 0 && !wal->carry_ends);
-        skein_assert(list_is_empty(&wal->encoded) && wal->effect_count == 0 && !wal->lazy_due);
-        skein_assert(list_is_empty(&wal->queue) == (wal->urgent_count + wal->lazy_count == 0));
-        skein_assert(wal->lingering_count <= wal->urgent_count + wal->lazy_count);
-        skein_assert(!wal->frame_group ||
-                     wal_groups_find(&wal->groups, wal->frame_group->id) == wal->frame_group);
-        if (wal->closing)
-            break;
-        uint64_t until = wal->lazy_count ? skein_deadline_in(WAL_LAZY_NS_MAX) : SKEIN_NEVER;
-        if (wal->lingering_count > 0)
-            (void)!skein_wait(&wal->writer_q, wal->linger_end_ns);
-        else if (skein_wait(&wal->writer_q, until) == -SKEIN_ETIMEDOUT)
-            wal->lazy_due = true;
-    }
-    while (!wal->closing) {
-        int rc = skein_wait(&wal->writer_q, SKEIN_NEVER);
-        skein_assert(rc == 0);
-    }
-    wal_handle_close(&wal->handle);
-    wal_handle_close(&wal->newest_handle);
-    wal->writer_done = true;
-    skein_wake_all(&wal->reached.grown);
-    skein_wake_all(&wal->reached.ended);
-    skein_wake_all(&wal->keeper_q);
-    skein_shield(false);
+    mem_free(batch->effects);
+    mem_free(batch->buffer);
 }
 
-/* Everything queued, also what is queued while this writes. */
-static int
-round_write(struct wal *wal)
+bool
+wal_write_is_idle(const struct wal *wal)
 {
-    int rc = wal->rotate_due ? wal_batch_begin(wal) : 0;
-    if (rc == 0 && wal->move && wal->move->ready)
-        rc = wal_move_put(wal);
-    if (rc == 0)
-        rc = wal_starts_put(wal);
-    while (rc == 0 && !list_is_empty(&wal->queue)) {
-        struct wal_write *write = LIST_ENTRY(wal->queue.next, struct wal_write, link);
-        rc = write_put(wal, write);
-        if (rc < 0)
-            break;
-        list_remove(&write->link);
-        list_push_back(&wal->encoded, &write->link);
-        if (write->sync)
-            wal->urgent_count--;
-        else
-            wal->lazy_count--;
-        wal->lingering_count -= write->linger_ns > 0;
-    }
-    wal->lazy_due = false;
-    return rc < 0 ? rc : wal_batch_flush(wal);
+    const struct wal_group *group = wal->frame.group;
+    skein_assert(!group || wal_groups_find(&wal->groups, group->id) == group);
+    return wal->batch.block_count == 0 && wal->frame.left_bytes == 0 && !wal->batch.carry_ends &&
+           wal->batch.effect_count == 0;
 }
 
-/* Forgotten, durably, and nobody writes to it. */
-static void
-group_drop(struct wal *wal, struct wal_group *group)
+bool
+wal_write_has_left(const struct wal *wal, uint32_t segment)
 {
-    if (wal->frame_group == group)
-        wal->frame_group = NULL;
+    return wal->carried > segment && (wal->frame.left_bytes == 0 || wal->frame.home > segment);
+}
+
+void
+wal_group_drop(struct wal *wal, struct wal_group *group)
+{
+    if (wal->frame.group == group)
+        wal->frame.group = NULL;
     list_remove(&group->compact_link);
     wal_groups_remove(&wal->groups, group);
-}
-
-static void
-complete(struct wal *wal, struct skein_list *writes, int status)
-{
-    struct skein_list *link;
-    while ((link = list_pop_front(writes)) != NULL) {
-        struct wal_write *write = LIST_ENTRY(link, struct wal_write, link);
-        wal->queued_bytes -= wal_frame_bytes(write);
-        struct wal_group *group = wal_groups_find(&wal->groups, write->group);
-        group->queued_count--;
-        if (!group->known && group->queued_count == 0 && wal->latched == 0)
-            group_drop(wal, group);
-        write->on_durable(write, status);
-    }
-}
-
-/* For good: the page cache and the device are not to be believed after a failed write. */
-static void
-latch(struct wal *wal, int code)
-{
-    wal->latched = code;
-    obs_log(OBS_ERROR, "wal", "the disk failed; this log is closed for good", "segment=%u cause=%s",
-            wal->segment, skein_error_name(code));
-    complete(wal, &wal->encoded, code);
-    complete(wal, &wal->queue, code);
-    wal->urgent_count = wal->lingering_count = 0;
-    wal->lazy_count = 0;
-    while (list_pop_front(&wal->compacts))
-        ;
 }
 
 static int
 frame_begin(struct wal *wal, struct wal_group *group, uint64_t bytes)
 {
-    skein_assert(wal->frame_left_bytes == 0);
+    skein_assert(wal->frame.left_bytes == 0);
     int rc = room(wal);
     if (rc < 0)
         return rc;
     /* The first byte goes into this batch, so the frame's home is the active segment. */
-    skein_assert(wal->batch_blocks > 0 && wal->payload_bytes < WAL_PAYLOAD_BYTES);
-    wal->frame_group = group;
-    wal->after = wal_group_mark(group);
-    wal->frame_left_bytes = bytes;
-    wal->frame_home = wal->segment;
-    if (wal->writer_count == 0 || wal->writer_group != group->id)
-        wal->writer_count += wal->writer_count < 2;
-    wal->writer_group = group->id;
+    skein_assert(wal->batch.block_count > 0 && wal->batch.payload_bytes < WAL_PAYLOAD_BYTES);
+    wal->frame.group = group;
+    wal->frame.after = wal_group_mark(group);
+    wal->frame.left_bytes = bytes;
+    wal->frame.home = wal->active.number;
+    if (wal->totals.writer_count == 0 || wal->totals.last_group != group->id)
+        wal->totals.writer_count += wal->totals.writer_count < 2;
+    wal->totals.last_group = group->id;
     return 0;
 }
 
 void
 wal_raise_bounds(struct wal *wal, const struct wal_mark *mark)
 {
-    if (wal->term_max < mark->state.hard_state.term)
-        wal->term_max = mark->state.hard_state.term;
-    if (wal->term_max < mark->last_term)
-        wal->term_max = mark->last_term;
-    if (wal->index_max < mark->last_index)
-        wal->index_max = mark->last_index;
+    if (wal->totals.term_max < mark->state.hard_state.term)
+        wal->totals.term_max = mark->state.hard_state.term;
+    if (wal->totals.term_max < mark->last_term)
+        wal->totals.term_max = mark->last_term;
+    if (wal->totals.index_max < mark->last_index)
+        wal->totals.index_max = mark->last_index;
 }
 
 static void
 effect_add(struct wal *wal, const struct wal_effect *effect)
 {
-    mem_grow(&wal->effects, &wal->effect_capacity, wal->effect_count, sizeof(*wal->effects));
-    wal->effects[wal->effect_count++] = *effect;
+    mem_grow(&wal->batch.effects, &wal->batch.effect_capacity, wal->batch.effect_count,
+             sizeof(*wal->batch.effects));
+    wal->batch.effects[wal->batch.effect_count++] = *effect;
 }
 
-/* All of the frame is in the buffer, or before it. */
+/* Updates the group once the frame's last byte is encoded, and queues the frame's @effect. */
 static void
 frame_end(struct wal *wal, struct wal_effect effect)
 {
-    struct wal_group *group = wal->frame_group;
-    skein_assert(wal->frame_left_bytes == 0);
-    wal->known_count += !effect.forget;
-    wal->known_count -= group->known;
+    struct wal_group *group = wal->frame.group;
+    skein_assert(wal->frame.left_bytes == 0);
+    wal->totals.known_count += !effect.forget;
+    wal->totals.known_count -= group->known;
     group->known = !effect.forget;
-    group->state = wal->after.state;
-    group->last_index = wal->after.last_index;
-    group->last_term = wal->after.last_term;
+    group->state = wal->frame.after.state;
+    group->last_index = wal->frame.after.last_index;
+    group->last_term = wal->frame.after.last_term;
     group->forgetting = effect.forget;
     effect.group = group;
-    effect.home = wal->frame_home;
+    effect.home = wal->frame.home;
     effect_add(wal, &effect);
 }
 
 static void
 after_write(struct wal *wal, const struct wal_write *write)
 {
-    struct wal_mark *after = &wal->after;
+    struct wal_mark *after = &wal->frame.after;
     if (write->forget)
         *after = (struct wal_mark){.group = write->group};
     if (write->hard_state)
@@ -213,7 +159,7 @@ frame_put(struct wal *wal, const uint8_t frame_head[WAL_FRAME_HEAD_BYTES],
 {
     uint8_t head[WAL_ENTRY_HEAD_BYTES];
     if (write->entry_count > 0)
-        wal_group_pin(wal->frame_group, &wal->segments, wal->frame_home,
+        wal_group_pin(wal->frame.group, &wal->segments, wal->frame.home,
                       write->entries[write->entry_count - 1].index, bytes);
     int rc = put(wal, frame_head, WAL_FRAME_HEAD_BYTES);
     for (size_t i = 0; i < write->entry_count && rc == 0; i++) {
@@ -248,12 +194,14 @@ wal_unpin_put(struct wal *wal, struct wal_group *group, uint32_t segment)
     effect_add(wal, &(struct wal_effect){.group = group, .emptied = segment});
 }
 
-static int
-write_put(struct wal *wal, struct wal_write *write)
+int
+wal_write_put(struct wal *wal, struct wal_write *write)
 {
     uint8_t head[WAL_FRAME_HEAD_BYTES];
     struct wal_group *group = wal_groups_find(&wal->groups, write->group);
     uint64_t bytes = wal_frame_bytes(write);
+    /* Forgetting a group releases all its pins, so it must take effect before new ones are added.
+     */
     int rc = group->forgetting ? wal_batch_flush(wal) : 0;
     skein_assert(rc < 0 || !group->forgetting);
     if (rc == 0)
@@ -272,37 +220,28 @@ write_put(struct wal *wal, struct wal_write *write)
     return 0;
 }
 
-void
-wal_compact_queue(struct wal *wal, struct wal_group *group, uint64_t index, uint64_t term)
-{
-    group->compact_index = index;
-    group->compact_term = term;
-    if (!list_is_linked(&group->compact_link))
-        list_push_back(&wal->compacts, &group->compact_link);
-}
-
 int
 wal_starts_put(struct wal *wal)
 {
     uint8_t head[WAL_FRAME_HEAD_BYTES];
     struct skein_list *link;
     int rc = 0;
-    while (rc == 0 && (link = list_pop_front(&wal->compacts)) != NULL) {
+    while (rc == 0 && (link = list_pop_front(&wal->queue.compacts)) != NULL) {
         struct wal_group *group = LIST_ENTRY(link, struct wal_group, compact_link);
         if (group->compact_index <= group->state.start_index || group->forgetting)
             continue;
         rc = frame_begin(wal, group, sizeof(head));
         if (rc < 0)
             return rc;
-        wal->after.state.start_index = group->compact_index;
-        wal->after.state.start_term = group->compact_term;
-        /* A start may lie past the last entry, and the mark then names it as the last. */
+        wal->frame.after.state.start_index = group->compact_index;
+        wal->frame.after.state.start_term = group->compact_term;
+        /* A log start may lie past the last entry, and then counts as the group's last index. */
         wal_raise_bounds(wal, &(struct wal_mark){.last_index = group->compact_index,
                                                  .last_term = group->compact_term});
         wal_frame_start_head(head, group->id, group->compact_index, group->compact_term);
         rc = put(wal, head, sizeof(head));
         if (rc == 0)
-            frame_end(wal, (struct wal_effect){.start_index = wal->after.state.start_index});
+            frame_end(wal, (struct wal_effect){.start_index = wal->frame.after.state.start_index});
     }
     return rc;
 }
@@ -310,27 +249,31 @@ wal_starts_put(struct wal *wal)
 static uint8_t *
 block_at(struct wal *wal, uint32_t number)
 {
-    return wal->buffer + (size_t)number * WAL_BLOCK_BYTES;
+    return wal->batch.buffer + (size_t)number * WAL_BLOCK_BYTES;
 }
 
 static void
 batch_start(struct wal *wal)
 {
-    uint32_t left = wal->segment_blocks - wal->next_block;
-    skein_assert(!wal->carry_ends);
-    wal->batch_blocks_max = left < wal->buffer_blocks ? left : wal->buffer_blocks;
-    wal->batch_blocks = 1;
-    wal->payload_bytes = 0;
-    wal->carry_blocks = 0;
+    uint32_t left = wal->active.block_count - wal->active.next_block;
+    skein_assert(!wal->batch.carry_ends);
+    wal->batch.block_count_max = left < wal->batch.buffer_blocks ? left : wal->batch.buffer_blocks;
+    wal->batch.block_count = 1;
+    wal->batch.payload_bytes = 0;
+    wal->batch.carry_blocks = 0;
 }
 
-/* Into the first blocks of a segment, as many batches as it takes; a frame begins behind them. */
+/* Encodes the carry at the start of a segment, in as many batches as it needs. Frames continue in
+ * the next block. A crash before the carry is complete is safe, because no older segment is removed
+ * until `carried` advances. */
 static int
 carry_put(struct wal *wal)
 {
-    struct wal_carry carry = {.continuing_bytes = wal->frame_left_bytes};
-    if (wal->frame_left_bytes > 0)
-        carry.after = wal->after;
+    struct wal_carry carry = {.continuing_bytes = wal->frame.left_bytes};
+    if (wal->frame.left_bytes > 0) {
+        sometimes("wal.frame_spans_segments");
+        carry.after = wal->frame.after;
+    }
     size_t bytes = wal_carry_bytes(&wal->groups);
     uint8_t *encoded = mem_alloc(bytes);
     wal_carry_encode(encoded, &carry, &wal->groups);
@@ -338,19 +281,20 @@ carry_put(struct wal *wal)
     for (size_t at = 0; at < bytes && rc == 0;) {
         size_t left = bytes - at;
         size_t take = left < WAL_PAYLOAD_BYTES ? left : WAL_PAYLOAD_BYTES;
-        memcpy(block_at(wal, wal->batch_blocks - 1) + WAL_BLOCK_HEAD_BYTES, encoded + at, take);
+        memcpy(block_at(wal, wal->batch.block_count - 1) + WAL_BLOCK_HEAD_BYTES, encoded + at,
+               take);
         at += take;
-        wal->carry_blocks = wal->batch_blocks;
-        wal->carry_last_bytes = (uint32_t)take;
-        wal->carry_ends = at == bytes;
-        if (at < bytes && wal->batch_blocks == wal->batch_blocks_max) {
+        wal->batch.carry_blocks = wal->batch.block_count;
+        wal->batch.carry_last_bytes = (uint32_t)take;
+        wal->batch.carry_ends = at == bytes;
+        if (at < bytes && wal->batch.block_count == wal->batch.block_count_max) {
             rc = wal_batch_flush(wal);
             batch_start(wal);
         } else if (at < bytes) {
-            wal->batch_blocks++;
+            wal->batch.block_count++;
         }
     }
-    wal->payload_bytes = WAL_PAYLOAD_BYTES;
+    wal->batch.payload_bytes = WAL_PAYLOAD_BYTES;
     mem_free(encoded);
     return rc;
 }
@@ -358,32 +302,33 @@ carry_put(struct wal *wal)
 int
 wal_batch_begin(struct wal *wal)
 {
-    skein_assert(wal->batch_blocks == 0);
-    if (wal->segment == 0 || wal->next_block == wal->segment_blocks || wal->rotate_due) {
+    skein_assert(wal->batch.block_count == 0);
+    if (wal->active.number == 0 || wal->active.next_block == wal->active.block_count ||
+        wal->active.rotate_due) {
         int rc = wal_segment_advance(wal);
         if (rc < 0)
             return rc;
     }
     batch_start(wal);
-    if (wal->next_block > 1)
+    if (wal->active.next_block > 1)
         return 0;
-    wal->writer_count = wal->frame_left_bytes > 0;
+    wal->totals.writer_count = wal->frame.left_bytes > 0;
     return carry_put(wal);
 }
 
-/* At least one byte of payload free in the last block of the batch. */
+/* Ensures that the last block of the batch has room for at least one byte. */
 static int
 room(struct wal *wal)
 {
-    while (wal->batch_blocks == 0 || wal->payload_bytes == WAL_PAYLOAD_BYTES) {
+    while (wal->batch.block_count == 0 || wal->batch.payload_bytes == WAL_PAYLOAD_BYTES) {
         int rc = 0;
-        if (wal->batch_blocks == 0) {
+        if (wal->batch.block_count == 0) {
             rc = wal_batch_begin(wal);
-        } else if (wal->batch_blocks == wal->batch_blocks_max) {
+        } else if (wal->batch.block_count == wal->batch.block_count_max) {
             rc = wal_batch_flush(wal);
         } else {
-            wal->batch_blocks++;
-            wal->payload_bytes = 0;
+            wal->batch.block_count++;
+            wal->batch.payload_bytes = 0;
         }
         if (rc < 0)
             return rc;
@@ -399,12 +344,13 @@ put(struct wal *wal, const void *data, size_t count)
         int rc = room(wal);
         if (rc < 0)
             return rc;
-        size_t free_bytes = WAL_PAYLOAD_BYTES - wal->payload_bytes;
+        size_t free_bytes = WAL_PAYLOAD_BYTES - wal->batch.payload_bytes;
         size_t take = count < free_bytes ? count : free_bytes;
-        memcpy(block_at(wal, wal->batch_blocks - 1) + WAL_BLOCK_HEAD_BYTES + wal->payload_bytes,
+        memcpy(block_at(wal, wal->batch.block_count - 1) + WAL_BLOCK_HEAD_BYTES +
+                   wal->batch.payload_bytes,
                from, take);
-        wal->payload_bytes += (uint32_t)take;
-        wal->frame_left_bytes -= take;
+        wal->batch.payload_bytes += (uint32_t)take;
+        wal->frame.left_bytes -= take;
         from += take;
         count -= take;
     }
@@ -415,17 +361,17 @@ static struct wal_mark
 batch_mark(const struct wal *wal)
 {
     struct wal_mark mark = {0};
-    if (wal->frame_left_bytes > 0)
-        mark = wal->after;
-    else if (wal->frame_group)
-        mark = wal_group_mark(wal->frame_group);
+    if (wal->frame.left_bytes > 0)
+        mark = wal->frame.after;
+    else if (wal->frame.group)
+        mark = wal_group_mark(wal->frame.group);
     else if (wal->groups.count > 0)
         mark = wal_group_mark(wal->groups.items[0]);
-    bool comes = wal->frame_left_bytes > 0 && !wal->frame_group->known;
-    mark.group_count = (uint32_t)wal->known_count + comes;
-    mark.alone = wal->writer_count < 2;
-    mark.term_max = wal->term_max;
-    mark.index_max = wal->index_max;
+    bool is_new_group = wal->frame.left_bytes > 0 && !wal->frame.group->known;
+    mark.group_count = (uint32_t)wal->totals.known_count + is_new_group;
+    mark.alone = wal->totals.writer_count < 2;
+    mark.term_max = wal->totals.term_max;
+    mark.index_max = wal->totals.index_max;
     return mark;
 }
 
@@ -433,22 +379,22 @@ static void
 batch_seal(struct wal *wal)
 {
     struct wal_mark mark = batch_mark(wal);
-    for (uint32_t i = 0; i < wal->batch_blocks; i++) {
-        bool carry = i < wal->carry_blocks;
+    for (uint32_t i = 0; i < wal->batch.block_count; i++) {
+        bool carry = i < wal->batch.carry_blocks;
         uint32_t bytes = WAL_PAYLOAD_BYTES;
-        if (i + 1 == wal->carry_blocks)
-            bytes = wal->carry_last_bytes;
-        else if (i + 1 == wal->batch_blocks)
-            bytes = wal->payload_bytes;
+        if (i + 1 == wal->batch.carry_blocks)
+            bytes = wal->batch.carry_last_bytes;
+        else if (i + 1 == wal->batch.block_count)
+            bytes = wal->batch.payload_bytes;
         struct wal_block block = {
             .kind = carry ? WAL_BLOCK_CARRY : WAL_BLOCK_DATA,
             .payload_bytes = (uint16_t)bytes,
-            .generation = wal->segment_generation,
-            .at = {wal->segment, wal->next_block + i},
+            .generation = wal->active.generation,
+            .at = {wal->active.number, wal->active.next_block + i},
             .synced = wal->end,
-            .batch = wal->batch_next,
+            .batch = wal->batch.number,
             .number = (uint16_t)i,
-            .count = (uint16_t)wal->batch_blocks,
+            .count = (uint16_t)wal->batch.block_count,
             .layout = WAL_LAYOUT_SECTORS,
             .mark = mark,
         };
@@ -456,13 +402,13 @@ batch_seal(struct wal *wal)
     }
 }
 
-/* What is encoded is durable: older entries may be void by it. */
+/* Releases the pins that the now durable frames have made obsolete, and wakes the keeper. */
 static void
 effects_apply(struct wal *wal)
 {
-    bool freed = wal->carry_ends;
-    for (size_t i = 0; i < wal->effect_count; i++) {
-        const struct wal_effect *effect = &wal->effects[i];
+    bool freed = wal->batch.carry_ends;
+    for (size_t i = 0; i < wal->batch.effect_count; i++) {
+        const struct wal_effect *effect = &wal->batch.effects[i];
         struct wal_group *group = effect->group;
         if (effect->forget) {
             wal_group_unpin_before(group, &wal->segments, UINT32_MAX);
@@ -479,39 +425,41 @@ effects_apply(struct wal *wal)
         freed = freed || effect->forget || effect->restart || effect->start_index > 0 ||
                 effect->emptied > 0;
     }
-    wal->effect_count = 0;
-    if (wal->carry_ends)
-        wal->carried = wal->segment;
-    wal->carry_ends = false;
+    wal->batch.effect_count = 0;
+    if (wal->batch.carry_ends)
+        wal->carried = wal->active.number;
+    wal->batch.carry_ends = false;
     if (freed)
-        skein_wake_all(&wal->keeper_q);
+        skein_wake_all(&wal->keeper.wake);
 }
 
 int
 wal_batch_flush(struct wal *wal)
 {
-    if (wal->batch_blocks == 0) {
-        effects_apply(wal); /* those that need nothing written */
+    if (wal->batch.block_count == 0) {
+        effects_apply(wal); /* a move may release a pin without writing a frame */
         return 0;
     }
+    skein_assert(wal->active.next_block + wal->batch.block_count <= wal->active.block_count);
+    skein_assert(wal->end.segment < wal->active.number || wal->end.block == wal->active.next_block);
     batch_seal(wal);
-    uint64_t bytes = (uint64_t)wal->batch_blocks * WAL_BLOCK_BYTES;
-    uint64_t offset = (uint64_t)wal->next_block * WAL_BLOCK_BYTES;
+    uint64_t bytes = (uint64_t)wal->batch.block_count * WAL_BLOCK_BYTES;
+    uint64_t offset = (uint64_t)wal->active.next_block * WAL_BLOCK_BYTES;
     uint32_t flags = mutation_on(MUTATION_SKIP_SYNC) ? 0 : SKEIN_FILE_DSYNC;
     uint64_t begun_ns = skein_now_ns();
-    int rc = skein_file_pwrite(wal->handle, wal->buffer, bytes, offset, flags);
+    int rc = skein_file_pwrite(wal->active.handle, wal->batch.buffer, bytes, offset, flags);
     if (rc < 0 && !mutation_on(MUTATION_SYNC_FAILURE_HIDDEN))
         return rc;
-    wal->next_block += wal->batch_blocks;
-    wal->batch_blocks = 0;
-    wal->end = (struct wal_position){wal->segment, wal->next_block};
-    wal->batch_next++;
+    wal->active.next_block += wal->batch.block_count;
+    wal->batch.block_count = 0;
+    wal->end = (struct wal_position){wal->active.number, wal->active.next_block};
+    wal->batch.number++;
     wal->stats.writes++;
     wal->stats.write_bytes += bytes;
     if (wal->sync_latency)
         skein_histogram_record(wal->sync_latency, skein_now_ns() - begun_ns);
     effects_apply(wal);
-    complete(wal, &wal->encoded, 0);
+    wal_queue_on_durable(wal);
     skein_wake_all(&wal->reached.grown);
     return 0;
 }
