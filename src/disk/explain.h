@@ -6,13 +6,10 @@
 #include <stdbool.h>
 
 /*
- * What a person reads when the disk refuses.
+ * disk_explain - describe a disk error in @out_why: what failed, the path, the cause and the fix.
+ * @what is a phrase such as "cannot create the log segment". **Returns** @code.
  *
- * disk_explain - one line in @out_why: what could not be done, on which path, why, and the remedy.
- * @code: -errno or a negated skein_error. @what: "cannot create the log segment". Returns @code.
- *
- * Damaged bytes (-SKEIN_ECORRUPT) have no remedy here, nor in any other line of this layer: it
- * depends on whose bytes they are. A node's: replica/recovery/aside.h. A backup's: skein snapshot.
+ * For -SKEIN_ECORRUPT the caller must add the fix, which differs between a node and a backup.
  */
 int disk_explain(int code, const char *what, const char *path, char out_why[512]);
 

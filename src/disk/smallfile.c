@@ -59,7 +59,7 @@ smallfile_write(const char *dir, const char *name, const char magic[8], uint32_t
         rc = skein_file_rename(temporary, path);
     if (rc == 0)
         return skein_file_sync_directory(dir);
-    skein_shield(true); /* a cancelled fiber removes no file */
+    skein_shield(true); /* otherwise the unlink would fail in a cancelled fiber */
     (void)!skein_file_unlink(temporary, 0);
     skein_shield(false);
     return rc;

@@ -6,7 +6,7 @@
 #include "base/wire.h"
 
 /*
- * A small file that is replaced as a whole: temporary name, sync, rename, sync directory; with
+ * A small file that is replaced atomically: temporary name, sync, rename, sync directory; with
  * magic, version and CRC32C. Used for a data directory's identity.
  */
 

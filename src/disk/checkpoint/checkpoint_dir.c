@@ -17,7 +17,8 @@ static const char name_prefix[] = "checkpoint-";
 #define SPARE_BYTES_MIN (UINT64_C(1) << 20)
 #define SPARE_BYTES_MAX (UINT64_C(256) << 20)
 
-/* For each checkpoint some paths are made: too many for printf. What does not fit is cut off. */
+/* Joins the path without printf, which is slow for how often this runs. A long path is
+ * truncated. */
 static void
 put_path(const char *dir, const char *name, char *out_path, size_t path_bytes)
 {
@@ -59,7 +60,7 @@ checkpoint_spare_path(const char *dir, char out_path[CHECKPOINT_PATH_BYTES])
     put_path(dir, "checkpoint-00000000000000000000.skc.tmp", out_path, CHECKPOINT_PATH_BYTES);
 }
 
-enum kind { OTHER, WHOLE, TEMPORARY, PART };
+enum kind { OTHER, COMPLETE, TEMPORARY, PART };
 
 static enum kind
 kind_of(const char *name, uint64_t *out_index)
@@ -79,7 +80,7 @@ kind_of(const char *name, uint64_t *out_index)
     const char *suffix = name + PREFIX_BYTES + DIGITS;
     size_t suffix_bytes = strlen(suffix);
     if (strcmp(suffix, ".skc") == 0)
-        return WHOLE;
+        return COMPLETE;
     if (strcmp(suffix, ".skc.tmp") == 0)
         return TEMPORARY;
     bool part = strncmp(suffix, ".skc.", 5) == 0 && suffix_bytes >= 9 &&
@@ -89,23 +90,24 @@ kind_of(const char *name, uint64_t *out_index)
 
 /* What stays in the directory. */
 struct keep {
-    uint32_t whole_count;
-    bool temporary;   /* a checkpoint is being written */
-    const char *part; /* its name; NULL: the newest one, when it is newer than every whole file */
-    bool parts_only;  /* whole files stay */
+    uint32_t complete_count;
+    bool temporary; /* a checkpoint is being written */
+    /* The partial file to keep; NULL: the newest, unless a complete file is newer. */
+    const char *part;
+    bool parts_only; /* delete only partial files */
     const struct checkpoint_gently *gently;
-    bool unsynced; /* what is back after a power loss goes the next time */
+    bool unsynced; /* skip the sync: a file that reappears is deleted next time */
 };
 
 struct survey {
-    uint64_t newest;      /* whole; 0: none */
+    uint64_t newest;      /* the index of the newest complete file; 0: none */
     uint64_t newest_part; /* 0: none */
-    uint64_t oldest_kept; /* whole */
+    uint64_t oldest_kept; /* the index of the oldest complete file to keep */
 };
 
 /* Names come in byte order, which is the order of the indices. */
 static struct survey
-look(const struct skein_names *names, uint32_t whole_count)
+look(const struct skein_names *names, uint32_t complete_count)
 {
     struct survey survey = {0};
     uint32_t seen = 0;
@@ -114,11 +116,11 @@ look(const struct skein_names *names, uint32_t whole_count)
         enum kind kind = kind_of(names->names[i - 1], &index);
         if (kind == PART && index > survey.newest_part)
             survey.newest_part = index;
-        if (kind != WHOLE)
+        if (kind != COMPLETE)
             continue;
         if (seen++ == 0)
             survey.newest = index;
-        if (seen <= whole_count)
+        if (seen <= complete_count)
             survey.oldest_kept = index;
     }
     return survey;
@@ -131,7 +133,7 @@ stays(const struct keep *keep, const struct survey *survey, const char *name)
     switch (kind_of(name, &index)) {
     case OTHER:
         return true;
-    case WHOLE:
+    case COMPLETE:
         return keep->parts_only || index >= survey->oldest_kept;
     case TEMPORARY:
         return keep->temporary;
@@ -143,8 +145,8 @@ stays(const struct keep *keep, const struct survey *survey, const char *name)
     return true;
 }
 
-/* The name goes at once. Freeing all blocks of a large file in one step would hold up whoever syncs
- * meanwhile: they go in steps, and at once when that is cut off. */
+/* Unlinks the file, and then frees its blocks in steps. Freeing a large file at once would stall
+ * the syncs of other files. */
 static int
 remove_gently(const char *path, const struct checkpoint_gently *gently)
 {
@@ -164,8 +166,7 @@ remove_gently(const char *path, const struct checkpoint_gently *gently)
     return rc;
 }
 
-/* A file that nobody needs or reads. Blocks that are kept for the next one need be neither freed
- * nor found again. */
+/* Deletes an obsolete file, or keeps it as the spare, which saves freeing and allocating blocks. */
 static int
 retire(const char *dir, const char *path, const struct checkpoint_gently *gently)
 {
@@ -188,7 +189,7 @@ sweep(const char *dir, const struct keep *keep, uint64_t *out_newest)
     int rc = skein_file_list(dir, &names);
     if (rc < 0)
         return rc;
-    struct survey survey = look(&names, keep->whole_count);
+    struct survey survey = look(&names, keep->complete_count);
     for (size_t i = 0; i < names.count && rc == 0; i++) {
         if (stays(keep, &survey, names.names[i]))
             continue;
@@ -207,7 +208,7 @@ int
 checkpoint_find(const char *dir, char *out_path, size_t path_bytes, uint64_t *out_index)
 {
     uint64_t newest = 0;
-    const struct keep keep = {.whole_count = UINT32_MAX};
+    const struct keep keep = {.complete_count = UINT32_MAX};
     int rc = sweep(dir, &keep, &newest);
     if (rc < 0)
         return rc;
@@ -247,7 +248,7 @@ int
 checkpoint_prune(const char *dir, uint32_t keep_count, const struct checkpoint_gently *gently)
 {
     uint64_t newest = 0;
-    const struct keep keep = {.whole_count = keep_count ? keep_count : 1,
+    const struct keep keep = {.complete_count = keep_count ? keep_count : 1,
                               .temporary = true,
                               .gently = gently,
                               .unsynced = true};

@@ -20,7 +20,7 @@ struct checkpoint_reader {
     char why[512];
     struct checkpoint_scan scan;
     uint64_t offset; /* of the buffer in the file */
-    uint64_t end;    /* of the checkpoint there; 0: the file's */
+    uint64_t end;    /* where the checkpoint ends in the file; 0: at the file's end */
     uint8_t *buffer;
     size_t buffer_bytes;
     size_t next_at;    /* of the next block, in the buffer */
@@ -77,7 +77,7 @@ reader_fail(struct checkpoint_reader *reader, int code, const char *reason)
     return code;
 }
 
-/* Have a block's worth of the file behind next_at in the buffer, or all that is left of it. */
+/* Ensures that the buffer holds a full block from next_at on, or the rest of the file. */
 static int
 buffer_fill(struct checkpoint_reader *reader)
 {
@@ -138,7 +138,7 @@ header_read(struct checkpoint_reader *reader, const uint8_t cluster[16],
     return 0;
 }
 
-/* The next block's content, or -SKEIN_EEOF behind a right footer. */
+/* Verifies the next block. **Returns** 0, an error, or -SKEIN_EEOF after a valid footer. */
 static int
 block_next(struct checkpoint_reader *reader)
 {
@@ -160,7 +160,7 @@ block_next(struct checkpoint_reader *reader)
     reader->next_at += bytes;
     if (count > 0)
         return 0;
-    /* The footer is shorter than a block, so the start of anything behind it has been read. */
+    /* The buffer holds more than a footer, so it would show any trailing bytes. */
     if (reader->buffer_bytes != reader->next_at)
         return reader_fail(reader, -SKEIN_ECORRUPT, "there are bytes behind the footer");
     return -SKEIN_EEOF;

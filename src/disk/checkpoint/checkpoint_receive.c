@@ -10,10 +10,9 @@
 #include "skein/fiber.h"
 #include "skein/file.h"
 
-/* Of bytes that wait for the rest of their block, and of one write. */
+/* Received bytes are buffered until their block is complete and can be verified. */
 #define BUFFER_BYTES (4u * CHECKPOINT_BLOCK_BYTES)
-/* What is written is made durable each time so much has come: little is lost with the power, and
- * the last sync is no longer than the others. */
+/* Sync after this many bytes, so that a crash loses little and the final sync is short. */
 #define SYNC_BYTES (UINT64_C(4) << 20)
 
 struct checkpoint_receiver {
@@ -23,9 +22,9 @@ struct checkpoint_receiver {
     int handle;
     int failed;
     struct checkpoint_scan scan;
-    uint64_t verified_bytes; /* in the file */
+    uint64_t verified_bytes; /* verified, and written to the file */
     uint64_t synced_bytes;
-    uint8_t *buffer; /* what came behind them */
+    uint8_t *buffer; /* the bytes after those, not yet verified */
     size_t buffer_bytes;
 };
 
@@ -95,7 +94,7 @@ header_verify(struct checkpoint_receiver *receiver, const uint8_t *raw, size_t h
     return 0;
 }
 
-/* The piece of the file at @raw, which begins at @offset. @out_bytes 0: more has to come first. */
+/* Verifies the header, block or footer at @offset. @out_bytes is 0 if it is still incomplete. */
 static int
 unit_verify(struct checkpoint_receiver *receiver, uint64_t offset, const uint8_t *raw, size_t have,
             size_t *out_bytes)
@@ -124,7 +123,7 @@ unit_verify(struct checkpoint_receiver *receiver, uint64_t offset, const uint8_t
                : -SKEIN_ECORRUPT;
 }
 
-/* How much of the buffer's beginning is in order; an error behind it comes back. */
+/* Sets @out_bytes to the length of the buffer's valid prefix, even if an error follows it. */
 static int
 buffer_verify(struct checkpoint_receiver *receiver, size_t *out_bytes)
 {
@@ -157,7 +156,7 @@ part_forget(struct checkpoint_receiver *receiver)
     receiver->scan = (struct checkpoint_scan){0};
 }
 
-/* What an earlier transfer left, as far as it is in order; the rest is cut off. */
+/* Verifies the partial file of an earlier transfer, and truncates it after the last valid block. */
 static int
 part_resume(struct checkpoint_receiver *receiver)
 {
@@ -178,14 +177,14 @@ part_resume(struct checkpoint_receiver *receiver)
         skein_yield();
     }
     if (receiver->scan.ended && receiver->verified_bytes < receiver->identity.file_bytes)
-        part_forget(receiver); /* the end did not fit what stood before it */
+        part_forget(receiver); /* the footer does not match the blocks */
     receiver->buffer_bytes = 0;
     receiver->synced_bytes = receiver->verified_bytes;
     return rc == 0 ? skein_file_truncate(receiver->handle, receiver->verified_bytes) : rc;
 }
 
-/* A disk that is too full for the whole says so before anything is sent, and stays as it was: the
- * log may be on it. Where space cannot be reserved the writes tell. */
+/* Reserves the file's space, so that a transfer that cannot fit fails at once and does not fill the
+ * disk that the log needs. File systems that cannot reserve fail at a later write. */
 static int
 part_reserve(struct checkpoint_receiver *receiver)
 {
@@ -253,7 +252,7 @@ snapshot_equal(const struct raft_snapshot *a, const struct raft_snapshot *b)
     return a->index == b->index && a->term == b->term && raft_config_equal(&a->config, &b->config);
 }
 
-/* Every block, from the medium's point of view: read again after the sync. */
+/* Reads the synced file back from the disk, and verifies every block. */
 static int
 received_verify(struct checkpoint_receiver *receiver, const uint8_t cluster[16],
                 const struct raft_snapshot *expected, char out_why[512])
@@ -319,6 +318,6 @@ void
 checkpoint_receive_discard(struct checkpoint_receiver *receiver)
 {
     int rc = skein_file_unlink(receiver->path, 0);
-    (void)rc; /* what stays is verified before it is used, and removed with the next part */
+    (void)rc; /* a leftover is harmless: it is verified before any use */
     checkpoint_receive_close(receiver);
 }

@@ -28,7 +28,8 @@ struct checkpoint_writer {
     uint8_t *buffer;
 };
 
-/* The spare one, if there is one: its old name must not come back with new bytes in it. */
+/* Recycles the spare file if there is one. Its rename must be durable before it is overwritten, or
+ * a crash could leave new bytes under an old checkpoint's name. */
 static int
 file_open(struct checkpoint_writer *writer, const char *dir)
 {
@@ -73,7 +74,7 @@ checkpoint_create(struct checkpoint_writer **out_writer, const char *dir,
     return 0;
 }
 
-/* The blocks sealed so far; others run while they are written. */
+/* Writes the sealed blocks. Suspends. */
 static int
 buffer_flush(struct checkpoint_writer *writer)
 {
@@ -162,7 +163,7 @@ void
 checkpoint_abort(struct checkpoint_writer *writer)
 {
     (void)skein_close(writer->handle);
-    skein_shield(true); /* a cancelled fiber removes no file */
+    skein_shield(true); /* otherwise the unlink would fail in a cancelled fiber */
     int rc = skein_file_unlink(writer->path, 0);
     (void)rc; /* what stays is removed at the next start */
     skein_shield(false);

@@ -6,14 +6,12 @@
 
 /* Committed entries reach the state machine. */
 
-/* edition_apply - an entry that sets it. */
+/* edition_apply - apply an entry that raises the edition. */
 void edition_apply(struct replica *replica, const struct raft_entry *entry);
 void apply_entries(struct replica *replica, const struct raft_entry *entries, size_t count);
-/* apply_alone - @entry, by a replica without a core: nobody waits for it, and the configuration is
- * the only thing that its changes reach. */
+/* apply_alone - apply @entry offline, without a Raft core or waiting requests. */
 void apply_alone(struct replica *replica, const struct raft_entry *entry);
-/* apply_fail_unreadable - whoever wrote @entry meant something by it: to go on without it would be
- * to differ from those who know what. */
+/* apply_fail_unreadable - fail the replica, because skipping @entry would make it diverge. */
 void apply_fail_unreadable(struct replica *replica, const struct raft_entry *entry);
 /* apply_forget_proposals - what was proposed up to @index may or may not be in the state that a
  * snapshot brought. */

@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * A machine on a disk that is slower than the log takes no more for a while, or waits for what it
- * reads. The driver must not: while it waits its node leads nobody and answers no leader. So it
- * comes back after a tick at the latest, and what is committed waits here, in order. The core hands
- * out little before that is applied; what may gather in the log meanwhile is bounded, too.
- */
+/* A machine on a slow disk may refuse entries for a while, or block on reads. The driver must not
+ * wait for it, because it also sends and answers heartbeats. So it applies for at most a tick, and
+ * the remaining committed entries wait here in order. Raft bounds their number. */
 #include "base/mem.h"
 #include "raft/raft.h"
 #include "replica/apply/apply.h"
@@ -13,7 +10,7 @@
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 
-/* Until a machine that was full is asked again. */
+/* The pause before a full machine is tried again. */
 #define PAUSE_NS (5 * UINT64_C(1000000))
 /* A machine in memory applies for this long before the replies leave. The clients and the other
  * shards then work on the next commands while it applies the rest. */
@@ -88,7 +85,7 @@ backlog_turn(struct replica *replica)
             replica->backlog.gathered_bytes = 0;
         return;
     }
-    /* The core has taken a snapshot over, members and all: load_begin is next, and drops these. */
+    /* Raft has accepted a snapshot that covers these entries. load_begin will drop them. */
     if (raft_entry_term(replica->raft, taken.entries[0].index) == 0)
         return;
     if (is_full(replica)) {

@@ -6,7 +6,7 @@
 
 /* Committed entries that wait for the state machine. */
 
-/* backlog_turn_end_ns - when a driver that begins to apply now is to go on with other things. */
+/* backlog_turn_end_ns - when a driver that starts applying now must return to its other work. */
 uint64_t backlog_turn_end_ns(const struct replica *replica);
 /* backlog_takes - whether @entries have to wait: the machine is full, others wait before them, or
  * @turn_end_ns has come. They are kept, and the group gets another turn. */
@@ -14,7 +14,7 @@ bool backlog_takes(struct replica *replica, const struct raft_entry *entries, si
                    uint64_t turn_end_ns);
 /* backlog_turn - apply what waits, as far as it goes. Suspends as apply_entries. */
 void backlog_turn(struct replica *replica);
-/* backlog_drop - a snapshot has overtaken it, or the replica ends. */
+/* backlog_drop - discard the waiting entries, after a snapshot or when the replica closes. */
 void backlog_drop(struct replica *replica);
 /* backlog_note_logged - @entries are on their way into the log. */
 void backlog_note_logged(struct replica *replica, const struct raft_entry *entries, size_t count);

@@ -1,9 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * From a checkpoint file to the machine: at start, and beside the driver when a snapshot was taken
- * over. The driver goes on meanwhile; what is committed behind the snapshot waits here.
+ * Loads a checkpoint file into the state machine, at startup or after Raft has accepted a snapshot.
+ * A snapshot is loaded in three steps, so that the driver keeps answering its peers:
+ *
+ *   load_begin (driver) -> load_run (the receiving fiber) -> load_complete (driver)
+ *
+ * Invariant: while replica.load is set, nothing else reads or changes the machine. Entries that are
+ * committed meanwhile wait here. The file is durable before the load begins, so after a crash
+ * startup loads it again.
  */
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "obs/log.h"
 #include "replica/apply/apply.h"
 #include "replica/apply/backlog.h"
@@ -38,8 +45,7 @@ struct load {
     bool done;
     int result;
     char why[512];
-    struct raft_entry *entries; /* committed behind it; the core hands out few before they are
-                                   applied */
+    struct raft_entry *entries; /* committed after the snapshot; Raft limits their number */
     size_t entry_count, entry_capacity;
 };
 
@@ -51,7 +57,7 @@ read_source(struct replica_source *base, void *data, size_t count)
     return checkpoint_read(source->reader, data, count);
 }
 
-/* The machine becomes what @path holds; the replica's own fields stay. */
+/* Loads @path into the machine and the sessions. It does not change the applied index. */
 static int
 read_file(struct replica *replica, const char *path, struct loaded *out_loaded, char out_why[512])
 {
@@ -162,10 +168,11 @@ load_drop(struct replica *replica)
 void
 load_begin(struct replica *replica, const struct raft_snapshot *snapshot)
 {
+    sometimes_if(replica->load != NULL, "snapshot.load_superseded");
     if (!replica->load)
         replica->load = mem_zalloc(sizeof *replica->load);
     struct load *load = replica->load;
-    drop_entries(load); /* of one before, which it has overtaken */
+    drop_entries(load); /* they belong to an older load, which this snapshot supersedes */
     backlog_drop(replica);
     load->snapshot = *snapshot;
     load->done = false;
@@ -186,6 +193,8 @@ load_run(struct replica *replica)
     struct load *load = replica->load;
     struct raft_snapshot snapshot = load->snapshot;
     char path[4096];
+    skein_assert(!load->done);
+    sometimes_if(replica->checkpoint.busy, "snapshot.load_waits_for_checkpoint");
     while (replica->checkpoint.busy && !replica->host->ending)
         if (skein_wait(&replica->checkpoint.ended, SKEIN_NEVER) < 0)
             return;
@@ -235,6 +244,7 @@ load_complete(struct replica *replica)
     members_sync_peers(replica->host);
     membership_refresh(replica);
     replica->load = NULL;
+    sometimes_if(load->entry_count > 0, "snapshot.entries_committed_during_load");
     apply_entries(replica, load->entries, load->entry_count);
     apply_reads(replica);
     drop_entries(load);

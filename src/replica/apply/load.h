@@ -6,19 +6,14 @@
 
 /* The state machine takes over a checkpoint or a snapshot. */
 
-/* load_at_start - the machine becomes what the file @path holds, and the replica stands there.
- * Suspends. */
+/* load_at_start - load the checkpoint @path, and move the replica to its index. Suspends. */
 int load_at_start(struct replica *replica, const char *path, struct checkpoint_info *out_info,
                   char out_why[512]) SKEIN_MUST_CHECK;
-/* load_stand_at - the machine holds the state that @info and @roster describe. */
+/* load_stand_at - move the replica to @info and @roster, whose state the machine already has. */
 void load_stand_at(struct replica *replica, const struct checkpoint_info *info,
                    const struct roster *roster);
-/*
- * The same beside the driver. load_begin: the core has taken @snapshot over, its file is here. The
- * fiber that receives snapshots finds load_wanted and calls load_run, which suspends; meanwhile
- * replica.load is set, the machine is nobody's, and load_holds keeps what the core hands out for
- * applying (false: nothing loads). load_complete, in the driver's turn, ends it.
- */
+/* The steps of loading a snapshot while the driver runs; load.c describes them. load_holds queues
+ * committed entries during a load, and returns false if there is no load. */
 void load_begin(struct replica *replica, const struct raft_snapshot *snapshot);
 bool load_wanted(const struct replica *replica);
 void load_run(struct replica *replica);

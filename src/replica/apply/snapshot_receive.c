@@ -1,10 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A checkpoint file coming in. Chunks arrive in the driver's round and are written by a fiber of
- * their own, in turn; a few that overtook others wait for them, more are dropped and sent again.
- * What came stays on the disk when the transfer breaks, and the next transfer of the same file goes
- * on behind it.
+ * Receives a checkpoint file from the leader. The driver queues the chunks, and a fiber writes them
+ * in order. A few chunks that arrive early are kept; further ones are dropped, and sent again.
+ *
+ *   step        a crash after it leaves
+ *   begin       a partial file, which the next transfer of the same file resumes
+ *   take_chunk  the same, with more verified blocks
+ *   finish      a checkpoint that is ahead of the log; startup loads it and restarts the log
+ *
+ * Invariant: Raft sees a snapshot message only once its file is verified and durable
+ * (snapshot_receive_may_step), so it never discards its log for a state that this node lacks.
  */
+#include "base/sometimes.h"
 #include "obs/log.h"
 #include "replica/apply/load.h"
 #include "replica/apply/snapshot_receive.h"
@@ -17,7 +24,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-/* How often a transfer without news is compared with the log. */
+/* How often an idle transfer checks whether the log has made it unnecessary. */
 #define LOOK_NS UINT64_C(250000000)
 
 static void
@@ -88,7 +95,8 @@ snapshot_receive_on_chunk(struct host *host, uint32_t from, struct bytes data)
         ack(replica, from, chunk.transfer, ENVELOPE_ACK_FAILED, 0);
         return;
     }
-    /* Whoever led before has nothing to say any more. */
+    sometimes_if(chunk.term < raft_term(replica->raft), "snapshot.chunk_of_deposed_leader");
+    /* Ignore chunks from a deposed leader. */
     if (chunk.term < raft_term(replica->raft) || chunk.term < receive->term)
         return;
     if (receive->busy) {
@@ -96,6 +104,7 @@ snapshot_receive_on_chunk(struct host *host, uint32_t from, struct bytes data)
         return;
     }
     if (receive->pending_count == BASE_COUNT_OF(receive->pending)) {
+        sometimes("snapshot.chunk_dropped");
         replica->host->counters.chunks_dropped++;
         return;
     }
@@ -121,6 +130,7 @@ begin(struct replica *replica, uint32_t from, const struct envelope_chunk *chunk
     receive->snapshot = chunk->snapshot;
     uint64_t offset = checkpoint_receive_offset(receive->receiver);
     replica->counters.snapshots_resumed += offset > 0;
+    sometimes_if(offset > 0, "snapshot.resumed");
     obs_log(OBS_INFO, "replica", "snapshot coming in",
             "node=%u from=%u index=%" PRIu64 " bytes=%" PRIu64 " have=%" PRIu64,
             replica->host->options.node, from, chunk->snapshot.index, chunk->file.file_bytes,
@@ -149,7 +159,7 @@ finish(struct replica *replica)
     return rc;
 }
 
-/* What follows from the chunk: the state to answer. */
+/* Writes the chunk unless it would leave a gap, and fills in the acknowledgement. */
 static int
 take_chunk(struct replica *replica, const struct envelope_chunk *chunk, bool begun,
            struct envelope_ack *answer)
@@ -192,6 +202,7 @@ process(struct replica *replica, uint32_t from, struct bytes data)
         obs_log(OBS_WARN, "replica", "snapshot failed", "node=%u from=%u error=%s",
                 replica->host->options.node, from, skein_error_name(rc));
         end_transfer(receive, false);
+        sometimes("snapshot.receive_failed");
         answer.state = ENVELOPE_ACK_FAILED;
     }
     ack(replica, from, chunk.transfer, answer.state, answer.offset);
@@ -207,7 +218,8 @@ is_early(const struct snapshot_receive *receive, struct bytes data)
            chunk.offset > checkpoint_receive_offset(receive->receiver);
 }
 
-/* The place of the chunk to process; pending_count: none. Early ones leave room for the missing. */
+/* The position of the next chunk to process, or pending_count if all are early. Early chunks may
+ * fill only half of the queue, so that the missing chunk still fits. */
 static uint32_t
 find_due(const struct snapshot_receive *receive)
 {
@@ -240,6 +252,7 @@ await_chunk(struct replica *replica)
         return false;
     if (receive->snapshot.index > replica->applied_index)
         return skein_wait(&receive->wake, skein_deadline_in(LOOK_NS)) != -SKEIN_ECANCELED;
+    sometimes("snapshot.overtaken_by_log");
     end_transfer(receive, false);
     return true;
 }
@@ -288,7 +301,7 @@ snapshot_receive_signal(struct replica *replica)
         skein_wake_all(&receive->wake);
         return;
     }
-    /* No room for a fiber: the next chunk, or the next tick, tries again. */
+    /* If the fiber cannot be started, the next chunk or tick tries again. */
     receive->running = skein_spawn_at(SKEIN_PRIORITY_LOW, &replica->host->scope, "snapshot-in", run,
                                       replica, SKEIN_STACK_LARGE) == 0;
 }

@@ -6,7 +6,7 @@
 
 /* A snapshot from the leader becomes a file. */
 
-/* snapshot_receive_signal - chunks or a file to load wait: its fiber runs, or is started. */
+/* snapshot_receive_signal - wake or start the fiber that writes chunks and loads snapshots. */
 void snapshot_receive_signal(struct replica *replica);
 void snapshot_receive_on_chunk(struct host *host, uint32_t from, struct bytes message);
 /* snapshot_receive_may_step - the file that a RAFT_SNAPSHOT needs is here, or the message is stale

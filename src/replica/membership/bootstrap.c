@@ -60,8 +60,8 @@ bootstrap_map_has(const struct bootstrap_map *map, uint64_t raft_id)
     return false;
 }
 
-/* Who is bootstrapped knows the members from the log; the lists that nodes were started with have
- * to agree only where a first membership may come from them. */
+/* The configured node lists must match only while they may still define the first membership. After
+ * the bootstrap, the log defines the members. */
 static bool
 same_cluster(const struct bootstrap *bootstrap, const struct bootstrap_message *message)
 {
@@ -126,7 +126,8 @@ bootstrap_step(struct bootstrap *bootstrap, uint32_t from, const struct bootstra
     if (message->challenge)
         peer->echo = message->challenge;
     if (message->heard != bootstrap->incarnation) {
-        /* It does not know this disk yet: tell it. Nothing else of the message counts. */
+        /* The sender has not seen this incarnation yet. Reply, and ignore the rest of the
+         * message. */
         out_outcome->reply = true;
         return;
     }

@@ -22,8 +22,8 @@
  *                                                                      configuration lets it in)
  *
  * Each message names its sender's incarnation and the incarnation of the addressee that the sender
- * has heard last. Only a message that names ours counts, so whatever a former disk of this node
- * provoked counts for nothing.
+ * has heard last. Only a message that names ours counts, so replies to an earlier data directory of
+ * this node are ignored.
  *
  * Nodes with another number of groups do not listen to each other. Two nodes without a first
  * membership have to be configured with the same nodes, or they do not listen to each other. A node
@@ -45,9 +45,9 @@ struct bootstrap_map {
 
 struct bootstrap_message {
     enum bootstrap_state state;
-    bool join;            /* let me in; uninitialized: some day, and do not count me as a founder */
+    bool join;            /* the sender wants to join, and must not be counted as a founder */
     uint64_t incarnation; /* the sender's, 48 bits, not 0 */
-    uint64_t heard;       /* the addressee's, as the sender heard it last; 0: not yet */
+    uint64_t heard;       /* the addressee's incarnation as the sender knows it; 0: unknown */
     uint64_t challenge;   /* to be echoed with join */
     uint64_t echo;        /* the addressee's last challenge */
     char name[BOOTSTRAP_NAME_BYTES_MAX + 1];
@@ -58,7 +58,7 @@ struct bootstrap_message {
 };
 
 void bootstrap_encode(struct wire_writer *out, const struct bootstrap_message *message);
-/* bootstrap_decode - the body behind the envelope's kind. -SKEIN_EPROTO: not one. */
+/* bootstrap_decode - decode the body after the envelope's kind. **Returns** 0 or -SKEIN_EPROTO. */
 int bootstrap_decode(struct wire_reader *in,
                      struct bootstrap_message *out_message) SKEIN_MUST_CHECK;
 /* The map alone, for the identity file. */
@@ -70,14 +70,14 @@ struct bootstrap_peer {
     uint64_t incarnation; /* heard last; 0: not heard */
     uint64_t challenge;   /* what this incarnation has to echo with join */
     uint64_t echo;        /* what it wants echoed */
-    bool uninitialized;   /* said so to this incarnation of ours */
+    bool uninitialized;   /* it has told our current incarnation that it is uninitialized */
     bool differs;         /* another cluster name or node list: logged once */
 };
 
 struct bootstrap {
     enum bootstrap_state state;
     uint32_t node;
-    bool join_only; /* founds no cluster: while uninitialized it says join, and counts for nobody */
+    bool join_only; /* this node only joins, and never counts as a founder */
     uint64_t incarnation;
     char name[BOOTSTRAP_NAME_BYTES_MAX + 1];
     uint32_t group_count;     /* 1; another number may be set after bootstrap_init */

@@ -11,7 +11,8 @@
 #define MARK 0x6b53u
 #define TIME_AT 10
 #define TIME_BYTES 6
-/* The year 2248. With the mark, one random id in two million passes for one with a time. */
+/* The year 2248. This limit and MARK together mistake only one in two million random ids for an id
+ * with a time. */
 #define TIME_MS_MAX (UINT64_C(1) << 43)
 #define UNKNOWN_MS 0
 

@@ -18,7 +18,7 @@
  * leave: a directory that says so and has no log has lost its memory, and is refused.
  *
  * Version 2 has the same content, and says that the log may be a shared one (wal_shared.h). Release
- * 0.2.0 refuses it. It would otherwise take the log for lost, and set the replica aside.
+ * 0.2.0 refuses it. It would otherwise take the log for lost, and quarantine the replica.
  */
 struct identity {
     char name[BOOTSTRAP_NAME_BYTES_MAX + 1];
@@ -27,13 +27,11 @@ struct identity {
     enum bootstrap_state state;
     bool log_begun;
     bool shares_log;      /* the file has version 2 */
-    bool rejoined;        /* made when the directory was damaged: founds no cluster
-                             (replica/recovery/aside.h) */
+    bool rejoined;        /* created by a quarantine, so it must not found a cluster */
     uint32_t group_count; /* 1 to REPLICA_GROUPS_MAX */
     struct bootstrap_map map;
-    uint64_t let_in_index; /* JOINING: at the latest here the log took this disk in; 0: not yet */
-    /* This cluster was recovered out of that one, which had lost its quorum
-     * (replica/recovery/quorum_rescue.h). */
+    uint64_t let_in_index; /* if JOINING, an index by which it was admitted; 0: not yet */
+    /* Set if this cluster was recovered from the cluster `former` (recovery/quorum_rescue.h). */
     bool recovered;
     uint8_t former[16];
 };

@@ -6,46 +6,40 @@
 #include "replica/link.h"
 #include "replica/membership/peers.h"
 
-/*
- * Members at run time (docs/design/0008-members-at-run-time.md).
- *
- * A change is begun on the leader and says how the members shall be in the end. The leader's driver
- * then takes whatever step is next, one configuration entry at a time, until they are:
- *
- *   new nodes --heard--> learners --caught up--> one last change (one voter: simple; more: joint)
- *
- * Every step is decided from the configuration in force and the wanted one, and nothing else, so a
- * change whose leader went is simply begun again with the next one and goes on where it stood.
- */
+/* Membership changes (docs/design/0008-members-at-run-time.md). A change is given to the leader and
+ * names the target membership. The leader then proposes one configuration entry at a time until the
+ * target is reached (reconfig/member_change.c). If the leader is lost, repeat the request on the
+ * next leader, which continues where the first stopped. */
 
 struct replica;
 
 enum replica_change_kind {
     REPLICA_ADD,         /* the nodes become voters; those that are new, learners first */
-    REPLICA_ADD_LEARNER, /* the new nodes become learners, to stay that */
+    REPLICA_ADD_LEARNER, /* the new nodes become permanent learners */
     REPLICA_REMOVE,
     REPLICA_PROMOTE, /* learners become voters, when they have caught up */
     REPLICA_DEMOTE,  /* voters become learners */
     REPLICA_REPLACE, /* the second node takes the place of the first one */
     REPLICA_SET,     /* these are the voters and there is nobody else */
-    REPLICA_MOVE     /* members are at these addresses now, which others may have had */
+    REPLICA_MOVE     /* members get new addresses, possibly each other's */
 };
 
 struct replica_change {
     enum replica_change_kind kind;
-    struct replica_peer peers[REPLICA_NODES_MAX]; /* addresses count only of those to be added */
+    struct replica_peer peers[REPLICA_NODES_MAX]; /* only added and moved nodes need addresses */
     uint32_t peer_count;
-    bool force; /* also when it may stop the cluster */
+    bool force; /* proceed even if the cluster may lose its quorum */
 };
 
 /*
- * replica_change_begin - @out_id: to recognise it in the status; @out_why: one line for a person.
- * One change at a time: another one is refused while it comes on, and takes its place once it has
- * not for 5 s. **Returns** 0: begun (or nothing is to be done);
- *   -SKEIN_ENOTLEADER: ask the leader, or this one again, which is new and has not committed yet;
- *   -SKEIN_EBUSY: another change is under way; -SKEIN_ENOTFOUND: a node that is no member;
- *   -SKEIN_EINVALID: it makes no sense, with force or without; -SKEIN_EREFUSED: it may stop the
- *   cluster, @out_why says how, and force begins it all the same.
+ * replica_change_begin - start a change. @out_id identifies it in the status. Only one change runs
+ * at a time, but a new one replaces a change that has made no progress for 5 s.
+ * **Returns** 0, also if there is nothing to do; or with a message in @out_why:
+ *   -SKEIN_ENOTLEADER  this node is not the leader, or has not yet committed in its term
+ *   -SKEIN_EBUSY       another change is running
+ *   -SKEIN_ENOTFOUND   a named node is not a member
+ *   -SKEIN_EINVALID    the change is impossible
+ *   -SKEIN_EREFUSED    the cluster might lose its quorum; `force` overrides this
  */
 int replica_change_begin(struct replica *replica, const struct replica_change *change,
                          uint64_t *out_id, char out_why[512]) SKEIN_MUST_CHECK;
@@ -62,7 +56,7 @@ const char *replica_change_state_name(enum replica_change_state state);
 struct replica_change_status {
     uint64_t id;
     enum replica_change_state state;
-    int failure;    /* FAILED: -SKEIN_ENOTLEADER: to be begun again with the next leader; others */
+    int failure;    /* if FAILED; after -SKEIN_ENOTLEADER, repeat it on the next leader */
     char note[256]; /* what it waits for, or why it failed */
 };
 void replica_change_status(const struct replica *replica, struct replica_change_status *out_status);
@@ -75,7 +69,7 @@ int replica_transfer(struct replica *replica, uint32_t node, char out_why[512]) 
 /* A member as this node sees it. */
 struct replica_member {
     uint32_t node;
-    uint64_t raft_id; /* 0: in the roster, and no disk of it is a member now */
+    uint64_t raft_id; /* 0 if the node is in the roster but not in the Raft configuration */
     uint8_t roles;    /* of enum raft_member */
     struct skein_addr addr;
     char place[REPLICA_PLACE_BYTES]; /* as text: the host name if it has one, else the address */
@@ -84,7 +78,7 @@ struct replica_member {
     uint64_t match;
     enum raft_progress_state state; /* on the leader */
 };
-/* replica_members - by number; returns how many. */
+/* replica_members - list the members in the order of their numbers. **Returns** their count. */
 uint32_t replica_members(const struct replica *replica,
                          struct replica_member out_members[RAFT_MEMBERS_MAX]);
 

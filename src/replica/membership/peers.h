@@ -15,7 +15,7 @@ struct replica_peers {
  * **Returns** 0; -SKEIN_EINVALID, with what was expected and where in @out_why. */
 int replica_peers_parse(const char *text, struct replica_peers *out_peers,
                         char out_why[256]) SKEIN_MUST_CHECK;
-/* replica_peers_parse_some - the same, and of those that are known already the number is enough:
+/* replica_peers_parse_some - the same, but a node may be given by its number alone:
  * "2,4=127.0.0.1:7104"; their port is 0. */
 int replica_peers_parse_some(const char *text, struct replica_peers *out_peers,
                              char out_why[256]) SKEIN_MUST_CHECK;

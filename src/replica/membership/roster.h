@@ -22,15 +22,15 @@ struct roster {
     uint64_t ticket_floor;
 };
 
-/* The bytes of the largest one. */
+/* The largest encoded size of a roster. */
 #define ROSTER_BYTES_MAX (10u + (63u + REPLICA_HOST_BYTES) * REPLICA_NODES_MAX)
 
-/* roster_put - @peer is in it, with that address. False: no room. */
+/* roster_put - add or replace @peer. **Returns** false if the roster is full. */
 bool roster_put(struct roster *roster, const struct replica_peer *peer);
-/* roster_put_missing - those of @more whose number is not in it, as far as there is room. */
+/* roster_put_missing - add the nodes of @more that the roster lacks, while there is room. */
 void roster_put_missing(struct roster *roster, const struct roster *more);
 void roster_drop(struct roster *roster, uint32_t node);
-/* roster_find - or NULL. */
+/* roster_find - the entry of a node, or NULL. */
 const struct replica_peer *roster_find(const struct roster *roster, uint32_t node);
 /* roster_equal - the same members; the ticket floors may differ. */
 bool roster_equal(const struct roster *a, const struct roster *b);
@@ -56,8 +56,8 @@ bool roster_is_plain(const struct roster *roster);
  * Flags: 1 has a key, 2 has a ticket, 4 is to be promoted.
  */
 void roster_encode(struct wire_writer *out, const struct roster *roster);
-/* roster_decode - any bytes, all of them. **Returns** 0; -SKEIN_EPROTO: no roster (nodes not
- * ascending, none at all, 0 or above 65535). */
+/* roster_decode - decode untrusted bytes. **Returns** 0; -SKEIN_EPROTO unless they are exactly one
+ * non-empty roster with ascending node numbers from 1 to 65535. */
 int roster_decode(struct bytes data, struct roster *out_roster) SKEIN_MUST_CHECK;
 
 #endif

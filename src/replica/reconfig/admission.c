@@ -178,7 +178,7 @@ is_data_node(const struct host *host, uint32_t node)
     return guard && guard->is_taken(guard, node);
 }
 
-/* Above the members and the last invitation, so that several tickets can be out at once. */
+/* Picks a node number above all members and the last invitation, so open tickets do not collide. */
 static uint32_t
 next_number(const struct host *host, const struct roster *roster)
 {
@@ -191,7 +191,8 @@ next_number(const struct host *host, const struct roster *roster)
     return node;
 }
 
-/* The wall clock keeps the ids of different leaders apart; the maximum allows for a slow clock. */
+/* Ticket ids come from the wall clock, so that different leaders issue different ids. An id always
+ * exceeds all known ones, even if the clock is slow. */
 static uint64_t
 next_id(const struct host *host, const struct roster *roster)
 {

@@ -5,14 +5,14 @@
 #include "replica/reconfig/invite.h"
 
 /*
- * How a key that the member list does not have gets in (docs/design/0034-keyed-members.md). Its
+ * How a key that is not in the roster is admitted (docs/design/0034-keyed-members.md). Its
  * holder shows one of two credentials in its hello:
  *
  *   u8 1 | 64 bytes      an endorsement: the member's listed key has signed its successor
  *   u8 2 | u8 bytes | the node's address as text | a ticket
  *
- * A member that has joined with a ticket goes on showing it, which admits nobody (u8 3 | a ticket).
- * If the issuer has lost its directory, that proves to it that its cluster exists.
+ * A member keeps showing its used ticket (u8 3 | a ticket). That grants no access, but it proves to
+ * an issuer that has lost its data directory that the cluster still exists.
  */
 
 struct host;

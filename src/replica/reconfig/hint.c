@@ -3,14 +3,15 @@
 
 #include <string.h>
 
+#include "base/sometimes.h"
 #include "replica/membership/member_change.h"
 #include "replica/reconfig/members.h"
 #include "replica/send/outbox.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 
-/* It comes again for as long as it is needed. Whoever is in it counts as known here, and a node
- * that was removed meanwhile, and does not know, is not refused before that is over. */
+/* How long a hint lasts. Peers repeat it while it is needed. It must expire, because a hinted node
+ * is accepted as a peer even if it has been removed since. */
 #define HINT_NS (10000 * UINT64_C(1000000))
 
 static uint32_t
@@ -53,6 +54,7 @@ hint_offer(struct host *host, struct roster roster)
     uint64_t now_ns = skein_now_ns();
     if (!members_lonely(host->groups[0], now_ns))
         return;
+    sometimes("members.hint_taken");
     roster_put_missing(&roster, &host->hint.nodes);
     host->hint.nodes = roster;
     host->hint.until_ns = now_ns + HINT_NS;

@@ -8,27 +8,26 @@
 #include "replica/membership/roster.h"
 
 /*
- * Who leads may have come while a member was away. That one refuses it as a stranger and has no way
- * to it, so the log that would make them known to each other never arrives. Nor is anybody elected
- * where the votes of just these two are needed. Others know both:
+ * The leader may have joined while this member was offline. The member then rejects it as an
+ * unknown peer and lacks its address, so it never receives the entry that added the leader. To
+ * break this deadlock, a member without a leader announces itself, and its peers reply with their
+ * rosters.
  *
- *   without a leader --- I am here (membership.c) --> any other
- *                    <---- the roster, as it is ----
- *
- * It is believed for the way to them only: who is a member the log says. Nobody can say which of
- * two rosters is the newer one, so all of them are kept for a while.
+ * Such a hint only opens connections; the log alone decides who is a member. Hints cannot be
+ * ordered by age, so the nodes of all recent hints are kept.
  */
 
 struct host;
 
-/* hint_answer - node @to has said that it is here: tell it who else is. Unless it @applies for
- * admission, a node that the roster lacks also gets the index, which may prove its removal. */
+/* hint_answer - send the roster to node @to, which has announced itself. If the roster lacks that
+ * node and it is not asking to join (@applies), also send the index, which may prove its
+ * removal. */
 void hint_answer(struct host *host, uint32_t to, bool applies);
 /* hint_offer - while there is no leader, talk to the nodes of @roster too. */
 void hint_offer(struct host *host, struct roster roster);
 /* hint_on_message - an ENVELOPE_ROSTER. */
 void hint_on_message(struct host *host, uint32_t from, struct bytes message);
-/* hint_tick - it is forgotten after a while, unless the leader is known by it alone. */
+/* hint_tick - forget expired hints, unless the current leader is known only through them. */
 void hint_tick(struct host *host, uint64_t now_ns);
 
 #endif

@@ -11,9 +11,10 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-/* Whoever began a membership change polls for its result, which the next change overwrites. */
+/* The pause before an automatic change, so that an operator can poll the previous one's result. */
 #define AFTER_CHANGE_NS UINT64_C(500000000)
-/* Peers that replay their logs list outdated keys for a moment. */
+/* How long to tolerate refusals of our key. A peer briefly has old keys while it replays its
+ * log. */
 #define REFUSED_NS UINT64_C(3000000000)
 
 void
@@ -49,7 +50,7 @@ keys_deinit(struct host *host)
     bytes_unref(&host->keys.ticket);
 }
 
-/* The name is taken only if it stands for the address that the roster has. */
+/* Copies the key from the options, and the host name too if its address is the roster's. */
 static void
 fill_in(struct replica_peer *peer, const struct replica_peer *given)
 {
@@ -59,7 +60,8 @@ fill_in(struct replica_peer *peer, const struct replica_peer *given)
         memcpy(peer->host, given->host, sizeof peer->host);
 }
 
-/* A removed member has that phase too, but its roster is newer than its options. */
+/* Whether this node is joining. A removed member is also in REPLICA_JOINING, but is excluded
+ * because its roster is newer than its options. */
 static bool
 is_catching_up(const struct host *host)
 {
@@ -72,7 +74,7 @@ keys_complete(struct host *host, struct roster *peers)
 {
     struct host_keys *keys = &host->keys;
     bool behind = keys->newer_index > host->groups[0]->applied_index;
-    /* A new disk replays rosters that are older than the list that it was started with. */
+    /* A new node replays rosters that are older than the list that it was started with. */
     keys->catching_up = is_catching_up(host);
     if (behind)
         roster_put_missing(peers, &keys->newer);
@@ -219,7 +221,8 @@ promote_invited(const struct replica *first, struct roster *target,
     return false;
 }
 
-/* A change waits for a disk of every member, and would block the operator's changes meanwhile. */
+/* Whether every node of the roster is in the configuration. Otherwise a change would wait for the
+ * missing node, and block the operator's changes meanwhile. */
 static bool
 all_have_disks(const struct replica *first, const struct roster *roster)
 {
@@ -238,11 +241,14 @@ begin_due_change(struct host *host)
     members_present(first, &target, roles);
     if (!all_have_disks(first, &target))
         return;
-    const char *what = rotate_keys(host, &target)               ? "recording a rotated key"
-                       : record_keys(host, &target)             ? "recording the members' keys"
-                       : promote_invited(first, &target, roles) ? "promoting an invited node"
-                                                                : NULL;
-    if (!what)
+    const char *what;
+    if (rotate_keys(host, &target))
+        what = "recording a rotated key";
+    else if (record_keys(host, &target))
+        what = "recording the members' keys";
+    else if (promote_invited(first, &target, roles))
+        what = "promoting an invited node";
+    else
         return;
     obs_log(OBS_INFO, "replica", what, "node=%u", host->options.node);
     (void)members_begin(first, &target, roles, false);
@@ -268,7 +274,8 @@ keys_on_refused(void *owner, uint32_t node)
         peer->key_refused_ns = skein_now_ns();
 }
 
-/* The directory cannot judge the key, which may have been replaced while this node was down. */
+/* Fails the node if most peers refuse its key. The local roster cannot decide that, because the key
+ * may have been replaced while this node was down. */
 static void
 check_refusals(struct host *host, uint64_t now_ns)
 {

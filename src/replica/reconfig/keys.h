@@ -19,7 +19,7 @@ struct replica;
 /* keys_init - after host.configured is filled. */
 void keys_init(struct host *host);
 void keys_deinit(struct host *host);
-/* keys_complete - make @peers, the nodes of the rosters, into what the link needs to know. */
+/* keys_complete - add to @peers the keys and nodes known from the options or a newer roster. */
 void keys_complete(struct host *host, struct roster *peers);
 /* keys_tick - on the leader, begin a change that is due. */
 void keys_tick(struct host *host, uint64_t now_ns);
@@ -29,7 +29,7 @@ void keys_on_refused(void *owner, uint32_t node);
 bool keys_may_change(const struct host *host);
 /* keys_on_roster - an ENVELOPE_ROSTER_AT. */
 void keys_on_roster(struct host *host, struct bytes message);
-/* keys_revokes - a key of @before is not in @after. */
+/* keys_revokes - whether some key of @before is missing from @after. */
 bool keys_revokes(const struct roster *before, const struct roster *after);
 /* keys_on_revoked - ask for a checkpoint. Until there is one, each restart would accept the revoked
  * key again while it replays the log. */

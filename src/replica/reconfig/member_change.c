@@ -1,5 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* replica/membership/member_change.h: the steps of a change, on the leader's driver. */
+/*
+ * A membership change, as the leader executes it (docs/design/0008-members-at-run-time.md). Every
+ * tick runs the first of these stages that is not complete:
+ *
+ *   stage              waits for                       a lost leader leaves
+ *   leave_joint        a joint configuration to end    Raft ends it under the next leader
+ *   add_learners       each new node to ask to join    learners, which affect no quorum
+ *   wait_for_learners  future voters to catch up       the same
+ *   change_voters      the final entry to be applied   the old or the new voters
+ *
+ * Invariants:
+ * - The target is only in the leader's memory. Each stage derives its work from the target and the
+ *   applied configuration, so the same request continues the change on the next leader.
+ * - A new node votes only after it has caught up. A witness needs no data, and votes at once.
+ * - Unless the change is forced, an entry is proposed only if a majority of its voters answers.
+ * - Each entry carries the roster: the addresses and keys of all nodes in its configuration.
+ */
+#include "base/sometimes.h"
 #include "replica/control/edition_raise.h"
 #include "replica/fence.h"
 #include "replica/membership/indexes.h"
@@ -18,8 +35,11 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-/* A change that has not come on for so long is given up. While a state is sent it comes on. */
+/* A change fails after this long without progress. Sending a snapshot counts as progress. */
 #define CHANGE_PATIENCE_NS (60 * UINT64_C(1000000000))
+
+/* A stage returns one of these, or an error that fails the change. */
+enum stage_result { STAGE_WAITING, STAGE_COMPLETE };
 
 const char *
 replica_change_state_name(enum replica_change_state state)
@@ -51,6 +71,7 @@ end(struct replica *replica, int failure)
 {
     struct member_change *change = &replica->change;
     char quoted[600];
+    skein_assert(change->status.state == REPLICA_CHANGE_RUNNING && failure <= 0);
     change->status.failure = failure;
     change->status.state = failure ? REPLICA_CHANGE_FAILED : REPLICA_CHANGE_DONE;
     /* A leader that leaves hands the rest of the change to its successor, which is no fault. */
@@ -62,7 +83,7 @@ end(struct replica *replica, int failure)
     members_sync_peers(replica->host);
 }
 
-/* ---- who would still answer ---- */
+/* ---- whether a configuration would have a quorum ---- */
 
 bool
 members_explain_silent(const struct replica *replica, const struct raft_config *config,
@@ -91,8 +112,8 @@ members_explain_silent(const struct replica *replica, const struct raft_config *
     return true;
 }
 
-/* Answering is not enough: with a voter that gets the state first, nothing could be written, and
- * nobody elected, before it has it. Returns such a one that a majority of @config needs, or 0. */
+/* **Returns** a lagging voter that a majority of @config would need, or 0. Such a voter answers,
+ * but nothing could be committed until it had caught up. */
 static uint32_t
 find_behind(const struct replica *replica, const struct raft_config *config)
 {
@@ -105,7 +126,7 @@ find_behind(const struct replica *replica, const struct raft_config *config)
             id_at(config, i) == replica->host->raft_id || (peer && peer->state == RAFT_REPLICATE);
         if (!(config->roles[i] & RAFT_VOTER))
             continue;
-        follows |= !peer && (config->roles[i] & RAFT_WITNESS); /* a new one needs no state */
+        follows |= !peer && (config->roles[i] & RAFT_WITNESS); /* it needs no data */
         voters++;
         ready += follows;
         if (!follows)
@@ -116,7 +137,7 @@ find_behind(const struct replica *replica, const struct raft_config *config)
 
 /* ---- one configuration entry ---- */
 
-/* Those who go decide until the joint configuration is left, and are known for so long. */
+/* Keeps departing nodes in the roster of a joint configuration, because they still vote in it. */
 static void
 put_leaving(struct replica *replica, const struct raft_config *next, struct roster *roster)
 {
@@ -124,11 +145,12 @@ put_leaving(struct replica *replica, const struct raft_config *next, struct rost
         uint32_t node = replica_raft_node(id_at(next, i));
         const struct replica_peer *known = roster_find(members_roster(replica), node);
         if (known && !roster_find(roster, node))
-            (void)roster_put(roster, known); /* old and new ones together are within the limit */
+            (void)roster_put(roster, known); /* check_wanted has ensured that there is room */
     }
 }
 
-/* 0: on its way, or to be tried again until the patience ends; else the change has failed. */
+/* Proposes one configuration entry, or postpones it to a later tick if that is unsafe now.
+ * **Returns** STAGE_WAITING in both cases, or an error. */
 static int
 propose(struct replica *replica, const struct raft_change *changes, uint32_t count,
         const struct roster *roster)
@@ -139,6 +161,8 @@ propose(struct replica *replica, const struct raft_change *changes, uint32_t cou
     struct wire_writer out = {0};
     char why[512];
     uint64_t index, term;
+    skein_assert(count > 0 && count <= BASE_COUNT_OF(conf.changes));
+    skein_assert(!raft_config_joint(&replica->config));
     memcpy(conf.changes, changes, count * sizeof(changes[0]));
     enum raft_refusal refusal = raft_next(&replica->config, &conf, &next);
     if (refusal) {
@@ -147,24 +171,27 @@ propose(struct replica *replica, const struct raft_change *changes, uint32_t cou
     }
     if (!change->force && (members_explain_silent(replica, &next.config, RAFT_VOTER, why) ||
                            members_explain_silent(replica, &next.config, RAFT_OUTGOING, why))) {
-        note(change, "%.255s",
-             why); /* they may come back: this node may have been stopped itself */
-        return 0;
+        /* Wait instead of failing: peers also seem silent after this node was paused. */
+        sometimes("members.waits_for_silent_voters");
+        note(change, "%.255s", why);
+        return STAGE_WAITING;
     }
     uint32_t behind = change->force ? 0 : find_behind(replica, &next.config);
     if (behind) {
+        sometimes("members.waits_for_lagging_voter");
         note(change, "waits for node %u to catch up: a majority would need it", behind);
-        return 0;
+        return STAGE_WAITING;
     }
     struct roster all = *roster;
     put_leaving(replica, &next.config, &all);
-    /* During an upgrade it must stay possible to remove a dead member. */
+    /* Older members cannot read host names. Fall back to addresses, so that a dead member can be
+     * removed during an upgrade. */
     if (!roster_is_plain(&all) && edition_bars_names(replica) && roster_drop_names(&change->target))
         (void)roster_drop_names(&all);
     if (!roster_is_plain(&all) && replica->edition.log < REPLICA_EDITION_KEYS) {
         note(change, "waits until every member is up and runs a version that knows keys and host "
                      "names");
-        return 0;
+        return STAGE_WAITING;
     }
     roster_encode(&out, &all);
     conf.context = bytes_borrow(out.data, out.count);
@@ -177,13 +204,14 @@ propose(struct replica *replica, const struct raft_change *changes, uint32_t cou
         change->moved_ns = skein_now_ns();
         replica_signal(replica);
     }
-    return rc == -SKEIN_EBUSY || rc == -SKEIN_EAGAIN ? 0 : rc;
+    return rc == -SKEIN_EBUSY || rc == -SKEIN_EAGAIN ? STAGE_WAITING : rc;
 }
 
-/* ---- the steps ---- */
+/* ---- the stages ---- */
 
-/* The disk of a node that is to be taken in, or 0. The first group has let it in already when the
- * others do, and all its members read what is in its log: it need not be there just now. */
+/* The Raft id of the new node at @place in the target, or 0 if it has not asked to join. Other Raft
+ * groups can take the id from the first group, even while the node is down, if the node is known to
+ * support their edition. */
 static uint64_t
 find_candidate(const struct replica *replica, uint32_t place)
 {
@@ -197,9 +225,19 @@ find_candidate(const struct replica *replica, uint32_t place)
     return reads ? first->config.ids[at] : 0;
 }
 
-/* 1: every wanted node has a disk among the members; 0: wait. */
 static int
-take_in(struct replica *replica)
+leave_joint(struct replica *replica)
+{
+    if (!raft_config_joint(&replica->config))
+        return STAGE_COMPLETE;
+    sometimes("members.joint_configuration");
+    note(&replica->change, "waits for the joint configuration to end");
+    return STAGE_WAITING;
+}
+
+/* Adds the target's new nodes to the configuration, with one entry for each. */
+static int
+add_learners(struct replica *replica)
 {
     struct member_change *change = &replica->change;
     for (uint32_t i = 0; i < change->target.count; i++) {
@@ -212,7 +250,7 @@ take_in(struct replica *replica)
                  "waits for node %u to be started, with node %u in its --peers, and to ask to be "
                  "let in",
                  peer->node, replica->host->options.node);
-            return 0;
+            return STAGE_WAITING;
         }
         struct roster roster = *members_roster(replica);
         if (!roster_put(&roster, peer)) {
@@ -232,13 +270,11 @@ take_in(struct replica *replica)
              witness_is(candidate) ? "witness" : "learner");
         return propose(replica, &add, 1, &roster);
     }
-    return 1;
+    return STAGE_COMPLETE;
 }
 
-/*
- * A learner is ready when it got what the leader had within an election timeout (thesis section
- * 4.2.1): then it will not hold commits up for longer than that as a voter.
- */
+/* A learner catches up in rounds, each to the leader's last index at the round's start. It is ready
+ * once a round takes less than an election timeout (Ongaro's thesis, section 4.2.1). */
 static bool
 is_caught_up(struct replica *replica, uint32_t place, const struct raft_peer_status *peer,
              uint64_t last_index)
@@ -260,7 +296,7 @@ is_caught_up(struct replica *replica, uint32_t place, const struct raft_peer_sta
     return peer->match >= last_index;
 }
 
-/* 1: every learner that is to vote is ready. */
+/* Complete when every learner that is to become a voter has caught up. */
 static int
 wait_for_learners(struct replica *replica)
 {
@@ -280,13 +316,13 @@ wait_for_learners(struct replica *replica)
                 continue;
             note(change, "node %u catches up: %" PRIu64 " of %" PRIu64 " entries", node,
                  peer->match, status.last_index);
-            return 0;
+            return STAGE_WAITING;
         }
     }
-    return 1;
+    return STAGE_COMPLETE;
 }
 
-/* The changes from the members as they are to those wanted; all disks are members by now. */
+/* Lists the removals and role changes that remain once every new node is a member. */
 static uint32_t
 list_changes(const struct replica *replica, struct raft_change *out_changes)
 {
@@ -307,16 +343,15 @@ list_changes(const struct replica *replica, struct raft_change *out_changes)
     return count;
 }
 
-/* The voter to hand leadership to: of those that stay and answer, the one that has most; one that
- * is not sent the log just now would have to get it first, and nothing could be written for so
- * long.
- * @out_waits: there is only such a one. */
+/* The most up-to-date voter that stays and answers, or RAFT_NONE. A voter that is being probed or
+ * sent a snapshot is skipped, because writes would pause until it caught up. @out_waits tells
+ * whether there was such a voter. */
 static uint64_t
-find_heir(struct replica *replica, bool *out_waits)
+find_successor(struct replica *replica, bool *out_waits)
 {
     const struct member_change *change = &replica->change;
     struct raft_status status;
-    uint64_t heir = RAFT_NONE, heir_match = 0;
+    uint64_t successor = RAFT_NONE, successor_match = 0;
     *out_waits = false;
     raft_status(replica->raft, &status);
     for (uint32_t i = 0; i < status.peer_count; i++) {
@@ -329,16 +364,16 @@ find_heir(struct replica *replica, bool *out_waits)
             continue;
         if (peer->state != RAFT_REPLICATE)
             *out_waits = true;
-        else if (heir == RAFT_NONE || peer->match > heir_match) {
-            heir = peer->id;
-            heir_match = peer->match;
+        else if (successor == RAFT_NONE || peer->match > successor_match) {
+            successor = peer->id;
+            successor_match = peer->match;
         }
     }
-    return heir;
+    return successor;
 }
 
-/* A leader that is to go hands over first: whoever follows it carries out the rest at once, where
- * an election would take its time. */
+/* If @changes remove or demote this leader, transfers leadership first, which is faster than an
+ * election. **Returns** true if the entry must not be proposed now. */
 static bool
 hands_over(struct replica *replica, const struct raft_change *changes, uint32_t count)
 {
@@ -352,54 +387,57 @@ hands_over(struct replica *replica, const struct raft_change *changes, uint32_t 
     }
     if (!goes)
         return false;
-    uint64_t heir = find_heir(replica, &waits);
-    if (heir == RAFT_NONE) {
+    uint64_t successor = find_successor(replica, &waits);
+    if (successor == RAFT_NONE) {
         note(change, "waits for a voter that is up to date and can lead");
         return waits;
     }
-    if (raft_transfer(replica->raft, heir) < 0)
+    if (raft_transfer(replica->raft, successor) < 0)
         return false;
     replica_signal(replica);
+    sometimes("members.leader_hands_over");
     note(change, "leadership is handed over to node %u, which is to be asked",
-         replica_raft_node(heir));
+         replica_raft_node(successor));
     end(replica, -SKEIN_ENOTLEADER);
     return true;
 }
 
-/* All are members by now, and ready: what is left is one change, in the first of several groups one
- * for those who go and one without them. */
+/* Proposes all remaining changes in one entry, which is joint if several voters change. The first
+ * of several Raft groups needs two entries: it demotes departing voters before it removes them. */
 static int
-finish(struct replica *replica, uint64_t now_ns)
+change_voters(struct replica *replica, uint64_t now_ns)
 {
     struct member_change *change = &replica->change;
     struct raft_change changes[RAFT_MEMBERS_MAX];
     struct roster roster = change->target;
     uint32_t count = list_changes(replica, changes), behind = 0;
-    /* What follows another group has the same roster in its log. */
+    /* The other Raft groups must record the roster in their own logs, even if it equals the list in
+     * the options. */
     const struct roster *present = replica->group ? &replica->roster : members_roster(replica);
     if (replica->group == 0 && replica->host->group_count > 1)
         behind = members_take_stage(replica, changes, &count, &roster, now_ns);
     if (behind) {
+        sometimes("members.waits_for_other_group");
         change->waits_for_groups = true;
         note(change, "waits for group %u to have the members that the first group has", behind);
-        return 0;
+        return STAGE_WAITING;
     }
     if (count == 0 && roster_equal(present, &change->target)) {
         note(change, "the members are as wanted");
-        end(replica, 0);
-        return 0;
+        return STAGE_COMPLETE;
     }
-    if (count == 0) /* nobody comes or goes; somebody has another address or key */
+    if (count == 0) /* only an address or a key changes */
         changes[count++] = (struct raft_change){RAFT_CHANGE_UPDATE, replica->host->raft_id};
-    /* The change may have waited long, and whatever the guard protects has gone on meanwhile. */
+    /* Ask the guard again, because partitions may have moved since the change began. */
     struct fence_guard *guard = change->force ? NULL : replica->fence.guard;
     char why[512];
     if (guard && guard->objects(guard, &change->target, why)) {
         note(change, "%.255s", why);
+        sometimes("members.guard_objects_late");
         return -SKEIN_EREFUSED;
     }
     if (hands_over(replica, changes, count))
-        return 0;
+        return STAGE_WAITING;
     note(change, "changes %u of the members", count);
     return propose(replica, changes, count, &roster);
 }
@@ -410,19 +448,19 @@ step(struct replica *replica, uint64_t now_ns)
     struct member_change *change = &replica->change;
     change->waits_for_groups = false;
     if (!replica_is_leader(replica)) {
+        sometimes("members.leader_lost_during_change");
         note(change, "leadership was lost: the next leader is to be asked");
         return -SKEIN_ENOTLEADER;
     }
     change->term = raft_term(replica->raft);
-    if (raft_config_joint(&replica->config)) {
-        note(change, "waits for the joint configuration to end");
-        return 0;
-    }
-    int rc = take_in(replica);
-    if (rc <= 0)
-        return rc;
-    rc = wait_for_learners(replica);
-    return rc <= 0 ? rc : finish(replica, now_ns);
+    int rc = leave_joint(replica);
+    if (rc == STAGE_COMPLETE)
+        rc = add_learners(replica);
+    if (rc == STAGE_COMPLETE)
+        rc = wait_for_learners(replica);
+    if (rc == STAGE_COMPLETE)
+        rc = change_voters(replica, now_ns);
+    return rc;
 }
 
 void
@@ -435,10 +473,14 @@ members_turn(struct replica *replica, uint64_t now_ns)
     if (replica->host->sends.active > 0)
         change->sent_ns = now_ns;
     uint64_t since_ns = change->sent_ns > change->moved_ns ? change->sent_ns : change->moved_ns;
-    if (rc == 0 && change->status.state == REPLICA_CHANGE_RUNNING && !change->waits_for_groups &&
-        now_ns > since_ns + CHANGE_PATIENCE_NS)
+    if (rc == STAGE_WAITING && change->status.state == REPLICA_CHANGE_RUNNING &&
+        !change->waits_for_groups && now_ns > since_ns + CHANGE_PATIENCE_NS) {
+        sometimes("members.change_timed_out");
         rc = -SKEIN_ETIMEDOUT;
-    if (rc < 0)
+    }
+    if (rc == STAGE_COMPLETE)
+        end(replica, 0);
+    else if (rc < 0)
         end(replica, rc);
 }
 

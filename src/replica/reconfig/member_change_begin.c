@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* replica/membership/member_change.h: what a change is to lead to, and whether it may be begun. */
+/* Turns a request into a target membership, and validates it. Nothing is written here, so a refused
+ * request has no effect. member_change.c then works toward the target. */
+#include "base/assert.h"
+#include "base/sometimes.h"
 #include "replica/fence.h"
 #include "replica/membership/indexes.h"
 #include "replica/membership/member_change.h"
@@ -14,13 +17,13 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-/* A change that has not come on for so long gives way to another one. */
+/* A new request may replace a change that has made no progress for this long. */
 #define CHANGE_STUCK_NS (5 * UINT64_C(1000000000))
 
 struct wanted {
     const struct replica *replica;
     struct roster roster;
-    uint8_t roles[REPLICA_NODES_MAX]; /* beside roster.peers */
+    uint8_t roles[REPLICA_NODES_MAX]; /* parallel to roster.peers */
     char *why;
 };
 
@@ -37,7 +40,7 @@ want(struct wanted *wanted, const struct replica_peer *peer, uint8_t role)
     struct wanted old = *wanted;
     bool known = roster_find(&old.roster, peer->node);
     if (!roster_put(&wanted->roster, peer))
-        return; /* counted by the caller */
+        return; /* want_added has checked that there is room */
     for (uint32_t i = 0, from = 0; i < wanted->roster.count; i++) {
         bool it = wanted->roster.peers[i].node == peer->node;
         wanted->roles[i] = it ? role : old.roles[from];
@@ -121,7 +124,7 @@ want_moved(struct wanted *wanted, const struct replica_peer *peer)
     return 0;
 }
 
-/* Of hosts with several groups: the first one has let it go, and others are to follow. */
+/* Whether @node is still a member of a Raft group other than the first. */
 static bool
 is_leaving(const struct replica *replica, uint32_t node)
 {
@@ -131,7 +134,7 @@ is_leaving(const struct replica *replica, uint32_t node)
     return false;
 }
 
-/* A change waits for @node, which is no member yet. The next change takes that one's place. */
+/* Whether a running change is waiting to add @node. Removing the node cancels that change. */
 static bool
 is_awaited(const struct replica *replica, uint32_t node)
 {
@@ -151,7 +154,7 @@ want_removed(struct wanted *wanted, uint32_t node)
     return 0;
 }
 
-/* The new voters alone; those that are members keep their addresses where none is given. */
+/* Makes the given nodes the only members. An existing member may be named without its address. */
 static int
 want_set(struct wanted *wanted, const struct replica_change *change)
 {
@@ -167,30 +170,32 @@ want_set(struct wanted *wanted, const struct replica_change *change)
     return 0;
 }
 
-/* An earlier leader may have carried it out already, or so far that the new one votes and the old
- * one does not any more. */
+/* The successor inherits the old node's role. An earlier leader may have finished the replacement,
+ * or have already promoted the successor and demoted the old node. */
 static int
 want_replaced(struct wanted *wanted, const struct replica_peer *old,
-              const struct replica_peer *heir)
+              const struct replica_peer *successor)
 {
     const struct raft_config *config = &wanted->replica->config;
     int at = members_find(wanted->replica, old->node);
-    int heir_at = members_find(wanted->replica, heir->node);
+    int successor_at = members_find(wanted->replica, successor->node);
     uint8_t role = RAFT_VOTER;
     if (at >= 0 && (config->roles[at] & RAFT_LEARNER) &&
-        (heir_at < 0 || !(config->roles[heir_at] & RAFT_VOTER)))
+        (successor_at < 0 || !(config->roles[successor_at] & RAFT_VOTER)))
         role = RAFT_LEARNER;
     bool done =
-        !roster_find(&wanted->roster, old->node) && roster_find(&wanted->roster, heir->node);
-    if (done)
+        !roster_find(&wanted->roster, old->node) && roster_find(&wanted->roster, successor->node);
+    if (done) {
+        sometimes("members.replacement_already_done");
         return 0;
-    if (at >= 0 && (config->roles[at] & RAFT_VOTER) && heir_at >= 0 &&
-        (config->roles[heir_at] & RAFT_VOTER))
+    }
+    if (at >= 0 && (config->roles[at] & RAFT_VOTER) && successor_at >= 0 &&
+        (config->roles[successor_at] & RAFT_VOTER))
         return complain(wanted, -SKEIN_EINVALID,
                         "node %u is a voter already: remove the other one, if that is meant",
-                        heir->node);
+                        successor->node);
     int rc = want_removed(wanted, old->node);
-    return rc < 0 ? rc : want_added(wanted, heir, role);
+    return rc < 0 ? rc : want_added(wanted, successor, role);
 }
 
 static int
@@ -248,7 +253,7 @@ want_change(struct wanted *wanted, const struct replica_change *change)
     return rc;
 }
 
-/* After the whole change, so that members can exchange their addresses in one. */
+/* Checks for duplicate addresses in the final target, so that one change can swap two addresses. */
 static int
 check_places(struct wanted *wanted, const struct replica_change *change)
 {
@@ -263,7 +268,7 @@ check_places(struct wanted *wanted, const struct replica_change *change)
     return 0;
 }
 
-/* Would the voters that are wanted answer? Those still to be taken in have to, or it never ends. */
+/* Checks that the target has voters, fits the node limit, and would have a quorum that answers. */
 static int
 check_wanted(struct wanted *wanted, bool force)
 {
@@ -273,7 +278,8 @@ check_wanted(struct wanted *wanted, bool force)
     for (uint32_t i = 0; i < wanted->roster.count; i++) {
         if (wanted->roles[i] != RAFT_VOTER)
             continue;
-        /* Who is not there yet counts as this node, which answers. */
+        /* A new node is promoted only after it has answered. To count it as answering, give it this
+         * node's number. */
         uint32_t node = roster_at(&wanted->roster, i)->node;
         bool there = members_find(replica, node) >= 0;
         config.ids[config.count] =
@@ -345,6 +351,8 @@ members_begin(struct replica *replica, const struct roster *target,
               const uint8_t roles[REPLICA_NODES_MAX], bool force)
 {
     struct member_change *begun = &replica->change;
+    skein_assert(replica_is_leader(replica));
+    sometimes_if(begun->status.state == REPLICA_CHANGE_RUNNING, "members.change_superseded");
     *begun = (struct member_change){.term = raft_term(replica->raft),
                                     .force = force,
                                     .target = *target,

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "obs/log.h"
 #include "replica/membership/indexes.h"
 #include "replica/reconfig/members.h"
@@ -11,7 +12,7 @@
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 
-/* Between two tries of what was refused at once. */
+/* The pause before a failed change is tried again. */
 #define RETRY_NS (1000 * UINT64_C(1000000))
 
 static struct replica *
@@ -22,7 +23,7 @@ first_of(const struct replica *replica)
 
 /* Whether @other has the same nodes with the same roles, also in its log. */
 static bool
-is_as(const struct replica *first, const struct replica *other)
+has_same_members(const struct replica *first, const struct replica *other)
 {
     struct roster roster, others;
     uint8_t roles[REPLICA_NODES_MAX], others_roles[REPLICA_NODES_MAX];
@@ -44,14 +45,13 @@ may_follow(const struct replica *replica)
            replica->applied_term == raft_term(replica->raft) && replica->phase != REPLICA_FAILED;
 }
 
-/* A tick asks that of each group that is led here: it is compared when one of the two has changed.
- */
+/* Caches a positive result until either group's members change, because every tick asks. */
 static bool
-is_as_first(struct replica *replica)
+matches_first(struct replica *replica)
 {
     const struct replica *first = first_of(replica);
     uint32_t count = first->follow.configured_count + replica->follow.configured_count;
-    if (replica->follow.same_count != count && is_as(first, replica))
+    if (replica->follow.same_count != count && has_same_members(first, replica))
         replica->follow.same_count = count;
     return replica->follow.same_count == count;
 }
@@ -59,7 +59,7 @@ is_as_first(struct replica *replica)
 bool
 members_must_follow(struct replica *replica)
 {
-    return may_follow(replica) && !is_as_first(replica);
+    return may_follow(replica) && !matches_first(replica);
 }
 
 static bool
@@ -73,11 +73,9 @@ is_under_way(const struct replica *replica, const struct member_change *wanted, 
            now_ns < change->moved_ns + RETRY_NS;
 }
 
-/*
- * What the first group's members are is proven once in each term, behind all that earlier leaders
- * have done: this replica of the first group then knows as much as they did, and never knows less
- * later. So no group goes back to members that it has left.
- */
+/* Once per term, a read barrier brings the local replica of the first group up to date. It then
+ * knows at least what any earlier leader of this group knew, so the group never returns to an older
+ * membership. */
 void
 members_follow(struct replica *replica, uint64_t now_ns)
 {
@@ -97,6 +95,8 @@ members_follow(struct replica *replica, uint64_t now_ns)
         return;
     wanted.status.id = skein_random() | 1;
     wanted.status.state = REPLICA_CHANGE_RUNNING;
+    sometimes_if(replica->change.status.state == REPLICA_CHANGE_RUNNING,
+                 "members.group_target_superseded");
     replica->change = wanted;
     obs_log(OBS_INFO, "replica", "follows the first group's members", "node=%u group=%u nodes=%u",
             replica->host->options.node, replica->group, wanted.target.count);
@@ -131,10 +131,9 @@ lets_go(const struct replica *other, const struct raft_change *changes, uint32_t
     return !raft_config_joint(&other->config);
 }
 
-/*
- * The first one of which it is not proven that it has gone as far as the first group may go now: to
- * remove those of @changes; without any, to have the same members. 0: none.
- */
+/* **Returns** the first group that is not ready, or 0. A group is ready if the nodes that @changes
+ * remove no longer vote in it or, without changes, if it has the first group's members. A read
+ * barrier proves that the local view of that group is current. */
 static uint32_t
 find_behind(struct replica *first, const struct raft_change *changes, uint32_t count,
             uint64_t now_ns)
@@ -145,7 +144,7 @@ find_behind(struct replica *first, const struct raft_change *changes, uint32_t c
         change->settled_boot_ns = skein_boot_ns();
     for (uint32_t i = first->host->group_count - 1; i > 0; i--) {
         struct replica *other = first->host->groups[i];
-        bool is_ready = count ? lets_go(other, changes, count) : is_as(first, other);
+        bool is_ready = count ? lets_go(other, changes, count) : has_same_members(first, other);
         if (!is_ready || !reads_prove(other, change->settled_boot_ns, now_ns))
             behind = i;
     }
@@ -157,6 +156,7 @@ members_take_stage(struct replica *first, struct raft_change *changes, uint32_t 
                    struct roster *roster, uint64_t now_ns)
 {
     uint32_t kept = 0;
+    skein_assert(first->group == 0);
     if (mutation_on(MUTATION_REMOVED_TOO_SOON))
         return 0;
     for (uint32_t i = 0; i < *count; i++) {
@@ -167,7 +167,7 @@ members_take_stage(struct replica *first, struct raft_change *changes, uint32_t 
             changes[kept++] = changes[i];
     }
     if (kept == 0 && *count == 0 && !roster_equal(members_roster(first), roster))
-        return 0; /* somebody has another address */
+        return 0; /* only an address or a key changes */
     if (kept == 0)
         return find_behind(first, changes, *count, now_ns);
     *count = kept;
@@ -175,7 +175,7 @@ members_take_stage(struct replica *first, struct raft_change *changes, uint32_t 
         uint32_t node = replica_raft_node(id_at(&first->config, i));
         const struct replica_peer *known = roster_find(members_roster(first), node);
         if (known && !roster_find(roster, node))
-            (void)roster_put(roster, known); /* old and new ones together are within the limit */
+            (void)roster_put(roster, known); /* check_wanted has ensured that there is room */
     }
     return 0;
 }

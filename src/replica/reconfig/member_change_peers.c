@@ -1,6 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The nodes that this one talks to, kept to the roster; and a node that is none any more. */
+/*
+ * Keeps this node's connections in step with the roster, and stops the node once it is no longer a
+ * member. It can learn that in three ways:
+ *
+ *   removed    it has applied the entry that removes it
+ *   forgotten  it missed that entry, has no leader, and most peers refuse it
+ *   replaced   the leader addresses another Raft id with this node's number
+ *
+ * Invariant: the node keeps running while any of its Raft groups may need its vote. The verdict is
+ * not stored, so a restarted node reaches it again from the same evidence.
+ */
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "obs/log.h"
 #include "raft/codec.h"
 #include "replica/membership/indexes.h"
@@ -18,9 +29,9 @@
 
 #include <inttypes.h>
 
-/* Who was removed is still to hear of it: so many election timeouts. */
+/* A removed node stays connected for this many election timeouts, so that it learns of that. */
 #define LINGER_TIMEOUTS 4u
-/* Without a leader for so many election timeouts, refusals by others are believed. */
+/* Refusals by peers prove a removal only after this many election timeouts without a leader. */
 #define LONELY_TIMEOUTS 20u
 
 static uint64_t
@@ -41,7 +52,7 @@ forget_peer(struct host *host, struct peer *peer)
             peer->node);
 }
 
-/* Nothing is under way for the peer that was in @slot. */
+/* Whether no snapshot transfer still uses the peer slot @slot. */
 static bool
 is_idle(const struct host *host, uint32_t slot)
 {
@@ -89,7 +100,7 @@ take_peer(struct host *host, const struct replica_peer *wanted)
                 host->options.node, wanted->node, skein_error_name(rc));
 }
 
-/* They are spoken to as long as there is room. */
+/* Frees a peer slot by dropping a node of the cluster from which this one was recovered. */
 static void
 drop_left_behind(struct host *host)
 {
@@ -160,7 +171,7 @@ members_add_contacts(struct host *host, const struct roster *nodes)
         sync_peers(host);
 }
 
-/* The joint one's roster holds those who go, too: until it is left they decide with the others. */
+/* When a joint configuration ends, removes the departed nodes from the roster. */
 static void
 drop_gone(struct replica *replica, const struct raft_config *before)
 {
@@ -195,8 +206,8 @@ members_apply_roster(struct replica *replica, const struct raft_entry *entry,
     roster_succeed(&replica->roster, &roster);
 }
 
-/* Of several groups any may say so: none drops a node before the first one has (members_groups.h),
- * and the first one's last word may not have come. */
+/* A removal from any Raft group counts. The first group always removes a node first
+ * (member_change_groups.h), but this node may have missed that entry. */
 void
 members_note_removed(struct replica *replica)
 {
@@ -220,10 +231,9 @@ members_note_removed(struct replica *replica)
     }
 }
 
-/*
- * When there was a leader last. A learner stands for nothing, and keeps the one it had for ever:
- * that this one's node is there says something only while the group sleeps.
- */
+/* When this replica last heard from a leader. raft_leader alone proves nothing, because a learner
+ * never campaigns and so never forgets its leader. A dormant group sends no heartbeats, so there
+ * any message from the leader's node counts. */
 static uint64_t
 leader_heard_ns(const struct replica *replica)
 {
@@ -245,11 +255,9 @@ members_lonely(const struct replica *replica, uint64_t now_ns)
            now_ns - leader_heard_ns(replica) >= timeouts_ns(replica->host, LONELY_TIMEOUTS) / 2;
 }
 
-/*
- * @peer knew this node, and has not for a while. Who was let in is refused, too, by those who have
- * not applied that yet, and may not be able to without a leader: they have said nothing so far, or
- * only as long as others had told them the way here (hint.h).
- */
+/* Whether @peer has done nothing but refuse this node since @since_ns. A new member is also refused
+ * by peers that have not yet applied its admission, so it counts only peers that once accepted
+ * it. */
 static bool
 has_dropped(const struct host *host, const struct peer *peer, uint64_t since_ns)
 {
@@ -258,11 +266,9 @@ has_dropped(const struct host *host, const struct peer *peer, uint64_t since_ns)
     return peer->refused_ns > since_ns && peer->heard_ns <= since_ns && (peer->heard_ns || !is_new);
 }
 
-/*
- * A peer's roster lacks this node at a later index than any that is committed here. A leader that
- * waits to add this node's number again sends that (hint.h), where it would otherwise refuse it.
- * The first group may know of the removal already, while the others have missed theirs.
- */
+/* Whether a peer has sent a roster that lacks this node and is newer than the local commit index.
+ * This covers a leader that is waiting to add this node's number again, and so does not refuse
+ * it. */
 static bool
 is_unlisted(const struct host *host)
 {
@@ -273,10 +279,8 @@ is_unlisted(const struct host *host)
            !roster_find(&host->keys.newer, host->options.node);
 }
 
-/*
- * It missed its removal, and nobody is there who could tell it through the log. Not at once after a
- * start: it may have been let in just before.
- */
+/* Whether this node has missed its own removal. It never decides so just after a start, because its
+ * peers may not know yet that it was admitted. */
 static bool
 is_forgotten(const struct replica *replica, uint64_t now_ns)
 {
@@ -322,15 +326,17 @@ is_replaced(const struct replica *replica, uint64_t now_ns)
            now_ns - replica->removal.replaced_ns >= timeouts_ns(replica->host, LINGER_TIMEOUTS);
 }
 
-/* Another group would miss it: one that does not follow the first one yet. */
+/* Whether a Raft group other than the first still counts this node as a voter. */
 static bool
 is_needed(const struct host *host, uint64_t now_ns)
 {
     for (uint32_t i = 1; i < host->group_count && !mutation_on(MUTATION_REMOVED_TOO_SOON); i++) {
         const struct replica *replica = host->groups[i];
         if (raft_config_is(&replica->config, host->raft_id, RAFT_VOTER | RAFT_OUTGOING) &&
-            !is_forgotten(replica, now_ns) && !is_replaced(replica, now_ns))
+            !is_forgotten(replica, now_ns) && !is_replaced(replica, now_ns)) {
+            sometimes("members.removed_but_needed");
             return true;
+        }
     }
     return false;
 }
@@ -347,13 +353,16 @@ members_tick(struct host *host, uint64_t now_ns)
     if (!replica->raft)
         return;
     bool forgotten = is_forgotten(replica, now_ns);
-    /* A disk that others still count was taken in once more, and only has to catch up so far. Its
-     * node may be wanted again, with another disk: that is no reason to stay. */
+    /* If a leader still addresses this Raft id, a later entry has added it again, and the node only
+     * needs to catch up. Messages to another Raft id of the same node do not count. */
     bool removed = replica->removal.stop_ns && now_ns >= replica->removal.stop_ns &&
                    now_ns - replica->removal.addressed_ns >= timeouts_ns(host, 1);
     bool replaced = is_replaced(replica, now_ns);
     if ((!forgotten && !removed && !replaced) || is_needed(host, now_ns))
         return;
+    sometimes_if(removed, "members.stops_removed");
+    sometimes_if(forgotten, "members.stops_forgotten");
+    sometimes_if(replaced, "members.stops_replaced");
     if (replaced && host->options.is_partition)
         host_fail(host, -SKEIN_EREMOVED,
                   "a newer replica on node %u has taken the place of %.200s: stop the node, move "

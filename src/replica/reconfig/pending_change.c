@@ -17,17 +17,17 @@ tell_all(struct replica *replica)
 {
     struct host *host = replica->host;
     const struct replica_change_status *status = &replica->change.status;
-    struct envelope_pending_change pending_change = {.term = replica->change.term,
-                                                     .id = status->id,
-                                                     .state = (uint8_t)status->state,
-                                                     .failure = status->failure};
-    memcpy(pending_change.cluster, host->identity.map.cluster, sizeof pending_change.cluster);
-    snprintf(pending_change.note, sizeof pending_change.note, "%.200s", status->note);
+    struct envelope_pending_change report = {.term = replica->change.term,
+                                             .id = status->id,
+                                             .state = (uint8_t)status->state,
+                                             .failure = status->failure};
+    memcpy(report.cluster, host->identity.map.cluster, sizeof report.cluster);
+    snprintf(report.note, sizeof report.note, "%.200s", status->note);
     for (uint32_t i = 0; i < host->peer_count; i++) {
         struct wire_writer out = {0};
         if (peer_at(host, i)->gone)
             continue;
-        envelope_put_pending_change(&out, &pending_change);
+        envelope_put_pending_change(&out, &report);
         (void)!outbox_send_writer(host, peer_at(host, i)->node, &out);
         wire_writer_deinit(&out);
     }
@@ -36,7 +36,7 @@ tell_all(struct replica *replica)
 void
 pending_change_tick(struct host *host, uint64_t now_ns)
 {
-    struct replica *replica = host->groups[0]; /* it is the one that changes are given to */
+    struct replica *replica = host->groups[0]; /* changes are given to the first Raft group */
     enum replica_change_state state = replica->change.status.state;
     bool again = state == REPLICA_CHANGE_RUNNING && now_ns >= replica->pending_change.next_ns;
     bool another = replica->change.status.id != replica->pending_change.told_id;
@@ -52,18 +52,16 @@ pending_change_tick(struct host *host, uint64_t now_ns)
 void
 pending_change_on_message(struct host *host, uint32_t from, struct bytes message)
 {
-    struct envelope_pending_change pending_change;
+    struct envelope_pending_change report;
     struct replica *replica = host->groups[0];
-    if (envelope_get_pending_change(message, &pending_change) < 0 ||
-        pending_change.state > REPLICA_CHANGE_FAILED) {
+    if (envelope_get_pending_change(message, &report) < 0 || report.state > REPLICA_CHANGE_FAILED) {
         host->counters.undecodable_dropped++;
         return;
     }
-    if (memcmp(pending_change.cluster, host->identity.map.cluster, sizeof pending_change.cluster) !=
-            0 ||
-        pending_change.term < replica->pending_change.heard.term)
+    if (memcmp(report.cluster, host->identity.map.cluster, sizeof report.cluster) != 0 ||
+        report.term < replica->pending_change.heard.term)
         return;
-    replica->pending_change.heard = pending_change;
+    replica->pending_change.heard = report;
     replica->pending_change.heard_from = from;
 }
 

@@ -9,9 +9,9 @@ struct replica;
 
 /* members_note_removed - notice that this node was taken out of roster and configuration. */
 void members_note_removed(struct replica *replica);
-/* members_note_other_disk - a core named @commit to another disk of this node. When this one lacks
- * it, and no leader speaks to it either, the other one has its place: members_tick ends this one. A
- * new disk hears what is for the one before it, too: nothing that it lacks once it is admitted. */
+/* members_note_other_disk - a Raft message with @commit was addressed to another Raft id of this
+ * node. If such messages keep coming and are ahead of this replica, another data directory has
+ * replaced it, and members_tick stops the node. Late messages to a predecessor are never ahead. */
 void members_note_other_disk(struct replica *replica, uint64_t commit);
 
 #endif

@@ -36,7 +36,7 @@ struct replica_goal {
 };
 
 enum replica_goal_state {
-    REPLICA_GOAL_OPEN,    /* nothing in flight leads there */
+    REPLICA_GOAL_OPEN,    /* not reached, and no change toward it is running */
     REPLICA_GOAL_PENDING, /* a change to it runs, or a joint configuration must be left first */
     REPLICA_GOAL_REACHED
 };
@@ -48,14 +48,14 @@ void replica_goal_begin(struct replica *replica, const struct replica_goal *goal
 /* replica_introduce - if the replica has long been without a leader, talk to @nodes too. */
 void replica_introduce(struct replica *replica, const struct roster *nodes);
 
-/* replica_add_contacts - add @nodes to the peers that a replica was opened with, or give them their
- * keys. Only for one that was opened to join, and whose list may be older than its leader. */
+/* replica_add_contacts - add @nodes to the peers in the options, or update their keys. It is only
+ * for a joining replica, whose initial list may lack the current leader. */
 void replica_add_contacts(struct replica *replica, const struct roster *nodes);
 
 /* How fast new members are brought up to date. A rate of 0 means no limit. */
 struct replica_pace {
     uint64_t snapshot_bytes_per_second;
-    uint32_t learner_bytes_per_tick; /* of log entries; it and the next as for raft_pace_learners */
+    uint32_t learner_bytes_per_tick; /* see raft_pace_learners for both learner limits */
     uint64_t learner_bytes_max;
 };
 void replica_pace(struct replica *replica, struct replica_pace pace);

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/sometimes.h"
 #include "obs/log.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
@@ -34,7 +35,7 @@ is_aside(const char *name)
     return bytes > suffix && strcmp(name + bytes - suffix, SUFFIX) == 0;
 }
 
-/* As far as it is known: the log that tells all of it is damaged. */
+/* Judges by the identity and the checkpoints, because the log is unreadable. */
 static bool
 has_other_voters(const struct host *host)
 {
@@ -63,10 +64,11 @@ move(const struct host *host, const char *name)
     return skein_file_rename(from, to);
 }
 
-/* The log first: a start that comes in between finds it gone, and goes on here. */
+/* Renames the log first. After a crash the next start finds the log missing, and resumes here. */
 static int
 move_all(const struct host *host, const struct skein_names *names)
 {
+    sometimes("recovery.directory_quarantined");
     int rc = move(host, "wal");
     if (rc == -ENOENT)
         rc = 0;

@@ -6,23 +6,16 @@
 #include "replica/recovery/quorum_rescue.h"
 
 /*
- * A data directory whose damage cannot be repaired in its place: what its disk has promised is not
- * known any more. The disk is given up and the node comes back as an emptied one does, by itself
- * (docs/design/0007-repair.md, "What cannot be repaired").
+ * Quarantines a data directory that is too corrupt to tell what the node has acknowledged
+ * (docs/design/0007-repair.md). Its files are renamed to *.damaged, and the node gets a new
+ * identity, with which it asks to join and never founds a cluster.
  *
- *   wal -> wal.damaged, checkpoint-... -> checkpoint-....damaged, ...; a new identity,
- * uninitialized, that asks to be let in and founds no cluster, whoever else is new
- *
- * Once: while the *.damaged of one such time are there, the next damage is refused.
+ * This happens only once: while *.damaged files exist, further corruption stops the node.
  */
 
-/*
- * aside_take - after open failed for damage. @why: the reason, 512 bytes; what stands in the way,
- * and what a person is to do, are added to it.
- *
- * **Returns** 0: the directory is a new disk's; -SKEIN_EREFUSED: it stays as it is (no other
- * voters, not wanted, or done before); -errno. Suspends.
- */
+/* aside_take - quarantine the directory after opening it has failed. @why has the cause, and a
+ * refusal appends its reason and the fix. Suspends. **Returns** 0; -SKEIN_EREFUSED if there are no
+ * other voters, the options forbid it, or it was done before; -errno. */
 int aside_take(struct host *host, char why[512]) SKEIN_MUST_CHECK;
 
 #endif

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "disk/smallfile.h"
 #include "obs/log.h"
 #include "skein/error.h"
@@ -24,7 +25,7 @@ repair_load(struct replica *replica, char out_why[512])
     int rc = smallfile_read(replica->dir, REPAIR_NAME, magic, REPAIR_VERSION, REPAIR_BYTES, &data,
                             out_why);
     if (rc == -ENOENT) {
-        out_why[0] = '\0'; /* as it should be */
+        out_why[0] = '\0'; /* no repair was in progress */
         return 0;
     }
     if (rc < 0)
@@ -42,6 +43,7 @@ repair_load(struct replica *replica, char out_why[512])
     }
     bytes_unref(&data);
     if (rc == 0) {
+        sometimes("repair.resumed_after_restart");
         replica->promise = promise;
         replica->repairing = true;
     }
@@ -72,7 +74,7 @@ is_longer(const struct wal_damage *a, const struct wal_damage *b)
                                         : a->last_index > b->last_index;
 }
 
-/* Of two states of one disk. */
+/* Whether this node wrote hard state @a after @b. */
 static bool
 is_later(const struct raft_hard_state *a, const struct raft_hard_state *b)
 {
@@ -87,6 +89,7 @@ repair_on_damage(void *owner, const struct wal_damage *damage)
         return -SKEIN_ECORRUPT;
     struct wal_damage before = replica->promise;
     bool again = replica->repairing;
+    sometimes_if(again, "repair.damaged_again");
     replica->promise = *damage;
     if (again && is_longer(&before, damage)) {
         replica->promise.last_index = before.last_index;
@@ -120,6 +123,7 @@ repair_merge(const struct replica *replica, struct raft_hard_state *hard_state)
     if (promised->term == hard_state->term &&
         (promised->vote == hard_state->vote || hard_state->vote != RAFT_NONE))
         return false;
+    sometimes("repair.vote_restored");
     hard_state->term = promised->term;
     hard_state->vote = promised->vote;
     return true;
@@ -137,7 +141,7 @@ others_repair(const struct replica *replica)
 }
 
 static bool
-is_whole(const struct replica *replica)
+is_restored(const struct replica *replica)
 {
     if (mutation_on(MUTATION_REPAIR_UNSYNCED))
         return !raft_repairing(replica->raft) && replica->writes.ahead == 0 &&
@@ -148,7 +152,7 @@ is_whole(const struct replica *replica)
 void
 repair_turn(struct replica *replica)
 {
-    if (!replica->repairing || !is_whole(replica))
+    if (!replica->repairing || !is_restored(replica))
         return;
     char path[4096];
     snprintf(path, sizeof path, "%s/" REPAIR_NAME, replica->dir);
@@ -163,6 +167,7 @@ repair_turn(struct replica *replica)
         return;
     }
     replica->repairing = false;
+    sometimes("repair.finished");
     replica->counters.repairs++;
     obs_log(OBS_INFO, "replica", "the log is whole again", "node=%u last_index=%" PRIu64,
             replica->host->options.node, replica->promise.last_index);

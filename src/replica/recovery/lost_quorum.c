@@ -9,7 +9,7 @@
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 
-/* Whoever still asks has asked within this. */
+/* A request to join counts as current for this long. */
 #define FRESH_NS UINT64_C(3000000000)
 
 static bool

@@ -6,29 +6,25 @@
 #include "replica/machine.h"
 
 /*
- * A cluster that lost its quorum for ever goes on from one disk that is left
- * (docs/design/0023-a-lost-quorum.md). For the directory of a node that is stopped:
+ * Recovers a cluster that has permanently lost its quorum, from the directory of one stopped node
+ * (docs/design/0023-a-lost-quorum.md). Without `confirmed`, rescue_run only reports. With it, all
+ * entries of the node, even uncommitted ones, become the state of a new cluster of one member.
  *
- *   rescue_run, not confirmed    what the disk holds; nothing is changed
- *   rescue_run, confirmed        all that it holds, entries that were never committed included,
- *                                becomes the first state of a new cluster with one member: it
+ *   1. Build the new state in <data_dir>/recovery/, and write its identity last.
+ *   2. Move the old state to <data_dir>/before-<incarnation>/, and write the marker `moved`.
+ *   3. Move the new state into place, and remove recovery/.
  *
- *   <data_dir>/recovery/            the new state is made here; its identity comes last
- *   <data_dir>/before-<new disk>/     where the old state goes, whole
- *
- *     make recovery/ --> identity in it --> old state away --> "moved" --> new state in place,
- *      cut off: again from the start     |    cut off here: rescue_run goes on where it was cut off
- *
- * As long as recovery/ is there, no node opens the directory.
+ * After a crash in step 1 the next run starts again, and after a later crash it continues. No node
+ * opens the directory while recovery/ exists.
  */
 
 /* What a disk holds of one group. */
 struct rescue_group {
     uint64_t term, vote_node;
     uint64_t last_index, last_term;
-    uint64_t commit_index;     /* known to be committed; what is behind it may be, too */
+    uint64_t commit_index;     /* known to be committed; later entries may be too */
     uint64_t checkpoint_index; /* 0: there is none */
-    uint64_t promised_index;   /* above last_index: so much it had, and its log was damaged */
+    uint64_t promised_index;   /* if above last_index, the corrupt log once reached this index */
 };
 
 struct rescue_report {
@@ -38,12 +34,12 @@ struct rescue_report {
     uint8_t cluster[16];
     struct rescue_group *groups;
     uint32_t group_count;
-    struct raft_config config; /* of group 0, behind its last entry */
+    struct raft_config config; /* of group 0, after its last entry */
     uint32_t map_epoch;        /* of the partition map in group 0; 0 if there is none */
     uint32_t generation;       /* of group 0 (replica/fence.h) */
-    char damage[512];          /* of the log; "": it is whole */
+    char damage[512];          /* describes corruption of the log; empty if it is intact */
     bool finished;             /* an earlier run was cut off, and this one finished it */
-    uint8_t new_cluster[16];   /* confirmed or finished: the recovered one's */
+    uint8_t new_cluster[16];   /* the new cluster's id, once it exists */
     char former_dir[32];       /* where the old state is, in data_dir */
 };
 void rescue_report_deinit(struct rescue_report *report);
@@ -66,11 +62,10 @@ struct rescue_options {
 int rescue_run(const struct rescue_options *options, struct rescue_report *out_report,
                char out_why[512]) SKEIN_MUST_CHECK;
 
-/* rescue_check - a recovery of @data_dir was begun and not finished: -SKEIN_EIDENTITY, and how to
- * go on. 0 else. */
+/* rescue_check - **Returns** 0, or -SKEIN_EIDENTITY with advice if a recovery is unfinished. */
 int rescue_check(const char *data_dir, char out_why[512]) SKEIN_MUST_CHECK;
 
-/* aside_is_state - @name in a data directory is part of what a disk remembers. */
+/* aside_is_state - whether the file @name in a data directory is part of the node's state. */
 bool aside_is_state(const struct replica_machine_ops *ops, const char *name);
 
 #endif

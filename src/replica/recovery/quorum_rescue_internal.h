@@ -5,8 +5,7 @@
 #include "replica/state/host.h"
 #include "replica/recovery/quorum_rescue.h"
 
-/* What the two halves of a rescue share: rescue.c makes the new state, rescue_switch.c puts it in
- * the old one's place. */
+/* Shared by driver/quorum_rescue.c, which builds the new state, and quorum_rescue_switch.c. */
 
 #define RESCUE_NAME "recovery"
 #define RESCUE_PATH_BYTES 4300u
@@ -23,7 +22,7 @@ struct rescue {
 enum rescue_progress {
     RESCUE_NONE,     /* there is no recovery/ */
     RESCUE_PARTLY,   /* the old state is untouched */
-    RESCUE_COMPLETE, /* the new state is complete: the switch is to be made, or went on */
+    RESCUE_COMPLETE, /* the new state is complete, and the switch may have begun */
     RESCUE_DONE      /* the new state is in place; recovery/ is still there */
 };
 

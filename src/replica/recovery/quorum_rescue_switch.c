@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The new state takes the old one's place, by renames; whoever is cut off goes on. */
+/* Replaces the old state with the new one by renames. Each step can be repeated after a crash. */
 #include "replica/recovery/quorum_rescue_internal.h"
 
 #include <errno.h>
@@ -63,7 +63,8 @@ rescue_progress(struct rescue *rescue, enum rescue_progress *out_progress)
         *out_progress = RESCUE_COMPLETE;
         return rc < 0 ? rc : 0;
     }
-    /* The identity goes last; before it is in place the marker is there. */
+    /* recovery/ has no identity either before the state is complete or after it has been moved. The
+     * marker tells the two apart. */
     struct skein_names names = {0};
     rc = skein_file_list(rescue->dir, &names);
     if (rc < 0)
@@ -145,7 +146,7 @@ mark_moved(struct rescue *rescue)
     return rc == 0 ? skein_file_sync_directory(rescue->dir) : rc;
 }
 
-/* The old state away, its identity last. */
+/* Moves the old state out of the data directory, its identity last. */
 static int
 move_old(struct rescue *rescue)
 {
@@ -168,7 +169,7 @@ move_old(struct rescue *rescue)
     return rc == 0 ? mark_moved(rescue) : rc;
 }
 
-/* The new state into the place, its identity last. */
+/* Moves the new state into the data directory, its identity last. */
 static int
 move_new(struct rescue *rescue)
 {
@@ -216,7 +217,7 @@ rescue_switch(struct rescue *rescue)
     int rc = identity_read(staged ? rescue->dir : rescue->options->data_dir, &next, rescue->why);
     if (rc < 0)
         return rc;
-    /* Named after the disk that comes, so that every run finds the same name. */
+    /* Named after the new incarnation, so that every run finds the same name. */
     snprintf(report->former_dir, sizeof report->former_dir, "before-%012" PRIx64, next.incarnation);
     memcpy(report->new_cluster, next.map.cluster, sizeof report->new_cluster);
     memcpy(report->cluster_name, next.name, sizeof report->cluster_name);

@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Damage that is found while the node runs (docs/design/0014): whatever the disk has lost is in
- * memory still, so a new checkpoint makes the lost bytes superfluous.
- */
+/* Finds corruption while the node runs. The state is still in memory, so a new checkpoint replaces
+ * the corrupt data. */
 #include <errno.h>
 #include <inttypes.h>
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "obs/log.h"
 #include "replica/recovery/scrub.h"
 #include "replica/state/replica.h"
@@ -27,7 +26,7 @@ scrub_on_rot(void *owner, uint32_t group)
     checkpoint_signal(replica);
 }
 
-/* All of the newest file, evenly over the group's share of the period. */
+/* Verifies the newest checkpoint, at a rate that fills this group's share of the scrub period. */
 static int
 file_check(struct replica *replica, uint64_t index, uint64_t *out_bytes)
 {
@@ -69,6 +68,7 @@ scrub_group(struct replica *replica)
     bool lost = rc == -SKEIN_ECORRUPT || rc == -EIO || rc == -ENOENT;
     if (!lost || replica->checkpoint.file_index != index || replica->checkpoint.busy)
         return;
+    sometimes("checkpoint.scrub_found_corruption");
     replica->counters.scrub_findings++;
     obs_log(OBS_ERROR, "replica", "the checkpoint is damaged, another one is made",
             "node=%u group=%u index=%" PRIu64 " cause=%s", host->options.node, replica->group,

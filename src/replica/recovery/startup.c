@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* From what the disk holds to a running core. */
+/* Starts Raft from a data directory: loads the newest checkpoint, opens the log, and reconciles the
+ * two. A crash can leave the checkpoint ahead of the log. The log never starts after the
+ * checkpoint, unless files were lost. */
 #include "base/mem.h"
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "replica/apply/load.h"
 #include "replica/reconfig/members.h"
 #include "replica/recovery/scrub.h"
@@ -35,9 +38,9 @@ recover_checkpoint(struct replica *replica, struct raft_snapshot *out_snapshot, 
     if (own < 0 && own != -SKEIN_ENOTFOUND)
         return own;
     int rc = checkpoint_find(replica->dir, path, sizeof path, &index);
-    /* A file that is newer than the machine's own state came in, and was not loaded to its end. */
+    /* Use the machine's own state, unless a crash interrupted the loading of a newer snapshot. */
     if (own == 0 && (rc == -SKEIN_ENOTFOUND || (rc == 0 && index <= info.snapshot.index))) {
-        replica->checkpoint.file_index = rc == 0 ? index : 0; /* it goes with the next persist */
+        replica->checkpoint.file_index = rc == 0 ? index : 0; /* deleted by the next persist */
         *out_snapshot = info.snapshot;
         return 0;
     }
@@ -57,8 +60,7 @@ recover_checkpoint(struct replica *replica, struct raft_snapshot *out_snapshot, 
     return rc;
 }
 
-/* A disk that had a log and has none has lost votes and entries: it must not go on under its name.
- */
+/* A node that has lost its log has forgotten its votes, and must not continue under its Raft id. */
 static int
 check_log_exists(struct host *host, char out_why[512])
 {
@@ -66,7 +68,7 @@ check_log_exists(struct host *host, char out_why[512])
     if (!host->identity.log_begun)
         return 0;
     int rc = skein_file_list(host->wal_dir, &names);
-    bool found = false; /* segments that wait to be used again are no log */
+    bool found = false; /* *.wal.free files do not count */
     for (size_t i = 0; rc == 0 && i < names.count; i++) {
         const char *end = strrchr(names.names[i], '.');
         found |= (end && strcmp(end, ".wal") == 0) || strcmp(names.names[i], WAL_SHARED_NAME) == 0;
@@ -102,7 +104,8 @@ open_log(struct host *host, struct wal_recovery *out_recovery, char out_why[512]
         rc = repair_load(host->groups[i], out_why);
     if (rc == 0)
         rc = check_log_exists(host, out_why);
-    /* Before the log moves, so that no older program finds it gone. */
+    /* Update the identity before the log moves into a shared log. An older release then refuses the
+     * directory, instead of treating the log as lost. */
     if (rc == 0 && host->options.log && host->identity.log_begun && !host->identity.shares_log)
         rc = record_log(host, out_why);
     if (rc < 0)
@@ -126,11 +129,8 @@ open_log(struct host *host, struct wal_recovery *out_recovery, char out_why[512]
     return rc < 0 || host->identity.log_begun ? rc : record_log(host, out_why);
 }
 
-/*
- * Which of the log's entries continue the checkpoint. None: the log ends before it, or holds
- * another history at its index (a snapshot was made durable and the log not yet cut): it is cut
- * now.
- */
+/* After a crash between storing a snapshot and restarting the log, the log may end before the
+ * snapshot or have another term at its index. The caller then discards the log's entries. */
 bool
 recover_continues(const struct wal_group_recovery *log, const struct raft_snapshot *snapshot)
 {
@@ -149,7 +149,8 @@ static void
 raise_hard_state(struct raft_hard_state *hard_state, const struct raft_snapshot *snapshot)
 {
     if (hard_state->term < snapshot->term) {
-        /* Nothing of that term was promised: a vote would be in the log with it. */
+        sometimes("recovery.snapshot_term_ahead_of_log");
+        /* This node cannot have voted in the snapshot's term, or the log would have that term. */
         hard_state->term = snapshot->term;
         hard_state->vote = RAFT_NONE;
     }
@@ -157,7 +158,7 @@ raise_hard_state(struct raft_hard_state *hard_state, const struct raft_snapshot 
         hard_state->commit = snapshot->index;
 }
 
-/* What election_ticks calls of raft_tick take at least (raft.h). */
+/* The least time that an election timeout can take (raft.h). */
 static uint64_t
 lease_ns(const struct replica_options *options)
 {
@@ -287,7 +288,7 @@ recover_make_directories(struct host *host, char out_why[512])
     rc = skein_file_mkdir(path, 0700);
     for (uint32_t i = 1; i < host->group_count && (rc == 0 || rc == -EEXIST); i++) {
         rc = skein_file_mkdir(host->groups[i]->dir, 0700);
-        if (rc == -EEXIST) /* what an earlier process has renamed there: host.c, sync_names */
+        if (rc == -EEXIST) /* make an earlier process's renames durable */
             rc = skein_file_sync_directory(host->groups[i]->dir);
     }
     if (rc == 0 || rc == -EEXIST)
@@ -333,7 +334,7 @@ recover_start(struct host *host, char out_why[512])
     return rc;
 }
 
-/* What the log would have once it had taken all that the core wants written. */
+/* The group's state in memory, including entries that are not yet written to the log. */
 static struct wal_group_recovery
 state_of(const struct raft *raft)
 {
@@ -354,8 +355,8 @@ static void
 leave_log(struct host *host)
 {
     struct replica *replica = host->groups[0];
-    /* Writes complete in order, and those without a sync wait for one. A log that has failed
-     * refuses this write, and completes the others by itself. */
+    /* An empty synced write flushes the pending unsynced ones. A failed log refuses it, but also
+     * completes the pending writes with its error. */
     if (replica->writes.pending_count > 0)
         (void)!wal_write_now(host->wal, (struct wal_write){.group = replica->log_group});
     skein_shield(true);

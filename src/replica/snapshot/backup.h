@@ -20,8 +20,9 @@ struct replica;
 struct store_table;
 
 struct replica_backup_file {
-    int handle; /* **Ownership**: replica_backup_close; stays readable when a newer one replaces it
-                 */
+    /* It stays readable after a newer checkpoint replaces it. Close it with replica_backup_close.
+     */
+    int handle;
     uint64_t bytes;
     uint64_t index; /* of the last entry in it */
 };
@@ -34,27 +35,24 @@ struct replica_backup_file {
 int replica_backup(struct replica *replica, uint64_t deadline_ns,
                    struct replica_backup_file *out_file) SKEIN_MUST_CHECK;
 
-/*
- * The same in steps, for checkpoints of one instant in several Raft groups. The first three
- * suspend, and return as replica_backup, or -SKEIN_EBUSY if a snapshot from the leader has come
- * between.
- */
+/* replica_backup in steps, for a consistent snapshot of several Raft groups. The first three
+ * suspend. They return as replica_backup, or -SKEIN_EBUSY if a snapshot from the leader
+ * interferes. */
 
 /* replica_backup_claim - wait until no checkpoint is being written, and let no other begin. */
 int replica_backup_claim(struct replica *replica, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* replica_backup_begin - capture the state, which is then written in the background. It is quick.
- */
+/* replica_backup_begin - quickly capture the state, which is then written in the background. */
 int replica_backup_begin(struct replica *replica) SKEIN_MUST_CHECK;
 /* replica_backup_finish - wait for that file. */
 int replica_backup_finish(struct replica *replica, uint64_t deadline_ns,
                           struct replica_backup_file *out_file) SKEIN_MUST_CHECK;
-/* replica_backup_unclaim - at any step after a successful claim. */
+/* replica_backup_unclaim - release the claim, at any step. */
 void replica_backup_unclaim(struct replica *replica);
 
 /*
  * replica_backup_groups - a file for one Raft group, or for all of a node in their order, with
- * every write that was acknowledged before the call. They are of one instant if the machine has
- * transactions.
+ * every write that was acknowledged before the call. They are mutually consistent if the machine
+ * has transactions.
  * **Returns** as replica_check_unpartitioned, replica_read and replica_backup. No file is open
  * after a failure. **Runs on** the replica's shard, suspends.
  */
@@ -62,8 +60,8 @@ int replica_backup_groups(struct replica *const *replicas, uint32_t count, uint6
                           struct replica_backup_file *out_files) SKEIN_MUST_CHECK;
 
 void replica_backup_close(struct replica *replica, struct replica_backup_file *file);
-/* replica_backup_pause - before @count bytes of it are sent: a node sends so much of snapshots a
- * second, and no more. 0, -SKEIN_ECANCELED. **Runs on** as replica_backup. */
+/* replica_backup_pause - wait until the node's rate limit for snapshots allows @count more bytes.
+ * **Returns** 0 or -SKEIN_ECANCELED. **Runs on** the replica's shard, suspends. */
 int replica_backup_pause(struct replica *replica, uint64_t count) SKEIN_MUST_CHECK;
 
 /* replica_check_unpartitioned - whether the checkpoints that this Raft group has written so far can
@@ -72,8 +70,8 @@ int replica_backup_pause(struct replica *replica, uint64_t count) SKEIN_MUST_CHE
 int replica_check_unpartitioned(const struct replica *replica) SKEIN_MUST_CHECK;
 
 /*
- * replica_backup_save - the files of replica_backup_groups as one at @path, whole or not at all.
- * The machine is asked an empty query.
+ * replica_backup_save - atomically write a backup of all Raft groups to @path. The state machine
+ * receives an empty query, which serves as a read barrier.
  * **Returns** 0; -SKEIN_ETOOBIG: more than CHECKPOINT_SET_MAX groups; as
  * replica_check_unpartitioned, replica_read and replica_backup, with @out_why. **Runs on** the
  * replica's shard, suspends.
@@ -81,14 +79,13 @@ int replica_check_unpartitioned(const struct replica *replica) SKEIN_MUST_CHECK;
 int replica_backup_save(struct replica *any, const char *path, uint64_t deadline_ns,
                         char out_why[512]) SKEIN_MUST_CHECK;
 
-/* Told now and then how far a long piece of work is, in bytes of the backup; @what: "verified",
- * "restored". */
+/* Reports progress in bytes of the backup. @what is "verified" or "restored". */
 struct backup_progress {
     void (*report)(void *owner, const char *what, uint64_t done_bytes, uint64_t all_bytes);
     void *owner;
 };
 
-/* backup_verify - read all of @path. @progress: NULL: nobody asks. @out_info: of the first group.
+/* backup_verify - read all of @path. @progress may be NULL. @out_info: of the first group.
  * **Returns** as checkpoint_open; @out_why: 512 bytes. */
 int backup_verify(const char *path, const struct backup_progress *progress,
                   struct checkpoint_info *out_info, uint32_t *out_group_count,
@@ -114,7 +111,7 @@ struct backup_restore {
     const char *data_dir; /* absent, or without a node's state */
     const char *cluster_name;
     uint32_t node; /* the first node of the new cluster; the others join it */
-    const struct backup_progress *progress; /* NULL: nobody asks */
+    const struct backup_progress *progress; /* may be NULL */
     bool resets_clock; /* log time that is ahead of this machine's clock is set back to it */
     /* Does the same to the first BACKUP_HEAD_BYTES of the state machine's snapshot; may be NULL. */
     void (*set_time)(uint8_t *head, uint64_t time_ms);
@@ -123,8 +120,8 @@ struct backup_restore {
 
 /*
  * backup_restore - a data directory of a new cluster: a new cluster id, a new disk, one member
- * (@node), and the backup's state. The other nodes are started with empty directories and are let
- * in as any new disk is (0005).
+ * (@node), and the backup's state. The other nodes are started with empty directories and join
+ * it.
  * **Returns** 0; -SKEIN_EEXIST: the directory is not empty; as backup_verify; -errno of the target.
  */
 int backup_restore(const struct backup_restore *restore, struct checkpoint_info *out_info,
@@ -146,7 +143,7 @@ struct backup_state {
 /* backup_create - as backup_restore, from @state in place of restore->path. */
 int backup_create(const struct backup_restore *restore, const struct backup_state *state,
                   char out_why[512]) SKEIN_MUST_CHECK;
-/* backup_write - a backup of @state, which has one group, at @path, whole or not at all. */
+/* backup_write - atomically write a backup of @state, which has one group, to @path. */
 int backup_write(const char *path, const struct backup_state *state, const uint8_t cluster[16],
                  char out_why[512]) SKEIN_MUST_CHECK;
 

@@ -1,6 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The checkpoints of all Raft groups of a node, for one backup (docs/design/0010-backups.md). */
+/*
+ * The checkpoints of all Raft groups of a node, for one backup (docs/design/0010-backups.md).
+ *
+ *   claim all -> lock all -> catch up and capture -> unlock -> wait for the files
+ *
+ * Invariant: if the machine has transactions, all groups are captured under the locks of one
+ * transaction, so the backup has all or none of any other transaction. If this node crashes with
+ * the locks held, transaction recovery releases them.
+ */
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "replica/snapshot/backup.h"
 #include "replica/state/replica.h"
 #include "replica/txn/txn_snapshot.h"
@@ -19,8 +28,7 @@ struct groups {
     uint32_t file_count; /* that are open */
 };
 
-/* This node leads some of the groups at most: of the others it has what was answered before when it
- * can answer a read of its own. */
+/* Runs a follower read in every group, so that each local replica has all acknowledged writes. */
 static int
 catch_up(const struct groups *groups, uint64_t deadline_ns)
 {
@@ -66,7 +74,7 @@ take_one_by_one(struct groups *groups)
     return rc;
 }
 
-/* ---- at one instant ---- */
+/* ---- a consistent snapshot ---- */
 
 static void
 call_all(struct txn_coordinator *coordinator, struct txn_call *calls, uint32_t count,
@@ -102,7 +110,7 @@ static int
 take_at_once(struct groups *groups, uint32_t attempt)
 {
     struct txn_target *targets = mem_alloc(groups->count * sizeof *targets);
-    const struct txn_snapshot instant = {targets, groups->count, attempt, capture, groups};
+    const struct txn_snapshot snapshot = {targets, groups->count, attempt, capture, groups};
     uint32_t claimed_count = 0;
     int rc = 0;
     while (rc == 0 && claimed_count < groups->count) {
@@ -115,7 +123,7 @@ take_at_once(struct groups *groups, uint32_t attempt)
         rc = catch_up(groups, groups->deadline_ns);
     uint64_t until_ns = skein_deadline_in(LOCK_NS);
     if (rc == 0)
-        rc = txn_hold_snapshot(&groups->coordinator, &instant,
+        rc = txn_hold_snapshot(&groups->coordinator, &snapshot,
                                until_ns < groups->deadline_ns ? until_ns : groups->deadline_ns);
     for (uint32_t i = 0; i < claimed_count; i++) {
         if (rc == 0)
@@ -132,6 +140,7 @@ take_consistently(struct groups *groups)
 {
     int rc = -SKEIN_ESTALE;
     for (uint32_t i = 0; (rc == -SKEIN_ESTALE || rc == -SKEIN_EBUSY) && i < ATTEMPT_COUNT; i++) {
+        sometimes_if(i > 0, "backup.groups_retried");
         close_files(groups);
         if ((rc = check_unpartitioned(groups)) == 0)
             rc = take_at_once(groups, i);
@@ -152,6 +161,7 @@ replica_backup_groups(struct replica *const *replicas, uint32_t count, uint64_t 
         rc = check_unpartitioned(groups);
     if (rc < 0)
         close_files(groups);
+    skein_assert(groups->file_count == (rc < 0 ? 0 : count));
     txn_coordinator_deinit(&groups->coordinator);
     mem_free(groups);
     return rc;

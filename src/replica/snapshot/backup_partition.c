@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A checkpoint of a partitioned cluster is no backup: most of the data is in other Raft groups, and
- * its map names nodes and cells that a restored cluster does not have. */
+ * its map names nodes and replicas that a restored cluster does not have. */
 #include <stdio.h>
 
 #include "base/mem.h"

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A node's own state in a file of its own machine: what SKEIN SNAPSHOT sends to a client. */
+/* Writes a backup to a local file. It is written as PATH.part, synced and renamed, so a crash never
+ * leaves an incomplete backup at PATH. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -85,7 +86,7 @@ save_to(struct save *save, const char *path, char out_why[512])
         rc = skein_file_rename_durable(part, path);
     if (rc == 0)
         return 0;
-    skein_shield(true); /* a cancelled fiber removes no file */
+    skein_shield(true); /* otherwise the unlink would fail in a cancelled fiber */
     (void)!skein_file_unlink(part, 0);
     skein_shield(false);
     if (rc == -SKEIN_EMOVED) {

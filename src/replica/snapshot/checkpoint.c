@@ -1,7 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checkpoints in the background, and the log cut behind them. */
+/*
+ * Writes checkpoints in the background, and then compacts the log.
+ *
+ *   step          a crash during it leaves
+ *   take_file     a temporary file, which the next start deletes
+ *   persist_now   (only if the machine persists itself) its previous state, and the full log
+ *   cut           the new checkpoint and a log that overlaps it; startup skips the overlap
+ *   prune         old checkpoint files, which the next checkpoint deletes
+ *
+ * Invariants:
+ * - The header and the state are captured without suspending in between, so they have one index.
+ * - The log is compacted only up to a checkpoint that is durable.
+ * - A Raft group writes one checkpoint at a time, and begins none while it loads a snapshot.
+ */
 #include "base/mutation.h"
 #include "replica/snapshot/checkpoint.h"
+#include "base/sometimes.h"
 #include "replica/snapshot/persist.h"
 #include "replica/snapshot/transfer.h"
 #include "skein/fiber.h"
@@ -14,7 +28,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-/* A checkpoint leaves the shard and the disk to others after each of these. */
+/* A checkpoint pauses after this many bytes, to share the shard and the disk. */
 #define PIECE_BYTES ((uint64_t)256 << 10)
 #define RETRY_NS (1000 * UINT64_C(1000000))
 
@@ -22,7 +36,8 @@ struct save_sink {
     struct replica_sink base;
     struct replica *replica;
     struct checkpoint_info info;
-    struct checkpoint_writer *writer; /* created at the first byte: nothing suspends before */
+    /* Created lazily, so that nothing suspends before the capture. */
+    struct checkpoint_writer *writer;
     uint64_t since_pause_bytes;
     uint64_t written_bytes;
     struct checkpoint_pace pace;
@@ -67,13 +82,13 @@ write_piece(struct replica_sink *sink, const void *data, size_t count)
             checkpoint_pace_write_ns(&save->pace, save->written_bytes, skein_now_ns());
         (void)!pause_for(&save->pace, pause_ns);
     }
-    /* A large file takes its time: what is applied meanwhile must not gather in memory. */
+    /* Keep persisting during a long write, or newly applied changes would pile up in memory. */
     if (rc == 0 && persist_is_machines(save->replica) && checkpoint_is_time(save->replica))
         rc = persist_now(save->replica, NULL);
     return rc == 0 && save->replica->host->ending ? -SKEIN_ECANCELED : rc;
 }
 
-/* What is applied is durable in this log: the core applies nothing else. So nothing waits here. */
+/* No sync of the log is needed first, because Raft applies only entries that are durable here. */
 static int
 save(struct replica *replica, struct save_sink *save)
 {
@@ -92,7 +107,7 @@ save(struct replica *replica, struct save_sink *save)
     return checkpoint_commit(save->writer);
 }
 
-/* The machine's own state is newer: nobody needs the file. */
+/* Deletes the checkpoint file once the machine has persisted a newer state itself. */
 static void
 drop_file(struct replica *replica)
 {
@@ -121,7 +136,7 @@ prune(struct replica *replica)
     checkpoint_pace_init(&pace, replica, skein_now_ns());
     const struct checkpoint_gently gently = {pause_removal, &pace,
                                              host->options.checkpoint_spare_bytes_min};
-    /* Files that are being sent are open, and last as long. */
+    /* A file that is being read may be unlinked, but must not be truncated or recycled. */
     bool is_read = host->sends.active > 0 || host->checkpoints.backups_open > 0;
     (void)!checkpoint_prune(replica->dir, host->options.checkpoints_kept, is_read ? NULL : &gently);
 }
@@ -129,6 +144,7 @@ prune(struct replica *replica)
 static void
 cut(struct replica *replica, const struct raft_snapshot *snapshot, uint64_t log_bytes, bool is_file)
 {
+    skein_assert(replica->checkpoint.busy && snapshot->index >= replica->checkpoint.index);
     uint64_t from = checkpoint_keep_from(replica, snapshot->index, log_bytes);
     replica->checkpoint.index = snapshot->index;
     if (replica->checkpoint.covered_log_bytes < log_bytes)
@@ -191,23 +207,21 @@ take_file(struct replica *replica, struct raft_snapshot *out_snapshot)
     if (rc == 0)
         replica->checkpoint.file_bytes = sink.written_bytes;
     else
-        replica->checkpoint.wanted |= sink.pace.is_wanted; /* still */
+        replica->checkpoint.wanted |= sink.pace.is_wanted; /* the request remains open */
     return rc;
 }
 
-/* Who gets it now goes on behind its index, and asks for it again when the transfer breaks; but not
- * when the log has grown by more than may stay for that. */
+/* Whether a follower is receiving the current file, and so needs both the file and the log after
+ * it. That claim ends when the log has grown by more than catchup_log_bytes. */
 static bool
 is_file_needed(const struct replica *replica)
 {
     return replica->host->sends.active > 0 && snapshot_send_keeps(replica) != UINT64_MAX;
 }
 
-/*
- * A machine that persists itself is persisted; a file is written only when somebody wants one, and
- * then the log is cut at the file's index, so that the core offers it to followers, and not before
- * the machine's own state is there, too: a restart begins with that.
- */
+/* A machine that persists itself gets a file only on request. The log is then compacted at the
+ * file's index, so that Raft offers the file to followers. The machine must be persisted first,
+ * because a restart begins from its own state. */
 static int
 take(struct replica *replica)
 {
@@ -222,7 +236,8 @@ take(struct replica *replica)
         return rc;
     if (!is_file)
         snapshot = persisted;
-    /* A snapshot may have been installed meanwhile; then this one is the older one. */
+    sometimes_if(snapshot.index < replica->checkpoint.index, "checkpoint.overtaken_by_snapshot");
+    /* Do not compact if a newer snapshot from the leader has arrived meanwhile. */
     if (snapshot.index >= replica->checkpoint.index && (is_file || !is_file_needed(replica)))
         cut(replica, &snapshot, log_bytes, is_file);
     obs_log(OBS_INFO, "replica", is_file ? "checkpoint" : "persisted",
@@ -245,12 +260,14 @@ due(const struct replica *replica)
            (replica->checkpoint.wanted || checkpoint_is_time(replica));
 }
 
-/* One line when it begins, changes or ends: it is tried each second. */
+/* Logs only changes of the outcome, because a failed checkpoint is retried every second. */
 static void
 note_outcome(struct replica *replica, int rc)
 {
-    if (rc < 0)
+    if (rc < 0) {
+        sometimes("checkpoint.failed");
         replica->checkpoint.failures++;
+    }
     if (rc == replica->checkpoint.failure)
         return;
     replica->checkpoint.failure = rc;
@@ -268,7 +285,7 @@ take_turn(struct replica *replica)
 {
     replica->checkpoint.busy = true;
     int rc = take(replica);
-    /* The log still holds everything: serving goes on, and it is tried again. */
+    /* A failure is not fatal, because the log still has every entry. */
     if (!replica->host->ending)
         note_outcome(replica, rc);
     if (rc < 0 && !replica->host->ending)
@@ -284,7 +301,7 @@ checkpoint_run_claimed(void *arg)
 {
     struct replica *replica = arg;
     skein_assert(replica->checkpoint.busy);
-    /* The backup goes on only after the state is captured, because nothing suspends before. */
+    /* The woken backup runs only when this fiber suspends, which is after the capture. */
     skein_wake_all(&replica->checkpoint.ended);
     if (!may_take(replica)) {
         replica->checkpoint.busy = false;
@@ -295,7 +312,7 @@ checkpoint_run_claimed(void *arg)
     take_turn(replica);
 }
 
-/* Until a group is signalled, or the time of one is up. */
+/* Waits until a group is signalled, or the checkpoint interval of some group ends. */
 static void
 wait_for_work(struct host *host)
 {
@@ -336,5 +353,5 @@ checkpoint_note_applied(struct replica *replica, uint64_t index, uint64_t bytes)
         checkpoint_signal(replica);
     else if (replica->host->options.checkpoint_interval_ns &&
              index == replica->checkpoint.index + 1)
-        skein_wake_one(&replica->host->checkpoints.wake); /* there is a time to wait for, now */
+        skein_wake_one(&replica->host->checkpoints.wake); /* its interval timer must be armed */
 }

@@ -10,7 +10,7 @@
 #include "disk/pace.h"
 #include "skein/fiber.h"
 
-/* Checkpoints that are written at once, each of another group. */
+/* How many Raft groups may write a checkpoint at the same time. */
 #define REPLICA_CHECKPOINTERS 2u
 
 struct replica;
@@ -18,18 +18,18 @@ struct replica;
 /* ---- checkpoint.c ---- */
 /* checkpoint_run - one of the fibers that take the checkpoints of all groups, in turn. */
 void checkpoint_run(void *arg);
-/* checkpoint_run_claimed - a fiber that writes a claimed group's file at once. It is `busy`. */
+/* checkpoint_run_claimed - the fiber that writes a backup's checkpoint. The caller sets `busy`. */
 void checkpoint_run_claimed(void *arg);
-/* checkpoint_describe - the header of a checkpoint of now. */
+/* checkpoint_describe - the header for a checkpoint of the current state. */
 void checkpoint_describe(const struct replica *replica, struct checkpoint_info *out_info);
 /* checkpoint_note_applied - the log grew: @bytes at @index. */
 void checkpoint_note_applied(struct replica *replica, uint64_t index, uint64_t bytes);
 
 /* ---- checkpoint_policy.c ---- */
-/* checkpoint_is_time - the log has grown enough, in bytes or entries, or is old enough, or the
- * machine's memory wants it. */
+/* checkpoint_is_time - whether a checkpoint is due, by the log's size or age or at the machine's
+ * request. */
 bool checkpoint_is_time(const struct replica *replica);
-/* checkpoint_interval_end_ns - when one is due by time alone, or SKEIN_NEVER. */
+/* checkpoint_interval_end_ns - when a checkpoint is due by time alone, or SKEIN_NEVER. */
 uint64_t checkpoint_interval_end_ns(const struct replica *replica);
 /* How fast one checkpoint is written and its predecessor is removed. */
 struct checkpoint_pace {
@@ -45,8 +45,8 @@ uint64_t checkpoint_pace_write_ns(struct checkpoint_pace *pace, uint64_t written
                                   uint64_t now_ns);
 /* checkpoint_pace_remove_ns - the pause after a part of an old file has been freed. */
 uint64_t checkpoint_pace_remove_ns(struct checkpoint_pace *pace, uint64_t now_ns);
-/* checkpoint_keep_from - where the log begins behind a checkpoint at @index, when it had
- * @bytes_at_index; up to @index + 1. */
+/* checkpoint_keep_from - the first entry to keep in memory after a checkpoint at @index, up to
+ * which @bytes_at_index were logged. The result is at most @index + 1. */
 uint64_t checkpoint_keep_from(const struct replica *replica, uint64_t index,
                               uint64_t bytes_at_index);
 void checkpoint_forget_marks(struct replica *replica, uint64_t before);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* When a checkpoint is due, how fast it is written, and how much of the log stays behind it. */
+/* When a checkpoint is due, how fast it is written, and how much of the log is kept. */
 #include <string.h>
 
 #include "raft/inspect.h"
@@ -11,26 +11,28 @@
 #include "skein/shard.h"
 
 #define MS_NS UINT64_C(1000000)
-/* After each piece of a checkpoint file: in a hurry, and with time. The second is 32 MiB/s. */
+/* The pause after each piece of an urgent checkpoint, and of an ordinary one (32 MiB/s). */
 #define PAUSE_NS_MIN (1 * MS_NS)
 #define PAUSE_NS_MAX (8 * MS_NS)
 
-/* A large state would be written again and again for every little bit that the log grows by: then
- * a quarter of it is waited for, and writes cost at most four times themselves. */
+/* A state above this size waits until the log has grown by a quarter of the state. That limits
+ * write amplification to four. */
 #define LARGE_BYTES (UINT64_C(256) << 20)
 
 #define GOLDEN UINT64_C(0x9e3779b97f4a7c15)
 #define SHARE_BYTES_MIN (UINT64_C(256) << 10)
 
-/* The hosts of a driver divide what the options allow for the log. Those that write have all of it
- * among them, and a dormant one keeps only its part among all. */
+/* This host's share of a log budget of @bytes. The active hosts of a driver divide the budget among
+ * themselves. A dormant host gets less: the budget divided by the number of all hosts. */
 static uint64_t
 share_of(const struct host *host, uint64_t bytes)
 {
     const struct driver *driver = host->driver;
     uint32_t count = driver->host_count - (host->schedule.is_dormant ? 0 : driver->dormant_count);
     uint64_t least = bytes < SHARE_BYTES_MIN ? bytes : SHARE_BYTES_MIN;
-    return count <= 1 ? bytes : bytes / count > least ? bytes / count : least;
+    if (count <= 1)
+        return bytes;
+    return bytes / count > least ? bytes / count : least;
 }
 
 static uint64_t
@@ -38,8 +40,8 @@ growth_wanted(const struct replica *replica)
 {
     uint64_t least = share_of(replica->host, replica->host->options.checkpoint_log_bytes);
     uint64_t file = persist_is_machines(replica) ? 0 : replica->checkpoint.file_bytes;
-    /* From half to three halves, so that neighbors under equal load do not all take their
-     * checkpoints at once. The log and the heap would shrink and grow again each time. */
+    /* Vary the threshold between 50% and 150%, so that partitions under equal load do not all write
+     * their checkpoints at the same time. */
     if (replica->host->driver->host_count > 1)
         least = least / 2 +
                 least / 256 * ((replica->host->raft_id + replica->checkpoint.index) * GOLDEN >> 56);
@@ -94,9 +96,9 @@ checkpoint_pace_init(struct checkpoint_pace *pace, const struct replica *replica
                                      .disk = disk_pace_begin(log_write_count(replica), now_ns)};
 }
 
-/* By how much the log may grow while a file is written: by half of what makes the next one due. If
- * the log stays on the disk alone (drop_replicated), it may also grow by three eighths of the file.
- * Two such spans are the longest log, which a restart reads into memory beside the state. */
+/* How much the log may grow while a file is written. The default is half the growth that triggers a
+ * checkpoint. If the entries are not kept in memory (drop_replicated), it may be 3/8 of the file's
+ * size. This bounds the log that a restart must read into memory. */
 static uint64_t
 growth_allowed(const struct replica *replica, uint64_t file_bytes)
 {
@@ -108,8 +110,8 @@ growth_allowed(const struct replica *replica, uint64_t file_bytes)
     return fills_memory || by_file < half ? half : by_file;
 }
 
-/* The bound on the log comes before the clients' latency: a file as long as the previous one is to
- * be complete when the log has grown by what is allowed. */
+/* Whether the checkpoint must speed up to finish within growth_allowed, assuming that it is as
+ * large as the previous one. Bounding the log takes priority over the clients' latency. */
 static bool
 is_behind(const struct checkpoint_pace *pace, uint64_t written_bytes)
 {

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Checkpoints of a machine that keeps its state on disk itself (replica/machine.h). Its note is a
- * checkpoint file's header and the sessions, as in such a file: what is the replica's of a state.
- */
+/* Checkpoints of a machine that keeps its state on disk itself (replica/machine.h). The replica
+ * gives it a *note* with a checkpoint header and the sessions. The machine stores the note
+ * atomically with its state, so after a crash both belong to the same log index. */
 #include <stdio.h>
 #include <string.h>
 
@@ -17,7 +16,7 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-/* In place of the machine: it writes its own state. */
+/* A stand-in machine, so that sessions_save and sessions_load handle only the sessions. */
 static int
 save_nothing(void *machine, struct replica_sink *sink)
 {
@@ -134,5 +133,3 @@ persist_load(struct replica *replica, struct checkpoint_info *out_info, struct r
         disk_explain(rc, "the table's note cannot be read in", replica->host->data_dir, out_why);
     return rc;
 }
-
-/* ---- prepare ---- */

@@ -6,8 +6,8 @@
 
 /* State machines that keep their state on disk themselves. */
 
-/* persist_take - the machine's state of the call, which @info describes, durable; its failure is
- * the replica's. Suspends. */
+/* persist_take - make the machine's current state, which @info describes, durable. An error fails
+ * the replica. Suspends. */
 int persist_take(struct replica *replica, const struct checkpoint_info *info) SKEIN_MUST_CHECK;
 /* persist_load - at the start, read where the machine's own state stands, and its sessions.
  * @out_roster is zeroed by the caller. **Returns** -SKEIN_ENOTFOUND if it has no state. */

@@ -1,11 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A checkpoint file on its way to a follower. First it is asked what it has of this very file; then
- * chunks go out, a window of them ahead of what is acknowledged; when nothing is acknowledged in
- * time it is asked again, and what it does not have goes out again. Who is silent costs no more
- * than the questions. The core's own message follows when the file is durable over there.
+ * Sends a checkpoint file to a follower (docs/design/0017-snapshots.md).
+ *
+ *   PROBING -> STREAMING <-> STALLED, until the follower reports the file complete or failed
+ *
+ * Invariants:
+ * - Raft's snapshot message is sent only after the follower has the file durably.
+ * - A follower that does not answer is sent only probes, which are chunks without data.
+ * - A Raft group has at most one transfer to each peer, and reports its outcome to Raft once.
+ *
+ * The sender stores nothing. If either side crashes, the follower keeps the partial file, and the
+ * next transfer of the same file resumes from its end.
  */
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "core/backoff.h"
 #include "obs/log.h"
 #include "raft/codec.h"
@@ -25,40 +33,45 @@
 
 #define RATE_LOOK_NS UINT64_C(1000000000)
 #define MS_NS UINT64_C(1000000)
-/* Nothing acknowledged for so long: ask again. Doubled each time, up to the second. */
+/* The timeout for an acknowledgement. It doubles after each expiry, up to the maximum. */
 #define ACK_NS_MIN (500 * MS_NS)
 #define ACK_NS_MAX (4000 * MS_NS)
-/* Not a word from the receiver for so long: the transfer has failed. */
+/* A transfer fails if the follower is silent for this long. */
 #define SILENCE_NS (20000 * MS_NS)
 /* Chunks on the way at a time. */
 #define WINDOW_CHUNKS 4u
 #define SENDS_MAX 2u
-/* Who does not take a file (its disk is full) is asked again after so long, doubled each time. */
+/* The backoff after a follower has refused a file, for example because its disk is full. */
 #define REFUSED_NS_MIN (100 * MS_NS)
 #define REFUSED_NS_MAX (30000 * MS_NS)
-/* Who was sent one gets the entries behind it within so long. */
+/* The entries after a snapshot stay in memory for this long after the transfer. */
 #define CATCHUP_NS (30000 * MS_NS)
+
+enum send_phase {
+    SEND_PROBING,   /* asking how much of the file the follower already has */
+    SEND_STREAMING, /* sending a window of chunks ahead of the acknowledgements */
+    SEND_STALLED    /* an acknowledgement timed out; asking where to continue */
+};
 
 struct snapshot_send {
     struct replica *replica;
     uint32_t node;
     struct skein_scope scope;
-    struct raft_message message; /* its snapshot is the next: */
+    struct raft_message message; /* points to `snapshot` below */
     struct raft_snapshot snapshot;
     struct checkpoint_identity file;
     uint64_t transfer;
-    bool begun;           /* the receiver said where to begin */
-    bool lost;            /* nothing was acknowledged in time: it is to say where to go on */
-    uint64_t resumed;     /* it began there */
+    enum send_phase phase;
+    uint64_t resumed;     /* the offset at which this transfer began */
     uint64_t acked, sent; /* bytes of the file */
     uint64_t told;        /* what the receiver had when it was last heard */
     uint64_t heard_ns;
-    enum envelope_ack_state state; /* MORE, until it is over */
+    enum envelope_ack_state state; /* ENVELOPE_ACK_MORE until the follower's final answer */
     bool done;
-    bool silent;        /* counted in host->sends.silent */
-    uint64_t log_bytes; /* where the snapshot stands in the log */
-    uint64_t all_bytes; /* of all groups' logs when it was begun */
-    uint64_t whole_ns;  /* when it was done with success */
+    bool silent;           /* counted in host->sends.silent */
+    uint64_t log_bytes;    /* the bytes that this group had logged up to the snapshot */
+    uint64_t all_bytes;    /* the bytes that all groups had logged when the transfer began */
+    uint64_t succeeded_ns; /* 0 unless the transfer has succeeded */
     struct skein_waitq wake;
 };
 
@@ -81,14 +94,14 @@ grown_bytes(const struct snapshot_send *send)
     return send->replica->checkpoint.log_bytes - send->log_bytes;
 }
 
-/* By how much the log on the disk may grow: as much as the snapshot has, so who takes it in faster
- * than others write catches up, however large it is. */
+/* How much log is kept on disk for this transfer. It is at least the snapshot's size, so a follower
+ * that receives faster than clients write always catches up. */
 static uint64_t
 held_bytes_max(const struct snapshot_send *send)
 {
     uint64_t least = send->replica->host->options.catchup_log_bytes;
     if (send->file.file_bytes == 0)
-        return UINT64_MAX; /* it is being opened */
+        return UINT64_MAX; /* the file's size is not known yet */
     return send->file.file_bytes > least ? send->file.file_bytes : least;
 }
 
@@ -101,7 +114,7 @@ all_log_bytes(const struct host *host)
     return bytes;
 }
 
-/* What is held keeps what other groups write into the same segments, too. */
+/* Also limits the growth of the other groups, whose entries share the held segments. */
 static bool
 is_held(const struct snapshot_send *send, uint64_t all_bytes)
 {
@@ -129,7 +142,7 @@ chunk_bytes(const struct replica *replica)
     return bytes > 0 && bytes < ENVELOPE_CHUNK_BYTES ? bytes : ENVELOPE_CHUNK_BYTES;
 }
 
-/* @count bytes at send->sent, 0: the question where to begin. False: there is no way for it now. */
+/* Sends @count bytes, or a probe if @count is 0. **Returns** false if the link refuses it. */
 static bool
 put_chunk(struct snapshot_send *send, const uint8_t *data, size_t count)
 {
@@ -166,7 +179,7 @@ snapshot_throttle(struct host *host, uint64_t count)
     return rc;
 }
 
-/* The next chunk. 0: it did not fit into the link's queue. */
+/* Sends the next chunk. **Returns** its size; 0 if the link's queue is full; or an error. */
 static ssize_t
 send_chunk(struct snapshot_send *send, int handle, uint8_t *buffer)
 {
@@ -182,19 +195,20 @@ send_chunk(struct snapshot_send *send, int handle, uint8_t *buffer)
     if (rc < 0)
         return rc;
     uint64_t now_ns = skein_now_ns();
-    send->heard_ns += now_ns - begun_ns; /* a slow rate is no silence */
+    send->heard_ns += now_ns - begun_ns; /* our own pause is not the follower's silence */
     if (send->heard_ns > now_ns)
         send->heard_ns = now_ns; /* it was heard meanwhile */
     if (at != send->sent || send->state != ENVELOPE_ACK_MORE)
-        return (ssize_t)count; /* it has been told where to go on meanwhile */
+        return (ssize_t)count; /* an answer during the pause has made this chunk obsolete */
     if (!put_chunk(send, buffer, count))
         return 0;
     send->sent += count;
-    snapshot_send_hold(send->replica); /* others may have written too much meanwhile */
+    snapshot_send_hold(send->replica); /* the log may have outgrown the hold's limit */
     return (ssize_t)count;
 }
 
-/* A transfer whose receiver says nothing takes no place from those that get on. */
+/* A silent transfer does not count toward snapshot_sends_max, so a dead follower blocks no
+ * other. */
 static void
 set_silent(struct snapshot_send *send, bool silent)
 {
@@ -205,22 +219,25 @@ set_silent(struct snapshot_send *send, bool silent)
     send->silent = silent;
 }
 
-/* Until something is acknowledged; when nothing is, everything behind that may go out again. */
+/* Waits for an acknowledgement. After a timeout, rewinds to the last acknowledged byte. */
 static int
 wait_for_ack(struct snapshot_send *send, uint64_t *wait_ns)
 {
     uint64_t acked = send->acked;
-    bool begun = send->begun;
+    bool was_probing = send->phase == SEND_PROBING;
     if (send->state != ENVELOPE_ACK_MORE)
         return 0;
     int rc = skein_wait(&send->wake, skein_deadline_in(*wait_ns));
     if (rc == -SKEIN_ECANCELED)
         return rc;
-    if (rc == 0 || send->acked != acked || send->begun != begun)
+    if (rc == 0 || send->acked != acked || (was_probing && send->phase != SEND_PROBING))
         return 0;
     set_silent(send, true);
-    send->lost = true;
-    /* It may have lost what it had, and its word of that may be lost, too. */
+    if (send->phase == SEND_STREAMING) {
+        sometimes("snapshot.send_stalled");
+        send->phase = SEND_STALLED;
+    }
+    /* Trust the follower's latest report, even if it is lower: a crash may have cost it data. */
     if (send->acked > send->told)
         send->acked = send->told;
     send->sent = send->acked;
@@ -233,11 +250,13 @@ stream(struct snapshot_send *send, int handle, uint8_t *buffer)
 {
     uint64_t window = WINDOW_CHUNKS * chunk_bytes(send->replica), wait_ns = ACK_NS_MIN;
     while (send->state == ENVELOPE_ACK_MORE) {
-        if (!still_wanted(send))
+        if (!still_wanted(send)) {
+            sometimes("snapshot.sender_deposed");
             return -SKEIN_ECANCELED;
+        }
         uint64_t acked = send->acked;
-        bool begun = send->begun;
-        bool asks = !send->begun || send->lost;
+        bool was_probing = send->phase == SEND_PROBING;
+        bool asks = send->phase != SEND_STREAMING;
         bool room =
             !asks && send->sent < send->file.file_bytes && send->sent - send->acked < window;
         ssize_t sent = room ? send_chunk(send, handle, buffer) : 0;
@@ -247,8 +266,8 @@ stream(struct snapshot_send *send, int handle, uint8_t *buffer)
             sent = wait_for_ack(send, &wait_ns);
         if (sent < 0)
             return (int)sent;
-        /* At a limited rate the answers come while a chunk waits for its turn. */
-        if (send->acked > acked || send->begun != begun)
+        /* Progress resets the timeout here, because answers also arrive while send_chunk pauses. */
+        if (send->acked > acked || (was_probing && send->phase != SEND_PROBING))
             wait_ns = ACK_NS_MIN;
     }
     return send->state == ENVELOPE_ACK_WHOLE ? 0 : -SKEIN_ECORRUPT;
@@ -285,8 +304,8 @@ hand_over(struct snapshot_send *send)
     replica->counters.snapshots_sent++;
 }
 
-/* The core is told of the file when it is there. One that is being written is enough: another one
- * would take its place while it is sent. */
+/* Requests a checkpoint file, unless one is being written. A second file would replace the first
+ * during its transfer. */
 static void
 want_file(struct replica *replica)
 {
@@ -296,7 +315,7 @@ want_file(struct replica *replica)
     checkpoint_signal(replica);
 }
 
-/* Is it this node's own file that is damaged? Then there has to be another one. */
+/* After a failed transfer, verifies the local file, and requests a new one if it is corrupt. */
 static void
 check_own_file(struct snapshot_send *send)
 {
@@ -319,6 +338,7 @@ check_own_file(struct snapshot_send *send)
         obs_log(OBS_ERROR, "replica", "a checkpoint is damaged, another one is made",
                 "node=%u why=%s", replica->host->options.node,
                 obs_quote(quoted, sizeof quoted, why, strlen(why)));
+    sometimes("snapshot.own_file_unusable");
     want_file(replica);
 }
 
@@ -334,7 +354,7 @@ note_outcome(const struct snapshot_send *send, int rc)
     view->send_after_ns = skein_now_ns() + wait_ns;
 }
 
-/* Its memory has what follows the snapshot, and will for a while. */
+/* Whether Raft still has the entries after the snapshot in memory, and will keep them. */
 static bool
 core_goes_on(const struct snapshot_send *send)
 {
@@ -366,16 +386,19 @@ run(void *arg)
     set_silent(send, false);
     skein_assert(replica->host->sends.active > replica->host->sends.silent);
     replica->host->sends.active--;
-    if (rc == 0 && still_wanted(send) && !core_goes_on(send) && !witness_is(send->message.to))
+    if (rc == 0 && still_wanted(send) && !core_goes_on(send) && !witness_is(send->message.to)) {
+        sometimes("snapshot.tail_from_disk");
         rc = snapshot_tail_send(replica, &send->message);
+    }
     if (replica->raft)
         raft_report_snapshot(replica->raft, send->message.to, rc == 0);
-    /* What an earlier disk of that node has acknowledged must not count (snapshot_send_keeps). */
+    /* Forget earlier acknowledgements, which may be from a data directory that the node has lost.
+     * snapshot_send_keeps would otherwise drop entries that it needs. */
     struct peer_view *view = replica_view(replica, replica_raft_node(send->message.to));
     if (view)
         view->accepted_index = 0;
     send->done = true;
-    send->whole_ns = rc == 0 ? skein_now_ns() : 0;
+    send->succeeded_ns = rc == 0 ? skein_now_ns() : 0;
     snapshot_send_hold(replica);
     replica_signal(replica);
 }
@@ -447,10 +470,11 @@ snapshot_send_keeps(const struct replica *replica)
     uint64_t from = UINT64_MAX, now_ns = skein_now_ns();
     for (uint32_t i = 0; i < replica->host->peer_count; i++) {
         const struct snapshot_send *send = view_at(replica, i)->send;
-        if (!send || (send->done && (!send->whole_ns || now_ns - send->whole_ns > CATCHUP_NS)))
+        if (!send ||
+            (send->done && (!send->succeeded_ns || now_ns - send->succeeded_ns > CATCHUP_NS)))
             continue;
-        /* What the follower has acknowledged since would otherwise stay for all of CATCHUP_NS, in
-         * every partition that has gained a replica. */
+        /* Release entries as the follower acknowledges them. Keeping them for all of CATCHUP_NS
+         * would cost memory in every partition that has gained a replica. */
         uint64_t has = send->snapshot.index, accepted = view_at(replica, i)->accepted_index;
         has = send->done && accepted > has ? accepted : has;
         if (grown_bytes(send) <= replica->host->options.catchup_log_bytes && has + 1 < from)
@@ -465,18 +489,17 @@ take_ack(struct snapshot_send *send, const struct envelope_ack *ack)
     switch (ack->state) {
     case ENVELOPE_ACK_MORE:
         send->told = ack->offset;
-        if (!send->begun || ack->offset <= send->acked)
+        if (send->phase == SEND_PROBING || ack->offset <= send->acked)
             return;
-        send->lost = false;
+        send->phase = SEND_STREAMING;
         send->acked = ack->offset;
         if (send->sent < send->acked)
             send->sent = send->acked;
         break;
     case ENVELOPE_ACK_RESUME:
-        if (!send->begun)
+        if (send->phase == SEND_PROBING)
             send->resumed = ack->offset;
-        send->begun = true;
-        send->lost = false;
+        send->phase = SEND_STREAMING;
         send->acked = send->sent = send->told = ack->offset;
         break;
     case ENVELOPE_ACK_WHOLE:

@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The entries behind a snapshot that took so long that the core has them no more: they are read
- * from this node's own log, which keeps them meanwhile, and sent past the core. It hears the
- * answers, and goes on by itself where its memory begins.
+ * After a slow snapshot transfer, Raft may no longer have the following entries in memory. This
+ * file reads them from the log on disk and sends them as ordinary appends. Raft processes the
+ * follower's answers, and takes over at the first entry that it has in memory.
  *
- *   snapshot --(disk: this file)--> memory --(the core)--> the log's end, as of then
- *
- * Only what is compacted goes this way: it is committed, and no other entry can take its place.
+ * Invariant: only compacted entries are sent this way. They are committed, so they cannot conflict
+ * with what any leader sends. If the sender crashes, the next leader sends a new snapshot.
  */
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "obs/log.h"
 #include "replica/send/outbox.h"
 #include "replica/snapshot/transfer.h"
@@ -22,20 +22,20 @@
 #define MS_NS UINT64_C(1000000)
 #define MESSAGE_BYTES ((uint64_t)1 << 20)
 #define WINDOW_BYTES ((uint64_t)4 << 20)
-/* How often the core is asked what was accepted. */
+/* How often the follower's match index is polled. */
 #define LOOK_NS (2 * MS_NS)
-/* Nothing was accepted for so long: what is on its way may be lost. And: it is given up. */
+/* Without progress, entries are resent after AGAIN_NS, and the transfer fails after SILENCE_NS. */
 #define AGAIN_NS (1000 * MS_NS)
 #define SILENCE_NS (20000 * MS_NS)
 
 struct tail {
     struct replica *replica;
     const struct raft_message *message; /* the snapshot's */
-    uint64_t index, term;               /* of the entry before: */
+    uint64_t index, term;               /* of the entry that precedes `run` */
     struct wal_group_recovery run;
-    size_t accepted, sent;              /* of its entries */
-    uint64_t way_bytes;                 /* of those between */
-    uint64_t match, moved_ns, again_ns; /* what was accepted, since when, and the last repeat */
+    size_t accepted, sent;              /* how many entries of `run` */
+    uint64_t in_flight_bytes;           /* sent and not yet accepted */
+    uint64_t match, moved_ns, again_ns; /* the match index, its last advance, and the last resend */
     uint64_t count;
 };
 
@@ -49,7 +49,7 @@ next_run(struct tail *tail, uint64_t first_index)
         tail->term = run->entries[run->entry_count - 1].term;
         wal_group_recovery_deinit(run);
     }
-    skein_assert(tail->way_bytes == 0);
+    skein_assert(tail->in_flight_bytes == 0);
     tail->accepted = tail->sent = 0;
     int rc = wal_read(replica->host->wal, replica->log_group, tail->index + 1, run);
     while (rc == 0 && run->entry_count > 0 &&
@@ -66,6 +66,7 @@ send_one(struct tail *tail, uint64_t commit)
     uint64_t bytes = 0;
     while (count < left && (count == 0 || bytes + entries[count].data.count <= MESSAGE_BYTES))
         bytes += entries[count++].data.count;
+    skein_assert(count > 0 && entries[count - 1].index <= commit);
     struct raft_message message = {.type = RAFT_APPEND,
                                    .from = tail->replica->host->raft_id,
                                    .to = tail->message->to,
@@ -78,11 +79,11 @@ send_one(struct tail *tail, uint64_t commit)
     outbox_send_raft(tail->replica, &message);
     driver_signal(tail->replica->host);
     tail->sent += count;
-    tail->way_bytes += bytes;
+    tail->in_flight_bytes += bytes;
     tail->count += count;
 }
 
-/* What was accepted makes room; when nothing is, everything behind that goes out again. */
+/* Advances the window past the entries that the follower has accepted. */
 static void
 note_accepted(struct tail *tail, uint64_t match, uint64_t now_ns)
 {
@@ -91,8 +92,8 @@ note_accepted(struct tail *tail, uint64_t match, uint64_t now_ns)
         tail->moved_ns = tail->again_ns = now_ns;
     }
     while (tail->accepted < tail->sent && tail->run.entries[tail->accepted].index <= match)
-        tail->way_bytes -= tail->run.entries[tail->accepted++].data.count;
-    skein_assert(tail->accepted < tail->sent || tail->way_bytes == 0);
+        tail->in_flight_bytes -= tail->run.entries[tail->accepted++].data.count;
+    skein_assert(tail->accepted < tail->sent || tail->in_flight_bytes == 0);
 }
 
 static int
@@ -110,10 +111,11 @@ send_some(struct tail *tail, const struct raft_status *status, uint64_t now_ns)
     }
     int rc = tail->accepted == tail->run.entry_count ? next_run(tail, status->first_index) : 0;
     if (rc == 0 && again) {
+        sometimes("snapshot.tail_resent");
         tail->sent = tail->accepted;
-        tail->way_bytes = 0;
+        tail->in_flight_bytes = 0;
     }
-    while (rc == 0 && tail->sent < tail->run.entry_count && tail->way_bytes < WINDOW_BYTES)
+    while (rc == 0 && tail->sent < tail->run.entry_count && tail->in_flight_bytes < WINDOW_BYTES)
         send_one(tail, status->hard_state.commit);
     return rc;
 }
@@ -158,6 +160,7 @@ snapshot_tail_send(struct replica *replica, const struct raft_message *message)
                         .moved_ns = begun_ns,
                         .again_ns = begun_ns};
     int rc = follow(&tail);
+    sometimes_if(rc == -SKEIN_ENOTFOUND, "snapshot.tail_gone");
     wal_group_recovery_deinit(&tail.run);
     obs_log(rc == 0 ? OBS_INFO : OBS_WARN, "replica",
             rc == -SKEIN_ENOTFOUND

@@ -13,8 +13,8 @@
 struct host;
 struct replica;
 
-/* snapshot_send_keeps - the first index that followers go on with whom a snapshot is being sent to,
- * or just was; UINT64_MAX: none. */
+/* snapshot_send_keeps - the first log index needed by followers that are receiving a snapshot or
+ * have just received one; UINT64_MAX if there are none. */
 uint64_t snapshot_send_keeps(const struct replica *replica);
 /* snapshot_throttle - wait until @count bytes more of a snapshot may leave this node. 0,
  * -SKEIN_ECANCELED. */
@@ -22,14 +22,13 @@ int snapshot_throttle(struct host *host, uint64_t count) SKEIN_MUST_CHECK;
 /* snapshot_send_begin - stream the checkpoint that @message names, then send @message. One transfer
  * a peer. */
 void snapshot_send_begin(struct replica *replica, const struct raft_message *message);
-/* snapshot_send_wanted - this node leads in @term and goes on. */
+/* snapshot_send_wanted - whether this node still leads in @term and is not stopping. */
 bool snapshot_send_wanted(const struct replica *replica, uint64_t term);
-/* snapshot_send_hold - the log keeps what those need to whom a snapshot is being sent, within its
- * bound. */
+/* snapshot_send_hold - keep the entries after each snapshot in transit on disk, up to a limit. */
 void snapshot_send_hold(struct replica *replica);
-/* snapshot_tail_send - who was sent @message gets the entries behind its snapshot from the disk,
- * until the core goes on. Suspends. **Returns** 0; -SKEIN_ENOTFOUND: they are gone;
- * -SKEIN_ETIMEDOUT: nothing is accepted; -SKEIN_ECANCELED; as wal_read. */
+/* snapshot_tail_send - send the entries after @message's snapshot from the disk, until Raft can
+ * continue from memory. Suspends. **Returns** 0; -SKEIN_ENOTFOUND if they are gone;
+ * -SKEIN_ETIMEDOUT if the follower makes no progress; -SKEIN_ECANCELED; as wal_read. */
 int snapshot_tail_send(struct replica *replica,
                        const struct raft_message *message) SKEIN_MUST_CHECK;
 void snapshot_send_on_ack(struct host *host, uint32_t from, struct bytes message);

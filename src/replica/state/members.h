@@ -17,8 +17,8 @@ struct host_keys {
      * missed a change of keys needs it to reach the leader that can send it that change. */
     struct roster newer;
     uint64_t newer_index;
-    bool catching_up;      /* when the peers were last computed, this disk was no member yet */
-    uint64_t next_look_ns; /* of the leader, for something to change */
+    bool catching_up;      /* this node was still joining when its peers were last computed */
+    uint64_t next_look_ns; /* when the leader may next begin an automatic change */
     struct bytes ticket;   /* that this node joins with */
     uint64_t last_ticket;  /* the id and the node number that this process last issued */
     uint32_t last_invited;
@@ -35,8 +35,8 @@ struct host_hint {
 
 /* How far a Raft group has followed the members of the first one. */
 struct replica_follow {
-    uint32_t configured_count;      /* how often its members were looked at anew */
-    uint32_t same_count;            /* that and the first group's, when they had the same members */
+    uint32_t configured_count; /* incremented whenever its configuration may have changed */
+    uint32_t same_count;       /* the sum of both groups' counts when their members last matched */
     uint64_t led_term, led_boot_ns; /* the last term led, and since when */
 };
 
@@ -44,11 +44,11 @@ struct replica_follow {
 
 /* What shows that this replica was removed or replaced (member_change_peers.c). */
 struct replica_removal {
-    bool was_member;       /* this disk was in a configuration */
-    bool removed;          /* and is not, nor its node in the roster */
-    uint64_t stop_ns;      /* the first group's: it was removed, and stops then; 0: it was not */
-    uint64_t addressed_ns; /* when a core last spoke to this disk, since then */
-    /* since when, and until when, leaders spoke to a disk that took its place; 0: to this one */
+    bool was_member;       /* this Raft id has been in a configuration */
+    bool removed;          /* it has since left both the configuration and the roster */
+    uint64_t stop_ns;      /* first group only: when the removed node stops; 0: not removed */
+    uint64_t addressed_ns; /* when a Raft message last addressed this Raft id */
+    /* The first and last time that a leader addressed a newer Raft id of this node; 0: never. */
     uint64_t replaced_ns, replaced_until_ns;
 };
 

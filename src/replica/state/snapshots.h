@@ -14,7 +14,7 @@
 
 #define REPLICA_MARKS 128u
 
-/* The log's size at an index, to find how far behind a checkpoint entries are kept. */
+/* The total bytes logged up to an index. These samples convert keep_log_bytes to an index. */
 struct log_mark {
     uint64_t index;
     uint64_t bytes;
@@ -29,21 +29,21 @@ struct host_checkpoints {
 
 /* One Raft group's last checkpoint, and what decides on the next. */
 struct replica_checkpoint {
-    uint64_t index;           /* the log is cut there */
-    uint64_t persisted_index; /* by the machine itself, last: it may not be cut there yet */
+    uint64_t index;           /* the log is compacted up to this index */
+    uint64_t persisted_index; /* last persisted by the machine itself; may exceed `index` */
     uint64_t begun_ns;        /* when the last one was begun, or the replica started */
     uint64_t file_index;      /* of the newest checkpoint file; 0: there is none */
-    uint64_t file_bytes;      /* of the last one's content; 0: none yet */
+    uint64_t file_bytes;      /* the content size of the last file; 0: none yet */
     uint64_t log_bytes, covered_log_bytes; /* logged in all, and up to the last checkpoint */
     struct log_mark marks[REPLICA_MARKS];
     uint32_t mark_count;
-    int failure; /* of the last one tried; 0: it succeeded */
+    int failure; /* the error of the last attempt, or 0 */
     uint64_t failures;
     bool busy;
-    bool is_claimed;        /* by a backup, which alone may begin the next one */
-    uint64_t claimed_index; /* of the one that the backup has begun; 0 before that */
-    bool wanted;            /* a file, by somebody */
-    bool persist_wanted;    /* by a machine that persists itself */
+    bool is_claimed;        /* only the backup that holds the claim may begin a checkpoint */
+    uint64_t claimed_index; /* the index that this backup has captured; 0 before that */
+    bool wanted;            /* a checkpoint file has been requested */
+    bool persist_wanted;    /* a machine that persists itself has asked to do so */
     struct skein_list link; /* host_checkpoints.due */
     struct skein_waitq ended;
 };
@@ -53,7 +53,7 @@ struct replica_checkpoint {
 /* The snapshots that a host is sending, of all its Raft groups (snapshot_send.c). */
 struct host_sends {
     uint32_t active;
-    uint32_t silent; /* of them: their receiver does not answer */
+    uint32_t silent; /* active transfers whose receiver does not answer */
 };
 
 /* Chunks of a snapshot that wait for the disk: twice what a sender has on the way. */
@@ -67,13 +67,13 @@ struct snapshot_receive {
     struct checkpoint_identity file;
     struct raft_snapshot snapshot;
     struct checkpoint_receiver *receiver;
-    bool running; /* it has a fiber: while there is something to do */
-    bool busy;    /* it reads or syncs what came */
+    bool running; /* its fiber exists */
+    bool busy;    /* the fiber is verifying, syncing or loading a file */
     struct inbox_message pending[REPLICA_CHUNKS_PENDING];
     uint32_t pending_count;
     uint64_t ended[8]; /* transfers that are over */
     uint32_t ended_next;
-    struct raft_snapshot installed; /* verified and durable, may be stepped */
+    struct raft_snapshot installed; /* its file is durable, so Raft may accept it */
     struct skein_waitq wake;
 };
 
