@@ -284,7 +284,7 @@ inspect(struct trial *trial)
         return rc;
     /* An unreadable block counts as damage. */
     bool is_met = trial->operation_count >= trial->fault_at;
-    if (!is_met && (log.verdict != WAL_INSPECT_WHOLE || log.segment_count < 2 ||
+    if (!is_met && (log.verdict != WAL_INSPECT_INTACT || log.segment_count < 2 ||
                     log.log.group_count != trial->task->group_count || log.segments[0].bad_blocks ||
                     !log.segments[0].good_blocks || !log.segments[0].version))
         fail(trial, "an intact log does not look so: %s", log.why);

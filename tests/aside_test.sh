@@ -57,7 +57,7 @@ printf '\xff\xff\xff\xff' | dd of="$last" bs=1 seek=$((at * 4096 + 100)) conv=no
 [ $? -eq 3 ] || fault "the damage at block $at of $last is none: $(cat "$dir/out")"
 start 3
 another 3 "$old" || fault "does not come back from a damaged end: $(tail -n 3 "$dir/3.log")"
-grep -q 'is set aside; this node joins anew' "$dir/3.log" || fault "says nothing"
+grep -q 'is quarantined; this node joins anew' "$dir/3.log" || fault "says nothing"
 [ -e "$dir/3/wal.damaged" ] || fault "the damaged log is gone"
 
 # It was done before: now a person is to look at it; then, once more, by itself.

@@ -48,13 +48,13 @@ static const struct flags_command log_command = {
 };
 
 static const char *const verdicts[] = {
-    [WAL_INSPECT_WHOLE] = "whole",
+    [WAL_INSPECT_INTACT] = "whole",
     [WAL_INSPECT_TORN] = "torn at the end, which was never acknowledged",
     [WAL_INSPECT_REPAIRABLE] = "damaged; its peers can repair it",
     [WAL_INSPECT_DAMAGED] = "damaged; cannot be repaired in its place",
 };
 static const char *const remedies[] = {
-    [WAL_INSPECT_WHOLE] = NULL,
+    [WAL_INSPECT_INTACT] = NULL,
     [WAL_INSPECT_TORN] = NULL,
     [WAL_INSPECT_REPAIRABLE] = "start the node while its peers run; one that has none needs a "
                                "backup (skein snapshot restore)",

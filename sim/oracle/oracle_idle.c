@@ -100,14 +100,14 @@ look_at_raft(struct finding *finding, const struct raft *raft)
 static void
 look_at_log(struct finding *finding, const struct wal *wal)
 {
-    EXPECT_ZERO(wal->urgent_count);
-    EXPECT_ZERO(wal->lingering_count);
-    EXPECT_ZERO(wal->effect_count);
-    EXPECT_ZERO(wal->move != NULL);
-    EXPECT_EMPTY(wal->encoded);
-    if (list_is_empty(&wal->queue)) {
-        EXPECT_ZERO(wal->queued_bytes);
-        EXPECT_ZERO(wal->lazy_count);
+    EXPECT_ZERO(wal->queue.urgent_count);
+    EXPECT_ZERO(wal->queue.lingering_count);
+    EXPECT_ZERO(wal->batch.effect_count);
+    EXPECT_ZERO(wal->mover.move != NULL);
+    EXPECT_EMPTY(wal->queue.encoded);
+    if (list_is_empty(&wal->queue.waiting)) {
+        EXPECT_ZERO(wal->queue.bytes);
+        EXPECT_ZERO(wal->queue.lazy_count);
     }
 }
 
@@ -136,7 +136,7 @@ look_at_requests(struct finding *finding, const struct replica *replica)
     EXPECT_EMPTY(host->forwarding.long_replies);
     EXPECT_ZERO(replica->backlog.count);
     EXPECT_ZERO(replica->writes.held != NULL);
-    EXPECT_ZERO(replica->gathers);
+    EXPECT_ZERO(replica->is_batching);
     EXPECT_ZERO(host->pause.is_active);
     for (size_t i = 0; replica->group == 0 && i < REPLICA_FORWARD_BUCKETS; i++)
         EXPECT_EMPTY(host->forwarding.buckets[i]);

@@ -108,7 +108,7 @@ struct replica_machine_ops {
     int (*open)(void **out_machine, const char *dir, void *config);
     /*
      * apply - one committed command. @reply: NULL on members where nobody waits; else the reply's
-     * bytes are appended to it. A command that cannot be carried out is answered in the reply;
+     * bytes are appended to it. A command that cannot be executed is answered in the reply;
      * apply itself does not fail. Bytes that are no command at all (a peer's fault) change nothing
      * and reply an error.
      */
@@ -155,7 +155,7 @@ struct replica_machine_ops {
      * suspend. */
     bool (*is_full)(void *machine);
     /* persist - make the state as it is at the call durable with @note, in one step. Suspends;
-     * commands are applied and queried meanwhile, snapshots are saved. A failure is for good. */
+     * commands are applied and queried meanwhile, snapshots are saved. A failure is permanent. */
     int (*persist)(void *machine, struct bytes note);
     /* note - of the state that open found; **Ownership**: bytes_unref. -SKEIN_ENOTFOUND: it found
      * nothing. */

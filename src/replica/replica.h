@@ -57,7 +57,7 @@ struct replica_options {
     const struct replica_peer *peers; /* every node of the cluster, this one included */
     uint32_t peer_count;              /* 1 to REPLICA_NODES_MAX */
     /* A data directory whose damage cannot be repaired (docs/design/0007-repair.md) is refused.
-     * Else it is set aside when the cluster has other voters, and the node comes back with a new
+     * Else it is quarantined when the cluster has other voters, and the node comes back with a new
      * disk. */
     bool refuse_damaged;
     bool join; /* a new directory waits to be let in, and founds no cluster with others */
@@ -159,13 +159,13 @@ enum replica_kind {
 };
 
 /*
- * replica_submit - carry out one command, on whichever node leads, and give its reply.
+ * replica_submit - execute one command, on whichever node leads, and give its reply.
  * @command: a reference is taken. @out_reply: **Ownership**: bytes_unref.
  *
- * On a follower the command is handed to the leader once. Commands of one fiber are carried out in
+ * On a follower the command is handed to the leader once. Commands of one fiber are executed in
  * its order (it waits for each); writes submitted by several fibers in one turn share log entries.
  *
- * **Returns** 0: carried out, @out_reply set;
+ * **Returns** 0: executed, @out_reply set;
  *   -SKEIN_ENOLEADER: no leader before the deadline, or leadership was lost and another entry took
  *     the place: not applied, will not be;
  *   -SKEIN_EUNKNOWN: a write was handed to the log or the leader and its outcome is not known
@@ -216,7 +216,7 @@ int replica_read(struct replica *replica, enum replica_level level, uint64_t sta
 
 /*
  * Sessions (replica/session/sessions.h; docs/design/0018-sessions-and-reads.md): a write that is
- * carried out once, however often it is submitted.
+ * executed once, however often it is submitted.
  *
  * replica_session_open - @ttl_ms: SESSIONS_TTL_MS_MIN to _MAX; of log time without use, after which
  * it is gone. **Returns** 0, and its number, which is hard to guess; -SKEIN_EBUSY: too many of
@@ -230,13 +230,13 @@ int replica_session_close(struct replica *replica, uint64_t session,
 
 /*
  * replica_submit_once - a write in @session. @sequence: 1 and up, the caller's; the same one again,
- * by way of any node, is the same write: it is not carried out again and has the same reply. At
+ * by way of any node, is the same write: it is not executed again and has the same reply. At
  * most SESSIONS_WINDOW of them may be under way. As it can do no harm, it is handed on again until
  * the deadline.
  * **Returns** as replica_submit, and -SKEIN_ESESSION: no such session, or it expired: not carried
  * out by this call, and whether by an earlier one nobody knows any more; -SKEIN_EREPEATED: an
- * earlier call was carried out, or 32 higher sequences were, and the reply is not kept;
- * -SKEIN_EINVALID: a number out of range, or another command was carried out under this sequence.
+ * earlier call was executed, or 32 higher sequences were, and the reply is not kept;
+ * -SKEIN_EINVALID: a number out of range, or another command was executed under this sequence.
  */
 int replica_submit_once(struct replica *replica, uint64_t session, uint64_t sequence,
                         struct bytes command, uint64_t deadline_ns,
@@ -270,7 +270,7 @@ struct replica_call {
     bool is_unconfirmed;
 };
 /*
- * replica_submit_all - several commands at once, and wait for all of them. They are carried out
+ * replica_submit_all - several commands at once, and wait for all of them. They are executed
  * beside each other: in different groups in any order, in one group in the order given.
  * **Runs on** the replicas' shard, in a fiber, suspends.
  */
@@ -312,8 +312,8 @@ struct replica_status {
     uint64_t scrub_findings;        /* checkpoint files found damaged */
     uint64_t snapshots_resumed;     /* transfers that went on with what was here */
     struct replica_edition edition; /* of the entries that may be written */
-    bool repairing;                 /* its log was damaged, and the peers are making it whole */
-    uint64_t repairs;               /* damaged logs that the peers made whole again */
+    bool repairing;                 /* its log was damaged, and the peers are repairing it */
+    uint64_t repairs;               /* damaged logs that the peers have repaired */
     uint64_t proposals, reads, forwarded;
     uint64_t lease_reads, stale_reads; /* that asked nobody */
     uint64_t load;                     /* a leader's, in requests a second (balance_load) */

@@ -11,8 +11,7 @@
  * (docs/design/0045-partitions.md).
  *
  *   shard 0      root (optional) -- agent: fetches the map; on the root's leader, the controller
- *   every shard  its copy of the map, its partition replicas, its connections to other nodes, its
- * calls
+ *   every shard  its copy of the map, its replicas, its connections to other nodes, its calls
  *
  * While the root has no map, nothing runs but one fiber that waits for one.
  */
@@ -26,7 +25,7 @@ struct partition_shard; /* its part on one shard */
 
 /* Each hook runs on the shard concerned, so `owner` is shared between threads. */
 struct partition_hooks {
-    /* Open the replica of partition replica @id, after adjusting @options. NULL means replica_open.
+    /* Open the replica of partition @id, after adjusting @options. NULL means replica_open.
      */
     int (*open)(void *owner, uint32_t id, struct replica_options *options,
                 struct replica **out_replica, char out_why[512]);
@@ -34,7 +33,7 @@ struct partition_hooks {
      * rescue_run. */
     int (*rescue)(void *owner, struct rescue_options *options, struct rescue_report *out_report,
                   char out_why[512]);
-    /* The replica of a partition replica is about to be stopped. It may suspend, and may be NULL.
+    /* A partition replica is about to be stopped. It may suspend, and may be NULL.
      */
     void (*close)(void *owner, uint32_t id, struct replica *replica);
     /* On the leader: remove some of the data outside @keep, with writes of @generation. @cursor is
@@ -221,7 +220,7 @@ typedef int partition_edit(struct partition_map *map, void *arg);
 int partition_update(struct partition_shard *shard, partition_edit *edit, void *arg,
                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* partition_replica_dir - where this node keeps its replica of partition replica @id, of which it
+/* partition_replica_dir - where this node keeps its replica of partition @id, of which it
  * has been a holder since epoch @since. **Ownership**: mem_free. */
 char *partition_replica_dir(const char *data_dir, uint32_t id, uint32_t since);
 /* partition_lock_directory - create, lock and claim the directory of a node without a root, after

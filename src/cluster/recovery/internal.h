@@ -9,7 +9,7 @@
 /* What a node's tags say: "raft=STAGE,port=P,node=N[,learner][,cluster=ID]" */
 enum stage {
     STAGE_OTHER,    /* not a node of the store */
-    STAGE_STANDBY,  /* it has no node assignment */
+    STAGE_STANDBY,  /* it has no assignment */
     STAGE_ASSIGNED, /* its replica is starting */
     STAGE_JOINING,  /* it was invited, and has received nothing */
     STAGE_MEMBER,

@@ -154,7 +154,7 @@ free_number(const struct survey *survey)
 }
 
 /* Sent at every turn until the node has received something, so a lost packet does no harm, and a
- * node that took its node assignment under an earlier leader learns of this one. */
+ * node that took its assignment under an earlier leader learns of this one. */
 static void
 offer_assignment(struct reconciler *reconciler, const struct survey *survey,
                  const struct replica_peer *peer)

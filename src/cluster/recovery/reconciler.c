@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* This node's own node assignment, and what it tells the others about it. */
+/* This node's own assignment, and what it tells the others about it. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -256,7 +256,7 @@ is_first_node(const char *data_dir, struct identity *out_identity)
            !out_identity->log_begun && !out_identity->recovered;
 }
 
-/* A node assignment that is still in the directory is that of an earlier cluster. */
+/* An assignment that is still in the directory is that of an earlier cluster. */
 static void
 begin_as_first(struct reconciler *reconciler, const struct identity *identity)
 {
@@ -296,13 +296,13 @@ reconciler_open(struct reconciler **out_reconciler, const struct reconciler_opti
     }
     if (reconciler->assignment.kind == ASSIGNMENT_VACATED) /* its partitions went with the rest */
         reconciler->options.kept_node = 0;
-    /* In the first tags already, or an emptied founder would take a node assignment as if Raft were
+    /* In the first tags already, or an emptied founder would take an assignment as if Raft were
      * yet to start. After a recovery of the root, nobody would admit it then. */
     if (is_bootstrapped && is_assigned(reconciler))
         memcpy(reconciler->cluster_id, identity.map.cluster, CLUSTER_ID_BYTES);
     reconciler->cluster->on_topic = on_topic;
     reconciler->cluster->topic_arg = reconciler;
-    /* Until the replica is open, a node with a node assignment may be anything but a spare. */
+    /* Until the replica is open, a node with an assignment may be anything but a spare. */
     publish(reconciler, is_assigned(reconciler) || is_first ? STAGE_ASSIGNED : STAGE_STANDBY);
     *out_reconciler = reconciler;
     return 0;
@@ -344,7 +344,7 @@ is_raft_running(const struct reconciler *reconciler)
     return false;
 }
 
-/* Raft starts only when every founder has its node assignment. A founder that finds it running has
+/* Raft starts only when every founder has its assignment. A founder that finds it running has
  * therefore lost its directory, and waits for the leader like any standby. */
 static bool
 derive_assignment(struct reconciler *reconciler, struct assignment *out_assignment)
@@ -419,7 +419,7 @@ run_turns(struct reconciler *reconciler, struct replica *replica, uint16_t clien
         if (is_blank && reconciler->offer.kind &&
             reconciler->offer.node != reconciler->assignment.node)
             return -SKEIN_EREMOVED;
-        /* The leader may have joined after this node took its node assignment. */
+        /* The leader may have joined after this node took its assignment. */
         if (is_blank && reconciler->offer.kind && reconciler->assignment.kind == ASSIGNMENT_INVITED)
             replica_add_contacts(replica, &reconciler->offer.roster);
         if (replica_leads(replica))

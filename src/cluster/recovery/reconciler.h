@@ -11,9 +11,9 @@
  * Runs a replica on skein/cluster.h without node numbers or a peer list
  * (docs/design/0040-formation.md).
  *
- * A node needs a node assignment before it can open its replica: a number, and the members to
+ * A node needs an assignment before it can open its replica: a number, and the members to
  * contact. Founders derive theirs from the agreed list. Every other node is a standby until the
- * Raft leader sends it one, except that a restored node node assignments itself. A node assignment
+ * Raft leader sends it one, except that a restored node assigns itself a number. An assignment
  * is stored before it is used, so a restart needs no other node.
  */
 

@@ -70,7 +70,8 @@ wal_newest_write(struct wal *wal)
     struct wal_header header = {.identity = wal->options.identity,
                                 .segment = wal->active.number,
                                 .generation = wal->active.generation,
-                                .segment_bytes = (uint64_t)wal->active.block_count * WAL_BLOCK_BYTES};
+                                .segment_bytes =
+                                    (uint64_t)wal->active.block_count * WAL_BLOCK_BYTES};
     /* Headers differ only in their first sector, so overwriting one in place is atomic. */
     uint8_t *block = mem_alloc_aligned(WAL_BLOCK_BYTES, WAL_BLOCK_BYTES);
     wal_header_encode(block, &header);

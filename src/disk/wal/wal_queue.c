@@ -157,8 +157,8 @@ latch(struct wal *wal, int code)
     skein_assert(code < 0 && wal->latched == 0);
     sometimes("wal.failed_permanently");
     wal->latched = code;
-    obs_log(OBS_ERROR, "wal", "the disk failed; this log is closed for good", "segment=%u cause=%s",
-            wal->active.number, skein_error_name(code));
+    obs_log(OBS_ERROR, "wal", "the disk failed; this log is closed permanently",
+            "segment=%u cause=%s", wal->active.number, skein_error_name(code));
     complete(wal, &wal->queue.encoded, code);
     complete(wal, &wal->queue.waiting, code);
     wal->queue.urgent_count = wal->queue.lingering_count = 0;

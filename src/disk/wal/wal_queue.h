@@ -11,16 +11,16 @@
 
 /* The writes that are submitted and not yet durable. */
 struct wal_queue {
-struct skein_list waiting; /* not yet encoded; linked by wal_write.link */
-struct skein_list encoded; /* their frames end in the current batch */
-uint64_t bytes; /* of the frames in both lists */
-uint64_t urgent_count; /* waiting writes with sync */
-uint64_t lingering_count; /* urgent writes that may be delayed (wal_write.linger_ns) */
-uint64_t linger_end_ns; /* when the earliest such delay ends */
-uint64_t lazy_count; /* waiting writes without sync */
-bool lazy_due; /* they have waited for WAL_LAZY_NS_MAX */
-struct skein_list compacts; /* groups whose new log start is still to be written */
-uint64_t group_count_max;
+    struct skein_list waiting;  /* not yet encoded; linked by wal_write.link */
+    struct skein_list encoded;  /* their frames end in the current batch */
+    uint64_t bytes;             /* of the frames in both lists */
+    uint64_t urgent_count;      /* waiting writes with sync */
+    uint64_t lingering_count;   /* urgent writes that may be delayed (wal_write.linger_ns) */
+    uint64_t linger_end_ns;     /* when the earliest such delay ends */
+    uint64_t lazy_count;        /* waiting writes without sync */
+    bool lazy_due;              /* they have waited for WAL_LAZY_NS_MAX */
+    struct skein_list compacts; /* groups whose new log start is still to be written */
+    uint64_t group_count_max;
 };
 
 void wal_queue_init(struct wal_queue *queue, uint64_t segment_bytes);

@@ -209,7 +209,7 @@ wal_salvage(struct wal *wal, struct wal_scan *scan, struct wal_found *found, cha
     rc = group_give_up(wal, scan, &survey.mark, out_why);
     if (rc < 0)
         return rc;
-    obs_log(OBS_WARN, "wal", "damaged; goes back to what lies before",
+    obs_log(OBS_WARN, "wal", "truncating a corrupt log",
             "segment=%u offset=%" PRIu64 " bad_blocks=%" PRIu64 " last_index=%" PRIu64,
             scan->suspect_at.segment, (uint64_t)scan->suspect_at.block * WAL_BLOCK_BYTES,
             survey.bad_blocks, survey.mark.last_index);
@@ -224,7 +224,7 @@ wal_salvage(struct wal *wal, struct wal_scan *scan, struct wal_found *found, cha
         rc = quarantine_segments(wal, keep < found->first_number ? found->first_number : keep + 1,
                                  found->last_number);
     if (rc < 0)
-        return disk_explain(rc, "cannot set the damaged part aside in", wal->dir, out_why);
+        return disk_explain(rc, "cannot quarantine the damaged part in", wal->dir, out_why);
     if (scan->generation_max < survey.generation_max)
         scan->generation_max = survey.generation_max;
     scan->torn_blocks = 0;

@@ -77,9 +77,9 @@ found(struct wal *wal, uint32_t number, uint64_t block, const char *reason)
     wal->stats.scrub_findings++;
     skein_assert(segment);
     sometimes("wal.scrub_found_corruption");
-    obs_log(
-        OBS_ERROR, "wal", "a block of the log is damaged; checkpoints are to make it superfluous",
-        "segment=%08u.wal offset=%" PRIu64 " why=\"%s\"", number, block * WAL_BLOCK_BYTES, reason);
+    obs_log(OBS_ERROR, "wal", "a block of the log is damaged; checkpoints will replace it",
+            "segment=%08u.wal offset=%" PRIu64 " why=\"%s\"", number, block * WAL_BLOCK_BYTES,
+            reason);
     if (number == wal->active.number && !segment->unclean) {
         wal->active.rotate_due = true;
         skein_wake_one(&wal->writer.wake);

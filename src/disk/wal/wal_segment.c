@@ -176,8 +176,9 @@ fill_is_behind(const struct wal *wal, uint64_t filled_bytes)
            0.75 * (double)filled_bytes < used * (double)wal->options.segment_bytes;
 }
 
-void
-wal_fill_pause(struct wal *wal, struct disk_pace *pace, uint64_t filled_bytes)
+/* Leaves the disk to the log's own writes for a while, unless the spare would then be late. */
+static void
+fill_pause(struct wal *wal, struct disk_pace *pace, uint64_t filled_bytes)
 {
     uint64_t now_ns = skein_now_ns();
     uint64_t until_ns = now_ns + disk_pace_pause_ns(pace, wal->stats.writes, now_ns);
@@ -212,7 +213,7 @@ segment_fill(struct wal *wal, int handle, uint32_t number)
         offset += count;
         wal->stats.fill_bytes += count;
         if (rc == 0 && offset < bytes)
-            wal_fill_pause(wal, &pace, offset);
+            fill_pause(wal, &pace, offset);
     }
     mem_free(chunk);
     return rc;

@@ -16,25 +16,25 @@
 
 /* The segment that receives new batches. */
 struct wal_active {
-int handle;
-uint32_t number; /* 0 until the first segment is begun */
-uint32_t first_number; /* the first segment that this process wrote */
-uint64_t generation;
-uint32_t block_count;
-uint32_t next_block;
-bool rotate_due; /* the next batch must begin a new segment, even if this one has room */
+    int handle;
+    uint32_t number;       /* 0 until the first segment is begun */
+    uint32_t first_number; /* the first segment that this process wrote */
+    uint64_t generation;
+    uint32_t block_count;
+    uint32_t next_block;
+    bool rotate_due; /* the next batch must begin a new segment, even if this one has room */
 };
 
 /* The next segment, which the keeper prepares in advance. */
 struct wal_spare {
-int handle; /* -1 until it is ready */
-uint32_t block_count;
-uint64_t generation, next_generation;
-int error; /* of the last attempt; the keeper retries once this is reset to 0 */
-int logged_error; /* so that a repeated error is logged only once */
-struct skein_waitq prepared;
-uint32_t free_numbers[WAL_FREE_MAX]; /* the files <number>.wal.free, which can be recycled */
-uint32_t free_count;
+    int handle; /* -1 until it is ready */
+    uint32_t block_count;
+    uint64_t generation, next_generation;
+    int error;        /* of the last attempt; the keeper retries once this is reset to 0 */
+    int logged_error; /* so that a repeated error is logged only once */
+    struct skein_waitq prepared;
+    uint32_t free_numbers[WAL_FREE_MAX]; /* the files <number>.wal.free, which can be recycled */
+    uint32_t free_count;
 };
 
 /* wal_free_note - keep the file <@number>.wal.free for recycling, or delete it if it has the wrong
@@ -49,10 +49,6 @@ struct wal_found;
 int wal_segment_resume(struct wal *wal, const struct wal_found *found) SKEIN_MUST_CHECK;
 /* wal_segment_advance - wait for the spare, and make it the active segment. */
 int wal_segment_advance(struct wal *wal) SKEIN_MUST_CHECK;
-struct disk_pace;
-/* wal_fill_pause - pause between two steps of zeroing the spare, so that the log's own writes get
- * the disk. It does not pause if the spare would then be late. */
-void wal_fill_pause(struct wal *wal, struct disk_pace *pace, uint64_t filled_bytes);
 /* wal_keeper - the keeper fiber; @arg is the log. */
 void wal_keeper(void *arg);
 

@@ -66,14 +66,14 @@ drop(struct backlog *backlog)
     for (size_t i = 0; i < backlog->count; i++)
         bytes_unref(&backlog->entries[i].data);
     mem_free(backlog->entries);
-    *backlog = (struct backlog){.gathered_bytes = backlog->gathered_bytes};
+    *backlog = (struct backlog){.logged_bytes = backlog->logged_bytes};
 }
 
 void
 backlog_drop(struct replica *replica)
 {
     drop(&replica->backlog);
-    replica->backlog.gathered_bytes = 0;
+    replica->backlog.logged_bytes = 0;
 }
 
 void
@@ -81,8 +81,8 @@ backlog_turn(struct replica *replica)
 {
     struct backlog taken = replica->backlog;
     if (taken.count == 0) {
-        if (taken.gathered_bytes && !raft_has_ready(replica->raft))
-            replica->backlog.gathered_bytes = 0;
+        if (taken.logged_bytes && !raft_has_ready(replica->raft))
+            replica->backlog.logged_bytes = 0;
         return;
     }
     /* Raft has accepted a snapshot that covers these entries. load_begin will drop them. */
@@ -92,7 +92,7 @@ backlog_turn(struct replica *replica)
         ask_again_soon(replica);
         return;
     }
-    replica->backlog = (struct backlog){.gathered_bytes = taken.gathered_bytes};
+    replica->backlog = (struct backlog){.logged_bytes = taken.logged_bytes};
     apply_entries(replica, taken.entries, taken.count);
     drop(&taken);
 }
@@ -101,5 +101,5 @@ void
 backlog_note_logged(struct replica *replica, const struct raft_entry *entries, size_t count)
 {
     for (size_t i = 0; i < count && replica->backlog.count > 0; i++)
-        replica->backlog.gathered_bytes += entries[i].data.count;
+        replica->backlog.logged_bytes += entries[i].data.count;
 }

@@ -36,7 +36,7 @@ waits(struct test_cluster *cluster, uint64_t node)
 static bool
 gathers(struct test_cluster *cluster, uint64_t node)
 {
-    return cluster->nodes[node - 1].replica->backlog.gathered_bytes > 0;
+    return cluster->nodes[node - 1].replica->backlog.logged_bytes > 0;
 }
 
 static bool
@@ -96,7 +96,7 @@ REPLICA_SCENARIO(full_follower, 3)
     test_wait(cluster, waits, other);
     test_write_ids(cluster, leader, 25, 30);
     test_wait(cluster, gathers, other);
-    replica->backlog.gathered_bytes = UINT64_C(1) << 30;
+    replica->backlog.logged_bytes = UINT64_C(1) << 30;
     raft_status(replica->raft, &before);
     test_write_ids(cluster, leader, 30, 50);
     raft_status(replica->raft, &after);
@@ -104,7 +104,7 @@ REPLICA_SCENARIO(full_follower, 3)
     cluster->machine_ops[other - 1].is_full = NULL;
     test_wait(cluster, has_total, 50);
     test_expect_once(cluster, other, 0, 50);
-    EXPECT(replica->backlog.gathered_bytes == 0);
+    EXPECT(replica->backlog.logged_bytes == 0);
 }
 
 /* Much is committed before it takes anything again, and it is slow then: bit by bit. */
@@ -162,7 +162,7 @@ REPLICA_SCENARIO(overtaken_by_snapshot, 3)
     cluster->machine_ops[other - 1].prepare = expect_not_overtaken;
     test_write_ids(cluster, leader, 5, 10);
     test_wait(cluster, waits, other);
-    behind->backlog.gathered_bytes = UINT64_C(1) << 30;
+    behind->backlog.logged_bytes = UINT64_C(1) << 30;
     test_write_ids(cluster, leader, 10, 400);
     test_wait(cluster, has_total, 400);
     EXPECT(test_status(cluster, other).snapshots_installed > 0);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* bootstrap.h driven: gossip, the durable steps of a birth, and letting new disks in. */
+/* bootstrap.h driven: gossip, the durable steps of the bootstrap, and letting new disks in. */
 #include "core/backoff.h"
 #include "replica/control/edition_raise.h"
 #include "replica/driver/round.h"

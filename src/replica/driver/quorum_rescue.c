@@ -107,7 +107,7 @@ take_group(struct rescue *rescue, struct replica *replica, const struct wal_grou
 static void
 note_damage(struct rescue_report *report, const struct wal_inspect *log)
 {
-    if (log->verdict == WAL_INSPECT_WHOLE || log->verdict == WAL_INSPECT_TORN)
+    if (log->verdict == WAL_INSPECT_INTACT || log->verdict == WAL_INSPECT_TORN)
         return;
     snprintf(report->damage, sizeof report->damage, "%s", log->why);
     if (log->verdict == WAL_INSPECT_REPAIRABLE && log->mark.group < report->group_count)

@@ -191,7 +191,7 @@ static void
 turn(struct replica *replica)
 {
     replica->ready = false;
-    replica->gathers = false;
+    replica->is_batching = false;
     if (!replica->raft)
         return;
     ready_complete(replica);
@@ -223,14 +223,14 @@ take_turns(struct host *host)
 }
 
 static void
-end_gathering(struct host *host, uint64_t now_ns)
+end_batching(struct host *host, uint64_t now_ns)
 {
-    if (host->schedule.gather_end_ns == 0 || now_ns < host->schedule.gather_end_ns)
+    if (host->schedule.batch_end_ns == 0 || now_ns < host->schedule.batch_end_ns)
         return;
-    host->schedule.gather_end_ns = 0;
+    host->schedule.batch_end_ns = 0;
     list_for_each (link, &host->schedule.awake) {
         struct replica *replica = LIST_ENTRY(link, struct replica, awake_link);
-        if (replica->gathers)
+        if (replica->is_batching)
             replica_signal(replica);
     }
 }
@@ -255,8 +255,8 @@ next_deadline_ns(const struct host *host)
         due_ns = dormant_deadline_ns();
     else if (list_is_empty(&schedule->awake) && host->options.quiesce_ticks)
         due_ns += beat_period_ns(host) - host->options.tick_ns;
-    if (schedule->gather_end_ns && schedule->gather_end_ns < due_ns)
-        due_ns = schedule->gather_end_ns;
+    if (schedule->batch_end_ns && schedule->batch_end_ns < due_ns)
+        due_ns = schedule->batch_end_ns;
     if (appends_ns < due_ns)
         due_ns = appends_ns;
     return host->next_gossip_ns < due_ns ? host->next_gossip_ns : due_ns;
@@ -285,7 +285,7 @@ static void
 step(struct host *host, uint64_t now_ns)
 {
     tick(host, now_ns);
-    end_gathering(host, now_ns);
+    end_batching(host, now_ns);
     membership_turn(host, now_ns);
     inbox_process(host);
     report_lost(host);

@@ -8,9 +8,8 @@
 /*
  * The leaders of a host's groups go where there is least to do (docs/design/0024-leaders.md).
  *
- *   requests answered --> load of each group that is led here --> sum, on this node's status
- * message status messages of the others --> the node with most hands one group to the one with
- * least
+ * Each node reports the total load of the groups that it leads in its status message. The busiest
+ * node then hands one group to the least busy.
  *
  * A group's load is what its leader answers in a second, in requests; each KiB of a command and its
  * reply counts as one more. It fades over some eight seconds, and is known three seconds after the

@@ -21,7 +21,7 @@
 
 /* Entries that one turn proposes (each of at most ENTRY_BYTES_MAX, or of one command). */
 #define TURN_ENTRIES 16u
-/* So much does not wait for more (gather.c). */
+/* So much does not wait for more (group_commit.c). */
 #define GATHER_BYTES ((size_t)64 << 10)
 /* An entry is applied in one piece, and none of its clients is answered before its end. */
 #define FULL_ENTRY_BYTES ((size_t)96 << 10)
@@ -101,8 +101,8 @@ has_only_held_writes(const struct replica *replica)
     return true;
 }
 
-/* Behind an entry that is under way, the next one gathers; and after it, until most of those who
- * wrote it are back. A half that is complete goes as soon as the other is committed. */
+/* Behind an entry that is under way, the next one collects writes; and after it, until most of
+ * those who wrote it are back. A half that is complete goes as soon as the other is committed. */
 static bool
 is_early(struct replica *replica, uint32_t count, size_t bytes, uint64_t now_ns)
 {
@@ -131,7 +131,7 @@ propose_answered(struct replica *replica, const struct proposal *proposal)
         waiting += LIST_ENTRY(proposal->link.next, struct proposal, link)->write_count;
     group_commit_expect(&replica->writers, waiting, proposal->write_count, proposal->begun_ns,
                         skein_now_ns());
-    if (replica->gathers)
+    if (replica->is_batching)
         replica_signal(replica);
 }
 
@@ -206,7 +206,7 @@ propose_queue(struct replica *replica)
         return;
     if (!list_is_empty(&replica->parking.parked))
         txn_arrange_queue(replica);
-    /* Group commit: while the log is busy with two writes, the next one gathers. */
+    /* Group commit: while the log is busy with two writes, the next one collects writes. */
     int rc = 1;
     for (uint32_t i = 0;
          i < TURN_ENTRIES && rc == 1 && replica->writes.ahead < REPLICA_WRITES_AHEAD; i++)

@@ -115,8 +115,8 @@ execute_or_take_out(struct replica *replica, struct building *b, struct part *pa
 }
 
 static void
-gather_parts(struct replica *replica, struct building *b, uint32_t resolved_count, uint32_t count,
-             uint64_t time_ms)
+collect_parts(struct replica *replica, struct building *b, uint32_t resolved_count, uint32_t count,
+              uint64_t time_ms)
 {
     struct replica_command command = {.index = replica->applied_index + 1,
                                       .time_ms = time_ms,
@@ -169,7 +169,7 @@ resolve_build(struct replica *replica, uint32_t resolved_count, uint32_t *count)
     struct bytes entry = {0};
     uint64_t begun_ns = skein_now_ns();
     resolver->begin(replica->machine);
-    gather_parts(replica, &b, resolved_count, *count, time_ms);
+    collect_parts(replica, &b, resolved_count, *count, time_ms);
     resolver->end(replica->machine);
     uint64_t took_us = (skein_now_ns() - begun_ns) / 1000;
     for (uint32_t i = 0; i < b.count; i++)

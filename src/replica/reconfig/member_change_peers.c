@@ -197,8 +197,8 @@ members_apply_roster(struct replica *replica, const struct raft_entry *entry,
     if (raft_decode_conf_change(entry->type, entry->data, &change) < 0 || !change.context.count)
         return;
     if (roster_decode(change.context, &roster) < 0) {
-        obs_log(OBS_ERROR, "replica", "a roster that is none is skipped", "index=%" PRIu64,
-                entry->index);
+        obs_log(OBS_ERROR, "replica", "ignoring a malformed member list in a configuration entry",
+                "index=%" PRIu64, entry->index);
         return;
     }
     if (keys_revokes(members_roster(replica), &roster))

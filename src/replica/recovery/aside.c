@@ -51,7 +51,7 @@ refuse(const struct host *host, char why[512], const char *reason, const char *r
     size_t used = strlen(why);
     /* The remedies are for a whole data directory. A partition's host has its own. */
     if (!host->options.is_partition)
-        snprintf(why + used, 512 - used, " (not set aside: %s); %s", reason, remedy);
+        snprintf(why + used, 512 - used, " (not quarantined: %s); %s", reason, remedy);
     return -SKEIN_EREFUSED;
 }
 
@@ -117,13 +117,13 @@ aside_take(struct host *host, char why[512])
         return refuse(host, why, "it was done before",
                       "look at the disk, and remove the *" SUFFIX " of that time");
     }
-    obs_log(OBS_ERROR, "replica", "the damaged directory is set aside; this node joins anew",
+    obs_log(OBS_ERROR, "replica", "the damaged directory is quarantined; this node joins anew",
             "node=%u raft_id=%" PRIx64 " why=\"%.400s\"", host->options.node,
             bootstrap_raft_id(host->identity.node, host->identity.incarnation), why);
     rc = become_new(host, &names);
     skein_names_deinit(&names);
     if (rc < 0)
-        obs_log(OBS_ERROR, "replica", "it cannot be set aside", "node=%u error=%s",
+        obs_log(OBS_ERROR, "replica", "it cannot be quarantined", "node=%u error=%s",
                 host->options.node, skein_error_name(rc));
     return rc;
 }

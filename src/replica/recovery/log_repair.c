@@ -169,7 +169,7 @@ repair_turn(struct replica *replica)
     replica->repairing = false;
     sometimes("repair.finished");
     replica->counters.repairs++;
-    obs_log(OBS_INFO, "replica", "the log is whole again", "node=%u last_index=%" PRIu64,
+    obs_log(OBS_INFO, "replica", "the log is repaired", "node=%u last_index=%" PRIu64,
             replica->host->options.node, replica->promise.last_index);
 }
 

@@ -8,7 +8,7 @@
 
 struct request;
 
-/* balance_note - @request was carried out here, with a reply of so many bytes. */
+/* balance_note - @request was executed here, with a reply of so many bytes. */
 void balance_note(struct replica *replica, const struct request *request, size_t reply_bytes);
 /* apply_reads - answer the reads whose index is applied, as many as one turn may; the next one
  * goes on. */

@@ -4,7 +4,7 @@
  *
  * A token names a pair of processes, the origin's and this one. Only a message that carries it is
  * looked at, and of each id only the first copy, whatever this node's role is at that time: a late
- * repeat is never carried out, and never answered with "not applied" either.
+ * repeat is never executed, and never answered with "not applied" either.
  */
 #include "base/mem.h"
 #include "base/mutation.h"

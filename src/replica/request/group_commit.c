@@ -2,7 +2,7 @@
 /*
  * An entry costs three disks a write and three processes their wake-ups, whatever is in it; a round
  * of heartbeats costs the same without the disks. So requests share them: what comes while one is
- * under way gathers for the next. Clients that were answered together come back one by one: the
+ * under way waits for the next. Clients that were answered together come back one by one: the
  * next waits until most of them are there, but no longer than the last one took.
  *
  * Unless they are slower than the disks. With C for a commit and R until all are back, a round of
@@ -21,9 +21,9 @@ group_commit_until(struct replica *replica, uint64_t end_ns, uint64_t now_ns)
     struct host *host = replica->host;
     if (now_ns >= end_ns)
         return false;
-    if (host->schedule.gather_end_ns == 0 || end_ns < host->schedule.gather_end_ns)
-        host->schedule.gather_end_ns = end_ns;
-    replica->gathers = true;
+    if (host->schedule.batch_end_ns == 0 || end_ns < host->schedule.batch_end_ns)
+        host->schedule.batch_end_ns = end_ns;
+    replica->is_batching = true;
     return true;
 }
 

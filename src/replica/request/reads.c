@@ -277,8 +277,9 @@ reads_drop(struct replica *replica)
 }
 
 /*
- * A leader asks again with each heartbeat; what a follower asked may be lost for good. It may also
- * be only slow, so the question is repeated with its context, and an answer to any copy counts.
+ * A leader asks again with each heartbeat; what a follower asked may be lost permanently. It may
+ * also be only slow, so the question is repeated with its context, and an answer to any copy
+ * counts.
  */
 void
 reads_tick(struct replica *replica, uint64_t now_ns)

@@ -56,7 +56,7 @@ request_finish(struct replica *replica, struct request *request, int status, con
     if (status == 0 && request->kind == REPLICA_READ && request->origin == 0 &&
         replica->host->requests.refuses_long_replies && reply_bytes > REPLICA_LONG_REPLY_BYTES)
         status = -SKEIN_EBUSY;
-    /* That the last attempt was not carried out says nothing of the ones before: also when it was
+    /* That the last attempt was not executed says nothing of the ones before: also when it was
      * not because the session has expired meanwhile. */
     if (status < 0 && status != -SKEIN_EREPEATED && request->doubtful)
         status = -SKEIN_EUNKNOWN;

@@ -21,7 +21,7 @@
  * The entries of a wave come back to its origin from several leaders, one after another. The origin
  * waits for the last of them, and logs all with one sync.
  *
- * A driver with one group has no waves: its leader collects the writes (gather.c).
+ * A driver with one group has no waves: its leader collects the writes (group_commit.c).
  */
 
 struct host;

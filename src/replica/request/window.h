@@ -17,7 +17,7 @@ struct window {
     uint64_t bits[WINDOW_IDS / 64];
 };
 
-/* window_take - true: the first time, carry it out. */
+/* window_take - true: the first time, execute it. */
 bool window_take(struct window *window, uint64_t id);
 
 #endif

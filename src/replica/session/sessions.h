@@ -12,15 +12,15 @@
  *
  *   open (id, ttl) ----> a session, in the log
  *   write (id, sequence, command):
- *       sequence never seen ---------------------> carried out, its reply kept
- *       seen, its reply kept --------------------> that reply, nothing is carried out
+ *       sequence never seen ---------------------> executed, its reply kept
+ *       seen, its reply kept --------------------> that reply, nothing is executed
  *       seen or passed over, no reply kept ------> -SKEIN_EREPEATED
  *       no such session, or its time is over ----> -SKEIN_ESESSION
  *
  * Of a session the newest SESSIONS_WINDOW sequences are remembered, in whatever order they came;
  * what is below them counts as seen. So a client has at most so many commands under way in one
  * session. A reply that does not fit its session's or everybody's room is not kept, that it was
- * carried out is.
+ * executed is.
  *
  * A session's time is log time: it ends when nobody used it for its ttl (it lives on for up to an
  * eighth of that, so that not every use moves it). Members see the same log time at the same index,
@@ -75,7 +75,7 @@ void sessions_set_resolver(struct sessions *sessions, const struct replica_resol
  * **Returns** 1: carry @out_command out and give its reply to sessions_keep; 0: done, @out_kept is
  * the reply; -SKEIN_ESESSION; -SKEIN_EREPEATED; -SKEIN_EBUSY: no room for another session;
  * -SKEIN_EINVALID: bytes that are no such command, a ttl out of range, or another command than the
- * one that was carried out under this sequence. Only 1 changes the
+ * one that was executed under this sequence. Only 1 changes the
  * machine.
  */
 int sessions_take(struct sessions *sessions, struct bytes data, uint64_t time_ms,

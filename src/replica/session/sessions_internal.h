@@ -11,7 +11,7 @@
 
 #define SESSIONS_KEY_BYTES_MAX 17u
 
-/* A sequence that was carried out. */
+/* A sequence that was executed. */
 struct sessions_kept {
     uint64_t sequence;
     uint32_t print; /* of its command; 0: not known */

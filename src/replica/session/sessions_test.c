@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Goal: a sequence is carried out once and answered the same ever after, or refused with the
+ * Goal: a sequence is executed once and answered the same ever after, or refused with the
  * reason; sessions end by log time and never sooner; memory is bounded; a checkpoint holds them as
  * they were when it began, and damaged bytes are refused.
  */
@@ -133,7 +133,7 @@ nonsense(void **state)
     sessions_close(s);
 }
 
-/* In any order within the window; below it, nothing is carried out any more. */
+/* In any order within the window; below it, nothing is executed any more. */
 static void
 window(void **state)
 {
@@ -145,7 +145,7 @@ window(void **state)
         assert_int_equal(write_one(s, 7, q, q, 1), 1);
     for (uint64_t q = 3; q < 3 + SESSIONS_WINDOW; q++)
         assert_int_equal(write_one(s, 7, q, q, 1), 0);
-    /* 2 is new, and the lowest of too many: carried out, and not to be told from 1 any more. */
+    /* 2 is new, and the lowest of too many: executed, and not to be told from 1 any more. */
     assert_int_equal(write_one(s, 7, 2, 2, 1), 1);
     assert_int_equal(write_one(s, 7, 2, 2, 1), -SKEIN_EREPEATED);
     assert_int_equal(write_one(s, 7, 1, 1, 1), -SKEIN_EREPEATED);

@@ -340,7 +340,7 @@ checkpoint_run(void *arg)
         struct replica *replica = first ? LIST_ENTRY(first, struct replica, checkpoint.link) : NULL;
         if (!replica)
             wait_for_work(host);
-        else if (due(replica))
+        else if (due(replica) && !replica->checkpoint.busy) /* an abandoned backup may be writing */
             take_turn(replica);
     }
 }

@@ -48,7 +48,7 @@ struct host_schedule {
     struct skein_list ready; /* groups with work, in turn */
     struct skein_list awake; /* groups that are ticked */
     uint64_t next_tick_ns;
-    uint64_t gather_end_ns; /* when a group that gathers writes proposes them; 0: none does */
+    uint64_t batch_end_ns; /* when a group that batches writes proposes them; 0: none does */
 };
 
 /* ---- driver/ready.h ---- */
@@ -63,7 +63,7 @@ struct replica_writes {
     uint64_t moved_ns;           /* the first of them was begun, or the one before became durable */
 };
 
-/* Log writes with entries in flight before proposals are gathered instead of proposed. */
+/* Log writes with entries in flight before proposals are batched instead of proposed. */
 #define REPLICA_WRITES_AHEAD 2u
 
 #endif

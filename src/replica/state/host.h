@@ -97,7 +97,7 @@ struct host {
 
     uint64_t started_ns;
     bool let_in_here; /* into the cluster, by this process */
-    int failure;      /* 0, or nothing is served any more, for good */
+    int failure;      /* 0, or nothing is served any more, permanently */
     char why[512];
     bool other_disk_logged;
     bool lost_quorum_said;
@@ -151,7 +151,7 @@ struct host {
     struct replica_status counters; /* only its counts of messages */
 };
 
-/* host_fail - phase FAILED, for good, in every group; the first reason stays. Requests under way
+/* host_fail - phase FAILED, permanently, in every group; the first reason stays. Requests under way
  * are answered. */
 void host_fail(struct host *host, int code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));

@@ -10,7 +10,7 @@
 #include "skein/shard.h"
 
 /* Of entries that go into the log while others wait to be applied. */
-#define GATHERED_BYTES_MAX (UINT64_C(64) << 20)
+#define BACKLOG_BYTES_MAX (UINT64_C(64) << 20)
 
 uint64_t
 replica_applied_index(const struct replica *replica)
@@ -161,5 +161,5 @@ replica_now_ms(struct replica *replica)
 bool
 backlog_is_long(const struct replica *replica)
 {
-    return replica->backlog.gathered_bytes > GATHERED_BYTES_MAX;
+    return replica->backlog.logged_bytes > BACKLOG_BYTES_MAX;
 }

@@ -60,7 +60,7 @@ struct peer_view {
 struct backlog {
     struct raft_entry *entries;
     size_t count, capacity;
-    uint64_t gathered_bytes; /* went into the log since then */
+    uint64_t logged_bytes; /* went into the log since then */
 };
 
 /* One group's replica in this process. What a tick and a beat look at comes first. */
@@ -75,7 +75,7 @@ struct replica {
     struct skein_list ready_link, awake_link; /* host_schedule.ready and .awake */
     bool ready, awake;
     bool repairing;     /* repair.h */
-    bool gathers;       /* what is queued waits for more (gather.c) */
+    bool is_batching;   /* what is queued waits for more (group_commit.c) */
     bool resolve_waits; /* a write waits until the whole log is applied */
     bool awaits;        /* requests wait for a disk or a peer */
     struct replica_follow follow;

@@ -33,7 +33,7 @@ struct host_forwarding {
 
 /* ---- request/group_commit.h ---- */
 
-/* Who is likely to ask again soon (gather.c). */
+/* Who is likely to ask again soon (group_commit.c). */
 struct returning {
     uint32_t count;  /* so many requests are then queued ... */
     uint64_t end_ns; /* ... before that, or they are not waited for */

@@ -49,7 +49,7 @@ struct entry_reader {
 };
 
 /* entry_open - **Returns** 0; -SKEIN_EPROTO: the bytes are no entry (all of them are checked here,
- * so that an entry is carried out whole or not at all, the same on every member). */
+ * so that an entry is applied atomically, the same on every member). */
 int entry_open(struct entry_reader *reader, struct bytes data) SKEIN_MUST_CHECK;
 /* entry_next - the next command: a view without a reference of its own, in @data's buffer.
  * @reader->left > 0. */

@@ -91,7 +91,7 @@ struct envelope_forward {
 
 /* What became of it. */
 enum envelope_outcome {
-    ENVELOPE_DONE,       /* carried out; reply */
+    ENVELOPE_DONE,       /* executed; reply */
     ENVELOPE_NOT_LEADER, /* not applied, never will be: may be handed on again */
     ENVELOPE_LOST,       /* proposed, but another entry took its place: not applied */
     ENVELOPE_UNKNOWN,    /* may have been or may yet be applied */

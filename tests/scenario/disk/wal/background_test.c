@@ -39,11 +39,11 @@ REPLICA_SCENARIO(removal_waits_for_the_carry, 1)
     log_start(100);
     log_append(0, BLOCK_COUNT - 3);
     log_compact(0, BLOCK_COUNT - 3);
-    EXPECT(log_fixture.wal->next_block == BLOCK_COUNT);
+    EXPECT(log_fixture.wal->active.next_block == BLOCK_COUNT);
     fixture_delay(BACKEND_WRITE, "newest", 50);
     log_spawn(append_once, NULL);
     sleep_ms(40);
-    EXPECT(log_fixture.wal->segment == 2 && test_exists(log_path(1)));
+    EXPECT(log_fixture.wal->active.number == 2 && test_exists(log_path(1)));
     log_join();
     fixture_delay(BACKEND_WRITE, "", 0);
     log_compact(0, BLOCK_COUNT - 2);
@@ -141,7 +141,7 @@ REPLICA_SCENARIO(feeding, 1)
     /* A file that has lost its end is read as far as it goes. */
     struct wal_group_recovery run;
     wal_hold(log_fixture.wal, 0, 1);
-    EXPECT(skein_file_truncate(log_fixture.wal->handle, 3 * WAL_BLOCK_BYTES) == 0);
+    EXPECT(skein_file_truncate(log_fixture.wal->active.handle, 3 * WAL_BLOCK_BYTES) == 0);
     EXPECT(wal_read(log_fixture.wal, 0, 3, &run) < 0);
     log_close();
 }
@@ -157,7 +157,7 @@ begin_slow_move(void)
     log_append(0, 1);
     log_compact(1, 1);
     fixture_delay(BACKEND_READ, "02.wal", 100);
-    for (uint32_t i = 0; !log_fixture.wal->move; i++) {
+    for (uint32_t i = 0; !log_fixture.wal->mover.move; i++) {
         EXPECT(i < 200);
         log_append(0, 1);
         log_compact(0, log_fixture.groups[0].last);
@@ -172,7 +172,7 @@ REPLICA_SCENARIO(failure_during_a_move, 1)
     fixture_break(BACKEND_WRITE, ".wal", -EIO);
     EXPECT(wal_write_now(log_fixture.wal, (struct wal_write){0}) == -EIO);
     sleep_ms(300);
-    EXPECT(log_fixture.wal->move->ready);
+    EXPECT(log_fixture.wal->mover.move->state == WAL_MOVE_WRITING);
     log_close();
 }
 

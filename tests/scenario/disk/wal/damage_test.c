@@ -549,7 +549,7 @@ REPLICA_SCENARIO(earlier_tails, 1)
         EXPECT(use_log(4) == 1);
         test_copy(LOG_DIR, "/test/good");
         EXPECT(wal_inspect(LOG_DIR, &found, fixture_why) == 0);
-        EXPECT(found.verdict == WAL_INSPECT_WHOLE && found.log.torn_bytes == 0);
+        EXPECT(found.verdict == WAL_INSPECT_INTACT && found.log.torn_bytes == 0);
         wal_inspect_deinit(&found);
         test_flip(log_path(2), 9 * WAL_BLOCK_BYTES + 1000);
         expect_verdict(false, "2.wal is damaged at byte 36864");
@@ -603,7 +603,7 @@ REPLICA_SCENARIO(damage_in_a_long_carry, 1)
 {
     static struct wal_write writes[100];
     log_start(100);
-    log_fixture.wal->buffer_blocks = 1;
+    log_fixture.wal->batch.buffer_blocks = 1;
     for (uint32_t forgets = 0; forgets <= 1; forgets++) {
         for (uint32_t i = 0; i < BASE_COUNT_OF(writes); i++) {
             writes[i] = (struct wal_write){
@@ -611,7 +611,7 @@ REPLICA_SCENARIO(damage_in_a_long_carry, 1)
             EXPECT(wal_submit(log_fixture.wal, &writes[i]) == 0);
         }
         sleep_ms(20);
-        log_fixture.wal->rotate_due = !forgets;
+        log_fixture.wal->active.rotate_due = !forgets;
         EXPECT(wal_write_now(log_fixture.wal, (struct wal_write){0}) == 0);
     }
     log_append(0, 1);

@@ -98,7 +98,7 @@ REPLICA_SCENARIO(segment_numbers, 1)
             snprintf(path, sizeof path, LOG_DIR "%s", others[i]);
             test_copy(log_path(last), path);
         }
-        EXPECT(log_fixture.wal->segment == last + 1);
+        EXPECT(log_fixture.wal->active.number == last + 1);
         log_close_and_verify();
         test_remove(LOG_DIR);
     }
@@ -458,7 +458,7 @@ REPLICA_SCENARIO(reuse_of_an_older_format, 1)
 REPLICA_SCENARIO(carry_fills_its_batch, 1)
 {
     log_start(100);
-    log_fixture.wal->buffer_blocks = 1;
+    log_fixture.wal->batch.buffer_blocks = 1;
     log_append(0, 2 * BLOCK_COUNT);
     log_close_and_verify();
 }

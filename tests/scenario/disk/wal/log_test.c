@@ -24,7 +24,7 @@ expect_mark(uint32_t group)
 {
     uint8_t raw[WAL_BLOCK_BYTES];
     struct wal_position at = {log_fixture.wal->end.segment, log_fixture.wal->end.block - 1};
-    uint64_t generation = log_fixture.wal->segment_generation;
+    uint64_t generation = log_fixture.wal->active.generation;
     log_read_block(at, raw);
     struct wal_judged judged = wal_block_judge(raw, at, generation, true);
     const struct wal_mark *mark = &judged.block.mark;
@@ -49,15 +49,17 @@ expect_books(void)
     EXPECT(found.queued_bytes == 0 && found.latched == 0 && found.scrub_findings == 0);
     EXPECT(wal->groups.count == log_known_count() && found.write_bytes % WAL_BLOCK_BYTES == 0);
     EXPECT(found.write_bytes / WAL_BLOCK_BYTES ==
-           (wal->end.segment - wal->first_own) * (LOG_SEGMENT_BYTES / WAL_BLOCK_BYTES - 1) +
+           (wal->end.segment - wal->active.first_number) *
+                   (LOG_SEGMENT_BYTES / WAL_BLOCK_BYTES - 1) +
                wal->end.block - 1);
     EXPECT(fixture_file_count(LOG_DIR, ".wal") == found.segment_count + 1); /* and the spare */
-    EXPECT(fixture_file_count(LOG_DIR, ".free") == wal->free_count &&
+    EXPECT(fixture_file_count(LOG_DIR, ".free") == wal->spare.free_count &&
            fixture_file_count(LOG_DIR, ".tmp") == 0);
     uint64_t filled_bytes = found.fill_bytes - found.recycled_count * WAL_BLOCK_BYTES;
     EXPECT(filled_bytes % LOG_SEGMENT_BYTES == 0);
     EXPECT_IN(filled_bytes / LOG_SEGMENT_BYTES + found.recycled_count,
-              wal->segment - wal->first_own + 1, wal->segment - wal->first_own + 2);
+              wal->active.number - wal->active.first_number + 1,
+              wal->active.number - wal->active.first_number + 2);
     for (size_t s = 0; s < wal->segments.count; s++) {
         uint64_t pin_count = 0;
         for (size_t g = 0; g < wal->groups.count; g++)
@@ -73,7 +75,7 @@ static void
 expect_inspection(void)
 {
     struct wal_inspect found;
-    EXPECT(wal_inspect(LOG_DIR, &found, fixture_why) == 0 && found.verdict == WAL_INSPECT_WHOLE);
+    EXPECT(wal_inspect(LOG_DIR, &found, fixture_why) == 0 && found.verdict == WAL_INSPECT_INTACT);
     EXPECT(found.identity.node == 9 && found.identity.cluster[0] == 7);
     EXPECT(found.segment_count == fixture_file_count(LOG_DIR, ".wal"));
     for (size_t i = 0; i < found.segment_count; i++) {
@@ -102,7 +104,7 @@ random_step(void)
     if (dice < 70 || !model->is_known) {
         EXPECT(log_append_after(log_fixture.wal, group, model, dice < 8 ? index : model->last,
                                 1 + below(LOG_ENTRY_COUNT_MAX)) == 0);
-        if (!log_fixture.wal->move && log_fixture.wal->batch_blocks == 0 &&
+        if (!log_fixture.wal->mover.move && log_fixture.wal->batch.block_count == 0 &&
             log_fixture.wal->segments.count < 4)
             expect_mark(group);
     } else if (dice < 90) {
@@ -175,7 +177,7 @@ REPLICA_SCENARIO(scrubbing, 1)
         EXPECT(log_stats().scrub_findings == 1 && logged_count(reasons[kind]) == 1);
         /* Only groups with entries up to there are asked, and again in each pass. */
         EXPECT(log_fixture.rot_counts[0] >= 2 && (log_fixture.rot_counts[1] > 0) == (kind == 4));
-        EXPECT(log_fixture.wal->segment == 3 + (kind == 4));
+        EXPECT(log_fixture.wal->active.number == 3 + (kind == 4));
         log_compact(0, 20);
         if (kind == 4)
             log_compact(1, 20);
@@ -302,7 +304,7 @@ expect_members_inspected(void)
     for (uint32_t member = 1; member <= 2; member++) {
         struct wal_inspect found;
         EXPECT(wal_inspect(fixture_path(member, "wal"), &found, fixture_why) == 0);
-        EXPECT(found.verdict == WAL_INSPECT_WHOLE && found.identity.node == member);
+        EXPECT(found.verdict == WAL_INSPECT_INTACT && found.identity.node == member);
         EXPECT(found.segment_count > 0 && found.segments[0].version == WAL_FORMAT_VERSION);
         log_expect_group(&log_fixture.groups[member], &found.log, 0);
         wal_inspect_deinit(&found);

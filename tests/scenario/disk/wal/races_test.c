@@ -53,7 +53,8 @@ REPLICA_SCENARIO(full_queue, 1)
 static void
 provoke_move(void)
 {
-    for (uint32_t i = 0; !log_fixture.wal->move && !logged_count("cannot read what pins"); i++) {
+    for (uint32_t i = 0; !log_fixture.wal->mover.move && !logged_count("cannot read what pins");
+         i++) {
         EXPECT(i < 200);
         log_append(0, 1);
         log_compact(0, log_fixture.groups[0].last);
@@ -88,7 +89,7 @@ REPLICA_SCENARIO(damage_stops_a_move, 1)
     provoke_move();
     sleep_ms(100);
     EXPECT(logged_count("cannot read what pins the oldest segment") == 1);
-    EXPECT(log_stats().moved_bytes == 0 && test_exists(OLDEST) && !log_fixture.wal->move);
+    EXPECT(log_stats().moved_bytes == 0 && test_exists(OLDEST) && !log_fixture.wal->mover.move);
     log_compact(1, 4);
     log_append(0, 1);
     sleep_ms(10);
@@ -159,7 +160,7 @@ REPLICA_SCENARIO(changes_before_the_copy, 1)
     fixture_delay(BACKEND_WRITE, ".wal", 200);
     log_spawn(append_in_fiber, &busy);
     sleep_ms(150);
-    EXPECT(log_fixture.wal->move && log_fixture.wal->move->ready);
+    EXPECT(log_fixture.wal->mover.move && log_fixture.wal->mover.move->state == WAL_MOVE_WRITING);
     fixture_delay(BACKEND_WRITE, "", 0);
     log_compact(1, 1);
     EXPECT(log_append_after(log_fixture.wal, 1, &log_fixture.groups[1], 3, 1) == 0);

@@ -503,7 +503,7 @@ REPLICA_SCENARIO(state_is_reported, 3)
         EXPECT(replica_transfer(fixture_replica(cluster, leader), 3 - leader, fixture_why) == 0);
         sleep_ms(FIXTURE_TIMEOUT_MS);
     }
-    expect_state(cluster, REPLICA_CHANGE_FAILED, "node 3, which carried it out, lost leadership");
+    expect_state(cluster, REPLICA_CHANGE_FAILED, "node 3, which executed it, lost leadership");
     expect_state(cluster, REPLICA_CHANGE_FAILED,
                  "node 1 again for what is left to do (when last heard: busy)");
     EXPECT(status_of(cluster, 1).failure == -SKEIN_ENOTLEADER);

@@ -103,7 +103,7 @@ REPLICA_SCENARIO(directory, 1)
     for (size_t i = 0; i < BASE_COUNT_OF(states); i++) {
         EXPECT(skein_file_mkdir(fixture_path(1, states[i]), 0700) == 0);
         REFUSES((void)o, -SKEIN_ECORRUPT,
-                "identity is gone; put it back (not set aside: its members");
+                "identity is gone; put it back (not quarantined: its members");
         test_remove(fixture_path(1, states[i]));
     }
     EXPECT(identity_write(fixture_path(1, ""), &(struct identity){.name = "x"}) == 0);
@@ -273,16 +273,16 @@ REPLICA_SCENARIO(quarantined_once, 3)
         snprintf(path, sizeof path, "%s", fixture_checkpoint_path(cluster, 1));
         test_stop(cluster, 1);
         test_flip(path, 9000);
-        REFUSES(o.refuse_damaged = true, -SKEIN_ECORRUPT, "(not set aside: --refuse-damaged)");
+        REFUSES(o.refuse_damaged = true, -SKEIN_ECORRUPT, "(not quarantined: --refuse-damaged)");
         if (time == 1)
             break;
         fixture_break(BACKEND_RENAME, "/1/wal", -EIO);
         REFUSES((void)o, -SKEIN_ECORRUPT, "is damaged at byte 4096");
-        EXPECT(logged_count("it cannot be set aside") == 1);
+        EXPECT(logged_count("it cannot be quarantined") == 1);
         fixture_break(BACKEND_RENAME, "", 0);
         fixture_start(cluster, 1);
         EXPECT_DURABLE("/test/1/");
-        EXPECT(logged_count("it cannot be set aside") == 1);
+        EXPECT(logged_count("it cannot be quarantined") == 1);
         EXPECT(fixture_file_count(fixture_path(1, ""), ".skc.damaged") == 1);
         EXPECT(test_exists(fixture_path(1, "wal.damaged")));
     }

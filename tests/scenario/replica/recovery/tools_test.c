@@ -473,7 +473,7 @@ REPLICA_SCENARIO(recovery_of_damage, 3)
     struct replica_status known = test_status(cluster, 1);
     char segment[32];
     snprintf(segment, sizeof segment, "wal/%08u.wal",
-             fixture_replica(cluster, 1)->host->wal->first_own);
+             fixture_replica(cluster, 1)->host->wal->active.first_number);
     test_cut(cluster, 1);
     test_copy("/test/1", "/test/good");
 
