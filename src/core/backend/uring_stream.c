@@ -155,8 +155,9 @@ pump(struct uring *uring, struct uring_stream *stream)
             LIST_ENTRY(list_pop_front(&stream->waiters), struct backend_op, link);
         finish(uring, op, stream_take(uring, stream, op));
     }
-    if (stream->state == STREAM_ARMED && (is_full(stream) || stream->single)) {
-        stream->bulk = 1;
+    if (stream->state == STREAM_ARMED && (is_full(stream) || stream->single || stream->bulk > 1)) {
+        if (stream->bulk == 0)
+            stream->bulk = 1;
         stop(uring, stream);
     }
     if (stream->state != STREAM_IDLE || list_is_empty(&stream->waiters) || stream->release)
@@ -329,8 +330,14 @@ stream_take(struct uring *uring, struct uring_stream *stream, struct backend_op 
         return 0;
     if (stream->listens && stream->accepted_count > 0)
         return take_accepted(stream, op);
-    if (stream->queue.count > 0)
-        return (int64_t)buffers_take(&uring->buffers, &stream->queue, op->iov, op->iov_count);
+    if (stream->queue.count > 0) {
+        size_t bytes = buffers_take(&uring->buffers, &stream->queue, op->iov, op->iov_count);
+        /* A receiver that takes this much at once never lets the queue fill up, and may ask for
+         * only a header next. Its bodies should bypass the buffers all the same. */
+        if (bytes >= QUEUE_BYTES_MAX)
+            stream->bulk = BULK_PATIENCE;
+        return (int64_t)bytes;
+    }
     skein_assert(stream->ended);
     int result = stream->end_result;
     if (result < 0) { /* told once; what then comes is the kernel's to say */
