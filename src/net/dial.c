@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "skein/dial.h"
+#include "net/dial.h"
 
 #include <errno.h>
 
@@ -29,6 +29,7 @@ struct attempt {
 };
 
 struct dial {
+    const struct net_race *race; /* NULL for plain TCP */
     struct skein_dns *dns;
     const char *name;
     uint16_t port;
@@ -69,10 +70,13 @@ try_one(void *arg)
     struct attempt *attempt = arg;
     struct dial *dial = attempt->dial;
     struct skein_endpoint endpoint = {.addr = attempt->to};
-    int rc = skein_net_connect(&endpoint, &dial->options->net, dial->deadline_ns);
+    const struct net_race *race = dial->race;
+    int rc = race ? race->attempt(race->arg, &attempt->to, dial->deadline_ns)
+                  : skein_net_connect(&endpoint, &dial->options->net, dial->deadline_ns);
     dial->live_count--;
     if (rc >= 0 && dial->winner >= 0) {
-        skein_close(rc);
+        if (!race)
+            skein_close(rc);
     } else if (rc >= 0) {
         dial->winner = rc;
         dial->info.addr = attempt->to;
@@ -113,7 +117,8 @@ begin_attempt(struct dial *dial, int which)
     if (dial->name)
         attempt->to.port = dial->port;
     dial->last_side = which;
-    int rc = skein_spawn(&dial->scope, "dial-attempt", try_one, attempt, SKEIN_STACK_SMALL);
+    int rc = skein_spawn(&dial->scope, "dial-attempt", try_one, attempt,
+                         dial->race ? SKEIN_STACK_LARGE : SKEIN_STACK_SMALL);
     if (rc < 0)
         return rc;
     dial->live_count++;
@@ -159,6 +164,8 @@ static int
 begin_names(struct dial *dial)
 {
     for (int i = 0; i < 2; i++) {
+        if (dial->sides[i].answered)
+            continue;
         int rc =
             skein_spawn(&dial->scope, "dial-resolve", resolve, &dial->sides[i], SKEIN_STACK_SMALL);
         if (rc < 0)
@@ -241,4 +248,19 @@ skein_dial(struct skein_dns *dns, const char *name, uint16_t port, uint64_t dead
 {
     OBJECT_CHECK_OR_NULL(dns);
     return skein_dial_with(dns, name, port, NULL, NULL, deadline_ns);
+}
+
+int
+net_race_run(const struct net_race *race, uint64_t deadline_ns)
+{
+    static const enum skein_dns_family families[] = {SKEIN_DNS_V6, SKEIN_DNS_V4};
+    struct dial dial = {.race = race, .dns = race->dns, .name = race->name, .port = race->port};
+    for (int i = 0; i < 2; i++) {
+        bool wanted = race->name && (race->family == SKEIN_DNS_ANY || race->family == families[i]);
+        dial.sides[i] = (struct side){
+            .dial = &dial, .family = families[i], .answered = !wanted, .result = -SKEIN_ENOTFOUND};
+    }
+    if (!race->name)
+        dial.sides[0].found = *race->addresses;
+    return run_race(&dial, NULL, NULL, deadline_ns);
 }

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "net/socket.h"
+
 #include <errno.h>
 
 #include "base/assert.h"
@@ -32,6 +34,13 @@ op_for(enum backend_op_kind kind, const struct skein_endpoint *endpoint,
 int
 skein_net_listen(const struct skein_endpoint *endpoint, const struct skein_net_options *options)
 {
+    return net_listen_with_mode(endpoint, options, 0);
+}
+
+int
+net_listen_with_mode(const struct skein_endpoint *endpoint, const struct skein_net_options *options,
+                     uint32_t mode)
+{
     struct skein_unix_addr unix_addr;
     struct skein_net_options own = options ? *options : no_options;
     own.backlog = own.backlog ? own.backlog : no_options.backlog;
@@ -39,6 +48,7 @@ skein_net_listen(const struct skein_endpoint *endpoint, const struct skein_net_o
     if (options->backlog < 0)
         return -SKEIN_EINVALID;
     struct backend_op op = op_for(BACKEND_LISTEN, endpoint, options, &unix_addr);
+    op.mode = mode;
     return (int)await_op(&op, SKEIN_NEVER);
 }
 

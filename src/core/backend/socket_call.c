@@ -135,6 +135,9 @@ listen_at(const struct backend_op *op)
         rc = socket_options_set(fd, op->options, op->option_count);
     if (rc == 0)
         rc = bind_to(fd, op, &address, (socklen_t)bytes);
+    /* Connections are refused until listen, so nobody gets in under the umask's permissions. */
+    if (rc == 0 && op->unix_addr && op->mode != 0 && chmod(address.local.sun_path, op->mode) < 0)
+        rc = -errno;
     if (rc == 0 && listen(fd, op->backlog) < 0)
         rc = -errno;
     return rc < 0 ? fail_and_close(fd, rc) : fd;

@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef NET_DIAL_H
+#define NET_DIAL_H
+
+#include "skein/dial.h"
+
+/* The race of skein/dial.h, for connections of any kind. */
+
+struct net_race {
+    /* Either a name with its resolver, port and family, or the addresses in their order. */
+    struct skein_dns *dns;
+    const char *name;
+    uint16_t port;
+    enum skein_dns_family family;
+    const struct skein_dns_addresses *addresses;
+    /* Runs in a fiber with a large stack, and returns 0 or an error. It keeps its connection, and
+     * may succeed after another attempt has. */
+    int (*attempt)(void *arg, const struct skein_addr *addr, uint64_t deadline_ns);
+    void *arg;
+};
+
+/* net_race_run - **Returns** 0 if an attempt has succeeded; else as skein_dial. All attempts have
+ * ended by then. */
+int net_race_run(const struct net_race *race, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+#endif
