@@ -24,6 +24,21 @@ tool_topic(const struct tool *tool)
     return skein_bytes_static(topic, strlen(topic));
 }
 
+/* The library names its options, and the user of the tool needs the flag. */
+static const char *
+flag_hint(const char *text)
+{
+    static const char *const hints[][2] = {
+        {"message_bytes_max", " (--max-message)"},
+        {"peer_count_max", " (--max-peers)"},
+        {"subscription_count_max", " (--max-subscriptions)"},
+        {"subscription_bytes_max", " (--max-subscription-bytes)"}};
+    for (size_t i = 0; i < BASE_COUNT_OF(hints); i++)
+        if (strstr(text, hints[i][0]))
+            return hints[i][1];
+    return "";
+}
+
 static void
 on_event(void *arg, const struct skein_msg_event *event)
 {
@@ -34,16 +49,18 @@ on_event(void *arg, const struct skein_msg_event *event)
     }
     if (event->kind == SKEIN_MSG_DISCONNECTED && event->error != -SKEIN_EPROTO &&
         event->error != -SKEIN_EIDENTITY && event->error != -SKEIN_ETOOBIG &&
-        event->error != -SKEIN_ETIMEDOUT)
+        event->error != -SKEIN_ETIMEDOUT && event->error != -ENOBUFS && event->error != -EPROTOTYPE)
         return;
     /* A peer that retries comes from another port each time, and must not flood the output. */
     if (strncmp(tool->last_failure, event->text, sizeof(tool->last_failure) - 1) != 0 &&
         (event->error != tool->last_error || skein_now_ns() >= tool->quiet_until_ns)) {
-        fprintf(stderr, "skein msg: %s\n", event->text);
+        fprintf(stderr, "skein msg: %s%s\n", event->text, flag_hint(event->text));
         snprintf(tool->last_failure, sizeof(tool->last_failure), "%s", event->text);
         tool->last_error = event->error;
         tool->quiet_until_ns = skein_deadline_in(TOOL_TIMEOUT_NS);
     }
+    if (event->kind == SKEIN_MSG_REFUSED) /* the connection goes on */
+        return;
     /* The same credentials would be refused again. */
     if ((event->error == -EACCES || event->error == -SKEIN_EIDENTITY) && !tool->back &&
         tool->options.listen.count == 0 && tool->options.connect.count == 1) {
@@ -110,10 +127,12 @@ open_endpoints(struct tool *tool, struct skein_msg_socket *socket, const struct 
     int rc = 0;
     for (size_t i = 0; rc >= 0 && i < listen->count; i++) {
         endpoint.transport_options = tool_transport_options(tool, listen->items[i]);
+        endpoint.ipc_mode = tool_is_ipc(listen->items[i]) ? tool->options.ipc_mode : 0;
         rc = skein_msg_listen(socket, listen->items[i], &endpoint, out_why);
         if (rc >= 0)
             fprintf(stderr, "skein msg: listening on %s\n", skein_msg_endpoint_url(socket, rc));
     }
+    endpoint.ipc_mode = 0;
     for (size_t i = 0; rc >= 0 && i < connect->count; i++) {
         endpoint.transport_options = tool_transport_options(tool, connect->items[i]);
         rc = skein_msg_connect(socket, connect->items[i], &endpoint, out_why);
@@ -136,6 +155,9 @@ tool_open(struct tool *tool)
                     : serves    ? SKEIN_MSG_OVERFLOW_DROP_OLDEST
                                 : SKEIN_MSG_OVERFLOW_BLOCK,
         .message_bytes_max = o->message_bytes_max,
+        .peer_count_max = o->peer_count_max,
+        .subscription_count_max = o->subscription_count_max,
+        .subscription_bytes_max = o->subscription_bytes_max,
         .request_count_max = proxy ? 0 : (uint32_t)o->outstanding,
         .timeout_ns = o->timeout_ns,
         .linger_ns = patient ? SKEIN_NEVER : tool_timeout_ns(tool),
@@ -304,6 +326,8 @@ close_socket(struct tool *tool, struct skein_msg_socket *socket, int status)
                          skein_msg_drop_name(reason));
     }
     report_count(stats->traffic.gap_count, "messages that the publisher dropped", "");
+    report_count(stats->denied_count, "subscriptions refused", "");
+    report_count(stats->refused_count, "connections refused", "");
     report_count(stats->unmatched_count, "messages that had no receiver", "");
     report_count(report.unsent_count, "messages left unsent", "");
     if (tool->back)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "app/msg/tool.h"
 
@@ -38,6 +39,18 @@ parse_choice(const struct flags_row *row, const char *text, void *field, char ou
     }
     snprintf(out_why, 256, "one of %s", row->value);
     return -SKEIN_EINVALID;
+}
+
+static int
+parse_mode(const struct flags_row *row, const char *text, void *field, char out_why[256])
+{
+    unsigned long mode = strtoul(text, NULL, 8);
+    if (text[strspn(text, "01234567")] || mode == 0 || mode > 0777) {
+        snprintf(out_why, 256, "octal permissions, such as 660");
+        return -SKEIN_EINVALID;
+    }
+    *(uint32_t *)field = (uint32_t)mode;
+    return 0;
 }
 
 /* SKEIN_DATA, SKEIN_LISTEN and others mean something else to other commands. */
@@ -134,6 +147,17 @@ static const struct flags_row rows[] = {
         flags_parse_bytes, compress_above, .min = 1, .max = 1 << 30),
     ROW("max-message", "BYTES", "16M", "The largest message to send or receive.", flags_parse_bytes,
         message_bytes_max, .min = 1, .max = 1 << 30),
+    ROW("max-peers", "N", NULL, "The most connections of a socket (16384).", flags_parse_number,
+        peer_count_max, .min = 1, .max = INT32_MAX),
+    ROW("max-subscriptions", "N", NULL,
+        "pub and proxy: the most subscriptions of one peer (250000).", flags_parse_number,
+        subscription_count_max, .min = 1, .max = INT32_MAX),
+    ROW("max-subscription-bytes", "BYTES", NULL,
+        "pub and proxy: the memory of all subscriptions (512M, or 2K for each of "
+        "--max-subscriptions).",
+        flags_parse_bytes, subscription_bytes_max, .min = 1, .max = INT64_MAX),
+    ROW("ipc-mode", "MODE", NULL, "The permissions of the socket files of ipc://, such as 660.",
+        parse_mode, ipc_mode),
     ROW("profile", "balanced|latency|throughput", NULL, "How much a busy sender batches.",
         parse_choice, profile),
     ROW("poll", NULL, NULL, "Poll instead of sleeping: lower latency, and one busy core.",
@@ -178,6 +202,15 @@ const struct flags_command tool_command = {
     .argument_max = 2,
 };
 
+static bool
+has_ipc(const struct tool_list *urls)
+{
+    for (size_t i = 0; i < urls->count; i++)
+        if (tool_is_ipc(urls->items[i]))
+            return true;
+    return false;
+}
+
 static const char *
 conflict(const struct tool *tool)
 {
@@ -200,6 +233,8 @@ conflict(const struct tool *tool)
         return "--prefix is only for sub";
     if (o->data && (pattern == SKEIN_MSG_SUB || pattern == SKEIN_MSG_PULL))
         return "sub and pull send nothing; remove --data";
+    if (o->ipc_mode && !has_ipc(&o->listen) && !has_ipc(&o->back_listen))
+        return "--ipc-mode is only for listening at ipc://PATH";
     if (o->whole && o->data)
         return "give --whole or --data, not both";
     if (o->whole && (proxy || tool->bench || tool->mode->run == tool_run_reply ||

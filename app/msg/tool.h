@@ -30,7 +30,8 @@ struct tool_tls_options {
 
 struct tool_options {
     struct tool_tls_options tls;
-    uint32_t quic_packet_bytes;
+    uint32_t quic_packet_bytes, subscription_count_max, peer_count_max, ipc_mode;
+    uint64_t subscription_bytes_max;
     struct tool_list connect, listen, back_connect, back_listen, topics;
     const char *data, *token, *secret, *routing_id;
     const char *plain, *curve_secret_key, *curve_server_key;
@@ -75,6 +76,12 @@ struct tool {
     size_t input_used;
     bool input_ended;
 };
+
+static inline bool
+tool_is_ipc(const char *url)
+{
+    return strncmp(url, "ipc://", 6) == 0;
+}
 
 /* ---- options.c ---- */
 

@@ -17,6 +17,7 @@ import time
 import unittest
 import warnings
 from pathlib import Path
+from socket import create_connection
 
 import skein
 import skein.asyncio
@@ -270,6 +271,8 @@ class SkeinTest(Fixture):
         lonely = self.open("req", timeout=0.001)
         lonely.send("anybody?")
         self.assertRaises(skein.Timeout, lonely.recv_multipart)
+        lonely.send("still nobody?")
+        self.assertRaises(skein.Timeout, lonely.recv_into, bytearray(100000))
 
     def test_frames_survive_a_proxy_in_each_dialect(self):
         for dialect in ["msg", "zmtp"]:
@@ -301,6 +304,102 @@ class SkeinTest(Fixture):
         router.send("lost", routing_id="nobody")
         router.flush(timeout=WAIT)
         self.assertEqual(router.stats().drops, {"disconnected": 1})
+
+    def run_script(self, script):
+        words = [sys.executable, "-Bc", script]
+        return subprocess.run(words, cwd=HERE, capture_output=True, check=True, timeout=WAIT)
+
+    def test_daemon_threads_end_quietly(self):
+        ended = self.run_script("""if True:
+            import atexit, threading
+            threads = []
+            atexit.register(lambda: [thread.join() for thread in threads])  # after Skein's
+            import asyncio, skein, skein.asyncio
+            pull, other = skein.Socket("pull"), skein.asyncio.Socket("pull")
+            calls = [pull.recv, pull.wait_peers, lambda: pull.recv_into(bytearray(1 << 20))]
+            for call in [*calls, lambda: asyncio.run(other.recv())]:
+                threads.append(threading.Thread(target=call, daemon=True))
+                threads[-1].start()
+        """)
+        self.assertEqual(ended.stderr, b"")
+
+    def test_a_callback_may_wait_for_the_lock_of_a_sender(self):
+        self.run_script("""if True:
+            import threading, skein
+            lock, entered = threading.Lock(), threading.Event()
+            def log(*_):
+                entered.set()
+                with lock:
+                    return "ada"
+            for on_event, admit in (None, log), (log, bytes.decode):
+                out, client = skein.Socket("pub"), skein.Socket("push")
+                server = skein.Socket("pull", on_event=on_event)
+                url = server.listen("tcp://127.0.0.1:0", security=skein.Token(admit=admit))
+                entered.clear()
+                with lock:
+                    client.connect(url, token="t")
+                    entered.wait()
+                    for _ in range(20):
+                        out.publish("log", bytes(100000))
+                    if on_event:
+                        out.flush()
+                client.wait_peers()
+                out.flush()
+                assert out.stats().unmatched == 20
+        """)
+
+    def test_refusals_name_their_reason(self):
+        events = queue.SimpleQueue()
+        pub, sub = self.open("pub", subscription_count_max=1), self.open("sub")
+        sub.connect(pub.listen(ANY))
+        sub.subscribe("a")
+        sub.subscribe("b")
+        with self.assertRaisesRegex(skein.Error, '"b".*subscription_count_max is 1'):
+            sub.wait_subscribed(timeout=WAIT)
+        self.assertEqual(pub.stats().refused_subscriptions, 1)
+        router = self.open("router", message_bytes_max=9, on_event=events.put)
+        req = self.open("req", timeout=WAIT)
+        req.connect(router.listen(ANY))
+        router.send("unasked", peer=events.get(timeout=WAIT).peer)
+        event = events.get(timeout=WAIT)
+        self.assertEqual((event.kind, "unanswered request" in event.text), ("refused", True))
+        self.assertEqual(router.stats().drops, {"malformed": 1})
+        self.assertRaisesRegex(skein.Error, "message_bytes_max is 9", req.request, bytes(10))
+
+    def test_lent_buffers_and_views_live_long_enough(self):
+        pull, push = self.open("pull"), self.open("push")
+        data = os.urandom(100000)
+        buffer = bytearray(data)
+        loan = push.send_multipart([b"", buffer, memoryview(data)[::2]], copy=False)
+        self.assertRaises(skein.Timeout, loan.wait, 0)
+        self.assertRaises(BufferError, buffer.clear)
+        push.connect(pull.listen(ANY))
+        frames = pull.recv_multipart(timeout=WAIT, copy=False)
+        loan.wait(WAIT)
+        buffer.clear()
+        for _ in range(5):
+            push.send(bytes(150000))
+            pull.recv(timeout=WAIT)
+        pull.close()
+        self.assertEqual(frames, [b"", data, data[::2]])
+
+    def test_recv_into_loses_nothing(self):
+        pull, push = self.linked("pull", "push")
+        buffer, data = bytearray(200000), os.urandom(200001)
+        self.assertRaises(TypeError, pull.recv_into, b"read-only")
+        for frames in [data], [b"a", b"b"]:
+            push.send_multipart(frames)
+            with self.assertRaises(skein.DoesNotFit) as caught:
+                pull.recv_into(buffer, timeout=WAIT)
+            self.assertEqual(caught.exception.message.frames, frames)
+        # An SP pusher that stops within a body, for longer than the receiver waits.
+        with create_connection(("127.0.0.1", pull.listen(ANY).rpartition(":")[2])) as peer:
+            self.assertRaises(skein.Timeout, pull.recv_into, buffer, timeout=0.001)
+            peer.sendall(b"\0SP\0\0\x50\0\0" + (90000).to_bytes(8, "big") + data[:40000])
+            self.assertRaises(skein.Timeout, pull.recv_into, buffer, timeout=0.1)
+            buffer.clear()
+            peer.sendall(data[40000:90000])
+            self.assertEqual(pull.recv(timeout=WAIT).body, data[:90000])
 
     def test_the_poller(self):
         a, b = self.linked("pair", "pair")
@@ -499,6 +598,15 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual((await client.recv()).tag, 7)
         with self.assertRaises(skein.Timeout):
             await client.request("unanswered", timeout=0.01)
+
+    async def test_calls_without_copies(self):
+        server, client = self.linked("rep", "req")
+        data, buffer = os.urandom(100000), bytearray(100001)
+        asking = asyncio.create_task(client.request(data, copy=False))
+        count = await server.recv_into(buffer, timeout=WAIT)
+        await server.send(memoryview(buffer)[:count], copy=False)
+        body = (await asking).body
+        self.assertEqual((type(body), body), (memoryview, data))
 
     async def test_closing_ends_every_waiting_task(self):
         publisher, subscriber = self.linked("pub", "sub")

@@ -54,7 +54,8 @@ struct skein_msg_transport;
 #define SKEIN_MSG_PART_COUNT_MAX 1024
 #define SKEIN_MSG_ROUTING_ID_BYTES_MAX 255
 /* A counted body (skein_bytes_alloc, skein_bytes_wrap, or a received one) of at least this size is
- * queued by reference, and must not be modified afterwards. Messages with parts are copied. */
+ * queued by reference, and must not be modified afterwards. In a message with parts, that holds
+ * for received bytes, and for other counted ones only with SKEIN_MSG_SHARE_PARTS. */
 #define SKEIN_MSG_NO_COPY_BYTES 2048
 
 enum skein_msg_pattern {
@@ -99,6 +100,9 @@ enum skein_msg_dialect {
 #define SKEIN_MSG_TOPIC_IN_BODY 2u
 /* In skein_msg.flags: the topic is empty, and yet a part of its own in ZMTP. */
 #define SKEIN_MSG_TOPIC_EMPTY 4u
+/* In skein_msg.flags, when sending: the body and the parts stay unchanged, so those that are
+ * counted or lent (skein_msgt_send_lent) need no copy. */
+#define SKEIN_MSG_SHARE_PARTS 8u
 
 /*
  * A message to send starts zeroed, and the socket copies or references what it needs. A received
@@ -206,6 +210,10 @@ enum skein_msg_event_kind {
     SKEIN_MSG_CONNECTED,
     SKEIN_MSG_DISCONNECTED,
     SKEIN_MSG_FAILED, /* an attempt to connect, or a handshake in either direction */
+    /* This socket or its peer refused a subscription, a message or a routing id, and the connection
+     * goes on. Each reason is reported at most once a second for each peer. A message that could
+     * not be sent has no peer and no identity, and the endpoint -1. */
+    SKEIN_MSG_REFUSED,
 };
 
 /* Valid during the call of on_event. */
@@ -294,6 +302,14 @@ struct skein_msg_options {
     /* SUB, PULL and DEALER: keep only the latest unread message, whatever its topic, as with
      * ZMQ_CONFLATE. The others count as SKEIN_MSG_DROP_REPLACED. */
     bool latest_only;
+
+    /* PUB: the subscriptions of one peer; 250,000, or peer_recv_bytes_max / 256 if that is more. A
+     * proxy is one peer, with the subscriptions of all its subscribers. */
+    uint32_t subscription_count_max;
+    /* PUB: the memory of all subscriptions, of which one peer may take half. Each counts 312 bytes
+     * and three times its filter. The default is 2 KiB times subscription_count_max, and at least
+     * 512 MiB. */
+    size_t subscription_bytes_max;
 };
 
 #define SKEIN_MSG_OPTIONS_INIT SKEIN_ZEROED
@@ -346,13 +362,16 @@ struct skein_msg_endpoint_options {
     bool no_extensions;             /* in the msg dialect, behave exactly as msg-rs does */
     struct skein_msg_hook hook;
     struct skein_msg_zmtp_options zmtp;
-    /* A transport of your own (skein/msg_transport.h); default: the built-in one for the URL. */
+    /* A transport of your own (skein/msg_transport.h); default: the one for the URL's scheme. */
     const struct skein_msg_transport *transport;
     /* Borrowed until the endpoint is closed; the transport names the type. For tcp:// and ipc:// it
      * is a struct skein_net_options, or NULL. */
     const void *transport_options;
     /* connect, at a ROUTER: the routing id of the peer, whatever that calls itself; copied. */
     const char *peer_routing_id;
+    /* listen, at ipc://PATH: the permissions of the socket file, such as 0660. They hold from the
+     * first connection on. By default the umask decides. */
+    uint32_t ipc_mode;
 };
 
 #define SKEIN_MSG_ENDPOINT_OPTIONS_INIT SKEIN_ZEROED
@@ -371,8 +390,9 @@ int skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern 
  * skein_msg_listen - accept peers at @url: tcp://HOST:PORT, ipc://PATH, ipc://@NAME or
  * abstract://NAME for an abstract socket, or inproc://NAME for sockets on any shard of this
  * runtime. Port 0 or * picks a free one. HOST may be the name of an interface, or * for every IPv4
- * address. tcp4:// and tcp6:// use one address family. Each peer's dialect is recognized by its
- * first byte. @options and @out_why may be NULL. Runs in a fiber and suspends.
+ * address. A host name stands for all its local addresses. tcp4:// and tcp6:// use one address
+ * family. Each peer's dialect is recognized by its first byte. @options and @out_why may be NULL.
+ * Runs in a fiber and suspends.
  * **Returns** the endpoint's number; -SKEIN_EINVALID for a bad URL or option; -EADDRINUSE or
  * another error of the transport. @out_why explains every error.
  */
@@ -417,8 +437,9 @@ int skein_msg_wait_routing_id(struct skein_msg_socket *socket, const void *routi
                               size_t routing_id_bytes, uint64_t *out_peer,
                               uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/* skein_msg_last_error - why a connection last failed or ended, with its address; empty if none
- * has. It explains a timeout. Valid until the caller suspends. Does not suspend. */
+/* skein_msg_last_error - why a connection last failed or ended, or what was last refused, with the
+ * address; empty if nothing was. It explains a timeout. Valid until the caller suspends. Does not
+ * suspend. */
 const char *skein_msg_last_error(struct skein_msg_socket *socket);
 
 /* skein_msg_flush - wait until every queued message has been given to its transport or was counted
@@ -458,7 +479,7 @@ int skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
  * **Returns** how many were queued, which is less than @count only if the next one failed. If the
  * first one fails: -SKEIN_ETOOBIG if it exceeds message_bytes_max or a limit above;
  * -SKEIN_ENOTFOUND if a ROUTER's peer is gone; -ENOBUFS if that peer is stuck; -SKEIN_EINVALID if
- * it is a REQ and the message lacks its envelope; -SKEIN_ENOMEM.
+ * it is a REQ that does not have exactly one unanswered request; -SKEIN_ENOMEM.
  */
 int skein_msg_send_batch(struct skein_msg_socket *socket, const struct skein_msg *messages,
                          size_t count, uint64_t deadline_ns) SKEIN_MUST_CHECK;
@@ -482,9 +503,9 @@ int skein_msg_request(struct skein_msg_socket *socket, const struct skein_msg *r
 
 /*
  * skein_msg_reply - answer a message that REP, RESPONDENT or ROUTER received and has not released.
- * To echo, pass it as @reply too. A ROUTER must answer REQ peers this way, because the socket keeps
- * their envelope. A negative reply->status makes it an error reply with the body as its text; peers
- * other than Skein have no error replies and get "ERROR: " and the text as an ordinary reply.
+ * To echo, pass it as @reply too. A ROUTER must answer a REQ this way if that has several
+ * requests outstanding. A negative reply->status makes it an error reply with the body as its text;
+ * peers other than Skein have no error replies and get "ERROR: " and the text as an ordinary reply.
  * A ROUTER's reply follows a DEALER that has reconnected with the same routing id.
  * **Returns** 0, also if the peer is gone or stuck, which is counted as a drop; -SKEIN_EINVALID if
  * @request was not received on this socket; -SKEIN_ETOOBIG; -SKEIN_ENOMEM.
@@ -525,7 +546,8 @@ int skein_msg_unsubscribe(struct skein_msg_socket *socket, const void *filter, s
  * skein_msg_wait_subscribed - wait until a SUB has a peer and its subscriptions are in effect at
  * every connected Skein publisher, so that nothing published afterwards is missed. Other publishers
  * do not acknowledge; for them it waits until the subscriptions were sent.
- * **Returns** 0; -EACCES if a publisher has refused a subscription since the last call.
+ * **Returns** 0. If a publisher has refused a subscription since the last call: -EACCES from its
+ * function authorize, or -SKEIN_ETOOBIG at one of its limits, which skein_msg_last_error names.
  */
 int skein_msg_wait_subscribed(struct skein_msg_socket *socket,
                               uint64_t deadline_ns) SKEIN_MUST_CHECK;
@@ -610,7 +632,7 @@ struct skein_msg_stats {
     uint64_t refused_count;           /* connections closed because of peer_count_max, or by PAIR */
     uint64_t protocol_error_count;    /* connections ended by a malformed or oversized frame */
     uint64_t heartbeat_failure_count;
-    uint64_t denied_count; /* PUB: subscriptions refused by authorize or for their size */
+    uint64_t denied_count; /* PUB: subscriptions refused by authorize or at a limit */
 };
 
 struct skein_msg_peer_info {

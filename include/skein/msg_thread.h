@@ -36,7 +36,10 @@ extern "C" {
  *
  * One background thread serves all these sockets while any of them is open, and inproc:// connects
  * them with each other. Hooks and callbacks run on that thread, where a call that would wait
- * returns -EDEADLK. Messages pass to it and from it through queues of up to 256 KiB in each
+ * returns -EDEADLK. While one blocks, say on the lock of a logger that writes to a socket, sends
+ * exceed their queue by up to 16 MiB, and beyond that return -EDEADLK after 10 s.
+ *
+ * Messages pass to and from the thread through queues of up to 256 KiB in each
  * direction, so a burst costs one wake-up and not one for each message. Close a socket before the
  * process exits, or what it has queued is lost. After fork, the child can open new sockets;
  * inherited ones return -SKEIN_ECLOSED, and their listeners are closed in the child. Connections
@@ -89,8 +92,9 @@ int skein_msgt_tls_open(struct skein_msgt *socket, struct skein_tls **out_tls,
 /*
  * skein_msgt_send - queue a copy of @message, waiting while the queues are full. A ROUTER waits
  * only for the addressee's queue, so a peer that does not read delays no other. If the addressee
- * turns out to be gone, the message is counted as SKEIN_MSG_DROP_DISCONNECTED. message->deadline_ns
- * is on CLOCK_MONOTONIC.
+ * turns out to be gone, the message is counted as SKEIN_MSG_DROP_DISCONNECTED. Any other
+ * failure after the call is counted too, and reported as SKEIN_MSG_REFUSED.
+ * message->deadline_ns is on CLOCK_MONOTONIC.
  * **Returns** 0; -SKEIN_ETOOBIG; -SKEIN_ENOMEM.
  */
 int skein_msgt_send(struct skein_msgt *socket, const struct skein_msg *message,
@@ -101,7 +105,7 @@ int skein_msgt_send(struct skein_msgt *socket, const struct skein_msg *message,
  * After success the body must stay unchanged until @release(@arg) is called. That happens once, on
  * any thread, and @release must be quick and must not use a socket. It may be NULL for a body that
  * never changes. After an error it is not called. The queue to the background thread takes up to
- * 1 MiB of lent bodies.
+ * 1 MiB of lent bodies. With the flag SKEIN_MSG_SHARE_PARTS the bytes of the parts are lent too.
  * **Returns** as skein_msgt_send.
  */
 int skein_msgt_send_lent(struct skein_msgt *socket, const struct skein_msg *message,
@@ -119,9 +123,25 @@ int skein_msgt_publish(struct skein_msgt *socket, const char *topic, const void 
 int skein_msgt_reply(struct skein_msgt *socket, const struct skein_msg *request,
                      const struct skein_msg *reply, int timeout_ms) SKEIN_MUST_CHECK;
 
+/* skein_msgt_reply_lent - skein_msgt_reply that lends the body and the parts, as
+ * skein_msgt_send_lent does. **Returns** as skein_msgt_reply. */
+int skein_msgt_reply_lent(struct skein_msgt *socket, const struct skein_msg *request,
+                          const struct skein_msg *reply, void (*release)(void *arg), void *arg,
+                          int timeout_ms) SKEIN_MUST_CHECK;
+
 /* skein_msgt_recv - wait for a message, and free it with skein_msgt_free. **Returns** 0. */
 int skein_msgt_recv(struct skein_msgt *socket, struct skein_msg **out_message,
                     int timeout_ms) SKEIN_MUST_CHECK;
+
+/*
+ * skein_msgt_recv_into - skein_msgt_recv that puts the body at @data, if it has at most @capacity
+ * bytes. A larger body, and any parts, stay in the message. A body of 32 KiB or more without parts
+ * is read straight into @data if it arrives during the call; to that end the socket does not read
+ * such bodies ahead for 50 ms after each call. Other bodies are copied once. All of @data may be
+ * overwritten, even after an error. **Returns** 0.
+ */
+int skein_msgt_recv_into(struct skein_msgt *socket, void *data, size_t capacity,
+                         struct skein_msg **out_message, int timeout_ms) SKEIN_MUST_CHECK;
 
 /*
  * skein_msgt_request - send a request and wait for its reply; -1 waits for the socket's timeout_ns.
@@ -140,6 +160,14 @@ int skein_msgt_request(struct skein_msgt *socket, const struct skein_msg *reques
 int skein_msgt_request_start(struct skein_msgt *socket, const struct skein_msg *request,
                              struct skein_msgt_pending **out_pending,
                              int timeout_ms) SKEIN_MUST_CHECK;
+
+/* skein_msgt_request_start_lent - skein_msgt_request_start that lends the body and the parts, as
+ * skein_msgt_send_lent does, at least until skein_msgt_request_end.
+ * **Returns** 0; -SKEIN_ETOOBIG for too many parts; -SKEIN_ENOMEM. */
+int skein_msgt_request_start_lent(struct skein_msgt *socket, const struct skein_msg *request,
+                                  void (*release)(void *arg), void *arg,
+                                  struct skein_msgt_pending **out_pending,
+                                  int timeout_ms) SKEIN_MUST_CHECK;
 
 /* skein_msgt_request_wait - wait for the outcome of a request. **Returns** -SKEIN_EAGAIN after
  * @timeout_ms, or -EINTR, while it is still outstanding; then, once, as skein_msgt_request. */
@@ -216,8 +244,8 @@ int skein_msgt_poll(struct skein_msgt_poll_item *items, size_t count,
 int skein_msgt_stats_read(struct skein_msgt *socket,
                           struct skein_msg_stats *out_stats) SKEIN_MUST_CHECK;
 
-/* skein_msgt_last_error - copy why a connection last failed or ended, or an empty text. It explains
- * a timeout. **Returns** @out_text. */
+/* skein_msgt_last_error - copy the text of skein_msg_last_error. It explains a timeout or a
+ * refusal, and never waits. **Returns** @out_text. */
 const char *skein_msgt_last_error(struct skein_msgt *socket, char out_text[SKEIN_MSG_WHY_BYTES]);
 
 /*

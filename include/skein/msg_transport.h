@@ -17,8 +17,10 @@ extern "C" {
  * else: hooks, dialects, queues and reconnection.
  *
  *     static const struct skein_msg_transport serial = {.scheme = "serial", .listen = ...};
- *     struct skein_msg_endpoint_options options = {.transport = &serial};
- *     rc = skein_msg_connect(socket, "serial://ttyS0", &options, why);
+ *     rc = skein_msg_transport_register(&serial);
+ *     rc = skein_msg_connect(socket, "serial://ttyS0", NULL, why);
+ *
+ * The endpoint option `transport` selects a transport without registering it.
  *
  * Over WebSocket, SP has no greeting and no length prefix, and one SP message is one WebSocket
  * message. If skein_stream_protocol of a stream ends in ".sp.nanomsg.org", the socket therefore
@@ -37,6 +39,7 @@ struct skein_msg_place {
     /* The listening side's SP subprotocol, such as "rep.sp.nanomsg.org", on both sides. */
     const char *sp_protocol;
     struct skein_msg_socket *socket; /* only for the helpers below */
+    uint32_t ipc_mode;               /* the endpoint's */
 };
 
 /*
@@ -69,7 +72,17 @@ struct skein_msg_transport {
     void (*close)(void *listener);
 };
 
-/* skein_msg_transport_find - the built-in transport for @scheme, or NULL. A transport that runs
+/*
+ * skein_msg_transport_register - let every socket of this process use @transport for the URLs of
+ * its scheme. @transport must stay valid until the process ends. It may lack `connect` or `listen`.
+ * Runs on any thread, and does not suspend.
+ * **Returns** 0, also if it was registered before; -SKEIN_EEXIST if another transport has the
+ * scheme; -SKEIN_EINVALID if functions are missing, or the scheme is not a lower-case URL scheme of
+ * up to 31 bytes; -SKEIN_ETOOBIG beyond 64 transports.
+ */
+int skein_msg_transport_register(const struct skein_msg_transport *transport) SKEIN_MUST_CHECK;
+
+/* skein_msg_transport_find - the transport for @scheme, or NULL. A transport that runs
  * over TCP can call the functions of "tcp" with a copy of its place that holds HOST:PORT and TCP's
  * options; "tcp" keeps no pointer to that copy. Does not suspend. */
 const struct skein_msg_transport *skein_msg_transport_find(const char *scheme);

@@ -24,8 +24,10 @@ accept_main(void *arg)
             skein_stream_close(stream);
         }
         if (rc < 0 && !skein_cancelled()) {
-            snprintf(socket->last_error, sizeof(socket->last_error), "%s: cannot accept: %s",
-                     endpoint->url, skein_error_text(rc));
+            char text[MSG_ERROR_BYTES];
+            snprintf(text, sizeof(text), "%s: cannot accept: %s", endpoint->url,
+                     skein_error_text(rc));
+            msg_socket_note_error(socket, text);
             skein_sleep(skein_deadline_in(ACCEPT_PAUSE_NS));
         }
     }
@@ -77,6 +79,10 @@ choose_transport(struct msg_endpoint *endpoint, const char *url, char *out_why)
         return msg_explain(
             -SKEIN_EINVALID, out_why,
             "there is no transport for this scheme; try tcp://, ipc:// or inproc://");
+    if (endpoint->place.listens && !endpoint->options.transport->listen)
+        return msg_explain(-SKEIN_EINVALID, out_why, "this transport cannot listen");
+    if (!endpoint->place.listens && !endpoint->options.transport->connect)
+        return msg_explain(-SKEIN_EINVALID, out_why, "this transport cannot connect");
     return 0;
 }
 
@@ -117,6 +123,21 @@ check_peer_routing_id(const struct msg_endpoint *endpoint, char *out_why)
                            "peer_routing_id is only for a router socket that connects");
     if (id && (!id[0] || strlen(id) > SKEIN_MSG_ROUTING_ID_BYTES_MAX))
         return msg_explain(-SKEIN_EINVALID, out_why, "peer_routing_id must have 1 to 255 bytes");
+    return 0;
+}
+
+/* A mode that had no effect would leave the endpoint open to everybody. */
+static int
+check_ipc_mode(const struct msg_endpoint *endpoint, char *out_why)
+{
+    bool makes_file = endpoint->place.listens &&
+                      strcmp(endpoint->options.transport->scheme, "ipc") == 0 &&
+                      endpoint->address[0] != '@' && strcmp(endpoint->address, "*") != 0;
+    if (endpoint->options.ipc_mode > 0777)
+        return msg_explain(-SKEIN_EINVALID, out_why, "ipc_mode is at most 0777; write it in octal");
+    if (endpoint->options.ipc_mode != 0 && !makes_file)
+        return msg_explain(-SKEIN_EINVALID, out_why,
+                           "ipc_mode is only for listening at ipc://PATH");
     return 0;
 }
 
@@ -163,7 +184,8 @@ endpoint_new(struct skein_msg_socket *socket, const struct skein_msg_endpoint_op
                                  .options = endpoint->options.transport_options,
                                  .listens = listens,
                                  .sp_protocol = msg_sp_protocol(socket->pattern, listens),
-                                 .socket = socket};
+                                 .socket = socket,
+                                 .ipc_mode = endpoint->options.ipc_mode};
     skein_scope_init(&endpoint->scope);
     skein_waitq_init(&endpoint->ended);
     return endpoint;
@@ -244,6 +266,8 @@ endpoint_open(struct skein_msg_socket *socket, const char *url,
         rc = msg_zmtp_check(&endpoint->options.zmtp, listens, why);
     if (rc == 0)
         rc = check_peer_routing_id(endpoint, why);
+    if (rc == 0)
+        rc = check_ipc_mode(endpoint, why);
     if (rc == 0)
         rc = choose_dialects(endpoint, why);
     if (rc == 0 && endpoint->options.transport->check)

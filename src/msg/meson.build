@@ -18,6 +18,7 @@ msg_sources = files(
   'endpoint.c',
   'pattern/backlog.c',
   'pattern/conflate.c',
+  'pattern/last_value.c',
   'pattern/leftover.c',
   'pattern/publish.c',
   'pattern/raw.c',
@@ -31,6 +32,8 @@ msg_sources = files(
   'peer/handshake.c',
   'peer/peer.c',
   'peer/reader.c',
+  'peer/refusal.c',
+  'peer/target.c',
   'peer/writer.c',
   'proxy.c',
   'queue/buffer.c',
@@ -46,6 +49,7 @@ msg_sources = files(
   'transport/fork.c',
   'transport/inproc.c',
   'transport/inproc_link.c',
+  'transport/ip.c',
   'transport/quic.c',
   'transport/socket.c',
   'transport/tls.c',
@@ -87,7 +91,7 @@ if build_tests
     dependencies: [msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
   test('msg/inproc', executable('msg_inproc_test', 'transport/inproc_test.c',
     dependencies: [msg, cmocka]), suite: ['unit', 'threads'], protocol: 'exitcode', timeout: 120)
-  foreach t : ['pattern/leftover', 'pattern/router', 'proxy', 'transport/address']
+  foreach t : ['pattern/leftover', 'pattern/router', 'peer/refusal', 'proxy', 'transport/address']
     test('msg/' + fs.name(t), executable('msg_' + fs.name(t) + '_test', t + '_test.c',
       dependencies: [msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
   endforeach

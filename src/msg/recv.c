@@ -116,10 +116,10 @@ msg_parts_open(struct skein_msg *message, size_t count)
 }
 
 void
-msg_parts_add(struct skein_msg *message, const uint8_t *data, size_t count)
+msg_parts_add(struct skein_msg *message, struct bytes_buf *buf, const uint8_t *data, size_t count)
 {
     struct skein_bytes *parts = (struct skein_bytes *)(uintptr_t)message->parts;
-    parts[message->part_count++] = msg_view(message->body.buf, data, count);
+    parts[message->part_count++] = msg_view(buf, data, count);
     message->internal.queued_bytes += (uint32_t)(sizeof(parts[0]) + count);
 }
 

@@ -138,6 +138,11 @@ fill_defaults(struct skein_msg_options *options, enum skein_msg_pattern pattern)
     OR_DEFAULT(options->compress_bytes_min, 8 * KIB);
     OR_DEFAULT(options->dedup_bytes_max, 4 * MIB);
     OR_DEFAULT(options->peer_metrics_count_max, 32);
+    /* Programs written before these options raise peer_recv_bytes_max for more subscriptions. */
+    OR_DEFAULT(options->subscription_count_max,
+               (uint32_t)msg_max(250000, msg_min(options->peer_recv_bytes_max, UINT32_MAX) / 256));
+    OR_DEFAULT(options->subscription_bytes_max,
+               msg_max(512 * MIB, 2 * KIB * options->subscription_count_max));
 }
 
 static const char *
@@ -240,11 +245,10 @@ skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern patt
                  socket->shared->opened_count);
     socket->options.name = socket->name;
     choose_sizes(socket);
-    socket->topics.bytes_max = socket->pattern == SKEIN_MSG_PUB ? filled.recv_bytes_max : 0;
+    socket->topics.bytes_max = socket->pattern == SKEIN_MSG_PUB ? filled.subscription_bytes_max : 0;
     socket->stamp_at_ns = SKEIN_NEVER;
     msg_store_init(&socket->cache, true, socket->seed);
     msg_store_init(&socket->prefixes, true, socket->seed);
-    list_init(&socket->filters);
     list_init(&socket->endpoints);
     list_init(&socket->leftovers.queues);
     list_init(&socket->peers.handshaking);
@@ -312,6 +316,14 @@ skein_msg_wait_peers(struct skein_msg_socket *socket, size_t count, uint64_t dea
     while (rc == 0 && socket->peers.count < count)
         rc = msg_socket_wait(socket, &socket->changed, deadline_ns);
     return rc;
+}
+
+void
+msg_socket_note_error(struct skein_msg_socket *socket, const char *text)
+{
+    snprintf(socket->last_error, sizeof(socket->last_error), "%s", text);
+    if (socket->on_error)
+        socket->on_error(socket->on_error_arg, text);
 }
 
 const char *
@@ -401,6 +413,7 @@ skein_msg_close(struct skein_msg_socket *socket, uint64_t deadline_ns,
         skein_hurry(false);
     msg_stats_remove_socket(socket);
     msg_filters_deinit(socket);
+    msg_last_values_deinit(socket);
     topic_index_deinit(&socket->topics);
     msg_store_clear(&socket->cache);
     skein_dns_close(socket->own_dns);

@@ -22,6 +22,7 @@
 
 #define MSG_MS UINT64_C(1000000)
 #define MSG_SECOND (1000 * MSG_MS)
+#define MSG_ERROR_BYTES (2 * (size_t)SKEIN_MSG_WHY_BYTES)
 #define MSG_UNLIKELY(condition) __builtin_expect(!!(condition), 0)
 
 struct msg_peer;
@@ -117,6 +118,43 @@ struct msg_ledger {
     uint64_t peer_id, resender_id; /* the latter is 0 unless the peer repeats its requests */
 };
 
+/* A buffer of the application that waits for the body of a message (peer/target.c). */
+struct msg_target {
+    uint8_t *data; /* NULL if there is none */
+    size_t capacity;
+    uint64_t received_count; /* of the socket, when the wait began */
+    bool is_overtaken;       /* a message waits outside the inbox, for a thread */
+    bool is_withdrawn, is_filled;
+    struct skein_msg *out_message;
+    struct msg_peer *peer;      /* that is reading into it */
+    uint8_t *hole;              /* where the body lies in that peer's buffer */
+    size_t count;               /* bytes of the body so far */
+    uint64_t expected_until_ns; /* the application will probably offer the next buffer by then */
+};
+
+/* The filters of a SUB (pattern/subscribe.c). */
+struct msg_filters {
+    struct topic_subscriber own; /* in the socket's `topics` */
+    /* The text of each filter up to its first wildcard, which is all that SP and ZMTP can use. */
+    struct topic_index prefix_index;
+    struct topic_subscriber prefixes;
+    int error;                           /* of a refusal since the last skein_msg_wait_subscribed */
+    struct skein_msg_socket *downstream; /* the XPUB from which a proxy takes the filters */
+};
+
+/* The topics in a PUB's `cache`, so that a filter need not try them all (pattern/last_value.c). */
+struct msg_last_values {
+    struct topic_index index;
+    struct topic_subscriber topics;
+    uint64_t serial; /* the `tag` of the latest entry */
+};
+
+/* The reasons for which there was an event within the last second (peer/refusal.c). */
+struct msg_recent_refusals {
+    uint64_t until_ns;
+    unsigned reason_mask;
+};
+
 struct skein_msg_socket {
     uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
@@ -140,8 +178,6 @@ struct skein_msg_socket {
     struct msg_linger linger; /* of closing */
 
     struct topic_index topics; /* PUB: its peers' subscriptions. SUB: its own filters. */
-    struct skein_list filters; /* SUB */
-    bool filter_refused;       /* SUB: since the last skein_msg_wait_subscribed */
     /* PUB: the last values. REP and ROUTER: recent replies. DEALER: the envelopes of raw requests.
      */
     struct msg_store cache;
@@ -170,7 +206,13 @@ struct skein_msg_socket {
     uint64_t written_count; /* messages that a transport has taken */
     char name[64];
     uint8_t routing_id[SKEIN_MSG_ROUTING_ID_BYTES_MAX];
-    char last_error[2 * SKEIN_MSG_WHY_BYTES];
+    struct msg_target target;
+    struct msg_filters filters;
+    struct msg_last_values last_values;
+    struct msg_recent_refusals refusals; /* of the application's own messages */
+    char last_error[MSG_ERROR_BYTES];
+    void (*on_error)(void *arg, const char *text); /* a socket for threads keeps a copy */
+    void *on_error_arg;
 };
 
 struct msg_endpoint {
@@ -196,6 +238,9 @@ struct msg_endpoint {
 /* msg_explain - format a cause into @out_why, which may be NULL. **Returns** @error. */
 int msg_explain(int error, char *out_why, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+
+/* msg_socket_note_error - set what skein_msg_last_error returns. */
+void msg_socket_note_error(struct skein_msg_socket *socket, const char *text);
 
 /* msg_socket_wait - wait on @queue on behalf of the application. **Returns** 0; -SKEIN_EAGAIN for
  * SKEIN_MSG_NOW; -SKEIN_ECLOSED, after which the caller must return without suspending; an error of
@@ -268,6 +313,12 @@ static inline uint64_t
 msg_min(uint64_t a, uint64_t b)
 {
     return a < b ? a : b;
+}
+
+static inline uint64_t
+msg_max(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
 }
 
 static inline void

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/usage.h"
+#include "msg/peer/refusal.h"
 #include "skein/metrics.h"
 
 static const char *const drop_names[SKEIN_MSG_DROP_COUNT] = {
@@ -301,5 +302,18 @@ msg_stats_count_unsendable(struct skein_msg_socket *socket, int error)
 {
     socket->stats.traffic.sent_count++;
     socket->stats.traffic.drop_counts[reason_of(error)]++;
+    /* A peer that is gone has had its own event. */
+    if (error == -SKEIN_EINVALID)
+        msg_refuse_own(socket, REFUSAL_MALFORMED,
+                       "a message was dropped: its envelope is missing, or it is for a REQ that "
+                       "does not have exactly one unanswered request");
+    else if (error == -SKEIN_ETOOBIG)
+        msg_refuse_own(socket, REFUSAL_LIMIT,
+                       "a message was dropped: it exceeds message_bytes_max, 1,024 parts or a "
+                       "topic of 65,000 bytes");
+    else if (error == -ENOBUFS)
+        msg_refuse_own(
+            socket, REFUSAL_FULL,
+            "a message was dropped: its peer does not read, and send_bytes_max is used up");
     return reason_of(error);
 }

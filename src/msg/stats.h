@@ -11,8 +11,8 @@ void msg_stats_remove_socket(struct skein_msg_socket *socket);
 void msg_stats_add_peer(struct msg_peer *peer);
 void msg_stats_remove_peer(struct msg_peer *peer);
 
-/* msg_stats_count_unsendable - count a message whose send failed with @error, when the application
- * cannot be told. **Returns** the reason under which it was counted. */
+/* msg_stats_count_unsendable - count and report a message whose send failed with @error, when no
+ * call can return that. **Returns** the reason under which it was counted. */
 enum skein_msg_drop msg_stats_count_unsendable(struct skein_msg_socket *socket, int error);
 
 /* msg_stats_sample - read the TCP connection's statistics, at most once a second. May suspend. */

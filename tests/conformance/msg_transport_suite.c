@@ -4,6 +4,8 @@
 #include <errno.h>
 
 #include "base/assert.h"
+#include "skein/dns.h"
+#include "skein/file.h"
 #include "tests/conformance/stream_suite.h"
 #include "tests/support/msg_fixture.h"
 
@@ -133,6 +135,62 @@ reconnects_to_the_same_address(const struct msg_transport_subject *subject)
     msg_test_close(pull);
 }
 
+/* ---- host names ---- */
+
+#define LOOPBACK(last)                                 \
+    {                                                  \
+        .ip = { [10] = 0xff, 0xff, 127, 0, 0, (last) } \
+    }
+
+static const struct skein_dns_entry names[] = {
+    {"all.test", {.ip = {[15] = 1}}}, {"all.test", LOOPBACK(2)},        {"all.test", LOOPBACK(2)},
+    {"all.test", LOOPBACK(1)},        {"six.test", {.ip = {[15] = 1}}}, {"two.test", LOOPBACK(2)},
+    {"one.test", LOOPBACK(1)}};
+
+static void
+reaches(const struct msg_transport_subject *subject, struct skein_dns *dns, const char *listens_at,
+        const char *dials)
+{
+    struct skein_msg_options resolving = {.dns = dns};
+    struct skein_msg_socket *pull = msg_test_open(SKEIN_MSG_PULL, &resolving);
+    struct skein_msg_socket *push = msg_test_open(SKEIN_MSG_PUSH, &resolving);
+    struct skein_msg_endpoint_options options = listening(subject);
+    int scheme_bytes = (int)strcspn(subject->url, ":");
+    char url[SKEIN_MSG_URL_BYTES];
+    snprintf(url, sizeof(url), "%.*s://%s:0", scheme_bytes, subject->url, listens_at);
+    const char *port = strrchr(msg_test_listen(pull, url, &options), ':');
+    snprintf(url, sizeof(url), "%.*s://%s%s", scheme_bytes, subject->url, dials, port);
+    options.transport_options = subject->connect_options;
+    options.dialect = first_dialect(subject);
+    MUST(skein_msg_connect(push, url, &options, NULL) >= 0);
+    msg_test_send(push, dials);
+    msg_test_expect_text(pull, dials);
+    msg_test_close(push);
+    msg_test_close(pull);
+}
+
+static void
+uses_every_address_of_a_name(const struct msg_transport_subject *subject)
+{
+    struct skein_dns_options options = SKEIN_DNS_OPTIONS_INIT;
+    struct skein_dns *dns = NULL;
+    options.resolv_conf_path = options.hosts_path = NULL; /* so there is no server to ask */
+    options.entries = names;
+    options.entry_count = BASE_COUNT_OF(names);
+    MUST_BE(skein_dns_open(&dns, &options), 0);
+    reaches(subject, dns, "one.test", "all.test");
+    reaches(subject, dns, "all.test", "one.test");
+    reaches(subject, dns, "all.test", "two.test");
+    int ipv6 = skein_net_listen(&(struct skein_endpoint){.addr = names[0].addr}, NULL);
+    if (ipv6 >= 0) {
+        skein_close(ipv6);
+        reaches(subject, dns, "all.test", "six.test");
+        reaches(subject, dns, "localhost", "six.test");
+        reaches(subject, dns, "six.test", "localhost");
+    }
+    skein_dns_close(dns);
+}
+
 /* ---- the transport's streams by themselves ---- */
 
 struct streams {
@@ -201,6 +259,8 @@ msg_transport_suite_run(struct check *check, const struct msg_transport_subject 
     serves_all_dialects_at_once(subject);
     closing_delivers_everything(subject);
     reconnects_to_the_same_address(subject);
+    if (strstr(subject->url, "://127.0.0.1:") || strstr(subject->url, "://localhost:"))
+        uses_every_address_of_a_name(subject);
     if (!subject->sockets_only)
         yields_proper_streams(check, subject);
 }

@@ -3,6 +3,7 @@
 #include "tests/support/net_fixture.h"
 
 #include <errno.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "tests/conformance/msg_transport_suite.h"
@@ -78,6 +79,38 @@ static const struct skein_msg_transport panel_transport = {.scheme = "panel",
                                                            .accept = panel_accept,
                                                            .close = panel_close};
 
+static void
+register_the_panel(void)
+{
+    static const struct skein_msg_transport dialer = {.scheme = "dials", .connect = panel_connect};
+    struct skein_msg_transport other = panel_transport;
+    for (int i = 0; i < 2; i++)
+        MUST_BE(skein_msg_transport_register(&panel_transport), 0);
+    MUST_BE(skein_msg_transport_register(&other), -SKEIN_EEXIST);
+    other.scheme = "tcp";
+    MUST_BE(skein_msg_transport_register(&other), -SKEIN_EEXIST);
+    other.scheme = "a://";
+    MUST_BE(skein_msg_transport_register(&other), -SKEIN_EINVALID);
+    MUST_BE(skein_msg_transport_register(&dialer), 0);
+    struct skein_msg_socket *socket = msg_test_open(SKEIN_MSG_PULL, NULL);
+    MUST_BE(skein_msg_listen(socket, "dials://only", NULL, NULL), -SKEIN_EINVALID);
+    msg_test_close(socket);
+}
+
+static void
+the_socket_file_has_its_mode(const char *url, uint32_t mode)
+{
+    struct skein_msg_socket *socket = msg_test_open(SKEIN_MSG_PULL, NULL);
+    struct skein_msg_endpoint_options options = {.ipc_mode = mode}, decimal = {.ipc_mode = 660};
+    struct stat file;
+    MUST_BE(skein_msg_listen(socket, url, &decimal, NULL), -SKEIN_EINVALID);
+    MUST_BE(skein_msg_listen(socket, "ipc://*", &options, NULL), -SKEIN_EINVALID);
+    MUST_BE(skein_msg_listen(socket, "tcp://127.0.0.1:0", &options, NULL), -SKEIN_EINVALID);
+    MUST_BE(stat(msg_test_listen(socket, url, &options) + strlen("ipc://"), &file), 0);
+    MUST_BE(file.st_mode & 0777, mode);
+    msg_test_close(socket);
+}
+
 static int
 all_transports(void *arg)
 {
@@ -91,7 +124,11 @@ all_transports(void *arg)
         {ipc_url, "ipc://", .has_addresses = true, .identity = SKEIN_IDENTITY_USER},
         {"inproc://suite", "inproc://"},
         {"panel://only", "panel://other", &panel_transport, &panel, &panel},
+        {"panel://only", "panel://other", NULL, &panel, &panel, .sockets_only = true},
     };
+    register_the_panel();
+    the_socket_file_has_its_mode(ipc_url, 0600);
+    the_socket_file_has_its_mode(ipc_url, 0666);
     for (size_t i = 0; i < BASE_COUNT_OF(subjects); i++)
         msg_transport_suite_run(arg, &subjects[i]);
     MUST_BE(rmdir(folder), 0); /* closing has removed the socket's file */

@@ -3,6 +3,8 @@ test('msg/thread', executable('msg_thread_test', 'thread_test.c', dependencies: 
   suite: 'unit', timeout: 120)
 test('msg/thread_wait', executable('msg_thread_wait_test', 'thread_wait_test.c',
   dependencies: [msg, cmocka]), suite: 'unit', timeout: 120)
+test('msg/lend', executable('msg_lend_test', 'lend_test.c', dependencies: msg), suite: 'unit',
+  timeout: 120)
 msg_bad_input = executable('msg_bad_input_test', 'bad_input_test.c', dependencies: [msg, cmocka])
 test('msg/bad_input', msg_bad_input, suite: 'unit', timeout: 120)
 test('msg/bad_input_large', msg_bad_input, args: 'large', suite: ['unit', 'long'], timeout: 240)
@@ -23,6 +25,9 @@ foreach name, speedups : {'python': 'yes', 'python_ctypes': 'no'}
     suite: ['program', 'unsanitized'] + (speedups == 'no' ? ['long'] : []), timeout: 120)
 endforeach
 msg_python_env = {'SKEIN_LIBRARY': libskein.full_path(), 'PYTHONDONTWRITEBYTECODE': '1'}
+test('msg/copies', msg_python, args: [files('copies_test.py'), shared_module('copy_counter',
+  'copy_counter.c', override_options: ['b_sanitize=none', 'b_lto=false'])], env: msg_python_env,
+  depends: libskein_files, suite: ['program', 'unsanitized'], timeout: 240)
 foreach form, suite : {'short': 'long', 'long': 'soak'}
   test('msg/differential_' + form, find_program('differential_test.py'), args: form,
     env: msg_python_env, depends: libskein_files, suite: ['program', suite], timeout: 900)

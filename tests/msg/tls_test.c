@@ -104,6 +104,7 @@ conforms(void *check)
 {
     struct skein_msg_tls_options server = secure(tls_fixture_server_options(&fixture, true));
     struct skein_msg_tls_options client = secure(tls_fixture_client_options(&fixture, true));
+    client.server.name = "127.0.0.1"; /* whichever host name the suite dials */
     const struct msg_transport_subject subjects[] = {
         {"tls://127.0.0.1:0", "tls://127.0.0.1", NULL, &server, &client, .has_addresses = true,
          .identity = SKEIN_IDENTITY_CERTIFICATE, .sockets_only = true},

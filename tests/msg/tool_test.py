@@ -169,6 +169,18 @@ def example(case, name, *expected):
     assert lines == list(expected) or (name == "survey" and lines[-1] == expected[-1]), lines
 
 
+def limits_are_named_on_both_sides(case):
+    flags = "--max-subscriptions", 1, "--ipc-mode", 604, "--data", "x", "--interval-ms", 100
+    publisher, url = case.listen("pub", *flags, url=case.url("ipc"))
+    assert Path(url.removeprefix("ipc://")).stat().st_mode & 0o777 == 0o604
+    subscriber = case.skein("sub", "--connect", url, "--topic", "a", "--topic", "b")
+    for line in publisher.error_line(), subscriber.error_line():
+        assert '"b"' in line and "--max-subscriptions" in line, line
+    _, url = case.listen("pull", "--max-message", 3)
+    sender = case.skein("push", "--connect", url, "--data", "four", *WAIT)
+    assert sender.finish(1) == [] and "message_bytes_max is 3" in sender.errors, sender.errors
+
+
 harness.run(
     [
         (refuses, "one mode"),
@@ -182,6 +194,8 @@ harness.run(
         *[(lines_are_requests, dialect) for dialect in ["msg", "sp", "zmtp"]],
         (whole_input_is_one_message,),
         (json_is_exact,),
+        (limits_are_named_on_both_sides,),
+        (refuses, "only for listening at ipc", "pull", "--listen", "inproc://x", "--ipc-mode", 600),
         (nothing_is_lost, "push", "pull"),
         (nothing_is_lost, "pub", "sub"),
         (survey,),

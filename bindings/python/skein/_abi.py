@@ -36,6 +36,7 @@ DROP_COUNT = 12
 MSG_RECONNECTED = 1
 MSG_TOPIC_IN_BODY = 2
 MSG_TOPIC_EMPTY = 4
+MSG_SHARE_PARTS = 8
 MSG_SECRET_BYTES_MAX = 256
 
 # Ends a struct of which only the start is declared here. Zeros select the defaults of the rest.
@@ -87,6 +88,8 @@ class skein_msg_options(Structure):
         ("routing_id", c_char_p),
         ("routing_id_bytes", c_size_t),
         ("raw verbose_subscriptions latest_only", c_bool),
+        ("subscription_count_max", c_uint32),
+        ("subscription_bytes_max", c_size_t),
     )
 
 
@@ -137,6 +140,7 @@ class skein_msg_endpoint_options(Structure):
         ("zmtp", skein_msg_zmtp_options),
         ("transport transport_options", c_void_p),
         ("peer_routing_id", c_char_p),
+        ("ipc_mode", c_uint32),
     )
 
 
@@ -209,6 +213,7 @@ class skein_msg_close_report(Structure):
     )
 
 
+release_fn = CFUNCTYPE(None, c_void_p)
 on_event_fn = CFUNCTYPE(None, c_void_p, POINTER(skein_msg_event))
 authorize_fn = CFUNCTYPE(c_bool, c_void_p, POINTER(skein_identity), c_int, c_void_p, c_size_t)
 token_admit_fn = CFUNCTYPE(c_bool, c_void_p, c_void_p, c_size_t, c_void_p)
@@ -234,6 +239,10 @@ _PROTOTYPES: dict[str, list[Any]] = {  # the result, then the arguments
     "skein_msgt_reply": [c_int, c_void_p, c_void_p, c_void_p, c_int],
     "skein_msgt_recv": [c_int, c_void_p, c_void_p, c_int],
     "skein_msgt_request_start": [c_int, c_void_p, c_void_p, c_void_p, c_int],
+    "skein_msgt_send_lent": [c_int, *[c_void_p] * 4, c_int],
+    "skein_msgt_reply_lent": [c_int, *[c_void_p] * 5, c_int],
+    "skein_msgt_request_start_lent": [c_int, *[c_void_p] * 5, c_int],
+    "skein_msgt_recv_into": [c_int, c_void_p, c_void_p, c_size_t, c_void_p, c_int],
     "skein_msgt_request_wait": [c_int, c_void_p, c_void_p, c_int],
     "skein_msgt_request_end": [None, c_void_p],
     "skein_msgt_free": [None, c_void_p],

@@ -37,9 +37,10 @@ from ._convert import (
     unsigned,
     verdict,
 )
-from ._errors import Error, UnsentWarning, error_of
+from ._errors import Error, UnsentWarning, end_daemon_at_exit, error_of, exiting
+from ._events import dispatcher
 from ._fast import speedups
-from ._message import ANSWERING, Message, Outgoing
+from ._message import ANSWERING, DoesNotFit, Message, Outgoing
 from ._security import Challenge, Curve, Plain, Security, Tls, Token
 
 # In the order of the C enums.
@@ -52,7 +53,7 @@ Overflow = Literal["drop-oldest", "drop-newest", "block", "conflate", "disconnec
 Compression = Literal["none", "gzip", "zstd", "snappy", "lz4"]
 Profile = Literal["balanced", "latency", "throughput"]
 Access = Literal["subscribe", "receive", "publish"]
-EventKind = Literal["connected", "disconnected", "failed"]
+EventKind = Literal["connected", "disconnected", "failed", "refused"]
 
 NO_WAIT = 1e-9
 """As `linger`: closing does not wait for unsent messages. (0 selects the default.)"""
@@ -60,7 +61,7 @@ NO_WAIT = 1e-9
 
 @dataclass(frozen=True)
 class Event:
-    """A connection has come, gone or failed. `text` has its address and the cause."""
+    """A connection has come, gone or failed, or something was refused. `text` has the cause."""
 
     kind: EventKind
     peer: int
@@ -86,6 +87,11 @@ class Stats:
     timeouts: int = 0
     handshake_failures: int = 0
     heartbeat_failures: int = 0
+    dial_failures: int = 0
+    protocol_errors: int = 0
+    refused_connections: int = 0
+    refused_subscriptions: int = 0
+    gaps: int = 0
 
 
 @dataclass(frozen=True)
@@ -113,6 +119,11 @@ def _stats(c: _abi.skein_msg_stats) -> Stats:
         timeouts=c.timeout_count,
         handshake_failures=c.handshake_failure_count,
         heartbeat_failures=c.heartbeat_failure_count,
+        dial_failures=c.dial_failure_count,
+        protocol_errors=c.protocol_error_count,
+        refused_connections=c.refused_count,
+        refused_subscriptions=c.denied_count,
+        gaps=c.traffic.gap_count,
     )
 
 
@@ -183,6 +194,7 @@ _watched_pid = 0
 def _close_all() -> None:
     # Daemon threads may still use these sockets, so they are shut down but not freed. Receivers go
     # last, because a sender in this process may still have messages for them.
+    exiting.set()
     sockets = sorted(_open_sockets, key=lambda s: s.pattern in ("pull", "sub", "xsub"))
     with contextlib.ExitStack() as stack:  # each is closed even if a warning is an error
         for socket in reversed(sockets):
@@ -233,15 +245,18 @@ class BaseSocket:
         raw: bool = False,
         verbose_subscriptions: bool = False,
         latest_only: bool = False,
+        subscription_count_max: int = 0,
+        subscription_bytes_max: int = 0,
         authorize: Callable[[str, Access, str], bool] | None = None,
         on_event: Callable[[Event], object] | None = None,
     ) -> None:
         """The options are those of struct skein_msg_options, and 0 selects a default. Times are in
         seconds, and math.inf means never. `linger=NO_WAIT` closes without waiting.
 
-        `authorize(identity, access, topic)` and `on_event(event)` run on the thread that serves all
-        sockets, so they must be quick and must not wait for a socket.
+        `authorize(identity, access, topic)` runs on the thread that serves all sockets, so it must
+        be quick and must not wait for a socket. `on_event(event)` runs on a thread of its own.
         """
+        end_daemon_at_exit()
         own_id = b"" if routing_id is None else as_bytes(routing_id)
         options = _abi.skein_msg_options(
             name=c_string("name", name),
@@ -273,6 +288,8 @@ class BaseSocket:
             raw=raw,
             verbose_subscriptions=verbose_subscriptions,
             latest_only=latest_only,
+            subscription_count_max=unsigned("subscription_count_max", subscription_count_max, 32),
+            subscription_bytes_max=unsigned("subscription_bytes_max", subscription_bytes_max),
         )
         resources = _Resources(name or pattern)
         if authorize is not None:
@@ -284,10 +301,11 @@ class BaseSocket:
 
             options.authorize = callback(_abi.authorize_fn, on_access, False, resources.borrowed)
         if on_event is not None:
-            notify = on_event
+            notify, submit = on_event, dispatcher().submit
 
-            def on_report(event: Any) -> None:
-                verdict(notify(_event(event)))
+            def on_report(pointer: Any) -> None:
+                event = _event(pointer)
+                submit(lambda: verdict(notify(event)))
 
             options.on_event = callback(_abi.on_event_fn, on_report, None, resources.borrowed)
         why = ctypes.create_string_buffer(_abi.TEXT_BYTES)
@@ -314,11 +332,19 @@ class BaseSocket:
         if rc == -_abi.ETIMEDOUT:
             cause = self.last_error().encode()
             raise error_of(rc, b"timed out; " + cause if cause else b"timed out")
+        if rc == -errno.ECONNRESET:
+            raise error_of(rc, lib.skein_error_text(rc) + b"; " + self.last_error().encode())
         if rc == -_abi.ECLOSED and self._pid != os.getpid():
             raise error_of(rc, b"the socket belongs to the parent process; open one after the fork")
         if rc < 0:
             raise error_of(rc)
         return rc
+
+    def _subscribed(self, timeout_ms: int) -> int:
+        rc = lib.skein_msgt_wait_subscribed(self._handle, timeout_ms)
+        if rc in (-errno.EACCES, -_abi.ETOOBIG, -_abi.EINVALID):
+            raise error_of(rc, lib.skein_error_text(rc) + b"; " + self.last_error().encode())
+        return int(rc)
 
     # ---- endpoints ----
 
@@ -368,10 +394,14 @@ class BaseSocket:
         security: Security | None = None,
         tls: Tls | None = None,
         extensions: bool = True,
+        ipc_mode: int = 0,
     ) -> str:
         """Accept peers, of any dialect by default. Returns the URL with the port that was picked.
-        `token` and `secret` are short for the security Token and Challenge."""
-        options = _abi.skein_msg_endpoint_options(no_extensions=not extensions)
+        `token` and `secret` are short for the security Token and Challenge. `ipc_mode`, such as
+        0o660, gives the permissions of the socket file of ipc://."""
+        options = _abi.skein_msg_endpoint_options(
+            no_extensions=not extensions, ipc_mode=unsigned("ipc_mode", ipc_mode, 32)
+        )
         return self._add_endpoint(
             lib.skein_msgt_listen, url, options, dialect, token, secret, security, tls
         )
@@ -413,7 +443,9 @@ class BaseSocket:
     def subscribe(self, topic_filter: Data = "") -> None:
         """Receive the topics that match, such as "prices.*"; by default, all of them."""
         data = as_bytes(topic_filter)
-        self._check(lib.skein_msgt_subscribe(self._handle, data, len(data)))
+        if (rc := lib.skein_msgt_subscribe(self._handle, data, len(data))) == -_abi.EINVALID:
+            raise error_of(rc, b"a filter is limited to 65,000 bytes and 32 wildcards, with > last")
+        self._check(rc)
 
     def unsubscribe(self, topic_filter: Data = "") -> None:
         """Undo one call of subscribe."""
@@ -431,14 +463,14 @@ class BaseSocket:
         return _stats(c)
 
     def last_error(self) -> str:
-        """Why a connection last failed or ended; empty if none has."""
+        """Why a connection last failed or ended, or what was last refused; else empty."""
         buffer = ctypes.create_string_buffer(_abi.TEXT_BYTES)
         return str(lib.skein_msgt_last_error(self._handle, buffer).decode(errors="replace"))
 
     # ---- building messages ----
 
-    def _received(self, pointer: ctypes.c_void_p) -> Message:
-        message = Message(pointer, self.pattern)
+    def _received(self, pointer: ctypes.c_void_p, copy: bool = True) -> Message:
+        message = Message(pointer, self.pattern, copy)
         if self.pattern in ANSWERING:
             self._asked.request = message
         return message
@@ -489,7 +521,7 @@ class BaseSocket:
         if self.pattern not in ("pub", "xpub") or len(frames) == 1:
             return self._plain(frames[0], frames[1:], peer, routing_id)
         message = Outgoing(frames[1], frames[0], frames[2:])
-        message.c.flags = 0 if frames[0] else _abi.MSG_TOPIC_EMPTY
+        message.c.flags = 0 if message.c.topic.count else _abi.MSG_TOPIC_EMPTY
         return message
 
     def _answer(self, request: Message, body: Data, parts: Sequence[Data], error: bool) -> Outgoing:
@@ -501,12 +533,17 @@ class BaseSocket:
         return message
 
     def _offer(self, message: Outgoing, timeout_ms: int) -> int:
-        if message.request is None:
-            return int(lib.skein_msgt_send(self._handle, byref(message.c), timeout_ms))
-        rc = lib.skein_msgt_reply(
-            self._handle, message.request._pointer, byref(message.c), timeout_ms
-        )
-        if rc == 0 and getattr(self._asked, "request", None) is message.request:
+        request = message.request
+        head = (self._handle, request._pointer) if request else (self._handle,)
+        if message.loan:
+            lend = lib.skein_msgt_reply_lent if request else lib.skein_msgt_send_lent
+            rc = message.loan._lend(
+                message.buffers, lambda *loan: lend(*head, byref(message.c), *loan, timeout_ms)
+            )
+        else:
+            send = lib.skein_msgt_reply if request else lib.skein_msgt_send
+            rc = send(*head, byref(message.c), timeout_ms)
+        if rc == 0 and request and getattr(self._asked, "request", None) is request:
             self._asked.request = None
         return int(rc)
 
@@ -518,3 +555,18 @@ def checked(message: Message) -> Message:
     if message.last:
         raise error_of(-_abi.ETIMEDOUT, b"the survey is over")
     return message
+
+
+def fitted(message: Message, capacity: int) -> int:
+    """The result of recv_into."""
+    count = len(checked(message).body)
+    if count <= capacity and not message.parts:
+        return count
+    error = DoesNotFit(
+        _abi.ETOOBIG,
+        f"a body of {count} bytes and {len(message.parts)} more parts do not fit a buffer of "
+        f"{capacity} bytes; this exception's `message` has them",
+    )
+    message.body = bytes(message.body)  # it may lie in the buffer, which it does not keep alive
+    error.message = message
+    raise error

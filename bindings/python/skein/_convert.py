@@ -83,32 +83,39 @@ def retried(function: Callable[..., int], *arguments: Any) -> int:
 
 
 def sliced(
-    function: Callable[..., int], timeout: float | None, not_yet: int, *arguments: Any
+    function: Callable[..., int],
+    timeout: float | None,
+    not_yet: int,
+    *arguments: Any,
+    slice_ms: int = _SLICE_MS,
 ) -> int:
     """Call a function whose last argument is a timeout, until it returns more than `not_yet`."""
     end = end_of(timeout)
     while True:
         left_ms = milliseconds(end - time.monotonic())
-        rc = function(*arguments, min(left_ms, _SLICE_MS))
-        if rc != -errno.EINTR and (rc != not_yet or left_ms <= _SLICE_MS):
+        rc = function(*arguments, min(left_ms, slice_ms))
+        if rc != -errno.EINTR and (rc != not_yet or left_ms <= slice_ms):
             return rc
+
+
+def guarded(function: Callable[..., Any], refusal: Any, *arguments: Any) -> Any:
+    """Call `function`. After an exception, print it and return `refusal`."""
+    try:
+        return function(*arguments)
+    except SystemExit:  # which ends any other thread quietly too
+        return refusal
+    except BaseException:  # noqa: BLE001
+        try:
+            traceback.print_exc()
+        except BaseException:  # noqa: BLE001
+            pass
+        return refusal
 
 
 def callback(kind: Any, function: Callable[..., Any], refusal: Any, borrowed: list[Any]) -> Any:
     """A C pointer to `function`, which `borrowed` keeps alive. After an exception ctypes would
     return an undefined value, which could admit a peer, so this returns `refusal`."""
-
-    def guarded(_arg: int, *arguments: Any) -> Any:
-        try:
-            return function(*arguments)
-        except BaseException:  # noqa: BLE001
-            try:
-                traceback.print_exc()
-            except BaseException:  # noqa: BLE001
-                pass
-            return refusal
-
-    borrowed.append(kind(guarded))
+    borrowed.append(kind(lambda _arg, *arguments: guarded(function, refusal, *arguments)))
     return ctypes.cast(borrowed[-1], ctypes.c_void_p).value
 
 

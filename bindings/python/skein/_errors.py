@@ -2,6 +2,7 @@
 """Exceptions and warnings."""
 
 import errno
+import threading
 
 from . import _abi
 
@@ -42,7 +43,21 @@ _TEXTS = {
 }
 
 
+exiting = threading.Event()
+
+
+def end_daemon_at_exit() -> None:
+    """At exit the sockets are closed under the daemon threads. SystemExit ends those without a
+    traceback, and unlike blocking them it releases their locks."""
+    if exiting.is_set():
+        thread = threading.current_thread()
+        if thread.daemon and thread is not threading.main_thread():
+            raise SystemExit
+
+
 def error_of(rc: int, text: bytes = b"") -> Error:
     """The exception for a negative result of the C library."""
+    if rc == -_abi.ECLOSED:
+        end_daemon_at_exit()
     text = text or _TEXTS.get(-rc) or _abi.lib.skein_error_text(rc)
     return _KINDS.get(-rc, Error)(-rc, text.decode(errors="replace"))

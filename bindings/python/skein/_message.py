@@ -5,13 +5,13 @@ from __future__ import annotations
 
 import ctypes
 import json
-import weakref
 from collections.abc import Sequence
 from functools import cached_property
 from typing import Any
 
 from . import _abi
 from ._abi import lib
+from ._buffers import Loan, Received, c_view, pinned
 from ._convert import Data, as_bytes, as_text, name_of, read
 from ._errors import Error, error_of
 
@@ -24,21 +24,23 @@ class Outgoing:
     def __init__(self, body: Data, topic: Data = b"", parts: Sequence[Data] = ()) -> None:
         if parts and isinstance(parts, (str, bytes, bytearray, memoryview)):
             raise ValueError("give the parts as a list, even if there is only one")
-        self._data = [as_bytes(data) for data in (body, topic, *parts)]
-        views = [
-            _abi.skein_bytes(None, ctypes.cast(ctypes.c_char_p(data), ctypes.c_void_p), len(data))
-            for data in self._data
-        ]
+        self.buffers = [pinned(data) for data in (body, topic, *parts)]
+        views = [c_view(data) for data in self.buffers]
         self.c = _abi.skein_msg(views[0], views[1], part_count=len(parts))
         if parts:
             self.c.parts = (_abi.skein_bytes * len(parts))(*views[2:])
         self.request: Message | None = None  # what this answers
+        self.loan: Loan | None = None
+
+    def lend(self) -> None:
+        self.loan = Loan()
+        self.c.flags |= _abi.MSG_SHARE_PARTS
 
     def addressee(self) -> int | bytes:
         """The peer or routing id of a reply or a router's message; a raw one's is its body."""
         if self.request is not None:
             return self.request.peer
-        return int(self.c.peer) or self._data[1] or self._data[0]
+        return int(self.c.peer) or bytes(self.buffers[1] or self.buffers[0])
 
 
 def to_json(value: Any) -> bytes:
@@ -51,7 +53,8 @@ class Message:
     `error` is set if this is the outcome of a request that failed. `last` marks the empty message
     that ends a survey. `gap` counts the publications that were dropped just before this one, and
     `reconnected` says that any number may have been. `routing_id` is the name that the sender gave
-    itself at a router, or empty; unlike `identity`, it proves nothing.
+    itself at a router, or empty; unlike `identity`, it proves nothing. After `copy=False`, `body`
+    and `parts` are read-only memoryviews.
     """
 
     # speedups.c makes plain messages without __init__, and sets only what differs from these.
@@ -68,14 +71,18 @@ class Message:
     _flags = 0
     _pointer: int | None = None
 
-    def __init__(self, pointer: ctypes.c_void_p, pattern: str = "rep") -> None:
+    def __init__(self, pointer: ctypes.c_void_p, pattern: str = "rep", copy: bool = True) -> None:
         c = ctypes.cast(pointer, ctypes.POINTER(_abi.skein_msg)).contents
         topic = read(c.topic)
         routed = pattern == "router"
-        self.body = read(c.body)
+        answerable = routed or pattern in ANSWERING
+        # Only a reply or a view needs the C message, which keeps its neighbors in memory too.
+        owner = Received(pointer) if answerable or not copy else None
+        contents: Any = owner.view if owner and not copy else read
+        self.body = contents(c.body)
         self.topic = "" if routed else as_text(topic)
         self.routing_id = topic if routed else b""
-        self.parts = [read(c.parts[i]) for i in range(c.part_count)]
+        self.parts = [contents(c.parts[i]) for i in range(c.part_count)]
         self.peer = c.peer
         self.identity = name_of(c.identity)
         self.tag = c.tag
@@ -83,13 +90,11 @@ class Message:
         self.reconnected = bool(c.flags & _abi.MSG_RECONNECTED)
         self.last = c.status == -_abi.EEOF
         if c.status < 0 and not self.last:
-            self.error = error_of(c.status, self.body)
+            self.error = error_of(c.status, bytes(self.body))
         self._flags = c.flags
-        # Only a reply needs the C message, which keeps its neighbors in memory too.
-        if routed or pattern in ANSWERING:
-            self._pointer = pointer.value
-            weakref.finalize(self, lib.skein_msgt_free, pointer).atexit = False
-        else:
+        if answerable:
+            self._pointer, self._owner = pointer.value, owner
+        if not owner:
             lib.skein_msgt_free(pointer)
 
     @cached_property
@@ -108,7 +113,13 @@ class Message:
 
     def json(self) -> Any:
         """Decode the body as JSON."""
-        return json.loads(self.body)
+        return json.loads(bytes(self.body))
 
     def __repr__(self) -> str:
         return f"Message(body={self.body!r}, topic={self.topic!r}, peer={self.peer})"
+
+
+class DoesNotFit(Error):
+    """recv_into has received `message`, which has parts or is larger than the buffer."""
+
+    message: Message

@@ -12,7 +12,8 @@ from typing import Any
 
 from . import _abi
 from ._abi import lib
-from ._base import BaseSocket, CloseReport, checked
+from ._base import BaseSocket, CloseReport, checked, fitted
+from ._buffers import Loan, c_view, writable
 from ._convert import Data, as_bytes, milliseconds, retried, sliced
 from ._errors import Closed, Error, error_of
 from ._fast import speedups
@@ -43,8 +44,13 @@ class Socket(BaseSocket):
     def _wait(self, function: Callable[..., int], timeout: float | None, *arguments: Any) -> None:
         self._check(sliced(function, timeout, -_abi.ETIMEDOUT, self._handle, *arguments))
 
-    def _send(self, message: Outgoing, timeout: float | None) -> None:
+    def _send(
+        self, message: Outgoing, timeout: float | None, copy: bool = True
+    ) -> Loan | None:
+        if not copy:
+            message.lend()
         self._check(sliced(self._offer, timeout, -_abi.ETIMEDOUT, message))
+        return message.loan
 
     def send(
         self,
@@ -55,16 +61,17 @@ class Socket(BaseSocket):
         routing_id: Data = b"",
         tag: int = 0,
         timeout: float | None = None,
-    ) -> None:
+        copy: bool = True,
+    ) -> Loan | None:
         """Queue a message. A router names the `peer` or its `routing_id`, and `tag` returns with a
         request's outcome. A rep answers the request that this thread received last."""
-        if self._address and not (parts or peer or routing_id or tag):
+        if self._address and copy and not (parts or peer or routing_id or tag):
             if self._answers:
                 if self._answered_fast(getattr(self._asked, "request", None), body, timeout):
-                    return
+                    return None
             elif speedups.send(self._address, body, None, timeout):
-                return
-        self._send(self._plain(body, parts, peer, routing_id, tag), timeout)
+                return None
+        return self._send(self._plain(body, parts, peer, routing_id, tag), timeout, copy)
 
     def send_multipart(
         self,
@@ -73,9 +80,10 @@ class Socket(BaseSocket):
         peer: int = 0,
         routing_id: Data = b"",
         timeout: float | None = None,
-    ) -> None:
+        copy: bool = True,
+    ) -> Loan | None:
         """Send exactly these parts. A publication's first frame is its topic."""
-        self._send(self._framed(frames, peer, routing_id), timeout)
+        return self._send(self._framed(frames, peer, routing_id), timeout, copy)
 
     def send_json(
         self, value: Any, *, peer: int = 0, routing_id: Data = b"", timeout: float | None = None
@@ -84,10 +92,16 @@ class Socket(BaseSocket):
         self._send(self._plain(to_json(value), (), peer, routing_id), timeout)
 
     def publish(
-        self, topic: Data, body: Data, *, parts: Sequence[Data] = (), timeout: float | None = None
-    ) -> None:
+        self,
+        topic: Data,
+        body: Data,
+        *,
+        parts: Sequence[Data] = (),
+        timeout: float | None = None,
+        copy: bool = True,
+    ) -> Loan | None:
         """Queue a message for the subscribers of `topic`."""
-        self._send(self._publication(topic, body, parts), timeout)
+        return self._send(self._publication(topic, body, parts), timeout, copy)
 
     def reply(
         self,
@@ -97,14 +111,16 @@ class Socket(BaseSocket):
         parts: Sequence[Data] = (),
         error: bool = False,
         timeout: float | None = None,
-    ) -> None:
+        copy: bool = True,
+    ) -> Loan | None:
         """Answer a request or a survey. With `error`, the body is the text of an error reply."""
-        if parts or error or not self._answered_fast(request, body, timeout):
-            self._send(self._answer(request, body, parts, error), timeout)
+        if parts or error or not copy or not self._answered_fast(request, body, timeout):
+            return self._send(self._answer(request, body, parts, error), timeout, copy)
+        return None
 
-    def recv(self, *, timeout: float | None = None) -> Message:
-        """Wait for the next message."""
-        if self._address:
+    def recv(self, *, timeout: float | None = None, copy: bool = True) -> Message:
+        """Wait for the next message. With `copy=False` its contents are memoryviews."""
+        if self._address and copy:
             result = speedups.recv(self._address, self._answers, timeout)
             if type(result) is Message:
                 if self._answers:
@@ -114,31 +130,51 @@ class Socket(BaseSocket):
                 return self._adopted(result)
         pointer = ctypes.c_void_p()
         self._wait(lib.skein_msgt_recv, timeout, byref(pointer))
-        return self._received(pointer)
+        return self._received(pointer, copy)
 
-    def recv_multipart(self, *, timeout: float | None = None) -> list[bytes]:
+    def recv_multipart(
+        self, *, timeout: float | None = None, copy: bool = True
+    ) -> list[bytes]:
         """Receive a message's frames. A request that failed raises its error."""
-        return checked(self.recv(timeout=timeout)).frames
+        return checked(self.recv(timeout=timeout, copy=copy)).frames
+
+    def recv_into(self, buffer: bytearray | memoryview, *, timeout: float | None = None) -> int:
+        """Receive a body into `buffer` and return its size, or raise DoesNotFit."""
+        with writable(buffer) as view:
+            target, pointer = c_view(view), ctypes.c_void_p()
+            arguments = self._handle, target.data, target.count, byref(pointer)
+            # A slice that ends within a body costs a copy, so these are longer than usual.
+            receive = lib.skein_msgt_recv_into
+            self._check(sliced(receive, timeout, -_abi.ETIMEDOUT, *arguments, slice_ms=1000))
+            return fitted(self._received(pointer, False), target.count)
 
     def recv_json(self, *, timeout: float | None = None) -> Any:
         """Receive a message and decode its body. A request that failed raises its error."""
         return checked(self.recv(timeout=timeout)).json()
 
     def request(
-        self, body: Data, *, parts: Sequence[Data] = (), timeout: float | None = None
+        self,
+        body: Data,
+        *,
+        parts: Sequence[Data] = (),
+        timeout: float | None = None,
+        copy: bool = True,
     ) -> Message:
         """Send a request and wait for its reply, by default for the socket's timeout."""
-        if self._address and not parts:
+        if self._address and copy and not parts and isinstance(body, (bytes, str)):
             result = speedups.request(self._address, as_bytes(body), milliseconds(timeout))
             if isinstance(result, int):
                 self._check(result)
             return checked(self._adopted(result))
         message = Outgoing(body, parts=parts)
         pending, pointer = ctypes.c_void_p(), ctypes.c_void_p()
+        head, tail = (self._handle, byref(message.c)), (byref(pending), milliseconds(timeout))
         try:
-            rc = lib.skein_msgt_request_start(
-                self._handle, byref(message.c), byref(pending), milliseconds(timeout)
-            )
+            if copy:
+                rc = lib.skein_msgt_request_start(*head, *tail)
+            else:
+                lend = lib.skein_msgt_request_start_lent
+                rc = Loan()._lend(message.buffers, lambda *loan: lend(*head, *loan, *tail))
             if rc == 0:
                 wait = lib.skein_msgt_request_wait
                 rc = sliced(wait, None, -_abi.EAGAIN, pending, byref(pointer))
@@ -146,11 +182,11 @@ class Socket(BaseSocket):
             lib.skein_msgt_request_end(pending)
         if not pointer:
             self._check(rc)
-        return checked(self._received(pointer))
+        return checked(self._received(pointer, copy))
 
     def wait_subscribed(self, *, timeout: float | None = None) -> None:
         """Wait until the subscriptions are in effect, so that no later publication is missed."""
-        self._wait(lib.skein_msgt_wait_subscribed, timeout)
+        self._check(sliced(self._subscribed, timeout, -_abi.ETIMEDOUT))
 
     def wait_subscribers(
         self, topic: Data, count: int = 1, *, timeout: float | None = None

@@ -29,7 +29,8 @@ from typing import Any
 
 from . import _abi
 from ._abi import lib
-from ._base import BaseSocket, CloseReport, checked
+from ._base import BaseSocket, CloseReport, checked, fitted
+from ._buffers import Loan, c_view, writable
 from ._convert import Data, as_bytes, end_of, nanoseconds, retried
 from ._errors import Closed, Error, error_of
 from ._message import Message, Outgoing, to_json
@@ -97,6 +98,7 @@ class Socket(BaseSocket):
         self._lines: dict[int | bytes, OrderedDict[Outgoing, asyncio.Future[None] | None]] = {}
         self._tags = itertools.count(_REQUEST_MARK << _MARK_SHIFT)
         self._requests: dict[int, asyncio.Future[Message | Error | None]] = {}
+        self._reply_copies: dict[int, bool] = {}  # the argument `copy` of each request
         self._collector: asyncio.Task[None] | None = None
         self._set_aside: deque[Message] = deque()  # outcomes of send() that the collector met
 
@@ -133,7 +135,11 @@ class Socket(BaseSocket):
             pause = min(2 * pause, _PAUSE_MAX)
         self._check(rc)
 
-    async def _send(self, message: Outgoing, timeout: float | None) -> None:
+    async def _send(
+        self, message: Outgoing, timeout: float | None, copy: bool = True
+    ) -> Loan | None:
+        if not copy:
+            message.lend()
         end = end_of(timeout)
         # Only a task that sends in a loop gives way. One that sends once would be overtaken.
         task = asyncio.current_task()
@@ -143,8 +149,10 @@ class Socket(BaseSocket):
         if self._streak % _TURN_COUNT == 0:
             await asyncio.sleep(0)
         if self._lines or (rc := self._offer(message, 0)) == -_abi.ETIMEDOUT:
-            return await self._send_in_turn(message, end)
-        self._check(rc)
+            await self._send_in_turn(message, end)
+        else:
+            self._check(rc)
+        return message.loan
 
     async def _send_in_turn(self, message: Outgoing, end: float) -> None:
         """Send after the calls that already wait. Each addressee has a line of its own, so that a
@@ -182,10 +190,11 @@ class Socket(BaseSocket):
         routing_id: Data = b"",
         tag: int = 0,
         timeout: float | None = None,
-    ) -> None:
+        copy: bool = True,
+    ) -> Loan | None:
         """Queue a message. A router names the `peer` or its `routing_id`, and `tag` returns with a
         request's outcome. A rep answers the last request; with several tasks, use reply."""
-        await self._send(self._plain(body, parts, peer, routing_id, tag), timeout)
+        return await self._send(self._plain(body, parts, peer, routing_id, tag), timeout, copy)
 
     async def send_multipart(
         self,
@@ -194,9 +203,10 @@ class Socket(BaseSocket):
         peer: int = 0,
         routing_id: Data = b"",
         timeout: float | None = None,
-    ) -> None:
+        copy: bool = True,
+    ) -> Loan | None:
         """Send exactly these parts. A publication's first frame is its topic."""
-        await self._send(self._framed(frames, peer, routing_id), timeout)
+        return await self._send(self._framed(frames, peer, routing_id), timeout, copy)
 
     async def send_json(
         self, value: Any, *, peer: int = 0, routing_id: Data = b"", timeout: float | None = None
@@ -205,10 +215,16 @@ class Socket(BaseSocket):
         await self._send(self._plain(to_json(value), (), peer, routing_id), timeout)
 
     async def publish(
-        self, topic: Data, body: Data, *, parts: Sequence[Data] = (), timeout: float | None = None
-    ) -> None:
+        self,
+        topic: Data,
+        body: Data,
+        *,
+        parts: Sequence[Data] = (),
+        timeout: float | None = None,
+        copy: bool = True,
+    ) -> Loan | None:
         """Queue a message for the subscribers of `topic`."""
-        await self._send(self._publication(topic, body, parts), timeout)
+        return await self._send(self._publication(topic, body, parts), timeout, copy)
 
     async def reply(
         self,
@@ -218,11 +234,12 @@ class Socket(BaseSocket):
         parts: Sequence[Data] = (),
         error: bool = False,
         timeout: float | None = None,
-    ) -> None:
+        copy: bool = True,
+    ) -> Loan | None:
         """Answer a request or a survey. With `error`, the body is the text of an error reply."""
-        await self._send(self._answer(request, body, parts, error), timeout)
+        return await self._send(self._answer(request, body, parts, error), timeout, copy)
 
-    def _take(self) -> Message | None:
+    def _take(self, copy: bool = True) -> Message | None:
         """The next message that is not the outcome of a request(), without waiting."""
         while True:
             pointer = ctypes.c_void_p()
@@ -230,23 +247,39 @@ class Socket(BaseSocket):
                 if rc == -_abi.ETIMEDOUT:
                     return None
                 raise error_of(rc)
-            message = self._received(pointer)
+            wants_copy = copy
+            if self._requests:
+                tag = ctypes.cast(pointer, ctypes.POINTER(_abi.skein_msg)).contents.tag
+                wants_copy = self._reply_copies.get(tag, copy)
+            message = self._received(pointer, wants_copy)
             if self.pattern != "req" or message.tag >> _MARK_SHIFT != _REQUEST_MARK:
                 return message
             if future := self._requests.get(message.tag):
                 _settle(future, message)
 
-    async def recv(self, *, timeout: float | None = None) -> Message:
-        """Wait for the next message."""
+    async def recv(self, *, timeout: float | None = None, copy: bool = True) -> Message:
+        """Wait for the next message. With `copy=False` its contents are memoryviews."""
         end = end_of(timeout)
         await self._share_loop()
-        while not (message := self._set_aside.popleft() if self._set_aside else self._take()):
+        while not (message := self._set_aside.popleft() if self._set_aside else self._take(copy)):
             await self._ready(POLLIN, end)
         return message
 
-    async def recv_multipart(self, *, timeout: float | None = None) -> list[bytes]:
+    async def recv_multipart(
+        self, *, timeout: float | None = None, copy: bool = True
+    ) -> list[bytes]:
         """Receive a message's frames. A request that failed raises its error."""
-        return checked(await self.recv(timeout=timeout)).frames
+        return checked(await self.recv(timeout=timeout, copy=copy)).frames
+
+    async def recv_into(
+        self, buffer: bytearray | memoryview, *, timeout: float | None = None
+    ) -> int:
+        """Copy the next body to `buffer` and return its size, or raise DoesNotFit."""
+        with writable(buffer) as view:
+            message = await self.recv(timeout=timeout, copy=False)
+            count = fitted(message, view.nbytes)
+            ctypes.memmove(c_view(view).data, c_view(message.body).data, count)
+            return count
 
     async def recv_json(self, *, timeout: float | None = None) -> Any:
         """Receive a message and decode its body. A request that failed raises its error."""
@@ -265,7 +298,12 @@ class Socket(BaseSocket):
                 _settle(future, error)
 
     async def request(
-        self, body: Data, *, parts: Sequence[Data] = (), timeout: float | None = None
+        self,
+        body: Data,
+        *,
+        parts: Sequence[Data] = (),
+        timeout: float | None = None,
+        copy: bool = True,
     ) -> Message:
         """Send a request and wait for its reply, by default for the socket's timeout. The reply to
         a cancelled request is discarded."""
@@ -276,13 +314,14 @@ class Socket(BaseSocket):
         if timeout is not None:
             message.c.deadline_ns = nanoseconds("timeout", max(end, 1e-9))
         future = self._requests[tag] = asyncio.get_running_loop().create_future()
+        self._reply_copies[tag] = copy
         if not self._collector or self._collector.done():
             self._collector = asyncio.create_task(self._collect())
         try:
-            await self._send(message, timeout)
+            await self._send(message, timeout, copy)
             await _until(future, end)
         finally:
-            del self._requests[tag]
+            del self._requests[tag], self._reply_copies[tag]
             if not self._requests and self._collector:
                 self._collector.cancel()
                 self._collector = None
@@ -292,11 +331,13 @@ class Socket(BaseSocket):
         if outcome is None or isinstance(outcome.error, TimeoutError):
             self._check(-_abi.ETIMEDOUT)
         assert outcome
+        if outcome.error and outcome.error.code == errno.ECONNRESET:
+            self._check(-errno.ECONNRESET)
         return checked(outcome)
 
     async def wait_subscribed(self, *, timeout: float | None = None) -> None:
         """Wait until the subscriptions are in effect, so that no later publication is missed."""
-        await self._poll(lib.skein_msgt_wait_subscribed, end_of(timeout), self._handle)
+        await self._poll(self._subscribed, end_of(timeout))
 
     async def wait_subscribers(
         self, topic: Data, count: int = 1, *, timeout: float | None = None

@@ -54,7 +54,8 @@ msg_backlog_offer(struct msg_peer *peer, struct msg_outgoing *out)
     enum skein_msg_overflow policy = peer->socket->options.overflow;
     if (policy == SKEIN_MSG_OVERFLOW_DISCONNECT) {
         msg_peer_count_drop(peer, SKEIN_MSG_DROP_DISCONNECTED, 1);
-        msg_peer_fail(peer, -ENOBUFS, "the peer is too slow, and its send queue is full");
+        msg_peer_fail(peer, -ENOBUFS,
+                      "the peer is too slow, and its send queue is full; see peer_send_bytes_max");
         return;
     }
     if ((policy == SKEIN_MSG_OVERFLOW_DROP_OLDEST || policy == SKEIN_MSG_OVERFLOW_CONFLATE) &&

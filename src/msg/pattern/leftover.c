@@ -41,23 +41,46 @@ take_piece(struct leftover *left)
     return piece.message_count;
 }
 
-/* A piece in which no message starts has control frames, or the body of a half-written message. */
+/* Large parts are pieces of their own. This joins them to the piece in which their message starts.
+ */
+static void
+join_continuations(struct leftover *left)
+{
+    const struct msg_piece *next = left->queue.pieces + left->queue.first;
+    size_t count = 0, bytes = left->piece.count;
+    for (; count < left->queue.count && next[count].message_count == 0; count++)
+        bytes += next[count].bytes.count;
+    if (count == 0)
+        return;
+    struct skein_bytes joined = msg_buffer_alloc(left->queue.buffers, bytes);
+    if (!joined.buf)
+        mem_exhausted("a queued message cannot be passed to the next peer");
+    uint8_t *at = frame_copy(msg_writable(joined), left->piece.data, left->piece.count);
+    while (count-- > 0) {
+        take_piece(left);
+        at = frame_copy(at, left->piece.data, left->piece.count);
+    }
+    msg_unref(&left->piece);
+    left->piece = joined;
+    left->piece.count = bytes;
+}
+
+/* A piece in which no message starts has control frames, or the rest of a half-written message. */
 static const uint8_t *
 find_header(struct leftover *left)
 {
-    if (left->at == left->piece.count)
+    if (left->at == left->piece.count) {
         while (take_piece(left) == 0)
             continue;
+        join_continuations(left);
+    }
     return left->piece.data + left->at;
 }
 
-/* A large body is a piece of its own. Only the last part of a message can be one. */
 static struct skein_bytes
 take_body(struct leftover *left, size_t header_bytes, size_t count)
 {
     left->at += header_bytes;
-    if (count > 0 && left->at == left->piece.count)
-        take_piece(left);
     skein_assert(count <= left->piece.count - left->at);
     left->at += count;
     return (struct skein_bytes){.data = left->piece.data + left->at - count, .count = count};

@@ -37,6 +37,9 @@ queue_all(struct skein_msg_socket *socket, bool with_parts)
         MUST_BE(skein_bytes_alloc(LARGE_BYTES, &message.body, &data), 0);
         memset(data, (int)i, LARGE_BYTES);
         message.body.count = size_of(i);
+        message.flags = i % 2 ? SKEIN_MSG_SHARE_PARTS : 0;
+        parts[0] = message.body;
+        parts[0].count = size_of(i / 2);
         MUST_BE(skein_msg_send_batch(socket, &message, 1, SKEIN_MSG_NOW), 1);
         skein_bytes_unref(&message.body);
     }
@@ -52,6 +55,7 @@ expect_all(struct skein_msg_socket *socket, bool with_parts)
             MUST_BE(message.body.data[at], i);
         MUST_BE(message.part_count, with_parts && i % 3 == 0 ? 2 : 0);
         MUST(message.part_count == 0 || msg_test_is(message.parts[1], "tail"));
+        MUST(message.part_count == 0 || message.parts[0].count == size_of(i / 2));
         skein_msg_release(&message, 1);
     }
 }

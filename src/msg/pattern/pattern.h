@@ -3,6 +3,7 @@
 #define MSG_PATTERN_PATTERN_H
 
 #include "msg/inbox.h"
+#include "msg/peer/refusal.h"
 #include "msg/wire/dialect.h"
 
 /* What the patterns do with messages, whatever the dialect. A `message` is the inbox's next slot.
@@ -45,9 +46,13 @@ void msg_replies_on_bad_request(struct msg_peer *peer, uint32_t id, int error);
 
 /* msg_router_name - note the routing id that @peer has announced. Other patterns ignore it. */
 void msg_router_name(struct msg_peer *peer, struct skein_bytes routing_id);
-/* msg_router_add, msg_router_remove - @peer has become ready, or has ceased to be. */
-void msg_router_add(struct msg_peer *peer);
+/* msg_router_add, msg_router_remove - @peer has become ready, or has ceased to be. Adding
+ * **returns** false if the peer loses its routing id, which msg_router_refuse_name reports. */
+bool msg_router_add(struct msg_peer *peer);
 void msg_router_remove(struct msg_peer *peer);
+void msg_router_refuse_name(struct msg_peer *peer);
+/* msg_router_on_answer - one request of this peer has been answered. */
+void msg_router_on_answer(struct skein_msg_socket *socket, uint64_t peer_id);
 /* msg_router_find - the latest ready peer with this routing id, or NULL. */
 struct msg_peer *msg_router_find(const struct skein_msg_socket *socket,
                                  struct skein_bytes routing_id);
@@ -78,6 +83,19 @@ void msg_xpub_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind, c
                         size_t count);
 void msg_xpub_on_peer_end(struct msg_peer *peer);
 int msg_xsub_send(struct skein_msg_socket *socket, struct msg_outgoing *out) SKEIN_MUST_CHECK;
+/* msg_xsub_on_refusal - in a proxy, pass a publisher's refusal on to the subscribers of @prefix. */
+void msg_xsub_on_refusal(struct skein_msg_socket *socket, enum msg_refusal reason,
+                         struct skein_bytes prefix, const char *why);
+
+/* ---- last_value.c: the latest publication of each topic ---- */
+
+/* msg_last_values_put - **Returns** 0; -SKEIN_ENOMEM. */
+int msg_last_values_put(struct skein_msg_socket *socket,
+                        const struct msg_outgoing *out) SKEIN_MUST_CHECK;
+/* msg_last_values_visit - call @visit for the values that match @filter, oldest first. */
+void msg_last_values_visit(struct msg_peer *peer, enum topic_kind kind, struct skein_bytes filter,
+                           void (*visit)(struct msg_peer *peer, const struct msg_entry *entry));
+void msg_last_values_deinit(struct skein_msg_socket *socket);
 
 /* ---- publish.c: PUB, and the fan-out of BUS and SURVEYOR ---- */
 
@@ -133,6 +151,7 @@ msg_subscriber_deliver(struct msg_peer *peer, struct skein_msg *message)
 {
     if (MSG_UNLIKELY(!msg_authorized(peer, SKEIN_MSG_ACCESS_PUBLISH, message->topic))) {
         msg_peer_refuse(peer, message, SKEIN_MSG_DROP_DENIED);
+        msg_refuse(peer, REFUSAL_DENIED, "a publication: authorize denied it");
         return;
     }
     message->gap_count = peer->gap_count;

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sending one message to many peers: publications, the last-value cache, surveys and the bus. */
+/* Sending one message to many peers: publications, surveys and the bus. */
 #include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
 
 #include "base/usage.h"
 #include "msg/pattern/pattern.h"
@@ -128,25 +130,6 @@ all_have_room(const struct skein_msg_socket *socket, size_t match_count, size_t 
     return true;
 }
 
-static int
-cache_value(struct skein_msg_socket *socket, const struct msg_outgoing *out)
-{
-    struct msg_entry *entry = msg_entry_open(out->message);
-    if (!entry)
-        return -SKEIN_ENOMEM;
-    struct msg_entry *old = msg_store_find(&socket->cache, entry->message.topic);
-    if (old)
-        msg_store_delete(&socket->cache, old);
-    if (entry->bytes > socket->options.last_value_bytes_max) {
-        msg_entry_close(entry);
-        return 0;
-    }
-    entry->stamp_us = out->stamp_us;
-    msg_store_push(&socket->cache, entry);
-    msg_store_trim(&socket->cache, socket->options.last_value_bytes_max);
-    return 0;
-}
-
 int
 msg_publish(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t deadline_ns)
 {
@@ -166,7 +149,8 @@ msg_publish(struct skein_msg_socket *socket, struct msg_outgoing *out, uint64_t 
             return rc;
     }
     out->stamp_us = msg_stamp_us(socket);
-    if (MSG_UNLIKELY(socket->options.last_value_bytes_max > 0) && cache_value(socket, out) < 0)
+    if (MSG_UNLIKELY(socket->options.last_value_bytes_max > 0) &&
+        msg_last_values_put(socket, out) < 0)
         return -SKEIN_ENOMEM;
     if (MSG_UNLIKELY(count == 0))
         count_unmatched(socket);
@@ -193,22 +177,29 @@ send_cached(struct msg_peer *peer, const struct msg_entry *entry)
 }
 
 static void
-send_last_values(struct msg_peer *peer, enum topic_kind kind, const void *filter, size_t count)
+refuse_filter(struct msg_peer *peer, int error, struct skein_bytes filter)
 {
-    const struct msg_store *cache = &peer->socket->cache;
-    if (kind == TOPIC_DOTTED && topic_pattern_prefix(filter, count) == count) {
-        const struct msg_entry *entry = msg_store_find(cache, skein_bytes_static(filter, count));
-        if (entry)
-            send_cached(peer, entry);
+    const struct skein_msg_options *options = &peer->socket->options;
+    char why[SKEIN_MSG_WHY_BYTES];
+    if (error == -EACCES) {
+        msg_refuse_subscription(peer, REFUSAL_DENIED, filter, "authorize denied it");
         return;
     }
-    list_for_each (link, &cache->entries) {
-        const struct msg_entry *entry = LIST_ENTRY(link, struct msg_entry, link);
-        bool by_body = kind == TOPIC_PREFIX && !msg_topic_is_separate(&entry->message);
-        const struct skein_bytes *topic = by_body ? &entry->message.body : &entry->message.topic;
-        if (topic_pattern_matches(kind, filter, count, topic->data, topic->count))
-            send_cached(peer, entry);
+    if (error == -SKEIN_EINVALID) {
+        msg_refuse_subscription(
+            peer, REFUSAL_MALFORMED, filter,
+            "a filter is limited to 65,535 bytes and 32 wildcards, with > last");
+        return;
     }
+    if (peer->subscriber.subscriptions.count >= options->subscription_count_max)
+        snprintf(why, sizeof(why),
+                 "too many subscriptions; the limit subscription_count_max is %" PRIu32,
+                 options->subscription_count_max);
+    else
+        snprintf(why, sizeof(why),
+                 "the limit subscription_bytes_max is %zu, and half of that for one peer",
+                 options->subscription_bytes_max);
+    msg_refuse_subscription(peer, REFUSAL_LIMIT, filter, why);
 }
 
 void
@@ -222,8 +213,7 @@ msg_publisher_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind, c
     else if (add)
         rc = topic_subscribe(&socket->topics, &peer->subscriber, kind, filter, count);
     if (rc < 0) {
-        socket->stats.denied_count++;
-        peer->control.denied_count++;
+        refuse_filter(peer, rc, skein_bytes_static(filter, count));
     } else if (rc == 0) {
         /* A cancellation, or a repeat: msg-rs and ZeroMQ cancel once however often they asked. */
         if (topic_unsubscribe(&socket->topics, &peer->subscriber, kind, filter, count) == 1)
@@ -232,7 +222,7 @@ msg_publisher_on_filter(struct msg_peer *peer, bool add, enum topic_kind kind, c
         msg_xpub_on_filter(peer, true, kind, filter, count);
         msg_wake_all(&socket->changed);
         if (!socket->closing)
-            send_last_values(peer, kind, filter, count);
+            msg_last_values_visit(peer, kind, skein_bytes_static(filter, count), send_cached);
     }
 }
 

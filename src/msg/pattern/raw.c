@@ -13,23 +13,17 @@
 #define ID_BYTES 4
 #define KEY_BYTES 12
 
-/* The body counts as part 0 in this file. */
-static struct skein_bytes
-part_of(const struct skein_msg *message, size_t index)
-{
-    return index == 0 ? message->body : message->parts[index - 1];
-}
-
 /* @message without its first @count parts, borrowed. */
 static struct skein_msg
 rest_of(const struct skein_msg *message, uint32_t count)
 {
     skein_assert(count <= message->part_count);
-    return (struct skein_msg){.body = part_of(message, count),
+    return (struct skein_msg){.body = msg_part_at(message, count),
                               .parts = count > 0 ? message->parts + count : message->parts,
                               .part_count = message->part_count - count,
                               .status = message->status,
-                              .flags = message->flags & MSG_TRACE_TO_SEND};
+                              .flags =
+                                  message->flags & (MSG_TRACE_TO_SEND | SKEIN_MSG_SHARE_PARTS)};
 }
 
 /* **Returns** the index after the first empty part from @first on; 0 if no body follows one. */
@@ -38,7 +32,7 @@ envelope_end(const struct skein_msg *message, uint32_t first)
 {
     for (uint32_t i = first; i < message->part_count && i - first < MSG_ENVELOPE_PART_COUNT_MAX;
          i++)
-        if (part_of(message, i).count == 0)
+        if (msg_part_at(message, i).count == 0)
             return i + 1;
     return 0;
 }
@@ -250,7 +244,7 @@ msg_raw_on_reply(struct msg_peer *peer, struct skein_msg *message, uint32_t id)
     if (entry) {
         struct skein_bytes heads[MSG_ENVELOPE_PART_COUNT_MAX];
         for (uint32_t i = 0; i < entry->id; i++)
-            heads[i] = part_of(&entry->message, i);
+            heads[i] = msg_part_at(&entry->message, i);
         if (entry->id > 0)
             prepend(peer, message, heads, entry->id);
         msg_store_delete(&socket->cache, entry);

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Subscriptions as messages: an XPUB receives them, and an XSUB sends them on. */
+#include <stdio.h>
+
 #include "base/mem.h"
 #include "msg/pattern/pattern.h"
 
@@ -55,6 +57,41 @@ msg_xpub_on_peer_end(struct msg_peer *peer)
     for (uint32_t i = 0; i < list->count; i++)
         msg_xpub_on_filter(peer, false, list->items[i]->kind, list->items[i]->pattern,
                            list->items[i]->pattern_bytes);
+}
+
+struct upstream_refusal {
+    enum msg_refusal reason;
+    size_t prefix_bytes;
+    char why[SKEIN_MSG_WHY_BYTES];
+};
+
+static void
+pass_refusal_on(void *arg, const struct topic_subscription *item)
+{
+    const struct upstream_refusal *refusal = arg;
+    struct msg_peer *peer = BASE_CONTAINER_OF(item->subscriber, struct msg_peer, subscriber);
+    size_t prefix_bytes = item->pattern_bytes;
+    if (item->kind == TOPIC_DOTTED)
+        prefix_bytes = topic_pattern_prefix(item->pattern, item->pattern_bytes);
+    /* The subscription stays, because other publishers may have accepted it. */
+    if (prefix_bytes == refusal->prefix_bytes && peer->state == PEER_READY)
+        msg_refuse_subscription(peer, refusal->reason,
+                                skein_bytes_static(item->pattern, item->pattern_bytes),
+                                refusal->why);
+}
+
+void
+msg_xsub_on_refusal(struct skein_msg_socket *socket, enum msg_refusal reason,
+                    struct skein_bytes prefix, const char *why)
+{
+    const struct skein_msg_socket *xpub = socket->filters.downstream;
+    if (!xpub)
+        return;
+    struct upstream_refusal refusal = {.reason = reason, .prefix_bytes = prefix.count};
+    snprintf(refusal.why, sizeof(refusal.why), "behind the proxy, %s", why);
+    for (int kind = TOPIC_DOTTED; kind <= TOPIC_PREFIX; kind++)
+        topic_visit_related(&xpub->topics, kind, prefix.data, prefix.count, pass_refusal_on,
+                            &refusal);
 }
 
 /* Only ZMTP can carry a message from a subscriber to its publisher. */

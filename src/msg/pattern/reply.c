@@ -232,6 +232,8 @@ skein_msg_reply(struct skein_msg_socket *socket, const struct skein_msg *request
         return rc;
     rc = msg_replies_send(socket, request, &out, deadline_ns);
     msg_outgoing_deinit(&out);
+    if (socket->pattern == SKEIN_MSG_ROUTER && rc == 0)
+        msg_router_on_answer(socket, request->peer);
     if (rc == 0 && MSG_UNLIKELY(socket->yield_due))
         msg_socket_yield(socket, deadline_ns);
     return rc;

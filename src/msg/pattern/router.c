@@ -69,7 +69,7 @@ set_name(struct msg_peer *peer, struct skein_bytes routing_id)
     peer->routing_id = skein_bytes_static(copy, routing_id.count);
 }
 
-void
+bool
 msg_router_add(struct msg_peer *peer)
 {
     struct skein_msg_socket *socket = peer->socket;
@@ -77,18 +77,25 @@ msg_router_add(struct msg_peer *peer)
     if (given)
         set_name(peer, skein_bytes_static(given, strlen(given)));
     if (peer->routing_id.count == 0)
-        return;
+        return true;
     /* Nobody gets the messages of another user by choosing that user's routing id. */
     const struct msg_peer *holder = msg_router_find(socket, peer->routing_id);
     if (!given && holder && !is_same_identity(&holder->identity, &peer->identity)) {
         set_name(peer, (struct skein_bytes){0});
-        return;
+        return false;
     }
     if (socket->routes.count == socket->routes.bucket_count)
         grow(&socket->routes);
     link_peer(peer);
     socket->routes.count++;
     msg_wake_all(&socket->changed);
+    return true;
+}
+
+void
+msg_router_refuse_name(struct msg_peer *peer)
+{
+    msg_refuse(peer, REFUSAL_DENIED, "a routing id: a peer with another identity holds it");
 }
 
 void
@@ -100,8 +107,9 @@ msg_router_name(struct msg_peer *peer, struct skein_bytes routing_id)
         routing_id.data[0] == 0)
         return;
     set_name(peer, routing_id);
-    if (peer->state == PEER_READY) /* a Skein REQ is ready before its HELLO */
-        msg_router_add(peer);
+    /* A Skein REQ is ready before its HELLO. */
+    if (peer->state == PEER_READY && !msg_router_add(peer))
+        msg_router_refuse_name(peer);
 }
 
 void
@@ -126,13 +134,42 @@ msg_router_successor(const struct skein_msg_socket *socket, const struct skein_m
     return !request->identity || is_same_identity(request->identity, &peer->identity) ? peer : NULL;
 }
 
+/* With several requests open, a message could answer the wrong one, unless their envelopes are
+ * equal, as those of a plain ZeroMQ REQ are. */
+static void
+note_request(struct msg_asked *asked, const struct skein_msg *request)
+{
+    const uint8_t *route = request->internal.route;
+    uint32_t bytes_or_id = request->internal.route_bytes_or_id;
+    if (asked->count++ > 0) {
+        asked->is_known = asked->is_known && route && bytes_or_id == asked->route_bytes_or_id &&
+                          memcmp(route, asked->route, bytes_or_id) == 0;
+        return;
+    }
+    asked->is_known = !route || bytes_or_id <= sizeof(asked->route);
+    asked->route_bytes_or_id = bytes_or_id;
+    if (route && asked->is_known)
+        memcpy(asked->route, route, bytes_or_id);
+}
+
+void
+msg_router_on_answer(struct skein_msg_socket *socket, uint64_t peer_id)
+{
+    struct msg_peer *peer = msg_peer_find(socket, peer_id);
+    if (peer && peer->asked.count > 0 && --peer->asked.count == 0)
+        peer->asked.is_known = false;
+}
+
 void
 msg_router_label(struct skein_msg_socket *socket, struct skein_msg *messages, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
-        messages[i].topic = msg_peer_of(&messages[i])->routing_id;
+        struct msg_peer *peer = msg_peer_of(&messages[i]);
+        messages[i].topic = peer->routing_id;
         if (socket->options.raw)
             msg_raw_wrap(&messages[i]);
+        else if (peer->role == ROLE_ANSWER)
+            note_request(&peer->asked, &messages[i]);
     }
 }
 
@@ -161,15 +198,41 @@ addressee_of(const struct skein_msg_socket *socket, const struct skein_msg *mess
                               : msg_router_find(socket, message->topic);
 }
 
-/* Only a received message has the envelope. But ZeroMQ's REQ normally has a bare one, an empty
- * part, so it can be addressed by its routing id. */
+/* A thread's copy of a received message has no identity, and the application may have given it
+ * another peer, whose dialect cannot read its envelope. */
+static bool
+has_envelope_for(const struct msg_peer *peer, const struct skein_msg *message)
+{
+    if (message->peer != peer->id || message->internal.queued_bytes == 0)
+        return false;
+    if (message->identity)
+        return message->identity == &peer->identity;
+    const uint8_t *route = message->internal.route;
+    uint32_t bytes_or_id = message->internal.route_bytes_or_id;
+    if (peer->dialect == SKEIN_MSG_DIALECT_MSG)
+        return !route && (bytes_or_id != 0 || !peer->extended);
+    if (!route || bytes_or_id == 0)
+        return false;
+    if (peer->dialect == SKEIN_MSG_DIALECT_SP)
+        return bytes_or_id % 4 == 0 && bytes_or_id <= MSG_SP_ROUTE_BYTES_MAX;
+    return msg_zmtp_route_is_valid(peer, route, bytes_or_id);
+}
+
+/* A REQ takes only a message with the envelope of one of its requests. */
 static int
 send_to_requester(struct msg_peer *peer, struct msg_outgoing *out, uint64_t deadline_ns)
 {
     const struct skein_msg *message = out->message;
-    if (message->peer == peer->id && message->internal.queued_bytes > 0 &&
-        (!message->identity || message->identity == &peer->identity))
+    if (has_envelope_for(peer, message))
         return msg_replies_send(peer->socket, message, out, deadline_ns);
+    if (peer->asked.is_known) {
+        struct msg_asked asked = peer->asked; /* sending may suspend */
+        struct skein_msg request = {
+            .peer = peer->id,
+            .internal = {.route = asked.route, .route_bytes_or_id = asked.route_bytes_or_id}};
+        return msg_replies_send(peer->socket, &request, out, deadline_ns);
+    }
+    /* As in ZeroMQ, a message to a routing id goes out anyway, behind an empty part. */
     if (message->peer != 0 || peer->dialect != SKEIN_MSG_DIALECT_ZMTP)
         return -SKEIN_EINVALID;
     struct skein_bytes route = msg_zmtp_route_join(peer, &(struct skein_bytes){0}, 1);
@@ -209,8 +272,13 @@ msg_router_send(struct skein_msg_socket *socket, struct msg_outgoing *out, uint6
         struct msg_peer *peer = addressee_of(socket, out->message);
         if (!peer)
             return -SKEIN_ENOTFOUND;
-        if (peer->role == ROLE_ANSWER)
-            return send_to_requester(peer, out, deadline_ns);
+        if (peer->role == ROLE_ANSWER) {
+            uint64_t peer_id = peer->id;
+            int rc = send_to_requester(peer, out, deadline_ns);
+            if (rc == 0)
+                msg_router_on_answer(socket, peer_id);
+            return rc;
+        }
         if (msg_peer_has_room(peer, out->queued_bytes))
             return msg_peer_send(peer, out);
         int rc = on_overflow(peer, out, deadline_ns);

@@ -2,7 +2,6 @@
 /* A subscriber's filters: telling publishers about them, and applying them where those cannot. */
 #include <errno.h>
 
-#include "base/mem.h"
 #include "base/usage.h"
 #include "msg/pattern/pattern.h"
 
@@ -10,91 +9,50 @@
  * publisher is taken for it. */
 #define OFFER_WAIT_DIVISOR 10
 
-/* Each filter is in the socket's index under its literal prefix, so a match lists candidates. */
 struct filter {
-    struct topic_subscriber subscriber;
-    struct skein_list link;
-    size_t ref_count;
+    const void *text;
     size_t prefix_bytes, bytes; /* they differ if there is a wildcard */
-    char text[];
+    enum topic_kind kind;       /* as this socket applies it to the messages of SP and ZMTP */
 };
 
-static struct filter *
-candidate(const struct skein_msg_socket *socket, size_t index)
+static struct filter
+filter_of(const struct skein_msg_socket *socket, const void *text, size_t count)
 {
-    return BASE_CONTAINER_OF(socket->topics.matches[index], struct filter, subscriber);
-}
-
-static size_t
-prefix_bytes_of(const struct skein_msg_socket *socket, const void *text, size_t count)
-{
-    return socket->options.prefix_topics || count == 0 ? count : topic_pattern_prefix(text, count);
-}
-
-static struct filter *
-find(struct skein_msg_socket *socket, const void *text, size_t count)
-{
-    size_t match_count = topic_match(&socket->topics, text, count);
-    for (size_t i = 0; i < match_count; i++) {
-        struct filter *filter = candidate(socket, i);
-        if (filter->bytes == count && (count == 0 || memcmp(filter->text, text, count) == 0))
-            return filter;
-    }
-    return NULL;
-}
-
-static bool
-shares_prefix(struct skein_msg_socket *socket, const struct filter *filter)
-{
-    size_t match_count = topic_match(&socket->topics, filter->text, filter->prefix_bytes);
-    for (size_t i = 0; i < match_count; i++)
-        if (candidate(socket, i) != filter &&
-            candidate(socket, i)->prefix_bytes == filter->prefix_bytes)
-            return true;
-    return false;
+    size_t prefix_bytes = socket->options.prefix_topics ? count : topic_pattern_prefix(text, count);
+    return (struct filter){text, prefix_bytes, count,
+                           prefix_bytes < count ? TOPIC_DOTTED : TOPIC_PREFIX};
 }
 
 static void
-tell(struct msg_peer *peer, bool add, const struct filter *filter)
+tell(struct msg_peer *peer, bool add, struct filter filter)
 {
     if (peer->dialect == SKEIN_MSG_DIALECT_SP)
         return;
     if (peer->dialect == SKEIN_MSG_DIALECT_MSG) {
-        msg_native_put_filter(peer, add, filter->text, filter->bytes);
+        msg_native_put_filter(peer, add, filter.text, filter.bytes);
         peer->control.filter_count++;
-    } else if (add || !shares_prefix(peer->socket, filter)) {
-        msg_zmtp_put_filter(peer, add, filter->text, filter->prefix_bytes);
+    } else {
+        msg_zmtp_put_filter(peer, add, filter.text, filter.prefix_bytes);
     }
     msg_peer_wake_writer(peer);
-}
-
-static void
-tell_all(struct skein_msg_socket *socket, bool add, const struct filter *filter)
-{
-    for (size_t i = socket->peers.count; i-- > 0;)
-        tell(socket->peers.ready[i], add, filter);
 }
 
 void
 msg_filters_send(struct msg_peer *peer)
 {
-    list_for_each (link, &peer->socket->filters)
-        tell(peer, true, LIST_ENTRY(link, struct filter, link));
-}
-
-static void
-close_filter(struct skein_msg_socket *socket, struct filter *filter)
-{
-    topic_remove_subscriber(&socket->topics, &filter->subscriber);
-    list_remove(&filter->link);
-    mem_free(filter);
+    const struct topic_list *list = &peer->socket->filters.own.subscriptions;
+    for (uint32_t i = 0; i < list->count; i++)
+        tell(peer, true,
+             filter_of(peer->socket, list->items[i]->pattern, list->items[i]->pattern_bytes));
 }
 
 void
 msg_filters_deinit(struct skein_msg_socket *socket)
 {
-    list_for_each_safe (link, &socket->filters)
-        close_filter(socket, LIST_ENTRY(link, struct filter, link));
+    struct msg_filters *filters = &socket->filters;
+    topic_remove_subscriber(&socket->topics, &filters->own);
+    topic_remove_subscriber(&filters->prefix_index, &filters->prefixes);
+    topic_index_deinit(&filters->prefix_index);
 }
 
 int
@@ -108,24 +66,16 @@ skein_msg_subscribe(struct skein_msg_socket *socket, const void *filter, size_t 
         (!socket->options.prefix_topics && filter_bytes > 0 &&
          !topic_pattern_valid(TOPIC_DOTTED, filter, filter_bytes)))
         return -SKEIN_EINVALID;
-    struct filter *entry = find(socket, filter, filter_bytes);
-    if (entry) {
-        entry->ref_count++;
-        return 0;
-    }
-    entry = mem_zalloc(sizeof(*entry) + filter_bytes);
-    entry->ref_count = 1;
-    entry->bytes = filter_bytes;
-    entry->prefix_bytes = prefix_bytes_of(socket, filter, filter_bytes);
-    frame_copy((uint8_t *)entry->text, filter, filter_bytes);
-    int rc = topic_subscribe(&socket->topics, &entry->subscriber, TOPIC_PREFIX, entry->text,
-                             entry->prefix_bytes);
-    if (rc < 0) {
-        close_filter(socket, entry);
+    struct msg_filters *filters = &socket->filters;
+    struct filter added = filter_of(socket, filter, filter_bytes);
+    int rc = topic_subscribe(&socket->topics, &filters->own, added.kind, filter, filter_bytes);
+    if (rc <= 0)
         return rc;
-    }
-    list_push_back(&socket->filters, &entry->link);
-    tell_all(socket, true, entry);
+    rc = topic_subscribe(&filters->prefix_index, &filters->prefixes, TOPIC_PREFIX, filter,
+                         added.prefix_bytes);
+    skein_assert(rc >= 0);
+    for (size_t i = socket->peers.count; i-- > 0;)
+        tell(socket->peers.ready[i], true, added);
     return 0;
 }
 
@@ -136,13 +86,16 @@ skein_msg_unsubscribe(struct skein_msg_socket *socket, const void *filter, size_
     OWNER_CHECK(socket->shard);
     if (socket->pattern != SKEIN_MSG_SUB)
         return -EOPNOTSUPP;
-    struct filter *entry = find(socket, filter, filter_bytes);
-    if (!entry)
-        return -SKEIN_ENOTFOUND;
-    if (--entry->ref_count == 0) {
-        tell_all(socket, false, entry);
-        close_filter(socket, entry);
-    }
+    struct msg_filters *filters = &socket->filters;
+    struct filter removed = filter_of(socket, filter, filter_bytes);
+    int rc = topic_unsubscribe(&socket->topics, &filters->own, removed.kind, filter, filter_bytes);
+    if (rc <= 0)
+        return rc;
+    bool prefix_is_unused = topic_unsubscribe(&filters->prefix_index, &filters->prefixes,
+                                              TOPIC_PREFIX, filter, removed.prefix_bytes) == 1;
+    for (size_t i = socket->peers.count; i-- > 0;)
+        if (prefix_is_unused || socket->peers.ready[i]->dialect == SKEIN_MSG_DIALECT_MSG)
+            tell(socket->peers.ready[i], false, removed);
     return 0;
 }
 
@@ -177,9 +130,9 @@ skein_msg_wait_subscribed(struct skein_msg_socket *socket, uint64_t deadline_ns)
         if (rc < 0 && (rc != -SKEIN_ETIMEDOUT || until_ns >= skein_deadline_nearest(deadline_ns)))
             return rc;
     }
-    bool refused = socket->filter_refused;
-    socket->filter_refused = false;
-    return refused ? -EACCES : 0;
+    int error = socket->filters.error;
+    socket->filters.error = 0;
+    return error;
 }
 
 void
@@ -187,24 +140,17 @@ msg_subscriber_on_unfiltered(struct msg_peer *peer, struct skein_msg *message, b
 {
     struct skein_msg_socket *socket = peer->socket;
     struct skein_bytes topic = has_topic ? message->topic : message->body;
-    size_t match_count = topic_match(&socket->topics, topic.data, topic.count);
-    const struct filter *best = NULL;
-    for (size_t i = 0; i < match_count; i++) {
-        const struct filter *filter = candidate(socket, i);
-        /* Where the topic has no end, a wildcard cannot be checked. */
-        if (has_topic && filter->prefix_bytes < filter->bytes &&
-            !topic_pattern_matches(TOPIC_DOTTED, filter->text, filter->bytes, topic.data,
-                                   topic.count))
-            continue;
-        if (!best || filter->prefix_bytes > best->prefix_bytes)
-            best = filter;
-    }
-    if (!best) {
+    /* Where the topic has no end, a wildcard cannot be checked. */
+    ptrdiff_t prefix_bytes =
+        has_topic ? 0
+                  : topic_longest_prefix(&socket->filters.prefix_index, topic.data, topic.count);
+    if (prefix_bytes < 0 ||
+        (has_topic && topic_match(&socket->topics, topic.data, topic.count) == 0)) {
         msg_peer_refuse(peer, message, SKEIN_MSG_DROP_FILTERED);
         return;
     }
     if (!has_topic) {
-        message->topic = msg_view(topic.buf, topic.data, best->prefix_bytes);
+        message->topic = msg_view(topic.buf, topic.data, (size_t)prefix_bytes);
         message->flags = SKEIN_MSG_TOPIC_IN_BODY;
     }
     msg_subscriber_deliver(peer, message);

@@ -219,7 +219,8 @@ topic_subscribe(struct topic_index *index, struct topic_subscriber *subscriber,
         return 0;
     }
     size_t cost = subscription_cost(count);
-    if ((subscriber->bytes_max && subscriber->bytes + cost > subscriber->bytes_max) ||
+    if ((subscriber->count_max && subscriber->subscriptions.count >= subscriber->count_max) ||
+        (subscriber->bytes_max && subscriber->bytes + cost > subscriber->bytes_max) ||
         (index->bytes_max && index->bytes + cost > index->bytes_max))
         return -SKEIN_ETOOBIG;
     subscriber->bytes += cost;
@@ -314,19 +315,66 @@ match_dotted(struct topic_index *index, struct place at, const char *topic, size
     }
 }
 
+/* The child of @node with whose key @text starts, or NULL. */
+static inline const struct topic_node *
+next_prefix(const struct topic_node *node, const char *text, size_t count)
+{
+    size_t depth = node->key_bytes;
+    struct topic_node **slot = depth < count ? child_slot(node, text[depth]) : NULL;
+    if (!slot || (*slot)->key_bytes > count ||
+        memcmp((*slot)->key + depth, text + depth, (*slot)->key_bytes - depth) != 0)
+        return NULL;
+    return *slot;
+}
+
 static void
 match_prefix(struct topic_index *index, const char *topic, size_t count)
 {
     const struct topic_node *node = index->roots[TOPIC_PREFIX];
-    while (node) {
+    for (; node; node = next_prefix(node, topic, count))
         collect(index, node);
-        size_t depth = node->key_bytes;
-        struct topic_node **slot = depth < count ? child_slot(node, topic[depth]) : NULL;
-        node = slot ? *slot : NULL;
-        if (node && (node->key_bytes > count ||
-                     memcmp(node->key + depth, topic + depth, node->key_bytes - depth) != 0))
-            return;
+}
+
+ptrdiff_t
+topic_longest_prefix(const struct topic_index *index, const void *topic, size_t count)
+{
+    ptrdiff_t longest = -1;
+    const struct topic_node *node = index->roots[TOPIC_PREFIX];
+    for (; node; node = next_prefix(node, topic, count))
+        if (node->subscriptions.count > 0)
+            longest = node->key_bytes;
+    return longest;
+}
+
+/* Walks the subtree of @top in preorder, without recursion because peers decide its depth. */
+static const struct topic_node *
+next_below(const struct topic_node *top, const struct topic_node *node)
+{
+    if (node->child_count > 0)
+        return node->children[0];
+    for (; node != top; node = node->parent) {
+        const struct topic_node *parent = node->parent;
+        struct topic_node **slot = child_slot(parent, node->key[parent->key_bytes]);
+        skein_assert(slot);
+        if (slot + 1 < parent->children + parent->child_count)
+            return slot[1];
     }
+    return NULL;
+}
+
+void
+topic_visit_related(const struct topic_index *index, enum topic_kind kind, const void *text,
+                    size_t count, void (*visit)(void *arg, const struct topic_subscription *item),
+                    void *arg)
+{
+    const struct topic_node *node = index->roots[kind];
+    const struct topic_node *top = advance((struct place){node, 0}, text, count).node;
+    for (; node && node != top; node = next_prefix(node, text, count))
+        for (uint32_t i = 0; i < node->subscriptions.count; i++)
+            visit(arg, node->subscriptions.items[i]);
+    for (node = top; node; node = next_below(top, node))
+        for (uint32_t i = 0; i < node->subscriptions.count; i++)
+            visit(arg, node->subscriptions.items[i]);
 }
 
 size_t

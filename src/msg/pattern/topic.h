@@ -46,8 +46,9 @@ struct topic_list {
 
 /* Embedded in a peer. The owner may read `subscriptions`, which has no particular order. */
 struct topic_subscriber {
-    size_t bytes_max; /* set by the owner; 0 means no limit */
-    size_t bytes;     /* an upper bound of the memory that its subscriptions use */
+    uint32_t count_max; /* set by the owner; 0 means no limit */
+    size_t bytes_max;   /* set by the owner; 0 means no limit */
+    size_t bytes;       /* an upper bound of the memory that its subscriptions use */
     struct topic_list subscriptions;
     uint64_t match_id; /* the last match that listed this subscriber */
 };
@@ -73,7 +74,7 @@ void topic_index_deinit(struct topic_index *index);
 /*
  * topic_subscribe - add a reference to a subscription.
  * **Returns** 1 if it is new, 0 if the subscriber had it already; -SKEIN_EINVALID if the pattern
- * fails topic_pattern_valid; -SKEIN_ETOOBIG if the subscriber's or the index's bytes_max would be
+ * fails topic_pattern_valid; -SKEIN_ETOOBIG if a limit of the subscriber or of the index would be
  * exceeded.
  */
 int topic_subscribe(struct topic_index *index, struct topic_subscriber *subscriber,
@@ -108,6 +109,17 @@ topic_match(struct topic_index *index, const void *topic, size_t count)
  * compared with that, and dotted patterns with @topic. */
 size_t topic_match_body(struct topic_index *index, const void *topic, size_t topic_bytes,
                         const void *body, size_t body_bytes);
+
+/* topic_longest_prefix - the size of the longest TOPIC_PREFIX pattern that matches; -1 if none
+ * does. */
+ptrdiff_t topic_longest_prefix(const struct topic_index *index, const void *topic, size_t count);
+
+/* topic_visit_related - call @visit for each subscription of @kind whose pattern starts with @text,
+ * or with which @text starts. Wildcards count as plain bytes. @visit must not change the index. */
+void topic_visit_related(const struct topic_index *index, enum topic_kind kind, const void *text,
+                         size_t count,
+                         void (*visit)(void *arg, const struct topic_subscription *item),
+                         void *arg);
 
 /* topic_pattern_valid - whether the pattern is within the limits above, and ">" is only last. */
 bool topic_pattern_valid(enum topic_kind kind, const void *pattern, size_t count);

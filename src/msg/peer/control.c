@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "msg/peer/control.h"
 
+#include <errno.h>
+
 #include "base/mem.h"
 #include "msg/pattern/pattern.h"
-
-enum control_type { CONTROL_HELLO = 1, CONTROL_STATUS, CONTROL_SETTLE };
 
 #define VERSION 1
 #define HELLO_BYTES 40
@@ -232,6 +232,7 @@ on_hello(struct msg_peer *peer, const uint8_t *body, size_t body_bytes)
         msg_peer_fail(peer, -SKEIN_EPROTO, "the peer sent a malformed HELLO");
         return;
     }
+    control->takes_last_word = true;
     enum msg_role role = peer->role;
     if (msg_peer_meet(peer, body[1]) < 0)
         return;
@@ -323,7 +324,9 @@ on_status(struct msg_peer *peer, uint32_t flags, const uint8_t *body)
         uint32_t denied_count = (uint32_t)frame_load(body + 16, 4);
         msg_subscriber_on_sequence(peer, (uint32_t)frame_load(body + 8, 4));
         control->filter_ack_count = (uint32_t)frame_load(body + 12, 4);
-        peer->socket->filter_refused |= denied_count != control->denied_count;
+        /* Before version 0.4.0 a publisher sent only this count, and no reason. */
+        if (denied_count != control->denied_count)
+            peer->socket->filters.error = control->filter_error ? control->filter_error : -EACCES;
         control->denied_count = denied_count;
         msg_wake_all(&peer->socket->changed);
     }
@@ -343,6 +346,8 @@ msg_control_on_frame(struct msg_peer *peer, const struct frame *frame, const uin
         msg_peer_fail(peer, -SKEIN_EPROTO, "the peer uses extensions, which are switched off here");
     } else if (frame->flags == CONTROL_HELLO && frame->body_bytes >= HELLO_BYTES) {
         on_hello(peer, body, frame->body_bytes);
+    } else if (frame->flags == CONTROL_REFUSAL) { /* which may come instead of a HELLO */
+        msg_refusal_on_frame(peer, frame->id, skein_bytes_static(body, frame->body_bytes));
     } else if (!peer->extended) {
         msg_peer_fail(peer, -SKEIN_EPROTO, "the peer sent a control frame before its HELLO");
     } else if (frame->flags == CONTROL_STATUS && frame->body_bytes >= STATUS_BYTES) {
@@ -472,7 +477,8 @@ msg_control_on_timer(void *arg)
     struct msg_control *control = &peer->control;
     const struct skein_msg_options *options = &peer->socket->options;
     if (peer->state == PEER_HANDSHAKE) {
-        msg_peer_fail(peer, -SKEIN_ETIMEDOUT, "the handshake timed out");
+        if (msg_peer_check_count(peer) == 0)
+            msg_peer_fail(peer, -SKEIN_ETIMEDOUT, "the handshake timed out");
         return;
     }
     if (peer->shut_down) {

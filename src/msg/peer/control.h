@@ -6,6 +6,8 @@
 
 /* Skein's control frames, heartbeats, and the orderly end of a connection. */
 
+enum control_type { CONTROL_HELLO = 1, CONTROL_STATUS, CONTROL_SETTLE, CONTROL_REFUSAL };
+
 /* msg_control_put_hello - send this side's HELLO, once. */
 void msg_control_put_hello(struct msg_peer *peer);
 

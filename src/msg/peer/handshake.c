@@ -126,6 +126,9 @@ msg_handshake(struct msg_peer *peer, uint64_t deadline_ns)
     if (!(place->dialect_mask & 1u << peer->dialect))
         return msg_peer_fail(peer, -EPROTONOSUPPORT, "this endpoint does not serve the %s dialect",
                              skein_msg_dialect_name(peer->dialect));
+    /* These peers would send messages as soon as they are greeted, and lose them. */
+    if (peer->dialect != SKEIN_MSG_DIALECT_MSG && msg_peer_check_count(peer) < 0)
+        return peer->error;
     if (peer->dialect == SKEIN_MSG_DIALECT_SP)
         return msg_sp_greet(peer, first, deadline_ns);
     if (peer->dialect == SKEIN_MSG_DIALECT_ZMTP)

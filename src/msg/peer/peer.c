@@ -15,6 +15,10 @@
 
 /* A connection that lasted this long resets its dialer's backoff. */
 #define USEFUL_NS MSG_SECOND
+/* How long a connection beyond peer_count_max has to show that it can be told so. */
+#define SURPLUS_NS MSG_SECOND
+/* What an unread subscription takes in the inbox of an XPUB, with a filter of the usual size. */
+#define UNREAD_SUBSCRIPTION_BYTES ((uint64_t)256)
 
 /* ---- the table ---- */
 
@@ -71,22 +75,34 @@ msg_peer_find(const struct skein_msg_socket *socket, uint64_t id)
 /* ---- events ---- */
 
 static void
-report(struct msg_peer *peer, enum skein_msg_event_kind kind)
+describe(const struct msg_peer *peer, const char *why, char out_text[MSG_ERROR_BYTES])
+{
+    bool from = peer->endpoint->place.listens && peer->address[0];
+    snprintf(out_text, MSG_ERROR_BYTES, "%.200s%s%.64s: %.230s", peer->endpoint->url,
+             from ? " from " : "", from ? peer->address : "", why);
+}
+
+void
+msg_peer_note_error(const struct msg_peer *peer, const char *why)
+{
+    char text[MSG_ERROR_BYTES];
+    describe(peer, why, text);
+    msg_socket_note_error(peer->socket, text);
+}
+
+void
+msg_peer_report(struct msg_peer *peer, enum skein_msg_event_kind kind, int error, const char *why)
 {
     struct skein_msg_socket *socket = peer->socket;
-    const struct msg_endpoint *endpoint = peer->endpoint;
-    char text[sizeof(socket->last_error)];
-    bool from = endpoint->place.listens && peer->address[0];
-    const char *why = peer->why ? peer->why : skein_error_text(peer->error);
-    snprintf(text, sizeof(text), "%.200s%s%.64s: %.230s", endpoint->url, from ? " from " : "",
-             from ? peer->address : "", kind == SKEIN_MSG_CONNECTED ? "connected" : why);
-    if (kind != SKEIN_MSG_CONNECTED && peer->error != -SKEIN_ECLOSED)
-        memcpy(socket->last_error, text, strlen(text) + 1);
+    char text[MSG_ERROR_BYTES];
+    describe(peer, why, text);
+    if (error < 0 && error != -SKEIN_ECLOSED)
+        msg_socket_note_error(socket, text);
     struct skein_msg_event event = {.kind = kind,
-                                    .endpoint = endpoint->number,
+                                    .endpoint = peer->endpoint->number,
                                     .peer = peer->id,
                                     .identity = peer->id ? &peer->identity : NULL,
-                                    .error = peer->error,
+                                    .error = error,
                                     .text = text,
                                     .routing_id = peer->routing_id};
     if (socket->options.on_event)
@@ -141,12 +157,26 @@ leave_handshake(struct msg_peer *peer)
     peer->socket->stats.handshake_count--;
 }
 
+static int
+refuse_surplus(struct msg_peer *peer)
+{
+    return msg_peer_fail(peer, -SKEIN_EBUSY, "too many connections; peer_count_max is %" PRIu32,
+                         peer->socket->options.peer_count_max);
+}
+
+int
+msg_peer_check_count(struct msg_peer *peer)
+{
+    const struct skein_msg_socket *socket = peer->socket;
+    return socket->peers.count < socket->options.peer_count_max ? 0 : refuse_surplus(peer);
+}
+
 int
 msg_peer_ready(struct msg_peer *peer)
 {
     struct skein_msg_socket *socket = peer->socket;
     struct msg_endpoint *endpoint = peer->endpoint;
-    if (peer->state != PEER_HANDSHAKE)
+    if (peer->state != PEER_HANDSHAKE || msg_peer_check_count(peer) < 0)
         return peer->error;
     if (socket->pattern == SKEIN_MSG_PAIR && socket->peers.count > 0)
         return msg_peer_fail(peer, -SKEIN_EBUSY, "this pair socket has a peer already");
@@ -154,7 +184,7 @@ msg_peer_ready(struct msg_peer *peer)
     peer->state = PEER_READY;
     peer->ready_ns = peer->wrote_ns = skein_coarse_now_ns();
     table_add(peer);
-    msg_router_add(peer);
+    bool has_own_name = msg_router_add(peer);
     msg_lane_join(peer);
     socket->stats.connect_count++;
     if (endpoint->was_connected) {
@@ -164,7 +194,9 @@ msg_peer_ready(struct msg_peer *peer)
     endpoint->was_connected = !endpoint->place.listens;
     msg_stats_add_peer(peer);
     msg_control_start_heartbeats(peer);
-    report(peer, SKEIN_MSG_CONNECTED);
+    msg_peer_report(peer, SKEIN_MSG_CONNECTED, 0, "connected");
+    if (!has_own_name)
+        msg_router_refuse_name(peer);
     if (peer->role == ROLE_SUBSCRIBE)
         msg_filters_send(peer);
     else if (peer->role == ROLE_PUBLISH && peer->dialect == SKEIN_MSG_DIALECT_SP)
@@ -281,9 +313,11 @@ finish(struct msg_peer *peer)
     if (peer->id != 0)
         msg_requests_on_peer_end(peer);
     if (peer->id != 0 || peer->error != -SKEIN_ECLOSED)
-        report(peer, peer->id != 0 ? SKEIN_MSG_DISCONNECTED : SKEIN_MSG_FAILED);
+        msg_peer_report(peer, peer->id != 0 ? SKEIN_MSG_DISCONNECTED : SKEIN_MSG_FAILED,
+                        peer->error, peer->why ? peer->why : skein_error_text(peer->error));
     skein_scope_join(&peer->writer);
     skein_assert(peer->traffic.send_queue_bytes == 0);
+    msg_refusal_write_last(peer);
     skein_stream_close(peer->stream);
     msg_stats_remove_peer(peer);
     msg_send_queue_deinit(&peer->queue);
@@ -308,6 +342,39 @@ peer_main(void *arg)
     finish(peer);
 }
 
+static size_t
+recv_bytes_max_of(const struct skein_msg_socket *socket)
+{
+    const struct skein_msg_options *options = &socket->options;
+    /* Replies were asked for. Pausing them early could deadlock a caller that is still sending. And
+     * a paused peer's latest values would not replace the stale ones. */
+    if (socket->pattern == SKEIN_MSG_REQ || socket->inbox.common.conflates)
+        return options->recv_bytes_max;
+    /* Subscriptions take effect even at an XPUB whose application does not read them. */
+    if (socket->pattern == SKEIN_MSG_PUB)
+        return msg_min(options->recv_bytes_max,
+                       msg_max(options->peer_recv_bytes_max,
+                               options->subscription_count_max * UNREAD_SUBSCRIPTION_BYTES));
+    return options->peer_recv_bytes_max;
+}
+
+/* The oldest handshake gives way. One accepted connection at a time may exceed the limit, because
+ * only its first frame shows whether it can be told the reason. */
+static void
+make_place_for(struct msg_peer *peer)
+{
+    const struct skein_msg_socket *socket = peer->socket;
+    struct msg_peer *oldest = LIST_ENTRY(socket->peers.handshaking.next, struct msg_peer, link);
+    if (oldest != peer)
+        refuse_surplus(oldest);
+    if (socket->peers.count < socket->options.peer_count_max)
+        return;
+    if (peer->endpoint->place.listens)
+        skein_timer_arm(&peer->timer, skein_deadline_in(SURPLUS_NS));
+    else
+        refuse_surplus(peer);
+}
+
 int
 msg_peer_start(struct msg_endpoint *endpoint, struct skein_stream *stream)
 {
@@ -325,13 +392,10 @@ msg_peer_start(struct msg_endpoint *endpoint, struct skein_stream *stream)
     peer->endpoint = endpoint;
     peer->stream = stream;
     peer->refs = 1;
-    /* Replies were asked for. Pausing them early could deadlock a caller that is still sending. And
-     * a paused peer's latest values would not replace the stale ones. */
-    peer->recv_bytes_max = socket->pattern == SKEIN_MSG_REQ || socket->inbox.common.conflates
-                               ? options->recv_bytes_max
-                               : options->peer_recv_bytes_max;
+    peer->recv_bytes_max = recv_bytes_max_of(socket);
     peer->lane = &socket->inbox.common;
-    peer->subscriber.bytes_max = options->peer_recv_bytes_max;
+    peer->subscriber.count_max = options->subscription_count_max;
+    peer->subscriber.bytes_max = options->subscription_bytes_max / 2;
     peer->queue.buffers = socket->shared->buffers;
     peer->control.heartbeat_ns = options->heartbeat_ns;
     msg_store_init(&peer->backlog, options->overflow == SKEIN_MSG_OVERFLOW_CONFLATE, socket->seed);
@@ -341,9 +405,7 @@ msg_peer_start(struct msg_endpoint *endpoint, struct skein_stream *stream)
     list_push_back(&socket->peers.handshaking, &peer->link);
     socket->stats.handshake_count++;
     if (socket->peers.count + socket->stats.handshake_count > options->peer_count_max)
-        msg_peer_fail(LIST_ENTRY(socket->peers.handshaking.next, struct msg_peer, link),
-                      -SKEIN_EBUSY, "too many connections; peer_count_max is %" PRIu32,
-                      options->peer_count_max);
+        make_place_for(peer);
     return 0;
 }
 

@@ -29,6 +29,9 @@ enum msg_role {
     ROLE_SUBSCRIBE,
 };
 
+/* From this size, saving a copy is worth a system call. */
+#define MSG_BULK_BYTES ((size_t)32 << 10)
+
 /* The receive buffer. at..end has not been consumed, and end..limit is free. */
 struct msg_input {
     struct skein_bytes buffer;
@@ -38,6 +41,14 @@ struct msg_input {
     size_t buffer_bytes;   /* of the next buffer */
     size_t reserved_bytes; /* of the socket's budget, for the large message at `at` */
     uint64_t read_ns;      /* when the messages that are being parsed arrived */
+    /* Where the body of the incomplete message starts, from `at`, if it ends the message and no
+     * decoder looks at it; else 0. */
+    size_t body_offset;
+    bool has_tried_target; /* for this message (peer/target.h) */
+    size_t repeat_count;   /* reads in a row that ended with a message of the same size */
+    /* ZMTP: runs of complete parts that precede `at` in the current message. */
+    struct skein_bytes *runs;
+    size_t run_count, run_capacity, run_bytes;
 };
 
 /* Equal latencies in a row are recorded together, because a turn of the shard has one time. */
@@ -60,8 +71,11 @@ struct msg_control {
     bool is_busy;        /* this side has said that, and sends no heartbeats */
     bool has_paused;     /* the reader, since the last heartbeat */
     bool peer_is_busy;
-    bool status_due;    /* the writer sends a status frame first */
-    bool farewell_sent; /* the socket is closing and nothing more will be queued */
+    bool takes_last_word; /* the peer is a Skein socket, and has not refused this side */
+    unsigned told_mask;   /* 1 << reason, for the refusals that the peer was sent */
+    int filter_error;     /* why the publisher last refused a subscription */
+    bool status_due;      /* the writer sends a status frame first */
+    bool farewell_sent;   /* the socket is closing and nothing more will be queued */
     uint64_t remote_id, connection_id;
     uint64_t written_count, confirmed_count, read_count; /* messages */
     uint32_t filter_count;                               /* subscription changes sent, or applied */
@@ -85,6 +99,14 @@ struct msg_zmtp {
     size_t scanned_bytes, part_count;
 };
 
+/* What a ROUTER knows of a REQ's unanswered requests, to send to it without one at hand. */
+struct msg_asked {
+    uint64_t count;
+    bool is_known; /* a reply can have only the envelope below */
+    uint32_t route_bytes_or_id;
+    uint8_t route[96];
+};
+
 struct msg_peer {
     struct skein_msg_socket *socket;
     uint64_t socket_id; /* unlike the pointer, it is never reused after the socket has closed */
@@ -95,9 +117,10 @@ struct msg_peer {
     enum skein_msg_dialect dialect;
     bool extended;
     bool writing, shut_down;
-    bool dismissed; /* by the application, which thereby drops its queue */
-    bool paused;    /* the reader waits for a budget */
-    bool throttled; /* it is not read from while its send queue is full */
+    bool within_frame; /* what was written may end in the middle of a frame */
+    bool dismissed;    /* by the application, which thereby drops its queue */
+    bool paused;       /* the reader waits for a budget */
+    bool throttled;    /* it is not read from while its send queue is full */
     bool sp_ipc, sp_hops, sp_websocket;
     bool has_metrics;
     bool keeps_envelopes; /* a raw DEALER has sent requests to it */
@@ -134,6 +157,8 @@ struct msg_peer {
     char *why;
     char address[SKEIN_ENDPOINT_TEXT_BYTES];
     struct skein_identity identity;
+    struct msg_recent_refusals refusals;
+    struct msg_asked asked;
 };
 
 /* ---- peer.c ---- */
@@ -153,6 +178,17 @@ int msg_peer_ready(struct msg_peer *peer) SKEIN_MUST_CHECK;
  * subscribed until its fiber runs. @format may be NULL. **Returns** the first error. */
 int msg_peer_fail(struct msg_peer *peer, int error, const char *format, ...)
     __attribute__((format(printf, 3, 4), cold));
+
+/* msg_peer_check_count - fail a connection for which the socket has no place. **Returns** as
+ * msg_peer_meet. */
+int msg_peer_check_count(struct msg_peer *peer) SKEIN_MUST_CHECK;
+
+/* msg_peer_note_error - make @why, with the peer's address, the socket's last error. */
+void msg_peer_note_error(const struct msg_peer *peer, const char *why);
+
+/* msg_peer_report - give the application an event, and note its error. */
+void msg_peer_report(struct msg_peer *peer, enum skein_msg_event_kind kind, int error,
+                     const char *why);
 
 /* msg_peer_too_big - fail the peer because of a message that announces @bytes. */
 int msg_peer_too_big(struct msg_peer *peer, uint64_t bytes) __attribute__((cold));
@@ -209,6 +245,8 @@ void msg_reader_run(struct msg_peer *peer);
 
 /* msg_reader_unread - put back the byte that told the dialect. **Returns** as msg_peer_meet. */
 int msg_reader_unread(struct msg_peer *peer, uint8_t byte) SKEIN_MUST_CHECK;
+
+void msg_input_drop_runs(struct msg_input *input);
 
 /* msg_peer_may_read - whether the budgets allow another message from @peer. */
 static inline bool
@@ -293,7 +331,7 @@ msg_peer_append(struct msg_peer *peer, size_t head_bytes, const struct skein_byt
         return NULL;
     peer->queue.open_count += is_message;
     if (shared)
-        msg_send_queue_attach(&peer->queue, *body);
+        msg_send_queue_attach(&peer->queue, head + head_bytes, *body);
     else
         frame_copy(head + head_bytes, body->data, body->count);
     msg_peer_count_queued(peer, head_bytes + body->count);

@@ -5,8 +5,10 @@
  */
 #include <errno.h>
 
+#include "base/mem.h"
 #include "msg/inbox.h"
 #include "msg/peer/control.h"
+#include "msg/peer/target.h"
 #include "msg/stats.h"
 #include "msg/transport/inproc.h"
 #include "msg/wire/dialect.h"
@@ -16,6 +18,8 @@
 /* From this size, reads end where a message is expected to, so no part of one has to be moved. */
 #define LARGE_BYTES ((size_t)8 << 10)
 #define LARGE_BUFFER_BYTES ((size_t)256 << 10)
+/* After this many bulk messages of one size, a read may take several at once. */
+#define STEADY_COUNT 16
 /* A message above this size needs a reservation in the socket's budget before it is read. */
 #define UNRESERVED_BYTES_MAX ((size_t)64 << 10)
 #define BEHIND_NS (100 * MSG_MS)
@@ -60,14 +64,65 @@ msg_reader_unread(struct msg_peer *peer, uint8_t byte)
     return 0;
 }
 
+void
+msg_input_drop_runs(struct msg_input *input)
+{
+    for (size_t i = 0; i < input->run_count; i++)
+        msg_unref(&input->runs[i]);
+    mem_free(input->runs);
+    input->runs = NULL;
+    input->run_count = input->run_capacity = input->run_bytes = 0;
+}
+
+static bool
+is_within_message(const struct msg_input *input)
+{
+    return unread_bytes(input) > 0 || input->run_count > 0;
+}
+
+/* Whether the next messages will probably have the size of the last, and share a buffer. */
+static bool
+is_steady(const struct msg_peer *peer)
+{
+    const struct msg_input *input = &peer->input;
+    return input->repeat_count >= STEADY_COUNT && input->message_bytes <= LARGE_BUFFER_BYTES / 2 &&
+           (input->need_bytes < LARGE_BYTES || input->need_bytes == input->message_bytes) &&
+           !msg_target_is_expected(peer->socket);
+}
+
+/* What is read beyond a message may have to move to the next one's buffer. So the read ends just
+ * behind a bulk message, far enough to see the next header. **Returns** as make_room. */
+static size_t
+make_room_for_bulk(struct msg_peer *peer)
+{
+    struct msg_input *input = &peer->input;
+    size_t count = unread_bytes(input), wanted = input->need_bytes + BUFFER_BYTES_MIN;
+    bool begins = count <= 2 * BUFFER_BYTES_MIN;
+    /* A message keeps its whole buffer alive. */
+    bool wasteful = begins && input->buffer.count > msg_max(LARGE_BUFFER_BYTES, 3 * wanted);
+    if (begins && !msg_buffer_is_shared(input->buffer.buf)) {
+        input->at = memmove(msg_writable(input->buffer), input->at, count);
+        input->end = input->at + count;
+    }
+    if ((wasteful || (size_t)(input->limit - input->at) < input->need_bytes) &&
+        replace_buffer(peer, wanted) < 0)
+        return 0;
+    return msg_min((size_t)(input->limit - input->at), wanted) - count;
+}
+
 /* **Returns** how many bytes to read at input->end; 0 if the peer has failed. */
 static size_t
 make_room(struct msg_peer *peer)
 {
     struct msg_input *input = &peer->input;
     size_t expected = input->need_bytes, wanted = input->buffer_bytes;
-    if (expected < LARGE_BYTES && unread_bytes(input) == 0 && input->message_bytes >= LARGE_BYTES)
-        expected = msg_min(input->message_bytes, LARGE_BUFFER_BYTES);
+    if (msg_max(expected, input->message_bytes) >= MSG_BULK_BYTES && !is_steady(peer)) {
+        if (expected >= MSG_BULK_BYTES)
+            return make_room_for_bulk(peer);
+    } else if (expected < LARGE_BYTES && input->message_bytes >= LARGE_BYTES &&
+               (unread_bytes(input) == 0 || input->message_bytes >= MSG_BULK_BYTES)) {
+        expected = input->message_bytes;
+    }
     bool large = expected >= LARGE_BYTES;
     if (large && wanted < 4 * expected)
         wanted = msg_min(4 * expected, LARGE_BUFFER_BYTES);
@@ -82,7 +137,11 @@ make_room(struct msg_peer *peer)
     if (!fits && replace_buffer(peer, wanted > expected ? wanted : expected) < 0)
         return 0;
     size_t span = (size_t)(input->limit - input->at);
-    return (large ? span - span % expected : span) - unread_bytes(input);
+    size_t room = (large ? span - span % expected : span) - unread_bytes(input);
+    if (expected >= MSG_BULK_BYTES || input->buffer_bytes >= peer->socket->read_bytes_max)
+        return room;
+    /* After a bulk message reads grow step by step, because another one may follow soon. */
+    return msg_min(room, msg_max(input->buffer_bytes, input->need_bytes - unread_bytes(input)));
 }
 
 static void
@@ -92,13 +151,13 @@ on_end(struct msg_peer *peer, ssize_t result)
         msg_control_on_eof(peer);
     /* A Skein sender counts the loss itself. */
     if (peer->state != PEER_FAILED && peer->id != 0 && !peer->extended && !peer->shut_down &&
-        peer->role != ROLE_PUBLISH && result != -SKEIN_ECANCELED && unread_bytes(&peer->input) > 0)
+        peer->role != ROLE_PUBLISH && result != -SKEIN_ECANCELED && is_within_message(&peer->input))
         msg_peer_count_drop(peer, SKEIN_MSG_DROP_DISCONNECTED, 1);
     if (result < 0)
         msg_peer_fail(peer, (int)result, NULL);
     else if (peer->shut_down)
         msg_peer_fail(peer, -SKEIN_ECLOSED, "the socket was closed");
-    else if (unread_bytes(&peer->input) > 0)
+    else if (is_within_message(&peer->input))
         msg_peer_fail(peer, -SKEIN_EPROTO, "the connection ended in the middle of a message");
     else if (!peer->endpoint->place.listens && peer->traffic.received_bytes == 0 &&
              peer->dialect == SKEIN_MSG_DIALECT_MSG)
@@ -183,7 +242,8 @@ reserve(struct msg_peer *peer)
 {
     struct skein_msg_socket *socket = peer->socket;
     struct msg_partials *partials = &socket->partials;
-    size_t bytes = peer->input.need_bytes, bytes_max = socket->options.recv_bytes_max;
+    size_t bytes = peer->input.run_bytes + peer->input.need_bytes;
+    size_t bytes_max = socket->options.recv_bytes_max;
     if (bytes <= UNRESERVED_BYTES_MAX || bytes <= peer->input.reserved_bytes)
         return true;
     uint64_t queued_bytes = socket->stats.traffic.recv_queue_bytes;
@@ -220,6 +280,14 @@ read_stream(struct msg_peer *peer)
     size_t room = reserve(peer) ? make_room(peer) : 0;
     if (room == 0)
         return 0;
+    bool bulk = msg_max(input->need_bytes, input->message_bytes) >= MSG_BULK_BYTES;
+    if (bulk && msg_target_claim(peer)) {
+        size_t count = 0;
+        ssize_t last = msg_target_read(peer, &count);
+        if (last <= 0)
+            on_end(peer, last);
+        return count;
+    }
     bool may_shrink = input->buffer.count > BUFFER_BYTES_MIN &&
                       (input->need_bytes <= BUFFER_BYTES_MIN || input->message_bytes > 0);
     uint64_t deadline_ns = SKEIN_NEVER;
@@ -237,7 +305,9 @@ read_stream(struct msg_peer *peer)
     if (n <= 0)
         return 0;
     input->end += n;
-    if ((size_t)n >= input->buffer_bytes / 2)
+    if (bulk)
+        input->buffer_bytes = BUFFER_BYTES_MIN;
+    else if ((size_t)n >= input->buffer_bytes / 2)
         input->buffer_bytes = msg_min(4 * input->buffer_bytes, peer->socket->read_bytes_max);
     return (size_t)n;
 }
@@ -281,6 +351,7 @@ static void
 consume(struct msg_peer *peer)
 {
     const uint8_t *at = peer->input.at;
+    size_t message_bytes = peer->input.message_bytes;
     peer->input.read_ns = skein_coarse_now_ns();
     if (peer->dialect == SKEIN_MSG_DIALECT_MSG)
         msg_native_consume(peer);
@@ -288,10 +359,19 @@ consume(struct msg_peer *peer)
         msg_sp_consume(peer);
     else
         msg_zmtp_consume(peer);
+    if (MSG_UNLIKELY(peer->socket->target.peer == peer))
+        msg_target_finish(peer);
     msg_stats_flush_latency(peer);
     if (MSG_UNLIKELY(peer->socket->closing))
         msg_inbox_discard(peer->socket);
-    if (MSG_UNLIKELY(peer->input.reserved_bytes > 0) && peer->input.at != at)
+    struct msg_input *input = &peer->input;
+    if (input->at == at)
+        return;
+    input->has_tried_target = false;
+    bool repeats = input->message_bytes == message_bytes && message_bytes >= MSG_BULK_BYTES &&
+                   (size_t)(input->at - at) % message_bytes == 0;
+    input->repeat_count = repeats ? input->repeat_count + 1 : 0;
+    if (MSG_UNLIKELY(input->reserved_bytes > 0) && input->run_count == 0)
         release_reservation(peer);
 }
 
@@ -323,8 +403,10 @@ msg_reader_run(struct msg_peer *peer)
         peer->control.silent_ns = 0;
         peer->traffic.received_bytes += n;
         socket->stats.traffic.received_bytes += n;
-        msg_stats_sample(peer);
+        if (socket->target.peer != peer) /* which has to be finished first */
+            msg_stats_sample(peer);
     }
+    msg_input_drop_runs(&peer->input);
     if (peer->input.reserved_bytes > 0)
         release_reservation(peer);
 }

@@ -50,7 +50,9 @@ write_batch(struct msg_peer *peer)
         peer->in_flight_count += pieces[i].message_count;
     peer->control.written_count += peer->in_flight_count;
     peer->burst_bytes = 0;
+    bool has_rest = peer->queue.bytes > 0;
     int rc = write_pieces(peer, pieces, count);
+    peer->within_frame = has_rest || rc < 0;
     for (size_t i = 0; i < count; i++)
         msg_unref(&pieces[i].bytes);
     msg_peer_count_dequeued(peer, bytes);

@@ -137,11 +137,20 @@ msg_buffer_is_shared(struct bytes_buf *buf)
     return buf->refs > 1 || (buffer && is_lent(buffer));
 }
 
-struct msg_loan *
-msg_loan_open(struct skein_bytes bytes)
+/* The application may reuse its own counted parts unless it says otherwise. Received ones never
+ * change. */
+bool
+msg_may_share(const struct skein_msg *message, struct skein_bytes part)
 {
-    struct buffer *buffer = buffer_of(bytes.buf);
-    if (!buffer || (buffer->bytes > LOAN_WASTE_BYTES_MAX && buffer->bytes / 2 > bytes.count))
+    return part.count >= SKEIN_MSG_NO_COPY_BYTES && part.buf &&
+           ((message->flags & SKEIN_MSG_SHARE_PARTS) || buffer_of(part.buf));
+}
+
+struct msg_loan *
+msg_loan_open(struct bytes_buf *buf, size_t used_bytes)
+{
+    struct buffer *buffer = buffer_of(buf);
+    if (!buffer || (buffer->bytes > LOAN_WASTE_BYTES_MAX && buffer->bytes / 4 > used_bytes))
         return NULL;
     atomic_fetch_add_explicit(&buffer->loan.holder_count, 1, memory_order_relaxed);
     return &buffer->loan;

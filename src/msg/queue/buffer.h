@@ -3,6 +3,7 @@
 #define MSG_QUEUE_BUFFER_H
 
 #include "base/bytes.h"
+#include "skein/msg.h"
 
 /*
  * Counted buffers in power-of-two sizes, recycled within one shard.
@@ -28,9 +29,9 @@ struct skein_bytes msg_buffer_alloc(struct msg_buffers *buffers, size_t bytes);
  */
 struct msg_loan;
 
-/* msg_loan_open - lend the buffer behind @bytes, on its shard. **Returns** NULL if that is not one
- * of these buffers, or if it is much larger than @bytes. */
-struct msg_loan *msg_loan_open(struct skein_bytes bytes);
+/* msg_loan_open - lend @buf, on its shard. **Returns** NULL if that is not one
+ * of these buffers, or if it is much larger than @used_bytes. */
+struct msg_loan *msg_loan_open(struct bytes_buf *buf, size_t used_bytes);
 /* msg_loan_release - on any thread. */
 void msg_loan_release(void *loan);
 
@@ -59,6 +60,26 @@ msg_unref(struct skein_bytes *bytes)
     buf->refs--;
     bytes->buf = NULL;
 }
+
+/* msg_part_at - the body counts as part 0. */
+static inline struct skein_bytes
+msg_part_at(const struct skein_msg *message, size_t index)
+{
+    return index == 0 ? message->body : message->parts[index - 1];
+}
+
+/* msg_payload_bytes - the size of the body and the parts. */
+static inline size_t
+msg_payload_bytes(const struct skein_msg *message)
+{
+    size_t bytes = message->body.count;
+    for (uint32_t i = 0; i < message->part_count; i++)
+        bytes += message->parts[i].count;
+    return bytes;
+}
+
+/* msg_may_share - whether @part of a message with parts may be kept by reference. */
+bool msg_may_share(const struct skein_msg *message, struct skein_bytes part);
 
 /* msg_writable - the bytes of a buffer that the caller is still filling. */
 static inline uint8_t *

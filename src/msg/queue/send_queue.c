@@ -24,14 +24,20 @@ push(struct msg_send_queue *queue, struct skein_bytes bytes, size_t message_coun
 }
 
 static void
-seal(struct msg_send_queue *queue)
+seal_at(struct msg_send_queue *queue, uint8_t *end)
 {
-    if (queue->at == queue->mark)
+    if (end == queue->mark)
         return;
-    push(queue, msg_view(queue->chunk.buf, queue->mark, (size_t)(queue->at - queue->mark)),
+    push(queue, msg_view(queue->chunk.buf, queue->mark, (size_t)(end - queue->mark)),
          queue->open_count);
-    queue->mark = queue->at;
+    queue->mark = end;
     queue->open_count = 0;
+}
+
+void
+msg_send_queue_seal(struct msg_send_queue *queue)
+{
+    seal_at(queue, queue->at);
 }
 
 bool
@@ -43,7 +49,7 @@ msg_send_queue_grow(struct msg_send_queue *queue, size_t bytes)
     struct skein_bytes chunk = msg_buffer_alloc(queue->buffers, bytes > wanted ? bytes : wanted);
     if (!chunk.buf)
         return false;
-    seal(queue);
+    seal_at(queue, queue->at);
     msg_unref(&queue->chunk);
     queue->chunk = chunk;
     queue->mark = queue->at = msg_writable(chunk);
@@ -52,9 +58,9 @@ msg_send_queue_grow(struct msg_send_queue *queue, size_t bytes)
 }
 
 void
-msg_send_queue_attach(struct msg_send_queue *queue, struct skein_bytes bytes)
+msg_send_queue_attach(struct msg_send_queue *queue, uint8_t *at, struct skein_bytes bytes)
 {
-    seal(queue);
+    seal_at(queue, at);
     push(queue, msg_view(bytes.buf, bytes.data, bytes.count), 0);
     queue->bytes += bytes.count;
 }
@@ -64,7 +70,7 @@ msg_send_queue_take(struct msg_send_queue *queue, struct msg_piece *out_pieces, 
                     size_t bytes_max)
 {
     size_t taken = 0, bytes = 0, copied_bytes = 0;
-    seal(queue);
+    seal_at(queue, queue->at);
     while (taken < count && queue->count > 0 && bytes < bytes_max) {
         struct msg_piece piece = queue->pieces[queue->first++];
         queue->count--;

@@ -43,8 +43,13 @@ msg_send_queue_reserve(struct msg_send_queue *queue, size_t bytes)
     return space;
 }
 
-/* msg_send_queue_attach - append counted @bytes without a copy; takes its own reference. */
-void msg_send_queue_attach(struct msg_send_queue *queue, struct skein_bytes bytes);
+/* msg_send_queue_attach - insert counted @bytes without a copy, at a position within the last
+ * reservation or at its end, and after any earlier insertion. Takes its own reference. */
+void msg_send_queue_attach(struct msg_send_queue *queue, uint8_t *at, struct skein_bytes bytes);
+
+/* msg_send_queue_seal - end the current piece. Call it after a message that goes on behind an
+ * insertion, because a piece in which messages start must begin with a frame. */
+void msg_send_queue_seal(struct msg_send_queue *queue);
 
 /* msg_send_queue_take - remove up to @count pieces, stopping once they hold @bytes_max. The caller
  * owns their references. **Returns** how many there are. */

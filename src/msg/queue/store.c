@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "base/wire.h"
+#include "msg/queue/buffer.h"
 #include "msg/trace.h"
 
 #define BUCKET_COUNT_MIN 16
@@ -25,9 +26,13 @@ msg_entry_open(const struct skein_msg *message)
     bool shared = message->body.buf && message->body.count >= SKEIN_MSG_NO_COPY_BYTES;
     uint32_t part_count = msg_stored_part_count(message);
     size_t bytes = sizeof(struct msg_entry) + message->topic.count + message->body.count;
-    for (uint32_t i = 0; i < part_count; i++)
+    size_t shared_bytes = shared ? message->body.count : 0;
+    for (uint32_t i = 0; i < part_count; i++) {
         bytes += sizeof(struct skein_bytes) + message->parts[i].count;
-    struct msg_entry *entry = mem_try_alloc(shared ? bytes - message->body.count : bytes);
+        if (msg_may_share(message, message->parts[i]))
+            shared_bytes += message->parts[i].count;
+    }
+    struct msg_entry *entry = mem_try_alloc(bytes - shared_bytes);
     if (!entry)
         return NULL;
     struct skein_bytes *parts = (struct skein_bytes *)(entry + 1);
@@ -40,7 +45,8 @@ msg_entry_open(const struct skein_msg *message)
     entry->message.topic = copy_to(&at, message->topic);
     entry->message.body = shared ? skein_bytes_ref(message->body) : copy_to(&at, message->body);
     for (uint32_t i = 0; i < part_count; i++)
-        parts[i] = copy_to(&at, message->parts[i]);
+        parts[i] = msg_may_share(message, message->parts[i]) ? skein_bytes_ref(message->parts[i])
+                                                             : copy_to(&at, message->parts[i]);
     return entry;
 }
 
@@ -50,6 +56,9 @@ msg_entry_close(struct msg_entry *entry)
     if (!entry)
         return;
     skein_bytes_unref(&entry->message.body);
+    struct skein_bytes *parts = (struct skein_bytes *)(entry + 1);
+    for (uint32_t i = 0; i < entry->message.part_count; i++)
+        msg_unref(&parts[i]);
     mem_free(entry);
 }
 

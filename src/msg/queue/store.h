@@ -29,7 +29,7 @@ struct msg_store {
     size_t bucket_count;
 };
 
-/* msg_entry_open - a copy of @message that references a large counted body; NULL without memory. */
+/* msg_entry_open - a copy of @message that references large counted parts; NULL without memory. */
 struct msg_entry *msg_entry_open(const struct skein_msg *message);
 /* msg_entry_close - free an entry that is in no store. @entry may be NULL. */
 void msg_entry_close(struct msg_entry *entry);

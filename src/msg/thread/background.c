@@ -4,6 +4,7 @@
 #include <pthread.h>
 #include <sched.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -27,6 +28,8 @@ struct background {
     int failure;
     char why[SKEIN_WHY_BYTES];
     struct skein_waitq stop;
+    atomic_bool has_callbacks;
+    _Atomic uint64_t probed_ns; /* 0 once the thread has answered */
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
@@ -188,6 +191,35 @@ background_post(struct background *background, void (*fn)(void *arg), void *arg)
     while ((rc = skein_thread_post(background->runtime, 0, fn, arg)) == -SKEIN_EAGAIN)
         sched_yield();
     skein_assert(rc == 0);
+}
+
+void
+background_note_callback(struct background *background)
+{
+    atomic_store(&background->has_callbacks, true);
+}
+
+bool
+background_has_callbacks(struct background *background)
+{
+    return atomic_load(&background->has_callbacks);
+}
+
+static void
+answer_probe(void *arg)
+{
+    atomic_store(&((struct background *)arg)->probed_ns, 0);
+}
+
+uint64_t
+background_stalled_ns(struct background *background, uint64_t now_ns)
+{
+    uint64_t probed_ns = 0;
+    if (!atomic_compare_exchange_strong(&background->probed_ns, &probed_ns, now_ns))
+        return now_ns > probed_ns ? now_ns - probed_ns : 0;
+    if (skein_thread_post(background->runtime, 0, answer_probe, background) < 0)
+        answer_probe(background);
+    return 0;
 }
 
 int

@@ -23,6 +23,14 @@ bool background_inherited(const struct background *background);
 /* background_post - run @fn on the shard, between two fibers. Posts and calls begin in order. */
 void background_post(struct background *background, void (*fn)(void *arg), void *arg);
 
+/* background_note_callback - from now on, code of the application may run on the thread. */
+void background_note_callback(struct background *background);
+bool background_has_callbacks(struct background *background);
+
+/* background_stalled_ns - probe the thread, without waiting. **Returns** for how long it has left
+ * an earlier probe unanswered. */
+uint64_t background_stalled_ns(struct background *background, uint64_t now_ns);
+
 /* background_call - run @fn in a fiber and wait for it. **Returns** as skein_thread_call. */
 int background_call(struct background *background, int64_t (*fn)(void *arg), void *arg);
 

@@ -34,7 +34,6 @@ skein_msgt_call(struct skein_msgt *socket, int (*fn)(struct skein_msg_socket *so
                 void *arg)
 {
     OBJECT_CHECK(socket);
-    OBJECT_CHECK(socket);
     return msgt_run(socket, call_on_shard, &(struct call){fn, arg});
 }
 
@@ -57,6 +56,9 @@ add_endpoint(struct skein_msgt *socket, int (*fn)(struct skein_msg_socket *, voi
              const char *url, const struct skein_msg_endpoint_options *options, char *out_why)
 {
     char why[SKEIN_MSG_WHY_BYTES] = "";
+    /* The options of TLS may have a callback too. */
+    if (options && (options->hook.run || options->zmtp.admit || options->transport_options))
+        background_note_callback(socket->background);
     int rc = skein_msgt_call(socket, fn,
                              &(struct arguments){.data = url, .options = options, .out = why});
     if (rc < 0 && out_why)
@@ -277,17 +279,14 @@ skein_msgt_stats_read(struct skein_msgt *socket, struct skein_msg_stats *out_sta
     return skein_msgt_call(socket, do_stats_read, out_stats);
 }
 
-static int
-do_last_error(struct skein_msg_socket *core, void *arg)
-{
-    return snprintf(arg, SKEIN_MSG_WHY_BYTES, "%s", skein_msg_last_error(core));
-}
-
 const char *
 skein_msgt_last_error(struct skein_msgt *socket, char out_text[SKEIN_MSG_WHY_BYTES])
 {
     OBJECT_CHECK(socket);
-    if (skein_msgt_call(socket, do_last_error, out_text) < 0)
-        out_text[0] = '\0';
+    out_text[0] = '\0';
+    if (msgt_enter_anyway(socket)) {
+        memcpy(out_text, socket->last_error, SKEIN_MSG_WHY_BYTES);
+        msgt_leave(socket);
+    }
     return out_text;
 }

@@ -22,7 +22,7 @@ struct handoff_chunk {
     /* The latest identity, which messages of the same peer share. */
     const struct skein_identity *identity;
     uint64_t identity_peer;
-    struct handoff_lender lender; /* of the body of its only record; else zero */
+    struct handoff_lender lender; /* for its only record; else zero */
     _Alignas(8) uint8_t data[];
 };
 
@@ -106,20 +106,25 @@ copy_bytes_max(const struct skein_msg *message)
     return bytes + (message->identity ? padded(sizeof(*message->identity)) : 0);
 }
 
+static inline struct skein_bytes
+chunk_take_view(struct handoff_chunk *chunk, struct skein_bytes view, bool is_lent)
+{
+    return is_lent ? (struct skein_bytes){.data = view.data, .count = view.count}
+                   : chunk_copy_view(chunk, view);
+}
+
+/* @lent says for the body and each part whether it stays where it is. NULL means that none does. */
 static void
-copy_contents(struct handoff_chunk *chunk, struct skein_msg *copy)
+copy_contents(struct handoff_chunk *chunk, struct skein_msg *copy, const bool *lent)
 {
     copy->flags &= ~MSG_TRACE_RECEIVED; /* a plain thread has no spans */
-    if (chunk->lender.release)
-        copy->body.buf = NULL;
-    else
-        copy->body = chunk_copy_view(chunk, copy->body);
+    copy->body = chunk_take_view(chunk, copy->body, lent && lent[0]);
     copy->topic = chunk_copy_view(chunk, copy->topic);
     if (copy->part_count > 0) {
         struct skein_bytes *parts =
             chunk_copy(chunk, copy->parts, copy->part_count * sizeof(*parts));
         for (uint32_t i = 0; i < copy->part_count; i++)
-            parts[i] = chunk_copy_view(chunk, parts[i]);
+            parts[i] = chunk_take_view(chunk, parts[i], lent && lent[i + 1]);
         copy->parts = parts;
     }
     if (copy->internal.route)
@@ -136,7 +141,7 @@ copy_contents(struct handoff_chunk *chunk, struct skein_msg *copy)
 
 static struct handoff_record *
 push_into(struct handoff *queue, struct handoff_chunk *chunk, const struct skein_msg *message,
-          size_t lent_bytes)
+          const bool *lent, size_t lent_bytes)
 {
     size_t start = chunk->used_bytes;
     struct handoff_record *record = (struct handoff_record *)(chunk->data + start);
@@ -145,9 +150,9 @@ push_into(struct handoff *queue, struct handoff_chunk *chunk, const struct skein
     record->message = *message;
     record->chunk = chunk;
     record->next = NULL;
-    record->is_reply = false;
+    record->is_reply = record->has_foreign_body = false;
     record->receiver = NULL;
-    copy_contents(chunk, &record->message);
+    copy_contents(chunk, &record->message, lent);
     record->bytes = chunk->used_bytes - start + lent_bytes;
     *(queue->first ? &queue->last->next : &queue->first) = record;
     queue->last = record;
@@ -162,37 +167,122 @@ handoff_push(struct handoff *queue, const struct skein_msg *message)
     struct handoff_chunk *chunk = chunk_with_room(queue, copy_bytes_max(message));
     if (!chunk)
         return NULL;
-    struct handoff_record *record = push_into(queue, chunk, message, 0);
+    struct handoff_record *record = push_into(queue, chunk, message, NULL, 0);
     if (chunk->capacity_bytes > CHUNK_BYTES_MAX)
         seal(queue); /* or an idle queue would keep a huge message alive */
     return record;
 }
 
 /* The record gets a chunk of its own, so that the loan ends when the message is freed. */
-struct handoff_record *
-handoff_push_lent(struct handoff *queue, const struct skein_msg *message,
-                  struct handoff_lender lender, size_t counted_bytes)
+static struct handoff_record *
+push_alone(struct handoff *queue, const struct skein_msg *message, const bool *lent,
+           struct handoff_lender lender, size_t divisor)
 {
-    struct handoff_chunk *chunk =
-        chunk_open(copy_bytes_max(message) - padded(message->body.count), 1);
+    size_t lent_bytes = 0;
+    for (uint32_t i = 0; i <= message->part_count; i++)
+        if (lent[i])
+            lent_bytes += padded(msg_part_at(message, i).count);
+    struct handoff_chunk *chunk = chunk_open(copy_bytes_max(message) - lent_bytes, 1);
     if (!chunk)
         return NULL;
     chunk->lender = lender;
-    return push_into(queue, chunk, message, counted_bytes);
+    return push_into(queue, chunk, message, lent, lent_bytes / divisor);
+}
+
+struct handoff_record *
+handoff_push_lent(struct handoff *queue, const struct skein_msg *message,
+                  struct handoff_lender lender, size_t divisor)
+{
+    bool lent[SKEIN_MSG_PART_COUNT_MAX] = {true};
+    skein_assert(message->part_count < SKEIN_MSG_PART_COUNT_MAX);
+    for (uint32_t i = 1; i <= message->part_count; i++)
+        lent[i] = message->flags & SKEIN_MSG_SHARE_PARTS;
+    return push_alone(queue, message, lent, lender, divisor);
+}
+
+/* The receive buffers in which a message lies. */
+struct loans {
+    size_t count;
+    struct msg_loan *items[];
+};
+
+static void
+loans_release(void *arg)
+{
+    struct loans *loans = arg;
+    for (size_t i = 0; i < loans->count; i++)
+        msg_loan_release(loans->items[i]);
+    mem_free(loans);
+}
+
+static __attribute__((noinline)) struct handoff_record *
+push_with_loans(struct handoff *queue, const struct skein_msg *message)
+{
+    size_t count = 1 + (size_t)message->part_count;
+    struct loans *loans =
+        mem_zalloc(sizeof(*loans) + count * (sizeof(struct msg_loan *) + sizeof(bool)));
+    bool *lent = (bool *)(loans->items + count);
+    for (size_t first = 0, end = 0; first < count; first = end) {
+        struct bytes_buf *buf = msg_part_at(message, first).buf;
+        size_t bytes = 0;
+        for (; end < count && msg_part_at(message, end).buf == buf; end++)
+            bytes += msg_part_at(message, end).count;
+        struct msg_loan *loan = bytes >= HANDOFF_LEND_BYTES_MIN ? msg_loan_open(buf, bytes) : NULL;
+        if (loan)
+            loans->items[loans->count++] = loan;
+        for (size_t i = first; i < end; i++)
+            lent[i] = loan != NULL;
+    }
+    struct handoff_record *record =
+        push_alone(queue, message, lent, (struct handoff_lender){loans_release, loans}, 1);
+    if (!record)
+        loans_release(loans);
+    return record;
 }
 
 struct handoff_record *
 handoff_push_received(struct handoff *queue, const struct skein_msg *message)
 {
-    struct msg_loan *loan =
-        message->body.count >= HANDOFF_LEND_BYTES_MIN ? msg_loan_open(message->body) : NULL;
-    if (!loan)
+    if (msg_payload_bytes(message) < HANDOFF_LEND_BYTES_MIN)
         return handoff_push(queue, message);
-    struct handoff_record *record = handoff_push_lent(
-        queue, message, (struct handoff_lender){msg_loan_release, loan}, message->body.count);
-    if (!record)
-        msg_loan_release(loan);
-    return record;
+    return push_with_loans(queue, message);
+}
+
+static void
+set_buf(struct skein_msg *message, struct bytes_buf *buf)
+{
+    struct skein_bytes *parts = (struct skein_bytes *)(uintptr_t)message->parts;
+    message->body.buf = buf;
+    for (uint32_t i = 0; i < message->part_count; i++)
+        parts[i].buf = buf;
+}
+
+void
+handoff_share(struct handoff_record *record, struct skein_msg *message)
+{
+    struct skein_bytes counted;
+    if (msg_payload_bytes(message) < SKEIN_MSG_NO_COPY_BYTES ||
+        skein_bytes_wrap(record, sizeof(*record), handoff_release, record, &counted) < 0)
+        return;
+    handoff_ref(record);
+    set_buf(message, counted.buf);
+    message->flags |= SKEIN_MSG_SHARE_PARTS;
+}
+
+void
+handoff_unshare(struct skein_msg *message)
+{
+    struct skein_bytes counted = message->body;
+    set_buf(message, NULL);
+    skein_bytes_unref(&counted);
+}
+
+bool
+handoff_contains(const struct handoff_record *record, const struct skein_bytes *parts)
+{
+    /* The application may have changed the message, so the address has to be checked too. */
+    return parts == record->message.parts &&
+           (uintptr_t)parts - (uintptr_t)record->chunk->data < record->chunk->capacity_bytes;
 }
 
 struct handoff_record *

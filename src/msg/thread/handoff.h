@@ -18,21 +18,22 @@
 
 struct handoff_chunk;
 
-/* The owner of a body that is not copied. */
+/* The owner of the bytes that are not copied. */
 struct handoff_lender {
-    void (*release)(void *arg);
+    void (*release)(void *arg); /* may be NULL */
     void *arg;
 };
 
-/* The message's body, topic, parts, route and identity all lie in the same chunk, except for a
- * body that is lent. */
+/* The message's body, topic, parts, route and identity all lie in the same chunk, except for
+ * what is lent. */
 struct handoff_record {
     struct skein_msg message;
     struct handoff_chunk *chunk;
     struct handoff_record *next;
     size_t bytes; /* of the record and its contents */
     bool is_reply;
-    const void *receiver; /* the socket that gave it to the application */
+    bool has_foreign_body; /* in a buffer of the application, so the record cannot lend it */
+    const void *receiver;  /* the socket that gave it to the application */
 };
 
 struct handoff {
@@ -44,14 +45,23 @@ struct handoff {
 /* handoff_push - append a copy of @message. **Returns** it, or NULL without memory. */
 struct handoff_record *handoff_push(struct handoff *queue, const struct skein_msg *message);
 
-/* handoff_push_received - the same on the shard, without copying a large body if possible. */
+/* handoff_push_received - the same on the shard, without copying large parts if possible. */
 struct handoff_record *handoff_push_received(struct handoff *queue,
                                              const struct skein_msg *message);
 
-/* handoff_push_lent - the same without copying the body. The record takes over @lender, unless the
- * result is NULL. The body adds @counted_bytes to the queue's size. */
+/* handoff_push_lent - the same without copying the body, nor the parts under SKEIN_MSG_SHARE_PARTS.
+ * The record takes over @lender, unless the result is NULL. The lent bytes add to the queue's size
+ * after a division by @divisor. */
 struct handoff_record *handoff_push_lent(struct handoff *queue, const struct skein_msg *message,
-                                         struct handoff_lender lender, size_t counted_bytes);
+                                         struct handoff_lender lender, size_t divisor);
+
+/* handoff_share - on the shard, let a socket keep the contents of @message, a copy of the record's,
+ * by reference. Call handoff_unshare after sending it. */
+void handoff_share(struct handoff_record *record, struct skein_msg *message);
+void handoff_unshare(struct skein_msg *message);
+
+/* handoff_contains - whether @parts are those that the record was made with. */
+bool handoff_contains(const struct handoff_record *record, const struct skein_bytes *parts);
 
 /* handoff_pop - take the first record, or NULL. Release it afterwards. */
 struct handoff_record *handoff_pop(struct handoff *queue);

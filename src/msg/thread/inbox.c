@@ -4,7 +4,7 @@
 
 #include "base/mem.h"
 #include "base/usage.h"
-#include "msg/socket.h"
+#include "msg/peer/target.h"
 #include "msg/thread/socket.h"
 
 #define BATCH_COUNT 128
@@ -65,12 +65,15 @@ hand_over(struct skein_msgt *socket, bool *out_sleep)
     size_t room = full || window->proxied ? 0 : count_max - pump->queue.count;
     window->has_waiting = !window->proxied && socket->core->inbox.count > 0;
     bool has_news = pump->queue.first || (!window->has_waiting && !window->caught_up);
+    socket->core->target.is_overtaken |= pump->queue.first != NULL;
     window->caught_up = !window->has_waiting;
     *out_sleep = pump->asleep = window->proxied || (full && window->has_waiting);
     msgt_lamps_update(socket);
     pthread_mutex_unlock(&socket->lock);
     if (has_news)
         condition_broadcast(&pump->changed);
+    if (socket->core->target.data)
+        skein_wake_all(&socket->core->changed);
     return room;
 }
 
@@ -149,5 +152,88 @@ skein_msgt_recv(struct skein_msgt *socket, struct skein_msg **out_message, int t
             msgt_pump_wake(socket, pump);
     }
     msgt_leave(socket);
+    return rc;
+}
+
+/* ---- receiving into a buffer of the application ---- */
+
+struct offer {
+    void *data;
+    size_t capacity;
+    uint64_t deadline_ns;
+    struct skein_msg *message;
+};
+
+static void
+move_body(struct skein_msg *message, const void *data, size_t count)
+{
+    message->body = (struct skein_bytes){.data = data, .count = count};
+    BASE_CONTAINER_OF(message, struct handoff_record, message)->has_foreign_body = true;
+}
+
+/* **Returns** as msg_target_recv. */
+static int
+offer_on_shard(struct skein_msgt *socket, void *arg)
+{
+    struct offer *offer = arg;
+    struct skein_msg_socket *core = socket->core;
+    pthread_mutex_lock(&socket->lock);
+    bool possible = !socket->in.queue.first && !socket->window.proxied && !core->target.data;
+    bool is_polled = socket->in.lamp.exists;
+    pthread_mutex_unlock(&socket->lock);
+    struct skein_msg message = {0};
+    int rc = possible
+                 ? msg_target_recv(core, offer->data, offer->capacity, &message, offer->deadline_ns)
+                 : 0;
+    if (!is_polled) /* a program that polls offers a buffer only once a message is there */
+        msg_target_expect(core);
+    if (rc <= 0)
+        return rc;
+    struct skein_msg rest = message;
+    rest.body = (struct skein_bytes){0};
+    if (!(offer->message = msgt_copy_out(&rest)))
+        mem_exhausted("a received message cannot be copied");
+    BASE_CONTAINER_OF(offer->message, struct handoff_record, message)->receiver = socket;
+    move_body(offer->message, offer->data, message.body.count);
+    skein_msg_release(&message, 1);
+    return rc;
+}
+
+/* A small message that is waiting is not worth a visit to the shard. */
+static bool
+is_worth_offering(struct skein_msgt *socket, size_t capacity)
+{
+    if (capacity < MSG_BULK_BYTES || socket->raw || socket->window.conflates ||
+        msgt_is_one_of(socket, MSGT_DEAF | MSGT_PATTERN(XPUB)) || !msgt_enter(socket))
+        return false;
+    const struct handoff_record *next = socket->in.queue.first;
+    bool worth = !next || next->message.body.count >= MSG_BULK_BYTES;
+    msgt_leave(socket);
+    return worth;
+}
+
+int
+skein_msgt_recv_into(struct skein_msgt *socket, void *data, size_t capacity,
+                     struct skein_msg **out_message, int timeout_ms)
+{
+    OBJECT_CHECK(socket);
+    if (timeout_ms != 0 && is_worth_offering(socket, capacity)) {
+        struct offer offer = {data, capacity, condition_deadline(timeout_ms), NULL};
+        int result = msgt_run(socket, offer_on_shard, &offer);
+        *out_message = offer.message;
+        if (result != 0)
+            return result < 0 ? result : 0;
+        if (timeout_ms > 0)
+            timeout_ms =
+                (int)((offer.deadline_ns - msg_min(condition_deadline(0), offer.deadline_ns)) /
+                      MSG_MS);
+    }
+    int rc = skein_msgt_recv(socket, out_message, timeout_ms);
+    struct skein_msg *message = *out_message;
+    if (rc == 0 && message->body.count <= capacity) {
+        if (message->body.count > 0)
+            memcpy(data, message->body.data, message->body.count);
+        move_body(message, data, message->body.count);
+    }
     return rc;
 }

@@ -16,6 +16,13 @@
  * worth lending would else cost a switch of threads for every few messages. */
 #define LENT_BYTES_DIVISOR 4
 
+/* See await_room. */
+#define STALL_CHECK_NS_MIN (2 * MSG_MS)
+#define STALL_CHECK_NS_MAX (100 * MSG_MS)
+#define STALL_NS (20 * MSG_MS)
+#define STALL_QUEUE_BYTES (16 << 20)
+#define DEADLOCK_NS (10 * MSG_SECOND)
+
 #define ANSWERING (MSGT_PATTERN(REP) | MSGT_PATTERN(RESPONDENT))
 #define ADDRESSING (ANSWERING | MSGT_PATTERN(ROUTER))
 
@@ -64,14 +71,12 @@ forward_once(struct skein_msgt *socket, struct handoff_record *record, uint64_t 
     struct skein_msg message = record->message;
     if (message.identity)
         forget_identity(socket, &message);
-    if (message.body.count >= SKEIN_MSG_NO_COPY_BYTES &&
-        skein_bytes_wrap(message.body.data, message.body.count, handoff_release, record,
-                         &message.body) == 0)
-        handoff_ref(record);
+    if (message.body.count >= SKEIN_MSG_NO_COPY_BYTES || message.part_count > 0)
+        handoff_share(record, &message);
     int rc = record->is_reply ? skein_msg_reply(socket->core, &message, &message, deadline_ns)
                               : skein_msg_send_batch(socket->core, &message, 1, deadline_ns);
     if (message.body.buf)
-        skein_bytes_unref(&message.body);
+        handoff_unshare(&message);
     return rc;
 }
 
@@ -144,14 +149,23 @@ spill_open(struct skein_msgt *socket, const struct skein_msg *message)
     return spill;
 }
 
-/* A spill takes a copy, because the record would keep the messages beside it in memory. */
+/* A spill copies a small message, whose record would keep the messages beside it in memory. */
 static bool
-spill_push(struct spill *spill, const struct handoff_record *record)
+spill_push(struct spill *spill, struct handoff_record *record)
 {
     struct msgt_spills *spills = &spill->socket->spills;
     if (spills->bytes > spill->socket->core->options.send_bytes_max / SPILLS_BUDGET_DIVISOR)
         return false;
-    struct handoff_record *copy = handoff_push(&spill->queue, &record->message);
+    struct handoff_record *copy;
+    if (msg_payload_bytes(&record->message) < HANDOFF_LEND_BYTES_MIN) {
+        copy = handoff_push(&spill->queue, &record->message);
+    } else {
+        record->message.flags |= SKEIN_MSG_SHARE_PARTS;
+        copy = handoff_push_lent(&spill->queue, &record->message,
+                                 (struct handoff_lender){handoff_release, record}, 1);
+        if (copy)
+            handoff_ref(record);
+    }
     if (copy) {
         copy->is_reply = record->is_reply;
         spills->bytes += copy->bytes;
@@ -237,16 +251,41 @@ too_big(const struct skein_msgt *socket, const struct skein_msg *message)
     if (message->topic.count > SKEIN_MSG_TOPIC_BYTES_MAX ||
         message->part_count >= SKEIN_MSG_PART_COUNT_MAX)
         return true;
-    size_t bytes = message->body.count;
-    for (uint32_t i = 0; i < message->part_count; i++)
-        bytes += message->parts[i].count;
-    return bytes > socket->message_bytes_max;
+    return msg_payload_bytes(message) > socket->message_bytes_max;
 }
 
 static inline bool
 has_room(struct skein_msgt *socket, const struct skein_msg *message)
 {
     return socket->out.queue.bytes < MSGT_QUEUE_BYTES && !spill_find(socket, message);
+}
+
+/*
+ * A callback that waits for a lock stops the background thread. The sender may hold that lock, as a
+ * logger that writes to a socket does, so it must not wait for that thread in turn. While the
+ * thread is stalled, messages therefore trickle in beyond the limit, which lets the sender unlock.
+ */
+static __attribute__((noinline)) int
+await_room(struct skein_msgt *socket, const struct skein_msg *message, int timeout_ms)
+{
+    struct msgt_pump *pump = &socket->out;
+    uint64_t deadline_ns = condition_deadline(timeout_ms), check_ns = STALL_CHECK_NS_MIN;
+    int rc = timeout_ms == 0 ? -SKEIN_ETIMEDOUT : msgt_may_wait();
+    bool watches = background_has_callbacks(socket->background);
+    uint64_t until_ns = watches ? condition_deadline(0) + check_ns : SKEIN_NEVER;
+    while (rc == 0 && !has_room(socket, message) && !socket->closing) {
+        rc = condition_wait(&pump->changed, &socket->lock, msg_min(until_ns, deadline_ns));
+        if (rc != -SKEIN_ETIMEDOUT || until_ns >= deadline_ns)
+            continue;
+        uint64_t now_ns = condition_deadline(0);
+        uint64_t stalled_ns = background_stalled_ns(socket->background, now_ns);
+        if (stalled_ns >= STALL_NS && pump->queue.bytes < STALL_QUEUE_BYTES)
+            return 0;
+        rc = stalled_ns >= DEADLOCK_NS ? -EDEADLK : 0;
+        check_ns = msg_min(2 * check_ns, STALL_CHECK_NS_MAX);
+        until_ns = now_ns + check_ns;
+    }
+    return rc;
 }
 
 /* Without a @lender the body is copied. */
@@ -259,19 +298,12 @@ enqueue(struct skein_msgt *socket, const struct skein_msg *message, bool is_repl
         return -SKEIN_ETOOBIG;
     if (!msgt_enter(socket))
         return -SKEIN_ECLOSED;
-    int rc = 0;
-    if (!has_room(socket, message)) {
-        uint64_t deadline_ns = condition_deadline(timeout_ms);
-        rc = timeout_ms == 0 ? 0 : msgt_may_wait();
-        while (rc == 0 && !has_room(socket, message) && !socket->closing)
-            rc = condition_wait(&pump->changed, &socket->lock, deadline_ns);
-    }
+    int rc = has_room(socket, message) ? 0 : await_room(socket, message, timeout_ms);
     if (socket->closing)
         rc = -SKEIN_ECLOSED;
     struct handoff_record *record = NULL;
     if (rc == 0)
-        record = lender ? handoff_push_lent(&pump->queue, message, *lender,
-                                            message->body.count / LENT_BYTES_DIVISOR)
+        record = lender ? handoff_push_lent(&pump->queue, message, *lender, LENT_BYTES_DIVISOR)
                         : handoff_push(&pump->queue, message);
     if (record) {
         record->is_reply = is_reply;
@@ -301,17 +333,12 @@ skein_msgt_send(struct skein_msgt *socket, const struct skein_msg *message, int 
     return send_own(socket, message, NULL, timeout_ms);
 }
 
-static void
-release_nothing(void *arg)
-{
-}
-
 int
 skein_msgt_send_lent(struct skein_msgt *socket, const struct skein_msg *message,
                      void (*release)(void *arg), void *arg, int timeout_ms)
 {
     OBJECT_CHECK(socket);
-    struct handoff_lender lender = {release ? release : release_nothing, arg};
+    struct handoff_lender lender = {release, arg};
     return send_own(socket, message, &lender, timeout_ms);
 }
 
@@ -327,11 +354,10 @@ skein_msgt_publish(struct skein_msgt *socket, const char *topic, const void *dat
     return enqueue(socket, &message, false, NULL, timeout_ms);
 }
 
-int
-skein_msgt_reply(struct skein_msgt *socket, const struct skein_msg *request,
-                 const struct skein_msg *reply, int timeout_ms)
+static int
+reply_to(struct skein_msgt *socket, const struct skein_msg *request, const struct skein_msg *reply,
+         const struct handoff_lender *lender, int timeout_ms)
 {
-    OBJECT_CHECK(socket);
     if (!msgt_is_one_of(socket, ADDRESSING) || socket->raw)
         return -EOPNOTSUPP;
     struct handoff_record *record = BASE_CONTAINER_OF(request, struct handoff_record, message);
@@ -345,14 +371,34 @@ skein_msgt_reply(struct skein_msgt *socket, const struct skein_msg *request,
     both.status = reply->status;
     if (both.topic.count == 0)
         both.identity = NULL;
-    if (reply->body.count < HANDOFF_LEND_BYTES_MIN || reply->body.data != request->body.data ||
-        reply->body.count != request->body.count)
-        return enqueue(socket, &both, true, NULL, timeout_ms);
-    /* The request lends its body to an echo. */
+    if (lender || (reply->part_count > 0 && handoff_contains(record, reply->parts)))
+        both.flags |= SKEIN_MSG_SHARE_PARTS;
+    if (lender || reply->body.data != request->body.data ||
+        reply->body.count != request->body.count ||
+        msg_payload_bytes(reply) < HANDOFF_LEND_BYTES_MIN || record->has_foreign_body)
+        return enqueue(socket, &both, true, lender, timeout_ms);
+    /* The request lends its contents to an echo. */
     handoff_ref(record);
     int rc =
         enqueue(socket, &both, true, &(struct handoff_lender){handoff_release, record}, timeout_ms);
     if (rc < 0)
         handoff_release(record);
     return rc;
+}
+
+int
+skein_msgt_reply(struct skein_msgt *socket, const struct skein_msg *request,
+                 const struct skein_msg *reply, int timeout_ms)
+{
+    OBJECT_CHECK(socket);
+    return reply_to(socket, request, reply, NULL, timeout_ms);
+}
+
+int
+skein_msgt_reply_lent(struct skein_msgt *socket, const struct skein_msg *request,
+                      const struct skein_msg *reply, void (*release)(void *arg), void *arg,
+                      int timeout_ms)
+{
+    OBJECT_CHECK(socket);
+    return reply_to(socket, request, reply, &(struct handoff_lender){release, arg}, timeout_ms);
 }

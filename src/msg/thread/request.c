@@ -10,13 +10,13 @@ struct exchange {
     const struct skein_msg *request;
     uint64_t deadline_ns;
     struct skein_msg *reply;
+    struct handoff_record *record; /* of the request, if it has one */
 };
 
 struct skein_msgt_pending {
     uint64_t magic; /* base/usage.h */
     struct msgt_job job;
     struct exchange exchange;
-    struct skein_msg *copy; /* of the request */
 };
 
 static int
@@ -26,7 +26,11 @@ do_request(struct skein_msgt *socket, void *arg)
     struct skein_msg request = *exchange->request, reply;
     if (exchange->deadline_ns != SKEIN_NEVER)
         request.deadline_ns = exchange->deadline_ns;
+    if (exchange->record)
+        handoff_share(exchange->record, &request);
     int rc = skein_msg_request(socket->core, &request, &reply, exchange->deadline_ns);
+    if (exchange->record)
+        handoff_unshare(&request);
     if (rc < 0 && rc != -EREMOTEIO)
         return rc;
     exchange->reply = msgt_copy_out(&reply);
@@ -45,29 +49,52 @@ skein_msgt_request(struct skein_msgt *socket, const struct skein_msg *request,
     return rc;
 }
 
+/* Without a @lender the request is copied. */
+static int
+start(struct skein_msgt *socket, const struct skein_msg *request,
+      const struct handoff_lender *lender, struct skein_msgt_pending **out_pending, int timeout_ms)
+{
+    *out_pending = NULL;
+    if (!msgt_enter(socket))
+        return -SKEIN_ECLOSED;
+    struct handoff queue = {0};
+    if (lender)
+        handoff_push_lent(&queue, request, *lender, 1);
+    else
+        handoff_push(&queue, request);
+    struct handoff_record *record = handoff_pop(&queue);
+    handoff_deinit(&queue);
+    if (record) {
+        struct skein_msgt_pending *pending = *out_pending = mem_zalloc(sizeof(*pending));
+        OBJECT_OPEN(pending);
+        pending->exchange =
+            (struct exchange){&record->message, condition_deadline(timeout_ms), .record = record};
+        msgt_job_start(&pending->job, socket, do_request, &pending->exchange);
+    }
+    msgt_leave(socket);
+    return record ? 0 : -SKEIN_ENOMEM;
+}
+
 int
 skein_msgt_request_start(struct skein_msgt *socket, const struct skein_msg *request,
                          struct skein_msgt_pending **out_pending, int timeout_ms)
 {
     OBJECT_CHECK(socket);
+    return start(socket, request, NULL, out_pending, timeout_ms);
+}
+
+int
+skein_msgt_request_start_lent(struct skein_msgt *socket, const struct skein_msg *request,
+                              void (*release)(void *arg), void *arg,
+                              struct skein_msgt_pending **out_pending, int timeout_ms)
+{
+    OBJECT_CHECK(socket);
     *out_pending = NULL;
-    struct skein_msg borrowed = *request;
-    borrowed.body.buf = NULL; /* only its shard could lend it */
-    struct skein_msg *copy = msgt_copy_out(&borrowed);
-    if (!copy)
-        return -SKEIN_ENOMEM;
-    if (!msgt_enter(socket)) {
-        skein_msgt_free(copy);
-        return -SKEIN_ECLOSED;
-    }
-    struct skein_msgt_pending *pending = mem_zalloc(sizeof(*pending));
-    OBJECT_OPEN(pending);
-    pending->exchange = (struct exchange){copy, condition_deadline(timeout_ms)};
-    pending->copy = copy;
-    msgt_job_start(&pending->job, socket, do_request, &pending->exchange);
-    msgt_leave(socket);
-    *out_pending = pending;
-    return 0;
+    if (request->part_count >= SKEIN_MSG_PART_COUNT_MAX)
+        return -SKEIN_ETOOBIG;
+    struct skein_msg lent = *request;
+    lent.flags |= SKEIN_MSG_SHARE_PARTS;
+    return start(socket, &lent, &(struct handoff_lender){release, arg}, out_pending, timeout_ms);
 }
 
 int
@@ -105,7 +132,7 @@ skein_msgt_request_end(struct skein_msgt_pending *pending)
     msgt_job_end(&pending->job);
     msgt_leave(pending->job.socket);
     skein_msgt_free(pending->exchange.reply);
-    skein_msgt_free(pending->copy);
+    handoff_release(pending->exchange.record);
     OBJECT_CLOSE(pending);
     mem_free(pending);
 }

@@ -96,6 +96,15 @@ pumps_stop(struct skein_msgt *socket)
     skein_scope_join(&socket->pumps);
 }
 
+static void
+on_error(void *arg, const char *text)
+{
+    struct skein_msgt *socket = arg;
+    pthread_mutex_lock(&socket->lock);
+    snprintf(socket->last_error, sizeof(socket->last_error), "%s", text);
+    pthread_mutex_unlock(&socket->lock);
+}
+
 struct opening {
     struct skein_msgt *socket;
     const struct skein_msg_options *options;
@@ -111,6 +120,10 @@ open_on_shard(void *arg)
     if (rc < 0)
         return rc;
     socket->message_bytes_max = socket->core->options.message_bytes_max;
+    if (socket->core->options.on_event || socket->core->options.authorize)
+        background_note_callback(socket->background);
+    socket->core->on_error = on_error;
+    socket->core->on_error_arg = socket;
     socket->raw = socket->core->options.raw;
     socket->window.conflates = socket->core->inbox.common.conflates;
     if ((rc = pumps_start(socket)) < 0) {

@@ -83,6 +83,7 @@ struct skein_msgt {
     unsigned call_count; /* jobs, and threads that are inside a function */
     struct condition calls_ended;
     bool closing;
+    char last_error[SKEIN_MSG_WHY_BYTES]; /* a copy, which can be read while a callback runs */
     struct msgt_closing close;
 
     /* These belong to the shard. */

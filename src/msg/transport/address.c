@@ -112,6 +112,16 @@ msg_address_literal_in(const char *host, uint16_t port, enum skein_dns_family fa
     return msg_address_is_literal(host, port, out_addr);
 }
 
+bool
+msg_address_literals(const char *host, uint16_t port, enum skein_dns_family family,
+                     struct skein_dns_addresses *out_found)
+{
+    out_found->count = 1;
+    if (family == SKEIN_DNS_ANY && strcmp(host, "localhost") == 0)
+        out_found->list[out_found->count++] = (struct skein_addr){.ip = {[15] = 1}, .port = port};
+    return msg_address_literal_in(host, port, family, &out_found->list[0]);
+}
+
 /* The backend has no call for this, so the name of an interface means the same in the simulator. */
 static bool
 find_interface(const char *name, int family, struct skein_addr *out_addr)
@@ -149,9 +159,8 @@ msg_address_resolve_in(const struct skein_msg_place *place, enum skein_dns_famil
     int rc = skein_msg_address_split(place->address, host, &port, out_why);
     if (rc < 0 || (rc = msg_address_check_ipv6(host, out_why)) < 0)
         return rc;
-    out_found->count = 1;
     bool known =
-        msg_address_literal_in(host, port, family, first) ||
+        msg_address_literals(host, port, family, out_found) ||
         (place->listens && family != SKEIN_DNS_V6 && find_interface(host, AF_INET, first)) ||
         (place->listens && family != SKEIN_DNS_V4 && find_interface(host, AF_INET6, first));
     struct skein_dns *dns;

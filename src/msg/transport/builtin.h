@@ -26,6 +26,10 @@ int msg_address_check_ipv6(const char *host, char *out_why) SKEIN_MUST_CHECK;
 bool msg_address_literal_in(const char *host, uint16_t port, enum skein_dns_family family,
                             struct skein_addr *out_addr);
 
+/* msg_address_literals - the same as a list, where "localhost" may have both families. */
+bool msg_address_literals(const char *host, uint16_t port, enum skein_dns_family family,
+                          struct skein_dns_addresses *out_found);
+
 bool msg_address_has_family(const struct skein_addr *addr, enum skein_dns_family family);
 
 /* msg_address_resolve_in - skein_msg_address_resolve, to all addresses of @family. */

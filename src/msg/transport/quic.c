@@ -5,8 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "msg/transport/builtin.h"
-#include "net/addr.h"
+#include "msg/transport/ip.h"
 #include "net/tls/secret.h"
 #include "skein/msg_quic.h"
 
@@ -196,18 +195,17 @@ any_like(const struct skein_addr *remote)
 }
 
 static int
-quic_connect(const struct skein_msg_place *place, struct skein_stream **out_stream,
-             char out_why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)
+connect_one(const struct skein_msg_place *place, const struct skein_addr *remote,
+            struct skein_stream **out_stream, char *out_why, uint64_t deadline_ns)
 {
     char host[SKEIN_MSG_URL_BYTES];
-    struct skein_addr remote;
     uint16_t port;
     int rc = skein_msg_address_split(place->address, host, &port, out_why);
-    if (rc < 0 || (rc = skein_msg_address_resolve(place, &remote, out_why, deadline_ns)) < 0)
+    if (rc < 0)
         return rc;
     struct skein_tls_peer server = options_of(place).server;
-    struct skein_quic_peer peer = {server.key, server.name ? server.name : host, &remote, 1};
-    struct skein_addr local = any_like(&remote);
+    struct skein_quic_peer peer = {server.key, server.name ? server.name : host, remote, 1};
+    struct skein_addr local = any_like(remote);
     struct skein_tls_error error = {0};
     struct session *session = session_new(NULL);
     rc = endpoint_open(&session->own, place, &local, &error);
@@ -232,24 +230,19 @@ quic_close(void *endpoint)
 }
 
 static int
-quic_listen(const struct skein_msg_place *place, void **out_listener,
-            char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_MSG_WHY_BYTES])
+listen_one(const struct skein_msg_place *place, struct skein_addr *local, void **out_listener,
+           char *out_why)
 {
-    struct skein_addr local;
     struct skein_tls_error error = {0};
-    int rc = skein_msg_address_resolve(place, &local, out_why, SKEIN_NEVER);
-    if (rc < 0)
-        return rc;
     struct endpoint *endpoint = mem_alloc(sizeof(*endpoint));
-    rc = endpoint_open(endpoint, place, &local, &error);
+    int rc = endpoint_open(endpoint, place, local, &error);
     if (rc == 0)
         rc = skein_quic_listen(endpoint->quic, PROTOCOL);
     if (rc < 0) {
         quic_close(endpoint);
         return explain(rc, &error, out_why);
     }
-    skein_quic_local(endpoint->quic, &local);
-    net_addr_format(&local, out_address);
+    skein_quic_local(endpoint->quic, local);
     *out_listener = endpoint;
     return 0;
 }
@@ -264,11 +257,27 @@ quic_accept(void *listener, struct skein_stream **out_stream)
     return rc;
 }
 
+static const struct msg_ip_ops quic_ops = {connect_one, listen_one, quic_accept, quic_close};
+
+static int
+quic_connect(const struct skein_msg_place *place, struct skein_stream **out_stream,
+             char out_why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)
+{
+    return msg_ip_connect(&quic_ops, SKEIN_DNS_ANY, place, out_stream, out_why, deadline_ns);
+}
+
+static int
+quic_listen(const struct skein_msg_place *place, void **out_listener,
+            char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_MSG_WHY_BYTES])
+{
+    return msg_ip_listen(&quic_ops, SKEIN_DNS_ANY, place, out_listener, out_address, out_why);
+}
+
 const struct skein_msg_transport msg_transport_quic = {
     .scheme = "quic",
     .check = quic_check,
     .connect = quic_connect,
     .listen = quic_listen,
-    .accept = quic_accept,
-    .close = quic_close,
+    .accept = msg_ip_accept,
+    .close = msg_ip_close,
 };

@@ -10,11 +10,10 @@
 #include "base/mem.h"
 #include "core/backoff.h"
 #include "msg/socket.h"
-#include "msg/transport/builtin.h"
 #include "msg/transport/fork.h"
-#include "net/addr.h"
+#include "msg/transport/ip.h"
 #include "net/listen.h"
-#include "skein/dial.h"
+#include "net/socket.h"
 #include "skein/file.h"
 
 #define BACKLOG 4096
@@ -91,13 +90,13 @@ static int
 open_listener(const struct skein_msg_place *place, struct skein_endpoint local, void **out_listener)
 {
     struct skein_net_options options = net_options_of(place);
-    int handle = skein_net_listen(&local, &options);
+    int handle = net_listen_with_mode(&local, &options, place->ipc_mode);
     /* A killed process gives its address back a moment after it is gone; see net_listen. The pauses
      * grow, because a living ipc:// listener sees each attempt as a connection. */
     struct backoff backoff = backoff_of(NET_LISTEN_PATIENCE_NS / 32, NET_LISTEN_PATIENCE_NS);
     while (handle == -EADDRINUSE && backoff.pause_ns < backoff.max_ns)
         if ((handle = backoff_sleep(&backoff, SKEIN_NEVER)) == 0)
-            handle = skein_net_listen(&local, &options);
+            handle = net_listen_with_mode(&local, &options, place->ipc_mode);
     if (handle < 0)
         return handle;
     int rc = local.is_unix ? 0 : skein_net_local(handle, &local);
@@ -143,10 +142,10 @@ socket_close(void *arg)
     mem_free(listener);
 }
 
-/* ---- tcp ---- */
+/* ---- tcp, tcp4 and tcp6 ---- */
 
 static int
-tcp_check(const struct skein_msg_place *place, char out_why[SKEIN_MSG_WHY_BYTES])
+check_host_and_port(const struct skein_msg_place *place, char out_why[SKEIN_MSG_WHY_BYTES])
 {
     char host[SKEIN_MSG_URL_BYTES] = "";
     uint16_t port = 0;
@@ -155,19 +154,6 @@ tcp_check(const struct skein_msg_place *place, char out_why[SKEIN_MSG_WHY_BYTES]
         return msg_explain(-SKEIN_EINVALID, out_why,
                            "connecting needs a host and a port, as in 127.0.0.1:7000");
     return rc;
-}
-
-static int
-dial_name(const struct skein_msg_place *place, const char *host, uint16_t port, char *out_why,
-          uint64_t deadline_ns)
-{
-    struct skein_dial_options options = SKEIN_DIAL_OPTIONS_INIT;
-    struct skein_dns *dns;
-    options.net = net_options_of(place);
-    int rc = msg_address_resolver(place->socket, &dns);
-    if (rc == 0)
-        rc = skein_dial_with(dns, host, port, &options, NULL, deadline_ns);
-    return rc == -SKEIN_ENOTFOUND ? msg_explain(rc, out_why, "the host name does not exist") : rc;
 }
 
 /* Dialing a closed local port again and again can end with the kernel choosing that very port. */
@@ -181,8 +167,12 @@ is_connected_to_itself(int handle)
 }
 
 static int
-adopt(const struct skein_msg_place *place, int handle, struct skein_stream **out_stream)
+connect_one(const struct skein_msg_place *place, const struct skein_addr *remote,
+            struct skein_stream **out_stream, char *out_why, uint64_t deadline_ns)
 {
+    struct skein_net_options options = net_options_of(place);
+    int handle =
+        skein_net_connect(&(struct skein_endpoint){.addr = *remote}, &options, deadline_ns);
     if (handle < 0)
         return handle;
     if (is_connected_to_itself(handle)) {
@@ -196,51 +186,16 @@ adopt(const struct skein_msg_place *place, int handle, struct skein_stream **out
 }
 
 static int
-tcp_connect(const struct skein_msg_place *place, struct skein_stream **out_stream,
-            char out_why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)
+listen_one(const struct skein_msg_place *place, struct skein_addr *local, void **out_listener,
+           char *out_why)
 {
-    char host[SKEIN_MSG_URL_BYTES] = "";
-    uint16_t port = 0;
-    int rc = skein_msg_address_split(place->address, host, &port, out_why);
-    if (rc < 0 || (rc = msg_address_check_ipv6(host, out_why)) < 0)
-        return rc;
-    struct skein_endpoint remote = {0};
-    struct skein_net_options options = net_options_of(place);
-    int handle = msg_address_is_literal(host, port, &remote.addr)
-                     ? skein_net_connect(&remote, &options, deadline_ns)
-                     : dial_name(place, host, port, out_why, deadline_ns);
-    return adopt(place, handle, out_stream);
-}
-
-static int
-listen_in(enum skein_dns_family family, const struct skein_msg_place *place, void **out_listener,
-          char *out_address, char *out_why)
-{
-    struct skein_dns_addresses found = {0};
-    int rc = msg_address_resolve_in(place, family, &found, out_why,
-                                    skein_deadline_in(place->socket->options.handshake_ns));
+    int rc = open_listener(place, (struct skein_endpoint){.addr = *local}, out_listener);
     if (rc == 0)
-        rc = open_listener(place, (struct skein_endpoint){.addr = found.list[0]}, out_listener);
-    if (rc == 0)
-        net_addr_format(&((struct listener *)*out_listener)->local.addr, out_address);
+        *local = ((struct listener *)*out_listener)->local.addr;
     return rc;
 }
 
-static int
-tcp_listen(const struct skein_msg_place *place, void **out_listener,
-           char out_address[SKEIN_MSG_URL_BYTES], char out_why[SKEIN_MSG_WHY_BYTES])
-{
-    return listen_in(SKEIN_DNS_ANY, place, out_listener, out_address, out_why);
-}
-
-const struct skein_msg_transport msg_transport_tcp = {.scheme = "tcp",
-                                                      .check = tcp_check,
-                                                      .connect = tcp_connect,
-                                                      .listen = tcp_listen,
-                                                      .accept = socket_accept,
-                                                      .close = socket_close};
-
-/* ---- tcp4 and tcp6 ---- */
+static const struct msg_ip_ops tcp_ops = {connect_one, listen_one, socket_accept, socket_close};
 
 static int
 check_in(enum skein_dns_family family, const struct skein_msg_place *place, char *out_why)
@@ -248,7 +203,7 @@ check_in(enum skein_dns_family family, const struct skein_msg_place *place, char
     char host[SKEIN_MSG_URL_BYTES] = "";
     uint16_t port = 0;
     struct skein_addr addr;
-    int rc = tcp_check(place, out_why);
+    int rc = check_host_and_port(place, out_why);
     if (rc == 0)
         rc = skein_msg_address_split(place->address, host, &port, out_why);
     if (rc == 0 && msg_address_literal_in(host, port, family, &addr) &&
@@ -256,25 +211,6 @@ check_in(enum skein_dns_family family, const struct skein_msg_place *place, char
         return msg_explain(-SKEIN_EINVALID, out_why, "this is no IPv%d address; tcp:// takes both",
                            family == SKEIN_DNS_V4 ? 4 : 6);
     return rc;
-}
-
-static int
-connect_in(enum skein_dns_family family, const struct skein_msg_place *place,
-           struct skein_stream **out_stream, char *out_why, uint64_t deadline_ns)
-{
-    struct skein_net_options options = net_options_of(place);
-    struct skein_dns_addresses found = {0};
-    int rc = msg_address_resolve_in(place, family, &found, out_why, deadline_ns);
-    if (rc < 0)
-        return rc;
-    int handle = -ECONNREFUSED;
-    for (uint32_t i = 0; handle < 0 && i < found.count; i++) {
-        /* An address that does not answer must leave time for the next ones. */
-        uint64_t left_ns = deadline_ns - msg_min(skein_now_ns(), deadline_ns);
-        handle = skein_net_connect(&(struct skein_endpoint){.addr = found.list[i]}, &options,
-                                   skein_deadline_in(left_ns / (found.count - i)));
-    }
-    return adopt(place, handle, out_stream);
 }
 
 #define TCP_IN_FAMILY(name, family)                                                             \
@@ -285,20 +221,21 @@ connect_in(enum skein_dns_family family, const struct skein_msg_place *place,
     static int name##_connect(const struct skein_msg_place *place, struct skein_stream **out,   \
                               char why[SKEIN_MSG_WHY_BYTES], uint64_t deadline_ns)              \
     {                                                                                           \
-        return connect_in(family, place, out, why, deadline_ns);                                \
+        return msg_ip_connect(&tcp_ops, family, place, out, why, deadline_ns);                  \
     }                                                                                           \
     static int name##_listen(const struct skein_msg_place *place, void **out,                   \
                              char address[SKEIN_MSG_URL_BYTES], char why[SKEIN_MSG_WHY_BYTES])  \
     {                                                                                           \
-        return listen_in(family, place, out, address, why);                                     \
+        return msg_ip_listen(&tcp_ops, family, place, out, address, why);                       \
     }                                                                                           \
     const struct skein_msg_transport msg_transport_##name = {.scheme = #name,                   \
                                                              .check = name##_check,             \
                                                              .connect = name##_connect,         \
                                                              .listen = name##_listen,           \
-                                                             .accept = socket_accept,           \
-                                                             .close = socket_close}
+                                                             .accept = msg_ip_accept,           \
+                                                             .close = msg_ip_close}
 
+TCP_IN_FAMILY(tcp, SKEIN_DNS_ANY);
 TCP_IN_FAMILY(tcp4, SKEIN_DNS_V4);
 TCP_IN_FAMILY(tcp6, SKEIN_DNS_V6);
 

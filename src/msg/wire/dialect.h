@@ -64,14 +64,38 @@ msg_topic_is_separate(const struct skein_msg *message)
                                     : (message->flags & SKEIN_MSG_TOPIC_EMPTY) != 0;
 }
 
-/* msg_payload_bytes - the size of the body and the parts. */
-static inline size_t
-msg_payload_bytes(const struct skein_msg *message)
+/*
+ * To queue a message with parts, an encoder calls msg_parts_begin with the size of all its framing,
+ * writes that and msg_parts_put in turn, and calls msg_parts_end. Large parts go by reference.
+ * The first two **return** where to write next; msg_parts_begin NULL without memory.
+ */
+static inline uint8_t *
+msg_parts_begin(struct msg_peer *peer, const struct skein_msg *message, size_t framing_bytes)
 {
-    size_t bytes = message->body.count;
-    for (uint32_t i = 0; i < message->part_count; i++)
-        bytes += message->parts[i].count;
-    return bytes;
+    size_t bytes = framing_bytes;
+    for (uint32_t i = 0; i <= message->part_count; i++)
+        if (!msg_may_share(message, msg_part_at(message, i)))
+            bytes += msg_part_at(message, i).count;
+    return msg_peer_append(peer, bytes, &(struct skein_bytes){0}, true);
+}
+
+static inline uint8_t *
+msg_parts_put(struct msg_peer *peer, uint8_t *at, const struct skein_msg *message, uint32_t index)
+{
+    struct skein_bytes part = msg_part_at(message, index);
+    if (!msg_may_share(message, part))
+        return frame_copy(at, part.data, part.count);
+    msg_send_queue_attach(&peer->queue, at, part);
+    msg_peer_count_queued(peer, part.count);
+    return at;
+}
+
+static inline void
+msg_parts_end(struct msg_peer *peer, const uint8_t *at)
+{
+    skein_assert(at == peer->queue.at);
+    if (peer->queue.open_count == 0) /* the message began in an earlier piece */
+        msg_send_queue_seal(&peer->queue);
 }
 
 /* The encoders return 0 or -SKEIN_ENOMEM, after which nothing was queued. */
@@ -125,6 +149,8 @@ void msg_zmtp_put_filter(struct msg_peer *peer, bool add, const void *prefix, si
 void msg_native_put_ping(struct msg_peer *peer);
 void msg_zmtp_put_ping(struct msg_peer *peer);
 
+/* msg_zmtp_route_is_valid - whether msg_zmtp_route_split can take these bytes. */
+bool msg_zmtp_route_is_valid(const struct msg_peer *peer, const uint8_t *route, size_t route_bytes);
 /* msg_zmtp_route_split - list the parts of a request's envelope. **Returns** their number. */
 size_t msg_zmtp_route_split(const struct msg_peer *peer, const uint8_t *route, size_t route_bytes,
                             struct skein_bytes out_parts[MSG_ENVELOPE_PART_COUNT_MAX]);

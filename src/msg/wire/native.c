@@ -6,6 +6,7 @@
 #include "msg/peer/control.h"
 #include "msg/stats.h"
 #include "msg/trace.h"
+#include "msg/transport/inproc.h"
 #include "msg/wire/compress.h"
 
 /*
@@ -40,22 +41,53 @@ starts_with(const uint8_t *data, size_t count, const char *text)
 
 /* ---- sending ---- */
 
+static inline size_t
+header_bytes_of(const struct msg_peer *peer, const struct msg_outgoing *out)
+{
+    return peer->role == ROLE_PUBLISH ? FRAME_TOPIC_HEADER_BYTES + out->message->topic.count
+                                      : FRAME_DATA_HEADER_BYTES;
+}
+
+static inline __attribute__((always_inline)) void
+put_header(struct msg_peer *peer, uint8_t *at, const struct msg_outgoing *out, unsigned flags,
+           size_t body_bytes)
+{
+    const struct skein_bytes *topic = &out->message->topic;
+    if (peer->role == ROLE_PUBLISH)
+        frame_copy(
+            frame_put_topic(at, flags, topic->count, out->stamp_us, peer->sequence++, body_bytes),
+            topic->data, topic->count);
+    else
+        frame_put_data(at, FRAME_DATA, flags, out->id, body_bytes);
+}
+
 static inline int
 put_frame(struct msg_peer *peer, const struct msg_outgoing *out, unsigned flags,
           const struct skein_bytes *body)
 {
-    const struct skein_bytes *topic = &out->message->topic;
-    bool publishes = peer->role == ROLE_PUBLISH;
-    size_t bytes = publishes ? FRAME_TOPIC_HEADER_BYTES + topic->count : FRAME_DATA_HEADER_BYTES;
-    uint8_t *header = msg_peer_append(peer, bytes, body, true);
+    uint8_t *header = msg_peer_append(peer, header_bytes_of(peer, out), body, true);
     if (MSG_UNLIKELY(!header))
         return -SKEIN_ENOMEM;
-    if (publishes)
-        frame_copy(frame_put_topic(header, flags, topic->count, out->stamp_us, peer->sequence++,
-                                   body->count),
-                   topic->data, topic->count);
-    else
-        frame_put_data(header, FRAME_DATA, flags, out->id, body->count);
+    put_header(peer, header, out, flags, body->count);
+    return 0;
+}
+
+static int
+put_parts(struct msg_peer *peer, const struct msg_outgoing *out, unsigned flags,
+          const struct skein_msg *message)
+{
+    size_t header_bytes = header_bytes_of(peer, out);
+    size_t sizes_bytes = PART_HEADER_BYTES * (1 + message->part_count);
+    uint8_t *at = msg_parts_begin(peer, message, header_bytes + sizes_bytes);
+    if (!at)
+        return -SKEIN_ENOMEM;
+    put_header(peer, at, out, flags | FRAME_FLAG_PARTS, sizes_bytes + msg_payload_bytes(message));
+    at += header_bytes;
+    for (uint32_t i = 0; i <= message->part_count; i++) {
+        at = frame_store(at, msg_part_at(message, i).count, PART_HEADER_BYTES);
+        at = msg_parts_put(peer, at, message, i);
+    }
+    msg_parts_end(peer, at);
     return 0;
 }
 
@@ -98,6 +130,9 @@ put_unusual(struct msg_peer *peer, struct msg_outgoing *out)
         flags |= FRAME_FLAG_TRACE;
     }
     if (message->part_count > 0) {
+        /* A compressor, and the reader of inproc://, need the body in one piece. */
+        if (peer->extended && !options->compression && !msg_inproc_is(peer->stream))
+            return put_parts(peer, out, flags, message);
         body = joined = join_parts(peer, message);
         if (!joined.buf)
             return -SKEIN_ENOMEM;
@@ -209,14 +244,16 @@ static bool
 on_first_frame(struct msg_peer *peer, const struct frame *frame, const uint8_t *body)
 {
     bool asks = frame->type == FRAME_DATA;
-    if (msg_peer_meet(peer, asks ? SKEIN_MSG_REQ : SKEIN_MSG_SUB) < 0)
-        return false;
     bool prefixes =
         !asks && equals(frame->topic, frame->topic_bytes, UNSUBSCRIBE OFFER_PREFIX_FILTER);
     bool offer =
         asks ? frame->id == OFFER_ID && equals(body, frame->body_bytes, "PING")
              : prefixes || equals(frame->topic, frame->topic_bytes, UNSUBSCRIBE OFFER_FILTER);
-    if (offer && !peer->endpoint->options.no_extensions) {
+    bool agreed = offer && !peer->endpoint->options.no_extensions;
+    peer->control.takes_last_word = agreed;
+    if (msg_peer_meet(peer, asks ? SKEIN_MSG_REQ : SKEIN_MSG_SUB) < 0)
+        return false;
+    if (agreed) {
         peer->extended = true;
         peer->control.prefixes = prefixes;
         peer->control.takes_shapes = !asks && (frame->id & OFFER_TAKES_SHAPES);
@@ -315,7 +352,7 @@ split_parts(const struct skein_msg_socket *socket, struct skein_msg *message, si
     message->body.count = frame_load(begin, 4);
     for (const uint8_t *at = message->body.data + message->body.count; at < end;) {
         size_t bytes = frame_load(at, 4);
-        msg_parts_add(message, at + PART_HEADER_BYTES, bytes);
+        msg_parts_add(message, message->body.buf, at + PART_HEADER_BYTES, bytes);
         at += PART_HEADER_BYTES + bytes;
     }
     return 0;
@@ -361,6 +398,12 @@ decode_or_drop(struct msg_peer *peer, const struct frame *frame, struct skein_ms
         return true;
     msg_peer_refuse(peer, message,
                     rc == -SKEIN_ECORRUPT ? SKEIN_MSG_DROP_MALFORMED : SKEIN_MSG_DROP_TOO_BIG);
+    if (rc == -SKEIN_ETOOBIG)
+        msg_refuse(peer, REFUSAL_LIMIT, "a message: it exceeds message_bytes_max or 1,024 parts");
+    else if (rc == -SKEIN_ENOMEM)
+        msg_refuse(peer, REFUSAL_FULL, "a message: there is no memory to decode it");
+    else
+        msg_refuse(peer, REFUSAL_MALFORMED, "a message: it cannot be decoded");
     if (peer->role == ROLE_ASK)
         msg_requests_on_bad_reply(peer, frame->id, rc);
     else if (peer->role == ROLE_ANSWER)
@@ -452,6 +495,7 @@ msg_native_consume(struct msg_peer *peer)
         size_t bytes = frame.header_bytes + frame.body_bytes;
         if (count < bytes) {
             input->need_bytes = bytes;
+            input->body_offset = frame.flags == 0 ? frame.header_bytes : 0;
             return;
         }
         input->at += bytes;

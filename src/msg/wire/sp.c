@@ -100,7 +100,6 @@ msg_sp_greet(struct msg_peer *peer, const uint8_t *first, uint64_t deadline_ns)
 int
 msg_sp_put(struct msg_peer *peer, const struct msg_outgoing *out)
 {
-    static const struct skein_bytes nothing;
     const struct skein_msg *message = out->message;
     uint8_t word[4];
     struct skein_bytes prefix = {.data = word};
@@ -114,17 +113,19 @@ msg_sp_put(struct msg_peer *peer, const struct msg_outgoing *out)
     }
     size_t payload_bytes = msg_payload_bytes(message);
     bool joined = message->part_count > 0;
-    size_t head_bytes = peer->sp_ipc + 8 + prefix.count + (joined ? payload_bytes : 0);
-    uint8_t *at = msg_peer_append(peer, head_bytes, joined ? &nothing : &message->body, true);
+    size_t head_bytes = peer->sp_ipc + 8 + prefix.count;
+    uint8_t *at = joined ? msg_parts_begin(peer, message, head_bytes)
+                         : msg_peer_append(peer, head_bytes, &message->body, true);
     if (!at)
         return -SKEIN_ENOMEM;
     if (peer->sp_ipc)
         *at++ = 1;
     at = frame_copy(frame_store(at, prefix.count + payload_bytes, 8), prefix.data, prefix.count);
-    if (joined)
-        at = frame_copy(at, message->body.data, message->body.count);
-    for (uint32_t i = 0; i < message->part_count; i++)
-        at = frame_copy(at, message->parts[i].data, message->parts[i].count);
+    if (!joined)
+        return 0;
+    for (uint32_t i = 0; i <= message->part_count; i++)
+        at = msg_parts_put(peer, at, message, i);
+    msg_parts_end(peer, at);
     return 0;
 }
 
@@ -153,6 +154,7 @@ on_message(struct msg_peer *peer, const uint8_t *data, size_t count)
     }
     if (skip < 0) {
         msg_peer_count_drop(peer, SKEIN_MSG_DROP_MALFORMED, 1);
+        msg_refuse(peer, REFUSAL_MALFORMED, "a message: its header is missing or has over 16 hops");
         return;
     }
     count -= (size_t)skip;
@@ -171,6 +173,17 @@ on_message(struct msg_peer *peer, const uint8_t *data, size_t count)
         message->internal.route_bytes_or_id = (uint32_t)skip;
         msg_peer_commit(peer, message);
     }
+}
+
+/* **Returns** msg_input.body_offset for a frame of which @count bytes are there. */
+static size_t
+body_offset_of(const struct msg_peer *peer, const struct frame *frame, size_t count)
+{
+    if (frame->body_bytes == 0 || peer->role == ROLE_SUBSCRIBE) /* which filters by the body */
+        return 0;
+    ssize_t skip =
+        header_bytes_of(peer, peer->input.at + frame->header_bytes, count - frame->header_bytes);
+    return skip < 0 ? 0 : frame->header_bytes + (size_t)skip;
 }
 
 void
@@ -193,6 +206,7 @@ msg_sp_consume(struct msg_peer *peer)
         size_t bytes = frame.header_bytes + frame.body_bytes;
         if (count < bytes) {
             input->need_bytes = bytes;
+            input->body_offset = body_offset_of(peer, &frame, count);
             return;
         }
         input->at += bytes;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The frames of ZMTP 3.0 and 3.1 after the handshake, plain or encrypted with CURVE. */
+#include "base/mem.h"
 #include "msg/pattern/pattern.h"
 #include "msg/peer/control.h"
 
@@ -63,6 +64,21 @@ next_part(const struct msg_peer *peer, const uint8_t **at)
     return part;
 }
 
+bool
+msg_zmtp_route_is_valid(const struct msg_peer *peer, const uint8_t *route, size_t route_bytes)
+{
+    size_t overhead = peer->zmtp->encrypted ? CURVE_OVERHEAD_BYTES : 0, count = 0;
+    struct frame frame = {0};
+    for (size_t at = 0; at < route_bytes; at += frame.header_bytes + frame.body_bytes) {
+        if (frame_parse_zmtp(route + at, route_bytes - at, &frame) != FRAME_PARSED ||
+            frame.body_bytes < overhead || frame.body_bytes > route_bytes - at - frame.header_bytes)
+            return false;
+        count += !(frame.flags & ZMTP_FLAG_COMMAND);
+    }
+    return count <= MSG_ENVELOPE_PART_COUNT_MAX && !(frame.flags & ZMTP_FLAG_COMMAND) &&
+           frame.body_bytes == overhead;
+}
+
 size_t
 msg_zmtp_route_split(const struct msg_peer *peer, const uint8_t *route, size_t route_bytes,
                      struct skein_bytes out_parts[MSG_ENVELOPE_PART_COUNT_MAX])
@@ -123,7 +139,12 @@ msg_zmtp_put(struct msg_peer *peer, const struct msg_outgoing *out)
         bytes += frame_bytes(peer, envelope[i].count);
     for (uint32_t i = 0; i < message->part_count; i++)
         bytes += frame_bytes(peer, message->parts[i].count);
-    uint8_t *at = msg_peer_append(peer, bytes, simple ? &message->body : &nothing, true);
+    bool sealed = peer->zmtp->encrypted; /* in place, so it needs a copy */
+    uint8_t *at;
+    if (simple || sealed)
+        at = msg_peer_append(peer, bytes, simple ? &message->body : &nothing, true);
+    else
+        at = msg_parts_begin(peer, message, bytes - msg_payload_bytes(message));
     if (!at)
         return -SKEIN_ENOMEM;
     for (size_t i = 0; i < count; i++)
@@ -132,9 +153,17 @@ msg_zmtp_put(struct msg_peer *peer, const struct msg_outgoing *out)
         frame_put_zmtp(at, 0, message->body.count);
         return 0;
     }
-    at = put_part(peer, at, message->part_count > 0, message->body);
-    for (uint32_t i = 0; i < message->part_count; i++)
-        at = put_part(peer, at, i + 1 < message->part_count, message->parts[i]);
+    for (uint32_t i = 0; i <= message->part_count; i++) {
+        struct skein_bytes part = msg_part_at(message, i);
+        bool more = i < message->part_count;
+        if (sealed) {
+            at = put_part(peer, at, more, part);
+        } else {
+            at = frame_put_zmtp(at, more ? ZMTP_FLAG_MORE : 0, part.count);
+            at = msg_parts_put(peer, at, message, i);
+        }
+    }
+    msg_parts_end(peer, at);
     return 0;
 }
 
@@ -211,27 +240,45 @@ skip_envelope(const struct msg_peer *peer, const uint8_t **at, size_t part_count
     return 0;
 }
 
+static void
+on_too_many_parts(struct msg_peer *peer)
+{
+    msg_peer_count_drop(peer, SKEIN_MSG_DROP_TOO_BIG, 1);
+    msg_peer_fail(peer, -SKEIN_ETOOBIG, "the peer sent a message of more than %d parts",
+                  SKEIN_MSG_PART_COUNT_MAX);
+}
+
 /* Builds the message from its last @part_count parts. **Returns** NULL if the peer has failed. */
 static struct skein_msg *
 begin_message(struct msg_peer *peer, const uint8_t *at, size_t part_count)
 {
+    const struct msg_input *input = &peer->input;
+    const struct skein_bytes last_run = {input->buffer.buf, input->at, peer->zmtp->scanned_bytes};
+    struct skein_bytes run = input->run_count > 0 ? input->runs[0] : last_run;
     struct skein_bytes body = next_part(peer, &at).bytes;
     struct skein_msg *message =
-        msg_inbox_begin(peer->lane, msg_view(peer->input.buffer.buf, body.data, body.count));
+        msg_inbox_begin(peer->lane, msg_view(run.buf, body.data, body.count));
     if (part_count > 1 && !msg_parts_open(message, part_count - 1)) {
         skein_msg_release(message, 1);
         msg_peer_fail(peer, -SKEIN_ENOMEM, NULL);
         return NULL;
     }
-    for (size_t i = 1; i < part_count; i++) {
+    for (size_t i = 1, run_index = 0; i < part_count; i++) {
+        if (at == run.data + run.count) {
+            run = ++run_index < input->run_count ? input->runs[run_index] : last_run;
+            at = run.data;
+        }
         struct skein_bytes part = next_part(peer, &at).bytes;
-        msg_parts_add(message, part.data, part.count);
+        msg_parts_add(message, run.buf, part.data, part.count);
     }
     size_t bytes = msg_payload_bytes(message);
     if (bytes <= peer->socket->options.message_bytes_max && part_count <= SKEIN_MSG_PART_COUNT_MAX)
         return message;
     skein_msg_release(message, 1);
-    msg_peer_too_big(peer, bytes);
+    if (part_count > SKEIN_MSG_PART_COUNT_MAX)
+        on_too_many_parts(peer);
+    else
+        msg_peer_too_big(peer, bytes);
     return NULL;
 }
 
@@ -257,6 +304,8 @@ on_message(struct msg_peer *peer, const uint8_t *begin, size_t part_count)
         skipped = skip_envelope(peer, &at, part_count);
         if (skipped == 0 || (peer->role == ROLE_ASK && (skipped != 2 || first.count != 4))) {
             msg_peer_count_drop(peer, SKEIN_MSG_DROP_MALFORMED, 1);
+            msg_refuse(peer, REFUSAL_MALFORMED,
+                       "a message: its envelope is missing, malformed or above 32 parts");
             return;
         }
     } else if (peer->role == ROLE_SUBSCRIBE && part_count > 1) {
@@ -296,6 +345,44 @@ open_frame(struct msg_peer *peer, uint8_t *at, const struct frame *frame)
     return *at;
 }
 
+/* Whether the first @part_count parts at the input include the body. */
+static bool
+has_body(const struct msg_peer *peer, size_t part_count)
+{
+    const uint8_t *at = peer->input.at;
+    if (peer->role == ROLE_ASK || peer->role == ROLE_ANSWER)
+        return skip_envelope(peer, &at, part_count) > 0;
+    return part_count > (peer->role == ROLE_SUBSCRIBE ? 1 : 0);
+}
+
+/* ZMTP does not announce the size of a message, so the parts that are complete stay where they are
+ * while the next one may need another buffer. Envelope, topic and body always share the first. */
+static void
+end_run(struct msg_peer *peer)
+{
+    struct msg_input *input = &peer->input;
+    size_t bytes = peer->zmtp->scanned_bytes;
+    if (input->run_count == 0 && !has_body(peer, peer->zmtp->part_count))
+        return;
+    mem_grow(&input->runs, &input->run_capacity, input->run_count, sizeof(input->runs[0]));
+    input->runs[input->run_count++] = msg_view(input->buffer.buf, input->at, bytes);
+    input->run_bytes += bytes;
+    input->at += bytes;
+    input->message_bytes = bytes;
+    peer->zmtp->scanned_bytes = 0;
+}
+
+/* **Returns** msg_input.body_offset for an incomplete @frame. */
+static size_t
+body_offset_of(const struct msg_peer *peer, const struct frame *frame)
+{
+    const struct msg_zmtp *zmtp = peer->zmtp;
+    if (frame->flags != ZMTP_FLAG_LONG || zmtp->encrypted || peer->input.run_count > 0 ||
+        has_body(peer, zmtp->part_count) || !has_body(peer, zmtp->part_count + 1))
+        return 0;
+    return zmtp->scanned_bytes + frame->header_bytes;
+}
+
 /* The parts of a message stay in the input until the last one is there. Commands may come between
  * them. **Returns** whether a frame was complete. */
 static bool
@@ -312,13 +399,15 @@ scan_frame(struct msg_peer *peer)
         msg_peer_fail(peer, -SKEIN_EPROTO, "the peer sent a ZMTP frame with unknown flags");
         return false;
     }
-    if (frame.body_bytes > bytes_max || zmtp->scanned_bytes + frame.body_bytes > bytes_max) {
-        msg_peer_too_big(peer, frame.body_bytes);
+    uint64_t total_bytes = input->run_bytes + zmtp->scanned_bytes + frame.body_bytes;
+    if (frame.body_bytes > bytes_max || total_bytes > bytes_max) {
+        msg_peer_too_big(peer, msg_max(frame.body_bytes, total_bytes));
         return false;
     }
     size_t bytes = frame.header_bytes + frame.body_bytes;
     if (count < bytes) {
         input->need_bytes = zmtp->scanned_bytes + bytes;
+        input->body_offset = body_offset_of(peer, &frame);
         return false;
     }
     int flags = zmtp->encrypted ? open_frame(peer, at, &frame) : frame.flags;
@@ -331,12 +420,15 @@ scan_frame(struct msg_peer *peer)
         if (zmtp->part_count > 0)
             return true;
     } else if (++zmtp->part_count > SKEIN_MSG_PART_COUNT_MAX + MSG_ENVELOPE_PART_COUNT_MAX) {
-        msg_peer_count_drop(peer, SKEIN_MSG_DROP_TOO_BIG, 1);
-        msg_peer_fail(peer, -SKEIN_ETOOBIG, "the peer sent a message of more than %d parts",
-                      SKEIN_MSG_PART_COUNT_MAX);
+        on_too_many_parts(peer);
         return false;
     } else if (flags & ZMTP_FLAG_MORE) {
+        if (zmtp->scanned_bytes >= MSG_BULK_BYTES)
+            end_run(peer);
         return true;
+    } else if (MSG_UNLIKELY(input->run_count > 0)) {
+        on_message(peer, input->runs[0].data, zmtp->part_count);
+        msg_input_drop_runs(input);
     } else {
         on_message(peer, input->at, zmtp->part_count);
     }
