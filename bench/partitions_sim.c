@@ -95,9 +95,10 @@ print_shares(const struct partition_map *map)
     uint32_t least = UINT32_MAX, most = 0, led_least = UINT32_MAX, led_most = 0, connections = 0;
     for (uint32_t node = 1; node <= node_count; node++) {
         uint32_t holds = partition_map_holds(map, node), led = 0;
-        list_for_each (link, &shards[node]->cells) {
-            const struct cell *cell = LIST_ENTRY(link, struct cell, link);
-            led += !cell->is_home && cell->replica && replica_leads(cell->replica);
+        list_for_each (link, &shards[node]->part_replicas) {
+            const struct part_replica *part_replica = LIST_ENTRY(link, struct part_replica, link);
+            led += !part_replica->is_home && part_replica->replica &&
+                   replica_leads(part_replica->replica);
         }
         least = holds < least ? holds : least;
         most = holds > most ? holds : most;

@@ -94,7 +94,7 @@ static int
 save_transactions(void)
 {
     const struct replica_machine_ops ops = {.snapshot_save = save_nothing};
-    replica.sessions->locks.ticket_count = 1;
+    replica.sessions->locks.last_record_number = 1;
     return sessions_save(replica.sessions, &ops, NULL, &(struct replica_sink){write_nothing});
 }
 
