@@ -53,7 +53,9 @@ skein_abort_check(const struct skein_abort *abort_source)
     return abort_source->reason ? abort_source->reason : -SKEIN_ECANCELED;
 }
 
-bool
+/* Inlined into skein_abort_run, it makes gcc 14 warn of a dangling pointer, because the compiler
+ * does not see that unsubscribing unlinks the local subscription. */
+__attribute__((noinline)) bool
 skein_abort_subscribe(struct skein_abort *abort_source,
                       struct skein_abort_subscription *subscription, void (*fn)(void *arg),
                       void *arg)

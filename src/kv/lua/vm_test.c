@@ -334,10 +334,10 @@ effects_make_followers_alike(void **state)
     assert_null(memmem(entry.data, entry.count, "redis.call", 10));
     bench_run(&leader, &entry, false);
     bench_run(&follower, &entry, false);
-    assert_string_equal(leader.reply.data,
+    assert_string_equal((const char *)leader.reply.data,
                         "+OK\r\n:6\r\n" STOPPED ": its result is too large for --reply-bytes-max "
                         "or for a log entry\r\n*2\r\n$1\r\n6\r\n$-1\r\n");
-    assert_string_equal(follower.reply.data, leader.reply.data);
+    assert_string_equal((const char *)follower.reply.data, (const char *)leader.reply.data);
     assert_int_equal(kv_machine_checksum(leader.machine), kv_machine_checksum(follower.machine));
     assert_string_equal(bench_call(&follower, "exists address s", true), ":1\r\n");
 
@@ -373,7 +373,7 @@ stored_effects_still_apply(void **state)
     struct kv_machine_stats stats;
     wire_put_raw(&batch, sample, sizeof(sample) - 1);
     bench_run(&bench, &batch, false);
-    assert_string_equal(bench.reply.data, ":7\r\n");
+    assert_string_equal((const char *)bench.reply.data, ":7\r\n");
     kv_machine_stats(bench.machine, &stats);
     assert_int_equal(stats.dbs[2].key_count, 1);
     /* An EVAL that stands in the log keeps the first release's meaning, with its faults. */

@@ -311,7 +311,7 @@ payloads_of_redis(void **state)
         kv_batch_begin(&batch, &bench.limits);
         kv_batch_add(&batch, argv, 5);
         bench_run(&bench, &batch, false);
-        assert_string_equal(bench.reply.data, "+OK\r\n");
+        assert_string_equal((const char *)bench.reply.data, "+OK\r\n");
         assert_string_equal(call(&bench, true, "hpexpiretime h fields 3 a b c"), wanted);
         kv_batch_set_edition(&batch, KV_EDITION_TYPES);
         bench_run(&bench, &batch, false);
