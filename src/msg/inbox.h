@@ -2,7 +2,7 @@
 #ifndef MSG_INBOX_H
 #define MSG_INBOX_H
 
-#include "msg/peer/peer.h"
+#include "msg/peer.h"
 
 /*
  * Each sender has a lane in the inbox, and the lanes take turns. A dialect builds each message

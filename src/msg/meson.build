@@ -15,7 +15,7 @@ sodium = dependency('libsodium', required: get_option('sodium'))
 msg_libraries += sodium
 
 msg_sources = files(
-  'endpoint.c',
+  'api/endpoint.c',
   'pattern/backlog.c',
   'pattern/conflate.c',
   'pattern/last_value.c',
@@ -27,7 +27,7 @@ msg_sources = files(
   'pattern/request.c',
   'pattern/router.c',
   'pattern/subscribe.c',
-  'pattern/topic.c',
+  'topic/topic.c',
   'peer/control.c',
   'peer/handshake.c',
   'peer/peer.c',
@@ -35,15 +35,15 @@ msg_sources = files(
   'peer/refusal.c',
   'peer/target.c',
   'peer/writer.c',
-  'proxy.c',
+  'api/proxy.c',
   'queue/buffer.c',
   'queue/send_queue.c',
   'queue/spare.c',
   'queue/store.c',
-  'recv.c',
-  'send.c',
-  'socket.c',
-  'stats.c', 'trace.c',
+  'api/recv.c',
+  'api/send.c',
+  'api/socket.c',
+  'stats.c', 'codec/trace.c',
   'transport/address.c',
   'transport/builtin.c',
   'transport/fork.c',
@@ -53,7 +53,7 @@ msg_sources = files(
   'transport/quic.c',
   'transport/socket.c',
   'transport/tls.c',
-  have_compression ? 'wire/compress.c' : 'wire/compress_off.c',
+  have_compression ? 'codec/compress.c' : 'codec/compress_off.c',
   'wire/native.c',
   'wire/sp.c',
   'wire/zmtp.c',
@@ -61,7 +61,7 @@ msg_sources = files(
   'wire/zmtp_handshake.c',
 )
 if sodium.found()
-  msg_sources += files('auth/challenge.c', 'auth/curve_keys.c', 'auth/token.c', 'wire/curve.c',
+  msg_sources += files('auth/challenge.c', 'auth/curve_keys.c', 'auth/token.c', 'codec/curve.c',
     'wire/curve_handshake.c')
 else
   msg_sources += files('wire/curve_off.c')
@@ -80,8 +80,8 @@ libskein_deps += msg_libraries
 
 if build_tests
   foreach t : [
-      'pattern/topic',
-      'wire/compress',
+      'topic/topic',
+      'codec/compress',
       'wire/zmtp_handshake',
     ]
     test('msg/' + fs.name(t), executable('msg_' + fs.name(t) + '_test', t + '_test.c',
@@ -91,11 +91,11 @@ if build_tests
     dependencies: [msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
   test('msg/inproc', executable('msg_inproc_test', 'transport/inproc_test.c',
     dependencies: [msg, cmocka]), suite: ['unit', 'threads'], protocol: 'exitcode', timeout: 120)
-  foreach t : ['pattern/leftover', 'pattern/router', 'peer/refusal', 'proxy', 'transport/address']
+  foreach t : ['pattern/leftover', 'pattern/router', 'peer/refusal', 'api/proxy', 'transport/address']
     test('msg/' + fs.name(t), executable('msg_' + fs.name(t) + '_test', t + '_test.c',
       dependencies: [msg, cmocka]), suite: 'unit', protocol: 'exitcode', timeout: 120)
   endforeach
-  foreach t : ['pattern/pattern', 'peer/loss', 'socket', 'wire/native']
+  foreach t : ['pattern/pattern', 'peer/loss', 'api/socket', 'wire/native']
     msg_test = executable('msg_' + fs.name(t) + '_test', t + '_test.c', dependencies: [msg, cmocka])
     foreach backend : ['io_uring', 'epoll']
       test('msg/' + fs.name(t) + '_' + backend, msg_test, env: {'SKEIN_TEST_BACKEND': backend},

@@ -5,7 +5,7 @@
 #include "base/list.h"
 #include "base/prng.h"
 #include "core/owner.h"
-#include "msg/pattern/topic.h"
+#include "msg/topic/topic.h"
 #include "msg/queue/buffer.h"
 #include "msg/queue/store.h"
 #include "skein/fiber.h"

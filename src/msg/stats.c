@@ -6,7 +6,7 @@
 #include <stdio.h>
 
 #include "base/usage.h"
-#include "msg/peer/refusal.h"
+#include "msg/refusal.h"
 #include "skein/metrics.h"
 
 static const char *const drop_names[SKEIN_MSG_DROP_COUNT] = {

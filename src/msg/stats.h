@@ -2,7 +2,7 @@
 #ifndef MSG_STATS_H
 #define MSG_STATS_H
 
-#include "msg/peer/peer.h"
+#include "msg/peer.h"
 
 /* The statistics of sockets and peers, and their series in the shard's metrics. */
 

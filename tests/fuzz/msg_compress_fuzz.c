@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Decompression stays within its limit on any input, and undoes compression. */
 #include "base/assert.h"
-#include "msg/wire/compress.h"
+#include "msg/codec/compress.h"
 
 #define BYTES_MAX (1 << 16)
 

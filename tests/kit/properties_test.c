@@ -11,8 +11,8 @@
 #include "skein/test/property.h"
 #include "store/table.h"
 #ifdef SKEIN_HAVE_MSG
-#include "msg/pattern/topic.h"
-#include "msg/wire/compress.h"
+#include "msg/topic/topic.h"
+#include "msg/codec/compress.h"
 #endif
 
 #define ASSERT(condition) SKEIN_PROP_ASSERT(t, condition)

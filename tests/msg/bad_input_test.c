@@ -13,7 +13,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "msg/wire/compress.h"
+#include "msg/codec/compress.h"
 #include "skein/msg_thread.h"
 #include "tests/support/net_fixture.h"
 

@@ -3,7 +3,7 @@
 #include <string.h>
 #include <sys/random.h>
 
-#include "msg/wire/curve.h"
+#include "msg/codec/curve.h"
 #include "skein/msg_auth.h"
 
 int

@@ -5,7 +5,7 @@
  */
 #include <errno.h>
 
-#include "msg/pattern/pattern.h"
+#include "msg/pattern.h"
 
 /* A Skein subscriber sees the skipped sequence number. */
 static void

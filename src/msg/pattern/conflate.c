@@ -3,8 +3,8 @@
  * Conflation at the receiver: a message replaces the unread one of its topic, and keeps that one's
  * place. The entries of inbox.latest are in the order of the lane, and their ids count up.
  */
-#include "msg/pattern/pattern.h"
-#include "msg/trace.h"
+#include "msg/pattern.h"
+#include "msg/codec/trace.h"
 
 static void
 move_to(struct skein_bytes buffer, uint8_t **at, struct skein_bytes *view)

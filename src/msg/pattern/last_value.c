@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
-#include "msg/pattern/pattern.h"
+#include "msg/pattern.h"
 
 static void
 forget(struct skein_msg_socket *socket, struct msg_entry *entry)

@@ -5,8 +5,8 @@
  * at a time, because the next peer may have another dialect or key.
  */
 #include "base/mem.h"
-#include "msg/pattern/pattern.h"
-#include "msg/wire/compress.h"
+#include "msg/pattern.h"
+#include "msg/codec/compress.h"
 
 struct leftover {
     struct skein_list link;

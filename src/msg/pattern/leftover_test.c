@@ -5,7 +5,7 @@
 
 #include <errno.h>
 
-#include "msg/peer/peer.h"
+#include "msg/peer.h"
 #include "skein/msg_auth.h"
 #include "tests/support/msg_fixture.h"
 

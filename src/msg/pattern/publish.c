@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "base/usage.h"
-#include "msg/pattern/pattern.h"
+#include "msg/pattern.h"
 
 /* A publisher without subscribers still lets new connections in after this many messages. */
 #define UNMATCHED_YIELD_COUNT 1024

@@ -5,8 +5,8 @@
  * through a REP of the other dialects, so it keeps each envelope until the reply arrives.
  */
 #include "base/mem.h"
-#include "msg/pattern/pattern.h"
-#include "msg/trace.h"
+#include "msg/pattern.h"
+#include "msg/codec/trace.h"
 
 /* A zero byte and the peer's number. */
 #define GENERATED_ID_BYTES 9

@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
-#include "msg/pattern/pattern.h"
+#include "msg/pattern.h"
 
 /* **Returns** whether this was the first subscription to @prefix, or the end of the last. */
 static bool

@@ -3,7 +3,7 @@
 #include <errno.h>
 
 #include "base/usage.h"
-#include "msg/pattern/pattern.h"
+#include "msg/pattern.h"
 #include "msg/peer/control.h"
 
 #define KEY_BYTES 12

@@ -4,8 +4,8 @@
 
 #include "base/mem.h"
 #include "base/usage.h"
-#include "msg/pattern/pattern.h"
-#include "msg/trace.h"
+#include "msg/pattern.h"
+#include "msg/codec/trace.h"
 #include "msg/stats.h"
 
 /* Ids have 31 bits, as SP requires. 0 belongs to the health checks of msg-rs. */

@@ -4,7 +4,7 @@
 
 #include "base/mem.h"
 #include "base/usage.h"
-#include "msg/pattern/pattern.h"
+#include "msg/pattern.h"
 
 #define BUCKET_COUNT_MIN 16
 

@@ -3,7 +3,7 @@
 #include <errno.h>
 
 #include "base/usage.h"
-#include "msg/pattern/pattern.h"
+#include "msg/pattern.h"
 
 /* msg-rs never answers the offer of extensions. After this fraction of handshake_ns a silent
  * publisher is taken for it. */

@@ -4,7 +4,7 @@
 #include <errno.h>
 
 #include "base/mem.h"
-#include "msg/pattern/pattern.h"
+#include "msg/pattern.h"
 
 #define VERSION 1
 #define HELLO_BYTES 40

@@ -2,7 +2,7 @@
 #ifndef MSG_PEER_CONTROL_H
 #define MSG_PEER_CONTROL_H
 
-#include "msg/peer/peer.h"
+#include "msg/peer.h"
 
 /* Skein's control frames, heartbeats, and the orderly end of a connection. */
 

@@ -3,7 +3,7 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "msg/wire/dialect.h"
+#include "msg/dialect.h"
 
 /* How many silent connections a PUB keeps beyond the handshake's deadline. */
 #define SILENT_COUNT_MAX 256

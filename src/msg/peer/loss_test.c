@@ -5,7 +5,7 @@
 
 #include <errno.h>
 
-#include "msg/peer/peer.h"
+#include "msg/peer.h"
 #include "tests/support/msg_fixture.h"
 
 #define TCP "tcp://127.0.0.1:0"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The life of a connection, and the socket's table of peers. */
-#include "msg/peer/peer.h"
+#include "msg/peer.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -9,7 +9,7 @@
 
 #include "base/mem.h"
 #include "core/sched/internal.h"
-#include "msg/pattern/pattern.h"
+#include "msg/pattern.h"
 #include "msg/peer/control.h"
 #include "msg/stats.h"
 

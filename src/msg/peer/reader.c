@@ -11,7 +11,7 @@
 #include "msg/peer/target.h"
 #include "msg/stats.h"
 #include "msg/transport/inproc.h"
-#include "msg/wire/dialect.h"
+#include "msg/dialect.h"
 
 #define BUFFER_BYTES_MIN ((size_t)1024)
 #define IDLE_NS (100 * MSG_MS)

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "msg/peer/refusal.h"
+#include "msg/refusal.h"
 
 #include <errno.h>
 #include <stdio.h>
 
-#include "msg/pattern/pattern.h"
+#include "msg/pattern.h"
 #include "msg/peer/control.h"
 
 #define REASON_MASK 0xffu

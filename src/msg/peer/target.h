@@ -2,7 +2,7 @@
 #ifndef MSG_PEER_TARGET_H
 #define MSG_PEER_TARGET_H
 
-#include "msg/peer/peer.h"
+#include "msg/peer.h"
 
 /*
  * Reading a bulk body straight into a buffer of the application, the target.

@@ -3,7 +3,7 @@
  * Writes a peer's send queue. The fiber starts with the first queued byte and runs when the sender
  * suspends, so it finds the sender's whole burst. It ends when the queue is empty.
  */
-#include "msg/pattern/pattern.h"
+#include "msg/pattern.h"
 #include "msg/peer/control.h"
 #include "msg/stats.h"
 #include "msg/transport/inproc.h"

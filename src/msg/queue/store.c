@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "base/wire.h"
 #include "msg/queue/buffer.h"
-#include "msg/trace.h"
+#include "msg/codec/trace.h"
 
 #define BUCKET_COUNT_MIN 16
 

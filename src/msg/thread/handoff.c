@@ -8,7 +8,7 @@
 #include "core/sched/sanitizer.h"
 #include "msg/queue/buffer.h"
 #include "msg/queue/spare.h"
-#include "msg/trace.h"
+#include "msg/codec/trace.h"
 
 #define CHUNK_BYTES_MIN 1024
 #define CHUNK_BYTES_MAX (64 << 10)

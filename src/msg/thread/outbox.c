@@ -5,7 +5,7 @@
 
 #include "base/mem.h"
 #include "base/usage.h"
-#include "msg/pattern/pattern.h"
+#include "msg/pattern.h"
 #include "msg/stats.h"
 #include "msg/thread/socket.h"
 

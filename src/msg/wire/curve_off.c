@@ -3,7 +3,7 @@
 #include <errno.h>
 
 #include "base/assert.h"
-#include "msg/wire/curve.h"
+#include "msg/codec/curve.h"
 #include "msg/wire/zmtp_exchange.h"
 
 int

@@ -2,12 +2,12 @@
 /* The msg dialect: the frames of msg-rs, and how two Skein peers agree on more. */
 #include <errno.h>
 
-#include "msg/pattern/pattern.h"
+#include "msg/pattern.h"
 #include "msg/peer/control.h"
 #include "msg/stats.h"
-#include "msg/trace.h"
+#include "msg/codec/trace.h"
 #include "msg/transport/inproc.h"
-#include "msg/wire/compress.h"
+#include "msg/codec/compress.h"
 
 /*
  * A dialer offers the extensions in a frame that msg-rs accepts and ignores: a health check with a

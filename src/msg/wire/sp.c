@@ -2,7 +2,7 @@
 /* The SP dialect of nng, nanomsg and mangos. */
 #include <errno.h>
 
-#include "msg/pattern/pattern.h"
+#include "msg/pattern.h"
 
 #define GREETING_BYTES 8
 #define PAIR0 0x10

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The frames of ZMTP 3.0 and 3.1 after the handshake, plain or encrypted with CURVE. */
 #include "base/mem.h"
-#include "msg/pattern/pattern.h"
+#include "msg/pattern.h"
 #include "msg/peer/control.h"
 
 /* Beyond message_bytes_max and the parts: an envelope or a topic. */

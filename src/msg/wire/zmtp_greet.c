@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
-#include "msg/pattern/pattern.h"
+#include "msg/pattern.h"
 #include "msg/wire/zmtp_handshake.h"
 
 static const struct {

@@ -7,7 +7,7 @@
 #include <stdint.h>
 
 #include "base/wire.h"
-#include "msg/wire/curve.h"
+#include "msg/codec/curve.h"
 #include "skein/stream.h"
 
 /* The ZMTP 3.1 greeting and security handshake (ZeroMQ RFCs 37, 24 and 26), in both roles. */

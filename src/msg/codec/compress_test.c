@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Each algorithm restores its input, stops at the limit and rejects damaged input. */
-#include "msg/wire/compress.h"
+#include "msg/codec/compress.h"
 
 #include <string.h>
 

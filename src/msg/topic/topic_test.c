@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The topic index has the documented semantics, keeps its limits, and agrees with a plain scan. */
-#include "msg/pattern/topic.h"
+#include "msg/topic/topic.h"
 
 #include "tests/support/net_fixture.h"
 

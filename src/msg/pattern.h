@@ -3,8 +3,8 @@
 #define MSG_PATTERN_PATTERN_H
 
 #include "msg/inbox.h"
-#include "msg/peer/refusal.h"
-#include "msg/wire/dialect.h"
+#include "msg/refusal.h"
+#include "msg/dialect.h"
 
 /* What the patterns do with messages, whatever the dialect. A `message` is the inbox's next slot.
  */

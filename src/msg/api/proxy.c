@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Forwarding between two sockets, with one fiber for each direction. */
 #include "base/usage.h"
-#include "msg/pattern/pattern.h"
+#include "msg/pattern.h"
 #include "msg/stats.h"
 
 #define BATCH_COUNT 64

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A build without the `compression` feature sends payloads as they are, and cannot read others. */
-#include "msg/wire/compress.h"
+#include "msg/codec/compress.h"
 
 int
 compress_encode(unsigned kind, int level, const void *data, size_t count,

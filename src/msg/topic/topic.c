@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "msg/pattern/topic.h"
+#include "msg/topic/topic.h"
 
 #include "base/assert.h"
 #include "base/mem.h"

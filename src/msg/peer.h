@@ -4,8 +4,8 @@
 
 #include "msg/queue/send_queue.h"
 #include "msg/socket.h"
-#include "msg/wire/curve.h"
-#include "msg/wire/frame.h"
+#include "msg/codec/curve.h"
+#include "msg/codec/frame.h"
 
 /*
  * One connection. Its fiber runs the handshake and then reads. A second fiber exists only while

@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "base/usage.h"
 #include "core/backoff.h"
-#include "msg/wire/dialect.h"
+#include "msg/dialect.h"
 
 #define ACCEPT_PAUSE_NS (100 * MSG_MS)
 #define ALL_DIALECTS ((1u << SKEIN_MSG_DIALECT_COUNT) - 1)

@@ -8,7 +8,7 @@
 
 #include "base/mem.h"
 #include "core/sched/internal.h"
-#include "msg/pattern/pattern.h"
+#include "msg/pattern.h"
 #include "msg/stats.h"
 #include "skein/dns.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "msg/trace.h"
+#include "msg/codec/trace.h"
 
 #include <string.h>
 

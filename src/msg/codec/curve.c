@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "msg/wire/curve.h"
+#include "msg/codec/curve.h"
 
 #include <endian.h>
 #include <sodium.h>

@@ -2,7 +2,7 @@
 #ifndef MSG_WIRE_DIALECT_H
 #define MSG_WIRE_DIALECT_H
 
-#include "msg/peer/peer.h"
+#include "msg/peer.h"
 
 /* Each dialect turns messages into frames in a peer's send queue, and its input into messages. */
 

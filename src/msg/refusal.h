@@ -2,7 +2,7 @@
 #ifndef MSG_PEER_REFUSAL_H
 #define MSG_PEER_REFUSAL_H
 
-#include "msg/peer/peer.h"
+#include "msg/peer.h"
 
 /*
  * Nothing is refused in silence. The application learns the reason from last_error and an event,

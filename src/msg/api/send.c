@@ -4,8 +4,8 @@
 
 #include "base/mem.h"
 #include "base/usage.h"
-#include "msg/pattern/pattern.h"
-#include "msg/trace.h"
+#include "msg/pattern.h"
+#include "msg/codec/trace.h"
 
 /* With two callers, the compiler would make this a call, which costs a tenth of a small send. */
 static inline __attribute__((always_inline)) int

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "msg/wire/compress.h"
+#include "msg/codec/compress.h"
 
 #include <lz4.h>
 #include <snappy-c.h>
