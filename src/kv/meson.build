@@ -33,6 +33,7 @@ kv_server_sources += files('server/slowlog.c', 'group/layout.c', 'server/command
   'server/local/local_monitor.c', 'server/local/local_sentinel.c',
   'server/local/local_tracking.c', 'server/tracking.c', 'server/feed_follow.c')
 kv_server_sources += files('server/conn/conn_pause.c', 'server/local/local_latency.c', 'server/local/local_save.c')
+kv_server_sources += files('fanout_link.c', 'server/fanout.c', 'server/local/local_fanout.c', 'server/pubsub_remote.c')
 if not have_redis # caller.c needs the client even if the library leaves it out
   foreach name : ['call', 'commands', 'link', 'node', 'open', 'reply', 'scripts', 'session', 'wait', 'wire']
     kv_server_sources += files('../db/redis' / name + '.c')

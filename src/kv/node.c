@@ -8,6 +8,7 @@
 #include "core/housekeeping.h"
 #include "kv/server/acl_cache.h"
 #include "kv/directory.h"
+#include "kv/fanout_link.h"
 #include "kv/group/expire.h"
 #include "kv/group/long_read.h"
 #include "kv/server/server.h"
@@ -17,6 +18,7 @@
 #include "kv/settings.h"
 #include "net/addr.h"
 #include "obs/log.h"
+#include "replica/control.h"
 #include "replica/options.h"
 #include "skein/error.h"
 #include "skein/metrics.h"
@@ -88,6 +90,7 @@ open_server(struct kv_node *node, char out_why[512])
     server.allow_plaintext = options->allow_plaintext;
     server.client_descriptors_max = kv_resources_clients_max(&options->resources, group_count);
     kv_long_reads_init(&node->long_reads);
+    server.fanout_link = &kv_fanout_link;
     server.guard = options->guard;
     server.acl_cache = node->acl_cache =
         kv_acl_cache_open(&node->replicas.access, options->replica.data_dir);
@@ -103,6 +106,7 @@ open_server(struct kv_node *node, char out_why[512])
         rc = follow_users(node, out_why);
     if (rc < 0 || !node->replicas.root)
         return rc;
+    control_side_listen_for_service(node->replicas.root, kv_fanout_on_frame, node->server);
     for (uint32_t i = 0; i < group_count; i++)
         kv_machine_place(replica_machine(replica_group(node->replicas.root, i)),
                          node->server->layout->parts[i].slots, skein_now_ns);
@@ -119,7 +123,7 @@ open_server(struct kv_node *node, char out_why[512])
     return explain_spawn(rc, out_why);
 }
 
-/* Where only the TLS port servers the network, that is the one that clients can use. */
+/* Where only the TLS port faces the network, that is the one that clients can use. */
 static void
 advertise(struct kv_node *node)
 {
@@ -313,6 +317,8 @@ kv_node_drain(struct kv_node *node, uint64_t deadline_ns)
     struct kv_server *server = node->server;
     node->server = NULL;
     kv_server_stop(server, deadline_ns);
+    if (node->replicas.root)
+        control_side_listen_for_service(node->replicas.root, NULL, NULL);
     return skein_now_ns() < deadline_ns ? 0 : -SKEIN_ETIMEDOUT;
 }
 

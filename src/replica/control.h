@@ -119,6 +119,11 @@ typedef void control_side_handler(void *owner, uint32_t from, struct bytes messa
 
 /* control_side_listen - **Returns** false if there is a handler already. NULL removes it. */
 bool control_side_listen(struct replica *replica, control_side_handler *handler, void *owner);
+/* control_side_listen_for_service - a second handler, which takes the messages that begin with the
+ * byte CONTROL_SIDE_SERVICE. Those of the management layer are JSON, and never do. */
+#define CONTROL_SIDE_SERVICE 0xff
+void control_side_listen_for_service(struct replica *replica, control_side_handler *handler,
+                                     void *owner);
 /* control_side_send - send at most once. **Returns** false if @node cannot be reached now, runs a
  * version without these messages, or the message is too long. */
 bool control_side_send(struct replica *replica, uint32_t node, const void *data, size_t count);

@@ -4,6 +4,7 @@
  *   u8 KV_NOTE_SHORTAGE | u8 KV_SHORT_OF_ bits
  */
 #include "kv/partition/shards.h"
+#include "kv/server/fanout.h"
 #include "skein/shard.h"
 
 #define MS_NS UINT64_C(1000000)
@@ -28,6 +29,11 @@ void
 kv_relay_on_note(void *owner, uint32_t from, bool is_marked, struct bytes note)
 {
     struct kv_shards *shards = owner;
+    if (note.count > 0 && note.data[0] == KV_FANOUT_TAG) {
+        if (shards->of[0]->server)
+            kv_fanout_on_frame(shards->of[0]->server, from, note);
+        return;
+    }
     if (note.count < 2 || note.data[0] != KV_NOTE_SHORTAGE)
         kv_relay_on_old_note(shards, from, is_marked, note);
     else if (from != shards->options.replica.node)

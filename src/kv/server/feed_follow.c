@@ -25,6 +25,7 @@
 /* The pause between two checks grows with the partitions, so that their cost is bounded. */
 #define CHECK_NS (200 * MS_NS)
 #define CHECK_NS_PER_PART (MS_NS / 2)
+#define FLUSH_HOLD_NS (100 * MS_NS)
 #define IDLE_NS (5000 * MS_NS)
 #define SEARCH_NS (3000 * MS_NS)
 #define REQUEST_BYTES (6 + KV_FEED_POSITION_BYTES)
@@ -176,7 +177,7 @@ deliver(const struct kv_stream *stream, uint32_t generation, const struct kv_fee
     } else if (record->kind == KV_FEED_CHANGE && record->name.count == 8) {
         kv_tracking_invalidate(server, &record->text, wire_load(record->name.data, 8));
     } else if (record->kind == KV_FEED_CHANGE_OF_ALL) {
-        kv_tracking_invalidate(server, NULL, 0);
+        kv_tracking_on_flush(server);
     } else if (record->name.count < sizeof name && owned(stream, generation, record->text)) {
         memcpy(name, record->name.data, record->name.count);
         kv_notify_event(&server->pubsub, (char)record->kind, name, record->db, record->text);
@@ -437,6 +438,7 @@ follower_main(void *arg)
             follower->begun_count++;
             if (!make_round(server) && !skein_cancelled())
                 kv_tracking_invalidate(server, NULL, 0);
+            kv_tracking_release_flush(server, FLUSH_HOLD_NS);
             follower->ended_count++;
             skein_assert(follower->ended_count == follower->begun_count);
             skein_wake_all(&follower->ended);
@@ -518,12 +520,13 @@ kv_follower_catch_up(struct kv_server *server)
 {
     struct kv_follower *follower = &server->follower;
     uint64_t round = follower->begun_count + 1, deadline_ns = skein_deadline_in(ROUND_NS);
-    if (leads_all(server) || !kv_follower_start(server))
-        return;
-    follower->wanted_count = round;
-    while (follower->ended_count < round && follower->is_running &&
-           skein_wait(&follower->ended, deadline_ns) == 0)
-        continue;
+    if (!leads_all(server) && kv_follower_start(server)) {
+        follower->wanted_count = round;
+        while (follower->ended_count < round && follower->is_running &&
+               skein_wait(&follower->ended, deadline_ns) == 0)
+            continue;
+    }
+    kv_tracking_release_flush(server, 0);
 }
 
 static bool

@@ -18,8 +18,9 @@
 
 struct kv_local {
     struct kv_server *server;
-    struct kv_conn *conn; /* NULL for a script, and then nothing may suspend */
+    struct kv_conn *conn; /* NULL for another node, and for a script, which may not suspend */
     struct wire_writer *out;
+    bool is_for_peer; /* kv_local_run_on_nodes on another node has sent it */
 };
 
 #define ROW(name, function, ...) \
@@ -37,11 +38,19 @@ int64_t kv_local_redirection(const struct kv_conn *conn);
 /* kv_local_find_client - of this node; NULL if there is none. */
 struct kv_conn *kv_local_find_client(struct kv_server *server, int64_t id);
 
+/* Where a subcommand runs if kv_fanout_is_on. */
+enum kv_nodes {
+    KV_ON_THIS_NODE,
+    KV_ON_ANSWERING_NODES,
+    KV_ON_ALL_NODES /* it is an error if a node that is up does not answer */
+};
+
 struct kv_subcommand {
     const char *name; /* lower case */
     int arity;        /* as a command's, with the command's name */
     void (*run)(struct kv_local *local, const struct kv_arg *argv, uint32_t argc);
     const char *usage, *summary; /* for HELP */
+    enum kv_nodes nodes;
 };
 /* kv_local_dispatch - run the subcommand in argv[1], or HELP. @command: in upper case. */
 void kv_local_dispatch(struct kv_local *local, const char *command,
@@ -57,6 +66,15 @@ void kv_local_command_names(struct kv_local *local, uint32_t categories,
                             const struct kv_arg *pattern);
 /* kv_local_doc - a command's name and its entry of COMMAND DOCS. */
 void kv_local_doc(struct kv_local *local, const struct kv_command *command);
+
+/* What involves the other nodes (local_fanout.c). All three suspend. */
+/* kv_local_run_on_nodes - run a subcommand here and there, and merge the replies. */
+void kv_local_run_on_nodes(struct kv_local *local, const struct kv_subcommand *row,
+                           const struct kv_arg *argv, uint32_t argc);
+/* kv_local_fetch_script - if this node's cache lacks the script, copy it from any other's. */
+void kv_local_fetch_script(struct kv_server *server, struct kv_arg digest);
+/* kv_local_count_all_keys - make stats->dbs cover all partitions, if kv_fanout_is_on. */
+void kv_local_count_all_keys(struct kv_server *server, struct kv_machine_stats *stats);
 
 /* kv_local_is_partitioned - also true on a data node that has no map yet. */
 bool kv_local_is_partitioned(const struct kv_server *server);

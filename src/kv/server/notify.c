@@ -96,7 +96,10 @@ on_publish(void *server, bool sharded, struct kv_arg channel, const struct kv_ar
 static void
 on_change(void *server, const struct kv_arg *key, uint64_t origin)
 {
-    kv_tracking_invalidate(server, key, origin);
+    if (key)
+        kv_tracking_invalidate(server, key, origin);
+    else
+        kv_tracking_on_flush(server);
 }
 
 static void

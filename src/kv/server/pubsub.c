@@ -5,6 +5,7 @@
 
 #include "kv/command/glob.h"
 #include "kv/server/conn.h"
+#include "kv/server/pubsub_remote.h"
 #include "obs/log.h"
 #include "store/table.h"
 
@@ -148,6 +149,7 @@ kv_pubsub_add(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg name)
     pubsub->client_count += kv_conn_subscriptions(conn) == 0;
     pubsub->counts[kind]++;
     conn->subscriber->counts[kind]++;
+    kv_pubsub_announce(server, kind, name, +1);
     return true;
 }
 
@@ -166,6 +168,7 @@ kv_pubsub_remove(struct kv_conn *conn, enum kv_topic_kind kind, struct kv_arg na
     pubsub->counts[kind]--;
     conn->subscriber->counts[kind]--;
     pubsub->client_count -= kv_conn_subscriptions(conn) == 0;
+    kv_pubsub_announce(conn->server, kind, name, -1);
 }
 
 bool
@@ -223,24 +226,28 @@ may_receive(const struct walk *walk, struct kv_arg channel)
 }
 
 void
-kv_pubsub_each_topic(struct kv_pubsub *pubsub, enum kv_topic_kind kind,
-                     void (*visit)(void *owner, struct kv_arg name), void *owner)
+kv_pubsub_each_topic(struct kv_pubsub *pubsub, enum kv_topic_kind kind, kv_topic_visit_fn *visit,
+                     void *arg)
 {
-    struct wire_writer last = {0};
+    struct wire_writer topic = {0};
     if (!pubsub->counts[kind])
         return;
     topic_key(pubsub, kind, NULL);
     struct walk walk = walk_open(pubsub);
-    while (walk_next(&walk)) {
-        size_t count = walk.key.count - ID_BYTES;
-        if (last.count && count == last.count && memcmp(last.data, walk.key.data, count) == 0)
-            continue;
-        last.count = 0;
-        wire_put_raw(&last, walk.key.data, count);
-        visit(owner, walk_topic(&walk));
+    for (bool has_row = walk_next(&walk); has_row;) {
+        uint32_t count = 0;
+        topic.count = 0;
+        wire_put_raw(&topic, walk.key.data, walk.key.count - ID_BYTES);
+        do {
+            count++;
+            has_row = walk_next(&walk);
+        } while (has_row && walk.key.count == topic.count + ID_BYTES &&
+                 memcmp(walk.key.data, topic.data, topic.count) == 0);
+        visit(arg, (struct kv_arg){topic.data + TOPIC_HEAD_BYTES, topic.count - TOPIC_HEAD_BYTES},
+              count);
     }
     walk_close(&walk);
-    wire_writer_deinit(&last);
+    wire_writer_deinit(&topic);
 }
 
 static struct kv_arg
@@ -301,9 +308,10 @@ uint64_t
 kv_pubsub_publish(struct kv_pubsub *pubsub, bool sharded, struct kv_arg channel,
                   const struct kv_arg *message)
 {
+    uint64_t count = message ? 0 : kv_pubsub_remote_receivers(pubsub, sharded, channel);
     if (sharded)
-        return deliver_exact(pubsub, KV_SHARD_CHANNEL, channel, message);
-    uint64_t count = deliver_exact(pubsub, KV_CHANNEL, channel, message);
+        return count + deliver_exact(pubsub, KV_SHARD_CHANNEL, channel, message);
+    count += deliver_exact(pubsub, KV_CHANNEL, channel, message);
     return count + deliver_matching(pubsub, channel, message);
 }
 

@@ -38,6 +38,7 @@ struct kv_pubsub {
     const struct kv_arg *event_key; /* while a keyspace event is being delivered; else NULL */
     struct kv_conn *monitors;       /* the first of a list */
     uint64_t delivered_count, overflow_count, gap_count;
+    struct kv_pubsub_remote *remote; /* pubsub_remote.c; may be NULL */
 };
 
 /* The part of a connection that has ever subscribed. */
@@ -65,14 +66,16 @@ bool kv_pubsub_first(struct kv_conn *conn, enum kv_topic_kind kind, struct wire_
 void kv_pubsub_remove_all(struct kv_conn *conn);
 /* kv_pubsub_is_allowed - whether the rules of @conn allow all of its subscriptions. */
 bool kv_pubsub_is_allowed(struct kv_conn *conn);
+typedef void kv_topic_visit_fn(void *arg, struct kv_arg name, uint32_t subscriber_count);
 /* kv_pubsub_each_topic - visit each topic of @kind that has subscribers, once. */
 void kv_pubsub_each_topic(struct kv_pubsub *pubsub, enum kv_topic_kind kind,
-                          void (*visit)(void *owner, struct kv_arg name), void *owner);
+                          kv_topic_visit_fn *visit, void *arg);
 /* kv_pubsub_topic_count - how many topics that is. */
 uint64_t kv_pubsub_topic_count(struct kv_pubsub *pubsub, enum kv_topic_kind kind);
 /* kv_pubsub_count - the subscribers of exactly this topic. */
 uint64_t kv_pubsub_count(struct kv_pubsub *pubsub, enum kv_topic_kind kind, struct kv_arg name);
-/* kv_pubsub_publish - deliver @message, or if it is NULL only count. Returns the deliveries. */
+/* kv_pubsub_publish - deliver @message, and return the deliveries. If it is NULL, only count them,
+ * including those of kv/server/pubsub_remote.h. */
 uint64_t kv_pubsub_publish(struct kv_pubsub *pubsub, bool sharded, struct kv_arg channel,
                            const struct kv_arg *message);
 /* kv_pubsub_report_gap - this node has missed messages, so close its subscribers. */

@@ -13,6 +13,8 @@
 #include "kv/machine/machine.h"
 #include "kv/server/blocking.h"
 #include "kv/server/conn.h"
+#include "kv/server/fanout.h"
+#include "kv/server/pubsub_remote.h"
 #include "net/addr.h"
 #include "net/listen.h"
 #include "obs/log.h"
@@ -21,6 +23,8 @@
 #define BACKLOG 1024
 #define MS_NS UINT64_C(1000000)
 #define SECOND_NS UINT64_C(1000000000)
+/* Client ids are unique in the cluster, and small enough for the doubles of JavaScript and Lua. */
+#define CLIENT_IDS_PER_NODE UINT64_C(100000000000)
 #define REFUSE_NS (100 * MS_NS)
 
 static void
@@ -290,6 +294,9 @@ kv_server_free(struct kv_server *server)
     while (server->buffers.spare_count > 0)
         mem_free(server->buffers.spares[--server->buffers.spare_count]);
     mem_free(server->eviction);
+    mem_free(server->versioned_parts);
+    kv_fanout_close(server);
+    kv_pubsub_remote_close(&server->pubsub);
     mem_free(server->blocked.remote.sessions);
     kv_scripts_clear(&server->scripts.cache);
     kv_slowlog_trim(&server->slowlog, 0);
@@ -317,6 +324,8 @@ kv_server_open(struct kv_server **out_server, const struct kv_server_options *op
         server->blocked.groups[i] =
             kv_blocking_open(kv_machine_keys(replica_machine(kv_server_group(server, i))), node);
     server->blocked.remote.node = ~node;
+    if (kv_fanout_is_on(server))
+        server->clients.last_id = (options->node - 1) * CLIENT_IDS_PER_NODE;
     server->pubsub.outbox_bytes_max = KV_PUBSUB_OUTBOX_BYTES;
     server->pubsub.event_mask = options->event_mask;
     kv_notify_attach(server);

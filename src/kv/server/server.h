@@ -72,6 +72,7 @@ struct kv_server_options {
     bool is_member; /* of the root */
     bool redirects; /* every client gets MOVED and ASK (conn_redirect.c) */
     enum kv_redis_mode redis_mode;
+    const struct kv_fanout_link *fanout_link;  /* NULL: there are no other nodes to ask */
     const char *cluster_name, *sentinel_names; /* kv/server/sentinel.h; borrowed, may be NULL */
     bool deferred;                             /* nobody is accepted before kv_server_accept */
     /* Sums the statistics of this node's partition replicas. Suspends. It may be NULL. */
@@ -141,6 +142,8 @@ struct kv_server {
     struct kv_downloads downloads;
     struct kv_sentinel sentinel;
     struct kv_eviction *eviction;
+    struct kv_fanout *fanout;
+    struct kv_versioned_parts *versioned_parts; /* conn_watch.c */
 
     struct kv_server_stats stats;
     struct kv_command_rate rate;

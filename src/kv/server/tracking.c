@@ -6,6 +6,7 @@
 #include "kv/command/edition.h"
 #include "kv/machine/exec.h"
 #include "kv/server/conn.h"
+#include "skein/shard.h"
 #include "store/table.h"
 
 #define KEY_HEAD_BYTES 5u
@@ -69,6 +70,7 @@ release_if_unused(struct kv_tracking *tracking)
         return;
     tracking->table->ops->close(tracking->table);
     tracking->table = NULL;
+    tracking->flushed_count = 0;
     tracking->key_count = tracking->distinct_count = tracking->bytes = 0;
     wire_writer_deinit(&tracking->row);
     wire_writer_deinit(&tracking->message);
@@ -268,6 +270,7 @@ has_prefix_of(const struct kv_tracker *tracker, struct kv_arg key)
 static void
 invalidate_all(struct kv_tracking *tracking)
 {
+    tracking->flushed_count = 0;
     list_for_each (link, &tracking->trackers) {
         struct kv_tracker *tracker = LIST_ENTRY(link, struct kv_tracker, link);
         if (tracker->is_ready)
@@ -296,6 +299,26 @@ kv_tracking_invalidate(struct kv_server *server, const struct kv_arg *key, uint6
     for (key_row(tracking, *key); seek(tracking, KEY_HEAD_BYTES + key->count);
          wire_put_u8(&tracking->row, 0))
         fire_row(tracking, origin);
+}
+
+void
+kv_tracking_on_flush(struct kv_server *server)
+{
+    struct kv_tracking *tracking = &server->tracking;
+    if (tracking->tracker_count == 0)
+        return;
+    if (tracking->flushed_count++ == 0)
+        tracking->flushed_ns = skein_now_ns();
+    if (tracking->flushed_count >= server->layout->count)
+        invalidate_all(tracking);
+}
+
+void
+kv_tracking_release_flush(struct kv_server *server, uint64_t age_ns)
+{
+    struct kv_tracking *tracking = &server->tracking;
+    if (tracking->flushed_count > 0 && skein_now_ns() - tracking->flushed_ns >= age_ns)
+        invalidate_all(tracking);
 }
 
 /* ---- remembering ---- */

@@ -53,6 +53,9 @@ struct kv_tracking {
     uint32_t tracker_count;
     uint64_t last_id, key_count, bytes;
     uint64_t distinct_count; /* key_count counts a key once for each client */
+    /* Partitions that have reported a flush of which clients have not been told, and since when. */
+    uint32_t flushed_count;
+    uint64_t flushed_ns;
 };
 
 /* ---- tracking.c; nothing suspends ---- */
@@ -73,6 +76,11 @@ void kv_tracking_note_batch(struct kv_conn *conn, struct bytes batch);
 void kv_tracking_mark(const struct kv_conn *conn, struct wire_writer *batch);
 /* kv_tracking_invalidate - as keyspace_listener.changed. */
 void kv_tracking_invalidate(struct kv_server *server, const struct kv_arg *key, uint64_t origin);
+/* kv_tracking_on_flush - one partition reports that all its keys have changed. A FLUSHALL makes
+ * each report that, so clients are told once: after the last, or by kv_tracking_release_flush. */
+void kv_tracking_on_flush(struct kv_server *server);
+/* kv_tracking_release_flush - tell them of a flush that has been held for @age_ns or longer. */
+void kv_tracking_release_flush(struct kv_server *server, uint64_t age_ns);
 /* kv_tracker_next_prefix - false at the end of @in, which reads a tracker's prefixes. */
 bool kv_tracker_next_prefix(struct wire_reader *in, struct kv_arg *out_prefix);
 

@@ -37,11 +37,24 @@ control_side_send(struct replica *replica, uint32_t node, const void *data, size
 }
 
 void
+control_side_listen_for_service(struct replica *replica, control_side_handler *handler, void *owner)
+{
+    replica->host->on_service = handler;
+    replica->host->service_owner = owner;
+}
+
+void
 control_side_on_message(struct host *host, uint32_t from, struct bytes message)
 {
-    if (message.count < HEAD_BYTES || message.count > HEAD_BYTES + CONTROL_SIDE_BYTES_MAX)
+    if (message.count < HEAD_BYTES || message.count > HEAD_BYTES + CONTROL_SIDE_BYTES_MAX) {
         host->counters.undecodable_dropped++;
-    else if (host->on_side && memcmp(message.data + 1, host->identity.map.cluster, 16) == 0)
-        host->on_side(host->side_owner, from,
-                      bytes_borrow(message.data + HEAD_BYTES, message.count - HEAD_BYTES));
+        return;
+    }
+    if (memcmp(message.data + 1, host->identity.map.cluster, 16) != 0)
+        return;
+    struct bytes body = bytes_borrow(message.data + HEAD_BYTES, message.count - HEAD_BYTES);
+    if (host->on_service && body.count > 0 && body.data[0] == CONTROL_SIDE_SERVICE)
+        host->on_service(host->service_owner, from, body);
+    else if (host->on_side)
+        host->on_side(host->side_owner, from, body);
 }

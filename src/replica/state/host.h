@@ -146,7 +146,8 @@ struct host {
 
     /* control_side_listen */
     void (*on_side)(void *owner, uint32_t from, struct bytes message);
-    void *side_owner;
+    void (*on_service)(void *owner, uint32_t from, struct bytes message);
+    void *side_owner, *service_owner;
 
     struct replica_status counters; /* only its counts of messages */
 };

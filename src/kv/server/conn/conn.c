@@ -15,7 +15,9 @@
 #include "kv/server/conn/scatter.h"
 #include "kv/server/conn/session.h"
 #include "kv/server/conn/watch.h"
+#include "kv/server/fanout.h"
 #include "kv/server/local.h"
+#include "kv/server/pubsub_remote.h"
 #include "kv/server/submit.h"
 #include "net/addr.h"
 #include "obs/log.h"
@@ -260,6 +262,27 @@ turn_away(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *c
     return refused;
 }
 
+/* Whether the command needs something that only the other nodes know. An EVALSHA of a cached script
+ * has become an EVAL by now. */
+static bool
+must_ask_nodes(const struct kv_server *server, const struct kv_command *command)
+{
+    if (command->publishes)
+        return kv_pubsub_must_refresh(server);
+    return command->local == kv_local_evalsha && kv_fanout_is_on(server);
+}
+
+/* Returns the command that it is afterwards. Suspends. */
+static const struct kv_command *
+ask_nodes(struct kv_conn *conn, const struct kv_command *command)
+{
+    if (command->publishes)
+        kv_pubsub_refresh(conn->server);
+    else
+        kv_local_fetch_script(conn->server, conn->parser.argv[1]);
+    return kv_conn_script(conn, command);
+}
+
 static int
 handle_command(struct kv_conn *conn, struct kv_turn *turn)
 {
@@ -282,6 +305,12 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
         kv_monitor_feed(conn);
     if (arity_ok)
         command = kv_conn_script(conn, command);
+    if (arity_ok && must_ask_nodes(conn->server, command)) {
+        int status = kv_turn_end(conn, turn);
+        if (status < 0)
+            return status;
+        command = ask_nodes(conn, command);
+    }
     if (conn->server->pause.until_ns && arity_ok && kv_conn_is_paused(conn, command)) {
         int status = kv_turn_end(conn, turn);
         if (status < 0 || (status = kv_conn_await_unpause(conn, command)) < 0)

@@ -365,12 +365,12 @@ kv_local_client(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
         {"id", 2, client_id, "", "Return the ID of this connection."},
         {"info", 2, client_info, "", "Describe this connection."},
         {"kill", -3, client_kill, "<ip:port> | [ID|ADDR|LADDR|USER|TYPE|MAXAGE|SKIPME <value> ...]",
-         "Close connections to this node."},
-        {"list", -2, client_list, "[TYPE <type> | ID <id> ...]",
-         "Describe the connections to this node."},
+         "Close connections.", KV_ON_ALL_NODES},
+        {"list", -2, client_list, "[TYPE <type> | ID <id> ...]", "Describe the connections.",
+         KV_ON_ANSWERING_NODES},
         {"no-evict", 3, client_no_evict, "ON|OFF", "Accepted; clients are never evicted."},
-        {"pause", -3, kv_local_pause, "<ms> [WRITE|ALL]",
-         "Make the commands of this node's clients wait."},
+        {"pause", -3, kv_local_pause, "<ms> [WRITE|ALL]", "Make the commands of clients wait.",
+         KV_ON_ALL_NODES},
         {"reply", 3, client_reply, "ON|OFF|SKIP", "Suppress the replies to this connection."},
         {"setinfo", 4, client_setinfo, "LIB-NAME|LIB-VER <value>", "Name the client's library."},
         {"setname", 3, client_setname, "<name>", "Name this connection."},
@@ -379,7 +379,7 @@ kv_local_client(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
          "Be told when keys change, for a cache in the client."},
         {"trackinginfo", 2, kv_local_trackinginfo, "", "Describe this connection's tracking."},
         {"unblock", -3, client_unblock, "<id> [TIMEOUT|ERROR]",
-         "End the blocking command of a connection."},
-        {"unpause", 2, kv_local_unpause, "", "End a pause."}};
+         "End the blocking command of a connection.", KV_ON_ANSWERING_NODES},
+        {"unpause", 2, kv_local_unpause, "", "End a pause.", KV_ON_ALL_NODES}};
     kv_local_dispatch(local, "CLIENT", rows, BASE_COUNT_OF(rows), argv, argc);
 }

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "kv/server/local.h"
+#include "kv/server/fanout.h"
 
 #define NAME_BYTES 32
 #define QUOTED_BYTES_MAX 128
@@ -44,12 +45,14 @@ kv_local_dispatch(struct kv_local *local, const char *command, const struct kv_s
     char name[NAME_BYTES];
     for (size_t i = 0; i < count && !row; i++)
         row = kv_local_is(&argv[1], rows[i].name) ? &rows[i] : NULL;
-    if (!row)
+    if (!row || (local->is_for_peer && row->nodes == KV_ON_THIS_NODE))
         kv_local_unknown_subcommand(local, &argv[1], command);
     else if (row->arity > 0 ? argc != (uint32_t)row->arity : argc < (uint32_t)-row->arity)
         kv_local_wrong_arity(local, recase(command, tolower, name), row->name);
     else if (row == &help)
         put_help(local, command, rows, count);
+    else if (row->nodes != KV_ON_THIS_NODE && local->conn && kv_fanout_is_on(local->server))
+        kv_local_run_on_nodes(local, row, argv, argc);
     else
         row->run(local, argv, argc);
 }

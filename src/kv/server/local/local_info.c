@@ -744,6 +744,8 @@ kv_local_info(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
             (view.for_script && sections[i].put == info_skein))
             continue;
         kv_local_printf(&text, "%s# %s\r\n", text.count ? "\r\n" : "", sections[i].title);
+        if (sections[i].put == info_keyspace && !view.for_script)
+            kv_local_count_all_keys(view.server, &view.machine);
         sections[i].put(&text, &view);
     }
     kv_local_text(local, &text);

@@ -4,6 +4,7 @@
 
 #include "kv/command/glob.h"
 #include "kv/server/local.h"
+#include "kv/server/pubsub_remote.h"
 
 /* The first letter of the command's name gives the kind. */
 static enum kv_topic_kind
@@ -55,6 +56,7 @@ kv_local_subscribe(struct kv_local *local, const struct kv_arg *argv, uint32_t a
     }
     if (!ok)
         kv_reply_error(local->out, "ERR the memory of this node for subscriptions is used up");
+    kv_pubsub_await_announced(local->server);
 }
 
 void
@@ -84,6 +86,7 @@ kv_local_unsubscribe(struct kv_local *local, const struct kv_arg *argv, uint32_t
     if (!confirmed)
         confirm(local, command, kind, NULL);
     wire_writer_deinit(&first);
+    kv_pubsub_await_announced(local->server);
 }
 
 bool
@@ -117,7 +120,7 @@ may_list(const struct kv_conn *conn, struct kv_arg channel)
 }
 
 static void
-list_topic(void *owner, struct kv_arg name)
+list_topic(void *owner, struct kv_arg name, uint32_t subscriber_count)
 {
     struct listing *listing = owner;
     const struct kv_arg *pattern = listing->pattern;
@@ -130,10 +133,18 @@ list_topic(void *owner, struct kv_arg name)
         kv_reply_bulk(&listing->text, name.data, name.count);
 }
 
+static void
+list_topics(struct kv_pubsub *pubsub, enum kv_topic_kind kind, struct listing *listing)
+{
+    kv_pubsub_each_topic(pubsub, kind, list_topic, listing);
+    kv_pubsub_each_remote_topic(pubsub, kind, list_topic, listing);
+}
+
 static enum kv_topic_kind
 kind_of_subcommand(const struct kv_arg *name)
 {
-    return (name->data[0] | 0x20) == 's' ? KV_SHARD_CHANNEL : KV_CHANNEL;
+    bool is_sharded = kv_local_is(name, "shardchannels") || kv_local_is(name, "shardnumsub");
+    return is_sharded ? KV_SHARD_CHANNEL : KV_CHANNEL;
 }
 
 static void
@@ -148,8 +159,7 @@ pubsub_channels(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
                         (int)argv[1].count, (const char *)argv[1].data);
         return;
     }
-    kv_pubsub_each_topic(&local->server->pubsub, kind_of_subcommand(&argv[1]), list_topic,
-                         &listing);
+    list_topics(&local->server->pubsub, kind_of_subcommand(&argv[1]), &listing);
     kv_reply_array(local->out, listing.count);
     wire_put_raw(local->out, listing.text.data, listing.text.count);
     wire_writer_deinit(&listing.text);
@@ -158,12 +168,14 @@ pubsub_channels(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
 static void
 pubsub_numsub(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
+    struct kv_pubsub *pubsub = &local->server->pubsub;
+    enum kv_topic_kind kind = kind_of_subcommand(&argv[1]);
     kv_reply_array(local->out, 2 * (uint64_t)(argc - 2));
     for (uint32_t i = 2; i < argc; i++) {
         kv_reply_bulk(local->out, argv[i].data, argv[i].count);
-        kv_reply_integer(local->out,
-                         (int64_t)kv_pubsub_count(&local->server->pubsub,
-                                                  kind_of_subcommand(&argv[1]), argv[i]));
+        uint64_t count =
+            kv_pubsub_count(pubsub, kind, argv[i]) + kv_pubsub_remote_count(pubsub, kind, argv[i]);
+        kv_reply_integer(local->out, (int64_t)count);
     }
 }
 
@@ -178,22 +190,23 @@ kv_pubsub_topic_count(struct kv_pubsub *pubsub, enum kv_topic_kind kind)
 static void
 pubsub_numpat(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    kv_reply_integer(local->out,
-                     (int64_t)kv_pubsub_topic_count(&local->server->pubsub, KV_PATTERN));
+    struct listing listing = {0};
+    list_topics(&local->server->pubsub, KV_PATTERN, &listing);
+    kv_reply_integer(local->out, (int64_t)listing.count);
 }
 
 void
 kv_local_pubsub(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     static const struct kv_subcommand rows[] = {
-        {"channels", -2, pubsub_channels, "[<pattern>]",
-         "List the channels with subscribers on this node."},
-        {"numpat", 2, pubsub_numpat, "", "Count the patterns with subscribers on this node."},
-        {"numsub", -2, pubsub_numsub, "[<channel> ...]",
-         "Count the subscribers of each channel on this node."},
+        {"channels", -2, pubsub_channels, "[<pattern>]", "List the channels with subscribers."},
+        {"numpat", 2, pubsub_numpat, "", "Count the patterns with subscribers."},
+        {"numsub", -2, pubsub_numsub, "[<channel> ...]", "Count the subscribers of each channel."},
         {"shardchannels", -2, pubsub_channels, "[<pattern>]",
-         "List the shard channels with subscribers on this node."},
+         "List the shard channels with subscribers."},
         {"shardnumsub", -2, pubsub_numsub, "[<shardchannel> ...]",
-         "Count the subscribers of each shard channel on this node."}};
+         "Count the subscribers of each shard channel."}};
+    if (local->conn)
+        kv_pubsub_refresh(local->server);
     kv_local_dispatch(local, "PUBSUB", rows, BASE_COUNT_OF(rows), argv, argc);
 }

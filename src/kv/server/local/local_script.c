@@ -182,6 +182,8 @@ script_exists(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     kv_reply_array(local->out, argc - 2);
     for (uint32_t i = 2; i < argc; i++) {
+        if (local->conn)
+            kv_local_fetch_script(local->server, argv[i]);
         struct bytes text = kv_scripts_find(&local->server->scripts.cache, argv[i]);
         kv_reply_integer(local->out, text.buf != NULL);
         bytes_unref(&text);
@@ -225,13 +227,13 @@ script_kill(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     struct kv_server *server = local->server;
     bool found = false;
-    /* Without a connection the command comes from a transaction's batch, and cannot suspend. */
-    if (local->conn && server->options.replica)
+    bool may_suspend = local->conn || local->is_for_peer;
+    if (may_suspend && server->options.replica)
         found = replica_interrupt(server->options.replica);
-    if (local->conn && server->layout->epoch)
+    if (may_suspend && server->layout->epoch)
         server->options.visit_part_replicas(server->options.owner, interrupt_part_replica, &found);
-    found |= local->conn && kv_txn_kill(&server->txn);
-    for (uint32_t i = 0; local->conn && i < server->workers.count; i++) {
+    found |= may_suspend && kv_txn_kill(&server->txn);
+    for (uint32_t i = 0; may_suspend && i < server->workers.count; i++) {
         struct killing killing = {server->workers.servers[i]};
         partition_on_shard(i + 1, interrupt_worker, &killing);
         found |= killing.found;
@@ -247,9 +249,10 @@ kv_local_script(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
 {
     static const struct kv_subcommand rows[] = {
         {"exists", -3, script_exists, "<sha1> [<sha1> ...]",
-         "Report which of the scripts this node has."},
-        {"flush", -2, script_flush, "[ASYNC|SYNC]", "Forget the scripts of this node's clients."},
-        {"kill", 2, script_kill, "", "Stop the scripts and functions that are running long."},
+         "Report which of the scripts are cached."},
+        {"flush", -2, script_flush, "[ASYNC|SYNC]", "Forget the cached scripts.", KV_ON_ALL_NODES},
+        {"kill", 2, script_kill, "", "Stop the scripts and functions that are running long.",
+         KV_ON_ANSWERING_NODES},
         {"load", 3, script_load, "<script>", "Check a script and keep it for EVALSHA."}};
     kv_local_dispatch(local, "SCRIPT", rows, BASE_COUNT_OF(rows), argv, argc);
 }

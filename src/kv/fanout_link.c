@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/fanout_link.h"
+
+#include "cluster/partition/node.h"
+#include "kv/server/server.h"
+#include "replica/control.h"
+
+_Static_assert(KV_FANOUT_TAG == CONTROL_SIDE_SERVICE, "the root passes these frames to the server");
+
+static void
+list_members(struct replica *root, struct wire_writer *out)
+{
+    struct replica_node nodes[REPLICA_NODES_MAX + 1];
+    uint32_t count = replica_nodes(root, nodes);
+    for (uint32_t i = 1; i < count; i++)
+        if (nodes[i].is_up && !nodes[i].is_witness)
+            wire_put_u32(out, nodes[i].node);
+}
+
+static void
+list_nodes_of_map(const struct kv_server *server, struct wire_writer *out)
+{
+    const struct partition_map *map = partition_shard_map(server->partitions);
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        uint32_t node = map->nodes[i].peer.node;
+        if (node != server->options.node &&
+            !(map->nodes[i].flags & (PARTITION_NODE_GONE | PARTITION_NODE_NO_DATA)) &&
+            partition_node_is_up(server->partitions, node))
+            wire_put_u32(out, node);
+    }
+}
+
+static void
+list_nodes(struct kv_server *server, struct wire_writer *out)
+{
+    if (server->layout->epoch)
+        list_nodes_of_map(server, out);
+    else if (server->options.replica)
+        list_members(server->options.replica, out);
+}
+
+static bool
+send_frame(struct kv_server *server, uint32_t node, struct bytes frame)
+{
+    struct replica *root = server->options.replica;
+    if (!server->layout->epoch)
+        return root && control_side_send(root, node, frame.data, frame.count);
+    partition_note(server->partitions, node, false, frame, (struct bytes){0});
+    return true;
+}
+
+const struct kv_fanout_link kv_fanout_link = {list_nodes, send_frame};

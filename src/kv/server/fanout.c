@@ -1,0 +1,276 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Requests to all other nodes, and their answers (kv/server/fanout.h).
+ *
+ *   frame = u8 KV_FANOUT_TAG | u8 kind | u64 call | u32 bytes of the message | u32 offset | piece
+ *
+ * A sender does not suspend between the frames of a message, so a receiver assembles one message
+ * per node at a time, and drops a message that has lost a frame.
+ */
+#include "kv/server/fanout.h"
+
+#include "kv/command/edition.h"
+#include "kv/server/server.h"
+#include "skein/shard.h"
+
+#define PIECE_BYTES ((size_t)60 << 10)
+/* After a timeout, calls do not wait for that node until it speaks or this time has passed. By then
+ * the failure detector reports a dead node, so it delays clients only once. */
+#define SILENT_NS UINT64_C(5000000000)
+/* Further requests are dropped, and their senders time out. */
+#define SERVING_COUNT_MAX 1024u
+#define SERVING_BYTES_MAX (8 * KV_FANOUT_BYTES_MAX)
+
+struct peer {
+    uint32_t node;
+    uint64_t silent_until_ns;
+    uint64_t partial_call_id;
+    struct wire_writer partial; /* the message that is arriving */
+};
+
+struct kv_fanout {
+    struct peer *peers;
+    size_t peer_count, peer_capacity;
+    struct skein_list calls;
+    uint64_t last_call_id;
+    uint32_t serving_count;
+    size_t serving_bytes;
+};
+
+struct call {
+    struct skein_list link;
+    uint64_t id;
+    uint32_t *awaited; /* the nodes that have yet to answer */
+    uint32_t awaited_count;
+    kv_fanout_take_fn *take;
+    void *arg;
+    struct skein_waitq answered;
+};
+
+struct message {
+    struct kv_server *server;
+    uint32_t node; /* the other end */
+    enum kv_fanout_kind kind;
+    uint64_t call_id;
+    struct bytes body;
+};
+
+bool
+kv_fanout_is_on(const struct kv_server *server)
+{
+    return server->options.redis_mode == KV_REDIS_STANDALONE && server->options.fanout_link;
+}
+
+static struct kv_fanout *
+fanout_of(struct kv_server *server)
+{
+    if (!server->fanout) {
+        server->fanout = mem_zalloc(sizeof(*server->fanout));
+        list_init(&server->fanout->calls);
+        /* An answer to this node's previous process must not match a call. */
+        server->fanout->last_call_id = skein_random();
+    }
+    return server->fanout;
+}
+
+/* The result is valid until the next call. */
+static struct peer *
+peer_of(struct kv_fanout *fanout, uint32_t node)
+{
+    for (size_t i = 0; i < fanout->peer_count; i++)
+        if (fanout->peers[i].node == node)
+            return &fanout->peers[i];
+    mem_grow(&fanout->peers, &fanout->peer_capacity, fanout->peer_count, sizeof(*fanout->peers));
+    fanout->peers[fanout->peer_count] = (struct peer){.node = node};
+    return &fanout->peers[fanout->peer_count++];
+}
+
+void
+kv_fanout_close(struct kv_server *server)
+{
+    struct kv_fanout *fanout = server->fanout;
+    if (!fanout)
+        return;
+    skein_assert(list_is_empty(&fanout->calls) && fanout->serving_count == 0);
+    for (size_t i = 0; i < fanout->peer_count; i++)
+        wire_writer_deinit(&fanout->peers[i].partial);
+    mem_free(fanout->peers);
+    mem_free(fanout);
+    server->fanout = NULL;
+}
+
+static bool
+send_message(const struct message *message)
+{
+    const struct kv_fanout_link *link = message->server->options.fanout_link;
+    struct wire_writer frame = {0};
+    size_t offset = 0;
+    bool is_sent;
+    if (message->body.count > KV_FANOUT_BYTES_MAX)
+        return false;
+    do {
+        size_t left = message->body.count - offset;
+        size_t count = left < PIECE_BYTES ? left : PIECE_BYTES;
+        frame.count = 0;
+        wire_put_u8(&frame, KV_FANOUT_TAG);
+        wire_put_u8(&frame, (uint8_t)message->kind);
+        wire_put_u64(&frame, message->call_id);
+        wire_put_u32(&frame, (uint32_t)message->body.count);
+        wire_put_u32(&frame, (uint32_t)offset);
+        if (count > 0)
+            wire_put_raw(&frame, message->body.data + offset, count);
+        is_sent = link->send(message->server, message->node, bytes_borrow(frame.data, frame.count));
+        offset += count;
+    } while (is_sent && offset < message->body.count);
+    wire_writer_deinit(&frame);
+    return is_sent;
+}
+
+/* ---- asking ---- */
+
+/* Returns a node that was asked but is not waited for, or 0. */
+static uint32_t
+send_to_all(struct call *call, struct message request)
+{
+    struct kv_server *server = request.server;
+    struct wire_writer nodes = {0};
+    uint32_t silent_node = 0;
+    server->options.fanout_link->list_nodes(server, &nodes);
+    call->awaited = mem_alloc(nodes.count);
+    for (size_t at = 0; at < nodes.count; at += sizeof(uint32_t)) {
+        request.node = (uint32_t)wire_load(nodes.data + at, sizeof(uint32_t));
+        if (!send_message(&request))
+            continue;
+        if (skein_now_ns() < peer_of(server->fanout, request.node)->silent_until_ns)
+            silent_node = request.node;
+        else
+            call->awaited[call->awaited_count++] = request.node;
+    }
+    wire_writer_deinit(&nodes);
+    return silent_node;
+}
+
+uint32_t
+kv_fanout_ask(struct kv_server *server, enum kv_fanout_kind kind, struct bytes request,
+              kv_fanout_take_fn *take, void *arg)
+{
+    if (!kv_fanout_is_on(server) || server->stopping)
+        return 0;
+    /* Releases before 0.4.0 ignore these requests, so their silence is no failure. */
+    bool all_can_answer = kv_server_edition(server) >= KV_EDITION_FANOUT;
+    if (!all_can_answer && !kv_server_edition_comes(server, KV_EDITION_FANOUT))
+        return 0;
+    struct kv_fanout *fanout = fanout_of(server);
+    struct call call = {.id = ++fanout->last_call_id, .take = take, .arg = arg};
+    uint64_t deadline_ns = skein_deadline_in(KV_FANOUT_TIMEOUT_NS);
+    int rc = 0;
+    skein_waitq_init(&call.answered);
+    uint32_t missing_node = send_to_all(&call, (struct message){server, 0, kind, call.id, request});
+    list_push_back(&fanout->calls, &call.link);
+    while (call.awaited_count > 0 && rc == 0)
+        rc = skein_wait(&call.answered, deadline_ns);
+    list_remove(&call.link);
+    for (uint32_t i = 0; i < call.awaited_count; i++) {
+        missing_node = call.awaited[i];
+        if (rc == -SKEIN_ETIMEDOUT)
+            peer_of(fanout, missing_node)->silent_until_ns = skein_deadline_in(SILENT_NS);
+    }
+    mem_free(call.awaited);
+    return all_can_answer ? missing_node : 0;
+}
+
+static void
+on_answer(const struct message *answer)
+{
+    list_for_each (link, &answer->server->fanout->calls) {
+        struct call *call = LIST_ENTRY(link, struct call, link);
+        for (uint32_t i = 0; call->id == answer->call_id && i < call->awaited_count; i++) {
+            if (call->awaited[i] != answer->node)
+                continue;
+            call->awaited[i] = call->awaited[--call->awaited_count];
+            if (call->take)
+                call->take(call->arg, answer->body);
+            skein_wake_one(&call->answered);
+            return;
+        }
+    }
+}
+
+/* ---- answering ---- */
+
+static void
+free_request(struct message *request)
+{
+    struct kv_fanout *fanout = request->server->fanout;
+    fanout->serving_count--;
+    fanout->serving_bytes -= request->body.count;
+    bytes_unref(&request->body);
+    mem_free(request);
+}
+
+static void
+serve_main(void *arg)
+{
+    struct message *request = arg;
+    struct wire_writer answer = {0};
+    kv_fanout_serve(request->server, request->node, request->kind, request->body, &answer);
+    send_message(&(struct message){request->server, request->node, KV_FANOUT_ANSWER,
+                                   request->call_id, bytes_borrow(answer.data, answer.count)});
+    wire_writer_deinit(&answer);
+    free_request(request);
+}
+
+/* Frames arrive on the fiber that also sends heartbeats, so the work is left to another. */
+static void
+on_request(const struct message *borrowed)
+{
+    struct kv_server *server = borrowed->server;
+    struct kv_fanout *fanout = server->fanout;
+    /* A stopping node is closing its clients, so it has nothing to add. */
+    if (server->stopping) {
+        send_message(
+            &(struct message){server, borrowed->node, KV_FANOUT_ANSWER, borrowed->call_id});
+        return;
+    }
+    if (fanout->serving_count >= SERVING_COUNT_MAX || fanout->serving_bytes >= SERVING_BYTES_MAX)
+        return;
+    struct message *request = mem_alloc(sizeof(*request));
+    *request = *borrowed;
+    request->body = bytes_copy(borrowed->body.data, borrowed->body.count);
+    fanout->serving_count++;
+    fanout->serving_bytes += request->body.count;
+    if (skein_spawn(&server->scope, "fanout", serve_main, request, SKEIN_STACK_SMALL) < 0)
+        free_request(request);
+}
+
+void
+kv_fanout_on_frame(void *server, uint32_t from, struct bytes frame)
+{
+    struct wire_reader in = wire_reader_of(frame.data, frame.count);
+    struct message message = {server, from};
+    uint8_t tag = wire_get_u8(&in);
+    message.kind = wire_get_u8(&in);
+    message.call_id = wire_get_u64(&in);
+    size_t total_bytes = wire_get_u32(&in);
+    size_t offset = wire_get_u32(&in);
+    if (in.failed || tag != KV_FANOUT_TAG || total_bytes > KV_FANOUT_BYTES_MAX ||
+        offset + wire_left(&in) > total_bytes)
+        return;
+    struct peer *peer = peer_of(fanout_of(server), from);
+    peer->silent_until_ns = 0;
+    if (offset == 0) {
+        peer->partial.count = 0;
+        peer->partial_call_id = message.call_id;
+    }
+    if (offset != peer->partial.count || message.call_id != peer->partial_call_id)
+        return;
+    wire_put_raw(&peer->partial, in.at, wire_left(&in));
+    if (peer->partial.count < total_bytes)
+        return;
+    message.body = bytes_borrow(peer->partial.data, peer->partial.count);
+    if (message.kind == KV_FANOUT_ANSWER)
+        on_answer(&message);
+    else
+        on_request(&message);
+    wire_writer_deinit(&peer->partial);
+}
