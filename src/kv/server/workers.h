@@ -43,7 +43,6 @@ struct kv_worker {
     struct kv_server *main;        /* only shard 0 may dereference it */
     const atomic_uint *recalls;    /* the main server's recall_count */
     uint32_t scripts_recall_count; /* its value when the script cache was last cleared */
-    bool root_is_extended;         /* as keyspace.extended, for all of the root's groups */
 };
 
 /* A connection's side. */

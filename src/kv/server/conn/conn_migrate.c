@@ -187,7 +187,6 @@ struct migrating {
     struct kv_migration migration;
     struct kv_server_options options;
     struct kv_server_edition edition;
-    bool root_is_extended;
 };
 
 static int64_t
@@ -237,7 +236,6 @@ begin(void *arg)
     server->options.command_timeout_ns = migrating->options.command_timeout_ns;
     server->options.slowlog = migrating->options.slowlog;
     server->edition = migrating->edition;
-    server->worker.root_is_extended = migrating->root_is_extended;
     if (server->worker.scripts_recall_count != migration->recall_count)
         kv_scripts_clear(&server->scripts.cache);
     server->worker.scripts_recall_count = migration->recall_count;
@@ -263,15 +261,6 @@ join(void *migration)
 
 /* ---- shard 0 ---- */
 
-static bool
-is_root_extended(const struct kv_server *server)
-{
-    for (uint32_t i = 0; i < server->group_count; i++)
-        if (!kv_machine_keys(replica_machine(kv_server_group(server, i)))->extended)
-            return false;
-    return server->group_count > 0;
-}
-
 static struct migrating *
 prepare(struct kv_conn *conn, bool listens)
 {
@@ -285,8 +274,7 @@ prepare(struct kv_conn *conn, bool listens)
                                .id = conn->id,
                                .peer = conn->peer}},
         .options = server->options,
-        .edition = server->edition,
-        .root_is_extended = is_root_extended(server)};
+        .edition = server->edition};
     struct kv_migration *migration = &migrating->migration;
     struct kv_conn *copy = &migration->copy;
     migrating->edition.known = kv_server_edition(server);

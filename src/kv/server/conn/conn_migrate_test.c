@@ -37,7 +37,7 @@ refused_migration(struct fake *fake)
     EXPECT(fake_answers(handle, "get b\r\n", "$1\r\nb"));
     EXPECT(server->stats.migrations == 1 && conn->migration.plain_count < 16);
     EXPECT(shortage.allowance_bytes == 4 * MIB);
-    EXPECT(worker->edition.known == fake->edition.machine && worker->worker.root_is_extended);
+    EXPECT(worker->edition.known == fake->edition.machine);
     EXPECT(worker->worker.scripts_recall_count == server->workers.recall_count);
     shard_self()->fiber_count_max = fiber_count_max;
     server->options.shortage = NULL;

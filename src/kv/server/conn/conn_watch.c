@@ -1,5 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* WATCH and UNWATCH (kv/server/conn.h). */
+/*
+ * WATCH: optimistic locking for MULTI (docs/design/0006-kv-commands.md).
+ *
+ * The replicas do not know who watches what. WATCH reads a digest of each key, which changes with
+ * every write of the key, and the connection keeps it. EXEC's batch then begins with a guard: an
+ * internal command that compares the digests with the keys, and ends the batch if one differs.
+ *
+ *   (none) --WATCH--> INTACT --a guard fails--> BROKEN      EXEC, DISCARD and UNWATCH end both
+ *
+ * Invariants:
+ * 1. The guard and the commands of EXEC are one atomic batch, so no write falls between them.
+ * 2. A key keeps its first digest, and a BROKEN watch never becomes INTACT again.
+ * 3. A partition records versions before a digest is read from it. Without versions a digest is a
+ *    hash of the value, which misses a change that is undone again.
+ * 4. EXEC fails if the client has seen a watched key differ. A replica remembers only some recent
+ *    deletions, so EXEC's guard alone may miss a key that was created and removed. Therefore every
+ *    other batch of a watching client has guards too, which report without ending the batch.
+ *
+ * Digests are part of the replicated state, so a watch survives a change of leader. If this node
+ * crashes, the watch ends with its connection and leaves nothing to clean up.
+ */
 #include <string.h>
 
 #include "base/mem.h"
@@ -12,31 +32,49 @@
 #include "skein/error.h"
 #include "skein/timer.h"
 
-/* A guard has two arguments for each. */
+/* A guard is one command, with two arguments for each key. */
 #define KEYS_MAX (KV_ARGC_MAX / 4)
-/* What a key takes beside its bytes, in a guard and here. */
+/* The memory that a watched key is charged besides its name. */
 #define KEY_FRAME_BYTES 64u
-/* "$16\r\n", the digest, "\r\n". */
-#define DIGEST_REPLY_BYTES (KV_DIGEST_BYTES + 7u)
-/* ":1\r\n" */
-#define ANSWER_BYTES 4u
+#define DIGEST_HEAD_BYTES (sizeof("$16\r\n") - 1)
+#define DIGEST_REPLY_BYTES (DIGEST_HEAD_BYTES + KV_DIGEST_BYTES + 2)
+#define GUARD_PASSED ":1\r\n"
+#define GUARD_REPLY_BYTES (sizeof(GUARD_PASSED) - 1)
+
+enum watch_state {
+    WATCH_INTACT, /* no change has been seen, so the guard of EXEC decides */
+    WATCH_BROKEN  /* a key has changed or may have, so EXEC fails without being submitted */
+};
+
+/* The argument that follows a key in a guard. Database 0 is left out. */
+struct expectation {
+    uint8_t digest[KV_DIGEST_BYTES];
+    uint8_t db;
+};
 
 struct watched {
     struct bytes key;
     struct kv_slots slots;
-    uint8_t digest[KV_DIGEST_BYTES + 1]; /* and the database */
+    struct expectation expected;
 };
 
 struct kv_conn_watch {
-    struct kv_slots slots;
-    bool changed; /* seen by one of the connection's own commands */
-    uint64_t bytes;
+    enum watch_state state;
+    struct kv_slots slots; /* a range that covers all keys */
+    uint64_t bytes;        /* charged to the server's query_bytes */
     struct watched *keys;
     uint32_t count, capacity;
-    uint32_t *index; /* an open-addressed table of twice the capacity: 1 + a place in keys, or 0 */
+    uint32_t *buckets; /* a hash table of twice the capacity: 1 + an index into keys, or 0 */
 };
 
-static const struct kv_arg guard_name = {(const uint8_t *)"\0", 1};
+/* The partitions that this server has made record versions (invariant 3). A partition can be
+ * recovered empty, which changes the map, so the knowledge holds for one epoch. */
+struct kv_versioned_parts {
+    uint32_t epoch;
+    bool is_versioned[]; /* in the order of the layout */
+};
+
+static const struct kv_arg guard_name = {(const uint8_t[]){KV_INTERNAL_GUARD}, 1};
 
 void
 kv_conn_unwatch(struct kv_conn *conn)
@@ -44,11 +82,12 @@ kv_conn_unwatch(struct kv_conn *conn)
     struct kv_conn_watch *watch = conn->watch;
     if (!watch)
         return;
+    skein_assert(conn->server->buffers.query_bytes >= watch->bytes);
     conn->server->buffers.query_bytes -= watch->bytes;
     for (uint32_t i = 0; i < watch->count; i++)
         bytes_unref(&watch->keys[i].key);
     mem_free(watch->keys);
-    mem_free(watch->index);
+    mem_free(watch->buckets);
     mem_free(watch);
     conn->watch = NULL;
 }
@@ -77,54 +116,61 @@ kv_conn_watches(const struct kv_conn *conn, const struct kv_part *part)
 void
 kv_conn_assume_changed(struct kv_conn *conn)
 {
-    conn->watch->changed = true;
+    conn->watch->state = WATCH_BROKEN;
 }
+
+/* ---- guards ---- */
 
 void
 kv_conn_guard(const struct kv_conn *conn, struct wire_writer *batch, struct kv_slots slots,
               uint8_t mode)
 {
     const struct kv_conn_watch *watch = conn->watch;
+    skein_assert(watch && watch->count > 0);
+    skein_assert(mode == KV_GUARD_LOOK || mode == KV_GUARD_STOP);
     struct kv_arg *argv = mem_alloc((2 + 2 * (size_t)watch->count) * sizeof(*argv));
     uint32_t argc = 2;
     argv[0] = guard_name;
     argv[1] = (struct kv_arg){&mode, 1};
     for (uint32_t i = 0; i < watch->count; i++) {
-        const uint8_t *digest = watch->keys[i].digest;
+        const struct expectation *expected = &watch->keys[i].expected;
         if (!kv_slots_cover(slots, watch->keys[i].slots))
             continue;
         argv[argc++] = (struct kv_arg){watch->keys[i].key.data, watch->keys[i].key.count};
-        argv[argc++] = (struct kv_arg){digest, KV_DIGEST_BYTES + (digest[KV_DIGEST_BYTES] != 0)};
+        argv[argc++] = (struct kv_arg){(const uint8_t *)expected,
+                                       expected->db ? sizeof(*expected) : sizeof(expected->digest)};
     }
     kv_batch_add(batch, argv, argc);
     mem_free(argv);
 }
 
-static bool
-is_same(const uint8_t *answer)
+static void
+on_guard_reply(struct kv_conn_watch *watch, const uint8_t *reply)
 {
-    return memcmp(answer, ":1\r\n", ANSWER_BYTES) == 0;
+    if (memcmp(reply, GUARD_PASSED, GUARD_REPLY_BYTES) != 0)
+        watch->state = WATCH_BROKEN;
+}
+
+/* A reply may come from another node, so its length is checked and not asserted. */
+void
+kv_conn_take_guard(struct kv_conn *conn, struct bytes *reply)
+{
+    skein_assert(conn->watch);
+    if (reply->count < GUARD_REPLY_BYTES)
+        return;
+    on_guard_reply(conn->watch, reply->data);
+    reply->data += GUARD_REPLY_BYTES;
+    reply->count -= GUARD_REPLY_BYTES;
 }
 
 void
 kv_conn_unguard(struct kv_conn *conn, struct bytes *reply)
 {
-    if (reply->count < 2 * ANSWER_BYTES)
+    if (reply->count < 2 * GUARD_REPLY_BYTES)
         return;
-    conn->watch->changed |=
-        !is_same(reply->data) || !is_same(reply->data + reply->count - ANSWER_BYTES);
-    reply->data += ANSWER_BYTES;
-    reply->count -= 2 * ANSWER_BYTES;
-}
-
-void
-kv_conn_take_guard(struct kv_conn *conn, struct bytes *reply)
-{
-    if (reply->count < ANSWER_BYTES)
-        return;
-    conn->watch->changed |= !is_same(reply->data);
-    reply->data += ANSWER_BYTES;
-    reply->count -= ANSWER_BYTES;
+    kv_conn_take_guard(conn, reply);
+    reply->count -= GUARD_REPLY_BYTES;
+    on_guard_reply(conn->watch, reply->data + reply->count);
 }
 
 bool
@@ -132,22 +178,24 @@ kv_conn_exec_stopped(struct kv_conn *conn, struct bytes *reply)
 {
     if (reply)
         kv_conn_take_guard(conn, reply);
-    if (!conn->watch->changed)
+    if (conn->watch->state == WATCH_INTACT)
         return false;
     wire_put_raw(conn_buffer_out(conn), "*-1\r\n", 5);
     return true;
 }
 
-/* The slot of the index that has @key, or the free one where it belongs. */
+/* ---- the set of watched keys ---- */
+
+/* The bucket that has @key, or the free one where it belongs. At most half are in use. */
 static uint32_t *
-slot_of(const struct kv_conn_watch *watch, uint8_t db, struct kv_arg key)
+bucket_of(const struct kv_conn_watch *watch, uint8_t db, struct kv_arg key)
 {
     for (uint64_t at = kv_keyspace_hash(key) + db;; at++) {
-        uint32_t *slot = &watch->index[at % (2 * (uint64_t)watch->capacity)];
-        const struct watched *one = *slot ? &watch->keys[*slot - 1] : NULL;
-        if (!one || (one->digest[KV_DIGEST_BYTES] == db && one->key.count == key.count &&
+        uint32_t *bucket = &watch->buckets[at % (2 * (uint64_t)watch->capacity)];
+        const struct watched *one = *bucket ? &watch->keys[*bucket - 1] : NULL;
+        if (!one || (one->expected.db == db && one->key.count == key.count &&
                      (key.count == 0 || memcmp(one->key.data, key.data, key.count) == 0)))
-            return slot;
+            return bucket;
     }
 }
 
@@ -156,125 +204,177 @@ grow(struct kv_conn_watch *watch)
 {
     watch->capacity = watch->capacity ? 2 * watch->capacity : 4;
     watch->keys = mem_realloc(watch->keys, watch->capacity * sizeof(*watch->keys));
-    mem_free(watch->index);
-    watch->index = mem_zalloc(2 * (size_t)watch->capacity * sizeof(*watch->index));
+    mem_free(watch->buckets);
+    watch->buckets = mem_zalloc(2 * (size_t)watch->capacity * sizeof(*watch->buckets));
     for (uint32_t i = 0; i < watch->count; i++) {
         const struct watched *one = &watch->keys[i];
-        *slot_of(watch, one->digest[KV_DIGEST_BYTES],
-                 (struct kv_arg){one->key.data, one->key.count}) = i + 1;
+        *bucket_of(watch, one->expected.db, (struct kv_arg){one->key.data, one->key.count}) = i + 1;
     }
 }
 
-/* A key that is watched already keeps its earlier digest. */
+/* A key that is watched already keeps its earlier digest (invariant 2). */
 static void
 remember(struct kv_conn *conn, struct kv_arg key, const uint8_t *digest)
 {
     struct kv_conn_watch *watch = conn->watch;
     if (watch->count == watch->capacity)
         grow(watch);
-    uint32_t *slot = slot_of(watch, conn->db, key);
-    if (*slot)
+    uint32_t *bucket = bucket_of(watch, conn->db, key);
+    if (*bucket)
         return;
+    skein_assert(watch->count < watch->capacity && watch->count < KEYS_MAX);
     struct watched *one = &watch->keys[watch->count];
-    *slot = ++watch->count;
+    *bucket = ++watch->count;
     one->key = bytes_copy(key.data, key.count);
     one->slots = kv_slots_of(key);
     watch->slots = kv_slots_join(watch->slots, one->slots);
-    memcpy(one->digest, digest, KV_DIGEST_BYTES);
-    one->digest[KV_DIGEST_BYTES] = conn->db;
+    memcpy(one->expected.digest, digest, KV_DIGEST_BYTES);
+    one->expected.db = conn->db;
     watch->bytes += key.count + KEY_FRAME_BYTES;
     conn->server->buffers.query_bytes += key.count + KEY_FRAME_BYTES;
 }
 
-/* Pruning has extended every partition that is no group of the root. */
+/* ---- reading digests ---- */
+
 static bool
-is_extended(const struct kv_server *server, struct kv_slots slots)
+is_versioned(const struct kv_server *server, const struct kv_part *part)
 {
-    uint32_t id = kv_layout_owner(server->layout, slots.first)->id;
-    if (id >= server->group_count)
-        return id >= server->layout->group_count || server->worker.root_is_extended;
-    return kv_machine_keys(replica_machine(kv_server_group(server, id)))->extended;
+    const struct kv_versioned_parts *known = server->versioned_parts;
+    if (part->id < server->group_count &&
+        kv_machine_keys(replica_machine(kv_server_group(server, part->id)))->extended)
+        return true;
+    return known && known->epoch == server->layout->epoch &&
+           known->is_versioned[part - server->layout->parts];
 }
 
-/* The query for the digests of those of @keys that are in @slots. Its command is empty if none is.
- */
-static struct kv_call
-call_for(struct kv_conn *conn, struct kv_slots slots, const struct kv_arg *keys,
-         const uint16_t *key_slots, uint32_t count, struct kv_arg *argv)
+static void
+note_versioned(struct kv_server *server, struct kv_slots slots)
+{
+    const struct kv_layout *layout = server->layout;
+    struct kv_versioned_parts *known = server->versioned_parts;
+    if (!known || known->epoch != layout->epoch) {
+        mem_free(known);
+        known = server->versioned_parts = mem_zalloc(sizeof(*known) + layout->count * sizeof(bool));
+        known->epoch = layout->epoch;
+    }
+    known->is_versioned[kv_layout_owner(layout, slots.first) - layout->parts] = true;
+}
+
+/* The keys of one WATCH command. */
+struct query {
+    const struct kv_arg *keys;
+    uint32_t count;
+    struct kv_slots *slots;              /* of each key */
+    uint8_t (*digests)[KV_DIGEST_BYTES]; /* the result for each key */
+    struct kv_arg *argv;                 /* room to build a command */
+};
+
+/* Builds the call for the digests of the keys in @part. False if it has none of them. */
+static bool
+build_call(struct kv_conn *conn, const struct query *query, const struct kv_part *part,
+           struct kv_call *out_call)
 {
     static const uint8_t mode = KV_GUARD_DIGEST;
-    struct wire_writer out = {0};
+    struct wire_writer batch = {0};
     uint32_t argc = 2;
-    argv[0] = guard_name;
-    argv[1] = (struct kv_arg){&mode, 1};
-    for (uint32_t i = 0; i < count; i++)
-        if (slots.first <= key_slots[i] && key_slots[i] <= slots.last)
-            argv[argc++] = keys[i];
+    query->argv[0] = guard_name;
+    query->argv[1] = (struct kv_arg){&mode, 1};
+    for (uint32_t i = 0; i < query->count; i++)
+        if (kv_slots_cover(part->slots, query->slots[i]))
+            query->argv[argc++] = query->keys[i];
     if (argc == 2)
-        return (struct kv_call){slots};
-    kv_batch_begin(&out, &conn->server->options.limits);
+        return false;
+    kv_batch_begin(&batch, &conn->server->options.limits);
     struct kv_context context = kv_conn_context(conn);
-    kv_batch_add_in(&out, &context, argv, argc);
-    /* Keys get versions once a batch of this edition has been applied, so the first WATCH is one.
-     */
-    bool extends =
-        kv_server_edition(conn->server) >= KV_EDITION_TYPES && !is_extended(conn->server, slots);
-    if (extends)
-        kv_batch_require(&out, KV_EDITION_TYPES);
-    struct kv_call call = {slots, kv_conn_call(conn, extends, bytes_copy(out.data, out.count))};
-    wire_writer_deinit(&out);
-    return call;
+    kv_batch_add_in(&batch, &context, query->argv, argc);
+    /* A partition begins to record versions when it applies a batch of this edition. Unless that is
+     * known to have happened, the query goes through the log as such a batch (invariant 3). */
+    bool writes =
+        kv_server_edition(conn->server) >= KV_EDITION_TYPES && !is_versioned(conn->server, part);
+    if (writes)
+        kv_batch_require(&batch, KV_EDITION_TYPES);
+    *out_call = (struct kv_call){part->slots,
+                                 kv_conn_call(conn, writes, bytes_copy(batch.data, batch.count))};
+    wire_writer_deinit(&batch);
+    return true;
 }
 
-/* The reply ends with the digests of the call's keys, in their order. */
+/* The reply is an array of digests. They have one size, so they are taken from its end. */
 static int
-take_digests(const struct kv_call *call, const uint16_t *key_slots, uint32_t count,
-             uint8_t (*out_digests)[KV_DIGEST_BYTES])
+take_digests(struct query *query, const struct kv_call *call)
 {
     size_t end = call->call.reply.count;
     if (call->call.status < 0)
         return call->call.status;
-    for (uint32_t i = count; i-- > 0;) {
-        if (key_slots[i] < call->slots.first || key_slots[i] > call->slots.last)
+    for (uint32_t i = query->count; i-- > 0;) {
+        if (!kv_slots_cover(call->slots, query->slots[i]))
             continue;
         if (end < DIGEST_REPLY_BYTES)
-            return -SKEIN_ENOLEADER; /* another node's mistake */
+            return -SKEIN_ENOLEADER; /* a malformed reply counts as no reply */
         end -= DIGEST_REPLY_BYTES;
-        memcpy(out_digests[i], call->call.reply.data + end + 5, KV_DIGEST_BYTES);
+        memcpy(query->digests[i], call->call.reply.data + end + DIGEST_HEAD_BYTES, KV_DIGEST_BYTES);
     }
     return 0;
 }
 
-/* Their digests as they are now, in one query for each partition. They need no common instant. */
+/* Makes one call for each partition. They need no consistent snapshot, because each key is watched
+ * from its own read on, and all reads precede the reply to WATCH. */
 static int
-ask(struct kv_conn *conn, const struct kv_arg *keys, uint32_t count, uint64_t deadline_ns,
-    uint8_t (*out_digests)[KV_DIGEST_BYTES])
+read_digests(struct kv_conn *conn, struct query *query, uint64_t deadline_ns)
 {
-    const struct kv_layout *layout = conn->server->layout;
-    struct kv_arg *argv = mem_alloc((2 + (size_t)count) * sizeof(*argv));
-    uint16_t *key_slots = mem_alloc(count * sizeof(*key_slots));
-    struct kv_call *calls = mem_alloc(layout->count * sizeof(*calls));
-    uint32_t call_count = 0;
+    struct kv_server *server = conn->server;
+    struct kv_call *calls = mem_alloc(server->layout->count * sizeof(*calls));
+    uint32_t epoch = server->layout->epoch, call_count = 0;
     int rc = 0;
-    for (uint32_t i = 0; i < count; i++)
-        key_slots[i] = kv_slots_of(keys[i]).first;
-    for (uint32_t i = 0; i < layout->count; i++) {
-        calls[call_count] = call_for(conn, layout->parts[i].slots, keys, key_slots, count, argv);
-        call_count += calls[call_count].call.command.count > 0;
-    }
-    kv_submit_all(conn->server, calls, call_count, deadline_ns);
+    for (uint32_t i = 0; i < server->layout->count; i++)
+        if (build_call(conn, query, &server->layout->parts[i], &calls[call_count]))
+            call_count++;
+    skein_assert(call_count > 0 && call_count <= query->count);
+    kv_submit_all(server, calls, call_count, deadline_ns);
     for (uint32_t i = 0; i < call_count; i++) {
-        rc = rc < 0 ? rc : take_digests(&calls[i], key_slots, count, out_digests);
+        if (rc == 0)
+            rc = take_digests(query, &calls[i]);
+        if (rc == 0 && calls[i].call.kind == REPLICA_WRITE && epoch == server->layout->epoch)
+            note_versioned(server, calls[i].slots);
         bytes_unref(&calls[i].call.command);
         bytes_unref(&calls[i].call.reply);
     }
     mem_free(calls);
-    mem_free(key_slots);
-    mem_free(argv);
     return rc;
 }
 
-/* Is there room for their copies? What is longer than any key is none. */
+/* Watches all of @keys, or after an error none of them. Suspends. */
+static int
+watch_keys(struct kv_conn *conn, const struct kv_arg *keys, uint32_t count)
+{
+    struct kv_server *server = conn->server;
+    struct query query = {keys, count, mem_alloc(count * sizeof(*query.slots)),
+                          mem_alloc(count * sizeof(*query.digests)),
+                          mem_alloc((2 + (size_t)count) * sizeof(*query.argv))};
+    uint64_t begun_ns = skein_coarse_now_ns();
+    int rc;
+    for (uint32_t i = 0; i < count; i++)
+        query.slots[i] = kv_slots_of(keys[i]);
+    /* A call that meets a split returns only once the layout is newer, so this does not spin. */
+    do
+        rc = read_digests(conn, &query, begun_ns + server->options.command_timeout_ns);
+    while (rc == -SKEIN_EMOVED && server->partitions);
+    kv_server_metrics_batch(server, false, skein_coarse_now_ns() - begun_ns);
+    if (rc == 0 && !conn->watch) {
+        conn->watch = mem_alloc(sizeof(*conn->watch));
+        *conn->watch = (struct kv_conn_watch){WATCH_INTACT, KV_SLOTS_NONE};
+    }
+    for (uint32_t i = 0; i < count && rc == 0; i++)
+        remember(conn, keys[i], query.digests[i]);
+    mem_free(query.slots);
+    mem_free(query.digests);
+    mem_free(query.argv);
+    return rc;
+}
+
+/* ---- the commands ---- */
+
+/* Checks that the keys fit the limits and the memory budget. If not, it replies with an error. */
 static bool
 has_room(struct kv_conn *conn, const struct kv_arg *keys, uint32_t count)
 {
@@ -305,38 +405,23 @@ has_room(struct kv_conn *conn, const struct kv_arg *keys, uint32_t count)
 void
 kv_conn_watch(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
 {
-    uint32_t count = argc - 1;
     struct kv_slots slots = kv_conn_watched_slots(conn);
+    /* The guard of an open transaction is in its batch already, and would lack these keys. */
+    if (conn->multi.open) {
+        kv_reply_error(conn_buffer_out(conn), "ERR WATCH inside MULTI is not allowed");
+        return;
+    }
     for (uint32_t i = 1; i < argc; i++)
         slots = kv_slots_join(slots, kv_slots_of(argv[i]));
-    bool apart = !kv_layout_find(conn->server->layout, slots) && !kv_conn_may_span(conn);
-    if (conn->multi.open || apart) {
-        kv_reply_error(conn_buffer_out(conn), conn->multi.open
-                                                  ? "ERR WATCH inside MULTI is not allowed"
-                                                  : kv_conn_crossslot(conn));
+    if (!kv_layout_find(conn->server->layout, slots) && !kv_conn_may_span(conn)) {
+        kv_reply_error(conn_buffer_out(conn), kv_conn_crossslot(conn));
         return;
     }
-    const struct kv_arg guard = {(const uint8_t *)"", 1};
-    if (!has_room(conn, argv + 1, count) || kv_conn_too_new(conn, &guard, 1))
+    if (!has_room(conn, argv + 1, argc - 1) || kv_conn_too_new(conn, &guard_name, 1))
         return;
-    uint8_t(*digests)[KV_DIGEST_BYTES] = mem_alloc((size_t)count * KV_DIGEST_BYTES);
-    uint64_t begun_ns = skein_coarse_now_ns(),
-             timeout_ns = conn->server->options.command_timeout_ns;
-    int rc;
-    /* After a split the layout is newer, so this ends. */
-    while ((rc = ask(conn, argv + 1, count, begun_ns + timeout_ns, digests)) == -SKEIN_EMOVED &&
-           conn->server->partitions)
-        continue;
-    kv_server_metrics_batch(conn->server, false, skein_coarse_now_ns() - begun_ns);
-    if (rc == 0 && !conn->watch) {
-        conn->watch = mem_zalloc(sizeof(*conn->watch));
-        conn->watch->slots = KV_SLOTS_NONE;
-    }
-    for (uint32_t i = 0; i < count && rc == 0; i++)
-        remember(conn, argv[1 + i], digests[i]);
-    mem_free(digests);
+    int rc = watch_keys(conn, argv + 1, argc - 1);
     if (rc < 0)
-        kv_conn_error(conn_buffer_out(conn), rc, true, timeout_ns);
+        kv_conn_error(conn_buffer_out(conn), rc, true, conn->server->options.command_timeout_ns);
     else
         kv_reply_simple(conn_buffer_out(conn), "OK");
 }
@@ -348,7 +433,6 @@ kv_local_unwatch(struct kv_local *local, const struct kv_arg *argv, uint32_t arg
     kv_reply_simple(local->out, "OK");
 }
 
-/* Its row in the table; it is carried out by kv_conn_watch. */
 void
 kv_local_watch(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
