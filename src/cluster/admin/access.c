@@ -188,6 +188,37 @@ access_token_has_user(struct access_view view, uint64_t id)
                      SKEIN_ROLE_NONE) != SKEIN_ROLE_NONE;
 }
 
+struct holders {
+    const char *prefix;
+    struct bytes user;
+    enum skein_role role;
+};
+
+static void
+note_holder(void *arg, struct bytes value)
+{
+    struct holders *holders = arg;
+    struct access_record record;
+    char user[sizeof(ACCESS_OF_TOKEN) + ACCESS_NAME_BYTES];
+    if (!access_record_decode(value, &record) ||
+        (record.expiry_s && record.expiry_s <= skein_wall_ns() / 1000000000))
+        return;
+    size_t count = (size_t)snprintf(user, sizeof(user), "%s%s", holders->prefix, record.name);
+    if (count == holders->user.count && memcmp(user, holders->user.data, count) == 0 &&
+        record.role > holders->role)
+        holders->role = record.role;
+}
+
+enum skein_role
+access_role_without_user(struct access_view view, struct bytes user)
+{
+    struct holders holders = {ACCESS_OF_TOKEN, user, SKEIN_ROLE_NONE};
+    registry_each(view.registry, ACCESS_TOKENS, note_holder, &holders);
+    holders.prefix = ACCESS_OF_KEY;
+    registry_each(view.registry, ACCESS_KEYS, note_holder, &holders);
+    return holders.role;
+}
+
 enum skein_role
 access_key_role(struct access_view view, const struct skein_public_key *key,
                 enum skein_role ungranted)

@@ -82,6 +82,10 @@ enum skein_role access_key_role(struct access_view view, const struct skein_publ
                                 enum skein_role ungranted);
 /* access_token_has_user - whether the rules of a user replace the role of that token. */
 bool access_token_has_user(struct access_view view, uint64_t id);
+/* access_role_without_user - the highest role of the valid tokens and grants whose rules are those
+ * of
+ * @user, such as "token:ci"; none if there are none. The view must have a registry. */
+enum skein_role access_role_without_user(struct access_view view, struct bytes user);
 /* access_anonymous_role - **Returns** false while the node has no registry. */
 bool access_anonymous_role(struct access_view view, enum skein_role *out_role);
 /* access_view_anonymous_role - as set-anonymous has set it, whatever the user "default" may do. */

@@ -28,10 +28,34 @@ admin_journal(struct skein_admin *admin, struct registry_update *update, json_t 
     return rc;
 }
 
+/* A token that was pasted into the wrong argument must not reach a log. The prefix alone could be
+ * the start of a host name, so the id must follow it. */
+static void
+hide_tokens(json_t *args)
+{
+    for (void *at = json_object_iter(args); at; at = json_object_iter_next(args, at)) {
+        json_t *value = json_object_iter_value(at);
+        const char *text = json_string_value(value), *id = text;
+        if (json_is_object(value))
+            hide_tokens(value);
+        while (id && (id = strstr(id, ACCESS_TOKEN_PREFIX))) {
+            id += strlen(ACCESS_TOKEN_PREFIX);
+            if (strspn(id, "0123456789abcdef") == ACCESS_ID_TEXT_BYTES - 1) {
+                json_object_iter_set_new(
+                    args, at, admin_json_format("%.*s(redacted)", (int)(id - text), text));
+                break;
+            }
+        }
+    }
+}
+
 static json_t *
-make_record(uint32_t node, const char *actor, const char *path, const char *operation, json_t *args)
+make_record(uint32_t node, const char *actor, const char *path, const char *operation,
+            const json_t *given)
 {
     struct wire_writer text = {0};
+    json_t *args = json_deep_copy(given);
+    hide_tokens(args);
     for (void *at = json_object_iter(args); at; at = json_object_iter_next(args, at)) {
         const json_t *value = json_object_iter_value(at);
         const char *name = json_object_iter_key(at);
@@ -50,10 +74,12 @@ make_record(uint32_t node, const char *actor, const char *path, const char *oper
     json_t *message = admin_json_format("%s: %s%.400s", actor, operation, (const char *)text.data);
     wire_writer_deinit(&text);
     bool fits = json_dumpb(args, NULL, 0, JSON_COMPACT) <= ARGUMENTS_BYTES_MAX;
+    if (!fits)
+        json_decref(args);
     return admin_event("audit", node, message,
                        json_pack("{s:o,s:s,s:s,s:o}", "actor", admin_json_format("%s", actor),
                                  "path", path, "operation", operation, "arguments",
-                                 fits ? json_deep_copy(args) : json_null()));
+                                 fits ? args : json_null()));
 }
 
 json_t *

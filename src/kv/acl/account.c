@@ -71,6 +71,12 @@ kv_account_name_ok(struct kv_arg name)
 }
 
 bool
+kv_account_may_hold_password(struct kv_arg word)
+{
+    return word.count > 0 && (strchr("<#!", word.data[0]) || memchr(word.data, '>', word.count));
+}
+
+bool
 kv_account_decode(struct bytes record, struct kv_account *out_account)
 {
     struct wire_reader in = wire_reader_of(record.data, record.count);
@@ -306,6 +312,8 @@ edit_passwords(struct draft *draft, struct kv_arg word)
         return "This build has no passwords, because it lacks TLS";
     if (is_clear && word.count - 1 > KV_PASSWORD_BYTES_MAX)
         return "A password has at most 512 bytes";
+    if (is_clear && adds && word.count == 1)
+        return "The password is empty; use nopass for a user who needs none";
     if (is_clear)
         digest_sha256(word.data + 1, word.count - 1, digest);
     else if (!parse_digest(after(word, 1), digest))

@@ -27,6 +27,9 @@ struct kv_account {
 
 /* kv_account_name_ok - 1 to 64 bytes, without spaces and control characters. */
 bool kv_account_name_ok(struct kv_arg name);
+/* kv_account_may_hold_password - whether a word of ACL SETUSER is a password or a digest,
+ * or has one attached because a space is missing. */
+bool kv_account_may_hold_password(struct kv_arg word);
 /* kv_account_decode - a record that cannot be read gives false, and a user who may do nothing.
  * **Ownership**: @out_account takes @record. */
 bool kv_account_decode(struct bytes record, struct kv_account *out_account);

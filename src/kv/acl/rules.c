@@ -206,10 +206,49 @@ kv_rules_allow_channel(struct kv_arg rules, struct kv_arg channel, bool is_patte
     return false;
 }
 
-bool
-kv_rules_reveal_key(struct kv_arg rules, struct kv_arg key)
+static bool
+allows_reader(struct kv_arg selector, struct kv_arg name, enum kv_reveal where)
 {
-    return allows_key(rules, &key, READS);
+    const struct kv_command *command = kv_command_find(name);
+    if (!command)
+        return false;
+    struct kv_request request = kv_request_of(command, &name, 1);
+    bool subscribes = command->kind == KV_LOCAL && command->channels != KV_CHANNELS_NONE;
+    return (request.categories & KV_ACL_READ || (subscribes && where == KV_REVEAL_IN_EVENT)) &&
+           allows_command(selector, &request);
+}
+
+/* This runs for each key of a listing, so it tries one reader of each category and the commands
+ * that the selector names, not the whole table. A miss only hides the key. */
+static bool
+allows_any_reader(struct kv_arg selector, enum kv_reveal where)
+{
+    const struct kv_arg usual[] = {ARG("get"),      ARG("scan"),    ARG("hget"),     ARG("lrange"),
+                                   ARG("smembers"), ARG("zrange"),  ARG("xrange"),   ARG("getbit"),
+                                   ARG("geopos"),   ARG("pfcount"), ARG("subscribe")};
+    struct kv_arg rest = selector;
+    for (size_t i = 0; i < BASE_COUNT_OF(usual); i++)
+        if (allows_reader(selector, usual[i], where))
+            return true;
+    for (struct kv_rule_item item; kv_rules_next(&rest, &item);)
+        if (item.kind == KV_RULE_ALLOW_COMMAND && allows_reader(selector, item.text, where))
+            return true;
+    return false;
+}
+
+bool
+kv_rules_reveal_key(struct kv_arg rules, struct kv_arg key, enum kv_reveal where)
+{
+    struct kv_arg selector;
+    bool has_more = kv_rules_next_selector(&rules, &selector);
+    if (!has_more) /* the only selector has allowed the listing or the subscription itself */
+        return allows_key(selector, &key, READS);
+    while (!allows_key(selector, &key, READS) || !allows_any_reader(selector, where)) {
+        if (!has_more)
+            return false;
+        has_more = kv_rules_next_selector(&rules, &selector);
+    }
+    return true;
 }
 
 /* The BY and GET of SORT build the names of other keys from the elements. */

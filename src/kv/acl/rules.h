@@ -74,8 +74,10 @@ struct kv_verdict {
 };
 
 struct kv_verdict kv_rules_check(struct kv_arg rules, const struct kv_request *request);
-/* kv_rules_reveal_key - whether the user may learn of @key from a listing or a notification. */
-bool kv_rules_reveal_key(struct kv_arg rules, struct kv_arg key);
+/* kv_rules_reveal_key - whether a user who may list keys, or hear of them, may learn of @key. One
+ * selector must have both the right to read it and a command that reads. */
+enum kv_reveal { KV_REVEAL_IN_LIST, KV_REVEAL_IN_EVENT };
+bool kv_rules_reveal_key(struct kv_arg rules, struct kv_arg key, enum kv_reveal where);
 /* kv_rules_allow_channel - a pattern must be among the rules letter for letter, as in Redis. */
 bool kv_rules_allow_channel(struct kv_arg rules, struct kv_arg channel, bool is_pattern);
 /* kv_rules_role - on the management ports: the highest role whose commands the rules allow, and at

@@ -83,7 +83,7 @@ ROW("psubscribe", subscribe, -2, "pubsub noscript loading stale", NO_KEYS, PUBSU
     .categories = READ_ONLY)
 ROW("pubsub", pubsub, -2, "pubsub loading stale", NO_KEYS, PUBSUB,
     "<CHANNELS|NUMPAT|NUMSUB|SHARDCHANNELS|SHARDNUMSUB> [arg]+",
-    "Describe this node's subscriptions.", .categories = READ_ONLY,
+    "Describe the subscriptions.", .categories = READ_ONLY,
     SUBCOMMANDS({"channels help/2 numpat/2 numsub shardchannels shardnumsub"}))
 ROW("punsubscribe", unsubscribe, -1, "pubsub noscript loading stale", NO_KEYS, PUBSUB, "[pattern]+",
     "Unsubscribe from patterns.", .categories = READ_ONLY)
@@ -100,9 +100,10 @@ ROW("reset", reset, 1, "noscript loading stale fast no_auth allow_busy", NO_KEYS
 ROW("role", role, 1, "noscript loading stale fast", NO_KEYS, SERVER, "",
     "Report that this node takes writes.", .categories = ADMIN | READ_ONLY)
 ROW("save", save, 1, "admin noscript no_multi", NO_KEYS, SERVER, "",
-    "Write a checkpoint of this node, and wait for it.")
+    "Write a checkpoint of this node, and wait for it.",
+    .categories = READS_ALL | MANAGEMENT | AUDITED)
 ROW("script", script, -2, "noscript", NO_KEYS, SCRIPTING, "<LOAD|EXISTS|FLUSH> [arg]+",
-    "Manage this node's cached scripts.",
+    "Manage the cached scripts.",
     SUBCOMMANDS({"exists/-3 help/2 load/3", READ_ONLY},
                 {"flush kill/2"}))
 ROW("select", select, 2, "loading stale fast", NO_KEYS, CONNECTION, "db", "Choose the database.",
@@ -111,7 +112,7 @@ ROW("sentinel", sentinel, -2, "noscript loading stale", NO_KEYS, SERVER, "subcom
     "Tell clients of Redis Sentinel where to connect.",
     SUBCOMMANDS({"ckquorum/3 get-master-addr-by-name/3 help/2 master/3", READ_ONLY},
                 {"masters/2 myid/2 replicas/3 sentinels/3 slaves/3", READ_ONLY},
-                {"failover/3", ADMIN}))
+                {"failover/3", ADMIN | KV_ACL_MEMBER_MANAGER | AUDITED}))
 ROW("skein", skein, -2, "admin noscript loading stale no_multi", NO_KEYS, SERVER,
     "subcommand [arg]+", "Manage the cluster, sessions and read levels.",
     .categories = EVERYTHING | MANAGEMENT,
@@ -137,7 +138,7 @@ ROW("sunsubscribe", unsubscribe, -1, "pubsub noscript loading stale", ALL, PUBSU
     "[shardchannel]+", "Unsubscribe from shard channels.", .uses = {NOT_KEY},
     .categories = READ_ONLY)
 ROW("sync", sync, 1, "admin noscript no_multi", NO_KEYS, SERVER, "",
-    "Send an RDB file, for redis-cli --rdb.", .categories = READS_ALL | AUDITED)
+    "Send an RDB file, for redis-cli --rdb.", .categories = READS_ALL | MANAGEMENT | AUDITED)
 ROW("time", time, 1, "loading stale fast", NO_KEYS, SERVER, "", "Get this node's time.",
     .categories = READ_ONLY)
 ROW("unsubscribe", unsubscribe, -1, "pubsub noscript loading stale", NO_KEYS, PUBSUB, "[channel]+",

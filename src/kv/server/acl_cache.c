@@ -186,10 +186,11 @@ kv_acl_cache_open(struct root_access *root, const char *data_dir)
     struct book *book = mem_alloc(sizeof(*book));
     struct bytes records = {0};
     char why[512];
-    *book = (struct book){.base = {view, version, access_token_check, access_token_role,
-                                   anonymous_role, catch_up, update, settle},
-                          .root = root,
-                          .data_dir = data_dir};
+    *book =
+        (struct book){.base = {view, version, access_token_check, access_token_role, anonymous_role,
+                               catch_up, update, settle, access_role_without_user},
+                      .root = root,
+                      .data_dir = data_dir};
     root->swap_edition = KV_EDITION_USERS;
     int rc = smallfile_read(data_dir, FILE_NAME, FILE_MAGIC, FILE_VERSION, FILE_BYTES_MAX, &records,
                             why);

@@ -34,6 +34,7 @@ struct kv_acl_cache {
     /* For a node that knows of no users, and has not caught up since it started: wait for that.
      * **Returns** 0 if commands may go on, or why there is no leader to take them. */
     int (*settle)(struct kv_acl_cache *book, uint64_t deadline_ns);
+    enum skein_role (*role_without_user)(struct access_view view, struct bytes user);
     bool is_settled;
 };
 

@@ -3,13 +3,8 @@
 
 #include <string.h>
 
-/* Scripts can invent codes without limit, so the others count as the first. */
-static const char *const codes[KV_STATS_ERROR_CODES] = {
-    "ERR",        "ASK",       "BUSY",     "BUSYGROUP", "BUSYKEY",   "CROSSSLOT",
-    "DISKFAILED", "EXECABORT", "MOVED",    "NOAUTH",    "NOGROUP",   "NOLEADER",
-    "NOPERM",     "NOPROTO",   "NOSCRIPT", "NOSESSION", "NOSPACE",   "NOTBUSY",
-    "NOTLEADER",  "NOTYET",    "OOM",      "REPEATED",  "STALE",     "STOPPING",
-    "TRYAGAIN",   "UNBLOCKED", "UNKNOWN",  "WITNESS",   "WRONGPASS", "WRONGTYPE"};
+#define NAME_OF(code) #code,
+static const char *const codes[KV_STATS_ERROR_CODES] = {KV_ERROR_CODES(NAME_OF)};
 
 const char *
 kv_stats_error_code(size_t index)
@@ -17,16 +12,18 @@ kv_stats_error_code(size_t index)
     return index < KV_STATS_ERROR_CODES ? codes[index] : NULL;
 }
 
-static size_t
-code_of(struct bytes error)
+enum kv_error_code
+kv_reply_error_code(struct bytes reply)
 {
+    if (reply.count == 0 || reply.data[0] != '-')
+        return KV_NO_ERROR;
     for (size_t i = 0; kv_stats_error_code(i); i++) {
         size_t count = strlen(codes[i]);
-        if (error.count > count + 1 && memcmp(error.data + 1, codes[i], count) == 0 &&
-            error.data[count + 1] <= ' ')
-            return i;
+        if (reply.count > count + 1 && memcmp(reply.data + 1, codes[i], count) == 0 &&
+            reply.data[count + 1] <= ' ')
+            return (enum kv_error_code)i;
     }
-    return 0;
+    return KV_ERROR_ERR;
 }
 
 void
@@ -34,9 +31,10 @@ kv_stats_count_reply(struct kv_command_stats *stats, const struct kv_command *co
                      struct bytes reply, bool rejected)
 {
     skein_assert(reply.count > 0);
-    if (reply.data[0] != '-')
+    enum kv_error_code code = kv_reply_error_code(reply);
+    if (code == KV_NO_ERROR)
         return;
-    stats->error_counts[code_of(reply)]++;
+    stats->error_counts[code]++;
     if (!command)
         return;
     skein_assert(kv_stats_row(command) < KV_STATS_ROWS);

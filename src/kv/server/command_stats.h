@@ -39,4 +39,18 @@ const char *kv_stats_error_code(size_t index);
 void kv_stats_combine(struct kv_command_stats *stats, const struct kv_command_stats *other,
                       int sign);
 
+/* The first word of an error reply. Scripts can invent others without limit, which count as ERR. */
+/* clang-format off */
+#define KV_ERROR_CODES(X) \
+    X(ERR) X(ASK) X(BUSY) X(BUSYGROUP) X(BUSYKEY) X(CROSSSLOT) X(DISKFAILED) X(EXECABORT) \
+    X(MOVED) X(NOAUTH) X(NOGROUP) X(NOLEADER) X(NOPERM) X(NOPROTO) X(NOSCRIPT) X(NOSESSION) \
+    X(NOSPACE) X(NOTBUSY) X(NOTLEADER) X(NOTYET) X(OOM) X(REPEATED) X(STALE) X(STOPPING) \
+    X(TRYAGAIN) X(UNBLOCKED) X(UNKNOWN) X(WITNESS) X(WRONGPASS) X(WRONGTYPE)
+#define KV_ERROR_CONSTANT(code) KV_ERROR_##code,
+enum kv_error_code { KV_ERROR_CODES(KV_ERROR_CONSTANT) KV_NO_ERROR };
+/* clang-format on */
+
+/* kv_reply_error_code - classify the reply at the start of @reply. */
+enum kv_error_code kv_reply_error_code(struct bytes reply);
+
 #endif

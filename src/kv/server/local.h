@@ -92,7 +92,9 @@ bool kv_manage_rule(const struct kv_arg *argv, uint32_t argc, enum skein_role *o
 void kv_manage_help(struct kv_local *local, size_t other_line_count, const char *heading);
 
 /* kv_public_argc - how many arguments may be shown. The others may be passwords or tokens. */
-uint32_t kv_public_argc(const struct kv_arg *argv, uint32_t argc);
+uint32_t kv_public_argc(const struct kv_server *server, const struct kv_arg *argv, uint32_t argc);
+/* kv_local_is_setting - whether CONFIG knows @name. */
+bool kv_local_is_setting(const struct kv_server *server, const struct kv_arg *name);
 
 /* kv_local_mode - "standalone" or "cluster", for HELLO and INFO. */
 const char *kv_local_mode(const struct kv_server *server);

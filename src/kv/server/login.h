@@ -60,6 +60,9 @@ enum skein_role kv_login_role(const struct kv_login *login);
 /* kv_access_follow - if the cluster's users or tokens have changed, apply that to every connection.
  * With @checks_tokens, also close those whose tokens have expired. */
 void kv_access_follow(struct kv_server *server, bool checks_tokens);
+/* kv_access_learn - the same after a short wait for the changes that other nodes have acknowledged.
+ * Without a leader, the node goes by what it knows. Suspends. */
+void kv_access_learn(struct kv_server *server);
 /* kv_access_review - apply a change of the users to every connection. Returns how many it closed.
  */
 uint32_t kv_access_review(struct kv_server *server);
@@ -76,8 +79,8 @@ void kv_conn_log_in_for_api(struct kv_conn *conn);
 
 /* ---- conn_permit.c ---- */
 
-/* kv_access_judge - judge a command, and the write within a SKEIN ONCE. @out_request is the one
- * that was judged last. */
+/* kv_access_judge - judge a command, and then the action behind an alias or the write within a
+ * SKEIN ONCE. @out_request is the one that was judged last. */
 struct kv_verdict kv_access_judge(struct kv_arg rules, const struct kv_command *command,
                                   const struct kv_arg *argv, uint32_t argc,
                                   struct kv_request *out_request);

@@ -26,6 +26,9 @@ struct kv_sentinel {
     size_t listed_bytes;      /* the configured ones come first */
 };
 
+/* The command that SENTINEL FAILOVER is an alias of. */
+extern const struct kv_arg kv_sentinel_failover_argv[2];
+
 void kv_sentinel_deinit(struct kv_sentinel *sentinel);
 /* kv_sentinel_note_topic - a client has subscribed to a channel or a pattern. */
 void kv_sentinel_note_topic(struct kv_server *server, bool is_pattern, struct kv_arg topic);

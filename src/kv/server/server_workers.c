@@ -23,6 +23,7 @@ open_worker(void *arg)
                                     .send_timeout_ns = given->send_timeout_ns,
                                     .query_bytes_max = given->query_bytes_max});
     server->worker.main = home;
+    server->worker.guard = given->guard;
     server->blocked.remote.node = (uint32_t)skein_random();
     server->worker.recalls = &home->workers.recall_count;
     home->workers.servers[skein_shard_index() - 1] = server;

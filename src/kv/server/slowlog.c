@@ -74,17 +74,21 @@ put_text(struct wire_writer *out, const char *text)
 }
 
 uint32_t
-kv_public_argc(const struct kv_arg *argv, uint32_t argc)
+kv_public_argc(const struct kv_server *server, const struct kv_arg *argv, uint32_t argc)
 {
-    static const struct {
-        const char *name;
-        uint32_t count;
-    } sensitive[] = {{"acl", 2},   {"auth", 1},    {"config", 3},
-                     {"hello", 1}, {"migrate", 1}, {"skein", 2}};
-    for (size_t i = 0; i < BASE_COUNT_OF(sensitive); i++)
-        if (kv_local_is(&argv[0], sensitive[i].name))
-            return sensitive[i].count;
-    return kv_command_find(argv[0]) ? argc : 1;
+    const struct kv_command *command = kv_command_find(argv[0]);
+    if (!command || command->local == kv_local_auth || command->local == kv_local_hello)
+        return 1;
+    bool is_config = command->local == kv_local_config;
+    if (!is_config && command->local != kv_local_acl && command->local != kv_local_skein &&
+        command->local != kv_local_sentinel)
+        return argc;
+    if (argc < 2 || kv_subcommand_find(command, argv[1]).count == 0)
+        return 1;
+    if (is_config && argc > 2 &&
+        (kv_local_is(&argv[1], "get") || kv_local_is_setting(server, &argv[2])))
+        return 3;
+    return 2;
 }
 
 static void
@@ -135,11 +139,11 @@ put_breakdown(struct wire_writer *out, const struct kv_measure *measure, uint64_
 /* Client libraries expect exactly six fields in an entry, so what Skein adds goes after the
  * arguments, as Redis's own notes do. */
 static void
-put_arguments(struct wire_writer *out, const struct kv_measure *measure,
-              const struct subject *subject, uint64_t took_ns)
+put_arguments(const struct kv_server *server, struct wire_writer *out,
+              const struct kv_measure *measure, const struct subject *subject, uint64_t took_ns)
 {
     uint32_t shown = subject->argc > ARGUMENTS_MAX ? ARGUMENTS_MAX - 1 : subject->argc;
-    uint32_t open_count = kv_public_argc(subject->argv, subject->argc);
+    uint32_t open_count = kv_public_argc(server, subject->argv, subject->argc);
     bool was_replicated = measure->stages.total_ns > 0 || measure->transaction.partition_count > 0;
     char text[200];
     kv_reply_array(out,
@@ -193,7 +197,7 @@ record(struct kv_conn *conn, const struct kv_measure *measure, const struct subj
     name_of(subject->argv[0], summary->name);
     kv_reply_integer(&entry->reply, (int64_t)(summary->time_ms / 1000));
     kv_reply_integer(&entry->reply, (int64_t)(took_ns / 1000));
-    put_arguments(&entry->reply, measure, subject, took_ns);
+    put_arguments(conn->server, &entry->reply, measure, subject, took_ns);
     put_text(&entry->reply, net_addr_format(&conn->peer, address));
     put_text(&entry->reply, conn->info.name);
     list_push_front(&slowlog->entries, &entry->link);

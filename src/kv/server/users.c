@@ -1,14 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/server/users.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/mem.h"
 #include "skein/key.h"
 
 #define HASH_PREFIX "sha256:"
+#define HASH_DIGITS (2 * (size_t)DIGEST_BYTES)
+#define BYTE_ORDER_MARK "\xef\xbb\xbf"
+#define IF_LITERAL "; if it really is the password, give its digest as sha256:DIGITS"
 
 static int
 refuse(char out_why[256], const char *why)
@@ -79,7 +84,7 @@ open_text(struct kv_arg *text, char out_why[256])
 {
     if (text->count > 0 && memchr(text->data, 0, text->count))
         return refuse(out_why, "it is UTF-16 or binary; save it as UTF-8");
-    if (begins_with(*text, "\xef\xbb\xbf"))
+    if (begins_with(*text, BYTE_ORDER_MARK))
         take(text, 3);
     return 0;
 }
@@ -134,30 +139,130 @@ kv_users_add(struct kv_users *users, const struct kv_user *user, char out_why[25
     return 0;
 }
 
-int
-kv_users_add_default(struct kv_users *users, struct kv_arg password, char out_why[256])
+/* ---- telling a password from what only stands in its place ---- */
+
+static bool
+begins_in_any_case(struct kv_arg text, const char *prefix)
 {
-    struct kv_user user = {.name = KV_USER_DEFAULT, .preset = KV_PRESET_ADMIN};
-    int rc = hash_password(password, &user, out_why);
-    return rc < 0 ? rc : kv_users_add(users, &user, out_why);
+    return text.count >= strlen(prefix) &&
+           strncasecmp((const char *)text.data, prefix, strlen(prefix)) == 0;
+}
+
+static size_t
+span(struct kv_arg text, int (*belongs)(int))
+{
+    size_t count = 0;
+    while (count < text.count && belongs(text.data[count]))
+        count++;
+    return count;
+}
+
+static size_t
+comment_mark_bytes(struct kv_arg text)
+{
+    size_t count = begins_with(text, "//") ? 2 : 0;
+    while (count < text.count && (text.data[count] == '#' || text.data[count] == ';'))
+        count++;
+    return count;
+}
+
+/* "#", "#TODO" and "//note:" begin comments. A generated password such as "#x7%q" does not. */
+static bool
+begins_comment(struct kv_arg word)
+{
+    if (take(&word, comment_mark_bytes(word)).count == 0)
+        return false;
+    take(&word, span(word, isalpha));
+    return word.count == 0 || equals(word, ":");
+}
+
+/* Removes "sha256:" in its usual spellings, or the "#" of Redis. False if @text is no digest. */
+static bool
+take_digest_prefix(struct kv_arg *text)
+{
+    static const char *const prefixes[] = {HASH_PREFIX, "sha-256:", "sha256=", "sha256 ",
+                                           "{sha256}"};
+    for (size_t i = 0; i < BASE_COUNT_OF(prefixes); i++) {
+        if (begins_in_any_case(*text, prefixes[i])) {
+            take(text, strlen(prefixes[i]));
+            trim(text);
+            return true;
+        }
+    }
+    /* Half of the digits are enough, so that a digest that was cut short is refused. */
+    if (!begins_with(*text, "#") ||
+        span((struct kv_arg){text->data + 1, text->count - 1}, isxdigit) < HASH_DIGITS / 2)
+        return false;
+    take(text, 1);
+    return true;
+}
+
+/* The digits may be followed by the "-" that sha256sum prints, and by a comment. */
+static int
+parse_digest(struct kv_arg text, struct kv_user *user, char out_why[256])
+{
+    struct kv_arg word = take_word(&text);
+    struct skein_public_key digits;
+    if (!digest_available())
+        return refuse(out_why, skein_key_error_text(-EOPNOTSUPP));
+    if (equals(text, "-") || begins_with(text, "- "))
+        take_word(&text);
+    if ((text.count > 0 && comment_mark_bytes(text) == 0) ||
+        skein_public_key_parse(&digits, (const char *)word.data, word.count) < 0)
+        return refuse(out_why, "a digest is " HASH_PREFIX " and 64 hexadecimal digits only");
+    digest_sha256("", 0, user->password_digest);
+    if (memcmp(user->password_digest, digits.bytes, DIGEST_BYTES) == 0)
+        return refuse(out_why, "this is the digest of an empty password");
+    memcpy(user->password_digest, digits.bytes, DIGEST_BYTES);
+    return 0;
+}
+
+/* Why @text, which is not empty, was hardly meant as a literal password; or NULL. Taking it
+ * literally would make a password that can be guessed, or that its author thinks is hashed. */
+static const char *
+objection_to(struct kv_arg text)
+{
+    static const char *const other_hashes[] = {"sha1:",  "sha512:", "md5:",   "bcrypt:", "{sha}",
+                                               "{ssha}", "$2a$",    "$2b$",   "$2y$",    "$5$",
+                                               "$6$",    "$apr1$",  "$argon2"};
+    uint8_t first = text.data[0], last = text.data[text.count - 1];
+    for (size_t i = 0; i < BASE_COUNT_OF(other_hashes); i++)
+        if (begins_in_any_case(text, other_hashes[i]))
+            return "only SHA-256 digests are supported, as sha256:DIGITS";
+    if (span(text, isxdigit) == HASH_DIGITS && text.count > HASH_DIGITS &&
+        is_space(text.data[HASH_DIGITS]) && last == '-')
+        return "this looks like the output of sha256sum; put sha256: before it";
+    if (text.count == strlen("nopass") && begins_in_any_case(text, "nopass"))
+        return "every user needs a password; nopass is not supported";
+    if (text.count > 1 && first == last && (first == '"' || first == '\''))
+        return "the password is in quotes, which would become part of it" IF_LITERAL;
+    if ((begins_with(text, "${") || begins_with(text, "{{")) && last == '}')
+        return "the password is a variable that was not replaced" IF_LITERAL;
+    while (text.count > 0)
+        if (begins_comment(take_word(&text)))
+            return "a comment would become the password or part of it; give it its own "
+                   "line" IF_LITERAL;
+    return NULL;
 }
 
 static int
 parse_password(struct kv_arg text, struct kv_user *user, char out_why[256])
 {
-    /* In Redis this word means "no password". Taking it literally would make a guessable one. */
-    if (equals(text, "nopass"))
-        return refuse(out_why, "every user needs a password; nopass is not supported");
-    int rc = hash_password(text, user, out_why);
-    if (rc < 0 || !begins_with(text, HASH_PREFIX))
-        return rc;
-    struct skein_public_key digits;
-    take(&text, strlen(HASH_PREFIX));
-    if (skein_public_key_parse(&digits, (const char *)text.data, text.count) < 0)
-        return refuse(out_why, HASH_PREFIX " must be followed by 64 hexadecimal digits only");
-    memcpy(user->password_digest, digits.bytes, DIGEST_BYTES);
-    return 0;
+    if (take_digest_prefix(&text))
+        return parse_digest(text, user, out_why);
+    const char *objection = text.count > 0 ? objection_to(text) : NULL;
+    return objection ? refuse(out_why, objection) : hash_password(text, user, out_why);
 }
+
+int
+kv_users_add_default(struct kv_users *users, struct kv_arg password, char out_why[256])
+{
+    struct kv_user user = {.name = KV_USER_DEFAULT, .preset = KV_PRESET_ADMIN};
+    int rc = parse_password(password, &user, out_why);
+    return rc < 0 ? rc : kv_users_add(users, &user, out_why);
+}
+
+/* ---- the users file ---- */
 
 /* Whether @rest, which follows the word "user", is a name and Redis' rules. "user admin on >x ~*"
  * also has the form of our lines, and would make an admin whose password is those rules. */
@@ -203,8 +308,11 @@ kv_users_parse(struct kv_users *users, struct kv_arg text, char out_why[256])
     for (size_t number = 1; rc == 0 && text.count > 0; number++) {
         char why[256];
         struct kv_arg line = take_line(&text);
+        if (begins_with(line, BYTE_ORDER_MARK)) /* of a file that was appended */
+            take(&line, strlen(BYTE_ORDER_MARK));
         trim(&line);
-        if (line.count > 0 && line.data[0] != '#' && (rc = parse_line(users, line, why)) < 0)
+        if (line.count > 0 && comment_mark_bytes(line) == 0 &&
+            (rc = parse_line(users, line, why)) < 0)
             snprintf(out_why, 256, "line %zu: %.200s", number, why);
     }
     return rc;

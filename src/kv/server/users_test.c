@@ -5,11 +5,15 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <string.h>
 
 #include <cmocka.h>
 
 #include "kv/server/users.h"
+
+/* Of "hunter2". */
+#define DIGEST "f52fbd32b2b3b86ff88ef6c490628285f482af15ddcb29541f94bcf526a3f6c7"
 
 static struct kv_arg
 arg(const char *text)
@@ -29,6 +33,16 @@ bad_files(void **state)
         {"a admin x\nuser default off -@all", "line 2: this is a user in Redis'"},
         {"user on >hunter2", "line 1: expected NAME"},
         {"a admin nopass", "nopass"},
+        {"a admin NOPASS", "nopass"},
+        {"a admin   # ask hunter2", "line 1: a comment"},
+        {"a admin #TODO", "a comment"},
+        {"a admin hunter2 // since May", "a comment"},
+        {"a admin \"hunter2\"", "in quotes"},
+        {"a admin ${hunter2}", "not replaced"},
+        {"a admin $2y$10$hunter2", "only SHA-256"},
+        {"a admin " DIGEST "  -", "put sha256: before"},
+        {"a admin #" DIGEST "0", "64 hexadecimal"},
+        {"a admin #e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855", "empty"},
         {"a admin sha256:hunter2", "64 hexadecimal"},
         {"a admin hunter2\na read-only hunter2", "line 2: the user a already has admin"},
         {"a\033 admin hunter2", "control characters"},
@@ -46,6 +60,25 @@ bad_files(void **state)
     struct kv_arg utf16 = {(const uint8_t *)"\xff\xfez\0 \0", 6};
     assert_int_equal(kv_users_parse(&users, utf16, why), -SKEIN_EINVALID);
     assert_non_null(strstr(why, "UTF-16"));
+}
+
+static void
+digests_are_read_as_meant(void **state)
+{
+    static const char *const forms[] = {"SHA256:" DIGEST, "#" DIGEST, "sha256: " DIGEST "  -",
+                                        "sha-256:" DIGEST "\t# since May"};
+    for (size_t i = 0; i < BASE_COUNT_OF(forms); i++) {
+        char why[256], text[200];
+        struct kv_users users = {0};
+        snprintf(text, sizeof(text), ";b admin x\n//c admin x\na admin %s", forms[i]);
+        assert_int_equal(kv_users_parse(&users, arg(text), why), 0);
+        assert_int_equal(kv_users_add_default(&users, arg(forms[i]), why), 0);
+        assert_int_equal(users.count, 2);
+        assert_non_null(kv_users_find(&users, arg("a"), arg("hunter2")));
+        assert_non_null(kv_users_find(&users, arg("default"), arg("hunter2")));
+        assert_null(kv_users_find(&users, arg("a"), arg(forms[i])));
+        kv_users_deinit(&users);
+    }
 }
 
 static void
@@ -89,6 +122,7 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(bad_files), cmocka_unit_test(good_files),
+                                       cmocka_unit_test(digests_are_read_as_meant),
                                        cmocka_unit_test(password_files)};
     return cmocka_run_group_tests_name("users", tests, NULL, NULL);
 }

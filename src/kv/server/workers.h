@@ -41,6 +41,7 @@ struct kv_workers {
 /* A worker's side. It is zero in the main server. */
 struct kv_worker {
     struct kv_server *main;        /* only shard 0 may dereference it */
+    struct kv_guard *guard;        /* likewise; may be NULL */
     const atomic_uint *recalls;    /* the main server's recall_count */
     uint32_t scripts_recall_count; /* its value when the script cache was last cleared */
 };

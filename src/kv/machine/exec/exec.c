@@ -31,7 +31,7 @@ kv_exec_run(struct kv_exec *exec, const struct kv_command *command, const struct
 bool
 kv_exec_may_list(const struct kv_exec *exec, struct kv_arg key)
 {
-    return exec->rules.count == 0 || kv_rules_reveal_key(exec->rules, key);
+    return exec->rules.count == 0 || kv_rules_reveal_key(exec->rules, key, KV_REVEAL_IN_LIST);
 }
 
 void

@@ -37,6 +37,15 @@ view_of(const struct kv_server *server)
     return book ? book->view(book) : (struct access_view){0};
 }
 
+void
+kv_access_learn(struct kv_server *server)
+{
+    struct kv_acl_cache *book = server->options.acl_cache;
+    if (book)
+        (void)book->sync(book, skein_deadline_in(LEARN_NS));
+    kv_access_follow(server, false);
+}
+
 /* ---- finding a user ---- */
 
 static struct kv_account
@@ -266,10 +275,8 @@ kv_conn_log_in(struct kv_conn *conn, const struct kv_arg *given_name, struct kv_
     struct kv_login login = {0};
     bool is_token = book && begins(password, ACCESS_TOKEN_PREFIX);
     bool ok = is_token && check_token(server, password, &login);
-    /* Without a leader, what this node knows has to do. */
     if (!ok && book && (is_token || !kv_users_named(&server->access.users, name))) {
-        (void)book->sync(book, skein_deadline_in(LEARN_NS));
-        kv_access_follow(server, false);
+        kv_access_learn(server);
         ok = is_token && check_token(server, password, &login);
     }
     bool is_open = !ok && is_default(name) && kv_access_is_open(server);

@@ -8,6 +8,8 @@
 #include "kv/server/acl_cache.h"
 #include "kv/server/guard.h"
 #include "kv/server/local.h"
+#include "obs/log.h"
+#include "skein/call.h"
 #include "skein/shard.h"
 
 #define ONCE_COMMAND_INDEX 4 /* SKEIN ONCE session sequence command */
@@ -21,7 +23,7 @@ arg_of(const char *text)
     return (struct kv_arg){(const uint8_t *)text, strlen(text)};
 }
 
-/* A management operation needs its role by every route. SENTINEL FAILOVER is SKEIN TRANSFER. */
+/* A management operation needs its role by every route. */
 static struct kv_request
 request_of(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
@@ -34,17 +36,24 @@ request_of(const struct kv_command *command, const struct kv_arg *argv, uint32_t
     struct kv_request request = kv_request_of(command, argv, argc);
     enum skein_role role;
     bool changes;
-    const struct kv_arg transfer[] = {arg_of("skein"), arg_of("transfer")};
-    bool is_operation = false;
-    if (command->local == kv_local_skein)
-        is_operation = kv_manage_rule(argv, argc, &role, &changes);
-    else if (command->local == kv_local_sentinel && argc > 1 && kv_local_is(&argv[1], "failover"))
-        is_operation = kv_manage_rule(transfer, BASE_COUNT_OF(transfer), &role, &changes);
-    if (is_operation)
+    if (command->local == kv_local_skein && kv_manage_rule(argv, argc, &role, &changes))
         request.categories = by_role[role] | KV_ACL_SLOW | KV_ACL_MANAGEMENT |
                              (role > SKEIN_ROLE_OBSERVER ? KV_ACL_ADMIN | KV_ACL_DANGEROUS : 0) |
                              (changes ? KV_ACL_AUDITED : 0);
     return request;
+}
+
+/* The action that an alias stands for, whose rules must allow it too. False if it is no alias. */
+static bool
+resolve_alias(struct kv_request *request)
+{
+    const struct kv_arg *action = kv_sentinel_failover_argv;
+    if (request->command->local != kv_local_sentinel || request->argc < 2 ||
+        !kv_local_is(&request->argv[1], "failover"))
+        return false;
+    *request =
+        request_of(kv_command_find(action[0]), action, BASE_COUNT_OF(kv_sentinel_failover_argv));
+    return true;
 }
 
 /* The write within SKEIN ONCE; NULL for any other command. */
@@ -68,6 +77,8 @@ kv_access_judge(struct kv_arg rules, const struct kv_command *command, const str
                                       (command->subcommands && command->arity < -1 && argc < 2)))
         return (struct kv_verdict){KV_ALLOWED};
     struct kv_verdict verdict = kv_rules_check(rules, out_request);
+    if (verdict.refusal == KV_ALLOWED && resolve_alias(out_request))
+        return kv_rules_check(rules, out_request);
     const struct kv_command *inner = inner_write(command, argv, argc);
     if (verdict.refusal != KV_ALLOWED || !inner)
         return verdict;
@@ -125,7 +136,7 @@ kv_conn_permit(struct kv_conn *conn, const struct kv_command **command)
 bool
 kv_conn_may_see_key(const struct kv_conn *conn, struct kv_arg key)
 {
-    return kv_rules_reveal_key(kv_login_rules(&conn->user), key);
+    return kv_rules_reveal_key(kv_login_rules(&conn->user), key, KV_REVEAL_IN_EVENT);
 }
 
 bool
@@ -186,36 +197,76 @@ actor_of(const struct kv_conn *conn, char out[ACTOR_BYTES])
     return user->proof == KV_BY_DEFAULT ? "anonymous" : out;
 }
 
-/* A value of CONFIG SET may be a secret. So may any rule that ACL SETUSER has not understood. */
 static bool
-is_secret(const struct kv_request *request, uint32_t index, bool done)
+is_user(const struct kv_server *server, struct kv_arg name)
+{
+    struct kv_account account;
+    bool exists = kv_access_find(server, name, &account);
+    bytes_unref(&account.record);
+    return exists;
+}
+
+static bool
+is_deluser(const struct kv_request *request)
+{
+    return request->command->local == kv_local_acl && kv_local_is(&request->argv[1], "deluser");
+}
+
+/* A slip can put a password anywhere in CONFIG SET or ACL, so an argument of theirs is recorded
+ * only if it is known to be something else. */
+static bool
+may_record(const struct kv_server *server, const struct kv_request *request, uint32_t index,
+           bool done)
 {
     struct kv_arg arg = request->argv[index];
+    if (index == 1) /* only known subcommands are audited */
+        return true;
     if (request->command->local == kv_local_config)
-        return index > 1 && index % 2 == 1;
-    return request->command->local == kv_local_acl && index > 2 &&
-           (!done || arg.count == 0 || strchr("><#!", arg.data[0]));
+        return index % 2 == 0 && kv_local_is_setting(server, &arg);
+    if (request->command->local != kv_local_acl)
+        return true;
+    if (is_deluser(request))
+        return is_user(server, arg);
+    if (index == 2)
+        return done || is_user(server, arg);
+    return done && arg.count > 0 && !kv_account_may_hold_password(arg);
+}
+
+/* **Ownership**: wire_writer_deinit. */
+static struct wire_writer
+describe_arguments(const struct kv_server *server, const struct kv_request *request, bool done)
+{
+    const struct kv_arg *argv = request->argv;
+    struct wire_writer text = {0};
+    for (uint32_t i = 1; i < request->argc && text.count + argv[i].count < AUDIT_BYTES_MAX; i++) {
+        if (!may_record(server, request, i, done))
+            continue;
+        wire_put_raw(&text, " ", i > 1);
+        wire_put_raw(&text, argv[i].data, argv[i].count);
+    }
+    return text;
+}
+
+static void
+write_record(struct kv_guard *guard, const char *actor, const struct kv_command *command,
+             const struct wire_writer *arguments, bool done)
+{
+    char operation[KV_REQUEST_NAME_BYTES] = "";
+    for (size_t i = 0; command->name[i]; i++)
+        operation[i] = (char)toupper(command->name[i]);
+    if (guard)
+        guard->audit(guard, actor, operation, bytes_borrow(arguments->data, arguments->count),
+                     done);
 }
 
 static void
 audit(struct kv_server *server, const char *actor, const struct kv_request *request, bool done)
 {
-    struct kv_guard *guard = server->options.guard;
-    const struct kv_arg *argv = request->argv;
-    struct wire_writer text = {0};
-    char operation[KV_REQUEST_NAME_BYTES] = "";
-    if (!guard || !(request->categories & KV_ACL_AUDITED))
+    if (!(request->categories & KV_ACL_AUDITED))
         return;
-    for (size_t i = 0; request->command->name[i]; i++)
-        operation[i] = (char)toupper(request->command->name[i]);
-    for (uint32_t i = 1; i < request->argc && text.count + argv[i].count < AUDIT_BYTES_MAX; i++) {
-        if (is_secret(request, i, done))
-            continue;
-        wire_put_raw(&text, " ", i > 1);
-        wire_put_raw(&text, argv[i].data, argv[i].count);
-    }
-    guard->audit(guard, actor, operation, bytes_borrow(text.data, text.count), done);
-    wire_writer_deinit(&text);
+    struct wire_writer arguments = describe_arguments(server, request, done);
+    write_record(server->options.guard, actor, request->command, &arguments, done);
+    wire_writer_deinit(&arguments);
 }
 
 /* The reply to these comes from a batch or is streamed, and what they did cannot be undone. */
@@ -239,35 +290,63 @@ kv_conn_audit_early(struct kv_conn *conn, const struct kv_command *command,
         audit(conn->server, actor_of(conn, actor), &request, true);
 }
 
+struct script_record {
+    struct kv_guard *guard; /* it outlives all servers */
+    const struct kv_command *command;
+};
+
+static void
+write_script_record(void *arg)
+{
+    struct script_record *record = arg;
+    write_record(record->guard, "script", record->command, &(struct wire_writer){0}, true);
+    mem_free(record);
+}
+
+/* A script runs on any shard and cannot suspend, and the audit log belongs to shard 0. */
 void
 kv_server_audit_script(struct kv_server *server, const struct kv_command *command)
 {
-    const struct kv_arg name = arg_of(command->name);
-    struct kv_request request = kv_request_of(command, &name, 1);
-    audit(server, "script", &request, true);
-}
-
-static bool
-begins(struct kv_arg text, const char *word)
-{
-    return text.count >= strlen(word) && memcmp(text.data, word, strlen(word)) == 0;
+    struct script_record *record = mem_alloc(sizeof(*record));
+    *record = (struct script_record){
+        server->worker.main ? server->worker.guard : server->options.guard, command};
+    if (!server->worker.main) {
+        write_script_record(record);
+    } else if (skein_post(0, write_script_record, record) < 0) {
+        obs_log(OBS_WARN, "audit", "cannot record a command of a script", "command=%s",
+                command->name);
+        mem_free(record);
+    }
 }
 
 void
 kv_conn_run_local(struct kv_local *local, const struct kv_command *command,
                   const struct kv_arg *argv, uint32_t argc)
 {
+    struct kv_server *server = local->server;
     struct kv_request request = request_of(command, argv, argc);
+    struct wire_writer arguments = {0};
     char actor[ACTOR_BYTES];
     size_t at = local->out->count;
-    command->local(local, argv, argc);
-    if (!(request.categories & KV_ACL_AUDITED) || is_audited_early(&request))
+    if (!(request.categories & KV_ACL_AUDITED) || is_audited_early(&request)) {
+        command->local(local, argv, argc);
         return;
-    const struct kv_arg reply = {local->out->data + at, local->out->count - at};
+    }
+    if (is_deluser(&request)) { /* its users can be recognized only beforehand */
+        kv_access_learn(server);
+        arguments = describe_arguments(server, &request, false);
+    }
+    command->local(local, argv, argc);
+    enum kv_error_code error =
+        kv_reply_error_code(bytes_borrow(local->out->data + at, local->out->count - at));
+    bool done = error == KV_NO_ERROR || error == KV_ERROR_UNKNOWN;
+    if (!is_deluser(&request))
+        arguments = describe_arguments(server, &request, done);
     /* Clients try each node until one leads, which is no attempt worth recording. */
-    if (!begins(reply, "-NOTLEADER") && !begins(reply, "-BUSY"))
-        audit(local->server, actor_of(local->conn, actor), &request,
-              !begins(reply, "-") || begins(reply, "-UNKNOWN"));
+    if (error != KV_ERROR_NOTLEADER && error != KV_ERROR_BUSY)
+        write_record(server->options.guard, actor_of(local->conn, actor), command, &arguments,
+                     done);
+    wire_writer_deinit(&arguments);
 }
 
 /* ---- refusing ---- */

@@ -10,8 +10,6 @@
 #include "skein/shard.h"
 
 #define PASSWORD_BITS_MAX 4096
-/* How long a description waits for this node to learn of a change that another has acknowledged. */
-#define LEARN_NS UINT64_C(500000000)
 #define NAME_BYTES (KV_USER_NAME_BYTES_MAX + 1)
 #define FROM_FILES                                                                                \
     "ERR this user is defined by --requirepass or the file of --users-file, which is read again " \
@@ -27,16 +25,6 @@ static bool
 is_named(struct kv_arg name, const char *text)
 {
     return name.count == strlen(text) && memcmp(name.data, text, name.count) == 0;
-}
-
-/* Without a leader, what this node knows has to do. */
-static void
-learn(struct kv_server *server)
-{
-    struct kv_acl_cache *book = server->options.acl_cache;
-    if (book)
-        (void)book->sync(book, skein_deadline_in(LEARN_NS));
-    kv_access_follow(server, false);
 }
 
 /* Replies with @text, and empties it. */
@@ -85,7 +73,7 @@ acl_users(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     struct kv_acl_cache *book = local->server->options.acl_cache;
     struct wire_writer names = {0}, lines = {0}, line = {0};
     uint64_t count = 0;
-    learn(local->server);
+    kv_access_learn(local->server);
     add_name(&names, arg_of(KV_USER_DEFAULT));
     for (size_t i = 0; i < listed->count; i++)
         add_name(&names, arg_of(listed->list[i].name));
@@ -136,7 +124,7 @@ acl_getuser(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     struct kv_account account;
     struct kv_arg selector;
     uint64_t other_count = 0;
-    learn(local->server);
+    kv_access_learn(local->server);
     if (!kv_access_find(local->server, argv[2], &account)) {
         kv_reply_null(local->out);
         return;
@@ -248,7 +236,7 @@ acl_dryrun(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     const struct kv_command *command = kv_command_find(argv[3]);
     struct kv_account account;
-    learn(local->server);
+    kv_access_learn(local->server);
     if (!kv_access_find(local->server, argv[2], &account))
         kv_local_error_about(local, "ERR User '", &argv[2], "' not found");
     else if (!command)
@@ -285,10 +273,45 @@ acl_genpass(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 
 /* ---- changing ---- */
 
+/* Whether tokens or keys could do more by their own role once their user is deleted. */
+static bool
+restricts_credentials(struct kv_acl_cache *book, const struct kv_account *account,
+                      char out_why[512])
+{
+    enum skein_role role = book->role_without_user(
+        book->view(book), bytes_borrow(account->name.data, account->name.count));
+    if (role == SKEIN_ROLE_NONE ||
+        (role < SKEIN_ROLE_ADMIN && account->is_on && kv_rules_role(account->rules) >= role))
+        return false;
+    snprintf(out_why, 512,
+             "ERR without the user '%.*s', a token or key of that name would have the role %s "
+             "again; revoke it first, or change its rules with ACL SETUSER",
+             (int)account->name.count, (const char *)account->name.data,
+             kv_preset_name((enum kv_preset)role));
+    return true;
+}
+
+/* Makes the user's new record, which is empty without @rules. False, with @out_why, if refused. */
+static bool
+make_record(struct kv_acl_cache *book, const struct kv_account *account, const struct kv_arg *rules,
+            uint32_t count, struct wire_writer *out_record, char out_why[512])
+{
+    bool exists = account->record.count > 0;
+    if (!rules)
+        return !exists || !restricts_credentials(book, account, out_why);
+    if (!exists && kv_account_may_hold_password(account->name)) {
+        snprintf(out_why, 512,
+                 "ERR the name looks like a password rule; the user's name comes first, as in ACL "
+                 "SETUSER name on >password");
+        return false;
+    }
+    return kv_account_edit(account, rules, count, out_record, out_why);
+}
+
 /* Reads the user's newest record, edits it, and swaps it in unless it has changed meanwhile.
- * Without
- * @rules it deletes the user. **Returns** 0; 1 if there was nothing to change; -SKEIN_ENOTFOUND
- * after a concurrent change; -SKEIN_EREFUSED with @out_why; an error of the replica. */
+ * Without @rules it deletes the user. **Returns** 0; 1 if there was nothing to change;
+ * -SKEIN_ENOTFOUND after a concurrent change; -SKEIN_EREFUSED with @out_why; an error of the
+ * replica. */
 static int
 try_change(struct kv_server *server, struct kv_arg name, const struct kv_arg *rules, uint32_t count,
            uint64_t deadline_ns, char out_why[512])
@@ -302,7 +325,7 @@ try_change(struct kv_server *server, struct kv_arg name, const struct kv_arg *ru
         return rc == 0 || rc == -SKEIN_ENOTFOUND || rc == -SKEIN_EUNKNOWN ? -SKEIN_ENOLEADER : rc;
     if (!kv_access_find(server, name, &account))
         account = (struct kv_account){.name = name};
-    if (rules && !kv_account_edit(&account, rules, count, &record, out_why))
+    if (!make_record(book, &account, rules, count, &record, out_why))
         rc = -SKEIN_EREFUSED;
     else if (record.count == account.record.count &&
              (record.count == 0 || memcmp(record.data, account.record.data, record.count) == 0))

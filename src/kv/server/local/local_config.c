@@ -296,6 +296,15 @@ config_get(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     wire_writer_deinit(&pairs);
 }
 
+bool
+kv_local_is_setting(const struct kv_server *server, const struct kv_arg *name)
+{
+    char text[VALUE_BYTES];
+    struct skein_config_entry entry;
+    return copy_text(name, text, sizeof(text), true) &&
+           (find_setting(text) || find_option(server, text, &entry));
+}
+
 static bool
 refuse(struct kv_local *local, const struct kv_arg *name, const char *why)
 {

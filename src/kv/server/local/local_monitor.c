@@ -32,7 +32,7 @@ kv_monitor_feed(struct kv_conn *conn)
 {
     static const struct kv_arg redacted = {(const uint8_t *)"(redacted)", 10};
     const struct kv_arg *argv = conn->parser.argv;
-    uint32_t argc = conn->parser.argc, open_count = kv_public_argc(argv, argc);
+    uint32_t argc = conn->parser.argc, open_count = kv_public_argc(conn->server, argv, argc);
     uint64_t now_us = skein_wall_ns() / 1000;
     struct wire_writer line = {0};
     char peer[NET_ADDR_TEXT_BYTES];

@@ -299,18 +299,27 @@ sentinel_myid(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     kv_local_bulk(local, id);
 }
 
-/* The leader chooses its successor. Another node says which one leads. */
+const struct kv_arg kv_sentinel_failover_argv[] = {{(const uint8_t *)"SKEIN", 5},
+                                                   {(const uint8_t *)"TRANSFER", 8}};
+
+/* The operation runs as under its own name, and its reply is put into Sentinel's words. */
 static void
 sentinel_failover(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    struct replica *root = local->server->options.replica;
-    char why[512] = "this is a data node; ask a member of the root";
-    int rc = root ? replica_transfer(root, 0, why) : -SKEIN_ENOTLEADER;
-    if (rc < 0)
-        kv_reply_errorf(local->out, "%s %s", rc == -SKEIN_ENOTLEADER ? "NOTLEADER" : "NOGOODSLAVE",
-                        why);
-    else
+    struct wire_writer reply = {0};
+    kv_local_skein(&(struct kv_local){local->server, local->conn, &reply},
+                   kv_sentinel_failover_argv, BASE_COUNT_OF(kv_sentinel_failover_argv));
+    enum kv_error_code error = kv_reply_error_code(bytes_borrow(reply.data, reply.count));
+    const uint8_t *cause = memchr(reply.data, ' ', reply.count);
+    if (error == KV_NO_ERROR) {
         kv_reply_simple(local->out, "OK");
+    } else if (error == KV_ERROR_NOTLEADER || error == KV_ERROR_UNKNOWN || !cause) {
+        wire_put_raw(local->out, reply.data, reply.count);
+    } else {
+        kv_local_printf(local->out, "-NOGOODSLAVE");
+        wire_put_raw(local->out, cause, (size_t)(reply.data + reply.count - cause));
+    }
+    wire_writer_deinit(&reply);
 }
 
 void
