@@ -32,11 +32,13 @@ def aliases_share_their_guard(shape):
               ("SAVE",), ("SKEIN", "API", "take-snapshot")]
     assert is_refused(user(shape, 2, "most", "~*", "&*", "+@all", "-skein|transfer").call(*failover))
     admin = user(shape, 1, "ops", "~*", "&*", "+@all")
+    apps = [user(shape, number, "app", "~app:*", "+@all") for number in (1, 2, 3)]
     admin.call("SKEIN", "API", "set-anonymous", "role=observer")
     try:
-        for number in (1, 2, 3):
-            for client in (user(shape, number, "app", "~app:*", "+@all"), shape.client(number)):
-                expect([route for route in routes if not is_refused(client.call(*route))], [])
+        anonymous = [shape.client(number) for number in (1, 2, 3)]
+        until(lambda: all(is_refused(client.call("CONFIG", "RESETSTAT")) for client in anonymous), "all nodes know")
+        for client in apps + anonymous:
+            expect([route for route in routes if not is_refused(client.call(*route))], [])
     finally:
         admin.call("SKEIN", "API", "set-anonymous", "role=admin")
         until(lambda: not any(is_refused(shape.client_at(node).call("CONFIG", "RESETSTAT")) for node in shape.nodes),

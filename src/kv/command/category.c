@@ -76,19 +76,19 @@ static uint32_t
 derive(const struct kv_command *command)
 {
     static const struct {
-        const char *flag;
+        enum kv_flag flag;
         uint32_t category;
-    } implied[] = {{"write", KV_ACL_WRITE},
-                   {"readonly", KV_ACL_READ},
-                   {"fast", KV_ACL_FAST},
-                   {"blocking", KV_ACL_BLOCKING},
-                   {"admin", KV_ACL_ADMIN}};
+    } implied[] = {{KV_FLAG_WRITE, KV_ACL_WRITE},
+                   {KV_FLAG_READONLY, KV_ACL_READ},
+                   {KV_FLAG_FAST, KV_ACL_FAST},
+                   {KV_FLAG_BLOCKING, KV_ACL_BLOCKING},
+                   {KV_FLAG_ADMIN, KV_ACL_ADMIN}};
     uint32_t bits = groups[command->group].category;
     /* As in Redis, SORT and WAIT have their own categories in place of @keyspace. */
     if (command->group == KV_GROUP_GENERIC && command->categories & ~(uint32_t)KV_ACL_DANGEROUS)
         bits = 0;
     for (size_t i = 0; i < BASE_COUNT_OF(implied); i++)
-        bits |= strstr(command->flags, implied[i].flag) ? implied[i].category : 0;
+        bits |= command->flags & implied[i].flag ? implied[i].category : 0;
     /* Otherwise +@read would allow scripts. */
     if (command->counts_keys)
         bits &= ~(uint32_t)KV_ACL_READ;

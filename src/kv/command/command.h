@@ -12,8 +12,9 @@
 /*
  * The command table: every command the store knows, one row each, in data_rows.h and local_rows.h.
  *
- * LOCAL commands are answered by the server (kv/face, on the node the client is connected to), READ
- * and WRITE by the machine (kv/machine, everywhere the same). COMMAND is answered from this table.
+ * LOCAL commands are answered by the server (kv/server, on the node the client is connected to),
+ * READ and WRITE by the machine (kv/machine, everywhere the same). COMMAND is answered from this
+ * table.
  */
 
 enum kv_command_kind { KV_LOCAL, KV_READ, KV_WRITE };
@@ -29,7 +30,7 @@ enum kv_scatter {
     KV_SCATTER_OK,      /* OK of each part */
     KV_SCATTER_ANY,     /* one part's reply, a null only when all are */
     KV_SCATTER_WALK,    /* a cursor: one group after the other */
-    KV_SCATTER_ANYWHERE /* not spread: any one group will do, and by default the first */
+    KV_SCATTER_ANYWHERE /* not divided: any one group will do, and by default the first */
 };
 
 /* How many elements a command visits, from which kv/machine/long_work.c estimates its time. */
@@ -69,6 +70,35 @@ enum kv_key_use {
     KV_KEY_NOT_KEY = 1 << 8 /* a shard channel, which is routed like a key */
 };
 
+/* Redis' flags, in the order in which COMMAND lists them. */
+enum kv_flag {
+    KV_FLAG_WRITE = 1 << 0,
+    KV_FLAG_READONLY = 1 << 1,
+    KV_FLAG_DENYOOM = 1 << 2,
+    KV_FLAG_ADMIN = 1 << 3,
+    KV_FLAG_PUBSUB = 1 << 4,
+    KV_FLAG_NOSCRIPT = 1 << 5,
+    KV_FLAG_BLOCKING = 1 << 6,
+    KV_FLAG_LOADING = 1 << 7,
+    KV_FLAG_STALE = 1 << 8,
+    KV_FLAG_SKIP_SLOWLOG = 1 << 9,
+    KV_FLAG_ASKING = 1 << 10,
+    KV_FLAG_FAST = 1 << 11,
+    KV_FLAG_NO_AUTH = 1 << 12,
+    KV_FLAG_NO_MANDATORY_KEYS = 1 << 13,
+    KV_FLAG_NO_MULTI = 1 << 14,
+    KV_FLAG_MOVABLEKEYS = 1 << 15,
+    KV_FLAG_ALLOW_BUSY = 1 << 16,
+};
+
+/* How much a write may add beyond the size of its arguments. */
+enum kv_growth {
+    KV_GROWS_BY_ARGUMENTS,
+    KV_GROWS_TO_BYTE, /* a string, up to the offset in argv[2] */
+    KV_GROWS_TO_BIT,
+    KV_GROWS_UNKNOWN /* it depends on other keys or on encoded data */
+};
+
 /* Which arguments are channels. */
 enum kv_channels { KV_CHANNELS_NONE, KV_CHANNELS_FIRST, KV_CHANNELS_EACH, KV_CHANNELS_PATTERNS };
 
@@ -98,7 +128,7 @@ struct kv_command {
     const char *name; /* lower case */
     int arity;        /* as Redis: n exactly, -n at least; the name counts */
     enum kv_command_kind kind;
-    const char *flags; /* Redis' flags for COMMAND, separated by a space: "write denyoom fast" */
+    uint32_t flags; /* enum kv_flag */
     int first_key, last_key, key_step;
     enum kv_scatter scatter;
     void (*exec)(struct kv_exec *exec, const struct kv_arg *argv,
@@ -111,15 +141,19 @@ struct kv_command {
     bool blocks;     /* its client may have to wait (kv/server/blocking.h) */
     bool brief;      /* kv_command_replies_briefly */
     uint8_t revised; /* the last edition that changed its behaviour (kv/compat/commands.h), or 0 */
-    bool has_new_options; /* later editions than its own have added syntax */
-    bool script;          /* it runs Lua, or stands for such a command (kv/machine/scripting.h) */
-    bool publishes;       /* kv/machine/publish.h */
-    bool internal;        /* only nodes use it, and it runs even where nobody waits for a reply */
-    bool lists_keys;      /* its reply names keys that are not among its arguments */
+    bool has_new_options;   /* later editions than its own have added syntax */
+    bool script;            /* it runs Lua, or stands for such a command (kv/machine/scripting.h) */
+    bool publishes;         /* kv/machine/publish.h */
+    bool internal;          /* only nodes use it, and it runs even where nobody waits for a reply */
+    bool lists_keys;        /* its reply names keys that are not among its arguments */
+    bool caches_script;     /* EVAL or EVALSHA: argv[1] is a script or its digest */
+    bool manages_functions; /* FUNCTION */
+    bool of_patterns;       /* it subscribes to patterns, or unsubscribes from them */
+    enum kv_growth growth;
     enum kv_reach reach;
     enum kv_channels channels;
     /* Of its first key, and of the others if they differ. Without these, a command reads its keys,
-     * and updates them unless its flags have "readonly". */
+     * and updates them unless it has KV_FLAG_READONLY. */
     uint16_t uses[2];
     uint32_t categories; /* beyond what its group and flags imply (kv_command_categories) */
     const struct kv_subcommands *subcommands; /* ends with NULL names; may be NULL */

@@ -109,7 +109,7 @@ kv_command_key_use(const struct kv_command *command, const struct kv_arg *argv, 
     if (command->uses[0] && !is_set_that_reads(argv, argc))
         return command->uses[n > 0 && command->uses[1]];
     bool reads = command->kind == KV_READ ||
-                 (command->kind == KV_LOCAL && strstr(command->flags, "readonly"));
+                 (command->kind == KV_LOCAL && command->flags & KV_FLAG_READONLY);
     return KV_KEY_ACCESS | (reads ? KV_KEY_RO : KV_KEY_RW | KV_KEY_UPDATE);
 }
 

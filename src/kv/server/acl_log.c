@@ -103,7 +103,7 @@ add_script_refusal(void *arg)
 void
 kv_acl_log_script(struct kv_conn *conn, struct bytes reply)
 {
-    if (conn->user.preset != KV_PRESET_CUSTOM || reply.data[0] != '-')
+    if (conn->user.preset != KV_PRESET_CUSTOM || kv_reply_error_code(reply) != KV_ERROR_ERR)
         return;
     for (enum kv_refusal refusal = KV_REFUSED_COMMAND; refusal <= KV_REFUSED_CHANNEL; refusal++) {
         size_t count = strlen(kv_script_refusals[refusal]), at = strlen("- ('") + count;

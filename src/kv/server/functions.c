@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "kv/command/edition.h"
+#include "kv/server/command_stats.h"
 #include "obs/log.h"
 #include "replica/fence.h"
 #include "skein/shard.h"
@@ -141,8 +142,8 @@ kv_functions_replenish(struct partition_shard *shard, struct replica *replica,
         struct replica_call restore =
             call_replica(replica, limits, payload_of(&dump), "replace", deadline_ns);
         /* Repeating these would keep the keys unavailable too. */
-        bool is_refused = restore.status == -SKEIN_ETOOBIG ||
-                          (restore.reply.count && restore.reply.data[0] == '-');
+        bool is_refused =
+            restore.status == -SKEIN_ETOOBIG || kv_reply_error_code(restore.reply) != KV_NO_ERROR;
         rc = is_refused ? 0 : restore.status;
         if (is_refused)
             obs_log(OBS_ERROR, "partition", "a recovered partition refuses the functions",

@@ -209,7 +209,7 @@ parse_digest(struct kv_arg text, struct kv_user *user, char out_why[256])
         take_word(&text);
     if ((text.count > 0 && comment_mark_bytes(text) == 0) ||
         skein_public_key_parse(&digits, (const char *)word.data, word.count) < 0)
-        return refuse(out_why, "a digest is " HASH_PREFIX " and 64 hexadecimal digits only");
+        return refuse(out_why, HASH_PREFIX " must be followed by 64 hexadecimal digits only");
     digest_sha256("", 0, user->password_digest);
     if (memcmp(user->password_digest, digits.bytes, DIGEST_BYTES) == 0)
         return refuse(out_why, "this is the digest of an empty password");

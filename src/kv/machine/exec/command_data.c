@@ -21,10 +21,10 @@
      __VA_ARGS__},
 #define INTERNAL(name_, arity_, kind_, exec_) \
     INTERNAL_OF(KV_EDITION_TYPES, name_, arity_, kind_, exec_)
-#define INTERNAL_OF(edition_, name_, arity_, kind_, exec_)                                       \
-    {                                                                                            \
-        .name = name_, .arity = arity_, .kind = kind_, .flags = "", .exec = kv_exec_cmd_##exec_, \
-        .edition = edition_, .internal = true                                                    \
+#define INTERNAL_OF(edition_, name_, arity_, kind_, exec_)                          \
+    {                                                                               \
+        .name = name_, .arity = arity_, .kind = kind_, .exec = kv_exec_cmd_##exec_, \
+        .edition = edition_, .internal = true                                       \
     }
 
 const struct kv_command kv_data_commands[] = {
@@ -37,13 +37,11 @@ static const struct kv_command internal_commands[] = {
     [KV_INTERNAL_GUARD] = {.name = "watch",
                            .arity = -2,
                            .kind = KV_READ,
-                           .flags = "",
                            .exec = kv_exec_cmd_guard,
                            .internal = true},
     [KV_INTERNAL_EFFECTS] = {.name = "effects",
                              .arity = 4,
                              .kind = KV_WRITE,
-                             .flags = "",
                              .exec = kv_exec_cmd_effects,
                              .edition = KV_EDITION_TYPES,
                              .script = true,
@@ -57,7 +55,6 @@ static const struct kv_command internal_commands[] = {
     [KV_INTERNAL_ORIGIN] = {.name = "origin",
                             .arity = 2,
                             .kind = KV_READ,
-                            .flags = "",
                             .exec = kv_exec_cmd_origin,
                             .edition = KV_EDITION_FIELDS,
                             .internal = true},

@@ -167,7 +167,7 @@ needs_own_turn(const struct kv_conn *conn, const struct kv_command *command)
 static bool
 changes_functions(const struct kv_command *command, const struct kv_arg *argv)
 {
-    return command->script && strcmp(command->name, "function") == 0 &&
+    return command->manages_functions &&
            (kv_local_is(&argv[1], "load") || kv_local_is(&argv[1], "delete") ||
             kv_local_is(&argv[1], "restore") || kv_local_is(&argv[1], "flush"));
 }
@@ -301,7 +301,7 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
         (conn->user.preset == KV_PRESET_ADMIN && command && command->kind != KV_LOCAL) ||
         kv_conn_permit(conn, &command);
     bool arity_ok = permitted && command && kv_command_arity_ok(command, parser->argc);
-    if (arity_ok && conn->server->pubsub.monitors && !strstr(command->flags, "admin"))
+    if (arity_ok && conn->server->pubsub.monitors && !(command->flags & KV_FLAG_ADMIN))
         kv_monitor_feed(conn);
     if (arity_ok)
         command = kv_conn_script(conn, command);
@@ -368,7 +368,7 @@ handle_migrated_command(struct kv_conn *conn, struct kv_turn *turn)
     int rc = 0;
     bool runs = is_plain(command) && kv_command_arity_ok(command, parser->argc) &&
                 (conn->user.preset == KV_PRESET_ADMIN || kv_conn_permit(conn, &command));
-    bool evaluates = runs && command->counts_keys && strncmp(command->name, "eval", 4) == 0;
+    bool evaluates = runs && command->caches_script;
     if (evaluates && !kv_conn_has_script(conn, command)) {
         if ((rc = kv_turn_end(conn, turn)) < 0)
             return rc;

@@ -70,7 +70,8 @@ find_option(const struct kv_arg *argv, uint32_t argc, const char *name)
 bool
 kv_conn_may_block(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
-    return command->blocks && (command->name[0] != 'x' || find_option(argv, argc, "block"));
+    return command->blocks &&
+           (command->group != KV_GROUP_STREAM || find_option(argv, argc, "block"));
 }
 
 static struct keyspace_waiter
@@ -79,12 +80,13 @@ wanted_by(const struct kv_conn *conn, const struct kv_command *command)
     const struct kv_arg *argv = conn->parser.argv;
     struct kv_key_range keys = kv_command_keys(command, argv, conn->parser.argc);
     struct keyspace_waiter wanted = {.db = conn->db,
-                                     .type = command->name[1] == 'z' ? KV_ZSET : KV_LIST,
+                                     .type =
+                                         command->group == KV_GROUP_SORTED_SET ? KV_ZSET : KV_LIST,
                                      .keys = argv + keys.first,
                                      .key_count = kv_key_count(keys)};
     if (command->last_key == 2) /* a move waits only for its source */
         wanted.key_count = 1;
-    if (command->name[0] == 'x') {
+    if (command->group == KV_GROUP_STREAM) {
         uint32_t group = find_option(argv, conn->parser.argc, "group");
         wanted.type = command->kind == KV_WRITE ? KV_STREAM : KV_NONE;
         wanted.group = group ? argv[group + 1] : wanted.group;

@@ -106,7 +106,8 @@ allowance(void)
                 {"setrange", "-80", MIB, 0},   {"setbit", "800", MIB, 100},
                 {"copy", "800", MIB, MIB},     {"sort", "800", 17 * MIB, 16 * MIB}};
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
-        const struct kv_command command = {rows[i].name, -3, KV_WRITE, "write denyoom"};
+        const struct kv_command command =
+            *kv_command_find((struct kv_arg){(const uint8_t *)rows[i].name, strlen(rows[i].name)});
         const struct kv_arg argv[] = {ARG("name"), ARG("k"), {(const uint8_t *)rows[i].offset, 3}};
         uint64_t bytes = 128 + 17 + 19 + rows[i].more_bytes;
         server->options.limits.value_bytes_max = rows[i].value_bytes_max;

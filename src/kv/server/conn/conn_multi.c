@@ -146,7 +146,7 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
 static bool
 may_queue(const struct kv_command *command, const struct kv_arg *argv)
 {
-    return !strstr(command->flags, "no_multi") &&
+    return !(command->flags & KV_FLAG_NO_MULTI) &&
            !(command->local == kv_local_client && kv_local_is(&argv[1], "reply"));
 }
 

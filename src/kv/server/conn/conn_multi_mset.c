@@ -97,7 +97,7 @@ take_replies(struct division *division, struct kv_call *call)
     struct bytes reply = has_mset ? take_reply(&call->call.reply) : (struct bytes){0};
     if (has_mset && !reply.count) /* another node's mistake */
         division->failure = -SKEIN_EUNKNOWN;
-    if (reply.count && (!division->mset_reply.count || reply.data[0] == '-')) {
+    if (reply.count && (!division->mset_reply.count || kv_reply_error_code(reply) != KV_NO_ERROR)) {
         bytes_unref(&division->mset_reply);
         division->mset_reply = bytes_ref(reply);
     }

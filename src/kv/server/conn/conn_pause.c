@@ -28,7 +28,7 @@ may_write(const struct kv_conn *conn, const struct kv_command *command)
 static bool
 leads_to_unpause(const struct kv_conn *conn, const struct kv_command *command)
 {
-    return strstr(command->flags, "no_auth") ||
+    return command->flags & KV_FLAG_NO_AUTH ||
            (command->local == kv_local_client && kv_local_is(&conn->parser.argv[1], "unpause"));
 }
 

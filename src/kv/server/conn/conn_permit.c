@@ -73,7 +73,7 @@ kv_access_judge(struct kv_arg rules, const struct kv_command *command, const str
 {
     *out_request = request_of(command, argv, argc);
     /* Without its subcommand a command only reports that one is missing. */
-    if (command->kind == KV_LOCAL && (strstr(command->flags, "no_auth") ||
+    if (command->kind == KV_LOCAL && (command->flags & KV_FLAG_NO_AUTH ||
                                       (command->subcommands && command->arity < -1 && argc < 2)))
         return (struct kv_verdict){KV_ALLOWED};
     struct kv_verdict verdict = kv_rules_check(rules, out_request);
@@ -119,12 +119,12 @@ kv_conn_permit(struct kv_conn *conn, const struct kv_command **command)
     struct kv_request request;
     enum kv_preset preset;
     if (conn->user.proof == KV_BY_NOTHING)
-        return *command && strstr((*command)->flags, "no_auth");
+        return *command && (*command)->flags & KV_FLAG_NO_AUTH;
     if (!*command)
         return true;
     /* The machine then refuses any write that the script attempts. */
     if (conn->user.preset == KV_PRESET_READ_ONLY && (*command)->counts_keys &&
-        !strstr((*command)->flags, "readonly")) {
+        !((*command)->flags & KV_FLAG_READONLY)) {
         char name[KV_REQUEST_NAME_BYTES];
         snprintf(name, sizeof(name), "%s_ro", (*command)->name);
         *command = kv_command_find(arg_of(name));

@@ -196,7 +196,7 @@ kv_scatter_reply(struct kv_spreading *scatter, struct wire_writer *out)
     for_each_piece (call, scatter) {
         const struct bytes *reply = &call->call.reply;
         bytes += reply->count;
-        if (reply->count && reply->data[0] == '-') {
+        if (kv_reply_error_code(*reply) != KV_NO_ERROR) {
             wire_put_raw(out, reply->data, reply->count);
             return;
         }

@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Which writes are refused when memory or disk space is short (kv/server/shortage.h). */
-#include <string.h>
-
 #include "kv/server/conn.h"
 #include "kv/server/conn/evict.h"
 #include "kv/server/conn/migrate.h"
@@ -16,26 +14,21 @@
 static bool
 may_grow(const struct kv_command *command)
 {
-    return strstr(command->flags, "denyoom") || strncmp(command->name, "eval", 4) == 0 ||
-           strcmp(command->name, "fcall") == 0;
+    return command->flags & KV_FLAG_DENYOOM || command->counts_keys;
 }
 
-/* A few bytes of some commands can make a value of up to @bytes_max. Returns how large. */
+/* How large a value a short command can make, up to @bytes_max. */
 static uint64_t
-amplified_bytes(const char *name, const struct kv_arg *argv, uint64_t bytes_max)
+amplified_bytes(enum kv_growth growth, const struct kv_arg *argv, uint64_t bytes_max)
 {
+    uint64_t bytes = AMPLIFIED_BYTES;
     int64_t offset;
-    if (strncmp(name, "set", 3) == 0) {
-        bool is_bit = strcmp(name + 3, "bit") == 0;
-        if ((!is_bit && strcmp(name + 3, "range") != 0) ||
-            !kv_resp_integer(argv[2].data, argv[2].count, &offset) || offset < 0)
+    if (growth != KV_GROWS_UNKNOWN) {
+        if (!kv_resp_integer(argv[2].data, argv[2].count, &offset) || offset < 0)
             return 0;
-        uint64_t bytes = (uint64_t)offset / (is_bit ? 8 : 1);
-        return bytes < bytes_max ? bytes : bytes_max;
+        bytes = (uint64_t)offset / (growth == KV_GROWS_TO_BIT ? 8 : 1);
     }
-    bool amplifies = strncmp(name, "bit", 3) == 0 || strcmp(name, "copy") == 0 ||
-                     strcmp(name, "sort") == 0 || strstr(name, "store");
-    return !amplifies ? 0 : bytes_max < AMPLIFIED_BYTES ? bytes_max : AMPLIFIED_BYTES;
+    return bytes < bytes_max ? bytes : bytes_max;
 }
 
 bool
@@ -50,8 +43,9 @@ kv_conn_has_room(struct kv_conn *conn, const struct kv_command *command, const s
     uint64_t bytes = OVERHEAD_BYTES;
     for (uint32_t i = 1; i < argc; i++)
         bytes += argv[i].count + 16;
-    if (strlen(command->name) > 3) /* SET and DEL need no look */
-        bytes += amplified_bytes(command->name, argv, conn->server->options.limits.value_bytes_max);
+    if (command->growth != KV_GROWS_BY_ARGUMENTS)
+        bytes +=
+            amplified_bytes(command->growth, argv, conn->server->options.limits.value_bytes_max);
     if (bytes > *allowance_bytes)
         return !may_grow(command);
     *allowance_bytes -= bytes;

@@ -10,28 +10,42 @@
 #define INFO_NAMES_MAX 1024
 #define PATTERN_BYTES_MAX 4096
 
-/* Flags stand in one string, separated by a space. */
+/* The words are separated by one space. */
 static uint64_t
-flag_count(const char *flags)
+word_count(const char *words)
 {
-    uint64_t count = *flags != 0;
-    for (const char *p = flags; *p; p++)
+    uint64_t count = *words != 0;
+    for (const char *p = words; *p; p++)
         count += *p == ' ';
     return count;
 }
 
 static void
-put_flags(struct kv_local *local, const char *flags)
+put_words(struct kv_local *local, const char *words)
 {
-    kv_local_set(local, flag_count(flags));
-    while (*flags) {
-        char flag[32] = {0};
-        size_t bytes = strcspn(flags, " ");
-        skein_assert(bytes < sizeof(flag));
-        memcpy(flag, flags, bytes);
-        kv_reply_simple(local->out, flag);
-        flags += bytes + (flags[bytes] == ' ');
+    kv_local_set(local, word_count(words));
+    while (*words) {
+        char word[32] = {0};
+        size_t bytes = strcspn(words, " ");
+        skein_assert(bytes < sizeof(word));
+        memcpy(word, words, bytes);
+        kv_reply_simple(local->out, word);
+        words += bytes + (words[bytes] == ' ');
     }
+}
+
+static void
+put_flags(struct kv_local *local, uint32_t flags)
+{
+    static const char *const names[] = {
+        "write",    "readonly",          "denyoom",  "admin",        "pubsub",    "noscript",
+        "blocking", "loading",           "stale",    "skip_slowlog", "asking",    "fast",
+        "no_auth",  "no_mandatory_keys", "no_multi", "movablekeys",  "allow_busy"};
+    _Static_assert(KV_FLAG_ALLOW_BUSY == 1 << (BASE_COUNT_OF(names) - 1), "a name for each flag");
+    kv_local_set(local, (uint64_t)__builtin_popcount(flags));
+    for (size_t i = 0; i < BASE_COUNT_OF(names); i++)
+        if (flags >> i & 1)
+            kv_reply_simple(local->out, names[i]);
 }
 
 /* How a cluster client may divide a command. There is no tip for DBSIZE, KEYS and the like: every
@@ -46,7 +60,7 @@ tips_of(const struct kv_command *command)
         return "request_policy:multi_shard response_policy:agg_sum";
     if (command->scatter == KV_SCATTER_GATHER)
         return "request_policy:multi_shard";
-    return strncmp(command->name, "flush", 5) == 0
+    return command->scatter == KV_SCATTER_OK && command->arity < 0 /* a flush, not SWAPDB */
                ? "request_policy:all_shards response_policy:all_succeeded"
                : "";
 }
@@ -68,7 +82,7 @@ put_command(struct kv_local *local, const struct kv_command *command)
     for (size_t i = 0; i < KV_REDIS_CATEGORY_COUNT; i++)
         if (categories >> i & 1)
             kv_reply_simplef(out, "@%s", kv_category_names[i]);
-    put_flags(local, tips_of(command));
+    put_words(local, tips_of(command));
     for (int i = 0; i < 2; i++)
         kv_local_set(local, 0);
 }
@@ -204,7 +218,7 @@ command_getkeys(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
         kv_reply_error(local->out, "ERR Invalid command specified");
         return;
     }
-    if (!command->first_key && !strstr(command->flags, "movablekeys")) {
+    if (!command->first_key && !(command->flags & KV_FLAG_MOVABLEKEYS)) {
         kv_reply_error(local->out, "ERR The command has no key arguments");
         return;
     }
@@ -214,7 +228,7 @@ command_getkeys(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
     }
     struct kv_key_range keys = kv_command_keys(command, argv, argc);
     uint32_t count = kv_key_count(keys);
-    if (count || strstr(command->flags, "no_mandatory_keys"))
+    if (count || command->flags & KV_FLAG_NO_MANDATORY_KEYS)
         kv_reply_array(local->out, count);
     else
         kv_reply_error(local->out, "ERR Invalid arguments specified for command");

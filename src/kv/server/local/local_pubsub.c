@@ -6,13 +6,13 @@
 #include "kv/server/local.h"
 #include "kv/server/pubsub_remote.h"
 
-/* The first letter of the command's name gives the kind. */
+/* Shard channels are routed like keys. */
 static enum kv_topic_kind
-kind_of(const struct kv_command *command, const char *plain_name)
+kind_of(const struct kv_command *command)
 {
-    if (strcmp(command->name, plain_name) == 0)
-        return KV_CHANNEL;
-    return command->name[0] == 'p' ? KV_PATTERN : KV_SHARD_CHANNEL;
+    if (command->of_patterns)
+        return KV_PATTERN;
+    return command->first_key ? KV_SHARD_CHANNEL : KV_CHANNEL;
 }
 
 static void
@@ -36,7 +36,7 @@ void
 kv_local_subscribe(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     const struct kv_command *command = kv_command_find(argv[0]);
-    enum kv_topic_kind kind = kind_of(command, "subscribe");
+    enum kv_topic_kind kind = kind_of(command);
     for (uint32_t i = 1; i < argc; i++) {
         if (argv[i].count <= KV_PUBSUB_NAME_BYTES_MAX)
             continue;
@@ -70,7 +70,7 @@ void
 kv_local_unsubscribe(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     const struct kv_command *command = kv_command_find(argv[0]);
-    enum kv_topic_kind kind = kind_of(command, "unsubscribe");
+    enum kv_topic_kind kind = kind_of(command);
     struct wire_writer first = {0};
     bool confirmed = argc > 1;
     for (uint32_t i = 1; i < argc; i++) {

@@ -38,12 +38,12 @@ kv_conn_script(struct kv_conn *conn, const struct kv_command *command)
     if (conn->multi.open && command->local == kv_local_script && kv_local_is(&argv[1], "load"))
         load_early(conn);
     /* FUNCTION goes through the log, where it would wait for the function that it is to stop. */
-    if (command->script && !conn->multi.open && conn->parser.argc == 2 &&
-        strcmp(command->name, "function") == 0 && kv_local_is(&argv[1], "kill")) {
+    if (command->manages_functions && !conn->multi.open && conn->parser.argc == 2 &&
+        kv_local_is(&argv[1], "kill")) {
         argv[0] = (struct kv_arg){(const uint8_t *)"script", 6};
         return kv_command_find(argv[0]);
     }
-    if (command->name[0] != 'e' || strncmp(command->name, "eval", 4) != 0)
+    if (!command->caches_script)
         return command;
     if (command->local != kv_local_evalsha) {
         if (argv[1].count <= KV_LUA_TEXT_BYTES_MAX)
@@ -55,7 +55,7 @@ kv_conn_script(struct kv_conn *conn, const struct kv_command *command)
         return command;
     bytes_unref(&conn->script);
     conn->script = text;
-    bool read = strcmp(command->name, "evalsha_ro") == 0;
+    bool read = command->flags & KV_FLAG_READONLY;
     argv[0] = names[read];
     argv[1] = (struct kv_arg){text.data, text.count};
     return kv_command_find(argv[0]);
