@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Goal: on three nodes, messages reach the subscribers of every node in order, a slow subscriber is
-dropped alone, scripts leave the replicas alike through kills and restarts, and a runaway script
+"""Goal: on three nodes, scripts leave the replicas alike through kills and restarts, and a runaway script
 writes nothing. With the program of 0.1.0 in $RELEASED_SKEIN, it upgrades a cluster under scripts instead.
 
     tests/redis_nodes.py SKEIN
@@ -14,38 +13,6 @@ from redis_peer import OK, Error, Servers, until
 NODES = (1, 2, 3)
 RANDOM = "return redis.call('rpush', KEYS[1], tostring({}) .. math.random())"
 LIBRARY = "#!lua name=lib\nredis.register_function('bump', function(k) return redis.call('incr', k[1]) end)"
-
-
-def messages(servers):
-    subscribers = [servers.client(node, resp3=node == 2) for node in NODES]
-    watcher = servers.client(3)
-    assert servers.client(1).call("PUBLISH", "news", "too early") == 0
-    for subscriber in subscribers:
-        subscriber.call("SUBSCRIBE", "news")
-    assert watcher.call("CONFIG", "SET", "notify-keyspace-events", "Ex") == OK
-    watcher.call("SUBSCRIBE", "__keyevent@0__:expired")
-    publishers = [servers.client(node) for node in NODES]
-    for i in range(60):
-        assert publishers[i % 3].call("PUBLISH", "news", i) == 1
-    publishers[0].send(("MULTI",), ("PUBLISH", "news", 60), ("SET", "brief", 1, "PX", 5), ("EXEC",))
-    for subscriber in subscribers:
-        for i in range(61):
-            heard = subscriber.reply()
-            assert (heard[1] if heard[0] == ">" else heard) == [b"message", b"news", b"%d" % i], heard
-    assert watcher.reply()[2] == b"brief"
-
-
-def slow_subscriber(servers):
-    slow, quick, publisher = (servers.client(2) for _ in range(3))
-    assert publisher.call("CONFIG", "SET", "client-output-buffer-limit", "pubsub 1mb 0 0") == OK
-    slow.call("SUBSCRIBE", "flood")
-    quick.call("SUBSCRIBE", "flood")
-    for _ in range(1000):
-        count = publisher.call("PUBLISH", "flood", b"x" * 200000)
-        assert len(quick.reply()[2]) == 200000
-        if count == 1:
-            break
-    assert publisher.info("client_output_buffer_limit_disconnections") == "1"
 
 
 def replicas_agree(servers, *command):
@@ -133,7 +100,7 @@ def main():
     if "RELEASED_SKEIN" in os.environ:
         return upgrade(os.environ["RELEASED_SKEIN"], sys.argv[1])
     with Servers(sys.argv[1], 3, ["--groups", "4"]) as servers:
-        for check in (messages, slow_subscriber, partitions, scripts, runaway):
+        for check in (partitions, scripts, runaway):
             check(servers)
             print("ok", check.__name__, flush=True)
 

@@ -238,6 +238,9 @@ def compare(draw, count, redis, skein, old, transacts):
     faults = []
     for command, *replies in exchange_all(draw, redis, skein, commands + list(final_reads()), transacts):
         wanted, got = (comparable(command, reply, old) for reply in replies)
+        # Newer servers check the arguments of BITPOS before its key; redis_current.py compares that.
+        if command[0] == "BITPOS" and isinstance(replies[1], Error) and (wanted in (0, -1) or "WRONGTYPE" in str(wanted)):
+            continue
         if wanted != got:
             faults.append(f"FAULT: {command!r:.300}\n    redis {wanted!r:.400}\n    skein {got!r:.400}")
     return faults
@@ -265,4 +268,5 @@ def main():
     return 1 if faults else 0
 
 
-sys.exit(main())
+if __name__ == "__main__":
+    sys.exit(main())

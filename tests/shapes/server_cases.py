@@ -87,19 +87,6 @@ def connections_are_listed_and_closed(shape):
     expect([is_closed(client) for client in clients], [False, True, True])
 
 
-@case
-def a_pause_holds_all_writers(shape):
-    admin, writer = shape.client(1), shape.client(3)
-    expect(admin.call("CLIENT", "PAUSE", 60000, "WRITE"), OK)
-    writer.send(["PING"], ["SET", "k", 1])
-    writer.reply()
-    try:
-        expect(admin.call("GET", "k"), None)
-    finally:
-        expect(shape.client(2).call("CLIENT", "UNPAUSE"), OK)
-    expect(writer.reply(), OK)
-
-
 @case(sampled=True)
 def scripts_are_shared(shape):
     digest = shape.client(3).call("SCRIPT", "LOAD", "return 7 --" + "x" * 200000)

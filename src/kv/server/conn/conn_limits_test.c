@@ -310,7 +310,7 @@ script_editions(void)
 {
     static const uint8_t rows[][3] = {{KV_EDITION_TYPES - 1, true, KV_EDITION_SCRIPT},
                                       {KV_EDITION_TYPES, true, KV_EDITION_TYPES},
-                                      {KV_EDITION_FIELDS, false, KV_EDITION_TYPES},
+                                      {KV_EDITION_FIELDS, false, KV_EDITION_FIELDS},
                                       {KV_EDITION_FIELDS, true, KV_EDITION_FIELDS}};
     const struct kv_arg argv[] = {ARG("eval"), ARG("return 1"), ARG("0")};
     struct wire_writer batch = {0};

@@ -270,35 +270,40 @@ kv_local_readwrite(struct kv_local *local, const struct kv_arg *argv, uint32_t a
     kv_reply_simple(local->out, "OK");
 }
 
-/* Of the partition that has the fewest. A script cannot wait for a survey, and is told the root's.
- */
 static uint32_t
-voter_count(const struct kv_local *local)
+root_voter_count(const struct kv_server *server, const struct partition_map *map)
 {
-    const struct kv_server *server = local->server;
-    struct partition_map_status survey;
     struct replica_status status;
-    if (!local->conn && !server->options.replica)
-        return 0;
-    if (!local->conn || !kv_local_is_partitioned(server)) {
+    uint32_t count = 0;
+    if (server->options.replica) {
         replica_status(server->options.replica, &status);
         return raft_config_count(&status.raft.config, RAFT_VOTER);
     }
-    partition_map_status(server->partitions, 0, &survey);
-    uint32_t fewest = survey.count ? UINT32_MAX : 0;
-    for (uint32_t i = 0; i < survey.count; i++) {
-        const struct partition_summary *partition = &survey.partitions[i];
-        uint32_t count = 0;
-        for (uint32_t k = 0; k < partition->holder_count; k++)
-            count += partition->holders[k].role == PARTITION_VOTER;
-        fewest = count < fewest ? count : fewest;
+    for (uint32_t i = 0; map && i < map->node_count; i++)
+        count += (map->nodes[i].flags & ~PARTITION_NODE_DRAINING) == PARTITION_NODE_ROOT;
+    return count;
+}
+
+/* Of the partition that has the fewest. It does not suspend, because a script may ask. */
+static uint32_t
+voter_count(const struct kv_server *server)
+{
+    if (!server->layout->epoch)
+        return root_voter_count(server, NULL);
+    const struct partition_map *map = partition_shard_map(server->partitions);
+    uint32_t fewest = UINT32_MAX;
+    for (const struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
+        uint32_t count = partition_is_home(map, one) ? root_voter_count(server, map) : 0;
+        for (uint32_t i = 0; i < one->holder_count; i++)
+            count += one->holders[i].role == PARTITION_VOTER;
+        if (!partition_is_empty(map, one) && count < fewest)
+            fewest = count;
     }
-    partition_map_status_deinit(&survey);
     return fewest;
 }
 
-/* What was answered is on a majority of the disks already: it says how many others that are at
- * least, and waits for no more. */
+/* An acknowledged write is on a majority already, so WAIT returns the size of that majority
+ * without its leader, and does not wait. */
 void
 kv_local_wait(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
@@ -315,5 +320,5 @@ kv_local_wait(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         kv_reply_error(local->out, "ERR timeout is negative");
         return;
     }
-    kv_reply_integer(local->out, voter_count(local) / 2);
+    kv_reply_integer(local->out, voter_count(local->server) / 2);
 }

@@ -1,26 +1,24 @@
-#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Goal: a client that caches what it reads never keeps a stale value, in any mode of CLIENT TRACKING,
-through any node, and also when its node misses changes.
-
-    tests/redis_tracking.py SKEIN [--partitions COUNT]
-"""
+through any node, and also when its node misses changes."""
+import functools
 import random
 import signal
-import sys
 import threading
 
-from redis_peer import OK, Client, Error, Servers, until
+from shape import OK, Client, Error, case, until
 
 PONG = ("+", b"PONG")
+FLAGS = ("--value-bytes-max", "1M", "--query-bytes-max", "2M")
 
 
 class Tracker(Client):
     """Keeps the invalidations apart from the replies. None stands for all keys."""
 
-    def __init__(self, servers, node, *options):
+    def __init__(self, shape, node, *options):
         self.heard = []
-        super().__init__(servers.base + node, resp3=True)
+        super().__init__(shape.port(node), resp3=True)
+        shape.clients.append(self)
         assert self.ask("CLIENT", "TRACKING", "ON", *options) == OK
 
     def answer(self):
@@ -43,6 +41,21 @@ class Dropped(Exception):
     """A busy machine or a new leader has made a node invalidate everything, so try again."""
 
 
+def through_each_node(check):
+    def passes(shape, number):
+        shape.reset()
+        try:
+            return not check(shape, number, shape.client(number % 3 + 1))
+        except Dropped:
+            return False
+
+    @functools.wraps(check)
+    def run(shape):
+        for number in (1, 2, 3):
+            until(functools.partial(passes, shape, number), f"{check.__name__} passes without another flush")
+    return case(run, flags=FLAGS, sampled=True)
+
+
 def expect(tracker, *keys):
     heard = tracker.take()
     if None in heard:
@@ -50,8 +63,9 @@ def expect(tracker, *keys):
     assert sorted(heard) == sorted(keys), heard
 
 
-def default_mode(servers, node, writer):
-    tracker = Tracker(servers, node)
+@through_each_node
+def default_mode(shape, node, writer):
+    tracker = Tracker(shape, node)
     tracker.ask("MGET", "a", "b", "c")
     tracker.ask("EVAL_RO", "return redis.call('hget', KEYS[1], 'f')", 1, "h")
     for words in (("MSET", "a", 1, "b", 1, "unread", 1), ("SET", "a", 2), ("HSET", "h", "f", 1)):
@@ -70,12 +84,13 @@ def default_mode(servers, node, writer):
     assert b"a" not in tracker.take()
 
 
-def choices(servers, node, writer):
-    tracker = Tracker(servers, node, "OPTIN")
+@through_each_node
+def choices(shape, node, writer):
+    tracker = Tracker(shape, node, "OPTIN")
     commands = (("GET", "a"), ("CLIENT", "CACHING", "YES"), ("MULTI",), ("PTTL", "{b}"), ("GET", "b"), ("EXEC",), ("GET", "c"))
     tracker.send(*commands)
     assert not any(isinstance(tracker.answer(), Error) for _ in commands)
-    other = Tracker(servers, node, "OPTOUT")
+    other = Tracker(shape, node, "OPTOUT")
     for words in (("CLIENT", "CACHING", "NO"), ("GET", "a"), ("GET", "c")):
         other.ask(*words)
     writer.call("MSET", "a", 1, "b", 1, "c", 1)
@@ -85,8 +100,9 @@ def choices(servers, node, writer):
     assert "can't switch" in other.ask("CLIENT", "TRACKING", "ON", "BCAST")
 
 
-def broadcasts(servers, node, writer):
-    tracker = Tracker(servers, node, "BCAST", "PREFIX", "u:", "PREFIX", "v:", "NOLOOP")
+@through_each_node
+def broadcasts(shape, node, writer):
+    tracker = Tracker(shape, node, "BCAST", "PREFIX", "u:", "PREFIX", "v:", "NOLOOP")
     assert "overlap" in tracker.ask("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "u")
     assert tracker.ask("CLIENT", "TRACKINGINFO") == (
         "%", [b"flags", ("~", [b"on", b"bcast", b"noloop"]), b"redirect", 0, b"prefixes", [b"u:", b"v:"]])
@@ -97,11 +113,12 @@ def broadcasts(servers, node, writer):
     expect(tracker, b"u:1", b"v:1")
 
 
-def redirection(servers, node, writer):
-    listener = servers.client(node)
+@through_each_node
+def redirection(shape, node, writer):
+    listener = shape.client(node)
     target = listener.call("CLIENT", "ID")
     listener.call("SUBSCRIBE", "__redis__:invalidate")
-    tracker = Tracker(servers, node, "REDIRECT", target)
+    tracker = Tracker(shape, node, "REDIRECT", target)
     assert tracker.ask("CLIENT", "GETREDIR") == target
     tracker.ask("MGET", "a", "b")
     writer.call("SET", "a", 3)
@@ -116,20 +133,22 @@ def redirection(servers, node, writer):
     assert "does not exist" in tracker.ask("CLIENT", "TRACKING", "ON", "REDIRECT", target)
 
 
-def eviction(servers, node, writer):
-    tracker = Tracker(servers, node)
+@through_each_node
+def eviction(shape, node, writer):
+    tracker = Tracker(shape, node)
     keys = [b"%060000d" % i for i in range(100)]
     for key in keys:
         tracker.ask("EXISTS", key)
-    assert int(servers.client(node).info("tracking_total_items")) < len(keys)
+    assert int(shape.client(node).info("tracking_total_items")) < len(keys)
     for key in keys:
         writer.call("SET", key, 1)
     expect(tracker, *keys)
 
 
-def races(servers, node, writer):
+@through_each_node
+def races(shape, node, writer):
     """Whatever is in the cache after a PING is at least as new as what was written before it."""
-    tracker, cache, written, done = Tracker(servers, node), {}, {}, threading.Event()
+    tracker, cache, written, done = Tracker(shape, node), {}, {}, threading.Event()
 
     def write():
         while not done.is_set():
@@ -157,33 +176,27 @@ def races(servers, node, writer):
         thread.join()
 
 
-def cut_off(servers, node):
-    tracker = Tracker(servers, node)
-    others = [servers.processes[other] for other in (1, 2, 3) if other != node]
+@through_each_node
+def one_flush(shape, node, writer):
+    writer.call("MSET", *"a1b1c1d1")
+    tracker = Tracker(shape, node)
+    tracker.ask("MGET", *"abcd")
+    tracker.take()
+    writer.call("FLUSHALL")
+    heard = tracker.take()
+    assert heard, "the flush was not reported before the reply to PING"
+    if heard + tracker.take() != [None]:
+        raise Dropped
+
+
+@case(flags=FLAGS, nodes_min=3, destructive=True, sampled=True)
+def cut_off(shape):
+    tracker = Tracker(shape, 3)
+    others = [shape.processes[other] for other in shape.nodes if other != shape.node_of(3)]
     for process in others:
         process.send_signal(signal.SIGSTOP)
-    assert tracker.reply() == (">", [b"invalidate", None])
-
-
-def main():
-    flags = ["--value-bytes-max", "1M", "--query-bytes-max", "2M", *sys.argv[2:]]
-    with Servers(sys.argv[1], 3, flags) as servers:
-        if sys.argv[2:]:
-            until(lambda: all(servers.client(node).info("partitions") == sys.argv[-1] for node in (1, 2, 3)),
-                  "the keys are partitioned")
-        leader = servers.leader()
-        for node in (leader, leader % 3 + 1):
-            until(lambda node=node: servers.client(node).call("HTTL", "h", "FIELDS", 1, "f"), "the edition is raised")
-            for check in (default_mode, choices, broadcasts, redirection, eviction, races):
-                def passes(check=check, node=node):
-                    try:
-                        return not check(servers, node, servers.client(node % 3 + 1))
-                    except Dropped:
-                        return False
-                until(passes, check.__name__)
-                print("ok", check.__name__, flush=True)
-        cut_off(servers, leader % 3 + 1)
-
-
-if __name__ == "__main__":
-    main()
+    try:
+        assert tracker.reply() == (">", [b"invalidate", None])
+    finally:
+        for process in others:
+            process.send_signal(signal.SIGCONT)

@@ -1,19 +1,15 @@
-#!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Goal: replies that applications rely on are right through any node: durations between writes,
 empty transactions, cursors in Lua, the order of replies and messages, the fields of INFO, and
-what Redis 7.4 adds.
-
-    tests/redis_answers.py SKEIN
-"""
-import sys
+what Redis 7.4 adds."""
 import time
 
-from redis_peer import OK, Error, Servers, until
+from shape import OK, Error, case, until
 
 
-def durations(servers):
-    client = servers.client(servers.leader() % 3 + 1)
+@case(sampled=True)
+def durations(shape):
+    client = shape.client(3)
     client.call("XADD", "s", "1-1", "f", "v")
     client.call("XGROUP", "CREATE", "s", "g", 0)
     client.call("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")
@@ -29,9 +25,10 @@ def durations(servers):
     until(lambda: client.call("PTTL", "lock") < 999_800, "PTTL falls on a follower")
 
 
-def short_lives(servers):
+@case(sampled=True)
+def short_lives(shape):
     """The expirer looks every 100 ms unless it is woken. A busy machine delays only some rounds."""
-    client = servers.client(servers.leader())
+    client = shape.client(1)
 
     def three_are_prompt():
         for _ in range(3):
@@ -43,8 +40,9 @@ def short_lives(servers):
     until(three_are_prompt, "keys expire on time")
 
 
-def empty_transactions(servers):
-    client, other = servers.client(1), servers.client(2)
+@case(sampled=True)
+def empty_transactions(shape):
+    client, other = shape.client(1), shape.client(2)
     for changes, wanted in ((True, ("*", None)), (False, [])):
         assert client.call("WATCH", "balance") == OK
         if changes:
@@ -55,8 +53,9 @@ def empty_transactions(servers):
     assert client.call("EXEC") == "ERR EXEC without MULTI"
 
 
-def cursors(servers):
-    client = servers.client(1)
+@case(sampled=True)
+def cursors(shape):
+    client = shape.client(1)
     assert client.call("SELECT", 1) == OK
     names = [f"m{i}" for i in range(300)]
     client.call("SADD", "set", *names)
@@ -80,8 +79,9 @@ def cursors(servers):
     assert 0 < len(client.call("SCAN", 2**47, "COUNT", 1000)[1]) < 250
 
 
-def names_in_order(servers):
-    client = servers.client(1)
+@case(sampled=True)
+def names_in_order(shape):
+    client = shape.client(1)
     client.call("ZADD", "days", *[word for i in range(100, 400) for word in (i, f"d{i}")])
     assert client.call("ZRANGEBYLEX", "days", "[d200", "(d202") == [b"d200", b"d201"]
     assert client.call("ZRANGE", "days", "[d202", "(d200", "BYLEX", "REV") == [b"d202", b"d201"]
@@ -89,8 +89,9 @@ def names_in_order(servers):
     assert client.call("ZLEXCOUNT", "days", "-", "[d109") == 10
 
 
-def own_messages(servers):
-    client = servers.client(servers.leader(), resp3=True)
+@case(sampled=True)
+def own_messages(shape):
+    client = shape.client(3, resp3=True)
     client.call("SUBSCRIBE", "self")
     message = (">", [b"message", b"self", b"hello"])
     for command in (("PUBLISH", "self", "hello"), ("EVAL", "return redis.call('publish', 'self', 'hello')", 0)):
@@ -98,12 +99,13 @@ def own_messages(servers):
         assert [client.call("MULTI"), client.call(*command)] == [OK, ("+", b"QUEUED")]
         assert [client.call("EXEC"), client.reply()] == [[1], message]
     client.send(("BLPOP", "never", 0))
-    servers.client(1).call("PUBLISH", "self", "hello")
+    shape.client(1).call("PUBLISH", "self", "hello")
     assert client.reply() == message
 
 
-def expiring_fields(servers):
-    client, listener = servers.client(1), servers.client(2)
+@case(sampled=True)
+def expiring_fields(shape):
+    client, listener = shape.client(1), shape.client(2)
     assert listener.call("CONFIG", "SET", "notify-keyspace-events", "Kgh") == OK
     client.call("HSET", "session", "a", 1, "b", 2)
     listener.call("SUBSCRIBE", "__keyspace@0__:session")
@@ -112,21 +114,25 @@ def expiring_fields(servers):
     assert client.call("EXISTS", "session") == 0
 
 
-def scripts_and_the_server(servers):
-    client = servers.client(servers.leader() % 3 + 1)
+@case(sampled=True)
+def scripts_and_the_server(shape):
+    client = shape.client(3)
     assert client.call("SELECT", 2) == OK and client.call("SET", "k", 1) == OK
     for name in ("EVAL", "EVAL_RO"):
         assert client.call(name, "return {redis.call('info'):match('role:%a+'), redis.call('wait', 1, 0), "
-                           "redis.call('pubsub', 'numsub', 'c')}", 0) == [b"role:master", 1, [b"c", 0]]
+                           "redis.call('pubsub', 'numsub', 'c')}", 0) == [
+            b"role:master", len(shape.voters) // 2, [b"c", 0]]
     assert client.call("EVAL", "local t = os.clock() while os.clock() - t < 0.01 do end return 1", 0) == 1
-    stopped = client.call("EVAL", "redis.call('flushall') return ('x'):rep(2^20):rep(40)", 0)
-    assert isinstance(stopped, Error) and client.call("DBSIZE") == 1, stopped
+    too_many_mib = 70 if shape.name == "partitioned" else 40
+    stopped = client.call("EVAL", "redis.call('flushall') return ('x'):rep(2^20):rep(ARGV[1])", 0, too_many_mib)
+    assert isinstance(stopped, Error) and client.call("DBSIZE") == 1, stopped[:200]
     assert client.call("EVAL", "redis.call('flushdb') redis.call('set', 'new', 1) return redis.call('keys', '*')", 0) == [b"new"]
     assert client.call("KEYS", "*") == [b"new"]
 
 
-def monitors(servers):
-    monitor, client = servers.client(1), servers.client(1)
+@case(sampled=True)
+def monitors(shape):
+    monitor, client = shape.client(1), shape.client(1)
     assert monitor.call("MONITOR") == OK
     client.call("SET", "a b", b'"\n\xff')
     client.call("AUTH", "secret")
@@ -137,9 +143,9 @@ def monitors(servers):
     assert monitor.call("ECHO", "quiet") == b"quiet"
 
 
-def last_messages(servers):
-    follower = servers.leader() % 3 + 1
-    subscriber, publisher = servers.client(follower), servers.client(follower)
+@case(sampled=True)
+def last_messages(shape):
+    subscriber, publisher = shape.client(2), shape.client(3)
     for i in range(20):
         subscriber.call("SUBSCRIBE", "last")
         assert publisher.call("PUBLISH", "last", i) == 1
@@ -147,8 +153,9 @@ def last_messages(servers):
         assert subscriber.reply() == [b"unsubscribe", b"last", 0]
 
 
-def large_floats(servers):
-    client = servers.client(2)
+@case(sampled=True)
+def large_floats(shape):
+    client = shape.client(2)
     assert client.call("INCRBYFLOAT", "huge", "1e308") == b"1e+308"
     assert "NaN or Infinity" in client.call("INCRBYFLOAT", "huge", "1e308")
     assert "not a valid float" in client.call("INCRBYFLOAT", "huge", "x")
@@ -157,14 +164,16 @@ def large_floats(servers):
     assert client.call("HINCRBYFLOAT", "sums", "f", "9e20") == b"1.8e+21"
 
 
-def statistics(servers):
-    client = servers.client(1)
-    client.call("SET", "large", b"x" * 1_000_000)
+@case(sampled=True)
+def statistics(shape):
+    client = shape.client(1)
+    for key in "abcd":  # one in each partition
+        client.call("SET", key, b"x" * 1_000_000)
     until(lambda: int(client.info("used_memory")) > 1_000_000, "this node has the value")
-    client.call("DEL", "large")
+    client.call("DEL", *"abcd")
     assert int(client.info("used_memory_peak")) > 1_000_000
     assert int(client.info("used_memory_rss")) > 1_000_000
-    assert int(client.info("process_id")) == servers.processes[1].pid
+    assert int(client.info("process_id")) == shape.processes[1].pid
     assert client.info("maxmemory_human") and float(client.info("used_cpu_user")) >= 0
     assert client.call("CONFIG", "RESETSTAT") == OK
     client.send(("SET", "text", "-\n-"), ("GET", "text"), ("INCR", "text"), ("INCR", "n"), ("INCR",),
@@ -175,15 +184,3 @@ def statistics(servers):
     assert int(incr["usec"]) > 0
     assert client.info("errorstat_WRONGTYPE") == "count=1"
     assert client.info("total_error_replies") == "4"
-
-
-def main():
-    with Servers(sys.argv[1], 3) as servers:
-        for check in (durations, short_lives, empty_transactions, cursors, names_in_order, own_messages,
-                      expiring_fields, scripts_and_the_server, monitors, last_messages, large_floats, statistics):
-            check(servers)
-            print("ok", check.__name__, flush=True)
-
-
-if __name__ == "__main__":
-    main()
