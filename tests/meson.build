@@ -104,6 +104,18 @@ if build_tests
     ]
     test(t[0], find_program(t[1]), args: [skein_exe] + t[2], suite: ['program'] + t[3], timeout: 600)
   endforeach
+  if have_redis
+    redis_workload = executable('redis_workload', 'redis_workload.c', dependencies: sim)
+    moves = 'master,replica,refusals,lacking,cluster_queue,cluster_changes,cluster_commands'
+    foreach t : [
+        ['redis_moves_valkey', ['valkey9:replica,differences'], ['long', 'sanitized']],
+        ['redis_moves_cluster', ['debian:refusals,lacking,cluster_queue,cluster_changes'], ['long', 'sanitized']],
+        ['redis_moves_all', ['debian:' + moves, 'redis8:differences,' + moves, 'valkey9:differences,' + moves], ['soak']],
+      ]
+      test(t[0], find_program('redis_moves.py'), args: [skein_exe, redis_workload] + t[1],
+        suite: ['program'] + t[2], timeout: 1200)
+    endforeach
+  endif
   foreach library : ['redis-py', 'go-redis']
     test('redis_suites_' + library, find_program('redis_suites.py'), args: [skein_exe, library],
       suite: ['program', 'soak', 'unsanitized'], timeout: 3600)

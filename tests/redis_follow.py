@@ -192,7 +192,9 @@ def cut_over(servers):
     writer.await_progress()
     said = run(servers, "--cut-over", says="both sides are equal")
     print(said, end="")
-    assert 5 <= int(re.search(r"(\d+) keys copied again", said)[1]) <= 6, said
+    # Redis 7.0 does not replicate a group's count of read entries, so each of the four rounds may
+    # also copy the two streams.
+    assert 5 <= int(re.search(r"(\d+) keys copied again", said)[1]) <= 6 + 4 * 2, said
     assert_equal(servers)
     assert node.call("EXISTS", "skein:follow") == 0
     writer.running = False
@@ -205,9 +207,11 @@ def unsafe_cut_overs(servers):
     redis = servers.client(REDIS)
     source = f"redis://mover:secret@127.0.0.1:{servers.base + REDIS}"
     rights = "~* +@read +select +psync +replconf +info +client|pause +client|unpause +pubsub|numsub".split()
+    rights.append("+function|list")
     redis.call("FLUSHALL"), redis.call("SET", "key", 1)
     follow_and_stop(servers, "--replace")
-    for lacking, says in (("-select", "refuses SELECT"), ("-type", "refuses TYPE"), ("-pubsub", "allow PUBSUB")):
+    for lacking, says in (("-select", "refuses SELECT"), ("-type", "refuses TYPE"), ("-pubsub", "allow PUBSUB"),
+                          ("-function", "refuses FUNCTION"), ("-get", "refuses GET")):
         assert redis.call("ACL", "SETUSER", "mover", "reset", "on", ">secret", *rights, lacking) == OK
         run(servers, "--cut-over", status=1, says=says, source=source)
     redis.call("ACL", "SETUSER", "mover", *rights)
@@ -243,7 +247,8 @@ def partitioned(servers):
         redis.call("SWAPDB", 0, 3)
     writer.running = False
     writer.join()
-    run(servers, "--cut-over", says=" 0 keys copied again")
+    said = run(servers, "--cut-over")
+    assert re.search(r" [012] keys copied again", said), said  # only the two streams, as above
     assert_equal(servers)
     assert servers.client(1).call("FCALL", "one", 0) == 1
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The commands of the replication stream, in batches. */
+/* The commands of the replication streams, in batches. A source's position advances past a command
+ * only together with the batch that has it, so the marker never skips or repeats a command. */
 #include <inttypes.h>
 
 #include "app/follow/follow.h"
@@ -10,127 +11,242 @@
 #define BATCH_BYTES ((size_t)256 << 10)
 #define BATCH_COMMANDS 2000u
 
-static void
-suspect_keys(struct follow *follow, const struct kv_command *command, const struct kv_arg *argv,
-             uint32_t argc)
+static bool
+is_full(const struct follow_target *target)
 {
-    struct kv_key_range keys = kv_command_keys(command, argv, argc);
-    bool leaves_db = follow_is(argv[0], "MOVE") || follow_is(argv[0], "COPY");
-    follow->keyspace_changed |= follow_is(argv[0], "SWAPDB") || follow_is(argv[0], "FLUSHDB") ||
-                                follow_is(argv[0], "FLUSHALL");
-    for (uint32_t i = 0; i < kv_key_count(keys); i++)
-        for (uint32_t db = 0; db < KV_DB_COUNT; db++)
-            if (leaves_db || db == follow->position.db)
-                follow_suspect(follow, db, argv[kv_key_at(keys, i)]);
+    return target->command_count >= BATCH_COMMANDS || target->batch.count >= BATCH_BYTES;
 }
 
+/* The source names the keys of a command that Skein lacks, and they are copied instead. */
 static int
-add_command(struct follow *follow, const struct kv_arg *argv, uint32_t argc)
+replace_by_copy(struct follow *follow, struct follow_source *source, const struct kv_arg *argv,
+                uint32_t argc)
+{
+    struct kv_arg *question = mem_alloc((argc + 2) * sizeof *question);
+    struct kv_reply keys;
+    char first[256];
+    follow_quote(argv[0], follow->lacking);
+    follow_quote(argc > 1 ? argv[1] : follow_word(""), first);
+    question[0] = follow_word("COMMAND");
+    question[1] = follow_word("GETKEYS");
+    memcpy(question + 2, argv, argc * sizeof *argv);
+    kv_client_send(source->client, question, argc + 2);
+    mem_free(question);
+    int rc = follow_receive(follow, source, &keys);
+    for (size_t i = 0; i < keys.element_count; i++)
+        follow_suspect(follow, source->position.db, follow_text_of(&keys.elements[i]));
+    /* Moving a slot uses commands without keys, and has a better message. */
+    if (rc == 0 && keys.element_count == 0 && (rc = follow_topology_check(follow, source)) == 0)
+        rc = follow_fail(follow, -SKEIN_EREFUSED, "the source ran %s \"%s\", which Skein lacks; %s",
+                         follow->lacking, first,
+                         follow_begins(&keys, "NOPERM")
+                             ? "allow COMMAND GETKEYS, so that its keys can be copied"
+                             : "change the application, then delete the key " FOLLOW_MARKER
+                               " and start again with --replace");
+    if (rc == 0)
+        follow_say(follow, "the source ran %s, which Skein lacks: its keys are copied instead",
+                   follow->lacking);
+    kv_reply_deinit(&keys);
+    return rc;
+}
+
+/* A master of a Redis Cluster flushes only its own slots. The deletions take several transactions,
+ * and a crash repeats them, because the position is still before the command. */
+static int
+flush_slots(struct follow *follow, struct follow_source *source, bool is_all)
+{
+    int rc = follow_target_advance(follow);
+    for (uint32_t db = 0; rc == 0 && db < KV_DB_COUNT; db++) {
+        struct follow_scan scan = {.db = db};
+        if (!is_all && db != source->position.db)
+            continue;
+        while (rc == 0 && (rc = follow_scan_next(follow, &scan)) > 0) {
+            for (size_t i = 0; i < scan.names.element_count; i++) {
+                struct kv_arg name = follow_text_of(&scan.names.elements[i]);
+                if (source != follow_owner(follow, name))
+                    continue;
+                follow_target_select(&follow->target, db);
+                follow_target_add(&follow->target, (struct kv_arg[]){follow_word("DEL"), name}, 2);
+            }
+            rc = follow->target.command_count ? follow_target_advance(follow) : 0;
+        }
+        kv_reply_deinit(&scan.names);
+    }
+    return rc;
+}
+
+static bool
+is_among(struct kv_arg name, const char *const *words)
+{
+    while (*words && !follow_is(name, *words))
+        words++;
+    return *words != NULL;
+}
+
+/* @argv points into the feed, and is invalid once the fiber has suspended. */
+static int
+add_command(struct follow *follow, struct follow_source *source, const struct kv_arg *argv,
+            uint32_t argc)
 {
     /* The source's transactions need not stay atomic, because nobody reads the target yet. */
-    static const char *const without_data[] = {"PING",    "REPLCONF", "MULTI", "EXEC",
-                                               "PUBLISH", "SPUBLISH", "SCRIPT"};
-    char name[256], key[256];
+    static const char *const without_data[] = {"PING",    "REPLCONF", "MULTI",  "EXEC",
+                                               "PUBLISH", "SPUBLISH", "SCRIPT", NULL};
+    /* Expiry reaches the stream as these, even after the writers have stopped. They leave equal
+     * keys equal, so they make no suspects. */
+    static const char *const deletions[] = {"DEL", "UNLINK", "HDEL", NULL};
+    static const char *const flushes[] = {"FLUSHALL", "FLUSHDB", NULL};
     int64_t db;
-    for (size_t i = 0; i < BASE_COUNT_OF(without_data); i++)
-        if (follow_is(argv[0], without_data[i]))
-            return 0;
-    if (follow_is(argv[0], "SELECT") && argc == 2) {
-        if (!kv_resp_integer(argv[1].data, argv[1].count, &db) || db < 0 || db >= KV_DB_COUNT)
-            return follow_fail(follow, -SKEIN_EREFUSED,
-                               "the source writes to database %s, and Skein has only 0 to %d",
-                               follow_quote(argv[1], name), KV_DB_COUNT - 1);
-        follow->position.db = (uint32_t)db;
-        follow_target_select(&follow->target, follow->position.db);
+    if (is_among(argv[0], without_data))
+        return 0;
+    if (follow_is(argv[0], "SELECT") && argc == 2 &&
+        kv_resp_integer(argv[1].data, argv[1].count, &db)) {
+        source->position.db = (uint32_t)db;
         return 0;
     }
-    const struct kv_command *command = kv_command_find(argv[0]);
-    if (!command || !kv_command_arity_ok(command, argc))
+    if (source->position.db >= KV_DB_COUNT)
         return follow_fail(follow, -SKEIN_EREFUSED,
-                           "the source ran %s \"%s\", which Skein lacks; change the application, "
-                           "then delete the key " FOLLOW_MARKER " and start again with --replace",
-                           follow_quote(argv[0], name),
-                           follow_quote(argc > 1 ? argv[1] : follow_word(""), key));
-    if (follow->suspects)
-        suspect_keys(follow, command, argv, argc);
-    follow_target_add(&follow->target, argv, argc);
+                           "the source writes to database %" PRIu32 ", and Skein has only 0 to %d",
+                           source->position.db, KV_DB_COUNT - 1);
+    const struct kv_command *command = kv_command_find(argv[0]);
+    if (!command || !kv_command_arity_ok(command, argc) || follow_is(argv[0], "CLUSTER"))
+        return replace_by_copy(follow, source, argv, argc);
+    /* A master can hold a stray key of another's slot, which no client can read. Its expiry must
+     * not delete the real key. */
+    struct kv_key_range keys = kv_command_keys(command, argv, argc);
+    if (kv_key_count(keys) > 0 && follow_owner(follow, argv[kv_key_at(keys, 0)]) != source)
+        return 0;
+    if (follow->is_comparing && !is_among(argv[0], deletions))
+        follow_suspect_command(follow, source->position.db, argv, argc);
     follow->applied_count++;
+    if (follow->source_count > 1 && is_among(argv[0], flushes))
+        return flush_slots(follow, source, follow_is(argv[0], "FLUSHALL"));
+    /* Each master has libraries of its own, and the target gets their union. */
+    if (follow->source_count > 1 && follow_is(argv[0], "FUNCTION")) {
+        follow->functions_changed = true;
+        return 0;
+    }
+    follow_target_select(&follow->target, source->position.db);
+    follow_target_add(&follow->target, argv, argc);
     return 0;
 }
 
-/* Moves the complete commands that have arrived into the batch. It does not suspend. */
+/* Moves the complete commands that have arrived, up to the offset @limit, into the batch. */
 static int
-fill_batch(struct follow *follow)
+fill_batch(struct follow *follow, struct follow_source *source, uint64_t limit)
 {
-    struct follow_target *target = &follow->target;
-    follow_target_select(target, follow->position.db);
-    while (target->command_count < BATCH_COMMANDS && target->batch.count < BATCH_BYTES) {
-        struct kv_arg data = follow_feed_peek(&follow->feed);
+    for (uint32_t count = 0;
+         count < BATCH_COMMANDS && !is_full(&follow->target) && source->position.offset < limit;
+         count++) {
+        struct kv_arg data = follow_feed_peek(&source->feed);
         size_t consumed = 0;
-        int rc = kv_resp_next(&follow->parser, data.data, data.count, &consumed);
+        int rc = kv_resp_next(&source->parser, data.data, data.count, &consumed);
         if (rc < 0)
             return follow_fail(follow, rc,
                                "the source's stream cannot be read after offset %" PRIu64
                                " (%s); is a command larger than --buffer-bytes?",
-                               follow->position.offset, follow->parser.error);
+                               source->position.offset, source->parser.error);
         bool complete = rc == 1;
         /* A large command goes alone, so that it fits whenever it can. It is parsed again. */
-        if (complete && consumed > BATCH_BYTES && target->command_count > 1)
+        if (complete && consumed > BATCH_BYTES && follow->target.command_count > 0)
             break;
-        if (complete && (rc = add_command(follow, follow->parser.argv, follow->parser.argc)) < 0)
+        if (complete &&
+            (rc = add_command(follow, source, source->parser.argv, source->parser.argc)) < 0)
             return rc;
-        follow->position.offset += consumed;
-        follow_feed_consume(&follow->feed, consumed);
+        source->position.offset += consumed;
+        follow_feed_consume(&source->feed, consumed);
+        /* A stream that has ended counts as failed only once all of it is applied. */
         if (!complete)
-            break;
+            return count == 0 ? follow_feed_check(follow, &source->feed) : 0;
     }
     return 0;
 }
 
+/* Commits one batch, or else waits briefly for input. @limited, unless NULL, stops at @limit. */
 static int
-report(struct follow *follow)
+apply_batch(struct follow *follow, const struct follow_source *limited, uint64_t limit)
 {
-    uint64_t offset, own = follow->position.offset;
-    if (follow->suspects || skein_now_ns() < follow->report_after_ns)
-        return 0;
-    follow->report_after_ns = skein_deadline_in(FOLLOW_SECOND_NS);
-    int rc = follow_source_offset(follow, &offset);
-    if (rc == 0)
-        follow_say(follow,
-                   "following: %" PRIu64 " bytes behind, at offset %" PRIu64 "; %" PRIu64
-                   " commands applied, %" PRIu64 " failed",
-                   offset > own ? offset - own : 0, own, follow->applied_count,
-                   follow->target.error_count);
+    bool has_advanced = false;
+    skein_assert(follow->target.command_count == 0);
+    follow->next_source++; /* a busy source must not fill every batch */
+    for (uint32_t i = 0; i < follow->source_count; i++) {
+        struct follow_source *source =
+            &follow->sources[(follow->next_source + i) % follow->source_count];
+        uint64_t before = source->position.offset;
+        int rc = fill_batch(follow, source, source == limited ? limit : UINT64_MAX);
+        if (rc < 0)
+            return rc;
+        has_advanced |= source->position.offset > before;
+    }
+    if (has_advanced)
+        return follow_target_advance(follow);
+    int rc = skein_wait(&follow->arrived, skein_deadline_in(FOLLOW_SECOND_NS));
+    return rc == -SKEIN_ETIMEDOUT ? 0 : rc;
+}
+
+int
+follow_apply(struct follow *follow, struct follow_source *source, uint64_t offset)
+{
+    int rc = 0;
+    while (rc == 0 && source->position.offset < offset)
+        rc = apply_batch(follow, source, offset);
     return rc;
 }
 
 int
-follow_apply(struct follow *follow, uint64_t offset)
+follow_catch_up(struct follow *follow, struct follow_source *source)
 {
     int rc = 0;
-    while (rc == 0 && follow->position.offset < offset) {
-        uint64_t before = follow->position.offset;
-        skein_assert(follow->target.command_count == 0);
-        if ((rc = fill_batch(follow)) < 0)
-            break;
-        if (follow->position.offset > before) {
-            rc = follow_target_advance(follow);
-        } else {
-            follow->target.batch.count = follow->target.command_count = 0;
-            rc = follow_feed_wait(follow, follow_feed_peek(&follow->feed).count,
-                                  skein_deadline_in(FOLLOW_SECOND_NS));
-            rc = rc == -SKEIN_ETIMEDOUT ? 0 : rc;
-        }
-        if (rc == 0)
-            rc = report(follow);
+    for (uint32_t i = 0; rc == 0 && i < follow->source_count; i++) {
+        struct follow_source *each = &follow->sources[i];
+        uint64_t offset;
+        if (source && each != source)
+            continue;
+        follow_source_ask_offset(follow, each);
+        if ((rc = follow_source_take_offset(follow, each, &offset)) == 0)
+            rc = follow_apply(follow, each, offset);
     }
     return rc;
 }
 
-int
-follow_catch_up(struct follow *follow)
+/* The figures of a Redis Cluster are sums over its masters. */
+static int
+report(struct follow *follow)
 {
-    uint64_t offset;
-    int rc = follow_source_offset(follow, &offset);
-    return rc < 0 ? rc : follow_apply(follow, offset);
+    uint64_t applied_bytes = 0, behind_bytes = 0;
+    for (uint32_t i = 0; i < follow->source_count; i++) {
+        struct follow_source *source = &follow->sources[i];
+        uint64_t offset;
+        follow_source_ask_offset(follow, source);
+        int rc = follow_source_take_offset(follow, source, &offset);
+        if (rc < 0)
+            return rc;
+        applied_bytes += source->position.offset;
+        if (offset > source->position.offset)
+            behind_bytes += offset - source->position.offset;
+    }
+    follow_say(follow,
+               "following: %" PRIu64 " bytes behind, at offset %" PRIu64 "; %" PRIu64
+               " commands applied, %" PRIu64 " failed",
+               behind_bytes, applied_bytes, follow->applied_count, follow->target.error_count);
+    return 0;
+}
+
+int
+follow_keep_up(struct follow *follow)
+{
+    int rc = 0;
+    for (uint32_t turn = 0; rc == 0; turn++) {
+        uint64_t until_ns = skein_deadline_in(FOLLOW_SECOND_NS);
+        while (rc == 0 && skein_now_ns() < until_ns)
+            rc = apply_batch(follow, NULL, 0);
+        if (rc == 0)
+            rc = follow_topology_check(follow, &follow->sources[turn % follow->source_count]);
+        if (rc == 0)
+            rc = follow_copy_rejected(follow);
+        if (rc == 0 && follow->functions_changed)
+            rc = follow_compare_functions(follow);
+        if (rc == 0)
+            rc = report(follow);
+    }
+    return rc;
 }

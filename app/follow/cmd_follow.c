@@ -13,7 +13,8 @@
 
 static const struct flags_row rows[] = {
     {"source", "URL", NULL,
-     "The Redis or Valkey server, as redis://USER:PASSWORD@HOST:PORT or rediss://HOST?cacert=FILE.",
+     "The Redis or Valkey server, or any node of a Redis Cluster, as "
+     "redis://USER:PASSWORD@HOST:PORT or rediss://HOST?cacert=FILE.",
      flags_parse_text, FIELD(source_url), .secret = true},
     {"connect", "LIST", NODES_DEFAULT, "Client addresses of the nodes, separated by commas.",
      nodes_parse, FIELD(nodes)},
@@ -85,54 +86,64 @@ follow_is(struct kv_arg text, const char *word)
            strncasecmp((const char *)text.data, word, text.count) == 0;
 }
 
-void
-follow_send_select(struct kv_client *client, uint32_t db)
+bool
+follow_begins(const struct kv_reply *reply, const char *prefix)
 {
-    char text[12];
-    snprintf(text, sizeof text, "%u", db);
-    kv_client_send(client, (struct kv_arg[]){follow_word("SELECT"), follow_word(text)}, 2);
+    return reply->type == KV_REPLY_ERROR && reply->text.count >= strlen(prefix) &&
+           memcmp(reply->text.data, prefix, strlen(prefix)) == 0;
+}
+
+const struct kv_reply *
+follow_field(const struct kv_reply *map, const char *name)
+{
+    static const struct kv_reply empty = {.type = KV_REPLY_NULL};
+    for (size_t i = 0; i + 1 < map->element_count; i += 2)
+        if (follow_is(follow_text_of(&map->elements[i]), name))
+            return &map->elements[i + 1];
+    return &empty;
 }
 
 /* One connection to the source, from the marker on. *@out_synced: the source has accepted it. */
 static int
 follow_once(struct follow *follow, bool *out_synced)
 {
-    kv_resp_init(&follow->parser, follow->options->buffer_bytes);
+    follow->suspects = follow_keys_open();
+    follow->is_comparing = false;
     int rc = follow_target_open(follow);
     if (rc == 0)
-        rc = follow_source_open(follow);
+        rc = follow_sources_open(follow);
     if (rc == 0)
         rc = follow_sync(follow);
     *out_synced = rc == 0;
     if (rc == 0)
-        rc = follow->options->cut_over ? follow_cut_over(follow) : follow_apply(follow, UINT64_MAX);
-    follow_feed_close(&follow->feed);
+        rc = follow->options->cut_over ? follow_cut_over(follow) : follow_keep_up(follow);
+    follow_sources_close(follow);
     follow_target_close(&follow->target);
-    if (follow->source)
-        kv_client_close(follow->source);
-    follow->source = NULL;
-    kv_resp_deinit(&follow->parser);
+    follow->suspects->ops->close(follow->suspects);
     return rc;
 }
 
 static int
 follow_main(void *arg)
 {
-    struct follow follow = {.options = arg};
+    struct follow *follow = mem_zalloc(sizeof *follow);
     uint64_t give_up_ns = 0; /* a source that was never reached is more likely a mistake */
     bool synced;
     int rc;
-    follow.may_replace = follow.options->replace;
-    while ((rc = follow_once(&follow, &synced)) == -SKEIN_EAGAIN) {
+    follow->options = arg;
+    skein_waitq_init(&follow->arrived);
+    follow->may_replace = follow->options->replace;
+    while ((rc = follow_once(follow, &synced)) == -SKEIN_EAGAIN) {
         if (synced)
-            give_up_ns = skein_deadline_in(follow.options->timeout_ns);
+            give_up_ns = skein_deadline_in(follow->options->timeout_ns);
         if (skein_now_ns() >= give_up_ns)
             break;
-        follow_say(&follow, "reconnecting: %s", follow.why);
+        follow_say(follow, "reconnecting: %s", follow->why);
         (void)skein_sleep(skein_deadline_in(FOLLOW_SECOND_NS / 5));
     }
     if (rc < 0 && !nodes_denied())
-        fprintf(stderr, "skein follow: %s\n", follow.why);
+        fprintf(stderr, "skein follow: %s\n", follow->why);
+    mem_free(follow);
     return rc < 0;
 }
 

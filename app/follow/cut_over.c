@@ -3,12 +3,12 @@
  * only the keys that were written meanwhile. */
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "app/follow/follow.h"
 #include "kv/machine/keyspace.h"
 #include "skein/shard.h"
 
-#define SCAN_KEYS "1000"
 /* Each round takes less time than the one before, and so leaves fewer keys that were written. */
 #define LIVE_ROUNDS 3
 /* With the source paused: one round repairs, and the next confirms. The others are for expiries. */
@@ -18,44 +18,35 @@
 /* A forgotten client must not write to the source while the others use the cluster. */
 #define FINAL_PAUSE_MS "86400000"
 
-struct scan {
-    bool of_source;
-    uint32_t db;
-    char cursor[32];
-};
-
 static int
-scan_page(struct follow *follow, void *arg)
+suspect_database(struct follow *follow, struct follow_source *side, uint32_t db)
 {
-    struct scan *scan = arg;
-    struct kv_client *client = scan->of_source ? follow->source : follow->target.client;
-    int (*receive)(struct follow *, struct kv_reply *) =
-        scan->of_source ? follow_source_receive : follow_target_receive;
-    struct kv_reply selected, reply = {0};
+    struct follow_scan scan = {side, db};
     char quoted[256];
-    follow_send_select(client, scan->db);
-    kv_client_send(client,
-                   (struct kv_arg[]){follow_word("SCAN"), follow_word(scan->cursor),
-                                     follow_word("COUNT"), follow_word(SCAN_KEYS)},
-                   4);
-    int rc = receive(follow, &selected);
-    if (rc == 0)
-        rc = receive(follow, &reply);
-    int exists = rc == 0 ? follow_selected(follow, &selected) : rc;
-    rc = exists < 0 ? exists : 0;
-    if (rc == 0 && reply.element_count != 2)
-        rc = follow_fail(follow, -SKEIN_EREFUSED, "the source refuses SCAN: %s",
-                         follow_quote(follow_text_of(&reply), quoted));
-    if (rc == 0 && !exists) {
-        strcpy(scan->cursor, "0"); /* the source has fewer databases */
-    } else if (rc == 0) {
-        snprintf(scan->cursor, sizeof scan->cursor, "%.31s",
-                 follow_quote(follow_text_of(&reply.elements[0]), quoted));
-        for (size_t i = 0; i < reply.elements[1].element_count; i++)
-            follow_suspect(follow, scan->db, follow_text_of(&reply.elements[1].elements[i]));
+    int rc = 0;
+    while (rc == 0 && (rc = follow_scan_next(follow, &scan)) > 0) {
+        rc = scan.names.element_count ? follow_catch_up(follow, side) : 0;
+        for (size_t i = 0; rc == 0 && i < scan.names.element_count; i++) {
+            struct kv_arg name = follow_text_of(&scan.names.elements[i]);
+            if (name.count > KV_KEY_BYTES_MAX)
+                rc = follow_fail(follow, -SKEIN_ETOOBIG,
+                                 "the name of the key \"%s\" is longer than 64 KiB; rename it",
+                                 follow_quote(name, quoted));
+            else if (side && side != follow_owner(follow, name))
+                follow_say(follow,
+                           "leaving out a key that no client can read, because its master does not "
+                           "own its slot: \"%s\"",
+                           follow_quote(name, quoted));
+            else if (!follow_is_marker(db, name))
+                follow_suspect(follow, db, name);
+            else if (side)
+                rc = follow_fail(
+                    follow, -SKEIN_EREFUSED,
+                    "the source has a key " FOLLOW_MARKER
+                    ", and this program keeps its position under that name; delete or rename it");
+        }
     }
-    kv_reply_deinit(&selected);
-    kv_reply_deinit(&reply);
+    kv_reply_deinit(&scan.names);
     return rc;
 }
 
@@ -65,137 +56,199 @@ suspect_all(struct follow *follow)
 {
     int rc = 0;
     follow->keyspace_changed = false;
-    for (uint32_t i = 0; rc == 0 && i < 2 * KV_DB_COUNT; i++) {
-        struct scan scan = {.of_source = i < KV_DB_COUNT, .db = i % KV_DB_COUNT, .cursor = "0"};
-        do {
-            rc = scan.of_source ? scan_page(follow, &scan)
-                                : follow_target_retry(follow, scan_page, &scan);
-            if (rc == 0)
-                rc = follow_catch_up(follow);
-        } while (rc == 0 && strcmp(scan.cursor, "0") != 0);
+    for (uint32_t db = 0; rc == 0 && db < KV_DB_COUNT; db++) {
+        rc = suspect_database(follow, NULL, db);
+        for (uint32_t i = 0; rc == 0 && i < follow->source_count; i++)
+            rc = suspect_database(follow, &follow->sources[i], db);
     }
     return rc;
 }
 
-static uint64_t
-key_count(struct store_table *table)
+static bool
+is_settled(struct follow *follow)
 {
-    struct store_stats stats;
-    table->ops->stats(table, &stats);
-    return stats.key_count;
-}
-
-static uint64_t
-suspect_count(struct follow *follow)
-{
-    return key_count(follow->suspects) + follow->keyspace_changed;
-}
-
-static struct store_table *
-open_table(void)
-{
-    struct store_table *table;
-    if (store_memtable_open(&table) < 0)
-        mem_exhausted("no memory for the keys that must be compared");
-    return table;
+    return follow_keys_count(follow->suspects) == 0 && !follow->keyspace_changed &&
+           !follow->functions_changed;
 }
 
 /* Keys that are written during a round wait for the next, so that each round ends. */
 static int
-compare_round(struct follow *follow, struct follow_tally *tally)
+compare_round(struct follow *follow, bool is_final, uint64_t *compared_count)
 {
-    int rc = follow->keyspace_changed ? suspect_all(follow) : 0;
+    int rc = follow_compare_functions(follow);
+    if (rc == 0 && follow->keyspace_changed)
+        rc = suspect_all(follow);
     struct store_table *todo = follow->suspects;
-    follow->suspects = open_table();
-    while (rc >= 0 && (rc = follow_compare_page(follow, todo, tally)) > 0)
+    follow->suspects = follow_keys_open();
+    while (rc >= 0 && (rc = follow_compare_page(follow, todo, is_final)) > 0) {
+        *compared_count += (uint64_t)rc;
         follow_say(follow, "comparing: %" PRIu64 " keys left, %" PRIu64 " copied again",
-                   key_count(todo), tally->repaired_count);
+                   follow_keys_count(todo), follow->copied_count);
+    }
     todo->ops->close(todo);
     return rc;
 }
 
+/* MOVE, COPY and SWAPDB can fill a database that the stream never selects. */
 static int
-pause_source(struct follow *follow, const char *duration_ms)
+check_databases(struct follow *follow, struct follow_source *source)
 {
-    struct kv_reply reply = {0};
-    int rc =
-        follow->options->writers_stopped
-            ? 0
-            : follow_source_call(
-                  follow, (const char *[]){"CLIENT", "PAUSE", duration_ms, "WRITE", NULL}, &reply);
-    kv_reply_deinit(&reply);
-    if (rc == -SKEIN_EREFUSED)
-        return follow_fail(follow, rc, "%s; stop the writers yourself, and add --writers-stopped",
-                           follow->why);
-    return rc < 0 ? rc : follow_catch_up(follow);
+    struct kv_reply info;
+    int rc = follow_call(follow, source, (const char *[]){"INFO", "keyspace", NULL}, &info);
+    for (size_t at = 0; rc == 0 && at + 3 < info.text.count; at++) {
+        char line[256];
+        if (memcmp(info.text.data + at, "\ndb", 3) != 0)
+            continue;
+        follow_quote((struct kv_arg){info.text.data + at + 3, info.text.count - at - 3}, line);
+        unsigned long db = strtoul(line, NULL, 10);
+        if (db >= KV_DB_COUNT)
+            rc = follow_fail(follow, -SKEIN_EREFUSED,
+                             "the source has keys in database %lu, and Skein has only 0 to %d", db,
+                             KV_DB_COUNT - 1);
+    }
+    kv_reply_deinit(&info);
+    return rc;
 }
 
-static void
-resume_source(struct follow *follow)
+/* Fails if there is data, or could be a writer, that the comparison does not see. */
+static int
+check_sources(struct follow *follow)
 {
-    struct kv_reply reply = {0};
-    if (!follow->options->writers_stopped &&
-        kv_client_call(follow->source, &reply, skein_deadline_in(5 * FOLLOW_SECOND_NS), 2,
-                       (const char *[]){"CLIENT", "UNPAUSE"}) < 0)
-        follow_say(follow, "the source may still be paused; end that with CLIENT UNPAUSE");
-    kv_reply_deinit(&reply);
+    int rc = 0;
+    for (uint32_t i = 0; rc == 0 && i < follow->source_count; i++) {
+        rc = check_databases(follow, &follow->sources[i]);
+        if (rc == 0)
+            rc = follow_topology_check(follow, &follow->sources[i]);
+        if (rc == 0)
+            rc = follow_source_check_failover(follow, &follow->sources[i]);
+    }
+    return rc;
+}
+
+static int
+count_evictions(struct follow *follow, uint64_t *out_count)
+{
+    struct kv_reply info = {0};
+    int rc = follow_target_call(follow, (const char *[]){"INFO", "stats", NULL}, &info);
+    *out_count = rc == 0 ? nodes_number(info.text, "evicted_keys") : 0;
+    kv_reply_deinit(&info);
+    return rc;
+}
+
+/* An evicted key may be one that was already found equal. */
+static int
+check_evictions(struct follow *follow, uint64_t count_before)
+{
+    uint64_t count;
+    int rc = count_evictions(follow, &count);
+    if (rc == 0 && count != count_before)
+        return follow_fail(
+            follow, -SKEIN_EREFUSED,
+            "the cluster has evicted keys during the comparison; raise its --maxmemory");
+    return rc;
+}
+
+static int
+pause_sources(struct follow *follow, const char *duration_ms)
+{
+    const char *words[] = {"CLIENT", "PAUSE", duration_ms, "WRITE", NULL};
+    for (uint32_t i = 0; i < follow->source_count && !follow->options->writers_stopped; i++) {
+        struct kv_reply reply;
+        int rc = follow_call(follow, &follow->sources[i], words, &reply);
+        kv_reply_deinit(&reply);
+        if (rc == -SKEIN_EREFUSED)
+            return follow_fail(follow, rc,
+                               "%s; stop the writers yourself, and add --writers-stopped",
+                               follow->why);
+        if (rc < 0)
+            return rc;
+    }
+    return follow_catch_up(follow, NULL);
+}
+
+/* It uses new connections, because the failure may have broken the old or left replies unread. */
+static void
+resume_sources(struct follow *follow)
+{
+    char why[sizeof follow->why];
+    memcpy(why, follow->why, sizeof why);
+    for (uint32_t i = 0; i < follow->source_count && !follow->options->writers_stopped; i++) {
+        struct skein_stream *stream;
+        struct kv_reply reply = {0};
+        int rc = follow_source_dial(follow, &follow->sources[i], &stream);
+        if (rc == 0) {
+            struct kv_client *client = kv_client_open(stream);
+            rc = kv_client_call(client, &reply, skein_deadline_in(5 * FOLLOW_SECOND_NS), 2,
+                                (const char *[]){"CLIENT", "UNPAUSE"});
+            kv_client_close(client);
+        }
+        if (rc < 0 || reply.type == KV_REPLY_ERROR)
+            follow_say(follow, "the source may still be paused; end that with CLIENT UNPAUSE");
+        kv_reply_deinit(&reply);
+    }
+    memcpy(follow->why, why, sizeof why);
 }
 
 /* The final pause comes before the last look at the stream. So even if the short pause has run out
  * meanwhile, no write that the source has acknowledged is missed. */
 static int
-finish(struct follow *follow, struct follow_tally *tally)
+compare_paused(struct follow *follow, uint64_t *compared_count)
 {
+    uint64_t copied_count = 0;
     for (int round = 0; round < PAUSED_ROUNDS_MAX; round++) {
-        int rc = pause_source(follow, SHORT_PAUSE_MS);
+        copied_count = follow->copied_count;
+        int rc = pause_sources(follow, SHORT_PAUSE_MS);
         if (rc == 0)
-            rc = compare_round(follow, tally);
-        if (rc == 0 && suspect_count(follow) == 0)
-            rc = pause_source(follow, FINAL_PAUSE_MS);
-        if (rc < 0 || suspect_count(follow) == 0)
+            rc = compare_round(follow, true, compared_count);
+        if (rc == 0 && is_settled(follow))
+            rc = pause_sources(follow, FINAL_PAUSE_MS);
+        if (rc < 0 || is_settled(follow))
             return rc;
     }
-    if (follow->options->writers_stopped || tally->repaired_count == 0)
+    if (follow->copied_count == copied_count)
         return follow_fail(follow, -SKEIN_EREFUSED,
                            "keys of the source keep changing; stop all its writers, or leave out "
                            "--writers-stopped");
     return follow_fail(follow, -SKEIN_EREFUSED,
-                       "%" PRIu64 " keys still differ after being copied again, such as \"%s\"",
-                       suspect_count(follow), tally->last_repaired);
+                       "%" PRIu64 " keys still differ after being copied again, such as \"%s\"; "
+                       "check that the clocks of both sides agree",
+                       follow_keys_count(follow->suspects), follow->last_copied);
 }
 
 int
 follow_cut_over(struct follow *follow)
 {
-    struct follow_tally tally = {0};
-    int rc = follow_catch_up(follow);
-    if (rc < 0)
-        return rc;
-    follow->suspects = open_table();
-    follow->keyspace_changed = true;
+    uint64_t compared_count = 0, evicted_count = 0;
+    follow_say(follow, "catching up");
+    int rc = follow_catch_up(follow, NULL);
+    if (rc == 0)
+        rc = count_evictions(follow, &evicted_count);
+    follow->is_comparing = follow->keyspace_changed = true;
     for (int round = 0; rc == 0 && round < LIVE_ROUNDS; round++)
-        rc = compare_round(follow, &tally);
-    if (rc == 0) /* again, because the comparison may have taken hours */
-        rc = follow_source_check_failover(follow);
+        rc = compare_round(follow, false, &compared_count);
+    /* The checks run before the pause, to spare a futile one, and again during it. */
+    if (rc < 0 || (rc = check_evictions(follow, evicted_count)) < 0 ||
+        (rc = check_sources(follow)) < 0)
+        return rc;
     uint64_t paused_ns = skein_now_ns();
-    if (rc == 0 && (rc = finish(follow, &tally)) < 0)
-        resume_source(follow);
-    follow->suspects->ops->close(follow->suspects);
-    follow->suspects = NULL;
+    if ((rc = compare_paused(follow, &compared_count)) < 0 ||
+        (rc = check_evictions(follow, evicted_count)) < 0 || (rc = check_sources(follow)) < 0) {
+        resume_sources(follow);
+        return rc;
+    }
     /* If this fails, the marker may be gone all the same, so the source stays paused. */
-    if (rc == 0 && (rc = follow_target_commit(follow, "")) < 0)
+    if ((rc = follow_target_commit(follow, "")) < 0)
         return follow_fail(follow, rc,
                            "both sides are equal, but the key " FOLLOW_MARKER " may be left (%s); "
                            "delete it and switch, or resume the source with CLIENT UNPAUSE",
                            follow->why);
-    if (rc < 0)
-        return rc;
     printf("both sides are equal: %" PRIu64 " comparisons, %" PRIu64 " keys copied again\n",
-           tally.compared_count, tally.repaired_count);
+           compared_count, follow->copied_count);
     if (!follow->options->writers_stopped)
         printf("the source has taken no writes for %" PRIu64 " ms, and takes none for a day; "
                "CLIENT UNPAUSE ends that\n",
                (skein_now_ns() - paused_ns) / 1000000);
+    printf("users, settings and cached scripts are not copied\n");
     printf("point the applications at the cluster now\n");
     return 0;
 }

@@ -16,7 +16,7 @@ static void
 fail(struct follow_feed *feed, int rc)
 {
     feed->failure = feed->failure ? feed->failure : rc;
-    skein_wake_all(&feed->changed);
+    skein_wake_all(feed->arrived);
 }
 
 static void
@@ -26,7 +26,7 @@ read_stream(void *arg)
     uint8_t *chunk = mem_alloc(CHUNK_BYTES);
     while (feed->failure == 0) {
         if (follow_feed_peek(feed).count > feed->bytes_max) {
-            fail(feed, skein_wait(&feed->changed, SKEIN_NEVER));
+            fail(feed, skein_wait(&feed->consumed, SKEIN_NEVER));
             continue;
         }
         ssize_t count =
@@ -53,11 +53,12 @@ send_acks(void *arg)
 }
 
 void
-follow_feed_open(struct follow_feed *feed, struct skein_stream *stream, size_t bytes_max)
+follow_feed_open(struct follow_feed *feed, struct skein_stream *stream, size_t bytes_max,
+                 struct skein_waitq *arrived)
 {
-    *feed = (struct follow_feed){.stream = stream, .bytes_max = bytes_max};
+    *feed = (struct follow_feed){.stream = stream, .bytes_max = bytes_max, .arrived = arrived};
     skein_scope_init(&feed->fibers);
-    skein_waitq_init(&feed->changed);
+    skein_waitq_init(&feed->consumed);
     skein_waitq_init(&feed->ack_wanted);
     fail(feed, skein_spawn(&feed->fibers, "feed", read_stream, feed, SKEIN_STACK_LARGE));
 }
@@ -116,20 +117,24 @@ follow_feed_consume(struct follow_feed *feed, size_t count)
         feed->received.count = rest.count;
         feed->begin = 0;
     }
-    skein_wake_all(&feed->changed);
+    skein_wake_all(&feed->consumed);
 }
 
 int
-follow_feed_wait(struct follow *follow, size_t count, uint64_t deadline_ns)
+follow_feed_check(struct follow *follow, const struct follow_feed *feed)
 {
-    struct follow_feed *feed = &follow->feed;
-    while (follow_feed_peek(feed).count <= count) {
-        if (feed->failure)
-            return follow_fail(follow, -SKEIN_EAGAIN, "the source's replication stream ended (%s)",
-                               skein_error_text(feed->failure));
-        int rc = skein_wait(&feed->changed, deadline_ns);
-        if (rc < 0)
-            return rc;
-    }
+    if (feed->failure)
+        return follow_fail(follow, -SKEIN_EAGAIN, "the source's replication stream ended (%s)",
+                           skein_error_text(feed->failure));
     return 0;
+}
+
+int
+follow_feed_wait(struct follow *follow, struct follow_feed *feed, size_t count)
+{
+    int rc = 0;
+    while (rc == 0 && follow_feed_peek(feed).count <= count)
+        if ((rc = follow_feed_check(follow, feed)) == 0)
+            rc = skein_wait(feed->arrived, SKEIN_NEVER);
+    return rc;
 }

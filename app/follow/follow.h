@@ -4,23 +4,32 @@
 
 #include "app/client/nodes.h"
 #include "app/cluster/tell.h"
+#include "kv/command/route.h"
 #include "resp/resp.h"
 #include "store/table.h"
 
 /*
  * skein follow: copies a running Redis, the source, into a cluster, the target, as a replica would.
+ * Each master of a Redis Cluster is a source of its own, and one fiber applies all their streams.
  *
- *   source.c    questions to the source
- *   feed.c      the source's replication stream, buffered
- *   target.c    transactions on the target, each with the position that it reaches
- *   sync.c      PSYNC, and the first copy
- *   apply.c     the stream's commands
- *   value.c     whether two replies describe the same value
- *   compare.c   comparing keys while they are written, and copying those that differ
- *   cut_over.c  which keys are compared, and the end
+ *   topology.c   finding the sources, and which of them owns a key
+ *   source.c     questions to one source
+ *   feed.c       a source's replication stream, buffered
+ *   marker.c     the positions in those streams, as text
+ *   target.c     transactions on the target, each with the positions that it reaches
+ *   sync.c       PSYNC, and the first copy
+ *   apply.c      the streams' commands
+ *   keys.c       sets of keys, and listing the keys of either side
+ *   copy.c       copying a key again
+ *   value.c      reading keys as digests
+ *   compare.c    comparing keys while they are written
+ *   functions.c  comparing the libraries of functions
+ *   cut_over.c   which keys are compared, and the end
  *
  * This program stores nothing. Its position is a key of the target, the marker, which every
  * transaction watches and rewrites. So a command is applied exactly once, whoever crashes.
+ *
+ * A parameter @side is a source, or NULL for the target.
  *
  * Functions that can fail return 0, -SKEIN_EAGAIN if starting again from the marker may help, or
  * another error, and leave the reason in `why`. docs/design/0060-following-redis.md has more.
@@ -28,7 +37,8 @@
 
 #define FOLLOW_SECOND_NS UINT64_C(1000000000)
 #define FOLLOW_MARKER "skein:follow"
-#define FOLLOW_MARKER_BYTES 128
+#define FOLLOW_SOURCES_MAX 255u
+#define FOLLOW_MARKER_BYTES (64 + 74 * FOLLOW_SOURCES_MAX)
 #define FOLLOW_HISTORY_BYTES 41
 
 struct follow_options {
@@ -51,9 +61,36 @@ struct follow_feed {
     struct wire_writer received;
     size_t begin; /* of what is not consumed */
     size_t bytes_max;
-    struct skein_waitq changed, ack_wanted;
+    struct skein_waitq consumed, ack_wanted;
+    struct skein_waitq *arrived; /* shared by all feeds; also woken by a failure */
     uint64_t ack_offset;
     int failure;
+};
+
+struct follow_address {
+    char host[256]; /* "": the host of --source */
+    uint16_t port;  /* 0: the port of --source */
+};
+
+struct follow_source {
+    struct follow_address address;
+    struct kv_client *client; /* for questions, beside the replication stream */
+    struct follow_feed feed;
+    struct kv_resp parser;
+    struct follow_position position; /* the end of the batch */
+
+    bool is_legacy; /* before Redis 7: no absolute expiries, and no counters of streams */
+    bool has_field_expiry;
+    int64_t clock_ahead_ms; /* of this machine's clock */
+};
+
+struct follow_topology {
+    /* A checksum of `owners`. It is 0 unless the source is a Redis Cluster. */
+    uint32_t layout;
+    uint32_t count;
+    struct follow_address masters[FOLLOW_SOURCES_MAX]; /* in the order of their lowest slots */
+    char ids[FOLLOW_SOURCES_MAX][41];                  /* their node ids */
+    uint8_t owners[KV_SLOT_COUNT];
 };
 
 struct follow_target {
@@ -62,24 +99,40 @@ struct follow_target {
     char marker[FOLLOW_MARKER_BYTES]; /* as last read or written; "": there is none */
     struct wire_writer batch;         /* the next transaction's commands, in RESP */
     uint32_t command_count;
+    uint32_t db;                /* that is selected at the end of the batch */
     uint64_t command_bytes_max; /* the cluster's limit, which holds for a whole transaction */
     uint64_t error_count;       /* of commands that failed inside a transaction */
+    char last_error[256];
+    int64_t clock_ahead_ms;
 };
 
 struct follow {
     const struct follow_options *options;
-    struct kv_client *source;
-    struct follow_feed feed;
+    struct follow_topology topology; /* kept across reconnections, in case --source is down */
+    struct follow_source *sources;   /* one for each of the topology's masters */
+    uint32_t source_count, next_source;
+    size_t feed_bytes_max; /* each source's part of --buffer-bytes */
+    struct skein_waitq arrived;
     struct follow_target target;
-    struct kv_resp parser;
-    struct follow_position position; /* the end of the batch */
-    bool may_replace;                /* --replace, until it has been used */
-    /* During the comparison: the keys that are not known to be equal, each after its database. */
+    bool may_replace; /* --replace, until it has been used */
+    /* The keys that are not known to be equal. Before the cut-over these are only the keys of
+     * rejected commands. While `is_comparing`, every write adds its keys. */
     struct store_table *suspects;
+    bool is_comparing;
     bool keyspace_changed; /* as by SWAPDB or FLUSHDB, so that every key is a suspect */
-    uint64_t applied_count, report_after_ns;
+    bool functions_changed;
+    char lacking[256]; /* the last command that Skein lacks, until its keys have been copied */
+    uint64_t applied_count, copied_count, report_after_ns;
+    char last_copied[256];
     struct tell tell;
     char why[800];
+};
+
+struct follow_key {
+    struct follow_source *source;
+    uint32_t db;
+    struct kv_arg name;
+    struct bytes row; /* owns the name */
 };
 
 static inline struct kv_arg
@@ -107,30 +160,61 @@ void follow_say(struct follow *follow, const char *format, ...)
 const char *follow_quote(struct kv_arg text, char out[256]);
 /* follow_is - whether @text is @word in any case. */
 bool follow_is(struct kv_arg text, const char *word);
-/* follow_send_select - queue SELECT. */
-void follow_send_select(struct kv_client *client, uint32_t db);
+/* follow_begins - whether @reply is an error that begins with @prefix. */
+bool follow_begins(const struct kv_reply *reply, const char *prefix);
+/* follow_field - the value of @name in a list of names and values, or else an empty reply. */
+const struct kv_reply *follow_field(const struct kv_reply *map, const char *name);
+
+/* ---- topology.c ---- */
+
+/* follow_sources_open - connect to --source, or to all masters of its Redis Cluster. */
+int follow_sources_open(struct follow *follow) SKEIN_MUST_CHECK;
+void follow_sources_close(struct follow *follow);
+struct follow_source *follow_owner(const struct follow *follow, struct kv_arg key);
+/* follow_topology_check - fail if @source reports other masters, or slots that move. */
+int follow_topology_check(struct follow *follow, struct follow_source *source) SKEIN_MUST_CHECK;
 
 /* ---- source.c ---- */
 
-int follow_source_dial(struct follow *follow, struct skein_stream **out_stream) SKEIN_MUST_CHECK;
-/* follow_source_open - connect `source`, and refuse a server that cannot be followed. */
-int follow_source_open(struct follow *follow) SKEIN_MUST_CHECK;
-int follow_source_receive(struct follow *follow, struct kv_reply *out_reply) SKEIN_MUST_CHECK;
-/* follow_source_call - run the NULL-terminated @words. An error reply is a failure. */
-int follow_source_call(struct follow *follow, const char *const *words,
-                       struct kv_reply *out_reply) SKEIN_MUST_CHECK;
-/* follow_selected - judge the @reply to SELECT, of either side.
- * **Returns** 1; 0 if that side has fewer databases; an error for any other refusal. */
-int follow_selected(struct follow *follow, const struct kv_reply *reply) SKEIN_MUST_CHECK;
+/* follow_send - queue the NULL-terminated @words. FOLLOW_KEY among them stands for @key. */
+#define FOLLOW_KEY ""
+void follow_send(struct follow *follow, struct follow_source *side, const char *const *words,
+                 struct kv_arg key);
+/* follow_receive - the next reply, which may be an error. One that may pass is -SKEIN_EAGAIN. */
+int follow_receive(struct follow *follow, struct follow_source *side,
+                   struct kv_reply *out_reply) SKEIN_MUST_CHECK;
+/* follow_refused - fail because @side has answered @command with the error @reply. */
+int follow_refused(struct follow *follow, const struct follow_source *side, const char *command,
+                   const struct kv_reply *reply);
+/* follow_expect - as follow_receive, but any error in reply to @command is a failure. */
+int follow_expect(struct follow *follow, struct follow_source *side, const char *command,
+                  struct kv_reply *out_reply) SKEIN_MUST_CHECK;
+/* follow_call - follow_send and follow_expect. */
+int follow_call(struct follow *follow, struct follow_source *side, const char *const *words,
+                struct kv_reply *out_reply) SKEIN_MUST_CHECK;
+/* follow_select - **Returns** 1; 0 if @side has no such database; an error. */
+int follow_select(struct follow *follow, struct follow_source *side, uint32_t db) SKEIN_MUST_CHECK;
+/* follow_read_clock - set the clock_ahead_ms of @side. It errs on the late side. */
+int follow_read_clock(struct follow *follow, struct follow_source *side) SKEIN_MUST_CHECK;
+int follow_source_dial(struct follow *follow, const struct follow_source *source,
+                       struct skein_stream **out_stream) SKEIN_MUST_CHECK;
+/* follow_source_open - connect, and refuse a server that cannot be followed. */
+int follow_source_open(struct follow *follow, struct follow_source *source,
+                       bool *out_is_cluster) SKEIN_MUST_CHECK;
 /* follow_source_check_failover - fail if Sentinels could replace the source while it is paused. */
-int follow_source_check_failover(struct follow *follow) SKEIN_MUST_CHECK;
-/* follow_source_offset - how far the source has written the history that is being followed. */
-int follow_source_offset(struct follow *follow, uint64_t *out_offset) SKEIN_MUST_CHECK;
+int follow_source_check_failover(struct follow *follow,
+                                 struct follow_source *source) SKEIN_MUST_CHECK;
+/* follow_source_ask_offset, follow_source_take_offset - the question and the answer of how far the
+ * source has written the history that is being followed. */
+void follow_source_ask_offset(struct follow *follow, struct follow_source *source);
+int follow_source_take_offset(struct follow *follow, struct follow_source *source,
+                              uint64_t *out_offset) SKEIN_MUST_CHECK;
 
 /* ---- feed.c ---- */
 
 /* follow_feed_open - read @stream in the background, up to @bytes_max ahead. It owns @stream. */
-void follow_feed_open(struct follow_feed *feed, struct skein_stream *stream, size_t bytes_max);
+void follow_feed_open(struct follow_feed *feed, struct skein_stream *stream, size_t bytes_max,
+                      struct skein_waitq *arrived);
 void follow_feed_close(struct follow_feed *feed);
 /* follow_feed_send - send the NULL-terminated @words. Only before follow_feed_start_acks. */
 void follow_feed_send(struct follow_feed *feed, const char *const *words);
@@ -139,63 +223,141 @@ void follow_feed_start_acks(struct follow_feed *feed);
 /* follow_feed_peek - what is not consumed. The view is valid until the fiber suspends. */
 struct kv_arg follow_feed_peek(const struct follow_feed *feed);
 void follow_feed_consume(struct follow_feed *feed, size_t count);
-/* follow_feed_wait - wait until more than @count bytes are not consumed.
- * **Returns** 0; -SKEIN_ETIMEDOUT at the deadline; -SKEIN_EAGAIN if the stream has failed. */
-int follow_feed_wait(struct follow *follow, size_t count, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* follow_feed_check - **Returns** -SKEIN_EAGAIN if the stream has ended. */
+int follow_feed_check(struct follow *follow, const struct follow_feed *feed) SKEIN_MUST_CHECK;
+/* follow_feed_wait - wait until more than @count bytes are not consumed, or the stream ends. */
+int follow_feed_wait(struct follow *follow, struct follow_feed *feed,
+                     size_t count) SKEIN_MUST_CHECK;
+
+/* ---- marker.c ---- */
+
+enum follow_stage { FOLLOW_UNMARKED, FOLLOW_LOADING, FOLLOW_COMPLETE };
+
+struct follow_marker {
+    enum follow_stage stage;
+    uint32_t layout, count;
+    struct follow_position positions[FOLLOW_SOURCES_MAX];
+};
+
+/* follow_marker_format - the sources' positions. No two calls give the same text. */
+void follow_marker_format(const struct follow *follow, enum follow_stage stage,
+                          char out[FOLLOW_MARKER_BYTES]);
+/* follow_marker_parse - text that is no marker gives FOLLOW_UNMARKED. */
+void follow_marker_parse(const char *text, struct follow_marker *out);
 
 /* ---- target.c ---- */
 
 /* follow_target_open - read the marker, and refuse a cluster that cannot be a target. */
 int follow_target_open(struct follow *follow) SKEIN_MUST_CHECK;
 void follow_target_close(struct follow_target *target);
-/* follow_target_receive - the next reply of `client`. An error that may pass is -SKEIN_EAGAIN. */
-int follow_target_receive(struct follow *follow, struct kv_reply *out_reply) SKEIN_MUST_CHECK;
 /* follow_target_retry - call @attempt with a connected `client`, at one node after another, until
  * it returns something other than -SKEIN_EAGAIN or --timeout-ms has passed. */
 int follow_target_retry(struct follow *follow, int (*attempt)(struct follow *follow, void *arg),
                         void *arg) SKEIN_MUST_CHECK;
+/* follow_target_call - follow_call on the target, with those retries. */
+int follow_target_call(struct follow *follow, const char *const *words,
+                       struct kv_reply *out_reply) SKEIN_MUST_CHECK;
 /* follow_target_add - append a command to the batch. */
 void follow_target_add(struct follow_target *target, const struct kv_arg *argv, uint32_t argc);
 void follow_target_select(struct follow_target *target, uint32_t db);
 /* follow_target_commit - apply the batch once, together with a new @marker; "" removes it. */
 int follow_target_commit(struct follow *follow, const char *marker) SKEIN_MUST_CHECK;
-/* follow_target_advance - commit the batch with `position` as its marker. */
+/* follow_target_advance - commit the batch with the sources' positions as its marker. */
 int follow_target_advance(struct follow *follow) SKEIN_MUST_CHECK;
 
 /* ---- sync.c ---- */
 
-/* follow_sync - open the feed at the marker's position, after a full copy if that is needed. */
+/* follow_sync - open the feeds at the marker's positions, after a full copy if that is needed. */
 int follow_sync(struct follow *follow) SKEIN_MUST_CHECK;
 
 /* ---- apply.c ---- */
 
-/* follow_apply - apply the stream until `position` has reached @offset. */
-int follow_apply(struct follow *follow, uint64_t offset) SKEIN_MUST_CHECK;
-/* follow_catch_up - apply all that the source has written by now. */
-int follow_catch_up(struct follow *follow) SKEIN_MUST_CHECK;
+/* follow_apply - apply the streams until @source has reached @offset, and take it no further. */
+int follow_apply(struct follow *follow, struct follow_source *source,
+                 uint64_t offset) SKEIN_MUST_CHECK;
+/* follow_catch_up - apply all that @source, or with NULL every source, has written by now. */
+int follow_catch_up(struct follow *follow, struct follow_source *source) SKEIN_MUST_CHECK;
+/* follow_keep_up - apply the streams, and copy the keys of rejected commands, until a failure. */
+int follow_keep_up(struct follow *follow) SKEIN_MUST_CHECK;
+
+/* ---- keys.c ---- */
+
+struct store_table *follow_keys_open(void);
+uint64_t follow_keys_count(struct store_table *keys);
+/* follow_keys_take - remove up to @count_max keys of one source and database from @keys, and from
+ * the suspects. **Ownership**: bytes_unref each `row`. **Returns** their number. */
+uint32_t follow_keys_take(struct follow *follow, struct store_table *keys,
+                          struct follow_key *out_keys, uint32_t count_max);
+bool follow_is_marker(uint32_t db, struct kv_arg name);
+/* follow_suspect - note that the key @name of database @db may differ. */
+void follow_suspect(struct follow *follow, uint32_t db, struct kv_arg name);
+/* follow_suspect_command - the same for all that a command, which Skein has, may have changed. */
+void follow_suspect_command(struct follow *follow, uint32_t db, const struct kv_arg *argv,
+                            uint32_t argc);
+bool follow_is_suspect(struct follow *follow, const struct follow_key *key);
+
+/* Set `side` and `db`, and zero the rest. */
+struct follow_scan {
+    struct follow_source *side;
+    uint32_t db;
+    struct kv_reply names; /* the current page; kv_reply_deinit it if the scan is abandoned */
+    char cursor[32];
+};
+/* follow_scan_next - **Returns** 1 with the next page of names; 0 at the end; an error. */
+int follow_scan_next(struct follow *follow, struct follow_scan *scan) SKEIN_MUST_CHECK;
+
+/* ---- copy.c ---- */
+
+/* follow_copy_key - replace the target's key by the source's. It may instead leave the key a
+ * suspect, to be tried again. **Returns** -SKEIN_EFORMAT if the target cannot hold the value. */
+int follow_copy_key(struct follow *follow, const struct follow_key *key) SKEIN_MUST_CHECK;
+/* follow_copy_rejected - copy the suspects, outside the cut-over. */
+int follow_copy_rejected(struct follow *follow) SKEIN_MUST_CHECK;
 
 /* ---- value.c ---- */
 
-/* follow_value_ask - queue the command that reads all of @key, whose TYPE is @type.
- * **Returns** false, and queues nothing, for a type that Skein lacks. */
-bool follow_value_ask(struct kv_client *client, struct kv_arg type, struct kv_arg key);
-/* follow_value_equal - compare two replies to that command. It may reorder their elements. */
-bool follow_value_equal(struct kv_arg type, struct kv_reply *a, struct kv_reply *b);
+/* The replies of PEXPIRETIME that are not times. */
+enum { FOLLOW_PERSISTENT = -1, FOLLOW_ABSENT = -2 };
+/* Clocks that are further apart than this do not agree. */
+#define FOLLOW_CLOCK_SLACK_MS 2000
+
+/* What one side holds under a key. Zeroed, it is an absent key. */
+struct follow_value {
+    const struct follow_type *type; /* NULL: absent */
+    int64_t expiry_ms;              /* since 1970, or FOLLOW_PERSISTENT */
+    uint64_t digest;                /* of all but a hash's fields */
+    struct follow_hash_field *fields;
+    size_t field_count;
+    struct wire_writer field_names;
+    bool has_pending; /* a stream with entries that are delivered and not acknowledged */
+};
+
+/* follow_is_exact - whether expiries of keys are compared and copied as absolute times. Otherwise
+ * they are durations, because the source is too old or the clocks do not agree. */
+bool follow_is_exact(const struct follow *follow, const struct follow_source *source);
+/* follow_values_read - read @keys, of one source and database, from @side into @values. */
+int follow_values_read(struct follow *follow, struct follow_source *side,
+                       const struct follow_key *keys, struct follow_value *values,
+                       uint32_t count) SKEIN_MUST_CHECK;
+/* follow_values_equal - compare what is left of both values at @horizon_ms. The expiries of the
+ * keys may differ by @slack_ms. */
+bool follow_values_equal(const struct follow_value *a, const struct follow_value *b,
+                         int64_t horizon_ms, int64_t slack_ms);
+void follow_value_deinit(struct follow_value *value);
 
 /* ---- compare.c ---- */
 
-struct follow_tally {
-    uint64_t compared_count, repaired_count;
-    char last_repaired[256];
-};
-
-/* follow_suspect - note that @key of database @db must be compared. */
-void follow_suspect(struct follow *follow, uint32_t db, struct kv_arg key);
-/* follow_compare_page - take some keys out of @todo, which has the form of `suspects`, and compare
- * them. Those that are equal stop being suspects, and those that differ are copied again.
- * **Returns** 1, or 0 if @todo is empty. */
+/* follow_compare_page - take some keys out of @todo, and compare them. Those that are equal stop
+ * being suspects, and those that differ are copied again. @is_final: the source's writes have
+ * stopped. **Returns** the number of keys, which is 0 if @todo is empty. */
 int follow_compare_page(struct follow *follow, struct store_table *todo,
-                        struct follow_tally *tally) SKEIN_MUST_CHECK;
+                        bool is_final) SKEIN_MUST_CHECK;
+
+/* ---- functions.c ---- */
+
+/* follow_compare_functions - compare the libraries. If they differ, copy them again and set
+ * `functions_changed`. */
+int follow_compare_functions(struct follow *follow) SKEIN_MUST_CHECK;
 
 /* ---- cut_over.c ---- */
 

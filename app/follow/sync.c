@@ -15,26 +15,28 @@
 
 #define LINE_BYTES 256
 #define END_MARK_BYTES 40
+/* Valkey sends expiring fields only to a replica that announces a version which can read them. */
+#define VALKEY_VERSION "9.0.0"
 #define PIECE_BYTES ((size_t)1 << 20)
 
 /* Skips the empty lines with which the source shows that it is still making its snapshot. */
 static int
-read_line(struct follow *follow, char out[LINE_BYTES])
+read_line(struct follow *follow, struct follow_feed *feed, char out[LINE_BYTES])
 {
     for (;;) {
-        struct kv_arg data = follow_feed_peek(&follow->feed);
+        struct kv_arg data = follow_feed_peek(feed);
         const uint8_t *end = memchr(data.data, '\n', data.count);
         if (!end && data.count > KV_RESP_LINE_BYTES_MAX)
             return follow_fail(follow, -SKEIN_EPROTO, "the source does not answer as Redis does");
         if (!end) {
-            int rc = follow_feed_wait(follow, data.count, SKEIN_NEVER);
+            int rc = follow_feed_wait(follow, feed, data.count);
             if (rc < 0)
                 return rc;
             continue;
         }
         size_t count = (size_t)(end - data.data);
         follow_quote((struct kv_arg){data.data, count - (count > 0 && end[-1] == '\r')}, out);
-        follow_feed_consume(&follow->feed, count + 1);
+        follow_feed_consume(feed, count + 1);
         if (*out)
             return 0;
     }
@@ -43,10 +45,10 @@ read_line(struct follow *follow, char out[LINE_BYTES])
 /* A snapshot comes as "$LENGTH", or as "$EOF:MARK" and ends with the same 40 bytes. After the mark
  * the source sends nothing before our first acknowledgement. */
 static int
-download(struct follow *follow, int file)
+download(struct follow *follow, struct follow_feed *feed, int file)
 {
     char head[LINE_BYTES] = "";
-    int rc = read_line(follow, head);
+    int rc = read_line(follow, feed, head);
     if (rc < 0)
         return rc;
     bool marked = strncmp(head, "$EOF:", 5) == 0 && strlen(head) == 5 + END_MARK_BYTES;
@@ -56,19 +58,19 @@ download(struct follow *follow, int file)
     size_t held = marked ? END_MARK_BYTES : 0;
     uint8_t *piece = mem_alloc(PIECE_BYTES);
     while (rc == 0 && done_bytes < all_bytes) {
-        struct kv_arg data = follow_feed_peek(&follow->feed);
+        struct kv_arg data = follow_feed_peek(feed);
         if (marked && data.count == held && memcmp(data.data, head + 5, held) == 0) {
-            follow_feed_consume(&follow->feed, held);
+            follow_feed_consume(feed, held);
             break;
         }
         if (data.count <= held) {
-            rc = follow_feed_wait(follow, data.count, SKEIN_NEVER);
+            rc = follow_feed_wait(follow, feed, data.count);
             continue;
         }
         size_t count = data.count - held < PIECE_BYTES ? data.count - held : PIECE_BYTES;
         count = all_bytes - done_bytes < count ? (size_t)(all_bytes - done_bytes) : count;
         memcpy(piece, data.data, count);
-        follow_feed_consume(&follow->feed, count);
+        follow_feed_consume(feed, count);
         rc = skein_file_pwrite(file, piece, count, done_bytes, 0);
         if (rc < 0)
             follow_fail(follow, rc,
@@ -92,11 +94,11 @@ show_progress(void *owner, const char *what, uint64_t done_bytes, uint64_t all_b
                done_bytes >> 20, all_bytes >> 20);
 }
 
-/* The old copy is deleted only once the new snapshot has proved to be readable. A crash after that
- * leaves a marker with the offset "loading", and the next run copies everything again. */
+/* Checks the snapshot in @file or, if @loads, writes it to the target. */
 static int
-load(struct follow *follow, const char *path)
+read_snapshot(struct follow *follow, struct follow_source *source, int file, bool loads)
 {
+    char path[32], why[512] = "";
     struct kv_import import = {0};
     const struct backup_progress progress = {show_progress, follow};
     const struct snapshot_load job = {.path = path,
@@ -104,46 +106,55 @@ load(struct follow *follow, const char *path)
                                       .timeout_ns = follow->options->timeout_ns,
                                       .replace = true,
                                       .progress = &progress};
-    char why[512] = "", marker[FOLLOW_MARKER_BYTES];
-    int rc = snapshot_check_rdb(path, 1, &progress, &import, why);
+    snprintf(path, sizeof path, "/proc/self/fd/%d", file);
+    int rc = loads ? snapshot_load(&job, &import, why)
+                   : snapshot_check_rdb(path, 1, &progress, &import, why);
+    /* A replica relays its master's stream, and so cannot begin it with a SELECT. */
+    source->position.db = import.stream_db;
     kv_import_close(&import);
-    if (rc == 0) {
-        follow_target_add(&follow->target, (struct kv_arg[]){follow_word("FLUSHALL")}, 1);
-        follow_target_add(&follow->target,
-                          (struct kv_arg[]){follow_word("FUNCTION"), follow_word("FLUSH")}, 2);
-        snprintf(marker, sizeof marker, "1 %s loading 0 %016" PRIx64, follow->position.history,
-                 skein_random());
-        if ((rc = follow_target_commit(follow, marker)) < 0)
-            return rc;
-        follow->may_replace = false;
-        import = (struct kv_import){0};
-        rc = snapshot_load(&job, &import, why);
-        kv_import_close(&import);
-    }
     if (rc == 0)
-        return follow_target_advance(follow);
+        return 0;
     const char *cause = strncmp(why, path, strlen(path)) == 0 ? why + strlen(path) + 2 : why;
     return follow_fail(follow, rc, "the source's snapshot cannot be loaded: %s", cause);
 }
 
+/* The old copy is deleted only once all new snapshots have proved to be readable. A crash after
+ * that leaves a marker with the offset "loading", and the next run copies everything again. */
 static int
-copy_all(struct follow *follow)
+load(struct follow *follow, const int *files)
+{
+    char marker[FOLLOW_MARKER_BYTES];
+    int rc = 0;
+    for (uint32_t i = 0; rc == 0 && i < follow->source_count; i++)
+        rc = read_snapshot(follow, &follow->sources[i], files[i], false);
+    if (rc < 0)
+        return rc;
+    follow_target_add(&follow->target, (struct kv_arg[]){follow_word("FLUSHALL")}, 1);
+    follow_target_add(&follow->target,
+                      (struct kv_arg[]){follow_word("FUNCTION"), follow_word("FLUSH")}, 2);
+    follow_marker_format(follow, FOLLOW_LOADING, marker);
+    if ((rc = follow_target_commit(follow, marker)) < 0)
+        return rc;
+    follow->may_replace = false;
+    for (uint32_t i = 0; rc == 0 && i < follow->source_count; i++)
+        rc = read_snapshot(follow, &follow->sources[i], files[i], true);
+    return rc < 0 ? rc : follow_target_advance(follow);
+}
+
+static int
+receive_snapshot(struct follow *follow, struct follow_source *source, int *out_file)
 {
     char path[PATH_MAX];
     snprintf(path, sizeof path, "%s/skein-follow-XXXXXX", follow->options->temporary_dir);
-    int file = mkstemp(path);
-    if (file < 0)
+    *out_file = mkstemp(path);
+    if (*out_file < 0)
         return follow_fail(follow, -SKEIN_EINVALID, "--temporary-dir %s: %s",
                            follow->options->temporary_dir, skein_error_text(-errno));
     /* Without a name, the file disappears however this process ends. */
     (void)unlink(path);
-    snprintf(path, sizeof path, "/proc/self/fd/%d", file);
-    int rc = download(follow, file);
-    if (rc == 0) {
-        follow_feed_start_acks(&follow->feed);
-        rc = load(follow, path);
-    }
-    close(file);
+    int rc = download(follow, &source->feed, *out_file);
+    if (rc == 0)
+        follow_feed_start_acks(&source->feed);
     return rc;
 }
 
@@ -151,19 +162,14 @@ static int
 count_keys(struct follow *follow, void *arg)
 {
     struct kv_reply reply;
-    kv_client_send(follow->target.client,
-                   (struct kv_arg[]){follow_word("FUNCTION"), follow_word("LIST")}, 2);
-    int rc = follow_target_receive(follow, &reply);
-    *(int64_t *)arg = (int64_t)reply.element_count;
+    int64_t *count = arg;
+    int rc = follow_call(follow, NULL, (const char *[]){"FUNCTION", "LIST", NULL}, &reply);
+    *count = (int64_t)reply.element_count;
     for (uint32_t db = 0; rc == 0 && db < KV_DB_COUNT; db++) {
         kv_reply_deinit(&reply);
-        follow_send_select(follow->target.client, db);
-        kv_client_send(follow->target.client, (struct kv_arg[]){follow_word("DBSIZE")}, 1);
-        rc = follow_target_receive(follow, &reply);
-        kv_reply_deinit(&reply);
-        if (rc == 0)
-            rc = follow_target_receive(follow, &reply);
-        *(int64_t *)arg += reply.integer;
+        if ((rc = follow_select(follow, NULL, db)) > 0)
+            rc = follow_call(follow, NULL, (const char *[]){"DBSIZE", NULL}, &reply);
+        *count += reply.integer;
     }
     kv_reply_deinit(&reply);
     return rc;
@@ -181,81 +187,142 @@ check_empty(struct follow *follow)
     return rc;
 }
 
-/* **Returns** whether the marker names a complete copy. `history` is also set for an incomplete
- * one. */
-static bool
-parse_marker(const char *marker, struct follow_position *out)
-{
-    char offset[24], db[4];
-    int64_t offset_value, db_value;
-    *out = (struct follow_position){0};
-    if (sscanf(marker, "1 %40s %23s %3s", out->history, offset, db) != 3 ||
-        !kv_resp_integer(offset, strlen(offset), &offset_value) ||
-        !kv_resp_integer(db, strlen(db), &db_value))
-        return false;
-    out->offset = (uint64_t)offset_value;
-    out->db = (uint32_t)db_value;
-    return true;
-}
-
+/* A server that does not know an option answers with an error, which does no harm. */
 static int
-handshake(struct follow *follow, bool continues, char out_answer[LINE_BYTES])
+greet(struct follow *follow, struct follow_source *source)
 {
     struct skein_stream *stream;
-    char offset[24];
-    int rc = follow_source_dial(follow, &stream);
+    char answer[LINE_BYTES];
+    follow_feed_close(&source->feed);
+    int rc = follow_source_dial(follow, source, &stream);
     if (rc < 0)
         return rc;
-    follow_feed_open(&follow->feed, stream, follow->options->buffer_bytes);
-    follow_feed_send(&follow->feed,
+    follow_feed_open(&source->feed, stream, follow->feed_bytes_max, &follow->arrived);
+    follow_feed_send(&source->feed,
                      (const char *[]){"REPLCONF", "capa", "eof", "capa", "psync2", NULL});
-    if ((rc = read_line(follow, out_answer)) < 0)
+    follow_feed_send(&source->feed, (const char *[]){"REPLCONF", "version", VALKEY_VERSION, NULL});
+    rc = read_line(follow, &source->feed, answer);
+    return rc < 0 ? rc : read_line(follow, &source->feed, answer);
+}
+
+enum { STREAM_CONTINUES, SNAPSHOT_FOLLOWS };
+
+/* Asks for the stream after @from, or with NULL for a snapshot, and sets the source's position.
+ * **Returns** one of the above, or an error. */
+static int
+handshake(struct follow *follow, struct follow_source *source, const struct follow_position *from)
+{
+    struct follow_position *position = &source->position;
+    char answer[LINE_BYTES] = "", offset[24] = "-1";
+    int rc = greet(follow, source);
+    if (rc < 0)
         return rc;
-    snprintf(offset, sizeof offset, "%" PRIu64, follow->position.offset + 1);
-    follow_feed_send(&follow->feed,
-                     (const char *[]){"PSYNC", continues ? follow->position.history : "?",
-                                      continues ? offset : "-1", NULL});
-    return read_line(follow, out_answer);
+    if (from)
+        snprintf(offset, sizeof offset, "%" PRIu64, from->offset + 1);
+    follow_feed_send(&source->feed,
+                     (const char *[]){"PSYNC", from ? from->history : "?", offset, NULL});
+    if ((rc = read_line(follow, &source->feed, answer)) < 0)
+        return rc;
+    if (from && strncmp(answer, "+CONTINUE", 9) == 0) {
+        *position = *from;
+        /* After a failover of the source, the same history goes on under a new id. */
+        (void)!sscanf(answer, "+CONTINUE %40s", position->history);
+        source->feed.ack_offset = position->offset;
+        follow_feed_start_acks(&source->feed);
+        follow_say(follow, "continuing after offset %" PRIu64, position->offset);
+        return STREAM_CONTINUES;
+    }
+    if (sscanf(answer, "+FULLRESYNC %40s %23s", position->history, offset) == 2) {
+        position->offset = strtoull(offset, NULL, 10);
+        return SNAPSHOT_FOLLOWS;
+    }
+    bool passes = strstr(answer, "-NOMASTERLINK") == answer || strstr(answer, "-LOADING") == answer;
+    return follow_fail(follow, passes ? -SKEIN_EAGAIN : -SKEIN_EREFUSED,
+                       "the source does not let this user replicate (%s); allow PSYNC and "
+                       "REPLCONF, or import an RDB file with skein snapshot load",
+                       answer);
+}
+
+/* Fetches one snapshot at a time, so that the masters do not all fork at once. @offering, unless
+ * NULL, has announced its snapshot already, and goes first. */
+static int
+copy_all(struct follow *follow, struct follow_source *offering)
+{
+    int files[FOLLOW_SOURCES_MAX];
+    memset(files, -1, sizeof files);
+    int rc = offering ? receive_snapshot(follow, offering, &files[offering - follow->sources]) : 0;
+    for (uint32_t i = 0; rc == 0 && i < follow->source_count; i++) {
+        struct follow_source *source = &follow->sources[i];
+        if (source != offering && (rc = handshake(follow, source, NULL)) == SNAPSHOT_FOLLOWS)
+            rc = receive_snapshot(follow, source, &files[i]);
+    }
+    if (rc == 0)
+        rc = load(follow, files);
+    for (uint32_t i = 0; i < follow->source_count; i++)
+        if (files[i] >= 0)
+            close(files[i]);
+    return rc;
+}
+
+/* A source that has restarted may be empty, and then the cluster holds the last copy. So that copy
+ * is deleted without --replace only if the sources still have every history that it came from. */
+static int
+check_histories(struct follow *follow, const struct follow_marker *marker)
+{
+    for (uint32_t i = 0; i < marker->count && !follow->may_replace; i++) {
+        bool is_known = false;
+        for (uint32_t s = 0; s < follow->source_count; s++)
+            is_known |=
+                strcmp(marker->positions[i].history, follow->sources[s].position.history) == 0;
+        if (!is_known)
+            return follow_fail(follow, -SKEIN_EREFUSED,
+                               "the source is not the one that was copied, or it has restarted and "
+                               "may have lost data; the cluster keeps its copy. Give --replace to "
+                               "delete that and copy the source again");
+    }
+    return 0;
+}
+
+/* Continues at @marker if every source can, and otherwise copies all sources again. */
+static int
+resume(struct follow *follow, struct follow_marker *marker)
+{
+    struct follow_source *offering = NULL;
+    bool same_layout =
+        marker->layout == follow->topology.layout && marker->count == follow->source_count;
+    for (uint32_t i = 0; same_layout && !offering && i < follow->source_count; i++) {
+        int rc = handshake(follow, &follow->sources[i], &marker->positions[i]);
+        if (rc < 0)
+            return rc;
+        if (rc == SNAPSHOT_FOLLOWS)
+            offering = &follow->sources[i];
+        else
+            marker->positions[i] = follow->sources[i].position;
+    }
+    if (same_layout && !offering) {
+        follow->may_replace = false;
+        return 0;
+    }
+    int rc = check_histories(follow, marker);
+    if (rc < 0)
+        return rc;
+    if (offering)
+        follow_say(follow,
+                   "the source no longer has the writes after offset %" PRIu64
+                   ", so everything is copied again; a larger repl-backlog-size avoids this",
+                   marker->positions[offering - follow->sources].offset);
+    else
+        follow_say(follow, "the source's slots have moved, so everything is copied again");
+    return copy_all(follow, offering);
 }
 
 int
 follow_sync(struct follow *follow)
 {
-    struct follow_position *position = &follow->position;
-    char answer[LINE_BYTES] = "", history[FOLLOW_HISTORY_BYTES], offset[24];
-    bool complete = parse_marker(follow->target.marker, position);
-    int rc = *position->history || follow->may_replace ? 0 : check_empty(follow);
-    if (rc < 0 || (rc = handshake(follow, complete, answer)) < 0)
-        return rc;
-    if (complete && strncmp(answer, "+CONTINUE", 9) == 0) {
-        /* After a failover of the source, the same history goes on under a new id. */
-        (void)!sscanf(answer, "+CONTINUE %40s", position->history);
-        follow->may_replace = false;
-        follow->feed.ack_offset = position->offset;
-        follow_feed_start_acks(&follow->feed);
-        follow_say(follow, "continuing after offset %" PRIu64, position->offset);
-        return 0;
-    }
-    if (sscanf(answer, "+FULLRESYNC %40s %23s", history, offset) != 2) {
-        bool passes =
-            strstr(answer, "-NOMASTERLINK") == answer || strstr(answer, "-LOADING") == answer;
-        return follow_fail(follow, passes ? -SKEIN_EAGAIN : -SKEIN_EREFUSED,
-                           "the source does not let this user replicate (%s); allow PSYNC and "
-                           "REPLCONF, or import an RDB file with skein snapshot load",
-                           answer);
-    }
-    /* A source that has restarted may be empty, and then the cluster holds the last copy. */
-    if (complete && strcmp(history, position->history) != 0 && !follow->may_replace)
-        return follow_fail(follow, -SKEIN_EREFUSED,
-                           "the source is not the one that was copied, or it has restarted and may "
-                           "have lost data; the cluster keeps its copy. Give --replace to delete "
-                           "that and copy the source again");
-    if (complete)
-        follow_say(follow,
-                   "the source no longer has the writes after offset %" PRIu64
-                   ", so everything is copied again; a larger repl-backlog-size avoids this",
-                   position->offset);
-    *position = (struct follow_position){.offset = strtoull(offset, NULL, 10)};
-    memcpy(position->history, history, sizeof history);
-    return copy_all(follow);
+    struct follow_marker marker;
+    follow_marker_parse(follow->target.marker, &marker);
+    if (marker.stage == FOLLOW_COMPLETE)
+        return resume(follow, &marker);
+    int rc = marker.stage == FOLLOW_LOADING || follow->may_replace ? 0 : check_empty(follow);
+    return rc < 0 ? rc : copy_all(follow, NULL);
 }

@@ -10,7 +10,7 @@
 #include "app/follow/follow.h"
 #include "skein/shard.h"
 
-/* The commands around a batch, with the marker. */
+/* The commands around a batch, without the marker's text. */
 #define FRAME_BYTES ((size_t)512)
 
 static void
@@ -37,36 +37,17 @@ follow_target_close(struct follow_target *target)
 {
     disconnect(target);
     wire_writer_deinit(&target->batch);
-    target->command_count = 0;
-}
-
-int
-follow_target_receive(struct follow *follow, struct kv_reply *out_reply)
-{
-    char quoted[256];
-    *out_reply = (struct kv_reply){0};
-    int rc = kv_client_receive(follow->target.client, out_reply,
-                               skein_deadline_in(30 * FOLLOW_SECOND_NS));
-    if (rc < 0)
-        return follow_fail(follow, -SKEIN_EAGAIN, "a node does not answer (%s)",
-                           skein_error_text(rc));
-    if (out_reply->type != KV_REPLY_ERROR)
-        return 0;
-    rc = nodes_error_may_pass(out_reply->text) ? -SKEIN_EAGAIN : -SKEIN_EREFUSED;
-    follow_fail(follow, rc, "the cluster answers: %s",
-                follow_quote(follow_text_of(out_reply), quoted));
-    kv_reply_deinit(out_reply);
-    return rc;
+    target->command_count = target->db = 0;
 }
 
 /* Keeps the last of @count replies. */
 static int
 receive_last(struct follow *follow, uint32_t count, struct kv_reply *out_reply)
 {
-    int rc = follow_target_receive(follow, out_reply);
+    int rc = follow_expect(follow, NULL, "a command", out_reply);
     while (rc == 0 && --count > 0) {
         kv_reply_deinit(out_reply);
-        rc = follow_target_receive(follow, out_reply);
+        rc = follow_expect(follow, NULL, "a command", out_reply);
     }
     return rc;
 }
@@ -104,12 +85,13 @@ static int
 watch_marker(struct follow *follow, char out[FOLLOW_MARKER_BYTES])
 {
     struct kv_reply reply;
-    char quoted[256];
+
     send_words(follow->target.client, "SELECT", "0", NULL);
     send_words(follow->target.client, "WATCH", FOLLOW_MARKER, NULL);
     send_words(follow->target.client, "GET", FOLLOW_MARKER, NULL);
     int rc = receive_last(follow, 3, &reply);
-    snprintf(out, FOLLOW_MARKER_BYTES, "%.127s", follow_quote(follow_text_of(&reply), quoted));
+    snprintf(out, FOLLOW_MARKER_BYTES, "%.*s", (int)reply.text.count,
+             reply.text.count ? (const char *)reply.text.data : "");
     kv_reply_deinit(&reply);
     return rc;
 }
@@ -119,16 +101,18 @@ open_attempt(struct follow *follow, void *arg)
 {
     struct kv_reply reply;
     send_words(follow->target.client, "INFO", "skein", NULL);
-    int rc = follow_target_receive(follow, &reply);
+    int rc = follow_expect(follow, NULL, "a command", &reply);
     uint64_t limit = nodes_number(reply.text, "command_bytes_max");
     follow->target.command_bytes_max = limit ? limit : UINT64_MAX;
     kv_reply_deinit(&reply);
+    if (rc == 0)
+        rc = follow_read_clock(follow, NULL);
     if (rc == 0)
         rc = watch_marker(follow, follow->target.marker);
     if (rc < 0)
         return rc;
     send_words(follow->target.client, "UNWATCH", NULL, NULL);
-    rc = follow_target_receive(follow, &reply);
+    rc = follow_expect(follow, NULL, "a command", &reply);
     kv_reply_deinit(&reply);
     return rc;
 }
@@ -137,6 +121,24 @@ int
 follow_target_open(struct follow *follow)
 {
     return follow_target_retry(follow, open_attempt, NULL);
+}
+
+struct call {
+    const char *const *words;
+    struct kv_reply *reply;
+};
+
+static int
+call_attempt(struct follow *follow, void *arg)
+{
+    const struct call *call = arg;
+    return follow_call(follow, NULL, call->words, call->reply);
+}
+
+int
+follow_target_call(struct follow *follow, const char *const *words, struct kv_reply *out_reply)
+{
+    return follow_target_retry(follow, call_attempt, &(struct call){words, out_reply});
 }
 
 void
@@ -150,44 +152,71 @@ void
 follow_target_select(struct follow_target *target, uint32_t db)
 {
     char text[12];
+    if (db == target->db)
+        return;
+    target->db = db;
     snprintf(text, sizeof text, "%" PRIu32, db);
     follow_target_add(target, (struct kv_arg[]){follow_word("SELECT"), follow_word(text)}, 2);
 }
 
-/* The name and first argument of the batch's command number @index. */
+/* Reads the batch's commands again. */
+struct replay {
+    struct kv_resp parser; /* has the last command that was read */
+    size_t at;
+    uint32_t count;
+    int64_t db;
+};
+
+/* Advances to command number @index. **Returns** its name and first argument. */
 static const char *
-describe(const struct follow_target *target, uint32_t index, char out[300])
+replay_to(struct replay *replay, const struct follow_target *target, uint32_t index, char out[300])
 {
-    struct kv_resp parser;
+    struct kv_resp *parser = &replay->parser;
     char name[256], key[256];
-    size_t at = 0, consumed = 0;
-    skein_assert(index < target->command_count);
-    kv_resp_init(&parser, SIZE_MAX);
-    for (uint32_t i = 0; i <= index; i++, at += consumed)
-        if (kv_resp_next(&parser, target->batch.data + at, target->batch.count - at, &consumed) !=
-            1)
+    skein_assert(replay->count <= index && index < target->command_count);
+    for (size_t consumed = 0; replay->count <= index; replay->count++, replay->at += consumed) {
+        if (kv_resp_next(parser, target->batch.data + replay->at, target->batch.count - replay->at,
+                         &consumed) != 1)
             mem_exhausted("no memory to describe a command");
-    snprintf(out, 300, "%.30s \"%s\"", follow_quote(parser.argv[0], name),
-             follow_quote(parser.argc > 1 ? parser.argv[1] : follow_word(""), key));
-    kv_resp_deinit(&parser);
+        if (follow_is(parser->argv[0], "SELECT"))
+            (void)kv_resp_integer(parser->argv[1].data, parser->argv[1].count, &replay->db);
+    }
+    snprintf(out, 300, "%.30s \"%s\"", follow_quote(parser->argv[0], name),
+             follow_quote(parser->argc > 1 ? parser->argv[1] : follow_word(""), key));
     return out;
 }
 
-/* A command can fail here although it succeeded at the source, as when its key has expired
- * meanwhile. The comparison finds that key. */
+static const char *
+describe(const struct follow_target *target, uint32_t index, char out[300])
+{
+    struct replay replay = {0};
+    kv_resp_init(&replay.parser, SIZE_MAX);
+    replay_to(&replay, target, index, out);
+    kv_resp_deinit(&replay.parser);
+    return out;
+}
+
+/* A command can fail here although it succeeded at the source, as when Skein lacks an option or the
+ * key has expired meanwhile. If a crash loses these suspects, the cut-over still finds them. */
 static void
-report_errors(struct follow *follow, const struct kv_reply *results)
+suspect_failed(struct follow *follow, const struct kv_reply *results)
 {
     struct follow_target *target = &follow->target;
-    char command[300], quoted[256];
+    struct replay replay = {0};
+    char command[300];
+    kv_resp_init(&replay.parser, SIZE_MAX);
     for (uint32_t i = 0; i < target->command_count && i + 1 < results->element_count; i++) {
         const struct kv_reply *result = &results->elements[i + 1];
         if (result->type != KV_REPLY_ERROR)
             continue;
         target->error_count++;
-        follow_say(follow, "a command failed, so --cut-over will copy its key again: %s: %s",
-                   describe(target, i, command), follow_quote(follow_text_of(result), quoted));
+        follow_quote(follow_text_of(result), target->last_error);
+        replay_to(&replay, target, i, command);
+        follow_suspect_command(follow, (uint32_t)replay.db, replay.parser.argv, replay.parser.argc);
+        follow_say(follow, "a command failed, so its keys are copied again: %s: %s", command,
+                   target->last_error);
     }
+    kv_resp_deinit(&replay.parser);
 }
 
 static int
@@ -206,7 +235,7 @@ run_transaction(struct follow *follow, const char *marker)
     int rc = receive_last(follow, 2, &reply);
     for (uint32_t i = 0; rc == 0 && i < target->command_count + 3; i++) {
         kv_reply_deinit(&reply);
-        rc = follow_target_receive(follow, &reply);
+        rc = follow_expect(follow, NULL, "the transaction", &reply);
         if (rc == -SKEIN_EREFUSED && i < target->command_count)
             follow_fail(follow, rc, "%s was not applied; %s", describe(target, i, command),
                         follow->why);
@@ -214,7 +243,7 @@ run_transaction(struct follow *follow, const char *marker)
     if (rc == 0 && reply.type != KV_REPLY_ARRAY)
         rc = follow_fail(follow, -SKEIN_EAGAIN, "the key " FOLLOW_MARKER " changed meanwhile");
     if (rc == 0)
-        report_errors(follow, &reply);
+        suspect_failed(follow, &reply);
     kv_reply_deinit(&reply);
     return rc;
 }
@@ -247,34 +276,33 @@ follow_target_commit(struct follow *follow, const char *marker)
     struct follow_target *target = &follow->target;
     /* Equal markers would hide whether an attempt was applied. */
     skein_assert(strcmp(marker, target->marker) != 0);
+    size_t bytes = target->batch.count + FRAME_BYTES + strlen(marker);
     /* A node closes the connection at such a command, which would look like a crash. */
-    if (target->batch.count + FRAME_BYTES > target->command_bytes_max) {
+    if (target->command_count > 0 && bytes > target->command_bytes_max) {
         char command[300];
         return follow_fail(
             follow, -SKEIN_ETOOBIG,
             "%s was not applied; it needs a --command-bytes-max of %zu on every node",
-            describe(target, target->command_count - 1, command),
-            target->batch.count + FRAME_BYTES);
+            describe(target, target->command_count - 1, command), bytes);
     }
     int rc = follow_target_retry(follow, commit_attempt, &(struct commit){marker});
     if (rc == 0)
         snprintf(target->marker, sizeof target->marker, "%s", marker);
-    target->batch.count = target->command_count = 0;
+    target->batch.count = target->command_count = target->db = 0;
     return rc;
 }
 
 int
 follow_target_advance(struct follow *follow)
 {
-    const struct follow_position *position = &follow->position;
     char marker[FOLLOW_MARKER_BYTES];
-    /* The random part distinguishes commits at one position, and those of two followers. */
-    snprintf(marker, sizeof marker, "1 %s %" PRIu64 " %" PRIu32 " %016" PRIx64, position->history,
-             position->offset, position->db, skein_random());
+    follow_marker_format(follow, FOLLOW_COMPLETE, marker);
     int rc = follow_target_commit(follow, marker);
-    if (rc == 0) {
-        follow->feed.ack_offset = position->offset;
-        skein_wake_all(&follow->feed.ack_wanted);
+    for (uint32_t i = 0; rc == 0 && i < follow->source_count; i++) {
+        struct follow_source *source = &follow->sources[i];
+        if (source->feed.ack_offset != source->position.offset)
+            skein_wake_all(&source->feed.ack_wanted);
+        source->feed.ack_offset = source->position.offset;
     }
     return rc;
 }

@@ -12,4 +12,8 @@
  */
 int kv_directory_check(const struct kv_node_options *options, char out_why[512]) SKEIN_MUST_CHECK;
 
+/* kv_directory_note_rdb - if @dir has files of Redis, log how to import them. Redis loads them when
+ * it starts, so a newcomer would otherwise wonder at an empty store. Suspends. */
+void kv_directory_note_rdb(const char *dir);
+
 #endif

@@ -6,16 +6,21 @@
 #include "db/redis/internal.h"
 
 int
-redis_dial(struct skein_stream **out_stream, const char *url, char out_why[256],
-           uint64_t deadline_ns)
+redis_dial(struct skein_stream **out_stream, const char *url, const char *host, uint16_t port,
+           char out_why[256], uint64_t deadline_ns)
 {
-    struct skein_redis *redis;
+    struct skein_redis *redis = redis_new(NULL);
     struct skein_redis_reply reply = {0};
     struct redis_wire wire;
-    int rc = skein_redis_open(&redis, url, NULL, out_why, deadline_ns);
-    if (rc < 0)
-        return rc;
-    rc = redis_wire_open(&wire, redis, redis->nodes[redis->current], &reply, deadline_ns);
+    struct redis_node other = {.port = port};
+    int rc = redis_configure(redis, url, &reply);
+    if (rc == 0 && port)
+        snprintf(other.host, sizeof other.host, "%s", *host ? host : redis->nodes[0]->host);
+    else if (rc == 0)
+        rc = redis_connect_first(redis, &reply, deadline_ns);
+    if (rc == 0)
+        rc = redis_wire_open(&wire, redis, port ? &other : redis->nodes[redis->current], &reply,
+                             deadline_ns);
     if (rc < 0) {
         snprintf(out_why, 256, "%s", reply.data);
     } else {

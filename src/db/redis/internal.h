@@ -91,6 +91,10 @@ redis_soon(uint64_t deadline_ns, uint64_t delay_ns)
 
 /* redis_new - a client without nodes. @options may be NULL. Does not suspend. */
 struct skein_redis *redis_new(const struct skein_redis_options *options);
+/* redis_configure, redis_connect_first - the two steps of skein_redis_open. */
+int redis_configure(struct skein_redis *redis, const char *url, struct skein_redis_reply *reply);
+int redis_connect_first(struct skein_redis *redis, struct skein_redis_reply *reply,
+                        uint64_t deadline_ns);
 
 /* ---- wire.c ---- */
 

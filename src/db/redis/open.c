@@ -58,8 +58,8 @@ set_tls(struct skein_redis *redis, bool secure, struct skein_redis_reply *reply)
     return rc < 0 ? redis_fail(reply, rc, "%s", error.text) : 0;
 }
 
-static int
-configure(struct skein_redis *redis, const char *text, struct skein_redis_reply *reply)
+int
+redis_configure(struct skein_redis *redis, const char *text, struct skein_redis_reply *reply)
 {
     static const char *const known[] = {"db", "cacert", "cert", "key", NULL};
     const struct skein_redis_options *options = &redis->options;
@@ -86,8 +86,9 @@ configure(struct skein_redis *redis, const char *text, struct skein_redis_reply 
     return rc < 0 ? rc : set_tls(redis, secure, reply);
 }
 
-static int
-connect_first(struct skein_redis *redis, struct skein_redis_reply *reply, uint64_t deadline_ns)
+int
+redis_connect_first(struct skein_redis *redis, struct skein_redis_reply *reply,
+                    uint64_t deadline_ns)
 {
     struct redis_node *node;
     struct redis_link *link = NULL;
@@ -136,9 +137,9 @@ skein_redis_open(struct skein_redis **out_redis, const char *url,
 {
     struct skein_redis_reply reply = {0};
     struct skein_redis *redis = redis_new(options);
-    int rc = configure(redis, url ? url : "", &reply);
+    int rc = redis_configure(redis, url ? url : "", &reply);
     if (rc == 0)
-        rc = connect_first(redis, &reply, skein_deadline_nearest(deadline_ns));
+        rc = redis_connect_first(redis, &reply, skein_deadline_nearest(deadline_ns));
     if (out_why)
         snprintf(out_why, 256, "%s", rc < 0 ? reply.data : "");
     skein_redis_reply_deinit(&reply);

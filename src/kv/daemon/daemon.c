@@ -26,6 +26,7 @@ open_store(struct node *node, char out_why[512])
     self->find_resources(&options);
     options.server.migrates_when_saturated = self->settings.node.shard_count == 0;
     kv_admin_init(&self->admin, &options);
+    kv_directory_note_rdb(options.replica.data_dir);
     int rc = kv_node_open(&self->store, &options, out_why);
     if (rc < 0)
         return rc;

@@ -92,6 +92,8 @@ add_aux(struct rdb_target *target, struct rdb_reader *reader, struct kv_arg name
 {
     struct loading *loading = BASE_CONTAINER_OF(target, struct loading, target);
     uint32_t *partition_count = &loading->import->partition_count;
+    for (size_t i = 0; equals(name, "repl-stream-db") && i < value.count; i++)
+        loading->import->stream_db = loading->import->stream_db * 10 + (value.data[i] & 15);
     if (!loading->is_backup)
         return;
     if (equals(name, KV_BACKUP_AUX_VERSION) && !equals(value, KV_BACKUP_VERSION))

@@ -13,6 +13,7 @@ struct kv_import {
     uint32_t group_count;
     uint64_t key_count, expired_count, library_count;
     bool is_checkpoint; /* the counts are those of kv/backup/checkpoint_scan.h */
+    uint32_t stream_db; /* the database that the replication stream after the file has selected */
     /* These two come from the backup of a partitioned store, and are zero otherwise. */
     uint32_t partition_count;
     struct store_table *registry; /* replica/registry.h */

@@ -1,0 +1,100 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Copying a key again while it is written. Its DUMP is pipelined between two questions for the
+ * source's offset. If both give the same answer, the value belongs to exactly that place in the
+ * stream, and it is restored when the target has reached that place. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "app/follow/follow.h"
+#include "skein/shard.h"
+
+struct dump {
+    struct kv_reply payload, expiry;
+    uint64_t offset_before, offset_after;
+};
+
+static int
+read_dump(struct follow *follow, const struct follow_key *key, struct dump *dump)
+{
+    struct follow_source *source = key->source;
+    const char *ask_expiry = follow_is_exact(follow, source) ? "PEXPIRETIME" : "PTTL";
+    struct kv_reply *replies[] = {&dump->payload, &dump->expiry};
+    const char *commands[] = {"DUMP", ask_expiry};
+    follow_source_ask_offset(follow, source);
+    for (size_t i = 0; i < BASE_COUNT_OF(commands); i++)
+        follow_send(follow, source, (const char *[]){commands[i], FOLLOW_KEY, NULL}, key->name);
+    follow_source_ask_offset(follow, source);
+    int rc = follow_source_take_offset(follow, source, &dump->offset_before);
+    for (size_t i = 0; rc == 0 && i < BASE_COUNT_OF(commands); i++)
+        rc = follow_expect(follow, source, commands[i], replies[i]);
+    return rc < 0 ? rc : follow_source_take_offset(follow, source, &dump->offset_after);
+}
+
+static int
+restore(struct follow *follow, const struct follow_key *key, const struct dump *dump)
+{
+    struct follow_target *target = &follow->target;
+    uint64_t error_count = target->error_count;
+    int64_t expiry = dump->expiry.integer;
+    char text[24];
+    snprintf(text, sizeof text, "%" PRId64, expiry == FOLLOW_PERSISTENT ? 0 : expiry);
+    const struct kv_arg argv[] = {follow_word("RESTORE"), key->name,
+                                  follow_word(text),      follow_text_of(&dump->payload),
+                                  follow_word("REPLACE"), follow_word("ABSTTL")};
+    follow_target_select(target, key->db);
+    if (dump->payload.type != KV_REPLY_BULK || expiry == FOLLOW_ABSENT || expiry == 0)
+        follow_target_add(target, (struct kv_arg[]){follow_word("DEL"), key->name}, 2);
+    else
+        follow_target_add(target, argv, follow_is_exact(follow, key->source) ? 6 : 5);
+    int rc = follow_target_advance(follow);
+    follow->copied_count++;
+    follow_quote(key->name, follow->last_copied);
+    if (rc < 0 || target->error_count == error_count)
+        return rc;
+    /* Trying again would fail in the same way. */
+    (void)follow->suspects->ops->remove(follow->suspects, key->row.data, key->row.count);
+    follow_fail(follow, 0, "the key \"%s\" differs and cannot be copied (%s)", follow->last_copied,
+                target->last_error);
+    if (*follow->lacking)
+        follow_fail(follow, 0, "%s; the source ran %s, which Skein lacks", follow->why,
+                    follow->lacking);
+    return -SKEIN_EFORMAT;
+}
+
+int
+follow_copy_key(struct follow *follow, const struct follow_key *key)
+{
+    struct dump dump = {0}; /* stays empty if the source has no such database */
+    int rc = follow_select(follow, key->source, key->db);
+    if (rc > 0)
+        rc = read_dump(follow, key, &dump);
+    if (rc == 0 && dump.offset_before != dump.offset_after)
+        follow_suspect(follow, key->db, key->name);
+    else if (rc == 0 && (rc = follow_apply(follow, key->source, dump.offset_before)) == 0)
+        rc = restore(follow, key, &dump);
+    kv_reply_deinit(&dump.payload);
+    kv_reply_deinit(&dump.expiry);
+    return rc;
+}
+
+int
+follow_copy_rejected(struct follow *follow)
+{
+    struct store_table *todo = follow->suspects;
+    struct follow_key key;
+    int rc = 0;
+    follow->suspects = follow_keys_open();
+    while (rc == 0 && follow_keys_take(follow, todo, &key, 1) > 0) {
+        rc = follow_copy_key(follow, &key);
+        bytes_unref(&key.row);
+        /* A value above a limit may be gone by the cut-over. An unknown type will not be. */
+        if (rc == -SKEIN_EFORMAT && !*follow->lacking) {
+            follow_say(follow, "this will prevent the cut-over: %s", follow->why);
+            rc = 0;
+        }
+    }
+    todo->ops->close(todo);
+    if (follow_keys_count(follow->suspects) == 0)
+        follow->lacking[0] = '\0';
+    return rc;
+}
