@@ -124,15 +124,20 @@ open_endpoints(struct tool *tool, struct skein_msg_socket *socket, const struct 
                const struct tool_list *connect, char out_why[SKEIN_MSG_WHY_BYTES])
 {
     struct skein_msg_endpoint_options endpoint = endpoint_options(tool);
-    int rc = 0;
+    const struct tool_options *o = &tool->options;
+    int rc = skein_msg_set(socket, SKEIN_MSG_IPC_MODE, o->ipc_mode, out_why);
+    if (rc == 0)
+        rc = skein_msg_set(socket, SKEIN_MSG_SUBSCRIPTION_COUNT_MAX, o->subscription_count_max,
+                           out_why);
+    if (rc == 0)
+        rc = skein_msg_set(socket, SKEIN_MSG_SUBSCRIPTION_BYTES_MAX, o->subscription_bytes_max,
+                           out_why);
     for (size_t i = 0; rc >= 0 && i < listen->count; i++) {
         endpoint.transport_options = tool_transport_options(tool, listen->items[i]);
-        endpoint.ipc_mode = tool_is_ipc(listen->items[i]) ? tool->options.ipc_mode : 0;
         rc = skein_msg_listen(socket, listen->items[i], &endpoint, out_why);
         if (rc >= 0)
             fprintf(stderr, "skein msg: listening on %s\n", skein_msg_endpoint_url(socket, rc));
     }
-    endpoint.ipc_mode = 0;
     for (size_t i = 0; rc >= 0 && i < connect->count; i++) {
         endpoint.transport_options = tool_transport_options(tool, connect->items[i]);
         rc = skein_msg_connect(socket, connect->items[i], &endpoint, out_why);
@@ -156,8 +161,6 @@ tool_open(struct tool *tool)
                                 : SKEIN_MSG_OVERFLOW_BLOCK,
         .message_bytes_max = o->message_bytes_max,
         .peer_count_max = o->peer_count_max,
-        .subscription_count_max = o->subscription_count_max,
-        .subscription_bytes_max = o->subscription_bytes_max,
         .request_count_max = proxy ? 0 : (uint32_t)o->outstanding,
         .timeout_ns = o->timeout_ns,
         .linger_ns = patient ? SKEIN_NEVER : tool_timeout_ns(tool),

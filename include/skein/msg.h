@@ -302,14 +302,6 @@ struct skein_msg_options {
     /* SUB, PULL and DEALER: keep only the latest unread message, whatever its topic, as with
      * ZMQ_CONFLATE. The others count as SKEIN_MSG_DROP_REPLACED. */
     bool latest_only;
-
-    /* PUB: the subscriptions of one peer; 250,000, or peer_recv_bytes_max / 256 if that is more. A
-     * proxy is one peer, with the subscriptions of all its subscribers. */
-    uint32_t subscription_count_max;
-    /* PUB: the memory of all subscriptions, of which one peer may take half. Each counts 312 bytes
-     * and three times its filter. The default is 2 KiB times subscription_count_max, and at least
-     * 512 MiB. */
-    size_t subscription_bytes_max;
 };
 
 #define SKEIN_MSG_OPTIONS_INIT SKEIN_ZEROED
@@ -369,9 +361,6 @@ struct skein_msg_endpoint_options {
     const void *transport_options;
     /* connect, at a ROUTER: the routing id of the peer, whatever that calls itself; copied. */
     const char *peer_routing_id;
-    /* listen, at ipc://PATH: the permissions of the socket file, such as 0660. They hold from the
-     * first connection on. By default the umask decides. */
-    uint32_t ipc_mode;
 };
 
 #define SKEIN_MSG_ENDPOINT_OPTIONS_INIT SKEIN_ZEROED
@@ -385,6 +374,27 @@ struct skein_msg_endpoint_options {
 int skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern pattern,
                    const struct skein_msg_options *options,
                    char out_why[SKEIN_MSG_WHY_BYTES]) SKEIN_MUST_CHECK;
+
+/* Further options of a socket. Messages and the manual write their names in lower case. */
+enum skein_msg_option_name {
+    /* PUB: the subscriptions of one peer; 250,000, or peer_recv_bytes_max / 256 if that is more. A
+     * proxy is one peer, with the subscriptions of all its subscribers. */
+    SKEIN_MSG_SUBSCRIPTION_COUNT_MAX,
+    /* PUB: the memory of all subscriptions, of which one peer may take half. Each counts 312 bytes
+     * and three times its filter. The default is 2 KiB times the count, and at least 512 MiB. */
+    SKEIN_MSG_SUBSCRIPTION_BYTES_MAX,
+    /* The permissions of the socket files of ipc://PATH, such as 0660, from the first connection
+     * on. Abstract names, which have none, are then refused. By default the umask decides. */
+    SKEIN_MSG_IPC_MODE
+};
+
+/*
+ * skein_msg_set - set an option before the socket listens or connects. Zero selects the default.
+ * @out_why may be NULL. Does not suspend.
+ * **Returns** 0; -SKEIN_EINVALID if the name or value is out of range, or the socket has endpoints.
+ */
+int skein_msg_set(struct skein_msg_socket *socket, enum skein_msg_option_name name, uint64_t value,
+                  char out_why[SKEIN_MSG_WHY_BYTES]) SKEIN_MUST_CHECK;
 
 /*
  * skein_msg_listen - accept peers at @url: tcp://HOST:PORT, ipc://PATH, ipc://@NAME or

@@ -60,6 +60,10 @@ int skein_msgt_open(struct skein_msgt **out_socket, enum skein_msg_pattern patte
                     const struct skein_msg_options *options,
                     char out_why[SKEIN_MSG_WHY_BYTES]) SKEIN_MUST_CHECK;
 
+/* skein_msgt_set - set an option before the first endpoint. **Returns** as skein_msg_set. */
+int skein_msgt_set(struct skein_msgt *socket, enum skein_msg_option_name name, uint64_t value,
+                   char out_why[SKEIN_MSG_WHY_BYTES]) SKEIN_MUST_CHECK;
+
 /* skein_msgt_listen - accept peers at @url. **Returns** the endpoint's number. */
 int skein_msgt_listen(struct skein_msgt *socket, const char *url,
                       const struct skein_msg_endpoint_options *options,

@@ -39,7 +39,6 @@ struct skein_msg_place {
     /* The listening side's SP subprotocol, such as "rep.sp.nanomsg.org", on both sides. */
     const char *sp_protocol;
     struct skein_msg_socket *socket; /* only for the helpers below */
-    uint32_t ipc_mode;               /* the endpoint's */
 };
 
 /*

@@ -155,6 +155,12 @@ struct msg_recent_refusals {
     unsigned reason_mask;
 };
 
+/* The options of skein_msg_set. */
+struct msg_settings {
+    uint32_t subscription_count_max, ipc_mode;
+    size_t subscription_bytes_max;
+};
+
 struct skein_msg_socket {
     uint64_t magic; /* base/usage.h */
     struct skein_shard *shard;
@@ -167,7 +173,8 @@ struct skein_msg_socket {
     size_t batch_bytes, burst_bytes;
     size_t committed_bytes_max; /* of a send queue; what follows can still be dropped */
     size_t read_bytes_max;
-    struct skein_msg_options options; /* with the defaults filled in */
+    struct skein_msg_options options;    /* with the defaults filled in */
+    struct msg_settings given, settings; /* without and with the defaults */
     struct skein_msg_stats stats;
     struct msg_inbox inbox;
     struct msg_partials partials;

@@ -101,12 +101,12 @@ static void
 the_socket_file_has_its_mode(const char *url, uint32_t mode)
 {
     struct skein_msg_socket *socket = msg_test_open(SKEIN_MSG_PULL, NULL);
-    struct skein_msg_endpoint_options options = {.ipc_mode = mode}, decimal = {.ipc_mode = 660};
     struct stat file;
-    MUST_BE(skein_msg_listen(socket, url, &decimal, NULL), -SKEIN_EINVALID);
-    MUST_BE(skein_msg_listen(socket, "ipc://*", &options, NULL), -SKEIN_EINVALID);
-    MUST_BE(skein_msg_listen(socket, "tcp://127.0.0.1:0", &options, NULL), -SKEIN_EINVALID);
-    MUST_BE(stat(msg_test_listen(socket, url, &options) + strlen("ipc://"), &file), 0);
+    MUST_BE(skein_msg_set(socket, SKEIN_MSG_IPC_MODE, 660, NULL), -SKEIN_EINVALID);
+    MUST_BE(skein_msg_set(socket, SKEIN_MSG_IPC_MODE, mode, NULL), 0);
+    MUST_BE(skein_msg_listen(socket, "ipc://*", NULL, NULL), -SKEIN_EINVALID);
+    MUST_BE(stat(msg_test_listen(socket, url, NULL) + strlen("ipc://"), &file), 0);
+    MUST_BE(skein_msg_set(socket, SKEIN_MSG_IPC_MODE, 0600, NULL), -SKEIN_EINVALID);
     MUST_BE(file.st_mode & 0777, mode);
     msg_test_close(socket);
 }

@@ -48,6 +48,7 @@ fixture_open(enum skein_msg_pattern server, enum skein_msg_pattern good,
     struct fixture f;
     assert_int_equal(skein_msgt_open(&f.server, server, &options, NULL), 0);
     assert_int_equal(skein_msgt_open(&f.good, good, NULL, NULL), 0);
+    assert_int_equal(skein_msgt_set(f.server, SKEIN_MSG_IPC_MODE, 660, NULL), -SKEIN_EINVALID);
     int endpoint = skein_msgt_listen(f.server, "tcp://127.0.0.1:0", NULL, NULL);
     assert_int_equal(skein_msgt_endpoint_url(f.server, endpoint, f.url), 0);
     assert_true(skein_msgt_connect(f.good, f.url, NULL, NULL) >= 0);

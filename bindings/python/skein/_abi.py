@@ -88,8 +88,6 @@ class skein_msg_options(Structure):
         ("routing_id", c_char_p),
         ("routing_id_bytes", c_size_t),
         ("raw verbose_subscriptions latest_only", c_bool),
-        ("subscription_count_max", c_uint32),
-        ("subscription_bytes_max", c_size_t),
     )
 
 
@@ -140,7 +138,6 @@ class skein_msg_endpoint_options(Structure):
         ("zmtp", skein_msg_zmtp_options),
         ("transport transport_options", c_void_p),
         ("peer_routing_id", c_char_p),
-        ("ipc_mode", c_uint32),
     )
 
 
@@ -252,6 +249,7 @@ _PROTOTYPES: dict[str, list[Any]] = {  # the result, then the arguments
     "skein_msgt_wait_subscribers": [c_int, c_void_p, c_char_p, c_size_t, c_size_t, c_int],
     "skein_msgt_wait_peers": [c_int, c_void_p, c_size_t, c_int],
     "skein_msgt_wait_routing_id": [c_int, c_void_p, c_char_p, c_size_t, c_void_p, c_int],
+    "skein_msgt_set": [c_int, c_void_p, c_int, c_uint64, c_char_p],
     "skein_msgt_fd": [c_int, c_void_p, c_short],
     "skein_msgt_poll": [c_int, c_void_p, c_size_t, c_int],
     "skein_msgt_proxy": [c_int, c_void_p, c_void_p, c_void_p, c_int],

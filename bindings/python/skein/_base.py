@@ -247,6 +247,7 @@ class BaseSocket:
         latest_only: bool = False,
         subscription_count_max: int = 0,
         subscription_bytes_max: int = 0,
+        ipc_mode: int = 0,
         authorize: Callable[[str, Access, str], bool] | None = None,
         on_event: Callable[[Event], object] | None = None,
     ) -> None:
@@ -288,8 +289,11 @@ class BaseSocket:
             raw=raw,
             verbose_subscriptions=verbose_subscriptions,
             latest_only=latest_only,
-            subscription_count_max=unsigned("subscription_count_max", subscription_count_max, 32),
-            subscription_bytes_max=unsigned("subscription_bytes_max", subscription_bytes_max),
+        )
+        settings = (  # in the order of enum skein_msg_option_name
+            unsigned("subscription_count_max", subscription_count_max, 32),
+            unsigned("subscription_bytes_max", subscription_bytes_max),
+            unsigned("ipc_mode", ipc_mode, 32),
         )
         resources = _Resources(name or pattern)
         if authorize is not None:
@@ -313,6 +317,9 @@ class BaseSocket:
         if (rc := lib.skein_msgt_open(byref(resources.handle), number, byref(options), why)) < 0:
             raise error_of(rc, why.value)
         weakref.finalize(self, resources.free).atexit = False
+        for setting, value in enumerate(settings):
+            if value and (rc := lib.skein_msgt_set(resources.handle, setting, value, why)) < 0:
+                raise error_of(rc, why.value)
         self.pattern: Pattern = pattern
         self._pid = os.getpid()
         self._resources, self._handle, self._raw = resources, resources.handle, raw
@@ -394,14 +401,10 @@ class BaseSocket:
         security: Security | None = None,
         tls: Tls | None = None,
         extensions: bool = True,
-        ipc_mode: int = 0,
     ) -> str:
         """Accept peers, of any dialect by default. Returns the URL with the port that was picked.
-        `token` and `secret` are short for the security Token and Challenge. `ipc_mode`, such as
-        0o660, gives the permissions of the socket file of ipc://."""
-        options = _abi.skein_msg_endpoint_options(
-            no_extensions=not extensions, ipc_mode=unsigned("ipc_mode", ipc_mode, 32)
-        )
+        `token` and `secret` are short for the security Token and Challenge."""
+        options = _abi.skein_msg_endpoint_options(no_extensions=not extensions)
         return self._add_endpoint(
             lib.skein_msgt_listen, url, options, dialect, token, secret, security, tls
         )

@@ -130,14 +130,14 @@ check_peer_routing_id(const struct msg_endpoint *endpoint, char *out_why)
 static int
 check_ipc_mode(const struct msg_endpoint *endpoint, char *out_why)
 {
-    bool makes_file = endpoint->place.listens &&
-                      strcmp(endpoint->options.transport->scheme, "ipc") == 0 &&
-                      endpoint->address[0] != '@' && strcmp(endpoint->address, "*") != 0;
-    if (endpoint->options.ipc_mode > 0777)
-        return msg_explain(-SKEIN_EINVALID, out_why, "ipc_mode is at most 0777; write it in octal");
-    if (endpoint->options.ipc_mode != 0 && !makes_file)
-        return msg_explain(-SKEIN_EINVALID, out_why,
-                           "ipc_mode is only for listening at ipc://PATH");
+    const char *scheme = endpoint->options.transport->scheme;
+    bool is_abstract = strcmp(scheme, "abstract") == 0 ||
+                       (strcmp(scheme, "ipc") == 0 &&
+                        (endpoint->address[0] == '@' || strcmp(endpoint->address, "*") == 0));
+    if (endpoint->socket->settings.ipc_mode != 0 && endpoint->place.listens && is_abstract)
+        return msg_explain(
+            -SKEIN_EINVALID, out_why,
+            "an abstract socket has no permissions; with ipc_mode, listen at ipc://PATH");
     return 0;
 }
 
@@ -184,8 +184,7 @@ endpoint_new(struct skein_msg_socket *socket, const struct skein_msg_endpoint_op
                                  .options = endpoint->options.transport_options,
                                  .listens = listens,
                                  .sp_protocol = msg_sp_protocol(socket->pattern, listens),
-                                 .socket = socket,
-                                 .ipc_mode = endpoint->options.ipc_mode};
+                                 .socket = socket};
     skein_scope_init(&endpoint->scope);
     skein_waitq_init(&endpoint->ended);
     return endpoint;

@@ -138,11 +138,21 @@ fill_defaults(struct skein_msg_options *options, enum skein_msg_pattern pattern)
     OR_DEFAULT(options->compress_bytes_min, 8 * KIB);
     OR_DEFAULT(options->dedup_bytes_max, 4 * MIB);
     OR_DEFAULT(options->peer_metrics_count_max, 32);
-    /* Programs written before these options raise peer_recv_bytes_max for more subscriptions. */
-    OR_DEFAULT(options->subscription_count_max,
-               (uint32_t)msg_max(250000, msg_min(options->peer_recv_bytes_max, UINT32_MAX) / 256));
-    OR_DEFAULT(options->subscription_bytes_max,
-               msg_max(512 * MIB, 2 * KIB * options->subscription_count_max));
+}
+
+static void
+apply_settings(struct skein_msg_socket *socket)
+{
+    struct msg_settings *settings = &socket->settings;
+    *settings = socket->given;
+    /* Programs written for 0.3.0 raise peer_recv_bytes_max for more subscriptions. */
+    OR_DEFAULT(
+        settings->subscription_count_max,
+        (uint32_t)msg_max(250000, msg_min(socket->options.peer_recv_bytes_max, UINT32_MAX) / 256));
+    OR_DEFAULT(settings->subscription_bytes_max,
+               msg_max(512 * MIB, 2 * KIB * settings->subscription_count_max));
+    if (socket->pattern == SKEIN_MSG_PUB)
+        socket->topics.bytes_max = settings->subscription_bytes_max;
 }
 
 static const char *
@@ -245,7 +255,7 @@ skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern patt
                  socket->shared->opened_count);
     socket->options.name = socket->name;
     choose_sizes(socket);
-    socket->topics.bytes_max = socket->pattern == SKEIN_MSG_PUB ? filled.subscription_bytes_max : 0;
+    apply_settings(socket);
     socket->stamp_at_ns = SKEIN_NEVER;
     msg_store_init(&socket->cache, true, socket->seed);
     msg_store_init(&socket->prefixes, true, socket->seed);
@@ -261,6 +271,36 @@ skein_msg_open(struct skein_msg_socket **out_socket, enum skein_msg_pattern patt
     if (filled.profile == SKEIN_MSG_LATENCY)
         skein_hurry(true);
     *out_socket = socket;
+    return 0;
+}
+
+int
+skein_msg_set(struct skein_msg_socket *socket, enum skein_msg_option_name name, uint64_t value,
+              char out_why[SKEIN_MSG_WHY_BYTES])
+{
+    OBJECT_CHECK(socket);
+    OWNER_CHECK(socket->shard);
+    if (!list_is_empty(&socket->endpoints))
+        return msg_explain(-SKEIN_EINVALID, out_why, "set options before listening or connecting");
+    switch (name) {
+    case SKEIN_MSG_SUBSCRIPTION_COUNT_MAX:
+        if (value > UINT32_MAX)
+            return msg_explain(-SKEIN_EINVALID, out_why, "subscription_count_max is below 2^32");
+        socket->given.subscription_count_max = (uint32_t)value;
+        break;
+    case SKEIN_MSG_SUBSCRIPTION_BYTES_MAX:
+        socket->given.subscription_bytes_max = value;
+        break;
+    case SKEIN_MSG_IPC_MODE:
+        if (value > 0777)
+            return msg_explain(-SKEIN_EINVALID, out_why,
+                               "ipc_mode is at most 0777; write it in octal");
+        socket->given.ipc_mode = (uint32_t)value;
+        break;
+    default:
+        return msg_explain(-SKEIN_EINVALID, out_why, "there is no option %d", (int)name);
+    }
+    apply_settings(socket);
     return 0;
 }
 

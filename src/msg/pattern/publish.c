@@ -179,7 +179,7 @@ send_cached(struct msg_peer *peer, const struct msg_entry *entry)
 static void
 refuse_filter(struct msg_peer *peer, int error, struct skein_bytes filter)
 {
-    const struct skein_msg_options *options = &peer->socket->options;
+    const struct msg_settings *settings = &peer->socket->settings;
     char why[SKEIN_MSG_WHY_BYTES];
     if (error == -EACCES) {
         msg_refuse_subscription(peer, REFUSAL_DENIED, filter, "authorize denied it");
@@ -191,14 +191,14 @@ refuse_filter(struct msg_peer *peer, int error, struct skein_bytes filter)
             "a filter is limited to 65,535 bytes and 32 wildcards, with > last");
         return;
     }
-    if (peer->subscriber.subscriptions.count >= options->subscription_count_max)
+    if (peer->subscriber.subscriptions.count >= settings->subscription_count_max)
         snprintf(why, sizeof(why),
                  "too many subscriptions; the limit subscription_count_max is %" PRIu32,
-                 options->subscription_count_max);
+                 settings->subscription_count_max);
     else
         snprintf(why, sizeof(why),
                  "the limit subscription_bytes_max is %zu, and half of that for one peer",
-                 options->subscription_bytes_max);
+                 settings->subscription_bytes_max);
     msg_refuse_subscription(peer, REFUSAL_LIMIT, filter, why);
 }
 

@@ -352,9 +352,9 @@ recv_bytes_max_of(const struct skein_msg_socket *socket)
         return options->recv_bytes_max;
     /* Subscriptions take effect even at an XPUB whose application does not read them. */
     if (socket->pattern == SKEIN_MSG_PUB)
-        return msg_min(options->recv_bytes_max,
-                       msg_max(options->peer_recv_bytes_max,
-                               options->subscription_count_max * UNREAD_SUBSCRIPTION_BYTES));
+        return msg_min(options->recv_bytes_max, msg_max(options->peer_recv_bytes_max,
+                                                        socket->settings.subscription_count_max *
+                                                            UNREAD_SUBSCRIPTION_BYTES));
     return options->peer_recv_bytes_max;
 }
 
@@ -394,8 +394,8 @@ msg_peer_start(struct msg_endpoint *endpoint, struct skein_stream *stream)
     peer->refs = 1;
     peer->recv_bytes_max = recv_bytes_max_of(socket);
     peer->lane = &socket->inbox.common;
-    peer->subscriber.count_max = options->subscription_count_max;
-    peer->subscriber.bytes_max = options->subscription_bytes_max / 2;
+    peer->subscriber.count_max = socket->settings.subscription_count_max;
+    peer->subscriber.bytes_max = socket->settings.subscription_bytes_max / 2;
     peer->queue.buffers = socket->shared->buffers;
     peer->control.heartbeat_ns = options->heartbeat_ns;
     msg_store_init(&peer->backlog, options->overflow == SKEIN_MSG_OVERFLOW_CONFLATE, socket->seed);

@@ -38,10 +38,11 @@ proxy_main(void *arg)
 
 /* **Returns** the URL for subscribers. */
 static const char *
-proxy_open(struct proxy *proxy, const char *url, const struct skein_msg_options *options)
+proxy_open(struct proxy *proxy, const char *url, uint32_t count_max)
 {
     proxy->xsub = msg_test_dial(SKEIN_MSG_XSUB, NULL, url, SKEIN_MSG_DIALECT_MSG);
-    proxy->xpub = msg_test_open(SKEIN_MSG_XPUB, options);
+    proxy->xpub = msg_test_open(SKEIN_MSG_XPUB, NULL);
+    MUST_BE(skein_msg_set(proxy->xpub, SKEIN_MSG_SUBSCRIPTION_COUNT_MAX, count_max, NULL), 0);
     skein_scope_init(&proxy->scope);
     MUST_BE(skein_spawn(&proxy->scope, "proxy", proxy_main, proxy, SKEIN_STACK_LARGE), 0);
     return msg_test_listen(proxy->xpub, TCP, NULL);
@@ -58,16 +59,17 @@ proxy_close(struct proxy *proxy)
 }
 
 static void
-a_subscription_beyond_a_limit(struct skein_msg_options options, const char *limit, bool proxied)
+a_subscription_beyond_a_limit(enum skein_msg_option_name name, uint64_t value, const char *limit,
+                              bool proxied)
 {
     unsigned pub_count = 0, sub_count = 0;
     struct proxy proxy = {0};
-    options.on_event = count_refusals;
-    options.arg = &pub_count;
+    struct skein_msg_options options = {.on_event = count_refusals, .arg = &pub_count};
     struct skein_msg_socket *pub = msg_test_open(SKEIN_MSG_PUB, &options);
+    MUST_BE(skein_msg_set(pub, name, value, NULL), 0);
     const char *url = msg_test_listen(pub, TCP, NULL);
     if (proxied)
-        url = proxy_open(&proxy, url, NULL);
+        url = proxy_open(&proxy, url, 0);
     options.arg = &sub_count;
     struct skein_msg_socket *sub =
         msg_test_dial(SKEIN_MSG_SUB, &options, url, SKEIN_MSG_DIALECT_MSG);
@@ -141,13 +143,13 @@ static void
 many_subscriptions(enum skein_msg_pattern pattern, enum skein_msg_dialect dialect,
                    const char *middle, bool proxied)
 {
-    struct skein_msg_options options = {.subscription_count_max =
-                                            many_count > 100000 ? many_count : 0};
-    struct skein_msg_socket *pub = msg_test_open(pattern, &options);
+    uint32_t count_max = many_count > 100000 ? many_count : 0;
+    struct skein_msg_socket *pub = msg_test_open(pattern, NULL);
+    MUST_BE(skein_msg_set(pub, SKEIN_MSG_SUBSCRIPTION_COUNT_MAX, count_max, NULL), 0);
     struct proxy proxy = {0};
     const char *url = msg_test_listen(pub, TCP, NULL);
     struct skein_msg_socket *sub = msg_test_dial(
-        SKEIN_MSG_SUB, NULL, proxied ? proxy_open(&proxy, url, &options) : url, dialect);
+        SKEIN_MSG_SUB, NULL, proxied ? proxy_open(&proxy, url, count_max) : url, dialect);
     char topic[64] = "";
     for (uint32_t i = 0; i < many_count; i++) {
         snprintf(topic, sizeof(topic), "sensor.%s.%" PRIu32 ".temp", middle, i);
@@ -192,9 +194,9 @@ all_cases(void *arg)
     const struct skein_msg_options usual = {0}, one_peer = {.peer_count_max = 1},
                                    small = {.message_bytes_max = 10};
     for (int proxied = 0; proxied < 2; proxied++) {
-        a_subscription_beyond_a_limit((struct skein_msg_options){.subscription_count_max = 1},
+        a_subscription_beyond_a_limit(SKEIN_MSG_SUBSCRIPTION_COUNT_MAX, 1,
                                       "subscription_count_max is 1", proxied);
-        a_subscription_beyond_a_limit((struct skein_msg_options){.subscription_bytes_max = 1000},
+        a_subscription_beyond_a_limit(SKEIN_MSG_SUBSCRIPTION_BYTES_MAX, 1000,
                                       "subscription_bytes_max is 1000", proxied);
     }
     a_refused_connection(SKEIN_MSG_PULL, SKEIN_MSG_PUSH, small, false, "message_bytes_max is 10");

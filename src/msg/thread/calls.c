@@ -265,6 +265,27 @@ skein_msgt_flush(struct skein_msgt *socket, int timeout_ms)
     return msgt_run(socket, do_flush, &(uint64_t){condition_deadline(timeout_ms)});
 }
 
+struct setting {
+    enum skein_msg_option_name name;
+    uint64_t value;
+    char *out_why;
+};
+
+static int
+do_set(struct skein_msg_socket *core, void *arg)
+{
+    const struct setting *setting = arg;
+    return skein_msg_set(core, setting->name, setting->value, setting->out_why);
+}
+
+int
+skein_msgt_set(struct skein_msgt *socket, enum skein_msg_option_name name, uint64_t value,
+               char out_why[SKEIN_MSG_WHY_BYTES])
+{
+    OBJECT_CHECK(socket);
+    return skein_msgt_call(socket, do_set, &(struct setting){name, value, out_why});
+}
+
 static int
 do_stats_read(struct skein_msg_socket *core, void *arg)
 {

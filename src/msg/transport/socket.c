@@ -90,13 +90,14 @@ static int
 open_listener(const struct skein_msg_place *place, struct skein_endpoint local, void **out_listener)
 {
     struct skein_net_options options = net_options_of(place);
-    int handle = net_listen_with_mode(&local, &options, place->ipc_mode);
+    uint32_t mode = local.is_unix && place->socket ? place->socket->settings.ipc_mode : 0;
+    int handle = net_listen_with_mode(&local, &options, mode);
     /* A killed process gives its address back a moment after it is gone; see net_listen. The pauses
      * grow, because a living ipc:// listener sees each attempt as a connection. */
     struct backoff backoff = backoff_of(NET_LISTEN_PATIENCE_NS / 32, NET_LISTEN_PATIENCE_NS);
     while (handle == -EADDRINUSE && backoff.pause_ns < backoff.max_ns)
         if ((handle = backoff_sleep(&backoff, SKEIN_NEVER)) == 0)
-            handle = net_listen_with_mode(&local, &options, place->ipc_mode);
+            handle = net_listen_with_mode(&local, &options, mode);
     if (handle < 0)
         return handle;
     int rc = local.is_unix ? 0 : skein_net_local(handle, &local);
