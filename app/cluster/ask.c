@@ -65,3 +65,11 @@ cluster_refused(const struct cluster *cluster, const struct manage_result *resul
     cluster_print_result(cluster, "refused", result->why);
     return 1;
 }
+
+int
+cluster_failed(const struct cluster *cluster)
+{
+    fprintf(stderr, "skein cluster: failed: %s\n", cluster->note);
+    cluster_print_result(cluster, "failed", cluster->note);
+    return 1;
+}

@@ -63,6 +63,8 @@ json_t *cluster_members(struct cluster *cluster, uint32_t at);
 json_t *cluster_ask_leader(struct cluster *cluster, struct manage_result *out_result);
 /* cluster_refused - print why the cluster does not do it. **Returns** the exit status. */
 int cluster_refused(const struct cluster *cluster, const struct manage_result *result);
+/* cluster_failed - the same for an action that has begun, with cluster->note. */
+int cluster_failed(const struct cluster *cluster);
 
 /* ---- the actions, which return the exit status ---- */
 
@@ -70,6 +72,7 @@ typedef int cluster_action_fn(struct cluster *cluster);
 cluster_action_fn cluster_init, cluster_recover; /* on the directory of a stopped node */
 cluster_action_fn cluster_show, cluster_change_members, cluster_invite, cluster_transfer;
 cluster_action_fn cluster_show_map, cluster_change_map, cluster_can_stop;
+cluster_action_fn cluster_show_settings, cluster_change_setting;
 
 /* ---- map.c, replicas.c ---- */
 
@@ -78,6 +81,8 @@ cluster_action_fn cluster_show_map, cluster_change_map, cluster_can_stop;
 int cluster_fetch_map(struct cluster *cluster, json_t **out_map) SKEIN_MUST_CHECK;
 /* cluster_map_lacks_voters - whether a partition has fewer voters than --replicas. */
 bool cluster_map_lacks_voters(const json_t *map);
+/* cluster_lists_node - whether the array @name of @partition, such as "voters", has @node. */
+bool cluster_lists_node(const json_t *partition, const char *name, uint64_t node);
 bool cluster_replica_is_listed(const json_t *replica);
 /* The replicas that one node should have, those of the root included. */
 struct cluster_tally {

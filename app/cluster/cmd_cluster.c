@@ -76,7 +76,8 @@ static const struct flags_row rows[] = {
     POLICY_ROW("moves", "N", CLUSTER_MOVES, SKEIN_PARTITION_COUNT_MAX,
                "move at most N partitions at once. 0 means 2."),
     {"no-wait", NULL, NULL,
-     "rebalance, drain, undrain, split and move: return once the change has begun.",
+     "rebalance, drain, undrain, split, move, set NAME and unset: return once the change has "
+     "begun.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, no_wait)},
     {"timeout-ms", "MS", "60000", "How long to keep trying and waiting.", flags_parse_number,
      FLAGS_FIELD(struct cluster_options, timeout_ns), 1, 86400000, 1000000},
@@ -87,7 +88,7 @@ static const struct flags_row rows[] = {
 static const struct flags_command cluster_command = {
     .name = "cluster",
     .usage = "ACTION [NODE...] [OPTION...]",
-    .summary = "list or change the members, the leader and the partitions",
+    .summary = "list or change the members, leaders, partitions and settings",
     .details =
         "init --data DIR              create the first node of a new cluster, once\n"
         "members                      list the members and their state\n"
@@ -98,8 +99,11 @@ static const struct flags_command cluster_command = {
         "demote NODE...               turn voters into learners\n"
         "replace NODE NODE=ADDR:PORT  replace a member with a new node\n"
         "set NODE[=ADDR:PORT]...      make these the voters and remove all others\n"
+        "set NAME VALUE               set a reloadable option on all nodes, permanently\n"
+        "unset NAME                   let each node use its own value again\n"
+        "settings                     list those options and their stored values\n"
         "invite [NODE[=ADDR:PORT]]    print a ticket with which one new node can join\n"
-        "transfer NODE                make this node the leader of every Raft group\n"
+        "transfer NODE                make this node the leader wherever it votes\n"
         "stepdown [NODE]              move leadership off this node (default: the leader)\n"
         "recover --data DIR           after permanently losing a majority, create a new\n"
         "                             cluster from one node's data (needs --accept-loss)\n"
@@ -213,6 +217,42 @@ usage_of(const struct admin_operation *operation, char out[128])
     return count ? out : "no argument";
 }
 
+/* A node begins with a digit, which tells "set NODE..." from "set NAME VALUE". */
+static bool
+is_about_settings(char **words, int count)
+{
+    if (strcmp(words[0], "set") == 0)
+        return count > 1 && isalpha((unsigned char)words[1][0]) &&
+               strcasecmp(words[1], "force") != 0;
+    return strcmp(words[0], "unset") == 0 || strcmp(words[0], "settings") == 0;
+}
+
+/* Sets the action, its operation and its arguments. **Returns** NULL after printing a mistake. */
+static cluster_action_fn *
+find_setting_action(struct cluster *cluster, char **words, int count)
+{
+    /* By the number of arguments. */
+    static const struct {
+        const char *name, *operation, *usage;
+    } forms[] = {{"settings", "list-settings", "no argument"},
+                 {"unset", "unset-setting", "NAME"},
+                 {"set", "set-setting", "NAME VALUE, or nodes"}};
+    int wanted = 0;
+    while (wanted < 2 && strcmp(forms[wanted].name, words[0]) != 0)
+        wanted++;
+    if (count - 1 != wanted) {
+        fprintf(stderr, "skein cluster: %s takes %s; see: skein cluster --help\n", words[0],
+                forms[wanted].usage);
+        return NULL;
+    }
+    cluster->action = words[0];
+    cluster->operation = admin_operation_find(forms[wanted].operation);
+    for (int i = 0; i < wanted; i++)
+        json_object_set_new(cluster->args, cluster->operation->params[i].name,
+                            admin_json_bytes(words[i + 1], strlen(words[i + 1])));
+    return wanted ? cluster_change_setting : cluster_show_settings;
+}
+
 /* Sets the action and its operation. **Returns** NULL after printing a mistake. */
 static cluster_action_fn *
 find_action(struct cluster *cluster, const char *name, int count)
@@ -254,7 +294,7 @@ read_arguments(struct cluster *cluster, char **arguments, int count)
     struct manage_result result = {.status = 400};
     uint32_t word_count = 1;
     char seconds[24];
-    if (!operation)
+    if (!operation || !operation->syntax.words)
         return 0;
     if (runner_of(operation) == cluster_transfer || runner_of(operation) == cluster_can_stop) {
         if (count > 0 && !is_node(cluster->action, arguments[0]))
@@ -332,11 +372,14 @@ cmd_cluster(int argc, char **argv)
         flags_parse(&cluster_command, argc - 1, argv + 1, &cluster->options, &arguments, &count);
     if (outcome != FLAGS_RUN)
         return flags_exit(outcome);
-    job.run = find_action(cluster, arguments[0], count - 1);
-    if (!job.run || !flags_fit(cluster))
-        return FLAGS_EXIT_USAGE;
     cluster->args = json_object();
-    int status = read_arguments(cluster, arguments + 1, count - 1);
+    if (is_about_settings(arguments, count))
+        job.run = find_setting_action(cluster, arguments, count);
+    else
+        job.run = find_action(cluster, arguments[0], count - 1);
+    int status = FLAGS_EXIT_USAGE;
+    if (job.run && flags_fit(cluster))
+        status = read_arguments(cluster, arguments + 1, count - 1);
     if (status == 0)
         status = nodes_run("cluster", &cluster->options.nodes, cluster_main, &job);
     json_decref(cluster->args);

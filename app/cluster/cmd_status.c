@@ -10,6 +10,12 @@
 #include "net/addr.h"
 #include "skein/error.h"
 
+/* The node itself waits for the others. */
+#define VERDICT_NS (3000 * CLUSTER_MS_NS)
+/* An election, as in a rolling restart, only delays requests. An outage outlasts it. */
+#define ELECTION_NS (3000 * CLUSTER_MS_NS)
+#define PAUSE_NS (250 * CLUSTER_MS_NS)
+
 struct status_options {
     struct nodes nodes;
     uint64_t timeout_ns;
@@ -23,6 +29,7 @@ struct status {
     bool split;
     char waiting[192]; /* what a node says it waits for */
     json_t *map;       /* one node's result of list-partitions; may be NULL */
+    json_t *verdict;   /* and of get-cluster; may be NULL */
 };
 
 static const struct flags_row rows[] = {
@@ -41,12 +48,12 @@ static const struct flags_row rows[] = {
 static const struct flags_command status_command = {
     .name = "status",
     .usage = "[--json] [OPTION...]",
-    .summary = "show the state of each node",
+    .summary = "show the state of each node, and the cluster's health",
     .details =
         "CURRENT counts the node's replicas that have every acknowledged write, of all that it\n"
         "should have, and LAG the log entries that the others lack.\n\nExit status: 0 a node "
-        "leads; 1 no node leads, none answers, or the nodes belong "
-        "to\ndifferent clusters.",
+        "leads; 1 no node leads, none answers, some keys are\n"
+        "unavailable, or the nodes belong to different clusters.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
 };
@@ -138,6 +145,15 @@ print_json(const struct status *status, json_t *nodes)
                                              "lag_entries", (json_int_t)tally.lag_entries));
     }
     json_t *all = json_pack("{s:O}", "nodes", nodes);
+    static const char *const fields[] = {"health", "failures_tolerated", "missing_copies",
+                                         "problems"};
+    for (size_t i = 0; i < BASE_COUNT_OF(fields); i++)
+        if (json_object_get(status->verdict, fields[i]))
+            json_object_set(all, fields[i], json_object_get(status->verdict, fields[i]));
+    /* Scripts find a node's number in this output by searching for "node". */
+    json_t *problems = json_object_get(all, "problems");
+    for (size_t i = 0; i < json_array_size(problems); i++)
+        json_object_del(json_array_get(problems, i), "node");
     cluster_print_json(all);
     json_decref(all);
 }
@@ -179,6 +195,26 @@ print_replica_notes(const struct status *status, const json_t *node)
 }
 
 static void
+print_verdict(const json_t *verdict)
+{
+    printf("\nhealth: ");
+    manage_print_text(admin_text(verdict, "health"), 0);
+    if (json_object_get(verdict, "failures_tolerated"))
+        printf("; failures tolerated: %" PRId64, admin_integer(verdict, "failures_tolerated"));
+    putchar('\n');
+    cluster_for_each (problem, verdict, "problems") {
+        printf("  ");
+        manage_print_text(admin_text(problem, "severity"), 0);
+        printf(": ");
+        manage_print_text(admin_text(problem, "message"), 0);
+        if (admin_text(problem, "fix")[0])
+            printf("\n    fix: ");
+        manage_print_text(admin_text(problem, "fix"), 0);
+        putchar('\n');
+    }
+}
+
+static void
 print_table(const struct status *status, const json_t *nodes, const int *results)
 {
     printf("%-15s %-4s %-8s %-10s %-6s %-5s %-9s %-9s %-9s %-7s %s\n", "ADDRESS", "NODE", "PHASE",
@@ -189,6 +225,8 @@ print_table(const struct status *status, const json_t *nodes, const int *results
         printf("\n%s\n", status->waiting);
     for (size_t i = 0; i < json_array_size(nodes); i++)
         print_replica_notes(status, json_array_get(nodes, i));
+    if (status->verdict)
+        print_verdict(status->verdict);
 }
 
 static void
@@ -225,6 +263,27 @@ suggest_api(const struct nodes *nodes, const int *results)
                         "give its --http address as --connect http://HOST:PORT\n");
 }
 
+static bool
+is_unavailable(const struct status *status)
+{
+    return cluster_field_is(status->verdict, "health", "unavailable");
+}
+
+/* There is none from a node of an older version, or for a user who may only run INFO. */
+static void
+ask_verdict(struct status *status, uint32_t at)
+{
+    uint64_t until_ns = skein_deadline_in(ELECTION_NS);
+    do {
+        struct manage_result result;
+        json_t *verdict = manage_ask(at, "get-cluster", NULL, &result,
+                                     skein_deadline_in(status->options.timeout_ns + VERDICT_NS));
+        json_decref(status->verdict);
+        status->verdict = verdict;
+    } while (status->has_leader && is_unavailable(status) && skein_now_ns() < until_ns &&
+             skein_sleep(skein_deadline_in(PAUSE_NS)) == 0);
+}
+
 static int
 status_main(void *arg)
 {
@@ -249,6 +308,12 @@ status_main(void *arg)
     if (informant < NODES_MAX && !status->split)
         status->map = manage_ask(informant, "list-partitions", NULL, &result,
                                  skein_deadline_in(status->options.timeout_ns));
+    for (uint32_t i = 0; informant == NODES_MAX && i < json_array_size(nodes); i++)
+        if (results[i] == 0)
+            informant = i;
+    if (informant < NODES_MAX && !status->split)
+        ask_verdict(status, informant);
+    bool serves = status->has_leader && !status->split && !is_unavailable(status);
     if (status->options.json) {
         print_json(status, nodes);
     } else {
@@ -257,7 +322,8 @@ status_main(void *arg)
     }
     json_decref(nodes);
     json_decref(status->map);
-    return status->has_leader && !status->split ? 0 : 1;
+    json_decref(status->verdict);
+    return serves ? 0 : 1;
 }
 
 int

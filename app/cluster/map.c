@@ -41,6 +41,15 @@ cluster_fetch_map(struct cluster *cluster, json_t **out_map)
 }
 
 bool
+cluster_lists_node(const json_t *partition, const char *name, uint64_t node)
+{
+    cluster_for_each (listed, partition, name)
+        if ((uint64_t)json_integer_value(listed) == node)
+            return true;
+    return false;
+}
+
+bool
 cluster_map_lacks_voters(const json_t *map)
 {
     size_t wanted = (size_t)admin_integer(json_object_get(map, "policy"), "replicas");

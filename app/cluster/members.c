@@ -102,6 +102,58 @@ left_behind(struct cluster *cluster, const char *id)
     return false;
 }
 
+/* The partitions in which a node of the action may still vote. */
+static unsigned
+count_votes(const struct cluster *cluster, const json_t *map)
+{
+    struct replica_peers peers;
+    char why[256];
+    unsigned count = 0;
+    if (replica_peers_parse_some(admin_text(cluster->args, "nodes"), &peers, why) < 0)
+        return 0;
+    cluster_for_each (partition, map, "partitions") {
+        bool votes = false;
+        for (uint32_t i = 0; i < peers.count; i++)
+            votes |= cluster_lists_node(partition, "voters", peers.list[i].node) ||
+                     cluster_lists_node(partition, "leaving", peers.list[i].node);
+        count += votes;
+    }
+    return count;
+}
+
+/* The root has its new members. Copying partitions may take hours, so only a demotion waits for
+ * that: it has not happened while the node votes anywhere. **Returns** the exit status. */
+static int
+finish_partitions(struct cluster *cluster)
+{
+    bool demotes = strcmp(cluster->action, "demote") == 0;
+    char done[sizeof(cluster->note)];
+    memcpy(done, cluster->note, sizeof(done));
+    do {
+        json_t *map;
+        int rc = cluster_fetch_map(cluster, &map);
+        bool is_partitioned = admin_is_true(map, "partitioned");
+        unsigned vote_count = demotes ? count_votes(cluster, map) : 0;
+        json_decref(map);
+        if (demotes && rc < 0 && rc != -SKEIN_EREFUSED)
+            continue;
+        if (is_partitioned && !demotes && !cluster->options.json)
+            fprintf(stderr, "skein cluster: replicas follow in the background; skein cluster "
+                            "rebalance waits for them\n");
+        if (vote_count == 0)
+            return finish(cluster, "done", done, 0);
+        snprintf(cluster->note, sizeof(cluster->note),
+                 "the learner still votes in %u partitions, until voters have replaced it",
+                 vote_count);
+        if (cluster->options.force)
+            return finish(cluster, "begun", cluster->note, 0);
+        if (!cluster->options.json && tell_is_due(&cluster->tell, cluster->note, skein_now_ns()))
+            fprintf(stderr, "skein cluster: %s\n", cluster->note);
+    } while (skein_sleep(skein_deadline_in(2 * PAUSE_NS)) == 0 &&
+             skein_now_ns() < cluster->deadline_ns);
+    return cluster_failed(cluster);
+}
+
 /* The leader has not begun the change. **Returns** the exit status. */
 static int
 end_unbegun(struct cluster *cluster, const struct manage_result *result)
@@ -140,10 +192,8 @@ cluster_change_members(struct cluster *cluster)
                 "lost with what is left to do, and members says so (--wait goes on)",
                 0);
         if (progress == CHANGE_DONE)
-            return finish(cluster, "done", cluster->note, 0);
-        if (progress == CHANGE_FAILED) {
-            fprintf(stderr, "skein cluster: failed: %s\n", cluster->note);
-            return finish(cluster, "failed", cluster->note, 1);
-        }
+            return finish_partitions(cluster);
+        if (progress == CHANGE_FAILED)
+            return cluster_failed(cluster);
     }
 }

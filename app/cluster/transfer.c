@@ -13,7 +13,7 @@
 #define AGAIN_NS (1000 * UINT64_C(1000000))
 
 /* What was asked for: @node is to lead all groups, or none. */
-struct wish {
+struct goal {
     uint64_t node;
     bool all;
 };
@@ -31,15 +31,15 @@ struct view {
 
 /* One node's answer. */
 static void
-look_at(const json_t *members, uint32_t at, const struct wish *wish, struct view *view)
+look_at(const json_t *members, uint32_t at, const struct goal *goal, struct view *view)
 {
-    uint64_t node = (uint64_t)admin_integer(members, "node"), own = 0, led = 0, wished = 0;
+    uint64_t node = (uint64_t)admin_integer(members, "node"), own = 0, led = 0, led_by_node = 0;
     cluster_for_each (member, members, "members") {
         uint64_t number = (uint64_t)admin_integer(member, "node");
         uint64_t leads = (uint64_t)admin_integer(member, "groups_led");
         led += leads;
         own += number == node ? leads : 0;
-        wished += number == wish->node ? leads : 0;
+        led_by_node += number == goal->node ? leads : 0;
     }
     /* A node from before there were groups does not say how many. */
     view->groups = (uint64_t)admin_integer(members, "groups");
@@ -47,22 +47,23 @@ look_at(const json_t *members, uint32_t at, const struct wish *wish, struct view
     view->reached = true;
     if (node && node == (uint64_t)admin_integer(members, "leader"))
         view->leader = node;
-    bool fulfilled = wish->all ? wished == view->groups : wished == 0 && led == view->groups;
+    bool fulfilled =
+        goal->all ? led_by_node == view->groups : led_by_node == 0 && led == view->groups;
     view->fulfilled |= fulfilled;
-    view->denied |= node == wish->node && (wish->all ? !fulfilled : own > 0);
-    if (own > 0 && (node == wish->node) != wish->all)
+    view->denied |= node == goal->node && (goal->all ? !fulfilled : own > 0);
+    if (own > 0 && (node == goal->node) != goal->all)
         view->leading[view->leading_count++] = at;
 }
 
 static struct view
-look(struct cluster *cluster, const struct wish *wish)
+look(struct cluster *cluster, const struct goal *goal)
 {
     struct view view = {0};
     for (uint32_t i = 0; i < cluster->options.nodes.count; i++) {
         json_t *members = cluster_members(cluster, i);
         if (!members)
             continue;
-        look_at(members, i, wish, &view);
+        look_at(members, i, goal, &view);
         /* The management API finds the leaders itself, through any one node. */
         if (cluster->options.nodes.path != NODES_RESP) {
             view.leading[0] = i;
@@ -76,9 +77,9 @@ look(struct cluster *cluster, const struct wish *wish)
 
 /* Returns how many nodes have begun, or -SKEIN_EREFUSED when one said why not. */
 static int
-begin(struct cluster *cluster, const struct wish *wish, const struct view *view)
+begin(struct cluster *cluster, const struct goal *goal, const struct view *view)
 {
-    json_t *args = json_pack("{s:I}", "node", (json_int_t)wish->node);
+    json_t *args = json_pack("{s:I}", "node", (json_int_t)goal->node);
     int begun = 0;
     for (uint32_t i = 0; i < view->leading_count && begun >= 0; i++) {
         struct manage_result result;
@@ -95,55 +96,161 @@ begin(struct cluster *cluster, const struct wish *wish, const struct view *view)
     return begun;
 }
 
+/* ---- partitions ---- */
+
+struct map_view {
+    unsigned count, led_count;
+    unsigned open_count; /* that do not have a wanted leader yet */
+    unsigned sole_count; /* in which no other node votes */
+};
+
+static struct map_view
+look_at_map(const json_t *map, const struct goal *goal)
+{
+    struct map_view now = {0};
+    cluster_for_each (partition, map, "partitions") {
+        uint64_t leader = (uint64_t)admin_integer(partition, "leader");
+        bool votes = cluster_lists_node(partition, "voters", goal->node);
+        now.count++;
+        now.led_count += leader == goal->node;
+        now.sole_count += votes && json_array_size(json_object_get(partition, "voters")) == 1;
+        if (goal->all)
+            now.open_count += votes && leader != goal->node;
+        else
+            now.open_count += leader == goal->node || (votes && leader == 0);
+    }
+    return now;
+}
+
+/* Only the API's form can name a node that does not lead the root. **Returns** 0; with
+ * cluster->note, -SKEIN_EREFUSED, or -SKEIN_EFORMAT for a node of an older version. */
 static int
-done(struct cluster *cluster, const struct wish *wish, const struct view *view)
+steer_partitions(struct cluster *cluster, const struct goal *goal)
+{
+    struct manage_result result;
+    json_t *answer =
+        manage_get(cluster->operation->name, json_pack("{s:I}", "node", (json_int_t)goal->node),
+                   &result, cluster->deadline_ns);
+    bool is_older =
+        answer ? !json_object_get(answer, "partitions") : manage_lacks_operation(&result);
+    json_decref(answer);
+    if (is_older) {
+        snprintf(cluster->note, sizeof(cluster->note),
+                 "only in the root: the node runs an older version, which leaves the partitions' "
+                 "leaders as they are");
+        return -SKEIN_EFORMAT;
+    }
+    snprintf(cluster->note, sizeof(cluster->note), "%.383s", result.why);
+    return result.status >= 400 && result.status < 500 ? -SKEIN_EREFUSED : 0;
+}
+
+/* The root's Raft groups are as wanted, or the node is a data node. **Returns** the exit status. */
+static int
+finish_partitions(struct cluster *cluster, const struct goal *goal)
+{
+    struct map_view now = {0};
+    uint64_t again_ns = 0;
+    do {
+        json_t *map;
+        if (cluster_fetch_map(cluster, &map) < 0)
+            continue;
+        now = look_at_map(map, goal);
+        json_decref(map);
+        if (now.count > 0 && now.open_count == 0) {
+            snprintf(cluster->note, sizeof(cluster->note),
+                     "node %" PRIu64 " leads %s%u of %u partitions", goal->node,
+                     goal->all ? "wherever it votes, with " : "", now.led_count, now.count);
+            cluster_print_result(cluster, "done", cluster->note);
+            return 0;
+        }
+        if (!goal->all && now.sole_count > 0 && now.open_count == now.sole_count) {
+            snprintf(cluster->note, sizeof(cluster->note),
+                     "node %" PRIu64
+                     " is the only voter of %u partitions, and still leads them; drain it instead",
+                     goal->node, now.sole_count);
+            return cluster_failed(cluster);
+        }
+        if (skein_now_ns() < again_ns)
+            continue;
+        int rc = steer_partitions(cluster, goal);
+        if (rc == -SKEIN_EREFUSED)
+            return cluster_failed(cluster);
+        if (rc == -SKEIN_EFORMAT) { /* the script of a rolling upgrade must go on */
+            cluster_print_result(cluster, "done", cluster->note);
+            return 0;
+        }
+        if (!cluster->options.wait) {
+            cluster_print_result(cluster, "begun", "leadership is being handed over");
+            return 0;
+        }
+        again_ns = skein_deadline_in(5 * AGAIN_NS);
+    } while (skein_now_ns() < cluster->deadline_ns &&
+             skein_sleep(skein_deadline_in(2 * PAUSE_NS)) == 0);
+    snprintf(cluster->note, sizeof(cluster->note),
+             "%u partitions have not changed their leader; see skein cluster partitions",
+             now.open_count);
+    return cluster_failed(cluster);
+}
+
+/* ---- the whole ---- */
+
+static int
+done(struct cluster *cluster, const struct goal *goal, const struct view *view)
 {
     const char *groups = view->groups > 1 ? " all groups" : "";
-    if (wish->all)
-        snprintf(cluster->note, sizeof(cluster->note), "node %" PRIu64 " leads%s", wish->node,
+    if (goal->all)
+        snprintf(cluster->note, sizeof(cluster->note), "node %" PRIu64 " leads%s", goal->node,
                  groups);
     else if (view->groups == 1 && view->leader)
         snprintf(cluster->note, sizeof(cluster->note), "node %" PRIu64 " leads", view->leader);
     else
         snprintf(cluster->note, sizeof(cluster->note), "others lead what node %" PRIu64 " led",
-                 wish->node);
+                 goal->node);
     cluster_print_result(cluster, "done", cluster->note);
     return 0;
 }
 
 static int
-failed(struct cluster *cluster, const struct wish *wish, const struct view *view)
+failed(struct cluster *cluster, const struct goal *goal, const struct view *view)
 {
     if (!view->reached)
         snprintf(cluster->note, sizeof(cluster->note), "no node answers at --connect");
-    else if (wish->node == 0)
+    else if (goal->node == 0)
         snprintf(cluster->note, sizeof(cluster->note), "nobody at --connect leads");
     else
         snprintf(cluster->note, sizeof(cluster->note),
                  "leadership was not taken over; --connect has to name the nodes that lead");
-    fprintf(stderr, "skein cluster: failed: %s\n", cluster->note);
-    cluster_print_result(cluster, "failed", cluster->note);
-    return 1;
+    return cluster_failed(cluster);
 }
 
 int
 cluster_transfer(struct cluster *cluster)
 {
-    struct wish wish = {.all = strcmp(cluster->action, "transfer") == 0};
+    struct goal goal = {.all = strcmp(cluster->action, "transfer") == 0};
     struct view view;
     uint64_t again_ns = 0;
-    wish.node = (uint64_t)admin_integer(cluster->args, "node");
+    goal.node = (uint64_t)admin_integer(cluster->args, "node");
+    json_t *map;
+    bool is_partitioned =
+        cluster_fetch_map(cluster, &map) == 0 && admin_is_true(map, "partitioned");
+    bool is_data_node = false;
+    cluster_for_each (host, map, "nodes")
+        is_data_node |=
+            (uint64_t)admin_integer(host, "node") == goal.node && !admin_is_true(host, "member");
+    json_decref(map);
+    if (is_data_node)
+        return finish_partitions(cluster, &goal);
     do {
-        view = look(cluster, &wish);
-        if (wish.node == 0) {
-            wish.node = view.leader;
+        view = look(cluster, &goal);
+        if (goal.node == 0) {
+            goal.node = view.leader;
             continue;
         }
         if (view.fulfilled)
-            return done(cluster, &wish, &view);
+            return is_partitioned ? finish_partitions(cluster, &goal) : done(cluster, &goal, &view);
         if (skein_now_ns() < again_ns)
             continue;
-        int begun = begin(cluster, &wish, &view);
+        int begun = begin(cluster, &goal, &view);
         if (begun < 0)
             return 1;
         if (begun > 0 && !cluster->options.wait) {
@@ -153,5 +260,5 @@ cluster_transfer(struct cluster *cluster)
         again_ns = begun > 0 ? skein_deadline_in(AGAIN_NS) : 0;
     } while ((view.reached || !nodes_denied()) && skein_now_ns() < cluster->deadline_ns &&
              skein_sleep(skein_deadline_in(PAUSE_NS)) == 0);
-    return failed(cluster, &wish, &view);
+    return failed(cluster, &goal, &view);
 }

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "app/serve/serve.h"
+#include "core/process/limits.h"
 
 const struct flags_command *
 serve_command(void)
@@ -34,5 +35,9 @@ serve_load(struct kv_settings *out_settings, int argc, char **argv)
     struct skein_config_schema schema = flags_schema(serve_command());
     memset(out_settings, 0, sizeof(*out_settings));
     out_settings->node.config = skein_config_open(&schema);
-    return skein_config_load(out_settings->node.config, argc, argv, out_settings, NULL);
+    int rc = skein_config_load(out_settings->node.config, argc, argv, out_settings, NULL);
+    /* Nothing was parsed if the file is unusable. */
+    if (out_settings->node.replica.command_bytes_max > 0)
+        kv_settings_note_derived(out_settings, limits_memory());
+    return rc;
 }

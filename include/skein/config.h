@@ -167,7 +167,7 @@ void skein_config_complain(struct skein_config *config, const char *format, ...)
 
 /* ---- inspecting ---- */
 
-/* Where a value comes from, weakest first. */
+/* Where a value comes from. Up to SKEIN_CONFIG_RUNTIME, the weakest is first. */
 enum skein_config_source {
     SKEIN_CONFIG_UNSET,
     SKEIN_CONFIG_DEFAULT,
@@ -175,7 +175,10 @@ enum skein_config_source {
     SKEIN_CONFIG_FILE,
     SKEIN_CONFIG_ENVIRONMENT,
     SKEIN_CONFIG_FLAG,
-    SKEIN_CONFIG_RUNTIME
+    SKEIN_CONFIG_RUNTIME,
+    /* Only a node's configuration has these two. */
+    SKEIN_CONFIG_CLUSTER, /* stored in the cluster; it beats all but SKEIN_CONFIG_RUNTIME */
+    SKEIN_CONFIG_DERIVED  /* computed from other options, or from the machine's limits */
 };
 
 /* skein_config_source_name - get a source's name, such as "default", "file" or "runtime". */

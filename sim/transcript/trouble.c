@@ -48,6 +48,7 @@ heal(struct transcript *transcript, const struct transcript_words *words)
         struct sim_disk_faults *faults = sim_disk_faults(transcript->world->hosts[i]->disk);
         faults->intercept = NULL;
         faults->slow_factor = 1;
+        faults->is_hung = false;
         faults->capacity_bytes = 0;
     }
 }
@@ -80,6 +81,12 @@ slow_disk(struct transcript *transcript, const struct transcript_words *words)
 {
     sim_disk_faults(host_of(transcript, words, 1)->disk)->slow_factor =
         (uint32_t)transcript_number(transcript, words, 2, 100000);
+}
+
+static void
+hang_disk(struct transcript *transcript, const struct transcript_words *words)
+{
+    sim_disk_faults(host_of(transcript, words, 1)->disk)->is_hung = true;
 }
 
 /* So many bytes remain free, and what is deleted later. */
@@ -248,6 +255,7 @@ const struct transcript_verb transcript_trouble_verbs[] = {{"isolate", 2, isolat
                                                            {"clock", 3, move_clock},
                                                            {"distance", 2, set_distance},
                                                            {"slow", 3, slow_disk},
+                                                           {"hang", 2, hang_disk},
                                                            {"break", 2, break_disk},
                                                            {"copy", 4, copy},
                                                            {"usage", 2, show_usage},

@@ -30,6 +30,8 @@ sim_file_latency_ns(struct sim_op *sop)
         sop->stamp = sim_disk_stamp(sop->host->disk);
     if (sop->host->disk) {
         const struct sim_disk_faults *faults = sim_disk_faults(sop->host->disk);
+        if (faults->is_hung)
+            return 3600 * SIM_SECOND;
         latency_ns *= faults->slow_factor;
         latency_ns += faults->delay ? faults->delay(faults->owner, op) : 0;
     }

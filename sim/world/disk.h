@@ -45,6 +45,7 @@ struct sim_disk_faults {
     bool is_steady;          /* no operation takes much longer than the others */
     bool has_atomic_renames; /* syncing either directory makes all of a rename durable */
     uint32_t torn_per_mille; /* of the unsynced blocks that a crash leaves: only some sectors */
+    bool is_hung;            /* an operation that begins now takes an hour */
     uint32_t slow_factor;    /* 1: as it is */
     uint64_t capacity_bytes; /* 0: unlimited */
     /* Sees every operation first, and returns the error with which it fails, or 0. May be NULL. */

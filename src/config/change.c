@@ -57,8 +57,10 @@ try_choices(struct skein_config *config, const struct choice *choices)
         text_pool_deinit(&pool);
         return config->problem_count > 0 ? -SKEIN_EINVALID : 0;
     }
+    config->applying = choices;
     if (config->apply)
         config->apply(config->owner, settings);
+    config->applying = NULL;
     text_pool_deinit(&config->applied);
     config->applied = pool;
     return changed;
@@ -80,7 +82,7 @@ take_change(struct skein_config *config, struct skein_setting change, struct cho
         return -SKEIN_EREFUSED;
     }
     choices[index] = change.value ? (struct choice){change.value, SKEIN_CONFIG_RUNTIME}
-                                  : config->slots[index].base;
+                                  : config_lasting_choice(&config->slots[index]);
     return 0;
 }
 
@@ -112,6 +114,54 @@ skein_config_set(struct skein_config *config, const struct skein_setting *change
     return rc < 0 ? rc : 0;
 }
 
+int
+config_check_change(struct skein_config *config, struct skein_setting change, char out_why[512])
+{
+    struct text_pool pool = {0};
+    struct choice *choices = choices_in_effect(config, &pool);
+    config_clear_problems(config);
+    int rc = take_change(config, change, choices);
+    if (rc == 0)
+        config_fill(config, choices, &pool, config_scratch(config, &pool));
+    if (rc == 0 && config->problem_count > 0)
+        rc = -SKEIN_EINVALID;
+    if (rc < 0)
+        snprintf(out_why, 512, "%s", config->problems[0]);
+    config_clear_problems(config);
+    text_pool_deinit(&pool);
+    return rc;
+}
+
+int
+config_set_cluster(struct skein_config *config, struct skein_setting change, uint64_t change_id,
+                   char out_why[512])
+{
+    size_t index = config_find(config, change.name);
+    skein_assert(index != SIZE_MAX && config->schema.options[index].live);
+    skein_assert((change.value == NULL) == (change_id == 0));
+    struct slot *slot = &config->slots[index];
+    if (slot->cluster_change_id == change_id)
+        return 0;
+    struct text_pool pool = {0};
+    struct choice *choices = choices_in_effect(config, &pool);
+    choices[index] =
+        change.value ? (struct choice){change.value, SKEIN_CONFIG_CLUSTER} : slot->base;
+    config_clear_problems(config);
+    int rc = try_choices(config, choices);
+    if (rc < 0) {
+        snprintf(out_why, 512, "%s", config->problems[0]);
+    } else {
+        mem_free(slot->override);
+        mem_free(slot->cluster);
+        slot->override = NULL;
+        slot->cluster = change.value ? mem_strdup(change.value) : NULL;
+        slot->cluster_change_id = change_id;
+    }
+    config_clear_problems(config);
+    text_pool_deinit(&pool);
+    return rc < 0 ? rc : 0;
+}
+
 /* Make @fresh, which lives in @pool, the base of every option that may change. */
 static void
 adopt(struct skein_config *config, const struct choice *fresh, struct text_pool *pool)
@@ -128,7 +178,7 @@ adopt(struct skein_config *config, const struct choice *fresh, struct text_pool 
             continue;
         }
         slot->base = fresh[i];
-        if (is_new) {
+        if (is_new && !slot->cluster) {
             mem_free(slot->override);
             slot->override = NULL;
         }
@@ -154,7 +204,7 @@ skein_config_reload(struct skein_config *config)
     if (fresh && config->problem_count == 0) {
         struct choice *choices = choices_in_effect(config, &pool);
         for (size_t i = 0; i < config->schema.option_count; i++)
-            if (config->schema.options[i].live &&
+            if (config->schema.options[i].live && !config->slots[i].cluster &&
                 differs(fresh[i].text, config->slots[i].base.text))
                 choices[i] = fresh[i];
         rc = try_choices(config, choices);

@@ -43,8 +43,10 @@ skein_config_close(struct skein_config *config)
     if (!config)
         return;
     config_clear_problems(config);
-    for (size_t i = 0; i < config->schema.option_count; i++)
+    for (size_t i = 0; i < config->schema.option_count; i++) {
         mem_free(config->slots[i].override);
+        mem_free(config->slots[i].cluster);
+    }
     text_pool_deinit(&config->loaded);
     text_pool_deinit(&config->reloaded);
     text_pool_deinit(&config->applied);
@@ -68,6 +70,10 @@ config_find(const struct skein_config *config, const char *name)
     char wanted[CONFIG_NAME_BYTES], own[CONFIG_NAME_BYTES];
     snprintf(wanted, sizeof(wanted), "%s", name);
     config_fold_name(wanted);
+    /* Most callers spell the name as the table does, and some ask every second. */
+    for (size_t i = 0; i < config->schema.option_count; i++)
+        if (strcmp(config->schema.options[i].name, name) == 0)
+            return i;
     for (size_t i = 0; i < config->schema.option_count; i++) {
         snprintf(own, sizeof(own), "%s", config->schema.options[i].name);
         config_fold_name(own);
@@ -108,21 +114,28 @@ tidy(struct text_pool *pool, const char *text)
 }
 
 /* A value is taken as it is if it can be. Only a refused one is tidied, and then lower-cased. */
+bool
+config_parse_text(const struct skein_option *option, const char *text, void *field,
+                  struct text_pool *pool, char out_why[256])
+{
+    char ignored[256];
+    if (option->parse(option, text, field, out_why) == 0)
+        return true;
+    char *copy = tidy(pool, text);
+    if (option->parse(option, copy, field, out_why) == 0)
+        return true;
+    for (char *c = copy; *c; c++)
+        *c = (char)tolower((unsigned char)*c);
+    return option->parse(option, copy, field, ignored) == 0;
+}
+
 static bool
 parse(struct skein_config *config, size_t index, struct choice choice, struct text_pool *pool,
       void *settings)
 {
     const struct skein_option *option = &config->schema.options[index];
-    void *field = (char *)settings + option->field_offset;
-    char why[256] = "", ignored[256];
-    if (option->parse(option, choice.text, field, why) == 0)
-        return true;
-    char *copy = tidy(pool, choice.text);
-    if (option->parse(option, copy, field, why) == 0)
-        return true;
-    for (char *c = copy; *c; c++)
-        *c = (char)tolower((unsigned char)*c);
-    if (option->parse(option, copy, field, ignored) == 0)
+    char why[256] = "";
+    if (config_parse_text(option, choice.text, (char *)settings + option->field_offset, pool, why))
         return true;
     config_report_value(config, index, choice, why);
     return false;
@@ -280,15 +293,23 @@ skein_config_load(struct skein_config *config, int argc, char **argv, void *sett
 const char *
 skein_config_source_name(enum skein_config_source source)
 {
-    static const char *const names[] = {"unset",       "default", "preset", "file",
-                                        "environment", "flag",    "runtime"};
+    static const char *const names[] = {"unset", "default", "preset",  "file",   "environment",
+                                        "flag",  "runtime", "cluster", "derived"};
     return (size_t)source < BASE_COUNT_OF(names) ? names[source] : "unknown";
+}
+
+struct choice
+config_lasting_choice(const struct slot *slot)
+{
+    return slot->cluster ? (struct choice){slot->cluster, SKEIN_CONFIG_CLUSTER} : slot->base;
 }
 
 struct choice
 config_choice(const struct slot *slot)
 {
-    return slot->override ? (struct choice){slot->override, SKEIN_CONFIG_RUNTIME} : slot->base;
+    if (slot->override)
+        return (struct choice){slot->override, SKEIN_CONFIG_RUNTIME};
+    return config_lasting_choice(slot);
 }
 
 bool
@@ -299,14 +320,17 @@ skein_config_at(const struct skein_config *config, size_t index,
     if (index >= config->schema.option_count)
         return false;
     const struct skein_option *option = &config->schema.options[index];
-    struct choice choice = config_choice(&config->slots[index]);
+    const struct slot *slot = &config->slots[index];
+    struct choice choice = config_choice(slot);
+    if (slot->in_force[0])
+        choice = (struct choice){slot->in_force, slot->in_force_source};
     *out_entry = (struct skein_config_entry){
         .option = option,
         .value = choice.text && option->secret ? SKEIN_CONFIG_MASK : choice.text,
         .source = choice.source,
         .file = choice.source == SKEIN_CONFIG_FILE ? config->path : NULL,
         .line = choice.line,
-        .needs_restart = config->slots[index].needs_restart};
+        .needs_restart = slot->needs_restart};
     return true;
 }
 

@@ -3,7 +3,7 @@
 #define CONFIG_INTERNAL_H
 
 #include "config/document.h"
-#include "skein/config.h"
+#include "config/origin.h"
 
 /*
  * The inside of skein/config.h.
@@ -14,6 +14,7 @@
  *
  *   config.c   choosing and parsing     arguments.c  flags         file.c  keys of a file
  *   change.c   changes at run time      problem.c    messages      help.c  help and manual
+ *   origin.c   what was given, and what is in force
  */
 
 #define CONFIG_PROBLEMS_MAX 100
@@ -30,6 +31,11 @@ struct choice {
 struct slot {
     struct choice base; /* from the sources of the last load or reload */
     char *override;     /* from skein_config_set, or NULL */
+    char *cluster;      /* from config_set_cluster, or NULL */
+    uint64_t cluster_change_id;
+    /* From config_note_in_force. It is only shown, and is never parsed into the settings. */
+    char in_force[24];
+    enum skein_config_source in_force_source;
     bool needs_restart;
     bool is_invalid; /* a problem with its value was reported */
 };
@@ -46,12 +52,13 @@ struct skein_config {
     struct slot *slots;        /* one for each option */
     struct flag *flags;        /* in the order of the command line */
     size_t flag_count, flag_capacity;
-    bool has_bad_flags;           /* so it is unknown which options were meant to be set */
-    const char *path;             /* of the file, or NULL */
-    struct text_pool loaded;      /* what the first settings point to */
-    struct text_pool reloaded;    /* the texts of `slots` after a reload */
-    struct text_pool applied;     /* the settings of the last change, and their texts */
-    const struct choice *checked; /* what the schema's check is looking at */
+    bool has_bad_flags;            /* so it is unknown which options were meant to be set */
+    const char *path;              /* of the file, or NULL */
+    struct text_pool loaded;       /* what the first settings point to */
+    struct text_pool reloaded;     /* the texts of `slots` after a reload */
+    struct text_pool applied;      /* the settings of the last change, and their texts */
+    const struct choice *checked;  /* what the schema's check is looking at */
+    const struct choice *applying; /* while `apply` runs: what the slots are about to hold */
     void (*apply)(void *owner, const void *settings);
     void *owner;
     char *problems[CONFIG_PROBLEMS_MAX + 1];
@@ -65,8 +72,10 @@ void config_fold_name(char *name);
 /* config_env_name - "tick-ms" -> "SKEIN_TICK_MS". **Returns** @out. */
 const char *config_env_name(const char *prefix, const struct skein_option *option,
                             char out[CONFIG_NAME_BYTES]);
-/* config_choice - the value in effect: the override, or else the base. */
+/* config_choice - the value in effect: the override, or else config_lasting_choice. */
 struct choice config_choice(const struct slot *slot);
+/* config_lasting_choice - the cluster's value, or else the base. */
+struct choice config_lasting_choice(const struct slot *slot);
 
 /* config_read_arguments - collect the flags; see skein_config_load. */
 void config_read_arguments(struct skein_config *config, int argc, char **argv, int *out_count);
@@ -79,6 +88,9 @@ bool config_read_file(struct skein_config *config, struct text_pool *pool,
 struct choice *config_choose(struct skein_config *config, struct text_pool *pool);
 /* config_scratch - initialized settings in @pool. */
 void *config_scratch(const struct skein_config *config, struct text_pool *pool);
+/* config_parse_text - fill @field. **Returns** false, with what the option accepts in @out_why. */
+bool config_parse_text(const struct skein_option *option, const char *text, void *field,
+                       struct text_pool *pool, char out_why[256]);
 /* config_fill - parse @choices into @settings and check their relations. Texts go to @pool. */
 void config_fill(struct skein_config *config, const struct choice *choices, struct text_pool *pool,
                  void *settings);

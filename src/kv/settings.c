@@ -5,9 +5,11 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "config/origin.h"
 #include "config/rows.h"
 #include "core/process/limits.h"
 #include "kv/command/route.h"
+#include "kv/shortage.h"
 #include "net/addr.h"
 
 #define MS ((uint64_t)1000000)
@@ -17,15 +19,6 @@
 /* The largest value in one command, which must fit a log entry. */
 #define SET_VALUE_BYTES_MAX (62 * MIB)
 #define FIELD(member) SKEIN_OPTION_FIELD(struct kv_settings, member)
-
-static int
-parse_value_limit(const struct skein_option *row, const char *text, void *field, char out_why[256])
-{
-    struct kv_settings *settings =
-        BASE_CONTAINER_OF(field, struct kv_settings, store.server.limits.value_bytes_max);
-    settings->has_value_limit = text != row->fallback;
-    return skein_option_bytes(row, text, field, out_why);
-}
 
 static int
 parse_slowlog(const struct skein_option *row, const char *text, void *field, char out_why[256])
@@ -176,7 +169,7 @@ static const struct skein_option rows[] = {
      "The longest value that this node's clients may write. --command-bytes-max and "
      "--query-bytes-max follow it up to 62M, unless they are set. If they are set lower, they "
      "lower the default, and so does a memory limit, to a sixteenth of it but not below 16M.",
-     parse_value_limit, FIELD(store.server.limits.value_bytes_max), 1, 511 * MIB,
+     skein_option_bytes, FIELD(store.server.limits.value_bytes_max), 1, 511 * MIB,
      .notes = "Range: 1 to 511M. A string above 62M is written and read in parts, as with SETBIT, "
               "APPEND and GETRANGE."},
     {"reply-bytes-max", "BYTES", "64M",
@@ -333,21 +326,25 @@ fit_to_memory(struct kv_server_options *server)
 
 /* Fill the limits that follow from others. */
 static void
-derive(struct kv_settings *settings)
+derive(const struct skein_config *config, struct kv_settings *settings)
 {
     struct kv_server_options *server = &settings->store.server;
     uint64_t *command_bytes = &settings->node.replica.command_bytes_max;
-    struct kv_node_options defaults;
-    kv_node_options_init(&defaults);
-    bool has_command_limit = *command_bytes != defaults.replica.command_bytes_max;
-    bool has_query_limit = server->query_bytes_max != defaults.server.query_bytes_max;
-    if (!settings->has_value_limit) {
+    bool has_command_limit = config_is_given(config, "command-bytes-max");
+    bool has_query_limit = config_is_given(config, "query-bytes-max");
+    if (!config_is_given(config, "value-bytes-max")) {
         fit_to_memory(server);
         if (has_command_limit)
             fit_value_limit(server, *command_bytes);
         if (has_query_limit)
             fit_value_limit(server, server->query_bytes_max);
     }
+    /* Earlier releases started with these two values whatever --value-bytes-max was. They are
+     * therefore no contradiction, and the lower limit holds. */
+    if (has_command_limit && *command_bytes == 16 * MIB)
+        fit_value_limit(server, *command_bytes);
+    if (has_query_limit && server->query_bytes_max == 32 * MIB)
+        fit_value_limit(server, server->query_bytes_max);
     uint64_t largest = largest_set_bytes(server);
     if (!has_command_limit && largest > *command_bytes)
         *command_bytes = largest;
@@ -361,7 +358,7 @@ complain(struct skein_config *config, void *settings)
     static int (*const checks[])(const struct kv_settings *settings, char out_why[256]) = {
         check_command_room, check_query_room, check_access, check_redirects};
     char why[256];
-    derive(settings);
+    derive(config, settings);
     node_settings_complain(config, settings);
     for (size_t i = 0; i < BASE_COUNT_OF(checks); i++)
         if (checks[i](settings, why) < 0)
@@ -396,6 +393,30 @@ kv_settings_options(const struct kv_settings *settings, struct kv_node_options *
     out_options->route_keys = true;
     out_options->server.access.allow_tls12 = node->allow_tls12;
     out_options->server.config = node->config;
+}
+
+void
+kv_settings_note_derived(const struct kv_settings *settings, uint64_t process_bytes_max)
+{
+    struct replica_options replica = settings->node.replica;
+    kv_resources_fit(&(struct kv_resources){.process_bytes_max = process_bytes_max}, &replica);
+    const struct {
+        const char *name;
+        uint64_t value;
+    } derived[] = {
+        {"value-bytes-max", settings->store.server.limits.value_bytes_max},
+        {"query-bytes-max", settings->store.server.query_bytes_max},
+        {"command-bytes-max", replica.command_bytes_max},
+        {"checkpoint-log-bytes", replica.checkpoint_log_bytes},
+        {"keep-log-bytes", replica.keep_log_bytes},
+        {"catchup-log-bytes", replica.catchup_log_bytes},
+        {"pending-bytes-max", replica.pending_bytes_max},
+        {"node", replica.node}, /* a ticket or discovery decides these two */
+        {"groups", replica.group_count},
+    };
+    for (size_t i = 0; i < BASE_COUNT_OF(derived); i++)
+        config_note_in_force(settings->node.config, derived[i].name, derived[i].value,
+                             SKEIN_CONFIG_DERIVED);
 }
 
 void

@@ -13,8 +13,8 @@
 
 struct kv_settings {
     struct node_settings node;
-    struct kv_node_options store;       /* without what kv_settings_options takes from `node` */
-    bool has_value_limit, has_tls_port; /* --value-bytes-max, --tls-listen were given */
+    struct kv_node_options store; /* without what kv_settings_options takes from `node` */
+    bool has_tls_port;            /* --tls-listen was given */
 };
 
 #define KV_ROW_COUNT_MAX 160
@@ -24,6 +24,10 @@ struct skein_config_schema kv_settings_schema(struct skein_option out_rows[KV_RO
 
 /* kv_settings_options - the options for kv_node_open and kv_node_update. They borrow @settings. */
 void kv_settings_options(const struct kv_settings *settings, struct kv_node_options *out_options);
+
+/* kv_settings_note_derived - make the configuration show the values in force, where they follow
+ * from other options or from the memory limit @process_bytes_max (0: none). */
+void kv_settings_note_derived(const struct kv_settings *settings, uint64_t process_bytes_max);
 
 /* kv_settings_copy_live - copy the server's options that may change at run time. */
 void kv_settings_copy_live(struct kv_server_options *to, const struct kv_server_options *from);

@@ -14,7 +14,7 @@ object_to_discovery(const struct node_settings *settings)
     const struct node_discovery *cluster = &settings->discovery;
     const struct replica_options *replica = &settings->replica;
     if (replica->witness && !replica->join && settings->peers.count == 1)
-        return "--witness: a witness cannot lead, so --peers needs data nodes too";
+        return "--witness: a witness cannot lead, so --peers needs full members too";
     if (!cluster->discover)
         return cluster->expect_count || cluster->secret_path || cluster->gossip.port ||
                        cluster->learner

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cluster/admin/settings.h"
 #include "config/rows.h"
 #include "net/addr.h"
 #include "node/scrape.h"
@@ -123,6 +124,7 @@ open_link(struct node_settings *settings, char out_why[512])
         }
     }
     settings->partitions.enabled = true;
+    settings->partitions.promotes_learners = settings->discovery.discover != NULL;
     settings->partitions.key = link.key;
     settings->partitions.previous_key = link.previous_key;
     int rc = link_tcp_open(&replica->link, &link);
@@ -143,8 +145,16 @@ apply_change(void *owner, const void *changed)
     /* A program that has opened the node keeps its own levels until it is given others. */
     if (memcmp(&before, &node->settings->log_levels, sizeof before) != 0)
         (void)!skein_log_set_levels(&node->settings->log_levels);
-    if (!node->is_stopping)
+    if (node->is_open && !node->is_stopping)
         node->service->update(node);
+}
+
+static void
+refresh_health(void *arg)
+{
+    struct node *node = arg;
+    if (node->admin && !node->is_stopping)
+        admin_refresh_health(node->admin);
 }
 
 static int
@@ -157,7 +167,10 @@ open_metrics(struct node *node, char out_why[512])
                             memcmp(http->ip, addr->ip, sizeof(http->ip)) == 0;
     if (!settings->metrics.on || http_serves_them)
         return 0;
-    return node_scrape_open(&node->scrape, addr, out_why);
+    int rc = node_scrape_open(&node->scrape, addr, out_why);
+    if (rc == 0)
+        node_scrape_prepare_with(node->scrape, refresh_health, node);
+    return rc;
 }
 
 static int
@@ -213,11 +226,12 @@ watch_cluster(void *arg)
 int
 node_start(struct node *node, char out_why[512])
 {
+    skein_config_on_change(node->settings->config, apply_change, node);
+    cluster_settings_load(node->settings->config, node->settings->replica.data_dir);
     int rc = open_link(node->settings, out_why);
     if (rc < 0 || (rc = node->service->open(node, out_why)) < 0)
         return rc;
     node->is_open = true;
-    skein_config_on_change(node->settings->config, apply_change, node);
     if ((rc = open_metrics(node, out_why)) < 0 || (rc = open_admin(node, out_why)) < 0)
         return rc;
     rc = skein_spawn(&node->watch, "node", watch_replicas, node, SKEIN_STACK_SMALL);

@@ -81,6 +81,7 @@ node_replicas_open_partitions(struct node_replicas *replicas,
                                      .creates_map = policy->replica_count ||
                                                     policy->partition_count ||
                                                     policy->read_replica_count,
+                                     .promotes_learners = options->promotes_learners,
                                      .scheme = SKEIN_PARTITION_SLOTS,
                                      .policy = *policy,
                                      .limits = options->limits,

@@ -17,8 +17,9 @@ struct partition_hooks;
 struct partition_host;
 
 struct node_partition_options {
-    bool enabled;      /* the node can follow a partition map, and uses all shards */
-    bool is_data_node; /* it is no member of the root, whose members are the other peers */
+    bool enabled;           /* the node can follow a partition map, and uses all shards */
+    bool is_data_node;      /* it is no member of the root, whose members are the other peers */
+    bool promotes_learners; /* as in struct partition_options */
     /* If it asks for a number of partitions or replicas, a cluster without a map creates one. */
     struct skein_partition_policy policy;
     struct partition_limits limits;

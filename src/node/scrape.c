@@ -30,6 +30,8 @@ struct node_scrape {
     uint64_t refused; /* connections above the limit */
     struct skein_counter_set *responses;
     struct skein_scope scope;
+    void (*prepare)(void *arg); /* may be NULL */
+    void *prepare_arg;
 };
 
 struct conn {
@@ -84,7 +86,10 @@ answer(struct skein_http_exchange *x, void *arg)
         return skein_http_reply_error(x, 405);
     if (format && skein_format_find(format) < 0)
         return skein_http_reply_error(x, 400);
-    begin_response(arg, x, 200);
+    struct node_scrape *scrape = arg;
+    if (scrape->prepare)
+        scrape->prepare(scrape->prepare_arg);
+    begin_response(scrape, x, 200);
     return skein_http_serve_metrics(x, NULL);
 }
 
@@ -181,6 +186,13 @@ node_scrape_open(struct node_scrape **out_scrape, const struct skein_addr *liste
     }
     *out_scrape = scrape;
     return 0;
+}
+
+void
+node_scrape_prepare_with(struct node_scrape *scrape, void (*prepare)(void *arg), void *arg)
+{
+    scrape->prepare = prepare;
+    scrape->prepare_arg = arg;
 }
 
 struct skein_addr

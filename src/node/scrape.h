@@ -28,6 +28,8 @@ struct node_scrape;
  * failure. **Returns** 0, or as net_listen and skein_spawn. **Runs on** a fiber, suspends. */
 int node_scrape_open(struct node_scrape **out_scrape, const struct skein_addr *listen,
                      char out_why[512]) SKEIN_MUST_CHECK;
+/* node_scrape_prepare_with - call @prepare, which may suspend, before each scrape. */
+void node_scrape_prepare_with(struct node_scrape *scrape, void (*prepare)(void *arg), void *arg);
 struct skein_addr node_scrape_addr(const struct node_scrape *scrape);
 /* node_scrape_stop - end every connection, free. @scrape may be NULL. Suspends. */
 void node_scrape_stop(struct node_scrape *scrape);

@@ -193,7 +193,7 @@ static const struct skein_option common_rows[] = {
      .notes = "A time below 3 s counts as 3 s. The value of the node that leads the members "
               "counts, so give all the same."},
     {"witness", NULL, NULL,
-     "Vote, but hold no data and never lead. Two data nodes and a witness survive the loss of "
+     "Vote, but hold no data and never lead. Two full members and a witness survive the loss of "
      "any one of them. It is fixed when the data directory is created.",
      skein_option_switch, FIELD(replica.witness)},
     {"refuse-damaged", NULL, NULL,
@@ -215,7 +215,8 @@ static const struct skein_option common_rows[] = {
      "the others start elections later, and transfer leadership to it once it has caught up.",
      replica_parse_priority, FIELD(replica.election_rank), 0, REPLICA_RANK_MAX,
      .notes = "Each step below 4 delays a node's candidacy by two election timeouts. A node of low "
-              "priority still votes, and leads if no other node can."},
+              "priority still votes, and leads if no other node can. In a partition it may win an "
+              "election, and then leads for some seconds."},
     {"cluster", "NAME", "skein",
      "The cluster's name. A data directory or peer with another name is refused.",
      skein_option_text, FIELD(replica.cluster_name), .max = 64},
@@ -275,7 +276,8 @@ static const struct skein_option partition_rows[] = {
      "Split the keys into at least this many partitions, which spread over the shards and nodes.",
      skein_option_number, FIELD(partitions.policy.partition_count), 0, SKEIN_PARTITION_COUNT_MAX,
      .notes = "This flag, --replicas and --read-replicas only create a cluster's first partition "
-              "map. After that, skein cluster rebalance changes the numbers."},
+              "map. After that, skein cluster rebalance changes the numbers, and skein status "
+              "lists a flag that disagrees."},
     {"replicas", "R", "0",
      "Keep each partition on this many nodes, and rebalance when nodes join. 0 means every node, "
      "and "

@@ -18,6 +18,9 @@ uint64_t replica_applied_index(const struct replica *replica);
 uint64_t replica_leading_term(const struct replica *replica);
 /* replica_is_intact - it runs, and is neither repairing its log nor taking a snapshot over. */
 bool replica_is_intact(const struct replica *replica);
+/* replica_disk_stall_ns - for how long its writes to the log have waited without any completing; 0
+ * until that is so long that the disk counts as hung. */
+uint64_t replica_disk_stall_ns(const struct replica *replica);
 /* replica_load - the requests a second that it answers as the leader; 0 while it is quiescent. */
 uint64_t replica_load(const struct replica *replica);
 

@@ -85,7 +85,7 @@ def bad_requests_are_explained(cluster):
         (405, "GET", "DELETE", "cluster", None),
         (400, "it takes group", "GET", "log?grop=0", None),
         (400, "twice", "GET", "log?group=0&group=0", None),
-        (400, "0 to 4095", "GET", "log?group=-1", None),
+        (400, "0 to 2147483647", "GET", "log?group=-1", None),
         (404, "no Raft group 7", "GET", "log?group=7", None),
         (400, "UTF-8", "GET", "keys/%ff", None),
         (400, "control character", "GET", "keys/a%0Ab", None),

@@ -10,6 +10,7 @@
 #include <cmocka.h>
 
 #include "base/wire.h"
+#include "cluster/admin/settings.h"
 #include "store/table.h"
 
 static const struct skein_public_key key = {{1}};
@@ -108,11 +109,33 @@ close_registry(void **state)
     return 0;
 }
 
+/* The sample is what version 0.4.0 stores, in the file and without its length in the registry. */
+static void
+a_stored_setting_is_read_whole_or_not_at_all(void **state)
+{
+    static const char sample[] = "\x16\0\x01\x07\0\0\0\0\0\0\0maxmemory\0"
+                                 "1G";
+    struct cluster_setting found =
+        cluster_settings_find(bytes_borrow(sample, sizeof(sample)), "maxmemory");
+    assert_int_equal(found.change_id, 7);
+    assert_string_equal(found.value, "1G");
+    for (size_t count = 1; count <= sizeof(sample) - 2; count++) {
+        struct wire_writer out = {0};
+        put(CLUSTER_SETTING_PREFIX "maxmemory", sample + 2, count);
+        cluster_settings_export(view.registry, &out);
+        found = cluster_settings_find(bytes_borrow(out.data, out.count), "maxmemory");
+        assert_int_equal(found.value != NULL, count == sizeof(sample) - 2);
+        wire_writer_deinit(&out);
+    }
+}
+
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(a_malformed_grant_gives_no_role),
-                                       cmocka_unit_test(a_user_of_its_name_overrides_a_grant),
-                                       cmocka_unit_test(record_names_are_in_lower_case)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_malformed_grant_gives_no_role),
+        cmocka_unit_test(a_user_of_its_name_overrides_a_grant),
+        cmocka_unit_test(record_names_are_in_lower_case),
+        cmocka_unit_test(a_stored_setting_is_read_whole_or_not_at_all)};
     return cmocka_run_group_tests(tests, open_registry, close_registry);
 }

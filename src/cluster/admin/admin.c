@@ -77,6 +77,7 @@ create(struct root_access *root, const struct skein_admin_options *options)
     skein_waitq_init(&admin->events.changed);
     skein_waitq_init(&admin->audit.changed);
     skein_waitq_init(&admin->peers.changed);
+    skein_waitq_init(&admin->gauges.refreshed);
     list_init(&admin->peers.inbox);
     list_init(&admin->peers.asks);
     list_init(&admin->quic_conns);
@@ -112,6 +113,11 @@ start(struct skein_admin *admin, char out_why[512])
         rc = skein_spawn(&admin->scope, "admin-peers", admin_peers_main, admin, SKEIN_STACK_LARGE);
     if (rc == 0)
         rc = skein_spawn(&admin->scope, "admin-audit", admin_audit_main, admin, SKEIN_STACK_SMALL);
+    admin->settings =
+        (struct cluster_settings){admin->root, admin->options.config, admin->data_dir};
+    if (rc == 0 && admin->options.config && !admin_is_witness(admin))
+        rc = skein_spawn(&admin->scope, "admin-settings", cluster_settings_main, &admin->settings,
+                         SKEIN_STACK_LARGE);
     if (rc == 0)
         rc = admin_quic_start(admin);
     if (rc < 0)
@@ -150,6 +156,7 @@ admin_open(struct skein_admin **out_admin, struct root_access *root,
     if (admin->credentials.tls.tls)
         (void)!skein_metrics_add(skein_shard_metrics(), admin, tls_metrics,
                                  BASE_COUNT_OF(tls_metrics), NULL, 0);
+    health_gauges_init(admin);
     *out_admin = admin;
     return 0;
 }
@@ -195,6 +202,7 @@ skein_admin_close(struct skein_admin *admin)
     if (admin->replica)
         control_side_listen(admin->replica, NULL, NULL);
     skein_metrics_remove(skein_shard_metrics(), admin);
+    skein_metrics_remove(skein_shard_metrics(), &admin->gauges);
     destroy(admin);
 }
 

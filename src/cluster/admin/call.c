@@ -139,21 +139,6 @@ admin_failed_as(const struct admin_call *call, const char *code)
     return call->status >= 400 && strcmp(admin_text(call->json, "error"), code) == 0;
 }
 
-struct replica *
-admin_group(struct admin_call *call)
-{
-    uint32_t number = (uint32_t)admin_integer(call->args, "group");
-    uint32_t count = call->admin->group_count;
-    if (number < count)
-        return replica_group(call->admin->replica, number);
-    if (count)
-        admin_fail(call, 404, "not_found", "there is no Raft group %u; the last one is %u", number,
-                   count - 1);
-    else
-        admin_fail(call, 404, "not_found", "a data node has no log of the root; ask a member");
-    return NULL;
-}
-
 /* ---- roles ---- */
 
 /* Without a registry, the leader's word counts, and without that what was last known. */

@@ -5,7 +5,9 @@
 #include "base/list.h"
 #include "cluster/admin/admin.h"
 #include "cluster/admin/command.h"
+#include "cluster/admin/health.h"
 #include "cluster/admin/insight.h"
+#include "cluster/admin/settings.h"
 #include "cluster/failure/detector.h"
 #include "cluster/member_list.h"
 #include "net/tls/watch.h"
@@ -100,7 +102,7 @@ struct skein_admin {
     admin_backup_fn *save_partitions; /* may be NULL */
     void *save_arg;
     bool backup_running, closing;
-    uint32_t command_count;         /* calls of SKEIN API in progress, which the close waits for */
+    uint32_t command_count;         /* calls on others' fibers, which the close waits for */
     enum skein_role anonymous_role; /* as last seen, for while there is no registry */
     struct skein_list quic_conns;   /* oldest first */
     struct admin_events events;
@@ -109,6 +111,8 @@ struct skein_admin {
     struct admin_peers peers;
     struct admin_history history;
     struct admin_insight insight;
+    struct cluster_settings settings;
+    struct health_gauges gauges;
     struct admin_watch *watch;
 };
 
@@ -194,8 +198,6 @@ void admin_fail(struct admin_call *call, int status, const char *code, const cha
 /* admin_fail_with - fail for an error of the replica. @why may be empty. */
 void admin_fail_with(struct admin_call *call, int rc, const char *why);
 bool admin_failed_as(const struct admin_call *call, const char *code);
-/* admin_group - the Raft group of the argument "group"; NULL, with the result set, if none. */
-struct replica *admin_group(struct admin_call *call);
 
 /* ---- audit.c ---- */
 
@@ -277,6 +279,8 @@ void admin_watch_config(struct skein_admin *admin);
 
 struct admin_meter;
 struct admin_meter *admin_meter_open(void);
+/* admin_meter_close - suspends. */
+void admin_meter_close(struct admin_meter *meter);
 /* admin_make_report - what this node says about itself. Suspends. */
 json_t *admin_make_report(struct skein_admin *admin, struct admin_meter *meter);
 
@@ -293,6 +297,18 @@ bool admin_health(struct skein_admin *admin, bool ready, json_t *checks);
 /* admin_health_cheaply - the readiness checks, for a periodic report. While all pass, it visits the
  * partitions' replicas less often the more there are. @next_walk_ns starts at 0. */
 void admin_health_cheaply(struct skein_admin *admin, uint64_t *next_walk_ns, json_t *checks);
+
+/* admin_disk_stall_ns - for how long the node's disk has hung, as of those checks; usually 0. */
+uint64_t admin_disk_stall_ns(const struct skein_admin *admin);
+
+/* ---- op_settings.c ---- */
+
+/* Options that should be equal on all nodes. The first few matter only with leases. */
+#define ADMIN_UNIFORM_COUNT 7
+#define ADMIN_UNIFORM_LEASE_COUNT 3
+extern const char *const admin_uniform_options[ADMIN_UNIFORM_COUNT];
+/* admin_report_settings - add to @report what this node has applied, and what contradicts that. */
+void admin_report_settings(struct skein_admin *admin, json_t *report);
 
 /* ---- http.c, http_origin.c, http_stream.c, quic.c ---- */
 
@@ -332,7 +348,8 @@ admin_handler admin_drain, admin_undrain, admin_split, admin_move, admin_attach,
 admin_handler admin_get_health, admin_check_live, admin_check_ready; /* op_node.c */
 admin_handler admin_get_metrics, admin_get_config, admin_update_config, admin_get_openapi;
 admin_handler admin_get_key, admin_put_key, admin_delete_key;
-admin_handler admin_get_log, admin_list_entries, admin_compact_log; /* op_storage.c */
+admin_handler admin_list_settings, admin_set_setting, admin_unset_setting; /* op_settings.c */
+admin_handler admin_get_log, admin_list_entries, admin_compact_log;        /* op_storage.c */
 admin_handler admin_get_snapshot, admin_take_snapshot, admin_list_backups;
 admin_handler admin_create_backup, admin_download_backup, admin_delete_backup;
 admin_handler admin_list_slow_commands, admin_browse_keys, admin_browse_value; /* op_insight.c */

@@ -70,3 +70,8 @@ void
 admin_use_standbys(struct skein_admin *admin, admin_standbys_fn *list, void *arg)
 {
 }
+
+void
+admin_refresh_health(struct skein_admin *admin)
+{
+}

@@ -227,11 +227,12 @@ admin_invite(struct admin_call *call)
 
 /* Hands every Raft group that this node leads to @heir, or with 0 to the best voter. */
 static void
-hand_over(struct admin_call *call, uint32_t heir)
+hand_over(struct admin_call *call, uint32_t heir, int partition_count)
 {
     char why[512] = "";
     int begun = 0;
-    for (uint32_t i = 0; i < call->subject.group_count; i++) {
+    bool is_heir = partition_count > 0 && heir == call->subject.node;
+    for (uint32_t i = 0; i < call->subject.group_count && !is_heir; i++) {
         int rc = replica_transfer(admin_subject_group(&call->subject, i), heir, why);
         if (rc < 0 && rc != -SKEIN_ENOTLEADER) {
             admin_fail_with(call, rc, why);
@@ -240,24 +241,24 @@ hand_over(struct admin_call *call, uint32_t heir)
         begun += rc == 0;
     }
     /* The client of a SKEIN command looks for the leader itself. */
-    if (begun == 0 && call->is_command)
+    if (begun + partition_count == 0 && call->is_command)
         admin_fail_with(call, -SKEIN_ENOTLEADER, why);
     else
-        admin_reply(call, json_pack("{s:i}", "groups", begun));
+        admin_reply(call, json_pack("{s:i,s:i}", "groups", begun, "partitions", partition_count));
 }
 
 static bool
-leads_any(const struct skein_admin *admin, uint32_t node)
+leads_any(const struct admin_subject *subject, uint32_t node)
 {
-    for (uint32_t i = 0; i < replica_group_count(admin->replica); i++)
-        if (control_figures(replica_group(admin->replica, i)).leader == node)
+    for (uint32_t i = 0; i < subject->group_count; i++)
+        if (control_figures(admin_subject_group(subject, i)).leader == node)
             return true;
     return false;
 }
 
 /* Asks each member that leads anything: either only @node, or all but @node. */
 static void
-ask_leaders(struct admin_call *call, uint32_t node, bool only_node)
+ask_leaders(struct admin_call *call, uint32_t node, bool only_node, int partition_count)
 {
     struct member_list members;
     json_int_t begun = 0;
@@ -268,35 +269,61 @@ ask_leaders(struct admin_call *call, uint32_t node, bool only_node)
     }
     for (uint32_t i = 0; i < members.count; i++) {
         const uint32_t other = member_list_at(&members, i)->node;
-        if ((other == node) != only_node || !leads_any(call->admin, other))
+        if ((other == node) != only_node || !leads_any(&call->subject, other))
             continue;
         admin_ask(call, other, call->operation->name, call->args, call->deadline_ns);
         if (call->status >= 400)
             return;
         begun += admin_integer(call->json, "groups");
     }
-    admin_reply(call, json_pack("{s:I}", "groups", begun));
+    admin_reply(call, json_pack("{s:I,s:i}", "groups", begun, "partitions", partition_count));
+}
+
+static bool
+is_data_node(const struct admin_subject *subject, uint32_t number)
+{
+    const struct partition_map *map =
+        subject->partitions ? partition_shard_map(subject->partitions) : NULL;
+    const struct partition_node *node = map ? partition_map_node(map, number) : NULL;
+    return node && !(node->flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE));
+}
+
+/* @node is to lead all that it can, or nothing. The map comes first, while the root has a leader.
+ */
+static void
+move_leadership(struct admin_call *call, uint32_t node, bool leads)
+{
+    const struct admin_subject *subject = &call->subject;
+    /* A member that asks this one has changed the map already. The client of SKEIN TRANSFER NODE
+     * goes on to a node that leads. */
+    bool steers =
+        !call->is_forwarded || (call->is_command && (!leads || leads_any(subject, subject->node)));
+    int count =
+        steers ? partition_steer_leaders(subject->partitions, node, leads, call->deadline_ns) : 0;
+    if (count < 0)
+        admin_fail_with(call, count, "");
+    else if (steers && is_data_node(subject, node))
+        admin_reply(call, json_pack("{s:i,s:i}", "groups", 0, "partitions", count));
+    else if (call->is_forwarded)
+        hand_over(call, leads ? node : 0, count);
+    else
+        ask_leaders(call, node, !leads, count);
 }
 
 void
 admin_transfer_leader(struct admin_call *call)
 {
-    uint32_t node = (uint32_t)admin_integer(call->args, "node");
-    if (call->is_forwarded)
-        hand_over(call, node);
-    else
-        ask_leaders(call, node, false);
+    move_leadership(call, (uint32_t)admin_integer(call->args, "node"), true);
 }
 
 void
 admin_step_down(struct admin_call *call)
 {
     uint32_t leader = control_figures(call->subject.replica).leader;
-    uint32_t node = (uint32_t)admin_integer_or(call->args, "node", leader);
-    if (call->is_forwarded)
-        hand_over(call, 0);
-    else if (node)
-        ask_leaders(call, node, true);
+    uint32_t node = call->is_forwarded ? call->subject.node
+                                       : (uint32_t)admin_integer_or(call->args, "node", leader);
+    if (node)
+        move_leadership(call, node, false);
     else
         admin_fail_with(call, -SKEIN_ENOLEADER, "");
 }

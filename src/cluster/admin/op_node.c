@@ -5,6 +5,7 @@
 
 #include "cluster/admin/internal.h"
 #include "cluster/partition/replica_reports.h"
+#include "replica/inspect.h"
 #include "skein/config.h"
 #include "skein/health.h"
 #include "skein/memory.h"
@@ -52,6 +53,18 @@ check_membership(struct skein_admin *admin, json_t *checks)
     return check(checks, "leader", SKEIN_HEALTH_READY, led ? "" : "it knows no leader") && ok;
 }
 
+uint64_t
+admin_disk_stall_ns(const struct skein_admin *admin)
+{
+    uint64_t longest_ns = admin->partitions ? partition_disk_state(admin->partitions).stall_ns : 0;
+    for (uint32_t i = 0; i < admin->group_count; i++) {
+        uint64_t stall_ns = replica_disk_stall_ns(replica_group(admin->replica, i));
+        if (stall_ns > longest_ns)
+            longest_ns = stall_ns;
+    }
+    return longest_ns;
+}
+
 /* A data node is ready without the root, because its partitions serve without it. */
 static bool
 run_checks(struct skein_admin *admin, bool ready, bool walks_replicas, json_t *checks)
@@ -62,12 +75,15 @@ run_checks(struct skein_admin *admin, bool ready, bool walks_replicas, json_t *c
     bool ok = check(checks, "replica", SKEIN_HEALTH_LIVE, why);
     if (ready && admin->replica)
         ok &= check_membership(admin, checks);
-    if (ready && admin->partitions && ok) {
-        if (walks_replicas)
-            (void)partition_is_ready(admin->partitions, why);
+    /* The walk also looks for a hung disk, which then is the cause to name. */
+    if (ready && admin->partitions && walks_replicas &&
+        (ok || partition_disk_state(admin->partitions).stall_ns))
+        (void)partition_is_ready(admin->partitions, why);
+    if (ready && admin_disk_stall_ns(admin))
+        ok &= check(checks, "disk", SKEIN_HEALTH_READY, "its disk completes no writes");
+    if (ready && admin->partitions && ok)
         ok &=
             check(checks, "replicas", SKEIN_HEALTH_READY, admin->closing ? "it is stopping" : why);
-    }
     if (admin->options.health)
         ok &= skein_health_run(admin->options.health,
                                ready ? SKEIN_HEALTH_READY : SKEIN_HEALTH_LIVE, add_check, checks);
@@ -147,8 +163,9 @@ admin_get_metrics(struct admin_call *call)
         format = SKEIN_FORMAT_JSON;
     else if (format < 0)
         format = call->wants_openmetrics ? SKEIN_FORMAT_OPENMETRICS : SKEIN_FORMAT_PROMETHEUS;
+    admin_refresh_health(call->admin);
     struct skein_snapshot *snapshot = skein_snapshot_open();
-    int rc = skein_metrics_gather(snapshot, call->deadline_ns);
+    int rc = skein_metrics_gather(snapshot, skein_deadline_in(call->admin->options.timeout_ns));
     if (rc == 0)
         rc = skein_snapshot_write(snapshot, format, skein_wall_ns(), put_metrics, &call->bytes);
     skein_snapshot_close(snapshot);

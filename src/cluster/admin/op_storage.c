@@ -19,27 +19,102 @@
 /* A list of entries ends early beyond this, because one entry may hold thousands of commands. */
 #define METADATA_COUNT_MAX 10000
 
+/* ---- finding Raft groups; partitions are numbered after those of the root ---- */
+
+/* Work on one Raft group. It runs on the group's shard, while the call's fiber waits. */
+struct job {
+    const struct admin_call *call;
+    uint32_t group;
+    json_t *result;
+    /* For a checkpoint. */
+    bool has_begun, compacts;
+    struct control_figures before;
+    int rc;
+};
+typedef void job_fn(void *job, struct replica *replica);
+
+/* **Returns** as partition_visit. */
+static int
+run_job(struct job *job, job_fn *work)
+{
+    const struct skein_admin *admin = job->call->admin;
+    if (job->group < admin->group_count) {
+        work(job, replica_group(admin->replica, job->group));
+        return 0;
+    }
+    if (!admin->partitions)
+        return -SKEIN_ENOTFOUND;
+    return partition_visit(partition_shard_host(admin->partitions), job->group, work, job);
+}
+
+static struct partition_map *
+map_of(const struct skein_admin *admin)
+{
+    return admin->partitions ? partition_shard_map(admin->partitions) : NULL;
+}
+
+/* The lowest group from @from on that this node should have; -1 if there is none. */
+static int64_t
+next_group(const struct skein_admin *admin, int64_t from)
+{
+    const struct partition_map *map = map_of(admin);
+    int64_t next = -1;
+    if (from < admin->group_count)
+        return from;
+    for (uint32_t i = 0; map && i < map->count; i++) {
+        struct partition *one = partition_at(map, i);
+        if (one->id >= from && (next < 0 || one->id < next) && partition_holder(one, admin->node))
+            next = one->id;
+    }
+    return next;
+}
+
+static void
+reply_from_group(struct admin_call *call, int64_t group, job_fn *work)
+{
+    const struct skein_admin *admin = call->admin;
+    struct job job = {call, (uint32_t)group};
+    bool names_partition = json_object_get(call->args, "partition") != NULL;
+    int rc = names_partition && !map_of(admin) ? -SKEIN_ENOTFOUND : run_job(&job, work);
+    if (rc == 0)
+        admin_reply(call, job.result);
+    else if (rc != -SKEIN_ENOTFOUND)
+        admin_fail_with(call, -SKEIN_EBUSY, "");
+    else if (names_partition || (map_of(admin) && group >= map_of(admin)->home_count))
+        admin_fail(call, 404, "not_found",
+                   "this node has no replica of partition %u; `skein cluster partitions` shows the "
+                   "nodes that have one",
+                   job.group);
+    else if (admin->group_count)
+        admin_fail(call, 404, "not_found", "there is no Raft group %u; the last one is %u",
+                   job.group, admin->group_count - 1);
+    else
+        admin_fail(call, 404, "not_found", "a data node has no log of the root; ask a member");
+}
+
 /* ---- the log ---- */
+
+static void
+describe_log(void *arg, struct replica *group)
+{
+    struct job *job = arg;
+    struct replica_status status;
+    replica_status(group, &status);
+    const struct raft_status *raft = &status.raft;
+    job->result =
+        json_pack("{s:I,s:I,s:I,s:I,s:I,s:I,s:I,s:I,s:o}", "group", (json_int_t)job->group, "term",
+                  (json_int_t)raft->hard_state.term, "first_index", (json_int_t)raft->first_index,
+                  "last_index", (json_int_t)raft->last_index, "commit_index",
+                  (json_int_t)raft->hard_state.commit, "applied_index", (json_int_t)raft->applied,
+                  "checkpoint_index", (json_int_t)status.checkpoint_index, "bytes",
+                  (json_int_t)raft->log_bytes, "edition",
+                  admin_json_format("%u.%u", status.edition.log, status.edition.machine));
+}
 
 void
 admin_get_log(struct admin_call *call)
 {
-    struct replica *group = admin_group(call);
-    struct replica_status status;
-    if (!group)
-        return;
-    replica_status(group, &status);
-    const struct raft_status *raft = &status.raft;
-    admin_reply(call,
-                json_pack("{s:I,s:I,s:I,s:I,s:I,s:I,s:I,s:I,s:o}", "group",
-                          (json_int_t)admin_integer(call->args, "group"), "term",
-                          (json_int_t)raft->hard_state.term, "first_index",
-                          (json_int_t)raft->first_index, "last_index", (json_int_t)raft->last_index,
-                          "commit_index", (json_int_t)raft->hard_state.commit, "applied_index",
-                          (json_int_t)raft->applied, "checkpoint_index",
-                          (json_int_t)status.checkpoint_index, "bytes", (json_int_t)raft->log_bytes,
-                          "edition",
-                          admin_json_format("%u.%u", status.edition.log, status.edition.machine)));
+    reply_from_group(call, admin_integer(call->args, "group"), describe_log);
 }
 
 static void
@@ -69,16 +144,11 @@ describe_entry(const struct raft_entry *entry, uint64_t commit_index)
                      "commands", (int)commands, "metadata", metadata);
 }
 
-struct listing {
-    const struct admin_call *call;
-    uint32_t partition;
-    struct partition_host *host;
-    json_t *entries; /* NULL if there is no replica */
-};
-
-static json_t *
-describe_entries(const struct admin_call *call, struct replica *group)
+static void
+describe_entries(void *arg, struct replica *group)
 {
+    struct job *job = arg;
+    const struct admin_call *call = job->call;
     struct replica_status status;
     replica_status(group, &status);
     int64_t limit = admin_integer_or(call->args, "limit", 100);
@@ -96,100 +166,100 @@ describe_entries(const struct admin_call *call, struct replica *group)
         metadata_count += json_array_size(json_object_get(described, "metadata"));
         json_array_append_new(entries, described);
     }
-    return entries;
-}
-
-static int64_t
-list_on_shard(void *arg)
-{
-    struct listing *listing = arg;
-    struct replica *replica =
-        partition_local(partition_host_shard(listing->host), listing->partition);
-    if (replica)
-        listing->entries = describe_entries(listing->call, replica);
-    return 0;
+    job->result = json_pack("{s:o}", "entries", entries);
 }
 
 void
 admin_list_entries(struct admin_call *call)
 {
-    int64_t partition = admin_integer_or(call->args, "partition", -1);
-    struct partition_shard *first = call->admin->partitions;
-    struct listing listing = {call, (uint32_t)partition,
-                              first ? partition_shard_host(first) : NULL};
-    struct replica *group = partition < 0 ? admin_group(call) : NULL;
-    if (group)
-        listing.entries = describe_entries(call, group);
-    for (unsigned i = 0; partition >= 0 && first && !listing.entries && i < skein_shard_count();
-         i++)
-        partition_on_shard(i, list_on_shard, &listing);
-    if (listing.entries)
-        admin_reply(call, json_pack("{s:o}", "entries", listing.entries));
-    else if (partition >= 0)
-        admin_fail(call, 404, "not_found",
-                   "this node has no replica of partition %u; `skein cluster partitions` shows "
-                   "the nodes that have one",
-                   listing.partition);
+    reply_from_group(call,
+                     admin_integer_or(call->args, "partition", admin_integer(call->args, "group")),
+                     describe_entries);
 }
 
 /* ---- checkpoints ---- */
 
-/* A checkpoint that fails is retried without end, so the wait looks at its outcome each second. */
-static bool
-take_checkpoint(struct admin_call *call, struct replica *group)
+/* A checkpoint that fails is retried without end, so this waits only a second for its outcome. */
+static void
+await_checkpoint(void *arg, struct replica *group)
 {
-    struct control_figures before = control_figures(group);
-    uint64_t deadline_ns = skein_deadline_in(CHECKPOINT_NS);
+    struct job *job = arg;
     struct replica_backup_file file;
-    int rc = -SKEIN_ETIMEDOUT;
-    while (rc == -SKEIN_ETIMEDOUT && skein_now_ns() < deadline_ns) {
-        rc = replica_backup(group, skein_deadline_in(ADMIN_SECOND_NS), &file);
-        if (rc == 0)
-            replica_backup_close(group, &file);
-        struct control_figures now = control_figures(group);
-        if (now.file_index >= before.applied_index)
-            return true;
-        if (now.checkpoint_failure_count > before.checkpoint_failure_count &&
-            now.checkpoint_failure < 0)
-            rc = now.checkpoint_failure;
+    if (!job->has_begun)
+        job->before = control_figures(group);
+    job->has_begun = true;
+    job->rc = replica_backup(group, skein_deadline_in(ADMIN_SECOND_NS), &file);
+    if (job->rc == 0)
+        replica_backup_close(group, &file);
+    struct control_figures now = control_figures(group);
+    if (now.file_index >= job->before.applied_index)
+        job->rc = 0;
+    else if (now.checkpoint_failure_count > job->before.checkpoint_failure_count &&
+             now.checkpoint_failure < 0)
+        job->rc = now.checkpoint_failure;
+    if (job->rc == 0 && job->compacts && now.applied_index > 0)
+        control_compact(group);
+}
+
+/* Of the groups from @first to @last. A replica that has moved away meanwhile needs none. */
+static bool
+take_checkpoints(struct admin_call *call, int64_t first, int64_t last, bool compacts)
+{
+    for (int64_t at = first; (at = next_group(call->admin, at)) >= 0 && at <= last; at++) {
+        struct job job = {call, (uint32_t)at, .compacts = compacts, .rc = -SKEIN_ETIMEDOUT};
+        uint64_t deadline_ns = skein_deadline_in(CHECKPOINT_NS);
+        while (job.rc == -SKEIN_ETIMEDOUT && skein_now_ns() < deadline_ns) {
+            int rc = skein_cancelled() ? -SKEIN_ECANCELED : run_job(&job, await_checkpoint);
+            if (rc < 0)
+                job.rc = rc == -SKEIN_ENOTFOUND ? 0 : rc;
+        }
+        if (job.rc < 0) {
+            admin_fail(call, 503, "failed", "no checkpoint was written: %s",
+                       skein_error_text(job.rc));
+            return false;
+        }
     }
-    if (rc < 0)
-        admin_fail(call, 503, "failed", "no checkpoint was written: %s", skein_error_text(rc));
-    return rc == 0;
+    return true;
 }
 
 void
 admin_compact_log(struct admin_call *call)
 {
-    struct replica *group = admin_group(call);
-    if (!group || !take_checkpoint(call, group))
-        return;
-    control_compact(group);
-    admin_get_log(call);
+    int64_t lowest = next_group(call->admin, 0);
+    int64_t first = admin_integer_or(call->args, "group", lowest < 0 ? 0 : lowest);
+    if (take_checkpoints(call, first, admin_integer_or(call->args, "group", INT64_MAX), true))
+        reply_from_group(call, first, describe_log);
+}
+
+static void
+describe_checkpoint(void *arg, struct replica *replica)
+{
+    struct job *job = arg;
+    struct control_figures group = control_figures(replica);
+    bool is_partition = job->group >= job->call->admin->group_count;
+    char path[PATH_BYTES],
+        *dir = replica_group_dir(control_data_dir(replica), is_partition ? 0 : job->group);
+    struct skein_stat stat;
+    checkpoint_path(dir, group.checkpoint_index, path, sizeof(path));
+    mem_free(dir);
+    /* A state machine that keeps its state on disk usually has no file. */
+    bool has_file = group.checkpoint_index && skein_file_stat(path, &stat) == 0;
+    job->result = json_pack(
+        "{s:i,s:I,s:o,s:o,s:s?}", "group", (int)job->group, "index",
+        (json_int_t)group.checkpoint_index, "bytes",
+        admin_json_count(has_file ? (int64_t)stat.size_bytes : -1), "time_ms",
+        admin_json_count(has_file ? (int64_t)(stat.modified_ns / ADMIN_MS_NS) : -1), "error",
+        group.checkpoint_failure ? skein_error_text(group.checkpoint_failure) : NULL);
 }
 
 void
 admin_get_snapshot(struct admin_call *call)
 {
-    struct replica *replica = call->admin->replica;
     json_t *list = json_array();
-    for (uint32_t i = 0; i < call->admin->group_count; i++) {
-        struct control_figures group = control_figures(replica_group(replica, i));
-        char path[PATH_BYTES], *dir = replica_group_dir(control_data_dir(replica), i);
-        struct skein_stat stat;
-        checkpoint_path(dir, group.checkpoint_index, path, sizeof(path));
-        mem_free(dir);
-        /* A state machine that keeps its state on disk usually has no file. */
-        bool has_file = group.checkpoint_index && skein_file_stat(path, &stat) == 0;
-        json_array_append_new(
-            list,
-            json_pack("{s:i,s:I,s:o,s:o,s:s?}", "group", (int)i, "index",
-                      (json_int_t)group.checkpoint_index, "bytes",
-                      admin_json_count(has_file ? (int64_t)stat.size_bytes : -1), "time_ms",
-                      admin_json_count(has_file ? (int64_t)(stat.modified_ns / ADMIN_MS_NS) : -1),
-                      "error",
-                      group.checkpoint_failure ? skein_error_text(group.checkpoint_failure)
-                                               : NULL));
+    for (int64_t at = 0; (at = next_group(call->admin, at)) >= 0; at++) {
+        struct job job = {call, (uint32_t)at};
+        if (run_job(&job, describe_checkpoint) == 0)
+            json_array_append_new(list, job.result);
     }
     admin_reply(call, json_pack("{s:o}", "snapshots", list));
 }
@@ -197,10 +267,8 @@ admin_get_snapshot(struct admin_call *call)
 void
 admin_take_snapshot(struct admin_call *call)
 {
-    for (uint32_t i = 0; i < call->admin->group_count; i++)
-        if (!take_checkpoint(call, replica_group(call->admin->replica, i)))
-            return;
-    admin_get_snapshot(call);
+    if (take_checkpoints(call, 0, INT64_MAX, false))
+        admin_get_snapshot(call);
 }
 
 /* ---- backups; a name has no slash and does not begin with a dot ---- */

@@ -28,15 +28,19 @@ static const struct {
     {"Error", "`error` is a code for programs, such as no_leader or outcome_unknown.",
      "error:string message:string"},
     {"Cluster",
-     "`node` is the member whose view this is. `health` is ok, degraded or unavailable. Only a "
-     "store "
-     "has slow commands and keys to browse.",
+     "`node` is the member whose view this is. `health` is ok, degraded or unavailable. So many "
+     "more nodes as `failures_tolerated` can fail, whichever they are. Only a store has slow "
+     "commands and keys to browse.",
      "name:string id:string node:integer phase:string health:string problems:Problem[] "
      "leader:integer? term:integer commit_index:integer applied_index:integer "
      "requests_per_second:integer " LATENCY " members:Node[] partitions:Partition[] "
-     "standbys:Standby[] is_store:boolean data_nodes:DataNode[]"},
-    {"Problem", "`severity` is warning or critical.",
-     "severity:string node:integer? message:string"},
+     "standbys:Standby[] is_store:boolean data_nodes:DataNode[] "
+     "failures_tolerated:integer missing_copies:integer unavailable_groups:integer[] "
+     "clock_skew_ms:integer"},
+    {"Problem",
+     "`severity` is critical, warning, or notice, which leaves the cluster ok. `code` names the "
+     "kind for programs, and `fix` says what to do.",
+     "severity:string node:integer? message:string code:string fix:string?"},
     {"Node",
      "A member. Its figures are null unless it has reported them in the last seconds. "
      "`transactions` are those across partitions that it has begun, and `conflicts` their repeated "
@@ -110,10 +114,18 @@ static const struct {
     {"Change", "`state` is none, running, done or failed.",
      "id:string state:string failure:string note:string"},
     {"Ticket", "A secret for skein serve --ticket.", "ticket:string"},
-    {"Transfer", "The number of Raft groups whose leadership is being moved.", "groups:integer"},
+    {"Transfer",
+     "How many Raft groups of the members, and how many partitions, get another leader.",
+     "groups:integer partitions:integer"},
     {"Config", "A node's configuration.", "options:Option[]"},
     {"Option", "A `live` option can change at run time.",
      "name:string value:string? source:string live:boolean needs_restart:boolean"},
+    {"Settings", "One for each live option.", "settings:Setting[]"},
+    {"Setting",
+     "`value` is null if each node uses its own. The `pending` nodes have yet to apply it. The "
+     "`absent` ones are down, are witnesses or run an older version.",
+     "name:string value:string? pending:integer[] absent:integer[]"},
+    {"Stored", "A setting that the nodes now apply.", "name:string value:string?"},
     {"Health", "A node's health.", "live:boolean ready:boolean checks:Check[]"},
     {"Check", "`probe` is live or ready.", "name:string probe:string ok:boolean detail:string"},
     {"Probe", "The probe has passed.", "status:string"},
@@ -126,7 +138,7 @@ static const struct {
      "commands:integer metadata:Metadata[]"},
     {"Metadata", "Of the entry's command with the number `command`.",
      "command:integer origin:string correlation_id:string priority:string"},
-    {"Snapshots", "One for each Raft group.", "snapshots:Snapshot[]"},
+    {"Snapshots", "One for each Raft group and partition on this node.", "snapshots:Snapshot[]"},
     {"Snapshot", "`index` is 0 if there is none. `error` explains a failure of the last attempt.",
      "group:integer index:integer bytes:integer? time_ms:integer? error:string?"},
     {"Backups", "In the order of their names.", "backups:Backup[]"},

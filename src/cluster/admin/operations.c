@@ -16,12 +16,13 @@
 #define PARTITION {"partition", ADMIN_INTEGER, true, "The partition.", 0, INT32_MAX}
 #define LOCAL ADMIN_LOCAL
 #define LEARNER {"learner", ADMIN_BOOLEAN, false, "The new node stays a learner and does not vote."}
-#define GROUP {"group", ADMIN_INTEGER, false, "The Raft group; 0 by default.", 0, \
-    REPLICA_GROUPS_MAX - 1}
+#define GROUP(fallback) {"group", ADMIN_INTEGER, false, \
+    "The Raft group, or a partition on this node; " fallback " by default.", 0, INT32_MAX}
 #define ROLE(more) {"role", ADMIN_CHOICE, true, "The role.", \
     .choices = more "observer monitor member-manager admin"}
 #define PUBLIC_KEY(required) {"key", ADMIN_HEX, required, "An Ed25519 public key.", 64, 64}
 #define BACKUP(required, more) {"name", ADMIN_NAME, required, "The backup's name" more "."}
+#define OPTION {"name", ADMIN_NAME, true, "The option, such as maxmemory."}
 #define KEY {"key", ADMIN_TEXT, true, "The key, which may contain slashes.", 1, 1024}
 #define DATABASE {"db", ADMIN_INTEGER, false, "The database; 0 by default.", 0, 15}
 #define PAGE {"cursor", ADMIN_TEXT, false, "From the previous page.", 1, 48}
@@ -78,8 +79,8 @@ const struct admin_operation admin_operations[] = {
        "INVITE takes <seconds> [LEARNER] [<node>]"}},
     {"transfer-leader", "POST", V1 "/leader/transfer", MANAGER, 202, "Transfer",
        admin_transfer_leader,
-     "Make a node the leader of every Raft group.", ADMIN_ON_LEADER, {NODE(true,
-       "The new leader.")},
+     "Make a node the leader of every Raft group in which it votes.", ADMIN_ON_LEADER,
+     {NODE(true, "The new leader.")},
      .syntax = {"TRANSFER <peer>", "TRANSFER takes the number of one node, or nothing"}},
     {"step-down", "POST", V1 "/leader/step-down", MANAGER, 202, "Transfer", admin_step_down,
      "Move leadership off a node.", ADMIN_ON_LEADER, {NODE(false,
@@ -145,22 +146,31 @@ const struct admin_operation admin_operations[] = {
     {"update-config", "PATCH", V1 "/config", ADMIN, 200, "Config", admin_update_config,
      "Change live options of this node, all or none, until it restarts.", LOCAL,
      {{"settings", ADMIN_MAP, true, "Options and their values. Null undoes an earlier change."}}},
+    {"list-settings", "GET", V1 "/settings", MONITOR, 200, "Settings", admin_list_settings,
+     "List the options that can be set for the whole cluster, and their stored values."},
+    {"set-setting", "PUT", V1 "/settings/{name}", ADMIN, 202, "Stored", admin_set_setting,
+     "Set a live option on every node, permanently.", LOCAL | ADMIN_SELF_AUDITED,
+     {OPTION, {"value", ADMIN_TEXT, true, "As it would be typed after the flag.", 0,
+       CLUSTER_SETTING_VALUE_MAX}}},
+    {"unset-setting", "DELETE", V1 "/settings/{name}", ADMIN, 202, "Stored", admin_unset_setting,
+     "Let each node use its own value of an option again.", LOCAL | ADMIN_SELF_AUDITED, {OPTION}},
     {"get-metrics", "GET", V1 "/metrics", MONITOR, 200, NULL, admin_get_metrics,
      "Show this node's metrics.", LOCAL | ADMIN_GIVES_TEXT, {FORMAT("json")}},
     {"get-health", "GET", V1 "/health", OBSERVER, 200, "Health", admin_get_health,
      "Show each health check of this node.", LOCAL},
 
     {"get-log", "GET", V1 "/log", MONITOR, 200, "Log", admin_get_log,
-     "Describe this node's log.", LOCAL, {GROUP}},
+     "Describe this node's log.", LOCAL, {GROUP("0")}},
     {"list-entries", "GET", V1 "/log/entries", ADMIN, 200, "Entries", admin_list_entries,
      "List log entries with their proposal metadata.", LOCAL,
-     {GROUP, {"from", ADMIN_INTEGER, false,
+     {GROUP("0"), {"from", ADMIN_INTEGER, false,
        "The first index; by default the list ends with the log.", 0, ADMIN_INTEGER_MAX},
       {"limit", ADMIN_INTEGER, false, "The most entries; 100 by default.", 1, 1000},
       {"partition", ADMIN_INTEGER, false,
        "A partition with a replica on this node, in place of the group.", 0, INT32_MAX}}},
     {"compact-log", "POST", V1 "/log/compact", ADMIN, 200, "Log", admin_compact_log,
-     "Write a checkpoint on this node and drop every entry that it covers.", LOCAL, {GROUP}},
+     "Write a checkpoint on this node and drop every entry that it covers.", LOCAL,
+     {GROUP("each")}},
     {"get-snapshot", "GET", V1 "/snapshot", MONITOR, 200, "Snapshots", admin_get_snapshot,
      "Describe this node's newest checkpoint of each Raft group.", LOCAL},
     {"take-snapshot", "POST", V1 "/snapshot", ADMIN, 200, "Snapshots", admin_take_snapshot,

@@ -78,6 +78,12 @@ admin_keep_report(struct skein_admin *admin, uint32_t node, json_t *report)
     for (size_t i = 1; i < BASE_COUNT_OF(peers->reports) && slot->node != node; i++)
         if (peers->reports[i].node == node || peers->reports[i].received_ns < slot->received_ns)
             slot = &peers->reports[i];
+    /* The clocks are compared on arrival, so the time in transit counts as being behind. */
+    int64_t wall_ms = admin_integer(report, "wall_ms");
+    json_object_del(report, "clock_ahead_ms");
+    if (wall_ms > 0 && wall_ms <= ADMIN_INTEGER_MAX)
+        json_object_set_new(report, "clock_ahead_ms",
+                            json_integer(wall_ms - (int64_t)(skein_wall_ns() / ADMIN_MS_NS)));
     json_decref(slot->value);
     *slot = (struct admin_report){node, skein_now_ns(), json_incref(report)};
 }

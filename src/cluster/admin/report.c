@@ -18,6 +18,7 @@
 /* Latencies are counted below four limits for each power of two, from about 1 us to about 69 s. */
 #define LIMIT_COUNT 105
 #define RESOURCES_NS (2 * ADMIN_SECOND_NS)
+#define MEASURE_NS (200 * ADMIN_MS_NS)
 
 const char *const admin_latency_names[3] = {"p50_us", "p99_us", "p999_us"};
 
@@ -28,6 +29,8 @@ struct admin_meter {
     uint64_t latency_count, below[LIMIT_COUNT];
     uint64_t resources_ns, next_walk_ns;
     struct admin_resources resources;
+    struct skein_scope measuring;
+    struct skein_waitq measured;
 };
 
 struct admin_meter *
@@ -36,7 +39,16 @@ admin_meter_open(void)
     struct admin_meter *meter = mem_zalloc(sizeof(*meter));
     meter->opened_ns = skein_now_ns();
     meter->resources = (struct admin_resources){NULL, -1, -1, -1, -1};
+    skein_scope_init(&meter->measuring);
+    skein_waitq_init(&meter->measured);
     return meter;
+}
+
+void
+admin_meter_close(struct admin_meter *meter)
+{
+    skein_scope_join(&meter->measuring);
+    mem_free(meter);
 }
 
 static uint64_t
@@ -139,6 +151,29 @@ measure_resources(void *arg)
     return 0;
 }
 
+static void
+measure_main(void *arg)
+{
+    struct admin_meter *meter = arg;
+    struct admin_resources resources = meter->resources;
+    (void)!skein_work(measure_resources, &resources);
+    meter->resources = resources;
+    skein_wake_all(&meter->measured);
+}
+
+/* A disk that hangs must not hold up the report that says so. */
+static void
+update_resources(const struct skein_admin *admin, struct admin_meter *meter)
+{
+    if (skein_now_ns() < meter->resources_ns || meter->measuring.live_count > 0)
+        return;
+    meter->resources_ns = skein_deadline_in(RESOURCES_NS);
+    meter->resources.data_dir = admin->data_dir;
+    if (skein_spawn(&meter->measuring, "admin-measure", measure_main, meter, SKEIN_STACK_SMALL) ==
+        0)
+        (void)!skein_wait(&meter->measured, skein_deadline_in(MEASURE_NS));
+}
+
 /* The entries that each follower lacks, over the Raft groups that this node leads. */
 static json_t *
 lag_of_followers(struct skein_admin *admin)
@@ -180,15 +215,38 @@ silent_members(struct skein_admin *admin)
     return silent;
 }
 
+static void
+add_connections(json_t *report, struct skein_admin *admin)
+{
+    struct admin_nodes nodes;
+    json_t *undialable = json_array();
+    admin_nodes(admin, &nodes);
+    for (uint32_t i = 0; i < nodes.count; i++)
+        if (partition_cannot_dial(admin->partitions, admin_nodes_at(&nodes, i)))
+            json_array_append_new(undialable, json_integer(admin_nodes_at(&nodes, i)));
+    if (json_array_size(undialable))
+        json_object_set(report, "undialable", undialable);
+    json_decref(undialable);
+    if (partition_shard_map(admin->partitions))
+        json_object_set_new(report, "partitioned", json_true());
+}
+
 /* A missing leader is left out, because it is the cluster's problem and not this node's. */
-static json_t *
-troubles(struct skein_admin *admin, struct admin_meter *meter)
+static void
+add_troubles(json_t *report, struct skein_admin *admin, struct admin_meter *meter)
 {
     json_t *checks = json_array(), *texts = json_array();
     admin_health_cheaply(admin, &meter->next_walk_ns, checks);
+    json_int_t stall_seconds = (json_int_t)(admin_disk_stall_ns(admin) / ADMIN_SECOND_NS);
     for (size_t i = 0; i < json_array_size(checks); i++) {
         const json_t *check = admin_json_at(checks, i);
-        if (!admin_is_true(check, "ok") && strcmp(admin_text(check, "name"), "leader") != 0)
+        const char *name = admin_text(check, "name");
+        if (admin_is_true(check, "ok") || strcmp(name, "leader") == 0)
+            continue;
+        json_object_set_new(report, "unready", json_true());
+        if (strcmp(name, "disk") == 0 && stall_seconds > 0)
+            json_object_set_new(report, "disk_stall_seconds", json_integer(stall_seconds));
+        else
             json_array_append(texts, json_object_get(check, "detail"));
     }
     json_decref(checks);
@@ -197,16 +255,14 @@ troubles(struct skein_admin *admin, struct admin_meter *meter)
         json_array_append_new(
             texts, admin_json_format("it hears a node %u of another cluster of this name",
                                      foreign_cluster));
-    for (uint32_t i = 0; i < admin->group_count; i++) {
-        int rc = control_figures(replica_group(admin->replica, i)).checkpoint_failure;
-        if (rc < 0) {
-            json_array_append_new(texts, admin_json_format("checkpoints fail, so the log grows: %s",
-                                                           skein_error_text(rc)));
-            break;
-        }
-    }
+    int rc = admin->partitions ? partition_disk_state(admin->partitions).checkpoint_failure : 0;
+    for (uint32_t i = 0; rc == 0 && i < admin->group_count; i++)
+        rc = control_figures(replica_group(admin->replica, i)).checkpoint_failure;
+    if (rc < 0)
+        json_array_append_new(texts, admin_json_format("checkpoints fail, so the log grows: %s",
+                                                       skein_error_text(rc)));
     admin_judge_credentials(admin, texts);
-    return texts;
+    json_object_set_new(report, "troubles", texts);
 }
 
 json_t *
@@ -214,22 +270,19 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
 {
     struct admin_resources *resources = &meter->resources;
     struct replica_status status = {.phase = REPLICA_RUNNING};
-    if (skein_now_ns() >= meter->resources_ns) {
-        meter->resources_ns = skein_deadline_in(RESOURCES_NS);
-        resources->data_dir = admin->data_dir;
-        (void)!skein_work(measure_resources, resources);
-    }
+    update_resources(admin, meter);
     if (admin->replica)
         replica_status(admin->replica, &status);
     json_t *report = json_pack(
-        "{s:s,s:s,s:I,s:I,s:o,s:o,s:o,s:o,s:o,s:o,s:o}", "url", admin->public_url, "phase",
+        "{s:s,s:s,s:I,s:I,s:o,s:o,s:o,s:o,s:o,s:o}", "url", admin->public_url, "phase",
         replica_phase_name(status.phase), "applied_index", (json_int_t)status.raft.applied,
         "uptime_seconds", (json_int_t)((skein_now_ns() - meter->opened_ns) / ADMIN_SECOND_NS),
         "memory_bytes", admin_json_count(resources->memory_bytes), "memory_total_bytes",
         admin_json_count(resources->memory_total_bytes), "disk_free_bytes",
         admin_json_count(resources->disk_free_bytes), "disk_total_bytes",
         admin_json_count(resources->disk_total_bytes), "lag", lag_of_followers(admin), "silent",
-        silent_members(admin), "troubles", troubles(admin, meter));
+        silent_members(admin));
+    add_troubles(report, admin, meter);
     json_object_set_new(report, "anonymous",
                         json_string(skein_role_name(admin_anonymous_role(admin))));
     json_object_update_new(report, json_pack("{s:s,s:[],s:[]}", "version", skein_version(),
@@ -238,5 +291,10 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
     if (admin->insight.store)
         admin->insight.store->describe(admin->options.arg, report);
     admin_report_certificates(report, "http", &admin->credentials.tls);
+    admin_report_settings(admin, report);
+    if (admin->partitions)
+        add_connections(report, admin);
+    json_object_set_new(report, "wall_ms",
+                        json_integer((json_int_t)(skein_wall_ns() / ADMIN_MS_NS)));
     return report;
 }

@@ -182,13 +182,15 @@ admin_watch_main(void *arg)
     do {
         if (admin->replica)
             look(admin, &watch);
+        if (admin->gauges.is_wanted)
+            health_gauges_refresh(admin);
         if (skein_now_ns() < report_ns)
             continue;
         report_ns = skein_deadline_in(ADMIN_SECOND_NS - LOOK_NS / 2);
         admin_watch_config(admin);
         json_t *report = admin_make_report(admin, meter);
-        admin_keep_report(admin, admin->node, report);
         admin_broadcast(admin, "report", report);
+        admin_keep_report(admin, admin->node, report);
         json_decref(report);
         admin_history_add(admin);
         admin_send_news(admin);
@@ -196,5 +198,5 @@ admin_watch_main(void *arg)
     admin->watch = NULL;
     json_decref(watch.settings);
     mem_free(watch.groups);
-    mem_free(meter);
+    admin_meter_close(meter);
 }

@@ -20,7 +20,7 @@ uint32_t placement_zone(const char *name);
 
 /*
  * placement_choose - the best next voter of a group that is to have @voter_count: from the zone
- * with the fewest voters, and there a data node before a witness. Witnesses stay a minority.
+ * with the fewest voters, and there a full member before a witness. Witnesses stay a minority.
  * **Returns** its index, or -1.
  */
 int placement_choose(const struct placement *nodes, size_t count, uint32_t voter_count);

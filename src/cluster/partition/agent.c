@@ -5,10 +5,12 @@
  * also watch their own copy. The newest map is kept in a file, so that partitions start without the
  * root.
  *
- *   poll:  u32 epoch | the node's description | u8 takes a delta | its report (load.h)
+ *   poll:  u32 epoch | the node's description | u8 takes a delta | its report (load.h) |
+ *          u8 election rank | u8 no leader has answered this process yet
  *   reply: u8 is leader | u16 count x u16 silent node | a newer map, or a delta (delta.h)
  *
- * A poll of version 0.2.0 ends after the description, and such a leader ignores the rest.
+ * A poll of version 0.2.0 ends after the description, and such a leader ignores the rest. One of
+ * 0.3.0 ends before the rank.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -260,6 +262,8 @@ poll_once(struct partition_host *host)
     partition_node_encode(&out, &host->options.self);
     wire_put_u8(&out, !host->wants_whole_map);
     put_report(host, &out);
+    wire_put_u8(&out, (uint8_t)host->options.replica.election_rank);
+    wire_put_u8(&out, host->silent_until_ns == 0);
     struct partition_call call = {
         PARTITION_POLL,
         PARTITION_DIRECTORY,

@@ -12,6 +12,7 @@
 #define PAUSE_NS_MIN (2 * PARTITION_MS)
 #define PAUSE_NS_MAX (50 * PARTITION_MS)
 #define SUSPECT_NS PARTITION_SECOND
+#define DEAF_NS (5 * PARTITION_SECOND)
 /* After a notice that a long read is still running (serve.c). */
 #define WORKING_NS (2 * PARTITION_SECOND)
 #define STACK_CALL_COUNT 8u
@@ -195,6 +196,17 @@ call_is_long(const struct partition_shard *shard, const struct replica_call *cal
 
 /* ---- one attempt ---- */
 
+/* Behind a firewall that lets nobody dial this node, each write would be applied without its client
+ * ever learning so. The polls for the map go on, and show when that has ended. */
+static bool
+hears_no_replies(const struct partition_shard *shard, uint64_t now_ns)
+{
+    if (atomic_load(&shard->host->inbound_count) > 0)
+        return false;
+    uint64_t unanswered_ns = atomic_load(&shard->host->unanswered_ns);
+    return unanswered_ns != 0 && now_ns < unanswered_ns + DEAF_NS;
+}
+
 static void
 send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns)
 {
@@ -205,6 +217,9 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
     uint8_t head[CALL_HEAD_BYTES + sizeof *trace];
     list_choices(shard, outer, &choices);
     attempt->node = choose(shard, &choices, attempt->count);
+    if (outer->op == PARTITION_SUBMIT && call->kind == REPLICA_WRITE &&
+        attempt->node != shard->node && hears_no_replies(shard, now_ns))
+        attempt->node = 0;
     if (!attempt->is_linked)
         attempt->id = ++shard->last_call_id;
     /* The other side gives up a little earlier, so that it can still say "not applied". */
@@ -407,8 +422,10 @@ await(struct partition_shard *shard, struct attempt *attempt)
     if (attempt->state != ATTEMPT_SENT)
         return;
     answer(attempt, rc == -SKEIN_ECANCELED ? rc : unanswered_status(attempt));
-    if (rc != -SKEIN_ECANCELED && attempt->node != shard->node)
-        mesh_peer(shard, attempt->node)->suspect_until_ns = skein_deadline_in(SUSPECT_NS);
+    if (rc == -SKEIN_ECANCELED || attempt->node == shard->node)
+        return;
+    mesh_peer(shard, attempt->node)->suspect_until_ns = skein_deadline_in(SUSPECT_NS);
+    atomic_store(&shard->host->unanswered_ns, skein_now_ns());
 }
 
 /* Decides whether the attempt's status is the call's. */

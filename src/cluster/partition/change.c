@@ -14,7 +14,7 @@
 
 struct edit {
     const struct partition_order *order;
-    bool has_keys;
+    bool has_keys, promotes_learners;
     const char *objection;
     char text[256];  /* for an objection with numbers */
     uint32_t source; /* of a recovery: the node that the partition continues on */
@@ -25,15 +25,26 @@ struct edit {
 };
 
 static const char *
-set_use(struct partition_map *map, uint32_t number, enum partition_order_kind use)
+set_use(struct partition_map *map, uint32_t number, enum partition_order_kind use,
+        bool promotes_learners)
 {
     struct partition_node *node = partition_map_node(map, number);
     uint32_t others = 0;
+    bool has_spare = false;
     if (!node || (node->flags & PARTITION_NODE_GONE))
         return use == PARTITION_ORDER_FORGET ? NULL : "the partition map has no such node";
-    for (uint32_t i = 0; i < map->node_count; i++)
-        others += &map->nodes[i] != node && !(map->nodes[i].flags & ~PARTITION_NODE_ROOT);
-    if (use != PARTITION_ORDER_UNDRAIN && (others == 0 || others < map->policy.replica_count))
+    for (const struct partition_node *other = map->nodes; other < map->nodes + map->node_count;
+         other++) {
+        others += other != node && partition_node_may_vote(other);
+        has_spare |=
+            other != node && other->flags == (PARTITION_NODE_ROOT | PARTITION_NODE_LEARNER);
+    }
+    /* A spare gets its vote only once the drained member has been removed. */
+    if (promotes_learners && has_spare && others > 0 && (node->flags & PARTITION_NODE_ROOT))
+        others++;
+    bool is_needed = !(node->flags & PARTITION_NODE_LEARNER) || partition_map_votes(map, number);
+    if (use != PARTITION_ORDER_UNDRAIN && is_needed &&
+        (others == 0 || others < map->policy.replica_count))
         return "too few nodes would remain for the replicas; add a node or lower their number";
     if (use == PARTITION_ORDER_FORGET && (node->flags & PARTITION_NODE_ROOT))
         return "this node keeps the partition map; remove it as a member";
@@ -131,6 +142,8 @@ apply(struct partition_map *map, void *arg)
     struct edit *edit = arg;
     const struct partition_order *order = edit->order;
     struct partition *partition = partition_map_find(map, order->partition);
+    /* Every order changes the placement that the leaders were chosen for. */
+    map->has_chosen_leaders = false;
     if (order->kind == PARTITION_ORDER_EVEN_OUT) {
         map->rebalancing = true;
     } else if (order->kind == PARTITION_ORDER_REBALANCE) {
@@ -143,7 +156,7 @@ apply(struct partition_map *map, void *arg)
         edit->objection = detach(map, order->peer.node);
     } else if (order->kind == PARTITION_ORDER_DRAIN || order->kind == PARTITION_ORDER_UNDRAIN ||
                order->kind == PARTITION_ORDER_FORGET) {
-        edit->objection = set_use(map, order->peer.node, order->kind);
+        edit->objection = set_use(map, order->peer.node, order->kind, edit->promotes_learners);
     } else if (!partition || partition == &map->split.child) {
         edit->objection = "there is no such partition";
     } else if (order->kind == PARTITION_ORDER_RECOVER) {
@@ -312,7 +325,9 @@ partition_change(struct partition_shard *shard, const struct partition_order *or
         snprintf(out_why, 512, "%s", objection);
         return -SKEIN_EREFUSED;
     }
-    struct edit edit = {.order = order, .has_keys = shard->host->options.key != NULL};
+    struct edit edit = {.order = order,
+                        .has_keys = shard->host->options.key != NULL,
+                        .promotes_learners = shard->host->options.promotes_learners};
     struct check check = {shard->host, &edit, deadline_ns};
     /* Only shard 0 knows which nodes are up. */
     if (order->kind == PARTITION_ORDER_RECOVER || order->kind == PARTITION_ORDER_MOVE)

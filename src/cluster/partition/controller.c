@@ -10,10 +10,12 @@
 #include "cluster/partition/internal.h"
 #include "cluster/partition/plan.h"
 #include "replica/control.h"
+#include "replica/membership/member_change.h"
 #include "replica/reconfig/steer.h"
 
 /* The rates of requests need this long to show the effect of a change of the map. */
 #define CALM_NS (10 * PARTITION_SECOND)
+#define TRANSFER_NS (5 * PARTITION_SECOND)
 #define STORE_NS (2 * PARTITION_SECOND)
 
 struct controller {
@@ -21,6 +23,7 @@ struct controller {
     struct partition_backoff backoff;
     uint64_t calm_since_ns; /* when the map last changed */
     uint32_t calm_epoch;
+    bool has_started_node; /* since the last decision */
 };
 
 static struct sighting *
@@ -41,6 +44,8 @@ controller_heard(struct partition_host *host, uint32_t node, struct wire_reader 
     sighting->polled_ns = skein_now_ns();
     sighting->has_reported = partition_report_take(&host->controller->reports, report,
                                                    sighting->polled_ns, &sighting->room_bytes);
+    sighting->rank = wire_get_u8(report);
+    host->controller->has_started_node |= wire_get_u8(report) != 0;
 }
 
 void
@@ -49,6 +54,30 @@ controller_close(struct partition_host *host)
     if (host->controller)
         partition_reports_deinit(&host->controller->reports);
     mem_free(host->controller);
+}
+
+/* A change of members may make a node a learner only in passing, which must move no replica. */
+static bool
+follow_votes(struct partition_map *map, const struct replica *root)
+{
+    struct replica_change_status change;
+    bool changed = false;
+    replica_change_status(root, &change);
+    for (struct partition_node *node = map->nodes; node < map->nodes + map->node_count; node++) {
+        uint8_t roles = replica_assignment(root, node->peer.node).roles;
+        /* A member has no role while its emptied disk takes the place of the former one. */
+        if (roles == 0 || (node->flags & PARTITION_NODE_NO_DATA))
+            continue;
+        bool is_learner = roles == RAFT_LEARNER;
+        if (is_learner == ((node->flags & PARTITION_NODE_LEARNER) != 0) ||
+            (is_learner && change.state == REPLICA_CHANGE_RUNNING &&
+             partition_map_votes(map, node->peer.node)))
+            continue;
+        node->flags ^= PARTITION_NODE_LEARNER;
+        map->rebalancing |= !map->policy.manual;
+        changed = true;
+    }
+    return changed;
 }
 
 static bool
@@ -78,7 +107,7 @@ follow_roster(struct partition_map *map, const struct replica *root)
         node->flags = (node->flags & (uint8_t)~PARTITION_NODE_GONE) | flags;
         changed = true;
     }
-    return changed;
+    return follow_votes(map, root) || changed;
 }
 
 struct partition_map *
@@ -148,12 +177,14 @@ load_of(struct partition_host *host, const struct partition_map *map, const uint
                                   .is_complete = now_ns - controller->calm_since_ns >= CALM_NS};
     for (uint32_t i = 0; i < map->node_count; i++) {
         const struct sighting *sighting = sighting_of(host, partition_node_at(map, i)->peer.node);
-        if ((map->nodes[i].flags & ~PARTITION_NODE_ROOT) || health[i] == PARTITION_DEAD)
+        load.ranks[i] = sighting->rank;
+        if (!partition_node_may_vote(&map->nodes[i]) || health[i] == PARTITION_DEAD)
             continue;
         load.is_complete &= health[i] == PARTITION_UP && sighting->has_reported;
         if (sighting->room_bytes < load.room_bytes)
             load.room_bytes = sighting->room_bytes;
     }
+    load.holds_leaders = now_ns - controller->calm_since_ns < TRANSFER_NS;
     load.holds_splits = partition_backoff_holds(&controller->backoff, map, now_ns);
     partition_load_fill(&load, map, &controller->reports, now_ns);
     return load;
@@ -178,6 +209,12 @@ decide(struct partition_host *host, struct partition_map *map)
         return true;
     if (!judge_nodes(host, map, health, &has_newcomer))
         return false;
+    if (host->controller->has_started_node && map->has_chosen_leaders) {
+        map->has_chosen_leaders = false;
+        map->rebalancing |= !map->policy.manual;
+        return true;
+    }
+    host->controller->has_started_node = false;
     if (has_newcomer && !map->policy.manual && !map->rebalancing)
         return map->rebalancing = true;
     count_newcomers(host, map, health);

@@ -38,6 +38,51 @@ partition_on_all(int64_t (*fn)(void *arg), void *arg)
         partition_on_shard(i, fn, arg);
 }
 
+struct replica_visit {
+    struct partition_host *host;
+    uint32_t id;
+    void (*fn)(void *arg, struct replica *replica);
+    void *arg;
+    struct replica *replica; /* until `fn` has returned */
+    struct skein_waitq ended;
+    int rc;
+};
+
+static void
+visit_main(void *arg)
+{
+    struct replica_visit *visit = arg;
+    visit->fn(visit->arg, visit->replica);
+    visit->replica = NULL;
+    skein_wake_all(&visit->ended);
+}
+
+static int64_t
+visit_here(void *arg)
+{
+    struct replica_visit *visit = arg;
+    struct partition_shard *shard = partition_host_shard(visit->host);
+    if (!(visit->replica = partition_local(shard, visit->id)))
+        return 0;
+    skein_waitq_init(&visit->ended);
+    visit->rc = partition_spawn(shard, visit->id, "partition-visit", visit_main, visit);
+    skein_shield(true);
+    while (visit->rc == 0 && visit->replica)
+        (void)!skein_wait(&visit->ended, SKEIN_NEVER);
+    skein_shield(false);
+    return 0;
+}
+
+int
+partition_visit(struct partition_host *host, uint32_t id,
+                void (*fn)(void *arg, struct replica *replica), void *arg)
+{
+    struct replica_visit visit = {host, id, fn, arg, .rc = -SKEIN_ENOTFOUND};
+    for (unsigned i = 0; i < host->shard_count && visit.rc == -SKEIN_ENOTFOUND; i++)
+        partition_on_shard(i, visit_here, &visit);
+    return visit.rc;
+}
+
 struct partition_shard *
 partition_host_shard(struct partition_host *host)
 {
@@ -332,6 +377,7 @@ partition_host_update(struct partition_host *host, const struct replica_options 
     skein_assert(skein_shard_index() == 0);
     host->update = *options;
     host->has_update = true;
+    atomic_store(&host->snapshot_clock_ns, 0); /* its debt may be from a much lower rate */
     if (!host->is_updating)
         host->is_updating = skein_spawn(&host->agent, "partition-update", update_main, host,
                                         SKEIN_STACK_LARGE) == 0;

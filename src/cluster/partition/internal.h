@@ -113,6 +113,10 @@ struct partition_host {
     atomic_bool failing;
     atomic_int failure;
     char why[512];
+    /* Replies come on connections that others dial. These two show that none can (call.c). */
+    atomic_uint inbound_count;
+    _Atomic uint64_t unanswered_ns;     /* when a call to another node last timed out */
+    _Atomic uint64_t snapshot_clock_ns; /* for replica_pace */
     /* The rest belongs to shard 0. */
     struct link_guest guest;
     struct replica_link_handler link_handler;
@@ -124,8 +128,9 @@ struct partition_host {
     struct admission admission;
     struct key_history key_history;
     bool has_kept_key_history;
-    atomic_bool has_lost_files;     /* the data directory was deleted under the running node */
-    struct currency *root_currency; /* by Raft group */
+    atomic_bool has_lost_files;       /* the data directory was deleted under the running node */
+    struct partition_disk_state disk; /* as of the last visit to all replicas (local_report.c) */
+    struct currency *root_currency;   /* by Raft group */
     /* The nodes that the root's leader does not hear, as of its last answer. */
     uint16_t silent[SKEIN_PARTITION_NODES_MAX];
     uint32_t silent_count;
@@ -196,9 +201,6 @@ int local_report_serve(struct partition_host *host, struct bytes request,
 /* local_report_decode - append @node's report. **Returns** false, and appends nothing, if it is
  * malformed. */
 bool local_report_decode(struct bytes reply, uint32_t node, struct replica_reports *out);
-/* replica_reports_add - a new element without figures. It is valid until the next one is added. */
-struct replica_report *replica_reports_add(struct replica_reports *replica_reports,
-                                           uint32_t partition, uint32_t node);
 /* replica_reports_of_holders - like replica_reports_collect, but asks only the partition's listed
  * nodes. */
 void replica_reports_of_holders(struct partition_shard *shard, struct partition_map *map,

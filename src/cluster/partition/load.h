@@ -30,13 +30,16 @@ struct partition_reports {
     size_t count, capacity;
 };
 
-/* The planner's input. Its array is by place in map->partitions. */
+/* The planner's input. Its measures are by place in map->partitions. */
 struct partition_load {
     struct partition_limits limits;
     uint64_t room_bytes; /* the least that any node with storage has */
     bool is_complete;    /* every node and partition has reported lately */
     struct partition_measure *measures;
     bool holds_splits; /* partition_backoff_holds */
+    /* The map has just changed. An operator's transfer may end before --priority undoes it. */
+    bool holds_leaders;
+    uint8_t ranks[SKEIN_PARTITION_NODES_MAX]; /* election ranks, by place in map->nodes */
 };
 
 /* The pause after aborted splits. Zeroed, it has seen no map. */

@@ -30,6 +30,7 @@ struct visit {
     uint64_t until_ns;
     struct replica_reports *found;
     bool (*describe)(const struct visit *visit, const struct subject *subject);
+    struct partition_disk_state *disk;
 };
 
 struct barrier {
@@ -83,6 +84,9 @@ each_open(const struct visit *visit, bool (*step)(const struct visit *, const st
 static bool
 is_proven(const struct visit *visit, const struct subject *subject)
 {
+    /* An idle replica passes a barrier without its disk, but could acknowledge no write. */
+    if (visit->disk->stall_ns > 0)
+        return false;
     if (subject->currency->proven_ns >= visit->since_ns)
         return replica_is_intact(subject->replica);
     /* A witness has no state that could lag, and runs no barrier. */
@@ -93,9 +97,15 @@ is_proven(const struct visit *visit, const struct subject *subject)
 static bool
 begin_barrier(const struct visit *visit, const struct subject *subject)
 {
+    uint64_t stall_ns = replica_disk_stall_ns(subject->replica);
+    if (visit->disk->checkpoint_failure == 0)
+        visit->disk->checkpoint_failure = control_figures(subject->replica).checkpoint_failure;
+    if (stall_ns > visit->disk->stall_ns)
+        visit->disk->stall_ns = stall_ns;
+    if (visit->disk->stall_ns > 0)
+        return false;
     if (!replica_is_intact(subject->replica))
         subject->currency->proven_ns = 0;
-    /* In this order, a proven replica's host and Raft state cost no cache miss. */
     if (!replica_is_intact(subject->replica) || is_proven(visit, subject) ||
         !replica_leader(subject->replica))
         return false;
@@ -114,12 +124,22 @@ awaits_barrier(const struct visit *visit, const struct subject *subject)
     return subject->currency->barrier_count > 0 && !is_proven(visit, subject);
 }
 
+void
+replica_report_note_members(struct replica_report *report, const struct replica *replica)
+{
+    const struct raft_config *config = replica_config(replica);
+    report->applied_index = replica_applied_index(replica);
+    report->member_count = (uint8_t)config->count;
+    for (uint32_t i = 0; i < config->count; i++)
+        report->members[i] = (struct replica_report_member){
+            (uint16_t)replica_raft_node(config->ids[i]), config->roles[i]};
+}
+
 static bool
 describe(const struct visit *visit, const struct subject *subject)
 {
     const struct partition_options *options = &visit->host->options;
     struct replica *replica = subject->replica;
-    const struct raft_config *config = replica_config(replica);
     struct replica_status status;
     replica_status(replica, &status);
     struct replica_report *replica_report =
@@ -135,14 +155,10 @@ describe(const struct visit *visit, const struct subject *subject)
     replica_report->last_term = status.raft.last_term;
     replica_report->last_index = status.raft.last_index;
     replica_report->commit_index = status.raft.hard_state.commit;
-    replica_report->applied_index = control_figures(replica).applied_index;
     if (options->hooks->count_keys && !control_is_witness(replica) &&
         replica_machine_is_whole(replica))
         replica_report->key_count = (int64_t)options->hooks->count_keys(replica);
-    for (uint32_t i = 0; i < config->count; i++)
-        replica_report->members[replica_report->member_count++] = (struct replica_report_member){
-            (uint16_t)replica_raft_node(config->ids[i]), config->roles[i]};
-    skein_assert(replica_report->member_count == config->count);
+    replica_report_note_members(replica_report, replica);
     return true;
 }
 
@@ -168,8 +184,19 @@ describe_shard(void *arg)
 static void
 visit_shards(struct visit *visit)
 {
+    struct partition_disk_state disk = {0};
+    visit->disk = &disk;
     partition_on_all(begin_barriers, visit);
     partition_on_all(describe_shard, visit);
+    visit->disk = NULL;
+    if (visit->partition == REPLICA_REPORTS_ALL)
+        visit->host->disk = disk;
+}
+
+struct partition_disk_state
+partition_disk_state(const struct partition_shard *shard)
+{
+    return shard->host->disk;
 }
 
 void

@@ -128,6 +128,17 @@ partition_map_holds(const struct partition_map *map, uint32_t node)
 }
 
 bool
+partition_map_votes(const struct partition_map *map, uint32_t node)
+{
+    for (uint32_t i = 0; i < map->count; i++) {
+        const struct partition_holder *holder = partition_holder(partition_at(map, i), node);
+        if (holder && holder->role == PARTITION_VOTER)
+            return true;
+    }
+    return false;
+}
+
+bool
 partition_map_is_settled(const struct partition_map *map)
 {
     for (uint32_t i = 0; i < map->count; i++)

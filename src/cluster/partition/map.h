@@ -57,7 +57,8 @@ enum partition_node_flag {
     PARTITION_NODE_ROOT = 1,     /* a member of the root */
     PARTITION_NODE_DRAINING = 2, /* its replicas are to move elsewhere */
     PARTITION_NODE_GONE = 4,     /* removed: it is refused, and listed only while it is a holder */
-    PARTITION_NODE_NO_DATA = 8   /* it offers no storage, like a witness */
+    PARTITION_NODE_NO_DATA = 8,  /* it offers no storage, like a witness */
+    PARTITION_NODE_LEARNER = 16 /* a member without a vote in the root, which gets none elsewhere */
 };
 
 struct partition_node {
@@ -67,6 +68,13 @@ struct partition_node {
     char zone[SKEIN_PARTITION_ZONE_BYTES];
     char client[REPLICA_PLACE_BYTES]; /* where its clients connect; may be empty */
 };
+
+/* partition_node_may_vote - whether it may be given voting replicas. */
+static inline bool
+partition_node_may_vote(const struct partition_node *node)
+{
+    return (node->flags & ~PARTITION_NODE_ROOT) == 0;
+}
 
 /* At most one split is in progress. */
 struct partition_split {
@@ -85,6 +93,9 @@ struct partition_map {
     struct skein_partition_policy policy;
     uint32_t count_max; /* of partitions that own keys */
     bool rebalancing;
+    /* An operator has chosen the leaders. Otherwise the rebalancing that follows each change of the
+     * root's leader would undo that. It ends when a node starts, or at an operator's next order. */
+    bool has_chosen_leaders;
     uint32_t home_count, next_id;
     struct partition_split split;
     uint32_t node_count, count;
@@ -126,6 +137,8 @@ struct partition_node *partition_map_node(const struct partition_map *map, uint3
 struct partition_node *partition_map_add_node(struct partition_map *map, uint32_t node);
 /* partition_map_holds - how many partitions list @node. */
 uint32_t partition_map_holds(const struct partition_map *map, uint32_t node);
+/* partition_map_votes - whether any partition wants @node as a voter. */
+bool partition_map_votes(const struct partition_map *map, uint32_t node);
 /* partition_map_is_settled - no split, move, pruning or rebalancing is in progress. */
 bool partition_map_is_settled(const struct partition_map *map);
 /* partition_map_continues - whether @map can have come from @old, which has a lower epoch. It has

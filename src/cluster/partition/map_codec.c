@@ -143,7 +143,7 @@ partition_map_encode(struct wire_writer *out, const struct partition_map *map)
     wire_put_u32(out, map->epoch);
     wire_put_u8(out, (uint8_t)map->scheme);
     wire_put_u8(out, (uint8_t)(map->rebalancing | policy->manual << 1 | map->split.pending << 2 |
-                               map->split.begun << 3));
+                               map->split.begun << 3 | map->has_chosen_leaders << 4));
     wire_put_u32(out, policy->replica_count);
     wire_put_u32(out, policy->read_replica_count);
     wire_put_u32(out, policy->partition_count);
@@ -221,6 +221,7 @@ get_map(struct wire_reader *in, struct partition_map *map)
     uint8_t scheme = wire_get_u8(in), flags = wire_get_u8(in);
     map->rebalancing = flags & 1;
     policy->manual = flags & 2;
+    map->has_chosen_leaders = flags & 16;
     map->split.begun = (flags & 12) == 12;
     policy->replica_count = wire_get_u32(in);
     policy->read_replica_count = wire_get_u32(in);

@@ -66,10 +66,14 @@ describe_partition(struct partition_shard *shard, const struct partition_map *ma
                                                                           : "stable",
         .holder_count = partition->holder_count};
     memcpy(out->holders, partition->holders, sizeof out->holders);
-    for (uint32_t i = 0; is_home && i < map->node_count; i++)
-        if ((partition_node_at(map, i)->flags & ~PARTITION_NODE_DRAINING) == PARTITION_NODE_ROOT &&
+    for (uint32_t i = 0; is_home && i < map->node_count; i++) {
+        uint8_t flags = partition_node_at(map, i)->flags;
+        if ((flags & PARTITION_NODE_ROOT) && !(flags & PARTITION_NODE_NO_DATA) &&
             out->holder_count < PARTITION_HOLDERS_MAX)
-            out->holders[out->holder_count++].node = (uint16_t)map->nodes[i].peer.node;
+            out->holders[out->holder_count++] = (struct partition_holder){
+                (uint16_t)map->nodes[i].peer.node,
+                flags & PARTITION_NODE_LEARNER ? PARTITION_LEARNER : PARTITION_VOTER};
+    }
 }
 
 /* Every reply names the leader. A replica on this shard knows it without a call. */
@@ -144,6 +148,10 @@ is_catching_up(struct partition_map *map, const struct partition_map_status *sur
                survey->nodes[node - map->nodes].is_up;
     if (replica_report->state != REPLICA_REPORT_CURRENT)
         return true;
+    /* The map has yet to hear of its promotion. */
+    if (replica_report->is_root && replica_report->partition == 0 &&
+        replica_report_votes(replica_report) && (node->flags & PARTITION_NODE_LEARNER))
+        return true;
     if (replica_report->is_root)
         return replica_report_awaits_vote(replica_report, false) ||
                !(node->client[0] || (node->flags & PARTITION_NODE_NO_DATA));
@@ -162,9 +170,11 @@ awaits_replica(struct partition_map *map, const struct partition_map_status *sur
     uint32_t held_count = 0, active_count = 0;
     for (uint32_t i = 0; i < summary->holder_count; i++)
         held_count +=
+            summary->holders[i].role != PARTITION_LEARNER &&
             !(partition_map_node(map, summary->holders[i].node)->flags & PARTITION_NODE_GONE);
     for (uint32_t i = 0; i < survey->node_count; i++)
-        active_count += survey->nodes[i].is_up && strcmp(survey->nodes[i].state, "active") == 0;
+        active_count +=
+            survey->nodes[i].is_up && partition_node_may_vote(partition_node_at(map, i));
     return !map->policy.manual && held_count < wanted && held_count < active_count;
 }
 

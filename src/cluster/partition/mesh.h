@@ -61,7 +61,7 @@ struct mesh_queue {
     struct skein_waitq wake;
     bool running, up;
     bool has_failed; /* the last attempt to connect */
-    uint64_t wanted_ns;
+    uint64_t failing_since_ns, wanted_ns;
     struct skein_stream *stream;
 };
 

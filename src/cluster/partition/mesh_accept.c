@@ -159,8 +159,11 @@ inbound_main(void *arg)
     link_watch(in->handle);
     int rc = shake_hands(in, &stream);
     in->shard->mesh.inbound_count--;
-    if (rc == 0)
+    if (rc == 0) {
+        atomic_fetch_add(&in->shard->host->inbound_count, 1);
         read_frames(in, stream);
+        atomic_fetch_sub(&in->shard->host->inbound_count, 1);
+    }
     skein_stream_close(stream);
     mem_free(in);
 }

@@ -273,12 +273,17 @@ mesh_dial(void *arg)
     do {
         int rc = open_stream(queue, failure_count);
         failure_count = rc < 0 ? failure_count + 1 : 0;
+        if (!queue->has_failed)
+            queue->failing_since_ns = skein_now_ns();
         queue->has_failed = rc < 0;
+        /* Without a map, members use it only for reports, and their link warns by itself. */
+        bool is_needed = queue->shard->map || !queue->shard->host->options.root;
         if (rc == 0)
             use_stream(queue);
         else if (rc != last_rc && backoff_ns == BACKOFF_NS_MAX && rc != -SKEIN_ECANCELED)
-            obs_log(OBS_WARN, "partition", "cannot connect to a node", "node=%u peer=%u error=%s",
-                    queue->shard->node, queue->target, skein_error_name(last_rc = rc));
+            obs_log(is_needed ? OBS_WARN : OBS_DEBUG, "partition", "cannot connect to a node",
+                    "node=%u peer=%u error=%s", queue->shard->node, queue->target,
+                    skein_error_name(last_rc = rc));
         skein_stream_close(queue->stream);
         queue->stream = NULL;
         wire_writer_deinit(&queue->frames);

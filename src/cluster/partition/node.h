@@ -86,6 +86,7 @@ struct partition_options {
     /* Whether the root's leader creates a map by itself. Otherwise the first partition_update does,
      * with a manual policy. */
     bool creates_map;
+    bool promotes_learners; /* automatic recovery does, whenever a voter is missing */
     enum skein_partition_scheme scheme;
     struct skein_partition_policy policy;
     struct partition_limits limits; /* those of the root's leader count */
@@ -137,6 +138,11 @@ struct replica *partition_local(struct partition_shard *shard, uint32_t id);
  * cancelled and awaited before that replica closes. **Returns** as skein_spawn. */
 int partition_spawn(struct partition_shard *shard, uint32_t id, const char *name,
                     void (*fn)(void *arg), void *arg) SKEIN_MUST_CHECK;
+/* partition_visit - run @fn with this node's replica of partition @id, on whichever shard has it,
+ * and wait for it. @fn may suspend, and is cancelled if the replica closes.
+ * **Returns** 0; -SKEIN_ENOTFOUND if there is no open replica; as skein_spawn. */
+int partition_visit(struct partition_host *host, uint32_t id,
+                    void (*fn)(void *arg, struct replica *replica), void *arg) SKEIN_MUST_CHECK;
 /* partition_shard_options - what the node was opened with. */
 const struct partition_options *partition_shard_options(const struct partition_shard *shard);
 /* partition_leader - the node that leads @partition, as far as this shard knows; 0 if unknown. */

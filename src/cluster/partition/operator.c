@@ -4,7 +4,11 @@
 
 #include <stdio.h>
 
+#include "cluster/failure/detector.h"
 #include "cluster/partition/internal.h"
+#include "cluster/partition/plan.h"
+#include "replica/control.h"
+#include "replica/reconfig/steer.h"
 
 /* A recovery first waits this long for the partition to answer, and for its nodes' reports. */
 #define RECOVER_NS (5 * PARTITION_SECOND)
@@ -54,6 +58,57 @@ partition_order(struct partition_shard *shard, const struct partition_order *ord
     if (order->kind == PARTITION_ORDER_RECOVER)
         deadline_ns += RECOVER_NS;
     return partition_change(shard, order, deadline_ns, out_why);
+}
+
+struct steering {
+    struct partition_shard *shard;
+    uint32_t node, count;
+    bool leads;
+};
+
+static int
+edit_leaders(struct partition_map *map, void *arg)
+{
+    struct steering *steering = arg;
+    const struct replica *root = steering->shard->host->options.root;
+    uint8_t health[SKEIN_PARTITION_NODES_MAX], ranks[SKEIN_PARTITION_NODES_MAX];
+    skein_assert(root); /* a data node forwards the call */
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        uint32_t node = partition_node_at(map, i)->peer.node;
+        health[i] = partition_node_is_up(steering->shard, node) ? PARTITION_UP : PARTITION_SILENT;
+        /* Only the controller knows the ranks of data nodes, and it corrects a wrong choice. */
+        ranks[i] = replica_assignment(root, node).rank;
+        if (node == steering->node)
+            ranks[i] = steering->leads ? 0 : UINT8_MAX;
+    }
+    steering->count = partition_plan_leader(map, health, ranks, steering->node, steering->leads);
+    return steering->count > 0;
+}
+
+int
+partition_steer_leaders(struct partition_shard *shard, uint32_t node, bool leads,
+                        uint64_t deadline_ns)
+{
+    struct steering steering = {.shard = shard, .node = node, .leads = leads};
+    int rc =
+        shard && shard->map ? partition_update(shard, edit_leaders, &steering, deadline_ns) : 0;
+    return rc < 0 ? rc : (int)steering.count;
+}
+
+bool
+partition_cannot_dial(struct partition_shard *shard, uint32_t node)
+{
+    const struct mesh_queue *queue = &mesh_peer(shard, node)->queues[0];
+    /* A node that has stopped counts as down by then, and so is never called undialable. */
+    if (!queue->has_failed ||
+        skein_now_ns() - queue->failing_since_ns < DETECTOR_SILENT_NS + PARTITION_SECOND)
+        return false;
+    /* Only further attempts can show that the trouble is over. */
+    const struct replica *root = shard->host->options.root;
+    bool is_heard = shard->map && partition_node_is_up(shard, node);
+    is_heard |= root && control_silence_ns(root, node) <= DETECTOR_SILENT_NS;
+    bool was_dialling = queue->running;
+    return is_heard && !mesh_connected(shard, node) && was_dialling;
 }
 
 int
@@ -126,6 +181,27 @@ check_replicas(struct partition_shard *shard, const struct replica_change *chang
     return ok ? 0 : -SKEIN_EREFUSED;
 }
 
+static int
+check_demotion(const struct partition_map *map, const struct replica_change *change,
+               char out_why[512])
+{
+    uint32_t remaining_count = 0, voter = 0;
+    for (const struct partition_node *node = map->nodes; node < map->nodes + map->node_count;
+         node++) {
+        if (!is_leaving(change, node->peer.node))
+            remaining_count += partition_node_may_vote(node);
+        else if (partition_node_may_vote(node) && partition_map_votes(map, node->peer.node))
+            voter = node->peer.node;
+    }
+    if (!voter || remaining_count >= map->policy.replica_count)
+        return 0;
+    snprintf(out_why, 512,
+             "each partition has %u voters, and no other node can take the votes of node %u; add a "
+             "node or lower --replicas first; forced, the learner keeps those votes until then",
+             map->policy.replica_count, voter);
+    return -SKEIN_EREFUSED;
+}
+
 int
 partition_check_members(struct partition_shard *shard, const struct replica_change *change,
                         char out_why[512])
@@ -140,6 +216,9 @@ partition_check_members(struct partition_shard *shard, const struct replica_chan
             return -SKEIN_EINVALID;
         }
     }
+    if (map && change->kind == REPLICA_DEMOTE && !change->force &&
+        replica_leads(shard->host->options.root))
+        return check_demotion(map, change, out_why);
     bool removes = change->kind == REPLICA_REMOVE || change->kind == REPLICA_REPLACE ||
                    change->kind == REPLICA_SET;
     return map && removes && !change->force && replica_leads(shard->host->options.root)

@@ -120,6 +120,14 @@ int partition_change(struct partition_shard *shard, const struct partition_order
 int partition_order(struct partition_shard *shard, const struct partition_order *order,
                     uint64_t deadline_ns, char out_why[512]) SKEIN_MUST_CHECK;
 
+/* partition_steer_leaders - store partition_plan_leader in the map, if there is one. Suspends.
+ * **Returns** the number of partitions whose leader is to change, or as partition_update. */
+int partition_steer_leaders(struct partition_shard *shard, uint32_t node, bool leads,
+                            uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* partition_cannot_dial - whether all attempts to connect to @node have failed for some seconds. */
+bool partition_cannot_dial(struct partition_shard *shard, uint32_t node);
+
 /* partition_can_stop - whether every Raft group would keep a majority of current replicas if @node
  * stopped now. Suspends. **Returns** 0; with @out_why, -SKEIN_EREFUSED, -SKEIN_ENOTFOUND for an
  * unknown node, or -SKEIN_ENOLEADER. */
@@ -128,7 +136,7 @@ int partition_can_stop(struct partition_shard *shard, uint32_t node,
 
 /* partition_check_members - before a change of the root's members. Suspends. **Returns** 0; with
  * @out_why, -SKEIN_EINVALID if it names a data node, or -SKEIN_EREFUSED if it removes a node that a
- * partition needs while another replica is empty. */
+ * partition needs while another replica is empty, or demotes one whose votes nobody can take. */
 int partition_check_members(struct partition_shard *shard, const struct replica_change *change,
                             char out_why[512]) SKEIN_MUST_CHECK;
 

@@ -318,6 +318,9 @@ follow_rate(struct part_replica *part_replica)
     if (rate == 0)
         rate = options->snapshot_bytes_per_second;
     struct replica_pace pace = {rate, .learner_bytes_max = REPLAY_BYTES_MAX};
+    /* The policy's rate is for each move, and the flag's for the whole node. */
+    if (part_replica->shard->map->policy.move_bytes_per_second == 0)
+        pace.shared_clock_ns = &part_replica->shard->host->snapshot_clock_ns;
     if (rate == 0 || rate > REPLAY_BYTES_PER_SECOND_MAX)
         rate = REPLAY_BYTES_PER_SECOND_MAX;
     uint64_t tick_bytes = at_most(rate * (options->tick_ns / PARTITION_MS) / 1000 + 1, UINT32_MAX);

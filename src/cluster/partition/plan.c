@@ -4,54 +4,23 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "cluster/partition/planner.h"
 
 #define MOVE_COUNT_DEFAULT 2u
 /* Replicas on each node. With fewer, the nodes' shares cannot be made about equal. */
 #define REPLICAS_PER_NODE 4u
+/* With the most voters and read replicas, this leaves a partition one holder for a move. */
+#define LEARNER_COPY_COUNT_MAX \
+    (PARTITION_HOLDERS_MAX - SKEIN_PARTITION_REPLICAS_MAX - SKEIN_PARTITION_READ_REPLICAS_MAX - 1)
 #define EPSILON 1e-9
 /* Below the share of any partition, so that the spread over shards only breaks ties. */
 #define SHARD_WEIGHT 1e-8
-#define SHARD_COUNT_MAX 64u
 #define LANE_COUNT 4096u
-/* Measurements vary, so a move must gain this part of a node's mean load: while the map is
- * rebalancing, and otherwise. */
-#define REBALANCE_GAIN 0.1
-#define FOLLOW_GAIN 0.25
-/* The weight of an average partition's leadership. Its steps are coarser than the noise. */
-#define LEADER_UNITS 8
-
-struct planner {
-    struct partition_map *map;
-    const uint8_t *health;
-    const struct partition_load *load;
-    double *held_parts, *led_parts; /* by place in map->partitions; partition_load_weigh */
-    bool is_measured;
-    uint32_t eligible_count;
-    uint32_t wanted[2];                      /* replicas of a partition, by role */
-    double loads[SKEIN_PARTITION_NODES_MAX]; /* by place in map->nodes */
-    uint32_t led[SKEIN_PARTITION_NODES_MAX];
-    struct shard_load {
-        uint16_t held, led;
-    } shards[SKEIN_PARTITION_NODES_MAX][SHARD_COUNT_MAX];
-};
 
 static uint32_t
 smaller(uint32_t a, uint32_t b)
 {
     return a < b ? a : b;
-}
-
-static uint32_t
-place_of(const struct planner *p, uint32_t node)
-{
-    return (uint32_t)(partition_map_node(p->map, node) - p->map->nodes);
-}
-
-static uint32_t
-shard_of(const struct planner *p, uint32_t place, uint32_t lane)
-{
-    uint32_t count = p->map->nodes[place].shard_count;
-    return count ? lane % count % SHARD_COUNT_MAX : 0;
 }
 
 /* How many replicas the node at @place has on the shard that runs @lane. */
@@ -61,59 +30,57 @@ held_beside(const struct planner *p, uint32_t place, uint32_t lane)
     return p->shards[place][shard_of(p, place, lane)].held;
 }
 
-/* Counts the preferred leader of @partition. **Returns** how much it adds to an imbalance, which is
- * the sum of the nodes' squared weights. */
-static int64_t
-count_leader(struct planner *p, const struct partition *partition, bool adds)
-{
-    uint32_t place = place_of(p, partition->holders[0].node);
-    uint16_t *on_shard = &p->shards[place][shard_of(p, place, partition->lane)].led;
-    double part = p->led_parts[partition - p->map->partitions];
-    uint32_t weight = 1 + (uint32_t)(part * p->map->count * (LEADER_UNITS - 1) + 0.5);
-    p->led[place] -= adds ? 0 : weight;
-    *on_shard -= !adds;
-    int64_t cost =
-        (2 * (int64_t)p->led[place] + weight) * weight * SKEIN_PARTITION_COUNT_MAX + *on_shard;
-    p->led[place] += adds ? weight : 0;
-    *on_shard += adds;
-    return adds ? cost : -cost;
-}
-
+/* Whether the node may hold replicas of any kind. */
 static bool
-is_up(const struct planner *p, uint32_t place)
-{
-    return !p->health || p->health[place] == PARTITION_UP;
-}
-
-static bool
-is_eligible(const struct planner *p, uint32_t place)
+has_storage(const struct planner *p, uint32_t place)
 {
     uint8_t barred = PARTITION_NODE_DRAINING | PARTITION_NODE_GONE | PARTITION_NODE_NO_DATA;
     return !(partition_node_at(p->map, place)->flags & barred) &&
            (!p->health || p->health[place] != PARTITION_DEAD);
 }
 
-static struct planner *
+static bool
+is_learner(const struct planner *p, uint32_t place)
+{
+    return partition_node_at(p->map, place)->flags & PARTITION_NODE_LEARNER;
+}
+
+/* Whether the node takes a share of the policy's replicas. A learner has its own copies instead. */
+static bool
+is_eligible(const struct planner *p, uint32_t place)
+{
+    return has_storage(p, place) && !is_learner(p, place);
+}
+
+static bool
+is_learners_copy(const struct planner *p, const struct partition_holder *holder)
+{
+    return holder->role == PARTITION_LEARNER && is_learner(p, place_of(p, holder->node));
+}
+
+struct planner *
 planner_open(struct partition_map *map, const uint8_t *health, const struct partition_load *load)
 {
     struct planner *p = mem_zalloc(sizeof *p);
-    uint32_t member_count = 0;
+    uint32_t voter_node_count = 0;
     p->map = map;
     p->health = health;
     p->load = load;
+    p->ranks = load ? load->ranks : NULL;
     p->held_parts = mem_alloc(2 * (size_t)map->count * sizeof(double));
     p->led_parts = p->held_parts + map->count;
     p->is_measured = partition_load_weigh(load, map, p->held_parts, p->led_parts);
     for (uint32_t i = 0; i < map->node_count; i++) {
         p->eligible_count += is_eligible(p, i);
-        member_count += !map->nodes[i].flags || map->nodes[i].flags == PARTITION_NODE_ROOT;
+        p->has_learners |= is_learner(p, i);
+        voter_node_count += partition_node_may_vote(&map->nodes[i]);
     }
     /* Dead nodes count, so that an outage never lowers the replication factor. */
     uint32_t replicas = map->policy.replica_count;
     p->wanted[PARTITION_VOTER] =
-        smaller(replicas ? replicas : SKEIN_PARTITION_REPLICAS_MAX, member_count);
+        smaller(replicas ? replicas : SKEIN_PARTITION_REPLICAS_MAX, voter_node_count);
     p->wanted[PARTITION_LEARNER] =
-        smaller(map->policy.read_replica_count, member_count - p->wanted[PARTITION_VOTER]);
+        smaller(map->policy.read_replica_count, voter_node_count - p->wanted[PARTITION_VOTER]);
     for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
         double share = p->held_parts[one - map->partitions];
         for (uint32_t i = 0; i < one->holder_count; i++) {
@@ -124,12 +91,12 @@ planner_open(struct partition_map *map, const uint8_t *health, const struct part
             p->shards[place][shard_of(p, place, one->lane)].held++;
         }
         if (one->holder_count)
-            (void)count_leader(p, one, true);
+            (void)planner_count_leader(p, one, true);
     }
     return p;
 }
 
-static void
+void
 planner_close(struct planner *p)
 {
     mem_free(p->held_parts);
@@ -194,7 +161,7 @@ zone_mates(const struct planner *p, const struct partition *partition, uint8_t r
     uint32_t count = 0;
     for (uint32_t i = 0; zone[0] && i < partition->holder_count; i++) {
         const struct partition_holder *holder = &partition->holders[i];
-        count += holder->role == role && holder->node != except &&
+        count += holder->role == role && holder->node != except && !is_learners_copy(p, holder) &&
                  strcmp(partition_map_node(p->map, holder->node)->zone, zone) == 0;
     }
     return count;
@@ -230,14 +197,6 @@ add_holder(const struct partition_map *map, struct partition *partition, uint32_
     partition->holders[partition->holder_count++] =
         (struct partition_holder){(uint16_t)node, role, map->epoch + 1};
     partition->moving = true;
-}
-
-static void
-make_first(struct partition *partition, struct partition_holder *holder)
-{
-    struct partition_holder first = partition->holders[0];
-    partition->holders[0] = *holder;
-    *holder = first;
 }
 
 static void
@@ -278,7 +237,11 @@ partition_plan_move(struct partition_map *map, struct partition *partition, uint
         return "this partition is being moved or split; wait for that";
     if (!holder)
         return "the first node has no replica of this partition";
-    if (!target || (target->flags & ~PARTITION_NODE_ROOT))
+    if ((target && (target->flags & PARTITION_NODE_LEARNER)) ||
+        (holder->role == PARTITION_LEARNER &&
+         (partition_map_node(map, from)->flags & PARTITION_NODE_LEARNER)))
+        return "a learner has a copy of every partition and no vote; promote or drain it instead";
+    if (!target || !partition_node_may_vote(target))
         return "the second node is unknown, draining or without storage";
     if (partition_holder(partition, to) || partition->holder_count == PARTITION_HOLDERS_MAX)
         return "the second node has a replica of this partition already";
@@ -337,17 +300,83 @@ usable_holder(const struct planner *p, struct partition *partition, uint8_t role
     return NULL;
 }
 
+/* A copy of the partition fits on every node, twice over, since its log and checkpoint grow too. */
+static bool
+has_room_for(const struct planner *p, const struct partition *partition)
+{
+    return p->load->measures[partition - p->map->partitions].bytes <= p->load->room_bytes / 2;
+}
+
+/* The replicas in @role that count for the policy. */
+static uint32_t
+policy_count(const struct planner *p, const struct partition *partition, uint8_t role)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < partition->holder_count; i++)
+        count += partition->holders[i].role == role && !is_learners_copy(p, &partition->holders[i]);
+    return count;
+}
+
+/* A learner votes after a demotion or a recovery, or because an earlier release let it. Unless it
+ * is drained or dead, it keeps that vote until the policy is met without it. */
+static bool
+keeps_vote(const struct planner *p, struct partition *partition, uint32_t place)
+{
+    uint32_t policy = p->map->policy.replica_count;
+    if (!is_learner(p, place) || !has_storage(p, place))
+        return false;
+    if (partition->moving)
+        return is_up(p, place);
+    if (role_count(partition, PARTITION_VOTER) > (policy ? policy : p->wanted[PARTITION_VOTER]))
+        return false;
+    return best_node(p, partition, PARTITION_VOTER, 0) < 0 ||
+           (p->load && !has_room_for(p, partition));
+}
+
+/* A learner that was promoted has the data already, so its copy gets the vote where it is. */
+static bool
+promote_copy(const struct planner *p, struct partition *partition)
+{
+    struct partition_holder *copy = usable_holder(p, partition, PARTITION_LEARNER);
+    uint32_t eligible_count = 0;
+    if (!copy || partition->moving || !has_majority(p, partition) ||
+        policy_count(p, partition, PARTITION_LEARNER) <= p->wanted[PARTITION_LEARNER])
+        return false;
+    struct partition_holder *barred = NULL;
+    for (uint32_t i = 0; i < partition->holder_count; i++) {
+        if (partition->holders[i].role != PARTITION_VOTER)
+            continue;
+        if (is_eligible(p, place_of(p, partition->holders[i].node)))
+            eligible_count++;
+        else
+            barred = &partition->holders[i];
+    }
+    if (eligible_count >= p->wanted[PARTITION_VOTER])
+        return false;
+    copy->role = PARTITION_VOTER;
+    partition->moving = true;
+    if (barred)
+        retire_holder(partition, barred);
+    return true;
+}
+
 /* One step towards the wanted number of replicas in @role, all on eligible nodes. */
 static bool
 repair(const struct planner *p, struct partition *partition, uint8_t role)
 {
-    uint32_t count = role_count(partition, role);
+    uint32_t count = policy_count(p, partition, role), wanted = p->wanted[role];
     struct partition_holder *worst = NULL, *reader;
     bool barred = false;
-    for (uint32_t i = 0; i < partition->holder_count && !barred; i++) {
+    for (uint32_t i = 0; i < partition->holder_count; i++) {
         struct partition_holder *holder = &partition->holders[i];
         uint32_t place = place_of(p, holder->node);
-        if (holder->role != role)
+        if (holder->role != role || is_learners_copy(p, holder))
+            continue;
+        /* Its vote is one more than the eligible nodes can give, up to the policy's number. */
+        if (role == PARTITION_VOTER && is_learner(p, place) && has_storage(p, place) &&
+            wanted < p->map->policy.replica_count)
+            wanted++;
+        if (barred || (role == PARTITION_VOTER && keeps_vote(p, partition, place)))
             continue;
         barred = !is_eligible(p, place);
         if (barred || !worst || p->loads[place] > p->loads[place_of(p, worst->node)])
@@ -355,12 +384,11 @@ repair(const struct planner *p, struct partition *partition, uint8_t role)
     }
     if (partition->moving ? !barred || partition->recovering : !has_majority(p, partition))
         return false;
-    int to = barred || count < p->wanted[role]
-                 ? best_node(p, partition, role, barred ? worst->node : 0)
-                 : -1;
+    int to =
+        barred || count < wanted ? best_node(p, partition, role, barred ? worst->node : 0) : -1;
     /* A read replica would give up its node only after the move, which may wait for this voter. */
-    if (barred && to < 0 && role == PARTITION_VOTER && partition->moving &&
-        count <= p->wanted[role] && (reader = usable_holder(p, partition, PARTITION_LEARNER))) {
+    if (barred && to < 0 && role == PARTITION_VOTER && partition->moving && count <= wanted &&
+        (reader = usable_holder(p, partition, PARTITION_LEARNER))) {
         reader->role = PARTITION_VOTER;
         retire_holder(partition, worst);
         return true;
@@ -369,7 +397,7 @@ repair(const struct planner *p, struct partition *partition, uint8_t role)
      * that node then returns. */
     bool is_blocked = barred && to < 0 && !is_up(p, place_of(p, worst->node)) &&
                       usable_holder(p, partition, PARTITION_LEAVING);
-    if ((count > p->wanted[role] || is_blocked) && (count > 1 || role == PARTITION_LEARNER)) {
+    if (worst && (count > wanted || is_blocked) && (count > 1 || role == PARTITION_LEARNER)) {
         retire_holder(partition, worst);
         return true;
     }
@@ -378,6 +406,45 @@ repair(const struct planner *p, struct partition *partition, uint8_t role)
     else if (to >= 0)
         add_holder(p->map, partition, p->map->nodes[to].peer.node, role);
     return to >= 0;
+}
+
+/* As without partitions, a learner has all keys. */
+static bool
+add_learners_copy(const struct planner *p, struct partition *partition)
+{
+    uint32_t copy_count =
+        role_count(partition, PARTITION_LEARNER) - policy_count(p, partition, PARTITION_LEARNER);
+    if (partition->holder_count == 0 || partition->moving || copy_count >= LEARNER_COPY_COUNT_MAX)
+        return false;
+    int best = -1;
+    for (uint32_t i = 0; p->has_learners && i < p->map->node_count; i++)
+        if (is_learner(p, i) && has_storage(p, i) && is_up(p, i) &&
+            !partition_holder(partition, p->map->nodes[i].peer.node) &&
+            (best < 0 || p->loads[i] < p->loads[best]))
+            best = (int)i;
+    if (best < 0 || partition->holder_count + 1 >= PARTITION_HOLDERS_MAX ||
+        !has_majority(p, partition))
+        return false;
+    add_holder(p->map, partition, p->map->nodes[best].peer.node, PARTITION_LEARNER);
+    return true;
+}
+
+/* A move that waits for a silent learner would keep the voters from being repaired. */
+static bool
+drop_learners_copy(const struct planner *p, struct partition *partition)
+{
+    for (uint32_t i = 0; i < partition->holder_count; i++) {
+        struct partition_holder *holder = &partition->holders[i];
+        if (!is_learners_copy(p, holder) || (!partition->moving && !has_majority(p, partition)))
+            continue;
+        uint32_t place = place_of(p, holder->node);
+        bool is_awaited = partition->moving && i + 1 == partition->holder_count;
+        if (!has_storage(p, place) || (is_awaited && !is_up(p, place))) {
+            retire_holder(partition, holder);
+            return true;
+        }
+    }
+    return false;
 }
 
 /* A node that has the parent's data, is up, and if possible may keep the child. */
@@ -390,7 +457,7 @@ choose_source(const struct planner *p, struct partition *parent)
         const struct partition_holder *holder = partition_holder(parent, node->peer.node);
         bool has_data = partition_is_home(p->map, parent)
                             ? (node->flags & ~PARTITION_NODE_DRAINING) == PARTITION_NODE_ROOT
-                            : holder && holder->role == PARTITION_VOTER;
+                            : holder && holder->role == PARTITION_VOTER && !is_learner(p, i);
         if (has_data && is_up(p, i) &&
             (best < 0 || is_eligible(p, i) > is_eligible(p, (uint32_t)best) ||
              (is_eligible(p, i) && p->led[i] < p->led[best])))
@@ -516,13 +583,6 @@ next_to_split(const struct planner *p)
     return partition_map_owning_count(map) < wanted_partition_count(p) ? widest : NULL;
 }
 
-/* A copy of the partition fits on every node, twice over, since its log and checkpoint grow too. */
-static bool
-has_room_for(const struct planner *p, const struct partition *partition)
-{
-    return p->load->measures[partition - p->map->partitions].bytes <= p->load->room_bytes / 2;
-}
-
 /* The move that most improves the spread over zones, or else the nodes' shares. */
 static bool
 balance_replicas(const struct planner *p)
@@ -543,7 +603,7 @@ balance_replicas(const struct planner *p)
             struct partition_holder *holder = &one->holders[i];
             uint32_t here = place_of(p, holder->node);
             int there = best_node(p, one, holder->role, holder->node);
-            if (there < 0)
+            if (there < 0 || is_learner(p, here))
                 continue;
             double zones = (double)zone_mates(p, one, holder->role, here, holder->node) -
                            zone_mates(p, one, holder->role, (uint32_t)there, holder->node);
@@ -569,60 +629,6 @@ balance_replicas(const struct planner *p)
     return best != NULL;
 }
 
-/* Swaps holder @i with the first, so a second call undoes it. **Returns** the added imbalance. */
-static int64_t
-swap_leader(struct planner *p, struct partition *partition, uint32_t i)
-{
-    int64_t cost = count_leader(p, partition, false);
-    make_first(partition, &partition->holders[i]);
-    return cost + count_leader(p, partition, true);
-}
-
-static bool
-may_lead(const struct planner *p, const struct partition_holder *holder)
-{
-    return holder->role == PARTITION_VOTER && is_up(p, place_of(p, holder->node));
-}
-
-/* Moves another leadership off the leader of @taken, if that gains more than @cost. */
-static bool
-compensate(struct planner *p, const struct partition *taken, int64_t cost)
-{
-    struct partition_map *map = p->map;
-    for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
-        if (one == taken || one->holders[0].node != taken->holders[0].node)
-            continue;
-        for (uint32_t i = 1; i < one->holder_count; i++) {
-            if (!may_lead(p, &one->holders[i]))
-                continue;
-            if (cost + swap_leader(p, one, i) < 0)
-                return true;
-            (void)swap_leader(p, one, i);
-        }
-    }
-    return false;
-}
-
-/* Evens out the leaders over the nodes, and then over their shards, in steps of one or two. */
-static bool
-balance_leaders(struct planner *p)
-{
-    struct partition_map *map = p->map;
-    bool changed = false;
-    for (struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
-        for (uint32_t i = 1; i < one->holder_count; i++) {
-            if (!may_lead(p, &one->holders[i]))
-                continue;
-            int64_t cost = swap_leader(p, one, i);
-            if (cost < 0 || compensate(p, one, cost))
-                changed = true;
-            else
-                (void)swap_leader(p, one, i);
-        }
-    }
-    return changed;
-}
-
 static bool
 rebalance(struct planner *p, uint32_t moving_count, bool may_move)
 {
@@ -636,8 +642,11 @@ rebalance(struct planner *p, uint32_t moving_count, bool may_move)
         return true;
     if (moving_count > 0)
         return false;
-    while (balance_leaders(p))
-        continue;
+    if (!map->has_chosen_leaders) {
+        (void)planner_lead_by_priority(p);
+        while (planner_balance_leaders(p))
+            continue;
+    }
     map->rebalancing = false;
     return true;
 }
@@ -665,32 +674,6 @@ split_by_load(const struct planner *p)
     return best && !split(p, best, NULL);
 }
 
-static uint32_t
-most_led(const struct planner *p)
-{
-    uint32_t most = 0;
-    for (uint32_t i = 0; i < p->map->node_count; i++)
-        most = p->led[i] > most ? p->led[i] : most;
-    return most;
-}
-
-/* A change of leaders costs a pause, so it must relieve the busiest node by much. */
-static bool
-lead_by_load(struct planner *p)
-{
-    struct partition_map *map = p->map;
-    size_t bytes = map->count * sizeof *map->partitions;
-    struct partition *before = memcpy(mem_alloc(bytes), map->partitions, bytes);
-    uint32_t most = most_led(p);
-    while (balance_leaders(p))
-        continue;
-    bool is_better = most_led(p) < most * (1 - FOLLOW_GAIN);
-    if (!is_better)
-        memcpy(map->partitions, before, bytes);
-    mem_free(before);
-    return is_better;
-}
-
 /* All keys of a single partition can share a transaction, so only an operator may split that. */
 static bool
 follow_load(struct planner *p)
@@ -699,7 +682,7 @@ follow_load(struct planner *p)
     if (!p->is_measured || !p->load->is_complete || map->policy.manual ||
         !partition_map_is_settled(map) || partition_map_owning_count(map) < 2)
         return false;
-    return split_by_load(p) || balance_replicas(p) || lead_by_load(p);
+    return split_by_load(p) || balance_replicas(p) || planner_lead_by_load(p);
 }
 
 static bool
@@ -739,8 +722,16 @@ plan(struct planner *p)
     bool may_move = active_count < (limit ? limit : MOVE_COUNT_DEFAULT);
     for (struct partition *one = map->partitions; one < map->partitions + map->count; one++)
         if (one->holder_count && (may_move || one->moving) && !is_splitting(map, one) &&
-            (repair(p, one, PARTITION_VOTER) || repair(p, one, PARTITION_LEARNER)))
+            (promote_copy(p, one) || repair(p, one, PARTITION_VOTER) ||
+             repair(p, one, PARTITION_LEARNER) || drop_learners_copy(p, one)))
             return true;
+    /* Votes come first, and a copy that is made before a split would be made again after it. */
+    if (may_move && !map->split.pending && !(map->rebalancing && next_to_split(p)))
+        for (struct partition *one = map->partitions; one < map->partitions + map->count; one++)
+            if (add_learners_copy(p, one))
+                return true;
+    if (!(p->load && p->load->holds_leaders) && planner_lead_by_priority(p))
+        return true;
     return (map->rebalancing && rebalance(p, moving_count, may_move)) ||
            forget_a_removed_node(map) || follow_load(p);
 }

@@ -28,6 +28,11 @@ const char *partition_plan_split(struct partition_map *map, const uint8_t *healt
 const char *partition_plan_move(struct partition_map *map, struct partition *partition,
                                 uint32_t from, uint32_t to);
 
+/* partition_plan_leader - @node is to lead every partition in which it votes, or if not @leads none
+ * that has another voter. @ranks: as in struct partition_load. **Returns** how many it changed. */
+uint32_t partition_plan_leader(struct partition_map *map, const uint8_t *health,
+                               const uint8_t *ranks, uint32_t node, bool leads);
+
 /* partition_plan_take_back - call a move off: the leaving replica on @node stays as the only voter.
  */
 void partition_plan_take_back(struct partition *partition, uint32_t node);

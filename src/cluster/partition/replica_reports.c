@@ -3,7 +3,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "cluster/failure/detector.h"
 #include "cluster/partition/internal.h"
+#include "replica/control.h"
 #include "replica/reconfig/steer.h"
 
 #define ASK_NS (900 * PARTITION_MS)
@@ -66,7 +68,8 @@ is_worth_asking(const struct inquiry *inquiry, uint32_t node)
     if (inquiry->map && mesh_connected(inquiry->shard, node))
         return true;
     if (options->root && roster_find(replica_roster(options->root), node))
-        return options->link->ops->connected(options->link, node);
+        return options->link->ops->connected(options->link, node) &&
+               control_silence_ns(options->root, node) <= DETECTOR_SILENT_NS;
     return partition_node_is_up(inquiry->shard, node);
 }
 
@@ -226,9 +229,8 @@ probe_older(const struct inquiry *inquiry, struct replica_reports *replica_repor
     mem_free(calls);
 }
 
-/* The elements from @first on that are of one partition. They stay those of @all. */
-static struct replica_reports
-partition_from(const struct replica_reports *all, size_t first)
+struct replica_reports
+replica_reports_group(const struct replica_reports *all, size_t first)
 {
     size_t end = first;
     while (end < all->count &&
@@ -282,6 +284,7 @@ collect(struct partition_shard *shard, struct partition_map *map, uint32_t parti
         const struct partition *one = &map->partitions[at];
         for (uint32_t i = 0; i < one->holder_count && (all || one->id == partition); i++) {
             expect(inquiry, one->id, one->holders[i].node, one->holders[i].since, out);
+            replica_reports_at(out, out->count - 1)->is_moving = one->moving;
             replica_reports_at(out, out->count - 1)->will_vote =
                 one->moving && one->holders[i].role == PARTITION_VOTER;
         }
@@ -301,7 +304,7 @@ collect(struct partition_shard *shard, struct partition_map *map, uint32_t parti
     if (map && all)
         replica_reports_discount_removed(out, map);
     for (size_t first = 0; first < out->count;) {
-        const struct replica_reports replicas = partition_from(out, first);
+        const struct replica_reports replicas = replica_reports_group(out, first);
         measure_lag(&replicas);
         first += replicas.count;
     }
@@ -437,7 +440,7 @@ replica_reports_discount_removed(struct replica_reports *replica_reports,
 {
     if (replica_reports->count == 0 || !replica_reports->list[0].is_root)
         return;
-    const struct replica_reports first_group = partition_from(replica_reports, 0);
+    const struct replica_reports first_group = replica_reports_group(replica_reports, 0);
     const struct replica_report root = reference_of(&first_group);
     for (size_t i = 0; i < replica_reports->count; i++) {
         struct replica_report *one = replica_reports_at(replica_reports, i);
@@ -472,28 +475,63 @@ explain_lack(const struct replica_reports *replicas, uint32_t node, uint32_t lac
                  replica_report_state_name(state));
 }
 
-/* @half: RAFT_VOTER, or RAFT_OUTGOING for the other half of a joint configuration. */
+struct replica_quorum
+replica_reports_quorum(const struct replica_reports *group, uint8_t half)
+{
+    struct replica_report reference = reference_of(group);
+    struct replica_quorum quorum = {0};
+    for (uint32_t i = 0; i < reference.member_count; i++) {
+        const struct replica_report_member *member = &reference.members[i];
+        const struct replica_report *report = listed_on(group, member->node);
+        if (!(member->roles & half))
+            continue;
+        bool is_current = report && report->state == REPLICA_REPORT_CURRENT &&
+                          count_disks(&reference, member->node) == 1;
+        quorum.voters[quorum.voter_count++] =
+            (struct replica_voter){member->node, is_current, member->roles & RAFT_WITNESS};
+        quorum.current_count += is_current;
+    }
+    return quorum;
+}
+
+/* A group needs a majority, and in it a replica that has the data. @lost_node may be 0. */
+static int
+spare_count_without(const struct replica_quorum *quorum, uint32_t lost_node)
+{
+    int spare_votes = -(int)(quorum->voter_count / 2 + 1), spare_copies = -1;
+    for (uint32_t i = 0; i < quorum->voter_count; i++) {
+        if (!quorum->voters[i].is_current || quorum->voters[i].node == lost_node)
+            continue;
+        spare_votes++;
+        spare_copies += !quorum->voters[i].is_witness;
+    }
+    return spare_votes < spare_copies ? spare_votes : spare_copies;
+}
+
+int
+replica_reports_spare_count(const struct replica_reports *group)
+{
+    struct replica_quorum incoming = replica_reports_quorum(group, RAFT_VOTER);
+    struct replica_quorum outgoing = replica_reports_quorum(group, RAFT_OUTGOING);
+    int count = spare_count_without(&incoming, 0);
+    if (outgoing.voter_count > 0 && spare_count_without(&outgoing, 0) < count)
+        return spare_count_without(&outgoing, 0);
+    return count;
+}
+
 static bool
 survives(const struct replica_reports *replicas, uint32_t node, uint8_t half, char out_why[512])
 {
-    struct replica_report reference = reference_of(replicas);
-    uint32_t voter_count = 0, current_count = 0, lacking = 0;
-    bool votes = false, has_data = false;
-    for (uint32_t i = 0; i < reference.member_count; i++) {
-        const struct replica_report_member *member = &reference.members[i];
-        const struct replica_report *replica_report = listed_on(replicas, member->node);
-        bool is_current = replica_report && replica_report->state == REPLICA_REPORT_CURRENT &&
-                          count_disks(&reference, member->node) == 1;
-        if (member->node != node && !is_current)
-            lacking = member->node;
-        if (!(member->roles & half))
-            continue;
-        voter_count++;
-        votes |= member->node == node;
-        current_count += is_current && member->node != node;
-        has_data |= is_current && member->node != node && !(member->roles & RAFT_WITNESS);
+    struct replica_quorum quorum = replica_reports_quorum(replicas, half);
+    uint32_t lacking = 0;
+    bool votes = false;
+    for (uint32_t i = 0; i < quorum.voter_count; i++) {
+        if (quorum.voters[i].node == node)
+            votes = true;
+        else if (!quorum.voters[i].is_current)
+            lacking = quorum.voters[i].node;
     }
-    if (!votes || (2 * current_count > voter_count && has_data))
+    if (!votes || spare_count_without(&quorum, node) >= 0)
         return true;
     /* An emptied replica is no member until it is admitted again. */
     for (size_t i = 0; !lacking && i < replicas->count; i++) {
@@ -512,6 +550,12 @@ is_voter(const struct replica_report *reference, uint32_t node)
         if (reference->members[i].node == node && (reference->members[i].roles & RAFT_VOTER))
             return true;
     return false;
+}
+
+bool
+replica_report_votes(const struct replica_report *report)
+{
+    return is_voter(report, report->node);
 }
 
 /* A move may end between the answer and the stop, so its voters need a majority too. One that has
@@ -546,7 +590,7 @@ replica_reports_can_stop(const struct replica_reports *replica_reports, uint32_t
                          char out_why[512])
 {
     for (size_t first = 0; first < replica_reports->count;) {
-        const struct replica_reports replicas = partition_from(replica_reports, first);
+        const struct replica_reports replicas = replica_reports_group(replica_reports, first);
         if (!survives(&replicas, node, RAFT_VOTER, out_why) ||
             !survives(&replicas, node, RAFT_OUTGOING, out_why) ||
             !survives_move(&replicas, node, out_why))

@@ -43,6 +43,7 @@ struct replica_report {
     bool is_root;       /* `partition` is a Raft group of the root */
     bool is_older;      /* the node runs a version that reports no figures */
     bool has_other_map; /* it is unlisted, but its node's own map still lists it */
+    bool is_moving;     /* its partition is changing its members */
     bool will_vote;     /* the partition is moving, and this is one of its voters afterwards */
     uint64_t lineage;   /* from the Raft cluster's id, which a recovery changes; 0: unknown */
     uint64_t last_term, last_index, commit_index, applied_index; /* 0: unknown or none */
@@ -78,6 +79,15 @@ replica_reports_at(const struct replica_reports *replica_reports, size_t place)
 }
 
 void replica_reports_deinit(struct replica_reports *replica_reports);
+/* replica_reports_add - a new element without figures. It is valid until the next one is added. */
+struct replica_report *replica_reports_add(struct replica_reports *replica_reports,
+                                           uint32_t partition, uint32_t node);
+/* replica_reports_group - the elements from @first on that are of one Raft group, borrowed. */
+struct replica_reports replica_reports_group(const struct replica_reports *all, size_t first);
+/* replica_report_note_members - fill in the applied index of @replica, and its members. */
+void replica_report_note_members(struct replica_report *report, const struct replica *replica);
+/* replica_report_votes - whether it is a voter by its own account. */
+bool replica_report_votes(const struct replica_report *report);
 
 /*
  * replica_reports_collect - ask the nodes for their replicas of @partition, or for
@@ -108,6 +118,21 @@ bool replica_reports_better(const struct replica_report *a, const struct replica
 const struct replica_report *replica_reports_best(const struct replica_reports *replica_reports,
                                                   uint32_t node);
 
+/* The voters of one Raft group. The verdict on the cluster and can-stop both count from this. */
+struct replica_quorum {
+    uint32_t voter_count, current_count;
+    struct replica_voter {
+        uint32_t node;
+        bool is_current, is_witness;
+    } voters[RAFT_MEMBERS_MAX];
+};
+/* replica_reports_quorum - @half: RAFT_VOTER, or RAFT_OUTGOING for the other half of a joint
+ * configuration. */
+struct replica_quorum replica_reports_quorum(const struct replica_reports *group, uint8_t half);
+/* replica_reports_spare_count - how many nodes @group can lose, whichever they are. It is negative
+ * if the current replicas are no majority now. */
+int replica_reports_spare_count(const struct replica_reports *group);
+
 /* replica_reports_can_stop - whether every Raft group in which @node votes, now or after a move,
  * has a majority of current replicas without it. If not, @out_why names one that has none. */
 bool replica_reports_can_stop(const struct replica_reports *replica_reports, uint32_t node,
@@ -116,5 +141,12 @@ bool replica_reports_can_stop(const struct replica_reports *replica_reports, uin
 /* partition_is_ready - whether each of this node's replicas has caught up since it was opened.
  * Replicas that a move or split is still adding or removing do not count. Suspends briefly. */
 bool partition_is_ready(struct partition_shard *shard, char out_why[256]);
+
+struct partition_disk_state {
+    uint64_t stall_ns;      /* the longest replica_disk_stall_ns */
+    int checkpoint_failure; /* of any replica, or 0 */
+};
+/* partition_disk_state - as partition_is_ready has last found it. */
+struct partition_disk_state partition_disk_state(const struct partition_shard *shard);
 
 #endif

@@ -24,6 +24,8 @@ open_store(struct node *node, char out_why[512])
     struct kv_node_options options;
     kv_settings_options(&self->settings, &options);
     self->find_resources(&options);
+    self->process_bytes_max = options.resources.process_bytes_max;
+    kv_settings_note_derived(&self->settings, self->process_bytes_max);
     options.server.migrates_when_saturated = self->settings.node.shard_count == 0;
     kv_admin_init(&self->admin, &options);
     kv_directory_note_rdb(options.replica.data_dir);
@@ -51,6 +53,7 @@ update(struct node *node)
     struct kv_node_options options;
     kv_settings_options(&daemon_of(node)->settings, &options);
     kv_node_update(daemon_of(node)->store, &options);
+    kv_settings_note_derived(&daemon_of(node)->settings, daemon_of(node)->process_bytes_max);
 }
 
 static int

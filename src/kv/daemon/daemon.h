@@ -13,6 +13,7 @@ struct kv_daemon {
     void (*find_resources)(struct kv_node_options *options);
     struct kv_node *store;
     struct kv_admin admin;
+    uint64_t process_bytes_max; /* the memory limit that find_resources has found */
 };
 
 /* kv_daemon_init - then fill `settings`, and run `node`. @find_resources completes

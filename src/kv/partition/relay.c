@@ -47,9 +47,14 @@ kv_relay_shortage(struct kv_shards *shards, uint8_t own, uint32_t *out_node)
     uint64_t now_ns = skein_now_ns();
     if (!partitions || !partition_shard_map(partitions))
         return 0;
+    /* As without partitions, no write waits for a learner. */
+    const struct partition_map *map = partition_shard_map(partitions);
+    const struct partition_node *self = partition_map_node(map, shards->options.replica.node);
+    if (own && self && (self->flags & PARTITION_NODE_LEARNER) &&
+        !partition_map_votes(map, self->peer.node))
+        own = 0;
     if (own != shards->reported_shortage ||
         (own && now_ns - shards->reported_ns >= SHORTAGE_REPEAT_NS)) {
-        const struct partition_map *map = partition_shard_map(partitions);
         const uint8_t note[] = {KV_NOTE_SHORTAGE, own};
         for (uint32_t i = 0; i < map->node_count; i++)
             if (!(map->nodes[i].flags & (PARTITION_NODE_GONE | PARTITION_NODE_NO_DATA)))

@@ -253,7 +253,7 @@ look_and_make(struct rescue *rescue)
     }
     if (witness_is(host->identity.incarnation)) {
         snprintf(rescue->why, 512,
-                 "%.400s: belongs to a witness and holds no data; use a data node's",
+                 "%.400s: belongs to a witness and holds no data; use a full member's",
                  rescue->options->data_dir);
         return -SKEIN_ENOTFOUND;
     }

@@ -42,7 +42,8 @@ on_durable(struct wal_write *write, int status)
 {
     struct durable_write *done = write->owner;
     done->status = status;
-    done->replica->writes.pending_count--;
+    if (--done->replica->writes.pending_count > 0)
+        done->replica->writes.pending_since_ns = skein_coarse_now_ns();
     list_push_back(&done->replica->writes.durable, &done->link);
     replica_signal(done->replica);
 }
@@ -82,7 +83,8 @@ submit(struct replica *replica, struct durable_write *write)
                   replica->host->wal_dir, skein_error_name(rc));
         return;
     }
-    replica->writes.pending_count++;
+    if (replica->writes.pending_count++ == 0)
+        replica->writes.pending_since_ns = skein_coarse_now_ns();
     if (write->ready.entry_count > 0 && replica->writes.ahead++ == 0)
         replica->writes.moved_ns = skein_now_ns();
 }

@@ -10,9 +10,21 @@
 #include "replica/driver/round.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
+#include "skein/shard.h"
 
 /* Election timeouts for which nothing has become durable. */
 #define STALL_TIMEOUTS 4u
+/* A disk that is merely busy completes some write in this time. */
+#define HUNG_NS UINT64_C(5000000000)
+
+uint64_t
+replica_disk_stall_ns(const struct replica *replica)
+{
+    if (replica->writes.pending_count == 0)
+        return 0;
+    uint64_t waited_ns = skein_now_ns() - replica->writes.pending_since_ns;
+    return waited_ns >= HUNG_NS ? waited_ns : 0;
+}
 
 /* Others have made durable what this disk has not: they can do without it. */
 static bool

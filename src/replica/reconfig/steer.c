@@ -39,6 +39,11 @@ replica_assignment(const struct replica *replica, uint32_t node)
     int at = members_find(replica, node);
     if (at < 0)
         return assignment;
+    const struct peer *peer = host_peer(replica->host, node);
+    if (node == replica->host->options.node)
+        assignment.rank = (uint8_t)replica->host->options.election_rank;
+    else if (peer)
+        assignment.rank = (uint8_t)peer->rank;
     assignment.roles = replica->config.roles[at];
     assignment.is_witness = witness_is(replica->config.ids[at]);
     assignment.is_leaving = assignment.roles == RAFT_OUTGOING ||
@@ -91,6 +96,7 @@ replica_pace(struct replica *replica, struct replica_pace pace)
     struct throttle *throttle = &replica->host->snapshot_throttle;
     if (pace.snapshot_bytes_per_second != throttle->bytes_per_second)
         throttle_init(throttle, pace.snapshot_bytes_per_second, skein_now_ns());
+    throttle->shared_clock_ns = pace.shared_clock_ns;
     if (replica->raft)
         raft_pace_learners(replica->raft, pace.learner_bytes_per_tick, pace.learner_bytes_max);
 }

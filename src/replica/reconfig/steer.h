@@ -23,6 +23,7 @@ const struct roster *replica_known_nodes(const struct replica *replica);
 
 struct replica_assignment {
     uint8_t roles; /* of enum raft_member; 0 if no replica of the node is a member */
+    uint8_t rank;  /* its election rank, as it has last said */
     bool is_witness;
     bool is_leaving; /* the change in flight removes it */
     bool answers;    /* it was heard within an election timeout, or is this node */
@@ -57,6 +58,9 @@ struct replica_pace {
     uint64_t snapshot_bytes_per_second;
     uint32_t learner_bytes_per_tick; /* see raft_pace_learners for both learner limits */
     uint64_t learner_bytes_max;
+    /* Replicas with the same clock share the rate, also across shards. It starts at 0, or is NULL.
+     */
+    _Atomic uint64_t *shared_clock_ns;
 };
 void replica_pace(struct replica *replica, struct replica_pace pace);
 

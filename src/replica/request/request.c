@@ -215,7 +215,7 @@ begin(struct replica *replica, struct request *request)
     host->requests.local_count += !request->on_done;
     if (request->kind == REPLICA_WRITE)
         replica->counters.proposals++;
-    else
+    else if (!request->is_barrier) /* monitoring must not look like traffic */
         replica->counters.reads++;
     if (!wave_join(host, request))
         replica_signal(replica);

@@ -59,6 +59,7 @@ struct replica_writes {
     struct durable_write *held;  /* the log's queue was full */
     struct skein_list held_link; /* driver.held */
     uint64_t pending_count;      /* submitted, and not completed yet */
+    uint64_t pending_since_ns;   /* since when none of them has completed */
     uint64_t ahead;              /* writes with entries that are in flight */
     uint64_t moved_ns;           /* the first of them was begun, or the one before became durable */
 };

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/state/throttle.h"
 
+#include <stdatomic.h>
+#include <stddef.h>
+
 #include "base/assert.h"
 
 #define SECOND_US UINT64_C(1000000)
@@ -19,6 +22,7 @@ throttle_init(struct throttle *throttle, uint64_t bytes_per_second, uint64_t now
     throttle->bytes_per_second = bytes_per_second < THROTTLE_RATE_MAX ? bytes_per_second : 0;
     throttle->tokens = burst(throttle);
     throttle->filled_ns = now_ns;
+    throttle->shared_clock_ns = NULL;
 }
 
 /* Whole bytes in whole microseconds; what is left of the time counts the next time. */
@@ -44,12 +48,26 @@ fill(struct throttle *throttle, uint64_t now_ns)
     throttle->filled_ns = now_ns;
 }
 
+static uint64_t
+take_shared(const struct throttle *throttle, uint64_t count, uint64_t now_ns)
+{
+    uint64_t cost_ns = count * SECOND_US * 1000 / throttle->bytes_per_second;
+    uint64_t burst_ns = (uint64_t)burst(throttle) * SECOND_US / throttle->bytes_per_second * 1000;
+    uint64_t before_ns = atomic_load(throttle->shared_clock_ns), until_ns;
+    do
+        until_ns = (before_ns > now_ns ? before_ns : now_ns) + cost_ns;
+    while (!atomic_compare_exchange_weak(throttle->shared_clock_ns, &before_ns, until_ns));
+    return until_ns > now_ns + burst_ns ? until_ns - now_ns - burst_ns : 0;
+}
+
 uint64_t
 throttle_take(struct throttle *throttle, uint64_t count, uint64_t now_ns)
 {
     skein_assert(count <= COUNT_MAX);
     if (throttle->bytes_per_second == 0)
         return 0;
+    if (throttle->shared_clock_ns)
+        return take_shared(throttle, count, now_ns);
     fill(throttle, now_ns);
     throttle->tokens -= (int64_t)count;
     if (throttle->tokens >= 0)

@@ -22,6 +22,9 @@ struct throttle {
     uint64_t bytes_per_second; /* 0: no limit */
     int64_t tokens;            /* bytes; below 0: taken in advance */
     uint64_t filled_ns;
+    /* If set after throttle_init: until when the rate is used up, by all throttles with this clock.
+     */
+    _Atomic uint64_t *shared_clock_ns;
 };
 
 /* throttle_init - @bytes_per_second: 0, no limit; the bucket is full. */

@@ -80,6 +80,21 @@ test_pauses(void **state)
     assert_true(throttle.tokens >= 8 && throttle.tokens <= 9);
 }
 
+static void
+test_shared(void **state)
+{
+    _Atomic uint64_t clock_ns = 0;
+    struct throttle throttles[4];
+    for (uint64_t i = 0; i < 4; i++) {
+        throttle_init(&throttles[i], 100u << 20, 0);
+        throttles[i].shared_clock_ns = &clock_ns;
+        assert_int_equal(throttle_take(&throttles[i], 100u << 20, 0),
+                         (i + 1) * SECOND_NS - SECOND_NS / 10);
+    }
+    assert_int_equal(throttle_take(&throttles[0], 10u << 20, 9 * SECOND_NS), 0);
+    assert_int_equal(throttle_take(&throttles[1], 10u << 20, 9 * SECOND_NS), SECOND_NS / 10);
+}
+
 int
 main(void)
 {
@@ -87,6 +102,7 @@ main(void)
         cmocka_unit_test(test_none),
         cmocka_unit_test(test_rates),
         cmocka_unit_test(test_pauses),
+        cmocka_unit_test(test_shared),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

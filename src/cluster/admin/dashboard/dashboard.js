@@ -37,10 +37,13 @@ const state = {
 
 // ---- drawing ----
 
-function showBanner(tone, verdict, problems) {
+function showBanner(tone, verdict, problems, tolerated) {
+  const tolerance = tolerated ? `Any ${tolerated > 1 ? `${tolerated} nodes` : "one node"} can fail.` : "";
+  if (byId("tolerance").textContent !== tolerance) byId("tolerance").textContent = tolerance;
   byId("banner").className = tone;
   if (byId("verdict").textContent !== verdict) byId("verdict").textContent = verdict;
-  fill(byId("problems"), problems.map((problem) => element("li", problem.severity, problem.message)));
+  fill(byId("problems"), problems.map((problem) => element("li", problem.severity,
+    problem.fix ? `${problem.message}. Fix: ${problem.fix}.` : problem.message)));
   document.title = `${verdict} · Skein ${state.cluster?.name ?? ""}`;
 }
 
@@ -307,7 +310,7 @@ function showCluster(cluster) {
     ok: ["ok", "Healthy"], degraded: ["warning", "Degraded"], unavailable: ["critical", "Unavailable"],
   }[cluster.health];
   const up = cluster.members.filter((node) => node.reachable).length;
-  showBanner(tone, verdict, cluster.problems);
+  showBanner(tone, verdict, cluster.problems, cluster.failures_tolerated);
   Object.assign(byId("content"), { hidden: false, className: "" });
   // The slow log and the key browser are the store's; another service has only the overview.
   for (const link of document.querySelectorAll("nav a")) {

@@ -72,7 +72,7 @@ start(void)
     EXPECT(admin_failed_as(&call, "busy"));
     admin_call_deinit(&call);
     AWAIT(says(1, "attach-node node=3 address=10.0.0.1:7103", "'epoch'"), 20 * SECOND);
-    AWAIT(says(DATA_NODE, "get-cluster", "'health':'ok'"), 20 * SECOND);
+    AWAIT(says(DATA_NODE, "get-cluster", "'data_nodes':[{'node':3,'reachable':true"), 20 * SECOND);
     sleep_ns(2 * SECOND);
 }
 

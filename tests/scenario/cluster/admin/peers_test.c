@@ -136,20 +136,26 @@ HOST_SCENARIO(answering)
     stop();
 }
 
+/* The problems of nodes would come before this one. */
+#define ONLY_TWO_VOTERS "'problems':[{'severity':'warning','node':null,'message':'fewer than three"
+
 HOST_SCENARIO(thresholds)
 {
     static const char *const rows[][2] = {
-        {"'disk_total_bytes':104857600,'disk_free_bytes':5242880", "'health':'ok'"},
+        {"'disk_total_bytes':104857600,'disk_free_bytes':5242880", ONLY_TWO_VOTERS},
         {"'disk_total_bytes':104857600,'disk_free_bytes':5242879", "node 2 has only 4 MiB"},
-        {"'disk_total_bytes':1099511627776,'disk_free_bytes':10737418240", "'health':'ok'"},
+        {"'disk_total_bytes':1099511627776,'disk_free_bytes':10737418240", ONLY_TWO_VOTERS},
         {"'disk_total_bytes':1099511627776,'disk_free_bytes':10737418239", "only 10239 MiB"},
-        {"'memory_total_bytes':1000,'memory_bytes':900", "'health':'ok'"},
+        {"'memory_total_bytes':1000,'memory_bytes':900", ONLY_TWO_VOTERS},
         {"'memory_total_bytes':1000,'memory_bytes':901", "node 2 uses over 90 %"},
         {"'lag':{'1':0}", "'state':'follower','reachable':true,'lag_entries':0,"},
-        {"'lag':{'1':5000}", "'health':'ok'"},
+        {"'lag':{'1':5000}", ONLY_TWO_VOTERS},
         {"'lag':{'1':5001}", "'node':1,'message':'node 1 is 5001 entries behind'"},
         {"'troubles':[1,'t']",
-         "'problems':[{'severity':'warning','node':2,'message':'node 2: t'}]"},
+         "'problems':[{'severity':'warning','node':2,'message':'node 2: t','code':"},
+        {"'version':'0.3.0'",
+         "'severity':'notice','node':null,'message':'the nodes run different versions"},
+        {"'wall_ms':-9223372036854775807,'clock_ahead_ms':9000", ONLY_TWO_VOTERS},
     };
     start();
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
@@ -158,7 +164,7 @@ HOST_SCENARIO(thresholds)
         SAYS(admin, "get-cluster", rows[i][1]);
     }
     sleep_ns(DETECTOR_SILENT_NS);
-    SAYS(admin, "get-cluster", "'health':'ok'"); /* that report is out of date */
+    SAYS(admin, "get-cluster", ONLY_TWO_VOTERS); /* that report is out of date */
     stop();
 }
 

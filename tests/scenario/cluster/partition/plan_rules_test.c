@@ -152,3 +152,62 @@ SCENARIO(call_off)
     EXPECT(partition_holder(first, 2)->role == PARTITION_LEARNER);
     partition_map_unref(map);
 }
+
+static uint32_t
+voter_count(const struct partition *partition)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < partition->holder_count; i++)
+        count += partition->holders[i].role == PARTITION_VOTER;
+    return count;
+}
+
+/* Plans until nothing is left to do, and ends each move at once. No step may cost a vote. */
+static void
+settle_with_three_voters(const struct partition_load *load)
+{
+    for (int steps = 0; partition_plan(map, NULL, load); steps++) {
+        EXPECT(steps < 100);
+        for (struct partition *one = map->partitions + 1; one < map->partitions + map->count;
+             one++) {
+            uint8_t kept = 0;
+            EXPECT_IS(voter_count(one), 3);
+            for (uint32_t i = 0; i < one->holder_count; i++)
+                if (one->holders[i].role != PARTITION_LEAVING)
+                    one->holders[kept++] = one->holders[i];
+            one->holder_count = kept;
+            one->moving = false;
+        }
+    }
+}
+
+/* As after an upgrade from a release that gave votes to learners, for every choice of them. */
+SCENARIO(learners_lose_votes_only_to_voters)
+{
+    for (uint32_t learners = 1; learners < 63; learners++) {
+        struct partition_measure measures[5] = {
+            {0}, {.bytes = 9}, {.bytes = 9}, {.bytes = 9}, {.bytes = 9}};
+        struct partition_load load = {.measures = measures, .room_bytes = 1};
+        uint32_t voter_nodes = 6 - (uint32_t)__builtin_popcount(learners);
+        open_settled();
+        for (uint32_t i = 0; i < 6; i++)
+            map->nodes[i].flags =
+                learners >> i & 1 ? PARTITION_NODE_ROOT | PARTITION_NODE_LEARNER : 0;
+        settle_with_three_voters(&load);
+        for (uint32_t node = 1; node <= 6; node++)
+            EXPECT(partition_map_votes(map, node)); /* nobody has room */
+        load.room_bytes = UINT64_MAX;
+        settle_with_three_voters(&load);
+        for (struct partition *one = map->partitions + 1; one < map->partitions + map->count;
+             one++) {
+            uint32_t proper_count = 0;
+            for (uint32_t i = 0; i < one->holder_count; i++)
+                proper_count += one->holders[i].role == PARTITION_VOTER &&
+                                !(learners >> (one->holders[i].node - 1) & 1);
+            EXPECT_IS(proper_count, voter_nodes < 3 ? voter_nodes : 3);
+            EXPECT_IS(one->holder_count, proper_count + 6 - voter_nodes);
+            EXPECT(!(learners >> (one->holders[0].node - 1) & 1));
+        }
+        partition_map_unref(map);
+    }
+}

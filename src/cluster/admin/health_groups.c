@@ -1,0 +1,307 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The problems of Raft groups and partitions: which are unavailable, and how near the rest are. */
+#include "cluster/admin/internal.h"
+
+#define RESTART_FIX "bring the missing nodes back; if they are lost, run skein cluster "
+
+/* Groups with the same problem, which is listed once. */
+struct tally {
+    uint32_t count, first;
+};
+
+struct findings {
+    struct tally leaderless_root, leaderless, stuck, short_of_voters, short_of_copies, fragile;
+    uint32_t fragile_voter_count; /* of the first such partition */
+    bool has_fragile_root;        /* it has too few voters to lose one */
+    bool has_lost_margin;         /* a group could lose a voter, and has lost it */
+    int spare_count_min;
+    uint32_t any_voter;
+    bool has_several_voters;
+};
+
+static void
+count(struct tally *tally, uint32_t group)
+{
+    if (tally->count++ == 0)
+        tally->first = group;
+}
+
+/* ---- evidence ---- */
+
+static bool
+is_lost(struct health *health, uint32_t number)
+{
+    const struct health_node *node = health_node(health, number);
+    return !node || !node->is_reachable || admin_integer(node->report, "disk_stall_seconds") > 0;
+}
+
+/* A program on skein/replica.h has no way to ask for read barriers. */
+static void
+expect_members(struct health *health)
+{
+    for (uint32_t group = 0; group < health->admin->group_count; group++) {
+        for (uint32_t i = 0; i < health->members.count; i++) {
+            struct replica_report *replica = replica_reports_add(
+                &health->map.replica_reports, group, member_list_at(&health->members, i)->node);
+            replica->is_root = true;
+            if (replica->node == health->admin->node)
+                replica_report_note_members(replica, replica_group(health->admin->replica, group));
+        }
+    }
+}
+
+/* A member that cannot be asked may replicate well. Its periodic report then has to do. */
+static void
+fall_back_on_reports(struct health *health)
+{
+    const struct replica_reports *all = &health->map.replica_reports;
+    const struct health_node *self = health_node(health, health->admin->node);
+    bool can_ask = health->admin->partitions && !(self && self->is_undialable);
+    for (size_t i = 0; i < all->count; i++) {
+        struct replica_report *replica = replica_reports_at(all, i);
+        const struct health_node *node = health_node(health, replica->node);
+        if (!replica->is_root || replica->state != REPLICA_REPORT_UNKNOWN || !node ||
+            !node->is_reachable)
+            continue;
+        if (!can_ask || node->is_undialable || replica->is_older)
+            replica->state = admin_is_true(node->report, "unready") ? REPLICA_REPORT_BEHIND
+                                                                    : REPLICA_REPORT_CURRENT;
+    }
+}
+
+static const struct partition_summary *
+summary_of(const struct health *health, uint32_t id)
+{
+    for (uint32_t i = 0; i < health->map.count; i++)
+        if (health->map.partitions[i].id == id)
+            return &health->map.partitions[i];
+    return NULL;
+}
+
+/* ---- one group ---- */
+
+/* Voters that are merely slow still commit, provided that some barrier has shown a leader at work.
+ */
+static bool
+is_stuck(struct health *health, const struct replica_quorum *quorum)
+{
+    uint32_t lost_count = 0;
+    for (uint32_t i = 0; i < quorum->voter_count; i++)
+        lost_count += !quorum->voters[i].is_current && is_lost(health, quorum->voters[i].node);
+    return quorum->current_count == 0 || 2 * lost_count >= quorum->voter_count;
+}
+
+static void
+judge_availability(struct health *health, const struct replica_report *any,
+                   const struct replica_quorum *quorum, struct findings *found)
+{
+    uint32_t id = any->partition;
+    const struct partition_summary *summary = summary_of(health, id);
+    const struct replica *root = any->is_root ? replica_group(health->admin->replica, id) : NULL;
+    if (root && !control_figures(root).leader)
+        count(&found->leaderless_root, id);
+    else if (summary && !summary->leader)
+        count(&found->leaderless, id);
+    else if (is_stuck(health, quorum))
+        count(&found->stuck, id);
+    else
+        return;
+    json_array_append_new(health->unavailable, json_integer(id));
+    health->figures.unavailable_count++;
+    found->spare_count_min = 0;
+}
+
+static void
+judge_group(struct health *health, const struct replica_reports *replicas, struct findings *found)
+{
+    const struct replica_report *any = replica_reports_at(replicas, 0);
+    if (!any->is_root && !summary_of(health, any->partition))
+        return; /* only directories that the map no longer lists */
+    struct replica_quorum quorum = replica_reports_quorum(replicas, RAFT_VOTER);
+    int spare_count = replica_reports_spare_count(replicas);
+    judge_availability(health, any, &quorum, found);
+    for (uint32_t i = 0; i < quorum.voter_count; i++) {
+        found->has_several_voters |= found->any_voter && found->any_voter != quorum.voters[i].node;
+        found->any_voter = quorum.voters[i].node;
+    }
+    uint32_t wanted_count = quorum.voter_count;
+    if (!any->is_root && health->map.policy.replica_count)
+        wanted_count = health->map.policy.replica_count;
+    if (quorum.current_count < wanted_count)
+        health->figures.missing_count += wanted_count - quorum.current_count;
+    if (quorum.voter_count < wanted_count)
+        count(&found->short_of_voters, any->partition);
+    else if (quorum.current_count < wanted_count && !any->is_root)
+        count(&found->short_of_copies, any->partition);
+    if (spare_count < found->spare_count_min)
+        found->spare_count_min = spare_count;
+    if (spare_count > 0)
+        return;
+    if (quorum.voter_count > 2) {
+        found->has_lost_margin = true;
+    } else if (any->is_root) {
+        found->has_fragile_root = true;
+    } else {
+        if (found->fragile.count == 0)
+            found->fragile_voter_count = quorum.voter_count;
+        count(&found->fragile, any->partition);
+    }
+}
+
+/* ---- one node's replicas ---- */
+
+static void
+judge_replicas_of(struct health *health, const struct health_node *node)
+{
+    const struct replica_reports *all = &health->map.replica_reports;
+    const struct replica_member *member = member_list_find(&health->members, node->number);
+    uint32_t lagging = 0, unknown = 0, quarantined = 0, votes = 0;
+    for (size_t i = 0; i < all->count; i++) {
+        const struct replica_report *replica = replica_reports_at(all, i);
+        if (replica->node != node->number)
+            continue;
+        quarantined += replica->state == REPLICA_REPORT_QUARANTINED;
+        votes += !replica->is_root && replica_report_votes(replica);
+        if (replica
+                ->is_moving) /* it may be new, or about to go; the quorum shows if it is missed */
+            continue;
+        lagging +=
+            replica->state == REPLICA_REPORT_EMPTY || replica->state == REPLICA_REPORT_BEHIND;
+        unknown += replica->state == REPLICA_REPORT_UNKNOWN;
+    }
+    struct health_problem behind = {HEALTH_WARNING, "behind", node->number,
+                                    "if that lasts, check the node, its disk and its network"};
+    if (lagging && !node->has_warning)
+        health_add(health, behind, "node %u: %u of its replicas have not caught up", node->number,
+                   lagging);
+    if (unknown && !node->has_warning)
+        health_add(health, behind, "node %u has not answered for its replicas", node->number);
+    if (quarantined)
+        health_add(health, (struct health_problem){HEALTH_WARNING, "quarantined", node->number},
+                   "node %u has quarantined %u of its replicas; delete partitions/*.quarantined "
+                   "there when no key is missed",
+                   node->number, quarantined);
+    if (votes && member && member->roles == RAFT_LEARNER)
+        health_add(
+            health,
+            (struct health_problem){HEALTH_WARNING, "learner_votes", node->number,
+                                    "a voter with room must replace it: add one, lower --replicas "
+                                    "with skein cluster rebalance, or promote the node"},
+            "node %u is a learner, but still votes in %u partitions", node->number, votes);
+}
+
+/* ---- the whole ---- */
+
+static void
+list_outages(struct health *health, const struct findings *found)
+{
+    struct health_problem of_root = {HEALTH_CRITICAL, "unavailable", 0, RESTART_FIX "recover"};
+    const struct health_problem of_map = {HEALTH_CRITICAL, "unavailable", 0,
+                                          RESTART_FIX "recover-partition"};
+    const struct skein_admin *admin = health->admin;
+    struct replica_status status;
+    uint32_t voters = 0, up = 0;
+    replica_status(admin->replica, &status);
+    if (status.phase != REPLICA_RUNNING)
+        of_root.fix = "start the other nodes, or admit this one with skein cluster add";
+    if (found->stuck.count)
+        health_add(health, found->stuck.first < admin->group_count ? of_root : of_map,
+                   "%u Raft groups, such as number %u, lack a majority of working replicas",
+                   found->stuck.count, found->stuck.first);
+    if (found->leaderless.count)
+        health_add(health, of_map, "%u of the %u partitions in the map have no leader",
+                   found->leaderless.count, health->map.count);
+    if (found->leaderless_root.count == admin->group_count || health->members.count == 0)
+        health_add(health, of_root, "%s",
+                   health->map.epoch
+                       ? "the members have no leader, so the map and the users cannot change"
+                       : "there is no leader, so nothing can be written");
+    else if (found->leaderless_root.count)
+        health_add(health, of_root, "%u of %u partitions have no leader",
+                   found->leaderless_root.count, admin->group_count);
+    if (status.waiting_for[0])
+        health_add(health,
+                   (struct health_problem){status.leader_node ? HEALTH_WARNING : HEALTH_CRITICAL,
+                                           "waiting", admin->node},
+                   "node %u waits for %s", admin->node, status.waiting_for);
+    for (uint32_t i = 0; i < health->members.count; i++) {
+        bool votes = !(member_list_at(&health->members, i)->roles & RAFT_LEARNER);
+        voters += votes;
+        up += votes && health->nodes[i].is_reachable;
+    }
+    if (up <= voters / 2)
+        health_add(health, of_root, "node %u reaches only %u of %u voters, and %u are needed",
+                   admin->node, up, voters, voters / 2 + 1);
+}
+
+static void
+list_risks(struct health *health, const struct findings *found)
+{
+    const struct partition_map_status *map = &health->map;
+    struct health_problem missing = {HEALTH_WARNING, "missing_copies"};
+    struct health_problem fragile = {HEALTH_WARNING, "no_redundancy"};
+    missing.fix =
+        "unless a move is adding them, add nodes or run skein cluster rebalance --replicas N";
+    if (found->short_of_voters.count)
+        health_add(health, missing, "%u of %u partitions have fewer than %u voting copies",
+                   found->short_of_voters.count, map->count, map->policy.replica_count);
+    missing.fix = "skein cluster partitions lists them; bring their nodes back, or drain those";
+    if (found->short_of_copies.count)
+        health_add(health, missing, "%u of %u partitions have copies that are not current",
+                   found->short_of_copies.count, map->count);
+    /* Nobody expects a single node to survive its own loss. */
+    if (!found->has_several_voters || health->figures.worst == HEALTH_CRITICAL)
+        return;
+    fragile.fix =
+        "with three nodes that hold data and vote, run skein cluster rebalance --replicas 3";
+    if (found->fragile.count)
+        health_add(health, fragile,
+                   "%u of %u partitions have only %s, so one failure would stop them",
+                   found->fragile.count, map->count,
+                   found->fragile_voter_count == 1 ? "one voting copy" : "two voting copies");
+    fragile.fix = "run skein cluster add, until three members vote";
+    if (found->has_fragile_root)
+        health_add(health, fragile,
+                   "fewer than three members vote, so one failure would stop the cluster");
+    fragile.fix = "stop no node until skein cluster can-stop allows it";
+    if (found->has_lost_margin)
+        health_add(health, fragile, "one more failure would stop %s",
+                   map->epoch ? "the cluster, or a part of it" : "the cluster");
+}
+
+/* A witness never has the map, and a member that has just joined may not have it yet. */
+static bool
+lacks_map(const struct health *health)
+{
+    for (uint32_t i = 0; health->map.epoch == 0 && i < health->node_count; i++)
+        if (admin_is_true(health->nodes[i].report, "partitioned"))
+            return true;
+    return false;
+}
+
+void
+health_judge_groups(struct health *health)
+{
+    const struct replica_reports *all = &health->map.replica_reports;
+    struct findings found = {.spare_count_min = RAFT_MEMBERS_MAX};
+    if (!health->admin->partitions)
+        expect_members(health);
+    fall_back_on_reports(health);
+    for (uint32_t i = 0; i < health->node_count; i++)
+        judge_replicas_of(health, &health->nodes[i]);
+    for (size_t first = 0; first < all->count;) {
+        const struct replica_reports replicas = replica_reports_group(all, first);
+        judge_group(health, &replicas, &found);
+        first += replicas.count;
+    }
+    list_outages(health, &found);
+    list_risks(health, &found);
+    if (lacks_map(health))
+        health_add(health,
+                   (struct health_problem){HEALTH_NOTICE, "partial_view", health->admin->node,
+                                           "ask a node that holds data"},
+                   "node %u has no partition map, and cannot judge the partitions",
+                   health->admin->node);
+    else if (found.spare_count_min > 0 && health->figures.worst != HEALTH_CRITICAL)
+        health->figures.tolerated_count = (uint32_t)found.spare_count_min;
+}

@@ -1,0 +1,248 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The problems of nodes: what each reports of itself, and where their reports differ. */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "cluster/admin/internal.h"
+
+#define LAG_ENTRIES_MAX 5000
+#define DISK_FREE_PERCENT_MIN 5
+#define DISK_FREE_BYTES_PLENTY (INT64_C(10) << 30)
+#define MEMORY_PERCENT_MAX 90
+/* Log time allows for as much (docs/design/0036-shortage.md). */
+#define CLOCK_SKEW_MS_MAX 2000
+/* Others need this long to dial a node that has restarted, and to report that. */
+#define REDIAL_SECONDS 3
+
+static struct health_problem
+warning(const struct health_node *node, const char *code, const char *fix)
+{
+    return (struct health_problem){HEALTH_WARNING, code, node->number, fix};
+}
+
+/* ---- one node ---- */
+
+int64_t
+health_lag(const struct health *health, uint32_t node)
+{
+    int64_t total = -1;
+    char name[12];
+    snprintf(name, sizeof(name), "%u", node);
+    for (uint32_t i = 0; i < health->members.count; i++) {
+        int64_t lag = admin_integer_or(json_object_get(health->nodes[i].report, "lag"), name, -1);
+        if (lag >= 0)
+            total = (total < 0 ? 0 : total) + lag;
+    }
+    return total;
+}
+
+static void
+judge_presence(struct health *health, const struct health_node *node)
+{
+    uint32_t number = node->number;
+    if (node->is_reachable) {
+        int64_t lag = health_lag(health, number);
+        if (lag > LAG_ENTRIES_MAX)
+            health_add(health, warning(node, "behind", "if that lasts, check its disk and network"),
+                       "node %u is %" PRId64 " entries behind", number, lag);
+    } else if (node->is_member) {
+        health_add(health,
+                   warning(node, "node_down", "start it; if it is lost, run skein cluster replace"),
+                   "node %u has not answered for %" PRIu64 " s", number,
+                   control_silence_ns(health->admin->replica, number) / ADMIN_SECOND_NS);
+    } else if (partition_map_status_node(&health->map, number)->replica_count) {
+        health_add(health,
+                   warning(node, "node_down", "start it; if it is lost, run skein cluster drain"),
+                   "node %u has replicas and does not answer", number);
+    }
+}
+
+static void
+judge_own_words(struct health *health, const struct health_node *node)
+{
+    const json_t *troubles = json_object_get(node->report, "troubles");
+    const json_t *conflicts = json_object_get(node->report, "setting_conflicts");
+    if (admin_integer(node->report, "disk_stall_seconds"))
+        health_add(health, warning(node, "disk_hung", "repair the disk, or replace the node"),
+                   "node %u: its disk has completed no write for %" PRId64 " s", node->number,
+                   admin_integer(node->report, "disk_stall_seconds"));
+    for (size_t i = 0; i < json_array_size(troubles); i++)
+        if (json_is_string(admin_json_at(troubles, i)))
+            health_add(health, warning(node, "node_check", NULL), "node %u: %s", node->number,
+                       json_string_value(admin_json_at(troubles, i)));
+    for (size_t i = 0; i < json_array_size(conflicts); i++) {
+        const json_t *conflict = admin_json_at(conflicts, i);
+        struct health_problem problem = warning(node, "setting", admin_text(conflict, "fix"));
+        if (!admin_is_true(conflict, "warning"))
+            problem.severity = HEALTH_NOTICE;
+        health_add(health, problem, "node %u: %s", node->number, admin_text(conflict, "message"));
+    }
+}
+
+static void
+judge_resources(struct health *health, const struct health_node *node)
+{
+    const json_t *report = node->report;
+    int64_t free_bytes = admin_integer(report, "disk_free_bytes");
+    if (free_bytes < admin_integer(report, "disk_total_bytes") / 100 * DISK_FREE_PERCENT_MIN &&
+        free_bytes < DISK_FREE_BYTES_PLENTY)
+        health_add(health, warning(node, "disk_space", "free some space, or enlarge the disk"),
+                   "node %u has only %" PRId64 " MiB of disk space left", node->number,
+                   free_bytes >> 20);
+    if (admin_integer(report, "memory_bytes") >
+        admin_integer_or(report, "memory_total_bytes", INT64_MAX) / 100 * MEMORY_PERCENT_MAX)
+        health_add(health, warning(node, "memory", "delete data, or add memory"),
+                   "node %u uses over %d %% of its machine's memory", node->number,
+                   MEMORY_PERCENT_MAX);
+}
+
+/* The node at @place of a report's @list, if it is up. One that is down has a problem already. */
+static struct health_node *
+reachable_at(struct health *health, const json_t *list, size_t place)
+{
+    struct health_node *node =
+        health_node(health, (uint32_t)json_integer_value(admin_json_at(list, place)));
+    return node && node->is_reachable ? node : NULL;
+}
+
+static void
+judge_connections(struct health *health, const struct health_node *node)
+{
+    const json_t *silent = json_object_get(node->report, "silent");
+    const json_t *undialable = json_object_get(node->report, "undialable");
+    for (size_t i = 0; i < json_array_size(silent); i++) {
+        const struct health_node *other = reachable_at(health, silent, i);
+        if (other && node->number != health->admin->node)
+            health_add(health, warning(node, "link_down", "check the network between them"),
+                       "node %u does not hear node %u", node->number, other->number);
+    }
+    for (size_t i = 0; i < json_array_size(undialable); i++) {
+        struct health_node *other = reachable_at(health, undialable, i);
+        if (!other || other->is_undialable ||
+            admin_integer_or(other->report, "uptime_seconds", REDIAL_SECONDS) < REDIAL_SECONDS)
+            continue;
+        struct health_problem problem = warning(
+            other, "undialable",
+            "let every node reach its peer address over TCP: check firewalls and --peer-listen");
+        /* The root's Raft groups use a connection in both directions, so only can-stop suffers. */
+        if (health->map.epoch == 0)
+            problem.severity = HEALTH_NOTICE;
+        other->is_undialable = true;
+        health_add(health, problem, "node %u runs, but node %u cannot connect to it", other->number,
+                   node->number);
+    }
+}
+
+/* ---- differences between nodes ---- */
+
+struct clock {
+    const struct health_node *node;
+    int64_t ahead_ms; /* of this node's */
+};
+
+static int
+compare_clocks(const void *left, const void *right)
+{
+    const struct clock *a = left, *b = right;
+    if (a->ahead_ms != b->ahead_ms)
+        return a->ahead_ms < b->ahead_ms ? -1 : 1;
+    return a->node->number < b->node->number ? -1 : 1;
+}
+
+/* The median stands for the true time, because this node's own clock may be the wrong one. */
+static void
+judge_clocks(struct health *health)
+{
+    struct clock clocks[BASE_COUNT_OF(health->nodes)];
+    size_t count = 0;
+    for (uint32_t i = 0; i < health->node_count; i++) {
+        const struct health_node *node = &health->nodes[i];
+        if (json_object_get(node->report, "clock_ahead_ms"))
+            clocks[count++] = (struct clock){node, admin_integer(node->report, "clock_ahead_ms")};
+    }
+    if (count == 0)
+        return;
+    qsort(clocks, count, sizeof(*clocks), compare_clocks);
+    health->figures.clock_skew_ms = clocks[count - 1].ahead_ms - clocks[0].ahead_ms;
+    for (size_t i = 0; i < count; i++) {
+        int64_t ahead_ms = clocks[i].ahead_ms - clocks[count / 2].ahead_ms;
+        if (llabs(ahead_ms) > CLOCK_SKEW_MS_MAX)
+            health_add(health,
+                       warning(clocks[i].node, "clock_skew", "synchronize the clocks, as with NTP"),
+                       "the clock of node %u is %lld s %s the others", clocks[i].node->number,
+                       (llabs(ahead_ms) + 500) / 1000, ahead_ms > 0 ? "ahead of" : "behind");
+    }
+}
+
+/* Only a notice, because a rolling upgrade waits for "ok" after each node. */
+static void
+judge_versions(struct health *health)
+{
+    json_t *seen = json_object();
+    char list[256] = "";
+    for (uint32_t i = 0; i < health->node_count; i++) {
+        const struct health_node *node = &health->nodes[i];
+        const char *version = admin_text(node->report, "version");
+        if (!version[0] && json_object_get(node->report, "phase"))
+            version = "0.2.0"; /* the only release that reports without its version */
+        if (!version[0] || json_object_get(seen, version))
+            continue;
+        size_t at = strlen(list);
+        snprintf(list + at, sizeof(list) - at, "%snode %u has %.32s", at ? ", " : "", node->number,
+                 version);
+        json_object_set_new(seen, version, json_true());
+    }
+    health->figures.version_count = (uint32_t)json_object_size(seen);
+    if (json_object_size(seen) > 1)
+        health_add(
+            health,
+            (struct health_problem){HEALTH_NOTICE, "mixed_versions", 0, "finish the upgrade"},
+            "the nodes run different versions: %s", list);
+    json_decref(seen);
+}
+
+static const json_t *
+uniform_value(const struct health_node *node, size_t option)
+{
+    return json_array_get(json_object_get(node->report, "uniform"), option);
+}
+
+static void
+judge_uniform_options(struct health *health)
+{
+    const struct health_node *self = health_node(health, health->admin->node);
+    bool has_leases = false;
+    for (uint32_t i = 0; i < health->node_count; i++)
+        has_leases |= json_integer_value(uniform_value(&health->nodes[i], 0)) != 0;
+    for (size_t option = has_leases ? 0 : ADMIN_UNIFORM_LEASE_COUNT;
+         self && option < ADMIN_UNIFORM_COUNT && uniform_value(self, option); option++) {
+        /* Leases are unsafe with unequal timeouts. The others take effect on the leader. */
+        bool is_for_leases = option < ADMIN_UNIFORM_LEASE_COUNT;
+        for (uint32_t i = 0; i < (is_for_leases ? health->node_count : health->members.count);
+             i++) {
+            const json_t *value = uniform_value(&health->nodes[i], option);
+            if (!value || json_equal(value, uniform_value(self, option)))
+                continue;
+            health_add(health,
+                       (struct health_problem){is_for_leases ? HEALTH_WARNING : HEALTH_NOTICE,
+                                               "setting", 0, "give every node the same value"},
+                       "nodes %u and %u differ in --%s", self->number, health->nodes[i].number,
+                       admin_uniform_options[option]);
+            break;
+        }
+    }
+}
+
+void
+health_judge_nodes(struct health *health)
+{
+    for (uint32_t i = 0; i < health->node_count; i++) {
+        judge_presence(health, &health->nodes[i]);
+        judge_own_words(health, &health->nodes[i]);
+        judge_connections(health, &health->nodes[i]);
+        judge_resources(health, &health->nodes[i]);
+    }
+    judge_clocks(health);
+    judge_versions(health);
+    judge_uniform_options(health);
+}

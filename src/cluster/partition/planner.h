@@ -1,0 +1,69 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef PARTITION_PLANNER_H
+#define PARTITION_PLANNER_H
+
+#include "cluster/partition/plan.h"
+
+/* What plan.c, which places replicas, shares with plan_leaders.c. A `place` is one in map->nodes.
+ */
+
+#define SHARD_COUNT_MAX 64u
+/* Measurements vary, so a move must gain this part of a node's mean load: while the map is
+ * rebalancing, and otherwise. */
+#define REBALANCE_GAIN 0.1
+#define FOLLOW_GAIN 0.25
+
+struct planner {
+    struct partition_map *map;
+    const uint8_t *health, *ranks; /* each may be NULL */
+    const struct partition_load *load;
+    double *held_parts, *led_parts; /* by place in map->partitions; partition_load_weigh */
+    bool is_measured, has_learners;
+    uint32_t eligible_count;
+    uint32_t wanted[2];                      /* replicas of a partition, by role */
+    double loads[SKEIN_PARTITION_NODES_MAX]; /* by place in map->nodes */
+    uint32_t led[SKEIN_PARTITION_NODES_MAX];
+    struct shard_load {
+        uint16_t held, led;
+    } shards[SKEIN_PARTITION_NODES_MAX][SHARD_COUNT_MAX];
+};
+
+static inline uint32_t
+place_of(const struct planner *p, uint32_t node)
+{
+    return (uint32_t)(partition_map_node(p->map, node) - p->map->nodes);
+}
+
+static inline uint32_t
+shard_of(const struct planner *p, uint32_t place, uint32_t lane)
+{
+    uint32_t count = p->map->nodes[place].shard_count;
+    return count ? lane % count % SHARD_COUNT_MAX : 0;
+}
+
+static inline bool
+is_up(const struct planner *p, uint32_t place)
+{
+    return !p->health || p->health[place] == PARTITION_UP;
+}
+
+static inline void
+make_first(struct partition *partition, struct partition_holder *holder)
+{
+    struct partition_holder first = partition->holders[0];
+    partition->holders[0] = *holder;
+    *holder = first;
+}
+
+/* ---- plan.c ---- */
+struct planner *planner_open(struct partition_map *map, const uint8_t *health,
+                             const struct partition_load *load);
+void planner_close(struct planner *p);
+
+/* ---- plan_leaders.c; the last three return whether they have changed the map ---- */
+int64_t planner_count_leader(struct planner *p, const struct partition *partition, bool adds);
+bool planner_balance_leaders(struct planner *p);
+bool planner_lead_by_load(struct planner *p);
+bool planner_lead_by_priority(struct planner *p);
+
+#endif

@@ -1,0 +1,92 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What was given for an option, and what is in force. */
+#include <inttypes.h>
+
+#include "config/internal.h"
+
+bool
+config_is_given(const struct skein_config *config, const char *name)
+{
+    size_t index = config_find(config, name);
+    if (index == SIZE_MAX)
+        return false;
+    struct choice choice = config->checked ? config->checked[index] : config->slots[index].base;
+    return choice.source > SKEIN_CONFIG_DEFAULT;
+}
+
+/* The field that @text makes, in @pool. A parser may also write beside its field, so it gets whole
+ * settings. */
+static const void *
+field_of(const struct skein_config *config, size_t index, const char *text, struct text_pool *pool)
+{
+    const struct skein_option *option = &config->schema.options[index];
+    void *field = (char *)config_scratch(config, pool) + option->field_offset;
+    char why[256];
+    if (text)
+        (void)config_parse_text(option, text, field, pool, why);
+    return field;
+}
+
+uint64_t
+config_number(const struct skein_config *config, const char *name)
+{
+    size_t index = config_find(config, name);
+    if (index == SIZE_MAX || config->schema.settings_bytes == 0)
+        return 0;
+    struct text_pool pool = {0};
+    struct choice choice =
+        config->applying ? config->applying[index] : config_choice(&config->slots[index]);
+    const void *field = field_of(config, index, choice.text, &pool);
+    uint64_t number = 0;
+    if (config->schema.options[index].field_bytes == sizeof(uint64_t))
+        number = *(const uint64_t *)field;
+    else if (config->schema.options[index].field_bytes == sizeof(uint32_t))
+        number = *(const uint32_t *)field;
+    text_pool_deinit(&pool);
+    return number;
+}
+
+void
+config_note_in_force(struct skein_config *config, const char *name, uint64_t value,
+                     enum skein_config_source source)
+{
+    size_t index = config_find(config, name);
+    if (index == SIZE_MAX)
+        return;
+    struct slot *slot = &config->slots[index];
+    slot->in_force[0] = '\0';
+    slot->in_force_source = source;
+    if (config_number(config, name) != value)
+        snprintf(slot->in_force, sizeof(slot->in_force), "%" PRIu64, value);
+}
+
+/* "1G" and "1024M" agree. */
+static bool
+agrees_with_cluster(const struct skein_config *config, size_t index, const char *text)
+{
+    const char *cluster = config->slots[index].cluster;
+    struct text_pool pool = {0};
+    bool agrees =
+        strcmp(text, cluster) == 0 ||
+        memcmp(field_of(config, index, text, &pool), field_of(config, index, cluster, &pool),
+               config->schema.options[index].field_bytes) == 0;
+    text_pool_deinit(&pool);
+    return agrees;
+}
+
+struct config_cluster_state
+config_cluster_state(const struct skein_config *config, size_t index)
+{
+    skein_assert(index < config->schema.option_count);
+    const struct slot *slot = &config->slots[index];
+    struct config_cluster_state state = {slot->cluster_change_id, slot->cluster};
+    if (!slot->cluster)
+        return state;
+    /* A preset is only a set of defaults. */
+    if (slot->base.source > SKEIN_CONFIG_PRESET &&
+        !agrees_with_cluster(config, index, slot->base.text))
+        state.own_value = slot->base.text;
+    if (slot->override && !agrees_with_cluster(config, index, slot->override))
+        state.runtime_value = slot->override;
+    return state;
+}
