@@ -6,6 +6,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "app/help.h"
 #include "base/mem.h"
 #include "node/process.h"
 
@@ -79,7 +80,7 @@ open_permanently(const struct skein_config_schema *schema)
 bool
 flags_wants_help(int argc, char **argv)
 {
-    return node_wants_help(argc, argv);
+    return help_requested(argc, argv) != HELP_NONE;
 }
 
 static enum flags_outcome
@@ -95,7 +96,7 @@ flags_parse(const struct flags_command *command, int argc, char **argv, void *op
             char ***out_arguments, int *out_count)
 {
     if (flags_wants_help(argc, argv)) {
-        flags_print_help(command);
+        flags_print_help(command, argc, argv);
         return FLAGS_HELP;
     }
     struct skein_config_schema schema = flags_schema(command);
@@ -126,17 +127,10 @@ flags_divert_help(void (*visit)(const struct flags_command *command))
 }
 
 void
-flags_print_help(const struct flags_command *command)
+flags_print_help(const struct flags_command *command, int argc, char **argv)
 {
-    if (help_visitor) {
+    if (help_visitor)
         help_visitor(command);
-        return;
-    }
-    struct skein_config_schema schema = flags_schema(command);
-    printf("skein %s - %s\n\nusage: skein %s%s%s\n\n", command->name, command->summary,
-           command->name, *command->usage ? " " : "", command->usage);
-    skein_config_print_help(&schema, stdout);
-    printf("  --help, -h\n      This text.\n");
-    if (command->details)
-        printf("\n%s\n", command->details);
+    else
+        help_print_command(command, help_requested(argc, argv));
 }

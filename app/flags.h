@@ -35,7 +35,7 @@ struct flags_command {
     const char *name;    /* "serve" */
     const char *usage;   /* "--node N --peers LIST --data DIR [OPTION...]" */
     const char *summary; /* one line */
-    const char *details; /* paragraphs behind the options; NULL: none */
+    const char *details; /* paragraphs for --help; NULL: none */
     const struct flags_row *rows;
     size_t row_count;
     int argument_min, argument_max;
@@ -70,8 +70,8 @@ int flags_exit(enum flags_outcome outcome);
 /* flags_wants_help - whether @argv has --help or -h among its flags. */
 bool flags_wants_help(int argc, char **argv);
 
-/* flags_print_help - what --help prints, to standard output. */
-void flags_print_help(const struct flags_command *command);
+/* flags_print_help - print the help that @argv asks for to standard output. */
+void flags_print_help(const struct flags_command *command, int argc, char **argv);
 
 /* flags_divert_help - hand commands to @visit instead of printing their help. Running each command
  * with --help then yields its table, for the manual and for shell completion. */

@@ -11,39 +11,40 @@ struct command {
     const char *name;
     int (*run)(int argc, char **argv);
     const char *summary;
+    const char *heading; /* begins a group in the help */
 };
 
 static const struct command commands[] = {
-    {"dev", cmd_dev, "run a local cluster in the foreground"},
+    {"dev", cmd_dev, "run a local cluster in the foreground", "Running a cluster"},
     {"serve", cmd_serve, "run one node of a cluster"},
-    {"config", cmd_config, "check, show or convert a configuration file"},
-    {"get", cmd_get, "print the value of a key"},
-    {"set", cmd_set, "set a key to a value"},
-    {"del", cmd_del, "delete keys"},
-    {"cluster", cmd_cluster, "list or change the members and the leader"},
-    {"status", cmd_status, "show the state of each node"},
-    {"top", cmd_top, "watch the nodes, throughput, latency and events"},
-    {"events", cmd_events, "follow elections, members, snapshots and other events"},
-    {"api", cmd_api, "call the management API: tokens, roles, backups, the log and more"},
-    {"key", cmd_key, "make or show the key that identifies a node"},
-    {"relay", cmd_relay, "forward encrypted packets between nodes behind NATs"},
-    {"iotune", cmd_iotune, "measure a disk, for skein serve --io-properties"},
-    {"metrics", cmd_metrics, "print the metrics of a node"},
+    {"status", cmd_status, "show the state of each node, and the cluster's health"},
+    {"cluster", cmd_cluster, "list or change the members, leaders, partitions and settings"},
     {"snapshot", cmd_snapshot, "save, verify, restore or load a backup"},
 #ifdef SKEIN_HAVE_FOLLOW
     {"follow", cmd_follow, "copy a running Redis or Valkey, and keep up with its writes"},
 #endif
+    {"get", cmd_get, "print the value of a key", "Reading and writing keys"},
+    {"set", cmd_set, "set a key to a value"},
+    {"del", cmd_del, "delete keys"},
+    {"top", cmd_top, "watch the nodes, throughput, latency and events", "Watching and managing"},
+    {"events", cmd_events, "follow elections, members, snapshots and other events"},
+    {"metrics", cmd_metrics, "print the metrics of a node"},
+    {"api", cmd_api, "call the management API: tokens, roles, backups and more"},
     {"log", cmd_log, "inspect or verify a node's write-ahead log"},
+    {"config", cmd_config, "check, show or convert a configuration file", "Setting up"},
+    {"key", cmd_key, "make or show the key that identifies a node"},
+    {"iotune", cmd_iotune, "measure a disk, for skein serve --io-properties"},
+    {"completion", cmd_completion, "print a completion script for bash, zsh or fish"},
+    {"version", cmd_version, "print the version, kernel and available backends"},
+    {"relay", cmd_relay, "forward encrypted packets between nodes behind NATs", "Networking"},
 #ifdef SKEIN_HAVE_MSG
     {"msg", cmd_msg, "send and receive messages, also with msg-rs, nng and ZeroMQ"},
 #endif
-    {"sim", cmd_sim, "simulate clusters deterministically from seeds"},
-    {"check-history", cmd_check_history, "check a history of clients for linearizability"},
-    {"completion", cmd_completion, "print a completion script for bash, zsh or fish"},
+    {"sim", cmd_sim, "simulate clusters deterministically from seeds", "Testing"},
+    {"chaos", cmd_chaos, "inject faults into a local cluster and check its history"},
     {"bench", cmd_bench, "load a RESP, HTTP, gRPC or messaging server and measure it"},
     {"netem", cmd_netem, "emulate a network with delay, loss and partitions"},
-    {"chaos", cmd_chaos, "inject faults into a local cluster and check its history"},
-    {"version", cmd_version, "print the version, kernel and available backends"},
+    {"check-history", cmd_check_history, "check a history of clients for linearizability"},
 };
 
 void
@@ -62,10 +63,17 @@ static void
 print_help(FILE *to)
 {
     fprintf(to, "skein - a replicated, linearizable, Redis-compatible key-value store\n\n"
-                "usage: skein COMMAND [ARGUMENT...]\n\n");
-    for (size_t i = 0; i < BASE_COUNT_OF(commands); i++)
+                "usage: skein COMMAND [ARGUMENT...]\n\n"
+                "Examples:\n"
+                "  $ skein dev                   # three nodes on this machine\n"
+                "  $ skein set greeting hello    # in another terminal\n");
+    for (size_t i = 0; i < BASE_COUNT_OF(commands); i++) {
+        if (commands[i].heading)
+            fprintf(to, "\n%s:\n", commands[i].heading);
         fprintf(to, "  %-13s  %s\n", commands[i].name, commands[i].summary);
-    fprintf(to, "\nRun skein COMMAND --help for details, or skein dev to get started.\n");
+    }
+    fprintf(to,
+            "\nskein COMMAND -h shows the common options, and skein help COMMAND all of them.\n");
 }
 
 /* Output that could not be written is a failure too, and no verdict of the command's. */
@@ -90,6 +98,11 @@ main(int argc, char **argv)
     if (argc < 2) {
         print_help(stderr);
         return FLAGS_EXIT_USAGE;
+    }
+    char help[] = "--help";
+    if (argc > 2 && strcmp(argv[1], "help") == 0) {
+        argv[1] = argv[2];
+        argv[2] = help;
     }
     const char *name = argv[1];
     if (strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0 || strcmp(name, "help") == 0) {

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
-# Goal: manual pages and --help name the same commands and the same options.
+# Goal: manual pages and --help name the same commands and the same options, and -h is short.
 #
 #   tests/man_test.sh SKEIN DIR     DIR: docs/man
 set -u
@@ -38,5 +38,12 @@ for command in $commands; do
     for option in $(comm -13 <(echo "$shown") <(described "$page")); do
         fault "skein $command --help does not show $option"
     done
+    [ "$("$skein" help "$command")" = "$help" ] || fault "skein help $command differs from --help"
+    twice=$(echo "$help" | awk '/^  --/ { print $1 }' | sort | uniq -d)
+    [ -z "$twice" ] || fault "skein $command --help repeats $twice"
+    brief=$("$skein" "$command" -h) || fault "skein $command -h fails"
+    [ "$(echo "$brief" | wc -l)" -le 24 ] || fault "skein $command -h does not fit a screen"
+    [[ $command == version || $brief == *"\$ skein $command"* ]] || fault "skein $command -h has no example"
 done
+"$skein" help nonsense 2>/dev/null && fault "skein help accepts an unknown command"
 exit $failed

@@ -104,12 +104,7 @@ static const struct flags_command command = {
     .name = "bench",
     .usage = "URL [RESP-COMMAND...] [OPTION...]",
     .summary = "load a RESP, HTTP, gRPC or messaging server and measure it",
-    .details = "  skein bench redis://127.0.0.1:7001 SET key:{key} {body} --size 256\n"
-               "  skein bench http://127.0.0.1:8080/ --rate 20000 --shape ramp --html out.html\n"
-               "  skein bench grpc://127.0.0.1:50051/example.Echo/Say --data-file request.bin\n"
-               "  skein bench tcp://127.0.0.1:7000 --size 64\n"
-               "\n"
-               "Exit status: 0 every request succeeded; 1 no connection; 2 some requests failed;\n"
+    .details = "Exit status: 0 every request succeeded; 1 no connection; 2 some requests failed;\n"
                "64 usage error; 73 a file cannot be written.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),

@@ -190,9 +190,7 @@ const struct flags_command tool_command = {
         "  bench req|rep|pub|sub|push|pull   measure rate and latency\n"
         "  keygen            print a new CURVE key pair\n"
         "\n"
-        "Received bodies go to standard output, one per line. For example:\n"
-        "  skein msg rep --listen tcp://127.0.0.1:7000 &\n"
-        "  skein msg req --connect tcp://127.0.0.1:7000 --data hello\n"
+        "Received bodies go to standard output, one per line.\n"
         "\n"
         "Exit status: 0; 1 if a peer, a reply or a message did not arrive in time, or the peer\n"
         "refused the connection; 64 if the command line is wrong.",

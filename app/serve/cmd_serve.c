@@ -13,7 +13,7 @@ cmd_serve(int argc, char **argv)
     struct kv_daemon serve;
     int status = FLAGS_EXIT_USAGE;
     if (flags_wants_help(argc - 1, argv + 1)) {
-        flags_print_help(serve_command());
+        flags_print_help(serve_command(), argc - 1, argv + 1);
         return 0;
     }
     kv_daemon_init(&serve, serve_resources_find);

@@ -16,11 +16,7 @@ serve_command(void)
             "On SIGTERM or SIGINT the node finishes the commands in flight, transfers\n"
             "leadership and exits with 0; a second signal ends it at once. A node that is\n"
             "removed from its cluster also exits with 0. After a failure it prints the cause\n"
-            "and the fix, and exits with 1.\n"
-            "\n"
-            "One node:     skein serve --node 1 --peers 1=127.0.0.1:7101 --data DIR\n"
-            "Three nodes:  skein dev\n"
-            "Any machine:  skein serve --discover dns:NAME --expect 3 --secret-file FILE",
+            "and the fix, and exits with 1.",
         .rows = rows};
     if (command.row_count == 0) {
         command.schema = kv_settings_schema(rows);

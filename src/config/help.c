@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The option table as text for --help, and as roff for a manual page. */
+#include "config/help.h"
+
 #include <inttypes.h>
 
+#include "base/mem.h"
 #include "config/internal.h"
 #include "config/rows.h"
 
@@ -30,26 +33,129 @@ print_wrapped(const char *text, FILE *to)
     }
 }
 
+static void
+print_option(const struct skein_config_schema *schema, const struct skein_option *option, FILE *to)
+{
+    char variable[CONFIG_NAME_BYTES] = "", facts[512];
+    if (schema->env_prefix)
+        config_env_name(schema->env_prefix, option, variable);
+    snprintf(facts, sizeof(facts), "%s%s%s%s%s", variable, option->required ? ", required" : "",
+             option->fallback ? ", default " : "", option->fallback ? option->fallback : "",
+             option->live ? ", reloadable" : "");
+    fprintf(to, "  --%s%s%s", option->name, option->value ? " " : "",
+            option->value ? option->value : "");
+    if (facts[0])
+        fprintf(to, "   [%s]", facts + strspn(facts, ", "));
+    fputc('\n', to);
+    print_wrapped(option->help, to);
+}
+
 void
 skein_config_print_help(const struct skein_config_schema *schema, FILE *to)
 {
-    for (size_t i = 0; i < schema->option_count; i++) {
-        const struct skein_option *option = &schema->options[i];
-        if (option_is_shadowed(schema, i))
-            continue;
-        char variable[CONFIG_NAME_BYTES] = "", facts[512];
-        if (schema->env_prefix)
-            config_env_name(schema->env_prefix, option, variable);
-        snprintf(facts, sizeof(facts), "%s%s%s%s%s", variable, option->required ? ", required" : "",
-                 option->fallback ? ", default " : "", option->fallback ? option->fallback : "",
-                 option->live ? ", reloadable" : "");
-        fprintf(to, "  --%s%s%s", option->name, option->value ? " " : "",
-                option->value ? option->value : "");
-        if (facts[0])
-            fprintf(to, "   [%s]", facts + strspn(facts, ", "));
-        fputc('\n', to);
-        print_wrapped(option->help, to);
+    for (size_t i = 0; i < schema->option_count; i++)
+        if (!option_is_shadowed(schema, i))
+            print_option(schema, &schema->options[i], to);
+}
+
+enum help_request
+help_requested(int argc, char **argv)
+{
+    for (int i = 0; i < argc && strcmp(argv[i], "--") != 0; i++) {
+        if (strcmp(argv[i], "--help") == 0)
+            return HELP_FULL;
+        if (strcmp(argv[i], "-h") == 0)
+            return HELP_BRIEF;
     }
+    return HELP_NONE;
+}
+
+struct listing {
+    const struct skein_config_schema *schema;
+    FILE *to;
+    bool *is_printed;  /* for each row */
+    const char *title; /* held back until the first row, so that no heading is empty */
+};
+
+static bool
+name_matches(const char *name, const char *pattern, size_t bytes)
+{
+    if (pattern[bytes - 1] == '*')
+        return strncmp(name, pattern, bytes - 1) == 0;
+    return strlen(name) == bytes && memcmp(name, pattern, bytes) == 0;
+}
+
+static void
+print_title(struct listing *listing)
+{
+    if (listing->title)
+        fprintf(listing->to, "\n%s:\n", listing->title);
+    listing->title = NULL;
+}
+
+static void
+print_summary(const struct skein_option *option, const char *summary, FILE *to)
+{
+    char flag[128];
+    snprintf(flag, sizeof(flag), "--%s %s", option->name, option->value ? option->value : "");
+    fprintf(to, "  %-24s  %s\n", flag, summary);
+}
+
+/* Prints the rows that @names selects: in full, or as one line if there is a @summary. */
+static void
+print_named(struct listing *listing, const char *names, const char *summary)
+{
+    const struct skein_config_schema *schema = listing->schema;
+    while (*names) {
+        size_t bytes = strcspn(names, " ");
+        for (size_t i = 0; i < schema->option_count; i++) {
+            const struct skein_option *option = &schema->options[i];
+            if (listing->is_printed[i] || !name_matches(option->name, names, bytes))
+                continue;
+            listing->is_printed[i] = true;
+            print_title(listing);
+            if (summary)
+                print_summary(option, summary, listing->to);
+            else
+                print_option(schema, option, listing->to);
+        }
+        names += bytes + strspn(names + bytes, " ");
+    }
+}
+
+static void
+print_sections(struct listing *listing, const struct help_section *sections)
+{
+    for (const struct help_section *section = sections; section && section->title; section++) {
+        listing->title = section->title;
+        print_named(listing, section->names, NULL);
+    }
+}
+
+void
+help_print_options(const struct skein_config_schema *schema, const struct help_layout *layout,
+                   enum help_request request, FILE *to)
+{
+    struct listing listing = {schema, to, mem_alloc((schema->option_count + 1) * sizeof(bool)),
+                              "Common options"};
+    for (size_t i = 0; i < schema->option_count; i++)
+        listing.is_printed[i] = option_is_shadowed(schema, i);
+    for (const struct help_common *common = layout->common; common && common->name; common++)
+        print_named(&listing, common->name, request == HELP_BRIEF ? common->summary : NULL);
+
+    if (request == HELP_BRIEF) {
+        print_title(&listing);
+        print_summary(&(struct skein_option){.name = "help"}, "the full help, with every option",
+                      to);
+    } else {
+        print_sections(&listing, layout->sections);
+        print_sections(&listing, layout->more_sections);
+        listing.title = layout->common ? "Other options" : "Options";
+        print_named(&listing, "*", NULL);
+        print_title(&listing);
+        fputs("  --help, -h\n      This text, or with -h a summary.\n", to);
+    }
+    mem_free(listing.is_printed);
 }
 
 /* Flags are set in bold. */

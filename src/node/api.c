@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "config/rows.h"
+#include "node/help.h"
 #include "node/process.h"
 #include "node/runtime.h"
 #include "node/service.h"
@@ -286,15 +287,15 @@ recover(struct skein_node *user, const char *program, int argc, char **argv)
 }
 
 static int
-print_help(const char *program, const struct skein_config_schema *schema)
+print_help(const char *program, const struct skein_config_schema *schema, enum help_request request)
 {
+    const struct help_layout layout = {node_help_common, node_help_sections};
     printf("usage: %s --node N --peers LIST --data DIR [OPTION...]\n"
            "       %s --discover SOURCES --expect N --secret-file FILE [OPTION...]\n"
            "       %s --ticket TICKET [OPTION...]\n"
-           "       %s recover DIR --accept-loss [OPTION...]\n\n",
+           "       %s recover DIR --accept-loss [OPTION...]\n",
            program, program, program, program);
-    skein_config_print_help(schema, stdout);
-    printf("  --help, -h\n      This text.\n");
+    help_print_options(schema, &layout, request, stdout);
     return 0;
 }
 
@@ -310,8 +311,9 @@ skein_node_main(const struct skein_node_options *options, int argc, char **argv)
         fprintf(stderr, "%s: %s\n", program, why);
         return 1;
     }
-    if (node_wants_help(argc - 1, argv + 1))
-        status = print_help(program, &schema);
+    enum help_request help = help_requested(argc - 1, argv + 1);
+    if (help != HELP_NONE)
+        status = print_help(program, &schema, help);
     else if (argc > 1 && strcmp(argv[1], "recover") == 0)
         status = recover(user, program, argc - 2, argv + 2);
     else if (load(user, argc - 1, argv + 1) == 0)

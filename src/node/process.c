@@ -339,12 +339,3 @@ node_print_problems(const char *program, const struct skein_config *config)
                 wants_hint ? program : "", wants_hint ? " --help" : "");
     }
 }
-
-bool
-node_wants_help(int argc, char **argv)
-{
-    for (int i = 0; i < argc && strcmp(argv[i], "--") != 0; i++)
-        if (strcmp(argv[i], "--help") == 0 || strcmp(argv[i], "-h") == 0)
-            return true;
-    return false;
-}

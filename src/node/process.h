@@ -12,7 +12,4 @@ int node_process_run(struct node *node, const char *program);
 /* node_print_problems - print each problem of @config to standard error, as a line of @program. */
 void node_print_problems(const char *program, const struct skein_config *config);
 
-/* node_wants_help - whether @argv has --help or -h among its flags. */
-bool node_wants_help(int argc, char **argv);
-
 #endif
