@@ -320,7 +320,8 @@ on_applied(struct kv_machine_tap *base, struct keyspace *keys, uint64_t *history
     struct node_tap *tap = BASE_CONTAINER_OF(base, struct node_tap, tap);
     struct sim_reference *reference = tap->reference;
     uint64_t from = *history;
-    *history = fold_bytes(fold(from, command->time_ms), command->data.data, command->data.count);
+    *history = fold_bytes(fold(fold(from, command->time_ms), command->txn_time_ms),
+                          command->data.data, command->data.count);
     if (!is_sound(tap, keys))
         return;
     struct mem_arena *arena = leave_node(tap);

@@ -147,10 +147,11 @@ transactions_turn(struct sim_client *client)
 {
     struct workload_call call;
     workload_call_init(&call, client);
-    uint32_t dice = transactions_below(10);
-    void (*turn)(struct workload_call *) = dice < 5   ? appends_turn
-                                           : dice < 8 ? wide_turn
-                                                      : tokens_turn;
+    static void (*const turns[])(struct workload_call *) = {
+        appends_turn,   appends_turn, appends_turn, appends_turn, appends_turn,
+        wide_turn,      wide_turn,    wide_turn,    tokens_turn,  tokens_turn,
+        deadlines_turn, jobs_turn,    jobs_turn};
+    void (*turn)(struct workload_call *) = turns[transactions_below(BASE_COUNT_OF(turns))];
     for (uint32_t left = 1 + transactions_below(BURST_COUNT_MAX); left > 0 && !call.broken; left--)
         turn(&call);
     workload_call_deinit(&call);

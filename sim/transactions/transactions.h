@@ -27,6 +27,14 @@ struct appends {
     uint32_t keys[APPENDS_OPEN_COUNT], lengths[APPENDS_OPEN_COUNT];
 };
 
+#define JOBS_COUNT_MAX 4096u
+
+struct jobs {
+    uint32_t count;
+    uint8_t facts[JOBS_COUNT_MAX];
+    int64_t answered_id; /* the highest that a client has received */
+};
+
 struct wide {
     struct skein_linear_history *history;
     uint32_t generation;        /* of the keys in database 0 */
@@ -38,6 +46,7 @@ struct wide {
 /* The state of one key space: the whole cluster's, or without an operator each Raft group's. */
 struct sim_transactions {
     struct appends appends;
+    struct jobs jobs;
     struct wide wide;
     bool has_tokens;
     bool are_on;  /* of the first key space, for all */
@@ -82,6 +91,8 @@ transactions_below(uint32_t limit)
 
 void appends_turn(struct workload_call *call);
 bool appends_audit(struct workload_call *call);
+void deadlines_turn(struct workload_call *call);
+void jobs_turn(struct workload_call *call);
 void wide_turn(struct workload_call *call);
 bool wide_audit(struct workload_call *call);
 void tokens_turn(struct workload_call *call);

@@ -64,6 +64,9 @@ enum mutation {
     MUTATION_SPOP_DIFFERS,       /* SPOP removes another member on each replica */
     MUTATION_LOCK_RELEASED_EARLY,   /* a transaction's locks are released before its commit */
     MUTATION_DECISION_LOST,         /* a participant forgets a commit at once */
+    MUTATION_TXN_TIME_IGNORED,      /* each participant commits at its own log time */
+    MUTATION_PEEK_UNCHECKED,        /* a read that ignored locks is not validated */
+    MUTATION_JOB_BEFORE_DATA,       /* a pipelined push overtakes the writes before it */
     MUTATION_SPLIT_DROPS_LOCKS,     /* the fence of a split releases all locks */
     MUTATION_FREEZE_WITHOUT_FLOOR,  /* FREEZE raises no floor */
     MUTATION_COMMIT_OF_LATE_LOCK,   /* COMMIT applies a record that a late LOCK has made */

@@ -115,6 +115,11 @@ static const struct skein_option rows[] = {
      "leads, and let DBSIZE, KEYS and SCAN cover only what this node leads.",
      skein_option_switch, FIELD(store.server.redirects),
      .notes = "Without it, a client can ask for this with CLIENT CAPA redirect."},
+    {"ordered-pipelines", NULL, NULL,
+     "Apply pipelined commands strictly in order, also across partitions.", skein_option_switch,
+     FIELD(store.server.orders_pipelines),
+     .notes = "Each change of partition in a pipeline then costs a commit. Without it, only a "
+              "command that can wake a blocked client waits for the earlier writes."},
     {"redis-mode", "MODE", "both",
      "What kind of Redis server clients find: standalone, cluster or both. Give standalone unless "
      "your clients are cluster clients, because those that detect the mode refuse commands with "

@@ -49,6 +49,8 @@ struct replica_command {
     void *pause_owner;
     const struct txn_locks *locks; /* of transactions (replica/locks/locks.h); NULL: none is held */
     uint64_t term;                 /* only for query: that of the last applied entry */
+    /* Only for apply: the time of the command's transaction, which is not after time_ms; or 0. */
+    uint64_t txn_time_ms;
 };
 
 /* Where snapshot_save puts its bytes and snapshot_load gets them. Both may suspend the fiber. */
@@ -129,6 +131,8 @@ struct replica_machine_ops {
 
     /* From this edition on, it takes part in transactions (replica/txn/participant.h); 0: never. */
     uint16_t txn_edition;
+    /* From this edition on, it honours replica_command.txn_time_ms; 0: never. */
+    uint16_t txn_time_edition;
     /* blocker - the first txn_locks_blocker that is not 0 among the keys of @command, which may be
      * any bytes. It must be deterministic. @writes is false for a query. */
     uint64_t (*blocker)(void *machine, const struct txn_locks *locks, struct bytes command,

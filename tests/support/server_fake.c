@@ -721,6 +721,11 @@ kv_txn_deinit(struct kv_server *server)
 {
 }
 
+void
+kv_txn_explain(struct kv_conn *conn, struct replica_call *call, uint64_t begun_ns)
+{
+}
+
 int
 kv_txn_submit(struct kv_conn *conn, struct replica_call *call, uint64_t deadline_ns)
 {

@@ -35,6 +35,7 @@
 #define KV_EDITION_METADATA 5u /* on the writes of partitions */
 #define KV_EDITION_FEEDS 5u    /* kv/server/feed.h */
 #define KV_EDITION_TXN 5u
+#define KV_EDITION_TXN_TIME 6u /* a transaction has one time, and may peek */
 
 /* kv_edition_of - the edition that a command needs, 1 to KV_EDITION. */
 uint8_t kv_edition_of(const struct kv_arg *argv, uint32_t argc);

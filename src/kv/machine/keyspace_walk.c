@@ -142,6 +142,8 @@ uint64_t
 kv_keyspace_count(struct keyspace *keys)
 {
     struct keyspace_db *db = &keys->dbs[keys->db];
+    if (db->counted_ms > keys->time_ms) /* a transaction's time differs from log time */
+        db->counted = db->counted_ms = 0;
     if (db->expiring_count > 0 && db->counted_ms < keys->time_ms) {
         struct kv_arg key;
         struct store_cursor *cursor = open_index(keys, db->counted_ms + 1);

@@ -33,6 +33,8 @@ each_internal_lock(const struct kv_arg *argv, uint32_t argc, kv_lock_fn *visit, 
     case KV_INTERNAL_TRY:
         return visit(owner, TXN_ALL, false);
     case KV_INTERNAL_FETCH:
+        if (op & KV_FETCH_PEEK || op == KV_FETCH_AT)
+            return 0;
         keys.end = op == KV_FETCH_PAGES && argc > 3 ? 3 : argc;
         if (op == KV_FETCH_META || argc == 2)
             return visit(owner, op == KV_FETCH_DB_VERSION ? TXN_ALL : KV_LOCK_NO_KEY, false);

@@ -182,11 +182,16 @@ kv_machine_apply(void *opaque, const struct replica_command *command, struct wir
     kv_keyspace_expire(&machine->keys, EXPIRE_COUNT_MAX);
     kv_fields_expire(&machine->keys, EXPIRE_FIELDS_MAX);
     machine->keys.new_page_count = 0;
+    /* A transaction's locks have kept the rows of its keys, even if they have expired since. */
+    uint64_t log_ms = machine->keys.time_ms;
+    if (command->txn_time_ms)
+        machine->keys.time_ms = command->txn_time_ms;
     int rc = check_batch(machine, command->data);
     if (rc == -SKEIN_EFORMAT)
         machine->unread = command->data.data[0];
     else if (rc < 0 || run_batch(machine, command, reply, true) < 0)
         reply_unreadable(reply);
+    machine->keys.time_ms = log_ms;
     kv_keyspace_collect(&machine->keys, COLLECT_COUNT + 2 * machine->keys.new_page_count);
     machine->keys.locks = NULL;
     if (machine->tap && !machine->unread) {
@@ -205,9 +210,13 @@ query(struct machine *machine, const struct replica_command *command, struct wir
     uint64_t expected = tap ? tap->on_query(tap, &machine->keys, machine->tap_mark, command) : 0;
     if (machine->scripting)
         kv_scripting_begin(machine->scripting, KV_SCRIPT_QUERY, command, command->is_long);
+    uint64_t log_ms = machine->keys.time_ms; /* KV_FETCH_AT changes it */
+    machine->keys.locks = command->locks;
     machine->keys.query_ms = command->now_ms;
     int rc = run_batch(machine, command, reply, false);
     machine->keys.query_ms = 0;
+    machine->keys.locks = NULL;
+    machine->keys.time_ms = log_ms;
     if (machine->scripting)
         machine->scripting->mode = KV_SCRIPT_REPLAY;
     if (rc == 0 && reply && machine->scripting && machine->scripting->is_elsewhere) {

@@ -54,7 +54,8 @@ struct kv_scripting {
     const struct replica_command *command; /* for its pause; NULL if only libraries are loaded */
     bool is_long;                          /* it has the full limits, and the peers wait */
     bool ran_out;                          /* of steps or time */
-    bool is_elsewhere; /* it must be run as a transaction (KV_REPLY_ELSEWHERE) */
+    bool has_read_time; /* a script has called TIME; only the coordinator resets it */
+    bool is_elsewhere;  /* it must be run as a transaction (KV_REPLY_ELSEWHERE) */
 
     /* The current script, while resolving. */
     size_t room_bytes;         /* for its writes and its reply together */

@@ -17,13 +17,19 @@
  * A key version changes whenever its key is written, removed or expires. The partition version
  * changes with FLUSHDB, FLUSHALL, SWAPDB and every change of the function libraries.
  *
- *   VERSIONS key ...    adds nothing
- *   DB_VERSION          one version, which changes when a key of the database comes or goes
+ *   VERSIONS key ...    adds the times
+ *   DB_VERSION          one version, which changes when a key of the database comes or goes; and
+ *                       the times
+ *   AT time             the times of the whole partition. The rest of the query runs at that u64
  *   KEYS key ...        u64 log time | u64 the present | for each a list: its row, or nothing
  *   PAGES key request   u64 the number at which the sweep goes on, or 0 | (u64 number | list)*;
  *                       nothing if the key has changed
  *                       request: u64 its version | u64 wanted number | u64 sweep from | u64 bytes
  *   META [name]         (list: name | list: value)*, for one row that is no key or for all
+ *
+ * The times are: u64 log time | u64 the next expiry among the keys or their fields, or UINT64_MAX.
+ * With KV_FETCH_PEEK the query waits for no lock, and VERSIONS and KEYS end with a u8
+ * kv_lock_state for each key. AT, the times and peeking need KV_EDITION_TXN_TIME.
  *
  * KV_INTERNAL_INSTALL writes what the coordinator has computed, and has no reply.
  *
@@ -41,8 +47,11 @@ enum kv_fetch_op {
     KV_FETCH_DB_VERSION,
     KV_FETCH_KEYS,
     KV_FETCH_PAGES,
-    KV_FETCH_META
+    KV_FETCH_META,
+    KV_FETCH_AT
 };
+#define KV_FETCH_PEEK 0x40u /* a flag on the operation */
+enum kv_lock_state { KV_UNLOCKED, KV_LOCKED_SHARED, KV_LOCKED_EXCLUSIVE };
 enum kv_install_op { KV_INSTALL_PUT, KV_INSTALL_DELETE, KV_INSTALL_EVENT, KV_INSTALL_NEW_VERSION };
 
 #define KV_FETCH_REQUEST_BYTES 32u
@@ -56,6 +65,18 @@ static inline bool
 kv_version_is_absent(uint64_t version)
 {
     return version & KV_VERSION_ABSENT;
+}
+
+/* kv_entry_next_expiry_ms - until when a key that exists at @time_ms stays as it is; UINT64_MAX if
+ * it always does. A hash knows only its first field's expiry, so after that any moment may count.
+ */
+static inline uint64_t
+kv_entry_next_expiry_ms(const struct keyspace_entry *entry, uint64_t time_ms)
+{
+    uint64_t next_ms = entry->expiry_ms ? entry->expiry_ms : UINT64_MAX;
+    if (entry->field_expiry_ms && entry->field_expiry_ms < next_ms)
+        next_ms = entry->field_expiry_ms;
+    return next_ms > time_ms ? next_ms : time_ms + 1;
 }
 
 /* The error of a reply above KV_FETCH_BYTES_MAX. */

@@ -85,6 +85,7 @@ struct kv_conn {
     struct kv_conn_redirect redirect;
     struct kv_conn_migration migration;
     struct kv_conn_sync sync;
+    struct kv_conn_txn txn;
     struct kv_conn_watch *watch;      /* NULL: no key is watched */
     struct kv_block *block;           /* NULL outside a blocking command */
     struct kv_subscriber *subscriber; /* NULL: it has never subscribed */
@@ -155,5 +156,7 @@ bool kv_conn_allowed_subscribed(const struct kv_command *command);
 /* kv_conn_error - the reply to one command that replica_submit answered with @rc (conn_error.c).
  * @read: the command is a READ; @timeout_ns: how long was waited. */
 void kv_conn_error(struct wire_writer *out, int rc, bool read, uint64_t timeout_ns);
+/* kv_conn_fail - the same as the reply to a batch of @conn, which may have failed at a lock. */
+void kv_conn_fail(struct kv_conn *conn, int rc, bool read);
 
 #endif

@@ -69,8 +69,9 @@ typedef void kv_visit_part_replica_fn(void *arg, uint32_t id, struct replica *re
 struct kv_server_options {
     struct replica *replica; /* of the root, borrowed; NULL on a data node and on other shards */
     uint32_t node;
-    bool is_member; /* of the root */
-    bool redirects; /* every client gets MOVED and ASK (conn_redirect.c) */
+    bool is_member;        /* of the root */
+    bool orders_pipelines; /* a turn has one batch (conn_turn.c) */
+    bool redirects;        /* every client gets MOVED and ASK (conn_redirect.c) */
     enum kv_redis_mode redis_mode;
     const struct kv_fanout_link *fanout_link;  /* NULL: there are no other nodes to ask */
     const char *cluster_name, *sentinel_names; /* kv/server/sentinel.h; borrowed, may be NULL */

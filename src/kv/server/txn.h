@@ -2,6 +2,7 @@
 #ifndef KV_TXN_H
 #define KV_TXN_H
 
+#include "kv/server/txn/contention.h"
 #include "replica/txn/coordinator.h"
 
 /* Batches for several partitions, as transactions (docs/design/0049-transactions.md). */
@@ -14,12 +15,21 @@ struct kv_scripting;
 
 struct kv_server_txn {
     struct txn_coordinator coordinator;
+    struct kv_contention contention;
+    struct kv_txn_group *open_groups; /* that still take requests (txn/request.c) */
+    uint64_t untimed_until_ns;        /* a partition has just lacked KV_EDITION_TXN_TIME */
     /* A script may suspend in a transaction, so each that runs has an interpreter of its own. */
     struct kv_scripting *spares[KV_TXN_SPARE_MAX];
     uint32_t spare_count;
-    uint8_t *scratch;      /* a spare for keyspace.scratch, or NULL */
-    uint32_t paused_count; /* of scripts that have run for long */
+    uint32_t lent_count;                        /* interpreters in use */
+    const struct kv_txn_request *last_borrower; /* while it has its interpreter; or NULL */
+    uint8_t *scratch;                           /* a spare for keyspace.scratch, or NULL */
+    uint32_t paused_count;                      /* of scripts that have run for long */
     uint64_t kill_count;
+};
+
+struct kv_conn_txn {
+    struct kv_key_name locked_key; /* the cause of the last -ENOLCK */
 };
 
 void kv_txn_init(struct kv_server *server);
@@ -36,9 +46,14 @@ kv_txn_kill(struct kv_server_txn *txn)
 /*
  * kv_txn_submit - run the batch of @call atomically, wherever its keys are, and set its reply.
  * Suspends. **Returns** as kv_submit; -EFBIG or -ETIME if it needs more bytes or time than a
- * transaction may have; -SKEIN_EMOVED, with nothing applied, while the cluster has no transactions.
+ * transaction may have; -ENOLCK if it has waited too long for a lock; -SKEIN_EMOVED, with nothing
+ * applied, while the cluster has no transactions.
  */
 int kv_txn_submit(struct kv_conn *conn, struct replica_call *call,
                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* kv_txn_explain - if @call has failed because one of its keys is locked, change its status to
+ * -ENOLCK. @begun_ns is when it was submitted. Suspends briefly. */
+void kv_txn_explain(struct kv_conn *conn, struct replica_call *call, uint64_t begun_ns);
 
 #endif

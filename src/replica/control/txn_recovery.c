@@ -52,6 +52,7 @@ struct job {
     struct recovery *recovery;
     struct txn_id id;
     struct wire_writer participants; /* with record numbers once a commit is known */
+    uint64_t time_ms;                /* of that commit, or 0 */
 };
 
 /* What the participants have answered. */
@@ -68,7 +69,8 @@ call_of(const struct job *job, enum txn_op op, uint64_t record_number)
     wire_store(id + 8, job->id.random, 8);
     const struct txn_request request = {.op = op,
                                         .id = job->id,
-                                        .flags = TXN_FORCED,
+                                        .flags = job->time_ms ? TXN_FORCED | TXN_TIMED : TXN_FORCED,
+                                        .time_ms = job->time_ms,
                                         .record_number = record_number,
                                         .forgotten =
                                             bytes_borrow(id, op == TXN_FORGET ? sizeof id : 0),
@@ -89,6 +91,7 @@ count_answer(struct job *job, enum txn_op op, struct replica_call *call, struct 
         (op != TXN_FREEZE || reply.list.count % TXN_PARTICIPANT_BYTES == 0)) {
         tally->counts[reply.verdict]++;
         if (op == TXN_FREEZE && (reply.verdict == TXN_COMMITTED || job->participants.count == 0)) {
+            job->time_ms = reply.time_ms;
             job->participants.count = 0;
             wire_put_raw(&job->participants, reply.list.data, reply.list.count);
         }
@@ -242,6 +245,7 @@ job_main(void *arg)
     struct txn_record *record = txn_record_find(&recovery->replica->sessions->locks, job->id);
     if (record && record->state == TXN_STATE_COMMITTED) {
         wire_put_raw(&job->participants, record->participants.data, record->participants.count);
+        job->time_ms = record->time_ms;
         run_job(job, JOB_COMMITTING);
     } else if (record) {
         run_job(job, JOB_FREEZING_SELF);

@@ -155,6 +155,21 @@ txn_locks_list_blocker(const struct txn_locks *locks, struct bytes list)
     return blocker;
 }
 
+uint64_t
+txn_locks_first_blocked(const struct txn_locks *locks, const struct txn_record *own,
+                        struct bytes list)
+{
+    if (locks->all.is_exclusive || locks->all.shared_count > 0) /* no single key is to blame */
+        return TXN_ALL;
+    for (size_t at = 0; at < list.count; at += TXN_LOCK_BYTES) {
+        struct txn_lock lock = txn_lock_at(list, at);
+        uint64_t blocker = txn_locks_blocker(locks, lock.hash, lock.is_exclusive);
+        if (blocker && (!own || blocker != own->id.random))
+            return lock.hash;
+    }
+    return TXN_ALL;
+}
+
 /* ---- records ---- */
 
 struct txn_record *

@@ -25,6 +25,7 @@ struct txn_record {
     enum txn_state state;
     uint64_t number;            /* never reused, so it distinguishes two records with one id */
     uint32_t step, patience_ms; /* of the last LOCK that was granted */
+    uint64_t time_ms;           /* of a timed commit; else 0 */
     struct wire_writer locks;
     struct wire_writer commands;
     struct wire_writer participants; /* empty until the final LOCK */
@@ -65,6 +66,11 @@ void txn_locks_clear(struct txn_locks *locks);
 uint64_t txn_locks_blocker(const struct txn_locks *locks, uint64_t hash, bool writes);
 /* txn_locks_list_blocker - the same for a list of locks. */
 uint64_t txn_locks_list_blocker(const struct txn_locks *locks, struct bytes list);
+
+/* txn_locks_first_blocked - the hash of the first lock in @list that another transaction than that
+ * of @own, which may be NULL, seems to block. It is only a hint; TXN_ALL if there is none. */
+uint64_t txn_locks_first_blocked(const struct txn_locks *locks, const struct txn_record *own,
+                                 struct bytes list);
 
 /* txn_key_hash - the lock of a key, which is never TXN_ALL. Logs store it, so it must never change.
  */

@@ -5,13 +5,25 @@
  *   u8 version | u64 floor | u64 last record number | records
  *   record: id | u8 state | u64 number | u32 step | u32 patience ms |
  *           list of locks | list of commands | list of participants | list with its once
+ *           | in version 2: u64 time of the commit
+ *
+ * Release 0.3.0 reads only version 1, which is written unless a commit has a time.
  */
 #include "replica/locks/locks.h"
 
-#define VERSION 1
+enum version { VERSION_PLAIN = 1, VERSION_TIMED };
+
+static enum version
+version_for(const struct txn_locks *locks)
+{
+    list_for_each (link, &locks->committed)
+        if (LIST_ENTRY(link, struct txn_record, link)->time_ms)
+            return VERSION_TIMED;
+    return VERSION_PLAIN;
+}
 
 static void
-save_records(const struct skein_list *head, struct wire_writer *out)
+save_records(const struct skein_list *head, enum version version, struct wire_writer *out)
 {
     list_for_each (link, head) {
         const struct txn_record *record = LIST_ENTRY(link, struct txn_record, link);
@@ -24,6 +36,8 @@ save_records(const struct skein_list *head, struct wire_writer *out)
         txn_put_list(out, record->commands.data, record->commands.count);
         txn_put_list(out, record->participants.data, record->participants.count);
         txn_put_list(out, record->once.data, record->once.count);
+        if (version == VERSION_TIMED)
+            wire_put_u64(out, record->time_ms);
     }
 }
 
@@ -32,15 +46,16 @@ txn_locks_save(const struct txn_locks *locks, struct wire_writer *out)
 {
     if (locks->floor == 0 && locks->last_record_number == 0)
         return;
-    wire_put_u8(out, VERSION);
+    enum version version = version_for(locks);
+    wire_put_u8(out, (uint8_t)version);
     wire_put_u64(out, locks->floor);
     wire_put_u64(out, locks->last_record_number);
-    save_records(&locks->holding, out);
-    save_records(&locks->committed, out);
+    save_records(&locks->holding, version, out);
+    save_records(&locks->committed, version, out);
 }
 
 static bool
-load_record(struct txn_locks *locks, struct wire_reader *in)
+load_record(struct txn_locks *locks, enum version version, struct wire_reader *in)
 {
     struct txn_id id = txn_get_id(in);
     uint8_t state = wire_get_u8(in);
@@ -59,6 +74,8 @@ load_record(struct txn_locks *locks, struct wire_reader *in)
     struct bytes participants = txn_get_list(in), once = txn_get_list(in);
     wire_put_raw(&record->participants, participants.data, participants.count);
     wire_put_raw(&record->once, once.data, once.count);
+    if (version == VERSION_TIMED)
+        record->time_ms = wire_get_u64(in);
     return !in->failed && participants.count % TXN_PARTICIPANT_BYTES == 0;
 }
 
@@ -68,10 +85,11 @@ txn_locks_load(struct txn_locks *locks, struct bytes data)
     struct wire_reader in = wire_reader_of(data.data, data.count);
     if (data.count == 0)
         return true;
-    bool is_valid = wire_get_u8(&in) == VERSION;
+    uint8_t version = wire_get_u8(&in);
+    bool is_valid = version == VERSION_PLAIN || version == VERSION_TIMED;
     locks->floor = wire_get_u64(&in);
     locks->last_record_number = wire_get_u64(&in);
     while (is_valid && !in.failed && wire_left(&in) > 0)
-        is_valid = locks->record_count < TXN_RECORDS_MAX && load_record(locks, &in);
+        is_valid = locks->record_count < TXN_RECORDS_MAX && load_record(locks, version, &in);
     return is_valid && !in.failed;
 }

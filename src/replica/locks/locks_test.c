@@ -76,6 +76,26 @@ a_stored_state_loads(void **state)
     }
 }
 
+/* Version 2, with one commit: the id {7, 70}, the record number 1 and the time 1,000. */
+static void
+a_commit_keeps_its_time(void **state)
+{
+    static const uint8_t timed[74] = {
+        2, [9] = 1, [17] = 7, [25] = 70, [33] = 2, [34] = 1, [42] = 1, [66] = 0xe8, 3};
+    struct txn_locks locks;
+    struct wire_writer out = {0};
+    txn_locks_init(&locks);
+    assert_false(txn_locks_load(&locks, bytes_borrow(timed, sizeof timed - 8)));
+    txn_locks_clear(&locks);
+    assert_true(txn_locks_load(&locks, bytes_borrow(timed, sizeof timed)));
+    assert_int_equal(txn_record_find(&locks, (struct txn_id){7, 70})->time_ms, 1000);
+    txn_locks_save(&locks, &out);
+    assert_int_equal(out.count, sizeof timed);
+    assert_memory_equal(out.data, timed, sizeof timed);
+    wire_writer_deinit(&out);
+    txn_locks_clear(&locks);
+}
+
 static uint64_t
 lock_one(struct txn_locks *locks, struct txn_record *record, uint64_t hash, bool is_exclusive)
 {
@@ -134,6 +154,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(requests_are_checked),
                                        cmocka_unit_test(a_stored_state_loads),
+                                       cmocka_unit_test(a_commit_keeps_its_time),
                                        cmocka_unit_test(a_large_table_is_freed_when_it_is_empty),
                                        cmocka_unit_test(locks_exclude_each_other)};
     return cmocka_run_group_tests_name("locks", tests, NULL, NULL);

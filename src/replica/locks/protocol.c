@@ -5,7 +5,7 @@
 #include "skein/error.h"
 
 /* The size of the largest request, a LOCK in a session, when its lists are empty. */
-#define REQUEST_FIXED_BYTES_MAX (1 + TXN_ID_BYTES + 2 + 13 + 4 * 4 + 24)
+#define REQUEST_FIXED_BYTES_MAX (1 + TXN_ID_BYTES + 2 + 13 + 4 * 4 + 24 + 8)
 
 static void
 put_view(struct wire_writer *out, struct bytes view)
@@ -61,6 +61,8 @@ txn_request_encode(const struct txn_request *request)
         wire_put_u64(&out, request->record_number);
         put_view(&out, request->participants);
     }
+    if ((request->op == TXN_LOCK || request->op == TXN_COMMIT) && request->flags & TXN_TIMED)
+        wire_put_u64(&out, request->time_ms);
     skein_assert(out.data == buf->data);
     return bytes_of(buf, out.count);
 }
@@ -102,6 +104,8 @@ txn_request_decode(struct bytes data, struct txn_request *out_request)
         request->record_number = wire_get_u64(&in);
         request->participants = txn_get_list(&in);
     }
+    if (request->flags & TXN_TIMED)
+        request->time_ms = wire_get_u64(&in);
     if (!wire_done(&in) || op > TXN_FREEZE || request->id.random == 0 ||
         !txn_locks_are_sorted(request->locks) ||
         request->participants.count % TXN_PARTICIPANT_BYTES)
@@ -120,6 +124,8 @@ field_of(const struct txn_reply *reply)
         return reply->has_replies;
     case TXN_ABSENT:
         return reply->floor;
+    case TXN_CONFLICT:
+        return reply->blocked_hash;
     case TXN_NO_SESSION:
         return (uint64_t)-reply->session_error;
     default:
@@ -140,6 +146,9 @@ set_field(struct txn_reply *reply, uint64_t field)
     case TXN_ABSENT:
         reply->floor = field;
         break;
+    case TXN_CONFLICT:
+        reply->blocked_hash = field;
+        break;
     case TXN_NO_SESSION:
         reply->session_error = -SKEIN_ESESSION;
         if (field == SKEIN_EREPEATED || field == SKEIN_EINVALID)
@@ -156,6 +165,8 @@ txn_reply_encode(struct wire_writer *out, const struct txn_reply *reply)
     wire_put_u8(out, (uint8_t)reply->verdict);
     wire_put_u64(out, field_of(reply));
     put_view(out, reply->list);
+    if (reply->time_ms)
+        wire_put_u64(out, reply->time_ms);
 }
 
 bool
@@ -166,5 +177,7 @@ txn_reply_decode(struct bytes data, struct txn_reply *out_reply)
     *out_reply = (struct txn_reply){verdict <= TXN_NO_SESSION ? verdict : TXN_ABSENT};
     set_field(out_reply, wire_get_u64(&in));
     out_reply->list = txn_get_list(&in);
+    if (wire_left(&in) > 0)
+        out_reply->time_ms = wire_get_u64(&in);
     return wire_done(&in) && verdict <= TXN_NO_SESSION;
 }

@@ -16,6 +16,8 @@
  *   COMMIT       u8 flags | u64 record number | list of participants
  *   reply        u8 verdict | u64 the verdict's field in struct txn_reply | list
  *
+ * A request with TXN_TIMED ends with a u64 time, and so does a reply that has one.
+ *
  *   id           u64 timestamp | u64 random, which is not 0
  *   list         u32 bytes | its elements; a query, a command or a reply is a list of bytes
  *   lock         u64 hash | u8 exclusive, in ascending order of the hash
@@ -38,9 +40,10 @@ struct txn_id {
 enum txn_op { TXN_FORGET, TXN_LOCK, TXN_COMMIT, TXN_ABORT, TXN_FREEZE };
 
 enum {
-    TXN_WAIT = 1,  /* park the LOCK instead of answering TXN_CONFLICT */
-    TXN_ONCE = 2,  /* the transaction is a write in a session */
-    TXN_FORCED = 4 /* another participant has committed, so a frozen record commits too */
+    TXN_WAIT = 1,   /* park the LOCK instead of answering TXN_CONFLICT */
+    TXN_ONCE = 2,   /* the transaction is a write in a session */
+    TXN_FORCED = 4, /* another participant has committed, so a frozen record commits too */
+    TXN_TIMED = 8   /* a LOCK asks for the log time, and a COMMIT gives the transaction's */
 };
 
 enum txn_verdict {
@@ -77,9 +80,10 @@ struct txn_request {
     struct txn_id id;
     uint8_t flags;
     uint32_t generation;
-    uint32_t step;        /* counts the LOCKs of this attempt at this participant, from 1 */
+    uint32_t step; /* counts the LOCKs of this attempt here, from 1; 0 only renews the locks */
     uint32_t patience_ms; /* recovery begins if the coordinator is silent for this long */
     uint64_t record_number;
+    uint64_t time_ms; /* of a COMMIT with TXN_TIMED; else 0 */
     struct bytes forgotten, locks, queries, commands, participants;
     struct txn_once once;
 };
@@ -91,6 +95,8 @@ struct txn_reply {
     struct bytes list;
     uint64_t record_number; /* with TXN_HELD */
     uint64_t floor;         /* with TXN_ABSENT: a new transaction needs a later timestamp */
+    uint64_t blocked_hash;  /* with TXN_CONFLICT: a lock that is taken, if that is known */
+    uint64_t time_ms;       /* the log time at a timed LOCK, or for FREEZE that of a timed commit */
     int session_error;      /* with TXN_NO_SESSION: a negative code */
     bool has_replies;       /* with TXN_COMMITTED: false if they were lost with a leader */
 };

@@ -26,8 +26,12 @@ txn_park(struct replica *replica, struct request *request, uint64_t blocker)
 {
     struct txn_parking *parking = &replica->parking;
     skein_assert(request->state != REQUEST_FORWARDED && request->state != REQUEST_DONE);
-    if (request->wait.order == 0)
+    if (request->wait.order == 0) {
+        uint64_t now_ns = skein_coarse_now_ns();
+        uint64_t left_ns = request->deadline_ns > now_ns ? request->deadline_ns - now_ns : 0;
         request->wait.order = ++parking->order_count;
+        request->wait.until_ns = request->deadline_ns - left_ns / 8;
+    }
     request->wait.blocker = blocker;
     request->state = REQUEST_QUEUED;
     list_remove(&request->link);

@@ -160,6 +160,14 @@ request_send_away(struct replica *replica)
 void
 request_expire(struct replica *replica, uint64_t now_ns)
 {
+    /* A forwarded write that waits for a lock is refused early. At its deadline the origin would
+     * have given up, without learning that it was not applied. */
+    list_for_each_safe (link, &replica->parking.parked) {
+        struct request *request = LIST_ENTRY(link, struct request, link);
+        if (request->origin != 0 && !request_repeatable(request) &&
+            request->wait.until_ns <= now_ns)
+            request_finish(replica, request, -SKEIN_EBUSY, NULL, 0);
+    }
     list_for_each_safe (link, &replica->remotes) {
         struct request *request = LIST_ENTRY(link, struct request, remote_link);
         if (request->deadline_ns <= now_ns)

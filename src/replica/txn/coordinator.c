@@ -50,6 +50,9 @@ txn_coordinator_deinit(struct txn_coordinator *coordinator)
     mem_free(coordinator->finished);
     coordinator->finished = NULL;
     coordinator->finished_count = coordinator->finished_capacity = 0;
+    mem_free(coordinator->silent);
+    coordinator->silent = NULL;
+    coordinator->silent_count = coordinator->silent_capacity = 0;
 }
 
 static struct wire_writer *
@@ -79,6 +82,21 @@ round_ms(const struct txn *txn)
     return (ms + (uint32_t)(txn->command_bytes / BYTES_PER_MS)) << doublings;
 }
 
+/* How long participants wait for the next request. Renewals make a longer wait unnecessary, unless
+ * they have already failed this transaction. */
+static uint32_t
+asked_patience_ms(const struct txn *txn)
+{
+    return 2 * (txn->renews_locks && !txn->has_lost_locks ? ROUND_MS : round_ms(txn));
+}
+
+static void
+note_lost_locks(struct txn *txn)
+{
+    txn->has_lost_locks = true;
+    txn->timeout_count++;
+}
+
 static uint64_t
 round_deadline_ns(const struct txn *txn)
 {
@@ -102,6 +120,8 @@ call_of(struct txn *txn, const struct round *round, struct txn_part *part)
     struct wire_writer locks = {0}, *finished = finished_of(txn->coordinator, part->partition);
     struct txn_request request = round->request;
     request.id = txn->id;
+    if (txn->is_timed)
+        request.flags |= TXN_TIMED;
     request.record_number = part->record_number;
     request.forgotten = txn_view(finished);
     if (request.op == TXN_LOCK) {
@@ -111,7 +131,7 @@ call_of(struct txn *txn, const struct round *round, struct txn_part *part)
             txn_put_lock(&locks, part->locks[i]);
         request.generation = part->generation;
         request.step = ++part->step;
-        request.patience_ms = 2 * round_ms(txn);
+        request.patience_ms = asked_patience_ms(txn);
         request.locks = txn_view(&locks);
         request.queries = txn_view(&part->queries);
         if (request.participants.count > 0) { /* the final LOCK */
@@ -169,6 +189,8 @@ call_chosen(struct txn *txn, const struct round *round, size_t first, size_t cou
         if (!parts[i]->is_chosen)
             continue;
         take_answer(round, parts[i], &calls[at].call);
+        if (parts[i]->status == 0)
+            txn_set_silent(txn->coordinator, parts[i]->partition, false);
         bytes_unref(&calls[at++].call.command);
     }
     if (calls != on_stack)
@@ -195,6 +217,7 @@ judge_failure(struct txn *txn, struct txn_part *part)
         return -SKEIN_ETIMEDOUT;
     sometimes("txn.participant_silent");
     part->is_silent = true;
+    txn_set_silent(txn->coordinator, part->partition, true);
     return -SKEIN_EAGAIN;
 }
 
@@ -230,8 +253,9 @@ judge_lock(struct txn *txn, struct txn_part *part)
         return judge_failure(txn, part);
     switch (part->reply.verdict) {
     case TXN_HELD:
-        part->holds_exclusive = txn_wants_exclusive(part);
-        part->held_count = part->lock_count;
+        txn_note_granted(part);
+        if (part->reply.time_ms > txn->locked_ms)
+            txn->locked_ms = part->reply.time_ms;
         part->may_hold = part->has_replies = true;
         part->record_number = part->reply.record_number;
         return 0;
@@ -244,12 +268,15 @@ judge_lock(struct txn *txn, struct txn_part *part)
         return part->reply.session_error;
     case TXN_CONFLICT:
         txn->has_met_lock = true;
+        if (txn->blocked_hash == TXN_ALL)
+            txn->blocked_hash = part->reply.blocked_hash;
         note_hot(txn, part);
         return -SKEIN_EAGAIN;
     default: /* recovery has ended this transaction, or raised the floor for another */
         if (part->reply.floor > txn->coordinator->timestamp)
             txn->coordinator->timestamp = part->reply.floor;
-        txn->timeout_count += part->step > 1;
+        if (part->step > 1)
+            note_lost_locks(txn);
         return -SKEIN_EAGAIN;
     }
 }
@@ -278,12 +305,30 @@ worse(int a, int b)
     return remedy_of(b) > remedy_of(a) ? b : a;
 }
 
+/* A transaction that needs a silent partition is unlikely to commit. Its attempt fails before it
+ * takes or keeps a lock, and await_silent waits without any. */
+static bool
+needs_silent_partition(struct txn *txn)
+{
+    if (txn->coordinator->silent_count == 0)
+        return false;
+    for_each_part (part, txn)
+        part->is_silent |= txn_is_silent(txn->coordinator, part->partition);
+    sometimes_if(txn_has_silent_part(txn), "txn.doomed_takes_no_lock");
+    return txn_has_silent_part(txn);
+}
+
 /* Asks all chosen parts at once. A lock that is taken fails the attempt. */
 static int
 lock_in_parallel(struct txn *txn, struct bytes participants)
 {
     const struct round round = {{TXN_LOCK, .participants = participants}};
     int rc = 0;
+    if (needs_silent_partition(txn))
+        return -SKEIN_EAGAIN;
+    /* A final LOCK of the usual length ends well within the patience. */
+    if (participants.count == 0 || round_ms(txn) > ROUND_MS)
+        txn_start_renewal(txn);
     call_chosen(txn, &round, 0, txn->part_count, round_deadline_ns(txn));
     for_each_part (part, txn) {
         if (!part->is_chosen)
@@ -307,11 +352,14 @@ lock_in_order(struct txn *txn, struct bytes participants)
         if (!txn->parts[i]->is_chosen)
             continue;
         buggify_pause("txn.between_locks");
+        if (needs_silent_partition(txn))
+            return -SKEIN_EAGAIN;
         call_chosen(txn, &round, i, 1, deadline_ns);
         rc = judge_lock(txn, txn->parts[i]);
         if (txn->phase == TXN_PHASE_READING)
             deadline_ns = round_deadline_ns(txn);
         txn->phase = TXN_PHASE_LOCKING;
+        txn_start_renewal(txn);
     }
     return rc;
 }
@@ -321,7 +369,9 @@ static int
 lock_chosen(struct txn *txn, struct bytes participants)
 {
     skein_assert(txn->phase <= TXN_PHASE_LOCKING);
-    if (txn->phase == TXN_PHASE_LOCKING || (!txn->locks_first && !is_hot(txn)))
+    bool waits = txn->phase == TXN_PHASE_READING &&
+                 (txn->locks_first || (!txn->never_waits_first && is_hot(txn)));
+    if (!waits)
         return lock_in_parallel(txn, participants);
     txn->has_met_lock |= !txn->locks_first;
     return lock_in_order(txn, participants);
@@ -363,9 +413,16 @@ int
 txn_read(struct txn *txn)
 {
     int rc = txn->locks_first ? lock_for_reads(txn) : 0;
+    return rc < 0 ? rc : txn_peek(txn);
+}
+
+int
+txn_peek(struct txn *txn)
+{
     uint64_t begun_ns = skein_now_ns();
-    if (rc < 0)
-        return rc;
+    int rc = 0;
+    if (txn->phase != TXN_PHASE_READING && needs_silent_partition(txn))
+        return -SKEIN_EAGAIN;
     for_each_part (part, txn)
         part->is_chosen = part->queries.count > 0;
     call_chosen(txn, &(struct round){.is_read = true}, 0, txn->part_count, round_deadline_ns(txn));
@@ -422,6 +479,7 @@ static bool
 abort_all(struct txn *txn)
 {
     bool were_held = true;
+    txn_stop_renewal(txn);
     for_each_part (part, txn)
         part->is_chosen = part->may_hold;
     skein_shield(true);
@@ -441,7 +499,7 @@ txn_release(struct txn *txn)
     skein_assert(txn->phase <= TXN_PHASE_PREPARED);
     if (!abort_all(txn)) {
         sometimes("txn.reader_lost_locks");
-        txn->timeout_count++;
+        note_lost_locks(txn);
         return -SKEIN_EAGAIN;
     }
     txn->phase = TXN_PHASE_SUCCEEDED;
@@ -478,6 +536,7 @@ int
 txn_commit(struct txn *txn)
 {
     skein_assert(txn->phase == TXN_PHASE_PREPARED); /* invariant 1 */
+    txn_stop_renewal(txn);
     buggify_pause("txn.before_commit");
     txn->phase = TXN_PHASE_COMMITTING;
     struct wire_writer participants = {0};
@@ -487,6 +546,7 @@ txn_commit(struct txn *txn)
     deadline_ns = deadline_ns > txn->deadline_ns ? deadline_ns : txn->deadline_ns;
     choose_all(txn, true, &participants);
     struct round round = {{TXN_COMMIT, .participants = txn_view(&participants)}};
+    round.request.time_ms = txn->time_ms ? txn->time_ms : txn->locked_ms;
     skein_shield(true);
     while (commit_chosen(txn, &round, deadline_ns) && skein_now_ns() < deadline_ns)
         (void)skein_sleep(skein_deadline_in(PAUSE_NS));
@@ -498,7 +558,7 @@ txn_commit(struct txn *txn)
     }
     if (are_frozen) { /* nobody can commit any more (invariant 2) */
         sometimes("txn.commit_refused_by_all");
-        txn->timeout_count++;
+        note_lost_locks(txn);
         return -SKEIN_EAGAIN;
     }
     for_each_part (part, txn) {
@@ -550,6 +610,8 @@ end_attempt(struct txn *txn)
                                   .is_silent = part->is_silent};
     }
     bytes_unref(&txn->repeated);
+    txn->locked_ms = txn->time_ms = 0;
+    txn->blocked_hash = TXN_ALL;
     txn->round_count = 0;
 }
 
@@ -569,9 +631,24 @@ await_silent(struct txn *txn)
     int rc = 0;
     for_each_part (part, txn) {
         bytes_unref(&part->answer);
-        if (part->is_chosen && part->status < 0 && part->status != -SKEIN_EMOVED)
+        if (!part->is_chosen)
+            continue;
+        if (part->status == 0 || part->status == -SKEIN_EMOVED || txn_part_is_older(part))
+            txn_set_silent(txn->coordinator, part->partition, false);
+        if (part->status < 0 && part->status != -SKEIN_EMOVED)
             rc = part->status == -SKEIN_ECANCELED ? part->status : -SKEIN_ENOLEADER;
     }
+    return rc;
+}
+
+int
+txn_await_partition(struct txn_coordinator *coordinator, uint32_t partition, uint64_t deadline_ns)
+{
+    struct txn txn = {coordinator, deadline_ns};
+    draw_id(&txn);
+    txn_part(&txn, partition, 0)->is_silent = true;
+    int rc = await_silent(&txn);
+    txn_free_parts(&txn);
     return rc;
 }
 
@@ -599,7 +676,8 @@ prepare_retry(struct txn *txn, int why)
 int
 txn_run(struct txn *txn, int (*body)(struct txn *txn, void *arg), void *arg)
 {
-    struct txn_stats *stats = &txn->coordinator->stats;
+    struct txn_stats ignored = {0};
+    struct txn_stats *stats = txn->is_uncounted ? &ignored : &txn->coordinator->stats;
     int rc;
     stats->started++;
     for (;;) {

@@ -5,6 +5,7 @@
 #include "base/prng.h"
 #include "replica/replica.h"
 #include "replica/locks/protocol.h"
+#include "skein/fiber.h"
 
 /*
  * The coordinator's side of a transaction (docs/design/0049-transactions.md). txn_run calls the
@@ -50,10 +51,19 @@ struct txn_coordinator {
     bool is_seeded;
     struct txn_finished *finished; /* for each partition, the commits that it may forget */
     size_t finished_count, finished_capacity;
+    uint32_t *silent; /* the partitions that have not answered their last call */
+    size_t silent_count, silent_capacity;
     uint64_t hot_until_ns[TXN_HOT_COUNT]; /* by the hash of a lock that has met a conflict */
 };
 
 void txn_coordinator_deinit(struct txn_coordinator *coordinator);
+
+/* txn_is_silent - whether @partition has not answered this coordinator's last call. */
+bool txn_is_silent(const struct txn_coordinator *coordinator, uint32_t partition);
+/* txn_await_partition - wait until @partition answers. **Returns** 0, -SKEIN_ENOLEADER or
+ * -SKEIN_ECANCELED. */
+int txn_await_partition(struct txn_coordinator *coordinator, uint32_t partition,
+                        uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* The states of an attempt (coordinator.c). */
 enum txn_phase {
@@ -95,6 +105,16 @@ struct txn {
     bool locks_first;         /* txn_read locks; it is set after a conflict */
     bool skips_confirmation;  /* the next txn_read has replica_call.is_unconfirmed */
     uint32_t patience_ms;     /* how long participants wait for the next request; 0: the default */
+    bool is_timed;     /* all participants commit at one time; they must have txn_time_edition */
+    bool renews_locks; /* long work renews its locks instead of asking for more patience */
+    bool never_waits_first; /* the first attempt fails at a lock, even after a recent conflict */
+    bool is_uncounted;      /* the caller counts its start and its outcome in txn_stats */
+
+    /* Of the current attempt. */
+    uint64_t locked_ms;    /* if it is timed, the latest log time at which it got a lock */
+    uint64_t time_ms;      /* the body may set the time of the commit; 0: locked_ms */
+    uint64_t blocked_hash; /* the first lock that it was refused; TXN_ALL if unknown */
+    enum txn_phase phase;
 
     uint32_t conflict_count;
     struct txn_part **parts; /* in the order of their ids */
@@ -104,11 +124,13 @@ struct txn {
     /* The rest is private. */
     size_t part_capacity;
     struct txn_id id;
-    enum txn_phase phase;
     uint32_t timeout_count; /* each doubles the time that a round may take */
     uint32_t round_count;   /* of this attempt */
     uint64_t round_begun_ns, command_bytes;
     bool has_met_lock;
+    bool has_lost_locks; /* recovery has ended an attempt */
+    bool is_renewing;
+    struct skein_scope renewal;
 };
 
 /*
@@ -129,6 +151,10 @@ struct txn_part *txn_part(struct txn *txn, uint32_t partition, uint32_t generati
 bool txn_part_is_older(const struct txn_part *part);
 /* txn_want - add a lock on txn_key_hash of a key, or on TXN_ALL, to the next round that locks. */
 void txn_want(struct txn_part *part, uint64_t hash, bool is_exclusive);
+/* txn_holds - whether this attempt has been granted that lock, or one that covers it. */
+bool txn_holds(const struct txn_part *part, uint64_t hash, bool is_exclusive);
+/* txn_has_silent_part - whether the attempt has failed because a participant did not answer. */
+bool txn_has_silent_part(const struct txn *txn);
 /* txn_ask - add a query to the next round; for txn_read at most one. It is copied. */
 void txn_ask(struct txn_part *part, struct bytes query);
 /* txn_write - add a command that the commit applies. It is copied. */
@@ -138,6 +164,9 @@ struct bytes txn_take_reply(struct txn_part *part);
 
 /* txn_read - answer the queries: without locks, or with locks_first under those that are wanted. */
 int txn_read(struct txn *txn) SKEIN_MUST_CHECK;
+/* txn_peek - answer the queries, and take no lock even with locks_first. If any lock is held, the
+ * queries must be of a kind that waits for none. */
+int txn_peek(struct txn *txn) SKEIN_MUST_CHECK;
 /* txn_lock - take the wanted locks, and answer the queries under them. */
 int txn_lock(struct txn *txn) SKEIN_MUST_CHECK;
 /* txn_release - end a transaction that has only read. It succeeds if all locks were still held. */

@@ -26,6 +26,7 @@
 #include "replica/session/sessions_internal.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
+#include "skein/shard.h"
 
 /* A commit keeps replies up to this size, for a coordinator that has lost them with a leader. */
 #define KEPT_BYTES_MAX ((size_t)16 << 10)
@@ -59,12 +60,20 @@ body_of(struct bytes command)
     return bytes_borrow(command.data + SESSIONS_HEAD_BYTES, command.count - SESSIONS_HEAD_BYTES);
 }
 
+static bool
+has_edition(const struct replica *replica, uint16_t edition)
+{
+    return edition && replica->edition.machine >= edition;
+}
+
 bool
 txn_decode(const struct replica *replica, struct bytes command, struct txn_request *out_request)
 {
-    uint16_t edition = replica->host->options.machine_ops->txn_edition;
-    return txn_is_request(command) && edition && replica->edition.machine >= edition &&
-           txn_request_decode(body_of(command), out_request);
+    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
+    if (!txn_is_request(command) || !has_edition(replica, ops->txn_edition) ||
+        !txn_request_decode(body_of(command), out_request))
+        return false;
+    return !(out_request->flags & TXN_TIMED) || has_edition(replica, ops->txn_time_edition);
 }
 
 /* Tests the op without decoding the whole request. */
@@ -242,9 +251,17 @@ apply_lock(struct applying *a)
     /* A copy of a step that was granted only gets its answer again. */
     bool is_copy = a->record && request->step <= a->record->step;
     enum txn_verdict verdict = is_copy ? TXN_HELD : take_step(a);
+    if (verdict == TXN_CONFLICT && a->is_awaited)
+        a->reply.blocked_hash =
+            txn_locks_first_blocked(locks_of(replica), a->record, request->locks);
     if (verdict != TXN_HELD)
         return verdict;
-    sometimes_if(is_copy, "txn.lock_repeated");
+    if (request->step == 0 &&
+        a->record->due_ns != SKEIN_NEVER) /* a renewal, before recovery began */
+        a->record->due_ns = 0;
+    if (request->flags & TXN_TIMED)
+        a->reply.time_ms = a->command.time_ms;
+    sometimes_if(is_copy && request->step > 0, "txn.lock_repeated");
     skein_assert(a->record && a->record->step >= request->step);
     a->reply.record_number = a->record->number;
     if (a->is_awaited && request->queries.count > 0) {
@@ -272,6 +289,21 @@ keep_in_session(struct applying *a)
     bytes_unref(&kept);
 }
 
+/* Log time catches up with the transaction's, so that no later command here has an earlier time. */
+static void
+adopt_time(struct applying *a)
+{
+    uint64_t time_ms = a->request->time_ms;
+    if (mutation_on(MUTATION_TXN_TIME_IGNORED))
+        return;
+    a->record->time_ms = a->command.txn_time_ms = time_ms;
+    if (time_ms <= a->replica->log_time_ms)
+        return;
+    sometimes("txn.commit_advances_log_time");
+    a->replica->log_time_ms = a->command.time_ms = time_ms;
+    log_clock_see(&a->replica->clock, time_ms, skein_now_ns());
+}
+
 static enum txn_verdict
 apply_commit(struct applying *a)
 {
@@ -297,6 +329,7 @@ apply_commit(struct applying *a)
         sometimes("txn.commit_after_freeze"); /* invariant 2 */
         return TXN_FROZEN;
     }
+    adopt_time(a);
     /* The commands run before the locks are released, so that expiry cannot remove their keys. */
     run_each(a, txn_view(&record->commands), a->replica->host->options.machine_ops->apply);
     keep_in_session(a);
@@ -336,6 +369,7 @@ apply_freeze(struct applying *a)
         locks->floor = a->request->id.timestamp;
     if (!a->record)
         return TXN_ABSENT;
+    a->reply.time_ms = a->record->time_ms;
     wire_put_raw(&a->list, a->record->participants.data, a->record->participants.count);
     if (a->record->state == TXN_STATE_COMMITTED)
         return TXN_COMMITTED;

@@ -30,6 +30,7 @@ struct request;
 struct txn_wait {
     uint64_t order; /* of its first parking, from 1 on */
     uint64_t blocker;
+    uint64_t until_ns; /* a little before its deadline */
     uint32_t overtaken_count;
 };
 

@@ -88,6 +88,30 @@ txn_sort_wanted(struct txn_part *part)
     part->lock_count = count;
 }
 
+/* The held locks stay sorted for txn_holds. */
+void
+txn_note_granted(struct txn_part *part)
+{
+    part->holds_exclusive = txn_wants_exclusive(part);
+    if (part->held_count > 0 && part->held_count < part->lock_count) {
+        part->held_count = 0;
+        txn_sort_wanted(part);
+    }
+    part->held_count = part->lock_count;
+}
+
+bool
+txn_holds(const struct txn_part *part, uint64_t hash, bool is_exclusive)
+{
+    if (part->held_count == 0)
+        return false;
+    if (part->locks[0].hash == TXN_ALL && (part->locks[0].is_exclusive || !is_exclusive))
+        return true;
+    const struct txn_lock *held = bsearch(&(struct txn_lock){hash}, part->locks, part->held_count,
+                                          sizeof(*held), compare_locks);
+    return held && (held->is_exclusive || !is_exclusive);
+}
+
 bool
 txn_wants_exclusive(const struct txn_part *part)
 {

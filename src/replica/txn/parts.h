@@ -15,5 +15,15 @@ void txn_sort_wanted(struct txn_part *part);
 /* txn_wants_exclusive - whether any lock that is held or wanted is exclusive. */
 bool txn_wants_exclusive(const struct txn_part *part);
 void txn_free_parts(struct txn *txn);
+/* txn_note_granted - the wanted locks are now held. */
+void txn_note_granted(struct txn_part *part);
+
+/* ---- liveness.c ---- */
+
+void txn_set_silent(struct txn_coordinator *coordinator, uint32_t partition, bool is_silent);
+/* txn_start_renewal - keep recovery away from the attempt's records, until txn_stop_renewal. Both
+ * may be called twice, and the latter suspends. */
+void txn_start_renewal(struct txn *txn);
+void txn_stop_renewal(struct txn *txn);
 
 #endif

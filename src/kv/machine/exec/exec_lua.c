@@ -243,6 +243,7 @@ answer_local(struct kv_script_host *host, const struct kv_command *command,
     if (strcmp(command->name, "time") == 0) {
         uint64_t now_ms = kv_keyspace_now_ms(keys);
         const uint64_t parts[] = {now_ms / 1000, now_ms % 1000 * 1000};
+        host->scripting->has_read_time = true;
         kv_reply_array(inner.out, 2);
         for (size_t i = 0; i < 2; i++)
             kv_reply_bulk(inner.out, text,

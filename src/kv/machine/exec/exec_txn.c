@@ -3,10 +3,11 @@
  * (kv/machine/txn_commands.h).
  */
 #include "base/mem.h"
+#include "kv/machine/fields.h"
 #include "kv/machine/overlay.h"
 #include "kv/machine/page.h"
 #include "kv/machine/txn_commands.h"
-#include "replica/locks/protocol.h"
+#include "replica/locks/locks.h"
 
 /* No function library has a row of this name (kv/machine/libraries.h). */
 static const struct kv_arg partition_version_row = {(const uint8_t *)"t", 1};
@@ -44,19 +45,24 @@ db_version(struct keyspace *keys)
     return version & ~KV_VERSION_ABSENT;
 }
 
-/* With @out_rows also their rows, as far as a reply can hold them. */
-static void
+/* Appends the keys' versions, and to @out_rows their rows as far as a reply can hold them. Returns
+ * the next expiry among them. */
+static uint64_t
 put_versions(struct keyspace *keys, const struct kv_arg *names, uint32_t count,
              struct wire_writer *out, struct wire_writer *out_rows)
 {
     struct keyspace_entry entry;
+    uint64_t next_ms = UINT64_MAX;
     wire_put_u32(out, count);
     for (uint32_t i = 0; i < count; i++) {
         wire_put_u64(out, key_version(keys, names[i], &entry));
         if (out_rows && out_rows->count <= KV_FETCH_BYTES_MAX)
             txn_put_list(out_rows, entry.held.data, entry.held.count);
+        if (entry.held.count > 0 && kv_entry_next_expiry_ms(&entry, keys->time_ms) < next_ms)
+            next_ms = kv_entry_next_expiry_ms(&entry, keys->time_ms);
         kv_keyspace_entry_deinit(&entry);
     }
+    return next_ms;
 }
 
 static void
@@ -121,6 +127,73 @@ put_meta(struct keyspace *keys, const struct kv_arg *name, struct wire_writer *o
     bytes_unref(&value);
 }
 
+static void
+put_times(const struct keyspace *keys, uint64_t next_expiry_ms, struct wire_writer *out)
+{
+    wire_put_u64(out, keys->time_ms);
+    wire_put_u64(out, next_expiry_ms);
+}
+
+static void
+put_lock_states(const struct keyspace *keys, const struct kv_arg *names, uint32_t count,
+                struct wire_writer *out)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        if (!kv_keyspace_is_locked(keys, names[i]))
+            wire_put_u8(out, KV_UNLOCKED);
+        else if (txn_locks_blocker(keys->locks, txn_key_hash(names[i].data, names[i].count), false))
+            wire_put_u8(out, KV_LOCKED_EXCLUSIVE);
+        else
+            wire_put_u8(out, KV_LOCKED_SHARED);
+    }
+}
+
+/* kv_machine_query restores the time. A log entry has no query_ms, and must not change it. */
+static void
+read_at(struct keyspace *keys, struct kv_arg time, struct wire_writer *out)
+{
+    uint8_t selected = keys->db;
+    uint64_t next_ms = kv_fields_next_expiry_ms(keys);
+    for (keys->db = 0; keys->db < KV_DB_COUNT; keys->db++) {
+        uint64_t expiry_ms = kv_keyspace_first_expiring(keys, keys->time_ms + 1, NULL);
+        next_ms = expiry_ms < next_ms ? expiry_ms : next_ms;
+    }
+    keys->db = selected;
+    put_times(keys, next_ms, out);
+    if (time.count == 8 && keys->query_ms)
+        keys->time_ms = keys->query_ms = wire_load(time.data, 8);
+}
+
+/* Appends the key versions to @out, and what the operation adds to @rest. */
+static void
+run_fetch(struct keyspace *keys, uint8_t op, const struct kv_arg *argv, uint32_t argc,
+          struct wire_writer *out, struct wire_writer *rest)
+{
+    bool peeks = op & KV_FETCH_PEEK;
+    op &= (uint8_t)~KV_FETCH_PEEK;
+    if (op == KV_FETCH_VERSIONS) {
+        put_times(keys, put_versions(keys, argv, argc, out, NULL), rest);
+    } else if (op == KV_FETCH_KEYS) {
+        wire_put_u64(rest, keys->time_ms);
+        wire_put_u64(rest, kv_keyspace_now_ms(keys));
+        (void)put_versions(keys, argv, argc, out, rest);
+    } else if (op == KV_FETCH_DB_VERSION) {
+        wire_put_u32(out, 1);
+        wire_put_u64(out, db_version(keys));
+        put_times(keys, kv_keyspace_first_expiring(keys, keys->time_ms + 1, NULL), rest);
+    } else {
+        wire_put_u32(out, 0);
+    }
+    if (op == KV_FETCH_PAGES && argc == 2)
+        put_pages(keys, argv[0], argv[1], rest);
+    else if (op == KV_FETCH_META)
+        put_meta(keys, argc > 0 ? argv : NULL, rest);
+    else if (op == KV_FETCH_AT && argc == 1)
+        read_at(keys, argv[0], rest);
+    else if (peeks && (op == KV_FETCH_VERSIONS || op == KV_FETCH_KEYS))
+        put_lock_states(keys, argv, argc, rest);
+}
+
 KV_EXEC_COMMAND(fetch)
 {
     struct keyspace *keys = exec->keys;
@@ -134,21 +207,10 @@ KV_EXEC_COMMAND(fetch)
     wire_put_u64(&out, partition_version.count == 8 ? wire_load(partition_version.data, 8) : 0);
     wire_put_u64(&out, exec->term);
     bytes_unref(&partition_version);
-    if (op == KV_FETCH_KEYS) {
-        wire_put_u64(&rest, keys->time_ms);
-        wire_put_u64(&rest, kv_keyspace_now_ms(keys));
-    }
-    if (op == KV_FETCH_KEYS || op == KV_FETCH_VERSIONS)
-        put_versions(keys, argv + 2, argc - 2, &out, op == KV_FETCH_KEYS ? &rest : NULL);
-    else
-        wire_put_u32(&out, op == KV_FETCH_DB_VERSION);
-    if (op == KV_FETCH_DB_VERSION)
-        wire_put_u64(&out, db_version(keys));
-    else if (op == KV_FETCH_PAGES && argc == 4)
-        put_pages(keys, argv[2], argv[3], &rest);
-    else if (op == KV_FETCH_META)
-        put_meta(keys, argc > 2 ? &argv[2] : NULL, &rest);
-    if (rest.count > 0 && exec->out->count + rest.count > KV_FETCH_BYTES_MAX) {
+    run_fetch(keys, op, argv + 2, argc - 2, &out, &rest);
+    /* A validation is never refused, however long the replies before it are. */
+    bool has_data = op != KV_FETCH_VERSIONS && op != KV_FETCH_DB_VERSION && rest.count > 0;
+    if (has_data && exec->out->count + rest.count > KV_FETCH_BYTES_MAX) {
         kv_exec_error(exec, KV_FETCH_TOO_BIG);
     } else {
         wire_put_raw(&out, rest.data, rest.count);

@@ -47,6 +47,9 @@ kv_conn_submit(struct kv_conn *conn, struct kv_slots slots, bool write, struct b
     if (rc == -SKEIN_EMOVED || (rc == 0 && kv_reply_is_elsewhere(call.reply))) {
         bytes_unref(&call.reply);
         rc = kv_txn_submit(conn, &call, begun_ns + server->options.command_timeout_ns);
+    } else if (rc < 0) {
+        kv_txn_explain(conn, &call, begun_ns);
+        rc = call.status;
     }
     uint64_t ended_ns = skein_coarse_now_ns();
     *out_reply = call.reply;

@@ -9,6 +9,7 @@
  *
  * A second fiber reads from the client meanwhile, because only a read notices a disconnect.
  */
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -239,13 +240,13 @@ attempt(struct kv_block *block)
     server->stats.failed_batches += rc < 0;
     /* A session that was opened just as its partition split is in only one of the halves. */
     if (rc == -SKEIN_ESESSION ||
-        (block->has_waited && (rc == -SKEIN_ENOLEADER || rc == -SKEIN_EBUSY))) {
+        (block->has_waited && (rc == -SKEIN_ENOLEADER || rc == -SKEIN_EBUSY || rc == -ENOLCK))) {
         block->waiter.go = true;
         (void)skein_sleep(skein_deadline_in(RETRY_NS));
         return false;
     }
     if (rc < 0) {
-        kv_conn_error(conn_buffer_out(conn), rc, reads, server->options.command_timeout_ns);
+        kv_conn_fail(conn, rc, reads);
         return true;
     }
     if (reply.count < KV_BLOCKED_BYTES || reply.data[0] != KV_BLOCKED) {

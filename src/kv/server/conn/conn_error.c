@@ -53,7 +53,7 @@ kv_conn_error(struct wire_writer *out, int rc, bool read, uint64_t timeout_ns)
         kv_reply_errorf(out,
                         "ERR the transaction took longer than %" PRIu64
                         " ms to fetch its keys; it was "
-                        "not applied; declare them in KEYS, or divide it",
+                        "not applied; give its keys one {tag}, or divide it",
                         ms);
         return;
     case -EFBIG:
@@ -94,4 +94,19 @@ kv_conn_error(struct wire_writer *out, int rc, bool read, uint64_t timeout_ns)
                         skein_error_name(rc));
         return;
     }
+}
+
+void
+kv_conn_fail(struct kv_conn *conn, int rc, bool read)
+{
+    const struct kv_key_name *key = &conn->txn.locked_key;
+    char text[KV_KEY_NAME_TEXT_BYTES];
+    if (rc != -ENOLCK) {
+        kv_conn_error(conn_buffer_out(conn), rc, read, conn->server->options.command_timeout_ns);
+        return;
+    }
+    kv_reply_errorf(conn_buffer_out(conn),
+                    "BUSY the key '%s' stayed locked by transactions across partitions; the "
+                    "command was not applied, try again",
+                    kv_key_name_text(key, text));
 }

@@ -340,7 +340,7 @@ submit(struct kv_conn *conn, const struct locals *locals)
     server->stats.batches++;
     if (rc < 0) {
         server->stats.failed_batches++;
-        kv_conn_error(conn_buffer_out(conn), rc, !write, server->options.command_timeout_ns);
+        kv_conn_fail(conn, rc, !write);
         return;
     }
     if (conn->watch && kv_conn_exec_stopped(conn, &reply)) {

@@ -331,7 +331,7 @@ transact(struct kv_conn *conn, const struct kv_command *command, const struct kv
     if (rc == 0)
         conn_buffer_reply(conn, reply);
     else
-        kv_conn_error(conn_buffer_out(conn), rc, !writes, server->options.command_timeout_ns);
+        kv_conn_fail(conn, rc, !writes);
     return true;
 }
 

@@ -163,7 +163,7 @@ submit_once(struct kv_conn *conn, struct kv_slots slots, uint64_t id, uint64_t s
     server->stats.batches++;
     server->stats.failed_batches += rc < 0;
     if (rc < 0)
-        kv_conn_error(conn_buffer_out(conn), rc, false, server->options.command_timeout_ns);
+        kv_conn_fail(conn, rc, false);
     else
         conn_buffer_reply(conn, call.reply);
     return true;

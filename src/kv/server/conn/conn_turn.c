@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A turn (kv/server/conn.h): a batch for each partition, submitted together, answered in order. */
+#include <errno.h>
 #include <string.h>
 
 #include "base/copy.h"
 #include "base/mem.h"
+#include "kv/command/edition.h"
 #include "kv/machine/txn_commands.h"
 #include "kv/server/conn.h"
 #include "kv/server/conn/scatter.h"
@@ -22,7 +24,8 @@ void
 kv_turn_begin(struct kv_turn *turn)
 {
     turn->count = turn->batch_count = turn->brief_count = 0;
-    turn->has_script = false;
+    turn->has_script = turn->is_transaction = false;
+    turn->late_batches = 0;
     memset(turn->reads, 0, sizeof(turn->reads));
 }
 
@@ -102,11 +105,13 @@ take(struct kv_conn *conn, uint32_t count, struct kv_call *out_calls)
     struct kv_open_batch *batches = conn->server->turn.batches;
     size_t bytes = 0, at = 0;
     for (struct kv_open_batch *batch = batches; batch < batches + count; batch++) {
-        skein_assert(batch->data.count > 0 && conn->server->turn.batch_of_part[batch->part] != 0);
+        skein_assert(batch->data.count > 0 &&
+                     conn->server->turn.batch_of_part[batch->phase][batch->part] != 0);
         if (batch->is_guarded)
             kv_conn_guard(conn, &batch->data, batch->slots, KV_GUARD_LOOK);
         bytes += batch->data.count;
     }
+    kv_turn_order_reset(&conn->server->turn.order);
     struct bytes_buf *buf = conn_buffer_command(conn, bytes);
     for (uint32_t i = 0; i < count; i++) {
         struct wire_writer *data = &batches[i].data;
@@ -117,7 +122,7 @@ take(struct kv_conn *conn, uint32_t count, struct kv_call *out_calls)
                                      .count = data->count};
         out_calls[i] = (struct kv_call){.slots = batches[i].slots,
                                         .call = kv_conn_call(conn, batches[i].writes, command)};
-        conn->server->turn.batch_of_part[batches[i].part] = 0;
+        conn->server->turn.batch_of_part[batches[i].phase][batches[i].part] = 0;
         at += data->count;
         data->count = 0;
         if (data->capacity > 4 * KV_CONN_BATCH_BYTES / (i == 0 ? 1 : 16))
@@ -136,6 +141,76 @@ may_combine(const struct kv_conn *conn, const struct kv_turn *turn,
            !conn->output.is_held && measure->begun_ns && !measure->span.record;
 }
 
+/* Pipelined commands for several partitions share one transaction, as those for one partition share
+ * a log entry. A guard, a tracking id or a redirection concerns a single command. */
+static bool
+may_share_transaction(const struct kv_conn *conn)
+{
+    return !conn->watch && !conn->tracker && !conn->redirect.is_wanted && !conn->output.is_held &&
+           kv_server_edition(conn->server) >= KV_EDITION_TXN_TIME;
+}
+
+/* After an error that only one of the commands may have caused, each runs alone. */
+static void
+submit_transaction(struct kv_conn *conn, const struct kv_turn *turn, struct replica_call *call,
+                   uint64_t deadline_ns)
+{
+    bytes_unref(&call->reply);
+    call->reply = (struct bytes){0};
+    conn->server->clients.waiting_count++;
+    int rc = kv_txn_submit(conn, call, deadline_ns);
+    conn->server->clients.waiting_count--;
+    if (rc == -SKEIN_EMOVED ||
+        (turn->count > 1 && (rc == -SKEIN_ENOLEADER || rc == -EFBIG || rc == -ETIME)))
+        replay(conn, call);
+}
+
+/* Submits @count batches in parallel, and routes again those that their partition refuses. */
+static void
+submit_batches(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls,
+               uint32_t count, bool is_guarded, bool combines)
+{
+    struct kv_server *server = conn->server;
+    uint64_t begun_ns = skein_coarse_now_ns();
+    uint64_t deadline_ns = begun_ns + server->options.command_timeout_ns;
+    server->clients.waiting_count++;
+    if (!combines || !kv_combine_all(server, calls, count, deadline_ns))
+        kv_submit_all(server, calls, count, deadline_ns);
+    server->clients.waiting_count--;
+    bool is_elsewhere = turn->has_script && kv_reply_is_elsewhere(calls[0].call.reply);
+    if (is_elsewhere && may_share_transaction(conn)) {
+        submit_transaction(conn, turn, &calls[0].call,
+                           skein_deadline_in(server->options.command_timeout_ns));
+        return;
+    }
+    if (is_guarded && calls[0].call.status == 0 && !is_elsewhere)
+        kv_conn_unguard(conn, &calls[0].call.reply);
+    for (uint32_t i = 0; i < count; i++) {
+        if (calls[i].call.status == -SKEIN_EMOVED || is_elsewhere)
+            replay(conn, &calls[i].call);
+        else if (calls[i].call.status < 0)
+            kv_txn_explain(conn, &calls[i].call, begun_ns);
+    }
+}
+
+/* Submits the batches whose bits are set in @chosen. */
+static void
+submit_phase(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls,
+             uint64_t chosen, bool combines)
+{
+    struct kv_call *own = mem_alloc(turn->batch_count * sizeof(*own));
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < turn->batch_count; i++)
+        if (chosen >> i & 1)
+            own[count++] = calls[i];
+    skein_assert(count > 0 && !turn->has_script);
+    submit_batches(conn, turn, own, count, false, combines);
+    for (uint32_t i = turn->batch_count; i-- > 0;)
+        if (chosen >> i & 1)
+            calls[i] = own[--count];
+    mem_free(own);
+}
+
 static void
 submit(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls, bool is_guarded)
 {
@@ -146,18 +221,15 @@ submit(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls, 
     for (uint32_t i = 1; turn->batch_count > 1 && i < turn->count; i++)
         other_count += turn->batch_of[i] != 0;
     kv_measure_begin(&measure, begun_ns);
-    server->clients.waiting_count++;
-    uint64_t deadline_ns = begun_ns + server->options.command_timeout_ns;
-    if (!may_combine(conn, turn, &measure) ||
-        !kv_combine_all(server, calls, turn->batch_count, deadline_ns))
-        kv_submit_all(server, calls, turn->batch_count, deadline_ns);
-    server->clients.waiting_count--;
-    bool is_elsewhere = turn->has_script && kv_reply_is_elsewhere(calls[0].call.reply);
-    if (is_guarded && calls[0].call.status == 0 && !is_elsewhere)
-        kv_conn_unguard(conn, &calls[0].call.reply);
-    for (uint32_t i = 0; i < turn->batch_count; i++)
-        if (calls[i].call.status == -SKEIN_EMOVED || is_elsewhere)
-            replay(conn, &calls[i].call);
+    bool combines = may_combine(conn, turn, &measure);
+    if (turn->is_transaction) {
+        submit_transaction(conn, turn, &calls->call, begun_ns + server->options.command_timeout_ns);
+    } else if (turn->late_batches) {
+        submit_phase(conn, turn, calls, ~turn->late_batches, combines);
+        submit_phase(conn, turn, calls, turn->late_batches, combines);
+    } else {
+        submit_batches(conn, turn, calls, turn->batch_count, is_guarded, combines);
+    }
     uint64_t ended_ns = skein_coarse_now_ns(), share_ns = (ended_ns - begun_ns) / turn->count;
     for (uint32_t i = 0; i < turn->count && !conn->output.is_held; i++)
         server->command_stats.rows[row_of(turn, i)].took_ns += share_ns;
@@ -228,7 +300,6 @@ are_all_ok(const struct kv_turn *turn, const struct kv_call *calls)
 static int
 put_replies(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls)
 {
-    uint64_t timeout_ns = conn->server->options.command_timeout_ns;
     int rc = 0;
     if (turn->batch_count == 1 && calls[0].call.status == 0 &&
         !may_hold_error(calls[0].call.reply)) {
@@ -249,8 +320,7 @@ put_replies(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *ca
         if (call->status == 0 && i + 1 < turn->count && put_short(out, &call->reply))
             continue;
         if (call->status < 0 || !put_next(out, &call->reply))
-            kv_conn_error(out, call->status < 0 ? call->status : -SKEIN_EUNKNOWN, is_read(turn, i),
-                          timeout_ns);
+            kv_conn_fail(conn, call->status < 0 ? call->status : -SKEIN_EUNKNOWN, is_read(turn, i));
         if (!conn->output.is_held)
             conn_buffer_count_reply(conn, &kv_data_commands[row_of(turn, i)], mark, false);
         rc = conn_buffer_send_if_long(conn);
@@ -298,7 +368,7 @@ has_room(const struct kv_conn *conn, const struct kv_turn *turn, const struct kv
     /* A message often announces the writes before it, which other partitions must then have. A
      * script may use their keys. */
     bool alone = conn->watch || command->script || turn->has_script || command->publishes ||
-                 command->internal;
+                 command->internal || conn->server->options.orders_pipelines;
     if (turn->count == KV_CONN_BATCH_COMMANDS || (alone && turn->batch_count > (at != 0)))
         return false;
     return at ? conn->server->turn.batches[at - 1].data.count + bytes <= KV_CONN_BATCH_BYTES
@@ -306,19 +376,23 @@ has_room(const struct kv_conn *conn, const struct kv_turn *turn, const struct kv
 }
 
 static uint32_t
-open_batch(struct kv_conn *conn, struct kv_turn *turn, const struct kv_part *part)
+open_batch(struct kv_conn *conn, struct kv_turn *turn, const struct kv_part *part,
+           enum kv_phase phase)
 {
     struct kv_server *server = conn->server;
     struct kv_open_batch *batch = &server->turn.batches[turn->batch_count++];
     skein_assert(batch->data.count == 0);
     batch->part = (uint16_t)(part - server->layout->parts);
+    batch->phase = phase;
+    if (phase == KV_PHASE_LATE)
+        turn->late_batches |= UINT64_C(1) << (turn->batch_count - 1);
     batch->slots = part->slots;
     batch->writes = false;
     batch->is_guarded = kv_conn_watches(conn, part);
     kv_batch_begin(&batch->data, &server->options.limits);
     if (batch->is_guarded)
         kv_conn_guard(conn, &batch->data, part->slots, KV_GUARD_LOOK);
-    return server->turn.batch_of_part[batch->part] = (uint8_t)turn->batch_count;
+    return server->turn.batch_of_part[batch->phase][batch->part] = (uint8_t)turn->batch_count;
 }
 
 /* NULL if the command is for several partitions. */
@@ -336,6 +410,48 @@ part_of(const struct kv_layout *layout, const struct kv_command *command, const 
     return kv_layout_find(layout, kv_route(command, argv, argc));
 }
 
+/* Only scripts and small commands that the coordinator would execute anyway gain from sharing. One
+ * that needs a silent partition would make the others wait for it. */
+static bool
+joins_transaction(const struct kv_conn *conn, const struct kv_command *command,
+                  const struct kv_arg *argv, uint32_t argc)
+{
+    const struct kv_server *server = conn->server;
+    if (command->scatter != KV_SCATTER_REFUSED || command->kind != KV_WRITE ||
+        command->reach == KV_REACH_WHOLE || !kv_command_has_keys(command) ||
+        !may_share_transaction(conn))
+        return false;
+    struct kv_key_range keys = kv_command_keys(command, argv, argc);
+    for (uint32_t n = 0, count = kv_key_count(keys); n < count; n++)
+        if (txn_is_silent(&server->txn.coordinator,
+                          kv_layout_owner(server->layout, kv_slot(argv[kv_key_at(keys, n)]))->id))
+            return false;
+    return true;
+}
+
+/* These two return 1 + the number of the command's batch, or 0 if the turn must end first. */
+static uint32_t
+place_in_transaction(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command,
+                     size_t bytes)
+{
+    if (turn->count > 0)
+        return turn->is_transaction && has_room(conn, turn, command, 1, bytes);
+    turn->is_transaction = true;
+    return open_batch(conn, turn, conn->server->layout->parts, KV_PHASE_EARLY);
+}
+
+static uint32_t
+place_in_partition(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command,
+                   size_t bytes, const struct kv_part *part, enum kv_phase phase)
+{
+    if (turn->is_transaction || phase == KV_PHASE_NEXT_TURN)
+        return 0;
+    uint32_t at = conn->server->turn.batch_of_part[phase][part - conn->server->layout->parts];
+    if (!has_room(conn, turn, command, at, bytes))
+        return 0;
+    return at ? at : open_batch(conn, turn, part, phase);
+}
+
 int
 kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command,
             const struct kv_arg *argv, uint32_t argc)
@@ -350,16 +466,24 @@ kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
     for (;;) {
         const struct kv_layout *layout = server->layout;
         part = part_of(layout, command, argv, argc);
-        if (!part)
+        if ((!part || (turn->is_transaction && command->script)) &&
+            joins_transaction(conn, command, argv, argc)) {
+            at = place_in_transaction(conn, turn, command, bytes);
+        } else if (!part) {
             return KV_TURN_SEVERAL;
-        at = server->turn.batch_of_part[part - layout->parts];
-        if (has_room(conn, turn, command, at, bytes))
+        } else {
+            enum kv_phase phase = KV_PHASE_EARLY;
+            if (layout->count > 1)
+                phase = kv_turn_order_place(&server->turn.order, part->id, command, argv, argc);
+            at = place_in_partition(conn, turn, command, bytes, part, phase);
+        }
+        if (at)
             break;
+        skein_assert(turn->count > 0);
         int rc = kv_turn_end(conn, turn);
         if (rc < 0)
             return rc;
     }
-    at = at ? at : open_batch(conn, turn, part);
     struct kv_open_batch *batch = &server->turn.batches[at - 1];
     if (conn->tracker && command->kind == KV_WRITE && !batch->writes)
         kv_tracking_mark(conn, &batch->data);

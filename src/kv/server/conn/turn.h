@@ -5,26 +5,30 @@
 #include "base/bytes.h"
 #include "kv/command/command.h"
 #include "kv/group/layout.h"
+#include "kv/server/conn/turn_order.h"
 #include "skein/partition.h"
 
 struct kv_conn;
 
 #define KV_CONN_BATCH_BYTES ((size_t)1 << 20)
 #define KV_CONN_BATCH_COMMANDS 1024u
-/* Batches of one turn, each for another partition. */
+/* Batches of one turn, each for another partition or phase. */
 #define KV_SERVER_BATCHES_MAX 64u
 
 struct kv_open_batch {
     struct wire_writer data;
     struct kv_slots slots;
     uint16_t part; /* its place in the layout */
+    enum kv_phase phase;
     bool writes, is_guarded;
 };
 
 /* The batches of the turn under construction, one set for each server. */
 struct kv_turn_batches {
     struct kv_open_batch batches[KV_SERVER_BATCHES_MAX];
-    uint8_t batch_of_part[SKEIN_PARTITION_COUNT_MAX + KV_GROUPS_MAX]; /* 1 + its index; 0: none */
+    /* 1 + the index of the batch; 0: none */
+    uint8_t batch_of_part[KV_PHASE_COUNT][SKEIN_PARTITION_COUNT_MAX + KV_GROUPS_MAX];
+    struct kv_turn_order order;
 };
 
 /* What is known of the batches under construction in server->turn.batches (conn_turn.c).
@@ -32,6 +36,8 @@ struct kv_turn_batches {
 struct kv_turn {
     uint32_t count, batch_count;
     bool has_script;
+    bool is_transaction;                         /* its one batch is for several partitions */
+    uint64_t late_batches;                       /* bit: this batch is of KV_PHASE_LATE */
     uint32_t brief_count;                        /* kv_command_replies_briefly */
     uint64_t reads[KV_CONN_BATCH_COMMANDS / 64]; /* bit: this command is a READ */
     uint8_t batch_of[KV_CONN_BATCH_COMMANDS];
@@ -41,7 +47,8 @@ struct kv_turn {
 #define KV_TURN_SEVERAL 1
 void kv_turn_begin(struct kv_turn *turn);
 /* kv_turn_add - add a command of the machine, after ending a turn that is full. **Returns** 0;
- * KV_TURN_SEVERAL, without adding it, if it is for several partitions; as kv_turn_end. */
+ * KV_TURN_SEVERAL, without adding it, if it is for several partitions and must run alone; as
+ * kv_turn_end. */
 int kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command,
                 const struct kv_arg *argv, uint32_t argc) SKEIN_MUST_CHECK;
 /* kv_turn_end - submit the batches, put the replies into the buffer in the commands' order, and

@@ -8,6 +8,7 @@
  * 3. A reader compares them in a second round, which waits for exclusive locks. If none has
  *    changed, all values were current between the two rounds.
  * 4. A read that no majority has confirmed counts only if the validation finds the same Raft term.
+ * 5. No key that it has seen expires between the times of its partitions' answers.
  *
  * Nothing is applied before txn_commit, so a crash in this file loses only the client's reply.
  */
@@ -166,19 +167,34 @@ may_skip_confirmation(const struct kv_attempt *attempt)
            kv_server_edition(attempt->conn->server) >= KV_EDITION_TXN;
 }
 
-int
-kv_attempt_read(struct kv_attempt *attempt)
+static int
+read_round(struct kv_attempt *attempt, int (*round)(struct txn *txn), bool skips_confirmation)
 {
     ask(attempt);
     uint64_t begun_ns = skein_now_ns();
-    attempt->txn->skips_confirmation = may_skip_confirmation(attempt);
-    attempt->is_unconfirmed |= attempt->txn->skips_confirmation;
-    int rc = txn_read(attempt->txn);
+    attempt->txn->skips_confirmation = skips_confirmation;
+    attempt->is_unconfirmed |= skips_confirmation;
+    int rc = round(attempt->txn);
     attempt->txn->skips_confirmation = false;
     attempt->read_ns += skein_now_ns() - begun_ns;
     if (rc == 0)
         take_answers(attempt);
     return rc;
+}
+
+int
+kv_attempt_read(struct kv_attempt *attempt)
+{
+    return read_round(attempt, txn_read, may_skip_confirmation(attempt));
+}
+
+int
+kv_attempt_fetch(struct kv_attempt *attempt)
+{
+    if (!kv_attempt_peeks(attempt))
+        return kv_attempt_read(attempt);
+    attempt->has_peeked = true;
+    return read_round(attempt, txn_peek, attempt->txn->level == REPLICA_LINEARIZABLE);
 }
 
 struct bytes
@@ -223,7 +239,8 @@ take_fetched(struct kv_attempt *attempt, struct kv_sub_batch *sub, struct wire_w
     sub->term = term;
     sub->has_answered = true;
     sub->partition_version = partition_version;
-    txn_append(out_versions, bytes_borrow(versions, version_bytes));
+    if (out_versions)
+        txn_append(out_versions, bytes_borrow(versions, version_bytes));
     return 0;
 }
 
@@ -234,27 +251,89 @@ kv_attempt_take_fetched(struct kv_attempt *attempt, struct kv_sub_batch *sub,
     return take_fetched(attempt, sub, &sub->versions, out_rest);
 }
 
+int
+kv_attempt_take_unchecked(struct kv_attempt *attempt, struct kv_sub_batch *sub,
+                          struct wire_reader *out_rest)
+{
+    return take_fetched(attempt, sub, NULL, out_rest);
+}
+
+/* ---- time ---- */
+
+void
+kv_times_add(struct kv_times *times, struct wire_reader *in)
+{
+    uint64_t log_ms = wire_get_u64(in), next_expiry_ms = wire_get_u64(in);
+    if (in->failed) /* release 0.3.0 sends none */
+        return;
+    if (log_ms > times->log_ms)
+        times->log_ms = log_ms;
+    if (next_expiry_ms < times->next_expiry_ms)
+        times->next_expiry_ms = next_expiry_ms;
+}
+
+void
+kv_attempt_ask_at(struct kv_attempt *attempt, struct kv_sub_batch *sub, uint64_t time_ms)
+{
+    uint8_t time[8];
+    skein_assert(attempt->txn->is_timed && attempt->txn->phase == TXN_PHASE_LOCKING);
+    wire_store(time, time_ms, sizeof(time));
+    kv_attempt_add(attempt, &sub->query, 0, KV_INTERNAL_FETCH, KV_FETCH_AT,
+                   &(struct kv_arg){time, sizeof(time)}, 1);
+}
+
+int
+kv_attempt_take_at(struct kv_attempt *attempt, struct kv_sub_batch *sub, uint64_t time_ms)
+{
+    struct kv_times times = {0, UINT64_MAX};
+    struct wire_reader rest = {0};
+    int rc = kv_attempt_take_unchecked(attempt, sub, &rest);
+    kv_times_add(&times, &rest);
+    attempt->advances_time |= times.next_expiry_ms <= time_ms;
+    return rc;
+}
+
 /* ---- finishing ---- */
 
-/* A writer takes effect under its locks, so an absent key only has to be absent again. A reader
- * takes effect between its rounds, so the key must not have come and gone meanwhile. */
-static bool
-are_versions_equal(const struct wire_writer *old, const struct wire_writer *now, bool is_locked)
+/* Counts the versions before the first that has changed. A writer takes effect under its locks, so
+ * an absent key only has to be absent again. A reader takes effect between its rounds, so the key
+ * must not have come and gone meanwhile. */
+static size_t
+count_unchanged(const struct wire_writer *old, const struct wire_writer *now, bool is_locked)
 {
-    if (old->count != now->count)
-        return false;
+    skein_assert(old->count == now->count);
     for (size_t at = 0; at < old->count; at += 8) {
         uint64_t a = wire_load(old->data + at, 8), b = wire_load(now->data + at, 8);
         if (a == b)
             continue;
         if (!kv_version_is_absent(a) || !kv_version_is_absent(b))
-            return false;
+            return at / 8;
         if (!is_locked && !mutation_on(MUTATION_ABSENT_KEY_UNCHECKED)) {
             sometimes("txn.key_came_and_went");
-            return false;
+            return at / 8;
         }
     }
-    return true;
+    return old->count / 8;
+}
+
+/* Blames the conflict on the key of the check at @index. A writer's checks have one key each, or a
+ * whole database, or no version at all. */
+static void
+blame_check(struct kv_attempt *attempt, const struct kv_sub_batch *sub, size_t index)
+{
+    struct kv_batch_reader reader;
+    struct kv_arg *argv = NULL;
+    size_t capacity = 0;
+    uint32_t argc;
+    if (!attempt->writes || attempt->txn->blocked_hash != TXN_ALL ||
+        kv_batch_open(&reader, txn_view(&sub->checks)) < 0)
+        return;
+    for (size_t at = 0; at <= index && kv_batch_next(&reader, &argv, &capacity, &argc) == 0;) {
+        if (at == index && argc > 2)
+            attempt->txn->blocked_hash = txn_key_hash(argv[2].data, argv[2].count);
+        at += argc > 2 || argv[1].data[0] == KV_FETCH_DB_VERSION;
+    }
+    mem_free(argv);
 }
 
 static int
@@ -272,8 +351,15 @@ validate_sub_batch(struct kv_attempt *attempt, struct kv_sub_batch *sub, bool ch
     }
     for (uint32_t left = checks ? kv_batch_count(&sub->checks) : 0; left > 0 && rc == 0; left--)
         rc = take_fetched(attempt, sub, &versions, &rest);
-    if (rc == 0 && checks && !are_versions_equal(&sub->versions, &versions, is_locked))
+    if (rc == 0 && checks && versions.count != sub->versions.count)
         rc = -SKEIN_EAGAIN;
+    if (rc == 0 && checks) {
+        size_t unchanged_count = count_unchanged(&sub->versions, &versions, is_locked);
+        if (unchanged_count < versions.count / 8) {
+            blame_check(attempt, sub, unchanged_count);
+            rc = -SKEIN_EAGAIN;
+        }
+    }
     wire_writer_deinit(&versions);
     return rc;
 }
@@ -285,6 +371,7 @@ check(struct kv_attempt *attempt, bool commits)
 {
     bool checks = !attempt->txn->locks_first && (commits || attempt->read_count > 1 ||
                                                  attempt->guard_mode || attempt->is_unconfirmed);
+    checks |= attempt->has_peeked;
     skein_assert(checks || !attempt->is_unconfirmed);
     skein_assert(!attempt->txn->skips_confirmation); /* this round confirms the leaders */
     for (uint32_t i = 0; i < attempt->used_count; i++) {
@@ -292,12 +379,12 @@ check(struct kv_attempt *attempt, bool commits)
         skein_assert(sub->has_answered ? attempt->read_count > 0 : sub->versions.count == 0);
         if (sub->guard.count > 0)
             kv_batch_append(kv_attempt_begin(attempt, &sub->query), txn_view(&sub->guard));
-        if (attempt->is_unconfirmed && sub->has_answered &&
+        if ((attempt->is_unconfirmed || attempt->has_peeked) && sub->has_answered &&
             sub->checks.count == 0) /* only for the term */
             kv_attempt_add(attempt, &sub->checks, 0, KV_INTERNAL_FETCH, KV_FETCH_VERSIONS, NULL, 0);
         if (checks && sub->checks.count > 0)
             kv_batch_append(kv_attempt_begin(attempt, &sub->query), txn_view(&sub->checks));
-        if (commits && (sub->writes.count > 0 || attempt->extends))
+        if (commits && (sub->writes.count > 0 || attempt->extends || attempt->advances_time))
             txn_write(sub->txn, txn_view(kv_attempt_writes(attempt, sub)));
     }
     buggify_pause("txn.before_validation");
@@ -307,8 +394,13 @@ check(struct kv_attempt *attempt, bool commits)
         return rc;
     take_answers(attempt);
     for (uint32_t i = 0; i < attempt->used_count; i++) {
-        int own = validate_sub_batch(attempt, attempt->used[i], checks, commits);
+        int own =
+            validate_sub_batch(attempt, attempt->used[i], checks, commits || attempt->has_peeked);
         rc = rc < 0 ? rc : own;
+    }
+    if (rc == 0 && attempt->valid_until_ms <= attempt->txn->locked_ms) { /* invariant 5 */
+        sometimes("txn.expiry_before_lock");
+        rc = -SKEIN_EAGAIN;
     }
     return kv_attempt_is_stopped(attempt) ? 0 : rc;
 }
@@ -316,12 +408,19 @@ check(struct kv_attempt *attempt, bool commits)
 int
 kv_attempt_finish(struct kv_attempt *attempt)
 {
-    bool commits = attempt->call->session || (attempt->extends && attempt->txn->locks_first);
+    bool commits = attempt->request->call->session || attempt->advances_time ||
+                   (attempt->extends && attempt->txn->locks_first);
     for (uint32_t i = 0; i < attempt->used_count; i++)
         commits |= attempt->used[i]->writes.count > 0;
+    if (commits && kv_attempt_should_join(attempt)) /* its locks would only disturb the groups */
+        return KV_TXN_RESTART;
     int rc = check(attempt, commits);
     if (rc < 0 || kv_attempt_is_stopped(attempt))
         return rc;
+    /* A pop for a client that has gone would lose the element. */
+    for (uint32_t i = 0; i < attempt->request_count; i++)
+        if (attempt->requests[i]->is_withdrawn)
+            return KV_TXN_RESTART;
     rc = commits ? txn_commit(attempt->txn) : txn_release(attempt->txn);
     for (uint32_t i = 0; i < attempt->used_count; i++) {
         struct kv_sub_batch *sub = attempt->used[i];
@@ -350,70 +449,44 @@ close_sub_batches(struct kv_attempt *attempt)
     kv_layout_unref(attempt->layout);
 }
 
-static int
-run_attempt(struct txn *txn, void *arg)
+/* The guard's own reply comes first. A guard that stops the batch leaves no other. */
+static void
+add_guard_reply(struct kv_attempt *attempt)
 {
-    struct kv_attempt *attempt = arg;
+    struct wire_writer out = {0}, *reply = &attempt->request->reply;
+    skein_assert(attempt->request_count == 1);
+    kv_reply_integer(&out, !attempt->is_guard_broken);
+    if (!kv_attempt_is_stopped(attempt))
+        wire_put_raw(&out, reply->data, reply->count);
+    wire_writer_deinit(reply);
+    *reply = out;
+}
+
+int
+kv_attempt_run(struct kv_attempt *attempt)
+{
+    struct wire_writer *reply = &attempt->requests[0]->reply;
+    attempt->request = attempt->requests[0];
     attempt->layout = kv_layout_ref(attempt->conn->server->layout);
     attempt->subs = mem_zalloc(2 * (size_t)attempt->layout->count * sizeof(struct kv_sub_batch *));
     attempt->used = attempt->subs + attempt->layout->count;
     attempt->used_count = attempt->read_count = 0;
     attempt->guard_mode = 0;
     attempt->is_guard_broken = attempt->awaits_pruning = attempt->is_unconfirmed = false;
-    attempt->reply.count = 0;
+    attempt->has_peeked = attempt->advances_time = false;
+    attempt->valid_until_ms = UINT64_MAX;
+    reply->count = 0;
     int rc =
         kv_attempt_is_divisible(attempt) ? kv_attempt_divide(attempt) : kv_attempt_execute(attempt);
     if (rc == -SKEIN_EEXIST) {
-        attempt->reply.count = 0;
-        wire_put_raw(&attempt->reply, txn->repeated.data, txn->repeated.count);
+        reply->count = 0;
+        wire_put_raw(reply, attempt->txn->repeated.data, attempt->txn->repeated.count);
         rc = 0;
     }
+    if (rc == 0 && attempt->guard_mode)
+        add_guard_reply(attempt);
     close_sub_batches(attempt);
     return rc;
-}
-
-static struct bytes
-reply_of(const struct kv_attempt *attempt)
-{
-    struct wire_writer out = {0};
-    if (!attempt->guard_mode)
-        return bytes_copy(attempt->reply.data, attempt->reply.count);
-    kv_reply_integer(&out, !attempt->is_guard_broken);
-    if (!kv_attempt_is_stopped(attempt))
-        wire_put_raw(&out, attempt->reply.data, attempt->reply.count);
-    struct bytes reply = bytes_copy(out.data, out.count);
-    wire_writer_deinit(&out);
-    return reply;
-}
-
-int
-kv_txn_submit(struct kv_conn *conn, struct replica_call *call, uint64_t deadline_ns)
-{
-    struct kv_server *server = conn->server;
-    struct txn txn = {.coordinator = &server->txn.coordinator,
-                      .deadline_ns = deadline_ns,
-                      .level = call->level == REPLICA_STALE ? REPLICA_FOLLOWER : call->level};
-    struct kv_attempt attempt = {conn, &txn, call, server->options.limits,
-                                 .writes = call->kind == REPLICA_WRITE};
-    skein_assert(!call->reply.buf && call->reply.count == 0);
-    if (!kv_server_transacts(server))
-        return call->status = -SKEIN_EMOVED;
-    int rc = txn_run(&txn, run_attempt, &attempt);
-    kv_measure_note_transaction(
-        (struct kv_slow_transaction){attempt.used_count, txn.conflict_count});
-    if (rc == 0)
-        call->reply = reply_of(&attempt);
-    else if (rc == -SKEIN_ENOLEADER && attempt.awaits_pruning)
-        rc = -EINPROGRESS;
-    else if (rc == -SKEIN_ETIMEDOUT)
-        rc = -ETIME;
-    else if (rc == -SKEIN_EFORMAT)
-        rc = -SKEIN_EMOVED;
-    else if (rc == -SKEIN_ETOOBIG)
-        rc = -EFBIG;
-    wire_writer_deinit(&attempt.reply);
-    wire_writer_deinit(&attempt.stopped);
-    return call->status = rc;
 }
 
 /* ---- the server's coordinator ---- */
@@ -461,7 +534,7 @@ kv_txn_init(struct kv_server *server)
 void
 kv_txn_deinit(struct kv_server *server)
 {
-    skein_assert(server->txn.paused_count == 0);
+    skein_assert(server->txn.paused_count == 0 && !server->txn.open_groups);
     while (server->txn.spare_count > 0) {
         kv_scripting_deinit(server->txn.spares[--server->txn.spare_count]);
         mem_free(server->txn.spares[server->txn.spare_count]);

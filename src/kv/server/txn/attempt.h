@@ -3,16 +3,16 @@
 #define KV_TXN_ATTEMPT_H
 
 #include "kv/machine/txn_commands.h"
-#include "kv/server/conn.h"
-#include "kv/server/txn.h"
+#include "kv/server/txn/request.h"
 #include "replica/locks/locks.h"
 
 /*
  * One attempt at a batch for several partitions (docs/design/0049-transactions.md).
  *
+ *   request.c   runs a client's batch alone, or in a group with others on a contended key
  *   attempt.c   common to both paths: the partitions' sub-batches, the checks, and the commit
  *   divide.c    each partition executes its sub-batch of the commands
- *   execute.c    this node executes the commands, on the table of remote.c
+ *   execute.c   this node executes the commands, on the table of remote.c
  *
  * Functions that suspend return as those of replica/txn/coordinator.h.
  */
@@ -34,10 +34,13 @@ struct kv_sub_batch {
 };
 
 struct kv_attempt {
-    struct kv_conn *conn;
+    struct kv_conn *conn; /* of the first request */
     struct txn *txn;
-    const struct replica_call *call;
+    struct kv_txn_request **requests;
+    uint32_t request_count;
+    bool is_group; /* even if nobody has joined it */
     struct kv_limits limits;
+    struct kv_txn_request *request; /* whose commands are running */
     struct kv_layout *layout;
     struct kv_sub_batch **subs; /* beside layout->parts; NULL where nothing is touched */
     struct kv_sub_batch **used;
@@ -47,15 +50,38 @@ struct kv_attempt {
     bool is_unconfirmed; /* a leader has answered a read without asking a majority */
     uint8_t guard_mode;  /* of the batch's first command; 0: it is no guard */
     bool is_guard_broken;
-    struct kv_arg origin;     /* KV_INTERNAL_ORIGIN; may be empty */
-    struct wire_writer reply; /* without the guard's */
+    struct kv_arg origin;    /* KV_INTERNAL_ORIGIN; may be empty */
+    bool has_peeked;         /* so some reads need validation although locks are held */
+    bool advances_time;      /* it has seen an expiry before a partition has, and so must commit */
+    uint64_t valid_until_ms; /* the next expiry among the keys that it has read without locks */
 
     /* These outlast the attempt. */
-    uint64_t read_ns;           /* spent waiting for partitions */
-    struct wire_writer stopped; /* scripts that were killed or too long, as `undone` in execute.c */
-    bool extends;               /* a partition has no versions yet, which a commit changes */
+    uint64_t read_ns; /* spent waiting for partitions */
+    bool extends;     /* a partition has no versions yet, which a commit changes */
     bool awaits_pruning;
 };
+
+/* What a partition says about the time of an answer (kv/machine/txn_commands.h). */
+struct kv_times {
+    uint64_t log_ms, next_expiry_ms;
+};
+
+/* kv_attempt_run - one attempt at the requests, whose replies it sets. The caller provides the
+ * fields up to `limits`, and `writes`. */
+int kv_attempt_run(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
+/* kv_attempt_use_key - note that the running request needs a key that it has not named. **Returns**
+ * 0, or KV_TXN_RESTART if the request should join a group or leave its group. */
+int kv_attempt_use_key(struct kv_attempt *attempt, struct kv_arg key) SKEIN_MUST_CHECK;
+
+/* kv_attempt_should_join - whether a key of a lone request has become contended meanwhile. */
+bool kv_attempt_should_join(const struct kv_attempt *attempt);
+
+/* kv_attempt_peeks - whether the next fetch must have KV_FETCH_PEEK, because locks are held. */
+static inline bool
+kv_attempt_peeks(const struct kv_attempt *attempt)
+{
+    return attempt->txn->is_timed && attempt->txn->phase == TXN_PHASE_LOCKING;
+}
 
 /* kv_attempt_sub - add the partition to the transaction, unless it is in it. */
 struct kv_sub_batch *kv_attempt_sub(struct kv_attempt *attempt, const struct kv_part *part);
@@ -78,12 +104,24 @@ bool kv_attempt_takes(struct kv_attempt *attempt, const struct kv_arg *argv, uin
 
 /* kv_attempt_read - send the queries, and set the replies. */
 int kv_attempt_read(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
+/* kv_attempt_fetch - the same for queries that peek if kv_attempt_peeks says so. */
+int kv_attempt_fetch(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
+/* kv_attempt_ask_at - make the sub-batch's further queries run at @time_ms. They must be under
+ * locks. kv_attempt_take_at takes the reply, which precedes theirs. */
+void kv_attempt_ask_at(struct kv_attempt *attempt, struct kv_sub_batch *sub, uint64_t time_ms);
+int kv_attempt_take_at(struct kv_attempt *attempt, struct kv_sub_batch *sub,
+                       uint64_t time_ms) SKEIN_MUST_CHECK;
+/* kv_times_add - read the times of an answer, and keep the latest log time and the next expiry. */
+void kv_times_add(struct kv_times *times, struct wire_reader *in);
 /* kv_attempt_next_reply - take the next reply of the last round; empty if there is none. */
 struct bytes kv_attempt_next_reply(struct kv_sub_batch *sub);
 /* kv_attempt_take_fetched - take a reply to KV_INTERNAL_FETCH, and keep its versions for the check.
  */
 int kv_attempt_take_fetched(struct kv_attempt *attempt, struct kv_sub_batch *sub,
                             struct wire_reader *out_rest) SKEIN_MUST_CHECK;
+/* kv_attempt_take_unchecked - the same for a read that needs no validation. */
+int kv_attempt_take_unchecked(struct kv_attempt *attempt, struct kv_sub_batch *sub,
+                              struct wire_reader *out_rest) SKEIN_MUST_CHECK;
 /* kv_attempt_finish - check that all that was read still holds, and commit any writes, whose
  * replies it then sets. If a watched key stops the batch, it returns 0 and commits nothing. */
 int kv_attempt_finish(struct kv_attempt *attempt) SKEIN_MUST_CHECK;

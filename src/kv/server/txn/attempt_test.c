@@ -65,7 +65,7 @@ participate(uint32_t partition, struct bytes command)
         struct bytes reply = execute(&fake.benches[partition], txn_get_list(&in), !commits);
         txn_put_list(&replies, reply.data, reply.count);
     }
-    if (request.op == TXN_LOCK) {
+    if (request.op == TXN_LOCK && request.step > 0) {
         struct wire_reader in = wire_reader_of(request.commands.data, request.commands.count);
         note((char[]){'L', (char)('0' + partition), request.queries.count ? '?' : 0, 0});
         for (uint32_t n = wire_left(&in) ? kv_batch_count_of(txn_get_list(&in)) : 0; n > 0; n--)
@@ -222,6 +222,37 @@ pages(void)
     EXPECT(fake.read_bytes < 30000 && fake.written_bytes < 30000);
 }
 
+/* Keys that no command names come in a few rounds, and a wrong guess leaves no trace. */
+static void
+fetching_ahead(void)
+{
+    EXPECT(answers("eval|for i = 1, 2000 do redis.call('set', 'k' .. i, i + 1) redis.call('rpush', "
+                   "'x', i) end|1|x",
+                   "$-1") &&
+           fake.round_count < 12);
+    EXPECT(answers("sort|x|by|k*|desc|limit|0|1", "*1\r\n$4\r\n2000") && fake.round_count < 20);
+    /* Each key names the next, and the guess of an absent key would fail or never end. */
+    EXPECT(
+        answers("eval|local i = 1 for n = 1, 200 do i = redis.call('get', 'k' .. i) end return i|0",
+                "$3\r\n201"));
+    EXPECT(answers(
+        "eval|local i = 0 repeat i = i + 1 until redis.call('get', 'k' .. i) == '50' return i|0",
+        ":49"));
+    EXPECT(
+        answers("eval|for i = 1, 20 do if not redis.call('get', 'k' .. i) then redis.call('rpush', "
+                "'x', 0) redis.call('flushall') end end return redis.call('llen', 'x')|1|x",
+                ":2000"));
+    /* Every run draws the same random numbers. */
+    EXPECT(answers("eval|for i = 1, 100 do redis.call('incr', 'k' .. math.random(2000)) end|0",
+                   "$-1") &&
+           fake.round_count < 12);
+    EXPECT(
+        answers("eval|for _, k in ipairs(redis.call('keys', 'k*')) do redis.call('del', k) end|0",
+                "$-1") &&
+        fake.round_count < 12);
+    EXPECT(answers("dbsize", ":1\r"));
+}
+
 /* Random choices differ from one transaction to the next. */
 static void
 random_choices(void)
@@ -242,7 +273,8 @@ note_event(void *owner, char kind, const char *name, uint8_t db, struct kv_arg k
     snprintf(last_event, sizeof(last_event), "%s %u", name, db);
 }
 
-/* The key x has expired by the time of partition 0, but not by that of its own. */
+/* The key x has expired by the time of partition 0, but not by that of its own. Even a read then
+ * removes it. */
 static void
 clocks_differ(void)
 {
@@ -250,9 +282,9 @@ clocks_differ(void)
     kv_machine_keys(fake.benches[3].machine)->listener.event = note_event;
     fake.benches[0].time_ms += 100;
     bench_call(&fake.benches[0], "set b 1", false);
-    EXPECT(answers("eval_ro|return redis.call('exists', 'x')|1|b", ":1"));
+
     last_event[0] = '\0';
-    EXPECT(answers("eval|return redis.call('exists', 'x')|1|b", ":0"));
+    EXPECT(answers("eval_ro|return redis.call('exists', 'x')|1|b", ":0"));
     EXPECT(strcmp(bench_call(&fake.benches[3], "exists x", true), ":0\r\n") == 0);
     EXPECT(takes("eval|return 1|1|x", "u3 r3 ") && strcmp(last_event, "expired 0") == 0);
 }
@@ -359,7 +391,8 @@ kill_long_script(void *unused)
         skein_yield();
 }
 
-/* Participants wait longer for a coordinator that has worked long, but not for its waiting. */
+/* A long script can be killed, and does not make participants wait longer for a dead coordinator.
+ */
 static void
 long_scripts(void)
 {
@@ -386,7 +419,7 @@ long_scripts(void)
                  steps);
         EXPECT(answers(text, "$-1") && server->txn.paused_count == 0);
     }
-    EXPECT(fake.patience_ms > usual_ms);
+    EXPECT(fake.patience_ms == usual_ms);
     clock_cases.world.base.ops = &clock_world_ops;
 }
 
@@ -454,7 +487,7 @@ with_partitions(clock_case_fn *body)
     memset(&fake, 0, sizeof(fake));
     server = kv_server_create(
         &(struct kv_server_options){.group_count = PART_COUNT, .limits = bench_limits});
-    server->edition.known = KV_EDITION_TXN;
+    server->edition.known = KV_EDITION;
     server->txn.coordinator = (struct txn_coordinator){call_all, await_map};
     fake.conn.server = server;
     fake.timeout_ms = 5000;
@@ -472,8 +505,8 @@ with_partitions(clock_case_fn *body)
 int
 main(void)
 {
-    static clock_case_fn *cases[] = {rounds,        conflict,          pages,   random_choices,
-                                     clocks_differ, malformed_replies, pruning, undone_script,
-                                     long_scripts,  table_limits};
+    static clock_case_fn *cases[] = {
+        rounds,  conflict,      pages,        random_choices, clocks_differ, malformed_replies,
+        pruning, undone_script, long_scripts, table_limits,   fetching_ahead};
     return CLOCK_CASES_RUN(cases, with_partitions);
 }

@@ -5,6 +5,7 @@
  * client's order. A batch that writes runs entirely in the commit, so it has no reads to validate.
  */
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "kv/server/conn/scatter.h"
 #include "kv/server/txn/attempt.h"
 
@@ -22,6 +23,14 @@ struct division {
     size_t argv_capacity;
 };
 
+/* Outside a commit, each partition would count these replies from its own clock. */
+static bool
+replies_with_time_left(const struct kv_command *command)
+{
+    return command->exec == kv_exec_cmd_ttl || command->exec == kv_exec_cmd_pttl ||
+           command->exec == kv_exec_cmd_httl || command->exec == kv_exec_cmd_hpttl;
+}
+
 /* The batch is this node's own, so its commands are known and have valid arities. */
 bool
 kv_attempt_is_divisible(const struct kv_attempt *attempt)
@@ -31,11 +40,12 @@ kv_attempt_is_divisible(const struct kv_attempt *attempt)
     size_t capacity = 0;
     uint32_t argc;
     /* A session must have the reply before the commit. */
-    bool is_divisible =
-        !attempt->call->session && kv_batch_open(&reader, attempt->call->command) == 0;
+    bool is_divisible = attempt->request_count == 1 && !attempt->request->call->session &&
+                        kv_batch_open(&reader, attempt->request->call->command) == 0;
     while (is_divisible && kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
         const struct kv_command *command = kv_data_command_find(argv[0]);
         is_divisible = !command->script && command->exec != kv_exec_cmd_waiter &&
+                       (attempt->writes || !replies_with_time_left(command)) &&
                        (command->scatter != KV_SCATTER_REFUSED ||
                         kv_layout_find(attempt->layout, kv_route(command, argv, argc)));
     }
@@ -70,6 +80,9 @@ add_command(struct kv_attempt *attempt, struct kv_sub_batch *sub, struct kv_cont
     kv_batch_add_in(attempt->writes ? kv_attempt_writes(attempt, sub)
                                     : kv_attempt_begin(attempt, &sub->query),
                     &context, argv, argc);
+    /* Every command runs by the rules of the client's whole batch, as it would in one partition. */
+    kv_batch_require(attempt->writes ? &sub->writes : &sub->query,
+                     attempt->request->call->command.data[0]);
     if (!attempt->writes)
         add_check(attempt, sub, context.db, command, argv, argc);
 }
@@ -117,7 +130,7 @@ divide(struct division *division)
     struct kv_arg *argv = NULL;
     size_t capacity = 0;
     uint32_t argc;
-    int rc = kv_batch_open(&reader, attempt->call->command);
+    int rc = kv_batch_open(&reader, attempt->request->call->command);
     while (rc == 0 && kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
         if (kv_attempt_takes(attempt, argv, argc))
             continue;
@@ -155,7 +168,7 @@ merge(struct division *division)
         struct bytes reply = scatter ? (struct bytes){0} : kv_attempt_next_reply(source->sub);
         if (!scatter && reply.count == 0)
             return false;
-        wire_put_raw(&attempt->reply, reply.data, reply.count);
+        wire_put_raw(&attempt->request->reply, reply.data, reply.count);
         for (size_t i = 0; scatter && i < scatter->count; i++) {
             struct kv_call *piece = &scatter->calls[i];
             piece->call.reply = kv_attempt_next_reply(
@@ -164,9 +177,36 @@ merge(struct division *division)
                 return false;
         }
         if (scatter)
-            kv_scatter_reply(scatter, &attempt->reply);
+            kv_scatter_reply(scatter, &attempt->request->reply);
     }
     return true;
+}
+
+/* Locks the keys, and then reads them all at the latest time of the locks. */
+static int
+run_reads_at_one_time(struct division *division)
+{
+    struct kv_attempt *attempt = division->attempt;
+    struct txn *txn = attempt->txn;
+    int rc = txn_lock(txn);
+    if (rc < 0)
+        return rc;
+    txn->time_ms = txn->locked_ms;
+    for (uint32_t i = 0; i < attempt->used_count; i++) {
+        struct kv_sub_batch *sub = attempt->used[i];
+        struct wire_writer reads = sub->query;
+        sub->query = (struct wire_writer){0};
+        kv_attempt_ask_at(attempt, sub, txn->time_ms);
+        if (reads.count > 0)
+            kv_batch_append(&sub->query, txn_view(&reads));
+        wire_writer_deinit(&reads);
+    }
+    rc = kv_attempt_read(attempt);
+    for (uint32_t i = 0; i < attempt->used_count && rc == 0; i++)
+        rc = kv_attempt_take_at(attempt, attempt->used[i], txn->time_ms);
+    if (rc == 0 && !merge(division))
+        rc = -SKEIN_EFORMAT;
+    return rc < 0 ? rc : kv_attempt_finish(attempt);
 }
 
 /* The versions are taken in the same query as the values. */
@@ -176,6 +216,9 @@ run_reads(struct division *division)
     struct kv_attempt *attempt = division->attempt;
     bool has_versions = !attempt->txn->locks_first;
     struct wire_reader rest = {0};
+    struct kv_times times = {0, UINT64_MAX};
+    if (attempt->txn->locks_first && attempt->txn->is_timed)
+        return run_reads_at_one_time(division);
     for (uint32_t i = 0; i < attempt->used_count && has_versions; i++) {
         struct kv_sub_batch *sub = attempt->used[i];
         /* Each read has its check. */
@@ -188,7 +231,12 @@ run_reads(struct division *division)
         rc = -SKEIN_EFORMAT;
     for (uint32_t i = 0; i < attempt->used_count && has_versions; i++)
         for (uint32_t left = kv_batch_count(&attempt->used[i]->checks); left > 0 && rc == 0; left--)
-            rc = kv_attempt_take_fetched(attempt, attempt->used[i], &rest);
+            if ((rc = kv_attempt_take_fetched(attempt, attempt->used[i], &rest)) == 0)
+                kv_times_add(&times, &rest);
+    if (rc == 0 && attempt->txn->is_timed && times.next_expiry_ms <= times.log_ms) {
+        sometimes("txn.read_straddles_expiry");
+        return -SKEIN_EAGAIN;
+    }
     return rc < 0 ? rc : kv_attempt_finish(attempt);
 }
 

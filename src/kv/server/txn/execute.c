@@ -6,6 +6,7 @@
  */
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "kv/command/edition.h"
 #include "kv/machine/scripting.h"
 #include "kv/server/conn/scatter.h"
@@ -14,18 +15,25 @@
 
 /* A script pauses every 10 ms, and SCRIPT KILL is for those that have run for 0.1 s. */
 #define SHORT_PAUSE_COUNT 9u
+/* A lone request waits for so many keys before it guesses, because a guess costs another run. */
+#define FIRST_MISSES 4u
+/* From this run on, keys evidently depend on each other, and each run may wait for more of them. */
+#define CHAINED_RUN 5u
+#define GUESSES_MIN 16384u
+/* A script may choose its keys by the time, and then finds newer ones in each run. */
+#define TIME_RERUNS_MAX 3u
 
 struct execution {
     struct kv_attempt *attempt;
     struct kv_remote *remote;
     struct kv_sub_batch *home;
-    struct kv_scripting *scripting; /* NULL until the first script */
+    struct kv_scripting *scripting; /* during a run that has a script */
     struct keyspace_listener server;
     struct replica_command long_work; /* for its pause */
     uint32_t pause_count;
-    uint64_t kill_count; /* the server's, when the scripts became long */
-    /* u32 place in the batch | list: its reply, for each script whose writes must be undone. */
-    struct wire_writer undone;
+    uint64_t kill_count;       /* the server's, when the scripts became long */
+    size_t paused_guess_count; /* at the last pause */
+    uint32_t time_rerun_count;
     struct kv_arg *argv;
     size_t argv_capacity;
     int status;
@@ -48,7 +56,7 @@ change_databases(struct execution *run, struct kv_exec *exec, const struct kv_co
     if (exec->keys != keys)
         kv_keyspace_close_scratch(exec->keys, keys);
     exec->keys = keys;
-    if (exec->out->data[reply_at] == '-')
+    if (run->remote->status < 0 || exec->out->data[reply_at] == '-')
         return;
     for (uint8_t db = 0; db < KV_DB_COUNT; db++)
         if (command->exec == kv_exec_cmd_flushall ||
@@ -73,7 +81,10 @@ ask_piece(struct execution *run, struct kv_sub_batch *sub, struct bytes piece)
     const struct keyspace *keys = &run->remote->keys;
     struct wire_writer *query = kv_attempt_begin(attempt, &sub->query), tried = {0};
     uint64_t space = keys->dbs[keys->db].space;
-    txn_want(sub->txn, TXN_ALL, false);
+    if (!txn_holds(sub->txn, TXN_ALL, false))
+        txn_want(sub->txn, TXN_ALL, false);
+    if (kv_attempt_peeks(attempt))
+        kv_attempt_ask_at(attempt, sub, keys->time_ms);
     if (sub->writes.count > 0) {
         wire_put_raw(&tried, sub->writes.data, sub->writes.count);
         kv_batch_append(&tried, piece);
@@ -84,13 +95,55 @@ ask_piece(struct execution *run, struct kv_sub_batch *sub, struct bytes piece)
     }
     uint8_t db = space < KV_DB_COUNT ? (uint8_t)space : 0;
     kv_attempt_add(attempt, query, db, KV_INTERNAL_FETCH, KV_FETCH_DB_VERSION, NULL, 0);
-    kv_attempt_add(attempt, &sub->checks, db, KV_INTERNAL_FETCH, KV_FETCH_DB_VERSION, NULL, 0);
+    if (!attempt->txn->locks_first)
+        kv_attempt_add(attempt, &sub->checks, db, KV_INTERNAL_FETCH, KV_FETCH_DB_VERSION, NULL, 0);
 }
 
 static struct kv_sub_batch *
 sub_of(struct kv_attempt *attempt, const struct kv_call *piece)
 {
     return kv_attempt_sub(attempt, kv_layout_find(attempt->layout, piece->slots));
+}
+
+/* Reading at the transaction's time needs the rows of that time. Keys may have expired before these
+ * locks are granted, so the batch then runs again at the time of the locks. */
+static int
+lock_databases(struct execution *run)
+{
+    struct kv_attempt *attempt = run->attempt;
+    bool are_held = true;
+    for (uint32_t i = 0; i < attempt->layout->count; i++) {
+        struct txn_part *part = kv_attempt_sub(attempt, &attempt->layout->parts[i])->txn;
+        if (txn_holds(part, TXN_ALL, attempt->writes))
+            continue;
+        txn_want(part, TXN_ALL, attempt->writes);
+        are_held = false;
+    }
+    if (are_held)
+        return 0;
+    int rc = txn_lock(attempt->txn);
+    kv_keyspace_advance(&run->remote->keys, attempt->txn->locked_ms);
+    return rc < 0 ? rc : KV_REMOTE_RERUN;
+}
+
+static int
+take_piece(struct execution *run, struct kv_call *piece)
+{
+    struct kv_attempt *attempt = run->attempt;
+    struct kv_remote *remote = run->remote;
+    struct kv_sub_batch *sub = sub_of(attempt, piece);
+    struct wire_reader rest = {0};
+    int rc = kv_attempt_peeks(attempt) ? kv_attempt_take_at(attempt, sub, remote->keys.time_ms) : 0;
+    if (rc < 0)
+        return rc;
+    piece->call.reply = kv_attempt_next_reply(sub);
+    rc = attempt->txn->locks_first ? kv_attempt_take_unchecked(attempt, sub, &rest)
+                                   : kv_attempt_take_fetched(attempt, sub, &rest);
+    if (rc < 0 || !attempt->txn->is_timed)
+        return rc;
+    kv_times_add(&remote->times, &rest);
+    /* Without locks the partition answers at its own time, at which more keys may exist. */
+    return remote->times.next_expiry_ms <= remote->keys.time_ms ? -SKEIN_EAGAIN : 0;
 }
 
 static void
@@ -104,8 +157,9 @@ read_databases(struct execution *run, struct kv_exec *exec, const struct kv_comm
                                    argc,
                                    .context = {exec->keys->db, exec->resp3, .rules = exec->rules},
                                    .layout = attempt->layout};
-    struct wire_reader rest = {0};
     kv_remote_emit(run->remote);
+    if (run->remote->status == 0 && kv_attempt_peeks(attempt))
+        kv_remote_fail(run->remote, lock_databases(run));
     int rc = run->remote->status < 0 ? run->remote->status : kv_scatter_divide(&scatter);
     for (size_t i = 0; i < scatter.count && rc == 0; i++) {
         struct kv_sub_batch *sub = sub_of(attempt, &scatter.calls[i]);
@@ -114,10 +168,8 @@ read_databases(struct execution *run, struct kv_exec *exec, const struct kv_comm
     }
     if (rc == 0)
         rc = attempt->awaits_pruning ? -SKEIN_EMOVED : kv_attempt_read(attempt);
-    for (size_t i = 0; i < scatter.count && rc == 0; i++) {
-        scatter.calls[i].call.reply = kv_attempt_next_reply(sub_of(attempt, &scatter.calls[i]));
-        rc = kv_attempt_take_fetched(attempt, sub_of(attempt, &scatter.calls[i]), &rest);
-    }
+    for (size_t i = 0; i < scatter.count && rc == 0; i++)
+        rc = take_piece(run, &scatter.calls[i]);
     if (rc == 0)
         kv_scatter_reply(&scatter, exec->out);
     kv_remote_fail(run->remote, rc);
@@ -145,12 +197,18 @@ run_command(void *owner, struct kv_exec *exec, const struct kv_command *command,
 {
     struct execution *run = owner;
     kv_remote_want(run->remote, command, argv, argc);
-    kv_remote_fetch(run->remote);
+    kv_remote_miss(run->remote);
+    run->remote->reads_whole = command->reach == KV_REACH_WHOLE;
+    bool has_keys = command->internal || command->script || kv_command_has_keys(command);
+    if (!has_keys && !command->publishes && run->attempt->request_count > 1) {
+        run->attempt->request->may_group = false; /* it needs every partition */
+        kv_remote_fail(run->remote, KV_TXN_RESTART);
+    }
     if (run->remote->status < 0)
         kv_exec_error(exec, "ERR the transaction was interrupted");
     else if (command->exec == kv_exec_cmd_publish)
         publish(run, exec, command, argv, argc);
-    else if (command->internal || command->script || kv_command_has_keys(command))
+    else if (has_keys)
         kv_exec_run(exec, command, argv, argc);
     else if (command->kind == KV_WRITE)
         change_databases(run, exec, command, argv, argc);
@@ -158,6 +216,13 @@ run_command(void *owner, struct kv_exec *exec, const struct kv_command *command,
         read_databases(run, exec, command, argv, argc);
     if (exec->keys->failure)
         kv_remote_fail(run->remote, exec->keys->failure);
+}
+
+static bool
+is_killed(const struct execution *run)
+{
+    return run->pause_count > SHORT_PAUSE_COUNT &&
+           run->attempt->conn->server->txn.kill_count != run->kill_count;
 }
 
 static bool
@@ -170,17 +235,25 @@ pause_script(void *owner)
         run->kill_count = own->kill_count;
     }
     skein_yield();
-    return skein_cancelled() ||
-           (run->pause_count > SHORT_PAUSE_COUNT && own->kill_count != run->kill_count);
+    /* A run that has guessed is useful only while it finds further keys. */
+    if (kv_remote_has_guessed(run->remote) && run->remote->wanted_count == run->paused_guess_count)
+        kv_remote_fail(run->remote, KV_REMOTE_RERUN);
+    run->paused_guess_count = run->remote->wanted_count;
+    /* The script may be another client's, which must not take this for SCRIPT KILL. */
+    if (skein_cancelled())
+        kv_remote_fail(run->remote, -SKEIN_ECANCELED);
+    return run->remote->status < 0 || is_killed(run);
 }
 
 static void
 begin_scripts(struct execution *run)
 {
     struct kv_server *server = run->attempt->conn->server;
-    if (!run->scripting)
-        run->scripting = server->txn.spare_count ? server->txn.spares[--server->txn.spare_count]
-                                                 : mem_zalloc(sizeof(*run->scripting));
+    skein_assert(!run->scripting);
+    server->txn.lent_count++;
+    server->txn.last_borrower = run->attempt->requests[0];
+    run->scripting = server->txn.spare_count ? server->txn.spares[--server->txn.spare_count]
+                                             : mem_zalloc(sizeof(*run->scripting));
     run->server = kv_notify_listener(server);
     run->scripting->slots = KV_SLOTS_ALL;
     run->scripting->now_ns = skein_now_ns;
@@ -189,21 +262,33 @@ begin_scripts(struct execution *run)
     run->scripting->owner = run;
     run->scripting->room_bytes = run->attempt->limits.reply_bytes_max;
     run->long_work = (struct replica_command){.pause = pause_script, .pause_owner = run};
-    kv_scripting_begin(run->scripting, KV_SCRIPT_COORDINATOR, &run->long_work, true);
+    run->scripting->run_count = run->remote->seed;
+    run->scripting->has_read_time = false;
 }
 
 static void
 end_scripts(struct execution *run)
 {
     struct kv_server_txn *own = &run->attempt->conn->server->txn;
-    skein_assert(run->pause_count <= SHORT_PAUSE_COUNT || own->paused_count > 0);
-    own->paused_count -= run->pause_count > SHORT_PAUSE_COUNT;
-    if (run->scripting && own->spare_count < KV_TXN_SPARE_MAX) {
+    own->lent_count--;
+    if (own->last_borrower == run->attempt->requests[0])
+        own->last_borrower = NULL;
+    if (own->spare_count < KV_TXN_SPARE_MAX) {
         own->spares[own->spare_count++] = run->scripting;
-    } else if (run->scripting) {
+    } else {
         kv_scripting_deinit(run->scripting);
         mem_free(run->scripting);
     }
+    run->scripting = NULL;
+}
+
+/* A script keeps its interpreter while it waits for a key or a page, and a new interpreter costs
+ * more than another run. When they get scarce, scripts guess instead of waiting, and a burst on one
+ * key forms a group before its first conflict. */
+static bool
+are_interpreters_scarce(const struct execution *run)
+{
+    return run->attempt->conn->server->txn.lent_count >= KV_TXN_SPARE_MAX / 2;
 }
 
 /* ---- the batch ---- */
@@ -256,11 +341,13 @@ static bool
 run_batch(struct execution *run, struct kv_batch_reader reader)
 {
     struct kv_remote *remote = run->remote;
-    struct wire_writer *out = &run->attempt->reply;
+    struct kv_txn_request *request = run->attempt->request;
+    struct wire_writer *out = &request->reply;
     struct kv_exec exec = {.keys = &remote->keys,
                            .limits = &run->attempt->limits,
                            .edition =
                                reader.edition > KV_EDITION_TXN ? reader.edition : KV_EDITION_TXN,
+                           .group_edition = (uint8_t)kv_server_edition(request->conn->server),
                            .scripting = run->scripting,
                            .out = out,
                            .out_bytes_max = run->attempt->limits.reply_bytes_max};
@@ -271,8 +358,8 @@ run_batch(struct execution *run, struct kv_batch_reader reader)
         uint64_t change_count = remote->change_count, waiter = exec.waiter;
         size_t reply_at = out->count;
         if (kv_attempt_takes(run->attempt, run->argv, argc) ||
-            repeat_reply(&run->undone, reader.left, out) ||
-            repeat_reply(&run->attempt->stopped, reader.left, out))
+            repeat_reply(&request->undone, reader.left, out) ||
+            repeat_reply(&request->stopped, reader.left, out))
             continue;
         remote->keys.db = reader.context.db;
         exec.resp3 = reader.context.resp3;
@@ -285,9 +372,11 @@ run_batch(struct execution *run, struct kv_batch_reader reader)
             stop_waiting(run, waiter);
         if (!command->script || !run->scripting->undo || remote->status < 0)
             continue;
+        if (kv_remote_has_guessed(remote) && !is_killed(run)) /* the guess may be to blame */
+            return false;
         /* No other attempt runs a script again that was stopped. */
         bool is_stopped = run->scripting->ran_out || run->pause_count > 0;
-        struct wire_writer *list = is_stopped ? &run->attempt->stopped : &run->undone;
+        struct wire_writer *list = is_stopped ? &request->stopped : &request->undone;
         wire_put_u32(list, reader.left);
         txn_put_list(list, out->data + reply_at, out->count - reply_at);
         if (remote->change_count > change_count)
@@ -296,35 +385,122 @@ run_batch(struct execution *run, struct kv_batch_reader reader)
     return true;
 }
 
-/* Runs the batch until no script has to be undone. The reads of a discarded run are validated too,
- * because the failed script's reply rests on them. */
-static int
-execute(struct execution *run, struct kv_batch_reader reader)
+static struct kv_batch_reader
+open_request(struct execution *run, uint32_t index)
+{
+    struct kv_batch_reader reader;
+    run->attempt->request = run->attempt->requests[index];
+    int rc = kv_batch_open(&reader, run->attempt->request->call->command);
+    skein_assert(rc == 0); /* this node has built the batch */
+    return reader;
+}
+
+/* One run of all requests, each with its own limits for scripts. Returns as run_batch. */
+static bool
+run_requests(struct execution *run)
 {
     struct kv_attempt *attempt = run->attempt;
-    int rc = 0;
-    for (bool is_done = false; !is_done && rc == 0;) {
-        run->remote = kv_remote_open(attempt, run->home);
-        attempt->reply.count = 0;
-        for (uint32_t i = 0; i < attempt->used_count; i++) {
-            attempt->used[i]->writes.count = attempt->used[i]->events.count = 0;
-            attempt->used[i]->changes_version = false;
-        }
-        bool has_script = want_keys(run, reader);
-        kv_remote_fetch(run->remote);
-        /* Only now, so that a script with declared keys never suspends with an interpreter, and
-         * any number of them can use the same one. */
+    bool is_complete = true;
+    for (uint32_t i = 0; i < attempt->request_count && is_complete; i++) {
+        attempt->requests[i]->reply.count = 0;
+        if (run->scripting)
+            kv_scripting_begin(run->scripting, KV_SCRIPT_COORDINATOR, &run->long_work, true);
+        is_complete = run_batch(run, open_request(run, i));
+        attempt->conn->server->txn.paused_count -= run->pause_count > SHORT_PAUSE_COUNT;
+        run->pause_count = 0;
+    }
+    return is_complete;
+}
+
+/* Answers after the first round may have later times. The batch must run at such a time if one of
+ * its keys has expired by then, or if a script could see a value from its future. */
+static uint64_t
+time_of_next_run(struct execution *run)
+{
+    const struct kv_remote *remote = run->remote;
+    if (remote->times.next_expiry_ms <= remote->times.log_ms) {
+        sometimes("txn.expiry_between_fetches");
+        return remote->times.log_ms;
+    }
+    if (run->scripting && run->scripting->has_read_time &&
+        remote->written_ms > remote->keys.time_ms && run->time_rerun_count++ < TIME_RERUNS_MAX)
+        return remote->times.log_ms;
+    return remote->keys.time_ms;
+}
+
+/* Sets how many keys run @number waits for, and how many it may guess. Both grow geometrically, so
+ * even a chain of n dependent keys takes only O(log n) runs. */
+static void
+plan_run(struct execution *run, uint32_t number)
+{
+    struct kv_remote *remote = run->remote;
+    remote->misses_left = FIRST_MISSES;
+    if (run->attempt->is_group || are_interpreters_scarce(run) || buggify("txn.guesses_at_once"))
+        remote->misses_left = 0;
+    if (number >= CHAINED_RUN)
+        remote->misses_left = FIRST_MISSES << (number < 25 ? number - CHAINED_RUN : 20);
+    remote->guess_count_max = GUESSES_MIN + 4 * remote->fetched_count;
+    run->paused_guess_count = 0;
+}
+
+/* Runs the requests until a run has guessed nothing, has had one time, and has no script to undo.
+ * The reads of discarded runs are validated too, because a failed script's reply rests on them. */
+static int
+run_until_valid(struct execution *run, bool has_script)
+{
+    struct kv_attempt *attempt = run->attempt;
+    struct kv_remote *remote = run->remote;
+    for (uint32_t number = 0; remote->status == 0; number++) {
+        const struct kv_txn_request *other = attempt->conn->server->txn.last_borrower;
+        if (other && are_interpreters_scarce(run) && !attempt->is_group &&
+            attempt->request->may_group)
+            kv_txn_note_common_key(attempt->request, other);
+        if (kv_attempt_should_join(attempt))
+            return KV_TXN_RESTART;
+        plan_run(run, number);
         if (has_script)
             begin_scripts(run);
         uint64_t begun_ns = skein_now_ns() - attempt->read_ns;
-        if ((is_done = run_batch(run, reader)))
-            kv_remote_emit(run->remote);
+        bool is_complete = run_requests(run);
+        uint64_t time_ms = time_of_next_run(run);
+        if (has_script)
+            end_scripts(run);
+        bool is_final = is_complete && time_ms <= remote->keys.time_ms;
+        if (is_final)
+            kv_remote_emit(remote);
         txn_allow(attempt->txn, skein_now_ns() - attempt->read_ns - begun_ns);
-        rc = run->remote->status;
-        kv_remote_close(run->remote);
-        if (rc == 0 && !is_done && reader.left > 1 && skein_now_ns() >= attempt->txn->deadline_ns)
-            rc = -SKEIN_EBUSY;
+        if (remote->status != KV_REMOTE_RERUN && (is_final || remote->status < 0))
+            break;
+        /* A lone script that is undone has its reply, so its last run costs nothing. */
+        bool is_answered = !is_complete && !kv_remote_has_guessed(remote) &&
+                           attempt->request_count == 1 &&
+                           kv_batch_count_of(attempt->request->call->command) == 1;
+        if (!is_answered && skein_now_ns() >= attempt->txn->deadline_ns)
+            return is_complete ? -SKEIN_ETIMEDOUT : -SKEIN_EBUSY;
+        sometimes_if(kv_remote_has_guessed(remote), "txn.keys_fetched_ahead");
+        kv_remote_rewind(remote, time_ms);
     }
+    return remote->status;
+}
+
+static int
+execute(struct execution *run)
+{
+    struct kv_attempt *attempt = run->attempt;
+    bool has_script = false;
+    run->remote = kv_remote_open(attempt, run->home);
+    for (uint32_t i = 0; i < attempt->request_count; i++) {
+        has_script |= want_keys(run, open_request(run, i));
+        attempt->request->keys.count = attempt->request->named_bytes;
+        attempt->request->undone.count = 0;
+    }
+    /* This round precedes begin_scripts. A script with declared keys thus never suspends while it
+     * has an interpreter, and any number of them can use the same one. */
+    kv_remote_fetch(run->remote);
+    int rc = run_until_valid(run, has_script);
+    skein_assert(rc < 0 || !kv_remote_has_guessed(run->remote));
+    attempt->txn->time_ms = run->remote->keys.time_ms;
+    kv_remote_close(run->remote);
     return rc;
 }
 
@@ -347,25 +523,20 @@ static void
 execution_main(void *arg)
 {
     struct execution *run = arg;
-    struct kv_batch_reader reader;
-    if ((run->status = kv_batch_open(&reader, run->attempt->call->command)) < 0)
-        return;
-    run->home = find_home(run, reader);
-    run->status = execute(run, reader);
-    end_scripts(run); /* here, because other transactions run before the caller resumes */
+    run->home = find_home(run, open_request(run, 0));
+    run->status = execute(run);
 }
 
 /* In a fiber of its own, because commands need a larger stack than a connection has. */
 int
 kv_attempt_execute(struct kv_attempt *attempt)
 {
-    const struct replica_call *call = attempt->call;
+    const struct replica_call *call = attempt->request->call;
     struct execution run = {attempt};
     struct skein_scope scope;
     skein_scope_init(&scope);
     int rc = skein_spawn(&scope, "transaction", execution_main, &run, SKEIN_STACK_LARGE);
     skein_scope_join(&scope);
-    wire_writer_deinit(&run.undone);
     mem_free(run.argv);
     if (rc < 0 || run.status < 0)
         return rc < 0 ? -SKEIN_EBUSY : run.status;
@@ -374,6 +545,6 @@ kv_attempt_execute(struct kv_attempt *attempt)
                  &(struct txn_once){call->session, call->sequence,
                                     crc32c(0, call->command.data + KV_BATCH_LIMITS_BYTES,
                                            call->command.count - KV_BATCH_LIMITS_BYTES),
-                                    txn_view(&attempt->reply)});
+                                    txn_view(&attempt->request->reply)});
     return kv_attempt_finish(attempt);
 }

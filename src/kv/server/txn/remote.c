@@ -4,6 +4,8 @@
 #include <errno.h>
 
 #include "base/mem.h"
+#include "base/mutation.h"
+#include "base/sometimes.h"
 #include "kv/machine/page.h"
 #include "replica/locks/locks.h"
 #include "skein/shard.h"
@@ -12,6 +14,9 @@
  * walk over n pages thus takes about the square root of 2n rounds. */
 #define SWEEP_AFTER_MISSES 8u
 #define SWEEP_BYTES_MAX ((uint64_t)1 << 20)
+/* A peek at a locked key is repeated after pauses that double from the first to the last. */
+#define PEEK_PAUSE_NS_MIN UINT64_C(200000)
+#define PEEK_PAUSE_NS_MAX UINT64_C(12800000)
 #define USES_PER_YIELD 2048u
 #define ROW_OVERHEAD_BYTES 96u
 
@@ -56,11 +61,24 @@ count_bytes(struct kv_remote *remote)
     kv_remote_fail(remote, remote->bytes > KV_REMOTE_BYTES_MAX ? -EFBIG : 0);
 }
 
-/* Stores a fetched row, unless the transaction has already changed it. */
+/* Keeps @row for later runs. **Ownership**: takes its references. */
+static void
+keep(struct kv_remote *remote, struct kv_remote_row row)
+{
+    mem_grow(&remote->fetched, &remote->fetched_capacity, remote->fetched_count, sizeof(row));
+    remote->fetched[remote->fetched_count++] = row;
+    remote->fetched_bytes += row.name.count + row.value.count + ROW_OVERHEAD_BYTES;
+    kv_remote_fail(remote, remote->fetched_bytes > KV_REMOTE_BYTES_MAX ? -EFBIG : 0);
+}
+
+/* Stores a fetched page or library. This run does not see it if it has already changed the row. */
 static void
 learn(struct kv_remote *remote, const void *key, size_t key_bytes, struct bytes value)
 {
-    if (has(remote->known, key, key_bytes))
+    bool is_known = has(remote->known, key, key_bytes);
+    value = bytes_copy(value.data, value.count);
+    keep(remote, (struct kv_remote_row){bytes_copy(key, key_bytes), value});
+    if (is_known)
         return;
     add(remote, remote->known, key, key_bytes, (struct bytes){0});
     add(remote, remote->rows, key, key_bytes, value);
@@ -110,12 +128,12 @@ want_key(struct kv_remote *remote, uint64_t space, struct kv_arg key)
     if (has(remote->known, remote->name, name_bytes))
         return;
     add(remote, remote->known, remote->name, name_bytes, (struct bytes){0});
-    struct kv_sub_batch *sub = kv_attempt_sub_of(attempt, key);
-    txn_want(sub->txn, txn_key_hash(key.data, key.count), false);
-    kv_attempt_add(attempt, &sub->query, (uint8_t)space, KV_INTERNAL_FETCH, KV_FETCH_KEYS, &key, 1);
-    kv_attempt_add(attempt, &sub->checks, (uint8_t)space, KV_INTERNAL_FETCH, KV_FETCH_VERSIONS,
-                   &key, 1);
-    remote->wanted_count++;
+    if (remote->has_time) /* the first round has brought the keys that the commands name */
+        kv_remote_fail(remote, kv_attempt_use_key(attempt, key));
+    mem_grow(&remote->wanted, &remote->wanted_capacity, remote->wanted_count,
+             sizeof(*remote->wanted));
+    remote->wanted[remote->wanted_count++] =
+        (struct kv_remote_row){bytes_copy(remote->name, name_bytes)};
 }
 
 void
@@ -139,86 +157,189 @@ add_object(struct kv_remote *remote, const struct kv_remote_object *object)
     return id;
 }
 
-/* The partition has the key, but by the transaction's time it has expired. A write removes it, so
- * that no later read finds it again, and a read goes back to the partition's time. */
-static bool
-is_expired_here(struct kv_remote *remote, uint64_t expiry_ms, uint64_t partition_ms)
-{
-    if (kv_row_is_expired(&remote->keys, expiry_ms) && !remote->attempt->writes)
-        remote->keys.time_ms = partition_ms;
-    return kv_row_is_expired(&remote->keys, expiry_ms);
-}
-
+/* A key that its partition still has may have expired by the transaction's time. The transaction
+ * then removes it, so that no later read finds it again. */
 static void
-take_key(struct kv_remote *remote, struct kv_sub_batch *sub, uint8_t space, struct kv_arg key,
-         struct wire_reader *in)
+show_key(struct kv_remote *remote, const struct kv_remote_row *row, uint64_t space,
+         struct kv_arg key)
 {
+    struct kv_attempt *attempt = remote->attempt;
     struct keyspace_entry entry;
-    uint64_t partition_ms = wire_get_u64(in);
-    (void)wire_get_u64(in);
-    struct bytes row = txn_get_list(in);
-    size_t name_bytes = kv_remote_name_key(remote, space, key);
-    if (row.count == 0 && !in->failed)
+    if (row->value.count == 0 || !kv_row_decode(row->value, &entry))
         return;
-    if (in->failed || !kv_row_decode(row, &entry) ||
-        (entry.type != KV_STRING && !kv_tree_root_ok(&entry))) {
-        kv_remote_fail(remote, -SKEIN_EPROTO);
-        return;
-    }
-    if (is_expired_here(remote, entry.expiry_ms, partition_ms)) {
-        add(remote, remote->dirty, remote->name, name_bytes, (struct bytes){0});
+    if (kv_row_is_expired(&remote->keys, entry.expiry_ms)) {
+        sometimes("txn.key_expired_at_coordinator");
+        add(remote, remote->dirty, row->name.data, row->name.count, (struct bytes){0});
         for (uint8_t db = 0; db < KV_DB_COUNT; db++)
             if (remote->keys.dbs[db].space == space)
                 kv_remote_on_event(remote, 'x', "expired", db, key);
         return;
     }
-    struct bytes_buf *buf = bytes_new(row.count);
-    struct bytes copy = bytes_of(buf, row.count);
-    memcpy(buf->data, row.data, row.count);
-    if (kv_tree_id(entry.type, (struct kv_arg){entry.value, entry.value_bytes}))
-        kv_tree_set_id(
-            buf->data + (entry.value - row.data),
-            add_object(remote, &(struct kv_remote_object){sub, bytes_copy(key.data, key.count),
-                                                          space, entry.version, .sweep_from = 1}));
-    add(remote, remote->rows, remote->name, name_bytes, copy);
-    bytes_unref(&copy);
+    uint64_t next_ms = kv_entry_next_expiry_ms(&entry, remote->keys.time_ms);
+    if (next_ms < remote->times.next_expiry_ms)
+        remote->times.next_expiry_ms = next_ms;
+    if (row->is_checked && next_ms < attempt->valid_until_ms)
+        attempt->valid_until_ms = next_ms;
+    attempt->advances_time |= kv_row_is_expired(&remote->keys, entry.field_expiry_ms);
+    add(remote, remote->rows, row->name.data, row->name.count, row->value);
 }
 
-/* The earliest time of the partitions of the first round, so that no key expires early. Log time
- * stands still between writes, so a write takes the time that an entry would get. */
+/* Makes the fetched rows from index @first on visible to the commands. */
 static void
-take_time(struct kv_remote *remote, struct kv_sub_batch *sub)
+show_rows(struct kv_remote *remote, size_t first)
+{
+    for (size_t i = first; i < remote->fetched_count; i++) {
+        const struct kv_remote_row *row = &remote->fetched[i];
+        struct kv_arg key;
+        uint64_t space;
+        add(remote, remote->known, row->name.data, row->name.count, (struct bytes){0});
+        if (kv_remote_split(row->name, &space, &key))
+            show_key(remote, row, space, key);
+        else
+            add(remote, remote->rows, row->name.data, row->name.count, row->value);
+    }
+}
+
+static uint8_t
+op_for(const struct kv_remote *remote, enum kv_fetch_op op)
+{
+    return (uint8_t)(kv_attempt_peeks(remote->attempt) ? op | KV_FETCH_PEEK : op);
+}
+
+struct place {
+    struct kv_sub_batch *sub;
+    uint8_t db;
+    struct kv_arg key;
+    uint64_t hash;
+};
+
+static struct place
+place_of(struct kv_remote *remote, const struct kv_remote_row *row)
+{
+    struct kv_arg key = {0};
+    uint64_t space = 0;
+    bool is_key = kv_remote_split(row->name, &space, &key);
+    skein_assert(is_key && space < KV_DB_COUNT);
+    return (struct place){kv_attempt_sub_of(remote->attempt, key), (uint8_t)space, key,
+                          txn_key_hash(key.data, key.count)};
+}
+
+/* A writer that locks before it reads takes exclusive locks. Under a shared one, another client
+ * could see the key expire, and the writer would then bring it back. */
+static void
+ask_for_key(struct kv_remote *remote, struct kv_remote_row *row)
+{
+    struct kv_attempt *attempt = remote->attempt;
+    struct place at = place_of(remote, row);
+    bool locks_now = attempt->txn->locks_first && !kv_attempt_peeks(attempt);
+    bool is_held = txn_holds(at.sub->txn, at.hash, attempt->writes);
+    row->is_checked = !locks_now && !is_held;
+    if (kv_attempt_peeks(attempt) && mutation_on(MUTATION_PEEK_UNCHECKED))
+        row->is_checked = false;
+    if (!is_held)
+        txn_want(at.sub->txn, at.hash,
+                 attempt->writes && (locks_now || attempt->txn->conflict_count > 0));
+    kv_attempt_add(attempt, &at.sub->query, at.db, KV_INTERNAL_FETCH, op_for(remote, KV_FETCH_KEYS),
+                   &at.key, 1);
+}
+
+/* A copy of a key's row, in which a collection with pages has this keyspace's own number. */
+static struct bytes
+import_row(struct kv_remote *remote, const struct place *at, struct bytes row)
+{
+    struct keyspace_entry entry;
+    if (!kv_row_decode(row, &entry) || (entry.type != KV_STRING && !kv_tree_root_ok(&entry))) {
+        kv_remote_fail(remote, -SKEIN_EPROTO);
+        return (struct bytes){0};
+    }
+    struct bytes_buf *buf = bytes_new(row.count);
+    memcpy(buf->data, row.data, row.count);
+    if (kv_tree_id(entry.type, (struct kv_arg){entry.value, entry.value_bytes})) {
+        const struct kv_remote_object object = {at->sub, bytes_copy(at->key.data, at->key.count),
+                                                at->db, entry.version, .sweep_from = 1};
+        kv_tree_set_id(buf->data + (entry.value - row.data), add_object(remote, &object));
+    }
+    return bytes_of(buf, row.count);
+}
+
+/* The transaction gets the latest time of its first round. Log time stands still between writes, so
+ * a write takes the time that an entry would get. Returns the answer's log time. */
+static uint64_t
+take_time(struct kv_remote *remote, struct wire_reader *in)
 {
     struct keyspace *keys = &remote->keys;
-    struct kv_sub_batch copy = *sub;
-    struct wire_reader in = {0};
-    copy.versions = (struct wire_writer){0};
-    int rc = kv_attempt_take_fetched(remote->attempt, &copy, &in);
-    wire_writer_deinit(&copy.versions);
-    if (rc < 0)
-        return;
-    uint64_t log_ms = wire_get_u64(&in), now_ms = wire_get_u64(&in);
-    uint64_t time_ms = remote->attempt->writes ? now_ms : log_ms;
-    keys->time_ms = !remote->has_time || time_ms < keys->time_ms ? time_ms : keys->time_ms;
-    keys->query_ms = !remote->has_time || now_ms < keys->query_ms ? now_ms : keys->query_ms;
-    remote->has_time = true;
+    uint64_t log_ms = wire_get_u64(in), now_ms = wire_get_u64(in);
+    if (log_ms > remote->times.log_ms)
+        remote->times.log_ms = log_ms;
+    if (remote->has_time)
+        return log_ms;
+    kv_keyspace_advance(keys, remote->attempt->writes ? now_ms : log_ms);
+    kv_keyspace_advance(keys, remote->attempt->txn->locked_ms);
+    if (now_ms > keys->query_ms)
+        keys->query_ms = now_ms;
+    return log_ms;
 }
 
-/* @asked is the query that the sub-batch has answered. */
-static void
-take_keys(struct kv_remote *remote, struct kv_sub_batch *sub, struct bytes asked)
+/* Moves @row to the fetched ones. False if it stays wanted: after a failure, or because a peek has
+ * found that another transaction is about to change the key. */
+static bool
+take_key(struct kv_remote *remote, struct kv_remote_row row)
 {
-    struct kv_batch_reader reader;
-    struct kv_arg *argv = NULL;
+    struct kv_attempt *attempt = remote->attempt;
+    struct place at = place_of(remote, &row);
     struct wire_reader in = {0};
-    size_t capacity = 0;
-    uint32_t argc;
-    int rc = kv_batch_open(&reader, asked);
-    while (rc == 0 && kv_batch_next(&reader, &argv, &capacity, &argc) == 0)
-        if ((rc = kv_attempt_take_fetched(remote->attempt, sub, &in)) == 0 && argc > 2)
-            take_key(remote, sub, reader.context.db, argv[2], &in);
-    kv_remote_fail(remote, rc);
-    mem_free(argv);
+    size_t version_bytes = at.sub->versions.count;
+    kv_remote_fail(remote, kv_attempt_take_fetched(attempt, at.sub, &in));
+    uint64_t log_ms = take_time(remote, &in);
+    struct bytes value = txn_get_list(&in);
+    kv_remote_fail(remote, in.failed ? -SKEIN_EPROTO : 0);
+    bool is_taken = row.is_checked && wire_get_u8(&in) == KV_LOCKED_EXCLUSIVE;
+    if (is_taken || !row.is_checked)
+        at.sub->versions.count = version_bytes;
+    if (is_taken || remote->status < 0)
+        return false;
+    if (row.is_checked)
+        kv_attempt_add(attempt, &at.sub->checks, at.db, KV_INTERNAL_FETCH, KV_FETCH_VERSIONS,
+                       &at.key, 1);
+    if (value.count > 0)
+        row.value = import_row(remote, &at, value);
+    if (value.count > 0 && log_ms > remote->written_ms)
+        remote->written_ms = log_ms;
+    keep(remote, row);
+    return true;
+}
+
+static void
+fetch_round(struct kv_remote *remote)
+{
+    size_t left_count = 0;
+    for (size_t i = 0; i < remote->wanted_count; i++)
+        ask_for_key(remote, &remote->wanted[i]);
+    kv_remote_fail(remote, kv_attempt_fetch(remote->attempt));
+    for (size_t i = 0; i < remote->wanted_count; i++)
+        if (remote->status < 0 || !take_key(remote, remote->wanted[i]))
+            remote->wanted[left_count++] = remote->wanted[i];
+    remote->wanted_count = left_count;
+}
+
+/* A peek often meets the previous group, whose COMMIT is on its way. But the holder may also be
+ * waiting for this transaction's locks, so the wait is short and ends as a conflict. */
+static void
+fetch_wanted(struct kv_remote *remote)
+{
+    for (uint64_t pause_ns = PEEK_PAUSE_NS_MIN; remote->status == 0 && remote->wanted_count > 0;
+         pause_ns *= 2) {
+        fetch_round(remote);
+        if (remote->status < 0 || remote->wanted_count == 0)
+            return;
+        sometimes("txn.peek_meets_lock");
+        if (pause_ns > PEEK_PAUSE_NS_MAX) {
+            remote->attempt->txn->blocked_hash = place_of(remote, remote->wanted).hash;
+            kv_remote_fail(remote, -SKEIN_EAGAIN);
+            return;
+        }
+        kv_remote_fail(remote, skein_sleep(skein_deadline_in(pause_ns)));
+    }
 }
 
 /* The keyspace's scratch buffer is large. Most transactions do not suspend while they need it, so
@@ -231,50 +352,76 @@ borrow_scratch(struct kv_remote *remote)
     own->scratch = NULL;
 }
 
-void
-kv_remote_fetch(struct kv_remote *remote)
-{
-    struct kv_attempt *attempt = remote->attempt;
-    bool had_time = remote->has_time;
-    if (remote->status < 0 || (had_time && remote->wanted_count == 0))
-        return;
-    if (remote->wanted_count == 0)
-        kv_attempt_add(attempt, &remote->home->query, 0, KV_INTERNAL_FETCH, KV_FETCH_KEYS, NULL, 0);
-    remote->wanted_count = 0;
-    uint32_t count = attempt->used_count;
-    size_t *asked_bytes = mem_alloc(count * sizeof(*asked_bytes));
-    for (uint32_t i = 0; i < count; i++)
-        asked_bytes[i] = attempt->used[i]->query.count;
-    kv_remote_fail(remote, kv_attempt_read(attempt));
-    if (!remote->keys.scratch)
-        borrow_scratch(remote);
-    for (uint32_t i = 0; i < count && !had_time && remote->status == 0; i++)
-        if (asked_bytes[i] > 0)
-            take_time(remote, attempt->used[i]);
-    /* A query's bytes stay until the next is begun. */
-    for (uint32_t i = 0; i < count && remote->status == 0; i++)
-        if (asked_bytes[i] > 0)
-            take_keys(remote, attempt->used[i],
-                      bytes_borrow(attempt->used[i]->query.data, asked_bytes[i]));
-    mem_free(asked_bytes);
-    count_bytes(remote);
-}
-
-/* ---- pages and libraries ---- */
-
-/* False if the attempt has failed. */
+/* Runs a round with one query. False if the attempt has failed. */
 static bool
 ask_one(struct kv_remote *remote, struct kv_sub_batch *sub, uint8_t db, enum kv_fetch_op op,
         const struct kv_arg *argv, uint32_t argc, struct wire_reader *out_rest)
 {
-    skein_assert(remote->wanted_count == 0 || remote->status < 0);
     if (remote->status < 0)
         return false;
-    kv_attempt_add(remote->attempt, &sub->query, db, KV_INTERNAL_FETCH, (uint8_t)op, argv, argc);
-    int rc = kv_attempt_read(remote->attempt);
+    kv_attempt_add(remote->attempt, &sub->query, db, KV_INTERNAL_FETCH, op_for(remote, op), argv,
+                   argc);
+    int rc = kv_attempt_fetch(remote->attempt);
     kv_remote_fail(remote, rc < 0 ? rc : kv_attempt_take_fetched(remote->attempt, sub, out_rest));
     return remote->status == 0;
 }
+
+void
+kv_remote_fetch(struct kv_remote *remote)
+{
+    struct wire_reader in = {0};
+    size_t first = remote->fetched_count;
+    if (!remote->has_time && remote->wanted_count == 0 &&
+        ask_one(remote, remote->home, 0, KV_FETCH_KEYS, NULL, 0, &in))
+        (void)take_time(remote, &in);
+    fetch_wanted(remote);
+    remote->has_time = true;
+    if (!remote->keys.scratch)
+        borrow_scratch(remote);
+    show_rows(remote, first);
+    count_bytes(remote);
+}
+
+void
+kv_remote_miss(struct kv_remote *remote)
+{
+    if (remote->wanted_count == 0)
+        return;
+    if (remote->misses_left > 0) {
+        remote->misses_left--;
+        kv_remote_fetch(remote);
+    } else if (remote->wanted_count >= remote->guess_count_max) {
+        kv_remote_fail(remote, KV_REMOTE_RERUN); /* a wrong guess may have caused an endless loop */
+    }
+}
+
+void
+kv_remote_rewind(struct kv_remote *remote, uint64_t time_ms)
+{
+    struct kv_attempt *attempt = remote->attempt;
+    skein_assert(remote->status == 0 || remote->status == KV_REMOTE_RERUN);
+    remote->status = remote->keys.failure = 0;
+    remote->rows->ops->clear(remote->rows);
+    remote->known->ops->clear(remote->known);
+    remote->dirty->ops->clear(remote->dirty);
+    uint64_t object_count = remote->keys.object_count; /* fetched collections keep their numbers */
+    kv_row_reset_dbs(&remote->keys);
+    remote->keys.object_count = object_count;
+    kv_keyspace_advance(&remote->keys, time_ms);
+    remote->keys.drawn = remote->seed;
+    remote->times.next_expiry_ms = attempt->valid_until_ms = UINT64_MAX;
+    for (size_t id = 0; id < remote->object_count; id++)
+        remote->objects[id].has_left = false;
+    for (uint32_t i = 0; i < attempt->used_count; i++) {
+        attempt->used[i]->writes.count = attempt->used[i]->events.count = 0;
+        attempt->used[i]->changes_version = false;
+    }
+    fetch_wanted(remote);
+    show_rows(remote, 0);
+    count_bytes(remote);
+}
+
+/* ---- pages and libraries ---- */
 
 static void
 fetch_pages(struct kv_remote *remote, uint64_t id, uint64_t wanted, uint64_t sweep_bytes)
@@ -291,7 +438,10 @@ fetch_pages(struct kv_remote *remote, uint64_t id, uint64_t wanted, uint64_t swe
     if (!ask_one(remote, object->sub, (uint8_t)object->space, KV_FETCH_PAGES, argv, 2, &in))
         return;
     object->sweep_from = wire_get_u64(&in);
-    kv_remote_fail(remote, in.failed ? -SKEIN_EAGAIN : 0);
+    if (in.failed) { /* the key has changed since it was fetched */
+        remote->attempt->txn->blocked_hash = txn_key_hash(object->key.data, object->key.count);
+        kv_remote_fail(remote, -SKEIN_EAGAIN);
+    }
     while (remote->status == 0 && wire_left(&in) > 0) {
         page_row_key(name, id, wire_get_u64(&in));
         struct bytes page = txn_get_list(&in);
@@ -320,11 +470,14 @@ fetch_page(struct kv_remote *remote, const uint8_t *name)
     uint64_t id = kv_load_big_endian(name + 1, ROW_ID_BYTES);
     if (!lacks_pages(remote, id))
         return;
-    uint32_t misses = ++remote->objects[id].miss_count;
-    fetch_pages(remote, id, kv_load_big_endian(name + 1 + ROW_ID_BYTES, ROW_ID_BYTES),
-                misses > SWEEP_AFTER_MISSES
-                    ? (uint64_t)(misses - SWEEP_AFTER_MISSES) * TREE_PAGE_BYTES
-                    : 0);
+    /* Each request of a group has its own few misses, which are no sign of a walk. */
+    uint32_t misses = ++remote->objects[id].miss_count / remote->attempt->request_count;
+    uint64_t sweep_bytes = 0;
+    if (misses > SWEEP_AFTER_MISSES)
+        sweep_bytes = (uint64_t)(misses - SWEEP_AFTER_MISSES) * TREE_PAGE_BYTES;
+    if (remote->reads_whole && remote->objects[id].miss_count > SWEEP_AFTER_MISSES)
+        sweep_bytes = SWEEP_BYTES_MAX;
+    fetch_pages(remote, id, kv_load_big_endian(name + 1 + ROW_ID_BYTES, ROW_ID_BYTES), sweep_bytes);
 }
 
 /* Fetches one row of the function libraries, or all. A change of a library changes the partition
@@ -384,7 +537,7 @@ fetch(struct kv_remote *remote, const uint8_t *key, size_t key_bytes)
         return;
     if (kv_remote_split(bytes_borrow(key, key_bytes), &space, &name)) {
         want_key(remote, space, name);
-        kv_remote_fetch(remote);
+        kv_remote_miss(remote);
     } else if (key[0] == ROW_PAGE) {
         fetch_page(remote, key);
     } else if (key[0] == ROW_META) {
@@ -487,7 +640,8 @@ kv_remote_open(struct kv_attempt *attempt, struct kv_sub_batch *home)
     kv_row_reset_dbs(&remote->keys);
     remote->keys.extended = true;
     remote->keys.may_yield = true;
-    remote->keys.drawn = skein_random();
+    remote->keys.drawn = remote->seed = skein_random();
+    remote->times.next_expiry_ms = UINT64_MAX;
     remote->keys.object_count = 1; /* so that every write first reads what it replaces */
     remote->keys.listener = (struct keyspace_listener){remote, kv_remote_on_event};
     return remote;
@@ -504,6 +658,14 @@ kv_remote_close(struct kv_remote *remote)
     kv_keyspace_deinit(&remote->keys);
     for (size_t i = 0; i < remote->object_count; i++)
         bytes_unref(&remote->objects[i].key);
+    for (size_t i = 0; i < remote->fetched_count; i++) {
+        bytes_unref(&remote->fetched[i].name);
+        bytes_unref(&remote->fetched[i].value);
+    }
+    for (size_t i = 0; i < remote->wanted_count; i++)
+        bytes_unref(&remote->wanted[i].name);
+    mem_free(remote->fetched);
+    mem_free(remote->wanted);
     mem_free(remote->objects);
     mem_free(remote->name);
     mem_free(remote);

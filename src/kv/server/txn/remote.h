@@ -12,10 +12,22 @@
  * Space n below KV_DB_COUNT shows what was database n when the transaction began; a later space is
  * empty. Collections get numbers of their own here, because those of two partitions collide. The
  * indexes of expiries and the garbage are the partitions' business, and are not kept.
+ *
+ * The commands may run several times on what has been fetched. A run that has used up its misses
+ * *guesses* that further keys are absent. It only collects their names, and is then discarded.
  */
 
 /* Of all that one attempt may fetch and write. */
 #define KV_REMOTE_BYTES_MAX ((uint64_t)256 << 20)
+
+/* The status of a run that is given up, so that its keys can be fetched. */
+#define KV_REMOTE_RERUN (-EINTR)
+
+/* A row as its partition has it. */
+struct kv_remote_row {
+    struct bytes name, value; /* an absent key has no value */
+    bool is_checked;          /* a key that was read without its lock */
+};
 
 /* A collection with pages, as it was fetched. */
 struct kv_remote_object {
@@ -40,8 +52,15 @@ struct kv_remote {
     size_t object_count, object_capacity;
     uint8_t *name; /* room for a row's key */
     size_t name_capacity;
-    uint64_t bytes, change_count, use_count;
-    uint32_t wanted_count; /* keys in the next round */
+    uint64_t bytes, fetched_bytes, change_count, use_count;
+    struct kv_remote_row *fetched, *wanted; /* the latter are the keys of the next round */
+    size_t fetched_count, fetched_capacity, wanted_count, wanted_capacity;
+    uint64_t seed;        /* of every run's random numbers */
+    uint32_t misses_left; /* rounds for keys that this run may still wait for */
+    size_t guess_count_max;
+    bool reads_whole;      /* the running command will need all pages of its keys */
+    struct kv_times times; /* of all answers, and of the keys that this run can see */
+    uint64_t written_ms;   /* no key that has been fetched was written after this */
     bool has_time, has_all_meta;
     int status; /* why the attempt cannot go on; the keyspace has then failed too */
 };
@@ -56,6 +75,18 @@ void kv_remote_want(struct kv_remote *remote, const struct kv_command *command,
                     const struct kv_arg *argv, uint32_t argc);
 /* kv_remote_fetch - that round, if anything is wanted or the time is not known yet. Suspends. */
 void kv_remote_fetch(struct kv_remote *remote);
+/* kv_remote_miss - a running command needs the wanted keys: fetch them, or guess. Suspends. */
+void kv_remote_miss(struct kv_remote *remote);
+/* kv_remote_rewind - undo all commands and fetch the guessed keys, for another run at @time_ms.
+ * Suspends. */
+void kv_remote_rewind(struct kv_remote *remote, uint64_t time_ms);
+
+static inline bool
+kv_remote_has_guessed(const struct kv_remote *remote)
+{
+    return remote->wanted_count > 0;
+}
+
 /* kv_remote_sweep - fetch all pages of collection @id that are not here. Suspends. */
 void kv_remote_sweep(struct kv_remote *remote, uint64_t id);
 

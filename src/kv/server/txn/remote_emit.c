@@ -13,7 +13,8 @@ kv_remote_on_event(void *owner, char kind, const char *name, uint8_t db, struct 
 {
     struct kv_remote *remote = owner;
     struct wire_writer text = {0};
-    if (kind == 'n' || !remote->attempt->writes || remote->status < 0)
+    if (kind == 'n' || (!remote->attempt->writes && kind != 'x') || kv_remote_has_guessed(remote) ||
+        remote->status < 0)
         return;
     struct kv_sub_batch *sub = kv_attempt_sub_of(remote->attempt, key);
     wire_put_u8(&text, (uint8_t)kind);
@@ -144,6 +145,8 @@ kv_remote_emit(struct kv_remote *remote)
     struct bytes name, unused;
     struct kv_arg key;
     uint64_t space;
+    if (kv_remote_has_guessed(remote)) /* nothing that rests on a guess may reach a partition */
+        kv_remote_fail(remote, KV_REMOTE_RERUN);
     while (remote->status == 0 && dirty->ops->cursor_next(cursor, &name, &unused) == 0) {
         if (kv_remote_split(name, &space, &key))
             emit_key(remote, name, space, key);

@@ -1,0 +1,75 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What partitions cost an application whose keys have no {tag}."""
+
+import json
+import shutil
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from dataclasses import replace
+
+from .servers import SET, Server, peers, shape
+from .session import CACHE, ROOT, Run, Session, Skipped, median, output, ratios, spread
+
+RELEASE = "0.3.0"
+PACKAGES = ("bullmq@6.9.0", "ioredis@6.2.0")
+SCRIPT = "redis.call('incr', KEYS[1]) return redis.call('incr', KEYS[2])"
+MANY_KEYS = ("--keys", "1000000")
+
+
+@contextmanager
+def partitioned(session: Session, program: str) -> Iterator[Server]:
+    with peers.Servers(program, 3, ("--shards", "1", "--partitions", "8"), small=False) as group:
+        def is_settled() -> bool:
+            shown = json.loads(output(program, "cluster", "partitions", "--json", "--connect",
+                                      f"127.0.0.1:{group.base + 1}", statuses=(0, 1)) or "{}")
+            return bool(shown.get("settled")) and len(shown["partitions"]) >= 8
+
+        peers.until(is_settled, "the partitions have settled")
+        yield Server("Skein", session, group, 1)
+
+
+def load_all_nodes(server: Server, *words: str) -> Run:
+    with ThreadPoolExecutor() as pool:
+        runs = pool.map(lambda node: replace(server, fixed_node=node).load(*words), (1, 2, 3))
+        return {"per_sec": sum(run["per_sec"] for run in runs)}
+
+
+def drain_queue(server: Server, prefix: str) -> Run:
+    folder = CACHE / "-".join(PACKAGES)
+    if not (folder / "node_modules/.package-lock.json").exists():
+        output("npm", "install", "--prefix", folder, "--no-audit", "--no-fund", "--ignore-scripts", *PACKAGES)
+    server.call("FLUSHALL")
+    ports = [server.group.base + node for node in (1, 2, 3)]
+    return {"per_sec": float(output("node", ROOT / "bench/bullmq.js", prefix, int(5000 * server.session.form.scale),
+                                    *ports, env={"NODE_PATH": str(folder / "node_modules")}))}
+
+
+def contention(session: Session) -> None:
+    """Three nodes with one shard each have 8 partitions, and the clients use all three. BullMQ has
+    one worker on each node, with a concurrency of 20. The other loads have 60 clients, and a script
+    increments two keys. A hash tag puts all keys into one partition, where they need no transaction."""
+    if not shutil.which("npm"):
+        raise Skipped("BullMQ needs npm")
+    release = output(ROOT / "tools/build-release", RELEASE).strip() + "/bin/skein"
+    rows = session.table("load", "per second", "compared with", "per second", "ratio")
+
+    def compare(what: str, other: str, measure: Callable[[bool], Run], floor: float, goal: float) -> None:
+        runs = session.turns(["own", "other"], lambda name: measure(name == "other"))
+        rates = ratios(runs["own"], runs["other"])
+        rows.append([what, median(runs["own"]), other, median(runs["other"]), spread(rates)])
+        session.target(f"{what}, to {other}", rates, floor, goal)
+
+    with partitioned(session, session.program("skein")) as ours, partitioned(session, release) as old:
+        compare("BullMQ's jobs with its default prefix", "a hash tag",
+                lambda tagged: drain_queue(ours, "{bull}" if tagged else "bull"), 0.25, 0.7)
+        compare("scripts on one hot and one random key", "a hash tag",
+                lambda tagged: load_all_nodes(ours, "EVAL", SCRIPT, "2", "{t}" * tagged + "hot",
+                                              "{t}" * tagged + "n:{key}", *MANY_KEYS, *shape(20, 1)), 0.15, 0.5)
+        ours.call("FLUSHALL")
+        for what, words in {
+                "pipelined SET": (*SET, *shape(20, 16)),
+                "MSET without conflicts": ("MSET", "a:{key}", "1", "b:{key}", "1", *MANY_KEYS, *shape(20, 1)),
+                "scripts without conflicts": ("EVAL", SCRIPT, "2", "a:{key}", "b:{key}", *MANY_KEYS, *shape(20, 1)),
+        }.items():
+            compare(what, f"release {RELEASE}", lambda is_old: load_all_nodes(old if is_old else ours, *words), 0.9, 1)

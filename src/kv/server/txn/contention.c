@@ -1,0 +1,98 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/server/txn/contention.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "replica/locks/locks.h"
+
+#define HOT_NS UINT64_C(1000000000)
+#define SHOWN_NS (10 * HOT_NS)
+
+struct kv_key_name
+kv_key_name_of(struct kv_arg key)
+{
+    struct kv_key_name name = {.is_cut = key.count > KV_KEY_NAME_BYTES};
+    name.count = (uint8_t)(name.is_cut ? KV_KEY_NAME_BYTES : key.count);
+    if (name.count > 0)
+        memcpy(name.data, key.data, name.count);
+    return name;
+}
+
+const char *
+kv_key_name_text(const struct kv_key_name *name, char out_text[KV_KEY_NAME_TEXT_BYTES])
+{
+    char *at = out_text;
+    for (const uint8_t *byte = name->data; byte < name->data + name->count; byte++) {
+        if (*byte >= ' ' && *byte <= '~' && *byte != '\\')
+            *at++ = (char)*byte;
+        else
+            at += snprintf(at, 5, "\\x%02x", *byte);
+    }
+    snprintf(at, 4, "%s", name->is_cut ? "..." : "");
+    return out_text;
+}
+
+/* The entry of @hash. In a full table, a new key replaces the one that has been quiet longest. */
+static struct kv_contended_key *
+entry_for(struct kv_contention *contention, uint64_t hash)
+{
+    struct kv_contended_key *entry = contention->keys;
+    for (uint32_t i = 0; i < contention->count; i++) {
+        if (contention->keys[i].hash == hash)
+            return &contention->keys[i];
+        if (contention->keys[i].last_ns < entry->last_ns)
+            entry = &contention->keys[i];
+    }
+    if (contention->count < KV_CONTENDED_COUNT_MAX)
+        entry = &contention->keys[contention->count++];
+    *entry = (struct kv_contended_key){hash};
+    return entry;
+}
+
+void
+kv_contention_note(struct kv_contention *contention, struct kv_arg key, uint32_t wait_count,
+                   uint64_t now_ns)
+{
+    struct kv_contended_key *entry = entry_for(contention, txn_key_hash(key.data, key.count));
+    if (entry->last_ns + SHOWN_NS <= now_ns)
+        entry->wait_count = 0;
+    entry->wait_count += wait_count;
+    entry->name = kv_key_name_of(key);
+    entry->last_ns = contention->last_ns = now_ns;
+}
+
+bool
+kv_contention_is_hot(const struct kv_contention *contention, struct kv_arg key, uint64_t now_ns)
+{
+    if (contention->last_ns + HOT_NS <= now_ns)
+        return false;
+    uint64_t hash = txn_key_hash(key.data, key.count);
+    for (uint32_t i = 0; i < contention->count; i++)
+        if (contention->keys[i].hash == hash)
+            return contention->keys[i].last_ns + HOT_NS > now_ns;
+    return false;
+}
+
+static int
+compare_waits(const void *a, const void *b)
+{
+    const struct kv_contended_key *first = a, *second = b;
+    return (first->wait_count < second->wait_count) - (first->wait_count > second->wait_count);
+}
+
+void
+kv_contention_add(struct kv_contention *sum, const struct kv_contention *contention,
+                  uint64_t now_ns)
+{
+    for (uint32_t i = 0; i < contention->count; i++) {
+        struct kv_contended_key key = contention->keys[i];
+        if (key.last_ns + SHOWN_NS <= now_ns)
+            continue;
+        struct kv_contended_key *entry = entry_for(sum, key.hash);
+        key.wait_count += entry->wait_count;
+        *entry = key;
+    }
+    qsort(sum->keys, sum->count, sizeof(*sum->keys), compare_waits);
+}

@@ -1,0 +1,82 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Finds the key for which a command has waited in vain. A replica knows only the hashes of locks,
+ * so the client's node asks afterwards which of the command's keys are locked. */
+#include "base/mem.h"
+#include "kv/command/edition.h"
+#include "kv/server/submit.h"
+#include "kv/server/txn/attempt.h"
+#include "skein/shard.h"
+#include "skein/timer.h"
+
+#define ASK_NS UINT64_C(200000000)
+#define ASKED_KEYS_MAX 64u
+
+static struct kv_call
+ask_about(const struct kv_server *server, struct kv_arg key)
+{
+    static const uint8_t name = KV_INTERNAL_FETCH, op = KV_FETCH_VERSIONS | KV_FETCH_PEEK;
+    struct wire_writer batch = {0};
+    kv_batch_begin(&batch, &server->options.limits);
+    kv_batch_require(&batch, KV_EDITION_TXN);
+    kv_batch_add(&batch, (const struct kv_arg[]){{&name, 1}, {&op, 1}, key}, 3);
+    struct kv_call call = {kv_slots_of(key),
+                           {.kind = REPLICA_READ, .command = bytes_copy(batch.data, batch.count)}};
+    wire_writer_deinit(&batch);
+    return call;
+}
+
+/* The lock's state is the last byte of the bulk string. */
+static bool
+is_blocked(struct bytes reply, bool writes)
+{
+    if (reply.count < 3 || reply.data[0] != '$')
+        return false;
+    uint8_t state = reply.data[reply.count - 3];
+    return state == KV_LOCKED_EXCLUSIVE || (writes && state == KV_LOCKED_SHARED);
+}
+
+bool
+kv_txn_find_locked(struct kv_conn *conn, const struct replica_call *call, struct bytes keys)
+{
+    struct kv_server *server = conn->server;
+    struct wire_reader in = wire_reader_of(keys.data, keys.count);
+    struct kv_arg names[ASKED_KEYS_MAX];
+    uint32_t count = 0, locked = UINT32_MAX;
+    bool have_answered = true;
+    if (kv_server_edition(server) < KV_EDITION_TXN_TIME)
+        return false;
+    struct kv_call *calls = mem_alloc(ASKED_KEYS_MAX * sizeof(*calls));
+    for (; count < ASKED_KEYS_MAX && kv_txn_next_key(&in, &names[count]); count++)
+        calls[count] = ask_about(server, names[count]);
+    kv_submit_all(server, calls, count, skein_deadline_in(ASK_NS));
+    for (uint32_t i = count; i-- > 0;) {
+        have_answered &= calls[i].call.status == 0;
+        if (is_blocked(calls[i].call.reply, call->kind == REPLICA_WRITE))
+            locked = i;
+        bytes_unref(&calls[i].call.command);
+        bytes_unref(&calls[i].call.reply);
+    }
+    mem_free(calls);
+    if (!have_answered || locked >= count) /* an outage is the graver cause */
+        return false;
+    conn->txn.locked_key = kv_key_name_of(names[locked]);
+    kv_contention_note(&server->txn.contention, names[locked], 1, skein_coarse_now_ns());
+    return true;
+}
+
+void
+kv_txn_explain(struct kv_conn *conn, struct replica_call *call, uint64_t begun_ns)
+{
+    const struct kv_server *server = conn->server;
+    struct wire_writer keys = {0};
+    if (call->status != -SKEIN_EBUSY && call->status != -SKEIN_ENOLEADER)
+        return;
+    /* A quick refusal comes from a full queue, which further reads would only lengthen. */
+    if (server->layout->count == 1 ||
+        skein_now_ns() < begun_ns + server->options.command_timeout_ns / 2)
+        return;
+    (void)kv_txn_list_keys(call->command, &keys);
+    if (kv_txn_find_locked(conn, call, txn_view(&keys)))
+        call->status = -ENOLCK;
+    wire_writer_deinit(&keys);
+}

@@ -1,0 +1,476 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Runs a client's batch as a transaction (docs/design/0049-transactions.md). A write on a contended
+ * key joins that key's open group, or opens one and leads it. The leader waits for the key's lock,
+ * closes the group, and runs all its requests in its own fiber, as one transaction:
+ *
+ *   FREE -> WAITING -> RUNNING -> FREE
+ *
+ * 1. A request is in at most one group, and its fiber does not return while it is RUNNING.
+ * 2. All requests of a group were waiting at once, so any order among them is linearizable.
+ * 3. They share a success or an unknown outcome. After any other end nothing is applied, and each
+ *    begins again, so that no client gets another's error.
+ *
+ * Groups are only in memory. To the participants and to recovery, a group is one transaction.
+ */
+#include "kv/server/txn/request.h"
+
+#include "base/mem.h"
+#include "base/sometimes.h"
+#include "kv/command/edition.h"
+#include "kv/server/txn/attempt.h"
+#include "skein/shard.h"
+#include "skein/timer.h"
+
+#define GROUP_REQUESTS_MAX 256u
+#define COMPARED_KEYS_MAX 32u
+#define GROUP_BYTES_MAX ((size_t)4 << 20)
+#define GROUPED_REQUEST_BYTES_MAX (GROUP_BYTES_MAX / 2)
+#define UNTIMED_NS UINT64_C(1000000000)
+
+struct kv_txn_group {
+    struct kv_txn_group *next; /* among the open ones */
+    struct bytes key;
+    bool is_open;
+    size_t bytes;
+    struct kv_attempt attempt;
+    struct kv_txn_request *requests[GROUP_REQUESTS_MAX]; /* the first leads */
+};
+
+/* ---- keys ---- */
+
+bool
+kv_txn_list_keys(struct bytes batch, struct wire_writer *out_keys)
+{
+    struct kv_batch_reader reader;
+    struct kv_arg *argv = NULL;
+    size_t capacity = 0;
+    uint32_t argc;
+    bool may_group = true;
+    if (kv_batch_open(&reader, batch) < 0)
+        return false;
+    while (kv_batch_next(&reader, &argv, &capacity, &argc) == 0) {
+        const struct kv_command *command = kv_data_command_find(argv[0]);
+        if (command->exec == kv_exec_cmd_publish || command->exec == kv_exec_cmd_waiter)
+            continue;
+        /* A guard, an origin or a command on a whole database would affect all of a group. */
+        if (command->internal || !kv_command_has_keys(command)) {
+            may_group = false;
+            continue;
+        }
+        struct kv_key_range keys = kv_command_keys(command, argv, argc);
+        for (uint32_t n = 0, count = kv_key_count(keys); n < count; n++)
+            txn_put_list(out_keys, argv[kv_key_at(keys, n)].data, argv[kv_key_at(keys, n)].count);
+    }
+    mem_free(argv);
+    return may_group;
+}
+
+static struct wire_reader
+keys_of(const struct kv_txn_request *request)
+{
+    return wire_reader_of(request->keys.data, request->keys.count);
+}
+
+static const struct kv_part *
+owner_of(const struct kv_server *server, struct kv_arg key)
+{
+    return kv_layout_owner(server->layout, kv_slot(key));
+}
+
+static bool
+is_hot(const struct kv_server *server, struct kv_arg key)
+{
+    return kv_contention_is_hot(&server->txn.contention, key, skein_coarse_now_ns());
+}
+
+/* Chooses the request's first contended key in the order of locking. Coordinators that know the
+ * same conflicts thus wait at the same lock. */
+static bool
+find_hot_key(const struct kv_txn_request *request, struct kv_arg *out_key)
+{
+    const struct kv_server *server = request->conn->server;
+    uint64_t lowest = UINT64_MAX;
+    struct kv_arg key;
+    for (struct wire_reader in = keys_of(request); kv_txn_next_key(&in, &key);) {
+        if (!is_hot(server, key))
+            continue;
+        uint64_t rank =
+            (uint64_t)owner_of(server, key)->id << 32 | txn_key_hash(key.data, key.count) >> 32;
+        if (rank < lowest) {
+            lowest = rank;
+            *out_key = key;
+        }
+    }
+    return lowest != UINT64_MAX;
+}
+
+int
+kv_attempt_use_key(struct kv_attempt *attempt, struct kv_arg key)
+{
+    const struct kv_server *server = attempt->conn->server;
+    struct kv_txn_request *request = attempt->request;
+    txn_put_list(&request->keys, key.data, key.count);
+    if (attempt->is_group)
+        return txn_is_silent(&server->txn.coordinator, owner_of(server, key)->id) ? KV_TXN_RESTART
+                                                                                  : 0;
+    return request->may_group && is_hot(server, key) ? KV_TXN_RESTART : 0;
+}
+
+bool
+kv_attempt_should_join(const struct kv_attempt *attempt)
+{
+    struct kv_arg key;
+    return !attempt->is_group && attempt->request->may_group &&
+           find_hot_key(attempt->request, &key);
+}
+
+void
+kv_txn_note_common_key(const struct kv_txn_request *request, const struct kv_txn_request *other)
+{
+    struct wire_reader own = keys_of(request);
+    struct kv_arg key, others_key;
+    for (uint32_t i = 0; i < COMPARED_KEYS_MAX && kv_txn_next_key(&own, &key); i++) {
+        struct wire_reader in = keys_of(other);
+        for (uint32_t k = 0; k < COMPARED_KEYS_MAX && kv_txn_next_key(&in, &others_key); k++) {
+            if (!kv_exec_same(key, others_key))
+                continue;
+            kv_contention_note(&request->conn->server->txn.contention, key, 1,
+                               skein_coarse_now_ns());
+            return;
+        }
+    }
+}
+
+/* Finds the name of the key at which an attempt has failed, and notes it as contended. */
+static void
+note_conflict(struct kv_attempt *attempt)
+{
+    struct kv_arg key;
+    for (uint32_t i = 0; i < attempt->request_count; i++) {
+        struct kv_txn_request *request = attempt->requests[i];
+        for (struct wire_reader in = keys_of(request); kv_txn_next_key(&in, &key);) {
+            if (txn_key_hash(key.data, key.count) != attempt->txn->blocked_hash)
+                continue;
+            request->conflict_key.count = 0;
+            txn_put_list(&request->conflict_key, key.data, key.count);
+            kv_contention_note(&attempt->conn->server->txn.contention, key, 1,
+                               skein_coarse_now_ns());
+            return;
+        }
+    }
+}
+
+/* ---- one transaction ---- */
+
+/* Runs @body as the transaction of the attempt's requests. */
+static int
+transact(struct kv_attempt *attempt, int (*body)(struct txn *txn, void *attempt), bool is_timed)
+{
+    struct kv_txn_request *first = attempt->requests[0];
+    struct kv_server *server = first->conn->server;
+    struct txn txn = {.coordinator = &server->txn.coordinator,
+                      .deadline_ns = first->deadline_ns,
+                      .level = first->call->level == REPLICA_STALE ? REPLICA_FOLLOWER
+                                                                   : first->call->level,
+                      .locks_first = attempt->is_group,
+                      .is_timed = is_timed,
+                      .renews_locks = is_timed,
+                      .never_waits_first = first->may_group,
+                      .is_uncounted = true};
+    attempt->conn = first->conn;
+    attempt->txn = &txn;
+    attempt->limits = server->options.limits;
+    attempt->writes = first->call->kind == REPLICA_WRITE;
+    int rc = txn_run(&txn, body, attempt);
+    uint64_t allowed_ns = txn.deadline_ns - first->deadline_ns; /* by txn_allow */
+    for (uint32_t i = 0; i < attempt->request_count; i++) {
+        struct kv_txn_request *request = attempt->requests[i];
+        request->deadline_ns += allowed_ns;
+        request->has_succeeded = txn.phase == TXN_PHASE_SUCCEEDED;
+        request->measured.partition_count = attempt->used_count;
+        request->measured.conflict_count += txn.conflict_count;
+    }
+    attempt->txn = NULL;
+    return rc == -SKEIN_ENOLEADER && attempt->awaits_pruning ? -EINPROGRESS : rc;
+}
+
+static int
+attempt_alone(struct txn *txn, void *arg)
+{
+    struct kv_attempt *attempt = arg;
+    int rc = kv_attempt_run(attempt);
+    if (rc != -SKEIN_EAGAIN)
+        return rc;
+    note_conflict(attempt);
+    if (!kv_attempt_should_join(attempt))
+        return rc;
+    txn->coordinator->stats.conflicts++;
+    txn->conflict_count++;
+    return KV_TXN_RESTART;
+}
+
+/* Release 0.3.0 refuses a timed LOCK and misreads a peek, and nothing is applied. A node that has
+ * just started does not know the partitions' editions, so it finds out by trying. */
+static int
+run_alone(struct kv_txn_request *request)
+{
+    struct kv_server *server = request->conn->server;
+    struct kv_attempt attempt = {.requests = &request, .request_count = 1};
+    if (kv_server_edition(server) >= KV_EDITION_TXN_TIME)
+        return transact(&attempt, attempt_alone, true);
+    if (skein_now_ns() < server->txn.untimed_until_ns)
+        return transact(&attempt, attempt_alone, false);
+    int rc = transact(&attempt, attempt_alone, true);
+    if (rc != -SKEIN_EFORMAT && rc != -SKEIN_EPROTO)
+        return rc;
+    skein_assert(!request->has_succeeded);
+    if ((rc = transact(&attempt, attempt_alone, false)) == 0)
+        server->txn.untimed_until_ns = skein_deadline_in(UNTIMED_NS);
+    return rc;
+}
+
+/* ---- groups ---- */
+
+static void
+close_group(struct kv_txn_group *group)
+{
+    struct kv_server_txn *own = &group->attempt.conn->server->txn;
+    struct kv_txn_group **place = &own->open_groups;
+    uint32_t count = group->attempt.request_count;
+    skein_assert(group->is_open);
+    while (*place != group)
+        place = &(*place)->next;
+    *place = group->next;
+    group->is_open = false;
+    for (uint32_t i = 0; i < count; i++) {
+        skein_assert(group->requests[i]->state == KV_TXN_WAITING);
+        group->requests[i]->state = KV_TXN_RUNNING;
+    }
+    /* Groups prevent conflicts, so it is their size that keeps the key hot. */
+    if (count > 1)
+        kv_contention_note(&own->contention, (struct kv_arg){group->key.data, group->key.count},
+                           count, skein_coarse_now_ns());
+}
+
+static int
+lock_hot_keys(struct txn *txn, const struct kv_txn_request *request)
+{
+    const struct kv_server *server = request->conn->server;
+    struct kv_arg key;
+    for (struct wire_reader in = keys_of(request); kv_txn_next_key(&in, &key);) {
+        if (!is_hot(server, key))
+            continue;
+        const struct kv_part *part = owner_of(server, key);
+        txn_want(txn_part(txn, part->id, part->generation), txn_key_hash(key.data, key.count),
+                 true);
+    }
+    return txn_lock(txn);
+}
+
+/* The first attempt waits only for the contended keys. After a conflict, the next waits for all
+ * keys, as any transaction does. */
+static int
+attempt_as_group(struct txn *txn, void *arg)
+{
+    struct kv_txn_group *group = BASE_CONTAINER_OF(arg, struct kv_txn_group, attempt);
+    int rc = 0;
+    if (group->is_open) {
+        buggify_pause("txn.group_opened");
+        if ((rc = lock_hot_keys(txn, group->requests[0])) == 0)
+            close_group(group);
+    }
+    if (rc == 0)
+        rc = kv_attempt_run(&group->attempt);
+    if (rc != -SKEIN_EAGAIN)
+        return rc;
+    note_conflict(&group->attempt);
+    /* Only the requests that need a silent partition are to wait for it. */
+    return txn_has_silent_part(txn) ? KV_TXN_RESTART : rc;
+}
+
+static void
+end_group(struct kv_txn_group *group, int rc)
+{
+    uint32_t count = group->attempt.request_count;
+    bool is_shared = rc == 0 || rc == -SKEIN_EUNKNOWN || count == 1; /* invariant 3 */
+    /* The leader's time or client has gone, which says nothing against grouping the others. */
+    bool is_leaders = rc == -SKEIN_ECANCELED || skein_now_ns() >= group->requests[0]->deadline_ns;
+    sometimes_if(count > 1 && rc == 0, "txn.group_committed");
+    sometimes_if(!is_shared, "txn.group_dissolved");
+    for (uint32_t i = 0; i < count; i++) {
+        struct kv_txn_request *request = group->requests[i];
+        skein_assert(request->state == KV_TXN_RUNNING && (is_shared || !request->has_succeeded));
+        request->status = is_shared ? rc : KV_TXN_RESTART;
+        if (rc != KV_TXN_RESTART && !is_leaders)
+            request->may_group = false;
+        request->state = KV_TXN_FREE;
+        skein_wake_all(&request->freed);
+    }
+}
+
+static void
+add_to_group(struct kv_txn_group *group, struct kv_txn_request *request)
+{
+    skein_assert(group->is_open && request->state == KV_TXN_FREE);
+    group->requests[group->attempt.request_count++] = request;
+    group->bytes += request->call->command.count;
+    request->state = KV_TXN_WAITING;
+}
+
+static void
+leave_group(struct kv_txn_group *group, struct kv_txn_request *request)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < group->attempt.request_count; i++)
+        if (group->requests[i] != request)
+            group->requests[count++] = group->requests[i];
+    skein_assert(group->is_open && count + 1 == group->attempt.request_count);
+    group->attempt.request_count = count;
+    request->state = KV_TXN_FREE;
+    request->status = KV_TXN_RESTART;
+}
+
+static void
+lead_group(struct kv_txn_request *request, struct kv_arg key)
+{
+    struct kv_server_txn *own = &request->conn->server->txn;
+    struct kv_txn_group *group = mem_alloc(sizeof(*group));
+    *group =
+        (struct kv_txn_group){own->open_groups, bytes_copy(key.data, key.count), .is_open = true,
+                              .attempt = {.requests = group->requests, .is_group = true}};
+    own->open_groups = group;
+    add_to_group(group, request);
+    int rc = transact(&group->attempt, attempt_as_group, true);
+    if (group->is_open)
+        close_group(group);
+    end_group(group, rc);
+    bytes_unref(&group->key);
+    mem_free(group);
+}
+
+static void
+follow_group(struct kv_txn_group *group, struct kv_txn_request *request)
+{
+    int rc = 0;
+    add_to_group(group, request);
+    while (request->state != KV_TXN_FREE && rc == 0)
+        rc = skein_wait(&request->freed, request->deadline_ns);
+    if (request->state == KV_TXN_WAITING)
+        leave_group(group, request);
+    request->is_withdrawn = rc == -SKEIN_ECANCELED;
+    skein_shield(true);
+    while (request->state == KV_TXN_RUNNING) /* invariant 1 */
+        (void)!skein_wait(&request->freed, SKEIN_NEVER);
+    skein_shield(false);
+}
+
+static int
+run_in_group(struct kv_txn_request *request, struct kv_arg key)
+{
+    struct kv_txn_group *group = request->conn->server->txn.open_groups;
+    request->conflict_key.count = 0;
+    txn_put_list(&request->conflict_key, key.data, key.count);
+    while (group && !kv_exec_same(key, (struct kv_arg){group->key.data, group->key.count}))
+        group = group->next;
+    if (group && group->attempt.request_count < GROUP_REQUESTS_MAX &&
+        group->bytes < GROUP_BYTES_MAX)
+        follow_group(group, request);
+    else
+        lead_group(request, key);
+    return request->status;
+}
+
+/* ---- a request ---- */
+
+/* A request that needs a silent partition waits here, where it holds up no group. */
+static int
+await_partitions(const struct kv_txn_request *request)
+{
+    struct kv_server *server = request->conn->server;
+    struct txn_coordinator *coordinator = &server->txn.coordinator;
+    struct wire_reader in = keys_of(request);
+    struct kv_arg key;
+    int rc = 0;
+    while (rc == 0 && coordinator->silent_count > 0 && kv_txn_next_key(&in, &key))
+        if (txn_is_silent(coordinator, owner_of(server, key)->id))
+            rc = txn_await_partition(coordinator, owner_of(server, key)->id, request->deadline_ns);
+    return rc;
+}
+
+static int
+run_request(struct kv_txn_request *request)
+{
+    for (;;) {
+        struct kv_arg key = {0};
+        int rc = request->may_group ? await_partitions(request) : 0;
+        if (rc < 0)
+            return rc;
+        if (request->may_group && find_hot_key(request, &key))
+            rc = run_in_group(request, key);
+        else
+            rc = run_alone(request);
+        if (rc != KV_TXN_RESTART)
+            return rc;
+        if (request->is_withdrawn || skein_cancelled())
+            return -SKEIN_ECANCELED;
+        if (skein_now_ns() >= request->deadline_ns)
+            return await_partitions(request) < 0 ? -SKEIN_ENOLEADER : -SKEIN_EBUSY;
+    }
+}
+
+/* Translates the coordinator's code into one of kv_txn_submit. */
+static int
+explain(struct kv_txn_request *request, int rc)
+{
+    struct wire_reader in = wire_reader_of(request->conflict_key.data, request->conflict_key.count);
+    struct kv_arg key;
+    if (rc == -SKEIN_ETIMEDOUT)
+        return -ETIME;
+    if (rc == -SKEIN_EFORMAT)
+        return -SKEIN_EMOVED;
+    if (rc == -SKEIN_ETOOBIG)
+        return -EFBIG;
+    if ((rc != -SKEIN_EBUSY && rc != -SKEIN_ENOLEADER) || skein_now_ns() < request->deadline_ns)
+        return rc;
+    if (kv_txn_find_locked(request->conn, request->call, txn_view(&request->keys)))
+        return -ENOLCK;
+    if (rc != -SKEIN_EBUSY || !kv_txn_next_key(&in, &key))
+        return rc;
+    request->conn->txn.locked_key = kv_key_name_of(key);
+    return -ENOLCK;
+}
+
+int
+kv_txn_submit(struct kv_conn *conn, struct replica_call *call, uint64_t deadline_ns)
+{
+    struct txn_stats *stats = &conn->server->txn.coordinator.stats;
+    struct kv_txn_request request = {conn, call, deadline_ns};
+    skein_assert(!call->reply.buf && call->reply.count == 0);
+    if (!kv_server_transacts(conn->server))
+        return call->status = -SKEIN_EMOVED;
+    skein_waitq_init(&request.freed);
+    /* A participant's record has room for one session only. */
+    request.may_group = kv_txn_list_keys(call->command, &request.keys) &&
+                        call->kind == REPLICA_WRITE && !call->session &&
+                        call->command.count <= GROUPED_REQUEST_BYTES_MAX &&
+                        kv_server_edition(conn->server) >= KV_EDITION_TXN_TIME;
+    request.named_bytes = request.keys.count;
+    stats->started++;
+    int rc = explain(&request, run_request(&request));
+    if (request.has_succeeded)
+        stats->committed++;
+    else if (rc == -SKEIN_EUNKNOWN)
+        stats->unknown++;
+    else
+        stats->aborted++;
+    kv_measure_note_transaction(request.measured);
+    if (rc == 0)
+        call->reply = bytes_copy(request.reply.data, request.reply.count);
+    wire_writer_deinit(&request.keys);
+    wire_writer_deinit(&request.conflict_key);
+    wire_writer_deinit(&request.stopped);
+    wire_writer_deinit(&request.undone);
+    wire_writer_deinit(&request.reply);
+    return call->status = rc;
+}

@@ -1,0 +1,64 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_TXN_REQUEST_H
+#define KV_TXN_REQUEST_H
+
+#include <errno.h>
+
+#include "kv/server/conn.h"
+
+/* One client's batch for several partitions. A transaction runs one request, or a group of them. */
+
+/* The status of a transaction that has applied nothing, and whose requests are to begin again. */
+#define KV_TXN_RESTART (-EALREADY)
+
+enum kv_txn_state {
+    KV_TXN_FREE,    /* in no group, or its group has ended */
+    KV_TXN_WAITING, /* in an open group, which it may leave */
+    KV_TXN_RUNNING  /* in a closed group, whose leader uses it */
+};
+
+struct kv_txn_request {
+    struct kv_conn *conn;
+    const struct replica_call *call;
+    uint64_t deadline_ns;
+    bool may_group;
+    /* Lists of keys: those that its commands name, and then those that its last attempt used. */
+    struct wire_writer keys;
+    size_t named_bytes;
+    struct wire_writer conflict_key; /* a list: the key of its last conflict; or empty */
+    /* For each script that must not run again: u32 its place in the batch | list: its reply. */
+    struct wire_writer stopped; /* killed or too long, in any attempt */
+    struct wire_writer undone;  /* failed at another limit, in this attempt */
+
+    enum kv_txn_state state;
+    bool is_withdrawn; /* its client has gone, so its group must not commit it */
+    struct skein_waitq freed;
+
+    int status;
+    bool has_succeeded;
+    struct wire_writer reply;
+    struct kv_slow_transaction measured;
+};
+
+/* kv_txn_next_key - take the next of a list of keys. False at its end. */
+static inline bool
+kv_txn_next_key(struct wire_reader *keys, struct kv_arg *out_key)
+{
+    if (wire_left(keys) == 0)
+        return false;
+    struct bytes key = txn_get_list(keys);
+    *out_key = (struct kv_arg){key.data, key.count};
+    return true;
+}
+
+/* kv_txn_list_keys - append the keys that the commands of @batch name. **Returns** whether these
+ * commands may run in a group. */
+bool kv_txn_list_keys(struct bytes batch, struct wire_writer *out_keys);
+/* kv_txn_note_common_key - if two requests use the same key, note it as contended. */
+void kv_txn_note_common_key(const struct kv_txn_request *request,
+                            const struct kv_txn_request *other);
+/* kv_txn_find_locked - whether a lock blocks @call at one of @keys, which then becomes the
+ * connection's locked_key. Suspends briefly (explain.c). */
+bool kv_txn_find_locked(struct kv_conn *conn, const struct replica_call *call, struct bytes keys);
+
+#endif

@@ -1,0 +1,103 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Keeps an outage from spreading through locks. A coordinator remembers the partitions that are
+ * silent, and takes no lock for a transaction that needs one. It also tells its participants that
+ * it is alive, so that they can recover soon after its death, however long its work takes.
+ * Safety depends on neither.
+ */
+#include "base/mem.h"
+#include "base/sometimes.h"
+#include "replica/session/sessions.h"
+#include "replica/txn/parts.h"
+#include "skein/error.h"
+#include "skein/shard.h"
+
+/* The pause between renewals, and the time that each may take. */
+#define RENEWAL_NS UINT64_C(400000000)
+
+static size_t
+find_silent(const struct txn_coordinator *coordinator, uint32_t partition)
+{
+    size_t at = 0;
+    while (at < coordinator->silent_count && coordinator->silent[at] != partition)
+        at++;
+    return at;
+}
+
+bool
+txn_is_silent(const struct txn_coordinator *coordinator, uint32_t partition)
+{
+    return find_silent(coordinator, partition) < coordinator->silent_count;
+}
+
+void
+txn_set_silent(struct txn_coordinator *coordinator, uint32_t partition, bool is_silent)
+{
+    size_t at = find_silent(coordinator, partition);
+    if (is_silent && at == coordinator->silent_count) {
+        mem_grow(&coordinator->silent, &coordinator->silent_capacity, at, sizeof(uint32_t));
+        coordinator->silent[coordinator->silent_count++] = partition;
+    } else if (!is_silent && at < coordinator->silent_count) {
+        coordinator->silent[at] = coordinator->silent[--coordinator->silent_count];
+    }
+}
+
+bool
+txn_has_silent_part(const struct txn *txn)
+{
+    for_each_part (part, txn)
+        if (part->is_silent)
+            return true;
+    return false;
+}
+
+static void
+renew(struct txn *txn)
+{
+    struct bytes command = txn_request_encode(&(struct txn_request){TXN_LOCK, txn->id, .step = 0});
+    struct txn_call *calls = mem_alloc((txn->part_count + 1) * sizeof(*calls));
+    uint32_t count = 0;
+    for_each_part (part, txn)
+        if (part->step > 0)
+            calls[count++] = (struct txn_call){part->partition,
+                                               {.kind = REPLICA_WRITE,
+                                                .session = TXN_SESSION,
+                                                .sequence = SESSIONS_OPEN,
+                                                .command = command}};
+    sometimes("txn.locks_renewed");
+    if (count > 0)
+        txn->coordinator->call_all(txn->coordinator, calls, count, skein_deadline_in(RENEWAL_NS));
+    for (uint32_t i = 0; i < count; i++)
+        if (calls[i].call.status == 0)
+            bytes_unref(&calls[i].call.reply);
+    mem_free(calls);
+    bytes_unref(&command);
+}
+
+static void
+renewal_main(void *arg)
+{
+    while (skein_sleep(skein_deadline_in(RENEWAL_NS)) == 0 && !buggify("txn.renewals_lost"))
+        renew(arg);
+}
+
+/* Without the fiber, recovery may end a long attempt. The next one then asks for more patience. */
+void
+txn_start_renewal(struct txn *txn)
+{
+    if (!txn->renews_locks || txn->is_renewing)
+        return;
+    skein_scope_init(&txn->renewal);
+    txn->is_renewing = true;
+    (void)!skein_spawn(&txn->renewal, "txn-renewal", renewal_main, txn, SKEIN_STACK_SMALL);
+}
+
+void
+txn_stop_renewal(struct txn *txn)
+{
+    if (!txn->is_renewing)
+        return;
+    skein_scope_cancel(&txn->renewal);
+    skein_scope_join(&txn->renewal);
+    txn->is_renewing = false;
+}
