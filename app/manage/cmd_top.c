@@ -18,6 +18,7 @@
 #define EVENT_COUNT 8
 #define CHART_WIDTH 50
 #define PARTITIONS_SHOWN_MAX 32
+#define CONTENDED_SHOWN_MAX 5
 
 #define RED "\x1b[1;31m"
 #define YELLOW "\x1b[1;33m"
@@ -163,6 +164,20 @@ print_partitions(const struct top *top, const json_t *partitions)
 }
 
 static void
+print_contended(const struct top *top, const json_t *keys)
+{
+    char text[16];
+    if (json_array_size(keys) > 0)
+        printf("\n%s  WAITS  CONTENDED KEY%s\n", color(top, BOLD), color(top, PLAIN));
+    for (size_t i = 0; i < json_array_size(keys) && i < CONTENDED_SHOWN_MAX; i++) {
+        printf("%7s  ", figure(json_array_get(keys, i), "waits", COUNT, text));
+        manage_print_text(admin_text(json_array_get(keys, i), "key"),
+                          top->width > 10 ? top->width - 10 : 0);
+        putchar('\n');
+    }
+}
+
+static void
 print_events(const struct top *top, const json_t *events)
 {
     printf("\n%sEVENTS%s\n", color(top, BOLD), color(top, PLAIN));
@@ -199,6 +214,8 @@ show(struct top *top, json_t *recent, json_t *event_args)
     struct winsize window = {0};
     json_t *cluster = manage_get("get-cluster", NULL, &result, deadline_ns);
     json_t *history = cluster ? manage_get("get-history", NULL, &ignored, deadline_ns) : NULL;
+    json_t *contended =
+        cluster ? manage_get("list-contended-keys", NULL, &ignored, deadline_ns) : NULL;
     if (cluster)
         update_events(recent, event_args, deadline_ns);
     if (!top->once && ioctl(STDOUT_FILENO, TIOCGWINSZ, &window) == 0)
@@ -206,6 +223,7 @@ show(struct top *top, json_t *recent, json_t *event_args)
     if (top->has_quit) {
         json_decref(cluster);
         json_decref(history);
+        json_decref(contended);
         return -1;
     }
     if (!top->once)
@@ -223,10 +241,12 @@ show(struct top *top, json_t *recent, json_t *event_args)
     print_chart(top, samples, "p50", "p50_us", MICROSECONDS);
     print_chart(top, samples, "p99", "p99_us", MICROSECONDS);
     print_partitions(top, json_object_get(cluster, "partitions"));
+    print_contended(top, json_object_get(contended, "keys"));
     print_events(top, recent);
     int status = strcmp(admin_text(cluster, "health"), "unavailable") == 0;
     json_decref(cluster);
     json_decref(history);
+    json_decref(contended);
     return status;
 }
 

@@ -23,6 +23,7 @@ OPERATIONS = {
     "get-cluster": ("observer", {}),
     "get-history": ("observer", {}),
     "list-slow-commands": ("observer", {}),
+    "list-contended-keys": ("observer", {}),
     "list-members": ("observer", {}),
     "can-stop": ("observer", {"node": 1}),
     "list-partitions": ("observer", {}),

@@ -26,6 +26,7 @@ foreach name, arguments : {
     'upgrade_0.2.0_partitions': ['upgrade', '0.2.0', '--partitions', '4'],
     'upgrade_0.3.0': ['upgrade', '0.3.0'],
     'upgrade_0.3.0_groups': ['upgrade', '0.3.0', '--groups', '4'],
+    'upgrade_0.3.0_transactions': ['with', '0.3.0', files('../cluster/transactions_upgrade_test.py'), skein_exe],
     'upgrade_0.3.0_keys_partitions': ['upgrade', '0.3.0', '--keys', '--partitions', '4'],
     'upgrade_0.2.0_can_stop': ['with', '0.2.0', files('../cluster/mishaps_test.py'), skein_exe, 'upgrade'],
     'upgrade_0.2.0_data_node': ['with', '0.2.0', files('../cluster/data_node_test.py'), skein_exe, 'upgrade'],

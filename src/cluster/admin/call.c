@@ -247,16 +247,20 @@ refuse(struct admin_call *call, int rc)
         admin_audit_log(call);
 }
 
+bool
+admin_caller_is_client(const struct admin_call *call)
+{
+    const struct admin_caller *caller = &call->caller;
+    return caller->kind == ADMIN_BY_PASSWORD ||
+           (caller->kind == ADMIN_BY_TOKEN && caller->secret &&
+            access_token_has_user(root_access_view(call->admin->root), caller->token_id));
+}
+
 /* The store judges a client that has rules, and logs it in with its own credentials. */
 static enum skein_role
 role_needed(const struct admin_call *call)
 {
-    const struct admin_caller *caller = &call->caller;
-    bool is_client =
-        call->operation->flags & ADMIN_AS_CLIENT &&
-        (caller->kind == ADMIN_BY_PASSWORD ||
-         (caller->kind == ADMIN_BY_TOKEN && caller->secret &&
-          access_token_has_user(root_access_view(call->admin->root), caller->token_id)));
+    bool is_client = call->operation->flags & ADMIN_AS_CLIENT && admin_caller_is_client(call);
     return is_client ? SKEIN_ROLE_OBSERVER : call->operation->role;
 }
 

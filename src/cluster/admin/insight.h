@@ -22,11 +22,14 @@ struct admin_browse {
 
 /* Each function gets the `arg` of the options. */
 struct admin_store {
-    /* Appends to the arrays "certificates" and "slow_commands" of this node's report. */
+    /* Appends to the arrays "certificates" and "slow_commands" of this node's report, and may add
+     * "contended_keys". */
     void (*describe)(void *arg, struct json_t *report);
     /* These suspend. **Returns** 0; -EACCES; -SKEIN_EREFUSED; an error of a read. */
     int (*browse_keys)(void *arg, struct admin_browse *browse);
     int (*browse_value)(void *arg, struct admin_browse *browse);
+    /* Its `args` are an array with the "contended_keys" of all nodes. */
+    int (*browse_contended)(void *arg, struct admin_browse *browse);
 };
 
 /* admin_use_store - @store is static. */

@@ -179,6 +179,8 @@ void admin_call_deinit(struct admin_call *call);
 /* admin_authorize - false, with the result set, unless the caller may run the operation. For roles
  * above monitor it first catches up with the cluster, so it sees every revocation. Suspends. */
 bool admin_authorize(struct admin_call *call);
+/* admin_caller_is_client - whether the caller's credentials name a user of the store. */
+bool admin_caller_is_client(const struct admin_call *call);
 /* admin_still_authorized - the same from what this node knows, for a call that goes on. */
 bool admin_still_authorized(struct admin_call *call);
 /* admin_accept - false, with the result set, unless the arguments fit. */
@@ -352,6 +354,7 @@ admin_handler admin_list_settings, admin_set_setting, admin_unset_setting; /* op
 admin_handler admin_get_log, admin_list_entries, admin_compact_log;        /* op_storage.c */
 admin_handler admin_get_snapshot, admin_take_snapshot, admin_list_backups;
 admin_handler admin_create_backup, admin_download_backup, admin_delete_backup;
+admin_handler admin_list_contended_keys;                                       /* op_insight.c */
 admin_handler admin_list_slow_commands, admin_browse_keys, admin_browse_value; /* op_insight.c */
 admin_handler admin_list_events, admin_list_audit, admin_publish_event;        /* events.c */
 admin_handler admin_who_am_i, admin_get_access, admin_set_anonymous;           /* op_access.c */

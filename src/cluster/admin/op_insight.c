@@ -122,3 +122,37 @@ admin_browse_value(struct admin_call *call)
 {
     browse(call, true);
 }
+
+/* Screens ask for this every second, so a caller without rights gets an empty list, not a refusal.
+ */
+void
+admin_list_contended_keys(struct admin_call *call)
+{
+    const struct admin_store *store = call->admin->insight.store;
+    const struct admin_caller *caller = &call->caller;
+    struct admin_nodes nodes;
+    json_t *all = json_array();
+    struct admin_browse browse = {
+        .args = all, .client = call->client, .deadline_ns = call->deadline_ns};
+    bool may_browse = caller->role == SKEIN_ROLE_ADMIN &&
+                      (caller->kind == ADMIN_ANYBODY || caller->kind == ADMIN_BY_KEY ||
+                       (caller->kind == ADMIN_BY_TOKEN && caller->secret));
+    if (admin_caller_is_client(call)) {
+        browse.user = caller->kind == ADMIN_BY_PASSWORD ? caller->user : NULL;
+        browse.secret = caller->secret;
+        may_browse = true;
+    }
+    admin_nodes(call->admin, &nodes);
+    for (uint32_t i = 0; store && may_browse && i < nodes.count; i++) {
+        const json_t *report = admin_report_of(call->admin, admin_nodes_at(&nodes, i), true);
+        json_array_extend(all, json_object_get(report, "contended_keys"));
+    }
+    int rc = store && json_array_size(all) > 0
+                 ? store->browse_contended(call->admin->options.arg, &browse)
+                 : 0;
+    json_decref(all);
+    if (rc < 0 && rc != -EACCES)
+        admin_fail_with(call, rc, browse.why);
+    else
+        admin_reply(call, browse.result ? browse.result : json_pack("{s:[]}", "keys"));
+}

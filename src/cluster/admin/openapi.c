@@ -54,6 +54,11 @@ static const struct {
      "port:string kind:string expires:integer"},
     {"Standby", "A node that waits to replace a member. `address` is that of gossip.",
      "name:string key:string address:string zone:string? witness:boolean up:boolean"},
+    {"ContendedKeys", "Those of the last ten seconds, with the most waits first.",
+     "keys:ContendedKey[]"},
+    {"ContendedKey",
+     "A key, escaped and cut after 63 bytes, and how many commands have waited for it.",
+     "key:string waits:integer"},
     {"SlowCommands", "Newest first.", "commands:SlowCommand[]"},
     {"SlowCommand",
      "A command and the `more` that were pipelined with it. `cause` is its longest stage. "

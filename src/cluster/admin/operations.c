@@ -205,6 +205,9 @@ const struct admin_operation admin_operations[] = {
       {"id", ADMIN_TEXT, false, "The key in hexadecimal, as browse-keys gives it.", 0, 4096}}},
     {"list-slow-commands", "GET", V1 "/slow-commands", OBSERVER, 200, "SlowCommands",
      admin_list_slow_commands, "List all nodes' newest slow commands, without arguments."},
+    {"list-contended-keys", "GET", V1 "/contended-keys", OBSERVER, 200, "ContendedKeys",
+     admin_list_contended_keys,
+     "List the keys for which transactions compete most, as far as the caller may read them."},
 
     {"list-events", "GET", V1 "/events", OBSERVER, 200, "Events", admin_list_events,
      "List events, or follow them with Accept: text/event-stream or a WebSocket.", ADMIN_FOLLOWS,

@@ -12,13 +12,16 @@
 #include "base/utf8.h"
 #include "cluster/admin/operation.h"
 #include "db/redis/client.h"
+#include "kv/acl/rules.h"
 #include "kv/admin/admin.h"
 #include "kv/admin/dashboard.h"
 #include "kv/server/conn.h"
 #include "resp/resp.h"
+#include "skein/shard.h"
 
 #define PIPE_BYTES ((size_t)64 << 10)
 #define PAGE_COUNT 50
+#define CONTENDED_COUNT 10u
 /* A page ends after so many steps, so that a pattern that matches nothing costs a bounded time. */
 #define SCAN_STEP_COUNT_MAX 16
 #define SCAN_COUNT_MAX 4096
@@ -46,6 +49,7 @@ static const struct type {
 struct reader {
     struct admin_browse *browse;
     struct kv_client *client;
+    uint64_t conn_id;      /* of the server's end */
     struct kv_reply reply; /* the latest */
     int rc;
 };
@@ -139,6 +143,7 @@ connect_pipe(struct reader *reader, struct kv_server *server)
     /* Its fiber has not run yet. */
     struct kv_conn *conn = LIST_ENTRY(server->clients.open.prev, struct kv_conn, link);
     conn->is_internal = true;
+    reader->conn_id = conn->id;
     conn->redirect.is_wanted = false;
     snprintf(conn->info.name, sizeof(conn->info.name), "key-browser");
     if (!reader->browse->secret)
@@ -436,4 +441,76 @@ kv_browse_value(void *arg, struct admin_browse *browse)
     }
     json_decref(found);
     return reader_finish(&reader, result);
+}
+
+/* ---- contended keys ---- */
+
+void
+kv_report_contended(const struct kv_server *server, json_t *report)
+{
+    struct kv_contention *sum = mem_zalloc(sizeof(*sum));
+    kv_contention_add(sum, &server->collected.workers.contention, skein_now_ns());
+    kv_contention_add(sum, &server->txn.contention, skein_now_ns());
+    if (sum->count > 0)
+        json_object_set_new(report, "contended_keys", json_array());
+    for (uint32_t i = 0; i < sum->count && i < CONTENDED_COUNT; i++) {
+        const struct kv_contended_key *key = &sum->keys[i];
+        json_array_append_new(json_object_get(report, "contended_keys"),
+                              json_pack("{s:o,s:b,s:I}", "hex",
+                                        hex_of((struct kv_arg){key->name.data, key->name.count}),
+                                        "cut", key->name.is_cut, "waits",
+                                        (json_int_t)key->wait_count));
+    }
+    mem_free(sum);
+}
+
+/* The rules are asked directly. A read would wait for the very lock, and a refusal would be logged.
+ */
+static bool
+may_read(const struct kv_conn *conn, struct kv_arg key)
+{
+    const struct kv_arg argv[] = {word("get"), key};
+    struct kv_request request = kv_request_of(kv_command_find(argv[0]), argv, 2);
+    return kv_rules_check(kv_login_rules(&conn->user), &request).refusal == KV_ALLOWED;
+}
+
+/* Adds up the nodes' entries for the keys that @conn may read. */
+static void
+sum_contended(const struct kv_conn *conn, const json_t *entries, struct kv_contention *sum)
+{
+    for (size_t i = 0; i < json_array_size(entries); i++) {
+        const json_t *entry = json_array_get(entries, i);
+        const char *hex = admin_text(entry, "hex");
+        uint8_t name[KV_KEY_NAME_BYTES + 1] = {0};
+        struct kv_arg key = {name, 0};
+        for (; key.count < KV_KEY_NAME_BYTES && hex[0] && hex[1]; hex += 2)
+            name[key.count++] = (uint8_t)(16 * hex_digit(hex[0]) + hex_digit(hex[1]));
+        key.count += admin_is_true(entry, "cut"); /* one byte stands for the rest */
+        if (may_read(conn, key))
+            kv_contention_note(sum, key, (uint64_t)admin_integer(entry, "waits"), skein_now_ns());
+    }
+}
+
+int
+kv_browse_contended(void *arg, struct admin_browse *browse)
+{
+    struct kv_admin *admin = arg;
+    struct reader reader;
+    char text[KV_KEY_NAME_TEXT_BYTES];
+    reader_init(&reader, admin, browse);
+    const struct kv_server *server = kv_node_server(admin->node);
+    if (reader.rc < 0 || !server)
+        return reader_finish(&reader, NULL);
+    struct kv_contention *sum = mem_zalloc(2 * sizeof(*sum)), *sorted = sum + 1;
+    json_t *keys = json_array();
+    list_for_each (link, &server->clients.open)
+        if (LIST_ENTRY(link, struct kv_conn, link)->id == reader.conn_id)
+            sum_contended(LIST_ENTRY(link, struct kv_conn, link), browse->args, sum);
+    kv_contention_add(sorted, sum, skein_now_ns());
+    for (uint32_t i = 0; i < sorted->count && i < CONTENDED_COUNT; i++)
+        json_array_append_new(keys, json_pack("{s:s,s:I}", "key",
+                                              kv_key_name_text(&sorted->keys[i].name, text),
+                                              "waits", (json_int_t)sorted->keys[i].wait_count));
+    mem_free(sum);
+    return reader_finish(&reader, json_pack("{s:o}", "keys", keys));
 }

@@ -10,5 +10,10 @@ extern const struct admin_store kv_dashboard;
 
 int kv_browse_keys(void *arg, struct admin_browse *browse);
 int kv_browse_value(void *arg, struct admin_browse *browse);
+int kv_browse_contended(void *arg, struct admin_browse *browse);
+
+struct kv_server;
+/* kv_report_contended - add the node's "contended_keys" to @report, if it has any. */
+void kv_report_contended(const struct kv_server *server, struct json_t *report);
 
 #endif

@@ -61,9 +61,11 @@ describe(void *arg, json_t *report)
         return;
     admin_report_certificates(report, "client", &server->access.tls_watch);
     describe_transactions(arg, server, report);
+    kv_report_contended(server, report);
     uint32_t count = kv_slowlog_newest(&server->slowlog, slow, SLOW_COUNT_MAX);
     for (uint32_t i = 0; i < count; i++)
         json_array_append_new(json_object_get(report, "slow_commands"), describe_slow(&slow[i]));
 }
 
-const struct admin_store kv_dashboard = {describe, kv_browse_keys, kv_browse_value};
+const struct admin_store kv_dashboard = {describe, kv_browse_keys, kv_browse_value,
+                                         kv_browse_contended};

@@ -28,6 +28,7 @@ const state = {
   map: null,
   change: null,
   slow: [],
+  contended: [],
   samples: [],
   events: [],
   cursor: "",
@@ -165,6 +166,11 @@ const SLOW_COLUMNS = {
   "At": (command) => [clock(command.time_ms)],
   "Took": (command) => [micros(command.total_us)],
   "Stages": (command) => [stageBar(command)],
+};
+
+const CONTENDED_COLUMNS = {
+  "Key": (entry) => [entry.key],
+  "Waits": (entry) => [count(entry.waits)],
 };
 
 const nodeList = (nodes) => [nodes.join(", ") || DASH];
@@ -331,6 +337,8 @@ function showCluster(cluster) {
   showMoves();
   showMap(state.map);
   showSlow(state.slow);
+  byId("contention").hidden = !state.contended.length;
+  showTable("contended", CONTENDED_COLUMNS, state.contended);
   showCharts();
   showPartitions(cluster.partitions);
   showEvents();
@@ -361,18 +369,20 @@ function usableUrls(members) {
 
 async function load(base) {
   const moved = base !== state.base || !state.cursor;
-  const [cluster, page, history, map, slow] = await Promise.all([
+  const [cluster, page, history, map, slow, contended] = await Promise.all([
     ask(base, "cluster"),
     ask(base, moved ? `events?last=${EVENT_COUNT}` : `events?after=${state.cursor}`),
     ask(base, "cluster/history"),
     ask(base, "partitions").catch(() => null), // a member of an older version has no map
     ask(base, "slow-commands").catch(() => null),
+    ask(base, "contended-keys").catch(() => null),
   ]);
   if (state.cluster && base && cluster.id !== state.cluster.id) {
     throw new Error(`${base} belongs to another cluster`);
   }
   Object.assign(state, {
     slow: slow?.commands ?? [],
+    contended: contended?.keys ?? [],
     base, cluster, map, cursor: page.cursor, samples: history.samples, seenAt: Date.now(),
     events: [...(moved ? [] : state.events), ...page.events].slice(-EVENT_COUNT),
     others: [...new Set([...usableUrls(cluster.members), ...state.others])],

@@ -52,7 +52,7 @@ entry_for(struct kv_contention *contention, uint64_t hash)
 }
 
 void
-kv_contention_note(struct kv_contention *contention, struct kv_arg key, uint32_t wait_count,
+kv_contention_note(struct kv_contention *contention, struct kv_arg key, uint64_t wait_count,
                    uint64_t now_ns)
 {
     struct kv_contended_key *entry = entry_for(contention, txn_key_hash(key.data, key.count));

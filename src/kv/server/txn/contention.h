@@ -38,7 +38,7 @@ struct kv_key_name kv_key_name_of(struct kv_arg key);
 /* kv_key_name_text - @name in printable ASCII, with other bytes as \xNN. **Returns** @out_text. */
 const char *kv_key_name_text(const struct kv_key_name *name, char out_text[KV_KEY_NAME_TEXT_BYTES]);
 /* kv_contention_note - @wait_count commands have just competed for @key. */
-void kv_contention_note(struct kv_contention *contention, struct kv_arg key, uint32_t wait_count,
+void kv_contention_note(struct kv_contention *contention, struct kv_arg key, uint64_t wait_count,
                         uint64_t now_ns);
 /* kv_contention_is_hot - whether that has happened within the last second. */
 bool kv_contention_is_hot(const struct kv_contention *contention, struct kv_arg key,
