@@ -116,26 +116,44 @@ cluster_settings_load(struct skein_config *config, const char *data_dir)
     bytes_unref(&exported);
 }
 
-/* Applies the registry's settings, and saves them unless they are *@saved. Suspends. */
+static bool
+is_saved(const struct wire_writer *exported, struct bytes saved)
+{
+    return exported->count == saved.count &&
+           (saved.count == 0 || memcmp(exported->data, saved.data, saved.count) == 0);
+}
+
 static int
-follow(struct cluster_settings *settings, struct store_table *registry, struct bytes *saved)
+save(struct cluster_settings *settings, const struct wire_writer *exported, struct bytes *saved)
+{
+    const void *data = exported->count ? (const void *)exported->data : "";
+    int rc = smallfile_write(settings->data_dir, FILE_NAME, FILE_MAGIC, FILE_VERSION, data,
+                             exported->count);
+    if (rc < 0) {
+        snprintf(settings->refusal, sizeof(settings->refusal),
+                 "its file \"" FILE_NAME "\" cannot be written: %s", skein_error_text(rc));
+        return rc;
+    }
+    bytes_unref(saved);
+    *saved = bytes_copy(data, exported->count);
+    return 0;
+}
+
+/* Applies the registry's settings, and saves them unless they are *@saved. Suspends.
+ * **Returns** 0; -SKEIN_ESTALE if the node must catch up first; an error of the disk. */
+static int
+follow(struct cluster_settings *settings, struct bytes *saved)
 {
     struct wire_writer out = {0};
-    int rc = 0;
-    cluster_settings_export(registry, &out);
-    apply(settings->config, bytes_borrow(out.data, out.count), settings->refusal);
-    if (out.count != saved->count || (out.count && memcmp(out.data, saved->data, out.count) != 0)) {
-        const void *data = out.count ? (const void *)out.data : "";
-        rc = smallfile_write(settings->data_dir, FILE_NAME, FILE_MAGIC, FILE_VERSION, data,
-                             out.count);
-        if (rc == 0) {
-            bytes_unref(saved);
-            *saved = bytes_copy(data, out.count);
-        } else {
-            snprintf(settings->refusal, sizeof(settings->refusal),
-                     "its file \"" FILE_NAME "\" cannot be written: %s", skein_error_text(rc));
-        }
-    }
+    cluster_settings_export(root_access_view(settings->root).registry, &out);
+    bool is_new = !is_saved(&out, *saved);
+    /* While the log is replayed, the registry passes through values that were withdrawn long ago.
+     */
+    int rc = is_new && !settings->root->is_current ? -SKEIN_ESTALE : 0;
+    if (rc == 0)
+        apply(settings->config, bytes_borrow(out.data, out.count), settings->refusal);
+    if (rc == 0 && is_new)
+        rc = save(settings, &out, saved);
     wire_writer_deinit(&out);
     return rc;
 }
@@ -148,18 +166,16 @@ cluster_settings_main(void *arg)
     struct bytes saved = read_file(settings->data_dir);
     uint64_t followed_version = 0;
     apply(settings->config, saved, settings->refusal);
-    /* While the log is replayed, the registry is older than the file. */
-    while (saved.count && !root->is_current &&
-           root_access_sync(root, skein_deadline_in(RETRY_NS)) < 0 &&
-           skein_sleep(housekeeping_deadline(LOOK_NS)) == 0)
-        continue;
     while (!skein_cancelled()) {
         uint64_t version = root_access_version(root), pause_ns = LOOK_NS;
         if (version != 0 && version != followed_version) {
-            if (follow(settings, root_access_view(root).registry, &saved) == 0)
+            int rc = follow(settings, &saved);
+            if (rc == 0)
                 followed_version = version;
-            else
+            else if (rc != -SKEIN_ESTALE)
                 pause_ns = RETRY_NS;
+            else if (root_access_sync(root, skein_deadline_in(RETRY_NS)) == 0)
+                continue;
         }
         (void)!skein_sleep(housekeeping_deadline(pause_ns));
     }
