@@ -389,6 +389,7 @@ def case_slow_replacement():
         store.fill(KEYS)
         old = store.leader() % 3 + 1
         store.ctl("drain", old)
+        until(lambda: not directories(store, old), "its replicas are deleted")
         replaced = pool.submit(store.ctl, "replace", old, f"4={store.peer(4)}", "--wait", check=False)
         until(lambda: any("waits for node 4" in store.ctl("members", at=store.connect([node])).stdout
                           for node in (1, 2, 3)), "the change has begun")

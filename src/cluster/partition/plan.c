@@ -87,6 +87,7 @@ planner_open(struct partition_map *map, const uint8_t *health, const struct part
             uint32_t place = place_of(p, one->holders[i].node);
             if (one->holders[i].role == PARTITION_LEAVING)
                 continue;
+            p->votes[place] |= one->holders[i].role == PARTITION_VOTER;
             p->loads[place] += share;
             p->shards[place][shard_of(p, place, one->lane)].held++;
         }
@@ -329,8 +330,10 @@ keeps_vote(const struct planner *p, struct partition *partition, uint32_t place)
         return is_up(p, place);
     if (role_count(partition, PARTITION_VOTER) > (policy ? policy : p->wanted[PARTITION_VOTER]))
         return false;
-    return best_node(p, partition, PARTITION_VOTER, 0) < 0 ||
-           (p->load && !has_room_for(p, partition));
+    if (p->load && (!p->load->measures[partition - p->map->partitions].heard_ns ||
+                    !has_room_for(p, partition)))
+        return true;
+    return best_node(p, partition, PARTITION_VOTER, 0) < 0;
 }
 
 /* A learner that was promoted has the data already, so its copy gets the vote where it is. */
@@ -408,7 +411,8 @@ repair(const struct planner *p, struct partition *partition, uint8_t role)
     return to >= 0;
 }
 
-/* As without partitions, a learner has all keys. */
+/* As without partitions, a learner has all keys. They may not fit, so it gets them only once no
+ * majority depends on it. */
 static bool
 add_learners_copy(const struct planner *p, struct partition *partition)
 {
@@ -418,7 +422,7 @@ add_learners_copy(const struct planner *p, struct partition *partition)
         return false;
     int best = -1;
     for (uint32_t i = 0; p->has_learners && i < p->map->node_count; i++)
-        if (is_learner(p, i) && has_storage(p, i) && is_up(p, i) &&
+        if (is_learner(p, i) && !p->votes[i] && has_storage(p, i) && is_up(p, i) &&
             !partition_holder(partition, p->map->nodes[i].peer.node) &&
             (best < 0 || p->loads[i] < p->loads[best]))
             best = (int)i;

@@ -22,6 +22,7 @@ struct planner {
     uint32_t eligible_count;
     uint32_t wanted[2];                      /* replicas of a partition, by role */
     double loads[SKEIN_PARTITION_NODES_MAX]; /* by place in map->nodes */
+    bool votes[SKEIN_PARTITION_NODES_MAX];
     uint32_t led[SKEIN_PARTITION_NODES_MAX];
     struct shard_load {
         uint16_t held, led;
