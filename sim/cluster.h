@@ -504,6 +504,8 @@ void sim_oracle_on_sent(struct sim_cluster *cluster, uint32_t from, uint32_t gro
 void sim_oracle_on_start(struct sim_node *node);
 /* sim_oracle_ready - @node has just reported that it is ready. It allocates nothing. */
 void sim_oracle_ready(struct sim_node *node);
+/* sim_oracle_health - on a member, check its verdicts until the fiber is cancelled. */
+void sim_oracle_health(struct sim_node *node, struct skein_admin *admin);
 /* sim_oracle_ownership - once all has converged, no partition has another's keys. */
 void sim_oracle_ownership(struct sim_cluster *cluster);
 /* sim_oracle_removed - @node has ended because it was removed. */

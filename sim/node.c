@@ -188,6 +188,7 @@ struct process {
     struct sim_node *node;
     struct kv_node *kv;
     struct reconciler *reconciler;
+    struct skein_admin *admin; /* NULL if the node runs without its management layer */
     int failure;
 };
 
@@ -224,6 +225,20 @@ probe_readiness(void *arg)
     } while (skein_sleep(skein_deadline_in(ready ? 3 * SIM_SECOND : 50 * SIM_MS)) == 0);
 }
 
+static void
+probe_health(void *arg)
+{
+    struct process *process = arg;
+    sim_oracle_health(process->node, process->admin);
+}
+
+/* The nodes' reports take time, so only some runs have them. */
+static bool
+is_managed(const struct sim_plan *plan)
+{
+    return plan->api || (sim_plan_has_operator(plan) && plan->link_tcp && plan->seed % 3 == 0);
+}
+
 static int
 spawn_fibers(struct process *process, struct skein_scope *scope)
 {
@@ -233,6 +248,9 @@ spawn_fibers(struct process *process, struct skein_scope *scope)
         rc = skein_spawn(scope, "pilot", run_reconciler, process, SKEIN_STACK_LARGE);
     if (rc == 0 && kv_node_partitions(process->kv) && !sim_node_is_witness(node))
         rc = skein_spawn(scope, "probe", probe_readiness, process, SKEIN_STACK_LARGE);
+    if (rc == 0 && process->admin && kv_node_partitions(process->kv) &&
+        kv_node_replica(process->kv))
+        rc = skein_spawn(scope, "health", probe_health, process, SKEIN_STACK_LARGE);
     return rc;
 }
 
@@ -287,7 +305,7 @@ node_main(void *arg)
     if (node->tool)
         return run_tool(node);
     sim_node_options(node, &options);
-    if (node->cluster->plan.api)
+    if (is_managed(&node->cluster->plan))
         kv_admin_init(&api, &options);
     int rc = node->cluster->plan.discovery
                  ? sim_discovery_assignment(node, &options.replica, &process.reconciler)
@@ -296,8 +314,9 @@ node_main(void *arg)
         rc = sim_node_open(node, &options, process.reconciler, &process.kv);
     if (rc == 0)
         rc = sim_groups_serve(&groups, &options, kv_node_replica(process.kv), node->why);
-    if (rc == 0 && node->cluster->plan.api)
+    if (rc == 0 && is_managed(&node->cluster->plan))
         rc = sim_commands_serve_api(node, &api, process.kv);
+    process.admin = api.admin;
     if (rc < 0)
         return die(node, rc);
     node->kv = process.kv;

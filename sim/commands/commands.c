@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "sim/commands/commands.h"
 
+#include <jansson.h>
 #include <stdio.h>
 
 #include "cluster/admin/resources.h"
@@ -150,7 +151,9 @@ sim_commands_serve_api(struct sim_node *node, struct kv_admin *api, struct kv_no
     struct skein_admin_options options = SKEIN_ADMIN_OPTIONS_INIT;
     char listen[32];
     snprintf(listen, sizeof(listen), "0.0.0.0:%u", SIM_API_PORT);
-    options.http_listen = listen;
+    /* A crash frees only the node's arena. */
+    json_set_alloc_funcs(mem_alloc, mem_free);
+    options.http_listen = node->cluster->plan.api ? listen : NULL;
     options.trust_network = true;
     return kv_admin_open(api, kv, options, node->why);
 }

@@ -24,7 +24,8 @@ void sim_commands_close(struct sim_cluster *cluster);
 /* sim_commands_on_start - complete the options of a process on @host. */
 void sim_commands_on_start(struct sim_cluster *cluster, struct sim_host *host,
                            struct kv_node_options *options);
-/* sim_commands_serve_api - with plan.api, once @kv is open. **Returns** as kv_admin_open. */
+/* sim_commands_serve_api - once @kv is open; HTTP only with plan.api. **Returns** as kv_admin_open.
+ */
 int sim_commands_serve_api(struct sim_node *node, struct kv_admin *api,
                            struct kv_node *kv) SKEIN_MUST_CHECK;
 /* sim_commands_spawn - on the clients' host. They end when the workload stops. */

@@ -312,6 +312,7 @@ look_at_group(struct sim_cluster *cluster, struct sim_node *node, const struct s
     oracle_state(&view);
     oracle_forgery(&view);
     oracle_members(&view);
+    oracle_learner(&view);
     oracle_calm(&view);
     note_reign(&view);
     trace_state(&view);
@@ -480,7 +481,8 @@ partitions_converged(struct sim_cluster *cluster)
     const struct partition_map *map = sim_newest_map(cluster);
     if (fence_map(leader_of(cluster, 0), NULL) != (map ? map->epoch : 0))
         return false;
-    bool all = !map || partition_map_is_settled(map);
+    bool all = !map || (partition_map_is_settled(map) &&
+                        oracle_learners_have_no_votes(map, &leader_of(cluster, 0)->config));
     for (uint32_t i = 0; map && i < map->count && all; i++)
         all = partition_is_home(map, &map->partitions[i]) ||
               part_replica_converged(cluster, &map->partitions[i]);

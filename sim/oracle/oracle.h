@@ -31,6 +31,8 @@
  *   oracle_ledger.c        no acknowledged write disappears, and a backup has all those before it
  *   oracle_ownership.c     no partition keeps another's keys
  *   oracle_ready.c         a node that reports itself ready has its data
+ *   oracle_health.c        a cluster that calls itself healthy survives the loss of any one voter
+ *   oracle_learner.c       a learner votes in no partition
  *   oracle_words.c         every warning and every end by an error gives its reason
  *   oracle_idle.c          when the clients have gone, a node's running totals return to zero
  *   oracle_calm.c          without faults there is no error, election or delay
@@ -120,6 +122,7 @@ struct sim_oracle {
     uint64_t forged[REPLICA_NODES_MAX]; /* delivered to the present life, and for it */
     uint64_t turns[REPLICA_NODES_MAX];  /* of the host, at the last look */
     uint64_t slept[REPLICA_NODES_MAX];  /* its groups that slept then */
+    uint32_t nodes_that_may_vote;       /* bits by number (oracle_learner.c) */
     uint64_t sample_count;
     uint64_t disturbed_until_ns; /* by a change of the partition map (oracle_calm.c) */
 };
@@ -156,6 +159,9 @@ void oracle_forgery(const struct oracle_view *view);
 void oracle_calm_note_map(struct sim_cluster *cluster);
 void oracle_calm(const struct oracle_view *view);
 void oracle_members(const struct oracle_view *view);
+void oracle_learner(const struct oracle_view *view);
+/* oracle_learners_have_no_votes - unless too few other nodes can take them. */
+bool oracle_learners_have_no_votes(const struct partition_map *map, const struct raft_config *root);
 /* oracle_one_cluster - @serves: the replica leads, and takes requests. **Returns** whether it is of
  * the cluster that view->known is about, so that the other oracles apply. */
 bool oracle_one_cluster(const struct oracle_view *view, bool serves);
