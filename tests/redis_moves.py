@@ -93,6 +93,7 @@ class Move(Servers):
         until(lambda: all(b"cluster_state:ok" in node.call("CLUSTER", "INFO") for node in nodes), "the slots are known")
         until(lambda: nodes[3].call("CLUSTER", "REPLICATE", nodes[0].call("CLUSTER", "MYID")) == OK, "it replicates")
         until(lambda: nodes[3].info("master_link_status") == "up", "the replica has synchronized")
+        until(lambda: all(b"slave" in node.call("CLUSTER", "NODES") for node in nodes), "the masters would vote for it")
         until(lambda: len(self.client().call("CLUSTER", "SLOTS")) == 8, "the cluster has 8 partitions")
         return nodes
 
@@ -247,6 +248,11 @@ def lacking(move):
     node = move.client()
     source.call("SET", "count", 1)
     move.follow()
+    for _ in range(250):
+        source.call("XADD", "trimmed", "MAXLEN", "~", 10, "LIMIT", 100, "*", "LIMIT", 1)
+    move.await_caught_up()
+    with open(f"{move.directory}/follow.log") as log:
+        assert "a command failed" not in log.read() and not move.differences()
     node.call("SET", "count", "no number")
     source.call("INCR", "count"), source.call("PREPEND", "list", "first")
     until(lambda: source.call("RPUSH", "list", "more") and node.call("LINDEX", "list", 0) == b"first", "a busy key is copied")

@@ -53,6 +53,7 @@ workload_main(void *arg)
         return 1;
     }
     sim_generator_init(&generator, strtoull(argv[2], NULL, 10));
+    generator.keeps_payloads_intact = true;
     for (uint64_t left = strtoull(argv[3], NULL, 10); left > 0; left--) {
         const struct kv_command *command =
             generator.commands[prng_below(&generator.random, generator.command_count)];

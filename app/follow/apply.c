@@ -83,6 +83,41 @@ is_among(struct kv_arg name, const char *const *words)
     return *words != NULL;
 }
 
+/* Redis replicates approximate trimming as exact trimming, and may leave its LIMIT in, which only a
+ * replica accepts. **Returns** the position of that option, or 0. */
+static uint32_t
+find_trim_limit(const struct kv_arg *argv, uint32_t argc)
+{
+    static const char *const flags[] = {"NOMKSTREAM", "KEEPREF", "DELREF", "ACKED", NULL};
+    static const char *const thresholds[] = {"MAXLEN", "MINID", NULL};
+    if (!follow_is(argv[0], "XADD") && !follow_is(argv[0], "XTRIM"))
+        return 0;
+    for (uint32_t at = 2; at + 1 < argc; at++) {
+        if (follow_is(argv[at], "LIMIT"))
+            return at;
+        if (is_among(argv[at], thresholds) && follow_is(argv[at + 1], "="))
+            at += 2;
+        else if (!is_among(argv[at], flags))
+            break;
+    }
+    return 0;
+}
+
+static void
+add_to_batch(struct follow_target *target, const struct kv_arg *argv, uint32_t argc)
+{
+    uint32_t at = find_trim_limit(argv, argc);
+    if (at == 0) {
+        follow_target_add(target, argv, argc);
+        return;
+    }
+    struct kv_arg *rest = mem_alloc(argc * sizeof *rest);
+    memcpy(rest, argv, at * sizeof *rest);
+    memcpy(rest + at, argv + at + 2, (argc - at - 2) * sizeof *rest);
+    follow_target_add(target, rest, argc - 2);
+    mem_free(rest);
+}
+
 /* @argv points into the feed, and is invalid once the fiber has suspended. */
 static int
 add_command(struct follow *follow, struct follow_source *source, const struct kv_arg *argv,
@@ -126,7 +161,7 @@ add_command(struct follow *follow, struct follow_source *source, const struct kv
         return 0;
     }
     follow_target_select(&follow->target, source->position.db);
-    follow_target_add(&follow->target, argv, argc);
+    add_to_batch(&follow->target, argv, argc);
     return 0;
 }
 

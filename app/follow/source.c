@@ -228,6 +228,7 @@ follow_source_take_offset(struct follow *follow, struct follow_source *source, u
 {
     struct kv_reply info;
     char history[FOLLOW_HISTORY_BYTES];
+    skein_assert(source);
     int rc = follow_expect(follow, source, "INFO", &info);
     if (rc < 0)
         return rc;

@@ -132,7 +132,8 @@ put_payload(struct sim_generator *generator, bool of_key, struct wire_writer *ou
     if (of_key && below(generator, 2))
         payload = sim_redis_payloads[below(generator, sim_redis_payload_count)];
     wire_put_raw(out, payload.data, payload.count);
-    if (out->count <= PAYLOAD_FOOTER_BYTES || below(generator, 4) > 0)
+    if (generator->keeps_payloads_intact || out->count <= PAYLOAD_FOOTER_BYTES ||
+        below(generator, 4) > 0)
         return;
     uint64_t bit = below(generator, 8 * (out->count - PAYLOAD_FOOTER_BYTES));
     out->data[bit / 8] ^= 1u << bit % 8;

@@ -39,7 +39,8 @@ struct sim_generator {
     uint64_t wall_ms; /* for expiries at a time */
     uint32_t tag;     /* of the keys */
     bool mixes_tags;
-    bool has_transactions; /* so a script may use the keys of any tag */
+    bool keeps_payloads_intact; /* a real Redis accepts a damaged one, and crashes later */
+    bool has_transactions;      /* so a script may use the keys of any tag */
     /* Learnt from replies, because they cannot be guessed. */
     char ids[4][SIM_WORD_BYTES], cursor[SIM_WORD_BYTES], client_id[SIM_WORD_BYTES];
     struct wire_writer payload, libraries;

@@ -129,7 +129,8 @@ int transfer_fetch_one(struct transfer_fetch *fetch, uint8_t parts, uint32_t slo
 /* transfer_fetch_read - read from the temporary file, at the rate that this node may send. */
 int transfer_fetch_read(struct transfer_fetch *fetch, void *data, size_t count,
                         uint64_t offset) SKEIN_MUST_CHECK;
-/* transfer_fetch_close - @rc is the outcome of the whole backup, which `why` then explains. */
+/* transfer_fetch_close - release the sources and the temporary file. If the backup's result @rc is
+ * an error, it ensures that `why` has a message. */
 void transfer_fetch_close(struct transfer_fetch *fetch, int rc);
 
 #endif

@@ -11,7 +11,7 @@ redis_dial(struct skein_stream **out_stream, const char *url, const char *host, 
 {
     struct skein_redis *redis = redis_new(NULL);
     struct skein_redis_reply reply = {0};
-    struct redis_wire wire;
+    struct redis_wire wire = {0};
     struct redis_node other = {.port = port};
     int rc = redis_configure(redis, url, &reply);
     if (rc == 0 && port)

@@ -77,7 +77,7 @@ struct wal_frames {
     struct wal_mark skip_after; /* its group's state after that frame */
     uint64_t void_bytes;        /* of frames that were never completed */
 
-    const char *error; /* a static phrase after -SKEIN_ECORRUPT */
+    const char *error; /* explains -SKEIN_ECORRUPT; a static string */
 };
 
 void wal_frames_init(struct wal_frames *frames, struct wal_groups *groups,

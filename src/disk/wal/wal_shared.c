@@ -315,7 +315,8 @@ wal_shared_keep(struct wal_shared *shared, const char *dir, bool stays, char out
         return export(shared, dir, &reference, out_why);
     }
     member_of(shared, reference.group)->status = MEMBER_KEPT;
-    /* After a crash during a sweep there is an orphan too, which is outdated from now on. */
+    /* A crash during a sweep may have left an orphan copy of this member. Delete it, because it
+     * becomes stale with the replica's next write. */
     char orphan[WAL_LONG_PATH_BYTES];
     struct skein_stat stat;
     wal_orphan_path(shared->folder, reference.token, orphan);

@@ -113,7 +113,8 @@ take_over(struct replica *replica, const struct checkpoint_info *info, const str
     if (info->time_ms > replica->log_time_ms)
         replica->log_time_ms = info->time_ms;
     log_clock_see(&replica->clock, info->time_ms, skein_now_ns());
-    skein_wake_all(&replica->parking.begun); /* the state may have records of transactions */
+    /* Wake transaction recovery, because the loaded state may hold locks. */
+    skein_wake_all(&replica->parking.begun);
 }
 
 static void

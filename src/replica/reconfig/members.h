@@ -8,7 +8,7 @@
 
 /* members_sync_peers - connect to all members and all nodes being added, and drop other peers. */
 void members_sync_peers(struct host *host);
-/* members_add_contacts - replica_add_contacts (steer.h). */
+/* members_add_contacts - add @nodes to the peers of a joining host, or update their keys. */
 void members_add_contacts(struct host *host, const struct roster *nodes);
 /* members_lonely - whether the replica has had no leader for a long time. It then announces itself
  * to its peers, to find a leader that it does not know (hint.h) or to learn that it was removed. */
