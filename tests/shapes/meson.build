@@ -9,4 +9,6 @@ if have_cluster and jansson.found() and have_quic
     test('shapes/' + name, find_program('run.py'), args: [skein_exe, run[1]],
       suite: ['program'] + run[0], timeout: 1200)
   endforeach
+  test('shapes/libraries', find_program('libraries_test.py'), args: skein_exe,
+    suite: ['program', 'soak', 'unsanitized'], timeout: 1800)
 endif
