@@ -39,7 +39,7 @@ def is_closed(client):
 
 
 class Crowd:
-    """Clients that send together, which keeps the first shard busy enough to lend them."""
+    """Clients that send together, which keeps the first shard busy enough to migrate them."""
 
     def __init__(self, stack, store, *log_in):
         self.store, self.admin = store, stack.enter_context(Client(store, 1))
@@ -162,7 +162,7 @@ def check_subscribers(stack, store, connect=None):
     connect = connect or (lambda: Client(store, 1))
     admin, before = stack.enter_context(Client(store, 1)), metric(store, "connections_lent_total")
     listeners, ids = subscribe(stack, connect, 40, "news")
-    until(lambda: metric(store, "connections_lent_total") >= before + 12, "subscribers are lent")
+    until(lambda: metric(store, "connections_lent_total") >= before + 12, "subscribers are migrated")
     same([admin("PUBSUB NUMSUB news"), admin("CLIENT LIST").count("flags=P")], [["news", 40], 40])
     # Each PING brings its client back and lends it again, while messages are on their way.
     for first in range(0, 200, 20):

@@ -109,6 +109,20 @@ def keys_are_counted(shape):
     expect(everywhere(shape, "WAIT", 1, 0), [len(shape.voters) // 2] * 3)
 
 
+@case(nodes_min=3)
+def sentinels_announce_a_bounded_number_of_names(shape):
+    client, listener = shape.client(2), subscriber(shape, 2, "SUBSCRIBE", "+switch-master")
+    leader = shape.leader()
+    for i in range(200):
+        expect(client.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", f"{i:0127}")[0], b"127.0.0.1")
+    shape.ctl("transfer", leader % 3 + 1, "--wait")
+    names = {listener.reply()[2].split()[0]}
+    listener.send(["PING"])
+    while (message := listener.reply())[0] == b"message":
+        names.add(message[2].split()[0])
+    assert {b"mymaster", b"0" * 127} <= names and len(names) < 100, len(names)
+
+
 @case(destructive=True, nodes_min=3)
 def counts_follow_failures(shape):
     node, client = shape.node_of(3), shape.client(1)

@@ -547,12 +547,12 @@ void
 partition_map_status(struct partition_shard *shard, unsigned flags,
                      struct partition_map_status *out)
 {
-    *out = the_fake->survey;
+    *out = the_fake->map_status;
     out->current = out->settled = true;
 }
 
 void
-partition_map_status_deinit(struct partition_map_status *survey)
+partition_map_status_deinit(struct partition_map_status *map_status)
 {
 }
 

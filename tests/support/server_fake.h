@@ -56,7 +56,7 @@ struct fake {
     uint32_t event_count;    /* each replica's log writes, repairs, drops and recoveries */
     unsigned called_shard;   /* of the last partition_on_shard, which runs on this one */
     const char *client_host; /* by which clients know this node; may be NULL */
-    struct partition_map_status survey; /* borrowed lists */
+    struct partition_map_status map_status; /* borrowed lists */
     void (*body)(struct fake *fake);
 };
 

@@ -5,7 +5,7 @@ test('tls/access', find_program('access_test.py'), args: [skein_exe, make_certif
   env: tls_test_env, suite: 'program', timeout: 300)
 test('tls/reload', find_program('access_test.py'), args: [skein_exe, make_certificates, 'reload'],
   env: tls_test_env, suite: ['program', 'long', 'sanitized'], timeout: 300)
-test('tls/lending', find_program('lending_test.py'), args: [skein_exe, make_certificates],
+test('tls/migration', find_program('migration_test.py'), args: [skein_exe, make_certificates],
   env: tls_test_env, suite: ['program', 'long', 'sanitized'], timeout: 300)
 test('tls/stall', find_program('stall_test.py'), args: [skein_exe, make_certificates],
   env: tls_test_env, suite: ['program', 'long', 'unsanitized'], timeout: 300)

@@ -53,7 +53,7 @@ static const struct skein_metric failure_row = {
     "skein_kv_tls_failures_total", "TLS connections that failed, by the check that failed.",
     SKEIN_COUNTER, 0, sizeof(uint64_t)};
 
-/* A full registry counts what it refuses, and the server runs all the same. */
+/* The server runs even if the registry has no room for these metrics. */
 static void
 add_metrics(struct kv_access *access, const struct kv_access_options *options)
 {
@@ -131,7 +131,7 @@ same_users(const struct kv_users *a, const struct kv_users *b)
     return same;
 }
 
-/* Says each reason once. */
+/* Logs a failure only when its reason has changed. */
 static void
 report(struct kv_access *access, char failure[512], const char why[512])
 {

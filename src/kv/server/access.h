@@ -12,7 +12,7 @@
  * Who may use a node's client ports: the TLS context and the users, both read from files that are
  * checked for changes once a second (access.c), and the limits of a connection (conn_access.c).
  *
- * A connection is an unauthenticated client until it has finished its TLS handshake and, if there
+ * A client is unauthenticated until it has finished its TLS handshake and, if there
  * are users, authenticated. An unauthenticated client gets one small buffer, a limited time and a
  * limited number of errors, and gives up its place when the server is full.
  */
@@ -36,8 +36,7 @@ struct kv_access {
     bool has_passwords;    /* by its flags; if not, the user "default" decides */
     struct kv_users users; /* that of --requirepass first; empty once the last is removed */
     struct skein_list unauthenticated_clients; /* struct kv_conn, oldest first */
-    uint32_t leaving_count; /* unauthenticated clients that were dropped to make room and have not
-                               ended yet */
+    uint32_t leaving_count;                    /* dropped to make room, and not yet closed */
     uint64_t auth_failure_count, denied_count, unauthenticated_drop_count, reload_failure_count;
     struct skein_tls_stats tls_stats; /* a copy for the metrics */
 

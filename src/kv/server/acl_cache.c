@@ -22,7 +22,7 @@
 #define LOOK_NS UINT64_C(250000000)
 #define RETRY_NS UINT64_C(20000000)
 
-struct book {
+struct cache {
     struct kv_acl_cache base;
     struct root_access *root;
     struct kv_server *server;
@@ -31,29 +31,29 @@ struct book {
     uint32_t file_checksum;
 };
 
-static struct book *
-book_of(struct kv_acl_cache *base)
+static struct cache *
+cache_of(struct kv_acl_cache *base)
 {
-    return BASE_CONTAINER_OF(base, struct book, base);
+    return BASE_CONTAINER_OF(base, struct cache, base);
 }
 
 static struct access_view
 view(struct kv_acl_cache *base)
 {
-    return root_access_view(book_of(base)->root);
+    return root_access_view(cache_of(base)->root);
 }
 
 static uint64_t
 version(struct kv_acl_cache *base)
 {
-    return root_access_version(book_of(base)->root);
+    return root_access_version(cache_of(base)->root);
 }
 
 /* A member without a registry has not formed its cluster yet. */
 static enum skein_role
 anonymous_role(struct kv_acl_cache *base)
 {
-    const struct root_access *root = book_of(base)->root;
+    const struct root_access *root = cache_of(base)->root;
     struct access_view now = view(base);
     return now.registry    ? access_view_anonymous_role(now)
            : root->replica ? SKEIN_ROLE_ADMIN
@@ -63,7 +63,7 @@ anonymous_role(struct kv_acl_cache *base)
 static int
 update(struct kv_acl_cache *base, const struct registry_update *change, uint64_t deadline_ns)
 {
-    return root_access_update(book_of(base)->root, change, deadline_ns);
+    return root_access_update(cache_of(base)->root, change, deadline_ns);
 }
 
 /* ---- the file ---- */
@@ -76,25 +76,25 @@ note_user(void *found, struct bytes value)
 
 /* Only the fiber calls this, so two writes of the file never overlap. */
 static void
-save(struct book *book, struct store_table *registry)
+save(struct cache *cache, struct store_table *registry)
 {
     struct wire_writer records = {0};
-    bool is_needed = book->has_file;
+    bool is_needed = cache->has_file;
     registry_each(registry, ACCESS_USERS, note_user, &is_needed);
     if (!is_needed)
         return;
     registry_export(registry, &records);
     uint32_t checksum = crc32c(0, records.data, records.count);
-    if (!book->has_file || checksum != book->file_checksum) {
-        if (book->root->replica)
-            root_access_set_copy(book->root, bytes_borrow(records.data, records.count));
-        int rc = smallfile_write(book->data_dir, FILE_NAME, FILE_MAGIC, FILE_VERSION, records.data,
+    if (!cache->has_file || checksum != cache->file_checksum) {
+        if (cache->root->replica)
+            root_access_set_copy(cache->root, bytes_borrow(records.data, records.count));
+        int rc = smallfile_write(cache->data_dir, FILE_NAME, FILE_MAGIC, FILE_VERSION, records.data,
                                  records.count);
         if (rc < 0 && rc != -SKEIN_ECANCELED)
             obs_log(OBS_WARN, "kv", "cannot save the copy of the users", "error=%s",
                     skein_error_name(rc));
-        book->has_file |= rc == 0;
-        book->file_checksum = rc == 0 ? checksum : book->file_checksum;
+        cache->has_file |= rc == 0;
+        cache->file_checksum = rc == 0 ? checksum : cache->file_checksum;
     }
     wire_writer_deinit(&records);
 }
@@ -103,14 +103,14 @@ save(struct book *book, struct store_table *registry)
 
 /* Version 0.2.0 has no users, and serves only the anonymous role. */
 static int
-fetch_role(struct book *book, uint64_t deadline_ns)
+fetch_role(struct cache *cache, uint64_t deadline_ns)
 {
     static const uint8_t request = KV_SERVE_ROLE;
     struct partition_call call = {
         PARTITION_SERVE, 0, 0, {.kind = REPLICA_READ, .command = bytes_borrow(&request, 1)}};
-    partition_call_all(book->server->partitions, &call, 1, deadline_ns);
+    partition_call_all(cache->server->partitions, &call, 1, deadline_ns);
     if (call.call.reply.count == 1 && call.call.reply.data[0] <= SKEIN_ROLE_ADMIN)
-        book->root->older_anonymous_role = call.call.reply.data[0];
+        cache->root->older_anonymous_role = call.call.reply.data[0];
     bytes_unref(&call.call.reply);
     return call.call.status;
 }
@@ -118,12 +118,12 @@ fetch_role(struct book *book, uint64_t deadline_ns)
 static int
 catch_up(struct kv_acl_cache *base, uint64_t deadline_ns)
 {
-    struct book *book = book_of(base);
-    if (book->root->replica && control_is_witness(book->root->replica))
+    struct cache *cache = cache_of(base);
+    if (cache->root->replica && control_is_witness(cache->root->replica))
         return -SKEIN_ENOTFOUND;
-    int rc = root_access_sync(book->root, deadline_ns);
-    if (rc < 0 && book->root->is_older)
-        rc = fetch_role(book, deadline_ns);
+    int rc = root_access_sync(cache->root, deadline_ns);
+    if (rc < 0 && cache->root->is_older)
+        rc = fetch_role(cache, deadline_ns);
     base->is_settled |= rc == 0;
     return rc;
 }
@@ -133,8 +133,8 @@ catch_up(struct kv_acl_cache *base, uint64_t deadline_ns)
 static int
 settle(struct kv_acl_cache *base, uint64_t deadline_ns)
 {
-    struct book *book = book_of(base);
-    struct replica *replica = book->root->replica;
+    struct cache *cache = cache_of(base);
+    struct replica *replica = cache->root->replica;
     uint64_t could_serve_since_ns = SKEIN_NEVER;
     while (!base->is_settled) {
         uint64_t now_ns = skein_now_ns();
@@ -142,10 +142,10 @@ settle(struct kv_acl_cache *base, uint64_t deadline_ns)
         if (now_ns >= deadline_ns)
             return -SKEIN_ENOLEADER;
         if (could_serve_since_ns == SKEIN_NEVER &&
-            (book->server->layout->epoch || (replica && control_figures(replica).leader)))
+            (cache->server->layout->epoch || (replica && control_figures(replica).leader)))
             could_serve_since_ns = now_ns;
         int rc = catch_up(base, until_ns);
-        if (rc == -SKEIN_ECANCELED || book->server->stopping)
+        if (rc == -SKEIN_ECANCELED || cache->server->stopping)
             return -SKEIN_ECLOSED;
         /* A member that fails at once will fail the command too, which then says why. */
         if (rc < 0 && skein_now_ns() < until_ns && replica)
@@ -163,19 +163,19 @@ settle(struct kv_acl_cache *base, uint64_t deadline_ns)
 static void
 follow(void *arg)
 {
-    struct book *book = arg;
-    struct root_access *root = book->root;
+    struct cache *cache = arg;
+    struct root_access *root = cache->root;
     uint64_t saved_version = 0, ticks = 0;
     do {
         if (root->is_older || (root->copy.registry && !root->is_current))
-            (void)catch_up(&book->base, skein_deadline_in(SECOND_NS));
-        book->base.is_settled |= root->is_current;
+            (void)catch_up(&cache->base, skein_deadline_in(SECOND_NS));
+        cache->base.is_settled |= root->is_current;
         /* A token expires without a change, and its subscriber sends no command. */
-        kv_access_follow(book->server, ++ticks % (SECOND_NS / LOOK_NS) == 0);
-        struct store_table *registry = view(&book->base).registry;
-        if (registry && version(&book->base) != saved_version) {
-            saved_version = version(&book->base);
-            save(book, registry);
+        kv_access_follow(cache->server, ++ticks % (SECOND_NS / LOOK_NS) == 0);
+        struct store_table *registry = view(&cache->base).registry;
+        if (registry && version(&cache->base) != saved_version) {
+            saved_version = version(&cache->base);
+            save(cache, registry);
         }
     } while (skein_wait(&root->changed, housekeeping_deadline(LOOK_NS)) != -SKEIN_ECANCELED);
 }
@@ -183,37 +183,37 @@ follow(void *arg)
 struct kv_acl_cache *
 kv_acl_cache_open(struct root_access *root, const char *data_dir)
 {
-    struct book *book = mem_alloc(sizeof(*book));
+    struct cache *cache = mem_alloc(sizeof(*cache));
     struct bytes records = {0};
     char why[512];
-    *book =
-        (struct book){.base = {view, version, access_token_check, access_token_role, anonymous_role,
-                               catch_up, update, settle, access_role_without_user},
-                      .root = root,
-                      .data_dir = data_dir};
+    *cache =
+        (struct cache){.base = {view, version, access_token_check, access_token_role,
+                                anonymous_role, catch_up, update, settle, access_role_without_user},
+                       .root = root,
+                       .data_dir = data_dir};
     root->swap_edition = KV_EDITION_USERS;
     int rc = smallfile_read(data_dir, FILE_NAME, FILE_MAGIC, FILE_VERSION, FILE_BYTES_MAX, &records,
                             why);
     if (rc == 0 && root_access_set_copy(root, records)) {
-        book->base.is_settled = book->has_file = true;
-        book->file_checksum = crc32c(0, records.data, records.count);
+        cache->base.is_settled = cache->has_file = true;
+        cache->file_checksum = crc32c(0, records.data, records.count);
     } else if (rc != -ENOENT) {
         obs_log(OBS_WARN, "kv", "ignoring an unreadable copy of the users", "file=%s", FILE_NAME);
     }
     bytes_unref(&records);
-    return &book->base;
+    return &cache->base;
 }
 
 int
 kv_acl_cache_start(struct kv_acl_cache *base, struct kv_server *server)
 {
-    struct book *book = book_of(base);
-    book->server = server;
-    return skein_spawn(&server->scope, "rulebook", follow, book, SKEIN_STACK_LARGE);
+    struct cache *cache = cache_of(base);
+    cache->server = server;
+    return skein_spawn(&server->scope, "rulebook", follow, cache, SKEIN_STACK_LARGE);
 }
 
 void
 kv_acl_cache_close(struct kv_acl_cache *base)
 {
-    mem_free(base ? book_of(base) : NULL);
+    mem_free(base ? cache_of(base) : NULL);
 }

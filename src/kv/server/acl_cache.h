@@ -19,21 +19,21 @@ struct kv_server;
 
 struct kv_acl_cache {
     /* Its registry is NULL if the node has no records now. Do not keep it across a suspension. */
-    struct access_view (*view)(struct kv_acl_cache *book);
+    struct access_view (*view)(struct kv_acl_cache *cache);
     /* Differs after every change of the view. */
-    uint64_t (*version)(struct kv_acl_cache *book);
+    uint64_t (*version)(struct kv_acl_cache *cache);
     int (*check_token)(struct access_view view, const char *token, size_t count,
                        struct access_record *out_record);
     enum skein_role (*token_role)(struct access_view view, uint64_t id);
-    enum skein_role (*anonymous_role)(struct kv_acl_cache *book);
+    enum skein_role (*anonymous_role)(struct kv_acl_cache *cache);
     /* These suspend. `sync` waits for every change that was acknowledged before the call, and
      * returns as control_catch_up. `update` returns as control_update. */
-    int (*sync)(struct kv_acl_cache *book, uint64_t deadline_ns);
-    int (*update)(struct kv_acl_cache *book, const struct registry_update *update,
+    int (*sync)(struct kv_acl_cache *cache, uint64_t deadline_ns);
+    int (*update)(struct kv_acl_cache *cache, const struct registry_update *update,
                   uint64_t deadline_ns);
     /* For a node that knows of no users, and has not caught up since it started: wait for that.
      * **Returns** 0 if commands may go on, or why there is no leader to take them. */
-    int (*settle)(struct kv_acl_cache *book, uint64_t deadline_ns);
+    int (*settle)(struct kv_acl_cache *cache, uint64_t deadline_ns);
     enum skein_role (*role_without_user)(struct access_view view, struct bytes user);
     bool is_settled;
 };
@@ -43,8 +43,8 @@ struct kv_acl_cache {
 struct kv_acl_cache *kv_acl_cache_open(struct root_access *root, const char *data_dir);
 /* kv_acl_cache_start - follow the root, and pass changes on to the connections of @server, in a
  * fiber of its scope. **Returns** as skein_spawn. */
-int kv_acl_cache_start(struct kv_acl_cache *book, struct kv_server *server) SKEIN_MUST_CHECK;
-/* kv_acl_cache_close - after the server. @book may be NULL. */
-void kv_acl_cache_close(struct kv_acl_cache *book);
+int kv_acl_cache_start(struct kv_acl_cache *cache, struct kv_server *server) SKEIN_MUST_CHECK;
+/* kv_acl_cache_close - after the server. @cache may be NULL. */
+void kv_acl_cache_close(struct kv_acl_cache *cache);
 
 #endif

@@ -17,7 +17,7 @@
 static struct {
     struct kv_server server;
     struct root_access root;
-    struct kv_acl_cache *book;
+    struct kv_acl_cache *cache;
     char records, file, copy; /* one byte stands for all records; 0: there are none */
     uint64_t version;
     int sync_status; /* -SKEIN_ETIMEDOUT comes at the deadline, and any other at once */
@@ -137,8 +137,8 @@ kv_access_follow(struct kv_server *server, bool checks_tokens)
 static void
 start(void)
 {
-    fake.book = kv_acl_cache_open(&fake.root, "data");
-    EXPECT(kv_acl_cache_start(fake.book, &fake.server) == 0);
+    fake.cache = kv_acl_cache_open(&fake.root, "data");
+    EXPECT(kv_acl_cache_start(fake.cache, &fake.server) == 0);
     EXPECT(fake.root.swap_edition == KV_EDITION_USERS);
 }
 
@@ -156,7 +156,7 @@ member_keeps_copy(void)
     fake.root.replica = (struct replica *)&fake;
     fake.file = 'a';
     start();
-    EXPECT(fake.book->is_settled && fake.copy == 'a');
+    EXPECT(fake.cache->is_settled && fake.copy == 'a');
     change_records('a');
     EXPECT(fake.export_count == 1 && fake.write_count == 0);
     change_records('b');
@@ -169,10 +169,10 @@ data_node_keeps_file(void)
 {
     start();
     change_records('a');
-    EXPECT(fake.file == 'a' && fake.copy == 0 && !fake.book->is_settled);
+    EXPECT(fake.file == 'a' && fake.copy == 0 && !fake.cache->is_settled);
     fake.root.is_current = true;
     sleep_ms(1000);
-    EXPECT(fake.book->is_settled);
+    EXPECT(fake.cache->is_settled);
 }
 
 static void
@@ -187,11 +187,11 @@ older_members(void)
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         fake.older_role = rows[i][0];
         sleep_ms(1000);
-        EXPECT(fake.book->is_settled && fake.book->anonymous_role(fake.book) == rows[i][1]);
+        EXPECT(fake.cache->is_settled && fake.cache->anonymous_role(fake.cache) == rows[i][1]);
     }
     fake.sync_status = 0;
     fake.call_count = 0;
-    EXPECT(fake.book->sync(fake.book, SKEIN_NEVER) == 0 && fake.call_count == 0);
+    EXPECT(fake.cache->sync(fake.cache, SKEIN_NEVER) == 0 && fake.call_count == 0);
 }
 
 /* A data node that has a map could serve, so it waits for a second at most. */
@@ -214,9 +214,9 @@ settling(void)
         uint64_t deadline_ns = skein_deadline_in(rows[i].timeout_ms * MS_NS);
         fake.server.layout->epoch = rows[i].epoch;
         fake.sync_status = rows[i].sync_status;
-        fake.book->is_settled = false;
-        EXPECT(fake.book->settle(fake.book, deadline_ns) == rows[i].status);
-        EXPECT(lap_ms() == rows[i].took_ms && fake.book->is_settled == (rows[i].status == 0));
+        fake.cache->is_settled = false;
+        EXPECT(fake.cache->settle(fake.cache, deadline_ns) == rows[i].status);
+        EXPECT(lap_ms() == rows[i].took_ms && fake.cache->is_settled == (rows[i].status == 0));
     }
 }
 
@@ -231,7 +231,7 @@ with_root(clock_case_fn *body)
     body();
     skein_scope_cancel(&fake.server.scope);
     skein_scope_join(&fake.server.scope);
-    kv_acl_cache_close(fake.book);
+    kv_acl_cache_close(fake.cache);
     fake.server.layout = NULL;
 }
 

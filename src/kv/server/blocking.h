@@ -68,15 +68,15 @@ void kv_blocking_disown(struct kv_waiter *waiter);
 struct kv_blocking *kv_blocking_of(struct keyspace *keys);
 
 /* A session in one partition, so that an attempt survives a change of leader with its reply. */
-struct kv_migrated_session {
+struct kv_blocking_session {
     uint32_t partition;
     uint64_t id, sequence, used_ns;
 };
 
 /* The clients' side. */
-struct kv_far_blocking {
+struct kv_remote_blocking {
     uint32_t node, entered_count;         /* the two halves of a waiter's id */
-    struct kv_migrated_session *sessions; /* spare */
+    struct kv_blocking_session *sessions; /* spare */
     size_t session_count, session_capacity;
 };
 

@@ -13,20 +13,19 @@
 /*
  * One client connection, one fiber.
  *
- *   recv --> parse all complete commands --> batches and local answers, in order --> one send -->
- * recv
+ *   receive --> parse all complete commands --> execute them in order --> one send --> receive
  *
  * Consecutive READ and WRITE commands become a turn: one kv_batch for each partition that they are
  * for (kv/group/layout.h), up to KV_CONN_BATCH_BYTES a batch or KV_CONN_BATCH_COMMANDS together.
  * With no WRITE in it a batch is submitted as REPLICA_READ, otherwise as REPLICA_WRITE: reads
  * inside a mixed batch go through the log with it and keep their place. The batches of a turn are
- * carried out beside each other; their replies are sent in the commands' order. LOCAL commands, and
+ * executed concurrently, and their replies are sent in the commands' order. LOCAL commands, and
  * commands for several partitions (conn_scatter.c), are answered between turns.
  *
  * A client that does not read its replies is not read from: while they are being sent no further
  * command is looked at, and after send_timeout_ns the connection is closed.
  *
- * When the replica does not carry out a batch each of its commands is answered by one of
+ * When the replica does not execute a batch each of its commands is answered by one of
  *
  *   NOLEADER    no leader in time                         not applied
  *   UNKNOWN     outcome of a write not known              may have been or yet be applied
@@ -113,8 +112,9 @@ kv_conn_call(const struct kv_conn *conn, bool write, struct bytes command)
 
 /* kv_conn_lacks_edition - as kv_conn_too_new, for an edition. */
 bool kv_conn_lacks_edition(struct kv_conn *conn, uint8_t edition);
-/* kv_conn_too_new - not every node reads this command yet (kv/command/edition.h); the error is
- * replied. Waits where that is about to change: a cluster that has just come up. Suspends. */
+/* kv_conn_too_new - reply NOTYET and return true if some node does not know this command
+ * (kv/command/edition.h). It first waits if the edition is about to rise, as in a new cluster.
+ * Suspends. */
 bool kv_conn_too_new(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc);
 /* kv_conn_has_room - false if @command may add data and room must be measured first. The caller
  * then submits what came before it, and calls kv_conn_refuse_growth (conn_shortage.c). */
@@ -122,8 +122,8 @@ bool kv_conn_has_room(struct kv_conn *conn, const struct kv_command *command,
                       const struct kv_arg *argv, uint32_t argc);
 /* kv_conn_refuse_growth - if memory or disk space is short, reply so and return true. Suspends. */
 bool kv_conn_refuse_growth(struct kv_conn *conn);
-/* kv_conn_submit - an atomic batch to the partition of @slots, or as a transaction if it needs
- * several, within the command's time (conn.c). Suspends. Returns as kv_txn_submit. */
+/* kv_conn_submit - submit an atomic batch to the partition of @slots, or as a transaction if it
+ * needs several, within the command's time (conn.c). Suspends. Returns as kv_txn_submit. */
 int kv_conn_submit(struct kv_conn *conn, struct kv_slots slots, bool write, struct bytes command,
                    struct bytes *out_reply) SKEIN_MUST_CHECK;
 
@@ -154,7 +154,7 @@ kv_conn_wants_redirects(const struct kv_conn *conn)
 bool kv_conn_allowed_subscribed(const struct kv_command *command);
 
 /* kv_conn_error - the reply to one command that replica_submit answered with @rc (conn_error.c).
- * @read: the command is a READ; @timeout_ns: how long was waited. */
+ * @read: the command is a READ; @timeout_ns: the time that the command has waited. */
 void kv_conn_error(struct wire_writer *out, int rc, bool read, uint64_t timeout_ns);
 /* kv_conn_fail - the same as the reply to a batch of @conn, which may have failed at a lock. */
 void kv_conn_fail(struct kv_conn *conn, int rc, bool read);

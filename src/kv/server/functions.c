@@ -109,7 +109,8 @@ call_replica(struct replica *replica, const struct kv_limits *limits, struct kv_
     return call;
 }
 
-/* The spare copy may be older than the replica's own libraries, so it only fills a void. */
+/* The spare copy may be older than the replica's own libraries, so it is used only if there are
+ * none. */
 static int
 dump_spare(struct partition_shard *shard, struct replica *replica, const struct kv_limits *limits,
            uint64_t deadline_ns, struct replica_call *out_dump)

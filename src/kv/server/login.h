@@ -13,7 +13,7 @@
  */
 
 enum kv_proof {
-    KV_BY_NOTHING,  /* an unauthenticated client, who has yet to log in */
+    KV_BY_NOTHING,  /* the client has yet to log in */
     KV_BY_DEFAULT,  /* anybody, because the user "default" needs no password */
     KV_BY_FILE,     /* a password of --requirepass or --users-file */
     KV_BY_PASSWORD, /* that of a user of ACL SETUSER */

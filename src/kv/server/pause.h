@@ -7,7 +7,7 @@
 
 /*
  * CLIENT PAUSE: the commands of this node's clients wait before they start (conn/conn_pause.c).
- * Commands in flight, expiry and the clients of other nodes go on.
+ * Commands in flight and expiry go on. In standalone mode every node gets the command.
  */
 
 struct kv_conn;

@@ -19,17 +19,10 @@
 
 struct kv_server;
 
-/* Zeroed memory has not been used by any client. */
-struct kv_sentinel {
-    bool is_following;
-    struct wire_writer names; /* each ends with a comma */
-    size_t listed_bytes;      /* the configured ones come first */
-};
-
 /* The command that SENTINEL FAILOVER is an alias of. */
 extern const struct kv_arg kv_sentinel_failover_argv[2];
 
-void kv_sentinel_deinit(struct kv_sentinel *sentinel);
+void kv_sentinel_close(struct kv_server *server);
 /* kv_sentinel_note_topic - a client has subscribed to a channel or a pattern. */
 void kv_sentinel_note_topic(struct kv_server *server, bool is_pattern, struct kv_arg topic);
 

@@ -71,7 +71,7 @@ accept_clients(struct kv_server *server, bool tls)
             welcome(server, skein_stream_from_socket(handle), tls, &peer);
             continue;
         }
-        /* It came before the cancellation did. */
+        /* This client was accepted just before the cancellation. */
         skein_acceptor_release(acceptor);
         skein_close(handle);
     }
@@ -397,7 +397,7 @@ kv_server_stop(struct kv_server *server, uint64_t deadline_ns)
     kv_lua_close(server->scripts.compiler);
     kv_notify_detach(server);
     kv_pubsub_deinit(&server->pubsub);
-    kv_sentinel_deinit(&server->sentinel);
+    kv_sentinel_close(server);
     mem_free(server->info_base);
     kv_server_free(server);
     skein_shield(false);

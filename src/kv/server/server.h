@@ -38,7 +38,7 @@
 #include "skein/partition.h"
 
 /*
- * The server: the RESP2 port of a node.
+ * The server: the RESP port of a node.
  *
  *   listener fiber --accept--> connection fibers (kv/server/conn.h), each in a scope of its own
  *                                   | done
@@ -51,7 +51,7 @@
  * Limits: client_count_max connections; query_bytes_max bytes of one unparsed command;
  * KV_SERVER_QUERY_COMMANDS_MAX times that for all connections together; KV_SERVER_REPLY_BYTES_MAX
  * bytes of replies being sent to slow readers, above which commands are refused (BUSY, not
- * applied); from half of it on reads with long replies are.
+ * applied); from half of that on, reads with long replies are refused.
  */
 
 #define KV_SERVER_QUERY_COMMANDS_MAX 16
@@ -83,8 +83,7 @@ struct kv_server_options {
     void (*on_close)(void *owner); /* on the server's shard, also for each worker; may be NULL */
     void (*on_subscribe)(void *owner); /* before each subscription; may be NULL */
     void *owner;
-    /* 0, 1: all keys are @replica's; up to KV_GROUPS_MAX: they belong to so many groups of its
-     * process, by their slots. */
+    /* The Raft groups among which the slots are divided, at most KV_GROUPS_MAX; 0 means 1. */
     uint32_t group_count;
     struct skein_addr listen; /* port 0 picks a free one */
     struct kv_limits limits;  /* written into every batch of this node; kv_limits_ok */
@@ -141,7 +140,7 @@ struct kv_server {
     struct kv_follower follower;
     struct kv_pause pause;
     struct kv_downloads downloads;
-    struct kv_sentinel sentinel;
+    struct kv_sentinel *sentinel;
     struct kv_eviction *eviction;
     struct kv_fanout *fanout;
     struct kv_versioned_parts *versioned_parts; /* conn_watch.c */
@@ -176,7 +175,7 @@ void kv_server_follow_map(struct kv_server *server, const struct partition_map *
  * as this shard knows. The second needs a map. */
 bool kv_server_holds(const struct kv_server *server, const struct kv_part *part);
 bool kv_server_leads(const struct kv_server *server, const struct kv_part *part);
-/* kv_server_stop_accepting - the first phase. Does not suspend; twice does nothing. */
+/* kv_server_stop_accepting - the first phase. Does not suspend; a second call does nothing. */
 void kv_server_stop_accepting(struct kv_server *server);
 /* kv_server_stop - both phases, then free. **Runs on** a fiber, suspends, also a cancelled one. */
 void kv_server_stop(struct kv_server *server, uint64_t deadline_ns);

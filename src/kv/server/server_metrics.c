@@ -33,7 +33,7 @@ static const struct skein_metric rows[] = {
      SKEIN_FIELD(struct kv_server, stats.output_bytes)},
     {"skein_kv_batches_total", "Groups of commands submitted together.", SKEIN_COUNTER,
      SKEIN_FIELD(struct kv_server, stats.batches)},
-    {"skein_kv_batches_failed_total", "Groups of commands that the replica did not carry out.",
+    {"skein_kv_batches_failed_total", "Groups of commands that the replica did not execute.",
      SKEIN_COUNTER, SKEIN_FIELD(struct kv_server, stats.failed_batches)},
     {"skein_kv_protocol_errors_total", "Clients that broke the protocol.", SKEIN_COUNTER,
      SKEIN_FIELD(struct kv_server, stats.protocol_errors)},

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: over real sockets the server answers in order, turns pipelines into the right batches,
- * never says OK for what was not carried out, keeps its limits, and stops without losing a reply.
+ * never says OK for what was not executed, keeps its limits, and stops without losing a reply.
  */
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The servers on the other shards. They have no port, and serve the connections that shard 0
- * migrates them (conn_migrate.c). Their metrics are their own, and a scrape sums them. */
+ * migrates to them (conn_migrate.c). Their metrics are their own, and a scrape sums them. */
 #include "cluster/partition/node.h"
 #include "kv/server/server.h"
 #include "skein/call.h"
@@ -10,8 +10,8 @@
 static int64_t
 open_worker(void *arg)
 {
-    struct kv_server *home = arg;
-    const struct kv_server_options *given = &home->options;
+    struct kv_server *main_server = arg;
+    const struct kv_server_options *given = &main_server->options;
     struct kv_server *server = kv_server_create(
         &(struct kv_server_options){.node = given->node,
                                     .is_member = given->is_member,
@@ -22,11 +22,11 @@ open_worker(void *arg)
                                     .group_count = given->group_count,
                                     .send_timeout_ns = given->send_timeout_ns,
                                     .query_bytes_max = given->query_bytes_max});
-    server->worker.main = home;
+    server->worker.main = main_server;
     server->worker.guard = given->guard;
     server->blocked.remote.node = (uint32_t)skein_random();
-    server->worker.recalls = &home->workers.recall_count;
-    home->workers.servers[skein_shard_index() - 1] = server;
+    server->worker.recalls = &main_server->workers.recall_count;
+    main_server->workers.servers[skein_shard_index() - 1] = server;
     return 0;
 }
 
@@ -70,7 +70,7 @@ kv_server_recall(struct kv_server *server)
     atomic_fetch_add(&server->workers.recall_count, 1);
 }
 
-struct gathering {
+struct collection {
     struct kv_server *worker;
     struct kv_server_others sum;
     struct kv_slowlog slowlog;
@@ -98,9 +98,9 @@ kv_server_transactions(const struct kv_server *server)
 static int64_t
 add_worker(void *arg)
 {
-    struct gathering *gathering = arg;
-    struct kv_server *server = gathering->worker;
-    struct kv_server_others *sum = &gathering->sum;
+    struct collection *collection = arg;
+    struct kv_server *server = collection->worker;
+    struct kv_server_others *sum = &collection->sum;
     sum->stats.commands += server->stats.commands;
     sum->stats.batches += server->stats.batches;
     sum->stats.failed_batches += server->stats.failed_batches;
@@ -117,12 +117,12 @@ add_worker(void *arg)
         sum->local[i] += server->metrics.local[i];
     kv_stats_combine(sum->command_stats, &server->command_stats, 1);
     kv_server_metrics_add_latencies(server, &sum->latency);
-    kv_slowlog_move(&gathering->slowlog, &server->slowlog);
+    kv_slowlog_move(&collection->slowlog, &server->slowlog);
     return 0;
 }
 
 static void
-gather(struct kv_server *server, bool may_reuse)
+collect(struct kv_server *server, bool may_reuse)
 {
     if (server->options.sum_part_replicas && server->layout->epoch) {
         struct kv_machine_stats stats;
@@ -131,33 +131,33 @@ gather(struct kv_server *server, bool may_reuse)
     }
     if (server->workers.count == 0)
         return;
-    struct gathering gathering = {
+    struct collection collection = {
         .sum.data =
             mem_zalloc((kv_data_command_count + kv_local_command_count) * sizeof(uint64_t))};
-    gathering.sum.local = gathering.sum.data + kv_data_command_count;
-    gathering.sum.command_stats = mem_zalloc(sizeof(struct kv_command_stats));
-    list_init(&gathering.slowlog.entries);
-    kv_server_metrics_add_latencies(server, &gathering.sum.latency);
+    collection.sum.local = collection.sum.data + kv_data_command_count;
+    collection.sum.command_stats = mem_zalloc(sizeof(struct kv_command_stats));
+    list_init(&collection.slowlog.entries);
+    kv_server_metrics_add_latencies(server, &collection.sum.latency);
     for (uint32_t i = 0; i < server->workers.count; i++) {
-        gathering.worker = server->workers.servers[i];
-        partition_on_shard(i + 1, add_worker, &gathering);
+        collection.worker = server->workers.servers[i];
+        partition_on_shard(i + 1, add_worker, &collection);
     }
     skein_histogram_close(server->collected.workers.latency);
     mem_free(server->collected.workers.data);
     mem_free(server->collected.workers.command_stats);
-    server->collected.workers = gathering.sum;
-    kv_slowlog_move(&server->slowlog, &gathering.slowlog);
+    server->collected.workers = collection.sum;
+    kv_slowlog_move(&server->slowlog, &collection.slowlog);
     kv_slowlog_trim(&server->slowlog, server->options.slowlog.entries_max);
 }
 
 void
 kv_server_collect_stats(struct kv_server *server)
 {
-    gather(server, false);
+    collect(server, false);
 }
 
 void
 kv_server_collect_stats_cheaply(struct kv_server *server)
 {
-    gather(server, true);
+    collect(server, true);
 }

@@ -50,7 +50,7 @@ void kv_server_collect_stats(struct kv_server *server);
 void kv_server_collect_stats_cheaply(struct kv_server *server);
 /* kv_server_transactions - those of all shards, as of kv_server_collect_stats. */
 struct txn_stats kv_server_transactions(const struct kv_server *server);
-/* kv_server_count_command - statistics, at @now_ns. */
+/* kv_server_count_command - count a command that arrived at @now_ns. */
 void kv_server_count_command(struct kv_server *server, uint64_t now_ns);
 /* kv_server_commands_per_second - of the last full second. */
 uint64_t kv_server_commands_per_second(const struct kv_server *server, uint64_t now_ns);

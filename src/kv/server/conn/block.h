@@ -13,7 +13,7 @@ struct kv_conn;
 struct kv_blocked {
     uint32_t count;
     struct kv_blocking *groups[KV_GROUPS_MAX]; /* their order in each of the root's Raft groups */
-    struct kv_far_blocking remote;             /* for partitions on other shards and nodes */
+    struct kv_remote_blocking remote;          /* for partitions on other shards and nodes */
 };
 
 /* A blocking command that has waited on another shard, and goes on waiting on shard 0. */

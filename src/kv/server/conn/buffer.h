@@ -36,8 +36,8 @@ struct kv_conn_output {
     bool is_held; /* a turn is being replayed, and nothing may be sent (conn_turn.c) */
 };
 
-/* conn_buffer_room - room for at least one byte behind input.end. -SKEIN_ENOMEM: the limit of all
- * connections together is reached. */
+/* conn_buffer_room - make room for at least one byte after input.end. -SKEIN_ENOMEM: the limit of
+ * all connections together is reached. */
 int conn_buffer_room(struct kv_conn *conn) SKEIN_MUST_CHECK;
 /* conn_buffer_is_big - whether an idle connection should give memory back; conn_buffer_shrink does.
  */
@@ -46,7 +46,7 @@ void conn_buffer_shrink(struct kv_conn *conn);
 /* conn_buffer_received - @count bytes have been put at input.end. */
 void conn_buffer_received(struct kv_conn *conn, size_t count);
 void conn_buffer_deinit(struct kv_conn *conn);
-/* conn_buffer_out - where replies are appended; what came before is joined first. */
+/* conn_buffer_out - where replies are appended; a pending single reply is first copied there. */
 struct wire_writer *conn_buffer_out(struct kv_conn *conn);
 /* conn_buffer_reply - append a reply of the replica. **Ownership**: takes @reply. */
 void conn_buffer_reply(struct kv_conn *conn, struct bytes reply);
@@ -55,7 +55,7 @@ size_t conn_buffer_pending(const struct kv_conn *conn);
  * were pending. */
 void conn_buffer_count_reply(struct kv_conn *conn, const struct kv_command *command, size_t mark,
                              bool rejected);
-/* conn_buffer_speak - from the next reply on RESP3, or RESP2. */
+/* conn_buffer_speak - switch between RESP2 and RESP3, starting with the next reply. */
 void conn_buffer_speak(struct kv_conn *conn, bool resp3);
 /* conn_buffer_set_replies - it applies to the replies that are appended from now on. */
 void conn_buffer_set_replies(struct kv_conn *conn, enum kv_replies replies);

@@ -99,9 +99,9 @@ refuse_arity(struct wire_writer *out, const struct kv_command *command, uint32_t
         kv_reply_wrong_arity(out, command);
 }
 
-/* Not part of a batch. Suspends. */
+/* Executes, queues or rejects a command that does not join a turn. Suspends. */
 static int
-carry_out(struct kv_conn *conn, const struct kv_command *command, bool arity_ok)
+execute(struct kv_conn *conn, const struct kv_command *command, bool arity_ok)
 {
     const struct kv_arg *argv = conn->parser.argv;
     uint32_t argc = conn->parser.argc;
@@ -175,7 +175,7 @@ changes_functions(const struct kv_command *command, const struct kv_arg *argv)
             kv_local_is(&argv[1], "restore") || kv_local_is(&argv[1], "flush"));
 }
 
-/* A command of the machine: into the turn, or, when it is for several partitions, after it. */
+/* Adds a data command to the turn. One that spans partitions ends the turn and runs alone. */
 static int
 handle_data(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command)
 {
@@ -342,7 +342,7 @@ handle_command(struct kv_conn *conn, struct kv_turn *turn)
     if (rc == 0 && !permitted)
         kv_conn_deny(conn, command);
     else if (rc == 0)
-        rc = carry_out(conn, command, arity_ok);
+        rc = execute(conn, command, arity_ok);
     conn->redirect.asking &= !was_in_multi || conn->multi.open; /* it ends with its transaction */
     conn_buffer_count_reply(conn, command, mark, !arity_ok || is_data);
     return rc < 0 ? rc : conn_buffer_send_if_long(conn);
@@ -392,7 +392,7 @@ handle_migrated_command(struct kv_conn *conn, struct kv_turn *turn)
     if ((rc = kv_turn_end(conn, turn)) < 0)
         return rc;
     size_t mark = conn_buffer_pending(conn);
-    rc = carry_out(conn, command, true);
+    rc = execute(conn, command, true);
     conn_buffer_count_reply(conn, command, mark, command->kind != KV_LOCAL);
     return rc < 0 ? rc : conn_buffer_send_if_long(conn);
 }
@@ -422,7 +422,7 @@ count_plain_read(struct kv_conn *conn, uint64_t command_count)
         count < KV_MIGRATION_READS_MIN ? (uint32_t)count : KV_MIGRATION_READS_MIN;
 }
 
-/* Everything that has been received: commands, then what is wrong with the stream, if anything. */
+/* Executes all complete commands in the input, and then reports a protocol error, if any. */
 static int
 handle_received(struct kv_conn *conn)
 {
@@ -459,7 +459,7 @@ handle_received(struct kv_conn *conn)
             break;
     }
     count_plain_read(conn, conn->info.command_count - earlier_commands);
-    /* The batches are shared: they are left empty whatever happened. */
+    /* All connections share the batches, so they must be emptied even after an error. */
     int flushed = kv_turn_end(conn, &turn);
     if (rc == 0)
         rc = flushed;
@@ -564,8 +564,8 @@ kv_conn_serve_migration(struct kv_conn *conn)
     return rc;
 }
 
-/* Closing with bytes unread resets the connection and can take the last replies with it: send the
- * end, then read what the client still had under way, for a short while. */
+/* Closing a socket with unread input resets the connection, which can discard the last replies. So
+ * this shuts down the sending side first, and drains the input for a short while. */
 static void
 linger(struct kv_conn *conn)
 {

@@ -151,10 +151,10 @@ read_ahead(void *arg)
 }
 
 static bool
-borrow_session(struct kv_far_blocking *far, struct kv_migrated_session *session, uint64_t now_ns)
+borrow_session(struct kv_remote_blocking *far, struct kv_blocking_session *session, uint64_t now_ns)
 {
     for (size_t i = far->session_count; i-- > 0;) {
-        struct kv_migrated_session spare = far->sessions[i];
+        struct kv_blocking_session spare = far->sessions[i];
         bool is_old = now_ns - spare.used_ns > SESSION_IDLE_NS;
         if (!is_old && spare.partition != session->partition)
             continue;
@@ -168,7 +168,7 @@ borrow_session(struct kv_far_blocking *far, struct kv_migrated_session *session,
 }
 
 static void
-return_session(struct kv_far_blocking *far, const struct kv_migrated_session *session)
+return_session(struct kv_remote_blocking *far, const struct kv_blocking_session *session)
 {
     if (far->session_count == SPARE_SESSIONS_MAX)
         return;
@@ -182,7 +182,7 @@ static int
 submit_once(struct kv_block *block, struct bytes *out_reply)
 {
     struct kv_server *server = block->conn->server;
-    struct kv_migrated_session session = {kv_layout_owner(server->layout, block->slots.first)->id};
+    struct kv_blocking_session session = {kv_layout_owner(server->layout, block->slots.first)->id};
     uint64_t now_ns = skein_coarse_now_ns(),
              deadline_ns = now_ns + server->options.command_timeout_ns;
     int rc =

@@ -43,8 +43,8 @@ grow(struct kv_conn *conn)
     return 0;
 }
 
-/* A buffer that was filled is too small for what the client sends at a time, although its commands
- * fit: those that are received together share a turn, the others would wait for the next one. */
+/* A read that fills the buffer makes it grow, so that a whole pipeline is received at once and
+ * shares one turn. */
 int
 conn_buffer_room(struct kv_conn *conn)
 {
@@ -190,7 +190,7 @@ conn_buffer_set_replies(struct kv_conn *conn, enum kv_replies replies)
     conn->output.muted_begin = conn_buffer_out(conn)->count;
 }
 
-/* A reply without nulls goes out as it came: others may hold it, too. */
+/* A reply without nulls needs no conversion. It may be shared, so it is never changed in place. */
 static void
 convert(struct kv_conn *conn)
 {

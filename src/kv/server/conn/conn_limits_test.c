@@ -278,13 +278,13 @@ rows_without_memory(void)
 }
 
 static int
-settle_at_once(struct kv_acl_cache *book, uint64_t deadline_ns)
+settle_at_once(struct kv_acl_cache *cache, uint64_t deadline_ns)
 {
     return 0;
 }
 
 static uint64_t
-no_version(struct kv_acl_cache *book)
+no_version(struct kv_acl_cache *cache)
 {
     return 0;
 }
@@ -293,9 +293,9 @@ no_version(struct kv_acl_cache *book)
 static void
 settling(void)
 {
-    struct kv_acl_cache book = {.version = no_version, .settle = settle_at_once};
+    struct kv_acl_cache cache = {.version = no_version, .settle = settle_at_once};
     struct kv_arg argv[] = {ARG("skein"), ARG("snapshot")};
-    server->options.acl_cache = &book;
+    server->options.acl_cache = &cache;
     conn.parser = (struct kv_resp){argv, 2};
     conn.multi.open = true;
     EXPECT(kv_conn_settle(&conn, kv_command_find(argv[0])));

@@ -33,16 +33,16 @@ is_default(struct kv_arg name)
 static struct access_view
 view_of(const struct kv_server *server)
 {
-    struct kv_acl_cache *book = server->options.acl_cache;
-    return book ? book->view(book) : (struct access_view){0};
+    struct kv_acl_cache *cache = server->options.acl_cache;
+    return cache ? cache->view(cache) : (struct access_view){0};
 }
 
 void
 kv_access_learn(struct kv_server *server)
 {
-    struct kv_acl_cache *book = server->options.acl_cache;
-    if (book)
-        (void)book->sync(book, skein_deadline_in(LEARN_NS));
+    struct kv_acl_cache *cache = server->options.acl_cache;
+    if (cache)
+        (void)cache->sync(cache, skein_deadline_in(LEARN_NS));
     kv_access_follow(server, false);
 }
 
@@ -270,12 +270,12 @@ bool
 kv_conn_log_in(struct kv_conn *conn, const struct kv_arg *given_name, struct kv_arg password)
 {
     struct kv_server *server = conn->server;
-    struct kv_acl_cache *book = server->options.acl_cache;
+    struct kv_acl_cache *cache = server->options.acl_cache;
     struct kv_arg name = given_name ? *given_name : arg_of(KV_USER_DEFAULT);
     struct kv_login login = {0};
-    bool is_token = book && begins(password, ACCESS_TOKEN_PREFIX);
+    bool is_token = cache && begins(password, ACCESS_TOKEN_PREFIX);
     bool ok = is_token && check_token(server, password, &login);
-    if (!ok && book && (is_token || !kv_users_named(&server->access.users, name))) {
+    if (!ok && cache && (is_token || !kv_users_named(&server->access.users, name))) {
         kv_access_learn(server);
         ok = is_token && check_token(server, password, &login);
     }
@@ -406,10 +406,10 @@ kv_access_review(struct kv_server *server)
 static bool
 have_records_changed(struct kv_server *server)
 {
-    struct kv_acl_cache *book = server->options.acl_cache;
+    struct kv_acl_cache *cache = server->options.acl_cache;
     struct kv_access *access = &server->access;
     struct wire_writer records = {0};
-    uint64_t version = book ? book->version(book) : 0;
+    uint64_t version = cache ? cache->version(cache) : 0;
     if (version == 0 || version == access->records_version)
         return false;
     access->records_version = version;

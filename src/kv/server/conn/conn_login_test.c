@@ -65,13 +65,13 @@ set_user(const char *name, const char *rules)
 }
 
 static struct access_view
-view(struct kv_acl_cache *book)
+view(struct kv_acl_cache *cache)
 {
     return (struct access_view){(struct store_table *)&fake};
 }
 
 static uint64_t
-version(struct kv_acl_cache *book)
+version(struct kv_acl_cache *cache)
 {
     return fake.version;
 }
@@ -92,7 +92,7 @@ token_role(struct access_view unused, uint64_t id)
 
 /* What the node learns by catching up. */
 static int
-close_default(struct kv_acl_cache *book, uint64_t deadline_ns)
+close_default(struct kv_acl_cache *cache, uint64_t deadline_ns)
 {
     set_user("default", "off");
     return 0;
@@ -224,7 +224,7 @@ allows(const char *line)
 }
 
 static enum skein_role
-any_role(struct kv_acl_cache *book)
+any_role(struct kv_acl_cache *cache)
 {
     return SKEIN_ROLE_ADMIN;
 }
@@ -253,7 +253,8 @@ judging(void)
 }
 
 static int
-refuse_update(struct kv_acl_cache *book, const struct registry_update *update, uint64_t deadline_ns)
+refuse_update(struct kv_acl_cache *cache, const struct registry_update *update,
+              uint64_t deadline_ns)
 {
     return -SKEIN_EAGAIN;
 }
@@ -302,17 +303,17 @@ closed_api(void)
 static void
 with_conn(clock_case_fn *body)
 {
-    static struct kv_acl_cache book = {view,
-                                       version,
-                                       check_token,
-                                       token_role,
-                                       any_role,
-                                       .sync = close_default,
-                                       .update = refuse_update,
-                                       .settle = close_default};
+    static struct kv_acl_cache cache = {view,
+                                        version,
+                                        check_token,
+                                        token_role,
+                                        any_role,
+                                        .sync = close_default,
+                                        .update = refuse_update,
+                                        .settle = close_default};
     char why[512];
     memset(&fake, 0, sizeof(fake));
-    server = conn->server = kv_server_create(&(struct kv_server_options){.acl_cache = &book});
+    server = conn->server = kv_server_create(&(struct kv_server_options){.acl_cache = &cache});
     EXPECT(kv_access_open(server, why) == 0);
     kv_resp_init(&conn->parser, 1000);
     kv_conn_log_out(conn);

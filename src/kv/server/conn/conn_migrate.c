@@ -106,9 +106,9 @@ static bool
 is_busy_with_data(const struct kv_conn *conn)
 {
     const struct kv_server *server = conn->server;
-    const struct kv_acl_cache *book = server->options.acl_cache;
+    const struct kv_acl_cache *cache = server->options.acl_cache;
     return conn->migration.plain_count >= KV_MIGRATION_READS_MIN &&
-           (!book || book->is_settled || conn->user.proof != KV_BY_DEFAULT) &&
+           (!cache || cache->is_settled || conn->user.proof != KV_BY_DEFAULT) &&
            (conn->migration.was_busy || server->clients.waiting_count >= WAITING_COUNT_MIN) &&
            !conn->user.token_id && !conn->redirect.asking && !server->pubsub.monitors &&
            !server->pause.until_ns && allowance_for(server) >= ALLOWANCE_BYTES_MIN &&
@@ -182,8 +182,8 @@ query_bytes_of(const struct kv_conn *conn)
 
 /* ---- the other shard ---- */
 
-/* The migration, and what a worker is told of its home. */
-struct migrating {
+/* The migration, and the settings that the worker takes over from the main server. */
+struct handover {
     struct kv_migration migration;
     struct kv_server_options options;
     struct kv_server_edition edition;
@@ -199,7 +199,7 @@ report_back(void *arg)
 }
 
 static void
-borrower_main(void *arg)
+migrated_main(void *arg)
 {
     struct kv_migration *migration = arg;
     struct kv_conn *conn = &migration->copy;
@@ -229,18 +229,18 @@ borrower_main(void *arg)
 static int64_t
 begin(void *arg)
 {
-    struct migrating *migrating = arg;
-    struct kv_migration *migration = &migrating->migration;
+    struct handover *handover = arg;
+    struct kv_migration *migration = &handover->migration;
     struct kv_server *server = migration->copy.server;
-    server->options.limits = migrating->options.limits;
-    server->options.command_timeout_ns = migrating->options.command_timeout_ns;
-    server->options.slowlog = migrating->options.slowlog;
-    server->edition = migrating->edition;
+    server->options.limits = handover->options.limits;
+    server->options.command_timeout_ns = handover->options.command_timeout_ns;
+    server->options.slowlog = handover->options.slowlog;
+    server->edition = handover->edition;
     if (server->worker.scripts_recall_count != migration->recall_count)
         kv_scripts_clear(&server->scripts.cache);
     server->worker.scripts_recall_count = migration->recall_count;
     skein_scope_init(&migration->copy.scope);
-    migration->has_begun = skein_spawn(&migration->copy.scope, "client", borrower_main, migration,
+    migration->has_begun = skein_spawn(&migration->copy.scope, "client", migrated_main, migration,
                                        SKEIN_STACK_SMALL) == 0;
     return 0;
 }
@@ -261,13 +261,13 @@ join(void *migration)
 
 /* ---- shard 0 ---- */
 
-static struct migrating *
+static struct handover *
 prepare(struct kv_conn *conn, bool listens)
 {
     struct kv_server *server = conn->server;
     unsigned shard = shard_for(conn);
-    struct migrating *migrating = mem_alloc(sizeof(*migrating));
-    *migrating = (struct migrating){
+    struct handover *handover = mem_alloc(sizeof(*handover));
+    *handover = (struct handover){
         .migration = {conn, shard, listens, .until_ns = skein_deadline_in(MIGRATION_NS),
                       .recall_count = atomic_load(&server->workers.recall_count),
                       .copy = {.server = server->workers.servers[shard - 1],
@@ -275,16 +275,16 @@ prepare(struct kv_conn *conn, bool listens)
                                .peer = conn->peer}},
         .options = server->options,
         .edition = server->edition};
-    struct kv_migration *migration = &migrating->migration;
+    struct kv_migration *migration = &handover->migration;
     struct kv_conn *copy = &migration->copy;
-    migrating->edition.known = kv_server_edition(server);
+    handover->edition.known = kv_server_edition(server);
     skein_waitq_init(&migration->wake);
     copy->migration.current = migration;
     copy->tls = conn->tls;
     if (listens && conn->tls)
         skein_stream_identity(conn->stream, &migration->identity);
     if (listens)
-        return migrating;
+        return handover;
     copy->user = conn->user;
     copy->reads = conn->reads;
     copy->db = conn->db;
@@ -294,14 +294,14 @@ prepare(struct kv_conn *conn, bool listens)
     migration->allowance_bytes = allowance_for(server);
     if (server->options.shortage)
         server->options.shortage->allowance_bytes -= migration->allowance_bytes;
-    return migrating;
+    return handover;
 }
 
 static void
-await_return(struct migrating *migrating)
+await_return(struct handover *handover)
 {
-    struct kv_migration *migration = &migrating->migration;
-    partition_on_shard(migration->shard, begin, migrating);
+    struct kv_migration *migration = &handover->migration;
+    partition_on_shard(migration->shard, begin, handover);
     kv_conn_push_wake(migration->conn);
     while (migration->has_begun && !migration->is_back &&
            skein_wait(&migration->wake, SKEIN_NEVER) == 0)
@@ -324,7 +324,7 @@ kv_conn_migrate(struct kv_conn *conn)
     int rc = kv_conn_push_pause(conn, skein_deadline_in(server->options.send_timeout_ns));
     if (rc == 0)
         rc = release_stream(conn);
-    /* That has suspended, and a recall meanwhile did not count for this migration. */
+    /* Those calls have suspended, so the conditions for a migration are checked again. */
     conn->migration.was_busy = true;
     bool leaves = rc == 0 && kv_conn_may_migrate(conn), listens = conn->subscriber != NULL;
     conn->migration.was_busy = false;
@@ -333,8 +333,8 @@ kv_conn_migrate(struct kv_conn *conn)
         kv_conn_push_resume(conn);
         return rc < 0 ? rc : 1;
     }
-    struct migrating *migrating = prepare(conn, listens);
-    struct kv_migration *migration = &migrating->migration;
+    struct handover *handover = prepare(conn, listens);
+    struct kv_migration *migration = &handover->migration;
     server->buffers.query_bytes -= query_bytes_of(conn);
     move_input(&migration->copy, conn);
     skein_assert(query_bytes_of(conn) == 0 && !conn->output.joined.data && !conn->input.ahead.data);
@@ -342,7 +342,7 @@ kv_conn_migrate(struct kv_conn *conn)
     conn->receiving = listens;
     conn->migration.of_subscriber = listens ? migration : NULL;
     server->stats.migrations++;
-    await_return(migrating);
+    await_return(handover);
     conn->migration.is_away = conn->receiving = false;
     move_input(conn, &migration->copy);
     server->buffers.query_bytes += query_bytes_of(conn);
@@ -350,10 +350,10 @@ kv_conn_migrate(struct kv_conn *conn)
     if (conn->stream)
         adopt_stream(conn);
     kv_conn_push_resume(conn);
-    /* Without a fiber there it stays here until its next command. */
+    /* If the worker could not start a fiber, the connection stays on shard 0 for now. */
     rc = migration->has_begun ? migration->status : 1;
     conn->migration.plain_count = migration->has_begun ? conn->migration.plain_count : 0;
     explicit_bzero(&migration->copy.user, sizeof(migration->copy.user));
-    mem_free(migrating);
+    mem_free(handover);
     return rc;
 }

@@ -79,18 +79,18 @@ make_trip(struct kv_push_forwarder *push_forwarder)
     list_init(&trip.migrations);
     while ((link = list_pop_front(&push_forwarder->migrations))) {
         struct kv_migration *migration = LIST_ENTRY(link, struct kv_migration, push.link);
-        skein_assert(migration->push.is_queued && !migration->push.is_carried &&
+        skein_assert(migration->push.is_queued && !migration->push.is_in_transit &&
                      migration->shard == push_forwarder->shard);
         trip.outbox_bytes_max = migration->conn->server->pubsub.outbox_bytes_max;
-        migration->push.is_carried = true;
+        migration->push.is_in_transit = true;
         migration->push.in_transit = kv_conn_push_yield(migration->conn);
         list_push_back(&trip.migrations, link);
     }
     partition_on_shard(push_forwarder->shard, unload, &trip);
     while ((link = list_pop_front(&trip.migrations))) {
         struct kv_migration *migration = LIST_ENTRY(link, struct kv_migration, push.link);
-        skein_assert(migration->push.is_carried);
-        migration->push.is_carried = migration->push.is_queued = false;
+        skein_assert(migration->push.is_in_transit);
+        migration->push.is_in_transit = migration->push.is_queued = false;
         skein_wake_one(&migration->wake);
         kv_conn_push_wake(migration->conn);
     }
@@ -135,7 +135,7 @@ void
 kv_migration_take_back_pushes(struct kv_migration *migration)
 {
     struct kv_conn *conn = migration->conn;
-    while (migration->push.is_carried)
+    while (migration->push.is_in_transit)
         (void)!skein_wait(&migration->wake, SKEIN_NEVER);
     if (migration->push.is_queued)
         list_remove(&migration->push.link);

@@ -164,7 +164,7 @@ messages(struct fake *fake)
     for (int awaits_push_forwarder = 0; awaits_push_forwarder < 2; awaits_push_forwarder++) {
         begin_listening(fake, &stay, "");
         push(&stay, "1");
-        while (!stay.migration.push.is_carried)
+        while (!stay.migration.push.is_in_transit)
             skein_yield();
         push(&stay, "2");
         for (int i = 0; awaits_push_forwarder && i < 10; i++)

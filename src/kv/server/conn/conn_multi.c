@@ -12,7 +12,7 @@
 #include "resp/resp_reply.h"
 #include "skein/error.h"
 
-/* What stands around a command and an argument in a batch. */
+/* The length prefix of a command or an argument in a batch. */
 #define FRAME_BYTES 4
 #define NAME_BYTES 32
 #define LOCALS_PER_YIELD 64u
@@ -58,7 +58,7 @@ slots_so_far(const struct kv_conn *conn)
     return conn->multi.count ? conn->multi.slots : kv_conn_watched_slots(conn);
 }
 
-/* Is there room for it, here and on the node? NULL: yes, else why not. */
+/* The error if @bytes more would exceed the transaction's or the node's limits, else NULL. */
 static const char *
 refusal(const struct kv_conn *conn, size_t bytes)
 {
@@ -150,7 +150,7 @@ may_queue(const struct kv_command *command, const struct kv_arg *argv)
            !(command->local == kv_local_client && kv_local_is(&argv[1], "reply"));
 }
 
-/* In a transaction these are carried out at once. */
+/* In a transaction these are executed at once. */
 static bool
 ends_transaction(const struct kv_command *command)
 {
@@ -237,7 +237,7 @@ kv_local_discard(struct kv_local *local, const struct kv_arg *argv, uint32_t arg
     kv_reply_simple(local->out, "OK");
 }
 
-/* What needs no batch; the rest: kv_conn_exec. */
+/* An EXEC that submits nothing. kv_conn_exec handles the others. */
 void
 kv_local_exec(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {

@@ -89,12 +89,13 @@ kv_access_judge(struct kv_arg rules, const struct kv_command *command, const str
 static enum kv_preset
 anonymous_role(const struct kv_server *server)
 {
-    struct kv_acl_cache *book = server->options.acl_cache;
+    struct kv_acl_cache *cache = server->options.acl_cache;
     struct kv_guard *guard = server->options.guard;
-    if (!book)
+    if (!cache)
         return KV_PRESET_ADMIN;
-    bool is_reported = guard && server->admin && !book->view(book).registry;
-    return (enum kv_preset)(is_reported ? guard->reported_role(guard) : book->anonymous_role(book));
+    bool is_reported = guard && server->admin && !cache->view(cache).registry;
+    return (enum kv_preset)(is_reported ? guard->reported_role(guard)
+                                        : cache->anonymous_role(cache));
 }
 
 /* @out_preset: whose rules have decided. */
@@ -153,9 +154,9 @@ kv_conn_may_monitor(const struct kv_conn *conn)
 bool
 kv_conn_must_settle(const struct kv_conn *conn, const struct kv_command *command)
 {
-    const struct kv_acl_cache *book = conn->server->options.acl_cache;
+    const struct kv_acl_cache *cache = conn->server->options.acl_cache;
     const struct kv_resp *parser = &conn->parser;
-    if (!book || book->is_settled || conn->user.proof != KV_BY_DEFAULT || !command)
+    if (!cache || cache->is_settled || conn->user.proof != KV_BY_DEFAULT || !command)
         return false;
     if (command->kind != KV_LOCAL)
         return command->kind == KV_WRITE || conn->reads.level != REPLICA_STALE;
@@ -168,10 +169,10 @@ bool
 kv_conn_settle(struct kv_conn *conn, const struct kv_command *command)
 {
     struct kv_server *server = conn->server;
-    struct kv_acl_cache *book = server->options.acl_cache;
+    struct kv_acl_cache *cache = server->options.acl_cache;
     uint64_t timeout_ns = server->options.command_timeout_ns;
     /* The commands that arrived together share one timeout. */
-    int rc = book->settle(book, conn->active_ns + timeout_ns);
+    int rc = cache->settle(cache, conn->active_ns + timeout_ns);
     kv_access_follow(server, false);
     if (conn->closing)
         kv_reply_error(conn_buffer_out(conn), "NOAUTH Authentication required.");

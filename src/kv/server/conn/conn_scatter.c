@@ -12,13 +12,13 @@
 #include "skein/shard.h"
 
 static const struct kv_layout *
-layout_of(const struct kv_spreading *scatter)
+layout_of(const struct kv_scatter_gather *scatter)
 {
     return scatter->layout ? scatter->layout : scatter->conn->server->layout;
 }
 
 static void
-add_piece(struct kv_spreading *scatter, struct kv_slots slots, const struct kv_arg *argv,
+add_piece(struct kv_scatter_gather *scatter, struct kv_slots slots, const struct kv_arg *argv,
           uint32_t argc)
 {
     const struct kv_command *command = scatter->command;
@@ -46,7 +46,7 @@ add_piece(struct kv_spreading *scatter, struct kv_slots slots, const struct kv_a
 
 /* Every argument after the name is a key, or with MSET a key and its value. */
 static int
-divide_keys(struct kv_spreading *scatter)
+divide_keys(struct kv_scatter_gather *scatter)
 {
     const struct kv_layout *layout = layout_of(scatter);
     const struct kv_arg *argv = scatter->argv;
@@ -87,7 +87,7 @@ divide_keys(struct kv_spreading *scatter)
 
 /* Partitions never merge, so those of a newer layout lie within @slots or outside. */
 static void
-divide_slots(struct kv_spreading *scatter, struct kv_slots slots, const struct kv_arg *argv)
+divide_slots(struct kv_scatter_gather *scatter, struct kv_slots slots, const struct kv_arg *argv)
 {
     struct kv_conn *conn = scatter->conn;
     const struct kv_layout *layout = layout_of(scatter);
@@ -99,7 +99,7 @@ divide_slots(struct kv_spreading *scatter, struct kv_slots slots, const struct k
             add_piece(scatter, part->slots, argv, scatter->argc);
 }
 
-/* What the machine, too, takes for a cursor; UINT64_MAX: nothing, or larger. */
+/* Parses a cursor as the state machine does. Returns UINT64_MAX if it is invalid. */
 static uint64_t
 parse_cursor(struct kv_arg arg)
 {
@@ -116,7 +116,7 @@ parse_cursor(struct kv_arg arg)
 /* A step of SCAN is begun anew after a split. A cursor beyond all groups is left to the machine,
  * which ends the scan or refuses it. */
 static int
-divide_scan(struct kv_spreading *scatter)
+divide_scan(struct kv_scatter_gather *scatter)
 {
     const struct kv_layout *layout = layout_of(scatter);
     uint64_t cursor = parse_cursor(scatter->argv[1]);
@@ -144,7 +144,7 @@ divide_scan(struct kv_spreading *scatter)
 
 /* Adds the pieces that are missing after the calls from @begun on. */
 static int
-divide(struct kv_spreading *scatter, size_t begun)
+divide(struct kv_scatter_gather *scatter, size_t begun)
 {
     size_t count = scatter->count;
     scatter->is_partitioned = layout_of(scatter)->epoch != 0;
@@ -161,7 +161,7 @@ divide(struct kv_spreading *scatter, size_t begun)
 }
 
 int
-kv_scatter_divide(struct kv_spreading *scatter)
+kv_scatter_divide(struct kv_scatter_gather *scatter)
 {
     if (scatter->command->first_key) {
         scatter->call_of = mem_try_alloc(scatter->argc * sizeof(*scatter->call_of));
@@ -173,7 +173,7 @@ kv_scatter_divide(struct kv_spreading *scatter)
 }
 
 void
-kv_scatter_deinit(struct kv_spreading *scatter)
+kv_scatter_deinit(struct kv_scatter_gather *scatter)
 {
     for (size_t i = 0; i < scatter->count; i++) {
         bytes_unref(&scatter->calls[i].call.command);
@@ -184,12 +184,12 @@ kv_scatter_deinit(struct kv_spreading *scatter)
 }
 
 /*
- * One status for all pieces. Of a write "not applied" may be said only when it is true of every
- * piece: once some are done, or may be, and others not, its outcome is what UNKNOWN says.
+ * Combines the statuses of the pieces. A write is "not applied" only if no piece was applied. If
+ * some may have been and others were not, its outcome is unknown.
  * @missing: why further pieces could not be made, or 0.
  */
 static int
-outcome(const struct kv_spreading *scatter, int missing)
+outcome(const struct kv_scatter_gather *scatter, int missing)
 {
     bool touched = false, differ = false;
     int first = missing;
@@ -208,7 +208,7 @@ outcome(const struct kv_spreading *scatter, int missing)
 }
 
 static int
-submit(struct kv_spreading *scatter, uint64_t deadline_ns)
+submit(struct kv_scatter_gather *scatter, uint64_t deadline_ns)
 {
     bool moved = true;
     int rc = 0;
@@ -246,7 +246,7 @@ kv_scatter_is_refused(const struct kv_limits *limits, const struct kv_command *c
 /* The machine refuses an MSET as a whole for such a pair. It is therefore sent alone, and nothing
  * is written. */
 static void
-keep_refused_pair(struct kv_spreading *scatter, struct kv_arg pair[3])
+keep_refused_pair(struct kv_scatter_gather *scatter, struct kv_arg pair[3])
 {
     uint32_t at =
         find_refused_pair(&scatter->conn->server->options.limits, scatter->argv, scatter->argc);
@@ -260,7 +260,7 @@ keep_refused_pair(struct kv_spreading *scatter, struct kv_arg pair[3])
 }
 
 static void
-carry_out(struct kv_spreading *scatter)
+execute(struct kv_scatter_gather *scatter)
 {
     struct kv_conn *conn = scatter->conn;
     struct kv_server *server = conn->server;
@@ -339,7 +339,7 @@ void
 kv_conn_scatter(struct kv_conn *conn, uint64_t session, uint64_t sequence,
                 const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
-    struct kv_spreading scatter = {
+    struct kv_scatter_gather scatter = {
         conn, command, argv, argc, session, sequence, kv_conn_context(conn)};
     struct kv_arg pair[3];
     if (!session && wants_transaction(conn, command, argv, argc) &&
@@ -356,6 +356,6 @@ kv_conn_scatter(struct kv_conn *conn, uint64_t session, uint64_t sequence,
     }
     if (command->key_step == 2)
         keep_refused_pair(&scatter, pair);
-    carry_out(&scatter);
+    execute(&scatter);
     kv_scatter_deinit(&scatter);
 }

@@ -49,7 +49,7 @@ take_bulk(struct bytes *reply, struct kv_arg *out_text)
 }
 
 static bool
-put_sum(struct kv_spreading *scatter, struct wire_writer *out)
+put_sum(struct kv_scatter_gather *scatter, struct wire_writer *out)
 {
     int64_t sum = 0, value = 0;
     for_each_piece (call, scatter) {
@@ -62,7 +62,7 @@ put_sum(struct kv_spreading *scatter, struct wire_writer *out)
 }
 
 static bool
-put_gathered(struct kv_spreading *scatter, struct wire_writer *out)
+put_gathered(struct kv_scatter_gather *scatter, struct wire_writer *out)
 {
     int64_t count;
     for_each_piece (call, scatter)
@@ -83,7 +83,7 @@ put_gathered(struct kv_spreading *scatter, struct wire_writer *out)
 /* An array of the keys of all pieces, without those that a partition no longer owns, and without
  * those from the hash @end on, unless that is 0. */
 static bool
-put_keys(struct kv_spreading *scatter, uint64_t end, struct wire_writer *out)
+put_keys(struct kv_scatter_gather *scatter, uint64_t end, struct wire_writer *out)
 {
     struct wire_writer keys = {0};
     uint64_t count = 0;
@@ -108,7 +108,7 @@ put_keys(struct kv_spreading *scatter, uint64_t end, struct wire_writer *out)
 
 /* The step ends where the first of its pieces did. */
 static bool
-put_walked(struct kv_spreading *scatter, struct wire_writer *out)
+put_walked(struct kv_scatter_gather *scatter, struct wire_writer *out)
 {
     uint64_t end = 0, end_hash = 0;
     char text[24];
@@ -135,9 +135,9 @@ put_walked(struct kv_spreading *scatter, struct wire_writer *out)
     return put_keys(scatter, end_hash, out);
 }
 
-/* Not always the same piece's, where several have one. */
+/* Varies the piece whose reply is taken, so that RANDOMKEY covers all partitions. */
 static void
-put_any(const struct kv_spreading *scatter, struct wire_writer *out)
+put_any(const struct kv_scatter_gather *scatter, struct wire_writer *out)
 {
     for (size_t i = 0; i < scatter->count; i++) {
         const struct kv_call *call =
@@ -152,7 +152,7 @@ put_any(const struct kv_spreading *scatter, struct wire_writer *out)
 }
 
 static bool
-put_pieces(struct kv_spreading *scatter, struct wire_writer *out)
+put_pieces(struct kv_scatter_gather *scatter, struct wire_writer *out)
 {
     switch (scatter->command->scatter) {
     case KV_SCATTER_SUM:
@@ -178,16 +178,16 @@ put_pieces(struct kv_spreading *scatter, struct wire_writer *out)
 /* Clients of a Redis Cluster add up what the masters say. The replies have just named the leaders.
  */
 static void
-leave_out_followers(struct kv_spreading *scatter)
+leave_out_followers(struct kv_scatter_gather *scatter)
 {
     for_each_piece (call, scatter)
         if (!kv_server_leads(scatter->conn->server, &call->part))
             call->call.status = -SKEIN_EMOVED;
 }
 
-/* An error of one piece is the command's. */
+/* An error of any piece becomes the reply. */
 void
-kv_scatter_reply(struct kv_spreading *scatter, struct wire_writer *out)
+kv_scatter_reply(struct kv_scatter_gather *scatter, struct wire_writer *out)
 {
     const struct kv_server_options *options = &scatter->conn->server->options;
     bool read = scatter->command->kind == KV_READ;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* SKEIN SESSION and SKEIN ONCE: writes that are carried out once (kv/server/conn.h). */
+/* SKEIN SESSION and SKEIN ONCE: writes that are executed once (kv/server/conn.h). */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -46,7 +46,7 @@ uses_map(const struct kv_server *server)
     return server->layout->epoch || !server->options.replica;
 }
 
-/* A cluster that gets its map meanwhile may have copied its groups before the session was in. */
+/* A cluster that gets its map meanwhile may have copied its groups before they had the session. */
 static int
 open_everywhere(struct kv_conn *conn, uint64_t ttl_ms, uint64_t *out_id)
 {
@@ -111,7 +111,7 @@ close_session(struct kv_conn *conn, const struct kv_arg *argv)
         kv_reply_simple(conn_buffer_out(conn), "OK");
 }
 
-/* NULL: it is no write, and answered. */
+/* Returns NULL, after replying with an error, if the command is not a write. */
 static const struct kv_command *
 find_write(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
 {

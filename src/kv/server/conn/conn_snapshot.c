@@ -41,7 +41,7 @@ send_file(struct kv_conn *conn, const struct replica_backup_file *file, uint8_t 
         uint64_t left = file->bytes - at;
         size_t wanted = left < PIECE_BYTES ? (size_t)left : PIECE_BYTES;
         ssize_t got = skein_file_pread(file->handle, piece, wanted, at);
-        /* The length is said: a file that cannot be read any more ends the connection. */
+        /* The length has been sent, so a read error can only end the connection. */
         rc = got > 0 ? 0 : got < 0 ? (int)got : -SKEIN_EEOF;
         if (rc == 0)
             rc = replica_backup_pause(conn->server->options.replica, (uint64_t)got);
@@ -77,8 +77,8 @@ send_all(struct kv_conn *conn, const struct backup *backup)
     return rc;
 }
 
-/* This node has what was acknowledged before when it can answer a read of its own. To lead is not
- * enough: it may have been elected, or deposed, a moment ago. */
+/* A linearizable read on this node proves that it has applied all acknowledged writes. Being the
+ * leader does not, because it may have been elected or deposed a moment ago. */
 int
 kv_server_catch_up(const struct kv_server *server, uint64_t timeout_ns)
 {

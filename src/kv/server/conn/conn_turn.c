@@ -239,7 +239,8 @@ submit(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls, 
                          ended_ns);
 }
 
-/* Moves the next reply of @call to @out. False if there is none, by another node's mistake. */
+/* Moves the next reply of @call to @out. False if there is none, because another node sent a
+ * malformed reply. */
 static bool
 put_next(struct wire_writer *out, struct bytes *replies)
 {

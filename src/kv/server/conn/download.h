@@ -8,7 +8,7 @@ struct kv_conn;
 
 /* Copies of the whole store: SKEIN SNAPSHOT (conn_snapshot.c) and SYNC (conn_sync.c). */
 
-/* Sent at a time. Each holds a buffer, and an old state that would be gone otherwise. */
+/* The limit of concurrent downloads. Each holds a buffer and keeps an old state alive. */
 #define KV_SERVER_SNAPSHOTS_MAX 4u
 
 struct kv_downloads {

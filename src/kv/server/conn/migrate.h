@@ -6,27 +6,27 @@
 
 /* A connection's stay on another shard (conn_migrate.c). */
 struct kv_migration {
-    /* Fixed. */
+    /* These do not change during the migration. */
     struct kv_conn *conn;
     unsigned shard;
     bool listens; /* it is a subscriber, and the migration lasts until it sends something */
     struct skein_identity identity; /* of a subscriber, whose login shard 0 still reviews */
     uint64_t until_ns;
-    uint32_t recall_count; /* of the home server, when the migration began */
+    uint32_t recall_count; /* of the main server, when the migration began */
 
-    /* The other shard's. */
+    /* Only the worker's shard uses these. */
     struct kv_conn copy;
     uint64_t allowance_bytes; /* its share of kv_shortage's */
     bool has_begun, is_over;
     int status;
 
-    /* Shard 0's. */
+    /* Only shard 0 uses these. */
     bool is_back;
     struct skein_waitq wake;
 
     struct {
         struct skein_list link;        /* at the push forwarder */
-        bool is_queued, is_carried;    /* shard 0's */
+        bool is_queued, is_in_transit; /* shard 0's */
         struct wire_writer in_transit; /* the push forwarder's */
         bool is_taking;                /* the rest is the other shard's */
         struct wire_writer arrived, unsent;
@@ -40,7 +40,7 @@ struct kv_migration {
 /* This many commands of a pipeline cost as much as a read, and count as one. */
 #define KV_MIGRATION_COMMANDS_PER_READ 16u
 
-/* Migrating (conn_migrate.c). kv_conn_migrate - let another shard serve the connection for a while.
+/* kv_conn_migrate - let another shard serve the connection for a while.
  * Suspends. Negative: the connection is broken; 1: it never left. */
 bool kv_conn_may_migrate(const struct kv_conn *conn);
 int kv_conn_migrate(struct kv_conn *conn) SKEIN_MUST_CHECK;

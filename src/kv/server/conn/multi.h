@@ -9,12 +9,10 @@
 struct kv_conn;
 
 /*
- * A transaction: between MULTI and EXEC the commands are kept as a batch, which EXEC submits as
- * one. So it is one entry of the log, and all of it is carried out, or nothing, with nothing in
- * between. LOCAL commands are kept beside the batch, and run after it at their places in the reply.
- * A command that cannot be kept (unknown, too much, for another partition than those
- * before it) spoils it, and EXEC refuses.
- * Its bytes count as query_bytes of the server.
+ * Between MULTI and EXEC the commands are queued in a batch, which EXEC submits atomically. LOCAL
+ * commands are queued separately and run after the batch, with their replies in their places. A
+ * command that cannot be queued spoils the transaction, and EXEC then refuses it. The queue counts
+ * as query_bytes of the server.
  */
 #define KV_CONN_MULTI_COMMANDS (1u << 20)
 struct kv_conn_multi {
@@ -32,18 +30,18 @@ struct kv_conn_multi {
     struct wire_writer locals, places;
 };
 
-/* Transactions (conn_multi.c). kv_conn_multi_queue - take a command of an open transaction, and
- * reply; false: there is none open, or the command is carried out at once. An EXEC that is wrong
- * ends the transaction. @command: NULL: unknown. */
+/* kv_conn_multi_queue - queue a command in the open transaction, and reply. False if none is open
+ * or the command must run at once. An EXEC with arguments discards the transaction. @command is
+ * NULL if it is unknown. */
 bool kv_conn_multi_queue(struct kv_conn *conn, const struct kv_command *command, bool arity_ok,
                          const struct kv_arg *argv, uint32_t argc);
 /* kv_conn_is_exec - EXEC of a transaction with commands or watched keys, for kv_conn_exec. */
 bool kv_conn_is_exec(const struct kv_conn *conn, const struct kv_command *command);
-/* kv_conn_exec - one reply into the buffer. Suspends. */
+/* kv_conn_exec - execute EXEC, and append its reply. Suspends. */
 void kv_conn_exec(struct kv_conn *conn);
 /* kv_conn_multi_spoil - make EXEC refuse the open transaction. */
 void kv_conn_multi_spoil(struct kv_conn *conn);
-/* kv_conn_multi_reset - no transaction. */
+/* kv_conn_multi_reset - discard the transaction, if any. */
 void kv_conn_multi_reset(struct kv_conn *conn);
 
 /* kv_multi_stays_divisible - whether the transaction may span partitions once it has @command

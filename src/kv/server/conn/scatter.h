@@ -17,7 +17,7 @@
  * group after another. With a map it visits all partitions in step, in the order of the hash, so
  * that no split disturbs it; its group is then the last.
  */
-struct kv_spreading {
+struct kv_scatter_gather {
     struct kv_conn *conn;
     const struct kv_command *command;
     const struct kv_arg *argv;
@@ -42,13 +42,13 @@ kv_scatter_counts(const struct kv_call *call)
 bool kv_scatter_is_refused(const struct kv_limits *limits, const struct kv_command *command,
                            const struct kv_arg *argv, uint32_t argc);
 /* kv_scatter_divide - make the calls, each a batch of one command. 0 or -SKEIN_ENOMEM. */
-int kv_scatter_divide(struct kv_spreading *scatter) SKEIN_MUST_CHECK;
+int kv_scatter_divide(struct kv_scatter_gather *scatter) SKEIN_MUST_CHECK;
 /* kv_scatter_reply - append the reply. Every call that counts has succeeded. */
-void kv_scatter_reply(struct kv_spreading *scatter, struct wire_writer *out);
-void kv_scatter_deinit(struct kv_spreading *scatter);
+void kv_scatter_reply(struct kv_scatter_gather *scatter, struct wire_writer *out);
+void kv_scatter_deinit(struct kv_scatter_gather *scatter);
 
 /*
- * kv_conn_scatter - carry out a command whose keys are in several partitions, or which is for all,
+ * kv_conn_scatter - execute a command whose keys are in several partitions, or which is for all,
  * and append one reply. @session: 0, or a write's, with @sequence. Suspends.
  */
 void kv_conn_scatter(struct kv_conn *conn, uint64_t session, uint64_t sequence,

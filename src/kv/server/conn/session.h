@@ -13,7 +13,7 @@
  *                                                  each copy
  */
 bool kv_conn_is_session(const struct kv_arg *argv, uint32_t argc);
-/* kv_conn_session - one reply into the buffer. Suspends. */
+/* kv_conn_session - execute one of these commands, and append its reply. Suspends. */
 void kv_conn_session(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc);
 
 #endif

@@ -31,7 +31,7 @@ struct kv_turn_batches {
     struct kv_turn_order order;
 };
 
-/* What is known of the batches under construction in server->turn.batches (conn_turn.c).
+/* Describes the batches under construction in server->turn.batches (conn_turn.c).
  * Connections share those, so a turn that has commands is ended before its fiber suspends. */
 struct kv_turn {
     uint32_t count, batch_count;

@@ -70,15 +70,15 @@ static void
 acl_users(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     const struct kv_users *listed = &local->server->access.users;
-    struct kv_acl_cache *book = local->server->options.acl_cache;
+    struct kv_acl_cache *cache = local->server->options.acl_cache;
     struct wire_writer names = {0}, lines = {0}, line = {0};
     uint64_t count = 0;
     kv_access_learn(local->server);
     add_name(&names, arg_of(KV_USER_DEFAULT));
     for (size_t i = 0; i < listed->count; i++)
         add_name(&names, arg_of(listed->list[i].name));
-    if (book && book->view(book).registry)
-        registry_each(book->view(book).registry, ACCESS_USERS, add_name_of_record, &names);
+    if (cache && cache->view(cache).registry)
+        registry_each(cache->view(cache).registry, ACCESS_USERS, add_name_of_record, &names);
     qsort(names.data, names.count / NAME_BYTES, NAME_BYTES, compare_names);
     for (size_t at = 0; at < names.count; at += NAME_BYTES) {
         const char *name = (const char *)names.data + at;
@@ -275,11 +275,11 @@ acl_genpass(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 
 /* Whether tokens or keys could do more by their own role once their user is deleted. */
 static bool
-restricts_credentials(struct kv_acl_cache *book, const struct kv_account *account,
+restricts_credentials(struct kv_acl_cache *cache, const struct kv_account *account,
                       char out_why[512])
 {
-    enum skein_role role = book->role_without_user(
-        book->view(book), bytes_borrow(account->name.data, account->name.count));
+    enum skein_role role = cache->role_without_user(
+        cache->view(cache), bytes_borrow(account->name.data, account->name.count));
     if (role == SKEIN_ROLE_NONE ||
         (role < SKEIN_ROLE_ADMIN && account->is_on && kv_rules_role(account->rules) >= role))
         return false;
@@ -293,12 +293,13 @@ restricts_credentials(struct kv_acl_cache *book, const struct kv_account *accoun
 
 /* Makes the user's new record, which is empty without @rules. False, with @out_why, if refused. */
 static bool
-make_record(struct kv_acl_cache *book, const struct kv_account *account, const struct kv_arg *rules,
-            uint32_t count, struct wire_writer *out_record, char out_why[512])
+make_record(struct kv_acl_cache *cache, const struct kv_account *account,
+            const struct kv_arg *rules, uint32_t count, struct wire_writer *out_record,
+            char out_why[512])
 {
     bool exists = account->record.count > 0;
     if (!rules)
-        return !exists || !restricts_credentials(book, account, out_why);
+        return !exists || !restricts_credentials(cache, account, out_why);
     if (!exists && kv_account_may_hold_password(account->name)) {
         snprintf(out_why, 512,
                  "ERR the name looks like a password rule; the user's name comes first, as in ACL "
@@ -316,16 +317,16 @@ static int
 try_change(struct kv_server *server, struct kv_arg name, const struct kv_arg *rules, uint32_t count,
            uint64_t deadline_ns, char out_why[512])
 {
-    struct kv_acl_cache *book = server->options.acl_cache;
+    struct kv_acl_cache *cache = server->options.acl_cache;
     struct kv_account account;
     struct wire_writer record = {0};
     char record_name[ACCESS_RECORD_NAME_BYTES];
-    int rc = book->sync(book, deadline_ns);
-    if (rc < 0 || !book->view(book).registry)
+    int rc = cache->sync(cache, deadline_ns);
+    if (rc < 0 || !cache->view(cache).registry)
         return rc == 0 || rc == -SKEIN_ENOTFOUND || rc == -SKEIN_EUNKNOWN ? -SKEIN_ENOLEADER : rc;
     if (!kv_access_find(server, name, &account))
         account = (struct kv_account){.name = name};
-    if (!make_record(book, &account, rules, count, &record, out_why))
+    if (!make_record(cache, &account, rules, count, &record, out_why))
         rc = -SKEIN_EREFUSED;
     else if (record.count == account.record.count &&
              (record.count == 0 || memcmp(record.data, account.record.data, record.count) == 0))
@@ -337,7 +338,7 @@ try_change(struct kv_server *server, struct kv_arg name, const struct kv_arg *ru
                                            .value = bytes_borrow(record.data, record.count),
                                            .expected = account.record};
     if (rc == 0)
-        rc = book->update(book, &update, deadline_ns);
+        rc = cache->update(cache, &update, deadline_ns);
     wire_writer_deinit(&record);
     bytes_unref(&account.record);
     return rc;
@@ -348,11 +349,11 @@ static int
 change(struct kv_local *local, struct kv_arg name, const struct kv_arg *rules, uint32_t count)
 {
     struct kv_server *server = local->server;
-    struct kv_acl_cache *book = server->options.acl_cache;
+    struct kv_acl_cache *cache = server->options.acl_cache;
     uint64_t deadline_ns = skein_deadline_in(server->options.command_timeout_ns);
     char why[512];
     int rc;
-    if (!book) {
+    if (!cache) {
         kv_reply_error(local->out, "ERR this node keeps no users");
         return -SKEIN_EREFUSED;
     }
@@ -363,7 +364,7 @@ change(struct kv_local *local, struct kv_arg name, const struct kv_arg *rules, u
         rc = try_change(server, name, rules, count, deadline_ns, why);
     while (rc == -SKEIN_ENOTFOUND && skein_now_ns() < deadline_ns);
     if (rc == 0) /* a follower hears the outcome before it has applied the entry */
-        (void)book->sync(book, deadline_ns);
+        (void)cache->sync(cache, deadline_ns);
     kv_access_follow(server, false);
     if (rc == -SKEIN_EREFUSED)
         kv_reply_error(local->out, why);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* CLUSTER, and what clients of a Redis Cluster say besides: READONLY READWRITE WAIT. */
+/* CLUSTER, READONLY, READWRITE and WAIT. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -29,8 +29,8 @@ put_id(char out[KV_PLACE_ID_DIGITS + 1], uint32_t node)
     snprintf(out, KV_PLACE_ID_DIGITS + 1, "%040" PRIx32, node);
 }
 
-/* Without brackets and port; of an address that is every one of the machine nothing: the client
- * takes the one it has connected to. */
+/* The host without brackets and port. It is empty for a wildcard address, and the client then uses
+ * the host that it has connected to. */
 static void
 put_host(char out[NET_ADDR_TEXT_BYTES], const struct skein_addr *addr)
 {
@@ -255,7 +255,7 @@ kv_local_mode(const struct kv_server *server)
     return server->options.redis_mode == KV_REDIS_CLUSTER ? "cluster" : "standalone";
 }
 
-/* Clients of a cluster say so to whom they take for a replica; any node may answer then. */
+/* Cluster clients send READONLY to a replica, which may then answer reads itself. */
 void
 kv_local_readonly(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {

@@ -16,9 +16,9 @@
 
 /*
  * INFO: Redis' sections with the figures that exist here, and a section `skein` with everything
- * that replica_status knows. Every node takes reads and writes, so `role` is master everywhere; who
- * leads stands in `skein` as `raft_role`. That section also has it as `role`, except in the reply
- * to INFO without arguments, which client libraries parse into one map.
+ * that replica_status knows. Every node takes reads and writes, so `role` is master everywhere; the
+ * Raft role is `raft_role` in `skein`. That section also has it as `role`, except in the reply to
+ * INFO without arguments, which client libraries parse into one map.
  *
  * With several groups a count is that of all of them; what only one group has (term, commit,
  * voters, peers) is group 0's, and a line `group_N` for each has the most important of it. The
@@ -59,7 +59,7 @@ struct view {
     struct kv_server *server;
     struct replica_status status;
     struct kv_machine_stats machine; /* of all groups and partition replicas */
-    struct partition_map_status survey;
+    struct partition_map_status map_status;
     struct kv_process process;
     uint64_t counters[COUNTER_COUNT];  /* since CONFIG RESETSTAT */
     struct kv_command_stats *commands; /* likewise */
@@ -482,15 +482,16 @@ info_partitions(struct wire_writer *text, const struct view *view)
 static void
 skein_partitions(struct wire_writer *text, const struct view *view)
 {
-    const struct partition_map_status *survey = &view->survey;
-    const struct partition_node_summary *self = partition_map_status_node(survey, survey->node);
+    const struct partition_map_status *map_status = &view->map_status;
+    const struct partition_node_summary *self =
+        partition_map_status_node(map_status, map_status->node);
     uint32_t moving_count = 0;
-    for (uint32_t i = 0; i < survey->count; i++)
-        moving_count += strcmp(survey->partitions[i].state, "moving") == 0;
+    for (uint32_t i = 0; i < map_status->count; i++)
+        moving_count += strcmp(map_status->partitions[i].state, "moving") == 0;
     kv_local_printf(text,
                     "shards:%u\r\npartition_epoch:%u\r\npartitions:%u\r\npartitions_moving:%u\r\n"
                     "partitions_held:%u\r\nslots_held:%u\r\n",
-                    skein_shard_count(), survey->epoch, survey->count, moving_count,
+                    skein_shard_count(), map_status->epoch, map_status->count, moving_count,
                     self ? self->replica_count : 0,
                     self ? self->slot_count
                          : KV_SLOT_COUNT * !kv_local_is_partitioned(view->server));
@@ -644,11 +645,11 @@ look(struct view *view)
     struct replica_status status;
     if (!view->for_script) {
         kv_server_collect_stats(view->server);
-        partition_map_status(view->server->partitions, 0, &view->survey);
+        partition_map_status(view->server->partitions, 0, &view->map_status);
     }
-    view->status.node = view->survey.node;
+    view->status.node = view->map_status.node;
     view->status.phase = REPLICA_RUNNING;
-    if (view->survey.epoch == 0)
+    if (view->map_status.epoch == 0)
         snprintf(view->status.waiting_for, sizeof view->status.waiting_for,
                  "the partition map; see skein cluster attach");
     for (uint32_t i = 0; i < view->server->group_count; i++) {
@@ -719,7 +720,7 @@ kv_local_memory_stats(struct kv_local *local)
     put_ratio(local, "dataset.percentage", 100.0 * (double)data, used);
     put_ratio(local, "peak.percentage", 100.0 * (double)used, peak);
     put_ratio(local, "fragmentation", (double)view.process.resident_bytes, used);
-    partition_map_status_deinit(&view.survey);
+    partition_map_status_deinit(&view.map_status);
     mem_free(view.commands);
 }
 
@@ -749,7 +750,7 @@ kv_local_info(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         sections[i].put(&text, &view);
     }
     kv_local_text(local, &text);
-    partition_map_status_deinit(&view.survey);
+    partition_map_status_deinit(&view.map_status);
     mem_free(view.commands);
     wire_writer_deinit(&text);
 }

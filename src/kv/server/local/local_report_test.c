@@ -53,21 +53,6 @@ hosts(struct fake *fake)
     skein_close(handle);
 }
 
-/* The names that are announced take 4,096 bytes at most, each with its comma. */
-static void
-sentinel_names(struct fake *fake)
-{
-    char request[200];
-    int handle = fake_connect(fake);
-    for (int i = 0; i <= 32; i++) {
-        snprintf(request, sizeof(request), "sentinel get-master-addr-by-name %0*d\r\n",
-                 i == 31 ? 128 : 127, i);
-        EXPECT(fake_answers(handle, request, "127.0.0.1"));
-    }
-    EXPECT(fake->server->sentinel.names.count == 4096);
-    skein_close(handle);
-}
-
 /* The nodes 1 and 2 each lead a partition, and all three have replicas of both. */
 static void
 slots(struct fake *fake)
@@ -86,12 +71,12 @@ slots(struct fake *fake)
                                                    .client_port = 7001 + i,
                                                    .leader_count = i < 2};
     fake->server->layout->epoch = 1;
-    fake->survey =
+    fake->map_status =
         (struct partition_map_status){.epoch = 1, .partitions = partitions + 2, .nodes = nodes};
     fake_exchange(fake, "skein slot foo\r\n", "*1\r\n*3\r\n:12182\r\n:0\r\n:0\r\n");
-    fake->survey.partitions = partitions;
-    fake->survey.count = 2;
-    fake->survey.node_count = 3;
+    fake->map_status.partitions = partitions;
+    fake->map_status.count = 2;
+    fake->map_status.node_count = 3;
     fake_exchange(fake, "cluster slots\r\n",
                   "*2\r\n*4\r\n:0\r\n:99\r\n" PLACE(1) PLACE(3) "*4\r\n:100\r\n:16383\r\n" PLACE(2)
                       PLACE(3));
@@ -103,7 +88,7 @@ slots(struct fake *fake)
         nodes[i].client_port = 0;
     fake_exchange(fake, "cluster slots\r\ncluster nodes\r\n", "*0\r\n$0\r\n\r\n");
     fake->server->layout->epoch = 0;
-    fake->survey = (struct partition_map_status){0};
+    fake->map_status = (struct partition_map_status){0};
 }
 
 /* The last hash of one Raft group comes just before the first of the next. */
@@ -117,8 +102,8 @@ scan_cursors(struct fake *fake)
 static void
 reports(void **state)
 {
-    static void (*const bodies[])(struct fake * fake) = {sums_of_groups, hosts, sentinel_names,
-                                                         slots, scan_cursors};
+    static void (*const bodies[])(struct fake * fake) = {sums_of_groups, hosts, slots,
+                                                         scan_cursors};
     for (size_t i = 0; i < BASE_COUNT_OF(bodies); i++)
         assert_int_equal(fake_run_groups(bodies[i], GROUP_COUNT), 0);
 }

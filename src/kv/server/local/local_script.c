@@ -79,7 +79,7 @@ kv_conn_has_script(struct kv_conn *conn, const struct kv_command *command)
 }
 
 struct fetch {
-    struct kv_server *home;
+    struct kv_server *main_server;
     struct kv_arg given;
     bool is_digest;
     struct bytes text;
@@ -87,16 +87,16 @@ struct fetch {
 
 /* The result is a copy, because a buffer's references are counted on one shard. */
 static int64_t
-fetch_at_home(void *arg)
+fetch_on_main(void *arg)
 {
     struct fetch *fetch = arg;
     char digest[KV_SHA1_DIGITS + 1];
     if (!fetch->is_digest) {
-        kv_scripts_add(&fetch->home->scripts.cache, fetch->given, digest);
+        kv_scripts_add(&fetch->main_server->scripts.cache, fetch->given, digest);
         fetch->text = bytes_copy(fetch->given.data, fetch->given.count);
         return 0;
     }
-    struct bytes text = kv_scripts_find(&fetch->home->scripts.cache, fetch->given);
+    struct bytes text = kv_scripts_find(&fetch->main_server->scripts.cache, fetch->given);
     if (text.buf)
         fetch->text = bytes_copy(text.data, text.count);
     bytes_unref(&text);
@@ -112,7 +112,7 @@ kv_conn_fetch_script(struct kv_conn *conn, const struct kv_command *command)
     char digest[KV_SHA1_DIGITS + 1];
     /* After a recall, the script may have been flushed. */
     bool is_found = fetch.given.count <= KV_LUA_TEXT_BYTES_MAX &&
-                    skein_call(0, fetch_at_home, &fetch, SKEIN_NEVER) == 0 && fetch.text.buf &&
+                    skein_call(0, fetch_on_main, &fetch, SKEIN_NEVER) == 0 && fetch.text.buf &&
                     atomic_load(server->worker.recalls) == conn->migration.current->recall_count;
     if (is_found)
         kv_scripts_add(&server->scripts.cache, (struct kv_arg){fetch.text.data, fetch.text.count},

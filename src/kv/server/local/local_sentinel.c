@@ -18,6 +18,12 @@
 #define NAMES_BYTES_MAX 4096u
 #define SWITCH_CHANNEL "+switch-master"
 
+struct kv_sentinel {
+    bool is_following;
+    struct wire_writer names; /* each ends with a comma */
+    size_t listed_bytes;      /* the configured names come first */
+};
+
 static struct kv_arg
 text_arg(const char *text)
 {
@@ -38,13 +44,13 @@ next_name(struct kv_arg *list)
 static struct kv_arg
 names_of(const struct kv_server *server)
 {
-    return (struct kv_arg){server->sentinel.names.data, server->sentinel.names.count};
+    return (struct kv_arg){server->sentinel->names.data, server->sentinel->names.count};
 }
 
 static void
 add_name(struct kv_server *server, struct kv_arg name)
 {
-    struct wire_writer *names = &server->sentinel.names;
+    struct wire_writer *names = &server->sentinel->names;
     if (name.count == 0 || !kv_local_name_ok(&name) || memchr(name.data, ',', name.count) ||
         names->count + name.count >= NAMES_BYTES_MAX)
         return;
@@ -58,9 +64,11 @@ add_name(struct kv_server *server, struct kv_arg name)
 }
 
 void
-kv_sentinel_deinit(struct kv_sentinel *sentinel)
+kv_sentinel_close(struct kv_server *server)
 {
-    wire_writer_deinit(&sentinel->names);
+    if (server->sentinel)
+        wire_writer_deinit(&server->sentinel->names);
+    mem_free(server->sentinel);
 }
 
 /* ---- following the leader ---- */
@@ -101,15 +109,17 @@ static void
 begin(struct kv_server *server)
 {
     const struct kv_server_options *options = &server->options;
-    if (server->sentinel.is_following || server->stopping)
+    if (!server->sentinel)
+        server->sentinel = mem_zalloc(sizeof(*server->sentinel));
+    if (server->sentinel->is_following || server->stopping)
         return;
     for (struct kv_arg list = text_arg(options->sentinel_names ? options->sentinel_names : "");
          list.count > 0;)
         add_name(server, next_name(&list));
     if (options->cluster_name)
         add_name(server, text_arg(options->cluster_name));
-    server->sentinel.listed_bytes = server->sentinel.names.count;
-    server->sentinel.is_following =
+    server->sentinel->listed_bytes = server->sentinel->names.count;
+    server->sentinel->is_following =
         skein_spawn(&server->scope, "sentinel", follower_main, server, SKEIN_STACK_SMALL) == 0;
 }
 
@@ -195,8 +205,8 @@ static void
 sentinel_masters(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
     struct kv_places *shard = look(local);
-    struct kv_arg names = {local->server->sentinel.names.data,
-                           local->server->sentinel.listed_bytes};
+    struct kv_arg names = {local->server->sentinel->names.data,
+                           local->server->sentinel->listed_bytes};
     uint64_t count = 0;
     for (size_t i = 0; i < names.count; i++)
         count += names.data[i] == ',';

@@ -114,7 +114,7 @@ kv_local_time(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     kv_reply_bulk(local->out, text, (size_t)bytes);
 }
 
-/* As a connection is when it has been opened; what the client said of its library stays. */
+/* Restores the state of a new connection, but keeps the name and version of its library. */
 void
 kv_local_reset(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
@@ -199,7 +199,7 @@ kv_local_auth(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
         kv_reply_simple(local->out, "OK");
 }
 
-/* "*3" with another kind. */
+/* Writes a header like "*3", with another type byte. */
 static void
 put_head(struct kv_local *local, char kind, uint64_t count)
 {

@@ -50,16 +50,19 @@ kv_local_progress_name(enum raft_progress_state state)
 static void
 partition_leader_address(struct kv_local *local)
 {
-    struct partition_map_status survey;
+    struct partition_map_status map_status;
     partition_map_status(local->server->partitions,
-                         local->server->layout->count == 1 ? PARTITION_ASK_LEADERS : 0, &survey);
+                         local->server->layout->count == 1 ? PARTITION_ASK_LEADERS : 0,
+                         &map_status);
     const struct partition_node_summary *leader =
-        survey.count == 1 ? partition_map_status_node(&survey, survey.partitions[0].leader) : NULL;
+        map_status.count == 1
+            ? partition_map_status_node(&map_status, map_status.partitions[0].leader)
+            : NULL;
     if (leader && leader->client[0] && local->server->options.advertised)
         kv_local_bulk(local, leader->client);
     else
         kv_reply_null(local->out);
-    partition_map_status_deinit(&survey);
+    partition_map_status_deinit(&map_status);
 }
 
 static void
@@ -119,19 +122,19 @@ skein_read(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 static void
 partition_slots(struct kv_local *local, const struct kv_arg *keys, uint32_t count)
 {
-    struct partition_map_status survey;
-    partition_map_status(local->server->partitions, PARTITION_ASK_LEADERS, &survey);
+    struct partition_map_status map_status;
+    partition_map_status(local->server->partitions, PARTITION_ASK_LEADERS, &map_status);
     kv_reply_array(local->out, count);
     for (uint32_t i = 0; i < count; i++) {
         uint32_t slot = kv_slot(keys[i]), at = 0;
-        while (at < survey.count && survey.partitions[at].last_slot < slot)
+        while (at < map_status.count && map_status.partitions[at].last_slot < slot)
             at++;
         kv_reply_array(local->out, 3);
         kv_reply_integer(local->out, slot);
-        kv_reply_integer(local->out, at < survey.count ? survey.partitions[at].id : 0);
-        kv_reply_integer(local->out, at < survey.count ? survey.partitions[at].leader : 0);
+        kv_reply_integer(local->out, at < map_status.count ? map_status.partitions[at].id : 0);
+        kv_reply_integer(local->out, at < map_status.count ? map_status.partitions[at].leader : 0);
     }
-    partition_map_status_deinit(&survey);
+    partition_map_status_deinit(&map_status);
 }
 
 static void

@@ -29,31 +29,32 @@ takes_clients(const struct partition_node_summary *node)
 
 /* Every node forwards, so while the leader is unknown any other may stand in for it. */
 static const struct partition_node_summary *
-master_of(const struct partition_map_status *survey, const struct partition_summary *partition)
+master_of(const struct partition_map_status *map_status, const struct partition_summary *partition)
 {
     const struct partition_node_summary *node =
-        partition_map_status_node(survey, partition->leader);
+        partition_map_status_node(map_status, partition->leader);
     if (node && node->client_port)
         return node;
     for (uint32_t i = 0; !takes_clients(node) && i < partition->holder_count; i++)
-        node = partition_map_status_node(survey, partition->holders[i].node);
-    for (uint32_t i = 0; !takes_clients(node) && i < survey->node_count; i++)
-        node = &survey->nodes[i];
+        node = partition_map_status_node(map_status, partition->holders[i].node);
+    for (uint32_t i = 0; !takes_clients(node) && i < map_status->node_count; i++)
+        node = &map_status->nodes[i];
     return node && node->client_port ? node : NULL;
 }
 
 /* The master comes first. Replicas that are leaving are left out, and with @only_up those that are
  * down. */
 static uint32_t
-list_nodes(const struct partition_map_status *survey, const struct partition_summary *partition,
+list_nodes(const struct partition_map_status *map_status, const struct partition_summary *partition,
            bool only_up, const struct partition_node_summary *out[PARTITION_HOLDERS_MAX + 1])
 {
     uint32_t count = 1;
-    if (!(out[0] = master_of(survey, partition)))
+    if (!(out[0] = master_of(map_status, partition)))
         return 0;
     for (uint32_t i = 0; i < partition->holder_count; i++) {
         const struct partition_holder *holder = &partition->holders[i];
-        const struct partition_node_summary *node = partition_map_status_node(survey, holder->node);
+        const struct partition_node_summary *node =
+            partition_map_status_node(map_status, holder->node);
         if (node != out[0] && node->client_port && holder->role != PARTITION_LEAVING &&
             (node->is_up || !only_up))
             out[count++] = node;
@@ -63,11 +64,11 @@ list_nodes(const struct partition_map_status *survey, const struct partition_sum
 
 /* Ranges have no master only until the first node has reported its client address. */
 static uint32_t
-range_count(const struct partition_map_status *survey)
+range_count(const struct partition_map_status *map_status)
 {
     uint32_t count = 0;
-    for (uint32_t i = 0; i < survey->count; i++)
-        count += master_of(survey, &survey->partitions[i]) != NULL;
+    for (uint32_t i = 0; i < map_status->count; i++)
+        count += master_of(map_status, &map_status->partitions[i]) != NULL;
     return count;
 }
 
@@ -85,18 +86,18 @@ drop_masters(const struct partition_node_summary **nodes, uint32_t count)
 }
 
 static void
-put_slots(struct kv_local *local, const struct partition_map_status *survey)
+put_slots(struct kv_local *local, const struct partition_map_status *map_status)
 {
-    kv_reply_array(local->out, range_count(survey));
-    for (uint32_t i = 0; i < survey->count; i++) {
+    kv_reply_array(local->out, range_count(map_status));
+    for (uint32_t i = 0; i < map_status->count; i++) {
         const struct partition_node_summary *nodes[PARTITION_HOLDERS_MAX + 1];
-        uint32_t count = list_nodes(survey, &survey->partitions[i], true, nodes);
+        uint32_t count = list_nodes(map_status, &map_status->partitions[i], true, nodes);
         if (count == 0)
             continue;
         count = drop_masters(nodes, count);
         kv_reply_array(local->out, 2 + count);
-        kv_reply_integer(local->out, survey->partitions[i].first_slot);
-        kv_reply_integer(local->out, survey->partitions[i].last_slot);
+        kv_reply_integer(local->out, map_status->partitions[i].first_slot);
+        kv_reply_integer(local->out, map_status->partitions[i].last_slot);
         for (uint32_t k = 0; k < count; k++) {
             kv_reply_array(local->out, 4);
             kv_local_bulk(local, nodes[k]->client_host);
@@ -128,19 +129,19 @@ put_shard_node(struct kv_local *local, const struct partition_node_summary *node
 }
 
 static void
-put_shards(struct kv_local *local, const struct partition_map_status *survey)
+put_shards(struct kv_local *local, const struct partition_map_status *map_status)
 {
-    kv_reply_array(local->out, range_count(survey));
-    for (uint32_t i = 0; i < survey->count; i++) {
+    kv_reply_array(local->out, range_count(map_status));
+    for (uint32_t i = 0; i < map_status->count; i++) {
         const struct partition_node_summary *nodes[PARTITION_HOLDERS_MAX + 1];
-        uint32_t count = list_nodes(survey, &survey->partitions[i], false, nodes);
+        uint32_t count = list_nodes(map_status, &map_status->partitions[i], false, nodes);
         if (count == 0)
             continue;
         kv_local_map(local, 2);
         kv_local_bulk(local, "slots");
         kv_reply_array(local->out, 2);
-        kv_reply_integer(local->out, survey->partitions[i].first_slot);
-        kv_reply_integer(local->out, survey->partitions[i].last_slot);
+        kv_reply_integer(local->out, map_status->partitions[i].first_slot);
+        kv_reply_integer(local->out, map_status->partitions[i].last_slot);
         kv_local_bulk(local, "nodes");
         kv_reply_array(local->out, count);
         for (uint32_t k = 0; k < count; k++)
@@ -154,31 +155,31 @@ struct role {
     uint32_t follows;
 };
 
-/* **Returns** one role for each node of @survey. */
+/* **Returns** one role for each node of @map_status. */
 static struct role *
-find_roles(const struct partition_map_status *survey)
+find_roles(const struct partition_map_status *map_status)
 {
-    struct role *roles = mem_zalloc((survey->node_count + 1) * sizeof *roles);
-    for (uint32_t i = 0; i < survey->count; i++) {
-        const struct partition_summary *partition = &survey->partitions[i];
+    struct role *roles = mem_zalloc((map_status->node_count + 1) * sizeof *roles);
+    for (uint32_t i = 0; i < map_status->count; i++) {
+        const struct partition_summary *partition = &map_status->partitions[i];
         const struct partition_node_summary *nodes[PARTITION_HOLDERS_MAX + 1];
-        uint32_t count = list_nodes(survey, partition, false, nodes);
+        uint32_t count = list_nodes(map_status, partition, false, nodes);
         if (count > 0)
-            kv_local_printf(&roles[nodes[0] - survey->nodes].slots, " %u-%u", partition->first_slot,
-                            partition->last_slot);
+            kv_local_printf(&roles[nodes[0] - map_status->nodes].slots, " %u-%u",
+                            partition->first_slot, partition->last_slot);
         for (uint32_t k = 1; k < count; k++)
-            roles[nodes[k] - survey->nodes].follows = nodes[0]->node;
+            roles[nodes[k] - map_status->nodes].follows = nodes[0]->node;
     }
     return roles;
 }
 
 static void
-put_nodes(struct kv_local *local, const struct partition_map_status *survey)
+put_nodes(struct kv_local *local, const struct partition_map_status *map_status)
 {
     struct wire_writer text = {0};
-    struct role *roles = find_roles(survey);
-    for (uint32_t i = 0; i < survey->node_count; i++) {
-        const struct partition_node_summary *node = &survey->nodes[i];
+    struct role *roles = find_roles(map_status);
+    for (uint32_t i = 0; i < map_status->node_count; i++) {
+        const struct partition_node_summary *node = &map_status->nodes[i];
         bool is_master = roles[i].slots.count || !roles[i].follows;
         bool is_up = node->is_up || roles[i].slots.count;
         char master[48] = "-";
@@ -188,9 +189,9 @@ put_nodes(struct kv_local *local, const struct partition_map_status *survey)
             snprintf(master, sizeof master, ID_FORMAT, roles[i].follows);
         kv_local_printf(&text, ID_FORMAT " %s:%u@%u %s%s%s %s 0 0 %u %s", node->node,
                         node->client_host, node->client_port, node->client_port,
-                        node->node == survey->node ? "myself," : "", is_master ? "master" : "slave",
-                        is_up ? "" : ",fail", master, survey->epoch,
-                        is_up ? "connected" : "disconnected");
+                        node->node == map_status->node ? "myself," : "",
+                        is_master ? "master" : "slave", is_up ? "" : ",fail", master,
+                        map_status->epoch, is_up ? "connected" : "disconnected");
         wire_put_raw(&text, roles[i].slots.data, roles[i].slots.count);
         wire_put_u8(&text, '\n');
         wire_writer_deinit(&roles[i].slots);
@@ -201,21 +202,21 @@ put_nodes(struct kv_local *local, const struct partition_map_status *survey)
 }
 
 static void
-put_info(struct kv_local *local, const struct partition_map_status *survey)
+put_info(struct kv_local *local, const struct partition_map_status *map_status)
 {
     struct wire_writer text = {0};
-    uint32_t assigned = survey->count ? KV_SLOT_COUNT : 0, ok = 0, master_count = 0;
-    for (uint32_t i = 0; i < survey->count; i++)
-        if (survey->partitions[i].leader)
-            ok += survey->partitions[i].last_slot - survey->partitions[i].first_slot + 1;
-    for (uint32_t i = 0; i < survey->node_count; i++)
-        master_count += survey->nodes[i].leader_count > 0;
+    uint32_t assigned = map_status->count ? KV_SLOT_COUNT : 0, ok = 0, master_count = 0;
+    for (uint32_t i = 0; i < map_status->count; i++)
+        if (map_status->partitions[i].leader)
+            ok += map_status->partitions[i].last_slot - map_status->partitions[i].first_slot + 1;
+    for (uint32_t i = 0; i < map_status->node_count; i++)
+        master_count += map_status->nodes[i].leader_count > 0;
     kv_local_printf(&text,
                     "cluster_state:%s\r\ncluster_slots_assigned:%u\r\ncluster_slots_ok:%u\r\n"
                     "cluster_slots_pfail:0\r\ncluster_slots_fail:%u\r\ncluster_known_nodes:%u\r\n"
                     "cluster_size:%u\r\ncluster_current_epoch:%u\r\n",
                     ok == KV_SLOT_COUNT ? "ok" : "fail", assigned, ok, assigned - ok,
-                    survey->node_count, master_count, survey->epoch);
+                    map_status->node_count, master_count, map_status->epoch);
     kv_local_text(local, &text);
     wire_writer_deinit(&text);
 }
@@ -223,18 +224,19 @@ put_info(struct kv_local *local, const struct partition_map_status *survey)
 void
 kv_local_slots(struct kv_local *local, const struct kv_arg *subcommand)
 {
-    struct partition_map_status survey;
+    struct partition_map_status map_status;
     bool wants_id = kv_local_is(subcommand, "myid");
-    partition_map_status(local->server->partitions, wants_id ? 0 : PARTITION_ASK_LEADERS, &survey);
+    partition_map_status(local->server->partitions, wants_id ? 0 : PARTITION_ASK_LEADERS,
+                         &map_status);
     if (wants_id)
-        put_id(local, survey.node);
+        put_id(local, map_status.node);
     else if (kv_local_is(subcommand, "slots"))
-        put_slots(local, &survey);
+        put_slots(local, &map_status);
     else if (kv_local_is(subcommand, "shards"))
-        put_shards(local, &survey);
+        put_shards(local, &map_status);
     else if (kv_local_is(subcommand, "nodes"))
-        put_nodes(local, &survey);
+        put_nodes(local, &map_status);
     else
-        put_info(local, &survey);
-    partition_map_status_deinit(&survey);
+        put_info(local, &map_status);
+    partition_map_status_deinit(&map_status);
 }

@@ -11,8 +11,8 @@
 
 /* Where a command's reply comes from. */
 struct source {
-    struct kv_sub_batch *sub;     /* of a command for one partition */
-    struct kv_spreading *scatter; /* of any other */
+    struct kv_sub_batch *sub;          /* of a command for one partition */
+    struct kv_scatter_gather *scatter; /* of any other */
 };
 
 struct division {
@@ -88,7 +88,7 @@ add_command(struct kv_attempt *attempt, struct kv_sub_batch *sub, struct kv_cont
 }
 
 static int
-add_pieces(struct division *division, struct kv_spreading *scatter)
+add_pieces(struct division *division, struct kv_scatter_gather *scatter)
 {
     struct kv_attempt *attempt = division->attempt;
     struct kv_batch_reader reader;
@@ -144,12 +144,12 @@ divide(struct division *division)
             continue;
         }
         source->scatter = mem_alloc(sizeof(*source->scatter));
-        *source->scatter = (struct kv_spreading){attempt->conn,
-                                                 command,
-                                                 argv,
-                                                 argc,
-                                                 .context = reader.context,
-                                                 .layout = attempt->layout};
+        *source->scatter = (struct kv_scatter_gather){attempt->conn,
+                                                      command,
+                                                      argv,
+                                                      argc,
+                                                      .context = reader.context,
+                                                      .layout = attempt->layout};
         rc = add_pieces(division, source->scatter);
         source->scatter->argv = NULL; /* the next command takes its place */
     }
@@ -164,7 +164,7 @@ merge(struct division *division)
     struct kv_attempt *attempt = division->attempt;
     for (const struct source *source = division->sources;
          division->count > 0 && source < division->sources + division->count; source++) {
-        struct kv_spreading *scatter = source->scatter;
+        struct kv_scatter_gather *scatter = source->scatter;
         struct bytes reply = scatter ? (struct bytes){0} : kv_attempt_next_reply(source->sub);
         if (!scatter && reply.count == 0)
             return false;

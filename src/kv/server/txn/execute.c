@@ -151,12 +151,13 @@ read_databases(struct execution *run, struct kv_exec *exec, const struct kv_comm
                const struct kv_arg *argv, uint32_t argc)
 {
     struct kv_attempt *attempt = run->attempt;
-    struct kv_spreading scatter = {attempt->conn,
-                                   command,
-                                   argv,
-                                   argc,
-                                   .context = {exec->keys->db, exec->resp3, .rules = exec->rules},
-                                   .layout = attempt->layout};
+    struct kv_scatter_gather scatter = {
+        attempt->conn,
+        command,
+        argv,
+        argc,
+        .context = {exec->keys->db, exec->resp3, .rules = exec->rules},
+        .layout = attempt->layout};
     kv_remote_emit(run->remote);
     if (run->remote->status == 0 && kv_attempt_peeks(attempt))
         kv_remote_fail(run->remote, lock_databases(run));

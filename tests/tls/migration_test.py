@@ -3,7 +3,7 @@
 """Goal: connections that move between shards, with and without TLS, lose no byte and keep their
 state, and a revoked password or a stop reaches them there.
 
-    lending_test.py SKEIN MAKE_CERTIFICATES
+    migration_test.py SKEIN MAKE_CERTIFICATES
 """
 import os
 import pathlib
