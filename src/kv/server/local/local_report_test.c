@@ -81,7 +81,11 @@ slots(struct fake *fake)
                   "*2\r\n*4\r\n:0\r\n:99\r\n" PLACE(1) PLACE(3) "*4\r\n:100\r\n:16383\r\n" PLACE(2)
                       PLACE(3));
 
+    static struct partition three_voters = {.holder_count = 3, .holders = {{1}, {2}, {3}}};
+    static struct partition_map map = {.count = 1, .partitions = &three_voters};
+    fake->map = &map;
     fake_exchange(fake, "wait 0 0\r\n", ":1\r\n"); /* of a majority, without the leader */
+    fake->map = NULL;
 
     /* Until a node has reported where its clients connect, no range has a master. */
     for (size_t i = 0; i < 3; i++)
