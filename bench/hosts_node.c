@@ -71,7 +71,7 @@ outcome_of(ssize_t rc, const uint64_t *observed)
 }
 
 static void
-carry_out(struct node *node, uint32_t group, uint64_t value)
+execute(struct node *node, uint32_t group, uint64_t value)
 {
     struct skein_replica *replica = skein_replica_group(node->replica, group);
     struct hosts_record *record = &node->records[node->record_count++];
@@ -95,8 +95,8 @@ writer(void *arg)
     while (node->next < node->share) {
         uint32_t i = node->next++;
         uint32_t group = i % node->options->group_count;
-        carry_out(node, group, (uint64_t)node->options->node << 32 | (i + 1));
-        carry_out(node, group, 0);
+        execute(node, group, (uint64_t)node->options->node << 32 | (i + 1));
+        execute(node, group, 0);
     }
 }
 

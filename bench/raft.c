@@ -4,7 +4,7 @@
  *
  *     raft [--json] [--seconds S]
  *
- * In each round the leader is given a batch of entries, then every core's Ready is carried out
+ * In each round the leader is given a batch of entries, then every core's Ready is executed
  * once: what it would write is durable at once, its messages arrive in the next round. So several
  * batches are under way, as they are between machines. Counted is what the leader applied; a run
  * ends when all three have applied the same. Three repeats, medians.
@@ -86,7 +86,7 @@ deliver(struct cluster *cluster, struct raft_message *message)
 }
 
 static void
-carry_out(struct cluster *cluster, struct core *core)
+execute(struct cluster *cluster, struct core *core)
 {
     struct raft_ready ready;
     while (raft_has_ready(core->raft)) {
@@ -120,7 +120,7 @@ play_round(struct cluster *cluster)
     for (uint32_t i = 0; i < NODES; i++)
         take_inbox(&cluster->cores[i]);
     for (uint32_t i = 0; i < NODES; i++)
-        carry_out(cluster, &cluster->cores[i]);
+        execute(cluster, &cluster->cores[i]);
 }
 
 static uint64_t

@@ -8,7 +8,7 @@
 struct sim_groups {
     uint64_t shutdown_timeout_ns;
     uint32_t count; /* that serve, from group 1 on */
-    struct kv_server *faces[SIM_GROUPS_MAX];
+    struct kv_server *servers[SIM_GROUPS_MAX];
     struct kv_expirer expirers[SIM_GROUPS_MAX];
     struct skein_scope scope; /* the expirers */
 };
@@ -34,7 +34,7 @@ serve(struct sim_groups *groups, const struct kv_node_options *options, struct r
         .query_bytes_max = options->server.query_bytes_max,
         .allow_plaintext = options->allow_plaintext,
     };
-    int rc = kv_server_open(&groups->faces[group], &server, out_why);
+    int rc = kv_server_open(&groups->servers[group], &server, out_why);
     if (rc < 0)
         return rc;
     groups->count++;
@@ -68,9 +68,9 @@ sim_groups_stop(struct sim_groups *groups)
     skein_shield(true);
     skein_scope_cancel(&groups->scope);
     for (uint32_t group = 1; group <= groups->count; group++)
-        kv_server_stop_accepting(groups->faces[group]);
+        kv_server_stop_accepting(groups->servers[group]);
     for (uint32_t group = 1; group <= groups->count; group++)
-        kv_server_stop(groups->faces[group], deadline_ns);
+        kv_server_stop(groups->servers[group], deadline_ns);
     skein_scope_join(&groups->scope);
     skein_shield(false);
     mem_free(groups);

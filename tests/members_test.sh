@@ -21,7 +21,7 @@ start() {
     pid[$node]=$!
 }
 
-# change ARGUMENT... : carried out, or a fault
+# change ARGUMENT... : executed, or a fault
 change() {
     changes=$((changes + 1))
     if ! "$skein" cluster "$@" --wait --connect "$all" --timeout-ms 120000 \

@@ -125,7 +125,7 @@ print_reply(const struct client_call *call, const struct kv_reply *reply)
 static void
 explain(const struct client_call *call, const struct kv_caller *caller, int rc)
 {
-    const char *what = "not carried out";
+    const char *what = "not executed";
     if ((rc == -ECONNREFUSED || rc == -EACCES) && nodes_denied())
         return;
     if (rc == -ECONNREFUSED || rc == -EACCES) {
@@ -136,9 +136,9 @@ explain(const struct client_call *call, const struct kv_caller *caller, int rc)
         return;
     }
     if (rc == -SKEIN_EUNKNOWN || rc == -SKEIN_ECANCELED)
-        what = "it may or may not have been carried out: read to see";
+        what = "it may or may not have been executed: read to see";
     else if (rc == -SKEIN_EREPEATED)
-        what = "carried out, but the reply was lost";
+        what = "executed, but the reply was lost";
     fprintf(stderr, "skein %s: %s; %s\n", call->name,
             rc == -SKEIN_EREPEATED ? "done" : "no answer in time", what);
     if (kv_caller_why(caller)[0])

@@ -77,7 +77,7 @@ await(struct cluster *cluster, const char *id)
             break;
     }
     snprintf(cluster->note, sizeof(cluster->note),
-             "it is not carried out yet; the cluster goes on with it");
+             "it is not executed yet; the cluster goes on with it");
     return CHANGE_FAILED;
 }
 

@@ -83,7 +83,7 @@ struct dev {
     bool greeted;
 };
 
-/* dev_node.c */
+/* node.c */
 /* dev_node_init - names and paths. **Returns** 0; -ENAMETOOLONG. */
 int dev_node_init(struct dev_node *node, struct dev *dev, uint32_t number) SKEIN_MUST_CHECK;
 /* dev_node_run - the fiber of one node (arg: the dev_node): runs until dev is stopping. */
@@ -91,7 +91,7 @@ void dev_node_run(void *arg);
 /* dev_node_kill - at once. */
 void dev_node_kill(struct dev_node *node);
 
-/* dev_log.c */
+/* log.c */
 /* dev_log_open - the node's log, to be a child's standard error. **Returns** a descriptor, -errno.
  */
 int dev_log_open(const struct dev_node *node) SKEIN_MUST_CHECK;
@@ -100,11 +100,11 @@ void dev_log_trim(const struct dev_node *node);
 /* dev_log_tail - the log's last line, cut to fit; "" when there is none. Returns @out. */
 const char *dev_log_tail(const struct dev_node *node, char *out, size_t out_bytes);
 
-/* dev_status.c */
+/* status.c */
 /* dev_status_run - the fiber that watches the nodes (arg: the dev). */
 void dev_status_run(void *arg);
 
-/* dev_screen.c */
+/* screen.c */
 /* dev_event - one line for the person, above the table when there is one. */
 void dev_event(struct dev *dev, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* dev_draw - the table, on a terminal. */

@@ -143,7 +143,7 @@ has_replica(const struct skein_names *replicas, uint32_t id)
 }
 
 void
-log_check_holdings(const char *dir, const struct skein_names *replicas, struct wal_inspect *log)
+log_check_voter_dirs(const char *dir, const struct skein_names *replicas, struct wal_inspect *log)
 {
     struct partition_owner owner = {0};
     struct partition_map *map = NULL;

@@ -18,11 +18,11 @@ int log_check_replica(struct wal_inspect_cache *cache, const char *dir, struct w
  * verdict of @log to repairable, because the node fetches or rewrites both. */
 int log_check_map(const char *dir, struct wal_inspect *log, char out_why[512]) SKEIN_MUST_CHECK;
 
-/* log_check_holdings - makes the verdict of @log damaged if the saved map gives the node a vote in
- * a partition that is not among @replicas. What cannot be read is left to log_check_map. */
+/* log_check_voter_dirs - makes the verdict of @log damaged if the saved map gives the node a vote
+ * in a partition that is not among @replicas. What cannot be read is left to log_check_map. */
 struct skein_names;
-void log_check_holdings(const char *dir, const struct skein_names *replicas,
-                        struct wal_inspect *log);
+void log_check_voter_dirs(const char *dir, const struct skein_names *replicas,
+                          struct wal_inspect *log);
 
 /* log_check_exists - whether @dir has a file or folder @name. */
 bool log_check_exists(const char *dir, const char *name);

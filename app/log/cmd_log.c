@@ -297,7 +297,7 @@ report(struct wal_inspect *log, const struct skein_names *replicas,
         print_table(log, options);
     }
     bool all_read = check_partitions(replicas, log, options);
-    log_check_holdings(options->dir, replicas, log);
+    log_check_voter_dirs(options->dir, replicas, log);
     if (!all_read && log->verdict < WAL_INSPECT_REPAIRABLE) {
         printf("%s", options->json ? "]}\n" : "");
         return 1;

@@ -35,10 +35,10 @@ struct snapshot_load {
     bool replace; /* otherwise the cluster must have no keys */
     const struct backup_progress *progress;
 };
-/* snapshot_check_fit - compare each key of the file with the nodes' limits (snapshot_fit.c).
+/* snapshot_check_fit - compare each key of the file with the nodes' limits (fit.c).
  * **Returns** 0; -SKEIN_ETOOBIG, with the key and the flag in @out_why; as snapshot_read_rdb. */
 int snapshot_check_fit(const struct snapshot_load *load, char out_why[512]) SKEIN_MUST_CHECK;
-/* snapshot_load - check any backup, then write its content to a running cluster (snapshot_load.c).
+/* snapshot_load - check any backup, then write its content to a running cluster (load.c).
  * Runs under nodes_run. Close @import in either case. */
 int snapshot_load(const struct snapshot_load *load, struct kv_import *import,
                   char out_why[512]) SKEIN_MUST_CHECK;

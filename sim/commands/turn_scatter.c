@@ -11,7 +11,7 @@
 
 #define KEY_COUNT 6
 #define LIFE_MS "5000"
-/* After so many plain commands, shard 0 may lend the connection to another shard. */
+/* After so many plain commands, shard 0 may migrate the connection to another shard. */
 #define PLAIN_ROUND_COUNT 3
 #define SCAN_STEP_COUNT_MAX 24
 

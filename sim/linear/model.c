@@ -117,7 +117,7 @@ step_add(struct value_set *values, const struct op *op, uint32_t state, uint32_t
     return !op->has_observed || op->observed == *out_state;
 }
 
-/* SET NX and SET XX: carried out only when the key's presence is as wanted. */
+/* SET NX and SET XX: executed only when the key's presence is as wanted. */
 static bool
 step_conditional(const struct op *op, uint32_t state, uint32_t *out_state)
 {

@@ -106,7 +106,7 @@ escaped(struct edn *in, char *out, size_t *out_count)
     }
     int code = c == 'u' ? hex4(in) : -1;
     if (code < 0)
-        return reader_fails(in->reader, "an escape in a string that is none");
+        return reader_fails(in->reader, "an invalid escape in a string");
     *out_count = put_utf8(out, code);
     return 0;
 }

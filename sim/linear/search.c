@@ -4,11 +4,11 @@
  *
  *   configuration = which return event comes next
  *                 | the state
- *                 | the open finished operations that were carried out already (a bit each)
+ *                 | the open finished operations that were executed already (a bit each)
  *                 | the operations of unknown outcome that were spent (a bit each)
  *
  * An operation is given its instant as late as possible: at its own return, or before another one
- * that needs it. At a return whose operation is not carried out yet, the choices are: that one;
+ * that needs it. At a return whose operation is not executed yet, the choices are: that one;
  * another open one; one of unknown outcome that changes the state. What cuts the search:
  *
  *   - what only observes is done where it fits, for it changes nothing
@@ -17,7 +17,7 @@
  *   - of equal operations the one that returns first goes first, and an unknown one last: whatever
  *     a solution does with two of them, it can do with them exchanged
  *   - what a read saw must be what is there, grown by appends, or be put there by something that is
- *     still to be carried out: the next few reads are looked at
+ *     still to be executed: the next few reads are looked at
  *   - states that no read will see are one (interest.c), and an unknown write waits for its read
  */
 #include <string.h>
@@ -208,7 +208,7 @@ settle_unseen(struct search *s, struct config *config)
     }
 }
 
-/* Carries out at once every open operation that fits and only observes. */
+/* Executes at once every open operation that fits and only observes. */
 static void
 settle(struct search *s, struct config *config)
 {
@@ -257,7 +257,7 @@ begins_with(const struct value *whole, const struct value *start)
            (start->count == 0 || memcmp(whole->data, start->data, start->count) == 0);
 }
 
-/* Whether something that leads to what the read saw can still be carried out. */
+/* Whether something that leads to what the read saw can still be executed. */
 static bool
 has_maker(const struct search *s, const struct config *config, const struct ret *read)
 {
@@ -290,7 +290,7 @@ can_become(const struct search *s, const struct config *config, const struct ret
            begins_with(&s->values->values[seen], &s->values->values[config->state]);
 }
 
-/* Whether one of the next reads that are not carried out yet cannot come to see what it saw. */
+/* Whether one of the next reads that are not executed yet cannot come to see what it saw. */
 static bool
 is_hopeless(struct search *s, const struct config *config)
 {
@@ -325,7 +325,7 @@ push(struct search *s, const struct config *config)
     s->frame_count++;
 }
 
-/* Passes every return whose operation is carried out; pushes a frame where a choice is to be made.
+/* Passes every return whose operation is executed; pushes a frame where a choice is to be made.
  * True: the end was reached. */
 static bool
 enter(struct search *s, struct config *config)

@@ -50,9 +50,9 @@ has_looked(const struct trial_op *op)
     return op->end == DONE || (op->end == FAILED && op->what == CAS);
 }
 
-/* Whether @op can be carried out on @state, and what is there then. */
+/* Whether @op can be executed on @state, and what is there then. */
 static bool
-carry_out(const struct trial_op *op, const char *state, char after[TEXT_MAX])
+execute(const struct trial_op *op, const char *state, char after[TEXT_MAX])
 {
     bool equal = strcmp(state, op->old) == 0;
     snprintf(after, TEXT_MAX, "%s", state);
@@ -87,7 +87,7 @@ fits(const struct trial *trial, int key, uint32_t taken, const char *state)
         char after[TEXT_MAX];
         bool there = has_looked(op) || op->end == OPEN;
         if (op->key == key && there && !(taken >> i & 1) && op->call < first_return &&
-            carry_out(op, state, after) && fits(trial, key, taken | 1u << i, after))
+            execute(op, state, after) && fits(trial, key, taken | 1u << i, after))
             return true;
     }
     return false;
@@ -151,7 +151,7 @@ draw_return(struct trial *trial, struct prng *prng, struct trial_op *op)
     snprintf(op->seen, sizeof(op->seen), "%s", live);
     if (op->what == READ && prng_below(prng, 6) == 0)
         snprintf(op->seen, sizeof(op->seen), "%s", trial->format == KV ? "a" : "1");
-    if (op->end == DONE && carry_out(op, live, after))
+    if (op->end == DONE && execute(op, live, after))
         snprintf(live, TEXT_MAX, "%s", after);
     write_line(trial, op, op->end == DONE ? "ok" : "fail");
 }

@@ -35,8 +35,8 @@ void kv_caller_read_level(struct kv_caller *caller, enum replica_level level, ui
  * kv_caller_call - run one command. Of the strings in a reply, only "OK" counts as simple.
  * @out_reply: **Ownership**: kv_reply_deinit. May be an error that is none of the above.
  * **Returns** 0; -SKEIN_EUNKNOWN: the deadline passed, and the write may have been or may yet be
- * carried out; -SKEIN_ENOLEADER: it passed, and nothing was or will be carried out;
- * -SKEIN_EREPEATED: the write was carried out, but its reply is lost; -SKEIN_ECANCELED (of a write:
+ * executed; -SKEIN_ENOLEADER: it passed, and nothing was or will be executed;
+ * -SKEIN_EREPEATED: the write was executed, but its reply is lost; -SKEIN_ECANCELED (of a write:
  * outcome unknown); -SKEIN_EPROTO: a node does not speak as one; -ECONNREFUSED: nobody listens at
  * any of the addresses, and never has for this caller. kv_caller_why says more.
  * **Runs on** a fiber, suspends.

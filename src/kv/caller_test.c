@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: a write is repeated under the same sequence and no other, also when the connection breaks
- * behind it; a session that expired is replaced only when nothing can have been carried out; what
+ * behind it; a session that expired is replaced only when nothing can have been executed; what
  * the caller is told about an outcome is true.
  */
 #include <errno.h>
@@ -138,7 +138,7 @@ static const struct {
      "SKEIN ONCE 00000000000000aa 1 SET k v|SKEIN ONCE 00000000000000aa 1 SET k v|"
      "SKEIN ONCE 00000000000000aa 1 SET k v|SKEIN SESSION CLOSE 00000000000000aa|"},
     /* A node that is new, and does not know the command yet, speaks for itself only: not for an
-     * attempt that another one may have carried out. */
+     * attempt that another one may have executed. */
     {{OPENED, "-UNKNOWN x\r\n", "-NOTYET x\r\n", "+OK\r\n", "+OK\r\n"},
      0,
      "OK",
@@ -158,7 +158,7 @@ static const struct {
      "NOTYET x",
      "SKEIN SESSION OPEN 5000|SKEIN ONCE 00000000000000aa 1 SET k v|"
      "SKEIN SESSION CLOSE 00000000000000aa|"},
-    /* Expired before anything was carried out: another one. */
+    /* Expired before anything was executed: another one. */
     {{OPENED, EXPIRED, OPENED_AGAIN, "+OK\r\n", "+OK\r\n"},
      0,
      "OK",
@@ -217,7 +217,7 @@ outcomes(void **state)
     assert_int_equal(fake_run(outcomes_body, NULL), 0);
 }
 
-/* The deadline passes: whether anything may have been carried out is told. */
+/* The deadline passes: whether anything may have been executed is told. */
 static void
 deadlines_body(struct fake *fake)
 {

@@ -156,7 +156,7 @@ groups_body(struct fixture *f)
             break;
     expect(f, "DBSIZE", ":102");
     CHECK(&f->check, scan_all(f) == 102);
-    /* A session counts in every group, and a write in parts is carried out once. */
+    /* A session counts in every group, and a write in parts is executed once. */
     call(f, "SKEIN SESSION OPEN", session);
     for (int i = 0; i < 2; i++) {
         snprintf(command, sizeof(command), "SKEIN ONCE %.16s 1 DEL k0 k1 k2", session + 1);

@@ -211,7 +211,7 @@ metric_write_csv(struct metric_text *text, const struct skein_snapshot *snapshot
 /* ---- Influx line protocol ---- */
 
 /* A comma, a space and an equals sign have a backslash in front; a backslash itself has none, so a
- * value cannot end in one: it gets a `_` behind it. A newline becomes the letters \n for good. */
+ * value cannot end in one: it gets a `_` behind it. A newline becomes the letters \n. */
 static void
 put_influx_tag(struct metric_text *text, const char *value)
 {

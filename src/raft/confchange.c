@@ -113,7 +113,7 @@ mixes_up_witnesses(uint8_t roles, enum raft_change_type type)
 }
 
 static enum raft_refusal
-carry_out(struct raft_next *next, const struct raft_change *changes, uint32_t count)
+apply_changes(struct raft_next *next, const struct raft_change *changes, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
         const struct raft_change *change = &changes[i];
@@ -156,7 +156,7 @@ raft_next_simple(const struct raft_config *config, const struct raft_change *cha
     if (raft_config_joint(config))
         return RAFT_REFUSAL_SIMPLE_WHILE_JOINT;
     struct raft_next next = {.config = *config};
-    enum raft_refusal refusal = carry_out(&next, changes, count);
+    enum raft_refusal refusal = apply_changes(&next, changes, count);
     if (refusal)
         return refusal;
     if (voters_missing(config, &next.config) + voters_missing(&next.config, config) > 1 &&
@@ -180,7 +180,7 @@ raft_next_enter_joint(const struct raft_config *config, bool auto_leave,
         if (config->roles[i] & RAFT_VOTER)
             next.config.roles[i] |= RAFT_OUTGOING;
     next.config.auto_leave = auto_leave;
-    enum raft_refusal refusal = carry_out(&next, changes, count);
+    enum raft_refusal refusal = apply_changes(&next, changes, count);
     if (!refusal)
         *out_next = next;
     return refusal;

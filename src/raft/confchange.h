@@ -42,7 +42,7 @@ enum raft_change_type {
     RAFT_CHANGE_TYPE_END
 };
 
-/* How a version 2 change is carried out. */
+/* How a version 2 change is executed. */
 enum raft_transition {
     RAFT_TRANSITION_AUTO = 0,           /* simple if one change, else joint and left by itself */
     RAFT_TRANSITION_JOINT_IMPLICIT = 1, /* joint, left by itself */
@@ -99,7 +99,7 @@ struct raft_next {
 
 /*
  * raft_next_simple, raft_next_enter_joint, raft_next_leave_joint - @config is valid; so is the one
- * that comes out. Changes are carried out in their order; one that is done already (adding a voter
+ * that comes out. Changes are executed in their order; one that is done already (adding a voter
  * that is one, removing who is no member) does nothing, one of node RAFT_NONE neither.
  * **Returns** RAFT_REFUSAL_NONE, or why not, @out_next untouched.
  */

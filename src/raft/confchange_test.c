@@ -144,7 +144,7 @@ test_left_and_came_back(void **state)
     assert_false(next.fresh[1]);
 }
 
-/* How a version 2 change with @count changes is carried out. */
+/* How a version 2 change with @count changes is executed. */
 static void
 test_transitions(void **state)
 {

@@ -19,8 +19,8 @@
 #define SECOND_NS UINT64_C(1000000000)
 
 static int
-carry_out(struct test_cluster *cluster, uint32_t node, uint32_t group, enum replica_kind kind,
-          uint32_t id, uint64_t *out_value)
+execute(struct test_cluster *cluster, uint32_t node, uint32_t group, enum replica_kind kind,
+        uint32_t id, uint64_t *out_value)
 {
     struct replica *replica = replica_group(cluster->nodes[node - 1].replica, group);
     uint8_t command[4];
@@ -43,7 +43,7 @@ write_ids(struct test_cluster *cluster, uint32_t from, uint32_t to, uint32_t wit
         uint64_t total;
         if (node == without)
             node = node % cluster->count + 1;
-        int rc = carry_out(cluster, node, id % GROUPS, REPLICA_WRITE, id, &total);
+        int rc = execute(cluster, node, id % GROUPS, REPLICA_WRITE, id, &total);
         EXPECT(rc == 0);
     }
 }
@@ -54,7 +54,7 @@ expect_ids(struct test_cluster *cluster, uint32_t node, uint32_t to)
     for (uint32_t id = 0; id < to; id++)
         for (uint32_t group = 0; group < GROUPS; group++) {
             uint64_t times = 0;
-            int rc = carry_out(cluster, node, group, REPLICA_READ, id, &times);
+            int rc = execute(cluster, node, group, REPLICA_READ, id, &times);
             EXPECT(rc == 0);
             EXPECT(times == (id % GROUPS == group));
         }
@@ -112,7 +112,7 @@ write_some(void *arg)
     const struct writer *writer = arg;
     for (uint32_t id = writer->first_id; id < writer->first_id + WRITES_EACH; id++) {
         uint64_t total;
-        EXPECT(carry_out(writer->cluster, 1, id % GROUPS, REPLICA_WRITE, id, &total) == 0);
+        EXPECT(execute(writer->cluster, 1, id % GROUPS, REPLICA_WRITE, id, &total) == 0);
     }
 }
 
@@ -147,7 +147,7 @@ REPLICA_SCENARIO(waves, 1)
                           skein_deadline_in(1000000), &reply) == -SKEIN_ENOLEADER);
     EXPECT(wave->held_count == 0 && wave->held_bytes == 0 && list_is_empty(&wave->held));
     wave->end_ns = 0;
-    EXPECT(carry_out(cluster, 1, 0, REPLICA_READ, id, &value) == 0 && value == 0);
+    EXPECT(execute(cluster, 1, 0, REPLICA_READ, id, &value) == 0 && value == 0);
     expect_ids(cluster, 1, id);
 }
 
@@ -315,7 +315,7 @@ REPLICA_SCENARIO(sent_together, 3)
         uint64_t total;
         skein_scope_init(&scope);
         EXPECT(skein_spawn(&scope, "large", write_large, large, SKEIN_STACK_SMALL) == 0);
-        EXPECT(carry_out(cluster, leader, groups[1], REPLICA_WRITE, id, &total) == 0);
+        EXPECT(execute(cluster, leader, groups[1], REPLICA_WRITE, id, &total) == 0);
         skein_scope_join(&scope);
     }
     test_wait(cluster, has_all, leader % 3 + 1);

@@ -63,7 +63,7 @@ void kv_resp_deinit(struct kv_resp *parser);
  * @data, @count: everything received that has not been consumed; @out_consumed: bytes that may be
  * dropped now (with a command: all of it; without: empty lines and empty arrays only).
  * **Returns** 1: a command in argv and argc (at least one argument); 0: more bytes are needed;
- * -SKEIN_EPROTO: the stream is broken for good, `error` says how; -SKEIN_ENOMEM.
+ * -SKEIN_EPROTO: the stream is broken permanently, `error` says how; -SKEIN_ENOMEM.
  */
 int kv_resp_next(struct kv_resp *parser, const uint8_t *data, size_t count,
                  size_t *out_consumed) SKEIN_MUST_CHECK;

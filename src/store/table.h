@@ -55,7 +55,7 @@ struct store_disk_ops {
      * persist - make the version as it is at the call durable, and @note with it, in one step:
      * after a crash the table holds exactly the version and the note of the last persist that
      * returned 0, or of the one that was under way. The table may be used and changed meanwhile.
-     * One at a time. A failure is for good: the table takes no further persist.
+     * One at a time. A failure is permanent: the table takes no further persist.
      */
     int (*persist)(struct store_table *table, struct bytes note); /* borrowed */
     /*

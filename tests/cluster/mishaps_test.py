@@ -116,7 +116,7 @@ def case_best_replica():
         # The lost replica returns. It may have writes that the recovery lacks.
         old = directories(store, 2)
         store.start(2, "--data-node")
-        until(lambda: directories(store, 2, "*.quarantined") == [f"{old[0]}.quarantined"], "it is set aside")
+        until(lambda: directories(store, 2, "*.quarantined") == [f"{old[0]}.quarantined"], "it is quarantined")
         store.settled("node 2 has a new replica", lambda now: states(now, 2) == {"current", "quarantined"})
         assert "replica quarantined" in store.log(2)
         until(lambda: "has quarantined 1" in json.dumps(store.api(1, "GET", "cluster")), "the dashboard says so")
@@ -223,7 +223,7 @@ def case_empty_beside_old_copy():
         (store.dir / "copy").rename(store.dir / "1" / "partitions" / name)
         shown = store.ctl("recover-partition", one["id"], "empty", "--accept-loss").stdout
         assert "unlisted" in shown and store.info(1)["keys"] == "0", shown
-        until(lambda: f"{name}.quarantined" in directories(store, 1), "the copy is set aside")
+        until(lambda: f"{name}.quarantined" in directories(store, 1), "the copy is quarantined")
 
 
 def case_emptied_node():

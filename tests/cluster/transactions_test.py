@@ -50,7 +50,7 @@ COLLECTIONS = [
     *in_multi(f"LMOVE {A}list {B}list LEFT LEFT", f"MOVE {B}set 1", "SWAPDB 0 1", f"SMOVE {B}set {A}new element-{0:040}",
               "DBSIZE", "SWAPDB 0 1", f"LMOVE {A}list {B}list LEFT LEFT"),
     *in_multi("SELECT 1", f"RENAME {B}set {C}kept", f"MOVE {C}kept 0", "FLUSHDB", "DBSIZE", f"SET {A}late 1", "SELECT 0"),
-    # A script that fails for good takes its writes back, and its neighbours stay.
+    # A script that fails permanently takes its writes back, and its neighbours stay.
     *in_multi(f"INCR {A}n", ("FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', 1)"), f"INCR {B}n"),
     *(f"LRANGE {key} 0 -1" for key in (f"{A}list", f"{B}list", f"{C}sorted")),
     *(f"SORT {key} ALPHA" for key in (f"{A}set", f"{C}both", f"{C}kept")),

@@ -48,7 +48,7 @@ struct disk_test_fault {
     uint64_t countdown;
     int code;
     bool sticky;
-    bool half;      /* a write is carried out first, half of it */
+    bool half;      /* a write is executed first, half of it */
     uint64_t count; /* ops of the kind seen */
 };
 

@@ -90,7 +90,7 @@ is(const struct kv_arg *arg, const char *text)
 
 /* Those whose parts are joined. False: it is another one. */
 static bool
-carry_out_scatter(const struct kv_arg *argv, uint32_t argc, struct wire_writer *out)
+execute_scatter(const struct kv_arg *argv, uint32_t argc, struct wire_writer *out)
 {
     if (is(&argv[0], "del")) {
         kv_reply_integer(out, argc - 1);
@@ -117,7 +117,7 @@ carry_out_scatter(const struct kv_arg *argv, uint32_t argc, struct wire_writer *
     return true;
 }
 
-/* false: nothing behind it is carried out. */
+/* false: nothing behind it is executed. */
 static bool
 guard(const struct kv_arg *argv, uint32_t argc, struct wire_writer *out)
 {
@@ -133,10 +133,10 @@ guard(const struct kv_arg *argv, uint32_t argc, struct wire_writer *out)
 }
 
 static void
-carry_out(const struct kv_arg *argv, uint32_t argc, struct wire_writer *out)
+execute(const struct kv_arg *argv, uint32_t argc, struct wire_writer *out)
 {
     int64_t bytes = 0;
-    if (carry_out_scatter(argv, argc, out))
+    if (execute_scatter(argv, argc, out))
         return;
     switch (argv[0].data[0]) {
     case 'g':
@@ -158,7 +158,7 @@ carry_out(const struct kv_arg *argv, uint32_t argc, struct wire_writer *out)
 }
 
 static void
-carry_out_batch(struct bytes command, struct bytes *out_reply)
+execute_batch(struct bytes command, struct bytes *out_reply)
 {
     struct kv_batch_reader reader;
     struct kv_arg *argv = NULL;
@@ -171,7 +171,7 @@ carry_out_batch(struct bytes command, struct bytes *out_reply)
     while (on && (rc = kv_batch_next(&reader, &argv, &capacity, &argc)) == 0) {
         on = argv[0].data[0] || guard(argv, argc, &out);
         if (argv[0].data[0])
-            carry_out(argv, argc, &out);
+            execute(argv, argc, &out);
     }
     skein_assert(!on || rc == -SKEIN_ENOTFOUND);
     *out_reply = bytes_copy(out.data, out.count);
@@ -213,7 +213,7 @@ replica_submit(struct replica *replica, enum replica_kind kind, struct bytes com
         *out_reply =
             bytes_borrow(fence_copy(&fences[group], forged, strlen(forged)), strlen(forged));
     else
-        carry_out_batch(command, out_reply);
+        execute_batch(command, out_reply);
     return 0;
 }
 

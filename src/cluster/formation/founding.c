@@ -176,8 +176,8 @@ persist(struct skein_cluster *cluster)
 }
 
 static void
-carry_out(struct skein_cluster *cluster, const struct formation_output *output,
-          const struct skein_public_key *sender)
+apply_output(struct skein_cluster *cluster, const struct formation_output *output,
+             const struct skein_public_key *sender)
 {
     struct founding *founding = cluster->founding;
     if (output->persist && persist(cluster) < 0)
@@ -229,7 +229,7 @@ tick(struct skein_cluster *cluster)
         return;
     }
     formation_tick(&founding->machine, &founding->view, skein_now_ns(), &output);
-    carry_out(cluster, &output, NULL);
+    apply_output(cluster, &output, NULL);
 }
 
 void
@@ -254,7 +254,7 @@ founding_run(void *arg)
         founding->inbox_count--;
         formation_step(&founding->machine, &founding->view, &next.from, &next.message,
                        skein_now_ns(), &output);
-        carry_out(cluster, &output, &next.from);
+        apply_output(cluster, &output, &next.from);
     }
 }
 

@@ -104,8 +104,7 @@ struct controller;
 struct partition_host {
     struct partition_options options;
     char cluster_name[65];
-    char *root_dir,
-        *data_dir; /* the node's directory, and the one for partition replicas within it */
+    char *root_dir, *data_dir; /* the node's directory, and its `partitions` folder */
     struct skein_key key;
     unsigned shard_count;
     struct partition_shard **shards;
@@ -322,7 +321,7 @@ void move_members(struct part_replica *part_replica, struct partition *known);
 /* ---- split.c ---- */
 /* split_follow_map - begin the pending split, if this is its source replica. */
 void split_follow_map(struct part_replica *part_replica);
-/* split_serve_feed - on the child. */
+/* split_serve_feed - append a batch of the parent's entries to the child's log. */
 int split_serve_feed(struct replica *replica, struct bytes request, struct wire_writer *reply,
                      uint64_t deadline_ns);
 

@@ -43,7 +43,7 @@ cluster_of(uint32_t home_count, uint32_t node_count, uint32_t zone_count)
 
 /* Does at once what the partitions' leaders would. **Returns** the number of replicas removed. */
 static uint32_t
-carry_out(struct partition_map *map)
+apply_plan(struct partition_map *map)
 {
     uint32_t removed = 0;
     if (map->split.pending)
@@ -71,7 +71,7 @@ settle(struct partition_map *map)
     for (uint32_t steps = 0; partition_plan(map, health, NULL); steps++) {
         assert_true(steps < 5000);
         map->epoch++;
-        moves += carry_out(map);
+        moves += apply_plan(map);
     }
     assert_true(partition_map_is_settled(map));
     return moves;
@@ -224,7 +224,7 @@ a_lost_majority_blocks_no_other_repair(void **state)
     health[a - 1] = health[b - 1] = PARTITION_DEAD;
     while (partition_plan(map, health, NULL)) {
         assert_false(some->moving);
-        repaired += carry_out(map);
+        repaired += apply_plan(map);
     }
     assert_true(repaired > 0);
     for (struct partition *one = map->partitions; one < map->partitions + map->count; one++)
@@ -403,9 +403,9 @@ splitting_ends_at_one_slot_or_at_the_limit(void **state)
     (void)settle(map);
     struct partition_bound at = partition_bound_of_slot(3);
     assert_null(partition_plan_split(map, health, &map->partitions[1], &at));
-    (void)carry_out(map);
+    (void)apply_plan(map);
     assert_null(partition_plan_split(map, health, &map->partitions[1], NULL));
-    (void)carry_out(map);
+    (void)apply_plan(map);
     assert_int_equal(partition_bound_number(&map->partitions[2].start),
                      UINT64_C(1) << PARTITION_SLOT_SHIFT);
     assert_non_null(strstr(partition_plan_split(map, health, &map->partitions[1], NULL), "small"));
@@ -434,7 +434,7 @@ a_map_that_went_back_is_noticed(void **state)
         struct partition_map *old = copy_of(map);
         changed = partition_plan(map, health, NULL);
         bool splits = map->split.pending;
-        bool moves = carry_out(map) > 0;
+        bool moves = apply_plan(map) > 0;
         map->epoch++;
         assert_true(partition_map_continues(map, old));
         old->epoch = map->epoch + 1;
@@ -486,7 +486,7 @@ follow(struct partition_map *map, const struct heap heaps[2], uint64_t room_byte
         if (!partition_plan(map, health, &load))
             return steps;
         map->epoch++;
-        (void)carry_out(map);
+        (void)apply_plan(map);
     }
 }
 
@@ -609,7 +609,7 @@ a_change_of_a_large_map_is_small(void **state)
     struct wire_writer old = {0}, now = {0}, delta = {0}, got = {0};
     partition_map_encode(&old, map);
     assert_null(partition_plan_split(map, health, &map->partitions[20], NULL));
-    (void)carry_out(map);
+    (void)apply_plan(map);
     map->epoch++;
     partition_map_encode(&now, map);
     struct bytes base = bytes_borrow(old.data, old.count),
@@ -706,7 +706,7 @@ aborted_splits_are_retried_ever_later(void **state)
     partition_map_abort_split(map);
     assert_true(partition_backoff_holds(&backoff, map, now_ms * 1000000));
     assert_null(partition_plan_split(map, health, &map->partitions[0], NULL));
-    carry_out(map);
+    apply_plan(map);
     assert_int_equal(ms_until_split(map, &backoff, &now_ms), 0);
     partition_map_abort_split(map);
     assert_int_equal(ms_until_split(map, &backoff, &now_ms), 250);

@@ -282,5 +282,5 @@ main(void)
         cmocka_unit_test(the_best_replica_has_the_latest_log),
         cmocka_unit_test(a_new_disk_does_not_have_the_vote_of_the_former_one),
         cmocka_unit_test(a_node_can_stop_if_a_current_majority_remains)};
-    return cmocka_run_group_tests_name("holdings", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("replica_reports", tests, NULL, NULL);
 }

@@ -11,8 +11,8 @@
 
 struct served {
     struct partition_shard *shard;
-    struct part_replica
-        *part_replica; /* NULL for the directory and the local report, and without a map */
+    /* NULL for the directory and the local report, and without a map. */
+    struct part_replica *part_replica;
     struct replica *replica;
     struct skein_scope *scope; /* for its fiber */
     uint32_t from, from_shard;
@@ -112,7 +112,7 @@ submit(struct served *served)
 }
 
 static int
-carry_out(struct served *served, struct wire_writer *out)
+execute(struct served *served, struct wire_writer *out)
 {
     const struct partition_options *options = &served->shard->host->options;
     struct replica *replica = served->replica;
@@ -182,7 +182,7 @@ serve_main(void *arg)
     if (served->is_traced)
         skein_span_begin(&span, "partition", SKEIN_SPAN_INTERNAL, &served->trace);
     trace_watch_stages(&served->stages);
-    int status = carry_out(served, &out);
+    int status = execute(served, &out);
     trace_watch_stages(NULL);
     skein_span_end(&span, status);
     reply(served, status, call->reply.count ? call->reply : bytes_borrow(out.data, out.count));

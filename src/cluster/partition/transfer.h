@@ -98,12 +98,12 @@ int transfer_offer(struct transfer_source *source, const void *data, size_t coun
 struct transfer_fetch {
     struct partition_shard *shard;
     uint8_t service;     /* the first byte of each request */
-    uint64_t timeout_ns; /* of one call; a partition is given up after a few of them */
+    uint64_t timeout_ns; /* limits one call; a partition is given up after a few timeouts */
     bool awaits_pruning; /* wait until a partition has nothing but its own keys */
     bool has_spares;     /* a second replica captures each partition, in case the first is lost */
     /* Called between requests; an error, which must set `why`, ends the fetch. It may be NULL. */
     int (*tick)(struct transfer_fetch *fetch);
-    char *why; /* 512 bytes; set by the failures that no retry helps against */
+    char *why; /* 512 bytes; set only by failures that a retry cannot fix */
 
     /* The offset and length of the current partition in the temporary file. */
     uint64_t begin, bytes;

@@ -9,12 +9,12 @@
 /* A partition is given up if it does not answer for this many timeouts. */
 #define TRANSFER_TIMEOUT_COUNT 3u
 
-/* One partition, and a source of it. */
+/* One partition, and the replica from which its content is fetched. */
 struct transfer_part {
     struct transfer_request request;
     uint32_t id;
     bool pruning;
-    uint32_t node; /* that has the source; 0 lets the library choose */
+    uint32_t node; /* the source's node; 0 lets the library choose */
     uint64_t source;
     int failure; /* the last error of its source, for the message */
 };

@@ -12,7 +12,7 @@
 #endif
 
 /*
- * The socket ops that the real backends carry out alike: plain calls that never wait, whether the
+ * The socket ops that the real backends execute alike: plain calls that never wait, whether the
  * descriptor is in blocking mode or not. What waits (connect, accept, streams, poll) is
  * the backend's own.
  */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Goal: skein_for_each carries out every index once, so many at a time and no more; what fails, a
+ * Goal: skein_for_each executes every index once, so many at a time and no more; what fails, a
  * cancelled caller and a deadline end the rest, and nothing is left running.
  */
 #include <errno.h>

@@ -90,7 +90,7 @@ uint32_t pool_class(size_t bytes, size_t *out_object_bytes);
  * Pure. */
 uint64_t pool_object_bytes(size_t bytes);
 
-/* ---- pool_chunk.c ---- */
+/* ---- heap_chunk.c ---- */
 /* pool_chunk_open - a chunk, in heap.chunks; @bytes: a multiple of POOL_CHUNK_BYTES. NULL: a limit
  * is reached. */
 struct pool_chunk *pool_chunk_open(struct pool *pool, enum pool_chunk_kind kind, size_t bytes);

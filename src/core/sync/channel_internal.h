@@ -21,7 +21,7 @@ struct skein_select_wait {
 /* channel_try - carry the case out if that needs no waiting. **Returns** whether it happened; its
  * result is then set. */
 bool channel_try(struct skein_select_case *one);
-/* channel_happened - a case that waits is carried out: its fiber is ready, its other cases are off
+/* channel_happened - a case that waits is executed: its fiber is ready, its other cases are off
  * their queues. */
 void channel_happened(struct skein_select_case *one, int result);
 

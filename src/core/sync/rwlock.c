@@ -3,8 +3,8 @@
 #include "core/sched/chaos.h"
 #include "skein/sync.h"
 
-/* A waiter's wish; its fiber is in the lock's queue and points here. */
-struct wish {
+/* What a waiter asks for; its fiber is in the lock's queue and points here. */
+struct request {
     struct skein_rwlock *lock;
     bool write;
 };
@@ -23,10 +23,10 @@ admit(struct skein_rwlock *lock)
 {
     while (!list_is_empty(&lock->waiters) && !lock->writer) {
         struct skein_fiber *fiber = LIST_ENTRY(lock->waiters.next, struct skein_fiber, link);
-        const struct wish *wish = fiber->interrupt_arg;
-        if (wish->write && lock->reader_count > 0)
+        const struct request *request = fiber->interrupt_arg;
+        if (request->write && lock->reader_count > 0)
             return;
-        if (wish->write)
+        if (request->write)
             lock->writer = fiber;
         else
             lock->reader_count++;
@@ -37,19 +37,19 @@ admit(struct skein_rwlock *lock)
 static void
 give_up(struct skein_fiber *fiber, int reason)
 {
-    const struct wish *wish = fiber->interrupt_arg;
+    const struct request *request = fiber->interrupt_arg;
     fiber_ready(fiber, reason);
-    admit(wish->lock); /* a writer may have stood before readers */
+    admit(request->lock); /* a writer may have stood before readers */
 }
 
 static int
 wait_for(struct skein_rwlock *lock, bool write, uint64_t deadline_ns)
 {
-    struct wish wish = {lock, write};
+    struct request request = {lock, write};
     if (skein_cancelled())
         return -SKEIN_ECANCELED;
     list_push_back(&lock->waiters, &fiber_self()->link);
-    return fiber_park_counted(WAIT_RWLOCK, deadline_ns, give_up, &wish);
+    return fiber_park_counted(WAIT_RWLOCK, deadline_ns, give_up, &request);
 }
 
 int

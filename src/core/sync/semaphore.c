@@ -3,8 +3,8 @@
 #include "core/sched/chaos.h"
 #include "skein/sync.h"
 
-/* A waiter's wish; its fiber is in the semaphore's queue and points here. */
-struct wish {
+/* What a waiter asks for; its fiber is in the semaphore's queue and points here. */
+struct request {
     struct skein_semaphore *semaphore;
     uint64_t units;
 };
@@ -23,10 +23,10 @@ hand_out(struct skein_semaphore *semaphore)
 {
     while (!list_is_empty(&semaphore->waiters)) {
         struct skein_fiber *fiber = LIST_ENTRY(semaphore->waiters.next, struct skein_fiber, link);
-        const struct wish *wish = fiber->interrupt_arg;
-        if (wish->units > semaphore->units || semaphore->debt > 0)
+        const struct request *request = fiber->interrupt_arg;
+        if (request->units > semaphore->units || semaphore->debt > 0)
             return;
-        semaphore->units -= wish->units;
+        semaphore->units -= request->units;
         fiber_ready(fiber, 0);
     }
 }
@@ -34,9 +34,9 @@ hand_out(struct skein_semaphore *semaphore)
 static void
 give_up(struct skein_fiber *fiber, int reason)
 {
-    const struct wish *wish = fiber->interrupt_arg;
+    const struct request *request = fiber->interrupt_arg;
     fiber_ready(fiber, reason);
-    hand_out(wish->semaphore); /* it may have stood before a smaller wish */
+    hand_out(request->semaphore); /* it may have stood before a smaller request */
 }
 
 bool
@@ -66,7 +66,7 @@ skein_semaphore_acquire(struct skein_semaphore *semaphore, uint64_t units, uint6
 {
     USAGE_INITIALIZED(semaphore, waiters.next, "skein_semaphore_init");
     chaos_point();
-    struct wish wish = {semaphore, units};
+    struct request request = {semaphore, units};
     if (semaphore->closed)
         return -SKEIN_ECLOSED;
     if (skein_semaphore_try_acquire(semaphore, units))
@@ -74,7 +74,7 @@ skein_semaphore_acquire(struct skein_semaphore *semaphore, uint64_t units, uint6
     if (skein_cancelled())
         return -SKEIN_ECANCELED;
     list_push_back(&semaphore->waiters, &fiber_self()->link);
-    return fiber_park_counted(WAIT_SEMAPHORE, deadline_ns, give_up, &wish);
+    return fiber_park_counted(WAIT_SEMAPHORE, deadline_ns, give_up, &request);
 }
 
 void

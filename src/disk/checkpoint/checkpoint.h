@@ -100,7 +100,7 @@ struct checkpoint_identity {
     uint64_t index;
     uint64_t file_bytes;
     uint32_t header_crc;
-    uint32_t chain; /* as the footer has it */
+    uint32_t chain; /* the checksum over all blocks' checksums, from the footer */
 };
 bool checkpoint_identity_equal(const struct checkpoint_identity *a,
                                const struct checkpoint_identity *b);
@@ -123,7 +123,8 @@ void checkpoint_path(const char *dir, uint64_t index, char *out_path, size_t pat
 /* How to delete obsolete files in steps, so that other files' syncs are not delayed. One file of
  * between @spare_bytes_min (0: 1 MiB) and 256 MiB is kept for checkpoint_create to overwrite. */
 struct checkpoint_gently {
-    int (*pause)(void *context); /* after each step; if it fails, the rest is freed at once */
+    /* Called after each step. If it fails, the rest of the file is deleted without pauses. */
+    int (*pause)(void *context);
     void *context;
     uint64_t spare_bytes_min;
 };

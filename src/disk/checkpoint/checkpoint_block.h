@@ -45,9 +45,9 @@ struct checkpoint_scan {
     uint32_t seed;
     uint64_t next_number;
     uint64_t content_bytes;
-    uint32_t chain;  /* over the blocks' checksums */
+    uint32_t chain;  /* a running checksum over the blocks' checksums */
     bool last_block; /* a short block was seen, so only the footer may follow */
-    bool ended;      /* the footer was right */
+    bool ended;      /* a valid footer has been read */
 };
 
 /* checkpoint_scan_block - verify the block or footer at @raw, where @left bytes of the file remain.

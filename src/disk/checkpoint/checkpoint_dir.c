@@ -101,7 +101,7 @@ struct keep {
 
 struct survey {
     uint64_t newest;      /* the index of the newest complete file; 0: none */
-    uint64_t newest_part; /* 0: none */
+    uint64_t newest_part; /* the index of the newest partial file; 0: none */
     uint64_t oldest_kept; /* the index of the oldest complete file to keep */
 };
 

@@ -19,12 +19,12 @@ struct checkpoint_reader {
     int failed;
     char why[512];
     struct checkpoint_scan scan;
-    uint64_t offset; /* of the buffer in the file */
+    uint64_t offset; /* the file offset of the buffer's first byte */
     uint64_t end;    /* where the checkpoint ends in the file; 0: at the file's end */
     uint8_t *buffer;
     size_t buffer_bytes;
-    size_t next_at;    /* of the next block, in the buffer */
-    size_t content_at; /* of the content not yet given, in the buffer */
+    size_t next_at;    /* where the next block begins in the buffer */
+    size_t content_at; /* where the unread content begins in the buffer */
     size_t content_bytes;
 };
 

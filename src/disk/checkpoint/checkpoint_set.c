@@ -32,7 +32,7 @@ checkpoint_set_head(uint8_t head[CHECKPOINT_SET_HEAD_BYTES], const uint64_t *siz
     wire_store(head, crc32c(0, head + 4, CHECKPOINT_SET_HEAD_BYTES - 4), 4);
 }
 
-/* The parts fill the file of @file_bytes exactly. */
+/* Checks that the parts' sizes add up to a file of exactly @file_bytes. */
 static bool
 lay_out(const uint8_t *head, uint64_t file_bytes, struct checkpoint_set *set)
 {

@@ -132,7 +132,7 @@ test_header(void **state)
     assert_true(raft_config_equal(&found.snapshot.config, &joint.snapshot.config));
     assert_int_equal(found.note_bytes, 5);
     assert_memory_equal(found.note, "noted", 5);
-    const unsigned places[] = {56, 63, 320}; /* too many; a note too long; a role that is none */
+    const unsigned places[] = {56, 63, 320}; /* too many; a note too long; an invalid role */
     for (unsigned i = 0; i < 3; i++) {
         unsigned at = places[i];
         uint8_t was = unit[at];

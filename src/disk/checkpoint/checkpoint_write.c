@@ -22,9 +22,9 @@ struct checkpoint_writer {
     int failed;
     bool recycled;
     struct checkpoint_scan sums;
-    uint64_t offset;    /* of the buffer in the file */
-    size_t block_at;    /* of the block being filled, in the buffer */
-    size_t block_count; /* content bytes in it */
+    uint64_t offset;    /* the file offset of the buffer's first byte */
+    size_t block_at;    /* where the current block begins in the buffer */
+    size_t block_count; /* content bytes in the current block */
     uint8_t *buffer;
 };
 

@@ -44,7 +44,7 @@ struct wal_identity {
 struct wal_damage {
     uint32_t group;
     struct raft_hard_state hard_state; /* the term and vote, which must not be forgotten */
-    uint64_t start_index;              /* a checkpoint at least as new existed */
+    uint64_t start_index;              /* a checkpoint had covered the log up to this index */
     uint64_t last_index;               /* the last entry before the log was damaged */
     uint64_t last_term;
     const char *why; /* a line for a person: file, offset, what is wrong */
@@ -166,7 +166,7 @@ struct wal_stats {
     uint64_t segment_count;
     uint64_t group_count;
     uint64_t queued_bytes;
-    int latched; /* 0 or the code that latched it */
+    int latched; /* 0, or the error that has failed the log permanently */
 };
 void wal_stats(const struct wal *wal, struct wal_stats *out_stats);
 

@@ -58,7 +58,7 @@ struct wal_mark {
     uint32_t group_count; /* groups in the log; 0 in formats 1 and 2, which have only group 0 */
     bool alone;           /* no other group wrote since this segment's carry */
     struct wal_state state;
-    uint64_t last_index; /* 0: no entry and no start */
+    uint64_t last_index; /* 0 if the group has neither an entry nor a log start */
     uint64_t last_term;
     uint64_t term_max;  /* no group has a higher term */
     uint64_t index_max; /* no group has a higher index */
@@ -82,7 +82,7 @@ struct wal_block {
     struct wal_position at;     /* this block */
     struct wal_position synced; /* the end of the previous durable batch */
     uint64_t batch;             /* 1, 2, 3 ... over all segments */
-    uint16_t number;            /* in the batch, from 0 */
+    uint16_t number;            /* this block's position in the batch, from 0 */
     uint16_t count;             /* blocks in the batch */
     enum wal_block_layout layout;
     struct wal_mark mark;

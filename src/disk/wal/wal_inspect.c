@@ -11,7 +11,7 @@
 #include "skein/error.h"
 #include "skein/file.h"
 
-/* The first header that can be read says whose log it is. */
+/* Takes the log's identity from the first segment header that is readable. */
 static int
 identity_find(const struct wal *wal, struct wal_inspect *inspect)
 {

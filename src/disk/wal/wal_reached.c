@@ -54,7 +54,7 @@ wal_reached_read(const char *dir, struct wal_position *out_reached, char out_why
         return handle == -ENOENT ? 0 : disk_explain(handle, "cannot open", path, out_why);
     ssize_t got = skein_file_pread(handle, record, sizeof record, 0);
     (void)skein_close(handle);
-    /* A power loss can leave any content, which proves nothing. */
+    /* A power loss can leave garbage in this file, so an invalid record is ignored. */
     if (got == RECORD_BYTES && memcmp(record, magic, sizeof magic) == 0 &&
         wire_load(record + 8, 4) == VERSION && wire_load(record + 20, 4) == crc32c(0, record, 20))
         *out_reached = (struct wal_position){(uint32_t)wire_load(record + 12, 4),

@@ -29,7 +29,7 @@ enum wal_suspect_kind {
 
 struct wal_scan {
     struct wal_identity identity;
-    struct wal_segments segments; /* with data, in order */
+    struct wal_segments segments; /* the segments that contain data, in ascending order */
     struct wal_groups groups;
     struct wal_frames frames;
 

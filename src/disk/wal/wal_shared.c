@@ -26,11 +26,12 @@
 
 #define QUEUE_BYTES_MAX (UINT64_C(256) << 20)
 
-/* Member n has its entries in group 2n, and its token in group 2n + 1. */
+/* One replica that uses the shared log. Member n stores its entries as group 2n. Group 2n + 1
+ * stores the random token that ties them to the replica's directory (wal_reference.h). */
 struct member {
     enum {
         MEMBER_FREE,
-        MEMBER_FOUND, /* by recovery, and no directory has claimed it yet */
+        MEMBER_FOUND, /* recovery has found it, and no directory has claimed it yet */
         MEMBER_KEPT,  /* `state` is what the log has */
         MEMBER_BUSY,  /* it has joined, or is being imported */
         MEMBER_LEFT   /* `state` may be ahead of the log, so it must not be continued here */
@@ -327,7 +328,7 @@ wal_shared_keep(struct wal_shared *shared, const char *dir, bool stays, char out
     return rc < 0 ? disk_explain(rc, "cannot remove", orphan, out_why) : 0;
 }
 
-/* The orphan gets its name only when it is complete. */
+/* The orphan's directory is renamed into place only when it is complete. */
 static int
 write_orphan(struct wal_shared *shared, const struct member *member, char out_why[512])
 {

@@ -28,7 +28,7 @@ struct wal_shared;
 struct wal_shared_options {
     const char *folder; /* copied */
     uint32_t number;
-    uint32_t member_count_max; /* the segments are made large enough for so many */
+    uint32_t member_count_max; /* the most replicas that share the log; segments are sized to fit */
     uint64_t segment_bytes, scrub_period_ns;
     /* A corrupt log is renamed to log.<number>.damaged, unless that exists, and its members find
      * their logs gone. Otherwise it is refused. */

@@ -101,7 +101,7 @@ static const struct skein_metric rows[] = {
     {"skein_kv_keys_expiring", "Keys with an expiry.", SKEIN_GAUGE, .read = read_expiring},
     {"skein_kv_keys_expired_total", "Keys removed because they expired.", SKEIN_COUNTER,
      .read = read_expired},
-    {"skein_kv_commands_applied_total", "Commands carried out by the state machine.", SKEIN_COUNTER,
+    {"skein_kv_commands_applied_total", "Commands executed by the state machine.", SKEIN_COUNTER,
      .read = read_applied},
     {"skein_kv_memory_bytes", "Memory of the table.", SKEIN_GAUGE, .read = read_memory},
     {"skein_kv_data_bytes", "Keys and values in the table.", SKEIN_GAUGE, .read = read_data},

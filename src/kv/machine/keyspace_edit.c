@@ -11,7 +11,7 @@ kv_row_put_head(const struct keyspace *keys, uint8_t *row, enum kv_type type, ui
 {
     wire_store(row, keys->extended ? expiry_ms | ROW_TYPED : expiry_ms, 8);
     if (keys->extended)
-        wire_store(row + 8, kv_row_stamp(keys, type), 8);
+        wire_store(row + 8, kv_row_version_and_type(keys, type), 8);
 }
 
 bool

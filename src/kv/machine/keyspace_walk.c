@@ -9,20 +9,20 @@ kv_row_decode(struct bytes stored, struct keyspace_entry *out_entry)
 {
     if (stored.count < ROW_PLAIN_HEAD_BYTES)
         return false;
-    uint64_t expiry = wire_load(stored.data, 8), stamp = KV_STRING;
+    uint64_t expiry = wire_load(stored.data, 8), version_and_type = KV_STRING;
     size_t at = expiry & ROW_TYPED ? ROW_TYPED_HEAD_BYTES : ROW_PLAIN_HEAD_BYTES;
     if (stored.count < at)
         return false;
     if (expiry & ROW_TYPED)
-        stamp = wire_load(stored.data + 8, 8);
-    if ((stamp & 0xff) == KV_NONE || (stamp & 0xff) > KV_STREAM)
+        version_and_type = wire_load(stored.data + 8, 8);
+    if ((version_and_type & 0xff) == KV_NONE || (version_and_type & 0xff) > KV_STREAM)
         return false;
     *out_entry = (struct keyspace_entry){.held = stored,
                                          .value = stored.data + at,
                                          .value_bytes = stored.count - at,
                                          .expiry_ms = expiry & ~ROW_TYPED,
-                                         .version = stamp >> 8,
-                                         .type = (enum kv_type)(stamp & 0xff)};
+                                         .version = version_and_type >> 8,
+                                         .type = (enum kv_type)(version_and_type & 0xff)};
     if (out_entry->type == KV_HASH)
         out_entry->field_expiry_ms =
             kv_row_field_expiry(KV_HASH, (struct kv_arg){out_entry->value, out_entry->value_bytes});

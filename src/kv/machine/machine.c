@@ -170,7 +170,7 @@ reply_since(const struct wire_writer *reply, size_t start)
                                          : (struct bytes){0};
 }
 
-/* All of it or nothing: it is read to its end before any of it is carried out. One that others can
+/* All of it or nothing: it is read to its end before any of it is executed. One that others can
  * read and this build cannot is the end of this member's state: machine_failure says so. */
 void
 kv_machine_apply(void *opaque, const struct replica_command *command, struct wire_writer *reply)

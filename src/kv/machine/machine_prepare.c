@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Before commands are carried out: the keys they are about are looked at all together. */
+/* Before commands are executed: the keys they are about are looked at all together. */
 #include "kv/machine/exec.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/txn_commands.h"

@@ -71,7 +71,7 @@ kv_row_remove(struct keyspace *keys, const uint8_t *key, size_t key_bytes)
 
 /* The type and version of a value that is written now. */
 static inline uint64_t
-kv_row_stamp(const struct keyspace *keys, enum kv_type type)
+kv_row_version_and_type(const struct keyspace *keys, enum kv_type type)
 {
     return (keys->command_count + 1) << 8 | type;
 }
@@ -113,7 +113,7 @@ kv_row_head_bytes(const struct keyspace *keys)
 {
     return keys->extended ? ROW_TYPED_HEAD_BYTES : ROW_PLAIN_HEAD_BYTES;
 }
-/* kv_row_put_head - the expiry, and the stamp if the keyspace has them. */
+/* kv_row_put_head - the expiry, and the key version and type if the keyspace has them. */
 void kv_row_put_head(const struct keyspace *keys, uint8_t *row, enum kv_type type,
                      uint64_t expiry_ms);
 /* kv_row_is_reusable - @entry is too large to copy, and has the head of a row written now. */

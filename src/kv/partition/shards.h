@@ -30,7 +30,7 @@ struct kv_feed {
     struct skein_waitq grown[2]; /* by a message, and by anything */
 };
 
-/* A replica on this shard: a partition replica, or one of the root's groups. */
+/* A replica on this shard, either of a partition or of one of the root's Raft groups. */
 struct kv_part_replica {
     struct skein_list link;
     struct kv_shard *shard;

@@ -209,7 +209,7 @@ kv_acl_cache_start(struct kv_acl_cache *base, struct kv_server *server)
 {
     struct cache *cache = cache_of(base);
     cache->server = server;
-    return skein_spawn(&server->scope, "rulebook", follow, cache, SKEIN_STACK_LARGE);
+    return skein_spawn(&server->scope, "acl-cache", follow, cache, SKEIN_STACK_LARGE);
 }
 
 void

@@ -20,7 +20,7 @@ struct kv_node_options {
     /* Keys belong to all of replica.group_count groups, at most KV_GROUPS_MAX, by their slots
      * (kv/command/route.h). False: the port serves group 0 alone. */
     bool route_keys;
-    enum kv_store store;           /* where the keys are; of the data directory, permanently */
+    enum kv_store store;           /* where the keys are; fixed for a data directory */
     struct skein_addr listen;      /* clients; port 0 picks a free one */
     struct replica_peer advertise; /* as for node_replicas_advertise */
     /* 5 s: how long a client's command may wait for a leader and its outcome */

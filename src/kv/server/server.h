@@ -102,11 +102,10 @@ struct kv_server_options {
     bool allow_plaintext;       /* peers that are not on loopback may be added */
     struct kv_access_options access;
     struct kv_slowlog_options slowlog;
-    struct kv_acl_cache
-        *acl_cache;              /* kv/server/acl_cache.h; NULL: there are only the files' users */
-    struct kv_guard *guard;      /* kv/server/guard.h; NULL: nothing is audited */
-    uint32_t event_mask;         /* of keyspace notifications (kv/server/pubsub.h) */
-    struct skein_config *config; /* for CONFIG GET and SET; may be NULL */
+    struct kv_acl_cache *acl_cache; /* NULL if the only users are those from files */
+    struct kv_guard *guard;         /* kv/server/guard.h; NULL: nothing is audited */
+    uint32_t event_mask;            /* of keyspace notifications (kv/server/pubsub.h) */
+    struct skein_config *config;    /* for CONFIG GET and SET; may be NULL */
 };
 
 struct kv_server {

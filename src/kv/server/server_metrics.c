@@ -23,7 +23,7 @@ static const struct skein_metric rows[] = {
      SKEIN_FIELD(struct kv_server, stats.connections)},
     {"skein_kv_connections_refused_total", "Clients refused: too many, or no memory.",
      SKEIN_COUNTER, SKEIN_FIELD(struct kv_server, stats.rejected)},
-    {"skein_kv_connections_lent_total", "Times that a busy client was lent to another shard.",
+    {"skein_kv_connections_lent_total", "Times that a busy client migrated to another shard.",
      SKEIN_COUNTER, SKEIN_FIELD(struct kv_server, stats.migrations)},
     {"skein_kv_accept_pauses_total", "Times there was no descriptor or memory for a client.",
      SKEIN_COUNTER, SKEIN_FIELD(struct kv_server, ports.acceptor.pause_count)},
@@ -109,7 +109,7 @@ static const struct skein_metric command_row = {
 static const struct skein_metric read_row = LATENCY(read_latency);
 static const struct skein_metric write_row = LATENCY(write_latency);
 
-/* A registry that is full has counted what it refused: the server serves all the same. */
+/* The server works without metrics, and a full registry counts the failure itself. */
 static void
 add_labelled(const void *object, const struct skein_metric *row, const char *name,
              const char *value)

@@ -6,6 +6,9 @@
  *   FREEZING_SELF -> FREEZING_ALL -> COMMITTING -> FORGETTING -> DONE
  *                                 -> ABORTING -> DONE
  *
+ * FREEZING_ALL is skipped if the local record settles the outcome: a committed record leads to
+ * COMMITTING, and an unprepared one to ABORTING. txn/participant.c explains a record's states.
+ *
  * The coordinator stores nothing, so the participants' records alone hold the outcome:
  *
  * 1. A transaction is committed as soon as one participant has committed it. The coordinator sends

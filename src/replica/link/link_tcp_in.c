@@ -123,7 +123,7 @@ give_to_guest(struct link_tcp_conn *conn, struct bytes payload)
     return true;
 }
 
-/* The verdict goes back as one frame; a hello that is none gets no answer. */
+/* The verdict goes back as one frame; a malformed hello gets no answer. */
 static int
 answer_hello(struct link_tcp_conn *conn, struct bytes payload)
 {

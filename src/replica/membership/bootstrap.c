@@ -78,7 +78,7 @@ same_cluster(const struct bootstrap *bootstrap, const struct bootstrap_message *
     return true;
 }
 
-/* An uninitialized node hears of a first membership. */
+/* Handles a peer's report of the initial membership, while this node is uninitialized. */
 static void
 hear_map(struct bootstrap *bootstrap, const struct bootstrap_message *message,
          struct bootstrap_outcome *out_outcome)

@@ -15,11 +15,13 @@
  * How a cluster is bootstrapped and how a new disk finds its place: a pure machine, messages in,
  * decisions out. The argument for its safety is docs/design/0005-membership-of-disks.md.
  *
- *             every configured node heard uninitialized,            durable
- *   UNINITIALIZED ---- and this is the lowest number ----> decide ----------> MEMBER
- *      |  \---- a map that holds this incarnation -> adopt ----------> MEMBER
- *      \------- a map that does not --------------> join  ----------> JOINING (stays so; the log's
- *                                                                      configuration lets it in)
+ * An UNINITIALIZED node takes one of three steps, and makes it durable before it acts on it:
+ *
+ *   all configured nodes are uninitialized, and its number is the lowest   decide -> MEMBER
+ *   a peer's initial membership (the map) lists this incarnation           adopt  -> MEMBER
+ *   a peer's map does not list it                                          join   -> JOINING
+ *
+ * JOINING is final here, because a configuration entry in the log admits the node.
  *
  * Each message names its sender's incarnation and the incarnation of the addressee that the sender
  * has heard last. Only a message that names ours counts, so replies to an earlier data directory of
@@ -48,13 +50,13 @@ struct bootstrap_message {
     bool join;            /* the sender wants to join, and must not be counted as a founder */
     uint64_t incarnation; /* the sender's, 48 bits, not 0 */
     uint64_t heard;       /* the addressee's incarnation as the sender knows it; 0: unknown */
-    uint64_t challenge;   /* to be echoed with join */
+    uint64_t challenge;   /* a nonce that the addressee must echo when it asks to join */
     uint64_t echo;        /* the addressee's last challenge */
     char name[BOOTSTRAP_NAME_BYTES_MAX + 1];
     uint32_t nodes[REPLICA_NODES_MAX]; /* as configured at the sender, ascending */
     uint32_t node_count;
     uint32_t group_count;
-    struct bootstrap_map map; /* unless uninitialized */
+    struct bootstrap_map map; /* not set while uninitialized */
 };
 
 void bootstrap_encode(struct wire_writer *out, const struct bootstrap_message *message);
@@ -67,9 +69,9 @@ int bootstrap_decode_map(struct wire_reader *in, struct bootstrap_map *out_map) 
 
 struct bootstrap_peer {
     uint32_t node;
-    uint64_t incarnation; /* heard last; 0: not heard */
-    uint64_t challenge;   /* what this incarnation has to echo with join */
-    uint64_t echo;        /* what it wants echoed */
+    uint64_t incarnation; /* the peer's latest known incarnation; 0: unknown */
+    uint64_t challenge;   /* the nonce that the peer must echo when it asks to join */
+    uint64_t echo;        /* the peer's nonce, which this node echoes */
     bool uninitialized;   /* it has told our current incarnation that it is uninitialized */
     bool differs;         /* another cluster name or node list: logged once */
 };
@@ -81,7 +83,7 @@ struct bootstrap {
     uint64_t incarnation;
     char name[BOOTSTRAP_NAME_BYTES_MAX + 1];
     uint32_t group_count;     /* 1; another number may be set after bootstrap_init */
-    struct bootstrap_map map; /* unless uninitialized */
+    struct bootstrap_map map; /* not set while uninitialized */
     struct bootstrap_peer peers[REPLICA_NODES_MAX]; /* ascending, this node included */
     uint32_t peer_count;
 };
@@ -103,16 +105,15 @@ struct bootstrap_outcome {
     bool adopt;   /* make @map durable as a member, then bootstrap_done(BOOTSTRAP_MEMBER) */
     bool join;    /* make @map durable as joining, then bootstrap_done(BOOTSTRAP_JOINING) */
     struct bootstrap_map map;
-    uint64_t applicant; /* a raft id that asks to be let in and is there now; 0: none */
+    uint64_t applicant; /* the Raft id of a live node that asks to join; 0: none */
 };
 
 /* bootstrap_step - @from: the link's authenticated number. @random: fresh, for a challenge. */
 void bootstrap_step(struct bootstrap *bootstrap, uint32_t from,
                     const struct bootstrap_message *message, uint64_t random,
                     struct bootstrap_outcome *out_outcome);
-/* bootstrap_may_decide - every configured node was heard uninitialized and this one has the lowest
- * number.
- */
+/* bootstrap_may_decide - whether every configured node has reported that it is uninitialized, and
+ * this node has the lowest number. */
 bool bootstrap_may_decide(const struct bootstrap *bootstrap);
 /* bootstrap_draw_map - the map to make durable as a member. @cluster: fresh random bytes. */
 void bootstrap_draw_map(const struct bootstrap *bootstrap, const uint8_t cluster[16],
@@ -128,7 +129,7 @@ bool bootstrap_map_has(const struct bootstrap_map *map, uint64_t raft_id);
 /* bootstrap_compose - what to tell @to. @join: ask to be let in (when joining). */
 void bootstrap_compose(const struct bootstrap *bootstrap, uint32_t to, bool join,
                        struct bootstrap_message *out_message);
-/* bootstrap_waiting_for - which nodes an uninitialized one has not heard, for a person. */
+/* bootstrap_waiting_for - describe the nodes for which an uninitialized node still waits. */
 void bootstrap_waiting_for(const struct bootstrap *bootstrap, char *out, size_t out_bytes);
 
 #endif

@@ -43,14 +43,14 @@ int identity_write_aside(const char *dir, const struct identity *identity) SKEIN
  * 512 bytes. */
 int identity_read(const char *dir, struct identity *out_identity,
                   char out_why[512]) SKEIN_MUST_CHECK;
-/* identity_decode - the content of the file. **Returns** 0 or -SKEIN_ECORRUPT. */
+/* identity_decode - parse the identity file's content. **Returns** 0 or -SKEIN_ECORRUPT. */
 int identity_decode(struct wire_reader *in, struct identity *out_identity) SKEIN_MUST_CHECK;
 /* identity_check - whether the node of @options, with any number if that is 0, may use the
  * directory. **Returns** 0; -SKEIN_EIDENTITY with @out_why. */
 struct replica_options;
 int identity_check(const struct identity *identity, const struct replica_options *options,
                    char out_why[512]) SKEIN_MUST_CHECK;
-/* identity_draw - a new uninitialized disk. Draws entropy. */
+/* identity_draw - create the identity of a new data directory, with a random incarnation. */
 void identity_draw(struct identity *identity, const char *name, uint32_t node);
 /* identity_make_witness - mark an identity that was just drawn. */
 void identity_make_witness(struct identity *identity);

@@ -14,13 +14,13 @@
 struct replica;
 
 enum replica_change_kind {
-    REPLICA_ADD,         /* the nodes become voters; those that are new, learners first */
+    REPLICA_ADD,         /* the nodes become voters; new nodes catch up as learners first */
     REPLICA_ADD_LEARNER, /* the new nodes become permanent learners */
     REPLICA_REMOVE,
     REPLICA_PROMOTE, /* learners become voters, when they have caught up */
     REPLICA_DEMOTE,  /* voters become learners */
     REPLICA_REPLACE, /* the second node takes the place of the first one */
-    REPLICA_SET,     /* these are the voters and there is nobody else */
+    REPLICA_SET,     /* the nodes become the voters, and all other members are removed */
     REPLICA_MOVE     /* members get new addresses, possibly each other's */
 };
 
@@ -76,7 +76,7 @@ struct replica_member {
     struct skein_public_key key;     /* all zero: none is recorded */
     bool answers;                    /* heard within an election timeout; on the leader */
     uint64_t match;
-    enum raft_progress_state state; /* on the leader */
+    enum raft_progress_state state; /* set only on the leader */
 };
 /* replica_members - list the members in the order of their numbers. **Returns** their count. */
 uint32_t replica_members(const struct replica *replica,

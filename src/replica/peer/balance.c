@@ -15,7 +15,7 @@
 /* Three measures, faded: a group that is led for less has no load yet, and its node neither gives
  * nor takes. */
 #define KNOWN_MS 2500u
-/* A status message that is older says nothing of the load. */
+/* The load in a status message is ignored after this long. */
 #define FRESH_NS (3000 * MS_NS)
 
 struct move {

@@ -35,15 +35,15 @@ void status_msg_on_message(struct host *host, uint32_t from, struct bytes messag
 /* status_msg_client - where the clients of @node connect; port 0: it has not said. */
 struct skein_addr status_msg_client(struct host *host, uint32_t node);
 
-/* status_msg_may_yield - it leads, has committed in its term, and no change of members is under
- * way. */
+/* status_msg_may_yield - whether the replica may transfer its leadership: it has committed in its
+ * term, and no change of members is running. */
 bool status_msg_may_yield(const struct replica *replica);
 
-/* status_msg_heir - @node's disk, if it may lead: a voter that answers and has nearly everything;
- * else RAFT_NONE. */
+/* status_msg_heir - the Raft id of @node if it is a responsive voter that has nearly caught up, and
+ * so may take over as leader; else RAFT_NONE. */
 uint64_t status_msg_heir(const struct replica *replica, uint32_t node);
 
-/* status_msg_has_yielded - it tried: not again for ten election timeouts. */
+/* status_msg_has_yielded - record a transfer attempt. The next waits for ten election timeouts. */
 void status_msg_has_yielded(struct replica *replica, uint64_t now_ns);
 
 /* status_msg_yield - a leader hands over to a voter of a lower rank that has what it has, and

@@ -25,7 +25,7 @@ struct host;
 void hint_answer(struct host *host, uint32_t to, bool applies);
 /* hint_offer - while there is no leader, talk to the nodes of @roster too. */
 void hint_offer(struct host *host, struct roster roster);
-/* hint_on_message - an ENVELOPE_ROSTER. */
+/* hint_on_message - handle an ENVELOPE_ROSTER. */
 void hint_on_message(struct host *host, uint32_t from, struct bytes message);
 /* hint_tick - forget expired hints, unless the current leader is known only through them. */
 void hint_tick(struct host *host, uint64_t now_ns);

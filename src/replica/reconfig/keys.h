@@ -16,7 +16,7 @@
 struct host;
 struct replica;
 
-/* keys_init - after host.configured is filled. */
+/* keys_init - call it after host.configured is filled. */
 void keys_init(struct host *host);
 void keys_deinit(struct host *host);
 /* keys_complete - add to @peers the keys and nodes known from the options or a newer roster. */
@@ -27,7 +27,7 @@ void keys_tick(struct host *host, uint64_t now_ns);
 void keys_on_refused(void *owner, uint32_t node);
 /* keys_may_change - this node leads and no other membership change has run lately. */
 bool keys_may_change(const struct host *host);
-/* keys_on_roster - an ENVELOPE_ROSTER_AT. */
+/* keys_on_roster - handle an ENVELOPE_ROSTER_AT. */
 void keys_on_roster(struct host *host, struct bytes message);
 /* keys_revokes - whether some key of @before is missing from @after. */
 bool keys_revokes(const struct roster *before, const struct roster *after);

@@ -171,7 +171,7 @@ first_has_learner(struct test_cluster *cluster, uint64_t node)
     return members_of(first).learners >> node & 1;
 }
 
-/* What the first group has begun the others finish, whoever gave the pending change and wherever it
+/* What the first group has begun the others finish, whoever requested the change and wherever it
  * went. */
 REPLICA_SCENARIO(nobody_asks_again, 4)
 {

@@ -8,7 +8,7 @@
 
 /* members_sync_peers - connect to all members and all nodes being added, and drop other peers. */
 void members_sync_peers(struct host *host);
-/* members_add_contacts - add @nodes to the peers of a joining host, or update their keys. */
+/* members_add_contacts - add @nodes to the configured peers, or update their keys. */
 void members_add_contacts(struct host *host, const struct roster *nodes);
 /* members_lonely - whether the replica has had no leader for a long time. It then announces itself
  * to its peers, to find a leader that it does not know (hint.h) or to learn that it was removed. */
@@ -29,7 +29,7 @@ bool members_explain_silent(const struct replica *replica, const struct raft_con
 /* members_begin - on the leader, start the change to @target and @roles. Returns its id. */
 uint64_t members_begin(struct replica *replica, const struct roster *target,
                        const uint8_t roles[REPLICA_NODES_MAX], bool force);
-/* members_turn - the next step of the change under way. */
+/* members_turn - take the next step of the running change of members. */
 void members_turn(struct replica *replica, uint64_t now_ns);
 /* members_hasten - run members_turn for a partition without waiting for the next tick. Splits run
  * one at a time, and each needs several configuration entries. */

@@ -13,7 +13,7 @@ struct host;
 
 /* pending_change_tick - broadcast the status while the change runs, and once when it has ended. */
 void pending_change_tick(struct host *host, uint64_t now_ns);
-/* pending_change_on_message - an ENVELOPE_PENDING_CHANGE. */
+/* pending_change_on_message - handle an ENVELOPE_PENDING_CHANGE. */
 void pending_change_on_message(struct host *host, uint32_t from, struct bytes message);
 
 #endif

@@ -12,7 +12,7 @@
 #include "replica/request/group_commit.h"
 #include "replica/state/replica.h"
 
-/* Of fewer, two entries cost the processors more than the clients gain. */
+/* Below this many writers, splitting a batch costs more CPU than it gains in throughput. */
 #define HALVES_COUNT_MIN 32u
 
 bool
@@ -42,7 +42,8 @@ group_commit_on_request(struct returning *returning, uint64_t now_ns)
     returning->last_ns = now_ns;
 }
 
-/* One round says little: a sample counts an eighth, and a pause as much as a slow round. */
+/* Exponential moving average with alpha 1/8. A sample is capped at four times the mean, so that an
+ * idle spell does not distort it. */
 static void
 smooth(uint64_t *mean_ns, uint64_t sample_ns)
 {
@@ -60,7 +61,7 @@ group_commit_expect(struct returning *returning, uint32_t queued, uint32_t answe
     if (returning->back_count > 0)
         smooth(&returning->pace_ns,
                (returning->last_ns - returning->answered_ns) / returning->back_count);
-    /* A third is taken off the round: it has the sending of the last one's answers in it. */
+    /* A third of the round is discounted, because it includes sending the previous replies. */
     returning->in_halves =
         all >= HALVES_COUNT_MIN && returning->pace_ns * all > returning->round_ns * 2 / 3;
     /* A little less than half, so that the smaller one does not wait for the other. */

@@ -9,15 +9,15 @@ struct replica;
 struct returning;
 
 #define GATHER_NS_MAX UINT64_C(2000000)
-/* group_commit_until - let what is queued wait for more until @end_ns. false: it is that late
- * already. */
+/* group_commit_until - hold the queued requests back until @end_ns, so that more can join them.
+ * **Returns** false if that time has passed. */
 bool group_commit_until(struct replica *replica, uint64_t end_ns, uint64_t now_ns);
-/* group_commit_expect - @answered requests that went together at @begun_ns have their answers,
- * @queued ones have not. */
+/* group_commit_expect - plan the next batch. The batch that began at @begun_ns has just answered
+ * @answered requests, and @queued others are waiting. */
 void group_commit_expect(struct returning *returning, uint32_t queued, uint32_t answered,
                          uint64_t begun_ns, uint64_t now_ns);
-/* group_commit_on_request - one has come. Those of whom this is never said are awaited all
- * together. */
+/* group_commit_on_request - count a client that has returned with a new request. Without these
+ * calls, batches are never split into halves. */
 void group_commit_on_request(struct returning *returning, uint64_t now_ns);
 
 #endif

@@ -271,7 +271,7 @@ await(struct request *request, int rc, struct bytes *out_reply)
 }
 
 static int
-carry_out(struct replica *replica, struct request *request, struct bytes *out_reply)
+execute(struct replica *replica, struct request *request, struct bytes *out_reply)
 {
     int rc = begin(replica, request);
     return rc < 0 ? rc : await(request, 0, out_reply);
@@ -283,7 +283,7 @@ replica_submit(struct replica *replica, enum replica_kind kind, struct bytes com
 {
     struct request request = {
         .kind = kind, .command = bytes_ref(command), .deadline_ns = deadline_ns};
-    return carry_out(replica, &request, out_reply);
+    return execute(replica, &request, out_reply);
 }
 
 int
@@ -295,19 +295,19 @@ replica_read(struct replica *replica, enum replica_level level, uint64_t stale_n
                               .stale_ns = stale_ns,
                               .command = bytes_ref(command),
                               .deadline_ns = deadline_ns};
-    return carry_out(replica, &request, out_reply);
+    return execute(replica, &request, out_reply);
 }
 
 static int
-carry_out_in_session(struct replica *replica, uint64_t session, uint64_t sequence,
-                     struct bytes command, uint64_t deadline_ns, struct bytes *out_reply)
+execute_in_session(struct replica *replica, uint64_t session, uint64_t sequence,
+                   struct bytes command, uint64_t deadline_ns, struct bytes *out_reply)
 {
     struct request request = {.kind = REPLICA_WRITE,
                               .in_session = true,
                               .command =
                                   sessions_encode(session, sequence, command.data, command.count),
                               .deadline_ns = deadline_ns};
-    return carry_out(replica, &request, out_reply);
+    return execute(replica, &request, out_reply);
 }
 
 int
@@ -316,7 +316,7 @@ replica_submit_once(struct replica *replica, uint64_t session, uint64_t sequence
 {
     if (session == 0 || sequence == SESSIONS_OPEN || sequence == SESSIONS_CLOSE)
         return -SKEIN_EINVALID;
-    return carry_out_in_session(replica, session, sequence, command, deadline_ns, out_reply);
+    return execute_in_session(replica, session, sequence, command, deadline_ns, out_reply);
 }
 
 int
@@ -328,7 +328,7 @@ control_submit(struct replica *replica, enum control_kind kind, struct bytes bod
                               .is_control = true,
                               .command = sessions_encode(0, kind, body.data, body.count),
                               .deadline_ns = deadline_ns};
-    return carry_out(replica, &request, out_reply);
+    return execute(replica, &request, out_reply);
 }
 
 int
@@ -339,7 +339,7 @@ control_catch_up(struct replica *replica, uint64_t deadline_ns)
                               .is_barrier = true,
                               .deadline_ns = deadline_ns};
     struct bytes reply = {0};
-    int rc = carry_out(replica, &request, &reply);
+    int rc = execute(replica, &request, &reply);
     bytes_unref(&reply);
     return rc;
 }
@@ -495,8 +495,8 @@ replica_session_open(struct replica *replica, uint64_t ttl_ms, uint64_t deadline
     if (ttl_ms < SESSIONS_TTL_MS_MIN || ttl_ms > SESSIONS_TTL_MS_MAX)
         return -SKEIN_EINVALID;
     wire_store(ttl, ttl_ms, 8);
-    int rc = carry_out_in_session(replica, session, SESSIONS_OPEN, bytes_borrow(ttl, 8),
-                                  deadline_ns, &reply);
+    int rc = execute_in_session(replica, session, SESSIONS_OPEN, bytes_borrow(ttl, 8), deadline_ns,
+                                &reply);
     bytes_unref(&reply);
     if (rc == 0)
         *out_session = session;
@@ -509,8 +509,8 @@ replica_session_close(struct replica *replica, uint64_t session, uint64_t deadli
     struct bytes reply = {0};
     if (session == 0)
         return -SKEIN_EINVALID;
-    int rc = carry_out_in_session(replica, session, SESSIONS_CLOSE, (struct bytes){0}, deadline_ns,
-                                  &reply);
+    int rc = execute_in_session(replica, session, SESSIONS_CLOSE, (struct bytes){0}, deadline_ns,
+                                &reply);
     bytes_unref(&reply);
     return rc;
 }

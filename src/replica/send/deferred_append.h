@@ -25,7 +25,7 @@
 /* Where a driver has several groups, their appends are due at the multiples of this instead. A
  * longer period saves a little more, but subscribers on the deferred node wait for it too. */
 #define DEFERRED_APPEND_PERIOD_NS (2 * DEFERRED_APPEND_NS_MAX)
-/* So much is worth a message and a sync of its own. */
+/* Deferred appends of this size are sent at once. */
 #define DEFERRED_APPEND_BYTES_MAX ((size_t)128 << 10)
 
 /* deferred_append_on_accepted - @node says that its disk has this leader's log up to @index. */
@@ -45,7 +45,7 @@ void deferred_append_hurry(struct replica *replica, uint32_t node);
 void deferred_append_on_append(struct replica *replica, struct peer *peer,
                                const struct raft_message *message, uint64_t now_ns);
 
-/* deferred_append_holds - whether @peer's appends wait for more: then until peer.appends_due_ns. */
+/* deferred_append_holds - whether @peer's appends are deferred, until peer.appends_due_ns. */
 bool deferred_append_holds(const struct peer *peer, uint64_t now_ns);
 
 #endif

@@ -43,7 +43,7 @@ open_one(struct sessions *sessions, uint64_t id, uint64_t ttl_ms, uint64_t time_
     return send(sessions, id, SESSIONS_OPEN, ttl, 8, time_ms, &kept);
 }
 
-/* Carry out @sequence, with @count times 'r' as its reply. */
+/* Execute @sequence, with @count times 'r' as its reply. */
 static int
 write_one(struct sessions *sessions, uint64_t id, uint64_t sequence, size_t count, uint64_t time_ms)
 {

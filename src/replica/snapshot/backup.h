@@ -136,7 +136,7 @@ struct backup_state {
     const struct replica_machine_ops *ops;
     void *const *machines; /* one for each Raft group */
     uint32_t group_count;
-    uint16_t edition; /* of the machine, that the state needs */
+    uint16_t edition; /* the machine edition that this state requires */
     uint64_t time_ms;
     struct store_table *registry; /* the registry's rows in it are copied; may be NULL */
 };

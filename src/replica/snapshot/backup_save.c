@@ -114,7 +114,7 @@ replica_backup_save(struct replica *any, const char *path, uint64_t deadline_ns,
     struct save *save = mem_zalloc(sizeof *save);
     save->host = host;
     save->deadline_ns = deadline_ns;
-    host->requests.local_count++; /* replica_stop waits */
+    host->requests.local_count++; /* makes replica_stop wait for this backup */
     int rc = save_to(save, path, out_why);
     mem_free(save);
     if (--host->requests.local_count == 0)

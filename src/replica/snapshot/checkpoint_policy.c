@@ -45,7 +45,7 @@ growth_wanted(const struct replica *replica)
     if (replica->host->driver->host_count > 1)
         least = least / 2 +
                 least / 256 * ((replica->host->raft_id + replica->checkpoint.index) * GOLDEN >> 56);
-    /* A node has many partitions, which are large together. */
+    /* A partition always counts as large, because a node writes the checkpoints of many. */
     bool is_large = file > LARGE_BYTES || replica->host->options.is_partition;
     return is_large && file / 4 > least ? file / 4 : least;
 }

@@ -38,7 +38,7 @@
 #define ACK_NS_MAX (4000 * MS_NS)
 /* A transfer fails if the follower is silent for this long. */
 #define SILENCE_NS (20000 * MS_NS)
-/* Chunks on the way at a time. */
+/* The most chunks that may be unacknowledged at a time. */
 #define WINDOW_CHUNKS 4u
 #define SENDS_MAX 2u
 /* The backoff after a follower has refused a file, for example because its disk is full. */

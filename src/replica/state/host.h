@@ -73,8 +73,8 @@ struct peer {
     struct wire_writer forwards;  /* a FORWARD under construction */
     struct wire_writer replies;   /* a FORWARD_REPLY under construction */
     uint64_t replies_session;
-    uint64_t appended_ns,
-        appends_due_ns; /* deferred_append.h: the last append; when they have to leave */
+    uint64_t appended_ns;                      /* deferred_append.h: the time of the last append */
+    uint64_t appends_due_ns;                   /* when the deferred appends must be sent */
     struct session sessions[REPLICA_SESSIONS]; /* as a leader */
 };
 

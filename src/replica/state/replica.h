@@ -74,7 +74,7 @@ struct replica {
     /* the driver */
     struct skein_list ready_link, awake_link; /* host_schedule.ready and .awake */
     bool ready, awake;
-    bool repairing;     /* repair.h */
+    bool repairing;     /* recovery/log_repair.h */
     bool is_batching;   /* what is queued waits for more (group_commit.c) */
     bool resolve_waits; /* a write waits until the whole log is applied */
     bool awaits;        /* requests wait for a disk or a peer */

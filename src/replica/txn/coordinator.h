@@ -25,7 +25,7 @@
 
 struct txn_call {
     uint32_t partition;
-    struct replica_call call; /* without a replica */
+    struct replica_call call; /* its field `replica` is not set */
 };
 
 struct txn_stats {

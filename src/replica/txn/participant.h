@@ -28,7 +28,7 @@ struct request;
 
 /* A parked request's place in the queue for locks. */
 struct txn_wait {
-    uint64_t order; /* of its first parking, from 1 on */
+    uint64_t order; /* its position in the order of first parking, from 1 */
     uint64_t blocker;
     uint64_t until_ns; /* a little before its deadline */
     uint32_t overtaken_count;
@@ -45,7 +45,7 @@ txn_is_request(struct bytes command)
 /* txn_decode - false if @command is no valid request, or the replica's edition lacks it. */
 bool txn_decode(const struct replica *replica, struct bytes command,
                 struct txn_request *out_request);
-/* txn_held_locks - NULL while there are none. */
+/* txn_held_locks - the partition's lock table, or NULL while no lock is held. */
 const struct txn_locks *txn_held_locks(const struct replica *replica);
 /* txn_write_blocker - as txn_locks_blocker, for a command of a log entry. It is the same on every
  * member. */

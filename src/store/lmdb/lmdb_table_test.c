@@ -435,7 +435,7 @@ test_map_cannot_grow(void **state)
 
 /* A write that fails: as on a full disk. */
 static void
-test_failed_write_is_for_good(void **state)
+test_failed_write_is_permanent(void **state)
 {
     char dir[300];
     new_dir(dir);
@@ -684,7 +684,7 @@ run(void *arg)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_bad_files_are_refused),
         cmocka_unit_test(test_damage),
-        cmocka_unit_test(test_failed_write_is_for_good),
+        cmocka_unit_test(test_failed_write_is_permanent),
         cmocka_unit_test(test_map_cannot_grow),
         cmocka_unit_test(test_map_grows),
         cmocka_unit_test(test_memory_is_given_back_in_steps),

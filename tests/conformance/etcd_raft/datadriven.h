@@ -69,7 +69,7 @@ void text_deinit(struct text *text);
 /*
  * What serves one folder's files. A file begins with open and ends with close.
  *
- * run - carry out @block and print what it prints into @out (an end of line is added where the
+ * run - execute @block and print what it prints into @out (an end of line is added where the
  * last one lacks it). **Returns** 0, also when the block's command failed in a way that the files
  * describe (the error's text is its output); a negative code: the block cannot be served (unknown
  * command, argument that makes no sense); @out then says why, and the file counts as malformed.
@@ -113,7 +113,7 @@ struct datadriven_totals {
 };
 
 /*
- * datadriven_run - carry out the file's content and print what differs into @report: the file's
+ * datadriven_run - execute the file's content and print what differs into @report: the file's
  * @name, the line and the command, and the lines as a diff ('-' expected, '+' printed). A malformed
  * file ends at its first malformed block; that, too, is reported and counted.
  */

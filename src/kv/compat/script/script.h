@@ -75,7 +75,7 @@ struct script_heap {
 
 struct script;
 
-/* script_host_fn - carry out a command of the store for the script; @argv: strings. The reply, as
+/* script_host_fn - execute a command of the store for the script; @argv: strings. The reply, as
  * RESP2, is @out_reply's until the next one. false: the command may not be used, see
  * script_fail. */
 typedef bool script_host_fn(struct script *script, const struct kv_arg *argv, uint32_t argc,
@@ -85,7 +85,7 @@ struct script {
     struct script_heap heap;
     uint64_t steps;
     bool failed;
-    uint32_t line; /* of what is carried out */
+    uint32_t line; /* of what is executed */
     char error[256];
     /* An error of a command, or of redis.error_reply, that ended the script: as it is. */
     struct kv_arg raised;

@@ -50,7 +50,7 @@ enum script_kind {
 struct script_node {
     uint8_t kind; /* enum script_kind */
     uint8_t op;
-    uint8_t height; /* of the tree below it: how deep it is to be carried out */
+    uint8_t height; /* of the tree below it: how deep it is to be executed */
     uint32_t line;
     uint32_t a, b, c, next;
 };

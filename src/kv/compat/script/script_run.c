@@ -22,7 +22,7 @@ struct values {
 };
 
 static bool evaluate(struct run *run, uint32_t at, struct script_value *out);
-static enum flow carry_out(struct run *run, uint32_t first);
+static enum flow execute(struct run *run, uint32_t first);
 
 static const struct script_node *
 node_of(const struct run *run, uint32_t at)
@@ -344,7 +344,7 @@ repeated(struct run *run, const struct script_node *node)
             return FLOW_FAILED;
         if (node->kind == NODE_WHILE && !script_true(&asked))
             return FLOW_NEXT;
-        enum flow flow = carry_out(run, node->b);
+        enum flow flow = execute(run, node->b);
         if (flow != FLOW_NEXT)
             return flow == FLOW_BREAK ? FLOW_NEXT : flow;
         if (node->kind == NODE_REPEAT && !evaluate(run, node->a, &asked))
@@ -371,7 +371,7 @@ counted(struct run *run, const struct script_node *node)
     }
     for (; step > 0 ? from <= to : from >= to; from += step) {
         run->script->locals[node->a] = script_number(from);
-        enum flow flow = script_charge(run->script, 1) ? carry_out(run, node->c) : FLOW_FAILED;
+        enum flow flow = script_charge(run->script, 1) ? execute(run, node->c) : FLOW_FAILED;
         if (flow != FLOW_NEXT)
             return flow == FLOW_BREAK ? FLOW_NEXT : flow;
     }
@@ -402,7 +402,7 @@ each(struct run *run, const struct script_node *node)
             continue;
         locals[node->a] = item ? script_number(i + 1.0) : table->pairs[i - table->count].key;
         locals[node->a + 1] = of;
-        enum flow flow = carry_out(run, node->c);
+        enum flow flow = execute(run, node->c);
         if (flow != FLOW_NEXT)
             return flow == FLOW_BREAK ? FLOW_NEXT : flow;
     }
@@ -421,7 +421,7 @@ give_back(struct run *run, const struct script_node *node)
 }
 
 static enum flow
-carry_out_one(struct run *run, const struct script_node *node)
+execute_one(struct run *run, const struct script_node *node)
 {
     struct script_value value;
     switch ((enum script_kind)node->kind) {
@@ -433,7 +433,7 @@ carry_out_one(struct run *run, const struct script_node *node)
     case NODE_IF:
         if (!evaluate(run, node->a, &value))
             return FLOW_FAILED;
-        return carry_out(run, script_true(&value) ? node->b : node->c);
+        return execute(run, script_true(&value) ? node->b : node->c);
     case NODE_WHILE:
     case NODE_REPEAT:
         return repeated(run, node);
@@ -446,19 +446,19 @@ carry_out_one(struct run *run, const struct script_node *node)
     case NODE_BREAK:
         return FLOW_BREAK;
     case NODE_DO:
-        return carry_out(run, node->b);
+        return execute(run, node->b);
     default:
         skein_unreachable();
     }
 }
 
 static enum flow
-carry_out(struct run *run, uint32_t first)
+execute(struct run *run, uint32_t first)
 {
     enum flow flow = FLOW_NEXT;
     for (uint32_t at = first; at && flow == FLOW_NEXT; at = node_of(run, at)->next) {
         run->script->line = node_of(run, at)->line;
-        flow = script_charge(run->script, 1) ? carry_out_one(run, node_of(run, at)) : FLOW_FAILED;
+        flow = script_charge(run->script, 1) ? execute_one(run, node_of(run, at)) : FLOW_FAILED;
     }
     return flow;
 }
@@ -488,5 +488,5 @@ script_run(struct script *script, struct kv_arg text, const struct kv_arg *keys,
     struct run run = {.script = script, .program = &program, .result = out_value};
     *out_value = script_nil();
     return script_compile(script, text, &program) && give(script, 0, keys, key_count) &&
-           give(script, 1, args, arg_count) && carry_out(&run, program.block) != FLOW_FAILED;
+           give(script, 1, args, arg_count) && execute(&run, program.block) != FLOW_FAILED;
 }

@@ -378,7 +378,7 @@ prices_never_change(void **state)
     free_script(empty);
 }
 
-/* A read among writes is carried out only where somebody waits for it: what it returns must not
+/* A read among writes is executed only where somebody waits for it: what it returns must not
  * decide about the writes behind it. */
 static void
 a_read_decides_nothing(void **state)

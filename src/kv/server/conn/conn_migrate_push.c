@@ -114,7 +114,7 @@ kv_push_forwarder_start(struct kv_server *server, unsigned shard)
     *push_forwarder = (struct kv_push_forwarder){.shard = shard};
     list_init(&push_forwarder->migrations);
     skein_waitq_init(&push_forwarder->wake);
-    push_forwarder->is_running = skein_spawn(&server->scope, "courier", push_forwarder_main,
+    push_forwarder->is_running = skein_spawn(&server->scope, "push-forwarder", push_forwarder_main,
                                              push_forwarder, SKEIN_STACK_SMALL) == 0;
 }
 

@@ -67,11 +67,11 @@ struct kv_conn_watch {
     uint32_t *buckets; /* a hash table of twice the capacity: 1 + an index into keys, or 0 */
 };
 
-/* The partitions that this server has made record versions (invariant 3). A partition can be
- * recovered empty, which changes the map, so the knowledge holds for one epoch. */
+/* The partitions in which this server has turned key versions on (invariant 3). A partition can be
+ * recovered empty, which changes the map, so the flags are valid for one map epoch only. */
 struct kv_versioned_parts {
     uint32_t epoch;
-    bool is_versioned[]; /* in the order of the layout */
+    bool is_versioned[]; /* one flag for each element of the server's layout->parts */
 };
 
 static const struct kv_arg guard_name = {(const uint8_t[]){KV_INTERNAL_GUARD}, 1};

@@ -21,10 +21,10 @@
 struct kv_sub_batch {
     const struct kv_part *part;
     struct txn_part *txn;
-    struct wire_writer query;  /* of the next round */
+    struct wire_writer query;  /* the queries that the next round sends */
     struct wire_writer writes; /* what the commit applies */
     struct wire_writer events; /* they follow the keys that they are about (remote.c) */
-    struct wire_writer guard;  /* of its watched keys */
+    struct wire_writer guard;  /* the command that checks its watched keys */
     /* The queries that validate the reads, and the key versions that they must find. */
     struct wire_writer checks, versions;
     uint64_t partition_version, term; /* of its first answer */
@@ -38,7 +38,7 @@ struct kv_attempt {
     struct txn *txn;
     struct kv_txn_request **requests;
     uint32_t request_count;
-    bool is_group; /* even if nobody has joined it */
+    bool is_group; /* other requests were allowed to join, even if none has */
     struct kv_limits limits;
     struct kv_txn_request *request; /* whose commands are running */
     struct kv_layout *layout;

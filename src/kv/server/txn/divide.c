@@ -11,8 +11,8 @@
 
 /* Where a command's reply comes from. */
 struct source {
-    struct kv_sub_batch *sub;          /* of a command for one partition */
-    struct kv_scatter_gather *scatter; /* of any other */
+    struct kv_sub_batch *sub;          /* set if the command is for one partition */
+    struct kv_scatter_gather *scatter; /* set if it is divided among several */
 };
 
 struct division {

@@ -17,7 +17,7 @@
  * *guesses* that further keys are absent. It only collects their names, and is then discarded.
  */
 
-/* Of all that one attempt may fetch and write. */
+/* The limit on all that one attempt may fetch and write. */
 #define KV_REMOTE_BYTES_MAX ((uint64_t)256 << 20)
 
 /* The status of a run that is given up, so that its keys can be fetched. */
@@ -31,10 +31,10 @@ struct kv_remote_row {
 
 /* A collection with pages, as it was fetched. */
 struct kv_remote_object {
-    struct kv_sub_batch *sub; /* NULL: it was made here */
+    struct kv_sub_batch *sub; /* its partition; NULL if this transaction has created it */
     struct bytes key;
     uint64_t space, version;
-    uint64_t sweep_from; /* 0: all pages are here */
+    uint64_t sweep_from; /* where the bulk fetch of pages resumes; 1: not begun; 0: finished */
     uint32_t miss_count;
     bool has_left; /* its key has been given another value, so the partition drops its pages */
 };
@@ -44,11 +44,11 @@ struct kv_remote {
     struct store_ops ops;
     struct keyspace keys;
     struct kv_attempt *attempt;
-    struct kv_sub_batch *home; /* for what any partition can do */
+    struct kv_sub_batch *home; /* the partition that gets the requests which name no key */
     struct store_table *rows;
     struct store_table *known;        /* keys of rows that are in `rows` or absent */
-    struct store_table *dirty;        /* since the last kv_remote_emit */
-    struct kv_remote_object *objects; /* by their numbers here */
+    struct store_table *dirty;        /* keys of rows changed since the last kv_remote_emit */
+    struct kv_remote_object *objects; /* indexed by the coordinator's own collection numbers */
     size_t object_count, object_capacity;
     uint8_t *name; /* room for a row's key */
     size_t name_capacity;

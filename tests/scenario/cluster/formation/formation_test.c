@@ -62,7 +62,7 @@ is_same(const struct formation_message *a, const struct formation_message *b)
 
 /* The state is written just when it has changed. **Returns** the kind of what is sent, or 0. */
 static int
-carry_out(void)
+apply_output(void)
 {
     struct formation_message decoded;
     struct wire_writer out = {0};
@@ -82,7 +82,7 @@ tick(uint64_t after_ns)
 {
     formation_tick(&node.machine, &node.view, node.now_ns += after_ns, &node.out);
     EXPECT(node.out.to != FORMATION_TO_SENDER);
-    return carry_out();
+    return apply_output();
 }
 
 static int
@@ -90,7 +90,7 @@ hear(uint32_t from, struct formation_message message)
 {
     const struct skein_public_key id = id_of(from);
     formation_step(&node.machine, &node.view, &id, &message, node.now_ns, &node.out);
-    return carry_out();
+    return apply_output();
 }
 
 #define HEAR(from, ...) hear(from, (struct formation_message){__VA_ARGS__})
@@ -295,7 +295,8 @@ crowd(const struct plan_node *nodes, size_t count, uint32_t zone)
     return sum;
 }
 
-/* A new voter is from the emptiest zone that has a data node, and there a learner if it can be. */
+/* A new voter is from the emptiest zone that has a full member, and there a learner if it can be.
+ */
 static void
 check_choice(const struct plan_node *nodes, size_t count, const struct plan_node *chosen)
 {

@@ -307,7 +307,7 @@ fail_syncs_after_unlink(void *owner, const struct backend_op *op)
     return has_unlinked && op->kind == BACKEND_SYNC ? -EIO : 0;
 }
 
-/* Until a delivered message is gone from the disk for good, no later one may follow it. */
+/* Until a delivered message is gone from the disk permanently, no later one may follow it. */
 HOST_SCENARIO(spent_messages)
 {
     struct sim_disk_faults *faults = sim_disk_faults(fixture_host()->disk);

@@ -186,15 +186,15 @@ PARTITION_SCENARIO(transfer_contents, {.partition_count = 2})
     const size_t sizes[] = {0, 1, TRANSFER_PIECE_BYTES, TRANSFER_PIECE_BYTES + 1};
     open_sources();
     for (size_t i = 0; i < 3 * BASE_COUNT_OF(sizes); i++) {
-        bool has_instant = i % 3 > 0, has_spares = i % 3 == 2;
+        bool has_snapshot = i % 3 > 0, has_spares = i % 3 == 2;
         uint64_t begun_ns = skein_now_ns();
         begin((struct trial){sizes[i / 3]}, has_spares);
-        EXPECT(!has_instant || fetch_snapshot() == 0);
+        EXPECT(!has_snapshot || fetch_snapshot() == 0);
         /* A spare costs nothing but its capture. */
         EXPECT(!has_spares || (now.locked_count == 4 && now.write_count == 0));
         (void)fetch_both();
         EXPECT(ms_since(begun_ns) < 400 && now.write_count == 2);
-        EXPECT(now.locked_count == (has_instant ? now.capture_count : 0));
+        EXPECT(now.locked_count == (has_snapshot ? now.capture_count : 0));
         end();
         EXPECT(now.release_count == now.capture_count && now.capture_count == (has_spares ? 4 : 2));
     }
@@ -212,7 +212,7 @@ PARTITION_SCENARIO(transfer_contents, {.partition_count = 2})
     EXPECT(source_count() == 2);
     sleep_ms(12500);
     EXPECT(source_count() == 2 && fetch_half(HALF) == 0);
-    /* A second instant replaces the first. */
+    /* A second snapshot replaces the first. */
     EXPECT(fetch_snapshot() == 0);
     sleep_ms(20);
     EXPECT(source_count() == 4);
@@ -254,7 +254,8 @@ PARTITION_SCENARIO(fail_sources, {.partition_count = 2})
     uint32_t next_slot;
     open_sources();
 
-    /* Without an instant, a partition is fetched up to eight times, however long each takes. */
+    /* Without a consistent snapshot, a partition is fetched up to eight times, however long each
+     * takes. */
     begin((struct trial){10, .write_ms = 2000, .failure_count = 7}, false);
     EXPECT(fetch_half(0) == 0 && now.write_count == 8);
     now = (struct trial){10, .failure_count = 99};
@@ -264,7 +265,8 @@ PARTITION_SCENARIO(fail_sources, {.partition_count = 2})
                  "the root is unavailable (EIO)");
     end();
 
-    /* With an instant only the spare can help, and a silent source is not waited for long. */
+    /* With a consistent snapshot only the spare can help, and a silent source is not waited for
+     * long. */
     begin((struct trial){10, .failure_count = 1}, true);
     EXPECT(fetch_snapshot() == 0 && fetch_half(0) == 0 && now.write_count == 2);
     now.failure_count = 2;
@@ -309,15 +311,15 @@ PARTITION_SCENARIO(fail_the_fetch, {.partition_count = 2})
 {
     uint8_t byte;
     open_sources();
-    for (int has_instant = 0; has_instant <= 1; has_instant++) {
+    for (int has_snapshot = 0; has_snapshot <= 1; has_snapshot++) {
         begin((struct trial){10}, true);
-        EXPECT(!has_instant || fetch_snapshot() == 0);
+        EXPECT(!has_snapshot || fetch_snapshot() == 0);
         sim_disk_faults(disk_of(1))->intercept = fail_writes;
         EXPECT_ERROR(fetch_half(0), -ENOSPC, "cannot use a temporary file");
         sim_disk_faults(disk_of(1))->intercept = NULL;
         EXPECT(now.write_count == 1);
         now = (struct trial){10, .tick_status = -EPIPE};
-        EXPECT(!has_instant || fetch_snapshot() == 0);
+        EXPECT(!has_snapshot || fetch_snapshot() == 0);
         EXPECT_ERROR(fetch_half(0), -EPIPE, "the client has gone");
         EXPECT(now.write_count == 1);
         abandon();
@@ -332,12 +334,12 @@ PARTITION_SCENARIO(fail_the_fetch, {.partition_count = 2})
     EXPECT(strstr(t.why, "the backup was interrupted (EPIPE)"));
 
     /* The store's export cannot leave out the keys that a split has yet to drop. */
-    for (int has_instant = 0; has_instant <= 1; has_instant++) {
+    for (int has_snapshot = 0; has_snapshot <= 1; has_snapshot++) {
         struct partition *last = &fetch.shard->map->partitions[fetch.shard->map->count - 1];
         begin((struct trial){10}, true);
         last->pruning = fetch.awaits_pruning = true;
         fetch.timeout_ns = 100 * SIM_MS;
-        EXPECT_ERROR(has_instant ? fetch_snapshot() : fetch_half(HALF), -SKEIN_EMOVED,
+        EXPECT_ERROR(has_snapshot ? fetch_snapshot() : fetch_half(HALF), -SKEIN_EMOVED,
                      "is still dropping the keys of a split");
         EXPECT(now.capture_count == 0);
         last->pruning = false;

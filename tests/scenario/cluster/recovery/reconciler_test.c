@@ -39,7 +39,7 @@ open_reconciler(uint32_t voter_count)
                     .expect_count = extra.cluster.expect_count,
                     .discover = extra.cluster.discover},
         .kept_node = extra.kept_node,
-        .data_dir = "/pilot",
+        .data_dir = "/reconciler",
         .machine_ops = &no_files,
         .peer_port = 7101,
         .voter_count = voter_count};
@@ -164,7 +164,7 @@ HOST_SCENARIO(assignments)
     offer(ASSIGNMENT_INVITED, 7, 1);
     faults->intercept = fail_renames;
     EXPECT(reconciler_take_assignment(reconciler, &assignment, why) == -EIO &&
-           strstr(why, "/pilot/cluster/seat: "));
+           strstr(why, "/reconciler/cluster/seat: "));
     faults->intercept = NULL;
     EXPECT(is_tagged("raft=standby,port=7101,node=0"));
     EXPECT(reconciler_take_assignment(reconciler, &assignment, why) == 0 &&
@@ -178,11 +178,11 @@ HOST_SCENARIO(assignments)
     EXPECT_IS(reconciler_retire(reconciler), 0);
     reconciler_close(reconciler);
     faults->intercept = fail_renames;
-    EXPECT(open_reconciler(0) == -EIO && strstr(why, "/pilot/removed: "));
+    EXPECT(open_reconciler(0) == -EIO && strstr(why, "/reconciler/removed: "));
     faults->intercept = NULL;
-    EXPECT_IS(cluster_file_store("/pilot/cluster", "seat", bytes_borrow("x", 1)), 0);
+    EXPECT_IS(cluster_file_store("/reconciler/cluster", "seat", bytes_borrow("x", 1)), 0);
     EXPECT(open_reconciler(0) == -SKEIN_ECORRUPT &&
-           strstr(why, "/pilot/cluster/seat is malformed"));
+           strstr(why, "/reconciler/cluster/seat is malformed"));
 }
 
 /* A removed node starts as a standby without a number. Only its latest state is kept. */
@@ -195,12 +195,12 @@ HOST_SCENARIO(retirement)
     offer(ASSIGNMENT_INVITED, 7, 1);
     EXPECT(reconciler_take_assignment(reconciler, &assignment, why) == 0 &&
            reconciler_retire(reconciler) == 0);
-    EXPECT_IS(skein_file_make_path("/pilot/removed/earlier", 0700), 0);
+    EXPECT_IS(skein_file_make_path("/reconciler/removed/earlier", 0700), 0);
     for (int i = 0; i < 2; i++) {
         reconciler_close(reconciler);
         EXPECT(open_reconciler(0) == 0 && is_tagged("raft=standby,port=7101,node=0"));
         EXPECT_IS(logged_count("moved the removed member's data away"), 1);
-        EXPECT_IS(skein_file_stat("/pilot/removed/earlier", &stat), -ENOENT);
+        EXPECT_IS(skein_file_stat("/reconciler/removed/earlier", &stat), -ENOENT);
     }
     stop();
 }
@@ -240,16 +240,16 @@ HOST_SCENARIO(identities)
     struct assignment assignment;
     replicas_found(1, OPTIONS(0));
     replicas_stop_all();
-    EXPECT(identity_read("/1", &identity, why) == 0 && skein_file_mkdir("/pilot", 0700) == 0);
-    EXPECT_IS(identity_write("/pilot", &identity), 0);
+    EXPECT(identity_read("/1", &identity, why) == 0 && skein_file_mkdir("/reconciler", 0700) == 0);
+    EXPECT_IS(identity_write("/reconciler", &identity), 0);
     EXPECT(open_reconciler(0) == -SKEIN_EIDENTITY && strstr(why, "started with --peers"));
     identity.log_begun = false; /* as after a restore */
-    EXPECT_IS(identity_write("/pilot", &identity), 0);
+    EXPECT_IS(identity_write("/reconciler", &identity), 0);
     EXPECT(open_reconciler(0) == 0 && names_cluster(identity.map.cluster));
     AWAIT(reconciler_take_assignment(reconciler, &assignment, why) == 0, 2 * FORMATION_SETTLE_NS);
     reconciler_close(reconciler);
     identity.log_begun = true;
-    EXPECT_IS(identity_write("/pilot", &identity), 0);
+    EXPECT_IS(identity_write("/reconciler", &identity), 0);
     EXPECT(open_reconciler(0) == 0 && names_cluster(identity.map.cluster));
     stop();
 }

@@ -220,7 +220,7 @@ check_pruning(uint64_t seed)
     EXPECT_THAT(wire_load(rig_apply(&rig), 8) == 0, "pruning refuses the last position");
     wire_store(request + 4, KEYSPACE_HASH_MAX + 1, 8);
     rig_add(&rig, argv, 2);
-    EXPECT_THAT(rig_apply(&rig)[0] == '-', "pruning takes a position that is none");
+    EXPECT_THAT(rig_apply(&rig)[0] == '-', "pruning takes an invalid position");
     rig_close(&rig);
 }
 

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: a leader ends a transaction whose coordinator has gone silent, after its patience and as
- * the members' answers require (docs/design/0049-transactions.md). The replica is the first member,
- * and the scenarios play the second.
+ * the participants' answers require (docs/design/0049-transactions.md). The replica is the first
+ * participant, and the scenarios play the second.
  */
 #include "tests/scenario/fixture/replicas.h"
 
@@ -14,18 +14,19 @@ static struct replica *replica;
 static struct skein_scope scope;
 static struct txn_coordinator coordinator;
 
-/* The second member: what it answers to each op, and a letter for each op that it has got. */
+/* The second participant: what it answers to each op, and a letter for each op that it has got. */
 static struct other {
     enum txn_verdict verdicts[TXN_FREEZE + 1];
     char ops[16];
     uint64_t delay_ms;
-    bool is_parent; /* of a split, whose record the replica has inherited without being a member */
+    bool is_parent; /* of a split, whose record the replica has inherited without being a
+                       participant */
     uint32_t waiting_count, waiting_count_max;
 } other;
 
 /* The second participant's record number is 77. */
 static void
-put_members(struct wire_writer *out, uint64_t own_number)
+put_participants(struct wire_writer *out, uint64_t own_number)
 {
     for (uint32_t partition = 0; partition < 2; partition++) {
         wire_put_u32(out, partition);
@@ -37,7 +38,7 @@ static void
 answer(struct replica_call *call)
 {
     struct txn_request request;
-    struct wire_writer members = {0}, out = {0};
+    struct wire_writer participants = {0}, out = {0};
     size_t at = strlen(other.ops);
     EXPECT(txn_request_decode(call->command, &request));
     EXPECT(request.op != TXN_COMMIT || request.record_number == 77 || other.is_parent);
@@ -46,11 +47,11 @@ answer(struct replica_call *call)
     call->status = other.verdicts[request.op] == SILENT ? -SKEIN_ENOLEADER : 0;
     if (call->status < 0)
         return;
-    put_members(&members, replica->sessions->locks.last_record_number);
-    txn_reply_encode(&out,
-                     &(struct txn_reply){other.verdicts[request.op], .list = txn_view(&members)});
+    put_participants(&participants, replica->sessions->locks.last_record_number);
+    txn_reply_encode(
+        &out, &(struct txn_reply){other.verdicts[request.op], .list = txn_view(&participants)});
     call->reply = bytes_copy(out.data, out.count);
-    wire_writer_deinit(&members);
+    wire_writer_deinit(&participants);
     wire_writer_deinit(&out);
 }
 
@@ -109,13 +110,13 @@ stop(void)
 static void
 abandon(uint32_t key, bool is_prepared)
 {
-    struct wire_writer locks = {0}, commands = {0}, members = {0};
+    struct wire_writer locks = {0}, commands = {0}, participants = {0};
     struct txn_reply reply;
     wire_put_u64(&locks, key);
     wire_put_u8(&locks, 1);
     if (is_prepared) {
         txn_put_list(&commands, &key, sizeof key);
-        put_members(&members, 0);
+        put_participants(&participants, 0);
     }
     const struct txn_request lock = {TXN_LOCK,
                                      {key, 1000 + key},
@@ -123,7 +124,7 @@ abandon(uint32_t key, bool is_prepared)
                                      .patience_ms = PATIENCE_MS,
                                      .locks = txn_view(&locks),
                                      .commands = txn_view(&commands),
-                                     .participants = txn_view(&members)};
+                                     .participants = txn_view(&participants)};
     struct replica_call call = {replica, REPLICA_WRITE, .session = TXN_SESSION,
                                 .command = txn_request_encode(&lock)};
     replica_submit_any(&call, 1, SKEIN_NEVER);
@@ -133,7 +134,7 @@ abandon(uint32_t key, bool is_prepared)
     bytes_unref(&call.reply);
     wire_writer_deinit(&locks);
     wire_writer_deinit(&commands);
-    wire_writer_deinit(&members);
+    wire_writer_deinit(&participants);
 }
 
 static bool
@@ -168,9 +169,9 @@ REPLICA_SCENARIO(outcomes, 1)
     stop();
 }
 
-/* A silent member may have committed, so the lock stays, and it is asked at each look. The decision
- * stays until all have it, and that is tried each second. */
-REPLICA_SCENARIO(silent_member, 1)
+/* A silent participant may have committed, so the lock stays, and it is asked at each look. The
+ * decision stays until all have it, and that is tried each second. */
+REPLICA_SCENARIO(silent_participant, 1)
 {
     start(cluster);
     other.verdicts[TXN_FREEZE] = other.verdicts[TXN_COMMIT] = SILENT;
@@ -250,26 +251,27 @@ REPLICA_SCENARIO(outdated_reader, 1)
 }
 
 static void
-commit(uint32_t key, bool has_members)
+commit(uint32_t key, bool has_participants)
 {
-    struct wire_writer members = {0};
+    struct wire_writer participants = {0};
     const uint64_t record_number = replica->sessions->locks.last_record_number;
-    if (has_members)
-        put_members(&members, record_number);
+    if (has_participants)
+        put_participants(&participants, record_number);
     const struct txn_request request = {TXN_COMMIT,
                                         {key, 1000 + key},
                                         .record_number = record_number,
-                                        .participants = txn_view(&members)};
+                                        .participants = txn_view(&participants)};
     struct replica_call call = {replica, REPLICA_WRITE, .session = TXN_SESSION,
                                 .command = txn_request_encode(&request)};
     replica_submit_any(&call, 1, SKEIN_NEVER);
     EXPECT(call.status == 0 && replica->sessions->locks.held_count == 0);
     bytes_unref(&call.command);
     bytes_unref(&call.reply);
-    wire_writer_deinit(&members);
+    wire_writer_deinit(&participants);
 }
 
-/* A decision is forgotten after twice the patience, even if the replica is not among its members.
+/* A decision is forgotten after twice the patience, even if the replica is not among its
+ * participants.
  */
 REPLICA_SCENARIO(foreign_decisions, 1)
 {

@@ -36,7 +36,7 @@ struct trouble {
 /* What the tap has seen of one attempt, with a bit for each part. */
 struct history {
     struct txn_id id;
-    uint32_t members, prepared, may_be_committed;
+    uint32_t participants, prepared, may_be_committed;
 };
 
 static struct tap {
@@ -100,12 +100,12 @@ judge(const struct txn_call *call, bool is_recovery)
     while (wire_left(&in) > 0) {
         const struct history *forgotten = history_of(txn_get_id(&in));
         tap.now.forgotten_count++;
-        EXPECT(forgotten->members && forgotten->may_be_committed == forgotten->members);
+        EXPECT(forgotten->participants && forgotten->may_be_committed == forgotten->participants);
     }
     for (size_t at = 0; at < request.participants.count; at += TXN_PARTICIPANT_BYTES)
-        history->members |= bit_of((uint32_t)wire_load(request.participants.data + at, 4));
+        history->participants |= bit_of((uint32_t)wire_load(request.participants.data + at, 4));
     if (request.op == TXN_COMMIT)
-        EXPECT(history->members && history->prepared == history->members &&
+        EXPECT(history->participants && history->prepared == history->participants &&
                (history->may_be_committed || !(request.flags & TXN_FORCED)));
     EXPECT(!is_recovery ||
            (request.op != TXN_LOCK && (request.op != TXN_COMMIT || (request.flags & TXN_FORCED))));
@@ -581,8 +581,8 @@ hold(uint32_t attempt, uint32_t generation_error, struct capture *arg)
     for (uint32_t i = 0; i < PART_COUNT; i++)
         targets[i] = (struct txn_target){tap.partitions[i], owner_of(tap.keys[i])->generation};
     targets[1].generation -= generation_error;
-    struct txn_snapshot instant = {targets, PART_COUNT, attempt, capture, arg};
-    int rc = txn_hold_snapshot(own_coordinator(), &instant, soon());
+    struct txn_snapshot snapshot = {targets, PART_COUNT, attempt, capture, arg};
+    int rc = txn_hold_snapshot(own_coordinator(), &snapshot, soon());
     EXPECT(!has_locks());
     return rc;
 }
@@ -606,15 +606,17 @@ PARTITION_SCENARIO(abandon_many, {.partition_count = 4})
 {
     open_tap();
     for (uint64_t timestamp = 1; timestamp <= 100; timestamp++) {
-        uint8_t lock[TXN_LOCK_BYTES] = {(uint8_t)timestamp}, member[TXN_PARTICIPANT_BYTES] = {0};
-        wire_store(member, tap.partitions[0], 4);
+        uint8_t lock[TXN_LOCK_BYTES] = {(uint8_t)timestamp},
+                participant[TXN_PARTICIPANT_BYTES] = {0};
+        wire_store(participant, tap.partitions[0], 4);
         struct txn_request request = {TXN_LOCK,
                                       {timestamp, timestamp},
                                       .generation = owner_of(tap.keys[0])->generation,
                                       .step = 1,
                                       .patience_ms = PATIENCE_MS,
                                       .locks = bytes_borrow(lock, sizeof lock),
-                                      .participants = bytes_borrow(member, sizeof member)};
+                                      .participants =
+                                          bytes_borrow(participant, sizeof participant)};
         struct txn_call call = {tap.partitions[0],
                                 {.kind = REPLICA_WRITE,
                                  .session = TXN_SESSION,
@@ -682,7 +684,7 @@ PARTITION_SCENARIO(hold_older_partitions, {.partition_count = 4})
 {
     struct txn_coordinator coordinator = {.call_all = call_older};
     struct txn_target targets[PART_COUNT];
-    const struct txn_snapshot instant = {targets, PART_COUNT, 0, capture_older};
+    const struct txn_snapshot snapshot = {targets, PART_COUNT, 0, capture_older};
     open_tap();
     for (uint32_t i = 0; i < PART_COUNT; i++)
         targets[i] = (struct txn_target){tap.partitions[i], owner_of(tap.keys[i])->generation};
@@ -691,7 +693,7 @@ PARTITION_SCENARIO(hold_older_partitions, {.partition_count = 4})
             older.parts = parts;
             older.rising = parts & 1u << rising;
             older.capture_count = 0;
-            EXPECT(txn_hold_snapshot(&coordinator, &instant, soon()) ==
+            EXPECT(txn_hold_snapshot(&coordinator, &snapshot, soon()) ==
                    (older.rising ? -SKEIN_ESTALE : 0));
             EXPECT(older.capture_count == 1 && !has_locks());
         }

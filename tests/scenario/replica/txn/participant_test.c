@@ -21,8 +21,8 @@ struct record {
     uint64_t record_number;
     uint32_t step, filler_count; /* exclusive locks that nobody else wants */
     enum mode modes[KEY_COUNT + 1];
-    bool has_members;
-    uint8_t written; /* its one command, if it has members */
+    bool has_participants;
+    uint8_t written; /* its one command, if it has participants */
     uint64_t reply;
 };
 
@@ -142,23 +142,24 @@ model_lock(struct record *record, const struct record *wanted, bool is_current)
     if (wanted->filler_count > record->filler_count)
         record->filler_count = wanted->filler_count;
     record->step = wanted->step;
-    record->has_members = wanted->has_members;
+    record->has_participants = wanted->has_participants;
     record->written = wanted->written;
     return TXN_HELD;
 }
 
 static void
-lock(struct record *record, const struct record *forgotten, struct bytes members)
+lock(struct record *record, const struct record *forgotten, struct bytes participants)
 {
     struct record wanted = {record->id, .written = (uint8_t)below(KEY_COUNT)};
     struct wire_writer locks = {0};
     /* No step follows the final one, and a copy of any may come late. */
-    wanted.step = record->has_members || below(6) == 0 ? 1 + below(record->step + !record->step)
-                                                       : record->step + 1 + (below(12) == 0);
-    wanted.has_members = below(2);
+    wanted.step = record->has_participants || below(6) == 0
+                      ? 1 + below(record->step + !record->step)
+                      : record->step + 1 + (below(12) == 0);
+    wanted.has_participants = below(2);
     for (uint32_t left = below(3); left > 0; left--)
         wanted.modes[below(12) ? below(KEY_COUNT) : WHOLE] = below(2) ? SHARED : EXCLUSIVE;
-    if (wanted.has_members)
+    if (wanted.has_participants)
         wanted.modes[wanted.written] = EXCLUSIVE;
     wanted.filler_count = below(10) ? 0 : below(12) ? below(150) : 2500;
     put_locks(&wanted, &locks);
@@ -169,8 +170,8 @@ lock(struct record *record, const struct record *forgotten, struct bytes members
         (struct txn_request){TXN_LOCK, record->id, .generation = model.generation + !is_current,
                              .step = wanted.step, .patience_ms = PATIENCE_MS,
                              .locks = txn_view(&locks), .queries = asks ? list : none,
-                             .commands = wanted.has_members ? list : none,
-                             .participants = wanted.has_members ? members : none},
+                             .commands = wanted.has_participants ? list : none,
+                             .participants = wanted.has_participants ? participants : none},
         forgotten);
     wire_writer_deinit(&locks);
     EXPECT(reply.verdict == model_lock(record, &wanted, is_current));
@@ -183,13 +184,13 @@ lock(struct record *record, const struct record *forgotten, struct bytes members
 }
 
 static void
-commit(struct record *record, const struct record *forgotten, struct bytes members)
+commit(struct record *record, const struct record *forgotten, struct bytes participants)
 {
     bool is_forced = below(2), is_own = below(8);
     struct txn_reply reply =
         send_request((struct txn_request){TXN_COMMIT, record->id, is_forced ? TXN_FORCED : 0,
                                           .record_number = record->record_number + !is_own,
-                                          .participants = members},
+                                          .participants = participants},
                      forgotten);
     if (record->state != COMMITTED && (record->state == ABSENT || !is_own)) {
         EXPECT(reply.verdict == TXN_ABSENT);
@@ -201,7 +202,7 @@ commit(struct record *record, const struct record *forgotten, struct bytes membe
         if (record->reply)
             expect_value(reply, record->reply);
     } else {
-        *record = (struct record){record->id, COMMITTED, .has_members = true,
+        *record = (struct record){record->id, COMMITTED, .has_participants = true,
                                   .reply = ++t.counts[record->written]};
         EXPECT(reply.verdict == TXN_COMMITTED && reply.has_replies);
         expect_value(reply, record->reply);
@@ -209,15 +210,18 @@ commit(struct record *record, const struct record *forgotten, struct bytes membe
 }
 
 static void
-end(struct record *record, const struct record *forgotten, enum txn_op op, struct bytes members)
+end(struct record *record, const struct record *forgotten, enum txn_op op,
+    struct bytes participants)
 {
     struct txn_reply reply = send_request((struct txn_request){op, record->id}, forgotten);
     EXPECT(reply.verdict == (record->state == ABSENT      ? TXN_ABSENT
                              : record->state == COMMITTED ? TXN_COMMITTED
                              : op == TXN_FREEZE           ? TXN_FROZEN
                                                           : TXN_HELD));
-    EXPECT(reply.list.count == (op == TXN_FREEZE && record->has_members ? members.count : 0));
-    EXPECT(reply.list.count == 0 || memcmp(reply.list.data, members.data, members.count) == 0);
+    EXPECT(reply.list.count ==
+           (op == TXN_FREEZE && record->has_participants ? participants.count : 0));
+    EXPECT(reply.list.count == 0 ||
+           memcmp(reply.list.data, participants.data, participants.count) == 0);
     if (op == TXN_FREEZE && record->id.timestamp > model.floor)
         model.floor = record->id.timestamp;
     if (op == TXN_FREEZE && record->state == OPEN)
@@ -242,7 +246,7 @@ take_step(void)
         record->id = (struct txn_id){++model.timestamp,
                                      1 + (uint64_t)(record - model.records) * TXN_BUCKET_COUNT};
     uint32_t dice = below(20);
-    if (dice < 5 && (record->has_members || record->state == ABSENT))
+    if (dice < 5 && (record->has_participants || record->state == ABSENT))
         commit(record, forgotten, bytes_borrow(decided, sizeof decided));
     else if (dice < 15)
         lock(record, forgotten, bytes_borrow(prepared, sizeof prepared));
@@ -262,7 +266,7 @@ compare_leader(void)
         expected.record_count += one->state != ABSENT;
         expected.lock_count += one->filler_count;
         slot_count += one->filler_count;
-        stored_bytes += one->state != COMMITTED && one->has_members ? 6 : 0;
+        stored_bytes += one->state != COMMITTED && one->has_participants ? 6 : 0;
         for (uint8_t key = 0; key <= WHOLE; key++)
             expected.lock_count += one->modes[key] != FREE;
     }

@@ -239,16 +239,16 @@ PARTITION_SCENARIO(pace_rounds, {0})
     /* The time for a capture doubles four times at most. */
     uint64_t patience_ns[2];
     for (uint32_t i = 0; i < 2; i++) {
-        struct txn_snapshot instant = {&(struct txn_target){1}, 1, 9 * i, capture_nothing,
-                                       &patience_ns[i]};
-        EXPECT(txn_hold_snapshot(&coordinator, &instant, soon()) == 0);
+        struct txn_snapshot snapshot = {&(struct txn_target){1}, 1, 9 * i, capture_nothing,
+                                        &patience_ns[i]};
+        EXPECT(txn_hold_snapshot(&coordinator, &snapshot, soon()) == 0);
     }
     EXPECT(patience_ns[1] == 16 * patience_ns[0]);
 
     /* A capture counts only if the lock on the whole partition was held until its end. */
-    struct txn_snapshot instant = {&(struct txn_target){1}, 1, 0, capture_nothing, patience_ns};
+    struct txn_snapshot snapshot = {&(struct txn_target){1}, 1, 0, capture_nothing, patience_ns};
     now = (struct trial){"A", TXN_ABORT};
-    EXPECT(txn_hold_snapshot(&coordinator, &instant, soon()) == -SKEIN_ESTALE);
+    EXPECT(txn_hold_snapshot(&coordinator, &snapshot, soon()) == -SKEIN_ESTALE);
     EXPECT(now.lock_count == 1 && !now.is_exclusive);
     txn_coordinator_deinit(&coordinator);
     EXPECT(!coordinator.finished && coordinator.finished_count == 0);
