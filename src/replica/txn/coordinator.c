@@ -74,12 +74,19 @@ struct round {
     bool is_read;               /* the queries go as plain reads */
 };
 
+/* Attempts can fail in quick succession. Doubling the time beyond the deadline would gain nothing,
+ * and would keep the keys locked for minutes if this node then crashed. */
 static uint32_t
 round_ms(const struct txn *txn)
 {
-    uint32_t doublings = txn->timeout_count < DOUBLINGS_MAX ? txn->timeout_count : DOUBLINGS_MAX;
     uint32_t ms = txn->patience_ms ? txn->patience_ms / 2 + 1 : ROUND_MS;
-    return (ms + (uint32_t)(txn->command_bytes / BYTES_PER_MS)) << doublings;
+    ms += (uint32_t)(txn->command_bytes / BYTES_PER_MS);
+    for (uint32_t i = 0; i < txn->timeout_count && i < DOUBLINGS_MAX; i++) {
+        ms *= 2;
+        if (skein_deadline_in(ms * MS_NS) >= txn->deadline_ns)
+            break;
+    }
+    return ms;
 }
 
 /* How long participants wait for the next request. Renewals make a longer wait unnecessary, unless

@@ -9,6 +9,8 @@ static struct txn_coordinator coordinator;
 
 /* Each request as its op, its partition and its locks, where X is exclusive and S is shared. */
 static char requests[256];
+static uint32_t refusal_count; /* LOCKs that are still to get no answer */
+static uint32_t patience_ms;   /* of the last LOCK */
 
 static void
 note_request(uint32_t partition, const struct txn_request *request)
@@ -32,6 +34,13 @@ call_all(struct txn_coordinator *self, struct txn_call *calls, uint32_t count, u
         struct wire_writer out = {0};
         EXPECT(txn_request_decode(at->call.command, &request));
         note_request(at->partition, &request);
+        if (request.op == TXN_LOCK)
+            patience_ms = request.patience_ms;
+        if (request.op == TXN_LOCK && refusal_count > 0) {
+            refusal_count--;
+            at->call.status = -SKEIN_EUNKNOWN;
+            continue;
+        }
         if (request.op == TXN_COMMIT)
             reply.verdict =
                 at->partition == 2 && !(request.flags & TXN_FORCED) ? TXN_FROZEN : TXN_COMMITTED;
@@ -71,6 +80,18 @@ write_two(struct txn *txn, void *arg)
 REPLICA_SCENARIO(commit_is_forced, 1)
 {
     expect_run(write_two, "L1X5 L2X5 C1 C2 C2!");
+}
+
+/* The patience is how long the keys stay locked after a crash of the coordinator. */
+REPLICA_SCENARIO(quick_failures_keep_the_patience_short, 1)
+{
+    struct txn txn = {&coordinator, skein_deadline_in(5 * SIM_SECOND)};
+    coordinator = (struct txn_coordinator){call_all};
+    requests[0] = '\0';
+    refusal_count = 8;
+    EXPECT(txn_run(&txn, write_two, NULL) == 0 && refusal_count == 0);
+    EXPECT_IN(patience_ms, 5000, 20000);
+    txn_coordinator_deinit(&coordinator);
 }
 
 static int
