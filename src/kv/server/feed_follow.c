@@ -10,6 +10,7 @@
  */
 #include <string.h>
 
+#include "base/sometimes.h"
 #include "cluster/partition/node.h"
 #include "kv/command/service.h"
 #include "kv/server/server.h"
@@ -27,6 +28,7 @@
 #define CHECK_NS_PER_PART (MS_NS / 2)
 #define FLUSH_HOLD_NS (100 * MS_NS)
 #define IDLE_NS (5000 * MS_NS)
+#define CUT_OFF_NS (30000 * MS_NS)
 #define SEARCH_NS (3000 * MS_NS)
 #define REQUEST_BYTES (6 + KV_FEED_POSITION_BYTES)
 #define UNKNOWN UINT32_MAX /* as the generation of a position, which no record follows */
@@ -42,6 +44,7 @@ struct kv_stream {
     bool is_empty;                    /* it has handed all its slots to a child */
     bool is_relayed;                  /* as KV_FEED_RELAYED, so a gap loses no message */
     bool is_polled;
+    bool was_answered; /* since is_in_touch last asked */
 };
 
 enum outcome { CURRENT, BEHIND, HELD, GAP, OLDER, FAILED };
@@ -324,6 +327,7 @@ poll_main(void *arg)
     skein_assert(stream->is_polled);
     while (!skein_cancelled() && !has_ended(stream)) {
         enum outcome outcome = awaits_parent(stream) ? HELD : poll_at(stream, 0, false);
+        stream->was_answered |= outcome <= BEHIND || outcome == OLDER;
         if (outcome == GAP && !search_replicas(stream))
             outcome = poll_at(stream, 0, true);
         /* A removed member keeps running, but no replica will answer it again. */
@@ -427,11 +431,47 @@ awaits_admission(const struct kv_server *server)
     return status.phase == REPLICA_JOINING || status.phase == REPLICA_FORMING;
 }
 
+/* With a map, one partition that answers suffices, so that the outage of another does not disturb
+ * all subscribers. */
+static bool
+is_in_touch(struct kv_server *server)
+{
+    bool has_source = false;
+    for (uint32_t id = 0; id < server->follower.stream_count; id++) {
+        struct kv_stream *stream = server->follower.streams[id];
+        if (!stream)
+            continue;
+        has_source |= stream->was_answered;
+        stream->was_answered = false;
+    }
+    if (!server->layout->epoch && server->options.replica) {
+        struct replica_status status;
+        replica_status(server->options.replica, &status);
+        has_source = status.leader_node != 0;
+    }
+    return has_source;
+}
+
+/* A node cannot tell a long outage from a removal that it has missed, after which its subscribers
+ * would wait for ever. @in_touch_ns is when it last had no reason for that doubt. */
+static void
+close_if_cut_off(struct kv_server *server, uint64_t *in_touch_ns)
+{
+    if (is_in_touch(server) || server->pubsub.client_count == 0) {
+        *in_touch_ns = skein_now_ns();
+    } else if (skein_now_ns() - *in_touch_ns >= CUT_OFF_NS) {
+        sometimes("pubsub.closed_when_cut_off");
+        kv_pubsub_report_gap(server);
+        *in_touch_ns = skein_now_ns();
+    }
+}
+
 static void
 follower_main(void *arg)
 {
     struct kv_server *server = arg;
     struct kv_follower *follower = &server->follower;
+    uint64_t in_touch_ns = skein_now_ns();
     for (int rc = 0; !skein_cancelled() && (rc == 0 || interest_of(server));) {
         tend_polls(server);
         if (server->tracking.tracker_count || follower->wanted_count > follower->ended_count) {
@@ -452,6 +492,7 @@ follower_main(void *arg)
                  : skein_wait(&follower->wanted, skein_deadline_in(pause_ns));
         if (rc == -SKEIN_ETIMEDOUT && server->pubsub.client_count && awaits_admission(server))
             kv_pubsub_report_gap(server);
+        close_if_cut_off(server, &in_touch_ns);
         /* This suspends, so the loop looks again whether a client has come. */
         if (rc < 0 && !interest_of(server))
             stop_polls(follower);
@@ -548,8 +589,10 @@ kv_follower_join(struct kv_server *server)
     if (server->options.on_subscribe)
         server->options.on_subscribe(server->options.owner);
     server->follower.joining_count++;
-    if (!server->layout->epoch && kv_server_catch_up(server, ROUND_NS) < 0)
+    if (!server->layout->epoch) {
+        (void)!kv_server_catch_up(server, ROUND_NS);
         (void)kv_follower_start(server); /* it watches whether this node is a member */
+    }
     if (server->layout->epoch)
         kv_follower_catch_up(server);
     /* A position that came only later would close the subscriber. */

@@ -39,6 +39,7 @@ static struct {
     struct feed feeds[2];
     char heard[256];
     bool is_removed;
+    uint32_t leader;
     enum replica_phase phase; /* of the root, which serves only while it is running */
 } fake;
 
@@ -102,7 +103,7 @@ kv_server_catch_up(const struct kv_server *own, uint64_t timeout_ns)
 void
 replica_status(struct replica *replica, struct replica_status *out_status)
 {
-    *out_status = (struct replica_status){.phase = fake.phase};
+    *out_status = (struct replica_status){.phase = fake.phase, .leader_node = fake.leader};
 }
 
 bool
@@ -557,7 +558,6 @@ static void
 first_map(void)
 {
     subscribe();
-    EXPECT(!server->follower.is_running);
     publish(parent, "applied");
     publish(parent, "next");
     learn_map();
@@ -567,8 +567,8 @@ first_map(void)
 static void
 first_map_while_stopping(void)
 {
-    subscribe();
     server->stopping = true;
+    subscribe();
     learn_map();
     EXPECT(hears(0, "GAP"));
 }
@@ -582,6 +582,29 @@ without_admission(void)
     subscribe();
     fake.phase = REPLICA_RUNNING;
     EXPECT(hears(6000, ""));
+}
+
+/* Such a node may have missed its removal. */
+static void
+long_without_leader(void)
+{
+    fake.phase = REPLICA_RUNNING;
+    fake.leader = 2;
+    subscribe();
+    EXPECT(hears(60000, ""));
+    fake.leader = 0;
+    EXPECT(hears(24000, "") && hears(12000, "GAP"));
+}
+
+static void
+long_without_any_partition(void)
+{
+    split_at(8000);
+    begin();
+    child->down_mask = UINT8_MAX;
+    EXPECT(hears(60000, ""));
+    parent->down_mask = UINT8_MAX;
+    EXPECT(hears(24000, "") && hears(16000, "GAP"));
 }
 
 static void
@@ -637,6 +660,8 @@ main(void)
                                      first_map,
                                      first_map_while_stopping,
                                      without_admission,
+                                     long_without_leader,
+                                     long_without_any_partition,
                                      data_node_without_map};
     return CLOCK_CASES_RUN(cases, with_server);
 }
