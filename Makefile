@@ -48,7 +48,8 @@ lint: deps-check configure-tests  ## clang-tidy, shellcheck, ruff and mypy on ev
 	@ninja -C $(BUILD) $(NINJA_QUIET) skein
 	@tools/lint $(BUILD) --all
 
-pins: deps-build deps-fuzz  ## refresh the seeds that the mutation gate tries first
+pins: build deps-test deps-fuzz  ## run 2,000 seeds, and pin one for each mark and each known bug
+	@tools/sim-seeds --build $(BUILD) --pin 2000
 	@tools/mutation-gate --pin
 
 instructions: configure-tests  ## record the instructions per operation that the gate allows
@@ -61,7 +62,7 @@ sim: build  ## simulate one seed (SEED=7), or SEEDS=100 of them
 coverage: deps-build deps-test  ## the lines and branches that RUNS=200 simulations reach, by folder
 	@tools/coverage --runs $(RUNS)
 
-mutants: deps-build deps-test  ## plant MUTANTS=100 random bugs, and report which the simulator misses
+mutants: deps-build deps-test  ## plant MUTANTS=100 random bugs, and report which random simulation misses
 	@tools/mutants --count $(MUTANTS) --runs $(RUNS)
 
 soak: configure-tests deps-fuzz deps-soak  ## the long forms: 10,000 seeds of 3 and of 5 nodes, every gate; hours

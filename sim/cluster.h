@@ -37,7 +37,9 @@
 #define SIM_FAULTS_MAX 24
 /* A simulated second that does nothing proves nothing. */
 #define SIM_CHECKED_PER_SECOND 10
-/* With an operator, each client completes so many operations once all is healed. */
+/* Once the faults end, every client must get a write acknowledged within this time. */
+#define SIM_PROGRESS_NS (30 * SIM_SECOND)
+/* The liveness phase may end when each client has also completed this many operations. */
 #define SIM_CALM_OPS 20
 /* What the nodes are told of their clocks: two that are as wrong as SIM_FAULT_CLOCK makes them. */
 #define SIM_DRIFT_PPM 1010u
@@ -95,6 +97,7 @@ struct sim_plan {
     uint32_t split_bytes;      /* 0: partitions do not follow their load */
     bool partitions_by_flag;   /* the nodes' options ask for the first map, not the operator */
     uint32_t midway_per_mille; /* of the looks at an operation of several steps depose its leader */
+    uint32_t buggify_per_mille;    /* of the areas of fault points are armed (sites.h) */
     uint32_t stale_tail_per_mille; /* of the appends that would cut off a stale tail are lost */
     uint32_t group_count;          /* of each node; 1 to SIM_GROUPS_MAX */
     bool ranks;                    /* nodes differ in election rank */
@@ -174,8 +177,7 @@ struct sim_node {
     int (*tool)(struct sim_node *node);
     struct skein_public_key key, previous_key;
     struct skein_key secret, previous_secret; /* of those, where the link is real */
-    uint64_t stranded_ns; /* for how long it has been removed without a way to learn that */
-    bool rotates;         /* at its next start */
+    bool rotates;                             /* at its next start */
     uint8_t ticket[SIM_CREDENTIAL_BYTES_MAX];
     size_t ticket_bytes;
 };
@@ -261,6 +263,7 @@ struct sim_cluster {
     struct sim_staged staged;
     uint32_t aimed_node;
     bool faults_on;
+    uint64_t healed_ns; /* how long the liveness phase has lasted */
     uint64_t fault_counts[SIM_FAULTS_MAX];
     uint32_t fault_steps;
 
@@ -466,6 +469,9 @@ bool sim_workload_done(const struct sim_cluster *cluster);
  * since the mark; 0: none. */
 void sim_workload_mark(struct sim_cluster *cluster);
 uint32_t sim_workload_stuck_client(const struct sim_cluster *cluster, uint64_t count);
+/* sim_workload_unwritten_client - a client without an acknowledged write that began after the
+ * faults, or 0. */
+uint32_t sim_workload_unwritten_client(const struct sim_cluster *cluster);
 
 /* ---- members.c ---- */
 void sim_members_open(struct sim_cluster *cluster);
@@ -516,6 +522,8 @@ bool sim_oracle_converged(struct sim_cluster *cluster);
 /* sim_oracle_progress - every client got on since the mark, while the nodes of bits @majority were
  * healed. */
 void sim_oracle_progress(struct sim_cluster *cluster, uint32_t majority);
+/* sim_oracle_all_wrote - every client has written since the faults ended, @after_ns ago. */
+void sim_oracle_all_wrote(struct sim_cluster *cluster, uint64_t after_ns);
 /* sim_oracle_written - a client's write was acknowledged. */
 void sim_oracle_written(struct sim_cluster *cluster, uint64_t begun_ns);
 /* sim_oracle_memory - @bytes_max: of the node that used most. */

@@ -12,11 +12,18 @@
 
 #define MS SIM_MS
 
-static const char *const names[SIM_FAULT_COUNT] = {
-    "crash",          "crash-all",    "stop",         "pause",          "split",     "one-way",
-    "isolate-leader", "link",         "disk-errors",  "disk-full",      "disk-slow", "flip",
-    "wipe",           "clock",        "misdirect",    "clog",           "transfer",  "rot",
-    "memory",         "late-replies", "stale-suffix", "repair-election"};
+static const char *const names[SIM_FAULT_COUNT] = {"crash",          "crash-all",
+                                                   "stop",           "pause",
+                                                   "split",          "one-way",
+                                                   "isolate-leader", "link",
+                                                   "disk-errors",    "disk-full",
+                                                   "disk-slow",      "flip",
+                                                   "wipe",           "clock",
+                                                   "misdirect",      "clog",
+                                                   "transfer",       "rot",
+                                                   "memory",         "late-replies",
+                                                   "stale-suffix",   "repair-election",
+                                                   "stale-leader"};
 _Static_assert(SIM_FAULT_COUNT <= SIM_FAULTS_MAX, "a plan has room for the weights");
 
 const char *
@@ -143,23 +150,55 @@ crash_one(struct sim_cluster *cluster, struct sim_node *leader, struct sim_node 
     sim_node_crash(node, power_loss, sim_faults_restart_ns(cluster));
 }
 
-/* The old leader hands over; half the time it hears nothing of what comes of it. */
-bool
-sim_faults_transfer(struct sim_node *leader, uint32_t group)
+/* Returns the number of the successor, or 0. */
+static uint32_t
+begin_transfer(struct sim_node *leader, uint32_t group)
 {
-    struct sim_cluster *cluster = leader->cluster;
+    struct raft_status status;
     struct replica *replica = sim_node_group(leader, group);
     if (sim_host_paused(leader->host) || replica->phase != REPLICA_RUNNING)
-        return false;
+        return 0;
     struct sim_context context = sim_host_enter(leader->host);
     bool begun = raft_transfer(replica->raft, RAFT_NONE) == 0;
     replica_signal(replica);
     sim_host_leave(context);
-    bool deaf = sim_chance(&cluster->world, 500);
+    raft_status(replica->raft, &status);
     sim_node_turn(leader);
-    if (begun && deaf)
-        sim_faults_isolate(cluster, leader->host->number, true, false);
+    return begun ? replica_raft_node(status.transferee) : 0;
+}
+
+/* The old leader hands over; half the time it hears nothing of what comes of it. */
+bool
+sim_faults_transfer(struct sim_node *leader, uint32_t group)
+{
+    bool begun = begin_transfer(leader, group) != 0;
+    if (begun && sim_chance(&leader->cluster->world, 500))
+        sim_faults_isolate(leader->cluster, leader->host->number, true, false);
     return begun;
+}
+
+/* Two nodes lead for a moment that is shorter than a request's timeout. They also disagree on the
+ * time, so even an answer about unchanged keys shows which of them gave it. */
+static bool
+leave_leader_behind(struct sim_node *leader, uint32_t group)
+{
+    struct sim_cluster *cluster = leader->cluster;
+    struct sim_world *world = &cluster->world;
+    uint64_t until_ns = world->now_ns + sim_draw(world, 100 * MS, 500 * MS);
+    uint32_t successor = begin_transfer(leader, group);
+    int64_t latest_ns = 0;
+    if (successor == 0 || successor > cluster->plan.node_count)
+        return false;
+    for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
+        const struct sim_host *host = cluster->nodes[i].host;
+        if (host != leader->host)
+            sim_net_clog(world->net, host->number, leader->host->number, until_ns);
+        if (host->wall_offset_ns > latest_ns)
+            latest_ns = host->wall_offset_ns;
+    }
+    cluster->nodes[successor - 1].host->wall_offset_ns =
+        latest_ns + (int64_t)sim_draw(world, 100 * MS, SIM_SECOND);
+    return true;
 }
 
 /* What a node sends to some others, and half the time what it hears from them. */
@@ -240,6 +279,8 @@ begin(struct sim_cluster *cluster, enum sim_fault fault)
     case SIM_FAULT_STALE_SUFFIX:
     case SIM_FAULT_REPAIR_ELECTION:
         return leader && sim_faults_begin_staged(leader, group, fault);
+    case SIM_FAULT_STALE_LEADER:
+        return leader && leave_leader_behind(leader, group);
     case SIM_FAULT_COUNT:
         break;
     }
@@ -282,6 +323,7 @@ on_step(struct sim_event *event)
     if (steps_max && cluster->fault_steps++ >= steps_max) {
         cluster->plan.aimed_per_mille = cluster->plan.aimed_write_per_mille = 0;
         cluster->plan.midway_per_mille = cluster->plan.stale_tail_per_mille = 0;
+        cluster->plan.buggify_per_mille = 0;
         cluster->plan.aimed_errors = false;
         return;
     }

@@ -38,6 +38,8 @@ enum sim_fault {
     SIM_FAULT_LATE_REPLIES,
     SIM_FAULT_STALE_SUFFIX,
     SIM_FAULT_REPAIR_ELECTION,
+    SIM_FAULT_STALE_LEADER, /* a leader misses its own deposal, and its successor's clock is ahead
+                             */
     SIM_FAULT_COUNT
 };
 

@@ -15,7 +15,6 @@
 #include "sim/cluster.h"
 
 #define LOOK_NS (50 * SIM_MS)
-#define STRANDED_NS (10 * SIM_SECOND)
 
 static bool
 has_real_keys(const struct sim_plan *plan)
@@ -140,43 +139,6 @@ rotate(struct sim_cluster *cluster, const struct roster *members)
     sim_node_stop(node);
 }
 
-/* A node that has missed its removal learns of it from most of its former peers. It cannot if their
- * keys have changed meanwhile. */
-static bool
-is_stranded(const struct sim_node *node, const struct replica *leader)
-{
-    const struct replica *root = sim_node_group(node, 0);
-    if (!root || root->phase != REPLICA_RUNNING || root->applied_index >= leader->applied_index ||
-        roster_find(members_roster(leader), node->host->number))
-        return false;
-    const struct roster *known = members_roster(root);
-    uint32_t other_count = 0, changed_count = 0;
-    for (const struct replica_peer *peer = known->peers; peer < known->peers + known->count;
-         peer++) {
-        if (peer->node == node->host->number)
-            continue;
-        other_count++;
-        changed_count +=
-            !skein_public_key_equal(&peer->key, &node->cluster->nodes[peer->node - 1].key);
-    }
-    return 2 * changed_count >= other_count;
-}
-
-/* As the manual says, the operator stops such a node. The wait leaves it time to end by itself. */
-static void
-retire_stranded(struct sim_cluster *cluster, const struct replica *leader)
-{
-    for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
-        struct sim_node *node = &cluster->nodes[i];
-        node->stranded_ns = is_stranded(node, leader) ? node->stranded_ns + LOOK_NS : 0;
-        if (node->stranded_ns < STRANDED_NS)
-            continue;
-        sim_node_crash(node, true, 0);
-        sim_event_cancel(&cluster->world, &node->restart_event);
-        sim_members_removed(node);
-    }
-}
-
 static void
 on_look(struct sim_event *event)
 {
@@ -186,8 +148,6 @@ on_look(struct sim_event *event)
         sim_violation(cluster, SIM_SAFETY, "a key that no member has was admitted");
     if (leader)
         check_tickets(cluster, leader);
-    if (leader && cluster->members && !cluster->faults_on)
-        retire_stranded(cluster, leader);
     if (leader && cluster->world.now_ns >= cluster->keys.next_rotation_ns) {
         const struct roster members = *members_roster(leader);
         cluster->keys.next_rotation_ns =

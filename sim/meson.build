@@ -4,14 +4,14 @@ subdir('linear')
 
 sim_world_lib = static_library('skein_sim_world',
   'world/backend.c', 'world/backend_file.c', 'world/disk.c', 'world/disk_audit.c', 'world/disk_crash.c', 'world/disk_names.c', 'world/disk_watch.c', 'world/net.c',
-  'world/net_datagram.c', 'world/net_options.c',
+  'world/net_datagram.c', 'world/net_options.c', 'world/marks.c',
   'world/heap.c', 'world/net_stream.c', 'world/queue.c', 'world/setting_text.c', 'world/trace.c', 'world/world.c',
   include_directories: inc, dependencies: [core, obs])
 sim_world = declare_dependency(link_with: sim_world_lib, include_directories: inc,
   dependencies: [base, obs, core])
 
 # What users get: their own programs on simulated machines (skein/sim.h).
-sim_user_lib = static_library('skein_sim_user', 'user/user.c', 'user/user_faults.c', 'user/user_log.c', 'user/user_settings.c',
+sim_user_lib = static_library('skein_sim_user', 'user/user.c', 'user/user_faults.c', 'user/user_log.c', 'user/user_marks.c', 'user/user_settings.c',
   include_directories: inc)
 sim_user = declare_dependency(link_with: sim_user_lib, dependencies: [sim_world, linear])
 libskein_sim_parts += [sim_world_lib, sim_user_lib, linear_lib]
@@ -38,7 +38,7 @@ transcript_sources += [files('inspection.c'), custom_target('inspection_text', i
   output: 'inspection_text.c', command: [find_program('../tools/text-to-c'), 'sim_inspection_text', '@INPUT@'],
   capture: true)]
 sim_lib = static_library('skein_sim', draw_page, commands_sources, transcript_sources,
-  'faults_midway.c', 'lmdb.c', 'node_discovery.c', 'replicas.c',
+  'faults_midway.c', 'lmdb.c', 'node_discovery.c', 'replicas.c', 'sites.c', 'transactions/clock.c', 'transactions/delivery.c', 'transactions/flicker.c',
   'operator/backup.c', 'operator/layout.c', 'operator/ledger.c', 'operator/operator.c', 'operator/recover.c', 'operator/upkeep.c',
   'oracle/oracle_calm.c', 'oracle/oracle_idle.c', 'oracle/oracle_store.c', 'oracle/oracle_words.c',
   'oracle/oracle_health.c', 'oracle/oracle_learner.c',

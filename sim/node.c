@@ -8,6 +8,7 @@
 #include "replica/white_box.h"
 #include "sim/cluster.h"
 #include "sim/commands/commands.h"
+#include "sim/transactions/transactions.h"
 #include "skein/error.h"
 
 #define CLUSTER_NAME "sim"
@@ -320,6 +321,7 @@ node_main(void *arg)
     if (rc < 0)
         return die(node, rc);
     node->kv = process.kv;
+    sim_delivery_attach(kv_node_server(process.kv));
     note_set_aside(node);
     sim_oracle_look_now(node->cluster);
     struct skein_scope scope;

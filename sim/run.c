@@ -17,12 +17,14 @@
 /* Time for elections, timeouts of commands on the way and reconnects, before a client has to get
  * on. */
 #define SETTLE_NS (15 * SIM_SECOND)
+/* One seed in this many keeps its minority broken for the whole liveness phase. */
+#define LONG_LIVENESS_EVERY 16
 #define GROUPS_SEED UINT64_C(0x67726f757073)
 #define UPGRADE_SEED UINT64_C(0x75706772616465)
 #define BALANCE_SEED UINT64_C(0x62616c616e6365)
 #define FEATURES_SEED UINT64_C(0x66656174757265)
 #define SHUTDOWN_NS (30 * SIM_SECOND)
-#define CONVERGE_NS (40 * SIM_SECOND)
+#define CONVERGE_NS (60 * SIM_SECOND)
 
 static uint64_t
 pick(struct prng *random, const uint64_t *values, size_t count)
@@ -37,13 +39,13 @@ draw_weights(struct sim_plan *plan, struct prng *random)
 {
     static const uint32_t flavours[][SIM_FAULT_COUNT] = {
         /* crash all stop pause split 1way isol link err full slow flip wipe clock misd clog tr rot
-           mem late stale repair */
-        {10, 2, 4, 6, 6, 6, 8, 8, 3, 1, 3, 1, 2, 3, 1, 4, 3, 1, 1, 2, 2, 2},
-        {30, 6, 4, 2, 1, 1, 3, 3, 0, 0, 2, 1, 1, 1, 1, 1, 2, 1, 0, 1, 1, 2},
-        {4, 0, 2, 8, 12, 12, 20, 12, 0, 0, 1, 0, 1, 2, 0, 12, 20, 0, 1, 6, 6, 0},
-        {8, 2, 2, 2, 1, 1, 2, 2, 12, 4, 8, 3, 4, 1, 3, 1, 1, 3, 4, 0, 2, 5},
-        {12, 1, 3, 10, 2, 4, 12, 20, 1, 0, 4, 0, 0, 4, 0, 6, 3, 0, 1, 4, 2, 0},
-        {20, 0, 1, 4, 2, 4, 30, 2, 0, 0, 12, 0, 0, 0, 0, 2, 8, 0, 0, 0, 3, 0},
+           mem late stale repair stale-leader */
+        {10, 2, 4, 6, 6, 6, 8, 8, 3, 1, 3, 1, 2, 3, 1, 4, 3, 1, 1, 2, 2, 2, 6},
+        {30, 6, 4, 2, 1, 1, 3, 3, 0, 0, 2, 1, 1, 1, 1, 1, 2, 1, 0, 1, 1, 2, 2},
+        {4, 0, 2, 8, 12, 12, 20, 12, 0, 0, 1, 0, 1, 2, 0, 12, 20, 0, 1, 6, 6, 0, 16},
+        {8, 2, 2, 2, 1, 1, 2, 2, 12, 4, 8, 3, 4, 1, 3, 1, 1, 3, 4, 0, 2, 5, 0},
+        {12, 1, 3, 10, 2, 4, 12, 20, 1, 0, 4, 0, 0, 4, 0, 6, 3, 0, 1, 4, 2, 0, 6},
+        {20, 0, 1, 4, 2, 4, 30, 2, 0, 0, 12, 0, 0, 0, 0, 2, 8, 0, 0, 0, 3, 0, 4},
     };
     size_t flavour = (size_t)prng_below(random, BASE_COUNT_OF(flavours));
     memcpy(plan->weights, flavours[flavour], sizeof(flavours[flavour]));
@@ -100,6 +102,7 @@ static void
 draw_features(struct sim_plan *plan, const struct sim_run_options *options)
 {
     static const uint64_t midways[] = {0, 50, 200, 500}, stale_tails[] = {600, 800, 900};
+    static const uint64_t buggifies[] = {0, 250, 500, 750};
     static const uint64_t replicas[] = {1, 2, 3, 3, 3, 3, 3, 3}, lmdbs[] = {0, 0, 500, 1000};
     struct prng random;
     prng_init(&random, plan->seed ^ FEATURES_SEED);
@@ -127,6 +130,7 @@ draw_features(struct sim_plan *plan, const struct sim_run_options *options)
         plan->commands = prng_chance(&random, 1, 3);
         plan->partitions &= !(plan->discovery && plan->members);
     }
+    plan->buggify_per_mille = (uint32_t)pick(&random, buggifies, BASE_COUNT_OF(buggifies));
     plan->members |= options->members;
     plan->partitions |= options->partitions;
 }
@@ -154,6 +158,12 @@ leave_time_for_operator(struct sim_plan *plan)
 {
     plan->fault_gap_ns_max *= plan->partitions ? 3 : 2;
     plan->aimed_write_per_mille /= 3;
+    /* The races of fault points need a cluster that mostly serves. */
+    if (plan->buggify_per_mille > 500) {
+        plan->fault_gap_ns_max *= 3;
+        plan->aimed_write_per_mille = 0;
+        plan->midway_per_mille /= 20;
+    }
     if (plan->partitions && plan->checkpoint_log_bytes < 2 << 10)
         plan->checkpoint_log_bytes = 2 << 10;
     if (plan->partitions && plan->catchup_log_bytes < 64 << 10) /* or every split is aborted */
@@ -228,7 +238,7 @@ draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct p
     }
     if (options->faults_off >> SIM_FAULT_COUNT & 1) {
         plan->aimed_per_mille = plan->aimed_write_per_mille = 0;
-        plan->midway_per_mille = plan->stale_tail_per_mille = 0;
+        plan->midway_per_mille = plan->stale_tail_per_mille = plan->buggify_per_mille = 0;
     } else {
         plan->aimed_errors = plan->weights[SIM_FAULT_DISK_ERRORS] > 0;
     }
@@ -308,49 +318,59 @@ run_until(struct sim_cluster *cluster, uint64_t until_ns)
                       cluster->world.event_count_max);
 }
 
-/* No one majority serves every partition, or suffices for an operator's task, so all is healed. The
- * phase ends as soon as every client has got on well. */
+static bool
+have_clients_recovered(const struct sim_cluster *cluster)
+{
+    return !sim_workload_stuck_client(cluster, SIM_CALM_OPS) &&
+           !sim_workload_unwritten_client(cluster) && !sim_operator_is_busy(cluster);
+}
+
+/* Continues the liveness phase until it has lasted @healed_ns. A healthy cluster does the most work
+ * and shows the fewest bugs, so with @may_end_early it stops once the clients have recovered. */
+static void
+run_healed(struct sim_cluster *cluster, uint64_t healed_ns, bool may_end_early)
+{
+    while (cluster->verdict == SIM_PASSED && cluster->healed_ns < healed_ns &&
+           !(may_end_early && have_clients_recovered(cluster))) {
+        run_until(cluster, cluster->world.now_ns + 100 * SIM_MS);
+        cluster->healed_ns += 100 * SIM_MS;
+    }
+}
+
+/* No one majority serves every partition, or suffices for an operator's task, so all is healed. */
 static void
 run_calm(struct sim_cluster *cluster)
 {
-    uint64_t end_ns =
-        cluster->world.now_ns + cluster->plan.liveness_ns + sim_operator_needs_ns(cluster);
+    uint64_t recovery_ns = sim_operator_needs_ns(cluster);
     sim_faults_stop(cluster);
     sim_faults_heal_all(cluster);
     sim_workload_mark(cluster);
-    while (cluster->verdict == SIM_PASSED && cluster->world.now_ns < end_ns &&
-           (sim_workload_stuck_client(cluster, SIM_CALM_OPS) || sim_operator_is_busy(cluster)))
-        run_until(cluster, cluster->world.now_ns + 100 * SIM_MS);
-    sim_oracle_progress(cluster, UINT32_MAX);
+    run_healed(cluster, SIM_PROGRESS_NS + recovery_ns, true);
+    sim_oracle_all_wrote(cluster, cluster->healed_ns);
+    run_healed(cluster, cluster->plan.liveness_ns + recovery_ns, true);
 }
 
-/* With a majority healed every client has to get on: after the time to settle, and again and again.
- */
+/* With a majority healed, every client must complete an operation in each period of SETTLE_NS. */
 static void
 run_liveness(struct sim_cluster *cluster)
 {
-    uint64_t end_ns = cluster->world.now_ns + cluster->plan.liveness_ns;
-    uint64_t settle_ns = SETTLE_NS;
+    bool may_end_early = cluster->plan.seed % LONG_LIVENESS_EVERY != 0;
     uint32_t majority = UINT32_MAX;
     sim_faults_stop(cluster);
-    /* Which of the nodes make a majority changes from moment to moment; and all have to be there
-     * for a cluster to begin. */
+    /* The majority is unknown while the members change, and a bootstrap needs all founders. */
     uint32_t founders = (1u << cluster->plan.founder_count) - 1;
     if (cluster->members || cluster->plan.replaces || cluster->plan.witness ||
         (cluster->bootstrapped & founders) != founders)
         sim_faults_heal_all(cluster);
     else
         majority = sim_faults_heal_majority(cluster);
-    sim_workload_mark(cluster);
-    run_until(cluster, cluster->world.now_ns + settle_ns);
-    while (cluster->verdict == SIM_PASSED && cluster->world.now_ns < end_ns) {
-        sim_oracle_progress(cluster, majority);
-        if (cluster->verdict != SIM_PASSED)
-            return;
+    for (uint64_t end_ns = SETTLE_NS; end_ns <= cluster->plan.liveness_ns; end_ns += SETTLE_NS) {
         sim_workload_mark(cluster);
-        uint64_t next_ns = cluster->world.now_ns + SETTLE_NS;
-        run_until(cluster, next_ns < end_ns ? next_ns : end_ns);
-        if (next_ns > end_ns)
+        run_healed(cluster, end_ns, may_end_early);
+        sim_oracle_progress(cluster, majority);
+        if (end_ns >= SIM_PROGRESS_NS)
+            sim_oracle_all_wrote(cluster, end_ns);
+        if (cluster->healed_ns < end_ns)
             return;
     }
 }
@@ -515,6 +535,7 @@ sim_run(const struct sim_run_options *options, struct sim_run_result *out_result
     struct sim_cluster cluster;
     *out_result = (struct sim_run_result){0};
     open_cluster(&cluster, options);
+    sim_sites_start(&cluster, &out_result->marks);
     sim_faults_start(&cluster);
     run_until(&cluster, SIM_TIME_START + cluster.plan.safety_ns);
     if (cluster.verdict == SIM_PASSED && (cluster.admin || cluster.plan.calm))
@@ -543,6 +564,7 @@ sim_run(const struct sim_run_options *options, struct sim_run_result *out_result
     out_result->trace_hash = cluster.world.trace.hash;
     if (options->history)
         skein_linear_write(cluster.history, options->history);
+    sim_sites_stop();
     sim_upgrade_close(&cluster);
     sim_keys_close(&cluster);
     sim_members_close(&cluster);

@@ -6,11 +6,12 @@
 
 #include "sim/cluster.h"
 #include "sim/settings.h"
+#include "sim/sites.h"
 
 /*
  * One seed, from the first boot to the verdict.
  *
- *   0 s          faults                30 s   a majority healed       60 s   all healed
+ *   0 s          faults                30 s   a majority healed    <= 60 s   all healed
  *   |--- safety ------------------------|--- liveness -----------------|--- convergence --> checks
  *
  * Checks in the end: every client got on while a majority was healed; all members come to the same
@@ -21,7 +22,7 @@
 struct sim_run_options {
     uint64_t seed;
     uint32_t node_count;      /* 0: by seed, 3 or 5 */
-    uint64_t seconds;         /* with faults; 0: 30. The liveness phase is as long, 30 at least */
+    uint64_t seconds;         /* with faults; 0: 30. The liveness phase may be as long, or 30 */
     uint32_t client_count;    /* 0: by seed */
     uint32_t faults_off;      /* a bit for each enum sim_fault that does not happen, and one behind
                                  them for trouble aimed at messages */
@@ -42,6 +43,7 @@ struct sim_run_options {
 struct sim_run_result {
     enum sim_verdict verdict;
     char reason[768];
+    struct sim_mark_set marks; /* by their numbers in sim_sites_table */
     uint64_t checked_ops, failed_ops, unknown_ops;
     uint64_t once_ops, once_attempts; /* writes in sessions that were done, and how often sent */
     uint64_t reads[4];                /* answered ones, by enum replica_level */

@@ -47,6 +47,8 @@ static const struct row rows[] = {
      "looks at an operation of several steps at which its leader is deposed"},
     {"stale-tail", KIND_RATE, IN_PLAN(stale_tail_per_mille), 0, 950, 800,
      "appends to a follower with a stale tail that are lost"},
+    {"buggify", KIND_RATE, IN_PLAN(buggify_per_mille), 0, 1000, 1000,
+     "areas of the code whose fault points are armed"},
     {"fault-gap-ms", KIND_NUMBER, IN_PLAN(fault_gap_ns_max), 20, 60000, SIM_MS,
      "between two faults, at most"},
     {"latency-min-us", KIND_NUMBER, IN_PLAN(latency_ns_min), 1, 1000000, 1000,
@@ -250,7 +252,7 @@ make_calm(struct sim_plan *plan)
     memset(plan->weights, 0, sizeof plan->weights);
     plan->always = (struct sim_rates){0};
     plan->aimed_per_mille = plan->aimed_write_per_mille = 0;
-    plan->midway_per_mille = plan->stale_tail_per_mille = 0;
+    plan->midway_per_mille = plan->stale_tail_per_mille = plan->buggify_per_mille = 0;
     plan->members = plan->keys = plan->upgrade = plan->commands = plan->api = false;
     memset(plan->task_per_mille, 0, sizeof plan->task_per_mille);
     plan->balance_load = 0;

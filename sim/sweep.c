@@ -48,6 +48,7 @@ child(const struct sim_sweep_options *options, uint64_t seed, int fd)
     const struct rlimit no_core = {0, 0};
     setrlimit(RLIMIT_CPU, &cpu);
     setrlimit(RLIMIT_CORE, &no_core);
+    mem_prefer_huge_pages();
     run.seed = seed;
     sim_run(&run, &result);
     const char *at = (const char *)&result;

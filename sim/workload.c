@@ -123,8 +123,10 @@ end_op(struct sim_client *client, uint32_t slot, enum ending ending, bool has_ob
     if (ending == ENDED_OK && op->kind == SKEIN_LINEAR_READ)
         cluster->level_counts[client->level]++;
     struct mem_arena *previous = mem_arena_set_current(NULL);
-    if (ending == ENDED_OK && op->kind != SKEIN_LINEAR_READ)
+    if (ending == ENDED_OK && op->kind != SKEIN_LINEAR_READ) {
         sim_oracle_written(cluster, op->begun_ns);
+        client->has_written |= op->begun_ns > SIM_TIME_START + cluster->plan.safety_ns;
+    }
     if (ending == ENDED_OK) {
         skein_linear_ok(cluster->history, op->number, has_observed, observed,
                         cluster->world.now_ns);
@@ -489,6 +491,7 @@ clients_main(void *arg)
         skein_assert(rc == 0);
     }
     sim_commands_spawn(cluster, &scope);
+    sim_transactions_spawn(cluster, &scope);
     skein_scope_join(&scope);
     return 0;
 }
@@ -532,6 +535,15 @@ sim_workload_stuck_client(const struct sim_cluster *cluster, uint64_t count)
 {
     for (uint32_t i = 0; i < cluster->plan.client_count; i++)
         if (cluster->clients[i].done_count < cluster->clients[i].mark_count + count)
+            return i + 1;
+    return 0;
+}
+
+uint32_t
+sim_workload_unwritten_client(const struct sim_cluster *cluster)
+{
+    for (uint32_t i = 0; i < cluster->plan.client_count; i++)
+        if (!cluster->clients[i].has_written)
             return i + 1;
     return 0;
 }

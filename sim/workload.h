@@ -50,6 +50,7 @@ struct sim_client {
     char seen_key[32];
     char seen[WORKLOAD_VALUE_BYTES_MAX + 1];
     uint64_t done_count, mark_count;
+    bool has_written; /* since the faults ended */
     struct workload_op ops[PIPELINE_MAX];
 };
 

@@ -3,6 +3,7 @@
  * Messages and keyspace events. A script increments one of a few counters, which are spread over
  * the slots, and publishes its value. For as long as a subscriber stays connected, it must get each
  * counter's values in order, each once and each after its event, whatever happens to the cluster.
+ * Once all is healed it must get the last value or be closed, also on a node that was removed.
  * Other keys are set and expire, and no expiry may be reported twice.
  */
 #include <inttypes.h>
@@ -16,7 +17,8 @@
 #define CROWD_COUNT 15u
 #define PING_NS SIM_SECOND
 #define ANSWER_NS (8 * SIM_SECOND)
-#define DRAIN_NS (20 * SIM_SECOND)
+/* A node that is cut off closes its subscribers after 30 to 40 s. */
+#define DRAIN_NS (45 * SIM_SECOND)
 #define ARG(literal) ((struct kv_arg){(const uint8_t *)(literal), sizeof(literal) - 1})
 
 static const char script[] = "local n = redis.call('INCR', KEYS[1]) "
@@ -161,12 +163,12 @@ listen_until_closed(struct subscriber *subscriber)
             return;
         if (!cluster->workload_stopping)
             continue;
-        if (has_all(subscriber) || !cluster->plan.partitions || !is_reliable(cluster))
+        if (has_all(subscriber) || !is_reliable(cluster))
             return;
         until_ns = until_ns == SKEIN_NEVER ? skein_deadline_in(DRAIN_NS) : until_ns;
         if (skein_now_ns() > until_ns) {
-            sim_violation(cluster, SIM_SAFETY, "a subscriber of node %u never got the last message",
-                          subscriber->node);
+            sim_violation(cluster, SIM_SAFETY,
+                          "a subscriber of node %u was left waiting in silence", subscriber->node);
             return;
         }
     }

@@ -30,22 +30,22 @@ def scenarios() -> list[str]:
             for path in paths]
 
 
-def kinds() -> list[tuple[float, str]]:
-    """Each kind of run, after the number of its turns."""
+def kinds(scripted: bool) -> list[tuple[float, str]]:
+    """Each kind of run, after the number of its turns. Only random simulation has any number."""
     rows = [line.split(maxsplit=1) for line in lines_of("sim-runs")]
-    return [(math.inf if turns == "*" else int(turns), kind) for turns, row in rows
+    return [(math.inf if turns == "*" else int(turns), kind) for turns, row in rows if scripted or turns == "*"
             for kind in (scenarios() if row == "SCENARIOS" else [row])]
 
 
-def runs(count: int, only: str = "") -> list[tuple[str, list[str]]]:
+def runs(count: int, only: str = "", scripted: bool = True) -> list[tuple[str, list[str]]]:
     """The kind and the command of `count` runs, of the kinds that contain `only`."""
-    all_kinds = [kind for kind in kinds() if only in kind[1]]
+    all_kinds = [kind for kind in kinds(scripted) if only in kind[1]]
     turns = [kind for turn in range(count) for turns_max, kind in all_kinds if turn < turns_max]
     return [(kind, shlex.split(kind.replace("SEED", str(seed)))) for seed, kind in enumerate(turns[:count], 1)]
 
 
-def programs() -> list[str]:
-    return sorted({kind.split()[0] for _, kind in kinds()})
+def programs(scripted: bool = True) -> list[str]:
+    return sorted({kind.split()[0] for _, kind in kinds(scripted)})
 
 
 def build(tree: pathlib.Path, kind: str, folder: pathlib.Path, jobs: int, targets: list[str]) -> None:

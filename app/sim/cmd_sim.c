@@ -78,8 +78,8 @@ static const struct flags_row rows[] = {
     {.name = "seconds",
      .value = "N",
      .fallback = "30",
-     .help = "Simulated seconds with faults. As many again, and at least 30, follow with a healthy "
-             "majority.",
+     .help = "Simulated seconds with faults. A healthy majority then serves until the clients have "
+             "recovered.",
      .parse = flags_parse_number,
      FLAGS_FIELD(struct sim_flags, seconds),
      .min = 1,
@@ -200,8 +200,8 @@ static const struct flags_command sim_command = {
                "\n"
                "Faults: crash, crash-all, stop, pause, split, one-way, isolate-leader, link,\n"
                "disk-errors, disk-full, disk-slow, flip, wipe, clock, misdirect, clog, transfer,\n"
-               "rot, memory, late-replies, stale-suffix, repair-election, and aimed (timed to hit\n"
-               "a message or a write).\n"
+               "rot, memory, late-replies, stale-suffix, repair-election, stale-leader, and aimed\n"
+               "(timed to hit a message or a write, or caused by a fault point).\n"
                "\n"
                "Exit status: 0 all passed; 1 safety violation; 2 liveness violation; 3 a seed\n"
                "crashed; 64 usage error; 73 a file cannot be written.",
@@ -214,6 +214,7 @@ struct progress {
     const struct sim_run_options *run;
     uint64_t done, total, failed;
     bool terminal;
+    struct sim_mark_table marks;
 };
 
 static const char *
@@ -266,6 +267,19 @@ print_replay(const struct sim_flags *flags, const struct sim_run_options *run, u
 }
 
 static void
+print_json_marks(const struct sim_mark_set *reached)
+{
+    const struct sim_mark_table *table = sim_sites_table();
+    const char *between = "";
+    for (uint32_t number = 0; number < table->count; number++) {
+        if (!sim_mark_set_has(reached, number))
+            continue;
+        printf("%s\"%s\"", between, table->names[number]);
+        between = ",";
+    }
+}
+
+static void
 print_json(const struct sim_flags *flags, const struct sim_run_options *run, uint64_t seed,
            const struct sim_run_result *result)
 {
@@ -284,7 +298,9 @@ print_json(const struct sim_flags *flags, const struct sim_run_options *run, uin
            result->slept, result->midway_elections, result->stale_tails, result->features);
     for (enum sim_task task = 0; task < SIM_TASK_COUNT; task++)
         printf("%s\"%s\":%" PRIu64, task ? "," : "", sim_task_name(task), result->tasks[task]);
-    printf("},\"replay\":\"");
+    printf("},\"marks\":[");
+    print_json_marks(&result->marks);
+    printf("],\"replay\":\"");
     print_command(flags, run, seed);
     printf("\"}\n");
 }
@@ -294,6 +310,7 @@ on_result(void *owner, uint64_t seed, const struct sim_run_result *result)
 {
     struct progress *progress = owner;
     progress->done++;
+    sim_mark_count_run(&progress->marks, &result->marks);
     progress->failed += result->verdict != SIM_PASSED;
     if (progress->flags->json) {
         print_json(progress->flags, progress->run, seed, result);
@@ -477,21 +494,29 @@ run_apart(const struct sim_flags *flags, struct sim_run_options *run)
 }
 
 static void
-print_sum(const struct sim_flags *flags, const struct sim_sweep_result *sum)
+print_sum(const struct sim_flags *flags, const struct sim_sweep_result *sum,
+          const struct sim_mark_table *marks)
 {
     double wall = (double)sum->wall_ns / 1e9, simulated = (double)sum->simulated_ns / 1e9;
     double cpu = (double)sum->cpu_ns / 1e9;
-    if (flags->json)
+    if (flags->json) {
         printf("{\"passed\":%" PRIu64 ",\"failed\":%" PRIu64 ",\"checked\":%" PRIu64
-               ",\"simulated_s\":%.0f,\"wall_s\":%.2f,\"cpu_s\":%.2f}\n",
+               ",\"simulated_s\":%.0f,\"wall_s\":%.2f,\"cpu_s\":%.2f,\"marks\":{",
                sum->passed, sum->failed, sum->checked_ops, simulated, wall, cpu);
-    else
-        printf("%s%" PRIu64 " seeds passed, %" PRIu64 " failed; %" PRIu64
-               " operations checked, %.0f a simulated second; %.0f simulated seconds in %.1f s "
-               "(%.0f a second, %.0f a second of one processor)\n",
-               isatty(STDOUT_FILENO) ? "\r" : "", sum->passed, sum->failed, sum->checked_ops,
-               simulated > 0 ? (double)sum->checked_ops / simulated : 0, simulated, wall,
-               wall > 0 ? simulated / wall : 0, cpu > 0 ? simulated / cpu : 0);
+        for (uint32_t i = 0; i < marks->count; i++)
+            printf("%s\"%s\":%" PRIu64, i ? "," : "", marks->names[i], marks->reached_counts[i]);
+        printf("}}\n");
+        return;
+    }
+    if (isatty(STDOUT_FILENO))
+        printf("\r");
+    (void)sim_mark_report(marks, stdout);
+    printf("%" PRIu64 " seeds passed, %" PRIu64 " failed; %" PRIu64
+           " operations checked, %.0f a simulated second; %.0f simulated seconds in %.1f s "
+           "(%.0f a second, %.0f a second of one processor)\n",
+           sum->passed, sum->failed, sum->checked_ops,
+           simulated > 0 ? (double)sum->checked_ops / simulated : 0, simulated, wall,
+           wall > 0 ? simulated / wall : 0, cpu > 0 ? simulated / cpu : 0);
 }
 
 static void
@@ -534,8 +559,11 @@ shrink_one(struct sim_flags *flags, struct sim_run_options *run)
 static int
 run_many(const struct sim_flags *flags, const struct sim_run_options *run)
 {
-    struct progress progress = {
-        .flags = flags, .run = run, .total = flags->seeds, .terminal = isatty(STDOUT_FILENO)};
+    struct progress progress = {.flags = flags,
+                                .run = run,
+                                .total = flags->seeds,
+                                .terminal = isatty(STDOUT_FILENO),
+                                .marks = *sim_sites_table()};
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
     struct sim_sweep_options sweep = {.run = *run,
                                       .first_seed = flags->start,
@@ -552,7 +580,7 @@ run_many(const struct sim_flags *flags, const struct sim_run_options *run)
         fprintf(stderr, "skein sim: no process could be started: %s\n", skein_error_text(rc));
         return SIM_CRASHED;
     }
-    print_sum(flags, &sum);
+    print_sum(flags, &sum, &progress.marks);
     return (int)sum.verdict;
 }
 

@@ -170,6 +170,64 @@ void skein_sim_fail(struct skein_sim *sim, const char *format, ...)
 /* skein_sim_calm - check whether all faults are healed and no more will be injected. */
 bool skein_sim_calm(const struct skein_sim *sim);
 
+/* ---- marks and fault points ---- */
+
+/*
+ * A mark names a rare situation that some seed should reach. A fault point lets a seed cause one:
+ *
+ *     if (queue_is_full(queue) || SKEIN_BUGGIFY("queue.pretend_full")) {
+ *         SKEIN_SOMETIMES("queue.job_refused");
+ *         return -SKEIN_EAGAIN;
+ *     }
+ *
+ * Both can stay in production code. They do nothing outside a simulation, and a program that runs
+ * none need not link libskein-sim. A name is one string literal, and a program has at most 1024.
+ *
+ * Each seed arms some fault points, which then often return true until faults_ns has passed. Points
+ * whose names agree up to the first dot tend to be armed together. None is armed if options.faults
+ * is 0. A state machine must do the same on every node, so give it only marks.
+ *
+ * After the last run, SKEIN_SIM_REPORT(file) prints how many runs of this process reached each mark
+ * or fired each point, and returns the number that none did. It knows all that are linked into the
+ * calling executable or shared library, and others once they have been visited.
+ */
+#ifdef __ELF__
+#define SKEIN_SOMETIMES(name) ((void)SKEIN_SIM_SITE(name, false))
+#define SKEIN_BUGGIFY(name) SKEIN_SIM_SITE(name, true)
+#define SKEIN_SIM_REPORT(file) skein_sim_report(file, skein_sim_names, skein_sim_names_end)
+
+/* The linker collects the names. The flag R keeps them under --gc-sections. */
+#define SKEIN_SIM_SITE(name, is_fault_point)                                       \
+    __extension__({                                                                \
+        __asm__(".pushsection skein_marks,\"aR\"\n.asciz " #name "\n.popsection"); \
+        skein_sim_visit != NULL &&skein_sim_visit(name, is_fault_point);           \
+    })
+#define SKEIN_SIM_BOUND(symbol) __asm__(symbol) __attribute__((weak))
+extern const char skein_sim_names[] SKEIN_SIM_BOUND("__start_skein_marks");
+extern const char skein_sim_names_end[] SKEIN_SIM_BOUND("__stop_skein_marks");
+#else
+#define SKEIN_SOMETIMES(name) ((void)0)
+#define SKEIN_BUGGIFY(name) false
+#endif
+
+/* skein_sim_reached - get the number of finished runs that reached the mark or fired the point. */
+uint64_t skein_sim_reached(const char *name);
+
+/*
+ * skein_sim_visit - visit a mark or a fault point, as SKEIN_SOMETIMES and SKEIN_BUGGIFY do. @name
+ * must stay valid until the process ends.
+ * **Returns** whether the mark was counted or the point fires.
+ */
+bool skein_sim_visit(const char *name, bool is_fault_point) __attribute__((weak));
+
+/*
+ * skein_sim_report - print the marks, as SKEIN_SIM_REPORT does. The strings that lie one after
+ * another from @names to @names_end are listed even if no run visited them. They must stay valid
+ * until the process ends, and both pointers may be NULL.
+ * **Returns** the number of marks and points that no run has reached.
+ */
+uint32_t skein_sim_report(FILE *file, const char *names, const char *names_end);
+
 #ifdef __cplusplus
 }
 #endif

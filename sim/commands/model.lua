@@ -203,8 +203,8 @@ function M.bitcount(a)
 end
 function M.bitpos(a)
   local v = get(a[1])
+  local i, j = bits(v or '', a, 3)
   if not v then return -int(a[2]) end
-  local i, j = bits(v, a, 3)
   for at = i, j do if bit_at(v, at) == int(a[2]) then return at end end
   return a[2] == '0' and not a[4] and i <= j and j + 1 or -1
 end

@@ -9,7 +9,7 @@
 #include "replica/snapshot/backup.h"
 #include "replica/txn/participant.h"
 #include "sim/operator/operator.h"
-#include "sim/workload.h"
+#include "sim/transactions/transactions.h"
 #include "skein/file.h"
 
 #define PIECE_NS (5 * SIM_SECOND)
@@ -123,6 +123,8 @@ back_up(struct sim_operator *admin)
 {
     const struct oracle_ledger before = admin->ledger;
     struct sim_bank banks[SIM_BANKS_MAX];
+    /* Before every node has transactions, a backup takes no locks. */
+    bool is_one_instant = admin->cluster->transactions->are_due;
     memcpy(banks, admin->cluster->banks, sizeof banks);
     struct kv_client *client = operator_connect(admin, 0);
     struct wire_writer file = {0};
@@ -144,6 +146,8 @@ back_up(struct sim_operator *admin)
         sim_violation(admin->cluster, SIM_SAFETY, "a backup cannot be restored: %s (%s)", why,
                       skein_error_name(rc));
     oracle_ledger_backup(admin->cluster, &before, &after, values);
+    if (is_one_instant)
+        oracle_ledger_instant(admin->cluster, &admin->increments, values);
     (void)!skein_file_remove_tree(RESTORED_DIR);
     admin->counts[SIM_TASK_BACKUP]++;
 }
@@ -160,10 +164,11 @@ operator_backup_main(void *arg)
 {
     struct sim_operator *admin = arg;
     const struct sim_cluster *cluster = admin->cluster;
+    uint32_t one_in = skein_random() % 3 == 0 ? 2 : 20;
     while (cluster->plan.upkeep && cluster->faults_on) {
         /* Mostly while partitions split or move. */
         operator_nap(200 * SIM_MS);
-        if (skein_random() % (is_changing(cluster) ? 20 : 80) == 0)
+        if (skein_random() % (is_changing(cluster) ? one_in : 4 * one_in) == 0)
             back_up(admin);
     }
     admin->fiber_count--;

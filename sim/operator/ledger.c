@@ -86,6 +86,8 @@ pipeline(struct sim_operator *admin, struct kv_client *client)
     uint64_t deadline_ns = skein_deadline_in(REPLY_NS);
     bool writes[PIPELINE_MAX], served = true;
     char line[32];
+    struct oracle_increments *increments = &admin->increments;
+    increments->pipeline_count++;
     for (uint32_t i = 0; i < depth; i++) {
         keys[i] = (uint32_t)(skein_random() % ORACLE_LEDGER_KEYS);
         writes[i] = skein_random() % 3 > 0;
@@ -102,6 +104,9 @@ pipeline(struct sim_operator *admin, struct kv_client *client)
                                 ledger->acknowledged[keys[i]] + writes[i], number_of(&reply));
         else if (!operator_begins(reply.text, "UNKNOWN"))
             ledger->possible[keys[i]] -= writes[i];
+        if (writes[i] && reply.type != KV_REPLY_ERROR)
+            increments->ring[increments->count++ % ORACLE_INCREMENTS] =
+                (struct oracle_increment){keys[i], number_of(&reply), increments->pipeline_count};
         served &= reply.type != KV_REPLY_ERROR;
         kv_reply_deinit(&reply);
     }

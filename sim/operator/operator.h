@@ -25,6 +25,7 @@ struct sim_operator {
     struct sim_cluster *cluster;
     struct sim_host *host;
     struct oracle_ledger ledger;
+    struct oracle_increments increments;
     uint64_t counts[SIM_TASK_COUNT];
     bool stopping;
     uint32_t fiber_count; /* that have not ended, without the ledger's */

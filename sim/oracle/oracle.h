@@ -211,6 +211,20 @@ void oracle_ledger_backup(struct sim_cluster *cluster, const struct oracle_ledge
                           const struct oracle_ledger *after,
                           const uint64_t values[ORACLE_LEDGER_KEYS]);
 
+/* The latest increments that were acknowledged. A pipeline begins when the previous one has ended.
+ */
+#define ORACLE_INCREMENTS 256u
+struct oracle_increments {
+    uint64_t count, pipeline_count;
+    struct oracle_increment {
+        uint32_t key;
+        uint64_t value, pipeline;
+    } ring[ORACLE_INCREMENTS];
+};
+/* oracle_ledger_instant - a backup has @values, which must be those of one instant. */
+void oracle_ledger_instant(struct sim_cluster *cluster, const struct oracle_increments *increments,
+                           const uint64_t values[ORACLE_LEDGER_KEYS]);
+
 /* oracle_vote - node @from has sent @sent. */
 void oracle_vote(struct sim_cluster *cluster, uint32_t from, uint32_t group,
                  const struct raft_message *sent);

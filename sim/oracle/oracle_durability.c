@@ -28,6 +28,27 @@ oracle_durability(const struct oracle_view *view)
                          view->number, promise->index, promise->term);
 }
 
+/* An acknowledgement vouches that both logs agree up to its index (Raft section 5.3). */
+static void
+check_match(struct sim_cluster *cluster, uint32_t from, uint32_t group,
+            const struct raft_message *ack)
+{
+    const struct replica *follower = sim_node_group(&cluster->nodes[from - 1], group);
+    const struct sim_node *node = sim_leader_of(cluster, group);
+    const struct replica *leader = node ? sim_node_group(node, group) : NULL;
+    if (!leader || !follower || !follower->raft || leader->host->raft_id != ack->to ||
+        raft_term(leader->raft) != ack->term || raft_term(follower->raft) != ack->term)
+        return;
+    /* The term of a compacted entry is 0. */
+    uint64_t own = raft_entry_term(follower->raft, ack->index);
+    uint64_t leaders = raft_entry_term(leader->raft, ack->index);
+    if (ack->index > raft_figures(leader->raft).last_index || (own && leaders && own != leaders))
+        sim_violation(cluster, SIM_SAFETY,
+                      "group %u: node %u acknowledges index %" PRIu64
+                      ", where its log is not the leader's",
+                      group, from, ack->index);
+}
+
 void
 sim_oracle_on_sent(struct sim_cluster *cluster, uint32_t from, uint32_t group, struct bytes body)
 {
@@ -37,6 +58,7 @@ sim_oracle_on_sent(struct sim_cluster *cluster, uint32_t from, uint32_t group, s
         return;
     struct promise *promise = &oracle->groups[group].promises[from - 1];
     if (decoded.type == RAFT_APPEND_RESPONSE && !decoded.reject && decoded.index < (1u << 24)) {
+        check_match(cluster, from, group, &decoded);
         bool is_newer = promise->raft_id != decoded.from || promise->term < decoded.term ||
                         (promise->term == decoded.term && promise->index < decoded.index);
         if (is_newer)

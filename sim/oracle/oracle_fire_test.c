@@ -248,6 +248,11 @@ memory_and_clients_are_watched(void **state)
     assert_int_equal(found(scene), SIM_PASSED);
     sim_oracle_memory(&scene->cluster, (uint64_t)1 << 30);
     assert_int_equal(found(scene), SIM_SAFETY);
+    sim_oracle_all_wrote(&scene->cluster, SIM_PROGRESS_NS);
+    assert_int_equal(found(scene), SIM_LIVENESS);
+    client.has_written = true;
+    sim_oracle_all_wrote(&scene->cluster, SIM_PROGRESS_NS);
+    assert_int_equal(found(scene), SIM_PASSED);
     client.done_count = 7;
     sim_oracle_progress(&scene->cluster, 3);
     assert_int_equal(found(scene), SIM_LIVENESS);
@@ -335,6 +340,13 @@ a_backup_lacks_a_write(void **state)
         oracle_ledger_backup(&scene->cluster, &before, &after, values);
         assert_int_equal(found(scene), value >= 5 && value <= 8 ? SIM_PASSED : SIM_SAFETY);
     }
+    const struct oracle_increments increments = {.ring = {{0, 1, 1}, {1, 1, 1}, {2, 1, 2}}};
+    oracle_ledger_instant(&scene->cluster, &increments,
+                          (const uint64_t[ORACLE_LEDGER_KEYS]){0, 1, 0});
+    assert_int_equal(found(scene), SIM_PASSED);
+    oracle_ledger_instant(&scene->cluster, &increments,
+                          (const uint64_t[ORACLE_LEDGER_KEYS]){0, 1, 1});
+    assert_int_equal(found(scene), SIM_SAFETY);
     scene_close(scene);
 }
 

@@ -18,7 +18,7 @@ sim_oracle_history(struct sim_cluster *cluster, FILE *report)
         sim_violation(cluster, SIM_SAFETY, "the history is too wide to be decided");
     size_t checked = skein_linear_checked_count(cluster->history);
     /* Without a majority, as faults may have it for long, there is nothing to check. */
-    uint64_t whole_ns = cluster->plan.safety_ns + cluster->plan.liveness_ns;
+    uint64_t whole_ns = cluster->plan.safety_ns + cluster->healed_ns;
     /* The calm phase ends after a few operations, so an outage costs more than its time. Faults
      * excuse no more than they lasted, or a run that hardly writes would excuse itself. */
     uint64_t faulty_ns = cluster->plan.safety_ns;

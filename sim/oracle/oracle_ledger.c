@@ -32,3 +32,20 @@ oracle_ledger_backup(struct sim_cluster *cluster, const struct oracle_ledger *be
                           "a backup has ledger:%u at %" PRIu64 ", not at %" PRIu64 " to %" PRIu64,
                           key, values[key], before->acknowledged[key], after->possible[key]);
 }
+
+void
+oracle_ledger_instant(struct sim_cluster *cluster, const struct oracle_increments *increments,
+                      const uint64_t values[ORACLE_LEDGER_KEYS])
+{
+    uint64_t first_missing = UINT64_MAX, last_present = 0;
+    for (uint32_t i = 0; i < ORACLE_INCREMENTS; i++) {
+        const struct oracle_increment *one = &increments->ring[i];
+        bool is_present = values[one->key] >= one->value;
+        if (is_present && one->pipeline > last_present)
+            last_present = one->pipeline;
+        if (!is_present && one->pipeline < first_missing)
+            first_missing = one->pipeline;
+    }
+    if (first_missing < last_present)
+        sim_violation(cluster, SIM_SAFETY, "a backup has a write, but lacks an earlier one");
+}

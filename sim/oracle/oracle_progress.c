@@ -14,6 +14,17 @@ sim_oracle_progress(struct sim_cluster *cluster, uint32_t majority)
                       majority);
 }
 
+/* Reads do not prove progress, because some may be stale. */
+void
+sim_oracle_all_wrote(struct sim_cluster *cluster, uint64_t after_ns)
+{
+    uint32_t stuck = sim_workload_unwritten_client(cluster);
+    if (stuck)
+        sim_violation(cluster, SIM_LIVENESS,
+                      "client %u could not write in the %u s after the faults", stuck,
+                      (unsigned)(after_ns / SIM_SECOND));
+}
+
 void
 sim_oracle_written(struct sim_cluster *cluster, uint64_t begun_ns)
 {

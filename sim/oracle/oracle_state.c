@@ -5,7 +5,7 @@
 
 /* A checksum walks the whole state: at every so many looks only, and of what is the same index
  * still at every so many of those. */
-#define CHECKSUM_EVERY 10
+#define CHECKSUM_EVERY 20
 #define AGAIN_EVERY 200
 #define STORE_CHECK_EVERY 80
 

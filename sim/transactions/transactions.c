@@ -143,6 +143,41 @@ sim_transactions_are_on(const struct sim_cluster *cluster)
 }
 
 void
+sim_transactions_spawn(struct sim_cluster *cluster, struct skein_scope *scope)
+{
+    const struct sim_plan *plan = &cluster->plan;
+    if (plan->calm || !(plan->partitions || (plan->upkeep && plan->group_count > 1)))
+        return;
+    int rc = skein_spawn(scope, "flicker", flicker_main, cluster, SKEIN_STACK_SMALL);
+    if (rc == 0)
+        rc = skein_spawn(scope, "clock", clock_main, cluster, SKEIN_STACK_SMALL);
+    skein_assert(rc == 0);
+}
+
+struct kv_client *
+transactions_connect(const struct sim_cluster *cluster, uint32_t node)
+{
+    struct kv_client *client;
+    if (node == 0)
+        node = 1 + transactions_below(cluster->plan.node_count);
+    struct skein_addr addr = sim_group_addr(cluster, node, 0);
+    return kv_client_connect(&client, &addr, skein_deadline_in(100 * SIM_MS)) == 0 ? client : NULL;
+}
+
+int64_t
+transactions_ask(struct kv_client *client, const char *const *words)
+{
+    struct kv_reply reply = {0};
+    uint32_t count = 0;
+    while (words[count])
+        count++;
+    int rc = kv_client_call(client, &reply, skein_deadline_in(SIM_SECOND), count, words);
+    int64_t value = rc == 0 && reply.type == KV_REPLY_INTEGER ? reply.integer : -1;
+    kv_reply_deinit(&reply);
+    return value;
+}
+
+void
 transactions_turn(struct sim_client *client)
 {
     struct workload_call call;

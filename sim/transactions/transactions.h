@@ -9,9 +9,11 @@
  * With plan.transactions, the clients also work on many keys at once, without a {tag}. These keys
  * lie in several partitions if there are any (docs/design/0012-simulator.md).
  *
- *   appends.c  appends and reads in every kind of transaction, checked by serial.c
- *   wide.c     MSET, MGET, DEL, FLUSHDB, FLUSHALL and SWAPDB, on keys that must change as one
- * register tokens.c   LMOVE, SMOVE and RENAME, which must neither lose nor duplicate what they move
+ *   appends.c   appends and reads in every kind of transaction, checked by serial.c
+ *   wide.c      MSET, MGET, DEL, FLUSHDB, FLUSHALL and SWAPDB, on keys that must change as one
+ *   tokens.c    LMOVE, SMOVE and RENAME, which must neither lose nor duplicate what they move
+ *   flicker.c   two keys that come and go, of which one always exists
+ *   clock.c     a transaction's time, which must not go back
  *
  * workload_bank.c and workload_queue.c spread their keys too.
  */
@@ -67,6 +69,11 @@ uint64_t sim_transactions_answered_count(const struct sim_cluster *cluster);
 /* sim_transactions_are_on - the plan has them, and every node has been seen with their edition. */
 bool sim_transactions_are_on(const struct sim_cluster *cluster);
 
+/* sim_transactions_spawn - start the clients of flicker.c and clock.c, on the clients' machine. */
+void sim_transactions_spawn(struct sim_cluster *cluster, struct skein_scope *scope);
+/* sim_delivery_attach - give the coordinator of @server the fault points of delivery.c. */
+void sim_delivery_attach(struct kv_server *server);
+
 /* These run on a client that is connected. */
 
 /* transactions_turn - a few transactions without a pause. */
@@ -88,6 +95,17 @@ transactions_below(uint32_t limit)
 {
     return (uint32_t)(skein_random() % limit);
 }
+
+/* transactions_connect - to @node, or with 0 to any. NULL if that fails. */
+struct kv_client *transactions_connect(const struct sim_cluster *cluster, uint32_t node);
+/* transactions_ask - NULL ends @words. **Returns** the reply's integer, or -1 without one. */
+int64_t transactions_ask(struct kv_client *client, const char *const *words);
+#define TRANSACTIONS_ASK(client, ...) \
+    transactions_ask(client, (const char *const[]){__VA_ARGS__, NULL})
+
+/* Fibers that run while the cluster (arg) has faults. */
+void flicker_main(void *arg);
+void clock_main(void *arg);
 
 void appends_turn(struct workload_call *call);
 bool appends_audit(struct workload_call *call);

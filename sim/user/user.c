@@ -280,6 +280,7 @@ skein_sim_run(const struct skein_sim_options *options, struct skein_sim_result *
                                       : SKEIN_SIM_TIME_NS_MAX;
     if (is_refused(&sim.options, out_result->why))
         return -SKEIN_EINVALID;
+    user_marks_start(&sim);
     open_world(&sim);
     bool within = sim_world_run(&sim.world, SIM_TIME_START + sim.options.time_ns_max);
     if (!sim.failed && !sim.done) {
@@ -292,6 +293,7 @@ skein_sim_run(const struct skein_sim_options *options, struct skein_sim_result *
     explain_exits(&sim);
     explain_loopback(&sim);
     close_world(&sim);
+    user_marks_stop();
     *out_result = sim.result;
     return 0;
 }

@@ -47,6 +47,10 @@ void user_diagnostics_open(struct skein_sim *sim);
 void user_diagnostics_add(struct skein_sim *sim, struct sim_host *host);
 void user_diagnostics_close(struct skein_sim *sim);
 
+/* user_marks.c: around a run. */
+void user_marks_start(struct skein_sim *sim);
+void user_marks_stop(void);
+
 void user_faults_start(struct skein_sim *sim);
 /* user_faults_end - all is mended. */
 void user_faults_end(struct skein_sim *sim);

@@ -437,6 +437,58 @@ disks_and_memory_fail(void **state)
     }
 }
 
+/* @arg counts how often the point has fired. */
+static int
+visit_marks(struct skein_sim *sim, void *arg)
+{
+    SKEIN_SOMETIMES("test.always");
+    while (!skein_sim_calm(sim) && skein_sleep(skein_deadline_in(SECOND / 10)) == 0)
+        *(int *)arg += SKEIN_BUGGIFY("test.point");
+    for (int i = 0; i < 100 && skein_sleep(skein_deadline_in(SECOND / 10)) == 0; i++)
+        if (SKEIN_BUGGIFY("test.point"))
+            SKEIN_SOMETIMES("test.fired_when_calm");
+    return 0;
+}
+
+static int
+count_firings(uint64_t seed, uint32_t faults)
+{
+    struct skein_sim_options options = SKEIN_SIM_OPTIONS_INIT;
+    struct skein_sim_result result;
+    int count = 0;
+    options.seed = seed;
+    options.faults = faults;
+    options.node_count = 1;
+    options.node_main = idle_node;
+    options.workload_main = visit_marks;
+    options.arg = &count;
+    assert_int_equal(skein_sim_run(&options, &result), 0);
+    return count;
+}
+
+static void
+marks_are_counted_and_some_seeds_fire_points(void **state)
+{
+    char report[512] = "";
+    uint64_t armed_count = 0;
+    assert_false(skein_sim_visit("test.outside", false));
+    for (uint64_t seed = 1; seed <= 20; seed++) {
+        int count = count_firings(seed, SKEIN_SIM_DELAY);
+        assert_int_equal(count_firings(seed, SKEIN_SIM_DELAY), count);
+        assert_int_equal(count_firings(seed, 0), 0);
+        armed_count += count > 0;
+    }
+    assert_in_range(armed_count, 1, 19);
+    assert_int_equal(skein_sim_reached("test.point"), 2 * armed_count);
+    assert_int_equal(skein_sim_reached("test.outside"), 0);
+    FILE *file = fmemopen(report, sizeof report, "w");
+    assert_int_equal(skein_sim_report(file, NULL, NULL), 0);
+    assert_int_equal(SKEIN_SIM_REPORT(file), 1);
+    fclose(file);
+    assert_non_null(strstr(report, "  test.always=60  test.point="));
+    assert_non_null(strstr(report, "no seed reached:\n  test.fired_when_calm\n"));
+}
+
 int
 main(void)
 {
@@ -449,6 +501,7 @@ main(void)
         cmocka_unit_test(nodes_have_shards),
         cmocka_unit_test(what_is_set_is_in_the_options),
         cmocka_unit_test(a_plan_is_read),
+        cmocka_unit_test(marks_are_counted_and_some_seeds_fire_points),
         cmocka_unit_test(disks_and_memory_fail),
     };
     return cmocka_run_group_tests_name("sim/user", tests, NULL, NULL);

@@ -16,7 +16,7 @@
 #define EVENT_COUNT_MAX 5000000ull
 #define BUSY_TURN_NS 50000
 /* Of an arena's memory, what the next life of the host finds mapped already. */
-#define ARENA_WARM_BYTES ((size_t)8 << 20)
+#define ARENA_WARM_BYTES ((size_t)64 << 20)
 
 struct sim_event *
 sim_turn_event(struct sim_host *host, unsigned shard)

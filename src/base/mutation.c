@@ -68,6 +68,7 @@ static const char *const names[MUTATION_COUNT] = {
     [MUTATION_DEPOSED_READ_BELIEVED] = "deposed-read-believed",
     [MUTATION_ABSENT_KEY_UNCHECKED] = "absent-key-unchecked",
     [MUTATION_READ_IGNORES_LOCKS] = "read-ignores-locks",
+    [MUTATION_ACK_OF_LAST_INDEX] = "ack-of-last-index",
 };
 
 const char *

@@ -75,6 +75,7 @@ enum mutation {
     MUTATION_DEPOSED_READ_BELIEVED, /* a transaction believes a deposed leader's read */
     MUTATION_ABSENT_KEY_UNCHECKED,  /* a read without locks misses a key that came and went */
     MUTATION_READ_IGNORES_LOCKS,    /* a read does not wait for a pending commit */
+    MUTATION_ACK_OF_LAST_INDEX,     /* a follower acknowledges its whole log, not what matched */
     MUTATION_COUNT
 };
 

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/sometimes.h"
 #include "raft/internal.h"
 
 bool
@@ -42,6 +43,7 @@ campaign(struct raft *raft, bool transfer)
 void
 raft_start_campaign(struct raft *raft, bool transfer)
 {
+    sometimes_if(raft_unapplied_config(raft), "raft.campaign_awaits_config");
     if (raft->role == RAFT_LEADER || !raft_promotable(raft) || raft_unapplied_config(raft))
         return;
     if (raft->term + 1 >= RAFT_NUMBER_MAX)
@@ -80,6 +82,7 @@ raft_count_ballot(struct raft *raft, uint64_t from, bool granted)
             campaign(raft, false);
         break;
     case RAFT_VOTE_LOST:
+        sometimes_if(raft->role == RAFT_CANDIDATE, "raft.election_lost");
         raft_become_follower(raft, raft->term, RAFT_NONE);
         break;
     case RAFT_VOTE_PENDING:

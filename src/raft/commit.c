@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "raft/internal.h"
 
 bool
@@ -31,8 +32,10 @@ raft_maybe_commit(struct raft *raft)
     if (!raft->config.count || index <= raft->log.commit)
         return false;
     /* Section 5.4.2: only entries of the own term commit by counting (Figure 8). */
-    if (raft_log_term(&raft->log, index) != raft->term && !mutation_on(MUTATION_COMMIT_OLD_TERM))
+    if (raft_log_term(&raft->log, index) != raft->term && !mutation_on(MUTATION_COMMIT_OLD_TERM)) {
+        sometimes("raft.quorum_on_older_term");
         return false;
+    }
     raft_commit_to(raft, index);
     return true;
 }

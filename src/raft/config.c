@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <skein/error.h>
 
+#include "base/sometimes.h"
 #include "raft/codec.h"
 #include "raft/confchange.h"
 #include "raft/internal.h"
@@ -104,6 +105,7 @@ static void
 lead_on(struct raft *raft)
 {
     if (raft_maybe_commit(raft)) {
+        sometimes("raft.new_quorum_commits");
         raft_reads_start(raft);
         raft_send_appends(raft);
     } else {
@@ -121,6 +123,7 @@ take_effect(struct raft *raft)
 {
     bool votes = raft_config_is(&raft->config, raft->id, RAFT_VOTER | RAFT_OUTGOING);
     if (raft->role != RAFT_LEADER) {
+        sometimes_if(!votes && raft->role != RAFT_FOLLOWER, "raft.candidate_removed");
         if (!votes && !raft->options.etcd_rules && raft->role != RAFT_FOLLOWER)
             raft_become_follower(raft, raft->term, raft->leader);
         return;
@@ -129,6 +132,7 @@ take_effect(struct raft *raft)
         lead_on(raft);
         return;
     }
+    sometimes("raft.leader_removed");
     if (raft->options.step_down_on_removal)
         raft_become_follower(raft, raft->term, RAFT_NONE);
 }

@@ -17,6 +17,7 @@
 #include <skein/error.h>
 
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "raft/internal.h"
 
 void
@@ -74,6 +75,7 @@ raft_read_lease(const struct raft *raft, uint64_t now_ns, uint64_t *out_index)
     skein_assert(raft->magic == RAFT_MAGIC);
     if (raft->role != RAFT_LEADER)
         return -SKEIN_ENOTLEADER;
+    sometimes_if(raft->lease_void, "raft.lease_void_after_transfer");
     if (!raft->options.lease_ns || raft->lease_void || !raft_committed_in_term(raft))
         return -SKEIN_EAGAIN;
     if (!raft->config.count || now_ns >= lease_end_ns(raft, now_ns))

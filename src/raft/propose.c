@@ -3,6 +3,7 @@
 
 #include "base/mem.h"
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "raft/codec.h"
 #include "raft/internal.h"
 
@@ -69,6 +70,7 @@ lead_entries(struct raft *raft, const struct raft_entry *entries, size_t count)
 {
     if (!raft_peer(raft, raft->id))
         return -SKEIN_ENOTLEADER; /* removed, and not stepped down */
+    sometimes_if(raft->transferee != RAFT_NONE, "raft.proposal_during_transfer");
     if (raft->transferee)
         return -SKEIN_EBUSY;
     uint64_t pending = raft->pending_config_index;

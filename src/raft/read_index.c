@@ -3,6 +3,7 @@
 
 #include "base/mem.h"
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "raft/internal.h"
 
 #include <string.h>
@@ -98,6 +99,7 @@ raft_votes_alone(const struct raft *raft)
 void
 raft_reads_start(struct raft *raft)
 {
+    sometimes_if(raft->read_count > 0 && !may_start(raft), "raft.read_before_first_commit");
     if (!raft->read_count || !may_start(raft))
         return;
     size_t end = raft->read_head + raft->read_count;
@@ -135,6 +137,7 @@ raft_reads_settle(struct raft *raft)
 void
 raft_reads_drop(struct raft *raft)
 {
+    sometimes_if(raft->read_count > 0, "raft.deposed_with_waiting_reads");
     if (raft->read_count || raft->reads_forwarded)
         raft->reads_dropped = true;
     raft->reads_forwarded = false;

@@ -2,6 +2,7 @@
 #include <skein/error.h>
 
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "raft/internal.h"
 
 static void
@@ -40,6 +41,9 @@ first_new(const struct raft *raft, const struct raft_message *m)
 static void
 take_entries(struct raft *raft, struct raft_message *m, uint64_t from)
 {
+    sometimes_if(from <= raft_log_last(&raft->log), "raft.conflict_truncated");
+    sometimes_if(from <= raft->log.taken && raft->log.stable < raft->log.taken,
+                 "raft.truncated_while_writing");
     raft_log_truncate(&raft->log, from);
     for (size_t i = (size_t)(from - m->index - 1); i < m->entry_count; i++) {
         raft_log_push(&raft->log, m->entries[i]);
@@ -94,10 +98,12 @@ raft_on_append(struct raft *raft, struct raft_message *m)
         return -SKEIN_ECORRUPT;
     /* What is committed is not written again. */
     if (m->index < raft->log.commit) {
+        sometimes("raft.append_below_commit");
         answer(raft, m, raft->log.commit);
         return 0;
     }
     if (!raft_log_matches(&raft->log, m->index, m->log_term)) {
+        sometimes_if(m->index <= raft_log_last(&raft->log), "raft.append_term_mismatch");
         refuse(raft, m);
         return 0;
     }
@@ -114,6 +120,10 @@ raft_on_append(struct raft *raft, struct raft_message *m)
     uint64_t covered =
         mutation_on(MUTATION_COMMIT_BEYOND_APPEND) ? raft_log_last(&raft->log) : matched;
     raft_commit_to(raft, m->commit < covered ? m->commit : covered);
+    sometimes_if(matched < raft_log_last(&raft->log) && raft_log_last_term(&raft->log) < m->term,
+                 "raft.stale_tail_beyond_match");
+    if (mutation_on(MUTATION_ACK_OF_LAST_INDEX))
+        matched = raft_log_last(&raft->log);
     /* Only what this message vouches for, however long our log is. */
     answer(raft, m, matched);
     return 0;

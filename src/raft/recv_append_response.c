@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <skein/error.h>
 
+#include "base/sometimes.h"
 #include "raft/internal.h"
 
 static void
@@ -9,6 +10,7 @@ on_rejected(struct raft *raft, struct raft_progress *p, const struct raft_messag
     if (m->context == RAFT_CONTEXT_NEEDS_SNAPSHOT) {
         /* With a match it is a late one: this disk held something since. One that lost it all says
          * RAFT_CONTEXT_SHORTER first. */
+        sometimes_if(p->match > 0, "raft.late_snapshot_request");
         if (p->state == RAFT_SNAPSHOTTING || p->match)
             return;
         raft_progress_become_probe(p);
@@ -25,6 +27,9 @@ on_rejected(struct raft *raft, struct raft_progress *p, const struct raft_messag
     uint64_t unused;
     if (m->log_term > 0)
         hint = raft_log_hint(&raft->log, hint, m->log_term, &unused);
+    /* A lower hint only repeats entries that the follower has. */
+    if (hint > raft->log.base_index && buggify("raft.probe_further_back"))
+        hint--;
     if (raft_progress_rejected(p, m->index, hint))
         raft_send_append(raft, p);
 }
@@ -40,6 +45,7 @@ on_accepted(struct raft *raft, struct raft_progress *p, const struct raft_messag
         raft_progress_become_replicate(p);
         break;
     case RAFT_SNAPSHOTTING:
+        sometimes_if(p->match < raft->log.base_index, "raft.ack_below_log_during_snapshot");
         /* Whatever brought it here, our log reaches it again. */
         if (p->match >= raft->log.base_index)
             raft_progress_become_replicate(p);

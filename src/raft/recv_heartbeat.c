@@ -2,6 +2,7 @@
 #include <skein/error.h>
 
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "raft/internal.h"
 
 int
@@ -21,6 +22,7 @@ raft_follow_commit(struct raft *raft, const struct raft_message *m)
     /* The leader believes in more than we hold: our disk lost it. */
     if (raft->options.etcd_rules)
         return -SKEIN_EPROTO;
+    sometimes("raft.follower_lost_entries");
     raft_repair_ask(raft, m->from);
     return 0;
 }
@@ -62,6 +64,8 @@ raft_on_heartbeat_response(struct raft *raft, const struct raft_message *m)
      * it loaded a snapshot. Writes are held meanwhile, so the request is repeated. */
     if (!raft->options.etcd_rules)
         raft_transfer_maybe_finish(raft, p);
+    sometimes_if(m->context > 0 && m->context < raft_reads_seq(raft),
+                 "raft.reply_to_earlier_read_round");
     uint64_t round = mutation_on(MUTATION_REPLY_OF_OLD_ROUND) ? raft->read_seq_last : m->context;
     if (round > p->read_seq) {
         p->read_seq = round;

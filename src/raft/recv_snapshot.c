@@ -3,6 +3,7 @@
 
 #include "base/mem.h"
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "raft/internal.h"
 
 static void
@@ -41,6 +42,7 @@ raft_on_snapshot(struct raft *raft, const struct raft_message *m)
     if (!raft->options.etcd_rules && raft_log_denies(&raft->log, snapshot->index, snapshot->term))
         return -SKEIN_ECORRUPT;
     if (snapshot->index <= raft->log.commit && !mutation_on(MUTATION_STALE_SNAPSHOT)) {
+        sometimes("raft.snapshot_below_commit");
         answer(raft, m, raft->log.commit);
         return 0;
     }
@@ -51,10 +53,12 @@ raft_on_snapshot(struct raft *raft, const struct raft_message *m)
     }
     /* We hold that entry: then all before it, too, and nothing behind it may be thrown away. */
     if (raft_log_matches(&raft->log, snapshot->index, snapshot->term)) {
+        sometimes("raft.snapshot_already_in_log");
         raft_commit_to(raft, snapshot->index);
         answer(raft, m, raft->log.commit);
         return 0;
     }
+    sometimes_if(snapshot->index < raft_log_last(&raft->log), "raft.snapshot_replaces_longer_log");
     restore(raft, snapshot);
     answer(raft, m, raft_log_last(&raft->log));
     return 0;
@@ -66,6 +70,7 @@ raft_report_snapshot(struct raft *raft, uint64_t peer, bool ok)
     struct raft_progress *p = raft->role == RAFT_LEADER ? raft_peer(raft, peer) : NULL;
     if (!p || p->state != RAFT_SNAPSHOTTING)
         return;
+    sometimes_if(!ok, "raft.snapshot_failed");
     if (!ok)
         p->pending_snapshot = 0;
     raft_progress_become_probe(p);

@@ -2,6 +2,7 @@
 #include <skein/error.h>
 
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "raft/internal.h"
 
 /* A log write is durable. Whether its entries count: raft.h, the ABA guard. */
@@ -15,6 +16,8 @@ raft_on_storage_appended(struct raft *raft, const struct raft_message *m)
     if (mutation_on(MUTATION_REPLACED_WRITE_COUNTS) && m->term < raft->term &&
         m->index > raft->log.stable)
         raft->log.stable = m->index < raft->log.taken ? m->index : raft->log.taken;
+    sometimes_if(m->term < raft->term && m->index > raft->log.stable,
+                 "raft.write_completed_in_later_term");
     if (m->term < raft->term || m->index <= raft->log.stable)
         return 0;
     if (m->index > raft->log.taken || raft_log_term(&raft->log, m->index) != m->log_term)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "raft/internal.h"
 
 /* Section 5.4.1: the later last term, then the longer log. */
@@ -8,11 +9,15 @@ up_to_date(const struct raft *raft, const struct raft_message *m)
 {
     uint64_t last_term = raft_log_last_term(&raft->log);
     if (raft_repair_refuses(raft, m->log_term, m->index) &&
-        !mutation_on(MUTATION_VOTE_DURING_REPAIR))
+        !mutation_on(MUTATION_VOTE_DURING_REPAIR)) {
+        sometimes_if(raft_repairing(raft), "raft.vote_refused_by_repair");
         return false;
+    }
     if (mutation_on(MUTATION_VOTE_FOR_SHORTER) ||
         (mutation_on(MUTATION_VOTE_FOR_LONGER) && m->index > raft_log_last(&raft->log)))
         return true;
+    sometimes_if(m->log_term < last_term && m->index > raft_log_last(&raft->log),
+                 "raft.candidate_with_longer_stale_log");
     if (m->log_term != last_term)
         return m->log_term > last_term;
     return m->index >= raft_log_last(&raft->log);
@@ -22,8 +27,10 @@ up_to_date(const struct raft *raft, const struct raft_message *m)
 static void
 learn_commit(struct raft *raft, uint64_t index, uint64_t term)
 {
-    if (raft->role != RAFT_LEADER && raft_log_matches(&raft->log, index, term))
+    if (raft->role != RAFT_LEADER && raft_log_matches(&raft->log, index, term)) {
+        sometimes_if(index > raft->log.commit, "raft.commit_learned_from_vote");
         raft_commit_to(raft, index);
+    }
 }
 
 int
@@ -33,6 +40,7 @@ raft_on_vote(struct raft *raft, const struct raft_message *m)
     bool may_vote = raft->vote == m->from || mutation_on(MUTATION_VOTE_TWICE) ||
                     (raft->vote == RAFT_NONE && raft->leader == RAFT_NONE) ||
                     (pre && m->term > raft->term);
+    sometimes_if(!pre && !may_vote, "raft.second_candidate_in_term");
     /* Also of who knows no configuration yet, or another one: whoever asks counts it as a voter,
      * and may need its vote before it can tell it. */
     bool granted = may_vote && up_to_date(raft, m);
@@ -73,8 +81,10 @@ raft_on_vote_response(struct raft *raft, const struct raft_message *m)
     if (raft->role != (pre ? RAFT_PRE_CANDIDATE : RAFT_CANDIDATE))
         return 0;
     /* One to an earlier round is none to this one; etcd counts it. */
-    if (pre && !m->reject && m->term != raft->term + 1 && !raft->options.etcd_rules)
+    if (pre && !m->reject && m->term != raft->term + 1 && !raft->options.etcd_rules) {
+        sometimes("raft.pre_vote_of_earlier_round");
         return 0;
+    }
     raft_count_ballot(raft, m->from, !m->reject);
     return 0;
 }

@@ -16,6 +16,7 @@
  * lower match makes it count less and send once more, and nothing else. It costs at most one window
  * for each heartbeat answered so; a late repeat that names what was passed since costs the same.
  */
+#include "base/sometimes.h"
 #include "raft/internal.h"
 
 static bool
@@ -65,6 +66,7 @@ raft_repair_on_asked(struct raft *raft, struct raft_progress *p, const struct ra
     /* A late repeat finds the match below or at what it names. */
     if (p->match <= m->reject_hint || p->state == RAFT_SNAPSHOTTING)
         return;
+    sometimes("raft.match_lowered_for_repair");
     p->match = 0;
     raft_progress_become_probe(p);
     p->next = m->reject_hint + 1;

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/sometimes.h"
 #include "raft/internal.h"
 
 /* What every change of role or term leaves behind. */
@@ -75,6 +76,7 @@ raft_become_leader(struct raft *raft)
     raft->role = RAFT_LEADER;
     raft->leader = raft->id;
     raft->read_seq_last = 0;
+    sometimes_if(raft_config_joint(&raft->config), "raft.elected_in_joint_config");
     /* Its match is all it holds, durable or not: nothing commits before an entry of this term does,
      * and that is durable after all before it. */
     struct raft_progress *own = raft_peer(raft, raft->id);

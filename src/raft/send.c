@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/mem.h"
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "raft/internal.h"
 
 static void
@@ -84,6 +85,7 @@ send_snapshot(struct raft *raft, struct raft_progress *p)
 {
     if (!p->recent_active || !raft_has_usable_snapshot(raft))
         return false;
+    sometimes("raft.snapshot_sent");
     raft_progress_become_snapshot(p, raft->snapshot.index);
     raft_send(raft, (struct raft_message){.type = RAFT_SNAPSHOT,
                                           .to = p->id,
@@ -201,7 +203,9 @@ send_append(struct raft *raft, struct raft_progress *p, bool even_empty)
     size_t count = 0;
     struct raft_entry *entries = NULL;
     uint64_t room = room_for(raft, p);
-    if (p->state == RAFT_PROBE || (room && !raft_inflights_full(&p->inflights, &raft->options)))
+    /* A probe need not carry entries. Without them it leaves a follower's stale tail in place. */
+    bool has_room = room && !raft_inflights_full(&p->inflights, &raft->options);
+    if (p->state == RAFT_PROBE ? !(even_empty && buggify("raft.empty_probe")) : has_room)
         entries = raft_log_copy(&raft->log, p->next, end_for(raft, p), room, &count);
     if (!count && !even_empty)
         return false;

@@ -2,6 +2,7 @@
 #include <skein/error.h>
 
 #include "base/mutation.h"
+#include "base/sometimes.h"
 #include "raft/internal.h"
 
 static bool
@@ -125,6 +126,7 @@ on_higher_term(struct raft *raft, const struct raft_message *m)
     bool future = m->type == RAFT_PRE_VOTE || (m->type == RAFT_PRE_VOTE_RESPONSE && !m->reject);
     if (future)
         return true;
+    sometimes_if(raft->role == RAFT_LEADER && from_leader(m), "raft.leader_meets_successor");
     uint64_t old = raft->leader;
     raft_become_follower(raft, m->term, from_leader(m) ? m->from : RAFT_NONE);
     if (!raft->options.etcd_rules && old != RAFT_NONE && old != raft->id && old != m->from)
@@ -135,6 +137,10 @@ on_higher_term(struct raft *raft, const struct raft_message *m)
 static void
 on_lower_term(struct raft *raft, const struct raft_message *m)
 {
+    sometimes_if(m->type == RAFT_VOTE_RESPONSE && raft->role == RAFT_CANDIDATE,
+                 "raft.vote_of_earlier_term");
+    sometimes_if(m->type == RAFT_APPEND_RESPONSE && raft->role == RAFT_LEADER,
+                 "raft.ack_of_earlier_term");
     bool careful = raft->options.check_quorum || raft->options.pre_vote;
     if (careful && (m->type == RAFT_HEARTBEAT || m->type == RAFT_APPEND)) {
         /* A leader that we can no longer follow, as our term is ahead, must learn of it, or this
@@ -209,8 +215,10 @@ step(struct raft *raft, struct raft_message *m)
     if (raft->asleep && m->from != raft->id)
         raft_wake(raft);
     bool asks = m->type == RAFT_VOTE || m->type == RAFT_PRE_VOTE;
-    if (asks && m->context != RAFT_CONTEXT_TRANSFER && raft_promised(raft, m->from))
+    if (asks && m->context != RAFT_CONTEXT_TRANSFER && raft_promised(raft, m->from)) {
+        sometimes("raft.vote_refused_by_lease");
         return 0;
+    }
     if (m->term > raft->term) {
         if (!on_higher_term(raft, m))
             return 0;

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "base/sometimes.h"
 #include "raft/internal.h"
 
 /* CheckQuorum (thesis section 6.2): a leader that nobody answers must not go on leading. */
@@ -36,6 +37,7 @@ watch_laggards(struct raft *raft)
             p->round_ticks = 0;
         } else if (p->round_ticks < raft->options.election_ticks &&
                    ++p->round_ticks == raft->options.election_ticks) {
+            sometimes("raft.voter_lags_beside_witness");
             p->lags = true;
             raft_send_appends(raft);
         }
@@ -54,10 +56,13 @@ tick_leader(struct raft *raft)
         return;
     if (++raft->election_elapsed >= raft->options.election_ticks) {
         raft->election_elapsed = 0;
-        if (raft->options.check_quorum && !quorum_is_active(raft)) {
+        if (raft->options.check_quorum && !quorum_is_active(raft) &&
+            !buggify("raft.leader_lingers")) {
+            sometimes("raft.leader_lost_quorum");
             raft_become_follower(raft, raft->term, RAFT_NONE);
             return;
         }
+        sometimes_if(raft->transferee != RAFT_NONE, "raft.transfer_timed_out");
         raft->transferee = RAFT_NONE;
         /* Refused while it was under way; who knows when the next entry comes. */
         if (!raft->options.etcd_rules)
@@ -91,6 +96,9 @@ raft_tick(struct raft *raft)
     }
     if (raft->election_elapsed < UINT32_MAX)
         raft->election_elapsed++;
+    /* With the shortest timeout, candidates collide. */
+    if (raft->election_elapsed == raft->options.election_ticks && buggify("raft.early_election"))
+        raft->election_timeout = raft->election_elapsed;
     if (raft->election_elapsed >= raft->election_timeout && raft_promotable(raft)) {
         raft->election_elapsed = 0;
         raft_start_campaign(raft, false);

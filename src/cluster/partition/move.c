@@ -99,6 +99,7 @@ confirm_members(struct replica *replica, bool is_split_child, uint64_t deadline_
 {
     uint64_t term = replica_leading_term(replica);
     bool confirmed;
+    buggify_pause("move.before_confirmation");
     if (is_split_child) {
         confirmed = control_catch_up(replica, deadline_ns) == 0;
     } else {

@@ -353,6 +353,7 @@ copy(struct split *split)
         (rc = copy_checkpoint(split, path)) == 0 &&
         (rc = backup_restore(&restore, &info, &group_count, why)) < 0 && !split->why[0])
         memcpy(split->why, why, sizeof why);
+    buggify_pause("split.after_copy");
     skein_shield(true);
     (void)!skein_file_unlink(path, 0);
     skein_shield(false);
@@ -399,6 +400,7 @@ fence(struct split *split)
 static int
 drain(struct split *split)
 {
+    buggify_pause("split.after_fence");
     return feed_until(split, has_fence);
 }
 

@@ -24,6 +24,7 @@
 #define MS_NS UINT64_C(1000000)
 /* The timeout of a call whose failure does not fail the backup. */
 #define BRIEF_NS (500 * MS_NS)
+#define STALL_NS_MAX UINT64_C(3000000000) /* of the fault point in capture_all */
 #define KEEP_NS (2000 * MS_NS)
 /* A source answers a READ within half a second. After this long, its spare is used instead. */
 #define SILENT_NS (2500 * MS_NS)
@@ -213,6 +214,11 @@ static int
 capture_all(void *arg, uint64_t patience_ns)
 {
     struct transfer_snapshot *snapshot = arg;
+    /* This node may stall between two requests for longer than its locks last. */
+    if (buggify("backup.captures_apart")) {
+        (void)tell(snapshot, TRANSFER_CAPTURE, 0, snapshot->count / 2, patience_ns, true);
+        (void)!skein_sleep(skein_deadline_in(skein_random() % STALL_NS_MAX));
+    }
     (void)tell(snapshot, TRANSFER_CAPTURE, 0, snapshot->count, patience_ns, true);
     return has_all_partitions(snapshot) ? 0 : -SKEIN_ENOLEADER;
 }

@@ -42,7 +42,8 @@ wal_submit(struct wal *wal, struct wal_write *write)
     if (wal->closing)
         return -SKEIN_ECLOSED;
     uint64_t bytes = wal_frame_bytes(write);
-    if (wal->queue.bytes > 0 && wal->queue.bytes + bytes > wal->options.queue_bytes_max) {
+    if (wal->queue.bytes > 0 &&
+        (wal->queue.bytes + bytes > wal->options.queue_bytes_max || buggify("wal.short_queue"))) {
         sometimes("wal.queue_full");
         return -SKEIN_EAGAIN;
     }

@@ -125,6 +125,7 @@ wal_read(struct wal *wal, uint32_t group_id, uint64_t from, struct wal_group_rec
     scan.frames.keep = is_wanted;
     scan.frames.keep_owner = &wanted;
     uint8_t *chunk = mem_alloc_aligned(WAL_BLOCK_BYTES, WAL_READ_BYTES);
+    buggify_pause("snapshot.before_tail_read");
     int rc = wal_segment_feed(wal, &scan, home, chunk);
     for (uint32_t number = home + 1;
          rc == 0 && wal_frame_unfinished(&scan, home) && number <= wal->end.segment; number++)

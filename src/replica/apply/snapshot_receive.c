@@ -103,7 +103,8 @@ snapshot_receive_on_chunk(struct host *host, uint32_t from, struct bytes data)
         ack(replica, from, chunk.transfer, ENVELOPE_ACK_BUSY, 0);
         return;
     }
-    if (receive->pending_count == BASE_COUNT_OF(receive->pending)) {
+    if (receive->pending_count == BASE_COUNT_OF(receive->pending) ||
+        (receive->pending_count > 0 && buggify("snapshot.short_chunk_queue"))) {
         sometimes("snapshot.chunk_dropped");
         replica->host->counters.chunks_dropped++;
         return;

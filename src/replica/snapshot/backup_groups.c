@@ -101,8 +101,10 @@ capture(void *arg, uint64_t patience_ns)
     int rc = catch_up(groups, skein_deadline_in(patience_ns));
     if (rc == -SKEIN_ENOLEADER || rc == -SKEIN_ETIMEDOUT)
         return -SKEIN_ESTALE;
-    for (uint32_t i = 0; rc == 0 && i < groups->count; i++)
+    for (uint32_t i = 0; rc == 0 && i < groups->count; i++) {
+        buggify_pause("txn.backup_between_captures");
         rc = replica_backup_begin(groups->replicas[i]);
+    }
     return rc;
 }
 

@@ -236,6 +236,7 @@ take(struct replica *replica)
         return rc;
     if (!is_file)
         snapshot = persisted;
+    buggify_pause("checkpoint.before_compaction");
     sometimes_if(snapshot.index < replica->checkpoint.index, "checkpoint.overtaken_by_snapshot");
     /* Do not compact if a newer snapshot from the leader has arrived meanwhile. */
     if (snapshot.index >= replica->checkpoint.index && (is_file || !is_file_needed(replica)))

@@ -1,0 +1,18 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SIM_SITES_H
+#define SIM_SITES_H
+
+#include "sim/world/marks.h"
+
+/* The marks and fault points of Skein's own code (base/sometimes.h), during a run of the store. */
+
+struct sim_cluster;
+
+/* sim_sites_table - every name in this program, with counts of zero. */
+const struct sim_mark_table *sim_sites_table(void);
+/* sim_sites_start - until sim_sites_stop, add what is reached to @reached, and fire the points of
+ * the cluster's nodes while it has faults. A process has one such run at a time. */
+void sim_sites_start(struct sim_cluster *cluster, struct sim_mark_set *reached);
+void sim_sites_stop(void);
+
+#endif

@@ -1,0 +1,85 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Faults between a transaction's coordinator and its participants. The requests of one round may
+ * arrive far apart, and a change of leader may repeat any of them much later. The network's faults
+ * seldom do either, because they hold up a whole connection.
+ */
+#include "base/sometimes.h"
+#include "kv/server/server.h"
+#include "sim/transactions/transactions.h"
+
+#define APART_NS_MAX (80 * SIM_MS)
+#define LATE_NS_MAX (600 * SIM_MS)
+
+/* The same function on every node. */
+static void (*deliver)(struct txn_coordinator *coordinator, struct txn_call *calls, uint32_t count,
+                       uint64_t deadline_ns);
+
+struct late_copy {
+    struct txn_coordinator *coordinator;
+    struct txn_call call;
+};
+
+static void
+late_copy_main(void *arg)
+{
+    struct late_copy *copy = arg;
+    if (skein_sleep(skein_deadline_in(skein_random() % LATE_NS_MAX)) == 0)
+        deliver(copy->coordinator, &copy->call, 1, skein_deadline_in(SIM_SECOND));
+    bytes_unref(&copy->call.call.command);
+    bytes_unref(&copy->call.call.reply);
+    mem_free(copy);
+}
+
+static void
+repeat_later(struct txn_coordinator *coordinator, const struct txn_call *call)
+{
+    struct kv_server *server = BASE_CONTAINER_OF(coordinator, struct kv_server, txn.coordinator);
+    if (server->stopping)
+        return;
+    struct late_copy *copy = mem_alloc(sizeof *copy);
+    *copy = (struct late_copy){coordinator, *call};
+    copy->call.call.command = bytes_copy(call->call.command.data, call->call.command.count);
+    if (skein_spawn(&server->scope, "late-copy", late_copy_main, copy, SKEIN_STACK_SMALL) < 0) {
+        bytes_unref(&copy->call.call.command);
+        mem_free(copy);
+    }
+}
+
+/* Reads race with writes only while no slow transaction holds the writers up with its locks. */
+static bool
+are_apart(const struct txn_call *calls)
+{
+    if (calls[0].call.kind == REPLICA_READ)
+        return buggify("txn_reads.apart");
+    return buggify("txn.requests_apart");
+}
+
+static void
+call_all(struct txn_coordinator *coordinator, struct txn_call *calls, uint32_t count,
+         uint64_t deadline_ns)
+{
+    /* Late copies leave locks behind and slow all work down, so they have an area of their own. */
+    for (uint32_t i = 0; i < count; i++)
+        if (calls[i].call.session == TXN_SESSION && buggify("txn_copies.request_repeated"))
+            repeat_later(coordinator, &calls[i]);
+    if (count < 2 || !are_apart(calls)) {
+        deliver(coordinator, calls, count, deadline_ns);
+        return;
+    }
+    uint32_t first = transactions_below(count);
+    for (uint32_t i = 0; i < count; i++) {
+        if (i > 0) {
+            (void)!skein_sleep(skein_deadline_in(skein_random() % (APART_NS_MAX / (count - 1))));
+            buggify_pause("txn.request_delayed");
+        }
+        deliver(coordinator, &calls[(first + i) % count], 1, deadline_ns);
+    }
+}
+
+void
+sim_delivery_attach(struct kv_server *server)
+{
+    deliver = server->txn.coordinator.call_all;
+    server->txn.coordinator.call_all = call_all;
+}
