@@ -17,7 +17,7 @@ TEST   :=
 
 .DEFAULT_GOAL := help
 .PHONY: help run build test check sim soak bench fuzz fmt docs manual install uninstall deb dist clean
-.PHONY: lint pins instructions coverage mutants installable configure-tests
+.PHONY: diagrams lint pins instructions coverage mutants installable configure-tests
 
 help:  ## this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -78,8 +78,11 @@ fuzz: deps-build deps-fuzz  ## fuzz every decoder for 60 s (FUZZ_SECONDS=60)
 fmt: deps-check  ## format the sources
 	@tools/check-format --fix
 
-docs: deps-docs  ## check the manual pages and render them to build/docs
+docs: deps-docs  ## build the manual and the reference as a site in build/docs
 	@tools/docs $(BUILD)/docs
+
+diagrams: deps-diagrams  ## draw docs/diagrams/*.svg from their sources
+	@tools/diagrams $(BUILD)/docs
 
 manual: build  ## regenerate the options in the manual pages from the program's tables
 	@tools/update-manual $(BUILD)/skein

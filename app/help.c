@@ -43,8 +43,8 @@ static const struct page pages[] = {
      {node_help_common,
       SECTIONS({"Passwords and TLS for clients", "requirepass users-file tls-*"},
                {"Memory and disk", "store maxmemory* disk-reserve-bytes"},
-               {"Redis clients",
-                "redis-mode redirect sentinel-names notify-keyspace-events client* keepalive-ms"},
+               {"Redis clients", "redis-mode redirect sentinel-names notify-keyspace-events "
+                                 "ordered-pipelines client* keepalive-ms"},
                {"Size limits", "key-bytes-max value-bytes-max reply-bytes-max query-bytes-max"}),
       node_help_sections}},
     {"config",
@@ -91,8 +91,8 @@ static const struct page pages[] = {
      "  $ skein iotune --dir /var/lib/skein --out io.properties\n",
      {COMMON({"dir", "a directory on the disk to measure"}, {"out", "where to write the result"})}},
     {"metrics",
-     "  $ skein metrics --connect 127.0.0.1:7201 --format json\n",
-     {COMMON({"connect", "a node's --http or --metrics address"},
+     "  $ skein metrics --connect http://127.0.0.1:7201 --format json\n",
+     {COMMON({"connect", "the URL of --http, or the address of --metrics"},
              {"format", "prometheus, openmetrics, json, csv or influx"})}},
     {"snapshot",
      "  $ skein snapshot save today.snap\n"

@@ -14,8 +14,16 @@ man3 = custom_target('man3', output: 'man3', depfile: 'man3.d',
     meson.project_source_root() / 'include/skein', '@OUTPUT@', '@DEPFILE@'],
   install: true, install_dir: get_option('mandir'))
 
+introductions = []
+foreach page : import('fs').read('../docs/man/INTRODUCTIONS').split()
+  introductions += files('../docs' / page)
+endforeach
+man7 = custom_target('man7', input: introductions, output: 'man7',
+  command: [find_program('../tools/man-from-markdown'), meson.project_version(), '@OUTPUT@', '@INPUT@'],
+  install: true, install_dir: get_option('mandir'))
+
 # Everything that has to be built for an installation, without tests and examples.
-installable = [skein_exe, archives, libskein_files, man3]
+installable = [skein_exe, archives, libskein_files, man3, man7]
 if is_variable('protoc_gen_skein')
   installable += protoc_gen_skein
 endif

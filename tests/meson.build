@@ -44,6 +44,8 @@ if build_tests
   endif
 
   test('docs', find_program('docs_test.py'), suite: 'unsanitized')
+  test('manual', find_program('manual_test.py'), args: meson.project_build_root(),
+    depends: installable, suite: ['program', 'long', 'unsanitized'], timeout: 900)
   test('layers', find_program('layers_test.sh'), args: files('../tools/check-layers'),
     suite: 'unsanitized')
 

@@ -79,8 +79,10 @@ print_metrics(struct skein_http_client *client, const char *url, uint64_t deadli
     int rc = skein_http_fetch(client, &request, &x, deadline_ns);
     if (rc < 0)
         return rc == -SKEIN_EEOF ? -SKEIN_EPROTO : rc;
-    rc = skein_http_status(x) == 200 ? skein_http_body(x, &body, &bytes, deadline_ns)
-                                     : -SKEIN_EPROTO;
+    if (skein_http_status(x) == 200)
+        rc = skein_http_body(x, &body, &bytes, deadline_ns);
+    else
+        rc = skein_http_status(x) == 401 ? -SKEIN_EREFUSED : -SKEIN_EPROTO;
     if (rc == 0)
         fwrite(body, 1, bytes, stdout);
     skein_http_close(x);
@@ -106,7 +108,12 @@ metrics_main(void *arg)
     int rc = skein_http_client_open(&client, &once);
     if (rc == 0)
         rc = print_metrics(client, url, skein_deadline_in(options->timeout_ns));
-    if (rc < 0)
+    if (rc == -SKEIN_EREFUSED)
+        fprintf(stderr,
+                "skein metrics: %s needs credentials; give --connect http://%s, and --token-file "
+                "or --password-file\n",
+                address, address);
+    else if (rc < 0)
         fprintf(stderr,
                 "skein metrics: %s: %s; does a node serve its metrics there (skein serve "
                 "--metrics %s)?\n",

@@ -103,7 +103,7 @@ static const struct flags_row rows[] = {
      FLAGS_FIELD(struct sim_flags, list_scenarios)},
     {.name = "faults",
      .value = "LIST",
-     .help = "Inject only these kinds of faults (listed below), or none.",
+     .help = "Inject only these kinds of faults (listed above), or none.",
      .parse = flags_parse_text,
      FLAGS_FIELD(struct sim_flags, faults)},
     {.name = "set",

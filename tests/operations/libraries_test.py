@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Goal: with the settings in docs/store/operations.md, client libraries do not resend a write whose reply
+"""Goal: with the settings in docs/store/clients.md, client libraries do not resend a write whose reply
 was lost. With their defaults they do, which shows that the test can tell. Installs the libraries."""
 
 import contextlib
