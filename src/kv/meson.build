@@ -26,10 +26,10 @@ kv_server_sources += files('server/blocking.c', 'server/conn/conn_block.c', 'ser
 kv_server_sources += files('server/access.c', 'server/conn/conn_access.c', 'server/users.c')
 kv_server_sources += files('server/conn/conn_shortage.c', 'shortage.c', 'group/long_read.c')
 kv_machine_sources += files('machine/changes.c', 'machine/fields.c', 'machine/exec/exec_hash_expire.c', 'machine/long_work.c', 'machine/exec/exec_prune.c')
-kv_server_sources += files('partition/part_replica.c', 'server/functions.c', 'partition/feed.c', 'partition/relay.c', 'partition/relay_old.c', 'partition/serve.c', 'partition/shards.c',
+kv_server_sources += files('partition/part_replica.c', 'server/functions.c', 'partition/feed.c', 'partition/relay.c', 'compat/server/relay_old.c', 'partition/serve.c', 'partition/shards.c',
   'server/wait.c', 'server/wait_serve.c', 'server/conn/conn_migrate.c', 'server/conn/conn_migrate_push.c', 'server/conn/conn_multi_mset.c',
   'server/conn/conn_redirect.c', 'server/conn/conn_scatter_reply.c', 'server/server_workers.c', 'server/submit.c')
-kv_server_sources += files('server/slowlog.c', 'group/layout.c', 'server/command_stats.c', 'server/server_edition.c',
+kv_server_sources += files('server/slowlog.c', 'group/layout.c', 'server/command_stats.c', 'compat/server/server_edition.c', 'compat/server/edition_wait.c',
   'server/local/local_monitor.c', 'server/local/local_sentinel.c',
   'server/local/local_tracking.c', 'server/tracking.c', 'server/feed_follow.c')
 kv_server_sources += files('server/conn/conn_pause.c', 'server/local/local_latency.c', 'server/local/local_save.c')
@@ -92,7 +92,7 @@ if build_tests
   endforeach
   # In virtual time. A function that a test defines replaces the library's.
   foreach t : ['conn/conn_block', 'conn/conn_limits', 'conn/conn_login', 'conn/conn_snapshot',
-    'server_edition', 'fanout', 'feed_follow', 'functions', 'acl_cache', 'txn/attempt', 'wait']
+    '../compat/server/server_edition', 'fanout', 'feed_follow', 'functions', 'acl_cache', 'txn/attempt', 'wait']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', 'server' / t + '_test.c',
       dependencies: [kv_machine_fixture, kv, cmocka], link_args: '-Wl,--allow-multiple-definition'),
       suite: 'unit', protocol: 'exitcode')

@@ -14,6 +14,7 @@
 
 #include "base/crc32c.h"
 #include "base/wire.h"
+#include "disk/compat/wal_unsectored.h"
 #include "disk/wal/wal_scan.h"
 #include "skein/error.h"
 

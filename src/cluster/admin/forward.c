@@ -11,10 +11,9 @@
 #include <stdio.h>
 
 #include "cluster/admin/internal.h"
+#include "cluster/compat/peers.h"
 #include "cluster/partition/operator.h"
 
-/* An error reply has room for about this many. */
-#define NAMED_MEMBERS_BYTES_MAX 380
 #define FOLLOW_NS (250 * ADMIN_MS_NS)
 
 /* ---- the data node ---- */
@@ -35,24 +34,6 @@ ask(struct partition_shard *shard, enum replica_kind kind, json_t *request, uint
     return rc;
 }
 
-/* Members of version 0.2.0 take no forwarded calls. skein cluster then asks those named here. */
-static void
-refer_to_members(struct admin_call *call)
-{
-    struct partition_map_status survey;
-    char list[NAMED_MEMBERS_BYTES_MAX + 2] = "";
-    partition_map_status(call->subject.partitions, 0, &survey);
-    for (uint32_t i = 0; i < survey.node_count; i++) {
-        const struct partition_node_summary *node = &survey.nodes[i];
-        size_t at = strlen(list);
-        if (node->is_member && node->is_up && node->client[0] &&
-            at + strlen(node->client) < NAMED_MEMBERS_BYTES_MAX)
-            snprintf(list + at, sizeof(list) - at, "%s%s", at ? "," : "", node->client);
-    }
-    partition_map_status_deinit(&survey);
-    admin_fail(call, 503, "not_leader", ADMIN_ASK_A_MEMBER "%s", list);
-}
-
 static void
 forward(struct admin_call *call)
 {
@@ -66,7 +47,7 @@ forward(struct admin_call *call)
     int64_t status = admin_integer(reply, "status");
     json_t *result = json_object_get(reply, "result");
     if (rc == -SKEIN_EFORMAT) {
-        refer_to_members(call);
+        compat_refer_to_members(call);
     } else if (rc < 0 || status < 200 || status > 599) {
         admin_fail_with(call, rc < 0 ? rc : -SKEIN_EUNKNOWN, "");
     } else {

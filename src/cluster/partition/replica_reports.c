@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "cluster/compat/peers.h"
 #include "cluster/failure/detector.h"
 #include "cluster/partition/internal.h"
 #include "replica/control.h"
@@ -13,7 +14,6 @@
 #define ASK_ONE_NS (2500 * PARTITION_MS)
 /* Longer than the pause between two attempts to connect. */
 #define DIAL_NS (600 * PARTITION_MS)
-#define PROBE_NS (500 * PARTITION_MS)
 
 void
 replica_reports_deinit(struct replica_reports *replica_reports)
@@ -201,34 +201,6 @@ expect(struct inquiry *inquiry, uint32_t partition, uint32_t node, uint32_t sinc
     replica_report->is_older = call && call->call.status == -SKEIN_EFORMAT;
 }
 
-/* Version 0.2.0 sends no report, but two of its calls begin with a read barrier. */
-static void
-probe_older(const struct inquiry *inquiry, struct replica_reports *replica_reports)
-{
-    struct partition_call *calls = mem_alloc(replica_reports->count * sizeof *calls);
-    size_t *places = mem_alloc(replica_reports->count * sizeof *places);
-    uint32_t count = 0;
-    for (size_t i = 0; i < replica_reports->count; i++) {
-        const struct replica_report *replica_report = replica_reports_at(replica_reports, i);
-        if (!replica_report->is_older || (!inquiry->map && replica_report->partition > 0))
-            continue;
-        places[count] = i;
-        calls[count++] =
-            (struct partition_call){inquiry->map ? PARTITION_GENERATION : PARTITION_MAP_READ,
-                                    inquiry->map ? replica_report->partition : PARTITION_DIRECTORY,
-                                    replica_report->node,
-                                    {.kind = REPLICA_READ}};
-    }
-    partition_call_all(inquiry->shard, calls, count, skein_deadline_in(PROBE_NS));
-    for (uint32_t i = 0; i < count; i++) {
-        if (calls[i].call.status == 0)
-            replica_reports->list[places[i]].state = REPLICA_REPORT_CURRENT;
-        bytes_unref(&calls[i].call.reply);
-    }
-    mem_free(places);
-    mem_free(calls);
-}
-
 struct replica_reports
 replica_reports_group(const struct replica_reports *all, size_t first)
 {
@@ -300,7 +272,7 @@ collect(struct partition_shard *shard, struct partition_map *map, uint32_t parti
             *replica_reports_add(out, 0, 0) = *one;
     }
     sort(out);
-    probe_older(inquiry, out);
+    compat_probe_replicas(inquiry->shard, inquiry->map != NULL, out);
     if (map && all)
         replica_reports_discount_removed(out, map);
     for (size_t first = 0; first < out->count;) {

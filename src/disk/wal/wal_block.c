@@ -5,6 +5,7 @@
 
 #include "base/crc32c.h"
 #include "base/wire.h"
+#include "disk/compat/wal_unsectored.h"
 #include "skein/error.h"
 
 static const char header_magic[8] = {'S', 'K', 'E', 'I', 'N', 'W', 'A', 'L'};
@@ -13,39 +14,6 @@ static bool
 is_zero(const uint8_t *data, size_t count)
 {
     return count == 0 || (data[0] == 0 && memcmp(data, data + 1, count - 1) == 0);
-}
-
-#define MARK_OLD_BYTES 56u
-#define CARRY_OLD_BYTES 88u
-
-static size_t
-mark_bytes(enum wal_block_layout layout)
-{
-    switch (layout) {
-    case WAL_LAYOUT_BARE:
-        return 0;
-    case WAL_LAYOUT_MARK:
-        return MARK_OLD_BYTES;
-    case WAL_LAYOUT_GROUPS:
-    case WAL_LAYOUT_SECTORS:
-        return WAL_MARK_BYTES;
-    }
-    return 0;
-}
-
-/* Whether the layout supports several groups, and so a carry of several blocks. */
-static bool
-has_groups(enum wal_block_layout layout)
-{
-    return layout == WAL_LAYOUT_GROUPS || layout == WAL_LAYOUT_SECTORS;
-}
-
-static size_t
-payload_bytes_max(enum wal_block_layout layout)
-{
-    if (layout == WAL_LAYOUT_SECTORS)
-        return WAL_PAYLOAD_BYTES;
-    return WAL_BLOCK_BYTES - WAL_BLOCK_HEAD_BYTES - mark_bytes(layout);
 }
 
 void
@@ -68,38 +36,28 @@ wal_state_decode(const uint8_t from[WAL_STATE_BYTES])
     };
 }
 
-/* The mark of format 2 is a prefix of the later mark. */
-static void
-mark_encode(uint8_t *raw, const struct wal_block *block)
+void
+wal_mark_encode(uint8_t to[WAL_MARK_BYTES], const struct wal_mark *mark)
 {
-    uint8_t *to = raw + WAL_BLOCK_BYTES - mark_bytes(block->layout);
-    const struct wal_mark *mark = &block->mark;
     wal_state_encode(to, &mark->state);
     wire_store(to + 40, mark->last_index, 8);
     wire_store(to + 48, mark->last_term, 8);
-    if (!has_groups(block->layout))
-        return;
     wire_store(to + 56, mark->term_max, 8);
     wire_store(to + 64, mark->index_max, 8);
     wire_store(to + 72, mark->group, 4);
     wire_store(to + 76, mark->group_count, 4);
-    raw[44] = mark->alone;
 }
 
-static struct wal_mark
-mark_decode(const uint8_t *raw, enum wal_block_layout layout)
+struct wal_mark
+wal_mark_decode(const uint8_t from[WAL_MARK_BYTES])
 {
-    const uint8_t *from = raw + WAL_BLOCK_BYTES - mark_bytes(layout);
     struct wal_mark mark = {.state = wal_state_decode(from),
                             .last_index = wire_load(from + 40, 8),
                             .last_term = wire_load(from + 48, 8)};
-    if (!has_groups(layout))
-        return mark;
     mark.term_max = wire_load(from + 56, 8);
     mark.index_max = wire_load(from + 64, 8);
     mark.group = (uint32_t)wire_load(from + 72, 4);
     mark.group_count = (uint32_t)wire_load(from + 76, 4);
-    mark.alone = raw[44];
     return mark;
 }
 
@@ -133,9 +91,8 @@ sectors_seal(uint8_t *raw, const struct wal_block *block)
 }
 
 void
-wal_block_seal(uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *block)
+wal_head_encode(uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *block)
 {
-    skein_assert(block->payload_bytes <= payload_bytes_max(block->layout));
     skein_assert(block->number < block->count);
     raw[4] = (uint8_t)block->kind;
     raw[5] = (uint8_t)block->layout;
@@ -151,16 +108,24 @@ wal_block_seal(uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *block)
     wire_store(raw + 44, 0, 4);
     size_t used = WAL_BLOCK_HEAD_BYTES + block->payload_bytes;
     memset(raw + used, 0, WAL_BLOCK_BYTES - used);
-    if (block->layout != WAL_LAYOUT_BARE)
-        mark_encode(raw, block);
-    if (block->layout == WAL_LAYOUT_SECTORS)
-        sectors_seal(raw, block);
-    else
-        wire_store(raw, crc32c(0, raw + 4, WAL_BLOCK_BYTES - 4), 4);
 }
 
-static void
-block_decode(const uint8_t *raw, struct wal_block *block)
+void
+wal_block_seal(uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *block)
+{
+    if (block->layout != WAL_LAYOUT_SECTORS) {
+        wal_unsectored_seal(raw, block);
+        return;
+    }
+    skein_assert(block->payload_bytes <= WAL_PAYLOAD_BYTES);
+    wal_head_encode(raw, block);
+    wal_mark_encode(raw + WAL_BLOCK_BYTES - WAL_MARK_BYTES, &block->mark);
+    raw[WAL_ALONE_AT] = block->mark.alone;
+    sectors_seal(raw, block);
+}
+
+void
+wal_head_decode(const uint8_t *raw, struct wal_block *block)
 {
     *block = (struct wal_block){
         .kind = raw[4],
@@ -173,18 +138,16 @@ block_decode(const uint8_t *raw, struct wal_block *block)
         .count = (uint16_t)wire_load(raw + 42, 2),
         .layout = raw[5],
     };
-    if (raw[5] != WAL_LAYOUT_BARE && raw[5] <= WAL_LAYOUT_SECTORS)
-        block->mark = mark_decode(raw, block->layout);
 }
 
 /* Checks the fields of one block against each other. **Returns** the fault, or NULL. */
 static const char *
-block_fault(const uint8_t *raw, const struct wal_block *block)
+field_fault(const uint8_t *raw, const struct wal_block *block, size_t payload_bytes_max)
 {
     if (raw[4] != WAL_BLOCK_CARRY && raw[4] != WAL_BLOCK_DATA)
         return "unknown kind of block";
-    if (raw[5] > WAL_LAYOUT_SECTORS || raw[44] > has_groups(block->layout) ||
-        !is_zero(raw + 45, 3) || block->payload_bytes > payload_bytes_max(block->layout))
+    if (raw[5] > WAL_LAYOUT_SECTORS || raw[WAL_ALONE_AT] > 1 || !is_zero(raw + 45, 3) ||
+        block->payload_bytes > payload_bytes_max)
         return "senseless block head";
     if (block->mark.group >= WAL_GROUPS_MAX || block->mark.group_count > WAL_GROUPS_MAX)
         return "senseless mark";
@@ -192,50 +155,20 @@ block_fault(const uint8_t *raw, const struct wal_block *block)
         return "senseless batch length";
     if (block->batch == 0 || block->at.block < 1u + block->number)
         return "senseless batch number";
-    bool carries = block->kind == WAL_BLOCK_CARRY;
-    if (carries != (block->at.block == 1) &&
-        !(carries && has_groups(block->layout) && block->at.block > 1))
+    if (block->at.block == 1 && block->kind != WAL_BLOCK_CARRY)
         return "carry block out of place";
-    if (carries && !has_groups(block->layout) && block->payload_bytes != CARRY_OLD_BYTES)
-        return "carry block of a wrong length";
     return NULL;
 }
 
-/* Also checks that the block belongs at @at in this generation. **Returns** the fault, or NULL. */
-static const char *
-place_fault(const uint8_t *raw, const struct wal_block *block, struct wal_position at,
-            uint64_t generation)
+const char *
+wal_block_fault(const uint8_t *raw, const struct wal_block *block, struct wal_position at,
+                uint64_t generation, size_t payload_bytes_max)
 {
     if (block->generation > generation)
         return "block of a later generation";
     if (block->at.segment != at.segment || block->at.block != at.block)
         return "block that belongs to another place";
-    return block_fault(raw, block);
-}
-
-/* Formats 1 to 3 have one checksum for the entire block. */
-static void
-judge_unsectored(struct wal_judged *judged, const uint8_t *raw, struct wal_position at,
-                 uint64_t generation)
-{
-    judged->verdict = WAL_VERDICT_BAD;
-    judged->reason = "checksum does not match";
-    if (wire_load(raw, 4) != crc32c(0, raw + 4, WAL_BLOCK_BYTES - 4))
-        return;
-    struct wal_block block;
-    block_decode(raw, &block);
-    judged->reason = NULL;
-    if (block.generation < generation) {
-        judged->verdict = WAL_VERDICT_BLANK;
-        return;
-    }
-    judged->reason = block.layout == WAL_LAYOUT_SECTORS ? "block of a later version"
-                                                        : place_fault(raw, &block, at, generation);
-    if (judged->reason)
-        return;
-    judged->verdict = WAL_VERDICT_GOOD;
-    judged->head = judged->fresh = true;
-    judged->block = block;
+    return field_fault(raw, block, payload_bytes_max);
 }
 
 enum sector_verdict { SECTOR_FRESH, SECTOR_BLANK, SECTOR_BAD };
@@ -268,12 +201,15 @@ judge_sectors(struct wal_judged *judged, const uint8_t *raw, struct wal_position
             judged->head = true;
     }
     if (judged->head) {
-        block_decode(raw, &judged->block);
-        if (blank + bad > 0)
-            judged->block.mark = (struct wal_mark){0};
-        judged->reason = judged->block.layout == WAL_LAYOUT_SECTORS
-                             ? place_fault(raw, &judged->block, at, generation)
-                             : "block of an older version";
+        wal_head_decode(raw, &judged->block);
+        if (blank + bad == 0) {
+            judged->block.mark = wal_mark_decode(raw + WAL_BLOCK_BYTES - WAL_MARK_BYTES);
+            judged->block.mark.alone = raw[WAL_ALONE_AT];
+        }
+        judged->reason =
+            judged->block.layout == WAL_LAYOUT_SECTORS
+                ? wal_block_fault(raw, &judged->block, at, generation, WAL_PAYLOAD_BYTES)
+                : "block of an older version";
         judged->head = judged->reason == NULL;
     }
     if (!judged->reason && bad > 0)
@@ -296,7 +232,7 @@ wal_block_judge(const uint8_t raw[WAL_BLOCK_BYTES], struct wal_position at, uint
     if (sectored)
         judge_sectors(&judged, raw, at, generation);
     else
-        judge_unsectored(&judged, raw, at, generation);
+        judged = wal_unsectored_judge(raw, at, generation);
     return judged;
 }
 
@@ -305,9 +241,9 @@ wal_block_payload(const uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *bl
                   uint8_t to[WAL_BLOCK_BYTES])
 {
     size_t count = block->payload_bytes;
-    memcpy(to, raw + WAL_BLOCK_HEAD_BYTES, count);
     if (block->layout != WAL_LAYOUT_SECTORS)
-        return count;
+        return wal_unsectored_payload(raw, block, to);
+    memcpy(to, raw + WAL_BLOCK_HEAD_BYTES, count);
     const uint8_t *saved = raw + WAL_BLOCK_BYTES - WAL_MARK_BYTES - WAL_SAVED_BYTES;
     for (size_t i = 1; i < WAL_SECTORS; i++, saved += WAL_TAG_BYTES) {
         size_t at = i * WAL_SECTOR_BYTES - WAL_BLOCK_HEAD_BYTES;

@@ -59,17 +59,6 @@ wal_carry_encode(uint8_t *to, const struct wal_carry *carry, const struct wal_gr
     }
 }
 
-void
-wal_carry_convert(const uint8_t from[WAL_CARRY_OLD_BYTES],
-                  uint8_t to[WAL_CARRY_HEAD_BYTES + WAL_CARRY_ROW_BYTES])
-{
-    struct wal_carry carry = {.continuing_bytes = wire_load(from + 40, 8),
-                              .after.state = wal_state_decode(from + 48)};
-    struct wal_mark row = {.state = wal_state_decode(from)};
-    head_store(to, &carry, 1, 0);
-    mark_store(to + WAL_CARRY_HEAD_BYTES, &row);
-}
-
 int
 wal_carry_decode(const uint8_t head[WAL_CARRY_HEAD_BYTES], struct wal_carry *out_carry)
 {

@@ -15,7 +15,6 @@
 
 #define WAL_CARRY_HEAD_BYTES 80u
 #define WAL_CARRY_ROW_BYTES 60u
-#define WAL_CARRY_OLD_BYTES 88u /* of versions 1 and 2: one group, and no last entry */
 
 struct wal_carry {
     uint64_t continuing_bytes; /* 0: no frame continues, and any incomplete frame is dropped */
@@ -28,9 +27,6 @@ struct wal_carry {
 size_t wal_carry_bytes(const struct wal_groups *groups);
 /* wal_carry_encode - write wal_carry_bytes to @to. It ignores @carry's row_count and lasts. */
 void wal_carry_encode(uint8_t *to, const struct wal_carry *carry, const struct wal_groups *groups);
-/* wal_carry_convert - convert a carry of format 1 or 2 to the current format. */
-void wal_carry_convert(const uint8_t from[WAL_CARRY_OLD_BYTES],
-                       uint8_t to[WAL_CARRY_HEAD_BYTES + WAL_CARRY_ROW_BYTES]);
 
 /* wal_carry_decode - decode the head. **Returns** 0 or -SKEIN_ECORRUPT. */
 int wal_carry_decode(const uint8_t head[WAL_CARRY_HEAD_BYTES],

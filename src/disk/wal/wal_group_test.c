@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "base/prng.h"
 #include "base/wire.h"
+#include "disk/compat/wal_unsectored.h"
 #include "disk/wal/wal_frame.h"
 #include "tests/support/wal_fixture.h"
 #include "skein/error.h"

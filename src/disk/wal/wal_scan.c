@@ -208,12 +208,7 @@ collect(struct wal_scan *scan, const struct wal_block *block, const uint8_t *raw
     if (carries && scan->payload_bytes > scan->carry_bytes)
         return contradiction(scan, block, "a carry behind the frames of its batch");
     uint8_t *to = scan->payload + scan->payload_bytes;
-    if (carries && block->layout < WAL_LAYOUT_GROUPS) {
-        wal_carry_convert(raw + WAL_BLOCK_HEAD_BYTES, to);
-        scan->payload_bytes += WAL_CARRY_HEAD_BYTES + WAL_CARRY_ROW_BYTES;
-    } else {
-        scan->payload_bytes += wal_block_payload(raw, block, to);
-    }
+    scan->payload_bytes += wal_block_payload(raw, block, to);
     if (carries)
         scan->carry_bytes = scan->payload_bytes;
     scan->batch_have++;

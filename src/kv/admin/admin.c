@@ -15,8 +15,6 @@
 #include "resp/resp_reply.h"
 #include "skein/memory.h"
 
-#define EDITION_LOOK_NS UINT64_C(5000000)
-
 /* ---- the RESP port ---- */
 
 static enum skein_role
@@ -144,17 +142,6 @@ take_reply(struct skein_admin_key_call *call, struct bytes bytes)
     return rc;
 }
 
-/* A replica of version 0.2.0 would take the metadata for a part of the command. */
-static bool
-partitions_keep_metadata(const struct kv_server *server, uint64_t deadline_ns)
-{
-    while (kv_server_edition(server) < KV_EDITION_METADATA && skein_now_ns() < deadline_ns &&
-           kv_server_edition_comes(server, KV_EDITION_METADATA) &&
-           skein_sleep(skein_deadline_in(EDITION_LOOK_NS)) == 0)
-        continue;
-    return kv_server_edition(server) >= KV_EDITION_METADATA;
-}
-
 static int
 submit_tagged(struct kv_server *server, const struct skein_admin_key_call *call,
               struct kv_slots slots, struct replica_call *inner)
@@ -186,7 +173,7 @@ submit(struct kv_server *server, const struct skein_admin_key_call *call, struct
         rc = control_write(kv_server_group(server, part->id), call->metadata, command,
                            call->deadline_ns, &inner.reply);
     if (rc == -SKEIN_EMOVED)
-        rc = is_tagged && partitions_keep_metadata(server, call->deadline_ns)
+        rc = is_tagged && kv_server_await_edition(server, KV_EDITION_METADATA, call->deadline_ns)
                  ? submit_tagged(server, call, slots, &inner)
                  : kv_submit(server, slots, &inner, call->deadline_ns);
     server->clients.api_call_count--;

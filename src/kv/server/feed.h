@@ -29,7 +29,7 @@
 #define KV_FEED_BARRIER 4u    /* catch up with the leader first, and then do not wait */
 /* Of a reply. */
 #define KV_FEED_MORE 1u    /* it was cut short */
-#define KV_FEED_RELAYED 2u /* messages and events still travel as notes (partition/relay_old.c) */
+#define KV_FEED_RELAYED 2u /* messages and events still travel as notes (compat/server) */
 
 /* Any other kind is the letter of a keyspace event, whose name and key follow. */
 enum kv_feed_kind {

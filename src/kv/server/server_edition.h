@@ -6,7 +6,7 @@
 
 struct kv_server;
 
-/* The edition of the partitions (server_edition.c). A worker is told by the main server. */
+/* The edition of the partitions (kv/compat/server). A worker is told by the main server. */
 struct kv_server_edition {
     uint32_t known; /* all have at least this one */
     bool is_followed, has_older_leader;
@@ -19,6 +19,9 @@ struct kv_server_edition {
 uint32_t kv_server_edition(const struct kv_server *server);
 /* kv_server_edition_comes - no node is known to lack @edition, so it is worth waiting for. */
 bool kv_server_edition_comes(const struct kv_server *server, uint32_t edition);
+/* kv_server_await_edition - wait for it while that is so. Returns whether it is in force. */
+bool kv_server_await_edition(const struct kv_server *server, uint32_t edition,
+                             uint64_t deadline_ns);
 /* kv_server_transacts - false while some partition has no transactions (kv/server/txn.h). It
  * suspends where that is about to change. */
 bool kv_server_transacts(struct kv_server *server);

@@ -4,7 +4,7 @@
 #include "base/mutation.h"
 #include "replica/apply/apply.h"
 #include "replica/apply/backlog.h"
-#include "replica/control/edition_raise.h"
+#include "replica/compat/edition_raise.h"
 #include "replica/control/internal.h"
 #include "replica/propose/propose.h"
 #include "replica/reconfig/members.h"

@@ -16,7 +16,7 @@
 #include "replica/apply/backlog.h"
 #include "replica/apply/load.h"
 #include "replica/apply/snapshot_receive.h"
-#include "replica/control/edition_raise.h"
+#include "replica/compat/edition_raise.h"
 #include "replica/reconfig/members.h"
 #include "replica/request/answer.h"
 #include "replica/snapshot/persist.h"

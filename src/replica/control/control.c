@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "replica/control/edition_raise.h"
+#include "replica/compat/edition_raise.h"
 #include "replica/control/internal.h"
 #include "replica/membership/indexes.h"
 #include "replica/session/sessions_internal.h"
@@ -11,64 +11,15 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-#define POLL_NS UINT64_C(10000000)
-
 /* The reply to an update is one byte, an index into this table. */
 static const int update_results[] = {0, -SKEIN_EINVALID, -SKEIN_ENOTFOUND, -SKEIN_EAGAIN};
-
-void
-control_want_edition(struct replica *replica)
-{
-    replica->wants_control = true;
-    edition_heard(replica->host);
-}
-
-static bool
-has_older_member(const struct replica *replica)
-{
-    const struct roster *roster = members_roster(replica);
-    for (uint32_t i = 0; i < roster->count; i++) {
-        const struct peer *peer = host_peer(replica->host, roster_at(roster, i)->node);
-        if (peer && peer->edition.log && peer->edition.log < REPLICA_EDITION_CONTROL)
-            return true;
-    }
-    return edition_known(replica->host).log < REPLICA_EDITION_CONTROL;
-}
-
-static int
-await_edition(struct replica *replica, uint64_t deadline_ns)
-{
-    struct host *host = replica->host;
-    struct bytes reply = {0};
-    if (replica->edition.log >= REPLICA_EDITION_CONTROL)
-        return 0;
-    if (has_older_member(replica))
-        return -SKEIN_EFORMAT;
-    int rc = control_submit(replica, CONTROL_PROBE, (struct bytes){0}, deadline_ns, &reply);
-    bytes_unref(&reply);
-    /* The probe is meant to be rejected, and its outcome says nothing about the caller's write. */
-    if (rc < 0 && rc != -SKEIN_EINVALID)
-        return rc == -SKEIN_EUNKNOWN ? -SKEIN_ENOLEADER : rc;
-    host->requests.local_count++; /* replica_stop waits for this fiber */
-    for (rc = 0; rc == 0 && replica->edition.log < REPLICA_EDITION_CONTROL;) {
-        if (host->stopping)
-            rc = -SKEIN_ECLOSED;
-        else if (skein_now_ns() >= deadline_ns || has_older_member(replica))
-            rc = -SKEIN_EFORMAT;
-        else
-            rc = skein_sleep(skein_deadline_in(POLL_NS));
-    }
-    if (--host->requests.local_count == 0)
-        skein_wake_all(&host->requests.idle_wake);
-    return rc;
-}
 
 /* Frees @body. */
 static int
 submit(struct replica *replica, enum control_kind kind, struct wire_writer *body,
        uint64_t deadline_ns, struct bytes *out_reply)
 {
-    int rc = await_edition(replica, deadline_ns);
+    int rc = edition_await_control(replica, deadline_ns);
     if (rc == 0)
         rc = control_submit(replica, kind, bytes_borrow(body->data, body->count), deadline_ns,
                             out_reply);

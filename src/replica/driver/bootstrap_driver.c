@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* bootstrap.h driven: gossip, the durable steps of the bootstrap, and letting new disks in. */
 #include "core/backoff.h"
-#include "replica/control/edition_raise.h"
+#include "replica/compat/edition_raise.h"
 #include "replica/driver/round.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/status_msg.h"

@@ -4,7 +4,7 @@
 #include "replica/apply/backlog.h"
 #include "replica/apply/load.h"
 #include "replica/apply/snapshot_receive.h"
-#include "replica/control/edition_raise.h"
+#include "replica/compat/edition_raise.h"
 #include "replica/driver/driver.h"
 #include "replica/driver/inbox.h"
 #include "replica/driver/ready.h"

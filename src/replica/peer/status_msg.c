@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "obs/log.h"
-#include "replica/control/edition_raise.h"
+#include "replica/compat/edition_raise.h"
 #include "replica/membership/indexes.h"
 #include "replica/membership/peers.h"
 #include "replica/peer/balance.h"

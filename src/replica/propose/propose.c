@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* From the queue into the log, the read index or the leader's hands. */
 #include "base/mem.h"
-#include "replica/control/edition_raise.h"
+#include "replica/compat/edition_raise.h"
 #include "replica/control/internal.h"
 #include "replica/peer/foreign_cluster.h"
 #include "replica/propose/propose.h"

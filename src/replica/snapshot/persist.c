@@ -9,7 +9,7 @@
 #include "disk/checkpoint/checkpoint_block.h"
 #include "disk/explain.h"
 #include "replica/control.h"
-#include "replica/control/edition_raise.h"
+#include "replica/compat/edition_raise.h"
 #include "replica/snapshot/persist.h"
 #include "replica/wire/entry.h"
 #include "replica/state/replica.h"

@@ -24,7 +24,6 @@
 #include "skein/error.h"
 
 #define SECOND_NS UINT64_C(1000000000)
-#define EDITION_LOOK_NS UINT64_C(5000000)
 #define LINGER_BYTES_MAX ((size_t)1 << 20)
 
 static int
@@ -135,28 +134,6 @@ is_too_new(const struct kv_server *server, const struct kv_arg *argv, uint32_t a
 {
     uint8_t edition = kv_edition_of(argv, argc);
     return edition > 1 && edition > kv_server_edition(server);
-}
-
-bool
-kv_conn_too_new(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
-{
-    return kv_conn_lacks_edition(conn, kv_edition_of(argv, argc));
-}
-
-bool
-kv_conn_lacks_edition(struct kv_conn *conn, uint8_t edition)
-{
-    uint64_t deadline_ns = skein_deadline_in(conn->server->options.command_timeout_ns);
-    if (edition <= 1)
-        return false;
-    while (edition > kv_server_edition(conn->server) && skein_now_ns() < deadline_ns &&
-           kv_server_edition_comes(conn->server, edition))
-        if (skein_sleep(skein_deadline_in(EDITION_LOOK_NS)) < 0)
-            break;
-    if (edition <= kv_server_edition(conn->server))
-        return false;
-    kv_reply_error(conn_buffer_out(conn), KV_REPLY_NOTYET);
-    return true;
 }
 
 static bool

@@ -8,7 +8,7 @@
 
 #include "replica/apply/apply.h"
 #include "replica/control.h"
-#include "replica/control/edition_raise.h"
+#include "replica/compat/edition_raise.h"
 #include "replica/control/internal.h"
 #include "replica/replica.h"
 #include "replica/request/request.h"

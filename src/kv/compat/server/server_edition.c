@@ -3,7 +3,8 @@
  * The edition of commands that this node's clients may use (kv/command/edition.h). Each partition
  * is a Raft group with its own edition, and may lie on data nodes that the root does not wait for.
  * So a node with a partition map asks them all, until all have the newest edition. Editions never
- * decrease, and a new partition inherits its parent's.
+ * decrease, and a new partition inherits its parent's. Release 0.2.0 does not know the question,
+ * and has no transactions.
  */
 #include "core/backoff.h"
 #include "kv/command/edition.h"

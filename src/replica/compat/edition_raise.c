@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "replica/control/edition_raise.h"
+/* A Raft group whose members may run earlier releases. 0.1.0 reads log edition 2, so it knows no
+ * keys, host names or control commands. Each release has its own edition of the store. */
+#include "replica/compat/edition_raise.h"
 #include "replica/edition.h"
 
 #include <inttypes.h>
@@ -7,6 +9,7 @@
 
 #include "base/mutation.h"
 #include "obs/log.h"
+#include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/membership/indexes.h"
 #include "replica/request/request.h"
@@ -15,6 +18,7 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
+#define POLL_NS UINT64_C(10000000)
 #define LOOK_NS UINT64_C(1000000000)
 /* Long enough for two status messages of every member that is up. */
 #define AWAIT_NS UINT64_C(2500000000)
@@ -149,15 +153,15 @@ edition_tick(struct replica *replica, uint64_t now_ns)
 }
 
 static bool
-has_older_member(const struct replica *replica)
+has_member_below(const struct replica *replica, uint16_t log_edition)
 {
     const struct roster *roster = members_roster(replica);
     for (uint32_t i = 0; i < roster->count; i++) {
         const struct peer *peer = host_peer(replica->host, roster_at(roster, i)->node);
-        if (peer && peer->edition.log && peer->edition.log < REPLICA_EDITION_COMPARES)
+        if (peer && peer->edition.log && peer->edition.log < log_edition)
             return true;
     }
-    return edition_known(replica->host).log < REPLICA_EDITION_COMPARES;
+    return edition_known(replica->host).log < log_edition;
 }
 
 bool
@@ -165,7 +169,7 @@ edition_holds_sessions(struct replica *replica, uint64_t now_ns)
 {
     uint64_t *until_ns = &replica->edition_awaited_until_ns;
     if (replica->edition.log >= REPLICA_EDITION_COMPARES || (*until_ns && now_ns >= *until_ns) ||
-        has_older_member(replica))
+        has_member_below(replica, REPLICA_EDITION_COMPARES))
         return false;
     list_for_each (link, &replica->queue) {
         if (!LIST_ENTRY(link, struct request, link)->in_session)
@@ -175,6 +179,42 @@ edition_holds_sessions(struct replica *replica, uint64_t now_ns)
         return true;
     }
     return false;
+}
+
+void
+control_want_edition(struct replica *replica)
+{
+    replica->wants_control = true;
+    edition_heard(replica->host);
+}
+
+int
+edition_await_control(struct replica *replica, uint64_t deadline_ns)
+{
+    struct host *host = replica->host;
+    struct bytes reply = {0};
+    if (replica->edition.log >= REPLICA_EDITION_CONTROL)
+        return 0;
+    if (has_member_below(replica, REPLICA_EDITION_CONTROL))
+        return -SKEIN_EFORMAT;
+    int rc = control_submit(replica, CONTROL_PROBE, (struct bytes){0}, deadline_ns, &reply);
+    bytes_unref(&reply);
+    /* The probe is meant to be rejected, and its outcome says nothing about the caller's write. */
+    if (rc < 0 && rc != -SKEIN_EINVALID)
+        return rc == -SKEIN_EUNKNOWN ? -SKEIN_ENOLEADER : rc;
+    host->requests.local_count++; /* replica_stop waits for this fiber */
+    for (rc = 0; rc == 0 && replica->edition.log < REPLICA_EDITION_CONTROL;) {
+        if (host->stopping)
+            rc = -SKEIN_ECLOSED;
+        else if (skein_now_ns() >= deadline_ns ||
+                 has_member_below(replica, REPLICA_EDITION_CONTROL))
+            rc = -SKEIN_EFORMAT;
+        else
+            rc = skein_sleep(skein_deadline_in(POLL_NS));
+    }
+    if (--host->requests.local_count == 0)
+        skein_wake_all(&host->requests.idle_wake);
+    return rc;
 }
 
 bool

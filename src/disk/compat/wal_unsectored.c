@@ -1,0 +1,94 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Log blocks from before release 0.1.0. */
+#include "disk/compat/wal_unsectored.h"
+
+#include "base/crc32c.h"
+#include "base/wire.h"
+#include "disk/wal/wal_carry.h"
+
+/* The mark of format 2 is a prefix of the later mark. */
+#define SHORT_MARK_BYTES 56u
+
+static size_t
+mark_bytes(const struct wal_block *block)
+{
+    if (block->layout == WAL_LAYOUT_GROUPS)
+        return WAL_MARK_BYTES;
+    return block->layout == WAL_LAYOUT_MARK ? SHORT_MARK_BYTES : 0;
+}
+
+static size_t
+payload_bytes_max(const struct wal_block *block)
+{
+    return WAL_BLOCK_BYTES - WAL_BLOCK_HEAD_BYTES - mark_bytes(block);
+}
+
+void
+wal_unsectored_seal(uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *block)
+{
+    uint8_t mark[WAL_MARK_BYTES];
+    skein_assert(block->payload_bytes <= payload_bytes_max(block));
+    wal_head_encode(raw, block);
+    wal_mark_encode(mark, &block->mark);
+    memcpy(raw + WAL_BLOCK_BYTES - mark_bytes(block), mark, mark_bytes(block));
+    raw[WAL_ALONE_AT] = block->layout == WAL_LAYOUT_GROUPS && block->mark.alone;
+    wire_store(raw, crc32c(0, raw + 4, WAL_BLOCK_BYTES - 4), 4);
+}
+
+/* Formats 1 and 2 have one group, whose carry is the first block of a segment. */
+static const char *
+fault_of(const uint8_t *raw, const struct wal_block *block, struct wal_position at,
+         uint64_t generation)
+{
+    if (block->layout == WAL_LAYOUT_SECTORS)
+        return "block of a later version";
+    const char *fault = wal_block_fault(raw, block, at, generation, payload_bytes_max(block));
+    if (fault || block->layout == WAL_LAYOUT_GROUPS)
+        return fault;
+    if (block->mark.alone)
+        return "senseless block head";
+    if (block->kind == WAL_BLOCK_CARRY && block->at.block != 1)
+        return "carry block out of place";
+    if (block->kind == WAL_BLOCK_CARRY && block->payload_bytes != WAL_CARRY_OLD_BYTES)
+        return "carry block of a wrong length";
+    return NULL;
+}
+
+struct wal_judged
+wal_unsectored_judge(const uint8_t raw[WAL_BLOCK_BYTES], struct wal_position at,
+                     uint64_t generation)
+{
+    uint8_t mark[WAL_MARK_BYTES] = {0};
+    struct wal_block block;
+    if (wire_load(raw, 4) != crc32c(0, raw + 4, WAL_BLOCK_BYTES - 4))
+        return (struct wal_judged){.verdict = WAL_VERDICT_BAD, .reason = "checksum does not match"};
+    wal_head_decode(raw, &block);
+    if (block.generation < generation)
+        return (struct wal_judged){.verdict = WAL_VERDICT_BLANK};
+    memcpy(mark, raw + WAL_BLOCK_BYTES - mark_bytes(&block), mark_bytes(&block));
+    block.mark = wal_mark_decode(mark);
+    block.mark.alone = raw[WAL_ALONE_AT];
+    const char *fault = fault_of(raw, &block, at, generation);
+    if (fault)
+        return (struct wal_judged){.verdict = WAL_VERDICT_BAD, .reason = fault};
+    return (struct wal_judged){
+        .verdict = WAL_VERDICT_GOOD, .head = true, .fresh = true, .block = block};
+}
+
+size_t
+wal_unsectored_payload(const uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *block,
+                       uint8_t to[WAL_BLOCK_BYTES])
+{
+    const uint8_t *from = raw + WAL_BLOCK_HEAD_BYTES;
+    if (block->kind != WAL_BLOCK_CARRY || block->layout == WAL_LAYOUT_GROUPS) {
+        memcpy(to, from, block->payload_bytes);
+        return block->payload_bytes;
+    }
+    /* The state, the continuing bytes and the state after them become a head and one row. */
+    memset(to, 0, WAL_CARRY_HEAD_BYTES + WAL_CARRY_ROW_BYTES);
+    memcpy(to, from + WAL_STATE_BYTES, 8);
+    wire_store(to + 8, 1, 4);
+    memcpy(to + 16, from + WAL_STATE_BYTES + 8, WAL_STATE_BYTES);
+    memcpy(to + WAL_CARRY_HEAD_BYTES, from, WAL_STATE_BYTES);
+    return WAL_CARRY_HEAD_BYTES + WAL_CARRY_ROW_BYTES;
+}

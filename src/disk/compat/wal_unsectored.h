@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef DISK_COMPAT_WAL_UNSECTORED_H
+#define DISK_COMPAT_WAL_UNSECTORED_H
+
+#include "disk/wal/wal_block.h"
+
+/*
+ * The log's formats 1 to 3, which have one checksum for an entire block. Only builds before 0.1.0
+ * wrote them, but every release has read them. The functions of wal_block.h pass such blocks on to
+ * these, and tests seal them.
+ */
+
+#define WAL_CARRY_OLD_BYTES 88u /* of formats 1 and 2: one group, and no last entry */
+
+void wal_unsectored_seal(uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *block);
+struct wal_judged wal_unsectored_judge(const uint8_t raw[WAL_BLOCK_BYTES], struct wal_position at,
+                                       uint64_t generation);
+/* wal_unsectored_payload - a carry comes out in the current format. */
+size_t wal_unsectored_payload(const uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *block,
+                              uint8_t to[WAL_BLOCK_BYTES]);
+
+/* ---- what all formats share (wal_block.c) ---- */
+
+#define WAL_ALONE_AT 44 /* the mark's `alone` is in the head */
+
+/* wal_head_encode - also zero all that follows the payload. */
+void wal_head_encode(uint8_t raw[WAL_BLOCK_BYTES], const struct wal_block *block);
+void wal_head_decode(const uint8_t *raw, struct wal_block *block);
+void wal_mark_encode(uint8_t to[WAL_MARK_BYTES], const struct wal_mark *mark);
+struct wal_mark wal_mark_decode(const uint8_t from[WAL_MARK_BYTES]);
+/* wal_block_fault - why the block makes no sense at @at in this generation, or NULL. */
+const char *wal_block_fault(const uint8_t *raw, const struct wal_block *block,
+                            struct wal_position at, uint64_t generation, size_t payload_bytes_max);
+
+#endif
