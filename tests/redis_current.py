@@ -35,6 +35,7 @@ INTENDED = [
     (r"x(group|ack|\S*claim|readgroup|setid|delex)", ["aborts"]),  # a change of a group is a write
     (r"set (?=.*GET).*IFD.. (?!\w{16}\b)", []),  # Redis sends two replies
     (r"hsetex .*FIELDS.* [NX]X", []),  # Skein takes Valkey's options in Redis' order too
+    (r"hsetex(?=.* [NX]X).* (F.X|[EP]X(AT)?|KEEPTTL) .*\1", []),  # and only once, as Redis does
     (r"xreadgroup .*CLAIM.* [\d-]+ >", []),  # after one stream's history, Redis forgets CLAIM
     (r"h?incrbyfloat .* \d{19}", []),  # Skein adds exactly
     (r"hget(del|ex) (?!hash)", ["reply"]),  # of two errors, Skein reports the bad argument

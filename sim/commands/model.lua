@@ -665,6 +665,8 @@ local function check(writes, keys, command)
   local before, model = read_all(keys), M[command[1]]
   db, real = copy(before), redis.pcall(unpack(command))
   local failed = type(real) == 'table' and real.err
+  -- A node allows the newest commands only once it has heard from every partition.
+  if failed and failed:find('^NOTYET') then model = nil end
   local is_valid, expected = pcall(model or function() error(SKIP) end, slice(command, 2))
   if is_valid and failed then return 'fails with ' .. failed end
   if expected == FAIL and not failed then return 'does not fail' end

@@ -170,7 +170,10 @@ check_transaction(struct command_client *client, const struct exchange *exchange
     uint32_t count = exchange->count - first - 2, queued = 0;
     for (uint32_t i = 0; i < count; i++)
         queued += reply_is(&exchange->replies[first + 1 + i], "QUEUED");
-    if (result->type == SKEIN_REDIS_ERROR  ? redis_is_error(result, "EXECABORT") && queued == count
+    /* With a reason of its own, such as a script at a limit, EXEC may discard what was queued. */
+    bool blames_queueing =
+        redis_is_error(result, "EXECABORT") && !strstr(result->data, "because of: ");
+    if (result->type == SKEIN_REDIS_ERROR  ? blames_queueing && queued == count
         : result->type == SKEIN_REDIS_NULL ? first == 0
                                            : result->count != count || queued != count) {
         sim_violation(client->cluster, SIM_SAFETY,

@@ -194,7 +194,7 @@ next_multibulk(struct kv_resp *parser, const uint8_t *data, size_t count)
             rc = begin_bulk(parser, data, count);
         if (rc > 0 && parser->position + (size_t)parser->bulk_bytes > parser->command_bytes_max) {
             snprintf(parser->error, sizeof(parser->error),
-                     "ERR Protocol error: command is larger than %zu bytes",
+                     "ERR Protocol error: command is larger than %zu bytes (--query-bytes-max)",
                      parser->command_bytes_max);
             return broken(parser, parser->error);
         }

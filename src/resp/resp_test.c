@@ -128,7 +128,8 @@ large_command(void **state)
         memset(wire_put_space(&out, 600000), 'v', 600000);
         wire_put_raw(&out, "\r\n", 2);
     }
-    const char *wanted = "!ERR Protocol error: command is larger than 1048576 bytes";
+    const char *wanted =
+        "!ERR Protocol error: command is larger than 1048576 bytes (--query-bytes-max)";
     for (size_t step = 4093; step <= out.count; step *= 7) {
         struct outcome outcome;
         run(&outcome, out.data, out.count, step);

@@ -97,3 +97,30 @@ def dead_node_loses_its_turn(shape):
     expect(shape.client(2).call("RPUSH", "d", "a"), 1)
     expect(client.reply(), [b"d", b"a"])
     doomed.close()
+
+
+@case(sampled=True)
+def moves_precede_the_next_read(shape):
+    """Of the same node's clients; docs/store/data-types.md lists that difference."""
+    pusher, reader = shape.client(1), shape.client(2)
+    for last in "ca":  # a chain, and a circle
+        movers = [block(shape, 2, "BRPOPLPUSH", *pair, 0) for pair in ("ab", "b" + last)]
+        expect(pusher.call("RPUSH", "a", "job"), 1)
+        expect([reader.call("LLEN", key) for key in "cba"], [key == last for key in "cba"])
+        expect([mover.reply() for mover in movers], [b"job"] * 2)
+        expect(pusher.call("DEL", last), 1)
+    block(shape, 2, "BLMOVE", "a", "b", "LEFT", "LEFT", 0)
+    reader.send(["WATCH", "b"], ["MULTI"], ["SET", "c", 1])
+    expect([reader.reply() for _ in range(3)][1], OK)
+    expect(pusher.call("RPUSH", "a", "job"), 1)
+    expect(reader.call("EXEC"), NOTHING)
+
+
+@case(sampled=True)
+def claim_wakes_for_an_idle_entry(shape):
+    other = shape.client(1)
+    expect(other.call("XGROUP", "CREATE", "s", "g", "$", "MKSTREAM"), OK)
+    client = block(shape, 3, "XREADGROUP", "GROUP", "g", "heir", "BLOCK", 0, "CLAIM", 300, "STREAMS", "s", ">")
+    other.send(["MULTI"], ["XADD", "s", 1, "f", "v"], ["XREADGROUP", "GROUP", "g", "dead", "STREAMS", "s", ">"], ["EXEC"])
+    [[_, [[name, _, idle_ms, delivery_count]]]] = client.reply()
+    expect((name, idle_ms >= 300, delivery_count), (b"1-0", True, 1))

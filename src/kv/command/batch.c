@@ -13,6 +13,12 @@
 #define CONTEXT_RESP3 0x10u
 #define CONTEXT_ADMIN 0x20u
 #define CONTEXT_RULES 0x40u
+#define CONTEXT_IN_MULTI 0x80u
+#define LACK_SHIFT 22
+#define ARGC_MASK ((1u << LACK_SHIFT) - 1)
+#define REFERENCE (1u << 31)
+/* A transaction looks for a text among so many that came before it. */
+#define SHARED_TEXTS_MAX 256u
 
 bool
 kv_limits_ok(const struct kv_limits *limits)
@@ -88,12 +94,51 @@ kv_batch_add_in(struct wire_writer *out, const struct kv_context *context,
     bool admin = context->admin && out->data[0] >= KV_EDITION_FIELDS;
     uint32_t bits = context->db | (resp3 ? CONTEXT_RESP3 : 0) | (admin ? CONTEXT_ADMIN : 0) |
                     (has_rules ? CONTEXT_RULES : 0);
-    wire_put_u32(out, (argc + has_rules) | bits << CONTEXT_SHIFT);
+    uint32_t word = (argc + has_rules) | bits << CONTEXT_SHIFT;
+    if (out->data[0] >= KV_EDITION_REDIS_8)
+        word |= (context->in_multi ? CONTEXT_IN_MULTI << CONTEXT_SHIFT : 0) |
+                (uint32_t)context->lack << LACK_SHIFT;
+    wire_put_u32(out, word);
     for (uint32_t i = 0; i < argc; i++)
         put_argument(out, argv[i]);
     if (has_rules)
         put_argument(out, context->rules);
     wire_store(out->data + COUNT_OFFSET, wire_load(out->data + COUNT_OFFSET, 4) + 1, 4);
+}
+
+/* Returns how many bytes the argument at @at takes afterwards. */
+static size_t
+share_text(struct wire_writer *out, size_t at, struct wire_writer *texts)
+{
+    size_t bytes = 4 + wire_load(out->data + at, 4);
+    skein_assert(at < REFERENCE);
+    for (size_t n = 1; n <= texts->count / 4 && n <= SHARED_TEXTS_MAX; n++) {
+        size_t earlier = wire_load(texts->data + texts->count - 4 * n, 4);
+        if (memcmp(out->data + earlier, out->data + at, bytes) != 0)
+            continue;
+        wire_store(out->data + at, REFERENCE | (at - earlier), 4);
+        memmove(out->data + at + 4, out->data + at + bytes, out->count - at - bytes);
+        out->count -= bytes - 4;
+        return 4;
+    }
+    wire_put_u32(texts, (uint32_t)at);
+    return bytes;
+}
+
+void
+kv_batch_share_texts(struct wire_writer *out, size_t command_at, struct wire_writer *texts)
+{
+    uint32_t word = (uint32_t)wire_load(out->data + command_at, 4), argc = word & ARGC_MASK;
+    bool is_script = word >> CONTEXT_SHIFT & CONTEXT_IN_MULTI;
+    bool has_rules = word >> CONTEXT_SHIFT & CONTEXT_RULES;
+    if (out->data[0] < KV_EDITION_REDIS_8 || (!is_script && !has_rules))
+        return;
+    for (size_t i = 0, at = command_at + 4; i < argc; i++) {
+        if ((is_script && i == 1) || (has_rules && i + 1 == argc))
+            at += share_text(out, at, texts);
+        else
+            at += 4 + wire_load(out->data + at, 4);
+    }
 }
 
 void
@@ -133,9 +178,30 @@ kv_batch_open(struct kv_batch_reader *reader, struct bytes batch)
         return -SKEIN_EFORMAT;
     if (in.failed || edition == 0 || !kv_limits_ok(&limits) || count > wire_left(&in) / 8)
         return -SKEIN_EPROTO;
-    *reader =
-        (struct kv_batch_reader){.in = in, .edition = edition, .limits = limits, .left = count};
+    *reader = (struct kv_batch_reader){
+        .in = in, .begin = in.at, .edition = edition, .limits = limits, .left = count};
     return 0;
+}
+
+static inline uint32_t
+known_bits(uint8_t edition)
+{
+    if (edition >= KV_EDITION_REDIS_8)
+        return UINT32_MAX;
+    uint32_t highest = edition >= KV_EDITION_FIELDS ? CONTEXT_RULES : CONTEXT_RESP3;
+    return (2 * highest - 1) << CONTEXT_SHIFT | ARGC_MASK;
+}
+
+/* False unless the length at @at refers to bytes that lie before it in the batch. */
+static inline bool
+follow_reference(const struct kv_batch_reader *reader, const uint8_t *at, struct kv_arg *out_arg)
+{
+    size_t distance = (uint32_t)wire_load(at, 4) ^ REFERENCE;
+    if (reader->edition < KV_EDITION_REDIS_8 || distance < 4 ||
+        distance > (size_t)(at - reader->begin))
+        return false;
+    *out_arg = (struct kv_arg){at - distance + 4, wire_load(at - distance, 4)};
+    return out_arg->count <= distance - 4;
 }
 
 /* Returns the number of arguments, with the rules, and sets the context. @word is their count as it
@@ -145,13 +211,14 @@ take_context(struct kv_batch_reader *reader, uint32_t word, bool *out_has_rules)
 {
     uint32_t context = word >> CONTEXT_SHIFT;
     *out_has_rules = false;
-    if (reader->edition < KV_EDITION_TYPES ||
-        context >= 2 * (reader->edition >= KV_EDITION_FIELDS ? CONTEXT_RULES : CONTEXT_RESP3))
+    /* With a bit that its edition lacks, the count is too large to be accepted. */
+    if (reader->edition < KV_EDITION_TYPES || word & ~known_bits(reader->edition))
         return word;
-    reader->context = (struct kv_context){context % KV_DB_COUNT, (context & CONTEXT_RESP3) != 0,
-                                          (context & CONTEXT_ADMIN) != 0};
+    reader->context = (struct kv_context){
+        context % KV_DB_COUNT, (context & CONTEXT_RESP3) != 0, (context & CONTEXT_ADMIN) != 0,
+        .in_multi = (context & CONTEXT_IN_MULTI) != 0, .lack = word >> LACK_SHIFT & 3};
     *out_has_rules = context & CONTEXT_RULES;
-    return word - (context << CONTEXT_SHIFT);
+    return word & ARGC_MASK;
 }
 
 /* Not inlined, so that the common path calls nothing and saves no registers. */
@@ -186,9 +253,13 @@ kv_batch_next(struct kv_batch_reader *reader, struct kv_arg **argv, size_t *argv
     at += 4;
     do {
         size_t bytes = wire_load(at, 4);
-        if (__builtin_sub_overflow(spare, bytes, &spare))
-            return -SKEIN_EPROTO;
         *arg = (struct kv_arg){.data = at + 4, .count = bytes};
+        if (__builtin_expect(bytes > spare, false)) {
+            if (!follow_reference(reader, at, arg))
+                return -SKEIN_EPROTO;
+            bytes = 0;
+        }
+        spare -= bytes;
         at += 4 + bytes;
     } while (++arg < end);
     reader->in.at = at;

@@ -22,6 +22,10 @@
  * next bit says that an admin sent it, whose script may call FLUSHDB. The bit after that says that
  * the last argument is none, but the rules of the user who sent it (kv/acl/rules.h).
  *
+ * From edition 6 on, the highest bit says that a script is part of a MULTI, and bits 22 and 23 hold
+ * an enum kv_lack. A length with its highest bit set is followed by no bytes. It stands for an
+ * earlier argument, and its other bits give the distance back to that argument's length.
+ *
  * The reply to a batch is the RESP2 replies of its commands, one after another, ready to be sent.
  * Each command is atomic; a batch is applied without another batch in between.
  *
@@ -52,15 +56,23 @@ void kv_batch_begin(struct wire_writer *out, const struct kv_limits *limits);
 void kv_batch_add(struct wire_writer *out, const struct kv_arg *argv, uint32_t argc);
 
 #define KV_DB_COUNT 16
+/* What the cluster was short of when a script was sent. Any other write is refused at once. */
+enum kv_lack { KV_LACKS_NOTHING, KV_LACKS_MEMORY, KV_LACKS_DISK };
 struct kv_context {
     uint8_t db;
     bool resp3;
     bool admin;
     struct kv_arg rules; /* empty: no limit. Only scripts and listings of keys take them along */
+    bool in_multi;       /* only for a script, as is the next */
+    uint8_t lack;        /* enum kv_lack */
 };
 /* kv_batch_add_in - add a client's command. A database other than 0 needs KV_EDITION_TYPES. */
 void kv_batch_add_in(struct wire_writer *out, const struct kv_context *context,
                      const struct kv_arg *argv, uint32_t argc);
+/* kv_batch_share_texts - in the last command, which begins at @command_at, replace a script's text
+ * and the user's rules by references to earlier copies. @texts is empty for a new batch, and
+ * remembers those. */
+void kv_batch_share_texts(struct wire_writer *out, size_t command_at, struct wire_writer *texts);
 /* kv_batch_append - add the commands of @batch, which this node has made. */
 void kv_batch_append(struct wire_writer *out, struct bytes batch);
 /* kv_batch_require - raise the edition of a batch under construction. */
@@ -76,6 +88,7 @@ uint32_t kv_batch_count_of(struct bytes batch);
 /* Decoding: bytes from a peer or the log. */
 struct kv_batch_reader {
     struct wire_reader in;
+    const uint8_t *begin;
     uint8_t edition;
     struct kv_limits limits;
     uint32_t left;

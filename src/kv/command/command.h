@@ -191,6 +191,10 @@ struct kv_key_range kv_command_keys(const struct kv_command *command, const stru
 unsigned kv_command_key_use(const struct kv_command *command, const struct kv_arg *argv,
                             uint32_t argc, uint32_t n);
 
+/* kv_command_may_grow - whether it is refused while memory or disk space is short. A script is
+ * not, but the commands that it calls may be. */
+bool kv_command_may_grow(const struct kv_command *command, const struct kv_arg *argv);
+
 /* kv_command_replies_briefly - whether it is a write whose reply is short, whatever is stored. */
 bool kv_command_replies_briefly(const struct kv_command *command, const struct kv_arg *argv,
                                 uint32_t argc);
@@ -211,6 +215,15 @@ struct kv_key_range kv_keys_georadius(const struct kv_arg *argv, uint32_t argc);
 #define KV_REPLY_NO_TRANSACTIONS                                                                \
     KV_REPLY_CROSSSLOT ", and transactions across partitions begin only once every member has " \
                        "run version 0.3.0 or later; start, upgrade or remove the others"
+
+/* Client libraries recognize these words. */
+#define KV_REPLY_OOM "OOM command not allowed when used memory > 'maxmemory'."
+#define KV_REPLY_NOSPACE \
+    "NOSPACE command not allowed when the disk is nearly full; delete keys or free disk space."
+
+/* This byte and one error are the reply to a batch whose scripts have reached a limit. Nothing of
+ * it was applied. A MULTI then fails, and the commands of a pipeline are sent again singly. */
+#define KV_DISCARDED '?'
 
 #define KV_REPLY_NOTYET \
     "NOTYET not every node of the cluster runs a version that knows this command"

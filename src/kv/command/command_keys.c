@@ -119,3 +119,12 @@ kv_command_replies_briefly(const struct kv_command *command, const struct kv_arg
 {
     return command->brief && !is_set_that_reads(argv, argc);
 }
+
+bool
+kv_command_may_grow(const struct kv_command *command, const struct kv_arg *argv)
+{
+    if (command->kind == KV_WRITE && command->subcommands) /* XGROUP and FUNCTION */
+        return is(argv[1], "create") || is(argv[1], "createconsumer") || is(argv[1], "load") ||
+               is(argv[1], "restore");
+    return command->flags & KV_FLAG_DENYOOM;
+}

@@ -155,10 +155,10 @@ ROW("hdel", hdel, -3, WRITE, F_WRITE | F_FAST, ONE, HASH, "key field+", "Delete 
     .edition = 3, .uses = {RW | DELETE}, .brief = true)
 ROW("hexists", hexists, 3, READ, F_READONLY | F_FAST, ONE, HASH, "key field",
     "Check whether a field exists.", .edition = 3, .uses = {RO})
-ROW("hexpire", hexpire, -6, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, HASH,
+ROW("hexpire", hexpire, -6, WRITE, F_WRITE | F_FAST, ONE, HASH,
     "key seconds [NX|XX|GT|LT] FIELDS count field+", "Make fields expire after seconds.",
     .edition = 5, .uses = {RW | UPDATE}, .has_new_options = true)
-ROW("hexpireat", hexpireat, -6, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, HASH,
+ROW("hexpireat", hexpireat, -6, WRITE, F_WRITE | F_FAST, ONE, HASH,
     "key unix-seconds [NX|XX|GT|LT] FIELDS count field+",
     "Make fields expire at a time in seconds.", .edition = 5, .uses = {RW | UPDATE},
     .has_new_options = true)
@@ -187,10 +187,10 @@ ROW("hmset", hmset, -4, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, HASH, "key <fi
     "Set fields.", .edition = 3, .uses = {RW | UPDATE}, .brief = true)
 ROW("hpersist", hpersist, -5, WRITE, F_WRITE | F_FAST, ONE, HASH, "key FIELDS count field+",
     "Remove the expiry of fields.", .edition = 5, .uses = {RW | UPDATE})
-ROW("hpexpire", hpexpire, -6, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, HASH,
+ROW("hpexpire", hpexpire, -6, WRITE, F_WRITE | F_FAST, ONE, HASH,
     "key ms [NX|XX|GT|LT] FIELDS count field+", "Make fields expire after milliseconds.",
     .edition = 5, .uses = {RW | UPDATE}, .has_new_options = true)
-ROW("hpexpireat", hpexpireat, -6, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, HASH,
+ROW("hpexpireat", hpexpireat, -6, WRITE, F_WRITE | F_FAST, ONE, HASH,
     "key unix-ms [NX|XX|GT|LT] FIELDS count field+",
     "Make fields expire at a time in milliseconds.", .edition = 5, .uses = {RW | UPDATE},
     .has_new_options = true)

@@ -14,9 +14,12 @@ uint8_t kv_script_edition(uint8_t batch_edition, uint16_t group_edition);
 bool kv_compat_resolves(uint8_t batch_edition, uint16_t group_edition);
 /* kv_compat_eval - run EVAL in the frozen interpreter if it belongs there; false if it does not. */
 bool kv_compat_eval(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc);
-/* kv_compat_script_may_call - whether all members know @command. */
-bool kv_compat_script_may_call(const struct kv_exec *exec, const struct kv_command *command);
+/* kv_compat_script_may_call - whether all members know this call. */
+bool kv_compat_script_may_call(const struct kv_exec *exec, const struct kv_command *command,
+                               const struct kv_arg *argv, uint32_t argc);
 /* kv_compat_script_may_span - whether the running script may become a transaction. */
 bool kv_compat_script_may_span(const struct kv_exec *exec);
+/* kv_compat_marks_multi - whether such a batch tells a MULTI from a pipeline. 0.3.0's do not. */
+bool kv_compat_marks_multi(uint8_t batch_edition);
 
 #endif

@@ -83,7 +83,7 @@ call(lua_State *state)
     vm_charge(state, CALL_STEPS + 20 * (uint64_t)argc);
     struct kv_arg reply = vm->run->call(vm->run, vm->argv, argc, vm->calls_resp3);
     if (vm->run->aborted)
-        vm->abort_reason = "it wrote too much";
+        vm->abort_reason = "it wrote too much; a script or a transaction may write 32 MiB";
     vm_check_time(state);
     vm_charge(state, reply.count / KV_LUA_STEP_BYTES);
     struct wire_reader in = wire_reader_of(reply.data, reply.count);

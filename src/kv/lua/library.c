@@ -241,10 +241,7 @@ call_function(lua_State *state)
     if (!lua_istable(state, -1))
         return vm_fail(state, "ERR Function not found");
     lua_rawgeti(state, -1, FIELD_FLAGS);
-    bool no_writes = lua_tointeger(state, -1) & KV_LUA_NO_WRITES;
-    if (run->read_only && !no_writes)
-        return vm_fail(state, "ERR Can not execute a script with write flag using *_ro command.");
-    run->read_only = no_writes;
+    vm_obey_flags(state, (uint32_t)lua_tointeger(state, -1));
     vm->name = request->name;
     lua_rawgeti(state, -2, FIELD_CALLBACK);
     vm_push_array(state, run->keys, run->key_count);

@@ -251,6 +251,7 @@ put_value(struct result *result, int depth)
         kv_reply_null(result->out);
     lua_pop(state, 1);
     if (result->out->count > result->end_max) {
+        vm_of(state)->run->is_full = true;
         vm_of(state)->abort_reason =
             "its result is too large for --reply-bytes-max or for a log entry";
         vm_charge(state, 0);

@@ -258,6 +258,8 @@ run_protected(struct kv_lua *vm, struct kv_lua_run *run, lua_CFunction body, voi
         run->out->count = begin;
     if (vm->abort_reason == killed) {
         kv_reply_errorf(run->out, "ERR %s It has written nothing", killed);
+    } else if (run->error) {
+        kv_reply_error(run->out, run->error);
     } else if (vm->abort_reason) {
         kv_reply_errorf(run->out, "ERR the script was stopped and has written nothing: %s",
                         vm->abort_reason);
@@ -505,22 +507,30 @@ parse_flags(lua_State *state, struct kv_arg line)
     return flags;
 }
 
+void
+vm_obey_flags(lua_State *state, uint32_t flags)
+{
+    struct kv_lua_run *run = vm_of(state)->run;
+    if (run->read_only && !(flags & KV_LUA_NO_WRITES))
+        vm_fail(state, "ERR Can not execute a script with write flag using *_ro command.");
+    run->read_only = flags & KV_LUA_NO_WRITES;
+    if (run->shortage && !(flags & (KV_LUA_NO_WRITES | KV_LUA_ALLOW_OOM))) {
+        run->aborted = true;
+        vm_fail(state, "%s", run->shortage);
+    }
+    run->shortage = NULL;
+}
+
 /* Pushes the script's function. */
 static int
 compile(lua_State *state)
 {
     struct kv_arg text = *(const struct kv_arg *)lua_touserdata(state, 1);
     struct kv_arg line = vm_first_line(text);
-    struct kv_lua_run *run = vm_of(state)->run;
     if (line.count && line.count == text.count)
         return vm_fail(state, "ERR Invalid script shebang");
-    if (line.count) {
-        bool no_writes = parse_flags(state, line) & KV_LUA_NO_WRITES;
-        if (run->read_only && !no_writes)
-            return vm_fail(state,
-                           "ERR Can not execute a script with write flag using *_ro command.");
-        run->read_only = no_writes;
-    }
+    if (line.count)
+        vm_obey_flags(state, parse_flags(state, line));
     vm_cache_find(state, text);
     if (lua_isfunction(state, -1))
         return 1;

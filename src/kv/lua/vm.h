@@ -58,7 +58,12 @@ struct kv_lua_run {
     uint64_t steps_max;
     uint64_t steps; /* used so far; call may add to it */
     bool aborted;   /* the run hit a limit, so the caller must undo its writes; call may set it */
-    bool late;      /* the limit was the deadline; call may set it, and then need not reply */
+    const char *error; /* the reply if call sets `aborted`; NULL: the script wrote too much */
+    bool is_full;      /* the limit was that of its writes or its result */
+    /* The error while memory is short, else NULL. A script with flags fails with it at once, unless
+     * they include no-writes or allow-oom, which reset it. */
+    const char *shortage;
+    bool late; /* the limit was the deadline; call may set it, and then need not reply */
 };
 
 /* kv_lua_open - never NULL. kv_lua_close accepts NULL. */

@@ -95,6 +95,8 @@ struct kv_arg vm_next_word(struct kv_arg *line, const char *separators);
 bool vm_is(struct kv_arg arg, const char *text);
 /* vm_flag - the kv_lua_flag of that name, or 0. */
 uint32_t vm_flag(struct kv_arg name);
+/* vm_obey_flags - of a function, or of a script that declares any. Fails if it may not run. */
+void vm_obey_flags(lua_State *state, uint32_t flags);
 
 /* sandbox.c: create the globals. */
 void vm_open_sandbox(lua_State *state);

@@ -34,8 +34,9 @@ struct kv_exec {
     bool too_large;
     bool stopped; /* the rest of the batch is not carried out */
     const struct kv_command *command;
-    bool resp3; /* replies may use maps, sets and doubles; nulls are converted by the server */
-    bool admin; /* its client is one */
+    bool resp3;   /* replies may use maps, sets and doubles; nulls are converted by the server */
+    bool admin;   /* its client is one */
+    uint8_t lack; /* as in struct kv_context */
     struct kv_arg rules;            /* of its client, as in struct kv_context */
     struct kv_scripting *scripting; /* NULL within a script */
     uint64_t waiter; /* the client of this command can wait; 0: blocking commands do not block */

@@ -240,6 +240,7 @@ static const struct row {
     {LINEAR, "sinterstore new s t"},
     {LINEAR, "smembers s"},
     {LINEAR, "sort l alpha"},
+    {CONSTANT, "sort z by nosort limit 5 10"},
     {LINEAR, "sort_ro l alpha"},
     {LINEAR, "sunion s t"},
     {LINEAR, "sunionstore new s t"},

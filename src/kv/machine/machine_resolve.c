@@ -9,19 +9,27 @@
 #include "kv/machine/overlay.h"
 #include "kv/machine/scripting.h"
 #include "kv/machine/txn_commands.h"
+#include "replica/options.h"
 #include "skein/error.h"
 
-/* The largest command that a replica accepts. */
-#define REPLACEMENT_BYTES_MAX ((size_t)32 << 20)
-/* Kept free for each further command, which may become an error. */
-#define RESERVED_BYTES 160u
+/* For the writes and results of a batch's scripts together. */
+#define SCRIPT_BYTES_MAX ((size_t)32 << 20)
+/* If fewer scripts use up the quick budget, a pipeline of them might use up the long one too. */
+#define SHORT_SCRIPTS_MIN 64u
 #define KEPT_BYTES_MAX ((size_t)1 << 20)
 
 struct kv_fork {
     struct machine machine;
     uint64_t steps; /* of the whole entry */
     uint32_t checksum;
-    size_t replied_bytes; /* by the scripts of this batch so far */
+    /* Of the scripts of this batch so far. */
+    struct tally {
+        size_t replied_bytes, written_bytes;
+        uint32_t count, finished_count;
+        bool in_multi;
+        bool is_crowded;   /* one found no room after others had taken some */
+        bool is_discarded; /* one has reached a limit in a MULTI; `reply` says which */
+    } scripts;
     struct wire_writer batch, reply;
 };
 
@@ -102,18 +110,21 @@ run_script(struct kv_fork *fork, const struct kv_exec *outer, const struct kv_co
     exec.out = &fork->reply;
     /* Only the leader judges this, and the entry has its verdict. The budget is not that of the
      * other writes, which must do the same here as where the entry is applied. */
-    exec.out_bytes_max -=
-        fork->replied_bytes < exec.out_bytes_max ? fork->replied_bytes : exec.out_bytes_max;
+    exec.out_bytes_max -= fork->scripts.replied_bytes < exec.out_bytes_max
+                              ? fork->scripts.replied_bytes
+                              : exec.out_bytes_max;
     fork->reply.count = 0;
     scripting->write_steps = 0;
     scripting->undo = false;
     kv_batch_begin(&scripting->writes, exec.limits);
+    size_t head_bytes = scripting->writes.count;
     kv_overlay_mark(keys->table);
     scripting->mode = KV_SCRIPT_RESOLVE;
     kv_exec_run(&exec, command, fork->machine.argv, argc);
     scripting->mode = KV_SCRIPT_REPLAY;
     if (!scripting->undo) {
-        fork->replied_bytes += fork->reply.count;
+        fork->scripts.replied_bytes += fork->reply.count;
+        fork->scripts.written_bytes += scripting->writes.count - head_bytes;
         kv_overlay_keep(keys->table);
         return;
     }
@@ -136,10 +147,17 @@ kv_machine_replace(struct machine *machine, struct kv_exec *exec,
         kv_batch_add_in(&fork->batch, &reader->context, machine->argv, argc);
         return false;
     }
-    size_t taken =
-        fork->batch.count + wire_left(&reader->in) + RESERVED_BYTES * (reader->left + 1ul);
-    scripting->room_bytes = taken < REPLACEMENT_BYTES_MAX ? REPLACEMENT_BYTES_MAX - taken : 0;
+    size_t taken = fork->scripts.replied_bytes + fork->scripts.written_bytes;
+    scripting->room_bytes = taken < SCRIPT_BYTES_MAX ? SCRIPT_BYTES_MAX - taken : 0;
+    exec->lack = reader->context.lack;
     run_script(fork, exec, command, argc);
+    fork->scripts.count++;
+    fork->scripts.finished_count += !scripting->ran_out;
+    fork->scripts.in_multi |= reader->context.in_multi;
+    fork->scripts.is_crowded |= scripting->is_full && taken > 0;
+    /* FUNCTION is undone after any error, but a script only at a limit. */
+    exec->stopped = fork->scripts.is_discarded =
+        scripting->undo && reader->context.in_multi && command->counts_keys;
     uint8_t name = KV_INTERNAL_EFFECTS, head[KV_EFFECTS_HEAD_BYTES];
     wire_store(head, fork->checksum, 4);
     uint64_t work_us = scripting->write_steps / KV_SCRIPT_STEPS_PER_US;
@@ -154,6 +172,32 @@ kv_machine_replace(struct machine *machine, struct kv_exec *exec,
     return true;
 }
 
+/* The scripts of a pipeline share a batch only to save commits, so none may fail for what the
+ * others have used. The client's node then sends each by itself. */
+static bool
+must_run_singly(const struct kv_fork *fork, uint8_t batch_edition)
+{
+    const struct kv_scripting *scripting = fork->machine.scripting;
+    bool are_long = scripting->ran_out && !scripting->is_long &&
+                    fork->scripts.finished_count < SHORT_SCRIPTS_MIN;
+    return fork->scripts.count > 1 && !fork->scripts.in_multi &&
+           kv_compat_marks_multi(batch_edition) && (fork->scripts.is_crowded || are_long);
+}
+
+static void
+refuse_batch(struct kv_fork *fork, struct bytes batch, struct wire_writer *out)
+{
+    if (fork->scripts.in_multi)
+        wire_put_u8(out, KV_DISCARDED);
+    if (fork->scripts.is_discarded) {
+        wire_put_raw(out, fork->reply.data, fork->reply.count);
+        return;
+    }
+    for (uint32_t left = fork->scripts.in_multi ? 1 : kv_batch_count_of(batch); left > 0; left--)
+        kv_reply_error(
+            out, "ERR the commands and what their scripts write exceed the 63 MiB of a log entry");
+}
+
 static enum replica_resolved
 resolve(void *opaque, const struct replica_command *command, unsigned flags,
         struct wire_writer *out)
@@ -164,9 +208,9 @@ resolve(void *opaque, const struct replica_command *command, unsigned flags,
     struct bytes batch = command->data;
     bool is_long = flags & REPLICA_RESOLVE_LONG;
     fork->machine.replaces = (flags & REPLICA_RESOLVE_NEEDED) && kv_batch_open(&reader, batch) == 0;
+    fork->scripts = (struct tally){0};
     if (fork->machine.replaces) {
         kv_batch_begin(&fork->batch, &reader.limits);
-        fork->replied_bytes = 0;
         fork->machine.replacement_edition = kv_script_edition(reader.edition, command->edition);
         kv_batch_require(&fork->batch, fork->machine.replacement_edition);
         fork->checksum =
@@ -184,8 +228,18 @@ resolve(void *opaque, const struct replica_command *command, unsigned flags,
         kv_reply_elsewhere(out, batch);
         return REPLICA_RESOLVED_REFUSED;
     }
+    if (fork->machine.replaces && must_run_singly(fork, reader.edition)) {
+        wire_put_u8(out, KV_DISCARDED);
+        kv_reply_error(out, "ERR the scripts together exceed a limit");
+        return REPLICA_RESOLVED_REFUSED;
+    }
     if (scripting->ran_out && !is_long)
         return REPLICA_RESOLVED_TOO_LONG;
+    if (fork->scripts.is_discarded ||
+        (fork->machine.replaces && fork->batch.count > REPLICA_COMMAND_BYTES_MAX)) {
+        refuse_batch(fork, batch, out);
+        return REPLICA_RESOLVED_REFUSED;
+    }
     if (fork->machine.replaces) {
         kv_batch_set_edition(&fork->batch, fork->machine.replacement_edition);
         wire_put_raw(out, fork->batch.data, fork->batch.count);

@@ -61,7 +61,8 @@ struct kv_scripting {
     size_t room_bytes;         /* for its writes and its reply together */
     struct wire_writer writes; /* a batch */
     uint64_t write_steps;
-    bool undo; /* it failed, and what it wrote is to be taken back */
+    bool is_full; /* its writes or its result found no room */
+    bool undo;    /* it failed, and what it wrote is to be taken back */
 
     struct wire_writer reply; /* of the command that a script called last */
     struct kv_arg *argv;      /* for executing `writes` */

@@ -78,6 +78,8 @@ struct kv_remote_blocking {
     uint32_t node, entered_count;         /* the two halves of a waiter's id */
     struct kv_blocking_session *sessions; /* spare */
     size_t session_count, session_capacity;
+    struct kv_moves *moves; /* conn/moves.h; NULL while no client waits in one */
+    uint64_t move_count;    /* so far */
 };
 
 #endif

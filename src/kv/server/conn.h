@@ -120,8 +120,11 @@ bool kv_conn_too_new(struct kv_conn *conn, const struct kv_arg *argv, uint32_t a
  * then submits what came before it, and calls kv_conn_refuse_growth (conn_shortage.c). */
 bool kv_conn_has_room(struct kv_conn *conn, const struct kv_command *command,
                       const struct kv_arg *argv, uint32_t argc);
-/* kv_conn_refuse_growth - if memory or disk space is short, reply so and return true. Suspends. */
-bool kv_conn_refuse_growth(struct kv_conn *conn);
+/* kv_conn_refuse_growth - if memory or disk space is short, reply so and return true. With
+ * @spares_script, the command is a script that learns of it from kv_conn_lack instead. Suspends. */
+bool kv_conn_refuse_growth(struct kv_conn *conn, bool spares_script);
+/* kv_conn_lack - as of the last measurement. */
+enum kv_lack kv_conn_lack(const struct kv_conn *conn);
 /* kv_conn_submit - submit an atomic batch to the partition of @slots, or as a transaction if it
  * needs several, within the command's time (conn.c). Suspends. Returns as kv_txn_submit. */
 int kv_conn_submit(struct kv_conn *conn, struct kv_slots slots, bool write, struct bytes command,

@@ -87,6 +87,7 @@ static void
 transactions(struct fake *fake)
 {
     split_at(fake, 8000);
+    fake->server->options.limits.key_bytes_max = sizeof("{foo}2");
     fake_exchange(fake, "multi\r\nset foo 1\r\nset {foo}2 1\r\nexec\r\n",
                   "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n+OK\r\n");
     split_at(fake, 4000);

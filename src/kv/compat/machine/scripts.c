@@ -23,14 +23,25 @@ kv_compat_resolves(uint8_t batch_edition, uint16_t group_edition)
            (batch_edition >= KV_EDITION_SCRIPT && group_edition >= KV_EDITION_TYPES);
 }
 
+/* An option that came before 0.4.0 remains the syntax error that it has always been. */
 bool
-kv_compat_script_may_call(const struct kv_exec *exec, const struct kv_command *command)
+kv_compat_script_may_call(const struct kv_exec *exec, const struct kv_command *command,
+                          const struct kv_arg *argv, uint32_t argc)
 {
-    return command->edition <= kv_script_edition(exec->edition, exec->group_edition);
+    uint8_t edition = kv_script_edition(exec->edition, exec->group_edition);
+    if (edition < KV_EDITION_REDIS_8 && kv_edition_of(argv, argc) >= KV_EDITION_REDIS_8)
+        return false;
+    return command->edition <= edition;
 }
 
 bool
 kv_compat_script_may_span(const struct kv_exec *exec)
 {
     return exec->scripting->command->edition >= KV_EDITION_TXN;
+}
+
+bool
+kv_compat_marks_multi(uint8_t batch_edition)
+{
+    return batch_edition >= KV_EDITION_REDIS_8;
 }

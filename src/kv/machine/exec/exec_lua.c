@@ -105,7 +105,8 @@ execute(struct kv_script_host *host, const struct kv_command *command, const str
         size_t bytes = scripting->writes.count + 4;
         for (uint32_t i = 0; i < argc; i++)
             bytes += 4 + argv[i].count;
-        host->run.aborted |= bytes > scripting->room_bytes;
+        host->run.is_full |= bytes > scripting->room_bytes;
+        host->run.aborted |= host->run.is_full;
         if (host->run.aborted)
             return;
         kv_batch_add_in(&scripting->writes, &(struct kv_context){keys->db, resp3}, argv, argc);
@@ -213,13 +214,33 @@ is_permitted(struct kv_script_host *host, const struct kv_command *command,
     return false;
 }
 
+/* False, with the error replied, if the command must not add data now. As in Redis, a script that
+ * has begun to write may exceed the memory limit. A full disk allows no exception, so there the
+ * script is stopped and undone. */
+static bool
+has_room(struct kv_script_host *host, const struct kv_command *command, const struct kv_arg *argv)
+{
+    if (command->kind != KV_WRITE || command->publishes)
+        return true;
+    if (host->exec->lack == KV_LACKS_DISK && kv_command_may_grow(command, argv)) {
+        host->run.aborted = true;
+        host->run.error = host->run.shortage = KV_REPLY_NOSPACE;
+    }
+    if (host->run.shortage && kv_command_may_grow(command, argv)) {
+        kv_reply_error(&host->scripting->reply, host->run.shortage);
+        return false;
+    }
+    host->run.shortage = NULL;
+    return true;
+}
+
 static const char *
 refusal(const struct kv_script_host *host, const struct kv_command *command,
         const struct kv_arg *argv, uint32_t argc)
 {
     if (!command || command->internal)
         return "ERR Unknown Redis command called from script";
-    if (!kv_compat_script_may_call(host->exec, command))
+    if (!kv_compat_script_may_call(host->exec, command, argv, argc))
         return KV_REPLY_NOTYET;
     if (!kv_command_arity_ok(command, argc))
         return "ERR Wrong number of args calling Redis command from script";
@@ -284,7 +305,7 @@ on_call(struct kv_lua_run *run, const struct kv_arg *argv, uint32_t argc, bool r
     reply->count = 0;
     if (why)
         kv_reply_error(reply, why);
-    else if (!is_permitted(host, command, argv, argc))
+    else if (!is_permitted(host, command, argv, argc) || !has_room(host, command, argv))
         skein_assert(reply->count > 0);
     else if (needs_transaction(host, command, argv, argc))
         host->run.aborted = host->scripting->is_elsewhere = true;
@@ -352,6 +373,9 @@ kv_script_host_open(struct kv_script_host *host, struct kv_exec *exec)
                 .seed = exec->keys->time_ms * 1000003 + scripting->run_count++,
                 .read_only = exec->command->kind == KV_READ,
                 .resp3 = exec->resp3,
+                .shortage = exec->lack == KV_LACKS_MEMORY && exec->command->counts_keys
+                                ? KV_REPLY_OOM
+                                : NULL,
                 .out = &host->result,
                 .out_bytes_max = out_bytes_max,
                 .steps_max = used + spare < limit ? limit - used : spare},
@@ -366,6 +390,7 @@ kv_script_host_close(struct kv_script_host *host)
     struct kv_scripting *scripting = host->scripting;
     scripting->steps += host->run.steps;
     scripting->ran_out |= host->run.steps > host->run.steps_max || host->run.late;
+    scripting->is_full = host->run.is_full;
     scripting->undo |= host->run.aborted;
     wire_put_raw(host->exec->out, host->result.data, host->result.count);
     wire_writer_deinit(&host->result);

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "kv/server/conn/moves.h"
 #include "kv/server/functions.h"
 #include "kv/server/conn.h"
 
@@ -165,6 +166,12 @@ handle_data(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
         if (command->blocks && kv_conn_may_block(command, argv, argc))
             return kv_conn_block(conn, kv_route(command, argv, argc), command);
     }
+    if (conn->server->blocked.remote.moves && command->kind == KV_READ &&
+        kv_moves_concern(conn->server, argv + 1, argc - 1)) {
+        if ((rc = kv_turn_end(conn, turn)) < 0)
+            return rc;
+        kv_moves_await(conn, argv + 1, argc - 1);
+    }
     if (command->categories & KV_ACL_AUDITED)
         kv_conn_audit_early(conn, command, argv, argc);
     if (conn->tracker)
@@ -237,7 +244,7 @@ turn_away(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *c
     if ((rc = kv_turn_end(conn, turn)) < 0)
         return rc;
     size_t mark = conn_buffer_pending(conn);
-    bool refused = kv_conn_refuse_growth(conn);
+    bool refused = kv_conn_refuse_growth(conn, command->counts_keys);
     conn_buffer_count_reply(conn, command, mark, true);
     return refused;
 }

@@ -15,6 +15,7 @@
 
 #include "kv/machine/exec.h"
 #include "kv/machine/stream.h"
+#include "kv/server/conn/moves.h"
 #include "kv/server/wait.h"
 #include "kv/server/blocking.h"
 #include "kv/server/conn.h"
@@ -45,6 +46,7 @@ struct kv_block {
     /* With a map, or keys in several groups, further fibers ask each partition for its turn. */
     bool is_far;
     struct kv_waiter waiter;
+    struct kv_move move;
     struct keyspace_waiter wanted;
     struct bytes batch;
     uint64_t deadline_ns;
@@ -494,6 +496,8 @@ static void
 serve(struct kv_block *block)
 {
     bool answered;
+    if (block->command->last_key == 2 && !block->conn->migration.current)
+        kv_move_enter(block->conn, &block->move);
     if (block->conn->migration.block_rest.batch.count) {
         take_over(block);
     } else {
@@ -512,6 +516,7 @@ serve(struct kv_block *block)
     skein_assert(block->conn->server->blocked.count >= block->has_waited);
     block->conn->server->blocked.count -= block->has_waited;
     block->has_waited = false;
+    kv_move_leave(block->conn->server, &block->move);
     if (!answered && skein_now_ns() < block->full_deadline_ns && !skein_cancelled())
         hand_over(block);
     else if (!answered)

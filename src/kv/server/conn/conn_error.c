@@ -46,8 +46,8 @@ kv_conn_error(struct wire_writer *out, int rc, bool read, uint64_t timeout_ns)
                             "other half's keys");
         return;
     case -SKEIN_ETOOBIG:
-        kv_reply_error(out,
-                       "ERR the command is larger than a log entry may be; it was not applied");
+        kv_reply_error(out, "ERR the command is larger than a log entry may be "
+                            "(--command-bytes-max); it was not applied");
         return;
     case -ETIME:
         kv_reply_errorf(out,

@@ -117,7 +117,7 @@ allowance(void)
         EXPECT(kv_conn_has_room(&conn, &command, argv, 3) && shortage.allowance_bytes == 0);
     }
     shortage.measure = grant_allowance;
-    EXPECT(!kv_conn_refuse_growth(&conn) && shortage.allowance_bytes == 500);
+    EXPECT(!kv_conn_refuse_growth(&conn, false) && shortage.allowance_bytes == 500);
 }
 
 static void

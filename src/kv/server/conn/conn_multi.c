@@ -4,9 +4,12 @@
 #include <string.h>
 
 #include "kv/command/command.h"
+#include "kv/lua/vm.h"
 #include "kv/server/conn.h"
 #include "kv/command/edition.h"
 #include "kv/machine/exec.h"
+#include "kv/server/conn/evict.h"
+#include "kv/server/conn/moves.h"
 #include "kv/server/conn/watch.h"
 #include "kv/server/local.h"
 #include "resp/resp_reply.h"
@@ -14,6 +17,7 @@
 
 /* The length prefix of a command or an argument in a batch. */
 #define FRAME_BYTES 4
+#define DISCARDED "EXECABORT Transaction discarded because of: "
 #define NAME_BYTES 32
 #define LOCALS_PER_YIELD 64u
 
@@ -30,6 +34,7 @@ kv_conn_multi_reset(struct kv_conn *conn)
     skein_assert(conn->server->buffers.query_bytes >= held_bytes(multi));
     conn->server->buffers.query_bytes -= held_bytes(multi);
     wire_writer_deinit(&multi->batch);
+    wire_writer_deinit(&multi->texts);
     wire_writer_deinit(&multi->locals);
     wire_writer_deinit(&multi->places);
     *multi = (struct kv_conn_multi){0};
@@ -43,12 +48,15 @@ kv_conn_multi_spoil(struct kv_conn *conn)
     conn->multi.open = conn->multi.spoilt = true;
 }
 
+/* The text of a script is kept only once, and counts from the next command on. */
 static size_t
-batch_bytes(const struct kv_arg *argv, uint32_t argc)
+batch_bytes(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
     size_t bytes = FRAME_BYTES;
     for (uint32_t i = 0; i < argc; i++)
         bytes += FRAME_BYTES + argv[i].count;
+    if (command->counts_keys && argv[1].count <= KV_LUA_TEXT_BYTES_MAX)
+        bytes -= argv[1].count;
     return bytes;
 }
 
@@ -71,6 +79,27 @@ refusal(const struct kv_conn *conn, size_t bytes)
     if (server->buffers.query_bytes + bytes > bytes_max * KV_SERVER_QUERY_COMMANDS_MAX)
         return "ERR the memory of this node for unfinished commands is used up";
     return NULL;
+}
+
+/* The machine would refuse only this command, and apply the others. False after an error. */
+static bool
+sizes_ok(struct kv_conn *conn, const struct kv_command *command, const struct kv_arg *argv,
+         uint32_t argc)
+{
+    /* A library or a payload is no single value. */
+    if (!kv_command_may_grow(command, argv) || command->script ||
+        command->group == KV_GROUP_GENERIC)
+        return true;
+    struct kv_exec exec = {.limits = &conn->server->options.limits, .out = conn_buffer_out(conn)};
+    struct kv_key_range keys = kv_command_keys(command, argv, argc);
+    for (uint32_t i = 1; i < argc; i++) {
+        bool is_key = i == keys.extra ||
+                      (i >= keys.first && i < keys.end && (i - keys.first) % keys.step == 0);
+        if (!kv_exec_sizes_ok(&exec, is_key ? argv[i] : (struct kv_arg){0},
+                              is_key ? 0 : argv[i].count))
+            return false;
+    }
+    return true;
 }
 
 static void
@@ -112,10 +141,11 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
     bool is_divisible = !is_local && kv_multi_stays_divisible(conn, command, argv, argc);
     const char *why =
         is_divisible || kv_layout_find(conn->server->layout, slots) || kv_conn_may_span(conn)
-            ? refusal(conn, batch_bytes(argv, argc))
+            ? refusal(conn, batch_bytes(command, argv, argc))
             : kv_conn_crossslot(conn);
-    if (why) {
+    if (why)
         kv_reply_error(conn_buffer_out(conn), why);
+    if (why || !sizes_ok(conn, command, argv, argc)) {
         kv_conn_multi_spoil(conn);
         return;
     }
@@ -134,7 +164,10 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
             kv_tracking_mark(conn, &multi->batch);
         struct kv_context context = kv_conn_context(conn);
         context.db = multi->db;
+        size_t command_at = multi->batch.count;
         kv_conn_batch_add(conn, &multi->batch, &context, command, argv, argc);
+        kv_batch_share_texts(&multi->batch, command_at, &multi->texts);
+        multi->grows |= kv_command_may_grow(command, argv);
         if (command->categories & KV_ACL_AUDITED)
             multi->audited = command;
         multi->write = multi->write || command->kind == KV_WRITE;
@@ -309,6 +342,30 @@ interleave(struct kv_conn *conn, const struct locals *locals, struct bytes repli
     mem_free(argv);
 }
 
+static bool
+report_discard(struct kv_conn *conn, struct bytes reply)
+{
+    if (reply.count < 4 || reply.data[0] != KV_DISCARDED)
+        return false;
+    kv_reply_errorf(conn_buffer_out(conn), DISCARDED "%.*s", (int)reply.count - 4,
+                    (const char *)reply.data + 2);
+    return true;
+}
+
+/* Memory or disk space may have become short since the commands were queued. */
+static bool
+refuse_growth(struct kv_conn *conn)
+{
+    if (!conn->multi.grows || !kv_conn_lack(conn))
+        return false;
+    kv_server_evict(conn->server);
+    enum kv_lack lack = kv_conn_lack(conn);
+    if (lack)
+        kv_reply_error(conn_buffer_out(conn), lack == KV_LACKS_MEMORY ? DISCARDED KV_REPLY_OOM
+                                                                      : DISCARDED KV_REPLY_NOSPACE);
+    return lack != KV_LACKS_NOTHING;
+}
+
 static void
 submit(struct kv_conn *conn, const struct locals *locals)
 {
@@ -329,6 +386,8 @@ submit(struct kv_conn *conn, const struct locals *locals)
                             &(struct kv_arg){(const uint8_t *)audited->name, strlen(audited->name)},
                             1);
     kv_conn_multi_reset(conn);
+    if (buf && (conn->watch || !write))
+        kv_moves_await_batch(conn, batch);
     if (buf && conn->tracker)
         kv_tracking_note_batch(conn, batch);
     int rc = buf ? -SKEIN_EBUSY : -SKEIN_ENOMEM;
@@ -343,7 +402,9 @@ submit(struct kv_conn *conn, const struct locals *locals)
         kv_conn_fail(conn, rc, !write);
         return;
     }
-    if (conn->watch && kv_conn_exec_stopped(conn, &reply)) {
+    /* A leader discards without the reply of WATCH's guard, and a coordinator may put it first. */
+    if (report_discard(conn, reply) ||
+        (conn->watch && (kv_conn_exec_stopped(conn, &reply) || report_discard(conn, reply)))) {
         bytes_unref(&reply);
         return;
     }
@@ -367,7 +428,7 @@ kv_conn_exec(struct kv_conn *conn)
     if (!multi->count && conn->watch)
         begin(conn);
     conn->server->buffers.query_bytes += held_bytes(multi);
-    if (conn->watch && kv_conn_exec_stopped(conn, NULL)) {
+    if (refuse_growth(conn) || (conn->watch && kv_conn_exec_stopped(conn, NULL))) {
         kv_conn_multi_reset(conn);
     } else if (multi->batch.count) {
         submit(conn, &locals);

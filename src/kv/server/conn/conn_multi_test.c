@@ -201,6 +201,7 @@ limit_body(struct fake *fake)
     struct kv_reply reply = {0};
     const size_t bytes = (size_t)1 << 20;
     uint8_t *value = mem_zalloc(bytes);
+    fake->server->options.limits.value_bytes_max = bytes;
     struct kv_arg set[] = {{(const uint8_t *)"set", 3}, {(const uint8_t *)"k", 1}, {value, bytes}};
     CHECK(&fake->check, kv_client_call(client, &reply, fake_soon(), 1, multi) == 0);
     kv_reply_deinit(&reply);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Which writes are refused when memory or disk space is short (kv/server/shortage.h). */
+#include "kv/command/edition.h"
 #include "kv/server/conn.h"
 #include "kv/server/conn/evict.h"
 #include "kv/server/conn/migrate.h"
@@ -9,13 +10,6 @@
 #define OVERHEAD_BYTES 128u
 /* Assumed for a result of unknown size. More would make every such command measure the room. */
 #define AMPLIFIED_BYTES (UINT64_C(16) << 20)
-
-/* A script may write anything. */
-static bool
-may_grow(const struct kv_command *command)
-{
-    return command->flags & KV_FLAG_DENYOOM || command->counts_keys;
-}
 
 /* How large a value a short command can make, up to @bytes_max. */
 static uint64_t
@@ -47,13 +41,24 @@ kv_conn_has_room(struct kv_conn *conn, const struct kv_command *command, const s
         bytes +=
             amplified_bytes(command->growth, argv, conn->server->options.limits.value_bytes_max);
     if (bytes > *allowance_bytes)
-        return !may_grow(command);
+        return !command->counts_keys && !kv_command_may_grow(command, argv);
     *allowance_bytes -= bytes;
     return true;
 }
 
+/* A connection runs on another shard only while it has an allowance. */
+enum kv_lack
+kv_conn_lack(const struct kv_conn *conn)
+{
+    const struct kv_shortage *shortage = conn->server->options.shortage;
+    if (!shortage || conn->migration.current || !(shortage->own | shortage->peers))
+        return KV_LACKS_NOTHING;
+    return (shortage->own | shortage->peers) == KV_SHORT_OF_MEMORY ? KV_LACKS_MEMORY
+                                                                   : KV_LACKS_DISK;
+}
+
 bool
-kv_conn_refuse_growth(struct kv_conn *conn)
+kv_conn_refuse_growth(struct kv_conn *conn, bool spares_script)
 {
     struct kv_shortage *shortage = conn->server->options.shortage;
     shortage->measure(shortage);
@@ -64,12 +69,12 @@ kv_conn_refuse_growth(struct kv_conn *conn)
         shortage->allowance_bytes /= 2;
         return false;
     }
+    /* A leader of 0.3.0 cannot be told of the shortage. */
+    if (spares_script && !shortage->has_lost_files &&
+        kv_server_edition(conn->server) >= KV_EDITION_REDIS_8)
+        return false;
     struct wire_writer *out = conn_buffer_out(conn);
-    /* Client libraries recognize the first sentence. */
-    const char *text = lack & KV_SHORT_OF_MEMORY
-                           ? "OOM command not allowed when used memory > 'maxmemory'."
-                           : "NOSPACE command not allowed when the disk is nearly full; delete "
-                             "keys or free disk space.";
+    const char *text = lack & KV_SHORT_OF_MEMORY ? KV_REPLY_OOM : KV_REPLY_NOSPACE;
     if (shortage->has_lost_files)
         kv_reply_error(out, "NOSPACE this node's data directory was deleted; unless other nodes "
                             "have the data, save a backup before you stop it.");

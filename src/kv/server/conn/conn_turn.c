@@ -165,6 +165,14 @@ submit_transaction(struct kv_conn *conn, const struct kv_turn *turn, struct repl
         replay(conn, call);
 }
 
+/* A turn with a script has one batch. */
+static bool
+is_discarded(const struct kv_turn *turn, const struct kv_call *calls)
+{
+    return turn->has_script && calls->call.reply.count > 0 &&
+           calls->call.reply.data[0] == KV_DISCARDED;
+}
+
 /* Submits @count batches in parallel, and routes again those that their partition refuses. */
 static void
 submit_batches(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls,
@@ -183,6 +191,7 @@ submit_batches(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call 
                            skein_deadline_in(server->options.command_timeout_ns));
         return;
     }
+    is_elsewhere |= is_guarded && is_discarded(turn, calls); /* each command needs a new guard */
     if (is_guarded && calls[0].call.status == 0 && !is_elsewhere)
         kv_conn_unguard(conn, &calls[0].call.reply);
     for (uint32_t i = 0; i < count; i++) {
@@ -298,10 +307,83 @@ are_all_ok(const struct kv_turn *turn, const struct kv_call *calls)
     return bytes == turn->count * OK_BYTES;
 }
 
+/* Whether command @place, whose reply is at @mark, found no room because the turn's replies share
+ * --reply-bytes-max, and can be repeated with all after it because they only read. */
+static bool
+was_crowded_out(struct kv_conn *conn, const struct kv_turn *turn, uint32_t place, size_t mark)
+{
+    const struct wire_writer *out = conn_buffer_out(conn);
+    struct wire_writer error = {0};
+    if (place == 0 || out->data[mark] != '-' || conn->watch || conn->output.is_held)
+        return false;
+    kv_reply_too_large(&error, &conn->server->options.limits);
+    bool repeats =
+        out->count - mark == error.count && memcmp(out->data + mark, error.data, error.count) == 0;
+    wire_writer_deinit(&error);
+    for (uint32_t i = place; i < turn->count && repeats; i++)
+        repeats = is_read(turn, i);
+    return repeats;
+}
+
+static void
+run_alone(struct kv_conn *conn, struct kv_slots slots, const struct kv_batch_reader *reader,
+          const struct kv_arg *argv, uint32_t argc)
+{
+    struct wire_writer out = {0};
+    const struct kv_command *command = kv_data_command_find(argv[0]);
+    struct kv_slots own = kv_route(command, argv, argc);
+    bool writes = command->kind == KV_WRITE;
+    kv_batch_begin(&out, &reader->limits);
+    if (writes)
+        kv_tracking_mark(conn, &out);
+    kv_batch_require(&out, reader->edition);
+    kv_batch_add_in(&out, &reader->context, argv, argc);
+    struct bytes batch = bytes_copy(out.data, out.count), reply = {0};
+    wire_writer_deinit(&out);
+    int rc = kv_conn_submit(conn, kv_slots_is_empty(own) ? slots : own, writes, batch, &reply);
+    bytes_unref(&batch);
+    if (rc < 0)
+        kv_conn_fail(conn, rc, !writes);
+    else
+        conn_buffer_reply(conn, reply);
+}
+
+/* Repeats the commands from @first on, and sends each reply before the next is made. */
+static __attribute__((noinline)) int
+run_singly(struct kv_conn *conn, const struct kv_turn *turn, const struct kv_call *calls,
+           uint32_t first)
+{
+    struct kv_batch_reader *readers = mem_alloc(turn->batch_count * sizeof(*readers));
+    struct kv_arg *argv = NULL;
+    size_t capacity = 0;
+    uint32_t argc;
+    int rc = 0;
+    for (uint32_t i = 0; i < turn->batch_count && rc == 0; i++)
+        rc = kv_batch_open(&readers[i], calls[i].call.command);
+    for (uint32_t i = 0; i < turn->count && rc == 0; i++) {
+        struct kv_batch_reader *reader = &readers[turn->batch_of[i]];
+        do
+            rc = kv_batch_next(reader, &argv, &capacity, &argc);
+        while (rc == 0 && argv[0].count == 1 && argv[0].data[0] == KV_INTERNAL_ORIGIN);
+        skein_assert(rc == 0);
+        if (i < first)
+            continue;
+        size_t mark = conn_buffer_pending(conn);
+        run_alone(conn, calls[turn->batch_of[i]].slots, reader, argv, argc);
+        conn_buffer_count_reply(conn, &kv_data_commands[row_of(turn, i)], mark, false);
+        rc = conn_buffer_send_if_long(conn);
+    }
+    mem_free(argv);
+    mem_free(readers);
+    return rc;
+}
+
 static int
 put_replies(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls)
 {
     int rc = 0;
+    if (is_discarded(turn, calls))
+        return run_singly(conn, turn, calls, 0);
     if (turn->batch_count == 1 && calls[0].call.status == 0 &&
         !may_hold_error(calls[0].call.reply)) {
         conn_buffer_reply(conn, calls[0].call.reply);
@@ -322,6 +404,10 @@ put_replies(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *ca
             continue;
         if (call->status < 0 || !put_next(out, &call->reply))
             kv_conn_fail(conn, call->status < 0 ? call->status : -SKEIN_EUNKNOWN, is_read(turn, i));
+        if (was_crowded_out(conn, turn, i, mark)) {
+            out->count = mark;
+            return run_singly(conn, turn, calls, i);
+        }
         if (!conn->output.is_held)
             conn_buffer_count_reply(conn, &kv_data_commands[row_of(turn, i)], mark, false);
         rc = conn_buffer_send_if_long(conn);
@@ -344,13 +430,13 @@ kv_turn_end(struct kv_conn *conn, struct kv_turn *turn)
     refusal = commands.buf ? refusal : -SKEIN_ENOMEM;
     if (refusal == 0)
         submit(conn, turn, calls, is_guarded);
-    conn_buffer_command_done(conn, &commands);
     for (uint32_t i = 0; i < count; i++) {
         calls[i].call.status = refusal ? refusal : calls[i].call.status;
         server->stats.failed_batches += calls[i].call.status < 0;
     }
     server->stats.batches += count;
     int rc = put_replies(conn, turn, calls);
+    conn_buffer_command_done(conn, &commands);
     for (uint32_t i = 0; i < count; i++)
         bytes_unref(&calls[i].call.reply);
     if (calls != &one)

@@ -20,11 +20,13 @@ struct kv_conn_multi {
     bool is_outdated;                 /* the rules that judged its commands have changed since */
     const struct kv_command *audited; /* the last flush among them; NULL: none */
     bool write;                       /* there is a WRITE among the commands */
+    bool grows;                       /* one of them may add data */
     bool is_divisible;                /* conn_multi_mset.c */
     uint8_t db;                       /* after the queued SELECTs */
     uint32_t count;                   /* in the batch */
     struct kv_slots slots;            /* of all of them, if there are any */
     struct wire_writer batch;
+    struct wire_writer texts; /* for kv_batch_share_texts */
     /* The LOCAL commands as a batch, and for each a u32: how many commands of `batch` precede it.
      */
     struct wire_writer locals, places;

@@ -15,6 +15,8 @@
 
 /* A script pauses every 10 ms, and SCRIPT KILL is for those that have run for 0.1 s. */
 #define SHORT_PAUSE_COUNT 9u
+/* In place of a script's position, where its failure discards the whole batch. */
+#define WHOLE_BATCH UINT32_MAX
 /* A lone request waits for so many keys before it guesses, because a guess costs another run. */
 #define FIRST_MISSES 4u
 /* From this run on, keys evidently depend on each other, and each run may wait for more of them. */
@@ -324,6 +326,19 @@ repeat_reply(const struct wire_writer *list, uint32_t place, struct wire_writer 
     return false;
 }
 
+/* If a script has reached a limit that discards the batch, that becomes the whole reply. */
+static bool
+repeat_discard(struct kv_txn_request *request)
+{
+    struct wire_writer *out = &request->reply;
+    out->count = 0;
+    wire_put_u8(out, KV_DISCARDED);
+    if (!repeat_reply(&request->undone, WHOLE_BATCH, out) &&
+        !repeat_reply(&request->stopped, WHOLE_BATCH, out))
+        out->count = 0;
+    return out->count > 0;
+}
+
 /* A client that gets its answer leaves the queues of all its keys' partitions. */
 static void
 stop_waiting(struct execution *run, uint64_t waiter)
@@ -353,6 +368,8 @@ run_batch(struct execution *run, struct kv_batch_reader reader)
                            .out = out,
                            .out_bytes_max = run->attempt->limits.reply_bytes_max};
     uint32_t argc;
+    if (repeat_discard(request))
+        return true;
     while (remote->status == 0 &&
            kv_batch_next(&reader, &run->argv, &run->argv_capacity, &argc) == 0) {
         const struct kv_command *command = kv_data_command_find(run->argv[0]);
@@ -366,6 +383,7 @@ run_batch(struct execution *run, struct kv_batch_reader reader)
         exec.resp3 = reader.context.resp3;
         exec.admin = reader.context.admin;
         exec.rules = reader.context.rules;
+        exec.lack = reader.context.lack;
         if (command->script)
             run->scripting->undo = false;
         run_command(run, &exec, command, run->argv, argc);
@@ -378,9 +396,11 @@ run_batch(struct execution *run, struct kv_batch_reader reader)
         /* No other attempt runs a script again that was stopped. */
         bool is_stopped = run->scripting->ran_out || run->pause_count > 0;
         struct wire_writer *list = is_stopped ? &request->stopped : &request->undone;
-        wire_put_u32(list, reader.left);
+        bool discards = command->counts_keys &&
+                        (reader.context.in_multi || (run->scripting->is_full && reply_at > 0));
+        wire_put_u32(list, discards ? WHOLE_BATCH : reader.left);
         txn_put_list(list, out->data + reply_at, out->count - reply_at);
-        if (remote->change_count > change_count)
+        if (discards || remote->change_count > change_count)
             return false;
     }
     return true;
@@ -475,7 +495,8 @@ run_until_valid(struct execution *run, bool has_script)
         /* A lone script that is undone has its reply, so its last run costs nothing. */
         bool is_answered = !is_complete && !kv_remote_has_guessed(remote) &&
                            attempt->request_count == 1 &&
-                           kv_batch_count_of(attempt->request->call->command) == 1;
+                           (kv_batch_count_of(attempt->request->call->command) == 1 ||
+                            repeat_discard(attempt->request));
         if (!is_answered && skein_now_ns() >= attempt->txn->deadline_ns)
             return is_complete ? -SKEIN_ETIMEDOUT : -SKEIN_EBUSY;
         sometimes_if(kv_remote_has_guessed(remote), "txn.keys_fetched_ahead");

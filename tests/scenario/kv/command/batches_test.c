@@ -139,7 +139,7 @@ check_entry_size(struct rig *rig)
                                  "redis.call(\"setnx\", \"k\", s) end return s:rep(%d)' 0";
     const struct machine *machine = kv_machine_of(rig->machine);
     RIG_CALL(rig, script, 32, 0);
-    require_reply(rig, STOPPED "it wrote too much\r\n");
+    require_reply(rig, STOPPED "it wrote too much; a script or a transaction may write 32 MiB\r\n");
     RIG_CALL(rig, script, 31, 1);
     require_reply(rig, STOPPED "its result is too large...");
     RIG_CALL(rig, script, 0, 32);
@@ -177,6 +177,39 @@ resolve(struct rig *rig, int count, const struct txn_locks *locks)
     return verdict;
 }
 
+/* No flag and no earlier write lets a script add data to a full disk. */
+static void
+check_full_disk(struct rig *rig)
+{
+    RIG_CALL(rig, "SET job 1");
+    rig->context.lack = KV_LACKS_DISK;
+    RIG_CALL(rig, "EVAL 'redis.call(\"del\", \"job\") redis.pcall(\"set\", \"done\", 1)' 0");
+    require_reply(rig, "-NOSPACE ...");
+    RIG_CALL(rig, "EVAL 'return redis.call(\"del\", \"job\")' 0");
+    require_reply(rig, ":1\r\n");
+    rig->context.lack = KV_LACKS_NOTHING;
+}
+
+/* The stored bytes of ECHO ECHO in edition 6, with every distance in its reference. */
+static void
+check_references(void)
+{
+    uint8_t batch[] = "\6\0\1\0\0\0\1\0\0\0\1\0\0\1\0\0\0\2\0\100\200\4\0\0\0ECHO\10\0\0\200";
+    struct kv_batch_reader reader;
+    struct kv_arg *argv = NULL;
+    size_t capacity = 0, bytes = sizeof(batch) - 1;
+    uint32_t argc;
+    for (uint8_t distance = 0; distance < 64; distance++) {
+        batch[bytes - 4] = distance;
+        EXPECT(kv_batch_open(&reader, bytes_borrow(batch, bytes)) == 0);
+        EXPECT((kv_batch_next(&reader, &argv, &capacity, &argc) == 0) == (distance == 8));
+        EXPECT(distance != 8 ||
+               (argv[1].data == argv[0].data && argv[1].count == 4 && reader.context.in_multi &&
+                reader.context.lack == KV_LACKS_MEMORY));
+    }
+    mem_free(argv);
+}
+
 /* The effects of a script that has written nothing end with an empty argument. */
 static void
 check_no_writes(struct rig *rig)
@@ -205,6 +238,13 @@ check_steps(struct rig *rig)
     EXPECT_THAT(resolve(rig, 2, NULL) == REPLICA_RESOLVED_LAST, "an entry has no limit");
     for (int i = 0; i < 2; i++)
         rig_write(rig, "EVAL '" TOIL "' 0");
+    EXPECT_THAT(resolve(rig, 1, NULL) == REPLICA_RESOLVED_REFUSED &&
+                    rig->reply.data[0] == KV_DISCARDED,
+                "long scripts of a pipeline share a limit");
+    rig->context.in_multi = true;
+    for (int i = 0; i < 2; i++)
+        rig_write(rig, "EVAL '" TOIL "' 0");
+    rig->context.in_multi = false;
     EXPECT_THAT(resolve(rig, 1, NULL) == REPLICA_RESOLVED_TOO_LONG, "a batch has no limit");
     rig_write(rig, "EVAL 'for i = 1, 50 do redis.call(\"bitcount\", \"k\") end' 0");
     EXPECT_THAT(resolve(rig, 1, NULL) == REPLICA_RESOLVED_TOO_LONG, "reading bytes is free");
@@ -217,9 +257,9 @@ check_steps(struct rig *rig)
     resolve(rig, 1, NULL);
     uint64_t ms = expected_ms_of_entry(rig);
     rig->limits.reply_bytes_max = 100;
+    rig_write(rig, "EVAL '%s return ARGV[1]' 0 $[100]", writes);
     rig_write(rig, "EVAL '%s' 0", writes);
     rig_write(rig, "EVAL 'redis.call(\"get\", \"1\") return ARGV[1]' 0 $[60]");
-    rig_write(rig, "EVAL '%s return ARGV[1]' 0 $[100]", writes);
     uint64_t hit_count = rig->keys->hit_count;
     resolve(rig, 2, NULL);
     EXPECT_THAT(ms > 0 && expected_ms_of_entry(rig) == ms, "the time of writes is misreported");
@@ -295,5 +335,7 @@ STORE_SCENARIO(batches)
     check_entry_size(&rig);
     check_steps(&rig);
     check_no_writes(&rig);
+    check_full_disk(&rig);
+    check_references();
     rig_close(&rig);
 }

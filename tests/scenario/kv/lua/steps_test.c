@@ -231,7 +231,8 @@ check_limits(void)
     static const char *const rows[][2] = {
         {"redis.call('linger') redis.call('get')", STOPPED "it ran for too long\r\n"},
         {"pcall(redis.call, 'linger') redis.call('get')", STOPPED "it ran for too long\r\n"},
-        {"redis.pcall('overflow') redis.call('get')", STOPPED "it wrote too much\r\n"}};
+        {"redis.pcall('overflow') redis.call('get')",
+         STOPPED "it wrote too much; a script or a transaction may write 32 MiB\r\n"}};
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         eval(rows[i][0], rows[i][1]);
         EXPECT_THAT(call_count == 1, "%s goes on", rows[i][0]);
