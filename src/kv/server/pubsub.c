@@ -238,6 +238,7 @@ kv_pubsub_each_topic(struct kv_pubsub *pubsub, enum kv_topic_kind kind, kv_topic
         uint32_t count = 0;
         topic.count = 0;
         wire_put_raw(&topic, walk.key.data, walk.key.count - ID_BYTES);
+        skein_assert(topic.count >= TOPIC_HEAD_BYTES);
         do {
             count++;
             has_row = walk_next(&walk);
