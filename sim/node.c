@@ -246,7 +246,7 @@ spawn_fibers(struct process *process, struct skein_scope *scope)
     const struct sim_node *node = process->node;
     int rc = skein_spawn(scope, "supervisor", wait_for_failure, process, SKEIN_STACK_SMALL);
     if (rc == 0 && process->reconciler)
-        rc = skein_spawn(scope, "pilot", run_reconciler, process, SKEIN_STACK_LARGE);
+        rc = skein_spawn(scope, "reconciler", run_reconciler, process, SKEIN_STACK_LARGE);
     if (rc == 0 && kv_node_partitions(process->kv) && !sim_node_is_witness(node))
         rc = skein_spawn(scope, "probe", probe_readiness, process, SKEIN_STACK_LARGE);
     if (rc == 0 && process->admin && kv_node_partitions(process->kv) &&

@@ -315,7 +315,7 @@ draw_patience_ns(const struct sim_client *client)
 
 /* Send @count commands and take their answers. */
 static void
-carry_out(struct sim_client *client, uint32_t count)
+execute(struct sim_client *client, uint32_t count)
 {
     uint64_t deadline_ns = skein_deadline_in(draw_patience_ns(client));
     bool leave = false;
@@ -340,7 +340,7 @@ carry_out(struct sim_client *client, uint32_t count)
 /* One write in a session, from node to node until it is answered: unknown only when its time is
  * over, or its session. */
 static void
-carry_out_once(struct sim_client *client)
+execute_once(struct sim_client *client)
 {
     struct sim_cluster *cluster = client->cluster;
     const struct workload_op *op = &client->ops[0];
@@ -370,9 +370,9 @@ recorded_turn(struct sim_client *client)
     uint32_t count = skein_random() % 5 == 0 ? 2 + (uint32_t)(skein_random() % 4) : 1;
     workload_draw(client, count);
     if (count == 1 && client->ops[0].kind != SKEIN_LINEAR_READ && skein_random() % 2 == 0)
-        carry_out_once(client);
+        execute_once(client);
     else
-        carry_out(client, count);
+        execute(client, count);
 }
 
 static void
@@ -427,7 +427,7 @@ read_group(struct sim_client *client, uint32_t group)
             if (!client->connection)
                 continue;
             workload_read(client, key);
-            carry_out(client, 1);
+            execute(client, 1);
         }
     }
     for (bool audited = client->number > 1; !audited && ensure_connected(client) == 0;)

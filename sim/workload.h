@@ -43,7 +43,7 @@ struct sim_client {
     enum replica_level level; /* of the connection's reads */
     uint64_t stale_ns;
     bool last_reads;                           /* linearizable from now on */
-    struct kv_caller *callers[SIM_GROUPS_MAX]; /* for what is carried out once, by group */
+    struct kv_caller *callers[SIM_GROUPS_MAX]; /* for what is executed once, by group */
     uint64_t value_sequence;
     uint64_t plain_until_ns; /* it sends no newer commands until then */
     /* The register that it read last, and what was in it; without a key: nothing. */

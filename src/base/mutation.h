@@ -35,7 +35,7 @@ enum mutation {
     MUTATION_STALE_SNAPSHOT,        /* a snapshot older than what is committed is installed */
     MUTATION_READ_WITHOUT_ROUND,  /* a leader answers reads without asking whether it still leads */
     MUTATION_READ_OWN_STATE,      /* a follower answers reads out of its own state */
-    MUTATION_DEDUPE_FORGOTTEN,    /* a repeated hand-over of a write is carried out again */
+    MUTATION_DEDUPE_FORGOTTEN,    /* a repeated hand-over of a write is executed again */
     MUTATION_FORWARD_RESENT,      /* a write of unknown outcome is handed on once more */
     MUTATION_CARRY_FORGOTTEN,     /* term and vote are not carried into a new segment */
     MUTATION_CHECKPOINT_UNSYNCED, /* a checkpoint gets its name before it is durable */

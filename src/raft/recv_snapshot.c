@@ -46,7 +46,8 @@ raft_on_snapshot(struct raft *raft, const struct raft_message *m)
         answer(raft, m, raft->log.commit);
         return 0;
     }
-    /* Not for us: whoever is in no part of it would not know who it is any more. */
+    /* Ignore a snapshot whose configuration lacks this node, because installing it would leave the
+     * node without a role. */
     if (raft->options.etcd_rules && raft_config_find(&snapshot->config, raft->id) < 0) {
         answer(raft, m, raft->log.commit);
         return 0;

@@ -50,41 +50,43 @@ describe_replica(const struct replica_report *one)
         "last_term", (json_int_t)one->last_term, "last_index", (json_int_t)one->last_index);
 }
 
-/* Frees @survey. */
+/* Frees @map_status. */
 static void
-reply_with_map(struct admin_call *call, struct partition_map_status survey)
+reply_with_map(struct admin_call *call, struct partition_map_status map_status)
 {
     json_t *partitions = json_array(), *nodes = json_array(), *replicas = json_array();
-    for (uint32_t i = 0; i < survey.count; i++)
-        json_array_append_new(partitions, describe_partition(&survey.partitions[i]));
-    for (uint32_t i = 0; i < survey.node_count; i++)
-        json_array_append_new(nodes, describe_node(&survey.nodes[i]));
-    for (size_t i = 0; i < survey.replica_reports.count; i++)
-        json_array_append_new(replicas, describe_replica(&survey.replica_reports.list[i]));
-    json_t *policy = json_pack(
-        "{s:i,s:i,s:i,s:I,s:i}", "partitions", (int)survey.policy.partition_count, "replicas",
-        (int)survey.policy.replica_count, "read_replicas", (int)survey.policy.read_replica_count,
-        "bytes_per_second", (json_int_t)survey.policy.move_bytes_per_second, "moves",
-        (int)survey.policy.move_count_max);
-    admin_reply(call,
-                json_pack("{s:b,s:I,s:b,s:b,s:o,s:o,s:o,s:o,s:o}", "partitioned", survey.epoch > 0,
-                          "epoch", (json_int_t)survey.epoch, "current", survey.current, "settled",
-                          survey.settled, "policy", policy, "partitions", partitions, "nodes",
-                          nodes, "replicas", replicas, "best_replica",
-                          admin_json_count(survey.best_node ? (int64_t)survey.best_node : -1)));
+    for (uint32_t i = 0; i < map_status.count; i++)
+        json_array_append_new(partitions, describe_partition(&map_status.partitions[i]));
+    for (uint32_t i = 0; i < map_status.node_count; i++)
+        json_array_append_new(nodes, describe_node(&map_status.nodes[i]));
+    for (size_t i = 0; i < map_status.replica_reports.count; i++)
+        json_array_append_new(replicas, describe_replica(&map_status.replica_reports.list[i]));
+    json_t *policy =
+        json_pack("{s:i,s:i,s:i,s:I,s:i}", "partitions", (int)map_status.policy.partition_count,
+                  "replicas", (int)map_status.policy.replica_count, "read_replicas",
+                  (int)map_status.policy.read_replica_count, "bytes_per_second",
+                  (json_int_t)map_status.policy.move_bytes_per_second, "moves",
+                  (int)map_status.policy.move_count_max);
+    admin_reply(
+        call,
+        json_pack("{s:b,s:I,s:b,s:b,s:o,s:o,s:o,s:o,s:o}", "partitioned", map_status.epoch > 0,
+                  "epoch", (json_int_t)map_status.epoch, "current", map_status.current, "settled",
+                  map_status.settled, "policy", policy, "partitions", partitions, "nodes", nodes,
+                  "replicas", replicas, "best_replica",
+                  admin_json_count(map_status.best_node ? (int64_t)map_status.best_node : -1)));
     if (call->is_command) /* only its reply says who has answered */
-        json_object_set_new(call->json, "node", json_integer(survey.node));
-    partition_map_status_deinit(&survey);
+        json_object_set_new(call->json, "node", json_integer(map_status.node));
+    partition_map_status_deinit(&map_status);
 }
 
 void
 admin_list_partitions(struct admin_call *call)
 {
-    struct partition_map_status survey;
+    struct partition_map_status map_status;
     partition_map_status_fully(
         call->subject.partitions,
-        (uint32_t)admin_integer_or(call->args, "partition", REPLICA_REPORTS_ALL), &survey);
-    reply_with_map(call, survey);
+        (uint32_t)admin_integer_or(call->args, "partition", REPLICA_REPORTS_ALL), &map_status);
+    reply_with_map(call, map_status);
 }
 
 void
@@ -105,7 +107,7 @@ give_order(struct admin_call *call, const struct partition_order *order)
 {
     char why[512];
     int rc = partition_order(call->subject.partitions, order, call->deadline_ns, why);
-    struct partition_map_status survey;
+    struct partition_map_status map_status;
     if (rc < 0) {
         admin_fail_with(call, rc == -SKEIN_EREFUSED || rc == -SKEIN_EFORMAT ? rc : -SKEIN_EUNKNOWN,
                         why);
@@ -113,8 +115,8 @@ give_order(struct admin_call *call, const struct partition_order *order)
     }
     if (call->is_command) /* its reply has no map */
         return;
-    partition_map_status(call->subject.partitions, PARTITION_ASK_ROOT, &survey);
-    reply_with_map(call, survey);
+    partition_map_status(call->subject.partitions, PARTITION_ASK_ROOT, &map_status);
+    reply_with_map(call, map_status);
 }
 
 static uint32_t

@@ -79,18 +79,19 @@ describe_partition(struct partition_shard *shard, const struct partition_map *ma
 /* Every reply names the leader. A replica on this shard knows it without a call. */
 static void
 ask_leaders(struct partition_shard *shard, struct partition_map *map,
-            struct partition_map_status *survey)
+            struct partition_map_status *map_status)
 {
-    struct partition_call *calls = mem_alloc(survey->count * sizeof *calls);
+    struct partition_call *calls = mem_alloc(map_status->count * sizeof *calls);
     uint32_t count = 0;
-    for (uint32_t i = 0; i < survey->count; i++)
-        if (!partition_local(shard, survey->partitions[i].id) || !survey->partitions[i].leader)
+    for (uint32_t i = 0; i < map_status->count; i++)
+        if (!partition_local(shard, map_status->partitions[i].id) ||
+            !map_status->partitions[i].leader)
             calls[count++] = (struct partition_call){.op = PARTITION_GENERATION,
-                                                     .partition = survey->partitions[i].id,
+                                                     .partition = map_status->partitions[i].id,
                                                      .call.kind = REPLICA_READ};
     partition_call_all(shard, calls, count, skein_deadline_in(LEADERS_NS));
     for (uint32_t i = 0, at = 0; at < count; i++) {
-        struct partition_summary *summary = &survey->partitions[i];
+        struct partition_summary *summary = &map_status->partitions[i];
         if (summary->id != calls[at].partition)
             continue;
         summary->leader = calls[at].call.status == 0
@@ -103,15 +104,15 @@ ask_leaders(struct partition_shard *shard, struct partition_map *map,
 
 static void
 describe_nodes(struct partition_shard *shard, const struct partition_map *map,
-               struct partition_map_status *survey)
+               struct partition_map_status *map_status)
 {
-    survey->node_count = map->node_count;
-    survey->nodes = mem_zalloc(map->node_count * sizeof *survey->nodes);
-    for (uint32_t i = 0; i < survey->count; i++) {
-        const struct partition_summary *summary = &survey->partitions[i];
+    map_status->node_count = map->node_count;
+    map_status->nodes = mem_zalloc(map->node_count * sizeof *map_status->nodes);
+    for (uint32_t i = 0; i < map_status->count; i++) {
+        const struct partition_summary *summary = &map_status->partitions[i];
         for (uint32_t k = 0; k < summary->holder_count; k++) {
             const struct partition_node *node = partition_map_node(map, summary->holders[k].node);
-            struct partition_node_summary *out = &survey->nodes[node - map->nodes];
+            struct partition_node_summary *out = &map_status->nodes[node - map->nodes];
             out->slot_count += summary->last_slot - summary->first_slot + 1;
             out->replica_count++;
             out->leader_count += summary->leader == node->peer.node;
@@ -119,7 +120,7 @@ describe_nodes(struct partition_shard *shard, const struct partition_map *map,
     }
     for (uint32_t i = 0; i < map->node_count; i++) {
         const struct partition_node *node = &map->nodes[i];
-        struct partition_node_summary *out = &survey->nodes[i];
+        struct partition_node_summary *out = &map_status->nodes[i];
         out->node = node->peer.node;
         out->is_member = node->flags & PARTITION_NODE_ROOT;
         /* A node describes itself in its first poll. A witness never polls. */
@@ -134,7 +135,7 @@ describe_nodes(struct partition_shard *shard, const struct partition_map *map,
 
 /* A node that is down shows by itself and may stay so. One that has just restarted is still up. */
 static bool
-is_catching_up(struct partition_map *map, const struct partition_map_status *survey,
+is_catching_up(struct partition_map *map, const struct partition_map_status *map_status,
                const struct replica_report *replica_report)
 {
     const struct partition_node *node = partition_map_node(map, replica_report->node);
@@ -145,7 +146,7 @@ is_catching_up(struct partition_map *map, const struct partition_map_status *sur
         return true;
     if (replica_report->state == REPLICA_REPORT_UNKNOWN)
         return !replica_report->is_older && !(node->flags & PARTITION_NODE_GONE) &&
-               survey->nodes[node - map->nodes].is_up;
+               map_status->nodes[node - map->nodes].is_up;
     if (replica_report->state != REPLICA_REPORT_CURRENT)
         return true;
     /* The map has yet to hear of its promotion. */
@@ -162,7 +163,7 @@ is_catching_up(struct partition_map *map, const struct partition_map_status *sur
 
 /* The controller is about to give the partition a replica, as when a member was replaced. */
 static bool
-awaits_replica(struct partition_map *map, const struct partition_map_status *survey,
+awaits_replica(struct partition_map *map, const struct partition_map_status *map_status,
                const struct partition_summary *summary)
 {
     uint32_t wanted =
@@ -172,29 +173,30 @@ awaits_replica(struct partition_map *map, const struct partition_map_status *sur
         held_count +=
             summary->holders[i].role != PARTITION_LEARNER &&
             !(partition_map_node(map, summary->holders[i].node)->flags & PARTITION_NODE_GONE);
-    for (uint32_t i = 0; i < survey->node_count; i++)
+    for (uint32_t i = 0; i < map_status->node_count; i++)
         active_count +=
-            survey->nodes[i].is_up && partition_node_may_vote(partition_node_at(map, i));
+            map_status->nodes[i].is_up && partition_node_may_vote(partition_node_at(map, i));
     return !map->policy.manual && held_count < wanted && held_count < active_count;
 }
 
 /* A partition without a leader shows by itself and may stay so. */
 static void
-note_catching_up(struct partition_map *map, struct partition_map_status *survey)
+note_catching_up(struct partition_map *map, struct partition_map_status *map_status)
 {
-    for (uint32_t i = 0; survey->replica_reports.count && i < survey->count; i++)
-        if (survey->partitions[i].leader && awaits_replica(map, survey, &survey->partitions[i]))
-            survey->settled = false;
-    for (size_t at = 0; at < survey->replica_reports.count; at++) {
-        const struct replica_report *replica_report = &survey->replica_reports.list[at];
-        if (!is_catching_up(map, survey, replica_report))
+    for (uint32_t i = 0; map_status->replica_reports.count && i < map_status->count; i++)
+        if (map_status->partitions[i].leader &&
+            awaits_replica(map, map_status, &map_status->partitions[i]))
+            map_status->settled = false;
+    for (size_t at = 0; at < map_status->replica_reports.count; at++) {
+        const struct replica_report *replica_report = &map_status->replica_reports.list[at];
+        if (!is_catching_up(map, map_status, replica_report))
             continue;
-        survey->settled &= !(replica_report->is_root && survey->current);
-        for (uint32_t i = 0; i < survey->count; i++) {
-            struct partition_summary *summary = &survey->partitions[i];
+        map_status->settled &= !(replica_report->is_root && map_status->current);
+        for (uint32_t i = 0; i < map_status->count; i++) {
+            struct partition_summary *summary = &map_status->partitions[i];
             if (summary->id != replica_report->partition || !summary->leader)
                 continue;
-            survey->settled = false;
+            map_status->settled = false;
             if (strcmp(summary->state, "stable") == 0)
                 summary->state = "catching-up";
         }
@@ -252,9 +254,9 @@ partition_map_status_fully(struct partition_shard *shard, uint32_t partition,
 }
 
 void
-partition_map_status_deinit(struct partition_map_status *survey)
+partition_map_status_deinit(struct partition_map_status *map_status)
 {
-    mem_free(survey->partitions);
-    mem_free(survey->nodes);
-    replica_reports_deinit(&survey->replica_reports);
+    mem_free(map_status->partitions);
+    mem_free(map_status->nodes);
+    replica_reports_deinit(&map_status->replica_reports);
 }

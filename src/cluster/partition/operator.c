@@ -114,26 +114,26 @@ partition_cannot_dial(struct partition_shard *shard, uint32_t node)
 int
 partition_can_stop(struct partition_shard *shard, uint32_t node, char out_why[512])
 {
-    struct partition_map_status survey;
+    struct partition_map_status map_status;
     if (!shard)
         return refuse(out_why, "this node runs without partitions");
-    partition_map_status(shard, PARTITION_ASK_ROOT | PARTITION_ASK_REPLICAS, &survey);
-    bool is_known = partition_map_status_node(&survey, node) != NULL;
-    for (size_t i = 0; i < survey.replica_reports.count; i++)
-        is_known |= replica_reports_at(&survey.replica_reports, i)->node == node;
+    partition_map_status(shard, PARTITION_ASK_ROOT | PARTITION_ASK_REPLICAS, &map_status);
+    bool is_known = partition_map_status_node(&map_status, node) != NULL;
+    for (size_t i = 0; i < map_status.replica_reports.count; i++)
+        is_known |= replica_reports_at(&map_status.replica_reports, i)->node == node;
     int rc = 0;
-    if (!survey.current)
+    if (!map_status.current)
         rc = -SKEIN_ENOLEADER;
     else if (!is_known)
         rc = -SKEIN_ENOTFOUND;
-    else if (!replica_reports_can_stop(&survey.replica_reports, node, out_why))
+    else if (!replica_reports_can_stop(&map_status.replica_reports, node, out_why))
         rc = -SKEIN_EREFUSED;
     if (rc == -SKEIN_ENOLEADER)
         snprintf(out_why, 512, "the members have no leader, or node %u does not reach it",
                  shard->node);
     if (rc == -SKEIN_ENOTFOUND)
         snprintf(out_why, 512, "the cluster has no node %u", node);
-    partition_map_status_deinit(&survey);
+    partition_map_status_deinit(&map_status);
     return rc;
 }
 

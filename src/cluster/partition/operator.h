@@ -65,15 +65,15 @@ void partition_map_status(struct partition_shard *shard, unsigned flags,
  */
 void partition_map_status_fully(struct partition_shard *shard, uint32_t partition,
                                 struct partition_map_status *out);
-void partition_map_status_deinit(struct partition_map_status *survey);
+void partition_map_status_deinit(struct partition_map_status *map_status);
 
 /* partition_map_status_node - NULL if the map does not list @node. */
 static inline struct partition_node_summary *
-partition_map_status_node(const struct partition_map_status *survey, uint32_t node)
+partition_map_status_node(const struct partition_map_status *map_status, uint32_t node)
 {
-    for (uint32_t i = 0; i < survey->node_count; i++)
-        if (survey->nodes[i].node == node)
-            return &survey->nodes[i];
+    for (uint32_t i = 0; i < map_status->node_count; i++)
+        if (map_status->nodes[i].node == node)
+            return &map_status->nodes[i];
     return NULL;
 }
 

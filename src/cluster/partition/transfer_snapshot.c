@@ -36,12 +36,13 @@
 
 struct transfer_snapshot {
     struct transfer_fetch *fetch;
-    struct transfer_part *sources; /* COPY_COUNT for each partition, in the order of the slots */
-    uint32_t count;                /* of partitions */
-    uint32_t next;                 /* to be fetched */
-    uint32_t failed;               /* the partition that has spoilt the attempt */
-    uint32_t silent_node;          /* the last node to fail; its sources are tried last */
-    struct skein_scope scope;      /* of the fiber that keeps the sources alive */
+    /* Each partition's first source and its spare. Partitions are ordered by key range. */
+    struct transfer_part *sources;
+    uint32_t count;           /* the number of partitions */
+    uint32_t next;            /* the index of the next partition to fetch */
+    uint32_t failed;          /* the partition that made the attempt fail */
+    uint32_t silent_node;     /* the last node to fail; its sources are tried last */
+    struct skein_scope scope; /* holds the fiber that keeps the sources alive */
 };
 
 /* Sends @op to all sources of the partitions from @first up to @end. Forgets a source that no

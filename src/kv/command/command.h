@@ -209,7 +209,7 @@ struct kv_key_range kv_keys_streams(const struct kv_arg *argv, uint32_t argc);
 struct kv_key_range kv_keys_sort(const struct kv_arg *argv, uint32_t argc);
 struct kv_key_range kv_keys_georadius(const struct kv_arg *argv, uint32_t argc);
 
-/* Keys of several groups in what is carried out in one; Redis' words. */
+/* Keys of several groups in what is executed in one; Redis' words. */
 #define KV_REPLY_CROSSSLOT "CROSSSLOT Keys in request don't hash to the same slot"
 /* The same for a client that has not asked for redirections, and so expects a transaction. */
 #define KV_REPLY_NO_TRANSACTIONS                                                                \

@@ -12,7 +12,7 @@
 #include "kv/machine/object.h"
 
 /*
- * What a command of the machine works on while it is carried out: the keys, the limits, the reply.
+ * What a command of the machine works on while it is executed: the keys, the limits, the reply.
  *
  * **Replies.** Where nobody waits, out is NULL and every kv_exec_* reply below does nothing. A
  * command whose reply would pass reply_bytes_max sets too_large, and the machine puts an error in
@@ -32,7 +32,7 @@ struct kv_exec {
     size_t out_bytes_max;    /* out->count stays below */
     uint64_t returned_bytes; /* by the writes of this batch */
     bool too_large;
-    bool stopped; /* the rest of the batch is not carried out */
+    bool stopped; /* the rest of the batch is not executed */
     const struct kv_command *command;
     bool resp3;   /* replies may use maps, sets and doubles; nulls are converted by the server */
     bool admin;   /* its client is one */
@@ -186,7 +186,7 @@ enum {
  *   KV_GUARD_DIGEST key ...          an array of the keys' digests
  *   KV_GUARD_LOOK   key digest ...   :1 while each key is as it was, else :0
  *   KV_GUARD_STOP   key digest ...   the same, and :0 is the last reply of the batch: nothing
- *                                    behind it is carried out
+ *                                    behind it is executed
  */
 #define KV_GUARD_DIGEST 1
 #define KV_GUARD_LOOK 2

@@ -124,7 +124,7 @@ apply_one(struct replica *replica, struct replica_command *command, bool in_sess
                                                   waiter || in_session ? out : NULL);
     if (rc == 1 && persist_machine_failed(replica)) {
         out->count = 0;
-        return; /* whoever waits is told with all others */
+        return; /* the replica has failed, which ends this request along with all others */
     }
     if (rc == 1 && in_session)
         sessions_keep(replica->sessions, out->data, out->count);

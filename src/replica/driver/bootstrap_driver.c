@@ -64,7 +64,7 @@ finish_bootstrap(struct host *host, enum bootstrap_state state, const struct boo
     host->identity = next;
     bootstrap_done(&host->bootstrap, state, map);
     members_sync_peers(host);
-    obs_log(OBS_INFO, "replica", "born", "node=%u as=%s members=%u", host->options.node,
+    obs_log(OBS_INFO, "replica", "bootstrapped", "node=%u as=%s members=%u", host->options.node,
             bootstrap_state_name(state), map->count);
     rc = recover_start(host, why);
     if (rc < 0)

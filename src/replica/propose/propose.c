@@ -22,7 +22,7 @@
 /* Entries that one turn proposes (each of at most ENTRY_BYTES_MAX, or of one command). */
 #define TURN_ENTRIES 16u
 /* So much does not wait for more (group_commit.c). */
-#define GATHER_BYTES ((size_t)64 << 10)
+#define GROUP_COMMIT_BYTES ((size_t)64 << 10)
 /* An entry is applied in one piece, and none of its clients is answered before its end. */
 #define FULL_ENTRY_BYTES ((size_t)96 << 10)
 
@@ -108,7 +108,7 @@ is_early(struct replica *replica, uint32_t count, size_t bytes, uint64_t now_ns)
 {
     if (wave_is_on(replica->host))
         return has_only_held_writes(replica);
-    if (bytes >= GATHER_BYTES)
+    if (bytes >= GROUP_COMMIT_BYTES)
         return false;
     if (list_is_empty(&replica->proposals))
         return count < replica->writers.count &&
@@ -117,7 +117,7 @@ is_early(struct replica *replica, uint32_t count, size_t bytes, uint64_t now_ns)
     if (replica->writers.in_halves && count >= replica->writers.count &&
         raft_figures(replica->raft).commit >= last->index)
         return false;
-    return group_commit_until(replica, last->begun_ns + GATHER_NS_MAX, now_ns);
+    return group_commit_until(replica, last->begun_ns + GROUP_COMMIT_NS_MAX, now_ns);
 }
 
 void

@@ -66,7 +66,7 @@ group_commit_expect(struct returning *returning, uint32_t queued, uint32_t answe
         all >= HALVES_COUNT_MIN && returning->pace_ns * all > returning->round_ns * 2 / 3;
     /* A little less than half, so that the smaller one does not wait for the other. */
     returning->count = returning->in_halves ? all * 9 / 20 : queued + most_of(answered);
-    returning->end_ns = now_ns + (took_ns < GATHER_NS_MAX ? took_ns : GATHER_NS_MAX);
+    returning->end_ns = now_ns + (took_ns < GROUP_COMMIT_NS_MAX ? took_ns : GROUP_COMMIT_NS_MAX);
     returning->answered_ns = now_ns;
     returning->awaited_count = most_of(answered);
     returning->back_count = 0;

@@ -8,7 +8,7 @@
 struct replica;
 struct returning;
 
-#define GATHER_NS_MAX UINT64_C(2000000)
+#define GROUP_COMMIT_NS_MAX UINT64_C(2000000)
 /* group_commit_until - hold the queued requests back until @end_ns, so that more can join them.
  * **Returns** false if that time has passed. */
 bool group_commit_until(struct replica *replica, uint64_t end_ns, uint64_t now_ns);

@@ -29,7 +29,7 @@ awaited(struct load *load, uint32_t rounds, uint32_t clients, uint64_t pace_us, 
         uint64_t begun_ns = load->now_ns;
         load->now_ns += commit_us * US_NS;
         group_commit_expect(&load->returning, 0, clients, begun_ns, load->now_ns);
-        assert_in_range(load->returning.end_ns - load->now_ns, 1, GATHER_NS_MAX);
+        assert_in_range(load->returning.end_ns - load->now_ns, 1, GROUP_COMMIT_NS_MAX);
     }
     return load->returning.count;
 }

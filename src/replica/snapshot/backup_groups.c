@@ -25,7 +25,7 @@ struct groups {
     uint32_t count;
     uint64_t deadline_ns;
     struct replica_backup_file *files;
-    uint32_t file_count; /* that are open */
+    uint32_t file_count; /* how many of the files are open */
 };
 
 /* Runs a follower read in every group, so that each local replica has all acknowledged writes. */

@@ -58,13 +58,13 @@ order(struct partition_order given)
 static void
 expect_client(const char *said, const char *shown)
 {
-    struct partition_map_status survey;
+    struct partition_map_status map_status;
     snprintf(partitions_of(4)->options.self.client, REPLICA_PLACE_BYTES, "%s", said);
     sleep_ms(1500);
-    partition_map_status(partition_api_shard(t.node), PARTITION_ASK_ROOT, &survey);
-    const struct partition_node_summary *node = partition_map_status_node(&survey, 4);
+    partition_map_status(partition_api_shard(t.node), PARTITION_ASK_ROOT, &map_status);
+    const struct partition_node_summary *node = partition_map_status_node(&map_status, 4);
     EXPECT(node && strcmp(node->client, shown) == 0);
-    partition_map_status_deinit(&survey);
+    partition_map_status_deinit(&map_status);
 }
 
 PARTITION_SCENARIO(follow_nodes, {3, .partition_count = 2})
@@ -124,11 +124,11 @@ PARTITION_SCENARIO(follow_policy, {3, .partition_count = 2})
     (void)settle(ROOT_COUNT);
     EXPECT(t.status.partition_count == 4 && own_map()->policy.manual);
 
-    /* The survey of one partition names the node that a recovery would use. */
-    struct partition_map_status survey;
-    partition_map_status_fully(partition_api_shard(t.node), t.all[0].id, &survey);
-    EXPECT(survey.best_node != 0);
-    partition_map_status_deinit(&survey);
+    /* The map status of one partition names the node that a recovery would use. */
+    struct partition_map_status map_status;
+    partition_map_status_fully(partition_api_shard(t.node), t.all[0].id, &map_status);
+    EXPECT(map_status.best_node != 0);
+    partition_map_status_deinit(&map_status);
 
     /* The offline tools list a node's replicas in order. */
     struct skein_names names;
@@ -139,18 +139,18 @@ PARTITION_SCENARIO(follow_policy, {3, .partition_count = 2})
     EXPECT(partition_list_replicas("nowhere", &names) == 0 && names.count == 0);
 }
 
-/* While the root has the keys, a survey shows all members as their holders. */
+/* While the root has the keys, a map status shows all members as their holders. */
 static void
 expect_members_as_holders(struct partition_map *first)
 {
     struct partition_shard *shard = partition_api_shard(t.node);
     struct partition_map *own = shard->map;
-    struct partition_map_status survey;
+    struct partition_map_status map_status;
     shard->map = first;
-    partition_map_status(shard, 0, &survey);
+    partition_map_status(shard, 0, &map_status);
     shard->map = own;
-    EXPECT(survey.count == 1 && survey.partitions[0].holder_count == ROOT_COUNT);
-    partition_map_status_deinit(&survey);
+    EXPECT(map_status.count == 1 && map_status.partitions[0].holder_count == ROOT_COUNT);
+    partition_map_status_deinit(&map_status);
 }
 
 /* A map that the root does not create by itself changes only by an operator's orders. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a member of the root is removed only if its partitions keep their majorities, and then
- * leaves the map. A survey calls the cluster settled only if nothing is about to change. */
+ * leaves the map. A map status calls the cluster settled only if nothing is about to change. */
 #include "replica/reconfig/steer.h"
 #include "tests/scenario/fixture/partitions.h"
 
@@ -104,16 +104,16 @@ PARTITION_SCENARIO(remove_a_holder, {3}, SKEIN_PARTITION_RANGES)
     EXPECT(has_rebalanced);
 }
 
-/* ---- surveys ---- */
+/* ---- map status ---- */
 
 static bool
 looks_settled(unsigned flags)
 {
-    struct partition_map_status survey;
+    struct partition_map_status map_status;
     partition_map_status(partition_api_shard(t.node),
-                         flags | PARTITION_ASK_LEADERS | PARTITION_ASK_REPLICAS, &survey);
-    bool is_settled = survey.settled;
-    partition_map_status_deinit(&survey);
+                         flags | PARTITION_ASK_LEADERS | PARTITION_ASK_REPLICAS, &map_status);
+    bool is_settled = map_status.settled;
+    partition_map_status_deinit(&map_status);
     return is_settled;
 }
 
