@@ -51,7 +51,8 @@ def contention(session: Session) -> None:
     increments two keys. A hash tag puts all keys into one partition, where they need no transaction."""
     if not shutil.which("npm"):
         raise Skipped("BullMQ needs npm")
-    release = output(ROOT / "tools/build-release", RELEASE).strip() + "/bin/skein"
+    kind = ["optimized"] if session.form.is_real else []
+    release = output(ROOT / "tools/build-release", RELEASE, *kind).strip() + "/bin/skein"
     rows = session.table("load", "per second", "compared with", "per second", "ratio")
 
     def compare(what: str, other: str, measure: Callable[[bool], Run], floor: float, goal: float) -> None:
