@@ -14,6 +14,8 @@
  *   tokens.c    LMOVE, SMOVE and RENAME, which must neither lose nor duplicate what they move
  *   flicker.c   two keys that come and go, of which one always exists
  *   clock.c     a transaction's time, which must not go back
+ *   deadlines.c keys with one deadline, which must expire together
+ *   jobs.c      pipelined pushes, and scripts that run in groups
  *
  * workload_bank.c and workload_queue.c spread their keys too.
  */

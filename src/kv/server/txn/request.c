@@ -23,6 +23,7 @@
 #include "skein/timer.h"
 
 #define GROUP_REQUESTS_MAX 256u
+#define STALLED_GROUPS_MAX 3u
 #define COMPARED_KEYS_MAX 32u
 #define GROUP_BYTES_MAX ((size_t)4 << 20)
 #define GROUPED_REQUEST_BYTES_MAX (GROUP_BYTES_MAX / 2)
@@ -285,8 +286,14 @@ attempt_as_group(struct txn *txn, void *arg)
     if (rc != -SKEIN_EAGAIN)
         return rc;
     note_conflict(&group->attempt);
-    /* Only the requests that need a silent partition are to wait for it. */
-    return txn_has_silent_part(txn) ? KV_TXN_RESTART : rc;
+    if (!txn_has_silent_part(txn))
+        return rc;
+    /* Only the requests that need the silent partition are to wait for it. Their keys usually show
+     * that, but not if they need it for a sharded message. Running alone always does. */
+    for (uint32_t i = 0; i < group->attempt.request_count; i++)
+        if (++group->requests[i]->stalled_count >= STALLED_GROUPS_MAX)
+            group->requests[i]->may_group = false;
+    return KV_TXN_RESTART;
 }
 
 static void

@@ -22,6 +22,7 @@ struct kv_txn_request {
     const struct replica_call *call;
     uint64_t deadline_ns;
     bool may_group;
+    uint32_t stalled_count; /* of its groups that have ended at a silent partition */
     /* Lists of keys: those that its commands name, and then those that its last attempt used. */
     struct wire_writer keys;
     size_t named_bytes;
