@@ -306,6 +306,8 @@ def guarded():
         admin = basic("default", "s3cret")
         for headers in {}, basic("default", "wrong"):
             assert cluster.http(1, "GET", "/api/v1/cluster", None, headers).status == 401
+        bare = cluster.run("metrics", "--connect", cluster.url(1).removeprefix("http://"), check=False)
+        assert bare.returncode == 1 and "needs credentials" in bare.stderr, bare
         assert b"s3cret" not in cluster.http(1, "GET", "/api/v1/config", None, admin).body
         cluster.http(1, "PATCH", "/api/v1/config", {"settings": {"requirepass": "n3w"}}, admin)
         until(lambda: "update-config" in cluster.log(1), "the attempt is logged")
