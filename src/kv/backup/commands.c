@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/mem.h"
@@ -182,14 +183,102 @@ put_elements(struct builder *builder, struct keyspace *keys, enum kv_type type)
     kv_object_close(&object);
 }
 
-static void
-put_entries(struct builder *builder, struct kv_stream *stream)
+/* The ids, in order, that are pending although their entries were deleted or trimmed. XCLAIM
+ * ignores such an id, so each gets an entry until it has been claimed. */
+struct placeholders {
+    struct stream_id *ids;
+    size_t count, capacity;
+};
+
+static int
+compare_ids(const void *a, const void *b)
 {
+    return kv_stream_id_compare(*(const struct stream_id *)a, *(const struct stream_id *)b);
+}
+
+static struct placeholders
+find_placeholders(struct kv_stream *stream)
+{
+    struct placeholders found = {0};
+    struct stream_range groups = kv_stream_groups(stream);
+    struct stream_group group;
+    struct tree_cursor cursor;
+    size_t count = 0;
+    kv_tree_at(&cursor, &stream->object, groups.first);
+    for (; groups.count > 0 && kv_stream_step_group(&cursor, &group); groups.count--) {
+        struct stream_range pending =
+            kv_stream_pending(stream, &group, NULL, (struct stream_id){0, 1}, STREAM_ID_MAX);
+        for (uint64_t i = 0; i < pending.count; i++) {
+            struct stream_id id = kv_stream_pending_id(stream, pending.first + i);
+            if (kv_stream_entries(stream, id, id).count > 0)
+                continue;
+            mem_grow(&found.ids, &found.capacity, count, sizeof *found.ids);
+            found.ids[count++] = id;
+        }
+    }
+    kv_tree_close(&cursor);
+    if (count > 0)
+        qsort(found.ids, count, sizeof *found.ids, compare_ids);
+    for (size_t i = 0; i < count; i++)
+        if (i == 0 || compare_ids(&found.ids[i], &found.ids[found.count - 1]) != 0)
+            found.ids[found.count++] = found.ids[i];
+    return found;
+}
+
+/* Adds those from number @next on, up to the id @last. **Returns** the next number. */
+static size_t
+put_placeholders(struct builder *builder, const struct placeholders *placeholders, size_t next,
+                 struct stream_id last)
+{
+    for (; next < placeholders->count && compare_ids(&placeholders->ids[next], &last) <= 0;
+         next++) {
+        begin(builder, "XADD");
+        add_id(builder, placeholders->ids[next]);
+        add_words(builder, "field value");
+        finish(builder);
+    }
+    return next;
+}
+
+/* The leading ones are trimmed, because XSETID cannot reset the highest deleted id to 0-0. */
+static void
+remove_placeholders(struct builder *builder, struct kv_stream *stream,
+                    const struct placeholders *placeholders)
+{
+    struct stream_id first = stream->length ? kv_stream_end_id(stream, false) : STREAM_ID_MAX;
+    for (size_t i = 0; i < placeholders->count; i++) {
+        if (compare_ids(&placeholders->ids[i], &first) <= 0)
+            continue;
+        begin(builder, "XDEL");
+        add_id(builder, placeholders->ids[i]);
+        finish(builder);
+    }
+    begin(builder, "XTRIM");
+    add_words(builder, "MAXLEN %" PRIu64, stream->length);
+    finish(builder);
+}
+
+static void
+put_counters(struct builder *builder, const struct kv_stream *stream, struct stream_id last_id,
+             uint64_t added_count)
+{
+    begin(builder, "XSETID");
+    add_id(builder, last_id);
+    add_words(builder, "ENTRIESADDED %" PRIu64 " MAXDELETEDID", added_count);
+    add_id(builder, stream->max_deleted_id);
+    finish(builder);
+}
+
+static void
+put_entries(struct builder *builder, struct kv_stream *stream,
+            const struct placeholders *placeholders)
+{
+    size_t next = 0;
     struct stream_range range = kv_stream_entries(stream, STREAM_ID_MIN, STREAM_ID_MAX);
     struct tree_cursor cursor;
     struct stream_entry entry;
     struct kv_arg name, value;
-    if (range.count == 0) {
+    if (range.count == 0 && placeholders->count == 0) {
         begin(builder, "XADD");
         add_words(builder, "MAXLEN 0 0-1 field value");
         finish(builder);
@@ -197,6 +286,7 @@ put_entries(struct builder *builder, struct kv_stream *stream)
     kv_tree_at(&cursor, &stream->object, range.first);
     for (; range.count > 0 && !builder->stopped && kv_stream_step(stream, &cursor, false, &entry);
          range.count--) {
+        next = put_placeholders(builder, placeholders, next, entry.id);
         begin(builder, "XADD");
         add_id(builder, entry.id);
         while (kv_stream_field(&entry, &name, &value)) {
@@ -206,6 +296,7 @@ put_entries(struct builder *builder, struct kv_stream *stream)
         finish(builder);
     }
     kv_tree_close(&cursor);
+    put_placeholders(builder, placeholders, next, STREAM_ID_MAX);
 }
 
 static void
@@ -261,17 +352,23 @@ put_stream(struct builder *builder, struct keyspace *keys)
     struct tree_cursor cursor;
     if (!kv_stream_open(&stream, keys, builder->key))
         return;
-    put_entries(builder, &stream);
-    begin(builder, "XSETID");
-    add_id(builder, stream.last_id);
-    add_words(builder, "ENTRIESADDED %" PRIu64 " MAXDELETEDID", stream.added_count);
-    add_id(builder, stream.max_deleted_id);
-    finish(builder);
+    struct placeholders placeholders = find_placeholders(&stream);
+    put_entries(builder, &stream, &placeholders);
+    /* The counters must cover both the placeholders and what the groups have read. */
+    if (placeholders.count > 0)
+        put_counters(builder, &stream, STREAM_ID_MAX, INT64_MAX);
+    else
+        put_counters(builder, &stream, stream.last_id, stream.added_count);
     struct stream_range range = kv_stream_groups(&stream);
     kv_tree_at(&cursor, &stream.object, range.first);
     for (; range.count > 0 && kv_stream_step_group(&cursor, &group); range.count--)
         put_group(builder, &stream, &group);
     kv_tree_close(&cursor);
+    if (placeholders.count > 0) {
+        remove_placeholders(builder, &stream, &placeholders);
+        put_counters(builder, &stream, stream.last_id, stream.added_count);
+    }
+    mem_free(placeholders.ids);
     kv_stream_close(&stream, NULL);
 }
 
