@@ -109,10 +109,13 @@ if build_tests
   if have_redis
     redis_workload = executable('redis_workload', 'redis_workload.c', dependencies: sim)
     moves = 'master,replica,refusals,lacking,cluster_queue,cluster_changes,cluster_commands'
+    moves += ',large_keys,large_rename,lost_connection,certificates'
+    recent_moves = 'differences,cluster_atomic_migration,' + moves
     foreach t : [
         ['redis_moves_valkey', ['valkey9:replica,differences'], ['long', 'sanitized']],
         ['redis_moves_cluster', ['debian:refusals,lacking,cluster_queue,cluster_changes'], ['long', 'sanitized']],
-        ['redis_moves_all', ['debian:' + moves, 'redis8:differences,' + moves, 'valkey9:differences,' + moves], ['soak']],
+        ['redis_moves_faults', ['debian:large_keys,lost_connection,certificates'], ['long', 'sanitized']],
+        ['redis_moves_all', ['debian:' + moves, 'redis8:' + recent_moves, 'valkey9:' + recent_moves], ['soak']],
       ]
       test(t[0], find_program('redis_moves.py'), args: [skein_exe, redis_workload] + t[1],
         suite: ['program'] + t[2], timeout: 1200)

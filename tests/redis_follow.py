@@ -211,7 +211,7 @@ def unsafe_cut_overs(servers):
     redis.call("FLUSHALL"), redis.call("SET", "key", 1)
     follow_and_stop(servers, "--replace")
     for lacking, says in (("-select", "refuses SELECT"), ("-type", "refuses TYPE"), ("-pubsub", "allow PUBSUB"),
-                          ("-function", "refuses FUNCTION"), ("-get", "refuses GET")):
+                          ("-function", "refuses FUNCTION"), ("-getrange", "refuses GETRANGE")):
         assert redis.call("ACL", "SETUSER", "mover", "reset", "on", ">secret", *rights, lacking) == OK
         run(servers, "--cut-over", status=1, says=says, source=source)
     redis.call("ACL", "SETUSER", "mover", *rights)

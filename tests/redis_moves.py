@@ -12,6 +12,7 @@ import collections
 import os
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import threading
@@ -112,6 +113,10 @@ class Move(Servers):
     def follow(self, *flags, source=None):
         self.spawn("follow", self.command(*flags, source=source))
         self.await_caught_up()
+
+    def said(self):
+        with open(f"{self.directory}/follow.log") as log:
+            return log.read()
 
     def await_caught_up(self):
         goals, node = [int(self.client(n).info("master_repl_offset")) for n in self.masters], self.client()
@@ -221,7 +226,10 @@ def differences(move):
 
 
 def refusals(move):
-    source = move.start_source(MASTER, "--databases", 32)
+    source = move.start_source(MASTER, "--databases", 32, "--repl-diskless-sync", "no")
+    os.mkdir(f"{move.directory}/{MASTER}.rdb")
+    move.run(status=1, says="saving may have failed")
+    os.rmdir(f"{move.directory}/{MASTER}.rdb")
     move.follow()
     move.kill("follow")
     for key, says in (("skein:follow", "the source has a key skein:follow"), ("far", "keys in database 20")):
@@ -251,8 +259,7 @@ def lacking(move):
     for _ in range(250):
         source.call("XADD", "trimmed", "MAXLEN", "~", 10, "LIMIT", 100, "*", "LIMIT", 1)
     move.await_caught_up()
-    with open(f"{move.directory}/follow.log") as log:
-        assert "a command failed" not in log.read() and not move.differences()
+    assert "a command failed" not in move.said() and not move.differences()
     node.call("SET", "count", "no number")
     source.call("INCR", "count"), source.call("PREPEND", "list", "first")
     until(lambda: source.call("RPUSH", "list", "more") and node.call("LINDEX", "list", 0) == b"first", "a busy key is copied")
@@ -265,6 +272,92 @@ def lacking(move):
         move.run("--cut-over", status=1, says='the key "once" differs and cannot be copied')
     source.call("EXCHANGE", 0, 1)
     move.run(status=1, says='the source ran EXCHANGE "0", which Skein lacks')
+
+
+def large_keys(move):
+    """No key fits a reply of the cluster, nor any collection a command. Each comes to differ near its end."""
+    source, node, count = move.start_source(MASTER, "--rdbcompression", "no"), move.client(), 1100
+    source.call("SELECT", 2), node.call("SELECT", 2)
+    assert source.call("EVAL", """for i = 1, ARGV[1] do
+        local text = string.rep('x', 2000) .. i
+        redis.call('append', 'string', text:sub(500)) redis.call('rpush', 'list', text) redis.call('sadd', 'set', text)
+        redis.call('hset', 'hash', i, text) redis.call('zadd', 'zset', i, text)
+        for _, key in ipairs{'holes', 'trimmed'} do redis.call('xadd', key, i .. '-0', 'f', text) end end""", 0, count) is None
+    # Entries stay pending when they are deleted.
+    for key in ("holes", "trimmed"):
+        for group, start in (("a", 0), ("b", 1), ("c", count - 3)):
+            source.call("XGROUP", "CREATE", key, group, start)
+            source.call("XREADGROUP", "GROUP", group, "reader", "COUNT", 9, "STREAMS", key, ">")
+        assert source.call("XTRIM", key, "MINID", 4) == 3
+    assert source.call("XDEL", "holes", 6, count) == 2
+    source.call("PEXPIREAT", "list", LATER_MS)
+    move.follow()
+    move.kill("follow")
+    assert not list(move.differences())
+    last = f"{'x' * 2000}{count}"
+    changes = [("SETRANGE", "string", 1500 * count, "y"), ("LSET", "list", -1, "y"), ("SREM", "set", last),
+               ("HSET", "hash", count, "y"), ("ZINCRBY", "zset", 1, last), ("XDEL", "holes", count - 9),
+               ("XCLAIM", "trimmed", "a", "reader", 0, 9, "RETRYCOUNT", 7)]
+    for change in (*changes, ("CONFIG", "SET", "reply-bytes-max", "512K")):
+        assert not isinstance(node.call(*change), Error), change
+    move.run("--cut-over", says=f" {len(changes)} keys copied again")
+    assert node.call("CONFIG", "SET", "reply-bytes-max", "64M") == OK
+    assert not list(move.differences())
+
+
+def large_rename(move):
+    """The cluster refuses to carry so much from one partition to another."""
+    source, node = move.start_source(MASTER), move.client()
+    until(lambda: len(node.call("CLUSTER", "SLOTS")) == 2, "the cluster has 2 partitions")
+    source.call("EVAL", "for i = 1, 700 do redis.call('hset', 'a', i, string.rep('x', 100000)) end", 0)
+    move.follow()
+    source.call("EVAL", "redis.call('rename', 'a', 'b') redis.call('incr', 'count')", 0)
+    move.await_caught_up()
+    until(lambda: node.call("GET", "count") == b"1", "the rest of the batch is copied")
+    assert (node.call("HLEN", "a"), node.call("HLEN", "b")) == (0, 700)
+    assert "a batch was refused" in move.said()
+
+
+def lost_connection(move):
+    """Writes that were received are applied, because the source's backlog no longer has them."""
+    source = move.start_source(MASTER, "--repl-backlog-size", "16kb")
+    move.follow()
+    source.call("SET", "streaming", 1)
+    move.await_caught_up()
+    move.processes[1].send_signal(signal.SIGSTOP)
+    source.call("EVAL", "for i = 1, 3000 do redis.call('rpush', 'list', string.rep('x', 1000)) end", 0)
+    assert source.call("CLIENT", "KILL", "TYPE", "normal", "USER", "mover") == 1
+    due = int(source.info("uptime_in_seconds")) + 2
+    until(lambda: int(source.info("uptime_in_seconds")) >= due, "the follower's next question is due")
+    move.processes[1].send_signal(signal.SIGCONT)
+    until(lambda: "1" in (source.info("sync_partial_ok"), source.info("sync_partial_err")), "it has reconnected")
+    move.await_caught_up()
+    assert source.info("sync_full") == "1" and not move.differences()
+
+
+def certificates(move):
+    """The masters are listed by IP address. Their certificates have the name in --source, or their own."""
+    move.masters, names, nodes = MASTERS[:2], ("localhost", "second.invalid"), []
+    path = f"{move.directory}/{{}}.pem".format
+    for name in names:
+        subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+                        "-keyout", path(name + ".key"), "-out", path(name), "-subj", f"/CN={name}",
+                        "-addext", f"subjectAltName=DNS:{name}"], check=True, capture_output=True)
+        with open(path(name)) as certificate, open(path("trusted"), "a") as trusted:
+            trusted.write(certificate.read())
+    for i, (n, name) in enumerate(zip(move.masters, names)):
+        nodes.append(move.start_source(
+            n, "--cluster-enabled", "yes", "--cluster-port", move.base + n + 10, "--cluster-config-file", f"{n}.conf",
+            "--tls-port", move.base + n + 20, "--tls-cluster", "yes", "--tls-auth-clients", "no",
+            "--tls-cert-file", path(name), "--tls-key-file", path(name + ".key"), "--tls-ca-cert-file", path("trusted")))
+        assert nodes[i].call("CLUSTER", "ADDSLOTSRANGE", i * 8192, i * 8192 + 8191) == OK
+    nodes[1].call("CLUSTER", "MEET", "127.0.0.1", move.base + MASTER + 20, move.base + MASTER + 10)
+    until(lambda: all(node.call("SET", key, 1) == OK for node, key in zip(nodes, "ba")), "the slots are known")
+    move.url = lambda number, user: f"rediss://{user}localhost:{move.base + number + 20}?cacert={path('trusted')}"
+    move.run("--cut-over", status=1, says="(CN=second.invalid) is not valid")
+    nodes[1].call("CONFIG", "SET", "cluster-announce-hostname", names[1])
+    until(lambda: names[1] in nodes[0].call("CLUSTER", "NODES").decode(), "the name is announced")
+    move.cut_over()
 
 
 class Queue(threading.Thread):
@@ -360,16 +453,30 @@ def cluster_changes(move):
     assert move.cut_over() == 0
 
 
+def cluster_atomic_migration(move):
+    """Valkey 9 and Redis 8.4 put commands of their own into the stream when they move slots."""
+    nodes = move.start_cluster()
+    nodes[0].call("RPUSH", "b", 1)
+    move.follow()
+    if nodes[0].call("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 3000, 3500, "NODE", nodes[1].call("CLUSTER", "MYID")) != OK:
+        assert not isinstance(nodes[1].call("CLUSTER", "MIGRATION", "IMPORT", 3000, 3500), Error)
+    assert move.processes.pop("follow").wait(90) == 1 and "is moving slots" in move.said()
+    until(lambda: all(len(node.call("CLUSTER", "SLOTS")) == 5 for node in nodes), "the slots have moved")
+    assert nodes[1].call("RPUSH", "b", 2) == 2
+    move.cut_over()
+
+
 def cluster_commands(move):
     move.start_cluster()
     every_command(move, MASTER, (0, 0))
 
 
 def main():
+    flags = {"large_keys": ["--command-bytes-max", "2M"], "large_rename": ["--partitions", "2"]}
     for argument in sys.argv[3:]:
         server, checks = argument.split(":")
         for check in checks.split(","):
-            with Move(find_server(server), ["--partitions", "8"] if check.startswith("cluster") else []) as move:
+            with Move(find_server(server), ["--partitions", "8"] if check.startswith("cluster") else flags.get(check, [])) as move:
                 try:
                     globals()[check](move)
                 except Exception:

@@ -8,20 +8,13 @@
 #include "kv/machine/keyspace.h"
 #include "skein/shard.h"
 
-#define BATCH_BYTES ((size_t)256 << 10)
-#define BATCH_COMMANDS 2000u
-
-static bool
-is_full(const struct follow_target *target)
-{
-    return target->command_count >= BATCH_COMMANDS || target->batch.count >= BATCH_BYTES;
-}
-
 /* The source names the keys of a command that Skein lacks, and they are copied instead. */
 static int
 replace_by_copy(struct follow *follow, struct follow_source *source, const struct kv_arg *argv,
                 uint32_t argc)
 {
+    if (!source->client)
+        return -SKEIN_EAGAIN; /* follow_drain stops here */
     struct kv_arg *question = mem_alloc((argc + 2) * sizeof *question);
     struct kv_reply keys;
     char first[256];
@@ -142,8 +135,14 @@ add_command(struct follow *follow, struct follow_source *source, const struct kv
         return follow_fail(follow, -SKEIN_EREFUSED,
                            "the source writes to database %" PRIu32 ", and Skein has only 0 to %d",
                            source->position.db, KV_DB_COUNT - 1);
+    /* These belong to an atomic migration of slots, which may yet be cancelled. If it is completed,
+     * follow_topology_check ends the run. */
+    if (follow_is(argv[0], "CLUSTER") || follow_is(argv[0], "TRIMSLOTS")) {
+        follow->keyspace_changed = true;
+        return 0;
+    }
     const struct kv_command *command = kv_command_find(argv[0]);
-    if (!command || !kv_command_arity_ok(command, argc) || follow_is(argv[0], "CLUSTER"))
+    if (!command || !kv_command_arity_ok(command, argc))
         return replace_by_copy(follow, source, argv, argc);
     /* A master can hold a stray key of another's slot, which no client can read. Its expiry must
      * not delete the real key. */
@@ -170,7 +169,8 @@ static int
 fill_batch(struct follow *follow, struct follow_source *source, uint64_t limit)
 {
     for (uint32_t count = 0;
-         count < BATCH_COMMANDS && !is_full(&follow->target) && source->position.offset < limit;
+         count < FOLLOW_BATCH_COMMANDS && !follow_target_is_full(&follow->target) &&
+         source->position.offset < limit;
          count++) {
         struct kv_arg data = follow_feed_peek(&source->feed);
         size_t consumed = 0;
@@ -182,7 +182,7 @@ fill_batch(struct follow *follow, struct follow_source *source, uint64_t limit)
                                source->position.offset, source->parser.error);
         bool complete = rc == 1;
         /* A large command goes alone, so that it fits whenever it can. It is parsed again. */
-        if (complete && consumed > BATCH_BYTES && follow->target.command_count > 0)
+        if (complete && consumed > FOLLOW_BATCH_BYTES && follow->target.command_count > 0)
             break;
         if (complete &&
             (rc = add_command(follow, source, source->parser.argv, source->parser.argc)) < 0)
@@ -225,6 +225,31 @@ follow_apply(struct follow *follow, struct follow_source *source, uint64_t offse
     while (rc == 0 && source->position.offset < offset)
         rc = apply_batch(follow, source, offset);
     return rc;
+}
+
+int
+follow_drain(struct follow *follow)
+{
+    for (uint32_t i = 0; i < follow->source_count; i++) {
+        kv_client_close(follow->sources[i].client); /* it may be broken, or have unread replies */
+        follow->sources[i].client = NULL;
+    }
+    int rc = follow_target_advance(follow);
+    for (bool has_more = true; rc == 0 && has_more;) {
+        has_more = false;
+        for (uint32_t i = 0; rc == 0 && i < follow->source_count; i++) {
+            struct follow_source *source = &follow->sources[i];
+            uint64_t before = source->position.offset;
+            int filled = fill_batch(follow, source, UINT64_MAX);
+            if (filled < 0 && filled != -SKEIN_EAGAIN)
+                return filled;
+            if (source->position.offset == before)
+                continue;
+            has_more |= follow_feed_peek(&source->feed).count > 0;
+            rc = follow_target_advance(follow);
+        }
+    }
+    return rc < 0 ? rc : -SKEIN_EAGAIN;
 }
 
 int

@@ -117,6 +117,8 @@ follow_once(struct follow *follow, bool *out_synced)
     *out_synced = rc == 0;
     if (rc == 0)
         rc = follow->options->cut_over ? follow_cut_over(follow) : follow_keep_up(follow);
+    if (rc == -SKEIN_EAGAIN && *out_synced)
+        rc = follow_drain(follow);
     follow_sources_close(follow);
     follow_target_close(&follow->target);
     follow->suspects->ops->close(follow->suspects);

@@ -6,6 +6,10 @@
 #include <stdio.h>
 
 #include "app/follow/follow.h"
+#include "app/snapshot/rdb.h"
+#include "kv/backup/commands.h"
+#include "kv/machine/machine.h"
+#include "kv/rdb/import.h"
 #include "skein/shard.h"
 
 struct dump {
@@ -30,6 +34,54 @@ read_dump(struct follow *follow, const struct follow_key *key, struct dump *dump
     return rc < 0 ? rc : follow_source_take_offset(follow, source, &dump->offset_after);
 }
 
+struct parts {
+    struct kv_command_sink sink;
+    struct follow *follow;
+    uint32_t db;
+    uint64_t error_count; /* the target's, before the first part */
+    int failure;
+};
+
+static bool
+put_part(struct kv_command_sink *sink, const struct kv_arg *argv, uint32_t argc)
+{
+    struct parts *parts = BASE_CONTAINER_OF(sink, struct parts, sink);
+    struct follow_target *target = &parts->follow->target;
+    follow_target_select(target, parts->db);
+    follow_target_add(target, argv, argc);
+    if (follow_target_is_full(target))
+        parts->failure = follow_target_advance(parts->follow);
+    return parts->failure == 0 && target->error_count == parts->error_count;
+}
+
+/* A large value takes many transactions, and the last is left in the batch. A crash between them
+ * leaves a part of the value, which the cut-over finds. */
+static int
+add_in_parts(struct follow *follow, const struct follow_key *key, const struct dump *dump)
+{
+    struct follow_target *target = &follow->target;
+    struct parts parts = {{put_part}, follow, key->db, target->error_count};
+    struct kv_import import;
+    /* The parts take time, so a duration becomes a time on the target's clock first. */
+    uint64_t expiry_ms = (uint64_t)dump->expiry.integer;
+    if (!follow_is_exact(follow, key->source))
+        expiry_ms += skein_wall_ns() / 1000000 + (uint64_t)target->clock_ahead_ms;
+    /* The time is 0, so that only the target's clock expires fields. */
+    if (kv_import_payload(&import, key->name, follow_text_of(&dump->payload), 0, snapshot_yield,
+                          target->last_error) < 0)
+        target->error_count++;
+    else
+        kv_commands_of_large(kv_machine_keys(import.machines[0]), key->name, &parts.sink);
+    kv_import_close(&import);
+    if (parts.failure == 0 && dump->expiry.integer != FOLLOW_PERSISTENT) {
+        char text[24];
+        snprintf(text, sizeof text, "%" PRIu64, expiry_ms);
+        const struct kv_arg argv[] = {follow_word("PEXPIREAT"), key->name, follow_word(text)};
+        put_part(&parts.sink, argv, 3);
+    }
+    return parts.failure;
+}
+
 static int
 restore(struct follow *follow, const struct follow_key *key, const struct dump *dump)
 {
@@ -37,6 +89,7 @@ restore(struct follow *follow, const struct follow_key *key, const struct dump *
     uint64_t error_count = target->error_count;
     int64_t expiry = dump->expiry.integer;
     char text[24];
+    int rc = 0;
     snprintf(text, sizeof text, "%" PRId64, expiry == FOLLOW_PERSISTENT ? 0 : expiry);
     const struct kv_arg argv[] = {follow_word("RESTORE"), key->name,
                                   follow_word(text),      follow_text_of(&dump->payload),
@@ -44,9 +97,12 @@ restore(struct follow *follow, const struct follow_key *key, const struct dump *
     follow_target_select(target, key->db);
     if (dump->payload.type != KV_REPLY_BULK || expiry == FOLLOW_ABSENT || expiry == 0)
         follow_target_add(target, (struct kv_arg[]){follow_word("DEL"), key->name}, 2);
+    else if (dump->payload.text.count > FOLLOW_BATCH_BYTES)
+        rc = add_in_parts(follow, key, dump);
     else
         follow_target_add(target, argv, follow_is_exact(follow, key->source) ? 6 : 5);
-    int rc = follow_target_advance(follow);
+    if (rc == 0)
+        rc = follow_target_advance(follow);
     follow->copied_count++;
     follow_quote(key->name, follow->last_copied);
     if (rc < 0 || target->error_count == error_count)

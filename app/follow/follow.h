@@ -40,6 +40,8 @@
 #define FOLLOW_SOURCES_MAX 255u
 #define FOLLOW_MARKER_BYTES (64 + 74 * FOLLOW_SOURCES_MAX)
 #define FOLLOW_HISTORY_BYTES 41
+#define FOLLOW_BATCH_BYTES ((size_t)256 << 10)
+#define FOLLOW_BATCH_COMMANDS 2000u
 
 struct follow_options {
     struct nodes nodes;
@@ -69,6 +71,7 @@ struct follow_feed {
 
 struct follow_address {
     char host[256]; /* "": the host of --source */
+    char name[256]; /* its cluster-announce-hostname, or "" */
     uint16_t port;  /* 0: the port of --source */
 };
 
@@ -198,6 +201,8 @@ int follow_select(struct follow *follow, struct follow_source *side, uint32_t db
 int follow_read_clock(struct follow *follow, struct follow_source *side) SKEIN_MUST_CHECK;
 int follow_source_dial(struct follow *follow, const struct follow_source *source,
                        struct skein_stream **out_stream) SKEIN_MUST_CHECK;
+/* follow_source_connect - give @source a new `client`. A failure leaves the old. */
+int follow_source_connect(struct follow *follow, struct follow_source *source) SKEIN_MUST_CHECK;
 /* follow_source_open - connect, and refuse a server that cannot be followed. */
 int follow_source_open(struct follow *follow, struct follow_source *source,
                        bool *out_is_cluster) SKEIN_MUST_CHECK;
@@ -260,6 +265,7 @@ int follow_target_call(struct follow *follow, const char *const *words,
 /* follow_target_add - append a command to the batch. */
 void follow_target_add(struct follow_target *target, const struct kv_arg *argv, uint32_t argc);
 void follow_target_select(struct follow_target *target, uint32_t db);
+bool follow_target_is_full(const struct follow_target *target);
 /* follow_target_commit - apply the batch once, together with a new @marker; "" removes it. */
 int follow_target_commit(struct follow *follow, const char *marker) SKEIN_MUST_CHECK;
 /* follow_target_advance - commit the batch with the sources' positions as its marker. */
@@ -277,6 +283,9 @@ int follow_apply(struct follow *follow, struct follow_source *source,
                  uint64_t offset) SKEIN_MUST_CHECK;
 /* follow_catch_up - apply all that @source, or with NULL every source, has written by now. */
 int follow_catch_up(struct follow *follow, struct follow_source *source) SKEIN_MUST_CHECK;
+/* follow_drain - apply what has been received, before connecting again, because the sources'
+ * backlogs may no longer have it. **Returns** -SKEIN_EAGAIN, or another error. */
+int follow_drain(struct follow *follow) SKEIN_MUST_CHECK;
 /* follow_keep_up - apply the streams, and copy the keys of rejected commands, until a failure. */
 int follow_keep_up(struct follow *follow) SKEIN_MUST_CHECK;
 
@@ -325,9 +334,9 @@ enum { FOLLOW_PERSISTENT = -1, FOLLOW_ABSENT = -2 };
 struct follow_value {
     const struct follow_type *type; /* NULL: absent */
     int64_t expiry_ms;              /* since 1970, or FOLLOW_PERSISTENT */
-    uint64_t digest;                /* of all but a hash's fields */
+    uint64_t digest;                /* of all but `fields` */
     struct follow_hash_field *fields;
-    size_t field_count;
+    size_t field_count, field_capacity;
     struct wire_writer field_names;
     bool has_pending; /* a stream with entries that are delivered and not acknowledged */
 };

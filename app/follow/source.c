@@ -52,7 +52,7 @@ follow_receive(struct follow *follow, struct follow_source *side, struct kv_repl
         side ? side->client : follow->target.client, out_reply,
         skein_deadline_in(side ? follow->options->timeout_ns : TARGET_TIMEOUT_NS));
     if (rc == -SKEIN_ETOOBIG)
-        return follow_fail(follow, rc, "%s has a key of over 512 MiB, too large to compare",
+        return follow_fail(follow, rc, "%s sends over 512 MiB of one key in a reply",
                            name_of(side));
     if (rc < 0)
         return follow_fail(follow, -SKEIN_EAGAIN, "%s does not answer (%s)", name_of(side),
@@ -133,7 +133,8 @@ follow_source_dial(struct follow *follow, const struct follow_source *source,
 {
     char why[256];
     int rc = redis_dial(out_stream, follow->options->source_url, source->address.host,
-                        source->address.port, why, skein_deadline_in(follow->options->timeout_ns));
+                        source->address.port, source->address.name, why,
+                        skein_deadline_in(follow->options->timeout_ns));
     if (rc == 0)
         return 0;
     bool lasts = rc == -SKEIN_EINVALID || rc == -SKEIN_EIDENTITY;
@@ -188,15 +189,25 @@ probe_field_expiry(struct follow *follow, struct follow_source *source)
 }
 
 int
-follow_source_open(struct follow *follow, struct follow_source *source, bool *out_is_cluster)
+follow_source_connect(struct follow *follow, struct follow_source *source)
 {
     struct skein_stream *stream;
-    struct kv_reply info;
-    char text[16];
     int rc = follow_source_dial(follow, source, &stream);
     if (rc < 0)
         return rc;
+    kv_client_close(source->client);
     source->client = kv_client_open(stream);
+    return 0;
+}
+
+int
+follow_source_open(struct follow *follow, struct follow_source *source, bool *out_is_cluster)
+{
+    struct kv_reply info;
+    char text[16];
+    int rc = follow_source_connect(follow, source);
+    if (rc < 0)
+        return rc;
     rc = follow_call(follow, source, (const char *[]){"INFO", NULL}, &info);
     if (rc < 0)
         return rc;

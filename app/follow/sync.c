@@ -153,6 +153,11 @@ receive_snapshot(struct follow *follow, struct follow_source *source, int *out_f
     /* Without a name, the file disappears however this process ends. */
     (void)unlink(path);
     int rc = download(follow, &source->feed, *out_file);
+    if (rc == -SKEIN_EAGAIN)
+        follow_fail(follow, rc,
+                    "%s; its snapshot did not arrive, and its log says why: saving may have "
+                    "failed, or its client-output-buffer-limit for replicas may be too low",
+                    follow->why);
     if (rc == 0)
         follow_feed_start_acks(&source->feed);
     return rc;
@@ -261,6 +266,10 @@ copy_all(struct follow *follow, struct follow_source *offering)
     for (uint32_t i = 0; i < follow->source_count; i++)
         if (files[i] >= 0)
             close(files[i]);
+    /* A source with a `timeout` has closed the idle connection. If it cannot be replaced, the next
+     * question fails. */
+    for (uint32_t i = 0; rc == 0 && i < follow->source_count; i++)
+        (void)!follow_source_connect(follow, &follow->sources[i]);
     return rc;
 }
 

@@ -159,6 +159,13 @@ follow_target_select(struct follow_target *target, uint32_t db)
     follow_target_add(target, (struct kv_arg[]){follow_word("SELECT"), follow_word(text)}, 2);
 }
 
+bool
+follow_target_is_full(const struct follow_target *target)
+{
+    return target->command_count >= FOLLOW_BATCH_COMMANDS ||
+           target->batch.count >= FOLLOW_BATCH_BYTES;
+}
+
 /* Reads the batch's commands again. */
 struct replay {
     struct kv_resp parser; /* has the last command that was read */
@@ -219,6 +226,49 @@ suspect_failed(struct follow *follow, const struct kv_reply *results)
     kv_resp_deinit(&replay.parser);
 }
 
+/* A cluster with partitions refuses a batch that carries too much between them, such as the RENAME
+ * of a large key. It would do so every time, so the batch is emptied and its keys are copied. */
+static void
+drop_batch(struct follow *follow, const struct kv_reply *refusal)
+{
+    struct follow_target *target = &follow->target;
+    struct replay replay = {0};
+    char command[300];
+    kv_resp_init(&replay.parser, SIZE_MAX);
+    for (uint32_t i = 0; i < target->command_count; i++) {
+        replay_to(&replay, target, i, command);
+        if (follow_is(replay.parser.argv[0], "SELECT"))
+            continue;
+        target->error_count++;
+        follow_suspect_command(follow, (uint32_t)replay.db, replay.parser.argv, replay.parser.argc);
+    }
+    kv_resp_deinit(&replay.parser);
+    target->batch.count = target->command_count = 0;
+    follow_say(follow, "a batch was refused, so its keys are copied again: %s",
+               follow_quote(follow_text_of(refusal), target->last_error));
+}
+
+static int
+take_outcome(struct follow *follow)
+{
+    struct kv_reply reply;
+    int rc = follow_receive(follow, NULL, &reply);
+    if (rc < 0)
+        return rc;
+    if (reply.type == KV_REPLY_ARRAY) {
+        suspect_failed(follow, &reply);
+    } else if (reply.type != KV_REPLY_ERROR) {
+        rc = follow_fail(follow, -SKEIN_EAGAIN, "the key " FOLLOW_MARKER " changed meanwhile");
+    } else if (follow_begins(&reply, "ERR the transaction ") && follow->target.command_count > 0) {
+        drop_batch(follow, &reply);
+        rc = follow_fail(follow, -SKEIN_EAGAIN, "the position is not yet stored");
+    } else {
+        rc = follow_refused(follow, NULL, "the transaction", &reply);
+    }
+    kv_reply_deinit(&reply);
+    return rc;
+}
+
 static int
 run_transaction(struct follow *follow, const char *marker)
 {
@@ -233,19 +283,15 @@ run_transaction(struct follow *follow, const char *marker)
     send_words(target->client, *marker ? "SET" : "DEL", FOLLOW_MARKER, *marker ? marker : NULL);
     send_words(target->client, "EXEC", NULL, NULL);
     int rc = receive_last(follow, 2, &reply);
-    for (uint32_t i = 0; rc == 0 && i < target->command_count + 3; i++) {
+    for (uint32_t i = 0; rc == 0 && i < target->command_count + 2; i++) {
         kv_reply_deinit(&reply);
         rc = follow_expect(follow, NULL, "the transaction", &reply);
         if (rc == -SKEIN_EREFUSED && i < target->command_count)
             follow_fail(follow, rc, "%s was not applied; %s", describe(target, i, command),
                         follow->why);
     }
-    if (rc == 0 && reply.type != KV_REPLY_ARRAY)
-        rc = follow_fail(follow, -SKEIN_EAGAIN, "the key " FOLLOW_MARKER " changed meanwhile");
-    if (rc == 0)
-        suspect_failed(follow, &reply);
     kv_reply_deinit(&reply);
-    return rc;
+    return rc < 0 ? rc : take_outcome(follow);
 }
 
 struct commit {

@@ -36,6 +36,9 @@ add_master(struct follow_topology *topology, const struct kv_reply *node)
     if (at < topology->count || at == NO_OWNER)
         return at;
     follow_quote(follow_text_of(&node->elements[0]), topology->masters[at].host);
+    if (node->element_count > 3)
+        follow_quote(follow_text_of(follow_field(&node->elements[3], "hostname")),
+                     topology->masters[at].name);
     topology->masters[at].port = (uint16_t)node->elements[1].integer;
     snprintf(topology->ids[at], sizeof topology->ids[at], "%.40s", id);
     return topology->count++;

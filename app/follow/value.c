@@ -1,20 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reading keys through ordinary commands, and reducing each reply to a digest at once, so that only
- * one value is in memory. DUMP would be shorter, but its bytes depend on the encoding, and it would
- * share the import's code with what it is to check. */
+/* Reading keys through ordinary commands, in parts, and reducing each reply to a digest at once. A
+ * digest does not depend on where the parts end. DUMP would be shorter, but its bytes depend on the
+ * encoding, and it would share the import's code with what it is to check. */
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <xxhash.h>
 
 #include "app/follow/follow.h"
+#include "kv/machine/stream.h"
 #include "skein/shard.h"
 
 #define HYPERLOGLOG_HEAD_BYTES 16
+/* The elements in a part, unless the cluster finds that reply too large. */
+#define PART_ELEMENTS 1024u
+/* The elements of a string are blocks of this size. */
+#define BLOCK_BYTES ((size_t)1024)
 /* The limits of one HPEXPIRETIME, and roughly of a pipeline of them. */
 #define ASKED_FIELDS_MAX 1024u
 #define ASKED_BYTES_MAX ((size_t)256 << 10)
 
-/* Each field has a digest of its own, because it may expire before the other side is read. */
+/* Each field has a digest of its own, because it may expire before the other side is read, and
+ * a scan may repeat it. The members of a set are fields without names. */
 struct follow_hash_field {
     uint64_t digest;
     int64_t expiry_ms;
@@ -25,6 +32,14 @@ struct reading {
     struct follow *follow;
     struct follow_source *side;
     const struct follow_source *source; /* of the keys, whichever side is read */
+};
+
+/* How far one key has been read. */
+struct progress {
+    uint64_t done_count, part_count; /* of elements */
+    char cursor[48];                 /* of a scan, or the next id of a stream; "" at first */
+    uint64_t pending_count;          /* the most that a stream's group is known to have */
+    bool is_done;
 };
 
 /* ---- digests ---- */
@@ -49,52 +64,101 @@ add_reply(uint64_t digest, const struct kv_reply *reply)
 }
 
 static void
-digest_list(const struct reading *reading, const struct kv_reply *reply, struct follow_value *value)
+advance(struct progress *progress, uint64_t count)
 {
-    value->digest = add_reply(0, reply);
+    progress->done_count += count;
+    progress->is_done = count < progress->part_count;
+}
+
+static void
+digest_list(const struct reading *reading, const struct kv_reply *reply, struct follow_value *value,
+            struct progress *progress)
+{
+    for (size_t i = 0; i < reply->element_count; i++)
+        value->digest = add_reply(value->digest, &reply->elements[i]);
+    advance(progress, reply->element_count);
 }
 
 /* Redis caches a HyperLogLog's count in the second half of its head, and Skein does not. */
 static void
 digest_string(const struct reading *reading, const struct kv_reply *reply,
-              struct follow_value *value)
+              struct follow_value *value, struct progress *progress)
 {
     const struct bytes text = reply->text;
-    const size_t head = HYPERLOGLOG_HEAD_BYTES;
-    if (text.count >= head && memcmp(text.data, "HYLL", 4) == 0 && wire_load(text.data + 4, 4) <= 1)
-        value->digest =
-            add_number(wire_load(text.data, 8), XXH3_64bits(text.data + head, text.count - head));
-    else
-        value->digest = add_reply(0, reply);
-}
-
-/* A sum does not depend on the order of the members. */
-static void
-digest_set(const struct reading *reading, const struct kv_reply *reply, struct follow_value *value)
-{
-    for (size_t i = 0; i < reply->element_count; i++)
-        value->digest += add_reply(0, &reply->elements[i]);
+    size_t at = 0;
+    if (progress->done_count == 0 && text.count >= HYPERLOGLOG_HEAD_BYTES &&
+        memcmp(text.data, "HYLL", 4) == 0 && wire_load(text.data + 4, 4) <= 1) {
+        value->digest = wire_load(text.data, 8);
+        at = HYPERLOGLOG_HEAD_BYTES;
+    }
+    for (size_t end = BLOCK_BYTES; at < text.count; at = end, end += BLOCK_BYTES) {
+        size_t count = (end < text.count ? end : text.count) - at;
+        value->digest = add_number(value->digest, XXH3_64bits(text.data + at, count));
+    }
+    advance(progress, text.count / BLOCK_BYTES);
 }
 
 static void
-digest_hash(const struct reading *reading, const struct kv_reply *reply, struct follow_value *value)
+add_field(struct follow_value *value, uint64_t digest, struct kv_arg name)
 {
-    value->field_count = reply->element_count / 2;
-    value->fields = mem_alloc(value->field_count * sizeof *value->fields);
-    for (size_t i = 0; i < value->field_count; i++) {
-        const struct kv_reply *name = &reply->elements[2 * i];
-        value->fields[i] =
-            (struct follow_hash_field){add_reply(add_reply(0, name), name + 1), FOLLOW_PERSISTENT,
-                                       value->field_names.count, name->text.count};
-        wire_put_raw(&value->field_names, name->text.data, name->text.count);
+    mem_grow(&value->fields, &value->field_capacity, value->field_count, sizeof *value->fields);
+    value->fields[value->field_count++] =
+        (struct follow_hash_field){digest, FOLLOW_PERSISTENT, value->field_names.count, name.count};
+    wire_put_raw(&value->field_names, name.data, name.count);
+}
+
+static int
+compare_fields(const void *a, const void *b)
+{
+    const struct follow_hash_field *first = a, *second = b;
+    return (first->digest > second->digest) - (first->digest < second->digest);
+}
+
+/* Takes the next cursor, and after the last part removes the fields that were repeated. */
+static void
+advance_scan(const struct kv_reply *reply, struct follow_value *value, struct progress *progress)
+{
+    char text[256];
+    snprintf(progress->cursor, sizeof progress->cursor, "%.47s",
+             follow_quote(follow_text_of(&reply->elements[0]), text));
+    progress->is_done = strcmp(text, "0") == 0;
+    if (!progress->is_done || value->field_count == 0)
+        return;
+    qsort(value->fields, value->field_count, sizeof *value->fields, compare_fields);
+    size_t kept = 1;
+    for (size_t i = 1; i < value->field_count; i++)
+        if (value->fields[i].digest != value->fields[kept - 1].digest)
+            value->fields[kept++] = value->fields[i];
+    value->field_count = kept;
+}
+
+static void
+digest_set(const struct reading *reading, const struct kv_reply *reply, struct follow_value *value,
+           struct progress *progress)
+{
+    const struct kv_reply *members = &reply->elements[1];
+    for (size_t i = 0; i < members->element_count; i++)
+        add_field(value, add_reply(0, &members->elements[i]), follow_word(""));
+    advance_scan(reply, value, progress);
+}
+
+static void
+digest_hash(const struct reading *reading, const struct kv_reply *reply, struct follow_value *value,
+            struct progress *progress)
+{
+    const struct kv_reply *pairs = &reply->elements[1];
+    for (size_t i = 0; i + 1 < pairs->element_count; i += 2) {
+        const struct kv_reply *name = &pairs->elements[i];
+        add_field(value, add_reply(add_reply(0, name), name + 1), follow_text_of(name));
     }
     wire_put_u8(&value->field_names, 0); /* so that even an empty name has an address */
+    advance_scan(reply, value, progress);
 }
 
 /* Versions print the same score with different digits, and some encodings drop the sign of zero. */
 static void
 digest_sorted_set(const struct reading *reading, const struct kv_reply *reply,
-                  struct follow_value *value)
+                  struct follow_value *value, struct progress *progress)
 {
     for (size_t i = 0; i + 1 < reply->element_count; i += 2) {
         char text[256];
@@ -104,6 +168,7 @@ digest_sorted_set(const struct reading *reading, const struct kv_reply *reply,
             memcpy(&bits, &score, sizeof bits);
         value->digest = add_number(add_reply(value->digest, &reply->elements[i]), bits);
     }
+    advance(progress, reply->element_count / 2);
 }
 
 /* The times at which consumers were last seen are left out, because every read changes them. */
@@ -121,14 +186,16 @@ add_group(uint64_t digest, const struct kv_reply *group, bool has_counters)
     return add_number(digest, consumers->element_count);
 }
 
+/* Only XINFO STREAM FULL gives the times of pending entries, and it has no cursor. So it is asked
+ * again if its COUNT has left some out. */
 static void
-digest_stream(const struct reading *reading, const struct kv_reply *reply,
-              struct follow_value *value)
+digest_stream_head(const struct reading *reading, const struct kv_reply *reply,
+                   struct follow_value *value, struct progress *progress)
 {
     const struct kv_reply *groups = follow_field(reply, "groups");
     bool has_counters = !reading->source->is_legacy;
-    uint64_t digest = add_reply(0, follow_field(reply, "entries"));
-    digest = add_reply(digest, follow_field(reply, "last-generated-id"));
+    uint64_t pending_count = 0;
+    uint64_t digest = add_reply(0, follow_field(reply, "last-generated-id"));
     /* Skein cannot keep the producers of XADD IDMP, so a stream that has any must differ. */
     digest = add_number(digest, (uint64_t)follow_field(reply, "pids-tracked")->integer);
     if (has_counters) {
@@ -137,23 +204,52 @@ digest_stream(const struct reading *reading, const struct kv_reply *reply,
     }
     for (size_t i = 0; i < groups->element_count; i++) {
         digest = add_group(digest, &groups->elements[i], has_counters);
-        value->has_pending |= follow_field(&groups->elements[i], "pending")->element_count > 0;
+        uint64_t count = (uint64_t)follow_field(&groups->elements[i], "pel-count")->integer;
+        pending_count = count > pending_count ? count : pending_count;
     }
     value->digest = digest;
+    value->has_pending = pending_count > 0;
+    /* If they have grown since the first question, the key was written and its verdict is void. */
+    if (pending_count == 0 || progress->pending_count > 0)
+        strcpy(progress->cursor, "-");
+    progress->pending_count = pending_count;
+}
+
+static void
+digest_stream(const struct reading *reading, const struct kv_reply *reply,
+              struct follow_value *value, struct progress *progress)
+{
+    if (!*progress->cursor) {
+        digest_stream_head(reading, reply, value, progress);
+        return;
+    }
+    digest_list(reading, reply, value, progress);
+    if (progress->is_done)
+        return;
+    /* Redis 6.0 has no exclusive ranges, so the next id is computed. */
+    const struct kv_reply *last = &reply->elements[reply->element_count - 1];
+    char text[256] = "", *rest;
+    if (last->element_count > 0)
+        follow_quote(follow_text_of(&last->elements[0]), text);
+    struct stream_id id = {.ms = strtoull(text, &rest, 10)};
+    id.seq = strtoull(rest + (*rest == '-'), NULL, 10);
+    progress->is_done = !kv_stream_id_step(&id, true);
+    snprintf(progress->cursor, sizeof progress->cursor, "%" PRIu64 "-%" PRIu64, id.ms, id.seq);
 }
 
 static const struct follow_type {
-    const char *name;
-    const char *words[7];
+    const char *name, *command;
+    enum { BY_BYTE, BY_RANK, BY_SCAN, BY_ID } paging;
     void (*digest)(const struct reading *reading, const struct kv_reply *reply,
-                   struct follow_value *value);
+                   struct follow_value *value, struct progress *progress);
+    const char *option;
 } types[] = {
-    {"string", {"GET", FOLLOW_KEY}, digest_string},
-    {"list", {"LRANGE", FOLLOW_KEY, "0", "-1"}, digest_list},
-    {"set", {"SMEMBERS", FOLLOW_KEY}, digest_set},
-    {"hash", {"HGETALL", FOLLOW_KEY}, digest_hash},
-    {"zset", {"ZRANGE", FOLLOW_KEY, "0", "-1", "WITHSCORES"}, digest_sorted_set},
-    {"stream", {"XINFO", "STREAM", FOLLOW_KEY, "FULL", "COUNT", "0"}, digest_stream},
+    {"string", "GETRANGE", BY_BYTE, digest_string},
+    {"list", "LRANGE", BY_RANK, digest_list},
+    {"set", "SSCAN", BY_SCAN, digest_set},
+    {"hash", "HSCAN", BY_SCAN, digest_hash},
+    {"zset", "ZRANGE", BY_RANK, digest_sorted_set, "WITHSCORES"},
+    {"stream", "XRANGE", BY_ID, digest_stream},
 };
 
 /* ---- reading ---- */
@@ -211,26 +307,87 @@ read_types(const struct reading *reading, const struct follow_key *keys,
     return 0;
 }
 
+static void
+ask_part(const struct reading *reading, struct kv_arg key, const struct follow_type *type,
+         const struct progress *progress)
+{
+    struct follow *follow = reading->follow;
+    const char *cursor = *progress->cursor ? progress->cursor : "0";
+    uint64_t unit = type->paging == BY_BYTE ? BLOCK_BYTES : 1;
+    char first[24], last[24], count[24];
+    snprintf(count, sizeof count, "%" PRIu64, progress->part_count);
+    if (type->paging == BY_SCAN) {
+        const char *words[] = {type->command, FOLLOW_KEY, cursor, "COUNT", count, NULL};
+        follow_send(follow, reading->side, words, key);
+    } else if (type->paging == BY_ID && *progress->cursor) {
+        const char *words[] = {type->command, FOLLOW_KEY, cursor, "+", "COUNT", count, NULL};
+        follow_send(follow, reading->side, words, key);
+    } else if (type->paging == BY_ID) {
+        /* COUNT 0 would ask for everything. */
+        snprintf(count, sizeof count, "%" PRIu64, progress->pending_count + 1);
+        const char *words[] = {"XINFO", "STREAM", FOLLOW_KEY, "FULL", "COUNT", count, NULL};
+        follow_send(follow, reading->side, words, key);
+    } else {
+        snprintf(first, sizeof first, "%" PRIu64, progress->done_count * unit);
+        snprintf(last, sizeof last, "%" PRIu64,
+                 (progress->done_count + progress->part_count) * unit - 1);
+        const char *words[] = {type->command, FOLLOW_KEY, first, last, type->option, NULL};
+        follow_send(follow, reading->side, words, key);
+    }
+}
+
 /* A key may be deleted or replaced after its type was read. It then counts as absent. */
 static int
-take_content(const struct reading *reading, const struct follow_key *key,
-             struct follow_value *value)
+take_part(const struct reading *reading, const struct follow_key *key, struct follow_value *value,
+          struct progress *progress)
 {
     struct follow *follow = reading->follow;
     struct kv_reply reply;
     char name[256];
+    bool is_head = value->type->paging == BY_ID && !*progress->cursor;
     int rc = follow_receive(follow, reading->side, &reply);
     if (reply.type == KV_REPLY_NULL || follow_begins(&reply, "WRONGTYPE") ||
         follow_begins(&reply, "ERR no such key"))
         value->type = NULL;
+    else if (follow_begins(&reply, "ERR reply is larger") && progress->part_count > 1)
+        progress->part_count /= 4;
     else if (reply.type == KV_REPLY_ERROR)
-        rc = follow_refused(follow, reading->side, value->type->words[0], &reply);
+        rc =
+            follow_refused(follow, reading->side, is_head ? "XINFO" : value->type->command, &reply);
+    else if (rc == 0 && value->type->paging == BY_SCAN && reply.element_count != 2)
+        rc = follow_fail(follow, -SKEIN_EPROTO, "the reply to %s is malformed",
+                         value->type->command);
     else if (rc == 0)
-        value->type->digest(reading, &reply, value);
+        value->type->digest(reading, &reply, value, progress);
     kv_reply_deinit(&reply);
     if (rc < 0 && rc != -SKEIN_EAGAIN)
         follow_fail(follow, rc, "the key \"%s\" cannot be compared; %s",
                     follow_quote(key->name, name), follow->why);
+    return rc;
+}
+
+/* Each pipeline has the next part of every key that has more. */
+static int
+read_contents(const struct reading *reading, const struct follow_key *keys,
+              struct follow_value *values, uint32_t count)
+{
+    struct progress *progress = mem_alloc(count * sizeof *progress);
+    int rc = 0;
+    for (uint32_t i = 0; i < count; i++)
+        progress[i] = (struct progress){.part_count = PART_ELEMENTS};
+    for (bool has_asked = true; rc == 0 && has_asked;) {
+        has_asked = false;
+        for (uint32_t i = 0; i < count; i++) {
+            if (!values[i].type || progress[i].is_done)
+                continue;
+            ask_part(reading, keys[i].name, values[i].type, &progress[i]);
+            has_asked = true;
+        }
+        for (uint32_t i = 0; rc == 0 && i < count; i++)
+            if (values[i].type && !progress[i].is_done)
+                rc = take_part(reading, &keys[i], &values[i], &progress[i]);
+    }
+    mem_free(progress);
     return rc;
 }
 
@@ -301,6 +458,8 @@ read_field_expiries(const struct reading *reading, const struct follow_key *keys
     struct asked *asked = mem_zalloc(sizeof *asked);
     int rc = 0;
     for (uint32_t i = 0; i < count; i++) {
+        if (!values[i].type || values[i].type->digest != digest_hash)
+            continue;
         for (size_t first = 0; rc == 0 && first < values[i].field_count;) {
             first += ask_fields(reading, asked, keys[i].name, &values[i], first);
             if (is_full(asked))
@@ -324,12 +483,7 @@ follow_values_read(struct follow *follow, struct follow_source *side, const stru
     int rc = follow_select(follow, side, keys[0].db);
     if (rc <= 0 || (rc = read_types(&reading, keys, values, count)) < 0)
         return rc;
-    for (uint32_t i = 0; i < count; i++)
-        if (values[i].type)
-            follow_send(follow, side, values[i].type->words, keys[i].name);
-    for (uint32_t i = 0; rc == 0 && i < count; i++)
-        if (values[i].type)
-            rc = take_content(&reading, &keys[i], &values[i]);
+    rc = read_contents(&reading, keys, values, count);
     if (rc == 0 && (!side || side->has_field_expiry))
         rc = read_field_expiries(&reading, keys, values, count);
     return rc;

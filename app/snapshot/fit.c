@@ -19,7 +19,6 @@
 /* The least that a table in memory spends on a row beside its bytes. */
 #define ROW_BYTES_MIN 24u
 #define SHOWN_BYTES_MAX 60u
-#define YIELD_BYTES ((size_t)4 << 20)
 
 /* The lowest of any node that answers. */
 struct room {
@@ -32,7 +31,6 @@ struct fitting {
     struct room room;
     uint64_t memory_bytes;                  /* of the keys so far */
     uint64_t argument_bytes, command_bytes; /* the longest for the current key */
-    size_t yield_offset;
     char why[512];
 };
 
@@ -88,6 +86,7 @@ measure(struct kv_command_sink *sink, const struct kv_arg *argv, uint32_t argc)
     }
     if (bytes > fitting->command_bytes)
         fitting->command_bytes = bytes;
+    snapshot_yield();
     return true;
 }
 
@@ -160,17 +159,15 @@ check_key(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_ar
     if (fitting->memory_bytes > room->memory_bytes)
         return refuse(fitting, keys, key, "brings the data to", fitting->memory_bytes,
                       "--maxmemory", room->memory_bytes);
-    if (offset >= fitting->yield_offset) {
-        fitting->yield_offset = offset + YIELD_BYTES;
-        skein_yield();
-    }
     return !skein_cancelled();
 }
 
 int
 snapshot_check_fit(const struct snapshot_load *load, char out_why[512])
 {
-    struct fitting fitting = {.visitor = {check_key}, .sink = {measure}, .room = ask_nodes(load)};
+    struct fitting fitting = {.visitor = {check_key, .yield = snapshot_yield},
+                              .sink = {measure},
+                              .room = ask_nodes(load)};
     struct kv_import import = {0};
     int rc = snapshot_is_rdb(load->path)
                  ? snapshot_read_rdb(load->path, 1, &fitting.visitor, &import, out_why)

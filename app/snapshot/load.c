@@ -267,7 +267,7 @@ snapshot_load(const struct snapshot_load *load, struct kv_import *import, char o
 {
     struct skein_stat stat = {0};
     (void)!skein_file_stat(load->path, &stat);
-    struct loader loader = {.visitor = {load_key, load_library},
+    struct loader loader = {.visitor = {load_key, load_library, snapshot_yield},
                             .sink = {put_command},
                             .load = load,
                             .file_bytes = stat.size_bytes,

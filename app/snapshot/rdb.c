@@ -13,6 +13,7 @@
 #include "kv/rdb/rdb.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
+#include "skein/group.h"
 #include "skein/shard.h"
 
 #define HEAD_BYTES 64
@@ -42,6 +43,13 @@ is_backup(const char *path)
 {
     char head[HEAD_BYTES];
     return kv_import_is_backup(head, read_head(path, head));
+}
+
+void
+snapshot_yield(void)
+{
+    if (skein_should_yield())
+        skein_yield();
 }
 
 int
@@ -94,7 +102,8 @@ snapshot_check_rdb(const char *path, uint32_t group_count, const struct backup_p
 {
     struct stat status = {0};
     (void)stat(path, &status);
-    struct checking checking = {{note_key}, progress, (uint64_t)status.st_size};
+    struct checking checking = {
+        {note_key, .yield = snapshot_yield}, progress, (uint64_t)status.st_size};
     return snapshot_read_rdb(path, group_count, &checking.visitor, import, out_why);
 }
 

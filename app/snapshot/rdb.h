@@ -12,6 +12,9 @@
 
 bool snapshot_is_rdb(const char *path);
 
+/* snapshot_yield - for readers in a fiber. One key can take minutes to read, and Redis drops a
+ * replica whose other fibers stay silent for that long. */
+void snapshot_yield(void);
 /* snapshot_read_rdb - read @path as kv_import_scan does, or with a NULL @visitor as kv_import_open.
  * @out_why names the file. Close @import in either case. */
 int snapshot_read_rdb(const char *path, uint32_t group_count, struct kv_import_visitor *visitor,

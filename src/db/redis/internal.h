@@ -27,6 +27,7 @@
 struct redis_node {
     char host[REDIS_HOST_BYTES]; /* or the path of a Unix socket */
     uint16_t port;               /* 0: a Unix socket */
+    const char *tls_name;        /* that its certificate must have; NULL: `host` */
     struct skein_mutex dialing;  /* of `shared` */
     uint64_t dial_count;         /* finished attempts to open `shared` */
     struct skein_redis_reply dial_error;

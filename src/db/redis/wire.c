@@ -213,11 +213,11 @@ redis_wire_open(struct redis_wire *wire, struct skein_redis *redis, const struct
     int rc = redis->connect ? redis->connect(redis->connect_arg, node, wire, reply, deadline_ns)
                             : dial(redis, node, deadline_ns);
     if (rc >= 0 && !redis->connect) {
+        const struct skein_tls_peer peer = {.name = node->tls_name ? node->tls_name : node->host};
         wire->stream = skein_stream_from_socket(rc);
-        rc = redis->tls ? skein_tls_connect(redis->tls, &wire->stream,
-                                            &(struct skein_tls_peer){.name = node->host},
-                                            &tls_error, deadline_ns)
-                        : 0;
+        rc = redis->tls
+                 ? skein_tls_connect(redis->tls, &wire->stream, &peer, &tls_error, deadline_ns)
+                 : 0;
         if (rc == 0)
             rc = greet(wire, redis, reply, deadline_ns);
     }

@@ -13,8 +13,11 @@
 #include "skein/error.h"
 
 #define CHECKSUM_BYTES 8
+#define COLLECT_STEP_ROWS 1024
 /* The field with the version is among the first. */
 #define MARKED_BYTES 64
+
+static const struct kv_limits limits = {KV_KEY_BYTES_MAX, KV_VALUE_BYTES_MAX};
 
 struct loading {
     struct rdb_target target;
@@ -59,7 +62,11 @@ visit_key(struct rdb_target *target, struct rdb_reader *reader, struct keyspace 
     if (visitor->key && kv_keyspace_has(keys, key) && !visitor->key(visitor, keys, key, offset))
         rdb_fail(reader, -SKEIN_ECANCELED, "interrupted");
     kv_keyspace_remove(keys, key);
-    kv_keyspace_collect(keys, UINT64_MAX);
+    while (keys->garbage_count > 0 && !keys->failure) {
+        kv_keyspace_collect(keys, COLLECT_STEP_ROWS);
+        if (reader->yield)
+            reader->yield();
+    }
 }
 
 static bool
@@ -122,24 +129,9 @@ is_intact(const uint8_t *data, size_t count)
     return wire_load(data + bytes, CHECKSUM_BYTES) == rdb_crc64(0, data, bytes);
 }
 
-int
-kv_import_open(struct kv_import *import, const void *data, size_t count, uint32_t group_count,
-               uint64_t time_ms, char out_why[256])
+static int
+open_machines(struct kv_import *import, uint32_t group_count, uint64_t time_ms, char out_why[256])
 {
-    return kv_import_scan(import, data, count, group_count, time_ms, NULL, out_why);
-}
-
-int
-kv_import_scan(struct kv_import *import, const void *data, size_t count, uint32_t group_count,
-               uint64_t time_ms, struct kv_import_visitor *visitor, char out_why[256])
-{
-    static const struct kv_limits limits = {KV_KEY_BYTES_MAX, KV_VALUE_BYTES_MAX};
-    struct loading loading = {
-        .target = {keyspace_of, add_library, add_aux, visitor ? visit_key : NULL},
-        .import = import,
-        .visitor = visitor,
-        .is_backup = kv_import_is_backup(data, count)};
-    struct rdb_reader reader;
     skein_assert(group_count >= 1 && group_count <= KV_GROUPS_MAX);
     for (*import = (struct kv_import){0}; import->group_count < group_count;
          import->group_count++) {
@@ -152,6 +144,29 @@ kv_import_scan(struct kv_import *import, const void *data, size_t count, uint32_
         kv_machine_keys(*machine)->extended = true;
         kv_keyspace_advance(kv_machine_keys(*machine), time_ms);
     }
+    return 0;
+}
+
+int
+kv_import_open(struct kv_import *import, const void *data, size_t count, uint32_t group_count,
+               uint64_t time_ms, char out_why[256])
+{
+    return kv_import_scan(import, data, count, group_count, time_ms, NULL, out_why);
+}
+
+int
+kv_import_scan(struct kv_import *import, const void *data, size_t count, uint32_t group_count,
+               uint64_t time_ms, struct kv_import_visitor *visitor, char out_why[256])
+{
+    struct loading loading = {
+        .target = {keyspace_of, add_library, add_aux, visitor ? visit_key : NULL},
+        .import = import,
+        .visitor = visitor,
+        .is_backup = kv_import_is_backup(data, count)};
+    struct rdb_reader reader;
+    int rc = open_machines(import, group_count, time_ms, out_why);
+    if (rc < 0)
+        return rc;
     if (loading.is_backup && !is_intact(data, count)) {
         snprintf(out_why, 256,
                  "offset %zu: the checksum does not match, so the backup is damaged or incomplete",
@@ -159,7 +174,8 @@ kv_import_scan(struct kv_import *import, const void *data, size_t count, uint32_
         return -SKEIN_ECORRUPT;
     }
     rdb_reader_init(&reader, data, count, &limits);
-    int rc = rdb_read_file(&reader, &loading.target);
+    reader.yield = visitor ? visitor->yield : NULL;
+    rc = rdb_read_file(&reader, &loading.target);
     kv_scripting_deinit(&loading.scripting);
     if (rc < 0)
         snprintf(out_why, 256, "offset %zu: %s", reader.failure_offset, reader.why);
@@ -167,6 +183,28 @@ kv_import_scan(struct kv_import *import, const void *data, size_t count, uint32_
     import->expired_count = loading.target.expired_count;
     import->library_count = loading.target.library_count;
     return rc;
+}
+
+int
+kv_import_payload(struct kv_import *import, struct kv_arg key, struct kv_arg payload,
+                  uint64_t time_ms, void (*yield)(void), char out_why[256])
+{
+    struct rdb_reader reader;
+    int rc = open_machines(import, 1, time_ms, out_why);
+    if (rc < 0)
+        return rc;
+    struct keyspace *keys = kv_machine_keys(import->machines[0]);
+    rdb_reader_init(&reader, payload.data, payload.count, &limits);
+    reader.yield = yield;
+    if (rdb_payload_open(&reader))
+        rdb_read_value(&reader, wire_get_u8(&reader.in), keys, key, 0, true);
+    else
+        rdb_fail(&reader, -SKEIN_EFORMAT, "the payload has an unknown version or a wrong checksum");
+    if (keys->failure)
+        rdb_fail(&reader, keys->failure, "%s", skein_error_text(keys->failure));
+    if (reader.failure)
+        snprintf(out_why, 256, "%s", reader.why);
+    return reader.failure;
 }
 
 uint16_t

@@ -37,6 +37,7 @@ struct kv_import_visitor {
     bool (*key)(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_arg key,
                 size_t offset);
     bool (*library)(struct kv_import_visitor *visitor, struct kv_arg code);
+    void (*yield)(void); /* as in struct rdb_reader */
 };
 
 /* kv_import_scan - like kv_import_open, but it drops each key after @visitor has seen it. So it
@@ -44,6 +45,10 @@ struct kv_import_visitor {
 int kv_import_scan(struct kv_import *import, const void *data, size_t count, uint32_t group_count,
                    uint64_t time_ms, struct kv_import_visitor *visitor,
                    char out_why[256]) SKEIN_MUST_CHECK;
+
+/* kv_import_payload - like kv_import_open, for the DUMP @payload of @key, and one machine. */
+int kv_import_payload(struct kv_import *import, struct kv_arg key, struct kv_arg payload,
+                      uint64_t time_ms, void (*yield)(void), char out_why[256]) SKEIN_MUST_CHECK;
 
 /* kv_import_edition - the lowest that can hold the imported state (kv/command/edition.h). */
 uint16_t kv_import_edition(const struct kv_import *import);

@@ -103,6 +103,8 @@ rdb_get_string(struct rdb_reader *reader, struct wire_writer *buffer)
     uint8_t first = (uint8_t)rdb_get_uint(reader, 1), encoding = first & 0x3f;
     struct kv_arg text;
     buffer->count = 0;
+    if (reader->yield)
+        reader->yield();
     if (first >> 6 != ENCODED) {
         text.count = length_from(reader, first);
         text.data = rdb_get_raw(reader, text.count);

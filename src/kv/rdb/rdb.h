@@ -22,6 +22,7 @@ struct rdb_reader {
     const uint8_t *begin;
     uint64_t key_bytes_max, value_bytes_max; /* the latter also of each element */
     uint64_t inflate_bytes_left;             /* that compressed strings may still expand to */
+    void (*yield)(void); /* called often during long work; it may suspend, and may be NULL */
     bool is_valkey;
     bool is_early_edition; /* before KV_EDITION_FIELDS: it refuses what Redis 7.4 and 8 add */
     /* The first failure: -SKEIN_ECORRUPT, -SKEIN_EFORMAT (unsupported) or -SKEIN_ETOOBIG. */

@@ -8,6 +8,7 @@
 
 #define MAGIC_BYTES 9
 #define PAYLOAD_END_BYTES 10
+#define CHECKSUM_STEP_BYTES ((size_t)1 << 20)
 #define SHOWN_KEY_BYTES 48
 
 struct file {
@@ -154,6 +155,19 @@ read_record(struct file *file, uint8_t opcode)
     }
 }
 
+static uint64_t
+checksum_of(const struct rdb_reader *reader, size_t bytes)
+{
+    uint64_t checksum = 0;
+    for (size_t at = 0; at < bytes; at += CHECKSUM_STEP_BYTES) {
+        size_t count = bytes - at < CHECKSUM_STEP_BYTES ? bytes - at : CHECKSUM_STEP_BYTES;
+        checksum = rdb_crc64(checksum, reader->begin + at, count);
+        if (reader->yield)
+            reader->yield();
+    }
+    return checksum;
+}
+
 int
 rdb_read_file(struct rdb_reader *reader, struct rdb_target *target)
 {
@@ -166,7 +180,7 @@ rdb_read_file(struct rdb_reader *reader, struct rdb_target *target)
     size_t bytes = (size_t)(reader->in.at - reader->begin);
     /* Zero stands for "rdbchecksum no". */
     uint64_t checksum = version >= 5 ? rdb_get_uint(reader, 8) : 0;
-    if (checksum && checksum != rdb_crc64(0, reader->begin, bytes))
+    if (checksum && checksum != checksum_of(reader, bytes))
         rdb_fail(reader, -SKEIN_ECORRUPT, "the checksum does not match the bytes before it");
     if (wire_left(&reader->in))
         rdb_fail(

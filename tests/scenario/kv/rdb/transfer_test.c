@@ -7,6 +7,8 @@
 #include <string.h>
 
 #include "kv/backup/commands.h"
+#include "kv/rdb/import.h"
+#include "kv/rdb/rdb.h"
 #include "tests/scenario/fixture/store.h"
 
 /* A server executes a command in one step, so none may be much larger than its largest element. */
@@ -62,7 +64,15 @@ fill(struct rig *rig, struct prng *random)
         rig_write(rig, "XADD stream %" PRIu64 "-%u f%d v g w", ms,
                   gaps[prng_below(random, BASE_COUNT_OF(gaps))] - i % 2, i % 5 == 0);
     }
-    rig_write(rig, "XDEL events 1-3");
+    /* Entries stay pending when they are deleted or trimmed. */
+    rig_write(rig, "XGROUP CREATE events all 0");
+    rig_write(rig, "XREADGROUP GROUP all a STREAMS events >");
+    rig_write(rig, "XDEL events 1-3 1-59");
+    rig_write(rig, "XTRIM events MINID 1-2");
+    rig_write(rig, "XADD drained 0-1 f v");
+    rig_write(rig, "XGROUP CREATE drained all 0");
+    rig_write(rig, "XREADGROUP GROUP all a STREAMS drained >");
+    rig_write(rig, "XTRIM drained MAXLEN 0");
     rig_write(rig, "XGROUP CREATE stream one 0");
     rig_write(rig, "XGROUP CREATE stream two $");
     rig_write(rig, "XREADGROUP GROUP one a COUNT 3 STREAMS stream >");
@@ -92,7 +102,8 @@ static const struct {
     {"set", true, {"SMEMBERS set"}},
     {"hash", true, {"HGETALL hash", "HPEXPIRETIME hash FIELDS 3 f1 f2 f2000"}},
     {"zset", true, {"ZRANGE zset 0 -1 WITHSCORES"}},
-    {"events", false, {"XRANGE events - +", "XINFO STREAM events"}},
+    {"events", false, {"XRANGE events - +", "XINFO STREAM events", "XPENDING events all - + 99"}},
+    {"drained", true, {"XINFO STREAM drained", "XPENDING drained all - + 9"}},
     {"stream", true, {"XRANGE stream - +", "XINFO GROUPS stream", "XPENDING stream one - + 10"}}};
 
 static void
@@ -149,6 +160,33 @@ check_string_limit(struct rig *source)
     }
 }
 
+static uint64_t yield_count;
+
+static void
+count_yield(void)
+{
+    yield_count++;
+}
+
+/* skein follow must go on answering its source while it reads a large key. */
+static void
+check_yields(struct rig *source)
+{
+    struct kv_import_visitor visitor = {.yield = count_yield};
+    struct rdb_writer writer = {.flush_bytes = SIZE_MAX};
+    struct kv_import import;
+    char why[256] = "";
+    rdb_write_head(&writer);
+    rdb_write_database(&writer, source->keys, KV_SLOTS_ALL);
+    rdb_write_end(&writer);
+    yield_count = 0;
+    int rc = kv_import_scan(&import, writer.out.data, writer.out.count, 1, 1, &visitor, why);
+    EXPECT_THAT(rc == 0, "the file is refused: %s", why);
+    EXPECT_THAT(yield_count > 100 * import.key_count, "the reader does not yield within keys");
+    kv_import_close(&import);
+    wire_writer_deinit(&writer.out);
+}
+
 STORE_SCENARIO(transfer)
 {
     struct loader loader = {.sink = {load}};
@@ -177,6 +215,7 @@ STORE_SCENARIO(transfer)
         restore(&source, &loader.rig, i);
         compare(&source, &loader.rig, i, "RESTORE");
     }
+    check_yields(&source);
     check_string_limit(&source);
     rig_close(&source);
     rig_close(&loader.rig);
