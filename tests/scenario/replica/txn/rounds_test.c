@@ -108,7 +108,8 @@ double_after_timeouts(void)
                  {{"G", TXN_LOCK}, "LAFLLC", 2 * PATIENCE_MS}, /* it may have been granted */
                  {{"F", TXN_COMMIT}, "LLCALLC", 2 * PATIENCE_MS},
                  {{"A", TXN_ABORT, .only_reads = true}, "LALA", 2 * PATIENCE_MS},
-                 {{"SSSSSSSS", TXN_LOCK}, "LFLFLFLFLFLFLFLFLLC", 64 * PATIENCE_MS},
+                 /* The doubling ends once a round would outlast the deadline. */
+                 {{"SSSSSSSS", TXN_LOCK}, "LFLFLFLFLFLFLFLFLLC", 8 * PATIENCE_MS},
                  /* A round may take a millisecond more for each 4 KiB of its commands. */
                  {{"", TXN_LOCK, 409600}, "LLC", PATIENCE_MS + 200},
                  {{".C", TXN_LOCK, 409600}, "LLALLC", PATIENCE_MS + 200}};
