@@ -19,6 +19,8 @@
 #define SETTLE_NS (15 * SIM_SECOND)
 /* One seed in this many keeps its minority broken for the whole liveness phase. */
 #define LONG_LIVENESS_EVERY 16
+/* With an operator, one seed in this many has hardly any fault but stale leaders. */
+#define STALE_LEADERS_EVERY 7
 #define GROUPS_SEED UINT64_C(0x67726f757073)
 #define UPGRADE_SEED UINT64_C(0x75706772616465)
 #define BALANCE_SEED UINT64_C(0x62616c616e6365)
@@ -163,6 +165,11 @@ leave_time_for_operator(struct sim_plan *plan)
         plan->fault_gap_ns_max *= 3;
         plan->aimed_write_per_mille = 0;
         plan->midway_per_mille /= 20;
+    }
+    if (plan->seed % STALE_LEADERS_EVERY == 0) {
+        plan->weights[SIM_FAULT_STALE_LEADER] = 400;
+        plan->fault_gap_ns_max = SIM_SECOND;
+        plan->aimed_write_per_mille = plan->midway_per_mille = 0;
     }
     if (plan->partitions && plan->checkpoint_log_bytes < 2 << 10)
         plan->checkpoint_log_bytes = 2 << 10;

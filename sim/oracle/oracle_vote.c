@@ -16,5 +16,6 @@ oracle_vote(struct sim_cluster *cluster, uint32_t from, uint32_t group,
     if (vote->raft_id == sent->from && vote->term == sent->term && vote->candidate != candidate)
         sim_violation(cluster, SIM_SAFETY, "node %u has voted for two in term %" PRIu64, from,
                       sent->term);
-    *vote = (struct vote){sent->from, sent->term, candidate};
+    if (vote->raft_id != sent->from || vote->term <= sent->term)
+        *vote = (struct vote){sent->from, sent->term, candidate};
 }

@@ -400,6 +400,8 @@ fence(struct split *split)
 static int
 drain(struct split *split)
 {
+    if (buggify("split.short_fence_time"))
+        split->fenced_until_ns = skein_now_ns();
     buggify_pause("split.after_fence");
     return feed_until(split, has_fence);
 }

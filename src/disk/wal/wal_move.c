@@ -14,6 +14,8 @@
  * A crash before the copies are durable leaves the originals. A crash after that, but before the
  * segment is removed, leaves both, and recovery ignores the duplicates.
  */
+#include <errno.h>
+
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
@@ -112,6 +114,9 @@ wal_move_read(struct wal *wal)
         rc = number <= wal->active.number ? wal_segment_feed(wal, &move->scan, number, chunk)
                                           : -SKEIN_ECORRUPT;
     mem_free(chunk);
+    buggify_pause("wal.move_before_write");
+    if (rc == 0 && buggify("wal.move_read_error"))
+        rc = -EIO;
     if (rc == 0) {
         /* Only the keeper removes segments, so the file was not recycled during the read. */
         skein_assert(move->segment == wal->segments.items[0].number);

@@ -203,6 +203,7 @@ load_run(struct replica *replica)
     int rc = read_file(replica, path, &load->loaded, load->why);
     if (rc == 0 && persist_is_machines(replica))
         rc = persist_take(replica, &load->loaded.info);
+    buggify_pause("snapshot.slow_load");
     if (replica->host->ending || load->snapshot.index != snapshot.index)
         return;
     load->result = rc;

@@ -473,8 +473,11 @@ members_turn(struct replica *replica, uint64_t now_ns)
     if (replica->host->sends.active > 0)
         change->sent_ns = now_ns;
     uint64_t since_ns = change->sent_ns > change->moved_ns ? change->sent_ns : change->moved_ns;
+    bool is_overdue =
+        now_ns > since_ns + CHANGE_PATIENCE_NS ||
+        (now_ns > since_ns + CHANGE_PATIENCE_NS / 60 && buggify("members.short_patience"));
     if (rc == STAGE_WAITING && change->status.state == REPLICA_CHANGE_RUNNING &&
-        !change->waits_for_groups && now_ns > since_ns + CHANGE_PATIENCE_NS) {
+        !change->waits_for_groups && is_overdue) {
         sometimes("members.change_timed_out");
         rc = -SKEIN_ETIMEDOUT;
     }

@@ -33,6 +33,7 @@ open_newest(struct replica *replica, struct replica_backup_file *out_file)
     struct replica_backup_file file = {.index = replica->checkpoint.file_index};
     checkpoint_path(replica->dir, file.index, path, sizeof path);
     replica->host->checkpoints.backups_open++;
+    buggify_pause("backup.before_open");
     file.handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
     int rc = file.handle < 0 ? file.handle : skein_file_size(file.handle, &file.bytes);
     if (rc == 0) {
@@ -121,6 +122,7 @@ replica_backup_finish(struct replica *replica, uint64_t deadline_ns,
     struct replica_checkpoint *checkpoint = &replica->checkpoint;
     int rc = 0;
     skein_assert(checkpoint->is_claimed && checkpoint->claimed_index > 0);
+    buggify_pause("backup.before_finish");
     while (rc == 0 && checkpoint->busy)
         rc = skein_wait(&checkpoint->ended, deadline_ns);
     if (rc == 0 && checkpoint->file_index != checkpoint->claimed_index) {
