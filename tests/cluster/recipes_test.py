@@ -173,8 +173,8 @@ def test_kubernetes_tls():
 
 def test_secure_cluster():
     need("openssl", "curl", "flock", "redis-cli", "tar")
-    name_server(*(f"--host-record=db{i}.test,10.9.0.{10 + i}" for i in (1, 2, 3)))
-    for i in (1, 2, 3):
+    name_server(*(f"--host-record=db{i}.test,10.9.0.{10 + i}" for i in (1, 2, 3, 4)))
+    for i in (1, 2, 3, 4):
         Node(i, [], program=["true"])
     # The machines share these folders, which are the test's own. Their files have different names.
     subprocess.run(["cp", "-a", "/etc", "etc"], stderr=subprocess.DEVNULL, check=False)
@@ -187,6 +187,7 @@ def test_secure_cluster():
     page = (TOP / "docs/store/secure-cluster.md").read_text()
     commands = "".join(re.findall(r"^```sh\n(.*?)^```", page, re.M | re.S))
     afterwards = """
+        env -i PATH="$PATH" sh -ec '. ./admin.sh; skein cluster members' | grep 'voter *db4'
         echo AFTERWARDS
         redis-cli -h db1 -p 7001 PING || true
         redis-cli -h db1 -p 7001 --tls --cacert ca.pem GET greeting
