@@ -47,6 +47,9 @@ expect_alike(struct workload_call *call)
         return;
     const struct kv_reply *replies = call->reply.elements;
     transactions_of(call->client)->answered_count++;
+    /* The clients of all commands cause evictions, which take keys with an expiry one by one. */
+    if (call->client->cluster->plan.commands)
+        return;
     for (int i = 1; i < KEY_COUNT; i++)
         if (replies[i].type != replies[0].type || replies[i].integer != replies[0].integer)
             sim_violation(
