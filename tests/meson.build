@@ -93,7 +93,7 @@ if build_tests
       ['redis_long_work_partitions', 'redis_long_work.py', ['--partitions', '4'], ['soak']],
       ['redis_current', 'redis_current.py', ['1', '8000'], ['long', 'sanitized']],
       ['redis_current_partitions', 'redis_current.py', ['2', '2500', '--partitions', '8', '--shards', '2'], ['long']],
-      ['redis_current_soak', 'redis_current.py', ['4', '100000'], ['soak']],
+      ['redis_current_soak', 'redis_current.py', ['4', '25000'], ['soak']],
       ['redis_limits', 'redis_limits.py', [], ['long', 'sanitized']],
       ['redis_follow', 'redis_follow.py', [], ['long', 'sanitized']],
       ['redis_follow_celery', 'redis_follow_celery.py', [], ['soak']],

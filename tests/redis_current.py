@@ -34,8 +34,8 @@ INTENDED = [
     (r"xgroup .*(MKSTREAM|ENTRIESREAD).*\1", []),  # Skein allows these twice
     (r"x(group|ack|\S*claim|readgroup|setid|delex)", ["aborts"]),  # a change of a group is a write
     (r"set (?=.*GET).*IFD.. (?!\w{16}\b)", []),  # Redis sends two replies
-    (r"hsetex .*FIELDS.* [NX]X", []),  # Skein takes Valkey's options in Redis' order too
-    (r"hsetex(?=.* [NX]X).* (F.X|[EP]X(AT)?|KEEPTTL) .*\1", []),  # and only once, as Redis does
+    # With Valkey's NX or XX, Skein still follows Redis: options in any order, and each only once.
+    (r"hsetex(?=.* [NX]X).*(FIELDS.* [A-Z]| (F.X|[EP]X(AT)?|KEEPTTL) .*\2)", []),
     (r"xreadgroup .*CLAIM.* [\d-]+ >", []),  # after one stream's history, Redis forgets CLAIM
     (r"h?incrbyfloat .* \d{19}", []),  # Skein adds exactly
     (r"hget(del|ex) (?!hash)", ["reply"]),  # of two errors, Skein reports the bad argument
@@ -203,7 +203,7 @@ def same(a, b):
         return abs(a - b) <= 60000
     if isinstance(a, bytes) and all(re.fullmatch(rb"-?\d+\.\d{9,}", text) for text in (a, b)):
         return abs(float(a) - float(b)) <= 1e-9 * abs(float(a))
-    return a == b
+    return a == b or {a, b} == {b"0", b"-0"}  # Skein stores a score of -0 as 0
 
 
 def timeless(value, name):
@@ -220,8 +220,8 @@ def timeless(value, name):
 def comparable(words, reply):
     name = words[0]
     kind, items = reply if isinstance(reply, tuple) else ("*", reply)
-    is_unordered = re.fullmatch(r"s(members|union|inter|diff)|h?keys|hvals|hgetall", name) or (
-        re.match("geo(search|radius)", name) and not {"ASC", "DESC"} & set(words))
+    # Places at one distance come in any order; redis_types.py checks the order of others.
+    is_unordered = re.fullmatch(r"s(members|union|inter|diff)|h?keys|hvals|hgetall|geo(search|radius).*", name)
     return (kind, sorted(items, key=repr)) if is_unordered and isinstance(items, list) else timeless(reply, name)
 
 
@@ -297,7 +297,9 @@ def main():
     flags, reports = sys.argv[4:], {}
     with Servers(sys.argv[1], 1, flags) as servers:
         if "--partitions" in flags:
-            until(lambda: b"settled:1" in servers.client().call("SKEIN", "PARTITIONS"), "the map has settled")
+            # A split would abort a WATCH, and a node counts as settled before it has a map.
+            until(lambda: re.search(rb"settled:1\s+policy_partitions:[1-9]", servers.client().call("SKEIN", "PARTITIONS")),
+                  "the map has settled")
         sides = [Side("skein", servers, 1, seed % 2 == 0, not flags)]
         for number, (name, version) in enumerate(PACKAGES.items(), 200):
             made = subprocess.run([TOOLS / "conda-env", f"{name}={version}"], stdout=subprocess.PIPE, text=True)

@@ -204,7 +204,7 @@ resolve(void *opaque, const struct replica_command *command, unsigned flags,
 {
     struct kv_fork *fork = kv_machine_of(opaque)->fork;
     struct kv_scripting *scripting = fork->machine.scripting;
-    struct kv_batch_reader reader;
+    struct kv_batch_reader reader = {0};
     struct bytes batch = command->data;
     bool is_long = flags & REPLICA_RESOLVE_LONG;
     fork->machine.replaces = (flags & REPLICA_RESOLVE_NEEDED) && kv_batch_open(&reader, batch) == 0;
