@@ -109,6 +109,10 @@ def clients_leave_descriptors_for_files(nodes):
     nodes.serving(1)
     clients = [socket.create_connection((nodes.host, nodes.base + 1), 60) for _ in range(150)]
     assert clients[-1].recv(100) == b"-ERR max number of clients reached\r\n"
+    clients[0].sendall(b"CONFIG GET maxclients\r\n")
+    assert clients[0].recv(100).split()[-1] == b"50"
+    clients[0].sendall(b"INFO clients\r\n")
+    assert b"maxclients:50" in clients[0].recv(4096).split()
     for _ in range(20):  # new log segments and checkpoints
         clients[0].sendall(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$500000\r\n" + bytes(500000) + b"\r\n")
         assert clients[0].recv(100) == b"+OK\r\n"

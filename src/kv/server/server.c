@@ -39,14 +39,22 @@ refuse(struct kv_server *server, struct skein_stream *stream, bool tls, const ch
     skein_acceptor_release(kv_server_acceptor(server, tls));
 }
 
+uint32_t
+kv_server_clients_max(const struct kv_server *server)
+{
+    const struct kv_server_options *options = &server->options;
+    if (options->client_descriptors_max &&
+        options->client_descriptors_max < options->client_count_max)
+        return options->client_descriptors_max;
+    return options->client_count_max;
+}
+
 static void
 welcome(struct kv_server *server, struct skein_stream *stream, bool tls,
         const struct skein_addr *peer)
 {
     uint32_t count = server->clients.count - server->access.leaving_count;
-    bool full =
-        count >= server->options.client_count_max ||
-        (server->options.client_descriptors_max && count >= server->options.client_descriptors_max);
+    bool full = count >= kv_server_clients_max(server);
     if (full && !kv_access_drop_unauthenticated(server)) {
         refuse(server, stream, tls, "-ERR max number of clients reached\r\n");
         return;

@@ -179,6 +179,8 @@ void kv_server_stop_accepting(struct kv_server *server);
 /* kv_server_stop - both phases, then free. **Runs on** a fiber, suspends, also a cancelled one. */
 void kv_server_stop(struct kv_server *server, uint64_t deadline_ns);
 struct skein_acceptor *kv_server_acceptor(struct kv_server *server, bool tls);
+/* kv_server_clients_max - the limit in force: --clients-max, or what the descriptors allow. */
+uint32_t kv_server_clients_max(const struct kv_server *server);
 /* kv_server_group - the replica of @group, below server->group_count. */
 struct replica *kv_server_group(const struct kv_server *server, uint32_t group);
 /* kv_server_catch_up - wait until this node has applied every write that was acknowledged before

@@ -48,7 +48,7 @@ struct setting {
         snprintf(out, VALUE_BYTES, "%" PRIu64, (uint64_t)(EXPRESSION));           \
     }
 NUMBER_GETTER(query_bytes, server->options.query_bytes_max)
-NUMBER_GETTER(clients, server->options.client_count_max)
+NUMBER_GETTER(clients, kv_server_clients_max(server))
 NUMBER_GETTER(port, server->ports.addr.port)
 NUMBER_GETTER(memory, server->options.shortage ? server->options.shortage->maxmemory_bytes : 0)
 NUMBER_GETTER(keepalive, server->options.keepalive_ns / 1000000000)

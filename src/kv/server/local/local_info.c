@@ -179,7 +179,7 @@ static void
 info_clients(struct wire_writer *text, const struct view *view)
 {
     kv_local_printf(text, "connected_clients:%u\r\nmaxclients:%u\r\nblocked_clients:%u\r\n",
-                    view->server->clients.count, view->server->options.client_count_max,
+                    view->server->clients.count, kv_server_clients_max(view->server),
                     view->server->blocked.count);
     uint32_t watching_count = 0;
     size_t input_bytes = 0, output_bytes = 0;
