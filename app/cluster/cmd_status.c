@@ -269,29 +269,37 @@ is_unavailable(const struct status *status)
     return cluster_field_is(status->verdict, "health", "unavailable");
 }
 
-/* There is none from a node of an older version, or for a user who may only run INFO. */
-static void
-ask_verdict(struct status *status, uint32_t at)
+/* Whether a later look may find a leader. The nodes are asked in turn, so leadership can also pass
+ * from one that has yet to be asked to one that has been. */
+static bool
+may_be_electing(const json_t *nodes)
 {
-    uint64_t until_ns = skein_deadline_in(ELECTION_NS);
-    do {
-        struct manage_result result;
-        json_t *verdict = manage_ask(at, "get-cluster", NULL, &result,
-                                     skein_deadline_in(status->options.timeout_ns + VERDICT_NS));
-        json_decref(status->verdict);
-        status->verdict = verdict;
-    } while (status->has_leader && is_unavailable(status) && skein_now_ns() < until_ns &&
-             skein_sleep(skein_deadline_in(PAUSE_NS)) == 0);
+    bool any_runs = false, is_in_doubt = false;
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        const json_t *node = json_array_get(nodes, i);
+        int64_t leader = admin_integer(node, "leader");
+        if (cluster_field_is(node, "role", "data"))
+            continue;
+        any_runs |= cluster_field_is(node, "phase", "running");
+        is_in_doubt |= leader == 0; /* also if it is unreachable */
+        for (size_t k = 0; k < json_array_size(nodes); k++)
+            is_in_doubt |= leader == admin_integer(json_array_get(nodes, k), "node");
+    }
+    return any_runs && is_in_doubt;
 }
 
-static int
-status_main(void *arg)
+/* Replaces all that an earlier look has found. */
+static void
+look(struct status *status, json_t *nodes, int results[NODES_MAX])
 {
-    struct status *status = arg;
-    int results[NODES_MAX] = {0};
     uint32_t informant = NODES_MAX;
     struct manage_result result;
-    json_t *nodes = json_array();
+    json_array_clear(nodes);
+    json_decref(status->map);
+    json_decref(status->verdict);
+    status->map = status->verdict = NULL;
+    status->has_leader = false;
+    status->waiting[0] = '\0';
     for (uint32_t i = 0; i < status->options.nodes.count; i++) {
         json_t *node = ask_node(status, i, &results[i]);
         json_array_append_new(nodes, node);
@@ -311,8 +319,31 @@ status_main(void *arg)
     for (uint32_t i = 0; informant == NODES_MAX && i < json_array_size(nodes); i++)
         if (results[i] == 0)
             informant = i;
+    /* There is no verdict from a node of an older version, or for a user who may only run INFO. */
     if (informant < NODES_MAX && !status->split)
-        ask_verdict(status, informant);
+        status->verdict = manage_ask(informant, "get-cluster", NULL, &result,
+                                     skein_deadline_in(status->options.timeout_ns + VERDICT_NS));
+}
+
+static bool
+may_recover(const struct status *status, const json_t *nodes)
+{
+    if (status->split)
+        return false;
+    return status->has_leader ? is_unavailable(status) : may_be_electing(nodes);
+}
+
+static int
+status_main(void *arg)
+{
+    struct status *status = arg;
+    int results[NODES_MAX] = {0};
+    json_t *nodes = json_array();
+    look(status, nodes, results);
+    uint64_t until_ns = skein_deadline_in(ELECTION_NS);
+    while (may_recover(status, nodes) && skein_now_ns() < until_ns &&
+           skein_sleep(skein_deadline_in(PAUSE_NS)) == 0)
+        look(status, nodes, results);
     bool serves = status->has_leader && !status->split && !is_unavailable(status);
     if (status->options.json) {
         print_json(status, nodes);
