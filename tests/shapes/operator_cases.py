@@ -73,6 +73,15 @@ def leadership_and_votes_move_in_every_group(shape):
 
 
 @case(nodes_min=3, destructive=True)
+def status_waits_for_an_election(shape):
+    await_health(shape, "ok")
+    leader = groups(shape)[0][0]
+    shape.processes[leader].kill()
+    shape.processes.pop(leader).wait()
+    expect(status(shape)["exit"], 0)
+
+
+@case(nodes_min=3, destructive=True)
 def status_fails_only_when_keys_are_unavailable(shape):
     shape.ctl("set", "maxmemory", "1G")
     for node in shape.nodes[2:]:

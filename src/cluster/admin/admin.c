@@ -203,6 +203,7 @@ skein_admin_close(struct skein_admin *admin)
         control_side_listen(admin->replica, NULL, NULL);
     skein_metrics_remove(skein_shard_metrics(), admin);
     skein_metrics_remove(skein_shard_metrics(), &admin->gauges);
+    skein_metrics_remove(skein_shard_metrics(), &admin->gauges.figures);
     destroy(admin);
 }
 

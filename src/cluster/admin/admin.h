@@ -17,7 +17,7 @@ typedef int admin_backup_fn(void *arg, const char *path, char out_why[512]);
 void admin_set_partitioned_backup(struct skein_admin *admin, admin_backup_fn *save, void *arg);
 
 /* admin_refresh_health - before a scrape, bring the metrics of the cluster's health up to date.
- * Suspends for about two seconds at most. */
+ * Only the first scrape in some minutes suspends, for 250 ms at most. */
 void admin_refresh_health(struct skein_admin *admin);
 
 /* admin_anonymous_role - like access_anonymous_role, but also on a node without a registry. */

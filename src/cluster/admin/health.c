@@ -6,8 +6,12 @@
 #include "skein/metrics.h"
 #include "skein/version.h"
 
-#define GAUGES_AGE_NS_MAX (2 * ADMIN_SECOND_NS)
-#define FIGURE(member) SKEIN_GAUGE, SKEIN_FIELD(struct health_gauges, figures.member)
+#define GAUGES_AGE_NS_MIN (2 * ADMIN_SECOND_NS)
+#define GAUGES_AGE_NS_MAX (60 * ADMIN_SECOND_NS)
+/* Longer than any usual interval between scrapes. */
+#define GAUGES_WANTED_NS (330 * ADMIN_SECOND_NS)
+#define SCRAPE_WAIT_NS (250 * ADMIN_MS_NS)
+#define FIGURE(member) SKEIN_GAUGE, SKEIN_FIELD(struct health_figures, member)
 
 static const struct skein_metric metrics[] = {
     {"skein_cluster_health", "The verdict: 0 ok, 1 degraded, 2 unavailable.", FIGURE(worst)},
@@ -97,26 +101,46 @@ list_nodes(struct health *health)
     }
 }
 
-struct health *
-health_open(struct skein_admin *admin)
+/* The series are absent without a verdict, because zeros or old figures would say that all is well.
+ */
+static void
+export_figures(struct health_gauges *gauges, bool are_valid)
+{
+    if (are_valid && !gauges->is_exported)
+        (void)!skein_metrics_add(skein_shard_metrics(), &gauges->figures, metrics,
+                                 BASE_COUNT_OF(metrics), NULL, 0);
+    if (!are_valid && gauges->is_exported)
+        skein_metrics_remove(skein_shard_metrics(), &gauges->figures);
+    gauges->is_exported = are_valid;
+}
+
+/* Without @map_flags it uses only what this node knows already, and does not suspend. */
+static struct health *
+open_with_nodes(struct skein_admin *admin, unsigned map_flags)
 {
     struct health *health = mem_zalloc(sizeof(*health));
-    struct health_gauges *gauges = &admin->gauges;
     skein_assert(admin->replica);
     health->admin = admin;
     health->problems = json_array();
     health->unavailable = json_array();
-    partition_map_status(admin->partitions, PARTITION_ASK_LEADERS | PARTITION_ASK_REPLICAS,
-                         &health->map);
+    partition_map_status(admin->partitions, map_flags, &health->map);
     list_nodes(health);
     health_judge_nodes(health);
+    return health;
+}
+
+struct health *
+health_open(struct skein_admin *admin)
+{
+    struct health *health = open_with_nodes(admin, PARTITION_ASK_LEADERS | PARTITION_ASK_REPLICAS);
+    struct health_gauges *gauges = &admin->gauges;
     health_judge_groups(health);
     if (skein_cancelled()) /* the evidence is incomplete */
         return health;
-    /* Until now the series were absent, because zeros would say that all is well. */
-    if (gauges->judged_ns == 0)
-        (void)!skein_metrics_add(skein_shard_metrics(), gauges, metrics, BASE_COUNT_OF(metrics),
-                                 NULL, 0);
+    export_figures(gauges, !health->is_partial);
+    if (gauges->figures.worst != health->figures.worst ||
+        gauges->figures.missing_count != health->figures.missing_count)
+        gauges->changed_ns = skein_now_ns();
     gauges->figures = health->figures;
     gauges->judged_ns = skein_now_ns();
     return health;
@@ -133,18 +157,44 @@ health_close(struct health *health)
 
 /* ---- metrics ---- */
 
+static uint64_t
+mix(uint64_t digest, uint64_t value)
+{
+    return (digest ^ value) * UINT64_C(0x100000001b3); /* as in FNV-1a */
+}
+
+/* A digest of the evidence that costs no message: the map, the root and the nodes' reports. */
+static uint64_t
+digest_evidence(struct skein_admin *admin)
+{
+    struct health *health = open_with_nodes(admin, 0);
+    uint64_t digest = mix(mix(1, health->map.epoch), health->figures.problem_count);
+    for (uint32_t i = 0; i < admin->group_count; i++)
+        digest = mix(digest, control_figures(replica_group(admin->replica, i)).leader);
+    for (uint32_t i = 0; i < health->members.count; i++)
+        digest = mix(digest, member_list_at(&health->members, i)->roles);
+    for (uint32_t i = 0; i < health->node_count; i++)
+        digest = mix(mix(digest, health->nodes[i].is_reachable), health->nodes[i].has_warning);
+    health_close(health);
+    return digest;
+}
+
+/* Figures are trusted for as long as the cluster had been unchanged when they were taken. */
 static bool
 is_outdated(const struct health_gauges *gauges)
 {
-    return gauges->judged_ns == 0 || skein_now_ns() - gauges->judged_ns > GAUGES_AGE_NS_MAX;
+    uint64_t age_ns = skein_now_ns() - gauges->judged_ns;
+    if (gauges->judged_ns == 0 || age_ns > GAUGES_AGE_NS_MAX)
+        return true;
+    return age_ns > GAUGES_AGE_NS_MIN && gauges->changed_ns + age_ns > gauges->judged_ns;
 }
 
-/* An exporter reads the metrics without admin_refresh_health. Its next export gets new figures. */
+/* Scrapes and exporters both pass here. */
 static int64_t
 note_reader(const void *object)
 {
     const struct health_gauges *gauges = object;
-    gauges->admin->gauges.is_wanted = is_outdated(gauges);
+    gauges->admin->gauges.wanted_until_ns = skein_deadline_in(GAUGES_WANTED_NS);
     return 1;
 }
 
@@ -168,24 +218,44 @@ refresh_main(void *arg)
     skein_wake_all(&admin->gauges.refreshed);
 }
 
-void
-health_gauges_refresh(struct skein_admin *admin)
+static void
+refresh(struct skein_admin *admin)
 {
     struct health_gauges *gauges = &admin->gauges;
-    gauges->is_wanted = false;
-    if (admin->replica && !admin->closing && !gauges->is_refreshing && is_outdated(gauges))
+    if (!admin->replica || admin->closing || gauges->is_refreshing)
+        return;
+    uint64_t digest = digest_evidence(admin);
+    if (digest != gauges->evidence_digest)
+        gauges->changed_ns = skein_now_ns();
+    gauges->evidence_digest = digest;
+    if (is_outdated(gauges))
         gauges->is_refreshing =
             skein_spawn(&admin->scope, "admin-health", refresh_main, admin, SKEIN_STACK_LARGE) == 0;
 }
 
 void
+health_gauges_tick(struct skein_admin *admin)
+{
+    struct health_gauges *gauges = &admin->gauges;
+    if (skein_now_ns() < gauges->wanted_until_ns) {
+        refresh(admin);
+        return;
+    }
+    gauges->changed_ns = skein_now_ns(); /* nobody looks, so anything may have changed */
+    if (is_outdated(gauges))
+        export_figures(gauges, false);
+}
+
+void
 admin_refresh_health(struct skein_admin *admin)
 {
-    health_gauges_refresh(admin);
+    if (skein_now_ns() < admin->gauges.wanted_until_ns)
+        return; /* the watcher keeps them up to date */
+    refresh(admin);
     if (!admin->gauges.is_refreshing)
         return;
     admin->command_count++;
-    (void)!skein_wait(&admin->gauges.refreshed, skein_deadline_in(GAUGES_AGE_NS_MAX));
+    (void)!skein_wait(&admin->gauges.refreshed, skein_deadline_in(SCRAPE_WAIT_NS));
     admin->command_count--;
     if (admin->closing)
         skein_wake_all(&admin->audit.changed);

@@ -48,6 +48,7 @@ struct health {
     struct health_node nodes[SKEIN_PARTITION_NODES_MAX + RAFT_MEMBERS_MAX]; /* the members first */
 
     struct health_figures figures;
+    bool is_partial;     /* this node cannot see the partitions */
     json_t *problems;    /* the worst first */
     json_t *unavailable; /* the numbers of those groups */
 };
@@ -61,18 +62,21 @@ const char *health_verdict(const struct health *health);
 /* health_lag - the entries that the leaders say member @node lacks; -1 if that is unknown. */
 int64_t health_lag(const struct health *health, uint32_t node);
 
-/* The last figures, as metrics. Judging wakes every Raft group, so it happens only on demand. */
+/* The last figures, as metrics. Judging wakes every Raft group, so it happens only while
+ * somebody reads the metrics, and rarely unless something changes. */
 struct health_gauges {
     struct skein_admin *admin;
     struct health_figures figures;
-    uint64_t judged_ns; /* 0: never */
-    bool is_wanted;     /* the metrics were read while they were out of date */
-    bool is_refreshing;
+    uint64_t judged_ns;  /* 0: never */
+    uint64_t changed_ns; /* when the evidence or the verdict last changed */
+    uint64_t evidence_digest;
+    uint64_t wanted_until_ns; /* each reading of the metrics extends it */
+    bool is_exported, is_refreshing;
     struct skein_waitq refreshed;
 };
 void health_gauges_init(struct skein_admin *admin);
-/* health_gauges_refresh - begin to judge in the background, unless the figures are recent. */
-void health_gauges_refresh(struct skein_admin *admin);
+/* health_gauges_tick - each second: renew outdated figures in the background, or withdraw them. */
+void health_gauges_tick(struct skein_admin *admin);
 
 /* ---- between the judge's files ---- */
 

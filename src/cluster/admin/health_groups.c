@@ -296,7 +296,8 @@ health_judge_groups(struct health *health)
     }
     list_outages(health, &found);
     list_risks(health, &found);
-    if (lacks_map(health))
+    health->is_partial = lacks_map(health);
+    if (health->is_partial)
         health_add(health,
                    (struct health_problem){HEALTH_NOTICE, "partial_view", health->admin->node,
                                            "ask a node that holds data"},

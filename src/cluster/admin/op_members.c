@@ -300,7 +300,12 @@ move_leadership(struct admin_call *call, uint32_t node, bool leads)
         !call->is_forwarded || (call->is_command && (!leads || leads_any(subject, subject->node)));
     int count =
         steers ? partition_steer_leaders(subject->partitions, node, leads, call->deadline_ns) : 0;
-    if (count < 0)
+    /* The root's leader knows better whether a member is down, and refuses it itself. */
+    if (count == -SKEIN_EREFUSED && !is_data_node(subject, node))
+        count = 0;
+    if (count == -SKEIN_EREFUSED)
+        admin_fail(call, 409, "refused", "node %u does not answer", node);
+    else if (count < 0)
         admin_fail_with(call, count, "");
     else if (steers && is_data_node(subject, node))
         admin_reply(call, json_pack("{s:i,s:i}", "groups", 0, "partitions", count));

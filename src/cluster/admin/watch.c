@@ -182,8 +182,6 @@ admin_watch_main(void *arg)
     do {
         if (admin->replica)
             look(admin, &watch);
-        if (admin->gauges.is_wanted)
-            health_gauges_refresh(admin);
         if (skein_now_ns() < report_ns)
             continue;
         report_ns = skein_deadline_in(ADMIN_SECOND_NS - LOOK_NS / 2);
@@ -192,6 +190,7 @@ admin_watch_main(void *arg)
         admin_broadcast(admin, "report", report);
         admin_keep_report(admin, admin->node, report);
         json_decref(report);
+        health_gauges_tick(admin);
         admin_history_add(admin);
         admin_send_news(admin);
     } while (skein_sleep(housekeeping_deadline(LOOK_NS)) == 0);

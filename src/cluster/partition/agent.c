@@ -323,6 +323,9 @@ edit_described(struct partition_map *map, void *arg)
     /* The controller would notice the newcomer, but the map must not look settled meanwhile. */
     if (!no_data && (!node || (node->flags & PARTITION_NODE_NO_DATA)))
         map->rebalancing |= !map->policy.manual;
+    /* Its replicas may now share a zone with others of their partitions. */
+    if (node && strcmp(node->zone, said->zone) != 0 && partition_map_holds(map, said->peer.node))
+        map->rebalancing |= !map->policy.manual;
     if (!node && !(node = partition_map_add_node(map, said->peer.node)))
         return -SKEIN_ETOOBIG;
     if (!is_member)

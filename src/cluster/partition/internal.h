@@ -129,6 +129,7 @@ struct partition_host {
     bool has_kept_key_history;
     atomic_bool has_lost_files;       /* the data directory was deleted under the running node */
     struct partition_disk_state disk; /* as of the last visit to all replicas (local_report.c) */
+    bool was_ready;                   /* partition_is_ready has been true with a map */
     struct currency *root_currency;   /* by Raft group */
     /* The nodes that the root's leader does not hear, as of its last answer. */
     uint16_t silent[SKEIN_PARTITION_NODES_MAX];

@@ -19,6 +19,8 @@
 #define BARRIER_NS (500 * PARTITION_MS)
 /* A probe does not wait for a slow barrier. The next probe sees its result. */
 #define READY_WAIT_NS (100 * PARTITION_MS)
+/* A replica knows no leader for a moment while leadership is transferred. */
+#define TRANSFER_NS (200 * PARTITION_MS)
 #define LOOK_NS (2 * PARTITION_MS)
 
 struct subject;
@@ -31,6 +33,7 @@ struct visit {
     struct replica_reports *found;
     bool (*describe)(const struct visit *visit, const struct subject *subject);
     struct partition_disk_state *disk;
+    uint64_t leaderless_until_ns; /* from then on, no replica without a leader is awaited */
 };
 
 struct barrier {
@@ -95,6 +98,12 @@ is_proven(const struct visit *visit, const struct subject *subject)
 }
 
 static bool
+expects_leader(const struct visit *visit, const struct subject *subject)
+{
+    return replica_leader(subject->replica) || skein_now_ns() < visit->leaderless_until_ns;
+}
+
+static bool
 begin_barrier(const struct visit *visit, const struct subject *subject)
 {
     uint64_t stall_ns = replica_disk_stall_ns(subject->replica);
@@ -107,7 +116,7 @@ begin_barrier(const struct visit *visit, const struct subject *subject)
     if (!replica_is_intact(subject->replica))
         subject->currency->proven_ns = 0;
     if (!replica_is_intact(subject->replica) || is_proven(visit, subject) ||
-        !replica_leader(subject->replica))
+        !expects_leader(visit, subject))
         return false;
     struct barrier *barrier = mem_alloc(sizeof *barrier);
     *barrier = (struct barrier){subject->replica, subject->currency};
@@ -121,7 +130,8 @@ begin_barrier(const struct visit *visit, const struct subject *subject)
 static bool
 awaits_barrier(const struct visit *visit, const struct subject *subject)
 {
-    return subject->currency->barrier_count > 0 && !is_proven(visit, subject);
+    return subject->currency->barrier_count > 0 && !is_proven(visit, subject) &&
+           expects_leader(visit, subject);
 }
 
 void
@@ -263,6 +273,7 @@ local_report_serve(struct partition_host *host, struct bytes request, struct wir
                           &found, describe};
     if (in.failed || version != LOCAL_REPORT_VERSION)
         return -SKEIN_EPROTO;
+    visit.leaderless_until_ns = skein_deadline_in(TRANSFER_NS);
     visit_shards(&visit);
     int rc = part_replica_dirs_describe(host, visit.partition, &found);
     for (size_t i = 0; i < found.count; i++)
@@ -301,6 +312,10 @@ needed_holder(const struct partition_shard *shard, struct partition *partition)
 {
     const struct partition_holder *holder =
         partition ? partition_holder(partition, shard->node) : NULL;
+    /* A split does not wait for copies that have no vote, and must not make their nodes unready. */
+    if (holder && holder->role == PARTITION_LEARNER && shard->host->was_ready &&
+        !atomic_load(&shard->host->has_lost_files))
+        return NULL;
     return holder && !is_in_transit(partition, holder) ? holder : NULL;
 }
 
@@ -342,5 +357,6 @@ partition_is_ready(struct partition_shard *shard, char out_why[256])
         snprintf(out_why, 256, "it waits for the partition map");
     else if (current_count < count)
         snprintf(out_why, 256, "only %u of its %u replicas have caught up", current_count, count);
+    host->was_ready |= shard->map && out_why[0] == '\0';
     return out_why[0] == '\0';
 }

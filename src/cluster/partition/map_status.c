@@ -10,6 +10,7 @@
 #define ROOT_NS PARTITION_SECOND
 /* Long enough for a second attempt when the first replica is silent. */
 #define LEADERS_NS (750 * PARTITION_MS)
+#define PAUSE_NS (10 * PARTITION_MS)
 
 static void
 split_place(const char *place, char out_host[REPLICA_HOST_BYTES], uint16_t *out_port)
@@ -76,26 +77,51 @@ describe_partition(struct partition_shard *shard, const struct partition_map *ma
     }
 }
 
-/* Every reply names the leader. A replica on this shard knows it without a call. */
+/* A replica that is idle, or has no vote, goes on naming a leader that has lost its majority. */
+static bool
+knows_leader(struct partition_shard *shard, const struct partition_summary *summary)
+{
+    uint32_t voter_count = 0, down_count = 0;
+    for (uint32_t i = 0; i < summary->holder_count; i++) {
+        if (summary->holders[i].role == PARTITION_LEARNER)
+            continue;
+        voter_count++;
+        down_count += !partition_node_is_up(shard, summary->holders[i].node);
+    }
+    return partition_local(shard, summary->id) && summary->leader &&
+           partition_node_is_up(shard, summary->leader) && 2 * down_count < voter_count;
+}
+
+/* A partition that has just answered is only changing its leader, and is not unavailable. */
+static uint32_t
+await_leader(struct partition_shard *shard, const struct partition *partition, uint64_t until_ns)
+{
+    while (!partition_leader(shard, partition) && skein_now_ns() < until_ns &&
+           skein_sleep(skein_deadline_in(PAUSE_NS)) == 0)
+        continue;
+    return partition_leader(shard, partition);
+}
+
+/* Every reply names the leader. A replica on this shard usually knows it without a call. */
 static void
 ask_leaders(struct partition_shard *shard, struct partition_map *map,
             struct partition_map_status *map_status)
 {
     struct partition_call *calls = mem_alloc(map_status->count * sizeof *calls);
+    uint64_t until_ns = skein_deadline_in(LEADERS_NS);
     uint32_t count = 0;
     for (uint32_t i = 0; i < map_status->count; i++)
-        if (!partition_local(shard, map_status->partitions[i].id) ||
-            !map_status->partitions[i].leader)
+        if (!knows_leader(shard, &map_status->partitions[i]))
             calls[count++] = (struct partition_call){.op = PARTITION_GENERATION,
                                                      .partition = map_status->partitions[i].id,
                                                      .call.kind = REPLICA_READ};
-    partition_call_all(shard, calls, count, skein_deadline_in(LEADERS_NS));
+    partition_call_all(shard, calls, count, until_ns);
     for (uint32_t i = 0, at = 0; at < count; i++) {
         struct partition_summary *summary = &map_status->partitions[i];
         if (summary->id != calls[at].partition)
             continue;
         summary->leader = calls[at].call.status == 0
-                              ? partition_leader(shard, partition_map_find(map, summary->id))
+                              ? await_leader(shard, partition_map_find(map, summary->id), until_ns)
                               : 0;
         bytes_unref(&calls[at++].call.reply);
     }

@@ -90,6 +90,9 @@ partition_steer_leaders(struct partition_shard *shard, uint32_t node, bool leads
                         uint64_t deadline_ns)
 {
     struct steering steering = {.shard = shard, .node = node, .leads = leads};
+    if (leads && shard && shard->map && partition_map_node(shard->map, node) &&
+        !partition_node_is_up(shard, node) && !mesh_connected(shard, node))
+        return -SKEIN_EREFUSED;
     int rc =
         shard && shard->map ? partition_update(shard, edit_leaders, &steering, deadline_ns) : 0;
     return rc < 0 ? rc : (int)steering.count;
@@ -128,7 +131,11 @@ partition_can_stop(struct partition_shard *shard, uint32_t node, char out_why[51
         rc = -SKEIN_ENOTFOUND;
     else if (!replica_reports_can_stop(&map_status.replica_reports, node, out_why))
         rc = -SKEIN_EREFUSED;
-    if (rc == -SKEIN_ENOLEADER)
+    const struct replica *root = shard->host->options.root;
+    if (rc == -SKEIN_ENOLEADER && root && control_is_witness(root))
+        snprintf(out_why, 512, "node %u is a witness, which cannot tell; ask another node",
+                 shard->node);
+    else if (rc == -SKEIN_ENOLEADER)
         snprintf(out_why, 512, "the members have no leader, or node %u does not reach it",
                  shard->node);
     if (rc == -SKEIN_ENOTFOUND)

@@ -121,7 +121,8 @@ int partition_order(struct partition_shard *shard, const struct partition_order 
                     uint64_t deadline_ns, char out_why[512]) SKEIN_MUST_CHECK;
 
 /* partition_steer_leaders - store partition_plan_leader in the map, if there is one. Suspends.
- * **Returns** the number of partitions whose leader is to change, or as partition_update. */
+ * **Returns** the number of partitions whose leader is to change; -SKEIN_EREFUSED if @node is to
+ * lead and is down; or as partition_update. */
 int partition_steer_leaders(struct partition_shard *shard, uint32_t node, bool leads,
                             uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
