@@ -30,7 +30,8 @@ def aliases_share_their_guard(shape):
     failover = ("SENTINEL", "FAILOVER", "mymaster")
     routes = [failover, ("SKEIN", "TRANSFER"), ("SKEIN", "API", "step-down"), ("SYNC",), ("SKEIN", "SNAPSHOT"),
               ("SAVE",), ("SKEIN", "API", "take-snapshot")]
-    assert is_refused(user(shape, 2, "most", "~*", "&*", "+@all", "-skein|transfer").call(*failover))
+    most = user(shape, 2, "most", "~*", "&*", "+@all", "-skein|transfer")
+    expect([route for route in routes[:3] if not is_refused(most.call(*route))], [])
     admin = user(shape, 1, "ops", "~*", "&*", "+@all")
     apps = [user(shape, number, "app", "~app:*", "+@all") for number in (1, 2, 3)]
     admin.call("SKEIN", "API", "set-anonymous", "role=observer")

@@ -188,6 +188,22 @@ access_token_has_user(struct access_view view, uint64_t id)
                      SKEIN_ROLE_NONE) != SKEIN_ROLE_NONE;
 }
 
+void
+access_user_of(struct access_view view, uint64_t token_id, const struct skein_public_key *key,
+               char out_user[2 * ACCESS_NAME_BYTES])
+{
+    struct access_record record;
+    char text[SKEIN_PUBLIC_KEY_TEXT_BYTES];
+    if (token_id)
+        snprintf(text, sizeof(text), "%016" PRIx64, token_id);
+    else
+        skein_public_key_format(key, text);
+    out_user[0] = '\0';
+    if (find(view.registry, token_id ? ACCESS_TOKENS : ACCESS_KEYS, text, &record) == 0)
+        snprintf(out_user, (size_t)2 * ACCESS_NAME_BYTES, "%s%s",
+                 token_id ? ACCESS_OF_TOKEN : ACCESS_OF_KEY, record.name);
+}
+
 struct holders {
     const char *prefix;
     struct bytes user;

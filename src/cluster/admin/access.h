@@ -82,6 +82,9 @@ enum skein_role access_key_role(struct access_view view, const struct skein_publ
                                 enum skein_role ungranted);
 /* access_token_has_user - whether the rules of a user replace the role of that token. */
 bool access_token_has_user(struct access_view view, uint64_t id);
+/* access_user_of - name the user who would hold the rules of a token, or else of @key. */
+void access_user_of(struct access_view view, uint64_t token_id, const struct skein_public_key *key,
+                    char out_user[2 * ACCESS_NAME_BYTES]);
 /* access_role_without_user - the highest role of the valid tokens and grants whose rules are those
  * of
  * @user, such as "token:ci"; none if there are none. The view must have a registry. */

@@ -212,6 +212,34 @@ identify(struct skein_admin *admin, struct admin_caller *caller)
     return is_known ? 0 : -SKEIN_EAGAIN;
 }
 
+/* A role is coarser than a user's rules, which can deny one subcommand of SKEIN. A change that is
+ * such a subcommand needs each of its verbs on every path. */
+static bool
+rules_allow(const struct admin_call *call)
+{
+    const struct skein_admin *admin = call->admin;
+    const struct admin_caller *caller = &call->caller;
+    const char *verb = call->operation->syntax.words, *user = caller->user;
+    char holder[2 * ACCESS_NAME_BYTES];
+    if (!verb || call->operation->role <= SKEIN_ROLE_MONITOR || caller->kind == ADMIN_ANYBODY ||
+        !admin->credentials.rules_allow)
+        return true;
+    if (caller->kind == ADMIN_BY_TOKEN || caller->kind == ADMIN_BY_KEY) {
+        access_user_of(root_access_view(admin->root), caller->token_id, &caller->key, holder);
+        if (!holder[0])
+            return true;
+        user = holder;
+    }
+    for (;;) {
+        size_t bytes = strcspn(verb, "| ");
+        if (!admin->credentials.rules_allow(admin->options.arg, user, bytes_borrow(verb, bytes)))
+            return false;
+        if (verb[bytes] != '|')
+            return true;
+        verb += bytes + 1;
+    }
+}
+
 static void
 refuse(struct admin_call *call, int rc)
 {
@@ -236,6 +264,10 @@ refuse(struct admin_call *call, int rc)
         admin_fail(call, 401, "unauthenticated",
                    "%s needs the role %s; send a token as Authorization: Bearer TOKEN",
                    call->operation->name, needed);
+    else if (caller->role >= call->operation->role)
+        admin_fail(call, 403, "forbidden",
+                   "%s needs the command SKEIN %s, which the rules of %s deny",
+                   call->operation->name, call->operation->syntax.words, caller->name);
     else
         admin_fail(call, 403, "forbidden", "%s needs the role %s, and %s has the role %s",
                    call->operation->name, needed, caller->name, skein_role_name(caller->role));
@@ -288,7 +320,7 @@ admin_authorize(struct admin_call *call)
         }
     }
     bool is_open = caller->kind == ADMIN_ANYBODY && needed == SKEIN_ROLE_NONE;
-    if (is_open || (rc == 0 && caller->role >= role_needed(call)))
+    if (is_open || (rc == 0 && caller->role >= role_needed(call) && rules_allow(call)))
         return true;
     refuse(call, rc);
     return false;

@@ -51,6 +51,8 @@ struct admin_audit {
 struct admin_credentials {
     struct tls_watch tls;         /* zeroed without TLS */
     admin_failure_fn *on_failure; /* may be NULL */
+    /* Whether the rules of @user, if it has any, allow the command SKEIN @verb. May be NULL. */
+    bool (*rules_allow)(void *arg, const char *user, struct bytes verb);
     uint64_t login_failure_count, reload_failure_count;
     uint64_t token_expiry_s; /* of the first token to expire; 0 if there is none */
     uint64_t looked_s;       /* when tokens were last looked at */

@@ -9,6 +9,7 @@
 #include "kv/backup/export.h"
 #include "kv/admin/dashboard.h"
 #include "kv/group/group_stats.h"
+#include "cluster/admin/internal.h"
 #include "kv/server/conn.h"
 #include "kv/server/submit.h"
 #include "kv/server/shortage.h"
@@ -54,6 +55,24 @@ check_password(void *arg, const char *name, const char *password)
     enum skein_role role = login.proof == KV_BY_DEFAULT ? SKEIN_ROLE_NONE : kv_login_role(&login);
     bytes_unref(&login.rules);
     return role;
+}
+
+static bool
+rules_allow(void *arg, const char *user, struct bytes verb)
+{
+    const struct kv_server *server = kv_node_server(((struct kv_admin *)arg)->node);
+    const struct kv_arg argv[] = {{(const uint8_t *)"skein", 5}, {verb.data, verb.count}};
+    struct kv_account account;
+    struct kv_request request;
+    user = user[0] ? user : KV_USER_DEFAULT;
+    if (!server)
+        return false;
+    if (!kv_access_find(server, (struct kv_arg){(const uint8_t *)user, strlen(user)}, &account))
+        return true;
+    struct kv_verdict verdict =
+        kv_access_judge(account.rules, kv_command_find(argv[0]), argv, 2, &request);
+    bytes_unref(&account.record);
+    return verdict.refusal == KV_ALLOWED;
 }
 
 /* One counter covers all ports, so that one alert does. */
@@ -255,10 +274,11 @@ kv_admin_open(struct kv_admin *admin, struct kv_node *node, struct skein_admin_o
     admin->node = node;
     int rc = node_replicas_manage(kv_node_replicas(node), &options, save_partitions, admin,
                                   &admin->admin, out_why);
-    if (admin->admin)
+    if (admin->admin) {
         admin_use_store(admin->admin, &kv_dashboard);
-    if (admin->admin)
         admin_on_failure(admin->admin, count_failure);
+        admin->admin->credentials.rules_allow = rules_allow;
+    }
     server->admin = admin->admin;
     return rc;
 }
