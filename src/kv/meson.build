@@ -92,7 +92,7 @@ if build_tests
   endforeach
   # In virtual time. A function that a test defines replaces the library's.
   foreach t : ['conn/conn_block', 'conn/conn_limits', 'conn/conn_login', 'conn/conn_snapshot',
-    '../compat/server/server_edition', 'fanout', 'feed_follow', 'functions', 'acl_cache', 'txn/attempt', 'wait']
+    '../compat/server/server_edition', 'fanout', 'feed_follow', 'functions', 'acl_cache', 'conn/turn_order', 'txn/attempt', 'wait']
     test('kv/' + fs.name(t), executable('kv_' + fs.name(t) + '_test', 'server' / t + '_test.c',
       dependencies: [kv_machine_fixture, kv, cmocka], link_args: '-Wl,--allow-multiple-definition'),
       suite: 'unit', protocol: 'exitcode')

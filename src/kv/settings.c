@@ -144,7 +144,7 @@ static const struct skein_option rows[] = {
      "Other local users can see command lines, so prefer --requirepass-file.",
      skein_option_text, FIELD(store.server.access.password), .secret = true},
     {"requirepass-file", "FILE", NULL,
-     "The same, from a file of one line; white space around the password is ignored. "
+     "Read --requirepass from a file of one line; white space around it is ignored. "
      "Changes apply without a restart.",
      skein_option_text, FIELD(store.server.access.password_file)},
     {"users-file", "FILE", NULL,

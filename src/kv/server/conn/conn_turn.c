@@ -561,7 +561,8 @@ kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
         } else {
             enum kv_phase phase = KV_PHASE_EARLY;
             if (layout->count > 1)
-                phase = kv_turn_order_place(&server->turn.order, part->id, command, argv, argc);
+                phase = kv_turn_order_place(&server->turn.order, part->id, layout->epoch == 0,
+                                            command, argv, argc);
             at = place_in_partition(conn, turn, command, bytes, part, phase);
         }
         if (at)

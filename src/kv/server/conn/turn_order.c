@@ -43,7 +43,7 @@ has_data_elsewhere(const struct kv_turn_order *order, enum kv_phase phase, uint3
 }
 
 enum kv_phase
-kv_turn_order_place(struct kv_turn_order *order, uint32_t partition,
+kv_turn_order_place(struct kv_turn_order *order, uint32_t partition, bool is_fixed,
                     const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
     enum kv_phase phase = KV_PHASE_EARLY;
@@ -53,7 +53,9 @@ kv_turn_order_place(struct kv_turn_order *order, uint32_t partition,
     if (wakes && (order->data[KV_PHASE_LATE].any || has_data_elsewhere(order, phase, partition)))
         phase = KV_PHASE_LATE;                       /* rule 1 */
     if (phase == KV_PHASE_LATE || order->has_late) { /* rule 2 */
-        struct kv_slots slots = kv_route(command, argv, argc);
+        struct kv_slots slots = {(uint16_t)partition, (uint16_t)partition};
+        if (!is_fixed)
+            slots = kv_route(command, argv, argc);
         if (slots.first != slots.last)
             return KV_PHASE_NEXT_TURN;
         uint64_t *word = &order->late_slots[slots.first / 64], bit = UINT64_C(1)

@@ -11,7 +11,8 @@
  *
  * 1. A command that can wake a blocked client runs after every earlier write of another kind, so
  *    that a job never arrives before its data.
- * 2. The commands for one hash slot keep their order.
+ * 2. The commands for one hash slot keep their order. So do those for one partition that @is_fixed,
+ *    as with --groups, where a client can know for certain which keys share a partition.
  *
  * A bulk load that mixes both kinds thus takes two commits for a turn, not one for each push.
  */
@@ -33,7 +34,7 @@ struct kv_turn_order {
 void kv_turn_order_reset(struct kv_turn_order *order);
 /* kv_turn_order_place - choose the phase of the next command, and note it. After KV_PHASE_NEXT_TURN
  * the turn must end first; an empty turn never says so. */
-enum kv_phase kv_turn_order_place(struct kv_turn_order *order, uint32_t partition,
+enum kv_phase kv_turn_order_place(struct kv_turn_order *order, uint32_t partition, bool is_fixed,
                                   const struct kv_command *command, const struct kv_arg *argv,
                                   uint32_t argc);
 
