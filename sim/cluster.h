@@ -290,7 +290,7 @@ struct sim_cluster {
     enum sim_verdict verdict; /* the first that was found */
     char reason[768];
     uint64_t checkpoints_taken, snapshots_installed, elections, forged_dropped, joins, repairs,
-        set_aside;
+        quarantined;
 };
 
 /* sim_violation - note the first one, and end the run. */

@@ -268,7 +268,7 @@ die(struct sim_node *node, int code)
 
 /* Its damaged disk was given up (replica/recovery/aside.h): another one waits to be let in. */
 static void
-note_set_aside(struct sim_node *node)
+note_quarantined(struct sim_node *node)
 {
     if (sim_node_is_data_node(node))
         return;
@@ -282,7 +282,7 @@ note_set_aside(struct sim_node *node)
     }
     node->damaged = node->cluster->plan.partitions; /* its partitions stay where they are */
     node->replaced = true;
-    node->cluster->set_aside++;
+    node->cluster->quarantined++;
     sim_trace_text(&node->cluster->world.trace, node->host->number, "aside", "%s", "a new disk");
 }
 
@@ -322,7 +322,7 @@ node_main(void *arg)
         return die(node, rc);
     node->kv = process.kv;
     sim_delivery_attach(kv_node_server(process.kv));
-    note_set_aside(node);
+    note_quarantined(node);
     sim_oracle_look_now(node->cluster);
     struct skein_scope scope;
     skein_scope_init(&scope);

@@ -483,7 +483,7 @@ collect(struct sim_cluster *cluster, struct sim_run_result *result)
     result->cas_ops = cluster->cas_count;
     result->slept = cluster->slept;
     result->repairs = cluster->repairs;
-    result->set_aside = cluster->set_aside;
+    result->quarantined = cluster->quarantined;
     result->member_changes = cluster->member_changes;
     result->write_gap_ns_max = cluster->write_gap_ns_max;
     result->write_ns_max = cluster->write_ns_max;

@@ -53,7 +53,7 @@ struct sim_run_result {
     uint64_t member_changes;
     uint64_t write_gap_ns_max; /* the longest time without any write acknowledged */
     uint64_t write_ns_max;     /* that an acknowledged write took, while faults may happen */
-    uint64_t crashes, exits, elections, joins, repairs, set_aside, checkpoints, snapshots,
+    uint64_t crashes, exits, elections, joins, repairs, quarantined, checkpoints, snapshots,
         forged_dropped, lost_blocks;
     uint64_t memory_bytes_max;
     uint64_t cas_ops;  /* commands that only they know, answered */

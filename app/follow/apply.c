@@ -111,7 +111,7 @@ add_to_batch(struct follow_target *target, const struct kv_arg *argv, uint32_t a
     mem_free(rest);
 }
 
-/* @argv points into the feed, and is invalid once the fiber has suspended. */
+/* @argv points into the replication, and is invalid once the fiber has suspended. */
 static int
 add_command(struct follow *follow, struct follow_source *source, const struct kv_arg *argv,
             uint32_t argc)
@@ -172,7 +172,7 @@ fill_batch(struct follow *follow, struct follow_source *source, uint64_t limit)
          count < FOLLOW_BATCH_COMMANDS && !follow_target_is_full(&follow->target) &&
          source->position.offset < limit;
          count++) {
-        struct kv_arg data = follow_feed_peek(&source->feed);
+        struct kv_arg data = follow_replication_peek(&source->replication);
         size_t consumed = 0;
         int rc = kv_resp_next(&source->parser, data.data, data.count, &consumed);
         if (rc < 0)
@@ -188,10 +188,10 @@ fill_batch(struct follow *follow, struct follow_source *source, uint64_t limit)
             (rc = add_command(follow, source, source->parser.argv, source->parser.argc)) < 0)
             return rc;
         source->position.offset += consumed;
-        follow_feed_consume(&source->feed, consumed);
+        follow_replication_consume(&source->replication, consumed);
         /* A stream that has ended counts as failed only once all of it is applied. */
         if (!complete)
-            return count == 0 ? follow_feed_check(follow, &source->feed) : 0;
+            return count == 0 ? follow_replication_check(follow, &source->replication) : 0;
     }
     return 0;
 }
@@ -245,7 +245,7 @@ follow_drain(struct follow *follow)
                 return filled;
             if (source->position.offset == before)
                 continue;
-            has_more |= follow_feed_peek(&source->feed).count > 0;
+            has_more |= follow_replication_peek(&source->replication).count > 0;
             rc = follow_target_advance(follow);
         }
     }

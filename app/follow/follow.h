@@ -14,7 +14,7 @@
  *
  *   topology.c   finding the sources, and which of them owns a key
  *   source.c     questions to one source
- *   feed.c       a source's replication stream, buffered
+ *   replication.c a source's replication stream, buffered
  *   marker.c     the positions in those streams, as text
  *   target.c     transactions on the target, each with the positions that it reaches
  *   sync.c       PSYNC, and the first copy
@@ -57,14 +57,14 @@ struct follow_position {
     uint32_t db;                        /* that the stream has selected there */
 };
 
-struct follow_feed {
+struct follow_replication {
     struct skein_stream *stream;
     struct skein_scope fibers;
     struct wire_writer received;
     size_t begin; /* of what is not consumed */
     size_t bytes_max;
     struct skein_waitq consumed, ack_wanted;
-    struct skein_waitq *arrived; /* shared by all feeds; also woken by a failure */
+    struct skein_waitq *arrived; /* shared by all replications; also woken by a failure */
     uint64_t ack_offset;
     int failure;
 };
@@ -78,7 +78,7 @@ struct follow_address {
 struct follow_source {
     struct follow_address address;
     struct kv_client *client; /* for questions, beside the replication stream */
-    struct follow_feed feed;
+    struct follow_replication replication;
     struct kv_resp parser;
     struct follow_position position; /* the end of the batch */
 
@@ -114,7 +114,7 @@ struct follow {
     struct follow_topology topology; /* kept across reconnections, in case --source is down */
     struct follow_source *sources;   /* one for each of the topology's masters */
     uint32_t source_count, next_source;
-    size_t feed_bytes_max; /* each source's part of --buffer-bytes */
+    size_t replication_bytes_max; /* each source's part of --buffer-bytes */
     struct skein_waitq arrived;
     struct follow_target target;
     bool may_replace; /* --replace, until it has been used */
@@ -215,24 +215,29 @@ void follow_source_ask_offset(struct follow *follow, struct follow_source *sourc
 int follow_source_take_offset(struct follow *follow, struct follow_source *source,
                               uint64_t *out_offset) SKEIN_MUST_CHECK;
 
-/* ---- feed.c ---- */
+/* ---- replication.c ---- */
 
-/* follow_feed_open - read @stream in the background, up to @bytes_max ahead. It owns @stream. */
-void follow_feed_open(struct follow_feed *feed, struct skein_stream *stream, size_t bytes_max,
-                      struct skein_waitq *arrived);
-void follow_feed_close(struct follow_feed *feed);
-/* follow_feed_send - send the NULL-terminated @words. Only before follow_feed_start_acks. */
-void follow_feed_send(struct follow_feed *feed, const char *const *words);
-/* follow_feed_start_acks - report `ack_offset` every second, and when `ack_wanted` is woken. */
-void follow_feed_start_acks(struct follow_feed *feed);
-/* follow_feed_peek - what is not consumed. The view is valid until the fiber suspends. */
-struct kv_arg follow_feed_peek(const struct follow_feed *feed);
-void follow_feed_consume(struct follow_feed *feed, size_t count);
-/* follow_feed_check - **Returns** -SKEIN_EAGAIN if the stream has ended. */
-int follow_feed_check(struct follow *follow, const struct follow_feed *feed) SKEIN_MUST_CHECK;
-/* follow_feed_wait - wait until more than @count bytes are not consumed, or the stream ends. */
-int follow_feed_wait(struct follow *follow, struct follow_feed *feed,
-                     size_t count) SKEIN_MUST_CHECK;
+/* follow_replication_open - read @stream in the background, up to @bytes_max ahead. It owns
+ * @stream. */
+void follow_replication_open(struct follow_replication *replication, struct skein_stream *stream,
+                             size_t bytes_max, struct skein_waitq *arrived);
+void follow_replication_close(struct follow_replication *replication);
+/* follow_replication_send - send the NULL-terminated @words. Only before
+ * follow_replication_start_acks. */
+void follow_replication_send(struct follow_replication *replication, const char *const *words);
+/* follow_replication_start_acks - report `ack_offset` every second, and when `ack_wanted` is woken.
+ */
+void follow_replication_start_acks(struct follow_replication *replication);
+/* follow_replication_peek - what is not consumed. The view is valid until the fiber suspends. */
+struct kv_arg follow_replication_peek(const struct follow_replication *replication);
+void follow_replication_consume(struct follow_replication *replication, size_t count);
+/* follow_replication_check - **Returns** -SKEIN_EAGAIN if the stream has ended. */
+int follow_replication_check(struct follow *follow,
+                             const struct follow_replication *replication) SKEIN_MUST_CHECK;
+/* follow_replication_wait - wait until more than @count bytes are not consumed, or the stream ends.
+ */
+int follow_replication_wait(struct follow *follow, struct follow_replication *replication,
+                            size_t count) SKEIN_MUST_CHECK;
 
 /* ---- marker.c ---- */
 
@@ -273,7 +278,8 @@ int follow_target_advance(struct follow *follow) SKEIN_MUST_CHECK;
 
 /* ---- sync.c ---- */
 
-/* follow_sync - open the feeds at the marker's positions, after a full copy if that is needed. */
+/* follow_sync - open the streams at the marker's positions, after a full copy if that is
+ * needed. */
 int follow_sync(struct follow *follow) SKEIN_MUST_CHECK;
 
 /* ---- apply.c ---- */

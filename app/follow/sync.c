@@ -21,22 +21,22 @@
 
 /* Skips the empty lines with which the source shows that it is still making its snapshot. */
 static int
-read_line(struct follow *follow, struct follow_feed *feed, char out[LINE_BYTES])
+read_line(struct follow *follow, struct follow_replication *replication, char out[LINE_BYTES])
 {
     for (;;) {
-        struct kv_arg data = follow_feed_peek(feed);
+        struct kv_arg data = follow_replication_peek(replication);
         const uint8_t *end = memchr(data.data, '\n', data.count);
         if (!end && data.count > KV_RESP_LINE_BYTES_MAX)
             return follow_fail(follow, -SKEIN_EPROTO, "the source does not answer as Redis does");
         if (!end) {
-            int rc = follow_feed_wait(follow, feed, data.count);
+            int rc = follow_replication_wait(follow, replication, data.count);
             if (rc < 0)
                 return rc;
             continue;
         }
         size_t count = (size_t)(end - data.data);
         follow_quote((struct kv_arg){data.data, count - (count > 0 && end[-1] == '\r')}, out);
-        follow_feed_consume(feed, count + 1);
+        follow_replication_consume(replication, count + 1);
         if (*out)
             return 0;
     }
@@ -45,10 +45,10 @@ read_line(struct follow *follow, struct follow_feed *feed, char out[LINE_BYTES])
 /* A snapshot comes as "$LENGTH", or as "$EOF:MARK" and ends with the same 40 bytes. After the mark
  * the source sends nothing before our first acknowledgement. */
 static int
-download(struct follow *follow, struct follow_feed *feed, int file)
+download(struct follow *follow, struct follow_replication *replication, int file)
 {
     char head[LINE_BYTES] = "";
-    int rc = read_line(follow, feed, head);
+    int rc = read_line(follow, replication, head);
     if (rc < 0)
         return rc;
     bool marked = strncmp(head, "$EOF:", 5) == 0 && strlen(head) == 5 + END_MARK_BYTES;
@@ -58,19 +58,19 @@ download(struct follow *follow, struct follow_feed *feed, int file)
     size_t held = marked ? END_MARK_BYTES : 0;
     uint8_t *piece = mem_alloc(PIECE_BYTES);
     while (rc == 0 && done_bytes < all_bytes) {
-        struct kv_arg data = follow_feed_peek(feed);
+        struct kv_arg data = follow_replication_peek(replication);
         if (marked && data.count == held && memcmp(data.data, head + 5, held) == 0) {
-            follow_feed_consume(feed, held);
+            follow_replication_consume(replication, held);
             break;
         }
         if (data.count <= held) {
-            rc = follow_feed_wait(follow, feed, data.count);
+            rc = follow_replication_wait(follow, replication, data.count);
             continue;
         }
         size_t count = data.count - held < PIECE_BYTES ? data.count - held : PIECE_BYTES;
         count = all_bytes - done_bytes < count ? (size_t)(all_bytes - done_bytes) : count;
         memcpy(piece, data.data, count);
-        follow_feed_consume(feed, count);
+        follow_replication_consume(replication, count);
         rc = skein_file_pwrite(file, piece, count, done_bytes, 0);
         if (rc < 0)
             follow_fail(follow, rc,
@@ -152,14 +152,14 @@ receive_snapshot(struct follow *follow, struct follow_source *source, int *out_f
                            follow->options->temporary_dir, skein_error_text(-errno));
     /* Without a name, the file disappears however this process ends. */
     (void)unlink(path);
-    int rc = download(follow, &source->feed, *out_file);
+    int rc = download(follow, &source->replication, *out_file);
     if (rc == -SKEIN_EAGAIN)
         follow_fail(follow, rc,
                     "%s; its snapshot did not arrive, and its log says why: saving may have "
                     "failed, or its client-output-buffer-limit for replicas may be too low",
                     follow->why);
     if (rc == 0)
-        follow_feed_start_acks(&source->feed);
+        follow_replication_start_acks(&source->replication);
     return rc;
 }
 
@@ -198,16 +198,18 @@ greet(struct follow *follow, struct follow_source *source)
 {
     struct skein_stream *stream;
     char answer[LINE_BYTES];
-    follow_feed_close(&source->feed);
+    follow_replication_close(&source->replication);
     int rc = follow_source_dial(follow, source, &stream);
     if (rc < 0)
         return rc;
-    follow_feed_open(&source->feed, stream, follow->feed_bytes_max, &follow->arrived);
-    follow_feed_send(&source->feed,
-                     (const char *[]){"REPLCONF", "capa", "eof", "capa", "psync2", NULL});
-    follow_feed_send(&source->feed, (const char *[]){"REPLCONF", "version", VALKEY_VERSION, NULL});
-    rc = read_line(follow, &source->feed, answer);
-    return rc < 0 ? rc : read_line(follow, &source->feed, answer);
+    follow_replication_open(&source->replication, stream, follow->replication_bytes_max,
+                            &follow->arrived);
+    follow_replication_send(&source->replication,
+                            (const char *[]){"REPLCONF", "capa", "eof", "capa", "psync2", NULL});
+    follow_replication_send(&source->replication,
+                            (const char *[]){"REPLCONF", "version", VALKEY_VERSION, NULL});
+    rc = read_line(follow, &source->replication, answer);
+    return rc < 0 ? rc : read_line(follow, &source->replication, answer);
 }
 
 enum { STREAM_CONTINUES, SNAPSHOT_FOLLOWS };
@@ -224,16 +226,16 @@ handshake(struct follow *follow, struct follow_source *source, const struct foll
         return rc;
     if (from)
         snprintf(offset, sizeof offset, "%" PRIu64, from->offset + 1);
-    follow_feed_send(&source->feed,
-                     (const char *[]){"PSYNC", from ? from->history : "?", offset, NULL});
-    if ((rc = read_line(follow, &source->feed, answer)) < 0)
+    follow_replication_send(&source->replication,
+                            (const char *[]){"PSYNC", from ? from->history : "?", offset, NULL});
+    if ((rc = read_line(follow, &source->replication, answer)) < 0)
         return rc;
     if (from && strncmp(answer, "+CONTINUE", 9) == 0) {
         *position = *from;
         /* After a failover of the source, the same history goes on under a new id. */
         (void)!sscanf(answer, "+CONTINUE %40s", position->history);
-        source->feed.ack_offset = position->offset;
-        follow_feed_start_acks(&source->feed);
+        source->replication.ack_offset = position->offset;
+        follow_replication_start_acks(&source->replication);
         follow_say(follow, "continuing after offset %" PRIu64, position->offset);
         return STREAM_CONTINUES;
     }

@@ -346,9 +346,9 @@ follow_target_advance(struct follow *follow)
     int rc = follow_target_commit(follow, marker);
     for (uint32_t i = 0; rc == 0 && i < follow->source_count; i++) {
         struct follow_source *source = &follow->sources[i];
-        if (source->feed.ack_offset != source->position.offset)
-            skein_wake_all(&source->feed.ack_wanted);
-        source->feed.ack_offset = source->position.offset;
+        if (source->replication.ack_offset != source->position.offset)
+            skein_wake_all(&source->replication.ack_wanted);
+        source->replication.ack_offset = source->position.offset;
     }
     return rc;
 }

@@ -8,7 +8,7 @@
 #include "base/crc32c.h"
 
 #define NO_OWNER FOLLOW_SOURCES_MAX
-#define FEED_BYTES_MIN ((size_t)1 << 20)
+#define REPLICATION_BYTES_MIN ((size_t)1 << 20)
 
 /* A range of CLUSTER SLOTS is the first slot, the last slot, the master, and its replicas. */
 static const struct kv_reply *
@@ -136,15 +136,15 @@ follow_sources_open(struct follow *follow)
         rc = discover_at(follow, topology->masters[i]);
     if (rc < 0)
         return rc;
-    follow->feed_bytes_max = follow->options->buffer_bytes / topology->count;
-    if (follow->feed_bytes_max < FEED_BYTES_MIN)
-        follow->feed_bytes_max = FEED_BYTES_MIN;
+    follow->replication_bytes_max = follow->options->buffer_bytes / topology->count;
+    if (follow->replication_bytes_max < REPLICATION_BYTES_MIN)
+        follow->replication_bytes_max = REPLICATION_BYTES_MIN;
     follow->sources = mem_zalloc(topology->count * sizeof *follow->sources);
     while (rc == 0 && follow->source_count < topology->count) {
         struct follow_source *source = &follow->sources[follow->source_count];
         bool is_cluster;
         source->address = topology->masters[follow->source_count++];
-        kv_resp_init(&source->parser, follow->feed_bytes_max);
+        kv_resp_init(&source->parser, follow->replication_bytes_max);
         rc = follow_source_open(follow, source, &is_cluster);
         if (rc == 0)
             rc = follow_topology_check(follow, source);
@@ -164,7 +164,7 @@ void
 follow_sources_close(struct follow *follow)
 {
     for (uint32_t i = 0; i < follow->source_count; i++) {
-        follow_feed_close(&follow->sources[i].feed);
+        follow_replication_close(&follow->sources[i].replication);
         kv_client_close(follow->sources[i].client);
         kv_resp_deinit(&follow->sources[i].parser);
     }

@@ -75,9 +75,9 @@ void fence_await(struct replica *replica, uint32_t generation);
 /* fence_is_missing - whether the log is known to hold no fence of @generation or a later one. */
 bool fence_is_missing(const struct replica *replica, uint32_t generation);
 
-/* fence_feed - append an entry of another group's log to this one's, as its leader in @term.
+/* fence_replay - append an entry of another group's log to this one's, as its leader in @term.
  * **Returns** 0; -SKEIN_ENOTLEADER; as raft_propose. */
-int fence_feed(struct replica *replica, uint64_t term, struct bytes entry,
-               uint64_t *out_index) SKEIN_MUST_CHECK;
+int fence_replay(struct replica *replica, uint64_t term, struct bytes entry,
+                 uint64_t *out_index) SKEIN_MUST_CHECK;
 
 #endif

@@ -322,9 +322,9 @@ void move_members(struct part_replica *part_replica, struct partition *known);
 /* ---- split.c ---- */
 /* split_follow_map - begin the pending split, if this is its source replica. */
 void split_follow_map(struct part_replica *part_replica);
-/* split_serve_feed - append a batch of the parent's entries to the child's log. */
-int split_serve_feed(struct replica *replica, struct bytes request, struct wire_writer *reply,
-                     uint64_t deadline_ns);
+/* split_serve_replay - append a batch of the parent's entries to the child's log. */
+int split_serve_replay(struct replica *replica, struct bytes request, struct wire_writer *reply,
+                       uint64_t deadline_ns);
 
 /* ---- call.c, serve.c ---- */
 /* call_one - like partition_call_all. **Returns** the status. */

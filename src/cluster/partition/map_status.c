@@ -230,8 +230,8 @@ note_catching_up(struct partition_map *map, struct partition_map_status *map_sta
 }
 
 static void
-take_survey(struct partition_shard *shard, unsigned flags, uint32_t partition,
-            struct partition_map_status *out)
+read_map_status(struct partition_shard *shard, unsigned flags, uint32_t partition,
+                struct partition_map_status *out)
 {
     struct partition_map *map = NULL;
     *out = (struct partition_map_status){.node = shard ? shard->node : 0, .current = !shard};
@@ -265,15 +265,15 @@ void
 partition_map_status(struct partition_shard *shard, unsigned flags,
                      struct partition_map_status *out)
 {
-    take_survey(shard, flags, REPLICA_REPORTS_ALL, out);
+    read_map_status(shard, flags, REPLICA_REPORTS_ALL, out);
 }
 
 void
 partition_map_status_fully(struct partition_shard *shard, uint32_t partition,
                            struct partition_map_status *out)
 {
-    take_survey(shard, PARTITION_ASK_ROOT | PARTITION_ASK_LEADERS | PARTITION_ASK_REPLICAS,
-                partition, out);
+    read_map_status(shard, PARTITION_ASK_ROOT | PARTITION_ASK_LEADERS | PARTITION_ASK_REPLICAS,
+                    partition, out);
     const struct replica_report *best =
         partition == REPLICA_REPORTS_ALL ? NULL : replica_reports_best(&out->replica_reports, 0);
     out->best_node = best && !best->is_root && !out->replica_reports.failed_node ? best->node : 0;

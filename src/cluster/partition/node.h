@@ -164,7 +164,7 @@ enum partition_op {
     PARTITION_SERVE,  /* a request for hooks->serve; it is repeated only if its kind is a read */
     /* The rest is the library's own. */
     PARTITION_GENERATION,
-    PARTITION_FEED,
+    PARTITION_REPLAY,
     PARTITION_MAP_READ,
     PARTITION_MAP_STORE,
     PARTITION_POLL,

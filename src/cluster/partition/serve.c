@@ -127,8 +127,8 @@ execute(struct served *served, struct wire_writer *out)
     if (served->call.op == PARTITION_SERVE && options->hooks->serve)
         return options->hooks->serve(options->owner, served->part_replica->id, replica, request,
                                      out, served->deadline_ns);
-    if (served->call.op == PARTITION_FEED && served->from == served->shard->node)
-        return split_serve_feed(replica, request, out, served->deadline_ns);
+    if (served->call.op == PARTITION_REPLAY && served->from == served->shard->node)
+        return split_serve_replay(replica, request, out, served->deadline_ns);
     if (served->call.op != PARTITION_GENERATION)
         return -SKEIN_EPROTO;
     int rc = control_catch_up(replica, served->deadline_ns);

@@ -28,7 +28,7 @@
 #define CHECKPOINT_NS (3600 * PARTITION_SECOND)
 #define PAUSE_NS (10 * PARTITION_MS)
 #define PIECE_BYTES ((size_t)256 << 10)
-#define FEED_BYTES ((size_t)4 << 20)
+#define REPLAY_BYTES ((size_t)4 << 20)
 /* The parent is fenced only when so little remains to be fed that the pause is short. */
 #define CAUGHT_UP_BYTES ((size_t)1 << 20)
 
@@ -50,7 +50,7 @@ struct split {
     struct partition_shard *shard;
     struct replica *replica;
     struct partition child;  /* as the map had it when the split began */
-    char *dir;               /* the child's */
+    char *dir;               /* the child's data directory */
     struct raft_entry *tail; /* applied by the parent, and not yet fed */
     size_t tail_count, tail_capacity, tail_bytes;
     struct skein_waitq grown;
@@ -58,8 +58,8 @@ struct split {
     bool broken; /* the tail lacks an entry */
     /* Of the parent's log: the last entries before the tap, seen by it, and in the checkpoint. */
     uint64_t tap_begin_index, tapped_index, copied_index;
-    uint64_t child_term;       /* in which the source leads the child; set by ELECTING */
-    uint32_t child_generation; /* from the child's reply to the last feed */
+    uint64_t child_term;       /* the term in which the source leads the child; set by ELECTING */
+    uint32_t child_generation; /* from the child's reply to the last batch */
     uint64_t fenced_until_ns;  /* set by FENCING: by then the child must have the fence */
     char why[512];
 };
@@ -118,7 +118,8 @@ is_pending(const struct partition_map *map, uint32_t child)
 static bool
 goes_on(const struct split *split)
 {
-    /* The indexes differ after a snapshot, whose entries the tap has not seen. */
+    /* If the parent has installed a snapshot, its applied index has jumped past entries that were
+     * never copied to the tail, so the child cannot catch up. */
     return !split->broken && split->parent->replica &&
            control_figures(split->replica).applied_index == split->tapped_index &&
            is_pending(split->shard->map, split->child.id);
@@ -153,10 +154,10 @@ copy_checkpoint(struct split *split, const char *path)
 }
 
 /* A request is u64 term (0: any), then u32 bytes and an entry for each. The reply is u64 term, then
- * u32 generation. The term ties all feeds to one leadership, in which no entry can be lost. */
+ * u32 generation. The term ties all batches to one leadership, in which no entry can be lost. */
 int
-split_serve_feed(struct replica *replica, struct bytes request, struct wire_writer *reply,
-                 uint64_t deadline_ns)
+split_serve_replay(struct replica *replica, struct bytes request, struct wire_writer *reply,
+                   uint64_t deadline_ns)
 {
     struct wire_reader in = wire_reader_of(request.data, request.count);
     uint64_t term = wire_get_u64(&in), index = 0;
@@ -172,7 +173,7 @@ split_serve_feed(struct replica *replica, struct bytes request, struct wire_writ
         if (!data)
             return -SKEIN_EPROTO;
         struct bytes entry = bytes_copy(data, count);
-        while ((rc = fence_feed(replica, term, entry, &index)) == -SKEIN_EAGAIN &&
+        while ((rc = fence_replay(replica, term, entry, &index)) == -SKEIN_EAGAIN &&
                skein_now_ns() < deadline_ns && skein_sleep(skein_deadline_in(PAUSE_NS)) == 0)
             continue;
         bytes_unref(&entry);
@@ -190,10 +191,11 @@ split_serve_feed(struct replica *replica, struct bytes request, struct wire_writ
     return 0;
 }
 
-/* The first feed carries no entries, so it can be repeated until the child has elected its source.
+/* The first replay carries no entries, so it can be repeated until the child has elected its
+ * source.
  */
 static int
-feed(struct split *split)
+replay(struct split *split)
 {
     struct wire_writer out = {0};
     size_t count = 0;
@@ -201,7 +203,7 @@ feed(struct split *split)
     wire_put_u64(&out, split->child_term);
     for (; split->state != SPLIT_ELECTING && count < split->tail_count; count++) {
         const struct raft_entry *entry = &split->tail[count];
-        if (count > 0 && out.count + entry->data.count > FEED_BYTES)
+        if (count > 0 && out.count + entry->data.count > REPLAY_BYTES)
             break;
         if (entry->index <= split->copied_index)
             continue;
@@ -210,7 +212,7 @@ feed(struct split *split)
     }
     drop_tail(split, count);
     struct partition_call call = {
-        PARTITION_FEED,
+        PARTITION_REPLAY,
         split->child.id,
         split->shard->node,
         {.kind = REPLICA_WRITE, .command = bytes_borrow(out.data, out.count)}};
@@ -218,7 +220,7 @@ feed(struct split *split)
     wire_writer_deinit(&out);
     if (rc < 0)
         return split->state != SPLIT_ELECTING || rc == -SKEIN_EREFUSED
-                   ? give_up(split, rc, "cannot feed the new partition")
+                   ? give_up(split, rc, "cannot replay entries to the new partition")
                    : 0;
     struct wire_reader in = wire_reader_of(call.call.reply.data, call.call.reply.count);
     split->child_term = wire_get_u64(&in);
@@ -228,7 +230,7 @@ feed(struct split *split)
 }
 
 static int
-feed_until(struct split *split, bool (*is_done)(const struct split *split))
+replay_until(struct split *split, bool (*is_done)(const struct split *split))
 {
     int rc = 0;
     for (uint64_t begun_ns = skein_now_ns(); rc == 0 && !is_done(split);) {
@@ -245,7 +247,7 @@ feed_until(struct split *split, bool (*is_done)(const struct split *split))
         else if (split->tail_count == 0)
             rc = skein_wait(&split->grown, until_ns);
         if (rc == 0 || rc == -SKEIN_ETIMEDOUT)
-            rc = feed(split);
+            rc = replay(split);
     }
     return rc;
 }
@@ -365,19 +367,19 @@ copy(struct split *split)
 static int
 elect(struct split *split)
 {
-    return feed_until(split, leads_child);
+    return replay_until(split, leads_child);
 }
 
 /* A crash loses the tail, which was only in memory. Other nodes may have replicas of the child by
- * now, and may elect a leader, but nobody feeds it. The parent has served throughout. */
+ * now, and may elect a leader, but nobody sends it entries. The parent has served throughout. */
 static int
 catch_up(struct split *split)
 {
-    int rc = feed_until(split, has_caught_up);
+    int rc = replay_until(split, has_caught_up);
     /* Catch up with the parent's leader now, because any lag would lengthen the pause. */
     if (rc == 0 && (rc = control_catch_up(split->replica, skein_deadline_in(STEP_NS))) == 0)
-        rc = feed(split);
-    return rc < 0 ? rc : feed_until(split, has_caught_up);
+        rc = replay(split);
+    return rc < 0 ? rc : replay_until(split, has_caught_up);
 }
 
 /* After a crash or an error nobody knows whether the fence is committed, and it may yet be. So an
@@ -403,7 +405,7 @@ drain(struct split *split)
     if (buggify("split.short_fence_time"))
         split->fenced_until_ns = skein_now_ns();
     buggify_pause("split.after_fence");
-    return feed_until(split, has_fence);
+    return replay_until(split, has_fence);
 }
 
 /* A crash before the map is stored is as in DRAINING. A store that is still in flight races with
@@ -426,7 +428,7 @@ static const struct {
     [SPLIT_ELECTING] = {elect, "electing", "cannot open the new partition"},
     [SPLIT_CATCHING_UP] = {catch_up, "catching-up", "cannot catch up with the parent"},
     [SPLIT_FENCING] = {fence, "fencing", "cannot fence the parent"},
-    [SPLIT_DRAINING] = {drain, "draining", "cannot feed the new partition"},
+    [SPLIT_DRAINING] = {drain, "draining", "cannot replay entries to the new partition"},
     [SPLIT_COMMITTING] = {commit, "committing", "cannot commit it"},
 };
 

@@ -33,7 +33,7 @@ struct source {
     uint64_t read_bytes;
 };
 
-/* What a file says beside the machine's state. */
+/* The content of a checkpoint file other than the machine's state. */
 struct loaded {
     struct checkpoint_info info;
     struct roster roster;

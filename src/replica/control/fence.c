@@ -126,7 +126,7 @@ fence_is_missing(const struct replica *replica, uint32_t generation)
 }
 
 int
-fence_feed(struct replica *replica, uint64_t term, struct bytes entry, uint64_t *out_index)
+fence_replay(struct replica *replica, uint64_t term, struct bytes entry, uint64_t *out_index)
 {
     if (!replica_leads(replica) || raft_term(replica->raft) != term)
         return -SKEIN_ENOTLEADER;

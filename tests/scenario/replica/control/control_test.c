@@ -127,8 +127,8 @@ REPLICA_SCENARIO(fences, 2)
     EXPECT(submit_in(leader, REPLICA_WRITE, 2, 4) == -SKEIN_EMOVED);
     uint64_t term = raft_term(leader->raft);
     struct bytes entry = entry_of_edition(leader->edition, replica_stamp(leader));
-    EXPECT(fence_feed(leader, term + 1, entry, &index) == -SKEIN_ENOTLEADER);
-    EXPECT(fence_feed(leader, term, entry, &index) == 0 && !fence_is_missing(leader, 3));
+    EXPECT(fence_replay(leader, term + 1, entry, &index) == -SKEIN_ENOTLEADER);
+    EXPECT(fence_replay(leader, term, entry, &index) == 0 && !fence_is_missing(leader, 3));
     bytes_unref(&entry);
     sleep_ms(3);
     EXPECT(leader->applied_index == index && fence_raise(leader, 3, SOON_NS) == 0);
