@@ -45,6 +45,9 @@ wal_submit(struct wal *wal, struct wal_write *write)
     if (wal->queue.bytes > 0 &&
         (wal->queue.bytes + bytes > wal->options.queue_bytes_max || buggify("wal.short_queue"))) {
         sometimes("wal.queue_full");
+        /* Lazy writes must not keep the room: a leader that waits for it loses its followers. */
+        wal->queue.lazy_due = wal->queue.lazy_count > 0;
+        skein_wake_one(&wal->writer.wake);
         return -SKEIN_EAGAIN;
     }
     struct wal_group *group = wal_groups_find(&wal->groups, write->group);
@@ -164,6 +167,7 @@ latch(struct wal *wal, int code)
     complete(wal, &wal->queue.waiting, code);
     wal->queue.urgent_count = wal->queue.lingering_count = 0;
     wal->queue.lazy_count = 0;
+    wal->queue.lazy_due = false;
     while (list_pop_front(&wal->queue.compacts))
         ;
 }

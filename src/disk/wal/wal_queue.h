@@ -18,7 +18,7 @@ struct wal_queue {
     uint64_t lingering_count;   /* urgent writes that may be delayed (wal_write.linger_ns) */
     uint64_t linger_end_ns;     /* when the earliest such delay ends */
     uint64_t lazy_count;        /* waiting writes without sync */
-    bool lazy_due;              /* they have waited for WAL_LAZY_NS_MAX */
+    bool lazy_due;              /* they have waited for WAL_LAZY_NS_MAX, or the queue is full */
     struct skein_list compacts; /* groups whose new log start is still to be written */
     uint64_t group_count_max;
 };
