@@ -149,7 +149,7 @@ check_expansion(struct rig *rig)
     static const char too_many[] = "-ERR the compressed strings expand to too many bytes...";
     struct rdb_writer writer = compressed(RDB_STRING, 3 << 20, 260 << 20);
     restore(rig, &writer, 10, too_many);
-    restore_functions(rig, compressed(0xf5, 1 << 19, 32 << 20), 10, too_many);
+    restore_functions(rig, compressed(0xf5, 1 << 19, 33 << 20), 10, too_many);
     restore_functions(rig, compressed(0xf5, 2, 2 * 88), 10, "-ERR ...is damaged...");
     restore_functions(rig, compressed(0xf5, 2, 2 * 88 + 1), 10, "-ERR ...impossible length...");
     rig->edition = KV_EDITION_TYPES;
