@@ -10,6 +10,8 @@ dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 printf '[suppress_function]\nsymbol_name_regexp = ^skein__\n[suppress_variable]\nsymbol_name_regexp = ^skein__\n' \
     >"$dir/internal"
+# abidiff knows a public header only by its base name, which private ones such as msg/socket.h share.
+printf '[suppress_type]\nsource_location_not_regexp = include/skein/\n' >>"$dir/internal"
 soname() { objdump -p "$1" | awk '$1 == "SONAME" { print $2 }'; }
 # functions LIBRARY: those that it exports. libskein.so.N stands for the parts that it loads.
 functions() {
@@ -52,7 +54,7 @@ for commit in "$here"/*/commit; do
         status=$?
         ((status & 3)) && fault "abidiff failed: $(head -n 3 "$dir/report")"
         if ((status & 4)) && [ "$(soname "$old")" = "$(soname "$new")" ]; then
-            fault "$(soname "$new") differs from that of $release; raise soversion in meson.build:"
+            fault "$(soname "$new") differs from that of $release; keep the released types as they are:"
             head -n 40 "$dir/report"
         fi
         echo "$release has $(soname "$old"), this build $(soname "$new"):" \
