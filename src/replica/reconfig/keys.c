@@ -76,6 +76,8 @@ keys_complete(struct host *host, struct roster *peers)
     bool behind = keys->newer_index > host->groups[0]->applied_index;
     /* A new node replays rosters that are older than the list that it was started with. */
     keys->catching_up = is_catching_up(host);
+    /* That ends once it has reached a roster that the leader sent, which may have rotated keys. */
+    bool prefers_options = keys->catching_up && (behind || keys->newer_index == 0);
     if (behind)
         roster_put_missing(peers, &keys->newer);
     if (keys->catching_up)
@@ -88,7 +90,7 @@ keys_complete(struct host *host, struct roster *peers)
             *peer = *newer;
         peer->key_unrecorded = !replica_key_is_set(&peer->key);
         if (given && replica_key_is_set(&given->key) &&
-            (peer->key_unrecorded || (keys->catching_up && !newer)))
+            (peer->key_unrecorded || (prefers_options && !newer)))
             fill_in(peer, given);
     }
 }
