@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "sim/sites.h"
 
+#include <string.h>
+
 #include "base/sometimes.h"
 #include "core/sched/internal.h"
 #include "sim/cluster.h"
@@ -42,6 +44,10 @@ on_visit(struct sometimes_site *site)
     struct sim_cluster *cluster = run.cluster;
     if (site->kind != SOMETIMES_MARK) {
         bool may_fire = cluster->faults_on && cluster->plan.buggify_per_mille > 0 && is_on_node();
+        /* The reconciler passes over a spare for two minutes after its change has timed out, which
+         * is longer than a run may take to heal. */
+        if (cluster->plan.discovery && strcmp(site->name, "members.short_patience") == 0)
+            return false;
         if (!may_fire || !sim_point_fires(&run.points, &cluster->world, site->number, site->name))
             return false;
     }
