@@ -544,6 +544,14 @@ emptied_founders_rejoin_a_recovered_root(void **state)
     }
 }
 
+/* A backup kept the leader from making checkpoints while it waited for group 0, which could not
+ * commit before a member had received one. */
+static void
+a_waiting_backup_blocks_no_snapshot(void **state)
+{
+    RUN("leaks=on", .seed = 564, .everything = true);
+}
+
 /* Node 1 is removed while it is away, and keeps running. It answered a subscriber's PING for ever,
  * and never sent another message. */
 static void
@@ -669,6 +677,7 @@ main(void)
         cmocka_unit_test(a_spare_learns_of_a_later_leader),
         cmocka_unit_test(a_backup_notices_that_transactions_begin),
         cmocka_unit_test(known_bugs_are_seen),
+        cmocka_unit_test(a_waiting_backup_blocks_no_snapshot),
         cmocka_unit_test(a_crowd_of_clients),
         cmocka_unit_test(a_healed_cluster_passes_its_inspection),
         cmocka_unit_test(a_run_is_drawn),

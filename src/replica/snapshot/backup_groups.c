@@ -114,15 +114,14 @@ take_at_once(struct groups *groups, uint32_t attempt)
     struct txn_target *targets = mem_alloc(groups->count * sizeof *targets);
     const struct txn_snapshot snapshot = {targets, groups->count, attempt, capture, groups};
     uint32_t claimed_count = 0;
-    int rc = 0;
+    /* A node that lags far must not make the writers wait for it. This comes before the claims,
+     * because a group may need to send a new checkpoint to a member before it can commit. */
+    int rc = catch_up(groups, groups->deadline_ns);
     while (rc == 0 && claimed_count < groups->count) {
         targets[claimed_count] = (struct txn_target){claimed_count};
         rc = replica_backup_claim(groups->replicas[claimed_count], groups->deadline_ns);
         claimed_count += rc == 0;
     }
-    /* A node that lags far must not make the writers wait for it. */
-    if (rc == 0)
-        rc = catch_up(groups, groups->deadline_ns);
     uint64_t until_ns = skein_deadline_in(LOCK_NS);
     if (rc == 0)
         rc = txn_hold_snapshot(&groups->coordinator, &snapshot,
