@@ -180,6 +180,7 @@ struct sim_node {
     bool rotates;                             /* at its next start */
     uint8_t ticket[SIM_CREDENTIAL_BYTES_MAX];
     size_t ticket_bytes;
+    bool was_ready; /* since its process began (oracle_ready.c) */
 };
 
 #define SIM_TICKETS_MAX 256

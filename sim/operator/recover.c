@@ -106,7 +106,11 @@ empty_root(struct sim_node *node)
             rc = skein_file_remove_tree(path);
     }
     skein_names_deinit(&names);
-    return rc < 0 ? rc : skein_file_sync_directory(node->data_dir);
+    if (rc == 0)
+        rc = skein_file_sync_directory(node->data_dir);
+    if (rc < 0)
+        snprintf(node->why, sizeof node->why, "the operator cannot empty the directory");
+    return rc;
 }
 
 static void

@@ -7,6 +7,7 @@ void
 sim_oracle_on_start(struct sim_node *node)
 {
     const struct sim_cluster *cluster = node->cluster;
+    node->was_ready = false;
     if (!cluster->oracle)
         return;
     for (uint32_t group = 0;
@@ -53,8 +54,13 @@ sim_oracle_ready(struct sim_node *node)
     uint32_t group_count = sim_node_is_data_node(node) ? 0 : node->cluster->plan.group_count;
     for (uint32_t group = 0; group < group_count; group++)
         check(node, group);
-    /* A replica that a move adds or removes does not count. */
-    for (uint32_t i = 0; map && i < map->count; i++)
-        if (!map->partitions[i].moving && partition_holder(&map->partitions[i], node->host->number))
-            check(node, map->partitions[i].id);
+    /* A replica that a move adds or removes does not count. Nor does a copy without a vote once
+     * the process has been ready, because splits do not wait for such copies. */
+    for (uint32_t i = 0; map && i < map->count; i++) {
+        struct partition *partition = &map->partitions[i];
+        const struct partition_holder *holder = partition_holder(partition, node->host->number);
+        if (holder && !partition->moving && !(holder->role == PARTITION_LEARNER && node->was_ready))
+            check(node, partition->id);
+    }
+    node->was_ready = true;
 }
