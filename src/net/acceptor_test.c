@@ -4,7 +4,9 @@
 #include "tests/support/net_fixture.h"
 
 #include <errno.h>
+#include <netinet/in.h>
 #include <string.h>
+#include <sys/socket.h>
 
 #include "core/sched/internal.h"
 #include "obs/log.h"
@@ -291,11 +293,18 @@ connects_to_the_dead(void *arg)
     for (int i = 0; i < filler_count; i++)
         CHECK(arg, skein_close(fillers[i]) == 0);
     CHECK(arg, skein_close(listener) == 0);
+    /* A port that is bound without listening refuses, and no other test can take it meanwhile. */
+    const struct sockaddr_in any_port = {.sin_family = AF_INET,
+                                         .sin_addr = {htonl(INADDR_LOOPBACK)}};
+    int bound = socket(AF_INET, SOCK_STREAM, 0);
+    CHECK(arg, bind(bound, (const struct sockaddr *)&any_port, sizeof any_port) == 0);
+    CHECK(arg, skein_net_local(bound, &at) == 0);
     crowd = (struct crowd){
         .check = arg, .at = &at, .timeout_ns = 5000 * NET_TEST_MS, .expected = -ECONNREFUSED};
     before_count = net_test_descriptor_count();
     connect_all(arg, &crowd);
     CHECK(arg, net_test_descriptor_count() == before_count);
+    CHECK(arg, skein_close(bound) == 0);
     return 0;
 }
 
