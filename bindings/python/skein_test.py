@@ -337,7 +337,8 @@ class SkeinTest(Fixture):
                 url = server.listen("tcp://127.0.0.1:0", security=skein.Token(admit=admit))
                 entered.clear()
                 with lock:
-                    client.connect(url, token="t")
+                    # connect() needs the library's thread, which the callback may already hold up.
+                    threading.Thread(target=client.connect, args=[url], kwargs={"token": "t"}).start()
                     entered.wait()
                     for _ in range(20):
                         out.publish("log", bytes(100000))
