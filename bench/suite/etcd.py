@@ -11,7 +11,7 @@ from typing import Any
 
 from . import servers
 from .servers import GET, SET, Server, peers, shape
-from .session import CACHE, ROOT, Failed, Run, Session, median, output, ratios, spread
+from .session import CACHE, ROOT, Failed, Run, Session, estimate, mean, output, ratios
 
 VERSION = "3.7.4"
 KEY = b"skein-bench"
@@ -86,7 +86,7 @@ def etcd(session: Session) -> None:
                     return load(peer, words is SET, outstanding)
                 return ours.load(*words, *shape(50, outstanding))
 
-            what, runs = f"{words[0]} 50x{outstanding}", session.turns(["ours", "peer"], measure)
+            what, runs = f"{words[0]} 50x{outstanding}", session.precise_turns(["ours", "peer"], measure)
             rates = ratios(runs["ours"], runs["peer"])
-            rows.append([what, median(runs["peer"]), spread(rates), median(runs["peer"], "cpu_us")])
+            rows.append([what, mean(runs["peer"]), estimate(rates), mean(runs["peer"], "cpu_us")])
             session.headline(what, "etcd", rates)

@@ -16,8 +16,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from .session import (
-    CACHE, CPUS, ROOT, Failed, Run, Runs, Session, Skipped, free_port, median, number, ratios,
-    spread, status_bytes,
+    CACHE, CPUS, ROOT, Failed, Run, Runs, Session, Skipped, estimate, free_port, mean, median,
+    number, ratios, spread, status_bytes,
 )  # fmt: skip
 
 PROGRAMS = {"threads": "skein", "skein": "skein", "libzmq": "zmq", "nng": "nng", "bare": "bare"}
@@ -45,6 +45,7 @@ REQUESTS_64K = Case("requests of 64 KiB, per second", RR, 65536, 20_000, outstan
 PUSH_64 = Case("push/pull of 64 B, per second", PP, 64, 4_000_000)
 PUSH_64K = Case("push/pull of 64 KiB, per second", PP, 65536, 30_000)
 TRIP = Case("median round trip, us", RR, 64, 10_000, "p50_us")
+HEADLINES = REQUESTS_64, REQUESTS_64K
 
 
 @functools.cache
@@ -136,7 +137,8 @@ def measure(session: Session, system: str, case: Case) -> Run:
 
 def compare(session: Session, case: Case, *systems: str) -> dict[str, Runs]:
     present = [system for system in systems if system != "msg-rs" or MSGPEER.exists()]
-    return session.turns(present, lambda system: measure(session, system, case))
+    turns = session.precise_turns if case in HEADLINES else session.turns
+    return turns(present, lambda system: measure(session, system, case))
 
 
 def idle_peer_bytes(session: Session) -> float:
@@ -184,9 +186,9 @@ def fibers(session: Session) -> None:
     ]:
         runs = compare(session, case, "skein", "libzmq", *more)
         factors = ratios(runs["skein"], runs["libzmq"], case.figure)
-        rows.append([case.title, median(runs["skein"], case.figure), median(runs["libzmq"], case.figure),
-                     spread(factors), *(median(runs.get(name), case.figure) for name in others)])
-        if case in (REQUESTS_64, REQUESTS_64K):
+        rows.append([case.title, mean(runs["skein"], case.figure), mean(runs["libzmq"], case.figure),
+                     estimate(factors), *(mean(runs.get(name), case.figure) for name in others)])
+        if case in HEADLINES:
             session.headline(case.title.split(",")[0] + ", fibers", "libzmq", factors)
     session.result.values["idle"] = number(idle_peer_bytes(session) / 1024)
 
@@ -198,12 +200,14 @@ def threads(session: Session) -> None:
     for case in REQUESTS_64, REQUESTS_64K, PUSH_64, PUSH_64K, TRIP:
         runs = compare(session, case, "threads", "libzmq", "bare")
         factors = ratios(runs["threads"], runs["libzmq"], case.figure)
-        rows.append([case.title, median(runs["threads"], case.figure), spread(factors),
-                     spread(ratios(runs["threads"], runs["bare"], case.figure)),
-                     spread(ratios(runs["threads"], runs["libzmq"], "cpu_us"))])
+        rows.append([case.title, mean(runs["threads"], case.figure), estimate(factors),
+                     estimate(ratios(runs["threads"], runs["bare"], case.figure)),
+                     estimate(ratios(runs["threads"], runs["libzmq"], "cpu_us"))])
         if case.size == 65536:
             session.target(f"threads to libzmq, {case.title.split(',')[0]}", factors, 0.9, 1.5)
-        if case in (REQUESTS_64, REQUESTS_64K):
+        elif case != TRIP:
+            session.target(f"threads to libzmq, {case.title.split(',')[0]}", factors, None, 3)
+        if case in HEADLINES:
             session.headline(case.title.split(",")[0] + ", threads", "libzmq", factors)
 
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Writes results into the marked blocks of docs/performance.md and README.md, and draws the plot."""
+"""Writes results into the marked blocks of the performance pages and the README, and draws the plot."""
 
 import html
 import json
@@ -11,8 +11,9 @@ from collections import Counter
 from pathlib import Path
 from typing import Any
 
-from .session import Failed, Result, number
+from .session import Failed, Result, margin, number
 
+PAGES = "docs/performance.md", "docs/performance-details.md"
 BLOCK = re.compile(r"<!-- bench: (\S+) -->\n\n(.*?)\n\n<!-- end -->", re.DOTALL)
 THIS_RUN = "Unless a section says otherwise, its figures are from "
 ANOTHER_RUN = "Unlike the rest, these figures are from "
@@ -41,8 +42,6 @@ def block(name: str, result: Result, machine: str) -> str:
 
 
 def with_blocks(text: str, blocks: dict[str, str]) -> str:
-    if missing := set(blocks) - {name for name, _ in BLOCK.findall(text)}:
-        raise Failed(f"the page has no block for {', '.join(missing)}")
     return BLOCK.sub(lambda old: f"<!-- bench: {old[1]} -->\n\n{blocks.get(old[1], old[2])}\n\n<!-- end -->", text)
 
 
@@ -65,21 +64,22 @@ def plot(headlines: list[dict[str, Any]]) -> str:
                      f'<text x="{x(tick)}" y="{bottom + 16}" text-anchor="middle">{tick:g}</text>')
     for row, headline in enumerate(headlines):
         y, ratios = 50 + ROW_HEIGHT * row, headline["ratios"]
-        middle = statistics.median(ratios)
+        middle = statistics.geometric_mean(ratios)
+        least, most = middle / (1 + margin(ratios)), middle * (1 + margin(ratios))
         if row == 0 or headline["peer"] != headlines[row - 1]["peer"]:
             parts.append(f'<text x="12" y="{y + 12}" font-weight="bold">{html.escape(headline["peer"])}</text>')
         parts.append(f'<text x="110" y="{y + 12}">{html.escape(headline["what"])}</text>'
                      f'<rect x="{x(min(middle, 1))}" y="{y}" width="{abs(x(middle) - x(1)):.1f}" height="16" '
                      f'fill="{AHEAD if middle >= 1 else BEHIND}"/>'
-                     f'<path d="M{x(min(ratios))} {y + 8}H{x(max(ratios))}" stroke="{INK}"/>'
-                     f'<text x="{x(max(*ratios, 1)) + 6}" y="{y + 12}">{number(middle)}</text>')
+                     f'<path d="M{x(least)} {y + 8}H{x(most)}" stroke="{INK}"/>'
+                     f'<text x="{x(max(most, 1)) + 6}" y="{y + 12}">{number(middle)}</text>')
     return "\n".join([*parts, "</svg>", ""])
 
 
 def summary(headlines: list[dict[str, Any]]) -> str:
     by_peer: dict[str, list[tuple[float, str]]] = {}
     for headline in headlines:
-        by_peer.setdefault(headline["peer"], []).append((statistics.median(headline["ratios"]), headline["what"]))
+        by_peer.setdefault(headline["peer"], []).append((statistics.geometric_mean(headline["ratios"]), headline["what"]))
     rows = [["Skein's rate, divided by that of", "lowest", "highest"]]
     for peer, cases in by_peer.items():
         lowest, highest = (f"{number(ratio)} ({what})" for ratio, what in (min(cases), max(cases)))
@@ -90,19 +90,21 @@ def summary(headlines: list[dict[str, Any]]) -> str:
 def write(results: dict[str, Result], source: Path, target: Path) -> None:
     """`source` is the top of a tree. A section without a result keeps its figures, and their origin."""
     machine = Counter(result.machine for result in results.values()).most_common(1)[0][0]
-    page = (source / "docs/performance.md").read_text()
-    blocks = dict(BLOCK.findall(page))
+    pages = {name: (source / name).read_text() for name in (*PAGES, "README.md")}
+    blocks = {name: body for page in PAGES for name, body in BLOCK.findall(pages[page])}
+    if missing := set(results) - set(blocks):
+        raise Failed(f"the pages have no block for {', '.join(missing)}")
     earlier = " ".join(blocks["machine"].split()).removeprefix(THIS_RUN)
     for name, body in blocks.items():
         if "|---" in body and ANOTHER_RUN.strip() not in body and earlier != machine:
             blocks[name] += "\n\n" + wrapped(ANOTHER_RUN + earlier)
     blocks |= {name: block(name, result, machine) for name, result in results.items()}
-    page = with_blocks(page, blocks | {"machine": wrapped(THIS_RUN + machine)})
-    bars = [json.loads(bar) for bar in re.findall(r"^<!-- plot: (.*) -->$", page, re.MULTILINE)]
+    bars = [json.loads(bar) for bar in re.findall(r"^<!-- plot: (.*) -->$", "\n".join(blocks.values()), re.MULTILINE)]
     peers = [bar["peer"] for bar in bars]
     bars.sort(key=lambda bar: peers.index(bar["peer"]))
-    readme = with_blocks((source / "README.md").read_text(), {"summary": summary(bars)})
+    blocks |= {"machine": wrapped(THIS_RUN + machine), "summary": summary(bars)}
+    pages = {name: with_blocks(text, blocks) for name, text in pages.items()}
     (target / "docs").mkdir(parents=True, exist_ok=True)
-    for name, text in ("docs/performance.md", page), ("docs/performance.svg", plot(bars)), ("README.md", readme):
+    for name, text in (pages | {"docs/performance.svg": plot(bars)}).items():
         (target / name).write_text(text)
         print(f"wrote {target / name}")

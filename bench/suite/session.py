@@ -2,12 +2,13 @@
 """What the sections share: the programs, taking turns, and the results."""
 
 import functools
+import math
 import os
 import socket
 import statistics
 import subprocess
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -15,6 +16,8 @@ ROOT = Path(__file__).resolve().parents[2]
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "skein"
 CPUS = sorted(os.sched_getaffinity(0))
 COMMAND_SECONDS_MAX = 1800
+# The README's ratios: the margin of error that they need, and what may be spent on it.
+MARGIN_MAX, PRECISE_TURNS_MAX, PRECISE_STRETCH = 0.1, 30, 2
 
 Run = dict[str, float]
 Runs = list[Run]
@@ -81,6 +84,24 @@ class Session:
         self.result.runs.append({str(name): own for name, own in runs.items()})
         return runs
 
+    def precise_turns(self, names: Sequence[Name], measure: Callable[[Name], Run]) -> dict[Name, Runs]:
+        """Longer turns, until the ratio of the first two names' rates is known to within MARGIN_MAX.
+        Only the scatter ends them, never the ratio's value. Print them with `mean` and `estimate`."""
+        usual = self.form
+        if not usual.is_real:
+            return self.turns(names, measure)
+
+        def is_precise(runs: dict[Name, Runs]) -> bool:
+            rates = ratios(runs[names[0]], runs[names[1]])
+            return len(rates) >= usual.repeats and margin(rates) <= MARGIN_MAX
+
+        self.form = replace(usual, seconds=usual.seconds * PRECISE_STRETCH,
+                            scale=usual.scale * PRECISE_STRETCH, long_repeats=PRECISE_TURNS_MAX)
+        try:
+            return self.turns(names, measure, is_precise)
+        finally:
+            self.form = usual
+
     def table(self, *header: str) -> list[list[str]]:
         self.result.tables.append([list(header)])
         return self.result.tables[-1]
@@ -89,9 +110,12 @@ class Session:
         """A bar of the plot: Skein's rate divided by the peer's."""
         self.result.headlines.append({"what": what, "peer": peer, "ratios": ratios})
 
-    def target(self, what: str, ratios: list[float], floor: float, goal: float) -> None:
-        """Printed by the command, and not part of the page."""
-        self.result.targets.append({"what": what, "ratios": ratios, "floor": floor, "goal": goal})
+    def target(self, what: str, ratios: list[float], floor: float | None, goal: float,
+               at_most: bool = False) -> None:
+        """Printed by the command, and not part of the page. A line without a floor needs `at_most`
+        if less is better."""
+        self.result.targets.append({"what": what, "ratios": ratios, "floor": floor, "goal": goal,
+                                    "at_most": at_most if floor is None else goal < floor})
 
 
 def output(*words: object, statuses: Sequence[int] = (0,), env: dict[str, str] | None = None,
@@ -152,3 +176,22 @@ def ratios(runs: Runs, others: Runs, figure: str = "per_sec") -> list[float]:
 def spread(values: list[float]) -> str:
     text = number(statistics.median(values))
     return f"{text} ({number(min(values))}-{number(max(values))})" if len(values) > 1 else text
+
+
+def mean(runs: Runs | None, figure: str = "per_sec") -> str:
+    """The geometric mean. Unlike two medians, two of these divide to the mean of their ratios."""
+    return number(statistics.geometric_mean(run[figure] for run in runs)) if runs else ""
+
+
+def margin(values: list[float]) -> float:
+    """The share by which the geometric mean may be off, with 95 % confidence."""
+    freedom = len(values) - 1
+    if freedom < 1:
+        return 0
+    student = 1.96 + 2.37 / freedom + 2.82 / freedom**2 + 2.56 / freedom**3  # Cornish-Fisher expansion of t
+    return math.expm1(student * statistics.stdev(map(math.log, values)) / math.sqrt(len(values)))
+
+
+def estimate(values: list[float]) -> str:
+    text = number(statistics.geometric_mean(values))
+    return f"{text} ±{100 * margin(values):.0f} %" if len(values) > 1 else text

@@ -16,7 +16,8 @@ from unittest.mock import patch
 from . import servers
 from .servers import GET, SET, Server, shape
 from .session import (
-    ROOT, Failed, Run, Runs, Session, median, number, output, ratios, spread, status_bytes,
+    ROOT, Failed, Run, Runs, Session, estimate, mean, median, number, output, ratios, spread,
+    status_bytes,
 )  # fmt: skip
 
 ELEMENT = "element:{key}"
@@ -32,7 +33,7 @@ TYPES = {
 
 
 def bare_chain(session: Session) -> Run:
-    count = max(int(2000 * session.form.scale), 100)
+    count = max(int(1000 * session.form.scale), 100)
     text = output(session.program("bench/floor"), "--dir", session.folder, "--count", count)
     return {"per_sec": 1e6 / json.loads(text)["median_us"]}
 
@@ -54,14 +55,14 @@ def valkey(session: Session) -> None:
             def measure(name: str) -> Run:
                 if name == "bare" and clients == 1:
                     return bare_chain(session)
-                seconds = session.form.seconds / (3 if name == "bare" else 1)
+                seconds = session.form.seconds / (6 if name == "bare" else 1)
                 return setups[name].load(*words, *shape(clients, outstanding), seconds=seconds)
 
-            what, runs = f"{words[0]} {clients}x{outstanding}", session.turns(list(setups), measure)
+            what, runs = f"{words[0]} {clients}x{outstanding}", session.precise_turns(list(setups), measure)
             rates = ratios(runs["ours"], runs["peer"])
-            rows.append([what, median(runs["ours"]), median(runs["peer"]), spread(rates),
-                         median(runs["bare"]), median(runs["ours"], "cpu_us"),
-                         median(runs["peer"], "cpu_us")])
+            rows.append([what, mean(runs["ours"]), mean(runs["peer"]), estimate(rates),
+                         mean(runs["bare"]), mean(runs["ours"], "cpu_us"),
+                         mean(runs["peer"], "cpu_us")])
             session.headline(what, f"one {peer.name}", rates)
             if target:
                 session.target(f"three nodes to {peer.name}, {what}", rates, *target)
@@ -86,7 +87,7 @@ def types(session: Session) -> None:
     that of a single node, which like {peer} syncs every write and has no replica."""
     with (servers.skein(session, 3) as three, servers.skein(session, 1) as one,
           servers.valkey(session) as peer):
-        setups = {"three": three, "one": one, "peer": peer}
+        setups = {"three": three, "peer": peer, "one": one}
         rows = session.table("command", "three nodes, per second", peer.name, "ratio",
                              "one node, CPU us", peer.name, "ratio")
         for what, words in TYPES.items():
@@ -96,10 +97,11 @@ def types(session: Session) -> None:
                 setups[name].settle()
                 return run
 
-            runs = session.turns(list(setups), measure)
+            turns = session.precise_turns if what in ("SADD", "ZADD") else session.turns
+            runs = turns(list(setups), measure)
             rates, costs = ratios(runs["three"], runs["peer"]), ratios(runs["one"], runs["peer"], "cpu_us")
-            rows.append([what, median(runs["three"]), median(runs["peer"]), spread(rates),
-                         median(runs["one"], "cpu_us"), median(runs["peer"], "cpu_us"), spread(costs)])
+            rows.append([what, mean(runs["three"]), mean(runs["peer"]), estimate(rates),
+                         mean(runs["one"], "cpu_us"), mean(runs["peer"], "cpu_us"), estimate(costs)])
             if what in ("LPUSH", "HSET", "SADD", "ZADD"):
                 session.target(f"three nodes to {peer.name}, {what} 50x16", rates, 0.6, 1.0)
             if what in ("SADD", "ZADD"):

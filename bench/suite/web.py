@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from .session import (
-    CACHE, ROOT, Failed, Run, Session, Skipped, free_port, median, output, pinned, ratios, spread,
+    CACHE, ROOT, Failed, Run, Session, Skipped, estimate, free_port, mean, median, output, pinned, ratios,
 )  # fmt: skip
 
 NGINX = """daemon off; master_process off; pid {0}/nginx.pid; error_log stderr;
@@ -98,13 +98,13 @@ def http(session: Session) -> None:
         folder.chmod(0o755)  # h2o gives up root
         (folder / "index.html").write_text("hello")
         (folder / "pipeline.lua").write_text(PIPELINE)
-        for shape, others in (PLAIN, ["nginx", "bare loop"]), (PIPELINED, ["nginx", "bare loop"]), (H2, ["nginx", "h2o"]):
-            runs = session.turns(["Skein", *others], lambda system: measure(session, system, shape, folder))
+        for shape, others in (PLAIN, ["nginx", "bare loop"]), (PIPELINED, ["nginx", "bare loop"]), (H2, ["h2o", "nginx"]):
+            runs = session.precise_turns(["Skein", *others], lambda system: measure(session, system, shape, folder))
             ours = runs["Skein"]
             for system, own in runs.items():
-                rate, cost = ("" if own is ours else spread(ratios(ours, own, figure)) for figure in ("per_sec", "cpu_us"))
-                rows.append([shape if own is ours else "", system, median(own), rate, median(own, "cpu_us"),
-                             cost, median(own, "generator_busy")])
+                rate, cost = ("" if own is ours else estimate(ratios(ours, own, figure)) for figure in ("per_sec", "cpu_us"))
+                rows.append([shape if own is ours else "", system, mean(own), rate, mean(own, "cpu_us"),
+                             cost, mean(own, "generator_busy")])
             if shape != H2:
                 session.headline(shape, "nginx", ratios(ours, runs["nginx"]))
             if shape == PLAIN:
