@@ -3,7 +3,6 @@
 
 import math
 import re
-import shutil
 import struct
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -11,23 +10,17 @@ from typing import Any
 
 from . import servers
 from .servers import GET, SET, Server, peers, shape
-from .session import CACHE, ROOT, Failed, Run, Session, estimate, mean, output, ratios
+from .session import ROOT, Failed, Run, Session, estimate, mean, output, ratios
 
-VERSION = "3.7.4"
 KEY = b"skein-bench"
 RANGE = b"\x0a%c%s" % (len(KEY), KEY)
 PUT = RANGE + b"\x12\x80\x02" + b"v" * 256
 
 
 def find_etcd(session: Session) -> str:
-    """Builds VERSION once where Go is installed. Otherwise it is the system's."""
-    folder = CACHE / f"etcd-{VERSION}"
-    if not (folder / "etcd").exists() and shutil.which("go") and session.form.is_real:
-        folder.mkdir(parents=True, exist_ok=True)
-        shutil.copy(ROOT / "bench/etcd_go/main.go", folder)
-        (folder / "go.mod").write_text(f"module peer\nrequire go.etcd.io/etcd/server/v3 v{VERSION}\n")
-        output("env", "-C", folder, "sh", "-c", "go build -mod=mod -o etcd .", statuses=(0, 1))
-    return str(folder / "etcd") if (folder / "etcd").exists() else "etcd"
+    """The system's stands in without Go, and in the smoke form."""
+    built = output(ROOT / "tools/build-etcd", statuses=(0, 77)) if session.form.is_real else ""
+    return built.strip() or "etcd"
 
 
 def etcdctl(group: Any, *words: str) -> str:
