@@ -147,6 +147,7 @@ subdir('app')
 skein_exe = executable('skein', app_sources, app_version, c_args: app_args,
   include_directories: inc, dependencies: app_dependencies, install: true)
 
+subdir('etcd')
 subdir('packaging')
 subdir('examples')
 # The Python package's optional extension module, which it looks for beside SKEIN_LIBRARY.
