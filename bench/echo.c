@@ -9,7 +9,7 @@
  * Bare loops with other ways (plain, direct, gather, epoll, threads: bench/echo.h) show how far a
  * server can go; --servers all has them beside the three.
  *
- * Every connection has one message under way. What counts is the server's processor time (user and
+ * Every connection has one message in flight. What counts is the server's processor time (user and
  * system) divided by the echoes in the measured time; the first fifth of a run is not measured.
  *
  * --idle: also what a connection costs the server in memory when it has been used once and waits:

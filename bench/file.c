@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Files beside fio's io_uring engine, with the same options, in turn, several times:
- *   read    4 KiB at random, O_DIRECT, 32 under way
+ *   read    4 KiB at random, O_DIRECT, 32 in flight
  *   write   128 KiB in sequence, O_DIRECT, fdatasync after each
  *
  *     bench_file [--dir DIR] [--seconds S] [--repeats N] [--file-mib N] [--json]

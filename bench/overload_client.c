@@ -7,14 +7,14 @@
 
 #define TICK_NS UINT64_C(500000)
 #define ATTEMPTS_MAX 3
-/* Operations whose fate is remembered; a power of two, many times more than are under way. */
+/* Operations whose fate is remembered; a power of two, many times more than are in progress. */
 #define OPERATIONS ((size_t)1 << 18)
 #define BATCH_MAX 512
 
 struct operation {
     uint64_t id; /* 0: over */
     uint64_t begun_ns;
-    uint32_t attempt; /* the one under way */
+    uint32_t attempt; /* the one in progress */
     struct skein_breaker_pass pass;
 };
 

@@ -6,7 +6,7 @@
  *
  * In each round the leader is given a batch of entries, then every core's Ready is executed
  * once: what it would write is durable at once, its messages arrive in the next round. So several
- * batches are under way, as they are between machines. Counted is what the leader applied; a run
+ * batches are in flight, as they are between machines. Counted is what the leader applied; a run
  * ends when all three have applied the same. Three repeats, medians.
  *
  *   handed   messages go over as they are           encoded   through the codec, as on a wire
@@ -76,7 +76,7 @@ static void
 deliver(struct cluster *cluster, struct raft_message *message)
 {
     struct core *to = &cluster->cores[message->to - 1];
-    check(to->inbox_count < INBOX_MAX, "too many messages under way");
+    check(to->inbox_count < INBOX_MAX, "too many messages in flight");
     struct raft_message *slot = &to->inbox[to->inbox_count++];
     *slot = *message;
     *message = (struct raft_message){0};

@@ -101,7 +101,7 @@ function ratio(what, text, mine, other, at_most,    bottom) {
         "percent")
 }
 /"program":"bench_file"/ {
-    row("file reads, 4 KiB at random, 32 under way, to fio", number($0, "ratio", "\"case\":\"read"), "", 0.9, "times",
+    row("file reads, 4 KiB at random, 32 in flight, to fio", number($0, "ratio", "\"case\":\"read"), "", 0.9, "times",
         number($0, "ours_min", "\"case\":\"read") / number($0, "fio", "\"case\":\"read"),
         number($0, "ours_max", "\"case\":\"read") / number($0, "fio", "\"case\":\"read"))
     row("file writes in sequence, each synced, to fio", number($0, "ratio", "\"case\":\"write"), "", 0.9, "times",

@@ -218,51 +218,51 @@ wake_main(void *arg)
     return sleeps >= 0 ? 0 : failed("a call to a sleeping shard failed");
 }
 
-struct letter {
+struct item {
     struct skein_message message;
-    struct letter *next;
+    struct item *next;
     uint64_t value;
     char rest[32];
 };
 
-static struct letter letters[MESSAGE_POOL];
-static struct letter *free_letters;
+static struct item items[MESSAGE_POOL];
+static struct item *free_items;
 static uint64_t read_sum; /* shard 1's */
 
 static void
-letter_arrived(struct skein_message *message)
+item_arrived(struct skein_message *message)
 {
-    read_sum += ((struct letter *)(void *)message)->value;
+    read_sum += ((struct item *)(void *)message)->value;
 }
 
 static void
-letter_is_home(struct skein_message *message)
+item_is_home(struct skein_message *message)
 {
-    struct letter *letter = (struct letter *)(void *)message;
-    letter->next = free_letters;
-    free_letters = letter;
+    struct item *item = (struct item *)(void *)message;
+    item->next = free_items;
+    free_items = item;
 }
 
 static int
 messages_main(void *arg)
 {
     struct ours *ours = arg;
-    free_letters = NULL;
+    free_items = NULL;
     read_sum = 0;
     for (int i = 0; i < MESSAGE_POOL; i++)
-        letter_is_home(&letters[i].message);
+        item_is_home(&items[i].message);
     uint64_t sum = 0;
     double start = clock_ns();
     for (uint64_t i = 0; i < ours->count;) {
-        struct letter *letter = free_letters;
-        if (letter) {
-            free_letters = letter->next; /* first, because sending brings other letters home */
-            *letter = (struct letter){.message = {letter_arrived, letter_is_home}, .value = i};
-            if (skein_send(1, &letter->message) == 0) {
+        struct item *item = free_items;
+        if (item) {
+            free_items = item->next; /* first, because sending brings other items home */
+            *item = (struct item){.message = {item_arrived, item_is_home}, .value = i};
+            if (skein_send(1, &item->message) == 0) {
                 sum += i++;
                 continue;
             }
-            letter_is_home(&letter->message);
+            item_is_home(&item->message);
         }
         if (skein_wait_room(1, SKEIN_NEVER) < 0)
             return failed("waiting for room failed");

@@ -6,7 +6,7 @@
  *     shards_echo [--json]
  *
  * A TCP echo of 64 bytes behind skein_listener, in a process of its own, with 64 connections a
- * shard, each with one request under way. Two processes drive it, one on each of processors 0 and
+ * shard, each with one request in flight. Two processes drive it, one on each of processors 0 and
  * 1, so that every shard has the same neighbours: a driver on its own processor and, for half of
  * its connections, one on the other. Measured interleaved with one shard and with two, and with one
  * bare loop of bench/echo.h and with two: the server's processor time for a request, and how the

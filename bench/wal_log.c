@@ -53,7 +53,7 @@ struct run {
     uint64_t index;
     uint64_t uncompacted_bytes;
     struct skein_waitq q;
-    int status; /* 1: under way */
+    int status; /* 1: in flight */
 };
 
 /* ---- ours ---- */

@@ -481,7 +481,7 @@ void sim_members_run(void *arg);
 /* sim_members_stop - no new change from now on. */
 void sim_members_stop(struct sim_cluster *cluster);
 void sim_members_close(struct sim_cluster *cluster);
-/* sim_members_settled - no change is wanted or under way. */
+/* sim_members_settled - no change is wanted or in progress. */
 bool sim_members_settled(const struct sim_cluster *cluster);
 /* sim_members_removed - @node ended because it was removed: it gets a new disk. */
 void sim_members_removed(struct sim_node *node);

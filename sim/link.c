@@ -60,7 +60,7 @@ static void
 mail_free(struct mail *mail)
 {
     struct sim_links *links = mail->links;
-    links->under_way_bytes[mail->claims][mail->to] -= mail->bytes;
+    links->in_flight_bytes[mail->claims][mail->to] -= mail->bytes;
     sim_event_cancel(links->world, &mail->event);
     list_remove(&mail->link);
     mem_free(mail->proof);
@@ -175,7 +175,7 @@ post(struct sim_links *links, uint32_t claims, uint32_t from, uint32_t to, struc
                           .event = {.fire = on_mail, .owner = mail}};
     if (message.count)
         memcpy(mail->data, message.data, message.count);
-    links->under_way_bytes[claims][to] += mail->bytes;
+    links->in_flight_bytes[claims][to] += mail->bytes;
     list_push_back(&links->mails, &mail->link);
     sim_event_at(links->world, &mail->event, links->world->now_ns + delay_ns);
     return mail;
@@ -272,8 +272,8 @@ impersonate(struct sim_links *links, uint32_t from, uint32_t to, struct bytes me
 
 /* What a message is, for the trace. */
 static const char *const kinds[] = {
-    "?",    "raft",      "forward", "forward-reply", "snap-chunk", "snap-ack",  "genesis",
-    "beat", "recovered", "card",    "wish",          "roster",     "roster-at", "side"};
+    "?",    "raft",      "forward", "forward-reply",  "snap-chunk", "snap-ack",  "bootstrap",
+    "beat", "recovered", "status",  "pending-change", "roster",     "roster-at", "side"};
 static const char *const raft_types[] = {"raft.?",
                                          "raft.append",
                                          "raft.append-response",
@@ -325,7 +325,7 @@ send_message(struct replica_link *base, uint32_t node, struct bytes message)
         return -SKEIN_ENOTFOUND;
     if (link->host->dying)
         return -SKEIN_ECANCELED;
-    if (links->under_way_bytes[from][node] + message.count > links->queue_bytes_max) {
+    if (links->in_flight_bytes[from][node] + message.count > links->queue_bytes_max) {
         link->stats.dropped_queue_full++;
         return -SKEIN_EAGAIN;
     }

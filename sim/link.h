@@ -32,7 +32,7 @@ struct sim_links {
     uint64_t queue_bytes_max; /* on the way to one peer */
     uint64_t sent, lost, repeated, forged;
     uint64_t impostors_refused, impostors_admitted;
-    uint64_t under_way_bytes[SIM_HOST_MAX + 1][SIM_HOST_MAX + 1];
+    uint64_t in_flight_bytes[SIM_HOST_MAX + 1][SIM_HOST_MAX + 1];
     uint32_t node_count;
     struct skein_list mails;
     bool keeps_order; /* of the messages from one node to another, as a connection does */

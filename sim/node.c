@@ -266,7 +266,7 @@ die(struct sim_node *node, int code)
     return skein_sleep(SKEIN_NEVER);
 }
 
-/* Its damaged disk was given up (replica/recovery/aside.h): another one waits to be let in. */
+/* Its damaged disk was given up (replica/recovery/aside.h): another one waits to be admitted. */
 static void
 note_quarantined(struct sim_node *node)
 {

@@ -333,13 +333,13 @@ every_line_is_drawn(void **state)
                           "1.200000000 1 net.segment 4 1 99\n"
                           "1.200000000 1 net.segment 2 1 99\n"
                           "1.200000000 1 roster 2 77 1\n"
-                          "1.300000000 2 wish 1 77 2\n"
+                          "1.300000000 2 pending-change 1 77 2\n"
                           "1.400000000 2 torn \"4 blocks\"\n"
                           "1.500000000 2 disk.sync-error 0 0 0\n"
                           "1.600000000 2 rot \"</script><b>\\\xc3\xa9\x01\"\n";
     static const char *const parts[] = {"\"nodes\":3",
                                         "[1200000,1,1200000,2,0]",
-                                        "\"segment\",\"roster\",\"wish\"",
+                                        "\"segment\",\"roster\",\"pending-change\"",
                                         "torn \\\"4 blocks",
                                         "disk.sync-error",
                                         "\\u003c/script>\\u003cb>\\\\\\u00c3\\u00a9\\u0001"};

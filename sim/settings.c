@@ -34,7 +34,7 @@ static const struct row rows[] = {
     {"repeat", KIND_RATE, IN_PLAN(always.repeat), 0, 500, 50, "messages that come twice"},
     {"late", KIND_RATE, IN_PLAN(always.late), 0, 500, 100, "messages that others overtake"},
     {"torn", KIND_RATE, IN_PLAN(always.torn), 0, 1000, 500,
-     "blocks under way at a power loss that lack sectors"},
+     "blocks in flight at a power loss that lack sectors"},
     {"read-error", KIND_RATE, IN_PLAN(always.read_error), 0, 500, 5, "reads that fail"},
     {"write-error", KIND_RATE, IN_PLAN(always.write_error), 0, 500, 5, "writes that fail"},
     {"sync-error", KIND_RATE, IN_PLAN(always.sync_error), 0, 500, 10, "syncs that fail"},

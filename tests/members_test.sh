@@ -14,7 +14,7 @@ all=$(clients_of 1 2 3 4 5 6)
 start() {
     local node=$1 join=
     shift
-    [ -e "$dir/born" ] && join=--join
+    [ -e "$dir/bootstrapped" ] && join=--join
     "$skein" serve --node "$node" --peers "$(peers_of "$@")" --data "$dir/$node" --tick-ms 30 $join \
         --checkpoint-log-bytes 1M --keep-log-bytes 0 --groups "$groups" \
         --listen "127.0.0.1:$((base + node))" >>"$dir/$node.log" 2>&1 </dev/null &
@@ -99,7 +99,7 @@ for node in 1 2 3; do
     done
     fault "node $node sends clients to $(hint $node), and node $(leader) leads"
 done
-touch "$dir/acked" "$dir/born"
+touch "$dir/acked" "$dir/bootstrapped"
 write_on &
 writer=$!
 others+=" $writer"

@@ -16,7 +16,7 @@
 
 /*
  * Measures what a disk can do: a file is written in sequence, read in sequence, read and written at
- * random, each for a part of the time with many operations under way, past the page cache. Writes
+ * random, each for a part of the time with many operations in flight, past the page cache. Writes
  * are durable ones (DSYNC), as the log's are.
  */
 

@@ -35,8 +35,8 @@ struct skein_sim {
     void (*before_restart)(struct user_node *node);
 };
 
-/* user_node_crash - and it is started again later. @torn_per_mille: of the blocks that are under
- * way, when the power goes. */
+/* user_node_crash - and it is started again later. @torn_per_mille: of the blocks that are in
+ * flight, when the power goes. */
 void user_node_crash(struct user_node *node, bool power_loss, uint32_t torn_per_mille);
 
 /* user_log - print the log lines of all machines from now on. */

@@ -37,7 +37,7 @@ entropy(struct backend *backend, void *data, size_t count)
     prng_fill(&backend_of(backend)->host->entropy, data, count);
 }
 
-/* As many as were ever under way at a time stay, for the next ones. */
+/* As many as were ever in flight at a time stay, for the next ones. */
 static struct sim_op *
 op_new(struct sim_world *world)
 {

@@ -241,7 +241,7 @@ sim_disk_read(struct sim_disk *disk, struct sim_inode *inode, const struct iovec
     return total;
 }
 
-/* The new content of one block: the durable one is set aside when it was clean. */
+/* The new content of one block: the durable one is saved first if it was clean. */
 static void
 block_write(struct sim_disk *disk, struct sim_block *block, size_t in_block, const uint8_t *from,
             size_t n, uint32_t flags)

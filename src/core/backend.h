@@ -38,7 +38,7 @@
  *    until BACKEND_RELEASE: it may have read ahead. Receives and accepts that still wait end with
  * -ECONNRESET.
  *  - Errors are -errno. `handle` is an opaque small integer, valid in this process: a handle that
- *    has no op under way and was never received or accepted from, or was released since, may move
+ *    has no op in flight and was never received or accepted from, or was released since, may move
  *    to another shard.
  *
  * One shard, one backend, one thread. Only `wake` may be called from any thread.

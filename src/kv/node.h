@@ -48,7 +48,7 @@ int kv_node_wait(struct kv_node *node, char out_why[512]);
  */
 /* kv_node_stop_accepting - no more clients; those that wait for a command are closed. */
 void kv_node_stop_accepting(struct kv_node *node);
-/* kv_node_drain - wait for the commands under way, then close the clients. */
+/* kv_node_drain - wait for the commands in progress, then close the clients. */
 int kv_node_drain(struct kv_node *node, uint64_t deadline_ns);
 /* kv_node_stop_timers - keys expire no more by this node's doing. Suspends. */
 void kv_node_stop_timers(struct kv_node *node);
@@ -57,7 +57,7 @@ void kv_node_stop_replica(struct kv_node *node, uint64_t deadline_ns);
 /* kv_node_close - free what is left. Suspends. */
 void kv_node_close(struct kv_node *node);
 
-/* kv_node_stop - all of it: stop accepting, let commands under way finish (within
+/* kv_node_stop - all of it: stop accepting, let commands in progress finish (within
  * shutdown_timeout_ns), close the clients, stop the replica, free. */
 void kv_node_stop(struct kv_node *node);
 

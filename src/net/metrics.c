@@ -20,7 +20,7 @@ static const struct skein_metric dns_rows[] = {
      SKEIN_FIELD(struct skein_dns, stats.query_count)},
     {"skein_dns_messages_total", "Messages sent to name servers.", SKEIN_COUNTER,
      SKEIN_FIELD(struct skein_dns, stats.message_count)},
-    {"skein_dns_hits_total", "Questions answered by the cache, or by one that was under way.",
+    {"skein_dns_hits_total", "Questions answered by the cache, or by one that was in flight.",
      SKEIN_COUNTER, SKEIN_FIELD(struct skein_dns, stats.hit_count)},
     {"skein_dns_lies_total", "Answers dropped: not to what was asked, or not an answer.",
      SKEIN_COUNTER, SKEIN_FIELD(struct skein_dns, stats.lie_count)},

@@ -11,13 +11,13 @@ raft_refusal_text(enum raft_refusal refusal)
     case RAFT_REFUSAL_NONE:
         return "nothing stands against it";
     case RAFT_REFUSAL_ALREADY_JOINT:
-        return "a joint change is under way";
+        return "a joint change is in progress";
     case RAFT_REFUSAL_NO_VOTERS_TO_JOIN:
         return "the configuration has no voters yet";
     case RAFT_REFUSAL_NOT_JOINT:
-        return "no joint change is under way";
+        return "no joint change is in progress";
     case RAFT_REFUSAL_SIMPLE_WHILE_JOINT:
-        return "a joint change is under way and has to end first";
+        return "a joint change is in progress and has to end first";
     case RAFT_REFUSAL_MORE_THAN_ONE:
         return "more than one voter would come or go without a joint configuration";
     case RAFT_REFUSAL_NO_VOTERS_LEFT:

@@ -175,7 +175,7 @@ raft_apply_config(struct raft *raft, const struct raft_entry *entry)
 }
 
 /* A joint configuration with auto_leave ends as soon as nothing else about members is pending
- * (Raft section 6: the leader proposes the new one alone). Refused (a transfer under way), it is
+ * (Raft section 6: the leader proposes the new one alone). Refused (a transfer in progress), it is
  * tried again at the next applied entry, and when the transfer is given up. */
 void
 raft_config_maybe_leave(struct raft *raft)

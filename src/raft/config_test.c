@@ -50,7 +50,7 @@ test_not_before_the_first_commit(void **state)
     testnet_deinit(&net);
 }
 
-/* Nodes 2 and 3 write what they have to, and what is under way arrives. */
+/* Nodes 2 and 3 write what they have to, and what is in flight arrives. */
 static void
 exchange(struct testnet *net)
 {
@@ -212,7 +212,7 @@ loses_orders(struct testnet *net, const struct raft_message *m)
     return m->type == RAFT_TIMEOUT_NOW;
 }
 
-/* Hands the messages under way from @from to node 1. */
+/* Hands the messages in flight from @from to node 1. */
 static void
 deliver_from(struct testnet *net, uint64_t from)
 {

@@ -146,7 +146,7 @@ test_row_27_void_after_handing_on(void **state)
     assert_int_equal(read_at(one, 5100), 0);
     assert_int_equal(raft_transfer(one, 2), 0);
     assert_int_equal(read_at(one, 5100), -SKEIN_EAGAIN);
-    /* Given up: the order may still be under way. */
+    /* Given up: the order may still be in flight. */
     net.filter = is_order;
     for (uint32_t i = 0; i < 12; i++)
         beat(&net, 6000 + i);

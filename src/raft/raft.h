@@ -329,7 +329,7 @@ int raft_step(struct raft *raft, struct raft_message *message);
  * are given back; it is committed when an entry with that index *and term* comes out of apply. With
  * forward_proposals a follower hands it on, and both are 0: what becomes of it is not known.
  * **Returns** 0; -SKEIN_ENOTLEADER: nor forwarded, or the leader is no member any more;
- * -SKEIN_EAGAIN: uncommitted_bytes_max; -SKEIN_EBUSY: a transfer is under way.
+ * -SKEIN_EAGAIN: uncommitted_bytes_max; -SKEIN_EBUSY: a transfer is in progress.
  */
 int raft_propose(struct raft *raft, struct bytes data, uint64_t *out_index,
                  uint64_t *out_term) SKEIN_MUST_CHECK;

@@ -64,7 +64,7 @@ tick_leader(struct raft *raft)
         }
         sometimes_if(raft->transferee != RAFT_NONE, "raft.transfer_timed_out");
         raft->transferee = RAFT_NONE;
-        /* Refused while it was under way; who knows when the next entry comes. */
+        /* Refused while it was in progress; who knows when the next entry comes. */
         if (!raft->options.etcd_rules)
             raft_config_maybe_leave(raft);
     }

@@ -195,7 +195,7 @@ test_never_leads(void **state)
     testnet_deinit(&net);
 }
 
-/* Removed and let in as a voter by mistake: what it does not have it does not pretend to have. */
+/* Removed and admitted as a voter by mistake: what it does not have it does not pretend to have. */
 static void
 test_stays_a_witness(void **state)
 {

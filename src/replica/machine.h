@@ -155,8 +155,8 @@ struct replica_machine_ops {
     /* expected_ms - a generous estimate of how long these commands take, after prepare; 0 if
      * they are quick. Peers are asked to wait that long (replica/send/busy.h). */
     uint64_t (*expected_ms)(void *machine, const struct bytes *commands, size_t count);
-    /* is_full - nothing more can be applied before a persist that is under way has ended. Does not
-     * suspend. */
+    /* is_full - nothing more can be applied before a persist that is in progress has ended. Does
+     * not suspend. */
     bool (*is_full)(void *machine);
     /* persist - make the state as it is at the call durable with @note, in one step. Suspends;
      * commands are applied and queried meanwhile, snapshots are saved. A failure is permanent. */

@@ -29,7 +29,7 @@
  * was made. A new directory is *uninitialized*: it does not vote. When every configured node is
  * seen uninitialized the lowest-numbered one decides the first membership, durably, and the others
  * adopt it. An uninitialized node that meets members which know another incarnation of it has lost
- * its disk: it asks to be let in, the leader replaces the old incarnation by the new one through
+ * its disk: it asks to be admitted, the leader replaces the old incarnation by the new one through
  * the log (remove, then add), and a snapshot brings it up to date. So an emptied directory never
  * votes with a memory it has lost.
  */
@@ -60,7 +60,7 @@ struct replica_options {
      * Else it is quarantined when the cluster has other voters, and the node comes back with a new
      * disk. */
     bool refuse_damaged;
-    bool join; /* a new directory waits to be let in, and founds no cluster with others */
+    bool join; /* a new directory waits to be admitted, and founds no cluster with others */
     /* This node votes but holds no data, never leads and refuses all requests with -EOPNOTSUPP. It
      * is fixed when the directory is made (replica/membership/witness.h). */
     bool witness;
@@ -231,7 +231,7 @@ int replica_session_close(struct replica *replica, uint64_t session,
 /*
  * replica_submit_once - a write in @session. @sequence: 1 and up, the caller's; the same one again,
  * by way of any node, is the same write: it is not executed again and has the same reply. At
- * most SESSIONS_WINDOW of them may be under way. As it can do no harm, it is handed on again until
+ * most SESSIONS_WINDOW of them may be in flight. As it can do no harm, it is handed on again until
  * the deadline.
  * **Returns** as replica_submit, and -SKEIN_ESESSION: no such session, or it expired: not carried
  * out by this call, and whether by an earlier one nobody knows any more; -SKEIN_EREPEATED: an
@@ -291,7 +291,7 @@ void replica_end_started(struct replica *replica);
 
 enum replica_phase {
     REPLICA_FORMING, /* uninitialized; waiting for the other nodes' first start */
-    REPLICA_JOINING, /* a new disk; waiting to be let in */
+    REPLICA_JOINING, /* a new disk; waiting to be admitted */
     REPLICA_RUNNING,
     REPLICA_FAILED /* the log is latched: votes, acknowledges and serves nothing */
 };
@@ -393,7 +393,7 @@ void *replica_machine(struct replica *replica);
 int replica_failure(const struct replica *replica, char out_why[512]);
 
 /*
- * replica_stop - refuse new commands, wait for those under way, hand leadership over when leading
+ * replica_stop - refuse new commands, wait for those in flight, hand leadership over when leading
  * and answer what other nodes had handed on, stop everything, close the log. At @deadline_ns what
  * is left is cut off. Frees the replica; the scope given to open can be joined after.
  */

@@ -147,7 +147,7 @@ REPLICA_SCENARIO(leader_goes, 3)
 #define STOP_WRITERS 8
 #define STOP_WRITES_MAX (TEST_IDS / STOP_WRITERS / 3)
 
-/* Both other nodes have writes under way with the leader all the time: when it is stopped in good
+/* Both other nodes have writes in flight with the leader all the time: when it is stopped in good
  * order each is answered, by it or by the next one. */
 REPLICA_SCENARIO(leader_stops, 3)
 {
@@ -207,7 +207,7 @@ has_proposed(struct test_cluster *cluster, uint64_t index)
     return last_index(cluster, test_leader(cluster)) >= index;
 }
 
-/* A write gathers behind an entry that is under way. One that cannot be committed holds up nothing:
+/* A write gathers behind an entry that is in flight. One that cannot be committed holds up nothing:
  * the next is proposed all the same. */
 REPLICA_SCENARIO(behind_what_is_stuck, 3)
 {

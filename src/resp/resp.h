@@ -44,13 +44,13 @@ struct kv_resp {
     /* After -SKEIN_EPROTO: the text for the client, without the dash. */
     char error[96];
 
-    /* The parser's own. Positions count from the first byte of the command under way. */
+    /* The parser's own. Positions count from the first byte of the command being parsed. */
     size_t command_bytes_max;
     size_t argv_capacity;
     size_t position;      /* parsed up to here */
     size_t scanned;       /* no newline before here */
-    uint32_t argc_wanted; /* of the multibulk command under way; 0: none */
-    int64_t bulk_bytes;   /* of the argument under way; -1: its header is still to come */
+    uint32_t argc_wanted; /* of the multibulk command being parsed; 0: none */
+    int64_t bulk_bytes;   /* of the argument being parsed; -1: its header is still to come */
     struct wire_writer scratch;
     bool broken;
 };

@@ -54,22 +54,22 @@ struct store_disk_ops {
     /*
      * persist - make the version as it is at the call durable, and @note with it, in one step:
      * after a crash the table holds exactly the version and the note of the last persist that
-     * returned 0, or of the one that was under way. The table may be used and changed meanwhile.
+     * returned 0, or of the one that was in progress. The table may be used and changed meanwhile.
      * One at a time. A failure is permanent: the table takes no further persist.
      */
     int (*persist)(struct store_table *table, struct bytes note); /* borrowed */
     /*
      * relieve - to be called now and then between changes: keeps what is in memory within twice its
      * limit. While a table is filled after a clear, moves a part of it to the disk, which counts
-     * for nothing before a persist; while a persist is under way, takes the time that holds the
+     * for nothing before a persist; while a persist is in progress, takes the time that holds the
      * changes back. **Returns** 1: a persist is wanted soon; 0; a persist's code.
      */
     int (*relieve)(struct store_table *table);
     /* slow_down - in place of relieve, where others wait for who changes the table: when more than
-     * the limit is in memory and a persist is under way, takes some milliseconds. Returns as
+     * the limit is in memory and a persist is in progress, takes some milliseconds. Returns as
      * relieve does. */
     int (*slow_down)(struct store_table *table);
-    /* is_full - twice the limit is in memory and a persist is under way: changes are to wait for
+    /* is_full - twice the limit is in memory and a persist is in progress: changes are to wait for
      * it. Does not suspend. */
     bool (*is_full)(const struct store_table *table);
     /* is_cold - reads have waited for the disk lately: it is worth warming. Does not suspend. */

@@ -57,7 +57,7 @@ class Crowd:
     def check(self, wanted, *commands):
         same(self.ask(*commands), [wanted] * CLIENT_COUNT)
 
-    def until_lent(self, work):
+    def until_migrated(self, work):
         """Repeats `work` with 1, 2, ... until other shards have served many of its commands."""
         rounds, before = itertools.count(1), metric(self.store, "commands_lent_total")
 
@@ -68,7 +68,7 @@ class Crowd:
         until(some, "other shards serve the clients")
 
     def warm(self):
-        self.until_lent(lambda _: self.check("OK", "SET #warm v"))
+        self.until_migrated(lambda _: self.check("OK", "SET #warm v"))
 
 
 def check_transactions(stack, store):
@@ -80,7 +80,7 @@ def check_transactions(stack, store):
         crowd.check("OK", "WATCH #w")
         crowd.check("OK", f"SET #w {n}")
         crowd.check(None, "MULTI", "INCR #a", "EXEC")
-    crowd.until_lent(work)
+    crowd.until_migrated(work)
     # Open transactions return to the first shard for these commands.
     crowd.warm()
     crowd.check("QUEUED", "MULTI", "SET #c 1")
@@ -104,15 +104,15 @@ def check_rules(stack, store):
 def check_scripts(stack, store):
     crowd = Crowd(stack, store)
     loaded = crowd.admin("SCRIPT", "LOAD", "return redis.call('INCR', KEYS[1])")
-    crowd.until_lent(lambda n: crowd.check(n, f"EVALSHA {loaded} 1 #n"))
+    crowd.until_migrated(lambda n: crowd.check(n, f"EVALSHA {loaded} 1 #n"))
 
     def work(n):
         crowd.check(n, ("EVAL", f"redis.call('INCR', KEYS[1]) return {n}", 1, "#m"))
         texts.append(f"redis.call('INCR', KEYS[1]) return {n}")
     texts = []
-    crowd.until_lent(work)
+    crowd.until_migrated(work)
     same(crowd.admin("SCRIPT", "EXISTS", *(hashlib.sha1(text.encode()).hexdigest() for text in texts)), [1] * len(texts))
-    crowd.until_lent(lambda n: crowd.check(n, f"EVALSHA {loaded} 1 #o"))
+    crowd.until_migrated(lambda n: crowd.check(n, f"EVALSHA {loaded} 1 #o"))
     same(crowd.admin("SCRIPT FLUSH"), "OK")
     for _ in range(2):
         assert all("NOSCRIPT" in str(reply) for reply in crowd.ask(f"EVALSHA {loaded} 1 #o"))
@@ -121,7 +121,7 @@ def check_scripts(stack, store):
 
 def check_blocking(stack, store):
     crowd = Crowd(stack, store)
-    crowd.until_lent(lambda n: crowd.check(str(n), f"RPUSH #q {n}", "BLMOVE #q #done LEFT LEFT 0"))
+    crowd.until_migrated(lambda n: crowd.check(str(n), f"RPUSH #q {n}", "BLMOVE #q #done LEFT LEFT 0"))
     crowd.check(None, "BLPOP #q 0.02")
     crowd.warm()
     crowd.check(None, "BLPOP #q 0.3")
@@ -164,7 +164,7 @@ def check_subscribers(stack, store, connect=None):
     listeners, ids = subscribe(stack, connect, 40, "news")
     until(lambda: metric(store, "connections_lent_total") >= before + 12, "subscribers are migrated")
     same([admin("PUBSUB NUMSUB news"), admin("CLIENT LIST").count("flags=P")], [["news", 40], 40])
-    # Each PING brings its client back and lends it again, while messages are on their way.
+    # Each PING brings its client back and migrates it again, while messages are on their way.
     for first in range(0, 200, 20):
         admin.send(*(f"PUBLISH news {n}" for n in range(first, first + 20)))
         for listener in listeners:

@@ -20,7 +20,7 @@ send_packet(void *owner, const struct skein_addr *to, struct bytes packet)
 }
 
 static void
-on_member(void *owner, const struct gossip_member *member)
+on_member(void *owner, const struct gossip_node *member)
 {
     struct cluster_meta meta;
     cluster_describe(member, &meta);
@@ -28,7 +28,7 @@ on_member(void *owner, const struct gossip_member *member)
 }
 
 static void
-on_event(void *owner, enum gossip_event event, const struct gossip_member *member)
+on_event(void *owner, enum gossip_event event, const struct gossip_node *member)
 {
     on_member(owner, member);
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: no bytes of a log can make recovery crash, hang or use memory without bound. The input is a
- * short script from which segments are made, so that blocks with right checksums and senseless
+ * short script from which segments are made, so that blocks with right checksums and invalid
  * content come up, too:
  *
  *   0: a blank block            1: raw bytes: count / 16, then the bytes; the rest zero

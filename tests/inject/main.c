@@ -28,7 +28,7 @@ struct totals {
     uint64_t cancel_count, allocate_count;
 };
 
-/* The line that repeats the run under way, for when it ends the process. */
+/* The line that repeats the run in progress, for when it ends the process. */
 static char replay[256];
 
 static void

@@ -28,7 +28,7 @@ struct front {
     struct backend *real;
 };
 
-/* A write that is under way for as long as the test wants. */
+/* A write that is in flight for as long as the test wants. */
 static struct {
     const char *name;
     struct backend *real;

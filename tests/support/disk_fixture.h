@@ -55,7 +55,7 @@ struct disk_test_fault {
 struct disk_test_fault *disk_test_fault(void);
 
 /* disk_test_hold - the next durable write to a file with @name in its path, or its renaming, stays
- * under way until disk_test_release. disk_test_is_held: it has come. */
+ * in flight until disk_test_release. disk_test_is_held: it has come. */
 void disk_test_hold(const char *name);
 bool disk_test_is_held(void);
 void disk_test_release(void);

@@ -68,7 +68,7 @@ send_packet(void *owner, const struct skein_addr *addr, struct bytes packet)
 }
 
 static void
-on_event(void *owner, enum gossip_event event, const struct gossip_member *member)
+on_event(void *owner, enum gossip_event event, const struct gossip_node *member)
 {
     struct gossip_net_node *node = owner, *other = &node->net->nodes[member->addr.port - 1];
     node->net->event_counts[event]++;
@@ -77,7 +77,7 @@ on_event(void *owner, enum gossip_event event, const struct gossip_member *membe
 }
 
 static void
-on_diverged(void *owner, const struct gossip_member *member)
+on_diverged(void *owner, const struct gossip_node *member)
 {
     struct gossip_net_node *node = owner;
     struct gossip_net *net = node->net;
@@ -206,7 +206,7 @@ is_settled(const struct gossip_net *net)
                 if (!net->nodes[j].gossip || net->nodes[j].side != node->side)
                     continue;
                 expected++;
-                const struct gossip_member *member =
+                const struct gossip_node *member =
                     thorough ? gossip_find(node->gossip, &net->nodes[j].id) : NULL;
                 if (thorough && (!member || !gossip_is_live(member)))
                     return false;

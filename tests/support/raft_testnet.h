@@ -8,7 +8,7 @@
 
 /*
  * A network of cores, for tests only: nodes 1..n, each with a disk whose writes are durable only
- * when they are synced, and one bag of messages under way.
+ * when they are synced, and one bag of messages in flight.
  *
  *   testnet_collect: Readies -> messages into the bag, log writes into the node's queue, applies
  * done testnet_sync:    the oldest log writes become durable; their responses go out testnet_run:

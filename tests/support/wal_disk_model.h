@@ -38,7 +38,7 @@ struct disk_model {
 
 void disk_model_init(struct disk_model *model);
 void disk_model_deinit(struct disk_model *model);
-/* disk_model_apply - @event happened; @complete: false: it was under way at the crash. */
+/* disk_model_apply - @event happened; @complete: false: it was in flight at the crash. */
 void disk_model_apply(struct disk_model *model, const struct disk_test_event *event, bool complete);
 /* disk_model_crash - draw what is left; it is durable from now on. */
 void disk_model_crash(struct disk_model *model, struct prng *prng);

@@ -25,36 +25,36 @@ def log_in(node, *credentials):
     return client
 
 
-def guests_can_do_nothing(node):
+def anonymous_clients_can_do_nothing(node):
     admin = log_in(node, "secret")
     names = {row[0] for row in admin("COMMAND")} - {"auth", "quit", "reset"}
     assert len(names) > 50
     for name in sorted(names) + ["unknown"]:
-        guest = Client(node.port)
+        client = Client(node.port)
         for words in ([name], [name, "k", "v"]) if name != "hello" else ([name], [name, "3"]):
-            assert guest(*words).startswith("-NOAUTH"), words
-    guest = Client(node.port)
-    assert guest("SKEIN", "SNAPSHOT").startswith("-NOAUTH")
-    assert guest("EVAL", "return 7", "0").startswith("-NOAUTH")
+            assert client(*words).startswith("-NOAUTH"), words
+    client = Client(node.port)
+    assert client("SKEIN", "SNAPSHOT").startswith("-NOAUTH")
+    assert client("EVAL", "return 7", "0").startswith("-NOAUTH")
     assert admin("SCRIPT", "EXISTS", hashlib.sha1(b"return 7").hexdigest()) == [":0"]
     for wrong in (["secre"], [""], ["viewer", "secret"], ["nobody", "secret"],
                   ["default\0", "secret"], ["viewer", "x" * 600]):
-        assert guest("AUTH", *wrong).startswith("-WRONGPASS"), wrong
-    assert guest("HELLO", "3", "AUTH", "app", "x").startswith("-WRONGPASS")
+        assert client("AUTH", *wrong).startswith("-WRONGPASS"), wrong
+    assert client("HELLO", "3", "AUTH", "app", "x").startswith("-WRONGPASS")
     assert node.metric("skein_kv_auth_failures_total") == 7
-    assert ":3" in guest("HELLO", "3", "AUTH", "app", "next")
-    assert " user=app " in guest("CLIENT", "INFO")
-    assert guest("RESET") == "+RESET" and guest("GET", "k").startswith("-NOAUTH")
+    assert ":3" in client("HELLO", "3", "AUTH", "app", "next")
+    assert " user=app " in client("CLIENT", "INFO")
+    assert client("RESET") == "+RESET" and client("GET", "k").startswith("-NOAUTH")
     assert admin("CONFIG", "GET", "requirepass") == ["requirepass", "(hidden)"]
 
 
-def guests_have_limits(node):
-    guest = Client(node.port)
-    guest.send(("SET", "k", "x" * 5000))
-    assert guest.reply().startswith("-NOAUTH") and guest.reply() == "closed"
-    guest = Client(node.port)
-    guest.send(*[("AUTH", "guess")] * 40)
-    assert [guest.reply()[:6] for _ in range(33)] == ["-WRONG"] * 32 + ["closed"]
+def anonymous_clients_have_limits(node):
+    client = Client(node.port)
+    client.send(("SET", "k", "x" * 5000))
+    assert client.reply().startswith("-NOAUTH") and client.reply() == "closed"
+    client = Client(node.port)
+    client.send(*[("AUTH", "guess")] * 40)
+    assert [client.reply()[:6] for _ in range(33)] == ["-WRONG"] * 32 + ["closed"]
     eager = Client(node.port)
     eager.send(("AUTH", "secret"), ("SET", "big", "x" * 500000))
     assert [eager.reply(), eager.reply()] == ["+OK", "+OK"]
@@ -172,14 +172,14 @@ def mutual_tls():
             assert client("GET", "k").startswith("-NOPERM")
 
 
-def guests_make_room():
+def anonymous_clients_make_room():
     with Node(SKEIN, "--requirepass=secret", "--clients-max=2") as node:
         first = Client(node.port)
         assert first("AUTH", "secret") == "+OK"
-        guest = Client(node.port)
-        assert guest("PING").startswith("-NOAUTH")
+        client = Client(node.port)
+        assert client("PING").startswith("-NOAUTH")
         second = Client(node.port)
-        assert second("AUTH", "secret") == "+OK" and guest.reply() == "closed"
+        assert second("AUTH", "secret") == "+OK" and client.reply() == "closed"
         assert "max number of clients" in Client(node.port).reply() and first("PING") == "+PONG"
 
 
@@ -202,11 +202,12 @@ need("redis-cli", "gnutls-cli", "openssl")
 with workspace(MAKE_CERTIFICATES):
     keys()
     mutual_tls()
-    guests_make_room()
+    anonymous_clients_make_room()
     pathlib.Path("users").write_bytes(USERS.encode())
     pathlib.Path("password").write_bytes(b"secret\r\n")
     with Node(SKEIN, "--requirepass-file=password", "--users-file=users") as started:
-        for case in (guests_can_do_nothing, guests_have_limits, rights_hold, other_programs_connect,
+        for case in (anonymous_clients_can_do_nothing, anonymous_clients_have_limits, rights_hold,
+                     other_programs_connect,
                      own_commands_connect, *([files_are_reloaded] if sys.argv[3:] else [])):
             case(started)
             print("ok", case.__name__)

@@ -56,12 +56,12 @@ def work(client, number, stop):
 def under_load(node, credentials, act):
     stop = threading.Event()
     with ThreadPoolExecutor(CLIENT_COUNT) as pool:
-        loans = node.metric("skein_kv_connections_lent_total")
+        before = node.metric("skein_kv_connections_lent_total")
         jobs = [pool.submit(work, log_in(node, i, *credentials), i, stop)
                 for i in range(CLIENT_COUNT)]
         try:
-            until(lambda: node.metric("skein_kv_connections_lent_total") > loans + 2 * CLIENT_COUNT
-                  or any(job.done() for job in jobs), "lent connections")
+            until(lambda: node.metric("skein_kv_connections_lent_total") > before + 2 * CLIENT_COUNT
+                  or any(job.done() for job in jobs), "migrated connections")
             act(jobs)
         finally:
             stop.set()

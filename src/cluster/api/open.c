@@ -238,7 +238,7 @@ derive_keys(struct skein_cluster *cluster, const struct skein_cluster_options *o
 }
 
 static void
-on_diverged(void *owner, const struct gossip_member *member)
+on_diverged(void *owner, const struct gossip_node *member)
 {
     discovery_exchange_soon(((struct skein_cluster *)owner)->discovery, &member->addr);
 }

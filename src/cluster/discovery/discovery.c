@@ -80,7 +80,7 @@ store_peers(struct discovery *discovery)
     struct wire_writer out = {0};
     uint64_t digest = 0;
     for (uint32_t i = 1; i < gossip_count(cluster->gossip) && out.count < 18 * HINTS_MAX / 2; i++) {
-        const struct gossip_member *member = gossip_at(cluster->gossip, i);
+        const struct gossip_node *member = gossip_at(cluster->gossip, i);
         if (!gossip_is_live(member))
             continue;
         wire_put_raw(&out, member->addr.ip, sizeof member->addr.ip);
@@ -249,12 +249,11 @@ static bool
 is_member(struct contact *contact)
 {
     const struct gossip *gossip = contact->cluster->gossip;
-    const struct gossip_member *known =
-        contact->answered ? gossip_find(gossip, &contact->id) : NULL;
+    const struct gossip_node *known = contact->answered ? gossip_find(gossip, &contact->id) : NULL;
     if (known && known->state == GOSSIP_ALIVE)
         return true;
     for (uint32_t i = 0; i < gossip_count(gossip); i++) {
-        const struct gossip_member *member = gossip_at(gossip, i);
+        const struct gossip_node *member = gossip_at(gossip, i);
         if (member->state == GOSSIP_ALIVE && cluster_same_addr(&member->addr, &contact->addr)) {
             contact->id = member->id;
             contact->answered = true;

@@ -104,12 +104,12 @@ send_message(struct skein_cluster *cluster, const struct skein_public_key *to,
 }
 
 /* Returns a live member that knows the founders, or NULL. */
-static const struct gossip_member *
+static const struct gossip_node *
 refresh_view(struct skein_cluster *cluster)
 {
     struct founding *founding = cluster->founding;
     struct formation_view *view = &founding->view;
-    const struct gossip_member *formed = NULL;
+    const struct gossip_node *formed = NULL;
     uint64_t digest = 0, formed_count = 0;
     uint32_t answered_count = 0;
     founding->obstacle = discovery_listed_count(cluster->discovery, &view->listed_count)
@@ -120,7 +120,7 @@ refresh_view(struct skein_cluster *cluster)
         founding->machine.request.kind = 0;
     view->count = 0;
     for (uint32_t i = 0; i < gossip_count(cluster->gossip); i++) {
-        const struct gossip_member *member = gossip_at(cluster->gossip, i);
+        const struct gossip_node *member = gossip_at(cluster->gossip, i);
         struct cluster_meta meta;
         cluster_describe(member, &meta);
         if (meta.formed)
@@ -213,7 +213,7 @@ static void
 tick(struct skein_cluster *cluster)
 {
     struct founding *founding = cluster->founding;
-    const struct gossip_member *formed = refresh_view(cluster);
+    const struct gossip_node *formed = refresh_view(cluster);
     struct formation_output output;
     if (formed) {
         send_message(cluster, &formed->id, &(struct formation_message){FORMATION_ASK});

@@ -19,7 +19,7 @@ gossip_open(const struct gossip_options *options, uint64_t now_ns)
     list_init(&gossip->broadcasts);
     gossip->sequence = (uint32_t)prng_next(&gossip->prng);
     gossip->probe.end_ns = now_ns + prng_below(&gossip->prng, options->probe_ns);
-    report_set(gossip, member_table_add(gossip, &options->id), GOSSIP_ALIVE, options->incarnation,
+    report_set(gossip, node_table_add(gossip, &options->id), GOSSIP_ALIVE, options->incarnation,
                now_ns);
     return gossip;
 }
@@ -29,13 +29,13 @@ gossip_close(struct gossip *gossip)
 {
     if (!gossip)
         return;
-    member_table_check(gossip);
+    node_table_check(gossip);
     broadcast_deinit(gossip);
     for (size_t i = 0; i < gossip->count; i++) {
-        mem_free(gossip->members[i]->meta);
-        mem_free(gossip->members[i]);
+        mem_free(gossip->nodes[i]->meta);
+        mem_free(gossip->nodes[i]);
     }
-    mem_free(gossip->members);
+    mem_free(gossip->nodes);
     mem_free(gossip->table);
     mem_free(gossip->suspects);
     mem_free(gossip);
@@ -50,27 +50,27 @@ gossip_stats(const struct gossip *gossip)
 void
 gossip_set_self(struct gossip *gossip, const struct skein_addr *addr, struct bytes meta)
 {
-    struct gossip_member *self = gossip_self(gossip);
+    struct gossip_node *self = gossip_self(gossip);
     skein_assert(meta.count <= GOSSIP_META_BYTES_MAX);
     report_take_details(self, addr, meta);
     report_set(gossip, self, self->state, self->incarnation + 1, self->since_ns);
 }
 
-/* Nobody waits for an answer, so several members hear it at once and pass it on. */
+/* Nobody waits for an answer, so several nodes hear it at once and pass it on. */
 void
 gossip_leave(struct gossip *gossip, uint64_t now_ns)
 {
-    struct gossip_member *self = gossip_self(gossip);
+    struct gossip_node *self = gossip_self(gossip);
     uint32_t told = 0;
     report_set(gossip, self, GOSSIP_LEFT, self->incarnation + 1, now_ns);
     for (size_t i = 1; i < gossip->count && told < FAREWELLS; i++) {
-        const struct gossip_member *member = gossip->members[i];
+        const struct gossip_node *node = gossip->nodes[i];
         struct packet packet;
-        if (!gossip_is_live(member))
+        if (!gossip_is_live(node))
             continue;
-        packet_begin(gossip, &packet, PACKET_RUMOR, &member->id, 0);
+        packet_begin(gossip, &packet, PACKET_RUMOR, &node->id, 0);
         packet_add_news(gossip, &packet, now_ns);
-        packet_send(gossip, &packet, &member->addr);
+        packet_send(gossip, &packet, &node->addr);
         told++;
     }
 }
@@ -78,14 +78,14 @@ gossip_leave(struct gossip *gossip, uint64_t now_ns)
 void
 gossip_send_direct(struct gossip *gossip, const struct skein_public_key *to, struct bytes data)
 {
-    const struct gossip_member *member = member_table_find(gossip, to);
+    const struct gossip_node *node = node_table_find(gossip, to);
     struct packet packet;
     skein_assert(data.count <= GOSSIP_DIRECT_BYTES_MAX);
-    if (!member)
+    if (!node)
         return;
     packet_begin(gossip, &packet, PACKET_DIRECT, to, 0);
     packet_put(&packet, data.data, data.count);
-    packet_send(gossip, &packet, &member->addr);
+    packet_send(gossip, &packet, &node->addr);
 }
 
 static bool
@@ -109,11 +109,11 @@ static void
 answer_ping(struct gossip *gossip, const struct skein_public_key *sender,
             const struct skein_addr *from, uint32_t sequence, uint64_t now_ns)
 {
-    const struct gossip_member *member = member_table_find(gossip, sender);
+    const struct gossip_node *node = node_table_find(gossip, sender);
     struct packet packet;
     packet_begin(gossip, &packet, PACKET_ACK, sender, sequence);
-    if (member && member->state != GOSSIP_ALIVE)
-        (void)packet_put_record(&packet, member); /* so that it can refute */
+    if (node && node->state != GOSSIP_ALIVE)
+        (void)packet_put_record(&packet, node); /* so that it can refute */
     packet_add_news(gossip, &packet, now_ns);
     packet_send(gossip, &packet, from);
 }
@@ -125,12 +125,12 @@ answer_ping(struct gossip *gossip, const struct skein_public_key *sender,
 static void
 compare_digests(struct gossip *gossip, const struct skein_public_key *sender, uint64_t digest)
 {
-    const struct gossip_member *member = member_table_find(gossip, sender);
+    const struct gossip_node *node = node_table_find(gossip, sender);
     gossip->mismatch_count = digest == gossip->digest ? 0 : gossip->mismatch_count + 1;
-    if (gossip->mismatch_count < MISMATCHES_MAX || !member)
+    if (gossip->mismatch_count < MISMATCHES_MAX || !node)
         return;
     gossip->mismatch_count = 0;
-    gossip->options.handler.on_diverged(gossip->options.handler.owner, member);
+    gossip->options.handler.on_diverged(gossip->options.handler.owner, node);
 }
 
 static bool
@@ -193,27 +193,27 @@ spread_rumors(struct gossip *gossip, uint64_t now_ns)
 {
     gossip->next_rumor_ns = now_ns + gossip->options.probe_ns / RUMORS_PER_INTERVAL;
     for (uint32_t i = 0; i < RUMOR_FANOUT && has_news(gossip); i++) {
-        const struct gossip_member *member = member_table_pick(gossip, GOSSIP_ALIVE, NULL);
+        const struct gossip_node *node = node_table_pick(gossip, GOSSIP_ALIVE, NULL);
         struct packet packet;
-        if (!member)
+        if (!node)
             return;
-        packet_begin(gossip, &packet, PACKET_RUMOR, &member->id, 0);
+        packet_begin(gossip, &packet, PACKET_RUMOR, &node->id, 0);
         packet_add_news(gossip, &packet, now_ns);
-        packet_send(gossip, &packet, &member->addr);
+        packet_send(gossip, &packet, &node->addr);
     }
 }
 
-/* A failed member may only be cut off. The whole cluster pings it about once per upkeep. */
+/* A failed node may only be cut off. The whole cluster pings it about once per upkeep. */
 static void
 upkeep(struct gossip *gossip, uint64_t now_ns)
 {
     uint64_t failed = gossip->stats.member_counts[GOSSIP_FAILED];
     gossip->next_upkeep_ns = now_ns + gossip->options.probe_ns * UPKEEP_INTERVALS;
     if (failed && prng_chance(&gossip->prng, failed, gossip_live_count(gossip)))
-        probe_ping(gossip, member_table_pick(gossip, GOSSIP_FAILED, NULL), ++gossip->sequence,
+        probe_ping(gossip, node_table_pick(gossip, GOSSIP_FAILED, NULL), ++gossip->sequence,
                    now_ns);
     if (gossip_live_count(gossip) < gossip->count && now_ns > gossip->options.forget_ns)
-        member_table_forget(gossip, now_ns - gossip->options.forget_ns);
+        node_table_forget(gossip, now_ns - gossip->options.forget_ns);
 }
 
 uint64_t

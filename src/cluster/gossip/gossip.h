@@ -34,7 +34,7 @@ enum gossip_event {
     GOSSIP_ON_LEFT,
 };
 
-struct gossip_member {
+struct gossip_node {
     struct skein_public_key id;
     struct skein_addr addr;
     enum gossip_state state;
@@ -42,25 +42,25 @@ struct gossip_member {
     uint8_t sends_left; /* how many more packets carry its record */
     uint8_t accuser_count;
     uint8_t *meta;
-    uint64_t incarnation; /* only the member itself raises it */
+    uint64_t incarnation; /* only the node itself raises it */
     uint64_t since_ns;    /* in this state */
     uint32_t accusers[GOSSIP_CONFIRMATIONS + 1];
     struct skein_list update_link;
 };
 
 static inline bool
-gossip_is_live(const struct gossip_member *member)
+gossip_is_live(const struct gossip_node *node)
 {
-    return member->state <= GOSSIP_SUSPECT;
+    return node->state <= GOSSIP_SUSPECT;
 }
 
 /* None of these may call back into the machine, except that on_direct may send and read. */
 struct gossip_handler {
     void *owner;
     void (*send)(void *owner, const struct skein_addr *to, struct bytes packet);
-    void (*on_event)(void *owner, enum gossip_event event, const struct gossip_member *member);
-    /* Exchange the whole state with @member (gossip_state_encode), because the two views differ. */
-    void (*on_diverged)(void *owner, const struct gossip_member *member);
+    void (*on_event)(void *owner, enum gossip_event event, const struct gossip_node *node);
+    /* Exchange the whole state with @node (gossip_state_encode), because the two views differ. */
+    void (*on_diverged)(void *owner, const struct gossip_node *node);
     void (*on_broadcast)(void *owner, const struct skein_public_key *origin, struct bytes data);
     void (*on_direct)(void *owner, const struct skein_public_key *from, struct bytes data);
 };
@@ -70,7 +70,7 @@ struct gossip_options {
     uint64_t incarnation; /* best above those of earlier processes; otherwise it is raised later */
     uint64_t seed;
     uint64_t probe_ns;
-    uint64_t forget_ns; /* how long a member that failed or left stays listed */
+    uint64_t forget_ns; /* how long a node that failed or left stays listed */
     uint32_t member_count_max;
     struct gossip_handler handler;
 };
@@ -80,7 +80,7 @@ struct gossip_stats {
     uint64_t sent_count, sent_bytes;
     uint64_t refuted_count;   /* reports of this node's own failure */
     uint64_t malformed_count; /* packets and states */
-    uint64_t overflow_count;  /* members and broadcasts beyond the limits */
+    uint64_t overflow_count;  /* nodes and broadcasts beyond the limits */
     uint64_t health_score;    /* 0 to 8; probes are slower by this many intervals */
 };
 
@@ -106,15 +106,15 @@ int gossip_state_merge(struct gossip *gossip, struct bytes state, uint64_t now_n
 
 /* gossip_broadcast - **Returns** 0; -SKEIN_EAGAIN if too many are in flight. */
 int gossip_broadcast(struct gossip *gossip, struct bytes data, uint64_t now_ns) SKEIN_MUST_CHECK;
-/* gossip_send_direct - one unreliable packet to a listed member. */
+/* gossip_send_direct - one unreliable packet to a listed node. */
 void gossip_send_direct(struct gossip *gossip, const struct skein_public_key *to,
                         struct bytes data);
 
-/* Members stay valid until the next gossip_tick. Index 0 is this node. */
+/* Nodes stay valid until the next gossip_tick. Index 0 is this node. */
 uint32_t gossip_count(const struct gossip *gossip);
-const struct gossip_member *gossip_at(const struct gossip *gossip, uint32_t index);
-const struct gossip_member *gossip_find(const struct gossip *gossip,
-                                        const struct skein_public_key *id);
+const struct gossip_node *gossip_at(const struct gossip *gossip, uint32_t index);
+const struct gossip_node *gossip_find(const struct gossip *gossip,
+                                      const struct skein_public_key *id);
 const struct gossip_stats *gossip_stats(const struct gossip *gossip);
 
 #endif

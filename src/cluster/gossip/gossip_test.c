@@ -18,7 +18,7 @@ start(struct gossip_net *net, uint32_t count, uint32_t loss_per_mille, uint64_t 
     gossip_net_run(net, 5 * SECOND_NS);
 }
 
-static const struct gossip_member *
+static const struct gossip_node *
 view(const struct gossip_net *net, uint32_t of, uint32_t about)
 {
     return gossip_find(net->nodes[of].gossip, &net->nodes[about].id);

@@ -13,8 +13,8 @@
 enum packet_type {
     PACKET_PING = 1,
     PACKET_ACK,
-    PACKET_PING_FOR, /* probe another member on the sender's behalf */
-    PACKET_NACK,     /* that member has not answered, but the helper is alive */
+    PACKET_PING_FOR, /* probe another node on the sender's behalf */
+    PACKET_NACK,     /* that node has not answered, but the helper is alive */
     PACKET_RUMOR,    /* only records */
     PACKET_DIRECT,
 };
@@ -24,7 +24,7 @@ struct packet {
     size_t count;
 };
 
-/* What one node says about a member. */
+/* What one node says about a node. */
 struct record {
     enum gossip_state state;
     struct skein_public_key id;
@@ -35,14 +35,14 @@ struct record {
 };
 
 struct probe {
-    struct gossip_member *target; /* NULL: answered, or none began */
+    struct gossip_node *target; /* NULL: answered, or none began */
     uint32_t sequence;
     uint32_t round; /* of the three in one interval */
     uint32_t asked_count, nack_count;
     uint64_t round_ns, next_ns, end_ns;
 };
 
-/* A probe for another member. */
+/* A probe for another node. */
 struct relay {
     uint64_t nack_ns; /* 0: sent */
     uint32_t sequence, asker_sequence;
@@ -60,14 +60,14 @@ struct gossip {
     struct prng prng;
     struct gossip_stats stats;
 
-    struct gossip_member **members; /* this node, then the others in the order of probing */
+    struct gossip_node **nodes; /* this node, then the others in the order of probing */
     size_t count, capacity;
-    struct gossip_member **table; /* open addressing by id */
+    struct gossip_node **table; /* open addressing by id */
     size_t table_size;
-    uint64_t digest; /* of the live members and their incarnations */
-    struct gossip_member **suspects;
+    uint64_t digest; /* of the live nodes and their incarnations */
+    struct gossip_node **suspects;
     size_t suspect_count, suspect_capacity;
-    struct skein_list updates; /* members whose records are being spread */
+    struct skein_list updates; /* nodes whose records are being spread */
 
     struct probe probe;
     size_t probe_index;
@@ -83,10 +83,10 @@ struct gossip {
     uint32_t seen_next;
 };
 
-static inline struct gossip_member *
+static inline struct gossip_node *
 gossip_self(const struct gossip *gossip)
 {
-    return gossip->members[0];
+    return gossip->nodes[0];
 }
 
 static inline uint64_t
@@ -96,23 +96,22 @@ gossip_live_count(const struct gossip *gossip)
 }
 
 /* ---- table.c ---- */
-struct gossip_member *member_table_find(const struct gossip *gossip,
-                                        const struct skein_public_key *id);
-/* member_table_add - a new member starts as FAILED with incarnation 0. NULL at the limit. */
-struct gossip_member *member_table_add(struct gossip *gossip, const struct skein_public_key *id);
-void member_table_forget(struct gossip *gossip, uint64_t before_ns);
-/* member_table_check - assert that the index, the counts and the lists agree. It takes linear time.
+struct gossip_node *node_table_find(const struct gossip *gossip, const struct skein_public_key *id);
+/* node_table_add - a new node starts as FAILED with incarnation 0. NULL at the limit. */
+struct gossip_node *node_table_add(struct gossip *gossip, const struct skein_public_key *id);
+void node_table_forget(struct gossip *gossip, uint64_t before_ns);
+/* node_table_check - assert that the index, the counts and the lists agree. It takes linear time.
  */
-void member_table_check(const struct gossip *gossip);
-/* member_table_pick - a random other member in @state, except @except; or NULL. */
-struct gossip_member *member_table_pick(struct gossip *gossip, enum gossip_state state,
-                                        const struct gossip_member *except);
+void node_table_check(const struct gossip *gossip);
+/* node_table_pick - a random other node in @state, except @except; or NULL. */
+struct gossip_node *node_table_pick(struct gossip *gossip, enum gossip_state state,
+                                    const struct gossip_node *except);
 
 /* ---- report.c ---- */
-/* report_set - change a member's state and incarnation, and spread the news. */
-void report_set(struct gossip *gossip, struct gossip_member *member, enum gossip_state state,
+/* report_set - change a node's state and incarnation, and spread the news. */
+void report_set(struct gossip *gossip, struct gossip_node *node, enum gossip_state state,
                 uint64_t incarnation, uint64_t now_ns);
-void report_take_details(struct gossip_member *member, const struct skein_addr *addr,
+void report_take_details(struct gossip_node *node, const struct skein_addr *addr,
                          struct bytes meta);
 void report_apply(struct gossip *gossip, const struct record *record, uint64_t now_ns);
 /* report_expire - declare suspects failed whose time is up. Returns when the next one's is. */
@@ -124,8 +123,8 @@ void packet_put(struct packet *packet, const void *data, size_t count);
 void packet_put_uint(struct packet *packet, uint64_t value, size_t bytes);
 void packet_begin(const struct gossip *gossip, struct packet *packet, enum packet_type type,
                   const struct skein_public_key *to, uint32_t sequence);
-/* packet_put_record - what this node holds about @member. False if it does not fit. */
-bool packet_put_record(struct packet *packet, const struct gossip_member *member);
+/* packet_put_record - what this node holds about @node. False if it does not fit. */
+bool packet_put_record(struct packet *packet, const struct gossip_node *node);
 bool packet_get_record(struct wire_reader *in, struct record *out_record);
 /* packet_add_news - fill the rest of the packet with pending records and broadcasts. */
 void packet_add_news(struct gossip *gossip, struct packet *packet, uint64_t now_ns);
@@ -133,7 +132,7 @@ void packet_send(struct gossip *gossip, const struct packet *packet, const struc
 
 /* ---- probe.c ---- */
 uint64_t probe_tick(struct gossip *gossip, uint64_t now_ns);
-void probe_ping(struct gossip *gossip, const struct gossip_member *member, uint32_t sequence,
+void probe_ping(struct gossip *gossip, const struct gossip_node *node, uint32_t sequence,
                 uint64_t now_ns);
 void probe_on_ack(struct gossip *gossip, uint32_t sequence);
 void probe_on_nack(struct gossip *gossip, uint32_t sequence);

@@ -31,29 +31,29 @@ packet_begin(const struct gossip *gossip, struct packet *packet, enum packet_typ
 }
 
 static bool
-put_record_as(struct packet *packet, const struct gossip_member *member, enum gossip_state state)
+put_record_as(struct packet *packet, const struct gossip_node *node, enum gossip_state state)
 {
-    size_t extra = state == GOSSIP_ALIVE ? 20u + member->meta_bytes : 4;
+    size_t extra = state == GOSSIP_ALIVE ? 20u + node->meta_bytes : 4;
     if (packet->count + 41 + extra > sizeof packet->data)
         return false;
     packet_put_uint(packet, state, 1);
-    packet_put(packet, &member->id, sizeof member->id);
-    packet_put_uint(packet, member->incarnation, 8);
+    packet_put(packet, &node->id, sizeof node->id);
+    packet_put_uint(packet, node->incarnation, 8);
     if (state == GOSSIP_ALIVE) {
-        packet_put(packet, member->addr.ip, sizeof member->addr.ip);
-        packet_put_uint(packet, member->addr.port, 2);
-        packet_put_uint(packet, member->meta_bytes, 2);
-        packet_put(packet, member->meta, member->meta_bytes);
+        packet_put(packet, node->addr.ip, sizeof node->addr.ip);
+        packet_put_uint(packet, node->addr.port, 2);
+        packet_put_uint(packet, node->meta_bytes, 2);
+        packet_put(packet, node->meta, node->meta_bytes);
     } else if (state == GOSSIP_SUSPECT) {
-        packet_put_uint(packet, member->accusers[member->accuser_count - 1], 4);
+        packet_put_uint(packet, node->accusers[node->accuser_count - 1], 4);
     }
     return true;
 }
 
 bool
-packet_put_record(struct packet *packet, const struct gossip_member *member)
+packet_put_record(struct packet *packet, const struct gossip_node *node)
 {
-    return put_record_as(packet, member, member->state);
+    return put_record_as(packet, node, node->state);
 }
 
 bool
@@ -87,13 +87,13 @@ packet_add_news(struct gossip *gossip, struct packet *packet, uint64_t now_ns)
     struct skein_list sent, *link;
     list_init(&sent);
     while (!list_is_empty(&gossip->updates)) {
-        struct gossip_member *member =
-            LIST_ENTRY(gossip->updates.next, struct gossip_member, update_link);
-        if (!packet_put_record(packet, member))
+        struct gossip_node *node =
+            LIST_ENTRY(gossip->updates.next, struct gossip_node, update_link);
+        if (!packet_put_record(packet, node))
             break;
-        list_remove(&member->update_link);
-        if (--member->sends_left > 0)
-            list_push_back(&sent, &member->update_link);
+        list_remove(&node->update_link);
+        if (--node->sends_left > 0)
+            list_push_back(&sent, &node->update_link);
     }
     while ((link = list_pop_front(&sent)))
         list_push_back(&gossip->updates, link);
@@ -114,10 +114,10 @@ void
 gossip_state_encode(const struct gossip *gossip, struct wire_writer *out)
 {
     for (size_t i = 0; i < gossip->count; i++) {
-        const struct gossip_member *member = gossip->members[i];
+        const struct gossip_node *node = gossip->nodes[i];
         struct packet record;
         record.count = 0;
-        (void)put_record_as(&record, member, gossip_is_live(member) ? GOSSIP_ALIVE : member->state);
+        (void)put_record_as(&record, node, gossip_is_live(node) ? GOSSIP_ALIVE : node->state);
         wire_put_raw(out, record.data, record.count);
     }
 }
@@ -137,6 +137,6 @@ gossip_state_merge(struct gossip *gossip, struct bytes state, uint64_t now_ns)
     }
     /* What a newcomer has just learned is news to nobody else. */
     for (size_t i = 1; was_alone && i < gossip->count; i++)
-        list_remove(&gossip->members[i]->update_link);
+        list_remove(&gossip->nodes[i]->update_link);
     return 0;
 }

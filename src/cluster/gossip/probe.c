@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Failure detection. Each interval probes one member in up to three rounds: directly, and then
+ * Failure detection. Each interval probes one node in up to three rounds: directly, and then
  * twice both directly and through helpers. With SWIM's single indirect round, 5 % packet loss would
  * make a cluster of 1,000 nodes suspect a healthy one every second.
  */
@@ -18,26 +18,26 @@ probe_adjust_health(struct gossip *gossip, int64_t change)
 }
 
 void
-probe_ping(struct gossip *gossip, const struct gossip_member *member, uint32_t sequence,
+probe_ping(struct gossip *gossip, const struct gossip_node *node, uint32_t sequence,
            uint64_t now_ns)
 {
     struct packet packet;
-    packet_begin(gossip, &packet, PACKET_PING, &member->id, sequence);
+    packet_begin(gossip, &packet, PACKET_PING, &node->id, sequence);
     /* The accused hears of it first, and refutes in its answer (Lifeguard's buddy system). */
-    if (member->state != GOSSIP_ALIVE)
-        (void)packet_put_record(&packet, member);
-    if (gossip_is_live(member))
+    if (node->state != GOSSIP_ALIVE)
+        (void)packet_put_record(&packet, node);
+    if (gossip_is_live(node))
         packet_add_news(gossip, &packet, now_ns);
-    packet_send(gossip, &packet, &member->addr);
+    packet_send(gossip, &packet, &node->addr);
 }
 
-static struct gossip_member *
+static struct gossip_node *
 next_target(struct gossip *gossip)
 {
     for (size_t i = 1; i < gossip->count; i++) {
         gossip->probe_index = gossip->probe_index % (gossip->count - 1) + 1;
-        if (gossip_is_live(gossip->members[gossip->probe_index]))
-            return gossip->members[gossip->probe_index];
+        if (gossip_is_live(gossip->nodes[gossip->probe_index]))
+            return gossip->nodes[gossip->probe_index];
     }
     return NULL;
 }
@@ -63,7 +63,7 @@ ask_helpers(struct gossip *gossip, uint64_t now_ns)
     struct probe *probe = &gossip->probe;
     probe_ping(gossip, probe->target, probe->sequence, now_ns);
     for (uint32_t i = 0; i < HELPERS; i++) {
-        const struct gossip_member *helper = member_table_pick(gossip, GOSSIP_ALIVE, probe->target);
+        const struct gossip_node *helper = node_table_pick(gossip, GOSSIP_ALIVE, probe->target);
         struct packet packet;
         if (!helper)
             return;
@@ -161,7 +161,7 @@ probe_on_request(struct gossip *gossip, const struct skein_public_key *asker,
                  const struct skein_addr *asker_addr, uint32_t sequence,
                  const struct skein_public_key *target, uint64_t now_ns)
 {
-    const struct gossip_member *member = member_table_find(gossip, target);
+    const struct gossip_node *node = node_table_find(gossip, target);
     struct relay *relay = &gossip->relays[gossip->relay_next++ % GOSSIP_RELAYS_MAX];
     /* The nack must arrive within the asker's round. */
     *relay = (struct relay){.nack_ns = now_ns + gossip->options.probe_ns / ROUNDS * 3 / 4,
@@ -170,6 +170,6 @@ probe_on_request(struct gossip *gossip, const struct skein_public_key *asker,
                             .asker_addr = *asker_addr,
                             .asker = *asker,
                             .open = true};
-    if (member)
-        probe_ping(gossip, member, relay->sequence, now_ns);
+    if (node)
+        probe_ping(gossip, node, relay->sequence, now_ns);
 }

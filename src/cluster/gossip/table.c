@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The members, by id and in a random order. */
+/* The nodes, by id and in a random order. */
 #include "cluster/gossip/internal.h"
 
 /* Ids are public keys of admitted nodes, so their first bytes are a good hash. */
-static struct gossip_member **
+static struct gossip_node **
 slot_of(const struct gossip *gossip, const struct skein_public_key *id)
 {
     size_t mask = gossip->table_size - 1, at = wire_load(id->bytes, 8) & mask;
@@ -18,98 +18,97 @@ rebuild(struct gossip *gossip)
     mem_free(gossip->table);
     for (gossip->table_size = 16; gossip->table_size < 3 * gossip->count;)
         gossip->table_size *= 2;
-    gossip->table = mem_zalloc(gossip->table_size * sizeof(struct gossip_member *));
+    gossip->table = mem_zalloc(gossip->table_size * sizeof(struct gossip_node *));
     for (size_t i = 0; i < gossip->count; i++)
-        *slot_of(gossip, &gossip->members[i]->id) = gossip->members[i];
+        *slot_of(gossip, &gossip->nodes[i]->id) = gossip->nodes[i];
 }
 
-struct gossip_member *
-member_table_find(const struct gossip *gossip, const struct skein_public_key *id)
+struct gossip_node *
+node_table_find(const struct gossip *gossip, const struct skein_public_key *id)
 {
     return *slot_of(gossip, id);
 }
 
-struct gossip_member *
-member_table_add(struct gossip *gossip, const struct skein_public_key *id)
+struct gossip_node *
+node_table_add(struct gossip *gossip, const struct skein_public_key *id)
 {
-    /* Dead members must not keep a live one out. */
+    /* Dead nodes must not keep a live one out. */
     if (gossip->count >= gossip->options.member_count_max &&
         gossip_live_count(gossip) < gossip->count)
-        member_table_forget(gossip, UINT64_MAX);
+        node_table_forget(gossip, UINT64_MAX);
     if (gossip->count >= gossip->options.member_count_max) {
         gossip->stats.overflow_count++;
         return NULL;
     }
-    struct gossip_member *member = mem_zalloc(sizeof *member);
-    member->id = *id;
-    member->state = GOSSIP_FAILED;
+    struct gossip_node *node = mem_zalloc(sizeof *node);
+    node->id = *id;
+    node->state = GOSSIP_FAILED;
     gossip->stats.member_counts[GOSSIP_FAILED]++;
 
     /* A random place gives every node its own order of probing (SWIM, section 4.3). */
     size_t at = gossip->count ? 1 + prng_below(&gossip->prng, gossip->count) : 0;
-    mem_grow(&gossip->members, &gossip->capacity, gossip->count, sizeof(struct gossip_member *));
-    gossip->members[gossip->count] = member;
-    gossip->members[gossip->count++] = gossip->members[at];
-    gossip->members[at] = member;
+    mem_grow(&gossip->nodes, &gossip->capacity, gossip->count, sizeof(struct gossip_node *));
+    gossip->nodes[gossip->count] = node;
+    gossip->nodes[gossip->count++] = gossip->nodes[at];
+    gossip->nodes[at] = node;
     if (2 * gossip->count > gossip->table_size)
         rebuild(gossip);
     else
-        *slot_of(gossip, id) = member;
-    return member;
+        *slot_of(gossip, id) = node;
+    return node;
 }
 
 void
-member_table_forget(struct gossip *gossip, uint64_t before_ns)
+node_table_forget(struct gossip *gossip, uint64_t before_ns)
 {
     size_t kept = 1;
     for (size_t i = 1; i < gossip->count; i++) {
-        struct gossip_member *member = gossip->members[i];
-        if (gossip_is_live(member) || member->since_ns >= before_ns) {
-            gossip->members[kept++] = member;
+        struct gossip_node *node = gossip->nodes[i];
+        if (gossip_is_live(node) || node->since_ns >= before_ns) {
+            gossip->nodes[kept++] = node;
             continue;
         }
-        if (gossip->probe.target == member)
+        if (gossip->probe.target == node)
             gossip->probe.target = NULL;
-        gossip->stats.member_counts[member->state]--;
-        list_remove(&member->update_link);
-        mem_free(member->meta);
-        mem_free(member);
+        gossip->stats.member_counts[node->state]--;
+        list_remove(&node->update_link);
+        mem_free(node->meta);
+        mem_free(node);
     }
     if (kept == gossip->count)
         return;
     gossip->count = kept;
     rebuild(gossip);
-    member_table_check(gossip);
+    node_table_check(gossip);
 }
 
 void
-member_table_check(const struct gossip *gossip)
+node_table_check(const struct gossip *gossip)
 {
     uint64_t counts[GOSSIP_STATE_COUNT] = {0};
     size_t indexed_count = 0;
     for (size_t i = 0; i < gossip->table_size; i++)
         indexed_count += gossip->table[i] != NULL;
     for (size_t i = 0; i < gossip->count; i++)
-        counts[gossip->members[i]->state]++;
+        counts[gossip->nodes[i]->state]++;
     skein_assert(indexed_count == gossip->count && 2 * indexed_count <= gossip->table_size);
     skein_assert(memcmp(counts, gossip->stats.member_counts, sizeof counts) == 0);
     skein_assert(gossip->suspect_count == counts[GOSSIP_SUSPECT]);
     list_for_each (link, &gossip->updates) {
-        const struct gossip_member *member = LIST_ENTRY(link, struct gossip_member, update_link);
-        skein_assert(member->sends_left > 0 && member_table_find(gossip, &member->id) == member);
+        const struct gossip_node *node = LIST_ENTRY(link, struct gossip_node, update_link);
+        skein_assert(node->sends_left > 0 && node_table_find(gossip, &node->id) == node);
     }
 }
 
-struct gossip_member *
-member_table_pick(struct gossip *gossip, enum gossip_state state,
-                  const struct gossip_member *except)
+struct gossip_node *
+node_table_pick(struct gossip *gossip, enum gossip_state state, const struct gossip_node *except)
 {
     size_t others = gossip->count - 1;
     size_t start = others ? prng_below(&gossip->prng, others) : 0;
     for (size_t i = 0; i < others; i++) {
-        struct gossip_member *member = gossip->members[1 + (start + i) % others];
-        if (member->state == state && member != except)
-            return member;
+        struct gossip_node *node = gossip->nodes[1 + (start + i) % others];
+        if (node->state == state && node != except)
+            return node;
     }
     return NULL;
 }
@@ -120,15 +119,15 @@ gossip_count(const struct gossip *gossip)
     return (uint32_t)gossip->count;
 }
 
-const struct gossip_member *
+const struct gossip_node *
 gossip_at(const struct gossip *gossip, uint32_t index)
 {
     skein_assert(index < gossip->count);
-    return gossip->members[index];
+    return gossip->nodes[index];
 }
 
-const struct gossip_member *
+const struct gossip_node *
 gossip_find(const struct gossip *gossip, const struct skein_public_key *id)
 {
-    return member_table_find(gossip, id);
+    return node_table_find(gossip, id);
 }

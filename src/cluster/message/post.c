@@ -157,7 +157,7 @@ skein_cluster_send_tag(struct skein_cluster *cluster, const char *tag, const voi
     struct addressee *to = mem_alloc(gossip_count(cluster->gossip) * sizeof to[0]);
     size_t found = 0;
     for (uint32_t i = 0; i < gossip_count(cluster->gossip); i++) {
-        const struct gossip_member *member = gossip_at(cluster->gossip, i);
+        const struct gossip_node *member = gossip_at(cluster->gossip, i);
         struct cluster_meta meta;
         cluster_describe(member, &meta);
         if (gossip_is_live(member) && skein_cluster_has_tag(&meta.member, tag))

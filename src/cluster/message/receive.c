@@ -15,7 +15,7 @@ transport_connect(const struct skein_msg_place *place, struct skein_stream **out
 {
     const struct channel *channel = place->options;
     struct skein_cluster *cluster = channel->post->cluster;
-    const struct gossip_member *member = gossip_find(cluster->gossip, &channel->to);
+    const struct gossip_node *member = gossip_find(cluster->gossip, &channel->to);
     if (!member)
         return -SKEIN_ENOTFOUND;
     struct skein_addr addr = member->addr;

@@ -46,7 +46,7 @@ get_text(struct wire_reader *in, char *out_text, size_t capacity)
 }
 
 void
-cluster_describe(const struct gossip_member *member, struct cluster_meta *out_meta)
+cluster_describe(const struct gossip_node *member, struct cluster_meta *out_meta)
 {
     struct wire_reader in = wire_reader_of(member->meta, member->meta_bytes);
     uint8_t flags = wire_get_u8(&in);
@@ -78,7 +78,7 @@ cluster_announce(struct skein_cluster *cluster)
 }
 
 static struct skein_cluster_member
-public_member(const struct gossip_member *member)
+public_member(const struct gossip_node *member)
 {
     struct cluster_meta meta;
     cluster_describe(member, &meta);
@@ -103,7 +103,7 @@ skein_cluster_find(struct skein_cluster *cluster, const struct skein_public_key 
 {
     OBJECT_CHECK(cluster);
     OWNER_CHECK(cluster->shard);
-    const struct gossip_member *member = gossip_find(cluster->gossip, id);
+    const struct gossip_node *member = gossip_find(cluster->gossip, id);
     if (!member)
         return -SKEIN_ENOTFOUND;
     *out_member = public_member(member);
@@ -158,7 +158,7 @@ add_event(struct skein_cluster *cluster, enum skein_cluster_event_kind kind)
 }
 
 void
-cluster_on_event(void *owner, enum gossip_event event, const struct gossip_member *member)
+cluster_on_event(void *owner, enum gossip_event event, const struct gossip_node *member)
 {
     add_event(owner, (enum skein_cluster_event_kind)event)->member = public_member(member);
 }

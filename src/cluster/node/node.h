@@ -100,10 +100,10 @@ cluster_same_addr(const struct skein_addr *a, const struct skein_addr *b)
 /* ---- members.c ---- */
 /* cluster_is_text - UTF-8 without control characters, shorter than @capacity. */
 bool cluster_is_text(const char *text, size_t capacity);
-void cluster_describe(const struct gossip_member *member, struct cluster_meta *out_meta);
+void cluster_describe(const struct gossip_node *member, struct cluster_meta *out_meta);
 /* cluster_announce - spread cluster->self after a change. */
 void cluster_announce(struct skein_cluster *cluster);
-void cluster_on_event(void *owner, enum gossip_event event, const struct gossip_member *member);
+void cluster_on_event(void *owner, enum gossip_event event, const struct gossip_node *member);
 void cluster_on_broadcast(void *owner, const struct skein_public_key *origin, struct bytes data);
 
 /* ---- datagram.c ---- */

@@ -51,7 +51,7 @@ struct reconciler {
     char refusal[512]; /* logged when it changes */
 };
 
-void profile_read(const struct gossip_member *member, struct profile *out_profile);
+void profile_read(const struct gossip_node *member, struct profile *out_profile);
 bool profile_find(const struct reconciler *reconciler, const struct skein_public_key *key,
                   struct profile *out_profile);
 

@@ -60,7 +60,7 @@ read_cluster_id(const char *tags, uint8_t out_id[CLUSTER_ID_BYTES])
 }
 
 void
-profile_read(const struct gossip_member *member, struct profile *out_profile)
+profile_read(const struct gossip_node *member, struct profile *out_profile)
 {
     struct cluster_meta meta;
     cluster_describe(member, &meta);
@@ -79,7 +79,7 @@ bool
 profile_find(const struct reconciler *reconciler, const struct skein_public_key *key,
              struct profile *out_profile)
 {
-    const struct gossip_member *member = gossip_find(reconciler->cluster->gossip, key);
+    const struct gossip_node *member = gossip_find(reconciler->cluster->gossip, key);
     if (member)
         profile_read(member, out_profile);
     return member && out_profile->stage != STAGE_OTHER && !net_addr_is_unspecified(&member->addr);

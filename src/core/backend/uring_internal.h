@@ -143,7 +143,7 @@ struct uring_stream {
     bool filled; /* linked in filled_streams */
     struct skein_list due_link;
     struct backend_op *release; /* not NULL: the handle is to go elsewhere */
-    struct backend_op *direct;  /* under way by itself */
+    struct backend_op *direct;  /* in flight by itself */
     int *accepted;              /* connections nobody has taken yet: [first .. first + count) */
     size_t accepted_first, accepted_count, accepted_capacity;
     int end_result; /* 0: the peer's end; -errno */

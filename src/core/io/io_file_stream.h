@@ -24,7 +24,7 @@ struct stream_block {
     uint32_t done;             /* of them */
     enum backend_op_kind kind; /* read or write; the op may be a poll that precedes it */
     int result;                /* 0, or the op's error */
-    bool busy;                 /* an op is under way */
+    bool busy;                 /* an op is in flight */
 };
 
 struct stream_blocks {
@@ -43,7 +43,7 @@ struct stream_blocks {
 /* stream_blocks_open - zeroed but for what @options say. */
 void stream_blocks_open(struct stream_blocks *blocks, int handle,
                         const struct skein_file_stream_options *options);
-/* stream_blocks_close - waits for what is under way, whatever becomes of the fiber, but not for
+/* stream_blocks_close - waits for what is in flight, whatever becomes of the fiber, but not for
  * input that a pipe has yet to get. */
 void stream_blocks_close(struct stream_blocks *blocks);
 /* stream_block_begin - read or write @wanted bytes of the block at its offset. Does not suspend. */

@@ -309,7 +309,7 @@ writes_cancelled(void *arg)
     for (unsigned i = 0; i < BLOCK_COUNT; i++)
         CHECK(&disk->check,
               skein_file_writer_write(writer, block, BLOCK_BYTES, NULL, SKEIN_NEVER) == 0);
-    /* Every block is under way. */
+    /* Every block is in flight. */
     CHECK(&disk->check, skein_file_writer_write(writer, block, sizeof(block), NULL, SKEIN_NEVER) ==
                             -SKEIN_ECANCELED);
     CHECK(&disk->check, skein_file_writer_close(writer) == 0);

@@ -50,7 +50,7 @@ wait_for(int handle, uint32_t what, uint64_t deadline_ns)
     return (int)await_op(&op, deadline_ns);
 }
 
-/* The rest of what is under way. */
+/* The rest of what is in flight. */
 static int
 finish(struct backend_op *op, int64_t result, uint64_t deadline_ns)
 {

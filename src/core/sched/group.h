@@ -35,7 +35,7 @@ struct skein_group {
     struct skein_list ready;       /* fibers, FIFO */
     struct skein_list active_link; /* in its level; loose when nothing is ready */
     bool single;  /* the shard's only group: `ready` is all there is, active_link is not kept */
-    bool running; /* its slice is under way */
+    bool running; /* its slice is in progress */
     bool closed;  /* in its own slice, by a fiber that had left it: the slice's end frees it */
     uint32_t id;  /* in order of opening: breaks ties */
     uint32_t tag; /* of the name, the same on every shard; 0: the first group */

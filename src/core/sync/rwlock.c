@@ -17,7 +17,7 @@ skein_rwlock_init(struct skein_rwlock *lock)
     list_init(&lock->waiters);
 }
 
-/* Let in, from the front of the queue, whoever may come in now. */
+/* Admit the waiters at the front of the queue that may take the lock now. */
 static void
 admit(struct skein_rwlock *lock)
 {

@@ -46,7 +46,7 @@ fault_of(const uint8_t *raw, const struct wal_block *block, struct wal_position 
     if (fault || block->layout == WAL_LAYOUT_GROUPS)
         return fault;
     if (block->mark.alone)
-        return "senseless block head";
+        return "invalid block head";
     if (block->kind == WAL_BLOCK_CARRY && block->at.block != 1)
         return "carry block out of place";
     if (block->kind == WAL_BLOCK_CARRY && block->payload_bytes != WAL_CARRY_OLD_BYTES)

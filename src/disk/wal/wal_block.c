@@ -148,13 +148,13 @@ field_fault(const uint8_t *raw, const struct wal_block *block, size_t payload_by
         return "unknown kind of block";
     if (raw[5] > WAL_LAYOUT_SECTORS || raw[WAL_ALONE_AT] > 1 || !is_zero(raw + 45, 3) ||
         block->payload_bytes > payload_bytes_max)
-        return "senseless block head";
+        return "invalid block head";
     if (block->mark.group >= WAL_GROUPS_MAX || block->mark.group_count > WAL_GROUPS_MAX)
-        return "senseless mark";
+        return "invalid mark";
     if (block->count == 0 || block->count > WAL_BATCH_BLOCKS_MAX || block->number >= block->count)
-        return "senseless batch length";
+        return "invalid batch length";
     if (block->batch == 0 || block->at.block < 1u + block->number)
-        return "senseless batch number";
+        return "invalid batch number";
     if (block->at.block == 1 && block->kind != WAL_BLOCK_CARRY)
         return "carry block out of place";
     return NULL;

@@ -220,14 +220,14 @@ test_heads(void **state)
     for (unsigned layout = WAL_LAYOUT_GROUPS; layout <= WAL_LAYOUT_SECTORS; layout++) {
         EXPECT_REASON(b.kind = (enum wal_block_kind)1, "unknown kind of block");
         EXPECT_REASON(b.mark.group = WAL_GROUPS_MAX - 1, "");
-        EXPECT_REASON(b.mark.group = WAL_GROUPS_MAX, "senseless mark");
+        EXPECT_REASON(b.mark.group = WAL_GROUPS_MAX, "invalid mark");
         EXPECT_REASON(b.mark.group_count = WAL_GROUPS_MAX, "");
-        EXPECT_REASON(b.mark.group_count = WAL_GROUPS_MAX + 1, "senseless mark");
+        EXPECT_REASON(b.mark.group_count = WAL_GROUPS_MAX + 1, "invalid mark");
         EXPECT_REASON(b.count = WAL_BATCH_BLOCKS_MAX, "");
-        EXPECT_REASON(b.count = WAL_BATCH_BLOCKS_MAX + 1, "senseless batch length");
-        EXPECT_REASON(b.batch = 0, "senseless batch number");
+        EXPECT_REASON(b.count = WAL_BATCH_BLOCKS_MAX + 1, "invalid batch length");
+        EXPECT_REASON(b.batch = 0, "invalid batch number");
         EXPECT_REASON(b.at.block = 2, "");
-        EXPECT_REASON(b.at.block = 1, "senseless batch number");
+        EXPECT_REASON(b.at.block = 1, "invalid batch number");
         EXPECT_REASON((b.at.block = 1, b.number = 0), "carry block out of place");
         EXPECT_REASON(b.kind = WAL_BLOCK_CARRY, "");
     }
@@ -246,7 +246,7 @@ test_heads(void **state)
     wire_store(raw + 40, block.count, 2);
     assert_string_equal(wal_block_judge(raw, place, NOW, false).reason, "checksum does not match");
     wire_store(raw, crc32c(0, raw + 4, sizeof raw - 4), 4);
-    assert_string_equal(wal_block_judge(raw, place, NOW, false).reason, "senseless batch length");
+    assert_string_equal(wal_block_judge(raw, place, NOW, false).reason, "invalid batch length");
 }
 
 static void

@@ -22,7 +22,7 @@
 
 static char dir[256];
 
-/* What one group was told, and its write under way. */
+/* What one group was told, and its write in flight. */
 struct member {
     struct wal_write write;
     struct raft_hard_state hard_state;

@@ -129,7 +129,7 @@ test_scan_errors(void **state)
     bench_close(&bench);
 }
 
-/* Keys with long common beginnings come and go while a scan is under way; those that stay are all
+/* Keys with long common beginnings come and go while a scan is in progress; those that stay are all
  * returned. */
 static void
 test_scan_returns_what_stays(void **state)

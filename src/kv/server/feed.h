@@ -109,7 +109,7 @@ struct kv_follower {
     struct skein_waitq wanted, ended;
 };
 
-/* kv_follower_start - start following, unless that is under way, and notice a change of what is
+/* kv_follower_start - start following, unless that is in progress, and notice a change of what is
  * wanted. It ends by itself when nothing is. False: there is no memory. Does not suspend. */
 bool kv_follower_start(struct kv_server *server);
 /* kv_follower_on_map - the server has a new layout. Does not suspend. */

@@ -316,7 +316,7 @@ two_clients_came(struct fake *fake)
     return fake->server->clients.count == 2;
 }
 
-/* One client is idle, one has a batch under way and more commands behind it. */
+/* One client is idle, one has a batch in flight and more commands behind it. */
 static void
 stop_with_batch(struct fake *fake, uint64_t deadline_ns, bool open_gate, const char *wanted)
 {

@@ -148,8 +148,8 @@ begin_one(struct model *model, uint32_t id, uint64_t now_ns)
     model->pick_count++;
 }
 
-/* For every kind: drawn targets go down, come back, are removed and added while requests are under
- * way; nothing is picked that may not be, and every request that began is accounted for. */
+/* For every kind: drawn targets go down, come back, are removed and added while requests are in
+ * flight; nothing is picked that may not be, and every request that began is accounted for. */
 static void
 only_what_may_is_picked(void **state)
 {

@@ -160,7 +160,7 @@ reopening_lasts_longer_up_to_a_limit(void **state)
     assert_int_equal(breaker.until_ns, now_ns + 100 * MS);
 }
 
-/* Drawn calls that overlap: never more probes under way than the budget, and nothing wedges. */
+/* Drawn calls that overlap: never more probes in flight than the budget, and nothing wedges. */
 static void
 probes_never_exceed_the_budget(void **state)
 {

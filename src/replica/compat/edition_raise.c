@@ -108,7 +108,7 @@ edition_admits(const struct replica *replica, uint32_t node)
         return false;
     if (edition_covers(peer->edition, replica->edition))
         return true;
-    obs_log(OBS_ERROR, "replica", "a node of an older version is not let in",
+    obs_log(OBS_ERROR, "replica", "a node of an older version is not admitted",
             "node=%u from=%u reads=%u.%u edition=%u.%u remedy=\"start it with the newer version\"",
             replica->host->options.node, node, peer->edition.log, peer->edition.machine,
             replica->edition.log, replica->edition.machine);
@@ -146,7 +146,7 @@ edition_tick(struct replica *replica, uint64_t now_ns)
     if (!edition_covers(next, replica->edition) || edition_covers(replica->edition, next))
         return;
     struct bytes data = entry_of_edition(next, replica_stamp(replica));
-    /* Refused (too much is under way, a successor is awaited): the next time. */
+    /* Refused (too much is in flight, a successor is awaited): the next time. */
     if (raft_propose(replica->raft, data, &index, &term) == 0)
         replica_signal(replica);
     bytes_unref(&data);

@@ -58,7 +58,7 @@ SUM_READER(commit, figures_of(r).commit)
 SUM_READER(last, figures_of(r).last_index)
 SUM_READER(applied, r->applied_index)
 SUM_READER(log_bytes, figures_of(r).log_bytes)
-SUM_READER(senseless, figures_of(r).dropped)
+SUM_READER(invalid, figures_of(r).dropped)
 SUM_READER(leader_changes, r->leader_changes)
 SUM_READER(entries_applied, r->entries_applied)
 SUM_READER(proposals, r->counters.proposals)
@@ -241,7 +241,7 @@ static const struct {
     DROP("undecodable", SKEIN_FIELD(struct host, counters.undecodable_dropped)),
     DROP("inbox_full", SKEIN_FIELD(struct host, counters.inbox_dropped)),
     DROP("snapshot_busy", SKEIN_FIELD(struct host, counters.chunks_dropped)),
-    DROP("senseless", .read = read_senseless),
+    DROP("senseless", .read = read_invalid),
 #undef DROP
 };
 

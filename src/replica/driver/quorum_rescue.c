@@ -187,8 +187,8 @@ stage_group(struct rescue *rescue, struct replica *replica, const struct identit
     return rc;
 }
 
-/* The cluster whose disks are to be told. Who is recovered again before others were let in has left
- * nobody behind but those of the first time. */
+/* The cluster whose disks are to be told. Who is recovered again before others were admitted has
+ * left nobody behind but those of the first time. */
 static const uint8_t *
 left_behind(const struct host *host)
 {

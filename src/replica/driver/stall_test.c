@@ -36,7 +36,7 @@ write_one(void *arg)
     EXPECT(rc == 0 || rc == -SKEIN_EUNKNOWN);
 }
 
-/* The next durable write of the leader's stays under way. */
+/* The next durable write of the leader's stays in flight. */
 static uint32_t
 stall_leader(struct test_cluster *cluster, struct skein_scope *scope, char name[64])
 {

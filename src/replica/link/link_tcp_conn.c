@@ -69,7 +69,7 @@ link_tcp_carrier(const struct link_tcp_outbound *out)
 struct link_tcp_conn *
 link_tcp_standby(const struct link_tcp_outbound *out)
 {
-    /* What carries may have changed while a message was under way. */
+    /* What carries may have changed while a message was in flight. */
     const struct link_tcp_conn *busy =
         out->main.writing ? out->main.writing : link_tcp_carrier(out);
     return busy == out->dialled ? out->accepted : out->dialled;

@@ -273,7 +273,7 @@ goes_past_long_ones(struct fixture *f)
     go_past_long_ones(f, 1);
 }
 
-/* The one that is to carry comes while they are under way on the other. */
+/* The one that is to carry comes while they are in flight on the other. */
 static void
 goes_by_the_carrier(struct fixture *f)
 {

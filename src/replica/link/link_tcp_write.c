@@ -57,7 +57,7 @@ send_batch(struct link_tcp *tcp, struct skein_stream *stream, struct link_tcp_me
     return 0;
 }
 
-/* The one that stood by may have come to carry while a short message is under way on it. */
+/* The one that stood by may have come to carry while a short message is in flight on it. */
 static int
 wait_for_carrier(struct link_tcp_outbound *out)
 {

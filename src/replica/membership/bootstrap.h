@@ -30,7 +30,7 @@
  * Nodes with another number of groups do not listen to each other. Two nodes without a first
  * membership have to be configured with the same nodes, or they do not listen to each other. A node
  * that is to be added later names itself beside the members, who are bootstrapped: it hears of
- * their membership from them and waits to be let in.
+ * their membership from them and waits to be admitted.
  */
 
 enum bootstrap_state { BOOTSTRAP_UNINITIALIZED, BOOTSTRAP_MEMBER, BOOTSTRAP_JOINING };
@@ -126,7 +126,7 @@ void bootstrap_done(struct bootstrap *bootstrap, enum bootstrap_state state,
 void bootstrap_set_nodes(struct bootstrap *bootstrap, const uint32_t *nodes, uint32_t node_count);
 bool bootstrap_map_has(const struct bootstrap_map *map, uint64_t raft_id);
 
-/* bootstrap_compose - what to tell @to. @join: ask to be let in (when joining). */
+/* bootstrap_compose - what to tell @to. @join: ask to be admitted (when joining). */
 void bootstrap_compose(const struct bootstrap *bootstrap, uint32_t to, bool join,
                        struct bootstrap_message *out_message);
 /* bootstrap_waiting_for - describe the nodes for which an uninitialized node still waits. */

@@ -175,7 +175,7 @@ post(struct post *post, const struct host *host, const struct peer *peer)
     post->status_msgs[post->count++] = status_msg_of(host, peer);
 }
 
-/* Any of the status messages under way arrives, and is answered. */
+/* Any of the status messages in flight arrives, and is answered. */
 static void
 deliver(struct post *from, struct host *host, struct peer *peer, struct post *back,
         struct prng *prng)

@@ -101,7 +101,7 @@ has_only_held_writes(const struct replica *replica)
     return true;
 }
 
-/* Behind an entry that is under way, the next one collects writes; and after it, until most of
+/* Behind an entry that is in flight, the next one collects writes; and after it, until most of
  * those who wrote it are back. A half that is complete goes as soon as the other is committed. */
 static bool
 is_early(struct replica *replica, uint32_t count, size_t bytes, uint64_t now_ns)

@@ -248,7 +248,7 @@ add_learners(struct replica *replica)
         if (!candidate) {
             note(change,
                  "waits for node %u to be started, with node %u in its --peers, and to ask to be "
-                 "let in",
+                 "admitted",
                  peer->node, replica->host->options.node);
             return STAGE_WAITING;
         }

@@ -313,7 +313,7 @@ may_begin(const struct replica *replica, char out_why[512])
     }
     if (replica->change.status.state == REPLICA_CHANGE_RUNNING &&
         skein_now_ns() < replica->change.moved_ns + CHANGE_STUCK_NS) {
-        snprintf(out_why, 512, "another change of members is under way (%.200s)",
+        snprintf(out_why, 512, "another change of members is in progress (%.200s)",
                  replica->change.status.note);
         return -SKEIN_EBUSY;
     }

@@ -63,7 +63,7 @@ members_must_follow(struct replica *replica)
 }
 
 static bool
-is_under_way(const struct replica *replica, const struct member_change *wanted, uint64_t now_ns)
+is_in_progress(const struct replica *replica, const struct member_change *wanted, uint64_t now_ns)
 {
     const struct member_change *change = &replica->change;
     if (change->status.state == REPLICA_CHANGE_RUNNING)
@@ -91,7 +91,7 @@ members_follow(struct replica *replica, uint64_t now_ns)
         return;
     struct member_change wanted = {.term = raft_term(replica->raft), .moved_ns = now_ns};
     members_present(first, &wanted.target, wanted.target_roles);
-    if (is_under_way(replica, &wanted, now_ns))
+    if (is_in_progress(replica, &wanted, now_ns))
         return;
     wanted.status.id = skein_random() | 1;
     wanted.status.state = REPLICA_CHANGE_RUNNING;

@@ -139,7 +139,7 @@ REPLICA_SCENARIO(whole_set_at_once, 6)
     expect_all(cluster, 6, 40);
 }
 
-/* It is away when another one takes its place; emptied, it is let in like any other. */
+/* It is away when another one takes its place; emptied, it is admitted like any other. */
 REPLICA_SCENARIO(replaced_and_emptied, 4)
 {
     start_founders(cluster);
@@ -156,7 +156,7 @@ REPLICA_SCENARIO(replaced_and_emptied, 4)
     test_change(cluster, REPLICA_ADD, TEST_NODES(away));
     test_wait(cluster, has_members, 0x1e);
     expect_all(cluster, away, 30);
-    /* A member's emptied disk is let in by itself, in every group. */
+    /* A member's emptied disk is admitted by itself, in every group. */
     test_stop(cluster, 4);
     test_empty(cluster, 4);
     start(cluster, 4);

@@ -119,7 +119,7 @@ REPLICA_SCENARIO(refusals, 4)
     /* Nobody will come: the one that waits keeps others out. */
     add = test_change_of(cluster, REPLICA_ADD, TEST_NODES(4));
     EXPECT(replica_change_begin(replica_of(cluster, leader), &add, &id, why) == 0);
-    EXPECT(refused(cluster, REPLICA_REMOVE, "under way (has begun)", TEST_NODES(3)) ==
+    EXPECT(refused(cluster, REPLICA_REMOVE, "in progress (has begun)", TEST_NODES(3)) ==
            -SKEIN_EBUSY);
 }
 
@@ -614,8 +614,8 @@ refuse_all(struct test_cluster *cluster, uint32_t node, uint64_t ns)
     }
 }
 
-/* Without a leader, who was let in is refused by those who have not applied that: they never spoke
- * to it. When they did, it was removed. */
+/* Without a leader, who was admitted is refused by those who have not applied that: they never
+ * spoke to it. When they did, it was removed. */
 REPLICA_SCENARIO(refused_without_a_leader, 4)
 {
     start_founders(cluster, 3);

@@ -231,7 +231,7 @@ REPLICA_SCENARIO(left_behind, 3)
     }
     EXPECT(test_start(cluster, 1, why) == 0);
     expect_ids(cluster, 1, IDS);
-    /* One alone is told; an emptied one is let in when it is added, and not before. */
+    /* One alone is told; an emptied one is admitted when it is added, and not before. */
     EXPECT(test_start(cluster, 2, why) == 0);
     test_wait(cluster, has_ended, 2);
     test_stop(cluster, 2);

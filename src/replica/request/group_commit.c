@@ -2,7 +2,7 @@
 /*
  * An entry costs three disks a write and three processes their wake-ups, whatever is in it; a round
  * of heartbeats costs the same without the disks. So requests share them: what comes while one is
- * under way waits for the next. Clients that were answered together come back one by one: the
+ * in flight waits for the next. Clients that were answered together come back one by one: the
  * next waits until most of them are there, but no longer than the last one took.
  *
  * Unless they are slower than the disks. With C for a commit and R until all are back, a round of

@@ -18,7 +18,7 @@
  *       no such session, or its time is over ----> -SKEIN_ESESSION
  *
  * Of a session the newest SESSIONS_WINDOW sequences are remembered, in whatever order they came;
- * what is below them counts as seen. So a client has at most so many commands under way in one
+ * what is below them counts as seen. So a client has at most so many commands in flight in one
  * session. A reply that does not fit its session's or everybody's room is not kept, that it was
  * executed is.
  *

@@ -58,9 +58,10 @@ struct peer {
     /* twin.h: of this node number the process heard of last, the one before it, and whom its last
      * status message was for; 0: none */
     uint64_t process, process_before, named;
-    bool before_spoke;              /* last, of the two */
-    bool has_twin;                  /* both are alive */
-    uint64_t applicant, applied_ns; /* lost_quorum.h: its disk that asked to be let in, and when */
+    bool before_spoke; /* last, of the two */
+    bool has_twin;     /* both are alive */
+    uint64_t applicant,
+        applied_ns; /* lost_quorum.h: its disk that asked to be admitted, and when */
     struct replica_edition edition; /* reads up to; 0.0: it has not said since it was connected */
     uint8_t rank;
     struct skein_addr client_addr;
@@ -152,7 +153,7 @@ struct host {
     struct replica_status counters; /* only its counts of messages */
 };
 
-/* host_fail - phase FAILED, permanently, in every group; the first reason stays. Requests under way
+/* host_fail - phase FAILED, permanently, in every group; the first reason stays. Requests in flight
  * are answered. */
 void host_fail(struct host *host, int code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));

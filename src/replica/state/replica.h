@@ -25,7 +25,7 @@
 
 #define REPLICA_NO_RANK UINT64_MAX
 
-/* A change of members under way, or the last one (members.c). Arrays stand beside target.peers. */
+/* The current or the last change of members. Its arrays are parallel to target.peers. */
 struct member_change {
     struct replica_change_status status;
     uint64_t term; /* this node led in it when it last came on */

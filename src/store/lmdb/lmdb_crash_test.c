@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: the table on disk is the table in memory, whatever is done to both, and after a crash at
- * any of its writes it is what the last persist said, or the one that was under way.
+ * any of its writes it is what the last persist said, or the one that was in progress.
  *
  * What operation n does is drawn from the seed and from n alone. A process works on a table on disk
  * and on one in memory until it crashes; the next one reads in the note how far the disk has come,

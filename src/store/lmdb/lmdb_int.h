@@ -128,7 +128,7 @@ struct lmdb_table {
     uint32_t retired_count;
     uint64_t view_count;
     uint64_t key_count, data_bytes; /* of the current version */
-    uint64_t persisted_root;        /* the record's; another than the view's: a load is under way */
+    uint64_t persisted_root; /* the record's; another than the view's: a load is in progress */
 
     bool writing;
     bool persist_waits; /* until it is over: nothing may be changed before it has what it is for */

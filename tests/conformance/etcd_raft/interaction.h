@@ -6,7 +6,7 @@
 #include "etcd_raft/describe.h"
 
 /*
- * The world of etcd's interaction/ files: nodes 1, 2, 3 ..., one list of messages under way, and
+ * The world of etcd's interaction/ files: nodes 1, 2, 3 ..., one list of messages in flight, and
  * for each node a storage in memory, what its storage threads have to do, and the state of an
  * "appender" machine after each entry, from which snapshots are made.
  *

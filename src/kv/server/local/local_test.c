@@ -344,13 +344,13 @@ once_body(struct fake *fake)
     fake->rc = 0;
     static const char usage[] = "-ERR SKEIN ONCE takes a session of 16 hexadecimal digits, a "
                                 "sequence from 1 on, and a command\r\n";
-    static const char *const senseless[] = {
+    static const char *const malformed[] = {
         "skein once 00000000000feed 7 set k v\r\n",   "skein once 000000000000feeg 7 set k v\r\n",
         "skein once 0000000000000000 7 set k v\r\n",  "skein once 000000000000feed 0 set k v\r\n",
         "skein once 000000000000feed -1 set k v\r\n", "skein once 000000000000feed x set k v\r\n"};
     uint32_t count = fake->batch_count;
-    for (size_t i = 0; i < BASE_COUNT_OF(senseless); i++)
-        fake_exchange(fake, senseless[i], usage);
+    for (size_t i = 0; i < BASE_COUNT_OF(malformed); i++)
+        fake_exchange(fake, malformed[i], usage);
     fake_exchange(fake,
                   "skein once 000000000000feed 7\r\nskein once 000000000000feed 7 get k\r\n"
                   "skein once 000000000000feed 7 set k\r\nskein session\r\n"
@@ -387,11 +387,11 @@ levels_body(struct fake *fake)
 {
     static const char wrong[] = "-ERR a read is LINEARIZABLE, LEASE, FOLLOWER or STALE <0 to "
                                 "3600000 milliseconds>\r\n";
-    static const char *const senseless[] = {
+    static const char *const malformed[] = {
         "skein read fresh\r\n",         "skein read stale\r\n",     "skein read stale -1\r\n",
         "skein read stale 3600001\r\n", "skein read stale 1 1\r\n", "skein read follower 1\r\n"};
-    for (size_t i = 0; i < BASE_COUNT_OF(senseless); i++)
-        fake_exchange(fake, senseless[i], wrong);
+    for (size_t i = 0; i < BASE_COUNT_OF(malformed); i++)
+        fake_exchange(fake, malformed[i], wrong);
     fake_exchange(fake, "get k\r\nskein read\r\n", "$1\r\nk\r\n+linearizable\r\n");
     CHECK(&fake->check, fake->level == REPLICA_LINEARIZABLE);
     fake_exchange(fake, "skein read stale 250\r\nget k\r\nskein read\r\n",

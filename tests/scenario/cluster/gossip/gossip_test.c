@@ -126,7 +126,7 @@ on_send(void *owner, const struct skein_addr *to, struct bytes packet)
 }
 
 static void
-on_event(void *owner, enum gossip_event event, const struct gossip_member *member)
+on_event(void *owner, enum gossip_event event, const struct gossip_node *member)
 {
     EXPECT(member->id.bytes[0] != SELF);
     net.seen.events[event]++;
@@ -134,7 +134,7 @@ on_event(void *owner, enum gossip_event event, const struct gossip_member *membe
 }
 
 static void
-on_diverged(void *owner, const struct gossip_member *member)
+on_diverged(void *owner, const struct gossip_node *member)
 {
     net.seen.diverged++;
 }
@@ -256,7 +256,7 @@ forget(void)
     net.seen = (struct tally){0};
 }
 
-static const struct gossip_member *
+static const struct gossip_node *
 member(uint32_t number)
 {
     const struct skein_public_key id = id_of(number);
@@ -302,7 +302,7 @@ stop(void)
     const struct gossip_stats *stats = gossip_stats(net.gossip);
     uint64_t counts[GOSSIP_STATE_COUNT] = {0};
     for (uint32_t i = 0; i < gossip_count(net.gossip); i++) {
-        const struct gossip_member *one = gossip_at(net.gossip, i);
+        const struct gossip_node *one = gossip_at(net.gossip, i);
         EXPECT(member(one->id.bytes[0]) == one && (i == 0) == (one->id.bytes[0] == SELF));
         counts[one->state]++;
     }

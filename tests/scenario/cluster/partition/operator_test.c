@@ -273,7 +273,8 @@ PARTITION_SCENARIO(race_for_the_map, {1, .manual = true}, SKEIN_PARTITION_RANGES
         sleep_ms(6000);
         skein_scope_init(&scope);
         for (int i = 0; i < 6; i++)
-            EXPECT(skein_spawn(&scope, "rival", keep_changing, &delay_ms, SKEIN_STACK_LARGE) == 0);
+            EXPECT(skein_spawn(&scope, "competitor", keep_changing, &delay_ms, SKEIN_STACK_LARGE) ==
+                   0);
         sleep_ms(20);
         EXPECT((recovers ? recover_from(id, 0)
                          : skein_partitions_split(t.node, id, "\377", 1, soon(), t.why)) == 0);

@@ -74,7 +74,7 @@ static void
 suspect(uint32_t number)
 {
     struct gossip *gossip = reconciler->cluster->gossip;
-    const struct gossip_member *member = gossip_find(gossip, &peers[number].self.id);
+    const struct gossip_node *member = gossip_find(gossip, &peers[number].self.id);
     report_apply(gossip, &(struct record){GOSSIP_SUSPECT, member->id, member->incarnation},
                  skein_now_ns());
 }

@@ -536,7 +536,7 @@ REPLICA_SCENARIO(follower_set_back, 3)
     EXPECT_IN(logged_count("this disk has forgotten what it had acknowledged"), 1, 2);
 }
 
-/* A backup that has its claim and finds the node failed leaves no checkpoint under way. */
+/* A backup that has its claim and finds the node failed leaves no checkpoint in progress. */
 REPLICA_SCENARIO(fails_after_claim, 1)
 {
     struct replica_backup_file file;

@@ -135,7 +135,7 @@ REPLICA_SCENARIO(learner_catches_up, 3)
     BEGIN(PROMOTE, 3);
     sleep_ms(4000);
     expect_state(cluster, REPLICA_CHANGE_RUNNING, "node 3 catches up: ");
-    REFUSED(-SKEIN_EBUSY, "under way (node 3 catches up", REMOVE, 2);
+    REFUSED(-SKEIN_EBUSY, "in progress (node 3 catches up", REMOVE, 2);
 
     /* It reaches the end of that round much too late, and lags again by then. */
     struct member_change *change = &leader->change;
@@ -455,7 +455,7 @@ REPLICA_SCENARIO(goals, 3)
     EXPECT(replica_goal_state(leader, &other) == REPLICA_GOAL_REACHED);
     const struct replica_assignment assignment = replica_assignment(leader, 3);
     EXPECT(assignment.roles == RAFT_LEARNER && assignment.answers && !assignment.is_witness);
-    EXPECT(logged_count("let in") == 0);
+    EXPECT(logged_count("\"admitted\"") == 0);
     replica_pace(leader, (struct replica_pace){.snapshot_bytes_per_second = 1000});
     EXPECT(leader->host->snapshot_throttle.bytes_per_second == 1000);
 }
