@@ -94,6 +94,14 @@ example_job_queue = executable('jobs', 'job_queue/main.c', job_queue_sources,
   include_directories: example_inc, dependencies: node)
 example_job_queue_sim = executable('jobs_simulate', 'job_queue/simulate.c', job_queue_sources,
   include_directories: example_inc, dependencies: [node, sim_user])
+install_subdir('sqlite', install_dir: get_option('datadir') / 'doc/skein/examples')
+example_sqlite = []
+if 'sqlite' in db_clients
+  foreach e : [['journal', 'main.c', node], ['journal_check', 'check.c', testkit]]
+    example_sqlite += executable(e[0], 'sqlite' / e[1], 'sqlite/journal.c',
+      include_directories: example_inc, dependencies: [e[2], db_clients['sqlite']])
+  endforeach
+endif
 install_subdir('libuv', install_dir: get_option('datadir') / 'doc/skein/examples')
 libuv = dependency('libuv', required: false)
 if libuv.found() and build_tests

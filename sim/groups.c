@@ -39,10 +39,10 @@ serve(struct sim_groups *groups, const struct kv_node_options *options, struct r
         return rc;
     groups->count++;
     groups->expirers[group] =
-        (struct kv_expirer){.replica = server.replica,
-                            .group_count = 1,
+        (struct kv_expirer){.timer.replica = server.replica,
+                            .timer.group_count = 1,
                             .limits = options->server.limits,
-                            .command_timeout_ns = options->command_timeout_ns};
+                            .timer.command_timeout_ns = options->command_timeout_ns};
     return kv_expirer_start(&groups->expirers[group], &groups->scope);
 }
 

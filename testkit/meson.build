@@ -20,6 +20,8 @@ if have_msg
   testkit_args += '-DSKEIN_HAVE_MSG'
   testkit_deps += msg
 endif
+testkit_sources += files('machine_check.c')
+testkit_deps += replica
 testkit_lib = static_library('skein_testkit', testkit_sources, c_args: testkit_args,
   include_directories: inc)
 testkit = declare_dependency(link_with: testkit_lib, include_directories: inc,

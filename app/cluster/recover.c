@@ -41,8 +41,8 @@ print_replica_report(const struct rescue_report *report)
 {
     char cluster[33];
     format_id(report->cluster, cluster);
-    printf("node %u of cluster \"%s\" (%s); its voters: nodes ", report->node, report->cluster_name,
-           cluster);
+    printf("node %u of cluster \"%s\" (%s); its voters: %s", report->node, report->cluster_name,
+           cluster, report->config.count ? "nodes " : "unknown");
     print_voters(&report->config, ", ");
     printf("\n\n%-6s %8s %12s %10s %16s %12s\n", "GROUP", "TERM", "LAST INDEX", "LAST TERM",
            "KNOWN COMMITTED", "CHECKPOINT");
@@ -267,7 +267,8 @@ cluster_recover(struct cluster *cluster)
                                                           : on_disk  ? &kv_machine_disk_ops
                                                                      : &kv_machine_ops,
                                            .machine_config = &machine,
-                                           .confirmed = cluster->options.accept_loss};
+                                           .confirmed = cluster->options.accept_loss,
+                                           .skips_state = is_foreign && on_disk};
     struct rescue_report report;
     int rc = rescue_run(&options, &report, why);
     if (rc < 0)

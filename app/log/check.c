@@ -10,6 +10,7 @@
 #include "cluster/partition/owner.h"
 #include "disk/checkpoint/checkpoint.h"
 #include "kv/machine/machine.h"
+#include "replica/recovery/machine_name.h"
 #include "store/lmdb/lmdb_table.h"
 
 #define PATH_BYTES 4200
@@ -76,6 +77,15 @@ check_table(const char *data_dir, const char *group_dir, char out_why[512])
     return rc;
 }
 
+/* The files of a durable machine (skein/machine.h) mean nothing to this program. */
+static bool
+has_own_state(const char *data_dir, const char *group_dir)
+{
+    char name[MACHINE_NAME_BYTES];
+    return machine_name_read(data_dir, name) && strcmp(name, kv_machine_ops.name) != 0 &&
+           log_check_exists(group_dir, KV_TABLE_DIR);
+}
+
 /* A log is worth nothing without the state that it continues. */
 static int
 check_state(const char *data_dir, uint32_t group, const struct wal_inspect *log, char out_why[512])
@@ -89,7 +99,8 @@ check_state(const char *data_dir, uint32_t group, const struct wal_inspect *log,
     int rc = log_check_exists(dir, ".") ? checkpoint_verify_newest(dir, out_why) : 0;
     if (rc == 0 && has_table)
         rc = check_table(data_dir, dir, out_why);
-    else if (rc == 0 && start_index > 0 && !has_checkpoint(dir, start_index))
+    else if (rc == 0 && start_index > 0 && !has_checkpoint(dir, start_index) &&
+             !has_own_state(data_dir, dir))
         rc = missing(dir, "the checkpoint or table that the log continues", out_why);
     mem_free(dir);
     return rc;

@@ -4,6 +4,8 @@
 
 #include "skein/admin.h"
 #include "skein/config.h"
+#include "skein/machine.h"
+#include "skein/members.h"
 #include "skein/partition.h"
 
 #ifdef __cplusplus
@@ -57,7 +59,8 @@ struct skein_node_options {
     /* on_change - options that are `live` have changed, in `settings` too. It must not suspend. */
     void (*on_change)(void *arg);
 
-    /* Your own options, which overwrite `settings` before the machine is opened. */
+    /* Your own options, which overwrite `settings` before the machine is opened. A row with
+     * only the `name` of one of the node's options and a `fallback` changes that default. */
     const struct skein_option *options;
     size_t option_count;
     void *settings;
@@ -123,6 +126,84 @@ ssize_t skein_node_read(struct skein_node *node, const void *key, size_t key_byt
                         size_t capacity) SKEIN_MUST_CHECK;
 
 /*
+ * skein_node_request - the general form of skein_node_write and skein_node_read, for a reply of any
+ * size. It waits until @deadline_ns, and at most --command-timeout-ms.
+ * @out_reply: on success, release it with skein_bytes_unref on the calling shard.
+ * **Returns** 0, or an error of skein_partitions_request.
+ */
+int skein_node_request(struct skein_node *node, const struct skein_partition_request *request,
+                       struct skein_bytes *out_reply, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_node_local - get this node's own machine, to read it without a query. Read it only until
+ * the fiber next suspends, or take a snapshot of your own first. Never change its replicated state.
+ * @linearizable: first wait until it has every write acknowledged before the call. Otherwise the
+ * state may be of any age, and the call needs no leader and suspends only while a snapshot is being
+ * loaded. It waits until @deadline_ns, and at most --command-timeout-ms. **Runs on** shard 0.
+ * **Returns** 0; -SKEIN_EMOVED in a partitioned cluster; -EOPNOTSUPP on a witness;
+ * -SKEIN_ETIMEDOUT; an error of skein_replica_read.
+ */
+int skein_node_local(struct skein_node *node, bool linearizable, void **out_machine,
+                     uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/*
+ * skein_node_wait_change - suspend until the machine of skein_node_local has applied a command or
+ * loaded a snapshot that the caller has not seen. Any number of fibers may wait, and one wake-up
+ * may stand for many changes. **Runs on** shard 0.
+ * @seen: the caller's count of changes, which starts at 0 and is updated on success.
+ * **Returns** 0; -SKEIN_ETIMEDOUT; -SKEIN_ECANCELED; -SKEIN_EMOVED; -EOPNOTSUPP, as above.
+ */
+int skein_node_wait_change(struct skein_node *node, uint64_t *seen,
+                           uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* In a partitioned cluster this describes the root. A data node knows only `node`. */
+struct skein_node_status {
+    uint64_t cluster_id; /* as skein_sink_cluster_id; 0 until the node has joined */
+    uint32_t node;
+    uint32_t leader_node; /* 0: unknown */
+    uint64_t term;        /* of the last applied entry */
+    uint64_t applied_index;
+    uint64_t now_ms;  /* about the log time that a write would get now */
+    uint32_t edition; /* as skein_replica_edition */
+    bool leads;
+};
+
+/* skein_node_status - get this node's view of its cluster. It is cheap enough for every request.
+ * **Runs on** shard 0, and does not suspend. */
+void skein_node_status(struct skein_node *node, struct skein_node_status *out_status);
+
+/*
+ * skein_node_replica - get a handle, for any shard, for skein/members.h (list, change, transfer,
+ * invite) and for skein_replica_status, skein_replica_edition and skein_replica_failure. The node
+ * owns it, and it takes no commands. In a partitioned cluster it is the root.
+ * **Returns** NULL on a data node.
+ */
+struct skein_replica *skein_node_replica(struct skein_node *node);
+
+/* skein_node_data_dir - get the directory of --data. The node owns the string. */
+const char *skein_node_data_dir(struct skein_node *node);
+
+#define SKEIN_NODE_ADDRESS_BYTES 272
+
+/*
+ * skein_node_client_address - get the "host:port" at which clients reach member @number, from its
+ * --advertise or --listen. Members tell each other, so it is unknown for one that has been down
+ * since this node started. **Runs on** shard 0. **Returns** 0; -SKEIN_ENOTFOUND if it is unknown.
+ */
+int skein_node_client_address(struct skein_node *node, uint32_t number,
+                              char out_address[SKEIN_NODE_ADDRESS_BYTES]) SKEIN_MUST_CHECK;
+
+/*
+ * skein_node_check_open_port - apply the store's rule for a port without authentication: --listen
+ * must be on loopback, unless --allow-unauthenticated or --allow-plaintext is given. Call it in
+ * `start` if your port would let anybody in, and return its error.
+ * @fix: how to turn authentication on, such as "give --client-ca"; may be NULL.
+ * **Returns** 0; -SKEIN_EINVALID, with a line in @out_why.
+ */
+int skein_node_check_open_port(struct skein_node *node, const char *fix,
+                               char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+
+/*
  * skein_node_partitions - get a handle for skein/partition.h: deadlines, sessions, read levels,
  * queries of all keys, and the map. Commands and sessions also work while the cluster is not
  * partitioned, and skein_partitions_list then returns -SKEIN_ENOTFOUND. The node owns the handle.
@@ -149,6 +230,17 @@ int skein_node_backup(struct skein_node *node, const char *path,
  * **Acknowledged writes may be lost.** Suspends. */
 int skein_node_recover(const struct skein_node_options *options, const char *data_dir,
                        char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+
+/* skein_node_main_with, skein_node_open_with, skein_node_recover_with - the same as without
+ * "_with", for a machine with the @extras of skein/machine.h, which are copied and may be NULL. */
+int skein_node_main_with(const struct skein_node_options *options,
+                         const struct skein_machine_extras *extras, int argc, char **argv);
+int skein_node_open_with(struct skein_node **out_node, const struct skein_node_options *options,
+                         const struct skein_machine_extras *extras, int argc, char **argv,
+                         char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+int skein_node_recover_with(const struct skein_node_options *options,
+                            const struct skein_machine_extras *extras, const char *data_dir,
+                            char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
 
 #ifdef __cplusplus
 }

@@ -110,10 +110,10 @@ open_server(struct kv_node *node, char out_why[512])
     for (uint32_t i = 0; i < group_count; i++)
         kv_machine_place(replica_machine(replica_group(node->replicas.root, i)),
                          node->server->layout->parts[i].slots, skein_now_ns);
-    node->expirer = (struct kv_expirer){.replica = node->replicas.root,
-                                        .group_count = group_count,
+    node->expirer = (struct kv_expirer){.timer.replica = node->replicas.root,
+                                        .timer.group_count = group_count,
                                         .limits = options->server.limits,
-                                        .command_timeout_ns = options->command_timeout_ns};
+                                        .timer.command_timeout_ns = options->command_timeout_ns};
     rc = kv_expirer_start(&node->expirer, &node->expirer_scope);
     /* Otherwise the partition library looks after the transactions of dead coordinators. */
     partition_router_init(&node->router, NULL, node->replicas.root);
@@ -248,7 +248,7 @@ kv_node_update(struct kv_node *node, const struct kv_node_options *options)
     kv_slowlog_trim(&node->server->slowlog, server->slowlog.entries_max);
     node->server->pubsub.event_mask = server->event_mask;
     (void)kv_follower_start(node->server);
-    node->expirer.command_timeout_ns = options->command_timeout_ns;
+    node->expirer.timer.command_timeout_ns = options->command_timeout_ns;
     if (node->options.resources.measure_disk)
         kv_shortage_set_limits(&node->shortage, &options->resources);
     struct replica_options fitted = options->replica;

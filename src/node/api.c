@@ -5,6 +5,7 @@
 #include <sysexits.h>
 
 #include "base/mem.h"
+#include "cluster/partition/node.h"
 #include "config/rows.h"
 #include "node/help.h"
 #include "node/process.h"
@@ -46,6 +47,47 @@ check_rows(const struct skein_node_options *options, const struct skein_config_s
     return 0;
 }
 
+/* Whether @row only gives another default to an option that a node may have. */
+static bool
+is_default(const struct skein_option *row)
+{
+    if (!row->name || !row->fallback || row->parse)
+        return false;
+    struct skein_option *all = mem_alloc(NODE_ROW_COUNT_MAX * sizeof *all);
+    size_t count =
+        node_schema(all, NODE_ROWS_PARTITIONS | NODE_ROWS_PROCESS, NULL, 0, 0).option_count;
+    bool is_known = false;
+    for (size_t i = 0; i < count; i++)
+        is_known |= strcmp(all[i].name, row->name) == 0;
+    mem_free(all);
+    return is_known;
+}
+
+/* Leaves only the user's own options in user->options. */
+static struct skein_config_schema
+make_schema(struct skein_node *user, unsigned sets)
+{
+    const struct skein_option *given = user->options.options;
+    size_t given_count = user->options.option_count, own_count = 0;
+    user->own_rows = mem_alloc((given_count + 1) * sizeof *given);
+    for (size_t i = 0; i < given_count; i++)
+        if (!is_default(&given[i]))
+            user->own_rows[own_count++] = given[i];
+    user->options.options = user->own_rows;
+    user->options.option_count = own_count;
+    user->rows = mem_alloc((NODE_ROW_COUNT_MAX + own_count) * sizeof *given);
+    struct skein_config_schema schema =
+        node_schema(user->rows, sets, user->own_rows, own_count, NODE_OWN_SETTINGS_AT);
+    for (size_t i = 0; i < given_count; i++) {
+        if (!is_default(&given[i]))
+            continue;
+        for (size_t k = 0; k < schema.option_count - own_count; k++)
+            if (strcmp(user->rows[k].name, given[i].name) == 0)
+                user->rows[k].fallback = given[i].fallback;
+    }
+    return schema;
+}
+
 static void
 destroy(struct skein_node *user)
 {
@@ -53,15 +95,17 @@ destroy(struct skein_node *user)
     skein_config_close(user->node.settings->config);
     mem_free(user->node.settings);
     mem_free(user->rows);
+    mem_free(user->own_rows);
     OBJECT_CLOSE(user);
     mem_free(user);
 }
 
 static int
-create(struct skein_node **out_user, const struct skein_node_options *options, unsigned sets,
+create(struct skein_node **out_user, const struct skein_node_options *options,
+       const struct skein_machine_extras *extras, unsigned sets,
        struct skein_config_schema *out_schema, char out_why[512])
 {
-    int rc = node_machine_check(options, out_why);
+    int rc = node_machine_check(options, extras, out_why);
     if (rc < 0)
         return rc;
     if (options->option_count && !options->options) {
@@ -71,14 +115,12 @@ create(struct skein_node **out_user, const struct skein_node_options *options, u
     struct skein_node *user = mem_zalloc(sizeof *user);
     OBJECT_OPEN(user);
     user->options = *options;
-    user->rows = mem_alloc((NODE_ROW_COUNT_MAX + options->option_count) * sizeof *user->rows);
-    *out_schema = node_schema(user->rows, sets | (options->drop ? NODE_ROWS_PARTITIONS : 0),
-                              options->options, options->option_count, NODE_OWN_SETTINGS_AT);
+    *out_schema = make_schema(user, sets | (options->drop ? NODE_ROWS_PARTITIONS : 0));
     out_schema->env_prefix = options->env_prefix;
     out_schema->settings_bytes = NODE_OWN_SETTINGS_AT + options->settings_bytes;
     user->node.settings = mem_zalloc(out_schema->settings_bytes);
-    node_service_init(user);
-    if ((rc = check_rows(options, out_schema, out_why)) < 0) {
+    node_service_init(user, extras);
+    if ((rc = check_rows(&user->options, out_schema, out_why)) < 0) {
         destroy(user);
         return rc;
     }
@@ -124,6 +166,14 @@ int
 skein_node_open(struct skein_node **out_node, const struct skein_node_options *options, int argc,
                 char **argv, char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
+    return skein_node_open_with(out_node, options, NULL, argc, argv, out_why);
+}
+
+int
+skein_node_open_with(struct skein_node **out_node, const struct skein_node_options *options,
+                     const struct skein_machine_extras *extras, int argc, char **argv,
+                     char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
     struct skein_config_schema schema = {0};
     struct skein_node *user = NULL;
     out_why[0] = '\0';
@@ -131,7 +181,7 @@ skein_node_open(struct skein_node **out_node, const struct skein_node_options *o
         snprintf(out_why, 512, "call skein_node_open on shard 0");
         return -SKEIN_EINVALID;
     }
-    int rc = create(&user, options, 0, &schema, out_why);
+    int rc = create(&user, options, extras, 0, &schema, out_why);
     if (rc < 0)
         return rc;
     node_init(&user->node);
@@ -183,10 +233,24 @@ skein_node_close(struct skein_node *node)
     destroy(node);
 }
 
-static uint64_t
-command_deadline(struct skein_node *node)
+uint64_t
+node_command_deadline(struct skein_node *node, uint64_t deadline_ns)
 {
-    return skein_deadline_in(atomic_load_explicit(&node->timeout_ns, memory_order_relaxed));
+    uint64_t limit_ns =
+        skein_deadline_in(atomic_load_explicit(&node->timeout_ns, memory_order_relaxed));
+    return deadline_ns < limit_ns ? deadline_ns : limit_ns;
+}
+
+int
+skein_node_request(struct skein_node *node, const struct skein_partition_request *request,
+                   struct skein_bytes *out_reply, uint64_t deadline_ns)
+{
+    OBJECT_CHECK(node);
+    struct bytes reply = {0};
+    int rc = partition_api_request(node->machine.partitions, request, &reply,
+                                   node_command_deadline(node, deadline_ns));
+    *out_reply = bytes_to_public(reply);
+    return rc;
 }
 
 ssize_t
@@ -195,7 +259,7 @@ skein_node_write(struct skein_node *node, const void *key, size_t key_bytes, con
 {
     OBJECT_CHECK(node);
     return skein_partitions_write(skein_node_partitions(node), key, key_bytes, command, count,
-                                  reply, capacity, command_deadline(node));
+                                  reply, capacity, node_command_deadline(node, SKEIN_NEVER));
 }
 
 ssize_t
@@ -204,7 +268,7 @@ skein_node_read(struct skein_node *node, const void *key, size_t key_bytes, cons
 {
     OBJECT_CHECK(node);
     return skein_partitions_read(skein_node_partitions(node), key, key_bytes, command, count, reply,
-                                 capacity, command_deadline(node));
+                                 capacity, node_command_deadline(node, SKEIN_NEVER));
 }
 
 struct skein_partitions *
@@ -225,15 +289,24 @@ int
 skein_node_recover(const struct skein_node_options *options, const char *data_dir,
                    char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
+    return skein_node_recover_with(options, NULL, data_dir, out_why);
+}
+
+int
+skein_node_recover_with(const struct skein_node_options *options,
+                        const struct skein_machine_extras *extras, const char *data_dir,
+                        char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
     struct node_machine machine;
     struct rescue_report report;
-    int rc = node_machine_check(options, out_why);
+    int rc = node_machine_check(options, extras, out_why);
     if (rc < 0)
         return rc;
-    node_machine_init(&machine, options);
+    node_machine_init(&machine, options, extras);
+    adapter_choose_storage(machine.adapter);
     const struct rescue_options rescue = {.data_dir = data_dir,
-                                          .machine_ops = &machine.ops,
-                                          .machine_config = &machine,
+                                          .machine_ops = &machine.adapter->ops,
+                                          .machine_config = machine.adapter,
                                           .confirmed = true};
     rc = rescue_run(&rescue, &report, out_why);
     rescue_report_deinit(&report);
@@ -245,6 +318,7 @@ skein_node_recover(const struct skein_node_options *options, const char *data_di
 
 struct recovery {
     const struct skein_node_options *options;
+    const struct skein_machine_extras *extras;
     const char *program, *dir;
 };
 
@@ -253,7 +327,7 @@ recover_main(void *arg)
 {
     const struct recovery *recovery = arg;
     char why[512];
-    if (skein_node_recover(recovery->options, recovery->dir, why) < 0) {
+    if (skein_node_recover_with(recovery->options, recovery->extras, recovery->dir, why) < 0) {
         fprintf(stderr, "%s: %s\n", recovery->program, why);
         return 1;
     }
@@ -264,10 +338,11 @@ recover_main(void *arg)
 
 /* The machine may need the service's own options, so the node's usual flags may follow. */
 static int
-recover(struct skein_node *user, const char *program, int argc, char **argv)
+recover(struct skein_node *user, const struct skein_machine_extras *extras, const char *program,
+        int argc, char **argv)
 {
     const struct skein_node_options *options = &user->options;
-    struct recovery recovery = {options, program, argc > 0 ? argv[0] : NULL};
+    struct recovery recovery = {options, extras, program, argc > 0 ? argv[0] : NULL};
     struct skein_backend_choice choice;
     if (argc < 2 || strcmp(argv[1], "--accept-loss") != 0) {
         fprintf(stderr,
@@ -302,12 +377,19 @@ print_help(const char *program, const struct skein_config_schema *schema, enum h
 int
 skein_node_main(const struct skein_node_options *options, int argc, char **argv)
 {
+    return skein_node_main_with(options, NULL, argc, argv);
+}
+
+int
+skein_node_main_with(const struct skein_node_options *options,
+                     const struct skein_machine_extras *extras, int argc, char **argv)
+{
     const char *slash = strrchr(argv[0], '/'), *program = slash ? slash + 1 : argv[0];
     struct skein_config_schema schema = {0};
     struct skein_node *user = NULL;
     char why[512];
     int status = EX_USAGE;
-    if (create(&user, options, NODE_ROWS_PROCESS, &schema, why) < 0) {
+    if (create(&user, options, extras, NODE_ROWS_PROCESS, &schema, why) < 0) {
         fprintf(stderr, "%s: %s\n", program, why);
         return 1;
     }
@@ -315,7 +397,7 @@ skein_node_main(const struct skein_node_options *options, int argc, char **argv)
     if (help != HELP_NONE)
         status = print_help(program, &schema, help);
     else if (argc > 1 && strcmp(argv[1], "recover") == 0)
-        status = recover(user, program, argc - 2, argv + 2);
+        status = recover(user, extras, program, argc - 2, argv + 2);
     else if (load(user, argc - 1, argv + 1) == 0)
         status = node_process_run(&user->node, program);
     else

@@ -4,20 +4,13 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/mem.h"
 #include "cluster/partition/node.h"
 #include "obs/log.h"
-#include "replica/api/api.h"
 
 #define MAGIC "SKEINND1"
 #define MAGIC_BYTES 8u
 /* A part is itself made of parts only if its partition has had no checkpoint since a restore. */
 #define DEPTH_MAX 4u
-
-struct instance {
-    const struct node_machine *machine;
-    void *inner;
-};
 
 static bool
 is_name(const char *name, size_t count)
@@ -82,10 +75,10 @@ write_after_head(struct replica_sink *sink, const void *data, size_t count)
 static int
 instance_save(void *arg, struct replica_sink *sink)
 {
-    const struct instance *instance = arg;
-    const struct node_machine *machine = instance->machine;
+    struct adapted *instance = arg;
+    const struct node_machine *machine = instance->adapter->owner;
     struct saving saving = {{write_after_head}, sink, machine->name + strlen(NODE_MACHINE_PREFIX)};
-    int rc = machine->inner->snapshot_save(instance->inner, &saving.base);
+    int rc = adapter_save(instance, &saving.base);
     return rc < 0 ? rc : write_after_head(&saving.base, NULL, 0);
 }
 
@@ -109,24 +102,23 @@ read_part(struct replica_source *source, void *data, size_t count)
 
 /* The first of the user's snapshots replaces the state, and the others are merged into it. */
 static int
-load_one(const struct instance *instance, struct replica_source *source, bool *has_state)
+load_one(struct adapted *instance, struct replica_source *source, bool *has_state)
 {
-    const struct node_machine *machine = instance->machine;
+    const struct node_machine *machine = instance->adapter->owner;
     bool merges = *has_state;
     *has_state = true;
     if (!merges)
-        return machine->inner->snapshot_load(instance->inner, source);
+        return adapter_load_with(instance, instance->adapter->user.snapshot_load, source);
     if (!machine->merge) {
         obs_log(OBS_ERROR, "serve", "the restored backup has several partitions", "fix=\"%s\"",
                 "run a program that sets drop and merge in skein_node_options");
         return -SKEIN_EFORMAT;
     }
-    return api_load_with(machine->merge, partition_api_user_machine(instance->inner), source);
+    return adapter_load_with(instance, machine->merge, source);
 }
 
 static int
-load(const struct instance *instance, struct replica_source *source, unsigned depth,
-     bool *has_state)
+load(struct adapted *instance, struct replica_source *source, unsigned depth, bool *has_state)
 {
     char name[NODE_NAME_BYTES_MAX + 1];
     uint32_t part_count = 0;
@@ -154,76 +146,37 @@ read_damage(struct replica_source *source, void *data, size_t count)
 static int
 instance_load(void *arg, struct replica_source *source)
 {
-    const struct instance *instance = arg;
+    struct adapted *instance = arg;
     int rc = load(instance, source, 0, &(bool){false});
     if (rc < 0) /* a load that fails is how a machine is emptied */
-        (void)instance->machine->inner->snapshot_load(instance->inner,
-                                                      &(struct replica_source){read_damage});
+        (void)!adapter_load_with(instance, instance->adapter->user.snapshot_load,
+                                 &(struct replica_source){read_damage});
     return rc;
 }
 
-/* ---- the rest is passed through ---- */
-
-static int
-instance_open(void **out_machine, const char *dir, void *config)
-{
-    const struct node_machine *machine = config;
-    struct instance *instance = mem_alloc(sizeof *instance);
-    instance->machine = machine;
-    int rc = machine->inner->open(&instance->inner, dir, machine->inner_config);
-    if (rc < 0)
-        mem_free(instance);
-    else
-        *out_machine = instance;
-    return rc;
-}
-
-static void
-instance_apply(void *arg, const struct replica_command *command, struct wire_writer *reply)
-{
-    const struct instance *instance = arg;
-    instance->machine->inner->apply(instance->inner, command, reply);
-}
-
-static void
-instance_query(void *arg, const struct replica_command *command, struct wire_writer *reply)
-{
-    const struct instance *instance = arg;
-    instance->machine->inner->query(instance->inner, command, reply);
-}
-
-static uint64_t
-instance_blocker(void *arg, const struct txn_locks *locks, struct bytes command, bool writes)
-{
-    const struct instance *instance = arg;
-    return instance->machine->inner->blocker(instance->inner, locks, command, writes);
-}
-
-static void
-instance_close(void *arg)
-{
-    struct instance *instance = arg;
-    instance->machine->inner->close(instance->inner);
-    mem_free(instance);
-}
+/* ---- the machine ---- */
 
 uint64_t
 node_machine_count_bytes(struct replica *replica)
 {
-    const struct instance *instance = replica_machine(replica);
-    if (!instance->machine->count_bytes || !replica_machine_is_whole(replica))
+    const struct adapted *instance = replica_machine(replica);
+    const struct node_machine *machine = instance->adapter->owner;
+    if (!machine->count_bytes || !replica_machine_is_whole(replica))
         return 0;
-    return instance->machine->count_bytes(partition_api_user_machine(instance->inner));
+    return machine->count_bytes(instance->user);
 }
 
 int
-node_machine_check(const struct skein_node_options *options, char out_why[512])
+node_machine_check(const struct skein_node_options *options,
+                   const struct skein_machine_extras *extras, char out_why[512])
 {
     const struct skein_machine_ops *ops = options->machine;
-    const char *why = NULL;
-    if (!api_machine_is_whole(ops))
-        why = "options.machine needs all six callbacks";
-    else if (!ops->name || !is_name(ops->name, strlen(ops->name)))
+    const char *why = adapter_objection(ops, extras);
+    if (why) {
+        snprintf(out_why, 512, "options.machine: %s", why);
+        return -SKEIN_EINVALID;
+    }
+    if (!ops->name || !is_name(ops->name, strlen(ops->name)))
         why = "the machine needs a name of 1 to 32 letters, digits, \"-\", \"_\" and \".\"";
     else if (!options->drop != !options->merge)
         why = "partitions need both options.drop and options.merge; give both or neither";
@@ -236,27 +189,21 @@ node_machine_check(const struct skein_node_options *options, char out_why[512])
 }
 
 void
-node_machine_init(struct node_machine *machine, const struct skein_node_options *options)
+node_machine_init(struct node_machine *machine, const struct skein_node_options *options,
+                  const struct skein_machine_extras *extras)
 {
     const struct skein_partitions_options wrapped = {
         .replica = {.machine = options->machine, .machine_config = options->machine_config},
         .drop = options->drop,
         .key_of = options->key_of,
         .transaction_edition = options->transaction_edition};
-    *machine = (struct node_machine){.ops = {.name = machine->name,
-                                             .edition = options->machine->edition,
-                                             .open = instance_open,
-                                             .apply = instance_apply,
-                                             .query = instance_query,
-                                             .snapshot_save = instance_save,
-                                             .snapshot_load = instance_load,
-                                             .close = instance_close,
-                                             .txn_edition = options->transaction_edition,
-                                             .blocker = instance_blocker},
-                                     .merge = options->merge,
-                                     .count_bytes = options->count_bytes};
+    *machine = (struct node_machine){.merge = options->merge, .count_bytes = options->count_bytes};
     snprintf(machine->name, sizeof machine->name, NODE_MACHINE_PREFIX "%s", options->machine->name);
-    machine->partitions = partition_api_create(&wrapped, &machine->inner, &machine->inner_config);
+    machine->partitions = partition_api_create(&wrapped, extras, &machine->adapter);
+    machine->adapter->owner = machine;
+    machine->adapter->ops.name = machine->name;
+    machine->adapter->ops.snapshot_save = instance_save;
+    machine->adapter->ops.snapshot_load = instance_load;
 }
 
 void

@@ -2,7 +2,7 @@
 #ifndef NODE_MACHINE_H
 #define NODE_MACHINE_H
 
-#include "replica/replica.h"
+#include "replica/api/adapter.h"
 #include "skein/node.h"
 
 /*
@@ -19,10 +19,8 @@
 #define NODE_MACHINE_PREFIX "node/"
 
 struct node_machine {
-    struct replica_machine_ops ops;          /* its config is this struct */
-    struct skein_partitions *partitions;     /* wraps the commands */
-    const struct replica_machine_ops *inner; /* and its config: */
-    void *inner_config;
+    struct skein_partitions *partitions; /* wraps the commands */
+    struct adapter *adapter;             /* which it owns */
     int (*merge)(void *machine, struct skein_source *source);
     uint64_t (*count_bytes)(void *machine);
     char name[sizeof NODE_MACHINE_PREFIX + NODE_NAME_BYTES_MAX];
@@ -30,9 +28,11 @@ struct node_machine {
 
 /* node_machine_check - **Returns** 0; -SKEIN_EINVALID if a callback or the name is unfit. */
 int node_machine_check(const struct skein_node_options *options,
+                       const struct skein_machine_extras *extras,
                        char out_why[512]) SKEIN_MUST_CHECK;
 /* node_machine_init - @options have passed the check. @machine must not move. */
-void node_machine_init(struct node_machine *machine, const struct skein_node_options *options);
+void node_machine_init(struct node_machine *machine, const struct skein_node_options *options,
+                       const struct skein_machine_extras *extras);
 void node_machine_deinit(struct node_machine *machine);
 
 /* node_machine_count_bytes - the hook of partition_hooks. */

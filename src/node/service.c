@@ -117,6 +117,11 @@ start_port(struct skein_node *user, char out_why[512])
     user->node.addr = settings->listen;
     user->node.addr.port = (uint16_t)port;
     node_replicas_advertise(&user->replicas, &settings->advertise, &user->node.addr);
+    /* A node that listens on every address tells the others its best guess. */
+    struct replica_peer guess = {0};
+    char why[128];
+    if (replica_place_parse(user->replicas.client, &guess, why) == 0)
+        node_replicas_advertise(&user->replicas, &guess, &user->node.addr);
     return 0;
 }
 
@@ -140,8 +145,10 @@ open_service(struct node *node, char out_why[512])
         replica->link->ops->stop(replica->link);
         return rc;
     }
-    replica->machine_ops = &user->machine.ops;
-    replica->machine_config = &user->machine;
+    if (!replica->witness)
+        adapter_choose_storage(user->machine.adapter);
+    replica->machine_ops = &user->machine.adapter->ops;
+    replica->machine_config = user->machine.adapter;
     user->shard = skein_shard_current();
     user->timeout_ns = node->settings->command_timeout_ns;
     node->replicas = &user->replicas;
@@ -224,16 +231,16 @@ stop_admin(void *arg, uint64_t deadline_ns)
 }
 
 void
-node_service_init(struct skein_node *user)
+node_service_init(struct skein_node *user, const struct skein_machine_extras *extras)
 {
     static const struct node_stop stops[] = {
         {SKEIN_SHUTDOWN_DRAIN, "clients", stop_port},
         {SKEIN_SHUTDOWN_METRICS, "management", stop_admin},
         {SKEIN_SHUTDOWN_SHARDS, "replica", stop_replicas},
     };
-    node_machine_init(&user->machine, &user->options);
+    node_machine_init(&user->machine, &user->options, extras);
     user->service = (struct node_service){.name = user->options.machine->name,
-                                          .files = &user->machine.ops,
+                                          .files = &user->machine.adapter->ops,
                                           .check_directory = check_directory,
                                           .open = open_service,
                                           .manage = manage,

@@ -21,7 +21,7 @@ struct skein_node {
     struct node node;
     struct node_service service;
     struct skein_node_options options;
-    struct skein_option *rows;
+    struct skein_option *rows, *own_rows; /* of the schema, and of `options` */
     struct node_machine machine;
     struct node_replicas replicas;
     struct node_shard *shards;
@@ -35,6 +35,8 @@ struct skein_node {
 #define NODE_OWN_SETTINGS_AT ((sizeof(struct node_settings) + 15) & ~(size_t)15)
 
 /* node_service_init - set up `service` and `machine`, once `options` and the settings are there. */
-void node_service_init(struct skein_node *user);
+void node_service_init(struct skein_node *user, const struct skein_machine_extras *extras);
+/* node_command_deadline - @deadline_ns, or the end of --command-timeout-ms if that comes first. */
+uint64_t node_command_deadline(struct skein_node *node, uint64_t deadline_ns);
 
 #endif

@@ -13,6 +13,7 @@ uint32_t replica_leader(const struct replica *replica);
 /* replica_is_leader - whether this node has won the election. See also replica_leads. */
 bool replica_is_leader(const struct replica *replica);
 uint64_t replica_applied_index(const struct replica *replica);
+uint64_t replica_applied_term(const struct replica *replica);
 /* replica_leading_term - the term, if replica_leads; else 0. A caller that suspends compares two
  * results to learn that no other node has led in between. */
 uint64_t replica_leading_term(const struct replica *replica);

@@ -13,7 +13,7 @@
 /*
  * The internal interface of a replicated state machine. It has six required callbacks (open, apply,
  * query, snapshot_save, snapshot_load and close) and some optional ones.
- * skein/replica.h exposes only the required ones.
+ * skein/replica.h exposes the required ones, and skein/machine.h some of the others.
  *
  * A machine is deterministic: the same commands in the same order give the same state and replies
  * on every member. It reads no clock; each command carries log time (milliseconds since 1970, never
@@ -33,6 +33,8 @@ struct replica_edition {
     uint16_t machine; /* its machine's commands */
 };
 
+struct log_timer_ops;
+struct replica;
 struct txn_locks;
 
 struct replica_command {
@@ -128,6 +130,10 @@ struct replica_machine_ops {
     /* What not every machine has; NULL else. */
 
     const struct replica_resolver_ops *resolver;
+    /* The replica runs this timer (replica/log_timer.h) for as long as it is open. */
+    const struct log_timer_ops *timer;
+    /* attach - right after open: the replica that the machine belongs to. */
+    void (*attach)(void *machine, const struct replica *replica);
 
     /* From this edition on, it takes part in transactions (replica/txn/participant.h); 0: never. */
     uint16_t txn_edition;

@@ -29,10 +29,10 @@ replica_lib = static_library('skein_replica',
   'apply/apply.c', 'apply/backlog.c', 'apply/load.c', 'apply/snapshot_receive.c',
   'recovery/aside.c', 'recovery/log_repair.c', 'recovery/lost_quorum.c', 'recovery/machine_name.c',
   'recovery/quorum_rescue_switch.c', 'recovery/scrub.c', 'recovery/startup.c',
-  'driver/driver.c', 'driver/bootstrap_driver.c', 'driver/host.c', 'driver/inbox.c',
+  'driver/driver.c', 'driver/bootstrap_driver.c', 'driver/host.c', 'driver/inbox.c', 'driver/log_timer.c',
   'driver/metrics.c', 'driver/options.c', 'driver/partner.c', 'driver/quorum_rescue.c',
   'driver/ready.c', 'driver/replica.c', 'driver/round.c', 'driver/stall.c', 'driver/status.c',
-  'api/api.c', 'api/api_files.c', 'api/api_members.c', 'api/api_remote.c',
+  'api/adapter.c', 'api/api.c', 'api/api_files.c', 'api/api_members.c', 'api/api_remote.c',
   include_directories: inc)
 replica = declare_dependency(link_with: replica_lib, include_directories: inc,
   dependencies: [quic, tls, config, net, store, disk, core, obs, raft, base])

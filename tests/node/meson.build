@@ -7,6 +7,9 @@ test('node/transactions', executable('node_transactions_test', 'transactions_tes
 # (docs/library/embedding.md).
 test('node/job_queue_sim', example_job_queue_sim, args: ['1', '2'], suite: ['unit', 'unsanitized'],
   timeout: 180)
+test('node/extras', executable('node_extras_test', 'extras_test.c',
+  dependencies: [node, testkit, sim_user, cmocka]), suite: 'unit', timeout: 180,
+  env: {'LSAN_OPTIONS': 'detect_leaks=0'})
 test('node/job_queue_soak', example_job_queue_sim, args: ['1', '300'], suite: 'soak', timeout: 3600)
 
 if have_cluster and have_quic and jansson.found()
@@ -14,4 +17,9 @@ if have_cluster and have_quic and jansson.found()
     test('node/job_queue_' + scenario, find_program('job_queue_test.py'),
       args: [skein_exe, example_job_queue, scenario], suite: ['program', 'long'], timeout: 600)
   endforeach
+endif
+
+if example_sqlite.length() > 0
+  test('node/sqlite', find_program('sqlite_test.sh'), args: [example_sqlite, skein_exe],
+    suite: 'program', timeout: 180)
 endif

@@ -40,6 +40,8 @@ for source in "$examples"/*.c; do
 done
 [ "$count" -ge 9 ] || fault "$count examples"
 check_counter ./07_counter
+compile skein-test -o journal_check "$examples"/sqlite/{check,journal}.c -lsqlite3
+./journal_check checked >out 2>&1 || fault "the conformance suite for machines: $(cat out)"
 bash "$top/examples/simulate_test.sh" ./06_simulate >out 2>&1 || fault "shared simulator: $(tail -n 5 out)"
 
 # A program that has functions with the names of our internal ones.

@@ -25,8 +25,7 @@ enum command_kind {
 struct skein_partitions {
     uint64_t magic; /* base/usage.h */
     struct skein_partitions_options options;
-    struct skein_machine_ops user_ops, ops;
-    struct skein_replica adapter;
+    struct skein_replica handle; /* of the root, with the adapter of all replicas */
     struct replica *root;
     struct partition_host *host;
     struct detector detector;
@@ -34,107 +33,67 @@ struct skein_partitions {
     bool is_lent; /* by partition_api_create; its cluster may have no map */
 };
 
-struct machine {
-    const struct skein_partitions *node;
-    void *user;
-};
-
-static int
-machine_open(void **out_machine, void *config)
+static const struct skein_partitions_options *
+options_of(const struct adapted *adapted)
 {
-    struct machine *machine = mem_alloc(sizeof *machine);
-    machine->node = config;
-    int rc =
-        machine->node->user_ops.open(&machine->user, machine->node->options.replica.machine_config);
-    if (rc < 0)
-        mem_free(machine);
-    else
-        *out_machine = machine;
-    return rc;
+    return &BASE_CONTAINER_OF(adapted->adapter, struct skein_partitions, handle.adapter)->options;
 }
 
 static bool
-unwrap(const struct skein_command *command, struct skein_command *out_command)
+unwrap(const struct replica_command *command, struct replica_command *out_command)
 {
-    const uint8_t *data = command->data;
-    if (command->count == 0 || data[0] != COMMAND_USER)
+    if (command->data.count == 0 || command->data.data[0] != COMMAND_USER)
         return false;
-    *out_command =
-        (struct skein_command){command->index, command->time_ms, data + 1, command->count - 1};
+    *out_command = *command;
+    out_command->data.data++;
+    out_command->data.count--;
     return true;
 }
 
 static void
-machine_apply(void *arg, const struct skein_command *command, struct skein_reply *reply)
+machine_apply(void *machine, const struct replica_command *command, struct wire_writer *reply)
 {
-    const struct machine *machine = arg;
-    const uint8_t *data = command->data;
-    struct skein_command own;
+    struct adapted *adapted = machine;
+    const uint8_t *data = command->data.data;
+    struct replica_command own;
     if (unwrap(command, &own)) {
-        machine->node->user_ops.apply(machine->user, &own, reply);
-    } else if (command->count == DROP_BYTES && data[0] == COMMAND_DROP) {
+        adapter_apply(machine, &own, reply);
+    } else if (command->data.count == DROP_BYTES && data[0] == COMMAND_DROP) {
         struct skein_partition_range keep = {.scheme = data[1], .endless = data[2]};
         memcpy(&keep.start, data + 3, sizeof keep.start);
         memcpy(&keep.end, data + 3 + sizeof keep.start, sizeof keep.end);
         keep.start.count &= SKEIN_PARTITION_BOUND_BYTES;
         keep.end.count &= SKEIN_PARTITION_BOUND_BYTES;
-        if (!machine->node->options.drop)
+        if (!options_of(machine)->drop)
             base_die(__FILE__, __LINE__,
                      "the cluster is partitioned, and this program has no `drop`; run one that "
                      "sets drop and merge in skein_node_options");
-        uint8_t done = machine->node->options.drop(machine->user, &keep);
-        skein_reply_put(reply, &done, 1);
+        owner_forbid_suspending(
+            "a state machine's drop callback suspended; do not sleep, wait or do I/O in it");
+        bool is_done = options_of(machine)->drop(adapted->user, &keep);
+        owner_forbid_suspending(NULL);
+        skein_wake_all(&adapted->changed);
+        if (reply)
+            wire_put_u8(reply, is_done);
     }
 }
 
 static void
-machine_query(void *arg, const struct skein_command *command, struct skein_reply *reply)
+machine_query(void *machine, const struct replica_command *command, struct wire_writer *reply)
 {
-    const struct machine *machine = arg;
-    struct skein_command own;
+    struct replica_command own;
     if (unwrap(command, &own))
-        machine->node->user_ops.query(machine->user, &own, reply);
-}
-
-static int
-machine_save(void *arg, struct skein_sink *sink)
-{
-    const struct machine *machine = arg;
-    return machine->node->user_ops.snapshot_save(machine->user, sink);
-}
-
-static int
-machine_load(void *arg, struct skein_source *source)
-{
-    const struct machine *machine = arg;
-    return machine->node->user_ops.snapshot_load(machine->user, source);
-}
-
-static void
-machine_close(void *arg)
-{
-    struct machine *machine = arg;
-    machine->node->user_ops.close(machine->user);
-    mem_free(machine);
+        adapter_query(machine, &own, reply);
 }
 
 static uint64_t
-machine_blocker(void *inner, const struct txn_locks *locks, struct bytes command, bool writes)
+machine_blocker(void *machine, const struct txn_locks *locks, struct bytes command, bool writes)
 {
-    const struct machine *machine = api_user_machine(inner);
     const void *key = NULL;
     if (command.count == 0 || command.data[0] != COMMAND_USER)
         return 0;
-    size_t key_bytes = machine->node->options.key_of(command.data + 1, command.count - 1, &key);
+    size_t key_bytes = options_of(machine)->key_of(command.data + 1, command.count - 1, &key);
     return txn_locks_blocker(locks, key ? txn_key_hash(key, key_bytes) : TXN_ALL, writes);
-}
-
-/* After the adapter has got its functions. */
-static void
-enable_transactions(struct skein_partitions *node)
-{
-    node->adapter.inner_ops.txn_edition = node->options.transaction_edition;
-    node->adapter.inner_ops.blocker = machine_blocker;
 }
 
 int
@@ -181,7 +140,7 @@ static const char *
 objection(const struct skein_partitions_options *options)
 {
     const struct skein_machine_ops *ops = options->replica.machine;
-    if (!api_machine_is_whole(ops) || !options->drop)
+    if (adapter_objection(ops, NULL) || !options->drop)
         return "the machine's six callbacks and `drop` are all required";
     if (options->replica.group_count > 1 || options->replica.ticket || options->replica.ticket_file)
         return "group_count and ticket cannot be used with partitions";
@@ -233,9 +192,8 @@ start(struct skein_partitions *node, char out_why[512])
 {
     static const struct partition_hooks hooks = {.prune = partition_api_prune, .admit = admit};
     const struct skein_partitions_options *given = &node->options;
-    struct skein_replica_options wrapped = given->replica;
-    struct partition_options options = {.key = wrapped.key,
-                                        .previous_key = wrapped.previous_key,
+    struct partition_options options = {.key = given->replica.key,
+                                        .previous_key = given->replica.previous_key,
                                         .detector = &node->detector,
                                         .creates_map = true,
                                         .scheme = given->scheme,
@@ -244,17 +202,15 @@ start(struct skein_partitions *node, char out_why[512])
                                         .owner = node};
     struct replica_peers own;
     snprintf(options.self.zone, sizeof options.self.zone, "%s", given->zone ? given->zone : "");
-    wrapped.machine = &node->ops;
-    wrapped.machine_config = node;
     int is_member = read_peers(given, &options, &own, out_why);
-    int rc = is_member < 0 ? is_member
-                           : api_prepare(&node->adapter, &wrapped, &own, &options.replica, out_why);
+    int rc = is_member < 0
+                 ? is_member
+                 : api_prepare(&node->handle, &given->replica, &own, &options.replica, out_why);
     if (rc < 0)
         return rc;
-    enable_transactions(node);
     options.link = options.replica.link;
     struct partition_owner owner = partition_owner_of(&options.replica, is_member);
-    rc = partition_owner_check(wrapped.data_dir, &owner, out_why);
+    rc = partition_owner_check(given->replica.data_dir, &owner, out_why);
     if (rc == 0 && !is_member)
         rc = node->lock = partition_lock_directory(&options.replica, out_why);
     if (rc < 0)
@@ -266,15 +222,19 @@ start(struct skein_partitions *node, char out_why[512])
 }
 
 static struct skein_partitions *
-create(const struct skein_partitions_options *options)
+create(const struct skein_partitions_options *options, const struct skein_machine_extras *extras)
 {
+    static const uint8_t prefix = COMMAND_USER;
     struct skein_partitions *node = mem_zalloc(sizeof *node);
     OBJECT_OPEN(node);
     node->options = *options;
-    node->user_ops = *options->replica.machine;
-    node->ops = (struct skein_machine_ops){
-        node->user_ops.name, machine_open, machine_apply, machine_query,
-        machine_save,        machine_load, machine_close, node->user_ops.edition};
+    struct adapter *adapter = &node->handle.adapter;
+    adapter_init(adapter, options->replica.machine, extras, options->replica.machine_config);
+    adapter->command_prefix = bytes_borrow(&prefix, 1);
+    adapter->ops.apply = machine_apply;
+    adapter->ops.query = machine_query;
+    adapter->ops.txn_edition = options->transaction_edition;
+    adapter->ops.blocker = machine_blocker;
     node->lock = -1;
     return node;
 }
@@ -289,7 +249,7 @@ skein_partitions_open(struct skein_partitions **out_node,
         snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "%s", why);
         return -SKEIN_EINVALID;
     }
-    struct skein_partitions *node = create(options);
+    struct skein_partitions *node = create(options, NULL);
     struct api_files files;
     int rc = api_files_load(&files, &node->options.replica, out_why);
     if (rc == 0)
@@ -351,14 +311,11 @@ skein_partitions_failure(struct skein_partitions *node, char out_why[SKEIN_REPLI
 
 struct skein_partitions *
 partition_api_create(const struct skein_partitions_options *options,
-                     const struct replica_machine_ops **out_ops, void **out_config)
+                     const struct skein_machine_extras *extras, struct adapter **out_adapter)
 {
-    struct skein_partitions *node = create(options);
-    node->is_lent = true;
-    api_adapt(&node->adapter, &node->ops, node);
-    enable_transactions(node);
-    *out_ops = &node->adapter.inner_ops;
-    *out_config = &node->adapter;
+    struct skein_partitions *node = create(options, extras);
+    node->is_lent = node->handle.is_lent = true;
+    *out_adapter = &node->handle.adapter;
     return node;
 }
 
@@ -366,24 +323,24 @@ void
 partition_api_attach(struct skein_partitions *node, struct replica *root,
                      struct partition_host *host)
 {
-    node->root = node->adapter.replica = root;
+    node->root = node->handle.replica = root;
     node->host = host;
     if (root)
-        api_attach(&node->adapter);
+        api_attach(&node->handle);
 }
 
 void
 partition_api_free(struct skein_partitions *node)
 {
     OBJECT_CLOSE(node);
-    mem_free(node->adapter.groups);
+    mem_free(node->handle.groups);
     mem_free(node);
 }
 
-void *
-partition_api_user_machine(void *inner)
+struct skein_replica *
+partition_api_root(struct skein_partitions *node)
 {
-    return ((struct machine *)api_user_machine(inner))->user;
+    return node->root ? &node->handle : NULL;
 }
 
 const struct skein_partitions_options *
@@ -410,10 +367,14 @@ partition_api_wrap(const void *command, size_t count)
     return bytes_of(buf, 1 + count);
 }
 
-static ssize_t
-route(struct skein_partitions *node, const struct skein_partition_request *request, void *reply,
-      size_t capacity, uint64_t deadline_ns)
+int
+partition_api_request(struct skein_partitions *node, const struct skein_partition_request *request,
+                      struct bytes *out_reply, uint64_t deadline_ns)
 {
+    bool bad_sequence = request->sequence == SESSIONS_OPEN || request->sequence == SESSIONS_CLOSE;
+    if ((unsigned)request->level > SKEIN_READ_STALE || (request->write && request->level) ||
+        (request->session && (!request->write || bad_sequence)))
+        return -SKEIN_EINVALID;
     struct replica_call call = {.kind = request->write ? REPLICA_WRITE : REPLICA_READ,
                                 .level = (enum replica_level)request->level,
                                 .stale_ns = request->stale_ns,
@@ -421,13 +382,13 @@ route(struct skein_partitions *node, const struct skein_partition_request *reque
                                 .sequence = request->sequence,
                                 .command =
                                     partition_api_wrap(request->command, request->command_bytes)};
-    ssize_t n = partition_route(partition_host_shard(node->host),
-                                bytes_borrow(request->key, request->key_bytes), &call, deadline_ns);
-    if (n == 0 && (n = (ssize_t)call.reply.count) > 0 && capacity > 0)
-        memcpy(reply, call.reply.data, call.reply.count < capacity ? call.reply.count : capacity);
-    bytes_unref(&call.reply);
+    int rc = partition_route(partition_host_shard(node->host),
+                             bytes_borrow(request->key, request->key_bytes), &call, deadline_ns);
+    if (rc < 0)
+        bytes_unref(&call.reply);
+    *out_reply = call.reply;
     bytes_unref(&call.command);
-    return n;
+    return rc;
 }
 
 ssize_t
@@ -436,11 +397,12 @@ skein_partitions_request(struct skein_partitions *node,
                          size_t capacity, uint64_t deadline_ns)
 {
     OBJECT_CHECK(node);
-    bool bad_sequence = request->sequence == SESSIONS_OPEN || request->sequence == SESSIONS_CLOSE;
-    if ((unsigned)request->level > SKEIN_READ_STALE || (request->write && request->level) ||
-        (request->session && (!request->write || bad_sequence)))
-        return -SKEIN_EINVALID;
-    return route(node, request, reply, capacity, deadline_ns);
+    struct bytes answer = {0};
+    ssize_t n = partition_api_request(node, request, &answer, deadline_ns);
+    if (n == 0 && (n = (ssize_t)answer.count) > 0 && capacity > 0)
+        memcpy(reply, answer.data, answer.count < capacity ? answer.count : capacity);
+    bytes_unref(&answer);
+    return n;
 }
 
 ssize_t

@@ -236,11 +236,13 @@ int partition_lock_directory(const struct replica_options *options,
 
 /* ---- the handle of skein/partition.h (api.c) ---- */
 
-/* partition_api_create - a handle for replicas that the caller opens, with @out_ops and @out_config
- * as their machine. Only the machine and `drop` of @options count. */
+struct adapter;
+struct skein_machine_extras;
+/* partition_api_create - a handle for replicas that the caller opens, with @out_adapter as their
+ * machine. Only the callbacks of @options count. */
 struct skein_partitions *partition_api_create(const struct skein_partitions_options *options,
-                                              const struct replica_machine_ops **out_ops,
-                                              void **out_config);
+                                              const struct skein_machine_extras *extras,
+                                              struct adapter **out_adapter);
 /* partition_api_attach - on shard 0: make it usable. @root may be NULL. */
 void partition_api_attach(struct skein_partitions *node, struct replica *root,
                           struct partition_host *host);
@@ -248,8 +250,12 @@ void partition_api_attach(struct skein_partitions *node, struct replica *root,
 void partition_api_free(struct skein_partitions *node);
 /* partition_api_is_lent - whether it is such a handle, whose cluster need not have a map. */
 bool partition_api_is_lent(const struct skein_partitions *node);
-/* partition_api_user_machine - the user's state behind an instance of that machine. */
-void *partition_api_user_machine(void *inner);
+/* partition_api_root - the handle of its root, or NULL. */
+struct skein_replica *partition_api_root(struct skein_partitions *node);
+/* partition_api_request - as skein_partitions_request. @out_reply: **Ownership**: bytes_unref. */
+int partition_api_request(struct skein_partitions *node,
+                          const struct skein_partition_request *request, struct bytes *out_reply,
+                          uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* partition_api_prune - its hook `prune`. */
 int partition_api_prune(void *owner, struct replica *replica, uint32_t generation,
                         const struct skein_partition_range *keep, struct wire_writer *cursor,

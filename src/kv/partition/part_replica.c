@@ -125,10 +125,10 @@ kv_part_replica_open(void *owner, uint32_t id, struct replica_options *options,
     part_replica->blocking =
         kv_blocking_open(kv_machine_keys(replica_machine(replica)), (uint32_t)skein_random());
     part_replica->expirer =
-        (struct kv_expirer){.replica = replica,
-                            .group_count = 1,
+        (struct kv_expirer){.timer.replica = replica,
+                            .timer.group_count = 1,
                             .limits = shards->options.server.limits,
-                            .command_timeout_ns = shards->options.command_timeout_ns};
+                            .timer.command_timeout_ns = shards->options.command_timeout_ns};
     kv_feed_attach(part_replica);
     kv_node_metrics_open(replica);
     replica_add_partition_metrics(replica, id);

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* include/skein/replica.h over the replica: options with defaults, a link, and the user's machine
- * behind the inner seam. */
+/* include/skein/replica.h over the replica: options with defaults, a link, and requests. */
 #include "skein/replica.h"
 
 #include <stdio.h>
@@ -22,178 +21,11 @@
 
 #define MS_NS UINT64_C(1000000)
 
-/* The inner machine: whose it is, and the user's. */
-struct adapter {
-    const struct skein_machine_ops *ops;
-    void *machine;
-};
-
-struct skein_reply {
-    struct wire_writer *out;
-};
-
-struct skein_sink {
-    struct replica_sink *inner;
-    struct wire_writer held; /* the first SKEIN_SINK_HELD_BYTES */
-    bool flows;
-};
-
-struct skein_source {
-    struct replica_source *inner;
-};
-
-void
-skein_reply_put(struct skein_reply *reply, const void *data, size_t count)
-{
-    if (reply)
-        wire_put_raw(reply->out, data, count);
-}
-
-static int
-release_held(struct skein_sink *sink)
-{
-    int rc = 0;
-    if (!sink->flows && sink->held.count)
-        rc = sink->inner->write(sink->inner, sink->held.data, sink->held.count);
-    sink->flows = true;
-    wire_writer_deinit(&sink->held);
-    return rc;
-}
-
-int
-skein_sink_put(struct skein_sink *sink, const void *data, size_t count)
-{
-    OBJECT_CHECK_LENT(sink);
-    if (!sink->flows && count <= SKEIN_SINK_HELD_BYTES - sink->held.count) {
-        wire_put_raw(&sink->held, data, count);
-        return 0;
-    }
-    int rc = release_held(sink);
-    return rc < 0 ? rc : sink->inner->write(sink->inner, data, count);
-}
-
-int
-skein_source_get(struct skein_source *source, void *data, size_t count)
-{
-    OBJECT_CHECK_LENT(source);
-    return source->inner->read(source->inner, data, count);
-}
-
-static int
-adapter_open(void **out_machine, const char *dir, void *config)
-{
-    const struct skein_replica *replica = config;
-    struct adapter *adapter = mem_zalloc(sizeof *adapter);
-    adapter->ops = replica->ops;
-    int rc = adapter->ops->open(&adapter->machine, replica->config);
-    if (rc < 0)
-        mem_free(adapter);
-    else
-        *out_machine = adapter;
-    return rc;
-}
-
-static struct skein_command
-outer(const struct replica_command *command)
-{
-    return (struct skein_command){.index = command->index,
-                                  .time_ms = command->time_ms,
-                                  .data = command->data.data,
-                                  .count = command->data.count};
-}
-
-static void
-adapter_apply(void *machine, const struct replica_command *command, struct wire_writer *out)
-{
-    struct adapter *adapter = machine;
-    struct skein_command one = outer(command);
-    struct skein_reply reply = {out};
-    owner_forbid_suspending(
-        "a state machine's apply callback suspended, which would stall the "
-        "replica; do not sleep, wait or do I/O in apply: leave that work to another fiber");
-    adapter->ops->apply(adapter->machine, &one, out ? &reply : NULL);
-    owner_forbid_suspending(NULL);
-}
-
-static void
-adapter_query(void *machine, const struct replica_command *command, struct wire_writer *out)
-{
-    struct adapter *adapter = machine;
-    struct skein_command one = outer(command);
-    struct skein_reply reply = {out};
-    owner_forbid_suspending(
-        "a state machine's query callback suspended, which would stall the "
-        "replica; do not sleep, wait or do I/O in query: leave that work to the caller's fiber");
-    adapter->ops->query(adapter->machine, &one, &reply);
-    owner_forbid_suspending(NULL);
-}
-
-static int
-adapter_save(void *machine, struct replica_sink *inner)
-{
-    struct adapter *adapter = machine;
-    struct skein_sink sink = {.inner = inner};
-    int rc = adapter->ops->snapshot_save(adapter->machine, &sink);
-    if (rc < 0)
-        sink.flows = true; /* what is held is of no use */
-    int released = release_held(&sink);
-    return rc < 0 ? rc : released;
-}
-
-int
-api_load_with(int (*load)(void *machine, struct skein_source *source), void *machine,
-              struct replica_source *inner)
-{
-    struct skein_source source = {inner};
-    return load(machine, &source);
-}
-
-static int
-adapter_load(void *machine, struct replica_source *inner)
-{
-    struct adapter *adapter = machine;
-    return api_load_with(adapter->ops->snapshot_load, adapter->machine, inner);
-}
-
-static void
-adapter_close(void *machine)
-{
-    struct adapter *adapter = machine;
-    adapter->ops->close(adapter->machine);
-    mem_free(adapter);
-}
-
-static const struct replica_machine_ops adapter_ops = {.open = adapter_open,
-                                                       .apply = adapter_apply,
-                                                       .query = adapter_query,
-                                                       .snapshot_save = adapter_save,
-                                                       .snapshot_load = adapter_load,
-                                                       .close = adapter_close};
-
-static const char not_whole[] = "a machine has six callbacks, and one is missing";
-
-bool
-api_machine_is_whole(const struct skein_machine_ops *ops)
-{
-    return ops && ops->open && ops->apply && ops->query && ops->snapshot_save &&
-           ops->snapshot_load && ops->close;
-}
-
-void
-api_adapt(struct skein_replica *replica, const struct skein_machine_ops *ops, void *config)
-{
-    replica->ops = ops;
-    replica->inner_ops = adapter_ops;
-    replica->inner_ops.name = ops->name;
-    replica->inner_ops.edition = ops->edition;
-    replica->config = config;
-}
-
-void *
-api_user_machine(void *inner)
-{
-    return ((struct adapter *)inner)->machine;
-}
+/* A node frames its commands and stops its replica itself. */
+#define REQUIRE_NOT_LENT(replica)  \
+    USAGE_REQUIRE(                 \
+        !(replica)->node->is_lent, \
+        "the handle is that of skein_node_replica; use the calls of skein/node.h instead")
 
 static int
 check(const struct skein_replica_options *options, const struct replica_peers *peers,
@@ -210,8 +42,6 @@ check(const struct skein_replica_options *options, const struct replica_peers *p
         what = "this node's number is not among the peers";
     else if (!options->data_dir || !options->data_dir[0])
         what = "there is no data directory";
-    else if (!api_machine_is_whole(options->machine))
-        what = not_whole;
     else if (options->tick_ns &&
              (options->tick_ns < MS_NS || options->tick_ns > REPLICA_TICK_MS_MAX * MS_NS))
         what = "a tick has 1 ms to 1 minute";
@@ -245,7 +75,6 @@ api_prepare(struct skein_replica *replica, const struct skein_replica_options *o
     int rc = check(options, peers, out_why);
     if (rc < 0)
         return rc;
-    api_adapt(replica, options->machine, options->machine_config);
     struct link_tcp_options link = {.cluster_name = options->cluster_name,
                                     .node = options->node,
                                     .peers = peers->list,
@@ -262,8 +91,8 @@ api_prepare(struct skein_replica *replica, const struct skein_replica_options *o
                                     .data_dir = options->data_dir,
                                     .group_count = options->group_count,
                                     .quiesce_ticks = options->quiesce_ticks,
-                                    .machine_ops = &replica->inner_ops,
-                                    .machine_config = replica,
+                                    .machine_ops = &replica->adapter.ops,
+                                    .machine_config = &replica->adapter,
                                     .election_rank = options->election_rank,
                                     .join = options->join,
                                     .refuse_damaged = options->refuse_damaged,
@@ -304,12 +133,13 @@ api_attach(struct skein_replica *replica)
 }
 
 static int
-open_checked(struct skein_replica **out_replica, const struct skein_replica_options *options,
-             const struct replica_peers *peers, struct bytes ticket,
-             char out_why[SKEIN_REPLICA_WHY_BYTES])
+open_checked(struct skein_replica **out_replica, const struct adapter *adapter,
+             const struct skein_replica_options *options, const struct replica_peers *peers,
+             struct bytes ticket, char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
     struct skein_replica *replica = mem_zalloc(sizeof *replica);
     struct replica_options inner;
+    replica->adapter = *adapter;
     int rc = api_prepare(replica, options, peers, &inner, out_why);
     inner.ticket = ticket;
     if (rc == 0)
@@ -325,8 +155,9 @@ open_checked(struct skein_replica **out_replica, const struct skein_replica_opti
 }
 
 static int
-open_invited(struct skein_replica **out_replica, const struct skein_replica_options *given,
-             struct replica_peers *peers, char out_why[SKEIN_REPLICA_WHY_BYTES])
+open_invited(struct skein_replica **out_replica, const struct adapter *adapter,
+             const struct skein_replica_options *given, struct replica_peers *peers,
+             char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
     struct skein_replica_options options = *given;
     struct ticket *ticket = mem_alloc(sizeof *ticket);
@@ -341,7 +172,7 @@ open_invited(struct skein_replica **out_replica, const struct skein_replica_opti
         options.join = true;
         if (options.peer_transport == SKEIN_PEER_DEFAULT && ticket->over_tcp)
             options.peer_transport = SKEIN_PEER_TLS;
-        rc = open_checked(out_replica, &options, peers, data, out_why);
+        rc = open_checked(out_replica, adapter, &options, peers, data, out_why);
     }
     bytes_unref(&data);
     mem_free(ticket);
@@ -349,13 +180,13 @@ open_invited(struct skein_replica **out_replica, const struct skein_replica_opti
 }
 
 static int
-open_loaded(struct skein_replica **out_replica, const struct skein_replica_options *options,
-            char out_why[SKEIN_REPLICA_WHY_BYTES])
+open_loaded(struct skein_replica **out_replica, const struct adapter *adapter,
+            const struct skein_replica_options *options, char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
     struct replica_peers peers = {.count = 0};
     char reason[256] = "";
     if (options->ticket)
-        return open_invited(out_replica, options, &peers, out_why);
+        return open_invited(out_replica, adapter, options, &peers, out_why);
     if (!options->peers || !options->node) {
         snprintf(out_why, SKEIN_REPLICA_WHY_BYTES,
                  "give this node's number (--node) and the peers (--peers), or a ticket");
@@ -366,18 +197,45 @@ open_loaded(struct skein_replica **out_replica, const struct skein_replica_optio
         snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "the peers are not %s", reason);
         return rc;
     }
-    return open_checked(out_replica, options, &peers, (struct bytes){0}, out_why);
+    return open_checked(out_replica, adapter, options, &peers, (struct bytes){0}, out_why);
+}
+
+static int
+adapt(struct adapter *adapter, const struct skein_machine_ops *ops,
+      const struct skein_machine_extras *extras, void *config,
+      char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    const char *why = adapter_objection(ops, extras);
+    if (why) {
+        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "%s", why);
+        return -SKEIN_EINVALID;
+    }
+    adapter_init(adapter, ops, extras, config);
+    adapter_choose_storage(adapter);
+    return 0;
 }
 
 int
 skein_replica_open(struct skein_replica **out_replica, const struct skein_replica_options *options,
                    char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
+    return skein_replica_open_with(out_replica, options, NULL, out_why);
+}
+
+int
+skein_replica_open_with(struct skein_replica **out_replica,
+                        const struct skein_replica_options *options,
+                        const struct skein_machine_extras *extras,
+                        char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
     struct skein_replica_options loaded = *options;
     struct api_files files;
+    struct adapter adapter;
     int rc = api_files_load(&files, &loaded, out_why);
     if (rc == 0)
-        rc = open_loaded(out_replica, &loaded, out_why);
+        rc = adapt(&adapter, options->machine, extras, options->machine_config, out_why);
+    if (rc == 0)
+        rc = open_loaded(out_replica, &adapter, &loaded, out_why);
     api_files_deinit(&files);
     return rc;
 }
@@ -431,6 +289,7 @@ skein_replica_read_at(struct skein_replica *replica, enum skein_read_level level
                       uint64_t deadline_ns)
 {
     OBJECT_CHECK(replica);
+    REQUIRE_NOT_LENT(replica);
     if (api_is_remote(replica))
         return api_remote(&(struct api_call){.function = API_READ_AT,
                                              .replica = replica,
@@ -482,6 +341,7 @@ skein_session_write(struct skein_replica *replica, uint64_t session, uint64_t se
                     uint64_t deadline_ns)
 {
     OBJECT_CHECK(replica);
+    REQUIRE_NOT_LENT(replica);
     if (api_is_remote(replica))
         return api_remote(&(struct api_call){.function = API_SESSION_WRITE,
                                              .replica = replica,
@@ -503,6 +363,7 @@ skein_replica_write(struct skein_replica *replica, const void *command, size_t c
                     size_t capacity, uint64_t deadline_ns)
 {
     OBJECT_CHECK(replica);
+    REQUIRE_NOT_LENT(replica);
     if (api_is_remote(replica))
         return api_remote(&(struct api_call){.function = API_WRITE,
                                              .replica = replica,
@@ -520,6 +381,7 @@ skein_replica_propose(struct skein_replica *replica, const struct skein_proposal
                       uint64_t deadline_ns)
 {
     OBJECT_CHECK(replica);
+    REQUIRE_NOT_LENT(replica);
     if (api_is_remote(replica))
         return api_remote(&(struct api_call){.function = API_PROPOSE,
                                              .replica = replica,
@@ -540,6 +402,7 @@ skein_replica_read(struct skein_replica *replica, const void *command, size_t co
                    size_t capacity, uint64_t deadline_ns)
 {
     OBJECT_CHECK(replica);
+    REQUIRE_NOT_LENT(replica);
     if (api_is_remote(replica))
         return api_remote(&(struct api_call){.function = API_READ,
                                              .replica = replica,
@@ -615,15 +478,20 @@ int
 skein_replica_recover(const char *data_dir, const struct skein_machine_ops *machine,
                       void *machine_config, char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
-    if (!api_machine_is_whole(machine)) {
-        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "%s", not_whole);
+    return skein_replica_recover_with(data_dir, machine, machine_config, NULL, out_why);
+}
+
+int
+skein_replica_recover_with(const char *data_dir, const struct skein_machine_ops *machine,
+                           void *machine_config, const struct skein_machine_extras *extras,
+                           char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    struct adapter adapter;
+    if (adapt(&adapter, machine, extras, machine_config, out_why) < 0)
         return -SKEIN_EINVALID;
-    }
-    struct skein_replica stand_in = {0};
-    api_adapt(&stand_in, machine, machine_config);
     const struct rescue_options options = {.data_dir = data_dir,
-                                           .machine_ops = &stand_in.inner_ops,
-                                           .machine_config = &stand_in,
+                                           .machine_ops = &adapter.ops,
+                                           .machine_config = &adapter,
                                            .confirmed = true};
     struct rescue_report report = {.group_count = 0};
     int rc = rescue_run(&options, &report, out_why);
@@ -637,6 +505,7 @@ skein_replica_stop(struct skein_replica *replica, uint64_t deadline_ns)
     OBJECT_CHECK_OR_NULL(replica);
     if (!replica)
         return;
+    REQUIRE_NOT_LENT(replica);
     if (api_is_remote(replica)) {
         (void)api_remote(&(struct api_call){
             .function = API_STOP, .replica = replica, .deadline_ns = deadline_ns});

@@ -5,7 +5,7 @@
 #include <stdatomic.h>
 
 #include "core/owner.h"
-#include "replica/replica.h"
+#include "replica/api/adapter.h"
 #include "skein/members.h"
 #include "skein/proposal.h"
 
@@ -15,21 +15,20 @@ struct skein_replica {
     struct replica *replica;
     struct skein_replica *node; /* the handle of group 0 */
     /* The rest is set in the node's handle only. */
-    const struct skein_machine_ops *ops;
-    struct replica_machine_ops inner_ops;
-    void *config;
+    struct adapter adapter;
     struct skein_replica *groups; /* the handles of groups 1 and up */
     uint32_t group_count;
     struct skein_shard *shard;
     unsigned shard_index;
     struct owner_hold hold;
     bool stopping;
+    bool is_lent;                  /* by skein_node_replica */
     _Atomic uint64_t remote_count; /* calls from other shards that are in flight */
 };
 
 struct replica_peers;
 /* api_prepare - check @options, and make those of the inner replica with an unstarted link.
- * @replica, zeroed, then adapts the user's machine and must outlive all that use the options. */
+ * @replica has only its adapter set, and must outlive all that use the options. */
 int api_prepare(struct skein_replica *replica, const struct skein_replica_options *options,
                 const struct replica_peers *peers, struct replica_options *out_options,
                 char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
@@ -45,18 +44,8 @@ int api_files_load(struct api_files *files, struct skein_replica_options *option
                    char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
 void api_files_deinit(struct api_files *files);
 
-/* api_machine_is_whole - whether @ops, which may be NULL, has all its callbacks. */
-bool api_machine_is_whole(const struct skein_machine_ops *ops);
-/* api_adapt - make the inner_ops of @replica, with itself as their config, run the user's machine.
- */
-void api_adapt(struct skein_replica *replica, const struct skein_machine_ops *ops, void *config);
 /* api_attach - make @replica, whose `replica` was opened on this shard, usable as a handle. */
 void api_attach(struct skein_replica *replica);
-/* api_user_machine - the user's state behind an instance of inner_ops. */
-void *api_user_machine(void *inner);
-/* api_load_with - call a user's function that reads a snapshot. */
-int api_load_with(int (*load)(void *machine, struct skein_source *source), void *machine,
-                  struct replica_source *inner);
 
 /* api_replica - what is behind a handle of skein/replica.h. **Runs on** the replica's shard. */
 struct replica *api_replica(const struct skein_replica *replica);

@@ -326,8 +326,8 @@ SCENARIO(name_is_kept)
 {
     const struct skein_machine_ops named = {.name = "mine"};
     struct skein_replica replica = {0};
-    api_adapt(&replica, &named, NULL);
-    EXPECT(strcmp(replica.inner_ops.name, "mine") == 0);
+    adapter_init(&replica.adapter, &named, NULL, NULL);
+    EXPECT(strcmp(replica.adapter.ops.name, "mine") == 0);
 }
 
 SCENARIO(keys_are_wiped)

@@ -5,6 +5,7 @@
 #include "replica/driver/inbox.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/foreign_cluster.h"
+#include "replica/log_timer.h"
 #include "replica/reconfig/keys.h"
 #include "replica/reconfig/members.h"
 #include "replica/recovery/scrub.h"
@@ -314,6 +315,9 @@ start_fibers(struct host *host, char out_why[512])
                             SKEIN_STACK_LARGE);
     for (uint32_t i = 0; i < host->group_count; i++)
         host->groups[i]->checkpoint.begun_ns = skein_now_ns();
+    if (host->options.machine_ops->timer && rc == 0)
+        rc = skein_spawn(&host->scope, "timer", log_timer_run_machine, host->groups[0],
+                         SKEIN_STACK_LARGE);
     if (host->options.scrub_period_ns > 0 && rc == 0)
         rc = skein_spawn_at(SKEIN_PRIORITY_LOW, &host->scope, "scrub", scrub_run, host,
                             SKEIN_STACK_LARGE);

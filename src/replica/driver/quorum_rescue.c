@@ -76,6 +76,12 @@ take_group(struct rescue *rescue, struct replica *replica, const struct wal_grou
         rc = repair_load(replica, rescue->why);
     if (rc < 0)
         return rc;
+    bool skips = rescue->options->skips_state && log->start_index > snapshot.index;
+    if (skips) {
+        skein_assert(!rescue->options->confirmed);
+        replica->applied_index = snapshot.index = log->start_index;
+        replica->applied_term = snapshot.term = log->start_term;
+    }
     bool continues = recover_continues(log, &snapshot);
     if (log->start_index > snapshot.index) {
         snprintf(rescue->why, 512,
@@ -92,6 +98,8 @@ take_group(struct rescue *rescue, struct replica *replica, const struct wal_grou
         .checkpoint_index = snapshot.index};
     if (continues)
         rc = take_entries(rescue, replica, log);
+    if (skips)
+        replica->config = (struct raft_config){0};
     group->last_index = replica->applied_index;
     group->last_term = replica->applied_term;
     group->term = larger(group->term, group->last_term);

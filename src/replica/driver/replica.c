@@ -51,9 +51,11 @@ replica_open_machine(struct replica *replica)
 {
     const struct replica_options *options = &replica->host->options;
     int rc = sessions_open(&replica->sessions);
-    return rc == 0 ? options->machine_ops->open(&replica->machine, replica->dir,
-                                                options->machine_config)
-                   : rc;
+    if (rc == 0)
+        rc = options->machine_ops->open(&replica->machine, replica->dir, options->machine_config);
+    if (rc == 0 && options->machine_ops->attach)
+        options->machine_ops->attach(replica->machine, replica);
+    return rc;
 }
 
 void

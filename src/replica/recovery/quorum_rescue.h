@@ -50,6 +50,9 @@ struct rescue_options {
     void *machine_config;
     bool confirmed;
     uint32_t steps_max; /* 0: all. For tests: stop after so many renames, with -SKEIN_ECANCELED */
+    /* Only without `confirmed`: the state is in files that machine_ops cannot read. The report then
+     * rests on the log, and may lack the voters. */
+    bool skips_state;
 };
 
 /*

@@ -18,6 +18,12 @@ replica_applied_index(const struct replica *replica)
     return replica->applied_index;
 }
 
+uint64_t
+replica_applied_term(const struct replica *replica)
+{
+    return replica->applied_term;
+}
+
 bool
 replica_is_leader(const struct replica *replica)
 {

@@ -338,11 +338,11 @@ PARTITION_SCENARIO(look_after_keys, {0})
     write_line("EVAL|return redis.call('set', 'k', 1)|0");
 
     /* A round of the expirer has at most 256 batches, and half as many after one that sufficed. */
-    s.part_replica->expirer.effort = 9;
+    s.part_replica->expirer.timer.effort = 9;
     for (uint32_t round = 1; round <= 10; round++) {
         write_line("SET|brief|1|PX|20");
         sleep_ms(200);
-        EXPECT(s.part_replica->expirer.effort == (round < 8 ? 8 - round : 0));
+        EXPECT(s.part_replica->expirer.timer.effort == (round < 8 ? 8 - round : 0));
     }
 
     /* Long work of the node is announced for each shard's replicas. */

@@ -76,20 +76,20 @@ REPLICA_SCENARIO(small_snapshots, 1)
                                        {{8}, 0, -ENOSPC, 0, 8},
                                        {{HELD, 1}, 0, -ENOSPC, HELD, HELD},
                                        {{8}, -ENOMEM, 0, 0, 0}};
-    struct skein_replica handle = {0};
+    struct adapter adapter;
     struct replica_sink sink = {write_to_disk};
     void *machine;
-    api_adapt(&handle, &user_ops, NULL);
-    EXPECT(handle.inner_ops.open(&machine, "", &handle) == 0);
+    adapter_init(&adapter, &user_ops, NULL, NULL);
+    EXPECT(adapter.ops.open(&machine, "", &adapter) == 0);
     for (const struct save *row = rows; row < rows + BASE_COUNT_OF(rows); row++) {
         save = *row;
         save.written_bytes = 0;
-        int rc = handle.inner_ops.snapshot_save(machine, &sink);
+        int rc = adapter.ops.snapshot_save(machine, &sink);
         EXPECT(rc == row->result + row->disk_result);
         EXPECT(save.early_bytes == row->early_bytes);
         EXPECT(save.written_bytes == row->written_bytes);
     }
-    handle.inner_ops.close(machine);
+    adapter.ops.close(machine);
 }
 
 /* ---- metrics ---- */

@@ -1,0 +1,118 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SKEIN_MACHINE_H
+#define SKEIN_MACHINE_H
+
+#include "skein/bytes.h"
+#include "skein/replica.h"
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/*
+ * What a state machine of skein/replica.h may have beyond its six callbacks: state on disk, timers
+ * in log time, and a way to fail. Pass the extras to skein_node_main_with, skein_node_open_with or
+ * skein_replica_open_with.
+ *
+ *     struct skein_machine_extras extras = SKEIN_MACHINE_EXTRAS_INIT;
+ *     extras.open_durable = open_database;
+ *     extras.persist = commit_with_position;
+ *     extras.position = read_position;
+ *
+ * **A durable machine** keeps its own state on disk. Its checkpoint is a call of `persist`, which
+ * stores the state together with a position: opaque bytes that say how far the log has been
+ * applied, and hold the members and sessions of that moment. After a restart the node reads the
+ * position back, and applies the log from there. So changes since the last `persist`, those of
+ * snapshot_load included, must not survive `close` or a crash, or they are applied twice.
+ * snapshot_save is called only for a lagging follower or a backup.
+ *
+ * skein/test/machine.h checks these rules. See docs/library/machines.md and examples/sqlite.
+ */
+
+/* Every callback may be NULL. They run on the machine's shard, and suspend only if they say so. */
+struct skein_machine_extras {
+    size_t struct_bytes; /* set by SKEIN_MACHINE_EXTRAS_INIT, so that the struct can grow */
+
+    /* A durable machine has the first three of these. */
+
+    /* open_durable - in place of `open`, which may then be NULL: open the state of the last
+     * `persist`, or an empty one. @dir exists, is this machine's alone, and is borrowed. It may
+     * suspend. Return 0 or a negative code. */
+    int (*open_durable)(void **out_machine, const char *dir, void *config);
+    /* persist - make the state as it is at the call durable, atomically with @position. It may
+     * suspend, and commands are applied meanwhile. It may be called from within skein_sink_put. An
+     * error stops the node. */
+    int (*persist)(void *machine, const void *position, size_t count);
+    /* position - get the position of the state that open_durable found. The node releases it.
+     * Return 0; -SKEIN_ENOTFOUND if nothing was ever persisted; or another negative code. */
+    int (*position)(void *machine, struct skein_bytes *out_position);
+    /* throttle - called before each log entry and batch of queries. It may suspend for a few
+     * milliseconds to hold writers back. Return 1 to be persisted soon, 0, or a negative code that
+     * stops the node. Without it, the checkpoint options alone decide when to persist. */
+    int (*throttle)(void *machine);
+    /* is_full - whether commands must wait for the `persist` that is in progress. */
+    bool (*is_full)(void *machine);
+    /* is_durable - for a program that chooses by a flag. It is asked once the flags are read. If it
+     * returns false, `open` is used, and the five callbacks above are ignored. */
+    bool (*is_durable)(void *config);
+
+    /* failure - 0, or why this node's machine cannot go on, such as a disk error, with a line in
+     * @out_why. It is asked after each apply and query. After a failure their reply is dropped and
+     * the node stops. What all nodes would refuse alike belongs in the reply instead. */
+    int (*failure)(void *machine, char out_why[SKEIN_REPLICA_WHY_BYTES]);
+
+    /* next_timer_ms - the log time at which the machine next has work, or UINT64_MAX. It is asked
+     * after each apply, so it must be quick. From that time on, the leader writes timer_command
+     * until the answer is later. `apply` must compare the command's time_ms with its own deadlines,
+     * because the command may come more than once. */
+    uint64_t (*next_timer_ms)(void *machine);
+    const void *timer_command;
+    size_t timer_command_bytes;
+};
+
+#define SKEIN_MACHINE_EXTRAS_INIT                                                                  \
+    {                                                                                              \
+        sizeof(struct skein_machine_extras), NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, \
+            0                                                                                      \
+    }
+
+/* skein_replica_open_with, skein_replica_recover_with - like skein_replica_open and
+ * skein_replica_recover, for a machine with @extras, which are copied and may be NULL. */
+int skein_replica_open_with(struct skein_replica **out_replica,
+                            const struct skein_replica_options *options,
+                            const struct skein_machine_extras *extras,
+                            char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+int skein_replica_recover_with(const char *data_dir, const struct skein_machine_ops *machine,
+                               void *machine_config, const struct skein_machine_extras *extras,
+                               char out_why[SKEIN_REPLICA_WHY_BYTES]) SKEIN_MUST_CHECK;
+
+/* ---- for the callbacks of any machine ---- */
+
+/*
+ * skein_command_keep - in `apply`, keep @count bytes at @data beyond the call. A large part of the
+ * command shares the log entry's buffer. Anything else is copied, so that a small value never keeps
+ * a large buffer alive. Like skein_reply_put, it ends the process if memory runs out.
+ * **Returns** a view, which you release with skein_bytes_unref.
+ */
+struct skein_bytes skein_command_keep(const void *data, size_t count);
+
+/* skein_reply_reserve - append @count bytes to the reply, for you to fill before the next call on
+ * it. **Returns** their address; NULL if @reply is NULL. */
+void *skein_reply_reserve(struct skein_reply *reply, size_t count);
+
+/*
+ * skein_sink_cluster_id, skein_source_cluster_id - get the id of the cluster that is saving, or
+ * loading, a snapshot. Restoring a backup and recovering from a lost majority each create a cluster
+ * with a new id. So a machine that saves the first id, and finds on loading that the second one
+ * differs, knows that its clients may have seen a later state. Every node finds that at the same
+ * point of the log, so snapshot_load may change the state in response, for example to raise a
+ * counter. Each partition has an id of its own, so a split looks like a restore to the new one.
+ */
+uint64_t skein_sink_cluster_id(const struct skein_sink *sink);
+uint64_t skein_source_cluster_id(const struct skein_source *source);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif

@@ -1,0 +1,142 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* skein/node.h: what a service can learn from its own node, without a command. */
+#include <errno.h>
+#include <stdio.h>
+
+#include "cluster/partition/node.h"
+#include "net/addr.h"
+#include "node/service.h"
+#include "replica/control.h"
+#include "replica/inspect.h"
+#include "replica/snapshot/backup.h"
+#include "skein/shard.h"
+
+/* Between two looks at a machine that is loading a snapshot. */
+#define LOAD_CHECK_NS UINT64_C(5000000)
+
+_Static_assert(SKEIN_NODE_ADDRESS_BYTES >= REPLICA_PLACE_BYTES, "every address fits");
+
+/* Whether the root's machine holds the whole state of the service. */
+static int
+check_has_state(const struct skein_node *node)
+{
+    const struct replica *root = node->replicas.root;
+    if (!root || (node->options.drop && replica_check_unpartitioned(root) == -SKEIN_EMOVED))
+        return -SKEIN_EMOVED;
+    return control_is_witness(root) ? -EOPNOTSUPP : 0;
+}
+
+static int
+await_loaded(const struct replica *root, uint64_t deadline_ns)
+{
+    while (!replica_machine_is_whole(root)) {
+        if (replica_phase(root) == REPLICA_FAILED)
+            return -SKEIN_ELATCHED;
+        if (skein_now_ns() >= deadline_ns)
+            return -SKEIN_ETIMEDOUT;
+        if (skein_sleep(skein_deadline_in(LOAD_CHECK_NS)) < 0)
+            return -SKEIN_ECANCELED;
+    }
+    return 0;
+}
+
+int
+skein_node_local(struct skein_node *node, bool linearizable, void **out_machine,
+                 uint64_t deadline_ns)
+{
+    OBJECT_CHECK(node);
+    OWNER_CHECK(node->shard);
+    struct replica *root = node->replicas.root;
+    int rc = check_has_state(node);
+    deadline_ns = node_command_deadline(node, deadline_ns);
+    if (rc == 0 && linearizable) {
+        /* An empty query lacks the prefix of a user's command, so the machine does not see it. */
+        struct bytes reply = {0};
+        rc = replica_read(root, REPLICA_FOLLOWER, 0, (struct bytes){0}, deadline_ns, &reply);
+        bytes_unref(&reply);
+    }
+    /* The cluster may be partitioned while this fiber waits. */
+    if (rc < 0 || (rc = await_loaded(root, deadline_ns)) < 0 || (rc = check_has_state(node)) < 0)
+        return rc;
+    const struct adapted *adapted = replica_machine(root);
+    *out_machine = adapted->user;
+    return 0;
+}
+
+int
+skein_node_wait_change(struct skein_node *node, uint64_t *seen, uint64_t deadline_ns)
+{
+    OBJECT_CHECK(node);
+    OWNER_CHECK(node->shard);
+    int rc;
+    while ((rc = check_has_state(node)) == 0) {
+        struct adapted *adapted = replica_machine(node->replicas.root);
+        if (*seen != adapted->change_count) {
+            *seen = adapted->change_count;
+            return 0;
+        }
+        if ((rc = skein_wait(&adapted->changed, deadline_ns)) < 0)
+            break;
+    }
+    return rc;
+}
+
+void
+skein_node_status(struct skein_node *node, struct skein_node_status *out_status)
+{
+    OBJECT_CHECK(node);
+    OWNER_CHECK(node->shard);
+    struct replica *root = node->replicas.root;
+    *out_status = (struct skein_node_status){.node = node->node.settings->replica.node};
+    if (!root)
+        return;
+    out_status->cluster_id = adapter_cluster_id(replica_machine(root));
+    out_status->leader_node = replica_leader(root);
+    out_status->term = replica_applied_term(root);
+    out_status->applied_index = replica_applied_index(root);
+    out_status->now_ms = replica_now_ms(root);
+    out_status->edition = replica_edition(root).machine;
+    out_status->leads = replica_leads(root);
+}
+
+struct skein_replica *
+skein_node_replica(struct skein_node *node)
+{
+    OBJECT_CHECK(node);
+    return partition_api_root(node->machine.partitions);
+}
+
+const char *
+skein_node_data_dir(struct skein_node *node)
+{
+    OBJECT_CHECK(node);
+    return node->node.settings->replica.data_dir;
+}
+
+int
+skein_node_client_address(struct skein_node *node, uint32_t number,
+                          char out_address[SKEIN_NODE_ADDRESS_BYTES])
+{
+    OBJECT_CHECK(node);
+    OWNER_CHECK(node->shard);
+    out_address[0] = '\0';
+    if (number == node->node.settings->replica.node)
+        snprintf(out_address, SKEIN_NODE_ADDRESS_BYTES, "%s", node->replicas.client);
+    else if (node->replicas.root)
+        replica_client_format(node->replicas.root, number, out_address);
+    return out_address[0] ? 0 : -SKEIN_ENOTFOUND;
+}
+
+int
+skein_node_check_open_port(struct skein_node *node, const char *fix,
+                           char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    OBJECT_CHECK(node);
+    const struct node_settings *settings = node->node.settings;
+    char first_fix[96] = "";
+    if (node_trusts_network(settings) || net_addr_is_loopback(&settings->listen))
+        return 0;
+    if (fix)
+        snprintf(first_fix, sizeof first_fix, "%.80s, or ", fix);
+    return node_refuse_open_port("--listen", &settings->listen, first_fix, out_why);
+}

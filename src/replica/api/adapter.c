@@ -1,0 +1,388 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/api/adapter.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#include "base/mem.h"
+#include "base/usage.h"
+#include "core/owner.h"
+#include "obs/log.h"
+#include "replica/log_timer.h"
+#include "replica/state/replica.h"
+#include "skein/file.h"
+
+/* ---- what the callbacks call ---- */
+
+struct skein_reply {
+    struct wire_writer *out;
+};
+
+struct skein_sink {
+    struct replica_sink *inner;
+    struct wire_writer held; /* the first SKEIN_SINK_HELD_BYTES */
+    bool flows;
+    uint64_t cluster_id;
+};
+
+struct skein_source {
+    struct replica_source *inner;
+    uint64_t cluster_id;
+};
+
+void
+skein_reply_put(struct skein_reply *reply, const void *data, size_t count)
+{
+    if (reply)
+        wire_put_raw(reply->out, data, count);
+}
+
+static int
+release_held(struct skein_sink *sink)
+{
+    int rc = 0;
+    if (!sink->flows && sink->held.count)
+        rc = sink->inner->write(sink->inner, sink->held.data, sink->held.count);
+    sink->flows = true;
+    wire_writer_deinit(&sink->held);
+    return rc;
+}
+
+int
+skein_sink_put(struct skein_sink *sink, const void *data, size_t count)
+{
+    OBJECT_CHECK_LENT(sink);
+    if (!sink->flows && count <= SKEIN_SINK_HELD_BYTES - sink->held.count) {
+        wire_put_raw(&sink->held, data, count);
+        return 0;
+    }
+    int rc = release_held(sink);
+    return rc < 0 ? rc : sink->inner->write(sink->inner, data, count);
+}
+
+int
+skein_source_get(struct skein_source *source, void *data, size_t count)
+{
+    OBJECT_CHECK_LENT(source);
+    return source->inner->read(source->inner, data, count);
+}
+
+void *
+skein_reply_reserve(struct skein_reply *reply, size_t count)
+{
+    return reply ? wire_put_space(reply->out, count) : NULL;
+}
+
+uint64_t
+skein_sink_cluster_id(const struct skein_sink *sink)
+{
+    OBJECT_CHECK_LENT(sink);
+    return sink->cluster_id;
+}
+
+uint64_t
+skein_source_cluster_id(const struct skein_source *source)
+{
+    OBJECT_CHECK_LENT(source);
+    return source->cluster_id;
+}
+
+/* The command in a user's `apply`, which cannot suspend. struct skein_command has no room for it.
+ */
+static _Thread_local const struct bytes *applying;
+
+struct skein_bytes
+skein_command_keep(const void *data, size_t count)
+{
+    if (applying && applying->buf && count >= applying->buf->capacity_bytes / 2) {
+        size_t offset = (uintptr_t)data - (uintptr_t)applying->data;
+        if (offset <= applying->count && count <= applying->count - offset)
+            return bytes_to_public(bytes_slice(*applying, offset, count));
+    }
+    return bytes_to_public(bytes_copy(data, count));
+}
+
+/* ---- timers ---- */
+
+static uint64_t
+next_timer_ms(void *machine)
+{
+    struct adapted *adapted = machine;
+    return adapted->timer_ms = adapted->adapter->extras.next_timer_ms(adapted->user);
+}
+
+static void
+set_alarm(void *machine, struct skein_waitq *alarm)
+{
+    ((struct adapted *)machine)->alarm = alarm;
+}
+
+static void
+put_timer_command(struct log_timer *timer, struct wire_writer *out)
+{
+    const struct adapter *adapter = ((struct adapted *)replica_machine(timer->replica))->adapter;
+    wire_put_raw(out, adapter->command_prefix.data, adapter->command_prefix.count);
+    wire_put_raw(out, adapter->extras.timer_command, adapter->extras.timer_command_bytes);
+}
+
+static const struct log_timer_ops timer_ops = {next_timer_ms, set_alarm, put_timer_command};
+
+/* Wakes the timer's fiber for a new timer that it would sleep through. */
+static void
+check_alarm(struct adapted *adapted, uint64_t time_ms)
+{
+    if (!adapted->alarm)
+        return;
+    uint64_t known_ms = adapted->timer_ms, next_ms = next_timer_ms(adapted);
+    if (next_ms < known_ms && next_ms <= time_ms + LOG_TIMER_CHECK_NS / 1000000)
+        skein_wake_one(adapted->alarm);
+}
+
+/* ---- opening and closing ---- */
+
+static int
+open_user(const struct adapter *adapter, const char *group_dir, void **out_user)
+{
+    char dir[4200];
+    struct skein_stat stat;
+    snprintf(dir, sizeof dir, "%.4000s/" ADAPTER_DIR, group_dir);
+    /* A witness persists nothing, but the machine may have no other way to open. */
+    if (adapter->ops.persist || !adapter->user.open) {
+        int rc = skein_file_mkdir(dir, 0700);
+        if (rc == 0 || rc == -EEXIST)
+            rc = skein_file_sync_directory(group_dir);
+        return rc < 0 ? rc : adapter->extras.open_durable(out_user, dir, adapter->config);
+    }
+    /* The log before that state is gone, so going on would look like corruption. */
+    if (adapter->extras.persist && skein_file_stat(dir, &stat) == 0) {
+        obs_log(OBS_ERROR, "replica", "the state is on disk, but this node is to keep it in memory",
+                "dir=%s fix=\"%s\"", dir, "start it as before, or with an empty directory");
+        return -SKEIN_EIDENTITY;
+    }
+    return adapter->user.open(out_user, adapter->config);
+}
+
+static int
+adapter_open(void **out_machine, const char *dir, void *config)
+{
+    struct adapted *adapted = mem_alloc(sizeof *adapted);
+    *adapted = (struct adapted){.adapter = config, .timer_ms = UINT64_MAX};
+    skein_waitq_init(&adapted->changed);
+    int rc = open_user(config, dir, &adapted->user);
+    if (rc < 0)
+        mem_free(adapted);
+    else
+        *out_machine = adapted;
+    return rc;
+}
+
+static void
+adapter_attach(void *machine, const struct replica *replica)
+{
+    ((struct adapted *)machine)->replica = replica;
+}
+
+static void
+adapter_close(void *machine)
+{
+    struct adapted *adapted = machine;
+    adapted->adapter->user.close(adapted->user);
+    mem_free(adapted);
+}
+
+/* ---- commands and snapshots ---- */
+
+uint64_t
+adapter_cluster_id(const struct adapted *adapted)
+{
+    if (!adapted->replica)
+        return 0;
+    const uint8_t *id = adapted->replica->host->identity.map.cluster;
+    return wire_load(id, 8) ^ wire_load(id + 8, 8);
+}
+
+static void
+note_change(struct adapted *adapted)
+{
+    adapted->change_count++;
+    skein_wake_all(&adapted->changed);
+}
+
+static struct skein_command
+outer(const struct replica_command *command)
+{
+    return (struct skein_command){.index = command->index,
+                                  .time_ms = command->time_ms,
+                                  .data = command->data.data,
+                                  .count = command->data.count};
+}
+
+void
+adapter_apply(void *machine, const struct replica_command *command, struct wire_writer *out)
+{
+    struct adapted *adapted = machine;
+    struct skein_command one = outer(command);
+    struct skein_reply reply = {out};
+    owner_forbid_suspending(
+        "a state machine's apply callback suspended, which would stall the "
+        "replica; do not sleep, wait or do I/O in apply: leave that work to another fiber");
+    applying = &command->data;
+    adapted->adapter->user.apply(adapted->user, &one, out ? &reply : NULL);
+    applying = NULL;
+    owner_forbid_suspending(NULL);
+    note_change(adapted);
+    check_alarm(adapted, command->time_ms);
+}
+
+void
+adapter_query(void *machine, const struct replica_command *command, struct wire_writer *out)
+{
+    struct adapted *adapted = machine;
+    struct skein_command one = outer(command);
+    struct skein_reply reply = {out};
+    owner_forbid_suspending(
+        "a state machine's query callback suspended, which would stall the "
+        "replica; do not sleep, wait or do I/O in query: leave that work to the caller's fiber");
+    adapted->adapter->user.query(adapted->user, &one, &reply);
+    owner_forbid_suspending(NULL);
+}
+
+int
+adapter_save(void *machine, struct replica_sink *inner)
+{
+    struct adapted *adapted = machine;
+    struct skein_sink sink = {.inner = inner, .cluster_id = adapter_cluster_id(adapted)};
+    int rc = adapted->adapter->user.snapshot_save(adapted->user, &sink);
+    if (rc < 0)
+        sink.flows = true; /* what is held is of no use */
+    int released = release_held(&sink);
+    return rc < 0 ? rc : released;
+}
+
+int
+adapter_load_with(struct adapted *adapted, int (*load)(void *user, struct skein_source *source),
+                  struct replica_source *inner)
+{
+    int rc = load(adapted->user, &(struct skein_source){inner, adapter_cluster_id(adapted)});
+    note_change(adapted);
+    return rc;
+}
+
+static int
+adapter_load(void *machine, struct replica_source *inner)
+{
+    struct adapted *adapted = machine;
+    return adapter_load_with(adapted, adapted->adapter->user.snapshot_load, inner);
+}
+
+static int
+adapter_failure(void *machine, char out_why[512])
+{
+    const struct adapted *adapted = machine;
+    int rc = adapted->failure;
+    if (rc == 0 && adapted->adapter->extras.failure)
+        rc = adapted->adapter->extras.failure(adapted->user, out_why);
+    if (rc < 0 && !out_why[0])
+        snprintf(out_why, 512, "the state machine cannot go on: %s", skein_error_text(rc));
+    return rc;
+}
+
+/* ---- a durable machine ---- */
+
+static int
+adapter_persist(void *machine, struct bytes note)
+{
+    const struct adapted *adapted = machine;
+    char why[512] = "";
+    /* A failed machine may hold a part of a command, which must not become durable. */
+    int rc = adapter_failure(machine, why);
+    return rc < 0 ? rc : adapted->adapter->extras.persist(adapted->user, note.data, note.count);
+}
+
+static int
+adapter_note(void *machine, struct bytes *out_note)
+{
+    struct adapted *adapted = machine;
+    struct skein_bytes position = {0};
+    int rc = adapted->adapter->extras.position(adapted->user, &position);
+    if (rc < 0)
+        return rc;
+    *out_note = bytes_of_public(position);
+    note_change(adapted); /* as loading a checkpoint would be */
+    return 0;
+}
+
+static bool
+adapter_prepare(void *machine, const struct bytes *commands, size_t count)
+{
+    struct adapted *adapted = machine;
+    int rc = adapted->adapter->extras.throttle(adapted->user);
+    if (rc < 0 && rc != -SKEIN_ECANCELED && adapted->failure == 0)
+        adapted->failure = rc;
+    return rc > 0;
+}
+
+static bool
+adapter_is_full(void *machine)
+{
+    const struct adapted *adapted = machine;
+    return adapted->adapter->extras.is_full(adapted->user);
+}
+
+/* ---- the table of functions ---- */
+
+const char *
+adapter_objection(const struct skein_machine_ops *ops, const struct skein_machine_extras *extras)
+{
+    static const struct skein_machine_extras none = SKEIN_MACHINE_EXTRAS_INIT;
+    if (!extras)
+        extras = &none;
+    if (extras->struct_bytes != sizeof *extras)
+        return "the extras must begin as this library's SKEIN_MACHINE_EXTRAS_INIT";
+    bool is_always_durable = extras->open_durable && !extras->is_durable;
+    if (!ops || !(ops->open || is_always_durable) || !ops->apply || !ops->query ||
+        !ops->snapshot_save || !ops->snapshot_load || !ops->close)
+        return "a machine needs all six callbacks, and one is missing";
+    if ((extras->open_durable || extras->persist || extras->position || extras->throttle ||
+         extras->is_full || extras->is_durable) &&
+        !(extras->open_durable && extras->persist && extras->position))
+        return "a durable machine needs open_durable, persist and position";
+    if (!extras->next_timer_ms != !extras->timer_command)
+        return "timers need both next_timer_ms and timer_command";
+    return NULL;
+}
+
+void
+adapter_init(struct adapter *adapter, const struct skein_machine_ops *ops,
+             const struct skein_machine_extras *extras, void *config)
+{
+    *adapter = (struct adapter){.ops = {.name = ops->name,
+                                        .edition = ops->edition,
+                                        .open = adapter_open,
+                                        .attach = adapter_attach,
+                                        .apply = adapter_apply,
+                                        .query = adapter_query,
+                                        .snapshot_save = adapter_save,
+                                        .snapshot_load = adapter_load,
+                                        .close = adapter_close},
+                                .user = *ops,
+                                .config = config};
+    if (!extras)
+        return;
+    adapter->extras = *extras;
+    adapter->ops.failure = adapter_failure;
+    adapter->ops.timer = extras->next_timer_ms ? &timer_ops : NULL;
+    adapter->ops.directory = extras->persist ? ADAPTER_DIR : NULL;
+}
+
+void
+adapter_choose_storage(struct adapter *adapter)
+{
+    const struct skein_machine_extras *extras = &adapter->extras;
+    if (!extras->persist || (extras->is_durable && !extras->is_durable(adapter->config)))
+        return;
+    adapter->ops.persist = adapter_persist;
+    adapter->ops.note = adapter_note;
+    adapter->ops.prepare = extras->throttle ? adapter_prepare : NULL;
+    adapter->ops.is_full = extras->is_full ? adapter_is_full : NULL;
+}

@@ -1,0 +1,154 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/log_timer.h"
+
+#include "base/mem.h"
+#include "core/housekeeping.h"
+#include "obs/log.h"
+#include "replica/fence.h"
+#include "replica/state/replica.h"
+#include "replica/txn/participant.h"
+#include "skein/error.h"
+#include "skein/shard.h"
+
+#define MS_NS UINT64_C(1000000)
+
+/* Commands in one round, of all Raft groups together. */
+#define ROUND_COMMANDS_MAX 256u
+#define DORMANT_CHECK_MS 5000u
+#define COMMAND_TIMEOUT_NS (5000 * MS_NS)
+
+/* Submits @each commands to every one of @groups, and returns the first failure. */
+static int
+submit(struct log_timer *timer, struct replica **groups, uint32_t group_count, uint32_t each)
+{
+    struct wire_writer out = {0};
+    timer->ops->put_command(timer, &out);
+    struct bytes command = bytes_copy(out.data, out.count);
+    uint32_t count = group_count * each;
+    struct replica_call *calls = mem_alloc(count * sizeof(*calls));
+    int rc = 0;
+    wire_writer_deinit(&out);
+    for (uint32_t i = 0; i < count; i++)
+        calls[i] = (struct replica_call){.replica = groups[i / each],
+                                         .kind = REPLICA_WRITE,
+                                         .generation = fence_generation(groups[i / each]),
+                                         .command = command};
+    replica_submit_all(calls, count, skein_deadline_in(timer->command_timeout_ns));
+    for (uint32_t i = 0; i < count; i++) {
+        bytes_unref(&calls[i].reply);
+        rc = rc < 0 ? rc : calls[i].status;
+    }
+    mem_free(calls);
+    bytes_unref(&command);
+    return rc;
+}
+
+/* Work that was due before the last applied entry remains. What a transaction has locked stays,
+ * however many commands come. */
+static bool
+is_behind(const struct log_timer *timer, struct replica *replica)
+{
+    return replica_leads(replica) && !txn_held_locks(replica) &&
+           timer->ops->next_ms(replica_machine(replica)) <= replica_log_time_ms(replica);
+}
+
+static struct replica *
+group_of(const struct log_timer *timer, uint32_t index)
+{
+    return timer->group_count > 1 ? timer->replica->host->groups[index] : timer->replica;
+}
+
+/* Fires what is due in every group that this node leads, and returns how long to wait. */
+static uint64_t
+fire_due(struct log_timer *timer)
+{
+    struct replica *groups[ROUND_COMMANDS_MAX]; /* the first @due are set */
+    uint64_t wait_ns = LOG_TIMER_CHECK_NS;
+    uint32_t due = 0;
+    for (uint32_t i = 0; i < timer->group_count && due < ROUND_COMMANDS_MAX; i++) {
+        struct replica *replica = group_of(timer, i);
+        if (!replica_leads(replica))
+            continue;
+        uint64_t next_ms = timer->ops->next_ms(replica_machine(replica));
+        uint64_t log_ms = replica_stamp(replica);
+        if (next_ms <= log_ms)
+            groups[due++] = replica;
+        else if (next_ms - log_ms < wait_ns / MS_NS)
+            wait_ns = (next_ms - log_ms) * MS_NS;
+    }
+    if (due == 0)
+        return wait_ns;
+    while (due << timer->effort > ROUND_COMMANDS_MAX)
+        timer->effort--;
+    int rc = submit(timer, groups, due, 1u << timer->effort);
+    if (rc < 0) {
+        obs_log(OBS_DEBUG, "replica", "log time not moved", "error=%s", skein_error_name(rc));
+        return LOG_TIMER_CHECK_NS;
+    }
+    for (uint32_t i = 0; i < due; i++) {
+        if (is_behind(timer, groups[i])) {
+            timer->effort++;
+            return 0;
+        }
+    }
+    timer->effort -= timer->effort > 0;
+    return LOG_TIMER_GAP_NS;
+}
+
+static void
+set_alarm(const struct log_timer *timer, struct skein_waitq *alarm)
+{
+    for (uint32_t i = 0; i < timer->group_count; i++)
+        timer->ops->set_alarm(replica_machine(group_of(timer, i)), alarm);
+}
+
+/* Nothing is written while a replica is dormant, so only time can make a timer due. Log time
+ * follows a clock that may be set, so a distant timer is looked at again now and then. */
+static uint64_t
+dormant_deadline_ns(const struct log_timer *timer)
+{
+    struct replica *replica = timer->replica;
+    if (!replica_leads(replica))
+        return SKEIN_NEVER;
+    uint64_t next_ms = timer->ops->next_ms(replica_machine(replica));
+    if (next_ms == UINT64_MAX)
+        return SKEIN_NEVER;
+    uint64_t log_ms = replica_now_ms(replica), left_ms = next_ms > log_ms ? next_ms - log_ms : 0;
+    if (left_ms >= DORMANT_CHECK_MS)
+        return housekeeping_deadline(DORMANT_CHECK_MS * MS_NS);
+    return skein_deadline_in(left_ms * MS_NS > LOG_TIMER_GAP_NS ? left_ms * MS_NS
+                                                                : LOG_TIMER_GAP_NS);
+}
+
+void
+log_timer_run(void *arg)
+{
+    struct log_timer *timer = arg;
+    struct skein_waitq alarm;
+    skein_waitq_init(&alarm);
+    set_alarm(timer, &alarm);
+    for (int rc = 0; rc == 0 || rc == -SKEIN_ETIMEDOUT;) {
+        uint64_t wait_ns = fire_due(timer);
+        struct skein_waitq *dormancy = replica_dormancy(timer->replica);
+        if (dormancy && wait_ns == LOG_TIMER_CHECK_NS) {
+            rc = skein_wait(dormancy, dormant_deadline_ns(timer));
+            continue;
+        }
+        uint64_t deadline_ns = wait_ns == LOG_TIMER_CHECK_NS ? housekeeping_deadline(wait_ns)
+                                                             : skein_deadline_in(wait_ns);
+        /* The gap between rounds is kept whatever is written meanwhile. */
+        rc = wait_ns <= LOG_TIMER_GAP_NS ? skein_sleep(deadline_ns)
+                                         : skein_wait(&alarm, deadline_ns);
+    }
+    set_alarm(timer, NULL);
+}
+
+void
+log_timer_run_machine(void *arg)
+{
+    struct replica *replica = arg;
+    log_timer_run(&(struct log_timer){.ops = replica->host->options.machine_ops->timer,
+                                      .replica = replica,
+                                      .group_count = replica->host->group_count,
+                                      .command_timeout_ns = COMMAND_TIMEOUT_NS});
+}
