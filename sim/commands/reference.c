@@ -100,10 +100,11 @@ map_put(struct map *map, uint64_t key, uint64_t value)
 uint32_t
 sim_state_checksum(const struct keyspace *keys)
 {
-    const uint64_t head[] = {keys->time_ms,  keys->command_count,    keys->expired_total,
-                             keys->extended, keys->dbs[0].key_count, keys->dbs[0].expiring_count};
+    const uint64_t head[] = {keys->time_ms,          keys->command_count,
+                             keys->expired_total,    !keys->plain.is_on,
+                             keys->dbs[0].key_count, keys->dbs[0].expiring_count};
     uint32_t sum = crc32c(0, head, sizeof(head));
-    if (keys->extended) {
+    if (!keys->plain.is_on) {
         /* Not by kv_keyspace_save, whose omissions are to be found. */
         const uint64_t counts[] = {keys->evicted_total, keys->space_count, keys->object_count,
                                    keys->garbage_count};

@@ -4,6 +4,7 @@ kv_machine_sources = files('command/batch.c', 'command/category.c', 'command/com
   'machine/exec/exec_expire.c', 'machine/exec/exec_float.c', 'machine/exec/exec_key.c', 'machine/exec/exec_look.c', 'machine/exec/exec_scan.c', 'machine/exec/exec_string_set.c', 'machine/exec/exec_watch.c', 'machine/exec/exec_string.c', 'command/glob.c',
   'machine/keyspace.c', 'machine/machine.c', 'machine/machine_disk.c', 'machine/machine_open.c', 'machine/machine_prepare.c', 'command/reply.c')
 kv_machine_sources += files('compat/batch.c', 'compat/machine/commands.c', 'compat/machine/plain_layout.c', 'compat/machine/scripts.c', 'compat/script/eval.c',
+  'compat/machine/payloads.c', 'compat/machine/revisions.c',
   'compat/script/script_compile.c', 'compat/script/script_lex.c', 'compat/script/script_lib.c', 'compat/script/script_run.c', 'compat/script/script_value.c')
 kv_machine_sources += files('machine/exec/exec_stream.c', 'machine/exec/exec_stream_claim.c', 'machine/exec/exec_stream_delete.c', 'machine/exec/exec_stream_group.c',
   'machine/exec/exec_stream_info.c', 'machine/exec/exec_stream_read.c', 'machine/exec/exec_stream_shared.c', 'machine/stream.c',
@@ -30,6 +31,7 @@ kv_server_sources += files('partition/part_replica.c', 'server/functions.c', 'pa
   'server/wait.c', 'server/wait_serve.c', 'server/conn/conn_migrate.c', 'server/conn/conn_migrate_push.c', 'server/conn/conn_multi_mset.c',
   'server/conn/conn_redirect.c', 'server/conn/conn_scatter_reply.c', 'server/server_workers.c', 'server/submit.c')
 kv_server_sources += files('server/slowlog.c', 'group/layout.c', 'server/command_stats.c', 'compat/server/server_edition.c', 'compat/server/edition_wait.c',
+  'compat/server/anonymous_role.c', 'compat/server/key_versions.c',
   'server/local/local_monitor.c', 'server/local/local_sentinel.c',
   'server/local/local_tracking.c', 'server/tracking.c', 'server/feed_follow.c')
 kv_server_sources += files('server/conn/conn_pause.c', 'server/local/local_latency.c', 'server/local/local_save.c')

@@ -427,7 +427,7 @@ replica_machine(struct replica *replica)
 struct keyspace *
 kv_machine_keys(void *machine)
 {
-    static struct keyspace keys = {.extended = true};
+    static struct keyspace keys;
     return &keys;
 }
 

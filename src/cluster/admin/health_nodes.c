@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "cluster/admin/internal.h"
+#include "cluster/compat/peers.h"
 
 #define LAG_ENTRIES_MAX 5000
 #define DISK_FREE_PERCENT_MIN 5
@@ -182,9 +183,7 @@ judge_versions(struct health *health)
     char list[256] = "";
     for (uint32_t i = 0; i < health->node_count; i++) {
         const struct health_node *node = &health->nodes[i];
-        const char *version = admin_text(node->report, "version");
-        if (!version[0] && json_object_get(node->report, "phase"))
-            version = "0.2.0"; /* the only release that reports without its version */
+        const char *version = compat_report_version(node->report);
         if (!version[0] || json_object_get(seen, version))
             continue;
         size_t at = strlen(list);

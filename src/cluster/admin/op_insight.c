@@ -3,6 +3,7 @@
 #include <errno.h>
 
 #include "cluster/admin/internal.h"
+#include "cluster/compat/peers.h"
 #include "net/addr.h"
 #include "skein/cluster.h"
 
@@ -73,9 +74,7 @@ admin_list_slow_commands(struct admin_call *call)
                                                     admin_integer(entry, "time_ms"))
                 at++;
             json_object_set_new(entry, "node", json_integer(node));
-            /* Version 0.2.0 does not report these. */
-            json_object_update_missing_new(entry,
-                                           json_pack("{s:i,s:i}", "partitions", 0, "conflicts", 0));
+            compat_complete_slow_command(entry);
             json_array_insert_new(all, at, entry);
         }
     }

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "cluster/compat/peers.h"
 #include "cluster/member_list.h"
 #include "cluster/partition/node.h"
 #include "skein/shard.h"
@@ -102,34 +103,18 @@ root_access_key_role(const struct root_access *root, const struct skein_public_k
 
 /* ---- a data node's requests ---- */
 
-/* The next member after @node that has a registry and is up, or 0. */
-static uint32_t
-next_member(struct partition_shard *shard, uint32_t node)
-{
-    const struct partition_map *map = partition_shard_map(shard);
-    for (uint32_t i = 0; map && i < map->node_count; i++) {
-        const struct partition_node *one = partition_node_at(map, i); /* ascending */
-        if (one->peer.node > node && (one->flags & PARTITION_NODE_ROOT) &&
-            !(one->flags & PARTITION_NODE_NO_DATA) && partition_node_is_up(shard, one->peer.node))
-            return one->peer.node;
-    }
-    return 0;
-}
-
 int
 root_ask(struct partition_shard *shard, enum replica_kind kind, struct wire_writer *request,
          uint64_t deadline_ns, struct bytes *out_reply)
 {
-    struct partition_call call = {.op = PARTITION_SERVE, .partition = PARTITION_DIRECTORY};
-    /* Version 0.2.0 refuses the request unread, but another member may be upgraded already. */
-    do {
-        call.call = (struct replica_call){.kind = kind,
-                                          .command = bytes_borrow(request->data, request->count)};
-        partition_call_all(shard, &call, 1, deadline_ns);
-    } while (call.call.status == -SKEIN_EPROTO && (call.node = next_member(shard, call.node)));
+    struct partition_call call = {
+        .op = PARTITION_SERVE,
+        .partition = PARTITION_DIRECTORY,
+        .call = {.kind = kind, .command = bytes_borrow(request->data, request->count)}};
+    compat_call_root(shard, &call, deadline_ns);
     wire_writer_deinit(request);
     *out_reply = call.call.reply;
-    return call.call.status == -SKEIN_EPROTO ? -SKEIN_EFORMAT : call.call.status;
+    return call.call.status;
 }
 
 static int

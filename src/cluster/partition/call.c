@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The calling side: choosing a node for a partition, waiting for its reply, and trying again. */
+#include "cluster/compat/peers.h"
 #include "cluster/partition/internal.h"
 #include "core/backoff.h"
 #include "replica/inspect.h"
@@ -352,9 +353,7 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
             bytes_slice(body, REPLY_HEAD_BYTES, body.count - REPLY_HEAD_BYTES);
     if (attempt->stages)
         note_stages(attempt, body.data + REPLY_STAGES_AT);
-    bool is_older =
-        attempt->call->partition == PARTITION_LOCAL_REPORT && status == -SKEIN_ENOTLEADER;
-    answer(attempt, is_older ? -SKEIN_EFORMAT : status);
+    answer(attempt, compat_reply_status(attempt->call, status));
 }
 
 void

@@ -1,5 +1,4 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "kv/command/edition.h"
 #include "kv/admin/admin.h"
 
 #include <errno.h>
@@ -8,6 +7,7 @@
 #include "cluster/admin/admin.h"
 #include "kv/backup/export.h"
 #include "kv/admin/dashboard.h"
+#include "kv/compat/features.h"
 #include "kv/group/group_stats.h"
 #include "cluster/admin/internal.h"
 #include "kv/server/conn.h"
@@ -192,7 +192,7 @@ submit(struct kv_server *server, const struct skein_admin_key_call *call, struct
         rc = control_write(kv_server_group(server, part->id), call->metadata, command,
                            call->deadline_ns, &inner.reply);
     if (rc == -SKEIN_EMOVED)
-        rc = is_tagged && kv_server_await_edition(server, KV_EDITION_METADATA, call->deadline_ns)
+        rc = is_tagged && kv_server_await(server, KV_FEATURE_METADATA, call->deadline_ns)
                  ? submit_tagged(server, call, slots, &inner)
                  : kv_submit(server, slots, &inner, call->deadline_ns);
     server->clients.api_call_count--;

@@ -54,7 +54,7 @@ ROW("bzpopmin", bzpopmin, -3, WRITE, F_WRITE | F_BLOCKING | F_FAST, ALL_BUT_LAST
     .uses = {RW | ACCESS | DELETE})
 ROW("copy", copy, -3, WRITE, F_WRITE | F_DENYOOM, TWO, GENERIC,
     "source destination [DB db] [REPLACE]", "Copy a key.", .uses = {RO | ACCESS, OW | UPDATE},
-    .reach = KV_REACH_WHOLE, .growth = KV_GROWS_UNKNOWN)
+    .reach = KV_REACH_WHOLE, .has_new_options = true, .growth = KV_GROWS_UNKNOWN)
 ROW("dbsize", dbsize, 1, READ, F_READONLY | F_FAST, NO_KEYS, SERVER, "",
     "Count the keys of the database.", .scatter = KV_SCATTER_SUM, .categories = KEYSPACE)
 ROW("decr", decr, 2, WRITE, F_WRITE | F_DENYOOM | F_FAST, ONE, STRING, "key",
@@ -108,7 +108,8 @@ ROW("function", function, -2, WRITE, F_WRITE | F_NOSCRIPT, NO_KEYS, SCRIPTING,
     .manages_functions = true,
     SUBCOMMANDS({"dump/2 help/2 list stats/2", READ_ONLY},
                 {"delete/3 flush load/-3 restore/-3", WRITE | EVERYTHING},
-                {"kill/2", ADMIN_ONLY}))
+                {"kill/2", ADMIN_ONLY}),
+    .revised = 5)
 ROW("geoadd", geoadd, -5, WRITE, F_WRITE | F_DENYOOM, ONE, GEO,
     "key [NX|XX] [CH] <longitude latitude member>+", "Add places.", .edition = 3,
     .uses = {RW | UPDATE}, .brief = true)

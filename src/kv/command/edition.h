@@ -30,10 +30,6 @@
 #define KV_EDITION_TYPES 3u
 #define KV_EDITION_FIELDS 5u
 #define KV_EDITION_USERS 5u
-/* Every node answers the requests of kv/server/fanout.h. */
-#define KV_EDITION_FANOUT 6u
-#define KV_EDITION_METADATA 5u /* on the writes of partitions */
-#define KV_EDITION_FEEDS 5u    /* kv/server/feed.h */
 #define KV_EDITION_TXN 5u
 #define KV_EDITION_TXN_TIME 6u /* a transaction has one time, and may peek */
 

@@ -12,6 +12,8 @@
 uint8_t kv_script_edition(uint8_t batch_edition, uint16_t group_edition);
 /* kv_compat_resolves - whether the leader replaces the scripts of a batch by their effects. */
 bool kv_compat_resolves(uint8_t batch_edition, uint16_t group_edition);
+/* kv_compat_may_hold_effects - whether a batch can be the result of such a replacement. */
+bool kv_compat_may_hold_effects(uint8_t batch_edition);
 /* kv_compat_eval - run EVAL in the frozen interpreter if it belongs there; false if it does not. */
 bool kv_compat_eval(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc);
 /* kv_compat_script_may_call - whether all members know this call. */

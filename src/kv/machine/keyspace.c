@@ -67,7 +67,6 @@ kv_keyspace_open_scratch(void)
     int rc = store_memtable_open(&table);
     skein_assert(rc == 0);
     kv_keyspace_init(scratch, table);
-    scratch->extended = true;
     return scratch;
 }
 
@@ -264,7 +263,6 @@ write_row(struct keyspace *keys, struct kv_arg key, const struct value *value)
     struct bytes row = {.data = small, .count = at + head.count + tail.count};
     size_t key_bytes = make_key(keys, key);
     skein_assert(key_bytes > 0);
-    skein_assert(value->type == KV_STRING || keys->extended);
     keys->worked_bytes += head.count + tail.count;
     if (value->row) {
         row = bytes_ref(*value->row);
@@ -319,8 +317,7 @@ replace(struct keyspace *keys, struct kv_arg key, const struct value *value)
         kv_keyspace_entry_deinit(&old);
     }
     bool was_expired = kv_row_is_expired(keys, old_expiry_ms);
-    /* Earlier releases do not count this case, and members must agree on the total. */
-    if (was_expired && keys->extended)
+    if (was_expired && !kv_plain_ignores_removals(keys->plain))
         note_expired(keys, key);
     uint64_t before = row_count(keys);
     write_row(keys, key, value);
@@ -405,7 +402,7 @@ kv_keyspace_unlink(struct keyspace *keys, struct kv_arg key, const struct keyspa
 {
     move_in_field_index(keys, key, entry->field_expiry_ms, 0);
     remove_rows(keys, key, entry->expiry_ms);
-    if (keys->extended) {
+    if (!kv_plain_ignores_removals(keys->plain)) {
         uint64_t hash = deletion_hash(keys, key);
         keys->deletions[hash % KEYSPACE_DELETIONS] =
             (struct keyspace_deletion){hash, keys->command_count + 1};

@@ -8,6 +8,7 @@
 
 #include "base/bytes.h"
 #include "kv/command/batch.h"
+#include "kv/compat/plain_layout.h"
 #include "store/table.h"
 
 /*
@@ -115,8 +116,8 @@ struct keyspace {
     uint64_t command_count; /* applied so far; a write stamps its key with the next number */
     uint64_t expired_total; /* removed because of their expiry */
     uint64_t evicted_total;
-    bool extended; /* it has left the plain layout (kv/compat/plain_layout.h) */
-    uint8_t db;    /* of the current command */
+    struct kv_plain plain;
+    uint8_t db; /* of the current command */
     struct keyspace_db dbs[KV_DB_COUNT];
     uint64_t space_count;   /* spaces used so far */
     uint64_t object_count;  /* collections that were given pages so far */
@@ -155,7 +156,7 @@ struct keyspace_entry {
     size_t value_bytes;
     uint64_t expiry_ms;       /* 0: never */
     uint64_t field_expiry_ms; /* the first of a hash's fields; 0: none has one */
-    uint64_t version; /* changes with every write; 0 if written before the keyspace was extended */
+    uint64_t version;         /* changes with every write; 0 if the row has none */
     enum kv_type type;
 };
 
@@ -261,7 +262,7 @@ void kv_keyspace_swap(struct keyspace *keys, uint8_t a, uint8_t b);
 /* kv_keyspace_collect - remove at most @count_max rows of deleted collections and databases. */
 void kv_keyspace_collect(struct keyspace *keys, uint64_t count_max);
 
-/* Rows that are no keys and belong to no database, in an extended keyspace. @name has at most
+/* Rows that are no keys and belong to no database. @name has at most
  * KV_KEY_BYTES_MAX bytes. get: false if absent. **Ownership**: bytes_unref. */
 bool kv_keyspace_meta_get(struct keyspace *keys, struct kv_arg name, struct bytes *out_value);
 void kv_keyspace_meta_put(struct keyspace *keys, struct kv_arg name, struct kv_arg value);
@@ -311,9 +312,9 @@ void kv_keyspace_each_expiring(struct keyspace *keys,
 
 /* kv_keyspace_reset - the state of a new keyspace. */
 void kv_keyspace_reset(struct keyspace *keys);
-/* kv_keyspace_save - append the fields that only an extended keyspace has. */
+/* kv_keyspace_save - append the counters, the databases and the recent deletions. */
 void kv_keyspace_save(const struct keyspace *keys, struct wire_writer *out);
-/* kv_keyspace_restore - read them, and mark the keyspace extended. false: they are malformed. */
+/* kv_keyspace_restore - read them. false: they are malformed. */
 bool kv_keyspace_restore(struct keyspace *keys, struct wire_reader *in);
 
 /* What the rows of a table that is being loaded add up to. Zeroed at first. */

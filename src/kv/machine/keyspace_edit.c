@@ -9,9 +9,10 @@
 void
 kv_row_put_head(const struct keyspace *keys, uint8_t *row, enum kv_type type, uint64_t expiry_ms)
 {
-    wire_store(row, keys->extended ? expiry_ms | ROW_TYPED : expiry_ms, 8);
-    if (keys->extended)
-        wire_store(row + 8, kv_row_version_and_type(keys, type), 8);
+    if (kv_plain_put_head(keys->plain, row, type == KV_STRING, expiry_ms))
+        return;
+    wire_store(row, expiry_ms | ROW_TYPED, 8);
+    wire_store(row + 8, kv_row_version_and_type(keys, type), 8);
 }
 
 bool

@@ -27,7 +27,7 @@ kv_keyspace_meta_get(struct keyspace *keys, struct kv_arg name, struct bytes *ou
 void
 kv_keyspace_meta_put(struct keyspace *keys, struct kv_arg name, struct kv_arg value)
 {
-    skein_assert(keys->extended);
+    skein_assert(!keys->plain.is_on);
     kv_row_put(keys, keys->scratch, meta_key(keys, name), bytes_borrow(value.data, value.count));
 }
 
@@ -85,8 +85,7 @@ void
 kv_keyspace_clear(struct keyspace *keys)
 {
     struct wire_writer kept = {0};
-    if (keys->extended)
-        kv_keyspace_meta_each(keys, (struct kv_arg){0}, keep_meta, &kept);
+    kv_keyspace_meta_each(keys, (struct kv_arg){0}, keep_meta, &kept);
     keys->table->ops->clear(keys->table);
     kv_row_reset_dbs(keys);
     struct wire_reader in = wire_reader_of(kept.data, kept.count);

@@ -3,14 +3,17 @@
 #include <string.h>
 
 #include "kv/compat/plain_layout.h"
+#include "kv/machine/changes.h"
 #include "kv/machine/rows.h"
 #include "kv/machine/tree.h"
 
 void
 kv_keyspace_reset(struct keyspace *keys)
 {
-    keys->extended = false;
-    kv_keyspace_clear(keys);
+    keys->table->ops->clear(keys->table);
+    kv_row_reset_dbs(keys);
+    kv_plain_begin(keys);
+    kv_changes_report(keys, NULL);
     keys->time_ms = keys->command_count = keys->expired_total = keys->evicted_total = 0;
     memset(keys->deletions, 0, sizeof(keys->deletions));
 }
@@ -46,7 +49,7 @@ db_of(const struct keyspace *keys, uint64_t space)
 bool
 kv_keyspace_restore(struct keyspace *keys, struct wire_reader *in)
 {
-    keys->extended = true;
+    kv_plain_end(keys);
     keys->field_expiry_ms = 0;
     keys->evicted_total = wire_get_u64(in);
     keys->space_count = wire_get_u64(in);

@@ -3,7 +3,6 @@
 
 #include "base/crc32c.h"
 #include "base/mem.h"
-#include "kv/command/edition.h"
 #include "kv/compat/plain_layout.h"
 #include "kv/machine/changes.h"
 #include "kv/machine/exec.h"
@@ -15,9 +14,7 @@
 #include "skein/fiber.h"
 #include "store/table_stream.h"
 
-/* Version 2 adds the fields of an extended keyspace, with their length. */
-#define SNAPSHOT_PLAIN 1
-#define SNAPSHOT_EXTENDED 2
+#define SNAPSHOT_VERSION 2
 #define SNAPSHOT_FIELDS_BYTES_MAX 2048
 #define SNAPSHOT_HEAD_BYTES 25
 /* Removed before a batch at the most, so that a crowd of expiries is spread over many. */
@@ -273,9 +270,9 @@ kv_machine_is_snapshot(const uint8_t *data, size_t count, bool is_all)
 {
     struct wire_reader in = wire_reader_of(data, count);
     const uint8_t *head = wire_get_raw(&in, SNAPSHOT_HEAD_BYTES);
-    if (!head || (head[0] != SNAPSHOT_PLAIN && head[0] != SNAPSHOT_EXTENDED))
+    if (!head || (head[0] != SNAPSHOT_VERSION && !kv_plain_is_trimmed(head[0])))
         return false;
-    uint32_t fields_bytes = head[0] == SNAPSHOT_EXTENDED ? wire_get_u32(&in) : 0;
+    uint32_t fields_bytes = head[0] == SNAPSHOT_VERSION ? wire_get_u32(&in) : 0;
     if (fields_bytes > SNAPSHOT_FIELDS_BYTES_MAX)
         return false;
     (void)wire_get_raw(&in, fields_bytes);
@@ -306,15 +303,14 @@ kv_machine_snapshot_save(void *opaque, struct replica_sink *sink)
         return machine->keys.failure;
     if (machine->tap)
         machine->tap->on_save(machine->tap, &machine->keys, machine->tap_mark);
-    wire_put_u8(&head, machine->keys.extended ? SNAPSHOT_EXTENDED : SNAPSHOT_PLAIN);
+    wire_put_u8(&head, SNAPSHOT_VERSION);
     wire_put_u64(&head, machine->keys.time_ms);
     wire_put_u64(&head, machine->keys.expired_total);
     wire_put_u64(&head, machine->keys.command_count);
-    if (machine->keys.extended) {
-        wire_put_u32(&head, 0);
-        kv_keyspace_save(&machine->keys, &head);
-        wire_store(head.data + SNAPSHOT_HEAD_BYTES, head.count - SNAPSHOT_HEAD_BYTES - 4, 4);
-    }
+    wire_put_u32(&head, 0);
+    kv_keyspace_save(&machine->keys, &head);
+    wire_store(head.data + SNAPSHOT_HEAD_BYTES, head.count - SNAPSHOT_HEAD_BYTES - 4, 4);
+    kv_plain_trim_head(&machine->keys, &head, SNAPSHOT_HEAD_BYTES);
     struct store_snapshot *snapshot = table->ops->snapshot_take(table);
     int rc = sink->write(sink, head.data, head.count);
     wire_writer_deinit(&head);
@@ -349,9 +345,11 @@ check_loaded(void *context, struct bytes key, struct bytes value)
 }
 
 static int
-load_fields(struct keyspace *keys, struct replica_source *source)
+load_fields(struct machine *machine, uint8_t version, struct replica_source *source)
 {
     uint8_t fields[SNAPSHOT_FIELDS_BYTES_MAX];
+    if (version != SNAPSHOT_VERSION || kv_plain_is_required(machine->edition_max))
+        return -SKEIN_EFORMAT;
     int rc = source->read(source, fields, 4);
     if (rc)
         return rc;
@@ -360,7 +358,7 @@ load_fields(struct keyspace *keys, struct replica_source *source)
     if (rc)
         return rc;
     struct wire_reader in = wire_reader_of(fields, count);
-    return kv_keyspace_restore(keys, &in) && wire_done(&in) ? 0 : -SKEIN_ECORRUPT;
+    return kv_keyspace_restore(&machine->keys, &in) && wire_done(&in) ? 0 : -SKEIN_ECORRUPT;
 }
 
 static int
@@ -373,11 +371,8 @@ load(struct machine *machine, struct replica_source *source)
     int rc = source->read(source, head, sizeof(head));
     if (rc)
         return rc;
-    if (head[0] != SNAPSHOT_PLAIN &&
-        (head[0] != SNAPSHOT_EXTENDED || machine->edition_max < KV_EDITION_TYPES))
-        return -SKEIN_EFORMAT;
-    if (head[0] == SNAPSHOT_EXTENDED)
-        rc = load_fields(&machine->keys, source);
+    if (!kv_plain_is_trimmed(head[0]))
+        rc = load_fields(machine, head[0], source);
     if (rc == 0)
         rc = table_stream_load(machine->keys.table, &limits, read_from_source, check_loaded,
                                &loading);

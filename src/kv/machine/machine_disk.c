@@ -6,8 +6,7 @@
 #include "kv/machine/machine_internal.h"
 #include "skein/error.h"
 
-#define NOTE_PLAIN 1
-#define NOTE_EXTENDED 2
+#define NOTE_VERSION 2
 #define NOTE_HEAD_BYTES 33u
 /* A value is stored behind its key's hash and before its expiry: one read ahead for each key. */
 #define WARM_KEYS_MAX 4096u
@@ -22,14 +21,14 @@ kv_machine_persist(void *opaque, struct bytes note)
         return machine->keys.failure;
     if (machine->tap)
         machine->tap->on_save(machine->tap, &machine->keys, machine->tap_mark);
-    wire_put_u8(&out, machine->keys.extended ? NOTE_EXTENDED : NOTE_PLAIN);
+    wire_put_u8(&out, NOTE_VERSION);
     wire_put_u64(&out, machine->keys.time_ms);
     wire_put_u64(&out, machine->keys.expired_total);
     wire_put_u64(&out, machine->keys.command_count);
     wire_put_u64(&out, machine->keys.dbs[0].expiring_count);
     skein_assert(out.count == NOTE_HEAD_BYTES);
-    if (machine->keys.extended)
-        kv_keyspace_save(&machine->keys, &out);
+    kv_keyspace_save(&machine->keys, &out);
+    kv_plain_trim_head(&machine->keys, &out, NOTE_HEAD_BYTES);
     wire_put_raw(&out, note.data, note.count);
     int rc = table->ops->disk->persist(table, bytes_borrow(out.data, out.count));
     wire_writer_deinit(&out);
@@ -50,9 +49,9 @@ read_note(struct store_table *table, struct keyspace *keys, struct bytes *out_re
     keys->expired_total = wire_get_u64(&in);
     keys->command_count = wire_get_u64(&in);
     keys->dbs[0].expiring_count = wire_get_u64(&in);
-    if (in.failed || (version == NOTE_EXTENDED && !kv_keyspace_restore(keys, &in)))
+    if (in.failed || (version == NOTE_VERSION && !kv_keyspace_restore(keys, &in)))
         rc = -SKEIN_ECORRUPT;
-    else if (version != NOTE_PLAIN && version != NOTE_EXTENDED)
+    else if (version != NOTE_VERSION && !kv_plain_is_trimmed(version))
         rc = -SKEIN_EFORMAT;
     else
         *out_rest = bytes_slice(note, note.count - wire_left(&in), wire_left(&in));

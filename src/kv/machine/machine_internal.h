@@ -61,7 +61,7 @@ int kv_machine_prepare_long(struct machine *machine, const struct kv_batch_reade
 /* machine_disk.c: what it does on a table that keeps itself on disk. */
 /*
  * The note of such a table: u8 version | u64 time_ms | u64 expired_total | u64 commands_total |
- * u64 expiring_count | in version 2, kv_keyspace_save's fields | the replica's note.
+ * u64 expiring_count | kv_keyspace_save's fields | the replica's note.
  */
 /* kv_machine_restore - the machine's part of the note. 0; -SKEIN_ENOTFOUND: there is none;
  * -SKEIN_EFORMAT; a code of the table. */

@@ -59,6 +59,13 @@ kv_store_check(const char *data_dir, enum kv_store store, char out_why[512])
     return -SKEIN_EIDENTITY;
 }
 
+static void
+init_keyspace(struct machine *machine, struct store_table *table)
+{
+    kv_keyspace_init(&machine->keys, table);
+    kv_plain_begin(&machine->keys);
+}
+
 static int
 open_on_disk(struct machine *machine, const char *group_dir, const struct kv_machine_config *config)
 {
@@ -70,7 +77,7 @@ open_on_disk(struct machine *machine, const char *group_dir, const struct kv_mac
     int rc = store_lmdb_open(&table, &options, config->out_why);
     if (rc < 0)
         return rc;
-    kv_keyspace_init(&machine->keys, table);
+    init_keyspace(machine, table);
     rc = kv_machine_restore(machine);
     if (rc == -SKEIN_ENOTFOUND)
         return 0;
@@ -95,7 +102,7 @@ machine_open(void **out_machine, const char *dir, void *opaque)
     } else if (rc == 0) {
         rc = store_memtable_open(&table);
         if (rc == 0)
-            kv_keyspace_init(&machine->keys, table);
+            init_keyspace(machine, table);
     }
     if (rc < 0) {
         mem_free(machine);

@@ -3,7 +3,6 @@
  * replica/propose/resolve.h). */
 #include "base/crc32c.h"
 #include "base/mem.h"
-#include "kv/command/edition.h"
 #include "kv/machine/long_work.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/overlay.h"
@@ -259,7 +258,7 @@ static bool
 original_checksum(struct bytes batch, uint32_t *out_checksum)
 {
     struct kv_batch_reader reader;
-    if (kv_batch_open(&reader, batch) < 0 || reader.edition < KV_EDITION_TYPES)
+    if (kv_batch_open(&reader, batch) < 0 || !kv_compat_may_hold_effects(reader.edition))
         return false;
     struct wire_reader *in = &reader.in;
     wire_get_u32(in); /* argc */

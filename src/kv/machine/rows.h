@@ -23,7 +23,6 @@
 
 /* A value begins with its expiry. If the top bit is set, u8 type and u56 version follow. */
 #define ROW_TYPED (UINT64_C(1) << 63)
-#define ROW_PLAIN_HEAD_BYTES 8
 #define ROW_TYPED_HEAD_BYTES 16
 
 static inline void
@@ -111,9 +110,9 @@ bool kv_row_read_key(struct keyspace *keys, struct kv_arg key, struct keyspace_e
 static inline size_t
 kv_row_head_bytes(const struct keyspace *keys)
 {
-    return keys->extended ? ROW_TYPED_HEAD_BYTES : ROW_PLAIN_HEAD_BYTES;
+    return kv_plain_head_bytes(keys->plain, ROW_TYPED_HEAD_BYTES);
 }
-/* kv_row_put_head - the expiry, and the key version and type if the keyspace has them. */
+/* kv_row_put_head - the expiry, the key version and the type. */
 void kv_row_put_head(const struct keyspace *keys, uint8_t *row, enum kv_type type,
                      uint64_t expiry_ms);
 /* kv_row_is_reusable - @entry is too large to copy, and has the head of a row written now. */

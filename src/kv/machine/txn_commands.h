@@ -11,7 +11,7 @@
  *
  * KV_INTERNAL_FETCH replies with one bulk string, or an error if that would be too long:
  *
- *   u8 extended | u64 partition version | u64 Raft term | u32 count x u64 key version |
+ *   u8 stores versions | u64 partition version | u64 Raft term | u32 count x u64 key version |
  *   what the operation adds
  *
  * A key version changes whenever its key is written, removed or expires. The partition version

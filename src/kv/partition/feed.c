@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/copy.h"
-#include "kv/command/edition.h"
+#include "kv/compat/features.h"
 #include "kv/partition/shards.h"
 #include "replica/inspect.h"
 #include "replica/control.h"
@@ -152,7 +152,7 @@ append(struct kv_part_replica *part_replica, const struct kv_feed_record *record
 static bool
 is_relayed(const struct replica *replica)
 {
-    return replica_edition(replica).machine < KV_EDITION_FEEDS;
+    return !kv_replica_has(replica, KV_FEATURE_FEEDS);
 }
 
 static void

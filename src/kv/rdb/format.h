@@ -9,9 +9,9 @@
 /* The numbers and primitives of the RDB format, for the files that implement it. */
 
 #define RDB_REDIS_VERSION_MAX 14
-/* What editions before KV_EDITION_FIELDS accept. */
-#define RDB_EARLY_VERSION_MAX 12
 #define RDB_VALKEY_VERSION 80
+/* A DUMP payload ends with its version and a checksum. */
+#define RDB_PAYLOAD_END_BYTES 10
 
 enum rdb_type {
     RDB_STRING = 0,

@@ -5,8 +5,6 @@
 #include <string.h>
 
 #include "kv/rdb/backup_format.h"
-#include "kv/command/edition.h"
-#include "kv/machine/fields.h"
 #include "kv/machine/scripting.h"
 #include "kv/rdb/rdb.h"
 #include "replica/registry.h"
@@ -141,7 +139,7 @@ open_machines(struct kv_import *import, uint32_t group_count, uint64_t time_ms, 
             snprintf(out_why, 256, "%s", skein_error_text(rc));
             return rc;
         }
-        kv_machine_keys(*machine)->extended = true;
+        kv_plain_end(kv_machine_keys(*machine));
         kv_keyspace_advance(kv_machine_keys(*machine), time_ms);
     }
     return 0;
@@ -205,15 +203,6 @@ kv_import_payload(struct kv_import *import, struct kv_arg key, struct kv_arg pay
     if (reader.failure)
         snprintf(out_why, 256, "%s", reader.why);
     return reader.failure;
-}
-
-uint16_t
-kv_import_edition(const struct kv_import *import)
-{
-    for (uint32_t i = 0; i < import->group_count; i++)
-        if (kv_fields_next_expiry_ms(kv_machine_keys(import->machines[i])) != UINT64_MAX)
-            return KV_EDITION_FIELDS;
-    return KV_EDITION_TYPES;
 }
 
 void

@@ -24,7 +24,6 @@ struct rdb_reader {
     uint64_t inflate_bytes_left;             /* that compressed strings may still expand to */
     void (*yield)(void); /* called often during long work; it may suspend, and may be NULL */
     bool is_valkey;
-    bool is_early_edition; /* before KV_EDITION_FIELDS: it refuses what Redis 7.4 and 8 add */
     /* The first failure: -SKEIN_ECORRUPT, -SKEIN_EFORMAT (unsupported) or -SKEIN_ETOOBIG. */
     int failure;
     size_t failure_offset;
@@ -55,8 +54,6 @@ struct rdb_target {
 /* rdb_read_file - read a whole file. Returns reader->failure; the target then holds a part. */
 int rdb_read_file(struct rdb_reader *reader, struct rdb_target *target) SKEIN_MUST_CHECK;
 
-/* rdb_payload_is_recent - whether a DUMP payload has a version that early editions refuse. */
-bool rdb_payload_is_recent(struct kv_arg payload);
 /* rdb_payload_open - check the version and checksum at the end of a DUMP payload, and remove them
  * from the reader's input. */
 bool rdb_payload_open(struct rdb_reader *reader);

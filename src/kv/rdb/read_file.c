@@ -7,7 +7,6 @@
 #include "kv/rdb/format.h"
 
 #define MAGIC_BYTES 9
-#define PAYLOAD_END_BYTES 10
 #define CHECKSUM_STEP_BYTES ((size_t)1 << 20)
 #define SHOWN_KEY_BYTES 48
 
@@ -190,26 +189,16 @@ rdb_read_file(struct rdb_reader *reader, struct rdb_target *target)
 }
 
 bool
-rdb_payload_is_recent(struct kv_arg payload)
-{
-    if (payload.count < PAYLOAD_END_BYTES)
-        return false;
-    uint64_t version = wire_load(payload.data + payload.count - PAYLOAD_END_BYTES, 2);
-    return version > RDB_EARLY_VERSION_MAX && version <= RDB_REDIS_VERSION_MAX;
-}
-
-bool
 rdb_payload_open(struct rdb_reader *reader)
 {
     size_t count = wire_left(&reader->in);
-    if (count < PAYLOAD_END_BYTES)
+    if (count < RDB_PAYLOAD_END_BYTES)
         return false;
-    const uint8_t *end = reader->in.end - PAYLOAD_END_BYTES;
+    const uint8_t *end = reader->in.end - RDB_PAYLOAD_END_BYTES;
     uint64_t version = wire_load(end, 2);
     reader->in.end = end;
     reader->is_valkey = version == RDB_VALKEY_VERSION;
-    uint64_t version_max = reader->is_early_edition ? RDB_EARLY_VERSION_MAX : RDB_REDIS_VERSION_MAX;
-    return (version <= version_max || version == RDB_VALKEY_VERSION) &&
+    return (version <= RDB_REDIS_VERSION_MAX || version == RDB_VALKEY_VERSION) &&
            wire_load(end + 2, 8) == rdb_crc64(0, reader->in.at, count - 8);
 }
 

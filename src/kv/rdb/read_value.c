@@ -226,14 +226,10 @@ rdb_read_value(struct rdb_reader *reader, uint8_t type, struct keyspace *keys, s
         if (rdb_fits(reader, value) && rdb_value_ends(reader, last))
             kv_keyspace_put(keys, key, value, (struct kv_arg){0}, expiry_ms);
         wire_writer_deinit(&buffer);
-    } else if (rdb_has_expiring_fields(type) && reader->is_early_edition) {
-        rdb_fail(reader, -SKEIN_EFORMAT,
-                 "hash fields with an expiry are not supported; remove it with HPERSIST");
     } else if (type < BASE_COUNT_OF(layouts) && layouts[type].type != KV_NONE) {
         read_collection(reader, type, keys, key, expiry_ms, last);
     } else if (type == RDB_STREAM_1 || type == RDB_STREAM_2 || type == RDB_STREAM_3 ||
-               ((type == RDB_STREAM_4 || type == RDB_STREAM_5) && !reader->is_valkey &&
-                !reader->is_early_edition)) {
+               ((type == RDB_STREAM_4 || type == RDB_STREAM_5) && !reader->is_valkey)) {
         rdb_read_stream(reader, type, keys, key, expiry_ms, last);
     } else if (type == RDB_MODULE || type == RDB_MODULE_OLD) {
         rdb_fail(reader, -SKEIN_EFORMAT, "values of modules are not supported");

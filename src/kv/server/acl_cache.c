@@ -8,8 +8,7 @@
 #include "cluster/partition/node.h"
 #include "core/housekeeping.h"
 #include "disk/smallfile.h"
-#include "kv/command/edition.h"
-#include "kv/command/service.h"
+#include "kv/compat/features.h"
 #include "kv/server/server.h"
 #include "obs/log.h"
 #include "skein/shard.h"
@@ -101,29 +100,13 @@ save(struct cache *cache, struct store_table *registry)
 
 /* ---- following the root ---- */
 
-/* Version 0.2.0 has no users, and serves only the anonymous role. */
-static int
-fetch_role(struct cache *cache, uint64_t deadline_ns)
-{
-    static const uint8_t request = KV_SERVE_ROLE;
-    struct partition_call call = {
-        PARTITION_SERVE, 0, 0, {.kind = REPLICA_READ, .command = bytes_borrow(&request, 1)}};
-    partition_call_all(cache->server->partitions, &call, 1, deadline_ns);
-    if (call.call.reply.count == 1 && call.call.reply.data[0] <= SKEIN_ROLE_ADMIN)
-        cache->root->older_anonymous_role = call.call.reply.data[0];
-    bytes_unref(&call.call.reply);
-    return call.call.status;
-}
-
 static int
 catch_up(struct kv_acl_cache *base, uint64_t deadline_ns)
 {
     struct cache *cache = cache_of(base);
     if (cache->root->replica && control_is_witness(cache->root->replica))
         return -SKEIN_ENOTFOUND;
-    int rc = root_access_sync(cache->root, deadline_ns);
-    if (rc < 0 && cache->root->is_older)
-        rc = fetch_role(cache, deadline_ns);
+    int rc = kv_compat_sync_users(cache->server, cache->root, deadline_ns);
     base->is_settled |= rc == 0;
     return rc;
 }
@@ -191,7 +174,7 @@ kv_acl_cache_open(struct root_access *root, const char *data_dir)
                                 anonymous_role, catch_up, update, settle, access_role_without_user},
                        .root = root,
                        .data_dir = data_dir};
-    root->swap_edition = KV_EDITION_USERS;
+    root->swap_edition = KV_FEATURE_USERS;
     int rc = smallfile_read(data_dir, FILE_NAME, FILE_MAGIC, FILE_VERSION, FILE_BYTES_MAX, &records,
                             why);
     if (rc == 0 && root_access_set_copy(root, records)) {

@@ -110,8 +110,6 @@ kv_conn_call(const struct kv_conn *conn, bool write, struct bytes command)
                                  .command = command};
 }
 
-/* kv_conn_lacks_edition - as kv_conn_too_new, for an edition. */
-bool kv_conn_lacks_edition(struct kv_conn *conn, uint8_t edition);
 /* kv_conn_too_new - reply NOTYET and return true if some node does not know this command
  * (kv/command/edition.h). It first waits if the edition is about to rise, as in a new cluster.
  * Suspends. */

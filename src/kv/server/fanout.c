@@ -9,7 +9,7 @@
  */
 #include "kv/server/fanout.h"
 
-#include "kv/command/edition.h"
+#include "kv/compat/features.h"
 #include "kv/server/server.h"
 #include "skein/shard.h"
 
@@ -150,24 +150,15 @@ send_to_all(struct call *call, struct message request)
     return silent_node;
 }
 
-/* Releases before 0.4.0 ignore these requests. A data node does not know the members' releases, so
- * it takes the edition of 0.3.0 as the sign that an upgrade is not finished. */
-static bool
-has_older_nodes(const struct kv_server *server)
-{
-    return kv_server_edition(server) == KV_EDITION_FANOUT - 1 ||
-           !kv_server_edition_comes(server, KV_EDITION_FANOUT);
-}
-
 uint32_t
 kv_fanout_ask(struct kv_server *server, enum kv_fanout_kind kind, struct bytes request,
               kv_fanout_take_fn *take, void *arg)
 {
     if (!kv_fanout_is_on(server) || server->stopping)
         return 0;
-    /* While the edition is still unknown, silence is no failure. */
-    bool all_can_answer = kv_server_edition(server) >= KV_EDITION_FANOUT;
-    if (!all_can_answer && has_older_nodes(server))
+    /* Until all nodes are known to answer, silence is no failure. */
+    bool all_can_answer = kv_server_has(server, KV_FEATURE_FANOUT);
+    if (kv_compat_skips_fanout(server))
         return 0;
     struct kv_fanout *fanout = fanout_of(server);
     struct call call = {.id = ++fanout->last_call_id, .take = take, .arg = arg};

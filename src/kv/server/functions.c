@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "kv/command/edition.h"
+#include "kv/compat/features.h"
 #include "kv/server/command_stats.h"
 #include "obs/log.h"
 #include "replica/fence.h"
@@ -130,8 +130,8 @@ kv_functions_replenish(struct partition_shard *shard, struct replica *replica,
 {
     struct replica_call dump;
     char quoted[300];
-    /* An empty partition begins with the first edition, which has no functions. */
-    if (replica_edition(replica).machine < KV_EDITION_TYPES)
+    /* An empty partition gains its features a moment after it starts. */
+    if (!kv_replica_has(replica, KV_FEATURE_FUNCTIONS))
         return -SKEIN_EAGAIN;
     /* A lost partition among those that are asked takes the whole time, so a short try is first. */
     dump_any(shard, limits, SOURCE_COUNT_MAX, skein_deadline_in(SECOND_NS / 10), &dump);

@@ -5,10 +5,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "kv/compat/features.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/socket.h"
-#include "kv/command/edition.h"
 #include "kv/lua/vm.h"
 #include "kv/machine/machine.h"
 #include "kv/server/blocking.h"
@@ -257,7 +257,7 @@ kv_server_create(const struct kv_server_options *options)
     server->layout = kv_layout_of_groups(server->group_count);
     if (!options->replica)
         server->group_count = 0;
-    server->edition.known = KV_EDITION_TYPES; /* a map needs it */
+    server->edition.known = KV_FEATURE_PARTITIONS; /* a map needs it */
     server->opened_ns = skein_now_ns();
     skein_scope_init(&server->scope);
     skein_waitq_init(&server->clients.reaper_q);

@@ -142,7 +142,7 @@ struct kv_server {
     struct kv_sentinel *sentinel;
     struct kv_eviction *eviction;
     struct kv_fanout *fanout;
-    struct kv_versioned_parts *versioned_parts; /* conn_watch.c */
+    struct kv_versioned_parts *versioned_parts; /* key_versions.c */
 
     struct kv_server_stats stats;
     struct kv_command_rate rate;

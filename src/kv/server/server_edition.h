@@ -19,9 +19,6 @@ struct kv_server_edition {
 uint32_t kv_server_edition(const struct kv_server *server);
 /* kv_server_edition_comes - no node is known to lack @edition, so it is worth waiting for. */
 bool kv_server_edition_comes(const struct kv_server *server, uint32_t edition);
-/* kv_server_await_edition - wait for it while that is so. Returns whether it is in force. */
-bool kv_server_await_edition(const struct kv_server *server, uint32_t edition,
-                             uint64_t deadline_ns);
 /* kv_server_transacts - false while some partition has no transactions (kv/server/txn.h). It
  * suspends where that is about to change. */
 bool kv_server_transacts(struct kv_server *server);

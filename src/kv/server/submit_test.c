@@ -266,11 +266,11 @@ catching_up(struct fake *fake)
 static void
 first_watch(struct fake *fake)
 {
-    for (uint32_t is_extended = 0; is_extended < 2; is_extended++) {
-        kv_machine_keys(fake)->extended = is_extended;
+    for (uint32_t has_versions = 0; has_versions < 2; has_versions++) {
+        kv_machine_keys(fake)->plain.is_on = !has_versions;
         fake_exchange(fake, "watch foo\r\n", "+OK\r\n");
-        EXPECT(fake->batches[is_extended].kind == (is_extended ? REPLICA_READ : REPLICA_WRITE));
-        EXPECT((fake->batches[is_extended].edition == KV_EDITION_TYPES) == !is_extended);
+        EXPECT(fake->batches[has_versions].kind == (has_versions ? REPLICA_READ : REPLICA_WRITE));
+        EXPECT((fake->batches[has_versions].edition == KV_EDITION_TYPES) == !has_versions);
     }
 }
 

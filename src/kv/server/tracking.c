@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "kv/command/edition.h"
+#include "kv/compat/features.h"
 #include "kv/machine/exec.h"
 #include "kv/server/conn.h"
 #include "skein/shard.h"
@@ -402,14 +402,14 @@ kv_tracking_note_batch(struct kv_conn *conn, struct bytes batch)
     mem_free(argv);
 }
 
-/* Until the edition allows it, a client hears of its own writes too, which is safe. */
+/* Without an origin, a client hears of its own writes too, which is safe. */
 void
 kv_tracking_mark(const struct kv_conn *conn, struct wire_writer *batch)
 {
     static const uint8_t name = KV_INTERNAL_ORIGIN;
     uint8_t id[ID_BYTES];
     if (!conn->tracker || !conn->tracker->mode.skips_own ||
-        kv_server_edition(conn->server) < KV_EDITION_FIELDS)
+        !kv_server_has(conn->server, KV_FEATURE_ORIGINS))
         return;
     wire_store(id, conn->tracker->id, ID_BYTES);
     kv_batch_add(batch, (const struct kv_arg[]){{&name, 1}, {id, sizeof id}}, 2);

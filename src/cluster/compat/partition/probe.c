@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Calls to peers of release 0.2.0. */
 #include "cluster/compat/peers.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/replica_reports.h"
@@ -32,4 +33,42 @@ compat_probe_replicas(struct partition_shard *shard, bool has_map,
     }
     mem_free(places);
     mem_free(calls);
+}
+
+/* Version 0.2.0 takes the request for a report as one for a partition that it does not lead. */
+int
+compat_reply_status(const struct partition_call *call, int status)
+{
+    if (call->partition == PARTITION_LOCAL_REPORT && status == -SKEIN_ENOTLEADER)
+        return -SKEIN_EFORMAT;
+    return status;
+}
+
+/* The next member after @node that has a registry and is up, or 0. */
+static uint32_t
+next_member(struct partition_shard *shard, uint32_t node)
+{
+    const struct partition_map *map = partition_shard_map(shard);
+    for (uint32_t i = 0; map && i < map->node_count; i++) {
+        const struct partition_node *one = partition_node_at(map, i); /* ascending */
+        if (one->peer.node > node && (one->flags & PARTITION_NODE_ROOT) &&
+            !(one->flags & PARTITION_NODE_NO_DATA) && partition_node_is_up(shard, one->peer.node))
+            return one->peer.node;
+    }
+    return 0;
+}
+
+/* Version 0.2.0 refuses the request unread, but another member may be upgraded already. */
+void
+compat_call_root(struct partition_shard *shard, struct partition_call *call, uint64_t deadline_ns)
+{
+    const struct replica_call request = call->call;
+    do {
+        call->call = request;
+        partition_call_all(shard, call, 1, deadline_ns);
+        if (call->call.status != -SKEIN_EPROTO)
+            return;
+        call->node = next_member(shard, call->node);
+    } while (call->node);
+    call->call.status = -SKEIN_EFORMAT;
 }

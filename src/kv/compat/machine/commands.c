@@ -1,20 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The syntax that releases 0.1.0 to 0.3.0 lack, and their results where those have changed. */
+/* The syntax that releases 0.1.0 to 0.3.0 lack, and the edition that a call needs. */
 #include "kv/compat/commands.h"
 
+#include "kv/compat/machine/revisions.h"
 #include "kv/machine/exec_stream.h"
 #include "kv/rdb/format.h"
 
 /* COPY source destination, and SET key value. */
 #define PLAIN_ARGC 3u
-
-typedef void exec_fn(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc);
-
-bool
-kv_quirk(const struct kv_exec *exec, enum kv_quirk quirk)
-{
-    return exec->edition < quirk;
-}
 
 /* ---- new options ---- */
 
@@ -128,12 +121,26 @@ find_names_only(const struct kv_arg *argv, uint32_t argc)
     return 0;
 }
 
+/* 0.1.0 has database 0 alone. */
+static uint32_t
+find_other_db(const struct kv_arg *argv, uint32_t argc)
+{
+    int64_t db;
+    for (uint32_t i = PLAIN_ARGC; i + 1 < argc; i++)
+        if (kv_exec_is(argv[i], "db") && kv_exec_parse_integer(argv[i + 1], &db) && db > 0 &&
+            db < KV_DB_COUNT)
+            return i + 1;
+    return 0;
+}
+
 /* The newest comes first. */
 static const struct option {
-    exec_fn *exec;
+    kv_compat_exec_fn *exec;
     uint8_t edition; /* that added it */
     /* Returns its first position, or 0. It must not take a user's data for the option. */
     uint32_t (*find)(const struct kv_arg *argv, uint32_t argc);
+    /* With this word in its place, the command fails exactly as it used to. NULL: any word. */
+    const char *mask;
 } options[] = {
     {kv_exec_cmd_set, KV_EDITION_REDIS_8, find_other_than_ifeq},
     {kv_exec_cmd_bitop, KV_EDITION_REDIS_8, find_bit_operation},
@@ -151,6 +158,7 @@ static const struct option {
     {kv_exec_cmd_xread, KV_EDITION_FIELDS, find_last_entry},
     {kv_exec_cmd_hscan, KV_EDITION_FIELDS, find_names_only},
     {kv_exec_cmd_zscan, KV_EDITION_FIELDS, find_names_only},
+    {kv_exec_cmd_copy, KV_EDITION_TYPES, find_other_db, "-1"},
     {kv_exec_cmd_set, KV_EDITION_IFEQ, find_comparison},
 };
 
@@ -165,92 +173,17 @@ find_new_option(const struct kv_command *command, uint8_t edition, const struct 
     return NULL;
 }
 
-/* With an unknown word in the option's place, the command fails exactly as it used to. */
-static void
-refuse_option(struct kv_exec *exec, const struct option *option, const struct kv_arg *argv,
-              uint32_t argc)
-{
-    struct kv_arg *masked = mem_alloc(argc * sizeof(*masked));
-    memcpy(masked, argv, argc * sizeof(*masked));
-    masked[option->find(argv, argc)] = (struct kv_arg){(const uint8_t *)"?", 1};
-    exec->command->exec(exec, masked, argc);
-    mem_free(masked);
-}
-
-/* ---- changed results ---- */
-
-/* 0.2.0 wants an end after the start, but only if there is a string to count. */
-static bool
-bitcount_needs_end(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
-{
-    if (argc != 3)
-        return false;
-    const struct kv_arg too_many[] = {argv[0], argv[1], argv[2], argv[2], argv[2], argv[2]};
-    kv_compat_exec(exec, too_many, BASE_COUNT_OF(too_many));
-    return true;
-}
-
-/* 0.3.0 ignores the range of BITCOUNT for a missing key, and the unit of a reversed range. The
- * frozen interpreter pays for the string even if the range is wrong. */
-static bool
-bitcount_finds_key_first(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
-{
-    struct keyspace_entry entry;
-    int64_t start, end;
-    if (argc == 2)
-        return false;
-    if (!kv_exec_get_string(exec, argv[1], &entry))
-        return true;
-    bool is_reversed = argc == 5 && kv_exec_parse_integer(argv[2], &start) &&
-                       kv_exec_parse_integer(argv[3], &end) && start < 0 && start > end;
-    uint64_t worked_bytes = exec->keys->worked_bytes + entry.value_bytes;
-    exec->keys->reading = false; /* the lookup has been counted */
-    if (entry.type == KV_NONE || is_reversed)
-        kv_exec_integer(exec, 0);
-    else
-        kv_exec_cmd_bitcount(exec, argv, argc);
-    exec->keys->worked_bytes = worked_bytes;
-    kv_keyspace_entry_deinit(&entry);
-    return true;
-}
-
-/* 0.3.0 ignores the range of BITPOS unless the key holds a string. */
-static bool
-bitpos_finds_key_first(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
-{
-    struct keyspace_entry entry = {0};
-    bool has_string = kv_keyspace_get(exec->keys, argv[1], &entry) && entry.type == KV_STRING;
-    kv_keyspace_entry_deinit(&entry);
-    exec->keys->reading = false; /* the lookup has been counted */
-    kv_exec_cmd_bitpos(exec, argv, has_string ? argc : 3);
-    return true;
-}
-
-/* The oldest comes first. */
-static const struct {
-    exec_fn *exec;
-    uint8_t edition; /* that changed it */
-    /* Returns false if the change does not concern this call, which it has then not executed. */
-    bool (*exec_earlier)(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc);
-} revisions[] = {
-    {kv_exec_cmd_bitcount, KV_EDITION_FIELDS, bitcount_needs_end},
-    {kv_exec_cmd_bitcount, KV_EDITION_REDIS_8, bitcount_finds_key_first},
-    {kv_exec_cmd_bitpos, KV_EDITION_REDIS_8, bitpos_finds_key_first},
-};
-
 static __attribute__((noinline)) void
 exec_earlier(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {
     const struct option *option = find_new_option(exec->command, exec->edition, argv, argc);
-    if (option) {
-        refuse_option(exec, option, argv, argc);
-        return;
-    }
-    for (size_t i = 0; i < BASE_COUNT_OF(revisions); i++)
-        if (revisions[i].exec == exec->command->exec && exec->edition < revisions[i].edition &&
-            revisions[i].exec_earlier(exec, argv, argc))
-            return;
-    exec->command->exec(exec, argv, argc);
+    if (option)
+        kv_compat_exec_masked(exec, argv, argc, option->find(argv, argc),
+                              option->mask ? option->mask : "?");
+    else if (exec->edition < exec->command->revised)
+        kv_compat_exec_revised(exec, argv, argc);
+    else
+        exec->command->exec(exec, argv, argc);
 }
 
 void
@@ -278,10 +211,10 @@ static bool
 is_refused_by_0_2(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
 {
     if (command->exec == kv_exec_cmd_restore)
-        return rdb_payload_is_recent(argv[3]) ||
+        return kv_compat_payload_is_recent(argv[3]) ||
                (argv[3].count > 0 && rdb_has_expiring_fields(argv[3].data[0]));
     if (command->exec == kv_exec_cmd_function)
-        return argc > 2 && kv_exec_is(argv[1], "restore") && rdb_payload_is_recent(argv[2]);
+        return argc > 2 && kv_exec_is(argv[1], "restore") && kv_compat_payload_is_recent(argv[2]);
     return command->exec == kv_exec_cmd_bitcount && argc == 3;
 }
 

@@ -97,11 +97,24 @@ same_bits_are_rewritten(void **state)
     bench_close(&bench);
 }
 
+static void
+first_release_has_one_database(void **state)
+{
+    struct bench bench = open_filled();
+    apply_in(&bench, KV_EDITION_SCRIPT, "COPY k c DB 0");
+    assert_string_equal((const char *)bench.reply.data, ":1\r\n");
+    apply_in(&bench, KV_EDITION_SCRIPT, "COPY k c REPLACE DB 1");
+    assert_string_equal((const char *)bench.reply.data, "-ERR DB index is out of range\r\n");
+    apply_in(&bench, KV_EDITION_TYPES, "COPY k c REPLACE DB 1");
+    assert_string_equal((const char *)bench.reply.data, ":1\r\n");
+    bench_close(&bench);
+}
+
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(new_options_are_refused),
-                                       cmocka_unit_test(data_is_no_option),
-                                       cmocka_unit_test(same_bits_are_rewritten)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(new_options_are_refused), cmocka_unit_test(first_release_has_one_database),
+        cmocka_unit_test(data_is_no_option), cmocka_unit_test(same_bits_are_rewritten)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -45,3 +45,9 @@ kv_compat_marks_multi(uint8_t batch_edition)
 {
     return batch_edition >= KV_EDITION_REDIS_8;
 }
+
+bool
+kv_compat_may_hold_effects(uint8_t batch_edition)
+{
+    return batch_edition >= KV_EDITION_TYPES;
+}

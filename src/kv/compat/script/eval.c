@@ -239,7 +239,7 @@ bool
 kv_compat_eval(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
 {
     enum kv_script_mode mode = exec->scripting ? exec->scripting->mode : KV_SCRIPT_REPLAY;
-    bool upgraded = exec->edition >= KV_EDITION_TYPES || exec->keys->extended;
+    bool upgraded = exec->edition >= KV_EDITION_TYPES || !exec->keys->plain.is_on;
     bool is_frozen = mode == KV_SCRIPT_REPLAY || (mode == KV_SCRIPT_QUERY && !upgraded);
     if (is_frozen)
         frozen_eval(exec, argv, argc);

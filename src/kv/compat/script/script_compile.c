@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The text of a script becomes nodes (kv/compat/script/script_internal.h), by recursive descent. */
+/* The frozen interpreter of release 0.1.0: a text becomes nodes, by recursive descent. */
 #include <string.h>
 
 #include "base/mem.h"

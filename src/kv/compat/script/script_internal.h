@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* The frozen interpreter of release 0.1.0: the parts that its files share. */
 #ifndef KV_SCRIPT_INTERNAL_H
 #define KV_SCRIPT_INTERNAL_H
 

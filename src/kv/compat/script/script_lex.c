@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* The frozen interpreter of release 0.1.0: the lexer. */
 #include "kv/compat/script/script_lex.h"
 
 #include <string.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The functions that scripts may call: redis.*, and of Lua's libraries those with one answer on
- * every machine. */
+/* The functions that scripts of release 0.1.0 may call: redis.*, and those of Lua's libraries that
+ * have one answer on every machine. */
 #include <math.h>
 #include <stdio.h>
 #include <string.h>

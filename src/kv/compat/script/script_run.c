@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* The frozen interpreter of release 0.1.0: the evaluation of nodes. */
 #include <string.h>
 
 #include "base/mem.h"

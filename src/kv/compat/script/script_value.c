@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* The frozen interpreter of release 0.1.0: its values. */
 #include <math.h>
 #include <stdarg.h>
 #include <stdio.h>

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Commands that a member of release 0.1.0, 0.2.0 or 0.3.0 could not apply. */
-#include "kv/command/edition.h"
+#include "kv/compat/features.h"
 #include "kv/server/conn.h"
 #include "skein/timer.h"
 
 #define LOOK_NS UINT64_C(5000000)
 
-bool
-kv_server_await_edition(const struct kv_server *server, uint32_t edition, uint64_t deadline_ns)
+static bool
+await_edition(const struct kv_server *server, uint32_t edition, uint64_t deadline_ns)
 {
     while (kv_server_edition(server) < edition && skein_now_ns() < deadline_ns &&
            kv_server_edition_comes(server, edition))
@@ -16,11 +16,11 @@ kv_server_await_edition(const struct kv_server *server, uint32_t edition, uint64
     return kv_server_edition(server) >= edition;
 }
 
-bool
-kv_conn_lacks_edition(struct kv_conn *conn, uint8_t edition)
+static bool
+refuse_below(struct kv_conn *conn, uint8_t edition)
 {
     uint64_t deadline_ns = skein_deadline_in(conn->server->options.command_timeout_ns);
-    if (edition <= 1 || kv_server_await_edition(conn->server, edition, deadline_ns))
+    if (edition <= 1 || await_edition(conn->server, edition, deadline_ns))
         return false;
     kv_reply_error(conn_buffer_out(conn), KV_REPLY_NOTYET);
     return true;
@@ -29,5 +29,40 @@ kv_conn_lacks_edition(struct kv_conn *conn, uint8_t edition)
 bool
 kv_conn_too_new(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
 {
-    return kv_conn_lacks_edition(conn, kv_edition_of(argv, argc));
+    return refuse_below(conn, kv_edition_of(argv, argc));
+}
+
+bool
+kv_conn_refuse_without(struct kv_conn *conn, enum kv_feature feature)
+{
+    return refuse_below(conn, (uint8_t)feature);
+}
+
+bool
+kv_server_await(const struct kv_server *server, enum kv_feature feature, uint64_t deadline_ns)
+{
+    return await_edition(server, feature, deadline_ns);
+}
+
+bool
+kv_server_has(const struct kv_server *server, enum kv_feature feature)
+{
+    return kv_server_edition(server) >= feature;
+}
+
+bool
+kv_replica_has(const struct replica *replica, enum kv_feature feature)
+{
+    return replica_edition(replica).machine >= feature;
+}
+
+/* A data node does not know the members' releases, so it takes the edition of 0.3.0 as the sign
+ * that an upgrade is not finished. */
+bool
+kv_compat_skips_fanout(const struct kv_server *server)
+{
+    if (kv_server_has(server, KV_FEATURE_FANOUT))
+        return false;
+    return kv_server_edition(server) == KV_EDITION_FIELDS ||
+           !kv_server_edition_comes(server, KV_FEATURE_FANOUT);
 }

@@ -9,7 +9,6 @@
 #include <stdlib.h>
 
 #include "base/decimal.h"
-#include "kv/compat/commands.h"
 #include "kv/machine/exec.h"
 
 #define DOUBLE_TEXT_BYTES_MAX 1024
@@ -37,7 +36,7 @@ kv_exec_db_arg(struct kv_exec *exec, struct kv_arg arg, uint8_t *out_db)
     int64_t db;
     if (!kv_exec_range_arg(exec, arg, INT32_MIN, INT32_MAX, NULL, &db))
         return false;
-    if (db < 0 || db >= KV_DB_COUNT || (db > 0 && kv_quirk(exec, KV_QUIRK_ONE_DATABASE))) {
+    if (db < 0 || db >= KV_DB_COUNT) {
         kv_exec_error(exec, "ERR DB index is out of range");
         return false;
     }

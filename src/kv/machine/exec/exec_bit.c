@@ -3,23 +3,21 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "kv/compat/commands.h"
 #include "kv/machine/exec.h"
-
-/* As in Redis, whose values end at 512 MiB. */
-#define BIT_OFFSET_MAX ((INT64_C(1) << 32) - 1)
+#include "kv/machine/exec/steps.h"
 
 static bool
 parse_offset(struct kv_exec *exec, struct kv_arg arg, int64_t *out_offset)
 {
-    if (kv_exec_parse_integer(arg, out_offset) && *out_offset >= 0 && *out_offset <= BIT_OFFSET_MAX)
+    if (kv_exec_parse_integer(arg, out_offset) && *out_offset >= 0 &&
+        *out_offset <= KV_BIT_OFFSET_MAX)
         return true;
     kv_exec_error(exec, "ERR bit offset is not an integer or out of range");
     return false;
 }
 
-static unsigned
-bit_at(const struct keyspace_entry *entry, int64_t offset)
+unsigned
+kv_bit_at(const struct keyspace_entry *entry, int64_t offset)
 {
     size_t at = (size_t)(offset >> 3);
     return at < entry->value_bytes ? entry->value[at] >> (7 - (offset & 7)) & 1u : 0;
@@ -34,13 +32,13 @@ kv_exec_cmd_getbit(struct kv_exec *exec, const struct kv_arg *argv, uint32_t arg
         return;
     if (!kv_exec_get_string(exec, argv[1], &entry))
         return;
-    kv_exec_integer(exec, bit_at(&entry, offset));
+    kv_exec_integer(exec, kv_bit_at(&entry, offset));
     kv_keyspace_entry_deinit(&entry);
 }
 
-static void
-put_bit(struct kv_exec *exec, struct kv_arg key, struct keyspace_entry *old, int64_t offset,
-        bool value)
+void
+kv_bit_put(struct kv_exec *exec, struct kv_arg key, struct keyspace_entry *old, int64_t offset,
+           bool value)
 {
     struct keyspace_edit edit;
     size_t at = (size_t)(offset >> 3);
@@ -67,10 +65,9 @@ kv_exec_cmd_setbit(struct kv_exec *exec, const struct kv_arg *argv, uint32_t arg
     if (!kv_exec_get_string(exec, argv[1], &old))
         return;
     if (kv_exec_sizes_ok(exec, argv[1], (uint64_t)(offset >> 3) + 1)) {
-        unsigned before = bit_at(&old, offset);
-        if (before != value || (size_t)(offset >> 3) >= old.value_bytes ||
-            kv_quirk(exec, KV_QUIRK_REWRITES_SAME_BITS))
-            put_bit(exec, argv[1], &old, offset, value != 0);
+        unsigned before = kv_bit_at(&old, offset);
+        if (before != value || (size_t)(offset >> 3) >= old.value_bytes)
+            kv_bit_put(exec, argv[1], &old, offset, value != 0);
         kv_exec_integer(exec, before);
     }
     kv_keyspace_entry_deinit(&old);
@@ -156,7 +153,7 @@ find_bit(const struct keyspace_entry *entry, unsigned bit, int64_t first, int64_
         while (at % 8 == 0 && at + 64 <= last &&
                wire_load(entry->value + at / 8, 8) == (bit ? 0 : UINT64_MAX))
             at += 64;
-        if (bit_at(entry, at) == bit)
+        if (kv_bit_at(entry, at) == bit)
             return at;
     }
     return otherwise;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* BITOP and BITFIELD. Bit 0 is the highest of the first byte, as in exec_bit.c. */
-#include "kv/compat/commands.h"
 #include "kv/machine/exec.h"
+#include "kv/machine/exec/steps.h"
 
 #define BIT_OFFSET_MAX ((INT64_C(1) << 32) - 1)
 
@@ -259,7 +259,7 @@ run_field(struct kv_exec *exec, struct kv_arg value, const struct keyspace_edit 
 /* @end_bytes: where the last written field ends; 0 if nothing is written. */
 static void
 run_fields(struct kv_exec *exec, struct kv_arg key, const struct field *fields, int64_t count,
-           size_t end_bytes)
+           size_t end_bytes, enum kv_bitfield_writes when)
 {
     struct keyspace_entry old;
     struct keyspace_edit edit = {0};
@@ -267,7 +267,7 @@ run_fields(struct kv_exec *exec, struct kv_arg key, const struct field *fields, 
         return;
     struct kv_arg value = {old.value, old.value_bytes};
     bool changed = end_bytes > old.value_bytes || changes_bits(value, fields, count);
-    bool writes = changed || (end_bytes > 0 && kv_quirk(exec, KV_QUIRK_REWRITES_SAME_BITS));
+    bool writes = changed || (end_bytes > 0 && when == KV_WRITES_ALWAYS);
     if (!writes || (kv_exec_sizes_ok(exec, key, end_bytes) &&
                     kv_keyspace_edit(exec->keys, key, &old, end_bytes, &edit))) {
         value = edit.data ? (struct kv_arg){edit.data, edit.count} : value;
@@ -282,7 +282,9 @@ run_fields(struct kv_exec *exec, struct kv_arg key, const struct field *fields, 
     kv_keyspace_entry_deinit(&old);
 }
 
-KV_EXEC_COMMAND(bitfield)
+void
+kv_exec_bitfield(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc,
+                 enum kv_bitfield_writes when)
 {
     struct field *fields = mem_alloc((argc / 3 + 1) * sizeof(*fields));
     int64_t count = parse_fields(exec, argv, argc, fields);
@@ -294,6 +296,11 @@ KV_EXEC_COMMAND(bitfield)
     if (end_bytes > 0 && exec->command->kind == KV_READ)
         kv_exec_error(exec, "ERR BITFIELD_RO only supports the GET subcommand");
     else if (count >= 0)
-        run_fields(exec, argv[1], fields, count, end_bytes);
+        run_fields(exec, argv[1], fields, count, end_bytes, when);
     mem_free(fields);
+}
+
+KV_EXEC_COMMAND(bitfield)
+{
+    kv_exec_bitfield(exec, argv, argc, KV_WRITES_CHANGES);
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* DUMP and RESTORE (kv/rdb/rdb.h). */
-#include "kv/compat/commands.h"
 #include "kv/machine/exec.h"
+#include "kv/machine/exec/steps.h"
 #include "kv/rdb/rdb.h"
 #include "skein/error.h"
 
@@ -66,19 +66,18 @@ parse_options(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, st
 
 static void
 store(struct kv_exec *exec, struct kv_arg key, struct kv_arg payload, int64_t expiry_ms,
-      bool existed)
+      bool existed, kv_read_value_fn *read_value)
 {
     struct rdb_reader reader;
     bool past = expiry_ms && kv_exec_is_past(exec, expiry_ms);
     rdb_reader_init(&reader, payload.data, payload.count, exec->limits);
     reader.inflate_bytes_left = INFLATE_BYTES_MAX + exec->limits->value_bytes_max;
-    reader.is_early_edition = kv_quirk(exec, KV_QUIRK_EARLY_PAYLOADS);
     if (!rdb_payload_open(&reader)) {
         kv_exec_error(exec, "ERR DUMP payload version or checksum are wrong");
         return;
     }
     uint8_t type = wire_get_u8(&reader.in);
-    if (!rdb_read_value(&reader, type, exec->keys, key, past ? 0 : (uint64_t)expiry_ms, true)) {
+    if (!read_value(&reader, type, exec->keys, key, past ? 0 : (uint64_t)expiry_ms, true)) {
         if (reader.failure == -SKEIN_ECORRUPT)
             kv_exec_error(exec, "ERR Bad data format");
         else
@@ -93,7 +92,8 @@ store(struct kv_exec *exec, struct kv_arg key, struct kv_arg payload, int64_t ex
 }
 
 void
-kv_exec_cmd_restore(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
+kv_exec_restore(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc,
+                kv_read_value_fn *read_value)
 {
     struct restore options = {0};
     int64_t ttl_ms;
@@ -110,5 +110,10 @@ kv_exec_cmd_restore(struct kv_exec *exec, const struct kv_arg *argv, uint32_t ar
     else if (ttl_ms > INT64_MAX - base_ms)
         kv_exec_invalid_expire(exec);
     else
-        store(exec, argv[1], argv[3], ttl_ms ? ttl_ms + base_ms : 0, exists);
+        store(exec, argv[1], argv[3], ttl_ms ? ttl_ms + base_ms : 0, exists, read_value);
+}
+
+KV_EXEC_COMMAND(restore)
+{
+    kv_exec_restore(exec, argv, argc, rdb_read_value);
 }

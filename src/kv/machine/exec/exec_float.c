@@ -8,8 +8,8 @@
 #include <math.h>
 #include <string.h>
 
-#include "kv/compat/commands.h"
 #include "kv/machine/exec.h"
+#include "kv/machine/exec/steps.h"
 
 #define FRACTION_DIGITS 17
 #define WHOLE_DIGITS 21
@@ -160,30 +160,43 @@ add_doubles(struct kv_exec *exec, const struct kv_arg *old, struct kv_arg by,
 }
 
 bool
-kv_exec_add_decimal(struct kv_exec *exec, const struct kv_arg *old, struct kv_arg by,
-                    const char *invalid, uint8_t text[KV_DECIMAL_BYTES_MAX], struct kv_arg *out_sum)
+kv_decimal_is_large(struct kv_arg number)
+{
+    fixed value = 0;
+    return parse(number, &value) == TOO_LARGE;
+}
+
+enum kv_sum
+kv_exec_add_exact(struct kv_exec *exec, const struct kv_arg *old, struct kv_arg by,
+                  const char *invalid, uint8_t text[KV_DECIMAL_BYTES_MAX], struct kv_arg *out_sum)
 {
     fixed value = 0, step = 0;
-    bool has_doubles = !kv_quirk(exec, KV_QUIRK_FIXED_POINT_ONLY);
     enum parsed first = old ? parse(*old, &value) : PARSED, second = parse(by, &step);
-    if (first == NOT_A_NUMBER || (second == NOT_A_NUMBER && (first == PARSED || has_doubles))) {
+    if (first == NOT_A_NUMBER || second == NOT_A_NUMBER) {
         kv_exec_error(exec, first == NOT_A_NUMBER ? invalid : NOT_A_FLOAT);
-        return false;
+        return KV_SUM_REFUSED;
     }
     /* Two values near the limit do not fit in 128 bits together. */
     if (first == PARSED && second == PARSED && !__builtin_add_overflow(value, step, &value) &&
         value < fixed_limit() && value > -fixed_limit()) {
         *out_sum = format(value, text);
-        return true;
+        return KV_SUM_EXACT;
     }
-    if (has_doubles)
+    return KV_SUM_TOO_LARGE;
+}
+
+bool
+kv_exec_add_decimal(struct kv_exec *exec, const struct kv_arg *old, struct kv_arg by,
+                    const char *invalid, uint8_t text[KV_DECIMAL_BYTES_MAX], struct kv_arg *out_sum)
+{
+    enum kv_sum sum = kv_exec_add_exact(exec, old, by, invalid, text, out_sum);
+    if (sum == KV_SUM_TOO_LARGE)
         return add_doubles(exec, old, by, text, out_sum);
-    kv_exec_error(exec, "ERR value has more than 21 digits before the point");
-    return false;
+    return sum == KV_SUM_EXACT;
 }
 
 void
-kv_exec_cmd_incrbyfloat(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
+kv_exec_incrbyfloat(struct kv_exec *exec, const struct kv_arg *argv, kv_add_fn *add)
 {
     struct keyspace_entry old;
     struct kv_arg sum;
@@ -192,12 +205,16 @@ kv_exec_cmd_incrbyfloat(struct kv_exec *exec, const struct kv_arg *argv, uint32_
         return;
     uint64_t expiry_ms = old.expiry_ms;
     const struct kv_arg value = {old.value, old.value_bytes};
-    bool valid = kv_exec_add_decimal(exec, old.type == KV_NONE ? NULL : &value, argv[2],
-                                     NOT_A_FLOAT, text, &sum);
+    bool valid = add(exec, old.type == KV_NONE ? NULL : &value, argv[2], NOT_A_FLOAT, text, &sum);
     kv_keyspace_entry_deinit(&old);
     if (!valid || !kv_exec_sizes_ok(exec, argv[1], sum.count))
         return;
     kv_keyspace_put(exec->keys, argv[1], sum, (struct kv_arg){0}, expiry_ms);
     kv_keyspace_event(exec->keys, '$', "incrbyfloat", argv[1]);
     kv_exec_bulk(exec, sum.data, sum.count);
+}
+
+KV_EXEC_COMMAND(incrbyfloat)
+{
+    kv_exec_incrbyfloat(exec, argv, kv_exec_add_decimal);
 }

@@ -4,7 +4,6 @@
 #include <ctype.h>
 #include <string.h>
 
-#include "kv/compat/commands.h"
 #include "kv/command/glob.h"
 #include "kv/machine/libraries.h"
 #include "kv/machine/scripting.h"
@@ -241,7 +240,6 @@ function_restore(struct kv_script_host *host, const struct kv_arg *argv, uint32_
             host, "Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.");
     rdb_reader_init(&reader, argv[2].data, argv[2].count, host->exec->limits);
     reader.inflate_bytes_left = host->scripting->room_bytes;
-    reader.is_early_edition = kv_quirk(host->exec, KV_QUIRK_EARLY_PAYLOADS);
     if (!rdb_payload_open(&reader))
         return fail_with(host, "DUMP payload version or checksum are wrong");
     if (flush) {

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "kv/machine/collection.h"
+#include "kv/machine/exec/steps.h"
 
 /* Returns how many fields are new, or -1 after an error. */
 static int64_t
@@ -181,24 +182,30 @@ KV_EXEC_COMMAND(hincrby)
     kv_object_close_with(&hash, 'h', "hincrby");
 }
 
-KV_EXEC_COMMAND(hincrbyfloat)
+void
+kv_exec_hincrbyfloat(struct kv_exec *exec, const struct kv_arg *argv, kv_add_fn *add)
 {
     struct kv_object hash;
     struct tree_cursor cursor;
     struct kv_arg old, sum;
     uint8_t text[KV_DECIMAL_BYTES_MAX];
     /* The increment is checked before the key's type. */
-    if (!kv_exec_add_decimal(exec, NULL, argv[3], NULL, text, &sum) ||
-        !kv_exec_elements_ok(exec, argv, 2, 3) || !kv_exec_open(exec, &hash, argv[1], KV_HASH))
+    if (!add(exec, NULL, argv[3], NULL, text, &sum) || !kv_exec_elements_ok(exec, argv, 2, 3) ||
+        !kv_exec_open(exec, &hash, argv[1], KV_HASH))
         return;
     kv_field_reap(&hash, argv[2]);
     bool found = kv_map_find(&cursor, &hash, argv[2], &old);
-    bool valid = kv_exec_add_decimal(exec, found ? &old : NULL, argv[3],
-                                     "ERR hash value is not a float", text, &sum);
+    bool valid =
+        add(exec, found ? &old : NULL, argv[3], "ERR hash value is not a float", text, &sum);
     kv_tree_close(&cursor);
     if (valid) {
         (void)kv_map_put(&hash, argv[2], sum);
         kv_exec_arg(exec, sum);
     }
     kv_object_close_with(&hash, 'h', "hincrbyfloat");
+}
+
+KV_EXEC_COMMAND(hincrbyfloat)
+{
+    kv_exec_hincrbyfloat(exec, argv, kv_exec_add_decimal);
 }

@@ -7,7 +7,6 @@
 #include "base/mem.h"
 #include "kv/acl/rules.h"
 #include "kv/machine/publish.h"
-#include "kv/command/edition.h"
 #include "kv/machine/long_work.h"
 #include "kv/machine/overlay.h"
 #include "kv/machine/scripting.h"
@@ -258,7 +257,7 @@ static void
 answer_local(struct kv_script_host *host, const struct kv_command *command,
              const struct kv_arg *argv, uint32_t argc)
 {
-    struct kv_exec inner = {.edition = KV_EDITION, .out = &host->scripting->reply};
+    struct kv_exec inner = {.out = &host->scripting->reply};
     struct keyspace *keys = host->exec->keys;
     char text[24];
     if (strcmp(command->name, "time") == 0) {

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "kv/compat/commands.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/scan_cursor.h"
 #include "kv/command/glob.h"
@@ -128,7 +129,7 @@ parse_cursor(struct kv_exec *exec, struct kv_arg arg, uint64_t *out_cursor)
         value = value * 10 + digit;
     }
     if (valid)
-        *out_cursor = kv_scan_hash_of(exec->edition, value);
+        *out_cursor = kv_scan_hash_of(kv_compat_scan_bits(exec->edition), value);
     else
         kv_exec_error(exec, "ERR invalid cursor");
     return valid;
@@ -173,6 +174,7 @@ parse_scan(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, uint3
 static uint64_t
 scan_step(struct kv_exec *exec, const struct scan *scan, struct found *found)
 {
+    unsigned dropped_bits = kv_compat_scan_bits(exec->edition);
     struct keyspace_cursor cursor;
     struct keyspace_item item;
     uint64_t hash = 0, next = 0;
@@ -182,7 +184,7 @@ scan_step(struct kv_exec *exec, const struct scan *scan, struct found *found)
     bool all = !scan->pattern.data || is_all(scan->pattern);
     kv_keyspace_cursor_open(exec->keys, &cursor, scan->cursor);
     while (kv_keyspace_cursor_next(&cursor, &item)) {
-        if (seen == 0 || (item.hash ^ hash) >> kv_scan_dropped_bits(exec->edition)) {
+        if (seen == 0 || (item.hash ^ hash) >> dropped_bits) {
             if (seen >= scan->count) {
                 next = item.hash;
                 break;
@@ -211,7 +213,8 @@ static void
 reply_step(struct kv_exec *exec, uint64_t next, struct found *found)
 {
     char text[24];
-    int count = snprintf(text, sizeof(text), "%" PRIu64, kv_scan_cursor_of(exec->edition, next));
+    int count = snprintf(text, sizeof(text), "%" PRIu64,
+                         kv_scan_cursor_of(kv_compat_scan_bits(exec->edition), next));
     if (!exec->too_large) {
         kv_exec_array(exec, 2);
         kv_exec_bulk(exec, text, (size_t)count);
@@ -264,7 +267,7 @@ scan_elements(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, en
     if (object.count == 0 || parse_scan(exec, argv, argc, 3, &walk.scan))
         reply_step(exec,
                    kv_elements_scan(&object, walk.scan.cursor, (uint64_t)walk.scan.count,
-                                    kv_scan_dropped_bits(exec->edition), add_element, &walk),
+                                    kv_compat_scan_bits(exec->edition), add_element, &walk),
                    &walk.found);
     kv_object_close(&object);
 }

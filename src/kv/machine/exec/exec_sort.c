@@ -3,8 +3,8 @@
  * members store the same list. */
 #include <stdlib.h>
 
-#include "kv/compat/commands.h"
 #include "kv/machine/collection.h"
+#include "kv/machine/exec/steps.h"
 
 /* With GET, a short command can copy one long value for every element. */
 #define STORED_BYTES_MAX ((uint64_t)256 << 20)
@@ -179,7 +179,7 @@ emit(struct sort *sort, size_t first, size_t count, struct kv_object *list)
 }
 
 static void
-run(struct sort *sort, struct kv_object *object)
+run(struct sort *sort, struct kv_object *object, enum kv_sort_reads reads)
 {
     struct kv_object list;
     if (sort->unsorted && object->type == KV_SET && sort->store) {
@@ -194,7 +194,7 @@ run(struct sort *sort, struct kv_object *object)
     if (sort->limit >= 0 && (size_t)sort->limit < count)
         count = (size_t)sort->limit;
     /* Without sorting, only the elements within LIMIT are read. */
-    bool reads_all = !sort->unsorted || kv_quirk(sort->exec, KV_QUIRK_SORT_READS_ALL);
+    bool reads_all = !sort->unsorted || reads == KV_READS_ALL;
     size_t skipped = reads_all ? 0 : first;
     first -= skipped;
     if (!load_items(sort, object, skipped, reads_all ? size : count))
@@ -247,7 +247,9 @@ parse_options(struct sort *sort, const struct kv_arg *argv, uint32_t argc)
     return true;
 }
 
-KV_EXEC_COMMAND(sort)
+void
+kv_exec_sort(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc,
+             enum kv_sort_reads reads)
 {
     struct sort sort = {.exec = exec, .limit = -1, .gets = mem_alloc(argc / 2 * sizeof(*argv))};
     struct keyspace_entry entry = {0};
@@ -256,10 +258,15 @@ KV_EXEC_COMMAND(sort)
     enum kv_type type = entry.type == KV_SET || entry.type == KV_ZSET ? entry.type : KV_LIST;
     kv_keyspace_entry_deinit(&entry);
     if (parse_options(&sort, argv, argc) && kv_exec_open(exec, &object, argv[1], type)) {
-        run(&sort, &object);
+        run(&sort, &object, reads);
         kv_object_close(&object);
     }
     wire_writer_deinit(&sort.text);
     mem_free(sort.items);
     mem_free(sort.gets);
+}
+
+KV_EXEC_COMMAND(sort)
+{
+    kv_exec_sort(exec, argv, argc, KV_READS_NEEDED);
 }

@@ -19,12 +19,11 @@ fold(uint64_t sum, uint64_t value)
 }
 
 /* An absent key has no row to hold a version. Its version comes from the counts of expiries and
- * deletions, so it changes if the key comes and goes, and sometimes without need. A keyspace that
- * is not extended stores no versions, so there every write changes them all. */
+ * deletions, so it changes if the key comes and goes, and sometimes without need. */
 static uint64_t
 key_version(struct keyspace *keys, struct kv_arg key, struct keyspace_entry *out_entry)
 {
-    uint64_t version = fold(keys->dbs[keys->db].space, keys->extended ? 0 : keys->command_count);
+    uint64_t version = fold(keys->dbs[keys->db].space, kv_plain_version_salt(keys));
     *out_entry = (struct keyspace_entry){0};
     bool is_stored = kv_row_read_key(keys, key, out_entry);
     version = fold(version, out_entry->version);
@@ -38,7 +37,7 @@ key_version(struct keyspace *keys, struct kv_arg key, struct keyspace_entry *out
 static uint64_t
 db_version(struct keyspace *keys)
 {
-    uint64_t version = fold(kv_keyspace_count(keys), keys->extended ? 0 : keys->command_count);
+    uint64_t version = fold(kv_keyspace_count(keys), kv_plain_version_salt(keys));
     version = fold(fold(version, keys->dbs[keys->db].key_count), keys->expired_total);
     for (size_t i = 0; i < KEYSPACE_DELETIONS; i++)
         version = fold(version, keys->deletions[i].version);
@@ -203,7 +202,7 @@ KV_EXEC_COMMAND(fetch)
     if (!exec->out)
         return;
     (void)kv_keyspace_meta_get(keys, partition_version_row, &partition_version);
-    wire_put_u8(&out, keys->extended);
+    wire_put_u8(&out, !kv_plain_lacks_versions(keys));
     wire_put_u64(&out, partition_version.count == 8 ? wire_load(partition_version.data, 8) : 0);
     wire_put_u64(&out, exec->term);
     bytes_unref(&partition_version);
@@ -331,7 +330,7 @@ KV_EXEC_COMMAND(try)
         return;
     struct keyspace *copy = mem_alloc(sizeof(*copy));
     *copy = *keys;
-    copy->extended = true;
+    kv_plain_end(copy);
     copy->listener = (struct keyspace_listener){0};
     copy->observer = NULL;
     copy->usage = NULL;

@@ -24,20 +24,28 @@ digest(struct keyspace *keys, struct kv_arg key, uint8_t out[KV_DIGEST_BYTES])
     kv_keyspace_entry_deinit(&entry);
 }
 
+static bool
+digests_agree(const struct keyspace *keys, struct kv_arg key, struct kv_arg seen,
+              const uint8_t now[KV_DIGEST_BYTES])
+{
+    bool is_absent = wire_load(now, 8) == ABSENT, same;
+    if (kv_plain_compare(keys, seen, now, is_absent, &same))
+        return same;
+    if (is_absent && wire_load(seen.data, 8) == ABSENT)
+        return !kv_keyspace_deleted_since(keys, key, wire_load(seen.data + 8, 8));
+    return memcmp(seen.data, now, KV_DIGEST_BYTES) == 0;
+}
+
 /* A further byte after the digest names the key's database. */
 static bool
 is_unchanged(struct keyspace *keys, struct kv_arg key, struct kv_arg seen)
 {
     uint8_t now[KV_DIGEST_BYTES], selected = keys->db;
-    if (seen.count < KV_DIGEST_BYTES || seen.count > KV_DIGEST_BYTES + (size_t)keys->extended)
+    if (seen.count < KV_DIGEST_BYTES || seen.count > KV_DIGEST_BYTES + 1)
         return false;
     keys->db = seen.count > KV_DIGEST_BYTES ? seen.data[KV_DIGEST_BYTES] % KV_DB_COUNT : 0;
     digest(keys, key, now);
-    bool same = memcmp(seen.data, now, sizeof(now)) == 0;
-    if (keys->extended && wire_load(now, 8) == ABSENT)
-        same = wire_load(seen.data, 8) == ABSENT
-                   ? !kv_keyspace_deleted_since(keys, key, wire_load(seen.data + 8, 8))
-                   : kv_plain_is_absent(seen.data);
+    bool same = digests_agree(keys, key, seen, now);
     keys->db = selected;
     return same;
 }

@@ -4,12 +4,10 @@
 #include <math.h>
 #include <stdlib.h>
 
-#include "kv/compat/commands.h"
 #include "kv/machine/collection.h"
+#include "kv/machine/exec/steps.h"
 
 #define SCORE_TEXT_BYTES_MAX 1024
-
-enum by { BY_UNSET, BY_RANK, BY_SCORE, BY_NAME };
 
 struct bound {
     int64_t index;
@@ -20,10 +18,10 @@ struct bound {
 };
 
 struct range {
-    enum by by;
+    enum kv_range_by by;
     bool reverse, with_scores;
     struct bound min, max;
-    bool any_scores;       /* a range by name also works where names and scores rise together */
+    kv_name_rank_fn *name_rank;
     int64_t offset, limit; /* limit < 0: none */
 };
 
@@ -60,15 +58,15 @@ parse_name(struct kv_arg arg, struct bound *out)
 static bool
 parse_bounds(struct kv_exec *exec, struct kv_arg min, struct kv_arg max, struct range *range)
 {
-    range->any_scores = !kv_quirk(exec, KV_QUIRK_NAMES_OF_ONE_SCORE);
-    if (range->by == BY_RANK)
+    if (range->by == KV_BY_RANK)
         return kv_exec_integer_arg(exec, min, &range->min.index) &&
                kv_exec_integer_arg(exec, max, &range->max.index);
-    bool (*parse)(struct kv_arg, struct bound *) = range->by == BY_SCORE ? parse_score : parse_name;
+    bool (*parse)(struct kv_arg, struct bound *) =
+        range->by == KV_BY_SCORE ? parse_score : parse_name;
     if (parse(min, &range->min) && parse(max, &range->max))
         return true;
-    kv_exec_error(exec, range->by == BY_SCORE ? "ERR min or max is not a float"
-                                              : "ERR min or max not valid string range item");
+    kv_exec_error(exec, range->by == KV_BY_SCORE ? "ERR min or max is not a float"
+                                                 : "ERR min or max not valid string range item");
     return false;
 }
 
@@ -103,6 +101,16 @@ search_name(struct kv_object *zset, struct kv_arg name, bool after)
     return low;
 }
 
+/* A range by name also works where names and scores rise together. */
+static uint64_t
+rank_of_name(struct kv_object *zset, double lowest_score, struct kv_arg name, bool after)
+{
+    uint64_t size = kv_object_size(zset);
+    if (size > 1 && score_at(zset, size - 1) != lowest_score)
+        return search_name(zset, name, after);
+    return kv_zset_rank(zset, lowest_score, name, after);
+}
+
 /* The number of elements before the bound. */
 static uint64_t
 rank_of(struct kv_object *zset, const struct range *range, bool is_max)
@@ -110,14 +118,11 @@ rank_of(struct kv_object *zset, const struct range *range, bool is_max)
     const struct bound *bound = is_max ? &range->max : &range->min;
     uint64_t size = kv_object_size(zset);
     bool after = bound->exclusive != is_max;
-    if (range->by == BY_SCORE)
+    if (range->by == KV_BY_SCORE)
         return kv_zset_score_rank(zset, bound->score, after);
     if (bound->infinite)
         return bound->infinite < 0 ? 0 : size;
-    double score = score_at(zset, 0);
-    if (range->any_scores && size > 1 && score_at(zset, size - 1) != score)
-        return search_name(zset, bound->name, after);
-    return kv_zset_rank(zset, score, bound->name, after);
+    return range->name_rank(zset, score_at(zset, 0), bound->name, after);
 }
 
 /* Returns the number of elements in the range, and the lowest rank among them. */
@@ -125,7 +130,7 @@ static uint64_t
 resolve(struct kv_object *zset, const struct range *range, uint64_t *out_first)
 {
     uint64_t size = kv_object_size(zset), count;
-    if (range->by == BY_RANK) {
+    if (range->by == KV_BY_RANK) {
         count = kv_exec_clamp(range->min.index, range->max.index, size, out_first);
         if (range->reverse)
             *out_first = size - *out_first - count;
@@ -143,12 +148,12 @@ resolve(struct kv_object *zset, const struct range *range, uint64_t *out_first)
     return count;
 }
 
-/* The options from argument @at on. ZRANGE and ZRANGESTORE come with BY_UNSET. */
+/* The options from argument @at on. ZRANGE and ZRANGESTORE come with KV_BY_UNSET. */
 static bool
 parse_options(struct kv_exec *exec, const struct kv_arg *argv, uint32_t at, uint32_t argc,
               struct range *range)
 {
-    bool general = range->by == BY_UNSET;
+    bool general = range->by == KV_BY_UNSET;
     const char *error = NULL;
     for (; at < argc && !error; at++) {
         if (exec->command->kind == KV_READ && kv_exec_is(argv[at], "withscores")) {
@@ -160,20 +165,20 @@ parse_options(struct kv_exec *exec, const struct kv_arg *argv, uint32_t at, uint
             at += 2;
         } else if (general && !range->reverse && kv_exec_is(argv[at], "rev")) {
             range->reverse = true;
-        } else if (range->by == BY_UNSET && kv_exec_is(argv[at], "byscore")) {
-            range->by = BY_SCORE;
-        } else if (range->by == BY_UNSET && kv_exec_is(argv[at], "bylex")) {
-            range->by = BY_NAME;
+        } else if (range->by == KV_BY_UNSET && kv_exec_is(argv[at], "byscore")) {
+            range->by = KV_BY_SCORE;
+        } else if (range->by == KV_BY_UNSET && kv_exec_is(argv[at], "bylex")) {
+            range->by = KV_BY_NAME;
         } else {
             error = "ERR syntax error";
         }
     }
-    if (range->by == BY_UNSET)
-        range->by = BY_RANK;
-    if (!error && range->by == BY_RANK && range->limit != -1)
+    if (range->by == KV_BY_UNSET)
+        range->by = KV_BY_RANK;
+    if (!error && range->by == KV_BY_RANK && range->limit != -1)
         error = "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or "
                 "BYLEX";
-    if (!error && range->by == BY_NAME && range->with_scores)
+    if (!error && range->by == KV_BY_NAME && range->with_scores)
         error = "ERR syntax error, WITHSCORES not supported in combination with BYLEX";
     if (error)
         kv_exec_error(exec, error);
@@ -198,16 +203,17 @@ store_range(struct kv_exec *exec, struct kv_arg key, struct kv_object *zset, uin
 }
 
 /* [destination] key min max [options] */
-static void
-get_range(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, enum by by, bool reverse)
+void
+kv_exec_get_range(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc,
+                  enum kv_range_by by, bool reverse, kv_name_rank_fn *name_rank)
 {
-    struct range range = {.by = by, .reverse = reverse, .limit = -1};
+    struct range range = {.by = by, .reverse = reverse, .name_rank = name_rank, .limit = -1};
     struct kv_object zset;
     uint64_t first;
     uint32_t at = exec->command->kind == KV_WRITE ? 2 : 1;
     if (!parse_options(exec, argv, at + 3, argc, &range))
         return;
-    bool swapped = range.reverse && range.by != BY_RANK;
+    bool swapped = range.reverse && range.by != KV_BY_RANK;
     if (!parse_bounds(exec, argv[at + 1 + swapped], argv[at + 2 - swapped], &range) ||
         !kv_exec_open(exec, &zset, argv[at], KV_ZSET))
         return;
@@ -224,39 +230,40 @@ get_range(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, enum b
 
 KV_EXEC_COMMAND(zrange)
 {
-    get_range(exec, argv, argc, BY_UNSET, false);
+    kv_exec_get_range(exec, argv, argc, KV_BY_UNSET, false, rank_of_name);
 }
 
 KV_EXEC_COMMAND(zrevrange)
 {
-    get_range(exec, argv, argc, BY_RANK, true);
+    kv_exec_get_range(exec, argv, argc, KV_BY_RANK, true, rank_of_name);
 }
 
 KV_EXEC_COMMAND(zrangebyscore)
 {
-    get_range(exec, argv, argc, BY_SCORE, false);
+    kv_exec_get_range(exec, argv, argc, KV_BY_SCORE, false, rank_of_name);
 }
 
 KV_EXEC_COMMAND(zrevrangebyscore)
 {
-    get_range(exec, argv, argc, BY_SCORE, true);
+    kv_exec_get_range(exec, argv, argc, KV_BY_SCORE, true, rank_of_name);
 }
 
 KV_EXEC_COMMAND(zrangebylex)
 {
-    get_range(exec, argv, argc, BY_NAME, false);
+    kv_exec_get_range(exec, argv, argc, KV_BY_NAME, false, rank_of_name);
 }
 
 KV_EXEC_COMMAND(zrevrangebylex)
 {
-    get_range(exec, argv, argc, BY_NAME, true);
+    kv_exec_get_range(exec, argv, argc, KV_BY_NAME, true, rank_of_name);
 }
 
 /* Replies the size of the range. A write also removes it, and its name is its event. */
-static void
-count_range(struct kv_exec *exec, const struct kv_arg *argv, enum by by)
+void
+kv_exec_count_range(struct kv_exec *exec, const struct kv_arg *argv, enum kv_range_by by,
+                    kv_name_rank_fn *name_rank)
 {
-    struct range range = {.by = by, .limit = -1};
+    struct range range = {.by = by, .name_rank = name_rank, .limit = -1};
     struct kv_object zset;
     uint64_t first;
     if (!parse_bounds(exec, argv[2], argv[3], &range) ||
@@ -271,15 +278,15 @@ count_range(struct kv_exec *exec, const struct kv_arg *argv, enum by by)
 
 KV_EXEC_COMMAND(zcount)
 {
-    count_range(exec, argv, BY_SCORE);
+    kv_exec_count_range(exec, argv, KV_BY_SCORE, rank_of_name);
 }
 
 KV_EXEC_COMMAND(zlexcount)
 {
-    count_range(exec, argv, BY_NAME);
+    kv_exec_count_range(exec, argv, KV_BY_NAME, rank_of_name);
 }
 
 KV_EXEC_COMMAND(zremrangebyrank)
 {
-    count_range(exec, argv, BY_RANK);
+    kv_exec_count_range(exec, argv, KV_BY_RANK, rank_of_name);
 }

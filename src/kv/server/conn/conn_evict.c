@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A client that wants to add data first makes room for it, if the policy allows eviction
  * (kv/machine/evict.h). It begins below the limit, so that no node has to refuse a write. */
-#include "kv/command/edition.h"
+#include "kv/compat/features.h"
 #include "kv/machine/evict.h"
 #include "kv/machine/exec.h"
 #include "kv/server/conn/evict.h"
@@ -115,7 +115,7 @@ kv_server_evict(struct kv_server *server)
 {
     struct kv_shortage *shortage = server->options.shortage;
     uint64_t deadline_ns = skein_deadline_in(server->options.command_timeout_ns);
-    bool freed = kv_server_edition(server) >= KV_EDITION_TYPES;
+    bool freed = kv_server_has(server, KV_FEATURE_EVICTION);
     for (int round = 0; freed && excess_bytes(shortage) && skein_now_ns() < deadline_ns; round++) {
         if (round >= ROUNDS_MAX && !(shortage->own & KV_SHORT_OF_MEMORY))
             break;

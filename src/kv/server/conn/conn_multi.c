@@ -4,9 +4,9 @@
 #include <string.h>
 
 #include "kv/command/command.h"
+#include "kv/compat/features.h"
 #include "kv/lua/vm.h"
 #include "kv/server/conn.h"
-#include "kv/command/edition.h"
 #include "kv/machine/exec.h"
 #include "kv/server/conn/evict.h"
 #include "kv/server/conn/moves.h"
@@ -132,7 +132,7 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
     struct kv_conn_multi *multi = &conn->multi;
     bool is_local = command->kind == KV_LOCAL || kv_local_is_memory_stats(argv, argc);
     if (!is_local && (kv_conn_too_new(conn, argv, argc) ||
-                      (multi->db && kv_conn_lacks_edition(conn, KV_EDITION_TYPES)))) {
+                      (multi->db && kv_conn_refuse_without(conn, KV_FEATURE_DATABASES)))) {
         kv_conn_multi_spoil(conn);
         return;
     }

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "kv/compat/commands.h"
 #include "kv/machine/keyspace.h"
 #include "kv/machine/scan_cursor.h"
 #include "kv/server/conn/scatter.h"
@@ -122,7 +123,7 @@ put_walked(struct kv_scatter_gather *scatter, struct wire_writer *out)
         struct kv_batch_reader batch;
         if (kv_batch_open(&batch, call->call.command) < 0)
             return false;
-        uint64_t hash = kv_scan_hash_of(batch.edition, (uint64_t)number);
+        uint64_t hash = kv_scan_hash_of(kv_compat_scan_bits(batch.edition), (uint64_t)number);
         if (number > 0 && (end == 0 || hash < end_hash)) {
             end = (uint64_t)number;
             end_hash = hash;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Which writes are refused when memory or disk space is short (kv/server/shortage.h). */
-#include "kv/command/edition.h"
+#include "kv/compat/features.h"
 #include "kv/server/conn.h"
 #include "kv/server/conn/evict.h"
 #include "kv/server/conn/migrate.h"
@@ -69,9 +69,8 @@ kv_conn_refuse_growth(struct kv_conn *conn, bool spares_script)
         shortage->allowance_bytes /= 2;
         return false;
     }
-    /* A leader of 0.3.0 cannot be told of the shortage. */
     if (spares_script && !shortage->has_lost_files &&
-        kv_server_edition(conn->server) >= KV_EDITION_REDIS_8)
+        kv_server_has(conn->server, KV_FEATURE_SCRIPT_SHORTAGE))
         return false;
     struct wire_writer *out = conn_buffer_out(conn);
     const char *text = lack & KV_SHORT_OF_MEMORY ? KV_REPLY_OOM : KV_REPLY_NOSPACE;

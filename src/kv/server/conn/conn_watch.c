@@ -23,7 +23,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "kv/command/edition.h"
+#include "kv/compat/features.h"
 #include "kv/server/conn.h"
 #include "kv/machine/exec.h"
 #include "kv/server/conn/watch.h"
@@ -65,13 +65,6 @@ struct kv_conn_watch {
     struct watched *keys;
     uint32_t count, capacity;
     uint32_t *buckets; /* a hash table of twice the capacity: 1 + an index into keys, or 0 */
-};
-
-/* The partitions in which this server has turned key versions on (invariant 3). A partition can be
- * recovered empty, which changes the map, so the flags are valid for one map epoch only. */
-struct kv_versioned_parts {
-    uint32_t epoch;
-    bool is_versioned[]; /* one flag for each element of the server's layout->parts */
 };
 
 static const struct kv_arg guard_name = {(const uint8_t[]){KV_INTERNAL_GUARD}, 1};
@@ -236,30 +229,6 @@ remember(struct kv_conn *conn, struct kv_arg key, const uint8_t *digest)
 
 /* ---- reading digests ---- */
 
-static bool
-is_versioned(const struct kv_server *server, const struct kv_part *part)
-{
-    const struct kv_versioned_parts *known = server->versioned_parts;
-    if (part->id < server->group_count &&
-        kv_machine_keys(replica_machine(kv_server_group(server, part->id)))->extended)
-        return true;
-    return known && known->epoch == server->layout->epoch &&
-           known->is_versioned[part - server->layout->parts];
-}
-
-static void
-note_versioned(struct kv_server *server, struct kv_slots slots)
-{
-    const struct kv_layout *layout = server->layout;
-    struct kv_versioned_parts *known = server->versioned_parts;
-    if (!known || known->epoch != layout->epoch) {
-        mem_free(known);
-        known = server->versioned_parts = mem_zalloc(sizeof(*known) + layout->count * sizeof(bool));
-        known->epoch = layout->epoch;
-    }
-    known->is_versioned[kv_layout_owner(layout, slots.first) - layout->parts] = true;
-}
-
 /* The keys of one WATCH command. */
 struct query {
     const struct kv_arg *keys;
@@ -287,12 +256,7 @@ build_call(struct kv_conn *conn, const struct query *query, const struct kv_part
     kv_batch_begin(&batch, &conn->server->options.limits);
     struct kv_context context = kv_conn_context(conn);
     kv_batch_add_in(&batch, &context, query->argv, argc);
-    /* A partition begins to record versions when it applies a batch of this edition. Unless that is
-     * known to have happened, the query goes through the log as such a batch (invariant 3). */
-    bool writes =
-        kv_server_edition(conn->server) >= KV_EDITION_TYPES && !is_versioned(conn->server, part);
-    if (writes)
-        kv_batch_require(&batch, KV_EDITION_TYPES);
+    bool writes = kv_compat_start_versions(conn->server, part, &batch); /* invariant 3 */
     *out_call = (struct kv_call){part->slots,
                                  kv_conn_call(conn, writes, bytes_copy(batch.data, batch.count))};
     wire_writer_deinit(&batch);
@@ -335,7 +299,7 @@ read_digests(struct kv_conn *conn, struct query *query, uint64_t deadline_ns)
         if (rc == 0)
             rc = take_digests(query, &calls[i]);
         if (rc == 0 && calls[i].call.kind == REPLICA_WRITE && epoch == server->layout->epoch)
-            note_versioned(server, calls[i].slots);
+            kv_compat_versions_started(server, calls[i].slots.first);
         bytes_unref(&calls[i].call.command);
         bytes_unref(&calls[i].call.reply);
     }

@@ -4,8 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "kv/compat/features.h"
 #include "kv/server/acl_cache.h"
-#include "kv/command/edition.h"
 #include "kv/server/local.h"
 #include "skein/shard.h"
 
@@ -357,8 +357,8 @@ change(struct kv_local *local, struct kv_arg name, const struct kv_arg *rules, u
         kv_reply_error(local->out, "ERR this node keeps no users");
         return -SKEIN_EREFUSED;
     }
-    /* An older node would neither apply the change nor enforce the rules. */
-    if (kv_conn_lacks_edition(local->conn, KV_EDITION_USERS))
+    /* Every node must apply the change and enforce the rules. */
+    if (kv_conn_refuse_without(local->conn, KV_FEATURE_USERS))
         return -SKEIN_EFORMAT;
     do
         rc = try_change(server, name, rules, count, deadline_ns, why);

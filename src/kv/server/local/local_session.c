@@ -4,7 +4,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "kv/command/edition.h"
+#include "kv/compat/features.h"
 #include "kv/server/conn/watch.h"
 #include "kv/server/local.h"
 #include "skein/shard.h"
@@ -186,7 +186,7 @@ kv_local_select(struct kv_local *local, const struct kv_arg *argv, uint32_t argc
         kv_reply_error(local->out, "ERR value is not an integer or out of range");
     else if (index < 0 || index >= KV_DB_COUNT)
         kv_reply_error(local->out, "ERR DB index is out of range");
-    else if (index == 0 || !kv_conn_lacks_edition(local->conn, KV_EDITION_TYPES))
+    else if (index == 0 || !kv_conn_refuse_without(local->conn, KV_FEATURE_DATABASES))
         select_db(local, (uint8_t)index);
 }
 

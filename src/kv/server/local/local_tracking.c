@@ -3,7 +3,7 @@
  */
 #include <string.h>
 
-#include "kv/command/edition.h"
+#include "kv/compat/features.h"
 #include "kv/server/local.h"
 
 #define FIRST_OPTION 3u
@@ -128,9 +128,8 @@ kv_local_tracking(struct kv_local *local, const struct kv_arg *argv, uint32_t ar
     struct kv_conn *conn = local->conn;
     struct request request = {.target = conn};
     bool on = kv_local_is(&argv[2], "on");
-    /* Earlier releases have no feed of changed keys. */
     if (on && kv_local_is_partitioned(local->server) &&
-        kv_conn_lacks_edition(conn, KV_EDITION_FIELDS))
+        kv_conn_refuse_without(conn, KV_FEATURE_FEEDS))
         return;
     if (on && conn->tracker) {
         wire_put_raw(&request.prefixes, conn->tracker->prefixes.data,

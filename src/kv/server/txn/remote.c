@@ -638,7 +638,6 @@ kv_remote_open(struct kv_attempt *attempt, struct kv_sub_batch *home)
     remote->home = home;
     remote->keys.table = &remote->table;
     kv_row_reset_dbs(&remote->keys);
-    remote->keys.extended = true;
     remote->keys.may_yield = true;
     remote->keys.drawn = remote->seed = skein_random();
     remote->times.next_expiry_ms = UINT64_MAX;

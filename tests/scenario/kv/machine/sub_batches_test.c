@@ -34,7 +34,7 @@ ask(struct rig *rig, enum kv_fetch_op op, const struct kv_arg *rest, uint32_t co
     size_t head_bytes = strcspn(reply, "\n") + 1;
     EXPECT_THAT(reply[0] == '$', "operation %d fails: %s", op, reply);
     answer.rest = wire_reader_of(reply + head_bytes, rig->reply.count - head_bytes - 2);
-    EXPECT_THAT(wire_get_u8(&answer.rest) == rig->keys->extended, "the layout is misreported");
+    EXPECT_THAT(wire_get_u8(&answer.rest) == !rig->keys->plain.is_on, "the layout is misreported");
     answer.mark = wire_get_u64(&answer.rest);
     wire_get_u64(&answer.rest);
     for (uint32_t i = 0, version_count = wire_get_u32(&answer.rest); i < version_count; i++) {
@@ -45,7 +45,7 @@ ask(struct rig *rig, enum kv_fetch_op op, const struct kv_arg *rest, uint32_t co
 }
 
 static void
-check_versions(bool is_extended)
+check_versions(bool has_versions)
 {
     static const struct {
         const char *command;
@@ -56,7 +56,7 @@ check_versions(bool is_extended)
     const struct kv_arg key = rig_word("k");
     struct rig rig;
     rig_open(&rig);
-    if (is_extended)
+    if (has_versions)
         RIG_CALL(&rig, "RPUSH list 1");
     for (size_t i = 0; i <= BASE_COUNT_OF(steps); i++) {
         uint64_t own = ask(&rig, KV_FETCH_VERSIONS, &key, 1).first_version;
@@ -116,7 +116,7 @@ STORE_SCENARIO(check_new_partition)
     rig_close(&rig);
 }
 
-/* WATCH compares values until the keyspace is extended, and versions from then on. */
+/* WATCH compares values until the plain layout ends, and versions from then on. */
 STORE_SCENARIO(check_watching)
 {
     static const struct {
@@ -140,7 +140,7 @@ STORE_SCENARIO(check_watching)
         for (size_t j = 0; j < 2 && cases[i].between[j]; j++)
             RIG_CALL(&rig, "%s", cases[i].between[j]);
         /* The key was watched in database 0, whichever is selected now. */
-        rig.context.db = rig.keys->extended;
+        rig.context.db = !rig.keys->plain.is_on;
         add(&rig, KV_INTERNAL_GUARD, KV_GUARD_LOOK, rest, 2);
         EXPECT_THAT(rig_query(&rig)[1] == '0' + cases[i].is_same, "WATCH errs in case %zu", i);
         rig_close(&rig);

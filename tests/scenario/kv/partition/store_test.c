@@ -2,6 +2,7 @@
 /* Goal: what runs beside a partition of the store keeps its promises: the feed, the expirer, long
  * reads, surveys and notes on shortages. The partition is one replica on node 1, without peers. */
 #include "kv/command/edition.h"
+#include "kv/compat/features.h"
 #include "kv/partition/shards.h"
 #include "kv/server/feed.h"
 #include "kv/server/shortage.h"
@@ -126,7 +127,7 @@ open_store(void)
 {
     open_shards();
     EXPECT(open_part_replica(1) == 0);
-    while (replica_edition(s.replica).machine < KV_EDITION_FEEDS)
+    while (replica_edition(s.replica).machine < KV_FEATURE_FEEDS)
         sleep_ms(50);
     EXPECT(fence_raise(s.replica, owner_of(0)->generation, soon()) == 0);
 }
@@ -145,7 +146,7 @@ call_of(enum replica_kind kind, const char *line)
         argv[argc] = (struct kv_arg){(const uint8_t *)at, strcspn(at, "|")};
     kv_batch_begin(&out, &limits);
     kv_batch_add(&out, argv, argc);
-    kv_batch_require(&out, KV_EDITION_FEEDS);
+    kv_batch_require(&out, KV_FEATURE_FEEDS);
     struct replica_call call = {s.replica, kind, .generation = fence_generation(s.replica),
                                 .command = bytes_copy(out.data, out.count)};
     wire_writer_deinit(&out);

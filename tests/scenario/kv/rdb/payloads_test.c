@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "kv/command/edition.h"
+#include "kv/compat/machine/revisions.h"
 #include "kv/rdb/format.h"
 #include "kv/rdb/import.h"
 #include "kv/rdb/rdb.h"
@@ -19,8 +20,8 @@ read_value(struct rig *rig, struct kv_arg value, uint64_t inflate_bytes, bool is
     RIG_CALL(rig, "DEL k");
     rdb_reader_init(&reader, value.data + 1, value.count - 1, &rig->limits);
     reader.inflate_bytes_left = inflate_bytes;
-    reader.is_early_edition = is_early_edition;
-    bool is_read = rdb_read_value(&reader, value.data[0], rig->keys, RIG_TEXT("k"), 0, true);
+    bool is_read = (is_early_edition ? kv_compat_read_value : rdb_read_value)(
+        &reader, value.data[0], rig->keys, RIG_TEXT("k"), 0, true);
     EXPECT_THAT(is_read == (reader.failure == 0) && (is_read || reader.why[0]) &&
                     is_read == kv_keyspace_has(rig->keys, RIG_TEXT("k")),
                 "a value of type %u is taken in part", value.data[0]);

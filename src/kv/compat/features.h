@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KV_COMPAT_FEATURES_H
+#define KV_COMPAT_FEATURES_H
+
+#include "kv/command/edition.h"
+
+/* What a server must do without while its cluster has nodes of release 0.1.0, 0.2.0 or 0.3.0. */
+
+struct kv_conn;
+struct kv_part;
+struct kv_server;
+struct replica;
+struct root_access;
+
+/* The value of a feature is the edition that brought it. */
+enum kv_feature {
+    /* 0.2.0 */
+    KV_FEATURE_DATABASES = KV_EDITION_TYPES,
+    KV_FEATURE_EVICTION = KV_EDITION_TYPES,
+    KV_FEATURE_FUNCTIONS = KV_EDITION_TYPES,
+    KV_FEATURE_PARTITIONS = KV_EDITION_TYPES,
+    /* 0.3.0 */
+    KV_FEATURE_FEEDS = KV_EDITION_FIELDS,    /* kv/server/feed.h */
+    KV_FEATURE_METADATA = KV_EDITION_FIELDS, /* on the writes of partitions */
+    KV_FEATURE_ORIGINS = KV_EDITION_FIELDS,  /* a batch names its tracking client */
+    KV_FEATURE_USERS = KV_EDITION_USERS,
+    /* 0.4.0 */
+    KV_FEATURE_FANOUT = KV_EDITION_REDIS_8,          /* kv/server/fanout.h */
+    KV_FEATURE_SCRIPT_SHORTAGE = KV_EDITION_REDIS_8, /* a script carries an enum kv_lack */
+};
+
+/* kv_server_has - whether every node is known to have @feature. */
+bool kv_server_has(const struct kv_server *server, enum kv_feature feature);
+/* kv_server_await - the same, but it waits while that is about to be so. Suspends. */
+bool kv_server_await(const struct kv_server *server, enum kv_feature feature, uint64_t deadline_ns);
+/* kv_conn_refuse_without - wait likewise, and then reply NOTYET and return true if it is absent. */
+bool kv_conn_refuse_without(struct kv_conn *conn, enum kv_feature feature);
+/* kv_replica_has - whether one Raft group has @feature, as of its last applied entry. */
+bool kv_replica_has(const struct replica *replica, enum kv_feature feature);
+
+/* kv_compat_skips_fanout - whether some node is known to ignore a request to all nodes. */
+bool kv_compat_skips_fanout(const struct kv_server *server);
+/* kv_compat_sync_users - root_access_sync, also with members that have no users. Suspends. */
+int kv_compat_sync_users(struct kv_server *server, struct root_access *root, uint64_t deadline_ns);
+
+/* kv_compat_start_versions - unless @part is known to record key versions, make @batch one that
+ * starts them, and return true. The batch must then go through the log. */
+bool kv_compat_start_versions(const struct kv_server *server, const struct kv_part *part,
+                              struct wire_writer *batch);
+/* kv_compat_versions_started - the partition of @slot has applied such a batch. */
+void kv_compat_versions_started(struct kv_server *server, uint16_t slot);
+
+#endif
