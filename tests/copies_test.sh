@@ -87,7 +87,7 @@ within 30 set_key alone 1 || fault "no majority of 2 and 3"
 "$skein" serve --node 1 --peers "1=$(peer_of 4),$(peers_of 2 3)" \
     --data "$dir/new" --tick-ms 30 --segment-bytes 1M --listen "$(client_of 4)" >"$dir/new.log" 2>&1 </dev/null &
 pid[4]=$!
-within 30 grep -q 'replica "admitted"' "$dir/new.log" || fault "the new disk is not admitted"
+within 30 grep -q 'replica "was admitted"' "$dir/new.log" || fault "the new disk is not admitted"
 kill -CONT "${pid[1]}"
 timeout 30 tail --pid="${pid[1]}" -f /dev/null || fault "who was replaced does not end"
 wait "${pid[1]}" || fault "who was replaced is started again, by whoever looks after it"

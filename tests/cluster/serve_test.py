@@ -350,7 +350,7 @@ def test_witness_by_hand():
     shutil.rmtree(witness.dir / "data")
     witness.arguments.append("--witness")
     witness.start()
-    until("the new disk", lambda: '"admitted"' in witness.log())
+    until("the new disk", lambda: '"was admitted"' in witness.log())
     await_roles(nodes[0], {nodes[0].ip: "voter", nodes[1].ip: "voter", witness.ip: "witness"})
 
 

@@ -406,7 +406,7 @@ membership_refresh(struct replica *replica)
         raft_config_find(&replica->config, host->raft_id) >= 0 ? REPLICA_RUNNING : REPLICA_JOINING;
     if (phase == REPLICA_RUNNING && replica->phase == REPLICA_JOINING) {
         replica->host->let_in_here = true;
-        obs_log(OBS_INFO, "replica", "admitted", "node=%u", host->options.node);
+        obs_log(OBS_INFO, "replica", "was admitted", "node=%u", host->options.node);
     }
     if (phase == REPLICA_JOINING && replica->phase == REPLICA_RUNNING &&
         !host->groups[0]->removal.stop_ns)

@@ -365,7 +365,7 @@ change_with_groups(uint32_t group_count)
     replicas_stop(3);
     CHANGE(SET, "1,5,7=10.0.0.1:7107,6=10.0.0.1:7106", "1 5 6 7");
     AWAIT(has_members(7, "1 5 6 7") && strcmp(replicas_status(7).phase, "running") == 0, 200 * MS);
-    EXPECT(replicas_write(7, SOON) == 2 && logged_count("\"admitted\" node=7") == group_count);
+    EXPECT(replicas_write(7, SOON) == 2 && logged_count("\"was admitted\" node=7") == group_count);
 
     /* A leader that is to go hands over to one that stays. */
     BEGIN(REMOVE, "1,5,7");

@@ -455,7 +455,7 @@ REPLICA_SCENARIO(goals, 3)
     EXPECT(replica_goal_state(leader, &other) == REPLICA_GOAL_REACHED);
     const struct replica_assignment assignment = replica_assignment(leader, 3);
     EXPECT(assignment.roles == RAFT_LEARNER && assignment.answers && !assignment.is_witness);
-    EXPECT(logged_count("\"admitted\"") == 0);
+    EXPECT(logged_count("\"was admitted\"") == 0);
     replica_pace(leader, (struct replica_pace){.snapshot_bytes_per_second = 1000});
     EXPECT(leader->host->snapshot_throttle.bytes_per_second == 1000);
 }
