@@ -16,6 +16,7 @@ subdir('proto')
 etcd_headers = declare_dependency(include_directories: include_directories('../include', '..'),
   sources: etcd_proto_headers, dependencies: etcd_outside)
 etcd_sources = files('wire/buffer.c', 'wire/errors.c', 'wire/message.c')
+etcd_sources += files('wire/json_read.c', 'wire/json_write.c', 'port/gateway.c', 'port/probes.c')
 etcd_lib = static_library('skein_etcd', etcd_sources, etcd_proto_sources, dependencies: etcd_headers)
 etcd = declare_dependency(link_with: etcd_lib, dependencies: [etcd_headers,
   declare_dependency(dependencies: [node, rpc, store_lmdb]).partial_dependency(links: true, link_args: true)])

@@ -238,6 +238,16 @@ int skein_http_send_event(struct skein_http_exchange *x, const char *event, cons
 /* skein_http_draining - whether the server is stopping, so that an endless response should end. */
 bool skein_http_draining(const struct skein_http_exchange *x);
 
+/*
+ * skein_http_wait_gone - wait until an HTTP/1 client has closed its side of the connection, which a
+ * handler that sends nothing would not notice. It counts as reading, and the body must have been
+ * read. It sees nothing behind a pipelined request, or on HTTP/2, which cancels the handler
+ * instead.
+ * **Returns** 0; -SKEIN_EINVALID on a client or with an unread body; -SKEIN_ETIMEDOUT;
+ * -SKEIN_ECANCELED; -SKEIN_ENOMEM.
+ */
+int skein_http_wait_gone(struct skein_http_exchange *x, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
 /* ---- handlers ---- */
 
 /*

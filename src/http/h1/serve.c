@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The server's side of an HTTP/1 connection: one fiber reads a request and runs its handler. */
 #include "base/mem.h"
+#include "core/owner.h"
 #include "http/h1/h1.h"
 #include "http/h2/h2.h"
 #include "http/front/front.h"
@@ -194,6 +195,26 @@ static const struct http_exchange_ops serve_ops = {.read = serve_read,
                                                    .abort = h1_abort,
                                                    .transport = h1_transport,
                                                    .upgrade = serve_upgrade};
+
+int
+skein_http_wait_gone(struct skein_http_exchange *x, uint64_t deadline_ns)
+{
+    OBJECT_CHECK(x);
+    OWNER_CHECK(x->shard);
+    struct h1_conn *wire = x->ops == &serve_ops ? h1_of(x)->conn : NULL;
+    if (!x->front || x->upgraded || (wire && h1_of(x)->body != H1_BODY_DONE))
+        return -SKEIN_EINVALID;
+    /* A line break may follow a body. More is the next request, which stays in the buffer. */
+    while (wire && wire->end - wire->begin <= 2) {
+        int rc = h1_fill(wire, deadline_ns);
+        if (rc == -SKEIN_ETIMEDOUT || rc == -SKEIN_ECANCELED || rc == -SKEIN_ENOMEM)
+            return rc;
+        if (rc < 0)
+            return 0;
+    }
+    int rc = skein_sleep(deadline_ns);
+    return rc < 0 ? rc : -SKEIN_ETIMEDOUT;
+}
 
 /* Returns the length of the next head; -SKEIN_ECLOSED if no request has begun; another error. */
 static ssize_t
