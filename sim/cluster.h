@@ -90,7 +90,7 @@ struct sim_plan {
     bool upkeep;              /* the operator also backs up, empties disks and recovers */
     bool witness;             /* the last founder is one */
     bool discovery;           /* the founders find each other by gossip (node_discovery.c) */
-    uint32_t lmdb_per_mille;  /* of the nodes keep their keys in LMDB (lmdb.c) */
+    uint32_t lmdb_per_mille;  /* of the nodes keep their keys in LMDB */
     bool replaces;            /* with discovery, standbys take the places of dead voters */
     uint32_t task_per_mille[SIM_TASK_COUNT]; /* of the occasions for a task of upkeep.c are taken */
     uint32_t replica_count, read_replica_count, partition_count; /* the first policy */
@@ -272,7 +272,6 @@ struct sim_cluster {
     uint64_t midway_elections;  /* new leaders in the middle of an operation of several steps */
     uint64_t stale_tails;       /* followers that followed a leader while they had one */
     struct sim_operator *admin; /* NULL: there is none */
-    struct sim_lmdb *lmdb;
     struct sim_commands *commands;
     struct sim_members *members; /* NULL: they stay */
     uint64_t member_changes;
@@ -362,11 +361,6 @@ bool sim_partition_is_whole(const struct sim_cluster *cluster, const struct part
 
 /* sim_describe_replicas - the map and every replica, to standard error. */
 void sim_describe_replicas(const struct sim_cluster *cluster);
-
-/* ---- lmdb.c ---- */
-/* sim_lmdb_open - until sim_lmdb_close, this thread's LMDB tables lie on the simulated disks. */
-void sim_lmdb_open(struct sim_cluster *cluster);
-void sim_lmdb_close(struct sim_cluster *cluster);
 
 /* ---- operator/operator.c ---- */
 /* sim_operator_start - on a machine of its own, if the plan has one. */

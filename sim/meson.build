@@ -38,7 +38,7 @@ transcript_sources += [files('inspection.c'), custom_target('inspection_text', i
   output: 'inspection_text.c', command: [find_program('../tools/text-to-c'), 'sim_inspection_text', '@INPUT@'],
   capture: true)]
 sim_lib = static_library('skein_sim', draw_page, commands_sources, transcript_sources,
-  'faults_midway.c', 'lmdb.c', 'node_discovery.c', 'replicas.c', 'sites.c', 'transactions/clock.c', 'transactions/delivery.c', 'transactions/flicker.c',
+  'faults_midway.c', 'node_discovery.c', 'replicas.c', 'sites.c', 'transactions/clock.c', 'transactions/delivery.c', 'transactions/flicker.c',
   'operator/backup.c', 'operator/layout.c', 'operator/ledger.c', 'operator/operator.c', 'operator/recover.c', 'operator/upkeep.c',
   'oracle/oracle_calm.c', 'oracle/oracle_idle.c', 'oracle/oracle_store.c', 'oracle/oracle_words.c',
   'oracle/oracle_health.c', 'oracle/oracle_learner.c',
@@ -51,7 +51,7 @@ sim_lib = static_library('skein_sim', draw_page, commands_sources, transcript_so
   'transactions/transactions.c', 'transactions/wide.c',
   'workload_bank.c', 'workload_call.c',
   'workload_fields.c', 'workload_pubsub.c', 'workload_queue.c', 'workload_tracking.c', 'workload_users.c',
-  include_directories: inc, dependencies: lmdb, c_args: have_cluster ? ['-DSKEIN_HAVE_CLUSTER'] : [])
+  include_directories: inc, c_args: have_cluster ? ['-DSKEIN_HAVE_CLUSTER'] : [])
 sim = declare_dependency(link_with: sim_lib, include_directories: inc,
   dependencies: [sim_counters, sim_world, sim_user, linear, partition, kv, db, replica, base, have_cluster ? recovery : []])
 

@@ -300,7 +300,6 @@ open_cluster(struct sim_cluster *cluster, const struct sim_run_options *options)
     sim_commands_open(cluster);
     sim_transactions_open(cluster);
     sim_upgrade_open(cluster);
-    sim_lmdb_open(cluster);
     sim_keys_open(cluster);
     for (uint32_t i = 0; i < cluster->plan.node_count; i++) {
         struct sim_node *node = &cluster->nodes[i];
@@ -583,7 +582,6 @@ sim_run(const struct sim_run_options *options, struct sim_run_result *out_result
     }
     sim_operator_close(&cluster);
     sim_world_close(&cluster.world);
-    sim_lmdb_close(&cluster);
     sim_commands_close(&cluster);
     sim_transactions_close(&cluster);
     skein_linear_close(cluster.history);

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # libskein-test, the testing kit (skein/test/*.h). Nothing in src/ includes it.
-testkit_sources = files('system.c',
+testkit_sources = files('system.c', 'table_check.c',
   'load/histogram.c', 'load/run.c', 'load/shape.c', 'load/target.c', 'load/target_http.c',
   'load/target_resp.c', 'load/write.c',
   'netem/hosts.c', 'netem/link.c', 'netem/netem.c', 'netem/proxy.c', 'netem/rule.c',
@@ -9,7 +9,7 @@ testkit_sources = files('system.c',
   'rig/fault.c', 'rig/folder.c', 'rig/keeper.c', 'rig/ready.c', 'rig/resources.c', 'rig/rig.c',
   'rig/schedule.c', 'rig/service.c')
 testkit_args = []
-testkit_deps = [http, resp, net, threads, cc.find_library('m')]
+testkit_deps = [http, resp, store, net, threads, cc.find_library('m')]
 if have_http2
   testkit_sources += files('load/target_rpc.c')
   testkit_args += '-DSKEIN_HAVE_RPC'

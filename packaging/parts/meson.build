@@ -33,11 +33,13 @@ part_table = {
   'redis': {'layers': ['db_redis'], 'needs': ['db', 'tls', 'core'], 'text': 'the Redis client'},
   'replica': {'layers': ['raft', 'disk', 'store', 'replica', 'failure', 'partition'],
     'needs': ['quic', 'tls', 'core'], 'text': 'Raft, replicated state machines and partitions'},
+  'lmdb': {'layers': ['store_lmdb'], 'needs': ['replica', 'quic', 'tls', 'core'],
+    'table': 'store_lmdb_plugin', 'outside': [lmdb], 'text': 'tables on disk'},
   'cluster': {'layers': ['gossip', 'node'],
     'needs': ['replica', 'msg', 'web', 'config', 'quic', 'compress', 'tls', 'core'], 'outside': [jansson],
     'text': 'discovery, gossip, the management API and whole nodes'},
   'sim': {'layers': ['sim_world', 'sim_user', 'linear'], 'needs': ['core'], 'add_on': true},
-  'test': {'layers': ['testkit'], 'needs': ['msg', 'rpc', 'web', 'quic', 'compress', 'tls', 'core'],
+  'test': {'layers': ['testkit'], 'needs': ['replica', 'msg', 'rpc', 'web', 'quic', 'compress', 'tls', 'core'],
     'add_on': true},
 }
 

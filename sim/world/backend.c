@@ -202,6 +202,51 @@ wake(struct backend *backend)
                      host->world->now_ns);
 }
 
+struct file_user {
+    struct skein_list link;
+    void (*abandon)(void *user);
+    void *user;
+};
+
+/* The real file is in memory and belongs to the inode, so it is renamed, deleted and wiped with its
+ * directory. No fault touches it. */
+static int
+file_acquire(struct backend *base, const char *path, void (*abandon)(void *user), void *user)
+{
+    struct sim_backend *backend = &backend_of(base)->host->backend;
+    struct sim_disk *disk = backend->host->disk;
+    struct sim_inode *inode;
+    if (!disk)
+        return -ENOENT;
+    struct mem_arena *arena = mem_arena_set_current(NULL);
+    int rc = sim_disk_lookup(disk, path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, &inode);
+    if (rc == 0) {
+        struct file_user *entry = mem_alloc(sizeof(*entry));
+        *entry = (struct file_user){.abandon = abandon, .user = user};
+        list_push_back(&backend->file_users, &entry->link);
+        rc = sim_inode_memory_file(inode);
+        if (rc < 0)
+            base_die(__FILE__, __LINE__, "the simulator cannot create a file in memory");
+        sim_disk_release(disk, inode, false);
+    }
+    mem_arena_set_current(arena);
+    return rc;
+}
+
+static void
+file_release(struct backend *base, const void *user)
+{
+    struct mem_arena *arena = mem_arena_set_current(NULL);
+    list_for_each_safe (link, &backend_of(base)->host->backend.file_users) {
+        struct file_user *entry = LIST_ENTRY(link, struct file_user, link);
+        if (entry->user == user) {
+            list_remove(link);
+            mem_free(entry);
+        }
+    }
+    mem_arena_set_current(arena);
+}
+
 static const struct backend_ops ops = {.name = "sim",
                                        .virtual_time = true,
                                        .now_ns = now_ns,
@@ -212,19 +257,27 @@ static const struct backend_ops ops = {.name = "sim",
                                        .try_now = try_now,
                                        .cancel = cancel,
                                        .wait = wait_never,
-                                       .wake = wake};
+                                       .wake = wake,
+                                       .file_acquire = file_acquire,
+                                       .file_release = file_release};
 
 void
 sim_backend_init(struct sim_backend *backend, struct sim_host *host, unsigned shard)
 {
     *backend = (struct sim_backend){.base.ops = &ops, .host = host, .shard = shard};
     list_init(&backend->ops);
+    list_init(&backend->file_users);
 }
 
 void
 sim_backend_drop(struct sim_backend *backend, bool power_loss)
 {
     struct skein_list *link;
+    while ((link = list_pop_front(&backend->file_users))) {
+        struct file_user *entry = LIST_ENTRY(link, struct file_user, link);
+        entry->abandon(entry->user);
+        mem_free(entry);
+    }
     while ((link = list_pop_front(&backend->ops))) {
         struct sim_op *sop = LIST_ENTRY(link, struct sim_op, link);
         sim_event_cancel(backend->host->world, &sop->event);

@@ -84,6 +84,7 @@ struct sim_backend {
     struct skein_list ops; /* struct sim_op, in order of submission */
     struct sim_handle *handles;
     size_t handle_count, handle_capacity;
+    struct skein_list file_users; /* of backend_ops.file_acquire, for all shards in the first */
 };
 
 enum sim_host_state {

@@ -108,6 +108,8 @@ __attribute__((cold)) _Noreturn void usage_not_initialized(const char *function,
     X(snapshot, "skein_snapshot_open", "skein_snapshot_close")                                  \
     X(stack_pool, "skein_stack_pool_open", "skein_stack_pool_close")                            \
     X(summary, "skein_summary_open", "skein_summary_close")                                     \
+    X(table, "skein_table_open or skein_table_snapshot", "skein_table_close")                   \
+    X(table_cursor, "skein_table_cursor_open", "skein_table_cursor_close")                      \
     X(telemetry, "skein_telemetry_open", "skein_telemetry_close")                               \
     X(tls, "skein_tls_open", "skein_tls_close")                                                 \
     X(watch, "skein_watch_open", "skein_watch_close")                                           \

@@ -227,6 +227,12 @@ struct backend_ops {
      * it returns false if wait must be called again before anybody sleeps on that descriptor. */
     int (*descriptor)(struct backend *backend);
     bool (*may_rest)(struct backend *backend);
+    /* Only in the simulator, for a library that does its own I/O. `file_acquire` creates @path if
+     * need be, and returns a real descriptor for its contents, which the caller must not close, or
+     * -errno. If the process crashes before `file_release`, @abandon(@user) is called. */
+    int (*file_acquire)(struct backend *backend, const char *path, void (*abandon)(void *user),
+                        void *user);
+    void (*file_release)(struct backend *backend, const void *user);
 };
 
 /* Every implementation begins with this. */

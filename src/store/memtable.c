@@ -116,6 +116,23 @@ memtable_get(struct store_table *base, const void *key, size_t key_bytes, struct
     return 0;
 }
 
+static int
+memtable_snapshot_get(struct store_snapshot *snapshot, const void *key, size_t key_bytes,
+                      struct bytes *out_value)
+{
+    const struct node *node = snapshot->root;
+    bool found;
+    while (!node->is_leaf)
+        node = node_children(node)[node_child_index(node, key, key_bytes)];
+    size_t at = node_search(node, 0, key, key_bytes, &found);
+    if (!found)
+        return -SKEIN_ENOTFOUND;
+    const struct record *record = node_records(node)[at];
+    *out_value = record_is_packed(record) ? lend_copy(snapshot->table, record)
+                                          : bytes_ref(record_large_value(record));
+    return 0;
+}
+
 static void
 memtable_clear(struct store_table *base)
 {
@@ -183,6 +200,7 @@ static const struct store_ops memtable_ops = {
     .snapshot_take = memtable_snapshot_take,
     .snapshot_release = memtable_snapshot_release,
     .snapshot_key_count = memtable_snapshot_key_count,
+    .snapshot_get = memtable_snapshot_get,
     .cursor_open = memtable_cursor_open,
     .cursor_next = memtable_cursor_next,
     .cursor_close = memtable_cursor_close,

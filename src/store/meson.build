@@ -1,21 +1,24 @@
 # SPDX-License-Identifier: Apache-2.0
 store_lib = static_library('skein_store',
-  'memtable.c', 'memtable_change.c', 'memtable_cursor.c', 'memtable_find.c',
+  'api.c', 'api_wrap.c', 'memtable.c', 'memtable_change.c', 'memtable_cursor.c', 'memtable_find.c',
   'memtable_prefetch.c', 'node.c', 'record.c', 'slab.c', 'table_stream.c', 'view.c',
-  include_directories: inc)
+  include_directories: inc, c_args: libraries_only ? [] : ['-DHAVE_LMDB'])
 store = declare_dependency(link_with: store_lib, include_directories: inc, dependencies: base)
-
-# The table on disk by itself: who uses libskein does not need LMDB.
 if libraries_only
   subdir_done()
 endif
+
+# A plug-in, so that only a program with a table on disk loads LMDB.
 lmdb = dependency('lmdb')
 store_lmdb_lib = static_library('skein_store_lmdb',
-  'lmdb/lmdb_base.c', 'lmdb/lmdb_cursor.c', 'lmdb/lmdb_flush.c', 'lmdb/lmdb_length.c', 'lmdb/lmdb_level.c', 'lmdb/lmdb_space.c', 'lmdb/lmdb_table.c',
+  'lmdb/lmdb_base.c', 'lmdb/lmdb_cursor.c', 'lmdb/lmdb_flush.c', 'lmdb/lmdb_length.c',
+  'lmdb/lmdb_level.c', 'lmdb/lmdb_simulated.c', 'lmdb/lmdb_space.c', 'lmdb/lmdb_table.c',
   'lmdb/lmdb_walk.c', 'lmdb/lmdb_warm.c',
   include_directories: inc, dependencies: lmdb)
-store_lmdb = declare_dependency(link_with: store_lmdb_lib, include_directories: inc,
-  dependencies: [store, disk, lmdb])
+store_lmdb = declare_dependency(link_with: store_lmdb_lib, dependencies: [store, disk, lmdb])
+store = store_lmdb
+libskein_parts += store_lmdb_lib
+libskein_deps += lmdb
 
 if build_tests
   foreach t : ['memtable', 'table_stream']

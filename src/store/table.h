@@ -12,7 +12,7 @@
 /*
  * The seam of ordered tables: keys to values, ordered by the keys' bytes, with snapshots in O(1).
  * One shard, one writer. Implementations: store/memtable (in memory, copy on write), store/lmdb
- * (larger than memory).
+ * (larger than memory). skein/table.h is its public form, with checks for a caller's mistakes.
  *
  *   put, remove ---> the current version
  *   snapshot_take -> an immutable version that lives until it is released, however the current one
@@ -129,6 +129,8 @@ struct store_ops {
     struct store_snapshot *(*snapshot_take)(struct store_table *table);
     void (*snapshot_release)(struct store_snapshot *snapshot);
     uint64_t (*snapshot_key_count)(const struct store_snapshot *snapshot);
+    int (*snapshot_get)(struct store_snapshot *snapshot, const void *key, size_t key_bytes,
+                        struct bytes *out_value);
     /* cursor_open - at the first key >= @key of @snapshot, or (NULL) of the current version; a
      * cursor on the current version is valid only until the next put, remove or clear. */
     struct store_cursor *(*cursor_open)(struct store_table *table, struct store_snapshot *snapshot,

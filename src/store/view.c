@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "store/view.h"
 
-#include <string.h>
-
 #include "base/mem.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
@@ -31,32 +29,25 @@ view_of(struct store_table *base)
 }
 
 static int
-step(struct view *view, struct store_cursor *cursor, struct bytes *out_key, struct bytes *out_value)
+yield_if_due(struct view *view)
 {
-    if (view->read_bytes >= SLICE_BYTES) {
-        skein_yield();
-        if (skein_cancelled())
-            return -SKEIN_ECANCELED;
-        view->read_bytes = 0;
-    }
-    int rc = view->table->ops->cursor_next(cursor, out_key, out_value);
-    view->read_bytes += ROW_BYTES + (rc == 0 ? out_key->count + out_value->count : 0);
-    return rc;
+    if (view->read_bytes < SLICE_BYTES)
+        return 0;
+    skein_yield();
+    if (skein_cancelled())
+        return -SKEIN_ECANCELED;
+    view->read_bytes = 0;
+    return 0;
 }
 
 static int
 view_get(struct store_table *base, const void *key, size_t key_bytes, struct bytes *out_value)
 {
     struct view *view = view_of(base);
-    const struct store_ops *ops = view->table->ops;
-    struct store_cursor *cursor = ops->cursor_open(view->table, view->snapshot, key, key_bytes);
-    struct bytes found, value;
-    int rc = step(view, cursor, &found, &value);
-    if (rc == 0 && (found.count != key_bytes || memcmp(found.data, key, key_bytes) != 0))
-        rc = -SKEIN_ENOTFOUND;
+    int rc = yield_if_due(view);
     if (rc == 0)
-        *out_value = bytes_copy(value.data, value.count);
-    ops->cursor_close(cursor);
+        rc = view->table->ops->snapshot_get(view->snapshot, key, key_bytes, out_value);
+    view->read_bytes += ROW_BYTES + (rc == 0 ? key_bytes + out_value->count : 0);
     return rc;
 }
 
@@ -76,7 +67,12 @@ static int
 view_cursor_next(struct store_cursor *opaque, struct bytes *out_key, struct bytes *out_value)
 {
     struct view_cursor *cursor = (struct view_cursor *)opaque;
-    return step(cursor->view, cursor->inner, out_key, out_value);
+    struct view *view = cursor->view;
+    int rc = yield_if_due(view);
+    if (rc == 0)
+        rc = view->table->ops->cursor_next(cursor->inner, out_key, out_value);
+    view->read_bytes += ROW_BYTES + (rc == 0 ? out_key->count + out_value->count : 0);
+    return rc;
 }
 
 static void

@@ -2,13 +2,13 @@
 # One suite for each seam; every implementation of the seam is a program that runs it.
 conformance_inc = include_directories('..')
 
-table_suite = static_library('table_suite', 'table_suite.c',
-  include_directories: [inc, conformance_inc], dependencies: [base, cmocka])
-foreach t : ['memtable', 'lmdb']
-  test('conformance/' + t, executable('conformance_' + t + '_test', t + '_test.c',
-      include_directories: conformance_inc, link_with: table_suite, dependencies: [store_lmdb, cmocka]),
-    suite: 'conformance', protocol: 'exitcode', timeout: 120)
+table_test = executable('conformance_table_test', 'table_test.c', 'table_array.c',
+  dependencies: testkit)
+foreach t : ['memory', 'lmdb', 'wrapped']
+  test('conformance/table_' + t, table_test, args: t, suite: 'conformance', timeout: 120)
 endforeach
+test('conformance/table_sim', executable('conformance_table_sim_test', 'table_sim_test.c',
+    dependencies: [sim_user, replica]), suite: 'conformance', timeout: 120)
 
 backend_suite = static_library('backend_suite', 'backend_suite.c', 'backend_suite_close.c', 'backend_suite_file.c', 'backend_suite_random.c',
   'backend_suite_stream.c', 'backend_suite_whole.c',

@@ -22,6 +22,7 @@
 #include "skein/raft.h"
 #include "skein/redis.h"
 #include "skein/rpc.h"
+#include "skein/table.h"
 #include "skein/telemetry.h"
 #include "skein/test/netem.h"
 #include "skein/test/report.h"
@@ -55,6 +56,7 @@ static struct {
     struct skein_msgt *msgt;
     struct backend *backend;
     struct skein_stack_pool *stacks;
+    struct skein_table *table;
 } the;
 
 static void
@@ -403,6 +405,11 @@ open_shard(void)
       skein_listener_stop(the.listener)) \
     X(summary, ON_SHARDS, ok(skein_summary_open(&o, &shape, SECOND_NS)), \
       skein_summary_record(o, 1, 1), skein_summary_close(o), ) \
+    X(table, ON_SHARDS, ok(skein_table_open(&o, NULL, why)), skein_table_clear(o), \
+      skein_table_close(o), ) \
+    X(table_cursor, ON_SHARDS, ok(skein_table_open(&the.table, NULL, why)); \
+      o = skein_table_cursor_open(the.table, "", 0), skein_table_cursor_seek(o, "", 0), \
+      skein_table_cursor_close(o), skein_table_close(the.table)) \
     X(telemetry, ON_SHARDS, struct skein_telemetry_options *options = \
           DEFAULTS(telemetry, TELEMETRY); \
       options->exporter.export_spans = export_spans; ok(skein_telemetry_open(&o, options)), \

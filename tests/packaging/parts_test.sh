@@ -81,5 +81,14 @@ if [ -e "$lib/libskein-sqlite.a" ] && [ -e "$lib/libskein-msg-ws.a" ]; then
     opens 'install libskein-sqlite' sqlite::memory:
 fi
 
+# A table from outside the tree passes the installed suite, and LMDB is loaded on first use.
+printf '#include "%s"\n' "$here"/../conformance/table_{test,array}.c >tables.c
+link tables tables.c shared skein-test
+for kind in wrapped lmdb; do
+    ./tables $kind >out 2>&1 || fault "tables $kind: $(tail -n 3 out)"
+done
+rm "$lib"/libskein-lmdb.so*
+[[ $(./tables lmdb 2>&1) = *'install libskein-lmdb'* ]] || fault "tables without their plug-in"
+
 echo "$count parts, $faults faults"
 [ "$faults" = 0 ]

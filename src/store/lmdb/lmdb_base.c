@@ -1,13 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The environment: opened, read from, grown. */
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
+#include <sys/file.h>
+#include <unistd.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 
 #include "base/mem.h"
 #include "base/wire.h"
+#include "core/backend.h"
 #include "disk/explain.h"
 #include "skein/error.h"
 #include "skein/file.h"
@@ -98,22 +102,34 @@ struct opening {
     const char *what; /* that failed */
 };
 
-static __thread struct store_lmdb_files *simulated;
-
-void
-store_lmdb_use_files(struct store_lmdb_files *files)
+static void
+close_env(struct lmdb_table *table)
 {
-    simulated = files;
+    if (table->simulator)
+        table->simulator->ops->file_release(table->simulator, table->env);
+    mdb_env_close(table->env);
+    table->env = NULL;
 }
 
 void
 lmdb_env_close(struct lmdb_table *table)
 {
-    if (simulated)
-        simulated->close(simulated, table->env);
-    else
-        mdb_env_close(table->env);
-    table->env = NULL;
+    if (table->env)
+        close_env(table);
+    if (table->lock_file >= 0)
+        close(table->lock_file);
+}
+
+/* LMDB itself admits several writers, but each would overwrite the other's counts and note. */
+static int
+lock(struct lmdb_table *table)
+{
+    if (!table->locks || table->simulator)
+        return 0;
+    table->lock_file = open(table->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (table->lock_file >= 0 && flock(table->lock_file, LOCK_EX | LOCK_NB) == 0)
+        return 0;
+    return errno == EWOULDBLOCK ? -SKEIN_EBUSY : -errno;
 }
 
 static uint64_t
@@ -124,7 +140,7 @@ file_bytes(const struct lmdb_table *table)
     int file;
     if (table->env && mdb_env_get_fd(table->env, &file) == 0)
         return fstat(file, &stat_now) == 0 ? (uint64_t)stat_now.st_size : 0;
-    if (simulated)
+    if (table->simulator)
         return 0;
     snprintf(path, sizeof(path), "%.4000s/data.mdb", table->dir);
     return stat(path, &stat_now) == 0 ? (uint64_t)stat_now.st_size : 0;
@@ -140,11 +156,12 @@ open_env(struct lmdb_table *table, uint64_t map_bytes)
     if (rc == 0)
         rc = mdb_env_set_maxreaders(table->env, READERS_MAX);
     unsigned flags = table->read_only ? MDB_RDONLY | MDB_NOLOCK : MDB_NORDAHEAD;
-    if (rc == 0)
-        rc = simulated ? simulated->open(simulated, table->env, table->dir, MDB_NOTLS | flags)
-                       : mdb_env_open(table->env, table->dir, MDB_NOTLS | flags, 0600);
+    if (rc == 0 && table->simulator)
+        rc = lmdb_open_simulated(table, MDB_NOTLS | flags);
+    else if (rc == 0)
+        rc = mdb_env_open(table->env, table->dir, MDB_NOTLS | flags, 0600);
     if (rc != 0)
-        lmdb_env_close(table);
+        close_env(table);
     return rc;
 }
 
@@ -186,8 +203,12 @@ open_work(void *arg)
 {
     struct opening *opening = arg;
     int dead;
+    opening->what = "cannot lock the table, which may be open elsewhere";
+    int rc = lock(opening->table);
+    if (rc < 0)
+        return rc;
     opening->what = "cannot open the table";
-    int rc = map(opening->table);
+    rc = map(opening->table);
     if (rc < 0)
         return rc;
     opening->what = "shorter than it says itself";
@@ -215,6 +236,8 @@ make_dir(const char *dir, char out_why[512])
 int
 lmdb_env_open(struct lmdb_table *table, char out_why[512])
 {
+    if (skein_shard_backend()->ops->file_acquire)
+        table->simulator = skein_shard_backend();
     if (table->map_bytes == 0)
         table->map_bytes = MAP_BYTES_DEFAULT;
     int rc = table->read_only ? 0 : make_dir(table->dir, out_why);

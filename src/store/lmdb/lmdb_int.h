@@ -115,6 +115,9 @@ struct lmdb_record {
 struct lmdb_table {
     struct store_table base;
     char *dir;
+    struct backend *simulator; /* which has the file; NULL outside a simulation */
+    bool locks;
+    int lock_file; /* or -1 */
     MDB_env *env;
     bool read_only; /* for store_lmdb_verify */
     MDB_dbi dbi;
@@ -174,6 +177,10 @@ void lmdb_view_unref(struct lmdb_table *table, struct lmdb_view *view);
 /* lmdb_map_grow - -ENOSPC: a snapshot is held, or there is no more address space. Suspends until no
  * helper reads. */
 int lmdb_map_grow(struct lmdb_table *table) SKEIN_MUST_CHECK;
+
+/* ---- lmdb_simulated.c ---- */
+/* lmdb_open_simulated - in place of mdb_env_open, and with its result. */
+int lmdb_open_simulated(struct lmdb_table *table, unsigned flags) SKEIN_MUST_CHECK;
 
 /* ---- lmdb_length.c, on any thread ---- */
 /* lmdb_length_check - a file of @file_bytes has all its pages; the process would end at the first

@@ -29,9 +29,9 @@ level_get(const struct lmdb_level *level, struct bytes key, struct bytes *out_va
 
 /* A view into the map, valid until the table's view goes. */
 static int
-base_get(struct lmdb_table *table, struct bytes key, struct bytes *out_value)
+base_get(struct lmdb_table *table, const struct lmdb_view *view, struct bytes key,
+         struct bytes *out_value)
 {
-    struct lmdb_view *view = table->view;
     if (view->root == 0)
         return -SKEIN_ENOTFOUND;
     uint64_t begun_ns = lmdb_read_begin();
@@ -47,7 +47,7 @@ below_get(struct lmdb_table *table, struct bytes key, struct bytes *out_value)
     int rc = table->active->hides ? -SKEIN_ENOTFOUND : 1;
     if (rc == 1 && table->frozen)
         rc = level_get(table->frozen, key, out_value);
-    return rc == 1 ? base_get(table, key, out_value) : rc;
+    return rc == 1 ? base_get(table, table->view, key, out_value) : rc;
 }
 
 static int
@@ -57,13 +57,10 @@ find(struct lmdb_table *table, struct bytes key, struct bytes *out_value)
     return rc == 1 ? below_get(table, key, out_value) : rc;
 }
 
+/* A view into the map is copied, because the caller may keep it. */
 static int
-lmdb_table_get(struct store_table *base, const void *key, size_t key_bytes, struct bytes *out_value)
+hand_out(struct bytes found, struct bytes *out_value)
 {
-    struct bytes found;
-    int rc = find(lmdb_table_of(base), bytes_borrow(key, key_bytes), &found);
-    if (rc < 0)
-        return rc;
     if (!found.buf) {
         struct bytes_buf *copy = bytes_try_new(found.count);
         if (!copy)
@@ -74,6 +71,33 @@ lmdb_table_get(struct store_table *base, const void *key, size_t key_bytes, stru
     }
     *out_value = found;
     return 0;
+}
+
+static int
+lmdb_table_get(struct store_table *base, const void *key, size_t key_bytes, struct bytes *out_value)
+{
+    struct bytes found;
+    int rc = find(lmdb_table_of(base), bytes_borrow(key, key_bytes), &found);
+    return rc < 0 ? rc : hand_out(found, out_value);
+}
+
+static int
+lmdb_table_snapshot_get(struct store_snapshot *snapshot, const void *key, size_t key_bytes,
+                        struct bytes *out_value)
+{
+    const struct store_ops *memory = snapshot->active->puts->ops;
+    struct bytes found;
+    int rc = memory->snapshot_get(snapshot->puts, key, key_bytes, out_value);
+    if (rc != -SKEIN_ENOTFOUND || snapshot->hides)
+        return rc;
+    if (memory->snapshot_get(snapshot->removed, key, key_bytes, &found) == 0) {
+        bytes_unref(&found);
+        return -SKEIN_ENOTFOUND;
+    }
+    rc = snapshot->frozen ? level_get(snapshot->frozen, bytes_borrow(key, key_bytes), &found) : 1;
+    if (rc == 1)
+        rc = base_get(snapshot->table, snapshot->view, bytes_borrow(key, key_bytes), &found);
+    return rc < 0 ? rc : hand_out(found, out_value);
 }
 
 static int
@@ -233,8 +257,7 @@ lmdb_table_close(struct store_table *base)
         ;
     if (table->view)
         lmdb_view_unref(table, table->view);
-    if (table->env)
-        lmdb_env_close(table);
+    lmdb_env_close(table);
     mem_free(table->dir);
     mem_free(table);
 }
@@ -288,6 +311,7 @@ static const struct store_ops lmdb_ops = {
     .snapshot_take = lmdb_table_snapshot_take,
     .snapshot_release = lmdb_table_snapshot_release,
     .snapshot_key_count = lmdb_table_snapshot_key_count,
+    .snapshot_get = lmdb_table_snapshot_get,
     .cursor_open = lmdb_cursor_open,
     .cursor_next = lmdb_cursor_next,
     .cursor_close = lmdb_cursor_close,
@@ -299,6 +323,8 @@ open_table(struct store_table **out_table, const struct store_lmdb_options *opti
 {
     struct lmdb_table *table = mem_zalloc(sizeof(*table));
     table->read_only = read_only;
+    table->locks = options->locks;
+    table->lock_file = -1;
     table->base.ops = &lmdb_ops;
     table->dir = mem_strdup(options->dir);
     table->map_bytes = options->map_bytes;
@@ -323,6 +349,8 @@ store_lmdb_open(struct store_table **out_table, const struct store_lmdb_options 
 {
     return open_table(out_table, options, false, out_why);
 }
+
+const struct store_lmdb_plugin store_lmdb_plugin = {.open = store_lmdb_open};
 
 int
 store_lmdb_verify(const char *dir, char out_why[512])

@@ -34,7 +34,8 @@
  */
 
 struct store_lmdb_options {
-    const char *dir;           /* made when absent; locked by whoever opens */
+    const char *dir; /* created if absent */
+    bool locks;      /* fail with -SKEIN_EBUSY if it is open; otherwise the caller rules that out */
     uint64_t map_bytes;        /* of address space at first; 0: 1 TiB. Grows by itself. */
     uint64_t memory_bytes_max; /* what relieve keeps the active level below; 0: 64 MiB */
 };
@@ -51,16 +52,10 @@ int store_lmdb_open(struct store_table **out_table, const struct store_lmdb_opti
  * nothing. **Returns** as store_lmdb_open. */
 int store_lmdb_verify(const char *dir, char out_why[512]) SKEIN_MUST_CHECK;
 
-/* LMDB does its own I/O, so the simulator opens and closes its environments, and thereby decides
- * where their files are. Both are called like the functions of LMDB that they replace. */
-struct MDB_env;
-struct store_lmdb_files {
-    int (*open)(struct store_lmdb_files *files, struct MDB_env *env, const char *dir,
-                unsigned flags);
-    void (*close)(struct store_lmdb_files *files, struct MDB_env *env);
+/* The entry of the plug-in libskein-lmdb (core/process/plugin.h). */
+struct store_lmdb_plugin {
+    __typeof__(store_lmdb_open) *open;
 };
-/* store_lmdb_use_files - for the tables of this thread, which must also do their helper threads'
- * work. NULL: the real file system again. */
-void store_lmdb_use_files(struct store_lmdb_files *files);
+extern const struct store_lmdb_plugin store_lmdb_plugin;
 
 #endif

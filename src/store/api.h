@@ -1,0 +1,32 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef STORE_API_H
+#define STORE_API_H
+
+#include "core/owner.h"
+#include "skein/table.h"
+#include "store/table.h"
+
+/* The object of skein/table.h: a table of store/table.h, or a snapshot of one. */
+struct skein_table {
+    uint64_t magic;
+    struct skein_shard *shard;
+    struct store_table *store;
+    uint64_t user_count; /* its cursors, its snapshots, and calls that are suspended */
+    uint64_t version;    /* rises with everything that invalidates a cursor */
+    bool is_persisting;
+    /* Only in a snapshot. */
+    struct skein_table *origin;
+    struct store_snapshot *snapshot;
+    struct skein_table_stats stats;
+};
+
+/* TABLE_CHECK_CURRENT - after OBJECT_CHECK, in a function that takes no snapshot. */
+#define TABLE_CHECK_CURRENT(table)   \
+    (OWNER_CHECK((table)->shard),    \
+     USAGE_REQUIRE(!(table)->origin, \
+                   "the table is a snapshot; pass the table that it was taken of"))
+
+/* store_publish - the public object of @store, which it takes over. */
+struct skein_table *store_publish(struct store_table *store);
+
+#endif
