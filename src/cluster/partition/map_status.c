@@ -6,6 +6,7 @@
 
 #include "cluster/partition/internal.h"
 #include "cluster/partition/operator.h"
+#include "replica/inspect.h"
 
 #define ROOT_NS PARTITION_SECOND
 /* Long enough for a second attempt when the first replica is silent. */
@@ -88,7 +89,9 @@ knows_leader(struct partition_shard *shard, const struct partition_summary *summ
         voter_count++;
         down_count += !partition_node_is_up(shard, summary->holders[i].node);
     }
-    return partition_local(shard, summary->id) && summary->leader &&
+    /* Beside an empty replica, the summary's leader is only a guess from the map. */
+    struct replica *replica = partition_local(shard, summary->id);
+    return replica && replica_phase(replica) != REPLICA_FORMING && summary->leader &&
            partition_node_is_up(shard, summary->leader) && 2 * down_count < voter_count;
 }
 
