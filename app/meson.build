@@ -8,7 +8,7 @@ app_sources += files('client/cmd_client.c', 'client/cmd_metrics.c', 'client/node
   'client/nodes_access.c')
 app_sources += files('cluster/ask.c', 'cluster/cmd_cluster.c', 'cluster/cmd_status.c',
   'cluster/init.c', 'cluster/invite.c', 'cluster/members.c',
-  'cluster/map.c', 'cluster/rebalance.c', 'cluster/recover.c',
+  'cluster/map.c', 'cluster/rebalance.c', 'cluster/recover.c', 'cluster/recover_all.c',
   'cluster/replicas.c', 'cluster/settings.c', 'cluster/show.c', 'cluster/tell.c', 'cluster/transfer.c')
 app_sources += files('dev/cmd_dev.c', 'dev/log.c', 'dev/node.c', 'dev/screen.c', 'dev/status.c')
 app_sources += files('log/check.c', 'log/cmd_log.c')
@@ -19,7 +19,7 @@ app_sources += files('setup/cmd_completion.c', 'setup/cmd_config.c', 'setup/cmd_
   'setup/cmd_key.c', 'setup/cmd_version.c')
 app_sources += files('sim/cmd_check_history.c', 'sim/cmd_sim.c')
 app_sources += files('snapshot/cmd_snapshot.c', 'snapshot/fit.c', 'snapshot/load.c',
-  'snapshot/origin.c', 'snapshot/rdb.c')
+  'snapshot/origin.c', 'snapshot/pipe.c', 'snapshot/rdb.c')
 app_version = vcs_tag(command: ['git', 'rev-parse', '--short=12', 'HEAD'],
   input: 'version.h.in', output: 'version.h', fallback: 'unknown revision')
 app_args = ['-DSKEIN_VERSION="@0@"'.format(meson.project_version())]

@@ -14,6 +14,8 @@
  */
 
 #define CLUSTER_MS_NS UINT64_C(1000000)
+/* Longer than a node's own limit for an order, so that its explanation arrives. */
+#define CLUSTER_ORDER_NS (15000 * CLUSTER_MS_NS)
 
 enum cluster_policy {
     CLUSTER_PARTITIONS,
@@ -71,14 +73,16 @@ int cluster_failed(const struct cluster *cluster);
 typedef int cluster_action_fn(struct cluster *cluster);
 cluster_action_fn cluster_init, cluster_recover; /* on the directory of a stopped node */
 cluster_action_fn cluster_show, cluster_change_members, cluster_invite, cluster_transfer;
-cluster_action_fn cluster_show_map, cluster_change_map, cluster_can_stop;
+cluster_action_fn cluster_show_map, cluster_change_map, cluster_recover_all, cluster_can_stop;
 cluster_action_fn cluster_show_settings, cluster_change_setting;
 
-/* ---- map.c, replicas.c ---- */
+/* ---- map.c, rebalance.c, replicas.c ---- */
 
 /* cluster_fetch_map - list-partitions, if possible from a node that reaches the root.
  * **Returns** 0; with cluster->note, -SKEIN_EREFUSED or why no node answers. */
 int cluster_fetch_map(struct cluster *cluster, json_t **out_map) SKEIN_MUST_CHECK;
+/* cluster_await_current_map - the same, once the root has a leader. NULL after printing why not. */
+json_t *cluster_await_current_map(struct cluster *cluster);
 /* cluster_map_lacks_voters - whether a partition has fewer voters than --replicas. */
 bool cluster_map_lacks_voters(const json_t *map);
 /* cluster_lists_node - whether the array @name of @partition, such as "voters", has @node. */

@@ -10,6 +10,7 @@
 #include "cluster/admin/command.h"
 #include "cluster/partition/operator.h"
 #include "kv/command/route.h"
+#include "node/owner.h"
 #include "replica/reconfig/invite.h"
 #include "skein/error.h"
 #include "skein/shard.h"
@@ -110,6 +111,8 @@ static const struct flags_command cluster_command = {
         "stepdown [NODE]              move leadership off this node (default: the leader)\n"
         "can-stop NODE                exit with 0 if the cluster stays available without\n"
         "                             this node; with --wait, wait until it does\n"
+        "record-backup NAME SECONDS   note that a backup has been stored, and report a\n"
+        "                             problem unless the next follows in time; 0 ends that\n"
         "\nPartitions:\n"
         "partitions                   show the partition map, and each replica's lag\n"
         "rebalance                    even out the shares; first use partitions the cluster\n"
@@ -126,6 +129,7 @@ static const struct flags_command cluster_command = {
         "                             show what each replica holds; with --accept-loss,\n"
         "                             restart a partition that has permanently lost its\n"
         "                             majority from one replica, by default the best\n"
+        "recover-partition all        the same for every partition without a leader\n"
         "\n"
         "ADDR:PORT is the node's peer address. Start a new node before or after adding\n"
         "it, with --join and with itself and the members in --peers. A change applies to\n"
@@ -258,6 +262,23 @@ find_setting_action(struct cluster *cluster, char **words, int count)
     return wanted ? cluster_change_setting : cluster_show_settings;
 }
 
+/* The same for record-backup, whose operation has no SKEIN subcommand either. */
+static cluster_action_fn *
+find_backup_action(struct cluster *cluster, char **words, int count)
+{
+    char why[512] = "see: skein cluster --help";
+    cluster->action = words[0];
+    cluster->operation = admin_operation_find(words[0]);
+    for (int i = 1; count == 3 && i < count; i++) {
+        const struct admin_param *param = &cluster->operation->params[i - 1];
+        json_object_set_new(cluster->args, param->name, admin_argument_of_text(param, words[i]));
+    }
+    if (count == 3 && admin_arguments_check(cluster->operation, cluster->args, why))
+        return run_plainly;
+    fprintf(stderr, "skein cluster: record-backup takes NAME SECONDS; %s\n", why);
+    return NULL;
+}
+
 /* Sets the action and its operation. **Returns** NULL after printing a mistake. */
 static cluster_action_fn *
 find_action(struct cluster *cluster, const char *name, int count)
@@ -380,13 +401,22 @@ cmd_cluster(int argc, char **argv)
     cluster->args = json_object();
     if (is_about_settings(arguments, count))
         job.run = find_setting_action(cluster, arguments, count);
+    else if (strcmp(arguments[0], "record-backup") == 0)
+        job.run = find_backup_action(cluster, arguments, count);
     else
         job.run = find_action(cluster, arguments[0], count - 1);
     int status = FLAGS_EXIT_USAGE;
+    if (count == 2 && strcmp(arguments[0], "recover-partition") == 0 &&
+        strcmp(arguments[1], "all") == 0)
+        job.run = cluster_recover_all;
     if (job.run && flags_fit(cluster))
-        status = read_arguments(cluster, arguments + 1, count - 1);
-    if (status == 0)
+        status =
+            job.run == cluster_recover_all ? 0 : read_arguments(cluster, arguments + 1, count - 1);
+    if (status == 0) {
         status = nodes_run("cluster", &cluster->options.nodes, cluster_main, &job);
+        if (!cluster->operation)
+            status = node_restore_owner("skein cluster", cluster->options.data_dir, status);
+    }
     json_decref(cluster->args);
     return status;
 }

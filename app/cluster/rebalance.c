@@ -10,8 +10,6 @@
 #include "skein/shard.h"
 
 #define PAUSE_NS (100 * UINT64_C(1000000))
-/* Longer than a node's own limit for an order, so that its explanation arrives. */
-#define ORDER_NS (15000 * UINT64_C(1000000))
 
 struct progress {
     uint32_t count, splitting_count, moving_count, dropping_count, catching_up_count,
@@ -199,8 +197,8 @@ give_order(struct cluster *cluster)
                       !is_action(cluster, "recover-partition");
     for (uint32_t at = cluster->leader_at;; at = (at + 1) % cluster->options.nodes.count) {
         struct manage_result result;
-        json_t *map =
-            cluster_ask(cluster, at, cluster->operation->name, cluster->args, &result, ORDER_NS);
+        json_t *map = cluster_ask(cluster, at, cluster->operation->name, cluster->args, &result,
+                                  CLUSTER_ORDER_NS);
         json_decref(map);
         if (result.status > 0 && result.status < 300)
             return 0;
@@ -248,11 +246,31 @@ warn(const struct cluster *cluster, bool partitioned, uint32_t count)
                 count);
 }
 
-int
-cluster_change_map(struct cluster *cluster)
+json_t *
+cluster_await_current_map(struct cluster *cluster)
 {
     json_t *map;
     int rc;
+    /* Like the other actions, wait for a cluster that is starting or electing. */
+    while (((rc = cluster_fetch_map(cluster, &map)) < 0 || !admin_is_true(map, "current")) &&
+           rc != -SKEIN_EREFUSED && !nodes_denied() &&
+           skein_deadline_in(2 * PAUSE_NS) < cluster->deadline_ns &&
+           skein_sleep(skein_deadline_in(PAUSE_NS)) == 0)
+        json_decref(map);
+    if (admin_is_true(map, "current"))
+        return map;
+    json_decref(map);
+    if (rc < 0)
+        finish(cluster, rc == -SKEIN_EREFUSED ? "refused" : "failed");
+    else
+        finish_with(cluster, "failed",
+                    "the root has no leader; check that a majority of the members is up");
+    return NULL;
+}
+
+int
+cluster_change_map(struct cluster *cluster)
+{
     if (is_action(cluster, "recover-partition") && !cluster->options.accept_loss) {
         cluster_show_partition(cluster);
         fprintf(stderr,
@@ -260,20 +278,12 @@ cluster_change_map(struct cluster *cluster)
                 "if the other replicas cannot return, confirm with --accept-loss\n");
         return FLAGS_EXIT_USAGE;
     }
-    /* Like the other actions, wait for a cluster that is starting or electing. */
-    while (((rc = cluster_fetch_map(cluster, &map)) < 0 || !admin_is_true(map, "current")) &&
-           rc != -SKEIN_EREFUSED && !nodes_denied() &&
-           skein_deadline_in(2 * PAUSE_NS) < cluster->deadline_ns &&
-           skein_sleep(skein_deadline_in(PAUSE_NS)) == 0)
-        json_decref(map);
+    json_t *map = cluster_await_current_map(cluster);
+    if (!map)
+        return 1;
     struct progress before = read_progress(cluster, map);
-    bool partitioned = admin_is_true(map, "partitioned"), current = admin_is_true(map, "current");
+    bool partitioned = admin_is_true(map, "partitioned");
     json_decref(map);
-    if (rc < 0)
-        return finish(cluster, rc == -SKEIN_EREFUSED ? "refused" : "failed");
-    if (!current)
-        return finish_with(cluster, "failed",
-                           "the root has no leader; check that a majority of the members is up");
     if (is_action(cluster, "rebalance")) {
         warn(cluster, partitioned, before.count);
         add_policy(cluster);

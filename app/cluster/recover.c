@@ -96,8 +96,9 @@ print_partitions(const struct rescue_report *report)
         "the keys.\n"
         "  - Data nodes need no change. If a node that is left shows a higher partition_epoch in "
         "INFO,\n    this map may be outdated. If that node then exits, restore a backup.\n"
-        "  - Once the others are added again, see skein cluster partitions. For each partition "
-        "that still\n    has no leader: skein cluster recover-partition\n",
+        "  - Once the surviving nodes are added again, recover the partitions that still have no "
+        "leader:\n"
+        "    skein cluster recover-partition all\n",
         report->map_epoch);
 }
 

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sysexits.h>
 #include <unistd.h>
 
 #include "app/commands.h"
@@ -12,12 +13,14 @@
 #include "app/manage/manage.h"
 #include "app/output.h"
 #include "app/snapshot/origin.h"
+#include "app/snapshot/pipe.h"
 #include "app/snapshot/rdb.h"
 #include "app/world.h"
 #include "base/mem.h"
 #include "disk/explain.h"
 #include "kv/rdb/backup_format.h"
 #include "net/addr.h"
+#include "node/owner.h"
 #include "replica/membership/witness.h"
 #include "replica/recovery/machine_name.h"
 #include "replica/snapshot/backup.h"
@@ -43,8 +46,9 @@ struct snapshot_options {
     uint64_t timeout_ns;
     const char *data_dir, *cluster_name;
     uint32_t node, group_count;
-    bool json, reset_clock, without_keys, replace;
+    bool json, reset_clock, without_keys, replace, stale;
     const char *path;
+    bool is_temporary; /* save: `path` is the temporary file for standard output */
     int (*action)(const struct snapshot_options *options);
 };
 
@@ -54,6 +58,8 @@ static const struct flags_row rows[] = {
      FLAGS_FIELD(struct snapshot_options, nodes)},
     {"timeout-ms", "MS", "60000", "save, load: give up after this long without progress.",
      flags_parse_number, FLAGS_FIELD(struct snapshot_options, timeout_ns), 1, 86400000, 1000000},
+    {"stale", NULL, NULL, "save: do without a majority. The backup may lack acknowledged writes.",
+     flags_parse_switch, FLAGS_FIELD(struct snapshot_options, stale)},
     {"data", "DIR", NULL,
      "restore: the new node's data directory, which must hold no node's state.", flags_parse_text,
      FLAGS_FIELD(struct snapshot_options, data_dir)},
@@ -89,6 +95,9 @@ static const struct flags_command snapshot_command = {
                "the other nodes on empty directories; they join by themselves. load writes a\n"
                "backup's keys and functions to a running store of any kind. verify, restore and\n"
                "load also take an RDB file of Redis or Valkey.\n"
+               "\n"
+               "FILE may be - for standard output or input. The backup then passes through a\n"
+               "temporary file in $TMPDIR, by default /var/tmp.\n"
                "\n"
                "Exit status: 0 done; 1 failure; 2 the file is corrupt.",
     .rows = rows,
@@ -159,14 +168,33 @@ rank_source(struct bytes info, struct skein_addr *addr)
                : SOURCE_NONE;
 }
 
-/* One round: 0, -SKEIN_ENOLEADER when one answers and none has a leader, else why none answers. */
-static int
-choose_source(const struct nodes *nodes, struct skein_addr *out_addr)
+/* For a stale backup, the node that has applied the most is the best. */
+static uint64_t
+rank_stale_source(struct bytes info)
 {
-    enum source_rank best = SOURCE_NONE;
+    char text[256];
+    if (witness_is(strtoull(nodes_text(info, "raft_id", text, sizeof text), NULL, 16)))
+        return SOURCE_NONE;
+    uint64_t rank = nodes_number(info, "applied") + nodes_number(info, "partition_epoch");
+    uint64_t group_count = nodes_number(info, "groups");
+    for (unsigned i = 1; i < group_count && i < KV_GROUPS_MAX; i++) {
+        char key[24];
+        snprintf(key, sizeof key, "group_%u", i);
+        const char *field = strstr(nodes_text(info, key, text, sizeof text), ",applied=");
+        if (field)
+            rank += strtoull(field + strlen(",applied="), NULL, 10);
+    }
+    return rank;
+}
+
+/* One round: 0, -SKEIN_ENOLEADER when one answers and none will do, else why none answers. */
+static int
+choose_source(const struct nodes *nodes, bool stale, struct skein_addr *out_addr)
+{
+    uint64_t best = SOURCE_NONE;
     int rc = 0;
     bool reached = false;
-    for (uint32_t i = 0; i < nodes->count && best != SOURCE_BEST; i++) {
+    for (uint32_t i = 0; i < nodes->count && (stale || best != SOURCE_BEST); i++) {
         struct bytes text = {0};
         struct skein_addr addr = nodes->list[i];
         int asked = nodes_info(&addr, &text, skein_deadline_in(2 * SECOND_NS));
@@ -175,7 +203,7 @@ choose_source(const struct nodes *nodes, struct skein_addr *out_addr)
             continue;
         }
         reached = true;
-        enum source_rank rank = rank_source(text, &addr);
+        uint64_t rank = stale ? rank_stale_source(text) : rank_source(text, &addr);
         bytes_unref(&text);
         if (rank > best) {
             best = rank;
@@ -192,12 +220,15 @@ find_source(const struct snapshot_options *options, struct skein_addr *out_addr,
     uint64_t until_ns = skein_deadline_in(brief ? options->timeout_ns : ELECTION_NS);
     int rc;
     do
-        rc = choose_source(&options->nodes, out_addr);
+        rc = choose_source(&options->nodes, options->stale, out_addr);
     while (rc == -SKEIN_ENOLEADER && skein_now_ns() < until_ns &&
            skein_sleep(skein_deadline_in(SECOND_NS / 10)) == 0);
-    if (rc == -SKEIN_ENOLEADER)
+    if (rc == -SKEIN_ENOLEADER && options->stale)
+        snprintf(why, 512, "no node that was asked has any data; name others with --connect");
+    else if (rc == -SKEIN_ENOLEADER)
         snprintf(why, 512,
-                 "no node that was asked leads or knows a leader; name others with --connect");
+                 "no node that was asked leads or knows a leader; name others with --connect, or "
+                 "see --stale");
     else if (rc < 0)
         snprintf(why, 512, "no node answers at --connect (%s); start one, or name others",
                  skein_error_text(rc));
@@ -251,6 +282,9 @@ receive_string(struct download *download, bool is_all, char why[512])
         if (n <= 0)
             return n < 0 ? (int)n : -SKEIN_EEOF;
         int rc = skein_file_pwrite(download->file, download->piece, (size_t)n, download->bytes, 0);
+        if (rc < 0 && download->options->is_temporary)
+            return disk_explain(rc, "cannot write a temporary file in TMPDIR,", snapshot_pipe_dir(),
+                                why);
         if (rc < 0)
             return disk_explain(rc, "cannot write", download->options->path, why);
         download->bytes += (uint64_t)n;
@@ -278,14 +312,15 @@ static int
 fetch(const struct snapshot_options *options, const struct skein_addr *addr, const char *part,
       char why[512])
 {
-    static const char command[] = "*2\r\n$5\r\nSKEIN\r\n$8\r\nSNAPSHOT\r\n";
+    const char *command = options->stale ? "*3\r\n$5\r\nSKEIN\r\n$8\r\nSNAPSHOT\r\n$5\r\nSTALE\r\n"
+                                         : "*2\r\n$5\r\nSKEIN\r\n$8\r\nSNAPSHOT\r\n";
     uint64_t deadline_ns = skein_deadline_in(options->timeout_ns);
     struct download download = {.options = options, .file = -1, .progress = progress_begin()};
     int rc = nodes_open_stream(&download.stream, addr, deadline_ns);
     if (rc < 0)
         return rc;
     download.piece = mem_alloc(PIECE_BYTES);
-    rc = skein_stream_write(download.stream, command, sizeof command - 1, deadline_ns);
+    rc = skein_stream_write(download.stream, command, strlen(command), deadline_ns);
     if (rc == 0)
         rc = read_line(&download);
     if (rc == 0)
@@ -369,7 +404,9 @@ save_whole(const struct snapshot_options *options)
     if (snprintf(part, sizeof part, "%s.%08x.part", options->path, (unsigned)skein_random()) >=
         (int)sizeof part)
         return failed(-ENAMETOOLONG, why, "");
-    if (!output_may_replace("snapshot", options->path))
+    if (options->is_temporary)
+        snprintf(part, sizeof part, "%s", options->path);
+    else if (!output_may_replace("snapshot", options->path))
         return 1;
     bool by_api = options->nodes.path != NODES_RESP;
     int rc = by_api ? 0 : find_source(options, &addr, why);
@@ -392,17 +429,23 @@ save_whole(const struct snapshot_options *options)
     bool is_rdb = rc == 0 && snapshot_is_rdb(part);
     if (rc == 0)
         rc = is_rdb ? check_rdb(part, &import, why) : check_file(part, &info, &group_count, why);
-    if (rc == 0) {
+    if (rc == 0 && !options->is_temporary) {
         rc = skein_file_rename_durable(part, options->path);
         if (rc < 0)
             disk_explain(rc, "cannot rename to", options->path, why);
     }
     if (rc < 0) {
         skein_shield(true);
-        (void)!skein_file_unlink(part, 0);
+        if (!options->is_temporary)
+            (void)!skein_file_unlink(part, 0);
         skein_shield(false);
         return failed(rc, why, "nothing was saved; save again");
     }
+    if (options->stale)
+        fprintf(stderr,
+                "skein snapshot: warning: no majority has confirmed this backup. It may lack "
+                "acknowledged writes, including changes of users%s.\n",
+                is_rdb || group_count > 1 ? ", and may hold only part of a transaction" : "");
     if (is_rdb)
         snapshot_print_rdb(&import, options->json);
     else
@@ -551,6 +594,57 @@ snapshot_main(void *arg)
     return options->action(options);
 }
 
+static int
+run_save(struct snapshot_options *options)
+{
+    static const int signals[] = {SIGTERM, SIGINT};
+    static struct snapshot_pipe pipe;
+    /* The management API authorizes an admin only with a majority. */
+    if (options->stale && options->nodes.path != NODES_RESP) {
+        fprintf(stderr, "skein snapshot: --stale needs client addresses in --connect, not those of "
+                        "the management API\n");
+        return FLAGS_EXIT_USAGE;
+    }
+    options->is_temporary =
+        strcmp(options->path, "-") == 0 || strcmp(options->path, "/dev/stdout") == 0;
+    if (options->is_temporary) {
+        if (!snapshot_pipe_open(&pipe))
+            return 1;
+        options->path = pipe.path;
+    }
+    int rc = skein_signals_open(&options->signals, signals, BASE_COUNT_OF(signals));
+    if (rc < 0)
+        return failed(rc, "", "");
+    int status = nodes_run("snapshot", &options->nodes, snapshot_main, options);
+    skein_signals_close(options->signals);
+    if (status == 0 && options->is_temporary && !snapshot_pipe_send(&pipe))
+        return EX_CANTCREAT;
+    return status;
+}
+
+/* verify, restore or load. */
+static int
+run_reader(struct snapshot_options *options)
+{
+    options->path = snapshot_pipe_read(options->path);
+    if (!options->path)
+        return 1;
+    const char *command = snapshot_unwrap_command(options->path);
+    if (command) {
+        fprintf(stderr,
+                "skein snapshot: %s is encrypted or compressed; pipe it through \"%s\", and give - "
+                "as the file\n",
+                options->path, command);
+        return 1;
+    }
+    if (options->action == load)
+        return nodes_run("snapshot", &options->nodes, snapshot_main, options);
+    int status = world_run("snapshot", snapshot_main, options);
+    if (options->action == restore)
+        status = node_restore_owner("skein snapshot", options->data_dir, status);
+    return status;
+}
+
 int
 cmd_snapshot(int argc, char **argv)
 {
@@ -574,15 +668,5 @@ cmd_snapshot(int argc, char **argv)
                 options.action ? "restore needs --data DIR" : "save, verify, restore or load FILE");
         return FLAGS_EXIT_USAGE;
     }
-    static const int signals[] = {SIGTERM, SIGINT};
-    if (options.action == save) {
-        int rc = skein_signals_open(&options.signals, signals, BASE_COUNT_OF(signals));
-        if (rc < 0)
-            return failed(rc, "", "");
-    }
-    int status = options.action == save || options.action == load
-                     ? nodes_run("snapshot", &options.nodes, snapshot_main, &options)
-                     : world_run("snapshot", snapshot_main, &options);
-    skein_signals_close(options.signals);
-    return status;
+    return options.action == save ? run_save(&options) : run_reader(&options);
 }

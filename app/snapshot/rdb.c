@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -36,6 +37,29 @@ snapshot_is_rdb(const char *path)
 {
     char head[HEAD_BYTES];
     return rdb_is_file(head, read_head(path, head));
+}
+
+const char *
+snapshot_unwrap_command(const char *path)
+{
+    static const struct {
+        const char *magic, *command;
+    } wrappers[] = {{"age-encryption.org/", "age -d -i KEY"},
+                    {"-----BEGIN AGE", "age -d -i KEY"},
+                    {"\x1f\x8b\x08", "gzip -d"},
+                    {"\x28\xb5\x2f\xfd", "zstd -d"},
+                    {"\3757zXZ", "xz -d"}};
+    char head[HEAD_BYTES];
+    size_t count = read_head(path, head);
+    /* A checkpoint begins with a checksum, which may look like anything. */
+    if (memmem(head, count, "SKEIN", 5) == head + 4)
+        return NULL;
+    for (size_t i = 0; i < BASE_COUNT_OF(wrappers); i++) {
+        size_t magic_bytes = strlen(wrappers[i].magic);
+        if (count >= magic_bytes && memcmp(head, wrappers[i].magic, magic_bytes) == 0)
+            return wrappers[i].command;
+    }
+    return NULL;
 }
 
 static bool

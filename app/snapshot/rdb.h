@@ -11,6 +11,8 @@
 #define SNAPSHOT_DISCOVER_HINT "or with --discover in place of --node and --peers\n"
 
 bool snapshot_is_rdb(const char *path);
+/* snapshot_unwrap_command - the command that decrypts or decompresses @path, or NULL. */
+const char *snapshot_unwrap_command(const char *path);
 
 /* snapshot_yield - for readers in a fiber. One key can take minutes to read, and Redis drops a
  * replica whose other fibers stay silent for that long. */

@@ -8,6 +8,7 @@
 #include "cluster/partition/node.h"
 #include "config/rows.h"
 #include "node/help.h"
+#include "node/owner.h"
 #include "node/process.h"
 #include "node/runtime.h"
 #include "node/service.h"
@@ -357,8 +358,9 @@ recover(struct skein_node *user, const struct skein_machine_extras *extras, cons
         node_print_problems(program, user->node.settings->config);
         return EX_USAGE;
     }
-    return node_run_one_shard(program, user->node.settings->backend, &choice, recover_main,
-                              &recovery);
+    int status =
+        node_run_one_shard(program, user->node.settings->backend, &choice, recover_main, &recovery);
+    return node_restore_owner(program, recovery.dir, status);
 }
 
 static int

@@ -59,6 +59,7 @@ OPERATIONS = {
     "take-snapshot": ("admin", {}),
     "create-backup": ("admin", {"name": "one"}),
     "download-backup": ("admin", {"name": "absent"}),
+    "record-backup": ("admin", {"name": "none", "max_age_seconds": 0}),
     "delete-backup": ("admin", {"name": "absent"}),
     "get-key": ("admin", {"key": "k"}),
     "browse-keys": ("admin", {}),

@@ -204,6 +204,7 @@ skein_admin_close(struct skein_admin *admin)
     skein_metrics_remove(skein_shard_metrics(), admin);
     skein_metrics_remove(skein_shard_metrics(), &admin->gauges);
     skein_metrics_remove(skein_shard_metrics(), &admin->gauges.figures);
+    skein_metrics_remove(skein_shard_metrics(), &admin->gauges.backup);
     destroy(admin);
 }
 

@@ -126,6 +126,7 @@ open_with_nodes(struct skein_admin *admin, unsigned map_flags)
     partition_map_status(admin->partitions, map_flags, &health->map);
     list_nodes(health);
     health_judge_nodes(health);
+    health_judge_backup(health);
     return health;
 }
 
@@ -237,6 +238,7 @@ void
 health_gauges_tick(struct skein_admin *admin)
 {
     struct health_gauges *gauges = &admin->gauges;
+    health_backup_tick(admin);
     if (skein_now_ns() < gauges->wanted_until_ns) {
         refresh(admin);
         return;

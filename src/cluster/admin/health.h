@@ -62,11 +62,16 @@ const char *health_verdict(const struct health *health);
 /* health_lag - the entries that the leaders say member @node lacks; -1 if that is unknown. */
 int64_t health_lag(const struct health *health, uint32_t node);
 
+struct health_backup {
+    int64_t age_s, age_s_max; /* both 0 if no backup is recorded */
+};
+
 /* The last figures, as metrics. Judging wakes every Raft group, so it happens only while
  * somebody reads the metrics, and rarely unless something changes. */
 struct health_gauges {
     struct skein_admin *admin;
     struct health_figures figures;
+    struct health_backup backup;
     uint64_t judged_ns;  /* 0: never */
     uint64_t changed_ns; /* when the evidence or the verdict last changed */
     uint64_t evidence_digest;
@@ -92,5 +97,7 @@ void health_add(struct health *health, struct health_problem problem, const char
 struct health_node *health_node(struct health *health, uint32_t number);
 void health_judge_nodes(struct health *health);
 void health_judge_groups(struct health *health);
+void health_judge_backup(struct health *health);
+void health_backup_tick(struct skein_admin *admin);
 
 #endif

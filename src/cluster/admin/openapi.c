@@ -147,6 +147,8 @@ static const struct {
     {"Snapshot", "`index` is 0 if there is none. `error` explains a failure of the last attempt.",
      "group:integer index:integer bytes:integer? time_ms:integer? error:string?"},
     {"Backups", "In the order of their names.", "backups:Backup[]"},
+    {"LastBackup", "The last backup that was stored.",
+     "name:string time_ms:integer max_age_seconds:integer"},
     {"Backup", "A file on the node.", "name:string bytes:integer time_ms:integer"},
     {"Events", "Oldest first. Pass `cursor` as `after` to continue.",
      "events:Event[] cursor:string"},

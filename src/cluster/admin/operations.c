@@ -186,6 +186,11 @@ const struct admin_operation admin_operations[] = {
      {BACKUP(true, "")}},
     {"delete-backup", "DELETE", V1 "/backups/{name}", ADMIN, 204, NULL, admin_delete_backup,
      "Delete a backup.", LOCAL, {BACKUP(true, "")}},
+    {"record-backup", "PUT", V1 "/last-backup", ADMIN, 200, "LastBackup", admin_record_backup,
+     "Note that a backup has just been stored in a safe place.", LOCAL | ADMIN_SELF_AUDITED,
+     {BACKUP(true, ""), {"max_age_seconds", ADMIN_INTEGER, true,
+       "Report a problem if no backup follows within this time. 0 removes the record.", 0,
+       INT64_C(3650) * 86400}}},
 
     {"get-key", "GET", V1 "/keys/{key}", ADMIN, 200, NULL, admin_get_key,
      "Read a value, linearizably.", LOCAL | ADMIN_GIVES_BYTES, {KEY}},

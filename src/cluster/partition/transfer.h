@@ -4,6 +4,7 @@
 
 #include "base/list.h"
 #include "cluster/partition/node.h"
+#include "cluster/partition/replica_reports.h"
 #include "replica/state/throttle.h"
 #include "skein/fiber.h"
 
@@ -22,6 +23,7 @@
  *   CAPTURE  u8 4 | u64 id                                    -> u8 1 if it is captured
  *   KEEP     u8 5 | u64 id                                    -> u8 1 if CAPTURE would not wait
  *   CLOSE    u8 6 | u64 id
+ *   OPEN_STALE  u8 7 | as OPEN, but the replica does not catch up with a leader first
  */
 
 enum transfer_op {
@@ -30,7 +32,8 @@ enum transfer_op {
     TRANSFER_PREPARE,
     TRANSFER_CAPTURE,
     TRANSFER_KEEP,
-    TRANSFER_CLOSE
+    TRANSFER_CLOSE,
+    TRANSFER_OPEN_STALE
 };
 
 #define TRANSFER_PIECE_BYTES ((size_t)256 << 10)
@@ -101,6 +104,7 @@ struct transfer_fetch {
     uint64_t timeout_ns; /* limits one call; a partition is given up after a few timeouts */
     bool awaits_pruning; /* wait until a partition has nothing but its own keys */
     bool has_spares;     /* a second replica captures each partition, in case the first is lost */
+    bool is_stale;       /* needs no leaders, and takes no snapshot; only on shard 0 */
     /* Called between requests; an error, which must set `why`, ends the fetch. It may be NULL. */
     int (*tick)(struct transfer_fetch *fetch);
     char *why; /* 512 bytes; set only by failures that a retry cannot fix */
@@ -110,6 +114,7 @@ struct transfer_fetch {
     int file;
     struct throttle throttle;           /* used only if this node is no root member */
     struct transfer_snapshot *snapshot; /* NULL: each partition is captured when it is fetched */
+    struct replica_reports reports;     /* from which a stale fetch chooses its sources */
 };
 
 /* These suspend, and return 0 or an error. */

@@ -59,6 +59,7 @@ void
 transfer_fetch_close(struct transfer_fetch *fetch, int rc)
 {
     transfer_snapshot_close(fetch);
+    replica_reports_deinit(&fetch->reports);
     if (rc < 0 && (skein_cancelled() || !fetch->why[0]))
         snprintf(fetch->why, 512, "the backup was interrupted (%s)", skein_error_name(rc));
     if (fetch->file >= 0)
@@ -80,7 +81,7 @@ transfer_call(const struct transfer_fetch *fetch, const struct transfer_part *pa
     struct wire_writer request = {0};
     wire_put_u8(&request, fetch->service);
     wire_put_u8(&request, op);
-    if (op == TRANSFER_OPEN || op == TRANSFER_PREPARE) {
+    if (op == TRANSFER_OPEN || op == TRANSFER_OPEN_STALE || op == TRANSFER_PREPARE) {
         wire_put_u8(&request, part->request.parts);
         wire_put_u32(&request, part->request.generation);
         wire_put_u16(&request, part->request.first_slot);
@@ -94,7 +95,8 @@ transfer_call(const struct transfer_fetch *fetch, const struct transfer_part *pa
     wire_writer_deinit(&request);
     /* A captured state needs no leader, and only a stale read reaches a replica without one. */
     bool is_captured = op == TRANSFER_READ || op == TRANSFER_KEEP || op == TRANSFER_CLOSE;
-    enum replica_level level = is_captured ? REPLICA_STALE : REPLICA_LINEARIZABLE;
+    enum replica_level level =
+        is_captured || op == TRANSFER_OPEN_STALE ? REPLICA_STALE : REPLICA_LINEARIZABLE;
     return (struct partition_call){
         .op = PARTITION_SERVE,
         .partition = part->id,
@@ -122,11 +124,11 @@ transfer_take_source(struct transfer_part *part, struct bytes reply)
     return wire_done(&in) ? 0 : -SKEIN_EPROTO;
 }
 
-static int
-open_source(struct transfer_fetch *fetch, struct transfer_part *part)
+int
+transfer_open(struct transfer_fetch *fetch, struct transfer_part *part, enum transfer_op op)
 {
     struct bytes reply;
-    int rc = call(fetch, part, TRANSFER_OPEN, fetch->timeout_ns, &reply);
+    int rc = call(fetch, part, op, fetch->timeout_ns, &reply);
     if (rc < 0)
         return rc;
     rc = transfer_take_source(part, reply);
@@ -206,6 +208,8 @@ int
 transfer_fetch_one(struct transfer_fetch *fetch, uint8_t parts, uint32_t slot,
                    uint32_t *out_next_slot)
 {
+    if (fetch->is_stale)
+        return transfer_stale_fetch(fetch, parts, slot, out_next_slot);
     if (fetch->snapshot && parts != TRANSFER_ROOT)
         return transfer_snapshot_fetch_next(fetch, slot, out_next_slot);
     struct partition_shard *shard = fetch->shard;
@@ -219,7 +223,8 @@ transfer_fetch_one(struct transfer_fetch *fetch, uint8_t parts, uint32_t slot,
         *out_next_slot = part.request.last_slot + 1u;
         int rc = -SKEIN_ENOLEADER;
         if (map)
-            rc = part.pruning && fetch->awaits_pruning ? -SKEIN_EMOVED : open_source(fetch, &part);
+            rc = part.pruning && fetch->awaits_pruning ? -SKEIN_EMOVED
+                                                       : transfer_open(fetch, &part, TRANSFER_OPEN);
         if (rc == 0 && (rc = transfer_read_all(fetch, &part, fetch->timeout_ns)) == 0)
             return 0;
         if (fetch->why[0] || skein_cancelled())

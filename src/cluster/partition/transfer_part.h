@@ -4,7 +4,7 @@
 
 #include "cluster/partition/transfer.h"
 
-/* What transfer_fetch.c and transfer_snapshot.c share. */
+/* What the files of the asking side share. */
 
 /* A partition is given up if it does not answer for this many timeouts. */
 #define TRANSFER_TIMEOUT_COUNT 3u
@@ -29,6 +29,9 @@ struct partition_call transfer_call(const struct transfer_fetch *fetch,
                                     const struct transfer_part *part, enum transfer_op op);
 /* transfer_take_source - record in @part the source that a reply to OPEN or PREPARE names. */
 int transfer_take_source(struct transfer_part *part, struct bytes reply) SKEIN_MUST_CHECK;
+/* transfer_open - send OPEN or OPEN_STALE, and record the source in @part. Suspends. */
+int transfer_open(struct transfer_fetch *fetch, struct transfer_part *part,
+                  enum transfer_op op) SKEIN_MUST_CHECK;
 /* transfer_read_all - copy the source's content into the temporary file. @timeout_ns is that of
  * each call. Suspends. */
 int transfer_read_all(struct transfer_fetch *fetch, const struct transfer_part *part,
@@ -44,5 +47,11 @@ int transfer_snapshot_fetch_next(struct transfer_fetch *fetch, uint32_t slot,
                                  uint32_t *out_next_slot) SKEIN_MUST_CHECK;
 /* transfer_snapshot_close - release the sources of fetch->snapshot, if there is one. */
 void transfer_snapshot_close(struct transfer_fetch *fetch);
+
+/* ---- transfer_stale.c ---- */
+
+/* transfer_stale_fetch - as transfer_fetch_one. */
+int transfer_stale_fetch(struct transfer_fetch *fetch, uint8_t parts, uint32_t slot,
+                         uint32_t *out_next_slot) SKEIN_MUST_CHECK;
 
 #endif

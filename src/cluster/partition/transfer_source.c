@@ -132,14 +132,18 @@ has_room(const struct transfer_sources *sources, const struct replica *replica)
 
 static int
 serve_open(struct transfer_sources *sources, struct partition_shard *shard, uint32_t id,
-           struct replica *replica, bool captures, struct wire_reader *in,
-           struct wire_writer *reply, uint64_t deadline_ns)
+           struct replica *replica, uint8_t op, struct wire_reader *in, struct wire_writer *reply,
+           uint64_t deadline_ns)
 {
     struct transfer_request request = {.parts = wire_get_u8(in)};
     request.generation = wire_get_u32(in);
     request.first_slot = wire_get_u16(in);
     request.last_slot = wire_get_u16(in);
-    int rc = wire_done(in) ? catch_up(shard, id, replica, deadline_ns) : -SKEIN_EPROTO;
+    if (!wire_done(in))
+        return -SKEIN_EPROTO;
+    if (control_is_witness(replica))
+        return -SKEIN_ENOTLEADER;
+    int rc = op == TRANSFER_OPEN_STALE ? 0 : catch_up(shard, id, replica, deadline_ns);
     if (rc < 0 || (rc = check_replica(replica, &request)) < 0)
         return rc;
     if (!has_room(sources, replica))
@@ -149,7 +153,7 @@ serve_open(struct transfer_sources *sources, struct partition_shard *shard, uint
                                        .request = request,
                                        .sources = sources,
                                        .asked_ns = skein_now_ns(),
-                                       .is_wanted = captures};
+                                       .is_wanted = op != TRANSFER_PREPARE};
     skein_entropy(&source->id, sizeof source->id);
     if (partition_spawn(shard, id, "export", source_main, source) < 0) {
         source_free(source);
@@ -237,9 +241,8 @@ transfer_serve(struct transfer_sources *sources, struct partition_shard *shard, 
 {
     struct wire_reader in = wire_reader_of(request.data, request.count);
     uint8_t op = wire_get_u8(&in);
-    if (op == TRANSFER_OPEN || op == TRANSFER_PREPARE)
-        return serve_open(sources, shard, id, replica, op == TRANSFER_OPEN, &in, reply,
-                          deadline_ns);
+    if (op == TRANSFER_OPEN || op == TRANSFER_OPEN_STALE || op == TRANSFER_PREPARE)
+        return serve_open(sources, shard, id, replica, op, &in, reply, deadline_ns);
     uint64_t source_id = wire_get_u64(&in), offset = op == TRANSFER_READ ? wire_get_u64(&in) : 0;
     int rc = wire_done(&in) && op >= TRANSFER_READ && op <= TRANSFER_CLOSE ? 0 : -SKEIN_EPROTO;
     /* This also applies the backup's lock here, so the state is the one under that lock. */

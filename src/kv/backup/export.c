@@ -92,7 +92,7 @@ static int
 write_file(struct run *run)
 {
     int rc = 0;
-    if (run->export->content != KV_EXPORT_FUNCTIONS)
+    if (run->export->content != KV_EXPORT_FUNCTIONS && !run->export->is_stale)
         rc = transfer_fetch_snapshot(&run->fetch, KV_SOURCE_KEYS, KV_SOURCE_FUNCTIONS);
     rdb_write_head(&run->writer);
     if (rc == 0 && run->export->content == KV_EXPORT_BACKUP) {
@@ -114,6 +114,7 @@ kv_export_run(struct kv_export *export, char out_why[512])
                                 .service = KV_SERVE_EXPORT,
                                 .timeout_ns = export->timeout_ns,
                                 .has_spares = true,
+                                .is_stale = export->is_stale,
                                 .tick = tick,
                                 .why = out_why},
                       .tick_ns = skein_deadline_in(TICK_NS)};

@@ -24,6 +24,7 @@ struct kv_export {
     /* Takes the next bytes of the file, and may suspend. While a partition is being fetched it gets
      * no bytes about once a second. An error ends the export. */
     int (*write)(struct kv_export *export, const void *data, size_t count);
+    bool is_stale; /* take each partition as its best replica has it, without a leader or a lock */
 };
 
 /* kv_export_run - write the whole file. Suspends. **Returns** 0, or an error with @out_why. What

@@ -58,6 +58,9 @@ void replica_backup_unclaim(struct replica *replica);
  */
 int replica_backup_groups(struct replica *const *replicas, uint32_t count, uint64_t deadline_ns,
                           struct replica_backup_file *out_files) SKEIN_MUST_CHECK;
+/* replica_backup_stale - the same with what each group has applied here, which needs no leader. */
+int replica_backup_stale(struct replica *const *replicas, uint32_t count, uint64_t deadline_ns,
+                         struct replica_backup_file *out_files) SKEIN_MUST_CHECK;
 
 void replica_backup_close(struct replica *replica, struct replica_backup_file *file);
 /* replica_backup_pause - wait until the node's rate limit for snapshots allows @count more bytes.

@@ -64,14 +64,21 @@ close_files(struct groups *groups)
 }
 
 static int
-take_one_by_one(struct groups *groups)
+take_as_applied(struct groups *groups)
 {
-    int rc = catch_up(groups, groups->deadline_ns);
+    int rc = 0;
     for (uint32_t i = 0; rc == 0 && i < groups->count; i++) {
         rc = replica_backup(groups->replicas[i], groups->deadline_ns, &groups->files[i]);
         groups->file_count += rc == 0;
     }
     return rc;
+}
+
+static int
+take_one_by_one(struct groups *groups)
+{
+    int rc = catch_up(groups, groups->deadline_ns);
+    return rc < 0 ? rc : take_as_applied(groups);
 }
 
 /* ---- a consistent snapshot ---- */
@@ -149,14 +156,13 @@ take_consistently(struct groups *groups)
     return rc;
 }
 
-int
-replica_backup_groups(struct replica *const *replicas, uint32_t count, uint64_t deadline_ns,
-                      struct replica_backup_file *out_files)
+static int
+run(int (*take)(struct groups *groups), struct replica *const *replicas, uint32_t count,
+    uint64_t deadline_ns, struct replica_backup_file *out_files)
 {
     struct groups *groups = mem_alloc(sizeof *groups);
     *groups = (struct groups){{.call_all = call_all}, replicas, count, deadline_ns, out_files};
-    bool needs_locks = count > 1 && replicas[0]->host->options.machine_ops->txn_edition;
-    int rc = needs_locks ? take_consistently(groups) : take_one_by_one(groups);
+    int rc = take(groups);
     /* The cluster may have been partitioned meanwhile. */
     if (rc == 0)
         rc = check_unpartitioned(groups);
@@ -166,4 +172,20 @@ replica_backup_groups(struct replica *const *replicas, uint32_t count, uint64_t 
     txn_coordinator_deinit(&groups->coordinator);
     mem_free(groups);
     return rc;
+}
+
+int
+replica_backup_groups(struct replica *const *replicas, uint32_t count, uint64_t deadline_ns,
+                      struct replica_backup_file *out_files)
+{
+    bool needs_locks = count > 1 && replicas[0]->host->options.machine_ops->txn_edition;
+    return run(needs_locks ? take_consistently : take_one_by_one, replicas, count, deadline_ns,
+               out_files);
+}
+
+int
+replica_backup_stale(struct replica *const *replicas, uint32_t count, uint64_t deadline_ns,
+                     struct replica_backup_file *out_files)
+{
+    return run(take_as_applied, replicas, count, deadline_ns, out_files);
 }

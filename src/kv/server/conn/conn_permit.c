@@ -173,6 +173,10 @@ kv_conn_settle(struct kv_conn *conn, const struct kv_command *command)
     uint64_t timeout_ns = server->options.command_timeout_ns;
     /* The commands that arrived together share one timeout. */
     int rc = cache->settle(cache, conn->active_ns + timeout_ns);
+    /* Without a leader, a stale backup is judged by the users that this node knows, like a stale
+     * read. */
+    if (rc != -SKEIN_ECANCELED && kv_conn_wants_stale_snapshot(conn))
+        rc = 0;
     kv_access_follow(server, false);
     if (conn->closing)
         kv_reply_error(conn_buffer_out(conn), "NOAUTH Authentication required.");

@@ -23,7 +23,15 @@
 bool
 kv_conn_is_snapshot(const struct kv_arg *argv, uint32_t argc)
 {
-    return argc == 2 && kv_local_is(&argv[0], "skein") && kv_local_is(&argv[1], "snapshot");
+    if (argc < 2 || !kv_local_is(&argv[0], "skein") || !kv_local_is(&argv[1], "snapshot"))
+        return false;
+    return argc == 2 || (argc == 3 && kv_local_is(&argv[2], "stale"));
+}
+
+bool
+kv_conn_wants_stale_snapshot(const struct kv_conn *conn)
+{
+    return conn->parser.argc == 3 && kv_conn_is_snapshot(conn->parser.argv, conn->parser.argc);
 }
 
 /* What one SKEIN SNAPSHOT sends: a checkpoint file of each group. */
@@ -138,12 +146,12 @@ relay_piece(struct kv_export *export, const void *data, size_t count)
 /* The length is not known ahead, so the file comes as many bulk strings, and then OK or an error.
  * A client that expects one reply would be out of step afterwards, so the connection ends. */
 static int
-send_partitions(struct kv_conn *conn)
+send_partitions(struct kv_conn *conn, bool is_stale)
 {
     struct kv_server *server = conn->server;
-    struct relay relay = {
-        {server->partitions, KV_EXPORT_BACKUP, server->options.command_timeout_ns, relay_piece},
-        conn};
+    struct relay relay = {{server->partitions, KV_EXPORT_BACKUP, server->options.command_timeout_ns,
+                           relay_piece, is_stale},
+                          conn};
     char why[512];
     kv_reply_simple(conn_buffer_out(conn), KV_BACKUP_ANNOUNCEMENT
                     " the cluster is partitioned; use skein snapshot save of this node's version");
@@ -160,10 +168,11 @@ send_partitions(struct kv_conn *conn)
 }
 
 static int
-send_snapshot(struct kv_conn *conn)
+send_snapshot(struct kv_conn *conn, bool is_stale)
 {
     struct backup backup = {.count = 0};
-    int rc = kv_server_catch_up(conn->server, conn->server->options.command_timeout_ns);
+    int rc =
+        is_stale ? 0 : kv_server_catch_up(conn->server, conn->server->options.command_timeout_ns);
     if (rc == -EOPNOTSUPP) {
         kv_reply_error(conn_buffer_out(conn), "WITNESS this node holds no data; use another node");
         return 0;
@@ -175,8 +184,11 @@ send_snapshot(struct kv_conn *conn)
     struct replica *replicas[KV_GROUPS_MAX];
     for (uint32_t i = 0; i < conn->server->group_count; i++)
         replicas[i] = kv_server_group(conn->server, i);
-    rc = replica_backup_groups(replicas, conn->server->group_count,
-                               skein_deadline_in(CHECKPOINT_NS), backup.files);
+    uint64_t deadline_ns = skein_deadline_in(CHECKPOINT_NS);
+    if (is_stale)
+        rc = replica_backup_stale(replicas, conn->server->group_count, deadline_ns, backup.files);
+    else
+        rc = replica_backup_groups(replicas, conn->server->group_count, deadline_ns, backup.files);
     backup.count = rc == 0 ? conn->server->group_count : 0;
     if (rc == -SKEIN_ENOTFOUND)
         kv_reply_error(conn_buffer_out(conn), "ERR this node has applied nothing yet");
@@ -190,7 +202,7 @@ send_snapshot(struct kv_conn *conn)
         rc = send_all(conn, &backup);
     for (uint32_t i = 0; i < backup.count; i++)
         replica_backup_close(conn->server->options.replica, &backup.files[i]);
-    return moved ? send_partitions(conn) : rc;
+    return moved ? send_partitions(conn, is_stale) : rc;
 }
 
 void
@@ -211,10 +223,12 @@ kv_conn_send_snapshot(struct kv_conn *conn)
                         KV_SERVER_SNAPSHOTS_MAX);
         return 0;
     }
+    bool is_stale = kv_conn_wants_stale_snapshot(conn);
     server->downloads.count++;
     int rc = kv_conn_push_pause(conn, skein_deadline_in(server->options.send_timeout_ns));
     if (rc == 0)
-        rc = kv_server_is_partitioned(server) ? send_partitions(conn) : send_snapshot(conn);
+        rc = kv_server_is_partitioned(server) ? send_partitions(conn, is_stale)
+                                              : send_snapshot(conn, is_stale);
     kv_conn_push_resume(conn);
     server->downloads.count--;
     return rc;

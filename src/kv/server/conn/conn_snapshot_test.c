@@ -84,6 +84,13 @@ replica_backup_pause(struct replica *replica, uint64_t count)
     return 0;
 }
 
+int
+replica_backup_stale(struct replica *const *replicas, uint32_t count, uint64_t deadline_ns,
+                     struct replica_backup_file *out_files)
+{
+    return replica_backup_groups(replicas, count, deadline_ns, out_files);
+}
+
 void
 replica_backup_close(struct replica *replica, struct replica_backup_file *file)
 {

@@ -23,6 +23,8 @@ struct kv_conn_sync {
 /* SKEIN SNAPSHOT (conn_snapshot.c): the one command whose reply, a bulk string as long as the
  * state, is streamed. */
 bool kv_conn_is_snapshot(const struct kv_arg *argv, uint32_t argc);
+/* kv_conn_wants_stale_snapshot - whether the current command is SKEIN SNAPSHOT STALE. */
+bool kv_conn_wants_stale_snapshot(const struct kv_conn *conn);
 /* kv_conn_refuse_snapshot - reply that this node could not catch up, because of @rc. */
 void kv_conn_refuse_snapshot(struct kv_conn *conn, int rc);
 /* kv_conn_send_snapshot - everything this node has applied, as a checkpoint file, or an error

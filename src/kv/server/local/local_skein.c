@@ -26,8 +26,8 @@ static const char *const help[] = {
     "SLOT <key> [<key> ...]",
     "    Return the slot of each key, its group or partition, and the node that leads it (0: "
     "nobody).",
-    "SNAPSHOT",
-    "    Return this node's state as a file, for skein snapshot save.",
+    "SNAPSHOT [STALE]",
+    "    Return this node's state as a file, for skein snapshot save. STALE needs no majority.",
     "HELP",
     "    Print this help.",
 };

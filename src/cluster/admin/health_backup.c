@@ -1,0 +1,99 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The age of the last backup. A node cannot know whether a backup that it has sent was stored, so
+ * the job that stores it reports its success. The report is one record of the registry
+ * (docs/design/0010-backups.md).
+ */
+#include <inttypes.h>
+
+#include "cluster/admin/internal.h"
+#include "skein/metrics.h"
+
+#define RECORD_NAME "backup"
+#define FIGURE(member) SKEIN_GAUGE, SKEIN_FIELD(struct health_backup, member)
+
+static const struct skein_metric metrics[] = {
+    {"skein_cluster_backup_age_seconds", "The time since a backup was last recorded as stored.",
+     FIGURE(age_s)},
+    {"skein_cluster_backup_max_age_seconds", "The age at which the next backup is overdue.",
+     FIGURE(age_s_max)},
+};
+
+static int64_t
+now_ms(void)
+{
+    return (int64_t)(skein_wall_ns() / ADMIN_MS_NS);
+}
+
+void
+admin_record_backup(struct admin_call *call)
+{
+    json_int_t age_s_max = admin_integer(call->args, "max_age_seconds");
+    json_t *record = json_pack("{s:s,s:I,s:I}", "name", admin_text(call->args, "name"), "time_ms",
+                               (json_int_t)now_ms(), "max_age_seconds", age_s_max);
+    struct wire_writer value = {0};
+    if (age_s_max > 0)
+        admin_json_put(&value, record);
+    struct registry_update update = {.action = age_s_max > 0 ? REGISTRY_PUT : REGISTRY_DELETE,
+                                     .name = bytes_borrow(RECORD_NAME, strlen(RECORD_NAME)),
+                                     .value = bytes_borrow(value.data, value.count),
+                                     .journal = ADMIN_JOURNAL_AUDIT};
+    int rc = admin_journal(call->admin, &update, admin_audit_record(call), call->deadline_ns);
+    wire_writer_deinit(&value);
+    if (rc == -SKEIN_EAGAIN)
+        admin_fail(call, 409, "refused",
+                   "the cluster has %u tokens, grants, users and settings; remove some",
+                   REGISTRY_RECORD_COUNT_MAX);
+    else if (rc < 0 && rc != -SKEIN_ENOTFOUND) /* so that a removal can be repeated */
+        admin_fail_with(call, rc, "");
+    else
+        admin_reply(call, json_incref(record));
+    json_decref(record);
+}
+
+/* **Returns** the record, which the caller owns, or NULL. */
+static json_t *
+read_record(const struct skein_admin *admin, struct health_backup *out_backup)
+{
+    struct store_table *registry = root_access_view(admin->root).registry;
+    struct bytes value;
+    *out_backup = (struct health_backup){0};
+    if (!registry || !registry_get(registry, RECORD_NAME, &value))
+        return NULL;
+    json_t *record = admin_json_parse(value.data, value.count, NULL);
+    bytes_unref(&value);
+    int64_t time_ms = admin_integer(record, "time_ms");
+    /* A record from a clock that was far ahead must not pass for a new one until that time. */
+    if (time_ms > 0)
+        *out_backup = (struct health_backup){imaxabs(now_ms() - time_ms) / 1000,
+                                             admin_integer(record, "max_age_seconds")};
+    return record;
+}
+
+void
+health_judge_backup(struct health *health)
+{
+    struct health_backup backup;
+    json_t *record = read_record(health->admin, &backup);
+    if (backup.age_s > backup.age_s_max)
+        health_add(health,
+                   (struct health_problem){HEALTH_WARNING, "backup_old", 0,
+                                           "read the backup job's log, and run it again"},
+                   "the last backup, %s, is %" PRId64 " h %" PRId64 " min old",
+                   admin_text(record, "name"), backup.age_s / 3600, backup.age_s / 60 % 60);
+    json_decref(record);
+}
+
+/* The series are absent without a record, because an age of 0 would say that all is well. */
+void
+health_backup_tick(struct skein_admin *admin)
+{
+    struct health_backup *backup = &admin->gauges.backup;
+    bool was_exported = backup->age_s_max > 0;
+    json_decref(read_record(admin, backup));
+    if (backup->age_s_max > 0 && !was_exported)
+        (void)!skein_metrics_add(skein_shard_metrics(), backup, metrics, BASE_COUNT_OF(metrics),
+                                 NULL, 0);
+    if (backup->age_s_max <= 0 && was_exported)
+        skein_metrics_remove(skein_shard_metrics(), backup);
+}
