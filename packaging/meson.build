@@ -30,11 +30,14 @@ endif
 alias_target('installable', installable)
 
 systemd_dir = prefix / 'lib/systemd/system'
-foreach unit : ['skein@.service', 'skein-snapshot.service']
+foreach unit : ['skein@.service', 'skein-prepare@.service', 'skein-snapshot.service']
   configure_file(input: unit + '.in', output: unit,
-    configuration: {'BINDIR': prefix / get_option('bindir')}, install_dir: systemd_dir)
+    configuration: {'BINDIR': prefix / get_option('bindir'),
+      'LIBEXECDIR': prefix / get_option('libexecdir')}, install_dir: systemd_dir)
 endforeach
 install_data('skein-snapshot.timer', install_dir: systemd_dir)
+install_data('skein-backup', install_dir: get_option('bindir'), install_mode: 'rwxr-xr-x')
+install_data('skein-prepare', install_dir: get_option('libexecdir'), install_mode: 'rwxr-xr-x')
 
 pkgconfig = import('pkgconfig')
 # Requires.private would make a static link ask for our libraries' own dependencies too, which

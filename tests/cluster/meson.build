@@ -13,13 +13,15 @@ foreach scenario : ['formation', 'messages']
     timeout: 3600)
 endforeach
 
+test('cluster/guide', find_program('guide_test.py'), args: [skein_exe, 'life'],
+  suite: ['program', 'long'], timeout: 600)
 foreach scenario, tier : {'dns': 'long', 'mdns': 'long', 'seeds': 'long', 'moving': 'soak',
     'return': 'soak', 'witness': 'long', 'witness_by_hand': 'soak', 'example': 'soak',
     'founder': 'soak', 'stuck': 'soak', 'compose': 'soak', 'kubernetes': 'soak'}
   test('cluster/serve_' + scenario, find_program('serve_test.py'), args: [skein_exe, scenario],
     depends: example_cluster, suite: ['program', tier], timeout: 600)
 endforeach
-foreach scenario, tier : {'manifests': 'long', 'kubernetes_tls': 'long', 'secure_cluster': 'long'}
+foreach scenario, tier : {'manifests': 'long', 'kubernetes_tls': 'long'}
   test('cluster/recipe_' + scenario, find_program('recipes_test.py'), args: [skein_exe, scenario],
     suite: ['program', tier], timeout: 600)
 endforeach
@@ -89,6 +91,10 @@ if jansson.found() and have_quic
       'moving_lmdb': ['soak'], 'failures': ['soak']}
     test('partition/backup_' + case, find_program('backup_test.py'), args: [skein_exe, case],
       suite: ['program'] + tiers, timeout: 600)
+  endforeach
+  foreach case : ['pipes', 'owner', 'recipe', 'stale', 'recover_all']
+    test('cluster/offsite_' + case, find_program('offsite_test.py'), args: [skein_exe, case],
+      suite: ['program', 'long'], timeout: 600)
   endforeach
   foreach kind : ['memory', 'lmdb']
     test('partition/directory_' + kind, find_program('directory_test.py'),

@@ -1,11 +1,11 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: Apache-2.0
-"""Goal: the files in deploy/ and the commands of docs/store/secure-cluster.md do what they say.
+"""Goal: the files in deploy/ do what they say.
 
     recipes_test.py SKEIN SCENARIO
 
-The machines are the network namespaces of serve_test.py. Small stand-ins take the place of ssh,
-systemctl and kubectl, and run what the real units and manifests name.
+The machines are the network namespaces of serve_test.py. A small stand-in takes the place of
+kubectl, and runs what the real manifests name.
 """
 import json
 import os
@@ -16,41 +16,8 @@ import subprocess
 import sys
 
 import serve_test
-from serve_test import SKIP, SMALL, TOP, Node, name_server, sh, skein, until
+from serve_test import SKIP, SMALL, TOP, Node, name_server, skein, until
 
-SSH = """host=${1#root@}; shift
-cd / && exec env -i PATH="$PATH" nsenter --net="/run/netns/n${host#db}" sh -c "$*"
-"""
-# Runs the ExecStart lines of a unit, with its EnvironmentFile and its credentials.
-SYSTEMCTL = """eval "unit=\\${$#}"
-case $unit in *.timer) exec test -f "$TOP/packaging/$unit" ;; esac
-instance=${unit#*@}
-text=$(sed -e "s/%i/$instance/g; s/%%/%/g; s/[$][$]/$/g; s|@BINDIR@/||" \\
-    "$TOP/packaging/$(echo "$unit" | sed 's/@.*/@/').service.in")
-field() { echo "$text" | sed -n "s/^$1=-\\?//p"; }
-mkdir -p "/run/credentials/$unit.service" "/var/lib/$(field StateDirectory)"
-for file in "$(field LoadCredential | cut -d: -f2)"/*; do
-    cp "$file" "/run/credentials/$unit.service/secret_${file##*/}"
-done
-set -a
-eval "$(field Environment)"
-. "$(field EnvironmentFile)"
-STATE_DIRECTORY=/var/lib/$(field StateDirectory)
-[ "$(field Type)" = oneshot ] && exec sh -ec "$(field ExecStart)"
-if [ "$1" != enable ]; then
-    kill "$(cat "/run/$unit.pid")"
-    flock "$STATE_DIRECTORY/LOCK" true
-fi
-[ "$1" = stop ] && exit
-log=$SCRATCH/n$instance/log
-: >"$log"
-$(field ExecStart) $SMALL >>"$log" 2>&1 </dev/null &
-echo $! >"/run/$unit.pid"
-until grep -q dashboard "$log"; do
-    if grep "^skein serve:" "$log"; then exit 1; fi
-    sleep 0.1
-done
-"""
 KUBECTL = """case $1 in
 get) cat "$SCRATCH/replicas" ;;
 scale) echo "$5" >"$SCRATCH/replicas" && kill "$(cat "$SCRATCH/skein-$5.pid")" ;;
@@ -169,44 +136,6 @@ def test_kubernetes_tls():
     until("three voters", lambda: roles() == ["voter"] * 3)
     assert [node.process.poll() for node in nodes] == [None, None, None, 0, 0]
     assert in_pod("get", "greeting").strip() == "hello"
-
-
-def test_secure_cluster():
-    need("openssl", "curl", "flock", "redis-cli", "tar")
-    name_server(*(f"--host-record=db{i}.test,10.9.0.{10 + i}" for i in (1, 2, 3, 4)))
-    for i in (1, 2, 3, 4):
-        Node(i, [], program=["true"])
-    # The machines share these folders, which are the test's own. Their files have different names.
-    subprocess.run(["cp", "-a", "/etc", "etc"], stderr=subprocess.DEVNULL, check=False)
-    shutil.rmtree("etc/skein", ignore_errors=True)
-    pathlib.Path("etc/resolv.conf").unlink(missing_ok=True)
-    shutil.copy("resolv.conf", "etc")
-    sh("mount --bind etc /etc")
-    install(ssh=SSH, systemctl=SYSTEMCTL)
-    sh("mount -t tmpfs none /var/lib")
-    page = (TOP / "docs/store/secure-cluster.md").read_text()
-    commands = "".join(re.findall(r"^```sh\n(.*?)^```", page, re.M | re.S))
-    afterwards = """
-        env -i PATH="$PATH" sh -ec '. ./admin.sh; skein cluster members' | grep 'voter *db4'
-        echo AFTERWARDS
-        redis-cli -h db1 -p 7001 PING || true
-        redis-cli -h db1 -p 7001 --tls --cacert ca.pem GET greeting
-        REDISCLI_AUTH=$(cat app.password) redis-cli -h db1 -p 7001 --tls --cacert ca.pem --user app FLUSHALL
-        curl --silent --cacert ca.pem https://db1:7201/metrics
-        # The founder loses its disk.
-        skein cluster can-stop 1 --wait
-        ssh root@db1 'systemctl stop skein@1 && rm -r /var/lib/skein/1 /etc/skein/1.*'
-        send db1 1.env 1.secrets
-        ssh root@db1 systemctl enable --now skein@1
-        skein cluster can-stop 2 --wait
-        ssh root@db2 systemctl stop skein@2
-        skein get greeting --connect db1:7001 --timeout-ms 60000
-    """
-    output = run("sh", "-ec", commands + afterwards, env={"PATH": os.environ["PATH"]})
-    during, _, after = output.partition("AFTERWARDS")
-    assert len(re.findall("^hello$", during, re.M)) == 2, output
-    assert "skein_kv_tls_certificate_expiry_seconds" in during, output
-    assert re.search("requires TLS.*NOAUTH.*NOPERM.*unauthenticated.*hello", after, re.S), output
 
 
 sys.exit(serve_test.main(globals()))

@@ -25,12 +25,10 @@ fail() {
 
 # The units as they would be installed, with this program.
 mkdir "$dir/units" "$dir/state"
-# With DynamicUser, the state directory is a symbolic link.
-ln -s state "$dir/link"
-for unit in 'skein@.service' skein-snapshot.service; do
+for unit in 'skein@.service' 'skein-prepare@.service' skein-snapshot.service; do
     [ -s "$units/$unit" ] || fail "$units/$unit is not there"
-    sed -E "s|(=\|'\| )/[^ ]*/skein |\1$skein |" "$units/$unit" >"$dir/units/$unit"
-    grep -q "$skein " "$dir/units/$unit" || fail "$unit does not run skein"
+    sed -E "s|^(ExecStart=)/[^ ]*/skein |\1$skein |; t; s|^(ExecStart=)/[^ ]*/|\1$packaging/|" \
+        "$units/$unit" >"$dir/units/$unit"
 done
 grep -qx 'StartLimitIntervalSec=0' "$dir/units/skein@.service" || fail "a node on a full disk is given up after five starts"
 cp "$dir/units/skein@.service" "$dir/units/skein@1.service"
@@ -57,22 +55,17 @@ address=$(sed -nE 's/.*listening.* addr=([0-9.:]+).*/\1/p' "$dir/log" | tail -n 
 [ -n "$address" ] || fail "a node does not start: $(tail -n 3 "$dir/log")"
 "$skein" set --connect "$address" k v >/dev/null || fail "no write"
 
-# What the service runs, as systemd would: $$ is a dollar, %% a per cent.
 run_service() {
-    local line
-    while IFS= read -r line; do
-        line=${line#ExecStart=}
-        line=${line//\$\$/\$}
-        STATE_DIRECTORY=$dir/link KEEP_DAYS=14 SKEIN_CONNECT=$1 bash -c "${line//%%/%}" \
-            >>"$dir/out" 2>&1 || return 1
-    done < <(grep '^ExecStart=' "$dir/units/skein-snapshot.service")
+    PATH=${skein%/*}:$PATH STATE_DIRECTORY=$dir/state KEEP_COUNT=1 SKEIN_CONNECT=$1 \
+        "$(sed -n 's/^ExecStart=//p' "$dir/units/skein-snapshot.service")" >>"$dir/out" 2>&1
 }
 
-touch -d '20 days ago' "$dir/state/old.snap"
+old=$dir/state/2020-01-01T000000Z.snap
+touch "$old"
 run_service 127.0.0.1:1 && fail "a backup of nothing"
-[ -e "$dir/state/old.snap" ] || fail "a failed backup removed an old one"
+[ -e "$old" ] || fail "a failed backup removed an old one"
 run_service "$address" || fail "no backup: $(cat "$dir/out")"
-[ -e "$dir/state/old.snap" ] && fail "the old backup is still there"
+[ -e "$old" ] && fail "the old backup is still there"
 [ "$(find "$dir/state" -type f | wc -l)" = 1 ] || fail "not one backup: $(ls "$dir/state")"
 "$skein" snapshot verify "$(find "$dir/state" -name '*.snap')" >/dev/null || fail "not a backup"
 echo "0 faults"

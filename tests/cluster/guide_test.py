@@ -1,0 +1,91 @@
+#!/usr/bin/python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: the commands of docs/store/secure-cluster.md do what they say.
+
+    guide_test.py SKEIN life
+
+The machines are the network namespaces of serve_test.py. Small stand-ins take the place of ssh and
+systemctl, and run what the real units name. tools/vm runs the same steps under systemd.
+"""
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+
+import serve_test
+from serve_test import SKIP, SMALL, TOP, Node, name_server, sh, skein
+
+SSH = """host=${1#root@}; shift
+cd / && exec env -i PATH="$PATH" nsenter --net="/run/netns/n${host#db}" sh -c "$*"
+"""
+# Runs the ExecStart lines of a unit, with its EnvironmentFile and its credentials.
+SYSTEMCTL = """eval "unit=\\${$#}"
+case $unit in *.timer) exec test -f "$TOP/packaging/$unit" ;; esac
+instance=${unit#*@}
+text=$(sed -e "s/%i/$instance/g; s|@BINDIR@/||" \\
+    "$TOP/packaging/$(echo "$unit" | sed 's/@.*/@/').service.in")
+field() { echo "$text" | sed -n "s/^$1=-\\?//p"; }
+mkdir -p "/run/credentials/$unit.service" "/var/lib/$(field StateDirectory)"
+for file in "$(field LoadCredential | cut -d: -f2)"/*; do
+    cp "$file" "/run/credentials/$unit.service/secret_${file##*/}"
+done
+set -a
+. "$(field EnvironmentFile)"
+STATE_DIRECTORY=/var/lib/$(field StateDirectory)
+[ "$(field Type)" = oneshot ] && exec sh -ec "$(field ExecStart)"
+if [ -e "/run/$unit.pid" ]; then
+    case $1 in enable | start) exit ;; esac
+    kill "$(cat "/run/$unit.pid")"
+    flock "$STATE_DIRECTORY/LOCK" true
+    rm "/run/$unit.pid"
+fi
+[ "$1" = stop ] && exit
+log=$SCRATCH/n$instance/log
+: >"$log"
+$(field ExecStart) $SMALL --shards 1 >>"$log" 2>&1 </dev/null &
+echo $! >"/run/$unit.pid"
+until grep -q dashboard "$log"; do
+    if grep "^skein serve:" "$log"; then exit 1; fi
+    sleep 0.1
+done
+"""
+STEPS = """guide=$1/docs/store/secure-cluster.md
+. "$1/tests/machine/guide.bash"
+say() { echo "$*"; }
+fail() { echo "FAULT: $*" && exit 1; }
+guide_set_up; guide_new_secrets; guide_machines; guide_disasters
+"""
+
+
+def install(**scripts):
+    folder = pathlib.Path("bin").absolute()
+    folder.mkdir()
+    (folder / "skein").symlink_to(skein)
+    (folder / "skein-backup").symlink_to(TOP / "packaging/skein-backup")
+    for name, text in scripts.items():
+        (folder / name).write_text(f"#!/bin/sh -e\nTOP='{TOP}' SCRATCH='{os.getcwd()}' "
+                                   f"SMALL='{' '.join(SMALL)}'\n{text}")
+        (folder / name).chmod(0o755)
+    os.environ["PATH"] = f"{folder}:{os.environ['PATH']}"
+
+
+def test_life():
+    if not all(map(shutil.which, ("openssl", "curl", "flock", "redis-cli", "tar", "age", "rclone"))):
+        sys.exit(SKIP)
+    name_server(*(f"--host-record=db{i}.test,10.9.0.{10 + i}" for i in (1, 2, 3, 4)))
+    for i in (1, 2, 3, 4):
+        Node(i, [], program=["true"])
+    # The machines share these folders, which are the test's own. Their files have different names.
+    subprocess.run(["cp", "-a", "/etc", "etc"], stderr=subprocess.DEVNULL, check=False)
+    shutil.rmtree("etc/skein", ignore_errors=True)
+    pathlib.Path("etc/resolv.conf").unlink(missing_ok=True)
+    shutil.copy("resolv.conf", "etc")
+    sh("mount --bind etc /etc")
+    install(ssh=SSH, systemctl=SYSTEMCTL)
+    sh("mount -t tmpfs none /var/lib")
+    pathlib.Path("rclone.conf").write_text(f"[offsite]\ntype = alias\nremote = {os.getcwd()}\n")
+    subprocess.run(["bash", "-c", STEPS, "-", TOP], check=True, timeout=550)
+
+
+sys.exit(serve_test.main(globals()))
