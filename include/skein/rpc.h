@@ -133,6 +133,17 @@ struct skein_rpc_method {
 int skein_rpc_send(struct skein_rpc_call *call, const void *message) SKEIN_MUST_CHECK;
 
 /*
+ * skein_rpc_send_piece - in a handler, send @count bytes of a message that is already encoded, so
+ * that a large one is never in memory as a whole. Exactly @remaining_bytes more must follow in
+ * further calls. It waits while the peer is slow, and does not compress. If the handler returns in
+ * the middle of a message, the stream is reset.
+ * **Returns** as skein_rpc_send; -SKEIN_EINVALID on a client, or if the lengths contradict the last
+ * call; -SKEIN_ETOOBIG for a message of 4 GiB or more.
+ */
+int skein_rpc_send_piece(struct skein_rpc_call *call, const void *data, size_t count,
+                         size_t remaining_bytes) SKEIN_MUST_CHECK;
+
+/*
  * skein_rpc_recv - receive the next message. It belongs to the call, until the next skein_rpc_recv.
  * **Returns** 1; 0 if the peer has sent its last one; a negative code if the call has failed. A
  * client gets the status from skein_rpc_finish in both cases, and a handler returns the code.

@@ -132,6 +132,14 @@ skein_rpc_buffer_append(struct skein_rpc_buffer *buffer, size_t count)
     return buffer->bytes.data + buffer->bytes.end - count;
 }
 
+static void
+write_prefix(char *to, bool is_compressed, size_t count)
+{
+    to[0] = (char)is_compressed;
+    for (size_t i = 0; i < 4; i++)
+        to[1 + i] = (char)(count >> (24 - 8 * i));
+}
+
 int
 rpc_encode(struct skein_rpc_call *call, const void *message)
 {
@@ -155,9 +163,7 @@ rpc_encode(struct skein_rpc_call *call, const void *message)
         count = packed;
         out->end = RPC_PREFIX_BYTES + packed;
     }
-    out->data[0] = (char)(packed > 0);
-    for (size_t i = 0; i < 4; i++)
-        out->data[1 + i] = (char)(count >> (24 - 8 * i));
+    write_prefix(out->data, packed > 0, count);
     return 0;
 }
 
@@ -188,7 +194,7 @@ skein_rpc_send(struct skein_rpc_call *call, const void *message)
     OBJECT_CHECK(call);
     OWNER_CHECK(call->shard);
     bool streams = call->channel ? call->method->client_streams : call->method->server_streams;
-    if (!streams && call->sent_count > 0)
+    if ((!streams && call->sent_count > 0) || call->owed_bytes > 0)
         return -SKEIN_EINVALID;
     if (call->code != RPC_UNDECIDED || call->sending_ended)
         return -SKEIN_ECLOSED;
@@ -201,6 +207,45 @@ skein_rpc_send(struct skein_rpc_call *call, const void *message)
     rc = rpc_write(call, false);
     call->out.bytes.end = 0;
     return rc < 0 ? rpc_end_on(call, rc) : 0;
+}
+
+int
+skein_rpc_send_piece(struct skein_rpc_call *call, const void *data, size_t count,
+                     size_t remaining_bytes)
+{
+    OBJECT_CHECK(call);
+    OWNER_CHECK(call->shard);
+    bool is_first = call->owed_bytes == 0, streams = call->method->server_streams;
+    if (count > UINT32_MAX || remaining_bytes > UINT32_MAX - count)
+        return -SKEIN_ETOOBIG;
+    if (call->channel || (is_first && !streams && call->sent_count > 0) ||
+        (!is_first && count + remaining_bytes != call->owed_bytes))
+        return -SKEIN_EINVALID;
+    if (call->code != RPC_UNDECIDED)
+        return -SKEIN_ECLOSED;
+    call->sent_count += is_first;
+    /* A short response leaves together with its status. */
+    if (is_first && !streams && remaining_bytes == 0 && count <= HTTP_PIECE_BYTES) {
+        char *to = skein_rpc_buffer_append(&call->out, RPC_PREFIX_BYTES + count);
+        if (!to)
+            return rpc_end_on(call, -SKEIN_ENOMEM);
+        write_prefix(to, false, count);
+        if (count > 0)
+            memcpy(to + RPC_PREFIX_BYTES, data, count);
+        return 0;
+    }
+    int rc = 0;
+    call->head_sent = true;
+    call->owed_bytes = count + remaining_bytes;
+    if (is_first) {
+        char prefix[RPC_PREFIX_BYTES];
+        write_prefix(prefix, false, call->owed_bytes);
+        rc = skein_http_write(call->x, prefix, sizeof(prefix), call->deadline_ns);
+    }
+    if (rc < 0 || (rc = skein_http_write(call->x, data, count, call->deadline_ns)) < 0)
+        return rpc_end_on(call, rc);
+    call->owed_bytes = remaining_bytes;
+    return 0;
 }
 
 /* ---- receiving ---- */

@@ -48,6 +48,7 @@ struct skein_rpc_call {
     struct skein_rpc_buffer out; /* the message being sent, with its prefix */
     bool compresses, head_sent, sending_ended;
     uint64_t sent_count;
+    size_t owed_bytes; /* of a message that is being sent in pieces */
 
     struct http_buffer in;
     void *message;

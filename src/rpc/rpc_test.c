@@ -74,6 +74,18 @@ echo(struct skein_rpc_call *call, void *request, void *arg)
         CHECK(&check, skein_rpc_add_trailer(call, "b-bin", details, 1000) == -SKEIN_ETOOBIG);
         return skein_rpc_fail(call, SKEIN_RPC_ABORTED, "%1000s", "has no room either");
     }
+    if (is(request, "pieces") || is(request, "cut short")) {
+        CHECK(&check, skein_rpc_send_piece(call, "p", 1, UINT32_MAX) == -SKEIN_ETOOBIG);
+        CHECK(&check, skein_rpc_send_piece(call, "pi", 2, 4) == 0);
+        CHECK(&check, skein_rpc_send_piece(call, "ec", 2, 3) == -SKEIN_EINVALID);
+        CHECK(&check, skein_rpc_send(call, request) == -SKEIN_EINVALID);
+        return is(request, "pieces") ? skein_rpc_send_piece(call, "eces", 4, 0) : 0;
+    }
+    if (is(request, "piece")) {
+        CHECK(&check, skein_rpc_send_piece(call, "piece", 5, 0) == 0);
+        CHECK(&check, skein_rpc_send_piece(call, "again", 5, 0) == -SKEIN_EINVALID);
+        return 0;
+    }
     if (is(request, "fail"))
         return skein_rpc_fail(call, SKEIN_RPC_ABORTED, " 100%%\r\nx: \xc3\xa9 ");
     return is(request, "mute") ? SKEIN_RPC_OK : skein_rpc_send(call, request);
@@ -172,6 +184,9 @@ statuses(void)
                           SECOND_NS) == SKEIN_RPC_RESOURCE_EXHAUSTED);
     CHECK(&check, code_of(&absent, BYTES("x"), SECOND_NS) == SKEIN_RPC_UNIMPLEMENTED);
     CHECK(&check, code_of(&secret, BYTES("x"), SECOND_NS) == SKEIN_RPC_PERMISSION_DENIED);
+    CHECK(&check, code_of(&echo_method, BYTES("piece"), SECOND_NS) == SKEIN_RPC_OK);
+    CHECK(&check, code_of(&echo_method, BYTES("pieces"), SECOND_NS) == SKEIN_RPC_OK);
+    CHECK(&check, code_of(&echo_method, BYTES("cut short"), SECOND_NS) == SKEIN_RPC_INTERNAL);
     CHECK(&check, code_of(&echo_method, BYTES("mute"), SECOND_NS) == SKEIN_RPC_INTERNAL);
     CHECK(&check, code_of(&echo_method, BYTES("stale"), SECOND_NS) == SKEIN_RPC_UNAVAILABLE);
     CHECK(&check, code_of(&echo_method, BYTES("unknown"), SECOND_NS) == SKEIN_RPC_UNKNOWN);

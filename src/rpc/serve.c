@@ -160,7 +160,8 @@ skein_rpc_dispatch(struct skein_http_exchange *x, void *arg)
     if (rc == 0) {
         int code = run(&call);
         rpc_describe_span(&call, code);
-        rc = send_status(&call, code);
+        /* An error resets the stream. A status cannot follow a part of a message. */
+        rc = call.owed_bytes > 0 ? -SKEIN_EEOF : send_status(&call, code);
     }
     rpc_call_deinit(&call);
     OBJECT_CLOSE(&call);
