@@ -12,6 +12,9 @@
 #include "disk/foreign.h"
 #include "skein/file.h"
 
+/* etcd's clients store a backup with a SHA-256 behind it. The blocks have checksums of their own.
+ */
+#define DIGEST_TRAILER_BYTES 32
 #define SET_VERSION 1u
 #define SET_SIZES_AT 32u
 _Static_assert(SET_SIZES_AT + 8u * CHECKPOINT_SET_MAX <= CHECKPOINT_SET_HEAD_BYTES, "all fit");
@@ -89,6 +92,8 @@ checkpoint_set_open(const char *path, struct checkpoint_set *out_set, char out_w
     else if ((kind = foreign_file_kind(head, (size_t)got))) {
         snprintf(out_why, 512, "%.300s: is not a Skein backup: it is %s", path, kind);
         rc = -SKEIN_EFORMAT;
+    } else if (file_bytes % CHECKPOINT_UNIT_BYTES == DIGEST_TRAILER_BYTES) {
+        set.parts[0].end = file_bytes - DIGEST_TRAILER_BYTES;
     }
     mem_free(head);
     (void)skein_close(handle);
