@@ -15,8 +15,22 @@ subdir('proto')
 # Without src/ in the path, only the public headers can be included.
 etcd_headers = declare_dependency(include_directories: include_directories('../include', '..'),
   sources: etcd_proto_headers, dependencies: etcd_outside)
-etcd_sources = files('wire/buffer.c', 'wire/errors.c', 'wire/message.c')
-etcd_sources += files('wire/json_read.c', 'wire/json_write.c', 'port/gateway.c', 'port/probes.c')
+etcd_sources = files(
+  'wire/buffer.c', 'wire/errors.c', 'wire/json_read.c', 'wire/json_write.c', 'wire/message.c',
+  'state/access.c', 'state/history.c', 'state/lease.c', 'state/machine.c', 'state/range.c',
+  'state/store.c', 'state/txn.c', 'state/upkeep.c', 'state/users.c',
+  'api/announcer.c', 'api/auth.c', 'api/call.c', 'api/election.c', 'api/inbox.c', 'api/interests.c', 'api/kv.c',
+  'api/lease.c', 'api/maintenance.c', 'api/methods.c', 'api/pages.c', 'api/server.c',
+  'api/slices.c', 'api/snapshot.c', 'api/ticker.c', 'api/token.c', 'api/validate.c', 'api/watch.c',
+  'port/gateway.c', 'port/port.c', 'port/probes.c',
+  'program/service.c',
+)
 etcd_lib = static_library('skein_etcd', etcd_sources, etcd_proto_sources, dependencies: etcd_headers)
 etcd = declare_dependency(link_with: etcd_lib, dependencies: [etcd_headers,
   declare_dependency(dependencies: [node, rpc, store_lmdb]).partial_dependency(links: true, link_args: true)])
+skein_etcd_exe = executable('skein-etcd', 'program/dev.c', 'program/main.c', dependencies: etcd,
+  install: true)
+
+if build_tests
+  subdir('tests')
+endif

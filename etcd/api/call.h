@@ -2,7 +2,7 @@
 #ifndef ETCD_API_CALL_H
 #define ETCD_API_CALL_H
 
-#include "etcd/wire/message.h"
+#include "etcd/state/access.h"
 
 /*
  * The API, for any transport. A transport looks a method up in etcd_methods, embeds a struct
@@ -41,7 +41,7 @@ struct etcd_transport {
     int (*send)(struct etcd_call *call, struct etcd_span piece, size_t remaining_bytes);
 };
 
-/* The transport fills all of it. */
+/* The transport fills the first part. */
 struct etcd_call {
     const struct etcd_transport *transport;
     struct etcd_server *server;
@@ -50,6 +50,9 @@ struct etcd_call {
     const char *token;            /* the metadata `token` or `authorization`, or NULL */
     const char *certificate_name; /* the common name of a verified client certificate, or NULL */
     bool requires_leader;         /* the metadata `hasleader` is "true" */
+
+    struct etcd_user user;
+    struct etcd_buffer out; /* the response that is being made */
 };
 
 /* etcd_call_run - serve a call to its end. An error may follow responses, or a part of one. It is

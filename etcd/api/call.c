@@ -1,0 +1,258 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What every call passes through. */
+#include "etcd/api/handlers.h"
+#include "etcd/api/token.h"
+#include "skein/timer.h"
+
+#define CHECK_NS (500 * ETCD_MS)
+#define IMPORT_SLACK_BYTES ((size_t)64 << 10)
+
+enum { HEADER = 1 };
+enum header_field { CLUSTER_ID = 1, MEMBER_ID, REVISION, RAFT_TERM };
+
+/* ---- beginning ---- */
+
+/* A bad token is refused only where credentials are needed, so its holder can still log in. */
+static enum etcd_error
+identify(struct etcd_call *call, struct etcd_arena *arena)
+{
+    struct etcd_store *store;
+    call->user = (struct etcd_user){0};
+    if (!call->token || !call->token[0]) {
+        if (call->certificate_name)
+            call->user.name = etcd_text(call->certificate_name);
+        return ETCD_OK;
+    }
+    enum etcd_error error = etcd_server_store(call->server, ETCD_ANY_AGE, &store);
+    if (error || etcd_token_verify(store, call->token, arena, &call->user))
+        return error;
+    /* This node may lack the secret yet. */
+    error = etcd_server_store(call->server, ETCD_LINEARIZABLE, &store);
+    if (!error && !etcd_token_verify(store, call->token, arena, &call->user))
+        call->user = (struct etcd_user){etcd_text("?"), .password_revision = -1};
+    return error;
+}
+
+static enum etcd_error
+admit(struct etcd_call *call)
+{
+    struct etcd_server *server = call->server;
+    size_t slack = call->method->command == ETCD_COMMAND_IMPORT ? IMPORT_SLACK_BYTES : 0;
+    if (call->request.count > server->limits->request_bytes + slack)
+        return ETCD_TOO_LARGE;
+    if (call->requires_leader) {
+        struct skein_node_status status;
+        skein_node_status(server->node, &status);
+        if (status.leader_node == 0)
+            return ETCD_NO_LEADER;
+        server->is_leaderless = false;
+    }
+    return call->method->is_local ? ETCD_OK : etcd_server_ready(server);
+}
+
+enum etcd_error
+etcd_call_run(struct etcd_call *call)
+{
+    const struct etcd_method *method = call->method;
+    struct etcd_arena arena;
+    void *message = NULL;
+    etcd_arena_init(&arena);
+    call->out = (struct etcd_buffer){0};
+    call->server->call_count++;
+    enum etcd_error error = admit(call);
+    if (!error && !method->client_streams)
+        error = etcd_decode(&arena, method->request_type, call->request, &message);
+    if (!error)
+        error = identify(call, &arena);
+    if (!error)
+        error = method->handle(call, message);
+    if (error == ETCD_CANCELED && call->server->is_stopping)
+        error = ETCD_TIMED_OUT;
+    call->server->failed_count += error && error != ETCD_CANCELED;
+    etcd_buffer_deinit(&call->out);
+    etcd_arena_deinit(&arena);
+    return error;
+}
+
+/* ---- the state ---- */
+
+/* The context needs etcd_context_deinit, whatever the result. */
+static enum etcd_error
+open_context(struct etcd_call *call, enum etcd_freshness freshness,
+             struct etcd_context *out_context)
+{
+    etcd_context_init(out_context, NULL, &call->out);
+    /* The token may be from a node that is ahead of this one. */
+    if (call->user.password_revision >= call->server->meta->auth_revision &&
+        call->user.password_revision > 0)
+        freshness = ETCD_LINEARIZABLE;
+    enum etcd_error error = etcd_server_store(call->server, freshness, &out_context->store);
+    return error ? error : etcd_context_login(out_context, call->user);
+}
+
+enum etcd_error
+etcd_call_query(struct etcd_call *call, enum etcd_freshness freshness, etcd_apply_fn *read,
+                const void *message)
+{
+    struct etcd_context context;
+    struct etcd_store snapshot;
+    enum etcd_error error = open_context(call, freshness, &context);
+    if (!error) {
+        etcd_store_snapshot(context.store, &snapshot);
+        context.store = &snapshot;
+        etcd_call_begin(call, snapshot.meta.revision);
+        error = etcd_store_error(&snapshot, read(&context, message));
+        etcd_store_close(&snapshot);
+    }
+    etcd_context_deinit(&context);
+    return error ? error : etcd_call_send(call, 0);
+}
+
+enum etcd_error
+etcd_call_as_reader(struct etcd_call *call, enum etcd_freshness freshness, struct etcd_keys keys,
+                    struct etcd_store **out_store)
+{
+    struct etcd_context context;
+    enum etcd_error error = open_context(call, freshness, &context);
+    if (!error && !etcd_may(&context, ETCD_READ, keys))
+        error = ETCD_PERMISSION_DENIED;
+    *out_store = context.store;
+    etcd_context_deinit(&context);
+    /* The permission may just have been granted through another node. */
+    if (error == ETCD_PERMISSION_DENIED && freshness != ETCD_LINEARIZABLE)
+        return etcd_call_as_reader(call, ETCD_LINEARIZABLE, keys, out_store);
+    return error ? error : etcd_check_serving(&(*out_store)->meta);
+}
+
+enum etcd_error
+etcd_call_as_user(struct etcd_call *call, enum etcd_freshness freshness,
+                  struct etcd_store **out_store)
+{
+    struct etcd_context context;
+    enum etcd_error error = open_context(call, freshness, &context);
+    *out_store = context.store;
+    etcd_context_deinit(&context);
+    return error;
+}
+
+enum etcd_error
+etcd_call_as_admin(struct etcd_call *call, enum etcd_freshness freshness,
+                   struct etcd_store **out_store)
+{
+    struct etcd_context context;
+    enum etcd_error error = open_context(call, freshness, &context);
+    if (!error && !context.is_admin)
+        error = ETCD_PERMISSION_DENIED;
+    *out_store = context.store;
+    etcd_context_deinit(&context);
+    return error;
+}
+
+enum etcd_error
+etcd_call_write(struct etcd_call *call, enum etcd_command kind, const ProtobufCMessage *message,
+                struct etcd_reply *out_reply)
+{
+    /* `apply` decides, but a stranger's requests should not even fill the log. */
+    if (call->server->meta->auth_enabled &&
+        (call->user.name.count == 0 || call->user.password_revision < 0)) {
+        struct etcd_store *store;
+        enum etcd_error error = etcd_call_as_user(call, ETCD_LINEARIZABLE, &store);
+        *out_reply = (struct etcd_reply){0};
+        if (error)
+            return error;
+    }
+    struct etcd_buffer command = {0};
+    etcd_command_begin(&command, kind, call->user);
+    if (message)
+        etcd_encode(&command, message);
+    else
+        etcd_put_raw(&command, call->request.data, call->request.count);
+    return etcd_server_write(call->server, &command, out_reply);
+}
+
+enum etcd_error
+etcd_call_write_and_respond(struct etcd_call *call, const ProtobufCMessage *message)
+{
+    struct etcd_reply reply;
+    struct etcd_store *store;
+    enum etcd_error error = etcd_call_write(call, call->method->command, message, &reply);
+    /* These take no revision, by which later local reads could tell that they have to wait. */
+    if (!error && etcd_command_needs_admin(call->method->command))
+        (void)etcd_server_store(call->server, ETCD_LINEARIZABLE, &store);
+    if (!error)
+        etcd_put_raw(etcd_call_begin(call, reply.revision), reply.fields.data, reply.fields.count);
+    skein_bytes_unref(&reply.bytes);
+    if (call->out.failed)
+        return ETCD_RESPONSE_TOO_LARGE;
+    return error ? error : etcd_call_send(call, 0);
+}
+
+enum etcd_error
+etcd_handle_write(struct etcd_call *call, void *message)
+{
+    return etcd_call_write_and_respond(call, NULL);
+}
+
+/* ---- responses ---- */
+
+struct etcd_buffer *
+etcd_call_begin(struct etcd_call *call, int64_t revision)
+{
+    struct etcd_buffer *out = &call->out;
+    struct skein_node_status status;
+    skein_node_status(call->server->node, &status);
+    etcd_buffer_clear(out);
+    size_t header = etcd_nest_begin(out, HEADER);
+    etcd_put_number(out, CLUSTER_ID, (int64_t)status.cluster_id);
+    etcd_put_number(out, MEMBER_ID, status.node);
+    etcd_put_number(out, REVISION, revision);
+    etcd_put_number(out, RAFT_TERM, (int64_t)status.term);
+    etcd_nest_end(out, header);
+    return out;
+}
+
+enum etcd_error
+etcd_call_send(struct etcd_call *call, size_t remaining_bytes)
+{
+    if (call->out.failed || call->out.count + remaining_bytes > INT32_MAX)
+        return ETCD_RESPONSE_TOO_LARGE;
+    int rc = call->transport->send(call, etcd_buffer_span(&call->out), remaining_bytes);
+    etcd_buffer_clear(&call->out);
+    return rc < 0 ? ETCD_CANCELED : ETCD_OK;
+}
+
+enum etcd_error
+etcd_call_respond(struct etcd_call *call, int64_t revision, const ProtobufCMessage *message)
+{
+    struct etcd_buffer *out = etcd_call_begin(call, revision);
+    if (message)
+        etcd_encode(out, message);
+    return etcd_call_send(call, 0);
+}
+
+/* ---- long calls ---- */
+
+enum etcd_error
+etcd_call_check(const struct etcd_call *call)
+{
+    if (call->server->is_stopping)
+        return ETCD_STOPPED;
+    if (skein_coarse_now_ns() >= skein_deadline_ns())
+        return ETCD_DEADLINE;
+    if (skein_cancelled())
+        return ETCD_CANCELED;
+    return call->requires_leader && call->server->is_leaderless ? ETCD_NO_LEADER : ETCD_OK;
+}
+
+enum etcd_error
+etcd_call_wait(struct etcd_call *call, struct skein_waitq *queue, uint64_t deadline_ns)
+{
+    uint64_t until_ns = skein_coarse_now_ns() + CHECK_NS;
+    if (deadline_ns < until_ns)
+        until_ns = deadline_ns;
+    etcd_buffer_deinit(&call->out); /* thousands of streams may be idle */
+    int rc = queue ? skein_wait(queue, until_ns) : skein_sleep(until_ns);
+    if (rc == -SKEIN_ETIMEDOUT && skein_now_ns() >= skein_deadline_ns())
+        return ETCD_DEADLINE;
+    return etcd_call_check(call);
+}

@@ -1,0 +1,146 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The service Lease. */
+#include "etcd/state/lease.h"
+
+#include "etcd/api/inbox.h"
+#include "etcd/proto/lease.pb-c.h"
+
+#define RENEW_ATTEMPTS_MAX 3
+
+enum { TIME_TO_LIVE_KEYS = 5, LEASES = 2, LEASE_ID = 1 };
+
+int64_t
+etcd_new_lease_id(void)
+{
+    uint64_t random;
+    skein_entropy(&random, sizeof(random));
+    return (int64_t)(random >> 2 | UINT64_C(1) << 62);
+}
+
+enum etcd_error
+etcd_handle_grant(struct etcd_call *call, void *message)
+{
+    Etcdserverpb__LeaseGrantRequest *request = message;
+    if (request->id == 0)
+        request->id = etcd_new_lease_id();
+    return etcd_call_write_and_respond(call, &request->base);
+}
+
+static enum etcd_error
+renew(struct etcd_call *call, const Skeinetcd__Renew *batch)
+{
+    struct etcd_reply reply = {0};
+    enum etcd_error error = ETCD_TIMED_OUT;
+    /* A renewal may be repeated, which saves the client a new stream after an election. */
+    for (size_t i = 0; i < RENEW_ATTEMPTS_MAX && error == ETCD_TIMED_OUT; i++) {
+        skein_bytes_unref(&reply.bytes);
+        if (!(error = etcd_call_check(call)))
+            error = etcd_call_write(call, ETCD_COMMAND_RENEW, &batch->base, &reply);
+    }
+    uint64_t ttl_s;
+    for (size_t i = 0; !error && i < batch->n_ids && etcd_take_varint(&reply.fields, &ttl_s); i++) {
+        Etcdserverpb__LeaseKeepAliveResponse response =
+            ETCDSERVERPB__LEASE_KEEP_ALIVE_RESPONSE__INIT;
+        response.id = batch->ids[i];
+        response.ttl = (int64_t)ttl_s;
+        error = etcd_call_respond(call, reply.revision, &response.base);
+    }
+    skein_bytes_unref(&reply.bytes);
+    return error;
+}
+
+/* A client renews all its leases on one stream, so the requests that wait share a command. */
+static enum etcd_error
+renew_all(struct etcd_call *call, struct etcd_span requests)
+{
+    Skeinetcd__Renew batch = SKEINETCD__RENEW__INIT;
+    struct etcd_buffer ids = {0};
+    struct etcd_arena arena;
+    struct etcd_field field;
+    enum etcd_error error = ETCD_OK;
+    etcd_arena_init(&arena);
+    for (; !error && etcd_take_field(&requests, &field); batch.n_ids++) {
+        Etcdserverpb__LeaseKeepAliveRequest *request;
+        if (!(error = etcd_decode(&arena, call->method->request_type, field.bytes, &request)))
+            etcd_put_raw(&ids, &request->id, sizeof(request->id));
+    }
+    etcd_arena_deinit(&arena);
+    batch.ids = (int64_t *)ids.data;
+    if (!error)
+        error = ids.failed ? ETCD_NO_MEMORY : renew(call, &batch);
+    etcd_buffer_deinit(&ids);
+    return error;
+}
+
+enum etcd_error
+etcd_handle_keep_alive(struct etcd_call *call, void *message)
+{
+    struct etcd_inbox inbox;
+    struct etcd_span requests;
+    enum etcd_error error = ETCD_OK;
+    etcd_inbox_open(&inbox, call);
+    while (!error && !(error = etcd_inbox_take(&inbox, &requests))) {
+        if (requests.count > 0)
+            error = renew_all(call, requests);
+        else if (inbox.has_ended)
+            break;
+        else
+            error = etcd_inbox_wait(&inbox, SKEIN_NEVER);
+    }
+    etcd_inbox_close(&inbox);
+    return error;
+}
+
+static enum etcd_error
+describe(struct etcd_context *context, const void *message)
+{
+    const Etcdserverpb__LeaseTimeToLiveRequest *request = message;
+    Etcdserverpb__LeaseTimeToLiveResponse response =
+        ETCDSERVERPB__LEASE_TIME_TO_LIVE_RESPONSE__INIT;
+    struct etcd_lease lease;
+    struct etcd_rows rows;
+    if (request->keys && !etcd_may_use_lease(context, ETCD_READ, request->id))
+        return ETCD_PERMISSION_DENIED;
+    response.id = request->id;
+    response.ttl = -1;
+    if (etcd_lease_get(context->store, request->id, &lease)) {
+        response.ttl = etcd_lease_remaining_s(context->store, &lease);
+        response.grantedttl = lease.ttl_s;
+    }
+    etcd_encode(context->out, &response.base);
+    etcd_rows_open(&rows, context->store, etcd_row_numbered(ETCD_ROW_LEASED_KEY, request->id));
+    while (request->keys && etcd_rows_next(&rows))
+        etcd_put_bytes(context->out, TIME_TO_LIVE_KEYS, rows.key);
+    etcd_rows_close(&rows);
+    return etcd_check_serving(&context->store->meta);
+}
+
+enum etcd_error
+etcd_handle_time_to_live(struct etcd_call *call, void *message)
+{
+    return etcd_call_query(call, ETCD_LINEARIZABLE, describe, message);
+}
+
+/* As in etcd, the leases are listed by their deadlines. */
+static enum etcd_error
+list(struct etcd_context *context, const void *message)
+{
+    struct etcd_rows rows;
+    bool may = true;
+    etcd_rows_open(&rows, context->store, etcd_row(ETCD_ROW_DEADLINE));
+    while (may && etcd_rows_next(&rows)) {
+        (void)etcd_row_take_number(context->store, &rows.key);
+        int64_t id = etcd_row_take_number(context->store, &rows.key);
+        may = etcd_may_use_lease(context, ETCD_READ, id);
+        etcd_put_length(context->out, LEASES, etcd_number_size(id));
+        etcd_put_number(context->out, LEASE_ID, id);
+    }
+    etcd_rows_close(&rows);
+    return may ? etcd_check_serving(&context->store->meta) : ETCD_PERMISSION_DENIED;
+}
+
+enum etcd_error
+etcd_handle_leases(struct etcd_call *call, void *message)
+{
+    return etcd_call_query(call, ETCD_LINEARIZABLE, list, message);
+}

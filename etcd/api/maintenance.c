@@ -1,0 +1,214 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The services Cluster and Maintenance. A member's id is its node number. */
+#include <stdio.h>
+
+#include "etcd/api/handlers.h"
+#include "etcd/proto/maintenance.pb-c.h"
+#include "etcd/state/history.h"
+
+#define TRANSFER_NS (5000 * ETCD_MS)
+#define TRANSFER_CHECK_NS (10 * ETCD_MS)
+
+enum { MEMBERS = 2 };
+enum member_field { ID = 1, NAME, PEER_URLS, CLIENT_URLS, IS_LEARNER };
+
+static void
+put_member(struct etcd_buffer *out, struct etcd_server *server, const struct skein_member *member)
+{
+    char address[SKEIN_NODE_ADDRESS_BYTES], text[SKEIN_NODE_ADDRESS_BYTES + 16];
+    size_t begin = etcd_nest_begin(out, MEMBERS);
+    etcd_put_number(out, ID, member->node);
+    snprintf(text, sizeof(text), "node-%u", member->node);
+    etcd_put_bytes(out, NAME, etcd_text(text));
+    snprintf(text, sizeof(text), "skein://%.63s", member->addr);
+    etcd_put_bytes(out, PEER_URLS, etcd_text(text));
+    if (skein_node_client_address(server->node, member->node, address) == 0) {
+        snprintf(text, sizeof(text), "%s://%s", server->scheme, address);
+        etcd_put_bytes(out, CLIENT_URLS, etcd_text(text));
+    }
+    etcd_put_number(out, IS_LEARNER, !member->votes);
+    etcd_nest_end(out, begin);
+}
+
+/* It needs no credentials, because clients ask for the members before they log in. */
+enum etcd_error
+etcd_handle_members(struct etcd_call *call, void *message)
+{
+    const Etcdserverpb__MemberListRequest *request = message;
+    struct skein_member members[SKEIN_REPLICA_NODES_MAX];
+    enum etcd_error error = request->linearizable ? etcd_server_probe(call->server, true) : ETCD_OK;
+    if (error)
+        return error;
+    uint32_t count = skein_members_list(skein_node_replica(call->server->node), members);
+    struct etcd_buffer *out = etcd_call_begin(call, 0);
+    for (uint32_t i = 0; i < count; i++)
+        put_member(out, call->server, &members[i]);
+    return etcd_call_send(call, 0);
+}
+
+static bool
+is_voter(struct skein_replica *replica, uint64_t id)
+{
+    struct skein_member members[SKEIN_REPLICA_NODES_MAX];
+    uint32_t count = skein_members_list(replica, members);
+    for (uint32_t i = 0; i < count; i++)
+        if (members[i].node == id)
+            return members[i].votes;
+    return false;
+}
+
+enum etcd_error
+etcd_handle_status(struct etcd_call *call, void *message)
+{
+    struct skein_replica *replica = skein_node_replica(call->server->node);
+    struct etcd_store *store;
+    struct skein_node_status node;
+    struct skein_replica_status log;
+    struct skein_table_stats table;
+    skein_node_status(call->server->node, &node);
+    enum etcd_error error =
+        etcd_call_as_user(call, node.leader_node ? ETCD_OWN_WRITES : ETCD_ANY_AGE, &store);
+    if (error)
+        return error;
+    skein_replica_status(replica, &log);
+    skein_table_stats(store->table, &table);
+
+    Etcdserverpb__StatusResponse response = ETCDSERVERPB__STATUS_RESPONSE__INIT;
+    Etcdserverpb__DowngradeInfo downgrade = ETCDSERVERPB__DOWNGRADE_INFO__INIT;
+    const char *errors[3];
+    enum etcd_error alarm = etcd_server_alarm(call->server);
+    if (log.leader_node == 0)
+        errors[response.n_errors++] = etcd_error_text(ETCD_NO_LEADER);
+    if (alarm)
+        errors[response.n_errors++] = alarm == ETCD_CORRUPT ? "alarm:CORRUPT" : "alarm:NOSPACE";
+    if (store->meta.is_importing)
+        errors[response.n_errors++] = etcd_error_text(ETCD_IMPORTING);
+    response.errors = (char **)errors;
+    response.version = response.storageversion = (char *)ETCD_VERSION;
+    /* etcdctl divides by the size, so it is never 0. */
+    response.dbsizeinuse =
+        (int64_t)sizeof(store->meta) + store->meta.live_bytes + store->meta.history_bytes;
+    response.dbsize = response.dbsizeinuse;
+    if (response.dbsize < (int64_t)table.file_bytes)
+        response.dbsize = (int64_t)table.file_bytes;
+    response.dbsizequota = store->meta.quota_bytes;
+    response.leader = log.leader_node;
+    response.raftindex = log.commit_index;
+    response.raftterm = log.term;
+    response.raftappliedindex = log.applied_index;
+    response.islearner = !is_voter(replica, node.node);
+    response.downgradeinfo = &downgrade;
+    return etcd_call_respond(call, store->meta.revision, &response.base);
+}
+
+enum etcd_error
+etcd_handle_alarm(struct etcd_call *call, void *message)
+{
+    const Etcdserverpb__AlarmRequest *request = message;
+    if (request->action == ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE ||
+        request->action == ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE)
+        return etcd_call_write_and_respond(call, NULL);
+    struct etcd_store *store;
+    struct etcd_rows rows;
+    struct skein_node_status status;
+    enum etcd_error error = etcd_call_as_user(call, ETCD_LINEARIZABLE, &store);
+    if (error)
+        return error;
+    struct etcd_buffer *out = etcd_call_begin(call, store->meta.revision);
+    bool wants_all = request->alarm == ETCDSERVERPB__ALARM_TYPE__NONE;
+    /* A full quota is the cluster's, and is reported under the leader's id. */
+    skein_node_status(call->server->node, &status);
+    if (store->meta.wanted_bytes > 0 &&
+        (wants_all || request->alarm == ETCDSERVERPB__ALARM_TYPE__NOSPACE))
+        etcd_put_alarm(out, status.leader_node, ETCDSERVERPB__ALARM_TYPE__NOSPACE);
+    etcd_rows_open(&rows, store, etcd_row(ETCD_ROW_ALARM));
+    while (etcd_rows_next(&rows)) {
+        int64_t type = etcd_row_take_number(store, &rows.key);
+        if (wants_all || type == request->alarm)
+            etcd_put_alarm(out, etcd_row_take_number(store, &rows.key), type);
+    }
+    etcd_rows_close(&rows);
+    error = etcd_store_error(store, ETCD_OK);
+    return error ? error : etcd_call_send(call, 0);
+}
+
+/* Nothing needs to be moved. A script that then reads the size should see the compaction's effect.
+ */
+enum etcd_error
+etcd_handle_defragment(struct etcd_call *call, void *message)
+{
+    struct etcd_store *store;
+    enum etcd_error error = etcd_call_as_admin(call, ETCD_LINEARIZABLE, &store);
+    if (!error)
+        error = etcd_call_await_sweep(call);
+    return error ? error : etcd_call_respond(call, call->server->meta->revision, NULL);
+}
+
+static enum etcd_error
+hash_all(struct etcd_context *context, const void *message)
+{
+    Etcdserverpb__HashResponse response = ETCDSERVERPB__HASH_RESPONSE__INIT;
+    if (!context->is_admin)
+        return ETCD_PERMISSION_DENIED;
+    response.hash = etcd_history_hash(context->store, context->store->meta.revision);
+    etcd_encode(context->out, &response.base);
+    return ETCD_OK;
+}
+
+enum etcd_error
+etcd_handle_hash(struct etcd_call *call, void *message)
+{
+    return etcd_call_query(call, ETCD_LINEARIZABLE, hash_all, message);
+}
+
+static enum etcd_error
+hash_at_revision(struct etcd_context *context, const void *message)
+{
+    const Etcdserverpb__HashKVRequest *request = message;
+    Etcdserverpb__HashKVResponse response = ETCDSERVERPB__HASH_KVRESPONSE__INIT;
+    struct etcd_store *store = context->store;
+    enum etcd_error error =
+        context->is_admin ? etcd_check_revision(store, request->revision) : ETCD_PERMISSION_DENIED;
+    if (error)
+        return error;
+    response.hash_revision = request->revision > 0 ? request->revision : store->meta.revision;
+    response.compact_revision = store->meta.compacted;
+    response.hash = etcd_history_hash(store, response.hash_revision);
+    etcd_encode(context->out, &response.base);
+    return ETCD_OK;
+}
+
+enum etcd_error
+etcd_handle_hash_kv(struct etcd_call *call, void *message)
+{
+    return etcd_call_query(call, ETCD_LINEARIZABLE, hash_at_revision, message);
+}
+
+enum etcd_error
+etcd_handle_move_leader(struct etcd_call *call, void *message)
+{
+    const Etcdserverpb__MoveLeaderRequest *request = message;
+    struct skein_replica *replica = skein_node_replica(call->server->node);
+    struct etcd_store *store;
+    struct skein_node_status status;
+    char why[SKEIN_REPLICA_WHY_BYTES];
+    enum etcd_error error = etcd_call_as_admin(call, ETCD_LINEARIZABLE, &store);
+    if (error)
+        return error;
+    skein_node_status(call->server->node, &status);
+    if (!status.leads)
+        return ETCD_NOT_LEADER;
+    if (!is_voter(replica, request->targetid) ||
+        (request->targetid != status.node &&
+         skein_members_transfer(replica, (uint32_t)request->targetid, why) < 0))
+        return ETCD_BAD_TRANSFEREE;
+    uint64_t deadline_ns = skein_deadline_in(TRANSFER_NS);
+    while (status.leader_node != request->targetid) {
+        if (skein_now_ns() >= deadline_ns)
+            return ETCD_TIMED_OUT;
+        if ((error = etcd_call_wait(call, NULL, skein_deadline_in(TRANSFER_CHECK_NS))))
+            return error;
+        skein_node_status(call->server->node, &status);
+    }
+    return etcd_call_respond(call, call->server->meta->revision, NULL);
+}

@@ -1,0 +1,204 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "etcd/api/server.h"
+
+#include <errno.h>
+
+#include "etcd/proto/maintenance.pb-c.h"
+#include "skein/metrics.h"
+
+/* What gRPC reads beyond the limit of a request, so that such a request gets etcd's error. */
+#define REQUEST_SLACK_BYTES ((size_t)512 << 10)
+
+static const struct skein_metric server_rows[] = {
+    {"skein_etcd_calls_total", "Calls that have begun.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct etcd_server, call_count)},
+    {"skein_etcd_failed_calls_total", "Calls that were answered with an error.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct etcd_server, failed_count)},
+    {"skein_etcd_watches", "Watches on this node.", SKEIN_GAUGE,
+     SKEIN_FIELD(struct etcd_server, watch_count)},
+    {"skein_etcd_events_total", "Events sent to watches.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct etcd_server, event_count)},
+};
+
+#define META(field) SKEIN_GAUGE, SKEIN_FIELD(struct etcd_meta, field)
+static const struct skein_metric meta_rows[] = {
+    {"skein_etcd_revision", "The newest revision on this node.", META(revision)},
+    {"skein_etcd_compacted_revision", "The revision of the last compaction.", META(compacted)},
+    {"skein_etcd_keys", "Keys that exist.", META(key_count)},
+    {"skein_etcd_leases", "Leases that exist.", META(lease_count)},
+    {"skein_etcd_live_bytes", "What counts toward the quota.", META(live_bytes)},
+    {"skein_etcd_quota_bytes", "The quota that is in force.", META(quota_bytes)},
+    {"skein_etcd_history_bytes", "Replaced values and deletions.", META(history_bytes)},
+};
+
+int
+etcd_server_start(struct etcd_server *server, struct skein_node *node,
+                  const struct etcd_limits *limits, bool has_tls)
+{
+    static const struct etcd_meta unknown;
+    *server = (struct etcd_server){.node = node, .limits = limits, .meta = &unknown};
+    etcd_interests_init(&server->interests);
+    server->scheme = has_tls ? "https" : "http";
+    skein_scope_init(&server->scope);
+    skein_mutex_init(&server->hashing);
+    skein_mutex_init(&server->saving);
+    int rc = skein_metrics_add(skein_shard_metrics(), server, server_rows,
+                               ETCD_COUNT_OF(server_rows), NULL, 0);
+    if (rc == 0)
+        rc =
+            skein_spawn(&server->scope, "etcd-ticker", etcd_ticker_main, server, SKEIN_STACK_LARGE);
+    if (rc == 0)
+        rc = skein_spawn(&server->scope, "etcd-announcer", etcd_announcer_main, server,
+                         SKEIN_STACK_SMALL);
+    if (rc < 0)
+        etcd_server_stop(server);
+    return rc;
+}
+
+void
+etcd_server_stop(struct etcd_server *server)
+{
+    skein_scope_cancel(&server->scope);
+    skein_scope_join(&server->scope);
+    skein_metrics_remove(skein_shard_metrics(), server);
+    skein_metrics_remove(skein_shard_metrics(), server->meta);
+    etcd_slices_clear(&server->slices);
+    etcd_pages_deinit(&server->pages);
+    skein_budget_deinit(&server->interests.budget);
+}
+
+enum etcd_error
+etcd_error_of(int rc)
+{
+    if (rc >= 0)
+        return ETCD_OK;
+    if (skein_now_ns() >= skein_deadline_ns())
+        return ETCD_DEADLINE;
+    switch (-rc) {
+    case SKEIN_ENOLEADER:
+    case SKEIN_ENOTLEADER:
+        return ETCD_NO_LEADER;
+    case SKEIN_EBUSY:
+    case SKEIN_EAGAIN:
+        return ETCD_TOO_MANY_REQUESTS;
+    case SKEIN_ETOOBIG:
+        return ETCD_TOO_LARGE;
+    case SKEIN_ECANCELED:
+        return ETCD_CANCELED;
+    case SKEIN_ECLOSED:
+    case SKEIN_ELATCHED:
+    case SKEIN_EREMOVED:
+    case EOPNOTSUPP:
+        return ETCD_STOPPED;
+    default:
+        return ETCD_TIMED_OUT;
+    }
+}
+
+/* ---- reading ---- */
+
+enum etcd_error
+etcd_server_store(struct etcd_server *server, enum etcd_freshness freshness,
+                  struct etcd_store **out_store)
+{
+    /* The leader's reply to a write can come before this node has applied it. */
+    bool is_behind =
+        freshness == ETCD_OWN_WRITES && server->meta->revision < server->answered_revision;
+    void *machine = NULL;
+    int rc = skein_node_local(server->node, freshness == ETCD_LINEARIZABLE || is_behind, &machine,
+                              SKEIN_NEVER);
+    if (rc < 0)
+        return etcd_error_of(rc);
+    struct etcd_store *store = machine;
+    if (server->meta != &store->meta) {
+        server->meta = &store->meta;
+        store->observer = etcd_interests_observer(&server->interests);
+        /* A full registry counts the refusal itself. */
+        (void)!skein_metrics_add(skein_shard_metrics(), server->meta, meta_rows,
+                                 ETCD_COUNT_OF(meta_rows), NULL, 0);
+    }
+    *out_store = store;
+    return etcd_store_error(store, ETCD_OK);
+}
+
+enum etcd_error
+etcd_server_ready(struct etcd_server *server)
+{
+    while (!server->is_ready) {
+        struct etcd_store *store;
+        struct skein_node_status status;
+        enum etcd_error error = etcd_server_store(server, ETCD_LINEARIZABLE, &store);
+        if (error)
+            return error;
+        skein_node_status(server->node, &status);
+        Skeinetcd__Adopt adopt = SKEINETCD__ADOPT__INIT;
+        adopt.cluster_id = status.cluster_id;
+        adopt.quota_bytes = (int64_t)server->limits->quota_bytes;
+        if (store->meta.cluster_id == (int64_t)status.cluster_id)
+            server->is_ready = true;
+        else if ((error = etcd_server_write_own(server, ETCD_COMMAND_ADOPT, &adopt.base)))
+            return error;
+    }
+    return ETCD_OK;
+}
+
+enum etcd_error
+etcd_server_probe(struct etcd_server *server, bool linearizable)
+{
+    struct etcd_store *store;
+    if (!linearizable)
+        return etcd_server_store(server, ETCD_ANY_AGE, &store);
+    enum etcd_error error = server->is_stopping ? ETCD_STOPPED : etcd_server_ready(server);
+    return error ? error : etcd_server_store(server, ETCD_LINEARIZABLE, &store);
+}
+
+enum etcd_error
+etcd_server_alarm(const struct etcd_server *server)
+{
+    const struct etcd_meta *meta = server->meta;
+    if (meta->alarms & 1 << ETCDSERVERPB__ALARM_TYPE__CORRUPT)
+        return ETCD_CORRUPT;
+    return meta->alarms != 0 || meta->wanted_bytes > 0 ? ETCD_NO_SPACE : ETCD_OK;
+}
+
+size_t
+etcd_server_request_bytes_max(const struct etcd_server *server)
+{
+    return server->limits->request_bytes + REQUEST_SLACK_BYTES;
+}
+
+/* ---- writing ---- */
+
+enum etcd_error
+etcd_server_write(struct etcd_server *server, struct etcd_buffer *command,
+                  struct etcd_reply *out_reply)
+{
+    const struct skein_partition_request request = {
+        .key = "", .command = command->data, .command_bytes = command->count, .write = true};
+    enum etcd_error error = ETCD_NO_MEMORY;
+    *out_reply = (struct etcd_reply){0};
+    if (!command->failed)
+        error = etcd_error_of(
+            skein_node_request(server->node, &request, &out_reply->bytes, SKEIN_NEVER));
+    etcd_buffer_deinit(command);
+    if (error)
+        return error;
+    out_reply->fields = etcd_span_of_bytes(out_reply->bytes);
+    error = etcd_reply_take(&out_reply->fields, &out_reply->revision);
+    if (server->answered_revision < out_reply->revision)
+        server->answered_revision = out_reply->revision;
+    return error;
+}
+
+enum etcd_error
+etcd_server_write_own(struct etcd_server *server, enum etcd_command kind,
+                      const ProtobufCMessage *message)
+{
+    struct etcd_buffer command = {0};
+    struct etcd_reply reply;
+    etcd_command_begin(&command, kind, (struct etcd_user){0});
+    etcd_encode(&command, message);
+    enum etcd_error error = etcd_server_write(server, &command, &reply);
+    skein_bytes_unref(&reply.bytes);
+    return error;
+}

@@ -1,0 +1,77 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef ETCD_API_SERVER_H
+#define ETCD_API_SERVER_H
+
+#include "etcd/api/call.h"
+#include "etcd/api/pages.h"
+#include "etcd/api/slices.h"
+#include "etcd/state/machine.h"
+#include "skein/node.h"
+#include "skein/sync.h"
+
+/* What the calls of one node share, and their way to the replicated state. */
+
+#define ETCD_MS UINT64_C(1000000)
+
+struct etcd_limits {
+    uint64_t quota_bytes, history_bytes; /* the leader's count */
+    uint64_t request_bytes, txn_op_count;
+    uint64_t progress_ns, token_ns;
+};
+
+struct etcd_server {
+    struct skein_node *node;
+    const struct etcd_limits *limits;
+    const char *scheme; /* of the members' client URLs */
+    struct skein_scope scope;
+    const struct etcd_meta *meta; /* for reports; zeros until the store was first read */
+    int64_t answered_revision;    /* the newest in a reply to this node's writes */
+    bool is_leaderless;           /* for so long that streams with `hasleader` end */
+    bool is_ready, is_stopping;
+    struct etcd_interests interests;
+    struct etcd_slices slices;
+    struct etcd_pages pages;
+    struct skein_mutex hashing, saving; /* one password and one backup at a time */
+    uint64_t call_count, failed_count, watch_count, event_count;
+};
+
+int etcd_server_start(struct etcd_server *server, struct skein_node *node,
+                      const struct etcd_limits *limits, bool has_tls);
+/* etcd_server_stop - after all calls have ended, which streams do once `is_stopping` is set. */
+void etcd_server_stop(struct etcd_server *server);
+
+/* etcd_error_of - translate the result of a call on the node. */
+enum etcd_error etcd_error_of(int rc);
+
+/* etcd_server_ready - wait until this node has caught up once, and the state is this cluster's.
+ * Before that it could show a replay of its log, or a restored state with its old revision. */
+enum etcd_error etcd_server_ready(struct etcd_server *server);
+
+enum etcd_freshness {
+    ETCD_ANY_AGE,
+    ETCD_OWN_WRITES, /* with every write that this node has answered */
+    ETCD_LINEARIZABLE
+};
+
+/* etcd_server_store - get this node's store, to read it until the fiber next suspends. */
+enum etcd_error etcd_server_store(struct etcd_server *server, enum etcd_freshness freshness,
+                                  struct etcd_store **out_store);
+
+struct etcd_reply {
+    int64_t revision;
+    struct etcd_span fields;  /* the response without its header */
+    struct skein_bytes bytes; /* release them, whatever the result */
+};
+
+/* etcd_server_write - replicate @command, from etcd_command_begin, and free it. */
+enum etcd_error etcd_server_write(struct etcd_server *server, struct etcd_buffer *command,
+                                  struct etcd_reply *out_reply);
+/* etcd_server_write_own - replicate a command of the node itself. */
+enum etcd_error etcd_server_write_own(struct etcd_server *server, enum etcd_command kind,
+                                      const ProtobufCMessage *message);
+
+/* The fibers of ticker.c and announcer.c, which run until they are cancelled. */
+void etcd_ticker_main(void *server);
+void etcd_announcer_main(void *arg);
+
+#endif

@@ -1,0 +1,115 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Periodic work. The leader writes a tick whenever the lease clock, an expiry, the quota or the
+ * history needs one. Followers keep the same measurements, so that a new leader goes on at once.
+ */
+#include "etcd/api/server.h"
+#include "etcd/state/history.h"
+#include "etcd/state/lease.h"
+
+#define POLL_NS (100 * ETCD_MS)
+#define CLOCK_STEP_MS_MIN 200
+/* History is freed between one and two of these after its compaction. */
+#define SETTLE_NS (2000 * ETCD_MS)
+#define LEADERLESS_NS (3000 * ETCD_MS)
+#define SWEEP_COUNT_MIN 2000
+#define SWEEP_COUNT_MAX 100000
+
+struct ticker {
+    struct etcd_server *server;
+    int64_t clock_ms;                 /* this reading of the lease clock ... */
+    uint64_t counted_ns;              /* ... includes no time after this */
+    struct etcd_meta recent, settled; /* samples, of which `settled` is SETTLE_NS old at least */
+    uint64_t sampled_ns;
+    int64_t change_count; /* at the last look */
+    uint64_t led_ns;      /* when a leader was last known */
+};
+
+static void
+observe(struct ticker *ticker, const struct etcd_meta *meta, uint64_t now_ns)
+{
+    if (meta->clock_ms != ticker->clock_ms || meta->lease_count == 0 || meta->is_importing) {
+        ticker->clock_ms = meta->clock_ms;
+        ticker->counted_ns = now_ns;
+    }
+    if (now_ns - ticker->sampled_ns >= SETTLE_NS) {
+        ticker->settled = ticker->recent;
+        ticker->recent = *meta;
+        ticker->sampled_ns = now_ns;
+    }
+}
+
+static int64_t
+choose_floor(const struct ticker *ticker, const struct etcd_meta *meta)
+{
+    bool is_long = meta->history_bytes > (int64_t)ticker->server->limits->history_bytes;
+    int64_t floor = meta->floor > 0 ? meta->floor : 0;
+    /* Give up a sixteenth of the revisions at a time, until the rest is small enough. */
+    if (is_long && etcd_history_is_swept(meta) && ticker->settled.revision > floor)
+        floor += (ticker->settled.revision - floor + 15) / 16;
+    if (floor < ticker->settled.compacted)
+        floor = ticker->settled.compacted;
+    return floor > meta->floor ? floor : 0;
+}
+
+/* Returns whether the tick has anything to do. */
+static bool
+plan(struct ticker *ticker, struct etcd_store *store, uint64_t now_ns, Skeinetcd__Tick *tick)
+{
+    const struct etcd_meta *meta = &store->meta;
+    uint64_t elapsed_ms = (now_ns - ticker->counted_ns) / ETCD_MS;
+    /* The sweep must outrun the writers. */
+    uint64_t sweep_count =
+        SWEEP_COUNT_MIN + 2 * (uint64_t)(meta->change_count - ticker->change_count);
+    tick->clock_ms = meta->clock_ms;
+    if (elapsed_ms >= CLOCK_STEP_MS_MIN)
+        tick->elapsed_ms =
+            elapsed_ms < ETCD_CLOCK_STEP_MS_MAX ? elapsed_ms : ETCD_CLOCK_STEP_MS_MAX;
+    tick->quota_bytes = (int64_t)ticker->server->limits->quota_bytes;
+    tick->floor = choose_floor(ticker, meta);
+    tick->sweep_count = sweep_count < SWEEP_COUNT_MAX ? sweep_count : SWEEP_COUNT_MAX;
+    if (tick->quota_bytes != meta->quota_bytes)
+        return true;
+    return !meta->is_importing &&
+           (tick->elapsed_ms > 0 || tick->floor > 0 || !etcd_history_is_swept(meta) ||
+            etcd_lease_first_due(store) != 0);
+}
+
+/* Returns whether a tick was applied, so that more work may wait. */
+static bool
+step(struct ticker *ticker, bool leads)
+{
+    struct etcd_server *server = ticker->server;
+    struct etcd_store *store;
+    if (etcd_server_ready(server) || etcd_server_store(server, ETCD_ANY_AGE, &store))
+        return false;
+    uint64_t now_ns = skein_now_ns();
+    Skeinetcd__Tick tick = SKEINETCD__TICK__INIT;
+    observe(ticker, &store->meta, now_ns);
+    bool is_needed = leads && plan(ticker, store, now_ns, &tick);
+    ticker->change_count = store->meta.change_count;
+    if (!is_needed || etcd_server_write_own(server, ETCD_COMMAND_TICK, &tick.base))
+        return false;
+    /* The next step counts from the proposal, or the clock would lose the time of each commit. */
+    if (tick.elapsed_ms > 0) {
+        ticker->clock_ms += tick.elapsed_ms;
+        ticker->counted_ns = now_ns - (now_ns - ticker->counted_ns) % ETCD_MS;
+    }
+    return true;
+}
+
+void
+etcd_ticker_main(void *server)
+{
+    struct ticker ticker = {.server = server, .clock_ms = -1, .led_ns = skein_now_ns()};
+    bool is_busy;
+    do {
+        struct skein_node_status status;
+        skein_node_status(ticker.server->node, &status);
+        if (status.leader_node != 0)
+            ticker.led_ns = skein_now_ns();
+        ticker.server->is_leaderless = skein_now_ns() - ticker.led_ns >= LEADERLESS_NS;
+        etcd_slices_clear(&ticker.server->slices);
+        is_busy = step(&ticker, status.leads);
+    } while (is_busy || skein_sleep(skein_deadline_in(POLL_NS)) == 0);
+}

@@ -1,0 +1,173 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The HTTP server, and the transport for gRPC. */
+#include "etcd/port/port.h"
+
+#include "skein/memory.h"
+
+#define SECOND_NS UINT64_C(1000000000)
+#define GRPC_TYPE "application/grpc"
+
+struct route {
+    struct skein_rpc_method rpc;
+    const struct etcd_method *method;
+    struct etcd_server *server;
+};
+
+struct etcd_port {
+    struct etcd_server *server;
+    struct skein_http_server *http;
+    struct skein_rpc_server *rpc;
+    struct route routes[];
+};
+
+struct grpc_call {
+    struct etcd_call call; /* first, for the transport's functions */
+    struct skein_rpc_call *rpc;
+};
+
+/* Cuts the common name out of a subject as in RFC 4514, where a backslash escapes a separator. */
+static const char *
+take_common_name(char *subject)
+{
+    while (*subject) {
+        char *attribute = subject, *to = subject;
+        for (; *subject && *subject != ',' && *subject != '+'; subject++) {
+            if (*subject == '\\' && subject[1] && strchr(" \"#+,;<=>\\", subject[1]))
+                subject++;
+            *to++ = *subject;
+        }
+        subject += *subject != '\0';
+        *to = '\0';
+        if (strncmp(attribute, "CN=", 3) == 0)
+            return attribute + 3;
+    }
+    return NULL;
+}
+
+void
+etcd_port_read_metadata(struct etcd_call *call, struct skein_http_exchange *x,
+                        struct skein_identity *identity)
+{
+    const struct skein_http_field *fields;
+    for (size_t i = skein_http_headers(x, &fields); i-- > 0;) {
+        const char *name = fields[i].name;
+        if (strcmp(name, "token") == 0 || (!call->token && strcmp(name, "authorization") == 0))
+            call->token = fields[i].value;
+        else if (strcmp(name, "hasleader") == 0 || strcmp(name, "grpc-metadata-hasleader") == 0)
+            call->requires_leader = strcmp(fields[i].value, "true") == 0;
+    }
+    skein_http_identity(x, identity);
+    if (identity->kind == SKEIN_IDENTITY_CERTIFICATE)
+        call->certificate_name = take_common_name(identity->name);
+}
+
+static struct etcd_span
+span_of(const struct skein_rpc_bytes *message)
+{
+    return message ? (struct etcd_span){message->data, message->count} : (struct etcd_span){0};
+}
+
+static int
+grpc_receive(struct etcd_call *call, struct etcd_span *out_request)
+{
+    void *message;
+    int rc = skein_rpc_recv(((struct grpc_call *)call)->rpc, &message);
+    *out_request = span_of(message);
+    return rc;
+}
+
+static int
+grpc_send(struct etcd_call *call, struct etcd_span piece, size_t remaining_bytes)
+{
+    return skein_rpc_send_piece(((struct grpc_call *)call)->rpc, piece.data, piece.count,
+                                remaining_bytes);
+}
+
+static int
+serve_grpc(struct skein_rpc_call *rpc, void *request, void *arg)
+{
+    static const struct etcd_transport transport = {grpc_receive, grpc_send};
+    const struct route *route = arg;
+    struct grpc_call grpc = {.call = {.transport = &transport,
+                                      .server = route->server,
+                                      .method = route->method,
+                                      .request = span_of(request)},
+                             .rpc = rpc};
+    struct skein_identity identity;
+    etcd_port_read_metadata(&grpc.call, skein_rpc_exchange(rpc), &identity);
+    enum etcd_error error = etcd_call_run(&grpc.call);
+    return error ? skein_rpc_fail(rpc, etcd_error_code(error), "%s", etcd_error_text(error))
+                 : SKEIN_RPC_OK;
+}
+
+static int
+serve_http(struct skein_http_exchange *x, void *arg)
+{
+    const struct etcd_port *port = arg;
+    const char *type = skein_http_header(x, "content-type");
+    if (type && strncmp(type, GRPC_TYPE, strlen(GRPC_TYPE)) == 0)
+        return skein_rpc_dispatch(x, port->rpc);
+    return etcd_gateway_serve(x, port->server);
+}
+
+static int
+add_routes(struct etcd_port *port)
+{
+    struct skein_rpc_server_options options = SKEIN_RPC_SERVER_OPTIONS_INIT;
+    options.message_bytes_max = etcd_server_request_bytes_max(port->server);
+    options.reflection = false;
+    port->rpc = skein_rpc_server_open(&options);
+    int rc = 0;
+    for (size_t i = 0; i < etcd_method_count && rc == 0; i++) {
+        const struct etcd_method *method = &etcd_methods[i];
+        struct route *route = &port->routes[i];
+        route->rpc = (struct skein_rpc_method){.path = method->grpc_path,
+                                               .codec = &skein_rpc_bytes_codec,
+                                               .client_streams = method->client_streams,
+                                               .server_streams = method->server_streams};
+        route->method = method;
+        route->server = port->server;
+        rc = skein_rpc_server_add(port->rpc, &route->rpc, serve_grpc, route);
+    }
+    return rc;
+}
+
+int
+etcd_port_open(struct etcd_port **out_port, struct etcd_server *server, const char *listen,
+               const struct skein_tls_options *tls, char out_why[SKEIN_WHY_BYTES])
+{
+    struct etcd_port *port = skein_zalloc(sizeof(*port) + etcd_method_count * sizeof(struct route));
+    if (!port)
+        return -SKEIN_ENOMEM;
+    port->server = server;
+    struct skein_http_server_options options = SKEIN_HTTP_SERVER_OPTIONS_INIT;
+    options.listen = listen;
+    options.handler = serve_http;
+    options.arg = port;
+    options.tls = tls;
+    options.tls_reload_ns = SECOND_NS;
+    options.name = "etcd";
+    options.all_shards = false;
+    options.stack = SKEIN_STACK_LARGE;
+    /* A client keeps one connection for all its calls and watches, through long idle spells. */
+    options.stream_count_max = 16384;
+    options.memory_bytes_max = UINT64_C(1) << 30;
+    options.idle_ns = 7200 * SECOND_NS;
+    options.ping_ns = 120 * SECOND_NS;
+    options.write_ns = 300 * SECOND_NS;
+    int rc = add_routes(port);
+    if (rc < 0 || (rc = skein_http_server_start(&port->http, &options, out_why)) < 0) {
+        etcd_port_close(port, 0);
+        return rc;
+    }
+    *out_port = port;
+    return skein_http_server_port(port->http);
+}
+
+void
+etcd_port_close(struct etcd_port *port, uint64_t deadline_ns)
+{
+    skein_http_server_stop(port->http, deadline_ns);
+    skein_rpc_server_close(port->rpc);
+    skein_free(port);
+}

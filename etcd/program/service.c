@@ -1,0 +1,212 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "etcd/program/service.h"
+
+#include <stdio.h>
+
+#include "etcd/api/server.h"
+#include "etcd/port/port.h"
+
+struct settings {
+    struct etcd_limits limits;
+    struct etcd_machine_config machine;
+    const char *cert_file, *key_file, *client_ca_file, *crl_file;
+};
+
+struct etcd_service {
+    struct settings settings;
+    struct skein_node_options options;
+    struct etcd_server server;
+    struct etcd_port *port;
+};
+
+static int
+parse_store(const struct skein_option *option, const char *text, void *field, char out_why[256])
+{
+    bool *is_on_disk = field;
+    *is_on_disk = strcmp(text, "lmdb") == 0;
+    if (*is_on_disk || strcmp(text, "memory") == 0)
+        return 0;
+    snprintf(out_why, 256, "memory or lmdb");
+    return -SKEIN_EINVALID;
+}
+
+#define FIELD(member) SKEIN_OPTION_FIELD(struct settings, member)
+#define PEBIBYTE (UINT64_C(1) << 50)
+
+static const struct skein_option rows[] = {
+    {.name = "listen", .fallback = "127.0.0.1:2379"},
+    {.name = "shards", .fallback = "1"},
+    {"store", "NAME", "memory",
+     "Where the keys are kept: memory (with checkpoints on disk), or lmdb for data larger than "
+     "memory. It is fixed when the data directory is created.",
+     parse_store, FIELD(machine.is_on_disk)},
+    {"store-buffer-bytes", "BYTES", "64M",
+     "With --store lmdb, the changes that are collected in memory before they are written.",
+     skein_option_bytes, FIELD(machine.buffer_bytes), 4096, PEBIBYTE},
+    {"quota-bytes", "BYTES", "2G",
+     "The limit of the current keys, values and leases. The leader's value counts.",
+     skein_option_bytes, FIELD(limits.quota_bytes), 1024, PEBIBYTE, .live = true},
+    {"history-bytes", "BYTES", "1G",
+     "The oldest revisions are compacted while replaced and deleted values take more than this. "
+     "The leader's value counts.",
+     skein_option_bytes, FIELD(limits.history_bytes), 1024, PEBIBYTE, .live = true},
+    {"max-request-bytes", "BYTES", "1536K", "The largest request.", skein_option_bytes,
+     FIELD(limits.request_bytes), 1024, 15 << 20},
+    {"max-txn-ops", "N", "128", "The most compares, or operations in a branch, of a transaction.",
+     skein_option_number, FIELD(limits.txn_op_count), 1, 8192, .live = true},
+    {"watch-progress-ms", "MS", "600000",
+     "How often an idle watch with progress_notify is told the revision.", skein_option_number,
+     FIELD(limits.progress_ns), 10, 86400000, ETCD_MS, .live = true},
+    {"auth-token-ms", "MS", "86400000", "How long the token of a login is valid.",
+     skein_option_number, FIELD(limits.token_ns), 1000, UINT64_C(366) * 86400000, ETCD_MS,
+     .live = true},
+    {"tls-cert", "FILE", NULL,
+     "Serve clients with TLS, with this certificate and its intermediates as PEM. Changes to the "
+     "TLS files apply without a restart.",
+     skein_option_text, FIELD(cert_file)},
+    {"tls-key", "FILE", NULL, "The unencrypted private key of --tls-cert.", skein_option_text,
+     FIELD(key_file)},
+    {"tls-client-ca", "FILE", NULL,
+     "Clients must present a certificate from one of these authorities.", skein_option_text,
+     FIELD(client_ca_file)},
+    {"tls-crl", "FILE", NULL, "Revocation lists of the authorities in --tls-client-ca.",
+     skein_option_text, FIELD(crl_file)},
+};
+
+static int
+check_access(const struct settings *settings, struct skein_node *node,
+             char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    const char *problem = NULL;
+    if (!settings->cert_file != !settings->key_file)
+        problem = "--tls-cert and --tls-key need each other";
+    else if (settings->client_ca_file && !settings->cert_file)
+        problem = "--tls-client-ca needs --tls-cert and --tls-key";
+    else if (settings->crl_file && !settings->client_ca_file)
+        problem = "--tls-crl needs --tls-client-ca";
+    if (problem) {
+        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "%s", problem);
+        return -SKEIN_EINVALID;
+    }
+    return settings->client_ca_file
+               ? 0
+               : skein_node_check_open_port(node, "give --tls-cert, --tls-key and --tls-client-ca",
+                                            out_why);
+}
+
+static int
+start(void *arg, struct skein_node *node, const char *listen, char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    struct etcd_service *service = arg;
+    const struct settings *settings = &service->settings;
+    const struct skein_tls_options tls = {
+        .certificate = {.chain_file = settings->cert_file, .key_file = settings->key_file},
+        .ca_file = settings->client_ca_file,
+        .crl_file = settings->crl_file,
+        .allow_tls12 = true, /* as etcd does */
+    };
+    bool has_tls = settings->cert_file != NULL;
+    int rc = check_access(settings, node, out_why);
+    if (rc < 0 || (rc = etcd_server_start(&service->server, node, &settings->limits, has_tls)) < 0)
+        return rc;
+    rc = etcd_port_open(&service->port, &service->server, listen, has_tls ? &tls : NULL, out_why);
+    if (rc < 0)
+        etcd_server_stop(&service->server);
+    return rc;
+}
+
+static void
+stop(void *arg, uint64_t deadline_ns)
+{
+    struct etcd_service *service = arg;
+    service->server.is_stopping = true;
+    etcd_port_close(service->port, deadline_ns);
+    etcd_server_stop(&service->server);
+}
+
+static void
+report_usage(void *arg, struct skein_admin_usage *usage)
+{
+    const struct etcd_server *server = arg;
+    enum etcd_error alarm = etcd_server_alarm(server);
+    usage->request_count = server->call_count;
+    usage->key_count = server->meta->key_count;
+    if (alarm == ETCD_NO_SPACE)
+        usage->warning = "the alarm NOSPACE is raised; delete keys, or raise --quota-bytes";
+    else if (alarm)
+        usage->warning = "an operator has raised the alarm CORRUPT; see etcdctl alarm disarm";
+    else if (server->meta->is_importing)
+        usage->warning = "clients are refused until the import has finished";
+}
+
+static void
+manage(void *arg, struct skein_admin_options *options)
+{
+    options->arg = etcd_service_server(arg);
+    options->usage = report_usage;
+}
+
+static void
+fill_options(struct etcd_service *service)
+{
+    service->options = (struct skein_node_options){
+        .machine = &etcd_machine_ops,
+        .machine_config = &service->settings.machine,
+        .arg = service,
+        .start = start,
+        .stop = stop,
+        .manage = manage,
+        .options = rows,
+        .option_count = ETCD_COUNT_OF(rows),
+        .settings = &service->settings,
+        .settings_bytes = sizeof(service->settings),
+    };
+}
+
+int
+etcd_service_main(int argc, char **argv)
+{
+    struct etcd_service service = {0};
+    fill_options(&service);
+    service.options.env_prefix = "SKEIN_ETCD_";
+    return skein_node_main_with(&service.options, &etcd_machine_extras, argc, argv);
+}
+
+int
+etcd_service_open(struct etcd_service **out_service, int argc, char **argv,
+                  char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    struct etcd_service *service = skein_zalloc(sizeof(*service));
+    if (!service) {
+        snprintf(out_why, SKEIN_REPLICA_WHY_BYTES, "out of memory");
+        return -SKEIN_ENOMEM;
+    }
+    fill_options(service);
+    int rc = skein_node_open_with(&service->server.node, &service->options, &etcd_machine_extras,
+                                  argc, argv, out_why);
+    if (rc < 0)
+        skein_free(service);
+    else
+        *out_service = service;
+    return rc;
+}
+
+void
+etcd_service_close(struct etcd_service *service)
+{
+    if (service)
+        skein_node_close(service->server.node);
+    skein_free(service);
+}
+
+struct skein_node *
+etcd_service_node(struct etcd_service *service)
+{
+    return service->server.node;
+}
+
+struct etcd_server *
+etcd_service_server(struct etcd_service *service)
+{
+    return &service->server;
+}
