@@ -89,6 +89,7 @@ node_discovery_open(struct node *node, char out_why[512])
         .machine_ops = node->service->files,
         .peer_port = settings->peer_listen.port,
         .voter_count = cluster->expect_count,
+        .live_voter_count = &cluster->voter_count,
         .wants_data = cluster->learner};
     struct partition_owner owner;
     if (partition_owner_read(replica->data_dir, &owner, out_why) == 0)

@@ -12,7 +12,7 @@ struct node_settings;
 
 struct node_discovery {
     const char *discover, *secret_path;
-    uint32_t expect_count;
+    uint32_t expect_count, voter_count;
     struct skein_addr gossip; /* port 0: the default */
     bool learner;
 

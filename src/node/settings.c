@@ -169,6 +169,10 @@ static const struct skein_option common_rows[] = {
      "With --discover, the number of voters. The cluster forms once so many nodes have found "
      "each other; further nodes are spares, which take a voter's place when it is free.",
      skein_option_number, FIELD(discovery.expect_count), 1, REPLICA_NODES_MAX},
+    {"voters", "N", "0",
+     "With --discover, the number of voters once the cluster has formed; 0 means --expect. Spares "
+     "are promoted up to it, but no voter is demoted. Change it with skein cluster set.",
+     skein_option_number, FIELD(discovery.voter_count), 0, REPLICA_NODES_MAX, .live = true},
     {"secret-file", "FILE", NULL,
      "With --discover, a file with the secret that admits a node, of at least 16 bytes. White "
      "space around it is ignored. Make one with: openssl rand -hex 32",

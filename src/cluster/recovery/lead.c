@@ -209,6 +209,8 @@ follow_plan(struct reconciler *reconciler, struct replica *replica, const struct
         [PLAN_ADD_LEARNER] = {REPLICA_ADD_LEARNER, "adding a learner"},
     };
     struct skein_cluster_founders founders = {.count = reconciler->options.voter_count};
+    if (reconciler->options.live_voter_count && *reconciler->options.live_voter_count)
+        founders.count = *reconciler->options.live_voter_count;
     if (!founders.count && (!reconciler->cluster->self.formed ||
                             skein_cluster_founders(reconciler->cluster, &founders, 0) < 0))
         return false;

@@ -41,6 +41,8 @@ struct reconciler_options {
     uint32_t kept_node;   /* the number that its replicas of partitions need; 0: any */
     uint32_t voter_count; /* 0: as many as there were founders */
     bool wants_data;      /* as a spare, become a learner */
+    /* Borrowed, and read at every turn. Unless it is NULL or 0, it overrides voter_count. */
+    const uint32_t *live_voter_count;
 };
 
 struct reconciler;
