@@ -112,3 +112,5 @@ foreach name : ['skeinConfig.cmake', 'skeinConfigVersion.cmake']
   configure_file(input: name + '.in', output: name, configuration: cmake_values, format: 'cmake@',
     install_dir: get_option('libdir') / 'cmake/skein')
 endforeach
+
+install_subdir('../deploy/helm/skein/monitoring', install_dir: get_option('datadir') / 'skein')

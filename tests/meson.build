@@ -23,6 +23,7 @@ if build_tests
   endif
   subdir('http')
   subdir('db')
+  subdir('deploy')
   subdir('drill')
   subdir('gdb')
   subdir('inject')

@@ -17,13 +17,9 @@ test('cluster/guide', find_program('guide_test.py'), args: [skein_exe, 'life'],
   suite: ['program', 'long'], timeout: 600)
 foreach scenario, tier : {'dns': 'long', 'mdns': 'long', 'seeds': 'long', 'moving': 'soak',
     'return': 'soak', 'witness': 'long', 'witness_by_hand': 'soak', 'example': 'soak',
-    'founder': 'soak', 'stuck': 'soak', 'compose': 'soak', 'kubernetes': 'soak'}
+    'founder': 'soak', 'stuck': 'soak', 'compose': 'soak'}
   test('cluster/serve_' + scenario, find_program('serve_test.py'), args: [skein_exe, scenario],
     depends: example_cluster, suite: ['program', tier], timeout: 600)
-endforeach
-foreach scenario, tier : {'manifests': 'long', 'kubernetes_tls': 'long'}
-  test('cluster/recipe_' + scenario, find_program('recipes_test.py'), args: [skein_exe, scenario],
-    suite: ['program', tier], timeout: 600)
 endforeach
 test('cluster/deploy', find_program('deploy_test.sh'), suite: 'soak', timeout: 600)
 

@@ -390,10 +390,9 @@ def read_deployment(name):
 
 def deployed(count, arguments):
     """Start nodes with a command line from deploy/."""
-    for folder in ("/run/secrets", "/run/secrets/skein"):
-        os.mkdir(folder)
-        pathlib.Path(folder, "cluster").write_text(SECRET)
-        pathlib.Path(folder, "password").write_text("sesame")
+    os.mkdir("/run/secrets")
+    pathlib.Path("/run/secrets/cluster").write_text(SECRET)
+    pathlib.Path("/run/secrets/password").write_text("sesame")
     return [Node(i, [*arguments, *SMALL], program=[skein]) for i in range(1, count + 1)]
 
 
@@ -405,19 +404,10 @@ def succeeds(node, *command):
 def test_compose():
     name_server(*(f"--host-record=db{i}.test,10.9.0.{10 + i}" for i in (1, 2, 3)))
     service = read_deployment("compose.yaml")["services"]["db1"]
+    assert service["restart"] in ("always", "unless-stopped")
     for node in deployed(3, service["command"]):
         until("the health check",
               lambda node=node: succeeds(node, skein, *service["healthcheck"]["test"][2:]))
-
-
-def test_kubernetes():
-    name_server(*(f"--host-record=skein-{i}.skein-peers.test,10.9.0.{11 + i}" for i in range(4)))
-    pod = read_deployment("kubernetes.yaml")["spec"]["template"]["spec"]
-    nodes = deployed(4, pod["containers"][0]["args"])
-    for node in nodes:
-        for path in ("healthz", "readyz"):
-            url = f"http://{node.ip}:7201/{path}"
-            until(url, lambda url=url: succeeds(nodes[0], "curl", "-f", "--noproxy", "*", url))
 
 
 def main(scenarios):

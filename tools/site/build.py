@@ -40,7 +40,7 @@ def is_example(file: Path) -> bool:
     """A folder may also hold what a user has made there, such as programs and deploy/*.secret."""
     if not file.exists():
         return False
-    if file.is_dir() or file.name in ("Containerfile", "scale-down"):
+    if file.is_dir() or file.name == "Containerfile":
         return True
     return file.suffix in (".c", ".h", ".proto", ".sql", ".yaml") and "_test" not in file.name
 

@@ -1,0 +1,7 @@
+# SPDX-License-Identifier: Apache-2.0
+apiVersion: v2
+name: skein
+description: A replicated, linearizable, Redis-compatible store
+version: 0.4.0
+appVersion: 0.4.0
+kubeVersion: ">=1.27.0-0"

@@ -1,0 +1,130 @@
+# SPDX-License-Identifier: Apache-2.0
+# docs/store/kubernetes.md shows how to use these values.
+
+image:
+  # Required: where you have pushed the image. No public registry has it.
+  repository: ""
+  tag: "" # by default the chart's appVersion
+  digest: "" # sha256:..., which overrides the tag
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+# The name of the Service and the StatefulSet. By default it is RELEASE-skein, or RELEASE if that
+# contains "skein".
+fullnameOverride: ""
+
+# Pods: 1, or 3 to 14. Change this with helm upgrade, and never with kubectl scale.
+replicas: 3
+# How many of them vote: 3, 5 or 7. The others are learners. With partitions, all pods vote.
+voters: 3
+partitions:
+  # Above 0, the keys are divided into at least so many partitions. That cannot be undone.
+  count: 0
+  copies: 3
+
+# Options of skein serve, without the dashes. A change restarts the pods one at a time.
+config:
+  redis-mode: standalone
+  replace-after-ms: 5m
+
+auth:
+  # A Secret with the keys "password" (of the admin "default") and "cluster" (which admits a node).
+  # Without it, the chart generates a Secret, which only helm install and helm upgrade keep stable.
+  existingSecret: ""
+  # A Secret whose key "users" is a --users-file.
+  usersSecret: ""
+
+tls:
+  # A Secret with tls.crt and tls.key. With it, the client port and the HTTP port speak only TLS.
+  existingSecret: ""
+  # The Secret's key with the authority; "" if a public authority has signed the certificate.
+  caKey: ca.crt
+  # A name in the certificate, which the chart's own commands check; by default the Service's.
+  serverName: ""
+
+service:
+  type: ClusterIP
+  port: 7001
+  annotations: {}
+# Whether the pods' addresses are IPv6.
+ipv6: false
+
+persistence:
+  size: 10Gi
+  storageClass: "" # by default the cluster's; "-" for volumes without a class
+
+backup:
+  enabled: false
+  schedule: "17 3 * * *"
+  timeZone: Etc/UTC
+  # Give one of these: an rclone path such as "store:bucket/folder", or a PersistentVolumeClaim.
+  to: ""
+  existingClaim: ""
+  # A Secret with rclone's variables, such as RCLONE_CONFIG_STORE_TYPE.
+  envSecret: ""
+  # Public keys of age. Without any, backups are not encrypted.
+  recipients: []
+  # Older backups are removed, but never the newest keepCount.
+  keepDays: 14
+  keepCount: 3
+  # The cluster is degraded once its newest backup is older.
+  maxAgeHours: 26
+  # A run is ended after this time, so that it cannot block the following runs.
+  timeoutSeconds: 21600
+
+restore:
+  # "latest", or the name of a backup in the place given above. A new cluster starts from it.
+  from: ""
+  # A Secret whose key "identity" is the private key of age.
+  identitySecret: ""
+
+monitoring:
+  # Serve metrics without credentials on port 7401 of each pod. They contain no keys or values.
+  enabled: false
+  # These two need the Prometheus Operator.
+  serviceMonitor: false
+  rules: false
+  # A ConfigMap with the label grafana_dashboard, which Grafana's sidecar imports.
+  dashboard: false
+  # Labels for these three, by which your Prometheus selects them.
+  labels: {}
+  interval: 15s
+  disabledAlerts: []
+
+# The keys may use a little under half of the memory limit.
+resources:
+  requests: {cpu: "1", memory: 2Gi}
+  limits: {memory: 2Gi}
+# How long a pod may take to find its cluster and read its data.
+startupSeconds: 1800
+# How long a pod that is to stop waits for skein cluster can-stop.
+terminationGracePeriodSeconds: 3600
+# "required" gives each pod a machine of its own. "preferred" is for trials on fewer machines.
+antiAffinity: required
+nodeAffinity: {}
+podAnnotations: {}
+
+# The pods that take backups and change the members.
+jobs:
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+  podAnnotations: {}
+
+# The rest applies to the nodes and the jobs alike.
+podLabels: {}
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+serviceAccountName: ""
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+podSecurityContext:
+  runAsNonRoot: true
+  fsGroup: 10001 # null where the platform assigns it
+  # Otherwise every start would open the private data files to the group.
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}

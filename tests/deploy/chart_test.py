@@ -1,0 +1,282 @@
+#!/usr/bin/python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: the chart refuses bad values, and its command lines and scripts do what the manual says.
+
+    chart_test.py SKEIN SCENARIO
+
+Pods are plain processes in the network namespaces of serve_test.py, and this file plays
+Kubernetes' part. kubernetes_test.py has the real one.
+"""
+import json
+import os
+import pathlib
+import shutil
+import signal
+import subprocess
+import sys
+
+import yaml
+from chart import CHART, EVERYTHING, HELM_4, TOP, commands, conda, run
+
+sys.path.insert(0, str(TOP / "tests/cluster"))
+import serve_test  # noqa: E402
+from serve_test import SMALL, Node, name_server, skein, until  # noqa: E402
+
+HELM = conda(HELM_4) / "helm"
+SECRETS = pathlib.Path("/run/secrets/skein")
+
+
+def render(values, release="skein"):
+    text = run(HELM, "template", release, CHART, "--values=-",
+               input=json.dumps({"image": {"repository": "skein"}} | values))
+    return {f"{one['kind']}/{one['metadata']['name']}": one for one in yaml.safe_load_all(text) if one}
+
+
+def pod_of(workload):
+    return workload["spec"].get("jobTemplate", workload)["spec"]["template"]["spec"]
+
+
+def test_values():
+    for values, why in [
+            ({"image": {}}, "image.repository is missing"), ({"replicaCount": 5}, "replicaCount"),
+            ({"replicas": 2}, "two pods"), ({"replicas": 0}, "replicas"), ({"voters": 4}, "voters"),
+            ({"partitions": {"count": 2, "copies": 5}}, "each copy needs a pod"),
+            ({"backup": {"enabled": True}}, "one place"), ({"backup": {"to": "/tmp"}}, "rclone path"),
+            ({"monitoring": {"rules": True}}, "need monitoring.enabled"),
+            ({"config": {"expect": 1}}, "config.expect"), ({"fullnameOverride": "a.b"}, "cannot name")]:
+        try:
+            refusal = f"accepted: {len(render(values))} objects"
+        except AssertionError as error:
+            refusal = str(error)
+        assert why in refusal, (values, refusal)
+    chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
+    assert chart["version"] == chart["appVersion"] in run(skein, "version")
+    run(HELM, "lint", "--strict", CHART, "--values=-", "--set=image.repository=skein", input=json.dumps(EVERYTHING))
+
+    pod = pod_of(render({})["StatefulSet/skein"])
+    [rule] = pod["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+    assert rule["topologyKey"] == "kubernetes.io/hostname"
+    assert pod == pod_of(render({"replicas": 9, "partitions": {"count": 8}})["StatefulSet/skein"]), \
+        "scaling restarts the pods"
+
+    config = {"maxmemory": 4000000000, "redirect": True, "join": False, "redis-mode": None,
+              "sentinel-names": ["a", "b"], "scrub-hours": 0}
+    objects = render(EVERYTHING | {"config": config, "ipv6": True}, "x" * 53)
+    assert all(len(one["metadata"]["name"]) <= 52 for one in objects.values())
+    kinds = {one["kind"]: one for one in objects.values()}
+    args = pod_of(kinds["StatefulSet"])["containers"][0]["args"]
+    assert {"--maxmemory=4000000000", "--redirect", "--sentinel-names=a,b", "--scrub-hours=0"} < set(args), args
+    run(skein, "config", "show", *args[1:])
+    rules = json.dumps(kinds["PrometheusRule"]["spec"])
+    assert "SkeinDown" in rules and "SkeinMemoryFilling" not in rules and "skein.*" not in rules
+    pathlib.Path("rules").write_text(rules)
+    run("promtool", "check", "rules", "rules")
+    assert json.loads(kinds["ConfigMap"]["data"]["skein.json"])["panels"]
+
+
+class Release:
+    def __init__(self, **values):
+        self.values, self.pods, self.machines, self.terminating = values, {}, {}, set()
+        self.dns = name_server(f"--addn-hosts={os.getcwd()}/hosts")
+        self.path = f"{os.path.dirname(skein)}:{TOP}/packaging:{os.environ['PATH']}"
+        until("DNS", lambda: ":0035 " in pathlib.Path("/proc/net/udp").read_text())
+        SECRETS.mkdir(parents=True)
+        (SECRETS / "cluster").write_text(serve_test.SECRET)
+        (SECRETS / "password").write_text("sesame")
+        if "tls" in values:
+            run("sh", "-ec", "kubectl() { :; }\n" + commands("TLS"), cwd=SECRETS)
+        self.apply("install")
+
+    def publish(self):
+        pathlib.Path("hosts").write_text("10.9.0.1 kubernetes.default.test\n" + "".join(
+            f"{pod.ip} skein-{i}.skein-peers.test skein-peers.test {'skein.test' * (i not in self.terminating)}\n"
+            for i, pod in self.pods.items()))
+        self.dns.send_signal(signal.SIGHUP)
+
+    def env(self, container):
+        return ["env", "-i", f"PATH={self.path}", *(
+            f"{one['name']}={one.get('value', '')}" for one in container["env"]), f"HOME={os.getcwd()}"]
+
+    def start(self, i):
+        if i not in self.machines:
+            self.machines[i] = Node(i, [], program=["true"])
+        pod = self.pods[i] = self.machines[i]
+        self.terminating.discard(i)
+        self.publish()
+        for init in self.spec.get("initContainers", []):
+            print(run(*self.env(init), f"POD=skein-{i}", *init["command"], cwd=pod.dir), end="")
+        pod.program = [*self.env(self.container), "skein"]
+        pod.arguments = [*self.container["args"], *SMALL, "--shards=1"]
+        pod.start()
+
+    def inside(self, i):
+        return ["nsenter", f"--net=/run/netns/{self.pods[i].name}", *self.env(self.container)]
+
+    def skein(self, *words, pod=0):
+        return run(*self.inside(pod), "skein", *words).strip()
+
+    def pre_stop(self, i):
+        self.terminating.add(i)
+        self.publish()
+        command = self.container["lifecycle"]["preStop"]["exec"]["command"] if "lifecycle" in self.container else ["true"]
+        return subprocess.Popen([*self.inside(i), *command], stderr=subprocess.PIPE, text=True)
+
+    def delete(self, *ordinals):
+        for i, hook in [(i, self.pre_stop(i)) for i in ordinals]:
+            assert hook.wait(120) == 0
+            self.pods[i].process.terminate()
+            assert self.pods.pop(i).process.wait(120) == 0
+            self.publish()
+
+    def lose(self, i):
+        self.pods.pop(i).kill()
+        self.publish()
+
+    def supervise(self):
+        for pod in self.pods.values():
+            if pod.process.poll() is not None:
+                assert "no member any more" in pod.log().splitlines()[-1]
+                pod.start()
+        return True
+
+    def await_ready(self):
+        for pod in self.pods.values():
+            for probe in (self.container[f"{kind}Probe"]["httpGet"] for kind in ("startup", "liveness", "readiness")):
+                url = f"{probe['scheme']}://{pod.ip}:7201{probe['path']}"
+                until(url, lambda url=url, pod=pod: self.supervise() and serve_test.succeeds(
+                    pod, "curl", "-fk", "--noproxy", "*", url))
+
+    def job(self, workload, **options):
+        [container] = pod_of(workload)["containers"]
+        return subprocess.Popen([*self.env(container), *container["command"]], text=True, **options)
+
+    def hooks(self, event):
+        for one in self.objects.values():
+            if event in one["metadata"].get("annotations", {}).get("helm.sh/hook", ""):
+                job = self.job(one)
+                until(event, lambda job=job: self.supervise() and job.poll() is not None)
+                assert job.returncode == 0
+
+    def apply(self, verb="upgrade", **values):
+        print(f"-- {verb} {values}", flush=True)
+        self.values |= values
+        self.objects = render(self.values)
+        self.hooks(f"pre-{verb}")
+        wanted = set(range(self.objects["StatefulSet/skein"]["spec"]["replicas"]))
+        self.spec = pod_of(self.objects["StatefulSet/skein"])
+        [self.container] = self.spec["containers"]
+        # All at once and without their hook, which is the worst that Kubernetes may do.
+        for i in self.pods.keys() - wanted:
+            self.lose(i)
+        for i in sorted(wanted - self.pods.keys()):
+            self.start(i)
+        self.hooks(f"post-{verb}")
+        self.await_ready()
+
+    def fill(self):
+        for i in range(8):
+            self.skein("set", f"key{i}", str(i))
+
+    def expect(self, voters, learners=0):
+        def is_so():
+            cluster = json.loads(self.skein("api", "get-cluster"))
+            roles = sorted(one["role"] for one in cluster["members"])
+            return cluster["health"] == "ok" and roles == ["learner"] * learners + ["voter"] * voters
+        until(f"{voters} voters and {learners} learners", is_so)
+        assert [self.skein("get", f"key{i}") for i in range(8)] == list("01234567")
+
+
+def await_line(process, text):
+    assert any(text in line for line in process.stderr), f"it ended without saying {text}"
+
+
+def test_life():
+    run("age-keygen", "-o", "identity")
+    os.mkdir("bucket")
+    release = Release(
+        replicas=5, partitions={"count": 2}, tls={"existingSecret": "tls"}, monitoring={"enabled": True},
+        backup={"enabled": True, "to": f":local:{os.getcwd()}/bucket",
+                "recipients": run("age-keygen", "-y", "identity").split()})
+    assert "requires TLS" in release.pods[0].call("PING")
+    curl = ["curl", "-sk", "--noproxy", "*"]
+    assert "skein_version" in run(*curl, f"http://{release.pods[0].ip}:7401/metrics")
+    assert "unauthenticated" in run(*curl, f"https://{release.pods[0].ip}:7201/api/v1/cluster")
+    release.fill()
+    release.skein("cluster", "rebalance")
+    release.expect(5)
+    release.apply(replicas=3)
+    release.expect(3)
+
+    # A pod waits for as long as another is down, and for longer than the script's own patience.
+    release.lose(0)
+    hook = release.pre_stop(2)
+    for _ in range(12):
+        await_line(hook, "no:")
+    release.start(0)
+    assert hook.wait(120) == 0
+    release.expect(3)
+    assert release.job(release.objects["CronJob/skein-backup"]).wait(120) == 0
+
+    # An uninstallation does not wait for a yes that cannot come.
+    release.lose(0)
+    release.delete(1, 2)
+    for pod in release.machines.values():
+        shutil.rmtree(pod.dir / "skein-node")
+    os.mkdir("/run/secrets/age")
+    shutil.copy("identity", "/run/secrets/age")
+    release.apply("install", restore={"from": "latest", "identitySecret": "age"})
+    release.skein("cluster", "rebalance")
+    release.expect(3)
+
+    # A forgotten restore.from does not bring the backup back when the first pod loses its volume.
+    release.skein("set", "newer", "yes")
+    release.lose(0)
+    shutil.rmtree(release.machines[0].dir / "skein-node")
+    release.start(0)
+    release.await_ready()
+    assert release.skein("get", "newer") == "yes"
+
+
+def test_scaling():
+    release = Release(replicas=1)
+    release.fill()
+    job = release.job(render({"replicas": 5})["Job/skein-prepare"], stderr=subprocess.PIPE)
+    await_line(job, "to 3 first")
+    assert job.wait(120) != 0
+    release.apply(replicas=3)
+    release.apply(replicas=5)
+    release.expect(3, 2)
+
+    # The pods that go have the majority of the votes.
+    nodes = [release.skein("api", "get-cluster", "--field=node", pod=i) for i in range(5)]
+    release.skein("cluster", "promote", *nodes[3:], "--wait")
+    release.skein("cluster", "demote", *nodes[:2], "--wait")
+    # Nothing shrinks while a pod that should stay is down.
+    release.lose(1)
+    job = release.job(render({})["Job/skein-prepare"], stderr=subprocess.PIPE)
+    await_line(job, "waiting until skein-1")
+    release.start(1)
+    assert job.wait(120) == 0
+    release.apply(replicas=3)
+    release.expect(3)
+
+    release.apply(replicas=5, voters=5)  # on the volumes of the removed members
+    release.expect(5)
+    release.apply(voters=3)
+    release.expect(3, 2)
+    release.apply(partitions={"count": 2})
+    release.skein("cluster", "rebalance")
+    release.lose(4)
+    release.apply(replicas=4)
+    release.expect(4)
+
+    # A shrink is abandoned after its first step.
+    assert release.job(render(release.values | {"replicas": 3})["Job/skein-prepare"]).wait(120) == 0
+    release.apply("rollback", partitions={})
+    release.expect(4)
+    assert "drain" not in release.skein("cluster", "partitions")
+    release.apply(replicas=5)
+    release.expect(5)
+
+
+sys.exit(serve_test.main(globals()))

@@ -1,0 +1,305 @@
+#!/usr/bin/python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: Helm installs the chart into real Kubernetes, and its pods go through a cluster's life there
+without losing an acknowledged write.
+
+    kubernetes_test.py api                 only the control plane
+    kubernetes_test.py pods [IMAGE.tar]    also a kubelet under QEMU; it needs root, and by default
+                                           builds the package and the image
+"""
+import base64
+import contextlib
+import json
+import os
+import pathlib
+import re
+import shutil
+import socket
+import ssl
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+
+import control_plane
+import yaml
+from chart import CHART, EVERYTHING, HELM_3, HELM_4, TOP, commands, conda, run
+from control_plane import GUEST, HOST, NODE_PORT, PATIENCE, apply, get, until
+
+# One slow machine runs all pods.
+SLOW = {"tick-ms": 500, "shards": 1, "log-level": "info,stall=off", "segment-bytes": "1M", "command-timeout-ms": "60s",
+        "shutdown-timeout-ms": "20s"}
+SMALL = {"requests": {"cpu": "150m", "memory": "128Mi"}, "limits": {"memory": "1Gi"}}
+BASE = {"image": {"repository": "localhost/skein"}, "antiAffinity": "preferred", "config": SLOW, "resources": SMALL}
+TLS = {"tls": {"existingSecret": "skein-tls"}}
+VALUES, WRITES = pathlib.Path("values.yaml"), pathlib.Path("acknowledged")
+
+
+def kubectl(*words):
+    return run("kubectl", *words, timeout=PATIENCE)
+
+
+def shell(text):
+    return run("sh", "-ec", text.replace("deploy/helm/skein", str(CHART)), timeout=2 * PATIENCE)
+
+
+def upgrade(*flags, helm="helm", **changes):
+    VALUES.write_text(json.dumps(json.loads(VALUES.read_text()) | changes))
+    run(helm, "upgrade", "--install", "skein", CHART, "--values", VALUES, "--timeout=30m", *flags, timeout=2 * PATIENCE)
+
+
+def pods():
+    found = get("api/v1/namespaces/default/pods?labelSelector=app.kubernetes.io/name=skein")["items"]
+    return {pod["metadata"]["name"]: pod for pod in found}
+
+
+def identities(kind):
+    return {one["metadata"]["uid"] for one in get(f"api/v1/namespaces/default/{kind}")["items"]
+            if re.search(r"skein(-\d+)?$", one["metadata"]["name"])}
+
+
+def secret():
+    return get("api/v1/namespaces/default/secrets/skein")["data"]
+
+
+def uninstall(helm="helm"):
+    run(helm, "uninstall", "skein")
+    until("the pods' end", lambda: not pods())
+    assert identities("persistentvolumeclaims") and secret()
+    kubectl("delete", "persistentvolumeclaims,jobs", "--all")
+
+
+def apply_released(name):
+    """A manifest of release 0.3.0, with this tree's image, and fitted to one machine."""
+    commit = (TOP / "tests/compat/0.3.0/commit").read_text().strip()
+    objects = list(yaml.safe_load_all(run("git", "-C", TOP, "show", f"{commit}:deploy/{name}")))
+    spec = objects[-1]["spec"]
+    spec["replicas"] = 3
+    del spec["template"]["spec"]["affinity"]
+    [container] = spec["template"]["spec"]["containers"]
+    version = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
+    container.update(image=f"localhost/skein:{version}", resources=SMALL)
+    container["args"] += [f"--{option}={value}" for option, value in SLOW.items()]
+    container["startupProbe"]["timeoutSeconds"] = 5
+    apply(*objects)
+    until("the manifest's pods", lambda: len(pods()) == 3)
+
+
+def move_to_chart(values):
+    VALUES.write_text(json.dumps(BASE | {"auth": {"existingSecret": "skein"}} | values))
+    before = identities("persistentvolumeclaims"), identities("services"), secret()
+    shell(commands("From the Kubernetes manifests", TOP / "docs/store/upgrades.md"))
+    until("their adoption", lambda: all("ownerReferences" in pod["metadata"] for pod in pods().values()))
+    assert before == (identities("persistentvolumeclaims"), identities("services"), secret())
+
+
+# ---- without a kubelet ----
+
+def every_object():
+    """The Prometheus Operator's kinds are defined without their schemas."""
+    apply(*({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+             "metadata": {"name": f"{kind.lower()}s.monitoring.coreos.com"},
+             "spec": {"group": "monitoring.coreos.com", "scope": "Namespaced",
+                      "names": {"kind": kind, "plural": f"{kind.lower()}s"},
+                      "versions": [{"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": {
+                          "type": "object", "x-kubernetes-preserve-unknown-fields": True}}}]}}
+            for kind in ("ServiceMonitor", "PrometheusRule")))
+    kubectl("wait", "--for=condition=Established", "crd", "--all")
+    text = run("helm", "template", "x" * 53, CHART, "--values=-", input=json.dumps(BASE | EVERYTHING))
+    run("kubectl", "create", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-f-", input=text)
+
+
+def both_helms():
+    for helm in (conda(HELM_3) / "helm", "helm"):
+        VALUES.write_text(json.dumps({"image": BASE["image"]}))
+        upgrade(helm=helm)
+        until("three pods", lambda: len(pods()) == 3)
+        first = secret()
+        upgrade("--no-hooks", helm=helm, **EVERYTHING)
+        until("five pods", lambda: len(pods()) == 5)
+        run(helm, "rollback", "skein", "--no-hooks")
+        kubectl("delete", "statefulset", "skein", "--cascade=orphan")
+        upgrade("--no-hooks", helm=helm, persistence={"size": "20Gi"})
+        assert secret() == first
+        uninstall(helm)
+
+
+def adoption():
+    apply_released("kubernetes-tls.yaml")
+    move_to_chart(TLS | {"backup": {"enabled": True, "existingClaim": "skein-backups"}})
+    upgrade("--no-hooks", replicas=4)
+    uninstall()
+
+
+# ---- with a kubelet ----
+
+@contextlib.contextmanager
+def client():
+    """Through kube-proxy, to any ready pod."""
+    connection = socket.create_connection((GUEST, NODE_PORT), 90)
+    if "tls" in json.loads(VALUES.read_text()):
+        connection = ssl.create_default_context(cafile="ca.crt").wrap_socket(connection, server_hostname="skein")
+    with connection, connection.makefile("rb") as replies:
+        def call(line):
+            connection.sendall(f"{line}\r\n".encode())
+            reply = replies.readline()
+            if reply[:1] in (b"", b"-"):
+                raise ConnectionError(reply)
+            return (replies.read(int(reply[1:]) + 2) if reply[:1] == b"$" else reply[1:]).decode().strip()
+        call("AUTH " + base64.b64decode(secret()["password"]).decode())
+        yield call
+
+
+def ask(line):
+    def attempt():
+        with client() as call:
+            return call(line)
+    return until(line[:40], attempt)
+
+
+def written():
+    return WRITES.read_text().split()
+
+
+@contextlib.contextmanager
+def writing():
+    def write():
+        while not done.wait(1):
+            with contextlib.suppress(OSError), client() as call, WRITES.open("a") as file:
+                while not done.wait(2):
+                    key = time.monotonic_ns()
+                    call(f"SET {key} 1")
+                    print(key, file=file, flush=True)
+    done = threading.Event()
+    thread = threading.Thread(target=write)
+    thread.start()
+    try:
+        await_writes(1)
+        yield
+    finally:
+        done.set()
+        thread.join()
+
+
+def await_writes(count):
+    goal = len(written()) + count
+    until("writes", lambda: len(written()) >= goal)
+
+
+def expect_voters(count):
+    def is_so():
+        cluster = json.loads(ask("SKEIN API get-cluster"))
+        return cluster["health"] == "ok" and [one["role"] for one in cluster["members"]] == ["voter"] * count
+    kubectl("rollout", "status", "statefulset/skein")
+    until(f"{count} healthy voters", is_so)
+    keys = written()
+    assert ask("EXISTS " + " ".join(keys)) == str(len(keys)), "an acknowledged write is lost"
+    print(f"{count} voters have all {len(keys)} acknowledged writes", flush=True)
+
+
+def install():
+    apply({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "outside"}, "spec": {
+        "type": "NodePort", "selector": {"app.kubernetes.io/name": "skein"},
+        "ports": [{"port": 7001, "nodePort": NODE_PORT}]}})
+    shell(commands("TLS"))
+    run("age-keygen", "-o", "identity")
+    kubectl("create", "secret", "generic", "store", "--from-literal=RCLONE_CONFIG_STORE_TYPE=webdav",
+            f"--from-literal=RCLONE_CONFIG_STORE_URL=http://{HOST}:8080")
+    WRITES.write_text("")
+    VALUES.write_text(json.dumps(BASE | TLS | {"monitoring": {"enabled": True}, "backup": {
+        "enabled": True, "to": "store:skein", "envSecret": "store",
+        "recipients": run("age-keygen", "-y", "identity").split()}}))
+    assert shell(commands("Install")).count(" voter ") == 3
+    with writing():
+        expect_voters(3)
+
+
+def restart_with_a_pod_down():
+    with writing():
+        kubectl("cordon", "guest")
+        kubectl("delete", "pod", "skein-0")
+        upgrade("--no-hooks", config=SLOW | {"join": True})
+        until("the rolling update", lambda: "deletionTimestamp" in pods()["skein-2"]["metadata"])
+        await_writes(15)  # each needs the vote of skein-2
+        assert "deletionTimestamp" in pods()["skein-2"]["metadata"]
+        kubectl("uncordon", "guest")
+        expect_voters(3)
+
+
+def scale():
+    before = identities("pods")
+    with writing():
+        upgrade(replicas=4, partitions={"count": 2})
+        until("the new pod's share", lambda: sum(
+            node["replicas"] > 0 for node in json.loads(ask("SKEIN API list-partitions"))["nodes"]) == 4)
+        expect_voters(4)
+        upgrade(replicas=3)
+        expect_voters(3)
+    assert identities("pods") == before, "scaling has restarted a pod"
+
+
+def backup_and_restore():
+    os.makedirs("bucket", exist_ok=True)
+    control_plane.start("rclone", "serve", "webdav", "--config=", "--addr=127.0.0.1:8080", "bucket")
+    kubectl("create", "job", "now", "--from=cronjob/skein-backup")
+    kubectl("wait", "--for=condition=Complete", "job/now", "--timeout=30m")
+    assert max(pathlib.Path("bucket/skein").iterdir()).read_bytes().startswith(b"age-encryption")
+    uninstall()
+    kubectl("create", "secret", "generic", "age", "--from-file=identity")
+    upgrade(restore={"from": "latest", "identitySecret": "age"}, partitions={})
+    expect_voters(3)
+    uninstall()
+
+
+def from_the_manifest():
+    WRITES.write_text("")
+    VALUES.write_text("{}")
+    apply_released("kubernetes.yaml")
+    kubectl("rollout", "status", "statefulset/skein")
+    with writing():
+        move_to_chart({})
+        expect_voters(3)
+    assert all("lifecycle" in pod["spec"]["containers"][0] for pod in pods().values())
+
+
+STEPS = {"api": [every_object, both_helms, adoption],
+         "pods": [install, restart_with_a_pod_down, scale, backup_and_restore, from_the_manifest]}
+
+
+def inside(scenario, image=None):
+    try:
+        control_plane.start_control_plane()
+        if image:
+            control_plane.start_machine(image)
+        for step in STEPS[scenario]:
+            step()
+            print(f"ok: {step.__name__}", flush=True)
+    except Exception:
+        subprocess.run("tail -n 20 *.log; kubectl get pods,events; kubectl logs --prefix --tail 30 "
+                       "--all-containers --selector app.kubernetes.io/name", shell=True, check=False)
+        raise
+
+
+def outside(scenario, image=None):
+    """Does all that needs the network, and then enters the namespaces."""
+    unshare = ["unshare", *["--map-root-user"] * (os.getuid() != 0), "--net", "--pid", "--fork", "--kill-child",
+               "--mount-proc"]
+    if not shutil.which("etcd") or subprocess.run([*unshare, "true"], check=False).returncode:
+        return 77
+    for packages in ([HELM_3], [HELM_4], control_plane.KUBERNETES):
+        conda(*packages)
+    if scenario == "pods" and (status := subprocess.run([TOP / "tests/deploy/machine.sh"], check=False).returncode):
+        return status
+    with tempfile.TemporaryDirectory() as scratch:
+        if scenario == "pods" and not image:
+            image = f"{scratch}/image.tar"
+            run("make", "deb", f"BUILD={scratch}/build", cwd=TOP, timeout=PATIENCE)
+            run(TOP / "packaging/make-image", *pathlib.Path(scratch).glob("build/deb/skein_*.deb"), image)
+        arguments = [scenario, os.path.abspath(image)] if image else [scenario]
+        return subprocess.run([*unshare, sys.executable, os.path.abspath(__file__), *arguments], cwd=scratch,
+                              check=False).returncode
+
+
+if __name__ == "__main__":
+    sys.exit((inside if os.getpid() == 1 else outside)(*sys.argv[1:]))
