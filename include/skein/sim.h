@@ -170,6 +170,10 @@ void skein_sim_fail(struct skein_sim *sim, const char *format, ...)
 /* skein_sim_calm - check whether all faults are healed and no more will be injected. */
 bool skein_sim_calm(const struct skein_sim *sim);
 
+/* skein_sim_protect_disk - from now on, SKEIN_SIM_REFORMAT and SKEIN_SIM_ROT are plain power losses
+ * for @node. Protect a majority, because no replicated service survives the loss of all copies. */
+void skein_sim_protect_disk(struct skein_sim *sim, uint32_t node);
+
 /* ---- marks and fault points ---- */
 
 /*

@@ -117,6 +117,15 @@ skein_sim_fail(struct skein_sim *sim, const char *format, ...)
     sim_world_stop(&sim->world);
 }
 
+void
+skein_sim_protect_disk(struct skein_sim *sim, uint32_t node)
+{
+    OBJECT_CHECK_LENT(sim);
+    USAGE_REQUIRE(node >= 1 && node <= sim->options.node_count,
+                  "there is no such node; give a number from 1 to node_count");
+    sim->nodes[node - 1].is_disk_protected = true;
+}
+
 bool
 skein_sim_calm(const struct skein_sim *sim)
 {

@@ -12,6 +12,7 @@ struct user_node {
     uint32_t number;
     struct sim_host *host;
     struct sim_event restart_event;
+    bool is_disk_protected;
 };
 
 /* A node_main that returned an error. */

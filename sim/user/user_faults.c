@@ -101,7 +101,7 @@ lose_power(struct skein_sim *sim, enum skein_sim_fault fault, struct user_node *
     if (fault == SKEIN_SIM_TORN)
         torn = (uint32_t)sim_draw(&sim->world, 300, 1000);
     user_node_crash(node, true, torn);
-    if (node->host->state != SIM_HOST_DOWN)
+    if (node->host->state != SIM_HOST_DOWN || node->is_disk_protected)
         return;
     if (fault == SKEIN_SIM_REFORMAT)
         sim_disk_wipe(node->host->disk);

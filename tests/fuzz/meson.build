@@ -4,7 +4,12 @@
 fuzz_flags = ['-fsanitize=fuzzer,address,undefined', '-fno-sanitize-recover=undefined']
 foreach source : run_command('sh', '-c', 'cd "$1" && ls *_fuzz.c', '-', meson.current_source_dir(),
     check: true).stdout().split()
+  is_etcd = source.startswith('etcd_')
+  if is_etcd and not have_etcd
+    continue
+  endif
   executable('fuzz_' + source.replace('_fuzz.c', ''), source, include_directories: inc,
-    link_with: libskein_parts + libskein_sim_parts, dependencies: app_dependencies + libskein_deps,
+    link_with: libskein_parts + libskein_sim_parts,
+    dependencies: app_dependencies + libskein_deps + (is_etcd ? [etcd] : []),
     c_args: fuzz_flags, link_args: fuzz_flags)
 endforeach

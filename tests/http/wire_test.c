@@ -334,6 +334,35 @@ reset_under_tls(void)
     skein_stream_close(stream);
 }
 
+static int
+await_departure(struct skein_http_exchange *x, void *arg)
+{
+    const char *body;
+    EXPECT(skein_http_wait_gone(x, soon()) == -SKEIN_EINVALID);
+    EXPECT(skein_http_body(x, &body, NULL, soon()) == 0);
+    rig.count++;
+    rig.result = skein_http_wait_gone(x, skein_deadline_in(SECOND));
+    rig.done_count++;
+    return 0;
+}
+
+/* A request that comes during the wait is no departure, and is served next. */
+static void
+departure(void)
+{
+    static const char request[] = "POST /wait HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\nx";
+    rig_route("POST", "/wait", await_departure);
+    rig_start();
+    struct skein_stream *stream = rig_connect(request);
+    WAIT_UNTIL(rig.count == 1);
+    EXPECT(skein_stream_write(stream, request, strlen(request), soon()) == 0);
+    WAIT_UNTIL(rig.count == 2);
+    EXPECT(rig.result == -SKEIN_ETIMEDOUT);
+    skein_stream_close(stream);
+    WAIT_UNTIL(rig.done_count == 2);
+    EXPECT(rig.result == 0);
+}
+
 int
 main(int argc, char **argv)
 {
@@ -341,6 +370,7 @@ main(int argc, char **argv)
         {"requests", requests, ONLY_H1},
         {"cut_body_without_framing", cut_body_without_framing, ONLY_H1 | ON_KERNEL},
         {"reset_under_tls", reset_under_tls, ONLY_H1 | ON_KERNEL | ALL_TRANSPORTS},
+        {"departure", departure, ONLY_H1 | IN_SIMULATOR},
         {"sizes", sizes, ONLY_H1},
         {"byte_by_byte", byte_by_byte, ONLY_H1 | IN_SIMULATOR},
         {"continue_is_sent_on_demand", continue_is_sent_on_demand, ONLY_H1},

@@ -532,6 +532,8 @@ static void
 count_through_faults(struct site *site)
 {
     struct writer *writer = &writers[site->number - 1];
+    if (site->number > 1)
+        skein_sim_protect_disk(site->sim, site->number);
     if (open_site(site, THREE " --keep-log-bytes 0 --command-timeout-ms 500") < 0)
         return;
     while (!writers[0].has_ended || !writers[1].has_ended || !writers[2].has_ended) {
@@ -597,7 +599,7 @@ test_faults(void **state)
     uint64_t reopened = skein_sim_reached("counter.reopened");
     for (uint64_t seed = 1; seed <= 6; seed++) {
         memset(writers, 0, sizeof writers);
-        simulate(count_through_faults, 3, seed, SKEIN_SIM_FAULTS_USUAL);
+        simulate(count_through_faults, 3, seed, SKEIN_SIM_FAULTS_USUAL | SKEIN_SIM_REFORMAT);
     }
     assert_true(skein_sim_reached("counter.reopened") > reopened);
 }

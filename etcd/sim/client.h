@@ -1,0 +1,66 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef ETCD_SIM_CLIENT_H
+#define ETCD_SIM_CLIENT_H
+
+#include "etcd/proto/pair.pb-c.h"
+#include "etcd/sim/record.h"
+#include "etcd/wire/message.h"
+#include "skein/sim.h"
+
+/* The clients of a simulation. They run on one machine, and reach the nodes with gRPC. */
+
+#define CLIENT_MS UINT64_C(1000000)
+#define CLIENT_PORT 2379
+
+struct clients {
+    struct skein_sim *sim;
+    struct record *record;
+    uint32_t node_count;
+    struct skein_rpc_channel *channels[SKEIN_SIM_NODES_MAX];
+    int64_t seen;     /* the newest revision that any of them knows */
+    bool has_stopped; /* no more requests are sent, and the watches end once they reach `seen` */
+    int64_t last_value, last_lease;
+    int64_t leases[3]; /* that were granted lately, or 0 */
+};
+
+static inline int64_t
+client_draw(int64_t low, int64_t high)
+{
+    return low + (int64_t)(skein_random() % (uint64_t)(high - low + 1));
+}
+
+static inline bool
+client_one_in(int64_t count)
+{
+    return client_draw(1, count) == 1;
+}
+
+/* ---- client.c ---- */
+
+extern const struct skein_rpc_codec client_codec;
+
+void client_pause(int64_t ms_max);
+/* client_see - note that @revision exists. */
+void client_see(struct clients *clients, int64_t revision);
+/* client_keys - the key and the range_end of the keys @first to @last. */
+void client_keys(int64_t first, int64_t last, ProtobufCBinaryData *out_key,
+                 ProtobufCBinaryData *out_end);
+/* client_pair - decode @pair, which may be NULL. Bytes that no client wrote fail the run. */
+struct model_pair client_pair(struct clients *clients, const Mvccpb__KeyValue *pair);
+/* client_send - record @given, send it to @node (from 0), and return it with its outcome. */
+const struct request *client_send(struct clients *clients, uint32_t node,
+                                  const struct request *given);
+
+/* ---- watcher.c: fibers that take a struct clients ---- */
+
+/* watcher_record_history - fill the record's revisions. */
+void watcher_record_history(void *clients);
+/* watcher_run_random - record the deliveries of several watches on one stream. */
+void watcher_run_random(void *clients);
+
+/* ---- workload.c ---- */
+
+/* workload_run - run all clients until the faults have ended and the cluster is at rest. */
+int workload_run(struct skein_sim *sim, uint32_t node_count, struct record *record);
+
+#endif

@@ -1,0 +1,97 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The simulated cluster. A seed's low digits choose its shape, so a few seeds in a row differ. */
+#include "etcd/sim/sim.h"
+
+#include "etcd/program/service.h"
+#include "etcd/sim/client.h"
+#include "skein/file.h"
+
+struct run {
+    struct skein_sim_options options;
+    struct record *record;
+};
+
+struct skein_sim_options
+etcd_sim_options(uint64_t seed)
+{
+    return (struct skein_sim_options){.seed = seed,
+                                      .node_count = seed % 7 == 0 ? 5 : 3,
+                                      .faults = SKEIN_SIM_FAULTS_ALL,
+                                      .faults_ns = 10000 * CLIENT_MS,
+                                      .fault_gap_ns_max = (seed % 3 + 1) * 700 * CLIENT_MS};
+}
+
+/* Small limits make checkpoints, snapshots and progress reports frequent. */
+static void
+write_flags(const struct skein_sim_options *options, uint32_t number, struct model_text *out)
+{
+    model_say(out,
+              "--preset testing --tick-ms 40 --allow-plaintext --data etcd --listen 0.0.0.0:%d "
+              "--command-timeout-ms 800 --watch-progress-ms 400 --checkpoint-entries 60 "
+              "--keep-log-bytes 0 --segment-bytes 256K",
+              CLIENT_PORT);
+    if (options->seed % 2 == 0)
+        model_say(out, " --store lmdb --store-buffer-bytes 64K");
+    if (options->seed % 5 == 0)
+        model_say(out, " --quota-bytes 64K");
+    model_say(out, " --node %u --peers ", number);
+    for (uint32_t i = 1; i <= options->node_count; i++)
+        model_say(out, "%s%u=10.0.0.%u:2380", i > 1 ? "," : "", i, i);
+}
+
+/* The only node whose disk may rot or be replaced. */
+static uint32_t
+victim_of(const struct skein_sim_options *options)
+{
+    return (uint32_t)(options->seed / 3 % options->node_count) + 1;
+}
+
+static int
+node_main(struct skein_sim *sim, uint32_t number, void *arg)
+{
+    const struct run *run = arg;
+    struct model_text flags = {0};
+    struct etcd_service *service;
+    char *argv[40], *rest, why[SKEIN_REPLICA_WHY_BYTES];
+    int argc = 0;
+    write_flags(&run->options, number, &flags);
+    for (char *word = strtok_r(flags.text, " ", &rest); word; word = strtok_r(NULL, " ", &rest))
+        argv[argc++] = word;
+    int rc = etcd_service_open(&service, argc, argv, why);
+    if (rc == -SKEIN_EINVALID)
+        skein_sim_fail(sim, "%s", why);
+    /* A node that cannot repair its directory asks its operator for this. */
+    if (rc == -SKEIN_ECORRUPT && number == victim_of(&run->options) && skein_sim_calm(sim))
+        (void)!skein_file_rename("etcd", "etcd.damaged");
+    if (rc == 0) {
+        rc = skein_node_wait(etcd_service_node(service), why);
+        etcd_service_close(service);
+    }
+    if (run->options.trace)
+        fprintf(run->options.trace, "node %u has stopped: %s\n", number, why);
+    return rc; /* the machine starts the node again */
+}
+
+static int
+workload_main(struct skein_sim *sim, void *arg)
+{
+    const struct run *run = arg;
+    uint32_t count = run->options.node_count;
+    for (uint32_t number = 1; number <= count; number++)
+        if (number != victim_of(&run->options))
+            skein_sim_protect_disk(sim, number);
+    return workload_run(sim, count, run->record);
+}
+
+int
+etcd_sim_run(const struct skein_sim_options *options, struct record *record,
+             struct skein_sim_result *out_result)
+{
+    struct run run = {*options, record};
+    run.options.node_main = node_main;
+    run.options.workload_main = workload_main;
+    run.options.arg = &run;
+    if (options->time_ns_max == 0)
+        run.options.time_ns_max = options->faults_ns + 90000 * CLIENT_MS;
+    return skein_sim_run(&run.options, out_result);
+}

@@ -1,0 +1,170 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What the clients ask for, during the faults and after them. */
+#include <stdio.h>
+
+#include "etcd/sim/client.h"
+#include "skein/fiber.h"
+
+#define WRITER_COUNT 4
+#define WATCHER_COUNT 2
+/* Each writer goes on until it has had so many answers, however bad the faults were. */
+#define ANSWER_COUNT_MIN 20
+
+static struct model_op
+draw_op(struct clients *clients, int64_t first, int64_t last, int64_t lease)
+{
+    struct model_op op = {.first = client_draw(first, last), .wants_previous = client_one_in(2)};
+    int64_t choice = client_draw(0, 9);
+    op.last = client_one_in(2) ? op.first : client_draw(op.first, last);
+    if (choice < 5) {
+        op.kind = MODEL_PUT;
+        op.value = ++clients->last_value;
+        op.lease = lease;
+    } else if (choice < 6) {
+        op.kind = MODEL_DELETE;
+    } else {
+        op.last = client_draw(op.first, MODEL_KEY_COUNT - 1);
+        op.limit = client_draw(0, 3);
+        op.descends = client_one_in(4);
+    }
+    return op;
+}
+
+static void
+draw_txn(struct clients *clients, struct model_txn *txn, int64_t lease)
+{
+    /* A branch must not write a key twice. Its operations are not in the order of their keys. */
+    static const int64_t ranges[MODEL_BRANCH_COUNT_MAX][2] = {{3, 5}, {0, 2}, {6, 7}};
+    const struct record *record = clients->record;
+    int64_t key = client_draw(0, MODEL_KEY_COUNT - 1), target = client_draw(0, 2);
+    const struct model_pair *known = &record->revisions[record->last_revision].pairs[key];
+    const int64_t operands[] = {known->version, known->create, known->mod};
+    txn->has_compare = true;
+    txn->compare = (struct model_compare){(int)target, (int)client_draw(0, 3), key,
+                                          operands[target] + client_one_in(4)};
+    for (size_t branch = 0; branch < 2; branch++) {
+        txn->op_counts[branch] = (size_t)client_draw(0, MODEL_BRANCH_COUNT_MAX);
+        for (size_t i = 0; i < txn->op_counts[branch]; i++)
+            txn->ops[branch][i] = draw_op(clients, ranges[i][0], ranges[i][1], lease);
+    }
+}
+
+static struct request
+read_of_all(int64_t revision)
+{
+    return (struct request){.target = revision,
+                            .txn.op_counts[1] = 1,
+                            .txn.ops[1][0] = {.last = MODEL_KEY_COUNT - 1, .revision = revision}};
+}
+
+static struct request
+draw_request(struct clients *clients, int64_t lease)
+{
+    int64_t choice = client_draw(0, 99), recorded = clients->record->last_revision;
+    /* A compaction must not overtake the watch that records the history. */
+    if (choice < 2)
+        return (struct request){.kind = REQUEST_COMPACT,
+                                .target = client_draw(recorded / 2 + 1, recorded)};
+    if (choice < 12)
+        return read_of_all(client_draw(clients->seen / 2 + 1, clients->seen));
+    if (choice < 14 || (choice < 26 && lease == 0))
+        return (struct request){.kind = REQUEST_GRANT, .lease = ++clients->last_lease};
+    if (choice < 15)
+        return (struct request){.kind = REQUEST_REVOKE, .lease = lease};
+    if (choice < 26)
+        return (struct request){.kind = choice < 20 ? REQUEST_RENEW : REQUEST_TIME_TO_LIVE,
+                                .lease = lease};
+    struct request request = {.lease = client_one_in(2) ? lease : 0, .txn.op_counts[1] = 1};
+    if (choice < 55) {
+        draw_txn(clients, &request.txn, request.lease);
+        return request;
+    }
+    request.txn.ops[1][0] = draw_op(clients, 0, MODEL_KEY_COUNT - 1, request.lease);
+    request.is_serializable = request.txn.ops[1][0].kind == MODEL_GET && client_one_in(4);
+    return request;
+}
+
+static void
+writer_main(void *arg)
+{
+    struct clients *clients = arg;
+    uint32_t avoided = UINT32_MAX;
+    for (int answer_count = 0; !skein_sim_calm(clients->sim) || answer_count < ANSWER_COUNT_MIN;) {
+        uint32_t node = (uint32_t)(skein_random() % clients->node_count);
+        if (node == avoided && !client_one_in(8))
+            continue;
+        int64_t *lease = &clients->leases[skein_random() % ETCD_COUNT_OF(clients->leases)];
+        struct request request = draw_request(clients, *lease);
+        enum request_outcome outcome = client_send(clients, node, &request)->outcome;
+        answer_count += outcome == OUTCOME_DONE;
+        if (outcome == OUTCOME_DONE && request.kind == REQUEST_GRANT)
+            *lease = request.lease;
+        if (outcome == OUTCOME_NO_LEASE && client_one_in(2))
+            *lease = 0;
+        if (outcome == OUTCOME_UNKNOWN)
+            avoided = node;
+        if (outcome != OUTCOME_DONE || client_one_in(2))
+            client_pause(200);
+    }
+}
+
+static void
+insist(struct clients *clients, uint32_t node, const struct request *request,
+       enum request_outcome wanted)
+{
+    while (client_send(clients, node, request)->outcome != wanted)
+        client_pause(400);
+}
+
+/* Every node must serve again, and every lease must end, or the run's time runs out. */
+static void
+come_to_rest(struct clients *clients)
+{
+    const struct request read = read_of_all(0);
+    for (size_t i = 0, count = clients->record->request_count; i < count; i++) {
+        const struct request *grant = &clients->record->requests[i];
+        if (grant->kind == REQUEST_GRANT && grant->outcome == OUTCOME_DONE)
+            insist(clients, i % clients->node_count,
+                   &(struct request){.kind = REQUEST_TIME_TO_LIVE, .lease = grant->lease},
+                   OUTCOME_NO_LEASE);
+    }
+    for (uint32_t node = 0; node < clients->node_count; node++)
+        insist(clients, node, &read, OUTCOME_DONE);
+    clients->has_stopped = true;
+}
+
+static void
+spawn(struct skein_scope *scope, int count, void (*function)(void *), struct clients *clients)
+{
+    for (int i = 0; i < count; i++)
+        if (skein_spawn(scope, "client", function, clients, SKEIN_STACK_LARGE) < 0)
+            skein_sim_fail(clients->sim, "cannot start a client");
+}
+
+int
+workload_run(struct skein_sim *sim, uint32_t node_count, struct record *record)
+{
+    struct clients clients = {.sim = sim, .record = record, .node_count = node_count, .seen = 1};
+    struct skein_scope writers, watchers;
+    record->last_revision = 1;
+    for (uint32_t i = 0; i < node_count; i++) {
+        char target[32], why[SKEIN_WHY_BYTES];
+        snprintf(target, sizeof(target), "10.0.0.%u:%d", i + 1, CLIENT_PORT);
+        int rc = skein_rpc_channel_open_why(&clients.channels[i], target, NULL, why);
+        if (rc < 0)
+            return rc;
+    }
+    skein_scope_init(&writers);
+    skein_scope_init(&watchers);
+    spawn(&watchers, 1, watcher_record_history, &clients);
+    spawn(&watchers, WATCHER_COUNT, watcher_run_random, &clients);
+    spawn(&writers, WRITER_COUNT, writer_main, &clients);
+    skein_scope_join(&writers);
+    come_to_rest(&clients);
+    skein_scope_join(&watchers);
+    /* A write that its client gave up may have been applied after the history's watch ended. */
+    watcher_record_history(&clients);
+    for (uint32_t i = 0; i < node_count; i++)
+        skein_rpc_channel_close(clients.channels[i]);
+    return 0;
+}
