@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 node_lib = static_library('skein_node', 'api.c', 'backup.c', 'checks.c', 'discovery.c', 'help.c', 'keys.c',
   'machine.c', 'names.c', 'node.c', 'notify.c', 'process.c', 'replicas.c', 'runtime.c', 'scrape.c',
-  'local.c', 'owner.c', 'service.c', 'settings.c', 'telemetry.c',
+  'local.c', 'log_output.c', 'owner.c', 'service.c', 'settings.c', 'telemetry.c',
   c_args: have_cluster ? ['-DSKEIN_HAVE_CLUSTER'] : [], include_directories: inc)
 node = declare_dependency(link_with: node_lib,
   dependencies: [admin, partition, telemetry, config] + (have_cluster ? [recovery] : []))

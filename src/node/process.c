@@ -12,6 +12,7 @@
 #include "cluster/partition/node.h"
 #include "core/housekeeping.h"
 #include "net/addr.h"
+#include "node/log_output.h"
 #include "node/notify.h"
 #include "node/runtime.h"
 #include "node/scrape.h"
@@ -35,6 +36,7 @@ struct process {
     bool reload_wanted;
     struct skein_signals *signals;
     struct obs_sink sink;
+    struct node_log_output log_output;
     struct skein_host_metrics *host_metrics;
     struct node_telemetry telemetry;
     int signal; /* the one that came first; 0: none */
@@ -316,14 +318,15 @@ node_process_run(struct node *node, const char *program)
         fprintf(stderr, "%s: signals: %s\n", program, skein_error_text(rc));
         return 1;
     }
-    process.sink = skein_log_stderr(SKEIN_LOG_DEBUG);
+    process.sink = node_log_output_init(&process.log_output, settings->logs_json);
     process.sink.levels = settings->log_levels;
     obs_set_sink(&process.sink);
     int status = node_run_shards(program, settings->shard_count, settings->backend,
                                  &process.backend, process_main, &process);
     obs_set_sink(NULL);
-    /* The reason is the last line. While shards run, a warning of theirs could follow it. */
-    if (process.has_failed)
+    /* The reason is the last line. While shards run, a warning of theirs could follow it. A log in
+     * JSON has it as the event "failed". */
+    if (process.has_failed && !settings->logs_json)
         fprintf(stderr, "%s: %s\n", program, process.why);
     skein_signals_close(process.signals);
     return status;

@@ -23,6 +23,18 @@ parse_levels(const struct skein_option *row, const char *text, void *field, char
 }
 
 static int
+parse_log_format(const struct skein_option *row, const char *text, void *field, char out_why[256])
+{
+    bool is_json = strcasecmp(text, "json") == 0;
+    if (!is_json && strcasecmp(text, "text") != 0) {
+        snprintf(out_why, 256, "text or json");
+        return -SKEIN_EINVALID;
+    }
+    *(bool *)field = is_json;
+    return 0;
+}
+
+static int
 parse_metrics(const struct skein_option *row, const char *text, void *field, char out_why[256])
 {
     struct node_metrics *metrics = field;
@@ -273,6 +285,8 @@ static const struct skein_option common_rows[] = {
      parse_levels, FIELD(log_levels), .live = true,
      .notes = "CONFIG SET loglevel changes it at run time. "
               "An event's next line reports how many were suppressed."},
+    {"log-format", "FORMAT", "text", "text, or json for one object on each line.", parse_log_format,
+     FIELD(logs_json)},
 };
 
 static const struct skein_option partition_rows[] = {

@@ -44,6 +44,7 @@ struct node_settings {
     struct node_metrics metrics;
     struct node_admin admin;
     struct skein_log_levels log_levels;
+    bool logs_json;
     /* NODE_ROWS_PROCESS */
     const char *io_properties; /* a file of skein iotune; NULL: none */
     struct skein_backend_options backend;

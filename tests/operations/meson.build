@@ -15,7 +15,8 @@ operations_cases = {
               'soak': ['a_long_read_yields', 'a_long_write_costs_no_election', 'the_cluster_map_is_true']},
   'clock': {'long': ['a_jump_is_not_followed', 'a_restore_resets_log_time'],
             'soak': ['the_majority_bounds_a_leader']},
-  'process': {'long': ['tells_the_manager_and_survives_sighup', 'runs_with_large_pages'],
+  'process': {'long': ['tells_the_manager_and_survives_sighup', 'runs_with_large_pages',
+                       'logs_json_with_priorities'],
               'soak': ['takes_values_as_typed']},
   'libraries': {'soak': []},
 }

@@ -3,6 +3,7 @@
 """Goal: a node fits in with service managers, other kernels, and settings as people type them.
 $PRELOAD is large_pages.c, built."""
 
+import json
 import os
 import pathlib
 import signal
@@ -54,4 +55,24 @@ def takes_values_as_typed(nodes):
     assert nodes.ask(1, "strlen", "big") == str(62 << 20)
 
 
-run(tells_the_manager_and_survives_sighup, runs_with_large_pages, takes_values_as_typed)
+def logs_json_with_priorities(nodes):
+    assert "text or json" in skein("serve", "--log-format", "xml", status=64)
+    pathlib.Path("1.log").touch()
+    journal = {"JOURNAL_STREAM": "{0.st_dev}:{0.st_ino}".format(os.stat("1.log"))}
+    nodes.start(1, "--log-format", "json", "--shards", 2, "--partitions", 2, env=journal)
+    nodes.serving(1)
+    text = "é level=error <0>"
+    nodes.ask(1, "eval", "redis.log(redis.LOG_WARNING, ARGV[1])", 0, text)
+    nodes.stop(1)
+    lines = [(line[:3], json.loads(line[3:])) for line in nodes.log(1).splitlines()]
+    assert {(prefix, line["level"]) for prefix, line in lines} == {("<6>", "info"), ("<4>", "warn")}
+    assert any(text in line["fields"].values() for _, line in lines)
+    # This node inherits the variable, but logs elsewhere, and fails.
+    nodes.peers = nodes.list_of(2)
+    pathlib.Path("data-2").touch()
+    assert nodes.start(2, env=journal | {"SKEIN_LOG_FORMAT": "JSON"}).wait(60) == 1
+    assert "failed" in [json.loads(line)["event"] for line in nodes.log(2).splitlines()]
+
+
+run(logs_json_with_priorities, tells_the_manager_and_survives_sighup,
+    runs_with_large_pages, takes_values_as_typed)

@@ -1,0 +1,18 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef NODE_LOG_OUTPUT_H
+#define NODE_LOG_OUTPUT_H
+
+#include "skein/log.h"
+
+/* How a node's process writes its log to standard error. All shards read it, and none changes it.
+ */
+struct node_log_output {
+    struct skein_log_sink plain;
+    bool is_json;
+    bool is_journal; /* systemd takes a line's priority from a prefix such as <4> */
+};
+
+/* node_log_output_init - **Returns** a sink that borrows @output. */
+struct skein_log_sink node_log_output_init(struct node_log_output *output, bool is_json);
+
+#endif

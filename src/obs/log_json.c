@@ -1,0 +1,146 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Callers format their fields with printf, so the finished line is the only structure there is. It
+ * may be cut short, or have text that is no field. The result is valid JSON in any case. */
+#include "obs/log_json.h"
+
+#include <ctype.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/utf8.h"
+
+#define WORD_BYTES_MAX 1024
+
+struct rewriter {
+    const char *at, *end;
+    char *out;
+    size_t out_bytes;
+};
+
+static void
+put_bytes(struct rewriter *r, const char *data, size_t count)
+{
+    skein_assert(r->out_bytes + count <= LOG_JSON_BYTES);
+    memcpy(r->out + r->out_bytes, data, count);
+    r->out_bytes += count;
+}
+
+static void
+put(struct rewriter *r, const char *text)
+{
+    put_bytes(r, text, strlen(text));
+}
+
+/* The length of the character at the start of @data, or 0 if it is not UTF-8. */
+static size_t
+character_bytes(const char *data, size_t count)
+{
+    for (size_t bytes = 1; bytes <= 4 && bytes <= count; bytes++)
+        if (utf8_valid(data, bytes))
+            return bytes;
+    return 0;
+}
+
+static void
+put_string(struct rewriter *r, const char *data, size_t count)
+{
+    put(r, "\"");
+    for (size_t at = 0; at < count;) {
+        size_t bytes = character_bytes(data + at, count - at);
+        unsigned char first = (unsigned char)data[at];
+        char text[8] = "?";
+        if (first < ' ')
+            snprintf(text, sizeof text, "\\u%04x", first);
+        else if (first == '"' || first == '\\')
+            snprintf(text, sizeof text, "\\%c", first);
+        else
+            memcpy(text, data + at, bytes);
+        put(r, text);
+        at += bytes ? bytes : 1;
+    }
+    put(r, "\"");
+}
+
+/* Undoes an escape of skein_log_quote, after its backslash. */
+static char
+take_escape(struct rewriter *r)
+{
+    char name = *r->at++;
+    if (name == 'x' && r->end - r->at >= 2 && isxdigit((unsigned char)r->at[0]) &&
+        isxdigit((unsigned char)r->at[1])) {
+        const char digits[] = {r->at[0], r->at[1], '\0'};
+        r->at += 2;
+        return (char)strtol(digits, NULL, 16);
+    }
+    switch (name) {
+    case 'n':
+        return '\n';
+    case 'r':
+        return '\r';
+    case 't':
+        return '\t';
+    default:
+        return name;
+    }
+}
+
+/* The length of NAME if the text at @at begins with "NAME=", else 0. */
+static size_t
+name_bytes(const char *at, const char *end)
+{
+    const char *next = at;
+    while (next < end && (isalnum((unsigned char)*next) || strchr("_.-", *next)))
+        next++;
+    return next < end && *next == '=' ? (size_t)(next - at) : 0;
+}
+
+/* Copies a word, or with @is_value all up to the next field, which keeps unquoted spaces. */
+static void
+copy_text(struct rewriter *r, bool is_value)
+{
+    char text[WORD_BYTES_MAX];
+    size_t count = 0;
+    bool is_quoted = r->at < r->end && *r->at == '"';
+    r->at += is_quoted;
+    while (r->at < r->end) {
+        char byte = *r->at++;
+        if (!is_quoted && byte == ' ' && (!is_value || name_bytes(r->at, r->end) > 0))
+            break;
+        if (is_quoted && byte == '"')
+            is_quoted = false;
+        else if (is_quoted && byte == '\\' && r->at < r->end)
+            text[count++] = take_escape(r);
+        else
+            text[count++] = byte;
+    }
+    put_string(r, text, count);
+}
+
+size_t
+log_json(const char *line, size_t line_bytes, char out[LOG_JSON_BYTES])
+{
+    static const char *const heads[] = {"{\"time\":", ",\"level\":", ",\"module\":", ",\"event\":"};
+    skein_assert(line_bytes > 0 && line_bytes <= WORD_BYTES_MAX);
+    struct rewriter r = {line, line + line_bytes - 1, out};
+    for (size_t i = 0; i < sizeof heads / sizeof *heads; i++) {
+        put(&r, heads[i]);
+        copy_text(&r, false);
+    }
+    put(&r, ",\"fields\":{");
+    for (const char *comma = ""; r.at < r.end; comma = ",") {
+        size_t count = name_bytes(r.at, r.end);
+        put(&r, comma);
+        if (count > 0) {
+            put_string(&r, r.at, count);
+            r.at += count + 1;
+        } else {
+            put(&r, "\"text\"");
+        }
+        put(&r, ":");
+        copy_text(&r, true);
+    }
+    put(&r, "}}\n");
+    return r.out_bytes;
+}
