@@ -137,8 +137,9 @@ def measure(session: Session, system: str, case: Case) -> Run:
 
 def compare(session: Session, case: Case, *systems: str) -> dict[str, Runs]:
     present = [system for system in systems if system != "msg-rs" or MSGPEER.exists()]
-    turns = session.precise_turns if case in HEADLINES else session.turns
-    return turns(present, lambda system: measure(session, system, case))
+    if case in HEADLINES:
+        return session.precise_turns(present, lambda system: measure(session, system, case))
+    return session.turns(present, lambda system: measure(session, system, case))
 
 
 def idle_peer_bytes(session: Session) -> float:

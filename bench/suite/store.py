@@ -97,14 +97,14 @@ def types(session: Session) -> None:
                 setups[name].settle()
                 return run
 
-            turns = session.precise_turns if what in ("SADD", "ZADD") else session.turns
-            runs = turns(list(setups), measure)
+            is_headline = what in ("SADD", "ZADD")
+            runs = session.precise_turns(list(setups), measure) if is_headline else session.turns(list(setups), measure)
             rates, costs = ratios(runs["three"], runs["peer"]), ratios(runs["one"], runs["peer"], "cpu_us")
             rows.append([what, mean(runs["three"]), mean(runs["peer"]), estimate(rates),
                          mean(runs["one"], "cpu_us"), mean(runs["peer"], "cpu_us"), estimate(costs)])
             if what in ("LPUSH", "HSET", "SADD", "ZADD"):
                 session.target(f"three nodes to {peer.name}, {what} 50x16", rates, 0.6, 1.0)
-            if what in ("SADD", "ZADD"):
+            if is_headline:
                 session.target(f"one node to {peer.name}, CPU per {what}", costs, 1.2, 0.8)
                 session.headline(f"{what} 50x16", f"one {peer.name}", rates)
 
