@@ -17,7 +17,7 @@ TEST   :=
 
 .DEFAULT_GOAL := help
 .PHONY: help run build test check sim soak bench fuzz fmt docs manual install uninstall deb dist clean
-.PHONY: diagrams lint pins instructions coverage mutants installable configure-tests
+.PHONY: release diagrams lint pins instructions coverage mutants installable configure-tests
 
 help:  ## this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -103,6 +103,9 @@ deb: deps-deb  ## build Debian packages in build/deb
 
 dist: deps-dist  ## pack the last commit, or a tree without git, as build/dist/skein-VERSION.tar.xz
 	@packaging/make-dist skein-$(VERSION) $(BUILD)/dist
+
+release:  ## build the source archive, packages, image, chart and wheel in build/release
+	@packaging/make-release $(VERSION) $(BUILD)/release
 
 clean:  ## remove the build folder
 	@rm -rf $(BUILD)
