@@ -149,10 +149,19 @@ struct skein_msg {
 static inline struct skein_msg
 skein_msg_of(const void *data, size_t count)
 {
+    /* Field by field: memset becomes a string instruction that costs as much as the send. */
     struct skein_msg message;
-    __builtin_memset(&message, 0, sizeof(message));
     message.body.data = (const uint8_t *)data;
     message.body.count = count;
+    message.body.buf = message.topic.buf = NULL;
+    message.topic.data = message.internal.route = NULL;
+    message.topic.count = 0;
+    message.parts = NULL;
+    message.identity = NULL;
+    message.status = 0;
+    message.peer = message.tag = message.deadline_ns = 0;
+    message.part_count = message.gap_count = message.flags = 0;
+    message.internal.route_bytes_or_id = message.internal.queued_bytes = 0;
     return message;
 }
 

@@ -87,13 +87,6 @@ chunk_copy(struct handoff_chunk *chunk, const void *data, size_t count)
     return count ? memcpy(to, data, count) : to;
 }
 
-static struct skein_bytes
-chunk_copy_view(struct handoff_chunk *chunk, struct skein_bytes view)
-{
-    return (struct skein_bytes){.data = chunk_copy(chunk, view.data, view.count),
-                                .count = view.count};
-}
-
 static size_t
 copy_bytes_max(const struct skein_msg *message)
 {
@@ -106,11 +99,14 @@ copy_bytes_max(const struct skein_msg *message)
     return bytes + (message->identity ? padded(sizeof(*message->identity)) : 0);
 }
 
-static inline struct skein_bytes
-chunk_take_view(struct handoff_chunk *chunk, struct skein_bytes view, bool is_lent)
+/* In place, because a view that is returned passes through the stack, and that stalls the
+ * processor. */
+static inline void
+chunk_take_view(struct handoff_chunk *chunk, struct skein_bytes *view, bool is_lent)
 {
-    return is_lent ? (struct skein_bytes){.data = view.data, .count = view.count}
-                   : chunk_copy_view(chunk, view);
+    view->buf = NULL;
+    if (!is_lent)
+        view->data = chunk_copy(chunk, view->data, view->count);
 }
 
 /* @lent says for the body and each part whether it stays where it is. NULL means that none does. */
@@ -118,13 +114,13 @@ static void
 copy_contents(struct handoff_chunk *chunk, struct skein_msg *copy, const bool *lent)
 {
     copy->flags &= ~MSG_TRACE_RECEIVED; /* a plain thread has no spans */
-    copy->body = chunk_take_view(chunk, copy->body, lent && lent[0]);
-    copy->topic = chunk_copy_view(chunk, copy->topic);
+    chunk_take_view(chunk, &copy->body, lent && lent[0]);
+    chunk_take_view(chunk, &copy->topic, false);
     if (copy->part_count > 0) {
         struct skein_bytes *parts =
             chunk_copy(chunk, copy->parts, copy->part_count * sizeof(*parts));
         for (uint32_t i = 0; i < copy->part_count; i++)
-            parts[i] = chunk_take_view(chunk, parts[i], lent && lent[i + 1]);
+            chunk_take_view(chunk, &parts[i], lent && lent[i + 1]);
         copy->parts = parts;
     }
     if (copy->internal.route)

@@ -77,16 +77,24 @@ hand_over(struct skein_msgt *socket, bool *out_sleep)
     return room;
 }
 
+/* Each hand-over can cost a switch of threads, so small messages go over in several batches at
+ * once. */
 static void
 take(struct skein_msgt *socket, size_t count)
 {
+    struct handoff *in_hand = &socket->in.in_hand;
     struct skein_msg batch[BATCH_COUNT];
-    int n = skein_msg_recv_batch(socket->core, batch, msg_min(count, BATCH_COUNT), SKEIN_MSG_NOW);
-    for (int i = 0; i < n; i++) {
-        if (!handoff_push_received(&socket->in.in_hand, &batch[i]))
-            mem_exhausted("a received message cannot be copied");
-        skein_msg_release(&batch[i], 1);
-    }
+    int n;
+    do {
+        n = skein_msg_recv_batch(socket->core, batch, msg_min(count - in_hand->count, BATCH_COUNT),
+                                 SKEIN_MSG_NOW);
+        for (int i = 0; i < n; i++) {
+            if (!handoff_push_received(in_hand, &batch[i]))
+                mem_exhausted("a received message cannot be copied");
+            skein_msg_release(&batch[i], 1);
+        }
+    } while (n == BATCH_COUNT && in_hand->count < count && in_hand->bytes < MSGT_QUEUE_BYTES &&
+             socket->core->inbox.count > 0);
 }
 
 void

@@ -65,16 +65,27 @@ forget_identity(struct skein_msgt *socket, struct skein_msg *reply)
     reply->identity = NULL;
 }
 
+static inline int
+send_on_core(struct skein_msgt *socket, const struct skein_msg *message, bool is_reply,
+             uint64_t deadline_ns)
+{
+    return is_reply ? skein_msg_reply(socket->core, message, message, deadline_ns)
+                    : skein_msg_send_batch(socket->core, message, 1, deadline_ns);
+}
+
 static int
 forward_once(struct skein_msgt *socket, struct handoff_record *record, uint64_t deadline_ns)
 {
-    struct skein_msg message = record->message;
+    bool shares =
+        record->message.body.count >= SKEIN_MSG_NO_COPY_BYTES || record->message.part_count > 0;
+    if (!shares && !record->message.identity)
+        return send_on_core(socket, &record->message, record->is_reply, deadline_ns);
+    struct skein_msg message = record->message; /* a retry needs the original */
     if (message.identity)
         forget_identity(socket, &message);
-    if (message.body.count >= SKEIN_MSG_NO_COPY_BYTES || message.part_count > 0)
+    if (shares)
         handoff_share(record, &message);
-    int rc = record->is_reply ? skein_msg_reply(socket->core, &message, &message, deadline_ns)
-                              : skein_msg_send_batch(socket->core, &message, 1, deadline_ns);
+    int rc = send_on_core(socket, &message, record->is_reply, deadline_ns);
     if (message.body.buf)
         handoff_unshare(&message);
     return rc;
@@ -321,6 +332,8 @@ send_own(struct skein_msgt *socket, const struct skein_msg *message,
 {
     if (msgt_is_one_of(socket, MSGT_SILENT | ANSWERING))
         return -EOPNOTSUPP;
+    if (!message->identity)
+        return enqueue(socket, message, false, lender, timeout_ms);
     struct skein_msg copy = *message;
     copy.identity = NULL;
     return enqueue(socket, &copy, false, lender, timeout_ms);
