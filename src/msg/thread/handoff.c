@@ -113,7 +113,6 @@ chunk_take_view(struct handoff_chunk *chunk, struct skein_bytes *view, bool is_l
 static void
 copy_contents(struct handoff_chunk *chunk, struct skein_msg *copy, const bool *lent)
 {
-    copy->flags &= ~MSG_TRACE_RECEIVED; /* a plain thread has no spans */
     chunk_take_view(chunk, &copy->body, lent && lent[0]);
     chunk_take_view(chunk, &copy->topic, false);
     if (copy->part_count > 0) {
@@ -144,6 +143,7 @@ push_into(struct handoff *queue, struct handoff_chunk *chunk, const struct skein
     chunk->used_bytes += sizeof(*record);
     chunk->record_count++;
     record->message = *message;
+    record->message.flags = message->flags & ~MSG_TRACE_RECEIVED; /* a plain thread has no spans */
     record->chunk = chunk;
     record->next = NULL;
     record->is_reply = record->has_foreign_body = false;
@@ -157,7 +157,7 @@ push_into(struct handoff *queue, struct handoff_chunk *chunk, const struct skein
     return record;
 }
 
-struct handoff_record *
+__attribute__((flatten)) struct handoff_record *
 handoff_push(struct handoff *queue, const struct skein_msg *message)
 {
     struct handoff_chunk *chunk = chunk_with_room(queue, copy_bytes_max(message));
@@ -279,18 +279,6 @@ handoff_contains(const struct handoff_record *record, const struct skein_bytes *
     /* The application may have changed the message, so the address has to be checked too. */
     return parts == record->message.parts &&
            (uintptr_t)parts - (uintptr_t)record->chunk->data < record->chunk->capacity_bytes;
-}
-
-struct handoff_record *
-handoff_pop(struct handoff *queue)
-{
-    struct handoff_record *record = queue->first;
-    if (record) {
-        queue->first = record->next;
-        queue->count--;
-        queue->bytes -= record->bytes;
-    }
-    return record;
 }
 
 void

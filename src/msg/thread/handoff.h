@@ -64,7 +64,17 @@ void handoff_unshare(struct skein_msg *message);
 bool handoff_contains(const struct handoff_record *record, const struct skein_bytes *parts);
 
 /* handoff_pop - take the first record, or NULL. Release it afterwards. */
-struct handoff_record *handoff_pop(struct handoff *queue);
+static inline struct handoff_record *
+handoff_pop(struct handoff *queue)
+{
+    struct handoff_record *record = queue->first;
+    if (record) {
+        queue->first = record->next;
+        queue->count--;
+        queue->bytes -= record->bytes;
+    }
+    return record;
+}
 
 /* handoff_move - append all records of @from to @to. */
 void handoff_move(struct handoff *to, struct handoff *from);

@@ -38,7 +38,7 @@ struct spill {
 };
 
 static struct spill *
-spill_find(struct skein_msgt *socket, const struct skein_msg *message)
+spill_search(struct skein_msgt *socket, const struct skein_msg *message)
 {
     list_for_each (link, &socket->spills.list) {
         struct spill *spill = LIST_ENTRY(link, struct spill, link);
@@ -49,6 +49,12 @@ spill_find(struct skein_msgt *socket, const struct skein_msg *message)
             return spill;
     }
     return NULL;
+}
+
+static inline struct spill *
+spill_find(struct skein_msgt *socket, const struct skein_msg *message)
+{
+    return list_is_empty(&socket->spills.list) ? NULL : spill_search(socket, message);
 }
 
 /* ---- on the shard ---- */

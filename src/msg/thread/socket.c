@@ -32,7 +32,7 @@ msgt_enter_anyway(struct skein_msgt *socket)
     return true;
 }
 
-bool
+__attribute__((flatten)) bool
 msgt_enter(struct skein_msgt *socket)
 {
     if (!msgt_enter_anyway(socket))
