@@ -195,6 +195,17 @@ print_replica_notes(const struct status *status, const json_t *node)
 }
 
 static void
+print_copy_lag(const json_t *verdict, const char *list)
+{
+    cluster_for_each (node, verdict, list) {
+        int64_t seconds = admin_integer_or(node, "copy_lag_seconds", -1);
+        if (seconds >= 0)
+            printf("the copy on node %" PRId64 " is at most %" PRId64 " s behind\n",
+                   admin_integer(node, "node"), seconds);
+    }
+}
+
+static void
 print_verdict(const json_t *verdict)
 {
     printf("\nhealth: ");
@@ -212,6 +223,8 @@ print_verdict(const json_t *verdict)
         manage_print_text(admin_text(problem, "fix"), 0);
         putchar('\n');
     }
+    print_copy_lag(verdict, "members");
+    print_copy_lag(verdict, "data_nodes");
 }
 
 static void

@@ -199,13 +199,30 @@ note_reader(const void *object)
     return 1;
 }
 
+int64_t
+health_copy_lag_seconds(const void *gauges)
+{
+    const struct partition_copies *copies = &((const struct health_gauges *)gauges)->copies;
+    if (!copies->exist)
+        return 0;
+    if (copies->proven_ns == 0)
+        return -1;
+    return (int64_t)((skein_now_ns() - copies->proven_ns) / ADMIN_SECOND_NS) + 1;
+}
+
 void
 health_gauges_init(struct skein_admin *admin)
 {
     static const struct skein_metric build = {"skein_version",
                                               "Always 1; the label has the version.", SKEIN_GAUGE,
                                               .merge = SKEIN_MERGE_MAX, .read = note_reader};
+    static const struct skein_metric lag = {
+        "skein_copy_lag_seconds",
+        "How far this node's replicas without a vote are behind at most; -1 if unknown.",
+        SKEIN_GAUGE, .read = health_copy_lag_seconds};
     admin->gauges.admin = admin;
+    if (admin->partitions)
+        (void)!skein_metrics_add(skein_shard_metrics(), &admin->gauges, &lag, 1, NULL, 0);
     (void)!skein_metrics_add(skein_shard_metrics(), &admin->gauges, &build, 1,
                              &(struct skein_label){"version", skein_version()}, 1);
 }

@@ -72,6 +72,7 @@ struct health_gauges {
     struct skein_admin *admin;
     struct health_figures figures;
     struct health_backup backup;
+    struct partition_copies copies;
     uint64_t judged_ns;  /* 0: never */
     uint64_t changed_ns; /* when the evidence or the verdict last changed */
     uint64_t evidence_digest;
@@ -80,6 +81,9 @@ struct health_gauges {
     struct skein_waitq refreshed;
 };
 void health_gauges_init(struct skein_admin *admin);
+/* health_copy_lag_seconds - by how much this node's replicas without a vote are behind at most.
+ * **Returns** 0 if it has none; -1 if that is unknown. */
+int64_t health_copy_lag_seconds(const void *gauges);
 /* health_gauges_tick - each second: renew outdated figures in the background, or withdraw them. */
 void health_gauges_tick(struct skein_admin *admin);
 

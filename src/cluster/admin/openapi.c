@@ -16,7 +16,7 @@
     "reachable:boolean url:string? requests_per_second:integer? " LATENCY " keys:integer? " \
     "memory_bytes:integer? memory_total_bytes:integer? disk_free_bytes:integer? "           \
     "transactions:integer? transactions_per_second:integer? conflicts:integer? "            \
-    "conflicts_per_second:integer? "                                                        \
+    "conflicts_per_second:integer? copy_lag_seconds:integer? "                              \
     "disk_total_bytes:integer? uptime_seconds:integer? version:string? certificates:Certificate[]"
 #define MEMBER "node:integer role:string address:string key:string? groups_led:integer "
 #define TOKEN "id:string name:string role:string created:integer expires:integer"
@@ -44,7 +44,7 @@ static const struct {
     {"Node",
      "A member. Its figures are null unless it has reported them in the last seconds. "
      "`transactions` are those across partitions that it has begun, and `conflicts` their repeated "
-     "attempts.",
+     "attempts. Its replicas without a vote are at most `copy_lag_seconds` behind.",
      MEMBER "state:string lag_entries:integer? applied_index:integer? " REPORTED},
     {"DataNode", "A node that holds partitions and is no member. Its figures are as a member's.",
      "node:integer " REPORTED},

@@ -283,6 +283,11 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
         admin_json_count(resources->disk_total_bytes), "lag", lag_of_followers(admin), "silent",
         silent_members(admin));
     add_troubles(report, admin, meter);
+    if (admin->partitions)
+        partition_measure_copies(admin->partitions, &admin->gauges.copies);
+    if (admin->gauges.copies.exist)
+        json_object_set_new(report, "copy_lag_seconds",
+                            json_integer(health_copy_lag_seconds(&admin->gauges)));
     json_object_set_new(report, "anonymous",
                         json_string(skein_role_name(admin_anonymous_role(admin))));
     json_object_update_new(report, json_pack("{s:s,s:[],s:[]}", "version", skein_version(),

@@ -21,6 +21,10 @@
 #define READY_WAIT_NS (100 * PARTITION_MS)
 /* A replica knows no leader for a moment while leadership is transferred. */
 #define TRANSFER_NS (200 * PARTITION_MS)
+/* A distant copy may need long for a barrier. Barriers wake idle partitions, so a node with many
+ * copies runs them less often. */
+#define COPY_BARRIER_NS (30000 * PARTITION_MS)
+#define COPY_GAP_NS_PER_PARTITION (20 * PARTITION_MS)
 #define LOOK_NS (2 * PARTITION_MS)
 
 struct subject;
@@ -39,6 +43,7 @@ struct visit {
 struct barrier {
     struct replica *replica;
     struct currency *currency;
+    uint64_t timeout_ns;
 };
 
 static void
@@ -46,7 +51,7 @@ barrier_main(void *arg)
 {
     struct barrier *barrier = arg;
     uint64_t begun_ns = skein_now_ns();
-    if (control_catch_up(barrier->replica, begun_ns + BARRIER_NS) == 0 &&
+    if (control_catch_up(barrier->replica, begun_ns + barrier->timeout_ns) == 0 &&
         begun_ns > barrier->currency->proven_ns)
         barrier->currency->proven_ns = begun_ns;
     barrier->currency->barrier_count--;
@@ -103,6 +108,17 @@ expects_leader(const struct visit *visit, const struct subject *subject)
     return replica_leader(subject->replica) || skein_now_ns() < visit->leaderless_until_ns;
 }
 
+static void
+spawn_barrier(const struct subject *subject, uint64_t timeout_ns)
+{
+    struct barrier *barrier = mem_alloc(sizeof *barrier);
+    *barrier = (struct barrier){subject->replica, subject->currency, timeout_ns};
+    if (skein_spawn(subject->scope, "barrier", barrier_main, barrier, SKEIN_STACK_SMALL) == 0)
+        subject->currency->barrier_count++;
+    else
+        mem_free(barrier);
+}
+
 static bool
 begin_barrier(const struct visit *visit, const struct subject *subject)
 {
@@ -118,12 +134,7 @@ begin_barrier(const struct visit *visit, const struct subject *subject)
     if (!replica_is_intact(subject->replica) || is_proven(visit, subject) ||
         !expects_leader(visit, subject))
         return false;
-    struct barrier *barrier = mem_alloc(sizeof *barrier);
-    *barrier = (struct barrier){subject->replica, subject->currency};
-    if (skein_spawn(subject->scope, "barrier", barrier_main, barrier, SKEIN_STACK_SMALL) == 0)
-        subject->currency->barrier_count++;
-    else
-        mem_free(barrier);
+    spawn_barrier(subject, BARRIER_NS);
     return true;
 }
 
@@ -359,4 +370,111 @@ partition_is_ready(struct partition_shard *shard, char out_why[256])
         snprintf(out_why, 256, "only %u of its %u replicas have caught up", current_count, count);
     host->was_ready |= shard->map && out_why[0] == '\0';
     return out_why[0] == '\0';
+}
+
+/* ---- the lag of copies without a vote ---- */
+
+static bool
+renew_proof(const struct visit *visit, const struct subject *subject)
+{
+    if (!replica_is_intact(subject->replica))
+        return false;
+    struct replica_report *report =
+        replica_reports_add(visit->found, subject->partition, visit->host->options.replica.node);
+    report->since = subject->since;
+    report->proven_ns = subject->currency->proven_ns;
+    replica_report_note_members(report, subject->replica);
+    if (!replica_report_votes(report) && replica_leader(subject->replica) &&
+        subject->currency->barrier_count == 0)
+        spawn_barrier(subject, COPY_BARRIER_NS);
+    return true;
+}
+
+static int64_t
+renew_proofs(void *visit)
+{
+    (void)each_open(visit, renew_proof);
+    return 0;
+}
+
+static bool
+is_learner(const struct partition_shard *shard)
+{
+    struct replica_report self = {.node = shard->node};
+    if (!shard->host->options.root)
+        return false;
+    replica_report_note_members(&self, shard->host->options.root);
+    return !replica_report_votes(&self);
+}
+
+/* This node's place in @partition, if that is a copy with a directory of its own. */
+static const struct partition_holder *
+copy_holder(const struct partition_shard *shard, struct partition *partition)
+{
+    const struct partition_holder *holder =
+        partition ? partition_holder(partition, shard->node) : NULL;
+    if (!holder || holder->role != PARTITION_LEARNER || partition_is_home(shard->map, partition) ||
+        partition == &shard->map->split.child)
+        return NULL;
+    return holder;
+}
+
+static bool
+is_copy(const struct partition_shard *shard, const struct replica_report *report)
+{
+    struct replica *root = shard->host->options.root;
+    if (root && report->partition < replica_group_count(root) && report->since == 0)
+        return is_learner(shard);
+    const struct partition_holder *holder =
+        shard->map ? copy_holder(shard, partition_map_find(shard->map, report->partition)) : NULL;
+    return holder && holder->since == report->since;
+}
+
+static bool
+has_learners_copy(struct partition_map *map, const struct partition *partition)
+{
+    for (uint32_t i = 0; i < partition->holder_count; i++)
+        if (partition_map_node(map, partition->holders[i].node)->flags & PARTITION_NODE_LEARNER)
+            return true;
+    return partition_is_home(map, partition);
+}
+
+/* Learners get their partitions one by one. A partition that no learner has yet counts as missing
+ * here, or a copy that lacks most keys would seem current. */
+static uint32_t
+expected_copy_count(const struct partition_shard *shard)
+{
+    bool learner = is_learner(shard);
+    uint32_t count = learner ? replica_group_count(shard->host->options.root) : 0;
+    for (uint32_t i = 0; shard->map && i < shard->map->count; i++) {
+        struct partition *partition = &shard->map->partitions[i];
+        count +=
+            copy_holder(shard, partition) || (learner && !has_learners_copy(shard->map, partition));
+    }
+    return count;
+}
+
+void
+partition_measure_copies(struct partition_shard *shard, struct partition_copies *copies)
+{
+    struct replica_reports found = {0};
+    copies->exist = expected_copy_count(shard) > 0;
+    if (!copies->exist || skein_now_ns() < copies->next_ns)
+        return;
+    partition_on_all(renew_proofs,
+                     &(struct visit){shard->host, REPLICA_REPORTS_ALL, .found = &found});
+    uint32_t count = 0;
+    uint64_t oldest_ns = skein_now_ns();
+    for (size_t i = 0; i < found.count; i++) {
+        if (!is_copy(shard, &found.list[i]))
+            continue;
+        count++;
+        if (found.list[i].proven_ns < oldest_ns)
+            oldest_ns = found.list[i].proven_ns;
+    }
+    replica_reports_deinit(&found);
+    bool is_complete =
+        count == expected_copy_count(shard) && !atomic_load(&shard->host->has_lost_files);
+    copies->proven_ns = is_complete ? oldest_ns : 0;
+    copies->next_ns = skein_deadline_in(count * COPY_GAP_NS_PER_PARTITION);
 }

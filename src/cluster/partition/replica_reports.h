@@ -49,6 +49,7 @@ struct replica_report {
     uint64_t last_term, last_index, commit_index, applied_index; /* 0: unknown or none */
     int64_t key_count;                                           /* -1: unknown */
     int64_t lag_entries;                                         /* -1: unknown */
+    uint64_t proven_ns; /* as in struct currency; known only on its own node */
     /* The Raft members as of its last applied entry, with bits of enum raft_member. */
     uint8_t member_count;
     struct replica_report_member {
@@ -141,6 +142,16 @@ bool replica_reports_can_stop(const struct replica_reports *replica_reports, uin
 /* partition_is_ready - whether each of this node's replicas has caught up since it was opened.
  * Replicas that a move or split is still adding or removing do not count. Suspends briefly. */
 bool partition_is_ready(struct partition_shard *shard, char out_why[256]);
+
+/* This node's replicas that have no vote: all those of a learner, and read replicas. */
+struct partition_copies {
+    bool exist;
+    uint64_t proven_ns; /* they have each write that was acknowledged before then; 0: unknown */
+    uint64_t next_ns;
+};
+/* partition_measure_copies - each second: note which read barriers have passed, and begin the next.
+ * Only this node's monotonic clock is involved. Suspends briefly. */
+void partition_measure_copies(struct partition_shard *shard, struct partition_copies *copies);
 
 struct partition_disk_state {
     uint64_t stall_ns;      /* the longest replica_disk_stall_ns */
