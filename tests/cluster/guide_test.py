@@ -70,12 +70,9 @@ def install(**scripts):
     os.environ["PATH"] = f"{folder}:{os.environ['PATH']}"
 
 
-def test_life():
+def furnish():
     if not all(map(shutil.which, ("openssl", "curl", "flock", "redis-cli", "tar", "age", "rclone"))):
         sys.exit(SKIP)
-    name_server(*(f"--host-record=db{i}.test,10.9.0.{10 + i}" for i in (1, 2, 3, 4)))
-    for i in (1, 2, 3, 4):
-        Node(i, [], program=["true"])
     # The machines share these folders, which are the test's own. Their files have different names.
     subprocess.run(["cp", "-a", "/etc", "etc"], stderr=subprocess.DEVNULL, check=False)
     shutil.rmtree("etc/skein", ignore_errors=True)
@@ -84,8 +81,16 @@ def test_life():
     sh("mount --bind etc /etc")
     install(ssh=SSH, systemctl=SYSTEMCTL)
     sh("mount -t tmpfs none /var/lib")
+
+
+def test_life():
+    name_server(*(f"--host-record=db{i}.test,10.9.0.{10 + i}" for i in (1, 2, 3, 4)))
+    for i in (1, 2, 3, 4):
+        Node(i, [], program=["true"])
+    furnish()
     pathlib.Path("rclone.conf").write_text(f"[offsite]\ntype = alias\nremote = {os.getcwd()}\n")
     subprocess.run(["bash", "-c", STEPS, "-", TOP], check=True, timeout=550)
 
 
-sys.exit(serve_test.main(globals()))
+if __name__ == "__main__":
+    sys.exit(serve_test.main(globals()))

@@ -13,6 +13,10 @@ foreach scenario : ['formation', 'messages']
     timeout: 3600)
 endforeach
 
+foreach kind : ['plain', 'partitions']
+  test('cluster/regions_' + kind, find_program('regions_test.py'), args: [skein_exe, kind],
+    suite: ['program', 'long'], timeout: 600)
+endforeach
 test('cluster/guide', find_program('guide_test.py'), args: [skein_exe, 'life'],
   suite: ['program', 'long'], timeout: 600)
 foreach scenario, tier : {'dns': 'long', 'mdns': 'long', 'seeds': 'long', 'moving': 'soak',
