@@ -33,7 +33,7 @@ extern "C" {
  *     skein_rpc_close(call);
  *
  * A call belongs to one shard and has one deadline, which every function on it obeys. One fiber may
- * send while another receives.
+ * send while another receives. A handler may cancel its receiving fiber, and return any status.
  */
 
 struct skein_quic;

@@ -260,6 +260,11 @@ read_bytes(struct skein_rpc_call *call, size_t count)
         if (n == 0)
             n = skein_http_read(call->x, call->in.data + call->in.end, step, call->deadline_ns);
         call->receiving_ended = n == 0;
+        /* A handler has to cancel its receiving fiber in order to return, and keeps its status. */
+        if (n == -SKEIN_ECANCELED && call->handler && call->handler != skein_fiber_self()) {
+            call->receiver_cancelled = true;
+            return -SKEIN_ECANCELED;
+        }
         if (n <= 0)
             return n < 0 ? rpc_end_on(call, (int)n) : 0;
         call->in.end += (size_t)n;
@@ -314,6 +319,8 @@ int
 rpc_read(struct skein_rpc_call *call)
 {
     rpc_release_message(call);
+    if (call->receiver_cancelled) /* perhaps inside a message */
+        return -SKEIN_ECANCELED;
     int rc = read_bytes(call, RPC_PREFIX_BYTES);
     if (rc < 0 || call->in.end == 0)
         return rc;

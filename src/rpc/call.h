@@ -58,7 +58,9 @@ struct skein_rpc_call {
     const struct skein_rpc_server *server;
     const struct rpc_route *route;
     size_t next_interceptor;
-    bool has_metadata; /* of the handler's own, in the head or the trailers */
+    struct skein_fiber *handler;
+    bool receiver_cancelled; /* another fiber than that was cancelled while it received */
+    bool has_metadata;       /* of the handler's own, in the head or the trailers */
 
     /* On a client. */
     struct skein_rpc_channel *channel;

@@ -145,6 +145,7 @@ skein_rpc_dispatch(struct skein_http_exchange *x, void *arg)
                                       server->options.compress && http_has_gzip &&
                                       skein_http_header_has(x, "grpc-accept-encoding", "gzip"),
                                   .server = server,
+                                  .handler = skein_fiber_self(),
                                   .route = rpc_route_find(server, skein_http_path(x))};
     OBJECT_OPEN(&call);
     call.method = call.route ? call.route->method : NULL;
