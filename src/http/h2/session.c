@@ -249,6 +249,9 @@ check_timeouts(struct h2_session *session, uint64_t now_ns)
     /* A stream without a handler has nobody else to time it out. */
     list_for_each (link, &session->streams) {
         struct h2_stream *stream = LIST_ENTRY(link, struct h2_stream, link);
+        /* A stream may live for days, and should not keep the memory of one burst. */
+        if (!stream->out_in_memory && http_buffer_count(&stream->out) == 0)
+            http_buffer_deinit(&stream->out, session->budget);
         bool sending = stream->head_received && !stream->out_sent;
         uint64_t limit_ns = sending ? limits->write_ns : limits->answer_ns;
         if (stream->held || now_ns < http_after(stream->progress_ns, limit_ns))
