@@ -195,20 +195,26 @@ etcd_handle_write(struct etcd_call *call, void *message)
 
 /* ---- responses ---- */
 
-struct etcd_buffer *
-etcd_call_begin(struct etcd_call *call, int64_t revision)
+void
+etcd_call_put_header(struct etcd_call *call, int64_t revision)
 {
     struct etcd_buffer *out = &call->out;
     struct skein_node_status status;
     skein_node_status(call->server->node, &status);
-    etcd_buffer_clear(out);
     size_t header = etcd_nest_begin(out, HEADER);
     etcd_put_number(out, CLUSTER_ID, (int64_t)status.cluster_id);
     etcd_put_number(out, MEMBER_ID, status.node);
     etcd_put_number(out, REVISION, revision);
     etcd_put_number(out, RAFT_TERM, (int64_t)status.term);
     etcd_nest_end(out, header);
-    return out;
+}
+
+struct etcd_buffer *
+etcd_call_begin(struct etcd_call *call, int64_t revision)
+{
+    etcd_buffer_clear(&call->out);
+    etcd_call_put_header(call, revision);
+    return &call->out;
 }
 
 enum etcd_error

@@ -11,7 +11,7 @@
  */
 
 /* The release of etcd whose API this is. Clients choose features by it. */
-#define ETCD_VERSION "3.6.0"
+#define ETCD_VERSION "3.7.0"
 
 struct etcd_call;
 struct etcd_server;

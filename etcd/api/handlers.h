@@ -60,6 +60,8 @@ enum etcd_error etcd_call_await_sweep(struct etcd_call *call);
 
 /* ---- responses ---- */
 
+/* etcd_call_put_header - append the field `header` to call->out. */
+void etcd_call_put_header(struct etcd_call *call, int64_t revision);
 /* etcd_call_begin - empty call->out, put a header in it, and return it for the other fields. */
 struct etcd_buffer *etcd_call_begin(struct etcd_call *call, int64_t revision);
 /* etcd_call_send - send call->out, and empty it. @remaining_bytes of the response follow. */

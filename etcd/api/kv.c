@@ -11,6 +11,31 @@
 #define WATCH_GRACE_NS (200 * ETCD_MS)
 #define SWEEP_CHECK_NS (20 * ETCD_MS)
 
+/* A piece of the one response of Range. */
+static enum etcd_error
+send_piece(struct etcd_call *call, struct etcd_range *range)
+{
+    if (range->written_count == 0)
+        etcd_call_put_header(call, range->store->meta.revision);
+    etcd_range_write(range, &call->out, PIECE_BYTES);
+    enum etcd_error error = etcd_store_error(range->store, ETCD_OK);
+    return error ? error : etcd_call_send(call, range->remaining_bytes);
+}
+
+/* One of the responses of RangeStream. */
+static enum etcd_error
+send_part(struct etcd_call *call, struct etcd_range *range)
+{
+    enum { RANGE_RESPONSE = 1 };
+    size_t begin = etcd_nest_begin(&call->out, RANGE_RESPONSE);
+    etcd_range_write(range, &call->out, PIECE_BYTES);
+    if (range->remaining_bytes == 0)
+        etcd_call_put_header(call, range->store->meta.revision);
+    etcd_nest_end(&call->out, begin);
+    enum etcd_error error = etcd_store_error(range->store, ETCD_OK);
+    return error ? error : etcd_call_send(call, 0);
+}
+
 static enum etcd_error
 send_range(struct etcd_call *call, struct etcd_store *store,
            const Etcdserverpb__RangeRequest *request)
@@ -23,11 +48,8 @@ send_range(struct etcd_call *call, struct etcd_store *store,
     enum etcd_error error;
     etcd_range_open(&range, store, request,
                     is_page ? etcd_pages_find(pages, revision, keys) : ETCD_COUNT_UNKNOWN);
-    struct etcd_buffer *out = etcd_call_begin(call, store->meta.revision);
     do {
-        etcd_range_write(&range, out, PIECE_BYTES);
-        if (!(error = etcd_store_error(store, ETCD_OK)))
-            error = etcd_call_send(call, range.remaining_bytes);
+        error = call->method->server_streams ? send_part(call, &range) : send_piece(call, &range);
     } while (!error && range.remaining_bytes > 0);
     if (!error && is_page && range.more)
         etcd_pages_note(pages, revision, (struct etcd_keys){range.scan.key, keys.end},

@@ -14,6 +14,8 @@
 
 const struct etcd_method etcd_methods[] = {
     {"/etcdserverpb.KV/Range", "kv/range", TYPES(etcdserverpb__range), etcd_handle_range},
+    {"/etcdserverpb.KV/RangeStream", "kv/rangestream", &etcdserverpb__range_request__descriptor,
+     &etcdserverpb__range_stream_response__descriptor, etcd_handle_range, .server_streams = true},
     {"/etcdserverpb.KV/Put", "kv/put", TYPES(etcdserverpb__put), etcd_handle_put, ETCD_COMMAND_PUT},
     {"/etcdserverpb.KV/DeleteRange", "kv/deleterange", TYPES(etcdserverpb__delete_range),
      etcd_handle_delete, ETCD_COMMAND_DELETE},
