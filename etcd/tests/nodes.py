@@ -78,9 +78,10 @@ class Client:
         kind = "_".join("stream" if side else "unary" for side in (method.client_streaming, method.server_streaming))
         stub = getattr(self.channel, kind)(path, request_type.SerializeToString, response_type.FromString)
 
-        def call(later=False, **fields):
+        def call(later=False, wait=False, **fields):
             def start(request):
-                return (stub.future if later else stub)(request, timeout=PATIENCE_S, metadata=self.metadata)
+                return (stub.future if later else stub)(request, timeout=PATIENCE_S, metadata=self.metadata,
+                                                        wait_for_ready=wait)
             return Stream(start, request_type) if method.client_streaming else start(request_type(**fields))
         return call
 
@@ -113,7 +114,7 @@ class Cluster:
             if n not in self.processes:
                 self.processes[n] = subprocess.Popen(command)
         for client in self.clients:
-            until(client.AuthStatus)
+            until(lambda client=client: client.AuthStatus(wait=True))
         return self.clients
 
     def kill(self, n):
