@@ -27,6 +27,9 @@ installable = [skein_exe, archives, libskein_files, man3, man7]
 if is_variable('protoc_gen_skein')
   installable += protoc_gen_skein
 endif
+if have_etcd
+  installable += skein_etcd_exe
+endif
 alias_target('installable', installable)
 
 systemd_dir = prefix / 'lib/systemd/system'

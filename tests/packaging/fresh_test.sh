@@ -37,7 +37,7 @@ for prefix in "$dir/installed" "$dir/packaged/usr"; do
     [ "$("$prefix/bin/skein" get --connect "$(client_of 3)" greeting)" = hello ] || fault "$prefix: no read"
     for node in 1 2 3; do kill_node "$node"; done
     rm -rf data-?
-    for file in bin/protoc-gen-skein include/skein/core.h lib/systemd/system/skein@.service \
+    for file in bin/skein-etcd bin/protoc-gen-skein include/skein/core.h lib/systemd/system/skein@.service \
         share/doc/skein/README.md; do
         [ -e "$prefix/$file" ] || fault "$prefix lacks $file"
     done
