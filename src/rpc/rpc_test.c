@@ -199,6 +199,34 @@ statuses(void)
     CHECK(&check, s.run_count == 1 && s.wait_result < 0);
 }
 
+static uint64_t
+time_ping(struct skein_stream *stream, const char *data)
+{
+    uint8_t head[9], payload[256];
+    uint64_t begun_ns = skein_now_ns(), deadline_ns = begun_ns + SECOND_NS;
+    skein_assert(skein_stream_write(stream, "\0\0\10\6\0\0\0\0\0", 9, deadline_ns) == 0);
+    skein_assert(skein_stream_write(stream, data, 8, deadline_ns) == 0);
+    do {
+        skein_assert(skein_stream_read_all(stream, head, 9, deadline_ns) == 0);
+        skein_assert(skein_stream_read_all(stream, payload, head[2], deadline_ns) == 0);
+    } while (head[3] != 6);
+    CHECK(&check, head[4] == 1 && memcmp(payload, data, 8) == 0);
+    return skein_now_ns() - begun_ns;
+}
+
+/* Only the ping with which grpc-go measures the bandwidth is answered late. */
+static void
+pings(void)
+{
+    static const char preface[] = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0";
+    struct skein_stream *stream = NULL;
+    skein_assert(connect_pipe(NULL, &stream, SKEIN_NEVER) == 0);
+    skein_assert(skein_stream_write(stream, preface, sizeof(preface) - 1, SKEIN_NEVER) == 0);
+    CHECK(&check, time_ping(stream, "\2\4\20\20\11\16\7\7") > SECOND_NS / 100);
+    CHECK(&check, time_ping(stream, "any ping") < SECOND_NS / 100);
+    skein_stream_close(stream);
+}
+
 static void
 metadata(void)
 {
@@ -482,6 +510,7 @@ all_cases(void *compress)
     metadata();
     streams();
     heads();
+    pings();
     refused_calls();
     waiting_for_ready();
     malformed_requests();

@@ -192,8 +192,10 @@ on_frame(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
     struct h2_session *session = arg;
     if (!session->front)
         on_frame_of_server(session, frame);
-    if (frame->hd.type == NGHTTP2_PING && (frame->hd.flags & NGHTTP2_FLAG_ACK) &&
-        session->drain == H2_DRAIN_PINGED)
+    if (frame->hd.type == NGHTTP2_PING && !(frame->hd.flags & NGHTTP2_FLAG_ACK))
+        return h2_answer_ping(session, frame->ping.opaque_data) == 0 ? 0
+                                                                     : NGHTTP2_ERR_CALLBACK_FAILURE;
+    if (frame->hd.type == NGHTTP2_PING && session->drain == H2_DRAIN_PINGED)
         h2_go_away(session);
     if (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA)
         return 0;

@@ -32,6 +32,7 @@ open_nghttp2(struct h2_session *session)
         mem_exhausted("no memory for an HTTP/2 connection");
     h2_set_callbacks(callbacks, !session->front);
     nghttp2_option_set_no_auto_window_update(option, 1);
+    nghttp2_option_set_no_auto_ping_ack(option, 1);
     nghttp2_option_set_peer_max_concurrent_streams(option, ASSUMED_STREAM_COUNT);
     if (!session->front)
         nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(option, 1);
@@ -72,6 +73,7 @@ session_open(struct skein_stream *stream, struct http_front *front, struct skein
     skein_scope_init(&session->fibers);
     skein_waitq_init(&session->work);
     h2_note_alive(session);
+    h2_ping_init(session);
     open_nghttp2(session);
     return session;
 }
@@ -150,6 +152,7 @@ write_batch(struct h2_session *session)
     if (rc == 0 && count >= BULK_BYTES_MIN && session->front)
         h2_note_alive(session);
     output->end = 0;
+    h2_ping_note_sent(session, count);
     return rc < 0 ? rc : (ssize_t)count;
 }
 
@@ -334,6 +337,7 @@ run(struct h2_session *session, const char *data, size_t count)
 static void
 release(struct h2_session *session)
 {
+    skein_timer_cancel(&session->held_ping.timer);
     nghttp2_session_del(session->ng);
     session->ng = NULL;
     session->stream = NULL;

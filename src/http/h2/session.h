@@ -6,6 +6,7 @@
 
 #include "http/h2/h2.h"
 #include "skein/sync.h"
+#include "skein/timer.h"
 
 /*
  * nghttp2 does the framing, and never suspends or does I/O. Around it a connection has two fibers:
@@ -34,6 +35,12 @@ struct h2_keepalive {
     uint64_t answer_due_ns; /* of an unanswered probe; else SKEIN_NEVER */
     bool writing;           /* the writer waits for the peer, within `write_ns` */
     bool pinged;            /* a client has sent a PING since the server's last HEADERS or DATA */
+};
+
+/* An answer to a ping that is held back while the timer is armed (ping.c). */
+struct h2_held_ping {
+    struct skein_timer timer;
+    uint64_t sent_bytes; /* since the last answer */
 };
 
 /* What only a client's session has. */
@@ -72,6 +79,7 @@ struct h2_session {
     uint64_t check_ns;  /* when the timeouts are looked at next */
     uint64_t active_ns; /* when a stream last began or ended */
     struct h2_keepalive keepalive;
+    struct h2_held_ping held_ping;
     struct h2_client client;
     uint64_t read_count;
     uint32_t reset_credit;
@@ -126,6 +134,13 @@ void h2_note_alive(struct h2_session *session);
 void h2_probe(struct h2_session *session, uint64_t timeout_ns);
 /* h2_check_alive - probe a silent peer. Returns false if a probe has gone unanswered. */
 bool h2_check_alive(struct h2_session *session, uint64_t now_ns);
+
+/* ---- ping.c ---- */
+
+void h2_ping_init(struct h2_session *session);
+/* h2_answer_ping - returns 0, or nghttp2's error for a flood of pings. */
+int h2_answer_ping(struct h2_session *session, const uint8_t data[8]);
+void h2_ping_note_sent(struct h2_session *session, size_t bytes);
 
 /* ---- events.c ---- */
 
