@@ -30,6 +30,7 @@ struct contest {
     struct etcd_keys keys; /* of all candidates */
     struct etcd_span key;  /* the caller's */
     int64_t lease, create_revision;
+    bool is_pending; /* no earlier call can have won with this key */
 };
 
 static void
@@ -137,6 +138,7 @@ enter(struct etcd_call *call, struct contest *contest, ProtobufCBinaryData value
         return error;
     bool exists = etcd_key_get(store, contest->key, &own);
     contest->create_revision = own.create_revision;
+    contest->is_pending = !exists;
     if (exists) {
         struct etcd_record record = etcd_record_get(store, own.at);
         bool is_same = etcd_compare(etcd_record_value(&record), etcd_span_of(value)) == 0;
@@ -196,7 +198,7 @@ await_either(struct etcd_call *call, const struct etcd_span keys[2])
 
 /* Each candidate watches only its predecessor and itself, so a release wakes one of them. */
 static enum etcd_error
-await_turn(struct etcd_call *call, const struct contest *contest)
+await_turn(struct etcd_call *call, struct contest *contest)
 {
     struct etcd_store *store;
     enum etcd_error error = etcd_call_check(call);
@@ -207,6 +209,7 @@ await_turn(struct etcd_call *call, const struct contest *contest)
             return etcd_store_error(store, ETCD_SESSION_EXPIRED);
         if (!etcd_is_put(&predecessor))
             return ETCD_OK;
+        contest->is_pending = true;
         struct etcd_record record = etcd_record_get(store, predecessor.at);
         if (!(error = etcd_store_error(store, ETCD_OK)))
             error =
@@ -228,8 +231,10 @@ win(struct etcd_call *call, struct contest *contest, ProtobufCBinaryData name, i
         continue;
     if (error)
         return error;
-    /* A key without a waiting caller would block the others for as long as its lease is renewed. */
-    if ((error = await_turn(call, contest)) && error != ETCD_SESSION_EXPIRED) {
+    error = await_turn(call, contest);
+    /* A caller who has given up must not block the others. After any other error the key stays,
+     * because the caller may already have won with it through another node. */
+    if (contest->is_pending && (error == ETCD_CANCELED || error == ETCD_DEADLINE)) {
         V3electionpb__LeaderKey owner = owner_of(contest);
         int64_t revision;
         skein_shield(true);

@@ -13,6 +13,7 @@
 #include "skein/group.h"
 
 #define NO_WATCH_ID (-1)
+#define CATCH_UP_NS (200 * ETCD_MS)
 
 enum response_field { WATCH_ID = 2, CREATED, CANCELED, COMPACT_REVISION, CANCEL_REASON, FRAGMENT };
 
@@ -173,8 +174,8 @@ send_fragments(struct stream *stream, int64_t id, int64_t revision, struct etcd_
         struct etcd_span after = rest;
         struct etcd_field event;
         for (bool is_first = true; etcd_take_field(&after, &event); is_first = false) {
-            if (!is_first &&
-                out->count + rest.count - after.count >= stream->server->limits->request_bytes)
+            if (!is_first && out->count + rest.count - after.count >=
+                                 etcd_server_request_bytes_max(stream->server))
                 break;
             etcd_put_bytes(out, ETCD_EVENTS_FIELD, event.bytes);
             rest = after;
@@ -195,7 +196,7 @@ send_slice(struct stream *stream, struct watch *watch, const struct etcd_slice *
         return end_watch(stream, watch, 0, "skein-etcd: the events of one revision are too large");
     watch->had_events = true;
     stream->server->event_count += slice->event_count;
-    if (watch->fragments && slice->events.count > stream->server->limits->request_bytes)
+    if (watch->fragments && slice->events.count > etcd_server_request_bytes_max(stream->server))
         return send_fragments(stream, watch->id, revision, etcd_buffer_span(&slice->events));
     etcd_put_raw(begin_response(stream, watch->id, revision), slice->events.data,
                  slice->events.count);
@@ -372,6 +373,18 @@ unused_id(struct stream *stream)
     return stream->next_id++;
 }
 
+/* A watch from now should not get a write that another node has just answered. etcd promises
+ * nothing of the kind and needs no leader for a watch, so a failure is ignored. */
+static void
+try_to_catch_up(struct etcd_server *server)
+{
+    struct skein_node_status status;
+    void *machine;
+    skein_node_status(server->node, &status);
+    if (status.leader_node != 0 && !status.leads)
+        (void)!skein_node_local(server->node, true, &machine, skein_deadline_in(CATCH_UP_NS));
+}
+
 static enum etcd_error
 create(struct stream *stream, const Etcdserverpb__WatchCreateRequest *request)
 {
@@ -381,6 +394,8 @@ create(struct stream *stream, const Etcdserverpb__WatchCreateRequest *request)
         keys.key = (struct etcd_span){(const uint8_t *)"", 1};
     if (request->start_revision < 0)
         return refuse(stream, etcd_error_text(ETCD_COMPACTED));
+    if (request->start_revision == 0)
+        try_to_catch_up(stream->server);
     enum etcd_error error = etcd_call_as_reader(stream->call, ETCD_OWN_WRITES, keys, &store);
     if (error)
         return reason_for(error) ? refuse(stream, reason_for(error)) : error;

@@ -100,6 +100,7 @@ class Api(Case):
         for node in self.nodes * 5:
             revision = node.Put(key=b"own").header.revision
             self.assertEqual(node.Range(key=b"own", serializable=True).kvs[0].mod_revision, revision)
+            self.assertEqual({other.watch(key=b"idle").created.header.revision for other in self.nodes}, {revision})
 
     def test_watches_and_compaction(self):
         a, b, c = self.nodes
@@ -126,7 +127,7 @@ class Api(Case):
     def test_fragments(self):
         a = self.nodes[0]
         for n in range(3):
-            a.Put(key=b"f/%d" % n, value=bytes(600000))
+            a.Put(key=b"f/%d" % n, value=bytes(800000))
         stream = a.watch(**under(b"f"), prev_kv=True, fragment=True)
         a.DeleteRange(**under(b"f"))
         self.assertEqual([(len(r.events), r.fragment) for r in (stream.read(), stream.read())], [(2, True), (1, False)])
