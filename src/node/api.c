@@ -328,7 +328,12 @@ recover_main(void *arg)
 {
     const struct recovery *recovery = arg;
     char why[512];
-    if (skein_node_recover_with(recovery->options, recovery->extras, recovery->dir, why) < 0) {
+    /* A machine that cannot be opened gives its reason only to the log. */
+    struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_ERROR);
+    struct skein_log_sink *previous = skein_log_set_sink(&sink);
+    int rc = skein_node_recover_with(recovery->options, recovery->extras, recovery->dir, why);
+    skein_log_set_sink(previous);
+    if (rc < 0) {
         fprintf(stderr, "%s: %s\n", recovery->program, why);
         return 1;
     }
