@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A follower learns of a commit from the next entry or heartbeat, so its watches would get the last
- * write of a burst up to --tick-ms late. When writes pause, the leader therefore makes a
- * linearizable read, whose round of heartbeats carries the commit index.
+ * write of a burst up to --tick-ms late. When writes pause, the leader therefore announces it.
  */
 #include "etcd/api/server.h"
 
@@ -29,13 +28,12 @@ announce(struct etcd_server *server, uint64_t index)
     bool is_done = false;
     for (uint64_t pause_ns = PAUSE_NS_MIN; pause_ns <= PAUSE_NS_MAX && !is_done; pause_ns *= 2) {
         struct skein_replica_status status;
-        struct etcd_store *store;
         skein_sleep(skein_deadline_in(pause_ns));
         skein_replica_status(replica, &status);
         if (status.last_index > index)
             return false;
         is_done = all_have(replica, index);
-        if (etcd_server_store(server, ETCD_LINEARIZABLE, &store))
+        if (skein_node_announce(server->node, SKEIN_NEVER) < 0)
             break;
     }
     return true;
