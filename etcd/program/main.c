@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "etcd/program/dev.h"
+#include "etcd/program/import.h"
 #include "etcd/program/service.h"
 #include "etcd/sim/sim.h"
 #include "skein/version.h"
@@ -14,6 +15,8 @@ main(int argc, char **argv)
         return etcd_dev_main(argc - 2, argv + 2);
     if (strcmp(first, "sim") == 0)
         return etcd_sim_main(argc - 2, argv + 2);
+    if (strcmp(first, "import") == 0)
+        return etcd_import_main(argc - 2, argv + 2);
     if (strcmp(first, "--version") == 0 || strcmp(first, "version") == 0) {
         printf("skein-etcd %s, with the API of etcd " ETCD_VERSION "\n", skein_version());
         return 0;
@@ -21,6 +24,7 @@ main(int argc, char **argv)
     if (strcmp(first, "--help") == 0 || strcmp(first, "-h") == 0)
         printf("skein-etcd serves the etcd v3 API. Without a command it runs one node.\n"
                "  skein-etcd dev       run three nodes on this machine\n"
-               "  skein-etcd sim       check a cluster under simulated faults\n\n");
+               "  skein-etcd sim       check a cluster under simulated faults\n"
+               "  skein-etcd import    copy a running etcd into a new cluster\n\n");
     return etcd_service_main(argc, argv);
 }

@@ -1,0 +1,115 @@
+#!/usr/bin/python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: `skein-etcd import` copies keys, revisions and leases exactly, and never finishes a copy that
+lacks a write. The source is etcd 3.7, or another skein-etcd.   import_test.py SKEIN-ETCD etcd|self [CASE...]"""
+import subprocess
+import sys
+import unittest
+
+from nodes import Cluster, free_port, grpc, until
+from peer import ALL, Case, Certificates, Etcd, endpoints, tool
+
+PROGRAM = sys.argv[1]
+ETCD = sys.argv[2] == "etcd" and tool("tools/build-etcd")
+
+
+class Import(Case):
+    def pair(self, *target_flags, tls=None):
+        credentials = tls and tls.credentials
+        if ETCD:
+            flags = ["--client-cert-auth", *tls.flags("trusted-ca-file", "cert-file", "key-file")] if tls else []
+            source = Etcd(ETCD, 1, *flags, credentials=credentials)
+        else:
+            source = Cluster(PROGRAM, 1, *(tls.flags() if tls else []), credentials=credentials)
+        self.target = self.started(Cluster(PROGRAM, 3 if ETCD else 1, *target_flags, credentials=credentials))
+        self.addresses = [f"--from={endpoints(source, 'https://' if tls else 'http://')}",
+                          f"--to=127.0.0.1:{self.target.clients[0].port}"]
+        return self.started(source).clients[0], self.target.clients[-1]
+
+    def imports(self, status, text, *flags):
+        done = subprocess.run([PROGRAM, "import", *self.addresses, *flags], text=True, timeout=120, check=False,
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        self.assertEqual(done.returncode, status, done.stdout)
+        self.assertIn(text, done.stdout)
+
+    def test_bad_options(self):
+        closed = f"127.0.0.1:{free_port()}"
+        self.addresses = [f"--to={closed}"]
+        self.imports(64, "--from")
+        self.imports(64, "need each other", f"--from={closed}", "--from-user=root")
+        self.imports(1, "check the address", f"--from={closed}")
+        self.imports(1, "not a list", f"--from={closed},{closed}")
+        self.imports(1, "need https://", f"--from=http://{closed}", "--from-ca=ca.pem")
+        self.imports(1, "missing.pem", f"--from={closed}", f"--from-ca={self.folder}/missing.pem")
+
+    def test_keys_and_leases(self):
+        old, new = self.pair()
+        leases = [old.LeaseGrant(TTL=1000 + n).ID for n in range(70)]
+        for batch in range(5):
+            old.Txn(success=[{"request_put": {"key": b"k%03d" % n, "value": b"%d" % batch * n, "lease": leases[n % 60] * (n % 2)}}
+                             for n in range(batch * 70, batch * 70 + 100)])
+        for key in b"\0", b"\0\0", b"\xff\xff":
+            old.Put(key=key)
+        for n in range(24):  # after many small pairs, more than a response may hold
+            old.Put(key=b"large%d" % n, value=bytes([n]) * 1500000)
+        revision = old.DeleteRange(key=b"k007").header.revision
+        old.Compact(revision=revision)
+        self.imports(0, f"406 keys and 70 leases at revision {revision}")
+        self.assertTrue(new.Range(**ALL).kvs == old.Range(**ALL).kvs)
+        for lease in leases:
+            ours, theirs = (client.LeaseTimeToLive(ID=lease, keys=True) for client in (new, old))
+            self.assertEqual((ours.grantedTTL, sorted(ours.keys)), (theirs.grantedTTL, sorted(theirs.keys)))
+            self.assertGreaterEqual(ours.TTL, theirs.TTL - 1)
+        stream = new.watch(**ALL, start_revision=revision + 1)
+        new.Put(key=b"k000")
+        pair = stream.events(1)[0].kv
+        self.assertEqual((pair.create_revision, pair.mod_revision, pair.version), (2, revision + 1, 2))
+        self.imports(1, "needs a new cluster")
+
+    def test_a_lease_may_end_meanwhile(self):
+        old, new = self.pair()
+        old.Put(key=b"stays")
+        old.Put(key=b"goes", lease=old.LeaseGrant(TTL=1000, ID=7).ID)
+        old.LeaseRevoke(ID=7)
+        self.imports(0, "2 keys and 0 leases", "--revision=3")
+        until(lambda: new.Range(**ALL).kvs == old.Range(**ALL).kvs)
+
+    def test_a_write_meanwhile_is_not_lost_silently(self):
+        old, new = self.pair()
+        old.Put(key=b"k", lease=old.LeaseGrant(TTL=1000).ID)
+        old.DeleteRange(key=b"k")
+        self.imports(1, 'has changed "k" since revision 2', "--revision=2")
+        self.assertRaisesRegex(grpc.RpcError, "import has not finished", new.Range, key=b"k")
+        self.imports(1, "another revision")
+        self.imports(0, "done", "--revision=2", "--allow-changes")
+        self.assertEqual(new.Range(key=b"k").count, 1)
+
+    def test_going_on_after_a_failure(self):
+        old, new = self.pair("--max-request-bytes=1K")
+        old.Put(key=b"a")
+        old.Put(key=b"b", value=b"v" * 100000)
+        self.imports(1, "--max-request-bytes")
+        for n, command in enumerate(self.target.commands):
+            self.target.kill(n)
+            command.remove("--max-request-bytes=1K")
+        self.target.start()
+        self.imports(0, "done")
+        self.assertEqual(new.Range(**ALL).kvs, old.Range(**ALL).kvs)
+
+    def test_certificates_and_a_password(self):
+        tls = Certificates(self.folder)
+        old, new = self.pair(*tls.flags(), tls=tls)
+        old.Put(key=b"k")
+        old.UserAdd(name="root", password="two words")
+        old.UserGrantRole(user="root", role="root")
+        old.AuthEnable()
+        self.imports(1, "certificate")
+        self.addresses += tls.flags("from-ca", "from-cert", "from-key") + tls.flags("to-ca", "to-cert", "to-key")
+        self.imports(1, "needs the role root")
+        (self.folder / "password").write_bytes(b"two words\r\n")
+        self.imports(0, "users and roles are not copied", "--from-user=root", f"--from-password-file={self.folder}/password")
+        self.assertEqual(new.Range(key=b"k").count, 1)
+
+
+if __name__ == "__main__":
+    unittest.main(argv=[sys.argv[0], *sys.argv[3:]])
