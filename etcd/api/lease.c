@@ -6,6 +6,7 @@
 #include "etcd/proto/lease.pb-c.h"
 
 #define RENEW_ATTEMPTS_MAX 3
+#define TERM_CHECK_NS (100 * ETCD_MS)
 
 enum { TIME_TO_LIVE_KEYS = 5, LEASES = 2, LEASE_ID = 1 };
 
@@ -26,6 +27,61 @@ etcd_handle_grant(struct etcd_call *call, void *message)
     return etcd_call_write_and_respond(call, &request->base);
 }
 
+struct attempt {
+    struct etcd_call *call;
+    const Skeinetcd__Renew *batch;
+    struct etcd_reply *reply;
+    enum etcd_error error;
+    bool has_ended;
+    struct skein_waitq ended;
+};
+
+static void
+attempt_main(void *arg)
+{
+    struct attempt *attempt = arg;
+    attempt->error =
+        etcd_call_write(attempt->call, ETCD_COMMAND_RENEW, &attempt->batch->base, attempt->reply);
+    attempt->has_ended = true;
+    skein_wake_one(&attempt->ended);
+}
+
+static uint64_t
+current_term(const struct etcd_call *call)
+{
+    struct skein_node_status status;
+    skein_node_status(call->server->node, &status);
+    return status.term;
+}
+
+/*
+ * Gives up when the term changes. A former leader whose disk hangs does not answer, and waiting for
+ * it would hold up the stream's next renewals while the new leader's lease clock runs.
+ */
+static enum etcd_error
+renew_in_this_term(struct etcd_call *call, const Skeinetcd__Renew *batch,
+                   struct etcd_reply *out_reply)
+{
+    struct attempt attempt = {.call = call, .batch = batch, .reply = out_reply};
+    struct skein_scope scope;
+    uint64_t term = current_term(call);
+    enum etcd_error error = ETCD_OK;
+    skein_waitq_init(&attempt.ended);
+    skein_scope_init(&scope);
+    if (skein_spawn(&scope, "etcd-renew", attempt_main, &attempt, SKEIN_STACK_LARGE) < 0)
+        return ETCD_TOO_MANY_REQUESTS;
+    while (!attempt.has_ended && !error) {
+        error = etcd_call_wait(call, &attempt.ended, skein_deadline_in(TERM_CHECK_NS));
+        if (!error && current_term(call) != term)
+            error = ETCD_TIMED_OUT;
+    }
+    if (attempt.has_ended)
+        error = attempt.error;
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    return error;
+}
+
 static enum etcd_error
 renew(struct etcd_call *call, const Skeinetcd__Renew *batch)
 {
@@ -35,7 +91,7 @@ renew(struct etcd_call *call, const Skeinetcd__Renew *batch)
     for (size_t i = 0; i < RENEW_ATTEMPTS_MAX && error == ETCD_TIMED_OUT; i++) {
         skein_bytes_unref(&reply.bytes);
         if (!(error = etcd_call_check(call)))
-            error = etcd_call_write(call, ETCD_COMMAND_RENEW, &batch->base, &reply);
+            error = renew_in_this_term(call, batch, &reply);
     }
     uint64_t ttl_s;
     for (size_t i = 0; !error && i < batch->n_ids && etcd_take_varint(&reply.fields, &ttl_s); i++) {
