@@ -36,9 +36,6 @@ class Server:
     group: Any  # tests/redis_peer.py's Servers
     fixed_node: int = 0  # else the clients connect to the leader
 
-    def __post_init__(self) -> None:
-        self.generator = self.session.program("skein")
-
     def node(self) -> int:
         return self.fixed_node or int(self.group.leader())
 
@@ -92,9 +89,10 @@ class Server:
 
     def load(self, *words: str, seconds: float = 0, during: Callable[[], None] | None = None) -> Run:
         """With `during`, the load ends as soon as that function returns."""
+        generator_path = self.session.program("skein")
         url, before = f"redis://127.0.0.1:{self.group.base + self.node()}", self.cpu_seconds()
         duration_ms = int(1000 * (seconds or self.session.form.seconds))
-        command = [self.generator, "bench", url, *words, "--json", f"--duration-ms={duration_ms}",
+        command = [generator_path, "bench", url, *words, "--json", f"--duration-ms={duration_ms}",
                    "--timeout-ms=60s"]
         with subprocess.Popen(command, stdout=subprocess.PIPE) as generator:
             if during:
