@@ -143,6 +143,7 @@ datagram_close(struct sim_datagram *socket)
     while ((link = list_pop_front(&socket->rx)))
         mem_free(LIST_ENTRY(link, struct sim_packet, link));
     list_remove(&socket->link);
+    mem_free(socket->refused);
     mem_free(socket);
 }
 
@@ -182,6 +183,13 @@ refuse(struct sim_packet *packet)
     if (packet->answers && sender && sender->has_peer) {
         sender->pending_error = -ECONNREFUSED;
         wake(sender, 0);
+    } else if (sender && sender->keeps_refusals && !sender->refused &&
+               !sim_net_blocked(packet->net, packet->to_host->number, sender->host->number)) {
+        list_remove(&packet->link);
+        sender->refused = packet;
+        sender->pending_error = -ECONNREFUSED;
+        wake(sender, 0);
+        return;
     }
     packet_free(packet);
 }
@@ -372,9 +380,27 @@ recv_one(struct sim_datagram *socket, struct skein_datagram *message)
 }
 
 static int64_t
+take_refusal(struct sim_datagram *socket, struct skein_datagram *message)
+{
+    struct sim_packet *packet = socket->refused;
+    if (!packet)
+        return -EAGAIN;
+    message->bytes = packet->bytes < message->iov->iov_len ? packet->bytes : message->iov->iov_len;
+    memcpy(message->iov->iov_base, packet->data, message->bytes);
+    message->has_addr = true;
+    message->addr = packet->to.addr;
+    socket->refused = NULL;
+    socket->pending_error = 0;
+    mem_free(packet);
+    return 1;
+}
+
+static int64_t
 do_recv(struct sim_datagram *socket, const struct backend_op *op)
 {
     int count = 0;
+    if (op->flags & BACKEND_REFUSALS)
+        return take_refusal(socket, op->messages);
     if (socket->pending_error)
         return take_error(socket);
     while (count < op->message_count && !list_is_empty(&socket->rx))
@@ -439,8 +465,8 @@ datagram_poll(struct sim_op *sop)
     struct sim_datagram *socket = socket_of(sop);
     if (!socket)
         return false;
-    bool readable =
-        (sop->op->flags & SKEIN_READABLE) && (!list_is_empty(&socket->rx) || socket->pending_error);
+    bool readable = (sop->op->flags & SKEIN_READABLE) &&
+                    (!list_is_empty(&socket->rx) || socket->pending_error || socket->refused);
     int place = 0;
     while (place < POLL_COUNT_MAX && socket->poll_ops[place])
         place++;

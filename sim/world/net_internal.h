@@ -92,6 +92,8 @@ struct sim_datagram {
     int pending_error;    /* -errno of an earlier send; told once */
     struct skein_list rx; /* struct sim_packet */
     size_t rx_bytes;
+    bool keeps_refusals;                     /* BACKEND_REFUSALS */
+    struct sim_packet *refused;              /* it keeps one, as if ICMP were rate-limited */
     struct sim_op *poll_ops[POLL_COUNT_MAX]; /* fibers that wait for something to receive */
 };
 

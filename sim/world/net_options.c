@@ -59,6 +59,17 @@ get(const struct sim_socket_options *options, struct skein_socket_option *option
     return 0;
 }
 
+static int
+keep_refusals(struct sim_op *sop)
+{
+    struct sim_handle *found =
+        sim_handle_get(&sop->host->backend, sop->op->handle, SIM_HANDLE_DATAGRAM);
+    if (!found)
+        return -EOPNOTSUPP;
+    found->datagram->keeps_refusals = true;
+    return 0;
+}
+
 void
 options_submit(struct sim_op *sop)
 {
@@ -67,6 +78,8 @@ options_submit(struct sim_op *sop)
     if (!options)
         rc = sim_handle_get(&sop->host->backend, sop->op->handle, SIM_HANDLE_FILE) ? -ENOTSOCK
                                                                                    : -EBADF;
+    else if (sop->op->flags & BACKEND_REFUSALS)
+        rc = keep_refusals(sop);
     else if (sop->op->kind == BACKEND_SET_OPTIONS)
         rc = set(options, sop->op);
     else

@@ -111,6 +111,14 @@ enum backend_op_kind {
 #define BACKEND_REPLACE_STALE 1u
 
 /*
+ * Flag of SET_OPTIONS, without options: a UDP socket keeps the errors that its datagrams cause
+ * (-EOPNOTSUPP where it cannot). It is readable while it has any, and each may fail one other call.
+ * Flag of RECV_MESSAGES: take one error -> 1 for ICMP "port unreachable", with the destination and
+ * the start of the refused datagram in messages[0]; 0 for another error; -EAGAIN.
+ */
+#define BACKEND_REFUSALS 1u
+
+/*
  * SPLICE never waits. It takes what the stream @source has, if nothing is held, and gives @handle
  * what that takes. -EAGAIN: nothing now: wait for room if something is held, else for input; 0: the
  * source's end. -EBUSY: the source is received from, or was received ahead of: BACKEND_RELEASE

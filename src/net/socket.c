@@ -217,3 +217,32 @@ skein_datagram_recv(int handle, struct skein_datagram *messages, int message_cou
     return transfer(BACKEND_RECV_MESSAGES, SKEIN_READABLE, handle, messages, message_count,
                     deadline_ns);
 }
+
+int
+net_datagram_try_recv(int handle, struct skein_datagram *messages, int message_count)
+{
+    struct backend_op op = {.kind = BACKEND_RECV_MESSAGES,
+                            .handle = handle,
+                            .messages = messages,
+                            .message_count = message_count};
+    return (int)await_op(&op, SKEIN_NEVER);
+}
+
+int
+net_datagram_keep_refusals(int handle)
+{
+    struct backend_op op = {
+        .kind = BACKEND_SET_OPTIONS, .handle = handle, .flags = BACKEND_REFUSALS};
+    return (int)await_op(&op, SKEIN_NEVER);
+}
+
+int
+net_datagram_take_refusal(int handle, struct skein_datagram *message)
+{
+    struct backend_op op = {.kind = BACKEND_RECV_MESSAGES,
+                            .handle = handle,
+                            .flags = BACKEND_REFUSALS,
+                            .messages = message,
+                            .message_count = 1};
+    return (int)await_op(&op, SKEIN_NEVER);
+}

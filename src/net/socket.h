@@ -9,4 +9,13 @@
 int net_listen_with_mode(const struct skein_endpoint *endpoint,
                          const struct skein_net_options *options, uint32_t mode) SKEIN_MUST_CHECK;
 
+/* net_datagram_try_recv - skein_datagram_recv, but it returns -EAGAIN instead of waiting. */
+int net_datagram_try_recv(int handle, struct skein_datagram *messages,
+                          int message_count) SKEIN_MUST_CHECK;
+
+/* See BACKEND_REFUSALS in core/backend.h. Such a socket needs net_datagram_try_recv, because an
+ * error that has not been taken ends every wait at once. */
+int net_datagram_keep_refusals(int handle) SKEIN_MUST_CHECK;
+int net_datagram_take_refusal(int handle, struct skein_datagram *message) SKEIN_MUST_CHECK;
+
 #endif

@@ -240,6 +240,8 @@ socket_call(struct backend_op *op)
         op->result = name_of(op, local_name);
     else if (op->kind == BACKEND_PEER)
         op->result = name_of(op, peer_name);
+    else if (op->kind == BACKEND_SET_OPTIONS && (op->flags & BACKEND_REFUSALS))
+        op->result = socket_refusals_keep(op->handle);
     else if (op->kind == BACKEND_SET_OPTIONS)
         op->result = socket_options_set(op->handle, op->options, op->option_count);
     else if (op->kind == BACKEND_GET_OPTION)
@@ -252,6 +254,8 @@ socket_call(struct backend_op *op)
         op->result = change_group(op);
     else if (op->kind == BACKEND_SEND_MESSAGES)
         op->result = socket_messages_send(op->handle, op->messages, op->message_count);
+    else if (op->kind == BACKEND_RECV_MESSAGES && (op->flags & BACKEND_REFUSALS))
+        op->result = socket_refusal_take(op->handle, op->messages);
     else if (op->kind == BACKEND_RECV_MESSAGES)
         op->result = socket_messages_recv(op->handle, op->messages, op->message_count);
     else

@@ -46,5 +46,8 @@ bool socket_option_check(const struct skein_socket_option *option);
 /* socket_message.c: **Returns** how many (> 0), -errno. */
 int socket_messages_send(int fd, struct skein_datagram *messages, int count) SKEIN_MUST_CHECK;
 int socket_messages_recv(int fd, struct skein_datagram *messages, int count) SKEIN_MUST_CHECK;
+/* See BACKEND_REFUSALS. */
+int socket_refusals_keep(int fd) SKEIN_MUST_CHECK;
+int socket_refusal_take(int fd, struct skein_datagram *message) SKEIN_MUST_CHECK;
 
 #endif

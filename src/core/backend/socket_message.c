@@ -3,6 +3,9 @@
 #include <netinet/in.h>
 #include <netinet/udp.h>
 #include <string.h>
+#ifdef __linux__
+#include <linux/errqueue.h>
+#endif
 
 #include "base/have.h"
 #include "core/backend/descriptor.h"
@@ -268,3 +271,60 @@ socket_messages_recv(int fd, struct skein_datagram *messages, int count)
     }
     return got;
 }
+
+#ifdef __linux__
+
+int
+socket_refusals_keep(int fd)
+{
+    const int on = 1;
+    if (descriptor_family(fd) == AF_INET6 &&
+        setsockopt(fd, IPPROTO_IPV6, IPV6_RECVERR, &on, sizeof(on)) < 0)
+        return -errno;
+    /* An IPv6 socket needs this too, for its IPv4 peers. */
+    return setsockopt(fd, IPPROTO_IP, IP_RECVERR, &on, sizeof(on)) < 0 ? -errno : 0;
+}
+
+int
+socket_refusal_take(int fd, struct skein_datagram *message)
+{
+    struct sock_extended_err error = {0};
+    union plain_sockaddr address;
+    _Alignas(struct cmsghdr)
+        uint8_t control[sizeof(struct control) + CMSG_SPACE(sizeof(error) + sizeof(address))];
+    struct msghdr header = {.msg_iov = message->iov,
+                            .msg_iovlen = (size_t)message->iov_count,
+                            .msg_name = &address,
+                            .msg_namelen = sizeof(address),
+                            .msg_control = control,
+                            .msg_controllen = sizeof(control)};
+    ssize_t bytes = recvmsg(fd, &header, MSG_ERRQUEUE | MSG_DONTWAIT);
+    if (bytes < 0)
+        return -errno;
+    for (struct cmsghdr *c = CMSG_FIRSTHDR(&header); c; c = CMSG_NXTHDR(&header, c))
+        if ((c->cmsg_level == IPPROTO_IP && c->cmsg_type == IP_RECVERR) ||
+            (c->cmsg_level == IPPROTO_IPV6 && c->cmsg_type == IPV6_RECVERR))
+            memcpy(&error, CMSG_DATA(c), sizeof(error));
+    if (error.ee_errno != ECONNREFUSED)
+        return 0;
+    message->bytes = (size_t)bytes;
+    message->has_addr = true;
+    socket_address_read(&address, header.msg_namelen, &message->addr, NULL);
+    return 1;
+}
+
+#else
+
+int
+socket_refusals_keep(int fd)
+{
+    return -EOPNOTSUPP;
+}
+
+int
+socket_refusal_take(int fd, struct skein_datagram *message)
+{
+    return -EAGAIN;
+}
+
+#endif

@@ -5,6 +5,7 @@
 #include "base/assert.h"
 #include "base/usage.h"
 #include "core/why.h"
+#include "net/quic/refusal.h"
 #include "skein/quic.h"
 
 int
@@ -200,4 +201,10 @@ skein_quic_libraries(char out_text[SKEIN_QUIC_LIBRARIES_BYTES])
 {
     out_text[0] = '\0';
     return out_text;
+}
+
+void
+quic_heed_refusals(struct skein_quic *quic)
+{
+    skein_unreachable();
 }

@@ -91,7 +91,7 @@ struct skein_quic {
 
     int socket;
     struct skein_addr local;
-    bool wildcard, rebinding, stopping, without_gso;
+    bool wildcard, rebinding, stopping, without_gso, heeds_refusals;
     struct skein_scope scope;
     struct owner_hold hold;
     struct skein_task receiver, sender, greeter;
@@ -267,6 +267,10 @@ void quic_receive(struct skein_quic *quic, const struct quic_route *route, const
                   size_t count);
 void quic_conn_receive(struct skein_quic_conn *conn, const struct quic_route *route,
                        const uint8_t *data, size_t count);
+
+/* ---- refusal.c ---- */
+/* Handles one error that the socket has kept. Returns false if there is none. */
+bool quic_take_refusal(struct skein_quic *quic);
 
 /* ---- greet.c ---- */
 int quic_greeter_main(void *quic);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* From the socket to a connection, and the decision when to acknowledge. */
 #include "net/quic/internal.h"
+#include "net/socket.h"
 #include "skein/call.h"
 
 #define BATCH_COUNT 8
@@ -157,9 +158,10 @@ quic_receiver_main(void *arg)
         else if (skein_net_wait(quic->socket, SKEIN_READABLE, SKEIN_NEVER) < 0)
             count = -1;
         if (count >= 0)
-            count = skein_datagram_recv(quic->socket, messages, BATCH_COUNT, SKEIN_NEVER);
+            count = net_datagram_try_recv(quic->socket, messages, BATCH_COUNT);
         if (count < 0) {
-            skein_sleep(skein_deadline_in(QUIC_MS)); /* the kernel is short of memory */
+            if (!quic_take_refusal(quic) && count != -EAGAIN)
+                skein_sleep(skein_deadline_in(QUIC_MS)); /* the kernel is short of memory */
             count = 0;
             continue;
         }

@@ -80,7 +80,12 @@ static int
 send_messages(struct skein_quic *quic, struct skein_datagram *messages, int count)
 {
     quic->stats.send_call_count++;
-    return skein_datagram_send(quic->socket, messages, count, quic->now_ns + SOCKET_FULL_WAIT_NS);
+    uint64_t deadline_ns = quic->now_ns + SOCKET_FULL_WAIT_NS;
+    int rc = skein_datagram_send(quic->socket, messages, count, deadline_ns);
+    /* This error is about an earlier packet, maybe to another peer (refusal.c). */
+    if (rc == -ECONNREFUSED)
+        rc = skein_datagram_send(quic->socket, messages, count, deadline_ns);
+    return rc;
 }
 
 static void
