@@ -100,6 +100,7 @@ struct sim_plan {
     uint32_t buggify_per_mille;    /* of the areas of fault points are armed (sites.h) */
     uint32_t stale_tail_per_mille; /* of the appends that would cut off a stale tail are lost */
     uint32_t group_count;          /* of each node; 1 to SIM_GROUPS_MAX */
+    bool leases;                   /* which make a failover wait */
     bool ranks;                    /* nodes differ in election rank */
     uint64_t balance_load;  /* leaders of groups move for so many requests a second; 0: never */
     uint32_t quiesce_ticks; /* a group that was idle for so long sleeps; 0: none does */

@@ -23,7 +23,7 @@ static const char *const names[SIM_FAULT_COUNT] = {"crash",          "crash-all"
                                                    "transfer",       "rot",
                                                    "memory",         "late-replies",
                                                    "stale-suffix",   "repair-election",
-                                                   "stale-leader"};
+                                                   "stale-leader",   "reset"};
 _Static_assert(SIM_FAULT_COUNT <= SIM_FAULTS_MAX, "a plan has room for the weights");
 
 const char *
@@ -218,6 +218,22 @@ clog_paths(struct sim_cluster *cluster, uint32_t number)
     return cluster->plan.node_count > 1;
 }
 
+/* Half the time the leader also stays cut off from those nodes, and goes on trusting its lease. */
+static bool
+reset_connections(struct sim_cluster *cluster, uint32_t leader)
+{
+    bool stays_cut = sim_chance(&cluster->world, 500);
+    for (uint32_t other = 1; other <= cluster->plan.node_count; other++) {
+        if (other == leader || !sim_chance(&cluster->world, 750))
+            continue;
+        sim_net_reset(cluster->world.net, leader, other);
+        sim_links_report_down(&cluster->links, leader, other);
+        if (stays_cut)
+            cut(cluster, leader, other, true);
+    }
+    return cluster->plan.node_count > 1;
+}
+
 static bool
 begin(struct sim_cluster *cluster, enum sim_fault fault)
 {
@@ -281,6 +297,8 @@ begin(struct sim_cluster *cluster, enum sim_fault fault)
         return leader && sim_faults_begin_staged(leader, group, fault);
     case SIM_FAULT_STALE_LEADER:
         return leader && leave_leader_behind(leader, group);
+    case SIM_FAULT_RESET:
+        return leader && reset_connections(cluster, leader->host->number);
     case SIM_FAULT_COUNT:
         break;
     }

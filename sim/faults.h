@@ -40,6 +40,7 @@ enum sim_fault {
     SIM_FAULT_REPAIR_ELECTION,
     SIM_FAULT_STALE_LEADER, /* a leader misses its own deposal, and its successor's clock is ahead
                              */
+    SIM_FAULT_RESET, /* connections to a leader break, which is false evidence of its death */
     SIM_FAULT_COUNT
 };
 

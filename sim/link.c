@@ -16,6 +16,7 @@ struct mail {
     struct sim_links *links;
     uint32_t from, to, claims; /* @from: what the link will say */
     bool notice;               /* not a message: tell @to that @from may have missed something */
+    bool down;                 /* of a notice: @from seems to have ended */
     bool refusal;              /* nor this: @from does not know @to */
     bool late;                 /* sent before any partition that exists now */
     uint64_t id;               /* of the message, for the trace; a copy has the same */
@@ -29,7 +30,7 @@ struct mail {
 struct arrived {
     struct skein_list link;
     uint32_t from;
-    bool notice, refusal;
+    bool notice, down, refusal;
     enum link_verdict verdict;
     struct sim_proof *proof;
     struct bytes message;
@@ -106,6 +107,7 @@ arrive(struct sim_link *link, const struct mail *mail)
     struct arrived *arrived = mem_zalloc(sizeof(*arrived));
     arrived->from = mail->from;
     arrived->notice = mail->notice;
+    arrived->down = mail->down;
     arrived->refusal = mail->refusal;
     arrived->verdict = mail->verdict;
     arrived->proof = copy_proof(mail->proof);
@@ -238,6 +240,19 @@ delay_of(struct sim_links *links, uint32_t from, uint32_t to)
         delay_ns = *last_ns + 1 - now_ns;
     *last_ns = now_ns + delay_ns;
     return delay_ns;
+}
+
+void
+sim_links_report_down(struct sim_links *links, uint32_t node, uint32_t to)
+{
+    if (node == to || !links->world->hosts[to - 1]->link ||
+        sim_net_blocked(links->world->net, node, to))
+        return;
+    struct mem_arena *previous = mem_arena_set_current(NULL);
+    struct mail *mail = post(links, node, node, to, (struct bytes){0}, delay_of(links, node, to));
+    mail->notice = mail->down = true;
+    mail->id = 0;
+    mem_arena_set_current(previous);
 }
 
 static void
@@ -393,6 +408,8 @@ deliver_all(struct sim_link *link)
             if (arrived->verdict >= LINK_TICKET_INVALID)
                 link->handler->on_ticket_refused(link->handler->owner, arrived->from,
                                                  arrived->verdict);
+        } else if (arrived->down) {
+            link->handler->on_down(link->handler->owner, arrived->from);
         } else if (arrived->notice) {
             link->handler->on_lost(link->handler->owner, arrived->from);
         } else if (!arrived->proof || admits(link, arrived)) {

@@ -55,6 +55,9 @@ void sim_links_forget(struct sim_links *links);
  * partition, like packets that were sent before it began. */
 void sim_links_repeat_replies(struct sim_links *links, uint32_t to);
 
+/* sim_links_report_down - node @to gets evidence, true or not, that @node has ended. */
+void sim_links_report_down(struct sim_links *links, uint32_t node, uint32_t to);
+
 /* sim_link_open - the link of @host, in its arena; stop frees it. It knows nodes 1 to @peer_count.
  */
 struct replica_link *sim_link_open(struct sim_links *links, struct sim_host *host,

@@ -123,7 +123,7 @@ sim_node_options(struct sim_node *node, struct kv_node_options *options)
     options->replica.checkpoint_spare_bytes_min = plan->recycles ? 1 : 0;
     options->replica.snapshot_chunk_bytes = plan->snapshot_chunk_bytes;
     options->replica.append_bytes_max = plan->append_bytes_max;
-    options->replica.lease_drift_ppm = SIM_DRIFT_PPM;
+    options->replica.lease_drift_ppm = plan->leases ? SIM_DRIFT_PPM : 0;
     options->replica.election_rank = plan->ranks ? (node->host->number - 1) % 3 : 0;
     options->replica.balance_load = plan->balance_load;
     options->replica.edition_max = sim_upgrade_edition(node);
@@ -482,6 +482,8 @@ sim_node_crash(struct sim_node *node, bool power_loss, uint64_t restart_after_ns
     node->crashes++;
     sim_event_cancel(&node->cluster->world, &node->exit_event);
     sim_host_crash(node->host, power_loss);
+    for (uint32_t to = 1; !power_loss && to <= node->cluster->plan.node_count; to++)
+        sim_links_report_down(&node->cluster->links, node->host->number, to);
     torn = sim_disk_stats(disk)->torn_blocks - torn;
     if (torn > 0)
         sim_trace_text(&node->cluster->world.trace, node->host->number, "torn", "%llu blocks",

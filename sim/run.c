@@ -41,13 +41,13 @@ draw_weights(struct sim_plan *plan, struct prng *random)
 {
     static const uint32_t flavours[][SIM_FAULT_COUNT] = {
         /* crash all stop pause split 1way isol link err full slow flip wipe clock misd clog tr rot
-           mem late stale repair stale-leader */
-        {10, 2, 4, 6, 6, 6, 8, 8, 3, 1, 3, 1, 2, 3, 1, 4, 3, 1, 1, 2, 2, 2, 6},
-        {30, 6, 4, 2, 1, 1, 3, 3, 0, 0, 2, 1, 1, 1, 1, 1, 2, 1, 0, 1, 1, 2, 2},
-        {4, 0, 2, 8, 12, 12, 20, 12, 0, 0, 1, 0, 1, 2, 0, 12, 20, 0, 1, 6, 6, 0, 16},
-        {8, 2, 2, 2, 1, 1, 2, 2, 12, 4, 8, 3, 4, 1, 3, 1, 1, 3, 4, 0, 2, 5, 0},
-        {12, 1, 3, 10, 2, 4, 12, 20, 1, 0, 4, 0, 0, 4, 0, 6, 3, 0, 1, 4, 2, 0, 6},
-        {20, 0, 1, 4, 2, 4, 30, 2, 0, 0, 12, 0, 0, 0, 0, 2, 8, 0, 0, 0, 3, 0, 4},
+           mem late stale repair stale-leader reset */
+        {10, 2, 4, 6, 6, 6, 8, 8, 3, 1, 3, 1, 2, 3, 1, 4, 3, 1, 1, 2, 2, 2, 6, 5},
+        {30, 6, 4, 2, 1, 1, 3, 3, 0, 0, 2, 1, 1, 1, 1, 1, 2, 1, 0, 1, 1, 2, 2, 2},
+        {4, 0, 2, 8, 12, 12, 20, 12, 0, 0, 1, 0, 1, 2, 0, 12, 20, 0, 1, 6, 6, 0, 16, 12},
+        {8, 2, 2, 2, 1, 1, 2, 2, 12, 4, 8, 3, 4, 1, 3, 1, 1, 3, 4, 0, 2, 5, 0, 0},
+        {12, 1, 3, 10, 2, 4, 12, 20, 1, 0, 4, 0, 0, 4, 0, 6, 3, 0, 1, 4, 2, 0, 6, 6},
+        {20, 0, 1, 4, 2, 4, 30, 2, 0, 0, 12, 0, 0, 0, 0, 2, 8, 0, 0, 0, 3, 0, 4, 4},
     };
     size_t flavour = (size_t)prng_below(random, BASE_COUNT_OF(flavours));
     memcpy(plan->weights, flavours[flavour], sizeof(flavours[flavour]));
@@ -270,6 +270,7 @@ draw_groups(struct sim_plan *plan, const struct sim_run_options *options)
         plan->group_count = options->group_count;
     plan->quiesce_ticks = quiesce || options->quiesce ? ticks : 0;
     plan->ranks = prng_chance(&random, 1, 4);
+    plan->leases = prng_chance(&random, 1, 2);
 }
 
 static void

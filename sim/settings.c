@@ -61,6 +61,8 @@ static const struct row rows[] = {
      "of a stream that arrive at once, at most"},
     {"tcp", KIND_SWITCH, IN_PLAN(link_tcp), 0, 1, 1,
      "nodes talk over simulated connections, not whole messages"},
+    {"leases", KIND_SWITCH, IN_PLAN(leases), 0, 1, 1,
+     "leaders hold leases, which a failover must wait for"},
     {"upgrade", KIND_SWITCH, IN_PLAN(upgrade), 0, 1, 1,
      "nodes of the former build are replaced one by one; tcp goes with it"},
     {"keys", KIND_SWITCH, IN_PLAN(keys), 0, 1, 1,

@@ -260,6 +260,8 @@ draw_level(struct sim_client *client)
     enum replica_level level = (enum replica_level)(skein_random() % (REPLICA_STALE + 1));
     if (client->last_reads)
         level = REPLICA_LINEARIZABLE;
+    if (level == REPLICA_LEASE && !client->cluster->plan.leases)
+        level = REPLICA_LINEARIZABLE;
     client->level = level;
     client->stale_ns = ms * SIM_MS;
     if (level == REPLICA_LINEARIZABLE)

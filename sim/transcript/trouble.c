@@ -41,6 +41,13 @@ cut(struct transcript *transcript, const struct transcript_words *words)
 }
 
 static void
+reset(struct transcript *transcript, const struct transcript_words *words)
+{
+    sim_net_reset(transcript->world->net, host_of(transcript, words, 1)->number,
+                  host_of(transcript, words, 2)->number);
+}
+
+static void
 heal(struct transcript *transcript, const struct transcript_words *words)
 {
     sim_net_heal(transcript->world->net);
@@ -250,6 +257,7 @@ const struct transcript_verb transcript_trouble_verbs[] = {{"isolate", 2, isolat
                                                            {"fibers", 3, leave_fibers},
                                                            {"cramp", 2, cramp},
                                                            {"cut", 3, cut},
+                                                           {"reset", 3, reset},
                                                            {"heal", 1, heal},
                                                            {"freeze", 3, freeze},
                                                            {"clock", 3, move_clock},

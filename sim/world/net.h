@@ -52,6 +52,8 @@ struct sim_net_options *sim_net_options(struct sim_net *net);
 void sim_net_block(struct sim_net *net, uint32_t from, uint32_t to, bool blocked);
 /* sim_net_clog - what is sent from @from to @to arrives after @until_ns. */
 void sim_net_clog(struct sim_net *net, uint32_t from, uint32_t to, uint64_t until_ns);
+/* sim_net_reset - break all connections between two hosts at both ends, as a firewall may. */
+void sim_net_reset(struct sim_net *net, uint32_t a, uint32_t b);
 /* sim_net_heal - nothing is blocked or clogged any more. */
 void sim_net_heal(struct sim_net *net);
 bool sim_net_blocked(const struct sim_net *net, uint32_t from, uint32_t to);

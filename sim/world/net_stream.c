@@ -355,3 +355,16 @@ end_leave(struct sim_end *end, bool silent)
     else if (silent || end->reset)
         discover_later(end->peer);
 }
+
+void
+sim_net_reset(struct sim_net *net, uint32_t a, uint32_t b)
+{
+    list_for_each (link, &net->conns) {
+        struct sim_end *ends = LIST_ENTRY(link, struct sim_conn, link)->ends;
+        uint32_t client = ends[0].host->number, server = ends[1].host->number;
+        if ((client == a && server == b) || (client == b && server == a)) {
+            break_end(&ends[0]);
+            break_end(&ends[1]);
+        }
+    }
+}

@@ -69,6 +69,7 @@ static const char *const names[MUTATION_COUNT] = {
     [MUTATION_ABSENT_KEY_UNCHECKED] = "absent-key-unchecked",
     [MUTATION_READ_IGNORES_LOCKS] = "read-ignores-locks",
     [MUTATION_ACK_OF_LAST_INDEX] = "ack-of-last-index",
+    [MUTATION_FAILOVER_BREAKS_LEASE] = "failover-breaks-lease",
 };
 
 const char *

@@ -76,6 +76,7 @@ enum mutation {
     MUTATION_ABSENT_KEY_UNCHECKED,  /* a read without locks misses a key that came and went */
     MUTATION_READ_IGNORES_LOCKS,    /* a read does not wait for a pending commit */
     MUTATION_ACK_OF_LAST_INDEX,     /* a follower acknowledges its whole log, not what matched */
+    MUTATION_FAILOVER_BREAKS_LEASE, /* a closed connection ends a voter's promise to its leader */
     MUTATION_COUNT
 };
 

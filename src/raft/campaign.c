@@ -66,6 +66,16 @@ raft_start_campaign(struct raft *raft, bool transfer)
 }
 
 void
+raft_repeat_pre_vote(struct raft *raft)
+{
+    skein_assert(raft->role == RAFT_PRE_CANDIDATE);
+    for (uint32_t i = 0; i < raft->config.count; i++)
+        if (raft->ballots[i] == RAFT_BALLOT_REFUSED)
+            raft->ballots[i] = RAFT_BALLOT_NONE;
+    ask_for_votes(raft, RAFT_PRE_VOTE, raft->term + 1, false);
+}
+
+void
 raft_count_ballot(struct raft *raft, uint64_t from, bool granted)
 {
     int at = raft_config_find(&raft->config, from);

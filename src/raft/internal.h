@@ -20,6 +20,7 @@
  *   send.c      messages out; flush of the appends      commit.c    section 5.4.2
  *   propose.c, config.c, transfer.c, read_index.c       the driver's requests
  *   lease.c     reads by time                           quiesce.c   idle groups sleep
+ *   failover.c  elections without the timeout
  *   ready.c     everything pending moves out            status.c    views
  *
  * Sends are lazy: an event only marks a peer (raft_progress.send); raft_flush, at the next Ready,
@@ -176,6 +177,15 @@ struct raft_read {
     uint64_t from; /* who asked */
 };
 
+/* failover.c */
+struct raft_failover {
+    uint32_t left_ticks;         /* of the attempt; 0: there is none */
+    uint32_t wait_ticks;         /* until this node may stand */
+    uint32_t ignored_ticks;      /* for so long `ignored` is worth an answer */
+    uint64_t leader, term;       /* that the evidence is about */
+    struct raft_message ignored; /* the last pre-vote that came while the leader seemed alive */
+};
+
 /* What a tick and a beat look at comes first: with thousands of groups each line of it is a miss.
  */
 struct raft {
@@ -221,6 +231,7 @@ struct raft {
 
     struct raft_log log;
     uint64_t dropped;
+    struct raft_failover failover;
 
     /* leader */
     uint64_t transferee;
@@ -290,8 +301,20 @@ void raft_repair_on_asked(struct raft *raft, struct raft_progress *p, const stru
 bool raft_promotable(const struct raft *raft);
 /* raft_start_campaign - pre-vote first when it is on and this is no transfer. */
 void raft_start_campaign(struct raft *raft, bool transfer);
+/* raft_repeat_pre_vote - a pre-candidate asks again, and keeps the answers that granted it. */
+void raft_repeat_pre_vote(struct raft *raft);
 /* raft_count_ballot - a vote or pre-vote of @from; decides when there is a majority either way. */
 void raft_count_ballot(struct raft *raft, uint64_t from, bool granted);
+
+/* failover.c */
+void raft_failover_tick(struct raft *raft);
+/* raft_failover_note_ignored - the request @m gets no answer, because the leader seems alive. */
+void raft_failover_note_ignored(struct raft *raft, const struct raft_message *m);
+/* raft_failover_goes_first - whether this node wins a tie with the sender of the pre-vote @m. */
+bool raft_failover_goes_first(const struct raft *raft, const struct raft_message *m);
+/* raft_failover_yield - this node has granted a pre-vote, and must not split the vote. */
+void raft_failover_yield(struct raft *raft);
+void raft_failover_on_elected(struct raft *raft);
 
 /* send.c */
 /* raft_send - fills in from and the term where they are 0; what depends on the log write in

@@ -2,7 +2,7 @@
 raft_lib = static_library('skein_raft',
   'campaign.c', 'codec.c', 'codec_config.c', 'commit.c', 'confchange.c', 'config.c', 'lease.c', 'inspect.c', 'log.c',
   'members.c', 'message.c', 'open.c', 'progress.c', 'propose.c', 'public.c',
-  'public_ready.c', 'public_status.c', 'quiesce.c', 'quorum.c',
+  'public_ready.c', 'public_status.c', 'failover.c', 'quiesce.c', 'quorum.c',
   'read_index.c',
   'ready.c', 'repair.c', 'recv_append.c', 'recv_append_response.c',
   'recv_heartbeat.c', 'recv_snapshot.c', 'recv_storage.c', 'recv_vote.c', 'role.c', 'send.c',
@@ -11,7 +11,7 @@ raft_lib = static_library('skein_raft',
 raft = declare_dependency(link_with: raft_lib, dependencies: [base], include_directories: inc)
 
 if build_tests
-  foreach t : ['campaign', 'codec', 'confchange', 'config', 'hostile', 'leader', 'lease', 'limits', 'log', 'memory', 'open', 'progress', 'quiesce',
+  foreach t : ['campaign', 'codec', 'confchange', 'config', 'failover', 'hostile', 'leader', 'lease', 'limits', 'log', 'memory', 'open', 'progress', 'quiesce',
     'quorum',
     'random',
     'paper', 'propose', 'public', 'read_index', 'recv_append', 'recv_snapshot', 'repair', 'send', 'scenario',

@@ -385,6 +385,12 @@ void raft_set_election_timeout(struct raft *raft, uint32_t ticks);
 void raft_report_busy(struct raft *raft, uint64_t peer);
 /* raft_report_unreachable - a message to @peer was lost by the link: back to probing. */
 void raft_report_unreachable(struct raft *raft, uint64_t peer);
+/* raft_report_down - there is evidence that @peer's process has ended. If it was the leader, the
+ * election begins as soon as leases allow. False evidence is safe, and deposes a leader only if a
+ * majority has it. Needs pre_vote and check_quorum, and excludes lease_reads. */
+void raft_report_down(struct raft *raft, uint64_t peer);
+/* raft_send_commit - a leader tells its commit index now to the followers that can apply more. */
+void raft_send_commit(struct raft *raft);
 /* raft_report_snapshot - sending a snapshot to @peer ended; @ok: it was received whole (the peer's
  * own RAFT_APPEND_RESPONSE says when it is installed). Without this the peer would wait for ever
  * (scenario 39). */

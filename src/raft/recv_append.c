@@ -82,6 +82,15 @@ denies_committed(const struct raft *raft, const struct raft_message *m)
     return denied;
 }
 
+/* A commit notice for entries that are still being written. They came from this leader, so their
+ * acknowledgement waits for that write already, and a second one would cost a sync of its own. */
+static bool
+is_early_notice(const struct raft *raft, const struct raft_message *m)
+{
+    return !raft->options.etcd_rules && m->entry_count == 0 && m->log_term == m->term &&
+           m->commit == m->index && m->index > raft->log.stable;
+}
+
 /* Section 5.3. Nothing is ever cut off for being longer than the message. */
 int
 raft_on_append(struct raft *raft, struct raft_message *m)
@@ -125,6 +134,7 @@ raft_on_append(struct raft *raft, struct raft_message *m)
     if (mutation_on(MUTATION_ACK_OF_LAST_INDEX))
         matched = raft_log_last(&raft->log);
     /* Only what this message vouches for, however long our log is. */
-    answer(raft, m, matched);
+    if (!is_early_notice(raft, m))
+        answer(raft, m, matched);
     return 0;
 }

@@ -37,6 +37,9 @@ int
 raft_on_vote(struct raft *raft, const struct raft_message *m)
 {
     bool pre = m->type == RAFT_PRE_VOTE;
+    /* The sender yields when this node's own request arrives. */
+    if (pre && raft_failover_goes_first(raft, m))
+        return 0;
     bool may_vote = raft->vote == m->from || mutation_on(MUTATION_VOTE_TWICE) ||
                     (raft->vote == RAFT_NONE && raft->leader == RAFT_NONE) ||
                     (pre && m->term > raft->term);
@@ -60,6 +63,8 @@ raft_on_vote(struct raft *raft, const struct raft_message *m)
     }
     if (granted && pre && mutation_on(MUTATION_PRE_VOTE_IS_CONTACT))
         raft->election_elapsed = 0;
+    if (granted && pre)
+        raft_failover_yield(raft);
     if (granted && !pre) {
         raft->election_elapsed = 0;
         raft->vote = m->from;

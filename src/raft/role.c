@@ -92,5 +92,6 @@ raft_become_leader(struct raft *raft)
             raft->uncommitted_bytes += raft_entry_charge(raft, raft_log_at(&raft->log, i));
     /* The no-op without which nothing older could ever commit (section 8). */
     raft_append_own(raft, &(struct raft_entry){.type = RAFT_ENTRY_NORMAL}, 1);
+    raft_failover_on_elected(raft);
     raft_send_appends(raft);
 }

@@ -262,6 +262,18 @@ raft_send_appends(struct raft *raft)
 }
 
 void
+raft_send_commit(struct raft *raft)
+{
+    skein_assert(raft->magic == RAFT_MAGIC);
+    for (uint32_t i = 0; raft->role == RAFT_LEADER && i < raft->config.count; i++) {
+        struct raft_progress *p = raft_peer_at(raft, i);
+        if (p->state == RAFT_REPLICATE && !p->witness &&
+            raft_progress_can_bump_commit(p, raft->log.commit))
+            raft_send_append(raft, p);
+    }
+}
+
+void
 raft_send_one(struct raft *raft, struct raft_progress *p)
 {
     if (p->id == raft->id)

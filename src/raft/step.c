@@ -120,8 +120,10 @@ in_lease(const struct raft *raft, const struct raft_message *m)
 static bool
 on_higher_term(struct raft *raft, const struct raft_message *m)
 {
-    if ((m->type == RAFT_VOTE || m->type == RAFT_PRE_VOTE) && in_lease(raft, m))
+    if ((m->type == RAFT_VOTE || m->type == RAFT_PRE_VOTE) && in_lease(raft, m)) {
+        raft_failover_note_ignored(raft, m);
         return false;
+    }
     /* A pre-vote speaks of a term that nobody has entered yet. */
     bool future = m->type == RAFT_PRE_VOTE || (m->type == RAFT_PRE_VOTE_RESPONSE && !m->reject);
     if (future)

@@ -94,6 +94,7 @@ raft_tick(struct raft *raft)
         tick_leader(raft);
         return;
     }
+    raft_failover_tick(raft);
     if (raft->election_elapsed < UINT32_MAX)
         raft->election_elapsed++;
     /* With the shortest timeout, candidates collide. */

@@ -251,8 +251,10 @@ REPLICA_SCENARIO(asleep_under_a_lost_disk, 3)
     test_wait(cluster, all_asleep, 0);
     uint32_t lost =
         replica_raft_node(raft_leader(replica_group(cluster->nodes[0].replica, 3)->raft));
-    for (uint32_t i = 0; i < cluster->count; i++)
+    for (uint32_t i = 0; i < cluster->count; i++) {
         cluster->nodes[i].replica->host->handler.on_lost = ignore_loss;
+        cluster->nodes[i].replica->host->handler.on_down = ignore_loss;
+    }
     test_cut(cluster, lost);
     test_empty(cluster, lost);
     test_start_all(cluster);

@@ -72,6 +72,9 @@ struct replica_link_handler {
     void (*on_message)(void *owner, uint32_t from, struct bytes message);
     /* What was sent to @node lately may be lost (a connection broke, a queue was full). */
     void (*on_lost)(void *owner, uint32_t node);
+    /* The process of @node seems to have ended: its side has closed the last connection, or refuses
+     * a new one. Silence is no such evidence. May be NULL. */
+    void (*on_down)(void *owner, uint32_t node);
     /* @node was reached and answers that it does not know this node. NULL: nobody asks. */
     void (*on_refused)(void *owner, uint32_t node);
     /* @node answers that it lists another key for this node. NULL: nobody asks. */

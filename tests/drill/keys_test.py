@@ -4,13 +4,14 @@
 
     keys_test.py SKEIN SCENARIO [PLAINTEXT_SKEIN]
 
-`migrate` starts from PLAINTEXT_SKEIN, by default the same program. `capture` and `names` run in
-network namespaces of their own, and are skipped where those are not permitted.
+`migrate` starts from PLAINTEXT_SKEIN, by default the same program. `capture`, `killed_ipv6` and
+`names` run in network namespaces of their own, and are skipped where those are not permitted.
 """
 
 import json
 import os
 import random
+import re
 import select
 import shutil
 import socket
@@ -136,6 +137,24 @@ class Cluster:
         for n in (1, 2, 3):
             self.serves(n)
         return self
+
+
+def killed(host="127.0.0.1"):
+    """The followers of a killed leader learn of it by ICMP, and not from QUIC's idle timeout."""
+    c = Cluster()
+    c.hosts = dict.fromkeys(c.keys, host)
+    leader = c.up().leader()
+    followers = set(c.nodes) - {leader}
+    for n in followers:
+        until("it has dialled", lambda: re.search(f"connected.* to={leader} over=quic", text_of(f"{n}.log")))
+    c.nodes.pop(leader).kill()
+    for n in followers:
+        until("it is refused", lambda: f"to={leader} over=quic error=ECONNREFUSED" in text_of(f"{n}.log"))
+        c.serves(n)
+
+
+def killed_ipv6():
+    killed("[::1]")
 
 
 def refusals():
@@ -363,8 +382,8 @@ def enter_namespaces():
 
 
 START = os.getcwd()
-scenario = {f.__name__: f for f in (refusals, rotate, migrate, capture, names)}[sys.argv[2]]
-if scenario in (capture, names):
+scenario = {f.__name__: f for f in (killed, killed_ipv6, refusals, rotate, migrate, capture, names)}[sys.argv[2]]
+if scenario in (capture, killed_ipv6, names):
     enter_namespaces()
 with tempfile.TemporaryDirectory() as folder:
     os.chdir(folder)

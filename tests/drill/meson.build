@@ -18,7 +18,7 @@ foreach name, flags : drills
 endforeach
 
 if have_quic
-  foreach t : ['capture', 'migrate', 'names', 'refusals', 'rotate']
+  foreach t : ['capture', 'killed', 'killed_ipv6', 'migrate', 'names', 'refusals', 'rotate']
     test('keys_' + t, find_program('keys_test.py'), args: [skein_exe, t],
       suite: ['program'] + (t == 'migrate' ? [] : ['long']), timeout: 300)
   endforeach

@@ -405,3 +405,16 @@ mesh_on_lost(struct partition_shard *shard, uint32_t node)
             part_replica->handler->on_lost(part_replica->handler->owner, node);
     }
 }
+
+void
+mesh_on_error(const struct mesh_queue *queue, int error)
+{
+    const struct mesh_queue *queues = mesh_peer(queue->shard, queue->target)->queues;
+    if (!link_is_hang_up(error) || queues[0].up || queues[1].up)
+        return;
+    list_for_each (link, &queue->shard->part_replicas) {
+        struct part_replica *part_replica = LIST_ENTRY(link, struct part_replica, link);
+        if (part_replica->handler)
+            part_replica->handler->on_down(part_replica->handler->owner, queue->target);
+    }
+}

@@ -104,6 +104,9 @@ int mesh_send(struct partition_shard *shard, uint32_t node, const struct mesh_he
 int mesh_receive(struct partition_shard *shard, struct link_frame_parser *parser, uint32_t node,
                  const uint8_t *data, size_t count);
 void mesh_on_lost(struct partition_shard *shard, uint32_t node);
+/* mesh_on_error - the connection of @queue has failed. Tells the replicas if that is evidence that
+ * the node is down (replica/link.h). */
+void mesh_on_error(const struct mesh_queue *queue, int error);
 
 /* The link of every partition replica. A message is u32 the epoch at which the sender became a
  * holder | the replica's message. */

@@ -9,6 +9,7 @@
  * A hello with from = to asks whether that node runs. It gets the first byte only if the map id
  * fits. One with `keyed` 2 gets the first byte and the history of the key (succession.h).
  */
+#include <errno.h>
 #include <string.h>
 
 #include "cluster/partition/internal.h"
@@ -216,8 +217,9 @@ await_end(void *arg)
 {
     struct mesh_queue *queue = arg;
     uint8_t byte;
-    (void)!skein_stream_read(queue->stream, &byte, 1, SKEIN_NEVER);
+    ssize_t n = skein_stream_read(queue->stream, &byte, 1, SKEIN_NEVER);
     queue->up = false;
+    mesh_on_error(queue, n == 0 ? -SKEIN_EEOF : (int)n);
     skein_wake_all(&queue->wake);
 }
 
@@ -276,6 +278,9 @@ mesh_dial(void *arg)
         if (!queue->has_failed)
             queue->failing_since_ns = skein_now_ns();
         queue->has_failed = rc < 0;
+        /* A node that runs also hangs up during the handshake, if it does not admit this one. */
+        if (rc == -ECONNREFUSED)
+            mesh_on_error(queue, rc);
         /* Without a map, members use it only for reports, and their link warns by itself. */
         bool is_needed = queue->shard->map || !queue->shard->host->options.root;
         if (rc == 0)

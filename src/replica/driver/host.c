@@ -77,6 +77,7 @@ host_create(const struct replica_options *options)
     host->handler = (struct replica_link_handler){.owner = host,
                                                   .on_message = inbox_on_message,
                                                   .on_lost = inbox_on_lost,
+                                                  .on_down = inbox_on_down,
                                                   .on_refused = members_on_refused,
                                                   .on_key_refused = keys_on_refused,
                                                   .claim = foreign_cluster_claim,

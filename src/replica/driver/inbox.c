@@ -35,9 +35,12 @@ void
 inbox_on_message(void *owner, uint32_t from, struct bytes message)
 {
     struct host *host = owner;
+    struct peer *peer = host_peer(host, from);
     if (message.count == 0 || host->failure < 0 || host->ending ||
-        (!host->link->ops->set_peer && !host_peer(host, from)))
+        (!host->link->ops->set_peer && !peer))
         return;
+    if (peer)
+        peer->is_down = false;
     if (message.data[0] == ENVELOPE_BEAT) {
         busy_on_beat(host, from, message);
         pause_on_beat(host, from, message);
@@ -71,6 +74,16 @@ inbox_on_lost(void *owner, uint32_t node)
     for (uint32_t g = 0; g < host->group_count; g++)
         read_round_on_lost(host->groups[g], (uint32_t)(peer - host->peers));
     driver_signal(host);
+}
+
+void
+inbox_on_down(void *owner, uint32_t node)
+{
+    struct peer *peer = host_peer(owner, node);
+    if (!peer || peer->is_down)
+        return;
+    peer->is_down = true;
+    inbox_on_lost(owner, node);
 }
 
 /* The sender is who the link says, whatever the message claims. */
@@ -160,6 +173,8 @@ step_raft(struct replica *replica, uint32_t from, struct bytes frame, struct byt
         read_round_on_answer(replica, from);
     if (genuine && message.type == RAFT_APPEND_RESPONSE && !message.reject)
         deferred_append_on_accepted(replica, from, message.index);
+    if (genuine && message.type == RAFT_PRE_VOTE)
+        beat_probe_leader(replica);
     if (genuine && may_step(replica, &message))
         rc = raft_step(replica->raft, &message);
     if (rc == -SKEIN_ECORRUPT)

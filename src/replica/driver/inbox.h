@@ -12,6 +12,7 @@ struct host;
 
 void inbox_on_message(void *owner, uint32_t from, struct bytes message);
 void inbox_on_lost(void *owner, uint32_t node);
+void inbox_on_down(void *owner, uint32_t node);
 void inbox_process(struct host *host);
 
 #endif

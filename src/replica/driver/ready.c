@@ -15,6 +15,7 @@
 #include "replica/request/reads.h"
 #include "replica/request/timing.h"
 #include "replica/request/wave.h"
+#include "replica/send/commit_notice.h"
 #include "replica/send/outbox.h"
 #include "replica/send/deferred_append.h"
 #include "replica/wire/entry.h"
@@ -202,6 +203,7 @@ announce(struct replica *replica)
             "node=%u group=%u term=%" PRIu64 " leader=%u", replica->host->options.node,
             replica->group, raft_term(replica->raft), replica_raft_node(leader));
     forward_retry_reads(replica, replica_raft_node(leader));
+    forward_give_up(replica, replica->leader_since_ns);
     if (!list_is_empty(&replica->queue))
         replica_signal(replica);
 }
@@ -224,6 +226,8 @@ take_one(struct replica *replica)
         outbox_flush(replica->host);
     if (ready.snapshot.index != 0)
         load_begin(replica, &ready.snapshot);
+    if (ready.entry_count > 0 && replica_is_leader(replica))
+        commit_notice_on_entries(replica);
     note_stamps(replica, &ready);
     backlog_note_logged(replica, ready.entries, ready.entry_count);
     /* The write keeps only what it needs until it is durable. The rest is freed while it is still

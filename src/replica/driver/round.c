@@ -15,12 +15,14 @@
 #include "replica/reconfig/members.h"
 #include "replica/request/answer.h"
 #include "replica/request/forward.h"
+#include "replica/request/group_commit.h"
 #include "replica/request/parking.h"
 #include "replica/request/reads.h"
 #include "replica/request/request.h"
 #include "replica/request/wave.h"
 #include "replica/send/beat.h"
 #include "replica/send/busy.h"
+#include "replica/send/commit_notice.h"
 #include "replica/send/outbox.h"
 #include "skein/shard.h"
 #include "obs/log.h"
@@ -69,7 +71,7 @@ tick_replica(struct replica *replica, uint64_t now_ns)
     if (replica->raft) {
         if (replica->host->options.lease_drift_ppm)
             raft_clock(replica->raft, skein_boot_ns());
-        beat_tick_group(replica);
+        beat_tick_group(replica, now_ns);
         /* A follower whose machine is being loaded could not serve: it leaves the next election to
          * others until then. */
         if (!busy_tick(replica, now_ns) &&
@@ -162,12 +164,17 @@ tick(struct host *host, uint64_t now_ns)
 }
 
 static void
-report_lost_to(struct replica *replica, uint32_t node)
+report_lost_to(struct replica *replica, const struct peer *peer)
 {
+    uint32_t node = peer->node;
     forward_lost(replica, node);
     for (uint32_t v = 0; replica->raft && v < replica->config.count; v++)
         if (replica_raft_node(id_at(&replica->config, v)) == node)
             raft_report_unreachable(replica->raft, id_at(&replica->config, v));
+    /* While it loads a snapshot it leaves elections to the others, as in tick_replica. */
+    if (peer->is_down && replica->raft && !replica->load &&
+        replica_raft_node(raft_leader(replica->raft)) == node)
+        raft_report_down(replica->raft, raft_leader(replica->raft));
     /* It may have been woken by that. */
     if (replica->raft && (raft_has_ready(replica->raft) || !raft_asleep(replica->raft)))
         replica_signal(replica);
@@ -183,8 +190,18 @@ report_lost(struct host *host)
         forward_forget_token(host, peer);
         peer->lost = false;
         for (uint32_t g = 0; g < host->group_count; g++)
-            report_lost_to(host->groups[g], peer->node);
+            report_lost_to(host->groups[g], peer);
     }
+}
+
+static void
+tell_commit(struct replica *replica)
+{
+    uint64_t due_ns = commit_notice_due_ns(replica);
+    if (due_ns == SKEIN_NEVER || group_commit_until(replica, due_ns, skein_now_ns()))
+        return;
+    commit_notice_send(replica);
+    ready_take(replica);
 }
 
 static void
@@ -203,6 +220,7 @@ turn(struct replica *replica)
         apply_reads(replica);
     }
     ready_take(replica);
+    tell_commit(replica);
     replica->reads.beat_for_all = false;
     repair_turn(replica);
     members_hasten(replica);

@@ -6,6 +6,7 @@
 
 #include "base/list.h"
 #include "base/mem.h"
+#include "net/quic/refusal.h"
 #include "obs/log.h"
 #include "skein/error.h"
 #include "skein/group.h"
@@ -172,6 +173,7 @@ link_secure_start(struct link_secure *secure, const struct skein_addr *local,
         rc = skein_quic_listen(secure->quic, LINK_PROTOCOL);
     if (rc < 0)
         return rc;
+    quic_heed_refusals(secure->quic);
     /* A ping draws a stateless reset from a peer that has restarted, which is then dialled anew. */
     const struct skein_quic_pool_options pool = {.health_interval_ns = IDLE_NS / 3};
     secure->pool = skein_quic_pool_open(secure->quic, &pool);

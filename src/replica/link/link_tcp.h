@@ -77,6 +77,10 @@ struct skein_quic *link_secure_quic(const struct replica_link *link);
 /* link_watch - let the kernel notice within 10 s that the socket's peer has vanished. */
 void link_watch(int handle);
 
+/* link_is_hang_up - whether a connection failed with @error because the other side has closed or
+ * refused it, which is the evidence for on_down. */
+bool link_is_hang_up(int error);
+
 /* link_resolve - the addresses to try for @peer, at least one, IPv4 first. @dns is opened when it
  * is first needed. Suspends. **Returns** 0, or an error of skein_dns_lookup. */
 struct skein_dns;

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What dialled and accepted connections have in common. */
+#include <errno.h>
+
 #include "base/mem.h"
 #include "obs/log.h"
 #include "replica/link/link_tcp_internal.h"
@@ -83,6 +85,36 @@ link_tcp_refuse(struct link_tcp_conn *conn, const char *why)
             conn->node, why);
 }
 
+bool
+link_is_hang_up(int error)
+{
+    return error == -SKEIN_EEOF || error == -ECONNRESET || error == -EPIPE ||
+           error == -ECONNREFUSED;
+}
+
+void
+link_tcp_on_hang_up(struct link_tcp *tcp, uint32_t node)
+{
+    for (enum link_channel channel = LINK_PLAIN; channel < LINK_CHANNEL_END; channel++) {
+        const struct link_tcp_outbound *out = link_tcp_find(tcp, node, channel);
+        if (out && link_tcp_carrier(out))
+            return;
+    }
+    if (!tcp->stopping && tcp->handler->on_down)
+        tcp->handler->on_down(tcp->handler->owner, node);
+}
+
+ssize_t
+link_tcp_conn_read(struct link_tcp_conn *conn, uint64_t deadline_ns)
+{
+    ssize_t n = skein_stream_read(conn->stream, conn->buffer, LINK_TCP_RECEIVE_BYTES, deadline_ns);
+    if (n > 0)
+        return n;
+    int error = n == 0 ? -SKEIN_EEOF : (int)n;
+    conn->hung_up |= link_is_hang_up(error);
+    return error;
+}
+
 int
 link_tcp_conn_take(struct link_tcp_conn *conn, const uint8_t *data, size_t count,
                    int (*on_hello)(struct link_tcp_conn *conn, struct bytes payload))
@@ -144,6 +176,8 @@ link_tcp_conn_close(struct link_tcp_conn *conn)
     bool carried = out && link_tcp_carrier(out) == conn;
     skein_shield(true);
     forget(conn);
+    if (carried && conn->hung_up)
+        link_tcp_on_hang_up(conn->tcp, conn->node);
     if (writer_on(conn))
         (void)!skein_stream_shutdown(conn->stream, skein_deadline_in(LINK_TCP_SEND_NS));
     while ((out = writer_on(conn)))

@@ -201,8 +201,7 @@ read_inbound(void *arg)
     int rc = authenticate(in, hello_deadline_ns);
     while (rc == 0) {
         uint64_t deadline_ns = conn->node ? SKEIN_NEVER : hello_deadline_ns;
-        ssize_t n =
-            skein_stream_read(conn->stream, conn->buffer, LINK_TCP_RECEIVE_BYTES, deadline_ns);
+        ssize_t n = link_tcp_conn_read(conn, deadline_ns);
         if (n == -SKEIN_ETIMEDOUT)
             link_tcp_refuse(conn, "no hello in time");
         rc = n <= 0 ? -SKEIN_EEOF : link_tcp_conn_take(conn, conn->buffer, (size_t)n, answer_hello);

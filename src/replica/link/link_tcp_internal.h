@@ -45,6 +45,7 @@ struct link_tcp_conn {
     struct skein_public_key key; /* that the peer has proved; all zero on plaintext */
     struct link_frame_parser parser;
     uint8_t *buffer;
+    bool hung_up; /* link_is_hang_up, of a read or a write */
 };
 
 /* What is queued for a peer, and a fiber that writes it. */
@@ -118,6 +119,8 @@ void link_tcp_conn_init(struct link_tcp_conn *conn, struct link_tcp *tcp, struct
 void link_tcp_conn_deinit(struct link_tcp_conn *conn);
 /* link_tcp_conn_up - messages may go both ways from now on. */
 void link_tcp_conn_up(struct link_tcp_conn *conn, struct link_tcp_outbound *out, bool dialled);
+/* link_tcp_conn_read - into its buffer. **Returns** the count; -SKEIN_EEOF; the stream's error. */
+ssize_t link_tcp_conn_read(struct link_tcp_conn *conn, uint64_t deadline_ns);
 /* link_tcp_conn_take - frames out of @count bytes; before the hello, one goes to @on_hello.
  * Negative: the connection is to end. */
 int link_tcp_conn_take(struct link_tcp_conn *conn, const uint8_t *data, size_t count,
@@ -130,6 +133,8 @@ struct link_tcp_conn *link_tcp_carrier(const struct link_tcp_outbound *out);
 /* link_tcp_standby - one that messages may go by while the other one is busy; NULL: there is none.
  */
 struct link_tcp_conn *link_tcp_standby(const struct link_tcp_outbound *out);
+/* link_tcp_on_hang_up - report @node as down, unless a connection with it is left. */
+void link_tcp_on_hang_up(struct link_tcp *tcp, uint32_t node);
 void link_tcp_refuse(struct link_tcp_conn *conn, const char *why);
 
 /* ---- link_tcp_write.c ---- */

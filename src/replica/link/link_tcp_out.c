@@ -154,7 +154,7 @@ read_dialled(void *arg)
     struct link_tcp_conn *conn = &dialled->conn;
     ssize_t n;
     do {
-        n = skein_stream_read(conn->stream, conn->buffer, LINK_TCP_RECEIVE_BYTES, SKEIN_NEVER);
+        n = link_tcp_conn_read(conn, SKEIN_NEVER);
         dialled->rc = n < 0 ? (int)n : -SKEIN_EEOF;
     } while (n > 0 && link_tcp_conn_take(conn, conn->buffer, (size_t)n, no_hello) == 0);
     dialled->done = true;
@@ -323,6 +323,8 @@ dial_again_and_again(struct link_tcp_outbound *out)
         struct skein_stream *stream;
         int rc = open_stream(out, &peer, attempt, &stream, deadline_ns);
         attempt += !out->dials_given;
+        if (link_is_hang_up(rc))
+            link_tcp_on_hang_up(out->tcp, peer.node);
         if (rc == 0) {
             rc = say_hello(out, stream, deadline_ns);
             if (rc == 0 && out->channel != LINK_PLAIN &&

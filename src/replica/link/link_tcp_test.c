@@ -78,7 +78,8 @@ start(struct fixture *f, uint32_t node)
                                        .queue_bytes_max = QUEUE_BYTES,
                                        .versions = f->versions[node - 1]};
     *end = (struct end){0};
-    end->handler = (struct replica_link_handler){end, on_message, on_lost, on_refused};
+    end->handler =
+        (struct replica_link_handler){end, on_message, on_lost, .on_refused = on_refused};
     int rc = link_tcp_open(&end->link, &options);
     skein_assert(rc == 0);
     return end->link->ops->start(end->link, &end->handler);

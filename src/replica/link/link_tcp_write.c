@@ -84,6 +84,7 @@ send_by(struct link_tcp_lane *lane, struct link_tcp_message *batch, size_t count
     lane->writing = conn;
     rc = send_batch(out->tcp, conn->stream, batch, count);
     lane->writing = NULL;
+    conn->hung_up |= link_is_hang_up(rc);
     if (rc < 0 && (out->dialled == conn || out->accepted == conn))
         skein_scope_cancel(conn->scope);
     skein_wake_all(&out->idle);

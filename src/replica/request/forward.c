@@ -243,9 +243,9 @@ retry_reads(struct replica *replica, uint32_t leader, uint32_t lost)
 }
 
 /*
- * Another leads, and has for an election timeout: whoever these writes were handed to has either
- * answered by now or answers no more, or so late that nobody should wait for it. An answer that
- * comes all the same finds no attempt with its id.
+ * Once another node leads, a write that was forwarded to the former leader is given up: at once if
+ * that node is down, and otherwise after an election timeout. A reply that comes all the same finds
+ * no attempt with its id.
  */
 void
 forward_give_up(struct replica *replica, uint64_t now_ns)
@@ -254,12 +254,16 @@ forward_give_up(struct replica *replica, uint64_t now_ns)
     if (list_is_empty(&replica->forwarded))
         return;
     uint32_t leader = replica_raft_node(raft_leader(replica->raft));
-    if (leader == 0 ||
-        now_ns - replica->leader_since_ns < options->election_ticks * options->tick_ns)
+    if (leader == 0)
         return;
+    bool is_overdue =
+        now_ns - replica->leader_since_ns >= options->election_ticks * options->tick_ns;
     list_for_each_safe (link, &replica->forwarded) {
         struct request *request = LIST_ENTRY(link, struct request, link);
         if (request->target == leader || relay_asks(replica, request->target))
+            continue;
+        const struct peer *target = host_peer(replica->host, request->target);
+        if (!is_overdue && !(target && target->is_down))
             continue;
         if (request_repeatable(request))
             request_repeat(replica, request);

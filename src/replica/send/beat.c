@@ -11,9 +11,12 @@
 #include "replica/send/outbox.h"
 #include "replica/state/replica.h"
 #include "skein/shard.h"
+#include "skein/timer.h"
 
 /* Three of them get lost before anybody believes that the node is gone. */
 #define BEATS_PER_TIMEOUT 3
+/* One probe serves all the Raft groups that ask for it together. */
+#define PROBE_GAP_NS UINT64_C(1000000)
 
 uint64_t
 beat_period_ns(const struct host *host)
@@ -23,15 +26,20 @@ beat_period_ns(const struct host *host)
 }
 
 static void
-say_here(struct host *host, struct peer *peer, uint64_t now_ns)
+send_beat(struct host *host, const struct peer *peer)
 {
     struct wire_writer out = {0};
-    /* Nobody's clock or tick is so exact that half a tick were to count. */
-    if (now_ns - peer->sent_ns < beat_period_ns(host) - host->options.tick_ns / 2)
-        return;
     wire_put_u8(&out, ENVELOPE_BEAT);
     outbox_send_ahead(host, peer->node, &out);
     wire_writer_deinit(&out);
+}
+
+static void
+say_here(struct host *host, struct peer *peer, uint64_t now_ns)
+{
+    /* Nobody's clock or tick is so exact that half a tick were to count. */
+    if (now_ns - peer->sent_ns >= beat_period_ns(host) - host->options.tick_ns / 2)
+        send_beat(host, peer);
 }
 
 static void
@@ -66,9 +74,30 @@ beat_tick(struct host *host, uint64_t now_ns)
     }
 }
 
-void
-beat_tick_group(struct replica *replica)
+static struct peer *
+leader_over_quic(const struct replica *replica)
 {
+    const struct replica_keys *keys = replica->host->link->keys;
+    if (!keys || keys->over_tcp)
+        return NULL;
+    return host_peer(replica->host, replica_raft_node(raft_leader(replica->raft)));
+}
+
+void
+beat_probe_leader(struct replica *replica)
+{
+    const struct peer *leader = leader_over_quic(replica);
+    if (leader && skein_coarse_now_ns() - leader->sent_ns >= PROBE_GAP_NS)
+        send_beat(replica->host, leader);
+}
+
+void
+beat_tick_group(struct replica *replica, uint64_t now_ns)
+{
+    const struct peer *leader = leader_over_quic(replica);
+    if (leader && !raft_asleep(replica->raft) &&
+        now_ns > leader->heard_ns + replica->host->options.tick_ns * 9 / 8)
+        beat_probe_leader(replica);
     bool is_awaited = replica->awaits || !list_is_empty(&replica->queue);
     if (replica->host->options.driver && is_awaited)
         raft_wake(replica->raft);

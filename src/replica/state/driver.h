@@ -48,7 +48,16 @@ struct host_schedule {
     struct skein_list ready; /* groups with work, in turn */
     struct skein_list awake; /* groups that are ticked */
     uint64_t next_tick_ns;
-    uint64_t batch_end_ns; /* when a group that batches writes proposes them; 0: none does */
+    uint64_t batch_end_ns;     /* when a group that batches writes proposes them; 0: none does */
+    uint64_t all_committed_ns; /* when a group that is led here last had its log committed */
+};
+
+/* ---- send/commit_notice.h ---- */
+
+struct commit_notice {
+    bool is_owed;    /* entries were appended since the last notice */
+    bool is_lone;    /* and there was a pause before them */
+    uint64_t due_ns; /* 0 until they are committed */
 };
 
 /* ---- driver/ready.h ---- */

@@ -49,6 +49,7 @@ struct peer {
     uint64_t busy_until_ns;  /* it has announced long work (replica/send/busy.h) */
     bool pauses;             /* and that work can be interrupted (replica/send/pause.h) */
     bool lost;
+    bool is_down;            /* the link has reported that, and no message has arrived since */
     bool silent;             /* not heard for an election timeout: the groups it led were woken */
     uint64_t sent_ns;        /* the last message to it */
     int64_t clock_offset_ms; /* replica/state/trusted_time.h; 0: it has reported none */

@@ -80,6 +80,7 @@ struct replica {
     bool awaits;        /* requests wait for a disk or a peer */
     struct replica_follow follow;
     struct replica_writes writes;
+    struct commit_notice commit_notice;
     uint64_t leader_since_ns; /* who leads, as far as is known here, last changed */
     uint64_t leader_heard_ns; /* it spoke as the leader, which its node may do no more */
     uint64_t next_yield_ns;   /* status_msg.h */

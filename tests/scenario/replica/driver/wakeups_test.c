@@ -45,6 +45,7 @@ deliver_late(void *unused)
 {
     EXPECT(skein_sleep(skein_deadline_in(SIM_MS / 2)) == 0);
     fixture_inject(late_cluster, 3, 1, &late_append);
+    fixture.passes = NULL;
 }
 
 /* The next entry of node 3 reaches node 1 later than the others. */
@@ -53,9 +54,10 @@ delay_append(uint32_t from, uint32_t to, struct bytes message)
 {
     if (from != 3 || to != 1 || fixture_raft_count(message, RAFT_APPEND) == 0)
         return true;
+    if (late_append.count > 0) /* on a connection, its commit notice could not overtake it */
+        return false;
     wire_put_raw(&late_append, message.data, message.count);
     EXPECT(skein_spawn(&scope, "late", deliver_late, NULL, SKEIN_STACK_LARGE) == 0);
-    fixture.passes = NULL;
     return false;
 }
 
