@@ -7,7 +7,6 @@ import os
 import re
 from typing import Any
 
-from .servers import peers
 from .session import ROOT, Failed, Session, Skipped, number, output
 
 
@@ -82,15 +81,6 @@ def tls(session: Session) -> None:
     for size, cipher, *figures in matches(r"(\d+ KiB) writes, (\S+):  Skein (\S+) .* bare (\S+) .* ratio (\S+)", text):
         rows.append([size, *figures])
         session.result.values["cipher"] = cipher
-
-
-def raft_quic(session: Session) -> None:
-    """Durable SETs of 256 bytes on three nodes whose peers talk QUIC, beside three that talk plain TCP.
-    On loopback QUIC has packets of 32,000 bytes, so expect a lower ratio on a real network."""
-    session.program("skein")
-    with peers.Servers("", 0) as ports:
-        text = output(ROOT / "bench/peer-transport", session.build, session.form.long_repeats, ports.base + 1)
-    session.table("clients x outstanding", "rate, to plain TCP").extend(matches(r"^(\S+) +QUIC.* ratio (\S+)", text))
 
 
 def databases(session: Session) -> None:
