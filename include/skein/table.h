@@ -187,8 +187,8 @@ int skein_table_note(struct skein_table *table, struct skein_bytes *out_note) SK
 int skein_table_throttle(struct skein_table *table) SKEIN_MUST_CHECK;
 
 /*
- * skein_table_is_full - check whether changes should wait for the running persist, because they
- * take twice buffer_bytes. The table still accepts them.
+ * skein_table_is_full - check whether changes should wait for the running persist. Their room grows
+ * with its progress, up to twice buffer_bytes, so ask again soon. The table still accepts them.
  */
 bool skein_table_is_full(struct skein_table *table);
 

@@ -13,7 +13,8 @@ lmdb = dependency('lmdb')
 store_lmdb_lib = static_library('skein_store_lmdb',
   'lmdb/lmdb_base.c', 'lmdb/lmdb_cursor.c', 'lmdb/lmdb_flush.c', 'lmdb/lmdb_length.c',
   'lmdb/lmdb_level.c', 'lmdb/lmdb_simulated.c', 'lmdb/lmdb_space.c', 'lmdb/lmdb_table.c',
-  'lmdb/lmdb_walk.c', 'lmdb/lmdb_warm.c',
+  'lmdb/lmdb_walk.c', 'lmdb/lmdb_warm.c', 'lmdb/lmdb_journal.c', 'lmdb/lmdb_prefetch.c',
+  'lmdb/lmdb_write.c',
   include_directories: inc, dependencies: lmdb)
 store_lmdb = declare_dependency(link_with: store_lmdb_lib, dependencies: [store, disk, lmdb])
 store = store_lmdb
@@ -26,7 +27,9 @@ if build_tests
       suite: 'unit', protocol: 'exitcode')
   endforeach
   test('store/lmdb_table', executable('store_lmdb_table_test', 'lmdb/lmdb_table_test.c',
-    dependencies: [store_lmdb, cmocka]), suite: ['unit', 'long'], protocol: 'exitcode', timeout: 60)
+    dependencies: [store_lmdb, cmocka]), suite: ['unit', 'long'], protocol: 'exitcode', timeout: 120)
+  test('store/lmdb_write', executable('store_lmdb_write_test', 'lmdb/lmdb_write_test.c',
+    dependencies: store_lmdb), args: files('lmdb/journal_sample.mdb.xz'), suite: 'unit', timeout: 120)
   test('store/lmdb_crash', executable('store_lmdb_crash_test', 'lmdb/lmdb_crash_test.c',
     dependencies: store_lmdb), suite: ['unit', 'long'], protocol: 'exitcode', timeout: 120)
 endif

@@ -69,8 +69,8 @@ struct store_disk_ops {
      * the limit is in memory and a persist is in progress, takes some milliseconds. Returns as
      * relieve does. */
     int (*slow_down)(struct store_table *table);
-    /* is_full - twice the limit is in memory and a persist is in progress: changes are to wait for
-     * it. Does not suspend. */
+    /* is_full - changes are to wait for the running persist, whose progress raises the
+     * limit to twice itself. Does not suspend. */
     bool (*is_full)(const struct store_table *table);
     /* is_cold - reads have waited for the disk lately: it is worth warming. Does not suspend. */
     bool (*is_cold)(const struct store_table *table);

@@ -19,6 +19,8 @@
 #include "store/lmdb/lmdb_int.h"
 
 #define RECORD_VERSION 1u
+/* Only while there is a journal, which releases before 0.4.0 would overlook. */
+#define RECORD_VERSION_JOURNAL 2u
 #define READERS_MAX 1024u
 #define MAP_BYTES_MIN ((uint64_t)16 << 20)
 /* Address space, not memory: nothing of it is touched before there is data. */
@@ -44,10 +46,12 @@ lmdb_record_read(MDB_txn *txn, MDB_dbi dbi, struct lmdb_record *out_record)
                                  .next_space = wire_get_u64(&in),
                                  .key_count = wire_get_u64(&in),
                                  .data_bytes = wire_get_u64(&in)};
-    if (version != RECORD_VERSION)
+    if (version == RECORD_VERSION_JOURNAL)
+        record.journal = wire_get_u64(&in);
+    else if (version != RECORD_VERSION)
         return -SKEIN_EFORMAT;
     if (!wire_done(&in) || record.next_space < SPACE_FIRST || record.root >= record.next_space ||
-        record.loading >= record.next_space)
+        record.loading >= record.next_space || record.journal >= record.next_space)
         return -SKEIN_ECORRUPT;
     *out_record = record;
     return 0;
@@ -58,12 +62,14 @@ lmdb_record_write(MDB_cursor *cursor, const struct lmdb_record *record)
 {
     struct wire_writer out = {0};
     struct space_key buffer;
-    wire_put_u32(&out, RECORD_VERSION);
+    wire_put_u32(&out, record->journal ? RECORD_VERSION_JOURNAL : RECORD_VERSION);
     wire_put_u64(&out, record->root);
     wire_put_u64(&out, record->loading);
     wire_put_u64(&out, record->next_space);
     wire_put_u64(&out, record->key_count);
     wire_put_u64(&out, record->data_bytes);
+    if (record->journal)
+        wire_put_u64(&out, record->journal);
     MDB_val at = lmdb_key_of(&buffer, SPACE_RECORD, record_name.data, record_name.count, false);
     int rc = lmdb_entry_write(cursor, at, record_name, bytes_borrow(out.data, out.count));
     wire_writer_deinit(&out);
@@ -256,11 +262,14 @@ lmdb_env_open(struct lmdb_table *table, char out_why[512])
     if (rc == 0) {
         const struct lmdb_record *record = &opening->record;
         table->persisted_root = record->root;
-        table->key_count = record->key_count;
-        table->data_bytes = record->data_bytes;
         /* Nothing was read yet: take it as not in memory. */
         table->slow_until_ns = skein_deadline_in(LMDB_SLOW_FOR_NS);
-        rc = lmdb_view_open(table, record->root, &table->view);
+        rc = lmdb_view_renew(table, record->root);
+        if (rc == 0 && record->journal)
+            rc = lmdb_journal_replay(table, record->journal);
+        /* These include the journal's changes. */
+        table->key_count = record->key_count;
+        table->data_bytes = record->data_bytes;
         if (rc < 0)
             disk_explain(rc, "cannot read from", table->dir, out_why);
     }
@@ -271,16 +280,19 @@ lmdb_env_open(struct lmdb_table *table, char out_why[512])
 /* ---- views ---- */
 
 int
-lmdb_view_open(struct lmdb_table *table, uint64_t root, struct lmdb_view **out_view)
+lmdb_view_renew(struct lmdb_table *table, uint64_t root)
 {
     MDB_txn *txn;
     int rc = mdb_txn_begin(table->env, NULL, MDB_RDONLY, &txn);
     if (rc)
         return lmdb_code(rc);
     struct lmdb_view *view = mem_alloc(sizeof(*view));
-    *view = (struct lmdb_view){.refs = 1, .txn = txn, .root = root};
+    *view = (struct lmdb_view){
+        .refs = 1, .txn = txn, .root = root, .pages = lmdb_pages_of(txn, table->dbi)};
     table->view_count++;
-    *out_view = view;
+    if (table->view)
+        lmdb_view_unref(table, table->view);
+    table->view = view;
     return 0;
 }
 
@@ -332,5 +344,6 @@ lmdb_map_grow(struct lmdb_table *table)
         table->map_bytes *= 2;
     int again = mdb_txn_begin(table->env, NULL, MDB_RDONLY, &view->txn);
     skein_assert(again == 0); /* the slot and the memory of the one before */
+    view->pages = lmdb_pages_of(view->txn, table->dbi);
     return rc ? -ENOSPC : 0;
 }

@@ -56,6 +56,9 @@ int lmdb_entry_check(struct bytes key, MDB_val stored, struct bytes *out_value) 
 int lmdb_link_check(MDB_val key, MDB_val stored, uint64_t *out_space) SKEIN_MUST_CHECK;
 int lmdb_entry_write(MDB_cursor *cursor, MDB_val at, struct bytes key,
                      struct bytes value) SKEIN_MUST_CHECK;
+/* lmdb_find - the entry of @key as it is stored, without reading its value. */
+int lmdb_find(MDB_txn *txn, MDB_dbi dbi, uint64_t root, struct bytes key,
+              MDB_val *out_stored) SKEIN_MUST_CHECK;
 /* lmdb_get - a view into the map, checked. 0, -SKEIN_ENOTFOUND, -SKEIN_ECORRUPT, -errno. */
 int lmdb_get(MDB_txn *txn, MDB_dbi dbi, uint64_t root, struct bytes key,
              struct bytes *out_value) SKEIN_MUST_CHECK;
@@ -84,6 +87,29 @@ void lmdb_walk_open(struct lmdb_walk *walk, MDB_txn *txn, MDB_dbi dbi, uint64_t 
 void lmdb_walk_next(struct lmdb_walk *walk);
 void lmdb_walk_close(struct lmdb_walk *walk);
 
+/* ---- lmdb_prefetch.c, on any thread ---- */
+/* Where the pages of a read transaction are. It is valid while that transaction is open. */
+struct lmdb_pages {
+    const uint8_t *map;
+    size_t page_bytes, root, last;
+    unsigned depth; /* 0: unknown, so nothing is prefetched */
+};
+/* lmdb_pages_of - @txn must be the newest, and no write transaction may be running. */
+struct lmdb_pages lmdb_pages_of(MDB_txn *txn, MDB_dbi dbi);
+/* lmdb_page_of - the page on the way to @key at @depth, from 1, without touching it; or NULL. */
+const void *lmdb_page_of(const struct lmdb_pages *pages, uint64_t root, struct bytes key,
+                         unsigned depth);
+/* lmdb_prefetch - start reading the leaves of all these keys. */
+void lmdb_prefetch(const struct lmdb_pages *pages, uint64_t root, const struct bytes *keys,
+                   size_t key_count);
+/* lmdb_prefetch_near - start reading all leaves of @key's branch, unless that is *@last_branch. */
+void lmdb_prefetch_near(const struct lmdb_pages *pages, uint64_t root, struct bytes key,
+                        const void **last_branch);
+/* lmdb_prefetch_range - start reading a part of the map. */
+void lmdb_prefetch_range(const void *data, size_t count);
+/* lmdb_disk_reads - roughly how many pages this thread has read from a disk. */
+uint64_t lmdb_disk_reads(void);
+
 /* ---- the table ---- */
 
 /* A read transaction of the base. */
@@ -91,6 +117,7 @@ struct lmdb_view {
     uint32_t refs;
     MDB_txn *txn;
     uint64_t root; /* 0: empty */
+    struct lmdb_pages pages;
 };
 
 /* What was put and what was removed: no key is in both. */
@@ -106,7 +133,8 @@ struct lmdb_level {
 /* The record in space 0. */
 struct lmdb_record {
     uint64_t root;    /* 0: nothing was ever persisted, or the table was empty */
-    uint64_t loading; /* a space that is being filled after a clear; 0: none */
+    uint64_t loading; /* a space that is being filled, and is garbage after a crash; or 0 */
+    uint64_t journal; /* a space with changes that the root may still lack; or 0 */
     uint64_t next_space;
     uint64_t key_count;
     uint64_t data_bytes;
@@ -134,12 +162,14 @@ struct lmdb_table {
     uint64_t persisted_root; /* the record's; another than the view's: a load is in progress */
 
     bool writing;
+    double progress;    /* of that, from 0 to 1; 1 if it is one transaction */
     bool persist_waits; /* until it is over: nothing may be changed before it has what it is for */
     struct skein_waitq written;
     int failure;
     uint64_t snapshot_count, cursor_count;
     uint64_t version; /* a cursor on the current version notices that it has become invalid */
     uint64_t slow_until_ns;
+    uint64_t disk_reads;    /* the shard's lmdb_disk_reads at the last slow read */
     uint32_t warming_count; /* helpers that read: they have transactions of their own */
     struct skein_waitq warmed;
     bool growing; /* the map waits for them */
@@ -169,9 +199,8 @@ int lmdb_record_read(MDB_txn *txn, MDB_dbi dbi, struct lmdb_record *out_record) 
 int lmdb_record_write(MDB_cursor *cursor, const struct lmdb_record *record) SKEIN_MUST_CHECK;
 int lmdb_note_write(MDB_cursor *cursor, struct bytes note) SKEIN_MUST_CHECK;
 int lmdb_note_read(struct lmdb_table *table, struct bytes *out_note) SKEIN_MUST_CHECK;
-/* lmdb_view_open - of what is committed now, reading @root. */
-int lmdb_view_open(struct lmdb_table *table, uint64_t root,
-                   struct lmdb_view **out_view) SKEIN_MUST_CHECK;
+/* lmdb_view_renew - the table reads @root of what is committed now. */
+int lmdb_view_renew(struct lmdb_table *table, uint64_t root) SKEIN_MUST_CHECK;
 struct lmdb_view *lmdb_view_ref(struct lmdb_view *view);
 void lmdb_view_unref(struct lmdb_table *table, struct lmdb_view *view);
 /* lmdb_map_grow - -ENOSPC: a snapshot is held, or there is no more address space. Suspends until no
@@ -197,6 +226,39 @@ bool lmdb_levels_reclaim(struct lmdb_table *table, size_t node_count);
 uint64_t lmdb_level_memory_bytes(const struct lmdb_level *level);
 /* lmdb_level_is_empty - nothing was changed in it. */
 bool lmdb_level_is_empty(const struct lmdb_level *level);
+
+/* A level's puts and then its removals. The shard opens and closes it, and any thread may read. */
+struct lmdb_changes {
+    const struct store_ops *ops;
+    struct store_cursor *puts, *removed;
+};
+struct lmdb_change {
+    struct bytes key;   /* valid as long as the level */
+    struct bytes value; /* valid until the next change is read */
+    bool is_removal;
+};
+struct lmdb_changes lmdb_changes_open(const struct lmdb_level *level);
+/* lmdb_changes_next - there must be one. */
+struct lmdb_change lmdb_changes_next(struct lmdb_changes *changes);
+void lmdb_changes_close(struct lmdb_changes *changes);
+
+/* ---- lmdb_journal.c ---- */
+/* A row fills one page of 4 KiB. A longer one would need adjacent free pages, which are rare. */
+#define JOURNAL_ROW_BYTES (4096u - 16 - ENTRY_CRC_BYTES)
+/* lmdb_journal_write - append @count changes to @space, which has *@row_count rows. */
+int lmdb_journal_write(MDB_cursor *cursor, uint64_t space, uint64_t *row_count,
+                       struct lmdb_changes *changes, uint64_t count, bool is_last) SKEIN_MUST_CHECK;
+/* lmdb_journal_drop - remove the rows from @first up to @end. */
+int lmdb_journal_drop(MDB_cursor *cursor, uint64_t space, uint64_t first,
+                      uint64_t end) SKEIN_MUST_CHECK;
+/* lmdb_journal_replay - make the changes in @space again, in the active level. Suspends. */
+int lmdb_journal_replay(struct lmdb_table *table, uint64_t space) SKEIN_MUST_CHECK;
+
+/* ---- lmdb_write.c ---- */
+/* lmdb_write - write the frozen level, if any, with the present counts. Without a @note, it is part
+ * of a load. *@out_root is the space that has it. Suspends. */
+int lmdb_write(struct lmdb_table *table, const struct bytes *note,
+               uint64_t *out_root) SKEIN_MUST_CHECK;
 
 /* ---- lmdb_flush.c ---- */
 int lmdb_persist(struct store_table *base, struct bytes note);

@@ -75,3 +75,33 @@ lmdb_level_is_empty(const struct lmdb_level *level)
     level->removed->ops->stats(level->removed, &removed);
     return !level->hides && puts.key_count == 0 && removed.key_count == 0;
 }
+
+struct lmdb_changes
+lmdb_changes_open(const struct lmdb_level *level)
+{
+    const struct store_ops *ops = level->puts->ops;
+    return (struct lmdb_changes){ops, ops->cursor_open(level->puts, NULL, NULL, 0),
+                                 ops->cursor_open(level->removed, NULL, NULL, 0)};
+}
+
+struct lmdb_change
+lmdb_changes_next(struct lmdb_changes *changes)
+{
+    struct lmdb_change change = {0};
+    if (changes->ops->cursor_next(changes->puts, &change.key, &change.value) == 0)
+        return change;
+    int rc = changes->ops->cursor_next(changes->removed, &change.key, &change.value);
+    skein_assert(rc == 0);
+    change.is_removal = true;
+    return change;
+}
+
+void
+lmdb_changes_close(struct lmdb_changes *changes)
+{
+    if (!changes->ops)
+        return;
+    changes->ops->cursor_close(changes->puts);
+    changes->ops->cursor_close(changes->removed);
+    *changes = (struct lmdb_changes){0};
+}

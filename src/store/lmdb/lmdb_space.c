@@ -126,7 +126,7 @@ rest_of(struct bytes key, size_t count)
 }
 
 int
-lmdb_get(MDB_txn *txn, MDB_dbi dbi, uint64_t root, struct bytes key, struct bytes *out_value)
+lmdb_find(MDB_txn *txn, MDB_dbi dbi, uint64_t root, struct bytes key, MDB_val *out_stored)
 {
     struct space_key buffer;
     MDB_val at, stored;
@@ -142,7 +142,14 @@ lmdb_get(MDB_txn *txn, MDB_dbi dbi, uint64_t root, struct bytes key, struct byte
         rest = rest_of(rest, SEGMENT_BYTES);
     }
     at = lmdb_key_of(&buffer, space, rest.data, rest.count, false);
-    int rc = lmdb_code(mdb_get(txn, dbi, &at, &stored));
+    return lmdb_code(mdb_get(txn, dbi, &at, out_stored));
+}
+
+int
+lmdb_get(MDB_txn *txn, MDB_dbi dbi, uint64_t root, struct bytes key, struct bytes *out_value)
+{
+    MDB_val stored;
+    int rc = lmdb_find(txn, dbi, root, key, &stored);
     return rc < 0 ? rc : lmdb_entry_check(key, stored, out_value);
 }
 

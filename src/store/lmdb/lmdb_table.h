@@ -14,10 +14,10 @@
  *          |  persist freezes it
  *          v
  *      frozen level     memory: is being written, nobody changes it
- *          |  one write transaction on a helper thread: entries, counts and note together
+ *          |  transactions on a helper thread, which are atomic together (lmdb_write.c)
  *          v
  *      base             LMDB, read through one read transaction that the shard holds; a new one
- *                       takes its place when the write transaction is durable
+ *                       takes its place after each write transaction
  *
  * A snapshot is a reference to the base's read transaction, to the frozen level, and a snapshot of
  * the active one. A read transaction keeps pages of its time from being used again: the file grows
