@@ -23,7 +23,7 @@ etcd_sources = files(
   'api/lease.c', 'api/maintenance.c', 'api/methods.c', 'api/pages.c', 'api/server.c',
   'api/slices.c', 'api/snapshot.c', 'api/ticker.c', 'api/token.c', 'api/validate.c', 'api/watch.c',
   'port/gateway.c', 'port/port.c', 'port/probes.c',
-  'program/service.c',
+  'service/service.c',
 )
 etcd_lib = static_library('skein_etcd', etcd_sources, etcd_proto_sources, dependencies: etcd_headers)
 etcd = declare_dependency(link_with: etcd_lib, dependencies: [etcd_headers,

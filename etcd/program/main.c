@@ -3,7 +3,7 @@
 
 #include "etcd/program/dev.h"
 #include "etcd/program/import.h"
-#include "etcd/program/service.h"
+#include "etcd/service/service.h"
 #include "etcd/sim/sim.h"
 #include "skein/version.h"
 

@@ -2,7 +2,7 @@
 /* The simulated cluster. A seed's low digits choose its shape, so a few seeds in a row differ. */
 #include "etcd/sim/sim.h"
 
-#include "etcd/program/service.h"
+#include "etcd/service/service.h"
 #include "etcd/sim/client.h"
 #include "skein/file.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "etcd/program/service.h"
+#include "etcd/service/service.h"
 
 #include <stdio.h>
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef ETCD_PROGRAM_SERVICE_H
-#define ETCD_PROGRAM_SERVICE_H
+#ifndef ETCD_SERVICE_SERVICE_H
+#define ETCD_SERVICE_SERVICE_H
 
 #include "etcd/api/call.h"
 #include "skein/node.h"
