@@ -1,13 +1,16 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Makes the guest of machine.sh a Kubernetes node. It changes the system, so it runs only there.
+# The first process of the guest of machine.sh, which it makes a Kubernetes node.
 set -euo pipefail
 [ "$0" = /root/guest.sh ] || { echo "this runs only in the guest of machine.sh" >&2; exit 64; }
 trap 'echo "guest: FAULT in line $LINENO"' ERR
 cd /root
-export GOGC=400
+export GOGC=400 PATH=/usr/sbin:/usr/bin HOME=/root
 
-udevadm settle --timeout 1800
+mount --make-rshared /
+mount -t cgroup2 none /sys/fs/cgroup
+modprobe -a virtio_net overlay nf_conntrack
+ip link set lo up
 device=$(basename /sys/class/net/e*)
 ip link set "$device" up
 ip address add 10.0.2.15/24 dev "$device"
@@ -38,6 +41,7 @@ authentication: {anonymous: {enabled: true}, webhook: {enabled: false}}
 authorization: {mode: AlwaysAllow}
 clusterDNS: [10.0.2.2]
 clusterDomain: cluster.local
+cgroupDriver: cgroupfs
 resolvConf: ""
 makeIPTablesUtilChains: false
 localStorageCapacityIsolation: false
@@ -48,6 +52,7 @@ END
 
 containerd --log-level warn &
 until [ -S /run/containerd/containerd.sock ]; do sleep 2; done
+echo "guest: importing the image"
 ctr --timeout 0 --connect-timeout 5m --namespace k8s.io images import image.tar
 ./kube-proxy --kubeconfig kubeconfig --hostname-override guest --proxy-mode nftables \
     --cluster-cidr 10.244.0.0/24 --nodeport-addresses 10.0.2.0/24 --iptables-sync-period 10m &

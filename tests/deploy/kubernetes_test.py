@@ -202,7 +202,6 @@ def install():
     apply({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "outside"}, "spec": {
         "type": "NodePort", "selector": {"app.kubernetes.io/name": "skein"},
         "ports": [{"port": 7001, "nodePort": NODE_PORT}]}})
-    shell(commands("TLS"))
     run("age-keygen", "-o", "identity")
     kubectl("create", "secret", "generic", "store", "--from-literal=RCLONE_CONFIG_STORE_TYPE=webdav",
             f"--from-literal=RCLONE_CONFIG_STORE_URL=http://{HOST}:8080")
@@ -271,6 +270,7 @@ def inside(scenario, image=None):
     try:
         control_plane.start_control_plane()
         if image:
+            shell(commands("TLS"))  # first, because the guest's clock falls behind
             control_plane.start_machine(image)
         for step in STEPS[scenario]:
             step()
