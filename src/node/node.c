@@ -308,6 +308,7 @@ struct planned_step {
     const struct skein_shutdown *shutdown;
     const struct node_stop *step;
     struct node *node;
+    bool *has_skipped; /* shared by all steps */
 };
 
 /* The last phases free what a stuck step of the service may use when it wakes up, so they are then
@@ -321,7 +322,10 @@ run_step(void *arg, uint64_t deadline_ns)
     for (size_t i = 0; frees && i < planned->node->service->stop_count; i++)
         if (skein_shutdown_entry(planned->shutdown, i, &entry) &&
             entry.outcome == SKEIN_SHUTDOWN_STUCK)
-            return -SKEIN_EBUSY;
+            *planned->has_skipped = true;
+    /* Even if the stuck step has returned since, because each step relies on those before it. */
+    if (frees && *planned->has_skipped)
+        return -SKEIN_EBUSY;
     return planned->step->stop(planned->node, deadline_ns);
 }
 
@@ -339,10 +343,11 @@ stop_service(struct node *node, const struct node_stop *extra, void *extra_arg)
     static const struct node_stop metrics = {SKEIN_SHUTDOWN_METRICS, "metrics", stop_metrics};
     struct skein_shutdown *shutdown = skein_shutdown_open();
     struct planned_step planned[SKEIN_SHUTDOWN_PHASES];
+    bool has_skipped = false;
     skein_assert(node->service->stop_count <= SKEIN_SHUTDOWN_PHASES);
     for (size_t i = 0; i < node->service->stop_count; i++) {
         const struct node_stop *step = &node->service->stops[i];
-        planned[i] = (struct planned_step){shutdown, step, node};
+        planned[i] = (struct planned_step){shutdown, step, node, &has_skipped};
         add_step(shutdown, &(struct node_stop){step->phase, step->name, run_step},
                  timeout_of(node, step->phase), &planned[i]);
     }
@@ -354,7 +359,7 @@ stop_service(struct node *node, const struct node_stop *extra, void *extra_arg)
     if (rc == -SKEIN_EBUSY)
         return rc;
     skein_shutdown_close(shutdown);
-    return 0;
+    return has_skipped ? -SKEIN_EBUSY : 0;
 }
 
 int
