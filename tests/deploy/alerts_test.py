@@ -280,16 +280,29 @@ def crash_loop(drill):
 
 def corruption(drill):
     """It needs a node of its own, whose hour between two scrubs takes seconds."""
-    with Drill(drill.skein, 1, keyed=False) as single, single.watched(), single.fault("Corruption") as fires:
-        single.work()
-        single.api(1, "POST", "snapshot")
-        single.restart(1, "--backend=poll", "--scrub-hours=1", "--tick-ms=5000",
-                       program=with_clock(drill.skein, "FAKETIME=+0 x100"))
-        with open(max(single.dir.glob("1/checkpoint-*.skc")), "r+b") as file:
-            file.seek(20)
-            file.write(b"rot")
-        fires()
+    with Drill(drill.skein, 1, keyed=False) as single, single.watched():
+        with single.fault("Corruption") as fires:
+            single.work()
+            single.api(1, "POST", "snapshot")
+            single.restart(1, "--backend=poll", "--scrub-hours=1", "--tick-ms=5000",
+                           program=with_clock(drill.skein, "FAKETIME=+0 x100"))
+            with open(max(single.dir.glob("1/checkpoint-*.skc")), "r+b") as file:
+                file.seek(20)
+                file.write(b"rot")
+            fires()
+        single.stop(1)  # by its clock, a graceful shutdown would time out
     drill.fired |= single.fired
+
+
+def isolated_learner(drill):
+    with Drill(drill.skein, 2, "--shards=1") as pair:
+        pair.ctl("demote", 2, "--wait")
+        with pair.watched(), pair.fault("CopyLagging") as fires:
+            until(lambda: pair.query("skein_copy_lag_seconds > 0"), "the lag is known")
+            pair.stop(1)
+            fires()
+            pair.restart(1)
+    drill.fired |= pair.fired
 
 
 def unfinished_upgrade(drill):
@@ -309,7 +322,7 @@ def unfinished_upgrade(drill):
 
 SHORT = [first_backup, dashboard, rolling_restart, full_memory, lost_nodes]
 WHOLE = [*SHORT, old_backup, bad_clients, full_disk, failing_checkpoint, pausing_leaders, slow_disk, wrong_clock,
-         expiring_certificate, crash_loop, corruption, unfinished_upgrade]
+         expiring_certificate, crash_loop, corruption, isolated_learner, unfinished_upgrade]
 
 
 def main(skein, *names):

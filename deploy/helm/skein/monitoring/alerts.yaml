@@ -103,6 +103,20 @@ groups:
             --snapshot-bytes-per-second may speed up. Otherwise start their node, or add a node and
             drain the lost one.
 
+      - alert: SkeinCopyLagging
+        expr: |-
+          skein_copy_lag_seconds{job=~"skein.*"} > 60
+          or skein_copy_lag_seconds{job=~"skein.*"} < 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The copy on {{ $labels.instance }} is behind"
+          description: >-
+            This learner or read replica is over a minute behind, or has not caught up since it
+            started. Writes do not wait for it, but a take-over by its region would lose what it
+            lacks. `skein cluster partitions` shows whether its lag is falling. If not, check its
+            disk, and whether its link to the voters can carry the rate of writes.
+
       - alert: SkeinDegraded
         expr: max by (namespace, job) (skein_cluster_health{job=~"skein.*"}) > 0
         for: 30m
