@@ -18,6 +18,8 @@ struct fixture {
     struct node node; /* first */
     bool is_drain_stuck, is_extra_stuck;
     unsigned freed_count;
+    unsigned late_turn_count; /* if not 0, the drain returns so many turns after the flush */
+    struct skein_waitq flushed;
 };
 
 static int
@@ -32,15 +34,26 @@ hang(bool ignores_deadline)
 }
 
 static int
-drain(void *fixture, uint64_t deadline_ns)
+drain(void *arg, uint64_t deadline_ns)
 {
-    return hang(((struct fixture *)fixture)->is_drain_stuck);
+    struct fixture *fixture = arg;
+    if (!fixture->late_turn_count)
+        return hang(fixture->is_drain_stuck);
+    skein_shield(true);
+    int rc = skein_wait(&fixture->flushed, SKEIN_NEVER);
+    for (unsigned turn = 1; turn < fixture->late_turn_count; turn++)
+        skein_yield();
+    skein_shield(false);
+    return rc;
 }
 
 static int
-flush(void *fixture, uint64_t deadline_ns)
+flush(void *arg, uint64_t deadline_ns)
 {
-    return hang(((struct fixture *)fixture)->is_extra_stuck);
+    struct fixture *fixture = arg;
+    int rc = hang(fixture->is_extra_stuck);
+    skein_wake_all(&fixture->flushed);
+    return rc;
 }
 
 static int
@@ -61,6 +74,7 @@ stop_main(void *arg)
     static struct node_settings settings = {.shutdown_timeout_ns = SECOND_NS};
     struct fixture *fixture = arg;
     fixture->node = (struct node){.service = &service, .settings = &settings, .is_open = true};
+    skein_waitq_init(&fixture->flushed);
     node_init(&fixture->node);
     return node_stop(&fixture->node, &extra, fixture);
 }
@@ -84,9 +98,24 @@ only_a_stuck_service_holds_the_rest_back(void **state)
     expect_stop((struct fixture){.is_drain_stuck = true}, -SKEIN_EBUSY, 0);
 }
 
+static void
+a_step_that_returns_late_frees_all_or_nothing(void **state)
+{
+    for (unsigned turns = 1; turns < 10; turns++) {
+        struct fixture fixture = {.late_turn_count = turns};
+        struct clock_world world;
+        clock_world_open(&world);
+        int rc = clock_world_run(&world, (struct skein_shard_options){0}, stop_main, &fixture);
+        clock_world_close(&world);
+        assert_int_equal(fixture.freed_count, rc == 0 ? 2 : 0);
+    }
+}
+
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(only_a_stuck_service_holds_the_rest_back)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(only_a_stuck_service_holds_the_rest_back),
+        cmocka_unit_test(a_step_that_returns_late_frees_all_or_nothing)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
