@@ -34,8 +34,10 @@ import (
 
 var endpoints = flag.String("endpoints", "", "HOST:PORT,...")
 
-// RunTestList is first, because it needs a store at revision 1.
+// RunWatchSemantics is first, because it needs a store that was never compacted. The only one left out
+// is RunTestOptionalWatchBookmarksWithCorrectResourceVersion, which needs the API server's cache.
 var tests = []any{
+	suite.RunWatchSemantics,
 	suite.RunTestList,
 	suite.RunTestCreate,
 	suite.RunTestCreateWithTTL,
@@ -90,9 +92,7 @@ var tests = []any{
 	suite.RunTestClusterScopedWatch,
 	suite.RunTestNamespaceScopedWatch,
 	suite.RunTestWatchDispatchBookmarkEvents,
-	suite.RunTestOptionalWatchBookmarksWithCorrectResourceVersion,
 	suite.RunSendInitialEventsBackwardCompatibility,
-	suite.RunWatchSemantics,
 	suite.RunWatchSemanticInitialEventsExtended,
 	suite.RunWatchListMatchSingle,
 	suite.RunWatchErrorIsBlockingFurtherEvents,
