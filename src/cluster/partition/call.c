@@ -218,8 +218,9 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
     uint8_t head[CALL_HEAD_BYTES + sizeof *trace];
     list_choices(shard, outer, &choices);
     attempt->node = choose(shard, &choices, attempt->count);
-    if (outer->op == PARTITION_SUBMIT && call->kind == REPLICA_WRITE &&
-        attempt->node != shard->node && hears_no_replies(shard, now_ns))
+    if ((outer->op == PARTITION_SUBMIT || outer->op == PARTITION_SERVE) &&
+        call->kind == REPLICA_WRITE && attempt->node != shard->node &&
+        hears_no_replies(shard, now_ns))
         attempt->node = 0;
     if (!attempt->is_linked)
         attempt->id = ++shard->last_call_id;
@@ -237,7 +238,6 @@ send_call(struct partition_shard *shard, struct attempt *attempt, uint64_t now_n
     wire_store(head + 41, left_ns - left_ns / 8, 8);
     if (trace)
         memcpy(head + CALL_HEAD_BYTES, trace, sizeof *trace);
-    attempt->sent_ns = now_ns;
     attempt->stages = trace_watched_stages();
     struct mesh_head to = {MESH_CALL, shard->node, choices.lane, outer->partition};
     int rc = attempt->node ? mesh_send(shard, attempt->node, &to,
@@ -265,6 +265,7 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
 {
     struct partition_call *call = attempt->call;
     call->call.reply = (struct bytes){0};
+    attempt->sent_ns = now_ns;
     if ((call->call.replica = call->home)) {
         attempt->until_ns = deadline_ns;
         attempt->state = ATTEMPT_LOCAL;
@@ -427,6 +428,16 @@ await(struct partition_shard *shard, struct attempt *attempt)
     atomic_store(&shard->host->unanswered_ns, skein_now_ns());
 }
 
+/* A leader refuses a write that has waited for a lock through most of its attempt, whereas a full
+ * queue refuses at once. Another attempt needs time for its own refusal to arrive. */
+static bool
+may_wait_again(const struct attempt *attempt, uint64_t deadline_ns)
+{
+    uint64_t now_ns = skein_now_ns();
+    return attempt->call->call.session && now_ns - attempt->sent_ns >= ATTEMPT_NS / 4 &&
+           attempt->until_ns < deadline_ns && now_ns + ATTEMPT_NS < deadline_ns;
+}
+
 /* Decides whether the attempt's status is the call's. */
 static void
 judge(const struct partition_shard *shard, struct attempt *attempt, uint64_t deadline_ns)
@@ -444,6 +455,7 @@ judge(const struct partition_shard *shard, struct attempt *attempt, uint64_t dea
                      status == -SKEIN_ESTALE ||
                      (has_others && (status == -SKEIN_ECLOSED || status == -SKEIN_ELATCHED));
     bool again = elsewhere || (status == -SKEIN_EUNKNOWN && is_repeatable(attempt->call));
+    again |= status == -SKEIN_EBUSY && may_wait_again(attempt, deadline_ns);
     attempt->doubtful |= status == -SKEIN_EUNKNOWN;
     attempt->count++;
     attempt->state = again && skein_now_ns() < deadline_ns ? ATTEMPT_NONE : ATTEMPT_FINAL;

@@ -30,7 +30,10 @@ txn_park(struct replica *replica, struct request *request, uint64_t blocker)
         uint64_t now_ns = skein_coarse_now_ns();
         uint64_t left_ns = request->deadline_ns > now_ns ? request->deadline_ns - now_ns : 0;
         request->wait.order = ++parking->order_count;
-        request->wait.until_ns = request->deadline_ns - left_ns / 8;
+        /* Only a tick ends the wait, and the refusal must reach the origin in time. */
+        uint64_t tick_ns = replica->host->options.tick_ns;
+        uint64_t early_ns = left_ns / 8 + (tick_ns < left_ns / 2 ? tick_ns : left_ns / 2);
+        request->wait.until_ns = request->deadline_ns - early_ns;
     }
     request->wait.blocker = blocker;
     request->state = REQUEST_QUEUED;

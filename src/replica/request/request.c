@@ -161,10 +161,12 @@ void
 request_expire(struct replica *replica, uint64_t now_ns)
 {
     /* A forwarded write that waits for a lock is refused early. At its deadline the origin would
-     * have given up, without learning that it was not applied. */
+     * have given up, without learning that it was not applied. A LOCK in doubt is simply aborted.
+     */
     list_for_each_safe (link, &replica->parking.parked) {
         struct request *request = LIST_ENTRY(link, struct request, link);
-        if (request->origin != 0 && !request_repeatable(request) &&
+        bool is_lock = request->in_session && txn_is_request(request->command);
+        if (request->origin != 0 && request->kind == REPLICA_WRITE && !is_lock &&
             request->wait.until_ns <= now_ns)
             request_finish(replica, request, -SKEIN_EBUSY, NULL, 0);
     }

@@ -154,6 +154,9 @@ submit_once(struct kv_conn *conn, struct kv_slots slots, uint64_t id, uint64_t s
         (rc == 0 && kv_reply_is_elsewhere(call.reply))) {
         bytes_unref(&call.reply);
         rc = kv_txn_submit(conn, &call, deadline(conn));
+    } else if (call.status < 0) {
+        kv_txn_explain(conn, &call, begun_ns);
+        rc = call.status;
     }
     server->clients.waiting_count--;
     bytes_unref(&call.command);
