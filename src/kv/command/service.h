@@ -3,6 +3,12 @@
 #define KV_SERVICE_H
 
 /* The first byte of a PARTITION_SERVE request, which kv/partition/serve.c answers. */
-enum kv_service { KV_SERVE_WAIT, KV_SERVE_ROLE, KV_SERVE_EXPORT, KV_SERVE_FEED };
+enum kv_service {
+    KV_SERVE_WAIT,
+    KV_SERVE_ROLE,
+    KV_SERVE_EXPORT,
+    KV_SERVE_FEED,
+    KV_SERVE_TRANSACTION
+};
 
 #endif

@@ -27,6 +27,7 @@ enum kv_feature {
     /* 0.4.0 */
     KV_FEATURE_FANOUT = KV_EDITION_REDIS_8,          /* kv/server/fanout.h */
     KV_FEATURE_SCRIPT_SHORTAGE = KV_EDITION_REDIS_8, /* a script carries an enum kv_lack */
+    KV_FEATURE_TXN_TIME = KV_EDITION_TXN_TIME,       /* and groups of transactions */
 };
 
 /* kv_server_has - whether every node is known to have @feature. */

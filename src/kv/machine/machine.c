@@ -8,6 +8,7 @@
 #include "kv/machine/exec.h"
 #include "kv/machine/fields.h"
 #include "kv/machine/machine_internal.h"
+#include "kv/machine/noop.h"
 #include "kv/machine/scripting.h"
 #include "kv/machine/txn_commands.h"
 #include "skein/error.h"
@@ -97,7 +98,10 @@ run_command(struct machine *machine, struct kv_exec *exec, uint32_t argc, bool m
         if (exec->out)
             kv_reply_wrong_arity(exec->out, command);
     } else if (command->kind == KV_WRITE && !may_write) {
-        kv_exec_error(exec, "ERR a command that writes was sent as a query");
+        if (kv_noop_holds(exec, command, argv, argc))
+            kv_exec_integer(exec, 0);
+        else
+            kv_exec_error(exec, "ERR a command that writes was sent as a query");
     } else if (command->kind == KV_WRITE || exec->out || command->internal) {
         kv_exec_run(exec, command, argv, argc);
     }

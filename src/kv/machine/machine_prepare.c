@@ -2,6 +2,7 @@
 /* Before commands are executed: the keys they are about are looked at all together. */
 #include "kv/machine/exec.h"
 #include "kv/machine/machine_internal.h"
+#include "kv/machine/noop.h"
 #include "kv/machine/txn_commands.h"
 #include "skein/error.h"
 
@@ -61,7 +62,8 @@ kv_machine_blocker(void *opaque, const struct txn_locks *locks, struct bytes bat
     while (!blocker &&
            kv_batch_next(&reader, &machine->argv, &machine->argv_capacity, &argc) == 0) {
         const struct kv_command *command = kv_data_command_find(machine->argv[0]);
-        if (command && kv_command_arity_ok(command, argc) && (writes || command->kind != KV_WRITE))
+        if (command && kv_command_arity_ok(command, argc) &&
+            (writes || command->kind != KV_WRITE || kv_noop_is_known(command)))
             blocker = kv_command_blocker(locks, command, machine->argv, argc);
     }
     return blocker;

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/sometimes.h"
 #include "core/trace/trace.h"
 #include "kv/server/submit.h"
 #include "resp/resp_reply.h"
@@ -16,6 +17,9 @@
 #define COMBINED_COMMANDS_MAX 256u
 /* No client may be refused for the length of the others' replies, of which errors are longest. */
 #define REPLY_LIMIT_BYTES_MIN (COMBINED_COMMANDS_MAX * 1024u)
+/* Of a combined batch of reads. */
+#define READ_REPLY_BYTES_MAX REPLY_LIMIT_BYTES_MIN
+#define READ_NS_MAX UINT64_C(250000000)
 #define SPARE_COUNT_MAX 64u
 #define SLOW_NS UINT64_C(500000000)
 /* Combining pauses for this many times the duration of a slow batch. */
@@ -39,11 +43,20 @@ struct kv_combined {
     struct skein_list link;
     struct kv_server *server;
     struct kv_slots slots;
+    enum replica_kind kind;
+    enum replica_level level;
+    struct kv_limits limits;
     uint64_t deadline_ns;
     struct wire_writer batch;
     struct share *shares;
     size_t share_count, share_capacity;
 };
+
+static struct kv_combiner *
+combiner_of(struct kv_server *server, enum replica_kind kind)
+{
+    return kind == REPLICA_READ ? &server->read_combiner : &server->combiner;
+}
 
 static void
 destroy(struct kv_combined *combined)
@@ -55,16 +68,30 @@ destroy(struct kv_combined *combined)
 
 /* ---- answering ---- */
 
-/* Moves the next @count replies to @out_replies. False if they are missing, by another node's
- * mistake. */
 static bool
-take_replies(struct bytes *replies, uint32_t count, struct bytes *out_replies)
+has_overflowed(const struct kv_combined *combined, struct bytes reply)
+{
+    struct wire_writer error = {0};
+    if (combined->kind != REPLICA_READ || reply.data[0] != '-')
+        return false;
+    kv_reply_too_large(&error, &combined->limits);
+    bool is_same = reply.count == error.count && memcmp(reply.data, error.data, error.count) == 0;
+    wire_writer_deinit(&error);
+    return is_same;
+}
+
+/* Moves the next @count replies to @out_replies. False if one has found no room, or is missing by
+ * another node's mistake. */
+static bool
+take_replies(const struct kv_combined *combined, struct bytes *replies, uint32_t count,
+             struct bytes *out_replies)
 {
     size_t bytes = 0;
     for (uint32_t i = 0; i < count; i++) {
         struct kv_reply_scan scan = {.resp3 = true};
         size_t left = replies->count - bytes;
-        if (left == 0 || kv_reply_scan(&scan, replies->data + bytes, left, left) != 1)
+        if (left == 0 || kv_reply_scan(&scan, replies->data + bytes, left, left) != 1 ||
+            has_overflowed(combined, bytes_borrow(replies->data + bytes, scan.position)))
             return false;
         bytes += scan.position;
     }
@@ -78,7 +105,7 @@ static void
 answer(struct kv_combined *combined, int status, struct bytes replies,
        const struct trace_stages *stages)
 {
-    struct kv_combiner *combiner = &combined->server->combiner;
+    struct kv_combiner *combiner = combiner_of(combined->server, combined->kind);
     /* Each client's call has left the caches while it waited. */
     for (size_t i = 0; i < combined->share_count; i++) {
         __builtin_prefetch(&combined->shares[i].call->status, 1);
@@ -88,7 +115,7 @@ answer(struct kv_combined *combined, int status, struct bytes replies,
         struct share *share = &combined->shares[i];
         struct waiter *waiter = share->waiter;
         struct bytes own = {0};
-        if (status == 0 && !take_replies(&replies, share->command_count, &own))
+        if (status == 0 && !take_replies(combined, &replies, share->command_count, &own))
             status = -SKEIN_EUNKNOWN;
         if (!waiter) {
             bytes_unref(&own);
@@ -118,7 +145,8 @@ submit_main(void *arg)
     struct kv_combined *combined = arg;
     struct kv_server *server = combined->server;
     struct trace_stages stages = {0};
-    struct replica_call call = {.kind = REPLICA_WRITE,
+    struct replica_call call = {.kind = combined->kind,
+                                .level = combined->level,
                                 .command =
                                     bytes_borrow(combined->batch.data, combined->batch.count)};
     uint64_t begun_ns = skein_coarse_now_ns();
@@ -127,7 +155,7 @@ submit_main(void *arg)
     trace_watch_stages(NULL);
     uint64_t now_ns = skein_coarse_now_ns(), took_ns = now_ns - begun_ns;
     if (took_ns >= SLOW_NS)
-        server->combiner.paused_until_ns = now_ns + PAUSE_FACTOR * took_ns;
+        combiner_of(server, call.kind)->paused_until_ns = now_ns + PAUSE_FACTOR * took_ns;
     answer(combined, status, call.reply, &stages);
     bytes_unref(&call.reply);
 }
@@ -195,35 +223,47 @@ fits(const struct kv_combined *combined, const struct kv_call *call, uint32_t co
            combined->slots.last == call->slots.last &&
            combined->batch.count + batch.count <= COMBINED_BYTES_MAX &&
            kv_batch_count(&combined->batch) + command_count <= COMBINED_COMMANDS_MAX &&
-           memcmp(combined->batch.data + 1, batch.data + 1, KV_BATCH_LIMITS_BYTES - 1) == 0;
+           combined->level == call->call.level &&
+           combined->limits.key_bytes_max == combined->server->options.limits.key_bytes_max &&
+           combined->limits.value_bytes_max == combined->server->options.limits.value_bytes_max;
 }
 
 static struct kv_combined *
-open_combined(struct kv_server *server, struct kv_slots slots, uint64_t deadline_ns)
+open_combined(struct kv_server *server, const struct kv_call *call, uint64_t deadline_ns)
 {
-    struct kv_combiner *combiner = &server->combiner;
+    struct kv_combiner *combiner = combiner_of(server, call->call.kind);
     struct skein_list *spare = list_pop_front(&combiner->spare);
     struct kv_combined *combined =
         spare ? LIST_ENTRY(spare, struct kv_combined, link) : mem_zalloc(sizeof(*combined));
     skein_assert((spare != NULL) == (combiner->spare_count > 0));
     combiner->spare_count -= spare != NULL;
     combined->server = server;
-    combined->slots = slots;
+    combined->slots = call->slots;
+    combined->kind = call->call.kind;
+    combined->level = call->call.level;
+    combined->limits = server->options.limits;
     combined->deadline_ns = deadline_ns;
     combined->share_count = 0;
-    kv_batch_begin(&combined->batch, &server->options.limits);
+    if (combined->kind == REPLICA_READ) {
+        uint64_t until_ns = skein_coarse_now_ns() + READ_NS_MAX;
+        combined->deadline_ns = until_ns < deadline_ns ? until_ns : deadline_ns;
+        combined->limits.reply_bytes_max = READ_REPLY_BYTES_MAX;
+    }
+    kv_batch_begin(&combined->batch, &combined->limits);
     list_push_back(&combiner->open, &combined->link);
     return combined;
 }
 
 static void
-join(struct kv_server *server, uint32_t part, struct waiter *waiter, struct kv_call *call,
-     uint64_t deadline_ns)
+join(struct kv_server *server, struct waiter *waiter, struct kv_call *call, uint64_t deadline_ns)
 {
-    struct kv_combined **open = &server->combiner.open_of_part[part % KV_COMBINE_OPEN_COUNT];
+    size_t part =
+        (size_t)(kv_layout_owner(server->layout, call->slots.first) - server->layout->parts);
+    struct kv_combined **open =
+        &combiner_of(server, call->call.kind)->open_of_part[part % KV_COMBINE_OPEN_COUNT];
     uint32_t command_count = kv_batch_count_of(call->call.command);
     if (!fits(*open, call, command_count))
-        *open = open_combined(server, call->slots, deadline_ns);
+        *open = open_combined(server, call, deadline_ns);
     struct kv_combined *combined = *open;
     kv_batch_append(&combined->batch, call->call.command);
     mem_grow(&combined->shares, &combined->share_capacity, combined->share_count,
@@ -249,18 +289,18 @@ give_up(struct kv_combiner *combiner, const struct waiter *waiter)
 
 /* Returns 0 if the calls are not to be combined. */
 static size_t
-measure(const struct kv_server *server, const struct kv_call *calls, uint32_t count)
+measure(struct kv_server *server, const struct kv_call *calls, uint32_t count)
 {
     const struct kv_limits *limits = &server->options.limits;
     size_t bytes = 0;
     /* A replica takes a command of the size of the largest value. */
-    if (skein_coarse_now_ns() < server->combiner.paused_until_ns ||
-        limits->value_bytes_max < COMBINED_BYTES_MAX ||
+    if (skein_coarse_now_ns() < combiner_of(server, calls->call.kind)->paused_until_ns ||
+        calls->call.level == REPLICA_STALE || limits->value_bytes_max < COMBINED_BYTES_MAX ||
         limits->reply_bytes_max < REPLY_LIMIT_BYTES_MIN)
         return 0;
     for (uint32_t i = 0; i < count; i++) {
         struct bytes batch = calls[i].call.command;
-        skein_assert(calls[i].call.kind == REPLICA_WRITE && calls[i].call.session == 0);
+        skein_assert(calls[i].call.kind == calls->call.kind && calls[i].call.session == 0);
         if (batch.count > SHARE_BYTES_MAX || kv_batch_count_of(batch) > COMBINED_COMMANDS_MAX)
             return 0;
         bytes += batch.count;
@@ -268,11 +308,27 @@ measure(const struct kv_server *server, const struct kv_call *calls, uint32_t co
     return bytes;
 }
 
+/* The failure of a read may be another client's fault. All replies are then dropped. */
+static bool
+keep_reads(struct kv_combiner *combiner, struct kv_call *calls, uint32_t count)
+{
+    bool has_failed = false;
+    for (uint32_t i = 0; i < count; i++)
+        has_failed |= calls[i].call.status < 0 && calls[i].call.status != -SKEIN_ECANCELED;
+    if (!has_failed)
+        return true;
+    sometimes("pipeline.combined_read_repeated");
+    combiner->paused_until_ns = skein_coarse_now_ns() + PAUSE_FACTOR * READ_NS_MAX;
+    for (uint32_t i = 0; i < count; i++)
+        bytes_unref(&calls[i].call.reply);
+    return false;
+}
+
 bool
 kv_combine_all(struct kv_server *server, struct kv_call *calls, uint32_t count,
                uint64_t deadline_ns)
 {
-    struct kv_combiner *combiner = &server->combiner;
+    struct kv_combiner *combiner = combiner_of(server, calls->call.kind);
     size_t bytes = measure(server, calls, count);
     if (bytes && !combiner->is_running)
         combiner->is_running = skein_spawn(&combiner->fibers, "combiner", release_main, combiner,
@@ -282,7 +338,7 @@ kv_combine_all(struct kv_server *server, struct kv_call *calls, uint32_t count,
     struct waiter waiter = {.pending_count = count, .stages = trace_watched_stages()};
     skein_waitq_init(&waiter.answered);
     for (uint32_t i = 0; i < count; i++)
-        join(server, server->turn.batches[i].part, &waiter, &calls[i], deadline_ns);
+        join(server, &waiter, &calls[i], deadline_ns);
     if (group_commit_hold(&combiner->commit, &waiter.write, bytes))
         skein_wake_all(&combiner->wake);
     /* Each combined batch ends by the deadline of its first client. */
@@ -292,5 +348,5 @@ kv_combine_all(struct kv_server *server, struct kv_call *calls, uint32_t count,
         give_up(combiner, &waiter);
     if (group_commit_end(&combiner->commit, &waiter.write))
         skein_wake_all(&combiner->wake);
-    return true;
+    return calls->call.kind == REPLICA_WRITE || keep_reads(combiner, calls, count);
 }

@@ -6,13 +6,14 @@
 #include "skein/fiber.h"
 
 /*
- * Write combining. A pipeline over many partitions falls into batches of one or two commands, and a
+ * Combining. A pipeline over many partitions falls into batches of one or two commands, and a
  * batch costs every replica as much as several commands do. So such batches of different clients
  * are joined, into one for each partition and wave (core/group_commit.h). A combined batch is one
  * that a single client could have sent, so the log and the other nodes see nothing new.
  *
  * The clients of a combined batch share its fate: if one key is locked by a transaction, all wait.
- * Combining therefore pauses after a batch that was slow.
+ * Combining therefore pauses after a batch that was slow. Reads have a combiner of their own. If
+ * a batch of reads is slow, fails or has long replies, each client repeats its own.
  */
 
 #define KV_COMBINE_OPEN_COUNT 256u
@@ -36,9 +37,9 @@ void kv_combiner_init(struct kv_combiner *combiner);
 void kv_combiner_deinit(struct kv_combiner *combiner);
 
 /*
- * kv_combine_all - as kv_submit_all, for @calls that were just taken from server->turn.batches.
- * They must have only commands for which kv_command_replies_briefly holds. **Returns** false, and
- * has done nothing, if they are better submitted by themselves.
+ * kv_combine_all - as kv_submit_all, for @calls of one kind. Writes must have only commands for
+ * which kv_command_replies_briefly holds. **Returns** false, and has changed nothing, if they are
+ * better submitted by themselves.
  */
 bool kv_combine_all(struct kv_server *server, struct kv_call *calls, uint32_t count,
                     uint64_t deadline_ns) SKEIN_MUST_CHECK;

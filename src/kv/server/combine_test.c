@@ -41,7 +41,6 @@ client_main(void *arg)
     for (uint32_t i = 0; i < client->repeats; i++)
         kv_batch_add(&batch, argv, 1 + client->number);
     for (uint32_t i = 0; i < client->part_count; i++) {
-        server->turn.batches[i].part = (uint16_t)i;
         client->calls[i] = (struct kv_call){
             .slots = server->layout->parts[i].slots,
             .call = {.kind = REPLICA_WRITE, .command = bytes_borrow(batch.data, batch.count)}};

@@ -85,6 +85,7 @@ struct kv_conn {
     struct kv_conn_migration migration;
     struct kv_conn_sync sync;
     struct kv_conn_txn txn;
+    struct kv_turn_history turns;
     struct kv_conn_watch *watch;      /* NULL: no key is watched */
     struct kv_block *block;           /* NULL outside a blocking command */
     struct kv_subscriber *subscriber; /* NULL: it has never subscribed */

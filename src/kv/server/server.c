@@ -273,6 +273,7 @@ kv_server_create(const struct kv_server_options *options)
     kv_tracking_init(server);
     kv_txn_init(server);
     kv_combiner_init(&server->combiner);
+    kv_combiner_init(&server->read_combiner);
     kv_server_metrics_open(server);
     return server;
 }
@@ -295,6 +296,7 @@ kv_server_free(struct kv_server *server)
         skein_assert(kv_machine_keys(replica_machine(kv_server_group(server, i)))->listener.owner !=
                      server);
     kv_combiner_deinit(&server->combiner);
+    kv_combiner_deinit(&server->read_combiner);
     if (server->options.on_close)
         server->options.on_close(server->options.owner);
     for (uint32_t i = 0; i < KV_SERVER_BATCHES_MAX; i++)
@@ -398,6 +400,7 @@ kv_server_stop(struct kv_server *server, uint64_t deadline_ns)
     cancel_conns(server, true);
     wait_empty(server, SKEIN_NEVER);
     skein_assert(list_is_empty(&server->clients.open) && server->clients.api_call_count == 0);
+    kv_txn_stop_serving(server);
     end_fibers(server);
     kv_server_close_workers(server);
     for (uint32_t i = 0; i < server->group_count; i++)

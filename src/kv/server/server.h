@@ -130,7 +130,7 @@ struct kv_server {
     struct kv_worker worker;
     struct kv_server_edition edition;
     struct kv_turn_batches turn;
-    struct kv_combiner combiner;
+    struct kv_combiner combiner, read_combiner;
     struct kv_server_txn txn;
     struct kv_blocked blocked;
     struct kv_server_scripts scripts;

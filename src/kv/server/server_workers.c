@@ -46,6 +46,7 @@ kv_server_open_workers(struct kv_server *server)
 static int64_t
 close_worker(void *server)
 {
+    kv_txn_stop_serving(server);
     kv_server_free(server);
     return 0;
 }

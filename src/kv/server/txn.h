@@ -16,8 +16,8 @@ struct kv_scripting;
 struct kv_server_txn {
     struct txn_coordinator coordinator;
     struct kv_contention contention;
-    struct kv_txn_group *open_groups; /* that still take requests (txn/request.c) */
-    uint64_t untimed_until_ns;        /* a partition has just lacked KV_EDITION_TXN_TIME */
+    struct kv_txn_group *groups; /* open or running, the latest first (txn/request.c) */
+    uint64_t untimed_until_ns;   /* a partition has just lacked KV_EDITION_TXN_TIME */
     /* A script may suspend in a transaction, so each that runs has an interpreter of its own. */
     struct kv_scripting *spares[KV_TXN_SPARE_MAX];
     uint32_t spare_count;
@@ -26,6 +26,11 @@ struct kv_server_txn {
     uint8_t *scratch;                           /* a spare for keyspace.scratch, or NULL */
     uint32_t paused_count;                      /* of scripts that have run for long */
     uint64_t kill_count;
+    struct {
+        uint32_t count;
+        bool is_stopped;
+        struct skein_waitq ended;
+    } serving; /* requests that other servers have forwarded */
 };
 
 struct kv_conn_txn {
@@ -51,6 +56,17 @@ kv_txn_kill(struct kv_server_txn *txn)
  */
 int kv_txn_submit(struct kv_conn *conn, struct replica_call *call,
                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* kv_txn_submit_alone - the same, but it joins no group, so its commands run where their keys are.
+ */
+int kv_txn_submit_alone(struct kv_conn *conn, struct replica_call *call,
+                        uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* kv_txn_serve - answer a KV_SERVE_TRANSACTION (txn/forward.c). @in is past the first byte, and
+ * @server may be NULL. Suspends. */
+int kv_txn_serve(struct kv_server *server, struct wire_reader *in, struct wire_writer *reply,
+                 uint64_t deadline_ns);
+/* kv_txn_stop_serving - decline further ones, and wait for those that have begun. */
+void kv_txn_stop_serving(struct kv_server *server);
 
 /* kv_txn_explain - if @call has failed because one of its keys is locked, change its status to
  * -ENOLCK. @begun_ns is when it was submitted. Suspends briefly. */

@@ -24,7 +24,7 @@ add_piece(struct kv_scatter_gather *scatter, struct kv_slots slots, const struct
     const struct kv_command *command = scatter->command;
     struct kv_conn *conn = scatter->conn;
     struct wire_writer out = {0};
-    kv_batch_begin(&out, &conn->server->options.limits);
+    kv_batch_begin(&out, kv_scatter_limits(scatter));
     if (scatter->layout)
         kv_batch_require(&out, KV_EDITION_TXN);
     else if (command->kind == KV_WRITE && !scatter->session)
@@ -248,8 +248,7 @@ kv_scatter_is_refused(const struct kv_limits *limits, const struct kv_command *c
 static void
 keep_refused_pair(struct kv_scatter_gather *scatter, struct kv_arg pair[3])
 {
-    uint32_t at =
-        find_refused_pair(&scatter->conn->server->options.limits, scatter->argv, scatter->argc);
+    uint32_t at = find_refused_pair(kv_scatter_limits(scatter), scatter->argv, scatter->argc);
     if (at == 0)
         return;
     pair[0] = scatter->argv[0];

@@ -205,8 +205,8 @@ kv_scatter_reply(struct kv_scatter_gather *scatter, struct wire_writer *out)
     if (read && !scatter->layout && !scatter->call_of && kv_conn_wants_redirects(scatter->conn) &&
         !scatter->conn->redirect.asking)
         leave_out_followers(scatter);
-    if (bytes > options->limits.reply_bytes_max) {
-        kv_reply_too_large(out, &options->limits);
+    if (bytes > kv_scatter_limits(scatter)->reply_bytes_max) {
+        kv_reply_too_large(out, kv_scatter_limits(scatter));
     } else if (!put_pieces(scatter, out)) { /* another node's mistake */
         out->count = begun;
         kv_conn_error(out, -SKEIN_EUNKNOWN, read, options->command_timeout_ns);

@@ -5,13 +5,16 @@
 
 #include "base/copy.h"
 #include "base/mem.h"
-#include "kv/command/edition.h"
+#include "base/sometimes.h"
+#include "kv/compat/features.h"
+#include "kv/machine/noop.h"
 #include "kv/machine/txn_commands.h"
 #include "kv/server/conn.h"
 #include "kv/server/conn/scatter.h"
 #include "kv/server/conn/watch.h"
 #include "kv/server/submit.h"
 #include "resp/resp_reply.h"
+#include "skein/shard.h"
 #include "skein/timer.h"
 
 #define SHORT_REPLY_BYTES 16u
@@ -19,12 +22,16 @@
 #define OK_BYTES (sizeof OK_REPLY - 1)
 /* Batches with so many commands on average gain nothing from kv/server/combine.h. */
 #define LONG_BATCH_COMMANDS 16u
+/* With less input left, a few more turns cost less than a transaction's locks. */
+#define BULK_BYTES_MIN 2048u
+/* Writes are tried as reads after so many turns without a change, so few tries can be in vain. */
+#define NOOP_TURNS_MIN 8u
 
 void
 kv_turn_begin(struct kv_turn *turn)
 {
-    turn->count = turn->batch_count = turn->brief_count = 0;
-    turn->has_script = turn->is_transaction = false;
+    turn->count = turn->batch_count = turn->brief_count = turn->fast_read_count = 0;
+    turn->has_script = turn->is_transaction = turn->is_bulk = false;
     turn->late_batches = 0;
     memset(turn->reads, 0, sizeof(turn->reads));
 }
@@ -111,7 +118,7 @@ take(struct kv_conn *conn, uint32_t count, struct kv_call *out_calls)
             kv_conn_guard(conn, &batch->data, batch->slots, KV_GUARD_LOOK);
         bytes += batch->data.count;
     }
-    kv_turn_order_reset(&conn->server->turn.order);
+    conn->server->turn.order = (struct kv_turn_order){0};
     struct bytes_buf *buf = conn_buffer_command(conn, bytes);
     for (uint32_t i = 0; i < count; i++) {
         struct wire_writer *data = &batches[i].data;
@@ -136,7 +143,8 @@ static bool
 may_combine(const struct kv_conn *conn, const struct kv_turn *turn,
             const struct kv_measure *measure)
 {
-    return turn->batch_count > 1 && turn->brief_count == turn->count &&
+    return turn->batch_count > 1 &&
+           (turn->brief_count == turn->count || turn->fast_read_count == turn->count) &&
            turn->count < turn->batch_count * LONG_BATCH_COMMANDS && !conn->tracker &&
            !conn->output.is_held && measure->begun_ns && !measure->span.record;
 }
@@ -147,7 +155,7 @@ static bool
 may_share_transaction(const struct kv_conn *conn)
 {
     return !conn->watch && !conn->tracker && !conn->redirect.is_wanted && !conn->output.is_held &&
-           kv_server_edition(conn->server) >= KV_EDITION_TXN_TIME;
+           kv_server_has(conn->server, KV_FEATURE_TXN_TIME);
 }
 
 /* After an error that only one of the commands may have caused, each runs alone. */
@@ -158,10 +166,12 @@ submit_transaction(struct kv_conn *conn, const struct kv_turn *turn, struct repl
     bytes_unref(&call->reply);
     call->reply = (struct bytes){0};
     conn->server->clients.waiting_count++;
-    int rc = kv_txn_submit(conn, call, deadline_ns);
+    int rc = turn->is_bulk ? kv_txn_submit_alone(conn, call, deadline_ns)
+                           : kv_txn_submit(conn, call, deadline_ns);
     conn->server->clients.waiting_count--;
     if (rc == -SKEIN_EMOVED ||
-        (turn->count > 1 && (rc == -SKEIN_ENOLEADER || rc == -EFBIG || rc == -ETIME)))
+        (turn->count > 1 && (rc == -SKEIN_ENOLEADER || rc == -EFBIG || rc == -ETIME ||
+                             (turn->is_bulk && rc == -ENOLCK))))
         replay(conn, call);
 }
 
@@ -173,6 +183,74 @@ is_discarded(const struct kv_turn *turn, const struct kv_call *calls)
            calls->call.reply.data[0] == KV_DISCARDED;
 }
 
+static void
+call_partitions(struct kv_server *server, struct kv_call *calls, uint32_t count, bool combines,
+                uint64_t deadline_ns)
+{
+    while (count > 1 && buggify("pipeline.batches_in_reverse")) {
+        kv_submit_all(server, &calls[--count], 1, deadline_ns);
+        (void)!skein_sleep(skein_deadline_in(server->options.command_timeout_ns / 50));
+    }
+    if (!combines || !kv_combine_all(server, calls, count, deadline_ns))
+        kv_submit_all(server, calls, count, deadline_ns);
+}
+
+static bool
+may_be_noop(const struct kv_conn *conn, const struct kv_turn *turn)
+{
+    if (conn->output.is_held || conn->watch || conn->tracker)
+        return false;
+    for (uint32_t i = 0; i < turn->count; i++)
+        if (!kv_noop_is_known(&kv_data_commands[row_of(turn, i)]))
+            return false;
+    return true;
+}
+
+static bool
+were_noops(const struct kv_call *calls, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (calls[i].call.status < 0 || !kv_noop_is_reply(calls[i].call.reply))
+            return false;
+    return true;
+}
+
+/* Submits writes as linearizable reads. False if they may change something, and need the log. */
+static bool
+try_as_reads(struct kv_server *server, struct kv_call *calls, uint32_t count, bool combines,
+             uint64_t deadline_ns)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        skein_assert(calls[i].call.level == REPLICA_LINEARIZABLE);
+        calls[i].call.kind = REPLICA_READ;
+    }
+    call_partitions(server, calls, count, combines, deadline_ns);
+    bool are_answered = were_noops(calls, count);
+    sometimes_if(are_answered, "pipeline.write_answered_as_read");
+    for (uint32_t i = 0; i < count; i++) {
+        calls[i].call.kind = REPLICA_WRITE;
+        if (!are_answered)
+            bytes_unref(&calls[i].call.reply);
+    }
+    return are_answered;
+}
+
+static void
+call_possible_noops(struct kv_conn *conn, struct kv_call *calls, uint32_t count, bool combines,
+                    uint64_t deadline_ns)
+{
+    struct kv_server *server = conn->server;
+    struct kv_turn_history *history = &conn->turns;
+    if (history->noop_count >= NOOP_TURNS_MIN || buggify("pipeline.expects_no_change")) {
+        if (try_as_reads(server, calls, count, combines,
+                         deadline_ns - server->options.command_timeout_ns / 2))
+            return;
+        history->noop_count = 0;
+    }
+    call_partitions(server, calls, count, combines, deadline_ns);
+    history->noop_count = were_noops(calls, count) ? (uint8_t)(history->noop_count + 1) : 0;
+}
+
 /* Submits @count batches in parallel, and routes again those that their partition refuses. */
 static void
 submit_batches(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call *calls,
@@ -182,8 +260,10 @@ submit_batches(struct kv_conn *conn, const struct kv_turn *turn, struct kv_call 
     uint64_t begun_ns = skein_coarse_now_ns();
     uint64_t deadline_ns = begun_ns + server->options.command_timeout_ns;
     server->clients.waiting_count++;
-    if (!combines || !kv_combine_all(server, calls, count, deadline_ns))
-        kv_submit_all(server, calls, count, deadline_ns);
+    if (may_be_noop(conn, turn))
+        call_possible_noops(conn, calls, count, combines, deadline_ns);
+    else
+        call_partitions(server, calls, count, combines, deadline_ns);
     server->clients.waiting_count--;
     bool is_elsewhere = turn->has_script && kv_reply_is_elsewhere(calls[0].call.reply);
     if (is_elsewhere && may_share_transaction(conn)) {
@@ -516,14 +596,31 @@ joins_transaction(const struct kv_conn *conn, const struct kv_command *command,
     return true;
 }
 
+static bool
+joins_bulk(const struct kv_conn *conn, const struct kv_part *part, const struct kv_command *command,
+           const struct kv_arg *argv, uint32_t argc)
+{
+    return part && kv_command_replies_briefly(command, argv, argc) && may_share_transaction(conn) &&
+           !txn_is_silent(&conn->server->txn.coordinator, part->id);
+}
+
+static bool
+has_much_input(const struct kv_conn *conn)
+{
+    return conn->input.end - conn->input.begin >= BULK_BYTES_MIN || buggify("pipeline.is_bulk");
+}
+
 /* These two return 1 + the number of the command's batch, or 0 if the turn must end first. */
 static uint32_t
 place_in_transaction(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command *command,
-                     size_t bytes)
+                     size_t bytes, bool is_bulk)
 {
     if (turn->count > 0)
-        return turn->is_transaction && has_room(conn, turn, command, 1, bytes);
+        return turn->is_transaction && turn->is_bulk == is_bulk &&
+               has_room(conn, turn, command, 1, bytes);
     turn->is_transaction = true;
+    turn->is_bulk = is_bulk;
+    sometimes_if(is_bulk, "pipeline.rest_runs_as_transaction");
     return open_batch(conn, turn, conn->server->layout->parts, KV_PHASE_EARLY);
 }
 
@@ -547,22 +644,27 @@ kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
     const struct kv_part *part;
     size_t bytes = 4;
     uint32_t at;
+    bool is_bulk = turn->is_bulk;
     for (uint32_t i = 0; i < argc; i++)
         bytes += 4 + argv[i].count;
     /* The layout changes only while this fiber is suspended, and then the turn is empty. */
     for (;;) {
         const struct kv_layout *layout = server->layout;
         part = part_of(layout, command, argv, argc);
-        if ((!part || (turn->is_transaction && command->script)) &&
-            joins_transaction(conn, command, argv, argc)) {
-            at = place_in_transaction(conn, turn, command, bytes);
+        if (is_bulk && joins_bulk(conn, part, command, argv, argc)) {
+            at = place_in_transaction(conn, turn, command, bytes, true);
+        } else if ((!part || (turn->is_transaction && command->script)) &&
+                   joins_transaction(conn, command, argv, argc)) {
+            at = place_in_transaction(conn, turn, command, bytes, false);
         } else if (!part) {
             return KV_TURN_SEVERAL;
         } else {
             enum kv_phase phase = KV_PHASE_EARLY;
             if (layout->count > 1)
-                phase = kv_turn_order_place(&server->turn.order, part->id, layout->epoch == 0,
-                                            command, argv, argc);
+                phase = kv_turn_order_place(
+                    &server->turn.order, part->id,
+                    server->turn.batch_of_part[KV_PHASE_LATE][part - layout->parts], command);
+            is_bulk = phase == KV_PHASE_NEXT_TURN && has_much_input(conn);
             at = place_in_partition(conn, turn, command, bytes, part, phase);
         }
         if (at)
@@ -581,6 +683,7 @@ kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
     turn->has_script |= command->script;
     turn->brief_count +=
         server->layout->count > 1 && kv_command_replies_briefly(command, argv, argc);
+    turn->fast_read_count += command->kind == KV_READ && command->flags & KV_FLAG_FAST;
     skein_assert(!is_read(turn, turn->count));
     if (command->kind == KV_READ)
         turn->reads[turn->count / 64] |= UINT64_C(1) << (turn->count % 64);

@@ -25,12 +25,19 @@ struct kv_scatter_gather {
     uint64_t session, sequence;
     struct kv_context context;
     const struct kv_layout *layout; /* of a transaction; NULL: the server's, as it changes */
+    const struct kv_limits *limits; /* likewise */
     struct kv_call *calls;
     size_t count, capacity;
     uint32_t *call_of; /* for each argument that is a key: 1 + the number of its call */
     bool is_partitioned;
     uint32_t cursor_group, group_count;
 };
+
+static inline const struct kv_limits *
+kv_scatter_limits(const struct kv_scatter_gather *scatter)
+{
+    return scatter->limits ? scatter->limits : &scatter->conn->server->options.limits;
+}
 
 static inline bool
 kv_scatter_counts(const struct kv_call *call)

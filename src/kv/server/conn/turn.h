@@ -36,12 +36,19 @@ struct kv_turn_batches {
 struct kv_turn {
     uint32_t count, batch_count;
     bool has_script;
-    bool is_transaction;                         /* its one batch is for several partitions */
-    uint64_t late_batches;                       /* bit: this batch is of KV_PHASE_LATE */
-    uint32_t brief_count;                        /* kv_command_replies_briefly */
+    bool is_transaction;   /* its one batch is for several partitions */
+    bool is_bulk;          /* that transaction only keeps a pipeline in order (turn_order.h) */
+    uint64_t late_batches; /* bit: this batch is of KV_PHASE_LATE */
+    uint32_t brief_count;  /* kv_command_replies_briefly */
+    uint32_t fast_read_count;
     uint64_t reads[KV_CONN_BATCH_COMMANDS / 64]; /* bit: this command is a READ */
     uint8_t batch_of[KV_CONN_BATCH_COMMANDS];
     uint8_t row_of[KV_CONN_BATCH_COMMANDS]; /* in kv_data_commands; not while replaying */
+};
+
+/* What a connection remembers of its earlier turns. */
+struct kv_turn_history {
+    uint8_t noop_count; /* turns in a row that have changed nothing (kv/machine/noop.h) */
 };
 
 #define KV_TURN_SEVERAL 1

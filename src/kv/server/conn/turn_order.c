@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kv/server/conn/turn_order.h"
 
-#include <string.h>
-
 #include "base/mutation.h"
 #include "base/sometimes.h"
 #include "kv/machine/exec.h"
@@ -26,15 +24,6 @@ may_wake(const struct kv_command *command)
     return false;
 }
 
-void
-kv_turn_order_reset(struct kv_turn_order *order)
-{
-    if (order->has_late)
-        memset(order->late_slots, 0, sizeof(order->late_slots));
-    memset(order->data, 0, sizeof(order->data));
-    order->has_late = false;
-}
-
 static bool
 has_data_elsewhere(const struct kv_turn_order *order, enum kv_phase phase, uint32_t partition)
 {
@@ -43,29 +32,16 @@ has_data_elsewhere(const struct kv_turn_order *order, enum kv_phase phase, uint3
 }
 
 enum kv_phase
-kv_turn_order_place(struct kv_turn_order *order, uint32_t partition, bool is_fixed,
-                    const struct kv_command *command, const struct kv_arg *argv, uint32_t argc)
+kv_turn_order_place(struct kv_turn_order *order, uint32_t partition, bool has_late,
+                    const struct kv_command *command)
 {
-    enum kv_phase phase = KV_PHASE_EARLY;
+    enum kv_phase phase = has_late ? KV_PHASE_LATE : KV_PHASE_EARLY; /* rule 2 */
     bool wakes = may_wake(command);
     if (wakes && has_data_elsewhere(order, KV_PHASE_LATE, partition))
         return KV_PHASE_NEXT_TURN;
-    if (wakes && (order->data[KV_PHASE_LATE].any || has_data_elsewhere(order, phase, partition)))
-        phase = KV_PHASE_LATE;                       /* rule 1 */
-    if (phase == KV_PHASE_LATE || order->has_late) { /* rule 2 */
-        struct kv_slots slots = {(uint16_t)partition, (uint16_t)partition};
-        if (!is_fixed)
-            slots = kv_route(command, argv, argc);
-        if (slots.first != slots.last)
-            return KV_PHASE_NEXT_TURN;
-        uint64_t *word = &order->late_slots[slots.first / 64], bit = UINT64_C(1)
-                                                                     << slots.first % 64;
-        if (phase == KV_PHASE_LATE)
-            *word |= bit;
-        if (*word & bit)
-            phase = KV_PHASE_LATE;
-        order->has_late = true;
+    if (wakes && has_data_elsewhere(order, KV_PHASE_EARLY, partition)) { /* rule 1 */
         sometimes("pipeline.push_waits_for_data");
+        phase = KV_PHASE_LATE;
     }
     if (command->kind == KV_WRITE && !wakes) {
         order->data[phase].several = has_data_elsewhere(order, phase, partition);

@@ -1,41 +1,63 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Goal: nothing passes a delayed push that a client knows to be in the same partition. */
+/* Goal: in every short pipeline, no push passes earlier data, and no command passes an earlier one
+ * of its partition. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
-#include <string.h>
 #include <cmocka.h>
 
 #include "kv/server/conn/turn_order.h"
 
-static enum kv_phase
-place(struct kv_turn_order *order, uint32_t partition, bool is_fixed, const char *name,
-      const char *key)
+#define LENGTH 6
+#define PARTITION_COUNT 3u
+#define CHOICE_COUNT (2 * PARTITION_COUNT)
+
+/* The digits of @number choose the commands and their partitions. */
+static void
+check_pipeline(uint32_t number)
 {
-    const struct kv_arg argv[] = {{(const uint8_t *)name, strlen(name)},
-                                  {(const uint8_t *)key, strlen(key)},
-                                  {(const uint8_t *)"v", 1}};
-    return kv_turn_order_place(order, partition, is_fixed, kv_command_find(argv[0]), argv, 3);
+    struct kv_turn_order order = {0};
+    struct {
+        uint32_t partition;
+        bool pushes;
+        enum kv_phase phase;
+    } all[LENGTH], *own = all;
+    bool has_late[PARTITION_COUNT] = {0};
+    uint32_t queues = 0;
+    for (; own < all + LENGTH; own++, number /= CHOICE_COUNT) {
+        own->partition = number % CHOICE_COUNT / 2;
+        own->pushes = number % 2;
+        const struct kv_arg name = {(const uint8_t *)(own->pushes ? "zadd" : "hset"), 4};
+        queues |= (uint32_t)own->pushes << own->partition;
+        own->phase = kv_turn_order_place(&order, own->partition, has_late[own->partition],
+                                         kv_command_find(name));
+        if (own->phase == KV_PHASE_NEXT_TURN) {
+            assert_true(__builtin_popcount(queues) > 1); /* one queue needs only one turn */
+            return;
+        }
+        has_late[own->partition] |= own->phase == KV_PHASE_LATE;
+        for (int i = 0; all + i < own; i++) {
+            if (all[i].partition == own->partition)
+                assert_true(all[i].phase <= own->phase);
+            else if (own->pushes && !all[i].pushes)
+                assert_true(all[i].phase < own->phase);
+        }
+    }
 }
 
 static void
-commands_after_a_delayed_push(void **state)
+all_short_pipelines(void **state)
 {
-    for (int is_fixed = 0; is_fixed < 2; is_fixed++) {
-        struct kv_turn_order order = {0};
-        assert_int_equal(place(&order, 0, is_fixed, "set", "job"), KV_PHASE_EARLY);
-        assert_int_equal(place(&order, 1, is_fixed, "lpush", "{q}"), KV_PHASE_LATE);
-        assert_int_equal(place(&order, 0, is_fixed, "set", "next"), KV_PHASE_EARLY);
-        assert_int_equal(place(&order, 1, is_fixed, "set", "{q}flag"), KV_PHASE_LATE);
-        assert_int_equal(place(&order, 1, is_fixed, "set", "other"),
-                         is_fixed ? KV_PHASE_LATE : KV_PHASE_EARLY);
-        assert_int_equal(place(&order, 0, is_fixed, "lpush", "second"), KV_PHASE_NEXT_TURN);
-    }
+    uint32_t count = 1;
+    for (int i = 0; i < LENGTH; i++)
+        count *= CHOICE_COUNT;
+    for (uint32_t number = 0; number < count; number++)
+        check_pipeline(number);
 }
 
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(commands_after_a_delayed_push)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(all_short_pipelines)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

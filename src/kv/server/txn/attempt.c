@@ -529,12 +529,13 @@ void
 kv_txn_init(struct kv_server *server)
 {
     server->txn.coordinator = (struct txn_coordinator){call_all, await_map};
+    skein_waitq_init(&server->txn.serving.ended);
 }
 
 void
 kv_txn_deinit(struct kv_server *server)
 {
-    skein_assert(server->txn.paused_count == 0 && !server->txn.open_groups);
+    skein_assert(server->txn.paused_count == 0 && !server->txn.groups);
     while (server->txn.spare_count > 0) {
         kv_scripting_deinit(server->txn.spares[--server->txn.spare_count]);
         mem_free(server->txn.spares[server->txn.spare_count]);

@@ -10,6 +10,7 @@
  * One attempt at a batch for several partitions (docs/design/0049-transactions.md).
  *
  *   request.c   runs a client's batch alone, or in a group with others on a contended key
+ *   forward.c   sends it to the one server where that key's groups form
  *   attempt.c   common to both paths: the partitions' sub-batches, the checks, and the commit
  *   divide.c    each partition executes its sub-batch of the commands
  *   execute.c   this node executes the commands, on the table of remote.c

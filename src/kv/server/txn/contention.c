@@ -88,7 +88,7 @@ kv_contention_add(struct kv_contention *sum, const struct kv_contention *content
 {
     for (uint32_t i = 0; i < contention->count; i++) {
         struct kv_contended_key key = contention->keys[i];
-        if (key.last_ns + SHOWN_NS <= now_ns)
+        if (key.last_ns + SHOWN_NS <= now_ns || key.wait_count == 0)
             continue;
         struct kv_contended_key *entry = entry_for(sum, key.hash);
         key.wait_count += entry->wait_count;

@@ -149,7 +149,8 @@ divide(struct division *division)
                                                       argv,
                                                       argc,
                                                       .context = reader.context,
-                                                      .layout = attempt->layout};
+                                                      .layout = attempt->layout,
+                                                      .limits = &attempt->limits};
         rc = add_pieces(division, source->scatter);
         source->scatter->argv = NULL; /* the next command takes its place */
     }

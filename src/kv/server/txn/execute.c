@@ -159,7 +159,8 @@ read_databases(struct execution *run, struct kv_exec *exec, const struct kv_comm
         argv,
         argc,
         .context = {exec->keys->db, exec->resp3, .rules = exec->rules},
-        .layout = attempt->layout};
+        .layout = attempt->layout,
+        .limits = &attempt->limits};
     kv_remote_emit(run->remote);
     if (run->remote->status == 0 && kv_attempt_peeks(attempt))
         kv_remote_fail(run->remote, lock_databases(run));
@@ -203,7 +204,8 @@ run_command(void *owner, struct kv_exec *exec, const struct kv_command *command,
     kv_remote_miss(run->remote);
     run->remote->reads_whole = command->reach == KV_REACH_WHOLE;
     bool has_keys = command->internal || command->script || kv_command_has_keys(command);
-    if (!has_keys && !command->publishes && run->attempt->request_count > 1) {
+    if (!has_keys && !command->publishes &&
+        (run->attempt->request_count > 1 || run->attempt->request->is_served)) {
         run->attempt->request->may_group = false; /* it needs every partition */
         kv_remote_fail(run->remote, KV_TXN_RESTART);
     }
@@ -236,6 +238,12 @@ pause_script(void *owner)
     if (run->pause_count++ == SHORT_PAUSE_COUNT) {
         own->paused_count++;
         run->kill_count = own->kill_count;
+        /* Only a client's own node can wait longer for it, and obey its SCRIPT KILL. */
+        for (uint32_t i = 0; i < run->attempt->request_count; i++)
+            if (run->attempt->requests[i]->is_served) {
+                run->attempt->request->may_group = false;
+                kv_remote_fail(run->remote, KV_TXN_RESTART);
+            }
     }
     skein_yield();
     /* A run that has guessed is useful only while it finds further keys. */

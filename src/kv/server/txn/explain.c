@@ -2,7 +2,7 @@
 /* Finds the key for which a command has waited in vain. A replica knows only the hashes of locks,
  * so the client's node asks afterwards which of the command's keys are locked. */
 #include "base/mem.h"
-#include "kv/command/edition.h"
+#include "kv/compat/features.h"
 #include "kv/server/submit.h"
 #include "kv/server/txn/attempt.h"
 #include "skein/shard.h"
@@ -43,7 +43,7 @@ kv_txn_find_locked(struct kv_conn *conn, const struct replica_call *call, struct
     struct kv_arg names[ASKED_KEYS_MAX];
     uint32_t count = 0, locked = UINT32_MAX;
     bool have_answered = true;
-    if (kv_server_edition(server) < KV_EDITION_TXN_TIME)
+    if (!kv_server_has(server, KV_FEATURE_TXN_TIME))
         return false;
     struct kv_call *calls = mem_alloc(ASKED_KEYS_MAX * sizeof(*calls));
     for (; count < ASKED_KEYS_MAX && kv_txn_next_key(&in, &names[count]); count++)

@@ -17,7 +17,7 @@
 
 #include "base/mem.h"
 #include "base/sometimes.h"
-#include "kv/command/edition.h"
+#include "kv/compat/features.h"
 #include "kv/server/txn/attempt.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
@@ -27,13 +27,16 @@
 #define COMPARED_KEYS_MAX 32u
 #define GROUP_BYTES_MAX ((size_t)4 << 20)
 #define GROUPED_REQUEST_BYTES_MAX (GROUP_BYTES_MAX / 2)
+#define RETURN_NS_MAX UINT64_C(3000000)
 #define UNTIMED_NS UINT64_C(1000000000)
 
 struct kv_txn_group {
-    struct kv_txn_group *next; /* among the open ones */
+    struct kv_txn_group *next; /* the next older one */
     struct bytes key;
     bool is_open;
     size_t bytes;
+    uint64_t opened_ns;
+    uint32_t awaited_count; /* see await_previous_clients; unreachable until that group has ended */
     struct kv_attempt attempt;
     struct kv_txn_request *requests[GROUP_REQUESTS_MAX]; /* the first leads */
 };
@@ -164,6 +167,15 @@ note_conflict(struct kv_attempt *attempt)
 
 /* ---- one transaction ---- */
 
+static struct kv_limits
+limits_of(const struct kv_txn_request *request)
+{
+    struct kv_batch_reader reader;
+    int rc = kv_batch_open(&reader, request->call->command);
+    skein_assert(rc == 0);
+    return reader.limits;
+}
+
 /* Runs @body as the transaction of the attempt's requests. */
 static int
 transact(struct kv_attempt *attempt, int (*body)(struct txn *txn, void *attempt), bool is_timed)
@@ -181,7 +193,7 @@ transact(struct kv_attempt *attempt, int (*body)(struct txn *txn, void *attempt)
                       .is_uncounted = true};
     attempt->conn = first->conn;
     attempt->txn = &txn;
-    attempt->limits = server->options.limits;
+    attempt->limits = limits_of(first);
     attempt->writes = first->call->kind == REPLICA_WRITE;
     int rc = txn_run(&txn, body, attempt);
     uint64_t allowed_ns = txn.deadline_ns - first->deadline_ns; /* by txn_allow */
@@ -218,7 +230,7 @@ run_alone(struct kv_txn_request *request)
 {
     struct kv_server *server = request->conn->server;
     struct kv_attempt attempt = {.requests = &request, .request_count = 1};
-    if (kv_server_edition(server) >= KV_EDITION_TXN_TIME)
+    if (kv_server_has(server, KV_FEATURE_TXN_TIME))
         return transact(&attempt, attempt_alone, true);
     if (skein_now_ns() < server->txn.untimed_until_ns)
         return transact(&attempt, attempt_alone, false);
@@ -233,16 +245,25 @@ run_alone(struct kv_txn_request *request)
 
 /* ---- groups ---- */
 
+/* The latest group on @key that could have @request. Nodes may have different limits. */
+static struct kv_txn_group *
+find_group(const struct kv_txn_request *request, struct kv_arg key)
+{
+    struct kv_txn_group *group = request->conn->server->txn.groups;
+    for (; group; group = group->next)
+        if (kv_exec_same(key, (struct kv_arg){group->key.data, group->key.count}) &&
+            memcmp(group->requests[0]->call->command.data + 1, request->call->command.data + 1,
+                   KV_BATCH_LIMITS_BYTES - 1) == 0)
+            break;
+    return group;
+}
+
 static void
 close_group(struct kv_txn_group *group)
 {
     struct kv_server_txn *own = &group->attempt.conn->server->txn;
-    struct kv_txn_group **place = &own->open_groups;
     uint32_t count = group->attempt.request_count;
     skein_assert(group->is_open);
-    while (*place != group)
-        place = &(*place)->next;
-    *place = group->next;
     group->is_open = false;
     for (uint32_t i = 0; i < count; i++) {
         skein_assert(group->requests[i]->state == KV_TXN_WAITING);
@@ -269,6 +290,18 @@ lock_hot_keys(struct txn *txn, const struct kv_txn_request *request)
     return txn_lock(txn);
 }
 
+/* The lock arrives just before the previous group's clients get their replies. Without this wait,
+ * they and this group's clients would alternate, and pay for two transactions instead of one. */
+static void
+await_previous_clients(struct kv_txn_group *group)
+{
+    uint64_t took_ns = skein_now_ns() - group->opened_ns;
+    if (group->attempt.request_count < group->awaited_count &&
+        group->attempt.request_count < GROUP_REQUESTS_MAX)
+        (void)!skein_wait(&group->requests[0]->freed,
+                          skein_deadline_in(took_ns < RETURN_NS_MAX ? took_ns : RETURN_NS_MAX));
+}
+
 /* The first attempt waits only for the contended keys. After a conflict, the next waits for all
  * keys, as any transaction does. */
 static int
@@ -278,8 +311,10 @@ attempt_as_group(struct txn *txn, void *arg)
     int rc = 0;
     if (group->is_open) {
         buggify_pause("txn.group_opened");
-        if ((rc = lock_hot_keys(txn, group->requests[0])) == 0)
+        if ((rc = lock_hot_keys(txn, group->requests[0])) == 0) {
+            await_previous_clients(group);
             close_group(group);
+        }
     }
     if (rc == 0)
         rc = kv_attempt_run(&group->attempt);
@@ -308,6 +343,7 @@ end_group(struct kv_txn_group *group, int rc)
     for (uint32_t i = 0; i < count; i++) {
         struct kv_txn_request *request = group->requests[i];
         skein_assert(request->state == KV_TXN_RUNNING && (is_shared || !request->has_succeeded));
+        request->has_shared = count > 1;
         request->status = is_shared ? rc : KV_TXN_RESTART;
         if (rc != KV_TXN_RESTART && !is_leaders)
             request->may_group = false;
@@ -323,6 +359,9 @@ add_to_group(struct kv_txn_group *group, struct kv_txn_request *request)
     group->requests[group->attempt.request_count++] = request;
     group->bytes += request->call->command.count;
     request->state = KV_TXN_WAITING;
+    if (group->attempt.request_count == group->awaited_count ||
+        group->attempt.request_count == GROUP_REQUESTS_MAX)
+        skein_wake_all(&group->requests[0]->freed);
 }
 
 static void
@@ -339,19 +378,30 @@ leave_group(struct kv_txn_group *group, struct kv_txn_request *request)
 }
 
 static void
-lead_group(struct kv_txn_request *request, struct kv_arg key)
+lead_group(struct kv_txn_request *request, struct kv_arg key, bool has_previous)
 {
     struct kv_server_txn *own = &request->conn->server->txn;
     struct kv_txn_group *group = mem_alloc(sizeof(*group));
-    *group =
-        (struct kv_txn_group){own->open_groups, bytes_copy(key.data, key.count), .is_open = true,
-                              .attempt = {.requests = group->requests, .is_group = true}};
-    own->open_groups = group;
+    *group = (struct kv_txn_group){own->groups,
+                                   bytes_copy(key.data, key.count),
+                                   .is_open = true,
+                                   .opened_ns = skein_now_ns(),
+                                   .awaited_count = has_previous ? UINT32_MAX : 0,
+                                   .attempt = {.requests = group->requests, .is_group = true}};
+    own->groups = group;
     add_to_group(group, request);
     int rc = transact(&group->attempt, attempt_as_group, true);
     if (group->is_open)
         close_group(group);
     end_group(group, rc);
+    struct kv_txn_group **place = &own->groups;
+    while (*place != group)
+        place = &(*place)->next;
+    *place = group->next;
+    struct kv_txn_group *next =
+        find_group(request, (struct kv_arg){group->key.data, group->key.count});
+    if (next)
+        next->awaited_count = next->attempt.request_count + group->attempt.request_count;
     bytes_unref(&group->key);
     mem_free(group);
 }
@@ -375,16 +425,16 @@ follow_group(struct kv_txn_group *group, struct kv_txn_request *request)
 static int
 run_in_group(struct kv_txn_request *request, struct kv_arg key)
 {
-    struct kv_txn_group *group = request->conn->server->txn.open_groups;
     request->conflict_key.count = 0;
     txn_put_list(&request->conflict_key, key.data, key.count);
-    while (group && !kv_exec_same(key, (struct kv_arg){group->key.data, group->key.count}))
-        group = group->next;
-    if (group && group->attempt.request_count < GROUP_REQUESTS_MAX &&
+    if (kv_txn_forward(request, key))
+        return request->status;
+    struct kv_txn_group *group = find_group(request, key);
+    if (group && group->is_open && group->attempt.request_count < GROUP_REQUESTS_MAX &&
         group->bytes < GROUP_BYTES_MAX)
         follow_group(group, request);
     else
-        lead_group(request, key);
+        lead_group(request, key, group && !group->is_open);
     return request->status;
 }
 
@@ -426,6 +476,18 @@ run_request(struct kv_txn_request *request)
     }
 }
 
+int
+kv_txn_run_served(struct kv_txn_request *request, struct kv_arg key)
+{
+    struct kv_server *server = request->conn->server;
+    txn_put_list(&request->keys, key.data, key.count);
+    if (await_partitions(request) < 0)
+        return KV_TXN_RESTART;
+    kv_contention_note(&server->txn.contention, key, 0, skein_coarse_now_ns());
+    (void)find_hot_key(request, &key);
+    return run_in_group(request, key);
+}
+
 /* Translates the coordinator's code into one of kv_txn_submit. */
 static int
 explain(struct kv_txn_request *request, int rc)
@@ -448,8 +510,8 @@ explain(struct kv_txn_request *request, int rc)
     return -ENOLCK;
 }
 
-int
-kv_txn_submit(struct kv_conn *conn, struct replica_call *call, uint64_t deadline_ns)
+static int
+submit(struct kv_conn *conn, struct replica_call *call, bool may_group, uint64_t deadline_ns)
 {
     struct txn_stats *stats = &conn->server->txn.coordinator.stats;
     struct kv_txn_request request = {conn, call, deadline_ns};
@@ -458,10 +520,10 @@ kv_txn_submit(struct kv_conn *conn, struct replica_call *call, uint64_t deadline
         return call->status = -SKEIN_EMOVED;
     skein_waitq_init(&request.freed);
     /* A participant's record has room for one session only. */
-    request.may_group = kv_txn_list_keys(call->command, &request.keys) &&
+    request.may_group = kv_txn_list_keys(call->command, &request.keys) && may_group &&
                         call->kind == REPLICA_WRITE && !call->session &&
                         call->command.count <= GROUPED_REQUEST_BYTES_MAX &&
-                        kv_server_edition(conn->server) >= KV_EDITION_TXN_TIME;
+                        kv_server_has(conn->server, KV_FEATURE_TXN_TIME);
     request.named_bytes = request.keys.count;
     stats->started++;
     int rc = explain(&request, run_request(&request));
@@ -474,10 +536,28 @@ kv_txn_submit(struct kv_conn *conn, struct replica_call *call, uint64_t deadline
     kv_measure_note_transaction(request.measured);
     if (rc == 0)
         call->reply = bytes_copy(request.reply.data, request.reply.count);
-    wire_writer_deinit(&request.keys);
-    wire_writer_deinit(&request.conflict_key);
-    wire_writer_deinit(&request.stopped);
-    wire_writer_deinit(&request.undone);
-    wire_writer_deinit(&request.reply);
+    kv_txn_request_deinit(&request);
     return call->status = rc;
+}
+
+int
+kv_txn_submit(struct kv_conn *conn, struct replica_call *call, uint64_t deadline_ns)
+{
+    return submit(conn, call, true, deadline_ns);
+}
+
+int
+kv_txn_submit_alone(struct kv_conn *conn, struct replica_call *call, uint64_t deadline_ns)
+{
+    return submit(conn, call, false, deadline_ns);
+}
+
+void
+kv_txn_request_deinit(struct kv_txn_request *request)
+{
+    wire_writer_deinit(&request->keys);
+    wire_writer_deinit(&request->conflict_key);
+    wire_writer_deinit(&request->stopped);
+    wire_writer_deinit(&request->undone);
+    wire_writer_deinit(&request->reply);
 }

@@ -22,6 +22,8 @@ struct kv_txn_request {
     const struct replica_call *call;
     uint64_t deadline_ns;
     bool may_group;
+    bool was_forwarded;     /* and has come back undone */
+    bool is_served;         /* for another server, so `conn` has no client */
     uint32_t stalled_count; /* of its groups that have ended at a silent partition */
     /* Lists of keys: those that its commands name, and then those that its last attempt used. */
     struct wire_writer keys;
@@ -37,6 +39,7 @@ struct kv_txn_request {
 
     int status;
     bool has_succeeded;
+    bool has_shared; /* its group had other requests */
     struct wire_writer reply;
     struct kv_slow_transaction measured;
 };
@@ -51,6 +54,14 @@ kv_txn_next_key(struct wire_reader *keys, struct kv_arg *out_key)
     *out_key = (struct kv_arg){key.data, key.count};
     return true;
 }
+
+void kv_txn_request_deinit(struct kv_txn_request *request);
+/* kv_txn_run_served - run it in one group, on @key or a contended key that is locked before it. The
+ * choice becomes its conflict_key. Suspends. */
+int kv_txn_run_served(struct kv_txn_request *request, struct kv_arg key) SKEIN_MUST_CHECK;
+/* kv_txn_forward - have it run where the groups of @key form (forward.c). Suspends. **Returns**
+ * false if it is to run here, and else sets its status. */
+bool kv_txn_forward(struct kv_txn_request *request, struct kv_arg key);
 
 /* kv_txn_list_keys - append the keys that the commands of @batch name. **Returns** whether these
  * commands may run in a group. */

@@ -1,0 +1,170 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The groups of a contended key form at the leader of its partition, so that the clients of all
+ * nodes and shards share them.
+ *
+ * 1. A request is forwarded at most once. Without an answer its outcome is unknown, as that of a
+ *    forwarded write in one partition.
+ * 2. The coordinator tries it in one group. If that applies nothing, the client's server runs the
+ *    request itself, and so explains all errors.
+ *
+ *   request: u8 KV_SERVE_TRANSACTION | u8 the edition of all partitions | list: the key | the batch
+ *   reply:   nothing if it was not applied; else u32 partitions | u32 conflicts |
+ *            list: a list with the key that is still contended, or empty | the batch's reply
+ */
+#include "base/mem.h"
+#include "base/sometimes.h"
+#include "cluster/partition/node.h"
+#include "kv/command/edition.h"
+#include "kv/command/service.h"
+#include "kv/server/txn/attempt.h"
+#include "replica/inspect.h"
+#include "skein/group.h"
+#include "skein/shard.h"
+#include "skein/timer.h"
+
+/* This excludes a blocking command, which only the node that sees its client go may run. It also
+ * checks a peer's batch for all that an attempt takes for granted. */
+static bool
+has_only_plain_commands(struct bytes batch)
+{
+    struct kv_batch_reader reader;
+    struct kv_arg *argv = NULL;
+    size_t capacity = 0;
+    uint32_t argc;
+    int rc = kv_batch_open(&reader, batch);
+    while (rc == 0 && (rc = kv_batch_next(&reader, &argv, &capacity, &argc)) == 0) {
+        const struct kv_command *command = kv_data_command_find(argv[0]);
+        if (!command || command->internal || command->publishes ||
+            !kv_command_arity_ok(command, argc))
+            rc = -SKEIN_EPROTO;
+    }
+    mem_free(argv);
+    return rc == -SKEIN_ENOTFOUND && kv_batch_count_of(batch) > 0;
+}
+
+static int
+take_reply(struct kv_txn_request *request, struct bytes reply)
+{
+    struct wire_reader in = wire_reader_of(reply.data, reply.count);
+    struct kv_arg key;
+    sometimes_if(reply.count == 0, "txn.forwarded_request_returned");
+    if (reply.count == 0)
+        return KV_TXN_RESTART;
+    request->measured.partition_count = wire_get_u32(&in);
+    request->measured.conflict_count += wire_get_u32(&in);
+    struct bytes contended = txn_get_list(&in);
+    if (in.failed)
+        return -SKEIN_EUNKNOWN;
+    sometimes("txn.forwarded_request_committed");
+    request->has_succeeded = true;
+    request->reply.count = 0;
+    wire_put_raw(&request->reply, in.at, wire_left(&in));
+    /* Servers that have chosen different keys of the same transactions thus come to agree. */
+    in = wire_reader_of(contended.data, contended.count);
+    if (kv_txn_next_key(&in, &key) && !in.failed)
+        kv_contention_note(&request->conn->server->txn.contention, key, 0, skein_coarse_now_ns());
+    return 0;
+}
+
+bool
+kv_txn_forward(struct kv_txn_request *request, struct kv_arg key)
+{
+    struct kv_server *server = request->conn->server;
+    struct bytes batch = request->call->command;
+    struct wire_writer out = {0};
+    if (request->is_served || request->was_forwarded || !server->layout->epoch ||
+        request->stopped.count > 0 ||
+        request->deadline_ns < skein_coarse_now_ns() + server->options.command_timeout_ns / 2)
+        return false;
+    uint32_t id = kv_layout_owner(server->layout, kv_slot(key))->id;
+    const struct replica *replica = partition_local(server->partitions, id);
+    if ((replica && replica_leads(replica)) || !has_only_plain_commands(batch))
+        return false;
+    request->was_forwarded = true;
+    wire_put_u8(&out, KV_SERVE_TRANSACTION);
+    wire_put_u8(&out, (uint8_t)kv_server_edition(server));
+    txn_put_list(&out, key.data, key.count);
+    wire_put_raw(&out, batch.data, batch.count);
+    struct partition_call call = {
+        PARTITION_SERVE, id, 0, {.kind = REPLICA_WRITE, .command = txn_view(&out)}};
+    partition_call_all(server->partitions, &call, 1, request->deadline_ns);
+    if (call.call.status == 0)
+        request->status = take_reply(request, call.call.reply);
+    else if (call.call.status == -SKEIN_EUNKNOWN || call.call.status == -SKEIN_ECANCELED)
+        request->status = -SKEIN_EUNKNOWN;
+    else if (call.call.status == -SKEIN_ENOLEADER)
+        request->status = -SKEIN_ENOLEADER;
+    else
+        request->status = KV_TXN_RESTART;
+    bytes_unref(&call.call.reply);
+    wire_writer_deinit(&out);
+    return true;
+}
+
+/* ---- the coordinator ---- */
+
+static int
+serve(struct kv_server *server, struct kv_arg key, struct bytes batch, struct wire_writer *reply,
+      uint64_t deadline_ns)
+{
+    /* The batch has the client's database, protocol and rights. */
+    struct kv_conn conn = {.server = server};
+    const struct replica_call call = {.kind = REPLICA_WRITE, .command = batch};
+    struct kv_txn_request request = {&conn, &call, deadline_ns, .is_served = true};
+    skein_waitq_init(&request.freed);
+    request.may_group = kv_txn_list_keys(batch, &request.keys);
+    request.named_bytes = request.keys.count;
+    int rc = request.may_group ? kv_txn_run_served(&request, key) : KV_TXN_RESTART;
+    skein_assert(!request.has_succeeded || rc == 0 || rc == -SKEIN_EUNKNOWN);
+    if (rc == 0) {
+        wire_put_u32(reply, request.measured.partition_count);
+        wire_put_u32(reply, request.measured.conflict_count);
+        txn_put_list(reply, request.conflict_key.data,
+                     request.has_shared ? request.conflict_key.count : 0);
+        wire_put_raw(reply, request.reply.data, request.reply.count);
+    }
+    kv_txn_request_deinit(&request);
+    return rc == -SKEIN_EUNKNOWN ? rc : 0;
+}
+
+int
+kv_txn_serve(struct kv_server *server, struct wire_reader *in, struct wire_writer *reply,
+             uint64_t deadline_ns)
+{
+    struct kv_arg key;
+    uint8_t edition = wire_get_u8(in);
+    if (!kv_txn_next_key(in, &key) || in->failed || edition < KV_EDITION_TXN_TIME ||
+        edition > KV_EDITION)
+        return -SKEIN_EPROTO;
+    struct bytes batch = bytes_borrow(in->at, wire_left(in));
+    if (!has_only_plain_commands(batch))
+        return -SKEIN_EPROTO;
+    uint64_t now_ns = skein_now_ns();
+    if (!server || server->txn.serving.is_stopped || !server->layout->epoch ||
+        now_ns >= deadline_ns)
+        return 0;
+    /* A worker otherwise learns the edition only when it gets a connection. */
+    if (server->worker.main && server->edition.known < edition)
+        server->edition.known = edition;
+    if (kv_server_edition(server) < edition)
+        return 0;
+    struct skein_group *urgent = skein_group_switch(skein_group_preset(SKEIN_PRIORITY_NORMAL));
+    server->txn.serving.count++;
+    /* The other half of the time may be needed to abort, and to say so. */
+    int rc = serve(server, key, batch, reply, now_ns + (deadline_ns - now_ns) / 2);
+    if (--server->txn.serving.count == 0)
+        skein_wake_all(&server->txn.serving.ended);
+    skein_group_switch(urgent);
+    return rc;
+}
+
+void
+kv_txn_stop_serving(struct kv_server *server)
+{
+    server->txn.serving.is_stopped = true;
+    skein_shield(true);
+    while (server->txn.serving.count > 0)
+        (void)!skein_wait(&server->txn.serving.ended, SKEIN_NEVER);
+    skein_shield(false);
+}
