@@ -7,6 +7,7 @@
 #include "db/redis/reply.h"
 #include "kv/command/command.h"
 #include "kv/machine/exec.h"
+#include "sim/transactions/transactions.h"
 
 /* More than there are Raft groups and partitions; the least recently used one is closed. */
 #define MACHINES_MAX 48
@@ -326,6 +327,7 @@ on_applied(struct kv_machine_tap *base, struct keyspace *keys, uint64_t *history
     if (!is_sound(tap, keys))
         return;
     struct mem_arena *arena = leave_node(tap);
+    sim_deadlines_on_applied(reference->cluster, command->data);
     if (!map_get(&reference->replies, *history))
         advance(reference, keys, from, *history, command);
     uint64_t expected = map_get(&reference->replies, *history);

@@ -6,6 +6,7 @@
  */
 #include <stdio.h>
 
+#include "kv/machine/exec.h"
 #include "sim/transactions/transactions.h"
 
 #define KEY_COUNT 3
@@ -40,15 +41,30 @@ send_each(struct workload_call *call, const char *eval, const char *name, const 
     }
 }
 
+void
+sim_deadlines_on_applied(struct sim_cluster *cluster, struct bytes batch)
+{
+    struct kv_batch_reader reader;
+    struct kv_arg *argv = NULL;
+    size_t capacity = 0;
+    uint32_t argc;
+    if (kv_batch_open(&reader, batch) < 0 || !memmem(batch.data, batch.count, "due:", 4))
+        return;
+    while (kv_batch_next(&reader, &argv, &capacity, &argc) == 0)
+        if (argv[0].count == 1 && argv[0].data[0] == KV_INTERNAL_EVICT)
+            cluster->transactions->eviction_count++;
+    mem_free(argv);
+}
+
+/* Evictions take the keys one by one. @eviction_count is from before they were last set. */
 static void
-expect_alike(struct workload_call *call)
+expect_alike(struct workload_call *call, uint64_t eviction_count)
 {
     if (workload_receive(call) != WORKLOAD_DONE || !workload_expect_array(call, KEY_COUNT))
         return;
     const struct kv_reply *replies = call->reply.elements;
     transactions_of(call->client)->answered_count++;
-    /* The clients of all commands cause evictions, which take keys with an expiry one by one. */
-    if (call->client->cluster->plan.commands)
+    if (call->client->cluster->transactions->eviction_count != eviction_count)
         return;
     for (int i = 1; i < KEY_COUNT; i++)
         if (replies[i].type != replies[0].type || replies[i].integer != replies[0].integer)
@@ -76,6 +92,8 @@ deadlines_turn(struct workload_call *call)
     /* Older releases make no such promise. */
     if (cluster->plan.upgrade || !cluster->transactions->are_due)
         return;
+    uint64_t eviction_count =
+        call->client->level == REPLICA_STALE ? 0 : cluster->transactions->eviction_count;
     snprintf(ms, sizeof(ms), "%u", 1 + transactions_below(4u << transactions_below(6)));
     for (int turn = 0; turn < TURN_COUNT && !call->broken; turn++) {
         uint32_t dice = transactions_below(5);
@@ -87,7 +105,7 @@ deadlines_turn(struct workload_call *call)
             send_each(call, "EVAL_RO", dice == 2 ? "PEXPIRETIME" : "PTTL", NULL, NULL, NULL);
         else
             WORKLOAD_SEND(call, "MGET", keys[0], keys[1], keys[2]);
-        expect_alike(call);
+        expect_alike(call, eviction_count);
     }
     if (!call->broken)
         check_clock(call);

@@ -151,6 +151,8 @@ sim_transactions_spawn(struct sim_cluster *cluster, struct skein_scope *scope)
     int rc = skein_spawn(scope, "flicker", flicker_main, cluster, SKEIN_STACK_SMALL);
     if (rc == 0)
         rc = skein_spawn(scope, "clock", clock_main, cluster, SKEIN_STACK_SMALL);
+    if (rc == 0)
+        rc = skein_spawn(scope, "order", order_main, cluster, SKEIN_STACK_SMALL);
     skein_assert(rc == 0);
 }
 
@@ -183,9 +185,8 @@ transactions_turn(struct sim_client *client)
     struct workload_call call;
     workload_call_init(&call, client);
     static void (*const turns[])(struct workload_call *) = {
-        appends_turn,   appends_turn, appends_turn, appends_turn, appends_turn,
-        wide_turn,      wide_turn,    wide_turn,    tokens_turn,  tokens_turn,
-        deadlines_turn, jobs_turn,    jobs_turn};
+        appends_turn, appends_turn, appends_turn, appends_turn, appends_turn,   wide_turn,
+        wide_turn,    wide_turn,    tokens_turn,  tokens_turn,  deadlines_turn, jobs_turn};
     void (*turn)(struct workload_call *) = turns[transactions_below(BASE_COUNT_OF(turns))];
     for (uint32_t left = 1 + transactions_below(BURST_COUNT_MAX); left > 0 && !call.broken; left--)
         turn(&call);

@@ -15,7 +15,8 @@
  *   flicker.c   two keys that come and go, of which one always exists
  *   clock.c     a transaction's time, which must not go back
  *   deadlines.c keys with one deadline, which must expire together
- *   jobs.c      pipelined pushes, and scripts that run in groups
+ *   jobs.c      scripts that run in groups
+ *   order.c     pipelines, whose pushes and partitions must keep their order
  *
  * workload_bank.c and workload_queue.c spread their keys too.
  */
@@ -31,11 +32,7 @@ struct appends {
     uint32_t keys[APPENDS_OPEN_COUNT], lengths[APPENDS_OPEN_COUNT];
 };
 
-#define JOBS_COUNT_MAX 4096u
-
 struct jobs {
-    uint32_t count;
-    uint8_t facts[JOBS_COUNT_MAX];
     int64_t answered_id; /* the highest that a client has received */
 };
 
@@ -57,6 +54,7 @@ struct sim_transactions {
     bool are_due; /* and every node has been seen with their edition; only in the first too */
     uint32_t flusher_count; /* clients between transactions_await_flush and its end */
     uint64_t answered_count;
+    uint64_t eviction_count; /* of the keys of deadlines.c, by any replica; only in the first */
 };
 
 /* sim_transactions_open, sim_transactions_close - outside every machine. */
@@ -71,8 +69,10 @@ uint64_t sim_transactions_answered_count(const struct sim_cluster *cluster);
 /* sim_transactions_are_on - the plan has them, and every node has been seen with their edition. */
 bool sim_transactions_are_on(const struct sim_cluster *cluster);
 
-/* sim_transactions_spawn - start the clients of flicker.c and clock.c, on the clients' machine. */
+/* sim_transactions_spawn - start flicker.c, clock.c and order.c on the clients' machine. */
 void sim_transactions_spawn(struct sim_cluster *cluster, struct skein_scope *scope);
+/* sim_deadlines_on_applied - a replica has applied @batch, which may be an eviction. */
+void sim_deadlines_on_applied(struct sim_cluster *cluster, struct bytes batch);
 /* sim_delivery_attach - give the coordinator of @server the fault points of delivery.c. */
 void sim_delivery_attach(struct kv_server *server);
 
@@ -108,6 +108,7 @@ int64_t transactions_ask(struct kv_client *client, const char *const *words);
 /* Fibers that run while the cluster (arg) has faults. */
 void flicker_main(void *arg);
 void clock_main(void *arg);
+void order_main(void *arg);
 
 void appends_turn(struct workload_call *call);
 bool appends_audit(struct workload_call *call);
