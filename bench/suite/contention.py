@@ -8,7 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import replace
 
-from .servers import SET, Server, peers, shape
+from . import servers
+from .servers import GET, SET, Server, peers, shape
 from .session import CACHE, ROOT, Run, Session, Skipped, median, output, ratios, spread
 
 RELEASE = "0.3.0"
@@ -18,12 +19,12 @@ MANY_KEYS = ("--keys", "1000000")
 
 
 @contextmanager
-def partitioned(session: Session, program: str) -> Iterator[Server]:
-    with peers.Servers(program, 3, ("--shards", "1", "--partitions", "8"), small=False) as group:
+def partitioned(session: Session, program: str, count: int = 8) -> Iterator[Server]:
+    with peers.Servers(program, 3, ("--shards", "1", "--partitions", str(count)), small=False) as group:
         def is_settled() -> bool:
             shown = json.loads(output(program, "cluster", "partitions", "--json", "--connect",
                                       f"127.0.0.1:{group.base + 1}", statuses=(0, 1)) or "{}")
-            return bool(shown.get("settled")) and len(shown["partitions"]) >= 8
+            return bool(shown.get("settled")) and len(shown["partitions"]) >= count
 
         peers.until(is_settled, "the partitions have settled")
         yield Server("Skein", session, group, 1)
@@ -48,7 +49,10 @@ def drain_queue(server: Server, prefix: str) -> Run:
 def contention(session: Session) -> None:
     """Three nodes with one shard each have 8 partitions, and the clients use all three. BullMQ has
     one worker on each node, with a concurrency of 20. The other loads have 60 clients, and a script
-    increments two keys. A hash tag puts all keys into one partition, where they need no transaction."""
+    increments two keys. A hash tag puts all keys into one partition, where they need no transaction.
+    In the second table, 50x16 commands go through one node. GET reads 256 bytes from 100,000 random
+    keys. SADD, without partitions, adds one of 1,000 members that the set already has, which neither
+    Skein nor {peer} logs."""
     if not shutil.which("npm"):
         raise Skipped("BullMQ needs npm")
     kind = ["optimized"] if session.form.is_real else []
@@ -74,3 +78,24 @@ def contention(session: Session) -> None:
                 "scripts without conflicts": ("EVAL", SCRIPT, "2", "a:{key}", "b:{key}", *MANY_KEYS, *shape(20, 1)),
         }.items():
             compare(what, f"release {RELEASE}", lambda is_old: load_all_nodes(old if is_old else ours, *words), 0.9, 1)
+    read_paths(session)
+
+
+def read_paths(session: Session) -> None:
+    rows = session.table("load", "per second", "compared with", "per second", "ratio")
+
+    def compare(what: str, own: Server, other_name: str, other: Server, words: tuple[str, ...], goal: float) -> None:
+        setups = {"own": own, "other": other}
+        runs = session.turns(list(setups), lambda name: setups[name].load(*words, *shape(50, 16)))
+        rates = ratios(runs["own"], runs["other"])
+        rows.append([what, median(runs["own"]), other_name, median(runs["other"]), spread(rates)])
+        session.target(f"{what}, to {other_name}", rates, None, goal)
+
+    with servers.skein(session, 3) as whole:
+        with partitioned(session, session.program("skein"), 16) as divided:
+            compare("GET on 16 partitions", divided.warm(), "one partition", whole.warm(), GET, 0.8)
+        with servers.valkey(session) as peer:
+            for server in whole, peer:
+                server.fill(1000, b"SADD", b"set", b"element:%012d")
+            compare("SADD of a present member", whole, peer.name, peer,
+                    ("SADD", "set", "element:{key}", "--keys", "1000"), 0.9)
