@@ -9,8 +9,10 @@
 #include "core/process/plugin.h"
 #include "store/lmdb/lmdb_table.h"
 
+/* NOLINTBEGIN(misc-redundant-expression) */
 _Static_assert(SKEIN_TABLE_KEY_BYTES_MAX == STORE_KEY_BYTES_MAX, "one limit");
 _Static_assert(SKEIN_TABLE_VALUE_BYTES_MAX == STORE_VALUE_BYTES_MAX, "one limit");
+/* NOLINTEND(misc-redundant-expression) */
 _Static_assert(sizeof(struct skein_bytes) == sizeof(struct bytes), "arrays of them are cast");
 
 struct skein_table_cursor {

@@ -166,7 +166,8 @@ explore(struct bytes image, unsigned crashes_left) /* NOLINT(misc-no-recursion) 
     if (has_journal(table) && ++journal_count == 2 && sample_to_write)
         write_file(sample_to_write, image);
     recording = crashes_left ? &images : NULL;
-    for (uint8_t round = first + 1; round <= first + (crashes_left ? 2 : 1); round++) {
+    uint8_t last = first + (crashes_left ? 2 : 1);
+    for (uint8_t round = first + 1; round <= last; round++) {
         run_round(table, round);
         skein_assert(check_round(table) == round);
         check_flushed(table);
