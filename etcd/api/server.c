@@ -47,9 +47,6 @@ etcd_server_start(struct etcd_server *server, struct skein_node *node,
     if (rc == 0)
         rc =
             skein_spawn(&server->scope, "etcd-ticker", etcd_ticker_main, server, SKEIN_STACK_LARGE);
-    if (rc == 0)
-        rc = skein_spawn(&server->scope, "etcd-announcer", etcd_announcer_main, server,
-                         SKEIN_STACK_SMALL);
     if (rc < 0)
         etcd_server_stop(server);
     return rc;

@@ -70,8 +70,7 @@ enum etcd_error etcd_server_write(struct etcd_server *server, struct etcd_buffer
 enum etcd_error etcd_server_write_own(struct etcd_server *server, enum etcd_command kind,
                                       const ProtobufCMessage *message);
 
-/* The fibers of ticker.c and announcer.c, which run until they are cancelled. */
+/* etcd_ticker_main - the fiber of ticker.c, which runs until it is cancelled. */
 void etcd_ticker_main(void *server);
-void etcd_announcer_main(void *arg);
 
 #endif

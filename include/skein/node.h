@@ -156,14 +156,6 @@ int skein_node_local(struct skein_node *node, bool linearizable, void **out_mach
 int skein_node_wait_change(struct skein_node *node, uint64_t *seen,
                            uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
-/*
- * skein_node_announce - on the leader, send heartbeats now, so that the followers apply what they
- * have acknowledged. Otherwise they learn of a commit with the next write, or after --tick-ms. It
- * is only a hint, and waits for a majority. **Runs on** shard 0.
- * **Returns** 0; -SKEIN_ENOTLEADER; an error of skein_node_local.
- */
-int skein_node_announce(struct skein_node *node, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-
 /* In a partitioned cluster this describes the root. A data node knows only `node`. */
 struct skein_node_status {
     uint64_t cluster_id; /* as skein_sink_cluster_id; 0 until the node has joined */

@@ -6,7 +6,6 @@
 #include "cluster/partition/node.h"
 #include "net/addr.h"
 #include "node/service.h"
-#include "replica/api/api.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
 #include "replica/snapshot/backup.h"
@@ -80,19 +79,6 @@ skein_node_wait_change(struct skein_node *node, uint64_t *seen, uint64_t deadlin
             break;
     }
     return rc;
-}
-
-int
-skein_node_announce(struct skein_node *node, uint64_t deadline_ns)
-{
-    OBJECT_CHECK(node);
-    OWNER_CHECK(node->shard);
-    struct replica *root = node->replicas.root;
-    void *machine;
-    if (!root || !replica_leads(root))
-        return -SKEIN_ENOTLEADER;
-    replica_beat_for_all(root);
-    return skein_node_local(node, true, &machine, deadline_ns);
 }
 
 void

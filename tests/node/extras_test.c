@@ -478,8 +478,6 @@ follow(struct site *site)
     }
     CHECK(&check,
           status.node == site->number && status.cluster_id && status.term && status.applied_index);
-    CHECK(&check, skein_node_announce(site->node, SKEIN_NEVER) ==
-                      (site->number == 3 ? 0 : -SKEIN_ENOTLEADER));
     if (site->number != 1)
         finish();
     CHECK(&check, skein_members_list(replica, members) == 3 && skein_replica_edition(replica) == 3);

@@ -524,9 +524,3 @@ skein_replica_stop(struct skein_replica *replica, uint64_t deadline_ns)
     OBJECT_CLOSE(replica);
     mem_free(replica);
 }
-
-void
-replica_beat_for_all(struct replica *replica)
-{
-    replica->reads.beat_for_all = true;
-}

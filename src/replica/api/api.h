@@ -103,7 +103,4 @@ struct api_call {
  * another shard, suspends. */
 int64_t api_remote(struct api_call *call);
 
-/* replica_beat_for_all - let the next round of heartbeats go to every peer, not only a quorum. */
-void replica_beat_for_all(struct replica *replica);
-
 #endif
