@@ -20,6 +20,7 @@
 #include "skein/group.h"
 #include "skein/stream.h"
 #include "skein/tls.h"
+#include "replica/outage.h"
 
 #define BACKOFF_NS_MIN (20 * PARTITION_MS)
 #define BACKOFF_NS_MAX (500 * PARTITION_MS)
@@ -270,6 +271,7 @@ mesh_dial(void *arg)
 {
     struct mesh_queue *queue = arg;
     uint64_t backoff_ns = BACKOFF_NS_MIN;
+    struct link_outage outage = {0};
     int last_rc = 0;
     uint32_t failure_count = 0;
     do {
@@ -286,9 +288,14 @@ mesh_dial(void *arg)
         if (rc == 0)
             use_stream(queue);
         else if (rc != last_rc && backoff_ns == BACKOFF_NS_MAX && rc != -SKEIN_ECANCELED)
-            obs_log(is_needed ? OBS_WARN : OBS_DEBUG, "partition", "cannot connect to a node",
-                    "node=%u peer=%u error=%s", queue->shard->node, queue->target,
-                    skein_error_name(last_rc = rc));
+            obs_log(is_needed ? link_outage_level(rc) : OBS_DEBUG, "partition",
+                    "cannot connect to a node", "node=%u peer=%u error=%s", queue->shard->node,
+                    queue->target, skein_error_name(last_rc = rc));
+        if (rc == 0)
+            outage = (struct link_outage){0};
+        else if (is_needed && rc != -SKEIN_ECANCELED && link_outage_is_due(&outage))
+            obs_log(OBS_WARN, "partition", "still cannot connect", "node=%u peer=%u error=%s",
+                    queue->shard->node, queue->target, skein_error_name(rc));
         skein_stream_close(queue->stream);
         queue->stream = NULL;
         wire_writer_deinit(&queue->frames);

@@ -116,10 +116,15 @@ give_to_guest(struct link_tcp_conn *conn, struct bytes payload)
 {
     struct link_tcp_inbound *in = BASE_CONTAINER_OF(conn, struct link_tcp_inbound, conn);
     struct link_guest *guest = conn->tcp->guest;
-    if (!guest || !in->is_socket || replica_key_is_set(&conn->key) || payload.count < 8 ||
+    if (!in->is_socket || replica_key_is_set(&conn->key) || payload.count < 8 ||
         wire_load(payload.data, 8) != LINK_GUEST_MAGIC)
         return false;
-    guest->on_connection(guest, socket_stream_take(in->innermost), payload);
+    /* The port opens before the other protocol starts, and closes after it, so this is no warning.
+     */
+    if (guest)
+        guest->on_connection(guest, socket_stream_take(in->innermost), payload);
+    else
+        conn->tcp->stats.refused++;
     return true;
 }
 

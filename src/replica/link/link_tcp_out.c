@@ -11,6 +11,7 @@
 #include "net/addr.h"
 #include "skein/fiber.h"
 #include "obs/log.h"
+#include "replica/outage.h"
 #include "skein/error.h"
 
 static const char *
@@ -26,7 +27,7 @@ report(struct link_tcp_outbound *out, int rc, const char *what)
     if (out->last_error == rc || rc == -SKEIN_EAGAIN || out->channel > LINK_CONTROL)
         return;
     out->last_error = rc;
-    obs_log(OBS_WARN, "link", what, "node=%u to=%u over=%s error=%s%s", out->tcp->node,
+    obs_log(link_outage_level(rc), "link", what, "node=%u to=%u over=%s error=%s%s", out->tcp->node,
             out->peer.node, transport_name(out), skein_error_name(rc),
             rc == -SKEIN_EIDENTITY
                 ? " why=\"the node at that address does not have the listed key\""
@@ -316,6 +317,7 @@ static void
 dial_again_and_again(struct link_tcp_outbound *out)
 {
     struct backoff backoff = backoff_of(LINK_TCP_BACKOFF_MIN_NS, LINK_TCP_BACKOFF_MAX_NS);
+    struct link_outage outage = {0};
     uint32_t attempt = 0;
     while (!skein_cancelled() && wait_for_control(out) == 0) {
         const struct replica_peer peer = choose_place(out); /* set_peer may change it meanwhile */
@@ -332,6 +334,7 @@ dial_again_and_again(struct link_tcp_outbound *out)
                 rc = -SKEIN_EAGAIN;
             if (rc == 0) {
                 backoff_reset(&backoff);
+                outage = (struct link_outage){0};
                 attempt = 0;
                 rc = serve(out, stream, &peer.key);
                 if (rc != -SKEIN_ECANCELED || !skein_cancelled())
@@ -345,6 +348,9 @@ dial_again_and_again(struct link_tcp_outbound *out)
         if (rc == -SKEIN_EFORMAT && out->knows_no_ranges)
             continue;
         report(out, rc, "cannot connect");
+        if (rc != -SKEIN_EAGAIN && out->channel <= LINK_CONTROL && link_outage_is_due(&outage))
+            obs_log(OBS_WARN, "link", "still cannot connect", "node=%u to=%u error=%s",
+                    out->tcp->node, peer.node, skein_error_name(rc));
         if (skein_sleep(skein_deadline_in(backoff_jitter(backoff_next(&backoff)))) < 0)
             return;
     }
