@@ -47,21 +47,23 @@ TTYPath=/dev/ttyS0
 WantedBy=graphical.target
 UNIT
     chroot "$vm_root" systemctl --quiet enable guest.service
-    chroot "$vm_root" systemctl --quiet mask serial-getty@ttyS0.service
+    chroot "$vm_root" systemctl --quiet mask serial-getty@ttyS0.service getty.target e2scrub_reap.service
+    rm -f "$vm_root"/etc/systemd/system/timers.target.wants/*
     mke2fs -q -t ext4 -d "$vm_root" "$vm_work/disk" "$2" >/dev/null
 }
 
-# Each boot is a run of QEMU of at most SECONDS, so that none can loop.
+# Each boot is a run of QEMU of at most SECONDS, so that none can loop. The kernel also gets
+# $vm_kernel_flags.
 vm_run() {
     local console=$1 boot
     mkdir -p "$(dirname "$console")"
     : >"$console"
     for ((boot = 0; boot < $2; boot++)); do
         timeout "$3" qemu-system-x86_64 -accel tcg -cpu max \
-            -drive "file=$vm_work/disk,format=raw,if=virtio" -nic none -device virtio-rng-pci \
+            -drive "file=$vm_work/disk,format=raw,if=virtio,cache=unsafe" -nic none -device virtio-rng-pci \
             -display none -monitor none -serial stdio -no-reboot \
             -kernel "$vm_root"/boot/vmlinuz-* -initrd "$vm_root"/boot/initrd.img-* \
-            -append 'root=/dev/vda rw console=ttyS0 quiet panic=-1 systemd.show_status=0' \
+            -append "root=/dev/vda rw console=ttyS0 quiet panic=-1 systemd.show_status=0 ${vm_kernel_flags:-}" \
             "${@:4}" </dev/null | tee -a "$console" | sed -un 's/\r//; s/.*guest: //p'
         ! grep -q 'guest: FAULT' "$console" || break
     done

@@ -1,11 +1,15 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Goal: the package works on Debian 12's kernel under systemd, set up as the operations guide says.
+# Goal: the package works on Debian 12's kernel under systemd, through the whole life that the guide
+# to a secure cluster describes. Its machines share one file system and one systemd.
 # tools/vm runs this inside its virtual machine, once before a reboot and once after it.
 set -uo pipefail
 exec 2>&1
 cd /root || exit 1
-export SKEIN_CONNECT=127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003 SKEIN_PASSWORD_FILE=/root/password
+export SKEIN_PASSWORD_FILE=/root/password
+guide=/root/secure-cluster.md
+# shellcheck source=guide.bash
+. ./guide.bash
 
 say() { echo "guest: $*"; }
 fail() {
@@ -31,79 +35,6 @@ fill() {
         cli "$1" --pipe --pipe-timeout 120 2>&1
 }
 
-install_cluster() {
-    local node peers=
-    dpkg -i skein.deb >/tmp/out 2>&1 || fail "the package does not install: $(tail -n 3 /tmp/out)"
-    say "ok $(skein version | head -n 1) is installed on Linux $(uname -r)"
-    mkdir -p /etc/skein
-    (
-        umask 077
-        openssl rand -hex 24 >password
-        for node in 1 2 3 snapshot; do
-            mkdir "/etc/skein/$node.secrets" && cp password "/etc/skein/$node.secrets"
-        done
-    )
-    for node in 1 2 3; do
-        peers+=",$node=$(skein key new "/etc/skein/$node.secrets/node.key")@127.0.0.1:710$node"
-    done
-    [ -z "$(find /etc/skein -type f ! -perm 0600)" ] || fail "a secret has another mode than 0600"
-    for node in 1 2 3; do
-        cat >"/etc/skein/$node.env" <<ENV
-SKEIN_PEERS=${peers#,}
-SKEIN_LISTEN=127.0.0.1:700$node
-SKEIN_KEY=/run/credentials/skein@$node.service/secret_node.key
-SKEIN_REQUIREPASS_FILE=/run/credentials/skein@$node.service/secret_password
-SKEIN_SHARDS=1
-SKEIN_ELECTION_TICKS=50
-SKEIN_COMMAND_TIMEOUT_MS=60s
-ENV
-        systemctl --quiet enable --now "skein@$node" || fail "skein@$node does not start"
-    done
-    within "the cluster takes a write" skein set greeting hello
-    says hello cli 3 get greeting || fail "node 3 lacks the write"
-    redis-cli -p 7001 get greeting | grep -q NOAUTH || fail "no password is needed"
-    journalctl -u skein@1 | grep -q io_uring || fail "the node does not use io_uring"
-    say "ok three nodes serve from the units, with io_uring and secrets that only root can read"
-}
-
-reload_and_crash() {
-    local pid
-    pid=$(systemctl show -P MainPID skein@2)
-    systemctl reload skein@2 || fail "the reload failed"
-    within "node 2 serves after a reload" says hello cli 2 get greeting
-    says "$pid" systemctl show -P MainPID skein@2 || fail "the reload restarted the node"
-    kill -9 "$pid"
-    within "systemd restarts a killed node" says 1 systemctl show -P NRestarts skein@2
-    within "node 2 serves again" says hello cli 2 get greeting
-    say "ok a reload keeps the process, and a killed node is restarted"
-}
-
-has_backup() { skein snapshot verify /var/lib/skein-snapshots/*.snap; }
-timer_backup() {
-    cat >/etc/skein/snapshot.env <<ENV
-SKEIN_CONNECT=$SKEIN_CONNECT
-SKEIN_PASSWORD_FILE=/run/credentials/skein-snapshot.service/secret_password
-ENV
-    mkdir /run/systemd/system/skein-snapshot.timer.d
-    printf '[Timer]\nOnActiveSec=1\nRandomizedDelaySec=0\nAccuracySec=1\n' \
-        >/run/systemd/system/skein-snapshot.timer.d/soon.conf
-    systemctl --quiet enable --now skein-snapshot.timer || fail "the timer does not start"
-    within "the timer takes a backup" has_backup
-    within "the backup's service ends" says inactive systemctl show -P ActiveState skein-snapshot
-    say "ok the timer took a backup"
-}
-
-after_reboot() {
-    local node
-    for node in 1 2 3; do
-        within "node $node has the data after the reboot" says hello cli "$node" get greeting
-    done
-    systemctl --quiet is-active skein-snapshot.timer || fail "the timer is not running"
-    ! journalctl -b -1 -u 'skein@*' | grep 'timed out' || fail "a node did not stop in time"
-    systemctl stop skein@{1,2,3}
-    say "ok the nodes and the timer are back after the reboot"
-}
-
 # start_alone NODE VARIABLE...: a cluster of one node, from a unit that has no secrets.
 start_alone() {
     printf '%s\n' "SKEIN_PEERS=$1=127.0.0.1:710$1" "SKEIN_LISTEN=127.0.0.1:700$1" \
@@ -111,13 +42,135 @@ start_alone() {
     systemctl start "skein@$1" || fail "skein@$1 does not start"
 }
 
-restore_as_root() {
-    skein snapshot restore /var/lib/skein-snapshots/*.snap --node 4 --data /var/lib/skein/4 >/tmp/out 2>&1 ||
-        fail "the restore failed: $(cat /tmp/out)"
-    start_alone 4
-    within "the restored node has the data" says hello cli 4 get greeting
-    systemctl stop skein@4
-    say "ok a unit serves the backup that root restored"
+# unit FILE LINE...: writes a unit or a part of one.
+unit() {
+    mkdir -p "$(dirname "/etc/systemd/system/$1")"
+    printf '%s\n' "${@:2}" >"/etc/systemd/system/$1"
+}
+lies_on() { [ ! -L "$2" ] && says "$1" findmnt -nf -o LABEL --target "$2"; }
+
+upgrade() {
+    local node
+    mkdir -p /etc/skein
+    (umask 077 && openssl rand -hex 24 >password)
+    for node in 8 9; do
+        start_alone "$node" SKEIN_SHARDS=1 SKEIN_SEGMENT_BYTES=1M
+        within "the old node $node takes a write" says OK cli "$node" set greeting old
+    done
+    printf '%s\n' SKEIN_CONNECT=127.0.0.1:7008 "SKEIN_PASSWORD=$(<password)" >/etc/skein/snapshot.env
+    systemctl start skein-snapshot || fail "the old backup fails"
+    dpkg -i skein.deb >/tmp/out 2>&1 || fail "the package does not install: $(tail -n 3 /tmp/out)"
+    systemctl start skein@8
+    [ -L /var/lib/skein/8 ] || fail "the data of a running node was moved"
+    for node in 8 9; do
+        systemctl restart "skein@$node" || fail "skein@$node does not start after the upgrade"
+        within "node $node has its data after the upgrade" says old cli "$node" get greeting
+    done
+    lies_on data0 /var/lib/skein/8 || fail "the data has not moved to its disk"
+    lies_on data2 /var/lib/skein/9 || fail "the data has left its disk"
+    says 9 ls /var/lib/private/skein || fail "an old copy is left"
+    systemctl start skein-snapshot || fail "the backup fails after the upgrade"
+    [ "$(find /var/lib/skein-snapshots -name '*.snap' | wc -l)" = 2 ] || fail "not two backups"
+    systemctl stop skein@8 skein@9
+    say "ok 0.3.0 was upgraded to $(skein version | head -n 1) on Linux $(uname -r), with its data and backups"
+}
+
+make_machines() {
+    local node
+    unit machines.service '[Service]' Type=oneshot RemainAfterExit=yes ExecStart=/root/network.sh
+    for node in 1 2 3 4; do
+        echo "10.9.0.1$node db$node" >>/etc/hosts
+        # An emulated processor is slow.
+        unit "skein@$node.service.d/machine.conf" '[Unit]' Requires=machines.service After=machines.service \
+            '[Service]' "NetworkNamespacePath=/run/netns/db$node" \
+            'Environment=SKEIN_SHARDS=1 SKEIN_LOG_LEVEL=info,stall=off' \
+            'Environment=SKEIN_TICK_MS=250 SKEIN_COMMAND_TIMEOUT_MS=60s SKEIN_SEGMENT_BYTES=1M'
+    done
+    # shellcheck disable=SC2016
+    printf '%s\n' '#!/bin/sh' 'host=${1#root@} && shift && cd / && umask 022' \
+        'exec env -i PATH="$PATH" nsenter --net="/run/netns/$host" sh -c "$*"' >/usr/local/bin/ssh
+    chmod +x /usr/local/bin/ssh
+    unit offsite.service '[Service]' 'ExecStart=rclone serve webdav /srv --addr 127.0.0.1:8080' \
+        '[Install]' WantedBy=multi-user.target
+    printf '[offsite]\ntype = webdav\nurl = http://127.0.0.1:8080\n' >rclone.conf
+    unit skein-snapshot.timer.d/punctual.conf '[Timer]' RandomizedDelaySec=0 AccuracySec=1
+    unit skein-snapshot.service.d/brief.conf '[Service]' \
+        'Environment=KEEP_DAYS=1 KEEP_COUNT=2 RCLONE_RETRIES=1 RCLONE_LOW_LEVEL_RETRIES=1'
+    systemctl daemon-reload
+    systemctl start machines || fail "there is no network"
+    systemctl --quiet enable --now offsite
+}
+
+has_greeting() { session "skein get greeting --connect db$1:7001" && grep -x hello session.out; }
+# logged PRIORITY UNIT PATTERN: since the last mark.
+mark() { cursor=$(journalctl -q -n 1 -o cat --show-cursor | sed -n 's/^-- cursor: //p'); }
+logged() { journalctl -q --after-cursor "$cursor" -p "$1" -u "$2" | grep -e "$3"; }
+
+quiet_restarts() {
+    lies_on data0 /var/lib/skein/2 || fail "the data disk is unused"
+    [ -z "$(find /etc/skein/*.secrets -type f ! -perm 0600)" ] || fail "a secret's mode is not 0600"
+    journalctl -u skein@1 | grep name=io_uring >/dev/null || fail "the node does not use io_uring"
+    mark
+    must 'restart_all; skein cluster can-stop 1 --wait'
+    ! logged warning 'skein*' . || fail "a rolling restart logs a warning"
+    session 'skein get greeting --password-file app.password'
+    within "a warning has its priority" logged warning..warning 'skein@*' 'authentication failed'
+    say "ok a rolling restart logs no warning, and a failed login does"
+}
+
+reload_and_crash() {
+    local pid
+    pid=$(systemctl show -P MainPID skein@2)
+    systemctl reload skein@2 || fail "the reload failed"
+    within "node 2 serves after a reload" has_greeting 2
+    says "$pid" systemctl show -P MainPID skein@2 || fail "the reload restarted the node"
+    kill -9 "$pid"
+    within "systemd restarts a killed node" says 1 systemctl show -P NRestarts skein@2
+    within "node 2 serves again" has_greeting 2
+    say "ok a reload keeps the process, and a killed node is restarted"
+}
+
+after_reboot() {
+    local node
+    for node in 1 2 3 4; do
+        within "node $node has the data after the reboot" has_greeting "$node"
+    done
+    ! journalctl -b -1 -u 'skein@*' | grep 'stop-sigterm.*timed out' || fail "a node did not stop in time"
+    systemctl start skein@9
+    within "the upgraded node has its data after the reboot" says old cli 9 get greeting
+    systemctl stop skein@9
+    say "ok the nodes are back after the reboot"
+}
+
+# night STATE: a day and a bit passes, and the timer's run ends in that state.
+night() {
+    local before
+    before=$(systemctl show -P InactiveEnterTimestampMonotonic skein-snapshot)
+    has_run() { ! says "$before" systemctl show -P InactiveEnterTimestampMonotonic skein-snapshot; }
+    date -s '27 hours' >/dev/null
+    within "the timer takes a backup" has_run
+    says "$1" systemctl show -P ActiveState skein-snapshot || fail "the backup's service is not $1"
+}
+is_overdue() { session 'skein status' && grep 'the last backup' session.out; }
+
+nights() {
+    local stored
+    within "the remote is up" curl -sf 127.0.0.1:8080
+    night inactive
+    stored=$(ls /srv/my-bucket/skein)
+    systemctl stop offsite
+    mark
+    night failed
+    within "the failure has its priority" logged err skein-snapshot 'was not stored'
+    within "the cluster misses its backup" is_overdue
+    says "$stored" ls /srv/my-bucket/skein || fail "a failed night has changed the backups"
+    systemctl start offsite
+    within "the remote is back" curl -sf 127.0.0.1:8080
+    night inactive
+    ! is_overdue || fail "the new backup was not recorded"
+    stored=$(find /srv/my-bucket/skein -type f | wc -l)
+    [ "$stored" = 2 ] || fail "$stored backups are kept"
+    say "ok three nights: old backups were removed, and a failed upload was reported"
 }
 
 # A node alone, because encryption is very slow on an emulated processor.
@@ -145,6 +198,7 @@ memory_limit() {
 
 numa() {
     local pid task
+    echo 1 >/sys/devices/system/cpu/cpu1/online
     start_alone 5 SKEIN_PARTITIONS=2
     within "the partitions are made" skein cluster rebalance --connect 127.0.0.1:7005
     says 2 field 5 shards || fail "there is not one shard for each CPU"
@@ -163,14 +217,20 @@ numa() {
 }
 
 if [ ! -e rebooted ]; then
-    install_cluster
+    upgrade
+    make_machines
+    guide_set_up
+    quiet_restarts
+    guide_new_secrets
     reload_and_crash
-    timer_backup
+    guide_machines
     touch rebooted
 else
     after_reboot
-    restore_as_root
-    numa
+    nights
+    guide_disasters
+    systemctl stop skein@{1,2,3,4}
     memory_limit
+    numa
     say "all holds"
 fi
