@@ -38,5 +38,6 @@ foreach name, arguments : {
   test('compat_' + name, bash, args: [files('../compat/run.sh'), build_root, arguments],
     depends: installable, suite: ['program', 'long', 'unsanitized'], timeout: 600)
 endforeach
+test('units_prepare', find_program('prepare_test.sh'), suite: 'unsanitized')
 test('units', bash, args: [files('units_test.sh'), skein_exe, build_root / 'packaging'],
   suite: ['program', 'unsanitized'], timeout: 120)
