@@ -148,6 +148,8 @@ def start_machine(image):
     add_sandbox_image(shutil.copy(image, "guest/image.tar"))
     write_kubeconfig("guest/kubeconfig", HOST)
     run("ip", "address", "add", GUEST, "dev", "lo")  # QEMU forwards its ports
+    # The guest would drop a connection that came from its own address.
+    run("ip", "route", "replace", "local", GUEST, "dev", "lo", "src", "127.0.0.1", "table", "local")
     start("dnsmasq", "--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts", "--local=/#/",
           "--local-ttl=5", "--listen-address=127.0.0.1", "--bind-interfaces", f"--addn-hosts={os.getcwd()}/hosts")
     start(TOP / "tests/deploy/machine.sh", os.getcwd())
