@@ -92,7 +92,7 @@ if jansson.found() and have_quic
     test('partition/backup_' + case, find_program('backup_test.py'), args: [skein_exe, case],
       suite: ['program'] + tiers, timeout: 600)
   endforeach
-  foreach case : ['pipes', 'owner', 'recipe', 'stale', 'recover_all']
+  foreach case : ['pipes', 'owner', 'recipe', 'cut_upload', 'stale', 'recover_all']
     test('cluster/offsite_' + case, find_program('offsite_test.py'), args: [skein_exe, case],
       suite: ['program', 'long'], timeout: 600)
   endforeach

@@ -135,6 +135,8 @@ def case_recipe():
             fails(1, "was not stored")
         with object_store(store.dir / "s3", port):
             fails(1, "no backup was saved", SKEIN_CONNECT=store.connect([9]))
+            # It must not try to create a bucket, because the usual key is refused that.
+            fails(1, "was not stored", BACKUP_TO="far:absent/folder")
             store.refused("NAME SECONDS", "record-backup", "earlier", "1h")
             store.ctl("record-backup", "earlier", 1)
             assert "earlier" in until(overdue, "the backup is overdue")[0]["message"]
@@ -149,6 +151,26 @@ def case_recipe():
             shell(store, f"skein-backup fetch {old[0]}", 1, "there is no backup", **settings)
             shell(store, "BACKUP_IDENTITY=other.key skein-backup fetch", 1, "cannot fetch", **settings)
             restore(store, "skein-backup fetch", **settings)
+
+
+def case_cut_upload():
+    """Half an upload to a remote file system is not taken for a backup, and is removed later."""
+    if not shutil.which("rclone"):
+        sys.exit(77)
+    with Store(SKEIN, 1, *SMALL, keyed=False) as store:
+        store.fill(5000)
+        remote = {"BACKUP_TO": ":local:far"}
+        shell(store, """mkdir far; set -m; TMPDIR=. RCLONE_BWLIMIT=1k skein-backup &
+                        until [ -n "$(ls -A far)" ]; do sleep 0.1; done; kill -KILL -$!""", **remote)
+        assert not shell(store, "skein-backup list", **remote)
+        [half] = (store.dir / "far").iterdir()
+        half = half.rename(f"{half}.earlier")
+        other = store.dir / "far/by-hand"
+        other.write_text("mine")
+        for file in (half, other):
+            os.utime(file, (1e9, 1e9))
+        shell(store, "skein-backup && skein-backup fetch | skein snapshot verify -", **remote)
+        assert not half.exists() and shell(store, "skein-backup fetch by-hand", **remote) == b"mine"
 
 
 def case_stale():
