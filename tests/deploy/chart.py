@@ -11,7 +11,7 @@ PAGE = TOP / "docs/store/kubernetes.md"
 HELM_4, HELM_3 = "kubernetes-helm=4.2.0", "kubernetes-helm=3.15.1"
 EVERYTHING = {
     "replicas": 5, "partitions": {"count": 4}, "auth": {"usersSecret": "users"},
-    "tls": {"existingSecret": "skein-tls"}, "imagePullSecrets": [{"name": "registry"}],
+    "tls": {"existingSecret": "skein-tls", "clientSecret": "client"}, "imagePullSecrets": [{"name": "registry"}],
     "backup": {"enabled": True, "existingClaim": "backups", "envSecret": "store"},
     "restore": {"from": "latest", "identitySecret": "age"},
     "monitoring": {"enabled": True, "serviceMonitor": True, "rules": True, "dashboard": True,

@@ -10,6 +10,7 @@ Kubernetes' part. kubernetes_test.py has the real one.
 import json
 import os
 import pathlib
+import shlex
 import shutil
 import signal
 import subprocess
@@ -43,6 +44,7 @@ def test_values():
             ({"partitions": {"count": 2, "copies": 5}}, "each copy needs a pod"),
             ({"backup": {"enabled": True}}, "one place"), ({"backup": {"to": "/tmp"}}, "rclone path"),
             ({"monitoring": {"rules": True}}, "need monitoring.enabled"),
+            ({"config": {"tls-client-ca": "ca.crt"}}, "tls.clientSecret"),
             ({"config": {"expect": 1}}, "config.expect"), ({"fullnameOverride": "a.b"}, "cannot name")]:
         try:
             refusal = f"accepted: {len(render(values))} objects"
@@ -56,6 +58,7 @@ def test_values():
     pod = pod_of(render({})["StatefulSet/skein"])
     [rule] = pod["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
     assert rule["topologyKey"] == "kubernetes.io/hostname"
+    assert {"name": "TMPDIR", "value": "/tmp"} in pod["containers"][0]["env"], "/var/tmp is read-only"
     assert pod == pod_of(render({"replicas": 9, "partitions": {"count": 8}})["StatefulSet/skein"]), \
         "scaling restarts the pods"
 
@@ -85,6 +88,8 @@ class Release:
         (SECRETS / "password").write_text("sesame")
         if "tls" in values:
             run("sh", "-ec", "kubectl() { :; }\n" + commands("TLS"), cwd=SECRETS)
+            for kind in ("crt", "key"):
+                shutil.copy(SECRETS / f"tls.{kind}", SECRETS / f"client.{kind}")
         self.apply("install")
 
     def publish(self):
@@ -103,9 +108,10 @@ class Release:
         pod = self.pods[i] = self.machines[i]
         self.terminating.discard(i)
         self.publish()
-        for init in self.spec.get("initContainers", []):
-            print(run(*self.env(init), f"POD=skein-{i}", *init["command"], cwd=pod.dir), end="")
         pod.program = [*self.env(self.container), "skein"]
+        for init in self.spec.get("initContainers", []):
+            first = shlex.join([*self.env(init), f"POD=skein-{i}", *init["command"]])
+            pod.program = ["sh", "-c", f'{first} && exec "$@"', "sh", *pod.program]
         pod.arguments = [*self.container["args"], *SMALL, "--shards=1"]
         pod.start()
 
@@ -194,7 +200,8 @@ def test_life():
     run("age-keygen", "-o", "identity")
     os.mkdir("bucket")
     release = Release(
-        replicas=5, partitions={"count": 2}, tls={"existingSecret": "tls"}, monitoring={"enabled": True},
+        replicas=5, partitions={"count": 2}, monitoring={"enabled": True},
+        tls={"existingSecret": "tls", "clientSecret": "client"}, config={"tls-client-ca": f"{SECRETS}/ca.crt"},
         backup={"enabled": True, "to": f":local:{os.getcwd()}/bucket",
                 "recipients": run("age-keygen", "-y", "identity").split()})
     assert "requires TLS" in release.pods[0].call("PING")
@@ -209,7 +216,11 @@ def test_life():
 
     # A pod waits for as long as another is down, and for longer than the script's own patience.
     release.lose(0)
+    # At first it cannot even ask, as while a certificate is being replaced.
+    (SECRETS / "client.crt").rename(SECRETS / "away")
     hook = release.pre_stop(2)
+    await_line(hook, "client.crt")
+    (SECRETS / "away").rename(SECRETS / "client.crt")
     for _ in range(12):
         await_line(hook, "no:")
     release.start(0)
@@ -233,6 +244,37 @@ def test_life():
     release.lose(0)
     shutil.rmtree(release.machines[0].dir / "skein-node")
     release.start(0)
+    release.await_ready()
+    assert release.skein("get", "newer") == "yes"
+
+
+def test_lost_volumes():
+    release = Release(backup={"to": f":local:{os.getcwd()}"})
+    release.fill()
+
+    def lose_volume(i):
+        release.lose(i)
+        shutil.rmtree(release.machines[i].dir / "skein-node")
+
+    until("the survivor has every key", lambda: "keys=8," in run(
+        "redis-cli", "-h", release.pods[2].ip, "-p", "7001", "-a", "sesame", input="SKEIN READ FOLLOWER\nGET key7\nINFO\n"))
+    lose_volume(0)
+    lose_volume(1)
+    run(*release.inside(2), "sh", "-ec", 'kubectl() { shift 3; "$@"; }\n' + commands("After the loss of most volumes"))
+    lose_volume(2)
+    release.apply("install", restore={"from": "rescue.snap"})
+    release.expect(3)
+
+    # restore.from is forgotten, and after an outage the first pod returns alone and empty.
+    release.skein("set", "newer", "yes")
+    release.lose(1)
+    release.lose(2)
+    lose_volume(0)
+    (release.machines[0].dir / "log").unlink()
+    release.start(0)
+    until("it waits", lambda: release.pods[0].log().count("waiting until skein-1") > 1)
+    release.start(1)
+    release.start(2)
     release.await_ready()
     assert release.skein("get", "newer") == "yes"
 

@@ -40,6 +40,8 @@ tls:
   caKey: ca.crt
   # A name in the certificate, which the chart's own commands check; by default the Service's.
   serverName: ""
+  # With config.tls-client-ca: a Secret with the tls.crt and tls.key that those commands present.
+  clientSecret: ""
 
 service:
   type: ClusterIP
@@ -72,7 +74,7 @@ backup:
   timeoutSeconds: 21600
 
 restore:
-  # "latest", or the name of a backup in the place given above. A new cluster starts from it.
+  # "latest", or a backup or RDB file in the place given above. A new cluster starts from it.
   from: ""
   # A Secret whose key "identity" is the private key of age.
   identitySecret: ""

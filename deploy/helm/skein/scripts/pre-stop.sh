@@ -3,8 +3,12 @@
 # Keeps a pod's node running until the cluster can do without it. A rolling update alone would stop
 # the next pod even while another one is down.
 
-# A node that does not answer is of no use to the others.
-node=$(skein api get-cluster --field node --timeout-ms 20s) || exit 0
+# A node that does not answer is of no use to the others. One that refuses us may be about to get a
+# new password or certificate. That wait is short, because this restart may be what repairs them.
+until node=$(skein api get-cluster --field node --timeout-ms 20s); do
+    ((SECONDS < 90)) && timeout 3 bash -c ": </dev/tcp/localhost/7201" || exit 0
+    sleep 2
+done
 
 # When all pods are to stop, the last ones never get a yes. The Service then has no pod left, so
 # there are no clients to protect. An election can look the same, but only briefly.

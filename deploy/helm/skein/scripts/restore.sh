@@ -1,28 +1,61 @@
 #!/bin/bash
 # SPDX-License-Identifier: Apache-2.0
-# Restores a backup into the empty volume of the first pod. The other pods wait for it and join.
+# Restores a backup into the first pod's volume, once all PODS have said that theirs are empty.
+# Silence is not enough: a pod that is down may have newer data than the backup.
 set -euo pipefail
 
-[ "$POD" = "$SERVICE-0" ] || exit 0
+# A node opens its HTTP port only once it belongs to a cluster.
+exit_if_cluster_runs() {
+    for address in $(getent ahosts "$SERVICE-peers" | awk '$2 == "STREAM" { print $1 }'); do
+        if timeout 3 bash -c ": </dev/tcp/$address/7201" 2>/dev/null; then
+            echo "nothing is restored here, because the pod at $address belongs to a cluster"
+            exit 0
+        fi
+    done
+}
+
+# An empty pod serves a file on the gossip port, which is still free. The file has the pod's name,
+# because an outdated DNS record may lead to another pod.
+announce_empty() {
+    touch "$work/$POD"
+    rclone -q --config= serve http --addr :7301 "$work" &
+    server=$!
+    trap 'rm -rf "$work"; kill $server; wait' EXIT
+}
+
+others_are_empty() {
+    local pod i
+    for ((i = 1; i < PODS; i++)); do
+        pod=$SERVICE-$i
+        timeout 3 bash -c "exec <>/dev/tcp/$pod.$SERVICE-peers/7301 &&
+            printf 'HEAD /$pod HTTP/1.0\r\n\r\n' >&0 && grep -q '^HTTP/1.. 200'" 2>/dev/null && continue
+        echo "waiting until $pod runs with an empty volume"
+        return 1
+    done
+}
+
 if [ -e skein-node ]; then
     echo "nothing is restored, because this volume has data"
     exit 0
 fi
-# If this pod has only lost its volume, the others have newer data than the backup. A node opens
-# its HTTP port only once it belongs to a cluster.
-for address in $(getent ahosts "$SERVICE-peers" | awk '$2 == "STREAM" { print $1 }'); do
-    if timeout 3 bash -c ": </dev/tcp/$address/7201" 2>/dev/null; then
-        echo "nothing is restored, because the pod at $address belongs to a cluster"
-        exit 0
-    fi
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+# As the first process of a container, bash would ignore the signal.
+trap 'exit 143' TERM
+exit_if_cluster_runs
+if [ "$POD" != "$SERVICE-0" ]; then
+    announce_empty
+    echo "waiting until $SERVICE-0 has restored the backup"
+fi
+until [ "$POD" = "$SERVICE-0" ] && others_are_empty; do
+    sleep 2
+    exit_if_cluster_runs
 done
 
 name=()
 [ "$RESTORE_FROM" = latest ] || name=("$RESTORE_FROM")
 rm -rf restoring
-backup=$(mktemp)
-trap 'rm -f "$backup"' EXIT
-skein-backup fetch "${name[@]}" >"$backup"
-skein snapshot restore "$backup" --data restoring --cluster "$CLUSTER"
+skein-backup fetch "${name[@]}" >"$work/backup"
+skein snapshot restore "$work/backup" --data restoring --cluster "$CLUSTER"
 mv restoring skein-node
 sync .

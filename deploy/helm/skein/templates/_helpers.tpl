@@ -74,12 +74,17 @@ command:
 {{- define "skein.env" -}}
 - {name: SERVICE, value: {{ include "skein.name" . | quote }}}
 - {name: SERVICE_PORT, value: {{ .Values.service.port | quote }}}
+- {name: TMPDIR, value: /tmp}
 - {name: SKEIN_PASSWORD_FILE, value: /run/secrets/skein/password}
 {{- if .Values.tls.existingSecret }}
 - {name: SKEIN_TLS, value: "true"}
 - {name: SKEIN_TLS_NAME, value: {{ .Values.tls.serverName | default (include "skein.name" .) | quote }}}
 {{- if .Values.tls.caKey }}
 - {name: SKEIN_TLS_CA, value: /run/secrets/skein/ca.crt}
+{{- end }}
+{{- if .Values.tls.clientSecret }}
+- {name: SKEIN_CLIENT_TLS_CERT, value: /run/secrets/skein/client.crt}
+- {name: SKEIN_CLIENT_TLS_KEY, value: /run/secrets/skein/client.key}
 {{- end }}
 {{- end }}
 {{- range .Values.extraEnv }}
@@ -134,6 +139,12 @@ because a hook may run before the release has created them.
             - {key: tls.key, path: tls.key}
             {{- end }}
       {{- end }}
+      {{- with $values.tls.clientSecret }}
+      - secret:
+          name: {{ quote . }}
+          optional: {{ not $isNode }}
+          items: [{key: tls.crt, path: client.crt}, {key: tls.key, path: client.key}]
+      {{- end }}
 {{- range $values.extraVolumes }}
 - {{ toJson . }}
 {{- end }}
@@ -160,6 +171,5 @@ envFrom: [{secretRef: {name: {{ quote . }}}}]
 env:
   {{- include "skein.env" . | nindent 2 }}
   - {name: HOME, value: /tmp}
-  - {name: TMPDIR, value: /tmp}
   - {name: BACKUP_TO, value: {{ .Values.backup.to | default "/backups" | quote }}}
 {{- end }}

@@ -23,6 +23,9 @@
 {{- if and (or .monitoring.serviceMonitor .monitoring.rules) (not .monitoring.enabled) }}
 {{- fail "monitoring.serviceMonitor and monitoring.rules need monitoring.enabled" }}
 {{- end }}
+{{- if and (get .config "tls-client-ca") (not (and .tls.existingSecret .tls.clientSecret)) }}
+{{- fail "config.tls-client-ca needs tls.existingSecret, and tls.clientSecret for the chart's own commands" }}
+{{- end }}
 {{- range $option, $_ := .config }}
 {{- if regexMatch "^(node|peers|data|discover|expect|voters|gossip|(peer-|tls-)?listen|http(-.*)?|metrics|witness|partitions|replicas|requirepass.*|(secret|users)-file|tls-(cert|key|only))$" $option }}
 {{- fail (printf "config.%s: the chart decides this option; values.yaml lists what you can set instead" $option) }}

@@ -67,6 +67,7 @@ spec:
           workingDir: /data
           {{- include "skein.backupEnv" . | nindent 10 }}
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: PODS, value: {{ quote .Values.replicas }}}
             - {name: RESTORE_FROM, value: {{ quote .Values.restore.from }}}
             - {name: CLUSTER, value: {{ .Values.config.cluster | default "skein" | quote }}}
             {{- if .Values.restore.identitySecret }}
