@@ -166,7 +166,9 @@ request_expire(struct replica *replica, uint64_t now_ns)
     list_for_each_safe (link, &replica->parking.parked) {
         struct request *request = LIST_ENTRY(link, struct request, link);
         bool is_lock = request->in_session && txn_is_request(request->command);
-        if (request->origin != 0 && request->kind == REPLICA_WRITE && !is_lock &&
+        /* A session's attempts through the partitions' mesh are too short to lose a tick. */
+        bool is_forwarded = request->origin != 0 || (request->on_done && request->in_session);
+        if (is_forwarded && request->kind == REPLICA_WRITE && !is_lock &&
             request->wait.until_ns <= now_ns)
             request_finish(replica, request, -SKEIN_EBUSY, NULL, 0);
     }
