@@ -204,6 +204,7 @@ another_value(const struct flags_row *row)
                    {"peers", "1=127.0.0.1:9,2=127.0.0.1:8"},
                    {"io-properties", "disk"},
                    {"log-level", "debug"},
+                   {"log-format", "json"},
                    {"backend", "poll"},
                    {"peer-transport", "tls"},
                    {"store", "lmdb"},

@@ -370,7 +370,7 @@ PARTITION_SCENARIO(answer_requests, {.partition_count = 2})
     struct transfer_part part = transfer_part_at(fetch.shard->map, PARTS, 0), other = part;
     other.request.generation++;
     EXPECT(ask(&other, TRANSFER_OPEN) == -SKEIN_EMOVED && ask(&part, TRANSFER_OPEN) > 0);
-    EXPECT(ask(&part, 0) == -SKEIN_EPROTO && ask(&part, TRANSFER_CLOSE + 1) == -SKEIN_EPROTO);
+    EXPECT(ask(&part, 0) == -SKEIN_EPROTO && ask(&part, UINT8_MAX) == -SKEIN_EPROTO);
     other = part;
     other.source++;
     EXPECT(ask(&other, TRANSFER_READ) == -SKEIN_ENOTFOUND);
