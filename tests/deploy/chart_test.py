@@ -279,6 +279,26 @@ def test_lost_volumes():
     assert release.skein("get", "newer") == "yes"
 
 
+def test_regrowth():
+    """Most pods are removed, and return on their old volumes."""
+    release = Release()
+    release.fill()
+    release.apply(replicas=1)
+    release.objects = render({})
+    [release.container] = pod_of(release.objects["StatefulSet/skein"])["containers"]
+    for i in (1, 2):
+        release.start(i)
+        until("it runs", lambda i=i: release.pods[i].call("PING"))
+    job = release.job(release.objects["Job/skein-finish"], stderr=subprocess.PIPE)
+    await_line(job, "waiting until skein-1")
+    for i in (1, 2):
+        release.lose(i)
+        shutil.rmtree(release.machines[i].dir / "skein-node")
+        release.start(i)
+    assert job.wait(120) == 0
+    release.expect(3)
+
+
 def test_scaling():
     release = Release(replicas=1)
     release.fill()

@@ -33,10 +33,13 @@ leaving_pods() {
 
 # The node numbers of the pods that stay, as JSON. They are unrelated to the pods' ordinals.
 staying_nodes() {
-    local node nodes=
+    local members node nodes=
+    # On the volume of a removed member, a pod may still take itself for one.
+    members=$(skein api list-members) || fail "waiting until $SERVICE-0 runs as a member"
     for ((pod = 0; pod < PODS; pod++)); do
         node=$(skein api get-cluster --connect "$SCHEME://$(host_of $pod):7201" |
-            jq '.node as $own | .members[].node | select(. == $own)') || true
+            jq --argjson known "$members" \
+                '.node as $own | .members[].node | select(. == $own and IN($known.members[].node))') || true
         # An outdated DNS record may lead to another pod.
         [[ -n $node && $nodes, != *,$node,* ]] || fail "waiting until $SERVICE-$pod runs as a member"
         nodes+=,$node
