@@ -164,7 +164,7 @@ def case_cut_upload():
                         until [ -n "$(ls -A far)" ]; do sleep 0.1; done; kill -KILL -$!""", **remote)
         assert not shell(store, "skein-backup list", **remote)
         [half] = (store.dir / "far").iterdir()
-        half = half.rename(f"{half}.earlier")
+        assert ".snap" not in half.name, "two runs in one second would write to the same file"
         other = store.dir / "far/by-hand"
         other.write_text("mine")
         for file in (half, other):
