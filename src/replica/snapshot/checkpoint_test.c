@@ -21,11 +21,19 @@
 
 #define SECOND_NS UINT64_C(1000000000)
 
+static bool
+has_raised_edition(struct test_cluster *cluster, uint64_t arg)
+{
+    return replica_edition(cluster->nodes[0].replica).log > 1;
+}
+
 static struct replica *
 start_with(struct test_cluster *cluster, uint32_t count)
 {
     test_start_all(cluster);
     EXPECT(test_leader(cluster) == 1);
+    /* That entry would otherwise move the index of the next checkpoint at any moment. */
+    test_wait(cluster, has_raised_edition, 0);
     test_write_ids(cluster, 1, 0, count);
     return cluster->nodes[0].replica;
 }
