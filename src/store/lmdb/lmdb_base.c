@@ -112,7 +112,7 @@ static void
 close_env(struct lmdb_table *table)
 {
     if (table->simulator)
-        table->simulator->ops->file_release(table->simulator, table->env);
+        table->simulator->ops->file_release(table->simulator, table);
     mdb_env_close(table->env);
     table->env = NULL;
 }
@@ -289,6 +289,7 @@ lmdb_view_renew(struct lmdb_table *table, uint64_t root)
     struct lmdb_view *view = mem_alloc(sizeof(*view));
     *view = (struct lmdb_view){
         .refs = 1, .txn = txn, .root = root, .pages = lmdb_pages_of(txn, table->dbi)};
+    list_push_back(&table->views, &view->link);
     table->view_count++;
     if (table->view)
         lmdb_view_unref(table, table->view);
@@ -310,6 +311,7 @@ lmdb_view_unref(struct lmdb_table *table, struct lmdb_view *view)
     if (--view->refs > 0)
         return;
     mdb_txn_abort(view->txn);
+    list_remove(&view->link);
     table->view_count--;
     mem_free(view);
 }

@@ -118,6 +118,7 @@ struct lmdb_view {
     MDB_txn *txn;
     uint64_t root; /* 0: empty */
     struct lmdb_pages pages;
+    struct skein_list link; /* lmdb_table.views */
 };
 
 /* What was put and what was removed: no key is in both. */
@@ -157,6 +158,7 @@ struct lmdb_table {
     struct lmdb_view *view;
     struct skein_list levels; /* those that snapshots hold, too, and those that are being freed */
     uint32_t retired_count;
+    struct skein_list views;
     uint64_t view_count;
     uint64_t key_count, data_bytes; /* of the current version */
     uint64_t persisted_root; /* the record's; another than the view's: a load is in progress */

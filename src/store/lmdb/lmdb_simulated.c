@@ -33,10 +33,14 @@ open_on(MDB_env *env, int file, unsigned flags)
     return rc;
 }
 
+/* A simulated crash frees the node's own memory, but not LMDB's. */
 static void
-abandon(void *env)
+abandon(void *arg)
 {
-    mdb_env_close(env);
+    struct lmdb_table *table = arg;
+    list_for_each (link, &table->views)
+        mdb_txn_abort(LIST_ENTRY(link, struct lmdb_view, link)->txn);
+    mdb_env_close(table->env);
 }
 
 int
@@ -44,7 +48,7 @@ lmdb_open_simulated(struct lmdb_table *table, unsigned flags)
 {
     char path[512];
     snprintf(path, sizeof path, "%.500s/data.mdb", table->dir);
-    int file = table->simulator->ops->file_acquire(table->simulator, path, abandon, table->env);
+    int file = table->simulator->ops->file_acquire(table->simulator, path, abandon, table);
     if (file < 0)
         return -file;
     int rc = open_on(table->env, file, flags);

@@ -331,6 +331,7 @@ open_table(struct store_table **out_table, const struct store_lmdb_options *opti
     table->memory_bytes_max =
         options->memory_bytes_max ? options->memory_bytes_max : MEMORY_BYTES_DEFAULT;
     list_init(&table->levels);
+    list_init(&table->views);
     skein_waitq_init(&table->written);
     skein_waitq_init(&table->warmed);
     table->active = lmdb_level_new(table);
