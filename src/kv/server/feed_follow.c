@@ -40,6 +40,8 @@ struct kv_stream {
     /* The stream that it was split from, and the generation of that fence. */
     const struct kv_stream *parent;
     uint32_t birth;
+    /* Every child that it has had since this generation names it as its parent. */
+    uint32_t traced_since;
     struct kv_feed_position position; /* everything up to here is delivered */
     bool is_empty;                    /* it has handed all its slots to a child */
     bool is_relayed;                  /* as KV_FEED_RELAYED, so a gap loses no message */
@@ -123,6 +125,7 @@ adopt_map(struct kv_server *server)
         stream->position = (struct kv_feed_position){stream->birth, 0};
         stream->is_relayed = parent->is_relayed;
     }
+    bool has_orphans = known_count == 0;
     for (const struct partition *one = map->partitions; one < map->partitions + map->count; one++) {
         skein_assert(one->id < follower->stream_count && follower->streams[one->id]);
         struct kv_stream *stream = follower->streams[one->id];
@@ -130,11 +133,14 @@ adopt_map(struct kv_server *server)
         if (known_count && one->id >= known_count && stream->generation != one->generation) {
             stream->parent = NULL;
             stream->position.generation = UNKNOWN;
+            has_orphans = true;
             lose(server);
         }
         stream->generation = one->generation;
         stream->is_empty = partition_is_empty(map, one);
     }
+    for (uint32_t i = 0; has_orphans && i < map->count; i++)
+        follower->streams[map->partitions[i].id]->traced_since = map->partitions[i].generation;
 }
 
 /* An empty partition is followed only up to its last fence, and not at all from an unknown place.
@@ -174,7 +180,11 @@ deliver(const struct kv_stream *stream, uint32_t generation, const struct kv_fee
 {
     struct kv_server *server = stream->server;
     char name[64] = "";
-    if (record->kind == KV_FEED_MESSAGE || record->kind == KV_FEED_SHARD_MESSAGE) {
+    bool is_change = record->kind == KV_FEED_CHANGE || record->kind == KV_FEED_CHANGE_OF_ALL;
+    if (!is_change && generation < stream->traced_since) {
+        /* Its key may now belong to a child whose stream has skipped what came next. */
+        kv_pubsub_report_gap(server);
+    } else if (record->kind == KV_FEED_MESSAGE || record->kind == KV_FEED_SHARD_MESSAGE) {
         kv_pubsub_publish(&server->pubsub, record->kind == KV_FEED_SHARD_MESSAGE, record->name,
                           &record->text);
     } else if (record->kind == KV_FEED_CHANGE && record->name.count == 8) {

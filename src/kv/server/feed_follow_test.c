@@ -479,6 +479,25 @@ missed_abort(void)
     EXPECT(hears(30, "new"));
 }
 
+/* A subscriber must not hear "1" and "3" without "2". */
+static void
+backlog_before_missed_abort(void)
+{
+    begin();
+    parent->down_mask = ALL_NODES;
+    publish(parent, "1");
+    fake.map->partitions[0].generation += 2;
+    split_at(8000);
+    publish(child, "2");
+    learn_map();
+    EXPECT(hears(30, "GAP"));
+    subscribe();
+    publish(child, "3");
+    EXPECT(hears(30, "3"));
+    parent->down_mask = 0;
+    EXPECT(hears(30, "GAP"));
+}
+
 /* A partition that relays its messages loses none, until it has said that it no longer does. */
 static void
 older_partition(void)
@@ -653,6 +672,7 @@ main(void)
                                      late_position,
                                      split_without_position,
                                      missed_abort,
+                                     backlog_before_missed_abort,
                                      older_partition,
                                      relaying_partition,
                                      gaps,
