@@ -253,6 +253,7 @@ read_map_status(struct partition_shard *shard, unsigned flags, uint32_t partitio
     skein_assert(map->scheme == SKEIN_PARTITION_SLOTS);
     out->epoch = map->epoch;
     out->policy = map->policy;
+    out->split = map->split;
     out->partitions = mem_alloc(map->count * sizeof *out->partitions);
     for (const struct partition *one = map->partitions; one < map->partitions + map->count; one++)
         if (!partition_is_empty(map, one))

@@ -129,7 +129,9 @@ partition_can_stop(struct partition_shard *shard, uint32_t node, char out_why[51
         rc = -SKEIN_ENOLEADER;
     else if (!is_known)
         rc = -SKEIN_ENOTFOUND;
-    else if (!replica_reports_can_stop(&map_status.replica_reports, node, out_why))
+    else if (!replica_reports_can_stop(&map_status.replica_reports, node, out_why) ||
+             !replica_reports_split_survives(&map_status.replica_reports, &map_status.split, node,
+                                             out_why))
         rc = -SKEIN_EREFUSED;
     const struct replica *root = shard->host->options.root;
     if (rc == -SKEIN_ENOLEADER && root && control_is_witness(root))

@@ -43,6 +43,7 @@ struct partition_map_status {
     bool current;   /* the root has confirmed that there is no newer map */
     bool settled;   /* nothing moves or splits, and no replica is catching up */
     struct skein_partition_policy policy;
+    struct partition_split split;
     uint32_t count, node_count;
     struct partition_summary *partitions;   /* by slot */
     struct partition_node_summary *nodes;   /* by number */

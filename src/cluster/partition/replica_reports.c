@@ -571,3 +571,34 @@ replica_reports_can_stop(const struct replica_reports *replica_reports, uint32_t
     }
     return true;
 }
+
+static bool
+is_silent(const struct replica_reports *replica_reports, uint32_t node)
+{
+    const struct replica_report *any = listed_on(replica_reports, node);
+    return any && any->state == REPLICA_REPORT_UNKNOWN;
+}
+
+bool
+replica_reports_split_survives(const struct replica_reports *replica_reports,
+                               const struct partition_split *split, uint32_t node,
+                               char out_why[512])
+{
+    uint32_t voter_count = 0, remaining_count = 0;
+    bool votes = false;
+    for (uint32_t i = 0; split->pending && i < split->child.holder_count; i++) {
+        const struct partition_holder *holder = &split->child.holders[i];
+        if (holder->role != PARTITION_VOTER)
+            continue;
+        voter_count++;
+        votes |= holder->node == node;
+        remaining_count += holder->node != node && !is_silent(replica_reports, holder->node);
+    }
+    if (!votes || 2 * remaining_count > voter_count)
+        return true;
+    snprintf(
+        out_why, 512,
+        "without node %u, the new partition %u would lack a majority; ask again after its split",
+        node, split->child.id);
+    return false;
+}

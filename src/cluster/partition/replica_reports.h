@@ -138,6 +138,11 @@ int replica_reports_spare_count(const struct replica_reports *group);
  * has a majority of current replicas without it. If not, @out_why names one that has none. */
 bool replica_reports_can_stop(const struct replica_reports *replica_reports, uint32_t node,
                               char out_why[512]);
+/* replica_reports_split_survives - the same for the child of a pending split, which may get its
+ * keys between the answer and the stop. Its voters need not be its parent's. */
+bool replica_reports_split_survives(const struct replica_reports *replica_reports,
+                                    const struct partition_split *split, uint32_t node,
+                                    char out_why[512]);
 
 /* partition_is_ready - whether each of this node's replicas has caught up since it was opened.
  * Replicas that a move or split is still adding or removing do not count. Suspends briefly. */

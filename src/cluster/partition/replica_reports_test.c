@@ -268,6 +268,27 @@ an_empty_directory_does_not_hide_an_unlisted_one(void **state)
     replica_reports_deinit(&replica_reports);
 }
 
+static void
+the_child_of_a_pending_split_needs_a_majority_too(void **state)
+{
+    struct replica_reports reports = {0};
+    struct partition_split split = {.pending = true, .child = {.id = 8, .holder_count = 2}};
+    char why[512];
+    for (uint16_t i = 0; i < 3; i++) {
+        add(&reports, i + 1, REPLICA_REPORT_CURRENT, 5, 1, 1);
+        split.child.holders[i] = (struct partition_holder){.node = i + 1, .role = PARTITION_VOTER};
+    }
+    assert_false(replica_reports_split_survives(&reports, &split, 1, why));
+    assert_non_null(strstr(why, "partition 8"));
+    assert_true(replica_reports_split_survives(&reports, &split, 3, why));
+    split.child.holder_count = 3;
+    assert_true(replica_reports_split_survives(&reports, &split, 1, why));
+    reports.list[2].state = REPLICA_REPORT_UNKNOWN;
+    assert_false(replica_reports_split_survives(&reports, &split, 1, why));
+    assert_true(replica_reports_split_survives(&reports, &split, 3, why));
+    replica_reports_deinit(&reports);
+}
+
 int
 main(void)
 {
@@ -278,6 +299,7 @@ main(void)
         cmocka_unit_test(without_a_list_of_members_all_listed_replicas_vote),
         cmocka_unit_test(a_removed_member_does_not_count_while_it_still_answers),
         cmocka_unit_test(an_empty_directory_does_not_hide_an_unlisted_one),
+        cmocka_unit_test(the_child_of_a_pending_split_needs_a_majority_too),
         cmocka_unit_test(the_stored_sample_is_read),
         cmocka_unit_test(the_best_replica_has_the_latest_log),
         cmocka_unit_test(a_new_disk_does_not_have_the_vote_of_the_former_one),
