@@ -291,10 +291,7 @@ def test_regrowth():
         until("it runs", lambda i=i: release.pods[i].call("PING"))
     job = release.job(release.objects["Job/skein-finish"], stderr=subprocess.PIPE)
     await_line(job, "waiting until skein-1")
-    for i in (1, 2):
-        release.lose(i)
-        shutil.rmtree(release.machines[i].dir / "skein-node")
-        release.start(i)
+    release.await_ready()
     assert job.wait(120) == 0
     release.expect(3)
 

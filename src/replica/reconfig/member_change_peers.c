@@ -279,6 +279,25 @@ is_unlisted(const struct host *host)
            !roster_find(&host->keys.newer, host->options.node);
 }
 
+/* Whether this node is a learner that every voter refuses. Learners that were removed together
+ * still accept each other, and may outnumber the voters. */
+static bool
+is_dropped_learner(const struct replica *replica, uint64_t since_ns)
+{
+    for (uint32_t i = 0; i < replica->config.count; i++) {
+        uint64_t id = id_at(&replica->config, i);
+        if (!raft_config_is(&replica->config, id, RAFT_VOTER | RAFT_OUTGOING))
+            continue;
+        uint32_t node = replica_raft_node(id);
+        if (node == replica->host->options.node)
+            return false;
+        const struct peer *peer = host_peer(replica->host, node);
+        if (!peer || peer->gone || !has_dropped(replica->host, peer, since_ns))
+            return false;
+    }
+    return replica->config.count > 0;
+}
+
 /* Whether this node has missed its own removal. It never decides so just after a start, because its
  * peers may not know yet that it was admitted. */
 static bool
@@ -305,7 +324,7 @@ is_forgotten(const struct replica *replica, uint64_t now_ns)
         others++;
         refused += has_dropped(replica->host, peer, now_ns - lonely_ns);
     }
-    return refused > others / 2;
+    return refused > others / 2 || (!joins && is_dropped_learner(replica, now_ns - lonely_ns));
 }
 
 void
