@@ -23,7 +23,7 @@ put_member(struct etcd_buffer *out, struct etcd_server *server, const struct ske
     snprintf(text, sizeof(text), "skein://%.63s", member->addr);
     etcd_put_bytes(out, PEER_URLS, etcd_text(text));
     if (skein_node_client_address(server->node, member->node, address) == 0) {
-        snprintf(text, sizeof(text), "%s://%s", server->scheme, address);
+        snprintf(text, sizeof(text), "%s://%s", server->has_tls ? "https" : "http", address);
         etcd_put_bytes(out, CLIENT_URLS, etcd_text(text));
     }
     etcd_put_number(out, IS_LEARNER, !member->votes);

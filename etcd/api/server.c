@@ -38,7 +38,7 @@ etcd_server_start(struct etcd_server *server, struct skein_node *node,
     static const struct etcd_meta unknown;
     *server = (struct etcd_server){.node = node, .limits = limits, .meta = &unknown};
     etcd_interests_init(&server->interests);
-    server->scheme = has_tls ? "https" : "http";
+    server->has_tls = has_tls;
     skein_scope_init(&server->scope);
     skein_mutex_init(&server->hashing);
     skein_mutex_init(&server->saving);

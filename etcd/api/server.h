@@ -22,7 +22,7 @@ struct etcd_limits {
 struct etcd_server {
     struct skein_node *node;
     const struct etcd_limits *limits;
-    const char *scheme; /* of the members' client URLs */
+    bool has_tls; /* on the client port */
     struct skein_scope scope;
     const struct etcd_meta *meta; /* for reports; zeros until the store was first read */
     int64_t answered_revision;    /* the newest in a reply to this node's writes */

@@ -2,6 +2,7 @@
 /* The HTTP server, and the transport for gRPC. */
 #include "etcd/port/port.h"
 
+#include "etcd/api/server.h"
 #include "skein/memory.h"
 
 #define SECOND_NS UINT64_C(1000000000)
@@ -56,6 +57,9 @@ etcd_port_read_metadata(struct etcd_call *call, struct skein_http_exchange *x,
         else if (strcmp(name, "hasleader") == 0 || strcmp(name, "grpc-metadata-hasleader") == 0)
             call->requires_leader = strcmp(fields[i].value, "true") == 0;
     }
+    /* Asking a plain socket would cost a system call. */
+    if (!call->server->has_tls)
+        return;
     skein_http_identity(x, identity);
     if (identity->kind == SKEIN_IDENTITY_CERTIFICATE)
         call->certificate_name = take_common_name(identity->name);

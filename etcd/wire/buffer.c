@@ -22,7 +22,7 @@ etcd_buffer_clear(struct etcd_buffer *buffer)
     buffer->count = 0;
 }
 
-static bool
+__attribute__((noinline)) static bool
 grow(struct etcd_buffer *buffer, size_t count)
 {
     if (buffer->failed || count > ETCD_BUFFER_BYTES_MAX - buffer->count)
@@ -135,22 +135,6 @@ size_t
 etcd_bytes_size(size_t count)
 {
     return count == 0 ? 0 : 1 + varint_size(count) + count;
-}
-
-bool
-etcd_take_varint(struct etcd_span *in, uint64_t *out_value)
-{
-    uint64_t value = 0;
-    for (size_t i = 0; i < in->count && i < 10; i++) {
-        value |= (uint64_t)(in->data[i] & 0x7f) << (7 * i);
-        if (in->data[i] < 0x80) {
-            in->data += i + 1;
-            in->count -= i + 1;
-            *out_value = value;
-            return true;
-        }
-    }
-    return false;
 }
 
 bool

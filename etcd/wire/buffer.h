@@ -69,7 +69,22 @@ size_t etcd_number_size(int64_t value);
 size_t etcd_bytes_size(size_t count);
 
 /* These take from the front of @in, and return false if it is malformed or too short. */
-bool etcd_take_varint(struct etcd_span *in, uint64_t *out_value);
+static inline bool
+etcd_take_varint(struct etcd_span *in, uint64_t *out_value)
+{
+    uint64_t value = 0;
+    for (size_t i = 0; i < in->count && i < 10; i++) {
+        value |= (uint64_t)(in->data[i] & 0x7f) << (7 * i);
+        if (in->data[i] < 0x80) {
+            in->data += i + 1;
+            in->count -= i + 1;
+            *out_value = value;
+            return true;
+        }
+    }
+    return false;
+}
+
 bool etcd_take_raw(struct etcd_span *in, uint64_t count, struct etcd_span *out_bytes);
 
 struct etcd_field {

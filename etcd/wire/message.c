@@ -3,7 +3,7 @@
 
 #include "skein/memory.h"
 
-#define BLOCK_SPARE_BYTES 2048
+#define BLOCK_SPARE_BYTES 512
 
 struct etcd_arena_block {
     struct etcd_arena_block *next;

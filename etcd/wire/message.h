@@ -19,7 +19,7 @@ struct etcd_arena {
     size_t free_bytes;
     struct etcd_arena_block *blocks;
     bool failed;
-    _Alignas(16) uint8_t first[1024];
+    _Alignas(16) uint8_t first[3072];
 };
 
 void etcd_arena_init(struct etcd_arena *arena);

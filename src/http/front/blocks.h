@@ -9,7 +9,7 @@
  * blocks that malloc keeps at hand, so a server keeps the freed ones itself. Zeroed is empty.
  */
 
-#define H2_BLOCK_CLASS_COUNT 8
+#define H2_BLOCK_CLASS_COUNT 32
 
 struct h2_blocks {
     struct h2_block *free[H2_BLOCK_CLASS_COUNT];
