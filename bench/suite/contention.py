@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from . import servers
 from .servers import GET, SET, Server, peers, shape
-from .session import CACHE, ROOT, Run, Session, Skipped, median, output, ratios, spread
+from .session import CACHE, ROOT, Run, Session, Skipped, estimate, mean, output, ratios
 
 RELEASE = "0.3.0"
 PACKAGES = ("bullmq@6.9.0", "ioredis@6.2.0")
@@ -60,9 +60,9 @@ def contention(session: Session) -> None:
     rows = session.table("load", "per second", "compared with", "per second", "ratio")
 
     def compare(what: str, other: str, measure: Callable[[bool], Run], floor: float, goal: float) -> None:
-        runs = session.turns(["own", "other"], lambda name: measure(name == "other"))
+        runs = session.precise_turns(["own", "other"], lambda name: measure(name == "other"))
         rates = ratios(runs["own"], runs["other"])
-        rows.append([what, median(runs["own"]), other, median(runs["other"]), spread(rates)])
+        rows.append([what, mean(runs["own"]), other, mean(runs["other"]), estimate(rates)])
         session.target(f"{what}, to {other}", rates, floor, goal)
 
     with partitioned(session, session.program("skein")) as ours, partitioned(session, release) as old:
@@ -86,9 +86,9 @@ def read_paths(session: Session) -> None:
 
     def compare(what: str, own: Server, other_name: str, other: Server, words: tuple[str, ...], goal: float) -> None:
         setups = {"own": own, "other": other}
-        runs = session.turns(list(setups), lambda name: setups[name].load(*words, *shape(50, 16)))
+        runs = session.precise_turns(list(setups), lambda name: setups[name].load(*words, *shape(50, 16)))
         rates = ratios(runs["own"], runs["other"])
-        rows.append([what, median(runs["own"]), other_name, median(runs["other"]), spread(rates)])
+        rows.append([what, mean(runs["own"]), other_name, mean(runs["other"]), estimate(rates)])
         session.target(f"{what}, to {other_name}", rates, None, goal)
 
     with servers.skein(session, 3) as whole:
