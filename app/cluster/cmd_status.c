@@ -51,8 +51,8 @@ static const struct flags_command status_command = {
     .summary = "show the state of each node, and the cluster's health",
     .details =
         "CURRENT counts the node's replicas that have every acknowledged write, of all that it\n"
-        "should have, and LAG the log entries that the others lack.\n\nExit status: 0 a node "
-        "leads; 1 no node leads, none answers, some keys are\n"
+        "should have, and LAG the log entries that the others lack.\n\nExit status: 0 a listed "
+        "node leads; 1 none leads, none answers, some keys are\n"
         "unavailable, or the nodes belong to different clusters.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),

@@ -107,9 +107,9 @@ ssize_t skein_socket_release(int handle, void *data, size_t count) SKEIN_MUST_CH
  *         rc = skein_socket_shutdown(to);
  *
  * Splicing saves CPU from about 256 KiB per message. It gains little up to 64 KiB, and short
- * messages cost more than a receive and a send (docs/performance.md). A @count of SIZE_MAX forwards
- * whatever has arrived, and bytes beyond @count can still be received normally. After any error
- * except -SKEIN_ETIMEDOUT, bytes may have been lost, so close both sockets.
+ * messages cost more than a receive and a send (docs/performance-details.md). A @count of SIZE_MAX
+ * forwards whatever has arrived, and bytes beyond @count can still be received normally. After any
+ * error except -SKEIN_ETIMEDOUT, bytes may have been lost, so close both sockets.
  * **Returns** the number of bytes forwarded; 0 at the end of @from; -SKEIN_ETIMEDOUT if nothing
  * arrived; -EPIPE if @to is closed or did not accept everything by the deadline; -EBUSY if another
  * fiber is receiving from @from.
