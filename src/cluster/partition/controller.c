@@ -110,6 +110,18 @@ follow_roster(struct partition_map *map, const struct replica *root)
     return follow_votes(map, root) || changed;
 }
 
+bool
+controller_lags(const struct partition_map *map, const struct replica *root)
+{
+    struct wire_writer out = {0};
+    partition_map_encode(&out, map);
+    struct partition_map *copy = partition_map_decode(bytes_borrow(out.data, out.count));
+    bool lags = copy && follow_roster(copy, root);
+    partition_map_unref(copy);
+    wire_writer_deinit(&out);
+    return lags;
+}
+
 struct partition_map *
 controller_first_map(struct partition_host *host)
 {

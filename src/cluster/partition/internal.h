@@ -214,6 +214,8 @@ void controller_heard(struct partition_host *host, uint32_t node, struct wire_re
 void controller_close(struct partition_host *host);
 /* controller_objects - the fence_guard of a host's root. */
 bool controller_objects(struct fence_guard *guard, const struct roster *wanted, char out_why[512]);
+/* controller_lags - whether @map differs from @root about the members or their votes. */
+bool controller_lags(const struct partition_map *map, const struct replica *root);
 /* controller_first_map - what a cluster without a map begins with. */
 struct partition_map *controller_first_map(struct partition_host *host);
 

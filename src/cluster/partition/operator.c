@@ -14,6 +14,8 @@
 #define RECOVER_NS (5 * PARTITION_SECOND)
 /* An operator should hear soon that a member is down or too old, whatever the nodes' timeout. */
 #define ORDER_NS (5 * PARTITION_SECOND)
+#define MEMBERS_NS (3 * PARTITION_SECOND)
+#define MEMBERS_POLL_NS (PARTITION_SECOND / 50)
 #define NO_MAP "the cluster is not partitioned; skein cluster rebalance partitions it"
 
 static int
@@ -21,6 +23,19 @@ refuse(char out_why[512], const char *why)
 {
     snprintf(out_why, 512, "%s", why);
     return -SKEIN_EREFUSED;
+}
+
+/* The map follows a change of members a moment after that is done, and a script's next command must
+ * not be judged by the former members. Without a leader this gives up, and the command says why. */
+static void
+await_members(struct partition_shard *shard, uint64_t deadline_ns)
+{
+    const struct replica *root = shard->host->options.root;
+    if (deadline_ns > skein_deadline_in(MEMBERS_NS))
+        deadline_ns = skein_deadline_in(MEMBERS_NS);
+    while (root && shard->map && controller_lags(shard->map, root))
+        if (skein_now_ns() >= deadline_ns || skein_sleep(skein_deadline_in(MEMBERS_POLL_NS)) < 0)
+            return;
 }
 
 /* Any update would create a map, and only a rebalance may. */
@@ -48,6 +63,7 @@ partition_order(struct partition_shard *shard, const struct partition_order *ord
 {
     if (!shard)
         return refuse(out_why, "this node runs without partitions");
+    await_members(shard, deadline_ns);
     if (deadline_ns > skein_deadline_in(ORDER_NS))
         deadline_ns = skein_deadline_in(ORDER_NS);
     int rc = order->kind == PARTITION_ORDER_REBALANCE
@@ -90,6 +106,8 @@ partition_steer_leaders(struct partition_shard *shard, uint32_t node, bool leads
                         uint64_t deadline_ns)
 {
     struct steering steering = {.shard = shard, .node = node, .leads = leads};
+    if (leads && shard)
+        await_members(shard, deadline_ns);
     if (leads && shard && shard->map && partition_map_node(shard->map, node) &&
         !partition_node_is_up(shard, node) && !mesh_connected(shard, node))
         return -SKEIN_EREFUSED;
@@ -215,6 +233,8 @@ int
 partition_check_members(struct partition_shard *shard, const struct replica_change *change,
                         char out_why[512])
 {
+    if (shard && !change->force)
+        await_members(shard, UINT64_MAX);
     const struct partition_map *map = shard ? shard->map : NULL;
     for (uint32_t i = 0; map && i < change->peer_count; i++) {
         const struct partition_node *node = partition_map_node(map, change->peers[i].node);

@@ -104,6 +104,44 @@ PARTITION_SCENARIO(remove_a_holder, {3}, SKEIN_PARTITION_RANGES)
     EXPECT(has_rebalanced);
 }
 
+static void
+change_and_wait(struct partition_shard *shard, struct replica_change change)
+{
+    struct replica_change_status status;
+    uint64_t id;
+    EXPECT(replica_change_begin(shard->host->options.root, &change, &id, t.why) == 0);
+    do {
+        sleep_ms(1);
+        replica_change_status(shard->host->options.root, &status);
+    } while (status.state == REPLICA_CHANGE_RUNNING);
+    EXPECT(status.state == REPLICA_CHANGE_DONE);
+}
+
+static void
+swap_votes(struct skein_partitions *node)
+{
+    struct partition_shard *shard = partition_api_shard(node);
+    uint32_t first = 1 + shard->node % ROOT_COUNT, second = 1 + first % ROOT_COUNT;
+    const struct replica_change demotion = {REPLICA_DEMOTE, {{.node = second}}, 1};
+    const struct partition_order order = {PARTITION_ORDER_DRAIN, .peer.node = second};
+    for (uint32_t round = 0; round < 2; round++) {
+        change_and_wait(
+            shard, (struct replica_change){REPLICA_DEMOTE, {{.node = first}}, 1, .force = true});
+        EXPECT_REFUSED(partition_check_members(shard, &demotion, t.why), "no other node can take");
+        change_and_wait(
+            shard, (struct replica_change){REPLICA_PROMOTE, {{.node = first}}, 1, .force = true});
+        EXPECT_IS(round == 0 ? partition_check_members(shard, &demotion, t.why)
+                             : partition_order(shard, &order, soon(), t.why),
+                  0);
+    }
+}
+
+PARTITION_SCENARIO(next_command_sees_the_new_members, {2, .partition_count = 3})
+{
+    (void)settle(ROOT_COUNT);
+    (void)run_on(root_leader(), swap_votes);
+}
+
 /* ---- map status ---- */
 
 static bool
