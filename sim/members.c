@@ -20,6 +20,8 @@
 
 #define TURN_NS (100 * SIM_MS)
 #define ANSWER_NS (500 * SIM_MS)
+/* The leader checks the replicas first, so an unanswered request may begin this much later. */
+#define LATE_NS (4 * SIM_SECOND)
 /* A change that does not come on is left alone after so long. */
 #define PATIENCE_NS (20 * SIM_SECOND)
 
@@ -28,7 +30,7 @@ struct sim_members {
     bool active; /* a change is wanted */
     bool begun;  /* by some leader */
     struct replica_change change;
-    uint64_t wanted_ns, next_ns;
+    uint64_t wanted_ns, next_ns, unanswered_until_ns;
     uint64_t id; /* at the node that carries it out */
     struct sim_node *leader;
     struct raft_config config; /* in force at the leader that was heard last */
@@ -168,6 +170,8 @@ ask(struct sim_cluster *cluster, const struct sim_node *node, char out[128])
         return;
     if (kv_client_call(client, &reply, deadline_ns, 2 + change->peer_count, argv) == 0)
         snprintf(out, 128, "%.*s", (int)reply.text.count, (const char *)reply.text.data);
+    else
+        cluster->members->unanswered_until_ns = cluster->world.now_ns + LATE_NS;
     kv_reply_deinit(&reply);
     kv_client_close(client);
 }
@@ -266,7 +270,8 @@ sim_members_close(struct sim_cluster *cluster)
 bool
 sim_members_settled(const struct sim_cluster *cluster)
 {
-    return !cluster->members || !cluster->members->active;
+    const struct sim_members *members = cluster->members;
+    return !members || (!members->active && cluster->world.now_ns >= members->unanswered_until_ns);
 }
 
 /* The voters of @config, each by a draw, without the leader. */
