@@ -233,7 +233,7 @@ int
 partition_check_members(struct partition_shard *shard, const struct replica_change *change,
                         char out_why[512])
 {
-    if (shard && !change->force)
+    if (shard && change->kind == REPLICA_DEMOTE && !change->force)
         await_members(shard, UINT64_MAX);
     const struct partition_map *map = shard ? shard->map : NULL;
     for (uint32_t i = 0; map && i < change->peer_count; i++) {
