@@ -94,8 +94,8 @@ struct replica_resolver_ops {
                                      unsigned flags, struct wire_writer *out);
     /* gave_up - the last query needs long_ms. Its reply is dropped, and it is made again. */
     bool (*gave_up)(void *machine);
-    /* original_checksum - if @command is a replacement made in a session, get the CRC-32C of
-     * the original behind its head_bytes. Sessions recognize a retry by it. */
+    /* original_checksum - get the checksum by which sessions recognize a retry of @command; for a
+     * replacement, that of the original. If false, it is the CRC-32C behind head_bytes. */
     bool (*original_checksum)(struct bytes command, uint32_t *out_checksum);
 };
 

@@ -2,6 +2,7 @@
 #include "kv/command/batch.h"
 
 #include "base/copy.h"
+#include "base/crc32c.h"
 #include "kv/command/command.h"
 #include "kv/command/edition.h"
 #include "skein/error.h"
@@ -268,4 +269,48 @@ kv_batch_next(struct kv_batch_reader *reader, struct kv_arg **argv, size_t *argv
         reader->context.rules = end[-1];
     *out_argc = argc - has_rules;
     return 0;
+}
+
+bool
+kv_batch_has_rules(struct bytes batch)
+{
+    return batch.count >= HEADER_BYTES + 4 &&
+           (wire_load(batch.data + HEADER_BYTES, 4) >> CONTEXT_SHIFT & CONTEXT_RULES);
+}
+
+/* The checksum of the batch that kv_batch_add_in would have made for a user without rules. */
+static bool
+checksum_without_rules(struct bytes batch, uint32_t *out_checksum)
+{
+    struct kv_batch_reader reader;
+    struct kv_arg *argv = NULL;
+    size_t capacity = 0;
+    uint32_t argc;
+    bool is_valid = kv_batch_open(&reader, batch) == 0 && reader.left == 1 &&
+                    kv_batch_next(&reader, &argv, &capacity, &argc) == 0;
+    if (is_valid) {
+        const struct kv_context *context = &reader.context;
+        bool resp3 =
+            context->resp3 && (context->db || kv_edition_of(argv, argc) >= KV_EDITION_TYPES);
+        uint8_t head[8];
+        wire_store(head, 1, 4);
+        wire_store(head + 4, argc | (context->db | (resp3 ? CONTEXT_RESP3 : 0)) << CONTEXT_SHIFT,
+                   4);
+        *out_checksum = crc32c(0, head, sizeof head);
+        for (uint32_t i = 0; i < argc; i++) /* each follows its length */
+            *out_checksum = crc32c(*out_checksum, argv[i].data - 4, 4 + argv[i].count);
+    }
+    mem_free(argv);
+    return is_valid;
+}
+
+uint32_t
+kv_batch_checksum(struct bytes batch)
+{
+    uint32_t checksum;
+    skein_assert(batch.count >= HEADER_BYTES);
+    if (batch.data[0] >= KV_EDITION_REDIS_8 && kv_batch_has_rules(batch) &&
+        checksum_without_rules(batch, &checksum))
+        return checksum;
+    return crc32c(0, batch.data + COUNT_OFFSET, batch.count - COUNT_OFFSET);
 }

@@ -69,6 +69,11 @@ struct kv_context {
 /* kv_batch_add_in - add a client's command. A database other than 0 needs KV_EDITION_TYPES. */
 void kv_batch_add_in(struct wire_writer *out, const struct kv_context *context,
                      const struct kv_arg *argv, uint32_t argc);
+/* kv_batch_has_rules - whether the first command carries its user's rules. */
+bool kv_batch_has_rules(struct bytes batch);
+/* kv_batch_checksum - by which a session recognizes a retry of @batch. It leaves out what may
+ * change between two attempts: the node's limits and, from edition 6 on, the user's rules. */
+uint32_t kv_batch_checksum(struct bytes batch);
 /* kv_batch_share_texts - in the last command, which begins at @command_at, replace a script's text
  * and the user's rules by references to earlier copies. @texts is empty for a new batch, and
  * remembers those. */

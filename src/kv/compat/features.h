@@ -26,6 +26,7 @@ enum kv_feature {
     KV_FEATURE_USERS = KV_EDITION_USERS,
     /* 0.4.0 */
     KV_FEATURE_FANOUT = KV_EDITION_REDIS_8,          /* kv/server/fanout.h */
+    KV_FEATURE_RETRY_RULES = KV_EDITION_REDIS_8,     /* kv_batch_checksum ignores rules */
     KV_FEATURE_SCRIPT_SHORTAGE = KV_EDITION_REDIS_8, /* a script carries an enum kv_lack */
     KV_FEATURE_TXN_TIME = KV_EDITION_TXN_TIME,       /* and groups of transactions */
 };
@@ -43,6 +44,11 @@ bool kv_replica_has(const struct replica *replica, enum kv_feature feature);
 bool kv_compat_skips_fanout(const struct kv_server *server);
 /* kv_compat_sync_users - root_access_sync, also with members that have no users. Suspends. */
 int kv_compat_sync_users(struct kv_server *server, struct root_access *root, uint64_t deadline_ns);
+
+/* kv_compat_session_form - give a session's @batch its first (0) or its next form, or return false
+ * if it has no more. The checksum of 0.3.0 covers the user's rules, and the retry of a write may
+ * come on the other side of the upgrade. Suspends. */
+bool kv_compat_session_form(struct kv_conn *conn, struct wire_writer *batch, uint32_t form);
 
 /* kv_compat_start_versions - unless @part is known to record key versions, make @batch one that
  * starts them, and return true. The batch must then go through the log. */

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The leader runs scripts on a fork of the machine, and replaces each by its effects (scripting.h,
  * replica/propose/resolve.h). */
-#include "base/crc32c.h"
 #include "base/mem.h"
 #include "kv/machine/long_work.h"
 #include "kv/machine/machine_internal.h"
@@ -212,10 +211,7 @@ resolve(void *opaque, const struct replica_command *command, unsigned flags,
         kv_batch_begin(&fork->batch, &reader.limits);
         fork->machine.replacement_edition = kv_script_edition(reader.edition, command->edition);
         kv_batch_require(&fork->batch, fork->machine.replacement_edition);
-        fork->checksum =
-            flags & REPLICA_RESOLVE_IN_SESSION
-                ? crc32c(0, batch.data + KV_BATCH_LIMITS_BYTES, batch.count - KV_BATCH_LIMITS_BYTES)
-                : 0;
+        fork->checksum = flags & REPLICA_RESOLVE_IN_SESSION ? kv_batch_checksum(batch) : 0;
     }
     /* The other commands run on the fork too. */
     uint64_t expected_ms = kv_machine_expected_ms(&fork->machine, &batch, 1);
@@ -264,8 +260,9 @@ original_checksum(struct bytes batch, uint32_t *out_checksum)
     wire_get_u32(in); /* argc */
     if (wire_get_u32(in) != 1 || wire_get_u8(in) != KV_INTERNAL_EFFECTS ||
         wire_get_u32(in) != KV_EFFECTS_HEAD_BYTES)
-        return false;
-    *out_checksum = wire_get_u32(in);
+        *out_checksum = kv_batch_checksum(batch);
+    else
+        *out_checksum = wire_get_u32(in);
     return true;
 }
 

@@ -66,3 +66,21 @@ kv_compat_skips_fanout(const struct kv_server *server)
     return kv_server_edition(server) == KV_EDITION_FIELDS ||
            !kv_server_edition_comes(server, KV_FEATURE_FANOUT);
 }
+
+bool
+kv_compat_session_form(struct kv_conn *conn, struct wire_writer *batch, uint32_t form)
+{
+    if (form > 1 || !kv_batch_has_rules(bytes_borrow(batch->data, batch->count)))
+        return form == 0;
+    if (form == 1 && batch->data[0] != KV_EDITION_USERS) {
+        kv_batch_set_edition(batch, KV_EDITION_USERS);
+        return true;
+    }
+    /* A node that has just started may not know the edition that the first attempt used. */
+    uint64_t deadline_ns = skein_deadline_in(conn->server->options.command_timeout_ns);
+    if (form == 0 ? !kv_server_has(conn->server, KV_FEATURE_RETRY_RULES)
+                  : !kv_server_await(conn->server, KV_FEATURE_RETRY_RULES, deadline_ns))
+        return form == 0;
+    kv_batch_require(batch, KV_FEATURE_RETRY_RULES);
+    return true;
+}

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "cluster/partition/node.h"
+#include "kv/compat/features.h"
 #include "kv/command/command.h"
 #include "kv/machine/txn_commands.h"
 #include "kv/server/conn.h"
@@ -128,6 +129,30 @@ find_write(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc)
     return NULL;
 }
 
+/* Submits @batch to its partition or, if it needs several and @may_span, as a transaction. */
+static int
+submit_batch(struct kv_conn *conn, struct kv_slots slots, bool may_span,
+             const struct wire_writer *batch, struct replica_call *call)
+{
+    struct kv_server *server = conn->server;
+    int rc = -SKEIN_EBUSY;
+    uint64_t begun_ns = skein_now_ns();
+    call->command = bytes_copy(batch->data, batch->count);
+    server->clients.waiting_count++;
+    if (!kv_server_is_congested(server))
+        rc = kv_submit(server, slots, call, deadline(conn));
+    if ((rc == -SKEIN_EMOVED && may_span) || (rc == 0 && kv_reply_is_elsewhere(call->reply))) {
+        bytes_unref(&call->reply);
+        rc = kv_txn_submit(conn, call, deadline(conn));
+    } else if (call->status < 0) {
+        kv_txn_explain(conn, call, begun_ns);
+        rc = call->status;
+    }
+    server->clients.waiting_count--;
+    bytes_unref(&call->command);
+    return rc;
+}
+
 /* The write, as a batch of its own. False, without a reply, if it is for several partitions and
  * cannot be a transaction. */
 static bool
@@ -136,30 +161,22 @@ submit_once(struct kv_conn *conn, struct kv_slots slots, uint64_t id, uint64_t s
 {
     struct kv_server *server = conn->server;
     struct wire_writer out = {0};
-    bool is_scatter = kv_data_command_find(argv[0])->scatter != KV_SCATTER_REFUSED;
-    int rc = -SKEIN_EBUSY;
+    bool may_span =
+        !conn->redirect.is_wanted || kv_data_command_find(argv[0])->scatter != KV_SCATTER_REFUSED;
     uint64_t begun_ns = skein_now_ns();
     kv_batch_begin(&out, &server->options.limits);
     struct kv_context context = kv_conn_context(conn);
     kv_batch_add_in(&out, &context, argv, argc);
-    struct replica_call call = {.kind = REPLICA_WRITE,
-                                .session = id,
-                                .sequence = sequence,
-                                .command = bytes_copy(out.data, out.count)};
-    wire_writer_deinit(&out);
-    server->clients.waiting_count++;
-    if (!kv_server_is_congested(server))
-        rc = kv_submit(server, slots, &call, deadline(conn));
-    if ((rc == -SKEIN_EMOVED && (!conn->redirect.is_wanted || is_scatter)) ||
-        (rc == 0 && kv_reply_is_elsewhere(call.reply))) {
-        bytes_unref(&call.reply);
-        rc = kv_txn_submit(conn, &call, deadline(conn));
-    } else if (call.status < 0) {
-        kv_txn_explain(conn, &call, begun_ns);
-        rc = call.status;
+    const struct replica_call blank = {.kind = REPLICA_WRITE, .session = id, .sequence = sequence};
+    struct replica_call call = blank;
+    int rc = -SKEIN_EINVALID;
+    /* A sequence that is taken applies nothing, so trying the other form is safe. */
+    for (uint32_t form = 0; rc == -SKEIN_EINVALID && kv_compat_session_form(conn, &out, form);
+         form++) {
+        call = blank;
+        rc = submit_batch(conn, slots, may_span, &out, &call);
     }
-    server->clients.waiting_count--;
-    bytes_unref(&call.command);
+    wire_writer_deinit(&out);
     if (rc == -SKEIN_EMOVED)
         return false;
     kv_server_metrics_batch(server, true, skein_now_ns() - begun_ns);

@@ -4,7 +4,6 @@
  * keyspace, and the partitions get only the resulting changes. The commands may see inconsistent
  * values and may run several times, so their replies, events and messages all wait for the commit.
  */
-#include "base/crc32c.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "kv/command/edition.h"
@@ -572,9 +571,7 @@ kv_attempt_execute(struct kv_attempt *attempt)
         return rc < 0 ? -SKEIN_EBUSY : run.status;
     if (call->session)
         txn_once(run.home->txn,
-                 &(struct txn_once){call->session, call->sequence,
-                                    crc32c(0, call->command.data + KV_BATCH_LIMITS_BYTES,
-                                           call->command.count - KV_BATCH_LIMITS_BYTES),
+                 &(struct txn_once){call->session, call->sequence, kv_batch_checksum(call->command),
                                     txn_view(&attempt->request->reply)});
     return kv_attempt_finish(attempt);
 }
