@@ -97,10 +97,12 @@ static const struct page pages[] = {
     {"snapshot",
      "  $ skein snapshot save today.snap\n"
      "  $ skein snapshot verify today.snap\n"
-     "  $ skein snapshot restore today.snap --data node-1\n",
+     "  $ skein snapshot restore today.snap --data node-1\n"
+     "  $ skein snapshot load today.snap --match 'user:*' --keep --dry-run\n",
      {COMMON(CONNECT, {"data", "restore: the new node's data directory"},
              {"replace", "load: accept a cluster that has keys"}),
-      SECTIONS({"Restoring", "node cluster groups reset-clock without-keys"})}},
+      SECTIONS({"Restoring", "node cluster groups reset-clock without-keys"},
+               {"Loading", "match db keep replace dry-run"})}},
     {"follow",
      "  $ skein follow --source redis://old:6379 --connect db1:7001\n",
      {COMMON({"source", "the Redis or Valkey to copy"}, {"connect", "the nodes to write to"},

@@ -20,7 +20,8 @@ app_sources += files('setup/cmd_completion.c', 'setup/cmd_config.c', 'setup/cmd_
   'setup/cmd_key.c', 'setup/cmd_version.c')
 app_sources += files('sim/cmd_check_history.c', 'sim/cmd_sim.c')
 app_sources += files('snapshot/cmd_snapshot.c', 'snapshot/fit.c', 'snapshot/load.c',
-  'snapshot/origin.c', 'snapshot/pipe.c', 'snapshot/rdb.c')
+  'snapshot/merge.c', 'snapshot/origin.c', 'snapshot/pipe.c', 'snapshot/pipeline.c',
+  'snapshot/rdb.c')
 app_version = vcs_tag(command: ['git', 'rev-parse', '--short=12', 'HEAD'],
   input: 'version.h.in', output: 'version.h', fallback: 'unknown revision')
 app_args = ['-DSKEIN_VERSION="@0@"'.format(meson.project_version())]

@@ -100,17 +100,18 @@ read_snapshot(struct follow *follow, struct follow_source *source, int file, boo
 {
     char path[32], why[512] = "";
     struct kv_import import = {0};
+    struct snapshot_changes changes;
     const struct backup_progress progress = {show_progress, follow};
     const struct rdb_module_skipper skipper = {follow_leave_out, follow};
     const struct snapshot_load job = {.path = path,
                                       .nodes = &follow->options->nodes,
                                       .timeout_ns = follow->options->timeout_ns,
-                                      .replace = true,
+                                      .existing = SNAPSHOT_REPLACE,
                                       .progress = &progress,
                                       .skipper = follow->options->skip_modules ? &skipper : NULL};
     snprintf(path, sizeof path, "/proc/self/fd/%d", file);
     int rc =
-        loads ? snapshot_load(&job, &import, why)
+        loads ? snapshot_load(&job, &import, &changes, why)
               : snapshot_check_rdb(path, 1, &progress, snapshot_quiet_skipper(&job), &import, why);
     /* A replica relays its master's stream, and so cannot begin it with a SELECT. */
     source->position.db = import.stream_db;

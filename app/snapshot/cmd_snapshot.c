@@ -47,6 +47,9 @@ struct snapshot_options {
     const char *data_dir, *cluster_name;
     uint32_t node, group_count;
     bool json, reset_clock, without_keys, replace, stale, skip_modules;
+    const char *pattern;
+    uint32_t db; /* KV_DB_COUNT: all */
+    bool keep, dry_run;
     const char *path;
     bool is_temporary; /* save: `path` is the temporary file for standard output */
     int (*action)(const struct snapshot_options *options);
@@ -79,6 +82,14 @@ static const struct flags_row rows[] = {
     {"replace", NULL, NULL,
      "load: accept a cluster that has keys, and overwrite those in the file.", flags_parse_switch,
      FLAGS_FIELD(struct snapshot_options, replace)},
+    {"keep", NULL, NULL, "load: accept a cluster that has keys, and add only those that it lacks.",
+     flags_parse_switch, FLAGS_FIELD(struct snapshot_options, keep)},
+    {"match", "PATTERN", NULL, "load: take only the keys that match, as in KEYS, and no functions.",
+     flags_parse_text, FLAGS_FIELD(struct snapshot_options, pattern)},
+    {"db", "N", NULL, "load: take only the keys of this database, and no functions.",
+     flags_parse_number, FLAGS_FIELD(struct snapshot_options, db), 0, KV_DB_COUNT - 1},
+    {"dry-run", NULL, NULL, "load: count what would change, and write nothing.", flags_parse_switch,
+     FLAGS_FIELD(struct snapshot_options, dry_run)},
     {"skip-modules", NULL, NULL,
      "verify, restore, load: leave out the data of Redis modules in an RDB file, and list it.",
      flags_parse_switch, FLAGS_FIELD(struct snapshot_options, skip_modules)},
@@ -580,8 +591,19 @@ load(const struct snapshot_options *options)
     struct kv_import import = {0};
     struct progress progress = progress_begin();
     struct backup_progress report = {show_progress, &progress};
-    const struct snapshot_load job = {options->path,    &options->nodes, options->timeout_ns,
-                                      options->replace, &report,         skipper_of(options)};
+    struct snapshot_load job = {.path = options->path,
+                                .nodes = &options->nodes,
+                                .timeout_ns = options->timeout_ns,
+                                .existing = options->keep ? SNAPSHOT_KEEP : SNAPSHOT_REFUSE,
+                                .progress = &report,
+                                .skipper = skipper_of(options),
+                                .pattern = options->pattern,
+                                .has_db = options->db < KV_DB_COUNT,
+                                .db = (uint8_t)options->db,
+                                .is_dry_run = options->dry_run};
+    if (options->replace)
+        job.existing = SNAPSHOT_REPLACE;
+    struct snapshot_changes changes;
     char why[512] = "";
     enum snapshot_kind kind = snapshot_origin(options->path).kind;
     if (kind == SNAPSHOT_SERVICE || kind == SNAPSHOT_OTHER)
@@ -589,9 +611,11 @@ load(const struct snapshot_options *options)
                       "load writes keys to the store, and this is the backup of another state "
                       "machine; use skein snapshot restore",
                       "");
-    int rc = snapshot_load(&job, &import, why);
+    int rc = snapshot_load(&job, &import, &changes, why);
     progress_end(&progress);
-    if (rc == 0)
+    if (rc == 0 && snapshot_looks_up(&job))
+        snapshot_print_changes(&job, &import, &changes, options->json);
+    else if (rc == 0)
         snapshot_print_rdb(&import, options->json);
     kv_import_close(&import);
     return rc < 0 ? failed(rc, why, "nothing was loaded") : 0;
@@ -655,6 +679,21 @@ run_reader(struct snapshot_options *options)
     return status;
 }
 
+/* A restore that ignored --dry-run or --match would do much more than was asked. */
+static bool
+load_flags_fit(const struct snapshot_options *options)
+{
+    bool has_load_flag =
+        options->keep || options->dry_run || options->pattern || options->db < KV_DB_COUNT;
+    if (has_load_flag && options->action != load)
+        fprintf(stderr, "skein snapshot: --match, --db, --keep and --dry-run are only for load\n");
+    else if (options->keep && options->replace)
+        fprintf(stderr, "skein snapshot: give either --keep or --replace\n");
+    else
+        return true;
+    return false;
+}
+
 int
 cmd_snapshot(int argc, char **argv)
 {
@@ -662,7 +701,7 @@ cmd_snapshot(int argc, char **argv)
         const char *name;
         int (*action)(const struct snapshot_options *options);
     } actions[] = {{"save", save}, {"verify", verify}, {"restore", restore}, {"load", load}};
-    struct snapshot_options options = {0};
+    struct snapshot_options options = {.db = KV_DB_COUNT};
     char **arguments;
     int count;
     enum flags_outcome outcome =
@@ -678,5 +717,7 @@ cmd_snapshot(int argc, char **argv)
                 options.action ? "restore needs --data DIR" : "save, verify, restore or load FILE");
         return FLAGS_EXIT_USAGE;
     }
+    if (!load_flags_fit(&options))
+        return FLAGS_EXIT_USAGE;
     return options.action == save ? run_save(&options) : run_reader(&options);
 }

@@ -6,7 +6,6 @@
 
 #include "app/snapshot/rdb.h"
 #include "base/escape.h"
-#include "kv/backup/checkpoint_scan.h"
 #include "kv/backup/commands.h"
 #include "kv/machine/tree.h"
 #include "skein/error.h"
@@ -28,6 +27,7 @@ struct room {
 struct fitting {
     struct kv_import_visitor visitor;
     struct kv_command_sink sink;
+    const struct snapshot_load *load;
     struct room room;
     uint64_t memory_bytes;                  /* of the keys so far */
     uint64_t argument_bytes, command_bytes; /* the longest for the current key */
@@ -145,6 +145,8 @@ check_key(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_ar
 {
     struct fitting *fitting = BASE_CONTAINER_OF(visitor, struct fitting, visitor);
     const struct room *room = &fitting->room;
+    if (!snapshot_selects(fitting->load, keys->db, key))
+        return !skein_cancelled();
     uint64_t value_bytes = measure_key(fitting, keys, key);
     fitting->memory_bytes += memory_of(keys, key);
     if (key.count > room->key_bytes)
@@ -168,12 +170,10 @@ snapshot_check_fit(const struct snapshot_load *load, char out_why[512])
     struct fitting fitting = {
         .visitor = {check_key, .yield = snapshot_yield, .skipper = snapshot_quiet_skipper(load)},
         .sink = {measure},
+        .load = load,
         .room = ask_nodes(load)};
     struct kv_import import = {0};
-    int rc = snapshot_is_rdb(load->path)
-                 ? snapshot_read_rdb(load->path, 1, &fitting.visitor, &import, out_why)
-                 : kv_checkpoint_scan(&import, load->path, skein_wall_ns() / 1000000,
-                                      &fitting.visitor, out_why);
+    int rc = snapshot_scan(load->path, &fitting.visitor, &import, out_why);
     kv_import_close(&import);
     if (!fitting.why[0])
         return rc;

@@ -1,270 +1,201 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* skein snapshot load: the content of a backup as pipelined commands, for any node of a running
  * cluster. Of an RDB file, this program holds no more than one key or one batch at a time. */
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
-#include "app/snapshot/rdb.h"
-#include "base/link_window.h"
-#include "base/mem.h"
+#include "app/snapshot/merge.h"
 #include "kv/backup/checkpoint_scan.h"
-#include "kv/backup/commands.h"
+#include "kv/command/glob.h"
 #include "skein/error.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 
-#define BATCH_BYTES_MIN ((size_t)512 << 10)
-#define BATCH_BYTES_MAX ((size_t)4 << 20)
-/* A command fills at least this much of a batch, which bounds their number. */
-#define COMMAND_BYTES_MIN 512u
-#define PAUSE_NS UINT64_C(200000000)
-
-#define ARG(literal)                                    \
-    {                                                   \
-        (const uint8_t *)(literal), sizeof(literal) - 1 \
-    }
-
+/* One pass over the file. */
 struct loader {
     struct kv_import_visitor visitor;
-    struct kv_command_sink sink;
     const struct snapshot_load *load;
     uint64_t file_bytes;
-    struct kv_client *client; /* NULL: not connected */
-    uint32_t node;            /* in load->nodes */
-    /* The commands that are not acknowledged: for each u32 argc, and u32 bytes and the bytes of
-     * each argument. They are all for one database. */
-    struct wire_writer batch;
-    uint32_t command_count;
-    struct link_window window;
-    uint8_t db;
-    bool repeatable;
-    bool asks; /* the cluster redirects its clients, unless each command follows ASKING */
-    struct kv_arg *argv;
-    size_t argv_capacity;
-    uint64_t give_up_ns; /* 0 unless the last attempt failed */
-    int failure;         /* -SKEIN_EAGAIN if another attempt may succeed */
-    char why[300];
+    struct merge merge; /* its pipeline also serves a load without look-ups */
+};
+
+struct pipeline_sink {
+    struct kv_command_sink sink;
+    struct pipeline *pipeline;
 };
 
 static bool
-has_code(struct bytes error, const char *code)
+has_selection(const struct snapshot_load *load)
 {
-    return error.count >= strlen(code) && memcmp(error.data, code, strlen(code)) == 0;
+    return load->pattern || load->has_db;
 }
 
-static int
-lost(struct loader *loader, int rc)
+bool
+snapshot_looks_up(const struct snapshot_load *load)
 {
-    snprintf(loader->why, sizeof loader->why, "no node answers at --connect (%s)",
-             skein_error_text(rc));
-    return nodes_denied() || skein_cancelled() ? rc : -SKEIN_EAGAIN;
+    return has_selection(load) || load->existing == SNAPSHOT_KEEP || load->is_dry_run;
 }
 
-static int
-connect_if_needed(struct loader *loader)
+bool
+snapshot_selects(const struct snapshot_load *load, uint8_t db, struct kv_arg key)
 {
-    const struct nodes *nodes = loader->load->nodes;
-    struct skein_stream *stream;
-    if (loader->client)
-        return 0;
-    int rc = nodes_open_stream(&stream, &nodes->list[loader->node % nodes->count],
-                               skein_deadline_in(loader->load->timeout_ns / nodes->count));
-    if (rc < 0)
-        return lost(loader, rc);
-    loader->client = kv_client_open(stream);
-    return 0;
+    if (load->has_db && db != load->db)
+        return false;
+    return !load->pattern ||
+           kv_glob_match(load->pattern, strlen(load->pattern), key.data, key.count);
 }
 
-/* Awaits all replies also after an error, so that no command overtakes its own repetition. */
-static int
-receive_all(struct loader *loader, uint32_t count, int64_t *out_sum)
+int
+snapshot_scan(const char *path, struct kv_import_visitor *visitor, struct kv_import *import,
+              char out_why[512])
 {
-    int verdict = 0;
-    *out_sum = 0;
-    for (uint32_t i = 0; i < count; i++) {
-        struct kv_reply reply;
-        int rc =
-            kv_client_receive(loader->client, &reply, skein_deadline_in(loader->load->timeout_ns));
-        if (rc < 0)
-            return verdict ? verdict : lost(loader, rc);
-        if (reply.type == KV_REPLY_ERROR && verdict == 0) {
-            snprintf(loader->why, sizeof loader->why, "the node answers: %.*s",
-                     (int)reply.text.count, reply.text.data);
-            bool redirected = has_code(reply.text, "MOVED ") || has_code(reply.text, "ASK ");
-            loader->asks |= redirected;
-            verdict =
-                redirected || nodes_error_may_pass(reply.text) ? -SKEIN_EAGAIN : -SKEIN_EREFUSED;
-        }
-        *out_sum += reply.type == KV_REPLY_INTEGER ? reply.integer : 0;
-        kv_reply_deinit(&reply);
-    }
-    return verdict;
+    if (snapshot_is_rdb(path))
+        return snapshot_read_rdb(path, 1, visitor, import, out_why);
+    return kv_checkpoint_scan(import, path, skein_wall_ns() / 1000000, visitor, out_why);
 }
 
-static uint32_t
-next_command(struct loader *loader, struct wire_reader *in)
-{
-    uint32_t argc = wire_get_u32(in);
-    for (uint32_t i = 0; i < argc; i++) {
-        mem_grow(&loader->argv, &loader->argv_capacity, i, sizeof *loader->argv);
-        loader->argv[i].count = wire_get_u32(in);
-        loader->argv[i].data = wire_get_raw(in, loader->argv[i].count);
-    }
-    return argc;
-}
-
-static uint64_t
-batch_size(const struct loader *loader)
-{
-    uint64_t least = (uint64_t)loader->command_count * COMMAND_BYTES_MIN;
-    return loader->batch.count > least ? loader->batch.count : least;
-}
-
-/* One attempt at the batch. @out_sum: of its integer replies. */
-static int
-exchange(struct loader *loader, int64_t *out_sum)
-{
-    struct wire_reader in = wire_reader_of(loader->batch.data, loader->batch.count);
-    char db[4];
-    const struct kv_arg select[] = {
-        ARG("SELECT"), {(const uint8_t *)db, (size_t)snprintf(db, sizeof db, "%u", loader->db)}};
-    int rc = connect_if_needed(loader);
-    if (rc < 0)
-        return rc;
-    uint64_t begun_ns = skein_now_ns();
-    kv_client_send(loader->client, select, 2);
-    for (uint32_t i = 0; i < loader->command_count; i++) {
-        uint32_t argc = next_command(loader, &in);
-        if (loader->asks)
-            kv_client_send(loader->client, &(struct kv_arg)ARG("ASKING"), 1);
-        kv_client_send(loader->client, loader->argv, argc);
-    }
-    rc = receive_all(loader, 1 + loader->command_count * (loader->asks ? 2 : 1), out_sum);
-    if (rc == 0)
-        link_window_note(&loader->window, batch_size(loader), skein_now_ns() - begun_ns);
-    return rc;
-}
-
-/* After a failure: whether to try again, at the next node. */
 static bool
-tries_again(struct loader *loader)
+put(struct pipeline *pipeline, const struct kv_arg *argv, uint32_t argc)
 {
-    if (loader->failure != -SKEIN_EAGAIN)
-        return false;
-    if (loader->client)
-        kv_client_close(loader->client);
-    loader->client = NULL;
-    loader->node++;
-    if (loader->give_up_ns == 0)
-        loader->give_up_ns = skein_deadline_in(loader->load->timeout_ns);
-    if (skein_now_ns() >= loader->give_up_ns || skein_sleep(skein_deadline_in(PAUSE_NS)) < 0)
-        return false;
-    loader->failure = 0;
-    return true;
-}
-
-/* **Returns** the sum of the integer replies. */
-static int64_t
-flush(struct loader *loader)
-{
-    int64_t sum = 0;
-    while (loader->failure == 0 && loader->command_count > 0 &&
-           (loader->failure = exchange(loader, &sum)) < 0 && loader->repeatable &&
-           tries_again(loader))
-        continue;
-    if (loader->failure == 0 && loader->repeatable)
-        loader->give_up_ns = 0;
-    loader->batch.count = loader->command_count = 0;
-    return sum;
+    pipeline_add(pipeline, argv, argc);
+    if (pipeline_would_fill(pipeline, pipeline->command_count, pipeline->batch.count))
+        pipeline_flush(pipeline);
+    return pipeline->failure == 0;
 }
 
 static bool
 put_command(struct kv_command_sink *sink, const struct kv_arg *argv, uint32_t argc)
 {
-    struct loader *loader = BASE_CONTAINER_OF(sink, struct loader, sink);
-    wire_put_u32(&loader->batch, argc);
-    for (uint32_t i = 0; i < argc; i++) {
-        wire_put_u32(&loader->batch, (uint32_t)argv[i].count);
-        wire_put_raw(&loader->batch, argv[i].data, argv[i].count);
-    }
-    loader->command_count++;
-    if (batch_size(loader) >= loader->window.bytes)
-        flush(loader);
-    return loader->failure == 0;
+    return put(BASE_CONTAINER_OF(sink, struct pipeline_sink, sink)->pipeline, argv, argc);
 }
 
 /* RPUSH and XADD must not be repeated, so each attempt begins by deleting the key. */
-static void
-load_large(struct loader *loader, struct keyspace *keys, struct kv_arg key)
+void
+snapshot_write_large(struct pipeline *pipeline, struct keyspace *keys, struct kv_arg key,
+                     struct kv_arg name)
 {
-    flush(loader);
-    if (loader->failure)
+    struct pipeline_sink out = {{put_command, .name = &name}, pipeline};
+    pipeline_flush(pipeline);
+    if (pipeline->failure)
         return;
-    loader->repeatable = false;
+    pipeline->repeatable = false;
     do {
-        kv_commands_of_large(keys, key, &loader->sink);
-        flush(loader);
-    } while (tries_again(loader));
-    loader->repeatable = true;
-    loader->give_up_ns = 0;
+        kv_commands_of_large(keys, key, &out.sink);
+        pipeline_flush(pipeline);
+    } while (pipeline_tries_again(pipeline));
+    pipeline->repeatable = true;
+    pipeline->give_up_ns = 0;
+}
+
+static void
+write_key(struct pipeline *pipeline, struct keyspace *keys, struct kv_arg key)
+{
+    struct pipeline_sink out = {{put_command}, pipeline};
+    if (keys->db != pipeline->db)
+        pipeline_flush(pipeline);
+    pipeline->db = keys->db;
+    if (!kv_commands_of_small(keys, key, &out.sink))
+        snapshot_write_large(pipeline, keys, key, key);
 }
 
 static bool
 load_key(struct kv_import_visitor *visitor, struct keyspace *keys, struct kv_arg key, size_t offset)
 {
     struct loader *loader = BASE_CONTAINER_OF(visitor, struct loader, visitor);
-    const struct backup_progress *progress = loader->load->progress;
-    if (keys->db != loader->db)
-        flush(loader);
-    loader->db = keys->db;
-    if (!kv_commands_of_small(keys, key, &loader->sink))
-        load_large(loader, keys, key);
-    progress->report(progress->owner, "loaded", offset, loader->file_bytes);
-    return loader->failure == 0;
+    const struct snapshot_load *load = loader->load;
+    if (!snapshot_looks_up(load))
+        write_key(&loader->merge.pipeline, keys, key);
+    else if (snapshot_selects(load, keys->db, key))
+        merge_key(&loader->merge, keys, key);
+    load->progress->report(load->progress->owner, loader->merge.writes ? "loaded" : "compared",
+                           offset, loader->file_bytes);
+    return loader->merge.pipeline.failure == 0;
 }
 
 static bool
 load_library(struct kv_import_visitor *visitor, struct kv_arg code)
 {
-    const struct kv_arg argv[] = {ARG("FUNCTION"), ARG("LOAD"), ARG("REPLACE"), code};
-    return put_command(&BASE_CONTAINER_OF(visitor, struct loader, visitor)->sink, argv, 4);
+    struct loader *loader = BASE_CONTAINER_OF(visitor, struct loader, visitor);
+    const struct kv_arg argv[] = {PIPELINE_WORD("FUNCTION"), PIPELINE_WORD("LOAD"),
+                                  PIPELINE_WORD("REPLACE"), code};
+    if (!snapshot_looks_up(loader->load))
+        return put(&loader->merge.pipeline, argv, 4);
+    if (!has_selection(loader->load))
+        merge_library(&loader->merge, code);
+    return loader->merge.pipeline.failure == 0;
 }
 
 static int
-check_empty(struct loader *loader, char out_why[512])
+check_empty(const struct snapshot_load *load, char out_why[512])
 {
-    const struct kv_arg asking = ARG("ASKING"), dbsize = ARG("DBSIZE");
-    for (loader->db = 0; loader->db < KV_DB_COUNT && loader->failure == 0; loader->db++) {
+    struct pipeline pipeline;
+    int rc = 0;
+    pipeline_init(&pipeline, load->nodes, load->timeout_ns);
+    for (; rc == 0 && pipeline.db < KV_DB_COUNT; pipeline.db++) {
         /* A node that redirects would count only the partitions that it leads. */
-        put_command(&loader->sink, &asking, 1);
-        put_command(&loader->sink, &dbsize, 1);
-        if (flush(loader) > 0 && loader->failure == 0) {
+        pipeline_add(&pipeline, &PIPELINE_WORD("ASKING"), 1);
+        pipeline_add(&pipeline, &PIPELINE_WORD("DBSIZE"), 1);
+        int64_t key_count = pipeline_flush(&pipeline);
+        if ((rc = pipeline.failure) < 0) {
+            snprintf(out_why, 512, "%s; nothing was loaded", pipeline.why);
+        } else if (key_count > 0) {
             snprintf(out_why, 512,
                      "the cluster has keys in database %u; give --replace to overwrite those that "
-                     "the file also has",
-                     loader->db);
-            return -SKEIN_EEXIST;
+                     "the file also has, or --keep to leave them as they are",
+                     pipeline.db);
+            rc = -SKEIN_EEXIST;
         }
     }
-    loader->db = 0;
-    if (loader->failure)
-        snprintf(out_why, 512, "%s; nothing was loaded", loader->why);
-    return loader->failure;
+    pipeline_deinit(&pipeline);
+    return rc;
 }
 
 static int
-send_file(struct loader *loader, struct kv_import *import, char out_why[512])
+pass_over_file(const struct snapshot_load *load, bool writes, struct kv_import *import,
+               struct snapshot_changes *out_changes, char out_why[512])
 {
-    const char *path = loader->load->path;
+    struct skein_stat stat = {0};
+    (void)!skein_file_stat(load->path, &stat);
+    bool is_last = writes || load->is_dry_run;
+    struct loader loader = {.visitor = {load_key, load_library, snapshot_yield,
+                                        is_last ? load->skipper : snapshot_quiet_skipper(load)},
+                            .load = load,
+                            .file_bytes = stat.size_bytes};
+    struct pipeline *pipeline = &loader.merge.pipeline;
+    merge_init(&loader.merge, load, writes);
     kv_import_close(import);
-    int rc = snapshot_is_rdb(path) ? snapshot_read_rdb(path, 1, &loader->visitor, import, out_why)
-                                   : kv_checkpoint_scan(import, path, skein_wall_ns() / 1000000,
-                                                        &loader->visitor, out_why);
-    flush(loader);
-    if (loader->failure)
-        snprintf(out_why, 512, "%s; a part of the file may be loaded, so repeat with --replace",
-                 loader->why);
-    return loader->failure ? loader->failure : rc;
+    int rc = snapshot_scan(load->path, &loader.visitor, import, out_why);
+    pipeline_flush(pipeline);
+    merge_flush(&loader.merge);
+    if (pipeline->failure) {
+        rc = pipeline->failure;
+        if (writes)
+            snprintf(out_why, 512, "%s; a part of the file may be loaded, so repeat with %s",
+                     pipeline->why,
+                     loader.merge.sink.keeps && snapshot_looks_up(load) ? "--keep" : "--replace");
+        else
+            snprintf(out_why, 512, "%s; nothing was loaded", pipeline->why);
+    }
+    *out_changes = loader.merge.changes;
+    merge_deinit(&loader.merge);
+    return rc;
+}
+
+/* The selected keys need no decision if the cluster lacks them or has them unchanged. */
+static int
+check_no_conflict(const struct snapshot_load *load, struct kv_import *import, char out_why[512])
+{
+    struct snapshot_changes changes;
+    int rc = pass_over_file(load, false, import, &changes, out_why);
+    if (rc < 0 || changes.kept_count == 0)
+        return rc;
+    snprintf(out_why, 512,
+             "the cluster has other values for %" PRIu64 " of the selected keys; give --replace to "
+             "overwrite them, or --keep to add only the %" PRIu64
+             " that it lacks; nothing was loaded",
+             changes.kept_count, changes.added_count);
+    return -SKEIN_EEXIST;
 }
 
 const struct rdb_module_skipper *
@@ -287,26 +218,55 @@ check_file(const struct snapshot_load *load, struct kv_import *import, char out_
 }
 
 int
-snapshot_load(const struct snapshot_load *load, struct kv_import *import, char out_why[512])
+snapshot_load(const struct snapshot_load *load, struct kv_import *import,
+              struct snapshot_changes *out_changes, char out_why[512])
 {
-    struct skein_stat stat = {0};
-    (void)!skein_file_stat(load->path, &stat);
-    struct loader loader = {.visitor = {load_key, load_library, snapshot_yield, load->skipper},
-                            .sink = {put_command},
-                            .load = load,
-                            .file_bytes = stat.size_bytes,
-                            .window = link_window_of(BATCH_BYTES_MIN, BATCH_BYTES_MAX),
-                            .repeatable = true};
     int rc = check_file(load, import, out_why);
-    if (rc == 0 && !load->replace)
-        rc = check_empty(&loader, out_why);
+    if (rc == 0 && load->existing == SNAPSHOT_REFUSE && !load->is_dry_run)
+        rc = has_selection(load) ? check_no_conflict(load, import, out_why)
+                                 : check_empty(load, out_why);
     if (rc == 0)
         rc = snapshot_check_fit(load, out_why);
     if (rc == 0)
-        rc = send_file(&loader, import, out_why);
-    if (loader.client)
-        kv_client_close(loader.client);
-    wire_writer_deinit(&loader.batch);
-    mem_free(loader.argv);
+        rc = pass_over_file(load, !load->is_dry_run, import, out_changes, out_why);
+    if (rc == 0 && load->existing == SNAPSHOT_REFUSE && load->is_dry_run)
+        out_changes->needs_decision = has_selection(load)
+                                          ? out_changes->kept_count > 0
+                                          : check_empty(load, out_why) == -SKEIN_EEXIST;
     return rc;
+}
+
+void
+snapshot_print_changes(const struct snapshot_load *load, const struct kv_import *import,
+                       const struct snapshot_changes *changes, bool json)
+{
+    uint64_t selected_count = changes->added_count + changes->replaced_count + changes->kept_count +
+                              changes->identical_count;
+    if (json)
+        printf("{\"dry_run\":%s,\"keys\":%" PRIu64 ",\"expired\":%" PRIu64 ",\"selected\":%" PRIu64
+               ",\"added\":%" PRIu64 ",\"replaced\":%" PRIu64 ",\"kept\":%" PRIu64
+               ",\"identical\":%" PRIu64 "}\n",
+               load->is_dry_run ? "true" : "false", import->key_count, import->expired_count,
+               selected_count, changes->added_count, changes->replaced_count, changes->kept_count,
+               changes->identical_count);
+    else
+        printf(load->is_dry_run ? "dry run, %" PRIu64 " of %" PRIu64 " keys: would add %" PRIu64
+                                  ", replace %" PRIu64 ", keep %" PRIu64 "; identical %" PRIu64 "\n"
+                                : "%" PRIu64 " of %" PRIu64 " keys: added %" PRIu64
+                                  ", replaced %" PRIu64 ", kept %" PRIu64 "; identical %" PRIu64
+                                  "\n",
+               selected_count, import->key_count, changes->added_count, changes->replaced_count,
+               changes->kept_count, changes->identical_count);
+    if (selected_count == 0 && has_selection(load))
+        fprintf(stderr, "skein snapshot: warning: no key of the file is selected; check --match "
+                        "and --db, and the time of the backup\n");
+    if (import->expired_count > 0 && !json)
+        fprintf(stderr,
+                "skein snapshot: keys of the file that have expired and are left out: "
+                "%" PRIu64 "\n",
+                import->expired_count);
+    if (changes->needs_decision)
+        fprintf(stderr,
+                "skein snapshot: the cluster has %s, so the load needs --keep or --replace\n",
+                has_selection(load) ? "other values for some of these keys" : "keys");
 }

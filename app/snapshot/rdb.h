@@ -36,22 +36,54 @@ void snapshot_print_rdb(const struct kv_import *import, bool json);
 int snapshot_import_rdb(const struct backup_restore *target, uint32_t group_count,
                         bool without_keys, const struct rdb_module_skipper *skipper, bool json);
 
+/* What a load does about a key that the cluster has. */
+enum snapshot_existing {
+    SNAPSHOT_REFUSE, /* the cluster must be empty, or with a selection have no other value for it */
+    SNAPSHOT_KEEP,
+    SNAPSHOT_REPLACE
+};
+
 struct snapshot_load {
     const char *path;
     const struct nodes *nodes;
     uint64_t timeout_ns;
-    bool replace; /* otherwise the cluster must have no keys */
+    enum snapshot_existing existing;
     const struct backup_progress *progress;
     const struct rdb_module_skipper *skipper; /* may be NULL; it is told only while loading */
+    /* The selection. With one, functions are not loaded. */
+    const char *pattern; /* NULL: any key */
+    bool has_db;
+    uint8_t db;
+    bool is_dry_run;
 };
+
+/* The selected keys. With SNAPSHOT_KEEP no values are compared, so none is identical. */
+struct snapshot_changes {
+    uint64_t added_count, replaced_count, kept_count, identical_count;
+    bool needs_decision; /* of a dry run: the load would be refused without --keep or --replace */
+};
+
+/* snapshot_looks_up - whether @load compares with the cluster (merge.h), and counts changes. */
+bool snapshot_looks_up(const struct snapshot_load *load);
+bool snapshot_selects(const struct snapshot_load *load, uint8_t db, struct kv_arg key);
+/* snapshot_scan - show @visitor the content of any backup of the store. Close @import in either
+ * case. */
+int snapshot_scan(const char *path, struct kv_import_visitor *visitor, struct kv_import *import,
+                  char out_why[512]) SKEIN_MUST_CHECK;
+struct pipeline;
+/* snapshot_write_large - write the value of @key as @name, in as many batches as it takes. */
+void snapshot_write_large(struct pipeline *pipeline, struct keyspace *keys, struct kv_arg key,
+                          struct kv_arg name);
 /* snapshot_quiet_skipper - for the passes that only check the file of @load. */
 const struct rdb_module_skipper *snapshot_quiet_skipper(const struct snapshot_load *load);
-/* snapshot_check_fit - compare each key of the file with the nodes' limits (fit.c).
+/* snapshot_check_fit - compare each selected key with the nodes' limits (fit.c).
  * **Returns** 0; -SKEIN_ETOOBIG, with the key and the flag in @out_why; as snapshot_read_rdb. */
 int snapshot_check_fit(const struct snapshot_load *load, char out_why[512]) SKEIN_MUST_CHECK;
 /* snapshot_load - check any backup, then write its content to a running cluster (load.c).
  * Runs under nodes_run. Close @import in either case. */
 int snapshot_load(const struct snapshot_load *load, struct kv_import *import,
-                  char out_why[512]) SKEIN_MUST_CHECK;
+                  struct snapshot_changes *out_changes, char out_why[512]) SKEIN_MUST_CHECK;
+void snapshot_print_changes(const struct snapshot_load *load, const struct kv_import *import,
+                            const struct snapshot_changes *changes, bool json);
 
 #endif

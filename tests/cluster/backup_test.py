@@ -146,6 +146,51 @@ def sample():
         assert token_names(store) == ["kept"] and not store.map()["partitioned"]
 
 
+def put_back(store, path, wanted):
+    """After some damage, each form of load changes what its dry run has counted, and no more."""
+    def load(*words, **counts):
+        words, before = ("load", path, "--connect", store.connect(), *words), content(store, 1)
+        dry = snapshot(store, *words, "--dry-run")
+        same(content(store, 1), before)
+        assert {name: dry[name] for name in ("added", "replaced", "kept", "identical") if dry[name]} == counts, dry
+        assert snapshot(store, *words) == dry | {"dry_run": False}
+        return {key for key, value in content(store, 1).items() if before.get(key) != value}
+
+    store.pipeline(1, ["DEL key-1 key-2 list stream hash empty", "SET key-10 new", "PEXPIRE key-11 9999999",
+                       "DEL key-12", "RPUSH key-12 type", "SET key-new 1", "SADD set more", "SELECT 15", "DEL key-1"])
+    refused(store, 1, "other values for 3 of", "load", path, "--match", "key-1*", "--connect", store.connect())
+    assert not load("--match", "absent")
+    assert load("--match", "key-?", "--db", 0, added=2, identical=8) == {(0, "key-1"), (0, "key-2")}
+    assert load("--db", 15, "--keep", added=1, kept=19) == {(15, "key-1")}
+    assert load("--match", "empty", added=1) == {(0, "empty")}
+    assert not load("--match", "empty", identical=1)
+    assert load("--keep", added=3, kept=len(wanted) - 3) == {(0, "list"), (0, "stream"), (0, "hash")}
+    assert load("--match", "key-1?", "--replace", replaced=3, identical=17) == {(0, f"key-{i}") for i in (10, 11, 12)}
+    assert load("--match", "set", "--replace", replaced=1) == {(0, "set")}
+    assert store.pipeline(1, ["DEL key-new"]) == [":1"]
+    same(content(store, 1), wanted)
+
+
+def selective():
+    """Each format of backup goes into each kind of cluster. The first set is too large for one command."""
+    with Store(SKEIN, 1, "--groups", "2", "--shards", "1", keyed=False) as store, \
+            Store(SKEIN, 1, "--partitions", "2", "--shards", "1", keyed=False) as divided:
+        divided.settled()
+        for words in (("load", SAMPLE, "--keep", "--replace"), ("load", SAMPLE, "--db", 16),
+                      ("restore", SAMPLE, "--data", store.dir / "new", "--dry-run")):
+            refused(store, 64, words[-1] if words[-1] != 16 else "--db", *words)
+        write(store, 1, 4)
+        with Client(store, 1) as client:
+            client("SADD", "set", *(f"{i:01000}" for i in range(300)))
+            client("RPUSH", "list", *(f"{i:01000}" for i in range(300)))
+        wanted = content(store, 1)
+        snapshot(store, "save", store.dir / "groups", "--connect", store.connect())
+        snapshot(store, "load", store.dir / "groups", "--keep", "--connect", divided.connect())
+        snapshot(store, "save", store.dir / "partitions", "--connect", divided.connect())
+        put_back(divided, store.dir / "groups", wanted)
+        put_back(store, store.dir / "partitions", wanted)
+
+
 def redis_cli_rdb(store, node, path, option="--rdb"):
     subprocess.run(["redis-cli", "-h", "127.0.0.1", "-p", str(store.base + node), option, path],
                    check=True, capture_output=True, timeout=120)

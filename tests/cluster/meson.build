@@ -98,7 +98,7 @@ if jansson.found() and have_quic
     test('partition/store_' + name, find_program('store_partitions_test.py'),
       args: [skein_exe, run[1]], suite: ['program', run[0]], timeout: 600)
   endforeach
-  foreach case, tiers : {'sample': [], 'whole': ['soak'], 'moving': ['long'],
+  foreach case, tiers : {'sample': [], 'selective': ['long'], 'whole': ['soak'], 'moving': ['long'],
       'moving_lmdb': ['soak'], 'failures': ['soak']}
     test('partition/backup_' + case, find_program('backup_test.py'), args: [skein_exe, case],
       suite: ['program'] + tiers, timeout: 600)

@@ -62,7 +62,7 @@ static void
 begin(struct builder *builder, const char *command)
 {
     add_words(builder, "%s", command);
-    add(builder, builder->key);
+    add(builder, builder->sink->name ? *builder->sink->name : builder->key);
 }
 
 static void
@@ -103,6 +103,8 @@ kv_commands_of_small(struct keyspace *keys, struct kv_arg key, struct kv_command
     } else if (entry.type == KV_STRING) {
         begin(&builder, "SET");
         add(&builder, (struct kv_arg){entry.value, entry.value_bytes});
+        if (sink->keeps)
+            add_words(&builder, "NX");
         if (entry.expiry_ms)
             add_words(&builder, "PXAT %" PRIu64, entry.expiry_ms);
     } else {
@@ -111,7 +113,7 @@ kv_commands_of_small(struct keyspace *keys, struct kv_arg key, struct kv_command
         begin(&builder, "RESTORE");
         add_words(&builder, "%" PRIu64, entry.expiry_ms);
         add(&builder, (struct kv_arg){writer.out.data, writer.out.count});
-        add_words(&builder, "REPLACE ABSTTL");
+        add_words(&builder, "%sABSTTL", sink->keeps ? "" : "REPLACE ");
     }
     bool is_small = rdb_goes_on(&writer);
     if (is_small)

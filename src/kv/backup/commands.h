@@ -9,6 +9,8 @@
 struct kv_command_sink {
     /* The arguments are borrowed. It may suspend, and returns false to stop. */
     bool (*put)(struct kv_command_sink *sink, const struct kv_arg *argv, uint32_t argc);
+    bool keeps; /* kv_commands_of_small: the command fails, or replies nil, if the key exists */
+    const struct kv_arg *name; /* write this key instead; may be NULL */
 };
 
 /* kv_commands_of_small - one command, which is safe to repeat. **Returns** false, without a

@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef APP_SNAPSHOT_MERGE_H
+#define APP_SNAPSHOT_MERGE_H
+
+#include "app/snapshot/pipeline.h"
+#include "app/snapshot/rdb.h"
+#include "kv/backup/commands.h"
+
+/*
+ * Loading into a cluster that clients are using. Each key is looked up first, and is written only
+ * if that changes something. A dry run is the same without the writes, so its counts are those of
+ * the real run.
+ *
+ * - A key appears whole or not at all. A large one is built under another name and then renamed.
+ * - Unless keys are replaced, each write is conditional, so a client's write after the look-up
+ *   stays.
+ */
+
+struct merge_key;
+
+struct merge {
+    struct pipeline pipeline;
+    enum snapshot_existing existing;
+    bool writes;
+    struct snapshot_changes changes;
+
+    struct kv_command_sink sink;
+    struct merge_key *keys; /* those that wait for the look-up, all of one database */
+    size_t key_count, key_capacity;
+    struct wire_writer text; /* the arguments of their commands */
+    uint32_t *asked;         /* for each command in the pipeline, its key's number */
+    size_t asked_capacity;
+};
+
+void merge_init(struct merge *merge, const struct snapshot_load *load, bool writes);
+void merge_deinit(struct merge *merge);
+
+/* These suspend, and leave a failure in merge->pipeline. */
+void merge_key(struct merge *merge, struct keyspace *keys, struct kv_arg key);
+void merge_library(struct merge *merge, struct kv_arg code);
+/* merge_flush - finish the keys that wait. */
+void merge_flush(struct merge *merge);
+
+#endif
