@@ -276,8 +276,21 @@ keys_on_refused(void *owner, uint32_t node)
         peer->key_refused_ns = skein_now_ns();
 }
 
-/* Fails the node if most peers refuse its key. The local roster cannot decide that, because the key
- * may have been replaced while this node was down. */
+/* Whether @peer's refusal of this node's key is evidence. Only the voters must have seen a
+ * rotation. A learner may have missed it, and a node that is being added has just its options. */
+static bool
+judges_key(const struct replica *first, const struct peer *peer)
+{
+    if (peer->gone)
+        return false;
+    if (first->phase != REPLICA_RUNNING)
+        return true; /* this node has no vote to lose, and may not know the voters yet */
+    int at = members_find(first, peer->node);
+    return at >= 0 && (first->config.roles[at] & (RAFT_VOTER | RAFT_OUTGOING));
+}
+
+/* Fails the node if most other voters refuse its key. The local roster cannot decide that, because
+ * the key may have been replaced while this node was down. */
 static void
 check_refusals(struct host *host, uint64_t now_ns)
 {
@@ -290,9 +303,10 @@ check_refusals(struct host *host, uint64_t now_ns)
         const struct peer *peer = peer_at(host, i);
         if (peer->heard_ns)
             return;
-        other_count += !peer->gone;
-        refused_count +=
-            !peer->gone && peer->key_refused_ns + REFUSED_NS > now_ns && peer->key_refused_ns;
+        if (!judges_key(first, peer))
+            continue;
+        other_count++;
+        refused_count += peer->key_refused_ns && peer->key_refused_ns + REFUSED_NS > now_ns;
     }
     if (refused_count > other_count / 2)
         host_fail(host, -SKEIN_EIDENTITY,
