@@ -182,7 +182,9 @@ begin(struct reconciler *reconciler, struct replica *replica, const char *what,
 {
     const struct replica_peer *last = &change->peers[change->peer_count - 1];
     char why[512], quoted[600];
-    int rc = replica_change_begin(replica, change, &reconciler->change_id, why);
+    struct replica_change own = *change;
+    own.replaces_absent = true;
+    int rc = replica_change_begin(replica, &own, &reconciler->change_id, why);
     if (rc < 0 && rc != -SKEIN_EBUSY) {
         if (skein_now_ns() - reconciler->refused_ns > CLUSTER_SECOND_NS)
             reconciler->refused_since_ns = skein_now_ns();

@@ -29,6 +29,8 @@ struct replica_change {
     struct replica_peer peers[REPLICA_NODES_MAX]; /* only added and moved nodes need addresses */
     uint32_t peer_count;
     bool force; /* proceed even if the cluster may lose its quorum */
+    /* The caller replaces members that stay away, so it may remove all that one of them knows. */
+    bool replaces_absent;
 };
 
 /*

@@ -114,6 +114,7 @@ status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
     peer->room_bytes = status_msg.room_bytes;
     peer->load = status_msg.load;
     peer->status_msg_ns = skein_now_ns();
+    reach_note_met(host, peer);
 }
 
 struct skein_addr

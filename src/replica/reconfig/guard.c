@@ -255,26 +255,77 @@ leaves_one_copy(const struct count *count, char out_why[512])
     return false;
 }
 
-/* A member that returns finds the cluster through the members that it knew, and refuses others. */
+/* ---- members that would be left among strangers ---- */
+
+/* A member finds the cluster through the members that it knows, and refuses all others. */
 static bool
-strands_member(const struct replica *replica, const struct guard_target *target, char out_why[512])
+finds_cluster(const struct replica *replica, const struct guard_target *target, uint64_t id)
 {
-    uint32_t silent = 0;
-    for (uint32_t i = 0; i < target->roster->count; i++) {
-        uint32_t node = roster_at(target->roster, i)->node;
-        if (members_find(replica, node) < 0)
+    uint32_t node = replica_raft_node(id);
+    bool answers = members_answers(replica, node), has_others = false;
+    if (answers && roster_find(target->roster, replica->host->options.node))
+        return true;
+    for (uint32_t i = 0; i < replica->config.count; i++) {
+        uint64_t other_id = id_at(&replica->config, i);
+        uint32_t other = replica_raft_node(other_id);
+        if (other == node || !roster_find(target->roster, other) ||
+            !members_answers(replica, other))
             continue;
-        if (members_answers(replica, node))
-            return false;
-        silent = node;
+        if (reach_has_met(replica->host, id, other_id))
+            return true;
+        has_others = true;
     }
-    if (silent)
-        snprintf(
-            out_why, 512,
-            "node %u does not answer, and would find none of the members that it knows when it "
-            "returns; bring it back first, or remove it too",
-            silent);
-    return silent != 0;
+    return answers && !has_others;
+}
+
+/* Whether the target drops a member through which another might find the cluster. A member that is
+ * stranded itself is none, so two of those can be removed one after the other. */
+static bool
+drops_contact(const struct replica *replica, const struct guard_target *target)
+{
+    for (uint32_t i = 0; i < replica->config.count; i++) {
+        uint64_t id = id_at(&replica->config, i);
+        uint32_t node = replica_raft_node(id);
+        if (!roster_find(target->roster, node) &&
+            (members_answers(replica, node) || finds_cluster(replica, target, id)))
+            return true;
+    }
+    return false;
+}
+
+/* A member that answers may still meet the new nodes, so only the last step (@is_last) needs it. */
+static bool
+strands_member(const struct replica *replica, const struct guard_target *target, bool is_last,
+               char out_why[512])
+{
+    if (!owns_roster(replica) || target->replaces_absent || !drops_contact(replica, target))
+        return false;
+    for (uint32_t i = 0; i < replica->config.count; i++) {
+        uint64_t id = id_at(&replica->config, i);
+        uint32_t node = replica_raft_node(id);
+        bool answers = members_answers(replica, node);
+        if (!roster_find(target->roster, node) || (answers && !is_last) ||
+            finds_cluster(replica, target, id))
+            continue;
+        if (answers)
+            snprintf(out_why, 512, "node %u has yet to reach one of the members that stay", node);
+        else
+            snprintf(out_why, 512,
+                     "node %u does not answer, and might find none of the members that it knows "
+                     "when it returns; bring it back first, or remove it too",
+                     node);
+        return true;
+    }
+    return false;
+}
+
+static bool
+has_all_nodes(const struct replica *replica, const struct guard_target *target)
+{
+    for (uint32_t i = 0; i < target->roster->count; i++)
+        if (members_find(replica, roster_at(target->roster, i)->node) < 0)
+            return false;
+    return true;
 }
 
 bool
@@ -302,7 +353,7 @@ guard_objects_to_target(const struct replica *replica, const struct guard_target
         add_voter(&count, wanted->node, witness_is(id), doubt);
     }
     return objects(&count, out_why) || leaves_one_copy(&count, out_why) ||
-           strands_member(replica, target, out_why);
+           strands_member(replica, target, false, out_why);
 }
 
 bool
@@ -323,7 +374,7 @@ guard_objects_to_step(const struct replica *replica, const struct guard_target *
         if (objects(&count, out_why))
             return true;
     }
-    return false;
+    return has_all_nodes(replica, target) && strands_member(replica, target, true, out_why);
 }
 
 bool

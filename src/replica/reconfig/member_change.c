@@ -89,7 +89,8 @@ end(struct replica *replica, int failure)
 static struct guard_target
 target_of(const struct member_change *change)
 {
-    return (struct guard_target){&change->target, change->target_roles, change->has_found_nodes};
+    return (struct guard_target){&change->target, change->target_roles, change->has_found_nodes,
+                                 change->replaces_absent};
 }
 
 /* **Returns** a lagging voter that a majority of @config would need, or 0. Such a voter answers,

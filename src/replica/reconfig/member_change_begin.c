@@ -290,7 +290,7 @@ check_wanted(struct wanted *wanted, const struct replica_change *change)
 {
     const struct replica *replica = wanted->replica;
     const struct guard_target target = {&wanted->roster, wanted->roles,
-                                        change->kind == REPLICA_MOVE};
+                                        change->kind == REPLICA_MOVE, change->replaces_absent};
     uint32_t together = wanted->roster.count, voter_count = 0, witness_count = 0;
     for (uint32_t i = 0; i < wanted->roster.count; i++) {
         int at = members_find(replica, roster_at(&wanted->roster, i)->node);
@@ -360,6 +360,7 @@ replica_change_begin(struct replica *replica, const struct replica_change *chang
         return rc;
     *out_id = members_begin(replica, &wanted.roster, wanted.roles, change->force);
     replica->change.has_found_nodes = change->kind == REPLICA_MOVE;
+    replica->change.replaces_absent = change->replaces_absent;
     return 0;
 }
 

@@ -39,6 +39,12 @@ struct session {
     struct window *window;
 };
 
+/* The Raft ids of the members that a peer has ever reported to hear, and its own. */
+struct reach_met {
+    uint64_t ids[RAFT_MEMBERS_MAX];
+    uint32_t count;
+};
+
 /* What is known of another node, beside bootstrap. */
 struct peer {
     uint32_t node;
@@ -69,6 +75,7 @@ struct peer {
     struct skein_addr client_addr;
     char client_host[REPLICA_HOST_BYTES];
     struct envelope_reach reach;  /* as it last reported: state/reach.h */
+    struct reach_met met;         /* likewise */
     uint8_t shortage;             /* as it last reported: replica_report_shortage */
     uint64_t room_bytes;          /* and replica_report_room */
     uint64_t load, status_msg_ns; /* balance.h: what it leads, and when it said so */

@@ -51,16 +51,22 @@ reach_digest(struct host *host)
 }
 
 static bool
+reports_hearing(const struct peer *peer, uint32_t node)
+{
+    for (uint32_t i = 0; i < peer->reach.heard_count; i++)
+        if (peer->reach.heard[i] == node)
+            return true;
+    return false;
+}
+
+static bool
 misses(struct host *host, uint32_t listener, uint32_t node)
 {
     const struct peer *peer = host_peer(host, listener);
     if (listener == host->options.node || !peer || !peer->reach.is_told ||
         skein_now_ns() - peer->status_msg_ns > SILENT_NS)
         return false;
-    for (uint32_t i = 0; i < peer->reach.heard_count; i++)
-        if (peer->reach.heard[i] == node)
-            return false;
-    return true;
+    return !reports_hearing(peer, node);
 }
 
 /* The links of this node are left out, because its own observations of them are newer. */
@@ -100,6 +106,46 @@ reach_has_other_disk(struct host *host, uint64_t id)
         return peer->applicant != id;
     return peer->process && skein_now_ns() - peer->status_msg_ns <= SILENT_NS &&
            peer->process >> 32 != (uint32_t)id;
+}
+
+static bool
+has_id(const uint64_t *ids, uint32_t count, uint64_t id)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (ids[i] == id)
+            return true;
+    return false;
+}
+
+/* Raft ids are kept instead of numbers, because a number may return with another key. */
+void
+reach_note_met(struct host *host, struct peer *peer)
+{
+    const struct raft_config *config = &host->groups[0]->config;
+    int at = host->options.is_partition ? -1 : members_find(host->groups[0], peer->node);
+    if (at < 0 || reach_has_other_disk(host, config->ids[at]))
+        return;
+    const struct reach_met before = peer->met;
+    bool is_same_disk = has_id(before.ids, before.count, config->ids[at]);
+    peer->met.count = 0;
+    for (uint32_t i = 0; i < config->count; i++) {
+        uint64_t id = id_at(config, i);
+        uint32_t node = replica_raft_node(id);
+        bool is_heard = !peer->reach.is_told || reports_hearing(peer, node);
+        if (is_heard || node == peer->node || node == host->options.node ||
+            (is_same_disk && has_id(before.ids, before.count, id)))
+            peer->met.ids[peer->met.count++] = id;
+    }
+}
+
+bool
+reach_has_met(struct host *host, uint64_t id, uint64_t other_id)
+{
+    const struct peer *peer = host_peer(host, replica_raft_node(id));
+    if (peer && has_id(peer->met.ids, peer->met.count, id))
+        return has_id(peer->met.ids, peer->met.count, other_id);
+    /* A founder that is still a member was in every configuration that anybody has seen. */
+    return has_id(host->identity.map.ids, host->identity.map.count, other_id);
 }
 
 enum reach_dialling

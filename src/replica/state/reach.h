@@ -11,6 +11,7 @@
  */
 
 struct host;
+struct peer;
 
 /* reach_hears - whether this node is connected to @node, and has heard it lately. */
 bool reach_hears(struct host *host, uint32_t node);
@@ -25,6 +26,12 @@ bool reach_is_cut(struct host *host, uint32_t a, uint32_t b);
 bool reach_own_place(struct host *host, uint32_t node, struct replica_peer *out_peer);
 /* reach_has_other_disk - whether the node of the Raft id @id runs with another directory now. */
 bool reach_has_other_disk(struct host *host, uint64_t id);
+
+/* reach_note_met - call it after each status message of @peer has been stored. */
+void reach_note_met(struct host *host, struct peer *peer);
+/* reach_has_met - whether the member @id is known to accept the member @other_id as a peer. If it
+ * has been silent since this node started, that is known only of the cluster's founders. */
+bool reach_has_met(struct host *host, uint64_t id, uint64_t other_id);
 
 enum reach_dialling { REACH_UNKNOWN, REACH_DIALLED, REACH_UNDIALLED };
 /* reach_dialling - whether a connection to the listed address of @node is up. For this node itself,

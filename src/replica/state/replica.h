@@ -32,7 +32,7 @@ struct member_change {
     struct replica_change_status status;
     uint64_t term; /* this node led in it when it last came on */
     bool force;
-    bool has_found_nodes; /* as in struct guard_target */
+    bool has_found_nodes, replaces_absent; /* as in struct guard_target */
     struct roster target;
     uint8_t target_roles[REPLICA_NODES_MAX]; /* RAFT_VOTER or RAFT_LEARNER */
     uint64_t candidates[REPLICA_NODES_MAX]; /* disks of nodes that are no members yet; 0: unheard */
