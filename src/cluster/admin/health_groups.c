@@ -276,6 +276,26 @@ list_outages(struct health *health, const struct findings *found)
                    admin->node, up, voters, voters / 2 + 1);
 }
 
+/* Partitions also have too few voters for a while after a recovery, whatever the policy says. */
+static const char *
+fix_for_few_copies(struct health *health)
+{
+    const struct partition_map_status *map = &health->map;
+    uint32_t node_count = 0;
+    if (map->policy.replica_count == 1 || map->policy.replica_count == 2)
+        return "with three nodes that hold data and vote, run skein cluster rebalance --replicas 3";
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        const struct replica_member *member =
+            member_list_find(&health->members, map->nodes[i].node);
+        node_count += strcmp(map->nodes[i].state, "active") == 0 &&
+                      !is_lost(health, map->nodes[i].node) &&
+                      !(member && member->roles == RAFT_LEARNER);
+    }
+    if (node_count < 3)
+        return "start, add or undrain nodes, until three hold data and vote";
+    return "the missing copies are being added; skein cluster rebalance waits for them";
+}
+
 static void
 list_risks(struct health *health, const struct findings *found)
 {
@@ -294,8 +314,7 @@ list_risks(struct health *health, const struct findings *found)
     /* Nobody expects a single node to survive its own loss. */
     if (!found->has_several_voters || health->figures.worst == HEALTH_CRITICAL)
         return;
-    fragile.fix =
-        "with three nodes that hold data and vote, run skein cluster rebalance --replicas 3";
+    fragile.fix = fix_for_few_copies(health);
     if (found->fragile.count)
         health_add(health, fragile,
                    "%u of %u partitions have only %s, so one failure would stop them",
