@@ -45,12 +45,14 @@ kv_server_edition_comes(const struct kv_server *server, uint32_t edition)
     return !server->edition.has_older_leader && (!root || replica_edition_comes(root, edition));
 }
 
-/* Without a map, a node that has just started must first apply its log. */
+/* Without a map, a node that has just started must first apply its log. Meanwhile a map may arrive
+ * or another fiber may finish, so only what the groups lack afterwards is recorded. */
 static bool
 lacks_txn(struct kv_server *server)
 {
-    if (!server->layout->epoch && server->group_count && !server->edition.lacks_txn)
-        server->edition.lacks_txn = kv_server_catch_up(server, ASK_NS) == 0;
+    if (!server->layout->epoch && server->group_count && !server->edition.lacks_txn &&
+        kv_server_catch_up(server, ASK_NS) == 0)
+        server->edition.lacks_txn |= lowest_of_groups(server, UINT32_MAX) < KV_EDITION_TXN;
     return server->edition.lacks_txn && kv_server_edition(server) < KV_EDITION_TXN;
 }
 

@@ -11,6 +11,8 @@ static struct {
     uint16_t root_edition, caught_up_edition;
     const char *replies[2]; /* NULL: the partition does not answer */
     uint32_t call_count;
+    void (*while_catching_up)(void);
+    int catch_up_status;
 } fake;
 
 static struct kv_server *const server = &fake.server;
@@ -38,7 +40,9 @@ kv_server_catch_up(const struct kv_server *own, uint64_t timeout_ns)
 {
     fake.call_count++;
     fake.root_edition = fake.caught_up_edition;
-    return 0;
+    if (fake.while_catching_up)
+        fake.while_catching_up();
+    return fake.catch_up_status;
 }
 
 void
@@ -103,6 +107,40 @@ without_map(void)
     EXPECT(kv_server_transacts(server) && lap_ms() == 0);
 }
 
+static void
+bring_map(void)
+{
+    server->layout->epoch = 1;
+    kv_server_follow_editions(server);
+}
+
+/* Nobody has asked the partitions of a map that arrives during the catch-up. */
+static void
+map_meanwhile(void)
+{
+    fake.root_edition = KV_EDITION_TXN - 1;
+    fake.caught_up_edition = KV_EDITION_TXN;
+    fake.while_catching_up = bring_map;
+    EXPECT(kv_server_transacts(server) && lap_ms() == 0);
+}
+
+static void
+let_another_client_ask(void)
+{
+    fake.while_catching_up = NULL;
+    EXPECT(!kv_server_transacts(server));
+    fake.catch_up_status = -SKEIN_ENOLEADER;
+}
+
+/* A catch-up that fails does not undo what another one has found. */
+static void
+failure_meanwhile(void)
+{
+    fake.root_edition = fake.caught_up_edition = KV_EDITION_TXN - 1;
+    fake.while_catching_up = let_another_client_ask;
+    EXPECT(!kv_server_transacts(server));
+}
+
 /* The wait begins once more when the root has raised its edition. */
 static void
 waiting(void)
@@ -135,6 +173,7 @@ with_server(clock_case_fn *body)
 int
 main(void)
 {
-    static clock_case_fn *cases[] = {answers, without_map, waiting};
+    static clock_case_fn *cases[] = {answers, without_map, map_meanwhile, failure_meanwhile,
+                                     waiting};
     return CLOCK_CASES_RUN(cases, with_server);
 }
