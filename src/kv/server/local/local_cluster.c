@@ -251,18 +251,6 @@ is_timeout(struct kv_local *local, struct kv_arg arg)
     return false;
 }
 
-/* An acknowledged write is on a majority already, so WAIT returns the size of that majority
- * without its leader, and does not wait. */
-void
-kv_local_wait(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
-{
-    int64_t wanted;
-    if (!kv_resp_integer(argv[1].data, argv[1].count, &wanted))
-        kv_reply_error(local->out, "ERR value is not an integer or out of range");
-    else if (is_timeout(local, argv[2]))
-        kv_reply_integer(local->out, voter_count(local->server) / 2);
-}
-
 /* A witness votes only in the Raft groups that the cluster began with. */
 static bool
 has_keys_at_home(const struct kv_server *server)
@@ -274,6 +262,55 @@ has_keys_at_home(const struct kv_server *server)
         if (partition_is_home(map, one) && !partition_is_empty(map, one))
             return true;
     return false;
+}
+
+/* The voters with data that keep up. A leader knows them, and a follower whom it hears. */
+static uint32_t
+full_voter_count(struct replica *group, const struct raft_status *raft)
+{
+    struct replica_node nodes[REPLICA_NODES_MAX + 1];
+    uint32_t node_count = replica_nodes(group, nodes), count = 0;
+    for (uint32_t i = 0; i < raft->config.count; i++) {
+        uint64_t id = raft->config.ids[i];
+        if ((raft->config.roles[i] & (RAFT_VOTER | RAFT_WITNESS)) != RAFT_VOTER)
+            continue;
+        if (raft->role == RAFT_LEADER) {
+            const struct raft_peer_status *peer = raft_status_peer(raft, id);
+            count += id == raft->id || (peer && peer->match >= raft->hard_state.commit);
+            continue;
+        }
+        for (uint32_t k = 0; k < node_count; k++)
+            count += nodes[k].node == replica_raft_node(id) && nodes[k].is_up;
+    }
+    return count;
+}
+
+/* An acknowledged write is on a majority already, so WAIT returns the size of that majority
+ * without its leader, and does not wait. A witness, which is no copy, completes a majority only
+ * while a voter with data is down or lags. */
+void
+kv_local_wait(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
+{
+    const struct kv_server *server = local->server;
+    struct replica_status status;
+    int64_t wanted;
+    if (!kv_resp_integer(argv[1].data, argv[1].count, &wanted)) {
+        kv_reply_error(local->out, "ERR value is not an integer or out of range");
+        return;
+    }
+    if (!is_timeout(local, argv[2]))
+        return;
+    uint32_t copy_count = voter_count(server) / 2 + 1;
+    bool uses_root = server->options.replica && has_keys_at_home(server);
+    for (uint32_t i = 0; uses_root && i < server->group_count; i++) {
+        replica_status(kv_server_group(server, i), &status);
+        if (raft_config_count(&status.raft.config, RAFT_WITNESS) == 0)
+            continue;
+        uint32_t full_count = full_voter_count(kv_server_group(server, i), &status.raft);
+        if (full_count < copy_count)
+            copy_count = full_count;
+    }
+    kv_reply_integer(local->out, copy_count > 0 ? copy_count - 1 : 0);
 }
 
 /* Each voter of that majority has synced the write, but a witness only without its data. Beyond
