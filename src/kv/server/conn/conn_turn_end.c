@@ -661,6 +661,23 @@ put_replies(struct ending *ending)
     return conn_buffer_pending(conn) > KV_CONN_PENDING_BYTES_MAX ? conn_output_send(conn) : 0;
 }
 
+/* In an outage each turn of a pipeline takes a whole timeout. The client then needs the errors so
+ * far, and only a write shows that it has given up, so that the rest need not be tried for minutes.
+ * A tracking client gets no reply to a write before its invalidations. */
+static int
+send_if_late(struct kv_conn *conn)
+{
+    if (conn->input.begin == conn->input.end || conn->sender.unsent_bytes > 0)
+        return 0;
+    uint64_t since_ns = conn->active_ns;
+    if (conn->sender.progress_ns > since_ns)
+        since_ns = conn->sender.progress_ns;
+    if (skein_coarse_now_ns() < since_ns + conn->server->options.command_timeout_ns ||
+        (conn->tracker && conn->tracker->has_written))
+        return 0;
+    return conn_output_send(conn);
+}
+
 int
 kv_turn_end(struct kv_conn *conn, struct kv_turn *turn)
 {
@@ -692,14 +709,14 @@ kv_turn_end(struct kv_conn *conn, struct kv_turn *turn)
         mem_free(turn->entries);
     wire_writer_deinit(&ending.local);
     kv_turn_begin(turn, turn->sharing);
-    return rc;
+    return rc < 0 ? rc : send_if_late(conn);
 }
 
 int
 kv_turn_send_if_long(struct kv_conn *conn, struct kv_turn *turn)
 {
     if (conn_buffer_pending(conn) <= KV_CONN_PENDING_BYTES_MAX)
-        return 0;
+        return turn->count == 0 ? send_if_late(conn) : 0;
     int rc = kv_turn_end(conn, turn);
     return rc < 0 ? rc : conn_output_send(conn);
 }

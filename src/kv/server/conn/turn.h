@@ -111,7 +111,8 @@ int kv_turn_add_multi(struct kv_conn *conn, struct kv_turn *turn) SKEIN_MUST_CHE
 /* kv_turn_end - submit the batches, put the replies into the buffer in the commands' order, and
  * begin the next turn. Suspends. Negative: the connection is broken. */
 int kv_turn_end(struct kv_conn *conn, struct kv_turn *turn) SKEIN_MUST_CHECK;
-/* kv_turn_send_if_long - if much is pending, end the turn and send. Returns as kv_turn_end. */
+/* kv_turn_send_if_long - if much is pending, end the turn and send. Between turns, also send
+ * replies that have waited for a command timeout. Returns as kv_turn_end. */
 int kv_turn_send_if_long(struct kv_conn *conn, struct kv_turn *turn) SKEIN_MUST_CHECK;
 /* kv_turn_end_window - the input that arrived together has been executed. */
 void kv_turn_end_window(struct kv_turn_history *history);
