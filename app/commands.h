@@ -9,6 +9,7 @@
  * their help.
  */
 int cmd_serve(int argc, char **argv);
+int cmd_setup(int argc, char **argv);
 int cmd_config(int argc, char **argv);
 int cmd_completion(int argc, char **argv);
 int cmd_dev(int argc, char **argv);

@@ -24,7 +24,7 @@ struct page {
 };
 
 static const struct help_section login_sections[] = {
-    {"Logging in", "token* client-key user password* tls*"},
+    {"Logging in", "context token* client-key user password* tls*"},
     {0},
 };
 
@@ -47,6 +47,18 @@ static const struct page pages[] = {
                                  "ordered-pipelines client* keepalive-ms"},
                {"Size limits", "key-bytes-max value-bytes-max reply-bytes-max query-bytes-max"}),
       node_help_sections}},
+    {"setup",
+     "  $ skein setup new db1 db2 db3\n"
+     "  $ skein setup new db1 db2 db3 --program skein-etcd\n"
+     "  $ skein setup add db4\n"
+     "  $ skein setup renew\n"
+     "  $ skein setup passwords\n",
+     {COMMON({"program", "new: skein, skein-etcd, or your own service"},
+             {"set", "give the new nodes an option, as in store=lmdb"},
+             {"ca-cert", "new: use this authority"}, {"ca-key", "that authority's key"},
+             {"offline", "do not ask the cluster for its members"}),
+      SECTIONS({"Certificates", "ca-* days names"},
+               {"A new cluster", "program set env-prefix client-port peer-port http-port"})}},
     {"config",
      "  $ skein config check node.toml\n"
      "  $ skein config show --preset production\n"
@@ -57,7 +69,7 @@ static const struct page pages[] = {
     {"del", "  $ skein del greeting\n", {COMMON(CONNECT, LOGIN)}},
     {"cluster",
      "  $ skein cluster members\n"
-     "  $ skein cluster can-stop 2 --reserve --wait\n"
+     "  $ skein cluster restart 'ssh root@$HOST systemctl restart skein@$NODE'\n"
      "  $ skein cluster add 4=10.0.0.4:7101 --wait\n"
      "  $ skein cluster remove 1 --wait\n"
      "  $ skein cluster set maxmemory 4G\n"

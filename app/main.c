@@ -17,6 +17,9 @@ struct command {
 static const struct command commands[] = {
     {"dev", cmd_dev, "run a local cluster in the foreground", "Running a cluster"},
     {"serve", cmd_serve, "run one node of a cluster"},
+#ifdef SKEIN_HAVE_SETUP
+    {"setup", cmd_setup, "make and renew a secure cluster's certificates, keys and files"},
+#endif
     {"status", cmd_status, "show the state of each node, and the cluster's health"},
     {"cluster", cmd_cluster, "list or change the members, leaders, partitions and settings"},
     {"snapshot", cmd_snapshot, "save, verify, restore or load a backup"},

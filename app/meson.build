@@ -5,7 +5,9 @@ app_sources = app_flag_sources + files('serve/cmd_serve.c', 'serve/headroom.c', 
 
 app_sources += files('json.c', 'main.c', 'output.c', 'world.c')
 app_sources += files('client/cmd_client.c', 'client/cmd_metrics.c', 'client/nodes.c',
-  'client/nodes_access.c')
+  'client/nodes_access.c', 'client/context.c')
+app_sources += files('cluster/names.c', 'cluster/restart.c')
+app_sources += files('folder/folder.c', 'folder/lines.c', 'folder/sync.c')
 app_sources += files('cluster/ask.c', 'cluster/cmd_cluster.c', 'cluster/cmd_status.c',
   'cluster/fatal.c', 'cluster/init.c', 'cluster/invite.c', 'cluster/members.c',
   'cluster/map.c', 'cluster/rebalance.c', 'cluster/recover.c', 'cluster/recover_all.c',
@@ -32,6 +34,15 @@ app_dependencies += telemetry
 app_sources += files('kit/bench.c', 'kit/chaos.c', 'kit/chaos_cluster.c', 'kit/chaos_counters.c',
   'kit/chaos_history.c', 'kit/chaos_repair.c', 'kit/kit.c', 'kit/netem.c', 'kit/netem_control.c')
 app_dependencies += testkit
+
+if have_tls
+  app_sources += files('folder/authority.c', 'folder/cmd_setup.c', 'folder/machine.c',
+    'folder/members.c', 'folder/secrets.c')
+  app_sources += custom_target('unit', output: 'unit.h', capture: true,
+    input: '../packaging/skein@.service.in', command: [find_program('../tools/embed'), '@INPUT@'])
+  app_args += '-DSKEIN_HAVE_SETUP'
+  app_dependencies += gnutls
+endif
 
 if have_cluster
   app_args += '-DSKEIN_HAVE_CLUSTER'

@@ -38,6 +38,7 @@ parse_connect(const struct flags_row *row, const char *text, void *field, char o
 {
     struct nodes *nodes = &BASE_CONTAINER_OF(field, struct metrics_options, addr)->nodes;
     nodes->path = NODES_RESP;
+    nodes->is_default = text == row->fallback;
     if (strstr(text, "://") && nodes_parse(row, text, nodes, out_why) == 0 &&
         nodes->path != NODES_RESP)
         return 0;
@@ -140,6 +141,13 @@ cmd_metrics(int argc, char **argv)
         flags_parse(&metrics_command, argc - 1, argv + 1, &options, &arguments, &count);
     if (outcome != FLAGS_RUN)
         return flags_exit(outcome);
+    if (options.nodes.is_default) {
+        options.nodes.path = NODES_HTTP;
+        if (nodes_use_context("metrics", &options.nodes) != 0)
+            return FLAGS_EXIT_USAGE;
+        if (!options.nodes.folder)
+            options.nodes.path = NODES_RESP;
+    }
     if (options.nodes.path != NODES_RESP)
         return nodes_run("metrics", &options.nodes, api_main, &options);
     return world_run("metrics", metrics_main, &options);

@@ -105,7 +105,8 @@ add_node(struct nodes *nodes, const char *entry)
 int
 nodes_parse(const struct flags_row *row, const char *text, void *field, char out_why[256])
 {
-    struct nodes nodes = {.access = ((struct nodes *)field)->access};
+    struct nodes nodes = {.access = ((struct nodes *)field)->access,
+                          .is_default = row && text == row->fallback};
     for (;;) {
         char entry[2048];
         size_t bytes = strcspn(text, ",");

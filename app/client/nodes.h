@@ -23,6 +23,7 @@ struct nodes_access {
     const char *user, *password, *password_file;
     const char *tls_ca_file, *tls_certificate_file, *tls_key_file, *tls_name;
     bool tls;
+    const char *context;
     const char *token, *token_file, *client_key_file; /* NODES_API_ROWS */
 };
 
@@ -39,6 +40,11 @@ struct nodes {
     enum nodes_path path;
     struct skein_public_key keys[NODES_MAX]; /* with NODES_QUIC */
     struct nodes_access access;
+    bool is_default; /* nobody has given --connect */
+    /* nodes_use_context sets these. */
+    bool has_sought_context;
+    const struct folder *folder; /* the administrator's, if it applies */
+    bool asks_members;           /* both the list and the login are the folder's */
 };
 
 /* nodes_parse - "127.0.0.1:7001,db-2:7002" or "rediss://user:password@db-1:7443,db-2:7443", into a
@@ -55,6 +61,9 @@ flags_parse_fn nodes_parse;
 #define NODES_ACCESS_TEXT(type, name, value, member, help, ...) \
     {name, value, NULL, help, flags_parse_text, FLAGS_FIELD(type, nodes.access.member), __VA_ARGS__}
 #define NODES_ACCESS_ROWS(type) \
+    NODES_ACCESS_TEXT(type, "context", "DIR", context, "Take the nodes, the authority and the " \
+        "password from this folder of skein setup. The default is the current directory, if it " \
+        "is one.", 0), \
     NODES_ACCESS_TEXT(type, "user", "NAME", user, "Authenticate as this user instead of " \
         "\"default\".", 1, KV_USER_NAME_BYTES_MAX), \
     NODES_ACCESS_TEXT(type, "password", "PASSWORD", password, "Authenticate with this password. " \
@@ -80,6 +89,15 @@ flags_parse_fn nodes_parse;
     NODES_ACCESS_TEXT(type, "client-key", "FILE", client_key_file, \
         "With quic:// in --connect, authenticate with this private key.", 0)
 /* clang-format on */
+
+/*
+ * nodes_use_context - fill in what flags and variables have left open from the administrator's
+ * folder, if there is one. nodes_run does so, unless the command has needed the folder earlier.
+ * **Returns** 0, or the exit status after printing why.
+ */
+int nodes_use_context(const char *command, struct nodes *nodes) SKEIN_MUST_CHECK;
+/* nodes_ask_members - add the members that the folder does not list. Suspends. */
+void nodes_ask_members(struct nodes *nodes);
 
 /*
  * nodes_run - like world_run, after resolving the names of @nodes and reading its password and TLS

@@ -284,6 +284,8 @@ prepare_and_run(void *arg)
         rc = resolve(run.nodes);
     if (rc == 0)
         rc = manage_open(run.command, run.nodes, run.password, run.tls);
+    if (rc == 0 && run.nodes->asks_members)
+        nodes_ask_members(run.nodes);
     int status = rc < 0 ? 1 : run.main_fn(arg);
     manage_close();
     skein_tls_close(run.tls);
@@ -321,6 +323,9 @@ settle(struct nodes *nodes)
 int
 nodes_run(const char *command, struct nodes *nodes, int (*main_fn)(void *arg), void *arg)
 {
+    int status = nodes_use_context(command, nodes);
+    if (status != 0)
+        return status;
     const char *why = settle(nodes);
     if (why) {
         fprintf(stderr, "skein %s: %s\n", command, why);
@@ -329,7 +334,7 @@ nodes_run(const char *command, struct nodes *nodes, int (*main_fn)(void *arg), v
     run.command = command;
     run.nodes = nodes;
     run.main_fn = main_fn;
-    int status = world_run(command, prepare_and_run, arg);
+    status = world_run(command, prepare_and_run, arg);
     explicit_bzero(&run, sizeof(run));
     return status;
 }

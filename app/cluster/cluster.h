@@ -53,6 +53,7 @@ struct cluster {
     bool may_have_begun; /* an earlier attempt may have started the change */
     char note[384];
     struct tell tell;
+    struct skein_signals *signals; /* restart */
 };
 
 /* ---- ask.c ---- */
@@ -82,7 +83,20 @@ cluster_action_fn cluster_init, cluster_recover; /* on the directory of a stoppe
 cluster_action_fn cluster_show, cluster_change_members, cluster_invite, cluster_transfer;
 cluster_action_fn cluster_show_map, cluster_change_map, cluster_recover_all, cluster_can_stop;
 cluster_action_fn cluster_show_settings, cluster_change_setting, cluster_verify;
-cluster_action_fn cluster_release_stop;
+cluster_action_fn cluster_release_stop, cluster_restart;
+
+/* cluster_ask_can_stop - ask once for the node in `args`, and reserve if the options say so.
+ * **Returns** 0 for yes, with the reason in cluster->note if that was to reserve and does not; with
+ * cluster->note, -SKEIN_EAGAIN for no, or -SKEIN_EREFUSED if asking again is useless. */
+int cluster_ask_can_stop(struct cluster *cluster) SKEIN_MUST_CHECK;
+
+/* ---- names.c ---- */
+
+/* cluster_resolve_names - replace the machines' names among an action and its arguments, @words.
+ * **Returns** false after printing a mistake. */
+bool cluster_resolve_names(const struct folder *folder, char **words, int count);
+/* cluster_update_folder - after an action has succeeded, outside nodes_run. */
+void cluster_update_folder(const struct cluster *cluster);
 
 /* ---- map.c, rebalance.c, replicas.c ---- */
 

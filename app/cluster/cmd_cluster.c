@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include <ctype.h>
 #include <inttypes.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,6 +14,7 @@
 #include "node/owner.h"
 #include "replica/reconfig/invite.h"
 #include "skein/error.h"
+#include "skein/process.h"
 #include "skein/shard.h"
 
 /* 0 is a valid value, so a flag that was given is stored plus one. */
@@ -71,7 +73,8 @@ static const struct flags_row rows[] = {
      "can-stop: after a yes, the cluster counts the node as lost until it has restarted and caught "
      "up, so that nobody else takes the same spare.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, reserve)},
-    {"reserve-seconds", "N", "600", "can-stop: the reservation ends after this time at the latest.",
+    {"reserve-seconds", "N", "600",
+     "can-stop and restart: the reservation ends after this time at the latest.",
      flags_parse_number, FLAGS_FIELD(struct cluster_options, reserve_s), 1,
      PARTITION_RESERVE_S_MAX},
     POLICY_ROW("partitions", "N", CLUSTER_PARTITIONS, SKEIN_PARTITION_COUNT_MAX,
@@ -89,8 +92,9 @@ static const struct flags_row rows[] = {
      "has "
      "begun.",
      flags_parse_switch, FLAGS_FIELD(struct cluster_options, no_wait)},
-    {"timeout-ms", "MS", "60000", "How long to keep trying and waiting.", flags_parse_number,
-     FLAGS_FIELD(struct cluster_options, timeout_ns), 1, 86400000, 1000000},
+    {"timeout-ms", "MS", "60000",
+     "How long to keep trying and waiting; with restart, before and after each node.",
+     flags_parse_number, FLAGS_FIELD(struct cluster_options, timeout_ns), 1, 86400000, 1000000},
     NODES_API_ROWS(struct cluster_options),
     NODES_ACCESS_ROWS(struct cluster_options),
 };
@@ -118,6 +122,9 @@ static const struct flags_command cluster_command = {
         "\nLeaders and maintenance:\n"
         "transfer NODE                make this node the leader wherever it votes\n"
         "stepdown [NODE]              move leadership off this node (default: the leader)\n"
+        "restart COMMAND [NODE...]    restart the nodes one at a time, the leader last; sh\n"
+        "                             runs COMMAND for each, with $NODE and $HOST, and in\n"
+        "                             a folder of skein setup with $UNIT and $FILES\n"
         "can-stop NODE                exit with 0 if the cluster stays available without\n"
         "                             this node; with --wait, wait until it does\n"
         "verify                       compare the replicas' data; exit with 0 if all agree\n"
@@ -147,7 +154,7 @@ static const struct flags_command cluster_command = {
         "ADDR:PORT is the node's peer address. Start a new node before or after adding\n"
         "it, with --join and with itself and the members in --peers. A change applies to\n"
         "all Raft groups. Exit status: 0 done, or started without --wait; 1 refused or\n"
-        "failed.\n"
+        "failed. In a folder of skein setup, a machine's name can stand for its node.\n"
         "\n"
         "Changes of the partition map wait until it has settled, unless --no-wait is given.\n"
         "The cluster remembers the flags of rebalance. Partitioning cannot be undone, and\n"
@@ -295,6 +302,30 @@ find_backup_action(struct cluster *cluster, char **words, int count)
     return NULL;
 }
 
+/* The same for restart, which consists of several operations. */
+static cluster_action_fn *
+find_restart_action(struct cluster *cluster, char **words, int count)
+{
+    const char *command = count > 1 ? words[1] : "";
+    json_t *nodes = json_array();
+    cluster->action = words[0];
+    cluster->operation = admin_operation_find("reserve-stop");
+    json_object_set_new(cluster->args, "nodes", nodes);
+    json_object_set_new(cluster->args, "command", json_string_nocheck(command));
+    /* Digits are a node, for which the command was forgotten. */
+    if (!command[strspn(command, "0123456789 ")]) {
+        fprintf(stderr, "skein cluster: restart takes a command in single quotes, such as 'ssh "
+                        "root@$HOST systemctl restart skein@$NODE'\n");
+        return NULL;
+    }
+    for (int i = 2; i < count; i++) {
+        if (!is_node(cluster->action, words[i]))
+            return NULL;
+        json_array_append_new(nodes, json_integer(strtol(words[i], NULL, 10)));
+    }
+    return cluster_restart;
+}
+
 /* Sets the action and its operation. **Returns** NULL after printing a mistake. */
 static cluster_action_fn *
 find_action(struct cluster *cluster, const char *name, int count)
@@ -427,6 +458,37 @@ cluster_main(void *arg)
     return job->run(&job->cluster);
 }
 
+static int
+run_job(struct job *job)
+{
+    static const int signals[] = {SIGINT, SIGTERM, SIGHUP};
+    struct cluster *cluster = &job->cluster;
+    /* An interrupted restart gives its reservation back. */
+    int rc = job->run == cluster_restart
+                 ? skein_signals_open(&cluster->signals, signals, BASE_COUNT_OF(signals))
+                 : 0;
+    if (rc < 0) {
+        fprintf(stderr, "skein cluster: cannot wait for signals: %s\n", skein_error_text(rc));
+        return 1;
+    }
+    int status = nodes_run("cluster", &cluster->options.nodes, cluster_main, job);
+    skein_signals_close(cluster->signals);
+    if (!cluster->operation)
+        return node_restore_owner("skein cluster", cluster->options.data_dir, status);
+    if (status == 0)
+        cluster_update_folder(cluster);
+    return status;
+}
+
+/* init and recover work on a directory, and need no context. */
+static bool
+apply_context(struct nodes *nodes, char **words, int count)
+{
+    nodes->has_sought_context = strcmp(words[0], "init") == 0 || strcmp(words[0], "recover") == 0;
+    return nodes_use_context("cluster", nodes) == 0 &&
+           (!nodes->folder || cluster_resolve_names(nodes->folder, words, count));
+}
+
 int
 cmd_cluster(int argc, char **argv)
 {
@@ -445,11 +507,15 @@ cmd_cluster(int argc, char **argv)
         return FLAGS_EXIT_USAGE;
     if (cluster->options.learner && strcmp(arguments[0], "add") == 0)
         arguments[0] = (char *)"learner";
+    if (!apply_context(&cluster->options.nodes, arguments, count))
+        return FLAGS_EXIT_USAGE;
     cluster->args = json_object();
     if (is_about_settings(arguments, count))
         job.run = find_setting_action(cluster, arguments, count);
     else if (strcmp(arguments[0], "record-backup") == 0)
         job.run = find_backup_action(cluster, arguments, count);
+    else if (strcmp(arguments[0], "restart") == 0)
+        job.run = find_restart_action(cluster, arguments, count);
     else if (strcmp(arguments[0], "retry-entry") == 0)
         job.run = cluster_find_retry_action(cluster, arguments, count);
     else
@@ -458,14 +524,11 @@ cmd_cluster(int argc, char **argv)
     if (count == 2 && strcmp(arguments[0], "recover-partition") == 0 &&
         strcmp(arguments[1], "all") == 0)
         job.run = cluster_recover_all;
+    bool has_own_arguments = job.run == cluster_recover_all || job.run == cluster_restart;
     if (job.run && flags_fit(cluster))
-        status =
-            job.run == cluster_recover_all ? 0 : read_arguments(cluster, arguments + 1, count - 1);
-    if (status == 0) {
-        status = nodes_run("cluster", &cluster->options.nodes, cluster_main, &job);
-        if (!cluster->operation)
-            status = node_restore_owner("skein cluster", cluster->options.data_dir, status);
-    }
+        status = has_own_arguments ? 0 : read_arguments(cluster, arguments + 1, count - 1);
+    if (status == 0)
+        status = run_job(&job);
     json_decref(cluster->args);
     return status;
 }

@@ -1,10 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* skein cluster init: found a cluster by a command that is run once. Every node can then have
  * --join, with which no start on an empty directory founds another. */
+#include <libgen.h>
 #include <stdio.h>
+#include <sys/stat.h>
 
 #include "app/cluster/cluster.h"
 #include "replica/snapshot/backup.h"
+
+/* Before a unit's first start there is no /var/lib/skein, and its user must get through it. More
+ * than one missing level is rather a mistake or a missing mount, which is then reported. */
+static void
+make_parent(const char *data_dir)
+{
+    char path[4096];
+    snprintf(path, sizeof(path), "%s", data_dir);
+    const char *parent = dirname(path);
+    if (mkdir(parent, 0755) == 0)
+        (void)chmod(parent, 0755);
+}
 
 int
 cluster_init(struct cluster *cluster)
@@ -14,6 +28,7 @@ cluster_init(struct cluster *cluster)
                                           .cluster_name = options->cluster_name,
                                           .node = options->node};
     char why[512] = "";
+    make_parent(options->data_dir);
     if (backup_found_empty(&target, options->group_count, why) < 0) {
         fprintf(stderr, "skein cluster: %s\n", why);
         return 1;

@@ -120,10 +120,8 @@ ask_node(struct cluster *cluster, uint32_t at, struct manage_result *out_result)
     return answer;
 }
 
-/* **Returns** 0 for yes, with the reason in cluster->note if that was to reserve and does not; with
- * cluster->note, -SKEIN_EAGAIN for no, or -SKEIN_EREFUSED if asking again is useless. */
-static int
-ask_can_stop(struct cluster *cluster)
+int
+cluster_ask_can_stop(struct cluster *cluster)
 {
     char *note = cluster->note;
     for (uint32_t at = 0; at < cluster->options.nodes.count && !nodes_denied(); at++) {
@@ -191,7 +189,7 @@ int
 cluster_can_stop(struct cluster *cluster)
 {
     int rc;
-    while ((rc = ask_can_stop(cluster)) == -SKEIN_EAGAIN && cluster->options.wait &&
+    while ((rc = cluster_ask_can_stop(cluster)) == -SKEIN_EAGAIN && cluster->options.wait &&
            skein_deadline_in(2 * PAUSE_NS) < cluster->deadline_ns) {
         if (!cluster->options.json && tell_is_due(&cluster->tell, cluster->note, skein_now_ns()))
             fprintf(stderr, "skein cluster: %s\n", cluster->note);

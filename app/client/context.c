@@ -1,0 +1,118 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The administrator's folder as a command's context: it supplies what no flag or variable says. */
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "app/folder/folder.h"
+#include "app/manage/call.h"
+#include "skein/shard.h"
+
+#define ASK_NS UINT64_C(1000000000)
+
+/* A process runs one command, and its options point into this. */
+static struct {
+    struct folder folder;
+    struct folder_text authority, password;
+} context;
+
+/* Another user's files, as in /tmp, must not redirect a command unasked. */
+static bool
+is_own(const char *command, const struct nodes *nodes)
+{
+    struct stat peers;
+    if (stat(FOLDER_PEERS, &peers) == 0 && peers.st_uid == geteuid())
+        return true;
+    if (nodes->is_default)
+        fprintf(stderr,
+                "skein %s: ignoring this folder of skein setup, which belongs to another user; "
+                "--context . uses it\n",
+                command);
+    return false;
+}
+
+static bool
+names_only_machines(const struct nodes *nodes)
+{
+    for (uint32_t i = 0; i < nodes->count; i++)
+        if (!folder_find_host(&context.folder.machines, nodes->hosts[i]))
+            return false;
+    return true;
+}
+
+static void
+supply_credentials(struct nodes *nodes)
+{
+    struct nodes_access *access = &nodes->access;
+    context.authority = folder_path(&context.folder, FOLDER_AUTHORITY);
+    context.password = folder_path(&context.folder, folder_password_name(&context.folder));
+    if (!access->tls_ca_file)
+        access->tls_ca_file = context.authority.text;
+    if (access->user || access->password || access->password_file || access->token ||
+        access->token_file || access->tls_certificate_file || nodes->url_user[0] ||
+        nodes->url_password[0])
+        return;
+    access->password_file = context.password.text;
+    nodes->asks_members = nodes->is_default;
+}
+
+int
+nodes_use_context(const char *command, struct nodes *nodes)
+{
+    const char *dir = nodes->access.context;
+    char why[256];
+    if (nodes->has_sought_context)
+        return 0;
+    nodes->has_sought_context = true;
+    if (!dir && !(folder_is_at(".") && is_own(command, nodes)))
+        return 0;
+    /* A command that was told where to connect works beside a broken folder too. */
+    if (!folder_open(&context.folder, command, dir ? dir : "."))
+        return dir || nodes->is_default ? FLAGS_EXIT_USAGE : 0;
+    if (nodes->is_default) {
+        struct folder_list list = folder_connect(&context.folder, nodes->path == NODES_HTTP);
+        int rc = nodes_parse(NULL, list.text, nodes, why);
+        skein_assert(rc == 0); /* folder_open has checked the hosts and the ports */
+        nodes->is_default = nodes->has_sought_context = true;
+    } else if (!dir && !names_only_machines(nodes)) {
+        return 0; /* the password is for this cluster alone */
+    }
+    nodes->folder = &context.folder;
+    if (nodes->path != NODES_QUIC)
+        supply_credentials(nodes);
+    return 0;
+}
+
+static void
+add_members(struct nodes *nodes, const json_t *members)
+{
+    const struct folder *folder = nodes->folder;
+    for (size_t i = 0; i < json_array_size(members); i++) {
+        const char *address = admin_text(json_array_get(members, i), "address");
+        struct folder_machine member;
+        if (folder_parse_entry(folder_format("1=%s", address).text, &member) &&
+            !folder_find_host(&folder->machines, member.host))
+            nodes_extend(nodes, folder_format("%s:%u", member.host,
+                                              nodes->path == NODES_RESP ? folder->client_port
+                                                                        : folder->http_port)
+                                    .text);
+    }
+}
+
+void
+nodes_ask_members(struct nodes *nodes)
+{
+    const struct admin_request request = {admin_operation_find("list-members"), .own_syntax = true};
+    json_t *members = NULL, *view = NULL;
+    for (uint32_t i = 0; i < nodes->count && json_array_size(members) == 0; i++) {
+        struct manage_result result;
+        uint64_t deadline_ns = skein_deadline_in(ASK_NS);
+        json_decref(view);
+        manage_send_to(i, &request, &result, deadline_ns);
+        view = manage_take_json(&result, deadline_ns);
+        members = json_object_get(view, "members");
+    }
+    add_members(nodes, members);
+    json_decref(view);
+}

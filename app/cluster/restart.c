@@ -1,0 +1,419 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * skein cluster restart: a rolling restart with the operator's own command.
+ *
+ * For each node: reserve its stop, run the command, and wait until it is back.
+ * - The command runs only under a reservation that this run has made. Another operator's would end
+ *   with their restart, and ours would then stop the node while they go on to the next.
+ * - The command's exit status is no evidence. The node must have a new process, and be caught up.
+ * - Nothing is remembered between runs. A node that a failed run has left down goes first, because
+ *   no other may stop until it is back.
+ */
+#include <inttypes.h>
+#include <signal.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "app/cluster/cluster.h"
+#include "app/folder/folder.h"
+#include "skein/process.h"
+#include "skein/shard.h"
+
+#define SECOND_NS (1000 * CLUSTER_MS_NS)
+#define PAUSE_NS (200 * CLUSTER_MS_NS)
+#define LOOK_NS (5 * SECOND_NS)
+/* A command that has failed may yet take effect, as a reboot does that cuts off ssh. */
+#define LINGER_NS (5 * SECOND_NS)
+/* The last report of a node that has just stopped would pass for that of a new process below this.
+ */
+#define UPTIME_S_MIN 10
+
+struct restart {
+    struct cluster *cluster;
+    json_t *view;       /* the last result of get-cluster; NULL if no node could give one */
+    uint32_t informant; /* in --connect */
+    json_t *done;       /* the numbers of the nodes that have been restarted */
+    bool is_interrupted;
+    /* The node whose turn it is. */
+    int64_t node;
+    bool is_reserved;
+    uint64_t begun_ns;
+};
+
+static bool __attribute__((format(printf, 2, 3)))
+fail(struct restart *restart, const char *format, ...)
+{
+    char note[sizeof(restart->cluster->note)];
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(note, sizeof(note), format, arguments);
+    va_end(arguments);
+    memcpy(restart->cluster->note, note, sizeof(note));
+    return false;
+}
+
+static void
+take_signal(struct restart *restart, uint64_t deadline_ns)
+{
+    struct skein_signal signal;
+    restart->is_interrupted |=
+        skein_signals_next(restart->cluster->signals, &signal, deadline_ns) == 0;
+}
+
+/* Tells what cluster->note says we wait for. **Returns** false if it is time to give up. */
+static bool
+may_go_on(struct restart *restart, uint64_t quiet_until_ns)
+{
+    struct cluster *cluster = restart->cluster;
+    if (!cluster->options.json && skein_now_ns() >= quiet_until_ns &&
+        tell_is_due(&cluster->tell, cluster->note, skein_now_ns()))
+        fprintf(stderr, "skein cluster: waiting: %s\n", cluster->note);
+    take_signal(restart, skein_deadline_in(PAUSE_NS));
+    if (restart->is_interrupted)
+        return fail(restart, "interrupted");
+    return !nodes_denied() && skein_now_ns() < cluster->deadline_ns;
+}
+
+/* ---- what the cluster says ---- */
+
+/* With a @node of 0, about any node. */
+static bool
+has_problem(const json_t *view, const char *code, int64_t node)
+{
+    cluster_for_each (problem, view, "problems")
+        if (cluster_field_is(problem, "code", code) &&
+            (node == 0 || admin_integer(problem, "node") == node))
+            return true;
+    return false;
+}
+
+/* Only a node with a leader and with the map knows the reservations. */
+static bool
+look(struct restart *restart)
+{
+    struct cluster *cluster = restart->cluster;
+    uint32_t count = cluster->options.nodes.count;
+    fail(restart, "no node answers at --connect");
+    for (uint32_t i = 0; i < count; i++) {
+        struct manage_result result;
+        uint32_t at = (restart->informant + i) % count;
+        json_decref(restart->view);
+        restart->view = manage_ask(at, "get-cluster", NULL, &result, skein_deadline_in(LOOK_NS));
+        if (admin_integer(restart->view, "leader") &&
+            !has_problem(restart->view, "partial_view", 0)) {
+            restart->informant = at;
+            return true;
+        }
+        if (restart->view)
+            fail(restart, "the cluster has no leader");
+        else if (result.status > 0)
+            fail(restart, "%s", result.why);
+    }
+    json_decref(restart->view);
+    restart->view = NULL;
+    return false;
+}
+
+static const char *const lists[] = {"members", "data_nodes"};
+
+static const json_t *
+find_node(const json_t *view, int64_t number)
+{
+    for (size_t i = 0; i < BASE_COUNT_OF(lists); i++)
+        cluster_for_each (node, view, lists[i])
+            if (admin_integer(node, "node") == number)
+                return node;
+    return NULL;
+}
+
+static bool
+is_listed(const json_t *numbers, int64_t node)
+{
+    for (size_t i = 0; i < json_array_size(numbers); i++)
+        if (json_integer_value(json_array_get(numbers, i)) == node)
+            return true;
+    return false;
+}
+
+/* The nodes that are still to be restarted: those that are down first, and the leader last. */
+static json_t *
+list_remaining(const struct restart *restart)
+{
+    enum { DOWN, FOLLOWS, LEADS };
+    const json_t *wanted = json_object_get(restart->cluster->args, "nodes");
+    json_t *remaining = json_array();
+    for (int turn = DOWN; turn <= LEADS; turn++) {
+        for (size_t i = 0; i < BASE_COUNT_OF(lists); i++) {
+            cluster_for_each (node, restart->view, lists[i]) {
+                int64_t number = admin_integer(node, "node");
+                int own = admin_is_true(node, "reachable") ? FOLLOWS : DOWN;
+                if (number == admin_integer(restart->view, "leader"))
+                    own = LEADS;
+                if (own == turn && !is_listed(restart->done, number) &&
+                    !is_listed(remaining, number) &&
+                    (json_array_size(wanted) == 0 || is_listed(wanted, number)))
+                    json_array_append_new(remaining, json_integer(number));
+            }
+        }
+    }
+    return remaining;
+}
+
+/* The host of the node's peer address. Only the partition map has that of a data node. */
+static struct folder_text
+host_of(struct restart *restart)
+{
+    const char *address = admin_text(find_node(restart->view, restart->node), "address");
+    json_t *map = NULL;
+    if (!address[0] && cluster_fetch_map(restart->cluster, &map) == 0)
+        cluster_for_each (host, map, "nodes")
+            if (admin_integer(host, "node") == restart->node)
+                address = admin_text(host, "address");
+    const char *colon = strrchr(address, ':');
+    struct folder_text host = folder_format("%.*s", colon ? (int)(colon - address) : 0, address);
+    json_decref(map);
+    return host;
+}
+
+/* ---- one node ---- */
+
+/* **Returns** as cluster_ask_can_stop. With 0, restart->node is the node to restart, or 0 if none
+ * is left. */
+static int
+try_to_reserve(struct restart *restart, size_t *out_remaining_count)
+{
+    struct cluster *cluster = restart->cluster;
+    if (!look(restart))
+        return -SKEIN_EAGAIN;
+    json_t *remaining = list_remaining(restart);
+    *out_remaining_count = json_array_size(remaining);
+    restart->node = json_integer_value(json_array_get(remaining, 0));
+    json_decref(remaining);
+    if (restart->node == 0)
+        return 0;
+    if (has_problem(restart->view, "reserved", restart->node)) {
+        fail(restart, "node %" PRId64 " is reserved for a stop already", restart->node);
+        return -SKEIN_EAGAIN;
+    }
+    json_object_set_new(cluster->args, "node", json_integer(restart->node));
+    cluster->note[0] = '\0';
+    int rc = cluster_ask_can_stop(cluster);
+    restart->is_reserved = rc == 0 && !cluster->note[0];
+    if (rc < 0)
+        fail(restart, "node %" PRId64 " cannot stop: %s", restart->node, cluster->note);
+    if (rc < 0 || restart->is_reserved)
+        return rc;
+    if (admin_integer_or(find_node(restart->view, restart->node), "uptime_seconds", UPTIME_S_MIN) <
+        UPTIME_S_MIN) {
+        fail(restart, "node %" PRId64 " has only just started", restart->node);
+        return -SKEIN_EAGAIN;
+    }
+    if (!cluster->options.json)
+        fprintf(stderr, "skein cluster: nothing is reserved, so let nobody else stop a node: %s\n",
+                cluster->note);
+    return 0;
+}
+
+static bool
+reserve_next(struct restart *restart, size_t *out_remaining_count)
+{
+    struct cluster *cluster = restart->cluster;
+    uint64_t quiet_until_ns = skein_deadline_in(SECOND_NS);
+    int rc;
+    cluster->deadline_ns = skein_deadline_in(cluster->options.timeout_ns);
+    while ((rc = try_to_reserve(restart, out_remaining_count)) == -SKEIN_EAGAIN &&
+           may_go_on(restart, quiet_until_ns))
+        continue;
+    if (rc < 0 && has_problem(restart->view, "reserved", 0))
+        fail(restart, "%s; if nobody works on that node, run skein cluster release-stop",
+             cluster->note);
+    return rc == 0;
+}
+
+/* The values are variables, and never part of the command's text, so the shell cannot run them. */
+static void
+export_variables(const struct restart *restart, const char *host)
+{
+    const struct folder *folder = restart->cluster->options.nodes.folder;
+    uint32_t node = (uint32_t)restart->node;
+    setenv("NODE", folder_format("%u", node).text, 1);
+    setenv("HOST", folder_bare_host(host).text, 1);
+    if (!folder)
+        return;
+    setenv("UNIT", folder_unit(folder, node).text, 1);
+    setenv("FILES", folder_files_of(folder, node, host).text, 1);
+}
+
+static bool
+run_command(struct restart *restart)
+{
+    const struct cluster *cluster = restart->cluster;
+    const char *const argv[] = {"sh", "-c", admin_text(cluster->args, "command"), NULL};
+    const struct skein_child_options options = {
+        .path = "/bin/sh",
+        .argv = argv,
+        .streams = {SKEIN_CHILD_INHERIT,
+                    cluster->options.json ? SKEIN_CHILD_HANDLE : SKEIN_CHILD_INHERIT,
+                    SKEIN_CHILD_INHERIT},
+        .handles = {[SKEIN_CHILD_STDOUT] = STDERR_FILENO}};
+    struct skein_child_status status;
+    struct skein_child *child;
+    char why[SKEIN_WHY_BYTES];
+    take_signal(restart, skein_now_ns());
+    if (restart->is_interrupted)
+        return fail(restart, "interrupted");
+    int rc = skein_child_open_why(&child, &options, why);
+    if (rc < 0)
+        return fail(restart, "%s", why);
+    while ((rc = skein_child_wait(child, &status, skein_deadline_in(PAUSE_NS))) ==
+           -SKEIN_ETIMEDOUT) {
+        take_signal(restart, skein_now_ns());
+        if (restart->is_interrupted)
+            skein_child_kill(child, SIGTERM);
+    }
+    skein_child_close(child);
+    if (rc < 0)
+        return fail(restart, "cannot wait for the command: %s", skein_error_text(rc));
+    return (status.exited && status.code == 0) ||
+           fail(restart, "the command for node %" PRId64 " %s %d", restart->node,
+                status.exited ? "exited with" : "was ended by signal", status.code);
+}
+
+/* The leader ends a reservation once the node has another process and has caught up. A reservation
+ * can also expire, or be missing beside older nodes, so the node's uptime must agree. */
+static bool
+is_back(struct restart *restart)
+{
+    if (!look(restart))
+        return false;
+    const json_t *node = find_node(restart->view, restart->node);
+    int64_t elapsed_s = (int64_t)((skein_now_ns() - restart->begun_ns) / SECOND_NS) + 1;
+    int64_t uptime_s = admin_integer_or(node, "uptime_seconds", restart->is_reserved ? 0 : -1);
+    const char *what = NULL;
+    if (!admin_is_true(node, "reachable"))
+        what = "is down";
+    else if (uptime_s > elapsed_s)
+        what = "has not restarted";
+    else if (uptime_s < 0 || has_problem(restart->view, "reserved", restart->node) ||
+             cluster_field_is(node, "state", "forming") ||
+             cluster_field_is(node, "state", "joining") ||
+             cluster_field_is(node, "state", "failed"))
+        what = "has not restarted and caught up";
+    return !what || fail(restart, "node %" PRId64 " %s", restart->node, what);
+}
+
+static bool
+await_return(struct restart *restart)
+{
+    struct cluster *cluster = restart->cluster;
+    uint64_t quiet_until_ns = skein_deadline_in(3 * SECOND_NS);
+    cluster->deadline_ns = skein_deadline_in(cluster->options.timeout_ns);
+    while (!is_back(restart))
+        if (!may_go_on(restart, quiet_until_ns))
+            return false;
+    return true;
+}
+
+/* The reservation would hold up a repetition. A node that is down counts as lost without it. */
+static void
+release(struct restart *restart, uint64_t linger_until_ns)
+{
+    struct manage_result result;
+    while (skein_now_ns() < linger_until_ns && look(restart) &&
+           has_problem(restart->view, "reserved", restart->node) &&
+           admin_is_true(find_node(restart->view, restart->node), "reachable") &&
+           skein_sleep(skein_deadline_in(PAUSE_NS)) == 0)
+        continue;
+    json_decref(manage_get("release-stop", json_pack("{s:I}", "node", (json_int_t)restart->node),
+                           &result, skein_deadline_in(LOOK_NS)));
+}
+
+static bool
+restart_node(struct restart *restart, size_t remaining_count)
+{
+    struct cluster *cluster = restart->cluster;
+    struct folder_text host = host_of(restart);
+    size_t done_count = json_array_size(restart->done);
+    bool leads = restart->node == admin_integer(restart->view, "leader");
+    if (!cluster->options.json) {
+        printf("restarting node %" PRId64 " on ", restart->node);
+        manage_print_text(host.text, 0);
+        printf("%s (%zu of %zu)\n", leads ? ", the leader" : "", done_count + 1,
+               done_count + remaining_count);
+    }
+    fflush(stdout);
+    export_variables(restart, host.text);
+    restart->begun_ns = skein_now_ns();
+    bool has_run = host.text[0] ? run_command(restart)
+                                : fail(restart, "node %" PRId64 " has no address", restart->node);
+    uint64_t linger_until_ns = skein_deadline_in(LINGER_NS);
+    if (!has_run || !await_return(restart)) {
+        struct folder_text why = folder_format("%s", cluster->note);
+        if (restart->is_reserved)
+            release(restart, linger_until_ns);
+        return fail(restart, "%s", why.text);
+    }
+    json_array_append_new(restart->done, json_integer(restart->node));
+    if (!cluster->options.json)
+        printf("node %" PRId64 " is back after %.1f s\n", restart->node,
+               (double)(skein_now_ns() - restart->begun_ns) / SECOND_NS);
+    fflush(stdout);
+    return true;
+}
+
+/* ---- the whole ---- */
+
+static bool
+knows_wanted(struct restart *restart)
+{
+    const json_t *wanted = json_object_get(restart->cluster->args, "nodes");
+    uint64_t quiet_until_ns = skein_deadline_in(SECOND_NS);
+    while (!look(restart))
+        if (!may_go_on(restart, quiet_until_ns))
+            return false;
+    for (size_t i = 0; i < json_array_size(wanted); i++) {
+        int64_t node = json_integer_value(json_array_get(wanted, i));
+        if (!find_node(restart->view, node))
+            return fail(restart, "the cluster has no node %" PRId64, node);
+    }
+    return true;
+}
+
+static void
+print_remaining(const struct restart *restart)
+{
+    json_t *remaining = list_remaining(restart);
+    if (json_array_size(remaining) > 0) {
+        fprintf(stderr, "  repeat the command; to skip those that are done, add the nodes:");
+        for (size_t i = 0; i < json_array_size(remaining); i++)
+            fprintf(stderr, " %d", (int)json_integer_value(json_array_get(remaining, i)));
+        fputc('\n', stderr);
+    }
+    json_decref(remaining);
+}
+
+int
+cluster_restart(struct cluster *cluster)
+{
+    struct restart restart = {cluster, .done = json_array()};
+    size_t remaining_count = 0;
+    cluster->options.reserve = true;
+    bool ok = knows_wanted(&restart);
+    while (ok && (ok = reserve_next(&restart, &remaining_count)) && remaining_count > 0)
+        ok = restart_node(&restart, remaining_count);
+    if (ok) {
+        size_t count = json_array_size(restart.done);
+        cluster_print_result(
+            cluster, "done",
+            folder_format("%zu %s restarted", count, count == 1 ? "node has" : "nodes have").text);
+    } else {
+        cluster_failed(cluster);
+        if (json_array_size(restart.done) > 0)
+            print_remaining(&restart);
+    }
+    json_decref(restart.view);
+    json_decref(restart.done);
+    return !ok;
+}

@@ -1,0 +1,45 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef APP_FOLDER_AUTHORITY_H
+#define APP_FOLDER_AUTHORITY_H
+
+#include <gnutls/x509.h>
+
+#include "app/folder/folder.h"
+
+/* A certificate authority. Errors are reported as in folder.h, and everything needs a fiber. */
+
+#define AUTHORITY_CHAIN_MAX 8
+
+/* Zeroed memory is valid for authority_deinit. */
+struct authority {
+    const struct folder *folder;
+    /* The issuing certificate, and then those that lead from it towards a root. */
+    gnutls_x509_crt_t chain[AUTHORITY_CHAIN_MAX];
+    unsigned count;
+    gnutls_x509_privkey_t key;
+};
+
+struct authority_request {
+    const char *name; /* a server's host, or a client's common name */
+    bool is_client;
+    uint32_t days;
+    /* In the folder. A server's new certificate covers the names of the one that it replaces. */
+    const char *certificate_file, *key_file;
+};
+
+/* authority_create - make a root, and write its certificate and its key. */
+bool authority_create(struct authority *out_authority, const struct folder *folder);
+/* authority_load - from PEM or DER files, which may be one. @password_path may be NULL. */
+bool authority_load(struct authority *out_authority, const struct folder *folder,
+                    const char *certificate_path, const char *key_path, const char *password_path);
+void authority_deinit(struct authority *authority);
+
+/* authority_write - write the first @count certificates of the chain as the folder's @name. */
+bool authority_write(const struct authority *authority, unsigned count, const char *name);
+/* authority_issue - write a new key and its certificate. */
+bool authority_issue(const struct authority *authority, const struct authority_request *request);
+
+/* authority_expiry - the day on which the folder's certificate @name ends, or "-". */
+struct folder_text authority_expiry(const struct folder *folder, const char *name);
+
+#endif

@@ -1,0 +1,442 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* One machine's files for /etc/skein: its variables, its secrets, and for a service its unit. */
+#include <stdio.h>
+#include <string.h>
+
+#include "app/folder/setup.h"
+#include "app/serve/serve.h"
+#include "app/unit.h"
+#include "base/mem.h"
+#include "skein/file.h"
+
+static const char *const endings[] = {"env", "secrets", "service"};
+
+struct folder_text
+machine_secret(const struct folder *folder, uint32_t node, const char *name)
+{
+    return folder_file(folder, node, folder_format("secrets/%s", name).text);
+}
+
+bool
+machine_has_files(const struct folder *folder, uint32_t node)
+{
+    for (size_t i = 0; i < BASE_COUNT_OF(endings); i++)
+        if (folder_has(folder, folder_file(folder, node, endings[i]).text))
+            return true;
+    return false;
+}
+
+struct folder_text
+machine_data_dir(const struct folder *folder, uint32_t node)
+{
+    if (folder->kind == FOLDER_SERVICE)
+        return folder_format("/var/lib/skein/%s", folder_unit(folder, node).text);
+    return folder_format("/var/lib/%s/%u", folder->kind == FOLDER_ETCD ? "skein-etcd" : "skein",
+                         node);
+}
+
+/* ---- secrets ---- */
+
+bool
+machine_issue(const struct setup *setup, const struct folder_machine *machine)
+{
+    struct folder_text certificate = machine_secret(&setup->folder, machine->node, "tls.pem");
+    struct folder_text key = machine_secret(&setup->folder, machine->node, "tls.key");
+    const struct authority_request request = {machine->host, false, setup->options.days,
+                                              certificate.text, key.text};
+    return authority_issue(&setup->authority, &request);
+}
+
+bool
+machine_write_key(const struct folder *folder, uint32_t node)
+{
+    struct folder_text path = folder_path(folder, machine_secret(folder, node, "node.key").text);
+    struct folder_text fresh = folder_format("%s.new", path.text);
+    struct skein_key key;
+    (void)!skein_file_unlink(fresh.text, 0); /* what a crash has left was never in use */
+    int rc = skein_key_generate(&key);
+    rc = rc ? rc : skein_key_store(&key, fresh.text);
+    rc = rc ? rc : skein_file_rename_durable(fresh.text, path.text);
+    skein_key_wipe(&key);
+    return rc == 0 || folder_say(folder, "cannot write %s: %s", path.text, skein_error_text(rc));
+}
+
+/* Adds the line @prefix and the password of the folder's file @name, if there is that file. */
+static bool
+add_password(const struct folder *folder, const char *name, const char *prefix, struct lines *lines)
+{
+    struct folder_text path = folder_path(folder, name);
+    struct kv_arg password;
+    char *text = NULL, why[256];
+    size_t bytes = 0;
+    if (!folder_has(folder, name))
+        return true;
+    int rc = lines_read_file(path.text, &text, &bytes);
+    if (rc < 0)
+        return folder_say(folder, "%s: %s", path.text, skein_error_text(rc));
+    rc = kv_password_parse((struct kv_arg){(const uint8_t *)text, bytes}, &password, why);
+    if (rc == 0)
+        lines_add(lines, "%s%.*s", prefix, (int)password.count, (const char *)password.data);
+    mem_free(text);
+    return rc == 0 || folder_say(folder, "%s: %s", path.text, why);
+}
+
+static bool
+is_line_of(const char *line, const char *user)
+{
+    line += strspn(line, " \t");
+    return strcspn(line, " \t") == strlen(user) && strncmp(line, user, strlen(user)) == 0;
+}
+
+/* The lines of app and default are ours, and all others the operator's. */
+static bool
+write_users(const struct folder *folder, uint32_t node)
+{
+    struct folder_text name = machine_secret(folder, node, "users");
+    struct lines files = {0};
+    struct lines users = {0};
+    bool ok = !folder_has(folder, name.text) || folder_load(folder, name.text, &users);
+    for (size_t i = users.count; i-- > 0;)
+        if (is_line_of(users.list[i], "app") || is_line_of(users.list[i], KV_USER_DEFAULT))
+            lines_remove(&users, i);
+    ok = ok && folder_list_files(folder, "app", ".password", &files);
+    for (size_t i = 0; ok && i < files.count; i++)
+        ok = add_password(folder, files.list[i], "app read-write ", &users);
+    ok = ok && add_password(folder, FOLDER_OLD_PASSWORD, KV_USER_DEFAULT " admin ", &users) &&
+         folder_write_lines(folder, name.text, &users);
+    lines_deinit(&files);
+    lines_deinit(&users);
+    return ok;
+}
+
+bool
+machine_write_passwords(const struct folder *folder, uint32_t node)
+{
+    struct lines admin = {0};
+    /* The store's file holds one password, so the old one is a line among its users. */
+    bool ok =
+        add_password(folder, FOLDER_PASSWORD, "", &admin) &&
+        (folder->kind == FOLDER_STORE ? write_users(folder, node)
+                                      : add_password(folder, FOLDER_OLD_PASSWORD, "", &admin)) &&
+        folder_write_lines(folder, machine_secret(folder, node, "password").text, &admin);
+    lines_deinit(&admin);
+    return ok;
+}
+
+/* ---- what the other machines have in common ---- */
+
+/* Spells each variable in one way, with the model's own secrets as in --set. */
+static void
+generalize(const struct folder *folder, uint32_t node, struct lines *env)
+{
+    struct folder_text own = folder_credential(folder, node, "");
+    struct lines general = {0};
+    struct lines_variable variable;
+    for (size_t i = 0; i < env->count; i++) {
+        if (!lines_parse(env->list[i], &variable))
+            continue;
+        bool is_secret = strncmp(variable.value, own.text, strlen(own.text)) == 0;
+        lines_set(&general, variable.name,
+                  is_secret
+                      ? folder_format(SETUP_SECRET "%s", variable.value + strlen(own.text)).text
+                      : variable.value);
+    }
+    lines_deinit(env);
+    *env = general;
+}
+
+/* The lines that stand in the file with @ending of every model that has one. */
+static bool
+find_shared(const struct folder *folder, const struct folder_machines *models, const char *ending,
+            struct lines *out_shared, uint32_t *out_count)
+{
+    *out_shared = (struct lines){0};
+    *out_count = 0;
+    folder_for_each (model, *models) {
+        struct folder_text name = folder_file(folder, model->node, ending);
+        struct lines own;
+        if (!folder_has(folder, name.text))
+            continue;
+        if (!folder_load(folder, name.text, &own))
+            return false;
+        if (strcmp(ending, "env") == 0)
+            generalize(folder, model->node, &own);
+        if ((*out_count)++ == 0) {
+            *out_shared = own;
+            continue;
+        }
+        for (size_t i = out_shared->count; i-- > 0;)
+            if (!lines_contain(&own, out_shared->list[i]))
+                lines_remove(out_shared, i);
+        lines_deinit(&own);
+    }
+    return true;
+}
+
+static bool
+inherit_users(const struct folder *folder, const struct folder_machines *models, uint32_t node)
+{
+    struct lines users;
+    uint32_t count;
+    bool ok = find_shared(folder, models, "secrets/users", &users, &count) &&
+              (users.count == 0 ||
+               folder_write_lines(folder, machine_secret(folder, node, "users").text, &users));
+    lines_deinit(&users);
+    return ok;
+}
+
+/* ---- variables ---- */
+
+/* Only the store's options are known here. Another program checks its own when it starts. */
+static bool
+check_store_setting(const struct folder *folder, const char *name, const char *value)
+{
+    const struct flags_command *serve = serve_command();
+    struct folder_text variable = folder_variable(folder, name);
+    for (const struct flags_row *row = serve->rows; row < serve->rows + serve->row_count; row++) {
+        if (strcmp(folder_variable(folder, row->name).text, variable.text) != 0)
+            continue;
+        char *scratch = mem_zalloc(sizeof(struct kv_settings)), why[256];
+        int rc = row->parse(row, value, scratch + row->field_offset, why);
+        mem_free(scratch);
+        return rc == 0 || folder_say(folder, "--set %s: the value must be %s", name, why);
+    }
+    return folder_say(folder, "--set %s: no such option; see: skein serve --help", name);
+}
+
+bool
+machine_check_setting(const struct folder *folder, const char *text)
+{
+    static const char *const managed[] = {"node", "data", "peers", "key", "previous-key"};
+    size_t bytes = strspn(text, "abcdefghijklmnopqrstuvwxyz0123456789-_");
+    if (bytes == 0 || bytes > 60 || text[bytes] != '=' || !text[bytes + 1])
+        return folder_say(folder, "--set takes the name of a flag and a value, as in store=lmdb");
+    struct folder_text name = folder_format("%.*s", (int)bytes, text);
+    const char *value = text + bytes + 1;
+    for (const char *c = value; *c; c++)
+        if ((unsigned char)*c < ' ' || *c == '\'' || c - value >= 500)
+            return folder_say(folder,
+                              "--set %s: a value has up to 500 bytes, and no apostrophe or control "
+                              "character; edit the .env files instead",
+                              name.text);
+    for (size_t i = 0; i < BASE_COUNT_OF(managed); i++)
+        if (strcmp(folder_variable(folder, managed[i]).text,
+                   folder_variable(folder, name.text).text) == 0)
+            return folder_say(folder, "--set %s: skein setup and the unit choose this", name.text);
+    return folder->kind != FOLDER_STORE || check_store_setting(folder, name.text, value);
+}
+
+struct env {
+    const struct folder *folder;
+    const struct folder_machine *machine;
+    struct lines lines;
+};
+
+static void
+put_variable(struct env *env, const char *variable, const char *value)
+{
+    size_t bytes = strlen(SETUP_SECRET);
+    if (strncmp(value, SETUP_SECRET, bytes) == 0)
+        lines_set(&env->lines, variable,
+                  folder_credential(env->folder, env->machine->node, value + bytes).text);
+    else
+        lines_set(&env->lines, variable, value);
+}
+
+static void
+put(struct env *env, const char *flag, const char *value)
+{
+    put_variable(env, folder_variable(env->folder, flag).text, value);
+}
+
+/* Machines with loopback addresses are a trial on one host, whose ports they cannot share. */
+static void
+put_listener(struct env *env, const char *flag, uint32_t port)
+{
+    const char *host = env->machine->host;
+    bool is_loopback = strncmp(host, "127.", 4) == 0 && !host[strspn(host, "0123456789.")];
+    if (!is_loopback)
+        host = host[0] == '[' ? "[::]" : "0.0.0.0";
+    put(env, flag, folder_format("%s:%u", host, port).text);
+}
+
+static void
+put_essentials(struct env *env)
+{
+    const struct folder *folder = env->folder;
+    put(env, "peers", ""); /* folder_save fills it in */
+    put_listener(env, "peer-listen", env->machine->peer_port);
+    put(env, "key", SETUP_SECRET "node.key");
+    put(env, "join", "yes");
+    put_listener(env, folder->kind == FOLDER_STORE ? "tls-listen" : "listen", folder->client_port);
+    put(env, "advertise", folder_format("%s:%u", env->machine->host, folder->client_port).text);
+    if (folder->kind != FOLDER_SERVICE) {
+        put(env, "tls-cert", SETUP_SECRET "tls.pem");
+        put(env, "tls-key", SETUP_SECRET "tls.key");
+    }
+    if (folder->kind == FOLDER_ETCD)
+        put(env, "tls-client-ca", SETUP_SECRET FOLDER_AUTHORITY);
+    if (folder->kind == FOLDER_STORE) {
+        put(env, "tls-only", "yes");
+        put(env, "requirepass-file", SETUP_SECRET "password");
+        put(env, "users-file", SETUP_SECRET "users");
+    } else {
+        put(env, "http-password-file", SETUP_SECRET "password");
+    }
+    put_listener(env, "http", folder->http_port);
+    put(env, "http-tls-cert", SETUP_SECRET "tls.pem");
+    put(env, "http-tls-key", SETUP_SECRET "tls.key");
+}
+
+/* A single model does not tell its own values from the cluster's, so ours win against its. */
+static void
+put_shared(struct env *env, const struct lines *shared, bool is_of_one)
+{
+    struct lines_variable variable, own;
+    for (size_t i = 0; i < shared->count; i++)
+        if (lines_parse(shared->list[i], &variable) &&
+            !(is_of_one && lines_get(&env->lines, variable.name, &own)))
+            put_variable(env, variable.name, variable.value);
+    lines_set(&env->lines, folder_variable(env->folder, "previous-key").text, NULL);
+}
+
+static void
+name_missing_secrets(const struct env *env)
+{
+    struct folder_text prefix = folder_credential(env->folder, env->machine->node, "");
+    struct lines_variable variable;
+    for (size_t i = 0; i < env->lines.count; i++) {
+        if (!lines_parse(env->lines.list[i], &variable) ||
+            strncmp(variable.value, prefix.text, strlen(prefix.text)) != 0)
+            continue;
+        struct folder_text secret =
+            machine_secret(env->folder, env->machine->node, variable.value + strlen(prefix.text));
+        if (!folder_has(env->folder, secret.text))
+            folder_say(env->folder, "%s needs %s; put that file there", variable.name, secret.text);
+    }
+}
+
+/* A zone is rightly left out, but --store lmdb on all machines but one may not be. */
+static void
+name_unshared(const struct env *env, const struct folder_machines *models)
+{
+    const struct folder *folder = env->folder;
+    struct lines_variable variable, own;
+    struct lines named = {0}, theirs;
+    lines_add(&named, "%s", folder_variable(folder, "previous-key").text);
+    folder_for_each (model, *models) {
+        struct folder_text name = folder_file(folder, model->node, "env");
+        if (!folder_has(folder, name.text) || !folder_load(folder, name.text, &theirs))
+            continue;
+        for (size_t i = 0; i < theirs.count; i++) {
+            if (!lines_parse(theirs.list[i], &variable) || lines_contain(&named, variable.name) ||
+                lines_get(&env->lines, variable.name, &own))
+                continue;
+            folder_say(folder, "%s is left out of %s, because the other machines differ in it",
+                       variable.name, folder_file(folder, env->machine->node, "env").text);
+            lines_add(&named, "%s", variable.name);
+        }
+        lines_deinit(&theirs);
+    }
+    lines_deinit(&named);
+}
+
+static bool
+write_env(const struct setup *setup, const struct folder_machines *models,
+          const struct folder_machine *machine)
+{
+    const struct folder *folder = &setup->folder;
+    struct env env = {folder, machine};
+    struct lines shared;
+    uint32_t model_count;
+    bool ok = find_shared(folder, models, "env", &shared, &model_count);
+    lines_add(&env.lines, "# Node %u on %s. skein setup keeps the lines that you add or change.",
+              machine->node, machine->host);
+    put_essentials(&env);
+    put_shared(&env, &shared, model_count == 1);
+    /* A later machine follows its cluster, which may be older than these recommendations. */
+    if (model_count == 0)
+        put(&env, "preset", "production");
+    if (model_count == 0 && folder->kind == FOLDER_STORE)
+        put(&env, "redis-mode", "standalone");
+    for (uint32_t i = 0; i < setup->options.settings.count; i++) {
+        const char *text = setup->options.settings.list[i], *value = strchr(text, '=') + 1;
+        put(&env, folder_format("%.*s", (int)(value - 1 - text), text).text, value);
+    }
+    ok = ok &&
+         folder_write_lines(folder, folder_file(folder, machine->node, "env").text, &env.lines);
+    if (ok) {
+        name_unshared(&env, models);
+        name_missing_secrets(&env);
+    }
+    lines_deinit(&shared);
+    lines_deinit(&env.lines);
+    return ok;
+}
+
+/* ---- a service's unit ---- */
+
+/* It is skein@.service with another command, so that both are confined alike. */
+static bool
+write_unit(const struct folder *folder, uint32_t node)
+{
+    struct folder_text instance = folder_unit(folder, node);
+    char *text = mem_zalloc(sizeof(skein__service_in) + 1);
+    struct lines unit = {0};
+    memcpy(text, skein__service_in, sizeof(skein__service_in));
+    for (char *rest = text, *line; (line = strsep(&rest, "\n")) && rest;) {
+        struct folder_text own = folder_format("%s", line);
+        if (line[0] == '#' || strncmp(line, "Documentation=", 14) == 0)
+            continue;
+        if (strncmp(line, "Description=", 12) == 0)
+            own = folder_format("Description=%s, node %u", folder->program, node);
+        if (strncmp(line, "ExecStart=", 10) == 0)
+            own = folder_format("ExecStart=%s --node %u --data %s", folder->program, node,
+                                machine_data_dir(folder, node).text);
+        for (const char *mark; (mark = strstr(own.text, "%i"));)
+            own = folder_format("%.*s%s%s", (int)(mark - own.text), own.text, instance.text,
+                                mark + 2);
+        lines_add(&unit, "%s", own.text);
+    }
+    bool ok = folder_write_lines(folder, folder_file(folder, node, "service").text, &unit);
+    lines_deinit(&unit);
+    mem_free(text);
+    return ok;
+}
+
+/* ---- the whole ---- */
+
+static bool
+write_secrets(const struct setup *setup, const struct folder_machines *models,
+              struct folder_machine *machine)
+{
+    const struct folder *folder = &setup->folder;
+    uint32_t node = machine->node;
+    struct folder_text dir = folder_path(folder, folder_file(folder, node, "secrets").text);
+    int rc = skein_file_mkdir(dir.text, 0700);
+    if (rc < 0)
+        return folder_say(folder, "cannot make %s: %s", dir.text, skein_error_text(rc));
+    /* Clients are trusted by the issuer alone: a company's root vouches for many others too. */
+    return machine_write_key(folder, node) &&
+           folder_public_key(folder, node, "node.key", machine->key) &&
+           machine_issue(setup, machine) && inherit_users(folder, models, node) &&
+           machine_write_passwords(folder, node) &&
+           (folder->kind == FOLDER_STORE ||
+            authority_write(&setup->authority, 1,
+                            machine_secret(folder, node, FOLDER_AUTHORITY).text));
+}
+
+bool
+machine_make(const struct setup *setup, const struct folder_machines *models,
+             struct folder_machine *machine)
+{
+    const struct folder *folder = &setup->folder;
+    skein_assert(!machine_has_files(folder, machine->node));
+    if (write_secrets(setup, models, machine) && write_env(setup, models, machine) &&
+        (folder->kind != FOLDER_SERVICE || write_unit(folder, machine->node)))
+        return true;
+    for (size_t i = 0; i < BASE_COUNT_OF(endings); i++)
+        (void)!skein_file_remove_tree(
+            folder_path(folder, folder_file(folder, machine->node, endings[i]).text).text);
+    return false;
+}

@@ -1,0 +1,310 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The actions of skein setup that replace or add secrets.
+ *
+ * Passwords and node keys change in two steps, with a rolling restart between. The first step saves
+ * the old secret before it makes a new one, and makes none if the two differ already. So repeating
+ * it, after a crash or by mistake, never loses a secret that a node may have.
+ */
+#include <ctype.h>
+#include <gnutls/crypto.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "app/folder/setup.h"
+#include "skein/file.h"
+
+#define CLIENT_PREFIX "client-"
+#define BACKUP_KEY "backup.key"
+#define RCLONE_CONFIG "rclone.conf"
+#define BACKUP_CREDENTIAL "/run/credentials/skein-snapshot.service/secret_"
+
+static void
+print_restart(const struct folder *folder)
+{
+    setup_print_next(folder, "To hand the files to the nodes");
+    printf("  skein cluster restart 'rsync -rc $FILES root@$HOST:/etc/skein/ &&\n"
+           "      ssh root@$HOST systemctl restart $UNIT'\n");
+}
+
+/* The machines that the arguments name, or else all that have files here. */
+static bool
+choose(const struct setup *setup, struct folder_machines *out_chosen)
+{
+    const struct folder *folder = &setup->folder;
+    out_chosen->count = 0;
+    for (int i = 0; i < setup->argument_count; i++) {
+        const struct folder_machine *machine = setup_find_host(setup, setup->arguments[i]);
+        if (!machine)
+            return false;
+        if (!machine_has_files(folder, machine->node))
+            return folder_say(folder, "the files of %s are not in this folder", machine->host);
+        (void)folder_insert(out_chosen, machine); /* it may be named twice */
+    }
+    folder_for_each (machine, folder->machines)
+        if (setup->argument_count == 0 && machine_has_files(folder, machine->node))
+            out_chosen->list[out_chosen->count++] = *machine;
+    return true;
+}
+
+/* Whether the folder's files @a and @b can be read, and have the same lines. */
+static bool
+are_equal(const struct folder *folder, const char *a, const char *b)
+{
+    struct lines first = {0}, second = {0};
+    bool is_same = folder_load(folder, a, &first) && folder_load(folder, b, &second) &&
+                   first.count == second.count;
+    for (size_t i = 0; is_same && i < first.count; i++)
+        is_same = strcmp(first.list[i], second.list[i]) == 0;
+    lines_deinit(&first);
+    lines_deinit(&second);
+    return is_same;
+}
+
+/* ---- certificates ---- */
+
+bool
+setup_issue_client(const struct setup *setup, const char *name)
+{
+    struct folder_text certificate = folder_format(CLIENT_PREFIX "%s.pem", name);
+    struct folder_text key = folder_format(CLIENT_PREFIX "%s.key", name);
+    const struct authority_request request = {name, true, setup->options.days, certificate.text,
+                                              key.text};
+    return authority_issue(&setup->authority, &request);
+}
+
+bool
+setup_client(struct setup *setup)
+{
+    const struct folder *folder = &setup->folder;
+    const char *name = setup->arguments[0];
+    bool is_name = isalnum((unsigned char)name[0]) && strlen(name) <= 64;
+    for (const char *c = name; *c; c++)
+        is_name &= isalnum((unsigned char)*c) || strchr("-_.:@", *c);
+    if (!is_name)
+        return folder_say(folder, "a client's name has up to 64 letters, digits and -_.:@");
+    if (folder_has(folder, folder_format(CLIENT_PREFIX "%s.key", name).text))
+        return folder_say(folder, "%s has a certificate, which skein setup renew replaces", name);
+    if (!setup_issue_client(setup, name))
+        return false;
+    printf("Give the client " CLIENT_PREFIX "%s.pem, " CLIENT_PREFIX "%s.key and " FOLDER_AUTHORITY
+           ".\n",
+           name, name);
+    return true;
+}
+
+static bool
+renew_clients(const struct setup *setup)
+{
+    struct lines files;
+    bool ok = folder_list_files(&setup->folder, CLIENT_PREFIX, ".pem", &files);
+    for (size_t i = 0; ok && i < files.count; i++) {
+        const char *name = files.list[i] + strlen(CLIENT_PREFIX);
+        ok = setup_issue_client(setup, folder_format("%.*s", (int)strlen(name) - 4, name).text);
+        if (ok)
+            printf("%s is valid until %s; give it and its key to the client.\n", files.list[i],
+                   authority_expiry(&setup->folder, files.list[i]).text);
+    }
+    lines_deinit(&files);
+    return ok;
+}
+
+bool
+setup_renew(struct setup *setup)
+{
+    const struct folder *folder = &setup->folder;
+    struct folder_machines chosen;
+    if (!choose(setup, &chosen))
+        return false;
+    folder_for_each (machine, chosen) {
+        if (!machine_issue(setup, machine))
+            return false;
+        printf(
+            "The certificate of %s is valid until %s.\n", machine->host,
+            authority_expiry(folder, machine_secret(folder, machine->node, "tls.pem").text).text);
+    }
+    if (setup->argument_count == 0 && !renew_clients(setup))
+        return false;
+    print_restart(folder);
+    return true;
+}
+
+/* ---- node keys ---- */
+
+/* A new key is accepted only if the key that the cluster lists vouches for it. */
+static bool
+can_rotate(const struct folder *folder, const struct folder_machine *machine)
+{
+    bool has_begun = folder_has(folder, machine_secret(folder, machine->node, "previous.key").text);
+    char key[SKEIN_PUBLIC_KEY_TEXT_BYTES];
+    return folder_public_key(folder, machine->node, has_begun ? "previous.key" : "node.key", key) &&
+           (strcmp(key, machine->key) == 0 ||
+            folder_say(folder, "this folder lacks the present key of %s, so no key was changed",
+                       machine->host));
+}
+
+static bool
+rotate(const struct folder *folder, uint32_t node)
+{
+    struct folder_text current = machine_secret(folder, node, "node.key");
+    struct folder_text previous = machine_secret(folder, node, "previous.key");
+    return (folder_has(folder, previous.text) ||
+            folder_copy(folder, current.text, previous.text)) &&
+           folder_set(folder, folder_file(folder, node, "env").text,
+                      folder_variable(folder, "previous-key").text,
+                      folder_credential(folder, node, "previous.key").text) &&
+           (!are_equal(folder, current.text, previous.text) || machine_write_key(folder, node));
+}
+
+bool
+setup_keys(struct setup *setup)
+{
+    const struct folder *folder = &setup->folder;
+    struct folder_machines chosen;
+    if (!choose(setup, &chosen))
+        return false;
+    folder_for_each (machine, chosen)
+        if (!can_rotate(folder, machine))
+            return false;
+    folder_for_each (machine, chosen) {
+        if (machine->is_awaited)
+            continue;
+        if (!rotate(folder, machine->node))
+            return false;
+        printf("%s has a new key, and keeps the old one until the cluster lists the new.\n",
+               machine->host);
+    }
+    print_restart(folder);
+    return true;
+}
+
+/* ---- passwords ---- */
+
+bool
+setup_make_password(const struct folder *folder, const char *name)
+{
+    uint8_t random[24];
+    char text[2 * sizeof(random) + 2];
+    int rc = gnutls_rnd(GNUTLS_RND_KEY, random, sizeof(random));
+    if (rc < 0)
+        return folder_say(folder, "cannot make a password: %s", gnutls_strerror(rc));
+    for (size_t i = 0; i < sizeof(random); i++)
+        snprintf(text + 2 * i, 4, "%02x\n", random[i]);
+    bool ok = folder_write(folder, name, text);
+    explicit_bzero(random, sizeof(random));
+    explicit_bzero(text, sizeof(text));
+    return ok;
+}
+
+static bool
+begin_change(const struct folder *folder, const char *name, const char *old)
+{
+    return !folder_has(folder, name) ||
+           ((folder_has(folder, old) || folder_copy(folder, name, old)) &&
+            (!are_equal(folder, name, old) || setup_make_password(folder, name)));
+}
+
+static bool
+write_backup_password(const struct folder *folder)
+{
+    return !folder_has(folder, FOLDER_BACKUP_SECRETS) ||
+           folder_copy(folder, folder_password_name(folder),
+                       FOLDER_BACKUP_SECRETS "/" FOLDER_PASSWORD);
+}
+
+bool
+setup_passwords(struct setup *setup)
+{
+    const struct folder *folder = &setup->folder;
+    bool ok = setup->options.finish
+                  ? folder_delete(folder, FOLDER_OLD_PASSWORD) &&
+                        folder_delete(folder, SETUP_OLD_APP_PASSWORD)
+                  : begin_change(folder, FOLDER_PASSWORD, FOLDER_OLD_PASSWORD) &&
+                        begin_change(folder, SETUP_APP_PASSWORD, SETUP_OLD_APP_PASSWORD);
+    folder_for_each (machine, folder->machines)
+        if (ok && machine_has_files(folder, machine->node))
+            ok = machine_write_passwords(folder, machine->node);
+    if (!ok || !write_backup_password(folder))
+        return false;
+    if (setup->options.finish)
+        printf("The machines' files have only the new passwords now.\n");
+    else
+        printf("The machines' files have both the old and the new passwords now.\n");
+    print_restart(folder);
+    if (!setup->options.finish)
+        printf("Then move your applications to the new ones, and run: skein setup passwords "
+               "--finish\n");
+    return true;
+}
+
+/* ---- backups ---- */
+
+/* age-keygen writes the public key into a comment. */
+static bool
+read_recipient(const struct folder *folder, struct folder_text *out_recipient)
+{
+    struct lines lines = {0};
+    out_recipient->text[0] = '\0';
+    if (folder_has(folder, BACKUP_KEY) && !folder_load(folder, BACKUP_KEY, &lines))
+        return false;
+    for (size_t i = 0; i < lines.count; i++) {
+        char key[201];
+        if (sscanf(lines.list[i], " # public key: %200[a-z0-9]", key) == 1)
+            *out_recipient = folder_format("%s", key);
+    }
+    lines_deinit(&lines);
+    return out_recipient->text[0] ||
+           folder_say(folder, "backups are encrypted with a key that age-keygen has written; make "
+                              "it in the folder with: age-keygen -o " BACKUP_KEY);
+}
+
+static bool
+write_backup_env(const struct folder *folder, const char *place, const char *recipient)
+{
+    struct lines env = {0};
+    struct lines_variable old;
+    bool ok =
+        !folder_has(folder, FOLDER_BACKUP_ENV) || folder_load(folder, FOLDER_BACKUP_ENV, &env);
+    lines_set(&env, "SKEIN_CONNECT", folder_connect(folder, false).text);
+    lines_set(&env, "SKEIN_TLS_CA", BACKUP_CREDENTIAL FOLDER_AUTHORITY);
+    lines_set(&env, "SKEIN_PASSWORD_FILE", BACKUP_CREDENTIAL FOLDER_PASSWORD);
+    if (folder_has(folder, RCLONE_CONFIG))
+        lines_set(&env, "RCLONE_CONFIG", BACKUP_CREDENTIAL RCLONE_CONFIG);
+    lines_set(&env, "BACKUP_TO", place);
+    /* The operator may have added further recipients. */
+    if (!lines_get(&env, "BACKUP_RECIPIENTS", &old) || !strstr(old.value, recipient))
+        lines_set(&env, "BACKUP_RECIPIENTS", recipient);
+    ok = ok && folder_write_lines(folder, FOLDER_BACKUP_ENV, &env);
+    lines_deinit(&env);
+    return ok;
+}
+
+bool
+setup_backups(struct setup *setup)
+{
+    struct folder *folder = &setup->folder;
+    const char *host = setup->arguments[0], *place = setup->arguments[1];
+    struct folder_text recipient, dir = folder_path(folder, FOLDER_BACKUP_SECRETS);
+    if (!folder_parse_host(host, strlen(host), folder->backup_host))
+        return folder_say(folder, "\"%.64s\" is no host name or IP address", host);
+    if ((place[0] != '/' && !strchr(place, ':')) || strstr(place, "://") ||
+        strpbrk(place, "'\n\r") || strlen(place) > 1000)
+        return folder_say(folder, "backups go to REMOTE:PATH of rclone, or to an absolute folder");
+    if (place[0] != '/' && place[0] != ':' && !folder_has(folder, RCLONE_CONFIG))
+        return folder_say(folder, "set up the remote in the folder first, with: rclone config "
+                                  "--config " RCLONE_CONFIG);
+    if (!read_recipient(folder, &recipient))
+        return false;
+    int rc = skein_file_make_path(dir.text, 0700);
+    if (rc < 0)
+        return folder_say(folder, "cannot make %s: %s", dir.text, skein_error_text(rc));
+    if (!write_backup_password(folder) ||
+        !folder_copy(folder, FOLDER_AUTHORITY, FOLDER_BACKUP_SECRETS "/" FOLDER_AUTHORITY) ||
+        (folder_has(folder, RCLONE_CONFIG) &&
+         !folder_copy(folder, RCLONE_CONFIG, FOLDER_BACKUP_SECRETS "/" RCLONE_CONFIG)) ||
+        !write_backup_env(folder, place, recipient.text) || !folder_save(folder))
+        return false;
+    setup_print_next(folder, "To take a backup now, and every night");
+    setup_print_backup_steps(folder);
+    return true;
+}

@@ -1,0 +1,262 @@
+#!/usr/bin/python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: skein setup refuses bad input and loses no secret, its folder follows the cluster, and a
+rolling restart stops at the first failure and can be repeated.
+
+    setup_test.py SKEIN files|cluster
+
+guide_test.py runs the ordinary course of events. Here the machines are loopback addresses.
+"""
+import json
+import os
+import pathlib
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+from ports import free_port  # noqa: E402
+
+SKEIN = os.path.abspath(sys.argv[1])
+ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("SKEIN_")}
+NEW_KEY = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+# node.sh FOLDER NODE: what systemd would do for a restart.
+NODE = """set -e
+cd "$(dirname "$0")"
+[ ! -e $2.pid ] || flock --nonblock data$2/LOCK true || { kill $(cat $2.pid); flock data$2/LOCK true; }
+rm -rf etc$2 && cp -r $1/$2.secrets etc$2
+sed "s|/run/credentials/[^/]*/secret_|etc$2/|" $1/$2.env >etc$2/env
+set -a && . etc$2/env
+$SKEIN serve --node $2 --data data$2 --shards 1 --segment-bytes 1M --disk-reserve-bytes 0 \\
+    >>$2.log 2>&1 </dev/null &
+echo $! >$2.pid
+echo $2 >>order
+"""
+
+
+def skein(*words, status=0, cwd=".", **variables):
+    done = subprocess.run([SKEIN, *map(str, words)], cwd=cwd, env={**ENVIRONMENT, "SKEIN": SKEIN, **variables},
+                          stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=300, check=False)
+    assert status is None or done.returncode == status, (words, done.returncode, done.stdout, done.stderr)
+    return done.stdout + done.stderr
+
+
+def openssl(words):
+    return subprocess.run(["openssl", *words.split()], capture_output=True, text=True, check=True).stdout
+
+
+def read(path):
+    return pathlib.Path(path).read_text()
+
+
+def contents(folder):
+    return {path: path.read_bytes() for path in pathlib.Path(folder).rglob("*") if path.is_file()}
+
+
+def until(what, condition):
+    deadline = time.monotonic() + 120
+    while not condition():
+        assert time.monotonic() < deadline, f"timed out: {what}"
+        time.sleep(0.1)
+
+
+# ---- without a cluster ----
+
+def bad_input():
+    for words, cause in ((["root@db1"], "without a user"), (["db1:7001"], "or a port"), (["db1,db2"], "no machine"),
+                         (["--", "-oProxyCommand"], "no machine"), (["db1", "DB1"], "node 1 already"),
+                         (["2=a", "2=b"], "node 2 exists"), (["a", "--names", "b;c"], "no host name"),
+                         (["a", "--http-port", "7001"], "must all differ"), (["a", "--ca-key", "k"], "need --ca-cert")):
+        assert cause in skein("setup", "new", *words, status=1), words
+    for words, cause in ((["--set", "stor=lmdb"], "no such option"), (["--set", "store=disk"], "lmdb"),
+                         (["--set", "peers=1=a:1"], "choose this"), (["--set", "zone=a\nb"], "control"),
+                         (["--program", "Skein"], "no program"), (["--finish"], "only passwords")):
+        assert cause in skein("setup", "new", "a", *words, status=64), words
+    assert not os.listdir()
+    assert "no folder of skein setup" in skein("setup", "renew", status=1)
+    assert "no folder of skein setup" in skein("status", "--context", "missing", status=64)
+
+
+def own_authority():
+    skein("setup", "new", "db1", "10.0.0.2", "fd00::3", "--names", "db.example.org", "--context", "own")
+    before = contents("own")
+    assert all(path.stat().st_mode & 0o077 == 0 for path in [pathlib.Path("own"), *before])
+    assert "never overwritten" in skein("setup", "new", "db1", "--context", "own", status=1)
+    assert "folder already" in skein("setup", "new", "db1", cwd="own", status=1)
+    assert "already" in skein("setup", "add", "db4", "db1", "--offline", cwd="own", status=1)
+    assert contents("own") == before
+    for node, check in ((1, "-verify_hostname db1"), (2, "-verify_ip 10.0.0.2"), (3, "-verify_ip fd00::3"),
+                        (3, "-verify_hostname db.example.org")):
+        openssl(f"verify -x509_strict -purpose sslserver -CAfile own/ca.pem {check} own/{node}.secrets/tls.pem")
+
+    # A repetition keeps both secrets of a change.
+    for action in ("passwords", "keys"):
+        skein("setup", action, "--offline", cwd="own")
+        begun = contents("own")
+        skein("setup", action, "--offline", cwd="own")
+        assert contents("own") == begun
+    assert set(before.values()) >= {begun[pathlib.Path("own", name)] for name in (
+        "admin-old.password", "app-old.password", "1.secrets/previous.key")}
+
+    # A new machine gets what all others have, and nothing that is one machine's own.
+    for node in (1, 2, 3):
+        with open(f"own/{node}.env", "a") as env, open(f"own/{node}.secrets/users", "a") as users:
+            print(f'# mine\r\nSKEIN_STORE = "lmdb"\r\nSKEIN_ZONE=rack{node}', file=env)
+            print("reports read-only theirs", file=users)
+    assert "SKEIN_ZONE is left out" in skein("setup", "add", "db4", "--offline", cwd="own")
+    env = read("own/4.env")
+    assert "SKEIN_STORE=lmdb" in env and "ZONE" not in env and "PREVIOUS" not in env and "skein@1" not in env
+    assert read("own/4.secrets/users").count("\n") == 4 and "theirs" in read("own/4.secrets/users")
+    assert "# mine" in read("own/1.env") and "db4" in env and "db4" not in read("own/1.env")
+    skein("setup", "remove", "db4", "--offline", cwd="own")
+    assert "5.*" in skein("setup", "add", "db4", "--offline", cwd="own")
+
+
+def other_authority():
+    openssl(f"req -x509 {NEW_KEY} -subj /CN=root -keyout root.key -out root.pem -addext keyUsage=keyCertSign")
+    for name, more in (("issuer", "-newkey rsa:2048 -nodes -addext nameConstraints=permitted;DNS:example.org"),
+                       ("leaf", f"{NEW_KEY} -addext basicConstraints=CA:FALSE")):
+        openssl(f"req -x509 {more} -subj /CN={name} -CA root.pem -CAkey root.key -days 20 -keyout {name}.key "
+                f"-out {name}.pem -addext keyUsage=keyCertSign")
+    pathlib.Path("bundle.pem").write_text(read("own/ca.pem") + read("root.pem") + read("issuer.pem"))
+    pathlib.Path("password").write_text("secret \r\n")
+    openssl("pkey -in issuer.key -aes256 -passout pass:secret -out locked.key")
+
+    def new(certificate, key, *more, host="a.example.org", status=1):
+        return skein("setup", "new", host, "--ca-cert", certificate, "--ca-key", key, *more, "--program",
+                     "skein-etcd", status=status)
+    assert "belongs to no certificate" in new("root.pem", "issuer.key")
+    assert "not the certificate of an authority" in new("leaf.pem", "leaf.key")
+    assert "cannot read a private key" in new("root.pem", "root.pem")
+    assert "give --ca-password-file" in new("bundle.pem", "locked.key")
+    assert "does not open it" in new("bundle.pem", "locked.key", "--ca-password-file", "root.pem")
+    assert "would refuse" in new("bundle.pem", "issuer.key", host="a.example.com")
+    assert not os.path.exists("skein-admin")
+    assert "ends with its authority" in new("bundle.pem", "locked.key", "--ca-password-file", "password", status=0)
+    skein("setup", "renew", "--offline", "--ca-password-file", "../password", cwd="skein-admin")
+    for purpose, file in (("sslserver", "etcd-1.secrets/tls.pem"), ("sslclient", "client-root.pem")):
+        openssl(f"verify -purpose {purpose} -CAfile root.pem -untrusted skein-admin/{file} skein-admin/{file}")
+    assert read("skein-admin/ca.pem") == read("issuer.pem") + read("root.pem")
+    assert read("skein-admin/etcd-1.secrets/ca.pem") == read("issuer.pem")
+    assert not os.path.exists("skein-admin/ca.key")
+
+
+def service():
+    skein("setup", "new", "db1", "--program", "/opt/my-jobs", "--set", "cert=secret:tls.pem", "--context", "jobs")
+    unit = read("jobs/my-jobs-1.service")
+    assert "ExecStart=/opt/my-jobs --node 1 --data /var/lib/skein/my-jobs-1\n" in unit and "%" not in unit
+    assert "EnvironmentFile=/etc/skein/my-jobs-1.env\n" in unit and "StateDirectory=skein/my-jobs-1\n" in unit
+    skein("setup", "add", "db2", "--offline", cwd="jobs")
+    assert "MY_JOBS_CERT=/run/credentials/my-jobs-2.service/secret_tls.pem\n" in read("jobs/my-jobs-2.env")
+
+
+def test_files():
+    bad_input()
+    own_authority()
+    other_authority()
+    service()
+
+
+# ---- with one ----
+
+RESTART = "sh ../node.sh admin $NODE"
+
+
+def start(node):
+    subprocess.run(["sh", "node.sh", "admin", str(node)], env={**ENVIRONMENT, "SKEIN": SKEIN}, check=True)
+
+
+def restart(command, *more, status=0):
+    """Its output, and the nodes that it has restarted."""
+    pathlib.Path("order").write_text("")
+    output = skein("cluster", "restart", command, *more, cwd="admin", status=status)
+    return output, [int(node) for node in read("order").split()]
+
+
+def failures():
+    assert "single quotes" in restart("2", status=64)[0]
+    assert "no node 9" in restart(RESTART, 9, status=1)[0]
+    assert "has not restarted" in restart("true", "--timeout-ms", 3000, status=1)[0]
+
+    # The second node is left down. The repetition begins with it.
+    output, order = restart(f"if [ -s ../order ]; then kill $(cat ../$NODE.pid); echo $NODE >../down; exit 3; fi; "
+                            f"{RESTART}", status=1)
+    assert "exited with 3" in output and len(order) == 1, output
+    output, order = restart(f"echo $UNIT $HOST $FILES; {RESTART}")
+    assert order[0] == int(read("down")) and sorted(order) == [1, 2, 3], output
+    assert "the leader (3 of 3)" in output and "skein@2 127.0.0.2 2.env 2.secrets" in output, output
+
+    # Another operator's reservation is neither used nor ended.
+    skein("cluster", "reserve-stop", 2, "--wait", cwd="admin")
+    output, order = restart(RESTART, 2, "--timeout-ms", 1500, status=1)
+    assert "release-stop" in output and not order, output
+    skein("cluster", "release-stop", 2, cwd="admin")
+
+    # An interrupted run ends its command, and leaves no reservation.
+    run = subprocess.Popen([SKEIN, "cluster", "restart", "kill $(cat ../$NODE.pid); touch ../begun; exec sleep 200", "3"],
+                           cwd="admin", env=ENVIRONMENT)
+    until("the command runs", lambda: os.path.exists("begun"))
+    run.send_signal(signal.SIGINT)
+    assert run.wait(100) == 1
+    output, order = restart(RESTART, "127.0.0.3", "--json")
+    assert order == [3] and json.loads(output)["result"] == "done", output
+
+
+def outdated_copy():
+    shutil.copytree("admin", "copy")
+    skein("setup", "replace", "127.0.0.2", "127.0.0.4", cwd="admin")
+    start(4)
+    assert "waits for skein cluster add" in skein("setup", "show", cwd="admin")
+    skein("cluster", "replace", "127.0.0.2", "127.0.0.4", "--wait", cwd="admin")
+    skein("cluster", "transfer", "127.0.0.4", "--wait", cwd="admin")
+    assert "127.0.0.2" not in read("admin/peers") + read("admin/1.env")
+    assert "127.0.0.4" in skein("status", "--context", "copy")
+    assert "is a member" in skein("setup", "remove", "127.0.0.3", cwd="copy", status=1)
+    assert "5.*" in skein("setup", "add", "127.0.0.5", cwd="copy", SKEIN_CONNECT="127.0.0.1:1")
+    assert read("copy/peers").startswith(read("admin/peers"))
+
+
+def test_cluster():
+    pathlib.Path("node.sh").write_text(NODE)
+    ports = [free_port() for _ in range(3)]
+    skein("setup", "new", "127.0.0.1", "127.0.0.2", "127.0.0.3", "--context", "admin", "--client-port", ports[0],
+          "--peer-port", ports[1], "--http-port", ports[2])
+    assert "--offline" in skein("setup", "add", "127.0.0.4", cwd="admin", status=1)
+    skein("cluster", "init", "--data", "data1")
+    for node in (1, 2, 3):
+        start(node)
+    until("all have joined", lambda: "tolerated: 1" in skein("status", cwd="admin", status=None))
+    skein("set", "greeting", "hello", SKEIN_CONTEXT="admin")
+    # The folder's password goes only to the folder's machines.
+    assert "hello" in skein("get", "greeting", "--connect", f"127.0.0.2:{ports[0]}", cwd="admin")
+    assert "TLS" in skein("get", "greeting", "--connect", f"localhost:{ports[0]}", cwd="admin", status=1)
+    failures()
+    outdated_copy()
+    assert "hello" in skein("get", "greeting", cwd="copy")
+
+
+def main():
+    if not shutil.which("openssl") or not shutil.which("flock"):
+        return 77
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    with tempfile.TemporaryDirectory() as scratch:
+        os.chdir(scratch)
+        try:
+            globals()["test_" + sys.argv[2]]()
+        except Exception:
+            for log in sorted(pathlib.Path().glob("*.log")):
+                print(f"---- {log}", *log.read_text().splitlines()[-15:], sep="\n")
+            raise
+        finally:
+            # A node holds its directory's lock for as long as it runs.
+            for file in pathlib.Path().glob("*.pid"):
+                lock = f"data{file.stem}/LOCK"
+                if subprocess.run(["flock", "--nonblock", lock, "true"], check=False).returncode:
+                    os.kill(int(file.read_text()), signal.SIGKILL)
+    return 0
+
+
+sys.exit(main())
