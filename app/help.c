@@ -67,6 +67,14 @@ static const struct page pages[] = {
     {"get", "  $ skein get greeting\n", {COMMON(CONNECT, LOGIN)}},
     {"set", "  $ skein set greeting hello\n", {COMMON(CONNECT, LOGIN)}},
     {"del", "  $ skein del greeting\n", {COMMON(CONNECT, LOGIN)}},
+    {"history",
+     "  $ skein history list --key user:42\n"
+     "  $ skein history list --around '10 minutes ago'\n"
+     "  $ skein history hold\n",
+     {COMMON(CONNECT, {"key", "list: only the writes on this key"},
+             {"match", "list: only those on the keys of a pattern"},
+             {"around", "list: the writes around this time"}, JSON, LOGIN),
+      login_sections}},
     {"cluster",
      "  $ skein cluster members\n"
      "  $ skein cluster restart 'ssh root@$HOST systemctl restart skein@$NODE'\n"

@@ -23,6 +23,7 @@ static const struct command commands[] = {
     {"status", cmd_status, "show the state of each node, and the cluster's health"},
     {"cluster", cmd_cluster, "list or change the members, leaders, partitions and settings"},
     {"snapshot", cmd_snapshot, "save, verify, restore or load a backup"},
+    {"history", cmd_history, "find, keep or erase the recent writes, to undo a mistake"},
 #ifdef SKEIN_HAVE_FOLLOW
     {"follow", cmd_follow, "copy a running Redis or Valkey, and keep up with its writes"},
 #endif

@@ -14,6 +14,8 @@ app_sources += files('cluster/ask.c', 'cluster/cmd_cluster.c', 'cluster/cmd_stat
   'cluster/replicas.c', 'cluster/settings.c', 'cluster/show.c', 'cluster/tell.c', 'cluster/transfer.c',
   'cluster/verify.c')
 app_sources += files('dev/cmd_dev.c', 'dev/log.c', 'dev/node.c', 'dev/screen.c', 'dev/status.c')
+app_sources += files('history/cmd_history.c', 'history/list.c', 'history/save.c',
+  'history/source.c', 'history/writes.c')
 app_sources += files('log/check.c', 'log/cmd_log.c')
 app_sources += files('manage/call.c', 'manage/cmd_api.c', 'manage/cmd_events.c', 'manage/cmd_top.c',
   'manage/data.c', 'manage/resp.c')

@@ -6,6 +6,7 @@
 
 #include "app/cluster/cluster.h"
 #include "app/commands.h"
+#include "app/history/history.h"
 #include "skein/shard.h"
 #include "net/addr.h"
 #include "skein/error.h"
@@ -29,6 +30,7 @@ struct status {
     bool split;
     char waiting[192]; /* what a node says it waits for */
     json_t *map;       /* one node's result of list-partitions; may be NULL */
+    json_t *history;   /* of describe-history; may be NULL */
     json_t *verdict;   /* and of get-cluster; may be NULL */
 };
 
@@ -156,6 +158,8 @@ print_json(const struct status *status, json_t *nodes)
     json_t *problems = json_object_get(all, "problems");
     for (size_t i = 0; i < json_array_size(problems); i++)
         json_object_del(json_array_get(problems, i), "node");
+    if (status->history)
+        json_object_set(all, "history_from_ms", json_object_get(status->history, "from_ms"));
     cluster_print_json(all);
     json_decref(all);
 }
@@ -247,6 +251,8 @@ print_table(const struct status *status, const json_t *nodes, const int *results
         print_replica_notes(status, json_array_get(nodes, i));
     if (status->verdict)
         print_verdict(status->verdict);
+    if (status->history)
+        history_print_reach(status->history);
 }
 
 static void
@@ -317,7 +323,8 @@ look(struct status *status, json_t *nodes, int results[NODES_MAX])
     json_array_clear(nodes);
     json_decref(status->map);
     json_decref(status->verdict);
-    status->map = status->verdict = NULL;
+    json_decref(status->history);
+    status->map = status->verdict = status->history = NULL;
     status->has_leader = false;
     status->waiting[0] = '\0';
     for (uint32_t i = 0; i < status->options.nodes.count; i++) {
@@ -343,6 +350,9 @@ look(struct status *status, json_t *nodes, int results[NODES_MAX])
     if (informant < NODES_MAX && !status->split)
         status->verdict = manage_ask(informant, "get-cluster", NULL, &result,
                                      skein_deadline_in(status->options.timeout_ns + VERDICT_NS));
+    if (status->verdict && !is_unavailable(status))
+        status->history = manage_ask(informant, "describe-history", NULL, &result,
+                                     skein_deadline_in(status->options.timeout_ns));
 }
 
 static bool
@@ -402,6 +412,7 @@ status_main(void *arg)
     json_decref(nodes);
     json_decref(status->map);
     json_decref(status->verdict);
+    json_decref(status->history);
     return serves ? 0 : 1;
 }
 

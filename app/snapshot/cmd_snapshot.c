@@ -10,6 +10,7 @@
 
 #include "app/commands.h"
 #include "app/flags.h"
+#include "app/history/history.h"
 #include "app/manage/manage.h"
 #include "app/output.h"
 #include "app/snapshot/origin.h"
@@ -50,6 +51,8 @@ struct snapshot_options {
     const char *pattern;
     uint32_t db; /* KV_DB_COUNT: all */
     bool keep, dry_run;
+    const char *at;
+    struct history_save past; /* with `at` */
     const char *path;
     bool is_temporary; /* save: `path` is the temporary file for standard output */
     int (*action)(const struct snapshot_options *options);
@@ -63,6 +66,16 @@ static const struct flags_row rows[] = {
      flags_parse_number, FLAGS_FIELD(struct snapshot_options, timeout_ns), 1, 86400000, 1000000},
     {"stale", NULL, NULL, "save: do without a majority. The backup may lack acknowledged writes.",
      flags_parse_switch, FLAGS_FIELD(struct snapshot_options, stale)},
+    {"at", "TIME", NULL,
+     "save: the state at an earlier moment, such as \"2027-01-31 14:03:00\", \"10 minutes ago\", "
+     "\"latest\", or \"before ID\" with an ID from skein history list.",
+     flags_parse_text, FLAGS_FIELD(struct snapshot_options, at)},
+    {"history", "PATH", NULL,
+     "save --at: replay this piece of history, or this folder of pieces, without a cluster.",
+     flags_parse_text, FLAGS_FIELD(struct snapshot_options, past.history)},
+    {"program", "PATH", NULL,
+     "save --at: the program that replays, if the service is not the store; such as skein-etcd.",
+     flags_parse_text, FLAGS_FIELD(struct snapshot_options, past.program)},
     {"data", "DIR", NULL,
      "restore: the new node's data directory, which must hold no node's state.", flags_parse_text,
      FLAGS_FIELD(struct snapshot_options, data_dir)},
@@ -407,6 +420,16 @@ check_rdb(const char *path, struct kv_import *import, char why[512])
 }
 
 static int
+save_past(const struct snapshot_options *options, const char *part, char why[512])
+{
+    struct history_save past = options->past;
+    past.timeout_ns = options->timeout_ns;
+    past.path = part;
+    past.is_temporary = options->is_temporary;
+    return history_save(&past, why);
+}
+
+static int
 save_whole(const struct snapshot_options *options)
 {
     struct checkpoint_info info = {0};
@@ -423,12 +446,16 @@ save_whole(const struct snapshot_options *options)
     else if (!output_may_replace("snapshot", options->path))
         return 1;
     bool by_api = options->nodes.path != NODES_RESP;
-    int rc = by_api ? 0 : find_source(options, &addr, why);
+    int rc = by_api || options->at ? 0 : find_source(options, &addr, why);
     if (rc < 0)
         return failed(rc, why, "");
-    rc = by_api ? manage_fetch_backup(part, options->timeout_ns, why)
-                : fetch(options, &addr, part, why);
-    for (int i = 1; !by_api && rc == -SKEIN_EAGAIN && i < KV_BACKUP_ATTEMPT_COUNT; i++) {
+    if (options->at)
+        rc = save_past(options, part, why);
+    else
+        rc = by_api ? manage_fetch_backup(part, options->timeout_ns, why)
+                    : fetch(options, &addr, part, why);
+    for (int i = 1; !by_api && !options->at && rc == -SKEIN_EAGAIN && i < KV_BACKUP_ATTEMPT_COUNT;
+         i++) {
         why[0] = '\0';
         rc = fetch(options, &addr, part, why);
     }
@@ -453,7 +480,7 @@ save_whole(const struct snapshot_options *options)
         if (!options->is_temporary)
             (void)!skein_file_unlink(part, 0);
         skein_shield(false);
-        return failed(rc, why, "nothing was saved; save again");
+        return failed(rc, why, options->at ? "nothing was saved" : "nothing was saved; save again");
     }
     if (options->stale)
         fprintf(stderr,
@@ -639,6 +666,8 @@ run_save(struct snapshot_options *options)
                         "the management API\n");
         return FLAGS_EXIT_USAGE;
     }
+    if (options->at && !history_parse_moment("snapshot", options->at, &options->past.moment))
+        return FLAGS_EXIT_USAGE;
     options->is_temporary =
         strcmp(options->path, "-") == 0 || strcmp(options->path, "/dev/stdout") == 0;
     if (options->is_temporary) {
@@ -719,5 +748,11 @@ cmd_snapshot(int argc, char **argv)
     }
     if (!load_flags_fit(&options))
         return FLAGS_EXIT_USAGE;
+    if (options.at ? options.action != save || options.stale
+                   : options.past.history || options.past.program) {
+        fprintf(stderr, "skein snapshot: --at is for save without --stale, and --history and "
+                        "--program need it\n");
+        return FLAGS_EXIT_USAGE;
+    }
     return options.action == save ? run_save(&options) : run_reader(&options);
 }

@@ -53,7 +53,7 @@ kv_machine_sources += files('machine/exec/exec_dump.c', 'machine/exec/exec_funct
   'rdb/stream_write.c', 'rdb/write.c')
 kv_server_sources += files('server/conn/conn_push.c', 'server/conn/conn_sync.c', 'server/local/local_acl.c',
   'server/local/local_dispatch.c', 'server/local/local_docs.c', 'server/local/local_pubsub.c', 'server/notify.c', 'server/pubsub.c')
-kv_server_sources += files('backup/checkpoint_scan.c', 'backup/commands.c', 'backup/export.c', 'backup/source.c')
+kv_server_sources += files('backup/checkpoint_scan.c', 'backup/commands.c', 'backup/export.c', 'backup/past.c', 'backup/source.c')
 
 kv_machine_sources += files('acl/rules.c', 'lua/heap.c', 'lua/limits.c')
 kv_machine_sources += files('command/budget.c', 'command/room.c', 'machine/trial.c', 'machine/trial_resolve.c')

@@ -235,6 +235,7 @@ kv_node_open(struct kv_node **out_node, const struct kv_node_options *options, c
     skein_scope_init(&node->expirer_scope);
     rc = node_replicas_open(&node->replicas, &node->options.replica, partitions, out_why);
     node->options.replica.machine_config = NULL;
+    node->options.resources.history = node->replicas.history;
     if (rc == 0 && partitions->enabled)
         node->shards = kv_shards_create(&node->options, &machine);
     if (node->replicas.root)

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "cluster/history/keeper.h"
 #include "core/housekeeping.h"
 #include "kv/group/group_stats.h"
 #include "kv/partition/shards.h"
@@ -240,6 +241,17 @@ disk_room(const struct kv_shortage *shortage, const struct kv_machine_stats *sta
     return less(shortage->space.free_bytes, needed + shortage->disk_reserve_bytes);
 }
 
+/* The free space below which history goes. It leaves a second reserve, for what is written until it
+ * has gone. */
+static uint64_t
+disk_needed(const struct kv_shortage *shortage, const struct kv_machine_stats *stats)
+{
+    struct kv_shortage roomy = *shortage;
+    roomy.space.free_bytes = UINT64_MAX / 4;
+    roomy.has_lost_files = false;
+    return less(roomy.space.free_bytes, disk_room(&roomy, stats)) + shortage->disk_reserve_bytes;
+}
+
 static void
 log_change(const struct kv_shortage *shortage, uint8_t own)
 {
@@ -282,6 +294,7 @@ judge(struct kv_shortage *shortage)
         limited ? less(shortage->maxmemory_bytes, shortage->memory_bytes) : UINT64_MAX;
     memory_room = smaller(memory_room, process_room(shortage, &stats));
     shortage->disk_room_bytes = disk_room(shortage, &stats);
+    shortage->disk_needed_bytes = disk_needed(shortage, &stats);
     uint8_t own =
         (memory_room ? 0 : KV_SHORT_OF_MEMORY) | (shortage->disk_room_bytes ? 0 : KV_SHORT_OF_DISK);
     log_change(shortage, own);
@@ -330,7 +343,11 @@ measure_disk(struct kv_shortage *shortage)
     struct kv_disk_space space = {.folders = expected};
     shortage->measuring = true;
     /* If the file system cannot say, writes find out. */
-    if (shortage->resources.measure_disk(shortage->options->data_dir, &space) < 0)
+    int rc = shortage->resources.measure_disk(shortage->options->data_dir, &space);
+    if (rc == 0 && history_give_way(shortage->resources.history, shortage->disk_needed_bytes,
+                                    space.free_bytes))
+        rc = shortage->resources.measure_disk(shortage->options->data_dir, &space);
+    if (rc < 0)
         space = (struct kv_disk_space){.free_bytes = UINT64_MAX / 2, .folders = space.folders};
     if ((expected & ~space.folders) && !shortage->has_lost_files)
         note_lost_files(shortage);

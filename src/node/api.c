@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sysexits.h>
+#include <time.h>
 
 #include "base/mem.h"
 #include "cluster/partition/node.h"
@@ -12,6 +13,7 @@
 #include "node/process.h"
 #include "node/runtime.h"
 #include "node/service.h"
+#include "node/replay.h"
 #include "replica/recovery/quorum_rescue.h"
 #include "skein/call.h"
 #include "skein/file.h"
@@ -397,6 +399,65 @@ recover(struct skein_node *user, const struct skein_machine_extras *extras, cons
     return node_restore_owner(program, recovery.dir, status);
 }
 
+struct replay_command {
+    struct skein_node *user;
+    const char *program, *history, *path;
+    struct moment moment;
+};
+
+static int
+replay_main(void *arg)
+{
+    const struct replay_command *command = arg;
+    char why[512] = "", text[MOMENT_TEXT_BYTES];
+    uint64_t time_ms;
+    struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_ERROR);
+    struct skein_log_sink *previous = skein_log_set_sink(&sink);
+    int rc = node_replay(&command->user->machine, command->history, &command->moment, command->path,
+                         &time_ms, why);
+    skein_log_set_sink(previous);
+    if (rc < 0) {
+        fprintf(stderr, "%s: %s\n", command->program, why[0] ? why : skein_error_text(rc));
+        return rc == -SKEIN_ECORRUPT ? 2 : 1;
+    }
+    fprintf(stderr, "%s: this is the state %s %s\n", command->program,
+            command->moment.kind == MOMENT_BEFORE ? "just before the write at" : "as of",
+            moment_format_time(time_ms, text));
+    return 0;
+}
+
+/* As for a recovery, the node's usual flags may follow. */
+static int
+replay(struct skein_node *user, const char *program, int argc, char **argv)
+{
+    const struct skein_node_options *options = &user->options;
+    struct skein_backend_choice choice;
+    struct timespec now;
+    char why[512];
+    if (argc < 4 || strcmp(argv[2], "--at") != 0) {
+        fprintf(stderr,
+                "usage: %s replay HISTORY BACKUP --at TIME [OPTION...]\n"
+                "HISTORY is a piece from skein history export, or a folder of them.\n",
+                program);
+        return EX_USAGE;
+    }
+    struct replay_command command = {user, program, argv[0], argv[1]};
+    clock_gettime(CLOCK_REALTIME, &now);
+    if (!moment_parse(argv[3], (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000,
+                      &command.moment, why)) {
+        fprintf(stderr, "%s: %s\n", program, why);
+        return EX_USAGE;
+    }
+    if (options->settings)
+        option_fill_defaults(options->options, options->option_count, options->settings);
+    if (argc > 4 && load(user, argc - 4, argv + 4) < 0) {
+        node_print_problems(program, user->node.settings->config);
+        return EX_USAGE;
+    }
+    return node_run_shards(program, 1, user->node.settings->backend, &choice, replay_main,
+                           &command);
+}
+
 static int
 print_help(const char *program, const struct skein_config_schema *schema, enum help_request request)
 {
@@ -404,8 +465,9 @@ print_help(const char *program, const struct skein_config_schema *schema, enum h
     printf("usage: %s --node N --peers LIST --data DIR [OPTION...]\n"
            "       %s --discover SOURCES --expect N --secret-file FILE [OPTION...]\n"
            "       %s --ticket TICKET [OPTION...]\n"
-           "       %s recover DIR --accept-loss [OPTION...]\n",
-           program, program, program, program);
+           "       %s recover DIR --accept-loss [OPTION...]\n"
+           "       %s replay HISTORY BACKUP --at TIME [OPTION...]\n",
+           program, program, program, program, program);
     help_print_options(schema, &layout, request, stdout);
     return 0;
 }
@@ -434,6 +496,8 @@ skein_node_main_with(const struct skein_node_options *options,
         status = print_help(program, &schema, help);
     else if (argc > 1 && strcmp(argv[1], "recover") == 0)
         status = recover(user, extras, program, argc - 2, argv + 2);
+    else if (argc > 1 && strcmp(argv[1], "replay") == 0)
+        status = replay(user, program, argc - 2, argv + 2);
     else if (load(user, argc - 1, argv + 1) == 0)
         status = node_process_run(&user->node, program);
     else

@@ -21,9 +21,9 @@ const struct help_section node_help_sections[] = {
     {"Discovery", "discover expect secret-file gossip spare-learner"},
     {"Security of nodes and management", "previous-key peer-transport http-tls-* allow-*"},
     {"Partitions and cores", "partitions replicas read-replicas split-* data-node shards"},
-    {"Log, checkpoints and backups",
-     "backup-* segment-bytes checkpoint* catchup-log-bytes keep-log-bytes snapshot-* scrub-hours "
-     "refuse-damaged"},
+    {"Log, checkpoints and backups", "backup-* history-* segment-bytes checkpoint* "
+                                     "catchup-log-bytes keep-log-bytes snapshot-* scrub-hours "
+                                     "refuse-damaged"},
     {"Elections and timeouts",
      "priority tick-ms election-ticks lease-drift-ppm command-timeout-ms shutdown-timeout-ms"},
     {"Monitoring", "metrics log-format slowlog-* latency-monitor-ms"},

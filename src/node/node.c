@@ -145,8 +145,10 @@ apply_change(void *owner, const void *changed)
     /* A program that has opened the node keeps its own levels until it is given others. */
     if (memcmp(&before, &node->settings->log_levels, sizeof before) != 0)
         (void)!skein_log_set_levels(&node->settings->log_levels);
-    if (node->is_open && !node->is_stopping)
-        node->service->update(node);
+    if (!node->is_open || node->is_stopping)
+        return;
+    history_keeper_update(node->replicas->history, &node->settings->partitions.history);
+    node->service->update(node);
 }
 
 static void

@@ -37,11 +37,15 @@ node_replicas_open(struct node_replicas *replicas, const struct replica_options 
     replicas->link = is_data_node ? options->link : NULL;
     struct replica_options root = *options;
     root.crash_log = replicas->crash_log = crash_log_open();
+    if (partitions->enabled)
+        replicas->history = history_keeper_open(&partitions->history, options);
+    root.history = history_keeper_folder(replicas->history);
     int rc = is_data_node ? (replicas->lock = partition_lock_directory(options, out_why))
                           : replica_open(&replicas->root, &root, out_why);
     if (is_data_node && rc >= 0)
         crash_log_attach(replicas->crash_log, options->data_dir, true);
     root_access_init(&replicas->access, replicas->root);
+    replicas->access.history = replicas->history;
     return rc < 0 ? rc : 0;
 }
 
@@ -93,7 +97,10 @@ node_replicas_open_partitions(struct node_replicas *replicas,
                                      .hooks = hooks,
                                      .owner = owner,
                                      .serve_root = root_access_serve,
-                                     .root_arg = &replicas->access};
+                                     .root_arg = &replicas->access,
+                                     .serve_history = history_keeper_serve,
+                                     .history_arg = replicas->history};
+    host.replica.history = history_keeper_folder(replicas->history);
     host.replica.crash_log = replicas->crash_log;
     snprintf(host.self.zone, sizeof(host.self.zone), "%s", options->zone ? options->zone : "");
     snprintf(host.self.client, sizeof(host.self.client), "%s", replicas->client);
@@ -108,7 +115,8 @@ node_replicas_open_partitions(struct node_replicas *replicas,
     replicas->link = NULL;
     int rc = partition_host_open(&replicas->host, &host, out_why);
     if (rc == 0 &&
-        (rc = root_access_start(&replicas->access, partition_host_shard(replicas->host))) < 0)
+        ((rc = root_access_start(&replicas->access, partition_host_shard(replicas->host))) < 0 ||
+         (rc = history_keeper_start(replicas->history, replicas->root, replicas->host)) < 0))
         snprintf(out_why, 512, "no room for another fiber: %s", skein_error_text(rc));
     return rc;
 }
@@ -148,6 +156,7 @@ node_replicas_stop_partitions(struct node_replicas *replicas, uint64_t deadline_
     replicas->host = NULL;
     if (!host)
         return;
+    history_keeper_stop(replicas->history);
     root_access_stop(&replicas->access);
     partition_host_stop(host, deadline_ns);
 }
@@ -159,6 +168,7 @@ node_replicas_stop(struct node_replicas *replicas, uint64_t deadline_ns)
     if (replicas->root)
         replica_stop(replicas->root, deadline_ns);
     crash_log_close(replicas->crash_log);
+    history_keeper_close(replicas->history);
     if (replicas->link)
         replicas->link->ops->stop(replicas->link);
     if (replicas->lock >= 0)

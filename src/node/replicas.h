@@ -4,6 +4,7 @@
 
 #include "cluster/admin/admin.h"
 #include "cluster/failure/detector.h"
+#include "cluster/history/keeper.h"
 #include "replica/membership/peers.h"
 #include "replica/replica.h"
 #include "cluster/partition/load.h"
@@ -23,6 +24,7 @@ struct node_partition_options {
     /* If it asks for a number of partitions or replicas, a cluster without a map creates one. */
     struct skein_partition_policy policy;
     struct partition_limits limits;
+    struct history_options history;
     uint64_t replace_after_ns;                  /* as in struct detector */
     const char *zone;                           /* may be NULL */
     const struct skein_key *key, *previous_key; /* the link's; NULL for plaintext */
@@ -35,8 +37,9 @@ struct node_replicas {
     struct detector detector;
     const struct replica_options *options;
     struct crash_log *crash_log;
-    struct replica_link *link; /* a data node's, until the host takes it */
-    int lock;                  /* of a data node's directory; else -1 */
+    struct history_keeper *history; /* may be NULL */
+    struct replica_link *link;      /* a data node's, until the host takes it */
+    int lock;                       /* of a data node's directory; else -1 */
     char client[REPLICA_PLACE_BYTES];
 };
 

@@ -287,6 +287,16 @@ static const struct skein_option common_rows[] = {
     {"backup-dir", "DIR", NULL,
      "Where the management API writes backups; by default \"backups\" in --data.",
      skein_option_text, FIELD(admin.backup_dir)},
+    {"history-ms", "MS", "3600000",
+     "Keep what is needed to restore any moment this far back (skein snapshot save --at). Deleted "
+     "data stays on the disk for about one and a half times as long. 0 keeps no history.",
+     skein_option_number, FIELD(partitions.history.window_ms), 0, UINT64_C(366) * 86400000,
+     .live = true, .yields = true},
+    {"history-bytes", "BYTES", "0",
+     "The most disk space for that history, including its checkpoints. 0 means a quarter of what "
+     "would be free without it. History always gives way when the disk runs short.",
+     skein_option_bytes, FIELD(partitions.history.budget_bytes), 0, UINT64_C(1) << 50, .live = true,
+     .yields = true},
     {"log-level", "LEVELS", "info",
      "debug, info, warn, error or off, optionally followed by module=level pairs, as in "
      "info,raft=debug,link=warn. Logs go to standard error, at most 100 lines per second for each "

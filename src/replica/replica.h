@@ -47,6 +47,7 @@ replica_raft_node(uint64_t raft_id)
 
 struct crash_log;
 struct driver;
+struct history_folder;
 struct replica;
 struct skein_waitq;
 struct trace_stages;
@@ -123,6 +124,8 @@ struct replica_options {
      * directory. NULL: the replica never halts at a fatal entry. */
     struct crash_log *crash_log;
     uint32_t partition; /* its number, with is_partition */
+    /* The node's (replica/history/folder.h), which outlives the replica; may be NULL. */
+    struct history_folder *history;
 };
 
 /* replica_driver_open, replica_driver_close - a driver to share. The second suspends. */

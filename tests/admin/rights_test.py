@@ -53,6 +53,9 @@ FORMS = [
     ("take-snapshot", {}, "SAVE"),
     ("create-backup", {"name": "one"}, "SKEIN SNAPSHOT"),
     ("download-backup", {"name": "absent"}, "SKEIN SNAPSHOT"),
+    ("read-history", {"file": f"{9:010}-{0:032}-{1:020}-0-0.log"}, "SKEIN SNAPSHOT"),
+    ("hold-history", {"seconds": 0}, "SKEIN SNAPSHOT"),
+    ("erase-history", {}, "FLUSHALL"),
     ("get-key", {"key": "k"}, "GET k"),
     ("put-key", {"key": "k"}, "SET k v"),
     ("delete-key", {"key": "other"}, "DEL other"),
@@ -69,7 +72,7 @@ FORMS = [
 BY_ROLE = """check-live check-ready get-openapi who-am-i get-cluster get-history list-slow-commands
     list-contended-keys get-health list-events get-metrics scrape get-log get-snapshot list-backups
     list-entries record-backup delete-backup publish-event list-audit verify get-verification
-    list-fatal-entries retry-entry""".split()
+    list-fatal-entries retry-entry describe-history""".split()
 
 
 def words_of(args):

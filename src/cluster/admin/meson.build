@@ -6,7 +6,7 @@ admin_sources = admin_role_sources + files('admin.c', 'arguments.c', 'audit.c', 
   'client.c', 'command.c', 'command_text.c', 'command_words.c', 'crashes.c', 'credentials.c', 'events.c',
   'forward.c', 'health.c', 'health_backup.c', 'health_discovery.c',
   'health_groups.c', 'health_nodes.c',
-  'http.c', 'http_origin.c', 'http_stream.c', 'json.c', 'op_access.c', 'op_insight.c', 'op_members.c',
+  'http.c', 'http_origin.c', 'http_stream.c', 'json.c', 'op_access.c', 'op_history.c', 'op_insight.c', 'op_members.c',
   'op_node.c', 'op_partitions.c', 'op_settings.c', 'op_storage.c',
   'openapi.c', 'operations.c', 'peers.c',
   '../compat/admin/forward.c', '../compat/admin/reports.c', 'quic.c', 'report.c', 'rights.c', 'status.c',
@@ -18,7 +18,7 @@ admin_sources += custom_target('admin-assets', output: 'assets.h', capture: true
 admin_lib = static_library('skein_admin', admin_sources, include_directories: inc,
   dependencies: admin_json)
 admin = declare_dependency(link_with: admin_lib, include_directories: inc,
-  dependencies: [replica, partition, http, config, admin_json])
+  dependencies: [replica, partition, history, http, config, admin_json])
 if jansson.found()
   libskein_parts += admin_lib
 else

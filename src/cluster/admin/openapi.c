@@ -167,6 +167,13 @@ static const struct {
     {"Backups", "In the order of their names.", "backups:Backup[]"},
     {"LastBackup", "The last backup that was stored.",
      "name:string time_ms:integer max_age_seconds:integer"},
+    {"KeptHistory",
+     "Every moment since `from_ms` can be restored, and `partition` is what limits that. A restore "
+     "or a recovery begins another `timeline`.",
+     "timeline:string from_ms:integer? partition:integer nodes:NodeHistory[]"},
+    {"NodeHistory", "A node that was not reached has only an `error`.",
+     "node:integer error:string? window_ms:integer? bytes:integer? budget_bytes:integer? "
+     "held_until_ms:integer?"},
     {"Backup", "A file on the node.", "name:string bytes:integer time_ms:integer"},
     {"Events", "Oldest first. Pass `cursor` as `after` to continue.",
      "events:Event[] cursor:string"},

@@ -16,6 +16,7 @@
  * Everything runs on shard 0, and needs no JSON.
  */
 
+struct history_keeper;
 struct partition_shard;
 
 /* The first byte of a request to the root. */
@@ -33,6 +34,7 @@ typedef int root_manage_fn(void *arg, uint32_t from, struct bytes request,
 struct root_access {
     struct replica *replica;            /* group 0; NULL on a data node */
     struct partition_shard *partitions; /* NULL if the node runs without them */
+    struct history_keeper *history;     /* the node's; may be NULL */
     root_manage_fn *manage;             /* NULL unless the management API is open */
     void *manage_arg;
     uint16_t swap_edition; /* the machine's edition from which members know REGISTRY_SWAP */

@@ -122,16 +122,44 @@ machine_blocker(void *machine, const struct txn_locks *locks, struct bytes comma
     return txn_locks_blocker(locks, key ? txn_key_hash(key, key_bytes) : TXN_ALL, writes);
 }
 
+static void
+put_drop(struct wire_writer *out, const struct skein_partition_range *keep, struct bytes cursor)
+{
+    wire_put_raw(out, (uint8_t[]){COMMAND_DROP, (uint8_t)keep->scheme, keep->endless}, 3);
+    wire_put_raw(out, &keep->start, sizeof keep->start);
+    wire_put_raw(out, &keep->end, sizeof keep->end);
+    wire_put_raw(out, cursor.data, cursor.count);
+}
+
+int
+partition_api_prune_offline(struct replica *replica, const struct skein_partition_range *keep)
+{
+    struct adapted *adapted = replica_machine(replica);
+    struct wire_writer command = {0}, reply = {0};
+    char why[512] = "";
+    int rc = 0;
+    while (rc == 0 && !(reply.count == 1 && reply.data[0])) {
+        command.count = 0;
+        put_drop(&command, keep,
+                 reply.count > 1 ? bytes_borrow(reply.data + 1, reply.count - 1)
+                                 : (struct bytes){0});
+        reply.count = 0;
+        apply_drop(adapted, bytes_borrow(command.data, command.count), &reply);
+        if (adapted->adapter->ops.failure)
+            rc = adapted->adapter->ops.failure(adapted, why);
+    }
+    wire_writer_deinit(&command);
+    wire_writer_deinit(&reply);
+    return rc;
+}
+
 int
 partition_api_prune(void *owner, struct replica *replica, uint32_t generation,
                     const struct skein_partition_range *keep, struct wire_writer *cursor,
                     uint64_t deadline_ns)
 {
     struct wire_writer command = {0};
-    wire_put_raw(&command, (uint8_t[]){COMMAND_DROP, (uint8_t)keep->scheme, keep->endless}, 3);
-    wire_put_raw(&command, &keep->start, sizeof keep->start);
-    wire_put_raw(&command, &keep->end, sizeof keep->end);
-    wire_put_raw(&command, cursor->data, cursor->count);
+    put_drop(&command, keep, bytes_borrow(cursor->data, cursor->count));
     struct replica_call call = {.replica = replica,
                                 .kind = REPLICA_WRITE,
                                 .generation = generation,

@@ -18,6 +18,7 @@
 
 /* The partition number of calls for the root. */
 #define PARTITION_DIRECTORY UINT32_MAX
+#define PARTITION_HISTORY_MARK 0xa0u
 
 struct detector;
 struct partition_host;  /* the node */
@@ -99,6 +100,9 @@ struct partition_options {
     int (*serve_root)(void *arg, uint32_t from, struct bytes request, struct wire_writer *reply,
                       uint64_t deadline_ns);
     void *root_arg;
+    /* Answers the calls for a node that begin with PARTITION_HISTORY_MARK. It may be NULL. */
+    int (*serve_history)(void *arg, struct bytes request, struct wire_writer *reply);
+    void *history_arg;
 };
 
 /* partition_host_open, partition_host_stop - run on shard 0 and suspend. Open takes the link if
@@ -248,6 +252,11 @@ struct skein_partitions *partition_api_create(const struct skein_partitions_opti
 /* partition_api_attach - on shard 0: make it usable. @root may be NULL. */
 void partition_api_attach(struct skein_partitions *node, struct replica *root,
                           struct partition_host *host);
+/* partition_api_prune_offline - drop all that is outside @keep from a replica of
+ * replica/driver/offline.h, whose machine is such a handle's. **Returns** 0, or as offline_failure.
+ */
+int partition_api_prune_offline(struct replica *replica,
+                                const struct skein_partition_range *keep) SKEIN_MUST_CHECK;
 /* partition_api_free - after those replicas have stopped. */
 void partition_api_free(struct skein_partitions *node);
 /* partition_api_is_lent - whether it is such a handle, whose cluster need not have a map. */

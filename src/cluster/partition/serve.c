@@ -126,6 +126,9 @@ execute(struct served *served, struct wire_writer *out)
         return verify_serve(served->shard->host, request, out);
     if (served->call.partition == PARTITION_LOCAL_REPORT && halted_is_request(request))
         return halted_serve(served->shard, request, out);
+    if (served->call.partition == PARTITION_LOCAL_REPORT && options->serve_history &&
+        request.count > 0 && request.data[0] == PARTITION_HISTORY_MARK)
+        return options->serve_history(options->history_arg, request, out);
     if (served->call.partition == PARTITION_LOCAL_REPORT)
         return local_report_serve(served->shard->host, request, out);
     if (served->call.partition == PARTITION_DIRECTORY)

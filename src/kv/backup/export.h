@@ -3,6 +3,7 @@
 #define KV_BACKUP_EXPORT_H
 
 #include "cluster/partition/transfer.h"
+#include "kv/command/route.h"
 
 /*
  * All partitions of the store, at one instant, as one RDB file (docs/design/0010-backups.md).
@@ -45,5 +46,14 @@ enum kv_source_part {
     KV_SOURCE_FUNCTIONS = 2,
     KV_SOURCE_REGISTRY = TRANSFER_ROOT
 };
+
+struct keyspace;
+struct rdb_writer;
+struct store_table;
+/* The records of one partition, by enum kv_source_part, and those of the root's registry. */
+int kv_source_write_keys(struct rdb_writer *writer, struct keyspace *keys, struct kv_slots slots,
+                         unsigned parts) SKEIN_MUST_CHECK;
+int kv_source_write_registry(struct rdb_writer *writer,
+                             struct store_table *registry) SKEIN_MUST_CHECK;
 
 #endif

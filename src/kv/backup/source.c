@@ -33,36 +33,34 @@ put_library(void *writer, struct kv_arg name, struct kv_arg code)
         rdb_write_library(writer, code);
 }
 
-static int
-write_keys(struct source *source)
+int
+kv_source_write_keys(struct rdb_writer *writer, struct keyspace *keys, struct kv_slots slots,
+                     unsigned parts)
 {
-    struct keyspace *keys = &source->keys;
-    const struct transfer_request *request = &source->base.request;
-    struct kv_slots slots = {request->first_slot, request->last_slot};
-    if (request->parts & KV_SOURCE_FUNCTIONS)
-        kv_keyspace_meta_each(keys, KV_ROWS_OF(KV_ROW_LIBRARY), put_library, &source->writer);
-    for (keys->db = 0; keys->db < KV_DB_COUNT && request->parts & KV_SOURCE_KEYS; keys->db++)
-        rdb_write_database(&source->writer, keys, slots);
+    if (parts & KV_SOURCE_FUNCTIONS)
+        kv_keyspace_meta_each(keys, KV_ROWS_OF(KV_ROW_LIBRARY), put_library, writer);
+    for (keys->db = 0; keys->db < KV_DB_COUNT && parts & KV_SOURCE_KEYS; keys->db++)
+        rdb_write_database(writer, keys, slots);
     return keys->failure;
 }
 
 /* The table also has the sessions and the partition map, which mean nothing to a new cluster. */
-static int
-write_registry(struct source *source)
+int
+kv_source_write_registry(struct rdb_writer *writer, struct store_table *registry)
 {
-    const struct store_ops *ops = source->registry->ops;
-    struct store_cursor *cursor = ops->cursor_open(source->registry, NULL, "", 0);
+    const struct store_ops *ops = registry->ops;
+    struct store_cursor *cursor = ops->cursor_open(registry, NULL, "", 0);
     struct wire_writer row = {0};
     struct bytes key, value;
     int rc = 0;
-    while (rdb_goes_on(&source->writer) && (rc = ops->cursor_next(cursor, &key, &value)) == 0) {
+    while (rdb_goes_on(writer) && (rc = ops->cursor_next(cursor, &key, &value)) == 0) {
         if (!registry_owns(key, value))
             continue;
         row.count = 0;
         wire_put_u8(&row, (uint8_t)key.count);
         wire_put_raw(&row, key.data, key.count);
         wire_put_raw(&row, value.data, value.count);
-        rdb_write_aux(&source->writer, KV_BACKUP_AUX_REGISTRY, row.data, row.count);
+        rdb_write_aux(writer, KV_BACKUP_AUX_REGISTRY, row.data, row.count);
     }
     ops->cursor_close(cursor);
     wire_writer_deinit(&row);
@@ -85,7 +83,10 @@ static int
 write_records(struct transfer_source *base)
 {
     struct source *source = BASE_CONTAINER_OF(base, struct source, base);
-    int rc = source->registry ? write_registry(source) : write_keys(source);
+    struct kv_slots slots = {base->request.first_slot, base->request.last_slot};
+    int rc = source->registry
+                 ? kv_source_write_registry(&source->writer, source->registry)
+                 : kv_source_write_keys(&source->writer, &source->keys, slots, base->request.parts);
     if (rc == 0 && source->failure == 0)
         offer(&source->writer);
     return rc < 0 ? rc : source->failure;

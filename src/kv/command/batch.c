@@ -16,6 +16,7 @@
 #define CONTEXT_RULES 0x40u
 #define CONTEXT_IN_MULTI 0x80u
 #define LACK_SHIFT 22
+#define JOINED 3u /* in place of an enum kv_lack */
 #define SHORT_ARGC_MAX 16u
 #define TRACED (1u << 21)
 #define ARGC_MASK (TRACED - 1)
@@ -101,6 +102,8 @@ kv_batch_add_in(struct wire_writer *out, const struct kv_context *context,
     if (out->data[0] >= KV_EDITION_REDIS_8)
         word |= (context->in_multi ? CONTEXT_IN_MULTI << CONTEXT_SHIFT : 0) |
                 (uint32_t)context->lack << LACK_SHIFT;
+    if (context->is_joined && !context->lack && out->data[0] >= KV_EDITION_JOINED)
+        word |= JOINED << LACK_SHIFT;
     if (context->is_traced && out->data[0] >= KV_EDITION_TRACE)
         word |= TRACED;
     wire_put_u32(out, word);
@@ -224,6 +227,10 @@ take_context(struct kv_batch_reader *reader, uint32_t word, bool *out_has_rules)
         context % KV_DB_COUNT,          (context & CONTEXT_RESP3) != 0,
         (context & CONTEXT_ADMIN) != 0, .in_multi = (context & CONTEXT_IN_MULTI) != 0,
         .lack = word >> LACK_SHIFT & 3, .is_traced = (word & TRACED) != 0};
+    if (reader->context.lack == JOINED) {
+        reader->context.lack = KV_LACKS_NOTHING;
+        reader->context.is_joined = true;
+    }
     *out_has_rules = context & CONTEXT_RULES;
     return word & ARGC_MASK;
 }

@@ -25,7 +25,8 @@
  * From edition 6 on, the highest bit says that the batch is a MULTI, and bits 22 and 23 hold
  * an enum kv_lack. A length with its highest bit set is followed by no bytes. It stands for an
  * earlier argument, and its other bits give the distance back to that argument's length. From
- * edition 7 on, bit 21 asks for the commands that a script calls (kv/machine/script_report.h).
+ * edition 7 on, bit 21 asks for the commands that a script calls (kv/machine/script_report.h),
+ * and bits 22 and 23 together say that the command is in one MULTI with the one before it.
  *
  * The reply to a batch is the RESP2 replies of its commands, one after another, ready to be sent.
  * Each command is atomic; a batch is applied without another batch in between.
@@ -67,6 +68,7 @@ struct kv_context {
     bool in_multi;       /* for each script, and under a memory limit for the first write */
     uint8_t lack;        /* enum kv_lack; only for a script */
     bool is_traced;      /* likewise */
+    bool is_joined; /* it continues a MULTI, so no restore may stop before it; not with `lack` */
 };
 /* kv_batch_add_in - add a client's command. A database other than 0 needs KV_EDITION_TYPES. */
 void kv_batch_add_in(struct wire_writer *out, const struct kv_context *context,

@@ -34,6 +34,7 @@ enum kv_feature {
     /* 0.5.0 */
     KV_FEATURE_SCAN_IN_STEP = KV_EDITION_SHARED,   /* also without a map */
     KV_FEATURE_SHARED_BATCHES = KV_EDITION_SHARED, /* kv/server/conn/turn.h */
+    KV_FEATURE_JOINED = KV_EDITION_JOINED,         /* kv_context.is_joined */
     KV_FEATURE_WEIGH = KV_EDITION_WEIGH,           /* kv/machine/txn_commands.h */
 };
 

@@ -33,6 +33,8 @@ struct kv_disk_space {
     uint8_t folders;           /* KV_FOLDER_* that the data directory has */
 };
 
+struct history_keeper;
+
 struct kv_process {
     uint64_t id, resident_bytes, system_memory_bytes;
     uint64_t user_us, system_us;
@@ -41,12 +43,13 @@ struct kv_process {
 
 /* What a program knows of its machine. The simulator's nodes leave it zeroed. */
 struct kv_resources {
-    uint64_t maxmemory_bytes;    /* of the data in memory; 0: no limit; or KV_LIMIT_AUTO */
-    enum kv_evict_policy policy; /* what happens near that limit */
-    uint64_t disk_reserve_bytes; /* 0: the disk is not watched; or KV_LIMIT_AUTO */
-    uint64_t process_bytes_max;  /* the cgroup's or the process's memory limit; 0: none */
-    struct kv_room *room;        /* kv_node_open sets it; may be NULL */
-    uint32_t descriptor_count;   /* that the process may open; 0: plenty */
+    uint64_t maxmemory_bytes;       /* of the data in memory; 0: no limit; or KV_LIMIT_AUTO */
+    enum kv_evict_policy policy;    /* what happens near that limit */
+    uint64_t disk_reserve_bytes;    /* 0: the disk is not watched; or KV_LIMIT_AUTO */
+    uint64_t process_bytes_max;     /* the cgroup's or the process's memory limit; 0: none */
+    struct history_keeper *history; /* kv_node_open sets it; may be NULL */
+    struct kv_room *room;           /* kv_node_open sets it; may be NULL */
+    uint32_t descriptor_count;      /* that the process may open; 0: plenty */
     /* Measures the data directory's file system. Suspends. NULL: nothing is watched.
      * It sets `folders` even if it fails, or else leaves that as it is. */
     int (*measure_disk)(const char *data_dir, struct kv_disk_space *out_space);
@@ -97,6 +100,7 @@ struct kv_shortage {
     struct kv_room_watch memory;
     bool has_lost_files; /* a folder was deleted under the running node; only a restart ends it */
     struct kv_disk_space space;
+    uint64_t disk_needed_bytes; /* with less free space, there is no room */
     bool measuring;
     struct skein_waitq measured;
     uint64_t commands_total;    /* applied, at the last look */

@@ -7,6 +7,7 @@
 #include "replica/apply/fatal.h"
 #include "replica/compat/edition_raise.h"
 #include "replica/control/internal.h"
+#include "replica/history/recorder.h"
 #include "replica/propose/propose.h"
 #include "replica/reconfig/members.h"
 #include "replica/request/answer.h"
@@ -242,6 +243,7 @@ apply_entries(struct replica *replica, const struct raft_entry *entries, size_t 
         replica->applied_term = entry->term;
         replica->entries_applied++;
         raft_applied(replica->raft, entry->index);
+        recorder_add(replica, entry);
         if (replica->fence.tap)
             replica->fence.tap->on_entry(replica->fence.tap, entry);
         if (proposal) {
@@ -294,6 +296,13 @@ apply_alone(struct replica *replica, const struct raft_entry *entry)
         return;
     replica->applied_index = entry->index;
     replica->applied_term = entry->term;
+}
+
+void
+apply_command_alone(struct replica *replica, struct bytes data, bool in_session)
+{
+    struct replica_command command = {replica->applied_index, replica->log_time_ms, data};
+    apply_one(replica, &command, in_session, NULL);
 }
 
 /* What was proposed up to there may or may not be in the state that is installed. */

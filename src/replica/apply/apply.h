@@ -16,5 +16,7 @@ void apply_fail_unreadable(struct replica *replica, const struct raft_entry *ent
 /* apply_forget_proposals - what was proposed up to @index may or may not be in the state that a
  * snapshot brought. */
 void apply_forget_proposals(struct replica *replica, uint64_t index);
+/* apply_command_alone - the same for one command, at the replica's applied index and log time. */
+void apply_command_alone(struct replica *replica, struct bytes data, bool in_session);
 
 #endif

@@ -60,13 +60,14 @@ read_source(struct replica_source *base, void *data, size_t count)
 
 /* Loads @path into the machine and the sessions. It does not change the applied index. */
 static int
-read_file(struct replica *replica, const char *path, struct loaded *out_loaded, char out_why[512])
+read_file(struct replica *replica, const char *path, struct checkpoint_part part,
+          struct loaded *out_loaded, char out_why[512])
 {
     struct source source = {.base.read = read_source};
     struct checkpoint_info *info = &out_loaded->info;
     out_loaded->roster = (struct roster){0};
-    int rc =
-        checkpoint_open(&source.reader, path, replica->host->identity.map.cluster, info, out_why);
+    int rc = checkpoint_open_part(&source.reader, path, part, replica->host->identity.map.cluster,
+                                  info, out_why);
     if (rc < 0)
         return rc;
     struct replica_edition edition = edition_unpack(info->edition);
@@ -139,13 +140,24 @@ load_at_start(struct replica *replica, const char *path, struct checkpoint_info 
               char out_why[512])
 {
     struct loaded loaded;
-    int rc = read_file(replica, path, &loaded, out_why);
+    int rc = read_file(replica, path, (struct checkpoint_part){0}, &loaded, out_why);
     if (rc < 0)
         return rc;
     load_stand_at(replica, &loaded.info, &loaded.roster);
     replica->checkpoint.file_index = loaded.info.snapshot.index;
     *out_info = loaded.info;
     return persist_is_machines(replica) ? persist_take(replica, &loaded.info) : 0;
+}
+
+int
+load_alone(struct replica *replica, const char *path, struct checkpoint_part part,
+           char out_why[512])
+{
+    struct loaded loaded;
+    int rc = read_file(replica, path, part, &loaded, out_why);
+    if (rc == 0)
+        load_stand_at(replica, &loaded.info, &loaded.roster);
+    return rc;
 }
 
 static void
@@ -203,7 +215,7 @@ load_run(struct replica *replica)
     if (digest_forget(replica) < 0)
         return;
     checkpoint_path(replica->dir, snapshot.index, path, sizeof path);
-    int rc = read_file(replica, path, &load->loaded, load->why);
+    int rc = read_file(replica, path, (struct checkpoint_part){0}, &load->loaded, load->why);
     if (rc == 0 && persist_is_machines(replica))
         rc = persist_take(replica, &load->loaded.info);
     buggify_pause("snapshot.slow_load");

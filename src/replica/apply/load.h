@@ -21,5 +21,8 @@ bool load_holds(struct replica *replica, const struct raft_entry *entries, size_
 void load_complete(struct replica *replica);
 /* load_drop - free a load that no fiber runs any more, just before @replica is freed. */
 void load_drop(struct replica *replica);
+/* load_alone - for a replica without Raft, from a part of any file. */
+int load_alone(struct replica *replica, const char *path, struct checkpoint_part part,
+               char out_why[512]) SKEIN_MUST_CHECK;
 
 #endif

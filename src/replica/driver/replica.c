@@ -11,6 +11,7 @@
 #include "replica/apply/load.h"
 #include "replica/driver/host.h"
 #include "replica/driver/ready.h"
+#include "replica/history/recorder.h"
 #include "skein/shard.h"
 #include "replica/state/replica.h"
 #include "skein/group.h"
@@ -38,6 +39,7 @@ replica_create(struct host *host, uint32_t group)
     skein_waitq_init(&replica->checkpoint.ended);
     skein_waitq_init(&replica->receive.wake);
     skein_waitq_init(&replica->digest.changed);
+    recorder_init(replica);
     list_init(&replica->writes.durable);
     list_init(&replica->queue);
     list_init(&replica->parking.parked);
@@ -78,6 +80,7 @@ replica_destroy(struct replica *replica)
     load_drop(replica);
     backlog_drop(replica);
     fatal_deinit(replica);
+    recorder_deinit(replica);
     raft_close(replica->raft);
     if (replica->machine)
         replica->host->options.machine_ops->close(replica->machine);

@@ -49,7 +49,13 @@ open_newest(struct replica *replica, struct replica_backup_file *out_file)
 int
 replica_backup(struct replica *replica, uint64_t deadline_ns, struct replica_backup_file *out_file)
 {
-    uint64_t wanted = replica->applied_index;
+    return replica_backup_since(replica, replica->applied_index, deadline_ns, out_file);
+}
+
+int
+replica_backup_since(struct replica *replica, uint64_t wanted, uint64_t deadline_ns,
+                     struct replica_backup_file *out_file)
+{
     if (witness_is_self(replica))
         return -EOPNOTSUPP;
     if (wanted == 0)

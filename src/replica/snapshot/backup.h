@@ -35,6 +35,11 @@ struct replica_backup_file {
 int replica_backup(struct replica *replica, uint64_t deadline_ns,
                    struct replica_backup_file *out_file) SKEIN_MUST_CHECK;
 
+/* replica_backup_since - the same, but any checkpoint will do that has the entry @wanted, which is
+ * applied. */
+int replica_backup_since(struct replica *replica, uint64_t wanted, uint64_t deadline_ns,
+                         struct replica_backup_file *out_file) SKEIN_MUST_CHECK;
+
 /* replica_backup in steps, for a consistent snapshot of several Raft groups. The first three
  * suspend. They return as replica_backup, or -SKEIN_EBUSY if a snapshot from the leader
  * interferes. */

@@ -101,8 +101,9 @@ backup_verify(const char *path, const struct backup_progress *progress,
 static bool
 is_state(const char *name)
 {
-    static const char *const prefixes[] = {"identity", "wal",     "groups", "checkpoint-", "repair",
-                                           "recovery", "machine", "table",  "partitions"};
+    static const char *const prefixes[] = {"identity",   "wal",      "groups",  "checkpoint-",
+                                           "repair",     "recovery", "machine", "table",
+                                           "partitions", "history"};
     for (size_t i = 0; i < BASE_COUNT_OF(prefixes); i++) {
         size_t length = strlen(prefixes[i]);
         if (strncmp(name, prefixes[i], length) == 0 &&

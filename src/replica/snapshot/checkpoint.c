@@ -16,6 +16,7 @@
 #include "base/mutation.h"
 #include "replica/snapshot/checkpoint.h"
 #include "base/sometimes.h"
+#include "replica/history/recorder.h"
 #include "replica/snapshot/persist.h"
 #include "replica/snapshot/transfer.h"
 #include "skein/fiber.h"
@@ -58,6 +59,7 @@ persist_now(struct replica *replica, struct raft_snapshot *out_snapshot)
     if (replica->quarantine.cause != QUARANTINE_NONE || persist_machine_failed(replica))
         return -SKEIN_ECANCELED;
     checkpoint_describe(replica, &info);
+    recorder_sync(replica);
     if (out_snapshot)
         *out_snapshot = info.snapshot;
     return persist_take(replica, &info);
@@ -200,6 +202,7 @@ take_file(struct replica *replica, struct raft_snapshot *out_snapshot)
     struct save_sink sink = {.base.write = write_piece, .replica = replica};
     checkpoint_pace_init(&sink.pace, replica, skein_now_ns());
     checkpoint_describe(replica, &sink.info);
+    recorder_sync(replica);
     replica->checkpoint.wanted = false;
     if (mutation_on(MUTATION_INDEX_WITHOUT_DATA))
         (void)!skein_sleep(skein_deadline_in(20 * UINT64_C(1000000)));

@@ -12,6 +12,7 @@
 #include "replica/state/host.h"
 #include "replica/state/log_clock.h"
 #include "replica/state/quarantine.h"
+#include "replica/state/recorder.h"
 #include "replica/state/signal.h"
 
 /*
@@ -127,6 +128,7 @@ struct replica {
     struct replica_checkpoint checkpoint;
     struct snapshot_receive receive;
 
+    struct recorder recorder;
     struct digest_job digest;
     struct quarantine quarantine;
 

@@ -172,6 +172,9 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
                            kv_server_has(conn->server, KV_FEATURE_MULTI_MARK);
         multi->is_marked |= context.in_multi;
         context.in_multi |= command->script;
+        context.is_joined = multi->count > 1 && kv_server_has(conn->server, KV_FEATURE_JOINED);
+        if (context.is_joined)
+            kv_batch_require(&multi->batch, KV_EDITION_JOINED);
         context.is_traced = kv_monitor_traces(conn, command);
         multi->is_traced |= context.is_traced;
         size_t command_at = multi->batch.count;

@@ -156,6 +156,7 @@ kv_conn_batch_add(struct kv_conn *conn, struct wire_writer *batch, const struct 
                              command->script && conn->user.preset == KV_PRESET_ADMIN,
                              context->rules};
     own.in_multi = context->in_multi;
+    own.is_joined = context->is_joined;
     if (own.in_multi && !command->script)
         kv_batch_require(batch, KV_EDITION_REDIS_8);
     if (command->script) {

@@ -1,0 +1,54 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef APP_HISTORY_H
+#define APP_HISTORY_H
+
+#include "app/client/nodes.h"
+#include "cluster/history/fetch.h"
+
+/* The program's side of docs/design/0086-history.md. The functions run inside nodes_run. */
+
+/* ---- source.c ---- */
+
+/* The nodes at --connect. */
+struct api_source {
+    struct history_source base;
+    uint64_t timeout_ns;
+};
+struct api_source api_source_of(uint64_t timeout_ns);
+
+/* history_parse_moment - outside nodes_run. False after printing why @text is none. */
+bool history_parse_moment(const char *command, const char *text, struct moment *out_moment);
+/* history_print_reach - one line on a result of describe-history. */
+struct json_t;
+void history_print_reach(const struct json_t *described);
+
+/* ---- save.c ---- */
+
+struct history_save {
+    struct moment moment;
+    const char *history; /* pieces; NULL: the cluster's own history */
+    const char *program; /* of a service; may be NULL */
+    uint64_t timeout_ns;
+    const char *path;  /* of the backup, which is overwritten */
+    bool is_temporary; /* so there is no room beside it */
+};
+/* history_save - write the backup as of the moment, and say on standard error which that was.
+ * **Returns** 0; with @out_why, -SKEIN_ECORRUPT for a missing, damaged or foreign piece, or another
+ * error. */
+int history_save(const struct history_save *save, char out_why[512]) SKEIN_MUST_CHECK;
+
+/* ---- list.c ---- */
+
+struct history_listing {
+    const char *history; /* as above */
+    uint64_t timeout_ns;
+    uint64_t from_ms, until_ms;
+    uint64_t around_ms; /* the writes nearest to it are listed; 0: the last ones */
+    const char *key, *pattern;
+    bool only_deletions, json;
+    uint32_t count_max;
+};
+/* history_list - **Returns** the exit status. */
+int history_list(const struct history_listing *listing);
+
+#endif

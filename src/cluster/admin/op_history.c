@@ -1,0 +1,106 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The history from which a point in time is restored (docs/design/0086-history.md). */
+#include <stdio.h>
+
+#include "cluster/admin/internal.h"
+#include "cluster/history/keeper.h"
+
+#define HOLD_SECONDS_DEFAULT 86400
+
+static bool
+ask(struct admin_call *call, const struct history_request *request, struct wire_writer *reply)
+{
+    struct history_keeper *keeper = call->admin->root->history;
+    if (!keeper) {
+        admin_fail(call, 409, "unsupported", "this program keeps no history");
+        return false;
+    }
+    int rc = history_keeper_call(keeper, request, reply);
+    if (rc == -SKEIN_ENOTFOUND)
+        admin_fail(call, 404, "not_found", "that file of the history is gone");
+    else if (rc == -SKEIN_EINVALID)
+        admin_fail(call, 400, "invalid", "that is not the name of a file of the history");
+    else if (rc < 0)
+        admin_fail(call, 503, "failed", "node %u cannot give its history: %s", request->node,
+                   skein_error_text(rc));
+    return rc == 0;
+}
+
+static json_t *
+describe_node(const struct history_node *node)
+{
+    bool has_answered = node->status == 0;
+    const char *error = skein_error_text(node->status);
+    if (node->status == -SKEIN_ENOLEADER || node->status == -SKEIN_EPROTO)
+        error = "it is down, or of an older version";
+    return json_pack(
+        "{s:i,s:s?,s:o,s:o,s:o,s:o}", "node", (int)node->node, "error", has_answered ? NULL : error,
+        "window_ms", admin_json_count(has_answered ? (int64_t)node->window_ms : -1), "bytes",
+        admin_json_count(has_answered ? (int64_t)node->bytes : -1), "budget_bytes",
+        admin_json_count(has_answered ? (int64_t)node->budget_bytes : -1), "held_until_ms",
+        admin_json_count(node->held_until_ms ? (int64_t)node->held_until_ms : -1));
+}
+
+static void
+reply_with_survey(struct admin_call *call, const struct history_request *request)
+{
+    struct history_survey survey = {0};
+    struct wire_writer reply = {0};
+    char timeline[HISTORY_LINEAGE_TEXT_BYTES];
+    uint64_t from_ms;
+    uint32_t partition;
+    if (ask(call, request, &reply)) {
+        (void)history_survey_merge(&survey, bytes_borrow(reply.data, reply.count));
+        bool reaches = history_survey_reach(&survey, &from_ms, &partition);
+        json_t *nodes = json_array();
+        for (size_t i = 0; i < survey.node_count; i++)
+            json_array_append_new(nodes, describe_node(&survey.nodes[i]));
+        admin_reply(call, json_pack("{s:s,s:o,s:i,s:o}", "timeline",
+                                    history_lineage_format(survey.timeline, timeline), "from_ms",
+                                    admin_json_count(reaches ? (int64_t)from_ms : -1), "partition",
+                                    (int)partition, "nodes", nodes));
+    }
+    history_survey_deinit(&survey);
+    wire_writer_deinit(&reply);
+}
+
+void
+admin_describe_history(struct admin_call *call)
+{
+    reply_with_survey(call, &(struct history_request){HISTORY_LIST});
+}
+
+void
+admin_hold_history(struct admin_call *call)
+{
+    int64_t seconds = admin_integer_or(call->args, "seconds", HOLD_SECONDS_DEFAULT);
+    reply_with_survey(call,
+                      &(struct history_request){HISTORY_HOLD, .number = (uint64_t)seconds * 1000});
+}
+
+void
+admin_erase_history(struct admin_call *call)
+{
+    reply_with_survey(call, &(struct history_request){HISTORY_ERASE});
+}
+
+/* A shipper calls this every few seconds, so only the log notes it, and only once for each round.
+ */
+void
+admin_read_history(struct admin_call *call)
+{
+    struct history_request request = {HISTORY_LIST_MARKED,
+                                      (uint32_t)admin_integer(call->args, "node"),
+                                      (uint32_t)admin_integer(call->args, "partition"),
+                                      .offset = (uint64_t)admin_integer(call->args, "offset"),
+                                      .number = (uint64_t)admin_integer(call->args, "index")};
+    snprintf(request.file, sizeof request.file, "%s", admin_text(call->args, "file"));
+    if (request.file[0])
+        request.action = HISTORY_READ;
+    else if (json_object_get(call->args, "partition"))
+        request.action = HISTORY_LEND;
+    if (ask(call, &request, &call->bytes))
+        call->content_type = "application/octet-stream";
+    if (request.action == HISTORY_LIST_MARKED)
+        admin_audit_log(call);
+}

@@ -1,0 +1,310 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Writes the piece that follows a cursor.
+ *
+ * Invariants:
+ * - For each chain, the pieces together have every entry from its first base up to the cursor.
+ * - The cursor's time rises only to where every partition has a mark that its entries have reached.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "cluster/history/fetcher.h"
+#include "skein/fiber.h"
+#include "skein/file.h"
+#include "skein/shard.h"
+
+#define MS_NS UINT64_C(1000000)
+#define PAUSE_NS (250 * MS_NS)
+/* For a partition that a split has just founded, or one that lacks a leader. */
+#define SETTLE_NS (2000 * MS_NS)
+
+struct run {
+    struct history_export *export;
+    struct fetcher fetcher;
+    uint64_t until_ms;
+};
+
+static bool
+is_in_map(const struct history_survey *survey, uint32_t partition)
+{
+    for (size_t i = 0; i < survey->partition_count; i++)
+        if (survey->partitions[i] == partition)
+            return true;
+    return false;
+}
+
+/* A replica of the partition, if possible one that has caught up; NULL if none is open. */
+static const struct history_mark *
+best_mark(const struct history_survey *survey, uint32_t partition)
+{
+    const struct history_mark *best = NULL;
+    for (size_t i = 0; i < survey->mark_count; i++) {
+        const struct history_mark *mark = &survey->marks[i];
+        if (mark->chain.partition == partition && (!best || (mark->time_ms && !best->time_ms)))
+            best = mark;
+    }
+    return best;
+}
+
+/* Those of the map, and the one that a split is founding. **Ownership**: mem_free. */
+static uint32_t *
+list_partitions(const struct history_survey *survey, size_t *out_count)
+{
+    uint32_t *ids = mem_alloc((survey->partition_count + survey->mark_count + 1) * sizeof *ids);
+    size_t count = 0;
+    for (; count < survey->partition_count; count++)
+        ids[count] = survey->partitions[count];
+    for (size_t i = 0; i < survey->mark_count; i++) {
+        uint32_t id = survey->marks[i].chain.partition;
+        if (!is_in_map(survey, id) && best_mark(survey, id) == &survey->marks[i])
+            ids[count++] = id;
+    }
+    *out_count = count;
+    return ids;
+}
+
+/* Where the cursor stands in @chain; NULL if that is new to it. */
+static const struct history_mark *
+position_in(const struct run *run, const struct history_chain *chain)
+{
+    const struct history_cursor *after = run->export->after;
+    const struct history_mark *last = after ? history_cursor_find(after, chain->partition) : NULL;
+    return last && history_chain_compare(&last->chain, chain) == 0 ? last : NULL;
+}
+
+/* One that was stored after the marks were taken would begin later than the piece ends. */
+static bool
+is_before_marks(const struct history_survey *survey, const struct history_file *base)
+{
+    for (size_t i = 0; i < survey->node_count; i++)
+        if (survey->nodes[i].node == base->node)
+            return base->name.kept_ms <= survey->nodes[i].now_ms;
+    return false;
+}
+
+/* Among the bases that their node's entries continue. Those that were tried are doomed. */
+static struct history_file *
+choose_base(const struct run *run, const struct history_chain *chain, bool wants_oldest)
+{
+    const struct history_files files = fetcher_files(&run->fetcher, chain);
+    struct history_file *best = NULL;
+    uint64_t last_index = 0;
+    (void)fetcher_last_marked(&run->fetcher, chain, &last_index);
+    for (struct history_shelf shelf = {0}; history_shelf_next(&files, &shelf);) {
+        bool is_open = false;
+        for (size_t i = 0; i < run->fetcher.survey.mark_count; i++)
+            is_open |= run->fetcher.survey.marks[i].node == shelf.first->node &&
+                       history_chain_compare(&run->fetcher.survey.marks[i].chain, chain) == 0;
+        for (struct history_file *base = shelf.oldest_base; is_open && base && base < shelf.end;
+             base++) {
+            if (base->name.kind == HISTORY_FILE_LOG || base->is_doomed ||
+                base->name.index > last_index || !is_before_marks(&run->fetcher.survey, base))
+                continue;
+            if (!best || (wants_oldest ? base->name.index < best->name.index
+                                       : base->name.index > best->name.index))
+                best = base;
+        }
+    }
+    return best;
+}
+
+/* ---- waiting for bases ---- */
+
+/* **Returns** how long the piece should wait for the partition. */
+static uint64_t
+prepare(struct run *run, uint32_t partition)
+{
+    const struct history_survey *survey = &run->fetcher.survey;
+    const struct history_mark *mark = best_mark(survey, partition);
+    struct wire_writer reply = {0};
+    char why[512];
+    if (!mark || !mark->time_ms)
+        return SETTLE_NS;
+    bool needs_base = run->export->wants_base || !position_in(run, &mark->chain);
+    if (!needs_base || choose_base(run, &mark->chain, false))
+        return 0;
+    if (!is_in_map(survey, partition))
+        return SETTLE_NS;
+    /* A failure shows as a base that does not come. */
+    (void)run->fetcher.source->ask(run->fetcher.source,
+                                   &(struct history_request){HISTORY_LEND, mark->node, partition},
+                                   &reply, why);
+    wire_writer_deinit(&reply);
+    return run->export->patience_ns;
+}
+
+static int
+survey_until_ready(struct run *run)
+{
+    const struct history_cursor *after = run->export->after;
+    const struct history_survey *survey = &run->fetcher.survey;
+    char now[HISTORY_LINEAGE_TEXT_BYTES], before[HISTORY_LINEAGE_TEXT_BYTES];
+    uint64_t begun_ns = skein_now_ns();
+    for (int rc; (rc = fetcher_survey(&run->fetcher)) == 0 || !skein_cancelled();) {
+        if (rc < 0)
+            return rc;
+        if (after && memcmp(after->timeline, survey->timeline, sizeof after->timeline) != 0) {
+            snprintf(run->fetcher.why, 512,
+                     "the cursor is of timeline %s, and the cluster has timeline %s, as after a "
+                     "restore or a recovery; begin a new folder, and export without --after",
+                     history_lineage_format(after->timeline, before),
+                     history_lineage_format(survey->timeline, now));
+            return -SKEIN_EIDENTITY;
+        }
+        size_t count;
+        uint32_t *ids = list_partitions(survey, &count);
+        uint64_t patience_ns = 0;
+        for (size_t i = 0; i < count; i++) {
+            uint64_t own_ns = prepare(run, ids[i]);
+            patience_ns = own_ns > patience_ns ? own_ns : patience_ns;
+        }
+        mem_free(ids);
+        if (skein_now_ns() - begun_ns >= patience_ns)
+            return 0;
+        if (skein_sleep(skein_deadline_in(PAUSE_NS)) < 0)
+            break;
+    }
+    return -SKEIN_ECANCELED;
+}
+
+/* ---- one partition ---- */
+
+static const struct history_file *
+copy_base(struct run *run, const struct history_chain *chain, bool wants_oldest)
+{
+    struct history_file *base;
+    while (!run->fetcher.failure && (base = choose_base(run, chain, wants_oldest))) {
+        if (fetcher_copy_base(&run->fetcher, base))
+            return base;
+        base->is_doomed = true;
+    }
+    return NULL;
+}
+
+static int
+lack_base(struct run *run, uint32_t partition, bool has_leader)
+{
+    const char *cause = "no node has stored a checkpoint of it; see the nodes' logs and free space";
+    if (!has_leader || run->fetcher.trouble[0])
+        cause = has_leader ? run->fetcher.trouble : "it has no leader";
+    snprintf(run->fetcher.why, 512, "cannot begin the history of partition %" PRIu32 ": %s",
+             partition, cause);
+    return -SKEIN_EAGAIN;
+}
+
+/* The entries are gone for good if the nodes that answer have only later ones. */
+static int
+explain_gap(struct run *run, const struct stretch *stretch, bool was_troubled)
+{
+    const struct history_files files = fetcher_files(&run->fetcher, &stretch->chain);
+    bool has_later = false;
+    for (size_t i = 0; i < files.count; i++)
+        has_later |= files.list[i].name.index >= stretch->next_index;
+    snprintf(run->fetcher.why, 512, "no node has entry %" PRIu64 " of partition %" PRIu32 " %s%s%s",
+             stretch->next_index, stretch->chain.partition,
+             has_later ? "any more, so the history has a gap; export without --after" : "yet",
+             run->fetcher.trouble[0] ? "; " : "", run->fetcher.trouble);
+    return has_later && !was_troubled ? -SKEIN_ESTALE : -SKEIN_EAGAIN;
+}
+
+static int
+copy_entries(struct run *run, struct stretch *stretch)
+{
+    struct history_export *export = run->export;
+    size_t failed_count = run->fetcher.failed_count;
+    bool is_marked = fetcher_last_marked(&run->fetcher, &stretch->chain, &stretch->last_index);
+    fetcher_copy_entries(&run->fetcher, stretch);
+    uint64_t time_ms = fetcher_put_mark(&run->fetcher, &stretch->chain, stretch->next_index);
+    history_cursor_add(&export->cursor, &stretch->chain, stretch->next_index - 1);
+    export->has_more |= stretch->is_full;
+    if (!is_in_map(&run->fetcher.survey, stretch->chain.partition) && time_ms == 0)
+        return 0; /* its split may have been aborted */
+    export->is_complete &= is_marked;
+    run->until_ms = time_ms < run->until_ms ? time_ms : run->until_ms;
+    if (!is_marked || time_ms > 0 || stretch->is_full || run->fetcher.failure)
+        return 0;
+    return explain_gap(run, stretch, failed_count > 0 || run->fetcher.failed_count > 0);
+}
+
+static int
+export_partition(struct run *run, uint32_t partition, uint64_t share_bytes)
+{
+    struct history_export *export = run->export;
+    const struct history_mark *mark = best_mark(&run->fetcher.survey, partition);
+    const struct history_mark *last =
+        export->after ? history_cursor_find(export->after, partition) : NULL;
+    bool has_leader = mark && mark->time_ms, is_needed = is_in_map(&run->fetcher.survey, partition);
+    if (!has_leader && is_needed && export->wants_base)
+        return lack_base(run, partition, false);
+    if (!has_leader && !last) {
+        export->is_complete &= !is_needed;
+        run->until_ms = is_needed ? 0 : run->until_ms;
+        return 0;
+    }
+    struct stretch stretch = {has_leader ? mark->chain : last->chain, INT64_MAX, INT64_MAX,
+                              UINT64_MAX, UINT64_MAX};
+    if ((last = position_in(run, &stretch.chain)))
+        stretch.next_index = last->index + 1;
+    /* A new chain is needed from its beginning, for the times since the cursor. */
+    for (int is_newest = export->after && !last ? 0 : 1; is_newest <= export->wants_base;
+         is_newest++) {
+        const struct history_file *base = copy_base(run, &stretch.chain, !is_newest);
+        if (!base)
+            return is_needed ? lack_base(run, partition, true) : 0;
+        if (base->name.index < stretch.next_index)
+            stretch.next_index = base->name.index + 1;
+        uint64_t from_ms =
+            base->name.kept_ms > base->name.time_ms ? base->name.kept_ms : base->name.time_ms;
+        if (is_newest && is_needed && from_ms > export->from_ms)
+            export->from_ms = from_ms;
+        export->has_data = true;
+    }
+    if (!export->wants_base) {
+        uint64_t least_bytes = run->fetcher.bytes + share_bytes;
+        stretch.bytes_max = least_bytes > export->bytes_max ? least_bytes : export->bytes_max;
+    }
+    return copy_entries(run, &stretch);
+}
+
+static int
+sync_piece(const char *path)
+{
+    int handle = skein_file_open(path, SKEIN_FILE_RDWR, 0);
+    int rc = handle < 0 ? handle : skein_file_sync(handle, 0);
+    if (handle >= 0)
+        skein_close(handle);
+    return rc;
+}
+
+int
+history_export(struct history_export *export, char out_why[512])
+{
+    struct run run = {export, {export->source, .why = out_why}};
+    const struct history_survey *survey = &run.fetcher.survey;
+    uint64_t after_ms = export->after ? export->after->until_ms : 0;
+    export->wants_base |= !export->after;
+    export->is_complete = true;
+    int rc = survey_until_ready(&run);
+    if (rc < 0)
+        return fetcher_end(&run.fetcher, rc, 0, NULL);
+    size_t count;
+    uint32_t *ids = list_partitions(survey, &count);
+    /* A partition that is founded after the survey has begun is not in this piece. */
+    run.until_ms = survey->nodes[0].now_ms;
+    memcpy(export->cursor.timeline, survey->timeline, sizeof survey->timeline);
+    fetcher_begin(&run.fetcher, export->path);
+    for (size_t i = 0; i < count && rc == 0 && !run.fetcher.failure; i++)
+        rc = export_partition(&run, ids[i], export->bytes_max / count);
+    mem_free(ids);
+    export->cursor.until_ms = run.until_ms > after_ms ? run.until_ms : after_ms;
+    if (!export->wants_base)
+        export->from_ms = after_ms;
+    export->has_entries = run.fetcher.has_entries;
+    export->has_data |= run.fetcher.has_data;
+    rc = fetcher_end(&run.fetcher, rc, export->from_ms, &export->cursor);
+    export->bytes = run.fetcher.bytes;
+    if (rc == 0 && (rc = sync_piece(export->path)) < 0)
+        snprintf(out_why, 512, "cannot write %.300s: %s", export->path, skein_error_text(rc));
+    return rc;
+}

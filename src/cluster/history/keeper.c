@@ -1,0 +1,477 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * One fiber looks at the folder whenever enough was written or enough time has passed, and deletes
+ * what retention.c dooms. Another stores the bases that are due, one after another.
+ *
+ * The file `hold` (disk/smallfile.h) is: u64 since | u64 until, in ms of the wall clock.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <sys/statvfs.h>
+
+#include "cluster/history/keeper_internal.h"
+#include "core/backend.h"
+#include "core/housekeeping.h"
+#include "disk/smallfile.h"
+#include "obs/log.h"
+#include "skein/file.h"
+#include "skein/metrics.h"
+#include "skein/shard.h"
+
+#define KIB UINT64_C(1024)
+#define MIB (1024 * KIB)
+#define TURN_NS (200 * HISTORY_MS_NS)
+#define LOOK_MS_MAX 10000u
+#define AWAIT_NS (3000 * HISTORY_MS_NS)
+/* Until then the node may not know its map, and so which partitions it has. */
+#define SETTLE_NS (5000 * HISTORY_MS_NS)
+#define FILE_BYTES_MIN (4 * KIB)
+#define FILE_BYTES_MAX (64 * MIB)
+/* Of a file system that does not tell, such as the simulator's. */
+#define ASSUMED_FREE_BYTES (4096 * MIB)
+#define HOLD_NAME "hold"
+#define HOLD_MAGIC "SKEINHLD"
+
+static uint64_t
+clamp(uint64_t value, uint64_t least, uint64_t most)
+{
+    if (value < least)
+        return least;
+    return value > most ? most : value;
+}
+
+static bool
+is_simulated(void)
+{
+    return skein_shard_backend()->ops->virtual_time;
+}
+
+/* ---- the node's replicas ---- */
+
+static struct partition_map *
+map_of(const struct history_keeper *keeper)
+{
+    return partition_shard_map(partition_host_shard(keeper->host));
+}
+
+static uint32_t
+group_count(const struct history_keeper *keeper)
+{
+    return keeper->root ? replica_group_count(keeper->root) : 0;
+}
+
+static bool
+holds(const struct history_keeper *keeper, uint32_t id)
+{
+    struct partition *partition = map_of(keeper) ? partition_map_find(map_of(keeper), id) : NULL;
+    return id < group_count(keeper) ||
+           (partition && partition_holder(partition, keeper->replica->node));
+}
+
+static bool
+is_hosted(const struct retention *retention, uint32_t partition)
+{
+    const struct history_keeper *keeper =
+        BASE_CONTAINER_OF(retention, struct history_keeper, retention);
+    return skein_now_ns() - keeper->started_ns < SETTLE_NS || holds(keeper, partition);
+}
+
+uint32_t *
+keeper_partitions(const struct history_keeper *keeper, size_t *out_count)
+{
+    uint32_t end = map_of(keeper) ? map_of(keeper)->next_id + 1 : 0;
+    end = end > group_count(keeper) ? end : group_count(keeper);
+    uint32_t *ids = mem_alloc((end + 1) * sizeof *ids);
+    *out_count = 0;
+    for (uint32_t id = 0; id < end && !keeper->replica->witness; id++)
+        if (holds(keeper, id))
+            ids[(*out_count)++] = id;
+    return ids;
+}
+
+int
+keeper_visit(const struct history_keeper *keeper, uint32_t partition,
+             void (*visit)(void *arg, struct replica *replica), void *arg)
+{
+    if (!keeper->host)
+        return -SKEIN_ECLOSED;
+    if (partition >= group_count(keeper))
+        return partition_visit(keeper->host, partition, visit, arg);
+    visit(arg, replica_group(keeper->root, partition));
+    return 0;
+}
+
+/* ---- bases ---- */
+
+struct storing {
+    struct history_keeper *keeper;
+    size_t count, capacity;
+    struct base_job {
+        uint32_t partition;
+        struct history_base_order order;
+        int rc;
+    } * jobs;
+};
+
+static void
+run_job(void *arg, struct replica *replica)
+{
+    struct base_job *job = arg;
+    job->rc = history_store_base(replica, &job->order);
+}
+
+static void
+storing_main(void *arg)
+{
+    struct storing *storing = arg;
+    struct history_keeper *keeper = storing->keeper;
+    for (size_t i = 0; i < storing->count && keeper->folder.is_on && !skein_cancelled(); i++) {
+        struct base_job *job = &storing->jobs[i];
+        if (keeper_visit(keeper, job->partition, run_job, job) < 0 || job->rc < 0) {
+            keeper->has_missed_bases |= !job->order.has_base && job->rc != -SKEIN_ETOOBIG;
+            continue;
+        }
+        keeper->wants_look = true;
+        /* The next orders were made without this base, which may have used up their room. */
+        if (keeper->kept_bytes + keeper->base_bytes > keeper->retention.limit_bytes / 4)
+            break;
+    }
+    mem_free(storing->jobs);
+    mem_free(storing);
+    keeper->is_storing = false;
+    skein_wake_all(&keeper->stored);
+    if (keeper->wants_look)
+        skein_wake_one(&keeper->wake);
+}
+
+static void
+add_job(struct storing *storing, const struct base_job *job)
+{
+    mem_grow(&storing->jobs, &storing->capacity, storing->count, sizeof *job);
+    storing->jobs[storing->count++] = *job;
+}
+
+static void
+order_bases(struct history_keeper *keeper, const struct history_files *files)
+{
+    struct storing *storing = mem_zalloc(sizeof *storing);
+    size_t count;
+    uint32_t *ids = keeper_partitions(keeper, &count);
+    storing->keeper = keeper;
+    keeper->has_missed_bases = false;
+    for (size_t i = 0; i < count; i++) {
+        struct base_job job = {ids[i]};
+        if (retention_wants_base(&keeper->retention, files, ids[i], &job.order))
+            add_job(storing, &job);
+    }
+    mem_free(ids);
+    for (size_t i = 0; i < keeper->borrowed_count; i++) {
+        const struct history_shelf shelf = retention_current(files, keeper->borrowed[i]);
+        const struct base_job job = {
+            keeper->borrowed[i],
+            {.index_min = shelf.run_index,
+             .wants_fresh = true,
+             .is_lent = true,
+             .bytes_max = keeper->retention.room_bytes - keeper->kept_bytes}};
+        if (!shelf.newest_base)
+            add_job(storing, &job);
+    }
+    keeper->borrowed_count = 0;
+    keeper->is_storing =
+        storing->count > 0 &&
+        skein_spawn(&keeper->scope, "history-base", storing_main, storing, SKEIN_STACK_LARGE) == 0;
+    if (keeper->is_storing)
+        return;
+    mem_free(storing->jobs);
+    mem_free(storing);
+}
+
+/* ---- looking at the folder ---- */
+
+/* On a helper thread, because statvfs may wait for the disk. */
+static int64_t
+measure_free(void *dir)
+{
+    struct statvfs disk;
+    if (statvfs(dir, &disk) != 0 || disk.f_blocks == 0)
+        return ASSUMED_FREE_BYTES;
+    return (int64_t)(disk.f_bavail * disk.f_frsize);
+}
+
+/* Without a word from the service, the log needs two segments, and each replica a checkpoint. */
+static uint64_t
+floor_bytes(const struct history_keeper *keeper)
+{
+    uint64_t segments_bytes = 2 * (keeper->replica->segment_bytes + 16 * MIB);
+    if (keeper->needed_bytes)
+        return keeper->needed_bytes + keeper->needed_bytes / 8;
+    return segments_bytes + 2 * keeper->base_bytes;
+}
+
+static void
+plan(struct history_keeper *keeper, const struct history_files *files)
+{
+    uint64_t free_bytes = ASSUMED_FREE_BYTES, bytes = 0;
+    if (!is_simulated())
+        free_bytes = (uint64_t)skein_work(measure_free, (void *)keeper->replica->data_dir);
+    keeper->base_bytes = 0;
+    for (struct history_shelf shelf = {0}; history_shelf_next(files, &shelf);) {
+        bytes += shelf.bytes;
+        keeper->base_bytes += shelf.newest_base ? shelf.newest_base->bytes : 0;
+    }
+    uint64_t all_bytes = free_bytes + bytes, now_ms = skein_wall_ns() / HISTORY_MS_NS;
+    uint64_t room_bytes = all_bytes > floor_bytes(keeper) ? all_bytes - floor_bytes(keeper) : 0;
+    uint64_t budget = keeper->options.budget_bytes ? keeper->options.budget_bytes : all_bytes / 4;
+    if (now_ms >= keeper->held_until_ms)
+        keeper->held_since_ms = keeper->held_until_ms = 0;
+    keeper->retention = (struct retention){.now_ms = now_ms,
+                                           .window_ms = keeper->options.window_ms,
+                                           .limit_bytes = budget < room_bytes ? budget : room_bytes,
+                                           .room_bytes = room_bytes,
+                                           .held_since_ms = keeper->held_since_ms,
+                                           .keeps_lent = keeper->is_storing ||
+                                                         skein_now_ns() < keeper->lent_until_ns,
+                                           .is_hosted = is_hosted};
+}
+
+/* Bases go first, so that none is left without the entries after it. */
+static void
+delete_doomed(struct history_keeper *keeper, struct history_files *files)
+{
+    size_t count = 0;
+    for (int logs = 0; logs < 2; logs++) {
+        for (size_t i = 0; i < files->count; i++) {
+            const struct history_file *file = &files->list[i];
+            if (!file->is_doomed || (file->name.kind == HISTORY_FILE_LOG) != logs)
+                continue;
+            char *path = history_name_path(keeper->folder.dir, &file->name);
+            (void)!skein_file_unlink(path, 0); /* the next look tries again */
+            mem_free(path);
+        }
+    }
+    for (size_t i = 0; i < files->count; i++)
+        if (!files->list[i].is_doomed)
+            files->list[count++] = files->list[i];
+    files->count = count;
+}
+
+static void
+steer_recorders(struct history_keeper *keeper)
+{
+    const struct retention *retention = &keeper->retention;
+    struct history_folder *folder = &keeper->folder;
+    uint64_t file_bytes = clamp(retention->limit_bytes / 64, FILE_BYTES_MIN, FILE_BYTES_MAX);
+    /* A full disk must not push out what is held. */
+    uint64_t used_bytes = retention->held_since_ms ? keeper->kept_bytes + 2 * file_bytes : 0;
+    bool has_room = retention->room_bytes > used_bytes;
+    bool is_on = retention->window_ms > 0 && has_room && keeper->erasing_count == 0;
+    if (folder->is_on && retention->window_ms > 0 && !has_room)
+        obs_log(OBS_WARN, "history", "disk space is short: no history is recorded",
+                "node=%u kept_bytes=%" PRIu64, keeper->replica->node, keeper->kept_bytes);
+    folder->is_on = is_on;
+    folder->file_bytes_max = file_bytes;
+    folder->file_ms_max = retention->window_ms / 8;
+}
+
+static void
+look(struct history_keeper *keeper)
+{
+    struct history_files files;
+    /* A base that is being stored may be missing from the list, and must not be ordered again. */
+    bool may_order = !keeper->is_storing;
+    keeper->begun_count++;
+    keeper->wants_look = false;
+    keeper->has_missed_bases |= atomic_exchange(&keeper->folder.has_new_run, false);
+    keeper->looked_ns = skein_now_ns();
+    keeper->looked_written_bytes = keeper->folder.written_bytes;
+    if (history_files_list(keeper->folder.dir, keeper->replica->node, &files) == 0) {
+        plan(keeper, &files);
+        keeper->kept_bytes = retention_doom(&keeper->retention, &files);
+        delete_doomed(keeper, &files);
+        steer_recorders(keeper);
+        if (keeper->folder.is_on && may_order)
+            order_bases(keeper, &files);
+    }
+    history_files_deinit(&files);
+    keeper->done_count++;
+    skein_wake_all(&keeper->looked);
+}
+
+static bool
+is_due(const struct history_keeper *keeper)
+{
+    uint64_t written_bytes = keeper->folder.written_bytes - keeper->looked_written_bytes;
+    uint64_t passed_ms = (skein_now_ns() - keeper->looked_ns) / HISTORY_MS_NS;
+    uint64_t period_ms = clamp(keeper->options.window_ms / 16, 200, 6 * LOOK_MS_MAX);
+    if (keeper->wants_look || keeper->folder.has_new_run ||
+        (keeper->borrowed_count > 0 && !keeper->is_storing))
+        return true;
+    if (keeper->options.window_ms == 0 && keeper->kept_bytes == 0)
+        return false;
+    if (keeper->has_missed_bases || (written_bytes > 0 && period_ms > LOOK_MS_MAX))
+        period_ms = keeper->has_missed_bases ? 1000 : LOOK_MS_MAX;
+    return passed_ms >= period_ms || written_bytes >= keeper->folder.file_bytes_max ||
+           written_bytes >= 8 * MIB;
+}
+
+static void
+keeper_main(void *arg)
+{
+    struct history_keeper *keeper = arg;
+    char *temporary = history_path(keeper->folder.dir, HISTORY_TEMPORARY_NAME);
+    (void)!skein_file_unlink(temporary, 0);
+    mem_free(temporary);
+    while (!skein_cancelled()) {
+        if (is_due(keeper))
+            look(keeper);
+        if (!keeper->wants_look)
+            (void)!skein_wait(&keeper->wake, housekeeping_deadline(TURN_NS));
+    }
+}
+
+void
+keeper_await_look(struct history_keeper *keeper)
+{
+    uint64_t awaited = keeper->begun_count + 1, deadline_ns = skein_deadline_in(AWAIT_NS);
+    keeper->wants_look = true;
+    skein_wake_one(&keeper->wake);
+    while (keeper->host && keeper->done_count < awaited &&
+           skein_wait(&keeper->looked, deadline_ns) == 0)
+        continue;
+}
+
+bool
+history_give_way(struct history_keeper *keeper, uint64_t needed_bytes, uint64_t free_bytes)
+{
+    if (!keeper)
+        return false;
+    keeper->needed_bytes = needed_bytes;
+    bool has_files =
+        keeper->kept_bytes > 0 || keeper->folder.written_bytes != keeper->looked_written_bytes;
+    if (free_bytes >= needed_bytes || !has_files || !keeper->host)
+        return false;
+    keeper_await_look(keeper);
+    return true;
+}
+
+/* ---- holding ---- */
+
+static void
+read_hold(struct history_keeper *keeper)
+{
+    struct bytes data = {0};
+    char why[512];
+    if (smallfile_read(keeper->folder.dir, HOLD_NAME, HOLD_MAGIC, 1, 16, &data, why) == 0 &&
+        data.count == 16) {
+        keeper->held_since_ms = wire_load(data.data, 8);
+        keeper->held_until_ms = wire_load(data.data + 8, 8);
+    }
+    bytes_unref(&data);
+}
+
+int
+keeper_hold(struct history_keeper *keeper, uint64_t duration_ms)
+{
+    uint64_t now_ms = skein_wall_ns() / HISTORY_MS_NS;
+    uint8_t data[16];
+    if (keeper->held_since_ms == 0 || duration_ms == 0)
+        keeper->held_since_ms = duration_ms ? now_ms : 0;
+    keeper->held_until_ms = duration_ms ? now_ms + duration_ms : 0;
+    keeper->wants_look = true;
+    wire_store(data, keeper->held_since_ms, 8);
+    wire_store(data + 8, keeper->held_until_ms, 8);
+    int rc = smallfile_write(keeper->folder.dir, HOLD_NAME, HOLD_MAGIC, 1, data, sizeof data);
+    return rc == -ENOENT ? 0 : rc; /* without a folder there is nothing that a restart could lose */
+}
+
+/* ---- opening and closing ---- */
+
+static bool
+exists(const char *dir, const char *name)
+{
+    char *path = history_path(dir, name);
+    int rc = skein_file_stat(path, &(struct skein_stat){0});
+    mem_free(path);
+    return rc != -ENOENT;
+}
+
+void
+history_keeper_update(struct history_keeper *keeper, const struct history_options *options)
+{
+    if (!keeper)
+        return;
+    keeper->options = *options;
+    keeper->wants_look = true;
+}
+
+struct history_keeper *
+history_keeper_open(const struct history_options *options, const struct replica_options *replica)
+{
+    if (is_simulated() && options->budget_bytes == 0)
+        return NULL;
+    struct history_keeper *keeper = mem_zalloc(sizeof *keeper);
+    const char *data_dir = replica->data_dir;
+    keeper->replica = replica;
+    keeper->folder.dir = history_path(data_dir, HISTORY_FOLDER_NAME);
+    history_keeper_update(keeper, options);
+    /* The entries that a start applies again must not wait for the first look. */
+    keeper->folder.is_on = options->window_ms > 0;
+    keeper->folder.file_bytes_max = FILE_BYTES_MAX;
+    keeper->folder.file_ms_max = options->window_ms / 8;
+    skein_scope_init(&keeper->scope);
+    skein_waitq_init(&keeper->wake);
+    skein_waitq_init(&keeper->looked);
+    skein_waitq_init(&keeper->stored);
+    /* A node that was emptied may join another cluster, whose past this is not. */
+    if (exists(data_dir, "identity") || exists(data_dir, "partitions") || exists(data_dir, "wal"))
+        read_hold(keeper);
+    else if (exists(data_dir, HISTORY_FOLDER_NAME))
+        (void)!skein_file_remove_tree(keeper->folder.dir);
+    return keeper;
+}
+
+struct history_folder *
+history_keeper_folder(struct history_keeper *keeper)
+{
+    return keeper ? &keeper->folder : NULL;
+}
+
+int
+history_keeper_start(struct history_keeper *keeper, struct replica *root,
+                     struct partition_host *host)
+{
+    static const struct skein_metric metric = {
+        "skein_history_bytes", "The disk space that this node's history takes.", SKEIN_GAUGE,
+        SKEIN_FIELD(struct history_keeper, kept_bytes)};
+    if (!keeper)
+        return 0;
+    keeper->root = root;
+    keeper->host = host;
+    keeper->started_ns = skein_now_ns();
+    (void)!skein_metrics_add(skein_shard_metrics(), keeper, &metric, 1, NULL, 0);
+    return skein_spawn(&keeper->scope, "history-keeper", keeper_main, keeper, SKEIN_STACK_LARGE);
+}
+
+void
+history_keeper_stop(struct history_keeper *keeper)
+{
+    if (!keeper || !keeper->host)
+        return;
+    keeper->folder.is_closing = true;
+    skein_scope_cancel(&keeper->scope);
+    skein_scope_join(&keeper->scope);
+    skein_metrics_remove(skein_shard_metrics(), keeper);
+    keeper->host = NULL;
+    skein_wake_all(&keeper->looked);
+}
+
+void
+history_keeper_close(struct history_keeper *keeper)
+{
+    if (!keeper)
+        return;
+    skein_assert(!keeper->host && keeper->folder.queued_bytes == 0);
+    mem_free(keeper->borrowed);
+    mem_free(keeper->folder.dir);
+    mem_free(keeper);
+}

@@ -1,0 +1,48 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef HISTORY_KEEPER_H
+#define HISTORY_KEEPER_H
+
+#include "cluster/history/request.h"
+#include "replica/replica.h"
+
+/*
+ * The owner of a node's folder of history (docs/design/0086-history.md). It deletes what is too old
+ * or too much, has the replicas store bases, and answers requests. It runs on shard 0.
+ *
+ *   open -> (the replicas open) -> start -> stop -> (the replicas stop) -> close
+ */
+
+struct history_keeper;
+struct partition_host;
+
+struct history_options {
+    uint64_t window_ms;    /* 0: no history */
+    uint64_t budget_bytes; /* 0: a quarter of the free space; a simulated node then keeps none */
+};
+
+/* history_keeper_open - suspends. @replica is borrowed until the keeper is closed. **Returns** NULL
+ * for a simulated node without a budget. The functions up to history_give_way accept that. */
+struct history_keeper *history_keeper_open(const struct history_options *options,
+                                           const struct replica_options *replica);
+/* history_keeper_folder - for replica_options.history. */
+struct history_folder *history_keeper_folder(struct history_keeper *keeper);
+/* history_keeper_start - @root is NULL on a data node. **Returns** as skein_spawn. */
+int history_keeper_start(struct history_keeper *keeper, struct replica *root,
+                         struct partition_host *host) SKEIN_MUST_CHECK;
+
+void history_keeper_update(struct history_keeper *keeper, const struct history_options *options);
+void history_keeper_stop(struct history_keeper *keeper);
+void history_keeper_close(struct history_keeper *keeper);
+
+/* history_give_way - from now on, leave @needed_bytes of the disk free. If only @free_bytes are, it
+ * suspends until files are deleted. @keeper may be NULL. **Returns** whether it has waited. */
+bool history_give_way(struct history_keeper *keeper, uint64_t needed_bytes, uint64_t free_bytes);
+
+/* history_keeper_call - pass @request to the node that it names, or to all (serve.c). Suspends.
+ * **Returns** 0; -SKEIN_ENOTFOUND if the file is gone; as partition_call_all. */
+int history_keeper_call(struct history_keeper *keeper, const struct history_request *request,
+                        struct wire_writer *reply) SKEIN_MUST_CHECK;
+/* history_keeper_serve - for partition_options.serve_history. */
+int history_keeper_serve(void *keeper, struct bytes request, struct wire_writer *reply);
+
+#endif

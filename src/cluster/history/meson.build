@@ -1,0 +1,8 @@
+# SPDX-License-Identifier: Apache-2.0
+history_lib = static_library('skein_history',
+  'catalog.c', 'retention.c', 'keeper.c', 'serve.c',
+  'moment.c', 'cursor.c', 'fetcher.c', 'fetch.c', 'export.c',
+  'archive.c', 'start.c', 'track.c', 'replay.c',
+  include_directories: inc)
+history = declare_dependency(link_with: history_lib, dependencies: partition)
+libskein_parts += history_lib

@@ -1,0 +1,387 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Runs all tracks in turn until none moves, and then settles what they owe each other:
+ *
+ * - A participant that has only prepared what another has committed commits it too. Its locks have
+ *   kept every write in between away from the keys, so nothing else is needed.
+ * - A base may contain a transaction that it has already forgotten. The other participants had
+ *   committed that before, so they go on to their own COMMIT, which a look ahead finds.
+ * - The root and each partition go on until they agree on its generation.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/escape.h"
+#include "cluster/history/track.h"
+#include "disk/explain.h"
+#include "skein/file.h"
+
+static void
+refuse(struct replaying *replaying, uint32_t partition, const char *cause)
+{
+    if (replaying->failure)
+        return;
+    snprintf(replaying->why, 512,
+             "the partitions cannot be brought to one state at that moment: partition %" PRIu32
+             " %s; choose another moment",
+             partition, cause);
+    replaying->failure = -SKEIN_ENOTFOUND;
+}
+
+/* ---- the write to stop before ---- */
+
+static int
+read_write(struct replaying *replaying, const struct archive_chain *chain)
+{
+    const struct moment *moment = &replaying->job->moment;
+    struct archive_reader reader = {*chain, moment->write.index};
+    struct entry_reader commands;
+    struct txn_request request;
+    struct bytes entry, command = {0};
+    bool in_session = false;
+    int rc = archive_read(replaying->archive, &reader, &entry, replaying->why);
+    if (rc == 0 && (entry_open(&commands, entry) < 0 || commands.left <= moment->write.ordinal))
+        rc = -SKEIN_EEOF;
+    for (uint32_t i = 0; rc == 0 && i <= moment->write.ordinal; i++)
+        command = entry_next(&commands, &in_session);
+    bool commits = rc == 0 && offline_txn_request(command, in_session, &request);
+    /* The time tells this write from one at the same place of another cluster. */
+    if (rc == 0 &&
+        (commits && request.time_ms > commands.time_ms ? request.time_ms : commands.time_ms) !=
+            moment->time_ms)
+        rc = -SKEIN_EEOF;
+    if (rc == 0 && commits)
+        replaying->left_out = request.id;
+    archive_reader_deinit(&reader);
+    return rc;
+}
+
+static int
+find_write(struct replaying *replaying)
+{
+    const struct archive *archive = replaying->archive;
+    const struct moment *moment = &replaying->job->moment;
+    char id[MOMENT_TEXT_BYTES];
+    int rc = -SKEIN_EEOF;
+    for (struct archive_chain chain = {0};
+         rc == -SKEIN_EEOF && archive_next_chain(archive, &chain);)
+        if (chain.first->block.chain.partition == moment->write.partition)
+            rc = read_write(replaying, &chain);
+    if (rc != -SKEIN_EEOF)
+        return rc;
+    snprintf(replaying->why, 512, "the history has no write %s, or no base before it",
+             moment_format_write(moment->time_ms, &moment->write, id));
+    return -SKEIN_ENOTFOUND;
+}
+
+/* ---- looking ahead ---- */
+
+static bool
+has_forgotten(const struct track *track, struct txn_id id, uint64_t number)
+{
+    if (!track || number > track->base_number || track->was_recovered)
+        return false;
+    for (size_t i = 0; i < track->base_id_count; i++)
+        if (txn_id_equal(track->base_ids[i], id))
+            return false;
+    return true;
+}
+
+static bool
+is_owed(const struct replaying *replaying, const struct track *track,
+        const struct txn_request *commit)
+{
+    bool is_listed = false, is_forgotten = false;
+    if (offline_locks(track->replica)->last_record_number >= commit->record_number &&
+        !track_open_record(track, commit->id, commit->record_number))
+        return false;
+    for (size_t i = 0; i < commit->participants.count / TXN_PARTICIPANT_BYTES; i++) {
+        struct txn_participant other = txn_participant_at(commit->participants, i);
+        if (other.partition == track->partition)
+            is_listed = true;
+        else if (has_forgotten(track_find(replaying, other.partition), commit->id,
+                               other.record_number))
+            is_forgotten = true;
+    }
+    return is_listed && is_forgotten;
+}
+
+static bool
+has_passed(const struct track *track, uint64_t index, uint32_t ordinal)
+{
+    uint64_t own_index = track->reader.next_index - track->has_entry;
+    return own_index > index ||
+           (own_index == index && track->has_entry && track->ordinal > ordinal);
+}
+
+/* Finds the next COMMIT that the track owes. A repeated one is not owed once the first is applied.
+ */
+static void
+look_ahead(struct replaying *replaying, struct track *track)
+{
+    struct archive_reader reader = {track->start.chain,
+                                    track->reader.next_index - track->has_entry};
+    struct bytes entry;
+    int rc = 0;
+    track->owed_index = 0;
+    while (!track->owed_index &&
+           (rc = archive_read(replaying->archive, &reader, &entry, replaying->why)) == 0 &&
+           entry_time_ms(entry) <= replaying->result->time_ms + HISTORY_SKEW_MS) {
+        struct entry_reader commands;
+        if (entry_open(&commands, entry) < 0)
+            continue;
+        for (uint32_t ordinal = 0; commands.left > 0 && !track->owed_index; ordinal++) {
+            struct txn_request request;
+            bool in_session;
+            struct bytes command = entry_next(&commands, &in_session);
+            if (!has_passed(track, reader.next_index - 1, ordinal) &&
+                offline_txn_request(command, in_session, &request) && request.op == TXN_COMMIT &&
+                is_owed(replaying, track, &request)) {
+                track->owed_index = reader.next_index - 1;
+                track->owed_ordinal = ordinal;
+            }
+        }
+    }
+    if (rc < 0 && rc != -SKEIN_EEOF)
+        replaying->failure = rc;
+    archive_reader_deinit(&reader);
+}
+
+/* ---- settling ---- */
+
+/* Pulls the tracks that must go on. **Returns** one that is not where it must be, or NULL. */
+static const struct track *
+pull_debtors(struct replaying *replaying)
+{
+    const struct track *behind = NULL;
+    for (size_t i = 0; i < replaying->track_count; i++) {
+        struct track *track = replaying->tracks[i];
+        if (track->owed_index && has_passed(track, track->owed_index, track->owed_ordinal))
+            look_ahead(replaying, track);
+        /* One that has no more entries was asked before its leader had raised the generation. */
+        bool lags = track->generation < track->map_generation && track->state != TRACK_AT_END;
+        /* After its fence a parent still has all keys, but one that has gone on has dropped some.
+         */
+        bool leads = track != replaying->tracks[0] && track->generation > track->map_generation &&
+                     offline_index(track->replica) == track->start.base->block.index;
+        if (track->owed_index || lags)
+            track_pull(replaying, track);
+        else if (leads)
+            track_pull(replaying, NULL);
+        if (track->owed_index || lags || leads)
+            behind = track;
+    }
+    for (size_t i = 0; i < replaying->debt_count; i++) {
+        const struct debt *debt = &replaying->debts[i];
+        const struct track *track = track_find(replaying, debt->participant.partition);
+        if (!track_has_prepared(replaying, debt->id, debt->participant) ||
+            txn_id_equal(debt->id, replaying->left_out))
+            behind = track ? track : replaying->tracks[0];
+    }
+    return behind;
+}
+
+static void
+run_tracks(struct replaying *replaying)
+{
+    do {
+        replaying->has_moved = false;
+        for (size_t i = 0; i < replaying->track_count && !replaying->failure; i++)
+            track_run(replaying, replaying->tracks[i]);
+    } while (replaying->has_moved && !replaying->failure);
+}
+
+static void
+settle(struct replaying *replaying)
+{
+    const struct track *behind = NULL;
+    size_t looked_count = 0;
+    do {
+        run_tracks(replaying);
+        bool has_late_base = false;
+        for (size_t i = 0; i < replaying->track_count; i++)
+            has_late_base |= replaying->tracks[i]->base_number > 0 &&
+                             replaying->tracks[i]->start.base->block.time_ms + HISTORY_SKEW_MS >
+                                 replaying->result->time_ms;
+        /* A track that has opened meanwhile has a base of its own. */
+        bool looks = has_late_base && looked_count != replaying->track_count;
+        looked_count = replaying->track_count;
+        for (size_t i = 0; looks && i < looked_count && !replaying->failure; i++)
+            look_ahead(replaying, replaying->tracks[i]);
+        if (!replaying->failure)
+            behind = pull_debtors(replaying);
+    } while (replaying->has_moved && !replaying->failure);
+    if (behind)
+        refuse(replaying, behind->partition, "cannot match what another's base already contains");
+    /* At the very end of the history, whatever waits is simply not part of it yet. */
+    if (replaying->starved && replaying->job->moment.kind != MOMENT_LATEST)
+        refuse(replaying, replaying->starved->partition,
+               "lacks entries that others depend on, because its clock was far ahead or its "
+               "history ends there");
+}
+
+static void
+pay_debts(struct replaying *replaying)
+{
+    for (size_t i = 0; i < replaying->debt_count && !replaying->failure; i++) {
+        const struct debt *debt = &replaying->debts[i];
+        const struct track *track = track_find(replaying, debt->participant.partition);
+        uint64_t number = debt->participant.record_number;
+        const struct txn_record *record = track_open_record(track, debt->id, number);
+        if (record && record->participants.count > 0)
+            offline_commit(track->replica, debt->id, number, debt->time_ms);
+        else if (record || offline_locks(track->replica)->last_record_number < number)
+            replaying->result->torn_count++;
+        replaying->failure = offline_failure(track->replica, replaying->why);
+    }
+}
+
+static void
+check_write_reached(struct replaying *replaying)
+{
+    const struct moment *moment = &replaying->job->moment;
+    const struct track *track = track_find(replaying, moment->write.partition);
+    if (moment->kind == MOMENT_BEFORE && (!track || track->state != TRACK_STOPPED))
+        refuse(replaying, moment->write.partition, "does not get to that write");
+}
+
+/* ---- in order ---- */
+
+static void
+open_root(struct replaying *replaying)
+{
+    struct start_wish wish = {.time_ms = replaying->result->time_ms};
+    for (; wish.partition < replaying->archive->group_count; wish.partition++) {
+        if (!track_open(replaying, &wish))
+            return;
+        wish.lineage = replaying->tracks[0]->start.base->block.chain.lineage;
+    }
+    track_follow_map(replaying);
+}
+
+/* The partition of the write may be founded only by a map whose own time is later. */
+static void
+reach_write(struct replaying *replaying)
+{
+    const struct moment *moment = &replaying->job->moment;
+    while (moment->kind == MOMENT_BEFORE && !replaying->failure &&
+           !track_find(replaying, moment->write.partition)) {
+        run_tracks(replaying);
+        if (!track_find(replaying, moment->write.partition))
+            track_pull(replaying, NULL);
+        if (!replaying->has_moved)
+            return;
+    }
+}
+
+static int
+run(const struct replay_job *job, struct archive *archive, struct replay *out_replay,
+    char out_why[512])
+{
+    struct replaying replaying = {job, archive, out_replay, .why = out_why};
+    const struct moment *moment = &job->moment;
+    *out_replay = (struct replay){.time_ms = moment->kind == MOMENT_LATEST ? archive->until_ms
+                                                                           : moment->time_ms};
+    if (moment->kind == MOMENT_BEFORE)
+        replaying.failure = find_write(&replaying);
+    if (!replaying.failure)
+        open_root(&replaying);
+    reach_write(&replaying);
+    if (!replaying.failure)
+        settle(&replaying);
+    check_write_reached(&replaying);
+    pay_debts(&replaying);
+    out_replay->parts = mem_alloc((replaying.track_count + 1) * sizeof *out_replay->parts);
+    for (size_t i = 0; i < replaying.track_count; i++) {
+        struct track *track = replaying.tracks[i];
+        out_replay->parts[out_replay->count++] =
+            (struct replay_part){track->partition, track->replica};
+        track_free(track);
+    }
+    mem_free(replaying.tracks);
+    mem_free(replaying.debts);
+    return replaying.failure;
+}
+
+static void
+close_replay(struct replay *replay)
+{
+    for (uint32_t i = 0; i < replay->count; i++)
+        offline_close(replay->parts[i].replica);
+    mem_free(replay->parts);
+    partition_map_unref(replay->map);
+    *replay = (struct replay){0};
+}
+
+struct replica *
+replay_replica(const struct replay *replay, uint32_t partition)
+{
+    for (uint32_t i = 0; i < replay->count; i++)
+        if (replay->parts[i].partition == partition)
+            return replay->parts[i].replica;
+    return NULL;
+}
+
+static int
+save(const struct replay_job *job, const struct replay *replay, char out_why[512])
+{
+    if (replay->map)
+        return job->machine->save_partitions(replay, job->dir, job->path, out_why);
+    struct replica **replicas = mem_alloc(replay->count * sizeof(struct replica *));
+    for (uint32_t i = 0; i < replay->count; i++)
+        replicas[i] = replay->parts[i].replica;
+    int rc = offline_save(replicas, replay->count, job->path, out_why);
+    mem_free(replicas);
+    return rc;
+}
+
+static int
+open_archive(const struct replay_job *job, struct archive *archive, char out_why[512])
+{
+    int rc = archive_open(archive, job->history, out_why);
+    if (rc < 0)
+        return rc == -SKEIN_EIDENTITY ? -SKEIN_ECORRUPT : rc;
+    if (strcmp(archive->machine, job->machine->ops->name) != 0) {
+        char name[HISTORY_MACHINE_BYTES];
+        snprintf(out_why, 512,
+                 "this is the history of the state machine \"%s\", which only its own program can "
+                 "replay; name that with skein snapshot save --program",
+                 escape_name(archive->machine, strlen(archive->machine), name, sizeof name));
+        return -SKEIN_EREFUSED;
+    }
+    rc = skein_file_mkdir(job->dir, 0700);
+    return rc < 0 ? disk_explain(rc, "cannot create", job->dir, out_why) : 0;
+}
+
+static void
+append_reach(const struct archive *archive, char why[512])
+{
+    char from[MOMENT_TEXT_BYTES], until[MOMENT_TEXT_BYTES];
+    size_t used = strlen(why);
+    if (archive->from_ms > 0 && archive->from_ms <= archive->until_ms)
+        snprintf(why + used, 512 - used, "; the history goes from %s to %s",
+                 moment_format_time(archive->from_ms, from),
+                 moment_format_time(archive->until_ms, until));
+}
+
+int
+replay_backup(const struct replay_job *job, struct replay_report *out_report, char out_why[512])
+{
+    struct archive archive;
+    struct replay replay;
+    int rc = open_archive(job, &archive, out_why);
+    if (rc == 0) {
+        rc = run(job, &archive, &replay, out_why);
+        if (rc == -SKEIN_ENOTFOUND)
+            append_reach(&archive, out_why);
+        if (rc == 0)
+            rc = save(job, &replay, out_why);
+        *out_report = (struct replay_report){replay.time_ms, replay.torn_count};
+        close_replay(&replay);
+        skein_shield(true);
+        (void)!skein_file_remove_tree(job->dir);
+        skein_shield(false);
+    }
+    archive_close(&archive);
+    return rc;
+}

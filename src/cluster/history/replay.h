@@ -1,0 +1,64 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef HISTORY_REPLAY_H
+#define HISTORY_REPLAY_H
+
+#include "cluster/history/archive.h"
+#include "cluster/partition/map.h"
+#include "replica/driver/offline.h"
+
+/*
+ * Replays an archive up to a moment (docs/design/0086-history.md). The result has one replica for
+ * each partition. Each has applied its log up to some point, and every transaction is applied in
+ * all of them or in none.
+ */
+
+struct replay_part {
+    uint32_t partition;
+    struct replica *replica;
+};
+
+struct replay {
+    struct replay_part *parts; /* the root's Raft groups come first, in their order */
+    uint32_t count;
+    struct partition_map *map; /* NULL if the cluster had none */
+    uint64_t time_ms, torn_count;
+};
+
+/* replay_replica - NULL if there was no such partition. */
+struct replica *replay_replica(const struct replay *replay, uint32_t partition);
+
+/* What differs between the store and other services. */
+struct replay_machine {
+    const struct replica_machine_ops *ops;
+    void *config;
+    /* Append a command that does only what precedes @position in @command, without a part of a
+     * transaction. @edition is the machine's. It may be NULL, and may append nothing. */
+    void (*shorten)(struct bytes command, uint32_t position, uint16_t edition,
+                    struct wire_writer *out);
+    /* Write the backup of a cluster with a map to @path, and sync it. It may put files in @dir. */
+    int (*save_partitions)(const struct replay *replay, const char *dir, const char *path,
+                           char out_why[512]);
+};
+
+struct replay_job {
+    const struct replay_machine *machine;
+    const char *history; /* a piece, or a folder of them */
+    struct moment moment;
+    const char *dir;  /* for temporary files; it is created and removed */
+    const char *path; /* of the backup. After a failure it may hold anything. */
+};
+
+struct replay_report {
+    uint64_t time_ms; /* that was restored */
+    /* Transactions of which a partition has lost its part in a recovery, as the cluster did. */
+    uint64_t torn_count;
+};
+
+/* replay_backup - write the state at the moment as an ordinary backup. Suspends. **Returns** 0;
+ * with @out_why, -SKEIN_ENOTFOUND if the history does not reach the moment; -SKEIN_ECORRUPT if a
+ * piece is missing, damaged or foreign; -SKEIN_EREFUSED if it is another machine's; an error of the
+ * state machine or the disk. */
+int replay_backup(const struct replay_job *job, struct replay_report *out_report,
+                  char out_why[512]) SKEIN_MUST_CHECK;
+
+#endif

@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef HISTORY_REQUEST_H
+#define HISTORY_REQUEST_H
+
+#include "cluster/history/catalog.h"
+
+/* What can be asked of the nodes' history. No request leaves state for a later one. */
+
+#define HISTORY_READ_BYTES ((size_t)1 << 20)
+
+/* The values are sent between nodes. All but READ and LEND go to every node, and the reply is a
+ * survey (catalog.h). */
+enum history_action {
+    HISTORY_LIST,
+    HISTORY_LIST_MARKED, /* each replica first catches up, and writes what it has applied */
+    HISTORY_READ,        /* the reply: u64 offset | up to HISTORY_READ_BYTES of the file */
+    HISTORY_LEND,        /* store a base of `partition` soon, even beyond the budget */
+    HISTORY_HOLD,        /* for `number` ms; 0 ends a hold */
+    HISTORY_ERASE,
+    HISTORY_ACTION_END
+};
+
+struct history_request {
+    enum history_action action;
+    uint32_t node, partition;
+    char file[HISTORY_NAME_BYTES];
+    uint64_t offset;
+    uint64_t number; /* for READ: pass over the blocks that end before this index */
+};
+
+/* A tool's way to a node's history_keeper_call. */
+struct history_source {
+    /* It may suspend. **Returns** 0, with the reply appended; or an error with @out_why. */
+    int (*ask)(struct history_source *source, const struct history_request *request,
+               struct wire_writer *reply, char out_why[512]);
+};
+
+#endif

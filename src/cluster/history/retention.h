@@ -1,0 +1,30 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef HISTORY_RETENTION_H
+#define HISTORY_RETENTION_H
+
+#include "cluster/history/catalog.h"
+#include "replica/history/folder.h"
+
+/* Which of one node's files go, and which chains need a base. It is pure. */
+
+struct retention {
+    uint64_t now_ms, window_ms;
+    uint64_t limit_bytes;   /* for all but the lent bases */
+    uint64_t room_bytes;    /* for all */
+    uint64_t held_since_ms; /* 0: not held. Otherwise only room_bytes counts. */
+    bool keeps_lent;
+    /* Whether the node is to have a replica of that partition. */
+    bool (*is_hosted)(const struct retention *retention, uint32_t partition);
+};
+
+/* retention_doom - set is_doomed in the files to delete. **Returns** the bytes of the others. */
+uint64_t retention_doom(const struct retention *retention, struct history_files *files);
+
+/* retention_current - the shelf of the partition's present chain; zeroed if it has no files. */
+struct history_shelf retention_current(const struct history_files *files, uint32_t partition);
+/* retention_wants_base - whether the replica of @partition is to store one, and on what terms.
+ * @files has none that is doomed. */
+bool retention_wants_base(const struct retention *retention, const struct history_files *files,
+                          uint32_t partition, struct history_base_order *out_order);
+
+#endif

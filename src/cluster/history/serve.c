@@ -1,0 +1,374 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The requests of request.h between nodes. They are addressed like a request for a node's report,
+ * and an earlier release refuses them as an unknown version of that.
+ *
+ *   request: u8 PARTITION_HISTORY_MARK | u8 action | u32 partition | u64 offset | u64 number | file
+ *   reply:   u16 error | the action's reply
+ */
+#include <errno.h>
+#include <stdio.h>
+
+#include "cluster/history/keeper_internal.h"
+#include "cluster/member_list.h"
+#include "cluster/partition/internal.h"
+#include "replica/control.h"
+#include "replica/inspect.h"
+
+#define BARRIER_NS (1500 * HISTORY_MS_NS)
+#define FLUSH_NS (1500 * HISTORY_MS_NS)
+#define CALL_NS (5000 * HISTORY_MS_NS)
+#define LIST_NS (1500 * HISTORY_MS_NS)
+#define ERASE_NS (30000 * HISTORY_MS_NS)
+/* For a node that seems to be down, which must not slow every round of a shipper. */
+#define SILENT_CALL_NS (300 * HISTORY_MS_NS)
+#define LEND_NS (60000 * HISTORY_MS_NS)
+#define VISITOR_COUNT 64u
+
+/* ---- each replica of the node ---- */
+
+struct round {
+    struct history_keeper *keeper;
+    enum history_action action;
+    uint64_t barrier_deadline_ns;
+    uint32_t *partitions;
+    size_t count, next;
+    struct history_survey *survey;
+};
+
+struct visit {
+    const struct round *round;
+    struct history_mark mark;
+    bool is_running;
+};
+
+/* The time is read before the barrier, so whatever was acknowledged by then is applied after it. */
+static void
+visit_replica(void *arg, struct replica *replica)
+{
+    struct visit *visit = arg;
+    enum history_action action = visit->round->action;
+    if (replica_phase(replica) != REPLICA_RUNNING)
+        return;
+    visit->is_running = true;
+    visit->mark.chain = history_chain_of(replica);
+    if (action != HISTORY_LIST_MARKED && action != HISTORY_ERASE)
+        return;
+    uint64_t time_ms = replica_now_ms(replica);
+    int rc = control_catch_up(replica, visit->round->barrier_deadline_ns);
+    visit->mark.index = control_figures(replica).applied_index;
+    if (rc == 0 && replica_machine_is_whole(replica))
+        visit->mark.time_ms = time_ms;
+    (void)!history_flush(replica, skein_deadline_in(FLUSH_NS));
+    /* Otherwise a restart would apply the erased entries again, and record them. */
+    if (action == HISTORY_ERASE)
+        replica_want_checkpoint(replica);
+}
+
+static void
+visitor_main(void *arg)
+{
+    struct round *round = arg;
+    while (round->next < round->count && !skein_cancelled()) {
+        struct visit visit = {round, .mark.node = round->keeper->replica->node};
+        uint32_t partition = round->partitions[round->next++];
+        if (keeper_visit(round->keeper, partition, visit_replica, &visit) == 0 && visit.is_running)
+            history_survey_add_mark(round->survey, &visit.mark);
+    }
+}
+
+static void
+visit_all(struct history_keeper *keeper, enum history_action action, struct history_survey *survey)
+{
+    struct round round = {keeper, action, skein_deadline_in(BARRIER_NS), .survey = survey};
+    struct skein_scope scope;
+    round.partitions = keeper_partitions(keeper, &round.count);
+    skein_scope_init(&scope);
+    for (size_t i = 1; i < round.count && i < VISITOR_COUNT; i++)
+        (void)!skein_spawn(&scope, "history-mark", visitor_main, &round, SKEIN_STACK_SMALL);
+    visitor_main(&round);
+    skein_scope_join(&scope);
+    mem_free(round.partitions);
+}
+
+/* ---- the actions ---- */
+
+static void
+describe_cluster(const struct history_keeper *keeper, struct history_survey *survey)
+{
+    const struct partition_map *map = partition_shard_map(partition_host_shard(keeper->host));
+    if (keeper->root && replica_phase(keeper->root) == REPLICA_RUNNING) {
+        memcpy(survey->timeline, history_chain_of(keeper->root).lineage, sizeof survey->timeline);
+        survey->group_count = replica_group_count(keeper->root);
+        snprintf(survey->machine, sizeof survey->machine, "%s", keeper->replica->machine_ops->name);
+    }
+    survey->partition_count = map ? map->count : survey->group_count;
+    survey->partitions = mem_alloc((survey->partition_count + 1) * sizeof *survey->partitions);
+    for (uint32_t i = 0; i < survey->partition_count; i++)
+        survey->partitions[i] = map ? partition_at(map, i)->id : i;
+}
+
+static int
+list(struct history_keeper *keeper, enum history_action action, struct wire_writer *reply)
+{
+    struct history_survey survey = {0};
+    struct history_node node = {keeper->replica->node, .now_ms = skein_wall_ns() / HISTORY_MS_NS,
+                                .window_ms = keeper->options.window_ms};
+    visit_all(keeper, action, &survey);
+    int rc = history_files_list(keeper->folder.dir, node.node, &survey.files);
+    if (rc == 0 && !keeper->host)
+        rc = -SKEIN_ECLOSED;
+    if (rc == 0) {
+        describe_cluster(keeper, &survey);
+        for (size_t i = 0; i < survey.files.count; i++)
+            node.bytes += survey.files.list[i].bytes;
+        node.budget_bytes = keeper->retention.limit_bytes;
+        node.held_until_ms = keeper->held_until_ms > node.now_ms ? keeper->held_until_ms : 0;
+        history_survey_add_node(&survey, &node);
+        history_survey_encode(reply, &survey);
+    }
+    history_survey_deinit(&survey);
+    return rc;
+}
+
+static int
+read_file(struct history_keeper *keeper, const struct history_request *request,
+          struct wire_writer *reply)
+{
+    struct history_name name;
+    struct history_block block;
+    uint64_t offset = request->offset;
+    if (!history_name_parse(request->file, &name) || offset > INT64_MAX / 2)
+        return -SKEIN_EINVALID;
+    if (name.kind == HISTORY_FILE_LENT_BASE)
+        keeper->lent_until_ns = skein_deadline_in(LEND_NS);
+    char *path = history_path(keeper->folder.dir, request->file);
+    int handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
+    mem_free(path);
+    if (handle < 0)
+        return handle == -ENOENT ? -SKEIN_ENOTFOUND : handle;
+    while (name.kind == HISTORY_FILE_LOG && request->number > 0 &&
+           history_read_head(handle, offset, &block) == 0 &&
+           block.index + block.count <= request->number)
+        offset += HISTORY_HEAD_BYTES + block.body_bytes;
+    wire_put_u64(reply, offset);
+    ssize_t got = skein_file_pread(handle, wire_put_space(reply, HISTORY_READ_BYTES),
+                                   HISTORY_READ_BYTES, offset);
+    reply->count -= HISTORY_READ_BYTES - (got > 0 ? (size_t)got : 0);
+    skein_close(handle);
+    return got < 0 ? (int)got : 0;
+}
+
+static int
+lend(struct history_keeper *keeper, uint32_t partition)
+{
+    keeper->lent_until_ns = skein_deadline_in(LEND_NS);
+    for (size_t i = 0; i < keeper->borrowed_count; i++)
+        if (keeper->borrowed[i] == partition)
+            return 0;
+    if (keeper->borrowed_count > SKEIN_PARTITION_COUNT_MAX + REPLICA_GROUPS_MAX)
+        return -SKEIN_EBUSY;
+    mem_grow(&keeper->borrowed, &keeper->borrowed_capacity, keeper->borrowed_count,
+             sizeof partition);
+    keeper->borrowed[keeper->borrowed_count++] = partition;
+    return 0;
+}
+
+/* Nothing is recorded meanwhile, and a replica that finds its file gone begins a new run. So the
+ * next bases and entries are all from after the barrier. */
+static int
+erase(struct history_keeper *keeper)
+{
+    struct history_survey survey = {0};
+    uint64_t deadline_ns = skein_deadline_in(ERASE_NS / 2);
+    int rc = 0;
+    keeper->erasing_count++;
+    keeper->folder.is_on = false;
+    visit_all(keeper, HISTORY_ERASE, &survey);
+    while (keeper->is_storing && rc == 0)
+        rc = skein_wait(&keeper->stored, deadline_ns);
+    if (rc == 0)
+        rc = history_files_list(keeper->folder.dir, 0, &survey.files);
+    for (size_t i = 0; i < survey.files.count && (rc == 0 || rc == -ENOENT); i++) {
+        char *path = history_name_path(keeper->folder.dir, &survey.files.list[i].name);
+        rc = skein_file_unlink(path, 0);
+        mem_free(path);
+    }
+    if (rc == 0 || rc == -ENOENT)
+        rc = skein_file_sync_directory(keeper->folder.dir);
+    history_survey_deinit(&survey);
+    keeper->erasing_count--;
+    keeper_await_look(keeper);
+    return rc == -ENOENT ? 0 : rc;
+}
+
+static int
+run(struct history_keeper *keeper, const struct history_request *request, struct wire_writer *reply)
+{
+    int rc = 0;
+    if (!keeper->host)
+        return -SKEIN_ECLOSED;
+    if (request->action == HISTORY_READ)
+        return read_file(keeper, request, reply);
+    if (request->action == HISTORY_LEND)
+        return lend(keeper, request->partition);
+    if (request->action == HISTORY_HOLD)
+        rc = keeper_hold(keeper, request->number < INT64_MAX / 2 ? request->number : 0);
+    if (request->action == HISTORY_ERASE)
+        rc = erase(keeper);
+    if (rc == 0 && !keeper->host)
+        rc = -SKEIN_ECLOSED;
+    bool is_marked = request->action == HISTORY_LIST_MARKED;
+    return rc < 0 ? rc : list(keeper, is_marked ? HISTORY_LIST_MARKED : HISTORY_LIST, reply);
+}
+
+/* The error travels in the reply, because the call's own would make the caller try again. */
+int
+history_keeper_serve(void *keeper, struct bytes data, struct wire_writer *reply)
+{
+    struct wire_reader in = wire_reader_of(data.data, data.count);
+    (void)wire_get_u8(&in);
+    uint8_t action = wire_get_u8(&in);
+    struct history_request request = {.partition = wire_get_u32(&in)};
+    request.offset = wire_get_u64(&in);
+    request.number = wire_get_u64(&in);
+    if (!keeper || in.failed || action >= HISTORY_ACTION_END ||
+        wire_left(&in) >= sizeof request.file)
+        return -SKEIN_EPROTO;
+    request.action = (enum history_action)action;
+    memcpy(request.file, in.at, wire_left(&in));
+    size_t begin = reply->count;
+    wire_put_u16(reply, 0);
+    int rc = run(keeper, &request, reply);
+    wire_store(reply->data + begin, (uint16_t)-rc, 2);
+    if (rc < 0)
+        reply->count = begin + 2;
+    return 0;
+}
+
+/* ---- asking ---- */
+
+struct call {
+    struct history_keeper *keeper;
+    const struct history_request *request;
+    uint32_t node;
+    int status;
+    struct wire_writer reply;
+};
+
+static uint64_t
+patience_ns(const struct call *call, struct partition_shard *shard)
+{
+    const struct replica *root = call->keeper->root;
+    bool is_silent =
+        !partition_node_is_up(shard, call->node) ||
+        (root && !partition_shard_map(shard) && control_silence_ns(root, call->node) > 2 * LIST_NS);
+    if (is_silent)
+        return SILENT_CALL_NS;
+    if (call->request->action == HISTORY_LIST)
+        return LIST_NS;
+    return call->request->action == HISTORY_ERASE ? ERASE_NS : CALL_NS;
+}
+
+static void
+call_main(void *arg)
+{
+    struct call *call = arg;
+    const struct history_request *request = call->request;
+    struct history_keeper *keeper = call->keeper;
+    struct wire_writer out = {0};
+    if (call->node == keeper->replica->node || !keeper->host) {
+        call->status = run(keeper, request, &call->reply);
+        return;
+    }
+    struct partition_shard *shard = partition_host_shard(keeper->host);
+    wire_put_u8(&out, PARTITION_HISTORY_MARK);
+    wire_put_u8(&out, (uint8_t)request->action);
+    wire_put_u32(&out, request->partition);
+    wire_put_u64(&out, request->offset);
+    wire_put_u64(&out, request->number);
+    wire_put_raw(&out, request->file, strlen(request->file));
+    struct partition_call remote = {
+        PARTITION_SERVE,
+        PARTITION_LOCAL_REPORT,
+        call->node,
+        {.kind = REPLICA_READ, .command = bytes_borrow(out.data, out.count)}};
+    partition_call_all(shard, &remote, 1, skein_deadline_in(patience_ns(call, shard)));
+    struct bytes reply = remote.call.reply;
+    call->status = remote.call.status;
+    if (call->status == 0)
+        call->status = reply.count < 2 ? -SKEIN_EPROTO : -(int)wire_load(reply.data, 2);
+    if (call->status == 0)
+        wire_put_raw(&call->reply, reply.data + 2, reply.count - 2);
+    bytes_unref(&reply);
+    wire_writer_deinit(&out);
+}
+
+/* This node, then the members, then the data nodes. **Ownership**: mem_free. */
+static struct call *
+calls_to_all(struct history_keeper *keeper, size_t *out_count)
+{
+    const struct partition_map *map = partition_shard_map(partition_host_shard(keeper->host));
+    struct member_list members;
+    member_list_read(keeper->root, &members);
+    size_t count = 1, all_count = members.count + (map ? map->node_count : 0);
+    struct call *calls = mem_zalloc((1 + all_count) * sizeof *calls);
+    calls[0].node = keeper->replica->node;
+    for (uint32_t i = 0; i < all_count; i++) {
+        const struct partition_node *listed =
+            i < members.count ? NULL : partition_node_at(map, i - members.count);
+        uint32_t node = listed ? listed->peer.node : member_list_at(&members, i)->node;
+        bool is_new = !listed || !(listed->flags & PARTITION_NODE_GONE);
+        for (size_t k = 0; k < count; k++)
+            is_new &= calls[k].node != node;
+        if (is_new)
+            calls[count++].node = node;
+    }
+    *out_count = count;
+    return calls;
+}
+
+static int
+call_all(struct history_keeper *keeper, const struct history_request *request,
+         struct wire_writer *reply)
+{
+    struct history_survey survey = {0};
+    struct skein_scope scope;
+    size_t count;
+    struct call *calls = calls_to_all(keeper, &count);
+    skein_scope_init(&scope);
+    for (size_t i = 0; i < count; i++) {
+        calls[i].keeper = keeper;
+        calls[i].request = request;
+        calls[i].status =
+            skein_spawn(&scope, "history-call", call_main, &calls[i], SKEIN_STACK_LARGE);
+    }
+    skein_scope_join(&scope);
+    for (struct call *call = calls; call < calls + count; call++) {
+        if (call->status == 0 &&
+            !history_survey_merge(&survey, bytes_borrow(call->reply.data, call->reply.count)))
+            call->status = -SKEIN_EPROTO;
+        if (call->status < 0)
+            history_survey_add_node(&survey, &(struct history_node){call->node, call->status});
+        wire_writer_deinit(&call->reply);
+    }
+    history_survey_encode(reply, &survey);
+    history_survey_deinit(&survey);
+    mem_free(calls);
+    return 0;
+}
+
+int
+history_keeper_call(struct history_keeper *keeper, const struct history_request *request,
+                    struct wire_writer *reply)
+{
+    if (!keeper->host)
+        return -SKEIN_ECLOSED;
+    if (request->action != HISTORY_READ && request->action != HISTORY_LEND)
+        return call_all(keeper, request, reply);
+    struct call call = {keeper, request, request->node ? request->node : keeper->replica->node,
+                        .reply = *reply};
+    call_main(&call);
+    *reply = call.reply;
+    return call.status;
+}

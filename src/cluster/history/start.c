@@ -1,0 +1,151 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A base can serve if its chain was in use at the time, and the entries after it are known to be
+ * complete up to then. Two things prove that: an entry with a later time, or a mark.
+ *
+ * A base cannot be undone, so one that is close to the time may contain more than the other
+ * partitions can match. The newest base that is well before the time is therefore best, and
+ * otherwise the oldest.
+ */
+#include "cluster/history/start.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+/* How far the entries after a base lead. */
+struct reach {
+    uint64_t next_index, time_ms;
+    const struct archive_item *last;  /* that it has used */
+    const struct archive_item *after; /* the first beyond a gap; may be NULL */
+    bool is_enough;
+};
+
+/* A restored or recovered cluster begins with a state from before it existed. */
+static bool
+was_in_use(const struct archive_chain *chain, uint64_t time_ms)
+{
+    for (const struct archive_item *item = chain->first; item < chain->end; item++)
+        if (item->block.since_ms && item->block.since_ms <= time_ms)
+            return true;
+    return false;
+}
+
+static struct reach
+follow(const struct archive_chain *chain, const struct archive_item *base,
+       const struct start_wish *wish)
+{
+    struct reach reach = {base->block.index + 1, base->block.time_ms, base};
+    for (const struct archive_item *item = chain->first; item < chain->end && !reach.after;
+         item++) {
+        const struct history_block *block = &item->block;
+        if (block->index > reach.next_index) {
+            reach.after = item;
+        } else if (block->kind == HISTORY_ENTRIES && item->end_index > reach.next_index) {
+            reach.next_index = item->end_index;
+            reach.last = item;
+            reach.is_enough |= block->time_ms > wish->time_ms;
+            reach.time_ms = block->time_ms > reach.time_ms ? block->time_ms : reach.time_ms;
+        }
+    }
+    for (const struct archive_item *mark = chain->first; mark < chain->end; mark++) {
+        if (mark->block.kind != HISTORY_MARK)
+            continue;
+        if (mark->block.index >= reach.next_index) {
+            reach.after = reach.after ? reach.after : mark;
+            continue;
+        }
+        reach.is_enough |= mark->block.time_ms >= wish->time_ms;
+        reach.time_ms = mark->block.time_ms > reach.time_ms ? mark->block.time_ms : reach.time_ms;
+    }
+    if (wish->write_index)
+        reach.is_enough = reach.next_index > wish->write_index;
+    return reach;
+}
+
+static bool
+may_serve(const struct archive_item *base, const struct start_wish *wish)
+{
+    if (base->block.kind != HISTORY_BASE)
+        return false;
+    return wish->write_index ? base->block.index < wish->write_index
+                             : base->block.time_ms <= wish->base_ms_max;
+}
+
+static bool
+is_better(const struct archive_item *base, const struct archive_item *best, uint64_t time_ms)
+{
+    if (!best)
+        return true;
+    /* Both chains were in use, so the later one has replaced the other. */
+    if (history_chain_compare(&base->block.chain, &best->block.chain) != 0)
+        return base->block.since_ms > best->block.since_ms;
+    return base->block.time_ms + HISTORY_SKEW_MS <= time_ms;
+}
+
+static int
+explain(const struct archive *archive, const struct start_wish *wish, const struct reach *furthest,
+        char out_why[512])
+{
+    char wanted[MOMENT_TEXT_BYTES], reached[MOMENT_TEXT_BYTES];
+    moment_format_time(wish->time_ms, wanted);
+    if (!furthest->last) {
+        snprintf(out_why, 512, "the history of partition %" PRIu32 " does not reach back to %s",
+                 wish->partition, wanted);
+        return -SKEIN_ENOTFOUND;
+    }
+    moment_format_time(furthest->time_ms, reached);
+    if (!furthest->after || archive->piece_count == 1) {
+        snprintf(out_why, 512,
+                 "the history of partition %" PRIu32 " is known to be complete only up to %s%s",
+                 wish->partition, reached, furthest->after ? ", where it has a gap" : "");
+        return -SKEIN_ENOTFOUND;
+    }
+    snprintf(out_why, 512,
+             "a piece is missing between %.150s and %.150s: partition %" PRIu32
+             " lacks entry %" PRIu64 ", and is complete only up to %.32s",
+             archive->pieces[furthest->last->piece].path,
+             archive->pieces[furthest->after->piece].path, wish->partition, furthest->next_index,
+             reached);
+    return -SKEIN_ECORRUPT;
+}
+
+int
+start_choose(const struct archive *archive, const struct start_wish *wish, struct start *out_start,
+             char out_why[512])
+{
+    struct reach furthest = {0};
+    const struct archive_item *baseless = NULL;
+    uint32_t chain_count = 0;
+    *out_start = (struct start){0};
+    for (struct archive_chain chain = {0}; archive_next_chain(archive, &chain);) {
+        const struct history_chain *id = &chain.first->block.chain;
+        bool has_base = false;
+        if (id->partition != wish->partition)
+            continue;
+        out_start->has_other_chains = chain_count++ > 0;
+        if ((wish->lineage && memcmp(id->lineage, wish->lineage, sizeof id->lineage) != 0) ||
+            !(wish->is_founded || was_in_use(&chain, wish->time_ms)))
+            continue;
+        for (const struct archive_item *base = chain.first; base < chain.end; base++) {
+            has_base |= base->block.kind == HISTORY_BASE;
+            if (!may_serve(base, wish))
+                continue;
+            struct reach reach = follow(&chain, base, wish);
+            if (!furthest.last || reach.time_ms >= furthest.time_ms)
+                furthest = reach;
+            if (reach.is_enough && is_better(base, out_start->base, wish->time_ms)) {
+                out_start->chain = chain;
+                out_start->base = base;
+            }
+        }
+        baseless = has_base ? baseless : chain.first;
+    }
+    if (out_start->base)
+        return 0;
+    if (!baseless || furthest.last || archive->piece_count == 1)
+        return explain(archive, wish, &furthest, out_why);
+    snprintf(out_why, 512,
+             "a piece is missing before %.300s: none has the base of partition %" PRIu32,
+             archive->pieces[baseless->piece].path, wish->partition);
+    return -SKEIN_ECORRUPT;
+}

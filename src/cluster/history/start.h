@@ -1,0 +1,29 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef HISTORY_START_H
+#define HISTORY_START_H
+
+#include "cluster/history/archive.h"
+
+/* Chooses the base from which a partition is replayed. It is pure. */
+
+struct start_wish {
+    uint32_t partition;
+    const uint8_t *lineage; /* NULL: any */
+    uint64_t time_ms;       /* the entries must be known to be complete up to then */
+    uint64_t base_ms_max;   /* the latest log time of the base */
+    /* It has just been split off, so its base may have been stored after time_ms. */
+    bool is_founded;
+    uint64_t write_index; /* not 0: in place of time_ms, they must reach this entry */
+};
+
+struct start {
+    struct archive_chain chain;
+    const struct archive_item *base;
+    bool has_other_chains; /* so the partition was recovered at some time */
+};
+
+/* start_choose - **Returns** 0, or as replay_backup. */
+int start_choose(const struct archive *archive, const struct start_wish *wish,
+                 struct start *out_start, char out_why[512]) SKEIN_MUST_CHECK;
+
+#endif

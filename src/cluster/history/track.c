@@ -1,0 +1,438 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The replay of one partition. Its clock decides where it stops, but clocks differ. So a command
+ * also waits for what preceded it in other partitions, and pulls those beyond their own time:
+ *
+ *   a COMMIT                          every participant has prepared the transaction
+ *   anything after a fence            the root's map has that generation
+ *   the map that completes a split    the parent has its fence
+ *
+ * These orders held when the logs were written, so the waits form no cycle. Nothing is ever undone.
+ */
+#include "cluster/history/track.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "disk/explain.h"
+#include "replica/control.h"
+#include "replica/fence.h"
+#include "replica/session/sessions.h"
+#include "skein/file.h"
+
+#define DEBT_COUNT_MIN 1024u
+
+struct track *
+track_find(const struct replaying *replaying, uint32_t partition)
+{
+    for (size_t i = 0; i < replaying->track_count; i++)
+        if (replaying->tracks[i]->partition == partition)
+            return replaying->tracks[i];
+    return NULL;
+}
+
+/* ---- transactions ---- */
+
+const struct txn_record *
+track_open_record(const struct track *track, struct txn_id id, uint64_t number)
+{
+    const struct txn_record *record =
+        track ? txn_record_find(offline_locks(track->replica), id) : NULL;
+    return record && record->number == number && record->state != TXN_STATE_COMMITTED ? record
+                                                                                      : NULL;
+}
+
+static bool
+is_prepared(const struct track *track, struct txn_id id, uint64_t number)
+{
+    const struct txn_record *record = track_open_record(track, id, number);
+    if (record)
+        return record->participants.count > 0;
+    return track && offline_locks(track->replica)->last_record_number >= number;
+}
+
+void
+track_pull(struct replaying *replaying, struct track *track)
+{
+    track = track ? track : replaying->tracks[0];
+    if (track->state == TRACK_AT_END)
+        replaying->starved = track;
+    if (track->state == TRACK_AT_TIME && !track->is_pulled)
+        track->is_pulled = replaying->has_moved = true;
+}
+
+bool
+track_has_prepared(struct replaying *replaying, struct txn_id id,
+                   struct txn_participant participant)
+{
+    struct track *track = track_find(replaying, participant.partition);
+    if (is_prepared(track, id, participant.record_number))
+        return true;
+    if (track && track->was_recovered &&
+        (track->state == TRACK_AT_TIME || track->state == TRACK_AT_END))
+        return true;
+    track_pull(replaying, track);
+    return false;
+}
+
+static void
+drop_paid_debts(struct replaying *replaying)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < replaying->debt_count; i++) {
+        const struct debt *debt = &replaying->debts[i];
+        const struct track *track = track_find(replaying, debt->participant.partition);
+        uint64_t number = debt->participant.record_number;
+        if (!is_prepared(track, debt->id, number) || track_open_record(track, debt->id, number))
+            replaying->debts[count++] = *debt;
+    }
+    replaying->debt_count = count;
+}
+
+/* A committed record may be forgotten before the other participants have stopped. */
+static void
+note_debts(struct replaying *replaying, const struct track *track, const struct txn_record *record)
+{
+    struct bytes list = txn_view(&record->participants);
+    for (size_t i = 0; i < list.count / TXN_PARTICIPANT_BYTES; i++) {
+        const struct debt debt = {record->id, txn_participant_at(list, i), record->time_ms};
+        if (debt.participant.partition == track->partition)
+            continue;
+        if (replaying->debt_count == replaying->debt_capacity &&
+            replaying->debt_count >= DEBT_COUNT_MIN) {
+            drop_paid_debts(replaying);
+            if (replaying->debt_count > replaying->debt_capacity / 2)
+                mem_grow_now(&replaying->debts, &replaying->debt_capacity, sizeof debt);
+        }
+        mem_grow(&replaying->debts, &replaying->debt_capacity, replaying->debt_count, sizeof debt);
+        replaying->debts[replaying->debt_count++] = debt;
+    }
+}
+
+/* A split's child repeats the commits of its parent, which has waited for them already. */
+static bool
+is_participant(const struct track *track, struct bytes participants)
+{
+    for (size_t i = 0; i < participants.count / TXN_PARTICIPANT_BYTES; i++)
+        if (txn_participant_at(participants, i).partition == track->partition)
+            return true;
+    return false;
+}
+
+static bool
+may_commit(struct replaying *replaying, const struct track *track, const struct txn_request *commit)
+{
+    for (size_t i = 0; i < commit->participants.count / TXN_PARTICIPANT_BYTES; i++) {
+        struct txn_participant participant = txn_participant_at(commit->participants, i);
+        if (participant.partition != track->partition &&
+            !track_has_prepared(replaying, commit->id, participant))
+            return false;
+    }
+    return true;
+}
+
+/* ---- the map ---- */
+
+static bool
+may_store_map(struct replaying *replaying, struct bytes command)
+{
+    const size_t head_bytes = SESSIONS_HEAD_BYTES + 4;
+    const struct partition_map *old = replaying->result->map;
+    if (!old || !old->split.pending || old->split.parent == 0 || command.count < head_bytes ||
+        wire_load(command.data + 8, 8) != CONTROL_MAP ||
+        wire_load(command.data + SESSIONS_HEAD_BYTES, 4) != replaying->map_epoch + 1)
+        return true;
+    struct partition_map *map =
+        partition_map_decode(bytes_borrow(command.data + head_bytes, command.count - head_bytes));
+    struct track *parent = track_find(replaying, old->split.parent);
+    bool waits = map && map->count > old->count && parent &&
+                 parent->generation <= old->split.child.generation;
+    partition_map_unref(map);
+    if (waits)
+        track_pull(replaying, parent);
+    return !waits;
+}
+
+static struct track *
+open_partition(struct replaying *replaying, const struct partition *partition,
+               const struct partition_map *old)
+{
+    struct start_wish wish = {partition->id, .time_ms = replaying->result->time_ms};
+    bool is_founded = old && old->split.pending && old->split.child.id == partition->id;
+    const struct track *parent = is_founded ? track_find(replaying, old->split.parent) : NULL;
+    wish.base_ms_max = parent ? replica_log_time_ms(parent->replica) : 0;
+    wish.is_founded = parent != NULL;
+    struct track *track = track_open(replaying, &wish);
+    if (track && parent)
+        track->founded_generation = partition->generation;
+    return track;
+}
+
+void
+track_follow_map(struct replaying *replaying)
+{
+    struct partition_map *old = replaying->result->map;
+    struct bytes encoded = {0};
+    uint32_t epoch = offline_map(replaying->tracks[0]->replica, &encoded);
+    struct partition_map *map =
+        epoch != replaying->map_epoch ? partition_map_decode(encoded) : NULL;
+    bytes_unref(&encoded);
+    if (epoch == replaying->map_epoch)
+        return;
+    if (!map) {
+        snprintf(replaying->why, 512, "the partition map is of a later version of Skein");
+        replaying->failure = -SKEIN_EFORMAT;
+        return;
+    }
+    replaying->map_epoch = epoch;
+    replaying->result->map = map;
+    for (uint32_t i = 0; i < map->count && !replaying->failure; i++) {
+        const struct partition *partition = partition_at(map, i);
+        struct track *track = track_find(replaying, partition->id);
+        if (!track && !(track = open_partition(replaying, partition, old)))
+            break;
+        track->map_generation = partition->generation;
+        track->was_recovered |= partition->recovering;
+    }
+    partition_map_unref(old);
+}
+
+/* ---- stepping ---- */
+
+static const struct history_write_id *
+write_in(const struct replaying *replaying, uint32_t partition)
+{
+    const struct moment *moment = &replaying->job->moment;
+    return moment->kind == MOMENT_BEFORE && moment->write.partition == partition ? &moment->write
+                                                                                 : NULL;
+}
+
+static bool
+is_at_write(const struct replaying *replaying, const struct track *track)
+{
+    const struct history_write_id *write = write_in(replaying, track->partition);
+    return write && track->reader.next_index - 1 == write->index &&
+           track->ordinal == write->ordinal;
+}
+
+/* Applies what precedes the write in its batch. A session's or a tag's head stays in front. */
+static void
+apply_shortened(struct replaying *replaying, struct track *track, struct bytes command,
+                bool in_session)
+{
+    const struct replay_job *job = replaying->job;
+    struct bytes own = offline_machine_command(command, in_session);
+    struct wire_writer shorter = {0};
+    size_t head_bytes = command.count - own.count;
+    if (!job->machine->shorten || own.count == 0 || job->moment.write.position == 0)
+        return;
+    wire_put_raw(&shorter, command.data, head_bytes);
+    job->machine->shorten(own, job->moment.write.position, replica_edition(track->replica).machine,
+                          &shorter);
+    if (shorter.count > head_bytes)
+        offline_apply(track->replica, track->commands.time_ms, txn_view(&shorter), in_session);
+    wire_writer_deinit(&shorter);
+}
+
+/* Whether the track is to go on to something of @time_ms. */
+static bool
+is_in_time(struct track *track, uint64_t time_ms)
+{
+    if (time_ms <= track->limit_ms || track->generation < track->founded_generation ||
+        track->is_pulled)
+        return true;
+    track->state = TRACK_AT_TIME;
+    return false;
+}
+
+static bool
+read_entry(struct replaying *replaying, struct track *track)
+{
+    int rc = archive_read(replaying->archive, &track->reader, &track->entry, replaying->why);
+    if (rc == -SKEIN_EEOF)
+        track->state = TRACK_AT_END;
+    else if (rc < 0)
+        replaying->failure = rc;
+    track->has_entry = rc == 0;
+    track->has_begun_entry = false;
+    track->ordinal = 0;
+    if (rc < 0 || entry_open(&track->commands, track->entry) < 0)
+        track->commands = (struct entry_reader){0};
+    return rc == 0;
+}
+
+static void
+begin_entry(struct track *track)
+{
+    if (!track->has_begun_entry)
+        offline_begin_entry(track->replica, track->reader.next_index - 1, track->entry);
+    track->has_begun_entry = true;
+}
+
+/* False if the command must wait, or is beyond the moment. */
+static bool
+may_apply(struct replaying *replaying, struct track *track, struct bytes command, bool in_session,
+          const struct txn_request *commit)
+{
+    bool is_root = track == replaying->tracks[0];
+    uint64_t time_ms = replica_log_time_ms(track->replica);
+    time_ms = track->commands.time_ms > time_ms ? track->commands.time_ms : time_ms;
+    if (commit && txn_id_equal(commit->id, replaying->left_out)) {
+        track->state = TRACK_STOPPED;
+        return false;
+    }
+    if (!is_in_time(track, commit && commit->time_ms > time_ms ? commit->time_ms : time_ms))
+        return false;
+    if (!is_root && track->generation > track->map_generation) {
+        track_pull(replaying, NULL);
+        return false;
+    }
+    if (is_root && in_session && control_is(command))
+        return may_store_map(replaying, command);
+    return !commit || may_commit(replaying, track, commit);
+}
+
+/* **Returns** whether the track has moved. */
+static bool
+step(struct replaying *replaying, struct track *track)
+{
+    if (!track->has_entry && !read_entry(replaying, track))
+        return false;
+    if (track->commands.left == 0) {
+        /* An entry without commands changes no data, but an edition does limit who can restore. */
+        if (!track->has_begun_entry && !is_in_time(track, entry_time_ms(track->entry)))
+            return false;
+        begin_entry(track);
+        track->has_entry = false;
+        return true;
+    }
+    struct entry_reader rest = track->commands;
+    struct txn_request request;
+    bool in_session;
+    struct bytes command = entry_next(&rest, &in_session);
+    bool commits = offline_txn_request(command, in_session, &request) && request.op == TXN_COMMIT &&
+                   track_open_record(track, request.id, request.record_number) &&
+                   (request.participants.count == 0 || is_participant(track, request.participants));
+    if (!may_apply(replaying, track, command, in_session, commits ? &request : NULL))
+        return false;
+    begin_entry(track);
+    if (is_at_write(replaying, track)) {
+        apply_shortened(replaying, track, command, in_session);
+        track->state = TRACK_STOPPED;
+        return false;
+    }
+    offline_apply(track->replica, rest.time_ms, command, in_session);
+    track->commands = rest;
+    track->ordinal++;
+    track->is_pulled = false;
+    const struct txn_record *record =
+        commits ? txn_record_find(offline_locks(track->replica), request.id) : NULL;
+    if (record && record->state == TXN_STATE_COMMITTED)
+        note_debts(replaying, track, record);
+    if (in_session && control_is(command)) {
+        track->generation = fence_offline_generation(track->replica);
+        if (track == replaying->tracks[0])
+            track_follow_map(replaying);
+    }
+    return true;
+}
+
+void
+track_run(struct replaying *replaying, struct track *track)
+{
+    enum track_state before = track->state;
+    if (track->state == TRACK_STOPPED || track->state == TRACK_AT_END ||
+        (track->state == TRACK_AT_TIME && !track->is_pulled))
+        return;
+    track->state = TRACK_RUNNING;
+    while (!replaying->failure && step(replaying, track)) {
+        replaying->has_moved = true;
+        if (!replaying->failure)
+            replaying->failure = offline_failure(track->replica, replaying->why);
+    }
+    replaying->has_moved |= track->state != before;
+}
+
+/* ---- opening ---- */
+
+static void
+note_base_record(struct track *track, const struct txn_record *record)
+{
+    mem_grow(&track->base_ids, &track->base_id_capacity, track->base_id_count, sizeof record->id);
+    track->base_ids[track->base_id_count++] = record->id;
+}
+
+static int
+load_base(struct replaying *replaying, struct track *track)
+{
+    const struct replay_job *job = replaying->job;
+    const struct archive_item *base = track->start.base;
+    char name[16];
+    snprintf(name, sizeof name, "%" PRIu32, track->partition);
+    char *dir = history_path(job->dir, name);
+    int rc = skein_file_mkdir(dir, 0700);
+    if (rc < 0)
+        disk_explain(rc, "cannot create", dir, replaying->why);
+    else
+        rc = offline_open(&track->replica, job->machine->ops, job->machine->config,
+                          &base->block.chain, dir, replaying->why);
+    mem_free(dir);
+    if (rc == 0 && base->block.index > 0)
+        rc = offline_load(track->replica, replaying->archive->pieces[base->piece].path,
+                          archive_base_part(base), replaying->why);
+    if (rc == 0 && offline_index(track->replica) != base->block.index) {
+        snprintf(replaying->why, 512, "the piece %.300s is damaged: a base has another index",
+                 replaying->archive->pieces[base->piece].path);
+        rc = -SKEIN_ECORRUPT;
+    }
+    return rc;
+}
+
+struct track *
+track_open(struct replaying *replaying, const struct start_wish *given)
+{
+    const struct history_write_id *write = write_in(replaying, given->partition);
+    const struct moment *moment = &replaying->job->moment;
+    struct track *track = mem_zalloc(sizeof *track);
+    struct start_wish wish = *given;
+    track->partition = wish.partition;
+    /* Of the other partitions' writes in the same millisecond, nobody knows which came first. They
+     * are left out, unless the write is a transaction, which had locked before then. */
+    track->limit_ms = wish.time_ms - (moment->kind == MOMENT_BEFORE && !replaying->left_out.random);
+    if (wish.base_ms_max < track->limit_ms)
+        wish.base_ms_max = track->limit_ms;
+    if (write) {
+        track->limit_ms = UINT64_MAX;
+        wish.write_index = write->index;
+    }
+    int rc = start_choose(replaying->archive, &wish, &track->start, replaying->why);
+    if (rc < 0 || (rc = load_base(replaying, track)) < 0) {
+        replaying->failure = rc;
+        offline_close(track->replica);
+        track_free(track);
+        return NULL;
+    }
+    track->reader = (struct archive_reader){track->start.chain, track->start.base->block.index + 1};
+    track->generation = fence_offline_generation(track->replica);
+    track->was_recovered = track->start.has_other_chains;
+    mem_grow(&replaying->tracks, &replaying->track_capacity, replaying->track_count,
+             sizeof(struct track *));
+    replaying->tracks[replaying->track_count++] = track;
+    const struct txn_locks *locks = offline_locks(track->replica);
+    track->base_number = locks->last_record_number;
+    list_for_each (link, &locks->holding)
+        note_base_record(track, LIST_ENTRY(link, struct txn_record, link));
+    list_for_each (link, &locks->committed) {
+        note_base_record(track, LIST_ENTRY(link, struct txn_record, link));
+        note_debts(replaying, track, LIST_ENTRY(link, struct txn_record, link));
+    }
+    return track;
+}
+
+void
+track_free(struct track *track)
+{
+    archive_reader_deinit(&track->reader);
+    mem_free(track->base_ids);
+    mem_free(track);
+}

@@ -1,0 +1,95 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef HISTORY_TRACK_H
+#define HISTORY_TRACK_H
+
+#include "cluster/history/replay.h"
+#include "cluster/history/start.h"
+#include "replica/wire/entry.h"
+
+/* What replay.c and track.c share: the replay of one partition, and of all. */
+
+enum track_state {
+    TRACK_RUNNING, /* or waiting for another track */
+    TRACK_AT_TIME, /* its next command is too late, unless another track needs it */
+    TRACK_AT_END,  /* the archive has no more of it */
+    TRACK_STOPPED  /* its next command is the write that is to be left out */
+};
+
+struct track {
+    uint32_t partition;
+    struct replica *replica;
+    struct start start;
+    enum track_state state;
+    uint64_t limit_ms;
+    uint32_t generation, map_generation;
+    uint32_t founded_generation; /* until it has this one, it only repeats its parent's log */
+    bool was_recovered, is_pulled;
+
+    struct archive_reader reader;
+    bool has_entry, has_begun_entry;
+    struct bytes entry;           /* at reader.next_index - 1 */
+    struct entry_reader commands; /* that are left of it */
+    uint32_t ordinal;
+
+    /* The transactions that the base had ended: those up to this number, except the listed. */
+    uint64_t base_number;
+    struct txn_id *base_ids;
+    size_t base_id_count, base_id_capacity;
+    /* It must apply this command, unless the index is 0. */
+    uint64_t owed_index;
+    uint32_t owed_ordinal;
+};
+
+/* A participant's part of a transaction that another has committed. */
+struct debt {
+    struct txn_id id;
+    struct txn_participant participant;
+    uint64_t time_ms;
+};
+
+struct replaying {
+    const struct replay_job *job;
+    struct archive *archive;
+    struct replay *result;
+    struct track **tracks; /* the first is the root's first Raft group */
+    size_t track_count, track_capacity;
+    struct debt *debts;
+    size_t debt_count, debt_capacity;
+    struct txn_id left_out; /* the transaction of the write to stop before; zero if it has none */
+    uint32_t map_epoch;
+    bool has_moved;              /* some track has, in this round */
+    const struct track *starved; /* one that was needed beyond its end */
+    int failure;
+    char *why;
+};
+
+/* ---- track.c; the first two suspend ---- */
+
+/* track_open - add the track of @wish, at its base. NULL after a failure. */
+struct track *track_open(struct replaying *replaying, const struct start_wish *wish);
+/* track_run - apply its commands until it waits, or is not to go on. */
+void track_run(struct replaying *replaying, struct track *track);
+void track_free(struct track *track);
+
+/* track_find - NULL unless it is open. */
+struct track *track_find(const struct replaying *replaying, uint32_t partition);
+/* track_pull - another needs @track to go on, even beyond its time. NULL stands for a partition
+ * that the root's map does not have yet. */
+void track_pull(struct replaying *replaying, struct track *track);
+/* track_has_prepared - whether the participant has got so far, or has lost its part. If not, it is
+ * pulled. */
+bool track_has_prepared(struct replaying *replaying, struct txn_id id,
+                        struct txn_participant participant);
+/* track_open_record - the participant's record, unless it is absent or committed. */
+const struct txn_record *track_open_record(const struct track *track, struct txn_id id,
+                                           uint64_t number);
+/* track_follow_map - open the partitions of the root's present map. Suspends. */
+void track_follow_map(struct replaying *replaying);
+
+static inline bool
+txn_id_equal(struct txn_id a, struct txn_id b)
+{
+    return a.timestamp == b.timestamp && a.random == b.random;
+}
+
+#endif

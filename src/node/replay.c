@@ -1,0 +1,146 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "node/replay.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#include "cluster/history/replay.h"
+#include "cluster/partition/node.h"
+#include "disk/explain.h"
+#include "replica/membership/cluster_id.h"
+#include "replica/snapshot/backup.h"
+#include "skein/file.h"
+#include "skein/shard.h"
+
+#define PIECE_BYTES ((size_t)256 << 10)
+
+/* The backup of a partitioned service is one snapshot with a part for each (node/backup.h). A part
+ * follows its length, so it passes through a file. */
+struct parts {
+    const struct replay *replay;
+    struct replica_sink to_file;
+    int file;
+    uint64_t file_bytes;
+    struct wire_writer held;
+};
+
+static const struct adapter *
+adapter_of(struct replica *replica)
+{
+    return ((struct adapted *)replica_machine(replica))->adapter;
+}
+
+static int
+flush(struct parts *parts)
+{
+    size_t count = parts->held.count;
+    parts->held.count = 0;
+    parts->file_bytes += count;
+    return count ? skein_file_pwrite(parts->file, parts->held.data, count,
+                                     parts->file_bytes - count, 0)
+                 : 0;
+}
+
+static int
+write_to_file(struct replica_sink *sink, const void *data, size_t count)
+{
+    struct parts *parts = BASE_CONTAINER_OF(sink, struct parts, to_file);
+    wire_put_raw(&parts->held, data, count);
+    return parts->held.count >= PIECE_BYTES ? flush(parts) : 0;
+}
+
+static int
+put_part(struct parts *parts, struct replica *replica, struct replica_sink *sink)
+{
+    parts->file_bytes = 0;
+    int rc = adapter_of(replica)->ops.snapshot_save(replica_machine(replica), &parts->to_file);
+    if (rc < 0 || (rc = flush(parts)) < 0)
+        return rc;
+    uint8_t *piece = wire_put_space(&parts->held, PIECE_BYTES);
+    parts->held.count = 0;
+    wire_store(piece, parts->file_bytes, 8);
+    rc = sink->write(sink, piece, 8);
+    for (uint64_t at = 0; rc == 0 && at < parts->file_bytes;) {
+        uint64_t left = parts->file_bytes - at;
+        ssize_t got =
+            skein_file_pread(parts->file, piece, left < PIECE_BYTES ? left : PIECE_BYTES, at);
+        if (got <= 0)
+            return got < 0 ? (int)got : -SKEIN_EEOF;
+        rc = sink->write(sink, piece, (size_t)got);
+        at += (uint64_t)got;
+    }
+    return rc;
+}
+
+static int
+save_parts(void *arg, struct replica_sink *sink)
+{
+    struct parts *parts = arg;
+    const struct partition_map *map = parts->replay->map;
+    const char *name = adapter_of(parts->replay->parts[0].replica)->ops.name;
+    int rc = node_snapshot_put_head(sink, name + strlen(NODE_MACHINE_PREFIX),
+                                    partition_map_owning_count(map));
+    for (uint32_t i = 0; i < map->count && rc == 0; i++) {
+        const struct partition *partition = partition_at(map, i);
+        struct replica *replica = replay_replica(parts->replay, partition->id);
+        const struct skein_partition_range keep = partition_range(map, partition);
+        if (partition_is_empty(map, partition))
+            continue;
+        /* The map may know of a finished pruning that the partition's own cut lacks. */
+        rc = partition_api_prune_offline(replica, &keep);
+        if (rc == 0)
+            rc = put_part(parts, replica, sink);
+    }
+    return rc;
+}
+
+static int
+save_partitions(const struct replay *replay, const char *dir, const char *path, char out_why[512])
+{
+    static const struct replica_machine_ops ops = {.snapshot_save = save_parts};
+    struct parts parts = {replay, {write_to_file}};
+    struct backup_state state = {&ops, (void *[]){&parts}, 1,
+                                 .registry = offline_registry(replay_replica(replay, 0))};
+    uint8_t cluster[CLUSTER_ID_BYTES];
+    for (uint32_t i = 0; i < replay->count; i++) {
+        const struct replica *replica = replay->parts[i].replica;
+        if (replica_log_time_ms(replica) > state.time_ms)
+            state.time_ms = replica_log_time_ms(replica);
+        if (replica_edition(replica).machine > state.edition)
+            state.edition = replica_edition(replica).machine;
+    }
+    char *temporary = history_path(dir, "part");
+    int rc = parts.file = skein_file_open(temporary, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0600);
+    if (rc < 0) {
+        disk_explain(rc, "cannot create", temporary, out_why);
+    } else {
+        cluster_id_draw(cluster);
+        rc = backup_write(path, &state, cluster, out_why);
+        skein_close(parts.file);
+    }
+    wire_writer_deinit(&parts.held);
+    mem_free(temporary);
+    return rc;
+}
+
+int
+node_replay(struct node_machine *machine, const char *history, const struct moment *moment,
+            const char *path, uint64_t *out_time_ms, char out_why[512])
+{
+    const struct replay_machine service = {&machine->adapter->ops, machine->adapter,
+                                           .save_partitions = save_partitions};
+    struct replay_report report = {0};
+    char part[4096], dir[4096];
+    unsigned tag = (unsigned)skein_random();
+    snprintf(dir, sizeof dir, "%s.%08x.work", path, tag);
+    if (snprintf(part, sizeof part, "%s.%08x.part", path, tag) >= (int)sizeof part)
+        return disk_explain(-ENAMETOOLONG, "cannot write", path, out_why);
+    int rc = replay_backup(&(struct replay_job){&service, history, *moment, dir, part}, &report,
+                           out_why);
+    if (rc == 0 && (rc = skein_file_rename_durable(part, path)) < 0)
+        disk_explain(rc, "cannot rename to", path, out_why);
+    if (rc < 0)
+        (void)!skein_file_unlink(part, 0);
+    *out_time_ms = report.time_ms;
+    return rc;
+}

@@ -1,0 +1,230 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replica/driver/offline.h"
+
+#include <stdio.h>
+
+#include "disk/explain.h"
+#include "replica/apply/apply.h"
+#include "replica/apply/fatal.h"
+#include "replica/apply/load.h"
+#include "replica/driver/host.h"
+#include "replica/membership/cluster_id.h"
+#include "replica/request/answer.h"
+#include "replica/session/fence_record.h"
+#include "replica/session/sessions_internal.h"
+#include "replica/snapshot/checkpoint.h"
+#include "replica/txn/participant.h"
+#include "replica/wire/entry.h"
+#include "skein/file.h"
+
+#define PIECE_BYTES ((size_t)256 << 10)
+
+int
+offline_open(struct replica **out_replica, const struct replica_machine_ops *ops, void *config,
+             const struct history_chain *chain, const char *dir, char out_why[512])
+{
+    const struct replica_options options = {
+        .data_dir = dir, .node = 1, .machine_ops = ops, .machine_config = config};
+    struct host *host = host_create(&options);
+    /* A state machine may look at the id, to notice that it was restored. */
+    memcpy(host->identity.map.cluster, chain->lineage, sizeof chain->lineage);
+    int rc = replica_open_machine(host->groups[0], out_why);
+    if (rc < 0)
+        offline_close(host->groups[0]);
+    else
+        *out_replica = host->groups[0];
+    return rc;
+}
+
+void
+offline_close(struct replica *replica)
+{
+    skein_shield(true);
+    if (replica)
+        host_free(replica->host);
+    skein_shield(false);
+}
+
+int
+offline_load(struct replica *replica, const char *path, struct checkpoint_part part,
+             char out_why[512])
+{
+    return load_alone(replica, path, part, out_why);
+}
+
+void
+offline_begin_entry(struct replica *replica, uint64_t index, struct bytes data)
+{
+    const struct raft_entry entry = {
+        .index = index, .term = replica->applied_term, .type = RAFT_ENTRY_NORMAL, .data = data};
+    struct entry_reader reader;
+    skein_assert(index == replica->applied_index + 1);
+    if (entry_open(&reader, data) < 0) {
+        apply_alone(replica, &entry);
+        return;
+    }
+    persist_prepare_entry(replica, &entry);
+    replica->applied_index = index;
+}
+
+void
+offline_apply(struct replica *replica, uint64_t time_ms, struct bytes command, bool in_session)
+{
+    if (time_ms > replica->log_time_ms)
+        replica->log_time_ms = time_ms;
+    if (!replica_is_halted(replica))
+        apply_command_alone(replica, command, in_session);
+}
+
+int
+offline_failure(const struct replica *replica, char out_why[512])
+{
+    if (!replica_is_halted(replica))
+        return 0;
+    const struct host *host = replica->host;
+    snprintf(out_why, 512, "%s", host->failure ? host->why : "the state machine has failed");
+    return host->failure ? host->failure : -SKEIN_ECORRUPT;
+}
+
+uint64_t
+offline_index(const struct replica *replica)
+{
+    return replica->applied_index;
+}
+
+struct store_table *
+offline_registry(const struct replica *replica)
+{
+    return replica->sessions->table;
+}
+
+uint32_t
+offline_map(const struct replica *replica, struct bytes *out_map)
+{
+    return fence_record_get(replica->sessions->table, FENCE_MAP_KEY, out_map);
+}
+
+const struct txn_locks *
+offline_locks(const struct replica *replica)
+{
+    return &replica->sessions->locks;
+}
+
+void
+offline_commit(struct replica *replica, struct txn_id id, uint64_t record_number, uint64_t time_ms)
+{
+    const struct txn_request commit = {TXN_COMMIT, id, TXN_FORCED, .record_number = record_number,
+                                       .time_ms = time_ms};
+    const struct replica_command command = {replica->applied_index, replica->log_time_ms};
+    txn_apply(replica, &commit, &command, NULL);
+    (void)persist_machine_failed(replica);
+}
+
+struct bytes
+offline_machine_command(struct bytes command, bool in_session)
+{
+    return running_machine_command(command, in_session);
+}
+
+bool
+offline_txn_request(struct bytes command, bool in_session, struct txn_request *out_request)
+{
+    return in_session && txn_is_request(command) &&
+           txn_request_decode(bytes_borrow(command.data + SESSIONS_HEAD_BYTES,
+                                           command.count - SESSIONS_HEAD_BYTES),
+                              out_request);
+}
+
+/* ---- saving ---- */
+
+struct file_sink {
+    struct replica_sink base;
+    struct checkpoint_writer *writer;
+};
+
+static int
+write_piece(struct replica_sink *sink, const void *data, size_t count)
+{
+    return checkpoint_write(BASE_CONTAINER_OF(sink, struct file_sink, base)->writer, data, count);
+}
+
+static int
+write_checkpoint(struct replica *replica, const uint8_t cluster[16], char out_path[4096])
+{
+    const uint64_t id = bootstrap_raft_id(1, 1);
+    struct file_sink sink = {{write_piece}};
+    struct checkpoint_info info;
+    txn_locks_clear(&replica->sessions->locks);
+    checkpoint_describe(replica, &info);
+    /* A new cluster has no state at index 0, and history has no terms. */
+    info.snapshot.index += info.snapshot.index == 0;
+    info.snapshot.term += info.snapshot.term == 0;
+    info.snapshot.config = raft_config_of(&id, 1);
+    info.note_bytes = 0;
+    memcpy(info.cluster, cluster, sizeof info.cluster);
+    checkpoint_path(replica->dir, info.snapshot.index, out_path, 4096);
+    int rc = checkpoint_create(&sink.writer, replica->dir, &info);
+    if (rc < 0)
+        return rc;
+    rc = sessions_save(replica->sessions, replica->host->options.machine_ops, replica->machine,
+                       &sink.base);
+    if (rc == 0)
+        return checkpoint_commit(sink.writer);
+    checkpoint_abort(sink.writer);
+    return rc;
+}
+
+static int
+append_file(const char *path, int target, uint64_t *at, uint8_t *piece)
+{
+    int handle = skein_file_open(path, SKEIN_FILE_RDONLY, 0);
+    if (handle < 0)
+        return handle;
+    ssize_t got = 0;
+    int rc = 0;
+    for (uint64_t from = 0;
+         rc == 0 && (got = skein_file_pread(handle, piece, PIECE_BYTES, from)) > 0;
+         from += (uint64_t)got) {
+        rc = skein_file_pwrite(target, piece, (size_t)got, *at, 0);
+        *at += (uint64_t)got;
+    }
+    skein_close(handle);
+    if (rc == 0 && got < 0)
+        rc = (int)got;
+    return rc < 0 ? rc : skein_file_unlink(path, 0);
+}
+
+int
+offline_save(struct replica *const *replicas, uint32_t count, const char *path, char out_why[512])
+{
+    uint64_t sizes[CHECKPOINT_SET_MAX], at = count > 1 ? CHECKPOINT_SET_HEAD_BYTES : 0;
+    uint8_t cluster[16];
+    char part[4096];
+    if (count > CHECKPOINT_SET_MAX) {
+        snprintf(out_why, 512, "a backup holds %u groups at most", CHECKPOINT_SET_MAX);
+        return -SKEIN_ETOOBIG;
+    }
+    int target =
+        skein_file_open(path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
+    if (target < 0)
+        return disk_explain(target, "cannot create", path, out_why);
+    uint8_t *piece = mem_alloc(PIECE_BYTES);
+    int rc = 0;
+    /* It may end within an entry, so it must not pass for a checkpoint of the old cluster. */
+    cluster_id_draw(cluster);
+    for (uint32_t i = 0; i < count && rc == 0; i++) {
+        uint64_t begin = at;
+        if ((rc = write_checkpoint(replicas[i], cluster, part)) == 0)
+            rc = append_file(part, target, &at, piece);
+        sizes[i] = at - begin;
+    }
+    if (rc == 0 && count > 1) {
+        checkpoint_set_head(piece, sizes, count);
+        rc = skein_file_pwrite(target, piece, CHECKPOINT_SET_HEAD_BYTES, 0, 0);
+    }
+    if (rc == 0)
+        rc = skein_file_sync(target, 0);
+    skein_close(target);
+    mem_free(piece);
+    return rc < 0 ? disk_explain(rc, "cannot write the backup", path, out_why) : 0;
+}

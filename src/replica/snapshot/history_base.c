@@ -1,0 +1,161 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Copies a checkpoint into the folder of history. It gets its name only once it is durable. The
+ * replica's own file cannot serve, because it is recycled, and leaves the node with the replica. */
+#include <errno.h>
+
+#include "disk/checkpoint/checkpoint_block.h"
+#include "replica/history/folder.h"
+#include "replica/history/recorder.h"
+#include "replica/snapshot/backup.h"
+#include "replica/state/replica.h"
+#include "skein/file.h"
+#include "skein/shard.h"
+
+#define MS_NS UINT64_C(1000000)
+#define FLUSH_NS (2000 * MS_NS)
+#define LOOK_NS (200 * MS_NS)
+#define PIECE_BYTES ((size_t)256 << 10)
+#define PIECES_PER_SYNC 32u
+/* A state machine has a table on disk because its state is large, and writing all of it every half
+ * hour would then be most of the disk's work. */
+#define TABLE_BYTES_MAX (UINT64_C(1) << 30)
+
+static uint64_t
+table_bytes(const struct replica *replica)
+{
+    struct skein_names names = {0};
+    struct skein_stat stat;
+    uint64_t bytes = 0;
+    char *dir = history_path(replica->dir, replica->host->options.machine_ops->directory);
+    (void)!skein_file_list(dir, &names);
+    for (size_t i = 0; i < names.count; i++) {
+        char *path = history_path(dir, names.names[i]);
+        if (skein_file_stat(path, &stat) == 0)
+            bytes += stat.size_bytes;
+        mem_free(path);
+    }
+    skein_names_deinit(&names);
+    mem_free(dir);
+    return bytes;
+}
+
+/* So that no checkpoint is written in vain. */
+static bool
+may_fit(const struct replica *replica, const struct history_base_order *order, uint64_t index_min)
+{
+    if (!persist_is_machines(replica) || replica->checkpoint.file_index >= index_min ||
+        !replica->host->options.machine_ops->directory)
+        return replica->checkpoint.file_bytes <= order->bytes_max;
+    uint64_t bytes = table_bytes(replica);
+    return bytes <= order->bytes_max && (order->is_lent || bytes <= TABLE_BYTES_MAX);
+}
+
+static int
+copy(const struct history_folder *folder, const struct replica_backup_file *file, int target,
+     struct history_name *name)
+{
+    struct checkpoint_info *info = mem_alloc(sizeof *info);
+    uint8_t *piece = mem_try_alloc(PIECE_BYTES);
+    uint32_t seed, version;
+    int rc = piece ? 0 : -SKEIN_ENOMEM;
+    for (uint64_t at = 0, count = 1; rc == 0 && at < file->bytes; count++) {
+        ssize_t got = skein_file_pread(file->handle, piece, PIECE_BYTES, at);
+        if (got <= 0 || (at == 0 && got < CHECKPOINT_UNIT_BYTES))
+            rc = got < 0 ? (int)got : -SKEIN_ECORRUPT;
+        if (rc == 0 && at == 0 &&
+            (rc = checkpoint_header_decode(piece, info, &seed, &version)) == 0)
+            name->time_ms = info->time_ms;
+        if (rc == 0)
+            rc = skein_file_pwrite(target, piece, (size_t)got, at, 0);
+        at += rc == 0 ? (uint64_t)got : 0;
+        if (rc == 0 && count % PIECES_PER_SYNC == 0)
+            rc = skein_file_sync(target, SKEIN_FILE_DATA_ONLY);
+        if (rc == 0 && at < file->bytes)
+            rc = skein_sleep(skein_deadline_in(MS_NS));
+        if (folder->is_closing || !folder->is_on)
+            rc = -SKEIN_ECLOSED;
+    }
+    mem_free(piece);
+    mem_free(info);
+    return rc;
+}
+
+static int
+store(const struct history_folder *folder, const struct replica_backup_file *file,
+      struct history_name *name)
+{
+    char *temporary = history_path(folder->dir, HISTORY_TEMPORARY_NAME);
+    int rc = skein_file_mkdir(folder->dir, 0700), target = -1;
+    if (rc == 0 || rc == -EEXIST)
+        rc = target = skein_file_open(temporary,
+                                      SKEIN_FILE_RDWR | SKEIN_FILE_CREATE | SKEIN_FILE_TRUNC, 0600);
+    if (rc >= 0 && (rc = copy(folder, file, target, name)) == 0)
+        rc = skein_file_sync(target, 0);
+    char *path = history_name_path(folder->dir, name);
+    if (rc == 0)
+        rc = skein_file_rename_durable(temporary, path);
+    skein_shield(true);
+    if (target >= 0)
+        skein_close(target);
+    if (rc < 0)
+        (void)!skein_file_unlink(temporary, 0);
+    skein_shield(false);
+    mem_free(path);
+    mem_free(temporary);
+    return rc;
+}
+
+static int
+store_checkpoint(struct replica *replica, const struct history_base_order *order,
+                 uint64_t index_min, struct history_name *name)
+{
+    const struct history_folder *folder = replica->host->options.history;
+    struct replica_backup_file file;
+    int rc = may_fit(replica, order, index_min) ? -SKEIN_ETIMEDOUT : -SKEIN_ETOOBIG;
+    while (rc == -SKEIN_ETIMEDOUT && !folder->is_closing && folder->is_on) {
+        rc = replica_backup_since(replica, index_min, skein_deadline_in(LOOK_NS), &file);
+        if (rc == -SKEIN_ETIMEDOUT && (replica->checkpoint.failure || replica_is_halted(replica)))
+            rc = -SKEIN_EAGAIN; /* the other replicas must not wait for this one */
+    }
+    if (rc < 0)
+        return rc;
+    name->index = file.index;
+    name->kept_ms = skein_wall_ns() / MS_NS;
+    if (!order->is_lent && !order->has_base && replica->fence.least_generation > 0 &&
+        file.index == replica->recorder.run)
+        name->kind = HISTORY_FILE_FIRST_BASE;
+    rc = file.bytes > order->bytes_max ? -SKEIN_ETOOBIG : store(folder, &file, name);
+    replica_backup_close(replica, &file);
+    return rc;
+}
+
+int
+history_store_base(struct replica *replica, const struct history_base_order *order)
+{
+    const struct recorder *recorder = &replica->recorder;
+    uint64_t applied_index = replica->applied_index;
+    if (applied_index == 0 || witness_is_self(replica) || replica->load ||
+        replica_is_halted(replica) || (order->has_base && applied_index <= order->newest_index))
+        return -SKEIN_EAGAIN;
+    int rc = history_flush(replica, skein_deadline_in(FLUSH_NS));
+    if (rc < 0)
+        return rc;
+    uint64_t index_min = applied_index;
+    /* An idle recorder does not notice that its files were erased. */
+    if (!order->wants_fresh && history_has_logs(replica) && recorder->next_index > applied_index)
+        index_min = recorder->run > order->index_min ? recorder->run : order->index_min;
+    if (order->has_base && index_min <= order->newest_index)
+        index_min = order->newest_index + 1;
+    /* After a restart, the folder has more than is applied at first. */
+    if (index_min > replica->applied_index)
+        return -SKEIN_EAGAIN;
+    struct history_name name = {history_chain_of(replica),
+                                order->is_lent ? HISTORY_FILE_LENT_BASE : HISTORY_FILE_BASE,
+                                .kept_ms = skein_wall_ns() / MS_NS};
+    if (index_min == 0)
+        return store(replica->host->options.history, &(struct replica_backup_file){0}, &name);
+    rc = store_checkpoint(replica, order, index_min, &name);
+    if (rc == 0 && name.index > recorder->run)
+        recorder_end_file(replica);
+    return rc;
+}
