@@ -132,6 +132,8 @@ static const struct flags_command cluster_command = {
         "release-stop NODE            end a reservation without stopping the node\n"
         "record-backup NAME SECONDS   note that a backup has been stored, and report a\n"
         "                             problem unless the next follows in time; 0 ends that\n"
+        "record-shipping SECONDS [UNTIL_MS [GAP_FROM_MS]]\n"
+        "                             the same for the end of the shipped history\n"
         "\nPartitions:\n"
         "partitions                   show the partition map, and each replica's lag\n"
         "rebalance                    even out the shares; first use partitions the cluster\n"
@@ -285,20 +287,24 @@ find_setting_action(struct cluster *cluster, char **words, int count)
     return wanted ? cluster_change_setting : cluster_show_settings;
 }
 
-/* The same for record-backup, whose operation has no SKEIN subcommand either. */
+/* The same for record-backup and record-shipping, whose operations have no SKEIN subcommand either.
+ */
 static cluster_action_fn *
 find_backup_action(struct cluster *cluster, char **words, int count)
 {
     char why[512] = "see: skein cluster --help";
     cluster->action = words[0];
     cluster->operation = admin_operation_find(words[0]);
-    for (int i = 1; count == 3 && i < count; i++) {
+    bool is_backup = strcmp(words[0], "record-backup") == 0;
+    bool fits = is_backup ? count == 3 : count >= 2 && count <= 4;
+    for (int i = 1; fits && i < count; i++) {
         const struct admin_param *param = &cluster->operation->params[i - 1];
         json_object_set_new(cluster->args, param->name, admin_argument_of_text(param, words[i]));
     }
-    if (count == 3 && admin_arguments_check(cluster->operation, cluster->args, why))
+    if (fits && admin_arguments_check(cluster->operation, cluster->args, why))
         return run_plainly;
-    fprintf(stderr, "skein cluster: record-backup takes NAME SECONDS; %s\n", why);
+    fprintf(stderr, "skein cluster: %s takes %s; %s\n", words[0],
+            is_backup ? "NAME SECONDS" : "SECONDS [UNTIL_MS [GAP_FROM_MS]]", why);
     return NULL;
 }
 
@@ -512,7 +518,8 @@ cmd_cluster(int argc, char **argv)
     cluster->args = json_object();
     if (is_about_settings(arguments, count))
         job.run = find_setting_action(cluster, arguments, count);
-    else if (strcmp(arguments[0], "record-backup") == 0)
+    else if (strcmp(arguments[0], "record-backup") == 0 ||
+             strcmp(arguments[0], "record-shipping") == 0)
         job.run = find_backup_action(cluster, arguments, count);
     else if (strcmp(arguments[0], "restart") == 0)
         job.run = find_restart_action(cluster, arguments, count);

@@ -67,6 +67,7 @@ OPERATIONS = {
     "download-backup": ("admin", {"name": "absent"}),
     "verify": ("admin", {}),
     "record-backup": ("admin", {"name": "none", "max_age_seconds": 0}),
+    "record-shipping": ("admin", {"max_lag_seconds": 0}),
     "delete-backup": ("admin", {"name": "absent"}),
     "hold-history": ("admin", {"seconds": 0}),
     "erase-history": ("admin", {}),

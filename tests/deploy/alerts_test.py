@@ -122,6 +122,7 @@ def first_backup(drill):
     drill.await_alerts("only NeverBackedUp", {"NeverBackedUp"}.__eq__)
     drill.fired.add("NeverBackedUp")
     drill.ctl("record-backup", "first", 86400)
+    drill.ctl("record-shipping", 86400)
     drill.await_alerts("none", set().__eq__)
 
 
@@ -186,6 +187,11 @@ def old_backup(drill):
         drill.ctl("record-backup", "brief", 1)
         fires()
         drill.ctl("record-backup", "lasting", 86400)
+    with drill.fault("ShippingStalled", "ShippingGap") as fires:
+        drill.ctl("record-shipping", 1, int(time.time() - 60) * 1000, 1)
+        fires()
+        drill.ctl("record-shipping", 0)
+        drill.ctl("record-shipping", 86400)
 
 
 def bad_clients(drill):

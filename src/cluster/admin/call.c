@@ -346,6 +346,8 @@ admin_run(struct admin_call *call)
     call->deadline_ns = skein_deadline_in(call->admin->options.timeout_ns);
     call->status = operation->status;
     admin_dispatch(call);
+    if (operation->flags & ADMIN_ROUTINE)
+        return;
     if (operation->flags & ADMIN_SELF_AUDITED)
         admin_audit_log(call);
     else if (strcmp(operation->method, "GET") != 0 || operation->flags & ADMIN_AUDITED_READ)

@@ -127,6 +127,7 @@ open_with_nodes(struct skein_admin *admin, unsigned map_flags)
     list_nodes(health);
     health_judge_nodes(health);
     health_judge_backup(health);
+    health_judge_shipping(health);
     health_judge_digests(health);
     health_judge_discovery(health);
     return health;
@@ -259,6 +260,7 @@ health_gauges_tick(struct skein_admin *admin)
 {
     struct health_gauges *gauges = &admin->gauges;
     health_backup_tick(admin);
+    health_shipping_tick(admin);
     verify_gauges_tick(admin);
     if (skein_now_ns() < gauges->wanted_until_ns) {
         refresh(admin);

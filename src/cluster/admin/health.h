@@ -66,12 +66,17 @@ struct health_backup {
     int64_t age_s, age_s_max; /* both 0 if no backup is recorded */
 };
 
+struct health_shipping {
+    int64_t lag_s, lag_s_max, gap_s; /* all 0 if no shipping is recorded */
+};
+
 /* The last figures, as metrics. Judging wakes every Raft group, so it happens only while
  * somebody reads the metrics, and rarely unless something changes. */
 struct health_gauges {
     struct skein_admin *admin;
     struct health_figures figures;
     struct health_backup backup;
+    struct health_shipping shipping;
     struct partition_copies copies;
     uint64_t judged_ns;  /* 0: never */
     uint64_t changed_ns; /* when the evidence or the verdict last changed */
@@ -105,5 +110,7 @@ void health_judge_digests(struct health *health);
 void health_judge_discovery(struct health *health);
 void health_judge_backup(struct health *health);
 void health_backup_tick(struct skein_admin *admin);
+void health_judge_shipping(struct health *health);
+void health_shipping_tick(struct skein_admin *admin);
 
 #endif

@@ -174,6 +174,8 @@ static const struct {
     {"NodeHistory", "A node that was not reached has only an `error`.",
      "node:integer error:string? window_ms:integer? bytes:integer? budget_bytes:integer? "
      "held_until_ms:integer?"},
+    {"Shipping", "How far the history is stored, and its last gap; 0 if there was none.",
+     "max_lag_seconds:integer until_ms:integer gap_from_ms:integer gap_until_ms:integer"},
     {"Backup", "A file on the node.", "name:string bytes:integer time_ms:integer"},
     {"Events", "Oldest first. Pass `cursor` as `after` to continue.",
      "events:Event[] cursor:string"},

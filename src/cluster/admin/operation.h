@@ -53,6 +53,7 @@ enum admin_flag {
     ADMIN_AS_CLIENT = 1024, /* a user with rules needs no role: the store judges the reads */
     ADMIN_AUDITED_READ = 2048,
     ADMIN_SELF_AUDITED = 32,
+    ADMIN_ROUTINE = 32768, /* the handler decides which calls are audited and logged */
     /* It fixes a root that cannot confirm the caller's role, so the node's own copy has to do. */
     ADMIN_WITHOUT_LEADER = 16384,
     /* The handler needs no replica of the root. A data node forwards every other operation. */

@@ -256,6 +256,29 @@ groups:
             the unit skein-snapshot or of the CronJob's last pod, correct the cause, and run it
             again. Changed credentials and full storage are the usual causes.
 
+      - alert: SkeinShippingStalled
+        expr: |-
+          min by (namespace, job) (skein_cluster_shipping_lag_seconds{job=~"skein.*"})
+          > max by (namespace, job) (skein_cluster_shipping_max_lag_seconds{job=~"skein.*"})
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last {{ $value | humanizeDuration }} of {{ $labels.job }} are not shipped"
+          description: >-
+            These writes would be lost with the machines. Read the log of the unit skein-ship or of
+            the pod that ships, and correct the cause while the nodes still keep that history. If
+            you have ended shipping, run `skein cluster record-shipping 0`.
+
+      - alert: SkeinShippingGap
+        expr: max by (namespace, job) (skein_cluster_shipping_gap_seconds{job=~"skein.*"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizeDuration }} of {{ $labels.job }} cannot be restored"
+          description: >-
+            The nodes dropped some history before it was shipped, and shipping began again from a
+            new backup. `skein-backup times` lists what can be restored. If the upload is too slow
+            or often stalls, let the nodes keep more history. This alert ends after a day.
+
       - alert: SkeinNeverBackedUp
         expr: |-
           count by (namespace, job) (skein_cluster_health{job=~"skein.*"})
