@@ -33,13 +33,14 @@ endif
 alias_target('installable', installable)
 
 systemd_dir = prefix / 'lib/systemd/system'
-foreach unit : ['skein@.service', 'skein-prepare@.service', 'skein-snapshot.service']
+foreach unit : ['skein@.service', 'skein-prepare@.service', 'skein-snapshot.service', 'skein-ship.service']
   configure_file(input: unit + '.in', output: unit,
     configuration: {'BINDIR': prefix / get_option('bindir'),
       'LIBEXECDIR': prefix / get_option('libexecdir')}, install_dir: systemd_dir)
 endforeach
 install_data('skein-snapshot.timer', install_dir: systemd_dir)
 install_data('skein-backup', install_dir: get_option('bindir'), install_mode: 'rwxr-xr-x')
+install_subdir('backup', install_dir: get_option('datadir') / 'skein')
 install_data('skein-prepare', install_dir: get_option('libexecdir'), install_mode: 'rwxr-xr-x')
 
 # gdb looks for a library's script beside it, and in its own folder, which alone it trusts.

@@ -304,6 +304,27 @@ class Operations(Case):
                        check=True, stdout=subprocess.DEVNULL)
         return cluster.start()[0]
 
+    def test_shipped_history(self):
+        port = free_port()
+        cluster = self.cluster(1, f"--http={port}")
+        a, = cluster.start()
+
+        def script(*words):
+            folders = [os.path.dirname(os.path.abspath(program)) for program in (SKEIN, PROGRAM)]
+            return subprocess.check_output([ROOT / "packaging/skein-backup", *words], timeout=120, env={
+                "PATH": ":".join([*folders, os.environ["PATH"]]), "SKEIN_CONNECT": f"http://127.0.0.1:{port}",
+                "BACKUP_TO": cluster.path, "TMPDIR": cluster.path})
+        a.Put(key=b"first", value=b"1")
+        script("ship", "once")
+        a.Put(key=b"second", value=b"2")
+        moment = time.time() + 0.002
+        until(lambda: time.time() > moment + 0.002)
+        a.DeleteRange(**ALL)
+        script("ship", "once")
+        cluster.kill(0)
+        restored = self.restore(script("fetch", "--at", f"@{moment:.3f}", "--program", "skein-etcd"))
+        self.assertEqual(keys(restored.Range(**ALL).kvs), b"first second")
+
     def test_import_backup_and_restore(self):
         a, = self.cluster(1).start()
         pairs = [{"key": b"a", "value": b"1", "create_revision": 5, "mod_revision": 70, "version": 3, "lease": 9},

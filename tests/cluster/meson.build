@@ -107,6 +107,10 @@ if jansson.found() and have_quic
     test('cluster/offsite_' + case, find_program('offsite_test.py'), args: [skein_exe, case],
       suite: ['program', 'long'], timeout: 600)
   endforeach
+  foreach case : ['pieces', 'timelines', 'retention', 'stall', 'rclone_variables']
+    test('cluster/shipping_' + case, find_program('shipping_test.py'), args: [skein_exe, case],
+      suite: ['program', 'long'], timeout: 600)
+  endforeach
   foreach kind : ['memory', 'lmdb']
     test('partition/directory_' + kind, find_program('directory_test.py'),
       args: [skein_exe, kind], suite: ['program', 'long'], timeout: 600)

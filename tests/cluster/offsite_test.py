@@ -5,22 +5,19 @@ cluster without a majority can be saved and recovered.
 
     offsite_test.py SKEIN CASE...
 """
-import contextlib
 import gzip
 import os
-import pathlib
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import time
 
 sys.dont_write_bytecode = True
+from offsite import TOP, serve_s3  # noqa: E402
 from store import ENVIRONMENT, Store, slot, strings_in, until  # noqa: E402
 
 SKEIN, KEYS = os.path.abspath(sys.argv[1]), 100
-TOP = pathlib.Path(__file__).resolve().parents[2]
 SMALL = ["--shards", "1"]
 
 
@@ -83,22 +80,6 @@ def case_owner():
         assert (store.dir / "saved").stat().st_uid == 0
 
 
-@contextlib.contextmanager
-def object_store(folder, port, *flags):
-    """Debian's rclone is the client, but is too old to serve S3."""
-    found = subprocess.run([TOP / "tools/conda-env", "rclone=1.73.3"], stdout=subprocess.PIPE, text=True, check=False)
-    if found.returncode:
-        sys.exit(found.returncode)
-    with subprocess.Popen([f"{found.stdout.strip()}/rclone", "serve", "s3", folder, "--addr", f"127.0.0.1:{port}",
-                           "--auth-key", "user,secret", *flags], env={"HOME": folder.parent},
-                          stderr=subprocess.DEVNULL) as server:
-        try:
-            until(lambda: socket.create_connection(("127.0.0.1", port)).close() is None, "S3 is served")
-            yield
-        finally:
-            server.kill()
-
-
 def case_recipe():
     if not shutil.which("rclone") or not shutil.which("age"):
         sys.exit(77)
@@ -131,9 +112,9 @@ def case_recipe():
         fails(64, "absolute folder", BACKUP_TO="bucket")
         fails(64, "public keys", BACKUP_RECIPIENTS="age1typo")
         fails(1, "was not stored")
-        with object_store(store.dir / "s3", port, "--read-only"):
+        with serve_s3(store.dir / "s3", port, "--read-only"):
             fails(1, "was not stored")
-        with object_store(store.dir / "s3", port):
+        with serve_s3(store.dir / "s3", port):
             fails(1, "no backup was saved", SKEIN_CONNECT=store.connect([9]))
             # It must not try to create a bucket, because the usual key is refused that.
             fails(1, "was not stored", BACKUP_TO="far:absent/folder")

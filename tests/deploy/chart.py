@@ -12,7 +12,7 @@ HELM_4, HELM_3 = "kubernetes-helm=4.2.0", "kubernetes-helm=3.15.1"
 EVERYTHING = {
     "replicas": 5, "partitions": {"count": 4}, "auth": {"usersSecret": "users"},
     "tls": {"existingSecret": "skein-tls", "clientSecret": "client"}, "imagePullSecrets": [{"name": "registry"}],
-    "backup": {"enabled": True, "existingClaim": "backups", "envSecret": "store"},
+    "backup": {"enabled": True, "existingClaim": "backups", "envSecret": "store", "ship": True},
     "restore": {"from": "latest", "identitySecret": "age"},
     "monitoring": {"enabled": True, "serviceMonitor": True, "rules": True, "dashboard": True,
                    "labels": {"release": "prometheus"}, "disabledAlerts": ["SkeinMemoryFilling"]},

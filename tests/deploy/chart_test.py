@@ -15,6 +15,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 
 import yaml
 from chart import CHART, EVERYTHING, HELM_4, TOP, commands, conda, run
@@ -43,6 +44,8 @@ def test_values():
             ({"replicas": 2}, "two pods"), ({"replicas": 0}, "replicas"), ({"voters": 4}, "voters"),
             ({"partitions": {"count": 2, "copies": 5}}, "each copy needs a pod"),
             ({"backup": {"enabled": True}}, "one place"), ({"backup": {"to": "/tmp"}}, "rclone path"),
+            ({"backup": {"ship": True}}, "one place"), ({"backup": {"maxLossSeconds": 4}}, "maxLossSeconds"),
+            ({"backup": {"to": "a:b"}, "restore": {"from": "latest", "at": "14:03"}}, "restore.from: history"),
             ({"monitoring": {"rules": True}}, "need monitoring.enabled"),
             ({"config": {"tls-client-ca": "ca.crt"}}, "tls.clientSecret"),
             ({"config": {"expect": 1}}, "config.expect"), ({"fullnameOverride": "a.b"}, "cannot name")]:
@@ -281,6 +284,26 @@ def test_lost_volumes():
     release.start(2)
     release.await_ready()
     assert release.skein("get", "newer") == "yes"
+
+
+def test_history():
+    """The volumes are lost after a wrong command, and the shipped history has the moment before it."""
+    release = Release(replicas=1, backup={"ship": True, "maxLossSeconds": 5, "to": f":local:{os.getcwd()}/bucket"})
+    shipper = release.job(release.objects["Deployment/skein-ship"], stderr=subprocess.PIPE)
+    await_line(shipper, "shipping timeline")
+    release.fill()
+    moment = f"@{time.time() + 0.01:.3f}"
+    until("the moment has passed", lambda: time.time() > float(moment[1:]) + 0.01)
+    release.skein("del", "key3")
+    [container] = pod_of(release.objects["Deployment/skein-ship"])["containers"]
+    until("it is shipped", lambda: subprocess.run([*release.env(container), "skein-backup", "fetch", "--at", moment],
+                                                  capture_output=True, check=False).returncode == 0)
+    shipper.terminate()
+    assert shipper.wait(120) == 143
+    release.lose(0)
+    shutil.rmtree(release.machines[0].dir / "skein-node")
+    release.apply("install", restore={"from": "history", "at": moment})
+    assert [release.skein("get", f"key{i}") for i in range(8)] == list("01234567")
 
 
 def test_regrowth():

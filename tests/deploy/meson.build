@@ -3,7 +3,7 @@ if not (have_cluster and have_quic and jansson.found())
   subdir_done()
 endif
 foreach scenario, tier : {'values': 'long', 'life': 'long', 'lost_volumes': 'long',
-    'regrowth': 'soak', 'scaling': 'soak'}
+    'history': 'long', 'regrowth': 'soak', 'scaling': 'soak'}
   test('deploy/chart_' + scenario, find_program('chart_test.py'), args: [skein_exe, scenario],
     suite: ['program', tier], timeout: 900)
 endforeach

@@ -25,7 +25,7 @@ fail() {
 
 # The units as they would be installed, with this program.
 mkdir "$dir/units" "$dir/state"
-for unit in 'skein@.service' 'skein-prepare@.service' skein-snapshot.service; do
+for unit in 'skein@.service' 'skein-prepare@.service' skein-snapshot.service skein-ship.service; do
     [ -s "$units/$unit" ] || fail "$units/$unit is not there"
     sed -E "s|^(ExecStart=)/[^ ]*/skein |\1$skein |; t; s|^(ExecStart=)/[^ ]*/|\1$packaging/|" \
         "$units/$unit" >"$dir/units/$unit"
@@ -36,7 +36,7 @@ cp "$packaging/skein-snapshot.timer" "$dir/units"
 if command -v systemd-analyze >/dev/null; then
     # Manual pages that are not installed here are no fault of the unit's.
     found=$(cd "$dir/units" && systemd-analyze verify --man=no ./skein@1.service \
-        ./skein-snapshot.service ./skein-snapshot.timer 2>&1)
+        ./skein-snapshot.service ./skein-snapshot.timer ./skein-ship.service 2>&1)
     [ -z "$found" ] || fail "systemd-analyze verify: $found"
 fi
 

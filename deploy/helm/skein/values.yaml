@@ -72,10 +72,18 @@ backup:
   maxAgeHours: 26
   # A run is ended after this time, so that it cannot block the following runs.
   timeoutSeconds: 21600
+  # Ship the history continuously to the same place, with a daily backup of its own.
+  ship: false
+  # At most so much is then lost with the volumes; 5 or more.
+  maxLossSeconds: 60
 
 restore:
-  # "latest", or a backup or RDB file in the place given above. A new cluster starts from it.
+  # "history", "latest" for the newest backup, or a backup or RDB file in the place given above.
+  # A new cluster starts from it.
   from: ""
+  # With "history": a time, and a timeline if several were shipped at that time.
+  at: latest
+  timeline: ""
   # A Secret whose key "identity" is the private key of age.
   identitySecret: ""
 

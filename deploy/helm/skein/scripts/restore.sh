@@ -52,8 +52,11 @@ until [ "$POD" = "$SERVICE-0" ] && others_are_empty; do
     exit_if_cluster_runs
 done
 
-name=()
-[ "$RESTORE_FROM" = latest ] || name=("$RESTORE_FROM")
+case $RESTORE_FROM in
+latest) name=() ;;
+history) name=(--at "$RESTORE_AT" ${RESTORE_TIMELINE:+--timeline "$RESTORE_TIMELINE"}) ;;
+*) name=("$RESTORE_FROM") ;;
+esac
 rm -rf restoring
 skein-backup fetch "${name[@]}" >"$work/backup"
 skein snapshot restore "$work/backup" --data restoring --cluster "$CLUSTER"

@@ -17,6 +17,9 @@
 {{- if and (or .backup.enabled .restore.from) (eq (empty .backup.to) (empty .backup.existingClaim)) }}
 {{- fail "backups need one place: set either backup.to or backup.existingClaim" }}
 {{- end }}
+{{- if and .restore.from (ne .restore.from "history") (or .restore.timeline (ne (.restore.at | default "latest") "latest")) }}
+{{- fail "restore.at and restore.timeline need restore.from: history" }}
+{{- end }}
 {{- if and .backup.to (not (contains ":" .backup.to)) }}
 {{- fail "backup.to must be an rclone path such as store:bucket/folder; for a volume, set backup.existingClaim" }}
 {{- end }}

@@ -69,6 +69,8 @@ spec:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: PODS, value: {{ quote .Values.replicas }}}
             - {name: RESTORE_FROM, value: {{ quote .Values.restore.from }}}
+            - {name: RESTORE_AT, value: {{ .Values.restore.at | default "latest" | quote }}}
+            - {name: RESTORE_TIMELINE, value: {{ .Values.restore.timeline | default "" | quote }}}
             - {name: CLUSTER, value: {{ .Values.config.cluster | default "skein" | quote }}}
             {{- if .Values.restore.identitySecret }}
             - {name: BACKUP_IDENTITY, value: /run/secrets/age/identity}

@@ -1,0 +1,202 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Goal: the shipped history restores what it claims to, and names whatever keeps it from that.
+
+    shipping_test.py SKEIN CASE...
+"""
+import datetime
+import os
+import re
+import shutil
+import signal
+import sys
+import time
+
+sys.dont_write_bytecode = True
+from offsite import Place, object_store  # noqa: E402
+from store import Store, until  # noqa: E402
+
+SKEIN = os.path.abspath(sys.argv[1])
+SMALL = ["--shards", "1"]
+
+
+def mark(store, value):
+    """Sets the key `state`, and returns a time at which it has that value."""
+    assert store.pipeline(1, [f"SET state {value}"]) == ["+OK"]
+    ms = time.time_ns() // 10**6 + 2
+    until(lambda: time.time_ns() // 10**6 > ms + 2, "the moment has passed")
+    return f"@{ms // 1000}.{ms % 1000:03}"
+
+
+def state_at(place, moment, *options):
+    backup = place.run("fetch", "--at", moment, *options)
+    [value] = set(re.findall(rb"value-\w{3}", backup))
+    return value.decode()
+
+
+def age(place, days):
+    """Makes all stored pieces older, as far as their names tell."""
+    def earlier(match):
+        return (datetime.date.fromisoformat(match[0]) - datetime.timedelta(days)).isoformat()
+    for piece in place.pieces():
+        piece.rename(piece.with_name(re.sub(r"\d{4}-\d\d-\d\d", earlier, piece.name)))
+
+
+def case_pieces():
+    with Store(SKEIN, 1, *SMALL, "--partitions", "2", keyed=False) as store:
+        store.settled()
+        place = Place(store)
+        place.run("ship", status=64, says="at least 5", BACKUP_MAX_LOSS_SECONDS="4")
+        place.run("times", status=1, says="no history")
+        too_early = f"@{int(time.time()) - 3600}"
+        place.run("ship", "once", says="encrypted for 1")
+        moments = {}
+        for value in ("value-one", "value-two", "value-end"):
+            moments[value] = mark(store, value)
+            place.run("ship", "once", says="continuing")
+        start, one, two, end = place.pieces()
+        assert not any(b"value-" in piece.read_bytes() for piece in place.pieces())
+        store.stop(1)
+        assert {value: state_at(place, moment) for value, moment in moments.items()} == {one: one for one in moments}
+        assert b"value-end" in place.run("fetch")
+        for moment in (too_early, f"@{int(time.time()) + 5}"):
+            place.refuses(moment, 1, "outside the shipped history")
+        place.refuses("the other day", 64, "")
+
+        def without(piece, moment, says):
+            piece.rename(place.folder / "away")
+            place.refuses(moment, 2, says)
+            assert says.encode() in place.run("times", status=2)
+            if piece != start:
+                assert state_at(place, moments["value-one"]) == "value-one"
+            (place.folder / "away").rename(piece)
+        without(two, moments["value-end"], "piece 3 is missing")
+        without(end, "latest", "piece 4 is missing")
+        without(start, "latest", "the backup before piece 2 is missing")
+
+        whole = two.read_bytes()
+        for content in (whole[:-1], b"", whole[:300] + bytes([whole[300] ^ 1]) + whole[301:]):
+            two.write_bytes(content)
+            place.refuses("latest", 2, two.name)
+        two.write_bytes(one.read_bytes())
+        place.refuses("latest", 2, "missing")
+        two.write_bytes(whole)
+        (two.parent / "notes").touch()
+        place.run("times", says="notes' is foreign")
+
+
+def case_timelines():
+    with Store(SKEIN, 1, *SMALL, keyed=False) as store:
+        place = Place(store, BACKUP_RECIPIENTS="")
+        place.run("ship", "once", says="NOT encrypted")
+        before = mark(store, "value-old")
+        mistake = mark(store, "value-bad")
+        place.run("ship", "once")
+        first = place.pieces()
+        store.stop(1)
+        (store.dir / "1").rename(store.dir / "original")
+        (store.dir / "backup").write_bytes(place.run("fetch", "--at", before))
+        store.run("snapshot", "restore", store.dir / "backup", "--data", store.dir / "1")
+        store.start(1)
+        store.await_ready(1)
+        place.run("ship", "once", says="shipping timeline")
+        both = mark(store, "value-new")
+        place.run("ship", "once")
+        assert [state_at(place, one) for one in (mistake, "latest")] == ["value-bad", "value-new"]
+
+        # The first cluster returns, and continues its own timeline.
+        [second] = [piece for piece in place.pieces() if piece not in first and ".log" in piece.name]
+        store.stop(1)
+        shutil.rmtree(store.dir / "1")
+        (store.dir / "original").rename(store.dir / "1")
+        store.start(1)
+        store.await_ready(1)
+        place.run("ship", "once", says="continuing")
+        for moment in (both, "latest"):
+            place.refuses(moment, 1, "--timeline")
+        assert state_at(place, both, "--timeline", first[0].parent.name[:8]) == "value-bad"
+        assert state_at(place, both, "--timeline", second.parent.name) == "value-new"
+        shutil.copy(second, first[1])
+        place.refuses(mistake, 2, first[1].name, "--timeline", first[0].parent.name)
+
+        # The timeline that has ended goes as a whole, but not while it has one of the newest backups.
+        age(place, 15)
+        (second.parent / "cursor").unlink()
+        place.run("ship", "once", KEEP_COUNT="2")
+        assert second.parent.exists()
+        place.run("ship", "once", KEEP_COUNT="1")
+        assert not second.parent.exists()
+
+
+def case_retention():
+    with Store(SKEIN, 1, *SMALL, keyed=False) as store:
+        place = Place(store, KEEP_DAYS="3", KEEP_COUNT="1")
+
+        def kinds():
+            return " ".join(f"{int(piece.name[:10])}{piece.suffixes[-2]}" for piece in place.pieces())
+        place.run("ship", "once")
+        for day, wanted in enumerate(["1.start 2.base 2.log", "2.base 3.base 3.log", "3.base 4.base 4.log"]):
+            mark(store, f"value-00{day}")
+            age(place, 40 if day == 0 else 4)
+            place.run("ship", "once", says="stored the backup")
+            assert sorted(kinds().split()) == wanted.split(), kinds()
+        moment = mark(store, "value-end")
+        place.run("ship", "once")
+        assert state_at(place, moment) == "value-end"
+        # A lifecycle rule removes the newest backup and a piece. The shipper notices that.
+        for piece in place.pieces():
+            if piece.name.startswith("0000000004"):
+                piece.unlink()
+        place.run("ship", "once", says="piece 4 is missing")
+        assert state_at(place, "latest") == "value-end"
+
+
+def case_stall():
+    """While the bucket hangs, the nodes drop their history. One node is down throughout."""
+    with Store(SKEIN, 3, *SMALL, keyed=False) as store, object_store(store) as (remote, server):
+        place = Place(store, **remote, SKEIN_CONNECT=store.connect([3, 1, 2]), BACKUP_MAX_LOSS_SECONDS="5")
+
+        def problems():
+            return [one["code"] for one in store.api(1, "GET", "cluster")["problems"]]
+        store.stop(3, signal.SIGTERM)
+        with place.shipping():
+            shipped = mark(store, "value-one")
+            place.await_time(shipped)
+            # An idle cluster moves the end of the history, and adds no files.
+            count = len(place.pieces())
+            for _ in range(3):
+                place.await_time(f"@{time.time():.3f}")
+            assert len(place.pieces()) <= count + 2
+            server.send_signal(signal.SIGSTOP)
+            until(lambda: "shipping_lag" in problems(), "the lag is a problem")
+            lost = mark(store, "value-two")
+            store.fill(100)
+            assert "node 3" in store.run("history", "erase", "--yes", "--connect", store.connect([1]), check=False).stderr
+            server.send_signal(signal.SIGCONT)
+            until(lambda: "shipping_gap" in problems() and "shipping_lag" not in problems(), "the gap is reported")
+            place.await_time(mark(store, "value-end"))
+        assert "gap:" in store.log("ship") and b"gap" in place.run("times")
+        place.refuses(lost, 1, "lies in a gap")
+        assert [state_at(place, one) for one in (shipped, "latest")] == ["value-one", "value-end"]
+
+
+def case_rclone_variables():
+    with Store(SKEIN, 1, *SMALL, keyed=False) as store:
+        place = Place(store, BACKUP_TO=f":local:{store.dir}/place", RCLONE_PROGRESS="true", RCLONE_EXCLUDE="*",
+                      RCLONE_IGNORE_EXISTING="true", RCLONE_MAX_SIZE="1B", RCLONE_CSV="true", RCLONE_HEAD="1",
+                      RCLONE_LOG_FILE="/dev/stdout")
+        place.run(status=64, says="RCLONE_DRY_RUN", RCLONE_DRY_RUN="true")
+        for value, noise in (("value-one", {"RCLONE_LOG_LEVEL": "INFO"}), ("value-two", {"RCLONE_VERBOSE": "2"})):
+            mark(store, value)
+            place.run("ship", "once", **noise)
+            assert value.encode() in place.run("fetch", "--at", "latest", **noise)
+        place.run(says="encrypted for 1", **noise)
+        (store.dir / "backup").write_bytes(place.run("fetch", says="may be newer", **noise))
+        store.run("snapshot", "verify", store.dir / "backup")
+
+
+if not shutil.which("rclone") or not shutil.which("age"):
+    sys.exit(77)
+for case in sys.argv[2:]:
+    globals()[f"case_{case}"]()
+    print("ok", case, flush=True)
