@@ -177,8 +177,9 @@ struct skein_binding_simulation {
 /*
  * skein_binding_simulate - run the machine on every node of a simulation. The clients are on the
  * workload's machine, and their calls cross the simulated network. The run also fails if two
- * replicas differ in a command's reply or in the state after it, or if a query has another answer
- * on a copy of the state. When it returns, all values are closed and all calls are done.
+ * replicas differ in a command's reply or in the state or the next timer after it, or if a query
+ * has another answer on a copy of the state. When it returns, all values are closed and all calls
+ * are done.
  * @options: its functions and `arg` are ignored. **Returns** the same as skein_sim_run.
  */
 int skein_binding_simulate(const struct skein_binding_simulation *simulation,

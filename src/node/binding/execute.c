@@ -18,7 +18,7 @@
 /* More than any command_bytes_max. */
 #define REQUEST_BYTES_MAX ((size_t)64 << 20)
 
-uint64_t
+static uint64_t
 binding_deadline_ns(void *node, uint64_t timeout_ns)
 {
     return node_command_deadline(node, timeout_ns ? skein_deadline_in(timeout_ns) : SKEIN_NEVER);
@@ -78,7 +78,7 @@ on_written(void *call, int status, struct bytes reply, const struct trace_stages
 }
 
 /* A plain write on the leader of an unpartitioned cluster has nothing to route or to repeat. */
-bool
+static bool
 binding_start(void *owner, struct skein_gateway_call *call, struct wire_writer *scratch)
 {
     struct replica *root = ((struct skein_node *)owner)->replicas.root;
@@ -97,7 +97,7 @@ binding_start(void *owner, struct skein_gateway_call *call, struct wire_writer *
     return rc == 0;
 }
 
-void
+static void
 binding_end_started(void *node)
 {
     replica_end_started(((struct skein_node *)node)->replicas.root);
@@ -133,7 +133,7 @@ wait_for_change(struct skein_node *node, uint64_t *seen)
     return rc == -SKEIN_ECANCELED ? -SKEIN_ECLOSED : 0;
 }
 
-int
+static int
 binding_execute(void *owner, const struct skein_gateway_call *call, struct wire_writer *scratch,
                 struct bytes *out_reply)
 {
@@ -171,3 +171,8 @@ binding_execute(void *owner, const struct skein_gateway_call *call, struct wire_
     *out_reply = bytes_borrow(scratch->data, scratch->count);
     return rc;
 }
+
+const struct gateway_ops binding_node_ops = {.execute = binding_execute,
+                                             .deadline_ns = binding_deadline_ns,
+                                             .start = binding_start,
+                                             .end_started = binding_end_started};

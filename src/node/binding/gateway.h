@@ -39,13 +39,7 @@ void gateway_close(struct gateway *gateway);
 /* gateway_abandon - end the calls of a simulated machine whose fibers will never run again. */
 void gateway_abandon(struct gateway *gateway);
 
-/* binding_execute - gateway_ops.execute for the struct skein_node @node, on its shard 0. */
-int binding_execute(void *node, const struct skein_gateway_call *call, struct wire_writer *scratch,
-                    struct bytes *out_reply);
-/* binding_start, binding_end_started - gateway_ops.start and end_started for the same. */
-bool binding_start(void *node, struct skein_gateway_call *call, struct wire_writer *scratch);
-void binding_end_started(void *node);
-/* binding_deadline_ns - gateway_ops.deadline_ns for the same. */
-uint64_t binding_deadline_ns(void *node, uint64_t timeout_ns);
+/* Carries out calls on shard 0 of the owner, a struct skein_node. */
+extern const struct gateway_ops binding_node_ops;
 
 #endif

@@ -10,6 +10,7 @@
 
 struct history_record {
     uint64_t place; /* 0: free */
+    uint64_t timer_ms;
     uint32_t reply_crc, state_crc;
     bool has_state;
 };
@@ -81,8 +82,24 @@ grow(struct history *history)
     mem_free(old);
 }
 
+static bool
+is_same_state(struct history *history, struct history_record *record,
+              const struct history_state *state)
+{
+    if (record->has_state)
+        return record->state_crc == state->crc;
+    record->has_state = true;
+    record->state_crc = state->crc;
+    /* Only the replica that is ahead sets the stride, so that the others read the same states. */
+    history->stride_bits = 0;
+    while (state->bytes >> history->stride_bits > STATE_BYTES_PER_COMMAND)
+        history->stride_bits++;
+    return true;
+}
+
 const char *
-history_compare(struct history *history, uint32_t reply_crc, const struct history_state *state)
+history_compare(struct history *history, uint32_t reply_crc, uint64_t timer_ms,
+                const struct history_state *state)
 {
     uint64_t place = find_place();
     if (place == 0)
@@ -91,20 +108,14 @@ history_compare(struct history *history, uint32_t reply_crc, const struct histor
         grow(history);
     struct history_record *record = find_record(history, place);
     if (record->place == 0) {
-        *record = (struct history_record){.place = place, .reply_crc = reply_crc};
+        *record =
+            (struct history_record){.place = place, .timer_ms = timer_ms, .reply_crc = reply_crc};
         history->count++;
     }
     if (record->reply_crc != reply_crc)
         return "the reply";
-    if (!state)
-        return NULL;
-    if (record->has_state)
-        return record->state_crc == state->crc ? NULL : "the state";
-    record->has_state = true;
-    record->state_crc = state->crc;
-    /* Only the replica that is ahead sets the stride, so that the others read the same states. */
-    history->stride_bits = 0;
-    while (state->bytes >> history->stride_bits > STATE_BYTES_PER_COMMAND)
-        history->stride_bits++;
-    return NULL;
+    /* The state comes first, because another state explains another timer. */
+    if (state && !is_same_state(history, record, state))
+        return "the state";
+    return record->timer_ms == timer_ms ? NULL : "the next timer";
 }

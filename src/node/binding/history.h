@@ -28,7 +28,7 @@ bool history_wants_query(struct history *history);
 
 /* history_compare - record the results of the command that this fiber applies. @state may be NULL.
  * **Returns** NULL, or the name of what an earlier application had differently. */
-const char *history_compare(struct history *history, uint32_t reply_crc,
+const char *history_compare(struct history *history, uint32_t reply_crc, uint64_t timer_ms,
                             const struct history_state *state);
 
 #endif

@@ -206,6 +206,13 @@ destroy(struct binding *binding, void *state)
     (void)invoke(binding, &(struct invocation){CALLBACK_CLOSE, .state = state}, false);
 }
 
+static uint64_t
+find_timer_ms(struct binding *binding, void *state)
+{
+    struct invocation it = {CALLBACK_NEXT_TIMER, .state = state};
+    return invoke(binding, &it, false) ? it.number : UINT64_MAX;
+}
+
 /* ---- the checks of a simulation ---- */
 
 /* After a storage error the node drops the reply and stops, so there is nothing to compare. */
@@ -237,26 +244,37 @@ summarize(struct binding *binding, void *state, struct history_state *out)
 }
 
 static void
+compare_results(struct binding *binding, void *state, const struct skein_command *command,
+                const struct wire_writer *reply)
+{
+    struct history_state after = {0};
+    bool with_state = history_wants_state(&binding->history, command->index);
+    if (with_state && !summarize(binding, state, &after))
+        return;
+    /* Only the leader acts on its timer, so a wrong one would otherwise just be late. */
+    uint64_t timer_ms = find_timer_ms(binding, state);
+    if (has_storage_error(binding, state))
+        return;
+    const char *what = history_compare(&binding->history, crc32c(0, reply->data, reply->count),
+                                       timer_ms, with_state ? &after : NULL);
+    if (!what)
+        return;
+    char why[SKEIN_WHY_BYTES_MAX];
+    snprintf(why, sizeof why,
+             "the machine is not deterministic: two replicas differ in %s at log index "
+             "%" PRIu64 "; do not use a clock, random numbers, the order of a hash table, "
+             "or anything that the saved state lacks",
+             what, command->index);
+    binding->fail(binding, why, command);
+}
+
+static void
 apply_and_compare(struct binding *binding, skein_binding_run_fn *fn, void *state,
                   const struct skein_command *command, struct skein_reply *reply)
 {
     struct wire_writer own = {0}; /* most replicas are not asked for a reply */
-    struct history_state after = {0};
-    bool with_state = history_wants_state(&binding->history, command->index);
-    if (run(binding, fn, state, command, &(struct skein_reply){&own}, true) &&
-        (!with_state || summarize(binding, state, &after)) && !has_storage_error(binding, state)) {
-        const char *what = history_compare(&binding->history, crc32c(0, own.data, own.count),
-                                           with_state ? &after : NULL);
-        char why[SKEIN_WHY_BYTES_MAX];
-        if (what) {
-            snprintf(why, sizeof why,
-                     "the machine is not deterministic: two replicas differ in %s at log index "
-                     "%" PRIu64 "; do not use a clock, random numbers, the order of a hash table, "
-                     "or anything that the saved state lacks",
-                     what, command->index);
-            binding->fail(binding, why, command);
-        }
-    }
+    if (run(binding, fn, state, command, &(struct skein_reply){&own}, true))
+        compare_results(binding, state, command, &own);
     skein_reply_put(reply, own.data, own.count);
     wire_writer_deinit(&own);
 }
@@ -336,8 +354,7 @@ static uint64_t
 next_timer_ms(void *machine)
 {
     struct binding *binding = current();
-    struct invocation it = {CALLBACK_NEXT_TIMER, .state = state_of(binding, machine)};
-    return invoke(binding, &it, false) ? it.number : UINT64_MAX;
+    return find_timer_ms(binding, state_of(binding, machine));
 }
 
 static size_t

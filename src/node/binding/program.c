@@ -24,6 +24,7 @@ static struct {
     const struct skein_binding_program *program;
     pthread_t thread;
     struct skein_node *node;
+    struct gateway_ops ops;
     struct gateway *gateway;
     struct skein_waitq finished;
     bool is_finished;
@@ -80,15 +81,15 @@ call_start(void *arg)
 static int
 start(void *arg, struct skein_node *node, const char *listen, char out_why[512])
 {
-    static const struct gateway_ops ops = {binding_execute, binding_deadline_ns,
-                                           .on_finish = on_finish, .start = binding_start,
-                                           .end_started = binding_end_started};
     int rc = running.program->authenticates ? 0 : skein_node_check_open_port(node, NULL, out_why);
     if (rc < 0)
         return rc;
     running.node = node;
     skein_waitq_init(&running.finished);
-    running.gateway = gateway_open(running.program->gateway, skein_runtime_self(), &ops, node);
+    running.ops = binding_node_ops;
+    running.ops.on_finish = on_finish;
+    running.gateway =
+        gateway_open(running.program->gateway, skein_runtime_self(), &running.ops, node);
     struct starting starting = {listen, out_why};
     out_why[0] = '\0';
     deep_stack_call(call_start, &starting);

@@ -103,29 +103,55 @@ get_call(struct wire_reader *in)
 /* ---- a node ---- */
 
 struct connection {
-    struct skein_node *node;
+    struct sim_link_server *server;
     int handle;
+    struct skein_gateway_call call;
+    struct wire_writer answer; /* empty until the call is done */
+    struct skein_waitq answered;
 };
+
+static void
+on_done(struct skein_gateway_call *call, int status, const void *reply, size_t count)
+{
+    struct connection *connection = BASE_CONTAINER_OF(call, struct connection, call);
+    skein_assert(connection->answer.count == 0);
+    begin_message(&connection->answer);
+    wire_put_u32(&connection->answer, (uint32_t)-status);
+    wire_put_raw(&connection->answer, reply, count);
+    skein_wake_all(&connection->answered);
+}
+
+/* The gateway has the call until it is done, which is at the latest when the gateway closes. */
+static void
+carry_out(struct connection *connection)
+{
+    connection->call.done = on_done;
+    skein_waitq_init(&connection->answered);
+    int rc = skein_gateway_submit(&connection->server->handle, &connection->call);
+    if (rc < 0) {
+        on_done(&connection->call, rc, NULL, 0);
+        return;
+    }
+    gateway_dispatch(connection->server->gateway);
+    skein_shield(true);
+    while (connection->answer.count == 0)
+        (void)!skein_wait(&connection->answered, SKEIN_NEVER);
+    skein_shield(false);
+}
 
 static void
 answer(void *arg)
 {
     struct connection *connection = arg;
-    struct wire_writer message = {0}, scratch = {0};
+    struct wire_writer message = {0};
     if (receive_message(connection->handle, &message, skein_deadline_in(TIMEOUT_NS)) == 0) {
         struct wire_reader in = wire_reader_of(message.data, message.count);
-        struct skein_gateway_call call = get_call(&in);
-        struct bytes reply = {0};
-        call.deadline_ns = binding_deadline_ns(connection->node, call.timeout_ns);
-        int status = binding_execute(connection->node, &call, &scratch, &reply);
-        begin_message(&message);
-        wire_put_u32(&message, (uint32_t)-status);
-        wire_put_raw(&message, reply.data, reply.count);
-        bytes_unref(&reply);
-        (void)send_message(connection->handle, &message, skein_deadline_in(TIMEOUT_NS));
+        connection->call = get_call(&in);
+        carry_out(connection);
+        (void)send_message(connection->handle, &connection->answer, skein_deadline_in(TIMEOUT_NS));
     }
     wire_writer_deinit(&message);
-    wire_writer_deinit(&scratch);
+    wire_writer_deinit(&connection->answer);
     skein_close(connection->handle);
     mem_free(connection);
 }
@@ -142,7 +168,7 @@ accept_calls(void *arg)
             continue;
         }
         struct connection *connection = mem_alloc(sizeof *connection);
-        *connection = (struct connection){server->node, handle};
+        *connection = (struct connection){.server = server, .handle = handle};
         if (skein_spawn(&server->scope, "client", answer, connection, SKEIN_STACK_SMALL) < 0) {
             skein_close(handle);
             mem_free(connection);
@@ -154,21 +180,25 @@ int
 sim_link_serve(struct sim_link_server *server, struct skein_node *node, uint32_t number)
 {
     const struct skein_addr addr = address_of(number);
-    *server = (struct sim_link_server){.node = node, .listener = skein_socket_listen(&addr, 1024)};
+    *server = (struct sim_link_server){.listener = skein_socket_listen(&addr, 1024)};
     if (server->listener < 0)
         return server->listener;
+    skein_gateway_init(&server->handle);
+    server->gateway = gateway_open(&server->handle, NULL, &binding_node_ops, node);
     skein_scope_init(&server->scope);
     int rc = skein_spawn(&server->scope, "clients", accept_calls, server, SKEIN_STACK_SMALL);
     if (rc < 0)
-        skein_close(server->listener);
+        sim_link_stop(server);
     return rc;
 }
 
 void
 sim_link_stop(struct sim_link_server *server)
 {
+    gateway_close(server->gateway);
     skein_scope_cancel(&server->scope);
     skein_scope_join(&server->scope);
+    skein_gateway_deinit(&server->handle);
     skein_close(server->listener);
 }
 

@@ -46,11 +46,11 @@
 //!
 //! * A client or a function of the service panics.
 //! * The first client has not ended ten simulated minutes after the faults.
-//! * Two replicas differ in a command's reply or in the state after it, or a query has another
-//!   answer on a saved and loaded copy of the state. This finds results that depend on the order of
-//!   a `HashMap`, on random numbers, on a `static`, on a field that serde skips, or on the clock,
-//!   which here shows each call of the service another time. A state above 1 KiB is compared only
-//!   every so many commands.
+//! * Two replicas differ in a command's reply, or in the state or the next timer after it; or a
+//!   query has another answer on a saved and loaded copy of the state. This finds results that
+//!   depend on the order of a `HashMap`, on random numbers, on a `static`, on a field that serde
+//!   skips, or on the clock, which here shows each call of the service another time. A state above
+//!   1 KiB is compared only every so many commands.
 //!
 //! The failure names its seed. `SKEIN_SEED=7 cargo test` replays that seed alone, and
 //! `SKEIN_SEEDS=1000` runs more of them. With a `tracing` subscriber, you see the nodes' logs.

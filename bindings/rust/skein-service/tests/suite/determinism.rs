@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 use skein::sim::{Failure, Report};
-use skein::{Service, Table};
+use skein::{Context, Service, Table};
 
 use crate::{brief, service};
 
@@ -55,6 +55,39 @@ fn a_query_that_follows_a_hash_sets_order_fails() {
         |set, (): ()| -> Vec<u64> { set.iter().copied().collect() }
     );
     expect_failure::<Lists>("a query");
+}
+
+/// Its next timer is the earliest deadline, or else whichever the map shows first.
+struct Deadlines<const IS_EARLIEST: bool>;
+
+impl<const IS_EARLIEST: bool> Service for Deadlines<IS_EARLIEST> {
+    const NAME: &str = "test";
+    type State = HashMap<u64, SystemTime>;
+    type Command = u64;
+    type Reply = ();
+    type Query = ();
+    type Answer = ();
+
+    fn apply(ends: &mut Self::State, key: u64, context: &Context) {
+        ends.insert(key, context.now() + Duration::from_millis(300));
+    }
+
+    fn query(_: &Self::State, (): (), _: &Context) {}
+
+    fn next_timer(ends: &Self::State) -> Option<SystemTime> {
+        let mut ends = ends.values().copied();
+        if IS_EARLIEST { ends.min() } else { ends.next() }
+    }
+
+    fn on_timer(ends: &mut Self::State, context: &Context) {
+        ends.retain(|_, end| *end > context.now());
+    }
+}
+
+#[test]
+fn a_timer_that_follows_a_hash_maps_order_fails() {
+    expect_failure::<Deadlines<false>>("the next timer");
+    exercise::<Deadlines<true>>(1).unwrap();
 }
 
 #[test]

@@ -73,6 +73,74 @@ fn an_error_tells_whether_a_write_was_applied() {
     assert!(REFUSED.load(Relaxed));
 }
 
+/// Counts each name, and replies with the name and its count.
+struct Echo;
+
+impl Service for Echo {
+    const NAME: &str = "echo";
+    const ROUTING: Option<Routing<Self>> = Some(Routing {
+        command: |(name, _)| name.clone(),
+        query: |name| name.clone(),
+        entry: |name| name.clone(),
+    });
+    type State = Table<String, u64>;
+    /// A name, and how often the reply repeats it.
+    type Command = (String, usize);
+    type Reply = (String, u64);
+    type Query = String;
+    type Answer = u64;
+
+    fn apply(counts: &mut Self::State, (name, times): Self::Command, _: &Context) -> Self::Reply {
+        let count = counts.get(&name).unwrap_or(0) + 1;
+        counts.insert(&name, &count).unwrap();
+        (name.repeat(times), count)
+    }
+
+    fn query(counts: &Self::State, name: String, _: &Context) -> u64 {
+        counts.get(&name).unwrap_or(0)
+    }
+}
+
+/// All clients write to one node at once, so that a commit ends many writes, with replies of
+/// different sizes. On the leader they have no fiber, until the cluster is partitioned.
+async fn write_in_bursts(world: World<Echo>) {
+    let names: Vec<_> = (0..24).map(|n| format!("counter {n}")).collect();
+    let mut bounds = vec![(0, 0); names.len()];
+    let mut sure_count = 0;
+    while sure_count < 200 || !world.is_calm() {
+        let node = world.any_node();
+        let start = |name: &String| {
+            let times = [1, 30, 400][world.random(0..3) as usize];
+            (times, world.spawn(node.write(&(name.clone(), times))))
+        };
+        let writes: Vec<_> = names.iter().map(start).collect();
+        for ((name, (low, high)), (times, write)) in names.iter().zip(&mut bounds).zip(writes) {
+            match write.await {
+                Ok((echo, count)) => {
+                    assert_eq!(echo, name.repeat(times));
+                    *high += 1;
+                    assert!(*low < count && count <= *high);
+                    *low = count;
+                    sure_count += 1;
+                }
+                Err(Error::NotApplied(_)) => {}
+                Err(_) => *high += 1,
+            }
+        }
+        world.sleep(Duration::from_millis(60)).await;
+    }
+    for (name, (low, high)) in names.iter().zip(bounds) {
+        let count = world.retry(|node| node.read(name)).await;
+        assert!((low..=high).contains(&count));
+    }
+}
+
+#[test]
+fn each_write_of_a_burst_gets_its_own_reply() {
+    brief().seeds(2).run(write_in_bursts);
+    brief().flag("--partitions=2").run(write_in_bursts);
+}
+
 #[test]
 fn a_session_that_does_not_exist_applies_nothing() {
     brief::<Journal>()
