@@ -1,10 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A call goes from `incoming`, which any thread fills, through `ready` to a worker fiber. One
- * that needs no fiber goes straight to `running`.
+ * that needs no fiber goes straight to `running`. A commit ends hundreds of those, and handed over
+ * one by one, each would wake the caller's thread anew. So their results are held until some dozens
+ * are there, or the driver yields.
  *
  * Invariants:
  * - A call that was accepted is in exactly one of the three lists until its `done` is called.
+ * - While a result is held, a worker is on its way to release it.
  * - At most one post is on its way, so a burst of calls wakes the shard once.
  * - No thread posts after gateway_close has returned, because the runtime may then end.
  */
@@ -13,6 +16,7 @@
 #include <pthread.h>
 #include <sched.h>
 #include <stdatomic.h>
+#include <string.h>
 
 #include "base/list.h"
 #include "base/mem.h"
@@ -27,6 +31,8 @@
 #define WAIT_COUNT_MAX (WORKER_COUNT_MAX * 3 / 4)
 #define IDLE_COUNT_MAX 1024u
 #define SCRATCH_BYTES_MAX 4096u
+/* About 64 small results. The caller's thread works on them while the next are applied. */
+#define HELD_BYTES_MAX 3072u
 
 struct gateway {
     pthread_mutex_t lock; /* for the fields up to the empty line */
@@ -47,6 +53,7 @@ struct gateway {
     struct skein_waitq idle;
     uint32_t idle_count, wait_count, started_count;
     struct wire_writer scratch; /* for `start` */
+    struct wire_writer held;    /* for each result, a struct ending and its reply */
 };
 
 static size_t
@@ -95,6 +102,28 @@ end_all(struct gateway *gateway, const struct skein_list *calls, int status)
         end_call(gateway, call, status, (struct bytes){0});
 }
 
+static void
+end_held_calls(void *arg)
+{
+    struct gateway *gateway = arg;
+    for (size_t at = 0; at < gateway->held.count;) {
+        struct ending ending;
+        memcpy(&ending, gateway->held.data + at, sizeof ending);
+        at += sizeof ending;
+        end_call(gateway, ending.call, ending.status,
+                 bytes_borrow(gateway->held.data + at, ending.reply.count));
+        at += ending.reply.count;
+    }
+    gateway->held.count = 0;
+}
+
+static void
+release_held(struct gateway *gateway)
+{
+    if (gateway->held.count > 0)
+        deep_stack_call(end_held_calls, gateway);
+}
+
 /* ---- workers ---- */
 
 static void
@@ -123,6 +152,7 @@ work(void *arg)
     struct gateway *gateway = arg;
     struct wire_writer scratch = {0};
     for (;;) {
+        release_held(gateway);
         struct skein_gateway_call *call = first_of(&gateway->ready);
         if (call) {
             carry_out(gateway, call, &scratch);
@@ -137,25 +167,26 @@ work(void *arg)
     wire_writer_deinit(&scratch);
 }
 
-/* A call that gets no worker waits until one has ended its own. */
-static void
+/* **Returns** whether a worker is on its way. */
+static bool
 find_worker(struct gateway *gateway)
 {
     if (gateway->idle_count > 0) {
         gateway->idle_count--;
         skein_wake_one(&gateway->idle);
-    } else if (gateway->workers.live_count < WORKER_COUNT_MAX) {
-        (void)!skein_spawn(&gateway->workers, "gateway", work, gateway, SKEIN_STACK_SMALL);
+        return true;
     }
+    return gateway->workers.live_count < WORKER_COUNT_MAX &&
+           skein_spawn(&gateway->workers, "gateway", work, gateway, SKEIN_STACK_SMALL) >= 0;
 }
 
+/* A call that gets no worker waits until one has ended its own. */
 static void
 give_to_worker(struct gateway *gateway, struct skein_gateway_call *call)
 {
     list_remove(&call->link);
     list_push_back(&gateway->ready, &call->link);
-    find_worker(gateway);
-    if (gateway->workers.live_count == 0)
+    if (!find_worker(gateway) && gateway->workers.live_count == 0)
         end_call(gateway, call, -SKEIN_EBUSY, (struct bytes){0});
 }
 
@@ -173,6 +204,22 @@ begin_call(struct gateway *gateway, struct skein_gateway_call *call)
     list_push_back(&gateway->running, &call->link);
 }
 
+static void
+hold_or_end(struct gateway *gateway, struct skein_gateway_call *call, int status,
+            struct bytes reply)
+{
+    const struct ending ending = {call, status, reply};
+    if (!gateway->is_open || reply.count > HELD_BYTES_MAX ||
+        (gateway->held.count == 0 && !find_worker(gateway))) {
+        end_call(gateway, call, status, reply);
+        return;
+    }
+    wire_put_raw(&gateway->held, &ending, sizeof ending);
+    wire_put_raw(&gateway->held, reply.data, reply.count);
+    if (gateway->held.count >= HELD_BYTES_MAX)
+        release_held(gateway);
+}
+
 /* Only this shard changes is_open, so it may read that without the lock. */
 void
 gateway_end_started(struct skein_gateway_call *call, int status, struct bytes reply)
@@ -181,7 +228,7 @@ gateway_end_started(struct skein_gateway_call *call, int status, struct bytes re
     skein_assert(gateway->started_count > 0);
     gateway->started_count--;
     if (status != -SKEIN_EMOVED)
-        end_call(gateway, call, status, reply);
+        hold_or_end(gateway, call, status, reply);
     else if (gateway->is_open)
         give_to_worker(gateway, call);
     else
@@ -354,9 +401,11 @@ void
 gateway_close(struct gateway *gateway)
 {
     refuse_calls(gateway);
+    release_held(gateway);
     if (gateway->started_count > 0)
         gateway->ops->end_started(gateway->owner);
     wire_writer_deinit(&gateway->scratch);
+    wire_writer_deinit(&gateway->held);
     skein_scope_cancel(&gateway->workers);
     skein_scope_join(&gateway->workers);
     skein_assert(list_is_empty(&gateway->running));
