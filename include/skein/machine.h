@@ -62,10 +62,10 @@ struct skein_machine_extras {
      * the node stops. What all nodes would refuse alike belongs in the reply instead. */
     int (*failure)(void *machine, char out_why[SKEIN_REPLICA_WHY_BYTES]);
 
-    /* next_timer_ms - the log time at which the machine next has work, or UINT64_MAX. It is asked
-     * after each apply, so it must be quick. From that time on, the leader writes timer_command
-     * until the answer is later. `apply` must compare the command's time_ms with its own deadlines,
-     * because the command may come more than once. */
+    /* next_timer_ms - the log time at which the machine next has work, or UINT64_MAX. The leader
+     * asks after each apply, so it must be quick. From that time on, the leader writes
+     * timer_command until the answer is later. `apply` must compare the command's time_ms with its
+     * own deadlines, because the command may come more than once. */
     uint64_t (*next_timer_ms)(void *machine);
     const void *timer_command;
     size_t timer_command_bytes;

@@ -141,11 +141,11 @@ put_timer_command(struct log_timer *timer, struct wire_writer *out)
 
 static const struct log_timer_ops timer_ops = {next_timer_ms, set_alarm, put_timer_command};
 
-/* Wakes the timer's fiber for a new timer that it would sleep through. */
+/* Wakes the timer's fiber for a new timer that it would sleep through. Only a leader's fires. */
 static void
 check_alarm(struct adapted *adapted, uint64_t time_ms)
 {
-    if (!adapted->alarm)
+    if (!adapted->alarm || !replica_leads(adapted->replica))
         return;
     uint64_t known_ms = adapted->timer_ms, next_ms = next_timer_ms(adapted);
     if (next_ms < known_ms && next_ms <= time_ms + LOG_TIMER_CHECK_NS / 1000000)

@@ -12,6 +12,7 @@ use skein_sys as sys;
 /// # Safety
 ///
 /// Unless `count` is 0, `data` must point to that many bytes, which stay unchanged for `'a`.
+#[inline]
 pub(crate) unsafe fn slice<'a>(data: *const c_void, count: usize) -> &'a [u8] {
     if count == 0 {
         return &[];

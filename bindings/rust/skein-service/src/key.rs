@@ -2,6 +2,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use crate::scratch::Scratch;
+
 /// The writing half of a [`Key`], which references, `str` and `[u8]` have too.
 pub trait WriteKey {
     /// Appends the key's bytes, which must sort like the key and mark their own end.
@@ -60,6 +62,14 @@ impl Lookup<Vec<u8>> for [u8] {}
 
 pub(crate) fn bytes_of(key: &(impl WriteKey + ?Sized)) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(64);
+    key.write(&mut bytes);
+    bytes
+}
+
+/// The same, for bytes that are needed only briefly.
+#[inline]
+pub(crate) fn scratch_of(key: &(impl WriteKey + ?Sized)) -> Scratch {
+    let mut bytes = Scratch::take();
     key.write(&mut bytes);
     bytes
 }
@@ -127,7 +137,9 @@ impl Key for bool {
 
 impl WriteKey for [u8] {
     fn write(&self, out: &mut Vec<u8>) {
-        if self.contains(&0) {
+        out.reserve(self.len() + 2);
+        // Unlike `contains`, this has no early exit, and so becomes a few vector instructions.
+        if self.iter().fold(false, |found, byte| found | (*byte == 0)) {
             let escape = |byte: &u8| {
                 [*byte, 255]
                     .into_iter()
@@ -164,12 +176,14 @@ impl Key for Vec<u8> {
 }
 
 impl WriteKey for str {
+    #[inline]
     fn write(&self, out: &mut Vec<u8>) {
         self.as_bytes().write(out);
     }
 }
 
 impl WriteKey for String {
+    #[inline]
     fn write(&self, out: &mut Vec<u8>) {
         self.as_bytes().write(out);
     }

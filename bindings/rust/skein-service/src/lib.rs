@@ -87,6 +87,7 @@ mod machine;
 mod node;
 mod program;
 pub mod rules;
+mod scratch;
 mod service;
 #[cfg(feature = "sim")]
 pub mod sim;

@@ -14,6 +14,7 @@ use serde::Serialize;
 use skein_sys as sys;
 
 use crate::ffi::{self, Unwound};
+use crate::scratch::Scratch;
 use crate::service::{State, Storage};
 use crate::{Context, Service, encoding};
 
@@ -21,10 +22,7 @@ use crate::{Context, Service, encoding};
 pub(crate) const REPLY_VALUE: u8 = 0;
 pub(crate) const REPLY_FAILURE: u8 = 1;
 
-const KEPT_BUFFER_BYTES_MAX: usize = 64 << 10;
-
 thread_local! {
-    static REPLY_BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
     static ROUTING_KEY: Cell<String> = const { Cell::new(String::new()) };
 }
 
@@ -129,21 +127,17 @@ unsafe fn put_value(reply: *mut sys::skein_reply, value: &impl Serialize) {
     if reply.is_null() {
         return;
     }
-    let mut bytes = REPLY_BUFFER.take();
-    bytes.clear();
+    let mut bytes = Scratch::take();
     bytes.push(REPLY_VALUE);
     let encode = || encoding::append(&mut bytes, value);
     match ffi::catch(encode) {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => bytes = failure_reply(&format!("the reply cannot be encoded: {error}")),
-        Err(Unwound::Panic(message)) => bytes = failure_reply(&format!("serialize {message}")),
+        Ok(Err(error)) => *bytes = failure_reply(&format!("the reply cannot be encoded: {error}")),
+        Err(Unwound::Panic(message)) => *bytes = failure_reply(&format!("serialize {message}")),
         Err(Unwound::Storage) => return,
     }
     // SAFETY: the caller promises that.
     unsafe { put(reply, &bytes) };
-    if bytes.capacity() <= KEPT_BUFFER_BYTES_MAX {
-        REPLY_BUFFER.set(bytes);
-    }
 }
 
 unsafe extern "C" fn apply<S: Service>(

@@ -96,19 +96,19 @@ impl<K, V> Table<K, V> {
 impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
     /// Returns a copy of the key's value.
     pub fn get(&self, key: &(impl Lookup<K> + ?Sized)) -> Option<V> {
-        let value = self.lookup(&key::bytes_of(key))?;
+        let value = self.lookup(&key::scratch_of(key))?;
         // SAFETY: `value` holds a reference, which keeps these bytes alive and unchanged.
         Some(decode_stored(unsafe { view(&value.0) }))
     }
 
     /// Whether the key has a value.
     pub fn contains_key(&self, key: &(impl Lookup<K> + ?Sized)) -> bool {
-        self.lookup(&key::bytes_of(key)).is_some()
+        self.lookup(&key::scratch_of(key)).is_some()
     }
 
     /// Inserts or replaces an entry.
     pub fn insert(&mut self, key: &(impl Lookup<K> + ?Sized), value: &V) -> Result<(), Refused> {
-        let mut bytes = key::bytes_of(key);
+        let mut bytes = key::scratch_of(key);
         let key_bytes = bytes.len();
         encoding::append(&mut bytes, value).map_err(|_| Refused::NotEncodable)?;
         let (key, value) = bytes.split_at(key_bytes);
@@ -123,7 +123,7 @@ impl<K: Key, V: Serialize + DeserializeOwned> Table<K, V> {
 
     /// Removes an entry, and returns whether there was one.
     pub fn remove(&mut self, key: &(impl Lookup<K> + ?Sized)) -> Result<bool, Refused> {
-        let key = key::bytes_of(key);
+        let key = key::scratch_of(key);
         // SAFETY: as in `insert`.
         outcome_of_change(unsafe {
             sys::skein_table_remove(self.raw, key.as_ptr().cast(), key.len())
@@ -224,6 +224,7 @@ impl<K, V> Drop for Iter<'_, K, V> {
 struct Value(sys::skein_bytes);
 
 impl Drop for Value {
+    #[inline]
     fn drop(&mut self) {
         // SAFETY: this is the one release of the reference, on the thread that got it.
         unsafe { sys::skein_bytes_unref(&mut self.0) };
@@ -233,6 +234,7 @@ impl Drop for Value {
 /// # Safety
 ///
 /// The bytes must stay alive and unchanged while `bytes` is borrowed.
+#[inline]
 unsafe fn view(bytes: &sys::skein_bytes) -> &[u8] {
     // SAFETY: the caller promises that.
     unsafe { ffi::slice(bytes.data.cast(), bytes.count) }
@@ -245,6 +247,7 @@ fn decode_stored<V: DeserializeOwned>(bytes: &[u8]) -> V {
     })
 }
 
+#[inline]
 fn is_found(rc: c_int) -> bool {
     if rc < 0 && rc.unsigned_abs() != sys::SKEIN_ENOTFOUND {
         ffi::unwind_for_storage_error();
@@ -252,6 +255,7 @@ fn is_found(rc: c_int) -> bool {
     rc >= 0
 }
 
+#[inline]
 fn outcome_of_change(rc: c_int) -> Result<bool, Refused> {
     match rc.unsigned_abs() {
         sys::SKEIN_ETOOBIG => Err(Refused::TooLarge),

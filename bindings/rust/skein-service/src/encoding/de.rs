@@ -5,6 +5,7 @@ use serde::de::{self, DeserializeOwned, DeserializeSeed, Deserializer, Visitor};
 
 use super::*;
 
+#[inline]
 pub(super) fn decode<T: DeserializeOwned>(input: &[u8], limit: usize) -> Result<T, Error> {
     let mut decoder = Decoder::new(input, limit);
     let value = T::deserialize(&mut decoder)?;
@@ -36,6 +37,7 @@ struct Decoder<'de> {
 }
 
 impl<'de> Decoder<'de> {
+    #[inline]
     fn new(input: &'de [u8], limit: usize) -> Self {
         Self {
             input,
@@ -67,6 +69,22 @@ impl<'de> Decoder<'de> {
         Ok((first, number))
     }
 
+    /// Whether the next item has this major type.
+    #[inline]
+    fn is_at(&self, major: u8) -> bool {
+        self.input.first().is_some_and(|first| first >> 5 == major)
+    }
+
+    #[inline]
+    fn text(&mut self, count: u64) -> Result<&'de str, Error> {
+        let bytes = self.take(count)?;
+        if bytes.is_ascii() {
+            // SAFETY: ASCII is UTF-8. The general check is several times slower for short names.
+            return Ok(unsafe { std::str::from_utf8_unchecked(bytes) });
+        }
+        std::str::from_utf8(bytes).map_err(Error::new)
+    }
+
     fn big_number(&mut self) -> Result<u128, Error> {
         let (first, count) = self.head()?;
         if first >> 5 != BYTES || count > 16 {
@@ -83,7 +101,7 @@ impl<'de> Decoder<'de> {
             (UNSIGNED, _) => Item::Unsigned(number.into()),
             (NEGATIVE, _) => Item::Negative(!i128::from(number)),
             (BYTES, _) => Item::Bytes(self.take(number)?),
-            (TEXT, _) => Item::Text(std::str::from_utf8(self.take(number)?).map_err(Error::new)?),
+            (TEXT, _) => Item::Text(self.text(number)?),
             (ARRAY, _) => Item::Array(number),
             (MAP, _) => Item::Map(number),
             (TAG, _) if number == TAG_BIG_UNSIGNED => Item::Unsigned(self.big_number()?),
@@ -127,8 +145,32 @@ impl<'de> Decoder<'de> {
     }
 }
 
+/// Methods that do what `deserialize_any` does, with a short way for the item that they expect.
+macro_rules! expect {
+    ($major:ident, |$decoder:pat_param, $visitor:ident, $number:ident| $visit:expr;) => {};
+    ($major:ident, |$decoder:pat_param, $visitor:ident, $number:ident| $visit:expr;
+     $name:ident $($rest:ident)*) => {
+        #[inline]
+        fn $name<V: Visitor<'de>>(self, $visitor: V) -> Result<V::Value, Error> {
+            if !self.is_at($major) {
+                return self.deserialize_any($visitor);
+            }
+            let (_, $number) = self.head()?;
+            let $decoder = self;
+            $visit
+        }
+
+        expect!($major, |$decoder, $visitor, $number| $visit; $($rest)*);
+    };
+}
+
 impl<'de> Deserializer<'de> for &mut Decoder<'de> {
     type Error = Error;
+
+    expect!(UNSIGNED, |_, visitor, value| visitor.visit_u64(value);
+            deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64);
+    expect!(TEXT, |decoder, visitor, count| visitor.visit_borrowed_str(decoder.text(count)?);
+            deserialize_str deserialize_string deserialize_identifier);
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         match self.item()? {
@@ -175,16 +217,17 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
         _: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        match self.item()? {
-            Item::Text(name) => visitor.visit_enum(BorrowedStrDeserializer::new(name)),
-            Item::Map(1) => visitor.visit_enum(self),
+        let (first, count) = self.head()?;
+        match (first >> 5, count) {
+            (TEXT, _) => visitor.visit_enum(BorrowedStrDeserializer::new(self.text(count)?)),
+            (MAP, 1) => visitor.visit_enum(self),
             _ => Err(Error::new("expected a variant of an enum")),
         }
     }
 
     serde::forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit
-        unit_struct seq tuple tuple_struct map struct identifier ignored_any
+        bool i8 i16 i32 i64 i128 u128 f32 f64 char bytes byte_buf unit unit_struct seq tuple
+        tuple_struct map struct ignored_any
     }
 }
 

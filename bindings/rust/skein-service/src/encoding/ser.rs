@@ -24,8 +24,11 @@ fn put_head(out: &mut Vec<u8>, major: u8, value: u64) {
         0x1_0000..0x1_0000_0000 => (26, 4),
         _ => (27, 8),
     };
-    out.push((major << 5) | info);
-    out.extend_from_slice(&value.to_be_bytes()[8 - count..]);
+    // A copy of a fixed length needs no call.
+    let mut head = [(major << 5) | info; 9];
+    head[1..].copy_from_slice(&(value << (64 - 8 * count)).to_be_bytes());
+    out.extend_from_slice(&head);
+    out.truncate(out.len() - (8 - count));
 }
 
 /// serde presents a `HashSet` like a `Vec`, and a `HashMap` like a map whose order matters. Only
