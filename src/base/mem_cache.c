@@ -37,7 +37,7 @@ struct cache {
     } classes[CLASS_COUNT];
 };
 
-static bool is_enabled;
+static atomic_bool is_enabled;
 static atomic_uint generation;
 static pthread_key_t key; /* for its destructor */
 static __thread struct cache *own;

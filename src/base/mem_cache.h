@@ -15,7 +15,7 @@
 
 #define MEM_CACHE_BLOCKS_MAX 256u
 
-/* mem_cache_enable - for the whole process, before other threads start. Never for the library.
+/* mem_cache_enable - for the whole process. Only what runs a program's `main` calls it, once.
  * **Returns** false under a sanitizer, which must see every free, and without glibc. */
 bool mem_cache_enable(void);
 /* mem_cache_flush - free this thread's blocks. Other threads do so when they next free one. */

@@ -99,13 +99,13 @@ enum callback {
     CALLBACK_ROUTING_KEY
 };
 
-/* The arguments and the results of any callback. */
+/* The arguments and the results of any callback. It is small, because each command fills one. */
 struct invocation {
     enum callback callback;
     const struct skein_binding_machine *machine;
     skein_binding_run_fn *run;
     void *state;
-    struct skein_command input;
+    const struct skein_command *input;
     struct skein_reply *reply;
     const void *key;
     uint64_t number;
@@ -119,10 +119,10 @@ dispatch(void *arg)
     const struct skein_binding_machine *machine = it->machine;
     switch (it->callback) {
     case CALLBACK_RUN:
-        it->run(it->state, &it->input, it->reply, it->why);
+        it->run(it->state, it->input, it->reply, it->why);
         return;
     case CALLBACK_LOAD:
-        it->state = machine->load(it->input.data, it->input.count, it->why);
+        it->state = machine->load(it->input->data, it->input->count, it->why);
         return;
     case CALLBACK_SAVE:
         machine->save(it->state, it->reply, it->why);
@@ -134,7 +134,7 @@ dispatch(void *arg)
         it->number = machine->next_timer_ms(it->state, it->why);
         return;
     case CALLBACK_ROUTING_KEY:
-        it->number = machine->routing_key(it->input.data, it->input.count, &it->key, it->why);
+        it->number = machine->routing_key(it->input->data, it->input->count, &it->key, it->why);
         return;
     }
 }
@@ -152,7 +152,7 @@ invoke(struct binding *binding, struct invocation *it, bool is_fatal)
     if (!why[0])
         return true;
     if (binding->fail) {
-        binding->fail(binding, why, it->callback == CALLBACK_RUN ? &it->input : NULL);
+        binding->fail(binding, why, it->callback == CALLBACK_RUN ? it->input : NULL);
     } else if (is_fatal) {
         skein_crash(why);
     } else {
@@ -167,7 +167,7 @@ static bool
 run(struct binding *binding, skein_binding_run_fn *fn, void *state,
     const struct skein_command *command, struct skein_reply *reply, bool is_fatal)
 {
-    struct invocation it = {CALLBACK_RUN, .run = fn, .state = state, .input = *command,
+    struct invocation it = {CALLBACK_RUN, .run = fn, .state = state, .input = command,
                             .reply = reply};
     return invoke(binding, &it, is_fatal);
 }
@@ -185,7 +185,8 @@ decode(struct binding *binding, const struct wire_writer *bytes, void **out_stat
 {
     /* NULL would ask for the initial value. */
     const void *data = bytes->data ? bytes->data : (const void *)"";
-    struct invocation it = {CALLBACK_LOAD, .input = {.data = data, .count = bytes->count}};
+    struct invocation it = {CALLBACK_LOAD,
+                            .input = &(struct skein_command){.data = data, .count = bytes->count}};
     bool is_good = invoke(binding, &it, false);
     *out_state = it.state;
     return is_good;
@@ -194,7 +195,7 @@ decode(struct binding *binding, const struct wire_writer *bytes, void **out_stat
 static bool
 create(struct binding *binding, void **out_state, bool is_fatal)
 {
-    struct invocation it = {CALLBACK_LOAD};
+    struct invocation it = {CALLBACK_LOAD, .input = &(struct skein_command){0}};
     bool is_good = invoke(binding, &it, is_fatal);
     *out_state = it.state;
     return is_good;
@@ -360,7 +361,8 @@ next_timer_ms(void *machine)
 static size_t
 routing_key(const void *row_key, size_t count, const void **out_key)
 {
-    struct invocation it = {CALLBACK_ROUTING_KEY, .input = {.data = row_key, .count = count}};
+    struct invocation it = {CALLBACK_ROUTING_KEY,
+                            .input = &(struct skein_command){.data = row_key, .count = count}};
     bool is_good = invoke(current(), &it, true);
     *out_key = is_good ? it.key : NULL;
     return is_good ? it.number : 0;

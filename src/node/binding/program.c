@@ -6,7 +6,9 @@
 #include <stdatomic.h>
 #include <stdio.h>
 
+#include "base/mem_cache.h"
 #include "core/fiber/deep_stack.h"
+#include "core/sched/sanitizer.h"
 #include "node/binding/gateway.h"
 #include "node/binding/log.h"
 #include "node/binding/machine.h"
@@ -124,6 +126,10 @@ skein_binding_main(const struct skein_binding_program *program, int argc, char *
                   "the machine, `start` or `stop` is NULL; all are required");
     USAGE_INITIALIZED(program->gateway, internal, "skein_gateway_init");
     USAGE_REQUIRE(!atomic_flag_test_and_set(&was_called), "a process runs one node; call it once");
+    /* A write without a fiber has its request on the heap, and a commit frees hundreds at once.
+     * The program may have a sanitizer that the library was built without. */
+    if (!sanitizer_present)
+        (void)mem_cache_enable();
     struct binding binding;
     binding_init(&binding, program->machine, NULL);
     struct skein_node_options options = binding_options(&binding, 0);

@@ -7,8 +7,8 @@
 
 /*
  * Carries a gateway's calls over the simulated network, in place of the service's own port. Each
- * call has a connection of its own, and then passes through a gateway on the node, as in production.
- * Both ends are one program, so the format is private.
+ * call has a connection of its own, and then passes through a gateway on the node, as in
+ * production. Both ends are one program, so the format is private.
  */
 
 #define SIM_LINK_PORT 7001

@@ -135,11 +135,18 @@ impl Key for bool {
     }
 }
 
+/// Unlike `contains`, this has no early exit, so each chunk becomes a vector instruction.
+#[inline]
+fn has_zero(bytes: &[u8]) -> bool {
+    let any = |part: &[u8]| part.iter().fold(false, |found, byte| found | (*byte == 0));
+    let mut chunks = bytes.chunks_exact(16);
+    any(chunks.remainder()) || chunks.any(any)
+}
+
 impl WriteKey for [u8] {
+    #[inline]
     fn write(&self, out: &mut Vec<u8>) {
-        out.reserve(self.len() + 2);
-        // Unlike `contains`, this has no early exit, and so becomes a few vector instructions.
-        if self.iter().fold(false, |found, byte| found | (*byte == 0)) {
+        if has_zero(self) {
             let escape = |byte: &u8| {
                 [*byte, 255]
                     .into_iter()

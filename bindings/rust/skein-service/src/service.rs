@@ -85,6 +85,7 @@ pub struct Context {
 
 impl Context {
     /// A context for calling a service's functions in a unit test.
+    #[inline]
     pub fn at(now: SystemTime) -> Self {
         Self { now }
     }
