@@ -113,6 +113,15 @@ int skein_metrics_add(struct skein_metrics *metrics, const void *object,
  */
 void skein_metrics_remove(struct skein_metrics *metrics, const void *object);
 
+/*
+ * skein_metrics_alias - export this registry's series named @name a second time, as @alias, such as
+ * the name that another program's dashboards read. The alias has their kind, help and labels, and
+ * lasts as long as the registry. Both strings are borrowed permanently, and a call may be repeated.
+ * **Returns** 0; -SKEIN_EINVALID if @alias is malformed, or only one name ends in _total.
+ */
+int skein_metrics_alias(struct skein_metrics *metrics, const char *name,
+                        const char *alias) SKEIN_MUST_CHECK;
+
 /* skein_metrics_series - get the number of registered series. */
 uint32_t skein_metrics_series(const struct skein_metrics *metrics);
 

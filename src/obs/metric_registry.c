@@ -25,6 +25,10 @@ struct family {
     uint32_t series_count;
 };
 
+struct alias {
+    const char *name, *alias;
+};
+
 struct skein_metrics {
     uint64_t magic;
     struct skein_metrics_options options;
@@ -32,6 +36,8 @@ struct skein_metrics {
     size_t count, capacity;
     struct family *families; /* ordered by name */
     size_t family_count, family_capacity;
+    struct alias *aliases;
+    size_t alias_count, alias_capacity;
     uint64_t sequence_next;
     uint64_t refused;
 };
@@ -79,6 +85,7 @@ skein_metrics_close(struct skein_metrics *metrics)
         mem_free(metrics->series[i].labels);
     mem_free(metrics->series);
     mem_free(metrics->families);
+    mem_free(metrics->aliases);
     metrics->magic = 0;
     mem_free(metrics);
 }
@@ -260,6 +267,22 @@ skein_metrics_remove(struct skein_metrics *metrics, const void *object)
     metrics->count = kept;
 }
 
+int
+skein_metrics_alias(struct skein_metrics *metrics, const char *name, const char *alias)
+{
+    OBJECT_CHECK(metrics);
+    if (!metric_name_ok(alias) || ends_with(name, "_total") != ends_with(alias, "_total"))
+        return -SKEIN_EINVALID;
+    for (size_t i = 0; i < metrics->alias_count; i++)
+        if (strcmp(metrics->aliases[i].name, name) == 0 &&
+            strcmp(metrics->aliases[i].alias, alias) == 0)
+            return 0;
+    mem_grow(&metrics->aliases, &metrics->alias_capacity, metrics->alias_count,
+             sizeof(metrics->aliases[0]));
+    metrics->aliases[metrics->alias_count++] = (struct alias){name, alias};
+    return 0;
+}
+
 uint32_t
 skein_metrics_series(const struct skein_metrics *metrics)
 {
@@ -293,6 +316,13 @@ skein_metrics_snapshot(struct skein_metrics *metrics, struct skein_snapshot *sna
     for (uint32_t i = 0; i < series_max && at < metrics->count; i++, at++) {
         const struct series *series = &metrics->series[at];
         snapshot_add(snapshot, series->row, series->labels, series->object, now_ns);
+        for (size_t k = 0; k < metrics->alias_count; k++) {
+            struct skein_metric row = *series->row;
+            if (strcmp(row.name, metrics->aliases[k].name) != 0)
+                continue;
+            row.name = metrics->aliases[k].alias;
+            snapshot_add(snapshot, &row, series->labels, series->object, now_ns);
+        }
         *cursor = series->sequence;
     }
     return at < metrics->count;
