@@ -244,6 +244,8 @@ print_command(FILE *to, const char *lead, const char *data_dir, const char *mach
     size_t prefix_bytes = strlen(NODE_MACHINE_PREFIX);
     if (!machine)
         fprintf(to, "%s: skein cluster recover --data %s --accept-loss\n", lead, data_dir);
+    else if (strcmp(machine, NODE_MACHINE_PREFIX "etcd") == 0)
+        fprintf(to, "%s: skein-etcd recover %s --accept-loss\n", lead, data_dir);
     else if (strncmp(machine, NODE_MACHINE_PREFIX, prefix_bytes) == 0)
         fprintf(to, "%s, run the program of the service \"%s\": PROGRAM recover %s --accept-loss\n",
                 lead, machine + prefix_bytes, data_dir);

@@ -29,6 +29,7 @@ extern "C" {
  */
 
 struct skein_node;
+struct skein_tls;
 
 /* In all fields but `machine`, 0 selects the default. What they point to must outlive the node. */
 struct skein_node_options {
@@ -192,6 +193,35 @@ const char *skein_node_data_dir(struct skein_node *node);
  */
 int skein_node_client_address(struct skein_node *node, uint32_t number,
                               char out_address[SKEIN_NODE_ADDRESS_BYTES]) SKEIN_MUST_CHECK;
+
+/* skein_node_is_witness - whether member @number is a witness, which serves no clients.
+ * **Runs on** shard 0. */
+bool skein_node_is_witness(struct skein_node *node, uint32_t number);
+
+/*
+ * skein_node_on_leave - be told before this node is removed, so that its clients can move to other
+ * members without errors. Call it once, in `start`. @on_leave runs in a fiber on shard 0, may
+ * suspend, and has returned before `stop` is called.
+ * With @is_leaving, close the port and finish the requests in flight; the removal waits up to 4 s
+ * for that. Without it, the removal was given up, so open the port again; after a negative result
+ * that call is repeated. A forced removal gives no notice, and a data node gets none.
+ * **Returns** 0; an error of skein_spawn.
+ */
+int skein_node_on_leave(struct skein_node *node, int (*on_leave)(void *arg, bool is_leaving),
+                        void *arg) SKEIN_MUST_CHECK;
+
+/*
+ * skein_node_watch_tls - have the node look after the context of your client port, in place of any
+ * earlier one. It reloads the files every second, exports when they expire as metrics with the
+ * label port="client", and reports an expiry or a failed reload in the cluster's health.
+ * @tls: the node takes a reference of its own. NULL does nothing. **Runs on** shard 0.
+ * **Returns** 0; an error of skein_spawn.
+ */
+int skein_node_watch_tls(struct skein_node *node, struct skein_tls *tls) SKEIN_MUST_CHECK;
+
+/* skein_node_refresh_metrics - bring the metrics of the cluster's health up to date, before you
+ * serve metrics on a port of your own. **Runs on** shard 0, and may suspend for 250 ms. */
+void skein_node_refresh_metrics(struct skein_node *node);
 
 /*
  * skein_node_check_open_port - apply the store's rule for a port without authentication: --listen

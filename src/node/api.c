@@ -41,7 +41,7 @@ check_rows(const struct skein_node_options *options, const struct skein_config_s
                  own->field_offset + own->field_bytes > options->settings_bytes)
             problem = "lies outside options.settings; set that and settings_bytes";
         for (size_t k = 0; k < node_count; k++)
-            if (strcmp(own->name, schema->options[k].name) == 0)
+            if (!schema->options[k].yields && strcmp(own->name, schema->options[k].name) == 0)
                 problem = "is one of every node; give yours another name";
         if (problem) {
             snprintf(out_why, 512, "the option --%.100s %s", own->name, problem);
@@ -125,7 +125,7 @@ create(struct skein_node **out_user, const struct skein_node_options *options,
         sets |= NODE_ROWS_PARTITIONS;
     if (user->machine.adapter->is_table && !user->machine.adapter->extras.is_durable)
         sets |= NODE_ROWS_TABLE;
-    *out_schema = make_schema(user, sets);
+    *out_schema = make_schema(user, sets | NODE_ROWS_PASSWORD);
     out_schema->env_prefix = options->env_prefix;
     out_schema->settings_bytes = NODE_OWN_SETTINGS_AT + options->settings_bytes;
     user->node.settings = mem_zalloc(out_schema->settings_bytes);
@@ -323,6 +323,8 @@ recover_directory(const struct skein_node_options *options,
         return rc;
     node_machine_init(&machine, options, extras);
     machine.adapter->wants_disk = has_table_on_disk(data_dir);
+    if (machine.adapter->wants_disk) /* the directory knows better than a flag's default */
+        machine.adapter->extras.is_durable = NULL;
     adapter_choose_storage(machine.adapter);
     const struct rescue_options rescue = {.data_dir = data_dir,
                                           .machine_ops = &machine.adapter->ops,
@@ -373,7 +375,7 @@ recover_main(void *arg)
     return 0;
 }
 
-/* The machine may need the service's own options, so the node's usual flags may follow. */
+/* The machine may need the service's own options, so any of the node's flags may follow. */
 static int
 recover(struct skein_node *user, const struct skein_machine_extras *extras, const char *program,
         int argc, char **argv)
@@ -490,6 +492,11 @@ skein_node_main_with(const struct skein_node_options *options,
     if (create(&user, options, extras, NODE_ROWS_PROCESS, &schema, why) < 0) {
         fprintf(stderr, "%s: %s\n", program, why);
         return 1;
+    }
+    if (argc > 1 && (strcmp(argv[1], "recover") == 0 || strcmp(argv[1], "replay") == 0)) {
+        schema.check = NULL; /* no node starts, so none of its flags is required */
+        skein_config_close(user->node.settings->config);
+        user->node.settings->config = skein_config_open(&schema);
     }
     enum help_request help = help_requested(argc - 1, argv + 1);
     if (help != HELP_NONE)

@@ -8,8 +8,11 @@
 #include "node/service.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
+#include "replica/membership/member_change.h"
+#include "replica/membership/witness.h"
 #include "replica/snapshot/backup.h"
 #include "skein/shard.h"
+#include "skein/timer.h"
 
 /* Between two looks at a machine that is loading a snapshot. */
 #define LOAD_CHECK_NS UINT64_C(5000000)
@@ -53,7 +56,9 @@ skein_node_local(struct skein_node *node, bool linearizable, void **out_machine,
     if (rc == 0 && linearizable) {
         /* An empty query lacks the prefix of a user's command, so the machine does not see it. */
         struct bytes reply = {0};
+        uint64_t began_ns = skein_coarse_now_ns();
         rc = replica_read(root, REPLICA_FOLLOWER, 0, (struct bytes){0}, deadline_ns, &reply);
+        node_record_request(node, false, began_ns, rc);
         bytes_unref(&reply);
     }
     /* The cluster may be partitioned while this fiber waits. */
@@ -120,12 +125,61 @@ skein_node_client_address(struct skein_node *node, uint32_t number,
 {
     OBJECT_CHECK(node);
     OWNER_CHECK(node->shard);
+    const struct node_settings *settings = node->node.settings;
+    struct skein_config_entry advertise;
     out_address[0] = '\0';
-    if (number == node->node.settings->replica.node)
+    /* The parsed form has "localhost" as an address, for which a certificate may not be valid. */
+    if (number == settings->replica.node && settings->advertise.addr.port != 0 &&
+        skein_config_get(settings->config, "advertise", &advertise) == 0 && advertise.value)
+        snprintf(out_address, SKEIN_NODE_ADDRESS_BYTES, "%s", advertise.value);
+    else if (number == settings->replica.node)
         snprintf(out_address, SKEIN_NODE_ADDRESS_BYTES, "%s", node->replicas.client);
     else if (node->replicas.root)
         replica_client_format(node->replicas.root, number, out_address);
     return out_address[0] ? 0 : -SKEIN_ENOTFOUND;
+}
+
+bool
+skein_node_is_witness(struct skein_node *node, uint32_t number)
+{
+    OBJECT_CHECK(node);
+    OWNER_CHECK(node->shard);
+    struct replica_member members[RAFT_MEMBERS_MAX];
+    if (number == node->node.settings->replica.node)
+        return node->node.settings->replica.witness;
+    uint32_t count = node->replicas.root ? replica_members(node->replicas.root, members) : 0;
+    for (uint32_t i = 0; i < count; i++)
+        if (members[i].node == number)
+            return witness_is(members[i].raft_id);
+    return false;
+}
+
+int
+skein_node_on_leave(struct skein_node *node, int (*on_leave)(void *arg, bool is_leaving), void *arg)
+{
+    OBJECT_CHECK(node);
+    OWNER_CHECK(node->shard);
+    USAGE_REQUIRE(on_leave && !node->departure.root, "call it once, with a callback");
+    if (!node->replicas.root)
+        return 0;
+    return node_departure_start(&node->departure, node->replicas.root, on_leave, arg);
+}
+
+int
+skein_node_watch_tls(struct skein_node *node, struct skein_tls *tls)
+{
+    OBJECT_CHECK(node);
+    OWNER_CHECK(node->shard);
+    return tls ? node_credentials_use_tls(&node->credentials, tls) : 0;
+}
+
+void
+skein_node_refresh_metrics(struct skein_node *node)
+{
+    OBJECT_CHECK(node);
+    OWNER_CHECK(node->shard);
+    if (node->node.admin && !node->node.is_stopping)
+        admin_refresh_health(node->node.admin);
 }
 
 int

@@ -58,6 +58,14 @@ on_map(void *owner, struct partition_shard *shard)
     here->partitions = shard;
 }
 
+void
+node_record_request(void *node, bool is_write, uint64_t began_ns, int rc)
+{
+    struct skein_node *user = node;
+    if (user->shards)
+        node_latency_record(&user->shards[skein_shard_index()].latency, is_write, began_ns, rc);
+}
+
 /* ---- opening ---- */
 
 static int
@@ -95,9 +103,11 @@ open_replicas(struct skein_node *user, char out_why[512])
     rc = node_replicas_open_partitions(&user->replicas, &settings->partitions,
                                        user->machine.can_partition ? &hooks : &without_drop, user,
                                        out_why);
-    if (rc == 0)
-        partition_api_attach(user->machine.partitions, user->replicas.root, user->replicas.host);
-    return rc;
+    if (rc < 0)
+        return rc;
+    partition_api_attach(user->machine.partitions, user->replicas.root, user->replicas.host);
+    partition_api_observe(user->machine.partitions, node_record_request, user);
+    return 0;
 }
 
 static int
@@ -126,11 +136,25 @@ start_port(struct skein_node *user, char out_why[512])
     return 0;
 }
 
+static int64_t
+close_latency(void *latency)
+{
+    node_latency_deinit(latency);
+    return 0;
+}
+
 static int
 stop_replicas(void *node, uint64_t deadline_ns)
 {
     struct skein_node *user = user_of(node);
+    node_departure_stop(&user->departure);
+    node_credentials_deinit(&user->credentials);
     node_replicas_stop(&user->replicas, deadline_ns);
+    for (unsigned i = 0; user->shards && i < skein_shard_count(); i++) {
+        struct node_latency *latency = &user->shards[i].latency;
+        if (latency->reads.durations || latency->writes.durations)
+            partition_on_shard(i, close_latency, latency);
+    }
     mem_free(user->shards);
     user->shards = NULL;
     return 0;
@@ -141,7 +165,10 @@ open_service(struct node *node, char out_why[512])
 {
     struct skein_node *user = user_of(node);
     struct replica_options *replica = &node->settings->replica;
+    const char *password_file = node->settings->admin.password_file;
     int rc = check_directory(node, out_why);
+    if (rc == 0 && password_file)
+        rc = node_credentials_use_passwords(&user->credentials, password_file, out_why);
     if (rc < 0) {
         replica->link->ops->stop(replica->link);
         return rc;
@@ -191,10 +218,15 @@ static int
 manage(struct node *node, struct skein_admin_options *options, char out_why[512])
 {
     struct skein_node *user = user_of(node);
+    if (user->credentials.password_file)
+        options->anonymous_role = SKEIN_ROLE_NONE;
     if (user->options.manage)
         user->options.manage(user->options.arg, options);
-    return node_replicas_manage(&user->replicas, options, save_partitions, user, &node->admin,
-                                out_why);
+    int rc = node_replicas_manage(&user->replicas, options, save_partitions, user, &node->admin,
+                                  out_why);
+    if (rc == 0 && node->admin)
+        node_credentials_attach(&user->credentials, node->admin);
+    return rc;
 }
 
 static void
@@ -217,6 +249,7 @@ static int
 stop_port(void *node, uint64_t deadline_ns)
 {
     const struct skein_node_options *options = &user_of(node)->options;
+    node_departure_stop(&user_of(node)->departure);
     if (options->stop)
         options->stop(options->arg, deadline_ns);
     return 0;

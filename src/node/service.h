@@ -6,12 +6,16 @@
 
 #include "core/owner.h"
 #include "node/backup.h"
+#include "node/credentials.h"
+#include "node/departure.h"
+#include "node/latency.h"
 #include "node/machine.h"
 #include "node/node.h"
 
-/* What a service keeps on each shard, once that has a partition map. */
+/* What a service keeps on each shard. */
 struct node_shard {
-    struct partition_shard *partitions;
+    struct node_latency latency;
+    struct partition_shard *partitions; /* NULL until the shard has a partition map */
     struct transfer_sources sources;
 };
 
@@ -25,6 +29,8 @@ struct skein_node {
     struct node_machine machine;
     struct node_replicas replicas;
     struct node_shard *shards;
+    struct node_credentials credentials;
+    struct node_departure departure;
     _Atomic uint64_t timeout_ns; /* written on shard 0, and read on all */
     struct skein_shard *shard;   /* shard 0, from the start of the service on */
     struct owner_hold hold;
@@ -36,6 +42,8 @@ struct skein_node {
 
 /* node_service_init - set up `service` and `machine`, once `options` and the settings are there. */
 void node_service_init(struct skein_node *user, const struct skein_machine_extras *extras);
+/* node_record_request - count a request in the metrics of the calling shard. */
+void node_record_request(void *node, bool is_write, uint64_t began_ns, int rc);
 /* node_command_deadline - @deadline_ns, or the end of --command-timeout-ms if that comes first. */
 uint64_t node_command_deadline(struct skein_node *node, uint64_t deadline_ns);
 

@@ -326,6 +326,13 @@ static const struct skein_option table_rows[] = {
      parse_store, FIELD(is_table_on_disk)},
 };
 
+static const struct skein_option password_rows[] = {
+    {"http-password-file", "FILE", NULL,
+     "Refuse requests to --http that have no credentials. Each line of this file is a password of "
+     "the admin \"default\". Changes apply without a restart.",
+     skein_option_text, FIELD(admin.password_file), .max = 4096, .yields = true},
+};
+
 static const struct skein_option partition_rows[] = {
     {"partitions", "N", "0",
      "Split the keys into at least this many partitions, which spread over the shards and nodes.",
@@ -384,7 +391,8 @@ static const struct skein_option process_rows[] = {
 };
 
 _Static_assert(BASE_COUNT_OF(common_rows) + BASE_COUNT_OF(partition_rows) +
-                       BASE_COUNT_OF(process_rows) <=
+                       BASE_COUNT_OF(process_rows) + BASE_COUNT_OF(table_rows) +
+                       BASE_COUNT_OF(password_rows) <=
                    NODE_ROW_COUNT_MAX,
                "callers reserve this many");
 
@@ -432,6 +440,8 @@ node_schema(struct skein_option *out_rows, unsigned sets, const struct skein_opt
         count += add_rows(out_rows + count, partition_rows, BASE_COUNT_OF(partition_rows), 0);
     if (sets & NODE_ROWS_TABLE)
         count += add_rows(out_rows + count, table_rows, BASE_COUNT_OF(table_rows), 0);
+    if (sets & NODE_ROWS_PASSWORD)
+        count += add_rows(out_rows + count, password_rows, BASE_COUNT_OF(password_rows), 0);
     if (sets & NODE_ROWS_PROCESS)
         count += add_rows(out_rows + count, process_rows, BASE_COUNT_OF(process_rows), 0);
     count += add_rows(out_rows + count, own_rows, own_count, own_offset);

@@ -26,6 +26,7 @@ struct node_admin {
     bool has_http;
     struct skein_addr http;
     const char *tls_certificate_file, *tls_key_file, *backup_dir;
+    const char *password_file; /* NODE_ROWS_PASSWORD */
     struct admin_verification verification;
 };
 
@@ -56,7 +57,12 @@ struct node_settings {
 };
 
 /* The rows that only some nodes have. */
-enum { NODE_ROWS_PARTITIONS = 1, NODE_ROWS_PROCESS = 2, NODE_ROWS_TABLE = 4 };
+enum {
+    NODE_ROWS_PARTITIONS = 1,
+    NODE_ROWS_PROCESS = 2,
+    NODE_ROWS_TABLE = 4,
+    NODE_ROWS_PASSWORD = 8
+};
 #define NODE_ROW_COUNT_MAX 80
 
 /*

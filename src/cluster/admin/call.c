@@ -174,6 +174,15 @@ identify_token(struct access_view view, struct admin_caller *caller)
     return 0;
 }
 
+static bool
+has_service_password(const struct skein_admin *admin, const struct admin_caller *caller)
+{
+    const struct admin_service *service = &admin->insight.service;
+    return service->is_password &&
+           (!caller->user[0] || strcmp(caller->user, ACCESS_DEFAULT_USER) == 0) &&
+           service->is_password(service->arg, caller->secret);
+}
+
 /* Sets the caller's name and role. Returns as access_token_check. */
 static int
 identify(struct skein_admin *admin, struct admin_caller *caller)
@@ -190,7 +199,9 @@ identify(struct skein_admin *admin, struct admin_caller *caller)
         caller->role = root_access_key_role(admin->root, &caller->key);
         return root_access_view(admin->root).registry ? 0 : -SKEIN_EAGAIN;
     case ADMIN_BY_PASSWORD:
-        if (options->check_password)
+        if (has_service_password(admin, caller))
+            caller->role = SKEIN_ROLE_ADMIN;
+        else if (options->check_password)
             caller->role = options->check_password(options->arg, caller->user, caller->secret);
         /* A refused name is not recorded, because people type passwords in its place. */
         snprintf(caller->name, sizeof(caller->name), "user:%s", caller->role ? caller->user : "?");

@@ -73,16 +73,27 @@ look_at_token(void *arg, struct bytes value)
             token.expiry_s - survey->now_s);
 }
 
+static void
+add_trouble(json_t *troubles, const char *text)
+{
+    if (text[0])
+        json_array_append_new(troubles, admin_json_format("%s", text));
+}
+
 void
 admin_judge_credentials(struct skein_admin *admin, json_t *troubles)
 {
     struct admin_credentials *credentials = &admin->credentials;
     struct store_table *registry = root_access_view(admin->root).registry;
     struct survey survey = {credentials, skein_wall_ns() / ADMIN_SECOND_NS, credentials->looked_s};
-    if (credentials->tls.failure[0])
-        json_array_append_new(troubles, admin_json_format("%s", credentials->tls.failure));
-    if (credentials->tls.warning[0])
-        json_array_append_new(troubles, admin_json_format("%s", credentials->tls.warning));
+    const struct admin_service *service = &admin->insight.service;
+    add_trouble(troubles, credentials->tls.failure);
+    add_trouble(troubles, credentials->tls.warning);
+    if (service->client_tls) {
+        add_trouble(troubles, service->client_tls->failure);
+        add_trouble(troubles, service->client_tls->warning);
+        add_trouble(troubles, service->password_failure);
+    }
     if (!registry)
         return;
     credentials->token_expiry_s = 0;

@@ -16,6 +16,12 @@ admin_use_store(struct skein_admin *admin, const struct admin_store *store)
 }
 
 void
+admin_use_service(struct skein_admin *admin, struct admin_service service)
+{
+    admin->insight.service = service;
+}
+
+void
 admin_use_standbys(struct skein_admin *admin, admin_standbys_fn *list, void *arg)
 {
     admin->insight.list_standbys = list;

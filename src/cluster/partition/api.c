@@ -16,6 +16,7 @@
 #include "replica/session/sessions.h"
 #include "skein/call.h"
 #include "skein/file.h"
+#include "skein/timer.h"
 
 enum command_kind {
     COMMAND_USER,
@@ -32,8 +33,10 @@ struct skein_partitions {
     struct replica *root;
     struct partition_host *host;
     struct detector detector;
-    int lock;     /* of the directory of a node without a root */
-    bool is_lent; /* by partition_api_create; its cluster may have no map */
+    int lock;                        /* of the directory of a node without a root */
+    bool is_lent;                    /* by partition_api_create; its cluster may have no map */
+    partition_api_observer *observe; /* may be NULL */
+    void *observer_arg;
 };
 
 static const struct skein_partitions_options *
@@ -441,6 +444,13 @@ is_misrouted(const struct skein_partitions *node, const struct skein_partition_r
                       skein_partition_slot(request->key, request->key_bytes);
 }
 
+void
+partition_api_observe(struct skein_partitions *node, partition_api_observer *observe, void *arg)
+{
+    node->observe = observe;
+    node->observer_arg = arg;
+}
+
 int
 partition_api_request(struct skein_partitions *node, const struct skein_partition_request *request,
                       struct bytes *out_reply, uint64_t deadline_ns)
@@ -456,8 +466,11 @@ partition_api_request(struct skein_partitions *node, const struct skein_partitio
                                 .sequence = request->sequence,
                                 .command =
                                     partition_api_wrap(request->command, request->command_bytes)};
+    uint64_t began_ns = skein_coarse_now_ns();
     int rc = partition_route(partition_host_shard(node->host),
                              bytes_borrow(request->key, request->key_bytes), &call, deadline_ns);
+    if (node->observe)
+        node->observe(node->observer_arg, request->write, began_ns, rc);
     if (rc < 0)
         bytes_unref(&call.reply);
     *out_reply = call.reply;

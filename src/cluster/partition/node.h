@@ -257,6 +257,10 @@ void partition_api_attach(struct skein_partitions *node, struct replica *root,
  */
 int partition_api_prune_offline(struct replica *replica,
                                 const struct skein_partition_range *keep) SKEIN_MUST_CHECK;
+/* partition_api_observe - call @observe after each request, on the shard that made it. */
+typedef void partition_api_observer(void *arg, bool is_write, uint64_t began_ns, int rc);
+void partition_api_observe(struct skein_partitions *node, partition_api_observer *observe,
+                           void *arg);
 /* partition_api_free - after those replicas have stopped. */
 void partition_api_free(struct skein_partitions *node);
 /* partition_api_is_lent - whether it is such a handle, whose cluster need not have a map. */

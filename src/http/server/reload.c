@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Picking up a renewed certificate. */
 #include "http/server/server.h"
-#include "net/tls/watch.h"
 
 static void
 reload_main(void *arg)
@@ -23,6 +22,8 @@ reload_main(void *arg)
 int
 http_start_reloading(struct skein_http_server *server)
 {
+    if (server->tls)
+        tls_expiry_metrics_add(&server->expiry, server->tls, server->options.name);
     if (!server->tls || server->options.tls_reload_ns == 0)
         return 0;
     return skein_spawn(&server->reloader.fiber, "http-reload", reload_main, server,

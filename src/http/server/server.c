@@ -273,6 +273,7 @@ skein_http_server_stop(struct skein_http_server *server, uint64_t deadline_ns)
     skein_scope_cancel(&server->reloader.fiber);
     skein_scope_join(&server->reloader.fiber);
     skein_shield(false);
+    tls_expiry_metrics_remove(&server->expiry);
     owner_hold_release(&server->hold);
     skein_tls_close(server->tls);
     mem_free((void *)server->fronts);

@@ -5,6 +5,7 @@
 #include "core/owner.h"
 #include "http/exchange.h"
 #include "http/front/front.h"
+#include "net/tls/watch.h"
 #include "skein/listener.h"
 #include "skein/sync.h"
 
@@ -28,6 +29,7 @@ struct skein_http_server {
     struct skein_acceptor acceptor;
     struct skein_scope accepting;
     struct http_reloader reloader;
+    struct tls_expiry_metrics expiry;
 };
 
 /* ---- server.c ---- */

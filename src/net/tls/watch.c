@@ -7,6 +7,7 @@
 
 #include "obs/log.h"
 #include "skein/error.h"
+#include "skein/metrics.h"
 #include "skein/shard.h"
 
 #define HOUR_S UINT64_C(3600)
@@ -69,15 +70,21 @@ judge(struct tls_watch *watch, enum tls_part part, struct tls_period period, uin
                 watch->port, parts[part].name, when);
 }
 
+static uint64_t
+chain_expiry_s(const struct tls_period periods[TLS_PART_COUNT])
+{
+    uint64_t leaf_s = periods[TLS_PART_CERTIFICATE].end_s;
+    uint64_t issuer_s = periods[TLS_PART_INTERMEDIATE].end_s;
+    return issuer_s && issuer_s < leaf_s ? issuer_s : leaf_s;
+}
+
 static void
 look(struct tls_watch *watch)
 {
     struct tls_period periods[TLS_PART_COUNT];
     uint64_t now_s = skein_wall_ns() / 1000000000;
     tls_periods_read(watch->tls, now_s, periods);
-    uint64_t leaf_s = periods[TLS_PART_CERTIFICATE].end_s;
-    uint64_t issuer_s = periods[TLS_PART_INTERMEDIATE].end_s;
-    watch->certificate_expiry_s = issuer_s && issuer_s < leaf_s ? issuer_s : leaf_s;
+    watch->certificate_expiry_s = chain_expiry_s(periods);
     watch->authority_expiry_s = periods[TLS_PART_AUTHORITY].end_s;
     watch->crl_expiry_s = periods[TLS_PART_CRL].end_s;
     watch->warning[0] = '\0';
@@ -113,4 +120,61 @@ tls_watch_turn(struct tls_watch *watch)
         obs_log(OBS_INFO, watch->module, "certificates reloaded", "port=%s", watch->port);
     look(watch);
     return is_new;
+}
+
+/* ---- metrics ---- */
+
+static int64_t
+read_expiry(const struct tls_expiry_metrics *metrics, enum tls_part part)
+{
+    struct tls_period periods[TLS_PART_COUNT];
+    tls_periods_read(metrics->tls, skein_wall_ns() / 1000000000, periods);
+    return (int64_t)(part == TLS_PART_CERTIFICATE ? chain_expiry_s(periods) : periods[part].end_s);
+}
+
+static int64_t
+read_certificate(const void *metrics)
+{
+    return read_expiry(metrics, TLS_PART_CERTIFICATE);
+}
+
+static int64_t
+read_authority(const void *metrics)
+{
+    return read_expiry(metrics, TLS_PART_AUTHORITY);
+}
+
+static int64_t
+read_crl(const void *metrics)
+{
+    return read_expiry(metrics, TLS_PART_CRL);
+}
+
+void
+tls_expiry_metrics_add(struct tls_expiry_metrics *metrics, struct skein_tls *tls, const char *port)
+{
+    /* A port may be registered twice, by its server and by its node, and times must not add up. */
+    static const struct skein_metric rows[] = {
+        {"skein_tls_certificate_expiry_seconds",
+         "When the certificate or an intermediate expires, since 1970.", SKEIN_GAUGE,
+         .merge = SKEIN_MERGE_MAX, .read = read_certificate},
+        {"skein_tls_authority_expiry_seconds",
+         "When the first valid authority of client certificates expires, since 1970.", SKEIN_GAUGE,
+         .merge = SKEIN_MERGE_MAX, .read = read_authority},
+        {"skein_tls_crl_expiry_seconds", "When the first revocation list is overdue, since 1970.",
+         SKEIN_GAUGE, .merge = SKEIN_MERGE_MAX, .read = read_crl},
+    };
+    const struct skein_label label = {"port", port};
+    metrics->tls = tls;
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
+        if (rows[i].read(metrics) > 0) /* a full registry counts the refusal itself */
+            (void)!skein_metrics_add(skein_shard_metrics(), metrics, &rows[i], 1, &label, 1);
+}
+
+void
+tls_expiry_metrics_remove(struct tls_expiry_metrics *metrics)
+{
+    if (metrics->tls)
+        skein_metrics_remove(skein_shard_metrics(), metrics);
+    metrics->tls = NULL;
 }

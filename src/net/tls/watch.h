@@ -29,4 +29,14 @@ void tls_watch_init(struct tls_watch *watch, struct skein_tls *tls, const char *
 /* tls_watch_turn - Suspends. **Returns** whether a reload has failed for a new reason. */
 bool tls_watch_turn(struct tls_watch *watch);
 
+/* The gauges skein_tls_*_expiry_seconds of one port. They read the context at each scrape. */
+struct tls_expiry_metrics {
+    struct skein_tls *tls; /* borrowed; NULL: nothing is registered */
+};
+
+/* tls_expiry_metrics_add, tls_expiry_metrics_remove - both on the same shard. */
+void tls_expiry_metrics_add(struct tls_expiry_metrics *metrics, struct skein_tls *tls,
+                            const char *port);
+void tls_expiry_metrics_remove(struct tls_expiry_metrics *metrics);
+
 #endif

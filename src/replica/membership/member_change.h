@@ -63,6 +63,11 @@ struct replica_change_status {
 };
 void replica_change_status(const struct replica *replica, struct replica_change_status *out_status);
 
+/* replica_ask_before_removal - as the leader, postpone an unforced removal of a node that answers
+ * until @may_remove agrees. It is called on each tick, must not suspend, and may be NULL. */
+void replica_ask_before_removal(struct replica *replica,
+                                bool (*may_remove)(void *arg, uint32_t node), void *arg);
+
 /* replica_transfer - hand leadership to @node; 0: to the voter that is best up to date. Given up
  * after an election timeout. **Returns** 0: begun; -SKEIN_ENOTLEADER; -SKEIN_EINVALID with
  * @out_why. */

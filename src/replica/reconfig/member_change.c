@@ -406,6 +406,31 @@ hands_over(struct replica *replica, const struct raft_change *changes, uint32_t 
     return true;
 }
 
+void
+replica_ask_before_removal(struct replica *replica, bool (*may_remove)(void *arg, uint32_t node),
+                           void *arg)
+{
+    replica->host->may_remove = may_remove;
+    replica->host->removal_arg = arg;
+}
+
+/* Whether a node that @changes remove is still draining its clients. All of them are asked. */
+static bool
+waits_for_drain(struct replica *replica, const struct raft_change *changes, uint32_t count)
+{
+    const struct host *host = replica->host;
+    bool waits = false;
+    for (uint32_t i = 0; host->may_remove && !replica->change.force && i < count; i++) {
+        uint32_t node = replica_raft_node(changes[i].node);
+        if (changes[i].type != RAFT_CHANGE_REMOVE || node == host->options.node ||
+            !members_answers(replica, node) || host->may_remove(host->removal_arg, node))
+            continue;
+        note(&replica->change, "waits for node %u to drain its clients", node);
+        waits = true;
+    }
+    return waits;
+}
+
 /* Proposes all remaining changes in one entry, which is joint if several voters change. The first
  * of several Raft groups needs two entries: it demotes departing voters before it removes them. */
 static int
@@ -440,7 +465,7 @@ change_voters(struct replica *replica, uint64_t now_ns)
         sometimes("members.guard_objects_late");
         return -SKEIN_EREFUSED;
     }
-    if (hands_over(replica, changes, count))
+    if (hands_over(replica, changes, count) || waits_for_drain(replica, changes, count))
         return STAGE_WAITING;
     note(change, "changes %u of the members", count);
     return propose(replica, changes, count, &roster);

@@ -162,6 +162,10 @@ struct host {
     void (*on_service)(void *owner, uint32_t from, struct bytes message);
     void *side_owner, *service_owner;
 
+    /* replica_ask_before_removal */
+    bool (*may_remove)(void *arg, uint32_t node);
+    void *removal_arg;
+
     struct replica_status counters; /* only its counts of messages */
 };
 
