@@ -33,7 +33,8 @@ endif
 alias_target('installable', installable)
 
 systemd_dir = prefix / 'lib/systemd/system'
-foreach unit : ['skein@.service', 'skein-prepare@.service', 'skein-snapshot.service', 'skein-ship.service']
+units = ['skein@.service', 'skein-prepare@.service', 'skein-snapshot.service', 'skein-ship.service']
+foreach unit : units + (have_etcd ? ['skein-etcd@.service'] : [])
   configure_file(input: unit + '.in', output: unit,
     configuration: {'BINDIR': prefix / get_option('bindir'),
       'LIBEXECDIR': prefix / get_option('libexecdir')}, install_dir: systemd_dir)

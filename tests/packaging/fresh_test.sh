@@ -38,7 +38,7 @@ for prefix in "$dir/installed" "$dir/packaged/usr"; do
     for node in 1 2 3; do kill_node "$node"; done
     rm -rf data-?
     for file in bin/skein-etcd bin/protoc-gen-skein include/skein/core.h lib/systemd/system/skein@.service \
-        share/doc/skein/README.md; do
+        lib/systemd/system/skein-etcd@.service share/doc/skein/README.md; do
         [ -e "$prefix/$file" ] || fault "$prefix lacks $file"
     done
 done
