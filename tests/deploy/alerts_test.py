@@ -3,13 +3,14 @@
 """Goal: with real nodes and a real Prometheus, each alert fires for its fault and ends with it, none
 fires in a rolling restart, and every query of the dashboard returns data.
 
-    alerts_test.py SKEIN short|whole|FAULT...
+    alerts_test.py SKEIN short|whole|etcd|FAULT...
 
 The rules run twice, with only their durations changed. Faults use the "fast" copy, which waits two
 seconds. The rolling restart uses the "paced" copy, whose time passes ten times as quickly.
 """
 import contextlib
 import glob
+import http.client
 import json
 import os
 import pathlib
@@ -19,18 +20,20 @@ import shutil
 import signal
 import subprocess
 import sys
+import threading
 import time
 import urllib.parse
 
 import yaml
-from chart import CHART, TOP, run
+from chart import CHART, TOP, etcd_beside, run
 
 sys.path.insert(0, str(TOP / "tests/admin"))
 import harness  # noqa: E402
 from harness import Cluster, until  # noqa: E402
 
 harness.PATIENCE = 150  # a quiet cluster renews its verdict once a minute
-RULES = yaml.safe_load((CHART / "monitoring/alerts.yaml").read_text())["groups"][0]["rules"]
+GROUPS = {group["name"]: group["rules"] for group in yaml.safe_load((CHART / "monitoring/alerts.yaml").read_text())["groups"]}
+RULES = GROUPS["skein"]
 PROMETHEUS = 9  # it has the HTTP port of this node
 DISK_BYTES = 256 << 20
 UNSHARE = ["unshare", "--user", "--map-root-user", "--mount", "--net", "--pid", "--fork", "--kill-child",
@@ -44,7 +47,8 @@ def seconds(text):
 def hastened(name, wait, window):
     return {"name": name, "rules": [rule | {
         "expr": re.sub(r"\[(\w+)\]", lambda match: f"[{window(seconds(match[1]))}s]", rule["expr"]),
-        "for": f"{wait(seconds(rule.get('for', '0m')))}s", "labels": {"copy": name}} for rule in RULES]}
+        "for": f"{wait(seconds(rule.get('for', '0m')))}s", "labels": {"copy": name}}
+        for rule in RULES + GROUPS["skein-etcd"]]}
 
 
 class Drill(Cluster):
@@ -60,6 +64,9 @@ class Drill(Cluster):
         self.program = program
         self.start(node, *flags)
         self.await_ready(node)
+
+    def target(self, node):
+        return self.url(node)[7:]
 
     def ctl(self, *words):
         return self.run("cluster", *words, "--connect", self.url(1))
@@ -82,7 +89,7 @@ class Drill(Cluster):
         (self.dir / "config").write_text(json.dumps({
             "global": {"scrape_interval": "1s", "evaluation_interval": "1s"}, "rule_files": ["rules"],
             "scrape_configs": [{"job_name": "skein", "static_configs": [
-                {"targets": [self.url(node)[7:] for node in self.processes]}]}]}))
+                {"targets": [self.target(node) for node in self.processes]}]}]}))
         with open(self.dir / "prometheus.log", "w") as log, subprocess.Popen(
                 ["prometheus", "--config.file=config", "--storage.tsdb.path=tsdb",
                  f"--web.listen-address={self.url(PROMETHEUS)[7:]}"], cwd=self.dir, stderr=log) as process:
@@ -126,19 +133,24 @@ def first_backup(drill):
     drill.await_alerts("none", set().__eq__)
 
 
-def dashboard(drill):
-    board = json.loads((CHART / "monitoring/dashboard.json").read_text())
+def query_dashboard(drill, file):
+    board = json.loads((CHART / "monitoring" / file).read_text())
     queries = [target["expr"] for panel in board["panels"] for target in panel.get("targets", [])]
     queries += [re.fullmatch(r"label_values\((.*), \w+\)", variable["query"])[1]
                 for variable in board["templating"]["list"] if variable["type"] == "query"]
     for query in queries:
         query = query.replace("$job", "skein").replace("$namespace", "").replace("$__rate_interval", "1m")
         until(lambda query=query: any(one["value"][1] != "NaN" for one in drill.query(query)) or drill.work(), query)
+    print(f"{len(queries)} queries of the dashboard return data")
+    return queries
+
+
+def dashboard(drill):
+    queries = query_dashboard(drill, "dashboard.json")
     # An "or" would hide a misspelt name. The rest exist only with TLS or LMDB.
     manual = (TOP / "docs/store/metrics.md").read_text()
     for name in set(re.findall(r"(\w+)\{", " ".join(queries + [rule["expr"] for rule in RULES]))):
         assert drill.query(name) or (re.search("_tls_|_table_", name) and f"`{name}`" in manual), name
-    print(f"{len(queries)} queries of the dashboard return data")
 
 
 def rolling_restart(drill):
@@ -251,16 +263,18 @@ def wrong_clock(drill):
         drill.restart(3)
 
 
+def issue(drill, days):
+    run("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-days", str(days), "-subj", "/CN=skein",
+        "-keyout", "tls.key", "-out", "tls.crt", cwd=drill.dir)
+
+
 def expiring_certificate(drill):
-    def issue(days):
-        run("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-days", str(days), "-subj", "/CN=skein",
-            "-keyout", "tls.key", "-out", "tls.crt", cwd=drill.dir)
     with drill.fault("CertificateExpiring") as fires:
-        issue(3)
+        issue(drill, 3)
         drill.restart(3, f"--tls-listen=127.0.0.1:{drill.base + 50}", f"--tls-cert={drill.dir}/tls.crt",
                       f"--tls-key={drill.dir}/tls.key")
         fires()
-        issue(90)
+        issue(drill, 90)
 
 
 def pausing_leaders(drill):
@@ -340,6 +354,102 @@ def unfinished_upgrade(drill):
     print("fired and ended: MixedVersions")
 
 
+# ---- skein-etcd ----
+
+class EtcdDrill(Drill):
+    def server(self):
+        return [etcd_beside(self.skein)]
+
+    def target(self, node):
+        return f"127.0.0.1:{self.base + node}"
+
+    def call(self, path, **fields):
+        with contextlib.closing(http.client.HTTPConnection(self.target(1), timeout=60)) as connection:
+            connection.request("POST", f"/v3/{path}", json.dumps(fields))
+            return json.load(connection.getresponse())
+
+    def put(self, size=3):
+        return self.call("kv/put", key="a2V5", value="AAAA" * (size // 3))
+
+    def work(self):
+        self.put()
+        self.call("kv/range", key="a2V5")
+        self.call("kv/range")
+
+
+def etcd_dashboard(drill):
+    query_dashboard(drill, "dashboard-etcd.json")
+
+
+def full_quota(drill):
+    with drill.fault("EtcdQuotaFilling") as fires:
+        assert "header" in drill.put(90000)
+        drill.ctl("set", "quota-bytes", 100000)
+        fires()
+        with drill.fault("EtcdWritesRefused") as fires:
+            assert "space exceeded" in drill.put(200000)["message"]
+            fires()
+            drill.ctl("unset", "quota-bytes")
+
+
+def wrong_passwords(drill):
+    with drill.fault("EtcdLoginsFailing") as fires:
+        drill.call("auth/user/add", name="root", password="right")
+        drill.call("auth/user/grant", user="root", role="root")
+        drill.call("auth/enable")
+        fires(lambda: [drill.call("auth/authenticate", name="nobody") for _ in range(10)])
+
+
+def slow_writes(drill):
+    def write():
+        for node in (2, 3):
+            drill.processes[node].send_signal(signal.SIGSTOP)
+        timer = threading.Timer(0.4, lambda: [drill.processes[node].send_signal(signal.SIGCONT) for node in (2, 3)])
+        timer.start()
+        drill.put()
+        timer.join()
+    with drill.fault("EtcdWritesSlow") as fires:
+        fires(write)
+
+
+def lost_etcd_nodes(drill):
+    with drill.fault("NodeDown", "NoRedundancy", "Degraded") as fires:
+        drill.ctl("set", "command-timeout-ms", 500)
+        drill.stop(3)
+        fires()
+        with drill.fault("Unavailable", "EtcdCallsFailing") as fires:
+            drill.stop(2)
+            fires(drill.put)
+            for node in (2, 3):
+                drill.start(node)
+    drill.ctl("unset", "command-timeout-ms")
+
+
+def expiring_etcd_certificate(drill):
+    """Prometheus then has to use the management port."""
+    files = [f"--tls-cert={drill.dir}/tls.crt", f"--tls-key={drill.dir}/tls.key"]
+    issue(drill, 3)
+    single = EtcdDrill(drill.skein, 1, *files, keyed=False)
+    single.target = lambda node: single.url(node)[7:]
+    with single, single.watched():
+        single.await_alerts("CertificateExpiring", {"CertificateExpiring"}.issubset)
+        issue(drill, 90)
+        single.await_alerts("its end", {"CertificateExpiring"}.isdisjoint)
+    print("fired and ended: CertificateExpiring")
+
+
+def etcd(skein):
+    assert re.findall(r"^\| `(Skein\w+)`", (TOP / "docs/etcd.md").read_text(), re.M) == [
+        rule["alert"] for rule in GROUPS["skein-etcd"]]
+    with EtcdDrill(skein, 3, "--election-ticks=30") as drill:
+        with drill.watched():
+            for step in first_backup, etcd_dashboard, full_quota, slow_writes, lost_etcd_nodes, wrong_passwords:
+                step(drill)
+        expiring_etcd_certificate(drill)
+    assert {f"Skein{name}" for name in drill.fired} >= {rule["alert"] for rule in GROUPS["skein-etcd"]}
+    return 0
+
+
 SHORT = [first_backup, dashboard, rolling_restart, full_memory, lost_nodes]
 WHOLE = [*SHORT, old_backup, bad_clients, full_disk, failing_checkpoint, pausing_leaders, slow_disk, wrong_clock,
          expiring_certificate, crash_loop, corruption, damaged_value, isolated_learner, unfinished_upgrade]
@@ -357,6 +467,8 @@ def main(skein, *names):
     # The machine's own disk may be full or slow enough for an alert.
     run("mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "none", "/run")
     harness.tempfile.tempdir = "/run"
+    if names[0] == "etcd":
+        return etcd(pathlib.Path(skein).absolute())
     steps = {"short": SHORT, "whole": WHOLE}.get(names[0]) or [globals()[name] for name in names]
     with Drill(pathlib.Path(skein).absolute(), 3, "--shards=2", "--partitions=2") as drill, drill.watched():
         for step in steps:

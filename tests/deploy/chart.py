@@ -37,6 +37,12 @@ def conda(*packages):
     return pathlib.Path(done.stdout.strip())
 
 
+def etcd_beside(skein):
+    """skein-etcd, in a build or an installation."""
+    folder = pathlib.Path(skein).parent
+    return str(next(filter(pathlib.Path.exists, [folder / "etcd/skein-etcd", folder / "skein-etcd"])))
+
+
 def commands(heading, page=PAGE):
     """The first shell block below a heading of the manual's page."""
     return re.search(rf"^#+ {heading}\n.*?^```sh\n(.*?)^```", page.read_text(), re.M | re.S)[1]

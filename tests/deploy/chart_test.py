@@ -18,7 +18,7 @@ import sys
 import time
 
 import yaml
-from chart import CHART, EVERYTHING, HELM_4, TOP, commands, conda, run
+from chart import CHART, EVERYTHING, HELM_4, TOP, commands, conda, etcd_beside, run
 
 sys.path.insert(0, str(TOP / "tests/cluster"))
 import serve_test  # noqa: E402
@@ -48,6 +48,8 @@ def test_values():
             ({"backup": {"to": "a:b"}, "restore": {"from": "latest", "at": "14:03"}}, "restore.from: history"),
             ({"monitoring": {"rules": True}}, "need monitoring.enabled"),
             ({"config": {"tls-client-ca": "ca.crt"}}, "tls.clientSecret"),
+            ({"program": "skein-etcd"}, "let anybody in"), ({"program": "etcd"}, "program"),
+            ({"program": "skein-etcd", "partitions": {"count": 2}}, "no partitions"),
             ({"config": {"expect": 1}}, "config.expect"), ({"fullnameOverride": "a.b"}, "cannot name")]:
         try:
             refusal = f"accepted: {len(render(values))} objects"
@@ -97,7 +99,7 @@ class Release:
 
     def publish(self):
         pathlib.Path("hosts").write_text("10.9.0.1 kubernetes.default.test\n" + "".join(
-            f"{pod.ip} skein-{i}.skein-peers.test skein-peers.test {'skein.test' * (i not in self.terminating)}\n"
+            f"{pod.ip} skein-{i}.skein-peers.test skein-peers.test {'skein.test skein-management.test' * (i not in self.terminating)}\n"
             for i, pod in self.pods.items()))
         self.dns.send_signal(signal.SIGHUP)
 
@@ -111,11 +113,12 @@ class Release:
         pod = self.pods[i] = self.machines[i]
         self.terminating.discard(i)
         self.publish()
-        pod.program = [*self.env(self.container), "skein"]
+        pod.program = [*self.env(self.container), etcd_beside(skein) if "command" in self.container else "skein"]
         for init in self.spec.get("initContainers", []):
             first = shlex.join([*self.env(init), f"POD=skein-{i}", *init["command"]])
             pod.program = ["sh", "-c", f'{first} && exec "$@"', "sh", *pod.program]
-        pod.arguments = [*self.container["args"], *SMALL, "--shards=1"]
+        pod.arguments = [*(word.replace("$(POD)", f"skein-{i}") for word in self.container["args"]),
+                         *(["--segment-bytes=1M"] if "command" in self.container else SMALL), "--shards=1"]
         pod.start()
 
     def inside(self, i):
@@ -304,6 +307,44 @@ def test_history():
     shutil.rmtree(release.machines[0].dir / "skein-node")
     release.apply("install", restore={"from": "history", "at": moment})
     assert [release.skein("get", f"key{i}") for i in range(8)] == list("01234567")
+
+
+def test_etcd():
+    values = {"program": "skein-etcd", "tls": {"existingSecret": "tls"}, "monitoring": {"enabled": True},
+              "backup": {"enabled": True, "to": f":local:{os.getcwd()}/bucket"}}
+    objects = render(values | {"monitoring": {"enabled": True, "rules": True, "dashboard": True}})
+    assert "SkeinEtcdQuotaFilling" in json.dumps(objects["PrometheusRule/skein"])
+    assert json.loads(objects["ConfigMap/skein-dashboard"]["data"]["skein-etcd.json"])["uid"] == "skein-etcd"
+    os.mkdir("bucket")
+    release = Release(**values)
+    curl = ["curl", "-sf", "--noproxy", "*", "--cacert", SECRETS / "ca.crt"]
+
+    def call(path, **fields):
+        return json.loads(run(*curl, "--cert", SECRETS / "client.crt", "--key", SECRETS / "client.key",
+                              "--retry", "20", "--retry-all-errors", "-d", json.dumps(fields), f"https://skein:2379/v3/{path}"))
+
+    def await_members(count):
+        wanted = [[f"https://skein-{i}.skein-peers.default.svc:2379"] for i in range(count)]
+        until("the member list", lambda: wanted == sorted(
+            member.get("clientURLs", []) for member in call("cluster/member/list")["members"]))
+
+    assert subprocess.run([*curl, "https://skein:2379/version"], check=False).returncode != 0
+    call("kv/put", key="a2V5")
+    await_members(3)
+    release.apply(replicas=4)
+    await_members(4)
+    release.apply(replicas=3)
+    await_members(3)
+    release.delete(2)
+    release.start(2)
+    release.await_ready()
+    assert release.job(release.objects["CronJob/skein-backup"]).wait(120) == 0
+    for i in range(3):
+        release.lose(i)
+        shutil.rmtree(release.machines[i].dir / "skein-node")
+    release.apply("install", restore={"from": "latest"})
+    assert call("kv/range", key="a2V5")["count"] == "1"
+    await_members(3)
 
 
 def test_regrowth():

@@ -26,6 +26,7 @@ from chart import HELM_4, TOP, conda, run
 KUBERNETES = [f"kubernetes-{part}=1.34.3" for part in ("server", "node", "client")]
 HOST, GUEST, NODE_PORT = "10.0.2.2", "10.0.2.15", 30001
 PATIENCE = 1800
+STORE_NODES = 1, 2, 3
 TOKEN = "only-for-this-namespace"
 CONTROLLERS = ("statefulset,job,cronjob,endpointslice,disruption,garbagecollector,serviceaccount,"
                "persistentvolume-binder,pvc-protection,pv-protection")
@@ -77,15 +78,34 @@ def use_here():
                       no_proxy="*", NO_PROXY="*")
 
 
-def start_control_plane():
+def start_store_node(program, node):
+    with open(f"store-{node}.log", "a") as log:
+        processes[f"store-{node}"] = subprocess.Popen(
+            [program, f"--node={node}", "--peers=" + ",".join(f"{n}=127.0.0.1:{2380 + 10 * n}" for n in STORE_NODES),
+             f"--data=store-{node}", f"--listen=127.0.0.1:{2379 + 10 * node}", "--preset=production"], stderr=log)
+    until(f"node {node} of the store", lambda: len(processes) < len(STORE_NODES) or ask_store(node, "readyz"))
+
+
+def ask_store(node, path):
+    with urllib.request.urlopen(f"http://127.0.0.1:{2379 + 10 * node}/{path}") as response:
+        return response.read().decode()
+
+
+def start_control_plane(skein_etcd=None):
+    """Kubernetes keeps its objects in etcd, or in three nodes of that program."""
     use_here()
     run("ip", "link", "set", "lo", "up")
     run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=api", "-keyout", "api.key",
         "-out", "api.crt", "-addext", f"subjectAltName=IP:127.0.0.1,IP:{HOST}")
     pathlib.Path("tokens").write_text(f"{TOKEN},admin,admin,system:masters\n")
     write_kubeconfig("kubeconfig", "127.0.0.1")
-    start("etcd", "--data-dir=etcd", "--heartbeat-interval=500", "--election-timeout=2500")
-    start("kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--bind-address=127.0.0.1",
+    if skein_etcd:
+        for node in STORE_NODES:
+            start_store_node(skein_etcd, node)
+    else:
+        start("etcd", "--data-dir=etcd", "--heartbeat-interval=500", "--election-timeout=2500")
+    servers = ",".join(f"http://127.0.0.1:{2379 + 10 * node}" for node in (STORE_NODES if skein_etcd else [0]))
+    start("kube-apiserver", f"--etcd-servers={servers}", "--bind-address=127.0.0.1",
           f"--advertise-address={HOST}", "--tls-cert-file=api.crt", "--tls-private-key-file=api.key",
           "--token-auth-file=tokens", "--service-account-key-file=api.key", "--service-account-issuer=test",
           "--service-account-signing-key-file=api.key", "--service-cluster-ip-range=10.96.0.0/24",

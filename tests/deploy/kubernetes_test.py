@@ -6,6 +6,9 @@ without losing an acknowledged write.
     kubernetes_test.py api                 only the control plane
     kubernetes_test.py pods [IMAGE.tar]    also a kubelet under QEMU; it needs root, and by default
                                            builds the package and the image
+
+With the path of skein-etcd in SKEIN_ETCD, that is Kubernetes' own store. The test then only kills its
+nodes in turn, and pods must go on being scheduled.
 """
 import base64
 import contextlib
@@ -33,6 +36,7 @@ SLOW = {"tick-ms": 500, "shards": 1, "log-level": "info,stall=off", "segment-byt
 SMALL = {"requests": {"cpu": "150m", "memory": "128Mi"}, "limits": {"memory": "1Gi"}}
 BASE = {"image": {"repository": "localhost/skein"}, "antiAffinity": "preferred", "config": SLOW, "resources": SMALL}
 TLS = {"tls": {"existingSecret": "skein-tls"}}
+STORE = os.environ.get("SKEIN_ETCD")
 VALUES, WRITES = pathlib.Path("values.yaml"), pathlib.Path("acknowledged")
 
 
@@ -262,17 +266,50 @@ def from_the_manifest():
     assert all("lifecycle" in pod["spec"]["containers"][0] for pod in pods().values())
 
 
+# ---- with skein-etcd as the store ----
+
+def run_pod(name, has_kubelet):
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": {
+        "automountServiceAccountToken": False,
+        "securityContext": {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}},
+        "containers": [{"name": "pause", "image": "localhost/pause:1", "securityContext": {
+            "allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}}]}}
+    # A write that was on its way to the killed node fails, as with etcd.
+    until(f"{name} is stored", lambda: not subprocess.run(
+        ["kubectl", "apply", "--validate=false", "-f-"], input=json.dumps(pod), text=True, check=False).returncode)
+    until(f"{name} is scheduled", lambda: get(f"api/v1/namespaces/default/pods/{name}")["spec"].get("nodeName"))
+    if has_kubelet:
+        until(f"{name} runs", lambda: get(f"api/v1/namespaces/default/pods/{name}")["status"]["phase"] == "Running")
+
+
+def killed_store():
+    has_kubelet = bool(get("api/v1/nodes")["items"])
+    if not has_kubelet:
+        apply({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "guest"},
+               "status": {"capacity": {"cpu": "1", "memory": "1Gi", "pods": "10"}}})
+    leaders = 0
+    for node in control_plane.STORE_NODES:
+        leaders += "\netcd_server_is_leader 1" in control_plane.ask_store(node, "metrics")
+        process = control_plane.processes.pop(f"store-{node}")
+        process.kill()
+        process.wait()
+        run_pod(f"without-{node}", has_kubelet)
+        control_plane.start_store_node(STORE, node)
+    assert leaders > 0
+    assert len(get("api/v1/namespaces/default/pods")["items"]) == len(control_plane.STORE_NODES)
+
+
 STEPS = {"api": [every_object, both_helms, adoption],
          "pods": [install, restart_with_a_pod_down, scale, backup_and_restore, from_the_manifest]}
 
 
 def inside(scenario, image=None):
     try:
-        control_plane.start_control_plane()
+        control_plane.start_control_plane(STORE)
         if image:
             shell(commands("TLS"))  # first, because the guest's clock falls behind
             control_plane.start_machine(image)
-        for step in STEPS[scenario]:
+        for step in [killed_store] if STORE else STEPS[scenario]:
             step()
             print(f"ok: {step.__name__}", flush=True)
     except Exception:
@@ -285,9 +322,9 @@ def outside(scenario, image=None):
     """Does all that needs the network, and then enters the namespaces."""
     unshare = ["unshare", *["--map-root-user"] * (os.getuid() != 0), "--net", "--pid", "--fork", "--kill-child",
                "--mount-proc"]
-    if not shutil.which("etcd") or subprocess.run([*unshare, "true"], check=False).returncode:
+    if not (STORE or shutil.which("etcd")) or subprocess.run([*unshare, "true"], check=False).returncode:
         return 77
-    for packages in ([HELM_3], [HELM_4], control_plane.KUBERNETES):
+    for packages in [[HELM_3]] * (not STORE) + [[HELM_4], control_plane.KUBERNETES]:
         conda(*packages)
     if scenario == "pods" and (status := subprocess.run([TOP / "tests/deploy/machine.sh"], check=False).returncode):
         return status

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 apiVersion: v2
 name: skein
-description: A replicated, linearizable, Redis-compatible store
+description: A replicated, linearizable, Redis-compatible store, or skein-etcd
 version: 0.5.0
 appVersion: 0.5.0
 kubeVersion: ">=1.27.0-0"

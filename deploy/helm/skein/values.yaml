@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 # docs/store/kubernetes.md shows how to use these values.
 
+# skein is the Redis-compatible store, and skein-etcd serves etcd's API. A release keeps its choice.
+program: skein
+
 image:
   # Required: where you have pushed the image. No public registry has it.
   repository: ""
@@ -21,9 +24,9 @@ partitions:
   count: 0
   copies: 3
 
-# Options of skein serve, without the dashes. A change restarts the pods one at a time.
+# Options of skein serve or skein-etcd, without the dashes. A change restarts the pods one at a time.
 config:
-  redis-mode: standalone
+  redis-mode: standalone # skein-etcd ignores it
   replace-after-ms: 5m
 
 auth:
@@ -35,6 +38,7 @@ auth:
 
 tls:
   # A Secret with tls.crt and tls.key. With it, the client port and the HTTP port speak only TLS.
+  # skein-etcd then takes only clients with a certificate from the authority below.
   existingSecret: ""
   # The Secret's key with the authority; "" if a public authority has signed the certificate.
   caKey: ca.crt
@@ -45,7 +49,7 @@ tls:
 
 service:
   type: ClusterIP
-  port: 7001
+  port: 0 # by default 7001, or 2379 for skein-etcd
   annotations: {}
 # Whether the pods' addresses are IPv6.
 ipv6: false

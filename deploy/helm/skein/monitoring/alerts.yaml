@@ -295,6 +295,7 @@ groups:
       - alert: SkeinCertificateExpiring
         expr: |-
           skein_kv_tls_certificate_expiry_seconds{job=~"skein.*"} - time() < 7 * 86400
+          or min without (port) (skein_tls_certificate_expiry_seconds{job=~"skein.*"}) - time() < 7 * 86400
           or skein_admin_tls_certificate_expiry_seconds{job=~"skein.*"} - time() < 7 * 86400
         for: 5m
         labels: {severity: warning}
@@ -325,3 +326,72 @@ groups:
           description: >-
             An application has an outdated password or token, or somebody is guessing. `ACL LOG` on
             this node shows the users and addresses. Correct the application, or block the address.
+
+  # The rules above hold for skein-etcd too, except those on skein_kv_ series. These take their place.
+  - name: skein-etcd
+    rules:
+      - alert: SkeinEtcdWritesRefused
+        expr: |-
+          max by (namespace, job) (skein_etcd_alarm{job=~"skein.*"}) > 0
+          or sum by (namespace, job) (increase(skein_etcd_no_space_total{job=~"skein.*"}[1m])) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} refuses writes"
+          description: >-
+            `etcdctl alarm list` names the alarm. For NOSPACE, delete keys or run `skein cluster set
+            quota-bytes SIZE`, and writes resume by themselves. An alarm that an operator has raised
+            ends with `etcdctl alarm disarm`. Without an alarm, the keys have reached their share of
+            a node's memory limit, so raise that.
+
+      - alert: SkeinEtcdCallsFailing
+        expr: |-
+          sum without (grpc_code, grpc_method, grpc_service) (rate(grpc_server_handled_total{
+            job=~"skein.*", grpc_type="unary", grpc_code=~"Unavailable|DeadlineExceeded|DataLoss"}[2m]))
+          / sum without (grpc_code, grpc_method, grpc_service) (rate(grpc_server_handled_total{
+            job=~"skein.*", grpc_type="unary"}[2m])) > 0.05
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Over 5 % of the calls to {{ $labels.instance }} fail"
+          description: >-
+            Clients get Unavailable, or run out of time. If only this node is affected, it is
+            probably cut off from the others, so check its network. If all are, `skein status` names
+            the cause, such as a lost majority or an unfinished import.
+
+      - alert: SkeinEtcdQuotaFilling
+        expr: |-
+          max by (namespace, job) (skein_etcd_live_bytes{job=~"skein.*"}
+            / (skein_etcd_quota_bytes{job=~"skein.*"} > 0)) > 0.85
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The keys of {{ $labels.job }} take over 85 % of the quota"
+          description: >-
+            At the quota, writes that add bytes are refused. History does not count, so compacting
+            does not help. Delete keys, or run `skein cluster set quota-bytes SIZE` if the nodes
+            have the memory.
+
+      - alert: SkeinEtcdWritesSlow
+        expr: |-
+          histogram_quantile(0.99, rate(skein_node_request_seconds_bucket{
+            job=~"skein.*", kind="write"}[5m])) > 0.25
+          and on (namespace, job, instance) skein_etcd_revision{job=~"skein.*"}
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "One write in a hundred on {{ $labels.instance }} takes over 250 ms"
+          description: >-
+            Kubernetes' controllers lose their leases when writes take seconds. The dashboard shows
+            whether the disks are slow or a node stalls. Otherwise check the round trip between the
+            nodes.
+
+      - alert: SkeinEtcdLoginsFailing
+        expr: increase(skein_etcd_auth_failures_total{job=~"skein.*"}[5m]) > 20
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Logins to {{ $labels.instance }} keep failing"
+          description: >-
+            An application has an outdated password, or somebody is guessing. After an import, each
+            user needs its password again: `etcdctl user passwd`.

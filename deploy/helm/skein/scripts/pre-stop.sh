@@ -20,7 +20,7 @@ while ((misses < 5)); do
         misses=0
         # This node may be the one that is cut off.
         skein cluster can-stop "$node" --reserve --timeout-ms 10s \
-            --connect "$SERVICE:$SERVICE_PORT" && exit 0
+            --connect "$SERVICE_CONNECT" && exit 0
     else
         misses=$((misses + 1))
     fi

@@ -35,6 +35,22 @@ labels:
 
 {{- define "skein.scheme" }}http{{ if .Values.tls.existingSecret }}s{{ end }}{{ end }}
 
+{{- define "skein.isEtcd" }}{{ if eq .Values.program "skein-etcd" }}true{{ end }}{{ end }}
+
+{{- define "skein.clientPort" }}{{ if include "skein.isEtcd" . }}2379{{ else }}7001{{ end }}{{ end }}
+
+{{- define "skein.servicePort" }}{{ .Values.service.port | default (include "skein.clientPort" .) }}{{ end }}
+
+{{/* Where the tools reach the cluster. The client port of skein-etcd is not for them. */}}
+{{- define "skein.connect" -}}
+{{- $name := include "skein.name" . -}}
+{{- if include "skein.isEtcd" . -}}
+{{ include "skein.scheme" . }}://{{ $name }}-management:7201
+{{- else -}}
+{{ $name }}:{{ include "skein.servicePort" . }}
+{{- end -}}
+{{- end }}
+
 {{/* ---- what all pods share ---- */}}
 
 {{- define "skein.pod" -}}
@@ -73,7 +89,11 @@ command:
 
 {{- define "skein.env" -}}
 - {name: SERVICE, value: {{ include "skein.name" . | quote }}}
-- {name: SERVICE_PORT, value: {{ .Values.service.port | quote }}}
+- {name: SERVICE_PORT, value: {{ include "skein.servicePort" . | quote }}}
+- {name: SERVICE_CONNECT, value: {{ include "skein.connect" . | quote }}}
+{{- if include "skein.isEtcd" . }}
+- {name: SKEIN_PROGRAM, value: skein-etcd}
+{{- end }}
 - {name: TMPDIR, value: /tmp}
 - {name: SKEIN_PASSWORD_FILE, value: /run/secrets/skein/password}
 {{- if .Values.tls.existingSecret }}

@@ -23,7 +23,7 @@ spec:
               {{- include "skein.container" . | nindent 14 }}
               command: [skein-backup]
               {{- include "skein.backupEnv" . | nindent 14 }}
-                - {name: SKEIN_CONNECT, value: "{{ include "skein.name" . }}:{{ .Values.service.port }}"}
+                - {name: SKEIN_CONNECT, value: {{ include "skein.connect" . | quote }}}
                 - {name: BACKUP_RECIPIENTS, value: {{ join " " $backup.recipients | quote }}}
                 - {name: BACKUP_MAX_AGE_HOURS, value: {{ int $backup.maxAgeHours | quote }}}
                 - {name: KEEP_DAYS, value: {{ int $backup.keepDays | quote }}}

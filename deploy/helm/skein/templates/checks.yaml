@@ -4,7 +4,21 @@
 {{- if not (regexMatch "^[a-z]([-a-z0-9]*[a-z0-9])?$" $name) }}
 {{- fail (printf "%q cannot name a Service; set fullnameOverride to a letter followed by letters, digits and dashes" $name) }}
 {{- end }}
+{{- $isEtcd := include "skein.isEtcd" . }}
+{{- with (lookup "apps/v1" "StatefulSet" .Release.Namespace $name).spec }}
+{{- if ne (has "skein-etcd" ((first .template.spec.containers).command | default list)) (not (empty $isEtcd)) }}
+{{- fail "program: this release runs the other program, whose data its volumes hold; install another release" }}
+{{- end }}
+{{- end }}
 {{- with .Values }}
+{{- if $isEtcd }}
+{{- if or .partitions.count .auth.usersSecret }}
+{{- fail "skein-etcd has no partitions and no auth.usersSecret; add its users with etcdctl" }}
+{{- end }}
+{{- if not (or (and .tls.existingSecret .tls.caKey) (get .config "allow-unauthenticated")) }}
+{{- fail "skein-etcd would let anybody in: set tls.existingSecret, whose authority then signs the clients' certificates, or config.allow-unauthenticated" }}
+{{- end }}
+{{- end }}
 {{- if not .image.repository }}
 {{- fail "image.repository is missing: push Skein's image to your registry, and name it there" }}
 {{- end }}
@@ -26,7 +40,7 @@
 {{- if and (or .monitoring.serviceMonitor .monitoring.rules) (not .monitoring.enabled) }}
 {{- fail "monitoring.serviceMonitor and monitoring.rules need monitoring.enabled" }}
 {{- end }}
-{{- if and (get .config "tls-client-ca") (not (and .tls.existingSecret .tls.clientSecret)) }}
+{{- if and (not $isEtcd) (get .config "tls-client-ca") (not (and .tls.existingSecret .tls.clientSecret)) }}
 {{- fail "config.tls-client-ca needs tls.existingSecret, and tls.clientSecret for the chart's own commands" }}
 {{- end }}
 {{- range $option, $_ := .config }}

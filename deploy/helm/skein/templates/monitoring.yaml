@@ -23,8 +23,12 @@ spec:
 {{- $own := printf "namespace=%q, job=%q" .Release.Namespace (include "skein.name" .) }}
 {{- $file := .Files.Get "monitoring/alerts.yaml" | replace `job=~"skein.*"` $own | fromYaml }}
 {{- $rules := list }}
-{{- range (first $file.groups).rules }}
+{{- range $file.groups }}
+{{- if has .name (list "skein" $.Values.program) }}
+{{- range .rules }}
 {{- if not (has .alert $monitoring.disabledAlerts) }}{{ $rules = append $rules . }}{{ end }}
+{{- end }}
+{{- end }}
 {{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
@@ -45,5 +49,5 @@ metadata:
   {{- include "skein.metadata" (list . "-dashboard") | nindent 2 }}
     {{- merge dict $monitoring.labels (dict "grafana_dashboard" "1") | toYaml | nindent 4 }}
 data:
-  skein.json: {{ .Files.Get "monitoring/dashboard.json" | quote }}
+  {{ .Values.program }}.json: {{ .Files.Get (print "monitoring/dashboard" (trimPrefix "skein" .Values.program) ".json") | quote }}
 {{- end }}

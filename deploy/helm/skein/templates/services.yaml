@@ -10,7 +10,19 @@ spec:
   type: {{ .Values.service.type }}
   selector: {{- include "skein.selector" . | nindent 4 }}
   ports:
-    - {name: client, port: {{ .Values.service.port }}, targetPort: client}
+    - {name: client, port: {{ include "skein.servicePort" . }}, targetPort: client}
+{{- if include "skein.isEtcd" . }}
+---
+# For the chart's own commands. It is apart from the clients' Service, which may face the outside.
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "skein.metadata" (list . "-management") | nindent 2 }}
+spec:
+  selector: {{- include "skein.selector" . | nindent 4 }}
+  ports:
+    - {name: http, port: 7201, targetPort: http}
+{{- end }}
 ---
 apiVersion: v1
 kind: Service

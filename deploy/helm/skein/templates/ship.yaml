@@ -25,7 +25,7 @@ spec:
           {{- include "skein.container" . | nindent 10 }}
           command: [skein-backup, ship]
           {{- include "skein.backupEnv" . | nindent 10 }}
-            - {name: SKEIN_CONNECT, value: "{{ include "skein.name" . }}:{{ .Values.service.port }}"}
+            - {name: SKEIN_CONNECT, value: {{ include "skein.connect" . | quote }}}
             - {name: BACKUP_RECIPIENTS, value: {{ join " " $backup.recipients | quote }}}
             - {name: BACKUP_MAX_AGE_HOURS, value: {{ int $backup.maxAgeHours | quote }}}
             - {name: BACKUP_MAX_LOSS_SECONDS, value: {{ int $backup.maxLossSeconds | quote }}}

@@ -2,6 +2,9 @@
 {{- $name := include "skein.name" . }}
 {{- $any := ternary "[::]" "0.0.0.0" .Values.ipv6 }}
 {{- $scheme := include "skein.scheme" . }}
+{{- $isEtcd := include "skein.isEtcd" . }}
+{{- $port := include "skein.clientPort" . }}
+{{- $config := ternary (omit .Values.config "redis-mode") .Values.config (not (empty $isEtcd)) }}
 {{- $seeds := list }}
 {{- range until (include "skein.founders" . | int) }}
 {{- $seeds = append $seeds (printf "%s-%d.%s-peers" $name . $name) }}
@@ -90,8 +93,13 @@ spec:
         - name: skein
           {{- include "skein.container" . | nindent 10 }}
           workingDir: /data
+          {{- if $isEtcd }}
+          command: [skein-etcd]
+          {{- end }}
           args:
+            {{- if not $isEtcd }}
             - serve
+            {{- end }}
             # Founding needs a majority of these, however many pods are added later.
             - --discover=seeds:{{ join "," $seeds }}
             - --expect={{ len $seeds }}
@@ -103,18 +111,32 @@ spec:
             - --spare-learner
             - --gossip={{ $any }}:7301
             - --http={{ $any }}:7201
+            {{- if $isEtcd }}
+            - --http-password-file=/run/secrets/skein/password
+            - --listen={{ $any }}:{{ $port }}
+            {{- if not $config.advertise }}
+            # Clients with auto-sync go on to use this name.
+            - --advertise=$(POD).{{ $name }}-peers.{{ .Release.Namespace }}.svc:{{ $port }}
+            {{- end }}
+            {{- if and .Values.tls.existingSecret (not (or (get $config "tls-client-ca") (get $config "allow-unauthenticated"))) }}
+            - --tls-client-ca=/run/secrets/skein/ca.crt
+            {{- end }}
+            {{- else }}
             - --requirepass-file=/run/secrets/skein/password
+            {{- end }}
             {{- if .Values.auth.usersSecret }}
             - --users-file=/run/secrets/skein/users
             {{- end }}
             {{- if .Values.tls.existingSecret }}
+            {{- if not $isEtcd }}
             - --tls-listen={{ $any }}:7001
             - --tls-only
+            {{- end }}
             - --tls-cert=/run/secrets/skein/tls.crt
             - --tls-key=/run/secrets/skein/tls.key
             - --http-tls-cert=/run/secrets/skein/tls.crt
             - --http-tls-key=/run/secrets/skein/tls.key
-            {{- else }}
+            {{- else if not $isEtcd }}
             - --listen={{ $any }}:7001
             - --allow-plaintext
             {{- end }}
@@ -123,7 +145,7 @@ spec:
             # The password still protects the other ports.
             - --allow-unauthenticated
             {{- end }}
-            {{- range $option, $value := .Values.config }}
+            {{- range $option, $value := $config }}
             {{- if kindIs "string" $value }}
             - {{ printf "--%s=%s" $option $value | quote }}
             {{- else if kindIs "slice" $value }}
@@ -138,11 +160,14 @@ spec:
           env:
             # For kubectl exec. Unlike the client port, the API passes requests on to the leader.
             - {name: SKEIN_CONNECT, value: "{{ $scheme }}://{{ ternary "[::1]" "127.0.0.1" .Values.ipv6 }}:7201"}
-            - name: SKEIN_ZONE
+            {{- if $isEtcd }}
+            - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            {{- end }}
+            - name: SKEIN_{{ if $isEtcd }}ETCD_{{ end }}ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             {{- include "skein.env" . | nindent 12 }}
           ports:
-            - {name: client, containerPort: 7001}
+            - {name: client, containerPort: {{ $port }}}
             - {name: raft, containerPort: 7101, protocol: UDP}
             - {name: http, containerPort: 7201}
             - {name: gossip, containerPort: 7301, protocol: UDP}
