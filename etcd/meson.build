@@ -19,8 +19,9 @@ etcd_sources = files(
   'wire/buffer.c', 'wire/errors.c', 'wire/json_read.c', 'wire/json_write.c', 'wire/message.c',
   'wire/pool.c', 'state/cost.c', 'api/memory.c',
   'state/access.c', 'state/history.c', 'state/lease.c', 'state/machine.c', 'state/range.c',
-  'state/store.c', 'state/txn.c', 'state/upkeep.c', 'state/users.c',
+  'state/members.c', 'state/store.c', 'state/txn.c', 'state/upkeep.c', 'state/users.c',
   'api/auth.c', 'api/call.c', 'api/election.c', 'api/inbox.c', 'api/interests.c', 'api/kv.c',
+  'api/index.c', 'api/members.c', 'api/metrics.c',
   'api/lease.c', 'api/maintenance.c', 'api/methods.c', 'api/pages.c', 'api/server.c',
   'api/slices.c', 'api/snapshot.c', 'api/ticker.c', 'api/token.c', 'api/validate.c', 'api/watch.c',
   'port/gateway.c', 'port/port.c', 'port/probes.c',
@@ -31,7 +32,7 @@ etcd = declare_dependency(link_with: etcd_lib, dependencies: [etcd_headers,
   declare_dependency(dependencies: [node, rpc, store_lmdb]).partial_dependency(links: true, link_args: true)])
 subdir('sim')
 skein_etcd_exe = executable('skein-etcd', 'program/dev.c', 'program/import.c', 'program/main.c',
-  'program/remote.c', dependencies: etcd_sim, install: true)
+  'program/import_users.c', 'program/remote.c', dependencies: etcd_sim, install: true)
 
 if build_tests
   subdir('tests')

@@ -13,6 +13,7 @@ from .servers import Server, peers
 from .session import ROOT, Failed, Run, Session, Skipped, median, number, output, ratios, spread, status_bytes
 
 OBJECT_COUNT, OBJECT_BYTES, LISTER_COUNT = 100_000, 4096, 10
+WATCH_COUNT = 10_000
 # etcd holds each response about three times.
 LISTS_MEMORY_BYTES = 14 << 30
 
@@ -68,6 +69,27 @@ def etcd_api(session: Session) -> None:
             else:
                 floor, goal = (0.5, 0.2) if kind == "range" else (0.33, 0.1)
                 session.target(f"skein-etcd: CPU per {kind}, {clients} clients, to etcd's", costs, floor, goal)
+
+
+def etcd_resume(session: Session) -> None:
+    """{count} watches, each of a key or a prefix of its own, resume over {changes} changes of other
+    keys, and get one event each. They share 50 streams to three nodes, whose CPU time is added up.
+    Every run has a new history, so nothing is cached. The peer is etcd {version}."""
+    generator()
+    count = WATCH_COUNT if session.form.is_real else WATCH_COUNT // 20
+    session.result.values.update(count=f"{count:,}", changes=f"{10 * count:,}")
+    with skein_etcd(session) as ours, etcd.cluster(session) as peer:
+        both = {"ours": ours, "peer": peer}
+
+        def measure(name: str) -> Run:
+            load(both[name], "history", f"-keys={count}")
+            return load(both[name], "resume", f"-keys={count}")
+
+        runs = session.turns(list(both), measure)
+        costs = ratios(runs["ours"], runs["peer"], "cpu_us")
+        rows = session.table("CPU us per watch", "etcd's", "ratio")
+        rows.append([median(runs["ours"], "cpu_us"), median(runs["peer"], "cpu_us"), spread(costs)])
+        session.target("skein-etcd: CPU to resume watches, to etcd's", costs, 2, 0.5)
 
 
 def list_unpaged(server: Server, count: int) -> None:

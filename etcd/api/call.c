@@ -59,7 +59,8 @@ etcd_call_run(struct etcd_call *call)
     etcd_arena_init(&arena);
     arena.pool = &call->server->memory.pool;
     call->out = (struct etcd_buffer){.pool = arena.pool};
-    call->server->call_count++;
+    uint64_t began_ns = skein_coarse_now_ns();
+    etcd_metrics_begin(call);
     enum etcd_error error = admit(call);
     if (!error && !method->client_streams)
         error = etcd_decode(&arena, method->request_type, call->request, &message);
@@ -72,7 +73,7 @@ etcd_call_run(struct etcd_call *call)
         error = method->handle(call, message);
     if (error == ETCD_CANCELED && call->server->is_stopping)
         error = ETCD_TIMED_OUT;
-    call->server->failed_count += error && error != ETCD_CANCELED;
+    etcd_metrics_end(call, error, began_ns);
     etcd_buffer_deinit(&call->out);
     etcd_arena_deinit(&arena);
     return error;
@@ -255,6 +256,7 @@ etcd_call_send(struct etcd_call *call, size_t remaining_bytes)
         return etcd_buffer_error(&call->out, ETCD_RESPONSE_TOO_LARGE);
     if (call->out.count + remaining_bytes > INT32_MAX)
         return ETCD_RESPONSE_TOO_LARGE;
+    call->server->metrics.sent_bytes += call->out.count;
     int rc = call->transport->send(call, etcd_buffer_span(&call->out), remaining_bytes);
     etcd_buffer_clear(&call->out);
     return rc < 0 ? ETCD_CANCELED : ETCD_OK;

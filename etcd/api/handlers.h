@@ -19,9 +19,11 @@ etcd_handler etcd_handle_watch;
 /* lease.c */
 etcd_handler etcd_handle_grant, etcd_handle_keep_alive, etcd_handle_time_to_live,
     etcd_handle_leases;
+/* members.c */
+etcd_handler etcd_handle_members;
 /* maintenance.c */
-etcd_handler etcd_handle_members, etcd_handle_status, etcd_handle_alarm, etcd_handle_defragment,
-    etcd_handle_hash, etcd_handle_hash_kv, etcd_handle_move_leader;
+etcd_handler etcd_handle_status, etcd_handle_alarm, etcd_handle_defragment, etcd_handle_hash,
+    etcd_handle_hash_kv, etcd_handle_move_leader;
 /* snapshot.c */
 etcd_handler etcd_handle_snapshot;
 /* election.c */

@@ -10,6 +10,7 @@ receive_main(void *arg)
     struct etcd_span request;
     int rc;
     while ((rc = inbox->call->transport->receive(inbox->call, &request)) == 1) {
+        inbox->call->server->metrics.received_bytes += request.count;
         etcd_put_length(&inbox->queued, 1, request.count);
         etcd_put_raw(&inbox->queued, request.data, request.count);
         skein_wake_one(&inbox->wake);

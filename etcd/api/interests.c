@@ -119,9 +119,11 @@ on_change(void *interests, struct etcd_span key, int64_t revision)
 }
 
 static void
-on_reset(void *interests, int64_t revision)
+on_reset(void *arg, int64_t revision)
 {
-    wake_all(((struct etcd_interests *)interests)->root, revision);
+    struct etcd_interests *interests = arg;
+    interests->reset_count++;
+    wake_all(interests->root, revision);
 }
 
 /* ---- subscribers ---- */

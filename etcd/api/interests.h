@@ -36,6 +36,7 @@ struct etcd_interest {
 struct etcd_interests {
     struct etcd_interest *root;
     uint64_t last_id;
+    uint64_t reset_count;       /* times that the state was replaced */
     struct skein_budget budget; /* for interests and watches */
 };
 

@@ -1,50 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The services Cluster and Maintenance. A member's id is its node number. */
-#include <stdio.h>
-
+/* The service Maintenance. */
 #include "etcd/api/handlers.h"
 #include "etcd/proto/maintenance.pb-c.h"
 #include "etcd/state/history.h"
 
 #define TRANSFER_NS (5000 * ETCD_MS)
 #define TRANSFER_CHECK_NS (10 * ETCD_MS)
-
-enum { MEMBERS = 2 };
-enum member_field { ID = 1, NAME, PEER_URLS, CLIENT_URLS, IS_LEARNER };
-
-static void
-put_member(struct etcd_buffer *out, struct etcd_server *server, const struct skein_member *member)
-{
-    char address[SKEIN_NODE_ADDRESS_BYTES], text[SKEIN_NODE_ADDRESS_BYTES + 16];
-    size_t begin = etcd_nest_begin(out, MEMBERS);
-    etcd_put_number(out, ID, member->node);
-    snprintf(text, sizeof(text), "node-%u", member->node);
-    etcd_put_bytes(out, NAME, etcd_text(text));
-    snprintf(text, sizeof(text), "skein://%.63s", member->addr);
-    etcd_put_bytes(out, PEER_URLS, etcd_text(text));
-    if (skein_node_client_address(server->node, member->node, address) == 0) {
-        snprintf(text, sizeof(text), "%s://%s", server->has_tls ? "https" : "http", address);
-        etcd_put_bytes(out, CLIENT_URLS, etcd_text(text));
-    }
-    etcd_put_number(out, IS_LEARNER, !member->votes);
-    etcd_nest_end(out, begin);
-}
-
-/* It needs no credentials, because clients ask for the members before they log in. */
-enum etcd_error
-etcd_handle_members(struct etcd_call *call, void *message)
-{
-    const Etcdserverpb__MemberListRequest *request = message;
-    struct skein_member members[SKEIN_REPLICA_NODES_MAX];
-    enum etcd_error error = request->linearizable ? etcd_server_probe(call->server, true) : ETCD_OK;
-    if (error)
-        return error;
-    uint32_t count = skein_members_list(skein_node_replica(call->server->node), members);
-    struct etcd_buffer *out = etcd_call_begin(call, 0);
-    for (uint32_t i = 0; i < count; i++)
-        put_member(out, call->server, &members[i]);
-    return etcd_call_send(call, 0);
-}
 
 static bool
 is_voter(struct skein_replica *replica, uint64_t id)

@@ -4,33 +4,11 @@
 #include <errno.h>
 
 #include "etcd/proto/maintenance.pb-c.h"
-#include "skein/metrics.h"
 
 /* What gRPC reads beyond the limit of a request, so that such a request gets etcd's error. */
 #define REQUEST_SLACK_BYTES ((size_t)512 << 10)
 #define WATCH_BYTES_MAX (UINT64_C(512) << 20)
-
-static const struct skein_metric server_rows[] = {
-    {"skein_etcd_calls_total", "Calls that have begun.", SKEIN_COUNTER,
-     SKEIN_FIELD(struct etcd_server, call_count)},
-    {"skein_etcd_failed_calls_total", "Calls that were answered with an error.", SKEIN_COUNTER,
-     SKEIN_FIELD(struct etcd_server, failed_count)},
-    {"skein_etcd_watches", "Watches on this node.", SKEIN_GAUGE,
-     SKEIN_FIELD(struct etcd_server, watch_count)},
-    {"skein_etcd_events_total", "Events sent to watches.", SKEIN_COUNTER,
-     SKEIN_FIELD(struct etcd_server, event_count)},
-};
-
-#define META(field) SKEIN_GAUGE, SKEIN_FIELD(struct etcd_meta, field)
-static const struct skein_metric meta_rows[] = {
-    {"skein_etcd_revision", "The newest revision on this node.", META(revision)},
-    {"skein_etcd_compacted_revision", "The revision of the last compaction.", META(compacted)},
-    {"skein_etcd_keys", "Keys that exist.", META(key_count)},
-    {"skein_etcd_leases", "Leases that exist.", META(lease_count)},
-    {"skein_etcd_live_bytes", "What counts toward the quota.", META(live_bytes)},
-    {"skein_etcd_quota_bytes", "The quota that is in force.", META(quota_bytes)},
-    {"skein_etcd_history_bytes", "Replaced values and deletions.", META(history_bytes)},
-};
+#define INDEX_BYTES_MAX (UINT64_C(128) << 20)
 
 int
 etcd_server_start(struct etcd_server *server, struct skein_node *node,
@@ -41,13 +19,13 @@ etcd_server_start(struct etcd_server *server, struct skein_node *node,
     etcd_memory_init(&server->memory, memory_bytes_max, etcd_server_request_bytes_max(server));
     etcd_interests_init(&server->interests,
                         etcd_memory_share(memory_bytes_max, 32, 0, WATCH_BYTES_MAX));
-    server->slices.pool = &server->memory.pool;
+    etcd_slices_init(&server->slices, &server->memory.pool, &server->interests,
+                     etcd_memory_share(memory_bytes_max, 64, 0, INDEX_BYTES_MAX));
     server->has_tls = has_tls;
     skein_scope_init(&server->scope);
     skein_mutex_init(&server->hashing);
     skein_mutex_init(&server->saving);
-    int rc = skein_metrics_add(skein_shard_metrics(), server, server_rows,
-                               ETCD_COUNT_OF(server_rows), NULL, 0);
+    int rc = etcd_metrics_open(server);
     if (rc == 0)
         rc =
             skein_spawn(&server->scope, "etcd-ticker", etcd_ticker_main, server, SKEIN_STACK_LARGE);
@@ -61,9 +39,9 @@ etcd_server_stop(struct etcd_server *server)
 {
     skein_scope_cancel(&server->scope);
     skein_scope_join(&server->scope);
-    skein_metrics_remove(skein_shard_metrics(), server);
-    skein_metrics_remove(skein_shard_metrics(), server->meta);
+    etcd_metrics_close(server);
     etcd_slices_clear(&server->slices);
+    etcd_index_clear(&server->slices.index);
     etcd_pages_deinit(&server->pages);
     skein_budget_deinit(&server->interests.budget);
 }
@@ -116,9 +94,7 @@ etcd_server_store(struct etcd_server *server, enum etcd_freshness freshness,
         server->meta = &store->meta;
         store->replies.bytes_max = server->memory.pool.bytes_max / 4 * 3;
         store->observer = etcd_interests_observer(&server->interests);
-        /* A full registry counts the refusal itself. */
-        (void)!skein_metrics_add(skein_shard_metrics(), server->meta, meta_rows,
-                                 ETCD_COUNT_OF(meta_rows), NULL, 0);
+        etcd_metrics_add_state(server);
     }
     *out_store = store;
     return etcd_store_error(store, ETCD_OK);
@@ -180,9 +156,13 @@ etcd_server_write(struct etcd_server *server, struct etcd_buffer *command,
         .key = "", .command = command->data, .command_bytes = command->count, .write = true};
     enum etcd_error error = command->is_short ? ETCD_TOO_MANY_REQUESTS : ETCD_NO_MEMORY;
     *out_reply = (struct etcd_reply){0};
-    if (!command->failed)
+    if (!command->failed) {
+        server->metrics.pending_write_count++;
         error = etcd_error_of(
             skein_node_request(server->node, &request, &out_reply->bytes, SKEIN_NEVER));
+        server->metrics.pending_write_count--;
+        server->metrics.failed_write_count += error && error != ETCD_CANCELED;
+    }
     etcd_buffer_deinit(command);
     if (error)
         return error;

@@ -4,6 +4,7 @@
 
 #include "etcd/api/call.h"
 #include "etcd/api/memory.h"
+#include "etcd/api/metrics.h"
 #include "etcd/api/pages.h"
 #include "etcd/api/slices.h"
 #include "etcd/state/machine.h"
@@ -17,7 +18,7 @@
 struct etcd_limits {
     uint64_t quota_bytes, history_bytes; /* the leader's count */
     uint64_t request_bytes, txn_op_count;
-    uint64_t progress_ns, token_ns;
+    uint64_t progress_ns, token_ns; /* the second may be SKEIN_NEVER */
 };
 
 struct etcd_server {
@@ -29,10 +30,12 @@ struct etcd_server {
     int64_t answered_revision;    /* the newest in a reply to this node's writes */
     bool is_leaderless;           /* for so long that streams with `hasleader` end */
     bool is_ready, is_stopping;
+    bool is_leaving; /* its removal is planned, so it is not offered to clients */
     struct etcd_memory memory;
     struct etcd_interests interests;
     struct etcd_slices slices;
     struct etcd_pages pages;
+    struct etcd_metrics metrics;
     struct skein_mutex hashing, saving; /* one password and one backup at a time */
     uint64_t call_count, failed_count, watch_count, event_count;
 };
@@ -72,6 +75,10 @@ enum etcd_error etcd_server_write(struct etcd_server *server, struct etcd_buffer
 /* etcd_server_write_own - replicate a command of the node itself. */
 enum etcd_error etcd_server_write_own(struct etcd_server *server, enum etcd_command kind,
                                       const ProtobufCMessage *message);
+
+/* etcd_members_publish - bring this node's URL in the member list up to date, and as the leader
+ * drop that of a former member. */
+void etcd_members_publish(struct etcd_server *server);
 
 /* etcd_ticker_main - the fiber of ticker.c, which runs until it is cancelled. */
 void etcd_ticker_main(void *server);

@@ -8,8 +8,23 @@
 /* A slice ends with the revision in which it reaches one of these. */
 #define SLICE_BYTES ((size_t)60 << 10)
 #define SLICE_CHANGE_COUNT 4096
+/* A walk that finds few of its keys in this many changes turns to the index. */
+#define PROBE_COUNT 256
+#define PROBE_MATCH_COUNT_MIN 16
 
 enum event_field { TYPE = 1, KV, PREV_KV };
+
+/* As in etcd, this is the pair before the revision, even if that changes the key several times. */
+static struct etcd_record
+get_previous(struct etcd_store *store, struct etcd_change change)
+{
+    while (change.previous.revision == change.at.revision && !store->failure) {
+        struct etcd_record earlier = etcd_record_get(store, change.previous);
+        change = earlier.change;
+        etcd_record_release(&earlier);
+    }
+    return change.version == 1 ? (struct etcd_record){0} : etcd_record_get(store, change.previous);
+}
 
 static void
 add_event(struct etcd_slice *slice, struct etcd_store *store, const struct etcd_record *record)
@@ -22,7 +37,7 @@ add_event(struct etcd_slice *slice, struct etcd_store *store, const struct etcd_
         (slice->flags & ETCD_FIRST_IS_COMPACTED) && change->at.revision == slice->first;
     struct etcd_record previous = {0};
     if ((slice->flags & ETCD_PREVIOUS) && change->version != 1 && !is_compacted)
-        previous = etcd_record_get(store, change->previous);
+        previous = get_previous(store, *change);
     struct etcd_buffer *out = &slice->events;
     etcd_put_length(out, ETCD_EVENTS_FIELD,
                     etcd_number_size(is_delete) + etcd_bytes_size(record->pair.count) +
@@ -34,25 +49,98 @@ add_event(struct etcd_slice *slice, struct etcd_store *store, const struct etcd_
     slice->event_count++;
 }
 
-static void
-fill(struct etcd_slice *slice, struct etcd_store *store, struct etcd_keys keys)
+/* Reads every change. With @may_give_up, it returns false if hardly any is of @keys. */
+static bool
+fill_by_walk(struct etcd_slice *slice, struct etcd_store *store, struct etcd_keys keys,
+             bool may_give_up)
 {
     struct etcd_rows rows;
     struct etcd_record record;
     int64_t revision = slice->first;
+    size_t match_count = 0;
+    bool gives_up = false;
     etcd_history_open(&rows, store, (struct etcd_position){slice->first, 0});
     for (size_t count = 0;
-         etcd_history_next(&rows, &record) && record.change.at.revision <= slice->last; count++) {
+         !gives_up && etcd_history_next(&rows, &record) && record.change.at.revision <= slice->last;
+         count++) {
         if (record.change.at.revision > revision &&
             (slice->events.count >= SLICE_BYTES || count >= SLICE_CHANGE_COUNT)) {
             slice->last = revision;
             break;
         }
         revision = record.change.at.revision;
-        if (etcd_keys_contain(keys, etcd_record_key(&record)))
+        if (etcd_keys_contain(keys, etcd_record_key(&record))) {
+            match_count++;
             add_event(slice, store, &record);
+        }
+        gives_up = may_give_up && count == PROBE_COUNT && match_count < PROBE_MATCH_COUNT_MIN;
     }
     etcd_rows_close(&rows);
+    return !gives_up;
+}
+
+/* Returns the revision up to which the slice is complete now, which is at most @last. */
+static int64_t
+add_events_at(struct etcd_slice *slice, struct etcd_store *store,
+              const struct etcd_buffer *positions, int64_t last)
+{
+    const struct etcd_position *at = (const struct etcd_position *)positions->data;
+    for (size_t i = 0; i < positions->count / sizeof(*at) && at[i].revision <= last; i++) {
+        if (i > 0 && at[i].revision > at[i - 1].revision && slice->events.count >= SLICE_BYTES)
+            return at[i].revision - 1;
+        struct etcd_record record = etcd_record_get(store, at[i]);
+        add_event(slice, store, &record);
+        etcd_record_release(&record);
+    }
+    return last;
+}
+
+/* Uses as many blocks in a row as exist and help. Returns false if the first does not. */
+static bool
+fill_by_index(struct etcd_slice *slice, struct etcd_index *index, struct etcd_store *store,
+              struct etcd_keys keys)
+{
+    struct etcd_buffer positions = {0};
+    const struct etcd_block *block;
+    int64_t next = slice->first;
+    size_t change_count = 0;
+    while (next <= slice->last && slice->events.count < SLICE_BYTES &&
+           change_count < SLICE_CHANGE_COUNT && (block = etcd_index_find(index, next)) &&
+           etcd_block_select(block, keys, next, &positions)) {
+        int64_t last = block->last < slice->last ? block->last : slice->last;
+        next = add_events_at(slice, store, &positions, last) + 1;
+        change_count += positions.count / sizeof(struct etcd_position);
+    }
+    etcd_buffer_deinit(&positions);
+    if (next == slice->first)
+        return false;
+    slice->last = next - 1;
+    return true;
+}
+
+static void
+fill(struct etcd_slice *slice, struct etcd_index *index, struct etcd_store *store,
+     struct etcd_keys keys)
+{
+    if (!etcd_index_find(index, slice->first)) {
+        if (fill_by_walk(slice, store, keys, true))
+            return;
+        etcd_buffer_deinit(&slice->events);
+        slice->event_count = 0;
+        etcd_index_build(index, store, slice->first);
+    }
+    if (!fill_by_index(slice, index, store, keys))
+        (void)fill_by_walk(slice, store, keys, false);
+}
+
+void
+etcd_slices_init(struct etcd_slices *slices, struct etcd_pool *pool,
+                 const struct etcd_interests *interests, size_t index_bytes_max)
+{
+    memset(slices, 0, sizeof(*slices));
+    slices->pool = pool;
+    slices->interests = interests;
+    etcd_index_init(&slices->index, index_bytes_max);
 }
 
 const struct etcd_slice *
@@ -60,6 +148,12 @@ etcd_slice_get(struct etcd_slices *slices, struct etcd_store *store,
                const struct etcd_interest *interest, unsigned flags, int64_t first, int64_t last)
 {
     assert(first >= store->meta.floor && first <= last && last <= store->meta.revision);
+    /* A state that was repaired may have had another history. */
+    if (slices->reset_count != slices->interests->reset_count) {
+        slices->reset_count = slices->interests->reset_count;
+        etcd_slices_clear(slices);
+        etcd_index_clear(&slices->index);
+    }
     uint64_t hash =
         (interest->id * 1021 + (uint64_t)first * 16 + flags) * UINT64_C(0x9e3779b97f4a7c15);
     struct etcd_slice *slice = &slices->recent[(hash >> 48) % ETCD_COUNT_OF(slices->recent)];
@@ -75,7 +169,7 @@ etcd_slice_get(struct etcd_slices *slices, struct etcd_store *store,
                                  .first = first,
                                  .last = last,
                                  .events.pool = slices->pool};
-    fill(slice, store, interest->keys);
+    fill(slice, &slices->index, store, interest->keys);
     return slice;
 }
 

@@ -2,6 +2,7 @@
 #ifndef ETCD_API_SLICES_H
 #define ETCD_API_SLICES_H
 
+#include "etcd/api/index.h"
 #include "etcd/api/interests.h"
 
 /* A slice is the encoded events of some whole revisions. Watches that ask for the same share it. */
@@ -26,7 +27,14 @@ struct etcd_slice {
 struct etcd_slices {
     struct etcd_slice recent[64];
     struct etcd_pool *pool;
+    struct etcd_index index;
+    const struct etcd_interests *interests;
+    uint64_t reset_count; /* of `interests`, when the slices and the index were begun */
 };
+
+/* etcd_slices_init - to free them, clear both the slices and their index. */
+void etcd_slices_init(struct etcd_slices *slices, struct etcd_pool *pool,
+                      const struct etcd_interests *interests, size_t index_bytes_max);
 
 /* etcd_slice_get - get the events from the revision @first on, and at most up to @last, in bounded
  * time. The slice is valid until the next call. Check events.failed and the store's error. */

@@ -14,6 +14,8 @@
 /* History is freed between one and two of these after its compaction. */
 #define SETTLE_NS (2000 * ETCD_MS)
 #define LEADERLESS_NS (3000 * ETCD_MS)
+/* The index is freed between one and two of these after its last use. */
+#define INDEX_IDLE_NS (10000 * ETCD_MS)
 #define SWEEP_COUNT_MIN 2000
 #define SWEEP_COUNT_MAX 100000
 
@@ -25,6 +27,7 @@ struct ticker {
     uint64_t sampled_ns;
     int64_t change_count; /* at the last look */
     uint64_t led_ns;      /* when a leader was last known */
+    uint64_t index_use_count, index_look_ns;
 };
 
 static void
@@ -118,6 +121,29 @@ step(struct ticker *ticker, bool leads)
     return true;
 }
 
+static void
+free_caches(struct ticker *ticker)
+{
+    struct etcd_index *index = &ticker->server->slices.index;
+    etcd_slices_clear(&ticker->server->slices);
+    if (skein_now_ns() - ticker->index_look_ns < INDEX_IDLE_NS)
+        return;
+    if (index->use_count == ticker->index_use_count)
+        etcd_index_clear(index);
+    ticker->index_use_count = index->use_count;
+    ticker->index_look_ns = skein_now_ns();
+}
+
+/* A node that replays its log passes through the terms of earlier leaders. */
+static void
+count_leaders(struct etcd_server *server, uint64_t term)
+{
+    if (!server->is_ready || term == server->metrics.term)
+        return;
+    server->metrics.term = term;
+    server->metrics.leader_count++;
+}
+
 void
 etcd_ticker_main(void *server)
 {
@@ -129,7 +155,9 @@ etcd_ticker_main(void *server)
         if (status.leader_node != 0)
             ticker.led_ns = skein_now_ns();
         ticker.server->is_leaderless = skein_now_ns() - ticker.led_ns >= LEADERLESS_NS;
-        etcd_slices_clear(&ticker.server->slices);
+        count_leaders(ticker.server, status.term);
+        free_caches(&ticker);
         is_busy = step(&ticker, status.leads);
+        etcd_members_publish(ticker.server);
     } while (is_busy || skein_sleep(skein_deadline_in(POLL_NS)) == 0);
 }

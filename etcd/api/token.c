@@ -34,7 +34,8 @@ etcd_token_put(struct etcd_buffer *out, unsigned field, struct etcd_store *store
 {
     struct etcd_buffer claims = {0};
     uint8_t mac[MAC_BYTES];
-    etcd_put_varint(&claims, (skein_wall_ns() + lifetime_ns) / SECOND_NS);
+    bool expires = lifetime_ns != SKEIN_NEVER;
+    etcd_put_varint(&claims, expires ? (skein_wall_ns() + lifetime_ns) / SECOND_NS : UINT64_MAX);
     etcd_put_varint(&claims, (uint64_t)user.password_revision);
     etcd_put_raw(&claims, user.name.data, user.name.count);
     bool is_signed = !claims.failed && sign(store, etcd_buffer_span(&claims), mac);

@@ -9,7 +9,8 @@
 
 #define ETCD_SECRET_BYTES 32
 
-/* etcd_token_put - append a token as @field. False if authentication is off or memory is out. */
+/* etcd_token_put - append a token as @field, which with SKEIN_NEVER does not expire. False if
+ * authentication is off or memory is out. */
 bool etcd_token_put(struct etcd_buffer *out, unsigned field, struct etcd_store *store,
                     struct etcd_user user, uint64_t lifetime_ns);
 

@@ -30,12 +30,14 @@ etcd_validate_put(const Etcdserverpb__PutRequest *put)
 struct write {
     struct etcd_keys keys;
     bool is_put;
+    unsigned depth; /* of its transaction */
 };
 
 struct walk {
     struct etcd_txn_traits traits;
     struct etcd_buffer writes; /* an array of all so far */
     size_t write_count;
+    unsigned depth;
     bool has_duplicate;
 };
 
@@ -47,6 +49,7 @@ add_write(struct walk *walk, struct write write)
     if (++walk->write_count > WRITE_COUNT_MAX)
         return ETCD_TOO_MANY_OPS;
     walk->traits.writes = true;
+    write.depth = walk->depth;
     etcd_put_raw(&walk->writes, &write, sizeof(write));
     return walk->writes.failed ? ETCD_NO_MEMORY : ETCD_OK;
 }
@@ -59,6 +62,14 @@ overwrites(const struct write *write, const struct write *put)
            etcd_keys_contain(write->keys, put->keys.key);
 }
 
+/* etcd allows one inner transaction to delete what an earlier one has put. */
+static bool
+deletes_earlier_put(const struct walk *walk, const struct write *write, const struct write *put)
+{
+    bool are_both_inner = write->depth > walk->depth && put->depth > walk->depth;
+    return !write->is_put && !are_both_inner && overwrites(write, put);
+}
+
 /* Compares the writes of the last operation, from @middle on, with those before it in its branch.
  */
 static void
@@ -68,7 +79,7 @@ find_duplicate(struct walk *walk, size_t begin, size_t middle)
     for (size_t k = middle; k < walk->write_count; k++)
         for (size_t i = begin; i < middle && !walk->has_duplicate; i++)
             walk->has_duplicate = overwrites(&writes[i], &writes[k]) ||
-                                  (!writes[k].is_put && overwrites(&writes[k], &writes[i]));
+                                  deletes_earlier_put(walk, &writes[k], &writes[i]);
 }
 
 static enum etcd_error walk_txn(struct walk *walk, const Etcdserverpb__TxnRequest *txn,
@@ -94,7 +105,10 @@ walk_op(struct walk *walk, const Etcdserverpb__RequestOp *op, size_t op_count_ma
         return add_write(walk, (struct write){.keys = ETCD_KEYS_OF(op->request_delete_range)});
     case ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN:
         walk->traits.has_linearizable = true;
-        return walk_txn(walk, op->request_txn, op_count_max);
+        walk->depth++;
+        error = walk_txn(walk, op->request_txn, op_count_max);
+        walk->depth--;
+        return error;
     default:
         return ETCD_KEY_NOT_FOUND; /* etcd's answer to an empty operation */
     }

@@ -149,7 +149,6 @@ etcd_port_open(struct etcd_port **out_port, struct etcd_server *server, const ch
     options.handler = serve_http;
     options.arg = port;
     options.tls = tls;
-    options.tls_reload_ns = SECOND_NS;
     options.name = "etcd";
     options.all_shards = false;
     options.stack = SKEIN_STACK_LARGE;
@@ -161,7 +160,11 @@ etcd_port_open(struct etcd_port **out_port, struct etcd_server *server, const ch
     options.ping_ns = 120 * SECOND_NS;
     options.write_ns = 300 * SECOND_NS;
     int rc = add_routes(port);
-    if (rc < 0 || (rc = skein_http_server_start(&port->http, &options, out_why)) < 0) {
+    if (rc == 0)
+        rc = skein_http_server_start(&port->http, &options, out_why);
+    if (rc == 0)
+        rc = skein_node_watch_tls(server->node, skein_http_server_tls(port->http));
+    if (rc < 0) {
         etcd_port_close(port, 0);
         return rc;
     }
@@ -172,6 +175,8 @@ etcd_port_open(struct etcd_port **out_port, struct etcd_server *server, const ch
 void
 etcd_port_close(struct etcd_port *port, uint64_t deadline_ns)
 {
+    if (!port)
+        return;
     skein_http_server_stop(port->http, deadline_ns);
     skein_rpc_server_close(port->rpc);
     skein_free(port);

@@ -4,6 +4,9 @@
 #include <jansson.h>
 #include <stdio.h>
 
+#include "etcd/api/server.h"
+#include "skein/http_middleware.h"
+
 /* Whether the query has this parameter, which may be among others of its name. */
 static bool
 has_parameter(struct skein_http_exchange *x, const char *name, const char *value)
@@ -89,6 +92,10 @@ etcd_probes_serve(struct skein_http_exchange *x, struct etcd_server *server)
                                      json_pack("{ssssss}", "etcdserver", ETCD_VERSION,
                                                "etcdcluster", ETCD_VERSION, "storage",
                                                ETCD_VERSION));
+    if (strcmp(path, "/metrics") == 0) {
+        skein_node_refresh_metrics(server->node);
+        return skein_http_serve_metrics(x, NULL);
+    }
     if (strcmp(path, "/health") == 0)
         return serve_health(x, server);
     if (strncmp(path, "/livez", 6) == 0)

@@ -4,8 +4,8 @@
 
 #include "etcd/port/port.h"
 
-/* etcd_probes_serve - answer /version, /health, /livez and /readyz, as a skein_http_handler does.
- * They need no login. Any other path gives -SKEIN_ENOTFOUND. */
+/* etcd_probes_serve - answer /version, /metrics, /health, /livez and /readyz, as a
+ * skein_http_handler does. They need no login. Any other path gives -SKEIN_ENOTFOUND. */
 int etcd_probes_serve(struct skein_http_exchange *x, struct etcd_server *server);
 
 #endif

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `skein-etcd import`: copy the leases of a running etcd, and its keys as of one revision. It only
- * reads the source. The target refuses clients until the last call, which is made only after the
- * source has shown that no client wrote to it meanwhile. Every step may be repeated.
+ * `skein-etcd import`: copy the leases, roles and users of a running etcd, and its keys as of one
+ * revision. It only reads the source. The target refuses clients until the last call, which is made
+ * only after the source has shown that no client wrote to it meanwhile. Every step may be repeated.
  */
 #include "etcd/program/import.h"
 
@@ -11,8 +11,8 @@
 #include <stdlib.h>
 #include <sysexits.h>
 
+#include "etcd/program/import_users.h"
 #include "etcd/program/remote.h"
-#include "etcd/proto/auth.pb-c.h"
 #include "etcd/proto/import.pb-c.h"
 #include "etcd/proto/kv.pb-c.h"
 #include "etcd/proto/lease.pb-c.h"
@@ -364,16 +364,6 @@ check_unchanged(struct import *import)
 }
 
 static bool
-has_users(struct import *import)
-{
-    enum { USERS = 2 };
-    Etcdserverpb__AuthUserListRequest request = ETCDSERVERPB__AUTH_USER_LIST_REQUEST__INIT;
-    return etcd_remote_call(&import->from, "/etcdserverpb.Auth/UserList", &request.base) !=
-               SKEIN_RPC_OK ||
-           etcd_find_field(import->from.response, USERS).number != 0;
-}
-
-static bool
 run(struct import *import)
 {
     const struct settings *settings = &import->settings;
@@ -390,16 +380,14 @@ run(struct import *import)
            lease_count, import->revision);
     fflush(stdout);
     if (!copy_leases(import, (const void *)import->lease_ids.data, lease_count) ||
-        !copy_keys(import, key_count) || !(settings->allows_changes || check_unchanged(import)) ||
+        !copy_keys(import, key_count) || !etcd_import_users(&import->from, &import->to) ||
+        !(settings->allows_changes || check_unchanged(import)) ||
         !load(import, (Skeinetcd__LoadRequest){.last = true}))
         return etcd_remote_fail(&import->to,
                                 "it refuses clients until the import is finished; to go on, repeat "
                                 "the command with --revision %" PRId64,
                                 import->revision);
     printf("done: %s serves clients\n", import->to.address);
-    if (has_users(import))
-        etcd_remote_fail(&import->to, "warning: users and roles are not copied, and authentication "
-                                      "is off; set them up with etcdctl");
     return true;
 }
 
@@ -422,9 +410,10 @@ etcd_import_main(int argc, char **argv)
     const struct skein_runtime_options runtime = {.shard_count = 1};
     char why[SKEIN_WHY_BYTES];
     if (argc > 0 && (strcmp(argv[0], "--help") == 0 || strcmp(argv[0], "-h") == 0)) {
-        printf("usage: skein-etcd import --from ADDRESS --to ADDRESS [OPTION...]\n"
-               "Copies the keys and leases of a running etcd, with their revisions, into a new\n"
-               "cluster. Stop etcd's clients first.\n");
+        printf(
+            "usage: skein-etcd import --from ADDRESS --to ADDRESS [OPTION...]\n"
+            "Copies the keys, leases, roles and users of a running etcd, with the revisions, into\n"
+            "a new cluster. Stop etcd's clients first.\n");
         skein_config_print_help(&schema, stdout);
         return 0;
     }

@@ -158,11 +158,11 @@ log_in(struct etcd_remote *remote, const struct etcd_remote_options *options)
     if (rc < 0)
         return etcd_remote_fail(remote, "cannot read the password from %s: %s",
                                 options->password_file, skein_error_text(rc));
+    remote->user = options->user;
     request.name = (char *)options->user;
-    request.password = password;
+    request.password = remote->password = password;
     request.password[strcspn(password, "\r\n")] = '\0';
     int status = etcd_remote_call(remote, "/etcdserverpb.Auth/Authenticate", &request.base);
-    skein_free(password);
     if (status != SKEIN_RPC_OK)
         return etcd_remote_fail_call(remote);
     struct etcd_span token = etcd_find_field(remote->response, TOKEN).bytes;
@@ -206,4 +206,5 @@ etcd_remote_deinit(struct etcd_remote *remote)
     skein_rpc_close(remote->call);
     skein_rpc_channel_close(remote->channel);
     etcd_buffer_deinit(&remote->token);
+    skein_free(remote->password);
 }

@@ -22,6 +22,8 @@ struct etcd_remote {
     struct skein_rpc_call *call; /* the latest, which owns `response` */
     struct etcd_span response;
     struct etcd_buffer token;
+    const char *user; /* NULL without a login */
+    char *password;
     bool has_answered;
 };
 

@@ -6,7 +6,13 @@
 
 #include "etcd/api/server.h"
 #include "etcd/port/port.h"
+#include "skein/log.h"
 #include "skein/memory.h"
+
+/* A node that is to be removed serves on for this long after it has left the member list, and then
+ * has this long to finish its calls. */
+#define LEAVE_NOTICE_NS (1000 * ETCD_MS)
+#define LEAVE_DRAIN_NS (2500 * ETCD_MS)
 
 struct settings {
     struct etcd_limits limits;
@@ -18,7 +24,8 @@ struct etcd_service {
     struct settings settings;
     struct skein_node_options options;
     struct etcd_server server;
-    struct etcd_port *port;
+    struct etcd_port *port; /* NULL while the node is leaving */
+    char listen[SKEIN_NODE_ADDRESS_BYTES];
     uint64_t memory_bytes_max; /* of the process; 0: none, as in the simulator */
 };
 
@@ -31,6 +38,19 @@ parse_store(const struct skein_option *option, const char *text, void *field, ch
         return 0;
     snprintf(out_why, 256, "memory or lmdb");
     return -SKEIN_EINVALID;
+}
+
+static int
+parse_lifetime(const struct skein_option *option, const char *text, void *field, char out_why[256])
+{
+    if (strcmp(text, "never") == 0) {
+        *(uint64_t *)field = SKEIN_NEVER;
+        return 0;
+    }
+    int rc = skein_option_number(option, text, field, out_why);
+    if (rc < 0)
+        snprintf(out_why, 256, "a time from 1s to 366 days, such as 24h, or never");
+    return rc;
 }
 
 #define FIELD(member) SKEIN_OPTION_FIELD(struct settings, member)
@@ -60,9 +80,10 @@ static const struct skein_option rows[] = {
     {"watch-progress-ms", "MS", "600000",
      "How often an idle watch with progress_notify is told the revision.", skein_option_number,
      FIELD(limits.progress_ns), 10, 86400000, ETCD_MS, .live = true},
-    {"auth-token-ms", "MS", "86400000", "How long the token of a login is valid.",
-     skein_option_number, FIELD(limits.token_ns), 1000, UINT64_C(366) * 86400000, ETCD_MS,
-     .live = true},
+    {"auth-token-ms", "MS", "86400000",
+     "How long the token of a login is valid, or never for clients that log in only once. A new "
+     "password ends it in either case.",
+     parse_lifetime, FIELD(limits.token_ns), 1000, UINT64_C(366) * 86400000, ETCD_MS, .live = true},
     {"tls-cert", "FILE", NULL,
      "Serve clients with TLS, with this certificate and its intermediates as PEM. Changes to the "
      "TLS files apply without a restart.",
@@ -97,10 +118,10 @@ check_access(const struct settings *settings, struct skein_node *node,
                                             out_why);
 }
 
+/* Returns the port's number. */
 static int
-start(void *arg, struct skein_node *node, const char *listen, char out_why[SKEIN_REPLICA_WHY_BYTES])
+open_port(struct etcd_service *service, const char *listen, char out_why[SKEIN_REPLICA_WHY_BYTES])
 {
-    struct etcd_service *service = arg;
     const struct settings *settings = &service->settings;
     const struct skein_tls_options tls = {
         .certificate = {.chain_file = settings->cert_file, .key_file = settings->key_file},
@@ -108,25 +129,65 @@ start(void *arg, struct skein_node *node, const char *listen, char out_why[SKEIN
         .crl_file = settings->crl_file,
         .allow_tls12 = true, /* as etcd does */
     };
-    bool has_tls = settings->cert_file != NULL;
+    return etcd_port_open(&service->port, &service->server, listen,
+                          settings->cert_file ? &tls : NULL, out_why);
+}
+
+static void
+close_port(struct etcd_service *service, uint64_t deadline_ns)
+{
+    service->server.is_stopping = true;
+    etcd_port_close(service->port, deadline_ns);
+    service->port = NULL;
+}
+
+static int
+on_leave(void *arg, bool is_leaving)
+{
+    struct etcd_service *service = arg;
+    char why[SKEIN_REPLICA_WHY_BYTES] = "", quoted[SKEIN_REPLICA_WHY_BYTES];
+    if (is_leaving) {
+        service->server.is_leaving = true;
+        if (skein_sleep(skein_deadline_in(LEAVE_NOTICE_NS)) == 0)
+            close_port(service, skein_deadline_in(LEAVE_DRAIN_NS));
+        return 0;
+    }
+    int rc = open_port(service, service->listen, why);
+    if (rc < 0)
+        skein_log(SKEIN_LOG_ERROR, "etcd", "cannot open the client port again", "why=%s",
+                  skein_log_quote(quoted, sizeof(quoted), why, strlen(why)));
+    else
+        service->server.is_leaving = service->server.is_stopping = false;
+    return rc;
+}
+
+static int
+start(void *arg, struct skein_node *node, const char *listen, char out_why[SKEIN_REPLICA_WHY_BYTES])
+{
+    struct etcd_service *service = arg;
+    const struct settings *settings = &service->settings;
     int rc = check_access(settings, node, out_why);
     if (rc == 0)
         rc = etcd_server_start(&service->server, node, &settings->limits, service->memory_bytes_max,
-                               has_tls);
+                               settings->cert_file != NULL);
     if (rc < 0)
         return rc;
-    rc = etcd_port_open(&service->port, &service->server, listen, has_tls ? &tls : NULL, out_why);
-    if (rc < 0)
+    int port = open_port(service, listen, out_why);
+    if (port < 0 || (rc = skein_node_on_leave(node, on_leave, service)) < 0) {
+        close_port(service, 0);
         etcd_server_stop(&service->server);
-    return rc;
+        return port < 0 ? port : rc;
+    }
+    snprintf(service->listen, sizeof(service->listen), "%.*s:%d",
+             (int)(strrchr(listen, ':') - listen), listen, port);
+    return port;
 }
 
 static void
 stop(void *arg, uint64_t deadline_ns)
 {
     struct etcd_service *service = arg;
-    service->server.is_stopping = true;
-    etcd_port_close(service->port, deadline_ns);
+    close_port(service, deadline_ns);
     etcd_server_stop(&service->server);
 }
 
@@ -136,6 +197,7 @@ report_usage(void *arg, struct skein_admin_usage *usage)
     const struct etcd_server *server = arg;
     enum etcd_error alarm = etcd_server_alarm(server);
     usage->request_count = server->call_count;
+    usage->latencies[0] = server->metrics.durations;
     usage->key_count = server->meta->key_count;
     if (alarm == ETCD_NO_SPACE)
         usage->warning = "the alarm NOSPACE is raised; delete keys, or raise --quota-bytes";

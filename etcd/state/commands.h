@@ -23,6 +23,9 @@ etcd_apply_fn etcd_apply_grant, etcd_apply_revoke, etcd_apply_renew;
 etcd_apply_fn etcd_apply_adopt, etcd_apply_tick, etcd_apply_compact, etcd_apply_alarm,
     etcd_apply_import;
 
+/* members.c */
+etcd_apply_fn etcd_apply_publish;
+
 /* users.c. Passwords come only in `hashedPassword`, as bcrypt's own text. */
 etcd_apply_fn etcd_apply_auth_enable, etcd_apply_auth_disable, etcd_apply_user_add,
     etcd_apply_user_delete, etcd_apply_user_password, etcd_apply_user_grant, etcd_apply_user_revoke,

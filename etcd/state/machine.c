@@ -51,6 +51,7 @@ static const struct {
     [ETCD_COMMAND_ROLE_DELETE] = {etcd_apply_role_delete, API(auth_role_delete), ADMIN},
     [ETCD_COMMAND_ROLE_GRANT] = {etcd_apply_role_grant, API(auth_role_grant_permission), ADMIN},
     [ETCD_COMMAND_ROLE_REVOKE] = {etcd_apply_role_revoke, API(auth_role_revoke_permission), ADMIN},
+    [ETCD_COMMAND_PUBLISH] = {etcd_apply_publish, OWN(publish), NODE},
 };
 
 bool
@@ -289,6 +290,7 @@ const struct skein_machine_ops etcd_machine_ops = {
     .snapshot_save = save,
     .snapshot_load = load,
     .close = close_store,
+    .edition = ETCD_EDITION_PUBLISH,
 };
 
 const struct skein_machine_extras etcd_machine_extras = {

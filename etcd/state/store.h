@@ -58,6 +58,7 @@ struct etcd_store {
 enum etcd_row_kind {
     ETCD_ROW_ALARM = 'a',
     ETCD_ROW_LEASED_KEY = 'b',
+    ETCD_ROW_CLIENT_URL = 'c',
     ETCD_ROW_DEADLINE = 'd',
     ETCD_ROW_HISTORY = 'h',
     ETCD_ROW_KEY = 'k',

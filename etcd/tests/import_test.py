@@ -1,12 +1,13 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: Apache-2.0
-"""Goal: `skein-etcd import` copies keys, revisions and leases exactly, and never finishes a copy that
+"""Goal: `skein-etcd import` copies keys, revisions, leases and users, and never finishes a copy that
 lacks a write. The source is etcd 3.7, or another skein-etcd.   import_test.py SKEIN-ETCD etcd|self [CASE...]"""
+import re
 import subprocess
 import sys
 import unittest
 
-from nodes import Cluster, free_port, grpc, until
+from nodes import Client, Cluster, free_port, grpc, until
 from peer import ALL, Case, Certificates, Etcd, endpoints, tool
 
 PROGRAM = sys.argv[1]
@@ -31,6 +32,7 @@ class Import(Case):
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         self.assertEqual(done.returncode, status, done.stdout)
         self.assertIn(text, done.stdout)
+        return done.stdout
 
     def test_bad_options(self):
         closed = f"127.0.0.1:{free_port()}"
@@ -102,13 +104,30 @@ class Import(Case):
         old.Put(key=b"k")
         old.UserAdd(name="root", password="two words")
         old.UserGrantRole(user="root", role="root")
+        old.UserAdd(name="app", password="secret")
+        old.UserAdd(name="robot", options={"no_password": True})
+        for role in "root", "reader":
+            old.RoleAdd(name=role)
+        for end in b"", b"l", b"\0":
+            old.RoleGrantPermission(name="reader", perm={"key": b"k", "range_end": end})
+        old.UserGrantRole(user="app", role="reader")
         old.AuthEnable()
         self.imports(1, "certificate")
         self.addresses += tls.flags("from-ca", "from-cert", "from-key") + tls.flags("to-ca", "to-cert", "to-key")
         self.imports(1, "needs the role root")
         (self.folder / "password").write_bytes(b"two words\r\n")
-        self.imports(0, "users and roles are not copied", "--from-user=root", f"--from-password-file={self.folder}/password")
-        self.assertEqual(new.Range(key=b"k").count, 1)
+        text = self.imports(0, "etcdctl auth enable", "--from-user=root", f"--from-password-file={self.folder}/password")
+        self.assertEqual(re.findall(r'"(.*)" needs a password', text), ["app"])
+        self.assertEqual((new.UserList().users, new.UserGet(name="app").roles), (["app", "robot", "root"], ["reader"]))
+        self.assertEqual([(one.key, one.range_end) for one in new.RoleGet(role="reader").perm],
+                         [(b"k", b""), (b"k", b"\0"), (b"k", b"l")])
+        new.AuthEnable()
+        for password in "", "secret":
+            self.assertRaisesRegex(grpc.RpcError, "authentication failed", new.Authenticate, name="app", password=password)
+        root = Client(new.port, tls.credentials, token=new.Authenticate(name="root", password="two words").token)
+        root.UserChangePassword(name="app", password="new")
+        self.assertTrue(new.Authenticate(name="app", password="new").token)
+        self.assertEqual(new.Range(key=b"k").count, 1)  # the certificate's name is app
 
 
 if __name__ == "__main__":

@@ -2,7 +2,7 @@
 test('etcd/import', find_program('import_test.py'), args: [skein_etcd_exe, 'self'],
   suite: ['program', 'long', 'sanitized'], timeout: 300)
 # These build etcd and its clients with Go, or fetch Kubernetes.
-foreach name, more : {'import': 'etcd', 'clients': [], 'kubernetes': [],
+foreach name, more : {'import': 'etcd', 'clients': [], 'kubernetes': [], 'compare': [], 'members': skein_exe,
     'claims': shared_module('wrong_clock', '../../tests/operations/wrong_clock.c')}
   test('etcd/' + name + '_soak', find_program(name + '_test.py'), args: [skein_etcd_exe, more],
     suite: ['program', 'soak', 'unsanitized'], timeout: 3600)
@@ -12,7 +12,18 @@ test('etcd/sim', skein_etcd_exe, args: ['sim', '--seeds', '7'], suite: 'unit', t
 test('etcd/sim_soak', skein_etcd_exe, args: ['sim', '--seeds', '5000'], suite: 'soak', timeout: 7200)
 test('etcd/nodes', find_program('nodes_test.py'), args: [skein_etcd_exe, skein_exe],
   suite: 'program', timeout: 180)
+test('etcd/operations', find_program('operations_test.py'), args: [skein_etcd_exe, skein_exe],
+  suite: ['program', 'long', 'sanitized'], timeout: 300)
 test('etcd/memory', find_program('memory_test.py'), args: skein_etcd_exe,
   suite: ['program', 'long'], timeout: 300)
 test('etcd/state', executable('etcd_state_test', 'state_test.c', dependencies: etcd),
-  args: files('commands-1.txt'), suite: 'unit')
+  args: files('commands-1.txt', 'commands-2.txt'), suite: 'unit')
+foreach scenario : ['api', 'pods']
+  test('etcd/own_store_' + scenario, find_program('../../tests/deploy/kubernetes_test.py'),
+    args: scenario, env: {'SKEIN_ETCD': skein_etcd_exe.full_path()}, depends: skein_etcd_exe,
+    suite: 'soak', timeout: 9000, is_parallel: false)
+endforeach
+test('etcd/alerts_soak', find_program('../../tests/deploy/alerts_test.py'), args: [skein_exe, 'etcd'],
+  depends: skein_etcd_exe, suite: ['program', 'soak'], timeout: 1800)
+test('etcd/chart', find_program('../../tests/deploy/chart_test.py'), args: [skein_exe, 'etcd'],
+  depends: skein_etcd_exe, suite: ['program', 'long'], timeout: 900)

@@ -1,14 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: stored commands keep their replies and rows; old reads are right at every stage of a sweep,
- * which leaves nothing behind; a change wakes exactly those who wait for its key.
+ * which leaves nothing behind; a change wakes exactly those who wait for its key; the index gives
+ * watches exactly the events of the history.
  *
- *   etcd_state_test SAMPLE
+ *   etcd_state_test SAMPLE...
  */
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "etcd/api/interests.h"
+#include "etcd/api/slices.h"
 #include "etcd/state/history.h"
 #include "etcd/state/machine.h"
 #include "skein/runtime.h"
@@ -216,10 +217,100 @@ test_interests(void)
     REQUIRE(interests.budget.used_bytes == 0);
 }
 
-static int
-test_all(void *sample)
+/* ---- the index ---- */
+
+#define BUSY_REVISION_COUNT 600
+
+static struct etcd_span
+numbered_key(unsigned number, char out[8])
 {
-    test_sample(sample);
+    snprintf(out, 8, "%03u", number);
+    return etcd_text(out);
+}
+
+/* Most changes are of one key, and one revision is too large for the index. */
+static void
+add_revision(struct etcd_store *store)
+{
+    for (unsigned count = store->meta.revision == 300 ? 3000 : 1 + below(20); count > 0; count--) {
+        char text[8];
+        struct etcd_change old;
+        struct etcd_span key = numbered_key(below(4) ? 500 : below(1000), text);
+        if (etcd_key_get(store, key, &old) && below(3) == 0)
+            etcd_key_delete(store, key, &old);
+        else
+            etcd_key_put(store, key, &old, etcd_text("value"), 0);
+    }
+    etcd_revision_end(store);
+}
+
+/* Compares the slices from @first on with a plain walk. */
+static void
+check_events(struct etcd_slices *slices, struct etcd_store *store,
+             const struct etcd_interest *interest, int64_t first, int64_t last)
+{
+    enum { KV = 2 };
+    struct etcd_buffer found = {0}, expected = {0};
+    struct etcd_rows rows;
+    struct etcd_record record;
+    struct etcd_field event;
+    etcd_history_open(&rows, store, (struct etcd_position){first, 0});
+    while (etcd_history_next(&rows, &record) && record.change.at.revision <= last)
+        if (etcd_keys_contain(interest->keys, etcd_record_key(&record)))
+            etcd_put_bytes(&expected, KV, record.pair);
+    etcd_rows_close(&rows);
+    while (first <= last) {
+        const struct etcd_slice *slice = etcd_slice_get(slices, store, interest, 0, first, last);
+        REQUIRE(slice->last >= first && slice->last <= last);
+        for (struct etcd_span rest = etcd_buffer_span(&slice->events);
+             etcd_take_field(&rest, &event);)
+            etcd_put_bytes(&found, KV, etcd_find_field(event.bytes, KV).bytes);
+        first = slice->last + 1;
+    }
+    REQUIRE(etcd_compare(etcd_buffer_span(&found), etcd_buffer_span(&expected)) == 0);
+    etcd_buffer_deinit(&found);
+    etcd_buffer_deinit(&expected);
+}
+
+static void
+test_index(size_t bytes_max)
+{
+    static struct etcd_slices slices;
+    struct etcd_store *store = open_store();
+    struct etcd_pool pool = {0};
+    const struct etcd_interests interests = {0};
+    etcd_slices_init(&slices, &pool, &interests, bytes_max);
+    for (uint64_t id = 1; store->meta.revision < BUSY_REVISION_COUNT; id++) {
+        char key[8], end[8];
+        unsigned number = below(4) ? below(950) : 490;
+        struct etcd_interest interest = {.keys.key = numbered_key(number, key), .id = id};
+        if (below(2))
+            interest.keys.end = numbered_key(number + 1 + below(40), end);
+        for (unsigned i = 0; i < 6; i++)
+            add_revision(store);
+        if (below(25) == 0)
+            etcd_history_raise_floor(store, store->meta.revision / 2);
+        etcd_history_sweep(store, SIZE_MAX);
+        int64_t oldest = store->meta.floor > 0 ? store->meta.floor : 1;
+        int64_t first = oldest + below(store->meta.revision - oldest + 1);
+        check_events(&slices, store, &interest, first,
+                     store->meta.revision - below((store->meta.revision - first) / 4 + 1));
+        REQUIRE(slices.index.pool.used_bytes <= bytes_max);
+    }
+    REQUIRE(slices.index.read_count > 0 && store->failure == 0);
+    etcd_slices_clear(&slices);
+    etcd_index_clear(&slices.index);
+    REQUIRE(slices.index.pool.used_bytes == 0);
+    etcd_machine_ops.close(store);
+}
+
+static int
+test_all(void *samples)
+{
+    for (char **path = samples; *path; path++)
+        test_sample(*path);
+    test_index(64 << 10);
+    test_index(64 << 20);
     test_history();
     test_interests();
     return 0;
@@ -231,6 +322,6 @@ main(int argc, char **argv)
     const struct skein_runtime_options options = {.shard_count = 1};
     char why[SKEIN_WHY_BYTES];
     int result = 1;
-    REQUIRE(argc == 2 && skein_runtime_run(&options, test_all, argv[1], &result, why) == 0);
+    REQUIRE(argc > 1 && skein_runtime_run(&options, test_all, argv + 1, &result, why) == 0);
     return result;
 }

@@ -185,6 +185,55 @@ func watch(revision int64) {
 	done.Store(done.Load() * watcherCount)
 }
 
+const resumeCount, busyCount, txnCount = 10000, 100000, 125
+
+func quietKey(n int) []byte { return fmt.Appendf(nil, "/quiet/%05d/", n) }
+
+// history writes a marker, then many changes of other keys, and then one of each quiet key.
+func history() {
+	kv := pb.NewKVClient(connections[0])
+	began = time.Now()
+	must(kv.Put(ctx, &pb.PutRequest{Key: []byte("/marker")}))
+	for n := 0; n < *keys*(busyCount+resumeCount)/resumeCount; {
+		var txn pb.TxnRequest
+		for i := 0; i < txnCount; i, n = i+1, n+1 {
+			name := key(i)
+			if quiet := n - *keys*busyCount/resumeCount; quiet >= 0 {
+				name = quietKey(quiet)
+			}
+			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: name}}})
+		}
+		done.Add(int64(len(must(kv.Txn(ctx, &txn)).Responses)))
+	}
+	for _, connection := range connections {
+		must(pb.NewKVClient(connection).Range(ctx, &pb.RangeRequest{Key: first}))
+	}
+}
+
+// Each watch is of a quiet key, or of the prefix that it is, and resumes soon after the marker.
+func resume() {
+	marker := must(pb.NewKVClient(connections[0]).Range(ctx, &pb.RangeRequest{Key: []byte("/marker")})).Kvs[0].ModRevision
+	eachClient(func(client int, _ pb.KVClient) {
+		stream, count := must(pb.NewWatchClient(connections[client%connectionCount]).Watch(ctx)), 0
+		for n := client; n < *keys; n, count = n+*clients, count+1 {
+			request := &pb.WatchCreateRequest{Key: quietKey(n), StartRevision: marker + int64(n%8), WatchId: int64(n + 1)}
+			if n%2 == 1 {
+				request.RangeEnd = append(quietKey(n), 0xff)
+			}
+			must(0, stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: request}}))
+		}
+		for count > 0 {
+			response := must(stream.Recv())
+			require(!response.Canceled, "a watch was cancelled")
+			for _, event := range response.Events {
+				require(string(event.Kv.Key) == string(quietKey(int(response.WatchId-1))), "an event is of another key")
+				done.Add(1)
+				count--
+			}
+		}
+	})
+}
+
 func main() {
 	flag.Parse()
 	debug.SetGCPercent(800)
@@ -211,8 +260,12 @@ func main() {
 		update()
 	case "watch":
 		watch(revision)
+	case "history":
+		history()
+	case "resume":
+		resume()
 	default:
-		log.Fatal("usage: load [FLAG...] fill|list|put|range|update|watch")
+		log.Fatal("usage: load [FLAG...] fill|list|put|range|update|watch|history|resume")
 	}
 	fmt.Println(done.Load(), time.Since(began).Seconds())
 }

@@ -1,0 +1,238 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A full registry counts a refusal itself, and the server works without metrics. */
+#include "etcd/api/metrics.h"
+
+#include <stdio.h>
+
+#include "etcd/api/server.h"
+#include "skein/memory.h"
+#include "skein/metrics.h"
+
+#define KV_SERVICE "/etcdserverpb.KV/"
+
+/* As grpc-go spells them. */
+static const char *const code_names[] = {
+    "OK",       "Canceled",       "Unknown",          "InvalidArgument",   "DeadlineExceeded",
+    "NotFound", "AlreadyExists",  "PermissionDenied", "ResourceExhausted", "FailedPrecondition",
+    "Aborted",  "OutOfRange",     "Unimplemented",    "Internal",          "Unavailable",
+    "DataLoss", "Unauthenticated"};
+
+/* A series appears with its first call, because most methods and codes never have one. */
+struct etcd_method_metrics {
+    uint64_t started_count, handled_counts[ETCD_COUNT_OF(code_names)];
+    struct skein_histogram *durations; /* unless it streams */
+    bool is_on_keys;
+};
+
+static const struct skein_histogram_options duration_options = {10000, UINT64_C(60000000000), 1};
+
+/* ---- the server ---- */
+
+static struct skein_replica_status
+log_of(const void *server)
+{
+    struct skein_replica_status status;
+    skein_replica_status(skein_node_replica(((const struct etcd_server *)server)->node), &status);
+    return status;
+}
+
+static int64_t
+read_has_leader(const void *server)
+{
+    return log_of(server).leader_node != 0;
+}
+
+static int64_t
+read_leads(const void *server)
+{
+    return log_of(server).leads;
+}
+
+static int64_t
+read_committed(const void *server)
+{
+    return (int64_t)log_of(server).commit_index;
+}
+
+static int64_t
+read_applied(const void *server)
+{
+    return (int64_t)log_of(server).applied_index;
+}
+
+static int64_t
+read_alarm(const void *server)
+{
+    enum etcd_error alarm = etcd_server_alarm(server);
+    return alarm == ETCD_CORRUPT ? 2 : alarm == ETCD_NO_SPACE;
+}
+
+#define COUNTER(field) SKEIN_COUNTER, SKEIN_FIELD(struct etcd_server, field)
+#define GAUGE(field) SKEIN_GAUGE, SKEIN_FIELD(struct etcd_server, field)
+static const struct skein_metric server_rows[] = {
+    {"skein_etcd_calls_total", "Calls that have begun.", COUNTER(call_count)},
+    {"skein_etcd_failed_calls_total", "Calls that were answered with an error.",
+     COUNTER(failed_count)},
+    {"skein_etcd_no_space_total", "Writes refused by the quota or the memory limit.",
+     COUNTER(metrics.no_space_count)},
+    {"skein_etcd_auth_failures_total", "Logins with a wrong name or password.",
+     COUNTER(metrics.failed_login_count)},
+    {"skein_etcd_alarm", "1 for NOSPACE, 2 for CORRUPT, or 0.", SKEIN_GAUGE, .read = read_alarm},
+    {"skein_etcd_watches", "Watches on this node.", GAUGE(watch_count)},
+    {"skein_etcd_events_total", "Events sent to watches.", COUNTER(event_count)},
+    {"skein_etcd_indexed_changes_total", "Changes that were indexed for watches that lag.",
+     COUNTER(slices.index.read_count)},
+
+    {"etcd_server_has_leader", "1 if this node knows a leader.", SKEIN_GAUGE,
+     .read = read_has_leader},
+    {"etcd_server_is_leader", "1 if this node leads.", SKEIN_GAUGE, .read = read_leads},
+    {"etcd_server_leader_changes_seen_total", "Leaders that this node has seen.",
+     COUNTER(metrics.leader_count)},
+    {"etcd_server_proposals_committed_total", "The last committed entry.", SKEIN_COUNTER,
+     .read = read_committed},
+    {"etcd_server_proposals_applied_total", "The last applied entry.", SKEIN_COUNTER,
+     .read = read_applied},
+    {"etcd_server_proposals_pending", "Writes of this node that await their outcome.",
+     GAUGE(metrics.pending_write_count)},
+    {"etcd_server_proposals_failed_total", "Writes of this node whose replication failed.",
+     COUNTER(metrics.failed_write_count)},
+    {"etcd_network_client_grpc_received_bytes_total", "The size of the clients' requests.",
+     COUNTER(metrics.received_bytes)},
+    {"etcd_network_client_grpc_sent_bytes_total", "The size of the responses to clients.",
+     COUNTER(metrics.sent_bytes)},
+};
+
+#define META(field) SKEIN_GAUGE, SKEIN_FIELD(struct etcd_meta, field)
+static const struct skein_metric meta_rows[] = {
+    {"skein_etcd_revision", "The newest revision on this node.", META(revision)},
+    {"skein_etcd_compacted_revision", "The revision of the last compaction.", META(compacted)},
+    {"skein_etcd_keys", "Keys that exist.", META(key_count)},
+    {"skein_etcd_leases", "Leases that exist.", META(lease_count)},
+    {"skein_etcd_live_bytes", "What counts toward the quota.", META(live_bytes)},
+    {"skein_etcd_quota_bytes", "The quota that is in force.", META(quota_bytes)},
+    {"skein_etcd_history_bytes", "Replaced values and deletions.", META(history_bytes)},
+    {"skein_etcd_importing", "1 while an import keeps clients out.", META(is_importing)},
+};
+
+/* etcd's alerts divide the size by the quota, so the size is what counts toward the quota. */
+static const struct {
+    const char *name, *in_etcd;
+} aliases[] = {
+    {"skein_etcd_live_bytes", "etcd_mvcc_db_total_size_in_bytes"},
+    {"skein_etcd_live_bytes", "etcd_mvcc_db_total_size_in_use_in_bytes"},
+    {"skein_etcd_quota_bytes", "etcd_server_quota_backend_bytes"},
+    {"skein_wal_sync_seconds", "etcd_disk_wal_fsync_duration_seconds"},
+    {"skein_link_sent_bytes_total", "etcd_network_peer_sent_bytes_total"},
+    {"skein_link_received_bytes_total", "etcd_network_peer_received_bytes_total"},
+};
+
+int
+etcd_metrics_open(struct etcd_server *server)
+{
+    struct etcd_metrics *metrics = &server->metrics;
+    metrics->methods = skein_zalloc(etcd_method_count * sizeof(*metrics->methods));
+    if (!metrics->methods)
+        return -SKEIN_ENOMEM;
+    int rc = skein_histogram_open(&metrics->durations, &duration_options);
+    for (size_t i = 0; rc == 0 && i < ETCD_COUNT_OF(aliases); i++)
+        rc = skein_metrics_alias(skein_shard_metrics(), aliases[i].name, aliases[i].in_etcd);
+    return rc < 0 ? rc
+                  : skein_metrics_add(skein_shard_metrics(), server, server_rows,
+                                      ETCD_COUNT_OF(server_rows), NULL, 0);
+}
+
+void
+etcd_metrics_add_state(struct etcd_server *server)
+{
+    (void)!skein_metrics_add(skein_shard_metrics(), server->meta, meta_rows,
+                             ETCD_COUNT_OF(meta_rows), NULL, 0);
+}
+
+void
+etcd_metrics_close(struct etcd_server *server)
+{
+    struct etcd_metrics *metrics = &server->metrics;
+    skein_metrics_remove(skein_shard_metrics(), server);
+    skein_metrics_remove(skein_shard_metrics(), server->meta);
+    for (size_t i = 0; metrics->methods && i < etcd_method_count; i++) {
+        struct etcd_method_metrics *method = &metrics->methods[i];
+        if (method->started_count == 0)
+            continue;
+        skein_metrics_remove(skein_shard_metrics(), method);
+        for (size_t code = 0; code < ETCD_COUNT_OF(code_names); code++)
+            if (method->handled_counts[code] > 0)
+                skein_metrics_remove(skein_shard_metrics(), &method->handled_counts[code]);
+        skein_histogram_close(method->durations);
+    }
+    skein_free(metrics->methods);
+    skein_histogram_close(metrics->durations);
+    metrics->methods = NULL;
+    metrics->durations = NULL;
+}
+
+/* ---- calls ---- */
+
+static const struct skein_metric method_rows[] = {
+    {"grpc_server_started_total", "Calls that have begun.", SKEIN_COUNTER,
+     SKEIN_FIELD(struct etcd_method_metrics, started_count)},
+    {"grpc_server_handling_seconds", "The duration of calls.", SKEIN_HISTOGRAM,
+     SKEIN_FIELD(struct etcd_method_metrics, durations), .decimals = 9},
+};
+static const struct skein_metric handled_row = {
+    "grpc_server_handled_total", "Calls that have ended.", SKEIN_COUNTER, 0, sizeof(uint64_t)};
+
+/* @code may be NULL. */
+static void
+add_labelled(const struct etcd_method *method, const char *code, const void *object,
+             const struct skein_metric *rows, size_t row_count)
+{
+    const char *name = strrchr(method->grpc_path, '/') + 1, *type = "unary";
+    char service[64];
+    snprintf(service, sizeof(service), "%.*s", (int)(name - method->grpc_path - 2),
+             method->grpc_path + 1);
+    if (method->server_streams)
+        type = method->client_streams ? "bidi_stream" : "server_stream";
+    const struct skein_label labels[] = {
+        {"grpc_service", service}, {"grpc_method", name}, {"grpc_type", type}, {"grpc_code", code}};
+    (void)!skein_metrics_add(skein_shard_metrics(), object, rows, row_count, labels, code ? 4 : 3);
+}
+
+static struct etcd_method_metrics *
+metrics_of(const struct etcd_call *call)
+{
+    return &call->server->metrics.methods[call->method - etcd_methods];
+}
+
+void
+etcd_metrics_begin(const struct etcd_call *call)
+{
+    struct etcd_method_metrics *method = metrics_of(call);
+    call->server->call_count++;
+    call->server->metrics.received_bytes += call->request.count;
+    if (method->started_count++ > 0)
+        return;
+    method->is_on_keys = strncmp(call->method->grpc_path, KV_SERVICE, strlen(KV_SERVICE)) == 0;
+    if (!call->method->server_streams)
+        (void)!skein_histogram_open(&method->durations, &duration_options);
+    add_labelled(call->method, NULL, method, method_rows, ETCD_COUNT_OF(method_rows));
+}
+
+void
+etcd_metrics_end(const struct etcd_call *call, enum etcd_error error, uint64_t began_ns)
+{
+    struct etcd_metrics *metrics = &call->server->metrics;
+    struct etcd_method_metrics *method = metrics_of(call);
+    enum skein_rpc_code code = etcd_error_code(error);
+    call->server->failed_count += error && error != ETCD_CANCELED;
+    metrics->no_space_count += error == ETCD_NO_SPACE;
+    metrics->failed_login_count += error == ETCD_AUTH_FAILED || error == ETCD_NO_PASSWORD_USER;
+    if (method->handled_counts[code]++ == 0)
+        add_labelled(call->method, code_names[code], &method->handled_counts[code], &handled_row,
+                     1);
+    if (!method->durations)
+        return;
+    uint64_t took_ns = skein_now_ns() - began_ns;
+    skein_histogram_record(method->durations, took_ns);
+    if (method->is_on_keys)
+        skein_histogram_record(metrics->durations, took_ns);
+}

@@ -1,0 +1,199 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* etcd's API gives out no password hashes, so a user arrives with a password that nobody knows. */
+#include "etcd/program/import_users.h"
+
+#include <stdio.h>
+
+#include "etcd/proto/auth.pb-c.h"
+#include "etcd/state/access.h"
+#include "skein/shard.h"
+
+#define AUTH "/etcdserverpb.Auth/"
+/* In base64, bcrypt's text "$2b$10$" and 53 dots: a hash of zeros, which no password has. */
+#define LOCKED_HASH \
+    "JDJiJDEwJC4uLi4uLi4uLi4uLi4uLi4uLi4uLi4uLi4uLi4uLi4uLi4uLi4uLi4uLi4uLi4uLi4uLi4u"
+
+struct copy {
+    struct etcd_remote *from, *to;
+    struct etcd_arena arena;
+    bool is_enabled; /* authentication, in the source */
+};
+
+/* Returns the source's response, which lives in the arena, or NULL after printing why. */
+static void *
+ask(struct copy *copy, const char *path, const ProtobufCMessage *request,
+    const ProtobufCMessageDescriptor *type)
+{
+    void *response = NULL;
+    if (etcd_remote_call(copy->from, path, request) != SKEIN_RPC_OK) {
+        etcd_remote_fail_call(copy->from);
+        return NULL;
+    }
+    enum etcd_error error = etcd_decode(&copy->arena, type, copy->from->response, &response);
+    if (error)
+        etcd_remote_fail(copy->from, "cannot decode its users: %s", etcd_error_text(error));
+    return error ? NULL : response;
+}
+
+static bool
+has_failed_with(const struct etcd_remote *remote, enum etcd_error error)
+{
+    return strcmp(skein_rpc_status_message(remote->call), etcd_error_text(error)) == 0;
+}
+
+/* @harmless is the error of a call that an earlier attempt has made, or ETCD_OK. */
+static bool
+tell(struct copy *copy, const char *path, const ProtobufCMessage *request, enum etcd_error harmless)
+{
+    return etcd_remote_call(copy->to, path, request) == SKEIN_RPC_OK ||
+           (harmless && has_failed_with(copy->to, harmless)) || etcd_remote_fail_call(copy->to);
+}
+
+/* ---- roles ---- */
+
+static bool
+copy_permission(struct copy *copy, char *role, const Etcdserverpb__AuthRoleGetResponse *all,
+                size_t at)
+{
+    Etcdserverpb__AuthRoleGrantPermissionRequest grant =
+        ETCDSERVERPB__AUTH_ROLE_GRANT_PERMISSION_REQUEST__INIT;
+    Authpb__Permission permission = *all->perm[at];
+    /* etcd may list the same keys twice, and then grants both rights. */
+    for (size_t i = 0; i < at; i++)
+        if (etcd_keys_compare(ETCD_KEYS_OF(all->perm[i]), ETCD_KEYS_OF(&permission)) == 0 &&
+            all->perm[i]->permtype != permission.permtype)
+            permission.permtype = AUTHPB__PERMISSION__TYPE__READWRITE;
+    /* Older versions took ranges that begin before the first key, and empty ones. */
+    if (permission.key.len == 0 && permission.range_end.len > 0)
+        permission.key = (ProtobufCBinaryData){1, (uint8_t *)""};
+    if (permission.key.len == 0 || etcd_keys_is_empty(ETCD_KEYS_OF(&permission)))
+        return true;
+    grant.name = role;
+    grant.perm = &permission;
+    return tell(copy, AUTH "RoleGrantPermission", &grant.base, ETCD_OK);
+}
+
+static bool
+copy_role(struct copy *copy, char *name)
+{
+    Etcdserverpb__AuthRoleGetRequest get = ETCDSERVERPB__AUTH_ROLE_GET_REQUEST__INIT;
+    Etcdserverpb__AuthRoleAddRequest add = ETCDSERVERPB__AUTH_ROLE_ADD_REQUEST__INIT;
+    get.role = add.name = name;
+    const Etcdserverpb__AuthRoleGetResponse *role =
+        ask(copy, AUTH "RoleGet", &get.base, &etcdserverpb__auth_role_get_response__descriptor);
+    bool ok = role && tell(copy, AUTH "RoleAdd", &add.base, ETCD_ROLE_EXISTS);
+    /* The role root has all rights by its name. */
+    for (size_t i = 0; ok && i < role->n_perm && strcmp(name, ETCD_ROOT) != 0; i++)
+        ok = copy_permission(copy, name, role, i);
+    return ok;
+}
+
+/* ---- users ---- */
+
+/* Only the error of a failed login tells, and only while authentication is on. */
+static bool
+may_have_password(struct copy *copy, char *name)
+{
+    Etcdserverpb__AuthenticateRequest request = ETCDSERVERPB__AUTHENTICATE_REQUEST__INIT;
+    char password[40];
+    snprintf(password, sizeof(password), "skein-etcd-import-%llx",
+             (unsigned long long)skein_random());
+    request.name = name;
+    request.password = password;
+    return !copy->is_enabled ||
+           etcd_remote_call(copy->from, AUTH "Authenticate", &request.base) == SKEIN_RPC_OK ||
+           !has_failed_with(copy->from, ETCD_NO_PASSWORD_USER);
+}
+
+static bool
+add_user(struct copy *copy, char *name)
+{
+    Etcdserverpb__AuthUserAddRequest add = ETCDSERVERPB__AUTH_USER_ADD_REQUEST__INIT;
+    Authpb__UserAddOptions options = AUTHPB__USER_ADD_OPTIONS__INIT;
+    bool needs_password = false;
+    add.name = name;
+    add.options = &options;
+    if (copy->from->user && strcmp(name, copy->from->user) == 0) {
+        add.password = copy->from->password;
+    } else {
+        needs_password = may_have_password(copy, name);
+        options.no_password = !needs_password;
+        add.hashedpassword = (char *)LOCKED_HASH;
+    }
+    if (!tell(copy, AUTH "UserAdd", &add.base, ETCD_USER_EXISTS))
+        return false;
+    if (needs_password)
+        etcd_remote_fail(copy->to,
+                         "the user \"%s\" needs a password; unless it has one here, set it with "
+                         "etcdctl user passwd",
+                         name);
+    return true;
+}
+
+static bool
+copy_user(struct copy *copy, char *name)
+{
+    Etcdserverpb__AuthUserGetRequest get = ETCDSERVERPB__AUTH_USER_GET_REQUEST__INIT;
+    Etcdserverpb__AuthUserGrantRoleRequest grant = ETCDSERVERPB__AUTH_USER_GRANT_ROLE_REQUEST__INIT;
+    get.name = grant.user = name;
+    const Etcdserverpb__AuthUserGetResponse *user =
+        ask(copy, AUTH "UserGet", &get.base, &etcdserverpb__auth_user_get_response__descriptor);
+    bool ok = user && add_user(copy, name);
+    for (size_t i = 0; ok && i < user->n_roles; i++) {
+        grant.role = user->roles[i];
+        ok = tell(copy, AUTH "UserGrantRole", &grant.base, ETCD_OK);
+    }
+    return ok;
+}
+
+/* AuthStatus would tell too, but etcd 3.4 lacks it. A login without a name counts against nobody.
+ */
+static bool
+is_enabled(struct etcd_remote *remote)
+{
+    Etcdserverpb__AuthenticateRequest request = ETCDSERVERPB__AUTHENTICATE_REQUEST__INIT;
+    return etcd_remote_call(remote, AUTH "Authenticate", &request.base) == SKEIN_RPC_OK ||
+           !has_failed_with(remote, ETCD_AUTH_NOT_ENABLED);
+}
+
+static bool
+copy_all(struct copy *copy)
+{
+    Etcdserverpb__AuthRoleListRequest list_roles = ETCDSERVERPB__AUTH_ROLE_LIST_REQUEST__INIT;
+    Etcdserverpb__AuthUserListRequest list_users = ETCDSERVERPB__AUTH_USER_LIST_REQUEST__INIT;
+    const Etcdserverpb__AuthRoleListResponse *roles =
+        ask(copy, AUTH "RoleList", &list_roles.base,
+            &etcdserverpb__auth_role_list_response__descriptor);
+    if (!roles)
+        return false;
+    const Etcdserverpb__AuthUserListResponse *users =
+        ask(copy, AUTH "UserList", &list_users.base,
+            &etcdserverpb__auth_user_list_response__descriptor);
+    if (!users)
+        return false;
+    if (roles->n_roles + users->n_users == 0)
+        return true;
+    printf("copying %zu roles and %zu users\n", roles->n_roles, users->n_users);
+    fflush(stdout);
+    copy->is_enabled = is_enabled(copy->from);
+    for (size_t i = 0; i < roles->n_roles; i++)
+        if (!copy_role(copy, roles->roles[i]))
+            return false;
+    for (size_t i = 0; i < users->n_users; i++)
+        if (!copy_user(copy, users->users[i]))
+            return false;
+    if (copy->is_enabled && !is_enabled(copy->to))
+        etcd_remote_fail(copy->to, "warning: authentication is off here, unlike in etcd; once the "
+                                   "users have their passwords, run etcdctl auth enable");
+    return true;
+}
+
+bool
+etcd_import_users(struct etcd_remote *from, struct etcd_remote *to)
+{
+    struct copy copy = {.from = from, .to = to};
+    etcd_arena_init(&copy.arena);
+    bool ok = copy_all(&copy);
+    etcd_arena_deinit(&copy.arena);
+    return ok;
+}
