@@ -4,6 +4,7 @@
 change costs it no error, event or lease.   members_test.py SKEIN-ETCD SKEIN"""
 import json
 import signal
+import socket
 import subprocess
 import sys
 
@@ -83,6 +84,14 @@ def change(nodes):
     nodes.run("snapshot", "save", nodes.dir / "backup", "--connect", nodes.url(1))
     nodes.ctl("set", "quota-bytes", "1G")
     nodes.expect("verify, a backup and a setting", 1, 2, 5, 6)
+    nodes.ctl("transfer", 1)
+    nodes.ctl("remove", 2)
+    until(lambda: "draining clients" in nodes.log(2), "node 2 has its notice")
+    nodes.stop(1)  # the change is lost with its leader
+    nodes.start(1)
+    until(lambda: "serving clients again" in nodes.log(2), "node 2 stays")
+    nodes.expect("a removal is given up", 1, 2, 5, 6, may_fail=True)
+    socket.create_connection(("127.0.0.1", nodes.base + 2)).close()
     nodes.stop(6)
     nodes.expect("a crash", 1, 2, 5, 6, may_fail=True)
     nodes.ctl("remove", 6, "--wait")

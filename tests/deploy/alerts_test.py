@@ -414,7 +414,7 @@ def slow_writes(drill):
 
 def lost_etcd_nodes(drill):
     with drill.fault("NodeDown", "NoRedundancy", "Degraded") as fires:
-        drill.ctl("set", "command-timeout-ms", 500)
+        drill.ctl("set", "command-timeout-ms", 2000)
         drill.stop(3)
         fires()
         with drill.fault("Unavailable", "EtcdCallsFailing") as fires:
@@ -422,7 +422,6 @@ def lost_etcd_nodes(drill):
             fires(drill.put)
             for node in (2, 3):
                 drill.start(node)
-    drill.ctl("unset", "command-timeout-ms")
 
 
 def expiring_etcd_certificate(drill):
@@ -443,7 +442,7 @@ def etcd(skein):
         rule["alert"] for rule in GROUPS["skein-etcd"]]
     with EtcdDrill(skein, 3, "--election-ticks=30") as drill:
         with drill.watched():
-            for step in first_backup, etcd_dashboard, full_quota, slow_writes, lost_etcd_nodes, wrong_passwords:
+            for step in first_backup, etcd_dashboard, full_quota, slow_writes, wrong_passwords, lost_etcd_nodes:
                 step(drill)
         expiring_etcd_certificate(drill)
     assert {f"Skein{name}" for name in drill.fired} >= {rule["alert"] for rule in GROUPS["skein-etcd"]}

@@ -33,9 +33,13 @@ done
 grep -qx 'StartLimitIntervalSec=0' "$dir/units/skein@.service" || fail "a node on a full disk is given up after five starts"
 cp "$dir/units/skein@.service" "$dir/units/skein@1.service"
 cp "$packaging/skein-snapshot.timer" "$dir/units"
+if [ -e "$units/skein-etcd@.service" ]; then
+    sed -E "s|^(ExecStart=)/[^ ]*/skein-etcd |\1$skein |" "$units/skein-etcd@.service" \
+        >"$dir/units/skein-etcd@1.service"
+fi
 if command -v systemd-analyze >/dev/null; then
     # Manual pages that are not installed here are no fault of the unit's.
-    found=$(cd "$dir/units" && systemd-analyze verify --man=no ./skein@1.service \
+    found=$(cd "$dir/units" && systemd-analyze verify --man=no ./skein*@1.service \
         ./skein-snapshot.service ./skein-snapshot.timer ./skein-ship.service 2>&1)
     [ -z "$found" ] || fail "systemd-analyze verify: $found"
 fi
