@@ -181,7 +181,12 @@ void
 lmdb_prefetch_range(const void *data, size_t count)
 {
     size_t before = (uintptr_t)data % (size_t)getpagesize();
-    (void)madvise((uint8_t *)data - before, before + count, MADV_WILLNEED);
+    uint8_t *begin = (uint8_t *)data - before;
+    /* Linux reads no more for one call than the device's read-ahead, which is usually this. */
+    const size_t step_bytes = (size_t)128 << 10;
+    count += before;
+    for (size_t at = 0; at < count; at += step_bytes)
+        (void)madvise(begin + at, count - at < step_bytes ? count - at : step_bytes, MADV_WILLNEED);
 }
 
 uint64_t

@@ -7,6 +7,9 @@
 #include "skein/error.h"
 #include "store/lmdb/lmdb_int.h"
 
+/* For a shorter value, the system call would cost too much when its pages are in memory. */
+#define PREFETCHED_BYTES_MIN ((size_t)64 << 10)
+
 int
 lmdb_code(int rc)
 {
@@ -86,6 +89,9 @@ lmdb_entry_check(struct bytes key, MDB_val stored, struct bytes *out_value)
         return -SKEIN_ECORRUPT;
     const uint8_t *value = (const uint8_t *)stored.mv_data + ENTRY_CRC_BYTES;
     size_t value_bytes = stored.mv_size - ENTRY_CRC_BYTES;
+    /* The map has no read-ahead, so each page would be a read of its own. */
+    if (value_bytes >= PREFETCHED_BYTES_MIN)
+        lmdb_prefetch_range(value, value_bytes);
     if (wire_load(stored.mv_data, ENTRY_CRC_BYTES) != sum(key, value, value_bytes))
         return -SKEIN_ECORRUPT;
     *out_value = bytes_borrow(value, value_bytes);
