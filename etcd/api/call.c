@@ -158,7 +158,7 @@ admit_write(struct etcd_call *call, enum etcd_command kind, const void *message,
             size_t command_bytes, struct etcd_grant *out_grant)
 {
     struct etcd_context context;
-    if (call->server->memory.bytes_max == 0)
+    if (!etcd_memory_is_limited(&call->server->memory))
         return ETCD_OK;
     enum etcd_error error = open_context(call, ETCD_ANY_AGE, &context);
     if (error) { /* this node may not know the user yet */

@@ -18,6 +18,23 @@
 #define RESPONSE_COPY_COUNT 3u
 /* Such a deletion is always allowed, or a full node could never be emptied. */
 #define SMALL_DELETION_BYTES ((size_t)1 << 20)
+/* The last bytes of the room that a node reports are for writes that make no key larger. */
+#define CHANGE_ROOM_BYTES (UINT64_C(16) << 20)
+#define REPORT_STEP_BYTES (UINT64_C(256) << 10)
+/* The other nodes admit writes at the same time, so each uses only a part of a voter's room. */
+#define VOTER_ROOM_DIVISOR 3u
+
+static uint64_t
+smaller(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static uint64_t
+less(uint64_t a, uint64_t b)
+{
+    return a > b ? a - b : 0;
+}
 
 uint64_t
 etcd_memory_share(uint64_t limit_bytes, unsigned divisor, uint64_t bytes_min, uint64_t bytes_max)
@@ -31,7 +48,7 @@ etcd_memory_share(uint64_t limit_bytes, unsigned divisor, uint64_t bytes_min, ui
 void
 etcd_memory_init(struct etcd_memory *memory, uint64_t bytes_max, size_t request_bytes)
 {
-    *memory = (struct etcd_memory){.bytes_max = bytes_max};
+    *memory = (struct etcd_memory){.bytes_max = bytes_max, .voter_room_bytes = UINT64_MAX};
     if (bytes_max == 0)
         return;
     memory->pool.bytes_max = etcd_memory_share(bytes_max, POOL_DIVISOR,
@@ -52,6 +69,32 @@ static uint64_t
 percent_of(const struct etcd_memory *memory, unsigned percent)
 {
     return memory->bytes_max / 100 * percent;
+}
+
+/* A node whose part for changes is smaller than CHANGE_ROOM_BYTES thus stops growing earlier. */
+void
+etcd_memory_exchange(struct etcd_memory *memory, struct skein_node *node, struct etcd_store *store)
+{
+    uint64_t used = table_bytes(store);
+    uint64_t room = smaller(less(percent_of(memory, GROWTH_PERCENT) + CHANGE_ROOM_BYTES, used),
+                            less(percent_of(memory, CHANGE_PERCENT), used));
+    room = room - room % REPORT_STEP_BYTES + 1;
+    memory->voter_room_bytes = skein_node_exchange_room(node, memory->bytes_max ? room : 0);
+    memory->earlier_table_bytes[1] = memory->earlier_table_bytes[0];
+    memory->earlier_table_bytes[0] = used;
+}
+
+/* What this node's writes in flight may add to the table of the voter with the least room. Its
+ * report lacks what has been applied lately. */
+static uint64_t
+voter_share(const struct etcd_memory *memory, struct etcd_store *store, bool grows)
+{
+    if (memory->voter_room_bytes == UINT64_MAX)
+        return UINT64_MAX;
+    uint64_t room =
+        less(memory->voter_room_bytes, less(table_bytes(store), memory->earlier_table_bytes[1]));
+    return less(room, CHANGE_ROOM_BYTES) / VOTER_ROOM_DIVISOR +
+           (grows ? 0 : smaller(room, CHANGE_ROOM_BYTES));
 }
 
 static struct etcd_cost
@@ -86,20 +129,26 @@ etcd_memory_admit(struct etcd_memory *memory, const struct etcd_context *context
                   enum etcd_command kind, const void *message, size_t command_bytes,
                   struct etcd_grant *out_grant)
 {
-    assert(memory->bytes_max > 0);
+    assert(etcd_memory_is_limited(memory));
     /* JSON adds a third to a response. The other nodes admit writes at the same time, so each has
      * only a part of what is left beside the table. */
-    const struct etcd_cost max = {.response_bytes = memory->pool.buffer_bytes_max / 3 * 2,
-                                  .row_bytes = memory->pool.bytes_max / 3};
+    struct etcd_cost max = {.response_bytes = memory->pool.buffer_bytes_max / 3 * 2,
+                            .row_bytes = memory->pool.bytes_max / 3};
+    if (memory->bytes_max == 0)
+        max = (struct etcd_cost){.response_bytes = SIZE_MAX / 4, .row_bytes = SIZE_MAX / 4};
     struct etcd_cost cost = cost_of(context, kind, message, command_bytes, max);
     if (cost.response_bytes > max.response_bytes || cost.row_bytes > max.row_bytes)
         return ETCD_TOO_COSTLY;
     uint64_t room = percent_of(memory, cost.grows ? GROWTH_PERCENT : CHANGE_PERCENT);
     bool needs_room = cost.has_put || cost.row_bytes > SMALL_DELETION_BYTES;
-    if (needs_room && table_bytes(context->store) + memory->pending_bytes + cost.row_bytes > room)
+    uint64_t share = needs_room ? voter_share(memory, context->store, cost.grows) : UINT64_MAX;
+    if (needs_room && memory->bytes_max > 0 &&
+        table_bytes(context->store) + memory->pending_bytes + cost.row_bytes > room)
+        return ETCD_NO_SPACE;
+    if (cost.row_bytes > share)
         return ETCD_NO_SPACE;
     struct etcd_grant grant = {cost.row_bytes, RESPONSE_COPY_COUNT * cost.response_bytes};
-    if (memory->pending_bytes + grant.row_bytes > max.row_bytes ||
+    if (memory->pending_bytes + grant.row_bytes > smaller(max.row_bytes, share) ||
         !etcd_pool_resize(&memory->pool, 0, grant.pool_bytes))
         return ETCD_TOO_MANY_REQUESTS;
     memory->pending_bytes += grant.row_bytes;

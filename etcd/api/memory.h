@@ -3,16 +3,20 @@
 #define ETCD_API_MEMORY_H
 
 #include "etcd/state/machine.h"
+#include "skein/node.h"
 
 /*
  * The shares of a node's memory limit (docs/design/0070-etcd.md). A write is judged by the node
- * that receives it, before it enters the log, so `apply` does not depend on any node's memory.
+ * that receives it, for itself and for the voter with the least room, before it enters the log. So
+ * `apply` does not depend on any node's memory.
  */
 
 struct etcd_memory {
-    uint64_t bytes_max;    /* of the process; 0: no limit */
-    struct etcd_pool pool; /* for requests, responses and events */
-    size_t pending_bytes;  /* what this node's writes in flight will add to the table */
+    uint64_t bytes_max;              /* of the process; 0: no limit */
+    struct etcd_pool pool;           /* for requests, responses and events */
+    size_t pending_bytes;            /* what this node's writes in flight will add to the table */
+    uint64_t voter_room_bytes;       /* the least of the other voters; UINT64_MAX: no limit */
+    uint64_t earlier_table_bytes[2]; /* at the last exchange, and at the one before */
 };
 
 /* What one write in flight has been granted. Zeroed is nothing. */
@@ -26,6 +30,17 @@ void etcd_memory_init(struct etcd_memory *memory, uint64_t bytes_max, size_t req
  * a limit, it is @bytes_max. */
 uint64_t etcd_memory_share(uint64_t limit_bytes, unsigned divisor, uint64_t bytes_min,
                            uint64_t bytes_max);
+
+/* etcd_memory_exchange - report this node's room and learn the voters', several times a second. */
+void etcd_memory_exchange(struct etcd_memory *memory, struct skein_node *node,
+                          struct etcd_store *store);
+
+/* etcd_memory_is_limited - whether this node or a voter has a limit, so writes must be admitted. */
+static inline bool
+etcd_memory_is_limited(const struct etcd_memory *memory)
+{
+    return memory->bytes_max > 0 || memory->voter_room_bytes != UINT64_MAX;
+}
 
 /* etcd_memory_admit - grant a write of @command_bytes its memory, until etcd_memory_release.
  * Returns ETCD_OK, ETCD_TOO_COSTLY, ETCD_NO_SPACE or ETCD_TOO_MANY_REQUESTS. */

@@ -108,6 +108,7 @@ step(struct ticker *ticker, bool leads)
     uint64_t now_ns = skein_now_ns();
     Skeinetcd__Tick tick = SKEINETCD__TICK__INIT;
     observe(ticker, &store->meta, now_ns);
+    etcd_memory_exchange(&server->memory, server->node, store);
     int64_t change_count = store->meta.change_count;
     bool is_needed = leads ? plan(ticker, store, now_ns, &tick) : plan_relief(ticker, store, &tick);
     ticker->change_count = change_count;

@@ -99,5 +99,25 @@ class Memory(unittest.TestCase):
         self.assertIn("too large", stream.read().cancel_reason)
 
 
+class SmallestVoter(unittest.TestCase):
+    def test_writes_through_a_node_without_a_limit(self):
+        limit_bytes = LIMIT_BYTES // 2
+        cluster = Cluster(PROGRAM, 3)
+        self.addCleanup(cluster.close)
+        cluster.commands[1][:0] = ["prlimit", f"--data={limit_bytes}"]
+        unlimited, small, on_disk = cluster.start()
+        for i in range(10):
+            until(lambda i=i: small.Put(key=b"first/%d" % i, value=LARGE))
+        for client in (unlimited, on_disk):
+            with self.assertRaises(grpc.RpcError) as caught:
+                for i in range(limit_bytes // len(LARGE)):
+                    client.Put(key=b"large/%d/%d" % (client.port, i), value=LARGE)
+            self.assertIn("database space exceeded", caught.exception.details())
+        self.assertGreaterEqual(small.Range(count_only=True, **ALL).count, 10)
+        until(lambda: unlimited.DeleteRange(**ALL))
+        until(lambda: unlimited.Put(key=b"large", value=LARGE))
+        self.assertIsNone(cluster.processes[1].poll())
+
+
 if __name__ == "__main__":
     unittest.main(argv=[sys.argv[0], *sys.argv[2:]])

@@ -174,6 +174,17 @@ struct skein_node_status {
 void skein_node_status(struct skein_node *node, struct skein_node_status *out_status);
 
 /*
+ * skein_node_exchange_room - tell the other members how much more memory this node's machine may
+ * take, and learn the same of them. Every member applies every write, so a service that has a limit
+ * should refuse, before it submits it, what the member with the least room cannot take.
+ * @room_bytes: 0 for no limit. Each change costs a message to every member, so round it.
+ * **Runs on** shard 0, and does not suspend.
+ * **Returns** the least that another voter that is up has told; UINT64_MAX if none has a limit, and
+ * on a data node.
+ */
+uint64_t skein_node_exchange_room(struct skein_node *node, uint64_t room_bytes);
+
+/*
  * skein_node_replica - get a handle, for any shard, for skein/members.h (list, change, transfer,
  * invite) and for skein_replica_status, skein_replica_edition and skein_replica_failure. The node
  * owns it, and it takes no commands. In a partitioned cluster it is the root.

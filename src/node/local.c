@@ -105,6 +105,18 @@ skein_node_status(struct skein_node *node, struct skein_node_status *out_status)
     out_status->leads = replica_leads(root);
 }
 
+uint64_t
+skein_node_exchange_room(struct skein_node *node, uint64_t room_bytes)
+{
+    OBJECT_CHECK(node);
+    OWNER_CHECK(node->shard);
+    struct replica *root = node->replicas.root;
+    if (!root)
+        return UINT64_MAX;
+    replica_report_room(root, room_bytes);
+    return replica_peer_room(root);
+}
+
 struct skein_replica *
 skein_node_replica(struct skein_node *node)
 {
