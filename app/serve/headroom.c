@@ -89,10 +89,22 @@ measure_headroom(void)
     return bytes > 4 * used[DATA] ? bytes : headroom_with(used, reusable_bytes());
 }
 
+/* The headroom counts free blocks of the heap, of which none may be large enough. */
+static bool
+can_allocate(size_t bytes)
+{
+    void *volatile block = malloc(bytes); /* or the compiler would drop both calls */
+    bool is_there = block != NULL;
+    free(block);
+    return is_there;
+}
+
 static bool
 can_spare(size_t bytes, enum spare_use use)
 {
-    return measure_headroom() >= bytes + reserve_bytes / (use == SPARE_FOR_STACKS ? 8 : 2);
+    if (use == SPARE_FOR_STACKS)
+        return measure_headroom() >= bytes + reserve_bytes / 8;
+    return measure_headroom() >= bytes + reserve_bytes / 2 && can_allocate(bytes);
 }
 
 /* No limit counts as one that is never the lowest. */

@@ -242,6 +242,10 @@ large_buffers_take_only_what_is_spare(void **state)
     bytes_unref(&taken);
     spare_reserve_anyway(&out, 2 * count);
     assert_true(out.capacity >= 2 * count);
+    size_t unjudged_bytes = 0;
+    assert_true(spare_spend(&unjudged_bytes, SPARE_LARGE_BYTES - 1));
+    assert_false(spare_spend(&unjudged_bytes, count + 1));
+    assert_true(spare_spend(&unjudged_bytes, count + 1));
     wire_writer_deinit(&out);
     spare_set_judge(NULL);
 }

@@ -56,6 +56,16 @@ spare_reserve_anyway(struct wire_writer *out, size_t count)
         spare_grow_anyway(out, count);
 }
 
+/* spare_spend - for work that allocates in many steps, of which the next takes about @bytes. The
+ * steps add up in *@unjudged_bytes, which starts at 0, until they are worth asking for. */
+static inline SKEIN_MUST_CHECK bool
+spare_spend(size_t *unjudged_bytes, size_t bytes)
+{
+    size_t sum = *unjudged_bytes + bytes;
+    *unjudged_bytes = sum < SPARE_LARGE_BYTES ? sum : 0;
+    return sum < SPARE_LARGE_BYTES || spare_allows(sum);
+}
+
 /* spare_take - the bytes of @out, which is empty afterwards. A large buffer is handed over instead
  * of copied. **Ownership**: bytes_unref. */
 struct bytes spare_take(struct wire_writer *out);

@@ -237,6 +237,15 @@ def check_running(nodes):
     assert not ended, f"nodes have ended: {ended}"
 
 
+def show_crashes(nodes, flags):
+    """A node names the frames of its crash when it starts again."""
+    for n in [n for n, process in nodes.running.items() if process.poll() is not None]:
+        process = nodes.start(n, *flags)
+        with contextlib.suppress(AssertionError):
+            until("the report", lambda n=n, p=process: "process crashed" in nodes.log(n) or p.poll() is not None, 30)
+        print(f"node {n}:", *re.findall(r".*process crashed.*", nodes.log(n)), sep="\n")
+
+
 def write_ordinary(nodes, number):
     """True once it is acknowledged. False if it was refused, which only --maxmemory excuses."""
 
@@ -303,6 +312,8 @@ def weather(nodes, *flags, is_enforced=True):
         until("also for large writes", lambda: nodes.ask(2, "setbit", "large", 10**8, 1) == "0")
     except BaseException:
         print(f"SEED={SEED} DURATION={SECONDS}; the last requests:", *storm.recent, sep="\n")
+        storm.is_over.set()
+        show_crashes(nodes, flags)
         raise
     finally:
         storm.is_over.set()
@@ -336,6 +347,31 @@ def crowd(nodes):
     until("the node serves again", lambda: check_running(nodes) or nodes.ask(1, "set", "k", "v") == "OK")
 
 
+def costly(nodes):
+    """A short transaction that would take hours is discarded, also if it first makes its own large
+    key or spans partitions. Many commands that only could be slow are applied."""
+    nodes.start(1, "--shards", 1, "--partitions", 2, env={"SKEIN_COMMAND_TIMEOUT_MS": "20000"})
+    nodes.serving(1)
+    until("there are two partitions", lambda: nodes.info(1, "partitions") == "2")
+    members = range(20_000)
+
+    def transact(*commands):
+        with Client(nodes, 1) as client, client.peer.makefile("rb") as replies:
+            client.send(b"".join(encode(words) for words in [["multi"], *commands, ["exec"]]))
+            return [replies.readline().decode() for _ in range(len(commands) + 2)][-1]
+
+    unions = [["sadd", "{a}set", *members]] + [["sunionstore", "{a}out", "{a}set"]] * 50_000
+    until("it is discarded", lambda: "longer than a script may" in transact(*unions))
+    until("it is refused at LOCK", lambda: "too long" in transact(["set", "{b}mark", 1], *unions))
+    assert nodes.ask(1, "exists", "{a}set", "{a}out", "{b}mark") == "0"
+
+    assert nodes.ask(1, "rpush", "{a}list", *members) == "20000"
+    assert transact(*(["lrem", "{a}list", 1, i] for i in range(500))) == "*500\r\n"
+    assert transact(["set", "{b}mark", 1], *(["lrem", "{a}list", 1, i] for i in range(500, 1000))) == "*501\r\n"
+    assert nodes.pipeline(1, [f"LREM {{a}}list 1 {i}" for i in range(1000, 1500)]) == [":1"] * 500
+    assert nodes.ask(1, "llen", "{a}list") == "18500"
+
+
 def cgroup(nodes):
     """In a cgroup no allocation fails, and the kernel kills the process instead. These nodes only
     read such a limit, from files in the test's own mounts, and must keep within it by themselves."""
@@ -349,4 +385,4 @@ def cgroup(nodes):
 
 if "cgroup" in (sys.argv[2:] or ["cgroup"]):
     enter_namespaces()
-run(plain, partitions, lmdb, crowd, cgroup)
+run(plain, partitions, lmdb, crowd, costly, cgroup)

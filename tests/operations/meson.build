@@ -41,7 +41,9 @@ foreach shape : ['plain', 'partitions', 'lmdb']
   test('operations/extremes_' + shape + '_soak', extremes_test, args: [skein_exe, shape],
     env: {'DURATION': '600', 'SEED': '2'}, suite: ['program', 'soak', 'unsanitized'], timeout: 1800)
 endforeach
-test('operations/extremes_crowd', extremes_test, args: [skein_exe, 'crowd'],
-  suite: ['program', 'long', 'unsanitized'], timeout: 600)
+foreach case : ['crowd', 'costly']
+  test('operations/extremes_' + case, extremes_test, args: [skein_exe, case],
+    suite: ['program', 'long', 'unsanitized'], timeout: 600)
+endforeach
 test('operations/extremes_cgroup_soak', extremes_test, args: [skein_exe, 'cgroup'],
   env: {'DURATION': '600', 'SEED': '2'}, suite: ['program', 'soak', 'unsanitized'], timeout: 1800)

@@ -26,6 +26,7 @@
 #define KV_EDITION 7u
 #define KV_EDITION_REDIS_8 6u
 #define KV_EDITION_WEIGH 7u   /* KV_INTERNAL_WEIGH */
+#define KV_EDITION_TIMED 7u   /* a leader discards any batch that takes too long */
 #define KV_EDITION_RETRIES 7u /* what Redis 8.6 and 8.8 add */
 #define KV_EDITION_TRACE 7u   /* kv_context.is_traced */
 #define KV_EDITION_JOINED 7u  /* kv_context.is_joined */

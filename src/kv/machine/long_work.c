@@ -36,6 +36,9 @@
 /* The elements that one command may read again. The repeats of smaller keys do not count. */
 #define REPEATED_MAX (UINT64_C(1) << 20)
 #define REPEATED_SIZE_MIN 8u
+/* A batch is not timed if it has so few costly commands, or cannot visit so many elements. */
+#define UNTIMED_COMMANDS_MAX 16u
+#define UNTIMED_ELEMENTS_MAX (UINT64_C(1) << 22)
 
 static uint64_t
 smaller(uint64_t a, uint64_t b)
@@ -413,6 +416,126 @@ kv_command_expected_us(struct keyspace *keys, const struct kv_arg *argv, uint32_
     uint64_t us = count * (command->kind == KV_WRITE ? WRITE_US : READ_US);
     return us < COMMAND_US_MIN ? 0 : us;
 }
+
+/* ---- batches that are timed ---- */
+
+/* The other commands remove what they visit, or are stopped by the limit of the replies. */
+static bool
+can_repeat_work(const struct kv_command *command)
+{
+    switch (command->reach) {
+    case KV_REACH_WHOLE:
+    case KV_REACH_STRING:
+    case KV_REACH_CURSOR:
+    case KV_REACH_KEYSPACE:
+    case KV_REACH_PRODUCT:
+    case KV_REACH_SKETCHES:
+    case KV_REACH_UNREAD:
+    case KV_REACH_SORTED:
+    case KV_REACH_PENDING:
+        return true;
+    case KV_REACH_COUNTED:
+        return command->growth == KV_GROWS_UNKNOWN;
+    default:
+        return false;
+    }
+}
+
+/* What SETRANGE, SETBIT or BITFIELD fills if the batch has just deleted its key. */
+static uint64_t
+filled_steps(const struct kv_command *command, const struct kv_arg *argv, uint32_t argc,
+             const struct kv_limits *limits)
+{
+    uint64_t bytes = 0;
+    if (command->reach == KV_REACH_OFFSET)
+        bytes = magnitude(argv[2]) / (command->growth == KV_GROWS_TO_BIT ? 8 : 1);
+    for (uint32_t i = 4; i < argc && command->exec == kv_exec_cmd_bitfield; i++) {
+        bool is_index = argv[i].count > 0 && argv[i].data[0] == '#';
+        uint64_t offset =
+            magnitude((struct kv_arg){argv[i].data + is_index, argv[i].count - is_index});
+        if (kv_exec_is(argv[i - 2], "set") || kv_exec_is(argv[i - 2], "incrby"))
+            bytes += smaller(offset, UINT32_MAX) * (is_index ? 64 : 1) / 8;
+    }
+    return smaller(bytes, limits->value_bytes_max) / STRING_STEP_BYTES;
+}
+
+/* In elements. */
+struct batch_work {
+    uint32_t costly_count; /* of the commands that can repeat work */
+    uint64_t visited;      /* if no command saw what an earlier one has written */
+    uint64_t made;         /* at most what the writes add to any key */
+};
+
+static void
+add_work(struct batch_work *work, struct keyspace *keys, const struct kv_command *command,
+         const struct kv_arg *argv, uint32_t argc)
+{
+    uint64_t visited = 0;
+    if (command->reach == KV_REACH_PRODUCT)
+        visited = KV_LCS_CELLS_MAX / LCS_CELLS_PER_US;
+    else if (command->reach == KV_REACH_STRING) /* RENAME also moves a collection */
+        visited = size_of(keys, argv[1]);
+    else if (can_repeat_work(command))
+        visited = elements_of(keys, command, command->reach, argv, argc);
+    if (command->reach != KV_REACH_STRING)
+        work->visited += visited;
+    if (command->kind != KV_WRITE)
+        return;
+    if (command->script || command->exec == kv_exec_cmd_swapdb ||
+        command->exec == kv_exec_cmd_restore)
+        work->made += UNTIMED_ELEMENTS_MAX;
+    else if (command->growth == KV_GROWS_UNKNOWN || command->reach == KV_REACH_STRING)
+        work->made += visited;
+    work->made += argc + argv[argc - 1].count / STRING_STEP_BYTES;
+}
+
+/* Without @keys it looks nothing up, and finds only the count and what offsets fill. */
+static struct batch_work
+survey_work(struct keyspace *keys, struct kv_batch_reader reader)
+{
+    struct batch_work work = {0};
+    struct kv_arg *argv = NULL;
+    size_t capacity = 0;
+    uint32_t argc;
+    while ((keys ? kv_batch_next : kv_batch_next_costly)(&reader, &argv, &capacity, &argc) == 0) {
+        const struct kv_command *command = kv_data_command_find(argv[0]);
+        if (!command || (!keys && command->reach == KV_REACH_FEW) ||
+            !kv_command_arity_ok(command, argc))
+            continue;
+        uint64_t filled = filled_steps(command, argv, argc, &reader.limits);
+        work.costly_count += can_repeat_work(command);
+        work.visited += filled;
+        work.made += filled;
+        if (!keys)
+            continue;
+        keys->db = reader.context.db;
+        add_work(&work, keys, command, argv, argc);
+    }
+    mem_free(argv);
+    return work;
+}
+
+bool
+kv_batch_may_take_long(struct keyspace *keys, struct bytes batch)
+{
+    struct kv_batch_reader reader;
+    if (kv_batch_open(&reader, batch) < 0 || reader.left <= UNTIMED_COMMANDS_MAX)
+        return false;
+    struct batch_work work = survey_work(NULL, reader);
+    if (work.visited > UNTIMED_ELEMENTS_MAX)
+        return true;
+    if (work.costly_count <= UNTIMED_COMMANDS_MAX)
+        return false;
+    if (!keys)
+        return true;
+    uint8_t selected = keys->db;
+    work = survey_work(keys, reader);
+    keys->db = selected;
+    return work.visited + work.costly_count * smaller(work.made, UNTIMED_ELEMENTS_MAX) >
+           UNTIMED_ELEMENTS_MAX;
+}
+
+/* ---- machines ---- */
 
 /* Scripts and internal commands use state that a copy of the keyspace does not have. */
 static bool

@@ -3,6 +3,7 @@
  * replica/propose/resolve.h). Batches that may need much memory are tried there too (trial.h). */
 #include "base/mem.h"
 #include "base/sometimes.h"
+#include "base/spare.h"
 #include "kv/command/edition.h"
 #include "kv/command/budget.h"
 #include "kv/machine/long_work.h"
@@ -83,7 +84,9 @@ is_needed(struct bytes batch, uint16_t edition)
 static bool
 needs_trial(void *opaque, struct bytes batch)
 {
-    return kv_trial_is_needed(&kv_machine_of(opaque)->keys, batch);
+    struct keyspace *keys = &kv_machine_of(opaque)->keys;
+    return kv_trial_is_needed(keys, batch) ||
+           (!keys->loading && kv_batch_may_take_long(keys, batch));
 }
 
 static void
@@ -158,6 +161,34 @@ try_command(struct kv_fork *fork, struct kv_exec *outer, const struct kv_command
     outer->stopped |= !kv_trial_goes_on(&fork->trial);
 }
 
+/* Runs a command that is no script, if the trial needs more of it than applying does. A timed
+ * batch's reads take their time only if they have a reply to build. */
+static bool
+try_if_needed(struct kv_fork *fork, struct kv_exec *exec, const struct kv_command *command,
+              const struct kv_batch_reader *reader, uint32_t argc)
+{
+    struct kv_trial *trial = &fork->trial;
+    struct keyspace *keys = exec->keys;
+    bool is_limited = kv_trial_covers(trial, command, fork->machine.argv);
+    if (trial->end_ns && fork->machine.scripting->now_ns() > trial->end_ns) {
+        trial->is_late = exec->stopped = true;
+        return true;
+    }
+    if (!trial->end_ns || exec->out || command->kind != KV_READ || command->reach == KV_REACH_FEW) {
+        if (is_limited)
+            try_command(fork, exec, command, reader, argc);
+        return is_limited;
+    }
+    uint64_t hit_count = keys->hit_count, miss_count = keys->miss_count;
+    fork->reply.count = 0;
+    exec->out = &fork->reply;
+    try_command(fork, exec, command, reader, argc);
+    exec->out = NULL;
+    keys->hit_count = hit_count; /* it is counted when it is applied */
+    keys->miss_count = miss_count;
+    return true;
+}
+
 /* Runs the script, and leaves its reply in fork->reply and its writes in scripting->writes. */
 static void
 run_script(struct kv_fork *fork, const struct kv_exec *outer, const struct kv_command *command,
@@ -203,13 +234,10 @@ kv_machine_replace(struct machine *machine, struct kv_exec *exec,
     const struct kv_command *command = kv_data_command_find(machine->argv[0]);
     bool is_valid = command && kv_command_arity_ok(command, argc);
     if (!machine->replaces || !is_valid || !is_script(machine->argv[0])) {
-        bool is_tried = is_valid && command->edition <= exec->edition &&
-                        kv_trial_covers(&fork->trial, command, machine->argv);
         if (machine->replaces)
             kv_batch_add_in(&fork->batch, &reader->context, machine->argv, argc);
-        if (is_tried)
-            try_command(fork, exec, command, reader, argc);
-        return is_tried;
+        return is_valid && command->edition <= exec->edition &&
+               try_if_needed(fork, exec, command, reader, argc);
     }
     size_t taken = fork->scripts.replied_bytes + fork->scripts.written_bytes;
     size_t bytes_max = kv_budget_bytes(scripting->process_bytes_max, KV_BUDGET_SCRIPT_OUTPUT);
@@ -306,6 +334,8 @@ admit(struct kv_fork *fork, const struct replica_command *command, struct wire_w
             (struct kv_promise){kv_overlay_bytes(fork->machine.keys.table), command->index};
     /* A rewritten batch may have a later edition, so the state behind it is not known exactly. */
     bool is_exact = fork->trial.refused.count == 0 && !fork->machine.keys.failure;
+    /* What a timed batch has cost is not among the steps. */
+    is_exact &= !fork->trial.end_ns;
     return is_exact && fork->steps < KV_SCRIPT_QUICK_STEPS ? REPLICA_RESOLVED
                                                            : REPLICA_RESOLVED_LAST;
 }
@@ -322,6 +352,48 @@ lacks_room(const struct kv_fork *fork, const struct replica_command *command)
             !kv_compat_may_hold_effects((uint8_t)command->edition));
 }
 
+/* A pipeline's commands are then sent again separately, which older nodes may not know. */
+static void
+limit_time(struct kv_fork *fork, const struct replica_command *command, bool is_long)
+{
+    uint64_t (*now_ns)(void) = fork->machine.scripting->now_ns;
+    if (fork->machine.intercepts && command->edition >= KV_EDITION_TIMED && now_ns &&
+        kv_batch_may_take_long(&fork->machine.keys, command->data))
+        fork->trial.end_ns = kv_trial_end_ns(command, is_long, now_ns());
+}
+
+static enum replica_resolved
+refuse_late(bool is_long, struct wire_writer *out)
+{
+    if (!is_long)
+        return REPLICA_RESOLVED_TOO_LONG;
+    wire_put_u8(out, KV_DISCARDED);
+    kv_reply_error(out, "ERR the commands would stop the cluster for longer than a script may; "
+                        "nothing was applied; divide the transaction");
+    return REPLICA_RESOLVED_REFUSED;
+}
+
+/* Prepares the fork for a batch, and opens @out_reader if its scripts are to be replaced. */
+static void
+begin_batch(struct kv_fork *fork, const struct replica_command *command, unsigned flags,
+            struct kv_batch_reader *out_reader)
+{
+    struct bytes batch = command->data;
+    fork->machine.replaces =
+        (flags & REPLICA_RESOLVE_NEEDED) && kv_batch_open(out_reader, batch) == 0;
+    fork->machine.intercepts = fork->machine.replaces || (flags & REPLICA_RESOLVE_TRIAL);
+    fork->scripts = (struct tally){0};
+    kv_trial_begin(&fork->trial, &fork->machine.keys,
+                   fork->machine.intercepts ? batch : (struct bytes){0}, fork->batch_count == 0);
+    limit_time(fork, command, flags & REPLICA_RESOLVE_LONG);
+    if (!fork->machine.replaces)
+        return;
+    kv_batch_begin(&fork->batch, &out_reader->limits);
+    fork->machine.replacement_edition = kv_script_edition(out_reader->edition, command->edition);
+    kv_batch_require(&fork->batch, fork->machine.replacement_edition);
+    fork->checksum = flags & REPLICA_RESOLVE_IN_SESSION ? kv_batch_checksum(batch) : 0;
+}
+
 static enum replica_resolved
 resolve(void *opaque, const struct replica_command *command, unsigned flags,
         struct wire_writer *out)
@@ -331,16 +403,11 @@ resolve(void *opaque, const struct replica_command *command, unsigned flags,
     struct kv_batch_reader reader = {0};
     struct bytes batch = command->data;
     bool is_long = flags & REPLICA_RESOLVE_LONG;
-    fork->machine.replaces = (flags & REPLICA_RESOLVE_NEEDED) && kv_batch_open(&reader, batch) == 0;
-    fork->machine.intercepts = fork->machine.replaces || (flags & REPLICA_RESOLVE_TRIAL);
-    fork->scripts = (struct tally){0};
-    kv_trial_begin(&fork->trial, &fork->machine.keys,
-                   fork->machine.intercepts ? batch : (struct bytes){0}, fork->batch_count == 0);
-    if (fork->machine.replaces) {
-        kv_batch_begin(&fork->batch, &reader.limits);
-        fork->machine.replacement_edition = kv_script_edition(reader.edition, command->edition);
-        kv_batch_require(&fork->batch, fork->machine.replacement_edition);
-        fork->checksum = flags & REPLICA_RESOLVE_IN_SESSION ? kv_batch_checksum(batch) : 0;
+    begin_batch(fork, command, flags, &reader);
+    /* Its replacement is built, handed over, and copied into the entry. */
+    if (fork->machine.replaces && !spare_allows(3 * batch.count)) {
+        kv_trial_refuse_all(&fork->trial, batch, out);
+        return REPLICA_RESOLVED_REFUSED;
     }
     /* The other commands run on the fork too. */
     uint64_t expected_ms = kv_machine_expected_ms(&fork->machine, &batch, 1);
@@ -356,6 +423,8 @@ resolve(void *opaque, const struct replica_command *command, unsigned flags,
         kv_reply_elsewhere(out, batch);
         return REPLICA_RESOLVED_REFUSED;
     }
+    if (fork->trial.is_late)
+        return refuse_late(is_long, out);
     if (lacks_room(fork, command)) {
         if (fork->batch_count > 0) /* it may fit once the earlier ones are applied */
             return REPLICA_RESOLVED_TOO_LONG;

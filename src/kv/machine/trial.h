@@ -15,6 +15,9 @@
  * that fails so stays out of the log. The verdict is thus in the entry's bytes, and applying the
  * entry has no limit.
  *
+ * With or without that limit, a batch that may take long (long_work.h) is tried too, and stays out
+ * of the log as a whole if it passes the time limit of a script.
+ *
  * The overlay counts what any command writes. A command reports only its working memory, with the
  * two functions below, and stops once the keyspace has failed. Reads are limited in the same way,
  * by their own node's room.

@@ -10,6 +10,8 @@
 
 /* An entry that is not applied by then was lost with the leadership. */
 #define PROMISE_NS UINT64_C(10000000000)
+/* A batch is not to blame for the time that it has waited. */
+#define TIME_NS_MIN UINT64_C(1000000000)
 
 static bool
 is_multi(struct kv_batch_reader reader)
@@ -34,6 +36,20 @@ kv_trial_begin(struct kv_trial *trial, struct keyspace *keys, struct bytes batch
     trial->in_multi = is_multi(reader);
     trial->bytes_max = kv_room_for_growth(keys->room, batch.count);
     trial->is_large = kv_trial_is_large(keys->room, &reader);
+}
+
+uint64_t
+kv_trial_end_ns(const struct replica_command *command, bool is_long, uint64_t now_ns)
+{
+    uint64_t ns = KV_LUA_TIME_NS_MAX;
+    if (!is_long)
+        return now_ns + KV_SCRIPT_QUICK_NS;
+    if (command->deadline_ns) {
+        uint64_t left_ns = command->deadline_ns > now_ns ? command->deadline_ns - now_ns : 0;
+        left_ns -= left_ns / KV_SCRIPT_REPLY_DIVISOR;
+        ns = left_ns < ns ? left_ns : ns;
+    }
+    return now_ns + (ns > TIME_NS_MIN ? ns : TIME_NS_MIN);
 }
 
 bool

@@ -42,7 +42,8 @@
  * KV_INTERNAL_TRY batch runs the batch on a copy of the keyspace, and replies as its last command.
  *
  * KV_INTERNAL_WEIGH batch does the same if the batch needs a trial (trial.h), and replies with the
- * bytes that it would add, or 0. Any of these queries may reply KV_REPLY_NO_ROOM.
+ * bytes that it would add, or 0, or the error KV_WEIGH_TOO_LONG. Any of these queries may reply
+ * KV_REPLY_NO_ROOM.
  */
 
 enum kv_fetch_op {
@@ -89,6 +90,17 @@ static inline bool
 kv_fetch_is_too_big(struct bytes reply)
 {
     static const char error[] = "-" KV_FETCH_TOO_BIG "\r\n";
+    return reply.count == sizeof(error) - 1 && memcmp(reply.data, error, reply.count) == 0;
+}
+
+/* The error of a batch that has run for KV_WEIGH_NS_MAX, which is less than the usual timeout. */
+#define KV_WEIGH_TOO_LONG "TOOLONG"
+#define KV_WEIGH_NS_MAX UINT64_C(4000000000)
+
+static inline bool
+kv_weigh_is_too_long(struct bytes reply)
+{
+    static const char error[] = "-" KV_WEIGH_TOO_LONG "\r\n";
     return reply.count == sizeof(error) - 1 && memcmp(reply.data, error, reply.count) == 0;
 }
 

@@ -120,6 +120,8 @@ kv_conn_call(const struct kv_conn *conn, bool write, struct bytes command)
  * (kv/command/edition.h). It first waits if the edition is about to rise, as in a new cluster.
  * Suspends. */
 bool kv_conn_too_new(struct kv_conn *conn, const struct kv_arg *argv, uint32_t argc);
+/* kv_conn_is_too_large - whether a voter lacks the memory to receive so large a request. */
+bool kv_conn_is_too_large(const struct kv_conn *conn, uint64_t bytes, uint32_t command_count);
 /* kv_conn_has_room - false if @command may add data and room must be measured first. The caller
  * then submits what came before it, and calls kv_conn_refuse_growth (conn_shortage.c). */
 bool kv_conn_has_room(struct kv_conn *conn, const struct kv_command *command,

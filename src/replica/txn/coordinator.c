@@ -18,6 +18,7 @@
 
 #include "base/mem.h"
 #include "base/sometimes.h"
+#include "base/spare.h"
 #include "replica/session/sessions.h"
 #include "replica/locks/locks.h"
 #include "replica/txn/parts.h"
@@ -33,6 +34,8 @@
 #define STACK_CALL_COUNT 4u
 #define MANY_ROUNDS 32u
 #define HOT_NS (100 * MS_NS)
+/* A large request is encoded, wrapped for its session, and copied into a log entry. */
+#define REQUEST_COPY_COUNT 3u
 #define PAUSE_NS (5 * MS_NS)
 /* Limits the commits that wait to be forgotten at one partition. Recovery drops any others. */
 #define FINISHED_BYTES_MAX (4096u * TXN_ID_BYTES)
@@ -173,6 +176,21 @@ take_answer(const struct round *round, struct txn_part *part, const struct repli
         part->replies = wire_reader_of(part->reply.list.data, part->reply.list.count);
         part->reply.list = (struct bytes){0};
     }
+}
+
+/* Whether this node has the memory for such a round of reads or LOCKs. */
+static bool
+can_spare_round(const struct txn *txn, size_t first, size_t count)
+{
+    size_t bytes = 0;
+    for (size_t i = first; i < first + count; i++) {
+        const struct txn_part *part = txn->parts[i];
+        if (part->is_chosen)
+            bytes += part->queries.count + part->commands.count + part->stored.count +
+                     part->once.reply.count +
+                     (part->lock_count - part->held_count) * TXN_LOCK_BYTES;
+    }
+    return spare_allows(REQUEST_COPY_COUNT * bytes);
 }
 
 /* Runs one round: calls the chosen parts among the @count from index @first, in parallel. */
@@ -333,6 +351,8 @@ lock_in_parallel(struct txn *txn, struct bytes participants)
     int rc = 0;
     if (needs_silent_partition(txn))
         return -SKEIN_EAGAIN;
+    if (!can_spare_round(txn, 0, txn->part_count))
+        return -SKEIN_ENOMEM;
     /* A final LOCK of the usual length ends well within the patience. */
     if (participants.count == 0 || round_ms(txn) > ROUND_MS)
         txn_start_renewal(txn);
@@ -361,6 +381,8 @@ lock_in_order(struct txn *txn, struct bytes participants)
         buggify_pause("txn.between_locks");
         if (needs_silent_partition(txn))
             return -SKEIN_EAGAIN;
+        if (!can_spare_round(txn, i, 1))
+            return -SKEIN_ENOMEM;
         call_chosen(txn, &round, i, 1, deadline_ns);
         rc = judge_lock(txn, txn->parts[i]);
         if (txn->phase == TXN_PHASE_READING)
@@ -397,6 +419,8 @@ int
 txn_store(struct txn *txn, struct txn_part *part, struct bytes command)
 {
     struct wire_writer list = {0};
+    if (!spare_reserve(&list, command.count))
+        return -SKEIN_ENOMEM;
     txn_put_list(&list, command.data, command.count);
     part->stored = txn_view(&list);
     txn->command_bytes = list.count;
@@ -423,8 +447,13 @@ lock_for_reads(struct txn *txn)
     int rc = txn_lock(txn);
     struct wire_writer *next = deferred;
     for_each_part (part, txn) {
-        wire_put_raw(&part->queries, next->data, next->count);
-        wire_writer_deinit(next++);
+        if (part->queries.count > 0) {
+            wire_put_raw(&part->queries, next->data, next->count);
+            wire_writer_deinit(next++);
+        } else {
+            wire_writer_deinit(&part->queries);
+            part->queries = *next++;
+        }
     }
     mem_free(deferred);
     return rc;
@@ -446,6 +475,8 @@ txn_peek(struct txn *txn)
         return -SKEIN_EAGAIN;
     for_each_part (part, txn)
         part->is_chosen = part->queries.count > 0;
+    if (!can_spare_round(txn, 0, txn->part_count))
+        return -SKEIN_ENOMEM;
     /* A partition that was silent has answered since, so the query may simply be slow. Without
      * locks, waiting for it holds nobody up. */
     bool may_be_slow = txn->phase == TXN_PHASE_READING && txn->timeout_count > 0;

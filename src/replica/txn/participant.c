@@ -21,6 +21,7 @@
 
 #include "base/mutation.h"
 #include "base/sometimes.h"
+#include "base/spare.h"
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/session/sessions_internal.h"
@@ -417,6 +418,11 @@ txn_apply(struct replica *replica, const struct txn_request *request,
     a.reply.verdict = apply_op(&a);
     a.reply.list = txn_view(&a.list);
     skein_assert(request->op == TXN_LOCK || locks->held_count <= held_count);
+    /* The commit stands without its replies. Those of queries have been limited by the machine. */
+    if (out && a.reply.has_replies && !spare_reserve(out, a.list.count)) {
+        a.reply.has_replies = false;
+        a.reply.list = (struct bytes){0};
+    }
     if (out)
         txn_reply_encode(out, &a.reply);
     wire_writer_deinit(&a.list);

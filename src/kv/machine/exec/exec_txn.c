@@ -5,8 +5,10 @@
 #include "base/mem.h"
 #include "kv/command/budget.h"
 #include "kv/machine/fields.h"
+#include "kv/machine/long_work.h"
 #include "kv/machine/overlay.h"
 #include "kv/machine/page.h"
+#include "kv/machine/scripting.h"
 #include "kv/machine/trial.h"
 #include "kv/machine/txn_commands.h"
 #include "replica/locks/locks.h"
@@ -319,11 +321,17 @@ KV_EXEC_COMMAND(shared)
 {
 }
 
-/* @out, if given, gets the last reply. */
+struct trying {
+    struct wire_writer *out; /* gets the last reply; may be NULL */
+    uint64_t end_ns;         /* no command begins after this; 0: the batch is not timed */
+    bool is_late;
+};
+
 static void
 run_on(struct keyspace *copy, const struct kv_exec *outer, struct kv_batch_reader *reader,
-       struct wire_writer *out)
+       struct trying *trying)
 {
+    struct wire_writer unused = {0};
     struct kv_arg *argv = NULL;
     size_t capacity = 0;
     uint32_t argc;
@@ -332,21 +340,29 @@ run_on(struct keyspace *copy, const struct kv_exec *outer, struct kv_batch_reade
         struct kv_exec exec = {.keys = copy,
                                .limits = outer->limits,
                                .edition = outer->edition,
-                               .out = reader->left == 0 ? out : NULL,
+                               .out = reader->left == 0 ? trying->out : NULL,
                                .out_bytes_max = outer->out_bytes_max,
                                .resp3 = reader->context.resp3,
                                .rules = reader->context.rules};
         copy->db = reader->context.db;
+        if ((trying->is_late = trying->end_ns && outer->scripting->now_ns() > trying->end_ns))
+            break;
+        /* A read takes its time only if it has a reply to build. */
+        if (trying->end_ns && command && command->kind == KV_READ) {
+            unused.count = 0;
+            exec.out = &unused;
+        }
         if (command && !command->script && command->exec != kv_exec_cmd_try &&
             command->exec != kv_exec_cmd_weigh && kv_command_arity_ok(command, argc))
             kv_exec_run(&exec, command, argv, argc);
     }
+    wire_writer_deinit(&unused);
     mem_free(argv);
 }
 
 /* Returns the memory that the batch's changes have taken. */
 static uint64_t
-try_batch(struct kv_exec *exec, struct kv_arg batch, struct wire_writer *out)
+try_batch(struct kv_exec *exec, struct kv_arg batch, struct trying *trying)
 {
     struct keyspace *keys = exec->keys;
     struct kv_batch_reader reader;
@@ -367,7 +383,7 @@ try_batch(struct kv_exec *exec, struct kv_arg batch, struct wire_writer *out)
         kv_overlay_limit(copy->table, growth_bytes_max);
         kv_keyspace_limit_work(copy, growth_bytes_max);
     }
-    run_on(copy, exec, &reader, out);
+    run_on(copy, exec, &reader, trying);
     uint64_t bytes = kv_overlay_bytes(copy->table);
     kv_row_note(keys, copy->failure);
     keys->drawn = copy->drawn;
@@ -379,12 +395,21 @@ try_batch(struct kv_exec *exec, struct kv_arg batch, struct wire_writer *out)
 KV_EXEC_COMMAND(try)
 {
     if (exec->out)
-        (void)try_batch(exec, argv[1], exec->out);
+        (void)try_batch(exec, argv[1], &(struct trying){exec->out});
 }
 
 KV_EXEC_COMMAND(weigh)
 {
-    bool is_needed = exec->keys->work_bytes_max &&
-                     kv_trial_is_needed(exec->keys, bytes_borrow(argv[1].data, argv[1].count));
-    kv_exec_integer(exec, is_needed ? (int64_t)try_batch(exec, argv[1], NULL) : 0);
+    struct bytes batch = bytes_borrow(argv[1].data, argv[1].count);
+    struct trying trying = {0};
+    if (exec->out && exec->scripting && exec->scripting->now_ns &&
+        kv_batch_may_take_long(exec->keys, batch))
+        trying.end_ns = exec->scripting->now_ns() + KV_WEIGH_NS_MAX;
+    bool is_needed =
+        trying.end_ns || (exec->keys->work_bytes_max && kv_trial_is_needed(exec->keys, batch));
+    uint64_t bytes = is_needed ? try_batch(exec, argv[1], &trying) : 0;
+    if (trying.is_late)
+        kv_exec_error(exec, KV_WEIGH_TOO_LONG);
+    else
+        kv_exec_integer(exec, (int64_t)bytes);
 }

@@ -33,6 +33,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/spare.h"
 #include "kv/machine/exec.h"
 #include "kv/machine/stream.h"
 #include "kv/server/conn.h"
@@ -161,7 +162,7 @@ build_batch(struct kv_block *block, uint64_t waiter, const struct kv_arg *argv, 
     if (argv)
         kv_batch_add_in(&out, &context, argv, argc);
     bytes_unref(&block->batch);
-    block->batch = bytes_copy(out.data, out.count);
+    block->batch = spare_take(&out);
     wire_writer_deinit(&out);
 }
 

@@ -2,6 +2,7 @@
 /* A connection's pending replies, and the buffers of its commands. */
 #include <string.h>
 
+#include "base/spare.h"
 #include "kv/server/conn.h"
 #include "resp/resp3.h"
 
@@ -58,7 +59,8 @@ conn_buffer_put(struct kv_conn *conn, const uint8_t *data, size_t count)
     struct wire_writer *out = conn_buffer_out(conn);
     if (count > KV_CONN_PENDING_BYTES_MAX && count > out->capacity - out->count) {
         size_t capacity = out->count + count + KV_CONN_PENDING_BYTES_MAX;
-        uint8_t *grown = mem_try_realloc(out->data, capacity);
+        bool may_grow = spare_allows(capacity - out->capacity);
+        uint8_t *grown = may_grow ? mem_try_realloc(out->data, capacity) : NULL;
         if (!grown) {
             kv_conn_kill(conn);
             return;
@@ -71,7 +73,10 @@ conn_buffer_put(struct kv_conn *conn, const uint8_t *data, size_t count)
 void
 conn_buffer_reply(struct kv_conn *conn, struct bytes reply)
 {
-    if (!conn_buffer_pending(conn)) {
+    /* A conversion needs a copy, and could no longer give a large one up. */
+    bool is_copied = reply.count >= SPARE_LARGE_BYTES && conn->resp3 &&
+                     kv_resp3_null(reply.data, reply.count, 0) < reply.count;
+    if (!conn_buffer_pending(conn) && !is_copied) {
         conn->output.single = reply;
         return;
     }

@@ -3,6 +3,7 @@
 #include <ctype.h>
 #include <string.h>
 
+#include "base/spare.h"
 #include "kv/command/command.h"
 #include "kv/command/room.h"
 #include "kv/compat/features.h"
@@ -145,6 +146,9 @@ queue(struct kv_conn *conn, const struct kv_command *command, const struct kv_ar
         is_divisible || kv_layout_find(conn->server->layout, slots) || kv_conn_may_span(conn)
             ? refusal(conn, batch_bytes(command, argv, argc))
             : kv_conn_crossslot(conn);
+    if (!why && !multi->spoilt &&
+        !spare_reserve(is_local ? &multi->locals : &multi->batch, batch_bytes(command, argv, argc)))
+        why = KV_REPLY_NO_ROOM;
     if (why)
         kv_reply_error(conn_buffer_out(conn), why);
     if (why || !sizes_ok(conn, command, argv, argc)) {
@@ -339,7 +343,7 @@ put_next_reply(struct kv_conn *conn, struct wire_reader *replies)
     struct kv_reply_scan scan = {.resp3 = true};
     size_t left = wire_left(replies);
     size_t bytes = kv_reply_scan(&scan, replies->at, left, left) == 1 ? scan.position : left;
-    wire_put_raw(conn_buffer_out(conn), wire_get_raw(replies, bytes), bytes);
+    conn_buffer_put(conn, wire_get_raw(replies, bytes), bytes);
 }
 
 /* Runs each LOCAL command at its place among the @replies of the batch. */
@@ -368,7 +372,7 @@ interleave(struct kv_conn *conn, const struct locals *locals, struct bytes repli
         else
             kv_conn_run_local(&local, kv_command_find(argv[0]), argv, argc);
     }
-    wire_put_raw(conn_buffer_out(conn), rest.at, wire_left(&rest));
+    conn_buffer_put(conn, rest.at, wire_left(&rest));
     mem_free(argv);
 }
 
@@ -395,6 +399,10 @@ kv_conn_exec_reply(struct kv_conn *conn, uint32_t count, struct bytes replies)
 static bool
 refuse_growth(struct kv_conn *conn)
 {
+    if (kv_conn_is_too_large(conn, conn->multi.batch.count, conn->multi.count)) {
+        kv_reply_error(conn_buffer_out(conn), DISCARDED KV_REPLY_NO_ROOM);
+        return true;
+    }
     if (!conn->multi.grows || !kv_conn_lack(conn))
         return false;
     kv_server_evict(conn->server);
@@ -414,7 +422,7 @@ submit(struct kv_conn *conn, const struct locals *locals)
     bool write = conn->multi.write, is_divisible = conn->multi.is_divisible;
     bool is_traced = conn->multi.is_traced;
     size_t bytes = conn->multi.batch.count;
-    struct bytes_buf *buf = bytes_try_new(bytes);
+    struct bytes_buf *buf = spare_allows(bytes) ? bytes_try_new(bytes) : NULL;
     struct bytes reply = {0}, batch = {0};
     if (buf) {
         memcpy(buf->data, conn->multi.batch.data, bytes);

@@ -222,10 +222,11 @@ kv_conn_push_flush(struct kv_conn *conn)
     if (!subscriber || !subscriber->outbox.count)
         return;
     size_t begin = conn_buffer_pending(conn);
-    wire_put_raw(conn_buffer_out(conn), subscriber->outbox.data, subscriber->outbox.count);
-    conn_buffer_unmute(conn, begin);
-    conn->server->pubsub.outbox_bytes -= subscriber->outbox.count;
-    wire_writer_deinit(&subscriber->outbox);
+    struct wire_writer pushes = kv_conn_push_yield(conn);
+    conn_buffer_put(conn, pushes.data, pushes.count);
+    if (conn_buffer_pending(conn) > begin) /* else the connection is being closed */
+        conn_buffer_unmute(conn, begin);
+    wire_writer_deinit(&pushes);
 }
 
 int

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/spare.h"
 #include "kv/command/edition.h"
 #include "kv/compat/features.h"
 #include "kv/machine/exec.h"
@@ -34,13 +35,13 @@ add_piece(struct kv_scatter_gather *scatter, struct kv_slots slots, const struct
     kv_conn_batch_add(conn, &out, &scatter->context, scatter->command, argv, argc);
     mem_grow(&scatter->calls, &scatter->capacity, scatter->count, sizeof(*scatter->calls));
     struct kv_call *call = &scatter->calls[scatter->count++];
-    *call = (struct kv_call){
-        .slots = slots,
-        .call = kv_conn_call(conn, command->kind == KV_WRITE, bytes_copy(out.data, out.count)),
-        /* The keys in the replies to KEYS and SCAN can be filtered instead. */
-        .awaits_pruning =
-            command->kind == KV_READ && !command->first_key &&
-            (command->scatter == KV_SCATTER_SUM || command->scatter == KV_SCATTER_ANY)};
+    *call =
+        (struct kv_call){.slots = slots,
+                         .call = kv_conn_call(conn, command->kind == KV_WRITE, spare_take(&out)),
+                         /* The keys in the replies to KEYS and SCAN can be filtered instead. */
+                         .awaits_pruning = command->kind == KV_READ && !command->first_key &&
+                                           (command->scatter == KV_SCATTER_SUM ||
+                                            command->scatter == KV_SCATTER_ANY)};
     call->call.session = scatter->session;
     call->call.sequence = scatter->sequence;
     wire_writer_deinit(&out);
@@ -315,7 +316,7 @@ transact(struct kv_conn *conn, const struct kv_command *command, const struct kv
     struct kv_context context = kv_conn_context(conn);
     context.is_traced = kv_monitor_traces(conn, command);
     kv_conn_batch_add(conn, &out, &context, command, argv, argc);
-    struct bytes batch = bytes_copy(out.data, out.count);
+    struct bytes batch = spare_take(&out);
     wire_writer_deinit(&out);
     int rc = kv_server_is_congested(server)
                  ? -SKEIN_EBUSY

@@ -6,6 +6,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/spare.h"
+#include "kv/command/room.h"
 #include "kv/compat/commands.h"
 #include "kv/machine/keyspace.h"
 #include "kv/machine/scan_cursor.h"
@@ -206,7 +208,9 @@ kv_scatter_reply(struct kv_scatter_gather *scatter, struct wire_writer *out)
         leave_out_followers(scatter);
     if (bytes > kv_scatter_limits(scatter)->reply_bytes_max) {
         kv_reply_too_large(out, kv_scatter_limits(scatter));
-    } else if (!put_pieces(scatter, out)) { /* another node's mistake */
+    } else if (!spare_reserve(out, bytes) || (!scatter->call_of && !spare_allows(bytes))) {
+        kv_reply_error(out, KV_REPLY_NO_ROOM); /* put_keys makes a second copy */
+    } else if (!put_pieces(scatter, out)) {    /* another node's mistake */
         out->count = begun;
         kv_conn_error(out, -SKEIN_EUNKNOWN, read, options->command_timeout_ns);
     }

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/spare.h"
 #include "cluster/partition/node.h"
 #include "kv/compat/features.h"
 #include "kv/command/command.h"
@@ -12,6 +13,7 @@
 #include "kv/server/conn/session.h"
 #include "kv/server/local.h"
 #include "kv/server/submit.h"
+#include "kv/server/txn/outcome.h"
 #include "replica/session/sessions.h"
 #include "skein/shard.h"
 
@@ -137,6 +139,8 @@ submit_batch(struct kv_conn *conn, struct kv_slots slots, bool may_span,
     struct kv_server *server = conn->server;
     int rc = -SKEIN_EBUSY;
     uint64_t begun_ns = skein_now_ns();
+    if (!spare_allows(2 * batch->count)) /* it is copied again with its session's head */
+        return KV_TXN_NO_ROOM;
     call->command = bytes_copy(batch->data, batch->count);
     server->clients.waiting_count++;
     if (!kv_server_is_congested(server))

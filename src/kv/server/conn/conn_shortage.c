@@ -28,18 +28,26 @@ amplified_bytes(enum kv_growth growth, const struct kv_arg *argv, uint64_t bytes
     return bytes < bytes_max ? bytes : bytes_max;
 }
 
-/* A command is copied into a batch, a message and a log entry before the leader can judge it. A
- * session's command is among the parser's arguments too. */
+/* Commands are copied into a batch, a message and a log entry before the leader can judge them, and
+ * each may be answered with an error. */
+bool
+kv_conn_is_too_large(const struct kv_conn *conn, uint64_t bytes, uint32_t command_count)
+{
+    struct kv_room *room = conn->server->options.room;
+    return bytes > KV_ROOM_SMALL_BYTES && kv_room_is_limited(room) &&
+           COPY_COUNT * bytes + (uint64_t)command_count * OVERHEAD_BYTES > kv_room_least(room);
+}
+
+/* A session's command is among the parser's arguments too. */
 static __attribute__((noinline)) bool
 is_too_large(const struct kv_conn *conn)
 {
-    struct kv_room *room = conn->server->options.room;
     uint64_t bytes = 0;
-    if (!kv_room_is_limited(room))
+    if (!kv_room_is_limited(conn->server->options.room))
         return false;
     for (uint32_t i = 0; i < conn->parser.argc; i++)
         bytes += conn->parser.argv[i].count + sizeof(struct kv_arg);
-    return bytes > KV_ROOM_SMALL_BYTES && COPY_COUNT * bytes > kv_room_least(room);
+    return kv_conn_is_too_large(conn, bytes, 1);
 }
 
 bool

@@ -15,6 +15,7 @@
 #include "base/copy.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
+#include "base/spare.h"
 #include "kv/machine/noop.h"
 #include "kv/machine/txn_commands.h"
 #include "kv/server/conn.h"
@@ -424,7 +425,7 @@ repeat_multi(struct kv_conn *conn, struct repetition *again, const struct kv_tur
         kv_batch_add_in(&out, &reader->context, again->argv, again->argc);
         kv_batch_share_texts(&out, command_at, &texts);
     }
-    struct bytes batch = bytes_copy(out.data, out.count);
+    struct bytes batch = spare_take(&out);
     wire_writer_deinit(&out);
     wire_writer_deinit(&texts);
     int rc = kv_conn_submit(conn, slots, entry->writes, batch, &reply);

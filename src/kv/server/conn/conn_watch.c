@@ -23,6 +23,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/spare.h"
 #include "kv/compat/features.h"
 #include "kv/server/conn.h"
 #include "kv/machine/exec.h"
@@ -257,8 +258,7 @@ build_call(struct kv_conn *conn, const struct query *query, const struct kv_part
     struct kv_context context = kv_conn_context(conn);
     kv_batch_add_in(&batch, &context, query->argv, argc);
     bool writes = kv_compat_start_versions(conn->server, part, &batch); /* invariant 3 */
-    *out_call = (struct kv_call){part->slots,
-                                 kv_conn_call(conn, writes, bytes_copy(batch.data, batch.count))};
+    *out_call = (struct kv_call){part->slots, kv_conn_call(conn, writes, spare_take(&batch))};
     wire_writer_deinit(&batch);
     return true;
 }

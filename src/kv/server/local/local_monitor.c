@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/spare.h"
 #include "kv/machine/script_report.h"
 #include "kv/server/local.h"
 #include "kv/server/monitor.h"
@@ -110,7 +111,7 @@ kv_monitor_unwrap(struct kv_conn *conn, struct bytes *replies)
     }
     if (plain.count < replies->count) {
         bytes_unref(replies);
-        *replies = bytes_copy(plain.data, plain.count);
+        *replies = spare_take(&plain);
     }
     wire_writer_deinit(&plain);
 }

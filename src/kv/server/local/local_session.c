@@ -4,6 +4,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/spare.h"
+#include "kv/command/room.h"
 #include "kv/compat/features.h"
 #include "kv/server/conn/watch.h"
 #include "kv/server/local.h"
@@ -83,6 +85,15 @@ pong_as_message(struct kv_local *local, struct kv_arg text)
     kv_reply_bulk(local->out, text.data, text.count);
 }
 
+static void
+echo(struct kv_local *local, struct kv_arg text)
+{
+    if (spare_reserve(local->out, text.count))
+        kv_reply_bulk(local->out, text.data, text.count);
+    else
+        kv_reply_error(local->out, KV_REPLY_NO_ROOM);
+}
+
 void
 kv_local_ping(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
@@ -91,7 +102,7 @@ kv_local_ping(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
     else if (!local->conn->resp3 && kv_conn_subscriptions(local->conn))
         pong_as_message(local, argc == 2 ? argv[1] : (struct kv_arg){argv[0].data, 0});
     else if (argc == 2)
-        kv_reply_bulk(local->out, argv[1].data, argv[1].count);
+        echo(local, argv[1]);
     else
         kv_reply_simple(local->out, "PONG");
 }
@@ -99,7 +110,7 @@ kv_local_ping(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 void
 kv_local_echo(struct kv_local *local, const struct kv_arg *argv, uint32_t argc)
 {
-    kv_reply_bulk(local->out, argv[1].data, argv[1].count);
+    echo(local, argv[1]);
 }
 
 void

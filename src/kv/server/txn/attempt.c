@@ -153,12 +153,16 @@ kv_attempt_takes(struct kv_attempt *attempt, const struct kv_arg *argv, uint32_t
 
 /* ---- reading ---- */
 
-static void
+static int
 ask(struct kv_attempt *attempt)
 {
-    for (uint32_t i = 0; i < attempt->used_count; i++)
-        if (attempt->used[i]->query.count > 0)
-            txn_ask(attempt->used[i]->txn, txn_view(&attempt->used[i]->query));
+    int rc = 0;
+    for (uint32_t i = 0; i < attempt->used_count && rc == 0; i++) {
+        struct kv_sub_batch *sub = attempt->used[i];
+        if (sub->query.count > 0 && (rc = kv_attempt_spend(attempt, sub->query.count)) == 0)
+            txn_ask(sub->txn, txn_view(&sub->query));
+    }
+    return rc;
 }
 
 static void
@@ -184,11 +188,13 @@ may_skip_confirmation(const struct kv_attempt *attempt)
 static int
 read_round(struct kv_attempt *attempt, int (*round)(struct txn *txn), bool skips_confirmation)
 {
-    ask(attempt);
+    int rc = ask(attempt);
+    if (rc < 0)
+        return rc;
     uint64_t begun_ns = skein_now_ns();
     attempt->txn->skips_confirmation = skips_confirmation;
     attempt->is_unconfirmed |= skips_confirmation;
-    int rc = round(attempt->txn);
+    rc = round(attempt->txn);
     attempt->txn->skips_confirmation = false;
     attempt->read_ns += skein_now_ns() - begun_ns;
     if (rc == 0)
@@ -369,6 +375,8 @@ claim_room_for_weights(struct kv_attempt *attempt)
         int64_t weight;
         if (lacks_room(reply))
             return KV_TXN_NO_ROOM;
+        if (kv_weigh_is_too_long(reply))
+            return KV_TXN_TOO_BUSY;
         if (reply.count < 4 || reply.data[0] != ':' ||
             !kv_exec_parse_integer((struct kv_arg){reply.data + 1, reply.count - 3}, &weight))
             return -SKEIN_EFORMAT;
@@ -461,6 +469,10 @@ check(struct kv_attempt *attempt, bool commits)
     for (uint32_t i = 0; i < attempt->used_count; i++) {
         struct kv_sub_batch *sub = attempt->used[i];
         skein_assert(sub->has_answered ? attempt->read_count > 0 : sub->versions.count == 0);
+        size_t weighed_bytes = sub->weighs_all ? sub->writes.count : sub->weighed.count;
+        if (kv_attempt_spend(attempt, sub->guard.count + sub->checks.count + weighed_bytes +
+                                          sub->writes.count) < 0)
+            return KV_TXN_NO_ROOM;
         if (sub->guard.count > 0)
             kv_batch_append(kv_attempt_begin(attempt, &sub->query), txn_view(&sub->guard));
         if ((attempt->is_unconfirmed || attempt->has_peeked) && sub->has_answered &&
@@ -474,8 +486,9 @@ check(struct kv_attempt *attempt, bool commits)
             txn_write(sub->txn, txn_view(kv_attempt_writes(attempt, sub)));
     }
     buggify_pause("txn.before_validation");
-    ask(attempt);
-    int rc = commits ? txn_prepare(attempt->txn) : txn_read(attempt->txn);
+    int rc = ask(attempt);
+    if (rc == 0)
+        rc = commits ? txn_prepare(attempt->txn) : txn_read(attempt->txn);
     if (rc < 0)
         return rc;
     take_answers(attempt);
@@ -554,10 +567,13 @@ add_guard_reply(struct kv_attempt *attempt)
     struct wire_writer out = {0}, *reply = &attempt->request->reply;
     skein_assert(attempt->request_count == 1);
     kv_reply_integer(&out, !attempt->is_guard_broken);
-    if (!kv_attempt_is_stopped(attempt))
-        wire_put_raw(&out, reply->data, reply->count);
-    wire_writer_deinit(reply);
-    *reply = out;
+    if (kv_attempt_is_stopped(attempt))
+        reply->count = 0;
+    /* In place, because the reply may be large and the commit cannot fail any more. */
+    (void)wire_put_space(reply, out.count);
+    memmove(reply->data + out.count, reply->data, reply->count - out.count);
+    memcpy(reply->data, out.data, out.count);
+    wire_writer_deinit(&out);
 }
 
 static void

@@ -2,6 +2,7 @@
 #ifndef KV_TXN_ATTEMPT_H
 #define KV_TXN_ATTEMPT_H
 
+#include "base/spare.h"
 #include "kv/machine/txn_commands.h"
 #include "kv/server/txn/request.h"
 #include "replica/locks/locks.h"
@@ -75,6 +76,8 @@ struct kv_attempt {
     uint64_t valid_until_ms; /* the next expiry among the keys that it has read without locks */
 
     /* These outlast the attempt. */
+    size_t unjudged_bytes; /* for kv_attempt_spend */
+    bool has_time_to_weigh;
     struct kv_work work;
     uint64_t read_ns; /* spent waiting for partitions */
     bool extends;     /* a partition has no versions yet, which a commit changes */
@@ -99,6 +102,14 @@ int kv_attempt_return_served(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
 
 /* kv_attempt_should_join - whether a key of a lone request has become contended meanwhile. */
 bool kv_attempt_should_join(const struct kv_attempt *attempt);
+
+/* kv_attempt_spend - call this before allocating about @bytes whose amount a client has chosen.
+ * **Returns** 0 or KV_TXN_NO_ROOM. */
+static inline SKEIN_MUST_CHECK int
+kv_attempt_spend(struct kv_attempt *attempt, size_t bytes)
+{
+    return spare_spend(&attempt->unjudged_bytes, bytes) ? 0 : KV_TXN_NO_ROOM;
+}
 
 /* kv_attempt_peeks - whether the next fetch must have KV_FETCH_PEEK, because locks are held. */
 static inline bool

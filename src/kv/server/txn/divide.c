@@ -7,12 +7,16 @@
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "kv/compat/features.h"
+#include "kv/machine/long_work.h"
 #include "kv/machine/trial.h"
 #include "kv/server/conn/scatter.h"
 #include "kv/server/txn/attempt.h"
 
 /* A longer MSET has several keys for each partition, which are better sent as one command. */
 #define SHORT_MSET_ARGC_MAX 17u
+/* What dividing takes beside the copies of a command: for each argument, and for each piece. */
+#define ARGUMENT_BYTES 48u
+#define PIECE_BYTES 512u
 
 /* Where a command's reply comes from. */
 struct source {
@@ -170,6 +174,18 @@ add_pairs(struct division *division, struct kv_context context, const struct kv_
     }
 }
 
+/* A command is copied into its sub-batch, and again for its check or its trial. */
+static int
+spend_on_command(struct kv_attempt *attempt, const struct kv_arg *argv, uint32_t argc,
+                 bool is_scattered)
+{
+    size_t bytes = 0;
+    for (uint32_t i = 0; i < argc; i++)
+        bytes += argv[i].count;
+    bytes = is_scattered ? 3 * bytes + attempt->layout->count * PIECE_BYTES : 2 * bytes;
+    return kv_attempt_spend(attempt, bytes + argc * ARGUMENT_BYTES);
+}
+
 static int
 divide(struct division *division)
 {
@@ -184,6 +200,8 @@ divide(struct division *division)
             continue;
         const struct kv_command *command = kv_data_command_find(argv[0]);
         const struct kv_part *part = part_for(attempt, command, argv, argc);
+        if ((rc = spend_on_command(attempt, argv, argc, !part)) < 0)
+            break;
         if (!part && command->exec == kv_exec_cmd_mset && argc <= SHORT_MSET_ARGC_MAX) {
             add_pairs(division, reader.context, argv, argc);
             continue;
@@ -206,6 +224,38 @@ divide(struct division *division)
     }
     mem_free(argv);
     return rc;
+}
+
+/* Nothing can stop a commit, so the final LOCK also tries what may take long. That LOCK has the
+ * writes twice, and they must still fit into one log entry. */
+static void
+weigh_long_sub_batches(struct kv_attempt *attempt)
+{
+    const struct kv_server *server = attempt->conn->server;
+    uint64_t bytes_max = server->options.command_bytes_max / 3;
+    if (attempt->is_shared || !kv_server_has(server, KV_FEATURE_WEIGH))
+        return;
+    for (uint32_t i = 0; i < attempt->used_count; i++) {
+        struct kv_sub_batch *sub = attempt->used[i];
+        if ((bytes_max && sub->writes.count > bytes_max) ||
+            !kv_batch_may_take_long(NULL, txn_view(&sub->writes)))
+            continue;
+        sub->weighs_all = true;
+        /* A round gets half of this time, and must outlast the trial. */
+        if (!attempt->has_time_to_weigh)
+            txn_extend(attempt->txn, 2 * server->options.command_timeout_ns);
+        attempt->has_time_to_weigh = true;
+    }
+}
+
+/* Prepares the client's reply for all that the partitions have answered. */
+static bool
+reserve_reply(struct kv_attempt *attempt)
+{
+    size_t bytes = 0;
+    for (uint32_t i = 0; i < attempt->used_count; i++)
+        bytes += attempt->used[i]->replies.count;
+    return spare_reserve(&attempt->request->reply, bytes);
 }
 
 /* The sub-batch's next reply, or KV_TXN_REPLY_LOST. */
@@ -261,6 +311,29 @@ merge(struct division *division)
     return !is_lost;
 }
 
+static int
+merge_reads(struct division *division)
+{
+    if (!reserve_reply(division->attempt))
+        return KV_TXN_NO_ROOM;
+    return merge(division) ? 0 : -SKEIN_EFORMAT;
+}
+
+/* The commit stands, so replies that find no memory count as lost. */
+static int
+run_writes(struct division *division)
+{
+    struct kv_attempt *attempt = division->attempt;
+    weigh_long_sub_batches(attempt);
+    int rc = kv_attempt_finish(attempt);
+    if (rc < 0 || kv_attempt_is_stopped(attempt))
+        return rc;
+    if (!reserve_reply(attempt))
+        for (uint32_t i = 0; i < attempt->used_count; i++)
+            attempt->used[i]->replies = (struct bytes){0};
+    return merge(division) ? 0 : -SKEIN_EUNKNOWN;
+}
+
 /* Locks the keys, and then reads them all at the latest time of the locks. */
 static int
 run_reads_at_one_time(struct division *division)
@@ -274,6 +347,8 @@ run_reads_at_one_time(struct division *division)
     for (uint32_t i = 0; i < attempt->used_count; i++) {
         struct kv_sub_batch *sub = attempt->used[i];
         struct wire_writer reads = sub->query;
+        if ((rc = kv_attempt_spend(attempt, reads.count)) < 0)
+            return rc;
         sub->query = (struct wire_writer){0};
         kv_attempt_ask_at(attempt, sub, txn->time_ms);
         if (reads.count > 0)
@@ -283,8 +358,8 @@ run_reads_at_one_time(struct division *division)
     rc = kv_attempt_read(attempt);
     for (uint32_t i = 0; i < attempt->used_count && rc == 0; i++)
         rc = kv_attempt_take_at(attempt, attempt->used[i], txn->time_ms);
-    if (rc == 0 && !merge(division))
-        rc = -SKEIN_EFORMAT;
+    if (rc == 0)
+        rc = merge_reads(division);
     return rc < 0 ? rc : kv_attempt_finish(attempt);
 }
 
@@ -302,12 +377,14 @@ run_reads(struct division *division)
         struct kv_sub_batch *sub = attempt->used[i];
         /* Each read has its check. */
         skein_assert(kv_batch_count(&sub->query) == kv_batch_count(&sub->checks));
+        if (kv_attempt_spend(attempt, sub->checks.count) < 0)
+            return KV_TXN_NO_ROOM;
         if (sub->checks.count > 0)
             kv_batch_append(&sub->query, txn_view(&sub->checks));
     }
     int rc = kv_attempt_read(attempt);
-    if (rc == 0 && !merge(division))
-        rc = -SKEIN_EFORMAT;
+    if (rc == 0)
+        rc = merge_reads(division);
     for (uint32_t i = 0; i < attempt->used_count && has_versions; i++)
         for (uint32_t left = kv_batch_count(&attempt->used[i]->checks); left > 0 && rc == 0; left--)
             if ((rc = kv_attempt_take_fetched(attempt, attempt->used[i], &rest)) == 0)
@@ -325,9 +402,7 @@ kv_attempt_divide(struct kv_attempt *attempt)
     struct division division = {attempt};
     int rc = divide(&division);
     if (rc == 0)
-        rc = attempt->writes ? kv_attempt_finish(attempt) : run_reads(&division);
-    if (rc == 0 && attempt->writes && !kv_attempt_is_stopped(attempt) && !merge(&division))
-        rc = -SKEIN_EUNKNOWN;
+        rc = attempt->writes ? run_writes(&division) : run_reads(&division);
     for (size_t i = 0; i < division.count; i++) {
         if (division.sources[i].scatter)
             kv_scatter_deinit(division.sources[i].scatter);

@@ -24,6 +24,8 @@
 #define GUESSES_MIN 16384u
 /* A script may choose its keys by the time, and then finds newer ones in each run. */
 #define TIME_RERUNS_MAX 3u
+/* About what a command without keys adds for each partition. */
+#define PIECE_BYTES 64u
 
 struct execution {
     struct kv_attempt *attempt;
@@ -58,7 +60,8 @@ change_databases(struct execution *run, struct kv_exec *exec, const struct kv_co
     if (exec->keys != keys)
         kv_keyspace_close_scratch(exec->keys, keys);
     exec->keys = keys;
-    if (kv_remote_is_stopped(run->remote) || exec->out->data[reply_at] == '-')
+    if (!kv_remote_spend(run->remote, run->attempt->layout->count * PIECE_BYTES) ||
+        exec->out->data[reply_at] == '-')
         return;
     for (uint8_t db = 0; db < KV_DB_COUNT; db++)
         if (command->exec == kv_exec_cmd_flushall ||
@@ -170,7 +173,9 @@ read_databases(struct execution *run, struct kv_exec *exec, const struct kv_comm
     for (size_t i = 0; i < scatter.count && rc == 0; i++) {
         struct kv_sub_batch *sub = sub_of(attempt, &scatter.calls[i]);
         attempt->awaits_pruning |= scatter.calls[i].awaits_pruning && sub->part->pruning;
-        ask_piece(run, sub, scatter.calls[i].call.command);
+        struct bytes piece = scatter.calls[i].call.command;
+        if ((rc = kv_attempt_spend(attempt, 2 * (sub->writes.count + piece.count))) == 0)
+            ask_piece(run, sub, piece);
     }
     if (rc == 0)
         rc = attempt->awaits_pruning ? -SKEIN_EMOVED : kv_attempt_read(attempt);
@@ -195,7 +200,8 @@ publish(struct execution *run, struct kv_exec *exec, const struct kv_command *co
         sub = kv_attempt_sub_of(run->attempt, argv[1]);
     else if (run->attempt->message_part)
         sub = kv_attempt_sub(run->attempt, run->attempt->message_part);
-    kv_batch_add(kv_attempt_begin(run->attempt, &sub->events), argv, argc);
+    if (kv_remote_spend(run->remote, argv[1].count + argv[2].count + PIECE_BYTES))
+        kv_batch_add(kv_attempt_begin(run->attempt, &sub->events), argv, argc);
     run->remote->change_count++;
     kv_exec_run(exec, command, argv, argc);
 }
@@ -206,6 +212,7 @@ run_command(void *owner, struct kv_exec *exec, const struct kv_command *command,
             const struct kv_arg *argv, uint32_t argc)
 {
     struct execution *run = owner;
+    size_t reply_at = kv_exec_mark(exec);
     kv_remote_want(run->remote, command, argv, argc);
     kv_remote_miss(run->remote);
     run->remote->reads_whole = command->reach == KV_REACH_WHOLE;
@@ -229,6 +236,9 @@ run_command(void *owner, struct kv_exec *exec, const struct kv_command *command,
         kv_remote_fail(run->remote, KV_TXN_NO_ROOM);
     else
         kv_remote_fail(run->remote, exec->keys->failure);
+    /* What a write returns cannot be refused while it runs, and the replies of a group add up. */
+    if (kv_exec_mark(exec) > reply_at)
+        kv_remote_fail(run->remote, kv_attempt_spend(run->attempt, kv_exec_mark(exec) - reply_at));
 }
 
 static bool

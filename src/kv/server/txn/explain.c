@@ -116,6 +116,8 @@ kv_txn_explain_request(struct kv_txn_request *request, int rc)
         return -SKEIN_EMOVED;
     case -SKEIN_ETOOBIG:
         return KV_TXN_TOO_LARGE;
+    case -SKEIN_ENOMEM:
+        return KV_TXN_NO_ROOM;
     case -SKEIN_EBUSY:
     case -SKEIN_ENOLEADER:
         return skein_now_ns() < request->deadline_ns ? rc : explain_deadline(request, rc);
@@ -134,6 +136,8 @@ kv_txn_explain(struct kv_conn *conn, struct replica_call *call, uint64_t begun_n
     /* A quick refusal comes from a full queue, which further reads would only lengthen. */
     if (server->layout->count == 1 ||
         skein_now_ns() < begun_ns + server->options.command_timeout_ns / 2)
+        return;
+    if (!spare_allows(2 * call->command.count))
         return;
     (void)kv_txn_list_keys(call->command, &keys);
     if (ask_about_keys(conn, call, txn_view(&keys)) == FOUND_LOCK)

@@ -54,11 +54,11 @@ take_reply(struct kv_txn_request *request, struct bytes reply)
     request->measured.partition_count = wire_get_u32(&in);
     request->measured.conflict_count += wire_get_u32(&in);
     struct bytes contended = txn_get_list(&in);
-    if (in.failed)
+    request->reply.count = 0;
+    if (in.failed || !spare_reserve(&request->reply, wire_left(&in)))
         return -SKEIN_EUNKNOWN;
     sometimes("txn.forwarded_request_committed");
     request->has_succeeded = true;
-    request->reply.count = 0;
     wire_put_raw(&request->reply, in.at, wire_left(&in));
     /* Servers that have chosen different keys of the same transactions thus come to agree. */
     in = wire_reader_of(contended.data, contended.count);
@@ -117,6 +117,8 @@ serve(struct kv_server *server, struct kv_arg key, struct bytes batch, struct wi
     request.named_bytes = request.keys.count;
     int rc = request.may_group ? kv_txn_run_served(&request, key) : KV_TXN_RESTART;
     skein_assert(!request.has_succeeded || rc == 0 || rc == -SKEIN_EUNKNOWN);
+    if (rc == 0 && !spare_reserve(reply, request.reply.count))
+        rc = -SKEIN_EUNKNOWN;
     if (rc == 0) {
         wire_put_u32(reply, request.measured.partition_count);
         wire_put_u32(reply, request.measured.conflict_count);

@@ -142,6 +142,8 @@ store_pieces(struct kv_attempt *attempt, struct kv_sub_batch *sub, size_t piece_
             rc = txn_store(attempt->txn, sub->txn, txn_view(&sub->writes));
             sub->writes.count = bytes = 0;
         }
+        if (rc < 0 || (rc = kv_attempt_spend(attempt, command_bytes)) < 0)
+            break;
         kv_batch_add_in(kv_attempt_writes(attempt, sub), &reader.context, argv, argc);
         kv_batch_require(&sub->writes, reader.edition);
         bytes += command_bytes;

@@ -66,6 +66,13 @@ kv_remote_limit(struct kv_remote *remote, uint64_t bytes)
         kv_remote_fail(remote, KV_TXN_NO_ROOM);
 }
 
+bool
+kv_remote_spend(struct kv_remote *remote, size_t bytes)
+{
+    kv_remote_fail(remote, kv_attempt_spend(remote->attempt, bytes));
+    return !kv_remote_is_stopped(remote);
+}
+
 void
 kv_remote_limit_rows(struct kv_remote *remote)
 {

@@ -96,6 +96,8 @@ void kv_remote_fail(struct kv_remote *remote, int rc);
 void kv_remote_discard(struct kv_remote *remote);
 /* kv_remote_limit - fail if @bytes that were fetched or written exceed the budget or the room. */
 void kv_remote_limit(struct kv_remote *remote, uint64_t bytes);
+/* kv_remote_spend - kv_attempt_spend. False if the run has stopped, for this or any reason. */
+bool kv_remote_spend(struct kv_remote *remote, size_t bytes) SKEIN_MUST_CHECK;
 /* kv_remote_limit_rows - the same for the rows of this run. */
 void kv_remote_limit_rows(struct kv_remote *remote);
 /* kv_remote_check_work - fail if the attempt has become too large to go on (large.c). */

@@ -36,7 +36,7 @@ put_pages(struct kv_remote *remote, struct store_table *names, uint64_t id, stru
         struct bytes page = {0};
         wire_put_u64(out, kv_load_big_endian(name.data + 1 + ROW_ID_BYTES, ROW_ID_BYTES));
         wire_put_u8(out, remote->rows->ops->get(remote->rows, name.data, name.count, &page) == 0);
-        txn_put_list(out, page.data, page.count);
+        txn_put_list(out, page.data, kv_remote_spend(remote, page.count) ? page.count : 0);
         bytes_unref(&page);
     }
     names->ops->cursor_close(cursor);
@@ -102,7 +102,9 @@ emit_value(struct kv_remote *remote, struct wire_writer *writes, uint8_t db, str
         kv_remote_sweep(remote, id);
     if (id)
         put_pages(remote, keeps_pages ? remote->dirty : remote->rows, id, &pages);
-    add_puts(remote, writes, db, key, entry, (struct kv_arg){pages.data, pages.count}, keeps_pages);
+    if (kv_remote_spend(remote, key.count + value.count + pages.count))
+        add_puts(remote, writes, db, key, entry, (struct kv_arg){pages.data, pages.count},
+                 keeps_pages);
     wire_writer_deinit(&pages);
 }
 
@@ -140,7 +142,7 @@ emit_meta(struct kv_remote *remote, struct bytes name)
     bool exists = remote->rows->ops->get(remote->rows, name.data, name.count, &value) == 0;
     const struct kv_arg argv[] = {
         {&command, 1}, {name.data + 1, name.count - 1}, {value.data, value.count}};
-    for (uint32_t i = 0; i < attempt->layout->count; i++) {
+    for (uint32_t i = 0; i < attempt->layout->count && kv_remote_spend(remote, value.count); i++) {
         struct kv_sub_batch *sub = kv_attempt_sub(attempt, &attempt->layout->parts[i]);
         kv_attempt_lock_whole(attempt, sub);
         kv_batch_add(kv_attempt_writes(attempt, sub), argv, exists ? 3 : 2);
@@ -191,7 +193,7 @@ kv_remote_emit(struct kv_remote *remote)
     note_moved_collections(remote);
     for (uint32_t i = 0; i < attempt->used_count; i++) {
         struct kv_sub_batch *sub = attempt->used[i];
-        if (sub->events.count > 0)
+        if (sub->events.count > 0 && kv_remote_spend(remote, sub->events.count))
             kv_batch_append(kv_attempt_writes(attempt, sub), txn_view(&sub->events));
         sub->events.count = 0;
     }

@@ -24,6 +24,8 @@
 #define PEEK_PAUSE_NS_MAX UINT64_C(12800000)
 /* A round for so many keys is progress, like one for pages, and no link in a chain of keys. */
 #define MANY_KEYS 1024u
+/* What a key takes beside its copies, in the tables, or in the queries and the locks. */
+#define KEY_OVERHEAD_BYTES 128u
 /* Begins the row of a key whose space is not 0 (kv_row_prefix). */
 #define ROW_KEY_IN_SPACE (ROW_KEY + 1)
 
@@ -91,7 +93,8 @@ kv_remote_want_key(struct kv_remote *remote, uint64_t space, struct kv_arg key)
     if (space >= KV_DB_COUNT || key.count > KV_KEY_BYTES_MAX) /* no partition can have it */
         return;
     struct bytes name = kv_remote_name_key(remote, space, key);
-    if (kv_remote_knows(remote, name))
+    if (kv_remote_knows(remote, name) ||
+        !kv_remote_spend(remote, 3 * key.count + KEY_OVERHEAD_BYTES))
         return;
     kv_remote_note(remote, remote->known, name);
     if (remote->state != KV_REMOTE_OPENED) /* the first round has brought all named keys */
@@ -143,6 +146,8 @@ import_row(struct kv_remote *remote, const struct place *at, struct bytes row)
         kv_remote_fail(remote, -SKEIN_EPROTO);
         return (struct bytes){0};
     }
+    if (!kv_remote_spend(remote, row.count))
+        return (struct bytes){0};
     struct bytes_buf *buf = bytes_new(row.count);
     memcpy(buf->data, row.data, row.count);
     if (kv_tree_id(entry.type, (struct kv_arg){entry.value, entry.value_bytes}) == 0)
@@ -217,8 +222,11 @@ run_round(struct kv_remote *remote)
     size_t left_count = 0;
     if (remote->wanted_count >= MANY_KEYS)
         kv_attempt_extend(remote->attempt);
-    for (size_t i = 0; i < remote->wanted_count; i++)
+    for (size_t i = 0; i < remote->wanted_count; i++) {
+        if (!kv_remote_spend(remote, 2 * remote->wanted[i].name.count + KEY_OVERHEAD_BYTES))
+            return;
         ask_for_key(remote, &remote->wanted[i]);
+    }
     kv_remote_fail(remote, kv_attempt_fetch(remote->attempt));
     for (size_t i = 0; i < remote->wanted_count; i++)
         if (kv_remote_is_stopped(remote) || take_key(remote, remote->wanted[i]) != KEY_FETCHED)

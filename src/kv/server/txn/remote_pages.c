@@ -22,6 +22,10 @@
 static void
 learn(struct kv_remote *remote, struct bytes name, struct bytes value)
 {
+    if (!kv_remote_spend(remote, value.count)) {
+        bytes_unref(&name);
+        return;
+    }
     const struct kv_remote_row row = {name, bytes_copy(value.data, value.count)};
     kv_remote_keep(remote, row);
     if (kv_remote_knows(remote, name))

@@ -27,6 +27,8 @@
 #define COMPARED_KEYS_MAX 32u
 #define GROUP_BYTES_MAX ((size_t)4 << 20)
 #define GROUPED_REQUEST_BYTES_MAX (GROUP_BYTES_MAX / 2)
+/* For the list of a batch's keys and the array of one command's arguments. */
+#define BATCH_COPY_COUNT 4u
 #define RETURN_NS_MAX UINT64_C(3000000)
 #define UNTIMED_NS UINT64_C(1000000000)
 
@@ -508,6 +510,8 @@ submit(struct kv_conn *conn, struct replica_call *call, bool may_group, uint64_t
     skein_assert(!call->reply.buf && call->reply.count == 0);
     if (!kv_server_transacts(conn->server))
         return call->status = -SKEIN_EMOVED;
+    if (!spare_allows(BATCH_COPY_COUNT * call->command.count))
+        return call->status = KV_TXN_NO_ROOM;
     skein_waitq_init(&request.freed);
     /* A participant's record has room for one session only. */
     request.may_group = kv_txn_list_keys(call->command, &request.keys) && may_group &&
@@ -525,7 +529,7 @@ submit(struct kv_conn *conn, struct replica_call *call, bool may_group, uint64_t
         stats->aborted++;
     kv_measure_note_transaction(request.measured);
     if (rc == 0 || (rc == -SKEIN_EUNKNOWN && request.has_succeeded && !may_group))
-        call->reply = bytes_copy(request.reply.data, request.reply.count);
+        call->reply = spare_take(&request.reply);
     kv_txn_request_deinit(&request);
     return call->status = rc;
 }
