@@ -8,9 +8,14 @@
  * are made in place instead, with the same bytes as their result.
  */
 #include "kv/machine/page.h"
+#include "kv/machine/trial.h"
 
 #define MERGED_BYTES_MAX (TREE_PAGE_BYTES * 3 / 4)
 #define MERGE_BELOW_BYTES (TREE_PAGE_BYTES / 4)
+/* A branch is held as a level's content, as its parent's, and as the root. */
+#define BRANCH_COPY_COUNT 3u
+/* Later small writes copy the branches too, but without a trial, so they must stay far smaller. */
+#define GROWING_BRANCH_COPY_COUNT 8u
 
 /* Where a leaf is cut. Lists and streams grow at one end, so their old pages are left full. */
 enum cut { CUT_MIDDLE, CUT_AFTER_FIRST, CUT_BEFORE_LAST };
@@ -18,13 +23,11 @@ enum cut { CUT_MIDDLE, CUT_AFTER_FIRST, CUT_BEFORE_LAST };
 void
 tree_buffer_grow(struct tree_buffer *buffer, size_t count)
 {
-    size_t capacity = buffer->count + count + buffer->count / 2 + TREE_PAGE_BYTES;
-    uint8_t *data = mem_alloc(capacity);
-    memcpy(data, buffer->data, buffer->count);
-    if (buffer->data != buffer->small)
-        mem_free(buffer->data);
-    buffer->data = data;
-    buffer->capacity = capacity;
+    buffer->capacity = buffer->count + count + buffer->count / 4 + TREE_PAGE_BYTES;
+    if (buffer->data == buffer->small)
+        buffer->data = memcpy(mem_alloc(buffer->capacity), buffer->small, buffer->count);
+    else
+        buffer->data = mem_realloc(buffer->data, buffer->capacity);
 }
 
 static void
@@ -345,6 +348,45 @@ splice_in_place(struct tree_cursor *cursor, size_t end, const struct tree_entry 
     return true;
 }
 
+/* The longest separator that a new @key can get in @leaf. */
+static size_t
+separator_bytes_max(struct kv_arg leaf, struct kv_arg key)
+{
+    struct tree_entry other;
+    size_t bytes = 0;
+    for (size_t at = 0; key.count > TREE_PAGE_BYTES && (at = page_read(leaf, at, &other));) {
+        size_t own = separator(other.key, key).count;
+        bytes = own > bytes ? own : bytes;
+    }
+    return bytes;
+}
+
+/* Whether there is working memory for splice_copies (trial.h). Large elements that begin alike have
+ * separators of their own length, so a branch can be several times as large as any of them. */
+static bool
+has_room_for_copies(const struct tree_cursor *cursor, const struct tree_entry *entry, bool adds)
+{
+    struct keyspace *keys = cursor->object->keys;
+    struct kv_arg leaf = page_view(cursor->levels[cursor->depth - 1].page);
+    size_t leaf_bytes = leaf.count, branch_bytes = 0, separator_bytes = 0;
+    for (size_t i = 0; i + 1 < cursor->depth; i++)
+        if (cursor->levels[i].page.count > branch_bytes)
+            branch_bytes = cursor->levels[i].page.count;
+    if (entry) {
+        separator_bytes = adds ? separator_bytes_max(leaf, entry->key) : 0;
+        leaf_bytes += entry->key.count + entry->value.count;
+    }
+    size_t copy_count =
+        separator_bytes > TREE_PAGE_BYTES ? GROWING_BRANCH_COPY_COUNT : BRANCH_COPY_COUNT;
+    uint64_t bytes =
+        (cursor->depth == 1 ? 2 : 1) * leaf_bytes + copy_count * (branch_bytes + separator_bytes);
+    if (bytes < KV_ROOM_SMALL_BYTES)
+        return true;
+    bool has_room = kv_keyspace_reserve(keys, bytes);
+    keys->work_bytes -= bytes; /* they are free again before the next element */
+    return has_room;
+}
+
 static __attribute__((noinline)) void
 splice_copies(struct tree_cursor *cursor, size_t end, const struct tree_entry *entry, int64_t delta)
 {
@@ -356,6 +398,8 @@ splice_copies(struct tree_cursor *cursor, size_t end, const struct tree_entry *e
                    : cursor->rank == 0             ? CUT_AFTER_FIRST
                    : cursor->rank == object->count ? CUT_BEFORE_LAST
                                                    : CUT_MIDDLE;
+    if (object->keys->work_bytes_max && !has_room_for_copies(cursor, entry, delta > 0))
+        return;
     tree_buffer_init(page);
     tree_buffer_init(parent);
     tree_buffer_put(page, leaf->page.data, leaf->at);
