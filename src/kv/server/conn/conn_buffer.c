@@ -56,9 +56,10 @@ conn_buffer_out(struct kv_conn *conn)
 void
 conn_buffer_put(struct kv_conn *conn, const uint8_t *data, size_t count)
 {
-    struct wire_writer *out = conn_buffer_out(conn);
-    if (count > KV_CONN_PENDING_BYTES_MAX && count > out->capacity - out->count) {
-        size_t capacity = out->count + count + KV_CONN_PENDING_BYTES_MAX;
+    struct wire_writer *out = &conn->output.joined;
+    size_t added = conn->output.single.count + count; /* a single reply is copied there first */
+    if (added > KV_CONN_PENDING_BYTES_MAX && added > out->capacity - out->count) {
+        size_t capacity = out->count + added + KV_CONN_PENDING_BYTES_MAX;
         bool may_grow = spare_allows(capacity - out->capacity);
         uint8_t *grown = may_grow ? mem_try_realloc(out->data, capacity) : NULL;
         if (!grown) {
@@ -67,15 +68,16 @@ conn_buffer_put(struct kv_conn *conn, const uint8_t *data, size_t count)
         }
         *out = (struct wire_writer){grown, out->count, capacity};
     }
-    wire_put_raw(out, data, count);
+    wire_put_raw(conn_buffer_out(conn), data, count);
 }
 
 void
 conn_buffer_reply(struct kv_conn *conn, struct bytes reply)
 {
-    /* A conversion needs a copy, and could no longer give a large one up. */
-    bool is_copied = reply.count >= SPARE_LARGE_BYTES && conn->resp3 &&
-                     kv_resp3_null(reply.data, reply.count, 0) < reply.count;
+    /* Muting and converting need a copy, and could no longer give a large one up. */
+    bool is_copied = reply.count >= SPARE_LARGE_BYTES &&
+                     (conn->output.mode != KV_REPLIES_ON ||
+                      (conn->resp3 && kv_resp3_null(reply.data, reply.count, 0) < reply.count));
     if (!conn_buffer_pending(conn) && !is_copied) {
         conn->output.single = reply;
         return;

@@ -72,8 +72,18 @@ take_local_replies(struct ending *ending)
     if (conn_buffer_pending(ending->conn) == first_at)
         return;
     struct wire_writer *out = conn_buffer_out(ending->conn);
-    wire_put_raw(&ending->local, out->data + first_at, out->count - first_at);
-    out->count = first_at;
+    size_t bytes = out->count - first_at;
+    if (bytes < SPARE_LARGE_BYTES) {
+        wire_put_raw(&ending->local, out->data + first_at, bytes);
+        out->count = first_at;
+        return;
+    }
+    /* The few replies before the turn are copied instead. */
+    ending->local = *out;
+    *out = (struct wire_writer){0};
+    wire_put_raw(out, ending->local.data, first_at);
+    memmove(ending->local.data, ending->local.data + first_at, bytes);
+    ending->local.count = bytes;
 }
 
 /* A read that finds no room for its reply cannot be repeated after a later write, nor can a script
