@@ -2,7 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Goal: the commands of docs/store/secure-cluster.md do what they say.
 
-    guide_test.py SKEIN life
+    guide_test.py SKEIN life|older
+    guide_test.py SKEIN etcd SKEIN-ETCD
 
 The machines are the network namespaces of serve_test.py. Small stand-ins take the place of ssh and
 systemctl, and run what the real units name. tools/vm runs the same steps under systemd.
@@ -16,7 +17,9 @@ import sys
 import serve_test
 from serve_test import SKIP, SMALL, TOP, Node, name_server, sh, skein
 
-SSH = """host=${1#root@}; shift
+ETCD = os.path.abspath(sys.argv[-1])
+SSH = """[ "$1" != -l ] || shift 2
+host=${1#root@}; shift
 cd / && exec env -i PATH="$PATH" nsenter --net="/run/netns/n${host#db}" sh -c "$*"
 """
 # Runs the ExecStart lines of a unit, with its EnvironmentFile and its credentials.
@@ -43,10 +46,11 @@ fi
 case $1 in stop | disable) exit ;; esac
 log=$SCRATCH/n$instance/log
 : >"$log"
+case $unit in skein-etcd@*) SMALL="--segment-bytes 1M" ;; esac
 $(field ExecStart) $SMALL --shards 1 >>"$log" 2>&1 </dev/null &
 echo $! >"/run/$unit.pid"
 until grep -q dashboard "$log"; do
-    if grep "^skein serve:" "$log"; then exit 1; fi
+    if grep -E "^skein( serve|-etcd):" "$log"; then exit 1; fi
     sleep 0.1
 done
 """
@@ -54,7 +58,6 @@ STEPS = """guide=$1/docs/store/secure-cluster.md
 . "$1/tests/machine/guide.bash"
 say() { echo "$*"; }
 fail() { echo "FAULT: $*" && exit 1; }
-guide_set_up; guide_new_secrets; guide_machines; guide_disasters
 """
 
 
@@ -71,7 +74,8 @@ def install(**scripts):
 
 
 def furnish():
-    if not all(map(shutil.which, ("openssl", "curl", "flock", "redis-cli", "tar", "age", "rclone"))):
+    if not all(map(shutil.which, ("openssl", "curl", "flock", "redis-cli", "tar", "age", "rclone",
+                                  "rsync"))):
         sys.exit(SKIP)
     # The machines share these folders, which are the test's own. Their files have different names.
     subprocess.run(["cp", "-a", "/etc", "etc"], stderr=subprocess.DEVNULL, check=False)
@@ -83,13 +87,27 @@ def furnish():
     sh("mount -t tmpfs none /var/lib")
 
 
-def test_life():
+def follow(steps):
     name_server(*(f"--host-record=db{i}.test,10.9.0.{10 + i}" for i in (1, 2, 3, 4)))
     for i in (1, 2, 3, 4):
         Node(i, [], program=["true"])
     furnish()
     pathlib.Path("rclone.conf").write_text(f"[offsite]\ntype = alias\nremote = {os.getcwd()}\n")
-    subprocess.run(["bash", "-c", STEPS, "-", TOP], check=True, timeout=550)
+    if len(sys.argv) > 3:
+        pathlib.Path("bin/skein-etcd").symlink_to(ETCD)
+    subprocess.run(["bash", "-c", STEPS + steps, "-", TOP], check=True, timeout=550)
+
+
+def test_life():
+    follow("guide_set_up; guide_new_secrets; guide_machines; guide_disasters")
+
+
+def test_etcd():
+    follow("guide_etcd")
+
+
+def test_older():
+    follow('guide_by_hand "$1/tests/cluster/folder_by_hand.txt"')
 
 
 if __name__ == "__main__":

@@ -17,8 +17,20 @@ foreach kind : ['plain', 'partitions']
   test('cluster/regions_' + kind, find_program('regions_test.py'), args: [skein_exe, kind],
     suite: ['program', 'long'], timeout: 600)
 endforeach
-test('cluster/guide', find_program('guide_test.py'), args: [skein_exe, 'life'],
-  suite: ['program', 'long'], timeout: 600)
+guide_test = find_program('guide_test.py')
+test('cluster/guide', guide_test, args: [skein_exe, 'life'], suite: ['program', 'long'], timeout: 600)
+test('cluster/guide_older', guide_test, args: [skein_exe, 'older'], suite: ['program', 'long'],
+  timeout: 600)
+if is_variable('skein_etcd_exe')
+  test('cluster/guide_etcd', guide_test, args: [skein_exe, 'etcd', skein_etcd_exe],
+    suite: ['program', 'long'], timeout: 600)
+endif
+if have_tls and have_quic
+  foreach case, tiers : {'files': [], 'cluster': ['long']}
+    test('cluster/setup_' + case, find_program('setup_test.py'), args: [skein_exe, case],
+      suite: ['program'] + tiers, timeout: 600)
+  endforeach
+endif
 procedures_test = find_program('procedures_test.py')
 test('cluster/procedures', procedures_test, suite: ['program', 'long'], timeout: 900,
   args: [skein_exe, 'order', '1', 'partition', 'region', 'keys', 'restore'])

@@ -37,7 +37,7 @@ BULK = {f"bulk{i}": f"{i}." * 200 for i in range(300)}
 
 def shell(commands, check=True):
     """A new shell on the workstation."""
-    enter = "cd skein-admin; . ./admin.sh\n" * ADMIN.exists()
+    enter = "cd skein-admin\n" * ADMIN.exists()
     done = subprocess.run(["sh", "-ec", enter + commands], stdin=subprocess.DEVNULL, text=True,
                           capture_output=True, env={"PATH": os.environ["PATH"]}, timeout=900, check=False)
     assert done.returncode == 0 or not check, f"{commands}\n{done.stdout}{done.stderr}"
@@ -56,7 +56,8 @@ def renumber(commands, machines):
     for old, new in machines.items():
         words[str(old)] = str(new)
         if isinstance(old, tuple):
-            for form in (lambda ns: " ".join(map(str, ns)), lambda ns: f"[{''.join(map(str, ns))}]",
+            for form in (lambda ns: " ".join(map(str, ns)), lambda ns: " ".join(f"db{n}" for n in ns),
+                         lambda ns: " ".join(f"{n}=db{n}" for n in ns),
                          lambda ns: ",".join(f"db{n}:7001" for n in ns)):
                 words[form(old)] = form(new)
     pattern = "|".join(map(re.escape, sorted(words, key=len, reverse=True)))
@@ -180,12 +181,17 @@ class Cluster:
     def __init__(self, seed):
         self.chance = random.Random(seed)
         self.voters, self.learners, self.unused, self.is_partitioned = [1, 2, 3], [], list(MACHINES[3:]), False
-        for heading in ("Make the secrets", "Configure the nodes", "Found", "Connect"):
-            guide(heading)
-        (ADMIN / "rclone.conf").write_text(f"[offsite]\ntype = alias\nremote = {os.getcwd()}\n")
-        guide("Back up")
+        guide("Start")
+        guide("Start", 1)
+        until("all have joined", lambda: "tolerated: 1" in shell("skein status", check=False))
+        guide("Connect")
+        self.set_up_backups()
         until("the keys", lambda: ask(1, *(["SET", key, value] for key, value in BULK.items())))
         self.load = Load(self, seed)
+
+    def set_up_backups(self):
+        (ADMIN / "rclone.conf").write_text(f"[offsite]\ntype = alias\nremote = {os.getcwd()}\n")
+        guide("Back up")
 
     def nodes(self):
         return self.voters + self.learners
@@ -194,6 +200,7 @@ class Cluster:
         wanted = {**dict.fromkeys(self.voters, "voter"), **dict.fromkeys(self.learners, "learner")}
         members = json.loads(shell("skein cluster members --json"))["members"]
         assert {member["node"]: member["role"] for member in members} == wanted, members
+        assert re.findall(r"^\d+", (ADMIN / "peers").read_text(), re.M) == list(map(str, sorted(wanted)))
         until("the cluster is healthy", lambda: "health: ok" in shell("skein status", check=False))
         assert self.map()["partitioned"] == self.is_partitioned
         for node in self.nodes():
@@ -215,16 +222,19 @@ class Cluster:
 
     def certificates(self):
         guide("Renew")
+        guide("Restart")
 
     def keys(self):
         before = (ADMIN / "peers").read_text()
         guide("Renew", 1)
+        guide("Restart")
         members = shell("skein cluster members --json")
         assert not any(key in members for key in re.findall("=(.*)@", before))
 
     def passwords(self):
-        guide("Change the passwords", 0, {1: self.chance.choice(self.nodes())})
-        guide("Change the passwords", 1)
+        for place in (0, 1):
+            guide("Change the passwords", place)
+            guide("Restart")
 
     def add(self):
         new = self.unused.pop(0)
@@ -244,7 +254,8 @@ class Cluster:
         node = self.chance.choice(self.nodes())
         shell(f"skein cluster can-stop {node} --wait")
         self.lose([node])
-        shell(f"configure {node}; ssh root@db{node} systemctl enable --now skein@{node}")
+        shell(f"rsync -rc {node}.* root@db{node}:/etc/skein/\n"
+              f"ssh root@db{node} systemctl enable --now skein@{node}")
         until(f"db{node} is back", lambda: "health: ok" in shell("skein status", check=False))
 
     def partition(self):
@@ -278,12 +289,12 @@ class Cluster:
             self.voters, self.learners = self.learners, []
             for place in (0, 1):
                 shell(renumber(block("regions.md", "Take over", place), machines))
-            shell("configure_backups")
+            self.set_up_backups()
             self.restart_partitions()
 
     def restore(self):
         kept = self.load.acknowledged()
-        shell("ssh root@db3 systemctl start skein-snapshot")
+        shell("rsync -rc snapshot.* root@db3:/etc/skein/; ssh root@db3 systemctl start skein-snapshot")
         self.load.progress()
         with self.load.losing(kept):
             guide("Restore")
@@ -309,7 +320,7 @@ class Cluster:
     def remove(self):
         node = self.chance.choice(self.voters)
         shell(f"skein cluster drain {node} --timeout-ms 5m\n" * self.is_partitioned +
-              f"skein cluster remove {node} --wait; sed -i '/^{node}=/d' peers")
+              f"skein cluster remove db{node} --wait")
         self.voters.remove(node)
 
 

@@ -26,7 +26,7 @@ def blocks(page):
 
 def shell(commands, check=True):
     """A new shell on the workstation."""
-    enter = "cd skein-admin; . ./admin.sh\n" * os.path.exists("skein-admin")
+    enter = "cd skein-admin\n" * os.path.exists("skein-admin")
     done = subprocess.run(["nsenter", "--net=/run/netns/n7", "sh", "-ec", enter + commands],
                           stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                           text=True, env={"PATH": os.environ["PATH"]}, timeout=300, check=False)
@@ -85,8 +85,9 @@ def await_copies(*nodes):
 def life(partitioned):
     add, status, move, save, take_over = blocks("regions.md")
     start_hosts()
-    for block in blocks("secure-cluster.md")[:3]:
+    for block in blocks("secure-cluster.md")[:2]:
         shell(block)
+    until("all have joined", lambda: "tolerated: 1" in shell("skein status", check=False))
     if partitioned:
         shell("skein cluster rebalance --partitions 4 --replicas 3")
     write(1, "first")
@@ -122,7 +123,7 @@ def life(partitioned):
     link("partition=off")
     until("the two have met", lambda: "does not have the listed key" in pathlib.Path("n1/log").read_text())
     assert "NOAUTH" in app(1, "SET", "astray", "1")
-    expect(1, "lost", password="before-*/app.password")
+    expect(1, "lost", password="../before-*/app.password")
     write(4, "new")
     expect(5, "new")
 
