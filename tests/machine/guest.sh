@@ -2,7 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # Goal: the package works on Debian 12's kernel under systemd, through the whole life that the guide
 # to a secure cluster describes. Its machines share one file system and one systemd.
-# tools/vm runs this inside its virtual machine, once before a reboot and once after it.
+# tools/vm runs this inside its virtual machine, once before a reboot and once after it, or with
+# the file "brief" only once.
 set -uo pipefail
 exec 2>&1
 cd /root || exit 1
@@ -76,18 +77,20 @@ upgrade() {
 }
 
 make_machines() {
-    local node
+    local node program
     unit machines.service '[Service]' Type=oneshot RemainAfterExit=yes ExecStart=/root/network.sh
     for node in 1 2 3 4; do
         echo "10.9.0.1$node db$node" >>/etc/hosts
         # An emulated processor is slow.
-        unit "skein@$node.service.d/machine.conf" '[Unit]' Requires=machines.service After=machines.service \
-            '[Service]' "NetworkNamespacePath=/run/netns/db$node" \
-            'Environment=SKEIN_SHARDS=1 SKEIN_LOG_LEVEL=info,stall=off' \
-            'Environment=SKEIN_TICK_MS=250 SKEIN_COMMAND_TIMEOUT_MS=60s SKEIN_SEGMENT_BYTES=1M'
+        for program in skein:SKEIN skein-etcd:SKEIN_ETCD; do
+            unit "${program%:*}@$node.service.d/machine.conf" '[Unit]' Requires=machines.service \
+                After=machines.service '[Service]' "NetworkNamespacePath=/run/netns/db$node" \
+                "$(printf "Environment=${program#*:}_%s\n" SHARDS=1 LOG_LEVEL=info,stall=off TICK_MS=250 \
+                    ELECTION_TICKS=10 COMMAND_TIMEOUT_MS=60s SEGMENT_BYTES=1M)"
+        done
     done
     # shellcheck disable=SC2016
-    printf '%s\n' '#!/bin/sh' 'host=${1#root@} && shift && cd / && umask 022' \
+    printf '%s\n' '#!/bin/sh' '[ "$1" != -l ] || shift 2' 'host=${1#root@} && shift && cd / && umask 022' \
         'exec env -i PATH="$PATH" nsenter --net="/run/netns/$host" sh -c "$*"' >/usr/local/bin/ssh
     chmod +x /usr/local/bin/ssh
     unit offsite.service '[Service]' 'ExecStart=rclone serve webdav /srv --addr 127.0.0.1:8080' \
@@ -111,7 +114,7 @@ quiet_restarts() {
     [ -z "$(find /etc/skein/*.secrets -type f ! -perm 0600)" ] || fail "a secret's mode is not 0600"
     journalctl -u skein@1 | grep name=io_uring >/dev/null || fail "the node does not use io_uring"
     mark
-    must 'restart_all; skein cluster can-stop 1 --wait'
+    step Restart
     ! logged warning 'skein*' . || fail "a rolling restart logs a warning"
     session 'skein get greeting --password-file app.password'
     within "a warning has its priority" logged warning..warning 'skein@*' 'authentication failed'
@@ -216,7 +219,22 @@ numa() {
     say "ok $(cat /tmp/out)"
 }
 
-if [ ! -e rebooted ]; then
+etcd() {
+    dpkg -i skein-etcd.deb >/tmp/out 2>&1 || fail "skein-etcd does not install: $(tail -n 3 /tmp/out)"
+    rm -r skein-admin /srv/my-bucket
+    guide_etcd
+    systemctl stop skein-etcd@{1,2,3}
+}
+
+if [ -e brief ]; then
+    dpkg -i skein.deb >/tmp/out 2>&1 || fail "the package does not install: $(tail -n 3 /tmp/out)"
+    make_machines
+    guide_set_up
+    quiet_restarts
+    systemctl stop skein@{1,2,3}
+    etcd
+    say "all holds"
+elif [ ! -e rebooted ]; then
     upgrade
     make_machines
     guide_set_up
@@ -230,6 +248,7 @@ else
     nights
     guide_disasters
     systemctl stop skein@{1,2,3,4}
+    etcd
     memory_limit
     numa
     say "all holds"
