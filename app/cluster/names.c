@@ -44,11 +44,12 @@ void
 cluster_update_folder(const struct cluster *cluster)
 {
     const struct nodes *nodes = &cluster->options.nodes;
-    /* A restart may have rotated keys. Whoever gave --connect or a login has left the folder out.
-     */
-    if (!nodes->asks_members ||
-        !is_among(cluster->action, " add learner remove replace set restart ") ||
-        json_object_get(cluster->args, "name"))
+    /* Halfway through a change, the list would lack the nodes that a repetition needs. */
+    bool has_new_members = cluster->options.wait && !json_object_get(cluster->args, "name") &&
+                           is_among(cluster->action, " add learner remove replace set ");
+    bool may_have_new_keys = strcmp(cluster->action, "restart") == 0;
+    /* Whoever has given --connect or a login may mean another cluster, or lack the rights. */
+    if (!nodes->asks_members || !(has_new_members || may_have_new_keys))
         return;
     const struct folder folder = *nodes->folder; /* folder_sync opens the context again */
     if (!folder_sync("cluster", folder.dir))

@@ -179,6 +179,32 @@ host_of(struct restart *restart)
 
 /* ---- one node ---- */
 
+/* An outdated copy of the folder would overwrite the only key with which the node can return. */
+static bool
+has_current_files(struct restart *restart)
+{
+    static const char *const names[] = {"node.key", "previous.key"};
+    const struct folder *folder = restart->cluster->options.nodes.folder;
+    const char *listed = admin_text(find_node(restart->view, restart->node), "key");
+    const char *command = admin_text(restart->cluster->args, "command");
+    uint32_t node = (uint32_t)restart->node;
+    if (!strstr(command, "$FILES") && !strstr(command, "${FILES"))
+        return true;
+    if (!folder)
+        return fail(restart, "$FILES is set only in a folder of skein setup");
+    for (size_t i = 0; i < BASE_COUNT_OF(names); i++) {
+        char key[SKEIN_PUBLIC_KEY_TEXT_BYTES];
+        if (folder_has(folder, folder_secret(folder, node, names[i]).text) &&
+            folder_public_key(folder, node, names[i], key) &&
+            (!listed[0] || strcmp(key, listed) == 0))
+            return true;
+    }
+    return fail(restart,
+                "this folder lacks the present key of node %u, so its $FILES are missing or "
+                "outdated; use the folder that has them",
+                node);
+}
+
 /* **Returns** as cluster_ask_can_stop. With 0, restart->node is the node to restart, or 0 if none
  * is left. */
 static int
@@ -193,6 +219,8 @@ try_to_reserve(struct restart *restart, size_t *out_remaining_count)
     json_decref(remaining);
     if (restart->node == 0)
         return 0;
+    if (!has_current_files(restart))
+        return -SKEIN_EREFUSED;
     if (has_problem(restart->view, "reserved", restart->node)) {
         fail(restart, "node %" PRId64 " is reserved for a stop already", restart->node);
         return -SKEIN_EAGAIN;
@@ -226,7 +254,7 @@ reserve_next(struct restart *restart, size_t *out_remaining_count)
     while ((rc = try_to_reserve(restart, out_remaining_count)) == -SKEIN_EAGAIN &&
            may_go_on(restart, quiet_until_ns))
         continue;
-    if (rc < 0 && has_problem(restart->view, "reserved", 0))
+    if (rc == -SKEIN_EAGAIN && has_problem(restart->view, "reserved", 0))
         fail(restart, "%s; if nobody works on that node, run skein cluster release-stop",
              cluster->note);
     return rc == 0;

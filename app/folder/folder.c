@@ -80,6 +80,12 @@ folder_file(const struct folder *folder, uint32_t node, const char *ending)
 }
 
 struct folder_text
+folder_secret(const struct folder *folder, uint32_t node, const char *name)
+{
+    return folder_file(folder, node, folder_format("secrets/%s", name).text);
+}
+
+struct folder_text
 folder_unit(const struct folder *folder, uint32_t node)
 {
     return folder_format("%s%c%u", program_name(folder), folder->kind == FOLDER_SERVICE ? '-' : '@',

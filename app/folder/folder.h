@@ -88,6 +88,8 @@ bool folder_load(const struct folder *folder, const char *name, struct lines *ou
 
 /* folder_file - the name of a node's file: "1.env" for @ending "env". */
 struct folder_text folder_file(const struct folder *folder, uint32_t node, const char *ending);
+/* folder_secret - the same for one of its secrets: "1.secrets/tls.pem". */
+struct folder_text folder_secret(const struct folder *folder, uint32_t node, const char *name);
 /* folder_unit - "skein@1" */
 struct folder_text folder_unit(const struct folder *folder, uint32_t node);
 /* folder_variable - "SKEIN_PEER_LISTEN" for the flag "peer-listen". */

@@ -11,12 +11,6 @@
 
 static const char *const endings[] = {"env", "secrets", "service"};
 
-struct folder_text
-machine_secret(const struct folder *folder, uint32_t node, const char *name)
-{
-    return folder_file(folder, node, folder_format("secrets/%s", name).text);
-}
-
 bool
 machine_has_files(const struct folder *folder, uint32_t node)
 {
@@ -40,8 +34,8 @@ machine_data_dir(const struct folder *folder, uint32_t node)
 bool
 machine_issue(const struct setup *setup, const struct folder_machine *machine)
 {
-    struct folder_text certificate = machine_secret(&setup->folder, machine->node, "tls.pem");
-    struct folder_text key = machine_secret(&setup->folder, machine->node, "tls.key");
+    struct folder_text certificate = folder_secret(&setup->folder, machine->node, "tls.pem");
+    struct folder_text key = folder_secret(&setup->folder, machine->node, "tls.key");
     const struct authority_request request = {machine->host, false, setup->options.days,
                                               certificate.text, key.text};
     return authority_issue(&setup->authority, &request);
@@ -50,7 +44,7 @@ machine_issue(const struct setup *setup, const struct folder_machine *machine)
 bool
 machine_write_key(const struct folder *folder, uint32_t node)
 {
-    struct folder_text path = folder_path(folder, machine_secret(folder, node, "node.key").text);
+    struct folder_text path = folder_path(folder, folder_secret(folder, node, "node.key").text);
     struct folder_text fresh = folder_format("%s.new", path.text);
     struct skein_key key;
     (void)!skein_file_unlink(fresh.text, 0); /* what a crash has left was never in use */
@@ -92,7 +86,7 @@ is_line_of(const char *line, const char *user)
 static bool
 write_users(const struct folder *folder, uint32_t node)
 {
-    struct folder_text name = machine_secret(folder, node, "users");
+    struct folder_text name = folder_secret(folder, node, "users");
     struct lines files = {0};
     struct lines users = {0};
     bool ok = !folder_has(folder, name.text) || folder_load(folder, name.text, &users);
@@ -118,7 +112,7 @@ machine_write_passwords(const struct folder *folder, uint32_t node)
         add_password(folder, FOLDER_PASSWORD, "", &admin) &&
         (folder->kind == FOLDER_STORE ? write_users(folder, node)
                                       : add_password(folder, FOLDER_OLD_PASSWORD, "", &admin)) &&
-        folder_write_lines(folder, machine_secret(folder, node, "password").text, &admin);
+        folder_write_lines(folder, folder_secret(folder, node, "password").text, &admin);
     lines_deinit(&admin);
     return ok;
 }
@@ -180,7 +174,7 @@ inherit_users(const struct folder *folder, const struct folder_machines *models,
     uint32_t count;
     bool ok = find_shared(folder, models, "secrets/users", &users, &count) &&
               (users.count == 0 ||
-               folder_write_lines(folder, machine_secret(folder, node, "users").text, &users));
+               folder_write_lines(folder, folder_secret(folder, node, "users").text, &users));
     lines_deinit(&users);
     return ok;
 }
@@ -310,7 +304,7 @@ name_missing_secrets(const struct env *env)
             strncmp(variable.value, prefix.text, strlen(prefix.text)) != 0)
             continue;
         struct folder_text secret =
-            machine_secret(env->folder, env->machine->node, variable.value + strlen(prefix.text));
+            folder_secret(env->folder, env->machine->node, variable.value + strlen(prefix.text));
         if (!folder_has(env->folder, secret.text))
             folder_say(env->folder, "%s needs %s; put that file there", variable.name, secret.text);
     }
@@ -423,7 +417,7 @@ write_secrets(const struct setup *setup, const struct folder_machines *models,
            machine_write_passwords(folder, node) &&
            (folder->kind == FOLDER_STORE ||
             authority_write(&setup->authority, 1,
-                            machine_secret(folder, node, FOLDER_AUTHORITY).text));
+                            folder_secret(folder, node, FOLDER_AUTHORITY).text));
 }
 
 bool

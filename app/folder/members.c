@@ -329,7 +329,7 @@ state_of(const struct setup *setup, const struct folder_machine *machine)
         return "waits for skein cluster add";
     if (!machine_has_files(folder, machine->node))
         return "has no files here";
-    if (folder_has(folder, machine_secret(folder, machine->node, "previous.key").text))
+    if (folder_has(folder, folder_secret(folder, machine->node, "previous.key").text))
         return "waits for a restart with its new key";
     return setup->members.count ? "member" : "listed";
 }
@@ -342,7 +342,7 @@ setup_show(struct setup *setup)
     folder_for_each (machine, folder->machines)
         printf("%-5u %-24s %-16s %-12s %s\n", machine->node, machine->host,
                folder_unit(folder, machine->node).text,
-               authority_expiry(folder, machine_secret(folder, machine->node, "tls.pem").text).text,
+               authority_expiry(folder, folder_secret(folder, machine->node, "tls.pem").text).text,
                state_of(setup, machine));
     printf("\nThe authority is valid until %s.\n", authority_expiry(folder, FOLDER_AUTHORITY).text);
     if (folder->backup_host[0])

@@ -119,9 +119,8 @@ setup_renew(struct setup *setup)
     folder_for_each (machine, chosen) {
         if (!machine_issue(setup, machine))
             return false;
-        printf(
-            "The certificate of %s is valid until %s.\n", machine->host,
-            authority_expiry(folder, machine_secret(folder, machine->node, "tls.pem").text).text);
+        printf("The certificate of %s is valid until %s.\n", machine->host,
+               authority_expiry(folder, folder_secret(folder, machine->node, "tls.pem").text).text);
     }
     if (setup->argument_count == 0 && !renew_clients(setup))
         return false;
@@ -135,7 +134,7 @@ setup_renew(struct setup *setup)
 static bool
 can_rotate(const struct folder *folder, const struct folder_machine *machine)
 {
-    bool has_begun = folder_has(folder, machine_secret(folder, machine->node, "previous.key").text);
+    bool has_begun = folder_has(folder, folder_secret(folder, machine->node, "previous.key").text);
     char key[SKEIN_PUBLIC_KEY_TEXT_BYTES];
     return folder_public_key(folder, machine->node, has_begun ? "previous.key" : "node.key", key) &&
            (strcmp(key, machine->key) == 0 ||
@@ -146,8 +145,8 @@ can_rotate(const struct folder *folder, const struct folder_machine *machine)
 static bool
 rotate(const struct folder *folder, uint32_t node)
 {
-    struct folder_text current = machine_secret(folder, node, "node.key");
-    struct folder_text previous = machine_secret(folder, node, "previous.key");
+    struct folder_text current = folder_secret(folder, node, "node.key");
+    struct folder_text previous = folder_secret(folder, node, "previous.key");
     return (folder_has(folder, previous.text) ||
             folder_copy(folder, current.text, previous.text)) &&
            folder_set(folder, folder_file(folder, node, "env").text,

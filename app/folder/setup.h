@@ -46,8 +46,6 @@ bool machine_make(const struct setup *setup, const struct folder_machines *model
                   struct folder_machine *machine);
 /* machine_has_files - whether any of them exists. */
 bool machine_has_files(const struct folder *folder, uint32_t node);
-/* machine_secret - the name of its secret @name in the folder: "1.secrets/tls.pem". */
-struct folder_text machine_secret(const struct folder *folder, uint32_t node, const char *name);
 /* machine_data_dir - where its unit keeps the data. */
 struct folder_text machine_data_dir(const struct folder *folder, uint32_t node);
 bool machine_issue(const struct setup *setup, const struct folder_machine *machine);

@@ -116,7 +116,7 @@ bool
 folder_public_key(const struct folder *folder, uint32_t node, const char *name,
                   char out_key[SKEIN_PUBLIC_KEY_TEXT_BYTES])
 {
-    struct folder_text file = folder_file(folder, node, folder_format("secrets/%s", name).text);
+    struct folder_text file = folder_secret(folder, node, name);
     struct skein_key key;
     char why[SKEIN_WHY_BYTES];
     if (skein_key_load_why(&key, folder_path(folder, file.text).text, why) < 0)
@@ -236,9 +236,9 @@ folder_ask(const struct folder *folder, bool tries_new_password, uint64_t timeou
 static bool
 follow_key(const struct folder *folder, const struct folder_machine *member)
 {
-    struct folder_text previous_file = folder_file(folder, member->node, "secrets/previous.key");
+    struct folder_text previous_file = folder_secret(folder, member->node, "previous.key");
     char key[SKEIN_PUBLIC_KEY_TEXT_BYTES], previous[SKEIN_PUBLIC_KEY_TEXT_BYTES] = "";
-    if (!folder_has(folder, folder_file(folder, member->node, "secrets/node.key").text)) {
+    if (!folder_has(folder, folder_secret(folder, member->node, "node.key").text)) {
         folder_say(folder, "node %u on %s is a member, but its files are not in this folder",
                    member->node, member->host);
         return true;

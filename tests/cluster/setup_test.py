@@ -214,6 +214,7 @@ def outdated_copy():
     skein("cluster", "transfer", "127.0.0.4", "--wait", cwd="admin")
     assert "127.0.0.2" not in read("admin/peers") + read("admin/1.env")
     assert "127.0.0.4" in skein("status", "--context", "copy")
+    assert "lacks the present key of node 4" in skein("cluster", "restart", "echo $FILES", 4, cwd="copy", status=1)
     assert "is a member" in skein("setup", "remove", "127.0.0.3", cwd="copy", status=1)
     assert "5.*" in skein("setup", "add", "127.0.0.5", cwd="copy", SKEIN_CONNECT="127.0.0.1:1")
     assert read("copy/peers").startswith(read("admin/peers"))
