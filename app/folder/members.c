@@ -198,7 +198,7 @@ static bool
 fill(struct setup *setup)
 {
     struct folder *folder = &setup->folder;
-    struct folder_machines fresh;
+    struct folder_machines fresh = {.count = 0};
     if (!setup->options.ca_certificate &&
         (setup->options.ca_key || setup->options.ca_password_file))
         return folder_say(folder, "--ca-key and --ca-password-file need --ca-cert");
@@ -250,7 +250,7 @@ bool
 setup_add(struct setup *setup)
 {
     const struct folder *folder = &setup->folder;
-    struct folder_machines fresh;
+    struct folder_machines fresh = {.count = 0};
     bool ok = make_machines(setup, setup->arguments, setup->argument_count, &fresh);
     /* Those that were made before a failure must not be forgotten. */
     if (!folder_save(folder) || !ok)
@@ -272,7 +272,7 @@ setup_replace(struct setup *setup)
 {
     struct folder *folder = &setup->folder;
     const struct folder_machine *found = setup_find_host(setup, setup->arguments[0]);
-    struct folder_machines fresh;
+    struct folder_machines fresh = {.count = 0};
     if (!found)
         return false;
     const struct folder_machine old = *found, *heir = &fresh.list[0];

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2016
 # Runs the commands of docs/store/secure-cluster.md, which $guide names, and checks their effects.
 # The caller supplies the machines, "ssh", an rclone.conf, and the functions say and fail. Both the
 # virtual machine (guest.sh) and tests/cluster/guide_test.py do so.
