@@ -2,7 +2,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Goal: an operator gets a true member list, metrics and warnings from skein-etcd, can close its
 management port, and can recover it with the suggested command.   operations_test.py SKEIN-ETCD SKEIN [CASE...]"""
-import json
 import re
 import ssl
 import subprocess
@@ -53,8 +52,6 @@ class Operations(Case):
         expected = {1: [f"http://127.0.0.1:{a.port}"], 2: [], 3: [f"http://localhost:{c.port}"], 4: [f"http://127.0.0.1:{d.port}"]}
         until(lambda: urls(a) == expected)
         self.assertEqual({member.ID: [*member.clientURLs] for member in b.MemberList().members}[2], [])
-        until(lambda: scrape(self.http[2])["skein_node_request_seconds_count{kind=\"write\"}"] > 0 and
-              scrape(self.http[0])["etcd_server_proposals_applied_total"] >= 6)
         # A node that is removed has left the list and closed its port by then, so none of its calls fails.
         self.assertEqual(self.skein("cluster", "remove", "4", "--wait").returncode, 0)
         self.assertRaisesRegex(grpc.RpcError, "onnect", d.Put, key=b"k")
@@ -63,7 +60,7 @@ class Operations(Case):
         self.assertEqual(cluster.processes.pop(3).wait(60), 0)
         del cluster.commands[3]
         # The others restart while a member is down, and have to know its URL from their own state.
-        until(lambda: self.skein("cluster", "transfer", "1").returncode == 0 or a.Status().leader == 1)
+        until(lambda: self.skein("cluster", "transfer", "1") and a.Status().leader == 1)
         until(lambda: a.Put(key=b"k"))
         for n in 2, 0:
             cluster.kill(n)
@@ -117,10 +114,11 @@ class Operations(Case):
                     f"grpc_server_handling_seconds_count{{{put}}}": 2, "skein_etcd_no_space_total": 1}
         self.assertEqual({name: found.get(name) for name in expected}, expected)
         self.assertIn("skein_cluster_health", found)
+        self.assertGreaterEqual(found['skein_node_request_seconds_count{kind="write"}'], 2)
         for kind in "certificate", "authority":
             self.assertAlmostEqual((found[f'skein_tls_{kind}_expiry_seconds{{port="client"}}'] - time.time()) / 86400, 30, 0)
         tls.key.write_text("no key")
-        until(lambda: "keeps its old TLS files" in json.dumps(ask("new", "api", "get-cluster").stdout))
+        until(lambda: "keeps its old TLS files" in ask("new", "api", "get-cluster").stdout)
 
     def test_a_token_may_never_end(self):
         self.assertIn("or never", run(*self.cluster(1, "--auth-token-ms=always").commands[0]).stdout)

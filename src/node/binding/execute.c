@@ -4,11 +4,13 @@
 #include <string.h>
 
 #include "cluster/partition/node.h"
+#include "core/trace/trace.h"
 #include "node/binding/gateway.h"
 #include "node/binding/machine.h"
 #include "node/service.h"
 #include "replica/inspect.h"
 #include "replica/snapshot/backup.h"
+#include "skein/timer.h"
 
 #define WAIT_NS_MAX UINT64_C(1000000000)
 /* Between two looks at what wakes no fiber: the edition, and a state on other nodes or shards. */
@@ -74,6 +76,9 @@ run_request(struct skein_node *node, const struct skein_gateway_call *call,
 static void
 on_written(void *call, int status, struct bytes reply, const struct trace_stages *stages)
 {
+    if (status != -SKEIN_EMOVED)
+        node_record_request(gateway_owner_of(call), true, skein_coarse_now_ns() - stages->total_ns,
+                            status);
     gateway_end_started(call, status == -SKEIN_EMOVED ? status : outcome_of_write(status), reply);
 }
 

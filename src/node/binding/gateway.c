@@ -220,6 +220,12 @@ hold_or_end(struct gateway *gateway, struct skein_gateway_call *call, int status
         release_held(gateway);
 }
 
+void *
+gateway_owner_of(const struct skein_gateway_call *call)
+{
+    return ((const struct gateway *)call->gateway)->owner;
+}
+
 /* Only this shard changes is_open, so it may read that without the lock. */
 void
 gateway_end_started(struct skein_gateway_call *call, int status, struct bytes reply)

@@ -32,6 +32,8 @@ struct gateway *gateway_open(const struct skein_gateway *handle, struct skein_ru
                              const struct gateway_ops *ops, void *owner);
 /* gateway_dispatch - start the calls that were submitted. It does not suspend. */
 void gateway_dispatch(struct gateway *gateway);
+/* gateway_owner_of - the `owner` of the gateway that has accepted @call. */
+void *gateway_owner_of(const struct skein_gateway_call *call);
 /* gateway_end_started - end a call of `start`. With -SKEIN_EMOVED it goes to `execute` instead. */
 void gateway_end_started(struct skein_gateway_call *call, int status, struct bytes reply);
 /* gateway_close - refuse new calls, cancel the others, and wait until they are done. */
