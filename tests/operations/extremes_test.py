@@ -240,6 +240,7 @@ def check_running(nodes):
 def show_crashes(nodes, flags):
     """A node names the frames of its crash when it starts again."""
     for n in [n for n, process in nodes.running.items() if process.poll() is not None]:
+        print(f"node {n} has ended after:", *re.findall(r".*(?:Z error |^skein).*", nodes.log(n), re.M)[-8:], sep="\n")
         process = nodes.start(n, *flags)
         with contextlib.suppress(AssertionError):
             until("the report", lambda n=n, p=process: "process crashed" in nodes.log(n) or p.poll() is not None, 30)
