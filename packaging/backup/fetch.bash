@@ -77,12 +77,12 @@ download() {
     done <"$work/wanted"
 }
 
-# fetch_at TIME TIMELINE [OPTION...]
+# fetch_at TIME TIMELINE FOLDER [OPTION...]: the timeline and the folder may be empty.
 fetch_at() {
-    local at=$1 prefix=$2 wanted=latest ms attempt
-    shift 2
+    local at=$1 prefix=$2 into=$3 wanted=latest ms attempt
+    shift 3
     open_work "${TMPDIR:-/var/tmp}"
-    if [ "$at" != latest ]; then
+    if [ "${at,,}" != latest ]; then
         ms=$(skein history time "$at") || exit
         wanted=$(stamp_of "$ms")
         # "10 minutes ago" must not move while the pieces are downloaded.
@@ -96,6 +96,11 @@ fetch_at() {
         download && break
         [ "$attempt" -lt 5 ] || fail "cannot fetch the history"
     done
+    if [ -n "$into" ]; then
+        mv -T "$work/history" "$into" || fail "cannot create $into"
+        say 6 "$into has the history of timeline ${timeline:0:8} that leads to $(readable "$moment"), NOT encrypted"
+        return
+    fi
     say 6 "replaying timeline ${timeline:0:8} up to $(readable "$moment"); pieces: $(wc -l <"$work/wanted")"
     run skein snapshot save - --at "$at" --history "$work/history" "$@" || exit
 }

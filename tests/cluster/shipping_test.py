@@ -5,6 +5,7 @@
     shipping_test.py SKEIN CASE...
 """
 import datetime
+import json
 import os
 import re
 import shutil
@@ -59,6 +60,9 @@ def case_pieces():
         store.stop(1)
         assert {value: state_at(place, moment) for value, moment in moments.items()} == {one: one for one in moments}
         assert b"value-end" in place.run("fetch")
+        place.run("fetch", "--at=latest", "--into", store.dir / "pieces")
+        *_, last = json.loads(store.run("history", "list", "--json", "--history", store.dir / "pieces").stdout)["writes"]
+        assert state_at(place, f"before {last['id']}") == "value-two"
         for moment in (too_early, f"@{int(time.time()) + 5}"):
             place.refuses(moment, 1, "outside the shipped history")
         place.refuses("the other day", 64, "")
