@@ -191,9 +191,9 @@ check_no_conflict(const struct snapshot_load *load, struct kv_import *import, ch
     if (rc < 0 || changes.kept_count == 0)
         return rc;
     snprintf(out_why, 512,
-             "the cluster has other values for %" PRIu64 " of the selected keys; give --replace to "
-             "overwrite them, or --keep to add only the %" PRIu64
-             " that it lacks; nothing was loaded",
+             "the cluster has another value, or one too large to compare, for %" PRIu64
+             " of the selected keys; give --replace to overwrite them, or --keep to add only the "
+             "%" PRIu64 " that it lacks; nothing was loaded",
              changes.kept_count, changes.added_count);
     return -SKEIN_EEXIST;
 }
@@ -268,5 +268,5 @@ snapshot_print_changes(const struct snapshot_load *load, const struct kv_import 
     if (changes->needs_decision)
         fprintf(stderr,
                 "skein snapshot: the cluster has %s, so the load needs --keep or --replace\n",
-                has_selection(load) ? "other values for some of these keys" : "keys");
+                has_selection(load) ? "some of these keys" : "keys");
 }

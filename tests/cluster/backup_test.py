@@ -158,7 +158,7 @@ def put_back(store, path, wanted):
 
     store.pipeline(1, ["DEL key-1 key-2 list stream hash empty", "SET key-10 new", "PEXPIRE key-11 9999999",
                        "DEL key-12", "RPUSH key-12 type", "SET key-new 1", "SADD set more", "SELECT 15", "DEL key-1"])
-    refused(store, 1, "other values for 3 of", "load", path, "--match", "key-1*", "--connect", store.connect())
+    refused(store, 1, "for 3 of the selected", "load", path, "--match", "key-1*", "--connect", store.connect())
     assert not load("--match", "absent")
     assert load("--match", "key-?", "--db", 0, added=2, identical=8) == {(0, "key-1"), (0, "key-2")}
     assert load("--db", 15, "--keep", added=1, kept=19) == {(15, "key-1")}
