@@ -259,7 +259,7 @@ ship() {
         [[ $mode == once || -n $maintainer || $SECONDS -lt $due_s ]] || start_maintenance
         pause_ms=$((begun_ms + period_ms - $(uptime_ms)))
         # A busy cluster is shipped more often, so that each upload stays short.
-        [[ ${piece[bytes]} -lt $LARGE_BYTES || $pause_ms -lt 2000 ]] || pause_ms=2000
+        [[ ${piece[bytes]} -lt $LARGE_BYTES || $pause_ms -lt 5000 ]] || pause_ms=5000
         [[ ${piece[more]} == true || $pause_ms -le 0 ]] || run sleep "${pause_ms}e-3"
     done
 }
