@@ -19,21 +19,23 @@
 struct group_commit_write {
     struct skein_list link; /* while it is held */
     uint64_t wave;          /* in which it left; 0: none */
-    size_t bytes;
+    uint32_t bytes;
+    bool is_companion; /* set by the owner: its client has submitted another write just before it */
 };
 
 struct group_commit {
     struct skein_list held; /* the next wave */
-    uint32_t held_count;
+    uint32_t held_count, held_client_count;
     size_t held_bytes;
 
     uint64_t number; /* of the last wave that left */
     uint64_t begun_ns;
-    uint32_t count, unanswered_count;
+    uint32_t count, client_count, unanswered_count;
     size_t bytes;
 
-    uint32_t expected_count; /* the next wave leaves with so many, once the last is answered, */
-    uint64_t end_ns;         /* or at this time */
+    /* Once the last wave is answered, the next leaves with so many writes or so many clients. */
+    uint32_t expected_count, expected_client_count;
+    uint64_t end_ns; /* at the latest, it leaves then */
 };
 
 void group_commit_init(struct group_commit *commit);

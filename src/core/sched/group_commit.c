@@ -22,11 +22,15 @@ wait_ns_max(const struct group_commit *commit)
     return wait_ns < WAIT_NS_MAX ? wait_ns : WAIT_NS_MAX;
 }
 
+/* A client may come back with fewer writes than it had, so the clients are counted too. */
 static bool
 is_complete(const struct group_commit *commit)
 {
-    return commit->held_bytes >= WAVE_BYTES ||
-           (commit->unanswered_count == 0 && commit->held_count >= commit->expected_count);
+    if (commit->held_bytes >= WAVE_BYTES)
+        return true;
+    return commit->unanswered_count == 0 &&
+           (commit->held_count >= commit->expected_count ||
+            commit->held_client_count >= commit->expected_client_count);
 }
 
 void
@@ -40,7 +44,9 @@ bool
 group_commit_hold(struct group_commit *commit, struct group_commit_write *write, size_t bytes)
 {
     skein_assert(!group_commit_holds(write));
-    write->bytes = bytes;
+    skein_assert(bytes <= UINT32_MAX);
+    write->bytes = (uint32_t)bytes;
+    commit->held_client_count += !write->is_companion;
     list_push_back(&commit->held, &write->link);
     commit->held_bytes += bytes;
     return ++commit->held_count == 1 || is_complete(commit);
@@ -52,6 +58,7 @@ group_commit_end(struct group_commit *commit, struct group_commit_write *write)
     if (group_commit_holds(write)) {
         list_remove(&write->link);
         commit->held_count--;
+        commit->held_client_count -= !write->is_companion;
         commit->held_bytes -= write->bytes;
         return false;
     }
@@ -61,8 +68,10 @@ group_commit_end(struct group_commit *commit, struct group_commit_write *write)
     write->wave = 0;
     skein_assert(commit->unanswered_count > 0);
     /* Before the first answer, the held writes are from other clients than this wave's. */
-    if (commit->unanswered_count == commit->count)
+    if (commit->unanswered_count == commit->count) {
         commit->expected_count = commit->held_count + commit->count * 19 / 20;
+        commit->expected_client_count = commit->held_client_count + commit->client_count;
+    }
     if (--commit->unanswered_count > 0)
         return false;
     uint64_t now_ns = skein_now_ns(), took_ns = now_ns - commit->begun_ns;
@@ -84,9 +93,10 @@ group_commit_release(struct group_commit *commit, uint64_t now_ns,
     commit->number++;
     commit->begun_ns = now_ns;
     commit->count = commit->unanswered_count = commit->held_count;
+    commit->client_count = commit->held_client_count;
     commit->bytes = commit->held_bytes;
     commit->end_ns = now_ns + wait_ns_max(commit);
-    commit->held_count = 0;
+    commit->held_count = commit->held_client_count = 0;
     commit->held_bytes = 0;
     for (struct skein_list *link; (link = list_pop_front(&commit->held));) {
         struct group_commit_write *write = LIST_ENTRY(link, struct group_commit_write, link);

@@ -386,6 +386,7 @@ replica_submit_any(struct replica_call *calls, uint32_t count, uint64_t deadline
     int rc = 0;
     for (uint32_t i = 0; i < count; i++) {
         requests[i] = request_of(&calls[i], deadline_ns);
+        requests[i].wave.is_companion = i > 0;
         calls[i].status = begin(calls[i].replica, &requests[i]);
     }
     for (uint32_t i = 0; i < count; i++) {
