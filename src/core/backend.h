@@ -117,6 +117,9 @@ enum backend_op_kind {
  * the start of the refused datagram in messages[0]; 0 for another error; -EAGAIN.
  */
 #define BACKEND_REFUSALS 1u
+/* Flag of SET_OPTIONS, without options: a TCP socket gets the largest send buffer that the system
+ * grants on request, unless its buffer would grow that far by itself. */
+#define BACKEND_LARGEST_SEND_BUFFER 2u
 
 /*
  * SPLICE never waits. It takes what the stream @source has, if nothing is held, and gives @handle

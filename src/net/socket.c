@@ -229,6 +229,14 @@ net_datagram_try_recv(int handle, struct skein_datagram *messages, int message_c
 }
 
 int
+net_enlarge_send_buffer(int handle)
+{
+    struct backend_op op = {
+        .kind = BACKEND_SET_OPTIONS, .handle = handle, .flags = BACKEND_LARGEST_SEND_BUFFER};
+    return (int)await_op(&op, SKEIN_NEVER);
+}
+
+int
 net_datagram_keep_refusals(int handle)
 {
     struct backend_op op = {

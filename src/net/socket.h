@@ -9,6 +9,10 @@
 int net_listen_with_mode(const struct skein_endpoint *endpoint,
                          const struct skein_net_options *options, uint32_t mode) SKEIN_MUST_CHECK;
 
+/* net_enlarge_send_buffer - see BACKEND_LARGEST_SEND_BUFFER in core/backend.h. Set
+ * SKEIN_SOCKET_UNSENT_BYTES too, or a slow peer lets the whole buffer fill. */
+int net_enlarge_send_buffer(int handle) SKEIN_MUST_CHECK;
+
 /* net_datagram_try_recv - skein_datagram_recv, but it returns -EAGAIN instead of waiting. */
 int net_datagram_try_recv(int handle, struct skein_datagram *messages,
                           int message_count) SKEIN_MUST_CHECK;

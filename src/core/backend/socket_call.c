@@ -242,6 +242,8 @@ socket_call(struct backend_op *op)
         op->result = name_of(op, peer_name);
     else if (op->kind == BACKEND_SET_OPTIONS && (op->flags & BACKEND_REFUSALS))
         op->result = socket_refusals_keep(op->handle);
+    else if (op->kind == BACKEND_SET_OPTIONS && (op->flags & BACKEND_LARGEST_SEND_BUFFER))
+        op->result = socket_send_buffer_enlarge(op->handle);
     else if (op->kind == BACKEND_SET_OPTIONS)
         op->result = socket_options_set(op->handle, op->options, op->option_count);
     else if (op->kind == BACKEND_GET_OPTION)

@@ -40,6 +40,8 @@ void socket_address_read(const union plain_sockaddr *from, socklen_t bytes,
 int socket_options_set(int fd, const struct skein_socket_option *options,
                        int option_count) SKEIN_MUST_CHECK;
 int socket_option_get(int fd, struct skein_socket_option *option) SKEIN_MUST_CHECK;
+/* socket_send_buffer_enlarge - see BACKEND_LARGEST_SEND_BUFFER. **Returns** 0 or -errno. */
+int socket_send_buffer_enlarge(int fd) SKEIN_MUST_CHECK;
 /* socket_option_check - whether the value is in the option's range. Also the simulator's. */
 bool socket_option_check(const struct skein_socket_option *option);
 

@@ -3,6 +3,9 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <netinet/udp.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "base/have.h"
 #include "core/backend/descriptor.h"
@@ -118,6 +121,33 @@ socket_options_set(int fd, const struct skein_socket_option *options, int option
             return rc;
     }
     return 0;
+}
+
+/* The last number of a kernel parameter, or 0 if this system does not show it. */
+static int64_t
+read_parameter(const char *path)
+{
+    char line[64] = "";
+    FILE *file = fopen(path, "re");
+    if (!file)
+        return 0;
+    bool is_read = fgets(line, sizeof(line), file) != NULL;
+    fclose(file);
+    const char *last = strrchr(line, '\t');
+    return is_read ? strtoll(last ? last : line, NULL, 10) : 0;
+}
+
+/* Linux grants twice wmem_max on request, but the request ends the growth towards tcp_wmem. Either
+ * limit may be the higher one. */
+int
+socket_send_buffer_enlarge(int fd)
+{
+    int64_t grown_bytes = read_parameter("/proc/sys/net/ipv4/tcp_wmem");
+    struct skein_socket_option option = {SKEIN_SOCKET_SEND_BUFFER_BYTES,
+                                         read_parameter("/proc/sys/net/core/wmem_max")};
+    if (option.value > rows[option.name].max)
+        option.value = rows[option.name].max;
+    return grown_bytes > 0 && 2 * option.value > grown_bytes ? set_one(fd, &option) : 0;
 }
 
 int

@@ -3,6 +3,7 @@
 #include <errno.h>
 
 #include "base/mem.h"
+#include "net/socket.h"
 #include "obs/log.h"
 #include "replica/link/link_tcp_internal.h"
 #include "skein/error.h"
@@ -55,8 +56,9 @@ link_tcp_conn_up(struct link_tcp_conn *conn, struct link_tcp_outbound *out, bool
             skein_wake_all(&LIST_ENTRY(link, struct link_tcp_outbound, link)->control_up);
     int handle = skein_stream_socket(conn->stream);
     link_watch(handle); /* may suspend: @out may be gone afterwards */
-    if (handle >= 0)
-        (void)!skein_net_set(handle, SKEIN_SOCKET_UNSENT_BYTES, LINK_TCP_UNSENT_BYTES);
+    /* The buffer then holds only what is in flight, and so limits a long link's throughput. */
+    if (handle >= 0 && skein_net_set(handle, SKEIN_SOCKET_UNSENT_BYTES, LINK_TCP_UNSENT_BYTES) == 0)
+        (void)!net_enlarge_send_buffer(handle);
 }
 
 struct link_tcp_conn *
