@@ -247,10 +247,20 @@ retry_reads(struct replica *replica, uint32_t leader, uint32_t lost)
     }
 }
 
+/* A former leader still applies the entries that it has proposed, and answers for them. That takes
+ * long if its disk is slow, which may be just why it has handed over. */
+static bool
+may_still_answer(const struct request *request, const struct peer *target, uint64_t now_ns)
+{
+    return target && !target->is_down && target->token != 0 &&
+           target->token == request->target_token &&
+           relay_is_heard(request->replica, target, now_ns);
+}
+
 /*
- * Once another node leads, a write that was forwarded to the former leader is given up: at once if
- * that node is down, and otherwise after an election timeout. A reply that comes all the same finds
- * no attempt with its id.
+ * Once another node leads, a request that was forwarded to the former leader is given up: at once
+ * if that node is down, and otherwise after an election timeout. A write that cannot be repeated
+ * waits on while that node is heard. A reply that comes all the same finds no attempt with its id.
  */
 void
 forward_give_up(struct replica *replica, uint64_t now_ns)
@@ -274,7 +284,7 @@ forward_give_up(struct replica *replica, uint64_t now_ns)
             request_repeat(replica, request);
         else if (mutation_on(MUTATION_FORWARD_RESENT))
             request_requeue(replica, request);
-        else
+        else if (!may_still_answer(request, target, now_ns))
             request_finish(replica, request, -SKEIN_EUNKNOWN, NULL, 0);
     }
 }

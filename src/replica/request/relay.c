@@ -20,6 +20,13 @@ has_way(const struct replica *replica, uint32_t node)
     return node != 0 && link->ops->connected(link, node);
 }
 
+bool
+relay_is_heard(const struct replica *replica, const struct peer *peer, uint64_t now_ns)
+{
+    return now_ns - peer->heard_ns < timeout_ns(replica) + STATUS_NS &&
+           has_way(replica, peer->node);
+}
+
 static bool
 is_there(const struct replica *replica, const struct peer *peer, uint64_t now_ns)
 {

@@ -18,11 +18,14 @@
  * way to a leader, gives it to just anybody, and that not while an election may be on.
  */
 
+struct peer;
 struct replica;
 
 /* relay_target - to whom this node's requests go: @leader, or, when there is no way to it or none
  * is known (0) for an election timeout, a node that is there. 0: nobody. */
 uint32_t relay_target(struct replica *replica, uint32_t leader, uint64_t now_ns);
+/* relay_is_heard - whether @peer is connected, and as audible as a follower must be. */
+bool relay_is_heard(const struct replica *replica, const struct peer *peer, uint64_t now_ns);
 /* relay_asks - @node is asked in the place of the leader that this one knows and has no way to. */
 bool relay_asks(const struct replica *replica, uint32_t node);
 /* relay_refused - @node does not know a leader either, or no way to it: another one is asked, after

@@ -318,12 +318,16 @@ HOST_SCENARIO(lost_messages)
     skein_scope_cancel(&calls[WRITE].scope);
     EXPECT_IS(end_call(WRITE, 2 * MS), -SKEIN_ECANCELED);
 
-    /* What can be repeated goes to the next leader at once. A plain write waits, and gives up. */
+    /* What can be repeated goes to the next leader at once. A plain write waits while the former
+     * leader is heard, and then gives up. */
     for (int kind = WRITE; kind < CALL_KIND_COUNT; kind++)
         begin_call(kind, session);
     replicas_lead(3);
     EXPECT(end_call(READ, 0) == 7 && end_call(SESSION_WRITE, 0) == 7 && !calls[WRITE].is_done);
-    EXPECT_IS(end_call(WRITE, 500 * MS), -SKEIN_EUNKNOWN);
+    sleep_ns(2 * SECOND);
+    EXPECT(!calls[WRITE].is_done);
+    paths[1][2].dropped_kinds = UINT32_MAX;
+    EXPECT_IS(end_call(WRITE, 1500 * MS), -SKEIN_EUNKNOWN);
 
     paths[1][2].dropped_kinds = 0;
     EXPECT_IS(replicas_write(2, SOON), 8);
