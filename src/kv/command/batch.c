@@ -71,13 +71,13 @@ needs_rules(struct kv_arg name)
     return command && (command->counts_keys || command->lists_keys);
 }
 
-static inline void
-put_argument(struct wire_writer *out, struct kv_arg argument)
+/* Returns the end of the argument. */
+static inline uint8_t *
+put_argument(uint8_t *to, struct kv_arg argument)
 {
-    skein_assert(argument.count <= UINT32_MAX);
-    uint8_t *to = wire_put_space(out, 4 + argument.count);
     wire_store(to, argument.count, 4);
     mem_copy(to + 4, argument.data, argument.count);
+    return to + 4 + argument.count;
 }
 
 void
@@ -106,11 +106,17 @@ kv_batch_add_in(struct wire_writer *out, const struct kv_context *context,
         word |= JOINED << LACK_SHIFT;
     if (context->is_traced && out->data[0] >= KV_EDITION_TRACE)
         word |= TRACED;
-    wire_put_u32(out, word);
-    for (uint32_t i = 0; i < argc; i++)
-        put_argument(out, argv[i]);
+    size_t bytes = 4 + 4 * (size_t)argc + (has_rules ? 4 + context->rules.count : 0);
+    for (const struct kv_arg *arg = argv; arg < argv + argc; arg++)
+        bytes += arg->count;
+    skein_assert(bytes <= UINT32_MAX);
+    uint8_t *to = wire_put_space(out, bytes);
+    wire_store(to, word, 4);
+    to += 4;
+    for (const struct kv_arg *arg = argv; arg < argv + argc; arg++)
+        to = put_argument(to, *arg);
     if (has_rules)
-        put_argument(out, context->rules);
+        (void)put_argument(to, context->rules);
     wire_store(out->data + COUNT_OFFSET, wire_load(out->data + COUNT_OFFSET, 4) + 1, 4);
 }
 

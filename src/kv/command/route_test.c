@@ -128,13 +128,27 @@ test_layouts(void **state)
     }
 }
 
+/* kv_edition_of and the prefetching recognize GET and SET by their length and last letter. */
+static void
+test_short_names(void **state)
+{
+    (void)state;
+    for (uint8_t first = 'a'; first <= 'z'; first++) {
+        for (uint8_t second = 'a'; second <= 'z'; second++) {
+            const struct kv_arg name = {(const uint8_t[]){first, second, 't'}, 3};
+            bool is_get_or_set = (first == 'g' || first == 's') && second == 'e';
+            assert_int_equal(kv_data_command_find(name) != NULL, is_get_or_set);
+        }
+    }
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_slots),   cmocka_unit_test(test_tags),
         cmocka_unit_test(test_even),    cmocka_unit_test(test_commands),
-        cmocka_unit_test(test_layouts),
+        cmocka_unit_test(test_layouts), cmocka_unit_test(test_short_names),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -62,6 +62,15 @@ drop_oldest(struct kv_scripts *scripts)
 void
 kv_scripts_add(struct kv_scripts *scripts, struct kv_arg text, char out[KV_SHA1_DIGITS + 1])
 {
+    /* A pipeline often repeats one EVAL, and comparing its text costs far less than hashing it. */
+    const struct kv_cached_script *last =
+        scripts->count ? LIST_ENTRY(scripts->by_use.prev, struct kv_cached_script, link) : NULL;
+    if (last && last->text.count == text.count && text.count > 0 &&
+        memcmp(last->text.data, text.data, text.count) == 0) {
+        memcpy(out, last->digest, KV_SHA1_DIGITS);
+        out[KV_SHA1_DIGITS] = 0;
+        return;
+    }
     kv_sha1(text.data, text.count, out);
     if (use(scripts, out))
         return;

@@ -323,7 +323,8 @@ replace(struct keyspace *keys, struct kv_arg key, const struct value *value)
     write_row(keys, key, value);
     bool added = row_count(keys) > before;
     db->key_count += added;
-    move_in_index(keys, key, old_expiry_ms, value->expiry_ms);
+    if (old_expiry_ms || value->expiry_ms)
+        move_in_index(keys, key, old_expiry_ms, value->expiry_ms);
     if (old_field_ms || value->type == KV_HASH)
         move_in_field_index(keys, key, old_field_ms, kv_row_field_expiry(value->type, value->head));
     if (keys->usage && (added || !may_matter))

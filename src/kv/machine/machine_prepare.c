@@ -17,6 +17,11 @@ static void
 visit_command(const struct keyspace *space, const struct kv_arg *argv, uint32_t argc,
               kv_machine_key_fn *visit, void *owner)
 {
+    /* GET and SET need no lookup. No other name has three letters and ends so. */
+    if (argc >= 2 && argv[0].count == 3 && (argv[0].data[2] | 0x20) == 't') {
+        visit(owner, space, argv[1]);
+        return;
+    }
     const struct kv_command *command = kv_data_command_find(argv[0]);
     if (!command || !kv_command_arity_ok(command, argc))
         return;

@@ -104,12 +104,13 @@ on_publish(void *server, bool sharded, struct kv_arg channel, const struct kv_ar
 }
 
 static void
-on_change(void *server, const struct kv_arg *key, uint64_t origin)
+on_change(void *owner, const struct kv_arg *key, uint64_t origin)
 {
-    if (key)
-        kv_tracking_invalidate(server, key, origin);
-    else
+    struct kv_server *server = owner;
+    if (!key)
         kv_tracking_on_flush(server);
+    else if (server->tracking.tracker_count > 0)
+        kv_tracking_invalidate(server, key, origin);
 }
 
 static void

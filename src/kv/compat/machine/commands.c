@@ -249,6 +249,9 @@ edition_by_arguments(const struct kv_command *command, const struct kv_arg *argv
 uint8_t
 kv_edition_of(const struct kv_arg *argv, uint32_t argc)
 {
+    /* GET and SET without options need no lookup. No other name has three letters and ends so. */
+    if (argc <= PLAIN_ARGC && argv[0].count == 3 && (argv[0].data[2] | 0x20) == 't')
+        return 1;
     const struct kv_command *command = kv_data_command_find(argv[0]);
     if (!command)
         return 1;
