@@ -408,8 +408,8 @@ count_unchanged(const struct wire_writer *old, const struct wire_writer *now, bo
     return old->count / 8;
 }
 
-/* Blames the conflict on the key of the check at @index. A writer's checks have one key each, or a
- * whole database, or no version at all. */
+/* Blames the conflict on the key of the check at @index. Each of a writer's checks has a version
+ * for each of its keys, or one for a whole database. */
 static void
 blame_check(struct kv_attempt *attempt, const struct kv_sub_batch *sub, size_t index)
 {
@@ -421,9 +421,10 @@ blame_check(struct kv_attempt *attempt, const struct kv_sub_batch *sub, size_t i
         kv_batch_open(&reader, txn_view(&sub->checks)) < 0)
         return;
     for (size_t at = 0; at <= index && kv_batch_next(&reader, &argv, &capacity, &argc) == 0;) {
-        if (at == index && argc > 2)
-            attempt->txn->blocked_hash = txn_key_hash(argv[2].data, argv[2].count);
-        at += argc > 2 || argv[1].data[0] == KV_FETCH_DB_VERSION;
+        size_t key_at = 2 + index - at;
+        if (key_at < argc)
+            attempt->txn->blocked_hash = txn_key_hash(argv[key_at].data, argv[key_at].count);
+        at += argv[1].data[0] == KV_FETCH_DB_VERSION ? 1 : argc - 2;
     }
     mem_free(argv);
 }

@@ -176,6 +176,9 @@ kv_attempt_is_stopped(const struct kv_attempt *attempt)
 int kv_attempt_begin_work(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
 /* kv_attempt_check_work - often while commands run, which have fetched @fetched_bytes. */
 int kv_attempt_check_work(struct kv_attempt *attempt, uint64_t fetched_bytes) SKEIN_MUST_CHECK;
+/* kv_attempt_check_forecast - a command's pace over @sampled_ns says that it takes @expected_ns. */
+int kv_attempt_check_forecast(const struct kv_attempt *attempt, uint64_t sampled_ns,
+                              uint64_t expected_ns) SKEIN_MUST_CHECK;
 /* kv_attempt_extend - before a round that moves much data. A large attempt gets more time. */
 void kv_attempt_extend(struct kv_attempt *attempt);
 /* kv_attempt_limit_writes - fails if one partition may not get so many. */

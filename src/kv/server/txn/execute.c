@@ -213,8 +213,13 @@ run_command(void *owner, struct kv_exec *exec, const struct kv_command *command,
 {
     struct execution *run = owner;
     size_t reply_at = kv_exec_mark(exec);
-    kv_remote_want(run->remote, command, argv, argc);
+    /* Several keys come in one round. A single one is fetched when the command touches it. */
+    if (kv_key_count(kv_command_keys(command, argv, argc)) > 1)
+        kv_remote_want(run->remote, command, argv, argc);
     kv_remote_miss(run->remote);
+    bool is_alone = !run->scripting && run->attempt->request_count == 1 &&
+                    kv_batch_count_of(run->attempt->request->call->command) == 1;
+    kv_remote_begin_forecast(run->remote, command, argv, argc, is_alone);
     run->remote->reads_whole = command->reach == KV_REACH_WHOLE;
     bool has_keys = command->internal || command->script || kv_command_has_keys(command);
     if (!has_keys && !command->publishes &&

@@ -34,9 +34,9 @@ timeout_ns_of(const struct kv_attempt *attempt)
 
 /* A parked command gives up after 7/8 of the timeout, and the commit needs the difference. */
 static bool
-would_starve_others(const struct kv_attempt *attempt)
+would_starve_others(const struct kv_attempt *attempt, uint64_t locked_ns)
 {
-    return attempt->work.took_ns > timeout_ns_of(attempt) / 4 * 3;
+    return locked_ns > timeout_ns_of(attempt) / 4 * 3;
 }
 
 int
@@ -46,7 +46,7 @@ kv_attempt_begin_work(struct kv_attempt *attempt)
     if (work->large_count >= LARGE_ATTEMPTS_MAX && skein_now_ns() >= work->usual_deadline_ns)
         return KV_TXN_TOO_BUSY; /* invariant 3 */
     /* The last attempt has shown how long this one would hold its locks. */
-    if (work->is_large && attempt->txn->locks_first && would_starve_others(attempt))
+    if (work->is_large && attempt->txn->locks_first && would_starve_others(attempt, work->took_ns))
         return KV_TXN_TOO_BUSY;
     *work = (struct kv_work){.large_count = work->large_count,
                              .usual_deadline_ns = work->usual_deadline_ns};
@@ -84,7 +84,18 @@ kv_attempt_check_work(struct kv_attempt *attempt, uint64_t fetched_bytes)
         if (rc < 0)
             return rc;
     }
-    if (attempt->txn->phase == TXN_PHASE_LOCKING && would_starve_others(attempt))
+    if (attempt->txn->phase == TXN_PHASE_LOCKING && would_starve_others(attempt, work->took_ns))
+        return KV_TXN_TOO_BUSY; /* invariant 2 */
+    return 0;
+}
+
+int
+kv_attempt_check_forecast(const struct kv_attempt *attempt, uint64_t sampled_ns,
+                          uint64_t expected_ns)
+{
+    bool is_sure = sampled_ns > timeout_ns_of(attempt) / 20;
+    if (is_sure && attempt->txn->phase == TXN_PHASE_LOCKING &&
+        would_starve_others(attempt, expected_ns))
         return KV_TXN_TOO_BUSY; /* invariant 2 */
     return 0;
 }

@@ -35,6 +35,16 @@ struct kv_remote_object {
     uint64_t next_page; /* the sweep has fetched all pages with lower numbers */
     uint32_t miss_count;
     bool has_left; /* its key has been given another value, so the partition drops its pages */
+    /* Only if a forecast covers it: its entries, and those of the pages that have come. */
+    uint64_t entry_count, sampled_count, sampled_bytes;
+};
+
+/* What the running command is certain to do (forecast.c). */
+struct kv_forecast {
+    uint64_t unread_count;                /* entries that it has yet to fetch */
+    uint64_t timed_since_ns, timed_count; /* and those that have come since then */
+    bool stores_sources;                  /* its result is as large as each of its sources */
+    bool is_alone; /* so no later command removes that result before it is emitted */
 };
 
 struct kv_remote {
@@ -69,6 +79,7 @@ struct kv_remote {
     uint32_t misses_left; /* rounds for keys that it may still wait for */
     size_t guess_count_max;
     bool reads_whole; /* the running command will need all pages of its keys */
+    struct kv_forecast forecast;
 };
 
 /* Whether this run has ended early. Its commands then find the keyspace failed. */
@@ -142,6 +153,16 @@ void kv_remote_fetch_page(struct kv_remote *remote, struct bytes name);
 void kv_remote_sweep(struct kv_remote *remote, uint64_t id);
 /* kv_remote_fetch_meta - fetch one row of the function libraries, or with NULL all. */
 void kv_remote_fetch_meta(struct kv_remote *remote, const struct kv_arg *name);
+
+/* ---- forecast.c ---- */
+
+/* kv_remote_begin_forecast - before each command, whose wanted keys have been fetched. */
+void kv_remote_begin_forecast(struct kv_remote *remote, const struct kv_command *command,
+                              const struct kv_arg *argv, uint32_t argc, bool is_alone);
+/* kv_remote_sample - @page of @object has arrived. */
+void kv_remote_sample(struct kv_remote *remote, struct kv_remote_object *object, struct bytes page);
+/* kv_remote_check_forecast - after a round of such pages, fail if the command cannot succeed. */
+void kv_remote_check_forecast(struct kv_remote *remote, const struct kv_remote_object *object);
 
 /* ---- remote_emit.c ---- */
 

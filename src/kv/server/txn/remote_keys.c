@@ -26,14 +26,10 @@
 #define MANY_KEYS 1024u
 /* What a key takes beside its copies, in the tables, or in the queries and the locks. */
 #define KEY_OVERHEAD_BYTES 128u
+/* Keys of one partition and database share a query, because each query has a fixed cost. */
+#define QUERY_KEYS_MAX 32u
 /* Begins the row of a key whose space is not 0 (kv_row_prefix). */
 #define ROW_KEY_IN_SPACE (ROW_KEY + 1)
-
-enum answer {
-    KEY_FETCHED,
-    KEY_LOCKED, /* a peek has found that another transaction is about to change it */
-    KEY_FAILED  /* the run has stopped */
-};
 
 /* Where a wanted key is. */
 struct place {
@@ -41,6 +37,11 @@ struct place {
     uint8_t db;
     struct kv_arg key;
     uint64_t hash; /* of its lock */
+};
+
+struct wanted {
+    struct kv_remote_row row;
+    struct place at;
 };
 
 /* ---- names ---- */
@@ -122,19 +123,23 @@ kv_remote_want(struct kv_remote *remote, const struct kv_command *command,
 /* A writer that locks before it reads takes exclusive locks. Under a shared one, another client
  * could see the key expire, and the writer would then bring it back. */
 static void
-ask_for_key(struct kv_remote *remote, struct kv_remote_row *row)
+ask_for_keys(struct kv_remote *remote, struct wanted *query, uint32_t count)
 {
     struct kv_attempt *attempt = remote->attempt;
-    struct place at = place_of(remote, row);
+    struct kv_sub_batch *sub = query->at.sub;
+    struct kv_arg keys[QUERY_KEYS_MAX];
     bool locks_now = attempt->txn->locks_first && !kv_attempt_peeks(attempt);
-    bool is_held = txn_holds(at.sub->txn, at.hash, attempt->writes);
     bool is_exclusive = attempt->writes && (locks_now || attempt->txn->conflict_count > 0);
-    row->is_checked = !locks_now && !is_held; /* invariant 1 */
-    if (kv_attempt_peeks(attempt) && mutation_on(MUTATION_PEEK_UNCHECKED))
-        row->is_checked = false;
-    if (!is_held)
-        txn_want(at.sub->txn, at.hash, is_exclusive);
-    kv_attempt_add_fetch(attempt, at.sub, at.db, KV_FETCH_KEYS, &at.key, 1);
+    for (uint32_t i = 0; i < count; i++) {
+        bool is_held = txn_holds(sub->txn, query[i].at.hash, attempt->writes);
+        query[i].row.is_checked = !locks_now && !is_held; /* invariant 1 */
+        if (kv_attempt_peeks(attempt) && mutation_on(MUTATION_PEEK_UNCHECKED))
+            query[i].row.is_checked = false;
+        if (!is_held)
+            txn_want(sub->txn, query[i].at.hash, is_exclusive);
+        keys[i] = query[i].at.key;
+    }
+    kv_attempt_add_fetch(attempt, sub, query->at.db, KV_FETCH_KEYS, keys, count);
 }
 
 /* Copies a key's row, and gives a collection with pages a number of this keyspace. */
@@ -182,56 +187,103 @@ take_time(struct kv_remote *remote, struct wire_reader *in)
     return log_ms;
 }
 
-/* **Ownership**: with KEY_FETCHED it has taken the references of @row. */
-static enum answer
-take_key(struct kv_remote *remote, struct kv_remote_row row)
+/* Takes the answer to @query. A key stays wanted if the run has stopped, or if a peek has found
+ * that another transaction is about to change it. */
+static void
+take_keys(struct kv_remote *remote, const struct wanted *query, uint32_t count)
 {
     struct kv_attempt *attempt = remote->attempt;
-    struct place at = place_of(remote, &row);
+    struct kv_sub_batch *sub = query->at.sub;
+    struct kv_arg checked[QUERY_KEYS_MAX];
+    uint32_t checked_count = 0;
     struct wire_reader in = {0};
-    size_t version_bytes = at.sub->versions.count;
-    kv_remote_fail(remote, kv_attempt_take_fetched(attempt, at.sub, &in));
+    size_t versions_at = sub->versions.count;
+    if (!kv_remote_is_stopped(remote))
+        kv_remote_fail(remote, kv_attempt_take_fetched(attempt, sub, &in));
     uint64_t log_ms = take_time(remote, &in);
-    struct bytes value = txn_get_list(&in);
-    if (in.failed)
+    /* Only the answer to a peek goes on after the rows, with the states of the keys' locks. */
+    struct wire_reader locks = in;
+    for (uint32_t i = 0; i < count; i++)
+        (void)txn_get_list(&locks);
+    if (locks.failed || sub->versions.count != versions_at + (size_t)8 * count)
         kv_remote_fail(remote, -SKEIN_EPROTO);
-    if (kv_remote_is_stopped(remote))
-        return KEY_FAILED;
-    /* Only the answer to a peek goes on, with the state of the key's lock. */
-    bool is_locked = row.is_checked && wire_get_u8(&in) == KV_LOCKED_EXCLUSIVE;
-    if (is_locked || !row.is_checked)
-        at.sub->versions.count = version_bytes;
-    if (is_locked)
-        return KEY_LOCKED;
-    if (row.is_checked) /* invariant 1 */
-        kv_attempt_add(attempt, &at.sub->checks, at.db, KV_INTERNAL_FETCH, KV_FETCH_VERSIONS,
-                       &at.key, 1);
-    if (value.count > 0) {
-        row.value = import_row(remote, &at, value);
-        if (log_ms > remote->written_ms)
-            remote->written_ms = log_ms;
+    for (uint32_t i = 0; i < count; i++) {
+        struct kv_remote_row row = query[i].row;
+        struct bytes value = txn_get_list(&in);
+        bool is_locked = wire_get_u8(&locks) == KV_LOCKED_EXCLUSIVE && row.is_checked;
+        if (is_locked || kv_remote_is_stopped(remote)) {
+            remote->wanted[remote->wanted_count++] = row;
+            continue;
+        }
+        if (row.is_checked) { /* invariant 1 */
+            uint8_t *versions = sub->versions.data + versions_at;
+            memmove(versions + (size_t)8 * checked_count, versions + (size_t)8 * i, 8);
+            checked[checked_count++] = query[i].at.key;
+        }
+        if (value.count > 0) {
+            row.value = import_row(remote, &query[i].at, value);
+            if (log_ms > remote->written_ms)
+                remote->written_ms = log_ms;
+        }
+        kv_remote_keep(remote, row);
     }
-    kv_remote_keep(remote, row);
-    return KEY_FETCHED;
+    sub->versions.count = versions_at + (size_t)8 * checked_count;
+    if (checked_count > 0)
+        kv_attempt_add(attempt, &sub->checks, query->at.db, KV_INTERNAL_FETCH, KV_FETCH_VERSIONS,
+                       checked, checked_count);
+}
+
+/* The wanted keys in the order of their partitions. **Ownership**: mem_free. */
+static struct wanted *
+sort_wanted(struct kv_remote *remote)
+{
+    const struct kv_layout *layout = remote->attempt->layout;
+    size_t count = remote->wanted_count;
+    struct wanted *sorted = mem_alloc(count * sizeof(*sorted));
+    struct place *places = mem_alloc(count * sizeof(*places));
+    size_t *begins = mem_zalloc((layout->count + (size_t)1) * sizeof(*begins));
+    for (size_t i = 0; i < count; i++) {
+        places[i] = place_of(remote, &remote->wanted[i]);
+        begins[places[i].sub->part - layout->parts + 1]++;
+    }
+    for (uint32_t part = 1; part < layout->count; part++)
+        begins[part] += begins[part - 1];
+    for (size_t i = 0; i < count; i++)
+        sorted[begins[places[i].sub->part - layout->parts]++] =
+            (struct wanted){remote->wanted[i], places[i]};
+    mem_free(begins);
+    mem_free(places);
+    return sorted;
+}
+
+/* How many keys from @first on share a query. */
+static uint32_t
+measure_query(const struct wanted *first, const struct wanted *end)
+{
+    uint32_t count = 1;
+    while (count < QUERY_KEYS_MAX && first + count < end && first[count].at.sub == first->at.sub &&
+           first[count].at.db == first->at.db)
+        count++;
+    return count;
 }
 
 /* Asks for all wanted keys. Those that are not fetched stay wanted. */
 static void
 run_round(struct kv_remote *remote)
 {
-    size_t left_count = 0;
-    if (remote->wanted_count >= MANY_KEYS)
-        kv_attempt_extend(remote->attempt);
-    for (size_t i = 0; i < remote->wanted_count; i++) {
+    for (size_t i = 0; i < remote->wanted_count; i++)
         if (!kv_remote_spend(remote, 2 * remote->wanted[i].name.count + KEY_OVERHEAD_BYTES))
             return;
-        ask_for_key(remote, &remote->wanted[i]);
-    }
+    struct wanted *sorted = sort_wanted(remote), *end = sorted + remote->wanted_count;
+    if (remote->wanted_count >= MANY_KEYS)
+        kv_attempt_extend(remote->attempt);
+    for (struct wanted *query = sorted; query < end; query += measure_query(query, end))
+        ask_for_keys(remote, query, measure_query(query, end));
     kv_remote_fail(remote, kv_attempt_fetch(remote->attempt));
-    for (size_t i = 0; i < remote->wanted_count; i++)
-        if (kv_remote_is_stopped(remote) || take_key(remote, remote->wanted[i]) != KEY_FETCHED)
-            remote->wanted[left_count++] = remote->wanted[i];
-    remote->wanted_count = left_count;
+    remote->wanted_count = 0;
+    for (const struct wanted *query = sorted; query < end; query += measure_query(query, end))
+        take_keys(remote, query, measure_query(query, end));
+    mem_free(sorted);
 }
 
 /* A peek often meets the previous group, whose COMMIT is on its way. But the holder may also be
@@ -284,7 +336,7 @@ show_key(struct kv_remote *remote, const struct kv_remote_row *row, uint64_t spa
     kv_remote_show(remote, row->name, row->value);
 }
 
-/* Makes the fetched rows from index @first on visible to the commands. */
+/* Makes the fetched rows from index @first on, which are known, visible to the commands. */
 static void
 show_rows(struct kv_remote *remote, size_t first)
 {
@@ -293,7 +345,6 @@ show_rows(struct kv_remote *remote, size_t first)
         const struct kv_remote_row *row = &remote->fetched[i];
         struct kv_arg key;
         uint64_t space;
-        kv_remote_note(remote, remote->known, row->name);
         if (kv_remote_split(row->name, &space, &key))
             show_key(remote, row, space, key);
         else
@@ -369,6 +420,8 @@ kv_remote_rewind(struct kv_remote *remote, uint64_t time_ms)
         attempt->used[i]->changes_version = false;
     }
     fetch_wanted(remote);
+    for (size_t i = 0; i < remote->fetched_count; i++)
+        kv_remote_note(remote, remote->known, remote->fetched[i].name);
     show_rows(remote, 0);
     skein_assert(remote->state == KV_REMOTE_FAILED || !kv_remote_has_guessed(remote));
 }

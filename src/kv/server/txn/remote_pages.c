@@ -70,11 +70,13 @@ fetch_pages(struct kv_remote *remote, uint64_t id, uint64_t number, uint64_t swe
     while (!kv_remote_is_stopped(remote) && wire_left(&in) > 0) {
         page_row_key(name, id, wire_get_u64(&in));
         struct bytes page = txn_get_list(&in);
+        kv_remote_sample(remote, object, page);
         if (in.failed)
             kv_remote_fail(remote, -SKEIN_EPROTO);
         else
             learn(remote, bytes_copy(name, sizeof(name)), page);
     }
+    kv_remote_check_forecast(remote, object);
     kv_remote_limit_rows(remote);
 }
 
